@@ -107,3 +107,32 @@ func PageTables(v state.View, f Filter, after metasrv.TableID, limit int) (recor
 	}
 	return records, 0, nil
 }
+
+// Stored is the former name of GetStoredTable.
+//
+// Deprecated: Use GetStoredTable.
+func Stored(v state.View, id metasrv.TableID) (StoredTable, error) { return GetStoredTable(v, id) }
+
+// Reserving is the former name of TablesWithReservations.
+//
+// Deprecated: Use TablesWithReservations.
+func Reserving(v state.View) iter.Seq[metasrv.TableID] { return TablesWithReservations(v) }
+
+// ThroughputAfter is the former name of ThroughputForAlter.
+//
+// Deprecated: Use ThroughputForAlter.
+func ThroughputAfter(field string, options map[string]string, value []byte) (Throughput, error) {
+	return ThroughputForAlter(field, options, value)
+}
+
+// ForEach is the former name of PerRegion.
+//
+// Deprecated: Use PerRegion.
+func (t Throughput) ForEach(regions int) Throughput { return t.PerRegion(regions) }
+
+// ValidateAltered is the former name of ValidateAlteredSchema.
+//
+// Deprecated: Use ValidateAlteredSchema.
+func ValidateAltered(field string, schema *metasrvpb.TableSchema) error {
+	return ValidateAlteredSchema(field, schema)
+}

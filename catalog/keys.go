@@ -17,10 +17,10 @@ const (
 	// namePrefix is the key prefix of the name index, which maps the names of CREATING and PUBLIC
 	// tables to their ids.
 	namePrefix = "table_name/"
-	// pendingPrefix is the key prefix of the index of non-PUBLIC tables. The index saves the
+	// pendingTablePrefix is the key prefix of the index of non-PUBLIC tables. The index saves the
 	// leader's background loops from scanning all tables.
-	pendingPrefix = "table_pending/"
-	sequenceKey   = "seq/table"
+	pendingTablePrefix = "table_pending/"
+	sequenceKey        = "seq/table"
 )
 
 func catalogKey(name string) string { return catalogPrefix + name }
@@ -33,7 +33,7 @@ func nameKey(n metasrv.TableName) string {
 	return namePrefix + n.Catalog + "/" + n.Schema + "/" + n.Table
 }
 
-func pendingKey(id metasrv.TableID) string { return state.IDKey(pendingPrefix, uint64(id)) }
+func pendingTableKey(id metasrv.TableID) string { return state.IDKey(pendingTablePrefix, uint64(id)) }
 
 // prefixEnd returns the first key after all keys with the given prefix. The prefix must end with
 // '/'.

@@ -35,11 +35,11 @@ func (f Filter) Matches(t StoredTable) bool {
 		(f.Catalog == "" || t.Name.Catalog == f.Catalog) && (f.Schema == "" || t.Name.Schema == f.Schema)
 }
 
-// eachRetired calls add with the id of each ABORTING or DROPPING table. These tables are not in the
-// name index.
-func eachRetired(v state.View, add func(metasrv.TableID) error) error {
+// forEachRetiredTable calls add with the id of each ABORTING or DROPPING table. These tables are
+// not in the name index.
+func forEachRetiredTable(v state.View, add func(metasrv.TableID) error) error {
 	for id, err := range PendingIDs(v) {
-		if err == nil && !holdsName(StateIn(TableValue(v, id))) {
+		if err == nil && !keepsNameReserved(StateIn(TableValue(v, id))) {
 			err = add(id)
 		}
 		if err != nil {

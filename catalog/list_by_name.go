@@ -46,7 +46,7 @@ func comparePositions(a, b Position) int {
 // stops after the first error, which may come from Check.
 func (f Filter) After(v state.View, position Position) iter.Seq2[StoredTable, error] {
 	return func(yield func(StoredTable, error) bool) {
-		retired, err := f.retiredAfter(v, position)
+		retired, err := f.retiredTablesAfter(v, position)
 		if err != nil {
 			yield(StoredTable{}, err)
 			return
@@ -76,15 +76,15 @@ func (f Filter) After(v state.View, position Position) iter.Seq2[StoredTable, er
 	}
 }
 
-// retiredAfter returns the selected ABORTING and DROPPING tables after position, sorted. Such
+// retiredTablesAfter returns the selected ABORTING and DROPPING tables after position, sorted. Such
 // tables are rare, so it loads them all.
-func (f Filter) retiredAfter(v state.View, position Position) ([]StoredTable, error) {
+func (f Filter) retiredTablesAfter(v state.View, position Position) ([]StoredTable, error) {
 	if err := f.Check(v); err != nil || !f.AllStates {
 		return nil, err
 	}
 	var tables []StoredTable
-	err := eachRetired(v, func(id metasrv.TableID) error {
-		table, err := Stored(v, id)
+	err := forEachRetiredTable(v, func(id metasrv.TableID) error {
+		table, err := GetStoredTable(v, id)
 		if err == nil && f.Matches(table) && comparePositions(table.Position(), position) > 0 {
 			tables = append(tables, table)
 		}
@@ -104,7 +104,7 @@ func (f Filter) scanByName(v state.View, from metasrv.TableName) iter.Seq2[Store
 				var table StoredTable
 				id, err := decodeID(key, value)
 				if err == nil {
-					table, err = Stored(v, id)
+					table, err = GetStoredTable(v, id)
 				}
 				if !yield(table, err) || err != nil {
 					return false

@@ -17,7 +17,7 @@ func CatalogsAfter(v state.View, name string) iter.Seq2[*storagepb.CatalogRecord
 
 // ListCatalogs returns all catalogs, sorted by name.
 func ListCatalogs(v state.View) ([]*storagepb.CatalogRecord, error) {
-	return collect(CatalogsAfter(v, ""))
+	return collectRecords(CatalogsAfter(v, ""))
 }
 
 // SchemasAfter yields the schemas after the given catalog and schema, sorted by catalog and then by
@@ -64,7 +64,7 @@ func SchemasAfter(v state.View, onlyCatalog, catalog, schema string) iter.Seq2[*
 
 // ListSchemas returns all schemas of the given catalog, or of all catalogs if catalog is empty.
 func ListSchemas(v state.View, catalog string) ([]*storagepb.SchemaRecord, error) {
-	return collect(SchemasAfter(v, catalog, "", ""))
+	return collectRecords(SchemasAfter(v, catalog, "", ""))
 }
 
 // recordsAfter yields the records under prefix that sort after name, in name order.
@@ -79,7 +79,7 @@ func recordsAfter[R any, M interface {
 		}
 		for key, value := range v.Ascend(from, prefixEnd(prefix)) {
 			record := M(new(R))
-			err := decode(key, value, record)
+			err := decodeRecord(key, value, record)
 			if !yield(record, err) || err != nil {
 				return
 			}
@@ -87,7 +87,7 @@ func recordsAfter[R any, M interface {
 	}
 }
 
-func collect[R any](records iter.Seq2[R, error]) ([]R, error) {
+func collectRecords[R any](records iter.Seq2[R, error]) ([]R, error) {
 	var list []R
 	for r, err := range records {
 		if err != nil {

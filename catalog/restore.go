@@ -18,7 +18,7 @@ func RestoreHook(tx state.Tx) error {
 	state.TableIDRate.Raise(tx, sequenceKey, uint64(metasrv.FirstTableID))
 	for key, value := range tx.Ascend(TablePrefix, prefixEnd(TablePrefix)) {
 		table := &storagepb.TableRecord{}
-		if err := decode(key, value, table); err != nil {
+		if err := decodeRecord(key, value, table); err != nil {
 			return err
 		}
 		table.SchemaVersion = state.VersionRate.AfterRestore(tx, table.SchemaVersion)

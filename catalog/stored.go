@@ -37,14 +37,15 @@ const (
 	rangeRuleField = 1 // of PartitionRule
 )
 
-// Stored returns the partially decoded table with the given id, in any state, or ErrTableNotFound.
-func Stored(v state.View, id metasrv.TableID) (StoredTable, error) {
+// GetStoredTable returns the partially decoded table with the given id, in any state, or
+// ErrTableNotFound.
+func GetStoredTable(v state.View, id metasrv.TableID) (StoredTable, error) {
 	key := tableKey(id)
 	value, ok := v.Get(key)
 	if !ok {
 		return StoredTable{}, metasrv.ErrTableNotFound.With("table %d does not exist", id)
 	}
-	return readStored(key, value)
+	return decodeStoredTable(key, value)
 }
 
 // StoredAfter yields the tables in any state whose ids are greater than id, in id order. Iteration
@@ -52,7 +53,7 @@ func Stored(v state.View, id metasrv.TableID) (StoredTable, error) {
 func StoredAfter(v state.View, id metasrv.TableID) iter.Seq2[StoredTable, error] {
 	return func(yield func(StoredTable, error) bool) {
 		for key, value := range v.Ascend(tableKey(id+1), prefixEnd(TablePrefix)) {
-			table, err := readStored(key, value)
+			table, err := decodeStoredTable(key, value)
 			if !yield(table, err) || err != nil {
 				return
 			}
@@ -63,14 +64,14 @@ func StoredAfter(v state.View, id metasrv.TableID) iter.Seq2[StoredTable, error]
 // errStopReading is a sentinel that stops decoding a record once all needed fields are read.
 var errStopReading = errors.New("the rest of the record is not needed")
 
-func readStored(key string, value []byte) (StoredTable, error) {
+func decodeStoredTable(key string, value []byte) (StoredTable, error) {
 	table := StoredTable{Value: value}
 	err := state.EachField(value, func(number protowire.Number, n uint64, b []byte) (err error) {
 		switch number {
 		case recordIDField:
 			table.ID = metasrv.TableID(n)
 		case recordNameField:
-			table.Name, err = readName(b)
+			table.Name, err = decodeTableName(b)
 		case recordStateField:
 			table.State = metasrvpb.TableState(n)
 		default:
@@ -84,8 +85,8 @@ func readStored(key string, value []byte) (StoredTable, error) {
 	return table, nil
 }
 
-// readName reads an encoded TableName.
-func readName(b []byte) (name metasrv.TableName, err error) {
+// decodeTableName reads an encoded TableName.
+func decodeTableName(b []byte) (name metasrv.TableName, err error) {
 	err = state.EachField(b, func(number protowire.Number, _ uint64, part []byte) error {
 		switch number {
 		case 1:

@@ -82,14 +82,14 @@ func TestStored(t *testing.T) {
 		if diff := cmp.Diff(want, table.Outline(), protocmp.Transform()); diff != "" {
 			t.Error(diff)
 		}
-		if one, err := catalog.Stored(c.View(), table.ID); err != nil || !cmp.Equal(one, table) {
+		if one, err := catalog.GetStoredTable(c.View(), table.ID); err != nil || !cmp.Equal(one, table) {
 			t.Errorf("table %d alone is %v, %v", table.ID, one, err)
 		}
 	}
 	if seen != 13 {
 		t.Errorf("%d tables, want 13", seen)
 	}
-	if _, err := catalog.Stored(c.View(), 1); !errors.Is(err, metasrv.ErrTableNotFound) {
+	if _, err := catalog.GetStoredTable(c.View(), 1); !errors.Is(err, metasrv.ErrTableNotFound) {
 		t.Errorf("a table that does not exist was found (error: %v)", err)
 	}
 }

@@ -78,7 +78,7 @@ func Retire(tx state.Tx, table *storagepb.TableRecord, to metasrvpb.TableState, 
 // Remove deletes the record of an ABORTING or DROPPING table.
 func Remove(tx state.Tx, id metasrv.TableID) {
 	tx.Delete(tableKey(id))
-	tx.Delete(pendingKey(id))
+	tx.Delete(pendingTableKey(id))
 }
 
 // putTable stores a table and updates the index of pending tables.
@@ -86,11 +86,11 @@ func putTable(tx state.Tx, table *storagepb.TableRecord) {
 	id := metasrv.TableID(table.Id)
 	tx.Put(tableKey(id), state.Encode(table))
 	if table.State == metasrvpb.TableState_TABLE_STATE_PUBLIC {
-		tx.Delete(pendingKey(id))
+		tx.Delete(pendingTableKey(id))
 		return
 	}
-	if _, ok := tx.Get(pendingKey(id)); !ok {
-		tx.Put(pendingKey(id), encodeID(id))
+	if _, ok := tx.Get(pendingTableKey(id)); !ok {
+		tx.Put(pendingTableKey(id), encodeID(id))
 	}
 }
 
@@ -103,7 +103,7 @@ func checkNameFree(v state.View, name metasrv.TableName) error {
 	case table == nil:
 		return nil
 	case table.State == metasrvpb.TableState_TABLE_STATE_CREATING:
-		return metasrv.ErrTableExists.With("%s", describeCreating(table))
+		return metasrv.ErrTableExists.With("%s", describeCreatingTable(table))
 	}
 	return metasrv.ErrTableExists.With("table %q already exists (id %d)", name, table.Id)
 }
@@ -144,7 +144,7 @@ func findColumn(schema *metasrvpb.TableSchema, name string) *metasrvpb.Column {
 	return nil
 }
 
-// holdsName reports whether a table in state s keeps its name reserved.
-func holdsName(s metasrvpb.TableState) bool {
+// keepsNameReserved reports whether a table in state s keeps its name reserved.
+func keepsNameReserved(s metasrvpb.TableState) bool {
 	return s == metasrvpb.TableState_TABLE_STATE_CREATING || s == metasrvpb.TableState_TABLE_STATE_PUBLIC
 }

@@ -28,9 +28,9 @@ const MaxThroughput = math.MaxUint32
 // second.
 type Throughput struct{ RCUs, WCUs uint64 }
 
-// ForEach returns one region's share when t is split evenly among the given number of regions,
+// PerRegion returns one region's share when t is split evenly among the given number of regions,
 // rounded up.
-func (t Throughput) ForEach(regions int) Throughput {
+func (t Throughput) PerRegion(regions int) Throughput {
 	n := uint64(max(1, regions))
 	return Throughput{RCUs: (t.RCUs + n - 1) / n, WCUs: (t.WCUs + n - 1) / n}
 }
@@ -51,10 +51,10 @@ func ThroughputOf(field string, options map[string]string) (Throughput, error) {
 	return parseThroughput(field, options, nil)
 }
 
-// ThroughputAfter is like ThroughputOf, but for altering a table. value is the table's current
+// ThroughputForAlter is like ThroughputOf, but for altering a table. value is the table's current
 // encoded record. Older releases stored options without validation, so an invalid option is read as
 // 0 if the alteration leaves it unchanged.
-func ThroughputAfter(field string, options map[string]string, value []byte) (Throughput, error) {
+func ThroughputForAlter(field string, options map[string]string, value []byte) (Throughput, error) {
 	return parseThroughput(field, options, decodeOptions(value))
 }
 
@@ -90,8 +90,8 @@ func parseCapacityUnits(field string, options map[string]string, name string) (u
 // it reserves no throughput and need not be decoded.
 var throughputMarker = []byte("cu_per_second")
 
-// Reserving yields the ids of the tables that reserve throughput.
-func Reserving(v state.View) iter.Seq[metasrv.TableID] {
+// TablesWithReservations yields the ids of the tables that reserve throughput.
+func TablesWithReservations(v state.View) iter.Seq[metasrv.TableID] {
 	return func(yield func(metasrv.TableID) bool) {
 		for key, value := range v.Ascend(TablePrefix, prefixEnd(TablePrefix)) {
 			if id, is := TableOf(key); is && ThroughputIn(value) != (Throughput{}) && !yield(id) {
@@ -131,7 +131,7 @@ func ThroughputIn(value []byte) Throughput {
 func decodeOptions(value []byte) map[string]string {
 	// Fast path: skip decoding, because most tables reserve nothing and may have hundreds of
 	// columns.
-	if !bytes.Contains(value, throughputMarker) || !holdsName(StateIn(value)) {
+	if !bytes.Contains(value, throughputMarker) || !keepsNameReserved(StateIn(value)) {
 		return nil
 	}
 	options := map[string]string{}

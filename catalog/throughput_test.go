@@ -29,7 +29,7 @@ func TestThroughputInAStoredTable(t *testing.T) {
 			t.Errorf("%s: %+v, want %+v", test.name, got, test.want)
 		}
 	}
-	if got := (catalog.Throughput{RCUs: 10, WCUs: 1}).ForEach(3); got != (catalog.Throughput{RCUs: 4, WCUs: 1}) {
+	if got := (catalog.Throughput{RCUs: 10, WCUs: 1}).PerRegion(3); got != (catalog.Throughput{RCUs: 4, WCUs: 1}) {
 		t.Errorf("each of 3 regions reserves %+v", got)
 	}
 }
@@ -53,14 +53,14 @@ func TestInvalidThroughputCanStay(t *testing.T) {
 		{"another option", map[string]string{"rcu_per_second": "5k"}, catalog.Throughput{}, "options[rcu_per_second]"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			got, err := catalog.ThroughputAfter("options", test.options, stored)
+			got, err := catalog.ThroughputForAlter("options", test.options, stored)
 			checkField(t, err, test.field)
 			if got != test.want {
 				t.Errorf("the table reserves %+v, want %+v", got, test.want)
 			}
 			s := schema()
 			s.Options = test.options
-			checkField(t, catalog.ValidateAltered("schema", s), "")
+			checkField(t, catalog.ValidateAlteredSchema("schema", s), "")
 		})
 	}
 }

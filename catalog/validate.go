@@ -19,16 +19,16 @@ const (
 // names and known types. The primary key and the time index must refer to existing columns. Field
 // paths in errors are prefixed with field.
 func ValidateSchema(field string, schema *metasrvpb.TableSchema) error {
-	if err := ValidateAltered(field, schema); err != nil {
+	if err := ValidateAlteredSchema(field, schema); err != nil {
 		return err
 	}
 	_, err := ThroughputOf(field+".options", schema.Options)
 	return err
 }
 
-// ValidateAltered is like ValidateSchema for the new schema of an existing table. It skips the
-// throughput options; use ThroughputAfter to check them.
-func ValidateAltered(field string, schema *metasrvpb.TableSchema) error {
+// ValidateAlteredSchema is like ValidateSchema for the new schema of an existing table. It skips
+// the throughput options; use ThroughputForAlter to check them.
+func ValidateAlteredSchema(field string, schema *metasrvpb.TableSchema) error {
 	if schema == nil {
 		return metasrv.InvalidArgument(field, "is missing")
 	}

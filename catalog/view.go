@@ -67,7 +67,7 @@ func GetPublicTable(v state.View, id metasrv.TableID) (*storagepb.TableRecord, e
 	case metasrvpb.TableState_TABLE_STATE_PUBLIC:
 		return record, nil
 	case metasrvpb.TableState_TABLE_STATE_CREATING:
-		return nil, metasrv.ErrTableNotFound.With("%s, so the table can't be used yet", describeCreating(record))
+		return nil, metasrv.ErrTableNotFound.With("%s, so the table can't be used yet", describeCreatingTable(record))
 	}
 	return nil, metasrv.ErrTableNotFound.With("table %d (%s) is %s, not public", id, Name(record), StateName(record.State))
 }
@@ -86,13 +86,13 @@ func FindTable(v state.View, name metasrv.TableName) (*storagepb.TableRecord, er
 		return nil, metasrv.ErrTableNotFound.With("table %q does not exist", name)
 	}
 	if record.State != metasrvpb.TableState_TABLE_STATE_PUBLIC {
-		return nil, metasrv.ErrTableNotFound.With("%s, so the table can't be used yet", describeCreating(record))
+		return nil, metasrv.ErrTableNotFound.With("%s, so the table can't be used yet", describeCreatingTable(record))
 	}
 	return record, nil
 }
 
-// describeCreating returns the error text for a table that is still CREATING.
-func describeCreating(table *storagepb.TableRecord) string {
+// describeCreatingTable returns the error text for a table that is still CREATING.
+func describeCreatingTable(table *storagepb.TableRecord) string {
 	since := time.UnixMilli(table.CreatedAtMs).UTC().Format(time.DateTime + " UTC")
 	return fmt.Sprintf("the creation of table %q began at %s and has not ended (id %d)", Name(table), since, table.Id)
 }
@@ -156,8 +156,8 @@ func NamedTable(v state.View, name metasrv.TableName) (id metasrv.TableID, value
 // tables. Iteration stops after the first error.
 func PendingIDs(v state.View) iter.Seq2[metasrv.TableID, error] {
 	return func(yield func(metasrv.TableID, error) bool) {
-		for key := range v.Ascend(pendingPrefix, prefixEnd(pendingPrefix)) {
-			id, err := strconv.ParseUint(key[len(pendingPrefix):], 16, 64)
+		for key := range v.Ascend(pendingTablePrefix, prefixEnd(pendingTablePrefix)) {
+			id, err := strconv.ParseUint(key[len(pendingTablePrefix):], 16, 64)
 			if err != nil {
 				yield(0, fmt.Errorf("key %s has no table id", key))
 				return
@@ -186,7 +186,7 @@ func Pending(v state.View) iter.Seq2[*storagepb.TableRecord, error] {
 
 // AnyPending reports whether there is a table that is not PUBLIC.
 func AnyPending(v state.View) bool {
-	for range v.Ascend(pendingPrefix, prefixEnd(pendingPrefix)) {
+	for range v.Ascend(pendingTablePrefix, prefixEnd(pendingTablePrefix)) {
 		return true
 	}
 	return false
@@ -213,7 +213,7 @@ func Count(v state.View) Counts {
 	return Counts{
 		Catalogs:     count(catalogPrefix),
 		Schemas:      count(schemaPrefix),
-		PublicTables: count(TablePrefix) - count(pendingPrefix),
+		PublicTables: count(TablePrefix) - count(pendingTablePrefix),
 	}
 }
 
@@ -222,10 +222,10 @@ func readRecord(v state.View, key string, record proto.Message) (bool, error) {
 	if !ok {
 		return false, nil
 	}
-	return true, decode(key, value, record)
+	return true, decodeRecord(key, value, record)
 }
 
-func decode(key string, value []byte, record proto.Message) error {
+func decodeRecord(key string, value []byte, record proto.Message) error {
 	if err := state.Decode(value, record); err != nil {
 		return fmt.Errorf("%s: %w", key, err)
 	}

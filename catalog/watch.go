@@ -54,7 +54,7 @@ func changeToEvent(c *state.Change, revision uint64) (*metasrvpb.CatalogEvent, e
 	switch {
 	case strings.HasPrefix(c.Key, catalogPrefix):
 		record := &storagepb.CatalogRecord{}
-		if err := decode(c.Key, value, record); err != nil {
+		if err := decodeRecord(c.Key, value, record); err != nil {
 			return nil, err
 		}
 		e.Change = &metasrvpb.CatalogEvent_Catalog{Catalog: ToCatalogInfo(record)}
@@ -63,7 +63,7 @@ func changeToEvent(c *state.Change, revision uint64) (*metasrvpb.CatalogEvent, e
 		}
 	case strings.HasPrefix(c.Key, schemaPrefix):
 		record := &storagepb.SchemaRecord{}
-		if err := decode(c.Key, value, record); err != nil {
+		if err := decodeRecord(c.Key, value, record); err != nil {
 			return nil, err
 		}
 		e.Change = &metasrvpb.CatalogEvent_Schema{Schema: ToSchemaInfo(record)}
@@ -72,7 +72,7 @@ func changeToEvent(c *state.Change, revision uint64) (*metasrvpb.CatalogEvent, e
 		}
 	case strings.HasPrefix(c.Key, TablePrefix):
 		record := &storagepb.TableRecord{}
-		if err := decode(c.Key, value, record); err != nil {
+		if err := decodeRecord(c.Key, value, record); err != nil {
 			return nil, err
 		}
 		e.Change = &metasrvpb.CatalogEvent_Table{Table: ToTable(record)}

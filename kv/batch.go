@@ -12,7 +12,7 @@ import (
 // ValidateBatchPut returns ErrInvalidArgument, naming the offending field, if cmd is invalid.
 func ValidateBatchPut(cmd *storagepb.BatchPut) error {
 	if len(cmd.Pairs) > MaxBatch {
-		return tooManyError("kvs", len(cmd.Pairs), MaxBatch)
+		return tooManyEntriesError("kvs", len(cmd.Pairs), MaxBatch)
 	}
 	seen := make(map[string]int, len(cmd.Pairs))
 	for i, pair := range cmd.Pairs {
@@ -33,7 +33,7 @@ func ValidateBatchPut(cmd *storagepb.BatchPut) error {
 // ValidateKeys returns ErrInvalidArgument if there are too many keys or any key is invalid.
 func ValidateKeys(keys [][]byte) error {
 	if len(keys) > MaxBatch {
-		return tooManyError("keys", len(keys), MaxBatch)
+		return tooManyEntriesError("keys", len(keys), MaxBatch)
 	}
 	for i, key := range keys {
 		if err := ValidateKey(fmt.Sprintf("keys[%d]", i), key); err != nil {

@@ -94,8 +94,9 @@ func Count(v state.View, r Range) int64 {
 	return n
 }
 
-// HaveMore reports whether the ranges contain more than n keys in total. It scans at most n+1 keys.
-func HaveMore(v state.View, n int, ranges ...Range) bool {
+// HasMoreKeysThan reports whether the ranges contain more than n keys in total. It scans at most
+// n+1 keys.
+func HasMoreKeysThan(v state.View, n int, ranges ...Range) bool {
 	for _, r := range ranges {
 		for range v.Ascend(r.Bounds()) {
 			if n--; n < 0 {
@@ -168,10 +169,10 @@ func Each(v state.View, r Range, o Options, f func(Pair) error) (more bool, err 
 	return false, nil
 }
 
-// Changed decodes c into the old and the new pair. ok is false if c is outside the key-value store.
-// before is nil if the key was created. If the key was deleted, only after.Key and
+// DecodeChange decodes c into the old and the new pair. ok is false if c is outside the key-value
+// store. before is nil if the key was created. If the key was deleted, only after.Key and
 // after.ModRevision are set.
-func Changed(c *state.Change, revision uint64) (before, after *Pair, ok bool, err error) {
+func DecodeChange(c *state.Change, revision uint64) (before, after *Pair, ok bool, err error) {
 	if len(c.Key) < len(prefix) || c.Key[:len(prefix)] != prefix {
 		return nil, nil, false, nil
 	}

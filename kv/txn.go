@@ -14,11 +14,11 @@ import (
 // ambiguous.
 func ValidateTxn(cmd *storagepb.Txn) error {
 	if len(cmd.Compares) > MaxTxnOps {
-		return tooManyError("compare", len(cmd.Compares), MaxTxnOps)
+		return tooManyEntriesError("compare", len(cmd.Compares), MaxTxnOps)
 	}
 	for i, c := range cmd.Compares {
 		if err := validateCompare(c); err != nil {
-			return prefixField(fmt.Sprintf("compare[%d]", i), err)
+			return prefixErrorField(fmt.Sprintf("compare[%d]", i), err)
 		}
 	}
 	if err := validateOps("success", cmd.Success); err != nil {
@@ -29,11 +29,11 @@ func ValidateTxn(cmd *storagepb.Txn) error {
 
 func validateOps(list string, ops []*storagepb.TxnOp) error {
 	if len(ops) > MaxTxnOps {
-		return tooManyError(list, len(ops), MaxTxnOps)
+		return tooManyEntriesError(list, len(ops), MaxTxnOps)
 	}
 	for i, op := range ops {
 		if field, err := validateOp(op); err != nil {
-			return prefixField(fmt.Sprintf("%s[%d]%s", list, i, field), err)
+			return prefixErrorField(fmt.Sprintf("%s[%d]%s", list, i, field), err)
 		}
 	}
 	return validateWrites(list, ops)
@@ -96,8 +96,8 @@ func duplicateKeyError(list string, i, other int) error {
 		"is also written by %s[%d]: a transaction writes no key twice", list, other)
 }
 
-// prefixField prepends path to the request field that err names.
-func prefixField(path string, err error) error {
+// prefixErrorField prepends path to the request field that err names.
+func prefixErrorField(path string, err error) error {
 	e, ok := errors.AsType[*metasrv.Error](err)
 	if !ok {
 		return err

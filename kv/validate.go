@@ -66,6 +66,6 @@ func tooLongError(field string, length, limit int) error {
 	return metasrv.InvalidArgument(field, "has %d bytes, at most %d are allowed", length, limit)
 }
 
-func tooManyError(field string, n, limit int) error {
+func tooManyEntriesError(field string, n, limit int) error {
 	return metasrv.InvalidArgument(field, "has %d entries, at most %d are allowed", n, limit)
 }

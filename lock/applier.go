@@ -14,17 +14,17 @@ const OwnersSince = 4
 // NewApplier returns the applier for lock and election commands.
 func NewApplier() state.Applier {
 	return state.NewApplier(
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_OPEN_HOLDER, openHolder).Since(commandVersion), ownerMinVersion[*storagepb.OpenHolder]),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_OPEN_HOLDER, openHolder).Since(commandVersion), minVersionForOwnerField[*storagepb.OpenHolder]),
 		state.On(storagepb.CommandKind_COMMAND_KIND_KEEP_HOLDER, keepHolderAlive).Since(commandVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CLOSE_HOLDER, closeHolder).Since(commandVersion),
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CLAIM, enqueueClaim).Since(commandVersion), ownerMinVersion[*storagepb.Claim]),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CLAIM, enqueueClaim).Since(commandVersion), minVersionForOwnerField[*storagepb.Claim]),
 		state.On(storagepb.CommandKind_COMMAND_KIND_WITHDRAW, withdrawClaim).Since(commandVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_PROCLAIM, proclaim).Since(commandVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_EXPIRE_HOLDERS, expireHolders).Since(commandVersion),
 	)
 }
 
-func ownerMinVersion[C interface{ GetOwner() *storagepb.Owner }](cmd C) uint32 {
+func minVersionForOwnerField[C interface{ GetOwner() *storagepb.Owner }](cmd C) uint32 {
 	if cmd.GetOwner() != nil {
 		return OwnersSince
 	}

@@ -28,7 +28,7 @@ func enqueueClaim(tx state.Tx, cmd *storagepb.Claim) (*storagepb.ClaimResult, er
 	if len(claims) >= maxClaimsPerName {
 		return nil, metasrv.ErrTooManyClaims.With("there are already %d claims on %q, which is the maximum", len(claims), cmd.Name)
 	}
-	holder, err := resolveHolder(tx, cmd)
+	holder, err := getOrCreateHolder(tx, cmd)
 	if err != nil {
 		return nil, err
 	}
@@ -50,9 +50,9 @@ func validateClaim(cmd *storagepb.Claim) error {
 	return validateValue(cmd.Value)
 }
 
-// resolveHolder returns cmd.Holder after checking that it exists and may add another claim. If
+// getOrCreateHolder returns cmd.Holder after checking that it exists and may add another claim. If
 // cmd.Holder is 0, it creates a holder (lock session) for this claim alone.
-func resolveHolder(tx state.Tx, cmd *storagepb.Claim) (uint64, error) {
+func getOrCreateHolder(tx state.Tx, cmd *storagepb.Claim) (uint64, error) {
 	if cmd.Holder == 0 {
 		holder, _, err := addHolder(tx, &storagepb.HolderRecord{TtlMs: cmd.TtlMs, Name: cmd.HolderName, OfClaim: true, Owner: cmd.Owner})
 		return holder, err
@@ -142,7 +142,7 @@ func removeClaims(tx state.Tx, key string, shouldRemove func(holder uint64) bool
 
 // storeQueue stores claims under key. If the first claim has just acquired the lock, storeQueue
 // assigns its fencing token and renews its holder (lock session).
-func storeQueue(tx state.Tx, key string, claims queue) error {
+func storeQueue(tx state.Tx, key string, claims claimQueue) error {
 	if len(claims) == 0 {
 		tx.Delete(key)
 		return nil
@@ -165,7 +165,7 @@ func storeQueue(tx state.Tx, key string, claims queue) error {
 	return nil
 }
 
-func claimResultAt(claims queue, at int) (*storagepb.ClaimResult, error) {
+func claimResultAt(claims claimQueue, at int) (*storagepb.ClaimResult, error) {
 	claim, err := claims.claimAt(at)
 	if err != nil {
 		return nil, err

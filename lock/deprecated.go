@@ -47,16 +47,33 @@ func AnyUnheard(v state.View, kind storagepb.ClaimKind, name []byte, since state
 	return AnyNotRenewed(v, kind, name, since)
 }
 
-// AllBehind is the former name of AllAfter.
+// AllBehind is the former name of QueuesAfter.
 //
-// Deprecated: Use AllAfter.
-func AllBehind(v state.View, kind storagepb.ClaimKind, prefix, name []byte) iter.Seq2[Named, error] {
-	return AllAfter(v, kind, prefix, name)
+// Deprecated: Use QueuesAfter.
+func AllBehind(v state.View, kind storagepb.ClaimKind, prefix, name []byte) iter.Seq2[NamedQueue, error] {
+	return QueuesAfter(v, kind, prefix, name)
 }
 
 // All returns the names with a prefix and their claims. kind selects locks or elections.
 //
-// Deprecated: Use AllAfter.
-func All(v state.View, kind storagepb.ClaimKind, prefix []byte) iter.Seq2[Named, error] {
-	return AllAfter(v, kind, prefix, nil)
+// Deprecated: Use QueuesAfter.
+func All(v state.View, kind storagepb.ClaimKind, prefix []byte) iter.Seq2[NamedQueue, error] {
+	return QueuesAfter(v, kind, prefix, nil)
 }
+
+// Refused is the former name of RenewInMemory.
+//
+// Deprecated: Use RenewInMemory.
+func (r *Renewals) Refused(v state.View, holder uint64, now state.LeaderTime) bool {
+	return r.RenewInMemory(v, holder, now)
+}
+
+// SameFirst is the former name of IsOwnerUnchanged.
+//
+// Deprecated: Use IsOwnerUnchanged.
+func SameFirst(c *state.Change) bool { return IsOwnerUnchanged(c) }
+
+// Named is the former name of NamedQueue.
+//
+// Deprecated: Use NamedQueue.
+type Named = NamedQueue

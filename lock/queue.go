@@ -7,9 +7,10 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// queue holds the claims on one lock or election, oldest first. They stay encoded because a command
-// changes only one or two of possibly thousands. Decoding them all would be a hundred times slower.
-type queue [][]byte
+// claimQueue holds the claims on one lock or election, oldest first. They stay encoded because a
+// command changes only one or two of possibly thousands. Decoding them all would be a hundred times
+// slower.
+type claimQueue [][]byte
 
 // Protobuf numbers of the fields that are read without decoding the whole message.
 const (
@@ -19,9 +20,9 @@ const (
 
 // readQueue returns the queue stored under key. The encoded claims alias the state and must not be
 // modified.
-func readQueue(v state.View, key string) (queue, error) {
+func readQueue(v state.View, key string) (claimQueue, error) {
 	value, _ := v.Get(key)
-	var l queue
+	var l claimQueue
 	for rest := value; len(rest) > 0; {
 		number, kind, n := protowire.ConsumeTag(rest)
 		if n < 0 || number != claimsField || kind != protowire.BytesType {
@@ -37,7 +38,7 @@ func readQueue(v state.View, key string) (queue, error) {
 }
 
 // encode returns the queue as a ClaimsRecord.
-func (l queue) encode() []byte {
+func (l claimQueue) encode() []byte {
 	size := 0
 	for _, claim := range l {
 		size += protowire.SizeTag(claimsField) + protowire.SizeBytes(len(claim))
@@ -51,13 +52,13 @@ func (l queue) encode() []byte {
 }
 
 // holderAt returns the holder id of the i-th claim.
-func (l queue) holderAt(i int) uint64 {
+func (l claimQueue) holderAt(i int) uint64 {
 	holder, _ := state.Field(l[i], holderField)
 	return holder
 }
 
 // indexOfHolder returns the index of a holder's claim, or -1 if there is none.
-func (l queue) indexOfHolder(holder uint64) int {
+func (l claimQueue) indexOfHolder(holder uint64) int {
 	for i := range l {
 		if l.holderAt(i) == holder {
 			return i
@@ -66,7 +67,7 @@ func (l queue) indexOfHolder(holder uint64) int {
 	return -1
 }
 
-func (l queue) claimAt(i int) (*storagepb.ClaimRecord, error) {
+func (l claimQueue) claimAt(i int) (*storagepb.ClaimRecord, error) {
 	claim := &storagepb.ClaimRecord{}
 	if err := state.Decode(l[i], claim); err != nil {
 		return nil, corruptRecordError("a claim", err)

@@ -24,14 +24,14 @@ type Renewals struct {
 	expiring map[uint64]uint64
 }
 
-// Refused renews holder in memory, after its renewal could not be written to the raft log. now must
-// not precede the arrival of the request. Refused does nothing and returns false if a command to
-// expire holder may be in flight.
+// RenewInMemory renews holder in memory, after its renewal could not be written to the raft log.
+// now must not precede the arrival of the request. RenewInMemory does nothing and returns false if
+// a command to expire holder may be in flight.
 //
 // After a true result, the caller must start a read barrier before acknowledging the renewal. The
 // barrier confirms that this member still leads, and its view shows whether the holder still
 // exists.
-func (r *Renewals) Refused(v state.View, holder uint64, now state.LeaderTime) bool {
+func (r *Renewals) RenewInMemory(v state.View, holder uint64, now state.LeaderTime) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if renewed, is := r.expiring[holder]; is {

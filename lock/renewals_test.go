@@ -14,7 +14,7 @@ func TestRefusedRenewals(t *testing.T) {
 	a, b := must[uint64](t)(c.open()), must[uint64](t)(c.open())
 	var r lock.Renewals
 	c.Advance(ttl)
-	if !r.Refused(c.View(), a, c.Now()) {
+	if !r.RenewInMemory(c.View(), a, c.Now()) {
 		t.Fatal("a renewal in time doesn't count")
 	}
 	c.Advance(time.Second)
@@ -22,7 +22,7 @@ func TestRefusedRenewals(t *testing.T) {
 	if len(uses) != 1 || uses[0].Holder != b {
 		t.Fatalf("expired are %v, want holder %d", uses, b)
 	}
-	if r.Refused(c.View(), b, c.Now()) {
+	if r.RenewInMemory(c.View(), b, c.Now()) {
 		t.Error("a holder was renewed that a command is about to remove")
 	}
 	if n := must[uint64](t)(c.expire(uses)); n != 1 {
@@ -36,7 +36,7 @@ func TestRefusedRenewals(t *testing.T) {
 	if err := c.keep(a); err != nil { // the log executes the renewal before the command
 		t.Fatal(err)
 	}
-	if !r.Refused(c.View(), a, c.Now()) {
+	if !r.RenewInMemory(c.View(), a, c.Now()) {
 		t.Error("a renewal doesn't count, although the command can't remove the holder")
 	}
 	if n := must[uint64](t)(c.expire(uses)); n != 0 {

@@ -120,13 +120,15 @@ func AnyNotRenewed(v state.View, kind storagepb.ClaimKind, name []byte, since st
 	return false
 }
 
-// SameFirst reports whether the first claim of a lock or election queue is the same before and
-// after the change c.
-func SameFirst(c *state.Change) bool { return bytes.Equal(firstClaim(c.Prev), firstClaim(c.Value)) }
+// IsOwnerUnchanged reports whether the first claim of a lock or election queue is the same before
+// and after the change c.
+func IsOwnerUnchanged(c *state.Change) bool {
+	return bytes.Equal(firstClaim(c.Prev), firstClaim(c.Value))
+}
 
 var (
-	// errFound stops the iteration over the fields of a record.
-	errFound          = errors.New("found")
+	// errStopIteration stops the iteration over the fields of a record.
+	errStopIteration  = errors.New("found")
 	errMalformedQueue = errors.New("the record does not have claims")
 )
 
@@ -138,21 +140,21 @@ func firstClaim(record []byte) (claim []byte) {
 			return nil
 		}
 		claim = value
-		return errFound
+		return errStopIteration
 	})
 	return claim
 }
 
-// Named is a lock or election with its name and its queue of claims.
-type Named struct {
+// NamedQueue is a lock or election with its name and its queue of claims.
+type NamedQueue struct {
 	Name   []byte
 	Claims []*storagepb.ClaimRecord
 }
 
-// AllAfter yields the locks or elections, depending on kind, whose names start with prefix and sort
-// after name.
-func AllAfter(v state.View, kind storagepb.ClaimKind, prefix, name []byte) iter.Seq2[Named, error] {
-	return func(yield func(Named, error) bool) {
+// QueuesAfter yields the locks or elections, depending on kind, whose names start with prefix and
+// sort after name.
+func QueuesAfter(v state.View, kind storagepb.ClaimKind, prefix, name []byte) iter.Seq2[NamedQueue, error] {
+	return func(yield func(NamedQueue, error) bool) {
 		whole := prefixByKind[kind]
 		from := whole + string(prefix)
 		if len(name) > 0 {
@@ -164,7 +166,7 @@ func AllAfter(v state.View, kind storagepb.ClaimKind, prefix, name []byte) iter.
 				return
 			}
 			claims, err := readClaimsRecord(v, key)
-			if !yield(Named{Name: name, Claims: claims.GetClaims()}, err) {
+			if !yield(NamedQueue{Name: name, Claims: claims.GetClaims()}, err) {
 				return
 			}
 		}

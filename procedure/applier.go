@@ -14,13 +14,13 @@ const (
 	Since = 2
 	// decisionMinVersion is the command version that introduced ProcedureSpec.DecisionId.
 	decisionMinVersion = 3
-	// announceMinVersion is the command version that introduced the AnnounceAddresses region
-	// change.
-	announceMinVersion = 4
+	// announceAddressesMinVersion is the command version that introduced the AnnounceAddresses
+	// region change.
+	announceAddressesMinVersion = 4
 	// MaxRunning is the maximum number of unfinished procedures.
 	MaxRunning = 1000
-	// KeptEnded is the number of finished procedures whose records are retained.
-	KeptEnded = 1000
+	// MaxRetainedRecords is the number of finished procedures whose records are retained.
+	MaxRetainedRecords = 1000
 	// maxEvictionScan limits how many finished procedures are scanned to choose a record to evict.
 	maxEvictionScan = 64
 )
@@ -54,7 +54,7 @@ func NewApplier(e Effects) state.Applier {
 	a := &applier{e}
 	return state.NewApplier(
 		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, a.create).Since(Since), minVersionForCreate),
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_STEP_PROCEDURE, a.step).Since(Since), minVersionForStep),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_STEP_PROCEDURE, a.applyStep).Since(Since), minVersionForStep),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CANCEL_PROCEDURE, a.cancel).Since(Since),
 	)
 }
@@ -70,7 +70,7 @@ func minVersionForCreate(cmd *storagepb.CreateProcedure) uint32 {
 // minVersionForStep returns the minimum command version that supports all fields set in cmd.
 func minVersionForStep(cmd *storagepb.StepProcedure) uint32 {
 	if cmd.GetChange().GetAnnounceAddresses() != nil {
-		return announceMinVersion
+		return announceAddressesMinVersion
 	}
 	return Since
 }

@@ -7,11 +7,11 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// step atomically advances a procedure and applies its region change. It returns
+// applyStep atomically advances a procedure and applies its region change. It returns
 // ErrProcedureChanged if the record was modified after the step was planned. It also fails if the
 // region change is rejected.
-func (a *applier) step(tx state.Tx, cmd *storagepb.StepProcedure) (*storagepb.ProcedureResult, error) {
-	r, err := getUnfinished(tx, cmd.Id)
+func (a *applier) applyStep(tx state.Tx, cmd *storagepb.StepProcedure) (*storagepb.ProcedureResult, error) {
+	r, err := getUnfinishedProcedure(tx, cmd.Id)
 	if err != nil {
 		return nil, err
 	}
@@ -77,11 +77,11 @@ func (a *applier) saveRecord(tx state.Tx, r *storagepb.ProcedureRecord, wallTime
 	return &storagepb.ProcedureResult{Procedure: r}, trimHistory(tx, r.Id)
 }
 
-// trimHistory counts a newly finished procedure, and evicts an old record if more than KeptEnded
-// are retained. It never evicts justEndedID.
+// trimHistory counts a newly finished procedure, and evicts an old record if more than
+// MaxRetainedRecords are retained. It never evicts justEndedID.
 func trimHistory(tx state.Tx, justEndedID uint64) error {
 	n := state.Peek(tx, endedCountKey, 0) + 1
-	if n > KeptEnded {
+	if n > MaxRetainedRecords {
 		key, err := evictionCandidate(tx, justEndedID)
 		if err != nil {
 			return err
@@ -122,7 +122,7 @@ func evictionCandidate(tx state.Tx, justEndedID uint64) (oldest string, err erro
 // cancel starts the rollback of a procedure and its children, unless it is already rolling back. It
 // returns ErrProcedureEnded if the procedure has finished or is past the point of no return.
 func (a *applier) cancel(tx state.Tx, cmd *storagepb.CancelProcedure) (*storagepb.ProcedureResult, error) {
-	r, err := getUnfinished(tx, cmd.Id)
+	r, err := getUnfinishedProcedure(tx, cmd.Id)
 	if err != nil {
 		return nil, err
 	}
@@ -172,8 +172,9 @@ func rollBack(tx state.Tx, r *storagepb.ProcedureRecord, reason string) {
 	tx.Put(runningRecordKey(r.Id), state.Encode(r))
 }
 
-// getUnfinished returns the procedure with the given id, or ErrProcedureEnded if it has finished.
-func getUnfinished(tx state.Tx, id uint64) (*storagepb.ProcedureRecord, error) {
+// getUnfinishedProcedure returns the procedure with the given id, or ErrProcedureEnded if it has
+// finished.
+func getUnfinishedProcedure(tx state.Tx, id uint64) (*storagepb.ProcedureRecord, error) {
 	r, err := Get(tx, id)
 	if err != nil {
 		return nil, asCommandError(err)

@@ -308,7 +308,7 @@ func TestDrainedBefore(t *testing.T) {
 // limited.
 func TestBounds(t *testing.T) {
 	c := newCluster(t)
-	for region := range uint64(procedure.KeptEnded + 5) {
+	for region := range uint64(procedure.MaxRetainedRecords + 5) {
 		c.want(c.step(c.mustCreate(specOf(region+1)), 1, done, nil), nil)
 	}
 	n, first := 0, uint64(0)
@@ -320,7 +320,7 @@ func TestBounds(t *testing.T) {
 			first = r.Id
 		}
 	}
-	if n != procedure.KeptEnded || first != 6 {
+	if n != procedure.MaxRetainedRecords || first != 6 {
 		t.Errorf("%d are remembered from %d on", n, first)
 	}
 	for region := range uint64(procedure.MaxRunning) {
@@ -337,7 +337,7 @@ func TestBounds(t *testing.T) {
 func TestPartsAreForgottenFirst(t *testing.T) {
 	c := newCluster(t)
 	drain := c.mustCreate(&storagepb.ProcedureSpec{Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, NodeId: 1})
-	for region := range uint64(procedure.KeptEnded + 5) {
+	for region := range uint64(procedure.MaxRetainedRecords + 5) {
 		part := specOf(region + 1)
 		part.ParentId = drain
 		c.want(c.step(c.mustCreate(part), 1, done, nil), nil)

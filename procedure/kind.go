@@ -28,13 +28,13 @@ type planner interface {
 }
 
 var planners = map[metasrvpb.ProcedureKind]planner{
-	metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION:  migrateRegion{},
-	metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER: transferLeader{},
-	metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA:     addReplica{},
-	metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_REPLICA:  removeReplica{},
-	metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE:      drainNode{},
-	metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_NODE:     removeNode{},
-	metasrvpb.ProcedureKind_PROCEDURE_KIND_SET_REPLICAS:    setReplicas{},
+	metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION:  migrateRegionPlanner{},
+	metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER: transferLeaderPlanner{},
+	metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA:     addReplicaPlanner{},
+	metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_REPLICA:  removeReplicaPlanner{},
+	metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE:      drainNodePlanner{},
+	metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_NODE:     removeNodePlanner{},
+	metasrvpb.ProcedureKind_PROCEDURE_KIND_SET_REPLICAS:    setReplicasPlanner{},
 }
 
 // plannerOf returns the planner for kind. For an unknown kind, it returns a planner that rejects
@@ -43,7 +43,7 @@ func plannerOf(kind metasrvpb.ProcedureKind) planner {
 	if p, ok := planners[kind]; ok {
 		return p
 	}
-	return unknownKind{}
+	return unknownKindPlanner{}
 }
 
 // Short aliases for the ProcedureStep values.
@@ -58,29 +58,29 @@ const (
 	stepUndo           = metasrvpb.ProcedureStep_PROCEDURE_STEP_UNDO
 )
 
-// noEffects provides no-op onStart and onEnd methods for planners to embed.
-type noEffects struct{}
+// noopHooks provides no-op onStart and onEnd methods for planners to embed.
+type noopHooks struct{}
 
-func (noEffects) onStart(Effects, state.Tx, *storagepb.ProcedureRecord) error { return nil }
-func (noEffects) onEnd(Effects, state.Tx, *storagepb.ProcedureRecord) error   { return nil }
+func (noopHooks) onStart(Effects, state.Tx, *storagepb.ProcedureRecord) error { return nil }
+func (noopHooks) onEnd(Effects, state.Tx, *storagepb.ProcedureRecord) error   { return nil }
 
-// multiRegion is embedded by the planners of procedures that span many regions, such as drains.
-// These procedures stay in step MOVE. Package scheduler/moves plans their work, which requires
-// scanning all routes.
-type multiRegion struct{}
+// multiRegionPlanner is embedded by the planners of procedures that span many regions, such as
+// drains. These procedures stay in step MOVE. Package scheduler/moves plans their work, which
+// requires scanning all routes.
+type multiRegionPlanner struct{}
 
-func (multiRegion) firstStep() metasrvpb.ProcedureStep { return stepMove }
-func (multiRegion) plan(p planContext) Decision        { return p.unknownStep() }
-func (multiRegion) undo(p planContext) Decision        { return p.undo(nil) }
+func (multiRegionPlanner) firstStep() metasrvpb.ProcedureStep { return stepMove }
+func (multiRegionPlanner) plan(p planContext) Decision        { return p.rollBackUnknownStep() }
+func (multiRegionPlanner) undo(p planContext) Decision        { return p.undo(nil) }
 
-type unknownKind struct {
-	noEffects
-	multiRegion
+type unknownKindPlanner struct {
+	noopHooks
+	multiRegionPlanner
 }
 
-func (unknownKind) name() string { return "" }
+func (unknownKindPlanner) name() string { return "" }
 
-func (unknownKind) validate(spec *storagepb.ProcedureSpec) error {
+func (unknownKindPlanner) validate(spec *storagepb.ProcedureSpec) error {
 	return metasrv.InvalidArgument("procedure", "has the unknown kind %d", spec.GetKind())
 }
 

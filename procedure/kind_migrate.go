@@ -7,19 +7,19 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// migrateRegion moves a replica to another node. It adds the new replica, transfers the leadership
-// if the old replica leads, and removes the old replica.
-type migrateRegion struct{ noEffects }
+// migrateRegionPlanner moves a replica to another node. It adds the new replica, transfers the
+// leadership if the old replica leads, and removes the old replica.
+type migrateRegionPlanner struct{ noopHooks }
 
-func (migrateRegion) name() string { return "migrate region" }
+func (migrateRegionPlanner) name() string { return "migrate region" }
 
-func (migrateRegion) validate(spec *storagepb.ProcedureSpec) error {
+func (migrateRegionPlanner) validate(spec *storagepb.ProcedureSpec) error {
 	return cmp.Or(requireNonZero("region_id", spec.RegionId), requireNonZero("replica_id", spec.ReplicaId), requireNonZero("target_node_id", spec.TargetNodeId))
 }
 
-func (migrateRegion) firstStep() metasrvpb.ProcedureStep { return stepAdd }
+func (migrateRegionPlanner) firstStep() metasrvpb.ProcedureStep { return stepAdd }
 
-func (m migrateRegion) plan(p planContext) Decision {
+func (m migrateRegionPlanner) plan(p planContext) Decision {
 	switch p.record.Step {
 	case stepAdd:
 		return p.addLearner()
@@ -37,12 +37,12 @@ func (m migrateRegion) plan(p planContext) Decision {
 	case stepRemove:
 		return m.planRemoval(p)
 	}
-	return p.unknownStep()
+	return p.rollBackUnknownStep()
 }
 
 // onIneligibleTarget goes back to step CATCH_UP if the new replica has fallen out of sync.
 // Otherwise it falls back to awaitTargetNode.
-func (migrateRegion) onIneligibleTarget(p planContext, reason string) Decision {
+func (migrateRegionPlanner) onIneligibleTarget(p planContext, reason string) Decision {
 	if target := p.target(); target != nil && !p.view.Lost(target) && !target.InSync {
 		return p.retry(stepCatchUp, "%s: it has left the in-sync set again", reason)
 	}
@@ -50,7 +50,7 @@ func (migrateRegion) onIneligibleTarget(p planContext, reason string) Decision {
 }
 
 // planRemoval removes the source replica, provided that the new replica is still in sync.
-func (migrateRegion) planRemoval(p planContext) Decision {
+func (migrateRegionPlanner) planRemoval(p planContext) Decision {
 	switch source := p.source(); {
 	case p.isLeader(source):
 		return p.handOverTo(p.target())
@@ -62,7 +62,7 @@ func (migrateRegion) planRemoval(p planContext) Decision {
 
 // undo removes the new replica. If the new replica has become region leader and the leadership
 // can't be transferred back, undo removes the source replica instead.
-func (migrateRegion) undo(p planContext) Decision {
+func (migrateRegionPlanner) undo(p planContext) Decision {
 	if p.isLeader(p.target()) {
 		return p.undo(p.source())
 	}

@@ -9,20 +9,20 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// drainNode moves all replicas off a datanode.
-type drainNode struct{ multiRegion }
+// drainNodePlanner moves all replicas off a datanode.
+type drainNodePlanner struct{ multiRegionPlanner }
 
-func (drainNode) name() string { return "drain node" }
+func (drainNodePlanner) name() string { return "drain node" }
 
-func (drainNode) validate(spec *storagepb.ProcedureSpec) error {
+func (drainNodePlanner) validate(spec *storagepb.ProcedureSpec) error {
 	return requireNonZero("node_id", spec.NodeId)
 }
 
-func (drainNode) onStart(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) error {
+func (drainNodePlanner) onStart(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) error {
 	return markDraining(e, tx, r)
 }
 
-func (drainNode) onEnd(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) error {
+func (drainNodePlanner) onEnd(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) error {
 	drain := r.PreviousDrain
 	if r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_DONE {
 		drain = metasrvpb.NodeDrain_NODE_DRAIN_DRAINED
@@ -31,20 +31,20 @@ func (drainNode) onEnd(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) err
 	return ignoreNotFound(err)
 }
 
-// removeNode removes the replicas of a node from their regions, and then removes the node.
-type removeNode struct{ multiRegion }
+// removeNodePlanner removes the replicas of a node from their regions, and then removes the node.
+type removeNodePlanner struct{ multiRegionPlanner }
 
-func (removeNode) name() string { return "remove node" }
+func (removeNodePlanner) name() string { return "remove node" }
 
-func (removeNode) validate(spec *storagepb.ProcedureSpec) error {
+func (removeNodePlanner) validate(spec *storagepb.ProcedureSpec) error {
 	return requireNonZero("node_id", spec.NodeId)
 }
 
-func (removeNode) onStart(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) error {
+func (removeNodePlanner) onStart(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) error {
 	return markDraining(e, tx, r)
 }
 
-func (removeNode) onEnd(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) error {
+func (removeNodePlanner) onEnd(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) error {
 	node := metasrv.NodeID(r.Spec.NodeId)
 	if r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_DONE {
 		return errors.Join(ignoreNotFound(e.RemoveNode(tx, node)), e.NodeRemoved(tx, node))

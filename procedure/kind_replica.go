@@ -7,47 +7,47 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// addReplica adds a replica to a region, and waits until the replica is in sync.
-type addReplica struct{ noEffects }
+// addReplicaPlanner adds a replica to a region, and waits until the replica is in sync.
+type addReplicaPlanner struct{ noopHooks }
 
-func (addReplica) name() string { return "add replica" }
+func (addReplicaPlanner) name() string { return "add replica" }
 
-func (addReplica) validate(spec *storagepb.ProcedureSpec) error {
+func (addReplicaPlanner) validate(spec *storagepb.ProcedureSpec) error {
 	return cmp.Or(requireNonZero("region_id", spec.RegionId), requireNonZero("target_node_id", spec.TargetNodeId))
 }
 
-func (addReplica) firstStep() metasrvpb.ProcedureStep { return stepAdd }
+func (addReplicaPlanner) firstStep() metasrvpb.ProcedureStep { return stepAdd }
 
-func (addReplica) plan(p planContext) Decision {
+func (addReplicaPlanner) plan(p planContext) Decision {
 	switch p.record.Step {
 	case stepAdd:
 		return p.addLearner()
 	case stepCatchUp:
-		return p.awaitCatchUp(p.done())
+		return p.awaitCatchUp(p.finishSuccessfully())
 	}
-	return p.unknownStep()
+	return p.rollBackUnknownStep()
 }
 
 // undo removes the new replica, unless failover has made it the region leader.
-func (addReplica) undo(p planContext) Decision {
+func (addReplicaPlanner) undo(p planContext) Decision {
 	if p.isLeader(p.target()) {
 		return p.undo(nil)
 	}
 	return p.undo(p.target())
 }
 
-// removeReplica removes a replica. If the replica leads, it first transfers the leadership.
-type removeReplica struct{ noEffects }
+// removeReplicaPlanner removes a replica. If the replica leads, it first transfers the leadership.
+type removeReplicaPlanner struct{ noopHooks }
 
-func (removeReplica) name() string { return "remove replica" }
+func (removeReplicaPlanner) name() string { return "remove replica" }
 
-func (removeReplica) validate(spec *storagepb.ProcedureSpec) error {
+func (removeReplicaPlanner) validate(spec *storagepb.ProcedureSpec) error {
 	return cmp.Or(requireNonZero("region_id", spec.RegionId), requireNonZero("replica_id", spec.ReplicaId))
 }
 
-func (removeReplica) firstStep() metasrvpb.ProcedureStep { return stepRemove }
+func (removeReplicaPlanner) firstStep() metasrvpb.ProcedureStep { return stepRemove }
 
-func (r removeReplica) plan(p planContext) Decision {
+func (r removeReplicaPlanner) plan(p planContext) Decision {
 	switch p.record.Step {
 	case stepRemove:
 		if p.isLeader(p.source()) {
@@ -61,15 +61,15 @@ func (r removeReplica) plan(p planContext) Decision {
 	case stepAwaitPromotion:
 		return p.awaitPromotion(p.advanceTo(stepRemove, nil))
 	}
-	return p.unknownStep()
+	return p.rollBackUnknownStep()
 }
 
 // handOver chooses the next region leader, and begins the handover.
-func (removeReplica) handOver(p planContext) Decision {
+func (removeReplicaPlanner) handOver(p planContext) Decision {
 	if p.whyCannotLead(p.target()) == "" {
 		return p.handOverTo(p.target())
 	}
-	next, unheard := p.successor()
+	next, unheard := p.pickNextLeader()
 	switch {
 	case unheard != nil:
 		return waitForHeartbeat(unheard)
@@ -81,8 +81,8 @@ func (removeReplica) handOver(p planContext) Decision {
 
 // onIneligibleTarget retries the leader transfer with another replica, or rolls back if none is
 // eligible.
-func (removeReplica) onIneligibleTarget(p planContext, reason string) Decision {
-	next, unheard := p.successor()
+func (removeReplicaPlanner) onIneligibleTarget(p planContext, reason string) Decision {
+	next, unheard := p.pickNextLeader()
 	switch {
 	case unheard != nil:
 		return waitForHeartbeat(unheard)
@@ -94,4 +94,4 @@ func (removeReplica) onIneligibleTarget(p planContext, reason string) Decision {
 	return d
 }
 
-func (removeReplica) undo(p planContext) Decision { return p.undo(nil) }
+func (removeReplicaPlanner) undo(p planContext) Decision { return p.undo(nil) }

@@ -9,21 +9,21 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// setReplicas changes the number of replicas of each region of a table.
-type setReplicas struct{ multiRegion }
+// setReplicasPlanner changes the number of replicas of each region of a table.
+type setReplicasPlanner struct{ multiRegionPlanner }
 
-func (setReplicas) name() string { return "set replicas" }
+func (setReplicasPlanner) name() string { return "set replicas" }
 
-func (setReplicas) validate(spec *storagepb.ProcedureSpec) error {
+func (setReplicasPlanner) validate(spec *storagepb.ProcedureSpec) error {
 	return cmp.Or(requireNonZero("table_id", spec.TableId), requireNonZero("replicas", uint64(spec.Replicas)))
 }
 
-func (setReplicas) onStart(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) (err error) {
+func (setReplicasPlanner) onStart(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) (err error) {
 	r.PreviousReplicas, err = e.SetReplicas(tx, metasrv.TableID(r.Spec.TableId), r.Spec.Replicas)
 	return err
 }
 
-func (setReplicas) onEnd(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) error {
+func (setReplicasPlanner) onEnd(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) error {
 	if r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_DONE {
 		return nil
 	}

@@ -115,9 +115,9 @@ type Decision struct {
 	Waiting string
 }
 
-// HandsOver reports whether r is waiting for the region leader to step down. If so, the caller must
-// stop renewing the leader's lease, and set View.LeaseOver once the lease has expired.
-func HandsOver(r *storagepb.ProcedureRecord, region *storagepb.RegionRecord) bool {
+// IsAwaitingDemotion reports whether r is waiting for the region leader to step down. If so, the
+// caller must stop renewing the leader's lease, and set View.LeaseOver once the lease has expired.
+func IsAwaitingDemotion(r *storagepb.ProcedureRecord, region *storagepb.RegionRecord) bool {
 	return region.GetDemoting() &&
 		(r.Step == stepAwaitDemotion || r.Step == stepUndo)
 }
@@ -127,7 +127,7 @@ func HandsOver(r *storagepb.ProcedureRecord, region *storagepb.RegionRecord) boo
 func Plan(r *storagepb.ProcedureRecord, v View) Decision {
 	p := planContext{record: r, view: v, region: v.Region}
 	if v.Region == nil {
-		return p.end(metasrvpb.ProcedureState_PROCEDURE_STATE_CANCELLED, "the table was dropped")
+		return p.finishWithState(metasrvpb.ProcedureState_PROCEDURE_STATE_CANCELLED, "the table was dropped")
 	}
 	kind := plannerOf(r.Spec.GetKind())
 	if r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK {
@@ -152,7 +152,7 @@ type planContext struct {
 	region *storagepb.RegionRecord
 }
 
-func (p planContext) unknownStep() Decision {
+func (p planContext) rollBackUnknownStep() Decision {
 	return p.rollBack("step %s is unknown to this version of metasrv", p.record.Step)
 }
 
@@ -182,11 +182,13 @@ func (p planContext) rollBack(format string, args ...any) Decision {
 	return d
 }
 
-func (p planContext) end(s metasrvpb.ProcedureState, reason string) Decision {
+func (p planContext) finishWithState(s metasrvpb.ProcedureState, reason string) Decision {
 	return Decision{Step: &storagepb.StepProcedure{Id: p.record.Id, Version: p.record.Version, State: s, Step: p.record.Step, Error: reason}}
 }
 
-func (p planContext) done() Decision { return p.end(metasrvpb.ProcedureState_PROCEDURE_STATE_DONE, "") }
+func (p planContext) finishSuccessfully() Decision {
+	return p.finishWithState(metasrvpb.ProcedureState_PROCEDURE_STATE_DONE, "")
+}
 
 func waitFor(format string, args ...any) Decision {
 	return Decision{Waiting: fmt.Sprintf(format, args...)}
@@ -255,15 +257,15 @@ func (p planContext) hasLeaderStopped() bool {
 	return report.Reported && report.Demoted && report.LeaderEpoch == p.region.LeaderEpoch
 }
 
-// Copies reports whether r is currently copying a replica to its target node.
-func Copies(r *storagepb.ProcedureRecord) bool {
+// IsCopyingReplica reports whether r is currently copying a replica to its target node.
+func IsCopyingReplica(r *storagepb.ProcedureRecord) bool {
 	return FirstStep(r.Spec.Kind) == stepAdd && (r.Step == stepAdd || r.Step == stepCatchUp)
 }
 
-// Refused returns the next action after a step was rejected with a possibly permanent error. The
-// procedure retries the step, and rolls back after maxAttempts. Rollback steps are retried
-// indefinitely.
-func Refused(r *storagepb.ProcedureRecord, v View, refusal error) Decision {
+// PlanAfterRejection returns the next action after a step was rejected with a possibly permanent
+// error. The procedure retries the step, and rolls back after maxAttempts. Rollback steps are
+// retried indefinitely.
+func PlanAfterRejection(r *storagepb.ProcedureRecord, v View, refusal error) Decision {
 	p := planContext{record: r, view: v, region: v.Region}
 	if r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_RUNNING && r.Attempts >= maxAttempts {
 		return p.rollBack("given up after %d attempts: %v", r.Attempts, refusal)

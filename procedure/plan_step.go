@@ -141,11 +141,11 @@ func (p planContext) removeSource() Decision {
 	source := p.source()
 	switch {
 	case source == nil:
-		return p.done()
+		return p.finishSuccessfully()
 	case p.mayBeLastCopy(source):
 		return p.waitForLeader()
 	}
-	d := p.done()
+	d := p.finishSuccessfully()
 	d.Step.Change = p.removeReplicaChange(source)
 	return d
 }
@@ -172,10 +172,10 @@ func (p planContext) handOverTo(target *storagepb.ReplicaRecord) Decision {
 	return d
 }
 
-// successor returns the best candidate for the next region leader, or nil. If found is nil, unheard
-// is an in-sync replica worth waiting for, if any: its node has not yet contacted the new metasrv
-// leader.
-func (p planContext) successor() (found, unheard *storagepb.ReplicaRecord) {
+// pickNextLeader returns the best candidate for the next region leader, or nil. If found is nil,
+// unheard is an in-sync replica worth waiting for, if any: its node has not yet contacted the new
+// metasrv leader.
+func (p planContext) pickNextLeader() (found, unheard *storagepb.ReplicaRecord) {
 	var eligible []*storagepb.ReplicaRecord
 	for _, r := range p.region.Replicas {
 		switch {
@@ -210,7 +210,7 @@ func (p planContext) undo(toRemove *storagepb.ReplicaRecord) Decision {
 	if p.record.Cancelled {
 		ended = metasrvpb.ProcedureState_PROCEDURE_STATE_CANCELLED
 	}
-	d := p.end(ended, "")
+	d := p.finishWithState(ended, "")
 	if toRemove != nil {
 		if p.mayBeLastCopy(toRemove) {
 			return p.waitForLeader()

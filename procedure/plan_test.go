@@ -323,16 +323,16 @@ func TestLimits(t *testing.T) {
 		t.Errorf("after 10 attempts: %s", describe(d))
 	}
 	r = record(migrate, running, atAdd)
-	if d := procedure.Refused(r, s.view(), metasrv.ErrNodeKeepsNoLease.With("no")); d.Step.State != running || d.Step.Step != atAdd || d.Step.Error != "no" {
+	if d := procedure.PlanAfterRejection(r, s.view(), metasrv.ErrNodeKeepsNoLease.With("no")); d.Step.State != running || d.Step.Step != atAdd || d.Step.Error != "no" {
 		t.Errorf("a refusal: %s", describe(d))
 	}
 	r.Attempts = 10
-	if d := procedure.Refused(r, s.view(), metasrv.ErrNodeKeepsNoLease.With("no")); d.Step.State != rollingBack {
+	if d := procedure.PlanAfterRejection(r, s.view(), metasrv.ErrNodeKeepsNoLease.With("no")); d.Step.State != rollingBack {
 		t.Errorf("the last refusal: %s", describe(d))
 	}
 	r = record(migrate, rollingBack, atUndo)
 	r.Attempts = 10
-	if d := procedure.Refused(r, s.view(), metasrv.ErrReplicaLost.With("no")); d.Step.State != rollingBack || d.Step.Step != atUndo {
+	if d := procedure.PlanAfterRejection(r, s.view(), metasrv.ErrReplicaLost.With("no")); d.Step.State != rollingBack || d.Step.Step != atUndo {
 		t.Errorf("a refusal while it rolls back: %s", describe(d))
 	}
 }

@@ -59,7 +59,7 @@ func (f *feedFollower) run(ctx context.Context, t *testing.T, n *Node) {
 			}
 			f.next = revisions[i].Number + 1
 			for j := range revisions[i].Changes {
-				_, after, ok, err := kv.Changed(&revisions[i].Changes[j], revisions[i].Number)
+				_, after, ok, err := kv.DecodeChange(&revisions[i].Changes[j], revisions[i].Number)
 				if !ok || err != nil {
 					t.Errorf("change of %s: %v", revisions[i].Changes[j].Key, err)
 					continue

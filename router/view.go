@@ -58,7 +58,7 @@ func Get(v state.View, id metasrv.TableID) (Record, error) {
 // Outline is like Get, but the table has only its id, name and state. It does not read the columns,
 // because a table may have hundreds of them.
 func Outline(v state.View, id metasrv.TableID) (Record, error) {
-	table, err := catalog.Stored(v, id)
+	table, err := catalog.GetStoredTable(v, id)
 	if err == nil && table.State != metasrvpb.TableState_TABLE_STATE_PUBLIC {
 		_, err = catalog.GetPublicTable(v, id) // returns the specific error
 	}

@@ -100,7 +100,7 @@ func Appliers() []state.Applier {
 		procedure.NewApplier(procedure.Effects{
 			ChangeRegions: router.Changer(heartbeat.Registration), SetReplicas: router.SetReplicas,
 			SetDrain: heartbeat.SetDrain, RemoveNode: heartbeat.Remove, NodeRemoved: router.ConfirmDropsOnNode,
-			BeginDecision: decision.Begin, EndDecision: decision.End,
+			BeginDecision: decision.MarkRunning, EndDecision: decision.RecordOutcome,
 		}),
 		config.NewApplier(), decision.NewApplier(), auth.NewApplier(), audit.NewApplier(),
 	}

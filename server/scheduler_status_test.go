@@ -36,7 +36,7 @@ func TestSchedulerNoticesAndMetrics(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := m.node.Propose(timeout(t), state.Proposal{
-		Kind: storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, Payload: set.SetBack(m.node.View(), balance, "it did not help"),
+		Kind: storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, Payload: set.DowngradeCommand(m.node.View(), balance, "it did not help"),
 	}); err != nil {
 		t.Fatal(err)
 	}

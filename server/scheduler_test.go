@@ -78,9 +78,9 @@ func (fakeLoop) Policies() []*metasrvpb.PolicyStatus {
 
 func (fakeLoop) Balance() *metasrvpb.LoadBalance { return &metasrvpb.LoadBalance{Spread: 0.5} }
 
-func (fakeLoop) Flapping() []metasrv.NodeID { return []metasrv.NodeID{3, 5} }
+func (fakeLoop) FlappingNodes() []metasrv.NodeID { return []metasrv.NodeID{3, 5} }
 
-func (fakeLoop) Stays(id metasrv.RegionID) []string {
+func (fakeLoop) WhyNotMoved(id metasrv.RegionID) []string {
 	return []string{"no change of " + id.String() + " is worth its price"}
 }
 

@@ -192,7 +192,7 @@ func (m fakeScheduler) ReportDecision(_ context.Context, r *metasrvpb.ReportDeci
 	if err != nil {
 		return nil, err
 	}
-	if _, err := capacity.Report(d, r, time.UnixMilli(fakeCreated)); err != nil {
+	if _, err := capacity.ApplyProgressReport(d, r, time.UnixMilli(fakeCreated)); err != nil {
 		return nil, statusOf(codes.InvalidArgument, metasrv.ErrInvalidArgument.With("%v", err))
 	}
 	return &metasrvpb.ReportDecisionResponse{Header: m.header(), Decision: d}, nil

@@ -85,13 +85,13 @@ func (a *app) recordScenario(ctx context.Context, c *client.Client, w io.Writer)
 				return err
 			}
 			history.Start, history.Step, history.Length = known.GetStartMs()/1000, int64(known.GetStepMs()/1000), int64(known.GetLengthMs()/1000)
-			history.Read, history.Write = known.GetRcusPerSecond(), nodes.Weigh(known.GetWcusPerSecond())
+			history.Read, history.Write = known.GetRcusPerSecond(), nodes.WritesToReadUnits(known.GetWcusPerSecond())
 			recorder.Add(history)
 			rules.Add(history.Table, r.TableName)
 		}
 		token = page.NextPageToken
 	}
-	return recorder.Finish(simulate.Recorded{Name: "recorded " + time.Now().UTC().Format(time.DateOnly), Nodes: nodes.Nodes(), Rules: rules.Rules()})
+	return recorder.Finish(simulate.RecordedCluster{Name: "recorded " + time.Now().UTC().Format(time.DateOnly), Nodes: nodes.Nodes(), Rules: rules.Rules()})
 }
 
 // recordNodes fetches the datanodes and their load history for a scenario.

@@ -25,7 +25,7 @@ func runScenario(s *simulate.Scenario, policy string) *simulate.Result {
 	case "balance":
 		return simulate.PlayProduction(s)
 	case "count":
-		return simulate.Play(s, simulate.Count)
+		return simulate.Play(s, simulate.BalanceByCount)
 	}
 	return simulate.Play(s, nil)
 }

@@ -64,7 +64,7 @@ func (l *Loop) startDecision(ctx context.Context, d *metasrvpb.Decision) error {
 // downgradePolicy switches policy from "auto" to "advise" mode, in which its decisions need an
 // operator's approval.
 func (l *Loop) downgradePolicy(ctx context.Context, m *roundState, policy metasrvpb.SchedulerPolicy, why string) error {
-	err := l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, m.SetBack(m.view, policy, why))
+	err := l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, m.DowngradeCommand(m.view, policy, why))
 	if err == nil {
 		l.Log.Warn("a policy of the scheduler only advises now", "policy", policyName(policy), "reason", why)
 	}

@@ -5,8 +5,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// admission is the result of checking planned changes against the policy modes and the limits.
-type admission struct {
+// admissionResult is the result of checking planned changes against the policy modes and the
+// limits.
+type admissionResult struct {
 	// accepted lists the decisions to persist. Decisions in state ADMITTED start immediately.
 	accepted []*metasrvpb.Decision
 	// heldReasons maps each region whose change was held back to the reason.
@@ -17,10 +18,10 @@ type admission struct {
 	startedCount int
 }
 
-// admit decides, from the policy modes and the limits, whether each proposal is started, only
-// advised, or held back. open maps regions to their unfinished decisions.
-func admit(wanted []proposal, l *admissionLimits, open map[metasrv.RegionID]*metasrvpb.Decision) admission {
-	a := admission{heldReasons: map[metasrv.RegionID]string{}}
+// admitProposals decides, from the policy modes and the limits, whether each proposal is started,
+// only advised, or held back. open maps regions to their unfinished decisions.
+func admitProposals(wanted []proposal, l *admissionLimits, open map[metasrv.RegionID]*metasrvpb.Decision) admissionResult {
+	a := admissionResult{heldReasons: map[metasrv.RegionID]string{}}
 	for _, p := range wanted {
 		d, region := p.decision, metasrv.RegionID(p.decision.RegionId)
 		mode := l.Mode(d.Policy)

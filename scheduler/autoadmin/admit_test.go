@@ -87,7 +87,7 @@ func TestAdmission(t *testing.T) {
 					Policies:      []*metasrvpb.PolicySetting{{Policy: balancePolicy, Mode: metasrvpb.PolicyMode_POLICY_MODE_AUTO}},
 					CopiesPerNode: 2, MoveRestMs: 4 * 3600 * 1000, LeaderRestMs: 3600 * 1000,
 				}},
-				now: now, procedureByRegion: map[metasrv.RegionID]uint64{}, lastChanges: lastChanges{},
+				now: now, procedureByRegion: map[metasrv.RegionID]uint64{}, lastChanges: changeTimesByRegion{},
 			}
 			l.budget = copies.New(l.SchedulerSettings, &copies.Bandwidth{}, now)
 			open := map[metasrv.RegionID]*metasrvpb.Decision{}
@@ -98,7 +98,7 @@ func TestAdmission(t *testing.T) {
 			if test.lead {
 				d.Kind = metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER
 			}
-			a := admit([]proposal{{decision: d, size: 100, source: 1}}, l, open)
+			a := admitProposals([]proposal{{decision: d, size: 100, source: 1}}, l, open)
 			if d.State != test.want || (len(a.accepted) == 1) != (test.want != none) {
 				t.Errorf("the decision is %s, want %s; %+v", d.State, test.want, a)
 			}

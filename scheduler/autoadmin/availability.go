@@ -16,8 +16,8 @@ const (
 	flapBackoff   = 2 * time.Minute
 )
 
-// availability tracks the outages and restarts of a datanode in this term.
-type availability struct {
+// nodeAvailability tracks the outages and restarts of a datanode in this term.
+type nodeAvailability struct {
 	// wasAvailable is true if the node has been available in this term. inOutage is true while it
 	// is unavailable.
 	wasAvailable, inOutage bool
@@ -26,8 +26,8 @@ type availability struct {
 	// consecutive rejoins.
 	rejoinedAt  time.Time
 	rejoinCount int
-	// spikedAt is when the node's utilisation last exceeded spikeLevel. overloadedAt is when its
-	// read and write load last did so, regardless of CPU usage.
+	// spikedAt is when the node's utilisation last exceeded spikeUtilisation. overloadedAt is when
+	// its read and write load last did so, regardless of CPU usage.
 	spikedAt, overloadedAt time.Time
 	// inferredSize is the node's size relative to a typical node, as estimated by
 	// inferCapacityFromSpeed. It is 0 unless the node was classified as a smaller machine.
@@ -36,9 +36,9 @@ type availability struct {
 
 // newAvailability starts tracking a node. A new metasrv leader has not seen earlier restarts, so in
 // its first round the node's registration time counts as the last rejoin.
-func newAvailability(record *storagepb.NodeRecord, firstRound bool, now time.Time) *availability {
-	p := &availability{incarnation: record.GetIncarnation()}
-	if at := record.GetRegisteredAtMs(); firstRound && at > 0 && !isFuture(at, now) {
+func newAvailability(record *storagepb.NodeRecord, firstRound bool, now time.Time) *nodeAvailability {
+	p := &nodeAvailability{incarnation: record.GetIncarnation()}
+	if at := record.GetRegisteredAtMs(); firstRound && at > 0 && !isFutureTimestamp(at, now) {
 		p.rejoinedAt = time.UnixMilli(at)
 	}
 	return p
@@ -46,8 +46,8 @@ func newAvailability(record *storagepb.NodeRecord, firstRound bool, now time.Tim
 
 // update records whether the node is available. Until warmedUp is true, a node that was never
 // available doesn't count as failed, because its first heartbeat may still arrive.
-func (p *availability) update(now time.Time, available, warmedUp bool, incarnation uint64) {
-	if isFuture(p.rejoinedAt.UnixMilli(), now) { // discard a timestamp from a skewed clock
+func (p *nodeAvailability) update(now time.Time, available, warmedUp bool, incarnation uint64) {
+	if isFutureTimestamp(p.rejoinedAt.UnixMilli(), now) { // discard a timestamp from a skewed clock
 		p.rejoinedAt, p.rejoinCount = time.Time{}, 0
 	}
 	if !available {
@@ -65,6 +65,6 @@ func (p *availability) update(now time.Time, available, warmedUp bool, incarnati
 
 // isFlapping reports whether the node is in backoff after repeated rejoins, and so must not receive
 // replicas or leaders.
-func (p *availability) isFlapping(now time.Time) bool {
+func (p *nodeAvailability) isFlapping(now time.Time) bool {
 	return p.rejoinCount >= flapThreshold && now.Sub(p.rejoinedAt) < flapBackoff<<min(p.rejoinCount-flapThreshold, 4)
 }

@@ -26,7 +26,7 @@ const (
 )
 
 // balancer holds the planning logic, independent of the clock and the replicated state. Loop uses
-// it for the live cluster, and Offline uses it for the simulator.
+// it for the live cluster, and SimulatedLoop uses it for the simulator.
 type balancer struct {
 	// window is the planning interval. termStart is when this member became the metasrv leader.
 	window    time.Duration
@@ -36,11 +36,11 @@ type balancer struct {
 
 	usage        *usage.Samples
 	speeds       *usage.Speeds
-	availability map[metasrv.NodeID]*availability
+	availability map[metasrv.NodeID]*nodeAvailability
 	planner      balance.Planner
 	// lastChanges records when each region last moved or changed its leader. It is kept in memory
 	// because old procedure records are evicted from the state.
-	lastChanges lastChanges
+	lastChanges changeTimesByRegion
 
 	// fingerprint is a hash that detects changes of the nodes and the settings. Placement is
 	// checked in every round until fastRecheckUntil, and after that at nextPlacementCheck.
@@ -58,8 +58,8 @@ type balancer struct {
 func newBalancer(window time.Duration, now time.Time) balancer {
 	return balancer{
 		window: window, termStart: now, usage: usage.NewSamples(window), speeds: usage.NewSpeeds(),
-		availability: map[metasrv.NodeID]*availability{}, planner: balance.Planner{Period: int64(window / time.Second)},
-		lastChanges: lastChanges{}, autoSince: map[metasrvpb.SchedulerPolicy]time.Time{},
+		availability: map[metasrv.NodeID]*nodeAvailability{}, planner: balance.Planner{Period: int64(window / time.Second)},
+		lastChanges: changeTimesByRegion{}, autoSince: map[metasrvpb.SchedulerPolicy]time.Time{},
 	}
 }
 
@@ -74,13 +74,13 @@ func (b *balancer) blockReasons(m *roundState, loadHistory history.Snapshot) (al
 	switch {
 	case m.haltReason != "":
 		return m.haltReason, ""
-	case m.Paused(m.now) != "":
-		return m.Paused(m.now), ""
+	case m.PauseReason(m.now) != "":
+		return m.PauseReason(m.now), ""
 	case m.now.Sub(b.termStart) < startupDelay:
 		return isNew + formatDuration(startupDelay), ""
 	case m.now.Sub(b.termStart) < b.warmUpTime():
 		return "", isNew + formatDuration(b.warmUpTime())
-	case !loadHistory.Observed(m.now.Add(-b.window)):
+	case !loadHistory.HasHistorySince(m.now.Add(-b.window)):
 		return "", fmt.Sprintf("the load of the regions isn't known for %s yet, which takes up to %s in a new cluster",
 			formatDuration(b.window), formatDuration(2*b.window))
 	}
@@ -92,13 +92,13 @@ type planScope int
 
 const (
 	scopeNone planScope = iota
-	// scopeCorrections covers full disks, violated constraints and uneven leader counts.
-	scopeCorrections
+	// scopePlacementFixes covers full disks, violated constraints and uneven leader counts.
+	scopePlacementFixes
 	scopeAll
 )
 
-// dueScope returns which kinds of changes should be planned in this round.
-func (b *balancer) dueScope(m *roundState, loadKnown bool) planScope {
+// duePlanScope returns which kinds of changes should be planned in this round.
+func (b *balancer) duePlanScope(m *roundState, loadKnown bool) planScope {
 	if shape := m.fingerprint(); shape != b.fingerprint {
 		b.fingerprint, b.fastRecheckUntil = shape, m.now.Add(fastRecheckPeriod)
 	}
@@ -106,14 +106,14 @@ func (b *balancer) dueScope(m *roundState, loadKnown bool) planScope {
 	case loadKnown && b.planner.Due(m.now.Unix(), m.nodes):
 		return scopeAll
 	case m.now.Before(b.fastRecheckUntil) || !m.now.Before(b.nextPlacementCheck):
-		return scopeCorrections
+		return scopePlacementFixes
 	}
 	return scopeNone
 }
 
-// decide plans the changes for c, which must include all regions, and filters them through the
+// planChanges plans the changes for c, which must include all regions, and filters them through the
 // policy modes and the limits.
-func (b *balancer) decide(m *roundState, what planScope, c *clusterModel, lim *admissionLimits, loadHistory history.Snapshot) (wanted []proposal, a admission) {
+func (b *balancer) planChanges(m *roundState, what planScope, c *clusterModel, lim *admissionLimits, loadHistory history.Snapshot) (wanted []proposal, a admissionResult) {
 	b.addPlanningInputs(m, c, lim)
 	b.raiseSpikeForecasts(m, c, loadHistory)
 	for id, s := range lim.backoffs {
@@ -132,7 +132,7 @@ func (b *balancer) decide(m *roundState, what planScope, c *clusterModel, lim *a
 	for _, d := range decisions {
 		wanted = append(wanted, c.toProposal(m, d))
 	}
-	a = admit(wanted, lim, m.open)
+	a = admitProposals(wanted, lim, m.open)
 	b.nextPlacementCheck = m.now.Add(b.window + b.window/10) // just after the next load plan is due
 	switch {
 	case what == scopeAll && a.hasDeferred:
@@ -152,12 +152,12 @@ func (b *balancer) decide(m *roundState, what planScope, c *clusterModel, lim *a
 // addPlanningInputs copies the settings, the cooldowns and the in-flight changes into c before
 // planning.
 func (b *balancer) addPlanningInputs(m *roundState, c *clusterModel, lim *admissionLimits) {
-	c.IgnoreViolations = !m.isEnabled(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES)
-	c.Splits = m.isEnabled(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_SPLIT)
-	c.IgnoreFullDisks = !m.isEnabled(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF)
+	c.IgnoreViolations = !m.isPolicyEnabled(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES)
+	c.Splits = m.isPolicyEnabled(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_SPLIT)
+	c.IgnoreFullDisks = !m.isPolicyEnabled(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF)
 	c.WriteWeight, c.LeadWeight, c.Limits = m.WriteWeight, leaderWriteOverhead, balanceLimits(m.Settings)
 	for id, last := range b.lastChanges {
-		if m.now.Sub(last.leaderChangedAt) > decision.MaxRest { // every cooldown has expired
+		if m.now.Sub(last.leaderChangedAt) > decision.MaxCooldown { // every cooldown has expired
 			delete(b.lastChanges, id)
 		} else if i := c.regionIndex(id); i >= 0 {
 			r := &c.Regions[i]
@@ -169,7 +169,7 @@ func (b *balancer) addPlanningInputs(m *roundState, c *clusterModel, lim *admiss
 			c.Pending = append(c.Pending, balance.Decision{Op: balance.Split, Region: i}) // so the advice isn't repeated
 		}
 	}
-	c.addPending(m)
+	c.addPendingChanges(m)
 }
 
 // unixSeconds returns t in Unix seconds, or 0 for the zero time.
@@ -179,5 +179,5 @@ func unixSeconds(t time.Time) int64 { return max(0, t.Unix()) }
 // package balance treats 0 as "use the default".
 func balanceLimits(s decision.Settings) balance.Limits {
 	seconds := func(d time.Duration) int64 { return int64(math.Ceil(d.Seconds())) }
-	return balance.Limits{Copies: int(s.CopiesPerNode), MoveRest: seconds(s.MoveRest()), LeadRest: seconds(s.LeaderRest())}
+	return balance.Limits{Copies: int(s.CopiesPerNode), MoveRest: seconds(s.MoveCooldown()), LeadRest: seconds(s.LeaderCooldown())}
 }

@@ -32,13 +32,13 @@ func BenchmarkPlanForAMillionRegions(b *testing.B) {
 	}
 	for id := uint64(1); id <= nodes; id++ {
 		m.nodes = append(m.nodes, balance.Node{ID: id, Live: true, Capacity: 1000, Utilisation: 0.5})
-		l.availability[metasrv.NodeID(id)] = &availability{}
+		l.availability[metasrv.NodeID(id)] = &nodeAvailability{}
 	}
 	m.Capacities = usage.Capacities{WriteWeight: 1}
 	b.ReportAllocs()
 	for b.Loop() {
 		l.planner = balance.Planner{}
-		if _, err := l.planAll(b.Context(), m, scopeAll, &roundStatus{}); err != nil {
+		if _, err := l.loadRegionsAndPlan(b.Context(), m, scopeAll, &roundStatus{}); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -41,13 +41,13 @@ func procedureChangeKind(spec *storagepb.ProcedureSpec) changeKind {
 // changeTimes records when a region last had a leader change, a replica move and a manual move.
 type changeTimes struct{ leaderChangedAt, movedAt, manuallyMovedAt time.Time }
 
-// lastChanges maps each region to the times of its most recent changes.
-type lastChanges map[metasrv.RegionID]changeTimes
+// changeTimesByRegion maps each region to the times of its most recent changes.
+type changeTimesByRegion map[metasrv.RegionID]changeTimes
 
 // add records that a change of the given kind finished for region at endedMs (Unix milliseconds).
-func (c lastChanges) add(now time.Time, region uint64, kind changeKind, endedMs int64) {
+func (c changeTimesByRegion) add(now time.Time, region uint64, kind changeKind, endedMs int64) {
 	id, at := metasrv.RegionID(region), time.UnixMilli(endedMs)
-	if isFuture(endedMs, now) {
+	if isFutureTimestamp(endedMs, now) {
 		return
 	}
 	last := c[id]
@@ -59,15 +59,17 @@ func (c lastChanges) add(now time.Time, region uint64, kind changeKind, endedMs 
 	c[id] = last
 }
 
-// isFuture reports whether unixMs is more than a minute after now. Cooldowns ignore such
+// isFutureTimestamp reports whether unixMs is more than a minute after now. Cooldowns ignore such
 // timestamps, which come from a skewed clock.
-func isFuture(unixMs int64, now time.Time) bool { return time.UnixMilli(unixMs).Sub(now) > time.Minute }
+func isFutureTimestamp(unixMs int64, now time.Time) bool {
+	return time.UnixMilli(unixMs).Sub(now) > time.Minute
+}
 
-// recordChanges records the completion times of all successful region procedures for cooldowns,
+// recordChangeTimes records the completion times of all successful region procedures for cooldowns,
 // including manual moves and repairs.
-func (l *Loop) recordChanges(m *roundState) error {
+func (l *Loop) recordChangeTimes(m *roundState) error {
 	for id, last := range l.lastChanges {
-		if isFuture(last.leaderChangedAt.UnixMilli(), m.now) {
+		if isFutureTimestamp(last.leaderChangedAt.UnixMilli(), m.now) {
 			delete(l.lastChanges, id)
 		}
 	}

@@ -24,7 +24,7 @@ const maxSpeedRatio = 1.3
 func (b *balancer) addNodes(m *roundState, statuses []heartbeat.NodeStatus) {
 	copies := map[metasrv.NodeID]int{}
 	for _, r := range m.procedures {
-		if procedure.Copies(r) {
+		if procedure.IsCopyingReplica(r) {
 			copies[metasrv.NodeID(r.Spec.NodeId)]++
 			copies[metasrv.NodeID(r.Spec.TargetNodeId)]++
 		}
@@ -38,13 +38,13 @@ func (b *balancer) addNodes(m *roundState, statuses []heartbeat.NodeStatus) {
 			continue
 		}
 		d := b.usage.Datanode(s)
-		if why := b.trackExclusion(m, s); why != "" {
+		if why := b.updateAvailability(m, s); why != "" {
 			m.exclusionReasons[s.ID], d.Absent = why, true
 		}
 		datanodes, reported, registered[s.ID] = append(datanodes, s), append(reported, d), true
 	}
 	b.nodesSeen = true
-	maps.DeleteFunc(b.availability, func(id metasrv.NodeID, _ *availability) bool { return !registered[id] })
+	maps.DeleteFunc(b.availability, func(id metasrv.NodeID, _ *nodeAvailability) bool { return !registered[id] })
 	b.speeds.Keep(func(id metasrv.NodeID) bool { return registered[id] })
 	m.Capacities = usage.CapacitiesOf(reported)
 	m.AtLeast(usage.MinCapacity, reported)
@@ -126,18 +126,18 @@ func (b *balancer) toBalanceNode(m *roundState, s heartbeat.NodeStatus, d usage.
 	// Record a spike only if the node's read and write rates account for it. Otherwise noise in the
 	// CPU usage would cause region moves.
 	explained := max(part(recent), b.speeds.Needs(s.ID, m.Load(recent.Reads, recent.Writes)))
-	if explained > spikeLevel && n.Recent > spikeLevel {
+	if explained > spikeUtilisation && n.Recent > spikeUtilisation {
 		p.spikedAt = m.now
 	}
-	if part(recent) > spikeLevel {
+	if part(recent) > spikeUtilisation {
 		p.overloadedAt = m.now
 	}
 	return n
 }
 
-// trackExclusion updates the availability of a node. It returns why the node is excluded from
+// updateAvailability updates the availability of a node. It returns why the node is excluded from
 // balancing, or "".
-func (b *balancer) trackExclusion(m *roundState, s heartbeat.NodeStatus) string {
+func (b *balancer) updateAvailability(m *roundState, s heartbeat.NodeStatus) string {
 	p := b.availability[s.ID]
 	if p == nil {
 		p = newAvailability(s.Record, !b.nodesSeen, m.now)

@@ -56,7 +56,7 @@ func (l *Loop) advanceDecisions(ctx context.Context, m *roundState) (changed boo
 	var lim *admissionLimits
 	oldest := func(a, b *metasrvpb.Decision) int { return cmp.Compare(a.DecisionId, b.DecisionId) }
 	for _, d := range slices.SortedFunc(maps.Values(m.open), oldest) {
-		if m.now.Sub(l.termStart) < l.warmUpTime() && !l.unstarted[d.DecisionId] {
+		if m.now.Sub(l.termStart) < l.warmUpTime() && !l.unstartedDecisions[d.DecisionId] {
 			continue
 		}
 		if why := expiryReason(d, m.now); why != "" {
@@ -66,7 +66,7 @@ func (l *Loop) advanceDecisions(ctx context.Context, m *roundState) (changed boo
 			changed = true
 			continue
 		}
-		if d.State != metasrvpb.DecisionState_DECISION_STATE_ADMITTED || d.Reviewer == "" && !l.unstarted[d.DecisionId] {
+		if d.State != metasrvpb.DecisionState_DECISION_STATE_ADMITTED || d.Reviewer == "" && !l.unstartedDecisions[d.DecisionId] {
 			continue
 		}
 		if lim == nil {
@@ -87,9 +87,9 @@ func (l *Loop) advanceDecisions(ctx context.Context, m *roundState) (changed boo
 			changed = true
 		}
 	}
-	for id := range l.unstarted {
+	for id := range l.unstartedDecisions {
 		if d, err := decision.Get(m.view, id); err != nil || d.State != metasrvpb.DecisionState_DECISION_STATE_ADMITTED {
-			delete(l.unstarted, id)
+			delete(l.unstartedDecisions, id)
 		}
 	}
 	return changed, nil
@@ -160,7 +160,7 @@ func (m *roundState) obsoleteReason(region *storagepb.RegionRecord, d *metasrvpb
 	if region == nil {
 		return "the region is gone"
 	}
-	if table, err := catalog.Stored(m.view, metasrv.RegionID(d.RegionId).Table()); err == nil && m.Excludes(table.Name) {
+	if table, err := catalog.GetStoredTable(m.view, metasrv.RegionID(d.RegionId).Table()); err == nil && m.Excludes(table.Name) {
 		return "its table is excluded from moves"
 	}
 	if d.Kind == metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER && observed.LeaderNode(region) != metasrv.NodeID(d.FromNodeId) {

@@ -130,7 +130,7 @@ func TestPlanAfterAnApproval(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if procedure.Copies(r) {
+				if procedure.IsCopyingReplica(r) {
 					copies++
 				}
 			}
@@ -178,7 +178,7 @@ func TestStaysAfterAFailure(t *testing.T) {
 			State: metasrvpb.DecisionState_DECISION_STATE_FAILED, FromNodeId: 1, ToNodeId: 2, DecidedAtMs: now, EndedAtMs: now,
 		}}})
 		w.pass(15 * time.Minute)
-		if why := w.loop.Stays(region); len(why) != 1 || !strings.Contains(why[0], "failed") {
+		if why := w.loop.WhyNotMoved(region); len(why) != 1 || !strings.Contains(why[0], "failed") {
 			t.Errorf("the region stays because of %q", why)
 		}
 	})

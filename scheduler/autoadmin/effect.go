@@ -11,32 +11,33 @@ import (
 )
 
 const (
-	// measureAfter is the delay between finishing a decision and measuring its effect. It exceeds
-	// load.Window, so that the averaged load excludes the cost of copying the replica.
-	measureAfter = load.Window*time.Second + time.Minute
-	// measureUntil is the maximum delay between finishing a decision and measuring its effect.
-	measureUntil = 2 * measureAfter
+	// minMeasureDelay is the delay between finishing a decision and measuring its effect. It
+	// exceeds load.Window, so that the averaged load excludes the cost of copying the replica.
+	minMeasureDelay = load.Window*time.Second + time.Minute
+	// maxMeasureDelay is the maximum delay between finishing a decision and measuring its effect.
+	maxMeasureDelay = 2 * minMeasureDelay
 	// The effect of a decision is evaluated only if it is large enough to measure. Its expected
 	// gain must reach both minMeasurableGain and noiseSigmas standard deviations of the load noise.
 	minMeasurableGain, noiseSigmas = 0.02, 3
 	// maxNoiseThreshold caps the noise threshold, below which the gain of a decision is too small
 	// to evaluate. Without the cap, a policy that makes the load noisy would escape evaluation.
 	maxNoiseThreshold = 0.3
-	// A policy is switched to "advise" mode if failureThreshold of its last evaluatedDecisions
+	// A policy is switched to "advise" mode if failureThreshold of its last policySampleSize
 	// decisions were ineffective.
-	evaluatedDecisions, failureThreshold = 8, 5
+	policySampleSize, failureThreshold = 8, 5
 	// minGainRatio is the fraction of its expected gain that a decision must achieve.
 	minGainRatio = 1.0 / 3
 )
 
-// effect is how much a decision reduces the difference in utilisation between its two nodes.
-type effect struct{ expected, actual float64 }
+// decisionEffect is how much a decision reduces the difference in utilisation between its two
+// nodes.
+type decisionEffect struct{ expected, actual float64 }
 
 // isIneffective reports whether the actual gain is far below the expected gain.
-func (e effect) isIneffective() bool { return e.actual < minGainRatio*e.expected }
+func (e decisionEffect) isIneffective() bool { return e.actual < minGainRatio*e.expected }
 
-// expectedChange returns the predicted change in node's utilisation from executing d.
-func expectedChange(d *metasrvpb.Decision, node uint64) float64 {
+// expectedUtilisationChange returns the predicted change in node's utilisation from executing d.
+func expectedUtilisationChange(d *metasrvpb.Decision, node uint64) float64 {
 	switch node {
 	case d.FromNodeId:
 		return d.GetExpected().GetFromUtilisation() - d.GetBefore().GetFromUtilisation()
@@ -49,20 +50,20 @@ func expectedChange(d *metasrvpb.Decision, node uint64) float64 {
 // effectOf returns the measured and the expected gain of d. The expected gain includes concurrent
 // decisions on the same nodes. ok is false if d was not measured, or if the expected gain is below
 // threshold.
-func effectOf(d *metasrvpb.Decision, all []*metasrvpb.Decision, threshold float64) (e effect, ok bool) {
+func effectOf(d *metasrvpb.Decision, all []*metasrvpb.Decision, threshold float64) (e decisionEffect, ok bool) {
 	if d.Measured == nil || d.Before == nil || d.Expected == nil {
 		return e, false
 	}
 	for _, other := range all {
 		if other.State == metasrvpb.DecisionState_DECISION_STATE_DONE && other.EndedAtMs >= d.DecidedAtMs &&
-			other.DecidedAtMs <= d.EndedAtMs+measureAfter.Milliseconds() {
-			e.expected += expectedChange(other, d.ToNodeId) - expectedChange(other, d.FromNodeId)
+			other.DecidedAtMs <= d.EndedAtMs+minMeasureDelay.Milliseconds() {
+			e.expected += expectedUtilisationChange(other, d.ToNodeId) - expectedUtilisationChange(other, d.FromNodeId)
 		}
 	}
 	gap := func(b *metasrvpb.LoadBalance) float64 { return b.FromUtilisation - b.ToUtilisation }
 	e.actual = gap(d.Before) - gap(d.Measured)
 	if e.expected < 0 { // the target node loses load, because followers serve the reads
-		e = effect{-e.expected, -e.actual}
+		e = decisionEffect{-e.expected, -e.actual}
 	}
 	return e, e.expected >= threshold
 }
@@ -87,10 +88,10 @@ func isUrgent(d *metasrvpb.Decision) bool { return !isLoadDriven(d) }
 // enough. The decisions must be sorted newest first. Decisions older than since are ignored.
 func downgradeReason(policy metasrvpb.SchedulerPolicy, all []*metasrvpb.Decision, since time.Time, threshold float64) string {
 	n, bad := 0, 0
-	var sum effect
+	var sum decisionEffect
 	last := int64(math.MaxInt64)
 	for _, d := range all {
-		if d.Policy != policy || d.DecidedAtMs < since.UnixMilli() || !isLoadDriven(d) || math.Abs(expectedChange(d, d.FromNodeId)) < minMeasurableGain/10 {
+		if d.Policy != policy || d.DecidedAtMs < since.UnixMilli() || !isLoadDriven(d) || math.Abs(expectedUtilisationChange(d, d.FromNodeId)) < minMeasurableGain/10 {
 			continue
 		}
 		if d.EndedAtMs > last {
@@ -101,11 +102,11 @@ func downgradeReason(policy metasrvpb.SchedulerPolicy, all []*metasrvpb.Decision
 			continue
 		}
 		sum.expected, sum.actual = sum.expected+e.expected, sum.actual+e.actual
-		last = d.DecidedAtMs - measureAfter.Milliseconds()
+		last = d.DecidedAtMs - minMeasureDelay.Milliseconds()
 		if e.isIneffective() {
 			bad++
 		}
-		if n++; n == evaluatedDecisions {
+		if n++; n == policySampleSize {
 			break
 		}
 	}

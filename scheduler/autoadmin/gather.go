@@ -60,8 +60,8 @@ func (t tableRange) regionIndex(id metasrv.RegionID) int {
 	return -1
 }
 
-// newCluster returns a cluster model with the given nodes and rules, and no regions yet.
-func newCluster(nodes []balance.Node, r placement.Rules) *clusterModel {
+// newClusterModel returns a cluster model with the given nodes and rules, and no regions yet.
+func newClusterModel(nodes []balance.Node, r placement.Rules) *clusterModel {
 	c := &clusterModel{nodeIndexByID: make(map[metasrv.NodeID]int, len(nodes)), rules: r}
 	c.Rules = r.All()
 	for i, n := range nodes {
@@ -78,7 +78,7 @@ func (c *clusterModel) addTable(id metasrv.TableID, index router.RegionIndex, ru
 	c.tables = append(c.tables, tableRange{id: id, first: first, index: index})
 	for i := range index.Len() {
 		r := balance.Region{Table: int(id), Fixed: true, History: &noHistory, Rules: rules}
-		if i < len(histories) && histories[i].Begun() {
+		if i < len(histories) && histories[i].HasObservations() {
 			r.History = histories[i]
 		}
 		c.Regions = append(c.Regions, r)
@@ -152,7 +152,7 @@ func (c *clusterModel) addRoute(view state.View, route router.StoredRoute, loadH
 	var apply []int
 	excluded := false
 	if len(c.rules) > 0 || len(c.settings.GetExcludedTables()) > 0 {
-		table, err := catalog.Stored(view, route.Table)
+		table, err := catalog.GetStoredTable(view, route.Table)
 		if err != nil {
 			return err
 		}
@@ -163,7 +163,7 @@ func (c *clusterModel) addRoute(view state.View, route router.StoredRoute, loadH
 		c.storageGenerations = append(c.storageGenerations, current.StorageGeneration)
 	}
 	regions, wanted := c.addTable(route.Table, route.Index(), apply, loadHistory), route.Wanted()
-	each := catalog.ThroughputIn(catalog.TableValue(view, route.Table)).ForEach(max(1, len(regions)))
+	each := catalog.ThroughputIn(catalog.TableValue(view, route.Table)).PerRegion(max(1, len(regions)))
 	return route.Layouts(func(l router.Layout) {
 		if cap(c.replicaArena)-len(c.replicaArena) < len(l.Nodes) {
 			c.replicaArena = make([]int, 0, max(len(l.Nodes), replicaChunkSize))
@@ -225,7 +225,7 @@ func (c *clusterModel) addReports(ctx context.Context, t *heartbeat.Tracker) err
 		}
 		netLeaderReads[table.id] += reads
 	}
-	c.markUnopened(reporting, opened)
+	c.markUnopenedReplicas(reporting, opened)
 	for _, table := range c.tables {
 		if netLeaderReads[table.id] >= 0 {
 			continue
@@ -238,10 +238,10 @@ func (c *clusterModel) addReports(ctx context.Context, t *heartbeat.Tracker) err
 	return nil
 }
 
-// markUnopened sets Region.Unopened for the replicas that are missing from their node's heartbeat.
-// opened[i] is a bitmask of the reported replicas of region i. Nodes for which reporting is false
-// are skipped.
-func (c *clusterModel) markUnopened(reporting []bool, opened []uint16) {
+// markUnopenedReplicas sets Region.Unopened for the replicas that are missing from their node's
+// heartbeat. opened[i] is a bitmask of the reported replicas of region i. Nodes for which reporting
+// is false are skipped.
+func (c *clusterModel) markUnopenedReplicas(reporting []bool, opened []uint16) {
 	for i := range c.Regions {
 		r := &c.Regions[i]
 		for k, n := range r.Replicas {

@@ -22,7 +22,7 @@ func TestRegionsThatStay(t *testing.T) {
 	replica := func(id, node, storage uint64) *storagepb.ReplicaRecord {
 		return &storagepb.ReplicaRecord{ReplicaId: id, NodeId: node, InSync: true, StorageGeneration: storage}
 	}
-	c := newCluster([]balance.Node{{ID: 1}, {ID: 2}}, nil)
+	c := newClusterModel([]balance.Node{{ID: 1}, {ID: 2}}, nil)
 	c.now = now
 	route := router.StoredRoute{Table: table, Value: state.Encode(&storagepb.RouteRecord{Replicas: 2, Regions: []*storagepb.RegionRecord{
 		region(0, replica(1, 1, 0), replica(2, 2, 0)),

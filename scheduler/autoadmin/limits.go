@@ -26,16 +26,16 @@ type admissionLimits struct {
 	// isUnopened reports whether a node has not opened its replica of a region. It may be nil.
 	isUnopened func(region metasrv.RegionID, node uint64) bool
 	// lastChanges records when each region was last changed, for cooldowns.
-	lastChanges lastChanges
+	lastChanges changeTimesByRegion
 	// backoffs contains the regions whose last decision failed or was rejected.
-	backoffs map[metasrv.RegionID]backoff
+	backoffs map[metasrv.RegionID]regionBackoff
 	// rejectedSplits lists the regions whose split recommendation an operator has recently
 	// rejected.
 	rejectedSplits []metasrv.RegionID
 }
 
-// backoff temporarily blocks changes to a region after a failed or rejected decision.
-type backoff struct {
+// regionBackoff temporarily blocks changes to a region after a failed or rejected decision.
+type regionBackoff struct {
 	until    time.Time
 	rejected bool
 	// urgentUntil is when the backoff expires for urgent changes, which fix full disks or placement
@@ -44,12 +44,12 @@ type backoff struct {
 }
 
 // isActive reports whether the backoff still blocks a change of the given urgency.
-func (s backoff) isActive(now time.Time, urgent bool) bool {
+func (s regionBackoff) isActive(now time.Time, urgent bool) bool {
 	return now.Before(s.urgentUntil) || !urgent && now.Before(s.until)
 }
 
 // reason describes the backoff for operators.
-func (s backoff) reason(region metasrv.RegionID) string {
+func (s regionBackoff) reason(region metasrv.RegionID) string {
 	if s.rejected {
 		return fmt.Sprintf("a person has rejected or cancelled the last change of region %s, and the next one may begin at %s", region, formatDate(s.until))
 	}
@@ -67,18 +67,18 @@ func (l *admissionLimits) waitReason(d *metasrvpb.Decision, urgent bool) string 
 	switch {
 	case l.haltReason != "":
 		return l.haltReason
-	case l.Paused(l.now) != "":
-		return l.Paused(l.now)
-	case l.OpensIn(l.now) > 0 && !urgent:
-		return fmt.Sprintf("the next time window for changes begins at %s", formatDate(l.now.Add(l.OpensIn(l.now))))
+	case l.PauseReason(l.now) != "":
+		return l.PauseReason(l.now)
+	case l.TimeUntilNextWindow(l.now) > 0 && !urgent:
+		return fmt.Sprintf("the next time window for changes begins at %s", formatDate(l.now.Add(l.TimeUntilNextWindow(l.now))))
 	case l.procedureByRegion[region] != 0:
 		return fmt.Sprintf("procedure %d is changing region %s", l.procedureByRegion[region], region)
 	case !moves && l.isUnopened != nil && l.isUnopened(region, d.ToNodeId):
 		return fmt.Sprintf("node %d has not opened its replica of region %s", d.ToNodeId, region)
-	case hasCooldown && moves && l.now.Sub(last.movedAt) < l.MoveRest():
-		return fmt.Sprintf("region %s rests until %s, because a replica has moved", region, formatTime(last.movedAt.Add(l.MoveRest())))
-	case hasCooldown && !moves && l.now.Sub(last.leaderChangedAt) < l.LeaderRest() && l.rejoinedAt[metasrv.NodeID(d.ToNodeId)].Unix() < last.leaderChangedAt.Unix():
-		return fmt.Sprintf("the leader of region %s rests until %s, because it has changed", region, formatTime(last.leaderChangedAt.Add(l.LeaderRest())))
+	case hasCooldown && moves && l.now.Sub(last.movedAt) < l.MoveCooldown():
+		return fmt.Sprintf("region %s rests until %s, because a replica has moved", region, formatTime(last.movedAt.Add(l.MoveCooldown())))
+	case hasCooldown && !moves && l.now.Sub(last.leaderChangedAt) < l.LeaderCooldown() && l.rejoinedAt[metasrv.NodeID(d.ToNodeId)].Unix() < last.leaderChangedAt.Unix():
+		return fmt.Sprintf("the leader of region %s rests until %s, because it has changed", region, formatTime(last.leaderChangedAt.Add(l.LeaderCooldown())))
 	case l.backoffs[region].isActive(l.now, urgent):
 		return l.backoffs[region].reason(region)
 	}
@@ -111,7 +111,7 @@ type decisionSeq = iter.Seq2[*metasrvpb.Decision, error]
 func (b *balancer) buildLimits(m *roundState, budget *copies.Budget, latest decisionSeq) (*admissionLimits, error) {
 	lim := &admissionLimits{
 		Settings: m.Settings, now: m.now, haltReason: m.haltReason, budget: budget, lastChanges: b.lastChanges,
-		rejoinedAt: map[metasrv.NodeID]time.Time{}, procedureByRegion: map[metasrv.RegionID]uint64{}, backoffs: map[metasrv.RegionID]backoff{},
+		rejoinedAt: map[metasrv.NodeID]time.Time{}, procedureByRegion: map[metasrv.RegionID]uint64{}, backoffs: map[metasrv.RegionID]regionBackoff{},
 	}
 	for id, p := range b.availability {
 		lim.rejoinedAt[id] = p.rejoinedAt
@@ -125,7 +125,7 @@ func (b *balancer) buildLimits(m *roundState, budget *copies.Budget, latest deci
 		delay time.Duration
 	}
 	failures, succeeded := map[uint64]failure{}, map[uint64]bool{}
-	oldest := m.now.Add(-max(m.MoveRest(), m.LeaderRest()) - approvalTTL).UnixMilli()
+	oldest := m.now.Add(-max(m.MoveCooldown(), m.LeaderCooldown()) - approvalTTL).UnixMilli()
 	for d, err := range latest {
 		if err != nil {
 			return nil, err
@@ -134,7 +134,7 @@ func (b *balancer) buildLimits(m *roundState, budget *copies.Budget, latest deci
 			break
 		}
 		switch {
-		case isFuture(d.EndedAtMs, m.now):
+		case isFutureTimestamp(d.EndedAtMs, m.now):
 		case d.Kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION:
 			if d.State == metasrvpb.DecisionState_DECISION_STATE_REJECTED && m.now.Sub(time.UnixMilli(d.EndedAtMs)) < rejectionBackoff {
 				lim.rejectedSplits = append(lim.rejectedSplits, metasrv.RegionID(d.RegionId))

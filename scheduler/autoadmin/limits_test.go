@@ -108,7 +108,7 @@ func TestRestAfterForgottenMove(t *testing.T) {
 	if why := loop.waits(t, 7, now.Add(time.Minute)); !strings.Contains(why, "has moved") {
 		t.Fatalf("after a move the region waits because %q", why)
 	}
-	for region := range uint64(procedure.KeptEnded) {
+	for region := range uint64(procedure.MaxRetainedRecords) {
 		moves(100 + region)
 	}
 	if why := loop.waits(t, 7, now.Add(2*time.Minute)); !strings.Contains(why, "has moved") {

@@ -117,7 +117,7 @@ func TestLiveLeadersOfWrittenRegionsSpread(t *testing.T) {
 		}
 		if counts[1].Leaders != 4 || counts[2].Leaders != 4 {
 			s.tell(12)
-			t.Errorf("the nodes have %+v. Why: %q", counts, s.loop.Stays(clustertest.RegionID(metasrv.FirstTableID, 0)))
+			t.Errorf("the nodes have %+v. Why: %q", counts, s.loop.WhyNotMoved(clustertest.RegionID(metasrv.FirstTableID, 0)))
 		}
 	})
 }
@@ -129,7 +129,7 @@ func TestLiveReliefWithinMinutes(t *testing.T) {
 		s.spread("t", 6, 6, 6, 6)
 		s.pass(38 * time.Minute)
 		s.writes = func(id metasrv.RegionID) float64 {
-			if clustertest.Position(id) < 6 {
+			if clustertest.RegionIndex(id) < 6 {
 				return 165
 			}
 			return 80

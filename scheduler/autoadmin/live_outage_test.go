@@ -177,14 +177,14 @@ func TestLiveFlappingDatanodeGetsNoLeaders(t *testing.T) {
 		if want := []int{4, 4, 0, 0, 0, 0}; !slices.Equal(led, want) {
 			t.Errorf("a minute after each restart, node 3 has led %v regions, want %v", led, want)
 		}
-		if got := s.loop.Flapping(); !slices.Equal(got, []metasrv.NodeID{3}) {
+		if got := s.loop.FlappingNodes(); !slices.Equal(got, []metasrv.NodeID{3}) {
 			t.Errorf("the nodes %v are flapping", got)
 		}
 		s.pass(14 * time.Minute)
 		s.wantLeaders("15 minutes after the sixth restart", 6, 6, 0)
 		s.pass(2 * time.Minute)
 		s.wantLeaders("17 minutes after the sixth restart", 4, 4, 4)
-		if got := s.loop.Flapping(); len(got) > 0 {
+		if got := s.loop.FlappingNodes(); len(got) > 0 {
 			t.Errorf("the nodes %v are still flapping", got)
 		}
 	})

@@ -210,7 +210,7 @@ func TestLiveDrainKeepsTheLimits(t *testing.T) {
 		s.pass(10 * time.Second)
 		copies := 0
 		for r := range procedure.Running(s.View()) {
-			if procedure.Copies(r) {
+			if procedure.IsCopyingReplica(r) {
 				copies++
 			}
 		}
@@ -224,7 +224,7 @@ func TestLiveDrainKeepsTheLimits(t *testing.T) {
 func (s *site) reserving(name string, node metasrv.NodeID, wcus string) {
 	current, _ := heartbeat.Registration(s.View(), node)
 	s.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, &storagepb.CreateTable{
-		Name: clustertest.Name(name), CreationToken: 1, CreationTimeoutMs: 60_000, Commit: true, Replicas: 1,
+		Name: clustertest.TableName(name), CreationToken: 1, CreationTimeoutMs: 60_000, Commit: true, Replicas: 1,
 		Schema:  &metasrvpb.TableSchema{Columns: []*metasrvpb.Column{{Name: "host"}}, Options: map[string]string{catalog.OptionWCUs: wcus}},
 		Regions: []*storagepb.PlannedRegion{{Replicas: []*storagepb.PlannedReplica{{NodeId: uint64(node), Incarnation: uint64(current.Incarnation)}}}},
 	})
@@ -280,7 +280,7 @@ func TestLiveOneWrongCounter(t *testing.T) {
 // Nothing moves while the scheduler is paused or the table is excluded. Afterwards replicas move.
 func TestLivePauseAndExclusion(t *testing.T) {
 	termtest.SkipUnderRace(t)
-	table := clustertest.Name("t")
+	table := clustertest.TableName("t")
 	for name, change := range map[string][2]*storagepb.ConfigureScheduler{
 		"pause": {
 			{Change: &storagepb.ConfigureScheduler_Pause{Pause: &metasrvpb.SchedulerPause{SinceMs: 1}}},

@@ -38,11 +38,11 @@ type Loop struct {
 	metrics *Metrics
 
 	balancer
-	// unstarted contains the ids of the decisions admitted in this term that still need a
+	// unstartedDecisions contains the ids of the decisions admitted in this term that still need a
 	// procedure.
-	unstarted map[uint64]bool
-	// watchedAt is when the busiest regions of hot nodes were last selected.
-	watchedAt time.Time
+	unstartedDecisions map[uint64]bool
+	// hotRegionsScannedAt is when the busiest regions of hot nodes were last selected.
+	hotRegionsScannedAt time.Time
 	// placementCheckNotBefore is the earliest time for the next check of disks, placement rules and
 	// leader counts. The delay is proportional to the duration of the last plan.
 	placementCheckNotBefore time.Time
@@ -57,7 +57,7 @@ type Loop struct {
 func New(t *control.Term, m *moves.Loop, h *history.Loop, metrics *Metrics) *Loop {
 	return &Loop{
 		MemoryShort: func() bool { return false },
-		Term:        t, moves: m, history: h, metrics: metrics, balancer: newBalancer(t.LoadWindow(), time.Now()), unstarted: map[uint64]bool{},
+		Term:        t, moves: m, history: h, metrics: metrics, balancer: newBalancer(t.LoadWindow(), time.Now()), unstartedDecisions: map[uint64]bool{},
 	}
 }
 
@@ -100,11 +100,11 @@ func (l *Loop) collectRoundState(now time.Time) (*roundState, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := l.recordChanges(m); err != nil {
+	if err := l.recordChangeTimes(m); err != nil {
 		return nil, err
 	}
 	for _, r := range m.procedures {
-		if !procedure.Copies(r) {
+		if !procedure.IsCopyingReplica(r) {
 			continue
 		}
 		region, err := m.cluster.Region(metasrv.RegionID(r.Spec.RegionId))
@@ -137,11 +137,11 @@ func (l *Loop) readState(now time.Time) (*roundState, error) {
 		}
 		m.procedures = append(m.procedures, r)
 	}
-	for d, err := range decision.Open(m.view) {
+	for d, err := range decision.OpenDecisions(m.view) {
 		if err != nil {
 			return nil, err
 		}
-		m.addOpen(d)
+		m.addOpenDecision(d)
 	}
 	return m, nil
 }

@@ -122,7 +122,7 @@ func (w *world) pass(d time.Duration) {
 		time.Sleep(time.Second)
 		w.Advance(time.Second)
 		for _, n := range w.nodes {
-			_, _ = n.TryBeat() // the metasrv leader may have just changed
+			_, _ = n.TrySendHeartbeat() // the metasrv leader may have just changed
 		}
 	}
 	synctest.Wait()
@@ -161,7 +161,7 @@ func TestBalance(t *testing.T) {
 		w := newWorld(t, 8)
 		defer func() { w.end() }()
 		w.pass(time.Minute)
-		if p := w.loop.Policies(); len(p) != 4 || len(p[0].HeldBack) != 1 || w.loop.Stays(clustertest.RegionID(metasrv.FirstTableID, 0)) == nil {
+		if p := w.loop.Policies(); len(p) != 4 || len(p[0].HeldBack) != 1 || w.loop.WhyNotMoved(clustertest.RegionID(metasrv.FirstTableID, 0)) == nil {
 			t.Errorf("a new metasrv leader doesn't say that it knows no load: %v", p)
 		}
 		w.pass(time.Hour)
@@ -181,7 +181,7 @@ func TestBalance(t *testing.T) {
 		if b := w.loop.Balance(); b == nil || b.Spread > 0.05 {
 			t.Errorf("the nodes are used unevenly: %v", b)
 		}
-		if why := w.loop.Stays(clustertest.RegionID(metasrv.FirstTableID, 0)); len(why) != 1 {
+		if why := w.loop.WhyNotMoved(clustertest.RegionID(metasrv.FirstTableID, 0)); len(why) != 1 {
 			t.Errorf("a region stays because of %q", why)
 		}
 	})

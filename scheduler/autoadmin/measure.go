@@ -28,7 +28,7 @@ func (l *Loop) evaluatePolicies(ctx context.Context, m *roundState) error {
 	return l.downgradePolicy(ctx, m, policy, why)
 }
 
-// measureEffects sets Measured on the decisions that finished at least measureAfter ago, and
+// measureEffects sets Measured on the decisions that finished at least minMeasureDelay ago, and
 // returns them. It also returns a policy to downgrade and the reason, which is "" if there is none.
 // A new metasrv leader measures nothing during its first load.Window.
 func (b *balancer) measureEffects(m *roundState, latest decisionSeq) (due []*metasrvpb.Decision, policy metasrvpb.SchedulerPolicy, why string, err error) {
@@ -57,7 +57,7 @@ func (b *balancer) measureEffects(m *roundState, latest decisionSeq) (due []*met
 		}
 		last = append(last, d)
 		since := m.now.Sub(time.UnixMilli(d.EndedAtMs))
-		if d.Measured != nil || since < measureAfter || since > measureUntil {
+		if d.Measured != nil || since < minMeasureDelay || since > maxMeasureDelay {
 			continue
 		}
 		if from, to := m.liveNodeIndex(d.FromNodeId), m.liveNodeIndex(d.ToNodeId); from >= 0 && to >= 0 {

@@ -31,7 +31,7 @@ func TestNewLeaderMeasuresTheMean(t *testing.T) {
 		if d == nil {
 			t.Fatalf("decisions: %v", w.decisions())
 		}
-		w.pass(time.Until(time.UnixMilli(d.EndedAtMs).Add(measureAfter - 10*time.Second)))
+		w.pass(time.Until(time.UnixMilli(d.EndedAtMs).Add(minMeasureDelay - 10*time.Second)))
 		w.lead()
 		w.pass(5 * time.Minute)
 		if d := ended(); d.Measured != nil {

@@ -7,11 +7,11 @@ import (
 	"github.com/metasrv/metasrv/scheduler/balance"
 )
 
-// noiseWindows is the approximate number of samples in the moving average of the noise.
-const noiseWindows = 24
+// noiseSampleCount is the approximate number of samples in the moving average of the noise.
+const noiseSampleCount = 24
 
 // noiseEstimator estimates how much the utilisation gap between two nodes varies by chance within
-// the duration measureAfter. A decision's effect is measurable only if it exceeds this noise.
+// the duration minMeasureDelay. A decision's effect is measurable only if it exceeds this noise.
 type noiseEstimator struct {
 	sampledAt time.Time
 	// utilisation maps each live node to its utilisation at sampledAt.
@@ -21,9 +21,9 @@ type noiseEstimator struct {
 	variance, count float64
 }
 
-// update samples the nodes' utilisation, at most once per measureAfter.
+// update samples the nodes' utilisation, at most once per minMeasureDelay.
 func (u *noiseEstimator) update(now time.Time, nodes []balance.Node) {
-	if now.Sub(u.sampledAt).Abs() < measureAfter {
+	if now.Sub(u.sampledAt).Abs() < minMeasureDelay {
 		return
 	}
 	used := make(map[uint64]float64, len(nodes))
@@ -39,7 +39,7 @@ func (u *noiseEstimator) update(now time.Time, nodes []balance.Node) {
 		}
 	}
 	if u.sampledAt, u.utilisation = now, used; n > 1 {
-		u.count = min(u.count+1, noiseWindows)
+		u.count = min(u.count+1, noiseSampleCount)
 		u.variance += (2*(squares-sum*sum/n)/(n-1) - u.variance) / u.count
 	}
 }

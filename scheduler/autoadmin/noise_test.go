@@ -18,7 +18,7 @@ func TestNoiseThreshold(t *testing.T) {
 		var u noiseEstimator
 		for i := range 10 {
 			high := float64(i % 2)
-			u.update(time.Unix(0, 0).Add(time.Duration(i)*measureAfter), []balance.Node{
+			u.update(time.Unix(0, 0).Add(time.Duration(i)*minMeasureDelay), []balance.Node{
 				{ID: 1, Live: true, Utilisation: 0.3 + high*test.first}, {ID: 2, Live: true, Utilisation: 0.5 + high*test.second},
 			})
 		}

@@ -29,11 +29,11 @@ func (l *Loop) planIfDue(ctx context.Context, m *roundState, status *roundStatus
 	if status.blockReason != "" {
 		return nil
 	}
-	what := l.dueScope(m, status.loadBlockReason == "")
-	if what == scopeNone || what == scopeCorrections && m.now.Before(l.placementCheckNotBefore) {
+	what := l.duePlanScope(m, status.loadBlockReason == "")
+	if what == scopeNone || what == scopePlacementFixes && m.now.Before(l.placementCheckNotBefore) {
 		return nil
 	}
-	a, err := l.planAll(ctx, m, what, status)
+	a, err := l.loadRegionsAndPlan(ctx, m, what, status)
 	l.placementCheckNotBefore = time.Now().Add(planPauseFactor * time.Since(m.now))
 	if errors.Is(err, errLowMemory) {
 		l.memoryBackoffUntil = m.now.Add(memoryBackoff)
@@ -56,14 +56,14 @@ func (l *Loop) planIfDue(ctx context.Context, m *roundState, status *roundStatus
 	var first error
 	for i, d := range recorded {
 		if d.DecisionId == 0 {
-			l.reportDropped(status.plan, a.accepted[i])
+			l.reportDroppedDecision(status.plan, a.accepted[i])
 			continue
 		}
 		if d.State == metasrvpb.DecisionState_DECISION_STATE_PROPOSED {
 			l.metrics.countDecision(d.Policy, outcomeProposed)
 			continue
 		}
-		l.unstarted[d.DecisionId] = true
+		l.unstartedDecisions[d.DecisionId] = true
 		if err := l.startDecision(ctx, d); !errors.Is(err, moves.ErrBudget) {
 			first = cmp.Or(first, err) // the next round tries again
 		}
@@ -71,8 +71,9 @@ func (l *Loop) planIfDue(ctx context.Context, m *roundState, status *roundStatus
 	return first
 }
 
-// reportDropped reports a decision that was not recorded, because too many decisions are open.
-func (l *Loop) reportDropped(p *planResult, d *metasrvpb.Decision) {
+// reportDroppedDecision reports a decision that was not recorded, because too many decisions are
+// open.
+func (l *Loop) reportDroppedDecision(p *planResult, d *metasrvpb.Decision) {
 	limit := decision.MaxOpen
 	if d.State == metasrvpb.DecisionState_DECISION_STATE_PROPOSED {
 		limit = decision.MaxProposed
@@ -85,24 +86,24 @@ func (l *Loop) reportDropped(p *planResult, d *metasrvpb.Decision) {
 	}
 }
 
-// planAll gathers the regions, plans, and adds the result to the status of the round.
-func (l *Loop) planAll(ctx context.Context, m *roundState, what planScope, status *roundStatus) (admission, error) {
+// loadRegionsAndPlan gathers the regions, plans, and adds the result to the status of the round.
+func (l *Loop) loadRegionsAndPlan(ctx context.Context, m *roundState, what planScope, status *roundStatus) (admissionResult, error) {
 	lim, err := l.currentLimits(m)
 	if err != nil {
-		return admission{}, err
+		return admissionResult{}, err
 	}
 	ctx, end := l.cancelOnLowMemory(ctx)
 	defer end()
 	loadHistory := l.history.Snapshot()
 	defer loadHistory.Release()
-	c := newCluster(m.nodes, m.Rules)
+	c := newClusterModel(m.nodes, m.Rules)
 	c.now, c.settings = m.now.Unix(), m.Settings
 	if err := c.loadRegions(ctx, m.view, l.Tracker, loadHistory); err != nil {
-		return admission{}, cmp.Or(context.Cause(ctx), err)
+		return admissionResult{}, cmp.Or(context.Cause(ctx), err)
 	}
-	wanted, a := l.decide(m, what, c, lim, loadHistory)
+	wanted, a := l.planChanges(m, what, c, lim, loadHistory)
 	for _, d := range a.accepted {
-		if table, err := catalog.Stored(m.view, metasrv.RegionID(d.RegionId).Table()); err == nil {
+		if table, err := catalog.GetStoredTable(m.view, metasrv.RegionID(d.RegionId).Table()); err == nil {
 			d.TableName = &metasrvpb.TableName{CatalogName: table.Name.Catalog, SchemaName: table.Name.Schema, TableName: table.Name.Table}
 		}
 	}
@@ -112,7 +113,7 @@ func (l *Loop) planAll(ctx context.Context, m *roundState, what planScope, statu
 	p := newPlanResult(m, wanted, a)
 	p.assessment = l.planner.Assessment()
 	for _, problem := range l.planner.Problems() {
-		policy := policyOf[problem.Policy]
+		policy := policyByName[problem.Policy]
 		p.heldByPolicy[policy] = appendUnique(p.heldByPolicy[policy], problem.Why)
 	}
 	if what == scopeAll {
@@ -137,11 +138,11 @@ type planResult struct {
 	rules      placement.Rules
 }
 
-func newPlanResult(m *roundState, wanted []proposal, a admission) *planResult {
+func newPlanResult(m *roundState, wanted []proposal, a admissionResult) *planResult {
 	p := &planResult{plannedAt: m.now, nodes: m.nodes, rules: m.Rules, proposedCount: map[metasrvpb.SchedulerPolicy]uint32{}, heldByPolicy: map[metasrvpb.SchedulerPolicy][]string{}, heldByRegion: a.heldReasons}
 	for _, w := range wanted {
 		p.proposedCount[w.decision.Policy]++
-		if why := a.heldReasons[metasrv.RegionID(w.decision.RegionId)]; why != "" && len(p.heldByPolicy[w.decision.Policy]) < maxReasons {
+		if why := a.heldReasons[metasrv.RegionID(w.decision.RegionId)]; why != "" && len(p.heldByPolicy[w.decision.Policy]) < maxReasonsPerPolicy {
 			p.heldByPolicy[w.decision.Policy] = appendUnique(p.heldByPolicy[w.decision.Policy], why)
 		}
 	}

@@ -19,10 +19,10 @@ type proposal struct {
 	urgent bool
 }
 
-// addPending adds running procedures and open decisions to c.Pending, so that the planner accounts
-// for them. Decisions that await approval may never run, so they are left out while a hot or full
-// node needs automatic relief.
-func (c *clusterModel) addPending(m *roundState) {
+// addPendingChanges adds running procedures and open decisions to c.Pending, so that the planner
+// accounts for them. Decisions that await approval may never run, so they are left out while a hot
+// or full node needs automatic relief.
+func (c *clusterModel) addPendingChanges(m *roundState) {
 	relief := m.hasAutoRelief() && slices.ContainsFunc(m.nodes, func(n balance.Node) bool { return n.Hot() || n.Full() })
 	busy := map[int]bool{}
 	add := func(op string, region uint64, from, to uint64) {
@@ -66,11 +66,11 @@ var opByProcedureKind = map[metasrvpb.ProcedureKind]string{
 func (c *clusterModel) toProposal(m *roundState, d balance.Decision) proposal {
 	id := c.regionID(d.Region)
 	p := &metasrvpb.Decision{
-		Policy: policyOf[d.Policy], Kind: decisionKindOf(d.Op), RegionId: uint64(id),
+		Policy: policyByName[d.Policy], Kind: decisionKindOf(d.Op), RegionId: uint64(id),
 		FromNodeId: c.Nodes[d.From].ID, ToNodeId: c.Nodes[d.To].ID, Reason: d.Why, DecidedAtMs: m.now.UnixMilli(),
 	}
 	nodes := slices.Clone(c.Nodes)
-	if from := &nodes[d.From]; d.Policy == balance.PolicyBalance && from.Hot() && m.hasAutoRelief() && m.isEnabled(p.Policy) {
+	if from := &nodes[d.From]; d.Policy == balance.PolicyBalance && from.Hot() && m.hasAutoRelief() && m.isPolicyEnabled(p.Policy) {
 		p.Policy, from.Utilisation = metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF, max(from.Utilisation, from.Recent)
 	}
 	p.Before = utilisationStats(nodes, d.From, d.To)
@@ -98,7 +98,7 @@ func decisionKindOf(op string) metasrvpb.DecisionKind {
 	return metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA
 }
 
-var policyOf = map[string]metasrvpb.SchedulerPolicy{
+var policyByName = map[string]metasrvpb.SchedulerPolicy{
 	balance.PolicyBalance: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE,
 	balance.PolicyRelief:  metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF,
 	balance.PolicyRules:   metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES,

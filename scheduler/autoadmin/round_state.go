@@ -42,8 +42,8 @@ func newRoundState(now time.Time, settings decision.Settings) *roundState {
 	}
 }
 
-// addOpen indexes the unfinished decision d by its region.
-func (m *roundState) addOpen(d *metasrvpb.Decision) {
+// addOpenDecision indexes the unfinished decision d by its region.
+func (m *roundState) addOpenDecision(d *metasrvpb.Decision) {
 	switch {
 	case isMoveOrTransfer(d):
 		m.open[metasrv.RegionID(d.RegionId)] = d
@@ -52,8 +52,8 @@ func (m *roundState) addOpen(d *metasrvpb.Decision) {
 	}
 }
 
-// isEnabled reports whether the mode of policy p is anything but off.
-func (m *roundState) isEnabled(p metasrvpb.SchedulerPolicy) bool {
+// isPolicyEnabled reports whether the mode of policy p is anything but off.
+func (m *roundState) isPolicyEnabled(p metasrvpb.SchedulerPolicy) bool {
 	return m.Mode(p) != metasrvpb.PolicyMode_POLICY_MODE_OFF
 }
 

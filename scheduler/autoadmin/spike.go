@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// spikeLevel is the recent utilisation above which a node has a load spike.
-	spikeLevel = 0.95
-	// spikeWindows is how many load windows (10-minute intervals) pass before the smoothed load
-	// history reflects most of a sudden increase.
-	spikeWindows = 6
-	// Per-minute loads are recorded for up to watchedRegions regions on each of the watchedNodes
-	// hottest nodes.
-	watchedNodes, watchedRegions = 10, 200
+	// spikeUtilisation is the recent utilisation above which a node has a load spike.
+	spikeUtilisation = 0.95
+	// spikeLookbackWindows is how many load windows (10-minute intervals) pass before the smoothed
+	// load history reflects most of a sudden increase.
+	spikeLookbackWindows = 6
+	// Per-minute loads are recorded for up to maxWatchedRegions regions on each of the
+	// maxWatchedNodes hottest nodes.
+	maxWatchedNodes, maxWatchedRegions = 10, 200
 )
 
 // raiseSpikeForecasts raises the forecasts of spiking regions to their recent sustained load. A
@@ -28,7 +28,7 @@ const (
 // A region qualifies if it recently moved or one of its nodes spiked, and its load has stayed high
 // since. Load within the region's usual peaks is ignored unless a node is overloaded.
 func (b *balancer) raiseSpikeForecasts(m *roundState, c *clusterModel, loadHistory history.Snapshot) {
-	earliest, spiked := m.now.Add(-spikeWindows*b.window).Unix(), make([]int64, len(c.Nodes))
+	earliest, spiked := m.now.Add(-spikeLookbackWindows*b.window).Unix(), make([]int64, len(c.Nodes))
 	overloaded := make([]bool, len(c.Nodes))
 	for i, n := range m.nodes {
 		p := b.availability[metasrv.NodeID(n.ID)]
@@ -43,12 +43,12 @@ func (b *balancer) raiseSpikeForecasts(m *roundState, c *clusterModel, loadHisto
 		for _, n := range r.Replicas {
 			last, urgent = max(last, spiked[n]), urgent || overloaded[n]
 		}
-		if last <= earliest || !r.History.Begun() {
+		if last <= earliest || !r.History.HasObservations() {
 			continue
 		}
-		if sustained, known := loadHistory.Sustained(c.regionID(i), time.Unix(last, 0).Add(-b.window/5), m.now); known && (urgent || r.History.Exceeds(sustained)) {
+		if sustained, known := loadHistory.SustainedLoad(c.regionID(i), time.Unix(last, 0).Add(-b.window/5), m.now); known && (urgent || r.History.IsNewPeak(sustained)) {
 			raised := *r.History
-			raised.Raise(sustained)
+			raised.RaiseCurrentLoad(sustained)
 			r.History = &raised
 		}
 	}
@@ -59,19 +59,19 @@ func (b *balancer) raiseSpikeForecasts(m *roundState, c *clusterModel, loadHisto
 // before a spike.
 func (l *Loop) watchHotNodes(m *roundState) {
 	hot := slices.DeleteFunc(slices.Clone(m.nodes), func(n balance.Node) bool { return !n.Hot() })
-	if len(hot) == 0 || m.now.Sub(l.watchedAt) < hotRegionScanPeriod {
+	if len(hot) == 0 || m.now.Sub(l.hotRegionsScannedAt) < hotRegionScanPeriod {
 		return
 	}
-	l.watchedAt = m.now
+	l.hotRegionsScannedAt = m.now
 	slices.SortFunc(hot, func(a, b balance.Node) int { return cmp.Compare(b.Recent, a.Recent) })
 	var regions []metasrv.RegionID
 	var reports []heartbeat.RegionReport
-	for _, n := range hot[:min(len(hot), watchedNodes)] {
+	for _, n := range hot[:min(len(hot), maxWatchedNodes)] {
 		reports = l.Tracker.AppendRegions(reports[:0], metasrv.NodeID(n.ID))
 		slices.SortFunc(reports, func(a, b heartbeat.RegionReport) int {
 			return cmp.Compare(m.Load(float32(b.RCUs), float32(b.WCUs)), m.Load(float32(a.RCUs), float32(a.WCUs)))
 		})
-		for _, r := range reports[:min(len(reports), watchedRegions)] {
+		for _, r := range reports[:min(len(reports), maxWatchedRegions)] {
 			regions = append(regions, r.Region)
 		}
 	}

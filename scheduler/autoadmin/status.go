@@ -15,8 +15,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
-// maxReasons limits how many reasons for held-back changes the status lists per policy.
-const maxReasons = 10
+// maxReasonsPerPolicy limits how many reasons for held-back changes the status lists per policy.
+const maxReasonsPerPolicy = 10
 
 const reasonNearlyIdle = "all datanodes are below 5 %, so nothing moves because of the load"
 
@@ -117,9 +117,10 @@ func (l *Loop) Balance() *metasrvpb.LoadBalance {
 	return nil
 }
 
-// Stays returns operator-readable reasons why the given region, whose table must be PUBLIC, is not
-// being moved. It omits the reasons that package explain derives from the state, such as cooldowns.
-func (l *Loop) Stays(id metasrv.RegionID) []string {
+// WhyNotMoved returns operator-readable reasons why the given region, whose table must be PUBLIC,
+// is not being moved. It omits the reasons that package explain derives from the state, such as
+// cooldowns.
+func (l *Loop) WhyNotMoved(id metasrv.RegionID) []string {
 	f := l.lastStatus.Load()
 	if f == nil {
 		return []string{"the metasrv leader is new, and has not looked at the load yet"}
@@ -139,7 +140,7 @@ func (l *Loop) Stays(id metasrv.RegionID) []string {
 	if f.plan == nil {
 		return why
 	}
-	gain, err := l.describeGain(l.View(), f, id, time.Now())
+	gain, err := l.describeBestMove(l.View(), f, id, time.Now())
 	switch {
 	case err != nil:
 		l.Log.Warn("the worth of moving a region is unknown", "region_id", uint64(id), "error", err)
@@ -149,12 +150,12 @@ func (l *Loop) Stays(id metasrv.RegionID) []string {
 	return why
 }
 
-// describeGain explains to operators how much the best move or leader transfer of the given region
-// would improve the balance.
-func (l *Loop) describeGain(view state.View, f *roundStatus, id metasrv.RegionID, now time.Time) (string, error) {
+// describeBestMove explains to operators how much the best move or leader transfer of the given
+// region would improve the balance.
+func (l *Loop) describeBestMove(view state.View, f *roundStatus, id metasrv.RegionID, now time.Time) (string, error) {
 	loadHistory := l.history.Snapshot()
 	defer loadHistory.Release()
-	c := newCluster(f.plan.nodes, f.plan.rules)
+	c := newClusterModel(f.plan.nodes, f.plan.rules)
 	for route, err := range router.StoredAfter(view, id.Table()-1) {
 		if err != nil {
 			return "", err
@@ -219,9 +220,9 @@ func appendUnique(list []string, text string) []string {
 	return append(list, text)
 }
 
-// Flapping returns the datanodes that are excluded from balancing because of repeated outages,
+// FlappingNodes returns the datanodes that are excluded from balancing because of repeated outages,
 // sorted by id.
-func (l *Loop) Flapping() (nodes []metasrv.NodeID) {
+func (l *Loop) FlappingNodes() (nodes []metasrv.NodeID) {
 	if f := l.lastStatus.Load(); f != nil {
 		for id, why := range f.exclusionReasons {
 			if why == reasonFlapping {

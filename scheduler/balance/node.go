@@ -27,7 +27,9 @@ func (c *Cluster) replicaLoad(r *Region, replica int, o *load.Outlook) loadVecto
 }
 
 // forecastMean returns the mean of the forecast part of v, which covers the next two hours.
-func forecastMean(v *loadVector) float32 { return mean(v[load.Points-load.Ahead : load.Points]) }
+func forecastMean(v *loadVector) float32 {
+	return mean(v[load.Points-load.ForecastPoints : load.Points])
+}
 
 // weightedLoad returns the load of a region, with its writes and reads multiplied by the given
 // factors.

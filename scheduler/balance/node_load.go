@@ -86,9 +86,9 @@ func (p *plan) initObjective() {
 	}
 	level := max(idleUtilisation, mean(p.evenUtilisation[:load.Points]))
 	for k := range p.evenUtilisation {
-		w := float32(historyWeight) / (load.Points - load.Ahead)
-		if k >= load.Points-load.Ahead {
-			w = (1 - historyWeight) / load.Ahead
+		w := float32(historyWeight) / (load.Points - load.ForecastPoints)
+		if k >= load.Points-load.ForecastPoints {
+			w = (1 - historyWeight) / load.ForecastPoints
 		}
 		even := max(idleUtilisation, p.evenUtilisation[k])
 		if k >= load.Points {

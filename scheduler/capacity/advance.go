@@ -14,7 +14,7 @@ import (
 // advanceOpenDecisions advances each open capacity decision by one step, and returns these
 // decisions.
 func (l *Loop) advanceOpenDecisions(ctx context.Context, view state.View, settings decision.Settings, now time.Time) ([]*metasrvpb.Decision, error) {
-	open, err := capacityDecisions(decision.Open(view))
+	open, err := capacityDecisions(decision.OpenDecisions(view))
 	if err != nil {
 		return nil, err
 	}
@@ -27,7 +27,7 @@ func (l *Loop) advanceOpenDecisions(ctx context.Context, view state.View, settin
 		if err := l.advanceDecision(ctx, view, settings, d, now); err != nil {
 			return nil, err
 		}
-		if d.State != admitted {
+		if d.State != stateAdmitted {
 			delete(l.retries, d.DecisionId)
 		}
 	}
@@ -40,27 +40,27 @@ func (l *Loop) advanceDecision(ctx context.Context, view state.View, settings de
 	begun, finished := executionProgress(view, l.lastSample.statuses, d)
 	switch {
 	case finished && l.platform == nil:
-		return l.finishDecision(ctx, d, done, "the datanodes have changed as advised", now)
-	case d.State == running && now.Sub(time.UnixMilli(d.StartedAtMs)) > executionTimeout:
-		return l.finishDecision(ctx, d, failed, "the platform has not reported that it was executed", now)
-	case !isWithdrawable(d), begun && (d.State == running || l.platform == nil):
+		return l.finishDecision(ctx, d, stateDone, "the datanodes have changed as advised", now)
+	case d.State == stateRunning && now.Sub(time.UnixMilli(d.StartedAtMs)) > executionTimeout:
+		return l.finishDecision(ctx, d, stateFailed, "the platform has not reported that it was executed", now)
+	case !isWithdrawable(d), begun && (d.State == stateRunning || l.platform == nil):
 		return nil
 	}
 	if why := l.withdrawReason(l.lastSample, settings, d, now); why != "" {
-		return l.finishDecision(ctx, d, expired, why, now)
+		return l.finishDecision(ctx, d, stateExpired, why, now)
 	}
 	switch {
-	case d.State == admitted:
-		return l.deliver(ctx, view, settings, d, now)
-	case d.State == proposed && l.autoAdmits(settings) && settings.Paused(now) == "" && !l.lastSample.adviceBlocked:
-		d.State = admitted
+	case d.State == stateAdmitted:
+		return l.deliverToPlatform(ctx, view, settings, d, now)
+	case d.State == stateProposed && l.isAutoApproved(settings) && settings.PauseReason(now) == "" && !l.lastSample.adviceBlocked:
+		d.State = stateAdmitted
 		return l.recordDecision(ctx, d)
 	}
 	return nil
 }
 
-// autoAdmits reports whether scaling advice is sent to the platform without operator approval.
-func (l *Loop) autoAdmits(settings decision.Settings) bool {
+// isAutoApproved reports whether scaling advice is sent to the platform without operator approval.
+func (l *Loop) isAutoApproved(settings decision.Settings) bool {
 	return settings.Mode(capacityPolicy) == modeAuto && l.platform != nil
 }
 
@@ -74,26 +74,26 @@ func executionProgress(view state.View, statuses []heartbeat.NodeStatus, d *meta
 	record, err := heartbeat.Node(view, metasrv.NodeID(d.FromNodeId))
 	gone := err != nil || record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED
 	if d.Kind == kindReplace {
-		return d.State == running && (gone || isLeaving(record)), false
+		return d.State == stateRunning && (gone || isLeaving(record)), false
 	}
 	return gone || isLeaving(record), gone
 }
 
 // withdrawReason returns why d must be withdrawn, or "". It doesn't check region placement; see
 // whyNotRemovable.
-func (l *Loop) withdrawReason(o observation, settings decision.Settings, d *metasrvpb.Decision, now time.Time) string {
+func (l *Loop) withdrawReason(o clusterObservation, settings decision.Settings, d *metasrvpb.Decision, now time.Time) string {
 	switch {
 	case settings.Mode(capacityPolicy) == modeOff:
 		return "the policy was turned off"
-	case settings.Mode(capacityPolicy) != modeAuto && d.State != proposed && d.Reviewer == "":
+	case settings.Mode(capacityPolicy) != modeAuto && d.State != stateProposed && d.Reviewer == "":
 		return "the policy only advises now, and nobody has approved the decision"
-	case d.State == running && settings.Paused(now) != "":
+	case d.State == stateRunning && settings.PauseReason(now) != "":
 		return "the scheduler was paused"
 	case d.Kind == kindAdd && settings.MaxDatanodes != 0 && sumNodes(o.Nodes).count >= int(settings.MaxDatanodes):
 		return "the maximum of datanodes is reached"
-	case d.Kind == kindRemove && d.State != proposed && o.Unheard && now.Sub(l.termStart) >= l.LoadWindow():
+	case d.Kind == kindRemove && d.State != stateProposed && o.Unheard && now.Sub(l.termStart) >= l.LoadWindow():
 		return "a datanode is silent"
-	case !l.isStillValid(o, d, TimesOf(settings), now):
+	case !l.isStillValid(o, d, TimingOf(settings), now):
 		return "the datanodes or the forecast have changed since"
 	}
 	return ""
@@ -101,25 +101,25 @@ func (l *Loop) withdrawReason(o observation, settings decision.Settings, d *meta
 
 // isStillValid reports whether d still applies. It returns true if there is too little data to
 // decide.
-func (l *Loop) isStillValid(o observation, d *metasrvpb.Decision, t Times, now time.Time) bool {
+func (l *Loop) isStillValid(o clusterObservation, d *metasrvpb.Decision, t Timing, now time.Time) bool {
 	node := metasrv.NodeID(d.FromNodeId)
 	switch {
 	case d.Cause == causeDeadNode: // ignore the outage duration, which resets on a leader change
-		return o.isSilent(node)
+		return o.isMissingHeartbeats(node)
 	case o.adviceBlocked, o.Unmeasured && d.Cause != causeDisks && d.Cause != causeNodeCount:
 		return true
 	case d.Kind == kindReplace && now.Sub(l.termStart) < replaceSlowAfter:
 		return true // this term is too short to confirm the fault
-	case d.Cause == causeNodeCount && l.maxReplicas.Load() == unknownReplicas:
+	case d.Cause == causeNodeCount && l.maxReplicas.Load() == unknownReplicationFactor:
 		return true
 	}
-	_, ok := reevaluate(now, o.Cluster, t, d.Kind, node)
+	_, ok := reevaluateAdvice(now, o.Cluster, t, d.Kind, node)
 	return ok
 }
 
-// isSilent reports whether datanode id has stopped sending heartbeats. It returns false for an
-// unregistered, draining or drained datanode.
-func (o observation) isSilent(id metasrv.NodeID) bool {
+// isMissingHeartbeats reports whether datanode id has stopped sending heartbeats. It returns false
+// for an unregistered, draining or drained datanode.
+func (o clusterObservation) isMissingHeartbeats(id metasrv.NodeID) bool {
 	for _, s := range o.statuses {
 		if s.ID == id {
 			return !isLive(s) && !isLeaving(s.Record)

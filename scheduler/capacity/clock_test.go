@@ -24,11 +24,11 @@ func TestClockWasAhead(t *testing.T) {
 	termtest.SkipUnderRace(t)
 	t.Run("rest", func(t *testing.T) {
 		withEvenCluster(t, modeAuto, 3, 2700, func(_ *testing.T, p *evenCluster) {
-			p.recordAhead(admitted, func(*metasrvpb.Decision, int64) {})
+			p.recordAhead(stateAdmitted, func(*metasrvpb.Decision, int64) {})
 			d := p.decisions()[0]
-			d.State, d.StartedAtMs, d.EndedAtMs = done, d.DecidedAtMs, d.DecidedAtMs
+			d.State, d.StartedAtMs, d.EndedAtMs = stateDone, d.DecidedAtMs, d.DecidedAtMs
 			p.MustPropose(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}})
-			p.advanceTime(decision.DefaultAddNodeRest - time.Minute)
+			p.advanceTime(decision.DefaultAddNodeCooldown - time.Minute)
 			p.wantSent()
 			p.advanceTime(firstPlan)
 			p.wantSent(kindAdd)
@@ -36,7 +36,7 @@ func TestClockWasAhead(t *testing.T) {
 	})
 	t.Run("Retry-After", func(t *testing.T) {
 		withEvenCluster(t, modeAuto, 3, 2700, func(_ *testing.T, p *evenCluster) {
-			p.recordAhead(admitted, func(d *metasrvpb.Decision, ms int64) { d.RetryAtMs = ms + time.Hour.Milliseconds() })
+			p.recordAhead(stateAdmitted, func(d *metasrvpb.Decision, ms int64) { d.RetryAtMs = ms + time.Hour.Milliseconds() })
 			p.advanceTime(59 * time.Minute)
 			p.wantSent()
 			p.advanceTime(2 * time.Minute)

@@ -30,15 +30,15 @@ func TestSafeAdviceCanBeWithdrawn(t *testing.T) {
 			withEvenCluster(t, modeAuto, 4, 400, func(t *testing.T, p *evenCluster) {
 				p.status = http.StatusAccepted
 				p.advanceTime(firstPlan)
-				p.wantLatest(running, "without node 1")
+				p.wantLatest(stateRunning, "without node 1")
 				change(p)
 				p.advanceTime(firstPlan)
 				all := p.decisions()
 				d := all[len(all)-1]
-				if d.State != expired || !strings.Contains(d.Note, says) {
+				if d.State != stateExpired || !strings.Contains(d.Note, says) {
 					t.Errorf("the decision is %v", d)
 				}
-				_, err := Report(d, &metasrvpb.ReportDecisionRequest{Outcome: accepted, Reporter: "platform"}, time.Now())
+				_, err := ApplyProgressReport(d, &metasrvpb.ReportDecisionRequest{Outcome: accepted, Reporter: "platform"}, time.Now())
 				if !errors.Is(err, metasrv.ErrDecisionEnded) {
 					t.Errorf("the platform accepts the advice: %v", err)
 				}
@@ -51,11 +51,11 @@ func TestSafeAdviceCanBeWithdrawn(t *testing.T) {
 func TestAcceptedAdviceStays(t *testing.T) {
 	withEvenCluster(t, modeAuto, 4, 400, func(_ *testing.T, p *evenCluster) {
 		p.advanceTime(firstPlan)
-		p.reported(p.wantLatest(running, "without node 1"), accepted)
+		p.reported(p.wantLatest(stateRunning, "without node 1"), accepted)
 		p.pause(0)
 		p.setMode(modeOff)
 		p.advanceTime(firstPlan)
-		p.wantLatest(running, "without node 1")
+		p.wantLatest(stateRunning, "without node 1")
 	})
 }
 
@@ -63,7 +63,7 @@ func TestAcceptedAdviceStays(t *testing.T) {
 func TestConfirm(t *testing.T) {
 	withEvenCluster(t, modeAuto, 4, 400, func(t *testing.T, p *evenCluster) {
 		p.advanceTime(firstPlan)
-		d := p.wantLatest(running, "without node 1")
+		d := p.wantLatest(stateRunning, "without node 1")
 		if withdrawn, err := p.loop.Confirm(t.Context(), d); withdrawn || err != nil {
 			t.Errorf("nothing has changed: withdrawn %t, %v", withdrawn, err)
 		}
@@ -71,6 +71,6 @@ func TestConfirm(t *testing.T) {
 		if withdrawn, err := p.loop.Confirm(t.Context(), d); !withdrawn || err != nil {
 			t.Errorf("a new table needs the datanode: withdrawn %t, %v", withdrawn, err)
 		}
-		p.wantLatest(expired, "it wants 4 replicas")
+		p.wantLatest(stateExpired, "it wants 4 replicas")
 	})
 }

@@ -14,7 +14,7 @@ const rejectedCooldown = 6 * time.Hour
 
 // isCooldownOver reports whether enough time has passed since the earlier decision to give advice
 // of this kind. Cooldowns keep the number of datanodes from flapping.
-func (t Times) isCooldownOver(now time.Time, kind metasrvpb.DecisionKind, earlier *metasrvpb.Decision) bool {
+func (t Timing) isCooldownOver(now time.Time, kind metasrvpb.DecisionKind, earlier *metasrvpb.Decision) bool {
 	cooldown := time.Duration(0)
 	switch earlier.State {
 	case metasrvpb.DecisionState_DECISION_STATE_DONE:
@@ -42,17 +42,17 @@ func (t Times) isCooldownOver(now time.Time, kind metasrvpb.DecisionKind, earlie
 
 // inCooldown reports whether the advice must wait for the cooldown of any earlier decision.
 // Replacing a dead datanode uses the cooldown for additions.
-func (t Times) inCooldown(now time.Time, a Advice, earlier []*metasrvpb.Decision) bool {
+func (t Timing) inCooldown(now time.Time, a Advice, earlier []*metasrvpb.Decision) bool {
 	return slices.ContainsFunc(earlier, func(d *metasrvpb.Decision) bool {
-		if a.Cause == causeDeadNode && d.State == done {
+		if a.Cause == causeDeadNode && d.State == stateDone {
 			return !t.isCooldownOver(now, kindAdd, d)
 		}
-		return (d.State == done || d.State == rejected || d.State == failed) && !t.isCooldownOver(now, a.Kind, d)
+		return (d.State == stateDone || d.State == stateRejected || d.State == stateFailed) && !t.isCooldownOver(now, a.Kind, d)
 	})
 }
 
-// dropReplaced removes from o.Dead the datanodes that the platform has already replaced.
-func (o *observation) dropReplaced(view state.View, now time.Time) error {
+// dropReplacedNodes removes from o.Dead the datanodes that the platform has already replaced.
+func (o *clusterObservation) dropReplacedNodes(view state.View, now time.Time) error {
 	if len(o.Dead) == 0 {
 		return nil
 	}
@@ -68,7 +68,7 @@ func wasReplaced(n DeadNode, earlier []*metasrvpb.Decision, now time.Time) bool 
 	// outage after a metasrv leader change, so look back at least this far.
 	const minLookback = 30 * 24 * time.Hour
 	return slices.ContainsFunc(earlier, func(d *metasrvpb.Decision) bool {
-		return d.Kind == kindReplace && d.State == done && d.FromNodeId == uint64(n.ID) &&
+		return d.Kind == kindReplace && d.State == stateDone && d.FromNodeId == uint64(n.ID) &&
 			now.Sub(time.UnixMilli(d.EndedAtMs)) < max(n.Silent, minLookback)
 	})
 }

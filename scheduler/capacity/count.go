@@ -29,7 +29,7 @@ func ordinalOf(record *storagepb.NodeRecord) int {
 func clusterSize(statuses []heartbeat.NodeStatus) int {
 	count, last := 0, 0
 	for _, s := range statuses {
-		if isManaged(s.Record) && s.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_DRAINED {
+		if isManagedDatanode(s.Record) && s.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_DRAINED {
 			count, last = count+1, max(last, ordinalOf(s.Record))
 		}
 	}
@@ -39,9 +39,9 @@ func clusterSize(statuses []heartbeat.NodeStatus) int {
 	return count
 }
 
-// Numbers holds the target datanode counts of the cluster. Datanodes in replication groups are not
-// counted.
-type Numbers struct {
+// TargetCounts holds the target datanode counts of the cluster. Datanodes in replication groups are
+// not counted.
+type TargetCounts struct {
 	// Wanted is the datanode count that an autoscaler should apply. It rises once an addition is
 	// approved or automatic, and falls only after a datanode is drained.
 	Wanted int
@@ -49,18 +49,18 @@ type Numbers struct {
 	Advised int
 }
 
-// Count computes the target datanode counts from statuses and the open decisions in view.
-func Count(view state.View, statuses []heartbeat.NodeStatus, now time.Time) (Numbers, error) {
+// TargetCountsOf computes the target datanode counts from statuses and the open decisions in view.
+func TargetCountsOf(view state.View, statuses []heartbeat.NodeStatus, now time.Time) (TargetCounts, error) {
 	settings, err := decision.SettingsOf(view)
 	if err != nil {
-		return Numbers{}, err
+		return TargetCounts{}, err
 	}
-	open, err := capacityDecisions(decision.Open(view))
+	open, err := capacityDecisions(decision.OpenDecisions(view))
 	if err != nil {
-		return Numbers{}, err
+		return TargetCounts{}, err
 	}
 	size := clusterSize(statuses)
-	n := Numbers{Wanted: size, Advised: size}
+	n := TargetCounts{Wanted: size, Advised: size}
 	for _, d := range open {
 		_, finished := executionProgress(view, statuses, d)
 		switch {
@@ -69,7 +69,7 @@ func Count(view state.View, statuses []heartbeat.NodeStatus, now time.Time) (Num
 			n.Advised--
 		case d.Kind == kindAdd:
 			n.Advised++
-			cleared := settings.Paused(now) == "" && (d.State != proposed || settings.Mode(capacityPolicy) == modeAuto)
+			cleared := settings.PauseReason(now) == "" && (d.State != stateProposed || settings.Mode(capacityPolicy) == modeAuto)
 			// An addition is finished once the cluster has more than d.Datanodes nodes. Skip
 			// decisions that lack this field: they never finish, so Wanted would grow with each new
 			// datanode.

@@ -19,7 +19,7 @@ func (p *evenCluster) wantCount(wanted, advised int) {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	if n, err := Count(p.View(), statuses, time.Now()); err != nil || n != (Numbers{wanted, advised}) {
+	if n, err := TargetCountsOf(p.View(), statuses, time.Now()); err != nil || n != (TargetCounts{wanted, advised}) {
 		p.t.Errorf("the numbers are %+v, %v; want %d and %d", n, err, wanted, advised)
 	}
 }
@@ -40,7 +40,7 @@ func TestWantedNumberRises(t *testing.T) {
 		p.advanceTime(time.Second)
 		p.wantCount(4, 4)
 		p.advanceTime(2 * time.Minute)
-		p.wantLatest(done, "changed as advised")
+		p.wantLatest(stateDone, "changed as advised")
 		p.wantCount(4, 4)
 	})
 }
@@ -53,7 +53,7 @@ func TestWantedNumberFalls(t *testing.T) {
 		}
 		p.takeOver(false)
 		p.advanceTime(firstPlan)
-		p.wantLatest(proposed, "without node 4")
+		p.wantLatest(stateProposed, "without node 4")
 		p.wantCount(4, 3)
 		p.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, &storagepb.CreateProcedure{
 			Spec: &storagepb.ProcedureSpec{Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, NodeId: 4},
@@ -63,7 +63,7 @@ func TestWantedNumberFalls(t *testing.T) {
 		defer termtest.Run(p.term, moves.New(p.term).Run)()
 		p.advanceTime(2 * time.Minute)
 		p.wantCount(3, 3)
-		p.wantLatest(done, "changed as advised")
+		p.wantLatest(stateDone, "changed as advised")
 	})
 }
 

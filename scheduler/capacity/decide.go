@@ -23,29 +23,29 @@ const (
 )
 
 const (
-	// addThreshold is the mean utilisation above which a datanode is added.
-	addThreshold = 0.75
-	// removeThreshold is the upper bound for the mean utilisation of the remaining datanodes after
+	// scaleOutThreshold is the mean utilisation above which a datanode is added.
+	scaleOutThreshold = 0.75
+	// scaleInThreshold is the upper bound for the mean utilisation of the remaining datanodes after
 	// a removal.
-	removeThreshold = 0.50
+	scaleInThreshold = 0.50
 	// hysteresis relaxes the thresholds when pending advice is rechecked, so that small
 	// fluctuations don't withdraw it.
 	hysteresis = 0.05
-	// removePeakThreshold is the upper bound for the remaining datanodes' mean utilisation under
+	// scaleInPeakThreshold is the upper bound for the remaining datanodes' mean utilisation under
 	// peak load after a removal.
-	removePeakThreshold = 0.90
+	scaleInPeakThreshold = 0.90
 	// defaultMinDatanodes is the minimum number of datanodes unless one is configured.
 	defaultMinDatanodes = 3
-	// removeDiskThreshold is the upper bound for the disk usage of the remaining datanodes after a
+	// scaleInDiskThreshold is the upper bound for the disk usage of the remaining datanodes after a
 	// removal.
-	removeDiskThreshold = 0.70
-	// addDiskThreshold is the mean disk usage above which a datanode is added.
-	addDiskThreshold = 0.80
+	scaleInDiskThreshold = 0.70
+	// scaleOutDiskThreshold is the mean disk usage above which a datanode is added.
+	scaleOutDiskThreshold = 0.80
 	// replaceDeadAfter is how long a datanode must send no heartbeats before it is replaced.
 	replaceDeadAfter = time.Hour
-	// A datanode is replaced if its speed stays below slowSpeed for replaceSlowAfter.
-	slowSpeed        = 0.5
-	replaceSlowAfter = 6 * time.Hour
+	// A datanode is replaced if its speed stays below slowSpeedThreshold for replaceSlowAfter.
+	slowSpeedThreshold = 0.5
+	replaceSlowAfter   = 6 * time.Hour
 	// replaceFailingAfter is how long a datanode must keep failing to execute instructions before
 	// it is replaced.
 	replaceFailingAfter = time.Hour
@@ -63,7 +63,7 @@ type Node struct {
 	// Load is the current load. Ahead[i] is the load forecast for i+1 hours from now.
 	Load  float64
 	Ahead []float64
-	// Past is the load history: the mean load per hour, or per minute if Times.Past is an hour or
+	// Past is the load history: the mean load per hour, or per minute if Timing.Past is an hour or
 	// less. The keys count hours or minutes since the Unix epoch.
 	Past map[int64]float64
 	// Peaks holds the peak load of each interval in Past. Latest is the load in the last heartbeat.
@@ -74,7 +74,7 @@ type Node struct {
 	// DiskBytes and DiskUsed are the total and the used disk space in bytes, or 0 if unknown.
 	DiskBytes, DiskUsed uint64
 	// Speed is the load served per unit of CPU, relative to the other datanodes, or 0 if unknown.
-	// SlowFor is how long Speed has been below slowSpeed.
+	// SlowFor is how long Speed has been below slowSpeedThreshold.
 	Speed   float64
 	SlowFor time.Duration
 	// Failing describes the datanode's last failed instruction. FailingFor is how long its
@@ -133,14 +133,14 @@ type Advice struct {
 
 // Decide returns scaling advice for c, most urgent first and at most one of each kind. It ignores
 // region placement, so the caller must check that a removal leaves room for all replicas.
-func Decide(now time.Time, c Cluster, t Times) []Advice {
-	return decide(now, c, t, 0, 0)
+func Decide(now time.Time, c Cluster, t Timing) []Advice {
+	return decideWithSlack(now, c, t, 0, 0)
 }
 
-// reevaluate recomputes earlier advice. ok is false if the advice is obsolete. The thresholds are
-// wider than in Decide, so that advice doesn't flap.
-func reevaluate(now time.Time, c Cluster, t Times, kind metasrvpb.DecisionKind, node metasrv.NodeID) (a Advice, ok bool) {
-	all := decide(now, c, t, hysteresis, node)
+// reevaluateAdvice recomputes earlier advice. ok is false if the advice is obsolete. The thresholds
+// are wider than in Decide, so that advice doesn't flap.
+func reevaluateAdvice(now time.Time, c Cluster, t Timing, kind metasrvpb.DecisionKind, node metasrv.NodeID) (a Advice, ok bool) {
+	all := decideWithSlack(now, c, t, hysteresis, node)
 	i := slices.IndexFunc(all, func(a Advice) bool { return a.Kind == kind })
 	if i < 0 {
 		return Advice{}, false
@@ -148,9 +148,9 @@ func reevaluate(now time.Time, c Cluster, t Times, kind metasrvpb.DecisionKind, 
 	return all[i], true
 }
 
-// decide is like Decide, with the thresholds relaxed by slack. If onlyNode isn't 0, no other
-// datanode is considered for removal or replacement.
-func decide(now time.Time, c Cluster, t Times, slack float64, onlyNode metasrv.NodeID) (all []Advice) {
+// decideWithSlack is like Decide, with the thresholds relaxed by slack. If onlyNode isn't 0, no
+// other datanode is considered for removal or replacement.
+func decideWithSlack(now time.Time, c Cluster, t Timing, slack float64, onlyNode metasrv.NodeID) (all []Advice) {
 	s := sumNodes(c.Nodes)
 	if s.count == 0 {
 		return nil

@@ -7,11 +7,11 @@ import (
 )
 
 // adviseAdd returns advice to add a datanode, or false if none is needed. It ignores c.Max.
-func (c Cluster) adviseAdd(now time.Time, t clusterTotals, times Times, slack float64) (Advice, bool) {
-	if a, ok := c.adviseAddForLoad(now, t, times.Ahead, addThreshold-slack); ok {
+func (c Cluster) adviseAdd(now time.Time, t clusterTotals, times Timing, slack float64) (Advice, bool) {
+	if a, ok := c.adviseAddForLoad(now, t, times.Ahead, scaleOutThreshold-slack); ok {
 		return a, true
 	}
-	if used := c.diskUsage(); used > addDiskThreshold-slack {
+	if used := c.diskUsage(); used > scaleOutDiskThreshold-slack {
 		return Advice{
 			Kind: kindAdd, Cause: causeDisks, Needed: now, Before: used, After: t.utilisationAfterAdd(used),
 			Why: fmt.Sprintf("the disks of %d datanodes are filled to %.0f %% on average", t.count, 100*used),
@@ -36,7 +36,7 @@ func (c Cluster) adviseAddForLoad(now time.Time, t clusterTotals, horizon time.D
 	if c.Unmeasured || c.Rough {
 		return Advice{}, false
 	}
-	peak, forecast := t.utilisation(t.peak(horizon)), t.forecast()
+	peak, forecast := t.utilisation(t.peakLoadWithin(horizon)), t.forecast()
 	at := slices.IndexFunc(forecast, func(u float64) bool { return u > limit })
 	if peak <= limit || at < 0 {
 		return Advice{}, false

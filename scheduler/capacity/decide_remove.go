@@ -10,7 +10,7 @@ import (
 )
 
 // adviseRemove returns advice to remove a datanode if the remaining datanodes can serve the load.
-func (c Cluster) adviseRemove(t clusterTotals, times Times, slack float64, onlyNode metasrv.NodeID) (Advice, bool) {
+func (c Cluster) adviseRemove(t clusterTotals, times Timing, slack float64, onlyNode metasrv.NodeID) (Advice, bool) {
 	if c.Unheard || c.Changed || c.Unmeasured || t.count <= cmp.Or(c.Min, defaultMinDatanodes) || len(t.history) < times.minSamples() || len(t.hourlyForecast) < 24 {
 		return Advice{}, false
 	}
@@ -23,17 +23,17 @@ func (c Cluster) adviseRemove(t clusterTotals, times Times, slack float64, onlyN
 	})
 	// Look at least times.Ahead into the future, to avoid removing a datanode that would soon have
 	// to be added again.
-	load := max(maxLoad(t.history), t.peak(max(times.Past, times.Ahead)))
+	load := max(maxLoad(t.history), t.peakLoadWithin(max(times.Past, times.Ahead)))
 	left := t.capacity - n.Capacity
 	a := Advice{Kind: kindRemove, Cause: causeLoad, Node: n.ID, Before: load / t.capacity, After: load / left}
 	a.Why = fmt.Sprintf("without node %d, the mean utilisation of the other %d datanodes stays at %.0f %% at most, according to the last %s and the forecast",
 		n.ID, t.count-1, 100*a.After, formatDuration(time.Duration(len(t.history))*times.resolution()))
-	limit := removeThreshold
+	limit := scaleInThreshold
 	if c.Max != 0 && t.count > c.Max {
-		limit, a.Cause = addThreshold-slack, causeNodeCount
+		limit, a.Cause = scaleOutThreshold-slack, causeNodeCount
 		a.Why = fmt.Sprintf("there are %d datanodes, and the maximum is %d; %s", t.count, c.Max, a.Why)
 	}
-	return a, a.After < limit+slack && max(maxLoad(t.peaks), t.latest)/left < removePeakThreshold+slack && c.hasDiskSpaceWithout(n)
+	return a, a.After < limit+slack && max(maxLoad(t.peaks), t.latest)/left < scaleInPeakThreshold+slack && c.hasDiskSpaceWithout(n)
 }
 
 // removalCandidates returns the candidates for removal. With StatefulSet ordinals, only the highest
@@ -49,7 +49,7 @@ func (c Cluster) removalCandidates() []Node {
 	return slices.DeleteFunc(staying, func(n Node) bool { return n.Ordinal != last || last == 0 && zones[n.Zone] != largest })
 }
 
-// hasDiskSpaceWithout reports whether disk usage stays below removeDiskThreshold if the given
+// hasDiskSpaceWithout reports whether disk usage stays below scaleInDiskThreshold if the given
 // datanode is removed.
 func (c Cluster) hasDiskSpaceWithout(without Node) bool {
 	used, size := uint64(0), uint64(0)
@@ -63,5 +63,5 @@ func (c Cluster) hasDiskSpaceWithout(without Node) bool {
 		}
 		size += n.DiskBytes
 	}
-	return float64(used) < removeDiskThreshold*float64(size)
+	return float64(used) < scaleInDiskThreshold*float64(size)
 }

@@ -15,7 +15,7 @@ import (
 var noon = time.Date(2026, 3, 2, 12, 0, 0, 0, time.UTC)
 
 // defaultTimes has the default times.
-var defaultTimes = TimesOf(decision.WithDefaults(&storagepb.SchedulerRecord{Settings: &metasrvpb.SchedulerSettings{}}))
+var defaultTimes = TimingOf(decision.WithDefaults(&storagepb.SchedulerRecord{Settings: &metasrvpb.SchedulerSettings{}}))
 
 // nodes returns datanodes that can each serve 1000 units/s. They share the loads evenly.
 func nodes(count int, earlier, current float64, ahead ...float64) []Node {
@@ -138,10 +138,10 @@ func TestReevaluate(t *testing.T) {
 		add, remove bool
 	}{{3100, true, false}, {2900, true, false}, {2700, false, false}, {1700, false, false}, {1600, false, true}, {1400, false, true}} {
 		c := Cluster{Nodes: nodes(4, test.load, test.load, test.load)}
-		if _, got := reevaluate(noon, c, defaultTimes, kindAdd, 0); got != test.add {
+		if _, got := reevaluateAdvice(noon, c, defaultTimes, kindAdd, 0); got != test.add {
 			t.Errorf("load %.0f: to add a datanode holds: %v", test.load, got)
 		}
-		if _, got := reevaluate(noon, c, defaultTimes, kindRemove, 4); got != test.remove {
+		if _, got := reevaluateAdvice(noon, c, defaultTimes, kindRemove, 4); got != test.remove {
 			t.Errorf("load %.0f: to remove a datanode holds: %v", test.load, got)
 		}
 	}
@@ -163,7 +163,7 @@ func TestReevaluateForItsDatanode(t *testing.T) {
 		{kindReplace, 1, true}, {kindReplace, 2, true}, {kindReplace, 3, false}, {kindReplace, 9, false},
 		{kindRemove, 1, true}, {kindRemove, 3, true}, {kindRemove, 4, false}, {kindRemove, 5, false}, {kindRemove, 9, false},
 	} {
-		if _, got := reevaluate(noon, c, defaultTimes, test.kind, test.node); got != test.want {
+		if _, got := reevaluateAdvice(noon, c, defaultTimes, test.kind, test.node); got != test.want {
 			t.Errorf("%s of node %d holds: %v", test.kind, test.node, got)
 		}
 	}
@@ -176,11 +176,11 @@ func TestCompatibleWithOpen(t *testing.T) {
 		state      metasrvpb.DecisionState
 		want       bool
 	}{
-		{kindReplace, kindRemove, proposed, true}, {kindReplace, kindRemove, admitted, false}, {kindReplace, kindRemove, running, false}, {kindReplace, kindRemove, done, true},
-		{kindReplace, kindReplace, proposed, false}, {kindReplace, kindAdd, running, true},
-		{kindRemove, kindReplace, proposed, false}, {kindRemove, kindAdd, running, false}, {kindAdd, kindRemove, running, true}, {kindAdd, kindAdd, proposed, false},
+		{kindReplace, kindRemove, stateProposed, true}, {kindReplace, kindRemove, stateAdmitted, false}, {kindReplace, kindRemove, stateRunning, false}, {kindReplace, kindRemove, stateDone, true},
+		{kindReplace, kindReplace, stateProposed, false}, {kindReplace, kindAdd, stateRunning, true},
+		{kindRemove, kindReplace, stateProposed, false}, {kindRemove, kindAdd, stateRunning, false}, {kindAdd, kindRemove, stateRunning, true}, {kindAdd, kindAdd, stateProposed, false},
 	} {
-		if got := compatibleWithOpen(test.kind, []*metasrvpb.Decision{{Kind: test.open, State: test.state}}); got != test.want {
+		if got := canCoexistWithOpenDecisions(test.kind, []*metasrvpb.Decision{{Kind: test.open, State: test.state}}); got != test.want {
 			t.Errorf("%s beside %s, which is %s: %v", test.kind, test.open, test.state, got)
 		}
 	}

@@ -22,23 +22,23 @@ type retryState struct {
 	backoff time.Duration
 }
 
-// deliver sends the webhook event for the ADMITTED decision d, unless a backoff is active. Once the
-// platform acknowledges the event, d becomes RUNNING.
-func (l *Loop) deliver(ctx context.Context, view state.View, settings decision.Settings, d *metasrvpb.Decision, now time.Time) error {
+// deliverToPlatform sends the webhook event for the ADMITTED decision d, unless a backoff is
+// active. Once the platform acknowledges the event, d becomes RUNNING.
+func (l *Loop) deliverToPlatform(ctx context.Context, view state.View, settings decision.Settings, d *metasrvpb.Decision, now time.Time) error {
 	if now.Before(l.retries[d.DecisionId].next) || now.Before(l.retryNotBefore) {
 		return nil
 	}
 	if l.platform == nil {
-		return l.recordDelay(ctx, d, "the metasrv leader has no --platform-url")
+		return l.recordDelayReason(ctx, d, "the metasrv leader has no --platform-url")
 	}
 	v, err := l.revalidate(ctx, view, settings, d, now)
 	switch {
 	case err != nil:
 		return err
 	case v.withdrawReason != "":
-		return l.finishDecision(ctx, d, expired, v.withdrawReason, now)
+		return l.finishDecision(ctx, d, stateExpired, v.withdrawReason, now)
 	case v.delayReason != "":
-		return l.recordDelay(ctx, d, v.delayReason)
+		return l.recordDelayReason(ctx, d, v.delayReason)
 	}
 	cluster := machine.ClusterID(view)
 	body, err := encodeEvent(cluster, d)
@@ -52,7 +52,7 @@ func (l *Loop) deliver(ctx context.Context, view state.View, settings decision.S
 		return l.scheduleRetry(ctx, settings, d, err)
 	}
 	l.Log.Info("the platform has got a decision", "decision", d.DecisionId, "reason", d.Reason)
-	d.State, d.StartedAtMs, d.Note, d.AwaitsAcceptance, d.RetryAtMs = running, now.UnixMilli(), "", true, 0
+	d.State, d.StartedAtMs, d.Note, d.AwaitsAcceptance, d.RetryAtMs = stateRunning, now.UnixMilli(), "", true, 0
 	return l.recordDecision(ctx, d)
 }
 
@@ -69,22 +69,22 @@ func (l *Loop) scheduleRetry(ctx context.Context, settings decision.Settings, d 
 	}
 	if r.status == http.StatusGone {
 		l.retryNotBefore = now.Add(roundPeriod) // the next round withdraws the other advice
-		if err := l.demotePolicy(ctx, settings, "the platform responded with 410 Gone, so --platform-url takes no more events"); err != nil {
+		if err := l.downgradePolicy(ctx, settings, "the platform responded with 410 Gone, so --platform-url takes no more events"); err != nil {
 			return err
 		}
-		return l.finishDecision(ctx, d, expired, note, now)
+		return l.finishDecision(ctx, d, stateExpired, note, now)
 	}
 	l.Log.Warn("the platform has not acknowledged a decision", "decision", d.DecisionId, "error", failure, "again_in", max(pause, r.retryAfter))
 	if r.retryAfter == 0 {
-		return l.recordDelay(ctx, d, note)
+		return l.recordDelayReason(ctx, d, note)
 	}
 	l.retryNotBefore = now.Add(r.retryAfter)
 	d.Note, d.RetryAtMs = note, l.retryNotBefore.UnixMilli()
 	return l.recordDecision(ctx, d)
 }
 
-// recordDelay persists the reason for d's delay in d.Note.
-func (l *Loop) recordDelay(ctx context.Context, d *metasrvpb.Decision, why string) error {
+// recordDelayReason persists the reason for d's delay in d.Note.
+func (l *Loop) recordDelayReason(ctx context.Context, d *metasrvpb.Decision, why string) error {
 	if why = sanitizeText(why); d.Note == why {
 		return nil
 	}

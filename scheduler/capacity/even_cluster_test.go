@@ -145,7 +145,7 @@ func (p *evenCluster) killLast() {
 func (p *evenCluster) followAdvice(d time.Duration) {
 	for range d / (5 * time.Minute) {
 		p.advanceTime(5 * time.Minute)
-		if all := p.decisions(); len(all) > 0 && all[0].State == running && all[0].Kind == kindAdd {
+		if all := p.decisions(); len(all) > 0 && all[0].State == stateRunning && all[0].Kind == kindAdd {
 			p.join()
 			p.reported(all[0], metasrvpb.DecisionOutcome_DECISION_OUTCOME_DONE)
 		}

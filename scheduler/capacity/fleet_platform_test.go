@@ -125,7 +125,7 @@ func (f *fleet) reported(id uint64, outcome metasrvpb.DecisionOutcome) {
 		if err != nil {
 			f.t.Fatal(err)
 		}
-		changed, err := Report(d, &metasrvpb.ReportDecisionRequest{DecisionId: id, Outcome: outcome, Reporter: "platform"}, time.Now())
+		changed, err := ApplyProgressReport(d, &metasrvpb.ReportDecisionRequest{DecisionId: id, Outcome: outcome, Reporter: "platform"}, time.Now())
 		if err != nil {
 			f.t.Fatalf("decision %d: %v", id, err)
 		}

@@ -187,7 +187,7 @@ func (f *fleet) beat() {
 	time.Sleep(pause)
 	f.Advance(pause)
 	for _, m := range f.nodes {
-		m.Beat()
+		m.SendHeartbeat()
 	}
 }
 
@@ -230,7 +230,7 @@ func TestFleetFollowsTheLoad(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if d.State != done || d.Reason == "" {
+			if d.State != stateDone || d.Reason == "" {
 				t.Errorf("decision: %v", d)
 			}
 		}

@@ -57,7 +57,7 @@ type Loop struct {
 
 	// Only the goroutine of Run uses the fields below.
 	sampledAt  time.Time
-	lastSample observation
+	lastSample clusterObservation
 	plannedAt  time.Time
 	// heldBack lists the reasons why the last plan withheld advice.
 	heldBack []string
@@ -129,11 +129,11 @@ func (l *Loop) runRound(ctx context.Context, now time.Time) error {
 		return nil
 	}
 	open, err := l.advanceOpenDecisions(ctx, view, settings, now)
-	if err != nil || l.lastSample.adviceBlocked || settings.Mode(capacityPolicy) == modeOff || settings.Paused(now) != "" || now.Sub(l.plannedAt) < l.LoadWindow() {
+	if err != nil || l.lastSample.adviceBlocked || settings.Mode(capacityPolicy) == modeOff || settings.PauseReason(now) != "" || now.Sub(l.plannedAt) < l.LoadWindow() {
 		return err
 	}
 	l.plannedAt = now
-	return l.plan(ctx, open, now)
+	return l.planScaling(ctx, open, now)
 }
 
 // sampleDatanodes refreshes l.lastSample from the datanodes' status. It also corrects decision
@@ -147,9 +147,9 @@ func (l *Loop) sampleDatanodes(ctx context.Context, view state.View, settings de
 	if err != nil {
 		return err
 	}
-	l.lastSample, l.sampledAt = l.observe(now, TimesOf(settings), statuses, copies), now
+	l.lastSample, l.sampledAt = l.observe(now, TimingOf(settings), statuses, copies), now
 	l.updateStatus(int(l.Status().Wanted))
-	if err := l.addRequirements(ctx, view, settings, &l.lastSample, now); err != nil {
+	if err := l.addSizingConstraints(ctx, view, settings, &l.lastSample, now); err != nil {
 		l.lastSample.adviceBlocked = true
 		return err
 	}
@@ -163,7 +163,7 @@ func countCopiesByNode(view state.View) (map[metasrv.NodeID]int, error) {
 		if err != nil {
 			return nil, err
 		}
-		if procedure.Copies(r) {
+		if procedure.IsCopyingReplica(r) {
 			copies[metasrv.NodeID(r.Spec.NodeId)]++
 			copies[metasrv.NodeID(r.Spec.TargetNodeId)]++
 		}
@@ -181,7 +181,7 @@ func sanitizeText(text string) string {
 // recordDecision persists the new or updated decision d. The update is ignored if the stored
 // decision was modified concurrently.
 func (l *Loop) recordDecision(ctx context.Context, d *metasrvpb.Decision) error {
-	if l.View().ClusterVersion() < decision.ControlsSince {
+	if l.View().ClusterVersion() < decision.OperatorControlsVersion {
 		d.AwaitsAcceptance, d.RetryAtMs, d.Datanodes, d.Cause = false, 0, 0, 0
 	}
 	return l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}})
@@ -194,10 +194,10 @@ func (l *Loop) finishDecision(ctx context.Context, d *metasrvpb.Decision, outcom
 	return l.recordDecision(ctx, d)
 }
 
-// demotePolicy switches the capacity policy from "auto" to "advise" mode, in which its decisions
+// downgradePolicy switches the capacity policy from "auto" to "advise" mode, in which its decisions
 // need an operator's approval.
-func (l *Loop) demotePolicy(ctx context.Context, settings decision.Settings, why string) error {
-	err := l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, settings.SetBack(l.View(), capacityPolicy, sanitizeText(why)))
+func (l *Loop) downgradePolicy(ctx context.Context, settings decision.Settings, why string) error {
+	err := l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, settings.DowngradeCommand(l.View(), capacityPolicy, sanitizeText(why)))
 	if err == nil {
 		l.Log.Warn("a policy of the scheduler only advises now", "policy", "capacity", "reason", why)
 	}

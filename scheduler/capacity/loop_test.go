@@ -109,7 +109,7 @@ func (f *fake) advanceTime(d time.Duration) {
 	f.t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Second) {
 		for _, n := range f.nodes {
-			n.Beat()
+			n.SendHeartbeat()
 		}
 	}
 	synctest.Wait()
@@ -139,7 +139,7 @@ func (f *fake) onlyDecision(want metasrvpb.DecisionState) *metasrvpb.Decision {
 
 func (f *fake) reported(d *metasrvpb.Decision, outcome metasrvpb.DecisionOutcome) {
 	f.t.Helper()
-	if _, err := Report(d, &metasrvpb.ReportDecisionRequest{Outcome: outcome, Reporter: "test"}, time.Now()); err != nil {
+	if _, err := ApplyProgressReport(d, &metasrvpb.ReportDecisionRequest{Outcome: outcome, Reporter: "test"}, time.Now()); err != nil {
 		f.t.Fatal(err)
 	}
 	f.MustPropose(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}})
@@ -153,7 +153,7 @@ func TestDelivery(t *testing.T) {
 		f.status = http.StatusServiceUnavailable
 		f.lead(true)
 		f.advanceTime(warmUp + 2*time.Minute)
-		d := f.onlyDecision(admitted)
+		d := f.onlyDecision(stateAdmitted)
 		if d.Note == "" || d.NeededAtMs == 0 || len(d.Forecast) != 25 {
 			t.Errorf("the decision is %v", d)
 		}
@@ -164,7 +164,7 @@ func TestDelivery(t *testing.T) {
 		f.lead(true)
 		f.status = http.StatusNoContent
 		f.advanceTime(time.Minute)
-		d = f.onlyDecision(running)
+		d = f.onlyDecision(stateRunning)
 		sent := len(f.got)
 		if ids := slices.Compact(slices.Clone(f.got)); len(ids) != 1 {
 			t.Errorf("the ids of the events are %v, want one", ids)
@@ -174,8 +174,8 @@ func TestDelivery(t *testing.T) {
 			t.Errorf("%d events were sent after the acknowledgement", len(f.got)-sent)
 		}
 		f.reported(d, metasrvpb.DecisionOutcome_DECISION_OUTCOME_DONE)
-		f.advanceTime(decision.DefaultAddNodeRest - time.Minute)
-		f.onlyDecision(done)
+		f.advanceTime(decision.DefaultAddNodeCooldown - time.Minute)
+		f.onlyDecision(stateDone)
 		f.advanceTime(warmUp + 2*time.Minute)
 		if all := f.decisions(); len(all) != 2 {
 			t.Errorf("after the rest, the decisions are %v, want another one", all)
@@ -191,7 +191,7 @@ func TestNoteOfAFailedDelivery(t *testing.T) {
 		f.broken = errors.New("ferm\xe9 " + strings.Repeat("é", decision.MaxBytes))
 		f.lead(true)
 		f.advanceTime(warmUp + 2*time.Minute)
-		if d := f.onlyDecision(admitted); !strings.Contains(d.Note, "ferm? éé") || len(d.Note) > decision.MaxTextBytes || !utf8.ValidString(d.Note) {
+		if d := f.onlyDecision(stateAdmitted); !strings.Contains(d.Note, "ferm? éé") || len(d.Note) > decision.MaxTextBytes || !utf8.ValidString(d.Note) {
 			t.Errorf("the note is %q", d.Note)
 		}
 		f.end()
@@ -204,23 +204,23 @@ func TestAdviceWaits(t *testing.T) {
 		f := newFake(t, metasrvpb.PolicyMode_POLICY_MODE_UNSPECIFIED)
 		f.lead(true)
 		f.advanceTime(warmUp + 2*time.Minute)
-		d := f.onlyDecision(proposed)
+		d := f.onlyDecision(stateProposed)
 		if len(f.got) != 0 {
 			t.Fatalf("events %v were sent without a review", f.got)
 		}
 		f.MustPropose(storagepb.CommandKind_COMMAND_KIND_REVIEW_DECISION, &storagepb.ReviewDecision{DecisionId: d.DecisionId, Approve: true, Reviewer: "ann"})
 		f.advanceTime(time.Minute)
-		f.onlyDecision(running)
+		f.onlyDecision(stateRunning)
 		f.end()
 	})
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, metasrvpb.PolicyMode_POLICY_MODE_AUTO)
 		f.lead(false)
 		f.advanceTime(warmUp + 2*time.Minute)
-		f.onlyDecision(proposed)
+		f.onlyDecision(stateProposed)
 		f.rise = 1 // the load isn't expected to rise any more
 		f.advanceTime(2 * time.Minute)
-		f.onlyDecision(expired)
+		f.onlyDecision(stateExpired)
 		if s := f.loop.Status(); s.PlannedAtMs == 0 || s.Wanted != 1 || len(s.HeldBack) != 1 {
 			t.Errorf("the status is %v, want a plan, and that there is no platform", s)
 		}
@@ -241,7 +241,7 @@ func TestAdviceWaits(t *testing.T) {
 func (f *fake) propose(kind metasrvpb.DecisionKind, node uint64) {
 	f.t.Helper()
 	f.MustPropose(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{{
-		Policy: capacityPolicy, Kind: kind, State: proposed, FromNodeId: node, DecidedAtMs: time.Now().UnixMilli(),
+		Policy: capacityPolicy, Kind: kind, State: stateProposed, FromNodeId: node, DecidedAtMs: time.Now().UnixMilli(),
 	}}})
 }
 
@@ -263,11 +263,11 @@ func TestNewLeaderWatchesFirst(t *testing.T) {
 			f.propose(test.kind, test.node)
 			f.lead(true)
 			f.advanceTime(test.kept - time.Minute)
-			if all := f.decisions(); len(all) != 1 || all[0].State != proposed {
+			if all := f.decisions(); len(all) != 1 || all[0].State != stateProposed {
 				t.Errorf("after %s, the decisions are %v", test.kept-time.Minute, all)
 			}
 			f.advanceTime(3 * time.Minute)
-			if all := f.decisions(); len(all) != 1 || all[0].State != expired {
+			if all := f.decisions(); len(all) != 1 || all[0].State != stateExpired {
 				t.Errorf("after %s, the decisions are %v, want an expired one", test.kept+2*time.Minute, all)
 			}
 			f.end()
@@ -296,7 +296,7 @@ func TestAdviceWithADeadDatanode(t *testing.T) {
 		f.nodes, f.rise = f.nodes[:2], 1.5
 		f.lead(true)
 		f.advanceTime(warmUp + 2*time.Minute)
-		f.onlyDecision(proposed)
+		f.onlyDecision(stateProposed)
 		f.end()
 	})
 }
@@ -308,10 +308,10 @@ func TestAdviceIsKeptUpToDate(t *testing.T) {
 		f := newFake(t, metasrvpb.PolicyMode_POLICY_MODE_UNSPECIFIED)
 		f.lead(true)
 		f.advanceTime(warmUp + 2*time.Minute)
-		old := f.onlyDecision(proposed)
+		old := f.onlyDecision(stateProposed)
 		f.rise = 1.6
 		f.advanceTime(time.Hour)
-		d := f.onlyDecision(proposed)
+		d := f.onlyDecision(stateProposed)
 		if len(d.Forecast) != 25 || math.Abs(d.Forecast[1]-0.96) > 0.001 || math.Abs(d.Before.MeanUtilisation-0.96) > 0.001 ||
 			d.Expected.MeanUtilisation <= old.Expected.MeanUtilisation || !strings.Contains(d.Reason, "96 %") {
 			t.Errorf("the decision is %v, want a forecast of 96 %%", d)
@@ -338,17 +338,17 @@ func TestReport(t *testing.T) {
 		after   metasrvpb.DecisionState
 		reason  string
 	}{
-		{admitted, accept, running, ""}, {admitted, finish, done, ""}, {admitted, refuse, rejected, ""},
-		{running, accept, running, ""}, {running, finish, done, ""}, {running, refuse, rejected, ""},
-		{done, finish, done, ""}, {rejected, refuse, rejected, ""},
-		{done, accept, done, "DECISION_ENDED"}, {expired, accept, expired, "DECISION_ENDED"}, {rejected, finish, rejected, "DECISION_ENDED"},
-		{proposed, accept, proposed, "DECISION_NOT_ADMITTED"}, {running, 0, running, "INVALID_ARGUMENT"},
+		{stateAdmitted, accept, stateRunning, ""}, {stateAdmitted, finish, stateDone, ""}, {stateAdmitted, refuse, stateRejected, ""},
+		{stateRunning, accept, stateRunning, ""}, {stateRunning, finish, stateDone, ""}, {stateRunning, refuse, stateRejected, ""},
+		{stateDone, finish, stateDone, ""}, {stateRejected, refuse, stateRejected, ""},
+		{stateDone, accept, stateDone, "DECISION_ENDED"}, {stateExpired, accept, stateExpired, "DECISION_ENDED"}, {stateRejected, finish, stateRejected, "DECISION_ENDED"},
+		{stateProposed, accept, stateProposed, "DECISION_NOT_ADMITTED"}, {stateRunning, 0, stateRunning, "INVALID_ARGUMENT"},
 	} {
 		d := removal()
 		d.State = test.before
-		changed, err := Report(d, &metasrvpb.ReportDecisionRequest{Outcome: test.outcome, Reporter: "platform"}, noon)
+		changed, err := ApplyProgressReport(d, &metasrvpb.ReportDecisionRequest{Outcome: test.outcome, Reporter: "platform"}, noon)
 		reason := ""
-		if e, ok := err.(*metasrv.Error); ok { //nolint:errorlint // Report returns it directly
+		if e, ok := err.(*metasrv.Error); ok { //nolint:errorlint // ApplyProgressReport returns it directly
 			reason = e.Reason
 		}
 		if d.State != test.after || reason != test.reason || changed != (test.before != test.after) {
@@ -358,8 +358,8 @@ func TestReport(t *testing.T) {
 			t.Errorf("%s, reported %s: ended at %d", test.before, test.outcome, d.EndedAtMs)
 		}
 	}
-	move := &metasrvpb.Decision{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, State: admitted}
-	if _, err := Report(move, &metasrvpb.ReportDecisionRequest{Outcome: finish, Reporter: "platform"}, noon); err == nil || !strings.Contains(err.Error(), "metasrv executes that decision itself") {
+	move := &metasrvpb.Decision{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, State: stateAdmitted}
+	if _, err := ApplyProgressReport(move, &metasrvpb.ReportDecisionRequest{Outcome: finish, Reporter: "platform"}, noon); err == nil || !strings.Contains(err.Error(), "metasrv executes that decision itself") {
 		t.Errorf("the platform has executed the move of a region (error: %v)", err)
 	}
 }

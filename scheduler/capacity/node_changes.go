@@ -19,7 +19,7 @@ type nodeChanges struct {
 func (r *nodeChanges) update(statuses []heartbeat.NodeStatus, now time.Time) {
 	staying, known := map[metasrv.NodeID]bool{}, 0
 	for _, s := range statuses {
-		if !isManaged(s.Record) || isLeaving(s.Record) {
+		if !isManagedDatanode(s.Record) || isLeaving(s.Record) {
 			continue
 		}
 		if staying[s.ID] = true; r.active[s.ID] {
@@ -38,7 +38,7 @@ func (r *nodeChanges) update(statuses []heartbeat.NodeStatus, now time.Time) {
 // changedRecently reports whether a datanode joined or left too recently to allow a removal. The
 // load history omits departed nodes, so a departure blocks removals for at least the lookback
 // period t.Past. r is passed by value, so the call records nothing.
-func (r nodeChanges) changedRecently(statuses []heartbeat.NodeStatus, now time.Time, t Times) bool {
+func (r nodeChanges) changedRecently(statuses []heartbeat.NodeStatus, now time.Time, t Timing) bool {
 	r.update(statuses, now)
 	return now.Sub(r.lastJoinAt) < t.RemoveRest || now.Sub(r.lastLeaveAt) < max(t.RemoveRest, t.Past)
 }

@@ -63,8 +63,8 @@ func (l *Loop) trackFailures(live []heartbeat.NodeStatus, now time.Time) {
 	l.health = seen
 }
 
-// observation is the state of the datanodes at one point in time.
-type observation struct {
+// clusterObservation is the state of the datanodes at one point in time.
+type clusterObservation struct {
 	Cluster
 	// unusableReason is why the load data can't be used for advice, or "" if it can.
 	unusableReason string
@@ -74,9 +74,9 @@ type observation struct {
 	statuses []heartbeat.NodeStatus
 }
 
-// isManaged reports whether the capacity policy covers the node. It excludes frontends, legacy
-// nodes, and replication groups, which manage their own machines.
-func isManaged(record *storagepb.NodeRecord) bool {
+// isManagedDatanode reports whether the capacity policy covers the node. It excludes frontends,
+// legacy nodes, and replication groups, which manage their own machines.
+func isManagedDatanode(record *storagepb.NodeRecord) bool {
 	return heartbeat.RoleOf(record) != metasrvpb.NodeRole_NODE_ROLE_FRONTEND && record.GetInfo().GetGroup() == "" && !record.GetLegacy()
 }
 
@@ -91,7 +91,7 @@ func isLeaving(record *storagepb.NodeRecord) bool {
 func (l *Loop) measureCapacities(statuses []heartbeat.NodeStatus) (live []heartbeat.NodeStatus, capacities usage.Capacities, busiest float32) {
 	var nodes []usage.Datanode
 	for _, s := range statuses {
-		if isManaged(s.Record) && isLive(s) && s.Stat != nil {
+		if isManagedDatanode(s.Record) && isLive(s) && s.Stat != nil {
 			n := l.usage.Datanode(s)
 			live, nodes, busiest = append(live, s), append(nodes, n), max(busiest, n.Used.CPU)
 		}
@@ -101,7 +101,7 @@ func (l *Loop) measureCapacities(statuses []heartbeat.NodeStatus) (live []heartb
 
 // observe samples the datanodes and returns their state. It must be called once per samplePeriod.
 // copies counts the running replica copies from and to each datanode.
-func (l *Loop) observe(now time.Time, times Times, statuses []heartbeat.NodeStatus, copies map[metasrv.NodeID]int) observation {
+func (l *Loop) observe(now time.Time, times Timing, statuses []heartbeat.NodeStatus, copies map[metasrv.NodeID]int) clusterObservation {
 	l.mu.Lock()
 	l.usage.Add(now, statuses, copies)
 	live, capacities, _ := l.measureCapacities(statuses)
@@ -114,10 +114,10 @@ func (l *Loop) observe(now time.Time, times Times, statuses []heartbeat.NodeStat
 
 // buildObservation returns the state of the datanodes without recording a sample. It is safe for
 // concurrent use.
-func (l *Loop) buildObservation(now time.Time, times Times, statuses []heartbeat.NodeStatus) observation {
+func (l *Loop) buildObservation(now time.Time, times Timing, statuses []heartbeat.NodeStatus) clusterObservation {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	o := observation{statuses: slices.DeleteFunc(slices.Clone(statuses), func(s heartbeat.NodeStatus) bool { return !isManaged(s.Record) })}
+	o := clusterObservation{statuses: slices.DeleteFunc(slices.Clone(statuses), func(s heartbeat.NodeStatus) bool { return !isManagedDatanode(s.Record) })}
 	l.addLoads(&o, now, times)
 	for _, s := range o.statuses {
 		o.Changed = o.Changed || s.Record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINING
@@ -125,7 +125,7 @@ func (l *Loop) buildObservation(now time.Time, times Times, statuses []heartbeat
 		case isLive(s) && s.Stat == nil:
 			o.Nodes, o.unusableReason = append(o.Nodes, nodeOf(s, &nodeHealth{})), "a datanode reports no load"
 		case !isLive(s) && !isLeaving(s.Record):
-			o.addSilent(s.ID, l.Tracker.Silence(s, now))
+			o.addSilentNode(s.ID, l.Tracker.Silence(s, now))
 		}
 	}
 	switch {
@@ -139,9 +139,9 @@ func (l *Loop) buildObservation(now time.Time, times Times, statuses []heartbeat
 	return o
 }
 
-// addSilent records a datanode that has sent no heartbeat for the given duration. It is added to
-// o.Dead after replaceDeadAfter, and counted in o.Silent before that.
-func (o *observation) addSilent(id metasrv.NodeID, silence time.Duration) {
+// addSilentNode records a datanode that has sent no heartbeat for the given duration. It is added
+// to o.Dead after replaceDeadAfter, and counted in o.Silent before that.
+func (o *clusterObservation) addSilentNode(id metasrv.NodeID, silence time.Duration) {
 	o.Unheard = true
 	if silence >= replaceDeadAfter {
 		o.Dead = append(o.Dead, DeadNode{id, silence})
@@ -155,7 +155,7 @@ func (o *observation) addSilent(id metasrv.NodeID, silence time.Duration) {
 
 // addLoads adds each live datanode that reports load to o.Nodes, with its capacity, load history
 // and forecast.
-func (l *Loop) addLoads(o *observation, now time.Time, times Times) {
+func (l *Loop) addLoads(o *clusterObservation, now time.Time, times Timing) {
 	live, capacities, busiest := l.measureCapacities(o.statuses)
 	o.Rough, o.unusableReason = capacities.Basis != usage.Reported && busiest < minMeasurableCPU, capacities.Missing
 	if capacities.Basis == usage.Assumed {
@@ -182,7 +182,7 @@ func (l *Loop) addLoads(o *observation, now time.Time, times Times) {
 		n.Latest = toCapacityUnits(load.Load{Read: float32(s.ReadLoad), Write: float32(s.Rates.WCUs)})
 		o.Nodes, o.Changed = append(o.Nodes, n), o.Changed || !n.Leaving && isNewNode(r, now, times.RemoveRest)
 	}
-	if refresh := historyWarmUpTime(l.LoadWindow()); isStale(reports, now, refresh) {
+	if refresh := historyWarmUpTime(l.LoadWindow()); isLoadHistoryStale(reports, now, refresh) {
 		o.unusableReason = fmt.Sprintf("the history of loads is out of date, until it has been recorded for %s again", formatDuration(refresh))
 	}
 }
@@ -206,7 +206,7 @@ func nodeOf(s heartbeat.NodeStatus, w *nodeHealth) Node {
 
 // setLoads fills n's load history and forecast from r. toCapacityUnits converts a load to the unit
 // of n.Capacity.
-func (n *Node) setLoads(r history.Report, now time.Time, times Times, toCapacityUnits func(load.Load) float64) {
+func (n *Node) setLoads(r history.Report, now time.Time, times Timing, toCapacityUnits func(load.Load) float64) {
 	n.Load, n.Past, n.Peaks = toCapacityUnits(r.Present), map[int64]float64{}, map[int64]float64{}
 	for _, f := range r.Forecasts {
 		n.Ahead = append(n.Ahead, toCapacityUnits(f.Load))

@@ -39,7 +39,7 @@ func live(id metasrv.NodeID, writes, cpu float64) heartbeat.NodeStatus {
 }
 
 // observeFor samples the same statuses for some time, and returns the last observation.
-func (w *watcher) observeFor(d time.Duration, statuses ...heartbeat.NodeStatus) (o observation) {
+func (w *watcher) observeFor(d time.Duration, statuses ...heartbeat.NodeStatus) (o clusterObservation) {
 	for end := w.now.Add(d); w.now.Before(end); {
 		w.now = w.now.Add(w.samplePeriod())
 		o = w.observe(w.now, defaultTimes, statuses, w.copies)
@@ -48,7 +48,7 @@ func (w *watcher) observeFor(d time.Duration, statuses ...heartbeat.NodeStatus) 
 }
 
 // replaced returns the datanode that should be replaced, or 0.
-func (w *watcher) replaced(o observation) metasrv.NodeID {
+func (w *watcher) replaced(o clusterObservation) metasrv.NodeID {
 	for _, a := range Decide(w.now, o.Cluster, defaultTimes) {
 		if a.Kind == kindReplace {
 			return a.Node
@@ -57,7 +57,7 @@ func (w *watcher) replaced(o observation) metasrv.NodeID {
 	return 0
 }
 
-func wantUtilisation(t *testing.T, o observation, want float64) {
+func wantUtilisation(t *testing.T, o clusterObservation, want float64) {
 	t.Helper()
 	if s := sumNodes(o.Nodes); math.Abs(s.forecast()[1]-want) > 0.02 {
 		t.Errorf("the expected utilisation is %.2f, want %.2f", s.forecast()[1], want)
@@ -118,7 +118,7 @@ func TestTimeOfAnAbsentDatanode(t *testing.T) {
 	w = newWatcher()
 	failing, fine := live(2, 400, 0.4), live(2, 400, 0.4)
 	failing.Unable = "input/output error"
-	var o observation
+	var o clusterObservation
 	for range 3 {
 		w.observeFor(10*time.Minute, append(fast, failing)...)
 		o = w.observeFor(90*time.Minute, append(fast, fine)...)

@@ -11,9 +11,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
-// plan evaluates the most recent scale-out and refreshes the open decisions. It then records the
-// most urgent new advice that no open decision or cooldown blocks.
-func (l *Loop) plan(ctx context.Context, open []*metasrvpb.Decision, now time.Time) error {
+// planScaling evaluates the most recent scale-out and refreshes the open decisions. It then records
+// the most urgent new advice that no open decision or cooldown blocks.
+func (l *Loop) planScaling(ctx context.Context, open []*metasrvpb.Decision, now time.Time) error {
 	if err := l.updateMaxReplicas(ctx); err != nil {
 		return err
 	}
@@ -34,14 +34,14 @@ func (l *Loop) plan(ctx context.Context, open []*metasrvpb.Decision, now time.Ti
 	if err != nil {
 		return err
 	}
-	wanted := Decide(now, l.lastSample.Cluster, TimesOf(settings))
-	l.heldBack = maxReachedReasons(now, l.lastSample.Cluster, TimesOf(settings))
+	wanted := Decide(now, l.lastSample.Cluster, TimingOf(settings))
+	l.heldBack = nodeLimitWarnings(now, l.lastSample.Cluster, TimingOf(settings))
 	defer l.updateStatus(len(wanted))
 	for _, a := range wanted {
-		if !compatibleWithOpen(a.Kind, open) || TimesOf(settings).inCooldown(now, a, earlier) {
+		if !canCoexistWithOpenDecisions(a.Kind, open) || TimingOf(settings).inCooldown(now, a, earlier) {
 			continue
 		}
-		why, err := l.withholdReason(ctx, settings, a, earlier, now)
+		why, err := l.reasonToWithholdAdvice(ctx, settings, a, earlier, now)
 		if err != nil {
 			return err
 		}
@@ -57,7 +57,7 @@ func (l *Loop) plan(ctx context.Context, open []*metasrvpb.Decision, now time.Ti
 // replicas can't be placed elsewhere. If d awaits approval, it updates d's forecast.
 func (l *Loop) refreshDecision(ctx context.Context, settings decision.Settings, d *metasrvpb.Decision, now time.Time) error {
 	node := metasrv.NodeID(d.FromNodeId)
-	a, ok := reevaluate(now, l.lastSample.Cluster, TimesOf(settings), d.Kind, node)
+	a, ok := reevaluateAdvice(now, l.lastSample.Cluster, TimingOf(settings), d.Kind, node)
 	if !ok || !isWithdrawable(d) {
 		return nil
 	}
@@ -67,23 +67,23 @@ func (l *Loop) refreshDecision(ctx context.Context, settings decision.Settings, 
 			return err
 		}
 		if why != "" {
-			return l.finishDecision(ctx, d, expired, why, now)
+			return l.finishDecision(ctx, d, stateExpired, why, now)
 		}
 	}
-	if d.State != proposed {
+	if d.State != stateProposed {
 		return nil
 	}
 	a.writeTo(d, now)
 	return l.recordDecision(ctx, d)
 }
 
-// withholdReason returns why advice must not be given, or "".
-func (l *Loop) withholdReason(ctx context.Context, settings decision.Settings, a Advice, earlier []*metasrvpb.Decision, now time.Time) (string, error) {
+// reasonToWithholdAdvice returns why advice must not be given, or "".
+func (l *Loop) reasonToWithholdAdvice(ctx context.Context, settings decision.Settings, a Advice, earlier []*metasrvpb.Decision, now time.Time) (string, error) {
 	count := sumNodes(l.lastSample.Nodes).count
 	switch {
 	case a.Kind == kindRemove:
 		return l.whyNotRemovable(ctx, settings, l.lastSample, a.Node)
-	case a.Kind == kindAdd && settings.Mode(capacityPolicy) == modeAuto && settings.MaxDatanodes == 0 && count >= int(settings.MinDatanodes) && hasDoubled(count, earlier, now):
+	case a.Kind == kindAdd && settings.Mode(capacityPolicy) == modeAuto && settings.MaxDatanodes == 0 && count >= int(settings.MinDatanodes) && hasClusterSizeDoubled(count, earlier, now):
 		return fmt.Sprintf("the number of datanodes has doubled within a day, to %d; to allow more: %s", count, raiseMaximumCommand), nil
 	}
 	return "", nil
@@ -92,12 +92,12 @@ func (l *Loop) withholdReason(ctx context.Context, settings decision.Settings, a
 // recordAdvice records the advice as a new decision.
 func (l *Loop) recordAdvice(ctx context.Context, settings decision.Settings, a Advice, now time.Time) error {
 	d := &metasrvpb.Decision{
-		Policy: capacityPolicy, Kind: a.Kind, State: proposed, FromNodeId: uint64(a.Node),
+		Policy: capacityPolicy, Kind: a.Kind, State: stateProposed, FromNodeId: uint64(a.Node),
 		Datanodes: uint32(clusterSize(l.lastSample.statuses)),
 	}
 	a.writeTo(d, now)
-	if l.autoAdmits(settings) {
-		d.State = admitted
+	if l.isAutoApproved(settings) {
+		d.State = stateAdmitted
 	}
 	l.Log.Info("the cluster needs other datanodes", "kind", eventTypes[a.Kind], "node_id", uint64(a.Node), "reason", a.Why)
 	return l.recordDecision(ctx, d)
@@ -113,11 +113,11 @@ func (a Advice) writeTo(d *metasrvpb.Decision, now time.Time) {
 	}
 }
 
-// compatibleWithOpen reports whether advice of the given kind may coexist with the open decisions.
-// An addition may be urgent, so only another addition blocks it. A replacement is also blocked by
-// an admitted removal. A removal is blocked by any open decision.
-func compatibleWithOpen(kind metasrvpb.DecisionKind, open []*metasrvpb.Decision) bool {
+// canCoexistWithOpenDecisions reports whether advice of the given kind may coexist with the open
+// decisions. An addition may be urgent, so only another addition blocks it. A replacement is also
+// blocked by an admitted removal. A removal is blocked by any open decision.
+func canCoexistWithOpenDecisions(kind metasrvpb.DecisionKind, open []*metasrvpb.Decision) bool {
 	return !slices.ContainsFunc(open, func(d *metasrvpb.Decision) bool {
-		return !decision.HasEnded(d.State) && (d.Kind == kind || kind == kindRemove || kind == kindReplace && d.Kind == kindRemove && d.State != proposed)
+		return !decision.HasEnded(d.State) && (d.Kind == kind || kind == kindRemove || kind == kindReplace && d.Kind == kindRemove && d.State != stateProposed)
 	})
 }

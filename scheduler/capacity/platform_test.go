@@ -29,7 +29,7 @@ func testSecret(t *testing.T) []byte {
 // removal is the decision in docs/platform.md.
 func removal() *metasrvpb.Decision {
 	return &metasrvpb.Decision{
-		DecisionId: 12, Policy: capacityPolicy, Kind: kindRemove, State: admitted, FromNodeId: 4, DecidedAtMs: noon.UnixMilli(),
+		DecisionId: 12, Policy: capacityPolicy, Kind: kindRemove, State: stateAdmitted, FromNodeId: 4, DecidedAtMs: noon.UnixMilli(),
 		Reason: "the others stay below 50 %", Forecast: []float64{0.25, 0.2666},
 		Before: &metasrvpb.LoadBalance{MeanUtilisation: 0.3}, Expected: &metasrvpb.LoadBalance{MeanUtilisation: 0.4},
 	}

@@ -10,19 +10,19 @@ import (
 )
 
 const (
-	proposed = metasrvpb.DecisionState_DECISION_STATE_PROPOSED
-	admitted = metasrvpb.DecisionState_DECISION_STATE_ADMITTED
-	running  = metasrvpb.DecisionState_DECISION_STATE_RUNNING
-	done     = metasrvpb.DecisionState_DECISION_STATE_DONE
-	failed   = metasrvpb.DecisionState_DECISION_STATE_FAILED
-	rejected = metasrvpb.DecisionState_DECISION_STATE_REJECTED
-	expired  = metasrvpb.DecisionState_DECISION_STATE_EXPIRED
+	stateProposed = metasrvpb.DecisionState_DECISION_STATE_PROPOSED
+	stateAdmitted = metasrvpb.DecisionState_DECISION_STATE_ADMITTED
+	stateRunning  = metasrvpb.DecisionState_DECISION_STATE_RUNNING
+	stateDone     = metasrvpb.DecisionState_DECISION_STATE_DONE
+	stateFailed   = metasrvpb.DecisionState_DECISION_STATE_FAILED
+	stateRejected = metasrvpb.DecisionState_DECISION_STATE_REJECTED
+	stateExpired  = metasrvpb.DecisionState_DECISION_STATE_EXPIRED
 )
 
-// Report applies the platform's progress report r to d, and reports whether d changed. It returns
-// ErrDecisionEnded if d has already finished, and ErrDecisionNotAdmitted if d awaits approval. It
-// doesn't check that the advice is still valid; see Loop.Confirm.
-func Report(d *metasrvpb.Decision, r *metasrvpb.ReportDecisionRequest, now time.Time) (changed bool, err error) {
+// ApplyProgressReport applies the platform's progress report r to d, and reports whether d changed.
+// It returns ErrDecisionEnded if d has already finished, and ErrDecisionNotAdmitted if d awaits
+// approval. It doesn't check that the advice is still valid; see Loop.Confirm.
+func ApplyProgressReport(d *metasrvpb.Decision, r *metasrvpb.ReportDecisionRequest, now time.Time) (changed bool, err error) {
 	if n := len(r.GetReporter()); n == 0 || n > decision.MaxTextBytes {
 		return false, metasrv.InvalidArgument("reporter", "has %d bytes, but must have 1 to %d: name who reports", n, decision.MaxTextBytes)
 	}
@@ -30,9 +30,9 @@ func Report(d *metasrvpb.Decision, r *metasrvpb.ReportDecisionRequest, now time.
 		return false, metasrv.InvalidArgument("reason", "has %d bytes, but can have at most %d", n, decision.MaxTextBytes)
 	}
 	after, known := map[metasrvpb.DecisionOutcome]metasrvpb.DecisionState{
-		metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED: running,
-		metasrvpb.DecisionOutcome_DECISION_OUTCOME_DONE:     done,
-		metasrvpb.DecisionOutcome_DECISION_OUTCOME_REFUSED:  rejected,
+		metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED: stateRunning,
+		metasrvpb.DecisionOutcome_DECISION_OUTCOME_DONE:     stateDone,
+		metasrvpb.DecisionOutcome_DECISION_OUTCOME_REFUSED:  stateRejected,
 	}[r.GetOutcome()]
 	switch {
 	case !known:
@@ -43,17 +43,17 @@ func Report(d *metasrvpb.Decision, r *metasrvpb.ReportDecisionRequest, now time.
 		return false, nil
 	case decision.HasEnded(d.State):
 		return false, metasrv.ErrDecisionEnded.With("decision %d must not be executed any more: its state is %s%s", d.DecisionId, d.State, parenthesize(d.Note))
-	case d.State == proposed:
+	case d.State == stateProposed:
 		return false, metasrv.ErrDecisionNotAdmitted.With("decision %d waits for a person: metactl decision approve %d", d.DecisionId, d.DecisionId)
 	}
 	d.State, d.Note, d.AwaitsAcceptance = after, "", false
-	if d.StartedAtMs == 0 && after != rejected {
+	if d.StartedAtMs == 0 && after != stateRejected {
 		d.StartedAtMs = now.UnixMilli()
 	}
 	if decision.HasEnded(after) {
 		d.EndedAtMs = now.UnixMilli()
 	}
-	if after == rejected {
+	if after == stateRejected {
 		d.Note = fmt.Sprintf("%s refused: %s", r.GetReporter(), r.GetReason())
 	}
 	return true, nil
@@ -68,5 +68,5 @@ func parenthesize(note string) string {
 
 // isWithdrawable reports whether d is open and not yet accepted by the platform.
 func isWithdrawable(d *metasrvpb.Decision) bool {
-	return d.State == proposed || d.State == admitted || d.State == running && d.AwaitsAcceptance
+	return d.State == stateProposed || d.State == stateAdmitted || d.State == stateRunning && d.AwaitsAcceptance
 }

@@ -16,13 +16,13 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// unknownReplicas is the value of Loop.maxReplicas before the first plan.
-const unknownReplicas = 0
+// unknownReplicationFactor is the value of Loop.maxReplicas before the first plan.
+const unknownReplicationFactor = 0
 
-// addRequirements sets the node count limits, the highest replication factor and the reserved
+// addSizingConstraints sets the node count limits, the highest replication factor and the reserved
 // throughput in o. It also drops dead datanodes that were already replaced.
-func (l *Loop) addRequirements(ctx context.Context, view state.View, settings decision.Settings, o *observation, now time.Time) error {
-	if err := o.dropReplaced(view, now); err != nil {
+func (l *Loop) addSizingConstraints(ctx context.Context, view state.View, settings decision.Settings, o *clusterObservation, now time.Time) error {
+	if err := o.dropReplacedNodes(view, now); err != nil {
 		return err
 	}
 	placed, err := l.Placed.At(ctx, view)

@@ -17,8 +17,8 @@ type nodeSpeed struct {
 	// usage.Capacities.Pace), or 0 if unknown. relative is pace divided by the median pace of the
 	// live datanodes.
 	pace, relative float64
-	// slowFor is how long the relative speed has been below slowSpeed, excluding periods without a
-	// measurement.
+	// slowFor is how long the relative speed has been below slowSpeedThreshold, excluding periods
+	// without a measurement.
 	slowFor time.Duration
 }
 
@@ -70,7 +70,7 @@ func (l *Loop) measureSpeeds(live []heartbeat.NodeStatus, capacities *usage.Capa
 	l.scale.update(median, l.samplePeriod())
 	for _, of := range measured {
 		of.relative = max(minSpeed, of.pace/median)
-		if of.relative < slowSpeed {
+		if of.relative < slowSpeedThreshold {
 			of.slowFor += l.samplePeriod()
 		} else {
 			of.slowFor = 0

@@ -49,9 +49,9 @@ func (t clusterTotals) forecast() []float64 {
 	return all
 }
 
-// peak returns the highest load forecast between now and now+ahead. It interpolates linearly
-// between the hourly forecasts.
-func (t clusterTotals) peak(ahead time.Duration) float64 {
+// peakLoadWithin returns the highest load forecast between now and now+ahead. It interpolates
+// linearly between the hourly forecasts.
+func (t clusterTotals) peakLoadWithin(ahead time.Duration) float64 {
 	before, peak := t.load, t.load
 	for i, l := range t.hourlyForecast {
 		part := min(1, ahead.Hours()-float64(i))

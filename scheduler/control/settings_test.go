@@ -50,7 +50,7 @@ func TestSettingsFollowTheState(t *testing.T) {
 						t.Fatal(err)
 					}
 				default:
-					if ms := node.Beat().GetLeaseMs(); ms > 0 {
+					if ms := node.SendHeartbeat().GetLeaseMs(); ms > 0 {
 						leased = time.Now().Add(time.Duration(ms) * time.Millisecond)
 					}
 				}

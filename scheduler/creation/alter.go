@@ -22,7 +22,7 @@ import (
 func (l *Loop) Reserve(ctx context.Context, id metasrv.TableID, schema *metasrvpb.TableSchema) (done func(revision uint64), err error) {
 	view := l.View()
 	stored := catalog.TableValue(view, id)
-	wanted, err := catalog.ThroughputAfter("schema.options", schema.GetOptions(), stored)
+	wanted, err := catalog.ThroughputForAlter("schema.options", schema.GetOptions(), stored)
 	if err != nil {
 		return nil, err
 	}
@@ -38,7 +38,7 @@ func (l *Loop) Reserve(ctx context.Context, id metasrv.TableID, schema *metasrvp
 	if err != nil {
 		return nil, err
 	}
-	before, after := reserved.ForEach(len(route.Regions)), wanted.ForEach(len(route.Regions))
+	before, after := reserved.PerRegion(len(route.Regions)), wanted.PerRegion(len(route.Regions))
 	extra := catalog.Throughput{RCUs: max(before.RCUs, after.RCUs) - before.RCUs, WCUs: max(before.WCUs, after.WCUs) - before.WCUs}
 	count := observed.Counts{}
 	for _, region := range route.Regions {

@@ -36,7 +36,7 @@ func start(t *testing.T, nodes int, test func(t *testing.T, c *clustertest.Clust
 // plan plans a table with one region.
 func plan(t *testing.T, c *clustertest.Cluster, l *Loop, name string) (*storagepb.CreateTable, func(uint64), error) {
 	t.Helper()
-	req := &metasrvpb.CreateRequest{TableName: clustertest.Name(name), Replicas: 1}
+	req := &metasrvpb.CreateRequest{TableName: clustertest.TableName(name), Replicas: 1}
 	return l.Plan(t.Context(), c.View(), req, false)
 }
 
@@ -187,7 +187,7 @@ func TestUncommittedCreationsAreAborted(t *testing.T) {
 func TestReservedThroughput(t *testing.T) {
 	start(t, 2, func(t *testing.T, c *clustertest.Cluster, l *Loop) {
 		create := func(name, rcus string) (*storagepb.CreateTable, func(uint64), error) {
-			req := &metasrvpb.CreateRequest{TableName: clustertest.Name(name), Replicas: 2, Schema: &metasrvpb.TableSchema{
+			req := &metasrvpb.CreateRequest{TableName: clustertest.TableName(name), Replicas: 2, Schema: &metasrvpb.TableSchema{
 				Columns: []*metasrvpb.Column{{Name: "host", Type: metasrvpb.DataType_DATA_TYPE_STRING}},
 				Options: map[string]string{catalog.OptionRCUs: rcus},
 			}}
@@ -236,7 +236,7 @@ func TestReservedThroughput(t *testing.T) {
 // A table from an older release may have invalid options. Such a table must stay alterable.
 func TestInvalidThroughputCanStay(t *testing.T) {
 	start(t, 1, func(t *testing.T, c *clustertest.Cluster, l *Loop) {
-		command, done, err := l.Plan(t.Context(), c.View(), &metasrvpb.CreateRequest{TableName: clustertest.Name("t"), Schema: &metasrvpb.TableSchema{
+		command, done, err := l.Plan(t.Context(), c.View(), &metasrvpb.CreateRequest{TableName: clustertest.TableName("t"), Schema: &metasrvpb.TableSchema{
 			Columns: []*metasrvpb.Column{{Name: "host", Type: metasrvpb.DataType_DATA_TYPE_STRING}},
 		}}, false)
 		if err != nil {
@@ -270,7 +270,7 @@ func TestLoadHistoryOfEmptyNodes(t *testing.T) {
 	start(t, 3, func(t *testing.T, c *clustertest.Cluster, l *Loop) {
 		c.CreateTable("old", 8, 1, 2)
 		l.Expected = func(metasrv.NodeID) (load.Load, bool) { return load.Load{Read: 900}, true }
-		command, done, err := l.Plan(t.Context(), c.View(), &metasrvpb.CreateRequest{TableName: clustertest.Name("new"), Replicas: 1, Schema: &metasrvpb.TableSchema{
+		command, done, err := l.Plan(t.Context(), c.View(), &metasrvpb.CreateRequest{TableName: clustertest.TableName("new"), Replicas: 1, Schema: &metasrvpb.TableSchema{
 			Columns: []*metasrvpb.Column{{Name: "host", Type: metasrvpb.DataType_DATA_TYPE_STRING}},
 			Options: map[string]string{catalog.OptionRCUs: "500"},
 		}}, false)

@@ -48,7 +48,7 @@ func (l *Loop) Plan(
 	if err != nil {
 		return nil, nil, err
 	}
-	perReplica := reserved.ForEach(len(regions))
+	perReplica := reserved.PerRegion(len(regions))
 	settings, err := decision.SettingsOf(view)
 	if err != nil {
 		return nil, nil, err

@@ -18,19 +18,19 @@ import (
 const (
 	// Since is the command version that introduced decisions.
 	Since = 3
-	// ControlsSince is the command version that introduced operator controls: scheduler pauses,
-	// excluded tables and datanode count limits. It also added PolicySetting.SetBack and the
-	// Decision fields that recordMinVersion checks.
-	ControlsSince = 4
+	// OperatorControlsVersion is the command version that introduced operator controls: scheduler
+	// pauses, excluded tables and datanode count limits. It also added PolicySetting.SetBack and
+	// the Decision fields that minVersionForRecord checks.
+	OperatorControlsVersion = 4
 	// MaxOpen is the maximum number of unfinished decisions. New decisions beyond it are dropped.
 	MaxOpen = 1000
 	// MaxProposed is the number of open decisions at which new proposals are dropped. The remaining
 	// slots up to MaxOpen are reserved for decisions that need no approval.
 	MaxProposed = 500
-	// KeptEnded is the maximum number of finished decisions that are retained.
-	KeptEnded = 10_000
-	// KeptBytes is the maximum total size of the retained finished decisions, in bytes.
-	KeptBytes = 16 << 20
+	// MaxRetainedRecords is the maximum number of finished decisions that are retained.
+	MaxRetainedRecords = 10_000
+	// MaxRetainedBytes is the maximum total size of the retained finished decisions, in bytes.
+	MaxRetainedBytes = 16 << 20
 	// MaxBytes is the largest size of a decision, in bytes.
 	MaxBytes = 16 << 10
 	// MaxTextBytes is the size limit for free-text fields, such as reviewer names, review comments
@@ -41,17 +41,17 @@ const (
 // NewApplier returns the applier for commands that change decisions or scheduler settings.
 func NewApplier() state.Applier {
 	return state.NewApplier(
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, recordDecisions).Since(Since), recordMinVersion),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, recordDecisions).Since(Since), minVersionForRecord),
 		state.On(storagepb.CommandKind_COMMAND_KIND_REVIEW_DECISION, reviewDecision).Since(Since),
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, configure).Since(Since), configureMinVersion),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, configure).Since(Since), minVersionForConfigure),
 	)
 }
 
-// recordMinVersion returns the minimum command version that supports all fields set in cmd.
-func recordMinVersion(cmd *storagepb.RecordDecisions) uint32 {
+// minVersionForRecord returns the minimum command version that supports all fields set in cmd.
+func minVersionForRecord(cmd *storagepb.RecordDecisions) uint32 {
 	for _, d := range cmd.GetDecisions() {
 		if d.GetAwaitsAcceptance() || d.GetRetryAtMs() != 0 || d.GetDatanodes() != 0 || d.GetCause() != 0 {
-			return ControlsSince
+			return OperatorControlsVersion
 		}
 	}
 	return 0
@@ -79,7 +79,7 @@ func recordDecisions(tx state.Tx, cmd *storagepb.RecordDecisions) (*storagepb.Re
 				return nil, err
 			}
 		}
-		if !mayReplace(before, d) || before.DecisionId == 0 && open >= openLimit(d.State) {
+		if !canOverwriteDecision(before, d) || before.DecisionId == 0 && open >= maxOpenDecisions(d.State) {
 			result.Decisions = append(result.Decisions, &metasrvpb.Decision{})
 			continue
 		}
@@ -95,8 +95,8 @@ func recordDecisions(tx state.Tx, cmd *storagepb.RecordDecisions) (*storagepb.Re
 	return result, nil
 }
 
-// openLimit returns the limit on open decisions that applies to a new decision in state s.
-func openLimit(s metasrvpb.DecisionState) int {
+// maxOpenDecisions returns the limit on open decisions that applies to a new decision in state s.
+func maxOpenDecisions(s metasrvpb.DecisionState) int {
 	switch {
 	case HasEnded(s):
 		return math.MaxInt
@@ -129,9 +129,10 @@ func validate(field string, d *metasrvpb.Decision) error {
 	return nil
 }
 
-// mayReplace reports whether d may overwrite the stored decision: the versions must match, and a
-// terminal state must not change. before is nil if the id is unknown, and empty if d is new.
-func mayReplace(before, d *metasrvpb.Decision) bool {
+// canOverwriteDecision reports whether d may overwrite the stored decision: the versions must
+// match, and a terminal state must not change. before is nil if the id is unknown, and empty if d
+// is new.
+func canOverwriteDecision(before, d *metasrvpb.Decision) bool {
 	return before != nil && before.Version == d.Version && (before.State == 0 || !HasEnded(before.State) || before.State == d.State)
 }
 
@@ -163,10 +164,10 @@ func deleteDecision(tx state.Tx, key string) {
 	}
 }
 
-// trimHistory evicts the oldest finished decisions until their count and size are within KeptEnded
-// and KeptBytes. It never evicts the decision keepID.
+// trimHistory evicts the oldest finished decisions until their count and size are within
+// MaxRetainedRecords and MaxRetainedBytes. It never evicts the decision keepID.
 func trimHistory(tx state.Tx, keepID uint64) {
-	for state.Peek(tx, endedCountKey, 0) > KeptEnded || state.Peek(tx, endedBytesKey, 0) > KeptBytes {
+	for state.Peek(tx, endedCountKey, 0) > MaxRetainedRecords || state.Peek(tx, endedBytesKey, 0) > MaxRetainedBytes {
 		oldest := ""
 		for key := range tx.Ascend(endedPrefix, endedPrefixEnd) {
 			if key != endedRecordKey(keepID) {

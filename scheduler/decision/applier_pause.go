@@ -15,9 +15,9 @@ const MaxExcludedTables = 1000
 
 func setPause(r *storagepb.SchedulerRecord, p *metasrvpb.SchedulerPause, now state.LeaderTime) error {
 	switch {
-	case p.GetDurationMs() > uint64(MaxRest.Milliseconds()):
+	case p.GetDurationMs() > uint64(MaxCooldown.Milliseconds()):
 		return metasrv.InvalidArgument("pause.duration_ms", "is %d; it can be at most %d (30 days), or 0 for a pause without an end",
-			p.GetDurationMs(), MaxRest.Milliseconds())
+			p.GetDurationMs(), MaxCooldown.Milliseconds())
 	case len(p.GetReason()) > MaxTextBytes:
 		return metasrv.InvalidArgument("pause.reason", "has %d bytes, but can have at most %d", len(p.GetReason()), MaxTextBytes)
 	}
@@ -25,7 +25,7 @@ func setPause(r *storagepb.SchedulerRecord, p *metasrvpb.SchedulerPause, now sta
 	return nil
 }
 
-func resume(r *storagepb.SchedulerRecord, wanted bool) error {
+func resumeScheduler(r *storagepb.SchedulerRecord, wanted bool) error {
 	if !wanted {
 		return metasrv.InvalidArgument("resume", "is false; to pause the scheduler, set pause")
 	}
@@ -42,7 +42,7 @@ func excludeTable(tx state.Tx, s *metasrvpb.SchedulerSettings, n *metasrvpb.Tabl
 		return err
 	}
 	switch {
-	case excludedIndex(s, name) >= 0:
+	case indexOfExcludedTable(s, name) >= 0:
 	case len(s.ExcludedTables) >= MaxExcludedTables:
 		return metasrv.InvalidArgument("exclude_table", "is one too many: %d tables are excluded, which is the maximum", MaxExcludedTables)
 	default:
@@ -52,7 +52,7 @@ func excludeTable(tx state.Tx, s *metasrvpb.SchedulerSettings, n *metasrvpb.Tabl
 }
 
 func includeTable(s *metasrvpb.SchedulerSettings, n *metasrvpb.TableName) error {
-	i := excludedIndex(s, catalog.NameOf(n))
+	i := indexOfExcludedTable(s, catalog.NameOf(n))
 	if i < 0 {
 		return metasrv.InvalidArgument("include_table", "table %s is not excluded; see: metactl scheduler status", catalog.NameOf(n))
 	}
@@ -60,7 +60,7 @@ func includeTable(s *metasrvpb.SchedulerSettings, n *metasrvpb.TableName) error 
 	return nil
 }
 
-// excludedIndex returns the index of name in s.ExcludedTables, or -1.
-func excludedIndex(s *metasrvpb.SchedulerSettings, name metasrv.TableName) int {
+// indexOfExcludedTable returns the index of name in s.ExcludedTables, or -1.
+func indexOfExcludedTable(s *metasrvpb.SchedulerSettings, name metasrv.TableName) int {
 	return slices.IndexFunc(s.GetExcludedTables(), func(n *metasrvpb.TableName) bool { return catalog.NameOf(n) == name })
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Begin marks the decision executed by procedure r as RUNNING. It runs in the command that creates
-// r. It returns ErrDecisionNotAdmitted unless the decision is ADMITTED.
-func Begin(tx state.Tx, r *storagepb.ProcedureRecord) error {
+// MarkRunning marks the decision executed by procedure r as RUNNING. It runs in the command that
+// creates r. It returns ErrDecisionNotAdmitted unless the decision is ADMITTED.
+func MarkRunning(tx state.Tx, r *storagepb.ProcedureRecord) error {
 	d, err := Get(tx, r.Spec.DecisionId)
 	if err != nil {
 		return asCommandError(err)
@@ -25,9 +25,9 @@ func Begin(tx state.Tx, r *storagepb.ProcedureRecord) error {
 	return nil
 }
 
-// End records the outcome of procedure r in its decision. It runs in the command that finishes r.
-// If an operator cancelled r, the decision becomes REJECTED.
-func End(tx state.Tx, r *storagepb.ProcedureRecord) error {
+// RecordOutcome records the outcome of procedure r in its decision. It runs in the command that
+// finishes r. If an operator cancelled r, the decision becomes REJECTED.
+func RecordOutcome(tx state.Tx, r *storagepb.ProcedureRecord) error {
 	d, err := Get(tx, r.Spec.DecisionId)
 	if errors.Is(err, metasrv.ErrDecisionNotFound) {
 		return nil
@@ -63,7 +63,7 @@ func RestoreHook(tx state.Tx) error {
 		return nil
 	}
 	var open []*metasrvpb.Decision
-	for d, err := range Open(tx) {
+	for d, err := range OpenDecisions(tx) {
 		if err != nil {
 			return err
 		}

@@ -17,7 +17,7 @@ const (
 	MaxCopiesPerNode = 100
 	MaxCopies        = 10_000
 	MaxDatanodes     = 100_000
-	MaxRest          = 30 * 24 * time.Hour
+	MaxCooldown      = 30 * 24 * time.Hour
 	// MaxNodeAhead is the maximum forecast horizon for adding a datanode. MaxNodePast is the
 	// maximum lookback period for removing one. MinNodeTime is the minimum for both.
 	MaxNodeAhead = 24 * time.Hour
@@ -32,19 +32,19 @@ const (
 	minutesPerDay = 24 * 60
 )
 
-// configureMinVersion returns the minimum command version that supports all fields set in cmd.
-func configureMinVersion(cmd *storagepb.ConfigureScheduler) uint32 {
+// minVersionForConfigure returns the minimum command version that supports all fields set in cmd.
+func minVersionForConfigure(cmd *storagepb.ConfigureScheduler) uint32 {
 	switch change := cmd.GetChange().(type) {
 	case *storagepb.ConfigureScheduler_Pause, *storagepb.ConfigureScheduler_Resume,
 		*storagepb.ConfigureScheduler_ExcludeTable, *storagepb.ConfigureScheduler_IncludeTable:
-		return ControlsSince
+		return OperatorControlsVersion
 	case *storagepb.ConfigureScheduler_Policy:
 		if change.Policy.GetSetBack() {
-			return ControlsSince
+			return OperatorControlsVersion
 		}
 	case *storagepb.ConfigureScheduler_Limits:
 		if l := change.Limits; l != nil && (l.MinDatanodes != nil || l.MaxDatanodes != nil) {
-			return ControlsSince
+			return OperatorControlsVersion
 		}
 	}
 	return 0
@@ -76,7 +76,7 @@ func configure(tx state.Tx, cmd *storagepb.ConfigureScheduler) (*storagepb.Sched
 	case *storagepb.ConfigureScheduler_Pause:
 		err = setPause(r, change.Pause, tx.Now())
 	case *storagepb.ConfigureScheduler_Resume:
-		err = resume(r, change.Resume)
+		err = resumeScheduler(r, change.Resume)
 	case *storagepb.ConfigureScheduler_ExcludeTable:
 		err = excludeTable(tx, r.Settings, change.ExcludeTable)
 	case *storagepb.ConfigureScheduler_IncludeTable:
@@ -128,12 +128,12 @@ func setLimits(s *metasrvpb.SchedulerSettings, l *metasrvpb.SchedulerLimits) err
 		ms                              uint64
 		shortest, longest, defaultValue time.Duration
 	}{
-		{"move_rest_ms", l.GetMoveRestMs(), time.Millisecond, MaxRest, DefaultMoveRest},
-		{"leader_rest_ms", l.GetLeaderRestMs(), time.Millisecond, MaxRest, DefaultLeaderRest},
+		{"move_rest_ms", l.GetMoveRestMs(), time.Millisecond, MaxCooldown, DefaultMoveCooldown},
+		{"leader_rest_ms", l.GetLeaderRestMs(), time.Millisecond, MaxCooldown, DefaultLeaderCooldown},
 		{"add_node_ahead_ms", l.GetAddNodeAheadMs(), MinNodeTime, MaxNodeAhead, DefaultAddNodeAhead},
 		{"remove_node_past_ms", l.GetRemoveNodePastMs(), MinNodeTime, MaxNodePast, DefaultRemoveNodePast},
-		{"add_node_rest_ms", l.GetAddNodeRestMs(), time.Millisecond, MaxRest, DefaultAddNodeRest},
-		{"remove_node_rest_ms", l.GetRemoveNodeRestMs(), time.Millisecond, MaxRest, DefaultRemoveNodeRest},
+		{"add_node_rest_ms", l.GetAddNodeRestMs(), time.Millisecond, MaxCooldown, DefaultAddNodeCooldown},
+		{"remove_node_rest_ms", l.GetRemoveNodeRestMs(), time.Millisecond, MaxCooldown, DefaultRemoveNodeCooldown},
 	} {
 		if t.ms != 0 && (t.ms < uint64(t.shortest.Milliseconds()) || t.ms > uint64(t.longest.Milliseconds())) {
 			return metasrv.InvalidArgument("limits."+t.field, "is %d; it can be %d to %d (%s), or 0 for the default, %s",
@@ -235,7 +235,7 @@ func validateRule(r *metasrvpb.PlacementRule) error {
 	if err := metasrv.ValidateName("rule.name", r.GetName()); err != nil {
 		return err
 	}
-	if err := validateScope(r.TableName); err != nil {
+	if err := validateRuleScope(r.TableName); err != nil {
 		return err
 	}
 	if err := validateLabels("rule.require", r.Require); err != nil {
@@ -262,9 +262,9 @@ func validateRule(r *metasrvpb.PlacementRule) error {
 	return nil
 }
 
-// validateScope checks that n is empty or has the form catalog, catalog.schema or
+// validateRuleScope checks that n is empty or has the form catalog, catalog.schema or
 // catalog.schema.table.
-func validateScope(n *metasrvpb.TableName) error {
+func validateRuleScope(n *metasrvpb.TableName) error {
 	parts := []struct{ field, name string }{
 		{"rule.table_name.catalog_name", n.GetCatalogName()},
 		{"rule.table_name.schema_name", n.GetSchemaName()},

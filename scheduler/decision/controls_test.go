@@ -25,18 +25,18 @@ func resume(wanted bool) *storagepb.ConfigureScheduler {
 }
 
 func excludeTable(table string) *storagepb.ConfigureScheduler {
-	return &storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_ExcludeTable{ExcludeTable: clustertest.Name(table)}}
+	return &storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_ExcludeTable{ExcludeTable: clustertest.TableName(table)}}
 }
 
 func includeTable(table string) *storagepb.ConfigureScheduler {
-	return &storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_IncludeTable{IncludeTable: clustertest.Name(table)}}
+	return &storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_IncludeTable{IncludeTable: clustertest.TableName(table)}}
 }
 
 func TestPause(t *testing.T) {
 	c, noon := newCluster(t), time.Date(2026, 3, 2, 12, 0, 0, 0, time.UTC)
 	c.want(c.configure(pause(&metasrvpb.SchedulerPause{SinceMs: noon.UnixMilli(), DurationMs: 7_200_000, Reason: "load test"})), nil)
-	if s := c.settings(); !strings.Contains(s.Paused(noon), "until 2026-03-02 14:00:00 UTC (load test)") || s.Paused(noon.Add(2*time.Hour)) != "" {
-		t.Errorf("a pause of 2 hours is %q at first, and %q at its end", s.Paused(noon), s.Paused(noon.Add(2*time.Hour)))
+	if s := c.settings(); !strings.Contains(s.PauseReason(noon), "until 2026-03-02 14:00:00 UTC (load test)") || s.PauseReason(noon.Add(2*time.Hour)) != "" {
+		t.Errorf("a pause of 2 hours is %q at first, and %q at its end", s.PauseReason(noon), s.PauseReason(noon.Add(2*time.Hour)))
 	}
 	c.want(c.configure(pause(&metasrvpb.SchedulerPause{SinceMs: noon.UnixMilli()})), nil)
 	for _, invalid := range []*storagepb.ConfigureScheduler{
@@ -45,12 +45,12 @@ func TestPause(t *testing.T) {
 	} {
 		c.want(c.configure(invalid), metasrv.ErrInvalidArgument)
 	}
-	if c.settings().Paused(noon.AddDate(1, 0, 0)) == "" {
+	if c.settings().PauseReason(noon.AddDate(1, 0, 0)) == "" {
 		t.Error("a pause without an end has ended")
 	}
 	c.want(c.configure(resume(true)), nil)
 	c.want(c.configure(resume(true)), nil)
-	if s := c.settings(); s.Paused(noon) != "" || s.Mode(balance) != auto {
+	if s := c.settings(); s.PauseReason(noon) != "" || s.Mode(balance) != auto {
 		t.Errorf("after the pause: %v", s)
 	}
 }
@@ -60,7 +60,7 @@ func TestExcludedTables(t *testing.T) {
 	tables.Register(1)
 	tables.CreateTable("a", 1, 1)
 	c := cluster{tables.Node, t}
-	excluded := func(table string) bool { return c.settings().Excludes(catalog.NameOf(clustertest.Name(table))) }
+	excluded := func(table string) bool { return c.settings().Excludes(catalog.NameOf(clustertest.TableName(table))) }
 	c.want(c.configure(excludeTable("b")), metasrv.ErrTableNotFound)
 	c.want(c.configure(excludeTable("a")), nil)
 	c.want(c.configure(excludeTable("a")), nil)
@@ -107,7 +107,7 @@ func TestControlsNeedVersion4(t *testing.T) {
 	} {
 		c.want(c.configure(cmd), metasrv.ErrClusterVersion)
 	}
-	c.want(c.configure(c.settings().SetBack(c.View(), balance, "why")), nil)
+	c.want(c.configure(c.settings().DowngradeCommand(c.View(), balance, "why")), nil)
 	if s := c.settings(); s.Mode(balance) != advise {
 		t.Errorf("after balance was set back: %v", s)
 	}

@@ -99,7 +99,7 @@ func (c cluster) latest(f decision.Filter, before uint64) (ids []uint64) {
 
 func (c cluster) open() (ids []uint64) {
 	c.t.Helper()
-	for d, err := range decision.Open(c.View()) {
+	for d, err := range decision.OpenDecisions(c.View()) {
 		if err != nil {
 			c.t.Fatal(err)
 		}
@@ -134,7 +134,7 @@ func (procedures) Apply(tx state.Tx, kind storagepb.CommandKind, payload []byte)
 		return nil, err
 	}
 	change := map[storagepb.CommandKind]func(state.Tx, *storagepb.ProcedureRecord) error{
-		beginKind: decision.Begin, endKind: decision.End,
+		beginKind: decision.MarkRunning, endKind: decision.RecordOutcome,
 		restoreKind: func(tx state.Tx, _ *storagepb.ProcedureRecord) error { return decision.RestoreHook(tx) },
 	}[kind]
 	return r, change(tx, r)
@@ -201,11 +201,11 @@ func TestKeptDecisions(t *testing.T) {
 		}
 		c.record(list...)
 	}
-	for range decision.KeptEnded/1000 + 1 {
+	for range decision.MaxRetainedRecords/1000 + 1 {
 		batch(1000, "")
 	}
 	all := c.latest(decision.Filter{}, 0)
-	if len(all) != decision.KeptEnded+1 || all[len(all)-1] != first.DecisionId || all[len(all)-2] != 1002 {
+	if len(all) != decision.MaxRetainedRecords+1 || all[len(all)-1] != first.DecisionId || all[len(all)-2] != 1002 {
 		t.Errorf("%d decisions are known, the oldest are %v", len(all), all[len(all)-2:])
 	}
 	// The outcome of the oldest decision is read before it is forgotten.
@@ -222,8 +222,8 @@ func TestKeptDecisions(t *testing.T) {
 		}
 		size += proto.Size(d)
 	}
-	if size > decision.KeptBytes || size < decision.KeptBytes*9/10 {
-		t.Errorf("ended decisions have %d bytes, the limit is %d", size, decision.KeptBytes)
+	if size > decision.MaxRetainedBytes || size < decision.MaxRetainedBytes*9/10 {
+		t.Errorf("ended decisions have %d bytes, the limit is %d", size, decision.MaxRetainedBytes)
 	}
 }
 

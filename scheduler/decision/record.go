@@ -23,8 +23,8 @@ func Get(v state.View, id uint64) (*metasrvpb.Decision, error) {
 	return nil, metasrv.ErrDecisionNotFound.With("decision %d is unknown: it never existed, or ended so long ago that it was forgotten", id)
 }
 
-// Open yields the unfinished decisions in id order. Iteration stops after the first error.
-func Open(v state.View) iter.Seq2[*metasrvpb.Decision, error] {
+// OpenDecisions yields the unfinished decisions in id order. Iteration stops after the first error.
+func OpenDecisions(v state.View) iter.Seq2[*metasrvpb.Decision, error] {
 	return func(yield func(*metasrvpb.Decision, error) bool) {
 		for key, value := range v.Ascend(openPrefix, openPrefixEnd) {
 			d, err := decode(key, value)

@@ -13,14 +13,14 @@ import (
 
 // Default values of the scheduler settings.
 const (
-	DefaultCopiesPerNode = 2
-	DefaultMoveRest      = 4 * time.Hour
-	DefaultLeaderRest    = time.Hour
+	DefaultCopiesPerNode  = 2
+	DefaultMoveCooldown   = 4 * time.Hour
+	DefaultLeaderCooldown = time.Hour
 
-	DefaultAddNodeAhead   = 6 * time.Hour
-	DefaultRemoveNodePast = 7 * 24 * time.Hour
-	DefaultAddNodeRest    = 30 * time.Minute
-	DefaultRemoveNodeRest = 24 * time.Hour
+	DefaultAddNodeAhead       = 6 * time.Hour
+	DefaultRemoveNodePast     = 7 * 24 * time.Hour
+	DefaultAddNodeCooldown    = 30 * time.Minute
+	DefaultRemoveNodeCooldown = 24 * time.Hour
 )
 
 // policyDefaults lists the default mode of each policy, in display order.
@@ -78,9 +78,9 @@ func WithDefaults(r *storagepb.SchedulerRecord) Settings {
 		field        *uint64
 		defaultValue time.Duration
 	}{
-		{&s.MoveRestMs, DefaultMoveRest}, {&s.LeaderRestMs, DefaultLeaderRest},
+		{&s.MoveRestMs, DefaultMoveCooldown}, {&s.LeaderRestMs, DefaultLeaderCooldown},
 		{&s.AddNodeAheadMs, DefaultAddNodeAhead}, {&s.RemoveNodePastMs, DefaultRemoveNodePast},
-		{&s.AddNodeRestMs, DefaultAddNodeRest}, {&s.RemoveNodeRestMs, DefaultRemoveNodeRest},
+		{&s.AddNodeRestMs, DefaultAddNodeCooldown}, {&s.RemoveNodeRestMs, DefaultRemoveNodeCooldown},
 	} {
 		if *t.field == 0 {
 			*t.field = uint64(t.defaultValue.Milliseconds())
@@ -101,32 +101,32 @@ func (s Settings) Mode(policy metasrvpb.SchedulerPolicy) metasrvpb.PolicyMode {
 	return metasrvpb.PolicyMode_POLICY_MODE_OFF
 }
 
-// SetBack returns the command that switches policy to "advise" mode. The command fails if the
-// settings have changed since s was read from v.
-func (s Settings) SetBack(v state.View, policy metasrvpb.SchedulerPolicy, why string) *storagepb.ConfigureScheduler {
+// DowngradeCommand returns the command that switches policy to "advise" mode. The command fails if
+// the settings have changed since s was read from v.
+func (s Settings) DowngradeCommand(v state.View, policy metasrvpb.SchedulerPolicy, why string) *storagepb.ConfigureScheduler {
 	return &storagepb.ConfigureScheduler{Version: s.Version, Change: &storagepb.ConfigureScheduler_Policy{Policy: &metasrvpb.PolicySetting{
-		Policy: policy, Mode: metasrvpb.PolicyMode_POLICY_MODE_ADVISE, Reason: why, SetBack: v.ClusterVersion() >= ControlsSince,
+		Policy: policy, Mode: metasrvpb.PolicyMode_POLICY_MODE_ADVISE, Reason: why, SetBack: v.ClusterVersion() >= OperatorControlsVersion,
 	}}}
 }
 
-// MoveRest returns the cooldown of a region after a replica has moved.
-func (s Settings) MoveRest() time.Duration { return milliseconds(s.MoveRestMs) }
+// MoveCooldown returns the cooldown of a region after a replica has moved.
+func (s Settings) MoveCooldown() time.Duration { return milliseconds(s.MoveRestMs) }
 
-// LeaderRest returns the cooldown of a region after its leader has changed.
-func (s Settings) LeaderRest() time.Duration { return milliseconds(s.LeaderRestMs) }
+// LeaderCooldown returns the cooldown of a region after its leader has changed.
+func (s Settings) LeaderCooldown() time.Duration { return milliseconds(s.LeaderRestMs) }
 
-// AddNodeAhead returns the forecast horizon for deciding to add a datanode.
-func (s Settings) AddNodeAhead() time.Duration { return milliseconds(s.AddNodeAheadMs) }
+// AddNodeHorizon returns the forecast horizon for deciding to add a datanode.
+func (s Settings) AddNodeHorizon() time.Duration { return milliseconds(s.AddNodeAheadMs) }
 
-// RemoveNodePast returns the lookback period for deciding to remove a datanode.
-func (s Settings) RemoveNodePast() time.Duration { return milliseconds(s.RemoveNodePastMs) }
+// RemoveNodeLookback returns the lookback period for deciding to remove a datanode.
+func (s Settings) RemoveNodeLookback() time.Duration { return milliseconds(s.RemoveNodePastMs) }
 
-// AddNodeRest returns the cooldown after any scaling action before a datanode may be added.
-func (s Settings) AddNodeRest() time.Duration { return milliseconds(s.AddNodeRestMs) }
+// AddNodeCooldown returns the cooldown after any scaling action before a datanode may be added.
+func (s Settings) AddNodeCooldown() time.Duration { return milliseconds(s.AddNodeRestMs) }
 
-// RemoveNodeRest returns the cooldown after any scaling action before a datanode may be removed or
-// replaced.
-func (s Settings) RemoveNodeRest() time.Duration { return milliseconds(s.RemoveNodeRestMs) }
+// RemoveNodeCooldown returns the cooldown after any scaling action before a datanode may be removed
+// or replaced.
+func (s Settings) RemoveNodeCooldown() time.Duration { return milliseconds(s.RemoveNodeRestMs) }
 
 func milliseconds(ms uint64) time.Duration {
 	return time.Duration(ms) * time.Millisecond
@@ -141,9 +141,9 @@ func (s Settings) PauseEnd() time.Time {
 	return time.UnixMilli(s.Pause.SinceMs).Add(milliseconds(s.Pause.DurationMs))
 }
 
-// Paused returns a message for operators if the scheduler is paused at the given time, and ""
+// PauseReason returns a message for operators if the scheduler is paused at the given time, and ""
 // otherwise.
-func (s Settings) Paused(now time.Time) string {
+func (s Settings) PauseReason(now time.Time) string {
 	end := s.PauseEnd()
 	if s.GetPause() == nil || !end.IsZero() && !now.Before(end) {
 		return ""
@@ -160,12 +160,12 @@ func (s Settings) Paused(now time.Time) string {
 
 // Excludes reports whether table is excluded from the policies' replica moves and leader transfers.
 func (s Settings) Excludes(table metasrv.TableName) bool {
-	return excludedIndex(s.SchedulerSettings, table) >= 0
+	return indexOfExcludedTable(s.SchedulerSettings, table) >= 0
 }
 
-// OpensIn returns the time until the next configured scheduling window opens, or 0 if decisions may
-// be executed now.
-func (s Settings) OpensIn(now time.Time) time.Duration {
+// TimeUntilNextWindow returns the time until the next configured scheduling window opens, or 0 if
+// decisions may be executed now.
+func (s Settings) TimeUntilNextWindow(now time.Time) time.Duration {
 	if len(s.Windows) == 0 {
 		return 0
 	}

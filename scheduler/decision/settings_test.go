@@ -65,8 +65,8 @@ func removal(name string) *storagepb.ConfigureScheduler {
 func TestSettings(t *testing.T) {
 	c := newCluster(t)
 	if s := c.settings(); s.Mode(balance) != auto || s.Mode(relief) != auto || s.Mode(split) != advise || s.Mode(capacity) != advise ||
-		len(s.Policies) != 5 || s.CopiesPerNode != 2 || s.MoveRest() != 4*time.Hour || s.LeaderRest() != time.Hour || s.Version != 0 ||
-		s.AddNodeAhead() != 6*time.Hour || s.RemoveNodePast() != 7*24*time.Hour || s.AddNodeRest() != 30*time.Minute || s.RemoveNodeRest() != 24*time.Hour {
+		len(s.Policies) != 5 || s.CopiesPerNode != 2 || s.MoveCooldown() != 4*time.Hour || s.LeaderCooldown() != time.Hour || s.Version != 0 ||
+		s.AddNodeHorizon() != 6*time.Hour || s.RemoveNodeLookback() != 7*24*time.Hour || s.AddNodeCooldown() != 30*time.Minute || s.RemoveNodeCooldown() != 24*time.Hour {
 		t.Errorf("defaults: %v", s)
 	}
 	c.want(c.configure(mode(balance, off)), nil)
@@ -84,7 +84,7 @@ func TestSettings(t *testing.T) {
 	}
 	c.want(c.configure(limits(&metasrvpb.SchedulerLimits{Copies: proto.Uint32(9), MoveRestMs: proto.Uint64(5000)})), nil)
 	c.want(c.configure(limits(&metasrvpb.SchedulerLimits{CopyBytesPerSecond: proto.Uint64(1 << 20), MoveRestMs: proto.Uint64(0)})), nil)
-	if s := c.settings(); s.Copies != 9 || s.CopyBytesPerSecond != 1<<20 || s.MoveRest() != 4*time.Hour {
+	if s := c.settings(); s.Copies != 9 || s.CopyBytesPerSecond != 1<<20 || s.MoveCooldown() != 4*time.Hour {
 		t.Errorf("after changes of limits: %v", s)
 	}
 	one, more := windows(&metasrvpb.TimeWindow{BeginMinute: 1}), windows(&metasrvpb.TimeWindow{BeginMinute: 2})
@@ -190,7 +190,7 @@ func TestOpensIn(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := decision.Settings{SchedulerSettings: &metasrvpb.SchedulerSettings{Windows: tt.windows}}
-		if got := s.OpensIn(now); got != tt.want {
+		if got := s.TimeUntilNextWindow(now); got != tt.want {
 			t.Errorf("at %s, windows %v open in %s, want %s", tt.now, tt.windows, got, tt.want)
 		}
 	}

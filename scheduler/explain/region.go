@@ -170,10 +170,10 @@ func (h *regionHistory) reasonsNotMoving(now time.Time) []string {
 		}
 	}
 	moved, led := h.lastChangeTimes()
-	if until := moved.Add(h.settings.MoveRest()); !moved.IsZero() && until.After(now) {
+	if until := moved.Add(h.settings.MoveCooldown()); !moved.IsZero() && until.After(now) {
 		why = append(why, "its replicas rest until "+formatTime(until)+" after the last move")
 	}
-	if until := led.Add(h.settings.LeaderRest()); !led.IsZero() && until.After(now) {
+	if until := led.Add(h.settings.LeaderCooldown()); !led.IsZero() && until.After(now) {
 		why = append(why, "its leader rests until "+formatTime(until)+" after the last change")
 	}
 	for _, p := range []struct {
@@ -194,7 +194,7 @@ func (h *regionHistory) reasonsNotMoving(now time.Time) []string {
 // waitReason explains why the admitted decision d has not started yet.
 func (h *regionHistory) waitReason(d *metasrvpb.Decision, now time.Time) string {
 	why := "the limits allow it"
-	if wait := h.settings.OpensIn(now); wait > 0 {
+	if wait := h.settings.TimeUntilNextWindow(now); wait > 0 {
 		why = formatTime(now.Add(wait)) + ", when the next time window opens"
 	} else if d.Note != "" {
 		return fmt.Sprintf("decision %d waits: %s", d.DecisionId, d.Note)

@@ -52,7 +52,7 @@ func (c *cluster) beat(d time.Duration, nodes ...metasrv.NodeID) {
 	c.Helper()
 	for range d / time.Second {
 		for _, id := range nodes {
-			c.nodes[id].Beat()
+			c.nodes[id].SendHeartbeat()
 		}
 		time.Sleep(time.Second)
 	}
@@ -124,7 +124,7 @@ func TestElectWithholds(t *testing.T) {
 			if p.Kind != storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS {
 				return nil
 			}
-			resp := c.nodes[1].Beat()
+			resp := c.nodes[1].SendHeartbeat()
 			if len(resp.GetUngranted()) != 1 || resp.GetUngranted()[0].GetReplicaId() != leader {
 				t.Errorf("the node is granted a region that is being taken from it: %v", resp)
 			}

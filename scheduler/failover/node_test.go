@@ -139,7 +139,7 @@ func TestRegionsThatWaitForAReportAreScannedOften(t *testing.T) {
 				c.nodes[2].OmittedReplicas[metasrv.ReplicaID(observed.ReplicaOn(r.Route.GetRegions()[region], 2).GetReplicaId())] = true
 			}
 		}
-		c.nodes[2].Beat()
+		c.nodes[2].SendHeartbeat()
 		now := time.Now()
 		if c.f.Tracker.HasFailed(2, now) {
 			t.Fatal("node 2 is not heard")
@@ -164,7 +164,7 @@ func TestTablesThatAreDroppedAreNotLed(t *testing.T) {
 			t.Fatalf("led are %v", c.f.leaderIndex.nodes)
 		}
 		for _, name := range []string{"t0", "t1", "t2", "t3"} {
-			c.MustPropose(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name(name)})
+			c.MustPropose(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.TableName(name)})
 		}
 		if err := c.f.leaderIndex.advance(t.Context(), c.View()); err != nil {
 			t.Fatal(err)

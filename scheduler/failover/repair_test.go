@@ -23,14 +23,14 @@ func TestFollowerStaysInSyncUnlessItsLeaderIsHeardLater(t *testing.T) {
 			}
 			return p.planMissingFollowerRemoval(c.region(id)) != nil
 		}
-		c.nodes[1].Beat()
+		c.nodes[1].SendHeartbeat()
 		c.nodes[2].OmittedReplicas[metasrv.ReplicaID(observed.ReplicaOn(c.region(id), 2).GetReplicaId())] = true
 		c.beat(3*time.Second, 2)
-		c.nodes[2].Beat()
+		c.nodes[2].SendHeartbeat()
 		if shrinks() {
 			t.Error("the follower leaves the in-sync set of a leader that has not been heard since")
 		}
-		c.nodes[1].Beat()
+		c.nodes[1].SendHeartbeat()
 		if time.Sleep(time.Millisecond); !shrinks() {
 			t.Error("the leader is alive, and its writes wait for a follower that is missing")
 		}

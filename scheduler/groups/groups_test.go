@@ -76,7 +76,7 @@ func (c *cluster) beat(d time.Duration, nodes ...metasrv.NodeID) {
 	c.Helper()
 	for range d / time.Second {
 		for _, id := range nodes {
-			ms := c.nodes[id].Beat().GetGroup().GetLeaseMs()
+			ms := c.nodes[id].SendHeartbeat().GetGroup().GetLeaseMs()
 			if !c.nodes[id].IsWriter() {
 				delete(c.leased, id)
 			}
@@ -232,7 +232,7 @@ func TestOperatorChangesTheWriter(t *testing.T) {
 		if err := c.change(third, true); !errors.Is(err, metasrv.ErrOutcomeUnknown) {
 			c.Error(err)
 		}
-		if c.nodes[second].Beat().GetGroup().GetLeaseMs() > 0 {
+		if c.nodes[second].SendHeartbeat().GetGroup().GetLeaseMs() > 0 {
 			c.Errorf("node %d gets a lease, although node %d may have been elected", second, third)
 		}
 	})

@@ -38,7 +38,7 @@ func BenchmarkRecordAMillionRegions(b *testing.B) {
 		}
 		l.recordRegions(b.Context(), at, served, load.Window*time.Second)
 		l.endWindow(at, registered, load.Window*time.Second)
-		l.sampler = newRegionSampler(l.chooseBusiest(maxBusyRegions))
+		l.sampler = newRegionSampler(l.busiestRegions(maxBusyRegions))
 		at += load.Window
 	}
 	record()

@@ -21,20 +21,20 @@ const (
 	// regions above zero, so that the busyHysteresis factor also protects them from displacement.
 	rankingLoadOffset = 0.001
 
-	packedBytes = 4
+	packedLoadBytes = 4
 )
 
-// readPacked decodes a load.Packed from the first four bytes of b.
-func readPacked(b []byte) load.Packed { return load.Packed(binary.LittleEndian.Uint32(b)) }
+// readPackedLoad decodes a load.Packed from the first four bytes of b.
+func readPackedLoad(b []byte) load.Packed { return load.Packed(binary.LittleEndian.Uint32(b)) }
 
 // loadCell holds the mean and the peak load of one minute or hour.
 type loadCell struct{ Mean, Peak load.Packed }
 
 var unknownCell = loadCell{load.Unknown, load.Unknown}
 
-// busyRegion is the per-minute and per-hour load history of one of the busiest regions. It occupies
-// 1.9 KB. Its fields are exported for encoding/binary.
-type busyRegion struct {
+// busyRegionHistory is the per-minute and per-hour load history of one of the busiest regions. It
+// occupies 1.9 KB. Its fields are exported for encoding/binary.
+type busyRegionHistory struct {
 	// LastRecord is the sequence number of the last LoadRecord applied to this history.
 	LastRecord uint64
 	// LastMinute is the start of the last recorded minute, in Unix seconds.
@@ -48,7 +48,7 @@ type busyRegion struct {
 }
 
 // addMinute records c for the minute beginning at start, and updates the hourly mean and peak.
-func (b *busyRegion) addMinute(start int64, c loadCell) {
+func (b *busyRegionHistory) addMinute(start int64, c loadCell) {
 	clearCells(b.Minutes[:], b.LastMinute/minute, start/minute)
 	if clearCells(b.Hours[:], b.LastMinute/hour, start/hour) {
 		b.Mean, b.MinutesInHour = load.Load{}, 0
@@ -134,7 +134,7 @@ func (s *regionSampler) add(rates []heartbeat.RegionRates) {
 // flush returns each region's packed mean and peak load since the last flush, and resets the
 // sampler.
 func (s *regionSampler) flush() []byte {
-	loads := make([]byte, 0, 2*packedBytes*len(s.sums))
+	loads := make([]byte, 0, 2*packedLoadBytes*len(s.sums))
 	for _, r := range s.sums {
 		c := unknownCell
 		if r.count > 0 {
@@ -190,10 +190,10 @@ func (c *topRegions) truncate() {
 	c.ranked = c.ranked[:min(len(c.ranked), c.limit)]
 }
 
-// chooseBusiest returns up to limit regions with the highest loads. A region is ranked by its
+// busiestRegions returns up to limit regions with the highest loads. A region is ranked by its
 // current load or its four-day mean, whichever is higher. Regions with daytime peaks therefore stay
 // selected at night.
-func (s *Store) chooseBusiest(limit int) []metasrv.RegionID {
+func (s *Store) busiestRegions(limit int) []metasrv.RegionID {
 	c := topRegions{limit: limit}
 	for _, id := range s.tableIDs() {
 		s.rankRegions(&c, id)
@@ -216,7 +216,7 @@ func (s *Store) rankRegions(c *topRegions, id metasrv.TableID) {
 	}
 	for i := range t.histories {
 		h := t.histories[i]
-		if !h.Begun() {
+		if !h.HasObservations() {
 			continue
 		}
 		current, mean := h.Current(), h.Mean()

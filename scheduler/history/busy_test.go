@@ -18,7 +18,7 @@ func steadyCell(write float32) loadCell {
 
 // A region has the last 60 minutes and 168 hours. Times in which it was silent are missing.
 func TestIntervalsOfARegion(t *testing.T) {
-	b := &busyRegion{}
+	b := &busyRegionHistory{}
 	const minutes = 8 * 24 * 60
 	for i := range int64(minutes) {
 		c := steadyCell(float32(i % 60))
@@ -38,7 +38,7 @@ func TestIntervalsOfARegion(t *testing.T) {
 
 // If the clock is set back, what was recorded for the future is forgotten, and nothing else.
 func TestClockIsSetBack(t *testing.T) {
-	b, n := &busyRegion{}, &nodeHistory{}
+	b, n := &busyRegionHistory{}, &nodeHistory{}
 	for _, i := range []int64{1000, 1001, 1002, 1003, 1001} {
 		b.addMinute(i*minute, steadyCell(float32(i)))
 		n.addMinute(Interval{Start: i * minute})
@@ -61,10 +61,10 @@ func TestTheBusiestRegionsAreAStableChoice(t *testing.T) {
 			histories[i].Observe(load.Window, load.Load{Write: l})
 		}
 		s.tables[1024] = &tableHistory{index: router.SequentialIndex(len(loads)), histories: histories, samples: make([]uint8, len(loads))}
-		chosen := s.chooseBusiest(2)
+		chosen := s.busiestRegions(2)
 		clear(s.busyRegions)
 		for _, id := range chosen {
-			s.busyRegions[id] = &busyRegion{}
+			s.busyRegions[id] = &busyRegionHistory{}
 		}
 		slices.Sort(chosen)
 		return chosen

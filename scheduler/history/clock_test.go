@@ -13,8 +13,8 @@ func recordWindow(s *Store, end int64, tables ...uint64) {
 	loads, last := &peerpb.TableLoads{TableIds: tables}, &peerpb.MinuteLoads{NodeIds: []uint64{1}, NodeLoads: []float32{1, 2, 3, 4}}
 	for _, id := range tables {
 		p := load.Pack(load.Load{Write: 10})
-		loads.Regions, loads.Loads = append(loads.Regions, 1), append(loads.Loads, encodeFixed(p)...)
-		last.RegionIds, last.RegionLoads = append(last.RegionIds, id<<32), append(last.RegionLoads, encodeFixed(p, p)...)
+		loads.Regions, loads.Loads = append(loads.Regions, 1), append(loads.Loads, encodeFixedSize(p)...)
+		last.RegionIds, last.RegionLoads = append(last.RegionIds, id<<32), append(last.RegionLoads, encodeFixedSize(p, p)...)
 	}
 	s.apply(&peerpb.LoadRecord{Number: s.latestRecord() + 1, End: end, Part: &peerpb.LoadRecord_Minute{Minute: last}})
 	s.apply(&peerpb.LoadRecord{Number: s.latestRecord() + 1, End: end, Part: &peerpb.LoadRecord_Tables{Tables: loads}})
@@ -25,7 +25,7 @@ func recordWindow(s *Store, end int64, tables ...uint64) {
 func plans(s *Store, now time.Time) bool {
 	snapshot := s.Snapshot()
 	defer snapshot.Release()
-	return snapshot.Observed(now.Add(-load.Window * time.Second))
+	return snapshot.HasHistorySince(now.Add(-load.Window * time.Second))
 }
 
 func TestAWrongClockLeavesNoTrace(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	"github.com/metasrv/metasrv/scheduler/load"
 )
 
 // Lent is the former name of Snapshot.
@@ -39,3 +40,13 @@ func (s *Store) Answer(request *peerpb.LoadsRequest) *peerpb.LoadsResponse { ret
 func (s *Store) Past(after metasrv.TableID, now time.Time) iter.Seq2[metasrv.TableID, []RegionSeries] {
 	return s.Series(after, now)
 }
+
+// Ask is the former name of FetchLoadsFunc.
+//
+// Deprecated: Use FetchLoadsFunc.
+type Ask = FetchLoadsFunc
+
+// Expected is the former name of NodePeakForecast.
+//
+// Deprecated: Use NodePeakForecast.
+func (l *Loop) Expected(id metasrv.NodeID) (load.Load, bool) { return l.NodePeakForecast(id) }

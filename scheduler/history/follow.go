@@ -29,18 +29,18 @@ const (
 	catchUpTimeout = time.Minute
 )
 
-// Ask sends a LoadsRequest to another member and returns the response.
-type Ask func(context.Context, *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error)
+// FetchLoadsFunc sends a LoadsRequest to another member and returns the response.
+type FetchLoadsFunc func(context.Context, *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error)
 
 // Follow replicates the metasrv leader's load history until ctx is cancelled. It retries after any
 // error, including from an older leader that lacks the RPC. It logs when it first catches up.
 //
 // The leader callback returns a function that queries the current leader, or nil if no other member
 // leads.
-func (s *Store) Follow(ctx context.Context, leader func() Ask, log *slog.Logger) {
+func (s *Store) Follow(ctx context.Context, leader func() FetchLoadsFunc, log *slog.Logger) {
 	follow := func() bool {
 		ask := leader()
-		return ask != nil && s.catchUp(ctx, rateLimited(ask)) == nil
+		return ask != nil && s.catchUp(ctx, withRateLimit(ask)) == nil
 	}
 	for !follow() {
 		if !control.Pause(ctx, initialPollPeriod) {
@@ -55,17 +55,17 @@ func (s *Store) Follow(ctx context.Context, leader func() Ask, log *slog.Logger)
 
 // CatchUp fetches missing records from other members. A new metasrv leader calls it before it
 // records loads.
-func (s *Store) CatchUp(ctx context.Context, others ...Ask) {
+func (s *Store) CatchUp(ctx context.Context, others ...FetchLoadsFunc) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	for _, ask := range others {
-		_ = s.catchUp(ctx, rateLimited(ask)) // on error, try the next member
+		_ = s.catchUp(ctx, withRateLimit(ask)) // on error, try the next member
 	}
 }
 
-// rateLimited wraps ask to sleep after each response, enforcing maxBytesPerSecond. It sleeps at
+// withRateLimit wraps ask to sleep after each response, enforcing maxBytesPerSecond. It sleeps at
 // least as long as the call took, to leave bandwidth for other traffic on a slow link.
-func rateLimited(ask Ask) Ask {
+func withRateLimit(ask FetchLoadsFunc) FetchLoadsFunc {
 	return func(ctx context.Context, request *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
 		began := time.Now()
 		response, err := ask(ctx, request)
@@ -79,7 +79,7 @@ func rateLimited(ask Ask) Ask {
 
 // catchUp fetches missing load records from a peer. If the peer has already compacted some of them,
 // catchUp does a full sync, provided that the peer's history is longer. Otherwise it skips the gap.
-func (s *Store) catchUp(ctx context.Context, ask Ask) error {
+func (s *Store) catchUp(ctx context.Context, ask FetchLoadsFunc) error {
 	for {
 		response, err := ask(ctx, &peerpb.LoadsRequest{After: s.latestRecord()})
 		if err != nil {
@@ -92,7 +92,7 @@ func (s *Store) catchUp(ctx context.Context, ask Ask) error {
 				}
 				continue
 			}
-			s.markGap()
+			s.markReplicationGap()
 		}
 		if len(response.GetRecords()) == 0 {
 			return nil
@@ -107,8 +107,8 @@ func (s *Store) catchUp(ctx context.Context, ask Ask) error {
 	}
 }
 
-// markGap records that replication has skipped some load records.
-func (s *Store) markGap() {
+// markReplicationGap records that replication has skipped some load records.
+func (s *Store) markReplicationGap() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.hasGap = true
@@ -152,7 +152,7 @@ func (s *Store) resumeFullSync(trigger *peerpb.LoadsResponse, now time.Time) *fu
 // fullSync copies all load histories from another member. Records written meanwhile are fetched
 // afterwards. trigger is the response that revealed the gap. If ask fails, the next call resumes
 // the sync.
-func (s *Store) fullSync(ctx context.Context, ask Ask, trigger *peerpb.LoadsResponse) error {
+func (s *Store) fullSync(ctx context.Context, ask FetchLoadsFunc, trigger *peerpb.LoadsResponse) error {
 	c := s.resumeFullSync(trigger, time.Now())
 	for {
 		response, err := ask(ctx, &peerpb.LoadsRequest{CopyAfter: c.lastKey})

@@ -62,7 +62,7 @@ func (l *link) sent() int {
 }
 
 // leads returns how to ask the metasrv leader.
-func (l *link) leads() Ask { return l.ask }
+func (l *link) leads() FetchLoadsFunc { return l.ask }
 
 // settle waits until followers have the last minute.
 func settle() {
@@ -314,7 +314,7 @@ func TestTheLeaderChangesDuringACopy(t *testing.T) {
 		c.pass(50 * time.Minute)
 		leader := link{leader: c.loop.Store}
 		next, s := link{leader: NewStore()}, NewStore()
-		go s.Follow(t.Context(), func() Ask {
+		go s.Follow(t.Context(), func() FetchLoadsFunc {
 			if leader.asked > 0 {
 				return next.ask
 			}
@@ -329,13 +329,13 @@ func TestTheLeaderChangesDuringACopy(t *testing.T) {
 // Impossible times and repeated keys end the exchange, and not the process.
 func TestMalformedResponses(t *testing.T) {
 	minuteOf := func(end int64) *peerpb.LoadRecord {
-		return &peerpb.LoadRecord{Number: 1, End: end, Part: &peerpb.LoadRecord_Minute{Minute: &peerpb.MinuteLoads{RegionIds: []uint64{7}, RegionLoads: make([]byte, 2*packedBytes)}}}
+		return &peerpb.LoadRecord{Number: 1, End: end, Part: &peerpb.LoadRecord_Minute{Minute: &peerpb.MinuteLoads{RegionIds: []uint64{7}, RegionLoads: make([]byte, 2*packedLoadBytes)}}}
 	}
 	for name, response := range map[string]*peerpb.LoadsResponse{
 		"the end is 0":         {Records: []*peerpb.LoadRecord{minuteOf(0)}},
 		"the end is negative":  {Records: []*peerpb.LoadRecord{minuteOf(-1000 * hour)}},
-		"the key is repeated":  {Gap: true, Since: 1, Histories: []*peerpb.LoadHistory{(&busyRegion{}).encode(7)}},
-		"a minute is negative": {Gap: true, Since: 1, Histories: []*peerpb.LoadHistory{(&busyRegion{LastMinute: -1000 * hour}).encode(7)}},
+		"the key is repeated":  {Gap: true, Since: 1, Histories: []*peerpb.LoadHistory{(&busyRegionHistory{}).encode(7)}},
+		"a minute is negative": {Gap: true, Since: 1, Histories: []*peerpb.LoadHistory{(&busyRegionHistory{LastMinute: -1000 * hour}).encode(7)}},
 	} {
 		s, asked := NewStore(), 0
 		err := s.catchUp(t.Context(), func(context.Context, *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {

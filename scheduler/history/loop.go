@@ -116,7 +116,7 @@ func (l *Loop) recordIfDue(ctx context.Context, now time.Time) error {
 	l.endWindow(end, registered, elapsed)
 	l.regionsCollectedAt = now
 	if end%minute == 0 { // the sampler was just flushed, so replacing it loses nothing
-		l.sampler = newRegionSampler(l.chooseBusiest(maxBusyRegions))
+		l.sampler = newRegionSampler(l.busiestRegions(maxBusyRegions))
 	}
 	return nil
 }

@@ -91,7 +91,7 @@ func (c *cluster) pass(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		time.Sleep(c.period)
 		for _, n := range c.nodes {
-			n.Beat()
+			n.SendHeartbeat()
 		}
 	}
 	synctest.Wait()
@@ -217,7 +217,7 @@ func TestForgetting(t *testing.T) {
 		if n := c.loop.Node(1, time.Now()); len(n.Minutes) > 0 || len(n.Hours) != 1 {
 			t.Errorf("of a silent node, the last hour has %d minutes, and the last week has %d hours", len(n.Minutes), len(n.Hours))
 		}
-		c.MustPropose(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name("t")})
+		c.MustPropose(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.TableName("t")})
 		time.Sleep(11 * time.Minute)
 		synctest.Wait()
 		if r := c.loop.Table(id, time.Now()); r.Known {
@@ -290,21 +290,21 @@ func TestNodeThatLostItsReplicas(t *testing.T) {
 		c := newCluster(t, steady)
 		c.CreateTable("many", 20, 1, 2)
 		c.pass(3 * time.Hour)
-		if l, known := c.loop.Expected(1); !known || !near(l, load.Load{Write: 200, Read: 800}, 0.1) {
+		if l, known := c.loop.NodePeakForecast(1); !known || !near(l, load.Load{Write: 200, Read: 800}, 0.1) {
 			t.Fatalf("with 20 replicas, %+v is expected, known: %t", l, known)
 		}
-		c.MustPropose(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name("many")})
+		c.MustPropose(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.TableName("many")})
 		if err := router.Placements(c.View(), func(p heartbeat.Placement) { c.nodes[p.Node-1].OmittedReplicas[p.Report.Replica] = true }); err != nil {
 			t.Fatal(err)
 		}
 		c.pass(25 * time.Minute)
-		if l, known := c.loop.Expected(1); known {
+		if l, known := c.loop.NodePeakForecast(1); known {
 			t.Errorf("without replicas, %+v is expected", l)
 		}
 		c.CreateTable("one", 1, 1, 2)
 		c.pass(25 * time.Minute)
 		want, report := load.Load{Write: 10, Read: 40}, c.loop.Node(1, time.Now())
-		if l, known := c.loop.Expected(1); !known || !near(l, want, 0.1) {
+		if l, known := c.loop.NodePeakForecast(1); !known || !near(l, want, 0.1) {
 			t.Errorf("with one replica, %+v is expected, known: %t", l, known)
 		}
 		if f := report.Forecasts; len(f) != 24 || !near(f[23].Load, want, 0.1) {

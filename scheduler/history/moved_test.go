@@ -40,7 +40,7 @@ func TestForecastsOfMovedLoad(t *testing.T) {
 				t.Fatalf("%d minutes after the move, %.0f writes are expected in %d hours, want 800", 10*(window+1), sum, hours)
 			}
 		}
-		if l, _ := (&Loop{Store: s}).Expected(2); l.Write < 380 {
+		if l, _ := (&Loop{Store: s}).NodePeakForecast(2); l.Write < 380 {
 			t.Fatalf("%d minutes after the move, %.0f writes are expected of the new datanode, want 400", 10*(window+1), l.Write)
 		}
 	}

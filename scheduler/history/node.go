@@ -50,11 +50,11 @@ type nodeHistory struct {
 // addMinute appends the one-minute interval m and updates the hourly mean and peak. If the clock
 // went backwards, intervals later than m are dropped.
 func (n *nodeHistory) addMinute(m Interval) {
-	n.minutes = append(dropBefore(dropFrom(n.minutes, m.Start), m.Start+minute-minuteRetention), m)
+	n.minutes = append(dropIntervalsBefore(dropIntervalsFrom(n.minutes, m.Start), m.Start+minute-minuteRetention), m)
 	start := m.Start - m.Start%hour
-	n.hours = dropFrom(n.hours, start+1)
+	n.hours = dropIntervalsFrom(n.hours, start+1)
 	if last := len(n.hours) - 1; last < 0 || n.hours[last].Start != start {
-		n.hours, n.minutesInHour = append(dropBefore(n.hours, start+hour-hourRetention), Interval{Start: start}), 0
+		n.hours, n.minutesInHour = append(dropIntervalsBefore(n.hours, start+hour-hourRetention), Interval{Start: start}), 0
 	}
 	h := &n.hours[len(n.hours)-1]
 	n.minutesInHour++
@@ -63,14 +63,14 @@ func (n *nodeHistory) addMinute(m Interval) {
 	h.Peak = load.Load{Read: max(h.Peak.Read, m.Peak.Read), Write: max(h.Peak.Write, m.Peak.Write)}
 }
 
-// dropBefore removes the intervals that begin before start.
-func dropBefore(all []Interval, start int64) []Interval {
+// dropIntervalsBefore removes the intervals that begin before start.
+func dropIntervalsBefore(all []Interval, start int64) []Interval {
 	i, _ := slices.BinarySearchFunc(all, start, func(i Interval, start int64) int { return cmp.Compare(i.Start, start) })
 	return slices.Delete(all, 0, i)
 }
 
-// dropFrom removes the intervals that begin at or after end.
-func dropFrom(all []Interval, end int64) []Interval {
+// dropIntervalsFrom removes the intervals that begin at or after end.
+func dropIntervalsFrom(all []Interval, end int64) []Interval {
 	for len(all) > 0 && all[len(all)-1].Start >= end {
 		all = all[:len(all)-1]
 	}
@@ -125,13 +125,13 @@ func peakForecast(h *load.History, now int64) load.Load {
 	return peak
 }
 
-// Expected returns the given node's peak load forecast for the next 24 hours, or false if the node
-// has no history.
-func (l *Loop) Expected(id metasrv.NodeID) (load.Load, bool) {
+// NodePeakForecast returns the given node's peak load forecast for the next 24 hours, or false if
+// the node has no history.
+func (l *Loop) NodePeakForecast(id metasrv.NodeID) (load.Load, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := l.nodes[id]
-	if n == nil || !n.history.Begun() {
+	if n == nil || !n.history.HasObservations() {
 		return load.Load{}, false
 	}
 	return n.forecastPeak, true

@@ -8,9 +8,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// Sustained returns the region's minimum per-minute load since the given time, looking back at
+// SustainedLoad returns the region's minimum per-minute load since the given time, looking back at
 // least two minutes. known is false unless the region is among the busiest or was passed to Watch.
-func (s Snapshot) Sustained(id metasrv.RegionID, since, now time.Time) (minLoad load.Load, known bool) {
+func (s Snapshot) SustainedLoad(id metasrv.RegionID, since, now time.Time) (minLoad load.Load, known bool) {
 	s.store.mu.Lock()
 	defer s.store.mu.Unlock()
 	b := s.store.busyRegions[id]

@@ -23,7 +23,7 @@ func TestWatch(t *testing.T) {
 			snapshot := c.loop.Snapshot()
 			defer snapshot.Release()
 			for number := range uint32(4) {
-				got, known := snapshot.Sustained(clustertest.RegionID(table, number), time.Now(), time.Now())
+				got, known := snapshot.SustainedLoad(clustertest.RegionID(table, number), time.Now(), time.Now())
 				if known != slices.Contains(numbers, number) || known && !near(got, l, 0.05) {
 					t.Errorf("at %s, region %d has the load %v (%t), want %v for the regions %v", time.Now().Format(time.TimeOnly), number, got, known, l, numbers)
 				}

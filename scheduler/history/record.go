@@ -39,7 +39,7 @@ func (l *Loop) recordMinute(at int64, served []heartbeat.NodeUnits, elapsed time
 			l.writeRecord(&peerpb.LoadRecord{End: at, Part: &peerpb.LoadRecord_Minute{Minute: m}})
 			m = &peerpb.MinuteLoads{}
 		}
-		mean := perSecond(float64(s.RCUs), float64(s.WCUs), elapsed)
+		mean := loadPerSecond(float64(s.RCUs), float64(s.WCUs), elapsed)
 		m.NodeIds = append(m.NodeIds, uint64(s.Node))
 		m.NodeLoads = append(m.NodeLoads, mean.Read, mean.Write, float32(s.Peak.RCUs), float32(s.Peak.WCUs))
 	}
@@ -50,13 +50,13 @@ func (l *Loop) recordMinute(at int64, served []heartbeat.NodeUnits, elapsed time
 
 // recordRegions writes all region loads for the window ending at the given Unix time. elapsed is
 // the period over which the counts in tables were accumulated.
-func (l *Loop) recordRegions(ctx context.Context, at int64, tables map[metasrv.TableID]tableUnits, elapsed time.Duration) {
+func (l *Loop) recordRegions(ctx context.Context, at int64, tables map[metasrv.TableID]tableLoadCounters, elapsed time.Duration) {
 	part, size := &peerpb.TableLoads{}, 0
 	for id, t := range tables {
 		if ctx.Err() != nil {
 			return
 		}
-		size += 10 + packedBytes*len(t.regions)
+		size += 10 + packedLoadBytes*len(t.regions)
 		if t.index.IsSequential() {
 			part.TableIds = append(part.TableIds, uint64(id))
 			part.Regions = append(part.Regions, uint32(len(t.regions)))
@@ -78,11 +78,11 @@ func (l *Loop) recordRegions(ctx context.Context, at int64, tables map[metasrv.T
 }
 
 // appendLoads appends the mean load of each region as a load.Packed.
-func (t tableUnits) appendLoads(b []byte, elapsed time.Duration) []byte {
+func (t tableLoadCounters) appendLoads(b []byte, elapsed time.Duration) []byte {
 	for _, r := range t.regions {
 		p := load.Unknown
 		if r.reported {
-			p = load.Pack(perSecond(r.rcus, r.wcus, elapsed))
+			p = load.Pack(loadPerSecond(r.rcus, r.wcus, elapsed))
 		}
 		b = binary.LittleEndian.AppendUint32(b, uint32(p))
 	}
@@ -90,7 +90,7 @@ func (t tableUnits) appendLoads(b []byte, elapsed time.Duration) []byte {
 }
 
 // endWindow writes the WindowEnd record that completes a load window. Call it after recordRegions.
-func (l *Loop) endWindow(at int64, registered []servedByNode, elapsed time.Duration) {
+func (l *Loop) endWindow(at int64, registered []nodeLoadCounter, elapsed time.Duration) {
 	end := &peerpb.WindowEnd{}
 	for _, n := range registered {
 		id := uint64(n.Node)
@@ -101,7 +101,7 @@ func (l *Loop) endWindow(at int64, registered []servedByNode, elapsed time.Durat
 		if l.windowSeconds < load.Window {
 			mean := load.Load{Read: unknownLoad, Write: unknownLoad}
 			if n.reported {
-				mean = perSecond(float64(n.RCUs), float64(n.WCUs), elapsed)
+				mean = loadPerSecond(float64(n.RCUs), float64(n.WCUs), elapsed)
 			}
 			end.NodeLoads = append(end.NodeLoads, mean.Read, mean.Write)
 		}
@@ -110,6 +110,6 @@ func (l *Loop) endWindow(at int64, registered []servedByNode, elapsed time.Durat
 	l.writeRecord(&peerpb.LoadRecord{End: at, Part: &peerpb.LoadRecord_WindowEnd{WindowEnd: end}})
 }
 
-func perSecond(rcus, wcus float64, in time.Duration) load.Load {
+func loadPerSecond(rcus, wcus float64, in time.Duration) load.Load {
 	return load.Load{Read: float32(rcus / in.Seconds()), Write: float32(wcus / in.Seconds())}
 }

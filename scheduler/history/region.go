@@ -19,12 +19,12 @@ type sampledHistory struct {
 	samples uint8
 }
 
-func (p *sampledHistory) observe(at int64, l load.Load) { observe(&p.History, &p.samples, at, l) }
+func (p *sampledHistory) observe(at int64, l load.Load) { addWindowLoad(&p.History, &p.samples, at, l) }
 
-// observe adds l, the mean load of the window ending at the given Unix time, to h. If that time is
-// not on a load.Window boundary, as in tests and demos, only the current load is updated.
-func observe(h *load.History, samples *uint8, at int64, l load.Load) {
-	if h.Begun() && at%load.Window != 0 {
+// addWindowLoad adds l, the mean load of the window ending at the given Unix time, to h. If that
+// time is not on a load.Window boundary, as in tests and demos, only the current load is updated.
+func addWindowLoad(h *load.History, samples *uint8, at int64, l load.Load) {
+	if h.HasObservations() && at%load.Window != 0 {
 		h.Refresh(l)
 		return
 	}
@@ -45,8 +45,8 @@ var (
 	}()
 )
 
-// intern returns &noHistory or &idleHistory if either equals h, and a copy of h otherwise.
-func intern(h *load.History) *load.History {
+// internHistory returns &noHistory or &idleHistory if either equals h, and a copy of h otherwise.
+func internHistory(h *load.History) *load.History {
 	switch *h {
 	case noHistory:
 		return &noHistory
@@ -82,26 +82,27 @@ func (t *tableHistory) reindex(index router.RegionIndex) {
 	t.index, t.histories, t.samples = index, histories, samples
 }
 
-// tableUnits counts the capacity units served by each region of a table.
-type tableUnits struct {
+// tableLoadCounters counts the capacity units served by each region of a table.
+type tableLoadCounters struct {
 	index   router.RegionIndex
-	regions []regionUnits
+	regions []regionLoadCounter
 }
 
-func newTableUnits(index router.RegionIndex) tableUnits {
-	return tableUnits{index, make([]regionUnits, index.Len())}
+func newTableLoadCounters(index router.RegionIndex) tableLoadCounters {
+	return tableLoadCounters{index, make([]regionLoadCounter, index.Len())}
 }
 
-// regionUnits counts the capacity units that a region has served since the last collectRegionLoads.
-type regionUnits struct {
+// regionLoadCounter counts the capacity units that a region has served since the last
+// collectRegionLoads.
+type regionLoadCounter struct {
 	rcus, wcus float64
 	// reported is true if any replica of the region appeared in a heartbeat.
 	reported bool
 }
 
-// servedByNode counts the capacity units that a node has served since the last
+// nodeLoadCounter counts the capacity units that a node has served since the last
 // collectRegionLoads.
-type servedByNode struct {
+type nodeLoadCounter struct {
 	heartbeat.NodeUnits
 	// reported is true if the node's heartbeats included at least one replica.
 	reported bool
@@ -112,14 +113,14 @@ type servedByNode struct {
 //
 // Every replica counts each write, so a region's writes are the maximum over its replicas. Only one
 // replica counts each read, so reads are summed.
-func (l *Loop) collectRegionLoads(ctx context.Context, view state.View) (tables map[metasrv.TableID]tableUnits, registered []servedByNode, err error) {
-	tables = map[metasrv.TableID]tableUnits{}
+func (l *Loop) collectRegionLoads(ctx context.Context, view state.View) (tables map[metasrv.TableID]tableLoadCounters, registered []nodeLoadCounter, err error) {
+	tables = map[metasrv.TableID]tableLoadCounters{}
 	for route, err := range router.StoredAfter(view, 0) {
 		if err != nil {
 			return nil, nil, err
 		}
 		if catalog.StateIn(catalog.TableValue(view, route.Table)) == metasrvpb.TableState_TABLE_STATE_PUBLIC {
-			tables[route.Table] = newTableUnits(route.Index())
+			tables[route.Table] = newTableLoadCounters(route.Index())
 		}
 	}
 	nodes, err := heartbeat.Nodes(view)
@@ -129,7 +130,7 @@ func (l *Loop) collectRegionLoads(ctx context.Context, view state.View) (tables 
 	var (
 		units   []heartbeat.RegionUnits
 		id      metasrv.TableID
-		current tableUnits
+		current tableLoadCounters
 	)
 	for _, n := range nodes {
 		if ctx.Err() != nil {
@@ -148,7 +149,7 @@ func (l *Loop) collectRegionLoads(ctx context.Context, view state.View) (tables 
 				r.rcus, r.wcus, r.reported = r.rcus+float64(u.RCUs), max(r.wcus, float64(u.WCUs)), true
 			}
 		}
-		registered = append(registered, servedByNode{node, len(units) > 0})
+		registered = append(registered, nodeLoadCounter{node, len(units) > 0})
 	}
 	return tables, registered, nil
 }

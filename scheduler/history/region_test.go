@@ -18,12 +18,12 @@ import (
 // recordNumbered records one window of table 7. Each region writes 10 times its number plus 10.
 func recordNumbered(t *testing.T, l *Loop, numbers ...uint32) {
 	t.Helper()
-	units := newTableUnits(router.NewRegionIndex(numbers))
+	units := newTableLoadCounters(router.NewRegionIndex(numbers))
 	for i, number := range numbers {
-		units.regions[i] = regionUnits{wcus: float64(10*number + 10), reported: true}
+		units.regions[i] = regionLoadCounter{wcus: float64(10*number + 10), reported: true}
 	}
 	at := l.lastWindowEnd + load.Window
-	l.recordRegions(t.Context(), at, map[metasrv.TableID]tableUnits{7: units}, time.Second)
+	l.recordRegions(t.Context(), at, map[metasrv.TableID]tableLoadCounters{7: units}, time.Second)
 	l.endWindow(at, nil, time.Second)
 }
 
@@ -45,14 +45,14 @@ func TestHistoriesFollowRegionNumbers(t *testing.T) {
 		histories := s.Snapshot().Histories(7, router.SequentialIndex(10))
 		for number := range uint32(10) {
 			r, exists := s.Region(metasrv.NewRegionID(7, number), now), slices.Contains(want, number)
-			if r.Known != exists || exists && !near(r.Present, load.Load{Write: float32(10*number + 10)}, 0.02) || histories[number].Begun() != exists {
+			if r.Known != exists || exists && !near(r.Present, load.Load{Write: float32(10*number + 10)}, 0.02) || histories[number].HasObservations() != exists {
 				t.Errorf("%s: region %d has the load %v, known: %t", name, number, r.Present, r.Known)
 			}
 		}
 		if got := s.seriesOf(7, now); !slices.EqualFunc(got, want, func(r RegionSeries, n uint32) bool { return r.Region.Number() == n }) {
 			t.Errorf("%s: lists %v, want the regions %d", name, got, want)
 		}
-		if got := s.chooseBusiest(1); got[0].Number() != 9 {
+		if got := s.busiestRegions(1); got[0].Number() != 9 {
 			t.Errorf("%s: the busiest region is %s", name, got)
 		}
 	}
@@ -61,7 +61,7 @@ func TestHistoriesFollowRegionNumbers(t *testing.T) {
 // Released members take the position of a load for the region number. They must get sequential
 // tables in the form that they know, and must skip all other tables.
 func TestReleasedMembersReadOnlySequentialTables(t *testing.T) {
-	loads := encodeFixed(load.Pack(load.Load{Write: 10}), load.Pack(load.Load{Write: 20}))
+	loads := encodeFixedSize(load.Pack(load.Load{Write: 10}), load.Pack(load.Load{Write: 20}))
 	for _, test := range []struct {
 		numbers []uint32
 		known   *peerpb.TableLoads

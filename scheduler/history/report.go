@@ -48,7 +48,7 @@ func (s *Store) Node(id metasrv.NodeID, now time.Time) Report {
 	r := buildReport([]load.History{n.history.History}, []uint8{n.history.samples}, s.lastWindowEnd, now)
 	// addMinute normally drops expired intervals, but it isn't called for a node that sends no
 	// heartbeats. So drop them here too.
-	n.minutes, n.hours = dropBefore(n.minutes, now.Unix()-minuteRetention-minute), dropBefore(n.hours, now.Unix()-hourRetention)
+	n.minutes, n.hours = dropIntervalsBefore(n.minutes, now.Unix()-minuteRetention-minute), dropIntervalsBefore(n.hours, now.Unix()-hourRetention)
 	r.Minutes, r.Hours, r.Samples, r.Since = slices.Clone(n.minutes), slices.Clone(n.hours), nil, n.since
 	return r
 }
@@ -65,8 +65,8 @@ func (s *Store) Region(id metasrv.RegionID, now time.Time) Report {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if b := s.busyRegions[id]; b != nil {
-		r.Minutes = dropBefore(cellsToIntervals(b.Minutes[:], b.LastMinute, minute), now.Unix()-minuteRetention-minute)
-		r.Hours = dropBefore(cellsToIntervals(b.Hours[:], b.LastMinute, hour), now.Unix()-hourRetention)
+		r.Minutes = dropIntervalsBefore(cellsToIntervals(b.Minutes[:], b.LastMinute, minute), now.Unix()-minuteRetention-minute)
+		r.Hours = dropIntervalsBefore(cellsToIntervals(b.Hours[:], b.LastMinute, hour), now.Unix()-hourRetention)
 	}
 	return r
 }
@@ -101,7 +101,7 @@ func (s *Store) cloneTable(id metasrv.TableID) (t tableHistory, histories []load
 func buildReport(histories []load.History, samples []uint8, observed int64, now time.Time) Report {
 	r, maxSamples := Report{}, 0
 	for i := range histories {
-		if h := &histories[i]; h.Begun() {
+		if h := &histories[i]; h.HasObservations() {
 			r.Known, maxSamples = true, max(maxSamples, int(samples[i]))
 			addLoad(&r.Present, h.Current())
 		}
@@ -134,7 +134,7 @@ func sumForecasts(histories []load.History, samples int, now, ahead int64) Forec
 	total, errors, daily := 0.0, 0.0, 0.0
 	for i := range histories {
 		h := &histories[i]
-		if !h.Begun() {
+		if !h.HasObservations() {
 			continue
 		}
 		addLoad(&f.Load, h.Forecast(now, ahead))

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// savedMagic is the magic string at the start of a saved store. The layout is a savedHeader,
+	// fileMagic is the magic string at the start of a saved store. The layout is a fileHeader,
 	// length-prefixed histories, and a CRC-32 of both. Change the string if the layout changes.
-	savedMagic = "msloads1"
+	fileMagic = "msloads1"
 	// staleAfter is the age at which saved loads are too old to plan with.
 	staleAfter = time.Hour
 )
@@ -27,8 +27,8 @@ const (
 // Table ids and record numbers are valid only within one Origin.
 type Origin struct{ Cluster, Incarnation uint64 }
 
-type savedHeader struct {
-	Magic                       [len(savedMagic)]byte
+type fileHeader struct {
+	Magic                       [len(fileMagic)]byte
 	Format                      uint32
 	Origin                      Origin
 	Latest                      uint64
@@ -42,11 +42,11 @@ func (s *Store) Latest() uint64 { return s.latestRecord() }
 // concurrently.
 func (s *Store) Save(w io.Writer, origin Origin) error {
 	s.mu.Lock()
-	header := savedHeader{[len(savedMagic)]byte([]byte(savedMagic)), denseFormat, origin, s.journal.latest, s.since, s.until, s.lastWindowEnd}
+	header := fileHeader{[len(fileMagic)]byte([]byte(fileMagic)), denseFormat, origin, s.journal.latest, s.since, s.until, s.lastWindowEnd}
 	s.mu.Unlock()
 	sum := crc32.NewIEEE()
 	out := bufio.NewWriterSize(io.MultiWriter(w, sum), maxResponseBytes)
-	if _, err := out.Write(encodeFixed(&header)); err != nil {
+	if _, err := out.Write(encodeFixedSize(&header)); err != nil {
 		return err
 	}
 	for part := s.historiesAfter(&peerpb.LoadKey{}); len(part) > 0; part = s.historiesAfter(part[len(part)-1].GetKey()) {
@@ -67,17 +67,17 @@ func (s *Store) Save(w io.Writer, origin Origin) error {
 func (s *Store) Load(ctx context.Context, r io.Reader, size int64, origin Origin) error {
 	sum := crc32.NewIEEE()
 	in := bufio.NewReaderSize(io.TeeReader(io.LimitReader(r, size-crc32.Size), sum), maxResponseBytes)
-	var header savedHeader
+	var header fileHeader
 	switch err := binary.Read(in, binary.LittleEndian, &header); {
 	case err != nil:
 		return fmt.Errorf("read the header: %w", err)
-	case string(header.Magic[:]) != savedMagic || header.Format != denseFormat:
+	case string(header.Magic[:]) != fileMagic || header.Format != denseFormat:
 		return errUnknownFormat
 	case header.Origin != origin:
 		return fmt.Errorf("the loads belong to incarnation %d of cluster %d", header.Origin.Incarnation, header.Origin.Cluster)
 	}
 	read := NewStore()
-	if err := read.installAll(ctx, in); err != nil {
+	if err := read.readHistories(ctx, in); err != nil {
 		return err
 	}
 	var want uint32
@@ -93,8 +93,8 @@ func (s *Store) Load(ctx context.Context, r io.Reader, size int64, origin Origin
 	return nil
 }
 
-// installAll reads length-prefixed histories until EOF and adds them to the store.
-func (s *Store) installAll(ctx context.Context, in *bufio.Reader) error {
+// readHistories reads length-prefixed histories until EOF and adds them to the store.
+func (s *Store) readHistories(ctx context.Context, in *bufio.Reader) error {
 	for ctx.Err() == nil {
 		h := &peerpb.LoadHistory{}
 		err := protodelim.UnmarshalFrom(in, h)

@@ -14,12 +14,12 @@ import (
 // storeWithLoad returns a store with 1,000 nodes and tables whose regions all have a load.
 func storeWithLoad(tables, regions uint64) *Store {
 	s, p := NewStore(), load.Pack(load.Load{Write: 10})
-	loads, last := &peerpb.TableLoads{Loads: bytes.Repeat(encodeFixed(p), int(tables*regions))}, &peerpb.MinuteLoads{}
+	loads, last := &peerpb.TableLoads{Loads: bytes.Repeat(encodeFixedSize(p), int(tables*regions))}, &peerpb.MinuteLoads{}
 	for id := range tables {
 		loads.TableIds, loads.Regions = append(loads.TableIds, id+1), append(loads.Regions, uint32(regions))
 	}
 	for i := range uint64(maxBusyRegions) {
-		last.RegionIds, last.RegionLoads = append(last.RegionIds, (i/regions+1)<<32|i%regions), append(last.RegionLoads, encodeFixed(p, p)...)
+		last.RegionIds, last.RegionLoads = append(last.RegionIds, (i/regions+1)<<32|i%regions), append(last.RegionLoads, encodeFixedSize(p, p)...)
 	}
 	for id := range uint64(1000) {
 		last.NodeIds, last.NodeLoads = append(last.NodeIds, id+1), append(last.NodeLoads, 1, 2, 3, 4)

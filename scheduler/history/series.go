@@ -53,7 +53,7 @@ func (s *Store) seriesOf(id metasrv.TableID, now time.Time) []RegionSeries {
 		}
 		if b := s.busyRegions[region]; b != nil {
 			hourly := RegionSeries{Region: region, Step: hour, Length: hour}
-			for _, h := range dropBefore(cellsToIntervals(b.Hours[:], b.LastMinute, hour), now.Unix()-hourRetention) {
+			for _, h := range dropIntervalsBefore(cellsToIntervals(b.Hours[:], b.LastMinute, hour), now.Unix()-hourRetention) {
 				hourly.add(h.Start, h.Mean)
 			}
 			// Prefer the hourly means, unless the coarser samples reach further back. That happens
@@ -63,7 +63,7 @@ func (s *Store) seriesOf(id metasrv.TableID, now time.Time) []RegionSeries {
 			}
 		}
 		// For a new table, the current load is more accurate than its few recorded minutes.
-		if h := t.histories[i]; h.Begun() && (len(series.Means) == 0 || t.lastWindowEnd-t.since < hour) {
+		if h := t.histories[i]; h.HasObservations() && (len(series.Means) == 0 || t.lastWindowEnd-t.since < hour) {
 			series = RegionSeries{Region: region, Step: sampleStep, Length: load.Window}
 			series.add(t.lastWindowEnd-load.Window, h.Current())
 		}

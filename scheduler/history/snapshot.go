@@ -48,9 +48,9 @@ func (s Snapshot) Histories(id metasrv.TableID, index router.RegionIndex) []*loa
 	return t.histories
 }
 
-// Observed reports whether the load history of the regions is up to date, and begins at or before
-// from.
-func (s Snapshot) Observed(from time.Time) bool {
+// HasHistorySince reports whether the load history of the regions is up to date, and begins at or
+// before from.
+func (s Snapshot) HasHistorySince(from time.Time) bool {
 	s.store.mu.Lock()
 	defer s.store.mu.Unlock()
 	return s.store.lastWindowEnd > 0 && !s.store.stale && s.store.since <= from.Unix()

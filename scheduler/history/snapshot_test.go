@@ -16,18 +16,18 @@ func TestSnapshotsDoNotChange(t *testing.T) {
 	l := New(termtest.Begin(t, clustertest.New(t), 1), NewStore())
 	at := int64(load.Window)
 	record := func(wcus uint64) {
-		l.recordRegions(t.Context(), at, map[metasrv.TableID]tableUnits{7: {router.SequentialIndex(1), []regionUnits{{wcus: float64(wcus), reported: true}}}}, time.Second)
+		l.recordRegions(t.Context(), at, map[metasrv.TableID]tableLoadCounters{7: {router.SequentialIndex(1), []regionLoadCounter{{wcus: float64(wcus), reported: true}}}}, time.Second)
 		l.endWindow(at, nil, load.Window*time.Second)
 		at += load.Window
 	}
-	if snapshot := l.Snapshot(); snapshot.Observed(time.Unix(at, 0)) || snapshot.Table(7) != nil {
+	if snapshot := l.Snapshot(); snapshot.HasHistorySince(time.Unix(at, 0)) || snapshot.Table(7) != nil {
 		t.Error("a new loop has histories")
 	} else {
 		snapshot.Release()
 	}
 	record(100)
 	first := l.Snapshot()
-	if !first.Observed(time.Unix(at, 0)) {
+	if !first.HasHistorySince(time.Unix(at, 0)) {
 		t.Error("the first load is not observed")
 	}
 	before := first.Table(7)[0]

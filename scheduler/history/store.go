@@ -18,7 +18,7 @@ type Store struct {
 	nodes  map[metasrv.NodeID]*nodeHistory
 	tables map[metasrv.TableID]*tableHistory
 	// busyRegions holds the per-minute and per-hour loads of the busiest regions.
-	busyRegions map[metasrv.RegionID]*busyRegion
+	busyRegions map[metasrv.RegionID]*busyRegionHistory
 	// lastWindowEnd is the end of the last recorded load.Window in Unix seconds, or 0 if there is
 	// none.
 	lastWindowEnd int64
@@ -43,7 +43,7 @@ type Store struct {
 // NewStore returns an empty store.
 func NewStore() *Store {
 	return &Store{
-		nodes: map[metasrv.NodeID]*nodeHistory{}, tables: map[metasrv.TableID]*tableHistory{}, busyRegions: map[metasrv.RegionID]*busyRegion{},
+		nodes: map[metasrv.NodeID]*nodeHistory{}, tables: map[metasrv.TableID]*tableHistory{}, busyRegions: map[metasrv.RegionID]*busyRegionHistory{},
 	}
 }
 
@@ -101,14 +101,14 @@ func (s *Store) apply(r *peerpb.LoadRecord) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.journal.add(r)
-	s.since = updatedStart(s.since, began, r.GetEnd())
+	s.since = historyStartTime(s.since, began, r.GetEnd())
 	s.until = r.GetEnd()
 }
 
-// updatedStart returns a history's start time after adding a record that covers [began, end]. since
-// is the previous start, or 0. A previous start later than end is due to clock skew, and is
+// historyStartTime returns a history's start time after adding a record that covers [began, end].
+// since is the previous start, or 0. A previous start later than end is due to clock skew, and is
 // replaced.
-func updatedStart(since, began, end int64) int64 {
+func historyStartTime(since, began, end int64) int64 {
 	if since == 0 || since > end {
 		return began
 	}
@@ -136,26 +136,26 @@ func (s *Store) applyMinute(r *peerpb.LoadRecord, m *peerpb.MinuteLoads) {
 			s.nodes[metasrv.NodeID(id)] = n
 		}
 		if n.lastMinuteRecord < r.GetNumber() {
-			n.lastMinuteRecord, n.since = r.GetNumber(), updatedStart(n.since, start, r.GetEnd())
+			n.lastMinuteRecord, n.since = r.GetNumber(), historyStartTime(n.since, start, r.GetEnd())
 			n.addMinute(Interval{Start: start, Mean: load.Load{Read: loads[0], Write: loads[1]}, Peak: load.Load{Read: loads[2], Write: loads[3]}})
 		}
 		loads = loads[4:]
 	}
 	cells := m.GetRegionLoads()
 	for _, id := range m.GetRegionIds() {
-		if len(cells) < 2*packedBytes {
+		if len(cells) < 2*packedLoadBytes {
 			break
 		}
 		b := s.busyRegions[metasrv.RegionID(id)]
 		if b == nil {
-			b = &busyRegion{}
+			b = &busyRegionHistory{}
 			s.busyRegions[metasrv.RegionID(id)] = b
 		}
 		if b.LastRecord < r.GetNumber() {
 			b.LastRecord = r.GetNumber()
-			b.addMinute(start, loadCell{Mean: readPacked(cells), Peak: readPacked(cells[packedBytes:])})
+			b.addMinute(start, loadCell{Mean: readPackedLoad(cells), Peak: readPackedLoad(cells[packedLoadBytes:])})
 		}
-		cells = cells[2*packedBytes:]
+		cells = cells[2*packedLoadBytes:]
 	}
 }
 
@@ -164,15 +164,15 @@ func (s *Store) applyMinute(r *peerpb.LoadRecord, m *peerpb.MinuteLoads) {
 func (s *Store) applyTables(r *peerpb.LoadRecord, t *peerpb.TableLoads) {
 	loads, sizes := t.GetLoads(), t.GetRegions()
 	for i, id := range t.GetTableIds() {
-		if i >= len(sizes) || uint64(len(loads)) < uint64(sizes[i])*packedBytes {
+		if i >= len(sizes) || uint64(len(loads)) < uint64(sizes[i])*packedLoadBytes {
 			return
 		}
-		size := int(sizes[i]) * packedBytes
+		size := int(sizes[i]) * packedLoadBytes
 		s.applyTable(r, metasrv.TableID(id), router.SequentialIndex(int(sizes[i])), loads[:size])
 		loads = loads[size:]
 	}
 	for _, sparse := range t.GetSparseTables() {
-		if numbers := sparse.GetRegionNumbers(); len(sparse.GetLoads()) == len(numbers)*packedBytes {
+		if numbers := sparse.GetRegionNumbers(); len(sparse.GetLoads()) == len(numbers)*packedLoadBytes {
 			s.applyTable(r, metasrv.TableID(sparse.GetTableId()), router.NewRegionIndex(numbers), sparse.GetLoads())
 		}
 	}
@@ -190,25 +190,25 @@ func (s *Store) applyTable(r *peerpb.LoadRecord, id metasrv.TableID, index route
 		return // a full sync already included this record
 	}
 	t.lastRecord, t.lastWindowEnd = r.GetNumber(), r.GetEnd()
-	t.since = updatedStart(t.since, r.GetEnd()-load.Window, r.GetEnd())
+	t.since = historyStartTime(t.since, r.GetEnd()-load.Window, r.GetEnd())
 	if !t.index.Equal(index) || s.openSnapshots > 0 {
 		t.reindex(index) // copy on write, if a snapshot is open
 	}
 	for i, own := range t.histories {
 		h := *own
-		l, known := readPacked(loads[i*packedBytes:]).Load()
+		l, known := readPackedLoad(loads[i*packedLoadBytes:]).Load()
 		if !known {
 			// No node reported the region, so it is probably unavailable. Repeat its current load
 			// instead of recording zero, because the traffic will return after the outage.
 			l = h.Current()
 		}
-		if known || h.Begun() {
-			observe(&h, &t.samples[i], r.GetEnd(), l)
+		if known || h.HasObservations() {
+			addWindowLoad(&h, &t.samples[i], r.GetEnd(), l)
 		}
 		switch {
 		case h == *own:
 		case own == &noHistory || own == &idleHistory || s.openSnapshots > 0:
-			t.histories[i] = intern(&h)
+			t.histories[i] = internHistory(&h)
 		default:
 			*own = h
 		}
@@ -222,13 +222,13 @@ func (s *Store) applyWindowEnd(r *peerpb.LoadRecord, w *peerpb.WindowEnd) {
 	end := r.GetEnd()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	measured := s.shortWindowLoads(end, w)
+	measured := s.nodeLoadsFromRecord(end, w)
 	// anyHistory is true if any node has a history. anyDiscarded is true if a node with a history
 	// was removed or emptied in this window.
 	short, anyHistory, anyDiscarded := measured != nil, false, false
 	for id, n := range s.nodes {
-		anyHistory = anyHistory || n.history.Begun()
-		anyDiscarded = anyDiscarded || n.history.Begun() && (emptied[id] || !registered[id])
+		anyHistory = anyHistory || n.history.HasObservations()
+		anyDiscarded = anyDiscarded || n.history.HasObservations() && (emptied[id] || !registered[id])
 	}
 	for id, n := range s.nodes {
 		if !registered[id] {
@@ -259,14 +259,14 @@ func (s *Store) applyWindowEnd(r *peerpb.LoadRecord, w *peerpb.WindowEnd) {
 			s.sortedIDs = nil
 		}
 	}
-	maps.DeleteFunc(s.busyRegions, func(_ metasrv.RegionID, b *busyRegion) bool {
+	maps.DeleteFunc(s.busyRegions, func(_ metasrv.RegionID, b *busyRegionHistory) bool {
 		return (b.LastMinute < end-load.Window || b.LastMinute > end) && b.LastRecord < r.GetNumber()
 	})
 }
 
-// shortWindowLoads returns the node loads carried in w, or nil if there are none. Only windows
+// nodeLoadsFromRecord returns the node loads carried in w, or nil if there are none. Only windows
 // shorter than load.Window carry them. It creates missing node histories. s.mu must be held.
-func (s *Store) shortWindowLoads(end int64, w *peerpb.WindowEnd) map[metasrv.NodeID]load.Load {
+func (s *Store) nodeLoadsFromRecord(end int64, w *peerpb.WindowEnd) map[metasrv.NodeID]load.Load {
 	loads := w.GetNodeLoads()
 	if len(loads) == 0 {
 		return nil

@@ -36,7 +36,7 @@ const (
 // the flat forecast (overall mean). The errors are 0 only in a History without observations.
 type backtestErrors [numHorizons]struct{ seasonal, flat uint8 }
 
-func (e *backtestErrors) initialised() bool { return e[0].seasonal > 0 }
+func (e *backtestErrors) isInitialised() bool { return e[0].seasonal > 0 }
 
 // reset sets all errors to 25 %.
 func (e *backtestErrors) reset() {
@@ -79,8 +79,8 @@ func (h *History) runBacktest(number int64, actual float32) {
 		}
 		if write+read > 0 {
 			e := &h.errors[horizon]
-			e.seasonal = smoothError(e.seasonal, (forecast(1)-actual)/(write+read))
-			e.flat = smoothError(e.flat, (forecast(0)-actual)/(write+read))
+			e.seasonal = updateMeanError(e.seasonal, (forecast(1)-actual)/(write+read))
+			e.flat = updateMeanError(e.flat, (forecast(0)-actual)/(write+read))
 		}
 	}
 }
@@ -98,9 +98,9 @@ func roundDiv(n, unit int64) int64 {
 	return (n - floorMod(n, unit)) / unit
 }
 
-// smoothError folds a new relative error into the moving average mean. It rounds the step up, so
-// that small differences still move the average.
-func smoothError(mean uint8, relative float32) uint8 {
+// updateMeanError folds a new relative error into the moving average mean. It rounds the step up,
+// so that small differences still move the average.
+func updateMeanError(mean uint8, relative float32) uint8 {
 	x := int(min(math.MaxUint8, math.Abs(float64(relative))/errorUnit))
 	change := x - int(mean)
 	switch {

@@ -19,13 +19,15 @@ func (h *History) Forecast(now, ahead int64) Load {
 // profile) and a flat forecast (overall mean). decay is the fraction of the current deviation that
 // remains at targetTime.
 func (t *series) blendForecasts(current float32, now, targetTime int64, mean, decay, seasonalWeight float32) float32 {
-	seasonal := t.seasonal(targetTime) + (current-t.seasonal(now))*decay
+	seasonal := t.dailyProfileAt(targetTime) + (current-t.dailyProfileAt(now))*decay
 	flat := mean + (current-mean)*decay
 	return max(0, seasonalWeight*seasonal+(1-seasonalWeight)*flat)
 }
 
-// seasonal returns the daily profile's load for the hour containing the given Unix time.
-func (t *series) seasonal(at int64) float32 { return t.profile[floorMod(at/hour, hoursPerDay)].float() }
+// dailyProfileAt returns the daily profile's load for the hour containing the given Unix time.
+func (t *series) dailyProfileAt(at int64) float32 {
+	return t.profile[floorMod(at/hour, hoursPerDay)].float()
+}
 
 func (t *series) mean() float32 {
 	sum := float32(0)

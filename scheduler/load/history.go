@@ -30,8 +30,8 @@ type History struct {
 	errors      backtestErrors
 }
 
-// Begun reports whether h contains at least one observation.
-func (h *History) Begun() bool { return h.errors.initialised() }
+// HasObservations reports whether h contains at least one observation.
+func (h *History) HasObservations() bool { return h.errors.isInitialised() }
 
 // series is the history of one load dimension: writes or reads.
 type series struct {
@@ -44,7 +44,7 @@ type series struct {
 // Window.
 func (h *History) Observe(at int64, l Load) {
 	number := at/Window - 1
-	if !h.errors.initialised() {
+	if !h.errors.isInitialised() {
 		h.errors.reset()
 		h.write.fill(newFloat16(l.Write))
 		h.read.fill(newFloat16(l.Read))
@@ -61,14 +61,14 @@ func (h *History) Refresh(l Load) {
 	updateMean(&h.read.current, l.Read, currentWeight)
 }
 
-// Raise sets the current read and write loads to those of l, where l is higher.
-func (h *History) Raise(l Load) {
+// RaiseCurrentLoad sets the current read and write loads to those of l, where l is higher.
+func (h *History) RaiseCurrentLoad(l Load) {
 	h.write.current = newFloat16(max(h.write.current.float(), l.Write))
 	h.read.current = newFloat16(max(h.read.current.float(), l.Read))
 }
 
-// Exceeds reports whether l, as reads plus writes, is higher than every sample in h.
-func (h *History) Exceeds(l Load) bool {
+// IsNewPeak reports whether l, as reads plus writes, is higher than every sample in h.
+func (h *History) IsNewPeak(l Load) bool {
 	for i := range numSamples {
 		if h.write.samples[i].float()+h.read.samples[i].float() >= l.sum() {
 			return false

@@ -3,10 +3,10 @@ package load
 import "math"
 
 const (
-	// Ahead is the number of forecast points in an Outlook. They are half an hour apart.
-	Ahead = 4
+	// ForecastPoints is the number of forecast points in an Outlook. They are half an hour apart.
+	ForecastPoints = 4
 	// Points is the length of an Outlook: the historical samples plus the forecast points.
-	Points = numSamples + Ahead
+	Points = numSamples + ForecastPoints
 
 	forecastStep = hour / 2
 	// deviationPersistence is the fraction of the gap between a region's current and mean load that
@@ -25,7 +25,7 @@ type Outlook struct{ Write, Read [Points]float32 }
 // Outlook fills o with the region's likely loads as of now. For an empty history, all values are
 // zero.
 func (h *History) Outlook(now int64, o *Outlook) {
-	if !h.Begun() {
+	if !h.HasObservations() {
 		*o = Outlook{}
 		return
 	}
@@ -41,9 +41,9 @@ func (t *series) fillOutlook(now int64, seasonalWeight float32, to *[Points]floa
 		sum += to[i]
 	}
 	current, mean := t.current.float(), sum/numSamples
-	for i := range Ahead {
+	for i := range ForecastPoints {
 		targetTime := now + int64(i)*forecastStep + forecastStep/2
-		to[numSamples+i] = t.blendForecasts(current, now, targetTime, mean, pointDecays[i], seasonalWeight)
+		to[numSamples+i] = t.blendForecasts(current, now, targetTime, mean, forecastPointDecays[i], seasonalWeight)
 	}
 	// Adjust the samples so that their mean equals the expected load. Multiply them by at most
 	// maxScale and add the rest as an offset, because small samples don't predict the peaks of a
@@ -59,8 +59,9 @@ func (t *series) fillOutlook(now int64, seasonalWeight float32, to *[Points]floa
 	}
 }
 
-// pointDecays holds hourlyDecay compounded over the lead time of each forecast point.
-var pointDecays = func() (decay [Ahead]float32) {
+// forecastPointDecays holds, for each forecast point, the fraction of the current deviation from
+// the usual load that remains by then.
+var forecastPointDecays = func() (decay [ForecastPoints]float32) {
 	for i := range decay {
 		decay[i] = float32(math.Pow(hourlyDecay, (float64(i)+0.5)*forecastStep/hour))
 	}

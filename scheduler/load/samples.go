@@ -37,11 +37,11 @@ func (h *History) Current() Load {
 // Mean returns the mean load of the samples.
 func (h *History) Mean() Load { return Load{Write: h.write.mean(), Read: h.read.mean()} }
 
-// Ahead returns the horizon's lead time in seconds.
-func (h Horizon) Ahead() int64 { return [numHorizons]int64{1 * hour, 6 * hour, 24 * hour}[h] }
+// LeadTimeSeconds returns the horizon's lead time in seconds.
+func (h Horizon) LeadTimeSeconds() int64 { return [numHorizons]int64{1 * hour, 6 * hour, 24 * hour}[h] }
 
 // IsTested reports whether the given number of samples spans enough time to backtest forecasts at
 // horizon h.
 func (h Horizon) IsTested(samples int) bool {
-	return int64(samples)*sampleStride*Window >= h.Ahead()+2*hour
+	return int64(samples)*sampleStride*Window >= h.LeadTimeSeconds()+2*hour
 }

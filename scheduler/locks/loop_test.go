@@ -67,7 +67,7 @@ func TestSilentHoldersExpire(t *testing.T) {
 		c.advance(ttl)
 		c.want("after a time to live", early, true)
 		c.MustPropose(storagepb.CommandKind_COMMAND_KIND_KEEP_HOLDER, &storagepb.KeepHolder{Holder: renewed})
-		if !l.Renewals.Refused(c.View(), refused, c.Now()) {
+		if !l.Renewals.RenewInMemory(c.View(), refused, c.Now()) {
 			t.Error("a refused renewal doesn't count")
 		}
 		c.advance(time.Second)

@@ -16,7 +16,7 @@ import (
 func (l *Loop) Renew(
 	ctx context.Context, barrier state.Barrier, holder uint64, proposeErr error,
 ) (state.View, *storagepb.HolderRecord, error) {
-	if !isWriteRejection(proposeErr) || !l.Renewals.Refused(l.View(), holder, l.Now()) {
+	if !isWriteRejection(proposeErr) || !l.Renewals.RenewInMemory(l.View(), holder, l.Now()) {
 		return nil, nil, proposeErr
 	}
 	view, err := barrier.Barrier(ctx)

@@ -81,7 +81,7 @@ func (d *Loop) Budget(obs *observed.Cluster, running []*storagepb.ProcedureRecor
 	b.RepairWaits = d.copyLimiter.isRepairWaiting(obs.Now)
 	for _, r := range running {
 		target := metasrv.NodeID(r.Spec.TargetNodeId)
-		if !procedure.Copies(r) || obs.LacksSource(r) || obs.Node(target).Down {
+		if !procedure.IsCopyingReplica(r) || obs.LacksSource(r) || obs.Node(target).Down {
 			continue
 		}
 		region, err := obs.Region(metasrv.RegionID(r.Spec.RegionId))

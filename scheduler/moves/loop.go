@@ -164,7 +164,7 @@ func stepProposal(r *storagepb.ProcedureRecord, step *storagepb.StepProcedure, v
 func (d *Loop) withholdLeaseForTransfer(r *storagepb.ProcedureRecord, region *storagepb.RegionRecord) bool {
 	held, is := d.withheldLeases[r.Id]
 	var leader metasrv.NodeID
-	if procedure.HandsOver(r, region) {
+	if procedure.IsAwaitingDemotion(r, region) {
 		leader = observed.LeaderNode(region)
 	}
 	if is && held.node != leader {

@@ -66,7 +66,7 @@ func (d *Loop) handleOutcome(ctx context.Context, p proposal, err error) bool {
 		return false
 	}
 	if step, is := p.command.(*storagepb.StepProcedure); is && IsRefusal(err) {
-		note := procedure.Refused(p.record, p.view, err).Step
+		note := procedure.PlanAfterRejection(p.record, p.view, err).Step
 		note.WallTimeMs = step.WallTimeMs
 		if err := d.Propose(ctx, p.kind, note); err != nil && ctx.Err() == nil {
 			d.Log.Warn("a procedure's refusal could not be noted", "procedure", id, "error", err)

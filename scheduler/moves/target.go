@@ -40,7 +40,7 @@ func (s *observation) nodeLoads(region *storagepb.RegionRecord, extra observed.C
 func (s *observation) reservedPerReplica(region *storagepb.RegionRecord) (catalog.Throughput, error) {
 	table := metasrv.RegionID(region.RegionId).Table()
 	route, err := s.Route(table)
-	return catalog.ThroughputIn(catalog.TableValue(s.View, table)).ForEach(len(route.GetRegions())), err
+	return catalog.ThroughputIn(catalog.TableValue(s.View, table)).PerRegion(len(route.GetRegions())), err
 }
 
 // regionBytes returns the size of a region in bytes, as its leader reports it.

@@ -230,7 +230,7 @@ func countAll(v state.View) (routeCounts, error) {
 		}
 	}
 	all.byNode = all.summaries.counts() // avoids a second pass over the routes
-	for id := range catalog.Reserving(v) {
+	for id := range catalog.TablesWithReservations(v) {
 		reserved, err := reservedBy(v, id)
 		if err != nil {
 			return routeCounts{}, err

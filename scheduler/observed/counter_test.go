@@ -40,7 +40,7 @@ func TestCounterFollowsTheChanges(t *testing.T) {
 	c.CreateTable("one", 2, 1, 2)
 	check("with a table")
 	c.CreateTable("two", 3, 2, 1)
-	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name("one")})
+	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.TableName("one")})
 	check("with a table that is being dropped")
 
 	counter.revision = 0 // as after a snapshot, for which the feed has no revisions
@@ -125,7 +125,7 @@ func TestReservedThroughput(t *testing.T) {
 	if got, err := counter.At(t.Context(), c.View()); err != nil || got[3].Reserved != (catalog.Throughput{RCUs: 10}) {
 		t.Errorf("on the other node: %+v, %v", got[3], err)
 	}
-	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name("one")})
+	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.TableName("one")})
 	check("after the drop", catalog.Throughput{})
 }
 

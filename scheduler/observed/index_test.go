@@ -66,7 +66,7 @@ func (w *watched) pass(seconds int) {
 		time.Sleep(time.Second)
 		for id := metasrv.NodeID(1); id <= watchedNodes; id++ {
 			if !w.silent[id] {
-				w.nodes[id].Beat()
+				w.nodes[id].SendHeartbeat()
 			}
 		}
 	}
@@ -139,7 +139,7 @@ func TestDroppedReplicasAreOnTheirNodes(t *testing.T) {
 	}
 	region := route.GetRegions()[0]
 	current, _ := heartbeat.Registration(c.View(), 1)
-	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name("old")})
+	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.TableName("old")})
 	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CONFIRM_DROPPED, &storagepb.ConfirmDropped{
 		NodeId: 1, Incarnation: uint64(current.Incarnation),
 		Replicas: []*storagepb.DroppedReplica{{RegionId: region.GetRegionId(), ReplicaId: region.GetLeaderReplicaId()}},
@@ -242,7 +242,7 @@ func (w *watched) inject(m fault) {
 		}
 		w.pass(3 * m.Pick)
 	case "drop table":
-		w.try(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name(fmt.Sprint("t", m.Pick))})
+		w.try(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.TableName(fmt.Sprint("t", m.Pick))})
 	case "forget changes":
 		w.counter.source = compacted{w}
 	default:

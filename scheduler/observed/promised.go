@@ -19,7 +19,7 @@ func Promised(v state.View) (Counts, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !procedure.Copies(r) {
+		if !procedure.IsCopyingReplica(r) {
 			continue
 		}
 		id, target := metasrv.RegionID(r.Spec.RegionId), r.Spec.TargetNodeId
@@ -36,7 +36,7 @@ func Promised(v state.View) (Counts, error) {
 		}
 		for _, region := range route.Regions {
 			if region.RegionId == uint64(id) && ReplicaOn(region, target) == nil {
-				promised.Add(Counts{target: {Reserved: reserved.ForEach(len(route.Regions))}})
+				promised.Add(Counts{target: {Reserved: reserved.PerRegion(len(route.Regions))}})
 			}
 		}
 	}

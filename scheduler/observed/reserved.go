@@ -23,7 +23,7 @@ func reservedBy(v state.View, id metasrv.TableID) (Counts, error) {
 	if err != nil {
 		return nil, err
 	}
-	each, reserved := t.ForEach(len(route.Regions)), Counts{}
+	each, reserved := t.PerRegion(len(route.Regions)), Counts{}
 	for _, region := range route.Regions {
 		for _, r := range region.Replicas {
 			n := reserved[r.NodeId]

@@ -63,7 +63,7 @@ func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risk
 		if len(regions) == 0 {
 			continue
 		}
-		table, err := catalog.Stored(x.View, metasrv.RegionID(regions[0].GetRegionId()).Table())
+		table, err := catalog.GetStoredTable(x.View, metasrv.RegionID(regions[0].GetRegionId()).Table())
 		if err != nil {
 			return r, err
 		}

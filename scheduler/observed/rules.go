@@ -21,7 +21,7 @@ func (c *Cluster) Rules(id metasrv.TableID) ([]placement.Rule, error) {
 	if err != nil || len(settings.Rules) == 0 {
 		return nil, err
 	}
-	table, err := catalog.Stored(c.View, id)
+	table, err := catalog.GetStoredTable(c.View, id)
 	if err != nil {
 		return nil, err
 	}

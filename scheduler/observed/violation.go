@@ -43,7 +43,7 @@ func (x *Index) Violations(ctx context.Context, nodes []scheduler.NodeLoad, rule
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return nil, err
 		}
-		table, err := catalog.Stored(x.View, stored.Table)
+		table, err := catalog.GetStoredTable(x.View, stored.Table)
 		if err != nil {
 			return nil, err
 		}

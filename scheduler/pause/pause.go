@@ -1,6 +1,6 @@
 // Package pause resumes a paused scheduler when the pause expires, even if the wall clock was wrong
 // at the start of the pause. The package doesn't enforce the pause: each policy checks
-// decision.Settings.Paused.
+// decision.Settings.PauseReason.
 package pause
 
 import (

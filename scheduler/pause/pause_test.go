@@ -49,7 +49,7 @@ func TestPauseEndsOnTime(t *testing.T) {
 			pass(test.unseen)
 			defer termtest.Run(term, func(ctx context.Context) { Run(ctx, term) })()
 			settings := pass(119*time.Minute - test.unseen)
-			if settings.Paused(time.Now()) == "" || test.length != 0 && settings.PauseEnd().Sub(end).Abs() > checkInterval {
+			if settings.PauseReason(time.Now()) == "" || test.length != 0 && settings.PauseEnd().Sub(end).Abs() > checkInterval {
 				t.Errorf("%s: after 119 minutes, the pause is %v, want its end at %s", test.name, settings.Pause, end)
 			}
 			if settings := pass(2 * time.Minute); (settings.Pause == nil) != (test.length != 0) {

@@ -15,7 +15,7 @@ import (
 // threePartitions returns the definition of a table that the state lacks.
 func threePartitions() *metasrvpb.Table {
 	return &metasrvpb.Table{
-		Id: 2000, TableName: clustertest.Name("t"),
+		Id: 2000, TableName: clustertest.TableName("t"),
 		Schema: &metasrvpb.TableSchema{
 			Columns:    []*metasrvpb.Column{{Name: "host", Type: metasrvpb.DataType_DATA_TYPE_STRING}, {Name: "ts", Type: metasrvpb.DataType_DATA_TYPE_TIMESTAMP}},
 			PrimaryKey: []string{"host", "ts"}, TimeIndex: "ts",

@@ -93,7 +93,7 @@ func TestBarsOfGeneratedScenarios(t *testing.T) {
 			s := generated(kind, 6, first+i)
 			all = append(all, playAndCheck(t, s))
 			s.History = 0 // the baselines don't read it
-			still, counted = append(still, Play(s, nil)), append(counted, Play(s, Count))
+			still, counted = append(still, Play(s, nil)), append(counted, Play(s, BalanceByCount))
 		}
 		checkThresholds(t, threshold{"CV of " + kind, average(all[len(all)-samples:]).CV, 0.067})
 	}
@@ -149,9 +149,9 @@ func withExplicitLoads(s *Scenario, until int64) *Scenario {
 	r := rand.New(rand.NewPCG(1, 1))
 	changed := *s
 	changed.Series, changed.Regions = map[string]Series{}, slices.Clone(s.Regions)
-	all := newLoads(s)
+	all := newLoadCurves(s)
 	for i := range s.Regions {
-		spell := func(name string, c curve) []Part {
+		spell := func(name string, c loadCurve) []Part {
 			series := Series{Step: float64(s.Step)}
 			for t := -s.History; t < s.Duration; t += s.Step {
 				x := c.at(t)

@@ -17,16 +17,16 @@ type statsCollector struct {
 	utilisation [][]float32
 	// leftAt records when a replica or a leadership last moved away from a node, to detect moves
 	// back.
-	leftAt map[location]int64
+	leftAt map[replicaLocation]int64
 }
 
-// location identifies a region's replica, or its leadership, on one node.
-type location struct {
+// replicaLocation identifies a region's replica, or its leadership, on one node.
+type replicaLocation struct {
 	region, node int
 	leader       bool
 }
 
-func newCollector() statsCollector { return statsCollector{leftAt: map[location]int64{}} }
+func newStatsCollector() statsCollector { return statsCollector{leftAt: map[replicaLocation]int64{}} }
 
 // recordStep records the utilisation of the nodes in one step.
 func (g *statsCollector) recordStep(nodes []balance.Node) {
@@ -59,11 +59,11 @@ func coefficientOfVariation(values []float64) float64 {
 
 // countDecision counts a decision that is about to be executed.
 func (g *statsCollector) countDecision(at int64, r *balance.Region, d balance.Decision) {
-	back := r.Replicas[0] == d.From && g.movesBack(at, d, true)
+	back := r.Replicas[0] == d.From && g.reversesRecentMove(at, d, true)
 	if d.Op == balance.Move {
 		g.Moves++
 		g.GB += r.MB / 1024
-		back = g.movesBack(at, d, false) || back
+		back = g.reversesRecentMove(at, d, false) || back
 	} else {
 		g.Leads++
 	}
@@ -72,11 +72,11 @@ func (g *statsCollector) countDecision(at int64, r *balance.Region, d balance.De
 	}
 }
 
-// movesBack reports whether d reverses a move made within the last hour. It checks the region's
-// leadership if leader is set, and its replica otherwise. It also records the departure from
-// d.From.
-func (g *statsCollector) movesBack(at int64, d balance.Decision, leader bool) bool {
-	left, was := g.leftAt[location{d.Region, d.To, leader}]
-	g.leftAt[location{d.Region, d.From, leader}] = at
+// reversesRecentMove reports whether d reverses a move made within the last hour. It checks the
+// region's leadership if leader is set, and its replica otherwise. It also records the departure
+// from d.From.
+func (g *statsCollector) reversesRecentMove(at int64, d balance.Decision, leader bool) bool {
+	left, was := g.leftAt[replicaLocation{d.Region, d.To, leader}]
+	g.leftAt[replicaLocation{d.Region, d.From, leader}] = at
 	return was && at-left <= hour
 }

@@ -35,9 +35,9 @@ func (c *cluster) endCopy(p replicaCopy) {
 	c.copyCounts[p.To]--
 }
 
-// advanceChanges progresses the replica copies by one step and completes the pending leader
-// transfers.
-func (c *cluster) advanceChanges() {
+// advanceCopiesAndTransfers progresses the replica copies by one step and completes the pending
+// leader transfers.
+func (c *cluster) advanceCopiesAndTransfers() {
 	rates := make([]float64, len(c.copies))
 	for i, p := range c.copies {
 		rates[i] = c.copyRate(p)

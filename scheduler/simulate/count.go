@@ -8,14 +8,14 @@ import (
 
 const (
 	countPolicyPeriod = 600
-	// countPolicyMaxMoves is the maximum number of replica moves that the Count policy starts per
+	// countPolicyMaxMoves is the maximum number of replica moves that BalanceByCount starts per
 	// round.
 	countPolicyMaxMoves = 2
 )
 
-// Count is a baseline policy that ignores load and only equalizes the replica and leader counts of
-// the nodes.
-func Count(at int64, c *balance.Cluster) []balance.Decision {
+// BalanceByCount is a baseline policy that ignores load and only equalizes the replica and leader
+// counts of the nodes.
+func BalanceByCount(at int64, c *balance.Cluster) []balance.Decision {
 	if at%countPolicyPeriod != 0 {
 		return nil
 	}

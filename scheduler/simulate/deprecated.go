@@ -1,5 +1,7 @@
 package simulate
 
+import "github.com/metasrv/metasrv/scheduler/balance"
+
 // Figures describes how evenly the nodes were used.
 //
 // Deprecated: Use Stats.
@@ -14,3 +16,8 @@ type RegionPast = RegionHistory
 //
 // Deprecated: Use ErrNoHistory.
 var ErrNoPast = ErrNoHistory
+
+// Count is the former name of BalanceByCount.
+//
+// Deprecated: Use BalanceByCount.
+func Count(at int64, c *balance.Cluster) []balance.Decision { return BalanceByCount(at, c) }

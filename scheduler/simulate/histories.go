@@ -19,7 +19,7 @@ const historyCycle = 91 * 24 * hour
 // historyRecorder records the simulated region loads in a real history.Store.
 type historyRecorder struct {
 	store    *history.Store
-	recorder *history.Offline
+	recorder *history.SimulatedLoop
 	// startUnix is the Unix time that corresponds to scenario time 0.
 	startUnix int64
 	// unitsPerLoad is the conversion factor from scenario load to capacity units.
@@ -33,7 +33,7 @@ type historyRecorder struct {
 	indexByID map[metasrv.RegionID]int
 }
 
-func newHistories(s *Scenario) *historyRecorder {
+func newHistoryRecorder(s *Scenario) *historyRecorder {
 	m := &historyRecorder{store: history.NewStore(), unitsPerLoad: 1, startUnix: (s.History/historyCycle + 200) * historyCycle, ids: make([]metasrv.RegionID, len(s.Regions))}
 	byNumber, sizes := map[int][]int{}, map[metasrv.TableID]int{}
 	for i, r := range s.Regions {
@@ -48,7 +48,7 @@ func newHistories(s *Scenario) *historyRecorder {
 			m.indexByID[m.ids[i]] = i
 		}
 	}
-	m.recorder = history.NewOffline(m.store, sizes)
+	m.recorder = history.NewSimulatedLoop(m.store, sizes)
 	return m
 }
 

@@ -5,27 +5,27 @@ import "math"
 // Load is a region's write and read rate, in the same unit as Node.Capacity.
 type Load struct{ Write, Read float64 }
 
-// curve is a load over time: the sum of its components, but never below 0.
-type curve []component
+// loadCurve is a load over time: the sum of its components, but never below 0.
+type loadCurve []curveComponent
 
-// component is one term of a curve: a Part with its Series resolved.
-type component struct {
+// curveComponent is one term of a curve: a Part with its Series resolved.
+type curveComponent struct {
 	values []float64
 	step   float64
 	shift  float64
 	scale  float64
 }
 
-func newCurve(parts []Part, series map[string]Series) curve {
-	c := make(curve, len(parts))
+func newCurve(parts []Part, series map[string]Series) loadCurve {
+	c := make(loadCurve, len(parts))
 	for i, p := range parts {
 		s := series[p.Series]
-		c[i] = component{values: s.Values, step: s.Step, shift: p.Shift, scale: p.Scale}
+		c[i] = curveComponent{values: s.Values, step: s.Step, shift: p.Shift, scale: p.Scale}
 	}
 	return c
 }
 
-func (c curve) at(t int64) float64 {
+func (c loadCurve) at(t int64) float64 {
 	sum := 0.0
 	for i := range c {
 		sum += c[i].at(float64(t))
@@ -33,7 +33,7 @@ func (c curve) at(t int64) float64 {
 	return max(0, sum)
 }
 
-func (w *component) at(t float64) float64 {
+func (w *curveComponent) at(t float64) float64 {
 	n := float64(len(w.values))
 	position := (t + w.shift) / w.step
 	position -= n * math.Floor(position/n)
@@ -50,10 +50,10 @@ func (w *component) at(t float64) float64 {
 }
 
 // loadCurves holds the write and read load curve of each region.
-type loadCurves struct{ write, read []curve }
+type loadCurves struct{ write, read []loadCurve }
 
-func newLoads(s *Scenario) loadCurves {
-	l := loadCurves{write: make([]curve, len(s.Regions)), read: make([]curve, len(s.Regions))}
+func newLoadCurves(s *Scenario) loadCurves {
+	l := loadCurves{write: make([]loadCurve, len(s.Regions)), read: make([]loadCurve, len(s.Regions))}
 	for i, r := range s.Regions {
 		l.write[i], l.read[i] = newCurve(r.Write, s.Series), newCurve(r.Read, s.Series)
 	}

@@ -22,12 +22,12 @@ type lostReplica struct {
 	rebuildAt    int64
 }
 
-// loseNode simulates the loss of a node and its replicas. It returns the resulting leader
+// simulateNodeLoss simulates the loss of a node and its replicas. It returns the resulting leader
 // failovers, which take effect immediately. A region that loses its only replica stays unavailable.
-func (c *cluster) loseNode(lost int, at int64) (elected []balance.Decision) {
+func (c *cluster) simulateNodeLoss(lost int, at int64) (elected []balance.Decision) {
 	c.visible.Nodes[lost].Live = false
 	c.abortCopies(lost, at)
-	constraints := c.constraints()
+	constraints := c.placementChecker()
 	for i := range c.visible.Regions {
 		r := &c.visible.Regions[i]
 		k := slices.Index(r.Replicas, lost)
@@ -50,11 +50,11 @@ func (c *cluster) loseNode(lost int, at int64) (elected []balance.Decision) {
 // The node keeps its replicas unless the outage exceeds rebuildAfter.
 func (c *cluster) restartNode(e Event, at int64) (elected []balance.Decision) {
 	if c.backAt[e.Node] = e.At + e.For; e.For > rebuildAfter {
-		return c.loseNode(e.Node, at)
+		return c.simulateNodeLoss(e.Node, at)
 	}
 	c.visible.Nodes[e.Node].Live = false
 	c.abortCopies(e.Node, at)
-	constraints := c.constraints()
+	constraints := c.placementChecker()
 	for i := range c.visible.Regions {
 		if replicas := c.visible.Regions[i].Replicas; len(replicas) > 0 && replicas[0] == e.Node {
 			elected = append(elected, c.failOver(constraints, i, e.Node, fmt.Sprintf("node %d restarts", e.Node))...)
@@ -87,8 +87,8 @@ func (c *cluster) failOver(constraints *placement.Cluster, region, from int, why
 	return []balance.Decision{{Op: balance.Lead, Region: region, From: from, To: r.Replicas[0], Why: why}}
 }
 
-// constraints returns a placement checker for the current nodes and rules.
-func (c *cluster) constraints() *placement.Cluster {
+// placementChecker returns a placement checker for the current nodes and rules.
+func (c *cluster) placementChecker() *placement.Cluster {
 	nodes := make([]placement.Node, len(c.visible.Nodes))
 	for i, n := range c.visible.Nodes {
 		nodes[i] = placement.Node{Labels: n.Labels, Available: n.Live, Disk: n.DiskMB, DiskUsed: n.DiskUsedMB}
@@ -115,7 +115,7 @@ func (c *cluster) startRebuilds(at int64) (decided []balance.Decision) {
 	if len(c.lostReplicas) == 0 {
 		return nil
 	}
-	running, constraints := 0, c.constraints()
+	running, constraints := 0, c.placementChecker()
 	for _, p := range c.copies {
 		if p.Op == balance.Add {
 			running++

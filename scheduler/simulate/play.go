@@ -31,9 +31,9 @@ func Play(s *Scenario, policy Policy) *Result {
 func PlayProduction(s *Scenario) *Result {
 	p := newSimulation(s)
 	p.histories.unitsPerLoad = capacityUnitsPerLoad(s)
-	live := newProduction(p)
+	live := newProductionPolicy(p)
 	r := p.run(live.decide, live.observe)
-	r.SetBack = live.scheduler.SetBack()
+	r.SetBack = live.scheduler.DowngradeReason()
 	return r
 }
 
@@ -49,7 +49,7 @@ type simulation struct {
 }
 
 func newSimulation(s *Scenario) *simulation {
-	return &simulation{cluster: newCluster(s), curves: newLoads(s), histories: newHistories(s), collector: newCollector()}
+	return &simulation{cluster: newCluster(s), curves: newLoadCurves(s), histories: newHistoryRecorder(s), collector: newStatsCollector()}
 }
 
 // run replays the warm-up period (Scenario.History) and then simulates the scenario. If observe is
@@ -90,7 +90,7 @@ func (p *simulation) step(at int64) {
 		}
 	}
 	p.growRegions()
-	p.advanceChanges()
+	p.advanceCopiesAndTransfers()
 }
 
 // execute starts the move or leader transfer d. An invalid d is only counted in Stats.Refused.

@@ -18,13 +18,13 @@ import (
 // heartbeats would report.
 type productionPolicy struct {
 	*simulation
-	scheduler *autoadmin.Offline
+	scheduler *autoadmin.SimulatedLoop
 	// records holds the registration record of each node.
 	records []*storagepb.NodeRecord
 	noise   *rand.Rand
 }
 
-func newProduction(p *simulation) *productionPolicy {
+func newProductionPolicy(p *simulation) *productionPolicy {
 	var rules []*metasrvpb.PlacementRule
 	for _, r := range p.scenario.Rules {
 		names := []*metasrvpb.TableName{nil}
@@ -40,7 +40,7 @@ func newProduction(p *simulation) *productionPolicy {
 			})
 		}
 	}
-	live := &productionPolicy{simulation: p, scheduler: autoadmin.NewOffline(p.histories.store, rules, p.histories.wallTime(-p.scenario.History))}
+	live := &productionPolicy{simulation: p, scheduler: autoadmin.NewSimulatedLoop(p.histories.store, rules, p.histories.wallTime(-p.scenario.History))}
 	live.noise = rand.New(rand.NewPCG(1, 1))
 	for _, n := range p.scenario.Nodes {
 		capacity := &metasrvpb.Capacity{DiskBytes: uint64(n.DiskMB * 1e6)}

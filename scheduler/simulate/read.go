@@ -18,7 +18,7 @@ const byteOrderMark = "\ufeff"
 func Read(r io.Reader) (*Scenario, error) {
 	s, err := decode(r)
 	if err != nil {
-		return nil, describeError(err)
+		return nil, describeDecodeError(err)
 	}
 	return s, s.validate()
 }
@@ -53,8 +53,8 @@ func decode(r io.Reader) (*Scenario, error) {
 	return s, nil
 }
 
-// describeError rewords a decoding error for the author of the file.
-func describeError(err error) error {
+// describeDecodeError rewords a decoding error for the author of the file.
+func describeDecodeError(err error) error {
 	syntax, isSyntax := errors.AsType[*json.SyntaxError](err)
 	wrong, isType := errors.AsType[*json.UnmarshalTypeError](err)
 	switch {

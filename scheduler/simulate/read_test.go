@@ -23,7 +23,7 @@ func TestRead(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r := Play(s, Count); r.PeakP50 != 0.09 {
+		if r := Play(s, BalanceByCount); r.PeakP50 != 0.09 {
 			t.Errorf("the busiest node has %g", r.PeakP50)
 		}
 	}

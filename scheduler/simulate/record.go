@@ -128,15 +128,15 @@ const (
 	// assumedPeakUtilisation is used to estimate unknown capacities: the busiest node is assumed to
 	// reach this utilisation in its busiest hour.
 	assumedPeakUtilisation = 0.7
-	// Scenarios with more than manyRegions regions use longer time steps.
-	manyRegions = 10_000
+	// Scenarios with more than largeScenarioRegions regions use longer time steps.
+	largeScenarioRegions = 10_000
 )
 
 // ErrNoHistory is returned by Finish if no region has recorded load.
 var ErrNoHistory = errors.New("no load is known yet")
 
-// Recorded holds the name, nodes and placement rules of a recorded cluster.
-type Recorded struct {
+// RecordedCluster holds the name, nodes and placement rules of a recorded cluster.
+type RecordedCluster struct {
 	Name string
 	// Nodes lists the datanodes. A capacity of 0 means unknown, and is estimated by assuming a peak
 	// hourly utilisation of 70 %. Absent is ignored for a node that hosts a replica.
@@ -146,7 +146,7 @@ type Recorded struct {
 
 // End is like Finish, but takes only a name and the capacity of each node.
 func (r *Recorder) End(name string, capacities []float64) error {
-	c := Recorded{Name: name}
+	c := RecordedCluster{Name: name}
 	for _, capacity := range capacities {
 		c.Nodes = append(c.Nodes, Node{Capacity: capacity})
 	}
@@ -154,7 +154,7 @@ func (r *Recorder) End(name string, capacities []float64) error {
 }
 
 // Finish writes the rest of the scenario. It returns ErrNoHistory if no region has a load.
-func (r *Recorder) Finish(c Recorded) error {
+func (r *Recorder) Finish(c RecordedCluster) error {
 	if r.last == 0 {
 		return ErrNoHistory
 	}
@@ -167,7 +167,7 @@ func (r *Recorder) Finish(c Recorded) error {
 		}
 	}
 	s := Scenario{Name: c.Name, Step: 60, CopyMBps: 50, CopyCost: 0.6}
-	if len(r.regions) > manyRegions {
+	if len(r.regions) > largeScenarioRegions {
 		s.Step = 600
 	}
 	s.Duration = max(minRecordedDuration, min(maxRecordedDuration, (r.last-r.first)/2)/s.Step*s.Step)

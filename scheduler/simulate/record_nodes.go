@@ -89,8 +89,8 @@ func (r *RecordedNodes) Positions() map[uint64]int {
 	return positions
 }
 
-// Weigh converts write loads to the equivalent read capacity units.
-func (r *RecordedNodes) Weigh(writes []float32) []float32 {
+// WritesToReadUnits converts write loads to the equivalent read capacity units.
+func (r *RecordedNodes) WritesToReadUnits(writes []float32) []float32 {
 	weighted := make([]float32, len(writes))
 	for i, w := range writes {
 		weighted[i] = float32(r.capacities.Load(0, w))

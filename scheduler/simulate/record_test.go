@@ -37,7 +37,7 @@ func TestRecorder(t *testing.T) {
 	if c := s.Nodes[0].Capacity; math.Abs(c/(4*180/assumedPeakUtilisation)-1) > 0.02 || s.Nodes[2].Capacity != 500 {
 		t.Errorf("the capacities are %+v", s.Nodes)
 	}
-	curves, now := newLoads(s), make([]Load, len(s.Regions))
+	curves, now := newLoadCurves(s), make([]Load, len(s.Regions))
 	for at := -s.History + hour; at < s.Duration-hour; at += 600 {
 		curves.evaluate(at, now)
 		if want := busy(float64(at + (hours-24)*hour)); math.Abs(now[0].Write-want) > 2 {

@@ -58,7 +58,7 @@ func readPlan(v state.View) *plan {
 		if err != nil {
 			panic(err)
 		}
-		if !procedure.Copies(r) {
+		if !procedure.IsCopyingReplica(r) {
 			continue
 		}
 		p.copies = append(p.copies, r.GetSpec())

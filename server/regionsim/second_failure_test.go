@@ -108,7 +108,7 @@ func (c *scenario) blockCopies(begin func()) (others []uint64) {
 	c.eventually("eight copies run", func() bool {
 		copies := 0
 		for r := range procedure.Running(c.quorum.View()) {
-			if procedure.Copies(r) && r.TargetReplicaId != 0 {
+			if procedure.IsCopyingReplica(r) && r.TargetReplicaId != 0 {
 				copies++
 			}
 		}

@@ -38,7 +38,7 @@ type Cluster struct {
 	OnPropose func(state.Proposal) error
 	t         testing.TB
 	// placementCache caches the replica placements for the most recently read state.
-	placementCache atomic.Pointer[placements]
+	placementCache atomic.Pointer[placementIndex]
 }
 
 // Propose calls the OnPropose hook, if any, and then applies the command p.
@@ -70,7 +70,7 @@ func New(t testing.TB) *Cluster {
 		procedure.NewApplier(procedure.Effects{
 			ChangeRegions: router.Changer(heartbeat.Registration), SetReplicas: router.SetReplicas,
 			SetDrain: heartbeat.SetDrain, RemoveNode: heartbeat.Remove, NodeRemoved: router.ConfirmDropsOnNode,
-			BeginDecision: decision.Begin, EndDecision: decision.End,
+			BeginDecision: decision.MarkRunning, EndDecision: decision.RecordOutcome,
 		}),
 		decision.NewApplier(), state.NewApplier(state.On(putRouteKind, putRoute)),
 	)}
@@ -99,8 +99,8 @@ func (c *Cluster) Register(id metasrv.NodeID) {
 	})
 }
 
-// Name qualifies table with the default catalog and schema.
-func Name(table string) *metasrvpb.TableName {
+// TableName qualifies table with the default catalog and schema.
+func TableName(table string) *metasrvpb.TableName {
 	return &metasrvpb.TableName{CatalogName: metasrv.DefaultCatalog, SchemaName: metasrv.DefaultSchema, TableName: table}
 }
 
@@ -123,7 +123,7 @@ func (c *Cluster) createTable(name string, placed [][]metasrv.NodeID) metasrv.Ta
 	c.t.Helper()
 	regions := len(placed)
 	command := &storagepb.CreateTable{
-		Name: Name(name), CreationToken: 1, CreationTimeoutMs: 60_000, Commit: true, Replicas: uint32(len(placed[0])),
+		Name: TableName(name), CreationToken: 1, CreationTimeoutMs: 60_000, Commit: true, Replicas: uint32(len(placed[0])),
 		Schema: &metasrvpb.TableSchema{Columns: []*metasrvpb.Column{{Name: "host"}}},
 	}
 	if regions > 1 {
@@ -144,7 +144,7 @@ func (c *Cluster) createTable(name string, placed [][]metasrv.NodeID) metasrv.Ta
 		c.t.Fatal(err)
 	}
 	if !c.SequentialNumbers {
-		c.renumber(result.Route)
+		c.renumberRegions(result.Route)
 	}
 	return metasrv.TableID(result.Table.Id)
 }

@@ -59,7 +59,7 @@ func (d *Datanode) ConnectTo(tracker *heartbeat.Tracker, dispatcher *heartbeat.D
 	d.session = heartbeat.NewSession(heartbeat.SessionConfig{
 		Tracker: tracker, Proposer: d.c, Viewer: d.c, Barrier: d.c, Dispatcher: dispatcher, Logger: slog.New(slog.DiscardHandler),
 	})
-	_, err := d.TryBeat()
+	_, err := d.TrySendHeartbeat()
 	return err
 }
 
@@ -84,19 +84,19 @@ func (d *Datanode) Restart(tracker *heartbeat.Tracker, dispatcher *heartbeat.Dis
 // Disconnect closes the heartbeat stream.
 func (d *Datanode) Disconnect() { d.session.Close() }
 
-// Beat sends a heartbeat with a full replica report, and returns the response. It fails the test on
-// error.
-func (d *Datanode) Beat() *metasrvpb.HeartbeatResponse {
+// SendHeartbeat sends a heartbeat with a full replica report, and returns the response. It fails
+// the test on error.
+func (d *Datanode) SendHeartbeat() *metasrvpb.HeartbeatResponse {
 	d.c.t.Helper()
-	resp, err := d.TryBeat()
+	resp, err := d.TrySendHeartbeat()
 	if err != nil {
 		d.c.t.Fatalf("heartbeat of node %d: %v", d.id, err)
 	}
 	return resp
 }
 
-// TryBeat is like Beat, but returns errors.
-func (d *Datanode) TryBeat() (*metasrvpb.HeartbeatResponse, error) {
+// TrySendHeartbeat is like SendHeartbeat, but returns errors.
+func (d *Datanode) TrySendHeartbeat() (*metasrvpb.HeartbeatResponse, error) {
 	d.sequence++
 	req := &metasrvpb.HeartbeatRequest{
 		Peer: nodePeer(d.id), Node: proto.CloneOf(d.info), Sequence: d.sequence, FullReport: true,
@@ -115,7 +115,7 @@ func (d *Datanode) TryBeat() (*metasrvpb.HeartbeatResponse, error) {
 		})
 	}
 	req.Digest = proto.Uint64(digest.Of(req.RegionStats))
-	d.reportGroup(req)
+	d.addGroupReport(req)
 	if d.OnReport != nil {
 		d.OnReport(req)
 	}
@@ -132,8 +132,9 @@ func (d *Datanode) IsWriter() bool {
 	return d.group.GetWriter().GetId() == uint64(d.id) && !d.group.GetHandingOver()
 }
 
-// reportGroup adds the replication group status to req. The writer reports all members as in sync.
-func (d *Datanode) reportGroup(req *metasrvpb.HeartbeatRequest) {
+// addGroupReport adds the replication group status to req. The writer reports all members as in
+// sync.
+func (d *Datanode) addGroupReport(req *metasrvpb.HeartbeatRequest) {
 	if d.info.GetGroup() == "" {
 		return
 	}

@@ -14,8 +14,8 @@ func RegionID(table metasrv.TableID, position uint32) metasrv.RegionID {
 	return metasrv.NewRegionID(table, 3*(position^1))
 }
 
-// Position is the inverse of RegionID.
-func Position(id metasrv.RegionID) uint32 { return id.Number()/3 ^ 1 }
+// RegionIndex is the inverse of RegionID.
+func RegionIndex(id metasrv.RegionID) uint32 { return id.Number()/3 ^ 1 }
 
 // putRouteKind is a command kind that no other applier of a Cluster uses.
 const putRouteKind = storagepb.CommandKind_COMMAND_KIND_PUT
@@ -26,9 +26,9 @@ func putRoute(tx state.Tx, route *storagepb.RouteRecord) (*storagepb.RouteRecord
 	return &storagepb.RouteRecord{}, nil
 }
 
-// renumber replaces the region ids in route with the shuffled ids that the RegionID function
+// renumberRegions replaces the region ids in route with the shuffled ids that the RegionID function
 // returns.
-func (c *Cluster) renumber(route *storagepb.RouteRecord) {
+func (c *Cluster) renumberRegions(route *storagepb.RouteRecord) {
 	c.t.Helper()
 	for i, region := range route.Regions {
 		region.RegionId = uint64(RegionID(metasrv.TableID(route.TableId), uint32(i)))

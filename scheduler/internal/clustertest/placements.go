@@ -10,9 +10,9 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// placements indexes the replicas of one state version by node and by region. It is cached because
-// tests send many heartbeats between state changes.
-type placements struct {
+// placementIndex indexes the replicas of one state version by node and by region. It is cached
+// because tests send many heartbeats between state changes.
+type placementIndex struct {
 	view     state.View
 	byNode   map[metasrv.NodeID][]heartbeat.Placement
 	byRegion map[metasrv.RegionID][]heartbeat.Placement
@@ -20,12 +20,12 @@ type placements struct {
 
 // currentPlacements returns the replica placements of the current state, from the cache if
 // possible.
-func (c *Cluster) currentPlacements() (*placements, error) {
+func (c *Cluster) currentPlacements() (*placementIndex, error) {
 	view := c.Node.View()
 	if p := c.placementCache.Load(); p != nil && p.view == view {
 		return p, nil
 	}
-	all := &placements{view, map[metasrv.NodeID][]heartbeat.Placement{}, map[metasrv.RegionID][]heartbeat.Placement{}}
+	all := &placementIndex{view, map[metasrv.NodeID][]heartbeat.Placement{}, map[metasrv.RegionID][]heartbeat.Placement{}}
 	if err := router.Placements(view, func(p heartbeat.Placement) {
 		all.byNode[p.Node] = append(all.byNode[p.Node], p)
 		all.byRegion[p.Report.Region] = append(all.byRegion[p.Report.Region], p)

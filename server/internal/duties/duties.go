@@ -90,7 +90,7 @@ func (r *Runner) Run(ctx context.Context, l raftfsm.Leadership) error {
 		Creations: creation.New(term, r.placer), Failover: failover.New(term, r.FailoverMetrics),
 		Moves: moves.New(term), Restore: restore.New(term), Locks: locks.New(term), History: history.New(term, r.Loads.Store),
 	}
-	term.Expected = t.History.Expected
+	term.Expected = t.History.NodePeakForecast
 	balancing := autoadmin.New(term, t.Moves, t.History, r.BalancerMetrics)
 	balancing.MemoryShort = heap.NearLimit
 	t.Scheduler = balancing

@@ -52,7 +52,7 @@ func (k *Keeper) ReplicateFromLeader(ctx context.Context) error {
 	if !k.awaitLoaded(ctx) {
 		return nil
 	}
-	k.Store.Follow(ctx, func() history.Ask {
+	k.Store.Follow(ctx, func() history.FetchLoadsFunc {
 		if leader := k.member.RemoteLeader(); leader != nil {
 			return k.historyFetcher(leader.GetId())
 		}
@@ -62,7 +62,7 @@ func (k *Keeper) ReplicateFromLeader(ctx context.Context) error {
 }
 
 // historyFetcher returns a function that fetches load history from the given member.
-func (k *Keeper) historyFetcher(memberID string) history.Ask {
+func (k *Keeper) historyFetcher(memberID string) history.FetchLoadsFunc {
 	return func(ctx context.Context, request *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
 		response, err := k.member.AskMember(ctx, memberID, &peerpb.Request{Request: &peerpb.Request_Loads{Loads: request}})
 		return response.GetLoads(), err
@@ -75,7 +75,7 @@ func (k *Keeper) RunRecorder(ctx context.Context, l *history.Loop) {
 	if !k.awaitLoaded(ctx) {
 		return
 	}
-	var others []history.Ask
+	var others []history.FetchLoadsFunc
 	for _, m := range k.member.Members() {
 		if id := m.Record.GetId(); id != k.member.ID() {
 			others = append(others, k.historyFetcher(id))

@@ -69,9 +69,9 @@ type SchedulerLoop interface {
 	Policies() []*metasrvpb.PolicyStatus
 	// Balance returns how evenly the datanodes are used, or nil if that is not known yet.
 	Balance() *metasrvpb.LoadBalance
-	// Stays returns human-readable reasons why the balancer leaves a region in place. Reasons that
+	// WhyNotMoved returns human-readable reasons why the balancer leaves a region in place. Reasons that
 	// follow from the replicated state are omitted, because explain.Of reports them.
-	Stays(metasrv.RegionID) []string
-	// Flapping returns the datanodes that have repeatedly failed and recovered in the recent past.
-	Flapping() []metasrv.NodeID
+	WhyNotMoved(metasrv.RegionID) []string
+	// FlappingNodes returns the datanodes that have repeatedly failed and recovered in the recent past.
+	FlappingNodes() []metasrv.NodeID
 }

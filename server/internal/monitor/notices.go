@@ -42,7 +42,7 @@ func (m *Monitor) Notices(now time.Time) (notices []string) {
 		if nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.Implausible == "" }); len(nodes) > 0 {
 			notices = append(notices, health.ReportsImplausible(nodes[0].ID, nodes[0].Implausible, len(nodes)-1).String())
 		}
-		if flapping := t.Scheduler.Flapping(); len(flapping) > 0 {
+		if flapping := t.Scheduler.FlappingNodes(); len(flapping) > 0 {
 			notices = append(notices, health.NodesFlap(flapping[0], len(flapping)-1).String())
 		}
 		if p := m.Progress.Load(); p != nil && p.LongestStall.For > stallThreshold {

@@ -21,7 +21,7 @@ func schedulerNotices(view state.View, now time.Time) (notices []string) {
 	if err != nil {
 		return nil // the scheduler loops log the error
 	}
-	if set.Paused(now) != "" {
+	if set.PauseReason(now) != "" {
 		notices = append(notices, health.SchedulerPaused(set.PauseEnd(), set.Pause.Reason).String())
 	}
 	for _, p := range set.Policies {
@@ -69,7 +69,7 @@ func (c schedulerCollector) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(value), labels...)
 	}
 	one := map[bool]int{true: 1}
-	gauge(schedulerPausedDesc, one[set.Paused(now) != ""])
+	gauge(schedulerPausedDesc, one[set.PauseReason(now) != ""])
 	for _, p := range set.Policies {
 		gauge(policySetBackDesc, one[p.SetBack], policyName(p.Policy))
 	}
@@ -82,7 +82,7 @@ func (c schedulerCollector) Collect(out chan<- prometheus.Metric) {
 	if err != nil || control.Quarantined(view) { // a restored state may lack datanodes
 		return
 	}
-	if n, err := capacity.Count(view, statuses, now); err == nil {
+	if n, err := capacity.TargetCountsOf(view, statuses, now); err == nil {
 		gauge(datanodesWantedDesc, n.Wanted)
 		gauge(datanodesAdvisedDesc, n.Advised)
 	}

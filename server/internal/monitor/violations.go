@@ -96,7 +96,7 @@ func correctionMode(set decision.Settings, now time.Time) health.CorrectionMode 
 	switch mode := set.Mode(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES); {
 	case mode == metasrvpb.PolicyMode_POLICY_MODE_OFF:
 		return health.CorrectionOff
-	case set.Paused(now) != "":
+	case set.PauseReason(now) != "":
 		return health.CorrectionPaused
 	case mode == metasrvpb.PolicyMode_POLICY_MODE_ADVISE:
 		return health.CorrectionAdvised

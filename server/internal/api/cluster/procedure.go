@@ -178,7 +178,7 @@ func procedureInfo(view state.View, r *storagepb.ProcedureRecord) *metasrvpb.Pro
 	if r.Spec.GetTableId() != 0 {
 		table = metasrv.TableID(r.Spec.GetTableId())
 	}
-	if stored, err := catalog.Stored(view, table); err == nil && table != 0 {
+	if stored, err := catalog.GetStoredTable(view, table); err == nil && table != 0 {
 		p.TableName = stored.Outline().Name
 	}
 	if r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_DONE {

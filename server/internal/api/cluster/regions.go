@@ -126,7 +126,7 @@ func (l *regionLister) addEncodedRoute(page *respond.Page, stored router.StoredR
 	if l.node != 0 && !stored.HasReplicaOn(metasrv.NodeID(l.node)) {
 		return nil
 	}
-	table, err := catalog.Stored(l.View, stored.Table)
+	table, err := catalog.GetStoredTable(l.View, stored.Table)
 	if err == nil {
 		err = stored.Decode(&l.route)
 	}

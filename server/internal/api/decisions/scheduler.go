@@ -196,7 +196,7 @@ func (s *Service) ReportDecision(ctx context.Context, req *metasrvpb.ReportDecis
 			return nil, err
 		}
 		stored := proto.CloneOf(d)
-		changed, err := capacity.Report(d, req, time.Now())
+		changed, err := capacity.ApplyProgressReport(d, req, time.Now())
 		if err != nil || !changed {
 			return &metasrvpb.ReportDecisionResponse{Header: view.Header(), Decision: d}, err
 		}
@@ -259,7 +259,7 @@ func (s *Service) ExplainRegion(ctx context.Context, req *metasrvpb.ExplainRegio
 	}
 	resp.StaysBecause = append(resp.StaysBecause, region.Stays...)
 	if loop := s.schedulerLoop(); loop != nil {
-		resp.StaysBecause = append(resp.StaysBecause, loop.Stays(id)...)
+		resp.StaysBecause = append(resp.StaysBecause, loop.WhyNotMoved(id)...)
 	}
 	if len(resp.StaysBecause) == 0 {
 		resp.StaysBecause = []string{"no decision about it is open"}

@@ -141,7 +141,7 @@ func (s *ElectionService) awaitLeaderChange(ctx context.Context, changes *watch.
 }
 
 // affectsElectedCandidate reports whether a change affects the elected candidate or its value.
-func affectsElectedCandidate(c *state.Change) bool { return !lock.SameFirst(c) }
+func affectsElectedCandidate(c *state.Change) bool { return !lock.IsOwnerUnchanged(c) }
 
 // findElectedCandidate returns the elected candidate, or nil if there is none.
 func findElectedCandidate(view state.View, name []byte) (*metasrvpb.ElectedCandidate, error) {

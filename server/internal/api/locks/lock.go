@@ -156,16 +156,16 @@ func (s *LockService) ListLocks(ctx context.Context, req *metasrvpb.ListLocksReq
 	}
 	page := s.budget.NewPage(ctx, cmp.Or(req.GetLimit(), defaultListLimit))
 	resp := &metasrvpb.ListLocksResponse{Header: view.Header()}
-	resp.NextPageToken, err = respond.Paginate(page, resp, lock.AllAfter(view, kind, req.GetPrefix(), []byte(after)),
-		func(n lock.Named) error { return page.Add(s.toNamedClaims(view, n)) },
-		func(n lock.Named) string { return respond.NameToken(string(n.Name)) })
+	resp.NextPageToken, err = respond.Paginate(page, resp, lock.QueuesAfter(view, kind, req.GetPrefix(), []byte(after)),
+		func(n lock.NamedQueue) error { return page.Add(s.toNamedClaims(view, n)) },
+		func(n lock.NamedQueue) string { return respond.NameToken(string(n.Name)) })
 	resp.More = resp.NextPageToken != ""
 	return resp, err
 }
 
 // toNamedClaims converts the queue of one lock or election to its API message. Ages are set only on
 // the metasrv leader, because they are measured on its clock.
-func (s *LockService) toNamedClaims(view member.ReadView, named lock.Named) *metasrvpb.NamedClaims {
+func (s *LockService) toNamedClaims(view member.ReadView, named lock.NamedQueue) *metasrvpb.NamedClaims {
 	claims := &metasrvpb.NamedClaims{Name: named.Name}
 	leadership, leads := s.member.Leadership()
 	for _, c := range named.Claims {

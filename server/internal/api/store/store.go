@@ -74,7 +74,7 @@ const ScanThreshold = 1000
 
 // beginScanIfLarge acquires a scan slot if ranges cover more than ScanThreshold keys.
 func (s *Service) beginScanIfLarge(ctx context.Context, view *member.ReadView, ranges ...kv.Range) (release func(), err error) {
-	if !kv.HaveMore(view, ScanThreshold, ranges...) {
+	if !kv.HasMoreKeysThan(view, ScanThreshold, ranges...) {
 		return func() {}, nil
 	}
 	return s.member.BeginScan(ctx, view)

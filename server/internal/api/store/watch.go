@@ -60,7 +60,7 @@ func storeEvents(req *metasrvpb.WatchRequest, r state.Revision) ([]*metasrvpb.Wa
 		if c.Value == nil && req.GetNoDelete() || c.Value != nil && req.GetNoPut() {
 			continue
 		}
-		before, after, _, err := kv.Changed(c, r.Number)
+		before, after, _, err := kv.DecodeChange(c, r.Number)
 		if err != nil {
 			return nil, err
 		}

@@ -28,7 +28,7 @@ func (s *CatalogService) GetTable(ctx context.Context, req *metasrvpb.GetTableRe
 	if err := page.Reserve(len(catalog.TableValue(view, id))); err != nil {
 		return nil, err
 	}
-	table, err := catalog.Stored(view, id)
+	table, err := catalog.GetStoredTable(view, id)
 	if err == nil {
 		err = addTable(page, table, metasrvpb.TableView_TABLE_VIEW_UNSPECIFIED)
 	}
@@ -64,7 +64,7 @@ func IsPublic(view state.View, id metasrv.TableID) bool {
 }
 
 func (s *CatalogService) AlterTable(ctx context.Context, req *metasrvpb.AlterTableRequest) (*metasrvpb.AlterTableResponse, error) {
-	if err := catalog.ValidateAltered("schema", req.GetSchema()); err != nil {
+	if err := catalog.ValidateAlteredSchema("schema", req.GetSchema()); err != nil {
 		return nil, err
 	}
 	var result storagepb.TableResult

@@ -17,7 +17,7 @@ import (
 
 // Members of other releases read these bytes. If they change, format must change too.
 func TestFormat(t *testing.T) {
-	n, b, regions := &nodeHistory{since: 60, lastWindowRecord: 9}, &busyRegion{LastRecord: 8}, &tableHistory{since: 600, lastRecord: 7}
+	n, b, regions := &nodeHistory{since: 60, lastWindowRecord: 9}, &busyRegionHistory{LastRecord: 8}, &tableHistory{since: 600, lastRecord: 7}
 	regions.reindex(router.SequentialIndex(2))
 	regions.histories[1] = &load.History{}
 	l, peak := load.Load{Read: 2, Write: 8}, load.Load{Read: 4, Write: 16}
@@ -25,7 +25,7 @@ func TestFormat(t *testing.T) {
 		n.addMinute(Interval{Start: i * minute, Mean: l, Peak: peak})
 		b.addMinute(i*minute, loadCell{load.Pack(l), load.Pack(peak)})
 		n.history.observe((i+1)*load.Window, l)
-		observe(regions.histories[1], &regions.samples[1], (i+1)*load.Window, l)
+		addWindowLoad(regions.histories[1], &regions.samples[1], (i+1)*load.Window, l)
 	}
 	n.forecastPeak, regions.lastWindowEnd = load.Load{Read: 5, Write: 6}, 200*load.Window
 	for _, test := range []struct {
@@ -46,7 +46,7 @@ func TestFormat(t *testing.T) {
 
 // A member skips histories in the format of a later release, and then knows no load history.
 func TestAnUnknownFormatIsSkipped(t *testing.T) {
-	h := (&busyRegion{LastRecord: 1}).encode(7)
+	h := (&busyRegionHistory{LastRecord: 1}).encode(7)
 	h.Format = 99
 	s := NewStore()
 	err := s.catchUp(t.Context(), func(_ context.Context, r *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
@@ -89,7 +89,7 @@ func TestACopyGoesOnAfterAnError(t *testing.T) {
 func TestASlowLinkIsNotFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		_, _ = rateLimited(func(context.Context, *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
+		_, _ = withRateLimit(func(context.Context, *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
 			time.Sleep(time.Second)
 			return &peerpb.LoadsResponse{}, nil
 		})(t.Context(), nil)

@@ -25,7 +25,7 @@ func TestSafeAdviceEnds(t *testing.T) {
 		p.followAdvice(3 * time.Hour)
 		p.wantSent(kindAdd, kindAdd, kindAdd)
 		p.wantSetBack("the last 3 added datanodes")
-		p.wantLatest(proposed, "mean utilisation of 6 datanodes")
+		p.wantLatest(stateProposed, "mean utilisation of 6 datanodes")
 	})
 }
 
@@ -49,6 +49,6 @@ func TestMinimumOfDatanodes(t *testing.T) {
 		p.limit(&metasrvpb.SchedulerLimits{MinDatanodes: proto.Uint32(5)})
 		p.followAdvice(2 * time.Hour)
 		p.wantSent(kindAdd, kindAdd)
-		p.wantLatest(done, "there are 4 datanodes, and the minimum is 5")
+		p.wantLatest(stateDone, "there are 4 datanodes, and the minimum is 5")
 	})
 }

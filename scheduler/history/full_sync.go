@@ -39,27 +39,27 @@ func (n *nodeHistory) encode(id metasrv.NodeID) *peerpb.LoadHistory {
 		MinutesInHour: uint32(n.minutesInHour), Samples: n.history.samples, Expected: n.forecastPeak,
 	}
 	_, _ = n.history.AppendBinary(c.History[:0])
-	return historyMessage(peerpb.LoadKind_LOAD_KIND_NODE, uint64(id), n.lastMinuteRecord, n.since, encodeFixed(&c, n.minutes, n.hours))
+	return historyMessage(peerpb.LoadKind_LOAD_KIND_NODE, uint64(id), n.lastMinuteRecord, n.since, encodeFixedSize(&c, n.minutes, n.hours))
 }
 
 func (n *nodeHistory) decode(content []byte) error {
 	var c nodeHeader
-	rest, err := decodeFixed(content, &c)
+	rest, err := decodeFixedSize(content, &c)
 	if err != nil || c.Minutes > minuteRetention/minute || c.Hours > hourRetention/hour {
 		return errUnknownFormat
 	}
 	n.minutes, n.hours = make([]Interval, c.Minutes), make([]Interval, c.Hours)
-	if rest, err = decodeFixed(rest, n.minutes); err == nil {
-		_, err = decodeFixed(rest, n.hours)
+	if rest, err = decodeFixedSize(rest, n.minutes); err == nil {
+		_, err = decodeFixedSize(rest, n.hours)
 	}
 	n.lastWindowRecord, n.minutesInHour, n.history.samples, n.forecastPeak = c.LastWindowRecord, int(c.MinutesInHour), c.Samples, c.Expected
 	err = errors.Join(err, n.history.UnmarshalBinary(c.History[:]))
-	n.empty = !n.history.Begun()
+	n.empty = !n.history.HasObservations()
 	return err
 }
 
-func (b *busyRegion) encode(id metasrv.RegionID) *peerpb.LoadHistory {
-	return historyMessage(peerpb.LoadKind_LOAD_KIND_REGION, uint64(id), b.LastRecord, 0, encodeFixed(b))
+func (b *busyRegionHistory) encode(id metasrv.RegionID) *peerpb.LoadHistory {
+	return historyMessage(peerpb.LoadKind_LOAD_KIND_REGION, uint64(id), b.LastRecord, 0, encodeFixedSize(b))
 }
 
 // encode serializes t: the region histories, their sample counts, and lastWindowEnd, in that order.
@@ -71,7 +71,7 @@ func (t *tableHistory) encode(id metasrv.TableID) *peerpb.LoadHistory {
 	content = binary.LittleEndian.AppendUint64(append(content, t.samples...), uint64(t.lastWindowEnd))
 	h := historyMessage(peerpb.LoadKind_LOAD_KIND_TABLE, uint64(id), t.lastRecord, t.since, content)
 	if !t.index.IsSequential() {
-		h.Format, h.Content = sparseFormat, append(h.Content, encodeFixed(t.index.Numbers())...)
+		h.Format, h.Content = sparseFormat, append(h.Content, encodeFixedSize(t.index.Numbers())...)
 	}
 	return h
 }
@@ -88,7 +88,7 @@ func (t *tableHistory) decode(content []byte, sparse bool) error {
 	index := router.SequentialIndex(regions)
 	if sparse {
 		numbers := make([]uint32, regions)
-		if _, err := decodeFixed(content[len(content)-4*regions:], numbers); err != nil {
+		if _, err := decodeFixedSize(content[len(content)-4*regions:], numbers); err != nil {
 			return err
 		}
 		index = router.NewRegionIndex(numbers)
@@ -99,7 +99,7 @@ func (t *tableHistory) decode(content []byte, sparse bool) error {
 		if err := h.UnmarshalBinary(content[:load.EncodedBytes]); err != nil {
 			return err
 		}
-		t.histories[i] = intern(&h)
+		t.histories[i] = internHistory(&h)
 		content = content[load.EncodedBytes:]
 	}
 	copy(t.samples, content)
@@ -111,8 +111,9 @@ func historyMessage(kind peerpb.LoadKind, id, number uint64, since int64, conten
 	return &peerpb.LoadHistory{Key: &peerpb.LoadKey{Kind: kind, Id: id}, Number: number, Since: since, Content: content, Format: denseFormat}
 }
 
-// encodeFixed concatenates the little-endian encodings of values, which must have fixed-size types.
-func encodeFixed(values ...any) []byte {
+// encodeFixedSize concatenates the little-endian encodings of values, which must have fixed-size
+// types.
+func encodeFixedSize(values ...any) []byte {
 	var b []byte
 	for _, v := range values {
 		b, _ = binary.Append(b, binary.LittleEndian, v) // it fails only for types of variable size
@@ -120,8 +121,8 @@ func encodeFixed(values ...any) []byte {
 	return b
 }
 
-// decodeFixed decodes a value of fixed size, and returns the rest of b.
-func decodeFixed(b []byte, value any) (rest []byte, err error) {
+// decodeFixedSize decodes a value of fixed size, and returns the rest of b.
+func decodeFixedSize(b []byte, value any) (rest []byte, err error) {
 	n, err := binary.Decode(b, binary.LittleEndian, value)
 	if err != nil {
 		return nil, errUnknownFormat
@@ -144,8 +145,8 @@ func (s *Store) installHistory(h *peerpb.LoadHistory) error {
 			s.nodes[metasrv.NodeID(id)] = n
 		}
 	case peerpb.LoadKind_LOAD_KIND_REGION:
-		b := &busyRegion{}
-		if _, err := decodeFixed(h.GetContent(), b); err != nil || b.LastMinute < 0 {
+		b := &busyRegionHistory{}
+		if _, err := decodeFixedSize(h.GetContent(), b); err != nil || b.LastMinute < 0 {
 			return errUnknownFormat
 		}
 		s.mu.Lock()
@@ -183,17 +184,17 @@ func (s *Store) historiesAfter(after *peerpb.LoadKey) []*peerpb.LoadHistory {
 	tables := s.tableIDs()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !eachAfter(peerpb.LoadKind_LOAD_KIND_NODE, slices.Sorted(maps.Keys(s.nodes)), after, func(id metasrv.NodeID) bool { return add(s.nodes[id].encode(id)) }) ||
-		!eachAfter(peerpb.LoadKind_LOAD_KIND_REGION, slices.Sorted(maps.Keys(s.busyRegions)), after, func(id metasrv.RegionID) bool { return add(s.busyRegions[id].encode(id)) }) {
+	if !forEachIDAfter(peerpb.LoadKind_LOAD_KIND_NODE, slices.Sorted(maps.Keys(s.nodes)), after, func(id metasrv.NodeID) bool { return add(s.nodes[id].encode(id)) }) ||
+		!forEachIDAfter(peerpb.LoadKind_LOAD_KIND_REGION, slices.Sorted(maps.Keys(s.busyRegions)), after, func(id metasrv.RegionID) bool { return add(s.busyRegions[id].encode(id)) }) {
 		return found
 	}
-	eachAfter(peerpb.LoadKind_LOAD_KIND_TABLE, tables, after, func(id metasrv.TableID) bool { return add(s.tables[id].encode(id)) })
+	forEachIDAfter(peerpb.LoadKind_LOAD_KIND_TABLE, tables, after, func(id metasrv.TableID) bool { return add(s.tables[id].encode(id)) })
 	return found
 }
 
-// eachAfter calls visit for each id whose key (kind, id) sorts after the given key. It stops and
-// returns false as soon as visit returns false.
-func eachAfter[ID ~uint64](kind peerpb.LoadKind, ids []ID, after *peerpb.LoadKey, visit func(ID) bool) bool {
+// forEachIDAfter calls visit for each id whose key (kind, id) sorts after the given key. It stops
+// and returns false as soon as visit returns false.
+func forEachIDAfter[ID ~uint64](kind peerpb.LoadKind, ids []ID, after *peerpb.LoadKey, visit func(ID) bool) bool {
 	if after.GetKind() > kind {
 		return true
 	}

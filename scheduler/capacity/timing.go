@@ -7,12 +7,12 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
-// minHistory is how much load history is needed before a datanode is removed, unless Times.Past is
-// shorter.
-const minHistory = 48 * time.Hour
+// minHistoryForRemoval is how much load history is needed before a datanode is removed, unless
+// Timing.Past is shorter.
+const minHistoryForRemoval = 48 * time.Hour
 
-// Times holds the time horizons and the cooldowns of the capacity policy.
-type Times struct {
+// Timing holds the time horizons and the cooldowns of the capacity policy.
+type Timing struct {
 	// Ahead is the forecast horizon for adding a datanode. Past is the lookback period for removing
 	// one. A removal also checks the forecast for max(Ahead, Past), capped at one day.
 	Ahead, Past time.Duration
@@ -21,14 +21,14 @@ type Times struct {
 	AddRest, RemoveRest time.Duration
 }
 
-// TimesOf extracts the horizons and the cooldowns from the scheduler settings.
-func TimesOf(s decision.Settings) Times {
-	return Times{Ahead: s.AddNodeAhead(), Past: s.RemoveNodePast(), AddRest: s.AddNodeRest(), RemoveRest: s.RemoveNodeRest()}
+// TimingOf extracts the horizons and the cooldowns from the scheduler settings.
+func TimingOf(s decision.Settings) Timing {
+	return Timing{Ahead: s.AddNodeHorizon(), Past: s.RemoveNodeLookback(), AddRest: s.AddNodeCooldown(), RemoveRest: s.RemoveNodeCooldown()}
 }
 
 // resolution returns the sample interval of Node.Past. It is an hour if t.Past exceeds an hour,
 // because per-minute samples are retained for only one hour.
-func (t Times) resolution() time.Duration {
+func (t Timing) resolution() time.Duration {
 	if t.Past <= time.Hour {
 		return time.Minute
 	}
@@ -36,7 +36,7 @@ func (t Times) resolution() time.Duration {
 }
 
 // minSamples returns how many load history samples are required before a datanode may be removed.
-func (t Times) minSamples() int { return int(min(minHistory, t.Past) / t.resolution()) }
+func (t Timing) minSamples() int { return int(min(minHistoryForRemoval, t.Past) / t.resolution()) }
 
 // formatDuration formats a duration for messages, such as "3 hours".
 func formatDuration(d time.Duration) string {

@@ -10,29 +10,29 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// Offline is the simulator's counterpart of Loop. The caller supplies the region loads and the
-// time.
-type Offline struct {
+// SimulatedLoop is the simulator's counterpart of Loop. The caller supplies the region loads and
+// the time.
+type SimulatedLoop struct {
 	loop Loop
 	// tables accumulates the capacity units served in the current load window. elapsed is how much
 	// of the window has passed.
-	tables  map[metasrv.TableID]tableUnits
+	tables  map[metasrv.TableID]tableLoadCounters
 	elapsed time.Duration
 }
 
-// NewOffline returns an Offline that records into the given store. regions maps each table to its
-// region count. Regions are numbered from 0.
-func NewOffline(store *Store, regions map[metasrv.TableID]int) *Offline {
-	o := &Offline{loop: Loop{Store: store, windowSeconds: load.Window}, tables: map[metasrv.TableID]tableUnits{}}
+// NewSimulatedLoop returns a SimulatedLoop that records into the given store. regions maps each
+// table to its region count. Regions are numbered from 0.
+func NewSimulatedLoop(store *Store, regions map[metasrv.TableID]int) *SimulatedLoop {
+	o := &SimulatedLoop{loop: Loop{Store: store, windowSeconds: load.Window}, tables: map[metasrv.TableID]tableLoadCounters{}}
 	for id, count := range regions {
-		o.tables[id] = newTableUnits(router.SequentialIndex(count))
+		o.tables[id] = newTableLoadCounters(router.SequentialIndex(count))
 	}
 	return o
 }
 
 // Add records the regions' rates for the period from begin to end, in Unix seconds. It reports
 // whether the period completed a load window.
-func (o *Offline) Add(begin, end int64, rates func(metasrv.RegionID) heartbeat.Rates) (ended bool) {
+func (o *SimulatedLoop) Add(begin, end int64, rates func(metasrv.RegionID) heartbeat.Rates) (ended bool) {
 	l := &o.loop
 	sampled := make([]heartbeat.RegionRates, len(l.sampler.regions))
 	for i, id := range l.sampler.regions {
@@ -47,7 +47,7 @@ func (o *Offline) Add(begin, end int64, rates func(metasrv.RegionID) heartbeat.R
 	for id, t := range o.tables {
 		for i := range t.regions {
 			r, sum := rates(metasrv.NewRegionID(id, t.index.Number(i))), &t.regions[i]
-			*sum = regionUnits{rcus: sum.rcus + r.RCUs*seconds, wcus: sum.wcus + r.WCUs*seconds, reported: true}
+			*sum = regionLoadCounter{rcus: sum.rcus + r.RCUs*seconds, wcus: sum.wcus + r.WCUs*seconds, reported: true}
 		}
 	}
 	if end/load.Window == begin/load.Window {
@@ -60,6 +60,6 @@ func (o *Offline) Add(begin, end int64, rates func(metasrv.RegionID) heartbeat.R
 	for _, t := range o.tables {
 		clear(t.regions)
 	}
-	o.elapsed, l.sampler = 0, newRegionSampler(l.chooseBusiest(maxBusyRegions))
+	o.elapsed, l.sampler = 0, newRegionSampler(l.busiestRegions(maxBusyRegions))
 	return true
 }

@@ -12,12 +12,12 @@ import (
 // With short times, a datanode is removed soon after the load has gone. The forecast beyond the
 // horizon neither prevents that nor adds a datanode.
 func TestShortTimes(t *testing.T) {
-	short := Times{Ahead: time.Minute, Past: 2 * time.Minute, AddRest: 20 * time.Second, RemoveRest: time.Minute}
+	short := Timing{Ahead: time.Minute, Past: 2 * time.Minute, AddRest: 20 * time.Second, RemoveRest: time.Minute}
 	for _, test := range []struct {
 		name  string
 		loads []float32 // of each of four datanodes in the last minutes, the latest one last
 		ahead float32
-		times Times
+		times Timing
 		want  metasrvpb.DecisionKind
 	}{
 		{"idle for two minutes", []float32{900, 900, 100, 100}, 100, short, kindRemove},
@@ -56,7 +56,7 @@ func TestShortTimes(t *testing.T) {
 func TestNothingIsRemovedForAShortTime(t *testing.T) {
 	morning := Cluster{Nodes: nodes(4, 1000, 1000, 1000, 1000, 1000, 2900)}
 	for ahead, want := range map[time.Duration]int{time.Hour: 1, 3 * time.Hour: 1, 6 * time.Hour: 0} {
-		if got := Decide(noon, morning, Times{Ahead: ahead, Past: time.Hour}); len(got) != want {
+		if got := Decide(noon, morning, Timing{Ahead: ahead, Past: time.Hour}); len(got) != want {
 			t.Errorf("with the forecast for %s: %+v, want %d pieces of advice", ahead, got, want)
 		}
 	}
@@ -75,7 +75,7 @@ func TestPartsOfHoursAhead(t *testing.T) {
 		{"75 % in 75 minutes", []float64{2400, 2800, 3600}, 90 * time.Minute, 75 * time.Minute},
 		{"75 % in 75 minutes, after the time", []float64{2400, 2800, 3600}, 70 * time.Minute, 0},
 	} {
-		got := Decide(noon, Cluster{Nodes: nodes(4, 2400, test.loads[0], test.loads[1:]...)}, Times{Ahead: test.ahead, Past: time.Hour})
+		got := Decide(noon, Cluster{Nodes: nodes(4, 2400, test.loads[0], test.loads[1:]...)}, Timing{Ahead: test.ahead, Past: time.Hour})
 		switch {
 		case test.want == 0 && len(got) > 0:
 			t.Errorf("%s: %+v, want no advice", test.name, got)
@@ -87,7 +87,7 @@ func TestPartsOfHoursAhead(t *testing.T) {
 
 // A person who has rejected advice isn't asked again soon, however short the times are.
 func TestCooldownAfterARejection(t *testing.T) {
-	short := Times{Ahead: time.Minute, Past: time.Minute, AddRest: time.Minute, RemoveRest: time.Minute}
+	short := Timing{Ahead: time.Minute, Past: time.Minute, AddRest: time.Minute, RemoveRest: time.Minute}
 	for _, kind := range []metasrvpb.DecisionKind{kindAdd, kindRemove, kindReplace} {
 		d := &metasrvpb.Decision{Kind: kind, State: metasrvpb.DecisionState_DECISION_STATE_REJECTED, EndedAtMs: noon.UnixMilli()}
 		if short.isCooldownOver(noon.Add(5*time.Hour), kind, d) || !short.isCooldownOver(noon.Add(6*time.Hour), kind, d) {

@@ -24,9 +24,9 @@ const (
 	raiseMaximumCommand = "metactl scheduler limits --max-datanodes N"
 )
 
-// maxReachedReasons returns a message for operators if another datanode is needed but c.Max is
+// nodeLimitWarnings returns a message for operators if another datanode is needed but c.Max is
 // reached. Otherwise it returns nil.
-func maxReachedReasons(now time.Time, c Cluster, t Times) []string {
+func nodeLimitWarnings(now time.Time, c Cluster, t Timing) []string {
 	s := sumNodes(c.Nodes)
 	if c.Max == 0 || s.count < c.Max {
 		return nil
@@ -38,12 +38,12 @@ func maxReachedReasons(now time.Time, c Cluster, t Times) []string {
 	return []string{fmt.Sprintf("%s, but the maximum is %d datanodes; to allow more: %s", a.Why, c.Max, raiseMaximumCommand)}
 }
 
-// hasDoubled reports whether executed advice has doubled the cluster within 24 hours, adding at
-// least three datanodes. count is the current number of datanodes.
-func hasDoubled(count int, earlier []*metasrvpb.Decision, now time.Time) bool {
+// hasClusterSizeDoubled reports whether executed advice has doubled the cluster within 24 hours,
+// adding at least three datanodes. count is the current number of datanodes.
+func hasClusterSizeDoubled(count int, earlier []*metasrvpb.Decision, now time.Time) bool {
 	added := 0
 	for _, d := range earlier {
-		if d.Kind == kindAdd && d.State == done && now.Sub(time.UnixMilli(d.EndedAtMs)) < 24*time.Hour {
+		if d.Kind == kindAdd && d.State == stateDone && now.Sub(time.UnixMilli(d.EndedAtMs)) < 24*time.Hour {
 			added++
 		}
 	}
@@ -63,21 +63,21 @@ func (l *Loop) evaluateScaleOut(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	changes := slices.DeleteFunc(all, func(d *metasrvpb.Decision) bool { return d.State != done || d.Kind == kindReplace })
+	changes := slices.DeleteFunc(all, func(d *metasrvpb.Decision) bool { return d.State != stateDone || d.Kind == kindReplace })
 	if len(changes) == 0 {
 		return nil
 	}
-	last, t := changes[0], TimesOf(settings)
+	last, t := changes[0], TimingOf(settings)
 	if last.Kind != kindAdd || last.Measured != nil || !t.isCooldownOver(now, kindAdd, last) || l.lastSample.Unmeasured && causeOf(last) == causeLoad {
 		return nil
 	}
 	s := sumNodes(l.lastSample.Nodes)
-	last.Measured = &metasrvpb.LoadBalance{MeanUtilisation: s.utilisation(s.peak(t.Ahead))}
+	last.Measured = &metasrvpb.LoadBalance{MeanUtilisation: s.utilisation(s.peakLoadWithin(t.Ahead))}
 	if last.Cause == causeDisks {
 		last.Measured.MeanUtilisation = l.lastSample.diskUsage()
 	}
-	if why := whyIneffective(changes); why != "" && settings.Mode(capacityPolicy) == modeAuto {
-		if err := l.demotePolicy(ctx, settings, why); err != nil {
+	if why := whyScaleOutIneffective(changes); why != "" && settings.Mode(capacityPolicy) == modeAuto {
+		if err := l.downgradePolicy(ctx, settings, why); err != nil {
 			return err
 		}
 	}
@@ -88,15 +88,15 @@ func (l *Loop) evaluateScaleOut(ctx context.Context, now time.Time) error {
 // have no cause.
 func causeOf(d *metasrvpb.Decision) metasrvpb.AdviceCause { return cmp.Or(d.Cause, causeLoad) }
 
-// whyIneffective returns a message if the latest datanode additions failed to lower the
+// whyScaleOutIneffective returns a message if the latest datanode additions failed to lower the
 // utilisation, and "" otherwise. changes lists the executed decisions, newest first. Only
 // consecutive additions that left the utilisation above the threshold count, so that gradual load
 // growth is not mistaken for failure.
-func whyIneffective(changes []*metasrvpb.Decision) string {
+func whyScaleOutIneffective(changes []*metasrvpb.Decision) string {
 	cause, now := causeOf(changes[0]), changes[0].GetMeasured().GetMeanUtilisation()
-	limit, what := addThreshold, "mean utilisation"
+	limit, what := scaleOutThreshold, "mean utilisation"
 	if cause == causeDisks {
-		limit, what = addDiskThreshold, "use of the disks"
+		limit, what = scaleOutDiskThreshold, "use of the disks"
 	}
 	left := 1.0 // the expected remaining fraction of the utilisation
 	for i, d := range changes {

@@ -15,7 +15,7 @@ import (
 
 // whyNotRemovable returns why replica placement prevents removing datanode id, or "" if it can be
 // removed. It reads each route once.
-func (l *Loop) whyNotRemovable(ctx context.Context, settings decision.Settings, o observation, id metasrv.NodeID) (string, error) {
+func (l *Loop) whyNotRemovable(ctx context.Context, settings decision.Settings, o clusterObservation, id metasrv.NodeID) (string, error) {
 	view := l.View()
 	placed, err := l.Placed.At(ctx, view)
 	if err != nil {
@@ -78,7 +78,7 @@ func (t *removalSimulation) simulateTable(route router.StoredRoute) (string, err
 	if err != nil || wanted == 0 {
 		return "", err
 	}
-	table, err := catalog.Stored(t.view, route.Table)
+	table, err := catalog.GetStoredTable(t.view, route.Table)
 	if err != nil {
 		return "", err
 	}
@@ -87,7 +87,7 @@ func (t *removalSimulation) simulateTable(route router.StoredRoute) (string, err
 	if why == "" && len(moving) > 0 && t.settings.Excludes(table.Name) {
 		why = "the table is excluded from moves"
 	}
-	reserved := throughputOf(catalog.ThroughputIn(catalog.TableValue(t.view, route.Table)).ForEach(regions))
+	reserved := throughputOf(catalog.ThroughputIn(catalog.TableValue(t.view, route.Table)).PerRegion(regions))
 	for i := 0; i < len(moving) && why == ""; i++ {
 		moving[i].Rules, moving[i].Reserved = rules, reserved
 		why = t.moveReplica(&moving[i])
@@ -183,7 +183,7 @@ func (t *removalSimulation) wouldOverload(rule int) bool {
 		allowed[i].Leaving = allowed[i].Leaving || allowed[i].ID == t.id
 	}
 	s := sumNodes(allowed)
-	return max(maxLoad(s.history), s.peak(decision.MaxNodeAhead)) > addThreshold*s.capacity || maxLoad(s.peaks) > removePeakThreshold*s.capacity
+	return max(maxLoad(s.history), s.peakLoadWithin(decision.MaxNodeAhead)) > scaleOutThreshold*s.capacity || maxLoad(s.peaks) > scaleInPeakThreshold*s.capacity
 }
 
 // moveReplica simulates moving r's replica off the leaving datanode. It returns why no datanode can

@@ -17,9 +17,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// Offline is the simulator's counterpart of Loop, with the default settings. The caller supplies
-// the time and the cluster, and decisions are kept in memory.
-type Offline struct {
+// SimulatedLoop is the simulator's counterpart of Loop, with the default settings. The caller
+// supplies the time and the cluster, and decisions are kept in memory.
+type SimulatedLoop struct {
 	balancer
 	loadHistory *history.Store
 	settings    decision.Settings
@@ -46,23 +46,23 @@ type Table struct {
 	Regions []balance.Region
 }
 
-// NewOffline returns an Offline whose simulated leader term starts at now.
-func NewOffline(loadHistory *history.Store, rules []*metasrvpb.PlacementRule, now time.Time) *Offline {
+// NewSimulatedLoop returns a SimulatedLoop whose simulated leader term starts at now.
+func NewSimulatedLoop(loadHistory *history.Store, rules []*metasrvpb.PlacementRule, now time.Time) *SimulatedLoop {
 	settings := decision.WithDefaults(&storagepb.SchedulerRecord{Settings: &metasrvpb.SchedulerSettings{Rules: rules}})
-	return &Offline{balancer: newBalancer(load.Window*time.Second, now), loadHistory: loadHistory, settings: settings}
+	return &SimulatedLoop{balancer: newBalancer(load.Window*time.Second, now), loadHistory: loadHistory, settings: settings}
 }
 
 // Observe samples the nodes' load without planning. nodes must be sorted by id.
-func (o *Offline) Observe(now time.Time, nodes []heartbeat.NodeStatus) {
+func (o *SimulatedLoop) Observe(now time.Time, nodes []heartbeat.NodeStatus) {
 	o.collectRoundState(now, nodes, nil)
 }
 
 // Round runs one planning round and returns the decisions to start now. running lists the
 // unfinished procedures; an earlier decision whose region has none is marked as done. tables must
 // be sorted by id.
-func (o *Offline) Round(now time.Time, nodes []heartbeat.NodeStatus, running []Procedure, tables iter.Seq[Table]) []*metasrvpb.Decision {
+func (o *SimulatedLoop) Round(now time.Time, nodes []heartbeat.NodeStatus, running []Procedure, tables iter.Seq[Table]) []*metasrvpb.Decision {
 	m := o.collectRoundState(now, nodes, running)
-	if _, policy, why, _ := o.measureEffects(m, o.newestFirst); why != "" {
+	if _, policy, why, _ := o.measureEffects(m, o.decisionsNewestFirst); why != "" {
 		o.downgradeReason = "policy " + policyName(policy) + " only advises: " + why
 		for _, p := range o.settings.Policies {
 			if p.Policy == policy {
@@ -73,7 +73,7 @@ func (o *Offline) Round(now time.Time, nodes []heartbeat.NodeStatus, running []P
 	loadHistory := o.loadHistory.Snapshot()
 	defer loadHistory.Release()
 	blocked, forLoad := o.blockReasons(m, loadHistory)
-	what := o.dueScope(m, forLoad == "")
+	what := o.duePlanScope(m, forLoad == "")
 	if blocked != "" || what == scopeNone {
 		return nil
 	}
@@ -81,15 +81,15 @@ func (o *Offline) Round(now time.Time, nodes []heartbeat.NodeStatus, running []P
 	for _, p := range running {
 		budget.Add(p.Leader, metasrv.NodeID(p.Spec.TargetNodeId), 0)
 	}
-	lim, _ := o.buildLimits(m, budget, o.newestFirst) // the in-memory iterator never fails
-	c := newCluster(m.nodes, m.Rules)
+	lim, _ := o.buildLimits(m, budget, o.decisionsNewestFirst) // the in-memory iterator never fails
+	c := newClusterModel(m.nodes, m.Rules)
 	for t := range tables {
 		regions := c.addTable(t.ID, router.SequentialIndex(len(t.Regions)), c.rules.Positions(t.Name), loadHistory)
 		for i, r := range t.Regions {
 			regions[i].Replicas, regions[i].FollowerReads, regions[i].Fixed, regions[i].MB = r.Replicas, r.FollowerReads, r.Fixed, r.MB
 		}
 	}
-	_, a := o.decide(m, what, c, lim, loadHistory)
+	_, a := o.planChanges(m, what, c, lim, loadHistory)
 	var begun []*metasrvpb.Decision
 	for _, d := range a.accepted {
 		d.DecisionId = uint64(len(o.decisions)) + 1
@@ -101,11 +101,11 @@ func (o *Offline) Round(now time.Time, nodes []heartbeat.NodeStatus, running []P
 	return begun
 }
 
-// SetBack returns why a policy was switched to "advise" mode, or "" if none was.
-func (o *Offline) SetBack() string { return o.downgradeReason }
+// DowngradeReason returns why a policy was switched to "advise" mode, or "" if none was.
+func (o *SimulatedLoop) DowngradeReason() string { return o.downgradeReason }
 
 // collectRoundState closes finished and expired decisions, and returns the input of a round.
-func (o *Offline) collectRoundState(now time.Time, nodes []heartbeat.NodeStatus, running []Procedure) *roundState {
+func (o *SimulatedLoop) collectRoundState(now time.Time, nodes []heartbeat.NodeStatus, running []Procedure) *roundState {
 	m, changing := newRoundState(now, o.settings), map[uint64]bool{}
 	for _, p := range running {
 		m.procedures, changing[p.Spec.RegionId] = append(m.procedures, p.ProcedureRecord), true
@@ -124,7 +124,7 @@ func (o *Offline) collectRoundState(now time.Time, nodes []heartbeat.NodeStatus,
 		case expiryReason(d, now) != "":
 			d.State = metasrvpb.DecisionState_DECISION_STATE_EXPIRED
 		default:
-			m.addOpen(d)
+			m.addOpenDecision(d)
 			return false
 		}
 		d.EndedAtMs = now.UnixMilli()
@@ -134,8 +134,8 @@ func (o *Offline) collectRoundState(now time.Time, nodes []heartbeat.NodeStatus,
 	return m
 }
 
-// newestFirst yields the decisions, the latest first.
-func (o *Offline) newestFirst(yield func(*metasrvpb.Decision, error) bool) {
+// decisionsNewestFirst yields the decisions, the latest first.
+func (o *SimulatedLoop) decisionsNewestFirst(yield func(*metasrvpb.Decision, error) bool) {
 	for _, d := range slices.Backward(o.decisions) {
 		if !yield(d, nil) {
 			return
