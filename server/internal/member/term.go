@@ -69,9 +69,9 @@ type SchedulerLoop interface {
 	Policies() []*metasrvpb.PolicyStatus
 	// Balance returns how evenly the datanodes are used, or nil if that is not known yet.
 	Balance() *metasrvpb.LoadBalance
-	// WhyNotMoved returns human-readable reasons why the balancer leaves a region in place. Reasons that
+	// WhyNotMoved returns the reasons why the balancer leaves a region in place. Reasons that
 	// follow from the replicated state are omitted, because explain.Of reports them.
 	WhyNotMoved(metasrv.RegionID) []string
-	// FlappingNodes returns the datanodes that have repeatedly failed and recovered in the recent past.
+	// FlappingNodes returns the datanodes that have recently failed and recovered repeatedly.
 	FlappingNodes() []metasrv.NodeID
 }
