@@ -58,7 +58,7 @@ func (d *demo) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if d.cluster, err = local.New(dir, d.bin, local.Size{Members: 1, Datanodes: len(datanodeSpeeds), Frontends: 1}); err != nil {
+	if d.cluster, err = local.New(dir, d.bin, local.ClusterSize{Members: 1, Datanodes: len(datanodeSpeeds), Frontends: 1}); err != nil {
 		return err
 	}
 	d.replay = replay{metactl: commandRunner(d.bin.Metactl), dir: dir}
@@ -99,7 +99,7 @@ func (d *demo) start(ctx context.Context) (err error) {
 		return err
 	}
 	if err := c.Wait(ctx, "all datanodes and the frontend are live", func() bool {
-		return local.LiveDatanodes(ctx, d.client) == len(datanodeSpeeds) && c.Frontends[0].Healthy(ctx)
+		return local.CountLiveDatanodes(ctx, d.client) == len(datanodeSpeeds) && c.Frontends[0].Healthy(ctx)
 	}); err != nil {
 		return err
 	}

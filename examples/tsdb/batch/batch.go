@@ -205,7 +205,7 @@ func Check(b *tsdbpb.RowBatch, schema *metasrvpb.TableSchema) error {
 
 func checkColumn(c *tsdbpb.ColumnValues, column *metasrvpb.Column, schema *metasrvpb.TableSchema) error {
 	name := column.GetName()
-	needed := Needed(schema, column)
+	needed := IsRequiredColumn(schema, column)
 	switch {
 	case c == nil && needed:
 		return metasrv.InvalidArgument("rows", "column %q is missing and can't be NULL", name)
@@ -227,9 +227,9 @@ func checkColumn(c *tsdbpb.ColumnValues, column *metasrvpb.Column, schema *metas
 	return nil
 }
 
-// Needed reports whether column must have a value in every row, because it is NOT NULL or part of
-// the primary key.
-func Needed(schema *metasrvpb.TableSchema, column *metasrvpb.Column) bool {
+// IsRequiredColumn reports whether column must have a value in every row, because it is NOT NULL or
+// part of the primary key.
+func IsRequiredColumn(schema *metasrvpb.TableSchema, column *metasrvpb.Column) bool {
 	return !column.GetNullable() || slices.Contains(schema.GetPrimaryKey(), column.GetName())
 }
 

@@ -129,7 +129,7 @@ func (c *chaos) run(ctx context.Context) (err error) {
 	}
 	c.out.Print("seed %d, for %s; SEED=%d make %s makes the same faults again; data and logs in %s", c.seed, c.describeLength(), c.seed, target, dir)
 	c.links = links.New()
-	if c.cluster, err = local.New(dir, c.bin, local.Size{Members: numMembers, Datanodes: numDatanodes, Frontends: numFrontends}); err != nil {
+	if c.cluster, err = local.New(dir, c.bin, local.ClusterSize{Members: numMembers, Datanodes: numDatanodes, Frontends: numFrontends}); err != nil {
 		return err
 	}
 	if c.isUpgrade() {
@@ -318,7 +318,7 @@ func (c *chaos) start(ctx context.Context) (err error) {
 		return err
 	}
 	if err := c.cluster.Wait(ctx, "live datanodes and frontends", func() bool {
-		healthy := local.LiveDatanodes(ctx, c.client) == len(first)
+		healthy := local.CountLiveDatanodes(ctx, c.client) == len(first)
 		for _, f := range c.cluster.Frontends {
 			healthy = healthy && f.Healthy(ctx)
 		}

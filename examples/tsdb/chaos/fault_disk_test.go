@@ -123,7 +123,7 @@ func scriptedDatanode(t *testing.T, script string) (*injector, *local.Datanode, 
 	if err := os.WriteFile(program, []byte("#!/bin/sh\n"+script+"\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	cluster, err := local.New(dir, local.Binaries{TSDB: program}, local.Size{Datanodes: 1})
+	cluster, err := local.New(dir, local.Binaries{TSDB: program}, local.ClusterSize{Datanodes: 1})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -43,7 +43,7 @@ func measureThroughput(ctx context.Context, bin local.Binaries, out *local.StepP
 	if err != nil {
 		return err
 	}
-	c, err := local.New(dir, bin, local.Size{Members: 1, Datanodes: 2, Frontends: 1})
+	c, err := local.New(dir, bin, local.ClusterSize{Members: 1, Datanodes: 2, Frontends: 1})
 	if err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func measureThroughput(ctx context.Context, bin local.Binaries, out *local.StepP
 	}
 	defer func() { _ = cl.Close() }()
 	if err := c.Wait(ctx, "two live datanodes and a frontend", func() bool {
-		return local.LiveDatanodes(ctx, cl) == 2 && c.Frontends[0].Healthy(ctx)
+		return local.CountLiveDatanodes(ctx, cl) == 2 && c.Frontends[0].Healthy(ctx)
 	}); err != nil {
 		return err
 	}

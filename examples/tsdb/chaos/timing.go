@@ -56,7 +56,7 @@ func measureFailoverAndDrain(ctx context.Context, bin local.Binaries, out *local
 		return err
 	}
 	t := &timingRun{out: out}
-	if t.cluster, err = local.New(dir, bin, local.Size{Members: 3, Datanodes: 3, Frontends: 1}); err != nil {
+	if t.cluster, err = local.New(dir, bin, local.ClusterSize{Members: 3, Datanodes: 3, Frontends: 1}); err != nil {
 		return err
 	}
 	defer func() {
@@ -94,7 +94,7 @@ func (t *timingRun) start(ctx context.Context) (err error) {
 		return err
 	}
 	if err := c.Wait(ctx, "two live datanodes and a frontend", func() bool {
-		return local.LiveDatanodes(ctx, t.client) == 2 && c.Frontends[0].Healthy(ctx)
+		return local.CountLiveDatanodes(ctx, t.client) == 2 && c.Frontends[0].Healthy(ctx)
 	}); err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ func (g *region) confirmUpToDate(ctx context.Context) error {
 		if l := g.leadership(); l != nil {
 			return l.confirmLeadership(ctx)
 		}
-		return g.confirmWithLeader(ctx)
+		return g.confirmInSyncWithLeader(ctx)
 	})
 }
 
@@ -41,7 +41,7 @@ func (g *region) confirmUpToDate(ctx context.Context) error {
 // in-sync set is not known yet.
 func (l *leadership) confirmLeadership(ctx context.Context) error {
 	r := l.region.replica
-	if err := l.awaitLogEnds(ctx, confirmTimeout); err != nil {
+	if err := l.awaitFollowerLogPositions(ctx, confirmTimeout); err != nil {
 		return err
 	}
 	if l.hasLease() {
@@ -51,7 +51,7 @@ func (l *leadership) confirmLeadership(ctx context.Context) error {
 	endErr, inSyncKnown := l.stepDownErr, l.inSyncKnown
 	peers := map[uint64]*metasrvpb.Peer{}
 	for id, f := range l.followers {
-		if f.isRequired() {
+		if f.isRequiredForAck() {
 			peers[id] = f.peer
 		}
 	}
@@ -60,58 +60,60 @@ func (l *leadership) confirmLeadership(ctx context.Context) error {
 	case endErr != nil:
 		return endErr
 	case !inSyncKnown:
-		return withReason(status.Newf(codes.Unavailable, "region %s: this node has had no lease of metasrv yet since it began to lead, so it can't "+
+		return statusErrorWithReason(status.Newf(codes.Unavailable, "region %s: this node has had no lease of metasrv yet since it began to lead, so it can't "+
 			"know who is in sync", r.Region()), metasrv.ErrNoLease.Reason)
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	for id, peer := range peers {
 		group.Go(func() error {
 			route := &tsdbpb.Route{RegionId: uint64(r.Region()), ReplicaId: id, LeaderEpoch: l.epoch}
-			_, err := l.region.service.callConfirm(ctx, peer, &tsdbpb.ConfirmRequest{Route: route})
+			_, err := l.region.service.sendConfirmRequest(ctx, peer, &tsdbpb.ConfirmRequest{Route: route})
 			return err
 		})
 	}
 	if err := group.Wait(); err != nil {
-		return withReason(status.Newf(codes.Unavailable, "region %s: this node has no lease of metasrv, and can't confirm its leadership without one: %v",
+		return statusErrorWithReason(status.Newf(codes.Unavailable, "region %s: this node has no lease of metasrv, and can't confirm its leadership without one: %v",
 			r.Region(), err), metasrv.ErrNoLease.Reason)
 	}
 	return nil
 }
 
-// confirmWithLeader asks the region leader to confirm that this replica has every acknowledged row.
-func (g *region) confirmWithLeader(ctx context.Context) error {
+// confirmInSyncWithLeader asks the region leader to confirm that this replica has every
+// acknowledged row.
+func (g *region) confirmInSyncWithLeader(ctx context.Context) error {
 	r := g.replica
 	state := r.State()
 	if state.Role != followerRole || !state.InSync(r.ID()) {
-		return invalidRoute(r.Region(), r, "the replica on this datanode is not in sync")
+		return invalidRouteError(r.Region(), r, "the replica on this datanode is not in sync")
 	}
 	for _, c := range state.Config.GetReplicas() {
 		if c.GetReplicaId() == state.Config.GetLeaderReplicaId() && state.Config.GetLeaderEpoch() == state.LeaderEpoch {
-			resp, err := g.service.callConfirm(ctx, c.GetPeer(), &tsdbpb.ConfirmRequest{
+			resp, err := g.service.sendConfirmRequest(ctx, c.GetPeer(), &tsdbpb.ConfirmRequest{
 				Route:           &tsdbpb.Route{RegionId: uint64(r.Region()), ReplicaId: c.GetReplicaId(), LeaderEpoch: state.LeaderEpoch},
 				ReaderReplicaId: uint64(r.ID()),
 			})
 			if err != nil {
 				return err
 			}
-			return g.checkStoredUpTo(resp.GetCommittedSeq())
+			return g.checkHasCommittedWrites(resp.GetCommittedSeq())
 		}
 	}
-	return withReason(status.Newf(codes.Unavailable, "region %s: this node does not know yet which node leads it in epoch %d",
+	return statusErrorWithReason(status.Newf(codes.Unavailable, "region %s: this node does not know yet which node leads it in epoch %d",
 		r.Region(), state.LeaderEpoch), "LEADER_UNKNOWN")
 }
 
-// checkStoredUpTo returns an error if the local log lacks committed writes. This happens if the
-// disk was restored from an older copy, or if a new region leader has not replicated a write yet.
-func (g *region) checkStoredUpTo(committed uint64) error {
+// checkHasCommittedWrites returns an error if the local log lacks committed writes. This happens if
+// the disk was restored from an older copy, or if a new region leader has not replicated a write
+// yet.
+func (g *region) checkHasCommittedWrites(committed uint64) error {
 	if stored := g.replica.State().StoredSeq; stored < committed {
-		return withReason(status.Newf(codes.Unavailable, "region %s: the replica on this datanode ends at write %d, and write %d may be "+
+		return statusErrorWithReason(status.Newf(codes.Unavailable, "region %s: the replica on this datanode ends at write %d, and write %d may be "+
 			"acknowledged: it is being brought up to date", g.replica.Region(), stored, committed), "SET_BACK")
 	}
 	return nil
 }
 
-func (s *Service) callConfirm(ctx context.Context, peer *metasrvpb.Peer, request *tsdbpb.ConfirmRequest) (*tsdbpb.ConfirmResponse, error) {
+func (s *Service) sendConfirmRequest(ctx context.Context, peer *metasrvpb.Peer, request *tsdbpb.ConfirmRequest) (*tsdbpb.ConfirmResponse, error) {
 	c, err := s.peerClient(peer)
 	if err != nil {
 		return nil, err
@@ -119,7 +121,7 @@ func (s *Service) callConfirm(ctx context.Context, peer *metasrvpb.Peer, request
 	resp, err := c.Confirm(ctx, request)
 	if err != nil {
 		region, replica := metasrv.RegionID(request.GetRoute().GetRegionId()), request.GetRoute().GetReplicaId()
-		return nil, withReason(status.Newf(codes.Unavailable, "region %s: replica %d on node %d at %s: %s",
+		return nil, statusErrorWithReason(status.Newf(codes.Unavailable, "region %s: replica %d on node %d at %s: %s",
 			region, replica, peer.GetId(), peer.GetAddr(), status.Convert(err).Message()), "NOT_CONFIRMED")
 	}
 	return resp, nil
@@ -144,30 +146,30 @@ func (s *Service) Confirm(ctx context.Context, request *tsdbpb.ConfirmRequest) (
 	if err := g.confirmUpToDate(ctx); err != nil {
 		return nil, toStatus(err)
 	}
-	if !l.isFollowerRequired(request.GetReaderReplicaId()) {
-		return nil, toStatus(invalidRoute(r.Region(), r, fmt.Sprintf("replica %d is not in sync", request.GetReaderReplicaId())))
+	if !l.isFollowerRequiredForAck(request.GetReaderReplicaId()) {
+		return nil, toStatus(invalidRouteError(r.Region(), r, fmt.Sprintf("replica %d is not in sync", request.GetReaderReplicaId())))
 	}
 	return &tsdbpb.ConfirmResponse{CommittedSeq: l.acknowledgedSeq()}, nil
 }
 
-// isFollowerRequired reports whether replica id must store each write before the leader
+// isFollowerRequiredForAck reports whether replica id must store each write before the leader
 // acknowledges it.
-func (l *leadership) isFollowerRequired(id uint64) bool {
+func (l *leadership) isFollowerRequiredForAck(id uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f := l.followers[id]
-	return l.stepDownErr == nil && f != nil && f.isRequired()
+	return l.stepDownErr == nil && f != nil && f.isRequiredForAck()
 }
 
 // checkBatcher lets concurrent callers share one run of a check. Unlike singleflight, a caller only
 // receives the result of a run that started after its call.
 type checkBatcher struct {
 	mu      sync.Mutex
-	next    *checkRun
+	next    *sharedCheckResult
 	running bool
 }
 
-type checkRun struct {
+type sharedCheckResult struct {
 	done chan struct{}
 	err  error
 }
@@ -176,7 +178,7 @@ type checkRun struct {
 func (r *checkBatcher) awaitNextRun(ctx context.Context, s *Service, check func(context.Context) error) error {
 	r.mu.Lock()
 	if r.next == nil {
-		r.next = &checkRun{done: make(chan struct{})}
+		r.next = &sharedCheckResult{done: make(chan struct{})}
 	}
 	mine := r.next
 	if !r.running {

@@ -18,15 +18,15 @@ const maxThrottleDelay = 30 * time.Second
 func (f *follower) isRateLimited() bool {
 	f.l.mu.Lock()
 	defer f.l.mu.Unlock()
-	return !f.isRequired() && slices.ContainsFunc(f.l.config.GetReplicas(), func(r *metasrvpb.ReplicaConfig) bool {
+	return !f.isRequiredForAck() && slices.ContainsFunc(f.l.config.GetReplicas(), func(r *metasrvpb.ReplicaConfig) bool {
 		return r.GetReplicaId() == f.id && r.GetLearner()
 	})
 }
 
-// isRateLimitedSeq reports whether sending write seq to this follower is throttled. Only writes
+// shouldThrottleWrite reports whether sending write seq to this follower is throttled. Only writes
 // from before a learner was added are throttled. Otherwise the learner could never catch up with a
 // write rate above the limit.
-func (f *follower) isRateLimitedSeq(seq uint64) bool {
+func (f *follower) shouldThrottleWrite(seq uint64) bool {
 	return seq <= f.backlogEndSeq && f.isRateLimited()
 }
 

@@ -13,10 +13,10 @@ func TestOnlyTheBacklogOfALearnerIsLimited(t *testing.T) {
 		Replicas: []*metasrvpb.ReplicaConfig{{ReplicaId: 1}, {ReplicaId: 2, Learner: true}},
 	}}
 	lagging, learner := newFollower(l, 1), newFollower(l, 2)
-	if lagging.isRateLimitedSeq(5) || !learner.isRateLimitedSeq(5) || learner.isRateLimitedSeq(6) {
-		t.Errorf("limited: a follower %t, the backlog %t, a new write %t", lagging.isRateLimitedSeq(5), learner.isRateLimitedSeq(5), learner.isRateLimitedSeq(6))
+	if lagging.shouldThrottleWrite(5) || !learner.shouldThrottleWrite(5) || learner.shouldThrottleWrite(6) {
+		t.Errorf("limited: a follower %t, the backlog %t, a new write %t", lagging.shouldThrottleWrite(5), learner.shouldThrottleWrite(5), learner.shouldThrottleWrite(6))
 	}
-	if learner.joining = true; learner.isRateLimitedSeq(5) {
+	if learner.joining = true; learner.shouldThrottleWrite(5) {
 		t.Error("a learner that writes wait for is limited")
 	}
 }

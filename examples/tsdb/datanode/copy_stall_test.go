@@ -57,7 +57,9 @@ func TestCopyToAHungDiskIsGivenUp(t *testing.T) {
 				t.Fatal(err)
 			}
 			done := make(chan error, 1)
-			go func() { done <- newFollower(g.leadership(), 11).copyTo(&metasrvpb.Peer{Addr: l.Addr().String()}, path) }()
+			go func() {
+				done <- newFollower(g.leadership(), 11).sendSnapshotFile(&metasrvpb.Peer{Addr: l.Addr().String()}, path)
+			}()
 			select {
 			case err := <-done:
 				if !errors.Is(err, errCopyStalled) {

@@ -358,14 +358,14 @@ func TestInvalidRoute(t *testing.T) { simulated(t, testInvalidRoute) }
 func testInvalidRoute(t *testing.T) {
 	nodes := startAll(t, startMetasrv(t), 2)
 	createAll(t, schema(), nodes...)
-	here := &routing.Invalid{Region: region, Replica: 10, LeaderEpoch: 3, ConfVersion: 4, RouteVersion: 5}
-	there := &routing.Invalid{Region: region, Replica: 11, LeaderEpoch: 3, ConfVersion: 4, RouteVersion: 5}
+	here := &routing.InvalidRouteError{Region: region, Replica: 10, LeaderEpoch: 3, ConfVersion: 4, RouteVersion: 5}
+	there := &routing.InvalidRouteError{Region: region, Replica: 11, LeaderEpoch: 3, ConfVersion: 4, RouteVersion: 5}
 	for name, c := range map[string]struct {
 		node  int
 		spoil func(*tsdbpb.Route)
-		want  *routing.Invalid
+		want  *routing.InvalidRouteError
 	}{
-		"other region":     {0, func(r *tsdbpb.Route) { r.RegionId++ }, &routing.Invalid{Region: region + 1}},
+		"other region":     {0, func(r *tsdbpb.Route) { r.RegionId++ }, &routing.InvalidRouteError{Region: region + 1}},
 		"other replica":    {0, func(r *tsdbpb.Route) { r.ReplicaId = 99 }, here},
 		"old epoch":        {0, func(r *tsdbpb.Route) { r.LeaderEpoch = 2 }, here},
 		"new epoch":        {0, func(r *tsdbpb.Route) { r.LeaderEpoch = 4 }, here},
@@ -389,7 +389,7 @@ func testInvalidRoute(t *testing.T) {
 	for name, c := range map[string]struct {
 		node  int
 		epoch uint64
-		want  *routing.Invalid
+		want  *routing.InvalidRouteError
 	}{"to the leader": {0, 3, here}, "old epoch": {1, 2, there}} {
 		r := route(c.node)
 		r.LeaderEpoch = c.epoch
@@ -419,14 +419,14 @@ func testNewerEpoch(t *testing.T) {
 	for status.Code(err) == codes.Unavailable {
 		_, err = nodes[0].write(t, "2", row(2, 2))
 	}
-	want := &routing.Invalid{Region: region, Replica: 10, LeaderEpoch: 7, ConfVersion: 4, RouteVersion: 5}
+	want := &routing.InvalidRouteError{Region: region, Replica: 10, LeaderEpoch: 7, ConfVersion: 4, RouteVersion: 5}
 	if got, ok := routing.FromError(err); ok && got.LeaderEpoch == 3 {
 		want.LeaderEpoch = 3 // the leader had heard of the newer epoch before, and doesn't lead any more
 	}
 	expectInvalid(t, "write by the old leader", err, want)
 }
 
-func expectInvalid(t *testing.T, name string, err error, want *routing.Invalid) {
+func expectInvalid(t *testing.T, name string, err error, want *routing.InvalidRouteError) {
 	t.Helper()
 	got, ok := routing.FromError(err)
 	if !ok || status.Code(err) != codes.FailedPrecondition {
@@ -520,7 +520,7 @@ func testHeartbeats(t *testing.T) {
 	m.drop(1, &metasrvpb.DropRegion{RegionId: uint64(region), ReplicaId: 10, LeaderEpoch: 3, ConfVersion: 4, Reason: "test"})
 	m.await(t, "drop", func() bool { return len(m.full[1].GetRegionStats()) == 0 })
 	_, err := n.query(t, &tsdbpb.QueryRequest{Route: route(0)})
-	expectInvalid(t, "after drop", err, &routing.Invalid{Region: region})
+	expectInvalid(t, "after drop", err, &routing.InvalidRouteError{Region: region})
 	// The replica leaves the reports before its files are removed.
 	m.await(t, "files removed", func() bool {
 		left, _ := filepath.Glob(filepath.Join(n.config.DataDir, "region-*"))

@@ -5,7 +5,7 @@ import "time"
 // watchDisk polls the disk's health, and triggers an immediate heartbeat whenever the disk fails or
 // recovers.
 func (s *Service) watchDisk() {
-	ticker := time.NewTicker(watchInterval)
+	ticker := time.NewTicker(healthCheckInterval)
 	defer ticker.Stop()
 	failed := false
 	for {
@@ -13,7 +13,7 @@ func (s *Service) watchDisk() {
 		case <-s.ctx.Done():
 			return
 		case <-ticker.C:
-			if now := s.store.CheckDisk() != nil; now != failed {
+			if now := s.store.ProbeDiskIfFailed() != nil; now != failed {
 				failed = now
 				s.registration.Beat()
 			}

@@ -25,7 +25,7 @@ func testFullDiskIsNotReported(t *testing.T) {
 		t.Fatal("the region is not reported")
 	}
 	free := fulldisk.Fill(t)
-	err := g.replica.Change(t.Context(), func(*store.State) error { return nil })
+	err := g.replica.UpdateState(t.Context(), func(*store.State) error { return nil })
 	if n := reported(); n != 0 {
 		t.Errorf("%d regions on a full disk are reported", n)
 	}
@@ -33,10 +33,10 @@ func testFullDiskIsNotReported(t *testing.T) {
 		t.Errorf("%d replicas on a full disk are counted as unlisted, want 1", n)
 	}
 	free()
-	if !errors.Is(err, store.ErrNoWrites) {
+	if !errors.Is(err, store.ErrDiskNotWritable) {
 		t.Errorf("a change on a full disk: %v, want ErrNoWrites", err)
 	}
-	if _, _, err := g.beginWrite(); !errors.Is(err, store.ErrNoWrites) {
+	if _, _, err := g.beginWrite(); !errors.Is(err, store.ErrDiskNotWritable) {
 		t.Errorf("a write on a full disk: %v, want ErrNoWrites", err)
 	}
 }
@@ -58,14 +58,14 @@ func testFullDiskRefusesInstructions(t *testing.T) {
 		t.Fatal(err)
 	}
 	fulldisk.Fill(t)
-	if err := r.Change(t.Context(), func(*store.State) error { return nil }); !errors.Is(err, store.ErrNoWrites) {
+	if err := r.UpdateState(t.Context(), func(*store.State) error { return nil }); !errors.Is(err, store.ErrDiskNotWritable) {
 		t.Fatalf("a change on a full disk: %v, want ErrNoWrites", err)
 	}
 	for name, err := range map[string]error{
 		"AddLearner": s.addLearner(t.Context(), add),
 		"OpenRegion": s.openRegion(&metasrvpb.OpenRegion{Config: add.GetConfig(), ReplicaId: add.GetReplicaId()}),
 	} {
-		if !errors.Is(err, store.ErrNoWrites) {
+		if !errors.Is(err, store.ErrDiskNotWritable) {
 			t.Errorf("%s on a full disk: %v, want ErrNoWrites", name, err)
 		}
 	}
@@ -109,8 +109,8 @@ func testFullDiskKeepsFollowersInSync(t *testing.T) {
 	if len(asked.changes) > 0 {
 		t.Fatalf("with a full disk, the leader asks for %v", asked.changes)
 	}
-	for deadline := time.Now().Add(time.Minute); len(asked.changes) == 0 && time.Now().Before(deadline); <-time.After(watchInterval) {
-		l.reconcileInSyncSet(watchInterval)
+	for deadline := time.Now().Add(time.Minute); len(asked.changes) == 0 && time.Now().Before(deadline); <-time.After(healthCheckInterval) {
+		l.reconcileInSyncSet(healthCheckInterval)
 	}
 	if len(asked.changes) != 1 || !slices.Equal(asked.changes[0].GetInSyncReplicaIds(), []uint64{10}) {
 		t.Errorf("with space on its disk, the leader asks for %v, want replica 10 alone", asked.changes)
@@ -128,7 +128,7 @@ func testFullDiskBringsFollowersBack(t *testing.T) {
 	f.matchKnown, f.matchSeq = true, 1
 	fulldisk.Fill(t)
 	l.reconcileInSyncSet(2 * inSyncRejoinDelay)
-	if err := l.region.replica.Change(t.Context(), func(*store.State) error { return nil }); !errors.Is(err, store.ErrNoWrites) {
+	if err := l.region.replica.UpdateState(t.Context(), func(*store.State) error { return nil }); !errors.Is(err, store.ErrDiskNotWritable) {
 		t.Fatalf("a change on a full disk: %v, want ErrNoWrites", err)
 	}
 	config := &metasrvpb.RegionConfig{
@@ -138,11 +138,11 @@ func testFullDiskBringsFollowersBack(t *testing.T) {
 	other := proto.CloneOf(config)
 	other.LeaderEpoch, other.ConfVersion, other.LeaderReplicaId = 4, 8, 11
 	for _, c := range []*metasrvpb.RegionConfig{config, other} {
-		if err := l.region.service.openRegion(&metasrvpb.OpenRegion{Config: c, ReplicaId: 10}); !errors.Is(err, store.ErrNoWrites) {
+		if err := l.region.service.openRegion(&metasrvpb.OpenRegion{Config: c, ReplicaId: 10}); !errors.Is(err, store.ErrDiskNotWritable) {
 			t.Fatalf("OpenRegion on a full disk: %v, want ErrNoWrites", err)
 		}
 	}
-	l.reconcileInSyncSet(watchInterval)
+	l.reconcileInSyncSet(healthCheckInterval)
 	if last := asked.changes[len(asked.changes)-1]; last.GetConfVersion() != 7 || !slices.Equal(last.GetInSyncReplicaIds(), []uint64{10, 11}) {
 		t.Errorf("the leader last asked for %v, want replicas 10 and 11 at conf_version 7", last)
 	}
@@ -157,7 +157,7 @@ func TestReplicaIsStoredBeforeItIsFilled(t *testing.T) {
 	if err := f.replicateOnce(); err != nil {
 		t.Errorf("the leader has tried to send: %v", err)
 	}
-	err := l.region.replica.Change(t.Context(), func(s *store.State) error {
+	err := l.region.replica.UpdateState(t.Context(), func(s *store.State) error {
 		s.Config = &metasrvpb.RegionConfig{Replicas: []*metasrvpb.ReplicaConfig{{ReplicaId: 10}, {ReplicaId: f.id}}}
 		return nil
 	})

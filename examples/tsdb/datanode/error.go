@@ -13,8 +13,8 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/store"
 )
 
-// kindCodes maps the error kinds of the root package to gRPC status codes.
-var kindCodes = map[metasrv.Kind]codes.Code{
+// grpcCodeByErrorKind maps the error kinds of the root package to gRPC status codes.
+var grpcCodeByErrorKind = map[metasrv.Kind]codes.Code{
 	metasrv.KindInternal:           codes.Internal,
 	metasrv.KindInvalidArgument:    codes.InvalidArgument,
 	metasrv.KindNotFound:           codes.NotFound,
@@ -24,9 +24,10 @@ var kindCodes = map[metasrv.Kind]codes.Code{
 	metasrv.KindResourceExhausted:  codes.ResourceExhausted,
 }
 
-// storeCodes maps store errors to gRPC status codes and reasons. ErrNotFound and ErrStaleEpoch
-// rarely reach this table, because callers usually convert them to INVALID_ROUTE first.
-var storeCodes = []struct {
+// storeErrorStatuses maps store errors to gRPC status codes and reasons. ErrNotFound and
+// ErrStaleEpoch rarely reach this table, because callers usually convert them to INVALID_ROUTE
+// first.
+var storeErrorStatuses = []struct {
 	err    error
 	code   codes.Code
 	reason string
@@ -47,28 +48,28 @@ func toStatus(err error) error {
 	if err == nil {
 		return nil
 	}
-	if invalid, ok := errors.AsType[*routing.Invalid](err); ok {
+	if invalid, ok := errors.AsType[*routing.InvalidRouteError](err); ok {
 		return invalid.GRPCStatus().Err()
 	}
 	if e, ok := errors.AsType[*metasrv.Error](err); ok {
-		code, known := kindCodes[e.Kind]
+		code, known := grpcCodeByErrorKind[e.Kind]
 		if !known {
 			code = codes.Internal
 		}
-		return withReason(status.New(code, err.Error()), e.Reason)
+		return statusErrorWithReason(status.New(code, err.Error()), e.Reason)
 	}
-	for _, row := range storeCodes {
+	for _, row := range storeErrorStatuses {
 		if errors.Is(err, row.err) {
-			return withReason(status.New(row.code, err.Error()), row.reason)
+			return statusErrorWithReason(status.New(row.code, err.Error()), row.reason)
 		}
 	}
 	if s, ok := status.FromError(err); ok {
 		return s.Err()
 	}
-	return withReason(status.New(codes.Unavailable, err.Error()), "STORAGE_FAILED")
+	return statusErrorWithReason(status.New(codes.Unavailable, err.Error()), "STORAGE_FAILED")
 }
 
-func withReason(s *status.Status, reason string) error {
+func statusErrorWithReason(s *status.Status, reason string) error {
 	with, err := s.WithDetails(&errdetails.ErrorInfo{Reason: reason, Domain: routing.Domain})
 	if err != nil {
 		return s.Err()

@@ -75,9 +75,9 @@ func newFollower(l *leadership, id uint64) *follower {
 	return f
 }
 
-// isRequired reports whether this follower must store a write before it is acknowledged. The caller
-// must hold l.mu.
-func (f *follower) isRequired() bool { return f.inSync || f.joining }
+// isRequiredForAck reports whether this follower must store a write before it is acknowledged. The
+// caller must hold l.mu.
+func (f *follower) isRequiredForAck() bool { return f.inSync || f.joining }
 
 // isCaughtUp reports whether the follower has every write that this or an earlier leader may have
 // acknowledged. The caller must hold l.mu.
@@ -136,7 +136,7 @@ func (f *follower) replicateOnce() error {
 	known, next, last, changed, peer := f.matchKnown, f.matchSeq+1, f.l.last, f.l.changed, f.peer
 	recent := f.l.recentWrites
 	f.l.mu.Unlock()
-	limited := f.isRateLimitedSeq(next)
+	limited := f.shouldThrottleWrite(next)
 	switch {
 	case !known && !f.isInPersistedConfig():
 		select {
@@ -147,7 +147,7 @@ func (f *follower) replicateOnce() error {
 		}
 		return nil
 	case !known:
-		return f.findMatch(peer)
+		return f.findCommonLogPosition(peer)
 	case next > last:
 		select {
 		case <-changed:
@@ -155,23 +155,23 @@ func (f *follower) replicateOnce() error {
 		}
 		return nil
 	case !limited && recent != nil && recent.Previous.Seq+1 == next:
-		return f.applyResponse(f.send(peer, recent.Previous, recent.Records))
+		return f.applyResponse(f.sendRecords(peer, recent.Previous, recent.Records))
 	}
 	size := f.sizer.size()
 	if limited {
 		size = f.l.region.service.limiter.PartSize(size)
 	}
-	records, previous, err := f.l.region.replica.Log(f.ctx, next, size)
+	records, previous, err := f.l.region.replica.ReadLog(f.ctx, next, size)
 	if err != nil {
 		return err
 	}
 	if len(records) == 0 {
-		return f.rebuild(peer, errTooFarBehind)
+		return f.rebuildFromSnapshot(peer, errTooFarBehind)
 	}
 	if limited {
 		f.awaitCopyRateLimit(records)
 	}
-	return f.applyResponse(f.send(peer, previous, records))
+	return f.applyResponse(f.sendRecords(peer, previous, records))
 }
 
 // isInPersistedConfig reports whether the region configuration on the leader's disk lists this
@@ -185,22 +185,22 @@ func (f *follower) isInPersistedConfig() bool {
 // resetProgress makes the leader probe the follower's log again. The caller must hold l.mu.
 func (f *follower) resetProgress() {
 	f.matchKnown = false
-	f.l.broadcast()
+	f.l.notifyChanged()
 }
 
-// findMatch searches for the last position that the follower's log and the leader's log have in
-// common.
-func (f *follower) findMatch(peer *metasrvpb.Peer) error {
-	at := f.l.region.replica.State().End()
+// findCommonLogPosition searches for the last position that the follower's log and the leader's log
+// have in common.
+func (f *follower) findCommonLogPosition(peer *metasrvpb.Peer) error {
+	at := f.l.region.replica.State().LastPosition()
 	for {
-		found, err := f.send(peer, at, nil)
+		found, err := f.sendRecords(peer, at, nil)
 		if isDiverged(err) {
-			return f.rebuild(peer, err)
+			return f.rebuildFromSnapshot(peer, err)
 		}
 		if err != nil || found.matched {
 			return f.applyResponse(found, err)
 		}
-		next, err := f.l.region.replica.Common(f.ctx, found.hint)
+		next, err := f.l.region.replica.LastCommonPosition(f.ctx, found.hint)
 		if err != nil {
 			return err
 		}
@@ -223,9 +223,9 @@ type sendResult struct {
 	hint store.Position
 }
 
-// send sends records in one Replicate RPC, and waits until the follower has stored them. previous
-// is the log position just before the first record.
-func (f *follower) send(peer *metasrvpb.Peer, previous store.Position, records []*tsdbpb.LogRecord) (sendResult, error) {
+// sendRecords sends records in one Replicate RPC, and waits until the follower has stored them.
+// previous is the log position just before the first record.
+func (f *follower) sendRecords(peer *metasrvpb.Peer, previous store.Position, records []*tsdbpb.LogRecord) (sendResult, error) {
 	c, err := f.l.region.service.peerClient(peer)
 	if err != nil {
 		return sendResult{}, err
@@ -265,8 +265,8 @@ func (f *follower) route() *tsdbpb.Route {
 	return &tsdbpb.Route{RegionId: uint64(f.l.region.replica.Region()), ReplicaId: f.id, LeaderEpoch: f.l.epoch}
 }
 
-// applyResponse updates the follower's progress from the result of send, and commits the writes
-// that are fully replicated.
+// applyResponse updates the follower's progress from the result of sendRecords, and commits the
+// writes that are fully replicated.
 func (f *follower) applyResponse(resp sendResult, err error) error {
 	if err != nil {
 		return err
@@ -284,10 +284,10 @@ func (f *follower) applyResponse(resp sendResult, err error) error {
 	f.matchKnown, f.matchSeq, f.matchPosition, f.stalledFor = true, resp.lastSent.Seq, resp.lastSent, 0
 	if f.retainFrom > 0 && f.isCaughtUp() {
 		f.retainFrom = 0
-		f.l.retainLog()
+		f.l.pinLogForFollowers()
 	}
 	f.l.advanceCommitted()
-	f.l.broadcast()
+	f.l.notifyChanged()
 	return nil
 }
 

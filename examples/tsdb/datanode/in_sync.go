@@ -28,7 +28,7 @@ func (l *leadership) reconcileInSyncSet(elapsed time.Duration) {
 	s := l.region.service
 	// If the leader's own disk is failing, keep stalled followers in the in-sync set, so that they
 	// remain eligible to take over.
-	mayShrink := l.advanceTimers(elapsed) && s.store.TryDisk() == nil
+	mayShrink := l.advanceFollowerTimers(elapsed) && s.store.ProbeDisk() == nil
 	change := l.planInSyncChange(mayShrink)
 	if change == nil {
 		return
@@ -38,9 +38,9 @@ func (l *leadership) reconcileInSyncSet(elapsed time.Duration) {
 	s.registration.ChangeInSync(change)
 }
 
-// advanceTimers adds the elapsed time to each follower's timers. It returns true if an in-sync
-// follower has stalled while no in-sync change is pending.
-func (l *leadership) advanceTimers(elapsed time.Duration) (stalled bool) {
+// advanceFollowerTimers adds the elapsed time to each follower's timers. It returns true if an
+// in-sync follower has stalled while no in-sync change is pending.
+func (l *leadership) advanceFollowerTimers(elapsed time.Duration) (stalled bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, f := range l.followers {
@@ -117,7 +117,7 @@ func (l *leadership) applyInSyncResult(result *metasrvpb.InSyncResult) *metasrvp
 			f.errorFreeFor = -maxBackoff // wait before the next attempt
 		}
 		l.advanceCommitted()
-		l.broadcast()
+		l.notifyChanged()
 		return nil
 	case result.GetConfVersion() != asked.GetConfVersion()+1 || !slices.Equal(ids, asked.GetInSyncReplicaIds()):
 		return nil
@@ -163,7 +163,7 @@ func (s *Service) handleInSyncResult(result *metasrvpb.InSyncResult) {
 // persistConfig writes config to disk. It does nothing unless r leads in config's epoch and config
 // is newer than the stored configuration.
 func (s *Service) persistConfig(ctx context.Context, r *store.Replica, config *metasrvpb.RegionConfig) error {
-	return r.Change(ctx, func(state *store.State) error {
+	return r.UpdateState(ctx, func(state *store.State) error {
 		if state.Leads() && state.LeaderEpoch == config.GetLeaderEpoch() && config.GetConfVersion() > state.ConfVersion {
 			state.ConfVersion, state.Config = config.GetConfVersion(), config
 		}

@@ -22,8 +22,8 @@ func TestFollowerLeavesSoonAfterASlowWrite(t *testing.T) {
 	f.peer, f.inSync = &metasrvpb.Peer{Id: 2}, true
 	l.followers[f.id] = f
 	l.mu.Unlock()
-	for passed := time.Duration(0); passed < 15*time.Second; passed += watchInterval {
-		if l.planInSyncChange(l.advanceTimers(watchInterval)) != nil {
+	for passed := time.Duration(0); passed < 15*time.Second; passed += healthCheckInterval {
+		if l.planInSyncChange(l.advanceFollowerTimers(healthCheckInterval)) != nil {
 			return
 		}
 	}
@@ -57,12 +57,12 @@ func TestFollowerJoinsOnlyWithInheritedWrites(t *testing.T) {
 	away.inSync = true
 	l.followers[11], l.followers[12] = away, behind
 	l.config = &metasrvpb.RegionConfig{Replicas: []*metasrvpb.ReplicaConfig{{ReplicaId: 12}}}
-	l.advanceTimers(inSyncRejoinDelay)
+	l.advanceFollowerTimers(inSyncRejoinDelay)
 	for has := range uint64(2) {
 		if err := behind.applyResponse(sendResult{matched: true, lastSent: store.Position{Epoch: 3, Seq: has}}, nil); err != nil {
 			t.Fatal(err)
 		}
-		joins, caughtUp := l.planInSyncChange(l.advanceTimers(watchInterval)) != nil, l.followerStates()[0].GetCaughtUp()
+		joins, caughtUp := l.planInSyncChange(l.advanceFollowerTimers(healthCheckInterval)) != nil, l.followerStates()[0].GetCaughtUp()
 		if want := has == 1; joins != want || caughtUp != want {
 			t.Errorf("a follower with %d of 1 writes joins: %t, and has caught up: %t", has, joins, caughtUp)
 		}

@@ -35,9 +35,9 @@ func (s *Service) Instruct(ctx context.Context, instruction *metasrvpb.Instructi
 	case *metasrvpb.Instruction_DemoteRegion:
 		return s.demote(ctx, i.DemoteRegion)
 	case *metasrvpb.Instruction_FlushRegion:
-		return s.flush(ctx, i.FlushRegion)
+		return s.flushRegion(ctx, i.FlushRegion)
 	case *metasrvpb.Instruction_CatchUpRegion:
-		return s.catchUp(ctx, i.CatchUpRegion)
+		return s.followLeader(ctx, i.CatchUpRegion)
 	case *metasrvpb.Instruction_AddLearner:
 		return s.addLearner(ctx, i.AddLearner)
 	}
@@ -54,13 +54,13 @@ func (s *Service) replicaByID(region, replica uint64) (*store.Replica, error) {
 	case uint64(r.ID()) != replica:
 		return nil, fmt.Errorf("region %s: the replica here is %s, not %d: %w", r.Region(), r.ID(), replica, store.ErrNotFound)
 	}
-	return r, r.Damage()
+	return r, r.DamageError()
 }
 
 // checkNotStale returns ErrStaleEpoch if an instruction's leader epoch and conf version are older
 // than those in state.
 func checkNotStale(state *store.State, epoch, conf uint64) error {
-	if state.Older(epoch, conf) {
+	if state.IsNewerThan(epoch, conf) {
 		return fmt.Errorf("%w: the instruction names leader_epoch %d, conf_version %d; the replica is at %d, %d",
 			store.ErrStaleEpoch, epoch, conf, state.LeaderEpoch, state.ConfVersion)
 	}
@@ -98,7 +98,7 @@ func (s *Service) promote(ctx context.Context, i *metasrvpb.PromoteRegion) error
 		return err
 	}
 	defer g.replayLock.Release(1)
-	err = r.Change(ctx, func(state *store.State) error {
+	err = r.UpdateState(ctx, func(state *store.State) error {
 		if err := checkNotStale(state, config.GetLeaderEpoch(), config.GetConfVersion()); err != nil {
 			return err
 		}
@@ -114,7 +114,7 @@ func (s *Service) promote(ctx context.Context, i *metasrvpb.PromoteRegion) error
 	}
 	g.startLeading()
 	if l := g.leadership(); l != nil && l.epoch == config.GetLeaderEpoch() {
-		l.markInSyncKnown()
+		l.markInSyncSetKnown()
 	}
 	s.logger.Info("region led", "region_id", r.Region(), "replica_id", r.ID(),
 		"leader_epoch", config.GetLeaderEpoch(), "conf_version", config.GetConfVersion())
@@ -135,7 +135,7 @@ func (s *Service) demote(ctx context.Context, i *metasrvpb.DemoteRegion) error {
 	}
 	g := s.region(r)
 	g.stopLeading(config.GetLeaderEpoch()+1, errLeadershipLost(g))
-	err = r.Change(ctx, func(state *store.State) error {
+	err = r.UpdateState(ctx, func(state *store.State) error {
 		if err := checkNotStale(state, config.GetLeaderEpoch(), config.GetConfVersion()); err != nil {
 			return err
 		}
@@ -167,9 +167,9 @@ func setFollowerConfig(state *store.State, config *metasrvpb.RegionConfig, repli
 	setConfig(state, config)
 }
 
-// catchUp makes the local replica a follower of the leader given in the instruction. That leader
-// then sends the missing writes.
-func (s *Service) catchUp(ctx context.Context, i *metasrvpb.CatchUpRegion) error {
+// followLeader makes the local replica a follower of the leader given in the instruction. That
+// leader then sends the missing writes.
+func (s *Service) followLeader(ctx context.Context, i *metasrvpb.CatchUpRegion) error {
 	config := i.GetConfig()
 	r, err := s.replicaByID(config.GetRegionId(), i.GetReplicaId())
 	if err != nil {
@@ -184,7 +184,7 @@ func (s *Service) catchUp(ctx context.Context, i *metasrvpb.CatchUpRegion) error
 	}
 	g := s.region(r)
 	g.stopLeading(config.GetLeaderEpoch()+1, errLeadershipLost(g))
-	return r.Change(ctx, func(state *store.State) error {
+	return r.UpdateState(ctx, func(state *store.State) error {
 		if err := checkNotStale(state, config.GetLeaderEpoch(), config.GetConfVersion()); err != nil {
 			return err
 		}
@@ -203,11 +203,11 @@ func (s *Service) openRegion(i *metasrvpb.OpenRegion) error {
 	if err != nil {
 		return err
 	}
-	s.reopen(r)
+	s.reopenReplica(r)
 	if l := s.region(r).leadership(); l != nil && l.epoch == config.GetLeaderEpoch() {
 		l.applyConfig(config)
 	}
-	return s.store.Disk()
+	return s.store.LastDiskError()
 }
 
 // closeRegion hides a replica. It is neither reported nor served until it is opened again. Its data
@@ -225,15 +225,15 @@ func (s *Service) closeRegion(i *metasrvpb.CloseRegion) error {
 	g.mu.Lock()
 	g.closed = true
 	g.mu.Unlock()
-	g.stopLeading(state.LeaderEpoch+1, errClosed(r))
+	g.stopLeading(state.LeaderEpoch+1, replicaClosedError(r))
 	return nil
 }
 
-func errClosed(r *store.Replica) error {
-	return invalidRoute(r.Region(), nil, "the replica on this datanode is closed")
+func replicaClosedError(r *store.Replica) error {
+	return invalidRouteError(r.Region(), nil, "the replica on this datanode is closed")
 }
 
-func (s *Service) reopen(r *store.Replica) {
+func (s *Service) reopenReplica(r *store.Replica) {
 	g := s.region(r)
 	g.mu.Lock()
 	g.closed = false
@@ -241,9 +241,9 @@ func (s *Service) reopen(r *store.Replica) {
 	g.startLeading()
 }
 
-// flush checkpoints SQLite's write-ahead log into the database file. Durability doesn't depend on
-// it.
-func (s *Service) flush(ctx context.Context, i *metasrvpb.FlushRegion) error {
+// flushRegion checkpoints SQLite's write-ahead log into the database file. Durability doesn't
+// depend on it.
+func (s *Service) flushRegion(ctx context.Context, i *metasrvpb.FlushRegion) error {
 	r, err := s.replicaByID(i.GetRegionId(), i.GetReplicaId())
 	if err != nil {
 		return err

@@ -40,7 +40,7 @@ type leadership struct {
 	inheritedSeq uint64
 	// recentWrites caches the latest batch of writes for replication. recentStoreTime is how long
 	// storing that batch took locally.
-	recentWrites    *store.Appended
+	recentWrites    *store.AppendResult
 	recentStoreTime time.Duration
 	// pendingChange is the in-sync set change that awaits metasrv's response, or nil.
 	pendingChange *metasrvpb.InSyncChange
@@ -73,13 +73,13 @@ func (l *leadership) stepDown(err error) {
 	defer l.mu.Unlock()
 	if l.stepDownErr == nil {
 		l.stepDownErr = err
-		l.region.replica.Hold(0)
+		l.region.replica.PinLogFrom(0)
 	}
-	l.broadcast()
+	l.notifyChanged()
 }
 
-// markInSyncKnown records that metasrv has confirmed the in-sync set.
-func (l *leadership) markInSyncKnown() {
+// markInSyncSetKnown records that metasrv has confirmed the in-sync set.
+func (l *leadership) markInSyncSetKnown() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.inSyncKnown = true
@@ -92,12 +92,12 @@ func (l *leadership) hasLease() bool {
 	if err != nil || w.Epoch() != l.epoch {
 		return false
 	}
-	l.markInSyncKnown()
+	l.markInSyncSetKnown()
 	return true
 }
 
-// broadcast wakes all goroutines waiting on l.changed. The caller must hold l.mu.
-func (l *leadership) broadcast() {
+// notifyChanged wakes all goroutines waiting on l.changed. The caller must hold l.mu.
+func (l *leadership) notifyChanged() {
 	close(l.changed)
 	l.changed = make(chan struct{})
 }
@@ -138,9 +138,9 @@ func (l *leadership) applyConfig(c *metasrvpb.RegionConfig) {
 			delete(l.followers, id)
 		}
 	}
-	l.retainLog()
+	l.pinLogForFollowers()
 	l.advanceCommitted()
-	l.broadcast()
+	l.notifyChanged()
 }
 
 // advanceCommitted advances l.committed to the last write that all required followers have stored.
@@ -148,15 +148,15 @@ func (l *leadership) applyConfig(c *metasrvpb.RegionConfig) {
 func (l *leadership) advanceCommitted() {
 	lowest := l.last
 	for _, f := range l.followers {
-		if f.isRequired() {
+		if f.isRequiredForAck() {
 			lowest = min(lowest, f.matchSeq)
 		}
 	}
 	l.committed = max(l.committed, lowest)
 }
 
-// retainsLog reports whether the log must be kept for followers.
-func (l *leadership) retainsLog() bool {
+// mustRetainLog reports whether the log must be kept for followers.
+func (l *leadership) mustRetainLog() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.followers) > 0
@@ -173,16 +173,16 @@ func (l *leadership) committedSeq() uint64 {
 // them.
 func (l *leadership) acknowledgedSeq() uint64 { return max(l.committedSeq(), l.inheritedSeq) }
 
-// recordStored publishes locally stored writes for replication, and records how long storing took.
-// It returns the sequence number of the last write.
-func (l *leadership) recordStored(out *store.Appended, took time.Duration) uint64 {
+// publishStoredWrites publishes locally stored writes for replication, and records how long storing
+// took. It returns the sequence number of the last write.
+func (l *leadership) publishStoredWrites(out *store.AppendResult, took time.Duration) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	last := out.Previous.Seq + uint64(len(out.Records))
 	if last > l.last {
 		l.last, l.recentWrites, l.recentStoreTime = last, out, took
 		l.advanceCommitted()
-		l.broadcast()
+		l.notifyChanged()
 	}
 	return last
 }
@@ -205,18 +205,19 @@ func (l *leadership) awaitCommitted(ctx context.Context, seq uint64, timeout tim
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return l.laggingError(seq)
+			return l.laggingFollowersError(seq)
 		}
 	}
 }
 
-// laggingError returns an error that lists the required followers that have not stored write seq.
-func (l *leadership) laggingError(seq uint64) error {
+// laggingFollowersError returns an error that lists the required followers that have not stored
+// write seq.
+func (l *leadership) laggingFollowersError(seq uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var late []string
 	for id, f := range l.followers {
-		if !f.isRequired() || f.matchSeq >= seq {
+		if !f.isRequiredForAck() || f.matchSeq >= seq {
 			continue
 		}
 		cause := "it doesn't respond"
@@ -225,7 +226,7 @@ func (l *leadership) laggingError(seq uint64) error {
 		}
 		late = append(late, fmt.Sprintf("follower replica %d on node %d at %s: %s", id, f.peer.GetId(), f.peer.GetAddr(), cause))
 	}
-	return withReason(status.Newf(codes.Unavailable, "region %s: %s", l.region.replica.Region(), strings.Join(late, "; ")), "FOLLOWER_FAILED")
+	return statusErrorWithReason(status.Newf(codes.Unavailable, "region %s: %s", l.region.replica.Region(), strings.Join(late, "; ")), "FOLLOWER_FAILED")
 }
 
 // followerStates returns each follower's replication progress, for the heartbeat.

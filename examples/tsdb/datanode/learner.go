@@ -21,15 +21,15 @@ func (s *Service) addLearner(ctx context.Context, i *metasrvpb.AddLearner) error
 	r, err := s.store.Replica(region)
 	switch {
 	case err == nil && uint64(r.ID()) != i.GetReplicaId():
-		if err := cmp.Or(s.store.Disk(), checkLeftoverDeletable(r, i)); err != nil {
+		if err := cmp.Or(s.store.LastDiskError(), checkOldReplicaDeletable(r, i)); err != nil {
 			return err
 		}
 		if _, err := s.dropReplica(ctx, region, r.ID(), config.GetLeaderEpoch(), "it can't be read, and was removed from the region"); err != nil {
 			return err
 		}
-	case err == nil && r.Damage() == nil:
-		s.reopen(r)
-		return s.store.Disk() // a disk error explains why heartbeats omit the replica
+	case err == nil && r.DamageError() == nil:
+		s.reopenReplica(r)
+		return s.store.LastDiskError() // a disk error explains why heartbeats omit the replica
 	case err == nil:
 		if err := checkLearnerRecreatable(r, config); err != nil {
 			return err
@@ -48,7 +48,7 @@ func (s *Service) addLearner(ctx context.Context, i *metasrvpb.AddLearner) error
 	}
 	s.logger.Info("learner added", "region_id", region, "replica_id", r.ID(),
 		"leader_epoch", config.GetLeaderEpoch(), "conf_version", config.GetConfVersion())
-	return r.Change(ctx, func(state *store.State) error {
+	return r.UpdateState(ctx, func(state *store.State) error {
 		if state.LeaderEpoch == config.GetLeaderEpoch() && state.ConfVersion == config.GetConfVersion() {
 			state.Config = config
 		}
@@ -56,15 +56,15 @@ func (s *Service) addLearner(ctx context.Context, i *metasrvpb.AddLearner) error
 	})
 }
 
-// checkLeftoverDeletable returns nil if r may be deleted to make room for a new learner with
+// checkOldReplicaDeletable returns nil if r may be deleted to make room for a new learner with
 // another replica id. r must be unreadable and already removed from the region. Heartbeats omit
 // unreadable replicas, so metasrv would never drop r by itself.
 //
 // r counts as removed if the configuration omits it and the learner has a higher id, because
 // replica ids only increase.
-func checkLeftoverDeletable(r *store.Replica, i *metasrvpb.AddLearner) error {
+func checkOldReplicaDeletable(r *store.Replica, i *metasrvpb.AddLearner) error {
 	isNamed := slices.ContainsFunc(i.GetConfig().GetReplicas(), func(c *metasrvpb.ReplicaConfig) bool { return c.GetReplicaId() == uint64(r.ID()) })
-	if r.Damage() != nil && uint64(r.ID()) < i.GetReplicaId() && !isNamed {
+	if r.DamageError() != nil && uint64(r.ID()) < i.GetReplicaId() && !isNamed {
 		state := r.State()
 		return checkNotStale(&state, i.GetConfig().GetLeaderEpoch(), i.GetConfig().GetConfVersion())
 	}
@@ -82,5 +82,5 @@ func checkLearnerRecreatable(r *store.Replica, config *metasrvpb.RegionConfig) e
 	if state.LeaderEpoch == 0 || state.Role == learnerRole {
 		return checkNotStale(&state, config.GetLeaderEpoch(), config.GetConfVersion())
 	}
-	return r.Damage()
+	return r.DamageError()
 }

@@ -60,7 +60,7 @@ func TestDamagedLeftover(t *testing.T) {
 				if err := os.WriteFile(filepath.Join(s.store.Path(), r.File()), []byte(strings.Repeat("damaged ", 4096)), 0o600); err != nil {
 					t.Fatal(err)
 				}
-				if err := r.Change(t.Context(), func(*store.State) error { return nil }); !errors.Is(err, store.ErrDamaged) {
+				if err := r.UpdateState(t.Context(), func(*store.State) error { return nil }); !errors.Is(err, store.ErrDamaged) {
 					t.Fatalf("%v, want ErrDamaged", err)
 				}
 			}
@@ -69,7 +69,7 @@ func TestDamagedLeftover(t *testing.T) {
 			if e != nil {
 				t.Fatal(e)
 			}
-			if replaced := err == nil && uint64(now.ID()) == c.instruction.GetReplicaId() && now.Damage() == nil; replaced != c.replaced || !replaced && now != r {
+			if replaced := err == nil && uint64(now.ID()) == c.instruction.GetReplicaId() && now.DamageError() == nil; replaced != c.replaced || !replaced && now != r {
 				t.Errorf("replica %s is there, %v; replaced: %t, want %t", now.ID(), err, replaced, c.replaced)
 			}
 		})
@@ -108,7 +108,7 @@ func TestLateAddLearner(t *testing.T) {
 				t.Fatal(err)
 			}
 			change := func(s *store.State) error { c.becomes(s); return nil }
-			if err := r.Change(t.Context(), change); err != nil {
+			if err := r.UpdateState(t.Context(), change); err != nil {
 				t.Fatal(err)
 			}
 			// Using another replica closes the file of the first replica.
@@ -119,7 +119,7 @@ func TestLateAddLearner(t *testing.T) {
 			if err := os.WriteFile(path, []byte(strings.Repeat("damaged ", 4096)), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if err := r.Change(t.Context(), change); !errors.Is(err, store.ErrDamaged) {
+			if err := r.UpdateState(t.Context(), change); !errors.Is(err, store.ErrDamaged) {
 				t.Fatalf("%v, want ErrDamaged", err)
 			}
 			err = s.addLearner(t.Context(), c.late)
@@ -127,7 +127,7 @@ func TestLateAddLearner(t *testing.T) {
 			if e != nil {
 				t.Fatal(e)
 			}
-			if anew := err == nil && now.Damage() == nil; anew != c.anew {
+			if anew := err == nil && now.DamageError() == nil; anew != c.anew {
 				t.Errorf("made anew: %t, %v; want %t", anew, err, c.anew)
 			}
 			if c.anew != (now != r) {

@@ -250,7 +250,7 @@ func (n *node) heartbeatConfig(ctx context.Context) client.HeartbeatConfig {
 		Units:    n.units,
 		Collect: func(ctx context.Context) (client.HeartbeatReport, error) {
 			report := n.service.heartbeatReport()
-			gauges.fill(ctx, report.NodeStat)
+			gauges.fillNodeStat(ctx, report.NodeStat)
 			return report, nil
 		},
 		Describe: func(_ context.Context, region metasrv.RegionID, replica metasrv.ReplicaID) client.ReplicaDescription {
@@ -262,13 +262,13 @@ func (n *node) heartbeatConfig(ctx context.Context) client.HeartbeatConfig {
 		InstructionWorkers: 16,
 		Keeper:             n.keeper,
 		OnInSyncResult:     func(result *metasrvpb.InSyncResult) { n.service.handleInSyncResult(result) },
-		OnRegistered:       func(uint64) { n.bindCluster() },
+		OnRegistered:       func(uint64) { n.bindToClusterID() },
 	}
 }
 
-// bindCluster records metasrv's cluster id in the data folder, or verifies the recorded id, and
+// bindToClusterID records metasrv's cluster id in the data folder, or verifies the recorded id, and
 // starts serving the replicas.
-func (n *node) bindCluster() {
+func (n *node) bindToClusterID() {
 	id := n.heartbeatTask.ClusterID()
 	if id == 0 {
 		n.config.Logger.Warn("metasrv did not say which cluster it is; nothing is served until it does")

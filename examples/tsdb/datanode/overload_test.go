@@ -53,7 +53,7 @@ func TestOverloadIsRefusedAtOnce(t *testing.T) {
 	}
 	groups := 0
 	for left := accepted; left > 0; groups++ {
-		group := g.nextGroup()
+		group := g.dequeueWriteGroup()
 		if len(group) == 0 || len(group) > 6 {
 			t.Fatalf("a group has %d writes of 100 KB, want those of half a second", len(group))
 		}

@@ -33,17 +33,17 @@ const (
 // its disk hangs.
 var errCopyStalled = errors.New("the follower takes nothing more of it")
 
-// rebuild replaces the follower's data with a full copy of the leader's replica. cause is the error
-// that prevents log replication. An in-sync or joining follower holds acknowledged writes and must
-// not be overwritten, so in that case rebuild just returns cause.
-func (f *follower) rebuild(peer *metasrvpb.Peer, cause error) error {
+// rebuildFromSnapshot replaces the follower's data with a full copy of the leader's replica. cause
+// is the error that prevents log replication. An in-sync or joining follower holds acknowledged
+// writes and must not be overwritten, so in that case the method just returns cause.
+func (f *follower) rebuildFromSnapshot(peer *metasrvpb.Peer, cause error) error {
 	l := f.l
 	l.mu.Lock()
-	required := f.isRequired()
+	required := f.isRequiredForAck()
 	if !required {
 		// Retain the log from this point, so that the follower can catch up after the copy.
 		f.retainFrom = l.committed + 1
-		l.retainLog()
+		l.pinLogForFollowers()
 	}
 	l.mu.Unlock()
 	if required {
@@ -67,7 +67,7 @@ func (f *follower) rebuild(peer *metasrvpb.Peer, cause error) error {
 		return err
 	}
 	defer func() { _ = os.Remove(path) }() // the next start deletes leftover files
-	if err := f.copyTo(peer, path); err != nil {
+	if err := f.sendSnapshotFile(peer, path); err != nil {
 		return fmt.Errorf("copy: %w", err)
 	}
 	s.logger.Info("replica was rebuilt", "region_id", r.Region(), "replica_id", f.id, "target_node_id", peer.GetId())
@@ -77,9 +77,9 @@ func (f *follower) rebuild(peer *metasrvpb.Peer, cause error) error {
 	return nil
 }
 
-// retainLog prevents trimming of the log records that followers need to catch up after a full copy.
-// It is a no-op after stepping down. The caller must hold l.mu.
-func (l *leadership) retainLog() {
+// pinLogForFollowers prevents trimming of the log records that followers need to catch up after a
+// full copy. It is a no-op after stepping down. The caller must hold l.mu.
+func (l *leadership) pinLogForFollowers() {
 	if l.stepDownErr != nil {
 		return
 	}
@@ -89,10 +89,10 @@ func (l *leadership) retainLog() {
 			from = f.retainFrom
 		}
 	}
-	l.region.replica.Hold(from)
+	l.region.replica.PinLogFrom(from)
 }
 
-func (f *follower) copyTo(peer *metasrvpb.Peer, path string) (err error) {
+func (f *follower) sendSnapshotFile(peer *metasrvpb.Peer, path string) (err error) {
 	c, err := f.l.region.service.peerClient(peer)
 	if err != nil {
 		return err
@@ -166,14 +166,14 @@ func (s *Service) Install(stream grpc.ClientStreamingServer[tsdbpb.InstallReques
 	if err != nil {
 		return err
 	}
-	end, err := s.install(stream, first.GetRoute())
+	end, err := s.installSnapshot(stream, first.GetRoute())
 	if err != nil {
 		return toStatus(err)
 	}
 	return stream.SendAndClose(&tsdbpb.InstallResponse{End: &tsdbpb.Position{Epoch: end.Epoch, Seq: end.Seq}})
 }
 
-func (s *Service) install(
+func (s *Service) installSnapshot(
 	stream grpc.ClientStreamingServer[tsdbpb.InstallRequest, tsdbpb.InstallResponse], route *tsdbpb.Route,
 ) (end store.Position, err error) {
 	r, err := s.lookUpReplica(route)
@@ -184,11 +184,11 @@ func (s *Service) install(
 	state := r.State()
 	switch {
 	case epoch < state.LeaderEpoch:
-		return end, invalidRoute(region, r, "the copy is of an older leader_epoch")
+		return end, invalidRouteError(region, r, "the copy is of an older leader_epoch")
 	case state.Leads() && epoch == state.LeaderEpoch:
-		return end, invalidRoute(region, r, "the replica on this datanode is no follower")
+		return end, invalidRouteError(region, r, "the replica on this datanode is no follower")
 	}
-	in, err := s.store.Receive(r)
+	in, err := s.store.ReceiveSnapshot(r)
 	if err != nil {
 		return end, err
 	}
@@ -219,7 +219,7 @@ func (s *Service) install(
 		s.removeRegionState(r)
 	}
 	if errors.Is(err, store.ErrStaleEpoch) {
-		return end, invalidRoute(region, r, err.Error())
+		return end, invalidRouteError(region, r, err.Error())
 	}
 	if err != nil {
 		return end, err
@@ -227,5 +227,5 @@ func (s *Service) install(
 	s.logger.Info("replica was replaced by a copy of the region leader's", "region_id", region, "replica_id", fresh.ID(),
 		"leader_epoch", epoch, "seq", fresh.State().StoredSeq)
 	s.registration.Beat()
-	return fresh.State().End(), nil
+	return fresh.State().LastPosition(), nil
 }

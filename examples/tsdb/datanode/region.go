@@ -92,13 +92,13 @@ func (g *region) leadership() *leadership {
 
 // errLeadershipLost returns the error for a replica that has lost the leadership.
 func errLeadershipLost(g *region) error {
-	return invalidRoute(g.replica.Region(), g.replica, "the replica on this datanode leads the region no longer")
+	return invalidRouteError(g.replica.Region(), g.replica, "the replica on this datanode leads the region no longer")
 }
 
 // watchFollowers periodically checks the followers of all regions that this node leads. It asks
 // metasrv to remove stalled followers from the in-sync set, and to add caught-up followers.
 func (s *Service) watchFollowers() {
-	ticker := time.NewTicker(watchInterval)
+	ticker := time.NewTicker(healthCheckInterval)
 	defer ticker.Stop()
 	last := time.Now()
 	for {
@@ -108,7 +108,7 @@ func (s *Service) watchFollowers() {
 		case now := <-ticker.C:
 			// Cap the elapsed time, so that a pause of this process doesn't make the followers look
 			// stalled.
-			elapsed := min(now.Sub(last), 2*watchInterval)
+			elapsed := min(now.Sub(last), 2*healthCheckInterval)
 			last = now
 			for _, g := range s.allRegions() {
 				if l := g.leadership(); l != nil {
@@ -119,5 +119,5 @@ func (s *Service) watchFollowers() {
 	}
 }
 
-// watchInterval is how often a region leader checks the progress of its followers.
-const watchInterval = 200 * time.Millisecond
+// healthCheckInterval is how often a region leader checks the progress of its followers.
+const healthCheckInterval = 200 * time.Millisecond

@@ -78,7 +78,7 @@ func TestLeadsByTheLatestState(t *testing.T) {
 		g.startLeading()
 	}()
 	for range 20 { // each change waits for the disk, so that the other goroutine reaches the lock
-		err := g.replica.Change(t.Context(), func(s *store.State) error {
+		err := g.replica.UpdateState(t.Context(), func(s *store.State) error {
 			s.LeaderEpoch++
 			return nil
 		})
@@ -103,11 +103,11 @@ func TestAbandonedWrites(t *testing.T) {
 	for id, ctx := range map[string]context.Context{"waits": t.Context(), "gone": gone, "gone too": gone} {
 		g.queue = append(g.queue, &pendingWrite{callerDone: ctx.Done(), write: store.Write{ID: []byte(id)}})
 	}
-	if group := g.nextGroup(); len(group) != 1 || string(group[0].write.ID) != "waits" {
+	if group := g.dequeueWriteGroup(); len(group) != 1 || string(group[0].write.ID) != "waits" {
 		t.Errorf("%d writes are stored, want the one that somebody waits for", len(group))
 	}
 	g.queue = append(g.queue, &pendingWrite{callerDone: gone.Done()})
-	if group := g.nextGroup(); len(group) != 0 || len(g.queue) != 0 || g.running {
+	if group := g.dequeueWriteGroup(); len(group) != 0 || len(g.queue) != 0 || g.running {
 		t.Errorf("%d writes are stored, %d wait, running: %t; want none", len(group), len(g.queue), g.running)
 	}
 }
@@ -124,15 +124,15 @@ func TestHeldLogIsLetGo(t *testing.T) {
 		t.Helper()
 		l.mu.Lock()
 		l.followers[f.id], f.retainFrom = f, 5
-		l.retainLog()
+		l.pinLogForFollowers()
 		l.mu.Unlock()
-		if held := g.replica.Held(); held != want {
+		if held := g.replica.FirstPinnedSeq(); held != want {
 			t.Errorf("the log is held from place %d on, want %d", held, want)
 		}
 	}
 	hold(5)
 	g.stopLeading(l.epoch+1, errLeadershipLost(g))
-	if held := g.replica.Held(); held != 0 {
+	if held := g.replica.FirstPinnedSeq(); held != 0 {
 		t.Errorf("the log is still held from place %d on", held)
 	}
 	hold(0)

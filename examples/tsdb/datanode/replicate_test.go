@@ -27,7 +27,7 @@ func TestReplicateEndsWithItsCaller(t *testing.T) {
 	}
 	hangs, recovers, recovered := make(chan struct{}), make(chan struct{}), make(chan error, 1)
 	go func() {
-		recovered <- r.Change(t.Context(), func(*store.State) error {
+		recovered <- r.UpdateState(t.Context(), func(*store.State) error {
 			close(hangs)
 			<-recovers
 			return nil

@@ -41,12 +41,13 @@ func (s *Service) Write(ctx context.Context, request *tsdbpb.WriteRequest) (*tsd
 	return &tsdbpb.WriteResponse{RepeatedWrite: repeated}, nil
 }
 
-// leadershipWait is how long a write may wait for this node's pending promotion to region leader.
-const leadershipWait = 500 * time.Millisecond
+// promotionWaitTimeout is how long a write may wait for this node's pending promotion to region
+// leader.
+const promotionWaitTimeout = 500 * time.Millisecond
 
-// awaitLeadership waits up to leadershipWait for this node to get a leader lease for the route's
-// epoch. Frontends may learn of an election before the new leader does, and rejecting their writes
-// would cause a retry storm.
+// awaitLeadership waits up to promotionWaitTimeout for this node to get a leader lease for the
+// route's epoch. Frontends may learn of an election before the new leader does, and rejecting their
+// writes would cause a retry storm.
 func (s *Service) awaitLeadership(ctx context.Context, route *tsdbpb.Route) {
 	r, err := s.lookUpReplica(route)
 	if err != nil {
@@ -56,7 +57,7 @@ func (s *Service) awaitLeadership(ctx context.Context, route *tsdbpb.Route) {
 	if epoch < state.LeaderEpoch || epoch == state.LeaderEpoch && !state.Leads() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, leadershipWait)
+	ctx, cancel := context.WithTimeout(ctx, promotionWaitTimeout)
 	defer cancel()
 	// Ignore the error, because the write path checks the lease again and reports a missing one.
 	_ = s.keeper.AwaitFirstLease(ctx, r.Region(), epoch)
@@ -79,13 +80,13 @@ func (s *Service) Replicate(
 	g := s.region(r)
 	// Step down if this replica still leads in an older epoch than the sender's.
 	g.stopLeading(request.GetRoute().GetLeaderEpoch(), errLeadershipLost(g))
-	matched, hint, err := g.replay(ctx, store.Tail{
+	matched, hint, err := g.storeReplicatedRecords(ctx, store.LogBatch{
 		Epoch: request.GetRoute().GetLeaderEpoch(), EpochStart: request.GetEpochStart(),
 		Previous: store.Position{Epoch: request.GetPrevious().GetEpoch(), Seq: request.GetPrevious().GetSeq()},
 		Records:  request.GetRecords(), Committed: request.GetCommittedSeq(),
 	})
 	if errors.Is(err, store.ErrStaleEpoch) || errors.Is(err, store.ErrNotFound) {
-		return nil, toStatus(invalidRoute(r.Region(), r, err.Error()))
+		return nil, toStatus(invalidRouteError(r.Region(), r, err.Error()))
 	}
 	if err != nil {
 		return nil, toStatus(err)
@@ -93,12 +94,12 @@ func (s *Service) Replicate(
 	if !matched {
 		return &tsdbpb.ReplicateResponse{Hint: &tsdbpb.Position{Epoch: hint.Epoch, Seq: hint.Seq}}, nil
 	}
-	end := r.State().End()
+	end := r.State().LastPosition()
 	return &tsdbpb.ReplicateResponse{Matched: true, End: &tsdbpb.Position{Epoch: end.Epoch, Seq: end.Seq}}, nil
 }
 
-// replay stores a part of the leader's log and records it in the journal.
-func (g *region) replay(ctx context.Context, t store.Tail) (matched bool, hint store.Position, err error) {
+// storeReplicatedRecords stores a part of the leader's log and records it in the journal.
+func (g *region) storeReplicatedRecords(ctx context.Context, t store.LogBatch) (matched bool, hint store.Position, err error) {
 	if err := g.replayLock.Acquire(ctx, 1); err != nil {
 		return false, hint, err
 	}
@@ -129,7 +130,7 @@ func (s *Service) Query(request *tsdbpb.QueryRequest, stream grpc.ServerStreamin
 		return stream.Send(&tsdbpb.QueryResponse{Rows: rows})
 	})
 	if errors.Is(err, store.ErrNotFound) {
-		err = invalidRoute(r.Region(), nil, "the replica is not on this datanode")
+		err = invalidRouteError(r.Region(), nil, "the replica is not on this datanode")
 	}
 	return toStatus(err)
 }

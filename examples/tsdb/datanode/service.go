@@ -135,13 +135,13 @@ func (s *Service) Open() {
 		return
 	}
 	for _, r := range s.store.Replicas() {
-		if r.Damage() == nil {
+		if r.DamageError() == nil {
 			s.region(r).resumeLeading()
 		}
 	}
 	s.spawn(s.watchFollowers)
 	s.spawn(s.watchDisk)
-	s.spawn(s.countRows)
+	s.spawn(s.refreshRowCountsLoop)
 }
 
 // checkOpen returns ErrNotReady before Open.
@@ -215,12 +215,12 @@ func (s *Service) dropReplica(
 		return false, nil
 	}
 	if r.ID() == replica {
-		s.region(r).stopLeading(epoch+1, invalidRoute(id, nil, "the replica on this datanode is being dropped"))
+		s.region(r).stopLeading(epoch+1, invalidRouteError(id, nil, "the replica on this datanode is being dropped"))
 	}
 	existed, err = s.store.Drop(ctx, id, replica, epoch)
 	switch {
 	case errors.Is(err, store.ErrNotFound), errors.Is(err, store.ErrStaleEpoch):
-		return false, invalidRoute(id, r, err.Error())
+		return false, invalidRouteError(id, r, err.Error())
 	case err != nil:
 		return false, err
 	}
@@ -239,10 +239,10 @@ func (s *Service) replicaForRoute(route *tsdbpb.Route) (*store.Replica, error) {
 		return nil, err
 	}
 	if route.GetLeaderEpoch() != r.State().LeaderEpoch {
-		return nil, invalidRoute(r.Region(), r, "the replica is at another leader_epoch")
+		return nil, invalidRouteError(r.Region(), r, "the replica is at another leader_epoch")
 	}
 	if v := route.GetRouteVersion(); v != 0 && v < r.Definition().GetRoute().GetRouteVersion() {
-		return nil, invalidRoute(r.Region(), r, "the route_version is older than the replica")
+		return nil, invalidRouteError(r.Region(), r, "the route_version is older than the replica")
 	}
 	return r, nil
 }
@@ -256,24 +256,24 @@ func (s *Service) lookUpReplica(route *tsdbpb.Route) (*store.Replica, error) {
 	id := metasrv.RegionID(route.GetRegionId())
 	r, err := s.store.Replica(id)
 	if err != nil {
-		return nil, invalidRoute(id, nil, "the replica is not on this datanode")
+		return nil, invalidRouteError(id, nil, "the replica is not on this datanode")
 	}
 	if uint64(r.ID()) != route.GetReplicaId() {
-		return nil, invalidRoute(id, r, "the replica on this datanode is another one")
+		return nil, invalidRouteError(id, r, "the replica on this datanode is another one")
 	}
-	if err := r.Damage(); err != nil {
+	if err := r.DamageError(); err != nil {
 		return nil, err
 	}
 	if s.isClosed(r) {
-		return nil, errClosed(r)
+		return nil, replicaClosedError(r)
 	}
 	return r, nil
 }
 
-// invalidRoute returns an INVALID_ROUTE error. If r is not nil, the error includes r's id, epoch
-// and versions.
-func invalidRoute(id metasrv.RegionID, r *store.Replica, message string) error {
-	e := &routing.Invalid{Message: message, Region: id}
+// invalidRouteError returns an INVALID_ROUTE error. If r is not nil, the error includes r's id,
+// epoch and versions.
+func invalidRouteError(id metasrv.RegionID, r *store.Replica, message string) error {
+	e := &routing.InvalidRouteError{Message: message, Region: id}
 	if r != nil {
 		e.Replica = r.ID()
 		e.LeaderEpoch = r.State().LeaderEpoch

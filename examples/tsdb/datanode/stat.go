@@ -36,9 +36,9 @@ type cachedSize struct {
 	size       uint64
 }
 
-// countRows refreshes the row counts of all replicas every second. It runs separately from
-// heartbeats, because counting can be slow.
-func (s *Service) countRows() {
+// refreshRowCountsLoop refreshes the row counts of all replicas every second. It runs separately
+// from heartbeats, because counting can be slow.
+func (s *Service) refreshRowCountsLoop() {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
 	for {
@@ -48,7 +48,7 @@ func (s *Service) countRows() {
 		case <-ticker.C:
 		}
 		for _, r := range s.store.Replicas() {
-			if _, err := r.Rows(s.ctx); err != nil && !errors.Is(err, store.ErrNotFound) && s.ctx.Err() == nil && r.Damage() == nil {
+			if _, err := r.ApproxRowCount(s.ctx); err != nil && !errors.Is(err, store.ErrNotFound) && s.ctx.Err() == nil && r.DamageError() == nil {
 				s.logger.Warn("rows not counted", "region_id", r.Region(), "replica_id", r.ID(), "error", err)
 			}
 		}
@@ -65,11 +65,11 @@ func (s *Service) heartbeatReport() client.HeartbeatReport {
 	tables := map[metasrv.TableID]bool{}
 	report := client.HeartbeatReport{NodeStat: &metasrvpb.NodeStat{}}
 	began, replicas := time.Now(), s.store.Replicas()
-	if s.store.Disk() != nil {
+	if s.store.LastDiskError() != nil {
 		replicas, report.NodeStat.UnlistedReplicas = nil, uint64(len(replicas))
 	}
 	for _, r := range replicas {
-		if r.Damage() != nil {
+		if r.DamageError() != nil {
 			continue
 		}
 		g := s.region(r)
@@ -124,7 +124,7 @@ func (s *Service) Status(_ context.Context, _ *tsdbpb.StatusRequest) (*tsdbpb.St
 			RouteVersion: d.GetRoute().GetRouteVersion(), TableName: d.GetTableName(),
 			StoredSeq: state.StoredSeq, LogEpoch: state.LogEpoch, ApproximateRows: state.Rows, SizeBytes: r.Size(), File: r.File(),
 		}
-		if err := r.Damage(); err != nil {
+		if err := r.DamageError(); err != nil {
 			status.Damage = err.Error()
 		}
 		_, err := s.keeper.BeginWrite(r.Region())
@@ -152,12 +152,12 @@ func newHostMetrics(ctx context.Context, folder string, throttle *processor.Proc
 	if p, err := process.NewProcessWithContext(ctx, int32(os.Getpid())); err == nil {
 		m.process = p
 	}
-	m.fill(ctx, &metasrvpb.NodeStat{}) // start the interval for the first rates
+	m.fillNodeStat(ctx, &metasrvpb.NodeStat{}) // start the interval for the first rates
 	return m
 }
 
-// fill sets the machine metrics in stat. Rates are averages since the previous call.
-func (m *hostMetrics) fill(ctx context.Context, stat *metasrvpb.NodeStat) {
+// fillNodeStat sets the machine metrics in stat. Rates are averages since the previous call.
+func (m *hostMetrics) fillNodeStat(ctx context.Context, stat *metasrvpb.NodeStat) {
 	if m.processor != nil {
 		stat.CpuUsage = m.processor.Usage()
 	} else if percent, err := cpu.PercentWithContext(ctx, 0, false); err == nil && len(percent) == 1 {

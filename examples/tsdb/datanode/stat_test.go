@@ -77,7 +77,7 @@ func TestManyRowsHoldUpNothing(t *testing.T) {
 	r := newEndlessReplica(t, s)
 	counted := make(chan error, 1)
 	go func() {
-		_, err := r.Rows(t.Context())
+		_, err := r.ApproxRowCount(t.Context())
 		counted <- err
 	}()
 	inTime(t, "a heartbeat", func() {
@@ -118,7 +118,7 @@ func TestSpeed(t *testing.T) {
 			sum += i
 		}
 		work.End(t.Context())
-		if gauges.fill(t.Context(), stat); stat.GetCpuUsage() < 0.99 {
+		if gauges.fillNodeStat(t.Context(), stat); stat.GetCpuUsage() < 0.99 {
 			t.Errorf("a datanode that had always work reports a CPU usage of %.2f", stat.GetCpuUsage())
 		}
 	})

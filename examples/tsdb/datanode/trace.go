@@ -11,9 +11,9 @@ import (
 // tracer creates spans for the stages of a write, if the process has a tracer provider.
 var tracer = otel.Tracer("github.com/metasrv/metasrv/examples/tsdb/datanode")
 
-// stageTimes holds the timestamps of a write group's stages, for tracing. A stage that was not
+// writeStageTimes holds the timestamps of a write group's stages, for tracing. A stage that was not
 // reached has the zero time.
-type stageTimes struct {
+type writeStageTimes struct {
 	// storeStart and storeEnd delimit the local write on the region leader.
 	storeStart, storeEnd time.Time
 	// replicationEnd is when the leader stopped waiting for its followers.
@@ -22,7 +22,7 @@ type stageTimes struct {
 
 // recordSpans adds a span for each completed stage to the trace in ctx. enqueuedAt is when the
 // write was queued; the other times are shared by its whole group.
-func (s stageTimes) recordSpans(ctx context.Context, enqueuedAt time.Time) {
+func (s writeStageTimes) recordSpans(ctx context.Context, enqueuedAt time.Time) {
 	if !trace.SpanFromContext(ctx).IsRecording() {
 		return
 	}

@@ -49,7 +49,7 @@ type pendingWrite struct {
 type writeResult struct {
 	repeated bool
 	err      error
-	stages   stageTimes
+	stages   writeStageTimes
 }
 
 // write queues w and waits until all in-sync replicas have stored it. If ctx is done first, the
@@ -77,7 +77,7 @@ func (g *region) enqueue(p *pendingWrite) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.queuedBytes > g.sizer.queueLimit() {
-		g.dropAbandoned()
+		g.dropAbandonedWrites()
 	}
 	if g.queuedBytes > g.sizer.queueLimit() {
 		return errOverloaded(g.replica.Region())
@@ -115,19 +115,19 @@ func (s *Service) spawn(fn func()) bool {
 // drainWriteQueue commits the queued writes in groups until the queue is empty.
 func (g *region) drainWriteQueue() {
 	for {
-		group := g.nextGroup()
+		group := g.dequeueWriteGroup()
 		if len(group) == 0 {
 			return
 		}
 		ctx, began := g.service.ctx, time.Now()
-		out, reached, err := g.commitGroup(ctx, group)
+		out, reached, err := g.commitWriteGroup(ctx, group)
 		if err != nil && ctx.Err() != nil && status.Code(err) == codes.Unknown {
-			err = withReason(status.Newf(codes.Unavailable, "region %s: %v", g.replica.Region(), err), "WRITE_INTERRUPTED")
+			err = statusErrorWithReason(status.Newf(codes.Unavailable, "region %s: %v", g.replica.Region(), err), "WRITE_INTERRUPTED")
 		}
 		// Exclude fast failures from the throughput estimate, because they don't reflect the
 		// storage speed.
 		if took := time.Since(began); err == nil || took >= targetBatchTime {
-			g.observeGroup(group, took)
+			g.recordGroupDuration(group, took)
 		}
 		for i, p := range group {
 			p.done <- writeResult{repeated: err == nil && out.Seqs[i] <= out.Previous.Seq, err: err, stages: reached}
@@ -145,8 +145,8 @@ func (p *pendingWrite) isAbandoned() bool {
 	}
 }
 
-// observeGroup feeds the size and duration of a write group into the adaptive batch sizing.
-func (g *region) observeGroup(group []*pendingWrite, took time.Duration) {
+// recordGroupDuration feeds the size and duration of a write group into the adaptive batch sizing.
+func (g *region) recordGroupDuration(group []*pendingWrite, took time.Duration) {
 	bytes := 0
 	for _, p := range group {
 		bytes += p.size
@@ -156,9 +156,9 @@ func (g *region) observeGroup(group []*pendingWrite, took time.Duration) {
 	g.sizer.observe(bytes, took)
 }
 
-// dropAbandoned dequeues the writes whose callers have stopped waiting. Otherwise retries would
-// pile up while a follower stalls. The caller must hold g.mu.
-func (g *region) dropAbandoned() {
+// dropAbandonedWrites dequeues the writes whose callers have stopped waiting. Otherwise retries
+// would pile up while a follower stalls. The caller must hold g.mu.
+func (g *region) dropAbandonedWrites() {
 	g.queue = slices.DeleteFunc(g.queue, (*pendingWrite).isAbandoned)
 	g.queuedBytes = 0
 	for _, p := range g.queue {
@@ -166,12 +166,12 @@ func (g *region) dropAbandoned() {
 	}
 }
 
-// nextGroup dequeues the next group of writes. If the queue is empty, it returns no writes and
-// clears g.running.
-func (g *region) nextGroup() []*pendingWrite {
+// dequeueWriteGroup dequeues the next group of writes. If the queue is empty, it returns no writes
+// and clears g.running.
+func (g *region) dequeueWriteGroup() []*pendingWrite {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.dropAbandoned()
+	g.dropAbandonedWrites()
 	n, size := 0, 0
 	for n < len(g.queue) && (n == 0 || size+g.queue[n].size <= g.sizer.size()) {
 		size += g.queue[n].size
@@ -187,9 +187,9 @@ func (g *region) nextGroup() []*pendingWrite {
 func (g *region) beginWrite() (*leadership, client.Write, error) {
 	l := g.leadership()
 	if l == nil {
-		return nil, client.Write{}, invalidRoute(g.replica.Region(), g.replica, "the replica on this datanode is no region leader")
+		return nil, client.Write{}, invalidRouteError(g.replica.Region(), g.replica, "the replica on this datanode is no region leader")
 	}
-	if err := g.service.store.Disk(); err != nil {
+	if err := g.service.store.LastDiskError(); err != nil {
 		return nil, client.Write{}, fmt.Errorf("region %s: %w", g.replica.Region(), err)
 	}
 	w, err := g.service.keeper.BeginWrite(g.replica.Region())
@@ -204,18 +204,18 @@ func (g *region) beginWrite() (*leadership, client.Write, error) {
 	return l, w, nil
 }
 
-// commitGroup stores and replicates a group of writes. A nil error means that the writes may be
-// acknowledged: all in-sync replicas have stored them, and the lease is still valid.
+// commitWriteGroup stores and replicates a group of writes. A nil error means that the writes may
+// be acknowledged: all in-sync replicas have stored them, and the lease is still valid.
 //
 // It first waits for earlier writes to replicate, so that at most one group is ever unreplicated.
 // The group is stored locally before it is sent. Otherwise a leader that crashed in between could
 // reuse sequence numbers that followers already store.
-func (g *region) commitGroup(ctx context.Context, group []*pendingWrite) (_ *store.Appended, reached stageTimes, _ error) {
+func (g *region) commitWriteGroup(ctx context.Context, group []*pendingWrite) (_ *store.AppendResult, reached writeStageTimes, _ error) {
 	l, lease, err := g.beginWrite()
 	if err != nil {
 		return nil, reached, err
 	}
-	if err := l.awaitLogEnds(ctx, replicationTimeout); err != nil {
+	if err := l.awaitFollowerLogPositions(ctx, replicationTimeout); err != nil {
 		return nil, reached, err
 	}
 	if err := l.awaitCommitted(ctx, g.replica.State().StoredSeq, replicationTimeout); err != nil {
@@ -226,18 +226,18 @@ func (g *region) commitGroup(ctx context.Context, group []*pendingWrite) (_ *sto
 		writes[i] = p.write
 	}
 	reached.storeStart = time.Now()
-	out, err := g.replica.Append(ctx, lease.Epoch(), writes, l.retainsLog(), l.committedSeq())
+	out, err := g.replica.Append(ctx, lease.Epoch(), writes, l.mustRetainLog(), l.committedSeq())
 	reached.storeEnd = time.Now()
 	switch {
 	case errors.Is(err, store.ErrNotFound):
-		return nil, reached, invalidRoute(g.replica.Region(), nil, "the replica is not on this datanode")
+		return nil, reached, invalidRouteError(g.replica.Region(), nil, "the replica is not on this datanode")
 	case errors.Is(err, store.ErrStaleEpoch):
 		return nil, reached, errLeadershipLost(g)
 	case err != nil:
 		return nil, reached, err
 	}
 	took := reached.storeEnd.Sub(reached.storeStart)
-	last := l.recordStored(out, took)
+	last := l.publishStoredWrites(out, took)
 	err = l.awaitCommitted(ctx, last, replicationTimeout+followerGracePeriod(took))
 	reached.replicationEnd = time.Now()
 	if err != nil {

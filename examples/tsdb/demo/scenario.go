@@ -70,7 +70,7 @@ func (d *demo) run(ctx context.Context, scenario func(context.Context) error) (e
 	if err != nil {
 		return err
 	}
-	size := local.Size{Members: 3, Datanodes: numDatanodes, Frontends: 1}
+	size := local.ClusterSize{Members: 3, Datanodes: numDatanodes, Frontends: 1}
 	if d.platform != nil {
 		size.Datanodes = 0
 	}
@@ -145,7 +145,7 @@ func (d *demo) awaitLeader(ctx context.Context, what string) (leader *local.Memb
 // awaitNodes waits until metasrv has heard from all datanodes, and the frontend responds.
 func (d *demo) awaitNodes(ctx context.Context) error {
 	return d.wait(ctx, "three live datanodes and the frontend", func() bool {
-		return local.LiveDatanodes(ctx, d.client) == numDatanodes && d.cluster.Frontends[0].Healthy(ctx)
+		return local.CountLiveDatanodes(ctx, d.client) == numDatanodes && d.cluster.Frontends[0].Healthy(ctx)
 	})
 }
 

@@ -23,20 +23,20 @@ const (
 	replicaCount = 2
 	// hostCount is the number of distinct values in the host column, which is the partition key.
 	hostCount = 16 * regionCount
-	// rowUnits is the size of a row in write capacity units (1 KB each). Rows are large, so that
-	// the target rate needs few disk writes.
-	rowUnits = 32
+	// writeUnitsPerRow is the size of a row in write capacity units (1 KB each). Rows are large, so
+	// that the target rate needs few disk writes.
+	writeUnitsPerRow = 32
 	// maxInFlight limits concurrent writes. At the limit, the generator slows down and builds no
 	// backlog.
 	maxInFlight = 16
-	// rampUp is the time over which the load increases to the target rate.
-	rampUp = time.Minute
+	// rampUpDuration is the time over which the load increases to the target rate.
+	rampUpDuration = time.Minute
 	// retryDelay is the delay before retrying a failed write.
 	retryDelay = time.Second
 )
 
-// padding fills each row up to rowUnits KB, leaving 192 bytes for the other columns.
-var padding = strings.Repeat("x", rowUnits<<10-192)
+// padding fills each row up to writeUnitsPerRow KB, leaving 192 bytes for the other columns.
+var padding = strings.Repeat("x", writeUnitsPerRow<<10-192)
 
 // Write inserts rows until ctx is done, retrying failures, and returns the number acknowledged.
 // units is the target rate across all datanodes, in write capacity units per second.
@@ -49,12 +49,12 @@ func Write(ctx context.Context, db *sql.DB, units float64) (rows int, err error)
 		writing sync.WaitGroup
 		slots   = make(chan struct{}, maxInFlight)
 		written atomic.Int64
-		full    = units / replicaCount / rowUnits // rows per second
+		full    = units / replicaCount / writeUnitsPerRow // rows per second
 		began   = time.Now()
 	)
 	next := began
 	for n := 0; ; n++ {
-		part := max(0.1, min(1, float64(time.Since(began))/float64(rampUp)))
+		part := max(0.1, min(1, float64(time.Since(began))/float64(rampUpDuration)))
 		// Skip writes that are more than a second overdue, so that a stall is not followed by a
 		// burst.
 		next = maxTime(next, time.Now().Add(-time.Second)).Add(time.Duration(float64(time.Second) / (full * part)))

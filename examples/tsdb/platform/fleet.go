@@ -33,17 +33,17 @@ type fleet struct {
 // startAll restarts this machine's existing datanodes. If there are none, it creates count new
 // ones.
 func (f *fleet) startAll(ctx context.Context, count uint64, log *slog.Logger) error {
-	found, err := f.startExisting(ctx)
+	found, err := f.startExistingDatanodes(ctx)
 	if found || err != nil {
 		return err
 	}
-	return f.startNew(ctx, count, log)
+	return f.startNewDatanodes(ctx, count, log)
 }
 
-// startExisting starts a datanode for each existing data folder, and reports whether it started
-// any. It doesn't wait for them to become live, because the supervise loop restarts any that fail.
-// Datanodes that were removed from metasrv are skipped, but their folders are kept.
-func (f *fleet) startExisting(ctx context.Context) (found bool, err error) {
+// startExistingDatanodes starts a datanode for each existing data folder, and reports whether it
+// started any. It doesn't wait for them to become live, because the supervise loop restarts any
+// that fail. Datanodes that were removed from metasrv are skipped, but their folders are kept.
+func (f *fleet) startExistingDatanodes(ctx context.Context) (found bool, err error) {
 	folders, err := filepath.Glob(filepath.Join(f.cluster.Dir, "datanode-*[0-9]"))
 	if err != nil {
 		return false, err
@@ -68,9 +68,9 @@ func (f *fleet) startExisting(ctx context.Context) (found bool, err error) {
 	return found, nil
 }
 
-// startNew starts new datanodes with the numbers 1 to count, and waits until they are live. It
-// returns an error if all of them fail.
-func (f *fleet) startNew(ctx context.Context, count uint64, log *slog.Logger) error {
+// startNewDatanodes starts new datanodes with the numbers 1 to count, and waits until they are
+// live. It returns an error if all of them fail.
+func (f *fleet) startNewDatanodes(ctx context.Context, count uint64, log *slog.Logger) error {
 	errs := make([]error, count)
 	var starting sync.WaitGroup
 	for i := range errs {
@@ -93,16 +93,16 @@ func (f *fleet) startNew(ctx context.Context, count uint64, log *slog.Logger) er
 func (f *fleet) resumeDatanode(id uint64) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.launchLocked(id); err != nil {
+	if err := f.launchDatanodeLocked(id); err != nil {
 		return err
 	}
 	f.supervisedIDs = append(f.supervisedIDs, id)
 	return nil
 }
 
-// launchLocked starts a datanode process and, on success, adds it to the fleet. The caller must
-// hold f.mu.
-func (f *fleet) launchLocked(id uint64) error {
+// launchDatanodeLocked starts a datanode process and, on success, adds it to the fleet. The caller
+// must hold f.mu.
+func (f *fleet) launchDatanodeLocked(id uint64) error {
 	d, err := f.cluster.AddDatanode(id)
 	if err != nil {
 		return err
@@ -146,7 +146,7 @@ const startTimeout = 10 * time.Minute
 func (f *fleet) start(ctx context.Context, id uint64) error {
 	f.mu.Lock()
 	if f.indexOf(id) < 0 {
-		if err := f.launchLocked(id); err != nil {
+		if err := f.launchDatanodeLocked(id); err != nil {
 			f.mu.Unlock()
 			return err
 		}
@@ -198,7 +198,7 @@ func (f *fleet) remove(ctx context.Context, id uint64, reason string) error {
 	}); err != nil {
 		return err
 	}
-	if err := f.retire(id); err != nil {
+	if err := f.decommissionDatanode(id); err != nil {
 		return err
 	}
 	if err := f.runProcedure(ctx, id, metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_NODE, &metasrvpb.StartProcedureRequest{
@@ -206,12 +206,12 @@ func (f *fleet) remove(ctx context.Context, id uint64, reason string) error {
 	}); err != nil {
 		return err
 	}
-	return os.RemoveAll(f.retiredDir(id))
+	return os.RemoveAll(f.decommissionedDataDir(id))
 }
 
-// retiredDir returns the path to which a drained datanode's folder is renamed, so that the datanode
-// is not restarted.
-func (f *fleet) retiredDir(id uint64) string {
+// decommissionedDataDir returns the path to which a drained datanode's folder is renamed, so that
+// the datanode is not restarted.
+func (f *fleet) decommissionedDataDir(id uint64) string {
 	return filepath.Join(f.cluster.Dir, fmt.Sprintf("retired-%d", id))
 }
 
@@ -220,7 +220,7 @@ func (f *fleet) retiredDir(id uint64) string {
 func (f *fleet) hasDatanode(id uint64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	_, err := os.Stat(f.retiredDir(id))
+	_, err := os.Stat(f.decommissionedDataDir(id))
 	return err == nil || f.indexOf(id) >= 0
 }
 
@@ -230,8 +230,8 @@ func (f *fleet) indexOf(id uint64) int {
 	return slices.IndexFunc(f.cluster.Datanodes, func(d *local.Datanode) bool { return d.ID == id })
 }
 
-// retire stops a datanode and renames its folder, so that it is never restarted.
-func (f *fleet) retire(id uint64) error {
+// decommissionDatanode stops a datanode and renames its folder, so that it is never restarted.
+func (f *fleet) decommissionDatanode(id uint64) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	i := f.indexOf(id)
@@ -241,7 +241,7 @@ func (f *fleet) retire(id uint64) error {
 	d := f.cluster.Datanodes[i]
 	_ = d.Process.Stop() // the process exits even on error
 	f.cluster.Datanodes = slices.Delete(f.cluster.Datanodes, i, i+1)
-	return os.Rename(d.Dir, f.retiredDir(id))
+	return os.Rename(d.Dir, f.decommissionedDataDir(id))
 }
 
 // runProcedure starts a drain or removal procedure for node, and waits for the procedure to finish.

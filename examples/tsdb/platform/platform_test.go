@@ -127,7 +127,7 @@ func sendRemoval(ctx context.Context, t *testing.T, url string, decision, node u
 	if err != nil {
 		t.Fatal(err)
 	}
-	body, err := json.Marshal(map[string]any{"type": "metasrv.datanode.remove", "data": advice{decision, node, "a test"}})
+	body, err := json.Marshal(map[string]any{"type": "metasrv.datanode.remove", "data": scalingAdvice{decision, node, "a test"}})
 	if err != nil {
 		t.Fatal(err)
 	}

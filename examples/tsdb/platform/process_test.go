@@ -176,7 +176,7 @@ func TestDatanodeProcessIsRemoved(t *testing.T) {
 	m, c := startMetasrv(t, "http://"+listen[0], ca)
 	dir := t.TempDir()
 	startPlatform(t, dir, listen[0], m.GRPCAddr(), ca, c)
-	eventually(t, "three datanodes are live", func() bool { return local.LiveDatanodes(ctx, c) == 3 })
+	eventually(t, "three datanodes are live", func() bool { return local.CountLiveDatanodes(ctx, c) == 3 })
 	db := cluster.New(cluster.Config{Client: c})
 	defer func() { _ = db.Close() }()
 	table := createRows(ctx, t, db, rows)

@@ -21,8 +21,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// advice is the payload of a scaling event from metasrv.
-type advice struct {
+// scalingAdvice is the payload of a scaling event from metasrv.
+type scalingAdvice struct {
 	DecisionID uint64 `json:"decision_id,string"`
 	NodeID     uint64 `json:"node_id,string"`
 	Reason     string `json:"reason"`
@@ -78,7 +78,7 @@ func (r *adviceReceiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	}
 	var event struct {
 		ID, Type string
-		Data     advice
+		Data     scalingAdvice
 	}
 	if err := json.Unmarshal(body, &event); err != nil || !slices.Contains(eventTypes, event.Type) {
 		http.Error(w, "this is no advice about datanodes", http.StatusBadRequest)
@@ -102,13 +102,13 @@ func (r *adviceReceiver) resumeDecisions() error {
 		Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY, State: metasrvpb.DecisionState_DECISION_STATE_RUNNING,
 	})
 	for _, d := range list.GetDecisions() {
-		r.startDecision(eventTypes[d.Kind], advice{d.DecisionId, d.FromNodeId, d.Reason})
+		r.startDecision(eventTypes[d.Kind], scalingAdvice{d.DecisionId, d.FromNodeId, d.Reason})
 	}
 	return err
 }
 
 // startDecision executes a decision in the background, unless it was already started.
-func (r *adviceReceiver) startDecision(kind string, a advice) {
+func (r *adviceReceiver) startDecision(kind string, a scalingAdvice) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.seen[a.DecisionID] {
@@ -122,7 +122,7 @@ func (r *adviceReceiver) startDecision(kind string, a advice) {
 	})
 }
 
-func (r *adviceReceiver) execute(kind string, a advice) error {
+func (r *adviceReceiver) execute(kind string, a scalingAdvice) error {
 	// Report the decision as accepted before acting on it. metasrv rejects the report if the
 	// decision must not be executed, because it has expired or is only advisory.
 	if err := r.reportOutcome(a, metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED, ""); err != nil {
@@ -156,7 +156,7 @@ const (
 
 // reportOutcome sends a decision's outcome to metasrv. It retries transient errors indefinitely,
 // because metasrv waits up to two days for the outcome before making further decisions.
-func (r *adviceReceiver) reportOutcome(a advice, outcome metasrvpb.DecisionOutcome, reason string) error {
+func (r *adviceReceiver) reportOutcome(a scalingAdvice, outcome metasrvpb.DecisionOutcome, reason string) error {
 	reason = strings.ToValidUTF8(reason, "?")
 	req := &metasrvpb.ReportDecisionRequest{
 		DecisionId: a.DecisionID, Outcome: outcome, Reporter: "tsdb platform", Reason: strings.ToValidUTF8(reason[:min(len(reason), maxReasonBytes)], ""),

@@ -109,7 +109,7 @@ func removalIsDelivered(t *testing.T) {
 			}
 		})
 		if id == 0 {
-			eventually(t, "the first datanode is live", func() bool { return local.LiveDatanodes(ctx, c) == 1 && d.Incarnation() != 0 })
+			eventually(t, "the first datanode is live", func() bool { return local.CountLiveDatanodes(ctx, c) == 1 && d.Incarnation() != 0 })
 			d.createTable(ctx, t, c)
 		}
 	}

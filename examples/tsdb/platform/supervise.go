@@ -9,8 +9,8 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 )
 
-// supervisePeriod is how often the fleet checks for exited datanodes.
-const supervisePeriod = 5 * time.Second
+// exitCheckInterval is how often the fleet checks for exited datanodes.
+const exitCheckInterval = 5 * time.Second
 
 // supervise restarts datanodes that have exited, until ctx is done.
 func (f *fleet) supervise(ctx context.Context, log *slog.Logger) {
@@ -18,15 +18,15 @@ func (f *fleet) supervise(ctx context.Context, log *slog.Logger) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(supervisePeriod):
-			f.restartExited(ctx, log)
+		case <-time.After(exitCheckInterval):
+			f.restartExitedDatanodes(ctx, log)
 		}
 	}
 }
 
-// restartExited restarts the datanodes that were live and have exited. It skips datanodes that were
-// removed from metasrv, and keeps their folders.
-func (f *fleet) restartExited(ctx context.Context, log *slog.Logger) {
+// restartExitedDatanodes restarts the datanodes that were live and have exited. It skips datanodes
+// that were removed from metasrv, and keeps their folders.
+func (f *fleet) restartExitedDatanodes(ctx context.Context, log *slog.Logger) {
 	for id, reason := range f.exitErrors() {
 		known, err := f.isRegistered(ctx, id)
 		if err != nil {
@@ -61,8 +61,8 @@ func (f *fleet) exitErrors() map[uint64]error {
 	return all
 }
 
-// restart restarts d's process. On failure it keeps the exited process in d, so that restartExited
-// tries again. The caller must hold f.mu.
+// restart restarts d's process. On failure it keeps the exited process in d, so that
+// restartExitedDatanodes tries again. The caller must hold f.mu.
 func (f *fleet) restart(d *local.Datanode, log *slog.Logger) {
 	ended := d.Process
 	if err := f.cluster.StartDatanode(d); err != nil {

@@ -21,14 +21,14 @@ func TestEndedDatanodesAreStartedAgain(t *testing.T) {
 	if err := os.Rename(bin, bin+"-away"); err != nil {
 		t.Fatal(err)
 	}
-	nodes.restartExited(t.Context(), log)
+	nodes.restartExitedDatanodes(t.Context(), log)
 	if err := nodes.cluster.CheckRunning(); err == nil || !strings.Contains(err.Error(), "datanode-1 ended") {
 		t.Errorf("a datanode without its program: %v", err)
 	}
 	if err := os.Rename(bin+"-away", bin); err != nil {
 		t.Fatal(err)
 	}
-	nodes.restartExited(t.Context(), log)
+	nodes.restartExitedDatanodes(t.Context(), log)
 	if err := nodes.cluster.CheckRunning(); err != nil || !slices.Equal(nodes.ids(), []uint64{1}) {
 		t.Errorf("datanodes %v are left, want 1: %v", nodes.ids(), err)
 	}
@@ -58,7 +58,7 @@ func TestBrokenDatanodeDoesNotStopTheOthers(t *testing.T) {
 	if err := os.Remove(broken); err != nil {
 		t.Fatal(err)
 	}
-	nodes.restartExited(t.Context(), log)
+	nodes.restartExitedDatanodes(t.Context(), log)
 	if err := nodes.cluster.CheckRunning(); err != nil || !slices.Equal(nodes.ids(), []uint64{1, 2}) {
 		t.Errorf("datanodes %v are left, want 1 and 2: %v", nodes.ids(), err)
 	}

@@ -19,9 +19,9 @@ const Domain = "tsdb"
 
 const invalidRouteReason = "INVALID_ROUTE"
 
-// Invalid is the INVALID_ROUTE error: the request's route doesn't match the datanode's replica. In
-// gRPC, it is a FAILED_PRECONDITION with ErrorInfo.
-type Invalid struct {
+// InvalidRouteError is the INVALID_ROUTE error: the request's route doesn't match the datanode's
+// replica. In gRPC, it is a FAILED_PRECONDITION with ErrorInfo.
+type InvalidRouteError struct {
 	// Message describes how the request's route differs from the replica's state.
 	Message string
 	Region  metasrv.RegionID
@@ -33,10 +33,10 @@ type Invalid struct {
 }
 
 // Error returns the message with the region.
-func (e *Invalid) Error() string { return fmt.Sprintf("region %s: %s", e.Region, e.Message) }
+func (e *InvalidRouteError) Error() string { return fmt.Sprintf("region %s: %s", e.Region, e.Message) }
 
 // GRPCStatus encodes e as a gRPC status, which FromError decodes.
-func (e *Invalid) GRPCStatus() *status.Status {
+func (e *InvalidRouteError) GRPCStatus() *status.Status {
 	s := status.New(codes.FailedPrecondition, e.Error())
 	metadata := map[string]string{
 		"region_id": strconv.FormatUint(uint64(e.Region), 10),
@@ -59,10 +59,10 @@ func (e *Invalid) GRPCStatus() *status.Status {
 	return detailed
 }
 
-// FromError extracts an *Invalid from a wrapped error or a gRPC status, and reports whether it
-// found one.
-func FromError(err error) (*Invalid, bool) {
-	if e, ok := errors.AsType[*Invalid](err); ok {
+// FromError extracts an *InvalidRouteError from a wrapped error or a gRPC status, and reports
+// whether it found one.
+func FromError(err error) (*InvalidRouteError, bool) {
+	if e, ok := errors.AsType[*InvalidRouteError](err); ok {
 		return e, true
 	}
 	for _, d := range status.Convert(err).Details() {
@@ -74,7 +74,7 @@ func FromError(err error) (*Invalid, bool) {
 			v, _ := strconv.ParseUint(info.GetMetadata()[key], 10, 64) // 0 if the key is missing
 			return v
 		}
-		return &Invalid{
+		return &InvalidRouteError{
 			Message: info.GetMetadata()["message"], Region: metasrv.RegionID(number("region_id")),
 			Replica: metasrv.ReplicaID(number("replica_id")), LeaderEpoch: number("leader_epoch"),
 			ConfVersion: number("conf_version"), RouteVersion: number("route_version"),

@@ -14,9 +14,9 @@ import (
 	sqlitelib "modernc.org/sqlite/lib"
 )
 
-// ErrNoWrites means that the disk of the data folder accepts no writes. It is full, read-only or
-// broken.
-var ErrNoWrites = errors.New("the disk takes no writes")
+// ErrDiskNotWritable means that the disk of the data folder accepts no writes. It is full,
+// read-only or broken.
+var ErrDiskNotWritable = errors.New("the disk takes no writes")
 
 const (
 	// diskCheckBytes is the size of the probe file. A disk with less free space counts as full.
@@ -41,7 +41,7 @@ type diskMonitor struct {
 	err error
 }
 
-// check probes the disk by writing and deleting a file, and returns a wrapped ErrNoWrites on
+// check probes the disk by writing and deleting a file, and returns a wrapped ErrDiskNotWritable on
 // failure. The result is cached for diskCheckInterval.
 func (d *diskMonitor) check() error {
 	d.checkMu.Lock()
@@ -52,7 +52,7 @@ func (d *diskMonitor) check() error {
 	}
 	err := probeDisk(d.folder)
 	if err != nil {
-		err = fmt.Errorf("%w: %w", ErrNoWrites, err)
+		err = fmt.Errorf("%w: %w", ErrDiskNotWritable, err)
 	}
 	d.checkedAt = time.Now()
 	d.mu.Lock()
@@ -117,16 +117,17 @@ func mayBeDiskError(err error) bool {
 	return false
 }
 
-// Disk returns the result of the last disk probe: a wrapped ErrNoWrites, or nil. It does no I/O.
-func (s *Store) Disk() error { return s.disk.lastError() }
+// LastDiskError returns the result of the last disk probe: a wrapped ErrDiskNotWritable, or nil. It
+// does no I/O.
+func (s *Store) LastDiskError() error { return s.disk.lastError() }
 
-// TryDisk probes the disk with a test write, at most once per second. It returns a wrapped
-// ErrNoWrites on failure.
-func (s *Store) TryDisk() error { return s.disk.check() }
+// ProbeDisk probes the disk with a test write, at most once per second. It returns a wrapped
+// ErrDiskNotWritable on failure.
+func (s *Store) ProbeDisk() error { return s.disk.check() }
 
-// CheckDisk probes a failed disk for recovery, at most once per second. If the last probe
+// ProbeDiskIfFailed probes a failed disk for recovery, at most once per second. If the last probe
 // succeeded, it returns nil without I/O.
-func (s *Store) CheckDisk() error {
+func (s *Store) ProbeDiskIfFailed() error {
 	if s.disk.lastError() == nil {
 		return nil
 	}

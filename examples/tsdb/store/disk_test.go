@@ -23,10 +23,10 @@ func testFullDisk(t *testing.T) {
 
 	free := fulldisk.Fill(t)
 	_, err = r.Append(t.Context(), 2, row, true, 0)
-	if !errors.Is(err, store.ErrNoWrites) || !strings.Contains(err.Error(), "file too large") {
+	if !errors.Is(err, store.ErrDiskNotWritable) || !strings.Contains(err.Error(), "file too large") {
 		t.Errorf("a write to a full disk: %v, want the reason", err)
 	}
-	if err := s.Disk(); !errors.Is(err, store.ErrNoWrites) {
+	if err := s.LastDiskError(); !errors.Is(err, store.ErrDiskNotWritable) {
 		t.Errorf("the disk is full, Disk returns %v", err)
 	}
 	if err := s.Close(); err != nil {
@@ -34,7 +34,7 @@ func testFullDisk(t *testing.T) {
 	}
 	// No replica can be opened now. Open must fail, because a replica that is marked as damaged
 	// would not be served later.
-	if _, err := store.Open(t.Context(), store.Config{Folder: folder, NodeID: 1}); !errors.Is(err, store.ErrNoWrites) {
+	if _, err := store.Open(t.Context(), store.Config{Folder: folder, NodeID: 1}); !errors.Is(err, store.ErrDiskNotWritable) {
 		t.Errorf("a start on a full disk: %v, want ErrNoWrites", err)
 	}
 
@@ -53,13 +53,13 @@ func TestDiskTakesWritesAgain(t *testing.T) { fulldisk.Run(t, testDiskTakesWrite
 func testDiskTakesWritesAgain(t *testing.T) {
 	s := open(t, t.TempDir())
 	free := fulldisk.Fill(t)
-	if _, err := s.Create(t.Context(), definition(keyed())); !errors.Is(err, store.ErrNoWrites) {
+	if _, err := s.Create(t.Context(), definition(keyed())); !errors.Is(err, store.ErrDiskNotWritable) {
 		t.Errorf("a replica on a full disk: %v, want ErrNoWrites", err)
 	}
 	free()
-	for deadline := time.Now().Add(time.Minute); s.CheckDisk() != nil; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); s.ProbeDiskIfFailed() != nil; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("the disk has space again, CheckDisk returns %v", s.CheckDisk())
+			t.Fatalf("the disk has space again, CheckDisk returns %v", s.ProbeDiskIfFailed())
 		}
 	}
 	if _, err := s.Create(t.Context(), definition(keyed())); err != nil {

@@ -25,8 +25,9 @@ var (
 	// ErrDiverged means that the replica has writes that the region leader lacks, and that can't be
 	// undone. The replica needs a copy of the leader's replica.
 	ErrDiverged = errors.New("replica has diverged from the region leader")
-	// errOutdatedCopy means that the replica has newer writes than the copy that should replace it.
-	errOutdatedCopy = errors.New("copy is outdated")
+	// errOutdatedSnapshot means that the replica has newer writes than the copy that should replace
+	// it.
+	errOutdatedSnapshot = errors.New("copy is outdated")
 	// ErrOtherCluster means that the data folder belongs to another cluster.
 	ErrOtherCluster = errors.New("data folder of another cluster")
 )

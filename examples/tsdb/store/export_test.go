@@ -1,7 +1,7 @@
 package store
 
 // ErrOutdatedCopy means that a copy lacks writes that the replica has.
-var ErrOutdatedCopy = errOutdatedCopy
+var ErrOutdatedCopy = errOutdatedSnapshot
 
 // Use runs fn while the replica's file is in use, like a long count of rows.
 func (r *Replica) Use(fn func()) error {
@@ -19,7 +19,7 @@ func (r *Replica) InUse() bool {
 }
 
 // PauseQueries makes the store count the maximum number of queries as waiting for their readers.
-func (s *Store) PauseQueries() { s.pausedQueries.Store(maxPausedQueries) }
+func (s *Store) PauseQueries() { s.blockedQueries.Store(maxBlockedQueries) }
 
 // OccupySlots makes further queries of the replica wait until free is called.
 func (r *Replica) OccupySlots() (free func()) {

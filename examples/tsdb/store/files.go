@@ -101,9 +101,9 @@ func (f *sqliteFile) close() error {
 	return errors.Join(f.reader.Close(), f.writer.Close())
 }
 
-// openFiles is an LRU list of the replicas whose files are open. Files in use stay open even above
-// the limit.
-type openFiles struct {
+// openFileLRU is an LRU list of the replicas whose files are open. Files in use stay open even
+// above the limit.
+type openFileLRU struct {
 	max int
 
 	mu       sync.Mutex
@@ -111,12 +111,12 @@ type openFiles struct {
 	elements map[*Replica]*list.Element
 }
 
-func newOpenFiles(limit int) *openFiles {
-	return &openFiles{max: limit, order: list.New(), elements: map[*Replica]*list.Element{}}
+func newOpenFileLRU(limit int) *openFileLRU {
+	return &openFileLRU{max: limit, order: list.New(), elements: map[*Replica]*list.Element{}}
 }
 
 // touch records a use of r. If too many files are open, it closes the least recently used files.
-func (o *openFiles) touch(r *Replica) error {
+func (o *openFileLRU) touch(r *Replica) error {
 	o.mu.Lock()
 	if e := o.elements[r]; e != nil {
 		o.order.MoveToFront(e)
@@ -131,14 +131,14 @@ func (o *openFiles) touch(r *Replica) error {
 	var errs []error
 	for _, old := range idle {
 		if old != r {
-			errs = append(errs, old.closeIdle())
+			errs = append(errs, old.closeFileIfIdle())
 		}
 	}
 	return errors.Join(errs...)
 }
 
 // remove removes r from the LRU list when its file is closed.
-func (o *openFiles) remove(r *Replica) {
+func (o *openFileLRU) remove(r *Replica) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if e := o.elements[r]; e != nil {

@@ -160,8 +160,8 @@ func (f *folder) replicaFiles() ([]string, error) {
 	return names, nil
 }
 
-// removeLeftovers deletes the temporary files and orphaned write-ahead logs left by a crash.
-func (f *folder) removeLeftovers() error {
+// removeTempFiles deletes the temporary files and orphaned write-ahead logs left by a crash.
+func (f *folder) removeTempFiles() error {
 	entries, err := os.ReadDir(f.path)
 	if err != nil {
 		return fmt.Errorf("data folder: %w", err)

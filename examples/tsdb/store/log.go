@@ -16,10 +16,10 @@ const (
 	// may exceed them while it is pinned; see PinLogFrom.
 	maxRetainedWrites = 20_000
 	maxRetainedBytes  = 64 << 20
-	// While the log is pinned for a replica copy, it may grow to heldLogBytes or to
-	// 1/heldLogDiskDivisor of the free disk space, whichever is larger.
-	heldLogBytes       = 512 << 20
-	heldLogDiskDivisor = 4
+	// While the log is pinned for a replica copy, it may grow to maxPinnedLogBytes or to
+	// 1/pinnedLogFreeSpaceDivisor of the free disk space, whichever is larger.
+	maxPinnedLogBytes         = 512 << 20
+	pinnedLogFreeSpaceDivisor = 4
 )
 
 // Position identifies a log record by leader epoch and sequence number, like Raft's term and index.
@@ -90,7 +90,7 @@ func (r *Replica) trimLog(ctx context.Context, tx *sql.Tx, s *State) error {
 		return s.StoredSeq+1-s.LogFirst > maxRetainedWrites+slack*maxRetainedWrites/10 || s.LogBytes > maxRetainedBytes+slack*maxRetainedBytes/10
 	}
 	last := s.Committed
-	if held := r.Held(); held > 0 && (s.LogBytes < heldLogBytes || s.LogBytes < r.store.disk.freeBytes()/heldLogDiskDivisor) {
+	if held := r.FirstPinnedSeq(); held > 0 && (s.LogBytes < maxPinnedLogBytes || s.LogBytes < r.store.disk.freeBytes()/pinnedLogFreeSpaceDivisor) {
 		last = min(last, held-1)
 	}
 	if s.LogFirst > s.StoredSeq || s.LogFirst > last || !long(1) { // 10% slack batches deletions
@@ -116,12 +116,12 @@ func (r *Replica) trimLog(ctx context.Context, tx *sql.Tx, s *State) error {
 	return err
 }
 
-// Hold protects the log records from seq onward against trimming, within a disk space limit. A seq
-// of 0 removes the pin.
-func (r *Replica) Hold(seq uint64) { r.heldFromSeq.Store(seq) }
+// PinLogFrom protects the log records from seq onward against trimming, within a disk space limit.
+// A seq of 0 removes the pin.
+func (r *Replica) PinLogFrom(seq uint64) { r.firstPinnedSeq.Store(seq) }
 
-// Held returns the first sequence number that PinLogFrom protects from trimming, or 0.
-func (r *Replica) Held() uint64 { return r.heldFromSeq.Load() }
+// FirstPinnedSeq returns the first sequence number that PinLogFrom protects from trimming, or 0.
+func (r *Replica) FirstPinnedSeq() uint64 { return r.firstPinnedSeq.Load() }
 
 // epochAt returns the epoch of log record seq, or 0 if seq is 0.
 func epochAt(ctx context.Context, q querier, seq uint64) (uint64, error) {
@@ -151,9 +151,9 @@ func lastPositionAtMost(ctx context.Context, q querier, p Position) (Position, e
 	return found, nil
 }
 
-// Common returns the last position at which the local log may match another log that contains p.
-// That is the last local position with Seq <= p.Seq and Epoch <= p.Epoch.
-func (r *Replica) Common(ctx context.Context, p Position) (found Position, err error) {
+// LastCommonPosition returns the last position at which the local log may match another log that
+// contains p. That is the last local position with Seq <= p.Seq and Epoch <= p.Epoch.
+func (r *Replica) LastCommonPosition(ctx context.Context, p Position) (found Position, err error) {
 	err = r.withFile(func(f *sqliteFile) error {
 		found, err = lastPositionAtMost(ctx, f.reader, p)
 		return err
@@ -169,10 +169,10 @@ func (r *Replica) Common(ctx context.Context, p Position) (found Position, err e
 // stalled.
 const MaxLogRecords = 512
 
-// Log returns the records starting at sequence number first, and the position preceding them. Their
-// total size is at most maxBytes, unless the first record alone is larger. It returns no records if
-// first is not in the log.
-func (r *Replica) Log(ctx context.Context, first uint64, maxBytes int) (records []*tsdbpb.LogRecord, previous Position, err error) {
+// ReadLog returns the records starting at sequence number first, and the position preceding them.
+// Their total size is at most maxBytes, unless the first record alone is larger. It returns no
+// records if first is not in the log.
+func (r *Replica) ReadLog(ctx context.Context, first uint64, maxBytes int) (records []*tsdbpb.LogRecord, previous Position, err error) {
 	err = r.withFile(func(f *sqliteFile) error {
 		epoch, err := epochAt(ctx, f.reader, first-1)
 		if err != nil {

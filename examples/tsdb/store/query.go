@@ -62,7 +62,7 @@ func (r *Replica) Query(ctx context.Context, q *tsdbpb.QueryRequest, yield func(
 func (r *Replica) queryIntoBuffer(ctx context.Context, q *tsdbpb.QueryRequest, a *resultBuffer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(r.lifetime(), cancel)()
+	defer context.AfterFunc(r.lifetimeContext(), cancel)()
 	t := querySlot{slots: r.querySlots}
 	if err := t.acquire(ctx); err != nil {
 		return fmt.Errorf("query region %s: %w", r.region, err)
@@ -94,7 +94,7 @@ func (r *Replica) executeQuery(ctx context.Context, q *tsdbpb.QueryRequest, a *r
 			// Release the slot while the buffer is full. The client may be waiting for another
 			// query that needs the slot, which would be a deadlock.
 			t.release()
-			if err := r.awaitSpace(ctx, a, b); err != nil {
+			if err := r.addBatchBlocking(ctx, a, b); err != nil {
 				return err
 			}
 			return t.acquire(ctx)
@@ -127,20 +127,20 @@ func (t *querySlot) release() {
 
 const (
 	// An open query blocks checkpoints, so the write-ahead log grows. The query is aborted once the
-	// log exceeds maxPausedWALBytes and the client has read nothing for pausedReaderTimeout.
-	maxPausedWALBytes   = 256 << 20
-	pausedReaderTimeout = 10 * time.Second
-	// maxPausedQueries limits how many queries per store may be blocked on slow clients, because
+	// log exceeds maxBlockedQueryWALBytes and the client has read nothing for stalledClientTimeout.
+	maxBlockedQueryWALBytes = 256 << 20
+	stalledClientTimeout    = 10 * time.Second
+	// maxBlockedQueries limits how many queries per store may be blocked on slow clients, because
 	// each one keeps a file open.
-	maxPausedQueries = 64
+	maxBlockedQueries = 64
 )
 
-// awaitSpace waits until b fits into the result buffer, and adds it.
-func (r *Replica) awaitSpace(ctx context.Context, a *resultBuffer, b *tsdbpb.RowBatch) error {
-	defer r.store.pausedQueries.Add(-1)
-	if r.store.pausedQueries.Add(1) > maxPausedQueries {
+// addBatchBlocking waits until b fits into the result buffer, and adds it.
+func (r *Replica) addBatchBlocking(ctx context.Context, a *resultBuffer, b *tsdbpb.RowBatch) error {
+	defer r.store.blockedQueries.Add(-1)
+	if r.store.blockedQueries.Add(1) > maxBlockedQueries {
 		return metasrv.ErrNotReady.With("region %s: %d query results wait for their readers already, and there is no space for more: "+
-			"read faster, or ask for less", r.region, maxPausedQueries)
+			"read faster, or ask for less", r.region, maxBlockedQueries)
 	}
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
@@ -153,9 +153,9 @@ func (r *Replica) awaitSpace(ctx context.Context, a *resultBuffer, b *tsdbpb.Row
 			}
 			since = time.Now()
 		case now := <-ticker.C:
-			if now.Sub(since) > pausedReaderTimeout && r.walSize() > maxPausedWALBytes {
+			if now.Sub(since) > stalledClientTimeout && r.walSize() > maxBlockedQueryWALBytes {
 				return metasrv.ErrNotReady.With("region %s: nothing of the result was read for %s, while the region was written: "+
-					"read faster, or ask for less", r.region, pausedReaderTimeout)
+					"read faster, or ask for less", r.region, stalledClientTimeout)
 			}
 		case <-ctx.Done():
 			return ctx.Err()
@@ -209,10 +209,10 @@ func streamBatches(rows *sql.Rows, columns []*metasrvpb.Column, yield func(*tsdb
 	return yield(b.Take())
 }
 
-// Rows returns the approximate row count. The cached count drifts upward, because overwritten rows
-// count twice. So the rows are counted again if the table is small or has had many writes. It
-// returns ErrNotFound if the replica is dropped or replaced meanwhile.
-func (r *Replica) Rows(ctx context.Context) (uint64, error) {
+// ApproxRowCount returns the approximate row count. The cached count drifts upward, because
+// overwritten rows count twice. So the rows are counted again if the table is small or has had many
+// writes. It returns ErrNotFound if the replica is dropped or replaced meanwhile.
+func (r *Replica) ApproxRowCount(ctx context.Context) (uint64, error) {
 	const cheap = 10_000
 	r.mu.Lock()
 	rows, uncounted := r.state.Rows, r.rowsSinceCount
@@ -223,7 +223,7 @@ func (r *Replica) Rows(ctx context.Context) (uint64, error) {
 		return rows, nil
 	}
 	// Cancel the count if the replica is dropped or replaced, because counting can take minutes.
-	life := r.lifetime()
+	life := r.lifetimeContext()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(life, cancel)()

@@ -10,9 +10,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// maxLiterals limits the values in a query's filters, to stay below SQLite's limit on bound
+// maxFilterValues limits the values in a query's filters, to stay below SQLite's limit on bound
 // parameters.
-const maxLiterals = 30_000
+const maxFilterValues = 30_000
 
 var operators = map[tsdbpb.Comparison]string{
 	tsdbpb.Comparison_COMPARISON_EQ: "=",
@@ -31,9 +31,9 @@ func (t *table) querySQL(q *tsdbpb.QueryRequest) (string, []any, []*metasrvpb.Co
 	for _, name := range q.GetColumns() {
 		i, ok := t.index[name]
 		if !ok {
-			return "", nil, nil, unknownColumn("columns", name)
+			return "", nil, nil, unknownColumnError("columns", name)
 		}
-		columns, names = append(columns, t.schema.GetColumns()[i]), append(names, sqlName(i))
+		columns, names = append(columns, t.schema.GetColumns()[i]), append(names, sqliteColumnName(i))
 	}
 	if len(names) == 0 {
 		names = []string{"1"}
@@ -48,14 +48,14 @@ func (t *table) querySQL(q *tsdbpb.QueryRequest) (string, []any, []*metasrvpb.Co
 	for i, o := range q.GetOrder() {
 		column, ok := t.index[o.GetColumn()]
 		if !ok {
-			return "", nil, nil, unknownColumn("order", o.GetColumn())
+			return "", nil, nil, unknownColumnError("order", o.GetColumn())
 		}
 		if i == 0 {
 			sql.WriteString(" ORDER BY ")
 		} else {
 			sql.WriteString(", ")
 		}
-		sql.WriteString(sqlName(column))
+		sql.WriteString(sqliteColumnName(column))
 		if o.GetDescending() {
 			sql.WriteString(" DESC")
 		}
@@ -67,7 +67,7 @@ func (t *table) querySQL(q *tsdbpb.QueryRequest) (string, []any, []*metasrvpb.Co
 	return sql.String(), args, columns, nil
 }
 
-func unknownColumn(field, name string) error {
+func unknownColumnError(field, name string) error {
 	return metasrv.InvalidArgument(field, "the table has no column %q", name)
 }
 
@@ -77,7 +77,7 @@ func (t *table) whereSQL(filters []*tsdbpb.Filter) (string, []any, error) {
 	for _, f := range filters {
 		i, ok := t.index[f.GetColumn()]
 		if !ok {
-			return "", nil, unknownColumn("filters", f.GetColumn())
+			return "", nil, unknownColumnError("filters", f.GetColumn())
 		}
 		var values []any
 		for _, v := range f.GetValues() {
@@ -87,15 +87,15 @@ func (t *table) whereSQL(filters []*tsdbpb.Filter) (string, []any, error) {
 			}
 			values = append(values, toSQL(literal))
 		}
-		condition, err := conditionSQL(sqlName(i), f, len(values))
+		condition, err := conditionSQL(sqliteColumnName(i), f, len(values))
 		if err != nil {
 			return "", nil, err
 		}
 		conditions, args = append(conditions, condition), append(args, values...)
 	}
 	switch {
-	case len(args) > maxLiterals:
-		return "", nil, metasrv.InvalidArgument("filters", "have %d values, at most %d are allowed", len(args), maxLiterals)
+	case len(args) > maxFilterValues:
+		return "", nil, metasrv.InvalidArgument("filters", "have %d values, at most %d are allowed", len(args), maxFilterValues)
 	case len(conditions) == 0:
 		return "", args, nil
 	}

@@ -9,8 +9,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Tail is a run of consecutive log records sent by the region leader, like Raft's AppendEntries.
-type Tail struct {
+// LogBatch is a run of consecutive log records sent by the region leader, like Raft's
+// AppendEntries.
+type LogBatch struct {
 	// Epoch is the leader's epoch. EpochStart is the sequence number of the last write before that
 	// epoch.
 	Epoch, EpochStart uint64
@@ -23,7 +24,7 @@ type Tail struct {
 }
 
 // lastSeq returns the sequence number of t's last record, or t.Previous.Seq if there is none.
-func (t Tail) lastSeq() uint64 { return t.Previous.Seq + uint64(len(t.Records)) }
+func (t LogBatch) lastSeq() uint64 { return t.Previous.Seq + uint64(len(t.Records)) }
 
 // Replay stores the leader's records from t on a follower, and persists the leader's epoch. It
 // first rolls back conflicting writes, including older-epoch writes after t.EpochStart.
@@ -33,9 +34,9 @@ func (t Tail) lastSeq() uint64 { return t.Previous.Seq + uint64(len(t.Records)) 
 //
 // Replay returns ErrStaleEpoch if the replica has a newer epoch or itself leads in t.Epoch. It
 // returns ErrDiverged if a conflicting write can't be rolled back.
-func (r *Replica) Replay(ctx context.Context, t Tail) (matched bool, hint Position, err error) {
-	if s := r.State(); len(t.Records) == 0 && s.LeaderEpoch == t.Epoch && !s.Leads() && t.Previous == s.End() && s.Committed >= min(t.Committed, t.lastSeq()) {
-		return true, hint, r.Damage()
+func (r *Replica) Replay(ctx context.Context, t LogBatch) (matched bool, hint Position, err error) {
+	if s := r.State(); len(t.Records) == 0 && s.LeaderEpoch == t.Epoch && !s.Leads() && t.Previous == s.LastPosition() && s.Committed >= min(t.Committed, t.lastSeq()) {
+		return true, hint, r.DamageError()
 	}
 	work := r.store.processor.Begin()
 	defer work.End(ctx)
@@ -51,13 +52,13 @@ func (r *Replica) Replay(ctx context.Context, t Tail) (matched bool, hint Positi
 		if err := r.truncateStaleTail(ctx, tx, s, t); err != nil {
 			return err
 		}
-		matched, hint, err = matchesAt(ctx, tx, s, t.Previous)
+		matched, hint, err = logContainsPosition(ctx, tx, s, t.Previous)
 		if err != nil || !matched {
 			return err
 		}
 		fresh = t.Records[min(s.StoredSeq-t.Previous.Seq, uint64(len(t.Records))):] // skip duplicates
 		for _, record := range t.Records {
-			if err := r.replayOne(ctx, tx, s, record, t.Committed); err != nil {
+			if err := r.replayRecord(ctx, tx, s, record, t.Committed); err != nil {
 				return err
 			}
 			work.Wait(ctx) // a follower that catches up must not hold up all other work
@@ -70,7 +71,7 @@ func (r *Replica) Replay(ctx context.Context, t Tail) (matched bool, hint Positi
 		return false, Position{}, fmt.Errorf("replicate region %s: %w", r.region, err)
 	}
 	if !learns { // a learner's catch-up doesn't count as client load
-		r.countWrites(fresh)
+		r.recordWriteLoad(fresh)
 	}
 	return matched, hint, nil
 }
@@ -94,7 +95,7 @@ func acceptLeaderEpoch(s *State, epoch uint64) error {
 // truncateStaleTail rolls back an earlier leader's writes after t.EpochStart, which the current
 // leader doesn't have. It keeps the current leader's writes, so that a delayed request can't delete
 // them.
-func (r *Replica) truncateStaleTail(ctx context.Context, tx *sql.Tx, s *State, t Tail) error {
+func (r *Replica) truncateStaleTail(ctx context.Context, tx *sql.Tx, s *State, t LogBatch) error {
 	if s.StoredSeq <= t.EpochStart {
 		return nil
 	}
@@ -105,11 +106,11 @@ func (r *Replica) truncateStaleTail(ctx context.Context, tx *sql.Tx, s *State, t
 	return r.truncateLog(ctx, tx, s, t.EpochStart)
 }
 
-// matchesAt reports whether the local log contains position p. If not, hint is the position that
-// the leader should probe next.
-func matchesAt(ctx context.Context, tx *sql.Tx, s *State, p Position) (matched bool, hint Position, err error) {
+// logContainsPosition reports whether the local log contains position p. If not, hint is the
+// position that the leader should probe next.
+func logContainsPosition(ctx context.Context, tx *sql.Tx, s *State, p Position) (matched bool, hint Position, err error) {
 	if p.Seq > s.StoredSeq {
-		return false, s.End(), nil
+		return false, s.LastPosition(), nil
 	}
 	epoch, err := epochAt(ctx, tx, p.Seq)
 	if err != nil || epoch == p.Epoch {
@@ -119,8 +120,8 @@ func matchesAt(ctx context.Context, tx *sql.Tx, s *State, p Position) (matched b
 	return false, hint, err
 }
 
-// replayOne stores a record of the leader, unless the replica already has it.
-func (r *Replica) replayOne(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogRecord, committed uint64) error {
+// replayRecord stores a record of the leader, unless the replica already has it.
+func (r *Replica) replayRecord(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogRecord, committed uint64) error {
 	if record.GetSeq() <= s.StoredSeq {
 		epoch, err := epochAt(ctx, tx, record.GetSeq())
 		if err != nil || epoch == record.GetEpoch() {

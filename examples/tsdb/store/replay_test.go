@@ -30,7 +30,7 @@ func createFollower(t *testing.T, schema *metasrvpb.TableSchema) *store.Replica 
 // lead makes a replica the region leader in an epoch that starts after its last write.
 func lead(t *testing.T, r *store.Replica, epoch uint64) {
 	t.Helper()
-	if err := r.Change(t.Context(), func(s *store.State) error {
+	if err := r.UpdateState(t.Context(), func(s *store.State) error {
 		s.LeaderEpoch, s.EpochStart, s.Role = epoch, s.StoredSeq, metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER
 		return nil
 	}); err != nil {
@@ -41,17 +41,17 @@ func lead(t *testing.T, r *store.Replica, epoch uint64) {
 func number(i int) []any { return []any{int64(i), nil, nil, nil, nil, nil, nil} }
 
 // tail returns at most n records of the leader's log, starting at log position first.
-func tail(t *testing.T, leader *store.Replica, first uint64, n int) store.Tail {
+func tail(t *testing.T, leader *store.Replica, first uint64, n int) store.LogBatch {
 	t.Helper()
-	records, previous, err := leader.Log(t.Context(), first, 1<<30)
+	records, previous, err := leader.ReadLog(t.Context(), first, 1<<30)
 	for more := records; err == nil && len(more) == store.MaxLogRecords; records = append(records, more...) {
-		more, _, err = leader.Log(t.Context(), first+uint64(len(records)), 1<<30)
+		more, _, err = leader.ReadLog(t.Context(), first+uint64(len(records)), 1<<30)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := leader.State()
-	return store.Tail{Epoch: s.LeaderEpoch, EpochStart: s.EpochStart, Previous: previous, Records: records[:min(n, len(records))]}
+	return store.LogBatch{Epoch: s.LeaderEpoch, EpochStart: s.EpochStart, Previous: previous, Records: records[:min(n, len(records))]}
 }
 
 // TestReplay checks that Replay stores records in order and skips known records. It must refuse
@@ -63,10 +63,10 @@ func TestReplay(t *testing.T) {
 	for i := range 5 {
 		write(t, leader, fmt.Sprint(i), rowsOf(t, everyType(), number(i)))
 	}
-	newer := func(part store.Tail) store.Tail { part.Epoch, part.EpochStart = 3, 5; return part }
-	older := func(part store.Tail) store.Tail { part.Epoch = 1; return part }
+	newer := func(part store.LogBatch) store.LogBatch { part.Epoch, part.EpochStart = 3, 5; return part }
+	older := func(part store.LogBatch) store.LogBatch { part.Epoch = 1; return part }
 	for i, step := range []struct {
-		part    store.Tail
+		part    store.LogBatch
 		matched bool
 		hint    store.Position
 		stored  uint64
@@ -119,7 +119,7 @@ func TestCommittedStays(t *testing.T) {
 		err   error
 		v     float64
 	}{{start: 1, err: store.ErrDiverged, v: 2}, {start: 2, v: 1}} {
-		_, _, err := follower.Replay(t.Context(), store.Tail{Epoch: 3, EpochStart: c.start, Previous: store.Position{Epoch: 2, Seq: c.start}})
+		_, _, err := follower.Replay(t.Context(), store.LogBatch{Epoch: 3, EpochStart: c.start, Previous: store.Position{Epoch: 2, Seq: c.start}})
 		if !errors.Is(err, c.err) {
 			t.Errorf("from %d on: %v, want %v", c.start, err, c.err)
 		}
@@ -130,7 +130,7 @@ func TestCommittedStays(t *testing.T) {
 	if _, err := leader.Append(t.Context(), 2, []store.Write{{ID: []byte("x"), Rows: rowsOf(t, keyed(), []any{"b", int64(1), 0.5})}}, false, 3); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := leader.Replay(t.Context(), store.Tail{Epoch: 3, EpochStart: 3, Previous: store.Position{Epoch: 2, Seq: 3}}); !errors.Is(err, store.ErrDiverged) {
+	if _, _, err := leader.Replay(t.Context(), store.LogBatch{Epoch: 3, EpochStart: 3, Previous: store.Position{Epoch: 2, Seq: 3}}); !errors.Is(err, store.ErrDiverged) {
 		t.Errorf("a write that isn't kept: %v, want ErrDiverged", err)
 	}
 }
@@ -241,7 +241,7 @@ func (w *logWorld) replicate(to int) {
 		return
 	}
 	from, follower := w.replicas[w.leader], w.replicas[to]
-	at := from.State().End()
+	at := from.State().LastPosition()
 	for {
 		part := tail(w.t, from, at.Seq+1, w.random.IntN(3))
 		part.Committed = uint64(w.committed)
@@ -253,7 +253,7 @@ func (w *logWorld) replicate(to int) {
 		if matched {
 			break
 		}
-		if at, err = from.Common(w.t.Context(), hint); err != nil {
+		if at, err = from.LastCommonPosition(w.t.Context(), hint); err != nil {
 			w.t.Fatal(err)
 		}
 	}
@@ -266,7 +266,7 @@ func (w *logWorld) replicate(to int) {
 }
 
 // replay applies the effect of Replay to the model.
-func (w *logWorld) replay(to int, part store.Tail, matched bool) {
+func (w *logWorld) replay(to int, part store.LogBatch, matched bool) {
 	m := w.models[to]
 	if start := int(part.EpochStart); len(m) > start && m[start].epoch != part.Epoch {
 		m = slices.Clone(m[:start])
@@ -314,8 +314,8 @@ func (w *logWorld) crash(i int) {
 	}
 	w.folders[i], w.stores[i] = folder, open(w.t, folder)
 	r, err := w.stores[i].Replica(region)
-	if err != nil || r.Damage() != nil {
-		w.t.Fatal(err, r.Damage())
+	if err != nil || r.DamageError() != nil {
+		w.t.Fatal(err, r.DamageError())
 	}
 	w.replicas[i] = r
 	w.check(i)
@@ -333,13 +333,13 @@ func (w *logWorld) check(i int) {
 	if n := len(w.models[i]); n > 0 {
 		want = store.Position{Epoch: w.models[i][n-1].epoch, Seq: uint64(n)}
 	}
-	if s.End() != want {
-		w.t.Fatalf("replica %d is at %v, want %v", i, s.End(), want)
+	if s.LastPosition() != want {
+		w.t.Fatalf("replica %d is at %v, want %v", i, s.LastPosition(), want)
 	}
 }
 
-// TestLogFitsItsBytes checks that the records of one call of Log fit into a message. Only a single
-// large write may exceed the limit.
+// TestLogFitsItsBytes checks that the records of one call of ReadLog fit into a message. Only a
+// single large write may exceed the limit.
 func TestLogFitsItsBytes(t *testing.T) {
 	t.Parallel()
 	leader := create(t, open(t, t.TempDir()), definition(documents()))
@@ -348,7 +348,7 @@ func TestLogFitsItsBytes(t *testing.T) {
 	}
 	var parts []int
 	for first := uint64(1); first <= 5; {
-		records, _, err := leader.Log(t.Context(), first, 350_000)
+		records, _, err := leader.ReadLog(t.Context(), first, 350_000)
 		if err != nil || len(records) == 0 {
 			t.Fatalf("from place %d on there are %d records, %v", first, len(records), err)
 		}
@@ -370,7 +370,7 @@ func TestLogOfSmallWritesComesInParts(t *testing.T) {
 	if _, err := leader.Append(t.Context(), leader.State().LeaderEpoch, writes, true, 0); err != nil {
 		t.Fatal(err)
 	}
-	if records, _, err := leader.Log(t.Context(), 1, 8<<20); err != nil || len(records) != store.MaxLogRecords {
+	if records, _, err := leader.ReadLog(t.Context(), 1, 8<<20); err != nil || len(records) != store.MaxLogRecords {
 		t.Errorf("the first part has %d records, %v", len(records), err)
 	}
 }

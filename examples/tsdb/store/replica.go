@@ -30,12 +30,12 @@ type Replica struct {
 	table      *table
 	// writeLock serializes write transactions. It also guards ages.
 	writeLock *semaphore.Weighted
-	ages      writeAges
+	ages      writeAgeTracker
 	// querySlots is a semaphore with a token for each running query.
 	querySlots chan struct{}
 	units      *client.ReplicaCounter
-	// heldFromSeq is the first sequence number that PinLogFrom protects from log trimming, or 0.
-	heldFromSeq atomic.Uint64
+	// firstPinnedSeq is the first sequence number that PinLogFrom protects from log trimming, or 0.
+	firstPinnedSeq atomic.Uint64
 
 	mu             sync.Mutex
 	state          State
@@ -44,10 +44,10 @@ type Replica struct {
 	file           *sqliteFile // nil while closed
 	activeOps      int
 	damage         error
-	// retired is true once the replica rejects new operations. Retiring cancels lifetimeCtx, which
-	// aborts running queries. drained is closed when the last operation finishes. returnToService
+	// closing is true once the replica rejects new operations. Closing cancels lifetimeCtx, which
+	// aborts running queries. drained is closed when the last operation finishes. cancelClose
 	// resets all of these.
-	retired        bool
+	closing        bool
 	lifetimeCtx    context.Context
 	cancelLifetime context.CancelFunc
 	drained        chan struct{}
@@ -82,8 +82,8 @@ func (r *Replica) State() State {
 	return r.state
 }
 
-// Damage returns ErrDamaged or ErrFormat with the reason, or nil if the replica is fine.
-func (r *Replica) Damage() error {
+// DamageError returns ErrDamaged or ErrFormat with the reason, or nil if the replica is fine.
+func (r *Replica) DamageError() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.damage
@@ -112,13 +112,13 @@ func (r *Replica) withFile(fn func(*sqliteFile) error) error {
 	err = errors.Join(r.store.openFiles.touch(r), fn(f))
 	if isCorruptionError(err) {
 		r.markDamaged(err)
-		err = r.Damage()
+		err = r.DamageError()
 	}
 	err = r.store.disk.annotateError(err)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.activeOps--
-	if r.activeOps == 0 && r.retired {
+	if r.activeOps == 0 && r.closing {
 		close(r.drained)
 	}
 	return err
@@ -128,7 +128,7 @@ func (r *Replica) acquireFile() (*sqliteFile, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
-	case r.retired:
+	case r.closing:
 		return nil, fmt.Errorf("region %s: %w", r.region, ErrNotFound)
 	case r.damage != nil:
 		return nil, r.damage
@@ -144,8 +144,8 @@ func (r *Replica) acquireFile() (*sqliteFile, error) {
 	return r.file, nil
 }
 
-// closeIdle closes the file unless it is in use.
-func (r *Replica) closeIdle() error {
+// closeFileIfIdle closes the file unless it is in use.
+func (r *Replica) closeFileIfIdle() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.activeOps > 0 {
@@ -163,33 +163,33 @@ func (r *Replica) closeIdle() error {
 	return nil
 }
 
-// retire rejects new operations, cancels running queries, and closes the file once in-flight
+// drainAndClose rejects new operations, cancels running queries, and closes the file once in-flight
 // operations finish. It returns an error if ctx is done first.
-func (r *Replica) retire(ctx context.Context) error {
+func (r *Replica) drainAndClose(ctx context.Context) error {
 	r.mu.Lock()
-	if !r.retired && r.activeOps == 0 {
+	if !r.closing && r.activeOps == 0 {
 		close(r.drained)
 	}
-	r.retired = true
+	r.closing = true
 	unused := r.drained
 	r.cancelLifetime()
 	r.mu.Unlock()
 	select {
 	case <-unused:
-		return r.closeIdle()
+		return r.closeFileIfIdle()
 	case <-ctx.Done():
 		return fmt.Errorf("%s is still in use: %w", r.name, ctx.Err())
 	}
 }
 
-// returnToService undoes a failed retire, so that the replica accepts operations again.
-func (r *Replica) returnToService() {
+// cancelClose undoes a failed drainAndClose, so that the replica accepts operations again.
+func (r *Replica) cancelClose() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.retired {
+	if !r.closing {
 		return
 	}
-	r.retired = false
+	r.closing = false
 	r.lifetimeCtx, r.cancelLifetime = context.WithCancel(context.Background())
 	select {
 	case <-r.drained:
@@ -198,8 +198,9 @@ func (r *Replica) returnToService() {
 	}
 }
 
-// lifetime returns a context that is cancelled when the replica is dropped, replaced or closed.
-func (r *Replica) lifetime() context.Context {
+// lifetimeContext returns a context that is cancelled when the replica is dropped, replaced or
+// closed.
+func (r *Replica) lifetimeContext() context.Context {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.lifetimeCtx
@@ -225,13 +226,13 @@ func (r *Replica) markDamaged(err error) {
 // checkSameDefinition returns ErrExists unless the replica is intact and was created with the
 // definition d.
 func (r *Replica) checkSameDefinition(d *tsdbpb.CreateRegionRequest) error {
-	if err := r.Damage(); err != nil {
+	if err := r.DamageError(); err != nil {
 		return fmt.Errorf("%w: %w", ErrExists, err)
 	}
 	if id := d.GetRoute().GetReplicaId(); uint64(r.id) != id {
 		return fmt.Errorf("%w: region %s has replica %s here, not %d", ErrExists, r.region, r.id, id)
 	}
-	if !proto.Equal(withoutTable(r.definition), withoutTable(d)) {
+	if !proto.Equal(withoutTableField(r.definition), withoutTableField(d)) {
 		return fmt.Errorf("%w: replica %s of region %s was created with another definition", ErrExists, r.id, r.region)
 	}
 	return nil

@@ -108,7 +108,7 @@ func writeIdentity(ctx context.Context, tx *sql.Tx, d *tsdbpb.CreateRegionReques
 			return err
 		}
 	}
-	text, err := protojson.Marshal(withoutTable(d))
+	text, err := protojson.Marshal(withoutTableField(d))
 	if err != nil {
 		return err
 	}
@@ -117,7 +117,7 @@ func writeIdentity(ctx context.Context, tx *sql.Tx, d *tsdbpb.CreateRegionReques
 	return err
 }
 
-func withoutTable(d *tsdbpb.CreateRegionRequest) *tsdbpb.CreateRegionRequest {
+func withoutTableField(d *tsdbpb.CreateRegionRequest) *tsdbpb.CreateRegionRequest {
 	d = proto.CloneOf(d)
 	d.Table = nil
 	return d
@@ -132,9 +132,9 @@ func checkWALCheckpointed(path string) error {
 	return nil
 }
 
-// checkHeader returns ErrDamaged unless the file starts with the SQLite header. Without this check,
-// SQLite would initialize an empty file as a new database.
-func checkHeader(path string) error {
+// checkSQLiteHeader returns ErrDamaged unless the file starts with the SQLite header. Without this
+// check, SQLite would initialize an empty file as a new database.
+func checkSQLiteHeader(path string) error {
 	const magic = "SQLite format 3\x00"
 	f, err := os.Open(path)
 	if err != nil {
@@ -167,7 +167,7 @@ func checkFormat(meta map[string]any) error {
 
 // load reads the identity and the state of the replica from its file.
 func (r *Replica) load(ctx context.Context) error {
-	if err := checkHeader(r.path()); err != nil {
+	if err := checkSQLiteHeader(r.path()); err != nil {
 		return err
 	}
 	return r.withFile(func(f *sqliteFile) error {

@@ -18,8 +18,8 @@ const (
 	maxResultMemory      = 2 << 20
 	maxTotalResultMemory = 64 << 20
 	defaultSpoolBytes    = 1 << 30
-	// Results spilled to disk may use at most 1/spoolDiskDivisor of the free space.
-	spoolDiskDivisor = 4
+	// Results spilled to disk may use at most 1/spillFreeSpaceDivisor of the free space.
+	spillFreeSpaceDivisor = 4
 )
 
 // resultBuffer queues row batches between a query and its consumer, in memory first and then in a
@@ -185,7 +185,7 @@ func (s *spool) add(d *diskMonitor, record []byte) bool {
 // open creates a temporary file and unlinks it immediately, so that a crash leaves nothing behind.
 // It reports success.
 func (s *spool) open(d *diskMonitor) bool {
-	s.limit = min(s.limit, int64(d.freeBytes()/spoolDiskDivisor))
+	s.limit = min(s.limit, int64(d.freeBytes()/spillFreeSpaceDivisor))
 	file, err := os.CreateTemp(d.folder, "region-answer-*"+tempSuffix)
 	if err != nil {
 		return false

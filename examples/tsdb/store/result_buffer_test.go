@@ -92,7 +92,7 @@ func TestPausedReadersStopNobody(t *testing.T) {
 			paused := pauseReaders(t, r, 8, "a")
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			if n, err := r.Rows(ctx); n != 100 || err != nil {
+			if n, err := r.ApproxRowCount(ctx); n != 100 || err != nil {
 				t.Errorf("%d rows are counted, %v; want 100", n, err)
 			}
 			rows := 0

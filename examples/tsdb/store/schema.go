@@ -63,15 +63,15 @@ var sqlTypes = map[metasrvpb.DataType]string{
 	metasrvpb.DataType_DATA_TYPE_TIMESTAMP: "INTEGER",
 }
 
-func sqlName(column int) string { return fmt.Sprintf("c%d", column) }
+func sqliteColumnName(column int) string { return fmt.Sprintf("c%d", column) }
 
 // createSQL returns the statements that create the data table, clustered by its primary key if it
 // has one. The time column gets a secondary index, unless it leads the primary key.
 func (t *table) createSQL() []string {
 	var columns []string
 	for i, c := range t.schema.GetColumns() {
-		definition := sqlName(i) + " " + sqlTypes[c.GetType()]
-		if batch.Needed(t.schema, c) {
+		definition := sqliteColumnName(i) + " " + sqlTypes[c.GetType()]
+		if batch.IsRequiredColumn(t.schema, c) {
 			definition += " NOT NULL"
 		}
 		columns = append(columns, definition)
@@ -84,10 +84,10 @@ func (t *table) createSQL() []string {
 	}
 	statements := []string{fmt.Sprintf("CREATE TABLE data (%s) %s", strings.Join(columns, ", "), options)}
 	if t.hasPrimaryKey() {
-		statements = append(statements, t.undoSQL())
+		statements = append(statements, t.createUndoTableSQL())
 	}
-	if name := t.schema.GetTimeIndex(); name != "" && !slices.Equal(key[:min(1, len(key))], []string{sqlName(t.index[name])}) {
-		statements = append(statements, "CREATE INDEX data_time ON data ("+sqlName(t.index[name])+")")
+	if name := t.schema.GetTimeIndex(); name != "" && !slices.Equal(key[:min(1, len(key))], []string{sqliteColumnName(t.index[name])}) {
+		statements = append(statements, "CREATE INDEX data_time ON data ("+sqliteColumnName(t.index[name])+")")
 	}
 	return statements
 }

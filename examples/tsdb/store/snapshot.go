@@ -51,8 +51,8 @@ func (r *Replica) Flush(ctx context.Context) error {
 	})
 }
 
-// Receiving is a snapshot being received from the region leader, to replace a local replica.
-type Receiving struct {
+// IncomingSnapshot is a snapshot being received from the region leader, to replace a local replica.
+type IncomingSnapshot struct {
 	replica *Replica
 	path    string
 	file    *os.File
@@ -61,22 +61,22 @@ type Receiving struct {
 	missingWrites uint64
 }
 
-// Receive creates a temporary file for an incoming copy that will replace r. The caller must call
-// Discard, even after Install.
-func (s *Store) Receive(r *Replica) (*Receiving, error) {
+// ReceiveSnapshot creates a temporary file for an incoming copy that will replace r. The caller
+// must call Discard, even after Install.
+func (s *Store) ReceiveSnapshot(r *Replica) (*IncomingSnapshot, error) {
 	path := fmt.Sprintf("%s.received-%d%s", r.path(), tempFileCounter.Add(1), tempSuffix)
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("copy of region %s: %w", r.region, err)
 	}
-	return &Receiving{replica: r, path: path, file: file}, nil
+	return &IncomingSnapshot{replica: r, path: path, file: file}, nil
 }
 
 // Write appends data to the copy.
-func (c *Receiving) Write(p []byte) (int, error) { return c.file.Write(p) }
+func (c *IncomingSnapshot) Write(p []byte) (int, error) { return c.file.Write(p) }
 
 // Discard deletes the temporary files.
-func (c *Receiving) Discard() error {
+func (c *IncomingSnapshot) Discard() error {
 	err := c.file.Close()
 	if errors.Is(err, os.ErrClosed) {
 		err = nil
@@ -91,18 +91,18 @@ func (c *Receiving) Discard() error {
 
 // Check syncs the received file, and verifies its integrity and region id. It can be slow for a
 // large replica.
-func (c *Receiving) Check(ctx context.Context) error {
+func (c *IncomingSnapshot) Check(ctx context.Context) error {
 	if err := c.checkFile(ctx); err != nil {
 		return fmt.Errorf("copy of region %s: %w", c.replica.region, err)
 	}
 	return nil
 }
 
-func (c *Receiving) checkFile(ctx context.Context) (err error) {
+func (c *IncomingSnapshot) checkFile(ctx context.Context) (err error) {
 	if err := errors.Join(c.file.Sync(), c.file.Close()); err != nil {
 		return err
 	}
-	if err := errors.Join(checkHeader(c.path), checkLength(c.path)); err != nil {
+	if err := errors.Join(checkSQLiteHeader(c.path), checkSQLiteFileSize(c.path)); err != nil {
 		return err
 	}
 	f, err := openFile(c.path, false)
@@ -133,14 +133,14 @@ func (c *Receiving) checkFile(ctx context.Context) (err error) {
 //
 // Install returns ErrStaleEpoch if the local replica has a newer epoch. It cancels the old
 // replica's queries, and waits for its other operations until ctx is done.
-func (c *Receiving) Install(ctx context.Context, epoch uint64) (*Replica, error) {
+func (c *IncomingSnapshot) Install(ctx context.Context, epoch uint64) (*Replica, error) {
 	old := c.replica
 	s := old.store
 	if err := old.writeLock.Acquire(ctx, 1); err != nil { // protects the state that is carried over
 		return nil, fmt.Errorf("copy of region %s: %w", old.region, err)
 	}
 	defer old.writeLock.Release(1)
-	if err := c.applyLocalIdentity(ctx, epoch); err != nil {
+	if err := c.writeLocalReplicaMetadata(ctx, epoch); err != nil {
 		return nil, fmt.Errorf("copy of region %s: %w", old.region, err)
 	}
 	s.mu.Lock()
@@ -163,9 +163,9 @@ func (c *Receiving) Install(ctx context.Context, epoch uint64) (*Replica, error)
 	return fresh, err
 }
 
-// applyLocalIdentity writes the local replica's id, role, configuration and definition into the
-// received file.
-func (c *Receiving) applyLocalIdentity(ctx context.Context, epoch uint64) (err error) {
+// writeLocalReplicaMetadata writes the local replica's id, role, configuration and definition into
+// the received file.
+func (c *IncomingSnapshot) writeLocalReplicaMetadata(ctx context.Context, epoch uint64) (err error) {
 	own := c.replica.State()
 	if epoch < own.LeaderEpoch {
 		return fmt.Errorf("%w: %d, the replica has %d", ErrStaleEpoch, epoch, own.LeaderEpoch)
@@ -190,9 +190,9 @@ func (c *Receiving) applyLocalIdentity(ctx context.Context, epoch uint64) (err e
 	// Reject a copy that is behind the local replica within the same epoch. It must be outdated,
 	// because a leader never rolls back writes of its own epoch.
 	if own.LogEpoch == epoch && own.StoredSeq > state.StoredSeq {
-		return fmt.Errorf("%w: it ends at write %d, the replica has %d writes of the same epoch", errOutdatedCopy, state.StoredSeq, own.StoredSeq)
+		return fmt.Errorf("%w: it ends at write %d, the replica has %d writes of the same epoch", errOutdatedSnapshot, state.StoredSeq, own.StoredSeq)
 	}
-	common, err := lastPositionAtMost(ctx, tx, own.End())
+	common, err := lastPositionAtMost(ctx, tx, own.LastPosition())
 	if err != nil {
 		return err
 	}
@@ -210,9 +210,9 @@ func (c *Receiving) applyLocalIdentity(ctx context.Context, epoch uint64) (err e
 	return tx.Commit()
 }
 
-// checkLength returns ErrDamaged if the file's size doesn't match its header. SQLite itself would
-// silently read a truncated last page as zeros.
-func checkLength(path string) error {
+// checkSQLiteFileSize returns ErrDamaged if the file's size doesn't match its header. SQLite itself
+// would silently read a truncated last page as zeros.
+func checkSQLiteFileSize(path string) error {
 	const pageSizeAt, pagesAt, headerSize = 16, 28, 100
 	f, err := os.Open(path)
 	if err != nil {
@@ -236,10 +236,10 @@ func checkLength(path string) error {
 
 // swapReplica replaces the replica's file with the received file and loads it. If the replacement
 // fails, the old file is served again.
-func (c *Receiving) swapReplica(ctx context.Context) (*Replica, error) {
+func (c *IncomingSnapshot) swapReplica(ctx context.Context) (*Replica, error) {
 	old := c.replica
-	if err := old.retire(ctx); err != nil {
-		old.returnToService()
+	if err := old.drainAndClose(ctx); err != nil {
+		old.cancelClose()
 		return nil, err
 	}
 	err := c.replaceFile()
@@ -253,7 +253,7 @@ func (c *Receiving) swapReplica(ctx context.Context) (*Replica, error) {
 // replaceFile syncs the received file and moves it over the replica's file. The write-ahead logs of
 // both files are discarded, so it first checks that they are empty. On a full disk, they may still
 // contain rows.
-func (c *Receiving) replaceFile() error {
+func (c *IncomingSnapshot) replaceFile() error {
 	path := c.replica.path()
 	if err := errors.Join(checkWALCheckpointed(path), checkWALCheckpointed(c.path)); err != nil {
 		return err
@@ -265,7 +265,7 @@ func (c *Receiving) replaceFile() error {
 	if err := errors.Join(file.Sync(), file.Close()); err != nil {
 		return err
 	}
-	if err := c.preserveSupersededFile(); err != nil {
+	if err := c.backUpReplacedFile(); err != nil {
 		return err
 	}
 	for _, suffix := range sqliteSuffixes { // or SQLite would apply them to the new file
@@ -283,10 +283,10 @@ func (c *Receiving) replaceFile() error {
 // writes that its replacement lacks.
 const supersededSuffix = ".superseded"
 
-// preserveSupersededFile keeps a backup of the old file if the incoming snapshot lacks some of its
+// backUpReplacedFile keeps a backup of the old file if the incoming snapshot lacks some of its
 // committed writes. Those writes may exist nowhere else. This happens if a replica restored from an
 // old disk image was elected leader.
-func (c *Receiving) preserveSupersededFile() error {
+func (c *IncomingSnapshot) backUpReplacedFile() error {
 	path := c.replica.path()
 	kept := path + supersededSuffix
 	// Never overwrite an already preserved file, because the earliest one contains the most writes.

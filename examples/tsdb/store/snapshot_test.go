@@ -64,7 +64,7 @@ func (c *copied) snapshot(t *testing.T) []byte {
 // install replaces the follower by a copy. The new replica becomes c.follower.
 func (c *copied) install(ctx context.Context, t *testing.T, data []byte) error {
 	t.Helper()
-	in, err := c.store.Receive(c.follower)
+	in, err := c.store.ReceiveSnapshot(c.follower)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -233,7 +233,7 @@ func TestCopyKeepsWhatItLacks(t *testing.T) {
 	c.leader = older
 	install := func() {
 		t.Helper()
-		in, err := c.store.Receive(c.follower)
+		in, err := c.store.ReceiveSnapshot(c.follower)
 		if err != nil {
 			t.Fatal(err)
 		}

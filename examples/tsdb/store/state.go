@@ -46,8 +46,8 @@ func (s State) Leads() bool {
 	return s.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER && !s.Demoted
 }
 
-// End returns the position of the last stored write.
-func (s State) End() Position { return Position{s.LogEpoch, s.StoredSeq} }
+// LastPosition returns the position of the last stored write.
+func (s State) LastPosition() Position { return Position{s.LogEpoch, s.StoredSeq} }
 
 // InSync reports whether a replica is in the in-sync set of Config.
 func (s State) InSync(id metasrv.ReplicaID) bool {
@@ -56,15 +56,13 @@ func (s State) InSync(id metasrv.ReplicaID) bool {
 	})
 }
 
-// Newer reports whether the pair (epoch, conf) is newer than the replica's leader_epoch and
-// conf_version.
-func (s State) Newer(epoch, conf uint64) bool {
+// IsOlderThan reports whether (s.LeaderEpoch, s.ConfVersion) is older than (epoch, conf).
+func (s State) IsOlderThan(epoch, conf uint64) bool {
 	return epoch > s.LeaderEpoch || epoch == s.LeaderEpoch && conf > s.ConfVersion
 }
 
-// Older reports whether the pair (epoch, conf) is older than the replica's leader_epoch and
-// conf_version.
-func (s State) Older(epoch, conf uint64) bool {
+// IsNewerThan reports whether (s.LeaderEpoch, s.ConfVersion) is newer than (epoch, conf).
+func (s State) IsNewerThan(epoch, conf uint64) bool {
 	return epoch < s.LeaderEpoch || epoch == s.LeaderEpoch && conf < s.ConfVersion
 }
 
@@ -92,8 +90,8 @@ func initialState(d *tsdbpb.CreateRegionRequest) State {
 	return s
 }
 
-// Change calls fn to modify the replica's State, and persists the result before returning.
-func (r *Replica) Change(ctx context.Context, fn func(s *State) error) error {
+// UpdateState calls fn to modify the replica's State, and persists the result before returning.
+func (r *Replica) UpdateState(ctx context.Context, fn func(s *State) error) error {
 	err := r.update(ctx, 0, func(_ *sql.Tx, s *State) error { return fn(s) })
 	if err != nil {
 		return fmt.Errorf("change region %s: %w", r.region, err)

@@ -43,7 +43,7 @@ type Config struct {
 type Store struct {
 	folder    *folder
 	logger    *slog.Logger
-	openFiles *openFiles
+	openFiles *openFileLRU
 	disk      *diskMonitor
 	// units is never nil. processor may be nil.
 	units     *client.UnitCounter
@@ -52,8 +52,8 @@ type Store struct {
 	// temporary files. maxSpoolBytes limits spooledBytes.
 	bufferedBytes, spooledBytes atomic.Int64
 	maxSpoolBytes               int64
-	// pausedQueries counts the queries that are blocked on slow clients.
-	pausedQueries atomic.Int64
+	// blockedQueries counts the queries that are blocked on slow clients.
+	blockedQueries atomic.Int64
 
 	mu       sync.Mutex
 	replicas map[metasrv.RegionID]*Replica
@@ -62,7 +62,7 @@ type Store struct {
 }
 
 // Open locks the data folder and loads its replicas. It returns ErrLocked if another process uses
-// the folder. It returns ErrNoWrites if the disk is not writable, because opening a replica
+// the folder. It returns ErrDiskNotWritable if the disk is not writable, because opening a replica
 // requires writing. Damaged replicas don't fail Open; they are logged and still listed by Replicas.
 func Open(ctx context.Context, c Config) (*Store, error) {
 	if c.NodeID == 0 {
@@ -76,13 +76,13 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{
-		folder: f, logger: c.Logger, openFiles: newOpenFiles(cmp.Or(c.MaxOpen, defaultMaxOpen())),
+		folder: f, logger: c.Logger, openFiles: newOpenFileLRU(cmp.Or(c.MaxOpen, defaultMaxOpen())),
 		replicas: map[metasrv.RegionID]*Replica{}, busyRegions: map[metasrv.RegionID]bool{},
 		units: cmp.Or(c.Units, &client.UnitCounter{}), processor: c.Processor,
 		disk: &diskMonitor{folder: f.path, logger: c.Logger}, maxSpoolBytes: cmp.Or(c.SpoolBytes, defaultSpoolBytes),
 	}
 	if err := probeDisk(f.path); err != nil {
-		return nil, errors.Join(fmt.Errorf("data folder %s: %w: %w", f.path, ErrNoWrites, err), s.Close())
+		return nil, errors.Join(fmt.Errorf("data folder %s: %w: %w", f.path, ErrDiskNotWritable, err), s.Close())
 	}
 	if err := s.load(ctx); err != nil {
 		return nil, errors.Join(err, s.Close())
@@ -91,7 +91,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 }
 
 func (s *Store) load(ctx context.Context) error {
-	if err := s.folder.removeLeftovers(); err != nil {
+	if err := s.folder.removeTempFiles(); err != nil {
 		return err
 	}
 	names, err := s.folder.replicaFiles()
@@ -130,7 +130,7 @@ func (s *Store) Close() error {
 	s.mu.Unlock()
 	var errs []error
 	for _, r := range replicas {
-		errs = append(errs, r.retire(context.Background()))
+		errs = append(errs, r.drainAndClose(context.Background()))
 	}
 	return errors.Join(append(errs, s.folder.close())...)
 }
@@ -253,7 +253,7 @@ func (s *Store) Drop(
 	s.busyRegions[region] = true
 	s.mu.Unlock()
 
-	if err = r.retire(ctx); err == nil {
+	if err = r.drainAndClose(ctx); err == nil {
 		err = s.folder.remove(r.name)
 	}
 	s.mu.Lock()

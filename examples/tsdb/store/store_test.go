@@ -101,7 +101,7 @@ func rowsOf(t *testing.T, schema *metasrvpb.TableSchema, rows ...[]any) *tsdbpb.
 	return b.Take()
 }
 
-func write(t *testing.T, r *store.Replica, id string, rows *tsdbpb.RowBatch) *store.Appended {
+func write(t *testing.T, r *store.Replica, id string, rows *tsdbpb.RowBatch) *store.AppendResult {
 	t.Helper()
 	out, err := r.Append(t.Context(), r.State().LeaderEpoch, []store.Write{{ID: []byte(id), Rows: rows}}, true, 0)
 	if err != nil {
@@ -181,7 +181,7 @@ func TestPrimaryKey(t *testing.T) {
 	if diff := gocmp.Diff(want, query(t, r, &tsdbpb.QueryRequest{Columns: names(keyed())})); diff != "" {
 		t.Error(diff)
 	}
-	if n, err := r.Rows(t.Context()); n != 3 || err != nil {
+	if n, err := r.ApproxRowCount(t.Context()); n != 3 || err != nil {
 		t.Errorf("%d rows, %v; want 3", n, err)
 	}
 }
@@ -194,8 +194,8 @@ func TestCountDuringAWrite(t *testing.T) {
 	for _, id := range []string{"1", "2"} {
 		write(t, r, id, rowsOf(t, keyed(), []any{"a", int64(1), 1.0}, []any{"a", int64(2), 2.0}))
 	}
-	if err := r.Change(t.Context(), func(*store.State) error {
-		if n, err := r.Rows(t.Context()); n != 2 || err != nil {
+	if err := r.UpdateState(t.Context(), func(*store.State) error {
+		if n, err := r.ApproxRowCount(t.Context()); n != 2 || err != nil {
 			t.Errorf("%d rows, %v; want 2", n, err)
 		}
 		return nil
@@ -603,7 +603,7 @@ func TestDamage(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := r.Damage(); !errors.Is(err, store.ErrDamaged) || !strings.Contains(err.Error(), path) {
+			if err := r.DamageError(); !errors.Is(err, store.ErrDamaged) || !strings.Contains(err.Error(), path) {
 				t.Errorf("%v, want ErrDamaged naming %s", err, path)
 			}
 			if err := r.Query(t.Context(), &tsdbpb.QueryRequest{}, nil); !errors.Is(err, store.ErrDamaged) {
@@ -616,8 +616,8 @@ func TestDamage(t *testing.T) {
 				t.Error("the damaged file was changed")
 			}
 			other, err := s.Replica(region + 1)
-			if err != nil || other.Damage() != nil {
-				t.Errorf("the healthy replica: %v, %v", err, other.Damage())
+			if err != nil || other.DamageError() != nil {
+				t.Errorf("the healthy replica: %v, %v", err, other.DamageError())
 			}
 			if existed, err := s.Drop(t.Context(), region, 7, 2); !existed || err != nil {
 				t.Errorf("drop: %t, %v", existed, err)
@@ -651,7 +651,7 @@ func TestOtherVersion(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = r.Damage()
+		err = r.DamageError()
 		for _, part := range []string{path, fmt.Sprintf("it is of version %d, this program reads version 2", version), "start the version of tsdb"} {
 			if !strings.Contains(fmt.Sprint(err), part) {
 				t.Errorf("%v, want %q in it", err, part)

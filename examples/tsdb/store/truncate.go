@@ -57,7 +57,7 @@ func (r *Replica) undoLastWrite(ctx context.Context, tx *sql.Tx, s *State) error
 		return fmt.Errorf("%w: record %d: %w", ErrDamaged, seq, err)
 	}
 	if r.table.hasPrimaryKey() {
-		err = r.undoKeyed(ctx, tx, seq, rows)
+		err = r.undoUpsert(ctx, tx, seq, rows)
 	} else {
 		_, err = tx.ExecContext(ctx, "DELETE FROM data WHERE rowid IN (SELECT rowid FROM data ORDER BY rowid DESC LIMIT ?)", int64(rows.GetRowCount()))
 	}
@@ -70,7 +70,7 @@ func (r *Replica) undoLastWrite(ctx context.Context, tx *sql.Tx, s *State) error
 	return nil
 }
 
-func (r *Replica) undoKeyed(ctx context.Context, tx *sql.Tx, seq int64, rows *tsdbpb.RowBatch) error {
+func (r *Replica) undoUpsert(ctx context.Context, tx *sql.Tx, seq int64, rows *tsdbpb.RowBatch) error {
 	err := r.table.forEachKeyChunk(rows, func(values string, keys []any) error {
 		_, err := tx.ExecContext(ctx, "DELETE FROM data WHERE ("+r.table.keyColumnList("")+") IN (VALUES "+values+")", keys...)
 		return err
@@ -107,7 +107,7 @@ func (t *table) hasPrimaryKey() bool { return len(t.schema.GetPrimaryKey()) > 0 
 func (t *table) keyColumnNames() []string {
 	var key []string
 	for _, name := range t.schema.GetPrimaryKey() {
-		key = append(key, sqlName(t.index[name]))
+		key = append(key, sqliteColumnName(t.index[name]))
 	}
 	return key
 }
@@ -120,17 +120,17 @@ func (t *table) keyColumnList(prefix string) string {
 func (t *table) columnList(prefix string) string {
 	var names []string
 	for i := range t.schema.GetColumns() {
-		names = append(names, prefix+sqlName(i))
+		names = append(names, prefix+sqliteColumnName(i))
 	}
 	return strings.Join(names, ", ")
 }
 
-// undoSQL returns the statement that creates the undo table, which holds the rows overwritten by
-// uncommitted writes.
-func (t *table) undoSQL() string {
+// createUndoTableSQL returns the statement that creates the undo table, which holds the rows
+// overwritten by uncommitted writes.
+func (t *table) createUndoTableSQL() string {
 	columns := []string{"seq INTEGER NOT NULL"}
 	for i, c := range t.schema.GetColumns() {
-		columns = append(columns, sqlName(i)+" "+sqlTypes[c.GetType()])
+		columns = append(columns, sqliteColumnName(i)+" "+sqlTypes[c.GetType()])
 	}
 	return "CREATE TABLE undo (" + strings.Join(columns, ", ") + ", PRIMARY KEY (seq, " + t.keyColumnList("") + ")) STRICT, WITHOUT ROWID"
 }

@@ -43,7 +43,7 @@ func TestFailedCopyKeepsSQLitesLog(t *testing.T) {
 	t.Parallel()
 	c := startCopied(t, 5, 2)
 	data := c.snapshot(t)
-	in, err := c.store.Receive(c.follower)
+	in, err := c.store.ReceiveSnapshot(c.follower)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,8 +21,8 @@ type Write struct {
 	Rows *tsdbpb.RowBatch
 }
 
-// Appended is the result of Append.
-type Appended struct {
+// AppendResult is the result of Append.
+type AppendResult struct {
 	// Seqs holds the sequence number of each input write. A duplicate of a write stored earlier has
 	// its original number, which is at most Previous.Seq.
 	Seqs []uint64
@@ -37,8 +37,8 @@ type Appended struct {
 // back until committed. committed is the last committed sequence number.
 //
 // Append returns ErrStaleEpoch unless the replica leads in the given epoch.
-func (r *Replica) Append(ctx context.Context, epoch uint64, writes []Write, keepInLog bool, committed uint64) (*Appended, error) {
-	var out *Appended
+func (r *Replica) Append(ctx context.Context, epoch uint64, writes []Write, keepInLog bool, committed uint64) (*AppendResult, error) {
+	var out *AppendResult
 	work := r.store.processor.Begin()
 	defer work.End(ctx)
 	largest := 0
@@ -50,9 +50,9 @@ func (r *Replica) Append(ctx context.Context, epoch uint64, writes []Write, keep
 			return fmt.Errorf("%w: the replica doesn't lead in epoch %d any more, it is at epoch %d", ErrStaleEpoch, epoch, s.LeaderEpoch)
 		}
 		s.Committed = max(s.Committed, min(committed, s.StoredSeq))
-		out = &Appended{Previous: s.End()}
+		out = &AppendResult{Previous: s.LastPosition()}
 		for _, w := range writes {
-			seq, err := r.appendOne(ctx, tx, s, w, keepInLog)
+			seq, err := r.appendWrite(ctx, tx, s, w, keepInLog)
 			if err != nil {
 				return err
 			}
@@ -66,18 +66,18 @@ func (r *Replica) Append(ctx context.Context, epoch uint64, writes []Write, keep
 	if err != nil {
 		return nil, fmt.Errorf("write to region %s: %w", r.region, err)
 	}
-	r.countWrites(out.Records)
+	r.recordWriteLoad(out.Records)
 	return out, nil
 }
 
-// countWrites adds records to the replica's write load statistics.
-func (r *Replica) countWrites(records []*tsdbpb.LogRecord) {
+// recordWriteLoad adds records to the replica's write load statistics.
+func (r *Replica) recordWriteLoad(records []*tsdbpb.LogRecord) {
 	for _, record := range records {
 		r.units.Wrote(proto.Size(record.GetRows()))
 	}
 }
 
-func (r *Replica) appendOne(ctx context.Context, tx *sql.Tx, s *State, w Write, keepInLog bool) (uint64, error) {
+func (r *Replica) appendWrite(ctx context.Context, tx *sql.Tx, s *State, w Write, keepInLog bool) (uint64, error) {
 	var stored int64
 	err := tx.QueryRowContext(ctx, "SELECT seq FROM writes WHERE write_id = ?", w.ID).Scan(&stored)
 	if err == nil {

@@ -19,9 +19,9 @@ const (
 	ageSampleInterval = 15 * time.Second
 )
 
-// writeAges estimates the age of writes from periodic (time, sequence number) samples. Writes from
-// before the replica was loaded are treated as written at load time.
-type writeAges struct{ samples []ageSample }
+// writeAgeTracker estimates the age of writes from periodic (time, sequence number) samples. Writes
+// from before the replica was loaded are treated as written at load time.
+type writeAgeTracker struct{ samples []ageSample }
 
 // ageSample records the last sequence number that had been stored at a given time.
 type ageSample struct {
@@ -30,7 +30,7 @@ type ageSample struct {
 }
 
 // addSample samples the last stored sequence number, at most once per ageSampleInterval.
-func (a *writeAges) addSample(now time.Time, stored uint64) {
+func (a *writeAgeTracker) addSample(now time.Time, stored uint64) {
 	if n := len(a.samples); n == 0 || now.Sub(a.samples[n-1].at) >= ageSampleInterval {
 		a.samples = append(a.samples, ageSample{now, stored})
 	}
@@ -38,14 +38,14 @@ func (a *writeAges) addSample(now time.Time, stored uint64) {
 
 // truncate clamps the samples after a log rollback, so that new writes that reuse sequence numbers
 // don't look old.
-func (a *writeAges) truncate(to uint64) {
+func (a *writeAgeTracker) truncate(to uint64) {
 	for i := range a.samples {
 		a.samples[i].seq = min(a.samples[i].seq, to)
 	}
 }
 
-// lastExpired returns the highest sequence number whose write id may be deleted.
-func (a *writeAges) lastExpired(now time.Time, stored uint64) uint64 {
+// lastExpiredSeq returns the highest sequence number whose write id may be deleted.
+func (a *writeAgeTracker) lastExpiredSeq(now time.Time, stored uint64) uint64 {
 	isOld := func(m ageSample) bool { return now.Sub(m.at) >= writeIDRetention }
 	for len(a.samples) > 1 && isOld(a.samples[1]) {
 		a.samples = a.samples[1:]
@@ -63,7 +63,7 @@ func (a *writeAges) lastExpired(now time.Time, stored uint64) uint64 {
 func (r *Replica) expireWriteIDs(ctx context.Context, tx *sql.Tx, stored, added uint64) error {
 	now := time.Now()
 	r.ages.addSample(now, stored)
-	old := r.ages.lastExpired(now, stored)
+	old := r.ages.lastExpiredSeq(now, stored)
 	if old == 0 {
 		return nil
 	}

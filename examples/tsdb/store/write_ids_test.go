@@ -11,7 +11,7 @@ func TestWriteAges(t *testing.T) {
 	t.Parallel()
 	start := time.Now()
 	at := func(d time.Duration) time.Time { return start.Add(d) }
-	var a writeAges
+	var a writeAgeTracker
 	steps := []struct {
 		after  time.Duration
 		stored uint64
@@ -36,14 +36,14 @@ func TestWriteAges(t *testing.T) {
 			a.truncate(s.cut)
 		}
 		a.addSample(at(s.after), s.stored)
-		if got := a.lastExpired(at(s.after), s.stored); got != s.old {
+		if got := a.lastExpiredSeq(at(s.after), s.stored); got != s.old {
 			t.Errorf("step %d: %d, want %d", i, got, s.old)
 		}
 	}
 	for i := range uint64(100_000) {
 		now := at(10*writeIDRetention + time.Duration(i)*time.Second)
 		a.addSample(now, 720_000+i)
-		a.lastExpired(now, 720_000+i)
+		a.lastExpiredSeq(now, 720_000+i)
 	}
 	if n := len(a.samples); n > int(writeIDRetention/ageSampleInterval)+2 {
 		t.Errorf("%d marks are kept", n)

@@ -11,8 +11,8 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
 )
 
-// commands lists the constructors of all subcommands.
-var commands = []func() *cobra.Command{newDatanodeCommand, newFrontendCommand, newSQLCommand, newLoadCommand, newVersionCommand}
+// subcommandConstructors lists the constructors of all subcommands.
+var subcommandConstructors = []func() *cobra.Command{newDatanodeCommand, newFrontendCommand, newSQLCommand, newLoadCommand, newVersionCommand}
 
 // usageError means that the command line is invalid.
 type usageError struct{ error }
@@ -40,7 +40,7 @@ TSDB_DATA_DIR.`,
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return &usageError{fmt.Errorf("%w; %q lists what there is", err, cmd.CommandPath()+" --help")}
 	})
-	for _, command := range commands {
+	for _, command := range subcommandConstructors {
 		cmd := command()
 		if cmd.Args == nil {
 			cmd.Args = rejectArgs

@@ -23,7 +23,7 @@ func startProcesses(t *testing.T) (c *local.Cluster, leader *local.Member) {
 		t.Fatalf("build metasrv: %v\n%s", err, out)
 	}
 	t.Setenv(runAsTSDB, "1")
-	c, err := local.New(dir, local.Binaries{Metasrv: dir + "/metasrv", TSDB: os.Args[0]}, local.Size{Members: 1, Datanodes: 1, Frontends: 1})
+	c, err := local.New(dir, local.Binaries{Metasrv: dir + "/metasrv", TSDB: os.Args[0]}, local.ClusterSize{Members: 1, Datanodes: 1, Frontends: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func startProcesses(t *testing.T) (c *local.Cluster, leader *local.Member) {
 	}
 	cl := connect(t, leader.GRPC)
 	if err := c.Wait(t.Context(), "the cluster responds", func() bool {
-		return c.Leader(t.Context()) == leader && local.LiveDatanodes(t.Context(), cl) == 1 && c.Frontends[0].Healthy(t.Context())
+		return c.Leader(t.Context()) == leader && local.CountLiveDatanodes(t.Context(), cl) == 1 && c.Frontends[0].Healthy(t.Context())
 	}); err != nil {
 		t.Fatal(err)
 	}

@@ -62,10 +62,10 @@ type Cluster struct {
 	admission admissionController
 	memory    memoryBudget
 	schemas   schemaCache
-	// exactNames caches the results of case-insensitive table name lookups.
-	exactNames  exactNameCache
-	refreshes   routeRefreshes
-	unreachable unreachableCache
+	// canonicalNames caches the results of case-insensitive table name lookups.
+	canonicalNames canonicalNameCache
+	refreshes      routeRefreshTimes
+	unreachable    unreachableNodeCache
 	// metasrvSuspectUntil is the time, in Unix nanoseconds, until which scans use a short timeout
 	// for route requests. It is set when metasrv fails to respond.
 	metasrvSuspectUntil atomic.Int64
@@ -167,7 +167,7 @@ func (c *Cluster) PartitionRule(ctx context.Context, t *Table) (*metasrvpb.Parti
 
 // DropTable drops a table. It returns metasrv.ErrTableNotFound if the table doesn't exist.
 func (c *Cluster) DropTable(ctx context.Context, name metasrv.TableName) error {
-	_, err := c.router.Delete(ctx, &metasrvpb.DeleteRequest{TableName: nameProto(name)})
+	_, err := c.router.Delete(ctx, &metasrvpb.DeleteRequest{TableName: tableNameProto(name)})
 	c.routes.Invalidate(name, 0)
 	if err != nil {
 		return fmt.Errorf("drop table %s: %w", name, toReadableError(err))
@@ -182,17 +182,17 @@ func (c *Cluster) route(ctx context.Context, t *Table) (*client.TableRoute, erro
 	if err != nil {
 		return nil, err
 	}
-	return r, checkSameTable(t, r)
+	return r, checkTableUnchanged(t, r)
 }
 
-func checkSameTable(t *Table, r *client.TableRoute) error {
+func checkTableUnchanged(t *Table, r *client.TableRoute) error {
 	if r.ID != t.ID || r.SchemaVersion != t.SchemaVersion {
 		return metasrv.ErrSchemaVersionChanged.With("table %s was changed since the statement began: repeat it", t.Name)
 	}
 	return nil
 }
 
-func nameProto(n metasrv.TableName) *metasrvpb.TableName {
+func tableNameProto(n metasrv.TableName) *metasrvpb.TableName {
 	return &metasrvpb.TableName{CatalogName: n.Catalog, SchemaName: n.Schema, TableName: n.Table}
 }
 

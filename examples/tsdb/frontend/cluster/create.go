@@ -32,10 +32,10 @@ const (
 // the table. If a datanode can't be reached, CreateTable asks for another plan without it. After an
 // error, the table doesn't exist, or metasrv drops it at the creation deadline.
 func (c *Cluster) CreateTable(ctx context.Context, t *NewTable) error {
-	if err := c.checkNameFree(ctx, t.Name); err != nil {
+	if err := c.checkNoCaseConflict(ctx, t.Name); err != nil {
 		return err
 	}
-	excluded := c.findUnreachable(ctx, c.unreachable.list(), reconnectTimeout)
+	excluded := c.findUnreachableNodes(ctx, c.unreachable.list(), reconnectTimeout)
 	for {
 		plan, peers, err := c.planTable(ctx, t, excluded)
 		if err != nil {
@@ -44,7 +44,7 @@ func (c *Cluster) CreateTable(ctx context.Context, t *NewTable) error {
 		if err := c.checkConcurrentNameClash(ctx, plan.GetTable().GetId(), t.Name); err != nil {
 			return c.abortCreation(ctx, t, plan, err)
 		}
-		found := c.findUnreachable(ctx, peers, connectTimeout)
+		found := c.findUnreachableNodes(ctx, peers, connectTimeout)
 		if len(found) == 0 {
 			return c.createPlannedTable(ctx, t, plan, peers)
 		}
@@ -63,7 +63,7 @@ func (c *Cluster) CreateTable(ctx context.Context, t *NewTable) error {
 // excluded datanodes.
 func (c *Cluster) planTable(ctx context.Context, t *NewTable, excluded unreachableNodes) (*metasrvpb.TableRoute, []*metasrvpb.Peer, error) {
 	resp, err := c.router.Create(ctx, &metasrvpb.CreateRequest{
-		TableName:          nameProto(t.Name),
+		TableName:          tableNameProto(t.Name),
 		PartitionRule:      t.Rule,
 		Schema:             t.Schema,
 		Replicas:           t.Replicas,

@@ -295,7 +295,7 @@ func create(t *testing.T, b *fixture, regions, replicas uint32) *cluster.Table {
 var unavailable = status.Error(codes.Unavailable, "scripted")
 
 func invalidRoute(version uint64) error {
-	return (&routing.Invalid{Message: "scripted", RouteVersion: version}).GRPCStatus().Err()
+	return (&routing.InvalidRouteError{Message: "scripted", RouteVersion: version}).GRPCStatus().Err()
 }
 
 func rows(n int) [][]any {

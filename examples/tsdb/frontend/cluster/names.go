@@ -40,12 +40,12 @@ func (c *Cluster) FindSchema(ctx context.Context, name string) (string, error) {
 // Table looks up a public table case-insensitively, using the route cache. It returns
 // metasrv.ErrTableNotFound if there is none.
 func (c *Cluster) Table(ctx context.Context, name metasrv.TableName) (*Table, error) {
-	if exact, known := c.exactNames.get(name); known {
+	if exact, known := c.canonicalNames.get(name); known {
 		t, err := c.tableByExactName(ctx, exact)
 		if !errors.Is(err, metasrv.ErrTableNotFound) {
 			return t, err
 		}
-		c.exactNames.forget(name)
+		c.canonicalNames.forget(name)
 	}
 	t, err := c.tableByExactName(ctx, name)
 	if !errors.Is(err, metasrv.ErrTableNotFound) {
@@ -57,43 +57,43 @@ func (c *Cluster) Table(ctx context.Context, name metasrv.TableName) (*Table, er
 	}
 	t, err = c.tableByExactName(ctx, exact)
 	if err == nil {
-		c.exactNames.put(name, exact, c.cfg.SchemaAge)
+		c.canonicalNames.put(name, exact, c.cfg.SchemaAge)
 	}
 	return t, err
 }
 
-// exactNameCache caches case-insensitive table name lookups. Without it, every write that uses a
-// different letter case would have to list all tables.
-type exactNameCache struct {
+// canonicalNameCache caches case-insensitive table name lookups. Without it, every write that uses
+// a different letter case would have to list all tables.
+type canonicalNameCache struct {
 	mu    sync.Mutex
-	exact map[metasrv.TableName]exactNameEntry
+	exact map[metasrv.TableName]canonicalNameEntry
 }
 
-// exactNameEntry is a cache entry with a table's stored name and an expiry time.
-type exactNameEntry struct {
+// canonicalNameEntry is a cache entry with a table's stored name and an expiry time.
+type canonicalNameEntry struct {
 	name      metasrv.TableName
 	expiresAt time.Time
 }
 
-func (s *exactNameCache) get(name metasrv.TableName) (exact metasrv.TableName, known bool) {
+func (s *canonicalNameCache) get(name metasrv.TableName) (exact metasrv.TableName, known bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	found, known := s.exact[name]
 	return found.name, known && time.Now().Before(found.expiresAt)
 }
 
-func (s *exactNameCache) put(name, exact metasrv.TableName, ttl time.Duration) {
+func (s *canonicalNameCache) put(name, exact metasrv.TableName, ttl time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	maps.DeleteFunc(s.exact, func(_ metasrv.TableName, old exactNameEntry) bool { return !now.Before(old.expiresAt) })
+	maps.DeleteFunc(s.exact, func(_ metasrv.TableName, old canonicalNameEntry) bool { return !now.Before(old.expiresAt) })
 	if s.exact == nil {
-		s.exact = map[metasrv.TableName]exactNameEntry{}
+		s.exact = map[metasrv.TableName]canonicalNameEntry{}
 	}
-	s.exact[name] = exactNameEntry{exact, now.Add(ttl)}
+	s.exact[name] = canonicalNameEntry{exact, now.Add(ttl)}
 }
 
-func (s *exactNameCache) forget(name metasrv.TableName) {
+func (s *canonicalNameCache) forget(name metasrv.TableName) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.exact, name)
@@ -113,9 +113,9 @@ func (c *Cluster) resolveTableName(ctx context.Context, name metasrv.TableName) 
 	return name, err
 }
 
-// checkNameFree returns an error if the schema has a table whose name differs from the new name
-// only in letter case.
-func (c *Cluster) checkNameFree(ctx context.Context, name metasrv.TableName) error {
+// checkNoCaseConflict returns an error if the schema has a table whose name differs from the new
+// name only in letter case.
+func (c *Cluster) checkNoCaseConflict(ctx context.Context, name metasrv.TableName) error {
 	exact, err := c.resolveTableName(ctx, name)
 	if err == nil && exact != name {
 		err = metasrv.ErrTableExists.With("table %s: there is %s, and names that differ by case alone are the same", name, exact)
@@ -124,8 +124,8 @@ func (c *Cluster) checkNameFree(ctx context.Context, name metasrv.TableName) err
 }
 
 // checkConcurrentNameClash returns an error if a table with a lower id has the same name in a
-// different letter case. Two concurrent creations can both pass checkNameFree; this check lets the
-// lower id win.
+// different letter case. Two concurrent creations can both pass checkNoCaseConflict; this check
+// lets the lower id win.
 func (c *Cluster) checkConcurrentNameClash(ctx context.Context, id uint64, name metasrv.TableName) error {
 	resp, err := c.cfg.Client.ListTables(ctx, &metasrvpb.ListTablesRequest{
 		CatalogName: name.Catalog, SchemaName: name.Schema, AllStates: true, View: metasrvpb.TableView_TABLE_VIEW_NAME, Limit: tableNamesPageSize,

@@ -57,7 +57,7 @@ func (c *Cluster) Overloaded(ctx context.Context, bytes int, sample ...Insert) e
 	unsplit := make([]client.Insert, len(sample))
 	for i, in := range sample {
 		rows += len(in.Rows)
-		unsplit[i] = newWrite(c, in).allRoutingKeys()
+		unsplit[i] = newTableWrite(c, in).allRoutingKeys()
 	}
 	groups, err := c.routes.SplitInsert(ctx, unsplit)
 	if err != nil {

@@ -26,14 +26,15 @@ const (
 	maxQueuedRowBytes = writeMemoryLimit / 2
 	// rateSampleInterval is the minimum interval over which a region's throughput is measured.
 	rateSampleInterval = time.Second
-	// initialRate is the throughput assumed before the first measurement, and minRate is the floor
-	// of the estimate. Both are in bytes per second, and are divided among all active regions.
-	initialRate = 2 << 20
-	minRate     = 256 << 10
-	// smallRequestBytes is the largest request that may bypass the queue. bypassShare is the extra
-	// budget for such requests, as a fraction of the in-flight limit.
-	smallRequestBytes = 64 << 10
-	bypassShare       = 0.125
+	// initialBytesPerSecond is the throughput assumed before the first measurement, and
+	// minBytesPerSecond is the floor of the estimate. Both are in bytes per second, and are divided
+	// among all active regions.
+	initialBytesPerSecond = 2 << 20
+	minBytesPerSecond     = 256 << 10
+	// smallRequestBytes is the largest request that may bypass the queue. bypassBudgetFraction is
+	// the extra budget for such requests, as a fraction of the in-flight limit.
+	smallRequestBytes    = 64 << 10
+	bypassBudgetFraction = 0.125
 	// maxRetryAfter is the longest retry delay for a refused write.
 	maxRetryAfter = 30 * time.Second
 )
@@ -53,7 +54,7 @@ type regionQueue struct {
 	// small requests that bypassed the queue.
 	inFlightBytes, bypassBytes int
 	// waiting holds the blocked requests in FIFO order.
-	waiting []*waiter
+	waiting []*blockedRequest
 	// window is the congestion window: an extra limit on in-flight bytes after the datanode
 	// reported overload, or 0 for none. windowShrunkAt is when it was last lowered.
 	window         int
@@ -70,8 +71,8 @@ type regionQueue struct {
 	lastRetryAt time.Time
 }
 
-// waiter is a request that is blocked by the in-flight limit.
-type waiter struct {
+// blockedRequest is a request that is blocked by the in-flight limit.
+type blockedRequest struct {
 	bytes int
 	// ready is closed when the request may be sent.
 	ready chan struct{}
@@ -81,9 +82,9 @@ type waiter struct {
 func (q *regionQueue) estimatedRate() float64 {
 	regions := float64(max(1, len(q.admission.queues)))
 	if q.rate == 0 {
-		return initialRate / regions
+		return initialBytesPerSecond / regions
 	}
-	return max(q.rate, minRate/regions)
+	return max(q.rate, minBytesPerSecond/regions)
 }
 
 // inFlightLimit returns the limit for the requests in progress, in bytes.
@@ -111,7 +112,7 @@ func (q *regionQueue) canAdmit(p *admissionTicket) bool { return !q.isFull(p) ||
 // canBypass reports whether p is small enough to bypass the queue, and fits the remaining bypass
 // budget.
 func (q *regionQueue) canBypass(p *admissionTicket) bool {
-	return p.requestBytes <= smallRequestBytes && float64(q.bypassBytes+p.requestBytes) <= bypassShare*float64(q.inFlightLimit())
+	return p.requestBytes <= smallRequestBytes && float64(q.bypassBytes+p.requestBytes) <= bypassBudgetFraction*float64(q.inFlightLimit())
 }
 
 // mustWait reports whether a request has to wait before it is sent.
@@ -164,8 +165,9 @@ func (q *regionQueue) shrinkWindow(now time.Time) {
 	}
 }
 
-// recordStored adds acknowledged bytes to the throughput estimate, and grows the congestion window.
-func (q *regionQueue) recordStored(bytes int, now time.Time) {
+// recordAckedBytes adds acknowledged bytes to the throughput estimate, and grows the congestion
+// window.
+func (q *regionQueue) recordAckedBytes(bytes int, now time.Time) {
 	if q.window > 0 {
 		q.window += bytes / 16
 	}

@@ -42,7 +42,7 @@ func TestRefusalsSlowDown(t *testing.T) {
 		t.Errorf("%d bytes may be under way after many refusals, want %d", q.inFlightLimit(), minWindowBytes)
 	}
 	for range 100 {
-		q.recordStored(1<<20, now)
+		q.recordAckedBytes(1<<20, now)
 	}
 	if q.inFlightLimit() != full {
 		t.Errorf("%d bytes may be under way after many writes, want %d", q.inFlightLimit(), full)
@@ -236,7 +236,7 @@ func TestOutageIsNotSlowness(t *testing.T) {
 					send()
 					store()
 				}
-				if rate := p.queue.estimatedRate(); rate < initialRate || before > 0 && rate < perSecond*0.8 || rate > perSecond*1.2 {
+				if rate := p.queue.estimatedRate(); rate < initialBytesPerSecond || before > 0 && rate < perSecond*0.8 || rate > perSecond*1.2 {
 					t.Errorf("after an outage, the region is taken to store %.0f bytes a second", rate)
 				}
 				p.release()

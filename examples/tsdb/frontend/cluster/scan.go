@@ -93,7 +93,7 @@ func (s *scanIter) Next() ([]any, error) {
 	}
 	row := make([]any, len(s.query.Columns))
 	for j, c := range s.current.GetColumns() {
-		row[j] = storedValue(c.GetType(), batch.Value(c, s.next))
+		row[j] = fromBatchValue(c.GetType(), batch.Value(c, s.next))
 	}
 	s.next++
 	return row, nil
@@ -156,22 +156,22 @@ func (s *scanIter) freshRoute(ctx context.Context) (*client.TableRoute, error) {
 	defer cancel()
 	route, err := s.c.routes.Fresh(asking, s.table.Name)
 	if err == nil {
-		err = checkSameTable(s.table, route)
+		err = checkTableUnchanged(s.table, route)
 	}
 	switch {
 	case err == nil:
 		s.c.metasrvSuspectUntil.Store(0)
 	case asking.Err() != nil && ctx.Err() == nil && timeout > shortRouteTimeout:
-		s.c.metasrvSuspectUntil.Store(time.Now().Add(shortTimeoutPeriod).UnixNano())
+		s.c.metasrvSuspectUntil.Store(time.Now().Add(metasrvSuspectPeriod).UnixNano())
 	}
 	return route, err
 }
 
 const (
 	// After a route request to metasrv times out, scans use shortRouteTimeout for the next
-	// shortTimeoutPeriod, so that they don't all stall.
-	shortTimeoutPeriod = 5 * time.Second
-	shortRouteTimeout  = 100 * time.Millisecond
+	// metasrvSuspectPeriod, so that they don't all stall.
+	metasrvSuspectPeriod = 5 * time.Second
+	shortRouteTimeout    = 100 * time.Millisecond
 )
 
 func regionOf(r *client.TableRoute, id metasrv.RegionID) *client.Region {
@@ -294,7 +294,7 @@ func partitionConditions(conditions []Condition) []partition.Condition {
 	for i, c := range conditions {
 		out[i] = partition.Condition{Column: c.Column, Op: partitionOps[c.Comparison]}
 		for _, v := range c.Values {
-			out[i].Values = append(out[i].Values, column.Partition(v))
+			out[i].Values = append(out[i].Values, column.ToPartitionValue(v))
 		}
 	}
 	return out
@@ -305,7 +305,7 @@ func toFilterProtos(conditions []Condition) []*tsdbpb.Filter {
 	for i, c := range conditions {
 		values := make([]*metasrvpb.Value, len(c.Values))
 		for k, v := range c.Values {
-			values[k] = column.Partition(v).Proto()
+			values[k] = column.ToPartitionValue(v).Proto()
 		}
 		out[i] = &tsdbpb.Filter{Column: c.Column, Comparison: c.Comparison, Values: values}
 	}

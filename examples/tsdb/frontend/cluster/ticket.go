@@ -48,7 +48,7 @@ func (p *admissionTicket) beginRequest(ctx context.Context) error {
 		a.mu.Unlock()
 		return nil
 	}
-	t := &waiter{bytes: p.requestBytes, ready: make(chan struct{})}
+	t := &blockedRequest{bytes: p.requestBytes, ready: make(chan struct{})}
 	q.waiting = append(q.waiting, t)
 	a.mu.Unlock()
 	select {
@@ -75,7 +75,7 @@ func (p *admissionTicket) endRequest(stored int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if stored > 0 {
-		q.recordStored(stored+requestOverheadBytes, time.Now())
+		q.recordAckedBytes(stored+requestOverheadBytes, time.Now())
 	}
 	q.inFlightBytes -= p.inFlightBytes
 	p.inFlightBytes = 0

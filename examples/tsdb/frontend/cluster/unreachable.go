@@ -49,15 +49,15 @@ func (u unreachableNodes) annotateError(err error) error {
 	return fmt.Errorf("%w; %s", err, u)
 }
 
-// unreachableCache remembers unreachable datanodes, so that later CreateTable calls probe them with
-// a shorter timeout.
-type unreachableCache struct {
+// unreachableNodeCache remembers unreachable datanodes, so that later CreateTable calls probe them
+// with a shorter timeout.
+type unreachableNodeCache struct {
 	mu    sync.Mutex
 	peers map[uint64]*metasrvpb.Peer
 }
 
 // update records which of the peers can't be reached.
-func (l *unreachableCache) update(peers []*metasrvpb.Peer, found unreachableNodes) {
+func (l *unreachableNodeCache) update(peers []*metasrvpb.Peer, found unreachableNodes) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.peers == nil {
@@ -71,15 +71,15 @@ func (l *unreachableCache) update(peers []*metasrvpb.Peer, found unreachableNode
 	}
 }
 
-func (l *unreachableCache) list() []*metasrvpb.Peer {
+func (l *unreachableNodeCache) list() []*metasrvpb.Peer {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Collect(maps.Values(l.peers))
 }
 
-// findUnreachable probes peers concurrently, and returns those that it could not connect to within
-// the timeout.
-func (c *Cluster) findUnreachable(ctx context.Context, peers []*metasrvpb.Peer, limit time.Duration) unreachableNodes {
+// findUnreachableNodes probes peers concurrently, and returns those that it could not connect to
+// within the timeout.
+func (c *Cluster) findUnreachableNodes(ctx context.Context, peers []*metasrvpb.Peer, limit time.Duration) unreachableNodes {
 	attempts, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	found := unreachableNodes{}

@@ -41,10 +41,10 @@ func (c *Cluster) Write(ctx context.Context, inserts ...Insert) error {
 	ws := make([]*tableWrite, len(inserts))
 	unsplit := make([]client.Insert, len(inserts))
 	for i, in := range inserts {
-		ws[i] = newWrite(c, in)
+		ws[i] = newTableWrite(c, in)
 		unsplit[i] = ws[i].allRoutingKeys()
 	}
-	groups, err := c.splitWithAdmission(ctx, ws, unsplit)
+	groups, err := c.splitByRegionThrottled(ctx, ws, unsplit)
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ type tableWrite struct {
 	columns []string
 }
 
-func newWrite(c *Cluster, in Insert) *tableWrite {
+func newTableWrite(c *Cluster, in Insert) *tableWrite {
 	w := &tableWrite{c: c, in: in, avgRowBytes: approxRowsSize(in.Rows) / max(1, len(in.Rows)), keys: make([][]partition.Value, len(in.Rows))}
 	for _, col := range in.Table.Schema.GetColumns() {
 		w.columns = append(w.columns, col.GetName())
@@ -86,7 +86,7 @@ func newWrite(c *Cluster, in Insert) *tableWrite {
 	for i, row := range in.Rows {
 		w.keys[i] = make([]partition.Value, len(row))
 		for j, v := range row {
-			w.keys[i][j] = column.Partition(v)
+			w.keys[i][j] = column.ToPartitionValue(v)
 		}
 	}
 	return w
@@ -123,7 +123,7 @@ func (w *tableWrite) writeRegion(ctx context.Context, g *client.WriteGroup, p *a
 		return w.writeChunk(ctx, &part, p, b.Take(), newWriteID())
 	}
 	for _, i := range g.Rows {
-		if err := b.Append(wireRow(w.in.Rows[i])); err != nil {
+		if err := b.Append(toBatchRow(w.in.Rows[i])); err != nil {
 			return fmt.Errorf("table %s: %w", w.in.Table.Name, err)
 		}
 		chunk = append(chunk, i)
@@ -160,7 +160,7 @@ func (w *tableWrite) writeChunk(ctx context.Context, g *client.WriteGroup, p *ad
 	stored := 0
 	defer func() { p.endRequest(stored) }()
 	for attempt := 1; ; attempt++ {
-		if err := checkSameTable(w.in.Table, g.Route); err != nil {
+		if err := checkTableUnchanged(w.in.Table, g.Route); err != nil {
 			return err
 		}
 		err := w.send(ctx, g, rows, id)
@@ -196,7 +196,7 @@ func (w *tableWrite) writeChunk(ctx context.Context, g *client.WriteGroup, p *ad
 			return attempts.finalError(splitErr)
 		case len(groups) != 1:
 			p.endRequest(0) // free the slot, because the rows move to other regions' queues
-			return w.writeRerouted(parent, g, groups)
+			return w.writeReroutedRows(parent, g, groups)
 		case !overloaded:
 			p.recordUnavailable()
 		}
@@ -218,22 +218,22 @@ func isExpired(ctx context.Context) bool {
 
 // isPromotionPending reports whether the write was rejected by a newly elected leader that has not
 // learned of its election yet.
-func isPromotionPending(invalid *routing.Invalid, g *client.WriteGroup) bool {
+func isPromotionPending(invalid *routing.InvalidRouteError, g *client.WriteGroup) bool {
 	return invalid.Replica == g.Endpoint.ReplicaID && invalid.LeaderEpoch < g.Region.LeaderEpoch
 }
 
 // newerRouteVersion returns the datanode's route version if it is newer than the refused route, and
 // 0 otherwise.
-func newerRouteVersion(invalid *routing.Invalid, r *client.TableRoute) uint64 {
+func newerRouteVersion(invalid *routing.InvalidRouteError, r *client.TableRoute) uint64 {
 	if invalid.RouteVersion > r.Version {
 		return invalid.RouteVersion
 	}
 	return 0
 }
 
-// writeRerouted writes rows that a route change has spread over several regions. The row indexes in
-// groups refer to original.Rows.
-func (w *tableWrite) writeRerouted(ctx context.Context, original *client.WriteGroup, groups []client.WriteGroup) error {
+// writeReroutedRows writes rows that a route change has spread over several regions. The row
+// indexes in groups refer to original.Rows.
+func (w *tableWrite) writeReroutedRows(ctx context.Context, original *client.WriteGroup, groups []client.WriteGroup) error {
 	for _, g := range groups {
 		for k, i := range g.Rows {
 			g.Rows[k] = original.Rows[i]
@@ -264,8 +264,8 @@ func (w *tableWrite) send(ctx context.Context, g *client.WriteGroup, rows *tsdbp
 	return err
 }
 
-// wireRow converts row from the value types of package column to those of package batch.
-func wireRow(row []any) []any {
+// toBatchRow converts row from the value types of package column to those of package batch.
+func toBatchRow(row []any) []any {
 	wire := make([]any, len(row))
 	for i, v := range row {
 		if ts, ok := v.(column.Timestamp); ok {
@@ -276,8 +276,8 @@ func wireRow(row []any) []any {
 	return wire
 }
 
-// storedValue converts v from the value types of package batch to those of package column.
-func storedValue(t metasrvpb.DataType, v any) any {
+// fromBatchValue converts v from the value types of package batch to those of package column.
+func fromBatchValue(t metasrvpb.DataType, v any) any {
 	if ns, ok := v.(int64); ok && t == metasrvpb.DataType_DATA_TYPE_TIMESTAMP {
 		return column.Timestamp(ns)
 	}

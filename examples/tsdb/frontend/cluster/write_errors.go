@@ -44,14 +44,14 @@ func (t *writeErrors) add(ctx context.Context, endpoint client.Endpoint, err err
 
 // wasRejectedBeforeStoring reports whether a datanode refused a write before it stored anything.
 func wasRejectedBeforeStoring(err error) bool {
-	return isOverloaded(err) || client.IsWrongNode(err) || reasonOf(err) == metasrv.ErrNoLease.Reason
+	return isOverloaded(err) || client.IsWrongNode(err) || errorReason(err) == metasrv.ErrNoLease.Reason
 }
 
 // isOverloaded reports whether a datanode refused a write because the queue of the region is full.
-func isOverloaded(err error) bool { return reasonOf(err) == metasrv.ErrOverloaded.Reason }
+func isOverloaded(err error) bool { return errorReason(err) == metasrv.ErrOverloaded.Reason }
 
-// reasonOf returns the ErrorInfo reason of a gRPC error, or "".
-func reasonOf(err error) string {
+// errorReason returns the ErrorInfo reason of a gRPC error, or "".
+func errorReason(err error) string {
 	for _, d := range status.Convert(err).Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok {
 			return info.GetReason()

@@ -12,9 +12,9 @@ import (
 // wait in that queue while a region has no leader.
 const leaderlessQueueRegion = math.MaxUint32
 
-// splitWithAdmission groups rows by region. If it has to wait for a region leader, it applies
+// splitByRegionThrottled groups rows by region. If it has to wait for a region leader, it applies
 // admission control, so that waiting writes can't exhaust the memory budget.
-func (c *Cluster) splitWithAdmission(ctx context.Context, ws []*tableWrite, inserts []client.Insert) ([]client.WriteGroup, error) {
+func (c *Cluster) splitByRegionThrottled(ctx context.Context, ws []*tableWrite, inserts []client.Insert) ([]client.WriteGroup, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
 	groups, err := c.routes.SplitInsert(ctx, inserts)

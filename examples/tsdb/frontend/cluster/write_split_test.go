@@ -69,8 +69,8 @@ func TestWritesWaitForALeader(t *testing.T) {
 				outcomes := make(chan error, writes)
 				for range writes {
 					go func() {
-						w := newWrite(c, in)
-						groups, err := c.splitWithAdmission(t.Context(), []*tableWrite{w}, []client.Insert{w.routingKeysFor([]int{0})})
+						w := newTableWrite(c, in)
+						groups, err := c.splitByRegionThrottled(t.Context(), []*tableWrite{w}, []client.Insert{w.routingKeysFor([]int{0})})
 						if err == nil && (len(groups) != 1 || !groups[0].Region.HasLeader()) {
 							t.Errorf("groups without a leader: %v", groups)
 						}

@@ -19,7 +19,7 @@ const Collation = sql.Collation_utf8mb4_0900_bin
 // FromSQL converts a column definition of CREATE TABLE to a metasrv column. For an unsupported
 // column, it returns an error with the column's name and the reason.
 func FromSQL(c *sql.Column) (*metasrvpb.Column, error) {
-	t, err := dataType(c.Type)
+	t, err := toMetasrvType(c.Type)
 	if err != nil {
 		return nil, fmt.Errorf("column %s: %w", c.Name, err)
 	}
@@ -30,7 +30,7 @@ func FromSQL(c *sql.Column) (*metasrvpb.Column, error) {
 		return nil, fmt.Errorf("column %s: generated columns are not supported", c.Name)
 	case c.OnUpdate != nil:
 		return nil, fmt.Errorf("column %s: ON UPDATE is not supported", c.Name)
-	case c.Default != nil && !isNull(c.Default):
+	case c.Default != nil && !isNullDefault(c.Default):
 		return nil, fmt.Errorf("column %s: DEFAULT is not supported", c.Name)
 	}
 	return &metasrvpb.Column{
@@ -38,15 +38,15 @@ func FromSQL(c *sql.Column) (*metasrvpb.Column, error) {
 		Type:       t,
 		Nullable:   c.Nullable,
 		Comment:    c.Comment,
-		NativeType: nativeType(c.Type),
+		NativeType: mysqlTypeName(c.Type),
 	}, nil
 }
 
-func isNull(d *sql.ColumnDefaultValue) bool {
+func isNullDefault(d *sql.ColumnDefaultValue) bool {
 	return d.IsLiteral() && d.String() == "NULL"
 }
 
-func nativeType(t sql.Type) string {
+func mysqlTypeName(t sql.Type) string {
 	if s, ok := t.(sql.StringType); ok {
 		if c, ok := t.(sql.TypeWithCollation); ok && !types.IsBinaryType(s) {
 			return c.StringWithTableCollation(Collation)
@@ -55,9 +55,9 @@ func nativeType(t sql.Type) string {
 	return t.String()
 }
 
-func dataType(t sql.Type) (metasrvpb.DataType, error) {
+func toMetasrvType(t sql.Type) (metasrvpb.DataType, error) {
 	if s, ok := t.(sql.StringType); ok {
-		return stringType(s)
+		return stringToMetasrvType(s)
 	}
 	switch t.Type() {
 	case sqltypes.Int8:
@@ -77,7 +77,7 @@ func dataType(t sql.Type) (metasrvpb.DataType, error) {
 	return 0, fmt.Errorf("type %s is not supported", strings.ToUpper(t.String()))
 }
 
-func stringType(t sql.StringType) (metasrvpb.DataType, error) {
+func stringToMetasrvType(t sql.StringType) (metasrvpb.DataType, error) {
 	switch t.Type() {
 	case sqltypes.VarBinary, sqltypes.Blob:
 		return metasrvpb.DataType_DATA_TYPE_BYTES, nil
@@ -87,9 +87,9 @@ func stringType(t sql.StringType) (metasrvpb.DataType, error) {
 		}
 		return metasrvpb.DataType_DATA_TYPE_STRING, nil
 	case sqltypes.Char:
-		return 0, fmt.Errorf("type %s is not supported, use VARCHAR", strings.ToUpper(nativeType(t)))
+		return 0, fmt.Errorf("type %s is not supported, use VARCHAR", strings.ToUpper(mysqlTypeName(t)))
 	case sqltypes.Binary:
-		return 0, fmt.Errorf("type %s is not supported, use VARBINARY", strings.ToUpper(nativeType(t)))
+		return 0, fmt.Errorf("type %s is not supported, use VARBINARY", strings.ToUpper(mysqlTypeName(t)))
 	}
 	return 0, fmt.Errorf("type %s is not supported", strings.ToUpper(t.String()))
 }
@@ -110,7 +110,7 @@ func ToSQL(c *metasrvpb.Column) sql.Type {
 				return widestSQLType(c.GetType())
 			}
 		}
-		if d, err := dataType(t); err == nil && d == c.GetType() {
+		if d, err := toMetasrvType(t); err == nil && d == c.GetType() {
 			return t
 		}
 	}

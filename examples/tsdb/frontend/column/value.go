@@ -145,7 +145,7 @@ func Decode(t sql.Type, v any) (any, error) {
 		}
 		return s, nil
 	case Timestamp:
-		return s.Floor(Unit(t)).Time(), nil
+		return s.Floor(TimeResolution(t)).Time(), nil
 	}
 	return v, nil
 }
@@ -198,9 +198,9 @@ func decodeUnsigned(t sql.Type, v uint64) (any, error) {
 	return v, nil
 }
 
-// Unit returns the resolution of a DATE, DATETIME or TIMESTAMP type, from one microsecond to one
-// day.
-func Unit(t sql.Type) time.Duration {
+// TimeResolution returns the resolution of a DATE, DATETIME or TIMESTAMP type, from one microsecond
+// to one day.
+func TimeResolution(t sql.Type) time.Duration {
 	d, ok := t.(sql.DatetimeType)
 	switch {
 	case !ok:
@@ -230,9 +230,9 @@ func (ts Timestamp) Floor(unit time.Duration) Timestamp {
 // Time returns ts as a time.Time in UTC.
 func (ts Timestamp) Time() time.Time { return time.Unix(0, int64(ts)).UTC() }
 
-// Partition converts the stored value v to a partition.Value, which is used to route rows to
+// ToPartitionValue converts the stored value v to a partition.Value, which is used to route rows to
 // regions.
-func Partition(v any) partition.Value {
+func ToPartitionValue(v any) partition.Value {
 	switch s := v.(type) {
 	case bool:
 		return partition.Bool(s)

@@ -11,32 +11,32 @@ import (
 	"github.com/shopspring/decimal"
 )
 
-// doubleAggregate wraps SUM, AVG, STDDEV or VARIANCE to return DOUBLE. go-mysql-server uses the
+// float64Aggregate wraps SUM, AVG, STDDEV or VARIANCE to return DOUBLE. go-mysql-server uses the
 // argument's type, which would truncate the average of integers. Integer sums stay exact; see
-// retypeIntegerSums.
-type doubleAggregate struct{ sql.Aggregation }
+// castIntegerSumsToDecimal.
+type float64Aggregate struct{ sql.Aggregation }
 
 // newAggregateFunction returns an SQL aggregate function with the given name whose result type is
 // DOUBLE.
 func newAggregateFunction(name string, of func(sql.Expression) sql.Aggregation) sql.Function {
-	return sql.Function1{Name: name, Fn: func(e sql.Expression) sql.Expression { return &doubleAggregate{of(castTimeToNumber(e))} }}
+	return sql.Function1{Name: name, Fn: func(e sql.Expression) sql.Expression { return &float64Aggregate{of(castTimeToNumber(e))} }}
 }
 
 // FunctionName implements sql.FunctionExpression.
-func (a *doubleAggregate) FunctionName() string {
+func (a *float64Aggregate) FunctionName() string {
 	return a.Aggregation.(sql.FunctionExpression).FunctionName()
 }
 
 // Description implements sql.FunctionExpression.
-func (a *doubleAggregate) Description() string {
+func (a *float64Aggregate) Description() string {
 	return a.Aggregation.(sql.FunctionExpression).Description()
 }
 
 // Type implements sql.Expression.
-func (*doubleAggregate) Type() sql.Type { return types.Float64 }
+func (*float64Aggregate) Type() sql.Type { return types.Float64 }
 
 // NewBuffer implements sql.Aggregation.
-func (a *doubleAggregate) NewBuffer() (sql.AggregationBuffer, error) {
+func (a *float64Aggregate) NewBuffer() (sql.AggregationBuffer, error) {
 	if !a.isIntegerSum() {
 		return a.Aggregation.NewBuffer()
 	}
@@ -45,29 +45,29 @@ func (a *doubleAggregate) NewBuffer() (sql.AggregationBuffer, error) {
 }
 
 // IsNullable implements sql.Expression. The result is NULL if no row has a value.
-func (*doubleAggregate) IsNullable() bool { return true }
+func (*float64Aggregate) IsNullable() bool { return true }
 
 // WithChildren implements sql.Expression.
-func (a *doubleAggregate) WithChildren(children ...sql.Expression) (sql.Expression, error) {
+func (a *float64Aggregate) WithChildren(children ...sql.Expression) (sql.Expression, error) {
 	e, err := a.Aggregation.WithChildren(children...)
 	if err != nil {
 		return nil, err
 	}
-	return &doubleAggregate{e.(sql.Aggregation)}, nil
+	return &float64Aggregate{e.(sql.Aggregation)}, nil
 }
 
 // WithId implements sql.IdExpression.
-func (a *doubleAggregate) WithId(id sql.ColumnId) sql.IdExpression {
-	return &doubleAggregate{a.Aggregation.WithId(id).(sql.Aggregation)}
+func (a *float64Aggregate) WithId(id sql.ColumnId) sql.IdExpression {
+	return &float64Aggregate{a.Aggregation.WithId(id).(sql.Aggregation)}
 }
 
 // WithWindow implements sql.WindowAdaptableExpression.
-func (a *doubleAggregate) WithWindow(w *sql.WindowDefinition) sql.WindowAdaptableExpression {
-	return &doubleAggregate{a.Aggregation.WithWindow(w).(sql.Aggregation)}
+func (a *float64Aggregate) WithWindow(w *sql.WindowDefinition) sql.WindowAdaptableExpression {
+	return &float64Aggregate{a.Aggregation.WithWindow(w).(sql.Aggregation)}
 }
 
 // NewWindowFunction implements sql.WindowAdaptableExpression.
-func (a *doubleAggregate) NewWindowFunction() (sql.WindowFunction, error) {
+func (a *float64Aggregate) NewWindowFunction() (sql.WindowFunction, error) {
 	_, isSum := a.Aggregation.(*aggregation.Sum)
 	_, isAvg := a.Aggregation.(*aggregation.Avg)
 	if !isSum && !isAvg {

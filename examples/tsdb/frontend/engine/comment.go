@@ -12,29 +12,30 @@ import (
 
 // These patterns match the options in a table comment, as in COMMENT 'replicas=2, time_index=ts'.
 var (
-	replicasOption  = regexp.MustCompile(`(?:^|[\s,;])replicas=(\d+)(?:$|[\s,;])`)
-	timeIndexOption = regexp.MustCompile(`(?:^|[\s,;])time_index=([^\s,;]+)(?:$|[\s,;])`)
+	replicasOptionPattern  = regexp.MustCompile(`(?:^|[\s,;])replicas=(\d+)(?:$|[\s,;])`)
+	timeIndexOptionPattern = regexp.MustCompile(`(?:^|[\s,;])time_index=([^\s,;]+)(?:$|[\s,;])`)
 )
 
-// commentOption matches anything of the form key=value or key:value in a table comment.
-var commentOption = regexp.MustCompile(`(?:^|[\s,;])(([A-Za-z_-]+)\s*[=:]\s*[^\s,;]*)`)
+// commentOptionPattern matches anything of the form key=value or key:value in a table comment.
+var commentOptionPattern = regexp.MustCompile(`(?:^|[\s,;])(([A-Za-z_-]+)\s*[=:]\s*[^\s,;]*)`)
 
-// maxTypos is the maximum edit distance at which a word is treated as a misspelt option name.
-const maxTypos = 2
+// maxTypoEditDistance is the maximum edit distance at which a word is treated as a misspelt option
+// name.
+const maxTypoEditDistance = 2
 
 // checkOptionSpelling returns an error if the table comment contains a misspelt option, such as
 // 'replica=3'. Otherwise the option would be silently ignored as free text.
 func checkOptionSpelling(comment string) error {
-	for _, m := range commentOption.FindAllStringSubmatch(comment, -1) {
+	for _, m := range commentOptionPattern.FindAllStringSubmatch(comment, -1) {
 		written, key := m[1], strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(m[2]))
 		for _, option := range []struct {
 			key, form string
 			valid     *regexp.Regexp
 		}{
-			{"replicas", "replicas=N", replicasOption},
-			{"timeindex", "time_index=column", timeIndexOption},
+			{"replicas", "replicas=N", replicasOptionPattern},
+			{"timeindex", "time_index=column", timeIndexOptionPattern},
 		} {
-			if editDistance(key, option.key) <= maxTypos && !option.valid.MatchString(written) {
+			if editDistance(key, option.key) <= maxTypoEditDistance && !option.valid.MatchString(written) {
 				return sqlError(mysql.ERWrongArguments, "HY000", "COMMENT: %q is no option: write %s", written, option.form)
 			}
 		}
@@ -63,10 +64,10 @@ func editDistance(a, b string) int {
 	return row[len(b)]
 }
 
-// timeIndex returns the column set by the table comment's time_index option. Without the option, it
-// returns the timestamp column if there is exactly one, and "" otherwise.
-func timeIndex(s *metasrvpb.TableSchema, comment string) (string, error) {
-	if m := timeIndexOption.FindStringSubmatch(comment); m != nil {
+// timeIndexColumnName returns the column set by the table comment's time_index option. Without the
+// option, it returns the timestamp column if there is exactly one, and "" otherwise.
+func timeIndexColumnName(s *metasrvpb.TableSchema, comment string) (string, error) {
+	if m := timeIndexOptionPattern.FindStringSubmatch(comment); m != nil {
 		for _, c := range s.GetColumns() {
 			if strings.EqualFold(c.GetName(), m[1]) && c.GetType() == metasrvpb.DataType_DATA_TYPE_TIMESTAMP {
 				return c.GetName(), nil
@@ -87,7 +88,7 @@ func timeIndex(s *metasrvpb.TableSchema, comment string) (string, error) {
 }
 
 func parseReplicasOption(comment string) (uint32, error) {
-	m := replicasOption.FindStringSubmatch(comment)
+	m := replicasOptionPattern.FindStringSubmatch(comment)
 	if m == nil {
 		return 0, nil
 	}

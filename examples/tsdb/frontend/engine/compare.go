@@ -19,7 +19,7 @@ func rewriteComparisons(e sql.Expression) (sql.Expression, error) {
 	case *expression.Between:
 		return rewriteBetween(e)
 	case *expression.InTuple:
-		return rewriteIn(e)
+		return rewriteInList(e)
 	case *expression.Case:
 		return rewriteCase(e)
 	case *plan.InSubquery:
@@ -49,41 +49,41 @@ func rewriteNullIf(e *function.NullIf) (sql.Expression, error) {
 	return expression.NewCase(nil, []expression.CaseBranch{same}, e.LeftChild), nil
 }
 
-// operands holds both sides of a comparison, with MySQL's implicit type conversions applied.
-type operands struct {
+// coercedOperands holds both sides of a comparison, with MySQL's implicit type conversions applied.
+type coercedOperands struct {
 	left, right sql.Expression
 	// leftChanged and rightChanged report which sides were converted. Flags are needed because some
 	// sql.Expression types are not comparable with ==.
 	leftChanged, rightChanged bool
 }
 
-func (o operands) changed() bool { return o.leftChanged || o.rightChanged }
+func (o coercedOperands) changed() bool { return o.leftChanged || o.rightChanged }
 
-func coerceOperands(a, b sql.Expression) (operands, error) {
+func coerceOperands(a, b sql.Expression) (coercedOperands, error) {
 	x, isTuple := a.(expression.Tuple)
 	if y, ok := b.(expression.Tuple); ok && isTuple && len(x) == len(y) {
 		return coerceTupleOperands(x, y)
 	} else if ok || isTuple {
-		return operands{left: a, right: b}, nil // the engine refuses this comparison
+		return coercedOperands{left: a, right: b}, nil // the engine refuses this comparison
 	}
 	for _, e := range []sql.Expression{a, b} {
 		if mixesTimesAndNumbers(e) {
-			return operands{}, notSupported(
+			return coercedOperands{}, notSupported(
 				"%s is a time or a number, and can't be compared: write its numbers as times, such as '2026-08-02 15:30:00'", e)
 		}
 	}
-	var o operands
-	o.left, o.leftChanged = coerce(b, a)
-	o.right, o.rightChanged = coerce(a, b)
+	var o coercedOperands
+	o.left, o.leftChanged = coerceForComparison(b, a)
+	o.right, o.rightChanged = coerceForComparison(a, b)
 	return o, nil
 }
 
-func coerceTupleOperands(a, b expression.Tuple) (operands, error) {
-	left, right, all := make(expression.Tuple, len(a)), make(expression.Tuple, len(b)), operands{}
+func coerceTupleOperands(a, b expression.Tuple) (coercedOperands, error) {
+	left, right, all := make(expression.Tuple, len(a)), make(expression.Tuple, len(b)), coercedOperands{}
 	for i := range a {
 		o, err := coerceOperands(a[i], b[i])
 		if err != nil {
-			return operands{}, err
+			return coercedOperands{}, err
 		}
 		left[i], right[i] = o.left, o.right
 		all.leftChanged, all.rightChanged = all.leftChanged || o.leftChanged, all.rightChanged || o.rightChanged
@@ -92,9 +92,9 @@ func coerceTupleOperands(a, b expression.Tuple) (operands, error) {
 	return all, nil
 }
 
-// coerce applies the implicit conversion that MySQL uses when comparing value with other. isNew is
-// false if none is needed.
-func coerce(other, value sql.Expression) (_ sql.Expression, isNew bool) {
+// coerceForComparison applies the implicit conversion that MySQL uses when comparing value with
+// other. isNew is false if none is needed.
+func coerceForComparison(other, value sql.Expression) (_ sql.Expression, isNew bool) {
 	t, to := value.Type(), other.Type()
 	switch {
 	case types.IsTime(to) && types.IsNumber(t):
@@ -112,7 +112,7 @@ func coerce(other, value sql.Expression) (_ sql.Expression, isNew bool) {
 func mixesTimesAndNumbers(e sql.Expression) bool {
 	var values []sql.Expression
 	switch e := e.(type) {
-	case *choiceExpr:
+	case *argSelectorExpr:
 		values = e.args[e.rule.firstResultArg:]
 	case *expression.Case:
 		for _, b := range e.Branches {
@@ -144,9 +144,9 @@ func rewriteBetween(e *expression.Between) (sql.Expression, error) {
 	return expression.NewAnd(expression.NewGreaterThanOrEqual(low.left, low.right), expression.NewLessThanOrEqual(high.left, high.right)), nil
 }
 
-// rewriteIn adds implicit conversions to an IN list with mixed types. Values may need different
+// rewriteInList adds implicit conversions to an IN list with mixed types. Values may need different
 // conversions of the left side, so it builds one IN per conversion and joins them with OR.
-func rewriteIn(e *expression.InTuple) (sql.Expression, error) {
+func rewriteInList(e *expression.InTuple) (sql.Expression, error) {
 	values, ok := e.Right().(expression.Tuple)
 	if !ok {
 		return nil, nil
@@ -170,7 +170,7 @@ func rewriteIn(e *expression.InTuple) (sql.Expression, error) {
 				at[key], lists = to, append(lists, list{left: o.left})
 			}
 		}
-		if mayWrapSign(o.left.Type(), o.right) {
+		if hasSignednessMismatch(o.left.Type(), o.right) {
 			o.right, changed = expression.NewConvertWithLengthAndScale(o.right, expression.ConvertToDecimal, 20, 0), true
 		}
 		lists[to].values = append(lists[to].values, o.right)
@@ -191,9 +191,9 @@ func rewriteIn(e *expression.InTuple) (sql.Expression, error) {
 	return all, nil
 }
 
-// mayWrapSign reports whether IN may confuse two different integers because only one side is
-// unsigned. For example, -1 would match the largest BIGINT UNSIGNED.
-func mayWrapSign(left sql.Type, value sql.Expression) bool {
+// hasSignednessMismatch reports whether IN may confuse two different integers because only one side
+// is unsigned. For example, -1 would match the largest BIGINT UNSIGNED.
+func hasSignednessMismatch(left sql.Type, value sql.Expression) bool {
 	if t := value.Type(); !types.IsInteger(left) || !types.IsInteger(t) || types.IsUnsigned(left) == types.IsUnsigned(t) {
 		return false
 	}

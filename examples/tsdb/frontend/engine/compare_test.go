@@ -69,7 +69,7 @@ func TestUnsignedInLists(t *testing.T) {
 	exec(t, db, "CREATE TABLE m (n BIGINT PRIMARY KEY, u BIGINT UNSIGNED)")
 	exec(t, db, "INSERT INTO m VALUES (-1, 18446744073709551615), (2, 2), (9223372036854775807, 5)")
 	many := func(column string) string {
-		return strings.Repeat(" OR "+column+" = 7", longOrThreshold)
+		return strings.Repeat(" OR "+column+" = 7", minOrTermsToRewrite)
 	}
 	checkResults(t, db, []queryCase{
 		{"SELECT n FROM m WHERE u IN (-1, 2)", "2"},

@@ -30,7 +30,7 @@ const optionPartitionKind = "partition_kind"
 func (d *database) CreateTable(
 	ctx *sql.Context, name string, schema sql.PrimaryKeySchema, collation sql.CollationID, comment string,
 ) error {
-	clause, err := decodeCreateClause(comment)
+	clause, err := decodeCreateTableOptions(comment)
 	if err != nil {
 		return err
 	}
@@ -43,7 +43,7 @@ func (d *database) CreateTable(
 	}
 	err = d.store.CreateTable(ctx, t)
 	if errors.Is(err, metasrv.ErrTableExists) {
-		if err := d.awaitCreation(ctx, name); err != nil {
+		if err := d.awaitTableCreation(ctx, name); err != nil {
 			return err
 		}
 		if clause.IfNotExists {
@@ -62,8 +62,8 @@ const (
 	creationPollInterval = 20 * time.Millisecond
 )
 
-// awaitCreation waits for a concurrent CREATE TABLE of the same name to complete.
-func (d *database) awaitCreation(ctx context.Context, name string) error {
+// awaitTableCreation waits for a concurrent CREATE TABLE of the same name to complete.
+func (d *database) awaitTableCreation(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, creationTimeout)
 	defer cancel()
 	for {
@@ -83,7 +83,7 @@ func (d *database) awaitCreation(ctx context.Context, name string) error {
 }
 
 func (d *database) newTable(
-	name string, schema sql.PrimaryKeySchema, clause createClause,
+	name string, schema sql.PrimaryKeySchema, clause createTableOptions,
 ) (*cluster.NewTable, error) {
 	s, err := tableSchema(schema, clause)
 	if err != nil {
@@ -103,7 +103,7 @@ func (d *database) newTable(
 	return &cluster.NewTable{Name: d.store.Name(d.name, name), Schema: s, Rule: rule, Replicas: replicas}, nil
 }
 
-func tableSchema(schema sql.PrimaryKeySchema, clause createClause) (*metasrvpb.TableSchema, error) {
+func tableSchema(schema sql.PrimaryKeySchema, clause createTableOptions) (*metasrvpb.TableSchema, error) {
 	if n := len(schema.Schema); n > cluster.MaxColumns {
 		return nil, sqlError(erTooManyFields, "HY000", "Too many columns: %d, at most %d are allowed", n, cluster.MaxColumns)
 	}
@@ -128,7 +128,7 @@ func tableSchema(schema sql.PrimaryKeySchema, clause createClause) (*metasrvpb.T
 		storePartitionNames(s.Options, clause.Partition.Names)
 	}
 	var err error
-	s.TimeIndex, err = timeIndex(s, clause.Comment)
+	s.TimeIndex, err = timeIndexColumnName(s, clause.Comment)
 	return s, err
 }
 
@@ -147,11 +147,11 @@ func partitionRule(
 	for i, n := range c.Columns {
 		at := slices.IndexFunc(schema, func(c *sql.Column) bool { return strings.EqualFold(c.Name, n) })
 		if at < 0 {
-			return nil, sqlError(erPartitionField, "HY000", "PARTITION BY: the table has no column '%s'", n)
+			return nil, sqlError(erUnknownPartitionColumn, "HY000", "PARTITION BY: the table has no column '%s'", n)
 		}
 		columns[i], names[i] = schema[at], schema[at].Name
 		if len(s.GetPrimaryKey()) > 0 && !slices.Contains(s.GetPrimaryKey(), names[i]) {
-			return nil, sqlError(erUniqueKeyNeedAll, "HY000",
+			return nil, sqlError(erKeyLacksPartitionColumn, "HY000",
 				"A PRIMARY KEY must include all columns in the table's partitioning function: '%s' is missing", n)
 		}
 	}
@@ -167,7 +167,7 @@ func partitionRule(
 
 func buildPartitionRule(c *partitionClause, names []string, columns []*sql.Column) (*metasrvpb.PartitionRule, error) {
 	if c.Kind == "range" {
-		return rangeRule(c, names, columns)
+		return buildRangeRule(c, names, columns)
 	}
 	n := uint64(1)
 	if c.Partitions != "" {
@@ -192,9 +192,9 @@ func buildPartitionRule(c *partitionClause, names []string, columns []*sql.Colum
 	}}, nil
 }
 
-func rangeRule(c *partitionClause, names []string, columns []*sql.Column) (*metasrvpb.PartitionRule, error) {
+func buildRangeRule(c *partitionClause, names []string, columns []*sql.Column) (*metasrvpb.PartitionRule, error) {
 	if len(c.Bounds) == 0 {
-		return nil, sqlError(erPartitionsMustDefined, "HY000",
+		return nil, sqlError(erPartitionsMustBeDefined, "HY000",
 			"For RANGE partitions each partition must be defined")
 	}
 	if c.Partitions != "" && c.Partitions != strconv.Itoa(len(c.Bounds)) {
@@ -208,7 +208,7 @@ func rangeRule(c *partitionClause, names []string, columns []*sql.Column) (*meta
 		}
 		bound := &metasrvpb.RangeBound{}
 		for k, l := range values {
-			v, err := boundValue(l, columns[k])
+			v, err := parsePartitionBound(l, columns[k])
 			if err != nil {
 				return nil, sqlError(1654, "HY000", "partition %s: %s", c.Names[i], err)
 			}
@@ -219,9 +219,9 @@ func rangeRule(c *partitionClause, names []string, columns []*sql.Column) (*meta
 	return &metasrvpb.PartitionRule{Rule: &metasrvpb.PartitionRule_Range{Range: rule}}, nil
 }
 
-// boundValue converts the partition bound l to a value of column c. It returns an error if the
-// conversion would change the value.
-func boundValue(l boundLiteral, c *sql.Column) (*metasrvpb.Value, error) {
+// parsePartitionBound converts the partition bound l to a value of column c. It returns an error if
+// the conversion would change the value.
+func parsePartitionBound(l partitionBoundLiteral, c *sql.Column) (*metasrvpb.Value, error) {
 	if l.Max {
 		return partition.MaxValue().Proto(), nil
 	}
@@ -252,5 +252,5 @@ func boundValue(l boundLiteral, c *sql.Column) (*metasrvpb.Value, error) {
 	if err != nil {
 		return nil, err
 	}
-	return column.Partition(e).Proto(), nil
+	return column.ToPartitionValue(e).Proto(), nil
 }

@@ -14,28 +14,28 @@ import (
 // before truncating it, and so evaluates 299.0 DIV 300 as 1.
 func rewriteDiv(e sql.Expression) (sql.Expression, error) {
 	div, ok := e.(*expression.IntDiv)
-	if !ok || !hasFraction(div.LeftChild.Type()) && !hasFraction(div.RightChild.Type()) {
+	if !ok || !isFractionalType(div.LeftChild.Type()) && !isFractionalType(div.RightChild.Type()) {
 		return nil, nil
 	}
-	return &intDiv{div}, nil
+	return &truncatingDivExpr{div}, nil
 }
 
-func hasFraction(t sql.Type) bool { return types.IsDecimal(t) || types.IsFloat(t) }
+func isFractionalType(t sql.Type) bool { return types.IsDecimal(t) || types.IsFloat(t) }
 
-// intDiv is a DIV that truncates the quotient without rounding it first.
-type intDiv struct{ *expression.IntDiv }
+// truncatingDivExpr is a DIV that truncates the quotient without rounding it first.
+type truncatingDivExpr struct{ *expression.IntDiv }
 
 // WithChildren implements sql.Expression.
-func (d *intDiv) WithChildren(children ...sql.Expression) (sql.Expression, error) {
+func (d *truncatingDivExpr) WithChildren(children ...sql.Expression) (sql.Expression, error) {
 	e, err := d.IntDiv.WithChildren(children...)
 	if err != nil {
 		return nil, err
 	}
-	return &intDiv{e.(*expression.IntDiv)}, nil
+	return &truncatingDivExpr{e.(*expression.IntDiv)}, nil
 }
 
 // Eval implements sql.Expression.
-func (d *intDiv) Eval(ctx *sql.Context, row sql.Row) (any, error) {
+func (d *truncatingDivExpr) Eval(ctx *sql.Context, row sql.Row) (any, error) {
 	left, err := d.LeftChild.Eval(ctx, row)
 	if err != nil || left == nil {
 		return nil, err

@@ -23,11 +23,11 @@ var rowexecBuilder = rowexec.DefaultBuilder
 
 // The ids of this package's analyzer rules start at 1000, to avoid go-mysql-server's built-in ids.
 const (
-	refuseUnsupportedRule analyzer.RuleId = 1000 + iota
-	applyCorrectionsRule
-	pushDownRule
-	showPartitionsRule
-	clearMax1RowRule
+	rejectUnsupportedRuleID analyzer.RuleId = 1000 + iota
+	mysqlCompatRuleID
+	pushDownFiltersRuleID
+	showPartitionsRuleID
+	disableSingleRowRuleID
 )
 
 // Server is a MySQL server.
@@ -51,13 +51,13 @@ type Encryption struct {
 // The server accepts every user and password, so the listener should be on a loopback address. The
 // engine keeps state in package variables, so a process should have only one Server at a time.
 func New(l net.Listener, store Store, encryption Encryption, logger *slog.Logger) (*Server, error) {
-	configureProcess(logger)
-	a := analyzer.NewBuilder(&provider{store}).
-		AddPreAnalyzeRule(refuseUnsupportedRule, refuseUnsupported).
-		AddPreAnalyzeRule(applyCorrectionsRule, applyCorrections).
-		AddPostAnalyzeRule(pushDownRule, pushDown).
-		AddPostAnalyzeRule(showPartitionsRule, showPartitions).
-		AddPostAnalyzeRule(clearMax1RowRule, clearMax1Row).
+	applyGlobalSettings(logger)
+	a := analyzer.NewBuilder(&databaseProvider{store}).
+		AddPreAnalyzeRule(rejectUnsupportedRuleID, rejectUnsupportedStatements).
+		AddPreAnalyzeRule(mysqlCompatRuleID, applyMySQLCompatRewrites).
+		AddPostAnalyzeRule(pushDownFiltersRuleID, pushDownFilters).
+		AddPostAnalyzeRule(showPartitionsRuleID, addPartitionsToShowCreate).
+		AddPostAnalyzeRule(disableSingleRowRuleID, disableSingleRowOptimization).
 		Build()
 	a.ExecBuilder = rowexec.NewOverrideBuilder(groupByBuilder{})
 	e := gms.New(a, &gms.Config{VersionPostfix: "tsdb"})
@@ -98,13 +98,13 @@ func (s *Server) Close() error {
 	return err
 }
 
-var processOnce sync.Once
+var globalSettingsOnce sync.Once
 
-// configureProcess sets go-mysql-server's global settings, once per process. It redirects logging,
-// sets the time zone to UTC, and blocks SQL access to server files.
-func configureProcess(logger *slog.Logger) {
-	processOnce.Do(func() {
-		bridgeLogs(logger)
+// applyGlobalSettings sets go-mysql-server's global settings, once per process. It redirects
+// logging, sets the time zone to UTC, and blocks SQL access to server files.
+func applyGlobalSettings(logger *slog.Logger) {
+	globalSettingsOnce.Do(func() {
+		redirectEngineLogs(logger)
 		if err := sql.SystemVariables.AssignValues(map[string]any{
 			"time_zone":        "+00:00",
 			"secure_file_priv": "/dev/null",
@@ -114,19 +114,19 @@ func configureProcess(logger *slog.Logger) {
 	})
 }
 
-// bridgeLogs redirects go-mysql-server's log to logger. Warnings are lowered to debug level,
-// because go-mysql-server warns about every failed statement, and the client already receives that
-// error.
-func bridgeLogs(logger *slog.Logger) {
-	logrus.SetOutput(discard{})
+// redirectEngineLogs redirects go-mysql-server's log to logger. Warnings are lowered to debug
+// level, because go-mysql-server warns about every failed statement, and the client already
+// receives that error.
+func redirectEngineLogs(logger *slog.Logger) {
+	logrus.SetOutput(discardWriter{})
 	logrus.SetLevel(logrus.WarnLevel)
 	logrus.AddHook(logHook{logger})
 }
 
-type discard struct{}
+type discardWriter struct{}
 
 // Write implements io.Writer.
-func (discard) Write(p []byte) (int, error) { return len(p), nil }
+func (discardWriter) Write(p []byte) (int, error) { return len(p), nil }
 
 type logHook struct{ logger *slog.Logger }
 

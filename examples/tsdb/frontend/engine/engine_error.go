@@ -6,9 +6,9 @@ import (
 	"github.com/dolthub/vitess/go/mysql"
 )
 
-// engineErrors assigns a MySQL error code and SQLSTATE to go-mysql-server errors that lack one, by
-// matching a substring of the message.
-var engineErrors = []struct {
+// errorCodesByMessage assigns a MySQL error code and SQLSTATE to go-mysql-server errors that lack
+// one, by matching a substring of the message.
+var errorCodesByMessage = []struct {
 	substring, state string
 	code             int
 }{
@@ -16,9 +16,9 @@ var engineErrors = []struct {
 	{"could not be found in any table in scope", "42S22", mysql.ERBadFieldError},
 	{"does not have column", "42S22", mysql.ERBadFieldError},
 	{"column ordinal out of range", "42S22", mysql.ERBadFieldError},
-	{"ambiguous column name", "23000", erNonUnique},
+	{"ambiguous column name", "23000", erAmbiguousColumn},
 	{"context canceled", "70100", erQueryInterrupted},
-	{"window name '", "HY000", erWindowNoSuch},
+	{"window name '", "HY000", erNoSuchWindow},
 	{"Incorrect datetime value", "HY000", erWrongValue},
 	{"no database selected", "3D000", mysql.ERNoDb},
 	{"invalid database name", "42000", mysql.ERWrongDbName},
@@ -63,7 +63,7 @@ func withMySQLCode(err error) error {
 	if _, why, ok := strings.Cut(e.Message, unsupportedErrorPrefix); ok {
 		return notSupported("%s", why)
 	}
-	for _, m := range engineErrors {
+	for _, m := range errorCodesByMessage {
 		if strings.Contains(e.Message, m.substring) {
 			return mysql.NewSQLError(m.code, m.state, "%s", e.Message)
 		}

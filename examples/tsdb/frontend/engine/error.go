@@ -14,28 +14,28 @@ import (
 
 // These MySQL error codes have no constants in vitess.
 const (
-	erCantCreateTable       = 1005
-	erDBDropExists          = 1008
-	erDBNotEmpty            = 1010
-	erDataTooLong           = 1406
-	erDataOutOfRange        = 1264
-	erTableDefChanged       = 1412
-	erPartitionsMustDefined = 1492
-	erRangeNotIncreasing    = 1493
-	erPartitionField        = 1488
-	erTooManyPartitions     = 1499
-	erUniqueKeyNeedAll      = 1503
-	erNoPartitions          = 1504
-	erQueryInterrupted      = 1317
-	erWrongValue            = 1525
-	erTooManyFields         = 1117
-	erWindowNoSuch          = 3579
-	erNonUnique             = 1052
-	erInvalidGroupFunc      = 1111
-	erWrongValueCount       = 1136
-	erUnknownSystemVariable = 1193
-	erUnknownFunction       = 1305
-	erWrongParameterCount   = 1582
+	erCantCreateTable         = 1005
+	erDBDropExists            = 1008
+	erDBNotEmpty              = 1010
+	erDataTooLong             = 1406
+	erDataOutOfRange          = 1264
+	erTableDefChanged         = 1412
+	erPartitionsMustBeDefined = 1492
+	erRangeNotIncreasing      = 1493
+	erUnknownPartitionColumn  = 1488
+	erTooManyPartitions       = 1499
+	erKeyLacksPartitionColumn = 1503
+	erNoPartitions            = 1504
+	erQueryInterrupted        = 1317
+	erWrongValue              = 1525
+	erTooManyFields           = 1117
+	erNoSuchWindow            = 3579
+	erAmbiguousColumn         = 1052
+	erInvalidGroupFunc        = 1111
+	erWrongValueCount         = 1136
+	erUnknownSystemVariable   = 1193
+	erUnknownFunction         = 1305
+	erWrongParameterCount     = 1582
 )
 
 func sqlError(code int, state, format string, args ...any) error {
@@ -118,7 +118,7 @@ func errorCodeForField(field string) (int, string) {
 	case strings.HasSuffix(field, ".partitions"):
 		return erTooManyPartitions, "HY000"
 	case strings.Contains(field, ".columns"):
-		return erPartitionField, "HY000"
+		return erUnknownPartitionColumn, "HY000"
 	case strings.HasSuffix(field, "table_name"):
 		return mysql.ERWrongTableName, "42000"
 	case strings.HasSuffix(field, "schema_name"):

@@ -9,11 +9,11 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/expression/function/aggregation"
 )
 
-var _ sql.FunctionProvider = (*provider)(nil)
+var _ sql.FunctionProvider = (*databaseProvider)(nil)
 
 // Function implements sql.FunctionProvider. The returned functions override go-mysql-server's
 // built-ins.
-func (p *provider) Function(_ *sql.Context, name string) (sql.Function, bool) {
+func (p *databaseProvider) Function(_ *sql.Context, name string) (sql.Function, bool) {
 	f, ok := functionOverrides[strings.ToLower(name)]
 	return f, ok
 }
@@ -25,23 +25,23 @@ var functionOverrides = map[string]sql.Function{
 	"current_date": sql.Function0{Name: "current_date", Fn: currentDate},
 	"avg":          newAggregateFunction("avg", func(e sql.Expression) sql.Aggregation { return aggregation.NewAvg(e) }),
 	"sum":          newAggregateFunction("sum", func(e sql.Expression) sql.Aggregation { return aggregation.NewSum(e) }),
-	"std":          newAggregateFunction("std", stdDevPop),
-	"stddev":       newAggregateFunction("stddev", stdDevPop),
-	"stddev_pop":   newAggregateFunction("stddev_pop", stdDevPop),
+	"std":          newAggregateFunction("std", newPopulationStdDev),
+	"stddev":       newAggregateFunction("stddev", newPopulationStdDev),
+	"stddev_pop":   newAggregateFunction("stddev_pop", newPopulationStdDev),
 	"stddev_samp":  newAggregateFunction("stddev_samp", func(e sql.Expression) sql.Aggregation { return aggregation.NewStdDevSamp(e) }),
-	"variance":     newAggregateFunction("variance", varPop),
-	"var_pop":      newAggregateFunction("var_pop", varPop),
+	"variance":     newAggregateFunction("variance", newPopulationVariance),
+	"var_pop":      newAggregateFunction("var_pop", newPopulationVariance),
 	"var_samp":     newAggregateFunction("var_samp", func(e sql.Expression) sql.Aggregation { return aggregation.NewVarSamp(e) }),
-	"if":           (&choiceFuncSpec{name: "if", firstResultArg: 1, minArgs: 3, maxArgs: 3, pick: pickIf}).function(),
-	"ifnull":       (&choiceFuncSpec{name: "ifnull", minArgs: 2, maxArgs: 2, pick: pickFirstNonNull}).function(),
-	"coalesce":     (&choiceFuncSpec{name: "coalesce", minArgs: 1, maxArgs: maxVariadicArgs, pick: pickFirstNonNull}).function(),
-	"greatest":     (&choiceFuncSpec{name: "greatest", minArgs: 2, maxArgs: maxVariadicArgs, pick: pickExtreme(1), comparesArgs: true}).function(),
-	"least":        (&choiceFuncSpec{name: "least", minArgs: 2, maxArgs: maxVariadicArgs, pick: pickExtreme(-1), comparesArgs: true}).function(),
+	"if":           (&argSelectorFunc{name: "if", firstResultArg: 1, minArgs: 3, maxArgs: 3, pick: evalIf}).toSQLFunction(),
+	"ifnull":       (&argSelectorFunc{name: "ifnull", minArgs: 2, maxArgs: 2, pick: evalCoalesce}).toSQLFunction(),
+	"coalesce":     (&argSelectorFunc{name: "coalesce", minArgs: 1, maxArgs: maxVariadicArgs, pick: evalCoalesce}).toSQLFunction(),
+	"greatest":     (&argSelectorFunc{name: "greatest", minArgs: 2, maxArgs: maxVariadicArgs, pick: greatestOrLeastEvaluator(1), comparesArgs: true}).toSQLFunction(),
+	"least":        (&argSelectorFunc{name: "least", minArgs: 2, maxArgs: maxVariadicArgs, pick: greatestOrLeastEvaluator(-1), comparesArgs: true}).toSQLFunction(),
 }
 
-func stdDevPop(e sql.Expression) sql.Aggregation { return aggregation.NewStdDevPop(e) }
+func newPopulationStdDev(e sql.Expression) sql.Aggregation { return aggregation.NewStdDevPop(e) }
 
-func varPop(e sql.Expression) sql.Aggregation { return aggregation.NewVarPop(e) }
+func newPopulationVariance(e sql.Expression) sql.Aggregation { return aggregation.NewVarPop(e) }
 
 // currentDate implements CURDATE with the result type DATE. The built-in function returns a string.
 func currentDate() sql.Expression {

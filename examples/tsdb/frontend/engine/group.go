@@ -26,22 +26,22 @@ func (g groupByBuilder) Build(ctx *sql.Context, n sql.Node, row sql.Row) (sql.Ro
 	if err != nil {
 		return nil, err
 	}
-	return &groupIter{RowIter: iter}, nil
+	return &groupByIter{RowIter: iter}, nil
 }
 
-type groupIter struct {
+type groupByIter struct {
 	sql.RowIter
 	started bool
 }
 
 // Next implements sql.RowIter.
-func (i *groupIter) Next(ctx *sql.Context) (sql.Row, error) {
+func (i *groupByIter) Next(ctx *sql.Context) (sql.Row, error) {
 	i.started = true
 	return i.RowIter.Next(ctx)
 }
 
 // Close implements sql.RowIter.
-func (i *groupIter) Close(ctx *sql.Context) error {
+func (i *groupByIter) Close(ctx *sql.Context) error {
 	if !i.started {
 		ended, end := ctx.NewSubContext()
 		end()

@@ -21,7 +21,7 @@ import (
 // text, which contains user data; go-mysql-server's own spans would include it.
 var tracer = otel.Tracer("github.com/metasrv/metasrv/examples/tsdb/frontend/engine")
 
-const statementSpan = "SQL statement"
+const statementSpanName = "SQL statement"
 
 // passthroughTracer is a no-op tracer for go-mysql-server that leaves the context unchanged. The
 // default tracer would drop the statement's span, which would detach RPCs to metasrv and datanodes
@@ -36,7 +36,7 @@ func (passthroughTracer) Start(ctx context.Context, _ string, _ ...trace.SpanSta
 // endSpan ends a statement's span, and records the MySQL error code of err, if any.
 func endSpan(span trace.Span, err error) {
 	if e, ok := errors.AsType[*mysql.SQLError](err); ok {
-		spans.Fail(span, strconv.Itoa(e.Num))
+		spans.MarkFailed(span, strconv.Itoa(e.Num))
 	}
 	span.End()
 }
@@ -56,14 +56,14 @@ func wrapHandler(h mysql.Handler, requireTLS bool) (mysql.Handler, error) {
 	return &handler{inner, requireTLS}, nil
 }
 
-// secureTransportRequired is MySQL's error code ER_SECURE_TRANSPORT_REQUIRED.
-const secureTransportRequired = 3159
+// erSecureTransportRequired is MySQL's error code ER_SECURE_TRANSPORT_REQUIRED.
+const erSecureTransportRequired = 3159
 
 // checkTLS returns an error if TLS is required but c is plaintext. Each command must be checked,
 // because go-mysql-server rejects a plaintext login but leaves the connection open.
 func (h *handler) checkTLS(c *mysql.Conn) error {
 	if h.requireTLS && !c.TLSEnabled() {
-		return mysql.NewSQLError(secureTransportRequired, mysql.SSUnknownSQLState, "the client must use TLS")
+		return mysql.NewSQLError(erSecureTransportRequired, mysql.SSUnknownSQLState, "the client must use TLS")
 	}
 	return nil
 }
@@ -81,7 +81,7 @@ func (h *handler) ComQuery(ctx context.Context, c *mysql.Conn, query string, cal
 	if err := h.checkTLS(c); err != nil {
 		return err
 	}
-	ctx, span := tracer.Start(ctx, statementSpan)
+	ctx, span := tracer.Start(ctx, statementSpanName)
 	defer func() { endSpan(span, err) }()
 	return withMySQLCode(h.Handler.ComQuery(ctx, c, query, callback))
 }
@@ -94,7 +94,7 @@ func (h *handler) ComMultiQuery(
 	if err := h.checkTLS(c); err != nil {
 		return "", err
 	}
-	ctx, span := tracer.Start(ctx, statementSpan)
+	ctx, span := tracer.Start(ctx, statementSpanName)
 	defer func() { endSpan(span, err) }()
 	rest, err = h.Handler.ComMultiQuery(ctx, c, query, callback)
 	if err != nil {
@@ -118,7 +118,7 @@ func (h *handler) ComPrepare(
 func (h *handler) ComStmtExecute(
 	ctx context.Context, c *mysql.Conn, prepare *mysql.PrepareData, callback func(*sqltypes.Result) error,
 ) (err error) {
-	ctx, span := tracer.Start(ctx, statementSpan)
+	ctx, span := tracer.Start(ctx, statementSpanName)
 	defer func() { endSpan(span, err) }()
 	return withMySQLCode(h.Handler.ComStmtExecute(ctx, c, prepare, callback))
 }

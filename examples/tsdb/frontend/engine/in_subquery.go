@@ -21,21 +21,21 @@ func rewriteInSubquery(e *plan.InSubquery) (sql.Expression, error) {
 	if tuple, ok := right.(types.TupleType); ok {
 		if of, ok := left.(types.TupleType); ok && len(of) == len(tuple) {
 			for i := range of {
-				if !comparesCorrectly(of[i], tuple[i]) {
+				if !isComparableWithoutCast(of[i], tuple[i]) {
 					return nil, notSupported("%s: column %d is compared with a value of another type: use a CAST", "IN (SELECT …)", i+1)
 				}
 			}
 		}
 		return nil, nil
 	}
-	if comparesCorrectly(left, right) || types.NumColumns(left) > 1 {
+	if isComparableWithoutCast(left, right) || types.NumColumns(left) > 1 {
 		return nil, nil
 	}
-	return newInSubquery(e)
+	return newInSubqueryExpr(e)
 }
 
-// comparesCorrectly reports whether the engine compares values of these two types correctly.
-func comparesCorrectly(a, b sql.Type) bool {
+// isComparableWithoutCast reports whether the engine compares values of these two types correctly.
+func isComparableWithoutCast(a, b sql.Type) bool {
 	switch {
 	case a == types.Null || b == types.Null || types.IsDeferredType(a) || types.IsDeferredType(b):
 		return true
@@ -47,9 +47,9 @@ func comparesCorrectly(a, b sql.Type) bool {
 	return true
 }
 
-// inSubquery implements a single-column IN (SELECT …). It converts both sides to a common type and
-// compares them through a hash set.
-type inSubquery struct {
+// inSubqueryExpr implements a single-column IN (SELECT …). It converts both sides to a common type
+// and compares them through a hash set.
+type inSubqueryExpr struct {
 	*plan.InSubquery
 	// left is the left operand, and value reads the value from a subquery row. Both include MySQL's
 	// implicit type conversion.
@@ -62,7 +62,7 @@ type inSubquery struct {
 	indexedValues []any
 }
 
-func newInSubquery(e *plan.InSubquery) (sql.Expression, error) {
+func newInSubqueryExpr(e *plan.InSubquery) (sql.Expression, error) {
 	query := e.RightChild.(*plan.Subquery)
 	value := expression.NewGetField(0, query.Type(), "value", true)
 	o, err := coerceOperands(e.LeftChild, value)
@@ -75,20 +75,20 @@ func newInSubquery(e *plan.InSubquery) (sql.Expression, error) {
 	case types.IsBinaryType(left) && types.IsNumber(right):
 		o.left = castTextToNumber(o.left)
 	}
-	return &inSubquery{InSubquery: e, left: o.left, value: o.right, common: commonType([]sql.Expression{o.left, o.right})}, nil
+	return &inSubqueryExpr{InSubquery: e, left: o.left, value: o.right, common: commonType([]sql.Expression{o.left, o.right})}, nil
 }
 
 // WithChildren implements sql.Expression.
-func (in *inSubquery) WithChildren(children ...sql.Expression) (sql.Expression, error) {
+func (in *inSubqueryExpr) WithChildren(children ...sql.Expression) (sql.Expression, error) {
 	e, err := in.InSubquery.WithChildren(children...)
 	if err != nil {
 		return nil, err
 	}
-	return newInSubquery(e.(*plan.InSubquery))
+	return newInSubqueryExpr(e.(*plan.InSubquery))
 }
 
 // Eval implements sql.Expression.
-func (in *inSubquery) Eval(ctx *sql.Context, row sql.Row) (any, error) {
+func (in *inSubqueryExpr) Eval(ctx *sql.Context, row sql.Row) (any, error) {
 	values, err := in.RightChild.(*plan.Subquery).EvalMultiple(ctx, row)
 	if err != nil || len(values) == 0 {
 		return false, err
@@ -108,7 +108,7 @@ func (in *inSubquery) Eval(ctx *sql.Context, row sql.Row) (any, error) {
 	return in.keys[left], nil
 }
 
-func (in *inSubquery) buildKeySet(ctx *sql.Context, values []any) error {
+func (in *inSubqueryExpr) buildKeySet(ctx *sql.Context, values []any) error {
 	in.indexedValues, in.keys, in.hasNull = values, make(map[any]bool, len(values)), false
 	for _, v := range values {
 		k, err := in.hashKey(ctx, in.value, sql.Row{v})
@@ -126,7 +126,7 @@ func (in *inSubquery) buildKeySet(ctx *sql.Context, values []any) error {
 
 // hashKey evaluates e and returns the result as a map key, normalized so that equal values have
 // equal keys.
-func (in *inSubquery) hashKey(ctx *sql.Context, e sql.Expression, row sql.Row) (any, error) {
+func (in *inSubqueryExpr) hashKey(ctx *sql.Context, e sql.Expression, row sql.Row) (any, error) {
 	v, err := e.Eval(ctx, row)
 	if err != nil || v == nil {
 		return nil, err

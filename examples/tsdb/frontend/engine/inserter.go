@@ -77,7 +77,7 @@ func (in *inserter) Insert(ctx *sql.Context, row sql.Row) error {
 			return sqlError(erDataOutOfRange, "22003", "column %s: %s", c.GetName(), err)
 		}
 		stored[i] = v
-		in.size += sizeOf(v)
+		in.size += approxValueSize(v)
 	}
 	if in.size > maxStatementBytes {
 		return sqlError(mysql.ERNetPacketTooLarge, "08S01",
@@ -94,7 +94,7 @@ func (in *inserter) add(row []any) error {
 		in.rows = append(in.rows, row)
 		return nil
 	}
-	key := keyOf(row, in.keyColumns)
+	key := encodePrimaryKey(row, in.keyColumns)
 	at, twice := in.rowIndexByKey[key]
 	switch {
 	case twice && !in.replace:
@@ -109,7 +109,7 @@ func (in *inserter) add(row []any) error {
 	return nil
 }
 
-func keyOf(row []any, key []int) string {
+func encodePrimaryKey(row []any, key []int) string {
 	var b []byte
 	for _, i := range key {
 		s := fmt.Sprint(row[i])
@@ -118,7 +118,7 @@ func keyOf(row []any, key []int) string {
 	return string(b)
 }
 
-func sizeOf(v any) int {
+func approxValueSize(v any) int {
 	const word = 16
 	switch s := v.(type) {
 	case string:

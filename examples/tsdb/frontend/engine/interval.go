@@ -13,7 +13,7 @@ import (
 func rewriteIntervals(e sql.Expression) (sql.Expression, error) {
 	switch e := e.(type) {
 	case *expression.Interval:
-		if t := e.Child.Type(); e.Unit == "SECOND" && (hasFraction(t) || types.IsTextOnly(t)) {
+		if t := e.Child.Type(); e.Unit == "SECOND" && (isFractionalType(t) || types.IsTextOnly(t)) {
 			return expression.NewInterval(expression.NewMult(e.Child, expression.NewLiteral(int64(1_000_000), types.Int64)), "MICROSECOND"), nil
 		}
 	case *expression.Arithmetic:

@@ -54,7 +54,7 @@ func finishParse(query string, stmt ast.Statement, err error) (ast.Statement, er
 	switch {
 	case err == nil:
 		err = checkAndRewriteStatement(stmt)
-	case bareMaxvalue.MatchString(query):
+	case bareMaxvaluePattern.MatchString(query):
 		err = fmt.Errorf("%w: write VALUES LESS THAN (MAXVALUE)", err)
 	}
 	if err != nil {
@@ -63,12 +63,13 @@ func finishParse(query string, stmt ast.Statement, err error) (ast.Statement, er
 	return stmt, nil
 }
 
-// bareMaxvalue matches LESS THAN MAXVALUE without parentheses, which MySQL accepts but
+// bareMaxvaluePattern matches LESS THAN MAXVALUE without parentheses, which MySQL accepts but
 // go-mysql-server does not.
-var bareMaxvalue = regexp.MustCompile(`(?i)\bLESS\s+THAN\s+MAXVALUE\b`)
+var bareMaxvaluePattern = regexp.MustCompile(`(?i)\bLESS\s+THAN\s+MAXVALUE\b`)
 
-// createClause holds the parts of CREATE TABLE that go-mysql-server doesn't pass to CreateTable.
-type createClause struct {
+// createTableOptions holds the parts of CREATE TABLE that go-mysql-server doesn't pass to
+// CreateTable.
+type createTableOptions struct {
 	Comment     string
 	IfNotExists bool
 	Partition   *partitionClause
@@ -80,22 +81,22 @@ type partitionClause struct {
 	Columns    []string
 	Partitions string
 	Names      []string
-	Bounds     [][]boundLiteral
+	Bounds     [][]partitionBoundLiteral
 	// Refused is the reason why the clause is not supported. It is empty if the clause is
 	// supported.
 	Refused string
 }
 
-// boundLiteral is a partition bound as written in the statement. For a byte string, Text contains
-// the hexadecimal digits.
-type boundLiteral struct {
+// partitionBoundLiteral is a partition bound as written in the statement. For a byte string, Text
+// contains the hexadecimal digits.
+type partitionBoundLiteral struct {
 	Text   string
 	Quoted bool
 	Hex    bool
 	Max    bool
 }
 
-const optionNameComment = "comment"
+const sqlCommentOptionName = "comment"
 
 // checkAndRewriteStatement rejects unsupported statements. It rewrites CREATE TABLE, SET, EXPLAIN
 // and named windows in place, to work around go-mysql-server's limitations.
@@ -109,7 +110,7 @@ func checkAndRewriteStatement(stmt ast.Statement) error {
 	switch s := stmt.(type) {
 	case *ast.DDL:
 		if s.Action == ast.CreateStr && s.TableSpec != nil {
-			encodeCreateClause(s)
+			encodeCreateTableOptions(s)
 		}
 	case *ast.Set:
 		for _, v := range s.Exprs {
@@ -132,11 +133,11 @@ func rewriteSystemTimeZone(v *ast.SetVarExpr) {
 	}
 }
 
-func encodeCreateClause(ddl *ast.DDL) {
-	clause := createClause{IfNotExists: ddl.IfNotExists, Partition: parsePartitionClause(ddl.TableSpec.PartitionOpt)}
+func encodeCreateTableOptions(ddl *ast.DDL) {
+	clause := createTableOptions{IfNotExists: ddl.IfNotExists, Partition: parsePartitionClause(ddl.TableSpec.PartitionOpt)}
 	options := ddl.TableSpec.TableOpts[:0:0]
 	for _, o := range ddl.TableSpec.TableOpts {
-		if strings.EqualFold(o.Name, optionNameComment) {
+		if strings.EqualFold(o.Name, sqlCommentOptionName) {
 			clause.Comment = o.Value
 			continue
 		}
@@ -146,13 +147,14 @@ func encodeCreateClause(ddl *ast.DDL) {
 	if err != nil {
 		panic(err) // the clause has only strings and booleans
 	}
-	options = append(options, &ast.TableOption{Name: optionNameComment, Value: string(text)})
+	options = append(options, &ast.TableOption{Name: sqlCommentOptionName, Value: string(text)})
 	ddl.TableSpec.TableOpts = options
 }
 
-// decodeCreateClause decodes the JSON that encodeCreateClause stored in the table comment.
-func decodeCreateClause(comment string) (createClause, error) {
-	var c createClause
+// decodeCreateTableOptions decodes the JSON that encodeCreateTableOptions stored in the table
+// comment.
+func decodeCreateTableOptions(comment string) (createTableOptions, error) {
+	var c createTableOptions
 	if err := json.Unmarshal([]byte(comment), &c); err != nil {
 		return c, fmt.Errorf("CREATE TABLE did not come through the parser: %w", err)
 	}
@@ -197,7 +199,7 @@ func parsePartitionClause(o *ast.PartitionOption) *partitionClause {
 func (c *partitionClause) addBound(d *ast.PartitionDefinition) {
 	c.Names = append(c.Names, d.Name.String())
 	if d.Maxvalue {
-		bound := make([]boundLiteral, max(1, len(c.Columns)))
+		bound := make([]partitionBoundLiteral, max(1, len(c.Columns)))
 		for i := range bound {
 			bound[i].Max = true
 		}
@@ -208,9 +210,9 @@ func (c *partitionClause) addBound(d *ast.PartitionDefinition) {
 	if tuple, ok := d.Limit.(ast.ValTuple); ok {
 		values = tuple
 	}
-	bound := make([]boundLiteral, len(values))
+	bound := make([]partitionBoundLiteral, len(values))
 	for i, v := range values {
-		l, ok := literalOf(v)
+		l, ok := toPartitionBoundLiteral(v)
 		if !ok && c.Refused == "" {
 			c.Refused = fmt.Sprintf("partition %s: the bound %s is no literal", d.Name, ast.String(v))
 		}
@@ -219,28 +221,28 @@ func (c *partitionClause) addBound(d *ast.PartitionDefinition) {
 	c.Bounds = append(c.Bounds, bound)
 }
 
-func literalOf(e ast.Expr) (boundLiteral, bool) {
+func toPartitionBoundLiteral(e ast.Expr) (partitionBoundLiteral, bool) {
 	switch v := e.(type) {
 	case *ast.ParenExpr:
-		return literalOf(v.Expr)
+		return toPartitionBoundLiteral(v.Expr)
 	case *ast.UnaryExpr:
-		l, ok := literalOf(v.Expr)
+		l, ok := toPartitionBoundLiteral(v.Expr)
 		l.Text = v.Operator + l.Text
 		return l, ok && !l.Quoted && (v.Operator == ast.MinusStr || v.Operator == ast.PlusStr)
 	case ast.BoolVal:
 		if v {
-			return boundLiteral{Text: "1"}, true
+			return partitionBoundLiteral{Text: "1"}, true
 		}
-		return boundLiteral{Text: "0"}, true
+		return partitionBoundLiteral{Text: "0"}, true
 	case *ast.SQLVal:
 		switch v.Type {
 		case ast.StrVal:
-			return boundLiteral{Text: string(v.Val), Quoted: true}, true
+			return partitionBoundLiteral{Text: string(v.Val), Quoted: true}, true
 		case ast.HexVal:
-			return boundLiteral{Text: string(v.Val), Quoted: true, Hex: true}, true
+			return partitionBoundLiteral{Text: string(v.Val), Quoted: true, Hex: true}, true
 		case ast.IntVal, ast.FloatVal:
-			return boundLiteral{Text: string(v.Val)}, true
+			return partitionBoundLiteral{Text: string(v.Val)}, true
 		}
 	}
-	return boundLiteral{}, false
+	return partitionBoundLiteral{}, false
 }

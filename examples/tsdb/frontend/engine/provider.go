@@ -11,13 +11,13 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/column"
 )
 
-// provider presents the schemas of the catalog as databases.
-type provider struct{ store Store }
+// databaseProvider presents the schemas of the catalog as databases.
+type databaseProvider struct{ store Store }
 
-var _ sql.CollatedDatabaseProvider = (*provider)(nil)
+var _ sql.CollatedDatabaseProvider = (*databaseProvider)(nil)
 
 // Database implements sql.DatabaseProvider.
-func (p *provider) Database(ctx *sql.Context, name string) (sql.Database, error) {
+func (p *databaseProvider) Database(ctx *sql.Context, name string) (sql.Database, error) {
 	exact, err := p.resolveSchemaName(ctx, name)
 	if err != nil {
 		return nil, err
@@ -26,7 +26,7 @@ func (p *provider) Database(ctx *sql.Context, name string) (sql.Database, error)
 }
 
 // resolveSchemaName looks up a schema case-insensitively and returns its stored name.
-func (p *provider) resolveSchemaName(ctx *sql.Context, name string) (string, error) {
+func (p *databaseProvider) resolveSchemaName(ctx *sql.Context, name string) (string, error) {
 	exact, err := p.store.FindSchema(ctx, name)
 	if errors.Is(err, metasrv.ErrSchemaNotFound) {
 		return "", sqlError(mysql.ERBadDb, "42000", "Unknown database '%s'", name)
@@ -35,14 +35,14 @@ func (p *provider) resolveSchemaName(ctx *sql.Context, name string) (string, err
 }
 
 // HasDatabase implements sql.DatabaseProvider.
-func (p *provider) HasDatabase(ctx *sql.Context, name string) bool {
+func (p *databaseProvider) HasDatabase(ctx *sql.Context, name string) bool {
 	_, err := p.Database(ctx, name)
 	return err == nil
 }
 
 // AllDatabases implements sql.DatabaseProvider. It reports failure as an SQL warning, because the
 // interface has no error result.
-func (p *provider) AllDatabases(ctx *sql.Context) []sql.Database {
+func (p *databaseProvider) AllDatabases(ctx *sql.Context) []sql.Database {
 	var all []sql.Database
 	schemas, err := p.store.Schemas(ctx)
 	if err != nil {
@@ -55,12 +55,12 @@ func (p *provider) AllDatabases(ctx *sql.Context) []sql.Database {
 }
 
 // CreateDatabase implements sql.MutableDatabaseProvider.
-func (p *provider) CreateDatabase(ctx *sql.Context, name string) error {
+func (p *databaseProvider) CreateDatabase(ctx *sql.Context, name string) error {
 	return toMySQLError(p.store.CreateSchema(ctx, name))
 }
 
 // CreateCollatedDatabase implements sql.CollatedDatabaseProvider.
-func (p *provider) CreateCollatedDatabase(ctx *sql.Context, name string, c sql.CollationID) error {
+func (p *databaseProvider) CreateCollatedDatabase(ctx *sql.Context, name string, c sql.CollationID) error {
 	if c != column.Collation {
 		return notSupported("collation %s is not supported, only %s is", c.Name(), column.Collation.Name())
 	}
@@ -68,7 +68,7 @@ func (p *provider) CreateCollatedDatabase(ctx *sql.Context, name string, c sql.C
 }
 
 // DropDatabase implements sql.MutableDatabaseProvider. It refuses to drop a database with tables.
-func (p *provider) DropDatabase(ctx *sql.Context, name string) error {
+func (p *databaseProvider) DropDatabase(ctx *sql.Context, name string) error {
 	exact, err := p.resolveSchemaName(ctx, name)
 	if err != nil {
 		return err

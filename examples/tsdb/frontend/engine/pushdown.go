@@ -22,9 +22,9 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/column"
 )
 
-// pushDown is the analyzer rule for predicate pushdown into table scans. The filter nodes stay in
-// the plan, so a pushed condition may match extra rows, but must never miss any.
-func pushDown(
+// pushDownFilters is the analyzer rule for predicate pushdown into table scans. The filter nodes
+// stay in the plan, so a pushed condition may match extra rows, but must never miss any.
+func pushDownFilters(
 	ctx *sql.Context, _ *analyzer.Analyzer, n sql.Node, _ *plan.Scope, _ analyzer.RuleSelector, _ *sql.QueryFlags,
 ) (sql.Node, transform.TreeIdentity, error) {
 	return transform.NodeWithOpaque(n, func(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
@@ -94,15 +94,15 @@ func (p conditionBuilder) impliedConditions(e sql.Expression) []cluster.Conditio
 		return append(p.convertComparison(e.Val, e.Lower, tsdbpb.Comparison_COMPARISON_GE),
 			p.convertComparison(e.Val, e.Upper, tsdbpb.Comparison_COMPARISON_LE)...)
 	case *expression.Equals:
-		return p.convertEitherOrder(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_EQ)
+		return p.convertColumnComparison(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_EQ)
 	case *expression.LessThan:
-		return p.convertEitherOrder(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_LT)
+		return p.convertColumnComparison(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_LT)
 	case *expression.LessThanOrEqual:
-		return p.convertEitherOrder(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_LE)
+		return p.convertColumnComparison(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_LE)
 	case *expression.GreaterThan:
-		return p.convertEitherOrder(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_GT)
+		return p.convertColumnComparison(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_GT)
 	case *expression.GreaterThanOrEqual:
-		return p.convertEitherOrder(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_GE)
+		return p.convertColumnComparison(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_GE)
 	case *expression.IsNull:
 		return p.convertNullCheck(e.Child, tsdbpb.Comparison_COMPARISON_IS_NULL)
 	case *expression.Not:
@@ -110,11 +110,11 @@ func (p conditionBuilder) impliedConditions(e sql.Expression) []cluster.Conditio
 			return p.convertNullCheck(isNull.Child, tsdbpb.Comparison_COMPARISON_IS_NOT_NULL)
 		}
 	case *expression.InTuple:
-		return p.convertIn(e.Left(), e.Right())
+		return p.convertInList(e.Left(), e.Right())
 	case *expression.HashInTuple:
-		return p.convertIn(e.Left(), e.Right())
+		return p.convertInList(e.Left(), e.Right())
 	case *expression.Or:
-		return p.convertOr(e)
+		return p.convertOrToInList(e)
 	}
 	return nil
 }
@@ -137,8 +137,8 @@ func (p conditionBuilder) convertNullCheck(e sql.Expression, c tsdbpb.Comparison
 	return []cluster.Condition{{Column: col.GetName(), Comparison: c}}
 }
 
-// convertEitherOrder converts a comparison of a column with a constant, in either order.
-func (p conditionBuilder) convertEitherOrder(left, right sql.Expression, c tsdbpb.Comparison) []cluster.Condition {
+// convertColumnComparison converts a comparison of a column with a constant, in either order.
+func (p conditionBuilder) convertColumnComparison(left, right sql.Expression, c tsdbpb.Comparison) []cluster.Condition {
 	if _, _, ok := p.resolveColumn(left); ok {
 		return p.convertComparison(left, right, c)
 	}
@@ -171,7 +171,7 @@ func (p conditionBuilder) convertComparison(left, right sql.Expression, c tsdbpb
 	if col.GetType() == metasrvpb.DataType_DATA_TYPE_TIMESTAMP {
 		return timeConditions(p.ctx, col, t, v, c)
 	}
-	stored, ok := storedConstant(col, t, v, right.Type())
+	stored, ok := constantToStorageType(col, t, v, right.Type())
 	if !ok {
 		return nil
 	}
@@ -196,7 +196,7 @@ func toInclusiveComparison(c tsdbpb.Comparison) tsdbpb.Comparison {
 	return c
 }
 
-func (p conditionBuilder) convertIn(left, right sql.Expression) []cluster.Condition {
+func (p conditionBuilder) convertInList(left, right sql.Expression) []cluster.Condition {
 	tuple, ok := right.(expression.Tuple)
 	if !ok {
 		return nil
@@ -216,8 +216,9 @@ func (p conditionBuilder) convertIn(left, right sql.Expression) []cluster.Condit
 	return []cluster.Condition{{Column: col.GetName(), Comparison: tsdbpb.Comparison_COMPARISON_IN, Values: values}}
 }
 
-// convertOr converts e to an IN condition if both sides are equality tests on the same column.
-func (p conditionBuilder) convertOr(e *expression.Or) []cluster.Condition {
+// convertOrToInList converts e to an IN condition if both sides are equality tests on the same
+// column.
+func (p conditionBuilder) convertOrToInList(e *expression.Or) []cluster.Condition {
 	left, right := p.impliedConditions(e.LeftChild), p.impliedConditions(e.RightChild)
 	if len(left) != 1 || len(right) != 1 || left[0].Column != right[0].Column {
 		return nil
@@ -252,7 +253,7 @@ func isConstant(e sql.Expression) bool {
 	sql.Inspect(e, func(e sql.Expression) bool {
 		switch e.(type) {
 		case nil, *expression.Literal, *expression.UnaryMinus, *expression.Arithmetic, *expression.Interval,
-			*expression.Convert, *function.Now, function.CurrDate, *function.DateAdd, *function.DateSub, *intDiv, *numberToTimeExpr:
+			*expression.Convert, *function.Now, function.CurrDate, *function.DateAdd, *function.DateSub, *truncatingDivExpr, *numberToTimeExpr:
 		default:
 			constant = false
 		}
@@ -261,9 +262,9 @@ func isConstant(e sql.Expression) bool {
 	return constant
 }
 
-// storedConstant converts the constant v to col's storage type. It returns false if datanodes and
-// go-mysql-server would compare the value differently.
-func storedConstant(col *metasrvpb.Column, t sql.Type, v any, vt sql.Type) (any, bool) {
+// constantToStorageType converts the constant v to col's storage type. It returns false if
+// datanodes and go-mysql-server would compare the value differently.
+func constantToStorageType(col *metasrvpb.Column, t sql.Type, v any, vt sql.Type) (any, bool) {
 	switch col.GetType() {
 	case metasrvpb.DataType_DATA_TYPE_BOOL:
 		if b, ok := v.(bool); ok {
@@ -347,7 +348,7 @@ func timeConditions(
 	if err != nil {
 		return nil
 	}
-	low, high := timestampRange(stored.(column.Timestamp), column.Unit(t), c)
+	low, high := timestampRange(stored.(column.Timestamp), column.TimeResolution(t), c)
 	var conditions []cluster.Condition
 	if low != math.MinInt64 {
 		conditions = append(conditions, cluster.Condition{Column: col.GetName(),

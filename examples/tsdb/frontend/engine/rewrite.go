@@ -13,41 +13,41 @@ import (
 // Each returns nil if it doesn't apply.
 var expressionRewrites = []func(sql.Expression) (sql.Expression, error){
 	disableLikeOptimization, rewriteIntervals, rewriteTimeArithmetic, rewriteTimeToTextCast,
-	rewriteTextToIntegerCast, rewriteDiv, rewriteComparisons, rewriteDecimalOrder, setDefaultFrame,
+	rewriteTextToIntegerCast, rewriteDiv, rewriteComparisons, rewriteDecimalSortKeys, setDefaultWindowFrame,
 }
 
-// applyCorrections is the analyzer rule that applies the MySQL compatibility rewrites to a
+// applyMySQLCompatRewrites is the analyzer rule that applies the MySQL compatibility rewrites to a
 // statement and its subqueries.
-func applyCorrections(
+func applyMySQLCompatRewrites(
 	_ *sql.Context, _ *analyzer.Analyzer, n sql.Node, _ *plan.Scope, _ analyzer.RuleSelector, _ *sql.QueryFlags,
 ) (sql.Node, transform.TreeIdentity, error) {
-	n, same, err := correctNode(n)
+	n, same, err := rewritePlanNode(n)
 	if err != nil {
 		return nil, transform.SameTree, err
 	}
-	n, unchanged, err := retypeIntegerSums(n)
+	n, unchanged, err := castIntegerSumsToDecimal(n)
 	return n, same && unchanged, err
 }
 
-func correctNode(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
+func rewritePlanNode(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	same := transform.SameTree
-	for _, change := range []func(sql.Node) (sql.Node, transform.TreeIdentity, error){capLimit, rewriteLongOrs} {
+	for _, change := range []func(sql.Node) (sql.Node, transform.TreeIdentity, error){clampLimitClause, rewriteOrChains} {
 		changed, unchanged, err := transform.NodeWithOpaque(n, change)
 		if err != nil {
 			return nil, transform.SameTree, err
 		}
 		n, same = changed, same && unchanged
 	}
-	n, unchanged, err := correctExpressions(n)
+	n, unchanged, err := rewriteExpressions(n)
 	return n, same && unchanged, err
 }
 
-// maxLimit caps LIMIT values, so that LIMIT + OFFSET doesn't overflow an int64.
-const maxLimit = int64(1) << 62
+// maxLimitClauseRows caps LIMIT values, so that LIMIT + OFFSET doesn't overflow an int64.
+const maxLimitClauseRows = int64(1) << 62
 
-// capLimit clamps a LIMIT to maxLimit. Huge limits occur because they are MySQL's idiom for an
-// OFFSET without a limit.
-func capLimit(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
+// clampLimitClause clamps a LIMIT to maxLimitClauseRows. Huge limits occur because they are MySQL's
+// idiom for an OFFSET without a limit.
+func clampLimitClause(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	limit, ok := n.(*plan.Limit)
 	if !ok {
 		return n, transform.SameTree, nil
@@ -56,16 +56,16 @@ func capLimit(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	if !ok {
 		return n, transform.SameTree, nil
 	}
-	if rows, ok := l.Value().(int64); !ok || rows <= maxLimit {
+	if rows, ok := l.Value().(int64); !ok || rows <= maxLimitClauseRows {
 		return n, transform.SameTree, nil
 	}
-	return plan.NewLimit(expression.NewLiteral(maxLimit, types.Int64), limit.Child), transform.NewTree, nil
+	return plan.NewLimit(expression.NewLiteral(maxLimitClauseRows, types.Int64), limit.Child), transform.NewTree, nil
 }
 
-func correctExpressions(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
+func rewriteExpressions(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	return transform.NodeExprsWithOpaque(n, func(e sql.Expression) (sql.Expression, transform.TreeIdentity, error) {
 		if subquery, ok := e.(*plan.Subquery); ok {
-			query, same, err := correctNode(subquery.Query)
+			query, same, err := rewritePlanNode(subquery.Query)
 			if err != nil || same {
 				return e, transform.SameTree, err
 			}

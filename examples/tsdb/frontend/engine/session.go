@@ -65,14 +65,18 @@ func (s *session) Rollback(ctx *sql.Context, _ sql.Transaction) error {
 }
 
 // CreateSavepoint implements sql.TransactionSession.
-func (s *session) CreateSavepoint(*sql.Context, sql.Transaction, string) error { return errSavepoint }
+func (s *session) CreateSavepoint(*sql.Context, sql.Transaction, string) error {
+	return errSavepointUnsupported
+}
 
 // RollbackToSavepoint implements sql.TransactionSession.
 func (s *session) RollbackToSavepoint(*sql.Context, sql.Transaction, string) error {
-	return errSavepoint
+	return errSavepointUnsupported
 }
 
 // ReleaseSavepoint implements sql.TransactionSession.
-func (s *session) ReleaseSavepoint(*sql.Context, sql.Transaction, string) error { return errSavepoint }
+func (s *session) ReleaseSavepoint(*sql.Context, sql.Transaction, string) error {
+	return errSavepointUnsupported
+}
 
-var errSavepoint = notSupported("savepoints are not supported")
+var errSavepointUnsupported = notSupported("savepoints are not supported")

@@ -18,8 +18,9 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/column"
 )
 
-// showPartitions is the analyzer rule that adds PARTITION BY to the output of SHOW CREATE TABLE.
-func showPartitions(
+// addPartitionsToShowCreate is the analyzer rule that adds PARTITION BY to the output of SHOW
+// CREATE TABLE.
+func addPartitionsToShowCreate(
 	_ *sql.Context, _ *analyzer.Analyzer, n sql.Node, _ *plan.Scope, _ analyzer.RuleSelector, _ *sql.QueryFlags,
 ) (sql.Node, transform.TreeIdentity, error) {
 	return transform.Node(n, func(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
@@ -36,7 +37,7 @@ func showPartitions(
 			return n, transform.SameTree, nil
 		}
 		escaped, err := escapeShowComments(show, resolved, t)
-		return &showCreate{show: escaped, table: t}, transform.NewTree, err
+		return &showCreateTableNode{show: escaped, table: t}, transform.NewTree, err
 	})
 }
 
@@ -73,16 +74,16 @@ func (t *table) withEscapedComments() *table {
 
 func escapeText(s string) string { return strings.NewReplacer(`\`, `\\`, `'`, `''`).Replace(s) }
 
-// showCreate is a SHOW CREATE TABLE that includes the partition rule.
-type showCreate struct {
+// showCreateTableNode is a SHOW CREATE TABLE that includes the partition rule.
+type showCreateTableNode struct {
 	show  *plan.ShowCreateTable
 	table *table
 }
 
-var _ sql.ExecSourceRel = (*showCreate)(nil)
+var _ sql.ExecSourceRel = (*showCreateTableNode)(nil)
 
 // RowIter implements sql.ExecSourceRel.
-func (s *showCreate) RowIter(ctx *sql.Context, row sql.Row) (sql.RowIter, error) {
+func (s *showCreateTableNode) RowIter(ctx *sql.Context, row sql.Row) (sql.RowIter, error) {
 	iter, err := rowexecBuilder.Build(ctx, s.show, row)
 	if err != nil {
 		return nil, err
@@ -94,23 +95,23 @@ func (s *showCreate) RowIter(ctx *sql.Context, row sql.Row) (sql.RowIter, error)
 	if rule.GetRule() == nil {
 		return iter, nil
 	}
-	return &showCreateIter{RowIter: iter, clause: partitionText(s.table.t, rule)}, nil
+	return &showCreateIter{RowIter: iter, clause: formatPartitionClause(s.table.t, rule)}, nil
 }
 
 // Resolved implements sql.Node.
-func (s *showCreate) Resolved() bool { return s.show.Resolved() }
+func (s *showCreateTableNode) Resolved() bool { return s.show.Resolved() }
 
 // String implements sql.Node.
-func (s *showCreate) String() string { return s.show.String() }
+func (s *showCreateTableNode) String() string { return s.show.String() }
 
 // Schema implements sql.Node.
-func (s *showCreate) Schema() sql.Schema { return s.show.Schema() }
+func (s *showCreateTableNode) Schema() sql.Schema { return s.show.Schema() }
 
 // Children implements sql.Node.
-func (s *showCreate) Children() []sql.Node { return nil }
+func (s *showCreateTableNode) Children() []sql.Node { return nil }
 
 // WithChildren implements sql.Node.
-func (s *showCreate) WithChildren(children ...sql.Node) (sql.Node, error) {
+func (s *showCreateTableNode) WithChildren(children ...sql.Node) (sql.Node, error) {
 	if len(children) != 0 {
 		return nil, sql.ErrInvalidChildrenNumber.New(s, len(children), 0)
 	}
@@ -118,7 +119,7 @@ func (s *showCreate) WithChildren(children ...sql.Node) (sql.Node, error) {
 }
 
 // IsReadOnly implements sql.Node.
-func (s *showCreate) IsReadOnly() bool { return true }
+func (s *showCreateTableNode) IsReadOnly() bool { return true }
 
 type showCreateIter struct {
 	sql.RowIter
@@ -140,24 +141,24 @@ func (i *showCreateIter) Next(ctx *sql.Context) (sql.Row, error) {
 	return row, nil
 }
 
-// partitionText returns the PARTITION BY clause of a table.
-func partitionText(t *cluster.Table, rule *metasrvpb.PartitionRule) string {
+// formatPartitionClause returns the PARTITION BY clause of a table.
+func formatPartitionClause(t *cluster.Table, rule *metasrvpb.PartitionRule) string {
 	switch r := rule.GetRule().(type) {
 	case *metasrvpb.PartitionRule_Hash:
 		kind := "HASH"
 		if len(r.Hash.GetColumns()) > 1 || t.Schema.GetOptions()[optionPartitionKind] == "key" {
 			kind = "KEY"
 		}
-		return fmt.Sprintf("PARTITION BY %s (%s)\nPARTITIONS %d", kind, quoteAll(r.Hash.GetColumns()),
+		return fmt.Sprintf("PARTITION BY %s (%s)\nPARTITIONS %d", kind, quoteIdentifiers(r.Hash.GetColumns()),
 			r.Hash.GetPartitions())
 	case *metasrvpb.PartitionRule_Range:
-		return fmt.Sprintf("PARTITION BY RANGE COLUMNS(%s)\n(%s)", quoteAll(r.Range.GetColumns()),
-			strings.Join(rangeTexts(t, r.Range), ",\n "))
+		return fmt.Sprintf("PARTITION BY RANGE COLUMNS(%s)\n(%s)", quoteIdentifiers(r.Range.GetColumns()),
+			strings.Join(formatRangePartitions(t, r.Range), ",\n "))
 	}
 	return "/* PARTITION BY of another kind */"
 }
 
-func rangeTexts(t *cluster.Table, r *metasrvpb.RangeRule) []string {
+func formatRangePartitions(t *cluster.Table, r *metasrvpb.RangeRule) []string {
 	names := partitionNames(t.Schema.GetOptions())
 	texts := make([]string, len(r.GetBounds()))
 	for i, b := range r.GetBounds() {
@@ -169,7 +170,7 @@ func rangeTexts(t *cluster.Table, r *metasrvpb.RangeRule) []string {
 		isMax := true
 		for k, v := range b.GetValues() {
 			c, _ := t.Column(r.GetColumns()[k])
-			values[k] = boundText(v, c)
+			values[k] = formatPartitionBound(v, c)
 			isMax = isMax && v.GetMaxValue()
 		}
 		text := strings.Join(values, ",")
@@ -184,7 +185,7 @@ func rangeTexts(t *cluster.Table, r *metasrvpb.RangeRule) []string {
 	return texts
 }
 
-func boundText(m *metasrvpb.Value, c *metasrvpb.Column) string {
+func formatPartitionBound(m *metasrvpb.Value, c *metasrvpb.Column) string {
 	if m.GetMaxValue() {
 		return "MAXVALUE"
 	}
@@ -206,7 +207,7 @@ func boundText(m *metasrvpb.Value, c *metasrvpb.Column) string {
 	return v.String()
 }
 
-func quoteAll(names []string) string {
+func quoteIdentifiers(names []string) string {
 	quoted := make([]string, len(names))
 	for i, n := range names {
 		quoted[i] = sql.QuoteIdentifier(n)

@@ -12,10 +12,10 @@ import (
 	"github.com/shopspring/decimal"
 )
 
-// setDefaultFrame applies MySQL's default frame to an aggregate over an ordered window. That frame
-// includes all rows with the same sort key as the current row. go-mysql-server's default is wrong:
-// it ends at the current row, or covers the whole partition for MAX.
-func setDefaultFrame(e sql.Expression) (sql.Expression, error) {
+// setDefaultWindowFrame applies MySQL's default frame to an aggregate over an ordered window. That
+// frame includes all rows with the same sort key as the current row. go-mysql-server's default is
+// wrong: it ends at the current row, or covers the whole partition for MAX.
+func setDefaultWindowFrame(e sql.Expression) (sql.Expression, error) {
 	var a sql.WindowAdaptableExpression
 	switch e := e.(type) {
 	case sql.Aggregation:
@@ -32,22 +32,22 @@ func setDefaultFrame(e sql.Expression) (sql.Expression, error) {
 	}
 	w := *a.Window()
 	switch f := w.Frame.(type) {
-	case runningFrame:
+	case cumulativeWindowFrame:
 		return nil, nil
 	case nil, *plan.RangeUnboundedPrecedingToCurrentRowFrame:
-		w.Frame = runningFrame{plan.NewRangeUnboundedPrecedingToCurrentRowFrame()}
+		w.Frame = cumulativeWindowFrame{plan.NewRangeUnboundedPrecedingToCurrentRowFrame()}
 		return a.WithWindow(&w), nil
 	default:
-		if isRange(f) && w.OrderBy[0].Order == sql.Descending {
+		if isRangeFrame(f) && w.OrderBy[0].Order == sql.Descending {
 			return nil, notSupported("a frame of a RANGE is not supported with ORDER BY … DESC: order the window ascending")
 		}
 	}
 	return nil, nil
 }
 
-// rewriteDecimalOrder makes window functions compare DECIMAL sort keys by value. The engine
+// rewriteDecimalSortKeys makes window functions compare DECIMAL sort keys by value. The engine
 // compares pointers, so RANK would never give two rows the same rank.
-func rewriteDecimalOrder(e sql.Expression) (sql.Expression, error) {
+func rewriteDecimalSortKeys(e sql.Expression) (sql.Expression, error) {
 	a, ok := e.(sql.WindowAdaptableExpression)
 	if !ok || a.Window() == nil {
 		return nil, nil
@@ -94,8 +94,9 @@ func (d *decimalSortKey) Eval(ctx *sql.Context, row sql.Row) (any, error) {
 	return v, err
 }
 
-// isRange reports whether f is a RANGE frame, whose bounds depend on values rather than row counts.
-func isRange(f sql.WindowFrame) bool {
+// isRangeFrame reports whether f is a RANGE frame, whose bounds depend on values rather than row
+// counts.
+func isRangeFrame(f sql.WindowFrame) bool {
 	switch f.(type) {
 	case *plan.RangeUnboundedPrecedingToNPrecedingFrame, *plan.RangeUnboundedPrecedingToNFollowingFrame,
 		*plan.RangeNPrecedingToNPrecedingFrame, *plan.RangeNPrecedingToCurrentRowFrame, *plan.RangeNPrecedingToNFollowingFrame,
@@ -107,20 +108,20 @@ func isRange(f sql.WindowFrame) bool {
 	return false
 }
 
-// runningFrame is RANGE BETWEEN UNBOUNDED PRECEDING AND CURRENT ROW, for ascending and descending
-// windows.
-type runningFrame struct {
+// cumulativeWindowFrame is RANGE BETWEEN UNBOUNDED PRECEDING AND CURRENT ROW, for ascending and
+// descending windows.
+type cumulativeWindowFrame struct {
 	*plan.RangeUnboundedPrecedingToCurrentRowFrame
 }
 
 // NewFramer implements sql.WindowFrame.
-func (runningFrame) NewFramer(w *sql.WindowDefinition) (sql.WindowFramer, error) {
-	return &runningFramer{orderBy: w.OrderBy.ToExpressions()}, nil
+func (cumulativeWindowFrame) NewFramer(w *sql.WindowDefinition) (sql.WindowFramer, error) {
+	return &cumulativeWindowFramer{orderBy: w.OrderBy.ToExpressions()}, nil
 }
 
-// runningFramer computes each row's window frame. The frame runs from the start of the partition
-// through the last row with the same sort key.
-type runningFramer struct {
+// cumulativeWindowFramer computes each row's window frame. The frame runs from the start of the
+// partition through the last row with the same sort key.
+type cumulativeWindowFramer struct {
 	orderBy []sql.Expression
 	// rows is the partition's index range. next is the index of the next row, and end is the
 	// exclusive end of the current frame.
@@ -129,12 +130,12 @@ type runningFramer struct {
 }
 
 // NewFramer implements sql.WindowFramer.
-func (f *runningFramer) NewFramer(rows sql.WindowInterval) (sql.WindowFramer, error) {
-	return &runningFramer{orderBy: f.orderBy, rows: rows, next: rows.Start, end: rows.Start}, nil
+func (f *cumulativeWindowFramer) NewFramer(rows sql.WindowInterval) (sql.WindowFramer, error) {
+	return &cumulativeWindowFramer{orderBy: f.orderBy, rows: rows, next: rows.Start, end: rows.Start}, nil
 }
 
 // Next implements sql.WindowFramer.
-func (f *runningFramer) Next(ctx *sql.Context, buf sql.WindowBuffer) (sql.WindowInterval, error) {
+func (f *cumulativeWindowFramer) Next(ctx *sql.Context, buf sql.WindowBuffer) (sql.WindowInterval, error) {
 	if f.next >= f.rows.End {
 		return sql.WindowInterval{}, io.EOF
 	}
@@ -154,7 +155,7 @@ func (f *runningFramer) Next(ctx *sql.Context, buf sql.WindowBuffer) (sql.Window
 }
 
 // haveSameSortKey reports whether two rows have the same sort key.
-func (f *runningFramer) haveSameSortKey(ctx *sql.Context, a, b sql.Row) (bool, error) {
+func (f *cumulativeWindowFramer) haveSameSortKey(ctx *sql.Context, a, b sql.Row) (bool, error) {
 	for _, e := range f.orderBy {
 		x, err := e.Eval(ctx, a)
 		if err != nil {
@@ -178,12 +179,12 @@ func (f *runningFramer) haveSameSortKey(ctx *sql.Context, a, b sql.Row) (bool, e
 }
 
 // Interval implements sql.WindowFramer.
-func (f *runningFramer) Interval() (sql.WindowInterval, error) {
+func (f *cumulativeWindowFramer) Interval() (sql.WindowInterval, error) {
 	return sql.WindowInterval{Start: f.rows.Start, End: f.end}, nil
 }
 
 // FirstIdx implements sql.WindowFramer.
-func (f *runningFramer) FirstIdx() int { return f.rows.Start }
+func (f *cumulativeWindowFramer) FirstIdx() int { return f.rows.Start }
 
 // LastIdx implements sql.WindowFramer.
-func (f *runningFramer) LastIdx() int { return f.end }
+func (f *cumulativeWindowFramer) LastIdx() int { return f.end }

@@ -28,15 +28,15 @@ func (p *idleTimeoutReader) Read(b []byte) (int, error) {
 	return p.src.Read(b)
 }
 
-// reservingReader charges every byte that it reads to a memory reservation, and fails if the budget
-// is exhausted.
-type reservingReader struct {
+// memoryAccountingReader charges every byte that it reads to a memory reservation, and fails if the
+// budget is exhausted.
+type memoryAccountingReader struct {
 	src         io.Reader
 	reservation *cluster.Reservation
 }
 
 // Read implements io.Reader.
-func (r *reservingReader) Read(b []byte) (int, error) {
+func (r *memoryAccountingReader) Read(b []byte) (int, error) {
 	n, err := r.src.Read(b)
 	if refusal := r.reservation.Grow(n); refusal != nil {
 		return 0, refusal
@@ -86,7 +86,7 @@ func (h *Handler) readAll(src io.Reader, gzipped bool, reservation *cluster.Rese
 		defer z.Close() //nolint:errcheck // it only reads
 		src = z
 	}
-	return io.ReadAll(io.LimitReader(&reservingReader{src, reservation}, h.cfg.MaxBody+1))
+	return io.ReadAll(io.LimitReader(&memoryAccountingReader{src, reservation}, h.cfg.MaxBody+1))
 }
 
 // drainBody flushes the response and then drains the request body, because many clients read the

@@ -87,7 +87,7 @@ func (h *Handler) Register(mux *http.ServeMux) {
 		h.serveWrite(w, r, r.URL.Query().Get("db"), errorBodyV1)
 	})
 	mux.HandleFunc("/api/v2/write", func(w http.ResponseWriter, r *http.Request) {
-		h.serveWrite(w, r, databaseOf(r.URL.Query().Get("bucket")), errorBodyV2)
+		h.serveWrite(w, r, databaseFromBucket(r.URL.Query().Get("bucket")), errorBodyV2)
 	})
 	mux.HandleFunc("/query", h.serveQuery)
 	mux.HandleFunc("/ping", func(w http.ResponseWriter, _ *http.Request) {

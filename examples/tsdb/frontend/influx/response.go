@@ -81,7 +81,7 @@ func (h *Handler) writeError(w http.ResponseWriter, r *http.Request, err error, 
 	if refused {
 		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(overloaded.RetryAfter.Seconds()))))
 	}
-	spans.Fail(trace.SpanFromContext(r.Context()), strconv.Itoa(code))
+	spans.MarkFailed(trace.SpanFromContext(r.Context()), strconv.Itoa(code))
 	// Don't log overload errors, because the store already logs them with a rate limit.
 	if code >= http.StatusInternalServerError && !refused {
 		h.cfg.Logger.Warn("write failed", "path", r.URL.Path, "error", err)

@@ -30,7 +30,7 @@ type rowBuilder struct {
 }
 
 func newRowBuilder(t *cluster.Table) (*rowBuilder, error) {
-	at, err := timeIndex(t)
+	at, err := findTimeColumn(t)
 	if err != nil {
 		return nil, err
 	}
@@ -61,13 +61,13 @@ func (r *rowBuilder) add(ctx context.Context, p point) error {
 		}
 		row[i], isSet[i] = stored, true
 	}
-	ts, err := timeValue(ctx, p.time, r.types[r.timeColumnIndex])
+	ts, err := encodeTimestamp(ctx, p.time, r.types[r.timeColumnIndex])
 	if err != nil {
 		return lineErrorf(p.line, "%w", err)
 	}
 	row[r.timeColumnIndex], isSet[r.timeColumnIndex] = ts, true
 	for i, c := range r.table.Schema.GetColumns() {
-		if err := r.fillMissing(row, isSet, i, c); err != nil {
+		if err := r.fillMissingColumn(row, isSet, i, c); err != nil {
 			return &lineError{p.line, err}
 		}
 	}
@@ -75,9 +75,9 @@ func (r *rowBuilder) add(ctx context.Context, p point) error {
 	return nil
 }
 
-// fillMissing handles column i if the point omits it. A missing primary key tag becomes the empty
-// string, as in InfluxDB. Any other missing value that can't be NULL is an error.
-func (r *rowBuilder) fillMissing(row []any, isSet []bool, i int, c *metasrvpb.Column) error {
+// fillMissingColumn handles column i if the point omits it. A missing primary key tag becomes the
+// empty string, as in InfluxDB. Any other missing value that can't be NULL is an error.
+func (r *rowBuilder) fillMissingColumn(row []any, isSet []bool, i int, c *metasrvpb.Column) error {
 	isKey := slices.Contains(r.keyColumns, i)
 	switch {
 	case isSet[i] || c.GetNullable() && !isKey:
@@ -109,7 +109,7 @@ func (r *rowBuilder) mergeRow(row []any, isSet []bool) {
 	r.rows = append(r.rows, row)
 }
 
-func timeValue(ctx context.Context, at time.Time, t sql.Type) (any, error) {
+func encodeTimestamp(ctx context.Context, at time.Time, t sql.Type) (any, error) {
 	if _, _, err := t.Convert(ctx, at); err != nil {
 		return nil, err // the time is outside the range of TIMESTAMP
 	}

@@ -33,11 +33,12 @@ const (
 	creationPollInterval = 20 * time.Millisecond
 )
 
-// measurementError means that no valid table definition can be derived from a measurement's points.
-type measurementError struct{ error }
+// tableInferenceError means that no valid table definition can be derived from a measurement's
+// points.
+type tableInferenceError struct{ error }
 
 // Unwrap returns the reason.
-func (e *measurementError) Unwrap() error { return e.error }
+func (e *tableInferenceError) Unwrap() error { return e.error }
 
 // getOrCreateTable returns the named table, creating it from the tags and fields of points if
 // needed. Creation has no timeout, because it can be slow when one request creates hundreds of
@@ -51,7 +52,7 @@ func (h *Handler) getOrCreateTable(ctx context.Context, name metasrv.TableName, 
 		}
 		n, err := h.inferTable(name, points)
 		if err != nil {
-			return nil, &measurementError{err}
+			return nil, &tableInferenceError{err}
 		}
 		switch err := h.store.CreateTable(ctx, n); {
 		case err == nil:
@@ -112,7 +113,7 @@ func (c *columnCollector) add(p point) error {
 			return fmt.Errorf("%q can't be a column: %q is one", v.key, name)
 		case v.isTag != c.tags[name]:
 			return fmt.Errorf("%q is a tag and a field", v.key)
-		case field != nil && field.GetType() != fieldColumn(v).GetType():
+		case field != nil && field.GetType() != columnForField(v).GetType():
 			return fmt.Errorf("field %q is %s here and %s in a line before", v.key, v.field.Kind(), field.GetNativeType())
 		}
 	}
@@ -124,7 +125,7 @@ func (c *columnCollector) add(p point) error {
 		if v.isTag {
 			c.tags[v.key] = true
 		} else {
-			c.fields[v.key] = fieldColumn(v)
+			c.fields[v.key] = columnForField(v)
 		}
 	}
 	return nil
@@ -162,7 +163,7 @@ func (h *Handler) buildTableDefinition(
 	return n
 }
 
-func fieldColumn(v tagOrField) *metasrvpb.Column {
+func columnForField(v tagOrField) *metasrvpb.Column {
 	c := &metasrvpb.Column{Name: v.key, Nullable: true}
 	switch v.field.Kind() {
 	case lineprotocol.Bool:
@@ -179,8 +180,8 @@ func fieldColumn(v tagOrField) *metasrvpb.Column {
 	return c
 }
 
-// timeIndex returns the index of t's column that stores the points' timestamps.
-func timeIndex(t *cluster.Table) (int, error) {
+// findTimeColumn returns the index of t's column that stores the points' timestamps.
+func findTimeColumn(t *cluster.Table) (int, error) {
 	names := []string{t.Schema.GetTimeIndex(), timeColumn, "time"}
 	for _, n := range names {
 		if c, i := t.Column(n); i >= 0 && c.GetType() == metasrvpb.DataType_DATA_TYPE_TIMESTAMP {

@@ -21,7 +21,7 @@ type slowStore struct {
 	tables      map[metasrv.TableName]*cluster.Table
 	underway    int
 	maxUnderway int
-	many        chan struct{} // closed when tableConcurrency creations are in progress
+	many        chan struct{} // closed when maxConcurrentTableLookups creations are in progress
 	written     int
 	memory      cluster.Cluster // used only for its reservations
 }
@@ -49,7 +49,7 @@ func (s *slowStore) CreateTable(ctx context.Context, t *cluster.NewTable) error 
 	s.mu.Lock()
 	s.underway++
 	s.maxUnderway = max(s.maxUnderway, s.underway)
-	if s.underway == tableConcurrency && s.maxUnderway == tableConcurrency && len(s.tables) == 0 {
+	if s.underway == maxConcurrentTableLookups && s.maxUnderway == maxConcurrentTableLookups && len(s.tables) == 0 {
 		close(s.many)
 	}
 	s.mu.Unlock()
@@ -109,9 +109,9 @@ func TestManyNewTables(t *testing.T) {
 	if code, text := post(t, store, body.String()); code != http.StatusNoContent {
 		t.Fatalf("%d %s", code, text)
 	}
-	if len(store.tables) != 500 || store.written != 500 || store.maxUnderway != tableConcurrency {
+	if len(store.tables) != 500 || store.written != 500 || store.maxUnderway != maxConcurrentTableLookups {
 		t.Errorf("%d tables, %d rows; %d tables were created at a time, want 500, 500, %d",
-			len(store.tables), store.written, store.maxUnderway, tableConcurrency)
+			len(store.tables), store.written, store.maxUnderway, maxConcurrentTableLookups)
 	}
 }
 

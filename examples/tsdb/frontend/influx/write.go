@@ -18,8 +18,9 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 )
 
-// tableConcurrency is how many tables of one request are looked up or created at the same time.
-const tableConcurrency = 32
+// maxConcurrentTableLookups is how many tables of one request are looked up or created at the same
+// time.
+const maxConcurrentTableLookups = 32
 
 // tracer creates a span for each write, if the process has a tracer provider.
 var tracer = otel.Tracer("github.com/metasrv/metasrv/examples/tsdb/frontend/influx")
@@ -103,8 +104,8 @@ func (h *Handler) parseUnlessOverloaded(ctx context.Context, schema string, body
 	return points, dropped, nil
 }
 
-// samplePoints is how many points are sampled to estimate which regions a write affects.
-const samplePoints = 64
+// overloadSampleSize is how many points are sampled to estimate which regions a write affects.
+const overloadSampleSize = 64
 
 // sampleLookupTimeout is the timeout for looking up the tables of the sampled points. It is short
 // because the request occupies a parsing slot meanwhile.
@@ -120,23 +121,24 @@ func (h *Handler) checkOverload(ctx context.Context, schema string, body []byte,
 	defer cancel()
 	var sample []*rowBuilder
 	known := 0 // points for tables that exist
-	for _, p := range parseSample(body, unit, now, samplePoints) {
+	for _, p := range parseSample(body, unit, now, overloadSampleSize) {
 		// Skip points with errors, because the actual write reports them.
 		t, err := h.store.Table(ctx, h.store.Name(schema, p.measurement))
 		if err != nil {
 			continue
 		}
-		if rows, err := rowBuilderOf(t, &sample); err == nil {
+		if rows, err := getOrAddRowBuilder(t, &sample); err == nil {
 			if rows.add(ctx, p) == nil {
 				known++
 			}
 		}
 	}
-	return h.store.Overloaded(ctx, len(body)*known/samplePoints, insertsOf(sample)...)
+	return h.store.Overloaded(ctx, len(body)*known/overloadSampleSize, collectInserts(sample)...)
 }
 
-// databaseOf extracts the database from a bucket name of the form "database[/retention-policy]".
-func databaseOf(bucket string) string {
+// databaseFromBucket extracts the database from a bucket name of the form
+// "database[/retention-policy]".
+func databaseFromBucket(bucket string) string {
 	database, _, _ := strings.Cut(bucket, "/")
 	return database
 }
@@ -197,7 +199,7 @@ func (h *Handler) buildInserts(
 	}
 	found := make([][]*rowBuilder, len(order))
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(tableConcurrency)
+	g.SetLimit(maxConcurrentTableLookups)
 	for i, name := range order {
 		g.Go(func() error {
 			var err error
@@ -208,10 +210,10 @@ func (h *Handler) buildInserts(
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	return insertsOf(slices.Concat(found...)), nil
+	return collectInserts(slices.Concat(found...)), nil
 }
 
-func insertsOf(tables []*rowBuilder) []cluster.Insert {
+func collectInserts(tables []*rowBuilder) []cluster.Insert {
 	var inserts []cluster.Insert
 	for _, r := range tables {
 		if len(r.rows) > 0 {
@@ -235,10 +237,10 @@ func (h *Handler) buildRows(ctx context.Context, schema string, points []point, 
 		to, known := targets[p.measurement]
 		if !known {
 			t, err := h.getOrCreateTable(ctx, h.store.Name(schema, p.measurement), points)
-			_, refused := errors.AsType[*measurementError](err)
+			_, refused := errors.AsType[*tableInferenceError](err)
 			switch {
 			case err == nil:
-				to.rows, to.err = rowBuilderOf(t, &tables)
+				to.rows, to.err = getOrAddRowBuilder(t, &tables)
 			case refused || errors.Is(err, metasrv.ErrInvalidArgument):
 				to.err = err
 			default:
@@ -257,8 +259,8 @@ func (h *Handler) buildRows(ctx context.Context, schema string, points []point, 
 	return tables, nil
 }
 
-// rowBuilderOf returns the builder for t from *builders, appending a new one if necessary.
-func rowBuilderOf(t *cluster.Table, builders *[]*rowBuilder) (*rowBuilder, error) {
+// getOrAddRowBuilder returns the builder for t from *builders, appending a new one if necessary.
+func getOrAddRowBuilder(t *cluster.Table, builders *[]*rowBuilder) (*rowBuilder, error) {
 	for _, r := range *builders {
 		if r.table.ID == t.ID {
 			return r, nil

@@ -37,8 +37,8 @@ func (b Binaries) Check(unused ...string) error {
 	return nil
 }
 
-// Size is the number of processes of each kind.
-type Size struct{ Members, Datanodes, Frontends int }
+// ClusterSize is the number of processes of each kind.
+type ClusterSize struct{ Members, Datanodes, Frontends int }
 
 // Cluster is a set of local processes. The fields of a Member, Datanode or Frontend may be changed
 // before it is started.
@@ -61,7 +61,7 @@ type Cluster struct {
 const firstFrontendID = 101
 
 // New returns a cluster that stores its data in dir. It starts no processes.
-func New(dir string, bin Binaries, size Size) (*Cluster, error) {
+func New(dir string, bin Binaries, size ClusterSize) (*Cluster, error) {
 	addrs, err := ports.Free(3*size.Members + size.Datanodes + 2*size.Frontends)
 	if err != nil {
 		return nil, err
@@ -239,9 +239,9 @@ func (c *Cluster) Leader(ctx context.Context) *Member {
 	return nil
 }
 
-// LiveDatanodes returns how many datanodes are live according to metasrv. It returns 0 if metasrv
-// doesn't respond.
-func LiveDatanodes(ctx context.Context, cl *client.Client) int {
+// CountLiveDatanodes returns how many datanodes are live according to metasrv. It returns 0 if
+// metasrv doesn't respond.
+func CountLiveDatanodes(ctx context.Context, cl *client.Client) int {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	nodes, err := cl.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})

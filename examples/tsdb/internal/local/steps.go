@@ -24,11 +24,11 @@ func (s *StepPrinter) Print(format string, args ...any) {
 	fmt.Fprintf(s.out, "%7.2fs  %s\n", time.Since(s.start).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// firstNoticeDelay is the delay before the first "waiting for" message. Each later delay is
-// noticeBackoffFactor times longer.
+// firstWaitMessageDelay is the delay before the first "waiting for" message. Each later delay is
+// waitMessageBackoffFactor times longer.
 const (
-	firstNoticeDelay    = 2 * time.Second
-	noticeBackoffFactor = 4
+	firstWaitMessageDelay    = 2 * time.Second
+	waitMessageBackoffFactor = 4
 )
 
 // ReportWaiting prints "waiting for <what>" at growing intervals until done is called.
@@ -36,7 +36,7 @@ func (s *StepPrinter) ReportWaiting(what string) (done func()) {
 	ended := make(chan struct{})
 	var noticing sync.WaitGroup
 	noticing.Go(func() {
-		for pause := firstNoticeDelay; ; pause *= noticeBackoffFactor {
+		for pause := firstWaitMessageDelay; ; pause *= waitMessageBackoffFactor {
 			select {
 			case <-ended:
 				return

@@ -37,10 +37,10 @@ func (w Writer) Write(ctx context.Context, rows string) error {
 		return err
 	}
 	seconds, _ := strconv.Atoi(response.Header.Get("Retry-After"))
-	return refusedError{fmt.Errorf("%s: %s", response.Status, strings.TrimSpace(string(text))), time.Duration(seconds) * time.Second}
+	return writeRefusedError{fmt.Errorf("%s: %s", response.Status, strings.TrimSpace(string(text))), time.Duration(seconds) * time.Second}
 }
 
-type refusedError struct {
+type writeRefusedError struct {
 	error
 	retryAfter time.Duration
 }
@@ -48,6 +48,6 @@ type refusedError struct {
 // RetryAfter extracts the Retry-After delay from an error returned by Write. It returns 0 if there
 // is none.
 func RetryAfter(err error) time.Duration {
-	refused, _ := errors.AsType[refusedError](err)
+	refused, _ := errors.AsType[writeRefusedError](err)
 	return refused.retryAfter
 }

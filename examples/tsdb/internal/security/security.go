@@ -68,14 +68,14 @@ func Open(c Config) (*Node, error) {
 	var err error
 	switch {
 	case c.Files.Cert == "":
-		n.serverCertErr = fmt.Errorf("there is no --cert; create one: %s", c.createCertCommand(nil))
+		n.serverCertErr = fmt.Errorf("there is no --cert; create one: %s", c.metactlCertCommand(nil))
 	case c.Files.TrustedCA == "":
 		n.serverCertErr = errors.New("there is no --cacert, which has the CA of the callers")
 	default:
 		// Validate the certificate on every reload, so that an unsuitable new certificate doesn't
 		// replace the working one.
 		n.nodeCerts, err = certs.OpenChecked(c.Files, c.checkServerCert, c.Logger)
-		if _, is := errors.AsType[clientOnlyError](err); is {
+		if _, is := errors.AsType[clientOnlyCertError](err); is {
 			n.serverCertErr = err
 		}
 	}
@@ -124,30 +124,31 @@ func (n *Node) WarnIfPlaintext() {
 	}
 }
 
-// clientOnlyError means that a certificate is valid for a client of metasrv, but not for a server.
-type clientOnlyError struct{ error }
+// clientOnlyCertError means that a certificate is valid for a client of metasrv, but not for a
+// server.
+type clientOnlyCertError struct{ error }
 
 // checkServerCert verifies that the node can use cert as its server certificate. The error explains
 // how to create a suitable one.
 func (c Config) checkServerCert(cert *x509.Certificate) error {
 	if !certs.ForServers(cert) {
-		return clientOnlyError{fmt.Errorf("it is for clients only; create one that also serves: %s", c.createCertCommand(cert))}
+		return clientOnlyCertError{fmt.Errorf("it is for clients only; create one that also serves: %s", c.metactlCertCommand(cert))}
 	}
 	if err := certs.CheckRole(cert, c.Role); err != nil {
-		return clientOnlyError{fmt.Errorf("%w; create one: %s", err, c.createCertCommand(cert))}
+		return clientOnlyCertError{fmt.Errorf("%w; create one: %s", err, c.metactlCertCommand(cert))}
 	}
 	if c.Host == "" {
 		return nil
 	}
 	if err := cert.VerifyHostname(c.Host); err != nil {
-		return fmt.Errorf("%w; create it for the address at which others reach this %s: %s", err, c.Role, c.createCertCommand(cert))
+		return fmt.Errorf("%w; create it for the address at which others reach this %s: %s", err, c.Role, c.metactlCertCommand(cert))
 	}
 	return nil
 }
 
-// createCertCommand returns the metactl command that creates a certificate for the node, or that
+// metactlCertCommand returns the metactl command that creates a certificate for the node, or that
 // renews cert.
-func (c Config) createCertCommand(cert *x509.Certificate) string {
+func (c Config) metactlCertCommand(cert *x509.Certificate) string {
 	name, renew, node := fmt.Sprintf("%s-%d", c.Role, c.Node), "", c.Role == Datanode
 	if cert != nil && certs.RoleOf(cert) == c.Role {
 		name, renew = cert.Subject.CommonName, " --renew"

@@ -31,9 +31,9 @@ func ServerOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{grpc.ChainUnaryInterceptor(traceUnaryServer), grpc.ChainStreamInterceptor(traceStreamServer)}
 }
 
-// Fail marks span as failed. reason must be an error code or name, not an error message, which may
-// contain user data.
-func Fail(span trace.Span, reason string) {
+// MarkFailed marks span as failed. reason must be an error code or name, not an error message,
+// which may contain user data.
+func MarkFailed(span trace.Span, reason string) {
 	span.SetAttributes(semconv.ErrorTypeKey.String(reason))
 	span.SetStatus(codes.Error, reason)
 }
@@ -128,7 +128,7 @@ func endSpan(span trace.Span, err error) {
 				reason = info.GetReason()
 			}
 		}
-		Fail(span, reason)
+		MarkFailed(span, reason)
 	}
 	span.End()
 }

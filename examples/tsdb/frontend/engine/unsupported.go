@@ -22,7 +22,7 @@ type unsupportedError string
 func (r unsupportedError) Error() string { return unsupportedErrorPrefix + string(r) }
 
 // unsupportedReason returns why stmt is unsupported, or "". It covers only statements that must be
-// rejected at parse time; the analyzer rule refuseUnsupported handles the rest.
+// rejected at parse time; the analyzer rule rejectUnsupportedStatements handles the rest.
 func unsupportedReason(stmt ast.Statement) string {
 	switch s := stmt.(type) {
 	case *ast.Begin, *ast.Savepoint, *ast.RollbackSavepoint, *ast.ReleaseSavepoint:
@@ -48,9 +48,9 @@ func unsupportedReason(stmt ast.Statement) string {
 	return ""
 }
 
-// refuseUnsupported is the analyzer rule that returns an error for unsupported statements.
-// Otherwise the engine would carry out some of them partially.
-func refuseUnsupported(
+// rejectUnsupportedStatements is the analyzer rule that returns an error for unsupported
+// statements. Otherwise the engine would carry out some of them partially.
+func rejectUnsupportedStatements(
 	ctx *sql.Context, _ *analyzer.Analyzer, n sql.Node, _ *plan.Scope, _ analyzer.RuleSelector, _ *sql.QueryFlags,
 ) (sql.Node, transform.TreeIdentity, error) {
 	var err error
@@ -145,7 +145,7 @@ func checkCreateSupported(n *plan.CreateTable) error {
 	}
 	for name, value := range n.TableOpts {
 		switch strings.ToLower(name) {
-		case optionNameComment, "engine", "collate", "character set", "charset":
+		case sqlCommentOptionName, "engine", "collate", "character set", "charset":
 		default:
 			return notSupported("table option %s=%v is not supported", strings.ToUpper(name), value)
 		}

@@ -12,19 +12,19 @@ import (
 // integerSumType is the DECIMAL result type of a SUM of integers.
 var integerSumType = types.MustCreateDecimalType(41, 0)
 
-// retypeIntegerSums changes the result type of integer sums to DECIMAL, as in MySQL. A DOUBLE above
-// a million is sent in exponent notation, which clients can't parse as an integer.
-func retypeIntegerSums(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
+// castIntegerSumsToDecimal changes the result type of integer sums to DECIMAL, as in MySQL. A
+// DOUBLE above a million is sent in exponent notation, which clients can't parse as an integer.
+func castIntegerSumsToDecimal(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	switch n := n.(type) {
 	case *plan.Limit, *plan.Offset, *plan.Distinct:
-		child, same, err := retypeIntegerSums(n.Children()[0])
+		child, same, err := castIntegerSumsToDecimal(n.Children()[0])
 		if err != nil || same {
 			return n, transform.SameTree, err
 		}
 		changed, err := n.WithChildren(child)
 		return changed, transform.NewTree, err
 	case *plan.SetOp:
-		return retypeUnionSums(n)
+		return castUnionSumsToDecimal(n)
 	case *plan.Project:
 		sums := integerSumColumns(n.Child)
 		return transform.OneNodeExpressions(n, func(e sql.Expression) (sql.Expression, transform.TreeIdentity, error) {
@@ -37,15 +37,15 @@ func retypeIntegerSums(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	return n, transform.SameTree, nil
 }
 
-// retypeUnionSums applies retypeIntegerSums to both sides of a UNION. A UNION takes its column
-// types from the left side, so retyping only that side would misdeclare the right side's values. In
-// that case, n is left unchanged.
-func retypeUnionSums(n *plan.SetOp) (sql.Node, transform.TreeIdentity, error) {
-	left, unchanged, err := retypeIntegerSums(n.Left())
+// castUnionSumsToDecimal applies castIntegerSumsToDecimal to both sides of a UNION. A UNION takes
+// its column types from the left side, so retyping only that side would misdeclare the right side's
+// values. In that case, n is left unchanged.
+func castUnionSumsToDecimal(n *plan.SetOp) (sql.Node, transform.TreeIdentity, error) {
+	left, unchanged, err := castIntegerSumsToDecimal(n.Left())
 	if err != nil || unchanged {
 		return n, transform.SameTree, err
 	}
-	right, _, err := retypeIntegerSums(n.Right())
+	right, _, err := castIntegerSumsToDecimal(n.Right())
 	if err != nil {
 		return n, transform.SameTree, err
 	}
@@ -69,7 +69,7 @@ func integerSumColumns(n sql.Node) map[sql.ColumnId]bool {
 		}
 		for _, e := range with.Expressions() {
 			switch e := e.(type) {
-			case *doubleAggregate:
+			case *float64Aggregate:
 				sums[e.Id()] = e.isIntegerSum()
 			case *expression.Alias:
 				f, ok := e.Child.(*expression.GetField)
@@ -82,7 +82,7 @@ func integerSumColumns(n sql.Node) map[sql.ColumnId]bool {
 	return sums
 }
 
-func (a *doubleAggregate) isIntegerSum() bool {
+func (a *float64Aggregate) isIntegerSum() bool {
 	_, ok := a.Aggregation.(*aggregation.Sum)
 	return ok && types.IsInteger(a.Children()[0].Type())
 }

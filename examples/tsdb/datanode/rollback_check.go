@@ -49,9 +49,9 @@ func (g *region) checkNotResigned(epoch uint64) error {
 	return nil
 }
 
-// awaitLogEnds makes a restarted leader wait until all required followers have reported their last
-// log position. For a newly promoted leader it returns immediately.
-func (l *leadership) awaitLogEnds(ctx context.Context, timeout time.Duration) error {
+// awaitFollowerLogPositions makes a restarted leader wait until all required followers have
+// reported their last log position. For a newly promoted leader it returns immediately.
+func (l *leadership) awaitFollowerLogPositions(ctx context.Context, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
@@ -60,7 +60,7 @@ func (l *leadership) awaitLogEnds(ctx context.Context, timeout time.Duration) er
 		if !met {
 			met = true
 			for _, f := range l.followers {
-				met = met && (f.hasReportedLogEnd || !f.isRequired())
+				met = met && (f.hasReportedLogEnd || !f.isRequiredForAck())
 			}
 			l.awaitingLogEnds = !met
 		}
@@ -74,7 +74,7 @@ func (l *leadership) awaitLogEnds(ctx context.Context, timeout time.Duration) er
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return l.laggingError(l.region.replica.State().StoredSeq + 1)
+			return l.laggingFollowersError(l.region.replica.State().StoredSeq + 1)
 		}
 	}
 }

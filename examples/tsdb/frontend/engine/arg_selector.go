@@ -9,11 +9,11 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/types"
 )
 
-// choiceExpr implements the SQL functions that return one of their arguments, such as IF and
+// argSelectorExpr implements the SQL functions that return one of their arguments, such as IF and
 // COALESCE. It converts the result to the arguments' common type. The go-mysql-server built-ins use
 // a single argument's type, so IF(v IS NULL, 0, v) would truncate a float v to an integer.
-type choiceExpr struct {
-	rule *choiceFuncSpec
+type argSelectorExpr struct {
+	rule *argSelectorFunc
 	args []sql.Expression
 	// values lists the arguments that can be the result. If the common type is text, DATE and TIME
 	// arguments are converted to text.
@@ -21,28 +21,29 @@ type choiceExpr struct {
 	typ    sql.Type
 }
 
-// choiceFuncSpec defines an SQL function that returns one of its arguments, such as IF or GREATEST.
-type choiceFuncSpec struct {
+// argSelectorFunc defines an SQL function that returns one of its arguments, such as IF or
+// GREATEST.
+type argSelectorFunc struct {
 	name string
 	// firstResultArg is the index of the first argument that may be returned.
 	firstResultArg int
 	// minArgs and maxArgs are the limits for the number of arguments.
 	minArgs, maxArgs int
 	// pick evaluates the function. The caller converts the result to the common type.
-	pick func(ctx *sql.Context, row sql.Row, c *choiceExpr) (any, error)
+	pick func(ctx *sql.Context, row sql.Row, c *argSelectorExpr) (any, error)
 	// comparesArgs is true for GREATEST and LEAST, which compare their arguments with each other.
 	comparesArgs bool
 }
 
 var (
-	_ sql.FunctionExpression = (*choiceExpr)(nil)
-	_ sql.CollationCoercible = (*choiceExpr)(nil)
+	_ sql.FunctionExpression = (*argSelectorExpr)(nil)
+	_ sql.CollationCoercible = (*argSelectorExpr)(nil)
 )
 
 // maxVariadicArgs is the argument limit of variadic SQL functions such as COALESCE.
 const maxVariadicArgs = 1 << 16
 
-func (r *choiceFuncSpec) function() sql.Function {
+func (r *argSelectorFunc) toSQLFunction() sql.Function {
 	return sql.FunctionN{Name: r.name, Fn: func(args ...sql.Expression) (sql.Expression, error) {
 		if len(args) < r.minArgs || len(args) > r.maxArgs {
 			return nil, sql.ErrInvalidArgumentNumber.New(strings.ToUpper(r.name), r.minArgs, len(args))
@@ -51,8 +52,8 @@ func (r *choiceFuncSpec) function() sql.Function {
 	}}
 }
 
-func (r *choiceFuncSpec) newExpression(args []sql.Expression) (sql.Expression, error) {
-	c := &choiceExpr{rule: r, args: args, values: args[r.firstResultArg:]}
+func (r *argSelectorFunc) newExpression(args []sql.Expression) (sql.Expression, error) {
+	c := &argSelectorExpr{rule: r, args: args, values: args[r.firstResultArg:]}
 	c.typ = commonType(c.values)
 	if !r.comparesArgs {
 		if types.IsTextOnly(c.typ) {
@@ -69,8 +70,8 @@ func (r *choiceFuncSpec) newExpression(args []sql.Expression) (sql.Expression, e
 	return c, nil
 }
 
-// pickIf implements IF.
-func pickIf(ctx *sql.Context, row sql.Row, c *choiceExpr) (any, error) {
+// evalIf implements IF.
+func evalIf(ctx *sql.Context, row sql.Row, c *argSelectorExpr) (any, error) {
 	holds, err := sql.EvaluateCondition(ctx, c.args[0], row)
 	if err != nil {
 		return nil, err
@@ -81,8 +82,8 @@ func pickIf(ctx *sql.Context, row sql.Row, c *choiceExpr) (any, error) {
 	return c.values[1].Eval(ctx, row)
 }
 
-// pickFirstNonNull implements COALESCE and IFNULL.
-func pickFirstNonNull(ctx *sql.Context, row sql.Row, c *choiceExpr) (any, error) {
+// evalCoalesce implements COALESCE and IFNULL.
+func evalCoalesce(ctx *sql.Context, row sql.Row, c *argSelectorExpr) (any, error) {
 	for _, e := range c.values {
 		if v, err := e.Eval(ctx, row); v != nil || err != nil {
 			return v, err
@@ -91,9 +92,9 @@ func pickFirstNonNull(ctx *sql.Context, row sql.Row, c *choiceExpr) (any, error)
 	return nil, nil
 }
 
-// pickExtreme implements GREATEST if sign is 1, and LEAST if sign is -1.
-func pickExtreme(sign int) func(*sql.Context, sql.Row, *choiceExpr) (any, error) {
-	return func(ctx *sql.Context, row sql.Row, c *choiceExpr) (any, error) {
+// greatestOrLeastEvaluator implements GREATEST if sign is 1, and LEAST if sign is -1.
+func greatestOrLeastEvaluator(sign int) func(*sql.Context, sql.Row, *argSelectorExpr) (any, error) {
+	return func(ctx *sql.Context, row sql.Row, c *argSelectorExpr) (any, error) {
 		var extreme any
 		for _, e := range c.values {
 			v, err := e.Eval(ctx, row)
@@ -120,7 +121,7 @@ func pickExtreme(sign int) func(*sql.Context, sql.Row, *choiceExpr) (any, error)
 }
 
 // Eval implements sql.Expression.
-func (c *choiceExpr) Eval(ctx *sql.Context, row sql.Row) (any, error) {
+func (c *argSelectorExpr) Eval(ctx *sql.Context, row sql.Row) (any, error) {
 	v, err := c.rule.pick(ctx, row, c)
 	if v == nil || err != nil {
 		return nil, err
@@ -130,13 +131,13 @@ func (c *choiceExpr) Eval(ctx *sql.Context, row sql.Row) (any, error) {
 }
 
 // FunctionName implements sql.FunctionExpression.
-func (c *choiceExpr) FunctionName() string { return c.rule.name }
+func (c *argSelectorExpr) FunctionName() string { return c.rule.name }
 
 // Description implements sql.FunctionExpression.
-func (*choiceExpr) Description() string { return "returns one of its arguments" }
+func (*argSelectorExpr) Description() string { return "returns one of its arguments" }
 
 // Resolved implements sql.Expression.
-func (c *choiceExpr) Resolved() bool {
+func (c *argSelectorExpr) Resolved() bool {
 	for _, e := range c.args {
 		if !e.Resolved() {
 			return false
@@ -146,7 +147,7 @@ func (c *choiceExpr) Resolved() bool {
 }
 
 // String implements sql.Expression.
-func (c *choiceExpr) String() string {
+func (c *argSelectorExpr) String() string {
 	args := make([]string, len(c.args))
 	for i, e := range c.args {
 		args[i] = e.String()
@@ -155,16 +156,16 @@ func (c *choiceExpr) String() string {
 }
 
 // Type implements sql.Expression.
-func (c *choiceExpr) Type() sql.Type { return c.typ }
+func (c *argSelectorExpr) Type() sql.Type { return c.typ }
 
 // IsNullable implements sql.Expression.
-func (*choiceExpr) IsNullable() bool { return true }
+func (*argSelectorExpr) IsNullable() bool { return true }
 
 // Children implements sql.Expression.
-func (c *choiceExpr) Children() []sql.Expression { return c.args }
+func (c *argSelectorExpr) Children() []sql.Expression { return c.args }
 
 // WithChildren implements sql.Expression.
-func (c *choiceExpr) WithChildren(children ...sql.Expression) (sql.Expression, error) {
+func (c *argSelectorExpr) WithChildren(children ...sql.Expression) (sql.Expression, error) {
 	if len(children) != len(c.args) {
 		return nil, sql.ErrInvalidChildrenNumber.New(c, len(children), len(c.args))
 	}
@@ -172,7 +173,7 @@ func (c *choiceExpr) WithChildren(children ...sql.Expression) (sql.Expression, e
 }
 
 // CollationCoercibility implements sql.CollationCoercible.
-func (c *choiceExpr) CollationCoercibility(ctx *sql.Context) (sql.CollationID, byte) {
+func (c *argSelectorExpr) CollationCoercibility(ctx *sql.Context) (sql.CollationID, byte) {
 	return c.typ.CollationCoercibility(ctx)
 }
 
@@ -219,14 +220,14 @@ func commonNumericType(a, b sql.Type) sql.Type {
 	case types.IsDecimal(a), types.IsDecimal(b), (a == types.Uint64 || b == types.Uint64) && types.IsSigned(a) != types.IsSigned(b):
 		// Use the maximum precision. The operands' declared precision is unreliable, because
 		// go-mysql-server underestimates it for some products.
-		return types.MustCreateDecimalType(types.DecimalTypeMaxPrecision, max(scaleOf(a), scaleOf(b)))
+		return types.MustCreateDecimalType(types.DecimalTypeMaxPrecision, max(decimalScale(a), decimalScale(b)))
 	case types.IsUnsigned(a) && types.IsUnsigned(b):
 		return types.Uint64
 	}
 	return types.Int64
 }
 
-func scaleOf(t sql.Type) uint8 {
+func decimalScale(t sql.Type) uint8 {
 	if d, ok := t.(sql.DecimalType); ok {
 		return d.Scale()
 	}

@@ -143,7 +143,7 @@ func TestAnyHistoryIsForgotten(t *testing.T) {
 			bytes, took := sizes[random.IntN(len(sizes))], times[random.IntN(len(times))]
 			large.observe(bytes, took)
 			small.observe(bytes, took)
-			if size := large.size(); size < minBatchBytes/probeDivisor || size > maxBatchBytes || large.queueLimit() < 0 {
+			if size := large.size(); size < minBatchBytes/smallBatchDivisor || size > maxBatchBytes || large.queueLimit() < 0 {
 				t.Fatalf("seed %d: a part may have %d bytes, and %d bytes may wait", seed, size, large.queueLimit())
 			}
 		}

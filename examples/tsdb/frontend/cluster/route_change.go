@@ -20,8 +20,8 @@ var errLeaderChanged = status.Error(codes.Unavailable, "no response, and the reg
 // otherwise refresh the same route repeatedly.
 const minRefreshInterval = 250 * time.Millisecond
 
-// routeRefreshes records when each table's route was last refreshed after an error.
-type routeRefreshes struct {
+// routeRefreshTimes records when each table's route was last refreshed after an error.
+type routeRefreshTimes struct {
 	mu   sync.Mutex
 	last map[metasrv.TableName]time.Time
 }

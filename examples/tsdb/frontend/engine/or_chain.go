@@ -7,13 +7,13 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/types"
 )
 
-// longOrThreshold is the minimum number of terms at which an OR chain is rewritten.
-const longOrThreshold = 16
+// minOrTermsToRewrite is the minimum number of terms at which an OR chain is rewritten.
+const minOrTermsToRewrite = 16
 
-// rewriteLongOrs turns long OR chains in n into IN lists and balanced trees. Generated queries can
+// rewriteOrChains turns long OR chains in n into IN lists and balanced trees. Generated queries can
 // have thousands of terms, which go-mysql-server would nest deeply and evaluate one by one for each
 // row.
-func rewriteLongOrs(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
+func rewriteOrChains(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	with, ok := n.(sql.Expressioner)
 	if !ok {
 		return n, transform.SameTree, nil
@@ -22,7 +22,7 @@ func rewriteLongOrs(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	shorter := make([]sql.Expression, len(of))
 	for i, e := range of {
 		var isNew bool
-		shorter[i], isNew = rewriteLongOr(e)
+		shorter[i], isNew = rewriteOrChainExpr(e)
 		changed = changed || isNew
 	}
 	if !changed {
@@ -32,21 +32,21 @@ func rewriteLongOrs(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	return n, transform.NewTree, err
 }
 
-func rewriteLongOr(e sql.Expression) (_ sql.Expression, isNew bool) {
+func rewriteOrChainExpr(e sql.Expression) (_ sql.Expression, isNew bool) {
 	switch e := e.(type) {
 	case *expression.And:
-		left, newLeft := rewriteLongOr(e.LeftChild)
-		right, newRight := rewriteLongOr(e.RightChild)
+		left, newLeft := rewriteOrChainExpr(e.LeftChild)
+		right, newRight := rewriteOrChainExpr(e.RightChild)
 		if newLeft || newRight {
 			return expression.NewAnd(left, right), true
 		}
 	case *expression.Not:
-		if child, isNew := rewriteLongOr(e.Child); isNew {
+		if child, isNew := rewriteOrChainExpr(e.Child); isNew {
 			return expression.NewNot(child), true
 		}
 	case *expression.Or:
-		if all := flattenOr(e); len(all) >= longOrThreshold {
-			return balancedOr(mergeEqualities(all)), true
+		if all := flattenOr(e); len(all) >= minOrTermsToRewrite {
+			return balancedOrTree(mergeEqualities(all)), true
 		}
 	}
 	return e, false
@@ -81,7 +81,7 @@ func mergeEqualities(all []sql.Expression) []sql.Expression {
 		}
 		column, isColumn := equals.Left().(*expression.GetField)
 		value, isLiteral := equals.Right().(*expression.Literal)
-		if !isColumn || !isLiteral || !sameKind(column.Type(), value.Type()) || mayWrapSign(column.Type(), value) {
+		if !isColumn || !isLiteral || !areBothIntegersOrText(column.Type(), value.Type()) || hasSignednessMismatch(column.Type(), value) {
 			rest = append(rest, e)
 			continue
 		}
@@ -97,15 +97,15 @@ func mergeEqualities(all []sql.Expression) []sql.Expression {
 	return rest
 }
 
-func sameKind(a, b sql.Type) bool {
+func areBothIntegersOrText(a, b sql.Type) bool {
 	return types.IsInteger(a) && types.IsInteger(b) || types.IsTextOnly(a) && types.IsTextOnly(b)
 }
 
-// balancedOr joins the conditions by OR in a balanced tree.
-func balancedOr(all []sql.Expression) sql.Expression {
+// balancedOrTree joins the conditions by OR in a balanced tree.
+func balancedOrTree(all []sql.Expression) sql.Expression {
 	if len(all) == 1 {
 		return all[0]
 	}
 	half := len(all) / 2
-	return expression.NewOr(balancedOr(all[:half]), balancedOr(all[half:]))
+	return expression.NewOr(balancedOrTree(all[:half]), balancedOrTree(all[half:]))
 }

@@ -17,10 +17,10 @@ const (
 	initialBytesPerSecond = 16 << 20
 	// sampleWindow is the number of recent batches used to estimate throughput.
 	sampleWindow = 8
-	// probeEvery and probeDivisor shrink every fourth batch to a quarter of its size. The estimator
-	// needs varying sizes to separate the fixed cost from the per-byte cost.
-	probeEvery   = 4
-	probeDivisor = 4
+	// smallBatchEvery and smallBatchDivisor shrink every fourth batch to a quarter of its size. The
+	// estimator needs varying sizes to separate the fixed cost from the per-byte cost.
+	smallBatchEvery   = 4
+	smallBatchDivisor = 4
 )
 
 // batchSizer adapts the size of write groups and replication messages to the measured throughput.
@@ -34,7 +34,7 @@ type batchSizer struct {
 	sampleCount int
 	// fixedCost and perByteCost are the estimated time per batch and per byte, in seconds.
 	fixedCost, perByteCost float64
-	// batchBytes is the current batch size in bytes. Every probeEvery-th batch is smaller.
+	// batchBytes is the current batch size in bytes. Every smallBatchEvery-th batch is smaller.
 	batchBytes int
 }
 
@@ -56,8 +56,8 @@ func (p *batchSizer) size() int {
 	switch {
 	case p.sampleCount == 0:
 		return maxBatchBytes
-	case p.sampleCount%probeEvery == 0:
-		return p.batchBytes / probeDivisor
+	case p.sampleCount%smallBatchEvery == 0:
+		return p.batchBytes / smallBatchDivisor
 	}
 	return p.batchBytes
 }

@@ -1,0 +1,6 @@
+package routing
+
+// Invalid is the former name of InvalidRouteError.
+//
+// Deprecated: Use InvalidRouteError.
+type Invalid = InvalidRouteError
