@@ -10,8 +10,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// Addition is a request for one more replica of a region.
-type Addition struct {
+// AddReplicaRequest is a request for one more replica of a region.
+type AddReplicaRequest struct {
 	// Have lists the nodes that already host a replica of the region. Add never chooses them.
 	Have []metasrv.NodeID
 	// Leaves is the node whose replica will be removed after the addition, or 0 if there is none.
@@ -48,7 +48,7 @@ var ErrBusy = errors.New("the best datanodes are busy")
 // Add returns metasrv.ErrTooFewDatanodes if no node can take the replica. If the nodes with the
 // fewest violations are busy, the error also wraps ErrBusy. Like Place, Add returns
 // metasrv.ErrNodesNotHeard if a new metasrv leader is still waiting for heartbeats.
-func (p Policy) Add(nodes []NodeLoad, a Addition) (Assignment, error) {
+func (p Policy) Add(nodes []NodeLoad, a AddReplicaRequest) (Assignment, error) {
 	s := newCandidateSearch(nodes, a.Rules)
 	chosen, err := s.bestCandidates(a)
 	if err != nil {
@@ -73,18 +73,18 @@ func (p Policy) Add(nodes []NodeLoad, a Addition) (Assignment, error) {
 
 // bestCandidates returns the nodes that can accept the new replica now with the fewest constraint
 // violations.
-func (s *candidateSearch) bestCandidates(a Addition) ([]candidate, error) {
+func (s *candidateSearch) bestCandidates(a AddReplicaRequest) ([]candidate, error) {
 	s.region.Size, s.region.Reserved = float64(a.Bytes), placement.Throughput{RCUs: float64(a.ReservedRCUs), WCUs: float64(a.ReservedWCUs)}
 	empty := placement.Region{Rules: s.region.Rules}
 	barredLeader := func(position int) placement.Constraints {
-		return s.cluster.Check(&empty, placement.Add(position)).Violates & placement.LeaderRules
+		return s.cluster.Check(&empty, placement.AddReplica(position)).Violates & placement.LeaderRules
 	}
 	for i := range s.nodes {
 		if id := s.nodes[i].ID; id != a.Leaves && slices.Contains(a.Have, id) {
 			s.region.Replicas = append(s.region.Replicas, i)
 		}
 	}
-	hard := placement.Hard
+	hard := placement.HardConstraints
 	if a.LastCopy {
 		hard &^= placement.LabelRules
 	}
@@ -98,7 +98,7 @@ func (s *candidateSearch) bestCandidates(a Addition) ([]candidate, error) {
 		best := slices.MinFunc(all, candidate.compare)
 		all = slices.DeleteFunc(all, func(o candidate) bool { return o.compare(best) > 0 })
 	}
-	if found.unknown > 0 && (len(all) == 0 || all[0].violates.Has(placement.LabelRules)) {
+	if found.unknown > 0 && (len(all) == 0 || all[0].violates.HasAny(placement.LabelRules)) {
 		return nil, metasrv.ErrNodesNotHeard.With("a replica needs another datanode, and the metasrv leader is new: %s", &found)
 	}
 	var busy []metasrv.NodeID

@@ -16,7 +16,7 @@ var (
 	_ func(string) (scheduler.Policy, error) = scheduler.PolicyByName
 	_ func([]scheduler.NodeLoad) *elector    = scheduler.NewElector
 	_ interface {
-		Add(nodes []scheduler.NodeLoad, a scheduler.Addition) (scheduler.Assignment, error)
+		Add(nodes []scheduler.NodeLoad, a scheduler.AddReplicaRequest) (scheduler.Assignment, error)
 		Name() string
 		Place(nodes []scheduler.NodeLoad, req scheduler.Request) ([][]scheduler.Assignment, error)
 	} = scheduler.Policy{}
@@ -24,7 +24,7 @@ var (
 		Choose(previousLeader metasrv.NodeID, candidates []metasrv.NodeID) int
 	} = (*elector)(nil)
 
-	_ = scheduler.Addition{Have: []metasrv.NodeID{1}, Leaves: 2, Table: map[metasrv.NodeID]int{1: 1}, Rotation: 1}
+	_ = scheduler.AddReplicaRequest{Have: []metasrv.NodeID{1}, Leaves: 2, Table: map[metasrv.NodeID]int{1: 1}, Rotation: 1}
 	_ = scheduler.Assignment{Node: 1, Incarnation: 1}
 	_ = scheduler.Request{Regions: 1, Replicas: 1, Rotation: 1, AllowLegacy: true}
 	_ = scheduler.NodeLoad{

@@ -9,8 +9,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// Placement converts n to a placement.Node.
-func (n *NodeLoad) Placement() placement.Node {
+// ToPlacementNode converts n to a placement.Node.
+func (n *NodeLoad) ToPlacementNode() placement.Node {
 	labels := n.Info.GetLabels()
 	if labels == nil && n.Zone+n.Rack+n.Host != "" {
 		labels = map[string]string{"zone": n.Zone, "rack": n.Rack, "host": n.Host}
@@ -31,12 +31,13 @@ func (n *NodeLoad) Placement() placement.Node {
 	}
 }
 
-// Constraints builds a placement.Cluster from nodes, keeping their order, and from a table's
-// placement rules. It also returns an empty placement.Region to which all these rules apply.
-func Constraints(nodes []NodeLoad, rules []placement.Rule) (*placement.Cluster, placement.Region) {
+// NewPlacementCluster builds a placement.Cluster from nodes, keeping their order, and from a
+// table's placement rules. It also returns an empty placement.Region to which all these rules
+// apply.
+func NewPlacementCluster(nodes []NodeLoad, rules []placement.Rule) (*placement.Cluster, placement.Region) {
 	all := make([]placement.Node, len(nodes))
 	for i := range nodes {
-		all[i] = nodes[i].Placement()
+		all[i] = nodes[i].ToPlacementNode()
 	}
 	var region placement.Region
 	for i := range rules {
@@ -56,7 +57,7 @@ type candidate struct {
 
 // isLastResort reports whether the node should be avoided if possible, because it failed an
 // instruction or its disk is nearly full.
-func (o candidate) isLastResort() bool { return o.Unable || o.violates.Has(placement.DiskHeadroom) }
+func (o candidate) isLastResort() bool { return o.Unable || o.violates.HasAny(placement.DiskHeadroom) }
 
 // candidateSearch finds the candidate nodes for the replicas of a table.
 type candidateSearch struct {
@@ -69,12 +70,12 @@ type candidateSearch struct {
 
 func newCandidateSearch(nodes []NodeLoad, rules []placement.Rule) *candidateSearch {
 	s := &candidateSearch{nodes: nodes, rules: rules}
-	s.cluster, s.region = Constraints(nodes, rules)
+	s.cluster, s.region = NewPlacementCluster(nodes, rules)
 	return s
 }
 
 func (s *candidateSearch) domains() domainIndex {
-	return domainIndex{levels: s.cluster.Levels(s.region.Rules), stride: 2 * len(s.nodes)}
+	return domainIndex{levels: s.cluster.DomainLevels(s.region.Rules), stride: 2 * len(s.nodes)}
 }
 
 // candidates returns the datanodes that violate none of the constraints in hard, sorted by id. It
@@ -83,16 +84,16 @@ func (s *candidateSearch) candidates(hard placement.Constraints, allowLegacy boo
 	c.rules, all = s.rules, make([]candidate, 0, len(s.nodes))
 	for i := range s.nodes {
 		n := &s.nodes[i]
-		if n.Role == metasrvpb.NodeRole_NODE_ROLE_FRONTEND || n.Grouped || skip != nil && skip(n) || !c.countLive(n) {
+		if n.Role == metasrvpb.NodeRole_NODE_ROLE_FRONTEND || n.Grouped || skip != nil && skip(n) || !c.addAndCheckLive(n) {
 			continue
 		}
-		o := candidate{NodeLoad: n, nodeIndex: i, violates: s.cluster.Check(&s.region, placement.Add(i)).Violates}
+		o := candidate{NodeLoad: n, nodeIndex: i, violates: s.cluster.Check(&s.region, placement.AddReplica(i)).Violates}
 		switch barred := o.violates & hard; {
 		case n.Legacy && !allowLegacy:
 			c.legacy++
-		case barred.Has(placement.NoDrain):
+		case barred.HasAny(placement.NotDraining):
 			c.draining++
-		case barred.Has(placement.DiskSpace):
+		case barred.HasAny(placement.DiskSpace):
 			c.full++
 		case barred != 0:
 			c.forbidden++
@@ -112,8 +113,8 @@ type nodeCounts struct {
 	rules []placement.Rule
 }
 
-// countLive adds n to the counter for its liveness state, and reports whether n is live.
-func (c *nodeCounts) countLive(n *NodeLoad) bool {
+// addAndCheckLive adds n to the counter for its liveness state, and reports whether n is live.
+func (c *nodeCounts) addAndCheckLive(n *NodeLoad) bool {
 	c.registered++
 	switch n.State {
 	case metasrvpb.NodeState_NODE_STATE_LIVE:
@@ -147,7 +148,7 @@ func (c *nodeCounts) String() string {
 		{c.unable, "of the live avoided, because they failed to execute instructions"},
 		{c.draining, "of the live drained, or being drained"},
 		{c.legacy, "of the live speak only the GreptimeDB protocol"},
-		{c.forbidden, "of the live forbidden by " + NameRules(c.rules)},
+		{c.forbidden, "of the live forbidden by " + FormatLabelRules(c.rules)},
 	} {
 		if part.count > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", part.count, part.what))
@@ -156,11 +157,12 @@ func (c *nodeCounts) String() string {
 	return fmt.Sprintf("%d registered: %s", c.registered, strings.Join(parts, ", "))
 }
 
-// NameRules formats the rules that restrict replicas by node label, for use in error messages.
-func NameRules(rules []placement.Rule) string {
+// FormatLabelRules formats the rules that restrict replicas by node label, for use in error
+// messages.
+func FormatLabelRules(rules []placement.Rule) string {
 	var names []string
-	for _, r := range slices.DeleteFunc(slices.Clone(rules), func(r placement.Rule) bool { return r.Leaders || r.Asks() == "" }) {
-		names = append(names, fmt.Sprintf("%q (%s)", r.Name, r.Asks()))
+	for _, r := range slices.DeleteFunc(slices.Clone(rules), func(r placement.Rule) bool { return r.Leaders || r.FormatConditions() == "" }) {
+		names = append(names, fmt.Sprintf("%q (%s)", r.Name, r.FormatConditions()))
 	}
 	return "the placement rule " + strings.Join(names, " or ") + "; see: metactl scheduler rule list"
 }

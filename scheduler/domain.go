@@ -8,7 +8,7 @@ import (
 // location holds the failure domains of a node.
 type location struct {
 	// domains holds the node's failure domain id at each level (such as zone, rack or host) of
-	// placement.Cluster.Levels. The ids are unique across levels.
+	// placement.Cluster.DomainLevels. The ids are unique across levels.
 	domains []int
 	// zone is the index of the node's zone.
 	zone int
@@ -53,10 +53,10 @@ func (p *location) addToDomainCounts(used []int, replicas int) {
 	}
 }
 
-// assignGroups gives the same group number to nodes with equal failure domains and leader rules,
-// and returns the number of groups. It ignores domains with a single node, because two replicas of
-// a region can never share such a domain.
-func assignGroups(nodes []*node, domains int) int {
+// groupEquivalentNodes gives the same group number to nodes with equal failure domains and leader
+// rules, and returns the number of groups. It ignores domains with a single node, because two
+// replicas of a region can never share such a domain.
+func groupEquivalentNodes(nodes []*node, domains int) int {
 	sizes := make([]int, domains)
 	for _, n := range nodes {
 		n.addToDomainCounts(sizes, 1)

@@ -40,20 +40,20 @@ func NewElector(nodes []NodeLoad) *Elector {
 }
 
 // Choose returns the index of the candidate that should lead a region next, or -1 if none can. It
-// is ChooseBy without placement rules.
+// is ChooseWithRules without placement rules.
 func (e *Elector) Choose(previousLeader metasrv.NodeID, candidates []metasrv.NodeID) int {
-	return e.ChooseBy(nil, previousLeader, candidates)
+	return e.ChooseWithRules(nil, previousLeader, candidates)
 }
 
-// ChooseBy returns the index of the candidate that should lead a region next, or -1 if none can.
-// The placement rules are only preferences, so that they never leave the region without a leader.
-// Candidates are compared by these criteria, in order:
+// ChooseWithRules returns the index of the candidate that should lead a region next, or -1 if none
+// can. The placement rules are only preferences, so that they never leave the region without a
+// leader. Candidates are compared by these criteria, in order:
 //
 //   - fitness: a node should be live, able to execute instructions, and not draining
 //   - rules: the placement rules should allow a leader on the node
 //   - failure domain: the node should share neither host, rack nor zone with previousLeader
 //   - cost: the node should lead few regions for its capacity, and have a low load
-func (e *Elector) ChooseBy(rules []placement.Rule, previousLeader metasrv.NodeID, candidates []metasrv.NodeID) int {
+func (e *Elector) ChooseWithRules(rules []placement.Rule, previousLeader metasrv.NodeID, candidates []metasrv.NodeID) int {
 	best, from := -1, e.nodes[previousLeader]
 	var found leaderRank
 	for i, id := range candidates {
@@ -83,25 +83,25 @@ type leaderRank struct {
 	penalty int
 	// violates is the set of placement rules that a leader on this node would violate.
 	violates placement.Constraints
-	// sharedDomain is the smallest failure domain that the node shares with the previous leader: 1
-	// is the zone, 2 the rack, and 3 the host. It is 0 if they share none.
-	sharedDomain int
-	cost         int64
-	id           metasrv.NodeID
+	// sharedDomainLevel is the smallest failure domain that the node shares with the previous
+	// leader: 1 is the zone, 2 the rack, and 3 the host. It is 0 if they share none.
+	sharedDomainLevel int
+	cost              int64
+	id                metasrv.NodeID
 }
 
 func (e *Elector) rank(n, from *node, rules []placement.Rule) leaderRank {
 	var violates placement.Constraints
 	if len(rules) > 0 {
-		c, region := Constraints([]NodeLoad{*n.load}, rules)
-		violates = c.Check(&region, placement.Add(0)).Violates & placement.AllRules
+		c, region := NewPlacementCluster([]NodeLoad{*n.load}, rules)
+		violates = c.Check(&region, placement.AddReplica(0)).Violates & placement.AllRules
 	}
 	return leaderRank{
-		violates:     violates,
-		penalty:      healthPenalty(n.load),
-		sharedDomain: sharedDomain(n, from),
-		cost:         int64(n.leaders)*fixedOne*fixedOne/(n.inputs.weight*e.meanLeaders) + n.inputs.load,
-		id:           n.load.ID,
+		violates:          violates,
+		penalty:           healthPenalty(n.load),
+		sharedDomainLevel: sharedDomainLevel(n, from),
+		cost:              int64(n.leaders)*fixedPointScale*fixedPointScale/(n.inputs.weight*e.meanLeaders) + n.inputs.load,
+		id:                n.load.ID,
 	}
 }
 
@@ -121,12 +121,12 @@ func healthPenalty(n *NodeLoad) int {
 
 func (r leaderRank) compare(o leaderRank) int {
 	return cmp.Or(cmp.Compare(r.penalty, o.penalty), cmp.Compare(r.violates, o.violates),
-		cmp.Compare(r.sharedDomain, o.sharedDomain), cmp.Compare(r.cost, o.cost), cmp.Compare(r.id, o.id))
+		cmp.Compare(r.sharedDomainLevel, o.sharedDomainLevel), cmp.Compare(r.cost, o.cost), cmp.Compare(r.id, o.id))
 }
 
-// sharedDomain returns the smallest failure domain that two nodes share: 3 for the host, 2 for the
-// rack, 1 for the zone, 0 for none. Empty labels never match.
-func sharedDomain(n, from *node) int {
+// sharedDomainLevel returns the smallest failure domain that two nodes share: 3 for the host, 2 for
+// the rack, 1 for the zone, 0 for none. Empty labels never match.
+func sharedDomainLevel(n, from *node) int {
 	if from == nil {
 		return 0
 	}

@@ -167,7 +167,7 @@ func TestLeadersAreBest(t *testing.T) {
 		for i := range count {
 			nodes = append(nodes, &node{
 				index: i, load: &NodeLoad{Leaders: rapid.IntRange(0, 4).Draw(t, "have")},
-				inputs: scoreInputs{weight: rapid.SampledFrom([]int64{fixedOne, fixedOne, 2 * fixedOne}).Draw(t, "weight")},
+				inputs: scoreInputs{weight: rapid.SampledFrom([]int64{fixedPointScale, fixedPointScale, 2 * fixedPointScale}).Draw(t, "weight")},
 			})
 		}
 		replicas := rapid.IntRange(1, count).Draw(t, "replicas")

@@ -43,12 +43,12 @@ type leaderSearch struct {
 	// reachedVia holds the edge by which the breadth-first search reached each node. An entry is
 	// valid only if it carries the current searchID, so the slice needs no clearing between
 	// searches.
-	reachedVia []chainStep
+	reachedVia []leaderTransferEdge
 	searchID   int
 }
 
-// chainStep is one leader transfer on an augmenting path.
-type chainStep struct {
+// leaderTransferEdge is one leader transfer on an augmenting path.
+type leaderTransferEdge struct {
 	from     *node // the node that gives up the leadership
 	region   int
 	searchID int
@@ -64,7 +64,7 @@ func (t *tablePlacement) newLeaderSearch() *leaderSearch {
 	for i, n := range h.nodes {
 		n.searchIndex = i
 	}
-	h.ledRegions, h.reachedVia = make([][]int, len(h.nodes)), make([]chainStep, len(h.nodes))
+	h.ledRegions, h.reachedVia = make([][]int, len(h.nodes)), make([]leaderTransferEdge, len(h.nodes))
 	for i, region := range t.regions {
 		h.ledRegions[region[0].searchIndex] = append(h.ledRegions[region[0].searchIndex], i)
 	}
@@ -77,7 +77,7 @@ func (n *node) leaderCost(leaders int) int64 {
 	const tableFirst, rulesFirst = 1 << 20, 1 << 50
 	table := int64(2*leaders+1) * tableFirst
 	cluster := int64(min(2*(leaders+n.load.Leaders)+1, tableFirst))
-	return int64(n.leaderRulePenalty)*rulesFirst + (table+cluster)*fixedOne/n.inputs.weight
+	return int64(n.leaderRulePenalty)*rulesFirst + (table+cluster)*fixedPointScale/n.inputs.weight
 }
 
 // shiftLeader moves one leadership from the given node to the cheapest node reachable by a chain of
@@ -96,7 +96,7 @@ func (t *tablePlacement) shiftLeader(from *node, h *leaderSearch) bool {
 				if h.reachedVia[n.searchIndex].searchID == h.searchID {
 					continue
 				}
-				h.reachedVia[n.searchIndex] = chainStep{from: queue[0], region: i, searchID: h.searchID}
+				h.reachedVia[n.searchIndex] = leaderTransferEdge{from: queue[0], region: i, searchID: h.searchID}
 				queue = append(queue, n)
 				if cost := n.leaderCost(n.leaders); cost < bestCost {
 					best, bestCost = n, cost

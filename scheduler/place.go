@@ -101,7 +101,7 @@ func describeRequiredNodes(replicas int) string {
 
 // eligibleNodes returns the nodes that can be chosen, and the number of replicas for each region.
 func eligibleNodes(s *candidateSearch, req Request) ([]candidate, int, error) {
-	all, found := s.candidates(placement.Hard, req.AllowLegacy, nil)
+	all, found := s.candidates(placement.HardConstraints, req.AllowLegacy, nil)
 	usable := len(all)
 	replicas := req.Replicas
 	if replicas == 0 {
@@ -185,14 +185,14 @@ func newTablePlacement(p Policy, d domainIndex, chosen []candidate, req Request,
 		sizes[zone]++
 		in = d.appendDomains(in[len(in):], o.nodeIndex)
 		candidates[i] = node{
-			load: o.NodeLoad, index: i, rank: (i - first + len(chosen)) % len(chosen), location: location{domains: in, zone: zone}, freeSlots: req.freeSlots(o.NodeLoad),
+			load: o.NodeLoad, index: i, rank: (i - first + len(chosen)) % len(chosen), location: location{domains: in, zone: zone}, freeSlots: req.freeReplicaSlots(o.NodeLoad),
 		}
-		if o.violates.Has(placement.LeaderRules) {
+		if o.violates.HasAny(placement.LeaderRules) {
 			candidates[i].leaderRulePenalty = 1
 		}
 		t.nodes[i] = &candidates[i]
 	}
-	t.replicasByZone, t.groupCount = make([]int, len(sizes)), assignGroups(t.nodes, d.count())
+	t.replicasByZone, t.groupCount = make([]int, len(sizes)), groupEquivalentNodes(t.nodes, d.count())
 	for _, n := range t.nodes {
 		n.zoneSize = sizes[n.zone]
 	}

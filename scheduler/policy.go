@@ -58,9 +58,9 @@ func PolicyNames() []string {
 // Name returns the policy's name.
 func (p Policy) Name() string { return p.name }
 
-// fixedOne is 1.0 in this package's fixed-point arithmetic. Unlike floats, integers sum to the same
-// result in any order, and make scores easy to verify by hand.
-const fixedOne = 1000
+// fixedPointScale is 1.0 in this package's fixed-point arithmetic. Unlike floats, integers sum to
+// the same result in any order, and make scores easy to verify by hand.
+const fixedPointScale = 1000
 
 // scoreInputs holds the inputs of a node's placement score, in thousandths.
 type scoreInputs struct {
@@ -85,7 +85,7 @@ type scoreInputs struct {
 // With these weights, a new, empty node receives at most about 1.5 times its fair share of a table.
 // A busy node receives less than its share, and no replicas of a small table.
 func (n *node) defaultScore() int64 {
-	table := 2 * int64(n.replicas) * fixedOne * fixedOne / n.inputs.fairShare
+	table := 2 * int64(n.replicas) * fixedPointScale * fixedPointScale / n.inputs.fairShare
 	return table + n.inputs.replicaDensity + 2*n.inputs.load
 }
 
@@ -103,16 +103,16 @@ func computeScoreInputs(nodes []*node, total int) {
 	}
 	// In a cluster with few replicas, most of the measured load is background work. So cap the
 	// estimated load per replica at a tenth of a node's capacity.
-	step := min(max(fixedOne/50, load/max(1, replicas)), fixedOne/minReplicasPerNode)
+	step := min(max(fixedPointScale/50, load/max(1, replicas)), fixedPointScale/minReplicasPerNode)
 	if replicas == 0 {
-		step = fixedOne / 50
+		step = fixedPointScale / 50
 	}
 	for _, n := range nodes {
 		m := &n.inputs
-		m.fairShare = max(fixedOne, int64(total)*fixedOne*m.weight/weights)
-		m.replicaLoad = step * fixedOne / m.weight
+		m.fairShare = max(fixedPointScale, int64(total)*fixedPointScale*m.weight/weights)
+		m.replicaLoad = step * fixedPointScale / m.weight
 		if replicas > 0 {
-			m.replicaDensity = min(3*fixedOne, int64(n.load.Replicas)*fixedOne*weights/(replicas*m.weight))
+			m.replicaDensity = min(3*fixedPointScale, int64(n.load.Replicas)*fixedPointScale*weights/(replicas*m.weight))
 		}
 	}
 }
@@ -143,15 +143,15 @@ func computeWeights(nodes []*node) {
 		}
 		known++
 		for _, n := range nodes {
-			n.inputs.weight += int64(capacity(n.load) / total * float64(len(nodes)) * fixedOne)
+			n.inputs.weight += int64(capacity(n.load) / total * float64(len(nodes)) * fixedPointScale)
 		}
 	}
 	for _, n := range nodes {
 		if known == 0 {
-			n.inputs.weight = fixedOne
+			n.inputs.weight = fixedPointScale
 			continue
 		}
-		n.inputs.weight = min(max(n.inputs.weight/known, fixedOne/4), 4*fixedOne)
+		n.inputs.weight = min(max(n.inputs.weight/known, fixedPointScale/4), 4*fixedPointScale)
 	}
 }
 
@@ -275,9 +275,9 @@ func capacityKnownForAll(nodes []*node, dimension func(*NodeLoad) (used, capacit
 // usedPermille returns used/capacity in thousandths, at most 2000. It returns 0 if a number is
 // missing or invalid.
 func usedPermille(used, capacity float64) int64 {
-	s := used / capacity * fixedOne
+	s := used / capacity * fixedPointScale
 	if capacity <= 0 || math.IsNaN(s) || s < 0 {
 		return 0
 	}
-	return int64(min(s, 2*fixedOne))
+	return int64(min(s, 2*fixedPointScale))
 }

@@ -20,9 +20,9 @@ func (r *Request) isCapacityKnown(n *NodeLoad) bool {
 	return (r.ReservedRCUs == 0 || n.RCUsPerSecond > 0) && (r.ReservedWCUs == 0 || n.WCUsPerSecond > 0)
 }
 
-// freeSlots returns how many of r's replicas fit into n's free capacity. An unknown capacity counts
-// as unlimited.
-func (r *Request) freeSlots(n *NodeLoad) int {
+// freeReplicaSlots returns how many of r's replicas fit into n's free capacity. An unknown capacity
+// counts as unlimited.
+func (r *Request) freeReplicaSlots(n *NodeLoad) int {
 	freeSlots := uint64(math.MaxInt32)
 	if r.ReservedRCUs > 0 && n.RCUsPerSecond > 0 {
 		freeSlots = min(freeSlots, n.freeRCUs()/r.ReservedRCUs)
@@ -69,10 +69,10 @@ func eligibleForReservation(preferred, lastResort []candidate, found nodeCounts,
 		// per region.
 		freeSlots := 0
 		for _, n := range nodes {
-			freeSlots += min(req.Regions, req.freeSlots(n.NodeLoad))
+			freeSlots += min(req.Regions, req.freeReplicaSlots(n.NodeLoad))
 		}
 		if freeSlots >= req.Regions*replicas {
-			return slices.DeleteFunc(slices.Clone(nodes), func(o candidate) bool { return req.freeSlots(o.NodeLoad) == 0 }), nil
+			return slices.DeleteFunc(slices.Clone(nodes), func(o candidate) bool { return req.freeReplicaSlots(o.NodeLoad) == 0 }), nil
 		}
 	}
 	err := metasrv.ErrTooFewDatanodes

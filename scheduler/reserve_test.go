@@ -131,7 +131,7 @@ func TestRacksAndHosts(t *testing.T) {
 		if (region[0].Node <= 2) == (region[1].Node <= 2) {
 			t.Errorf("both replicas are on one %s: %v", name, region)
 		}
-		added, err := Policy{}.Add(nodes, Addition{Have: []metasrv.NodeID{1}})
+		added, err := Policy{}.Add(nodes, AddReplicaRequest{Have: []metasrv.NodeID{1}})
 		if err != nil || added.Node <= 2 {
 			t.Errorf("another replica is on the same %s: %v, %v", name, added, err)
 		}
@@ -143,13 +143,13 @@ func TestAddWithReservedThroughput(t *testing.T) {
 	nodes := in(live, 1, 2, 3)
 	nodes[1].ReservedRCUs, nodes[2].Replicas = 800, 100
 	for reserved, want := range map[uint64]metasrv.NodeID{0: 2, 200: 2, 201: 3, 5000: 2} {
-		got, err := Policy{}.Add(nodes, Addition{Have: []metasrv.NodeID{1}, ReservedRCUs: reserved})
+		got, err := Policy{}.Add(nodes, AddReplicaRequest{Have: []metasrv.NodeID{1}, ReservedRCUs: reserved})
 		if err != nil || got.Node != want {
 			t.Errorf("with %d RCU/s: node %d, %v, want node %d", reserved, got.Node, err, want)
 		}
 	}
 	nodes[1].RCUsPerSecond, nodes[1].ReservedRCUs = 0, 0
-	if got, err := (Policy{}).Add(nodes, Addition{Have: []metasrv.NodeID{1}, ReservedRCUs: 1}); err != nil || got.Node != 3 {
+	if got, err := (Policy{}).Add(nodes, AddReplicaRequest{Have: []metasrv.NodeID{1}, ReservedRCUs: 1}); err != nil || got.Node != 3 {
 		t.Errorf("a node that reports no capacity is preferred: node %d, %v", got.Node, err)
 	}
 }

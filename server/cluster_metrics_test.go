@@ -42,6 +42,6 @@ func TestMetricsOfALaggingMember(t *testing.T) {
 func TestMetricsOfAStandingProcedure(t *testing.T) {
 	m := startLeader(t)
 	eventually(t, "procedures are watched", func() bool { return m.monitor.Progress.Load() != nil })
-	m.monitor.Progress.Store(&monitor.ProcedureProgress{Running: 1, LongestStall: moves.Standstill{ProcedureID: 5, For: time.Hour}})
+	m.monitor.Progress.Store(&monitor.ProcedureProgress{Running: 1, LongestStall: moves.StalledProcedure{ProcedureID: 5, For: time.Hour}})
 	m.eventuallyMetrics(t, "metasrv_procedures_running 1", "metasrv_procedure_standstill_seconds 3600")
 }

@@ -204,7 +204,7 @@ func (c *Config) validateDurations() error {
 	if c.RegionLease > config.MaxLease {
 		errs = append(errs, flagError("region-lease", "%s is longer than %s", c.RegionLease, config.MaxLease))
 	}
-	if c.RegionLease < control.MinBeats*c.HeartbeatInterval {
+	if c.RegionLease < control.MinHeartbeatsPerLease*c.HeartbeatInterval {
 		errs = append(errs, flagError("region-lease", "%s must be at least twice as long as --heartbeat-interval %s, or one lost heartbeat "+
 			"stops all writes on its node", c.RegionLease, c.HeartbeatInterval))
 	}

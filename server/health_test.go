@@ -91,7 +91,7 @@ func TestOldBackupsAreANotice(t *testing.T) {
 func TestStandingProcedureIsANotice(t *testing.T) {
 	m := startLeader(t)
 	eventually(t, "procedures are watched", func() bool { return m.monitor.Progress.Load() != nil })
-	m.monitor.Progress.Store(&monitor.ProcedureProgress{Running: 1, LongestStall: moves.Standstill{ProcedureID: 5, For: time.Hour}})
+	m.monitor.Progress.Store(&monitor.ProcedureProgress{Running: 1, LongestStall: moves.StalledProcedure{ProcedureID: 5, For: time.Hour}})
 	if _, v := m.healthStatus(t); v.State != health.Healthy || len(v.Notices) != 1 || !strings.Contains(v.Notices[0], "metactl procedure get 5") {
 		t.Errorf("%+v", v)
 	}

@@ -20,7 +20,7 @@ func TestReplicaOnANewDiskIsNotLost(t *testing.T) {
 	if _, err := earlier.Nodes(); err != nil {
 		t.Fatal(err)
 	}
-	earlier.Remember()
+	earlier.CacheNodes()
 	before, _ := earlier.Registration(1)
 
 	d = d.successor(t, m, "a new disk")

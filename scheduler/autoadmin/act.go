@@ -45,8 +45,8 @@ func (l *Loop) expireDecision(ctx context.Context, d *metasrvpb.Decision, why st
 }
 
 // startDecision creates the procedure that executes the ADMITTED decision d. It expires d if the
-// move violates a placement constraint. It returns moves.ErrBudget if too many replica copies are
-// running.
+// move violates a placement constraint. It returns moves.ErrCopyLimitReached if too many replica
+// copies are running.
 func (l *Loop) startDecision(ctx context.Context, d *metasrvpb.Decision) error {
 	err := l.moves.Execute(ctx, d)
 	switch {
@@ -55,7 +55,7 @@ func (l *Loop) startDecision(ctx context.Context, d *metasrvpb.Decision) error {
 		l.Log.Info("a region moves because of its load", "decision", d.DecisionId, "region_id", d.RegionId,
 			"from_node_id", d.FromNodeId, "to_node_id", d.ToNodeId, "reason", d.Reason)
 		return nil
-	case errors.Is(err, moves.ErrBudget), !moves.IsRefusal(err), errors.Is(err, metasrv.ErrProcedureConflict):
+	case errors.Is(err, moves.ErrCopyLimitReached), !moves.IsRefusal(err), errors.Is(err, metasrv.ErrProcedureConflict):
 		return err // the next round tries again
 	}
 	return l.expireDecision(ctx, d, err.Error())

@@ -39,18 +39,18 @@ func TestAdmission(t *testing.T) {
 		{"in the window", false, func(l *admissionLimits, _ map[metasrv.RegionID]*metasrvpb.Decision) {
 			l.Windows = []*metasrvpb.TimeWindow{{BeginMinute: 11 * 60, EndMinute: 13 * 60}}
 		}, admitted, ""},
-		{"one copy on a node", false, func(l *admissionLimits, _ map[metasrv.RegionID]*metasrvpb.Decision) { l.budget.Add(1, 3, 0) }, admitted, ""},
+		{"one copy on a node", false, func(l *admissionLimits, _ map[metasrv.RegionID]*metasrvpb.Decision) { l.budget.AddCopy(1, 3, 0) }, admitted, ""},
 		{"two copies on a node", false, func(l *admissionLimits, _ map[metasrv.RegionID]*metasrvpb.Decision) {
-			l.budget.Add(1, 3, 0)
-			l.budget.Add(4, 1, 0)
+			l.budget.AddCopy(1, 3, 0)
+			l.budget.AddCopy(4, 1, 0)
 		}, none, "node 1"},
 		{"a leader among copies", true, func(l *admissionLimits, _ map[metasrv.RegionID]*metasrvpb.Decision) {
-			l.budget.Add(1, 3, 0)
-			l.budget.Add(4, 1, 0)
+			l.budget.AddCopy(1, 3, 0)
+			l.budget.AddCopy(4, 1, 0)
 		}, admitted, ""},
 		{"copies in the cluster", false, func(l *admissionLimits, _ map[metasrv.RegionID]*metasrvpb.Decision) {
 			l.Copies = 1
-			l.budget.Add(3, 4, 0)
+			l.budget.AddCopy(3, 4, 0)
 		}, none, "in the cluster"},
 		{"the region is changing", true, func(l *admissionLimits, _ map[metasrv.RegionID]*metasrvpb.Decision) { l.procedureByRegion[7] = 9 }, none, "procedure 9"},
 		{"it moved lately", false, func(l *admissionLimits, _ map[metasrv.RegionID]*metasrvpb.Decision) {
@@ -71,7 +71,7 @@ func TestAdmission(t *testing.T) {
 		}, none, "leader"},
 		{"bandwidth is used up", false, func(l *admissionLimits, _ map[metasrv.RegionID]*metasrvpb.Decision) {
 			l.CopyBytesPerSecond = 1000
-			l.budget.Add(3, 4, 1)
+			l.budget.AddCopy(3, 4, 1)
 		}, none, "1000 bytes"},
 		{"it waits for a review", false, func(l *admissionLimits, open map[metasrv.RegionID]*metasrvpb.Decision) {
 			l.Policies[0].Mode = metasrvpb.PolicyMode_POLICY_MODE_ADVISE
@@ -89,7 +89,7 @@ func TestAdmission(t *testing.T) {
 				}},
 				now: now, procedureByRegion: map[metasrv.RegionID]uint64{}, lastChanges: changeTimesByRegion{},
 			}
-			l.budget = copies.New(l.SchedulerSettings, &copies.Bandwidth{}, now)
+			l.budget = copies.New(l.SchedulerSettings, &copies.BandwidthLimiter{}, now)
 			open := map[metasrv.RegionID]*metasrvpb.Decision{}
 			test.change(l, open)
 			d := &metasrvpb.Decision{

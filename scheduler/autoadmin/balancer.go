@@ -35,7 +35,7 @@ type balancer struct {
 	nodesSeen bool
 
 	usage        *usage.Samples
-	speeds       *usage.Speeds
+	speeds       *usage.SpeedEstimator
 	availability map[metasrv.NodeID]*nodeAvailability
 	planner      balance.Planner
 	// lastChanges records when each region last moved or changed its leader. It is kept in memory
@@ -57,7 +57,7 @@ type balancer struct {
 
 func newBalancer(window time.Duration, now time.Time) balancer {
 	return balancer{
-		window: window, termStart: now, usage: usage.NewSamples(window), speeds: usage.NewSpeeds(),
+		window: window, termStart: now, usage: usage.NewSamples(window), speeds: usage.NewSpeedEstimator(),
 		availability: map[metasrv.NodeID]*nodeAvailability{}, planner: balance.Planner{Period: int64(window / time.Second)},
 		lastChanges: changeTimesByRegion{}, autoSince: map[metasrvpb.SchedulerPolicy]time.Time{},
 	}
@@ -127,7 +127,7 @@ func (b *balancer) planChanges(m *roundState, what planScope, c *clusterModel, l
 	if what == scopeAll {
 		decisions = b.planner.Decide(m.now.Unix(), &c.Cluster)
 	} else {
-		decisions, held = b.planner.Correct(m.now.Unix(), &c.Cluster)
+		decisions, held = b.planner.PlanCorrections(m.now.Unix(), &c.Cluster)
 	}
 	for _, d := range decisions {
 		wanted = append(wanted, c.toProposal(m, d))
@@ -136,7 +136,7 @@ func (b *balancer) planChanges(m *roundState, what planScope, c *clusterModel, l
 	b.nextPlacementCheck = m.now.Add(b.window + b.window/10) // just after the next load plan is due
 	switch {
 	case what == scopeAll && a.hasDeferred:
-		b.planner.Hasten()
+		b.planner.ShortenInterval()
 	case held || a.hasDeferred:
 		b.nextPlacementCheck = m.now.Add(b.window / 10)
 	}

@@ -45,9 +45,9 @@ func (b *balancer) addNodes(m *roundState, statuses []heartbeat.NodeStatus) {
 	}
 	b.nodesSeen = true
 	maps.DeleteFunc(b.availability, func(id metasrv.NodeID, _ *nodeAvailability) bool { return !registered[id] })
-	b.speeds.Keep(func(id metasrv.NodeID) bool { return registered[id] })
+	b.speeds.PruneUnregistered(func(id metasrv.NodeID) bool { return registered[id] })
 	m.Capacities = usage.CapacitiesOf(reported)
-	m.AtLeast(usage.MinCapacity, reported)
+	m.ScaleUpToMean(usage.MinCapacity, reported)
 
 	var live []metasrv.NodeID
 	for i, s := range datanodes {
@@ -57,11 +57,11 @@ func (b *balancer) addNodes(m *roundState, statuses []heartbeat.NodeStatus) {
 		}
 		live = append(live, s.ID)
 		if copies[s.ID] == 0 {
-			b.speeds.Add(s.ID, m.Load(float32(s.ReadLoad), float32(s.Rates.WCUs)), n.Capacity, s.Stat.GetCpuUsage())
+			b.speeds.AddSample(s.ID, m.Load(float32(s.ReadLoad), float32(s.Rates.WCUs)), n.Capacity, s.Stat.GetCpuUsage())
 		}
 	}
-	b.speeds.Learn(m.now)
-	speeds, all := b.speeds.Compare(live)
+	b.speeds.UpdateEstimates(m.now)
+	speeds, all := b.speeds.RelativeSpeeds(live)
 	for i := range m.nodes {
 		if n := &m.nodes[i]; n.Live {
 			n.Capacity, n.Speed, speeds = n.Capacity*all, speeds[0], speeds[1:]
@@ -121,11 +121,11 @@ func (b *balancer) toBalanceNode(m *roundState, s heartbeat.NodeStatus, d usage.
 		}
 		return m.Load(used.Reads, used.Writes) / capacity
 	}
-	recent := b.usage.Since(s.ID, m.now.Add(-b.window/5))
+	recent := b.usage.MeanSince(s.ID, m.now.Add(-b.window/5))
 	n.Utilisation, n.Recent = max(part(d.Used), float64(d.Used.CPU)), max(part(recent), float64(recent.CPU))
 	// Record a spike only if the node's read and write rates account for it. Otherwise noise in the
 	// CPU usage would cause region moves.
-	explained := max(part(recent), b.speeds.Needs(s.ID, m.Load(recent.Reads, recent.Writes)))
+	explained := max(part(recent), b.speeds.PredictCPUUsage(s.ID, m.Load(recent.Reads, recent.Writes)))
 	if explained > spikeUtilisation && n.Recent > spikeUtilisation {
 		p.spikedAt = m.now
 	}

@@ -128,7 +128,7 @@ func (l *Loop) executeDecision(ctx context.Context, m *roundState, lim *admissio
 	if why := m.obsoleteReason(region, d); why != "" {
 		return true, l.expireDecision(ctx, d, why)
 	}
-	if err = l.startDecision(ctx, d); errors.Is(err, moves.ErrBudget) {
+	if err = l.startDecision(ctx, d); errors.Is(err, moves.ErrCopyLimitReached) {
 		return false, l.recordWaitReason(ctx, d, err.Error())
 	}
 	return true, err
@@ -193,7 +193,7 @@ func (m *roundState) utilisation(node uint64) float64 {
 
 // currentLimits builds the admission limits for this round from the replicated state.
 func (l *Loop) currentLimits(m *roundState) (*admissionLimits, error) {
-	budget, err := l.moves.Budget(m.cluster, m.procedures)
+	budget, err := l.moves.CopyBudget(m.cluster, m.procedures)
 	if err != nil {
 		return nil, err
 	}

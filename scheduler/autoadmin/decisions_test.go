@@ -198,7 +198,7 @@ func TestApprovedCopyUsesBandwidth(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if lim, err := w.loop.currentLimits(m); err != nil || !strings.Contains(lim.budget.Wait(), "used that up") {
+		if lim, err := w.loop.currentLimits(m); err != nil || !strings.Contains(lim.budget.WaitReason(), "used that up") {
 			t.Errorf("bandwidth is left after a copy of 1 MiB: %v", err)
 		}
 	})

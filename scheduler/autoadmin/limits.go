@@ -92,10 +92,10 @@ func (l *admissionLimits) tryStart(p proposal) (waits string) {
 	if why := l.waitReason(d, p.urgent); why != "" || d.Kind != metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA {
 		return why
 	}
-	if why := l.budget.Wait(p.source, metasrv.NodeID(d.ToNodeId)); why != "" {
+	if why := l.budget.WaitReason(p.source, metasrv.NodeID(d.ToNodeId)); why != "" {
 		return why
 	}
-	l.budget.Add(p.source, metasrv.NodeID(d.ToNodeId), p.size)
+	l.budget.AddCopy(p.source, metasrv.NodeID(d.ToNodeId), p.size)
 	return ""
 }
 

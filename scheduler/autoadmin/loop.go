@@ -130,7 +130,7 @@ func (l *Loop) readState(now time.Time) (*roundState, error) {
 		return nil, err
 	}
 	m := newRoundState(now, settings)
-	m.view, m.cluster, m.haltReason = view, observed.New(view, l.Tracker, nil, now), l.Paused(view)
+	m.view, m.cluster, m.haltReason = view, observed.New(view, l.Tracker, nil, now), l.HaltReason(view)
 	for r, err := range procedure.Running(m.view) {
 		if err != nil {
 			return nil, err

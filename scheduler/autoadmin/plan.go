@@ -50,7 +50,7 @@ func (l *Loop) planIfDue(ctx context.Context, m *roundState, status *roundStatus
 	}
 	recorded, err := l.recordDecisions(ctx, a.accepted...)
 	if err != nil {
-		l.planner.Hasten()
+		l.planner.ShortenInterval()
 		return err
 	}
 	var first error
@@ -64,7 +64,7 @@ func (l *Loop) planIfDue(ctx context.Context, m *roundState, status *roundStatus
 			continue
 		}
 		l.unstartedDecisions[d.DecisionId] = true
-		if err := l.startDecision(ctx, d); !errors.Is(err, moves.ErrBudget) {
+		if err := l.startDecision(ctx, d); !errors.Is(err, moves.ErrCopyLimitReached) {
 			first = cmp.Or(first, err) // the next round tries again
 		}
 	}

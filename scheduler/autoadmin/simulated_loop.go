@@ -23,7 +23,7 @@ type SimulatedLoop struct {
 	balancer
 	loadHistory *history.Store
 	settings    decision.Settings
-	bandwidth   copies.Bandwidth
+	bandwidth   copies.BandwidthLimiter
 	// decisions lists all decisions, oldest first. open is the unfinished subset.
 	decisions, open []*metasrvpb.Decision
 	// running lists the procedures that were running in the previous round.
@@ -79,12 +79,12 @@ func (o *SimulatedLoop) Round(now time.Time, nodes []heartbeat.NodeStatus, runni
 	}
 	budget := copies.New(o.settings.SchedulerSettings, &o.bandwidth, now)
 	for _, p := range running {
-		budget.Add(p.Leader, metasrv.NodeID(p.Spec.TargetNodeId), 0)
+		budget.AddCopy(p.Leader, metasrv.NodeID(p.Spec.TargetNodeId), 0)
 	}
 	lim, _ := o.buildLimits(m, budget, o.decisionsNewestFirst) // the in-memory iterator never fails
 	c := newClusterModel(m.nodes, m.Rules)
 	for t := range tables {
-		regions := c.addTable(t.ID, router.SequentialIndex(len(t.Regions)), c.rules.Positions(t.Name), loadHistory)
+		regions := c.addTable(t.ID, router.SequentialIndex(len(t.Regions)), c.rules.IndexesForTable(t.Name), loadHistory)
 		for i, r := range t.Regions {
 			regions[i].Replicas, regions[i].FollowerReads, regions[i].Fixed, regions[i].MB = r.Replicas, r.FollowerReads, r.Fixed, r.MB
 		}

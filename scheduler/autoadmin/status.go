@@ -184,7 +184,7 @@ func (l *Loop) describeBestMove(view state.View, f *roundStatus, id metasrv.Regi
 	if f.plan.assessment.Idle() {
 		return reasonNearlyIdle, nil
 	}
-	best, ok := f.plan.assessment.Rate(now.Unix(), region)
+	best, ok := f.plan.assessment.BestChange(now.Unix(), region)
 	if !ok {
 		return "no other datanode can take a replica", nil
 	}

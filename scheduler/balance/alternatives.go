@@ -1,8 +1,8 @@
 package balance
 
-// alternatives returns the rejected candidates, moves and t, as Alternatives to the chosen move m.
-// It skips nil candidates.
-func (m *moveCandidate) alternatives(moves []*moveCandidate, t *leaderCandidate) (list []Alternative) {
+// rejectedAlternatives returns the rejected candidates, moves and t, as Alternatives to the chosen
+// move m. It skips nil candidates.
+func (m *moveCandidate) rejectedAlternatives(moves []*moveCandidate, t *leaderCandidate) (list []Alternative) {
 	for _, o := range moves {
 		if o != nil {
 			list = append(list, o.toAlternative(o.gainPerPrice()/m.gainPerPrice()))
@@ -14,9 +14,9 @@ func (m *moveCandidate) alternatives(moves []*moveCandidate, t *leaderCandidate)
 	return list
 }
 
-// alternatives returns the rejected move m as the only Alternative to the chosen transfer t. It
-// returns nil if m is nil.
-func (t *leaderCandidate) alternatives(m *moveCandidate) []Alternative {
+// rejectedAlternatives returns the rejected move m as the only Alternative to the chosen transfer
+// t. It returns nil if m is nil.
+func (t *leaderCandidate) rejectedAlternatives(m *moveCandidate) []Alternative {
 	if m == nil {
 		return nil
 	}

@@ -12,7 +12,7 @@ type moveCandidate struct {
 	delta        loadDelta
 	price        float32
 	// sourceGain is the decrease of the objective function when the replica leaves its node.
-	// targetCosts[i] is the increase when node plan.focusNodes[i] receives the replica.
+	// targetCosts[i] is the increase when node plan.hotAndColdNodes[i] receives the replica.
 	sourceGain  float32
 	targetCosts []float32
 	// to is the best target node. gain is the improvement of the objective function by moving
@@ -35,11 +35,11 @@ type leaderCandidate struct {
 	gain float32
 }
 
-// listCandidates lists the possible moves and leader transfers between the nodes in p.focusNodes.
-// It skips regions with a replica on a lost node.
+// listCandidates lists the possible moves and leader transfers between the nodes in
+// p.hotAndColdNodes. It skips regions with a replica on a lost node.
 func (p *plan) listCandidates() {
 	inFocus := make([]bool, len(p.nodes))
-	for _, n := range p.focusNodes {
+	for _, n := range p.hotAndColdNodes {
 		inFocus[n] = true
 	}
 	moves, leads := newShortlist[moveCandidate](len(p.nodes)), newShortlist[leaderCandidate](len(p.nodes))
@@ -63,16 +63,16 @@ func (p *plan) listCandidates() {
 }
 
 // sampleRegions returns the index of the first region to examine, and the stride. The stride is 1
-// unless the nodes in p.focusNodes host about maxExaminedRegions regions or more. The first index
-// rotates over time, so that successive plans examine different samples.
+// unless the nodes in p.hotAndColdNodes host about maxExaminedRegions regions or more. The first
+// index rotates over time, so that successive plans examine different samples.
 func (p *plan) sampleRegions() (first, step int) {
-	near := min(len(p.cluster.Regions), int(float32(len(p.focusNodes))*p.meanReplicas))
+	near := min(len(p.cluster.Regions), int(float32(len(p.hotAndColdNodes))*p.meanReplicas))
 	step = 1 + near/maxExaminedRegions
-	return int(p.now / deferredPeriod % int64(step)), step
+	return int(p.now / deferredPlanInterval % int64(step)), step
 }
 
 // isCandidateRegion reports whether a region may change now, and has a replica on a node in
-// p.focusNodes.
+// p.hotAndColdNodes.
 func (p *plan) isCandidateRegion(region int, inFocus []bool) bool {
 	if p.frozenRegions[region] {
 		return false
@@ -88,8 +88,8 @@ func (p *plan) isCandidateRegion(region int, inFocus []bool) bool {
 }
 
 func (p *plan) addMoveCandidate(to *shortlist[moveCandidate], region, replica int, o *load.Outlook) {
-	m := p.newMove(region, replica, o)
-	if !to.admits(m.from, m.gain) {
+	m := p.newMoveCandidate(region, replica, o)
+	if !to.wouldAccept(m.from, m.gain) {
 		return
 	}
 	listed := m
@@ -97,14 +97,14 @@ func (p *plan) addMoveCandidate(to *shortlist[moveCandidate], region, replica in
 	to.add(m.from, m.gain, &listed)
 }
 
-// newMove returns the candidate for moving the given replica. The result's targetCosts slice
-// aliases p.costBuffer, so clone it before the next call.
-func (p *plan) newMove(region, replica int, o *load.Outlook) moveCandidate {
+// newMoveCandidate returns the candidate for moving the given replica. The result's targetCosts
+// slice aliases p.costBuffer, so clone it before the next call.
+func (p *plan) newMoveCandidate(region, replica int, o *load.Outlook) moveCandidate {
 	r := &p.cluster.Regions[region]
 	l := p.cluster.replicaLoad(r, replica, o)
 	m := moveCandidate{region: region, from: r.Replicas[replica], delta: newLoadDelta(&l), price: p.movePrice(r), targetCosts: p.costBuffer}
 	m.sourceGain = -p.cost(&p.nodes[m.from], &m.delta, -1)
-	for k, n := range p.focusNodes {
+	for k, n := range p.hotAndColdNodes {
 		m.targetCosts[k] = p.cost(&p.nodes[n], &m.delta, 1)
 	}
 	m.chooseTarget(p)
@@ -119,7 +119,7 @@ func (m *moveCandidate) updateGain(p *plan, a, b int) {
 	if m.from == a || m.from == b {
 		m.sourceGain = -p.cost(&p.nodes[m.from], &m.delta, -1)
 	}
-	for k, n := range p.focusNodes {
+	for k, n := range p.hotAndColdNodes {
 		if n == a || n == b {
 			m.targetCosts[k] = p.cost(&p.nodes[n], &m.delta, 1)
 		}
@@ -130,7 +130,7 @@ func (m *moveCandidate) updateGain(p *plan, a, b int) {
 // chooseTarget sets m.to to the node with the highest gain.
 func (m *moveCandidate) chooseTarget(p *plan) {
 	m.gain = 0
-	for k, n := range p.focusNodes {
+	for k, n := range p.hotAndColdNodes {
 		if gain := m.sourceGain - m.targetCosts[k] - m.price; gain > m.gain && p.mayMoveTo(&p.cluster.Regions[m.region], m.from, n) {
 			m.gain, m.to = gain, n
 		}
@@ -147,7 +147,7 @@ func (p *plan) mayMoveTo(r *Region, from, to int) bool {
 }
 
 func (p *plan) addTransferCandidate(all *shortlist[leaderCandidate], region, to int, o *load.Outlook, inFocus []bool) {
-	t := p.newTransfer(region, to, o)
+	t := p.newTransferCandidate(region, to, o)
 	gives, gets := t.from, t.to
 	if forecastMean(&t.delta.load) < 0 {
 		gives, gets = gets, gives
@@ -156,7 +156,7 @@ func (p *plan) addTransferCandidate(all *shortlist[leaderCandidate], region, to 
 	if inFocus[gives] {
 		node = gives
 	}
-	if all.admits(node, t.gain) {
+	if all.wouldAccept(node, t.gain) {
 		listed := t
 		all.add(node, t.gain, &listed)
 	}
@@ -167,10 +167,10 @@ func (p *plan) addTransferCandidate(all *shortlist[leaderCandidate], region, to 
 func (p *plan) transferCandidate(region, to int) leaderCandidate {
 	var o load.Outlook
 	p.cluster.Regions[region].History.Outlook(p.now, &o)
-	return p.newTransfer(region, to, &o)
+	return p.newTransferCandidate(region, to, &o)
 }
 
-func (p *plan) newTransfer(region, to int, o *load.Outlook) leaderCandidate {
+func (p *plan) newTransferCandidate(region, to int, o *load.Outlook) leaderCandidate {
 	r := &p.cluster.Regions[region]
 	l := r.weightedLoad(o, p.cluster.writeWeight()*float32(p.cluster.LeadWeight), float32(r.ReadShare(0)-r.ReadShare(1)))
 	t := leaderCandidate{region: region, from: r.Replicas[0], to: to, delta: newLoadDelta(&l)}
@@ -180,7 +180,7 @@ func (p *plan) newTransfer(region, to int, o *load.Outlook) leaderCandidate {
 
 // movePrice returns the minimum gain that justifies moving a replica of r.
 func (p *plan) movePrice(r *Region) float32 {
-	return movePrice/p.meanReplicas + dataPrice*float32(r.MB)/p.meanMB
+	return movePrice/p.meanReplicas + moveSizePrice*float32(r.MB)/p.meanMB
 }
 
 // leaderTransferPrice returns the minimum gain that justifies a leader transfer.
@@ -189,7 +189,7 @@ func (p *plan) leaderTransferPrice() float32 { return leaderTransferPrice / p.me
 // updateGain recomputes t.gain after the load of nodes a and b has changed.
 func (t *leaderCandidate) updateGain(p *plan, a, b int) {
 	if t.from == a || t.from == b || t.to == a || t.to == b {
-		t.gain = -p.shiftCost(t.from, t.to, &t.delta) - p.leaderTransferPrice()
+		t.gain = -p.loadShiftCost(t.from, t.to, &t.delta) - p.leaderTransferPrice()
 	}
 }
 
@@ -200,7 +200,7 @@ func (p *plan) bestMoves() (best [1 + maxAlternatives]*moveCandidate, throttled 
 		switch {
 		case p.frozenRegions[m.region] || m.gain <= 0:
 			continue
-		case !p.mayCopy(m.from, m.to):
+		case !p.isBelowCopyLimit(m.from, m.to):
 			throttled = true
 			continue
 		}
@@ -219,7 +219,7 @@ func (p *plan) bestMoves() (best [1 + maxAlternatives]*moveCandidate, throttled 
 // bestTransfer returns the allowed leader transfer with the highest positive gain, or nil.
 func (p *plan) bestTransfer() (best *leaderCandidate) {
 	for _, t := range p.transfers {
-		if p.mayTransfer(t.from, t.to, maxLoadTransfers) && !p.frozenRegions[t.region] && t.gain > 0 && (best == nil || t.gain > best.gain) {
+		if p.isBelowTransferLimit(t.from, t.to, maxLeaderTransfersForLoad) && !p.frozenRegions[t.region] && t.gain > 0 && (best == nil || t.gain > best.gain) {
 			best = t
 		}
 	}

@@ -21,12 +21,12 @@ func (p *plan) balanceDisks() {
 	known = slices.DeleteFunc(known, func(n int) bool { return p.nodes[n].copies > 0 })
 	slices.SortStableFunc(known, func(a, b int) int { return cmp.Compare(share(a), share(b)) })
 	average, tries := used/max(size, 1), 0
-	for _, to := range known[:min(focusNodesPerEnd, len(known))] {
+	for _, to := range known[:min(hotAndColdNodeLimit, len(known))] {
 		for _, from := range slices.Backward(known) {
 			gap := share(from) - share(to)
 			// maxMB is the amount of data that makes both disks equally full.
 			maxMB := gap / (1/p.nodes[from].disk.size + 1/p.nodes[to].disk.size)
-			if share(from) <= average || share(to) >= average || gap <= diskTolerance*average || tries == 2*focusNodesPerEnd {
+			if share(from) <= average || share(to) >= average || gap <= diskImbalanceTolerance*average || tries == 2*hotAndColdNodeLimit {
 				break
 			}
 			if p.nodes[from].copies > 0 || maxMB < minImbalanceMB {
@@ -57,7 +57,7 @@ func (p *plan) largestColdReplica(from, to int, maxMB float64) (best correctiveM
 			continue
 		}
 		l := p.replicaLoadDelta(r, k)
-		if p.idle || float64(forecastMean(&l.load)) <= hot*r.MB && p.shiftCost(from, to, &l) <= p.movePrice(r)/2 {
+		if p.idle || float64(forecastMean(&l.load)) <= hot*r.MB && p.loadShiftCost(from, to, &l) <= p.movePrice(r)/2 {
 			best, largest = correctiveMove{found: true, region: i, from: from, to: to}, r.MB
 		}
 	}

@@ -33,14 +33,14 @@ func (p *plan) addThroughput(r *Region, replica, node int, sign float64) {
 }
 
 // checkMove returns the constraints that a replica move would violate or fix.
-func (p *plan) checkMove(r *Region, from, to int) placement.Effect {
+func (p *plan) checkMove(r *Region, from, to int) placement.ChangeEffect {
 	placed := r.toPlacementRegion(slices.Index(r.Replicas, from))
-	return p.constraints.Check(&placed, placement.Move(from, to))
+	return p.constraints.Check(&placed, placement.MoveReplica(from, to))
 }
 
 // checkLeaderTransfer returns the constraints that a leader transfer would violate or fix.
-func (p *plan) checkLeaderTransfer(r *Region, to int) placement.Effect {
-	return p.constraints.Check(&placement.Region{Rules: r.Rules, Replicas: r.Replicas}, placement.Lead(to))
+func (p *plan) checkLeaderTransfer(r *Region, to int) placement.ChangeEffect {
+	return p.constraints.Check(&placement.Region{Rules: r.Rules, Replicas: r.Replicas}, placement.TransferLeader(to))
 }
 
 // isOpenOn reports whether the given node has opened its replica of r.

@@ -38,13 +38,13 @@ type Decision struct {
 	Why string
 	// Before and After are the expected node utilisation before and after the change. They are set
 	// only in decisions that a plan has produced.
-	Before, After Use
+	Before, After ExpectedUtilisation
 	// Others lists the best alternatives that the plan rejected.
 	Others []Alternative
 }
 
-// Use describes the expected utilisation of the nodes.
-type Use struct {
+// ExpectedUtilisation describes the expected utilisation of the nodes.
+type ExpectedUtilisation struct {
 	// From and To are the utilisation of the source and target nodes over the next two hours, and
 	// Mean is the cluster average. 1 means fully used.
 	From, To, Mean float64
@@ -79,9 +79,9 @@ func (d Decision) applyTo(r Region) Region {
 	return r
 }
 
-// copyNodes returns the source and the target node of the decision's copy, or nil if it copies no
-// data.
-func (d Decision) copyNodes(r *Region) []int {
+// copySourceAndTarget returns the source and the target node of the decision's copy, or nil if it
+// copies no data.
+func (d Decision) copySourceAndTarget(r *Region) []int {
 	switch {
 	case d.Op == Move:
 		return []int{d.From, d.To}

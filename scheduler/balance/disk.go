@@ -93,7 +93,7 @@ func (p *plan) freeDiskSpace(n int, regions []int) {
 		}
 		best := correctiveMove{}
 		for _, i := range some {
-			t, later := p.bestCorrectiveMove(i, n, func(_ int, v placement.Effect, _ *loadDelta) bool { return v.Violates == 0 })
+			t, later := p.bestCorrectiveMove(i, n, func(_ int, v placement.ChangeEffect, _ *loadDelta) bool { return v.Violates == 0 })
 			throttled = throttled || later
 			if t.isBetterThan(&best) {
 				best = t

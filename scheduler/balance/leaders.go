@@ -61,7 +61,7 @@ func (p *plan) transferSurplusLeader(region int, gap float64, maxCost float32) {
 	}
 	from, to := r.Replicas[0], -1
 	leader, slow := &p.nodes[from], p.cluster.Nodes[from].isTooSlowToLead()
-	gap = max(gap, leaderTolerance*leader.fairLeaderShare) + 0.01 // allow for rounding errors
+	gap = max(gap, leaderImbalanceTolerance*leader.fairLeaderShare) + 0.01 // allow for rounding errors
 	for _, n := range r.Replicas[1:] {
 		// Transferring a leader also shifts its read load, so load balancing handles regions with
 		// reads. The exception is a transfer to a node that has just recovered.
@@ -70,7 +70,7 @@ func (p *plan) transferSurplusLeader(region int, gap float64, maxCost float32) {
 		switch difference := leader.leaderSurplus() - p.nodes[n].leaderSurplus(); {
 		case !slow && (difference <= gap || byLoad && difference <= 1.5*leader.fairLeaderShare):
 		case p.inLeaderCooldown(r, n), !p.mayLead(r, n):
-		case !p.mayTransfer(from, n, maxTransfers):
+		case !p.isBelowTransferLimit(from, n, maxLeaderTransfers):
 			p.deferred = p.deferred || p.nodes[from].leaderCountTransfers+p.nodes[n].leaderCountTransfers > 0
 		case to < 0 || p.nodes[n].leaderSurplus() < p.nodes[to].leaderSurplus():
 			to = n
@@ -84,7 +84,7 @@ func (p *plan) transferSurplusLeader(region int, gap float64, maxCost float32) {
 	switch {
 	case slow && !p.wouldOverload(to, &t.delta):
 		why = fmt.Sprintf("node %d has only %.0f %% of the speed of the others, so it gives up its leaders", p.nodeID(from), 100*p.cluster.Nodes[from].Speed)
-	case !slow && (p.idle || p.shiftCost(from, to, &t.delta) <= maxCost):
+	case !slow && (p.idle || p.loadShiftCost(from, to, &t.delta) <= maxCost):
 		why = fmt.Sprintf("node %d leads %d regions and node %d leads %d, and their even parts are %.0f and %.0f",
 			p.nodeID(from), leader.leaders, p.nodeID(to), p.nodes[to].leaders, leader.fairLeaderShare, p.nodes[to].fairLeaderShare)
 	default:
@@ -100,7 +100,8 @@ func (p *plan) mayLead(r *Region, node int) bool {
 	return !p.cluster.Nodes[node].isTooSlowToLead() && r.isOpenOn(node) && p.checkLeaderTransfer(r, node).Violates == 0
 }
 
-// mayTransfer reports whether both nodes have fewer than limit leader transfers in this plan.
-func (p *plan) mayTransfer(from, to, limit int) bool {
+// isBelowTransferLimit reports whether both nodes have fewer than limit leader transfers in this
+// plan.
+func (p *plan) isBelowTransferLimit(from, to, limit int) bool {
 	return p.nodes[from].transfers < limit && p.nodes[to].transfers < limit
 }

@@ -31,7 +31,7 @@ func (p *plan) computeNodeLoads() {
 			continue // split advice moves no load
 		}
 		p.frozenRegions[d.Region] = true
-		for _, n := range d.copyNodes(&p.cluster.Regions[d.Region]) {
+		for _, n := range d.copySourceAndTarget(&p.cluster.Regions[d.Region]) {
 			p.nodes[n].copies++
 		}
 		later := d.applyTo(p.cluster.Regions[d.Region])
@@ -92,7 +92,7 @@ func (p *plan) initObjective() {
 		}
 		even := max(idleUtilisation, p.evenUtilisation[k])
 		if k >= load.Points {
-			w, even = tableWeight, level
+			w, even = tableSpreadWeight, level
 		}
 		p.weight[k] = w / (even * even)
 	}

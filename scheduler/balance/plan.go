@@ -19,11 +19,11 @@ type plan struct {
 	meanReplicas, meanMB float32
 	// frozenRegions marks the regions that this plan must not change any further.
 	frozenRegions []bool
-	// focusNodes lists the nodes that load balancing considers: the most and the least loaded
+	// hotAndColdNodes lists the nodes that load balancing considers: the most and the least loaded
 	// nodes.
-	focusNodes []int
-	moves      []*moveCandidate
-	transfers  []*leaderCandidate
+	hotAndColdNodes []int
+	moves           []*moveCandidate
+	transfers       []*leaderCandidate
 	// constraints is the placement checker. Its node usage reflects the decisions planned so far.
 	constraints *placement.Cluster
 	// heavyRegions contains the regions whose load is too high for any node. maxCapacity is the
@@ -59,7 +59,7 @@ func newPlan(now int64, c *Cluster) *plan {
 	p.relieveFullDisks()
 	p.fixViolations()
 	p.adviseSplits(true)
-	p.chooseFocusNodes()
+	p.selectHotAndColdNodes()
 	if !c.IgnoreLoad && !p.idle {
 		p.listCandidates()
 	}
@@ -86,11 +86,11 @@ func (p *plan) balanceLoad() {
 		p.deferred = p.deferred || throttled
 		m, t := moves[0], p.bestTransfer()
 		switch {
-		case m != nil && (t == nil || m.gain >= transferPreference*t.gain):
-			d := Decision{Op: Move, Region: m.region, From: m.from, To: m.to, Others: m.alternatives(moves[1:], t)}
+		case m != nil && (t == nil || m.gain >= leaderTransferBias*t.gain):
+			d := Decision{Op: Move, Region: m.region, From: m.from, To: m.to, Others: m.rejectedAlternatives(moves[1:], t)}
 			p.addDecision(p.withReason(d, &m.delta), &m.delta)
 		case t != nil:
-			d := Decision{Op: Lead, Region: t.region, From: t.from, To: t.to, Others: t.alternatives(m)}
+			d := Decision{Op: Lead, Region: t.region, From: t.from, To: t.to, Others: t.rejectedAlternatives(m)}
 			p.addDecision(p.withReason(d, &t.delta), &t.delta)
 		default:
 			return
@@ -98,23 +98,23 @@ func (p *plan) balanceLoad() {
 	}
 }
 
-// chooseFocusNodes sets p.focusNodes to the most and the least loaded nodes.
-func (p *plan) chooseFocusNodes() {
+// selectHotAndColdNodes sets p.hotAndColdNodes to the most and the least loaded nodes.
+func (p *plan) selectHotAndColdNodes() {
 	above := make([]float32, len(p.nodes))
 	for i := range p.nodes {
 		if !p.nodes[i].live {
 			continue
 		}
-		p.focusNodes = append(p.focusNodes, i)
+		p.hotAndColdNodes = append(p.hotAndColdNodes, i)
 		for k, w := range &p.weight {
 			above[i] += w * p.evenUtilisation[k] * p.nodes[i].deviation[k]
 		}
 	}
-	if len(p.focusNodes) > 2*focusNodesPerEnd {
-		slices.SortStableFunc(p.focusNodes, func(a, b int) int { return cmp.Compare(above[a], above[b]) })
-		p.focusNodes = slices.Delete(p.focusNodes, focusNodesPerEnd, len(p.focusNodes)-focusNodesPerEnd)
+	if len(p.hotAndColdNodes) > 2*hotAndColdNodeLimit {
+		slices.SortStableFunc(p.hotAndColdNodes, func(a, b int) int { return cmp.Compare(above[a], above[b]) })
+		p.hotAndColdNodes = slices.Delete(p.hotAndColdNodes, hotAndColdNodeLimit, len(p.hotAndColdNodes)-hotAndColdNodeLimit)
 	}
-	p.costBuffer = make([]float32, len(p.focusNodes))
+	p.costBuffer = make([]float32, len(p.hotAndColdNodes))
 }
 
 // addDecision adds d to the plan, and shifts its load from d.From to d.To. It then updates the

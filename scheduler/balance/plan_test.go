@@ -201,13 +201,13 @@ func TestPlanner(t *testing.T) {
 		}
 	}
 	check("usually, right after each observation", 300, 1500, 300, 620, 1220)
-	p.Hasten()
-	p.Hasten()
+	p.ShortenInterval()
+	p.ShortenInterval()
 	check("with changes that wait", 1240, 2000, 1280, 1820)
 	check("after the clock was set back", 100, 800, 100, 620)
 	p = Planner{Period: 200}
 	check("more often", 100, 500, 100, 220, 420)
-	p.Hasten()
+	p.ShortenInterval()
 	check("more often, with changes that wait", 440, 700, 440, 620)
 	p = Planner{}
 	c.Nodes[0].Utilisation = 0.9
@@ -220,15 +220,15 @@ func TestExpectedUtilisation(t *testing.T) {
 	if len(decisions) != 2 {
 		t.Fatalf("%d decisions", len(decisions))
 	}
-	near := func(a, b Use) bool {
+	near := func(a, b ExpectedUtilisation) bool {
 		off := func(x, y float64) bool { return math.Abs(x-y) > 0.001 }
 		return !off(a.From, b.From) && !off(a.To, b.To) && !off(a.Mean, b.Mean) && !off(a.Spread, b.Spread)
 	}
 	d := decisions[0]
-	if want := (Use{From: 0.4, To: 0, Mean: 0.2, Spread: 1}); !near(d.Before, want) {
+	if want := (ExpectedUtilisation{From: 0.4, To: 0, Mean: 0.2, Spread: 1}); !near(d.Before, want) {
 		t.Errorf("before the first move: %+v, want %+v", d.Before, want)
 	}
-	if want := (Use{From: 0.3, To: 0.1, Mean: 0.2, Spread: 0.5}); !near(d.After, want) || !near(decisions[1].Before, want) {
+	if want := (ExpectedUtilisation{From: 0.3, To: 0.1, Mean: 0.2, Spread: 0.5}); !near(d.After, want) || !near(decisions[1].Before, want) {
 		t.Errorf("between the moves: %+v and %+v, want %+v", d.After, decisions[1].Before, want)
 	}
 	if len(d.Others) != maxAlternatives || d.Others[0].Region == d.Region || d.Others[0].Worth != 1 {
@@ -259,7 +259,7 @@ func TestRate(t *testing.T) {
 		{"on a lost node", []int{2}, 100, false, nil},
 		{"everywhere", []int{0, 1}, 100, true, func(gain float64) bool { return gain == 0 }},
 	} {
-		got, ok := a.Rate(now, Region{Replicas: test.replicas, MB: 1000, History: history(test.writes, 0)})
+		got, ok := a.BestChange(now, Region{Replicas: test.replicas, MB: 1000, History: history(test.writes, 0)})
 		if ok != test.possible || ok && !test.worth(got.Gain) {
 			t.Errorf("%s: %+v, %t", test.name, got, ok)
 		}
@@ -268,7 +268,7 @@ func TestRate(t *testing.T) {
 	c.Pending, c.Limits.Copies = []Decision{{Op: Move, Region: 0, From: 0, To: 1}}, 1
 	p = Planner{}
 	p.Decide(now, c) // nothing can move, because both nodes are copying
-	if got, ok := p.Assessment().Rate(now, c.Regions[1]); !ok || got.Gain <= 1 || got.Op != Move || got.To != 1 {
+	if got, ok := p.Assessment().BestChange(now, c.Regions[1]); !ok || got.Gain <= 1 || got.Op != Move || got.To != 1 {
 		t.Errorf("a move that has to wait is rated %+v, %t", got, ok)
 	}
 }
@@ -285,7 +285,7 @@ func TestSample(t *testing.T) {
 		c.Regions = append(c.Regions, Region{Replicas: []int{0, 1}[i%2 : i%2+1], MB: 1, History: h})
 	}
 	seen := 0
-	for at := int64(now); at < now+10*deferredPeriod; at += deferredPeriod {
+	for at := int64(now); at < now+10*deferredPlanInterval; at += deferredPlanInterval {
 		p := newPlan(at, c)
 		first, step := p.sampleRegions()
 		if first >= step {

@@ -38,7 +38,7 @@ func (n *Node) Full() bool {
 func (p *Planner) Due(now int64, nodes []Node) bool {
 	since := now - p.plannedAt
 	clockWentBack := since < 0 // plannedAt was read from a clock that ran ahead
-	return !p.hasPlanned || clockWentBack || since >= p.interval || since >= p.scaleInterval(hotPeriod) && slices.ContainsFunc(nodes, func(n Node) bool { return n.Hot() })
+	return !p.hasPlanned || clockWentBack || since >= p.interval || since >= p.scaleInterval(hotNodePlanInterval) && slices.ContainsFunc(nodes, func(n Node) bool { return n.Hot() })
 }
 
 // Decide returns the changes to make now, the best first. Call it at least every minute. Most calls
@@ -51,16 +51,16 @@ func (p *Planner) Decide(now int64, c *Cluster) []Decision {
 	decisions, deferred := plan.decide()
 	p.hasPlanned, p.plannedAt, p.lastAssessment = true, now, plan.assessment()
 	// Plan again right after the next update of the load histories.
-	p.interval = p.scaleInterval(defaultPeriod) - max(0, now-p.scaleInterval(historyDelay))%p.scaleInterval(defaultPeriod)
+	p.interval = p.scaleInterval(defaultPlanInterval) - max(0, now-p.scaleInterval(historyUpdateDelay))%p.scaleInterval(defaultPlanInterval)
 	if deferred {
-		p.Hasten()
+		p.ShortenInterval()
 	}
 	return decisions
 }
 
-// Correct plans only the changes that don't depend on load, as if Cluster.IgnoreLoad were set. It
-// doesn't affect when Decide plans next. deferred reports that some changes were postponed.
-func (p *Planner) Correct(now int64, c *Cluster) (decisions []Decision, deferred bool) {
+// PlanCorrections plans only the changes that don't depend on load, as if Cluster.IgnoreLoad were
+// set. It doesn't affect when Decide plans next. deferred reports that some changes were postponed.
+func (p *Planner) PlanCorrections(now int64, c *Cluster) (decisions []Decision, deferred bool) {
 	unloaded := *c
 	unloaded.IgnoreLoad = true
 	plan := newPlan(now, &unloaded)
@@ -69,14 +69,14 @@ func (p *Planner) Correct(now int64, c *Cluster) (decisions []Decision, deferred
 	return decisions, deferred
 }
 
-// Hasten shortens the current planning interval to a tenth of Period (by default one minute). Call
-// it when changes had to be postponed.
-func (p *Planner) Hasten() { p.interval = p.scaleInterval(deferredPeriod) }
+// ShortenInterval shortens the current planning interval to a tenth of Period (by default one
+// minute). Call it when changes had to be postponed.
+func (p *Planner) ShortenInterval() { p.interval = p.scaleInterval(deferredPlanInterval) }
 
 // scaleInterval scales an interval by the ratio of Period to the default period.
 func (p *Planner) scaleInterval(seconds int64) int64 {
 	if p.Period == 0 {
 		return seconds
 	}
-	return p.Period * seconds / defaultPeriod
+	return p.Period * seconds / defaultPlanInterval
 }

@@ -21,14 +21,14 @@ func (p *Planner) Assessment() *Assessment { return p.lastAssessment }
 // Idle reports whether the nodes have too little load for load balancing.
 func (a *Assessment) Idle() bool { return a.plan.idle }
 
-// Rate returns the highest-scoring move or leader transfer for r, ignoring cooldowns and other
-// limits. It returns false if no change is possible. r.Replicas must use the node indexes of the
-// plan.
-func (a *Assessment) Rate(now int64, r Region) (best Rating, ok bool) {
+// BestChange returns the highest-scoring move or leader transfer for r, ignoring cooldowns and
+// other limits. It returns false if no change is possible. r.Replicas must use the node indexes of
+// the plan.
+func (a *Assessment) BestChange(now int64, r Region) (best Rating, ok bool) {
 	plan := a.plan
 	cluster := *a.plan.cluster
 	cluster.Regions, plan.cluster = []Region{r}, &cluster
-	plan.frozenRegions, plan.costBuffer = make([]bool, 1), make([]float32, len(plan.focusNodes))
+	plan.frozenRegions, plan.costBuffer = make([]bool, 1), make([]float32, len(plan.hotAndColdNodes))
 	for _, n := range r.Replicas {
 		if !plan.nodes[n].live {
 			return best, false
@@ -42,14 +42,14 @@ func (a *Assessment) Rate(now int64, r Region) (best Rating, ok bool) {
 		}
 	}
 	for k, n := range r.Replicas {
-		m := plan.newMove(0, k, &o)
-		for i, to := range plan.focusNodes {
+		m := plan.newMoveCandidate(0, k, &o)
+		for i, to := range plan.hotAndColdNodes {
 			if plan.mayMoveTo(&r, n, to) {
 				consider(Rating{Op: Move, From: n, To: to, Gain: float64((m.sourceGain - m.targetCosts[i]) / m.price)})
 			}
 		}
 		if k > 0 && plan.mayLead(&r, n) {
-			t, price := plan.newTransfer(0, n, &o), plan.leaderTransferPrice()
+			t, price := plan.newTransferCandidate(0, n, &o), plan.leaderTransferPrice()
 			consider(Rating{Op: Lead, From: t.from, To: t.to, Gain: float64((t.gain + price) / price)})
 		}
 	}
@@ -60,7 +60,7 @@ func (a *Assessment) Rate(now int64, r Region) (best Rating, ok bool) {
 // regions.
 func (p *plan) assessment() *Assessment {
 	return &Assessment{plan{
-		objective: p.objective, nodes: p.nodes, meanReplicas: p.meanReplicas, meanMB: p.meanMB, focusNodes: p.focusNodes,
+		objective: p.objective, nodes: p.nodes, meanReplicas: p.meanReplicas, meanMB: p.meanMB, hotAndColdNodes: p.hotAndColdNodes,
 		cluster: &Cluster{Nodes: p.cluster.Nodes, WriteWeight: p.cluster.WriteWeight, LeadWeight: p.cluster.LeadWeight},
 		limits:  p.limits, constraints: p.constraints, problems: p.problems, idle: p.idle,
 	}}

@@ -26,7 +26,7 @@ func (p *plan) withReason(d Decision, l *loadDelta) Decision {
 		}
 	}
 	fmt.Fprintf(&b, "; this takes %.1f %% from node %d and lowers the spread from %.4f to %.4f; best of %d changes",
-		100*(before.From-after.From), p.nodeID(gives), before.Spread, after.Spread, len(p.moves)*(len(p.focusNodes)-1)+len(p.transfers))
+		100*(before.From-after.From), p.nodeID(gives), before.Spread, after.Spread, len(p.moves)*(len(p.hotAndColdNodes)-1)+len(p.transfers))
 	d.Why = b.String()
 	return d
 }
@@ -42,11 +42,11 @@ func (p *plan) withUtilisation(d Decision, l *loadDelta) Decision {
 
 // utilisationAfter returns the expected utilisation after the load l has shifted from d.From to
 // d.To.
-func (p *plan) utilisationAfter(d Decision, l *loadDelta) Use {
+func (p *plan) utilisationAfter(d Decision, l *loadDelta) ExpectedUtilisation {
 	from, to := &p.nodes[d.From], &p.nodes[d.To]
-	return Use{
+	return ExpectedUtilisation{
 		From: float64((forecastMean(&from.load) - forecastMean(&l.load)) / from.capacity), To: float64((forecastMean(&to.load) + forecastMean(&l.load)) / to.capacity),
-		Mean: float64(forecastMean(&p.evenUtilisation)), Spread: p.spreadAfterShift(l, d.From, d.To),
+		Mean: float64(forecastMean(&p.evenUtilisation)), Spread: p.imbalanceAfterShift(l, d.From, d.To),
 	}
 }
 
@@ -58,9 +58,9 @@ func mean(values []float32) float32 {
 	return sum / float32(len(values))
 }
 
-// spreadAfterShift returns the expected coefficient of variation of node utilisation after load l
-// has shifted between the given nodes.
-func (p *plan) spreadAfterShift(l *loadDelta, from, to int) float64 {
+// imbalanceAfterShift returns the expected coefficient of variation of node utilisation after load
+// l has shifted between the given nodes.
+func (p *plan) imbalanceAfterShift(l *loadDelta, from, to int) float64 {
 	sum, live := 0.0, 0.0
 	for i := range p.nodes {
 		n := &p.nodes[i]

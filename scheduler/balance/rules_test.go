@@ -135,7 +135,7 @@ func TestDisks(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			var p Planner
 			decisions := p.Decide(now, test.cluster)
-			deferred := p.interval == deferredPeriod
+			deferred := p.interval == deferredPlanInterval
 			if got := texts(decisions); got != test.want || deferred != test.deferred || problems(&p) != test.problem {
 				t.Errorf("got  %s, held %t; %s\nwant %s, held %t; %s", got, deferred, problems(&p), test.want, test.deferred, test.problem)
 			}

@@ -28,11 +28,11 @@ func newShortlist[T any](nodes int) *shortlist[T] {
 	return s
 }
 
-// admits reports whether gain is high enough to enter the shortlist of the given node.
-func (s *shortlist[T]) admits(node int, gain float32) bool { return gain > s.minGain[node] }
+// wouldAccept reports whether gain is high enough to enter the shortlist of the given node.
+func (s *shortlist[T]) wouldAccept(node int, gain float32) bool { return gain > s.minGain[node] }
 
 func (s *shortlist[T]) add(node int, gain float32, change *T) {
-	if s.changes = append(s.changes, shortlistEntry[T]{node, gain, change}); len(s.changes) >= 4*focusNodesPerEnd*maxCandidates {
+	if s.changes = append(s.changes, shortlistEntry[T]{node, gain, change}); len(s.changes) >= 4*hotAndColdNodeLimit*maxCandidates {
 		s.trim()
 	}
 }

@@ -22,7 +22,7 @@ type correctiveMove struct {
 	from, to int
 	// region is an index into Cluster.Regions.
 	region int
-	effect placement.Effect
+	effect placement.ChangeEffect
 	// cost is the increase of the objective function, plus a penalty for the destination's disk
 	// usage.
 	cost float32
@@ -43,7 +43,7 @@ func (t *correctiveMove) isBetterThan(other *correctiveMove) bool {
 // bestCorrectiveMove returns the best move for the region's replica on the given node, among the
 // moves that pass filter. throttled reports whether the limit of concurrent copies blocked any of
 // these moves.
-func (p *plan) bestCorrectiveMove(region, from int, filter func(to int, v placement.Effect, l *loadDelta) bool) (best correctiveMove, throttled bool) {
+func (p *plan) bestCorrectiveMove(region, from int, filter func(to int, v placement.ChangeEffect, l *loadDelta) bool) (best correctiveMove, throttled bool) {
 	r := &p.cluster.Regions[region]
 	l := p.replicaLoadDelta(r, slices.Index(r.Replicas, from))
 	for to := range p.nodes {
@@ -54,25 +54,25 @@ func (p *plan) bestCorrectiveMove(region, from int, filter func(to int, v placem
 		if !t.effect.Allowed() || !filter(to, t.effect, &l) {
 			continue
 		}
-		if !p.mayCopy(from, to) {
+		if !p.isBelowCopyLimit(from, to) {
 			throttled = true
 			continue
 		}
-		if t.cost = diskUsagePenalty*float32(p.nodes[to].disk.usedFraction()) + p.shiftCost(from, to, &l); t.isBetterThan(&best) {
+		if t.cost = diskUsagePenalty*float32(p.nodes[to].disk.usedFraction()) + p.loadShiftCost(from, to, &l); t.isBetterThan(&best) {
 			best = t
 		}
 	}
 	return best, throttled
 }
 
-// mayCopy reports whether both nodes are below their limit of concurrent replica copies.
-func (p *plan) mayCopy(from, to int) bool {
+// isBelowCopyLimit reports whether both nodes are below their limit of concurrent replica copies.
+func (p *plan) isBelowCopyLimit(from, to int) bool {
 	return p.nodes[from].copies < p.limits.Copies && p.nodes[to].copies < p.limits.Copies
 }
 
-// shiftCost returns the increase of the objective function when load l moves between the given
+// loadShiftCost returns the increase of the objective function when load l moves between the given
 // nodes.
-func (p *plan) shiftCost(from, to int, l *loadDelta) (cost float32) {
+func (p *plan) loadShiftCost(from, to int, l *loadDelta) (cost float32) {
 	if n := &p.nodes[to]; n.live {
 		cost += p.cost(n, l, 1)
 	}

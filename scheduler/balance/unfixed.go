@@ -35,18 +35,18 @@ func newUnfixedViolations(rules []Rule) *unfixedViolations {
 
 // add counts the violations of r, which the plan could not fix.
 func (u *unfixedViolations) add(c *placement.Cluster, r *placement.Region, table int, violated placement.Constraints) {
-	if violated.Has(placement.Domains) {
+	if violated.HasAny(placement.FailureDomains) {
 		u.tooFewDomains++
 	}
-	if violated.Has(placement.Reservations) {
+	if violated.HasAny(placement.Reservations) {
 		u.overbooked++
 	}
 	for _, i := range r.Rules {
 		rule := &u.rules[i]
 		if rule.table != table || rule.replicas != len(r.Replicas) {
-			rule.obstacle, rule.table, rule.replicas = c.Obstacle(r, i), table, len(r.Replicas)
+			rule.obstacle, rule.table, rule.replicas = c.UnsatisfiableReason(r, i), table, len(r.Replicas)
 		}
-		if rule.obstacle != "" || violated != 0 && c.ViolatedRule(r, i) != 0 {
+		if rule.obstacle != "" || violated != 0 && c.RuleViolations(r, i) != 0 {
 			rule.regions++
 			rule.reason = cmp.Or(rule.reason, rule.obstacle)
 		}

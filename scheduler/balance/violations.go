@@ -20,7 +20,7 @@ func (p *plan) fixViolations() {
 	}
 	regions, first, targets := len(p.cluster.Regions), 0, 0
 	if regions > maxEvaluatedMoves/max(1, len(p.nodes)) {
-		first = int(p.now / deferredPeriod * 7919 % int64(regions))
+		first = int(p.now / deferredPlanInterval * 7919 % int64(regions))
 	}
 	left := newUnfixedViolations(p.cluster.Rules)
 	for k := range regions {
@@ -30,9 +30,9 @@ func (p *plan) fixViolations() {
 			continue
 		}
 		placed := r.toPlacementRegion(0)
-		violated := p.constraints.Violated(&placed)
+		violated := p.constraints.Violations(&placed)
 		if r.Manual != 0 && p.now-r.Manual <= p.limits.MoveRest {
-			violated &^= placement.Domains
+			violated &^= placement.FailureDomains
 		}
 		if violated != 0 {
 			if targets > maxEvaluatedMoves {
@@ -40,7 +40,7 @@ func (p *plan) fixViolations() {
 				continue
 			}
 			targets += len(r.Replicas) * len(p.nodes)
-			if p.fixLeader(i) || p.fixReplicas(i, violated) {
+			if p.fixLeaderViolation(i) || p.fixReplicaViolation(i, violated) {
 				continue
 			}
 		}
@@ -49,9 +49,9 @@ func (p *plan) fixViolations() {
 	p.problems = append(p.problems, left.problems()...)
 }
 
-// fixLeader transfers the leadership to a follower if that fixes a violated rule. It returns false
-// if there is no such follower.
-func (p *plan) fixLeader(region int) bool {
+// fixLeaderViolation transfers the leadership to a follower if that fixes a violated rule. It
+// returns false if there is no such follower.
+func (p *plan) fixLeaderViolation(region int) bool {
 	r := &p.cluster.Regions[region]
 	followers := slices.DeleteFunc(slices.Clone(r.Replicas[1:]), func(n int) bool {
 		v := p.checkLeaderTransfer(r, n)
@@ -67,7 +67,7 @@ func (p *plan) fixLeader(region int) bool {
 	from, to := r.Replicas[0], slices.MinFunc(followers, func(a, b int) int {
 		return cmp.Or(cmp.Compare(p.nodes[a].peak, p.nodes[b].peak), cmp.Compare(p.nodes[a].leaders, p.nodes[b].leaders))
 	})
-	if !p.mayTransfer(from, to, maxTransfers) {
+	if !p.isBelowTransferLimit(from, to, maxLeaderTransfers) {
 		p.frozenRegions[region], p.deferred = true, true
 		return true
 	}
@@ -76,14 +76,15 @@ func (p *plan) fixLeader(region int) bool {
 	return true
 }
 
-// fixReplicas plans a replica move that fixes one of the violated constraints. It returns false if
-// no move helps. A move that only improves failure domains must not overload its destination.
-func (p *plan) fixReplicas(region int, violated placement.Constraints) bool {
+// fixReplicaViolation plans a replica move that fixes one of the violated constraints. It returns
+// false if no move helps. A move that only improves failure domains must not overload its
+// destination.
+func (p *plan) fixReplicaViolation(region int, violated placement.Constraints) bool {
 	best, throttled := correctiveMove{}, false
 	for _, n := range p.cluster.Regions[region].Replicas {
-		t, later := p.bestCorrectiveMove(region, n, func(to int, v placement.Effect, l *loadDelta) bool {
+		t, later := p.bestCorrectiveMove(region, n, func(to int, v placement.ChangeEffect, l *loadDelta) bool {
 			corrects := v.Corrects & violated
-			return corrects&^placement.Domains != 0 || corrects != 0 && !p.cluster.Nodes[to].OnProbation && !p.wouldOverload(to, l)
+			return corrects&^placement.FailureDomains != 0 || corrects != 0 && !p.cluster.Nodes[to].OnProbation && !p.wouldOverload(to, l)
 		})
 		throttled = throttled || later
 		if t.isBetterThan(&best) {
@@ -103,22 +104,22 @@ func (p *plan) fixReplicas(region int, violated placement.Constraints) bool {
 func (p *plan) describeFix(t *correctiveMove) string {
 	placed, from, to := p.cluster.Regions[t.region].toPlacementRegion(0), p.nodeID(t.from), p.nodeID(t.to)
 	for _, i := range placed.Rules {
-		switch rule, corrects := &p.cluster.Rules[i], p.constraints.ViolatedRule(&placed, i)&t.effect.Corrects; {
+		switch rule, corrects := &p.cluster.Rules[i], p.constraints.RuleViolations(&placed, i)&t.effect.Corrects; {
 		case corrects == 0:
-		case !p.constraints.Fits(i, t.from):
-			return fmt.Sprintf("the rule %q asks for %s, and node %d has other labels than node %d", rule.Name, rule.Asks(), from, to)
-		case corrects.Has(placement.SpreadRules):
+		case !p.constraints.NodeMatchesRule(i, t.from):
+			return fmt.Sprintf("the rule %q asks for %s, and node %d has other labels than node %d", rule.Name, rule.FormatConditions(), from, to)
+		case corrects.HasAny(placement.SpreadRules):
 			return fmt.Sprintf("the rule %q spreads replicas over the label %s, and node %d shares the value %q with another replica",
 				rule.Name, rule.Spread, from, p.cluster.Nodes[t.from].Labels[rule.Spread])
 		}
 	}
 	domain := "host"
 	switch corrects := t.effect.Corrects; {
-	case corrects.Has(placement.Reservations):
+	case corrects.HasAny(placement.Reservations):
 		return fmt.Sprintf("more throughput is reserved on node %d than it can serve, and node %d has enough left", from, to)
-	case corrects.Has(placement.Zones):
+	case corrects.HasAny(placement.Zones):
 		domain = "zone"
-	case corrects.Has(placement.Racks):
+	case corrects.HasAny(placement.Racks):
 		domain = "rack"
 	}
 	return fmt.Sprintf("node %d shares its %s with another replica, and the region has none in the %[2]s of node %d", from, domain, to)

@@ -66,8 +66,8 @@ func (l *Loop) delayReason(view state.View, o clusterObservation, settings decis
 	switch {
 	case settings.PauseReason(now) != "":
 		return settings.PauseReason(now)
-	case l.Paused(view) != "":
-		return l.Paused(view)
+	case l.HaltReason(view) != "":
+		return l.HaltReason(view)
 	case d.Kind != kindAdd && d.Cause != causeDeadNode && settings.TimeUntilNextWindow(now) > 0:
 		return "it waits for a time window"
 	case d.Kind == kindRemove:

@@ -125,7 +125,7 @@ func (l *Loop) runRound(ctx context.Context, now time.Time) error {
 		}
 		view = l.View()
 	}
-	if view.ClusterVersion() < decision.Since || l.Paused(view) != "" {
+	if view.ClusterVersion() < decision.Since || l.HaltReason(view) != "" {
 		return nil
 	}
 	open, err := l.advanceOpenDecisions(ctx, view, settings, now)

@@ -82,7 +82,7 @@ func (t *removalSimulation) simulateTable(route router.StoredRoute) (string, err
 	if err != nil {
 		return "", err
 	}
-	rules := placement.Rules(t.settings.Rules).Positions(table.Name)
+	rules := placement.Rules(t.settings.Rules).IndexesForTable(table.Name)
 	why := t.unmetConstraint(rules, wanted)
 	if why == "" && len(moving) > 0 && t.settings.Excludes(table.Name) {
 		why = "the table is excluded from moves"
@@ -140,11 +140,11 @@ func (t *removalSimulation) unmetConstraint(rules []int, wanted int) string {
 		return fmt.Sprintf("it wants %d replicas, and only %d other datanodes may have one", wanted, len(without.Replicas))
 	}
 	for _, rule := range rules {
-		if t.labelsOnly.ViolatedRule(without, rule)&^t.labelsOnly.ViolatedRule(with, rule) != 0 || t.wouldOverload(rule) {
+		if t.labelsOnly.RuleViolations(without, rule)&^t.labelsOnly.RuleViolations(with, rule) != 0 || t.wouldOverload(rule) {
 			return fmt.Sprintf("the other datanodes are not enough for the placement rule %s", t.settings.Rules[rule].Name)
 		}
 	}
-	return (t.labelsOnly.Violated(without) &^ t.labelsOnly.Violated(with)).String()
+	return (t.labelsOnly.Violations(without) &^ t.labelsOnly.Violations(with)).String()
 }
 
 // placeRegion greedily places a hypothetical region, skipping the node at index except. The result
@@ -157,7 +157,7 @@ func (t *removalSimulation) placeRegion(rules []int, wanted, except int) *placem
 			if i == except || !n.Available || slices.Contains(r.Replicas, i) {
 				continue
 			}
-			if v := t.labelsOnly.Check(r, placement.Add(i)).Violates; !v.Has(placement.Hard) && (best < 0 || v < minViolated) {
+			if v := t.labelsOnly.Check(r, placement.AddReplica(i)).Violates; !v.HasAny(placement.HardConstraints) && (best < 0 || v < minViolated) {
 				best, minViolated = i, v
 			}
 		}
@@ -172,10 +172,10 @@ func (t *removalSimulation) placeRegion(rules []int, wanted, except int) *placem
 // wouldOverload reports whether the removal would overload the datanodes that match the given
 // placement rule. The cluster-wide mean can hide such an overload.
 func (t *removalSimulation) wouldOverload(rule int) bool {
-	if !t.labelsOnly.Fits(rule, t.leavingIndex) {
+	if !t.labelsOnly.NodeMatchesRule(rule, t.leavingIndex) {
 		return false
 	}
-	allowed := slices.DeleteFunc(slices.Clone(t.loads), func(n Node) bool { return !t.labelsOnly.Fits(rule, t.nodeIndexByID[n.ID]) })
+	allowed := slices.DeleteFunc(slices.Clone(t.loads), func(n Node) bool { return !t.labelsOnly.NodeMatchesRule(rule, t.nodeIndexByID[n.ID]) })
 	if len(allowed) == len(t.loads) {
 		return false
 	}
@@ -202,7 +202,7 @@ func (t *removalSimulation) moveReplica(r *placement.Region) string {
 		}
 		// Ignore leader rules, because another replica can lead. unmetConstraint has already
 		// verified that a suitable datanode exists.
-		v := t.cluster.Check(r, placement.Move(t.leavingIndex, i)).Violates &^ placement.LeaderRules
+		v := t.cluster.Check(r, placement.MoveReplica(t.leavingIndex, i)).Violates &^ placement.LeaderRules
 		if best < 0 || v < minViolated || v == minViolated && free(i) > free(best) {
 			best, minViolated = i, v
 		}

@@ -14,8 +14,8 @@ const minSpeed = 0.1
 // nodeSpeed tracks how much load a datanode serves per unit of CPU.
 type nodeSpeed struct {
 	// pace is the measured capacity as a fraction of the reported capacity (see
-	// usage.Capacities.Pace), or 0 if unknown. relative is pace divided by the median pace of the
-	// live datanodes.
+	// usage.Capacities.CPUEfficiency), or 0 if unknown. relative is pace divided by the median pace
+	// of the live datanodes.
 	pace, relative float64
 	// slowFor is how long the relative speed has been below slowSpeedThreshold, excluding periods
 	// without a measurement.
@@ -54,7 +54,7 @@ func (l *Loop) measureSpeeds(live []heartbeat.NodeStatus, capacities *usage.Capa
 	for i, s := range live {
 		of := &l.health[s.ID].nodeSpeed
 		m, _ := l.usage.Mean(s.ID, true)
-		if pace, _ := capacities.Pace(i, m); m.CPU > minMeasurableCPU && pace > 0 {
+		if pace, _ := capacities.CPUEfficiency(i, m); m.CPU > minMeasurableCPU && pace > 0 {
 			of.pace = pace
 			measured = append(measured, of)
 		}

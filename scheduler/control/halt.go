@@ -30,9 +30,9 @@ type Halt struct {
 // confirmation. A quarantined state may lack replicas that exist on the datanodes.
 func Quarantined(v state.View) bool { return machine.Quarantined(v) != nil }
 
-// Halted returns the Halt caused by quarantine or maintenance mode, or the zero Halt if neither is
-// active. It also returns the cluster settings.
-func Halted(v state.View) (Halt, *storagepb.ClusterConfig, error) {
+// CurrentHalt returns the Halt caused by quarantine or maintenance mode, or the zero Halt if
+// neither is active. It also returns the cluster settings.
+func CurrentHalt(v state.View) (Halt, *storagepb.ClusterConfig, error) {
 	c, err := config.Of(v)
 	if err != nil {
 		return Halt{}, nil, err
@@ -48,10 +48,10 @@ func Halted(v state.View) (Halt, *storagepb.ClusterConfig, error) {
 	return Halt{}, c, nil
 }
 
-// Paused returns the reason why failover is suspended, or "" if it is not. t is nil on a follower.
-// A follower receives no heartbeats, so it never reports a HaltStorm.
-func (t *Term) Paused(v state.View) string {
-	if h, _, err := Halted(v); err == nil && h.Kind != "" {
+// HaltReason returns the reason why failover is suspended, or "" if it is not. t is nil on a
+// follower. A follower receives no heartbeats, so it never reports a HaltStorm.
+func (t *Term) HaltReason(v state.View) string {
+	if h, _, err := CurrentHalt(v); err == nil && h.Kind != "" {
 		return h.Reason
 	}
 	if t != nil {
@@ -62,9 +62,9 @@ func (t *Term) Paused(v state.View) string {
 	return ""
 }
 
-// SetStorm stores the reason of h for Paused if h is a HaltStorm (too many datanodes stopped
-// sending heartbeats at once). Any other h clears the stored reason.
-func (t *Term) SetStorm(h Halt) {
+// RecordMassFailureHalt stores the reason of h for HaltReason if h is a HaltStorm (too many
+// datanodes stopped sending heartbeats at once). Any other h clears the stored reason.
+func (t *Term) RecordMassFailureHalt(h Halt) {
 	if h.Kind != HaltStorm {
 		t.stormReason.Store(nil)
 		return

@@ -9,9 +9,10 @@ type inFlightRequests struct {
 	running sync.WaitGroup
 }
 
-// Join registers an in-flight request, such as a heartbeat, that End must wait for. It returns
-// false if the term has ended. Otherwise the caller must call Leave when the request completes.
-func (t *Term) Join() bool {
+// BeginRequest registers an in-flight request, such as a heartbeat, that End must wait for. It
+// returns false if the term has ended. Otherwise the caller must call EndRequest when the request
+// completes.
+func (t *Term) BeginRequest() bool {
 	t.requests.mu.Lock()
 	defer t.requests.mu.Unlock()
 	if t.requests.ended {
@@ -21,10 +22,10 @@ func (t *Term) Join() bool {
 	return true
 }
 
-// Leave marks a request registered by Join as complete.
-func (t *Term) Leave() { t.requests.running.Done() }
+// EndRequest marks a request registered by BeginRequest as complete.
+func (t *Term) EndRequest() { t.requests.running.Done() }
 
-// End makes later calls of Join fail, and waits for the in-flight requests to complete.
+// End makes later calls of BeginRequest fail, and waits for the in-flight requests to complete.
 func (t *Term) End() {
 	t.requests.mu.Lock()
 	t.requests.ended = true

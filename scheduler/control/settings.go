@@ -75,21 +75,21 @@ func InMilliseconds(d time.Duration) uint64 {
 }
 
 // trackerConfig returns the heartbeat tracker's configuration for s. It caps the heartbeat interval
-// at s.Lease/MinBeats, because writes stop if a lease expires between two heartbeats.
+// at s.Lease/MinHeartbeatsPerLease, because writes stop if a lease expires between two heartbeats.
 func (f Flags) trackerConfig(s Settings) heartbeat.Config {
 	cfg := f.Beats
 	cfg.Lease, cfg.Longest = s.Lease, s.longestLease
-	cfg.Interval = max(time.Millisecond, min(cfg.Interval, s.Lease/MinBeats))
+	cfg.Interval = max(time.Millisecond, min(cfg.Interval, s.Lease/MinHeartbeatsPerLease))
 	return cfg
 }
 
-// MinBeats is the minimum lease duration, in heartbeat intervals.
-const MinBeats = 2
+// MinHeartbeatsPerLease is the minimum lease duration, in heartbeat intervals.
+const MinHeartbeatsPerLease = 2
 
-// CheckRecorded returns ErrNotReady until the initial lease duration is stored in the replicated
-// state. Call it before changing the lease duration. On a follower, t is nil and the check is
-// skipped.
-func (t *Term) CheckRecorded() error {
+// CheckSettingsStored returns ErrNotReady until the initial lease duration is stored in the
+// replicated state. Call it before changing the lease duration. On a follower, t is nil and the
+// check is skipped.
+func (t *Term) CheckSettingsStored() error {
 	if t != nil && !t.Settings().Recorded {
 		return metasrv.ErrNotReady.With("the lease that this cluster began with is not recorded yet, which takes a moment " +
 			"once all members run a version that can")
@@ -100,10 +100,10 @@ func (t *Term) CheckRecorded() error {
 // CheckLease returns ErrInvalidArgument if a lease duration of ms milliseconds is out of range. The
 // minimum depends on this member's heartbeat interval.
 func (f Flags) CheckLease(ms uint64) error {
-	minLease := max(config.MinLease, MinBeats*f.Beats.Interval)
+	minLease := max(config.MinLease, MinHeartbeatsPerLease*f.Beats.Interval)
 	if ms < InMilliseconds(minLease) || ms > InMilliseconds(config.MaxLease) {
 		return metasrv.InvalidArgument("lease_ms", "is %d ms; it can be %s (%d heartbeat intervals, or one lost heartbeat stops all writes "+
-			"on its node) to %s", ms, minLease, MinBeats, config.MaxLease)
+			"on its node) to %s", ms, minLease, MinHeartbeatsPerLease, config.MaxLease)
 	}
 	return nil
 }

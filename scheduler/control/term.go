@@ -88,9 +88,9 @@ func Begin(ctx context.Context, cfg Config, number uint64, now func() state.Lead
 	return t, nil
 }
 
-// Expect fills in the forecast load of each element of loads. It skips nodes without replicas, so
-// the caller must set NodeLoad.Replicas first.
-func (t *Term) Expect(loads []scheduler.NodeLoad) {
+// FillLoadForecasts fills in the forecast load of each element of loads. It skips nodes without
+// replicas, so the caller must set NodeLoad.Replicas first.
+func (t *Term) FillLoadForecasts(loads []scheduler.NodeLoad) {
 	if t.Expected == nil {
 		return
 	}
@@ -105,7 +105,7 @@ func (t *Term) Expect(loads []scheduler.NodeLoad) {
 // of them to return.
 func (t *Term) Run(ctx context.Context, loops ...func(context.Context)) {
 	var all sync.WaitGroup
-	for _, loop := range append([]func(context.Context){t.detectPauses, t.runDispatcher, t.pollSettings}, loops...) {
+	for _, loop := range append([]func(context.Context){t.detectProcessStalls, t.runDispatcher, t.pollSettings}, loops...) {
 		all.Go(func() { loop(ctx) })
 	}
 	all.Wait()
@@ -138,18 +138,18 @@ func (t *Term) Propose(ctx context.Context, kind storagepb.CommandKind, command 
 	return err
 }
 
-// Avoid records that node failed to execute an instruction, so that scheduling temporarily prefers
-// other nodes.
-func (t *Term) Avoid(node metasrv.NodeID, why string, now time.Time) {
+// RecordNodeFailure records that node failed to execute an instruction, so that scheduling
+// temporarily prefers other nodes.
+func (t *Term) RecordNodeFailure(node metasrv.NodeID, why string, now time.Time) {
 	if until, began := t.Tracker.NoteFailure(node, why, now); began {
 		t.Log.Warn("a datanode could not do what it was told: other datanodes are preferred for a while",
 			"node_id", uint64(node), "reason", why, "until", until.UTC().Format(time.DateTime))
 	}
 }
 
-// detectPauses ticks the heartbeat tracker periodically, so that the tracker can detect when this
-// process was stalled.
-func (t *Term) detectPauses(ctx context.Context) {
+// detectProcessStalls ticks the heartbeat tracker periodically, so that the tracker can detect when
+// this process was stalled.
+func (t *Term) detectProcessStalls(ctx context.Context) {
 	ticker := time.NewTicker(heartbeat.TickInterval)
 	defer ticker.Stop()
 	for {

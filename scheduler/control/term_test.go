@@ -79,7 +79,7 @@ func TestRunWaitsForItsLoops(t *testing.T) {
 func TestEndWaitsForRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		term := termtest.Begin(t, clustertest.New(t), 1)
-		if !term.Join() {
+		if !term.BeginRequest() {
 			t.Fatal("a request can't join")
 		}
 		ended := make(chan struct{})
@@ -93,10 +93,10 @@ func TestEndWaitsForRequests(t *testing.T) {
 			t.Error("the term ended before its request")
 		default:
 		}
-		if term.Join() {
+		if term.BeginRequest() {
 			t.Error("a request joined a term that ends")
 		}
-		term.Leave()
+		term.EndRequest()
 		<-ended
 	})
 }
@@ -140,23 +140,23 @@ func TestHaltsPauseTheTerm(t *testing.T) {
 		},
 		{
 			control.HaltStorm,
-			func() { term.SetStorm(control.Halt{Kind: control.HaltStorm, Reason: "a test"}) },
-			func() { term.SetStorm(control.Halt{}) },
+			func() { term.RecordMassFailureHalt(control.Halt{Kind: control.HaltStorm, Reason: "a test"}) },
+			func() { term.RecordMassFailureHalt(control.Halt{}) },
 		},
 	} {
-		if why := term.Paused(c.View()); why != "" {
+		if why := term.HaltReason(c.View()); why != "" {
 			t.Errorf("before %s, the term is paused: %s", halt.kind, why)
 		}
 		halt.begin()
-		if term.Paused(c.View()) == "" {
+		if term.HaltReason(c.View()) == "" {
 			t.Errorf("%s doesn't pause the term", halt.kind)
 		}
-		if found, _, err := control.Halted(c.View()); err != nil || halt.kind != control.HaltStorm && found.Kind != halt.kind {
+		if found, _, err := control.CurrentHalt(c.View()); err != nil || halt.kind != control.HaltStorm && found.Kind != halt.kind {
 			t.Errorf("the state halts with %q, %v; want %q", found.Kind, err, halt.kind)
 		}
 		halt.end()
 	}
-	if why := term.Paused(c.View()); why != "" {
+	if why := term.HaltReason(c.View()); why != "" {
 		t.Errorf("the term stays paused: %s", why)
 	}
 }

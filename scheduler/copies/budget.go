@@ -14,9 +14,9 @@ import (
 // Budget decides whether another replica copy may start. The source of a copy is always the region
 // leader's node.
 type Budget struct {
-	// RepairWaits reports that a repair is waiting for budget. While it is set, only repairs may
+	// RepairWaiting reports that a repair is waiting for budget. While it is set, only repairs may
 	// start.
-	RepairWaits bool
+	RepairWaiting bool
 
 	limits *metasrvpb.SchedulerSettings
 	// byNode counts the copies from and to each node, bySource the copies from each node, and total
@@ -30,13 +30,13 @@ type Budget struct {
 
 // New returns a Budget with no copies counted yet. The caller must have applied the defaults to
 // limits.
-func New(limits *metasrvpb.SchedulerSettings, b *Bandwidth, now time.Time) *Budget {
+func New(limits *metasrvpb.SchedulerSettings, b *BandwidthLimiter, now time.Time) *Budget {
 	return &Budget{limits: limits, byNode: map[metasrv.NodeID]int{}, bySource: map[metasrv.NodeID]int{}, bytesLeft: b.refill(now, limits.CopyBytesPerSecond)}
 }
 
-// Add charges one replica copy to the budget. size is the replica's size in bytes for a new copy,
-// and 0 for a copy already in progress.
-func (b *Budget) Add(source, target metasrv.NodeID, size uint64) {
+// AddCopy charges one replica copy to the budget. size is the replica's size in bytes for a new
+// copy, and 0 for a copy already in progress.
+func (b *Budget) AddCopy(source, target metasrv.NodeID, size uint64) {
 	b.total++
 	b.byNode[source]++
 	b.byNode[target]++
@@ -46,23 +46,23 @@ func (b *Budget) Add(source, target metasrv.NodeID, size uint64) {
 	}
 }
 
-// Wait returns the reason why a copy involving the given nodes must wait, or "" if it may start. It
-// doesn't block. The same cause always yields the same text.
-func (b *Budget) Wait(nodes ...metasrv.NodeID) string {
-	if b.RepairWaits {
+// WaitReason returns the reason why a copy involving the given nodes must wait, or "" if it may
+// start. It doesn't block. The same cause always yields the same text.
+func (b *Budget) WaitReason(nodes ...metasrv.NodeID) string {
+	if b.RepairWaiting {
 		return "repairs come first, and wait for the limits of copies"
 	}
-	return b.waitReason(b.bytesLeft < 0, nodes)
+	return b.exceededLimitReason(b.bytesLeft < 0, nodes)
 }
 
-// WaitToRepair is like Wait, but for a repair. It ignores the bandwidth limit if no copy is
-// running. A copy is charged in full when it starts, so a large failed copy could otherwise delay
-// the repair for hours.
-func (b *Budget) WaitToRepair(nodes ...metasrv.NodeID) string {
-	return b.waitReason(b.bytesLeft < 0 && b.total > 0, nodes)
+// RepairWaitReason is like WaitReason, but for a repair. It ignores the bandwidth limit if no copy
+// is running. A copy is charged in full when it starts, so a large failed copy could otherwise
+// delay the repair for hours.
+func (b *Budget) RepairWaitReason(nodes ...metasrv.NodeID) string {
+	return b.exceededLimitReason(b.bytesLeft < 0 && b.total > 0, nodes)
 }
 
-func (b *Budget) waitReason(bandwidthExhausted bool, nodes []metasrv.NodeID) string {
+func (b *Budget) exceededLimitReason(bandwidthExhausted bool, nodes []metasrv.NodeID) string {
 	switch {
 	case b.limits.Copies > 0 && b.total >= int(b.limits.Copies):
 		return fmt.Sprintf("%d copies are under way in the cluster, which is the limit", b.limits.Copies)
@@ -77,9 +77,9 @@ func (b *Budget) waitReason(bandwidthExhausted bool, nodes []metasrv.NodeID) str
 	return ""
 }
 
-// Busy returns the nodes that have reached their limit of concurrent copies, sorted by id. Nodes
-// for which isUnreliable returns true are limited to one incoming copy.
-func (b *Budget) Busy(isUnreliable func(metasrv.NodeID) bool) (nodes []metasrv.NodeID) {
+// NodesAtCopyLimit returns the nodes that have reached their limit of concurrent copies, sorted by
+// id. Nodes for which isUnreliable returns true are limited to one incoming copy.
+func (b *Budget) NodesAtCopyLimit(isUnreliable func(metasrv.NodeID) bool) (nodes []metasrv.NodeID) {
 	for node, n := range b.byNode {
 		if n >= int(b.limits.CopiesPerNode) || n > b.bySource[node] && isUnreliable(node) {
 			nodes = append(nodes, node)
@@ -89,9 +89,10 @@ func (b *Budget) Busy(isUnreliable func(metasrv.NodeID) bool) (nodes []metasrv.N
 	return nodes
 }
 
-// Bandwidths divides the bandwidth limit among the source nodes, in bytes per second. newSourceRate
-// applies to any other node that starts a copy before the next call. 0 means unlimited.
-func (b *Budget) Bandwidths() (bySource map[metasrv.NodeID]uint64, newSourceRate uint64) {
+// BandwidthBySource divides the bandwidth limit among the source nodes, in bytes per second.
+// newSourceRate applies to any other node that starts a copy before the next call. 0 means
+// unlimited.
+func (b *Budget) BandwidthBySource() (bySource map[metasrv.NodeID]uint64, newSourceRate uint64) {
 	limit := b.limits.CopyBytesPerSecond
 	if limit == 0 {
 		return nil, 0
@@ -104,17 +105,17 @@ func (b *Budget) Bandwidths() (bySource map[metasrv.NodeID]uint64, newSourceRate
 	return bySource, share(1, b.total+1)
 }
 
-// Bandwidth is a token bucket that limits the average byte rate of replica copies, even if
+// BandwidthLimiter is a token bucket that limits the average byte rate of replica copies, even if
 // datanodes ignore their rate limits. A copy may overdraw the bucket, so that regions of any size
 // can move. The next copy waits until the overdraft is repaid.
-type Bandwidth struct {
+type BandwidthLimiter struct {
 	refilledAt time.Time
 	bytesLeft  float64
 }
 
 // refill adds the bytes accrued since the last refill, and returns the balance, capped at one
 // minute's worth. perSecond is the limit in bytes per second, or 0 for unlimited.
-func (b *Bandwidth) refill(now time.Time, perSecond uint64) float64 {
+func (b *BandwidthLimiter) refill(now time.Time, perSecond uint64) float64 {
 	if perSecond == 0 {
 		b.bytesLeft = 0
 	}
@@ -124,4 +125,4 @@ func (b *Bandwidth) refill(now time.Time, perSecond uint64) float64 {
 }
 
 // Spend subtracts the size of a new copy from the bucket.
-func (b *Bandwidth) Spend(bytes uint64) { b.bytesLeft -= float64(bytes) }
+func (b *BandwidthLimiter) Spend(bytes uint64) { b.bytesLeft -= float64(bytes) }

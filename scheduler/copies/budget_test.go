@@ -16,26 +16,26 @@ func wantWait(t *testing.T, got, part string) {
 }
 
 func TestLimitsOfCopies(t *testing.T) {
-	b := New(&metasrvpb.SchedulerSettings{Copies: 2, CopiesPerNode: 1, CopyBytesPerSecond: 90}, &Bandwidth{}, time.Unix(0, 0))
-	b.Add(1, 2, 0)
-	wantWait(t, b.Wait(3, 2), "node 2")
-	wantWait(t, b.Wait(3, 4), "")
-	b.RepairWaits = true
-	wantWait(t, b.Wait(3, 4), "repairs come first")
-	wantWait(t, b.WaitToRepair(3, 4), "")
-	b.Add(3, 4, 0)
-	wantWait(t, b.WaitToRepair(5, 6), "in the cluster")
-	if shares, newSourceRate := b.Bandwidths(); shares[1] != 45 || shares[3] != 45 || newSourceRate != 30 {
+	b := New(&metasrvpb.SchedulerSettings{Copies: 2, CopiesPerNode: 1, CopyBytesPerSecond: 90}, &BandwidthLimiter{}, time.Unix(0, 0))
+	b.AddCopy(1, 2, 0)
+	wantWait(t, b.WaitReason(3, 2), "node 2")
+	wantWait(t, b.WaitReason(3, 4), "")
+	b.RepairWaiting = true
+	wantWait(t, b.WaitReason(3, 4), "repairs come first")
+	wantWait(t, b.RepairWaitReason(3, 4), "")
+	b.AddCopy(3, 4, 0)
+	wantWait(t, b.RepairWaitReason(5, 6), "in the cluster")
+	if shares, newSourceRate := b.BandwidthBySource(); shares[1] != 45 || shares[3] != 45 || newSourceRate != 30 {
 		t.Errorf("bandwidths: %v, %d", shares, newSourceRate)
 	}
 }
 
 func TestBandwidthRefills(t *testing.T) {
-	limits, bucket := &metasrvpb.SchedulerSettings{CopiesPerNode: 2, CopyBytesPerSecond: 10}, &Bandwidth{}
+	limits, bucket := &metasrvpb.SchedulerSettings{CopiesPerNode: 2, CopyBytesPerSecond: 10}, &BandwidthLimiter{}
 	at := func(second int64) *Budget { return New(limits, bucket, time.Unix(second, 0)) }
-	wantWait(t, at(0).Wait(), "")
+	wantWait(t, at(0).WaitReason(), "")
 	bucket.Spend(700) // the bucket holds 600 bytes
-	wantWait(t, at(9).Wait(), "used that up")
-	wantWait(t, at(9).WaitToRepair(), "")
-	wantWait(t, at(10).Wait(), "")
+	wantWait(t, at(9).WaitReason(), "used that up")
+	wantWait(t, at(9).RepairWaitReason(), "")
+	wantWait(t, at(10).WaitReason(), "")
 }

@@ -12,14 +12,14 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// Reserve sets aside the additional throughput that a table's new schema requests, on each of the
-// table's datanodes. It returns ErrTooFewDatanodes if a datanode lacks the capacity; datanodes of
-// unknown capacity always pass. It returns ErrInvalidArgument if the schema introduces an invalid
-// throughput option.
+// ReserveThroughput sets aside the additional throughput that a table's new schema requests, on
+// each of the table's datanodes. It returns ErrTooFewDatanodes if a datanode lacks the capacity;
+// datanodes of unknown capacity always pass. It returns ErrInvalidArgument if the schema introduces
+// an invalid throughput option.
 //
 // The caller must call done, as described for Plan. Until then, other tables can't reserve that
 // capacity.
-func (l *Loop) Reserve(ctx context.Context, id metasrv.TableID, schema *metasrvpb.TableSchema) (done func(revision uint64), err error) {
+func (l *Loop) ReserveThroughput(ctx context.Context, id metasrv.TableID, schema *metasrvpb.TableSchema) (done func(revision uint64), err error) {
 	view := l.View()
 	stored := catalog.TableValue(view, id)
 	wanted, err := catalog.ThroughputForAlter("schema.options", schema.GetOptions(), stored)

@@ -43,9 +43,9 @@ func placeInGroups(
 	}
 	followers := make(map[metasrv.NodeID][]scheduler.Assignment)
 	var writers []scheduler.NodeLoad
-	constraints, region := scheduler.Constraints(loads, req.Rules())
+	constraints, region := scheduler.NewPlacementCluster(loads, req.Rules())
 	isForbidden := func(i int) bool {
-		return constraints.Check(&region, placement.Add(i)).Violates.Has(placement.LabelRules)
+		return constraints.Check(&region, placement.AddReplica(i)).Violates.HasAny(placement.LabelRules)
 	}
 	forbidden := ""
 	for g, err := range heartbeat.Groups(view) {
@@ -58,7 +58,7 @@ func placeInGroups(
 			continue
 		}
 		if slices.ContainsFunc(live, isForbidden) {
-			forbidden = fmt.Sprintf(". A node of group %q is forbidden by %s", g.Name, scheduler.NameRules(req.Rules()))
+			forbidden = fmt.Sprintf(". A node of group %q is forbidden by %s", g.Name, scheduler.FormatLabelRules(req.Rules()))
 			continue
 		}
 		load := loads[live[writer]]

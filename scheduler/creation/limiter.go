@@ -11,8 +11,8 @@ import (
 const (
 	// The limit leaves ample headroom: a creation is committed within a second, so 1,000 busy
 	// frontends have only a few thousand pending.
-	maxPendingCreations = 50_000
-	maxCreationBytes    = 128 << 20
+	maxPendingCreations     = 50_000
+	maxPendingCreationBytes = 128 << 20
 )
 
 // limiter bounds the number and total size of pending table creations. Loop.Run periodically
@@ -29,18 +29,18 @@ func (r *limiter) admit(size int) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	tables, bytes := r.counted.Tables+r.admitted.Tables, r.counted.Bytes+r.admitted.Bytes
-	if tables >= maxPendingCreations || bytes+size > maxCreationBytes {
+	if tables >= maxPendingCreations || bytes+size > maxPendingCreationBytes {
 		return metasrv.ErrTooManyCreations.With("%d tables with %d KiB are being created, at most %d tables with %d KiB can be at once: "+
-			"commit or abort them, else each ends at its creation timeout", tables, bytes>>10, maxPendingCreations, maxCreationBytes>>10)
+			"commit or abort them, else each ends at its creation timeout", tables, bytes>>10, maxPendingCreations, maxPendingCreationBytes>>10)
 	}
 	r.admitted.Tables++
 	r.admitted.Bytes += size
 	return nil
 }
 
-// beginCount must be called before scanning the state for pending creations. It moves r.admitted
-// into r.counted, so that these creations still count until endCount stores the scan's result.
-func (r *limiter) beginCount() {
+// beginRecount must be called before scanning the state for pending creations. It moves r.admitted
+// into r.counted, so that these creations still count until finishRecount stores the scan's result.
+func (r *limiter) beginRecount() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.counted.Tables += r.admitted.Tables
@@ -48,8 +48,8 @@ func (r *limiter) beginCount() {
 	r.admitted = router.Unfinished{}
 }
 
-// endCount stores the totals found by the scan that followed beginCount.
-func (r *limiter) endCount(counted router.Unfinished) {
+// finishRecount stores the totals found by the scan that followed beginRecount.
+func (r *limiter) finishRecount(counted router.Unfinished) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.counted = counted

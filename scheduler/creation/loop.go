@@ -45,11 +45,11 @@ func (l *Loop) Run(ctx context.Context) {
 			counted = now
 			l.refreshReplicaCounts(ctx)
 		}
-		l.limiter.beginCount()
+		l.limiter.beginRecount()
 		pending := false
 		l.Node.Glance(func(v state.View) { pending = catalog.AnyPending(v) })
 		if !pending {
-			l.limiter.endCount(router.Unfinished{})
+			l.limiter.finishRecount(router.Unfinished{})
 			continue
 		}
 		view := l.View()
@@ -60,7 +60,7 @@ func (l *Loop) Run(ctx context.Context) {
 			l.Log.Error("creations could not be checked", "error", err)
 			continue
 		}
-		l.limiter.endCount(creations.Unfinished())
+		l.limiter.finishRecount(creations.Unfinished())
 		if control.Quarantined(view) {
 			continue // abort nothing: the restored state may lack the commit
 		}
@@ -75,7 +75,7 @@ func (l *Loop) Run(ctx context.Context) {
 func (l *Loop) refreshReplicaCounts(ctx context.Context) {
 	revision := uint64(0)
 	l.Node.Glance(func(v state.View) { revision = v.Revision() })
-	err := l.Placed.Use(ctx, revision, func(observed.Counts, observed.Arrived, uint64) error { return nil })
+	err := l.Placed.WithCounts(ctx, revision, func(observed.Counts, observed.RecentReplicaCounts, uint64) error { return nil })
 	if err != nil && ctx.Err() == nil {
 		l.Log.Warn("the replicas of the nodes could not be counted", "error", err)
 	}

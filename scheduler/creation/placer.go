@@ -53,14 +53,14 @@ func NewPlacer(placed *observed.Counter, node state.Viewer) *Placer {
 func (p *Placer) place(
 	ctx context.Context, v state.View, t *control.Term, choose func(*candidateCache) (observed.Counts, error),
 ) (done func(revision uint64), err error) {
-	promised, err := observed.Promised(v)
+	promised, err := observed.PendingReservations(v)
 	if err != nil {
 		return nil, err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var chosen observed.Counts
-	err = p.replicaCounter.Use(ctx, max(v.Revision(), p.appliedRevision), func(counted observed.Counts, arrived observed.Arrived, nodesRevision uint64) error {
+	err = p.replicaCounter.WithCounts(ctx, max(v.Revision(), p.appliedRevision), func(counted observed.Counts, arrived observed.RecentReplicaCounts, nodesRevision uint64) error {
 		cached, err := p.refreshCandidates(t, counted, promised, arrived, nodesRevision)
 		if err != nil {
 			return err
@@ -91,7 +91,7 @@ func (p *Placer) place(
 // refreshCandidates updates p.candidates, and reports whether it reused the cached node list. The
 // promised argument is the throughput reserved by moves that have just started. The caller must
 // hold p.mu.
-func (p *Placer) refreshCandidates(t *control.Term, counted, promised observed.Counts, arrived observed.Arrived, nodesRevision uint64) (cached bool, err error) {
+func (p *Placer) refreshCandidates(t *control.Term, counted, promised observed.Counts, arrived observed.RecentReplicaCounts, nodesRevision uint64) (cached bool, err error) {
 	now := time.Now()
 	if cached = p.candidates.isValid(t.Tracker, nodesRevision, now); !cached {
 		if p.candidates, err = gatherCandidates(p.node.View(), t, counted, nodesRevision, now); err != nil {
@@ -147,7 +147,7 @@ func gatherCandidates(view state.View, t *control.Term, counted observed.Counts,
 		return nil, err
 	}
 	loads := counted.Loads(statuses)
-	t.Expect(loads)
+	t.FillLoadForecasts(loads)
 	return &candidateCache{
 		statuses: statuses, loads: loads, tracker: t.Tracker, nodesRevision: nodesRevision,
 		expires: now.Add(min(time.Duration(len(statuses))*cacheTTLPerNode, maxCacheTTL)),

@@ -131,9 +131,9 @@ func TestCreationsUnderWayCount(t *testing.T) {
 // them again.
 func TestUnfinishedCreationsAreBounded(t *testing.T) {
 	start(t, 1, func(t *testing.T, c *clustertest.Cluster, l *Loop) {
-		for name, full := range map[string]router.Unfinished{"tables": {Tables: maxPendingCreations}, "bytes": {Bytes: maxCreationBytes}} {
-			l.limiter.beginCount()
-			l.limiter.endCount(full)
+		for name, full := range map[string]router.Unfinished{"tables": {Tables: maxPendingCreations}, "bytes": {Bytes: maxPendingCreationBytes}} {
+			l.limiter.beginRecount()
+			l.limiter.finishRecount(full)
 			if _, _, err := plan(t, c, l, "t"); !errors.Is(err, metasrv.ErrTooManyCreations) {
 				t.Errorf("too many %s: %v", name, err)
 			}
@@ -141,8 +141,8 @@ func TestUnfinishedCreationsAreBounded(t *testing.T) {
 				t.Errorf("%d nodes have reservations for a creation that was refused", n)
 			}
 		}
-		l.limiter.beginCount()
-		l.limiter.endCount(router.Unfinished{})
+		l.limiter.beginRecount()
+		l.limiter.finishRecount(router.Unfinished{})
 		if _, _, err := plan(t, c, l, "t"); err != nil {
 			t.Error(err)
 		}
@@ -214,7 +214,7 @@ func TestReservedThroughput(t *testing.T) {
 			t.Fatal(err)
 		}
 		reserve := func(rcus string) error {
-			done, err := l.Reserve(t.Context(), metasrv.TableID(created.Table.Id), &metasrvpb.TableSchema{Options: map[string]string{catalog.OptionRCUs: rcus}})
+			done, err := l.ReserveThroughput(t.Context(), metasrv.TableID(created.Table.Id), &metasrvpb.TableSchema{Options: map[string]string{catalog.OptionRCUs: rcus}})
 			if err == nil {
 				done(0)
 			}
@@ -250,7 +250,7 @@ func TestInvalidThroughputCanStay(t *testing.T) {
 		}
 		done(result.Revision)
 		reserve := func(wcus string) error {
-			done, err := l.Reserve(t.Context(), metasrv.TableID(created.Table.Id), &metasrvpb.TableSchema{Options: map[string]string{catalog.OptionWCUs: wcus}})
+			done, err := l.ReserveThroughput(t.Context(), metasrv.TableID(created.Table.Id), &metasrvpb.TableSchema{Options: map[string]string{catalog.OptionWCUs: wcus}})
 			if err == nil {
 				done(0)
 			}

@@ -53,7 +53,7 @@ func (l *Loop) Plan(
 	if err != nil {
 		return nil, nil, err
 	}
-	rules := placement.Rules(settings.Rules).Of(catalog.NameOf(req.GetTableName()))
+	rules := placement.Rules(settings.Rules).ForTable(catalog.NameOf(req.GetTableName()))
 	var placed [][]scheduler.Assignment
 	done, err = l.placer.place(ctx, view, l.Term, func(c *candidateCache) (_ observed.Counts, err error) {
 		statuses, loads := c.excludeNodes(unreachable)

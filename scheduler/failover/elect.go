@@ -11,8 +11,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// takeover is a planned election that replaces the region leader on node.
-type takeover struct {
+// plannedElection is a planned election that replaces the region leader on node.
+type plannedElection struct {
 	node   metasrv.NodeID
 	change *storagepb.RegionChange
 	// newLeaderNode is the node of the elected replica.
@@ -22,7 +22,7 @@ type takeover struct {
 	leaseExpiry time.Time
 }
 
-func (t takeover) region() metasrv.RegionID { return metasrv.RegionID(t.change.GetRegionId()) }
+func (t plannedElection) region() metasrv.RegionID { return metasrv.RegionID(t.change.GetRegionId()) }
 
 // elect runs the elections in batch, and returns how many succeeded. It follows rule 17 of
 // docs/correctness.md:
@@ -32,14 +32,14 @@ func (t takeover) region() metasrv.RegionID { return metasrv.RegionID(t.change.G
 //     keeps its regions.
 //  3. Propose the elections.
 //  4. Allow leases for each region again once the result is applied.
-func (f *Loop) elect(ctx context.Context, batch []takeover) (elected int, err error) {
+func (f *Loop) elect(ctx context.Context, batch []plannedElection) (elected int, err error) {
 	command := &storagepb.ChangeRegions{}
-	var proposed []takeover
+	var proposed []plannedElection
 	for _, t := range batch {
 		ends := t.leaseExpiry
 		if ends.IsZero() {
 			ends = f.Tracker.Withhold(t.node, t.region())
-			defer f.releaseAfterElection(ctx, t)
+			defer f.allowLeasesAfterElection(ctx, t)
 		}
 		if time.Now().Before(ends) {
 			f.metrics.countOutcome(outcomeNodeRecovered)
@@ -67,18 +67,18 @@ func (f *Loop) elect(ctx context.Context, batch []takeover) (elected int, err er
 	return elected, nil
 }
 
-// releaseAfterElection allows leases for the region again after its election is applied.
+// allowLeasesAfterElection allows leases for the region again after its election is applied.
 //
 // If the term has ended, leases stay blocked, because the next metasrv leader may still apply the
 // election. A heartbeat response in progress on this member must not renew the old leader's lease.
-func (f *Loop) releaseAfterElection(ctx context.Context, t takeover) {
+func (f *Loop) allowLeasesAfterElection(ctx context.Context, t plannedElection) {
 	if ctx.Err() == nil {
 		f.Tracker.Release(t.node, t.region())
 	}
 }
 
 // recordElection records the successful election of a new region leader.
-func (f *Loop) recordElection(t takeover) {
+func (f *Loop) recordElection(t plannedElection) {
 	f.pending.add(t)
 	change := t.change
 	if !change.GetElect().GetUnclean() {

@@ -69,7 +69,7 @@ func (c *cluster) region(id metasrv.TableID) *storagepb.RegionRecord {
 }
 
 // takeover returns the election of another leader, as if the current leader had failed.
-func (c *cluster) takeover(id metasrv.TableID) takeover {
+func (c *cluster) takeover(id metasrv.TableID) plannedElection {
 	c.Helper()
 	region := c.region(id)
 	elect := &storagepb.ElectReplica{FailedReplicaIds: []uint64{region.GetLeaderReplicaId()}}
@@ -78,15 +78,15 @@ func (c *cluster) takeover(id metasrv.TableID) takeover {
 			elect.ReplicaId = replica.GetReplicaId()
 		}
 	}
-	return takeover{node: observed.LeaderNode(region), change: &storagepb.RegionChange{
+	return plannedElection{node: observed.LeaderNode(region), change: &storagepb.RegionChange{
 		RegionId: region.GetRegionId(), LeaderEpoch: region.GetLeaderEpoch(), ConfVersion: region.GetConfVersion(),
 		Change: &storagepb.RegionChange_Elect{Elect: elect},
 	}}
 }
 
-func (c *cluster) elect(t takeover) int {
+func (c *cluster) elect(t plannedElection) int {
 	c.Helper()
-	n, err := c.f.elect(c.Context(), []takeover{t})
+	n, err := c.f.elect(c.Context(), []plannedElection{t})
 	if err != nil {
 		c.Fatal(err)
 	}
@@ -147,7 +147,7 @@ func TestElectKeepsTheMarkAtTheEndOfTheTerm(t *testing.T) {
 			return nil
 		}
 		time.Sleep(heartbeat.HeldFor(c.f.Settings().Lease))
-		if _, err := c.f.elect(ctx, []takeover{c.takeover(id)}); err != nil && !errors.Is(err, context.Canceled) {
+		if _, err := c.f.elect(ctx, []plannedElection{c.takeover(id)}); err != nil && !errors.Is(err, context.Canceled) {
 			t.Fatal(err)
 		}
 		if n := c.f.Tracker.Withheld(); n != 1 {
@@ -171,7 +171,7 @@ func TestElectOnlyWhatIsReported(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			next, why, _ := p.successor(r.Route, r.Route.GetRegions()[0])
+			next, why, _ := p.planElection(r.Route, r.Route.GetRegions()[0])
 			return next.change, why
 		}
 		for _, lacks := range []bool{false, true, false} {

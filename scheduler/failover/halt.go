@@ -21,13 +21,13 @@ type Status struct {
 	Leaderless map[string]int
 }
 
-// detectStorm returns a Halt if more than maxPercent of the datanodes stopped sending heartbeats at
-// about the same time. That pattern suggests a fault of the network or of metasrv, not of the
-// datanodes.
+// detectMassFailure returns a Halt if more than maxPercent of the datanodes stopped sending
+// heartbeats at about the same time. That pattern suggests a fault of the network or of metasrv,
+// not of the datanodes.
 //
 // Only datanodes that use leases are counted. Long-silent nodes are counted only if canFailOver
 // reports that one of their regions could fail over.
-func detectStorm(t *heartbeat.Tracker, statuses []heartbeat.NodeStatus, canFailOver func(metasrv.NodeID) bool, maxPercent uint32, now time.Time) control.Halt {
+func detectMassFailure(t *heartbeat.Tracker, statuses []heartbeat.NodeStatus, canFailOver func(metasrv.NodeID) bool, maxPercent uint32, now time.Time) control.Halt {
 	var silent []time.Duration
 	all, together := 0, t.Config().DownAfter
 	for _, s := range statuses {
@@ -44,7 +44,7 @@ func detectStorm(t *heartbeat.Tracker, statuses []heartbeat.NodeStatus, canFailO
 		}
 		all++
 	}
-	n := maxWithinSpan(silent, together)
+	n := maxCountInWindow(silent, together)
 	if n < 2 || n*100 <= all*int(maxPercent) {
 		return control.Halt{}
 	}
@@ -52,9 +52,9 @@ func detectStorm(t *heartbeat.Tracker, statuses []heartbeat.NodeStatus, canFailO
 		"metasrv is at fault; bring them back, or, if they are lost, raise the limit with: metactl config set max-failed-percent %d", n, all, maxPercent, (n*100+all-1)/all)}
 }
 
-// maxWithinSpan returns the maximum number of values in any window of length span. It sorts times
-// in place.
-func maxWithinSpan(times []time.Duration, span time.Duration) int {
+// maxCountInWindow returns the maximum number of values in any window of length span. It sorts
+// times in place.
+func maxCountInWindow(times []time.Duration, span time.Duration) int {
 	slices.Sort(times)
 	found, first := 0, 0
 	for last := range times {
@@ -69,14 +69,14 @@ func maxWithinSpan(times []time.Duration, span time.Duration) int {
 // updateHalt recomputes and returns f.halt, which is zero if failover may proceed. It logs each
 // transition.
 func (f *Loop) updateHalt(plan *planner) (control.Halt, error) {
-	p, c, err := control.Halted(plan.View)
+	p, c, err := control.CurrentHalt(plan.View)
 	if err != nil {
 		return control.Halt{}, err
 	}
 	if p.Kind == "" {
 		search := &successorSearch{planner: plan}
 		canFailOver := func(node metasrv.NodeID) bool { return f.canFailOver(search, node) }
-		p = detectStorm(f.Tracker, plan.statuses, canFailOver, c.GetMaxFailedPercent(), plan.Now)
+		p = detectMassFailure(f.Tracker, plan.statuses, canFailOver, c.GetMaxFailedPercent(), plan.Now)
 	}
 	if p.Kind != f.halt.Kind {
 		switch p.Kind {
@@ -112,7 +112,7 @@ func (f *Loop) publishStatus(failed []metasrv.NodeID) {
 		}
 	}
 	slices.Sort(found.Failed)
-	f.SetStorm(f.halt)
+	f.RecordMassFailureHalt(f.halt)
 	f.status.Store(found)
 }
 
@@ -124,8 +124,8 @@ func (f *Loop) Status() Status {
 	return Status{}
 }
 
-// Sum returns the total number of regions without a working leader.
-func (l Status) Sum() int {
+// LeaderlessRegions returns the total number of regions without a working leader.
+func (l Status) LeaderlessRegions() int {
 	n := 0
 	for count := range maps.Values(l.Leaderless) {
 		n += count

@@ -23,7 +23,7 @@ type leaderIndex struct {
 	// indexedRoutes holds the encoded route of each table at the time it was indexed.
 	indexedRoutes map[metasrv.TableID][]byte
 	// nodes maps each node to the regions that it leads. It is nil until the index is built.
-	nodes    map[metasrv.NodeID]*ledRegions
+	nodes    map[metasrv.NodeID]*nodeLeaderCounts
 	revision uint64
 	// changed is the set of leader nodes affected by route changes since the last takeChangedNodes.
 	// If rebuilt is true, all nodes count as affected.
@@ -31,28 +31,28 @@ type leaderIndex struct {
 	rebuilt bool
 }
 
-// ledRegions counts the regions that one node leads, in total and per table. tables is sorted by
-// id.
-type ledRegions struct {
+// nodeLeaderCounts counts the regions that one node leads, in total and per table. tables is sorted
+// by id.
+type nodeLeaderCounts struct {
 	regions int
-	tables  []ledTable
+	tables  []tableLeaderCount
 }
 
-type ledTable struct {
+type tableLeaderCount struct {
 	id      metasrv.TableID
 	regions int
 }
 
 // add adjusts the given table's region count by regions, which may be negative. It is fastest if
 // tables are added in id order.
-func (l *ledRegions) add(id metasrv.TableID, regions int) {
+func (l *nodeLeaderCounts) add(id metasrv.TableID, regions int) {
 	l.regions += regions
 	at := len(l.tables) - 1
 	if at < 0 || l.tables[at].id != id {
 		var known bool
-		at, known = slices.BinarySearchFunc(l.tables, id, func(t ledTable, id metasrv.TableID) int { return cmp.Compare(t.id, id) })
+		at, known = slices.BinarySearchFunc(l.tables, id, func(t tableLeaderCount, id metasrv.TableID) int { return cmp.Compare(t.id, id) })
 		if !known {
-			l.tables = slices.Insert(l.tables, at, ledTable{id: id})
+			l.tables = slices.Insert(l.tables, at, tableLeaderCount{id: id})
 		}
 	}
 	if l.tables[at].regions += regions; l.tables[at].regions == 0 {
@@ -135,7 +135,7 @@ func (l *leaderIndex) setRoute(table metasrv.TableID, route []byte) error {
 // rebuild rebuilds the index from all routes. It returns early if ctx is cancelled, so as not to
 // delay the next term.
 func (l *leaderIndex) rebuild(ctx context.Context, v state.View) error {
-	l.nodes, l.changed, l.rebuilt = make(map[metasrv.NodeID]*ledRegions), nil, true
+	l.nodes, l.changed, l.rebuilt = make(map[metasrv.NodeID]*nodeLeaderCounts), nil, true
 	l.indexedRoutes = make(map[metasrv.TableID][]byte)
 	for key := range v.Ascend(router.RoutePrefix, router.RouteStop) {
 		table, err := router.TableOfRoute(key)
@@ -167,7 +167,7 @@ func (l *leaderIndex) adjustCounts(table metasrv.TableID, route []byte, sign int
 		}
 		by := l.nodes[id]
 		if by == nil {
-			by = &ledRegions{}
+			by = &nodeLeaderCounts{}
 			l.nodes[id] = by
 		}
 		if by.add(table, sign); len(by.tables) == 0 {
@@ -190,8 +190,8 @@ func (l *leaderIndex) regionCount(node metasrv.NodeID) int {
 	return 0
 }
 
-// tables returns the tables in which a node leads regions, sorted by id.
-func (l *leaderIndex) tables(node metasrv.NodeID) []metasrv.TableID {
+// tablesLedBy returns the tables in which a node leads regions, sorted by id.
+func (l *leaderIndex) tablesLedBy(node metasrv.NodeID) []metasrv.TableID {
 	by := l.nodes[node]
 	if by == nil {
 		return nil

@@ -51,7 +51,7 @@ type Loop struct {
 	successorCache successorCache
 	// awaitingLeaseExpiry holds the regions whose leader is on a live node but must be replaced.
 	// Their leases are not renewed, and the election waits for them to expire.
-	awaitingLeaseExpiry map[metasrv.RegionID]withheldRegion
+	awaitingLeaseExpiry map[metasrv.RegionID]expiringLease
 }
 
 // New returns the failover loop for term t.
@@ -59,7 +59,7 @@ func New(t *control.Term, m *Metrics) *Loop {
 	return &Loop{
 		Term: t, metrics: m, leaderIndex: leaderIndex{source: t.Node}, scans: make(map[metasrv.NodeID]*failedNode),
 		planningBudget: maxPlanningTime, termStart: time.Now(),
-		pending: pendingLeaders{}, awaitingLeaseExpiry: make(map[metasrv.RegionID]withheldRegion),
+		pending: pendingLeaders{}, awaitingLeaseExpiry: make(map[metasrv.RegionID]expiringLease),
 	}
 }
 
@@ -68,7 +68,7 @@ func (f *Loop) Run(ctx context.Context) {
 	f.metrics.beginTerm(f)
 	defer f.metrics.endTerm()
 	for {
-		wait, err := f.round(ctx)
+		wait, err := f.runRound(ctx)
 		if err != nil && ctx.Err() == nil {
 			f.Log.Error("regions of failed nodes could not be checked", "error", err)
 			wait = control.RetryPause
@@ -79,16 +79,16 @@ func (f *Loop) Run(ctx context.Context) {
 	}
 }
 
-// round replaces region leaders that can't serve, and returns the pause until the next round.
-func (f *Loop) round(ctx context.Context) (time.Duration, error) {
+// runRound replaces region leaders that can't serve, and returns the pause until the next round.
+func (f *Loop) runRound(ctx context.Context) (time.Duration, error) {
 	now := time.Now()
 	failed, next := f.Tracker.Failed(now)
 	wait := Period
-	if err := f.shrinkAfterElections(ctx, now); err != nil {
+	if err := f.shrinkInSyncSetsAfterElections(ctx, now); err != nil {
 		return 0, err
 	}
 	if len(f.pending) > 0 {
-		wait = pendingLeaderPeriod
+		wait = pendingLeaderPollInterval
 	}
 	if !next.IsZero() {
 		wait = min(wait, max(0, next.Sub(now)))
@@ -100,7 +100,7 @@ func (f *Loop) round(ctx context.Context) (time.Duration, error) {
 	if err := f.updateIndex(ctx, doubtful); err != nil {
 		return 0, err
 	}
-	due := f.dueForScan(failed, now)
+	due := f.nodesDueForScan(failed, now)
 	if len(due) == 0 && now.Before(f.nextFullScan) {
 		return wait, nil
 	}

@@ -51,9 +51,9 @@ type regionScan struct {
 	retrySoon bool
 }
 
-// dueForScan returns the failed nodes that still lead regions and are due for a scan. Nodes that
-// have never been fully scanned come first.
-func (f *Loop) dueForScan(failed []metasrv.NodeID, now time.Time) []metasrv.NodeID {
+// nodesDueForScan returns the failed nodes that still lead regions and are due for a scan. Nodes
+// that have never been fully scanned come first.
+func (f *Loop) nodesDueForScan(failed []metasrv.NodeID, now time.Time) []metasrv.NodeID {
 	before := f.failed
 	f.failed = make(map[metasrv.NodeID]struct{}, len(failed))
 	for _, node := range failed {
@@ -122,12 +122,12 @@ func (f *Loop) replaceLeaders(ctx context.Context, p *planner, node metasrv.Node
 	}
 	if k.scan == nil {
 		k.scan = &regionScan{
-			began: p.Now, remainingTables: f.leaderIndex.tables(node),
+			began: p.Now, remainingTables: f.leaderIndex.tablesLedBy(node),
 			stuckRegions: map[string]int{}, awaitedNodes: map[metasrv.NodeID]struct{}{},
 		}
 	}
 	s := k.scan
-	var batch []takeover
+	var batch []plannedElection
 	for len(s.remainingTables) > 0 && f.planningTimeUsed < f.planningBudget {
 		began := time.Now()
 		if batch, err = f.appendTableElections(p, node, s, batch); err != nil {
@@ -155,7 +155,7 @@ func (f *Loop) replaceLeaders(ctx context.Context, p *planner, node metasrv.Node
 
 // appendTableElections plans an election for each region that node leads in the next table of s,
 // and appends the elections to batch.
-func (f *Loop) appendTableElections(p *planner, node metasrv.NodeID, s *regionScan, batch []takeover) ([]takeover, error) {
+func (f *Loop) appendTableElections(p *planner, node metasrv.NodeID, s *regionScan, batch []plannedElection) ([]plannedElection, error) {
 	record, err := router.Outline(p.View, s.remainingTables[0])
 	if errors.Is(err, metasrv.ErrTableNotFound) {
 		return batch, nil // only PUBLIC tables are served
@@ -167,7 +167,7 @@ func (f *Loop) appendTableElections(p *planner, node metasrv.NodeID, s *regionSc
 		if observed.LeaderNode(region) != node {
 			continue
 		}
-		if t, why, ok := p.successor(record.Route, region); ok {
+		if t, why, ok := p.planElection(record.Route, region); ok {
 			batch = append(batch, t)
 		} else {
 			s.stuckRegions[why]++
@@ -195,7 +195,7 @@ func (l *regionScan) recordAwaitedNodes(p *planner, route *storagepb.RouteRecord
 }
 
 // electAll proposes the elections in batch, in chunks of at most router.MaxRegionChanges.
-func (f *Loop) electAll(ctx context.Context, s *regionScan, batch []takeover) error {
+func (f *Loop) electAll(ctx context.Context, s *regionScan, batch []plannedElection) error {
 	for part := range slices.Chunk(batch, router.MaxRegionChanges) {
 		n, err := f.elect(ctx, part)
 		s.elected += n

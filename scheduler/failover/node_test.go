@@ -35,7 +35,7 @@ func startStuck(t *testing.T, test func(t *testing.T, c *cluster)) {
 // scan scans node 1 if it is due. more is true if work is left.
 func (c *cluster) scan(now time.Time, failed ...metasrv.NodeID) (due, more bool) {
 	c.Helper()
-	if !slices.Contains(c.f.dueForScan(failed, now), 1) {
+	if !slices.Contains(c.f.nodesDueForScan(failed, now), 1) {
 		return false, false
 	}
 	p, err := c.f.newPlanner(c.Context(), c.View(), now)
@@ -160,7 +160,7 @@ func TestRegionsThatWaitForAReportAreScannedOften(t *testing.T) {
 // not count for the limit of silent nodes.
 func TestTablesThatAreDroppedAreNotLed(t *testing.T) {
 	startStuck(t, func(t *testing.T, c *cluster) {
-		if len(c.f.leaderIndex.tables(1)) == 0 || !c.f.leaderIndex.leadsAnyRegion(1) {
+		if len(c.f.leaderIndex.tablesLedBy(1)) == 0 || !c.f.leaderIndex.leadsAnyRegion(1) {
 			t.Fatalf("led are %v", c.f.leaderIndex.nodes)
 		}
 		for _, name := range []string{"t0", "t1", "t2", "t3"} {
@@ -178,10 +178,10 @@ func TestTablesThatAreDroppedAreNotLed(t *testing.T) {
 				t.Errorf("%s: led are %v, %v", name, led.nodes, led.indexedRoutes)
 			}
 		}
-		if _, err := c.f.round(t.Context()); err != nil {
+		if _, err := c.f.runRound(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if found := c.f.Status(); len(found.Failed) != 0 || found.Sum() != 0 {
+		if found := c.f.Status(); len(found.Failed) != 0 || found.LeaderlessRegions() != 0 {
 			t.Errorf("found are %+v", found)
 		}
 	})
@@ -219,7 +219,7 @@ func TestNewLeaderCountsRegionsLater(t *testing.T) {
 		for !old.leaderIndex.leadsAnyRegion(1) {
 			young.termStart = time.Now()
 			for _, f := range []*Loop{young, old} {
-				if _, err := f.round(t.Context()); err != nil {
+				if _, err := f.runRound(t.Context()); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -245,7 +245,7 @@ func TestMaxWithinSpan(t *testing.T) {
 		{[]time.Duration{30, 5, 16, 27}, 2},
 		{[]time.Duration{100, 95, 90, 40, 3}, 3},
 	} {
-		if got := maxWithinSpan(c.times, 10); got != c.want {
+		if got := maxCountInWindow(c.times, 10); got != c.want {
 			t.Errorf("%d of %v are within 10, want %d", got, c.times, c.want)
 		}
 	}

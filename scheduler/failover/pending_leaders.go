@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// pendingLeaderPeriod is the delay between rounds while any newly elected region leader has not
-	// started leading.
-	pendingLeaderPeriod = 20 * time.Millisecond
+	// pendingLeaderPollInterval is the delay between rounds while any newly elected region leader
+	// has not started leading.
+	pendingLeaderPollInterval = 20 * time.Millisecond
 	// tableBatchDelay is how long an in-sync set change waits to be batched with other regions of
 	// the same table. Batching saves work, because each route change causes all the table's regions
 	// to be compared with the heartbeat reports.
@@ -44,17 +44,17 @@ type pendingLeader struct {
 	leadingSince time.Time
 }
 
-func (l pendingLeaders) add(t takeover) {
+func (l pendingLeaders) add(t plannedElection) {
 	l[t.region()] = pendingLeader{
 		node: t.newLeaderNode, replica: metasrv.ReplicaID(t.change.GetElect().GetReplicaId()), epoch: t.change.GetLeaderEpoch() + 1,
 		deadline: time.Now().Add(pendingLeaderTimeout),
 	}
 }
 
-// shrinkAfterElections removes the replicas on failed nodes from a region's in-sync set, once the
-// newly elected leader has started leading.
-func (f *Loop) shrinkAfterElections(ctx context.Context, now time.Time) error {
-	leading := f.regionsReadyToShrink(now)
+// shrinkInSyncSetsAfterElections removes the replicas on failed nodes from a region's in-sync set,
+// once the newly elected leader has started leading.
+func (f *Loop) shrinkInSyncSetsAfterElections(ctx context.Context, now time.Time) error {
+	leading := f.regionsWithStartedLeaders(now)
 	if len(leading) == 0 {
 		return nil
 	}
@@ -82,10 +82,10 @@ func (f *Loop) shrinkAfterElections(ctx context.Context, now time.Time) error {
 	return f.shrinkInSyncSets(ctx, command)
 }
 
-// regionsReadyToShrink returns the regions in f.pending whose new leader has started leading,
+// regionsWithStartedLeaders returns the regions in f.pending whose new leader has started leading,
 // sorted by id. It holds a region back for up to tableBatchDelay while other regions of its table
 // are not ready.
-func (f *Loop) regionsReadyToShrink(now time.Time) []metasrv.RegionID {
+func (f *Loop) regionsWithStartedLeaders(now time.Time) []metasrv.RegionID {
 	var found []metasrv.RegionID
 	waits := map[metasrv.TableID]bool{}
 	for id, l := range f.pending {

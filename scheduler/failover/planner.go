@@ -35,23 +35,23 @@ func (f *Loop) newPlanner(ctx context.Context, view state.View, now time.Time) (
 	return &planner{Cluster: seen, statuses: statuses, elector: scheduler.NewElector(placed.Loads(statuses))}, nil
 }
 
-// successor chooses the region's next leader and returns the planned election. If no replica can
+// planElection chooses the region's next leader and returns the planned election. If no replica can
 // lead, it returns the reason and false.
-func (p *planner) successor(route *storagepb.RouteRecord, region *storagepb.RegionRecord) (t takeover, why string, ok bool) {
+func (p *planner) planElection(route *storagepb.RouteRecord, region *storagepb.RegionRecord) (t plannedElection, why string, ok bool) {
 	s := p.Succession(route, region)
 	if s.Unclean && len(s.Candidates) == 0 {
-		return takeover{}, router.StandstillSilent, false
+		return plannedElection{}, router.StandstillSilent, false
 	}
 	among := make([]metasrv.NodeID, len(s.Candidates))
 	for i, r := range s.Candidates {
 		among[i] = metasrv.NodeID(r.GetNodeId())
 	}
 	rules, _ := p.Rules(metasrv.RegionID(region.GetRegionId()).Table()) // unreadable rules must not leave a region without a leader
-	i := p.elector.ChooseBy(rules, observed.LeaderNode(region), among)
+	i := p.elector.ChooseWithRules(rules, observed.LeaderNode(region), among)
 	if i < 0 {
-		return takeover{}, router.Standstill(region, p.ElectionCondition(region)), false
+		return plannedElection{}, router.Standstill(region, p.ElectionCondition(region)), false
 	}
-	return takeover{node: observed.LeaderNode(region), newLeaderNode: among[i], change: &storagepb.RegionChange{
+	return plannedElection{node: observed.LeaderNode(region), newLeaderNode: among[i], change: &storagepb.RegionChange{
 		RegionId: region.GetRegionId(), LeaderEpoch: region.GetLeaderEpoch(), ConfVersion: region.GetConfVersion(),
 		Change: &storagepb.RegionChange_Elect{Elect: &storagepb.ElectReplica{
 			ReplicaId: s.Candidates[i].GetReplicaId(), FailedReplicaIds: s.Failed, Unclean: s.Unclean,

@@ -28,7 +28,7 @@ func (f *Loop) repair(ctx context.Context, p *planner) error {
 	for _, u := range p.Unable {
 		wanted[u.Region] = true
 		f.Tracker.NoteUnfit(u.Node, u.Replica, p.Now)
-		f.Avoid(u.Node, leadFailureReason(u), p.Now)
+		f.RecordNodeFailure(u.Node, promotionFailureReason(u), p.Now)
 	}
 	for _, id := range f.Tracker.PendingHandovers() {
 		wanted[id] = true
@@ -43,14 +43,14 @@ func (f *Loop) repair(ctx context.Context, p *planner) error {
 			return err
 		}
 	}
-	return f.electAndRelease(ctx, work.elections)
+	return f.electAndAllowLeases(ctx, work.elections)
 }
 
 // repairPlan holds the in-sync set changes and the elections planned in one round, at most
 // router.MaxRegionChanges of each.
 type repairPlan struct {
 	inSyncChanges *storagepb.ChangeRegions
-	elections     []takeover
+	elections     []plannedElection
 }
 
 // planRepairs plans an in-sync set change or an election for each given region that needs one.
@@ -89,14 +89,14 @@ func (f *Loop) planRepairs(p *planner, regions []metasrv.RegionID) (repairPlan, 
 // went missing. Otherwise both nodes may have crashed together. In that case the follower must stay
 // electable, because it may be the only surviving replica with all rows.
 func (p *planner) planMissingFollowerRemoval(region *storagepb.RegionRecord) *storagepb.RegionChange {
-	if !p.IsLed(region) {
+	if !p.HasActiveLeader(region) {
 		return nil
 	}
 	var stay []uint64
 	leaves := false
 	for _, r := range region.GetReplicas() {
 		switch {
-		case r.GetInSync() && observed.IsMissing(p.Condition(r)) && p.IsHeardSince(observed.LeaderNode(region), r):
+		case r.GetInSync() && observed.IsMissing(p.Condition(r)) && p.HasHeartbeatSinceReplicaLoss(observed.LeaderNode(region), r):
 			leaves = true
 		case r.GetInSync():
 			stay = append(stay, r.GetReplicaId())
@@ -130,34 +130,34 @@ func (f *Loop) shrinkInSyncSets(ctx context.Context, command *storagepb.ChangeRe
 	return nil
 }
 
-// withheldRegion records the live node whose lease on a region must expire before a new leader is
+// expiringLease records the live node whose lease on a region must expire before a new leader is
 // elected.
-type withheldRegion struct {
+type expiringLease struct {
 	node metasrv.NodeID
 }
 
 // planLeaderReplacement plans an election if the region's leader is on a live node but can't serve.
 // It stops renewing that leader's lease, and returns true only once the lease has expired.
-func (f *Loop) planLeaderReplacement(p *planner, route *storagepb.RouteRecord, region *storagepb.RegionRecord) (takeover, bool) {
+func (f *Loop) planLeaderReplacement(p *planner, route *storagepb.RouteRecord, region *storagepb.RegionRecord) (plannedElection, bool) {
 	id, node := metasrv.RegionID(region.GetRegionId()), observed.LeaderNode(region)
 	leader := observed.Replica(region, region.GetLeaderReplicaId())
 	condition := p.Condition(leader)
 	gone := observed.IsMissing(condition) || condition == router.Unable
 	if !gone && (condition != router.Reachable || !region.GetDemoting() || procedure.OfRegion(p.View, id) != 0) {
-		return takeover{}, false
+		return plannedElection{}, false
 	}
-	t := takeover{node: node, newLeaderNode: node, change: reelectLeader(region)}
+	t := plannedElection{node: node, newLeaderNode: node, change: reelectLeader(region)}
 	if gone {
 		var ok bool
-		if t, _, ok = p.successor(route, region); !ok {
-			return takeover{}, false
+		if t, _, ok = p.planElection(route, region); !ok {
+			return plannedElection{}, false
 		}
 	}
 	w, waits := f.awaitingLeaseExpiry[id]
 	if !waits || w.node != node {
 		f.allowLeases(id)
 		f.Tracker.Withhold(node, id)
-		f.awaitingLeaseExpiry[id] = withheldRegion{node: node}
+		f.awaitingLeaseExpiry[id] = expiringLease{node: node}
 	}
 	t.leaseExpiry = f.Tracker.WithheldUntil(node, id)
 	return t, !p.Now.Before(t.leaseExpiry)
@@ -172,9 +172,9 @@ func reelectLeader(region *storagepb.RegionRecord) *storagepb.RegionChange {
 	}
 }
 
-// electAndRelease proposes the given elections, and then allows leases for their regions again.
+// electAndAllowLeases proposes the given elections, and then allows leases for their regions again.
 // Lease renewal must already be blocked.
-func (f *Loop) electAndRelease(ctx context.Context, due []takeover) error {
+func (f *Loop) electAndAllowLeases(ctx context.Context, due []plannedElection) error {
 	if len(due) == 0 {
 		return nil
 	}
@@ -210,8 +210,8 @@ func (f *Loop) allowLeasesExcept(wanted map[metasrv.RegionID]bool) {
 	}
 }
 
-// leadFailureReason returns a message explaining why u.Node can't lead u.Region.
-func leadFailureReason(u heartbeat.UnledRegion) string {
+// promotionFailureReason returns a message explaining why u.Node can't lead u.Region.
+func promotionFailureReason(u heartbeat.UnledRegion) string {
 	if u.Refusal != "" {
 		return fmt.Sprintf("it can't lead region %s: %s", u.Region, u.Refusal)
 	}

@@ -32,7 +32,7 @@ func (f *Loop) canFailOver(s *successorSearch, node metasrv.NodeID) bool {
 	if known, is := f.successorCache.nodes[node]; is {
 		return known
 	}
-	found, err := s.hasSuccessor(node, f.leaderIndex.tables(node))
+	found, err := s.hasSuccessor(node, f.leaderIndex.tablesLedBy(node))
 	if err != nil {
 		f.Log.Error("the regions of a silent node could not be checked", "node_id", uint64(node), "error", err)
 		found = true
@@ -68,7 +68,7 @@ type successorSearch struct {
 func (s *successorSearch) hasSuccessor(node metasrv.NodeID, tables []metasrv.TableID) (bool, error) {
 	if s.cluster == nil {
 		s.cluster = s.planner.With(s.planner.View)
-		s.cluster.Remember()
+		s.cluster.CacheNodes()
 		s.visitedTables, s.replaceable = map[metasrv.TableID]bool{}, map[metasrv.NodeID]bool{}
 	}
 	for _, table := range tables {

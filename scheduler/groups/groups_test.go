@@ -67,7 +67,7 @@ func (c *cluster) lead(number uint64) {
 	term := termtest.Begin(c, c, number, func(cfg *control.Config) { cfg.Flags.Beats.Lease = lease })
 	c.term, c.end = term, termtest.Run(term,
 		func(ctx context.Context) { groups.Elect(ctx, term) },
-		func(ctx context.Context) { groups.Follow(ctx, term) })
+		func(ctx context.Context) { groups.SyncRegionLeaders(ctx, term) })
 }
 
 // beat makes some nodes send a heartbeat each second, for the time d. Only one node at a time may
@@ -189,12 +189,12 @@ func TestHaltedTermElectsNobody(t *testing.T) {
 			c.Errorf("in quarantine, node %d replaces node %d", w, first)
 		}
 		c.Quarantined.Store(false)
-		c.term.SetStorm(control.Halt{Kind: control.HaltStorm, Reason: "a test"})
+		c.term.RecordMassFailureHalt(control.Halt{Kind: control.HaltStorm, Reason: "a test"})
 		c.beat(20*time.Second, others...)
 		if w := c.writer(); w != first {
 			c.Errorf("while too many nodes are silent, node %d replaces node %d", w, first)
 		}
-		c.term.SetStorm(control.Halt{})
+		c.term.RecordMassFailureHalt(control.Halt{})
 		c.beat(20*time.Second, others...)
 		if w := c.writer(); w == first {
 			c.Errorf("after the halts, silent node %d is still the writer", w)
@@ -226,7 +226,7 @@ func TestOperatorChangesTheWriter(t *testing.T) {
 		}
 
 		// The next metasrv leader may still execute an election with an unknown outcome.
-		c.term.SetStorm(control.Halt{Kind: control.HaltStorm, Reason: "a test"}) // no election by itself
+		c.term.RecordMassFailureHalt(control.Halt{Kind: control.HaltStorm, Reason: "a test"}) // no election by itself
 		c.beat(10*time.Second, first, third)
 		c.failure = metasrv.ErrOutcomeUnknown
 		if err := c.change(third, true); !errors.Is(err, metasrv.ErrOutcomeUnknown) {

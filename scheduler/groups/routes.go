@@ -17,9 +17,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// Follow updates the routes so that each group's writer leads the group's regions. It runs until
-// ctx is cancelled.
-func Follow(ctx context.Context, t *control.Term) {
+// SyncRegionLeaders updates the routes so that each group's writer leads the group's regions. It
+// runs until ctx is cancelled.
+func SyncRegionLeaders(ctx context.Context, t *control.Term) {
 	f := &routeSyncer{Term: t}
 	for ctx.Err() == nil {
 		err := f.readChanges(ctx)

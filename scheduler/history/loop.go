@@ -74,7 +74,7 @@ func (l *Loop) Run(ctx context.Context) {
 
 // updateNonEmptyNodes removes the nodes without replicas from nonEmptyNodes.
 func (l *Loop) updateNonEmptyNodes(ctx context.Context) error {
-	return l.term.Placed.Use(ctx, l.term.View().Revision(), func(counted observed.Counts, _ observed.Arrived, _ uint64) error {
+	return l.term.Placed.WithCounts(ctx, l.term.View().Revision(), func(counted observed.Counts, _ observed.RecentReplicaCounts, _ uint64) error {
 		if l.nonEmptyNodes == nil {
 			l.nonEmptyNodes = make(map[uint64]bool, len(counted))
 			for id := range counted {

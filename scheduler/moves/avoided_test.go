@@ -19,10 +19,10 @@ func TestAvoidedNodeGetsOneReplicaAtATime(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		to, _ := d.reserveTarget(obs, region, 0, nil)
+		to, _ := d.reserveTargetNode(obs, region, 0, nil)
 		return to
 	}
-	d.Avoid(2, "its disk is read-only", obs.Now)
+	d.RecordNodeFailure(2, "its disk is read-only", obs.Now)
 	if first, second := choose(0), choose(1); first != 2 || second != 0 {
 		t.Errorf("the replicas go to nodes %d and %d, want 2 and 0", first, second)
 	}

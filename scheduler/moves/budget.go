@@ -27,7 +27,7 @@ type copyLimiter struct {
 	budgetLock chan struct{}
 
 	mu        sync.Mutex // guards the fields below
-	bandwidth copies.Bandwidth
+	bandwidth copies.BandwidthLimiter
 	// repairThrottledAt is the last time that the copy budget throttled a repair.
 	repairThrottledAt time.Time
 }
@@ -61,27 +61,27 @@ func (c *copyLimiter) spendBandwidth(bytes uint64) {
 	c.bandwidth.Spend(bytes)
 }
 
-// Budget returns the replica copy budget, charged with the copies of the running procedures.
+// CopyBudget returns the replica copy budget, charged with the copies of the running procedures.
 //
 // A copy is not charged while its region has no leader or its target is down, because it transfers
 // no data. A procedure paused by maintenance mode is charged only while its new replica is catching
 // up.
-func (d *Loop) Budget(obs *observed.Cluster, running []*storagepb.ProcedureRecord) (*copies.Budget, error) {
-	settings, err := obs.Scheduling()
+func (d *Loop) CopyBudget(obs *observed.Cluster, running []*storagepb.ProcedureRecord) (*copies.Budget, error) {
+	settings, err := obs.SchedulerSettings()
 	if err != nil {
 		return nil, err
 	}
-	stopped, _, err := control.Halted(obs.View)
+	stopped, _, err := control.CurrentHalt(obs.View)
 	if err != nil {
 		return nil, err
 	}
 	d.copyLimiter.mu.Lock()
 	b := copies.New(settings.SchedulerSettings, &d.copyLimiter.bandwidth, time.Now())
 	d.copyLimiter.mu.Unlock()
-	b.RepairWaits = d.copyLimiter.isRepairWaiting(obs.Now)
+	b.RepairWaiting = d.copyLimiter.isRepairWaiting(obs.Now)
 	for _, r := range running {
 		target := metasrv.NodeID(r.Spec.TargetNodeId)
-		if !procedure.IsCopyingReplica(r) || obs.LacksSource(r) || obs.Node(target).Down {
+		if !procedure.IsCopyingReplica(r) || obs.LacksCopySource(r) || obs.Node(target).Down {
 			continue
 		}
 		region, err := obs.Region(metasrv.RegionID(r.Spec.RegionId))
@@ -92,7 +92,7 @@ func (d *Loop) Budget(obs *observed.Cluster, running []*storagepb.ProcedureRecor
 		if stopped.Kind != "" && !runsInMaintenance(r) && (replica == nil || replica.InSync) {
 			continue
 		}
-		b.Add(observed.LeaderNode(region), target, 0)
+		b.AddCopy(observed.LeaderNode(region), target, 0)
 	}
 	return b, nil
 }
@@ -103,29 +103,29 @@ type repairRequest struct {
 	healthyReplicas int
 }
 
-// reserveTarget chooses the node for a new replica of region, and charges the copy to this round's
-// budget and node loads. It fails if the budget is exhausted. replacedNode hosts the replica being
-// replaced, or is 0. repair is nil unless the copy is a repair.
-func (d *Loop) reserveTarget(obs *observation, region *storagepb.RegionRecord, replacedNode uint64, repair *repairRequest) (uint64, error) {
+// reserveTargetNode chooses the node for a new replica of region, and charges the copy to this
+// round's budget and node loads. It fails if the budget is exhausted. replacedNode hosts the
+// replica being replaced, or is 0. repair is nil unless the copy is a repair.
+func (d *Loop) reserveTargetNode(obs *clusterSnapshot, region *storagepb.RegionRecord, replacedNode uint64, repair *repairRequest) (uint64, error) {
 	source := observed.LeaderNode(region)
-	why := d.budget.Wait(source)
+	why := d.budget.WaitReason(source)
 	if repair != nil {
-		why = d.budget.WaitToRepair(source)
+		why = d.budget.RepairWaitReason(source)
 	}
 	if why != "" && (repair == nil || obs.repairThrottled) {
 		return 0, errors.New(why)
 	}
 	// A throttled repair blocks all other copies, which is pointless if the repair has no possible
 	// target. So look for a target even if the budget is exhausted.
-	to, err := obs.chooseTarget(region, scheduler.Addition{
+	to, err := obs.chooseTarget(region, scheduler.AddReplicaRequest{
 		Leaves: metasrv.NodeID(replacedNode), LastCopy: repair != nil && repair.healthyReplicas <= 1,
-		Busy: d.budget.Busy(func(node metasrv.NodeID) bool { // limit nodes that failed recently to one copy
+		Busy: d.budget.NodesAtCopyLimit(func(node metasrv.NodeID) bool { // limit nodes that failed recently to one copy
 			status, err := d.Tracker.Node(obs.View, node, obs.Now)
 			return err == nil && status.Unable != ""
 		}),
 	}, d.plannedReplicas)
 	if repair != nil && (why != "" && err == nil || errors.Is(err, scheduler.ErrBusy)) {
-		obs.repairThrottled, d.budget.RepairWaits = true, true
+		obs.repairThrottled, d.budget.RepairWaiting = true, true
 		d.copyLimiter.recordWaitingRepair(obs.Now)
 	}
 	if err != nil {
@@ -134,9 +134,9 @@ func (d *Loop) reserveTarget(obs *observation, region *storagepb.RegionRecord, r
 	if why != "" {
 		return 0, errors.New(why)
 	}
-	reserved, err := obs.reservedPerReplica(region)
+	reserved, err := obs.reservedThroughputPerReplica(region)
 	d.plannedReplicas.Add(observed.Counts{to: {Replicas: 1, Reserved: reserved}})
-	d.budget.Add(source, metasrv.NodeID(to), obs.regionBytes(region))
+	d.budget.AddCopy(source, metasrv.NodeID(to), obs.regionBytes(region))
 	d.copyLimiter.spendBandwidth(obs.regionBytes(region))
 	return to, err
 }

@@ -28,7 +28,7 @@ func TestWaitingRepairKeepsItsPlace(t *testing.T) {
 		t.Helper()
 		beginRound(t, c, d)
 		for range copies {
-			d.budget.Add(1, 2, 0)
+			d.budget.AddCopy(1, 2, 0)
 		}
 		obs := d.observe(t.Context(), c.View(), nil)
 		d.repairScan.nextScanAt, d.repairScan.cursor = obs.Now, behind
@@ -40,8 +40,8 @@ func TestWaitingRepairKeepsItsPlace(t *testing.T) {
 	}
 	for _, behind := range []metasrv.TableID{0, id} {
 		for _, from := range []metasrv.TableID{0, behind} {
-			if n := search(from, decision.DefaultCopiesPerNode); n != 0 || !d.budget.RepairWaits {
-				t.Fatalf("without a budget, %d repairs begin, and a repair waits: %t", n, d.budget.RepairWaits)
+			if n := search(from, decision.DefaultCopiesPerNode); n != 0 || !d.budget.RepairWaiting {
+				t.Fatalf("without a budget, %d repairs begin, and a repair waits: %t", n, d.budget.RepairWaiting)
 			}
 		}
 		if n := search(behind, 0); n != 1 {
@@ -68,11 +68,11 @@ func TestStoppedCopiesLeaveTheBudget(t *testing.T) {
 	}
 	wait := func() string {
 		t.Helper()
-		budget, err := d.Budget(d.observe(t.Context(), c.View(), nil).Cluster, running)
+		budget, err := d.CopyBudget(d.observe(t.Context(), c.View(), nil).Cluster, running)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return budget.Wait(1)
+		return budget.WaitReason(1)
 	}
 	if wait() == "" {
 		t.Fatal("running copies don't count")

@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	// createTimeoutFactor is the timeout for creating a new replica, as a multiple of --down-after.
-	createTimeoutFactor = 3
+	// replicaCreationTimeoutFactor is the timeout for creating a new replica, as a multiple of
+	// --down-after.
+	replicaCreationTimeoutFactor = 3
 	// defaultStallTimeout is the time without progress after which a replica counts as stuck. It
 	// applies only if automatic repairs are off.
 	defaultStallTimeout = 10 * time.Minute
@@ -65,22 +66,22 @@ func (c catchUpTracker) prune(now time.Time) {
 // isNew marks a replica that a procedure is creating. A new replica is given up early, because the
 // procedure can try another node. An existing replica gets the full repair delay, because its node
 // may need minutes to open it or may be out of disk space.
-func (d *Loop) stuckReason(obs *observation, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord, isNew bool) string {
+func (d *Loop) stuckReason(obs *clusterSnapshot, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord, isNew bool) string {
 	id, node := metasrv.ReplicaID(r.ReplicaId), metasrv.NodeID(r.NodeId)
 	leader := observed.Replica(region, region.LeaderReplicaId)
-	if r.InSync || !obs.Node(node).Live || leader == nil || !obs.Serves(region, leader) {
+	if r.InSync || !obs.Node(node).Live || leader == nil || !obs.IsReplicaAvailable(region, leader) {
 		delete(d.catchUps, id) // the replica is in sync, or can't copy rows now
 		return ""
 	}
 	report, reported := d.Tracker.Region(node, metasrv.RegionID(region.RegionId), id)
 	idle := d.catchUps.stalledFor(id, report, reported, obs.Now)
 	refusal := d.Tracker.SettledRefusal(node, metasrv.RegionID(region.RegionId), id)
-	limit := d.repairAfter()
+	limit := d.repairDelay()
 	if limit == 0 {
 		limit = defaultStallTimeout
 	}
 	if isNew && !reported {
-		limit = d.Tracker.InstructionTimeout(node, createTimeoutFactor*d.Tracker.Config().DownAfter, obs.Now)
+		limit = d.Tracker.InstructionTimeout(node, replicaCreationTimeoutFactor*d.Tracker.Config().DownAfter, obs.Now)
 	}
 	if idle < limit && (!isNew || refusal == "") {
 		return ""
@@ -93,7 +94,7 @@ func (d *Loop) stuckReason(obs *observation, region *storagepb.RegionRecord, r *
 		why += ": " + refusal
 	}
 	if isNew || reported || refusal != "" {
-		d.Avoid(node, why, obs.Now)
+		d.RecordNodeFailure(node, why, obs.Now)
 		if isNew {
 			d.Tracker.NoteFailedCreation(node, obs.Now)
 		}

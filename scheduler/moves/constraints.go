@@ -21,18 +21,18 @@ type placementChecker struct {
 
 // newPlacementChecker returns a placement checker for region. It treats a node's reserved
 // throughput as its usage, because the rates in a single heartbeat are too noisy.
-func (s *observation) newPlacementChecker(region *storagepb.RegionRecord) (c placementChecker, err error) {
+func (s *clusterSnapshot) newPlacementChecker(region *storagepb.RegionRecord) (c placementChecker, err error) {
 	if c.nodes, err = s.nodeLoads(region, nil); err != nil {
 		return c, err
 	}
 	if c.rules, err = s.Rules(metasrv.RegionID(region.RegionId).Table()); err != nil {
 		return c, err
 	}
-	reserved, err := s.reservedPerReplica(region)
+	reserved, err := s.reservedThroughputPerReplica(region)
 	if err != nil {
 		return c, err
 	}
-	c.Cluster, c.region = scheduler.Constraints(c.nodes, c.rules)
+	c.Cluster, c.region = scheduler.NewPlacementCluster(c.nodes, c.rules)
 	for i := range c.Nodes {
 		c.Nodes[i].Used = c.Nodes[i].Reserved
 	}
@@ -57,22 +57,22 @@ func (c *placementChecker) nodeIndex(node uint64) int {
 // check returns the constraints that a new replica on node would violate or fix. replacedNode hosts
 // the replica being replaced, or is 0. If isTransfer is true, it checks a leader transfer to node
 // instead.
-func (c *placementChecker) check(replacedNode, node uint64, isTransfer bool) (placement.Effect, error) {
+func (c *placementChecker) check(replacedNode, node uint64, isTransfer bool) (placement.ChangeEffect, error) {
 	from, to := c.nodeIndex(replacedNode), c.nodeIndex(node)
 	switch {
 	case to < 0:
-		return placement.Effect{}, metasrv.ErrNodeNotFound.With("node %d is not a registered datanode that keeps leases", node)
+		return placement.ChangeEffect{}, metasrv.ErrNodeNotFound.With("node %d is not a registered datanode that keeps leases", node)
 	case isTransfer:
-		return c.Check(&c.region, placement.Lead(to)), nil
+		return c.Check(&c.region, placement.TransferLeader(to)), nil
 	case from < 0:
-		return c.Check(&c.region, placement.Add(to)), nil
+		return c.Check(&c.region, placement.AddReplica(to)), nil
 	}
-	return c.Check(&c.region, placement.Move(from, to)), nil
+	return c.Check(&c.region, placement.MoveReplica(from, to)), nil
 }
 
 // checkRequestedNode returns an error if disk space or a placement rule forbids a replica of region
 // on the node that an operator requested.
-func (s *observation) checkRequestedNode(region *storagepb.RegionRecord, replacedNode, node uint64) error {
+func (s *clusterSnapshot) checkRequestedNode(region *storagepb.RegionRecord, replacedNode, node uint64) error {
 	c, err := s.newPlacementChecker(region)
 	if err != nil {
 		return err
@@ -81,11 +81,11 @@ func (s *observation) checkRequestedNode(region *storagepb.RegionRecord, replace
 	switch {
 	case err != nil:
 		return err
-	case effect.Violates.Has(placement.DiskSpace):
+	case effect.Violates.HasAny(placement.DiskSpace):
 		return metasrv.ErrTooFewDatanodes.With("node %d can't take a replica of region %s: %s", node, metasrv.RegionID(region.RegionId), placement.DiskSpace)
-	case effect.Violates.Has(placement.LabelRules):
+	case effect.Violates.HasAny(placement.LabelRules):
 		return metasrv.ErrTooFewDatanodes.With("node %d can't take a replica of region %s: it is forbidden by %s",
-			node, metasrv.RegionID(region.RegionId), scheduler.NameRules(c.rules))
+			node, metasrv.RegionID(region.RegionId), scheduler.FormatLabelRules(c.rules))
 	}
 	return nil
 }

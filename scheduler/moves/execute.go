@@ -12,9 +12,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// ErrBudget means that a replica copy can't start yet because of the concurrency or bandwidth
-// limits.
-var ErrBudget = errors.New("the limits of copies are reached")
+// ErrCopyLimitReached means that a replica copy can't start yet because of the concurrency or
+// bandwidth limits.
+var ErrCopyLimitReached = errors.New("the limits of copies are reached")
 
 // Execute starts the procedure that carries out an ADMITTED decision to move a replica or a region
 // leader. It first rechecks the placement constraints and the copy budget. The command atomically
@@ -61,7 +61,7 @@ func (d *Loop) Execute(ctx context.Context, decision *metasrvpb.Decision) error 
 }
 
 // checkPlacement returns ErrTooFewDatanodes if decision d would violate a placement constraint.
-func (s *observation) checkPlacement(region *storagepb.RegionRecord, d *metasrvpb.Decision, isTransfer bool) error {
+func (s *clusterSnapshot) checkPlacement(region *storagepb.RegionRecord, d *metasrvpb.Decision, isTransfer bool) error {
 	c, err := s.newPlacementChecker(region)
 	if err != nil {
 		return err
@@ -73,8 +73,9 @@ func (s *observation) checkPlacement(region *storagepb.RegionRecord, d *metasrvp
 	return metasrv.ErrTooFewDatanodes.With("node %d doesn't fit any more: %s", d.ToNodeId, effect.Violates)
 }
 
-// checkBudget returns ErrBudget if the copy limits don't allow copying region to target now.
-func (d *Loop) checkBudget(obs *observation, region *storagepb.RegionRecord, target metasrv.NodeID) error {
+// checkBudget returns ErrCopyLimitReached if the copy limits don't allow copying region to target
+// now.
+func (d *Loop) checkBudget(obs *clusterSnapshot, region *storagepb.RegionRecord, target metasrv.NodeID) error {
 	var running []*storagepb.ProcedureRecord
 	for r, err := range procedure.Running(obs.View) {
 		if err != nil {
@@ -82,12 +83,12 @@ func (d *Loop) checkBudget(obs *observation, region *storagepb.RegionRecord, tar
 		}
 		running = append(running, r)
 	}
-	budget, err := d.Budget(obs.Cluster, running)
+	budget, err := d.CopyBudget(obs.Cluster, running)
 	if err != nil {
 		return err
 	}
-	if why := budget.Wait(observed.LeaderNode(region), target); why != "" {
-		return fmt.Errorf("%w: %s", ErrBudget, why)
+	if why := budget.WaitReason(observed.LeaderNode(region), target); why != "" {
+		return fmt.Errorf("%w: %s", ErrCopyLimitReached, why)
 	}
 	return nil
 }

@@ -81,11 +81,11 @@ func (d *Loop) Run(ctx context.Context) {
 		wait := idlePollInterval
 		any := false
 		d.Node.Glance(func(v state.View) { any = procedure.AnyRunning(v) })
-		if any || len(d.withheldLeases) > 0 || d.repairAfter() > 0 && !time.Now().Before(d.repairScan.nextScanAt) {
+		if any || len(d.withheldLeases) > 0 || d.repairDelay() > 0 && !time.Now().Before(d.repairScan.nextScanAt) {
 			if any {
 				wait = activePollInterval
 			}
-			moved, err := d.round(ctx)
+			moved, err := d.runRound(ctx)
 			switch {
 			case err != nil && ctx.Err() == nil:
 				d.Log.Error("procedures could not be looked at", "error", err)
@@ -97,9 +97,9 @@ func (d *Loop) Run(ctx context.Context) {
 	}
 }
 
-// round plans the next step of each procedure from one observation, and proposes the steps. It
+// runRound plans the next step of each procedure from one snapshot, and proposes the steps. It
 // returns true if a step has succeeded.
-func (d *Loop) round(ctx context.Context) (moved bool, err error) {
+func (d *Loop) runRound(ctx context.Context) (moved bool, err error) {
 	release, err := d.copyLimiter.acquire(ctx)
 	if err != nil {
 		return false, err
@@ -118,21 +118,21 @@ func (d *Loop) round(ctx context.Context) (moved bool, err error) {
 		}
 		records, running[r.Id] = append(records, r), true
 	}
-	d.pruneEnded(running)
+	d.pruneEndedProcedures(running)
 	obs := d.observe(ctx, view, &d.tableCache)
-	defer d.tableCache.Keep(obs.Used)
+	defer d.tableCache.Keep(obs.IsRouteCached)
 	d.plannedReplicas = observed.Counts{}
-	if d.budget, err = d.Budget(obs.Cluster, records); err != nil {
+	if d.budget, err = d.CopyBudget(obs.Cluster, records); err != nil {
 		return false, err
 	}
-	defer func() { d.Tracker.LimitCopies(d.budget.Bandwidths()) }()
+	defer func() { d.Tracker.LimitCopies(d.budget.BandwidthBySource()) }()
 	repairs := 0
 	for _, r := range records {
-		if r.Spec.Automatic && r.Spec.DecisionId == 0 && !obs.LacksSource(r) {
+		if r.Spec.Automatic && r.Spec.DecisionId == 0 && !obs.LacksCopySource(r) {
 			repairs++
 		}
 	}
-	stopped, _, err := control.Halted(view)
+	stopped, _, err := control.CurrentHalt(view)
 	if err != nil {
 		return false, err
 	}
@@ -189,9 +189,9 @@ func (d *Loop) resumeLeaseRenewal(id uint64) {
 	}
 }
 
-// pruneEnded cleans up after the procedures that have ended: it drops their in-memory state and
-// unblocks their leases. running is the set of procedure ids to keep.
-func (d *Loop) pruneEnded(running map[uint64]bool) {
+// pruneEndedProcedures cleans up after the procedures that have ended: it drops their in-memory
+// state and unblocks their leases. running is the set of procedure ids to keep.
+func (d *Loop) pruneEndedProcedures(running map[uint64]bool) {
 	for id := range d.withheldLeases {
 		if !running[id] {
 			d.resumeLeaseRenewal(id)

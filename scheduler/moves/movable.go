@@ -15,7 +15,7 @@ import (
 // It returns ErrNodeKeepsNoLease if the leader's node uses no leases, because such a leader can't
 // be fenced. The same applies to a node in a self-replicating group. It also fails if the region
 // still awaits reconciliation after a restore.
-func (s *observation) checkMovable(region *storagepb.RegionRecord) error {
+func (s *clusterSnapshot) checkMovable(region *storagepb.RegionRecord) error {
 	id := metasrv.RegionID(region.RegionId)
 	if router.AwaitsRestore(region) {
 		return router.AwaitsRestoreError(id)
@@ -39,8 +39,8 @@ func (s *observation) checkMovable(region *storagepb.RegionRecord) error {
 }
 
 // checkCopySource returns an error if a region has no leader from which a new replica could copy.
-func (s *observation) checkCopySource(region *storagepb.RegionRecord) error {
-	if s.HasSource(region) {
+func (s *clusterSnapshot) checkCopySource(region *storagepb.RegionRecord) error {
+	if s.HasCopySource(region) {
 		return nil
 	}
 	return fmt.Errorf("region %s has no leader that could fill a new replica", metasrv.RegionID(region.RegionId))
@@ -48,7 +48,7 @@ func (s *observation) checkCopySource(region *storagepb.RegionRecord) error {
 
 // checkDrainable returns ErrNodeKeepsNoLease if the given node hosts replicas that can never be
 // moved.
-func (s *observation) checkDrainable(node metasrv.NodeID) error {
+func (s *clusterSnapshot) checkDrainable(node metasrv.NodeID) error {
 	var first error
 	total := 0
 	_, err := router.OnNode(s.View, node, func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {

@@ -8,14 +8,14 @@ import (
 // planner plans the steps and reports the progress of one kind of procedure.
 type planner interface {
 	// plan returns the next commands of procedure r. running lists all running procedures.
-	plan(d *Loop, obs *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error)
+	plan(d *Loop, obs *clusterSnapshot, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error)
 	// replicasLeft returns how many replicas a procedure still has to move. It returns 0 for a
 	// procedure that changes a single region.
-	replicasLeft(s *observation, spec *storagepb.ProcedureSpec) (int, error)
+	replicasLeft(s *clusterSnapshot, spec *storagepb.ProcedureSpec) (int, error)
 	// progress returns an opaque number that increases as r advances. It is used to detect stalls.
-	progress(s *observation, r *storagepb.ProcedureRecord) (int, error)
+	progress(s *clusterSnapshot, r *storagepb.ProcedureRecord) (int, error)
 	// fillProgress fills in p's progress, estimated remaining time and wait reason.
-	fillProgress(s *observation, r *storagepb.ProcedureRecord, p *metasrvpb.Procedure) error
+	fillProgress(s *clusterSnapshot, r *storagepb.ProcedureRecord, p *metasrvpb.Procedure) error
 }
 
 // multiRegionPlanners maps each kind of multi-region procedure to its planner.
@@ -39,12 +39,12 @@ type replicaProgress struct{}
 // regionPlanner.progress, so that finishing a move always counts as progress.
 const progressPerMove = 2000
 
-func (replicaProgress) progress(s *observation, r *storagepb.ProcedureRecord) (int, error) {
+func (replicaProgress) progress(s *clusterSnapshot, r *storagepb.ProcedureRecord) (int, error) {
 	left, err := plannerOf(r.Spec).replicasLeft(s, r.Spec)
 	return -left * progressPerMove, err
 }
 
-func (replicaProgress) fillProgress(s *observation, r *storagepb.ProcedureRecord, p *metasrvpb.Procedure) error {
+func (replicaProgress) fillProgress(s *clusterSnapshot, r *storagepb.ProcedureRecord, p *metasrvpb.Procedure) error {
 	left, err := plannerOf(r.Spec).replicasLeft(s, r.Spec)
 	if err != nil {
 		return err

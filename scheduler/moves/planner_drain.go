@@ -11,24 +11,24 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// drainPlanner moves all replicas off a node, with one child procedure per leader transfer or
+// drainPlanner moves all replicas off a node, with one subprocedure per leader transfer or
 // replica migration.
 type drainPlanner struct{ replicaProgress }
 
-func (p drainPlanner) plan(d *Loop, obs *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error) {
+func (p drainPlanner) plan(d *Loop, obs *clusterSnapshot, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error) {
 	if isRollingBack(r) {
-		return finishAfterChildren(r, running), nil
+		return finishAfterSubprocedures(r, running), nil
 	}
-	return d.planChildren(p, obs, r, running)
+	return d.planSubprocedures(p, obs, r, running)
 }
 
-func (drainPlanner) replicasLeft(s *observation, spec *storagepb.ProcedureSpec) (int, error) {
+func (drainPlanner) replicasLeft(s *clusterSnapshot, spec *storagepb.ProcedureSpec) (int, error) {
 	return s.countReplicasOn(spec.NodeId)
 }
 
 // pendingRegions returns the regions on the draining node. Regions that it leads come first,
 // because leader transfers are fast.
-func (drainPlanner) pendingRegions(s *observation, spec *storagepb.ProcedureSpec) (regions []metasrv.RegionID, waits bool, err error) {
+func (drainPlanner) pendingRegions(s *clusterSnapshot, spec *storagepb.ProcedureSpec) (regions []metasrv.RegionID, waits bool, err error) {
 	led := map[metasrv.RegionID]bool{}
 	waits, err = router.OnNode(s.View, metasrv.NodeID(spec.NodeId), func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
 		id := metasrv.RegionID(region.RegionId)
@@ -47,7 +47,7 @@ func (drainPlanner) pendingRegions(s *observation, spec *storagepb.ProcedureSpec
 	return regions, waits, err
 }
 
-func (drainPlanner) nextChild(d *Loop, obs *observation, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) (*storagepb.ProcedureSpec, uint64, error) {
+func (drainPlanner) nextSubprocedure(d *Loop, obs *clusterSnapshot, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) (*storagepb.ProcedureSpec, uint64, error) {
 	source := observed.ReplicaOn(region, spec.NodeId)
 	if source == nil {
 		return nil, 0, nil
@@ -56,7 +56,7 @@ func (drainPlanner) nextChild(d *Loop, obs *observation, spec *storagepb.Procedu
 		return nil, 0, err
 	}
 	if source.ReplicaId == region.LeaderReplicaId && !region.Demoting {
-		next := obs.successor(region)
+		next := obs.chooseNextLeader(region)
 		if next != nil && !obs.Node(metasrv.NodeID(next.NodeId)).Draining {
 			return &storagepb.ProcedureSpec{
 				Kind:     metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER,
@@ -67,7 +67,7 @@ func (drainPlanner) nextChild(d *Loop, obs *observation, spec *storagepb.Procedu
 	if err := obs.checkCopySource(region); err != nil {
 		return nil, 0, err
 	}
-	to, err := d.reserveTarget(obs, region, spec.NodeId, nil)
+	to, err := d.reserveTargetNode(obs, region, spec.NodeId, nil)
 	return &storagepb.ProcedureSpec{
 		Kind:     metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION,
 		RegionId: region.RegionId, NodeId: spec.NodeId, ReplicaId: source.ReplicaId, TargetNodeId: to,

@@ -13,7 +13,7 @@ import (
 // steps.
 type regionPlanner struct{}
 
-func (regionPlanner) plan(d *Loop, obs *observation, r *storagepb.ProcedureRecord, _ []*storagepb.ProcedureRecord) ([]proposal, error) {
+func (regionPlanner) plan(d *Loop, obs *clusterSnapshot, r *storagepb.ProcedureRecord, _ []*storagepb.ProcedureRecord) ([]proposal, error) {
 	region, err := obs.Region(metasrv.RegionID(r.Spec.RegionId))
 	if err != nil {
 		return nil, err
@@ -33,9 +33,11 @@ func (regionPlanner) plan(d *Loop, obs *observation, r *storagepb.ProcedureRecor
 	return nil, nil
 }
 
-func (regionPlanner) replicasLeft(*observation, *storagepb.ProcedureSpec) (int, error) { return 0, nil }
+func (regionPlanner) replicasLeft(*clusterSnapshot, *storagepb.ProcedureSpec) (int, error) {
+	return 0, nil
+}
 
-func (regionPlanner) progress(s *observation, r *storagepb.ProcedureRecord) (int, error) {
+func (regionPlanner) progress(s *clusterSnapshot, r *storagepb.ProcedureRecord) (int, error) {
 	switch r.Step {
 	case metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE, metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_DEMOTION:
 		return 1000, nil
@@ -51,7 +53,7 @@ func (regionPlanner) progress(s *observation, r *storagepb.ProcedureRecord) (int
 	return int(s.copiedPermille(region, r.TargetReplicaId)), nil
 }
 
-func (regionPlanner) fillProgress(s *observation, r *storagepb.ProcedureRecord, p *metasrvpb.Procedure) error {
+func (regionPlanner) fillProgress(s *clusterSnapshot, r *storagepb.ProcedureRecord, p *metasrvpb.Procedure) error {
 	region, err := s.Region(metasrv.RegionID(r.Spec.RegionId))
 	if err != nil {
 		return err

@@ -18,19 +18,19 @@ import (
 // where the data was.
 type removeNodePlanner struct{ replicaProgress }
 
-func (removeNodePlanner) replicasLeft(s *observation, spec *storagepb.ProcedureSpec) (int, error) {
+func (removeNodePlanner) replicasLeft(s *clusterSnapshot, spec *storagepb.ProcedureSpec) (int, error) {
 	return s.countReplicasOn(spec.NodeId)
 }
 
-func (removeNodePlanner) plan(d *Loop, obs *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error) {
+func (removeNodePlanner) plan(d *Loop, obs *clusterSnapshot, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error) {
 	if isRollingBack(r) {
-		return finishAfterChildren(r, running), nil
+		return finishAfterSubprocedures(r, running), nil
 	}
 	id := metasrv.NodeID(r.Spec.NodeId)
 	if n := obs.Node(id); r.Spec.Force && n.Registered && n.Live {
 		return []proposal{rollbackProposal(r, fmt.Sprintf("node %d is back: drain it instead, with: metactl node drain %d", id, id))}, nil
 	}
-	q := d.queueOf(r.Id)
+	q := d.moveQueueOf(r.Id)
 	if obs.Now.Sub(q.scannedAt) < q.rescanDelay {
 		return nil, nil
 	}
@@ -39,11 +39,11 @@ func (removeNodePlanner) plan(d *Loop, obs *observation, r *storagepb.ProcedureR
 	waits, lost := 0, 0
 	creating, err := router.OnNode(obs.View, id, func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
 		replica := observed.ReplicaOn(region, r.Spec.NodeId)
-		available, expected := obs.countOtherInSync(region, replica)
+		available, expected := obs.countOtherInSyncReplicas(region, replica)
 		switch {
 		case router.AwaitsRestore(region):
 			lost++
-		case replica.ReplicaId != region.LeaderReplicaId && (available > 0 || !replica.InSync || obs.Gone(replica)):
+		case replica.ReplicaId != region.LeaderReplicaId && (available > 0 || !replica.InSync || obs.IsPermanentlyLost(replica)):
 			command.Changes = append(command.Changes, &storagepb.RegionChange{
 				RegionId: region.RegionId, LeaderEpoch: region.LeaderEpoch, ConfVersion: region.ConfVersion,
 				Change: &storagepb.RegionChange_RemoveReplica{RemoveReplica: &storagepb.RemoveReplica{ReplicaId: replica.ReplicaId}},
@@ -70,7 +70,7 @@ func (removeNodePlanner) plan(d *Loop, obs *observation, r *storagepb.ProcedureR
 		if waits > 0 {
 			why = plural(waits, "region") + " must get another leader first"
 		}
-		if paused := d.Paused(obs.View); paused != "" {
+		if paused := d.HaltReason(obs.View); paused != "" {
 			why += ", but " + paused
 		}
 		d.waitReasons.Store(r.Id, why)

@@ -12,19 +12,19 @@ import (
 // setReplicasPlanner adds or removes replicas until each region of a table has the wanted number.
 type setReplicasPlanner struct{ replicaProgress }
 
-func (p setReplicasPlanner) plan(d *Loop, obs *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error) {
+func (p setReplicasPlanner) plan(d *Loop, obs *clusterSnapshot, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error) {
 	if isRollingBack(r) {
-		return finishAfterChildren(r, running), nil
+		return finishAfterSubprocedures(r, running), nil
 	}
 	if route, err := obs.Route(metasrv.TableID(r.Spec.TableId)); err != nil || route == nil {
 		end := finalStepProposal(r, "the table was dropped")
 		end.command.(*storagepb.StepProcedure).State = metasrvpb.ProcedureState_PROCEDURE_STATE_CANCELLED
 		return []proposal{end}, err
 	}
-	return d.planChildren(p, obs, r, running)
+	return d.planSubprocedures(p, obs, r, running)
 }
 
-func (setReplicasPlanner) replicasLeft(s *observation, spec *storagepb.ProcedureSpec) (int, error) {
+func (setReplicasPlanner) replicasLeft(s *clusterSnapshot, spec *storagepb.ProcedureSpec) (int, error) {
 	route, err := s.Route(metasrv.TableID(spec.TableId))
 	left := 0
 	for _, region := range route.GetRegions() {
@@ -40,7 +40,7 @@ func (setReplicasPlanner) replicasLeft(s *observation, spec *storagepb.Procedure
 	return left, err
 }
 
-func (setReplicasPlanner) pendingRegions(s *observation, spec *storagepb.ProcedureSpec) (regions []metasrv.RegionID, waits bool, err error) {
+func (setReplicasPlanner) pendingRegions(s *clusterSnapshot, spec *storagepb.ProcedureSpec) (regions []metasrv.RegionID, waits bool, err error) {
 	route, err := s.Route(metasrv.TableID(spec.TableId))
 	for _, region := range route.GetRegions() {
 		if len(region.Replicas) != int(spec.Replicas) {
@@ -50,7 +50,7 @@ func (setReplicasPlanner) pendingRegions(s *observation, spec *storagepb.Procedu
 	return regions, false, err
 }
 
-func (setReplicasPlanner) nextChild(d *Loop, obs *observation, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) (*storagepb.ProcedureSpec, uint64, error) {
+func (setReplicasPlanner) nextSubprocedure(d *Loop, obs *clusterSnapshot, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) (*storagepb.ProcedureSpec, uint64, error) {
 	switch replicas := int(spec.Replicas); {
 	case router.AwaitsRestore(region):
 		return nil, 0, router.AwaitsRestoreError(metasrv.RegionID(region.RegionId))
@@ -58,7 +58,7 @@ func (setReplicasPlanner) nextChild(d *Loop, obs *observation, spec *storagepb.P
 		if err := cmp.Or(obs.checkMovable(region), obs.checkCopySource(region)); err != nil {
 			return nil, 0, err
 		}
-		to, err := d.reserveTarget(obs, region, 0, nil)
+		to, err := d.reserveTargetNode(obs, region, 0, nil)
 		return &storagepb.ProcedureSpec{
 			Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA, RegionId: region.RegionId, TargetNodeId: to,
 		}, 0, err

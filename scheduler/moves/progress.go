@@ -21,7 +21,7 @@ func (d *Loop) Progress(ctx context.Context, view state.View) func(*storagepb.Pr
 
 // fillProgress fills in p's age, progress and, if possible, estimated remaining time from the
 // running procedure r.
-func (s *observation) fillProgress(r *storagepb.ProcedureRecord, p *metasrvpb.Procedure) error {
+func (s *clusterSnapshot) fillProgress(r *storagepb.ProcedureRecord, p *metasrvpb.Procedure) error {
 	now := uint64(s.loop.Now())
 	p.AgeMs, p.StepAgeMs = now-min(now, r.CreatedAtMs), now-min(now, r.StepSinceMs)
 	if wall := s.Now.UnixMilli(); r.StartedWallMs > 0 && wall > r.StartedWallMs {
@@ -41,7 +41,7 @@ func (s *observation) fillProgress(r *storagepb.ProcedureRecord, p *metasrvpb.Pr
 
 // copiedPermille returns the copy progress of a new replica, from 0 to 999 thousandths. It compares
 // the replica's reported size with the leader's.
-func (s *observation) copiedPermille(region *storagepb.RegionRecord, replica uint64) uint32 {
+func (s *clusterSnapshot) copiedPermille(region *storagepb.RegionRecord, replica uint64) uint32 {
 	var have, all uint64
 	for _, r := range region.GetReplicas() {
 		report, _ := s.Tracker.Region(metasrv.NodeID(r.NodeId), metasrv.RegionID(region.RegionId), metasrv.ReplicaID(r.ReplicaId))
@@ -60,7 +60,7 @@ func (s *observation) copiedPermille(region *storagepb.RegionRecord, replica uin
 
 // appendLeaseExpiry appends the lease expiry time to waitingFor, if procedure r is waiting for a
 // lease to expire.
-func (s *observation) appendLeaseExpiry(r *storagepb.ProcedureRecord, waitingFor string) string {
+func (s *clusterSnapshot) appendLeaseExpiry(r *storagepb.ProcedureRecord, waitingFor string) string {
 	var w heartbeat.LeaseWait
 	waits := false
 	if region, err := s.Region(metasrv.RegionID(r.Spec.RegionId)); err == nil && region != nil {

@@ -16,7 +16,7 @@ import (
 // maxListedRegions limits the number of regions in an error message.
 const maxListedRegions = 5
 
-func (s *observation) drainSpec(r *metasrvpb.DrainNode) (*storagepb.ProcedureSpec, error) {
+func (s *clusterSnapshot) drainSpec(r *metasrvpb.DrainNode) (*storagepb.ProcedureSpec, error) {
 	id := metasrv.NodeID(r.GetNodeId())
 	record, err := heartbeat.Node(s.View, id)
 	switch {
@@ -25,20 +25,20 @@ func (s *observation) drainSpec(r *metasrvpb.DrainNode) (*storagepb.ProcedureSpe
 	case heartbeat.RoleOf(record) != metasrvpb.NodeRole_NODE_ROLE_DATANODE:
 		return nil, metasrv.InvalidArgument("node_id", "node %d is a frontend, which has no replicas", id)
 	}
-	if err := s.checkDrainHasSource(id); err != nil {
+	if err := s.checkDrainHasCopySource(id); err != nil {
 		return nil, err
 	}
 	return &storagepb.ProcedureSpec{Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, NodeId: uint64(id)}, s.checkDrainable(id)
 }
 
-// checkDrainHasSource returns an error if the given node is unresponsive and hosts the last in-sync
-// replica of any region. Draining that node would never finish.
-func (s *observation) checkDrainHasSource(id metasrv.NodeID) error {
+// checkDrainHasCopySource returns an error if the given node is unresponsive and hosts the last
+// in-sync replica of any region. Draining that node would never finish.
+func (s *clusterSnapshot) checkDrainHasCopySource(id metasrv.NodeID) error {
 	silence := s.timeSinceHeartbeat(id)
 	if silence < missedHeartbeatLimit*s.Tracker.Config().Interval {
 		return nil
 	}
-	last, total, err := s.lastCopiesOn(id)
+	last, total, err := s.regionsWithLastReplicaOn(id)
 	if err != nil || total == 0 {
 		return err
 	}
@@ -49,7 +49,7 @@ func (s *observation) checkDrainHasSource(id metasrv.NodeID) error {
 
 // removeNodeSpec returns the procedure that removes a node. It returns an error if rows would be
 // lost and the request doesn't accept that.
-func (s *observation) removeNodeSpec(r *metasrvpb.RemoveNode) (*storagepb.ProcedureSpec, error) {
+func (s *clusterSnapshot) removeNodeSpec(r *metasrvpb.RemoveNode) (*storagepb.ProcedureSpec, error) {
 	id := metasrv.NodeID(r.GetNodeId())
 	record, err := heartbeat.Node(s.View, id)
 	if err != nil {
@@ -64,7 +64,7 @@ func (s *observation) removeNodeSpec(r *metasrvpb.RemoveNode) (*storagepb.Proced
 	}
 	node := s.Node(id)
 	switch {
-	case s.mayHaveOrphans(record) && !r.GetAcceptDataLoss():
+	case s.mayHaveOrphanedReplicas(record) && !r.GetAcceptDataLoss():
 		return nil, metasrv.ErrLastReplica.With("node %d may have the only copy of rows that the restored state doesn't know. "+
 			"If it doesn't run, start it. If its disk is full, make space. Then see: metactl quarantine show. "+
 			"If it is empty, or to give up what only it has: --accept-data-loss", id)
@@ -83,7 +83,7 @@ func (s *observation) removeNodeSpec(r *metasrvpb.RemoveNode) (*storagepb.Proced
 	case r.GetAcceptDataLoss():
 		return spec, nil
 	}
-	last, total, err := s.lastCopiesOn(id)
+	last, total, err := s.regionsWithLastReplicaOn(id)
 	if err == nil && total > 0 {
 		err = metasrv.ErrLastReplica.With("node %d has the last in-sync replica of %s (%s): bring its disk back under the same id; "+
 			"to give up what only it has: --accept-data-loss", id, plural(total, "region"), strings.Join(last, ", "))
@@ -91,9 +91,9 @@ func (s *observation) removeNodeSpec(r *metasrvpb.RemoveNode) (*storagepb.Proced
 	return spec, err
 }
 
-// mayHaveOrphans reports whether the datanode may host replicas that are missing from the metadata
-// after a restore.
-func (s *observation) mayHaveOrphans(record *storagepb.NodeRecord) bool {
+// mayHaveOrphanedReplicas reports whether the datanode may host replicas that are missing from the
+// metadata after a restore.
+func (s *clusterSnapshot) mayHaveOrphanedReplicas(record *storagepb.NodeRecord) bool {
 	if heartbeat.RoleOf(record) != metasrvpb.NodeRole_NODE_ROLE_DATANODE {
 		return false
 	}
@@ -108,7 +108,7 @@ func (s *observation) mayHaveOrphans(record *storagepb.NodeRecord) bool {
 const missedHeartbeatLimit = 2
 
 // timeSinceHeartbeat returns the time since the given node's last heartbeat.
-func (s *observation) timeSinceHeartbeat(id metasrv.NodeID) time.Duration {
+func (s *clusterSnapshot) timeSinceHeartbeat(id metasrv.NodeID) time.Duration {
 	status, err := s.Tracker.Node(s.View, id, s.Now)
 	if err != nil {
 		return 0
@@ -118,7 +118,7 @@ func (s *observation) timeSinceHeartbeat(id metasrv.NodeID) time.Duration {
 
 // notDownYetError returns the error for an attempt to remove an unresponsive node before it has
 // been declared down.
-func (s *observation) notDownYetError(id metasrv.NodeID, needsForce bool) error {
+func (s *clusterSnapshot) notDownYetError(id metasrv.NodeID, needsForce bool) error {
 	silence, downAfter := s.timeSinceHeartbeat(id), s.Tracker.Config().DownAfter
 	advice := ""
 	if needsForce {
@@ -128,11 +128,11 @@ func (s *observation) notDownYetError(id metasrv.NodeID, needsForce bool) error 
 		id, silence.Round(time.Second), downAfter, max(time.Second, (downAfter-silence).Round(time.Second)), advice)
 }
 
-// lastCopiesOn counts the regions whose only in-sync replica is on the given node. It also returns
-// up to maxListedRegions of their ids, for error messages.
-func (s *observation) lastCopiesOn(node metasrv.NodeID) (first []string, total int, err error) {
+// regionsWithLastReplicaOn counts the regions whose only in-sync replica is on the given node. It
+// also returns up to maxListedRegions of their ids, for error messages.
+func (s *clusterSnapshot) regionsWithLastReplicaOn(node metasrv.NodeID) (first []string, total int, err error) {
 	_, err = router.OnNode(s.View, node, func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
-		if r := observed.ReplicaOn(region, uint64(node)); s.isLastCopy(region, r) {
+		if r := observed.ReplicaOn(region, uint64(node)); s.isLastCompleteReplica(region, r) {
 			total++
 			switch {
 			case len(first) < maxListedRegions:
@@ -146,20 +146,21 @@ func (s *observation) lastCopiesOn(node metasrv.NodeID) (first []string, total i
 	return first, total, err
 }
 
-// isLastCopy reports whether r is the only complete replica of region. Temporarily unavailable
-// in-sync replicas count as complete, because a removal waits for them.
-func (s *observation) isLastCopy(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
-	available, expected := s.countOtherInSync(region, r)
-	return r.InSync && !s.Gone(r) && available+expected == 0
+// isLastCompleteReplica reports whether r is the only complete replica of region. Temporarily
+// unavailable in-sync replicas count as complete, because a removal waits for them.
+func (s *clusterSnapshot) isLastCompleteReplica(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
+	available, expected := s.countOtherInSyncReplicas(region, r)
+	return r.InSync && !s.IsPermanentlyLost(r) && available+expected == 0
 }
 
-// countOtherInSync counts the in-sync replicas of region other than except, by the same criteria as
-// failover. available is how many can serve now, and expected is how many may recover soon.
-func (s *observation) countOtherInSync(region *storagepb.RegionRecord, except *storagepb.ReplicaRecord) (available, expected int) {
+// countOtherInSyncReplicas counts the in-sync replicas of region other than except, by the same
+// criteria as failover. available is how many can serve now, and expected is how many may recover
+// soon.
+func (s *clusterSnapshot) countOtherInSyncReplicas(region *storagepb.RegionRecord, except *storagepb.ReplicaRecord) (available, expected int) {
 	for _, r := range region.Replicas {
 		switch {
 		case r == except || !r.InSync:
-		case s.Serves(region, r):
+		case s.IsReplicaAvailable(region, r):
 			available++
 		case s.ElectionCondition(region)(r).IsWaitedFor():
 			expected++

@@ -37,30 +37,30 @@ type repairScan struct {
 	// silentNodes maps each datanode whose replicas must be rebuilt elsewhere to the time since its
 	// last heartbeat.
 	silentNodes map[metasrv.NodeID]time.Duration
-	// rebuildableNodes caches the result of countRebuildable, computed at countedAt. silentAtCount
-	// is the number of silent nodes at that time; a change invalidates the cache.
+	// rebuildableNodes caches the result of countRebuildableNodes, computed at countedAt.
+	// silentAtCount is the number of silent nodes at that time; a change invalidates the cache.
 	rebuildableNodes, silentAtCount int
 	countedAt                       time.Time
 	// runningRepairs is the number of repairs that were running in the latest round.
 	runningRepairs int
 }
 
-// repairAfter returns how long a datanode may be silent before its replicas are rebuilt on other
+// repairDelay returns how long a datanode may be silent before its replicas are rebuilt on other
 // nodes. 0 means that repairs are off.
-func (d *Loop) repairAfter() time.Duration { return d.Settings().RepairAfter }
+func (d *Loop) repairDelay() time.Duration { return d.Settings().RepairAfter }
 
 // planRepairs returns the commands that start the next batch of procedures to rebuild missing
 // replicas. It returns none in maintenance mode, or if too many datanodes are down for the rest to
 // absorb their replicas.
-func (d *Loop) planRepairs(ctx context.Context, obs *observation, running int) ([]proposal, error) {
+func (d *Loop) planRepairs(ctx context.Context, obs *clusterSnapshot, running int) ([]proposal, error) {
 	freed := running < d.repairScan.runningRepairs && d.copyLimiter.isRepairWaiting(obs.Now) // a finished repair frees copy budget
 	d.repairScan.runningRepairs = running
-	if d.repairAfter() == 0 || obs.Now.Before(d.repairScan.nextScanAt) && !freed || running >= maxRepairs {
+	if d.repairDelay() == 0 || obs.Now.Before(d.repairScan.nextScanAt) && !freed || running >= maxRepairs {
 		return nil, nil
 	}
 	d.repairScan.nextScanAt = obs.Now.Add(RepairPeriod)
 	d.catchUps.prune(obs.Now)
-	stopped, cfg, err := control.Halted(obs.View)
+	stopped, cfg, err := control.CurrentHalt(obs.View)
 	if err != nil || stopped.Kind != "" {
 		return nil, err
 	}
@@ -72,7 +72,7 @@ func (d *Loop) planRepairs(ctx context.Context, obs *observation, running int) (
 
 // scanForRepairs continues the scan for missing replicas, and returns at most limit repairs. It
 // first retries the table whose repair was throttled.
-func (d *Loop) scanForRepairs(obs *observation, limit int) (work []proposal, err error) {
+func (d *Loop) scanForRepairs(obs *clusterSnapshot, limit int) (work []proposal, err error) {
 	visit := func(table metasrv.TableID) error {
 		// Decode only the table's state field, because the full record may have hundreds of
 		// columns.
@@ -118,7 +118,7 @@ func (d *Loop) scanForRepairs(obs *observation, limit int) (work []proposal, err
 
 // planTableRepairs returns at most limit repairs for the regions in route. It adds no replicas
 // while another procedure is changing the table's replica count.
-func (d *Loop) planTableRepairs(obs *observation, route *storagepb.RouteRecord, limit int) (work []proposal, err error) {
+func (d *Loop) planTableRepairs(obs *clusterSnapshot, route *storagepb.RouteRecord, limit int) (work []proposal, err error) {
 	wanted := int(route.Replicas)
 	if len(route.Regions) > 0 && procedure.OfTable(obs.View, metasrv.RegionID(route.Regions[0].RegionId).Table()) != 0 {
 		wanted = 0
@@ -151,10 +151,10 @@ func (d *Loop) planTableRepairs(obs *observation, route *storagepb.RouteRecord, 
 //
 // New replicas copy from the region leader, so a region without a leader must wait for failover. A
 // region is never repaired if its leader's node doesn't use leases or belongs to a group.
-func (d *Loop) planRegionRepair(obs *observation, region *storagepb.RegionRecord, wanted int) *storagepb.ProcedureSpec {
+func (d *Loop) planRegionRepair(obs *clusterSnapshot, region *storagepb.RegionRecord, wanted int) *storagepb.ProcedureSpec {
 	leader := observed.LeaderNode(region)
 	replica := observed.Replica(region, region.LeaderReplicaId)
-	if r, _ := heartbeat.Registration(obs.View, leader); !r.KeepsLeases || replica == nil || !obs.Serves(region, replica) {
+	if r, _ := heartbeat.Registration(obs.View, leader); !r.KeepsLeases || replica == nil || !obs.IsReplicaAvailable(region, replica) {
 		return nil
 	}
 	available := 0
@@ -174,7 +174,7 @@ func (d *Loop) planRegionRepair(obs *observation, region *storagepb.RegionRecord
 		case !obs.Node(id).Registered:
 			spec.Reason = fmt.Sprintf("node %d was removed", id)
 			return spec
-		case obs.Lost(r):
+		case obs.HasStorageChanged(r):
 			spec.Reason = fmt.Sprintf("node %d came back with other storage", id)
 			return spec
 		case silent:
@@ -188,13 +188,13 @@ func (d *Loop) planRegionRepair(obs *observation, region *storagepb.RegionRecord
 		}
 		if move == "" {
 			available++
-		} else if to, err := d.reserveTarget(obs, region, r.NodeId, &repairRequest{healthyReplicas: d.countHealthyReplicas(obs, region)}); err == nil {
+		} else if to, err := d.reserveTargetNode(obs, region, r.NodeId, &repairRequest{healthyReplicas: d.countHealthyReplicas(obs, region)}); err == nil {
 			spec.Kind, spec.TargetNodeId, spec.Reason = metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION, to, move
 			return spec
 		}
 	}
 	if len(region.Replicas) < wanted { // replicas that await a move still count
-		if to, err := d.reserveTarget(obs, region, 0, &repairRequest{healthyReplicas: d.countHealthyReplicas(obs, region)}); err == nil {
+		if to, err := d.reserveTargetNode(obs, region, 0, &repairRequest{healthyReplicas: d.countHealthyReplicas(obs, region)}); err == nil {
 			return &storagepb.ProcedureSpec{
 				Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA, RegionId: region.RegionId, TargetNodeId: to,
 				Reason: fmt.Sprintf("the region has %d of %d replicas", available, wanted),
@@ -206,9 +206,9 @@ func (d *Loop) planRegionRepair(obs *observation, region *storagepb.RegionRecord
 
 // countHealthyReplicas counts region's in-sync replicas. It excludes lost replicas, and replicas on
 // nodes that have been down for at least the repair delay.
-func (d *Loop) countHealthyReplicas(obs *observation, region *storagepb.RegionRecord) (copies int) {
+func (d *Loop) countHealthyReplicas(obs *clusterSnapshot, region *storagepb.RegionRecord) (copies int) {
 	for _, r := range region.Replicas {
-		if _, silent := d.repairScan.silentNodes[metasrv.NodeID(r.NodeId)]; !silent && !obs.Lost(r) && r.InSync {
+		if _, silent := d.repairScan.silentNodes[metasrv.NodeID(r.NodeId)]; !silent && !obs.HasStorageChanged(r) && r.InSync {
 			copies++
 		}
 	}

@@ -22,7 +22,7 @@ func (d *Loop) Start(ctx context.Context, req *metasrvpb.StartProcedureRequest) 
 	return d.observe(ctx, d.View(), nil).commandForRequest(req)
 }
 
-func (s *observation) commandForRequest(req *metasrvpb.StartProcedureRequest) (*storagepb.CreateProcedure, error) {
+func (s *clusterSnapshot) commandForRequest(req *metasrvpb.StartProcedureRequest) (*storagepb.CreateProcedure, error) {
 	spec, target, err := s.specForRequest(req)
 	if err != nil {
 		return nil, err
@@ -33,7 +33,7 @@ func (s *observation) commandForRequest(req *metasrvpb.StartProcedureRequest) (*
 
 // commandForSpec returns the CreateProcedure command for spec. target is the new leader's replica
 // id, or 0 if that replica doesn't exist yet.
-func (s *observation) commandForSpec(spec *storagepb.ProcedureSpec, target uint64) (*storagepb.CreateProcedure, error) {
+func (s *clusterSnapshot) commandForSpec(spec *storagepb.ProcedureSpec, target uint64) (*storagepb.CreateProcedure, error) {
 	step := procedure.FirstStep(spec.Kind)
 	limits := s.stepTimeouts()
 	total, err := plannerOf(spec).replicasLeft(s, spec)
@@ -45,7 +45,7 @@ func (s *observation) commandForSpec(spec *storagepb.ProcedureSpec, target uint6
 
 // specForRequest validates req and converts it to a ProcedureSpec. For a leader transfer, it also
 // returns the new leader's replica id.
-func (s *observation) specForRequest(req *metasrvpb.StartProcedureRequest) (spec *storagepb.ProcedureSpec, target uint64, err error) {
+func (s *clusterSnapshot) specForRequest(req *metasrvpb.StartProcedureRequest) (spec *storagepb.ProcedureSpec, target uint64, err error) {
 	switch r := req.GetProcedure().(type) {
 	case *metasrvpb.StartProcedureRequest_MigrateRegion:
 		spec, err = s.migrateSpec(r.MigrateRegion)
@@ -69,7 +69,7 @@ func (s *observation) specForRequest(req *metasrvpb.StartProcedureRequest) (spec
 
 // requireRegion returns the region with the given id, or ErrRegionNotFound unless it exists in a
 // PUBLIC table.
-func (s *observation) requireRegion(id uint64) (*storagepb.RegionRecord, error) {
+func (s *clusterSnapshot) requireRegion(id uint64) (*storagepb.RegionRecord, error) {
 	region, err := s.Region(metasrv.RegionID(id))
 	if err == nil && region == nil {
 		return nil, router.MissingRegion(s.View, metasrv.RegionID(id))
@@ -79,7 +79,7 @@ func (s *observation) requireRegion(id uint64) (*storagepb.RegionRecord, error) 
 
 // movableRegion returns the region with the given id, or an error if it doesn't exist or fails
 // checkMovable.
-func (s *observation) movableRegion(id uint64) (*storagepb.RegionRecord, error) {
+func (s *clusterSnapshot) movableRegion(id uint64) (*storagepb.RegionRecord, error) {
 	region, err := s.requireRegion(id)
 	if err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func (s *observation) movableRegion(id uint64) (*storagepb.RegionRecord, error) 
 	return region, s.checkMovable(region)
 }
 
-func (s *observation) migrateSpec(r *metasrvpb.MigrateRegion) (*storagepb.ProcedureSpec, error) {
+func (s *clusterSnapshot) migrateSpec(r *metasrvpb.MigrateRegion) (*storagepb.ProcedureSpec, error) {
 	region, err := s.movableRegion(r.GetRegionId())
 	if err != nil {
 		return nil, err
@@ -108,7 +108,7 @@ func (s *observation) migrateSpec(r *metasrvpb.MigrateRegion) (*storagepb.Proced
 }
 
 // requireReplica returns region's replica on the given node, or ErrReplicaNotFound.
-func (s *observation) requireReplica(region *storagepb.RegionRecord, node uint64) (*storagepb.ReplicaRecord, error) {
+func (s *clusterSnapshot) requireReplica(region *storagepb.RegionRecord, node uint64) (*storagepb.ReplicaRecord, error) {
 	if r := observed.ReplicaOn(region, node); r != nil {
 		return r, nil
 	}
@@ -117,9 +117,9 @@ func (s *observation) requireReplica(region *storagepb.RegionRecord, node uint64
 
 // resolveTargetNode validates and returns requestedNode as the node for a new replica. If
 // requestedNode is 0, it chooses the best node.
-func (s *observation) resolveTargetNode(region *storagepb.RegionRecord, requestedNode, replacedNode uint64) (uint64, error) {
+func (s *clusterSnapshot) resolveTargetNode(region *storagepb.RegionRecord, requestedNode, replacedNode uint64) (uint64, error) {
 	if requestedNode == 0 {
-		return s.chooseTarget(region, scheduler.Addition{Leaves: metasrv.NodeID(replacedNode)}, nil)
+		return s.chooseTarget(region, scheduler.AddReplicaRequest{Leaves: metasrv.NodeID(replacedNode)}, nil)
 	}
 	id := metasrv.NodeID(requestedNode)
 	record, err := heartbeat.Node(s.View, id)
@@ -144,12 +144,12 @@ func (s *observation) resolveTargetNode(region *storagepb.RegionRecord, requeste
 	return requestedNode, s.checkRequestedNode(region, replacedNode, requestedNode)
 }
 
-func (s *observation) transferSpec(r *metasrvpb.TransferRegionLeader) (*storagepb.ProcedureSpec, uint64, error) {
+func (s *clusterSnapshot) transferSpec(r *metasrvpb.TransferRegionLeader) (*storagepb.ProcedureSpec, uint64, error) {
 	region, err := s.movableRegion(r.GetRegionId())
 	if err != nil {
 		return nil, 0, err
 	}
-	target := s.successor(region)
+	target := s.chooseNextLeader(region)
 	if r.GetToNodeId() != 0 {
 		if target, err = s.requireReplica(region, r.GetToNodeId()); err != nil {
 			return nil, 0, err
@@ -173,7 +173,7 @@ func (s *observation) transferSpec(r *metasrvpb.TransferRegionLeader) (*storagep
 	}, target.ReplicaId, nil
 }
 
-func (s *observation) addReplicaSpec(r *metasrvpb.AddRegionReplica) (*storagepb.ProcedureSpec, error) {
+func (s *clusterSnapshot) addReplicaSpec(r *metasrvpb.AddRegionReplica) (*storagepb.ProcedureSpec, error) {
 	region, err := s.movableRegion(r.GetRegionId())
 	if err != nil {
 		return nil, err
@@ -187,7 +187,7 @@ func (s *observation) addReplicaSpec(r *metasrvpb.AddRegionReplica) (*storagepb.
 	}, err
 }
 
-func (s *observation) removeReplicaSpec(r *metasrvpb.RemoveRegionReplica) (*storagepb.ProcedureSpec, error) {
+func (s *clusterSnapshot) removeReplicaSpec(r *metasrvpb.RemoveRegionReplica) (*storagepb.ProcedureSpec, error) {
 	region, err := s.requireRegion(r.GetRegionId())
 	if err != nil {
 		return nil, err
@@ -199,7 +199,7 @@ func (s *observation) removeReplicaSpec(r *metasrvpb.RemoveRegionReplica) (*stor
 	if err != nil {
 		return nil, err
 	}
-	if s.isLastCopy(region, replica) {
+	if s.isLastCompleteReplica(region, replica) {
 		return nil, metasrv.ErrLastReplica.With("replica %d on node %d is the only in-sync replica of region %s that can be reached; bring the other replicas back, or add another one first",
 			replica.ReplicaId, replica.NodeId, metasrv.RegionID(region.RegionId))
 	}
@@ -209,7 +209,7 @@ func (s *observation) removeReplicaSpec(r *metasrvpb.RemoveRegionReplica) (*stor
 	}, nil
 }
 
-func (s *observation) setReplicasSpec(r *metasrvpb.SetTableReplicas) (*storagepb.ProcedureSpec, error) {
+func (s *clusterSnapshot) setReplicasSpec(r *metasrvpb.SetTableReplicas) (*storagepb.ProcedureSpec, error) {
 	record, err := router.Find(s.View, catalog.NameOf(r.GetTableName()))
 	if err != nil {
 		return nil, err

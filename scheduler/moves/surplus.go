@@ -16,13 +16,13 @@ import (
 //  3. replicas that are not in sync
 //  4. replicas on draining or drained nodes
 //  5. replicas whose removal leaves the fewest constraint violations
-func (s *observation) replicaToRemove(region *storagepb.RegionRecord) *storagepb.ReplicaRecord {
+func (s *clusterSnapshot) replicaToRemove(region *storagepb.RegionRecord) *storagepb.ReplicaRecord {
 	var best *storagepb.ReplicaRecord
-	harm := s.violationsWithout(region)
+	harm := s.violationsAfterRemoval(region)
 	need := func(r *storagepb.ReplicaRecord) int {
 		node := s.Node(metasrv.NodeID(r.NodeId))
 		switch {
-		case s.Lost(r) || !node.Registered:
+		case s.HasStorageChanged(r) || !node.Registered:
 			return 0
 		case node.Down:
 			return 1
@@ -41,9 +41,9 @@ func (s *observation) replicaToRemove(region *storagepb.RegionRecord) *storagepb
 	return best
 }
 
-// violationsWithout maps each node of region to the constraints that would be violated if its
+// violationsAfterRemoval maps each node of region to the constraints that would be violated if its
 // replica were removed. It returns nil after an error.
-func (s *observation) violationsWithout(region *storagepb.RegionRecord) map[uint64]placement.Constraints {
+func (s *clusterSnapshot) violationsAfterRemoval(region *storagepb.RegionRecord) map[uint64]placement.Constraints {
 	c, err := s.newPlacementChecker(region)
 	if err != nil {
 		return nil
@@ -52,7 +52,7 @@ func (s *observation) violationsWithout(region *storagepb.RegionRecord) map[uint
 	for i, position := range c.region.Replicas {
 		without := c.region
 		without.Replicas = slices.Delete(slices.Clone(without.Replicas), i, i+1)
-		harm[uint64(c.nodes[position].ID)] = c.Violated(&without)
+		harm[uint64(c.nodes[position].ID)] = c.Violations(&without)
 	}
 	return harm
 }

@@ -11,7 +11,7 @@ import (
 
 // nodeLoads returns the loads of the nodes that host or could host a replica of region. extra adds
 // planned replicas that are not in the state yet.
-func (s *observation) nodeLoads(region *storagepb.RegionRecord, extra observed.Counts) ([]scheduler.NodeLoad, error) {
+func (s *clusterSnapshot) nodeLoads(region *storagepb.RegionRecord, extra observed.Counts) ([]scheduler.NodeLoad, error) {
 	statuses, err := s.Tracker.Nodes(s.View, s.Now)
 	if err != nil {
 		return nil, err
@@ -21,7 +21,7 @@ func (s *observation) nodeLoads(region *storagepb.RegionRecord, extra observed.C
 		return nil, err
 	}
 	if s.incomingReservations == nil {
-		if s.incomingReservations, err = observed.Promised(s.View); err != nil {
+		if s.incomingReservations, err = observed.PendingReservations(s.View); err != nil {
 			return nil, err
 		}
 	}
@@ -36,27 +36,27 @@ func (s *observation) nodeLoads(region *storagepb.RegionRecord, extra observed.C
 	return nodes, nil
 }
 
-// reservedPerReplica returns the throughput that each replica of a region reserves.
-func (s *observation) reservedPerReplica(region *storagepb.RegionRecord) (catalog.Throughput, error) {
+// reservedThroughputPerReplica returns the throughput that each replica of a region reserves.
+func (s *clusterSnapshot) reservedThroughputPerReplica(region *storagepb.RegionRecord) (catalog.Throughput, error) {
 	table := metasrv.RegionID(region.RegionId).Table()
 	route, err := s.Route(table)
 	return catalog.ThroughputIn(catalog.TableValue(s.View, table)).PerRegion(len(route.GetRegions())), err
 }
 
 // regionBytes returns the size of a region in bytes, as its leader reports it.
-func (s *observation) regionBytes(region *storagepb.RegionRecord) uint64 {
+func (s *clusterSnapshot) regionBytes(region *storagepb.RegionRecord) uint64 {
 	report, _ := s.Tracker.Region(observed.LeaderNode(region), metasrv.RegionID(region.RegionId), metasrv.ReplicaID(region.LeaderReplicaId))
 	return report.Size
 }
 
 // chooseTarget returns the best node for a new replica of region. The caller sets only Leaves, Busy
 // and LastCopy in request. extra counts planned replicas that are not in the state yet.
-func (s *observation) chooseTarget(region *storagepb.RegionRecord, request scheduler.Addition, extra observed.Counts) (uint64, error) {
+func (s *clusterSnapshot) chooseTarget(region *storagepb.RegionRecord, request scheduler.AddReplicaRequest, extra observed.Counts) (uint64, error) {
 	nodes, err := s.nodeLoads(region, extra)
 	if err != nil {
 		return 0, err
 	}
-	s.loop.Expect(nodes)
+	s.loop.FillLoadForecasts(nodes)
 	table := metasrv.RegionID(region.RegionId).Table()
 	if request.Rules, err = s.Rules(table); err != nil {
 		return 0, err
@@ -69,7 +69,7 @@ func (s *observation) chooseTarget(region *storagepb.RegionRecord, request sched
 	if err != nil {
 		return 0, err
 	}
-	each, err := s.reservedPerReplica(region)
+	each, err := s.reservedThroughputPerReplica(region)
 	if err != nil {
 		return 0, err
 	}
@@ -83,14 +83,14 @@ func (s *observation) chooseTarget(region *storagepb.RegionRecord, request sched
 	return uint64(chosen.Node), err
 }
 
-// successor returns the best follower to take over region's leadership, or nil. The follower must
-// be in sync, be on a live node, and not have failed a recent promotion.
-func (s *observation) successor(region *storagepb.RegionRecord) *storagepb.ReplicaRecord {
+// chooseNextLeader returns the best follower to take over region's leadership, or nil. The follower
+// must be in sync, be on a live node, and not have failed a recent promotion.
+func (s *clusterSnapshot) chooseNextLeader(region *storagepb.RegionRecord) *storagepb.ReplicaRecord {
 	var eligible []*storagepb.ReplicaRecord
 	for _, r := range region.Replicas {
 		id := metasrv.NodeID(r.NodeId)
 		switch {
-		case r.ReplicaId == region.LeaderReplicaId, !r.InSync, s.Lost(r), !s.Node(id).Live:
+		case r.ReplicaId == region.LeaderReplicaId, !r.InSync, s.HasStorageChanged(r), !s.Node(id).Live:
 		case s.Tracker.Unfit(id, metasrv.ReplicaID(r.ReplicaId), s.Now), observed.IsMissing(s.ElectionCondition(region)(r)):
 		default:
 			eligible = append(eligible, r)
@@ -104,7 +104,7 @@ func (s *observation) successor(region *storagepb.RegionRecord) *storagepb.Repli
 
 // bestLeader returns the best next leader of a region among eligible replicas. It uses
 // scheduler.Elector, as failover does.
-func (s *observation) bestLeader(region *storagepb.RegionRecord, eligible []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord {
+func (s *clusterSnapshot) bestLeader(region *storagepb.RegionRecord, eligible []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord {
 	if s.elector == nil {
 		statuses, err := s.Nodes()
 		if err != nil {
@@ -121,7 +121,7 @@ func (s *observation) bestLeader(region *storagepb.RegionRecord, eligible []*sto
 		among[i] = metasrv.NodeID(r.NodeId)
 	}
 	rules, _ := s.Rules(metasrv.RegionID(region.RegionId).Table()) // after an error, choose without rules
-	// ChooseBy returns -1 if all candidates have just become unresponsive. Falling back to the
-	// first replica is safe, because the procedure's next step rechecks liveness.
-	return eligible[max(0, s.elector.ChooseBy(rules, observed.LeaderNode(region), among))]
+	// ChooseWithRules returns -1 if all candidates have just become unresponsive. Falling back to
+	// the first replica is safe, because the procedure's next step rechecks liveness.
+	return eligible[max(0, s.elector.ChooseWithRules(rules, observed.LeaderNode(region), among))]
 }

@@ -37,7 +37,7 @@ type Cluster struct {
 	Unled  []heartbeat.UnledRegion
 	Unable map[metasrv.ReplicaID]heartbeat.UnledRegion
 
-	// nodeCache is the node cache that Remember fills. It speeds up list requests, which may do a
+	// nodeCache is the node cache that CacheNodes fills. It speeds up list requests, which may do a
 	// million lookups. Elections and moves leave it nil, because they need the latest heartbeat.
 	nodeCache map[metasrv.NodeID]*cachedNode
 	// routeCache caches the routes of PUBLIC tables.
@@ -46,7 +46,7 @@ type Cluster struct {
 	// modified.
 	tableCache     *router.Decoded
 	procedureNodes map[metasrv.NodeID]procedure.Node
-	// schedulerSettings caches the result of Scheduling.
+	// schedulerSettings caches the result of SchedulerSettings.
 	schedulerSettings decision.Settings
 }
 
@@ -107,22 +107,22 @@ func Nodes(view state.View, t *heartbeat.Tracker, now time.Time) ([]heartbeat.No
 	}
 	statuses := make([]heartbeat.NodeStatus, len(records))
 	for i, record := range records {
-		statuses[i] = Unheard(record)
+		statuses[i] = StatusWithoutHeartbeat(record)
 	}
 	return statuses, nil
 }
 
-// Unheard returns the status of a node that has sent no heartbeat to this member.
-func Unheard(record *storagepb.NodeRecord) heartbeat.NodeStatus {
+// StatusWithoutHeartbeat returns the status of a node that has sent no heartbeat to this member.
+func StatusWithoutHeartbeat(record *storagepb.NodeRecord) heartbeat.NodeStatus {
 	return heartbeat.NodeStatus{
 		ID: metasrv.NodeID(record.GetPeer().GetId()), Record: record, Role: heartbeat.RoleOf(record),
 		State: metasrvpb.NodeState_NODE_STATE_UNKNOWN,
 	}
 }
 
-// Remember caches each node's registration and failure status for fast lookups. Copies made by With
-// share the cache. Nodes must be called first.
-func (c *Cluster) Remember() {
+// CacheNodes caches each node's registration and failure status for fast lookups. Copies made by
+// With share the cache. Nodes must be called first.
+func (c *Cluster) CacheNodes() {
 	known := make(map[metasrv.NodeID]*cachedNode, len(c.statuses))
 	for _, s := range c.statuses {
 		if n, ok := c.lookupNode(s.ID); ok {
@@ -133,8 +133,8 @@ func (c *Cluster) Remember() {
 	c.nodeCache = known
 }
 
-// Used reports whether the given table's route was read through c.Route.
-func (c *Cluster) Used(id metasrv.TableID) bool {
+// IsRouteCached reports whether the given table's route was read through c.Route.
+func (c *Cluster) IsRouteCached(id metasrv.TableID) bool {
 	_, is := c.routeCache[id]
 	return is
 }
@@ -193,7 +193,7 @@ func (c *Cluster) Condition(replica *storagepb.ReplicaRecord) router.Condition {
 		return router.Removed
 	case n.state == metasrvpb.NodeState_NODE_STATE_UNSPECIFIED:
 		return router.Reachable
-	case c.Lost(replica):
+	case c.HasStorageChanged(replica):
 		return router.OtherStorage
 	case c.Tracker == nil && r.KeepsLeases:
 		return router.Reachable
@@ -217,7 +217,7 @@ func (c *Cluster) Condition(replica *storagepb.ReplicaRecord) router.Condition {
 			return router.Opening
 		}
 		return router.Absent
-	case c.IsUnable(replica):
+	case c.HasFailedPromotion(replica):
 		return router.Unable
 	case n.state != metasrvpb.NodeState_NODE_STATE_LIVE && n.state != metasrvpb.NodeState_NODE_STATE_SUSPECT:
 		return router.Silent
@@ -231,17 +231,19 @@ func (c *Cluster) IsAbsent(replica *storagepb.ReplicaRecord) bool {
 	return is
 }
 
-// IsHeardSince reports whether node has sent a heartbeat since the given replica, on another node,
-// was first reported missing. A false result suggests that both nodes failed together, even if
-// their leases have not expired. The result is true if the replica was not reported missing.
-func (c *Cluster) IsHeardSince(node metasrv.NodeID, missing *storagepb.ReplicaRecord) bool {
+// HasHeartbeatSinceReplicaLoss reports whether node has sent a heartbeat since the given replica,
+// on another node, was first reported missing. A false result suggests that both nodes failed
+// together, even if their leases have not expired. The result is true if the replica was not
+// reported missing.
+func (c *Cluster) HasHeartbeatSinceReplicaLoss(node metasrv.NodeID, missing *storagepb.ReplicaRecord) bool {
 	absence, reported := c.Absent[metasrv.ReplicaID(missing.GetReplicaId())]
 	return !reported || c.Now.Add(-c.nodes[node].Age).After(absence.Since)
 }
 
-// IsLed reports whether region's designated leader is reachable and has started leading. A leader
-// that has not started has acknowledged no writes, so any in-sync replica can safely replace it.
-func (c *Cluster) IsLed(region *storagepb.RegionRecord) bool {
+// HasActiveLeader reports whether region's designated leader is reachable and has started leading.
+// A leader that has not started has acknowledged no writes, so any in-sync replica can safely
+// replace it.
+func (c *Cluster) HasActiveLeader(region *storagepb.RegionRecord) bool {
 	leader := Replica(region, region.GetLeaderReplicaId())
 	if leader == nil || c.ElectionCondition(region)(leader) != router.Reachable {
 		return false
@@ -277,9 +279,9 @@ func (c *Cluster) Succession(route *storagepb.RouteRecord, region *storagepb.Reg
 	}
 	s := router.Successors(route, region, c.ElectionCondition(region))
 	switch {
-	case s.Unclean && c.mayRegainStorage(region):
+	case s.Unclean && c.isAwaitingOriginalStorage(region):
 		s.Candidates = nil // a replica with all rows may soon be back
-	case c.IsUnable(Replica(region, region.GetLeaderReplicaId())):
+	case c.HasFailedPromotion(Replica(region, region.GetLeaderReplicaId())):
 		// Skip replicas that recently failed to lead, so that two broken nodes don't replace each
 		// other for ever.
 		s.Candidates = slices.DeleteFunc(s.Candidates, func(r *storagepb.ReplicaRecord) bool {
@@ -325,11 +327,12 @@ func (c *Cluster) Node(id metasrv.NodeID) procedure.Node {
 	return n
 }
 
-// Serves reports whether replica r is available: its node is live and has reported it, and the
-// region's leader has started leading. A responsive node that doesn't use leases always qualifies.
-func (c *Cluster) Serves(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
+// IsReplicaAvailable reports whether replica r is available: its node is live and has reported it,
+// and the region's leader has started leading. A responsive node that doesn't use leases always
+// qualifies.
+func (c *Cluster) IsReplicaAvailable(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
 	found := c.ElectionCondition(region)(r)
-	return found == router.Unleased || found == router.Reachable && c.IsLed(region)
+	return found == router.Unleased || found == router.Reachable && c.HasActiveLeader(region)
 }
 
 func toProcedureNode(status heartbeat.NodeStatus) procedure.Node {
@@ -343,23 +346,23 @@ func toProcedureNode(status heartbeat.NodeStatus) procedure.Node {
 	}
 }
 
-// Lost reports whether r's node has switched to a different storage (data folder) since r was
-// created.
-func (c *Cluster) Lost(r *storagepb.ReplicaRecord) bool {
+// HasStorageChanged reports whether r's node has switched to a different storage (data folder)
+// since r was created.
+func (c *Cluster) HasStorageChanged(r *storagepb.ReplicaRecord) bool {
 	id := metasrv.NodeID(r.NodeId)
 	current, ok := c.Registration(id)
 	if c.nodeCache != nil && router.Lost(r, current, ok) {
-		// Recheck against the state, because the node may have changed its storage since Remember
+		// Recheck against the state, because the node may have changed its storage since CacheNodes
 		// cached the registration.
 		current, ok = heartbeat.Registration(c.View, id)
 	}
 	return router.Lost(r, current, ok)
 }
 
-// Gone reports whether r is permanently lost, because its node can't rejoin with the storage that
-// held r.
-func (c *Cluster) Gone(r *storagepb.ReplicaRecord) bool {
-	if !c.Lost(r) {
+// IsPermanentlyLost reports whether r is permanently lost, because its node can't rejoin with the
+// storage that held r.
+func (c *Cluster) IsPermanentlyLost(r *storagepb.ReplicaRecord) bool {
+	if !c.HasStorageChanged(r) {
 		return false
 	}
 	record, err := heartbeat.Node(c.View, metasrv.NodeID(r.NodeId))

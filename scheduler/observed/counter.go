@@ -99,17 +99,17 @@ func NewCounter(source Source) *Counter { return &Counter{source: source} }
 // At returns a copy of the per-node counts, at least as recent as v.
 func (p *Counter) At(ctx context.Context, v state.View) (Counts, error) {
 	var counted Counts
-	err := p.Use(ctx, v.Revision(), func(current Counts, _ Arrived, _ uint64) error {
+	err := p.WithCounts(ctx, v.Revision(), func(current Counts, _ RecentReplicaCounts, _ uint64) error {
 		counted = maps.Clone(current)
 		return nil
 	})
 	return counted, err
 }
 
-// Use brings the counts up to at least revision, and calls f with them and with the recently added
-// replicas. f also receives the revision of the last node record change. f must not retain the
-// maps.
-func (p *Counter) Use(ctx context.Context, revision uint64, f func(counted Counts, arrived Arrived, nodes uint64) error) error {
+// WithCounts brings the counts up to at least revision, and calls f with them and with the recently
+// added replicas. f also receives the revision of the last node record change. f must not retain
+// the maps.
+func (p *Counter) WithCounts(ctx context.Context, revision uint64, f func(counted Counts, arrived RecentReplicaCounts, nodes uint64) error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.advance(ctx, revision); err != nil {
@@ -231,7 +231,7 @@ func countAll(v state.View) (routeCounts, error) {
 	}
 	all.byNode = all.summaries.counts() // avoids a second pass over the routes
 	for id := range catalog.TablesWithReservations(v) {
-		reserved, err := reservedBy(v, id)
+		reserved, err := throughputReservedBy(v, id)
 		if err != nil {
 			return routeCounts{}, err
 		}

@@ -136,7 +136,7 @@ func TestArrivals(t *testing.T) {
 		c.Register(1)
 		counter := NewCounter(c)
 		arrived := func() (n float64) {
-			if err := counter.Use(t.Context(), c.View().Revision(), func(_ Counts, a Arrived, _ uint64) error { n = a[1]; return nil }); err != nil {
+			if err := counter.WithCounts(t.Context(), c.View().Revision(), func(_ Counts, a RecentReplicaCounts, _ uint64) error { n = a[1]; return nil }); err != nil {
 				t.Fatal(err)
 			}
 			return n

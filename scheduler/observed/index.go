@@ -62,7 +62,7 @@ func (x *Index) Totals() (regions uint64, minReplicas int) {
 	x.tables.Scan(func(id metasrv.TableID, table routeSummary) bool {
 		if !x.nonPublic[id] && table.regions > 0 {
 			regions += uint64(table.regions)
-			minReplicas = minKnown(minReplicas, int(table.minReplicas))
+			minReplicas = minIgnoringUnknown(minReplicas, int(table.minReplicas))
 		}
 		return true
 	})
@@ -80,8 +80,9 @@ func (x *Index) OnNode(node metasrv.NodeID, after metasrv.TableID) iter.Seq2[rou
 	})
 }
 
-// OnNodes returns the routes of the PUBLIC tables that may have a replica on one of the nodes.
-func (x *Index) OnNodes(nodes []metasrv.NodeID) iter.Seq2[router.StoredRoute, error] {
+// RoutesOnNodes returns the routes of the PUBLIC tables that may have a replica on one of the
+// nodes.
+func (x *Index) RoutesOnNodes(nodes []metasrv.NodeID) iter.Seq2[router.StoredRoute, error] {
 	var hashes hashSet
 	for _, node := range nodes {
 		hashes.add(hashNodeID(node))
@@ -91,13 +92,13 @@ func (x *Index) OnNodes(nodes []metasrv.NodeID) iter.Seq2[router.StoredRoute, er
 	})
 }
 
-// Doubtful iterates over the routes of the PUBLIC tables that may have an unhealthy region
-// according to c, for table ids greater than after. c.Nodes must be called first.
+// PossiblyUnhealthyRoutes iterates over the routes of the PUBLIC tables that may have an unhealthy
+// region according to c, for table ids greater than after. c.Nodes must be called first.
 //
 // In the omitted PUBLIC tables, every region has a leader and a full set of available, in-sync
 // replicas.
-func (x *Index) Doubtful(c *Cluster, after metasrv.TableID) iter.Seq2[router.StoredRoute, error] {
-	doubts := c.findSuspects(x.storages)
+func (x *Index) PossiblyUnhealthyRoutes(c *Cluster, after metasrv.TableID) iter.Seq2[router.StoredRoute, error] {
+	doubts := c.findSuspectTablesAndNodes(x.storages)
 	return x.routes(after, func(id metasrv.TableID, table routeSummary) bool {
 		return !x.nonPublic[id] && (!table.settled || doubts.includes(id, table))
 	})
@@ -128,9 +129,9 @@ func (d *suspectSet) includes(id metasrv.TableID, table routeSummary) bool {
 	return d.tables[id] || d.hasNodes && slices.ContainsFunc(table.nodes, d.nodes.has)
 }
 
-// findSuspects returns the tables and nodes that may be unhealthy. It checks only the nodes listed
-// in storages.
-func (c *Cluster) findSuspects(storages []nodeStorage) *suspectSet {
+// findSuspectTablesAndNodes returns the tables and nodes that may be unhealthy. It checks only the
+// nodes listed in storages.
+func (c *Cluster) findSuspectTablesAndNodes(storages []nodeStorage) *suspectSet {
 	d := &suspectSet{tables: map[metasrv.TableID]bool{}}
 	for _, absent := range c.Absent {
 		d.tables[absent.Region.Table()] = true

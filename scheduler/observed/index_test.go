@@ -78,7 +78,7 @@ func (w *watched) observe(tracker *heartbeat.Tracker) *Cluster {
 	if _, err := c.Nodes(); err != nil {
 		w.t.Fatal(err)
 	}
-	c.Remember()
+	c.CacheNodes()
 	return c
 }
 
@@ -113,7 +113,7 @@ func TestIndexLeavesOtherTablesOut(t *testing.T) {
 			}
 		}
 		doubtful := func() iter.Seq2[router.StoredRoute, error] {
-			return index(t, w.counter).Doubtful(w.observe(w.tracker), 0)
+			return index(t, w.counter).PossiblyUnhealthyRoutes(w.observe(w.tracker), 0)
 		}
 		check("all is well", doubtful())
 		check("on node 2", index(t, w.counter).OnNode(2, 0), first, second)
@@ -300,14 +300,14 @@ func (w *watched) regions() (all []*storagepb.RegionRecord) {
 // compare returns an error if the index misses a table that changes a result.
 func (w *watched) compare(c *Cluster) error {
 	x := index(w.t, w.counter)
-	doubtful := tablesOf(x.Doubtful(c, 0))
+	doubtful := tablesOf(x.PossiblyUnhealthyRoutes(c, 0))
 	total, minReplicas := x.Totals()
 	w.counter.source = w
 	if counted, err := CountAll(x.View); err != nil || !maps.Equal(counted, w.counter.byNode) || !maps.Equal(counted, w.counter.summaries.counts()) {
 		return errors.Join(err, fmt.Errorf("a new count is %v, but the counter has %v", counted, w.counter.byNode))
 	}
-	all, selected, regions := c.Unserved(false), c.Unserved(false), uint64(0)
-	selected.AddRest(minReplicas)
+	all, selected, regions := c.NewRegionHealthCounter(false), c.NewRegionHealthCounter(false), uint64(0)
+	selected.AddHealthyTables(minReplicas)
 	for route, err := range router.Routes(c.View) {
 		if err != nil {
 			return err

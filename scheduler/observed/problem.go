@@ -23,7 +23,7 @@ type Problems struct {
 func (c *Cluster) Problems(paused string) Problems {
 	health := router.Health{
 		Condition: c.Condition, Succession: c.Succession, Storage: c.EarlierStorage, Paused: paused,
-		Refusal: c.instructionError, Unreporting: c.IsUnreporting,
+		Refusal: c.instructionError, Unreporting: c.OmitsReplicaReport,
 	}
 	if c.Tracker != nil {
 		health.Silence = func(node uint64) time.Duration { return c.Tracker.Silence(c.nodes[metasrv.NodeID(node)], c.Now) }
@@ -64,7 +64,7 @@ func (c *Cluster) instructionError(r *storagepb.ReplicaRecord) string {
 // problem is known.
 func NodeProblem(s heartbeat.NodeStatus, cfg heartbeat.Config) string {
 	var found []string
-	if IsUnreporting(s, cfg) {
+	if OmitsReplicaReport(s, cfg) {
 		found = append(found, fmt.Sprintf(
 			"for %s its heartbeats have had no report of its replicas, so it gets no leases: look at its disk and log", s.Unreported.Round(time.Second)))
 	}

@@ -20,8 +20,8 @@ type remedyStep struct {
 	storage string
 }
 
-// stepKindsByEffort lists all kinds of operator actions, easiest first.
-var stepKindsByEffort = []metasrvpb.RegionStep{
+// remedyKindsByEffort lists all kinds of operator actions, easiest first.
+var remedyKindsByEffort = []metasrvpb.RegionStep{
 	metasrvpb.RegionStep_REGION_STEP_COMPARE_REPLICAS,
 	metasrvpb.RegionStep_REGION_STEP_AWAIT_NODE,
 	metasrvpb.RegionStep_REGION_STEP_START_NODE,
@@ -36,7 +36,7 @@ var stepKindsByEffort = []metasrvpb.RegionStep{
 // compare orders steps: easier ones first, then by node and storage.
 func (s remedyStep) compare(other remedyStep) int {
 	return cmp.Or(
-		cmp.Compare(slices.Index(stepKindsByEffort, s.kind), slices.Index(stepKindsByEffort, other.kind)),
+		cmp.Compare(slices.Index(remedyKindsByEffort, s.kind), slices.Index(remedyKindsByEffort, other.kind)),
 		cmp.Compare(s.node, other.node), strings.Compare(s.storage, other.storage),
 	)
 }
@@ -77,7 +77,7 @@ func (m remedies) Best() *metasrvpb.RegionRemedy {
 
 // addRecoverySteps adds to m each operator action that would by itself make region writable again.
 // If there is none, it adds fallback.
-func (u *Unserved) addRecoverySteps(m remedies, region *storagepb.RegionRecord, fallback metasrvpb.RegionStep) {
+func (u *RegionHealthCounter) addRecoverySteps(m remedies, region *storagepb.RegionRecord, fallback metasrvpb.RegionStep) {
 	found := false
 	for _, r := range region.GetReplicas() {
 		if !r.GetInSync() {
@@ -103,9 +103,9 @@ func (u *Unserved) addRecoverySteps(m remedies, region *storagepb.RegionRecord, 
 
 // addReplicationSteps adds to m the operator actions that would give an under-replicated region
 // more healthy replicas.
-func (u *Unserved) addReplicationSteps(m remedies, region *storagepb.RegionRecord, wanted int) {
+func (u *RegionHealthCounter) addReplicationSteps(m remedies, region *storagepb.RegionRecord, wanted int) {
 	for _, r := range region.GetReplicas() {
-		if !r.GetInSync() || !u.canServe(r) {
+		if !r.GetInSync() || !u.canLead(r) {
 			m.add(region, u.remedyFor(r))
 		}
 	}
@@ -115,12 +115,12 @@ func (u *Unserved) addReplicationSteps(m remedies, region *storagepb.RegionRecor
 }
 
 // remedyFor returns the operator action that fixes the out-of-sync or unavailable replica r.
-func (u *Unserved) remedyFor(r *storagepb.ReplicaRecord) remedyStep {
+func (u *RegionHealthCounter) remedyFor(r *storagepb.ReplicaRecord) remedyStep {
 	s := remedyStep{node: r.GetNodeId()}
 	switch u.condition(r) {
 	case router.Silent, router.Failed, router.Down, router.UnleasedSilent, router.GroupSilent:
 		s.kind = metasrvpb.RegionStep_REGION_STEP_START_NODE
-		if u.cluster.IsUnreporting(r.GetNodeId()) {
+		if u.cluster.OmitsReplicaReport(r.GetNodeId()) {
 			s.kind = metasrvpb.RegionStep_REGION_STEP_MEND_DISK
 		}
 	case router.Opening:

@@ -79,7 +79,7 @@ func TestStepForCondition(t *testing.T) {
 			c.nodeCache = map[metasrv.NodeID]*cachedNode{2: {state: metasrvpb.NodeState_NODE_STATE_LIVE, registration: metasrv.Registration{KeepsLeases: true}}}
 			test.arrange(c)
 			region := &storagepb.RegionRecord{Replicas: []*storagepb.ReplicaRecord{{ReplicaId: replica, NodeId: 2, InSync: test.short != move}}}
-			u, short, revived := c.Unserved(false), remedies{}, remedies{}
+			u, short, revived := c.NewRegionHealthCounter(false), remedies{}, remedies{}
 			u.addReplicationSteps(short, region, 1)
 			u.addRecoverySteps(revived, region, fallback)
 			if got := short.Best().GetStep(); got != test.short {
@@ -95,7 +95,7 @@ func TestStepForCondition(t *testing.T) {
 // Each step of the protocol must have its place in the order.
 func TestStepsAreOrdered(t *testing.T) {
 	for kind := range metasrvpb.RegionStep_name {
-		if kind != 0 && !slices.Contains(stepKindsByEffort, metasrvpb.RegionStep(kind)) {
+		if kind != 0 && !slices.Contains(remedyKindsByEffort, metasrvpb.RegionStep(kind)) {
 			t.Errorf("steps lacks %s", metasrvpb.RegionStep(kind))
 		}
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// reservedBy returns the throughput that the given table reserves on each node. Every replica
-// reserves its region's full share, because any replica may become the leader.
-func reservedBy(v state.View, id metasrv.TableID) (Counts, error) {
+// throughputReservedBy returns the throughput that the given table reserves on each node. Every
+// replica reserves its region's full share, because any replica may become the leader.
+func throughputReservedBy(v state.View, id metasrv.TableID) (Counts, error) {
 	t := catalog.ThroughputIn(catalog.TableValue(v, id))
 	if t == (catalog.Throughput{}) {
 		return nil, nil
@@ -45,7 +45,7 @@ func (p *Counter) recountReservations(tables map[metasrv.TableID]bool) error {
 	for id := range tables {
 		p.byNode.Remove(p.reservedByTable[id])
 		delete(p.reservedByTable, id)
-		table, err := reservedBy(v, id)
+		table, err := throughputReservedBy(v, id)
 		if err != nil {
 			return err
 		}

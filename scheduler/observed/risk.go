@@ -67,7 +67,7 @@ func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risk
 		if err != nil {
 			return r, err
 		}
-		targets := firstAllowedNodeByZone(open, placement.Rules(settings.Rules).Of(table.Name))
+		targets := firstAllowedNodeByZone(open, placement.Rules(settings.Rules).ForTable(table.Name))
 		for _, region := range regions {
 			r.addSingleZoneRegion(table.Name, region, commonZone(region, zones), targets)
 		}
@@ -81,7 +81,7 @@ func firstAllowedNodeByZone(nodes []heartbeat.NodeStatus, rules []placement.Rule
 	for _, n := range nodes {
 		labels := n.Record.GetInfo().GetLabels()
 		_, found := first[labels["zone"]]
-		if !found && !slices.ContainsFunc(rules, func(r placement.Rule) bool { return !r.Leaders && !r.Fits(labels) }) {
+		if !found && !slices.ContainsFunc(rules, func(r placement.Rule) bool { return !r.Leaders && !r.MatchesLabels(labels) }) {
 			first[labels["zone"]] = n.ID
 		}
 	}

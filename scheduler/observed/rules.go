@@ -7,8 +7,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// Scheduling returns the settings of the scheduler.
-func (c *Cluster) Scheduling() (_ decision.Settings, err error) {
+// SchedulerSettings returns the settings of the scheduler.
+func (c *Cluster) SchedulerSettings() (_ decision.Settings, err error) {
 	if c.schedulerSettings.SchedulerSettings == nil {
 		c.schedulerSettings, err = decision.SettingsOf(c.View)
 	}
@@ -17,7 +17,7 @@ func (c *Cluster) Scheduling() (_ decision.Settings, err error) {
 
 // Rules returns the placement rules of a table.
 func (c *Cluster) Rules(id metasrv.TableID) ([]placement.Rule, error) {
-	settings, err := c.Scheduling()
+	settings, err := c.SchedulerSettings()
 	if err != nil || len(settings.Rules) == 0 {
 		return nil, err
 	}
@@ -25,5 +25,5 @@ func (c *Cluster) Rules(id metasrv.TableID) ([]placement.Rule, error) {
 	if err != nil {
 		return nil, err
 	}
-	return placement.Rules(settings.Rules).Of(table.Name), nil
+	return placement.Rules(settings.Rules).ForTable(table.Name), nil
 }

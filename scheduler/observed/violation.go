@@ -10,8 +10,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// Violation counts the regions that violate a placement rule.
-type Violation struct {
+// RuleViolation counts the regions that violate a placement rule.
+type RuleViolation struct {
 	Rule    string
 	Regions uint64
 	// Region and Table identify one violating region. Obstacle explains why that region can't
@@ -21,18 +21,18 @@ type Violation struct {
 	Obstacle string
 }
 
-// Violations returns one Violation per rule, in the order of rules. It reads the routes of all
+// Violations returns one RuleViolation per rule, in the order of rules. It reads the routes of all
 // PUBLIC tables to which a rule applies.
 //
 // It omits violations caused by node failures, which are reported separately. These are regions
 // with a replica on a removed node, and leaders that are misplaced only because a node is
 // unresponsive.
-func (x *Index) Violations(ctx context.Context, nodes []scheduler.NodeLoad, rules placement.Rules) ([]Violation, error) {
+func (x *Index) Violations(ctx context.Context, nodes []scheduler.NodeLoad, rules placement.Rules) ([]RuleViolation, error) {
 	if len(rules) == 0 {
 		return nil, nil
 	}
-	s := violationScan{nodes: nodes, nodeIndexByID: make(map[uint64]int, len(nodes)), violations: make([]Violation, len(rules))}
-	s.cluster, _ = scheduler.Constraints(nodes, rules.All())
+	s := violationScan{nodes: nodes, nodeIndexByID: make(map[uint64]int, len(nodes)), violations: make([]RuleViolation, len(rules))}
+	s.cluster, _ = scheduler.NewPlacementCluster(nodes, rules.All())
 	for i := range nodes {
 		s.nodeIndexByID[uint64(nodes[i].ID)] = i
 	}
@@ -47,7 +47,7 @@ func (x *Index) Violations(ctx context.Context, nodes []scheduler.NodeLoad, rule
 		if err != nil {
 			return nil, err
 		}
-		if s.region.Rules = rules.Positions(table.Name); len(s.region.Rules) == 0 {
+		if s.region.Rules = rules.IndexesForTable(table.Name); len(s.region.Rules) == 0 {
 			continue
 		}
 		if err := s.addTable(table.Name, stored); err != nil {

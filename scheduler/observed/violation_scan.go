@@ -16,7 +16,7 @@ type violationScan struct {
 	nodes         []scheduler.NodeLoad
 	nodeIndexByID map[uint64]int
 	cluster       *placement.Cluster
-	violations    []Violation
+	violations    []RuleViolation
 	// route and region are scratch space, reused to avoid allocations.
 	route  storagepb.RouteRecord
 	region placement.Region
@@ -26,15 +26,15 @@ func (s *violationScan) addTable(name metasrv.TableName, stored router.StoredRou
 	if err := stored.Decode(&s.route); err != nil {
 		return err
 	}
-	// Within a table, Obstacle's result depends only on the rule and the replica count. Record the
-	// count last checked for each rule, to skip repeated calls.
+	// Within a table, UnsatisfiableReason's result depends only on the rule and the replica count.
+	// Record the count last checked for each rule, to skip repeated calls.
 	checked := make([]int, len(s.violations))
 	for _, region := range s.route.GetRegions() {
 		if !s.loadReplicas(region) {
 			continue
 		}
 		for _, rule := range s.region.Rules {
-			violated := s.cluster.ViolatedRule(&s.region, rule)
+			violated := s.cluster.RuleViolations(&s.region, rule)
 			if violated == 0 || violated == placement.LeaderRules && s.isLeaderUnavailable(region, rule) {
 				continue
 			}
@@ -42,7 +42,7 @@ func (s *violationScan) addTable(name metasrv.TableName, stored router.StoredRou
 			if v.Regions++; v.Obstacle != "" || checked[rule] == replicas {
 				continue
 			}
-			checked[rule], v.Obstacle = replicas, s.cluster.Obstacle(&s.region, rule)
+			checked[rule], v.Obstacle = replicas, s.cluster.UnsatisfiableReason(&s.region, rule)
 			if v.Regions == 1 || v.Obstacle != "" {
 				v.Region, v.Table = metasrv.RegionID(region.GetRegionId()), name
 			}
@@ -72,7 +72,7 @@ func (s *violationScan) loadReplicas(region *storagepb.RegionRecord) bool {
 // is the case if region has no leader, or if all replicas that match the rule are on unresponsive
 // nodes.
 func (s *violationScan) isLeaderUnavailable(region *storagepb.RegionRecord, rule int) bool {
-	fits := func(i int) bool { return s.cluster.Fits(rule, i) }
+	fits := func(i int) bool { return s.cluster.NodeMatchesRule(rule, i) }
 	serves := func(i int) bool { return fits(i) && s.nodes[i].State == metasrvpb.NodeState_NODE_STATE_LIVE }
 	return region.GetLeaderReplicaId() == 0 || slices.ContainsFunc(s.region.Replicas, fits) && !slices.ContainsFunc(s.region.Replicas, serves)
 }

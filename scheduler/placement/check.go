@@ -2,7 +2,8 @@ package placement
 
 import "slices"
 
-// Change is a proposed change to a region's placement. Create it with Add, Move or Lead.
+// Change is a proposed change to a region's placement. Create it with AddReplica, MoveReplica or
+// TransferLeader.
 type Change struct {
 	from, to         int
 	isLeaderTransfer bool
@@ -10,20 +11,20 @@ type Change struct {
 
 const noNode = -1
 
-// Add returns the Change that adds a replica on the given node. A region's first replica becomes
-// its leader.
-func Add(to int) Change { return Change{from: noNode, to: to} }
+// AddReplica returns the Change that adds a replica on the given node. A region's first replica
+// becomes its leader.
+func AddReplica(to int) Change { return Change{from: noNode, to: to} }
 
-// Move returns the change that moves a replica to another node. A leader replica remains the
+// MoveReplica returns the change that moves a replica to another node. A leader replica remains the
 // leader.
-func Move(from, to int) Change { return Change{from: from, to: to} }
+func MoveReplica(from, to int) Change { return Change{from: from, to: to} }
 
-// Lead returns the Change that transfers the region's leadership to the given node.
-func Lead(to int) Change { return Change{from: noNode, to: to, isLeaderTransfer: true} }
+// TransferLeader returns the Change that transfers the region's leadership to the given node.
+func TransferLeader(to int) Change { return Change{from: noNode, to: to, isLeaderTransfer: true} }
 
-// appendResult returns the replica list that results from applying ch to replicas. It builds the
-// result in list, which must be empty.
-func (ch Change) appendResult(list, replicas []int) []int {
+// appendChangedReplicas returns the replica list that results from applying ch to replicas. It
+// builds the result in list, which must be empty.
+func (ch Change) appendChangedReplicas(list, replicas []int) []int {
 	list = append(list, replicas...)
 	i := slices.Index(list, ch.from)
 	if ch.isLeaderTransfer {
@@ -38,8 +39,8 @@ func (ch Change) appendResult(list, replicas []int) []int {
 	return list
 }
 
-// Effect lists the constraints that a Change would violate or fix.
-type Effect struct {
+// ChangeEffect lists the constraints that a Change would violate or fix.
+type ChangeEffect struct {
 	// Violates is the set of constraints that the change newly violates or makes worse. If it is
 	// empty, the change is always allowed.
 	Violates Constraints
@@ -49,12 +50,12 @@ type Effect struct {
 
 // Allowed reports whether the effect is acceptable for an optional change, such as load balancing.
 // The change may violate only failure domains, and only to fix a more important constraint.
-func (v Effect) Allowed() bool {
-	return v.Violates == 0 || v.Violates&^Domains == 0 && v.Corrects > v.Violates
+func (v ChangeEffect) Allowed() bool {
+	return v.Violates == 0 || v.Violates&^FailureDomains == 0 && v.Corrects > v.Violates
 }
 
 // record adds c to Violates if the number of violating replicas rises, and to Corrects if it falls.
-func (v *Effect) record(c Constraints, before, after int) {
+func (v *ChangeEffect) record(c Constraints, before, after int) {
 	switch {
 	case after > before:
 		v.Violates |= c
@@ -67,12 +68,12 @@ func (v *Effect) record(c Constraints, before, after int) {
 //
 // Each rule is checked separately, so fixing one rule can't offset breaking another. This keeps
 // contradictory rules from moving a region back and forth.
-func (c *Cluster) Check(r *Region, ch Change) (v Effect) {
+func (c *Cluster) Check(r *Region, ch Change) (v ChangeEffect) {
 	var buf [8]int
-	after := ch.appendResult(buf[:0], r.Replicas)
+	after := ch.appendChangedReplicas(buf[:0], r.Replicas)
 	to := &c.Nodes[ch.to]
 	if to.Draining {
-		v.Violates |= NoDrain
+		v.Violates |= NotDraining
 	}
 	for _, i := range r.Rules {
 		rule := &c.rules[i]
@@ -113,9 +114,9 @@ func (n *Node) checkDisk(size float64) Constraints {
 		return n.Disk > 0 && (n.DiskUsed >= part*n.Disk || n.DiskUsed+size > part*n.Disk)
 	}
 	switch {
-	case above(Full):
+	case above(DiskFullRatio):
 		return DiskSpace | DiskHeadroom
-	case above(NearlyFull):
+	case above(DiskNearlyFullRatio):
 		return DiskHeadroom
 	}
 	return 0

@@ -16,18 +16,18 @@ func TestCheck(t *testing.T) {
 	for name, test := range map[string]struct {
 		replicas []int
 		change   Change
-		want     Effect
+		want     ChangeEffect
 		allowed  bool
 	}{
-		"another zone":         {[]int{0}, Add(2), Effect{}, true},
-		"the same zone":        {[]int{0}, Add(1), Effect{Violates: Zones}, false},
-		"a forbidden zone":     {[]int{0}, Add(3), Effect{Violates: LabelRules}, false},
-		"a drained node":       {[]int{0}, Add(4), Effect{Violates: NoDrain}, false},
-		"a nearly full disk":   {[]int{0}, Add(5), Effect{Violates: DiskHeadroom}, false},
-		"a full disk":          {[]int{0}, Add(6), Effect{Violates: DiskHeadroom | DiskSpace}, false},
-		"a wrong leader":       {[]int{0, 2}, Lead(2), Effect{Violates: LeaderRules}, false},
-		"the right leader":     {[]int{2, 0}, Lead(0), Effect{Corrects: LeaderRules}, true},
-		"a rule before a zone": {[]int{0, 3}, Move(3, 1), Effect{Violates: Zones, Corrects: LabelRules}, true},
+		"another zone":         {[]int{0}, AddReplica(2), ChangeEffect{}, true},
+		"the same zone":        {[]int{0}, AddReplica(1), ChangeEffect{Violates: Zones}, false},
+		"a forbidden zone":     {[]int{0}, AddReplica(3), ChangeEffect{Violates: LabelRules}, false},
+		"a drained node":       {[]int{0}, AddReplica(4), ChangeEffect{Violates: NotDraining}, false},
+		"a nearly full disk":   {[]int{0}, AddReplica(5), ChangeEffect{Violates: DiskHeadroom}, false},
+		"a full disk":          {[]int{0}, AddReplica(6), ChangeEffect{Violates: DiskHeadroom | DiskSpace}, false},
+		"a wrong leader":       {[]int{0, 2}, TransferLeader(2), ChangeEffect{Violates: LeaderRules}, false},
+		"the right leader":     {[]int{2, 0}, TransferLeader(0), ChangeEffect{Corrects: LeaderRules}, true},
+		"a rule before a zone": {[]int{0, 3}, MoveReplica(3, 1), ChangeEffect{Violates: Zones, Corrects: LabelRules}, true},
 	} {
 		got := c.Check(&Region{Rules: []int{0, 1}, Replicas: test.replicas, Size: 10}, test.change)
 		if got != test.want || got.Allowed() != test.allowed {
@@ -44,13 +44,13 @@ func TestViolatedAndObstacle(t *testing.T) {
 		{Labels: a},
 	}, []Rule{{Require: a}})
 	r := &Region{Rules: []int{0}, Replicas: []int{0, 1}, Reserved: Throughput{RCUs: 1}}
-	if got := c.Violated(r); got != LabelRules|Reservations {
+	if got := c.Violations(r); got != LabelRules|Reservations {
 		t.Errorf("violated: %v", got)
 	}
-	if got := c.Obstacle(r, 0); got != "2 replicas need as many live datanodes with zone=a, but there are only 1" {
+	if got := c.UnsatisfiableReason(r, 0); got != "2 replicas need as many live datanodes with zone=a, but there are only 1" {
 		t.Errorf("obstacle: %q", got)
 	}
-	if !c.Nodes[0].Overbooked() || c.Nodes[1].Overbooked() {
+	if !c.Nodes[0].IsOverbooked() || c.Nodes[1].IsOverbooked() {
 		t.Error("only the first node should be overbooked")
 	}
 }

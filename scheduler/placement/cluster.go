@@ -36,8 +36,8 @@ type Node struct {
 	Capacity, Reserved, Used Throughput
 }
 
-// Overbooked reports whether the node's reserved throughput exceeds its capacity.
-func (n *Node) Overbooked() bool { return n.isOverbookedFor(n.Reserved) }
+// IsOverbooked reports whether the node's reserved throughput exceeds its capacity.
+func (n *Node) IsOverbooked() bool { return n.isOverbookedFor(n.Reserved) }
 
 // isOverbookedFor reports whether n's reservations exceed its capacity in a dimension (reads or
 // writes) that r uses.
@@ -103,7 +103,7 @@ func New(nodes []Node, rules []Rule) *Cluster {
 	for i := range rules {
 		r := compiledRule{Rule: &rules[i], nodeMatches: make([]bool, len(nodes))}
 		for n := range nodes {
-			r.nodeMatches[n] = r.Fits(nodes[n].Labels)
+			r.nodeMatches[n] = r.MatchesLabels(nodes[n].Labels)
 		}
 		if r.Spread != "" && !r.Leaders {
 			r.spread = c.newDomainLevel(func(l map[string]string) domainKey { return domainKey{l[r.Spread]} }, nil)
@@ -168,13 +168,13 @@ func (l domainLevel) countDistinct(nodes []int) int {
 	return count
 }
 
-// Levels returns the failure domain levels for a region with the given rules, most important first:
-// the rules' Spread labels, then zones, racks and hosts. Each level maps a node index to a domain
-// id, which is less than twice the number of nodes. The caller must not modify the slices.
+// DomainLevels returns the failure domain levels for a region with the given rules, most important
+// first: the rules' Spread labels, then zones, racks and hosts. Each level maps a node index to a
+// domain id, which is less than twice the number of nodes. The caller must not modify the slices.
 //
 // Nodes without a zone or Spread label share one id. Nodes without a rack or host label each get a
 // unique id.
-func (c *Cluster) Levels(rules []int) (levels [][]int) {
+func (c *Cluster) DomainLevels(rules []int) (levels [][]int) {
 	for _, i := range rules {
 		if spread := c.rules[i].spread; spread != nil {
 			levels = append(levels, spread)

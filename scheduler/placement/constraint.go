@@ -22,34 +22,34 @@ const (
 	// Reservations requires a node to have enough capacity for its load and its reserved
 	// throughput.
 	Reservations
-	// DiskHeadroom requires a node's disk usage to be at most NearlyFull.
+	// DiskHeadroom requires a node's disk usage to be at most DiskNearlyFullRatio.
 	DiskHeadroom
 	// LabelRules are the placement rules that require or forbid labels for all replicas.
 	LabelRules
-	// DiskSpace requires a node's disk usage to be below Full.
+	// DiskSpace requires a node's disk usage to be below DiskFullRatio.
 	DiskSpace
-	// NoDrain requires a node to be neither draining nor drained.
-	NoDrain
+	// NotDraining requires a node to be neither draining nor drained.
+	NotDraining
 )
 
 const (
-	// Domains is the set of all failure domain constraints.
-	Domains = Hosts | Racks | Zones
+	// FailureDomains is the set of all failure domain constraints.
+	FailureDomains = Hosts | Racks | Zones
 	// AllRules is the set of all constraints that come from placement rules.
 	AllRules = LeaderRules | SpreadRules | LabelRules
-	// Hard is the set of constraints that a new replica must not violate. As an exception,
-	// LabelRules may be violated to repair a region that has only one replica left.
-	Hard = LabelRules | DiskSpace | NoDrain
+	// HardConstraints is the set of constraints that a new replica must not violate. As an
+	// exception, LabelRules may be violated to repair a region that has only one replica left.
+	HardConstraints = LabelRules | DiskSpace | NotDraining
 )
 
 // The used fractions of a disk at which a node violates DiskHeadroom and DiskSpace, respectively.
 const (
-	NearlyFull = 0.85
-	Full       = 0.98
+	DiskNearlyFullRatio = 0.85
+	DiskFullRatio       = 0.98
 )
 
-// Has reports whether c contains any constraint in mask.
-func (c Constraints) Has(mask Constraints) bool { return c&mask != 0 }
+// HasAny reports whether c contains any constraint in mask.
+func (c Constraints) HasAny(mask Constraints) bool { return c&mask != 0 }
 
 var violationTexts = [...]string{
 	"two replicas would share a host", "two replicas would share a rack", "two replicas would share a zone",
@@ -62,7 +62,7 @@ var violationTexts = [...]string{
 func (c Constraints) String() string {
 	var texts []string
 	for i := len(violationTexts) - 1; i >= 0; i-- {
-		if c.Has(1 << i) {
+		if c.HasAny(1 << i) {
 			texts = append(texts, violationTexts[i])
 		}
 	}

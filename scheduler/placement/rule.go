@@ -23,8 +23,8 @@ type Rule struct {
 	Spread string
 }
 
-// Fits reports whether labels satisfy r.Require and r.Forbid.
-func (r *Rule) Fits(labels map[string]string) bool {
+// MatchesLabels reports whether labels satisfy r.Require and r.Forbid.
+func (r *Rule) MatchesLabels(labels map[string]string) bool {
 	for label, value := range r.Require {
 		if labels[label] != value {
 			return false
@@ -38,8 +38,8 @@ func (r *Rule) Fits(labels map[string]string) bool {
 	return true
 }
 
-// Asks formats the rule's label conditions, such as "zone=a, not host=h".
-func (r *Rule) Asks() string {
+// FormatConditions formats the rule's label conditions, such as "zone=a, not host=h".
+func (r *Rule) FormatConditions() string {
 	var labels []string
 	for _, label := range slices.Sorted(maps.Keys(r.Require)) {
 		labels = append(labels, label+"="+r.Require[label])
@@ -61,16 +61,16 @@ func (r Rules) All() (all []Rule) {
 	return all
 }
 
-// Of returns the rules that apply to the regions of a table.
-func (r Rules) Of(table metasrv.TableName) (matching []Rule) {
-	for _, i := range r.Positions(table) {
+// ForTable returns the rules that apply to the regions of a table.
+func (r Rules) ForTable(table metasrv.TableName) (matching []Rule) {
+	for _, i := range r.IndexesForTable(table) {
 		matching = append(matching, ruleFromProto(r[i]))
 	}
 	return matching
 }
 
-// Positions returns the indexes of the rules that apply to the given table.
-func (r Rules) Positions(table metasrv.TableName) (positions []int) {
+// IndexesForTable returns the indexes of the rules that apply to the given table.
+func (r Rules) IndexesForTable(table metasrv.TableName) (positions []int) {
 	covers := func(wanted, name string) bool { return wanted == "" || wanted == name }
 	for i, rule := range r {
 		if n := rule.TableName; covers(n.GetCatalogName(), table.Catalog) && covers(n.GetSchemaName(), table.Schema) &&

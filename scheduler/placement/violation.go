@@ -2,11 +2,11 @@ package placement
 
 import "fmt"
 
-// Violated returns the rule, failure domain and reservation constraints that r's current placement
-// violates. Sharing a failure domain is a violation only if another domain is available.
-func (c *Cluster) Violated(r *Region) (violated Constraints) {
+// Violations returns the rule, failure domain and reservation constraints that r's current
+// placement violates. Sharing a failure domain is a violation only if another domain is available.
+func (c *Cluster) Violations(r *Region) (violated Constraints) {
 	for _, i := range r.Rules {
-		violated |= c.ViolatedRule(r, i)
+		violated |= c.RuleViolations(r, i)
 	}
 	for k, l := range c.domains {
 		if distinct := l.countDistinct(r.Replicas); distinct < len(r.Replicas) && distinct < c.usableDomainsFor(r.Rules).domains[k] {
@@ -24,8 +24,8 @@ func (c *Cluster) Violated(r *Region) (violated Constraints) {
 	return violated
 }
 
-// ViolatedRule is like Violated, for one of the region's rules.
-func (c *Cluster) ViolatedRule(r *Region, rule int) (violated Constraints) {
+// RuleViolations is like Violations, for one of the region's rules.
+func (c *Cluster) RuleViolations(r *Region, rule int) (violated Constraints) {
 	switch compiled := &c.rules[rule]; {
 	case compiled.countMisplaced(r.Replicas) == 0:
 	case compiled.Leaders:
@@ -39,12 +39,13 @@ func (c *Cluster) ViolatedRule(r *Region, rule int) (violated Constraints) {
 	return violated
 }
 
-// Fits reports whether the given node's labels match the given rule. Both arguments are indexes.
-func (c *Cluster) Fits(rule, node int) bool { return c.rules[rule].nodeMatches[node] }
+// NodeMatchesRule reports whether the given node's labels match the given rule. Both arguments are
+// indexes.
+func (c *Cluster) NodeMatchesRule(rule, node int) bool { return c.rules[rule].nodeMatches[node] }
 
-// Obstacle returns a message that explains why r can't satisfy the given rule on the available
-// nodes. It returns "" if enough nodes have matching labels.
-func (c *Cluster) Obstacle(r *Region, rule int) string {
+// UnsatisfiableReason returns a message that explains why r can't satisfy the given rule on the
+// available nodes. It returns "" if enough nodes have matching labels.
+func (c *Cluster) UnsatisfiableReason(r *Region, rule int) string {
 	compiled := &c.rules[rule]
 	fitting, needed := 0, len(r.Replicas)
 	if compiled.Leaders {
@@ -56,10 +57,10 @@ func (c *Cluster) Obstacle(r *Region, rule int) string {
 		}
 	}
 	switch {
-	case fitting == 0 && compiled.Asks() != "":
-		return "no live datanode has " + compiled.Asks()
-	case fitting < needed && compiled.Asks() != "":
-		return fmt.Sprintf("%d replicas need as many live datanodes with %s, but there are only %d", needed, compiled.Asks(), fitting)
+	case fitting == 0 && compiled.FormatConditions() != "":
+		return "no live datanode has " + compiled.FormatConditions()
+	case fitting < needed && compiled.FormatConditions() != "":
+		return fmt.Sprintf("%d replicas need as many live datanodes with %s, but there are only %d", needed, compiled.FormatConditions(), fitting)
 	case compiled.spread != nil && c.usableDomainsFor(r.Rules).spreadValues[rule] < len(r.Replicas):
 		return fmt.Sprintf("too few values of the label %s (the live datanodes that it allows have %d)", compiled.Spread, c.usableDomainsFor(r.Rules).spreadValues[rule])
 	}

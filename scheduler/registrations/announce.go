@@ -14,24 +14,24 @@ import (
 )
 
 // Replicas learn their peers' addresses from the region configuration, which is resent only when
-// its conf_version rises. After a datanode changes its address, Announce therefore increments the
-// conf_version of its regions. Heartbeat responses deliver the update, even to replicas that are
-// currently down. The pending announcement is stored in the node's record, so a new metasrv leader
-// can finish it.
+// its conf_version rises. After a datanode changes its address, AnnounceAddressChanges therefore
+// increments the conf_version of its regions. Heartbeat responses deliver the update, even to
+// replicas that are currently down. The pending announcement is stored in the node's record, so a
+// new metasrv leader can finish it.
 
 const (
-	// announcePeriod is the polling interval for changed datanode addresses.
-	announcePeriod = 500 * time.Millisecond
+	// addressPollInterval is the polling interval for changed datanode addresses.
+	addressPollInterval = 500 * time.Millisecond
 	// announceBatchDelay is the delay after each full batch of region changes. It throttles the
 	// disk writes that the changes cause on every replica.
 	announceBatchDelay = 100 * time.Millisecond
 )
 
-// Announce propagates each changed datanode address to the replicas of that datanode's regions,
-// until ctx is cancelled.
-func Announce(ctx context.Context, t *control.Term) {
+// AnnounceAddressChanges propagates each changed datanode address to the replicas of that
+// datanode's regions, until ctx is cancelled.
+func AnnounceAddressChanges(ctx context.Context, t *control.Term) {
 	var checked uint64 // the latest revision without unannounced addresses
-	for control.Pause(ctx, announcePeriod) {
+	for control.Pause(ctx, addressPollInterval) {
 		view := t.View()
 		if view.ClusterVersion() < heartbeat.AddressesSince || view.Revision() == checked {
 			continue
@@ -65,7 +65,7 @@ func announceAddresses(ctx context.Context, t *control.Term, records []*storagep
 	}
 	var changes []*storagepb.RegionChange
 	route := &storagepb.RouteRecord{}
-	for stored, err := range index.OnNodes(nodes) {
+	for stored, err := range index.RoutesOnNodes(nodes) {
 		if err == nil {
 			err = stored.Decode(route)
 		}

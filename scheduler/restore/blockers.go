@@ -9,8 +9,8 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 )
 
-// blockers collects the reasons why a restored table's regions can't elect leaders yet.
-type blockers struct {
+// electionBlockers collects the reasons why a restored table's regions can't elect leaders yet.
+type electionBlockers struct {
 	// silentNodes lists the nodes that have not reported. nodesMissingReplicas lists the nodes
 	// whose reports omit an expected replica. removedNodes lists the nodes that were removed from
 	// the cluster.
@@ -28,7 +28,7 @@ type blockers struct {
 	group string
 }
 
-func (d *blockers) add(s *inventoryScan, c replicaComparison) {
+func (d *electionBlockers) add(s *inventoryScan, c replicaComparison) {
 	switch {
 	case c.configIsLatest:
 	case c.group != "":
@@ -56,7 +56,7 @@ func (d *blockers) add(s *inventoryScan, c replicaComparison) {
 
 // describe formats the blockers as a message for operators. Its cost grows with the number of
 // silent nodes, so call it only for tables that are displayed.
-func (d *blockers) describe(s *inventoryScan) string {
+func (d *electionBlockers) describe(s *inventoryScan) string {
 	var parts []string
 	silent := d.silentNodes
 	if d.mayBeOnAnyNode {

@@ -84,11 +84,11 @@ func (l *Loop) Run(ctx context.Context) {
 	}
 }
 
-// AwaitNames blocks until the tables created after the backup have been adopted from the running
-// datanodes. Call it before creating a table, which could otherwise reuse one of their names or
-// ids.
-func (l *Loop) AwaitNames(ctx context.Context) error {
-	if l.areNamesReserved() {
+// AwaitTableAdoption blocks until the tables created after the backup have been adopted from the
+// running datanodes. Call it before creating a table, which could otherwise reuse one of their
+// names or ids.
+func (l *Loop) AwaitTableAdoption(ctx context.Context) error {
+	if l.areTableNamesReserved() {
 		return nil
 	}
 	if deadline, ok := ctx.Deadline(); ok {
@@ -108,7 +108,7 @@ func (l *Loop) AwaitNames(ctx context.Context) error {
 	}
 }
 
-func (l *Loop) areNamesReserved() bool {
+func (l *Loop) areTableNamesReserved() bool {
 	select {
 	case <-l.namesReserved:
 		return true
@@ -117,9 +117,9 @@ func (l *Loop) areNamesReserved() bool {
 	}
 }
 
-// Orphaned returns the number of tables that have replicas on datanodes but can't be added to the
-// restored catalog.
-func (l *Loop) Orphaned() uint64 { return l.orphanedTables.Load() }
+// OrphanedTableCount returns the number of tables that have replicas on datanodes but can't be
+// added to the restored catalog.
+func (l *Loop) OrphanedTableCount() uint64 { return l.orphanedTables.Load() }
 
 // reconcileOnce runs one reconciliation round, and reports whether anything has changed or is about
 // to. acceptsLoss reports whether an operator has accepted data loss for a table.
@@ -133,11 +133,11 @@ func (l *Loop) reconcileOnce(ctx context.Context, acceptsLoss func(metasrv.Table
 	now, listed, waits := time.Now(), l.Tracker.Listings(), false
 	var nodes *storagepb.RestoreTables
 	l.Node.Glance(func(v state.View) {
-		nodes, waits = orphanNodesCommand(v, listed), router.AnyWaiting(v) || router.AnyUnverified(v)
+		nodes, waits = newRecordOrphansCommand(v, listed), router.AnyWaiting(v) || router.AnyUnverified(v)
 	})
-	var findings map[metasrv.TableID]*tableFinding
+	var findings map[metasrv.TableID]*tableInspection
 	var s *inventoryScan
-	if waits || !l.areNamesReserved() || slices.ContainsFunc(slices.Collect(maps.Values(listed)), func(n heartbeat.Listing) bool { return n.Kept }) {
+	if waits || !l.areTableNamesReserved() || slices.ContainsFunc(slices.Collect(maps.Values(listed)), func(n heartbeat.Listing) bool { return n.Kept }) {
 		if s, findings, err = l.inspectTables(ctx, l.View(), now); err != nil {
 			return false, err
 		}
@@ -171,13 +171,13 @@ func (l *Loop) reconcileOnce(ctx context.Context, acceptsLoss func(metasrv.Table
 	return busy || changed, err
 }
 
-// orphanNodesCommand returns the command that records which datanodes have orphaned replicas.
+// newRecordOrphansCommand returns the command that records which datanodes have orphaned replicas.
 // Storing this in the state lets the next metasrv leader identify these nodes even while they are
 // down.
 //
 // An empty replica list never overwrites an existing record, because a node with a full disk may
 // list no replicas without reporting an error.
-func orphanNodesCommand(v state.View, listed map[metasrv.NodeID]heartbeat.Listing) *storagepb.RestoreTables {
+func newRecordOrphansCommand(v state.View, listed map[metasrv.NodeID]heartbeat.Listing) *storagepb.RestoreTables {
 	cmd := &storagepb.RestoreTables{}
 	for _, id := range slices.Sorted(maps.Keys(listed)) {
 		switch restored, err := router.RestoredNode(v, id); {
@@ -195,12 +195,12 @@ func orphanNodesCommand(v state.View, listed map[metasrv.NodeID]heartbeat.Listin
 
 // inspectTables inspects each table that awaits reconciliation, or that datanodes report but the
 // state lacks.
-func (l *Loop) inspectTables(ctx context.Context, view state.View, now time.Time) (*inventoryScan, map[metasrv.TableID]*tableFinding, error) {
-	s, err := newScan(view, l.Tracker, now)
+func (l *Loop) inspectTables(ctx context.Context, view state.View, now time.Time) (*inventoryScan, map[metasrv.TableID]*tableInspection, error) {
+	s, err := newInventoryScan(view, l.Tracker, now)
 	if err != nil {
 		return nil, nil, err
 	}
-	findings := make(map[metasrv.TableID]*tableFinding, len(s.nodesByTable))
+	findings := make(map[metasrv.TableID]*tableInspection, len(s.nodesByTable))
 	for id := range s.nodesByTable {
 		f, err := s.inspectTable(id)
 		if err == nil {
@@ -218,7 +218,7 @@ func (l *Loop) inspectTables(ctx context.Context, view state.View, now time.Time
 
 // buildCommands batches the changes in findings into RestoreTables commands. Higher table ids come
 // first, so that the newest table wins a name conflict.
-func (s *inventoryScan) buildCommands(findings map[metasrv.TableID]*tableFinding, acceptsLoss func(metasrv.TableID) bool) []*storagepb.RestoreTables {
+func (s *inventoryScan) buildCommands(findings map[metasrv.TableID]*tableInspection, acceptsLoss func(metasrv.TableID) bool) []*storagepb.RestoreTables {
 	last, size := &storagepb.RestoreTables{}, 0
 	commands := []*storagepb.RestoreTables{last}
 	for _, id := range slices.Backward(slices.Sorted(maps.Keys(findings))) {
@@ -248,7 +248,7 @@ func (s *inventoryScan) buildCommands(findings map[metasrv.TableID]*tableFinding
 // resolveNameConflict handles an older table with the same name as the table being adopted in f. If
 // no datanode reports the older table, it was dropped after the backup, and the returned change
 // sets it aside. Otherwise the result is nil.
-func (s *inventoryScan) resolveNameConflict(findings map[metasrv.TableID]*tableFinding, f *tableFinding) *storagepb.RestoreTable {
+func (s *inventoryScan) resolveNameConflict(findings map[metasrv.TableID]*tableInspection, f *tableInspection) *storagepb.RestoreTable {
 	if f.change.GetDefinition() == nil {
 		return nil
 	}

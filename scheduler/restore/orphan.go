@@ -17,17 +17,18 @@ import (
 // corrupt report from exhausting the id space.
 const maxTableIDGap = 1 << 24
 
-// reasonUnfinished is the reason shown for not adopting a table whose creation was never committed.
-const reasonUnfinished = "its creation was not finished"
+// reasonCreationUnfinished is the reason shown for not adopting a table whose creation was never
+// committed.
+const reasonCreationUnfinished = "its creation was not finished"
 
 func (s *inventoryScan) isPlausibleTableID(id metasrv.TableID) bool {
 	return id < catalog.NextTableID(s.view)+maxTableIDGap
 }
 
-// inspectOrphans decides whether to adopt a table that datanodes report but the state lacks.
+// inspectOrphanedTable decides whether to adopt a table that datanodes report but the state lacks.
 // idInUse is true if another table has the same id. It returns nil if no orphaned replica is
 // reported.
-func (s *inventoryScan) inspectOrphans(id metasrv.TableID, idInUse bool) (*tableFinding, error) {
+func (s *inventoryScan) inspectOrphanedTable(id metasrv.TableID, idInUse bool) (*tableInspection, error) {
 	outcome, err := router.Restored(s.view, id)
 	if err != nil {
 		return nil, err
@@ -41,12 +42,12 @@ func (s *inventoryScan) inspectOrphans(id metasrv.TableID, idInUse bool) (*table
 	if len(all) == 0 {
 		return nil, nil
 	}
-	f := &tableFinding{id: id, name: r.definition.GetTableName(), state: stateWaiting, waitsFor: "its adoption", missingFromState: true}
+	f := &tableInspection{id: id, name: r.definition.GetTableName(), state: stateWaiting, waitsFor: "its adoption", missingFromState: true}
 	adopt := f.newChange(storagepb.RestoreAction_RESTORE_ACTION_ADOPT)
 	why := ""
 	switch {
-	case outcome.DroppedTable.GetState() == metasrvpb.TableState_TABLE_STATE_CREATING && !anyServed(all, outcome.DroppedRoute):
-		f.name, why = outcome.DroppedTable.Name, reasonUnfinished
+	case outcome.DroppedTable.GetState() == metasrvpb.TableState_TABLE_STATE_CREATING && !anyReplicaUsed(all, outcome.DroppedRoute):
+		f.name, why = outcome.DroppedTable.Name, reasonCreationUnfinished
 	case outcome.DroppedTable != nil:
 		f.name, f.change = outcome.DroppedTable.Name, adopt
 	case idInUse || !s.isPlausibleTableID(id):
@@ -56,20 +57,20 @@ func (s *inventoryScan) inspectOrphans(id metasrv.TableID, idInUse bool) (*table
 	case r.definition == nil:
 		why = "no datanode has its definition"
 	default:
-		if why = fillAdoption(adopt, r.definition, all); why == "" {
+		if why = fillAdoptCommand(adopt, r.definition, all); why == "" {
 			f.change = adopt
 		}
 	}
 	if why != "" {
 		f.state, f.waitsFor, f.forcedChange = stateOrphaned, "a person, because "+why, f.newChange(storagepb.RestoreAction_RESTORE_ACTION_DISCARD)
-		f.wouldLose = describeRows(all)
+		f.wouldLose = describeRowsAtRisk(all)
 	}
 	return f, nil
 }
 
-// fillAdoption fills in the table definition and regions of the command adopt. It returns the
+// fillAdoptCommand fills in the table definition and regions of the command adopt. It returns the
 // reason why the table can't be adopted, or "".
-func fillAdoption(adopt *storagepb.RestoreTable, definition *metasrvpb.Table, replicas []reportedReplica) string {
+func fillAdoptCommand(adopt *storagepb.RestoreTable, definition *metasrvpb.Table, replicas []reportedReplica) string {
 	count, err := router.CountRegions(definition)
 	// Datanodes don't report partition bounds, so they must be derived from the table definition.
 	// That works only for the table's original regions, so reject any other region number.
@@ -97,8 +98,8 @@ func fillAdoption(adopt *storagepb.RestoreTable, definition *metasrvpb.Table, re
 		addReplica(adopt.Regions[i], &storagepb.ReplicaRecord{ReplicaId: r.id(), NodeId: uint64(r.node), StorageGeneration: r.storageGeneration})
 	}
 	incomplete := slices.ContainsFunc(byRegion, func(list []reportedReplica) bool { return len(list) == 0 })
-	if incomplete && !slices.ContainsFunc(replicas, func(r reportedReplica) bool { return r.wasServed(configVersion{1, 1}) }) {
-		return reasonUnfinished
+	if incomplete && !slices.ContainsFunc(replicas, func(r reportedReplica) bool { return r.hasBeenUsed(configVersion{1, 1}) }) {
+		return reasonCreationUnfinished
 	}
 	adopt.Replicas = inferReplicationFactor(byRegion)
 	return ""
@@ -110,7 +111,7 @@ func inferReplicationFactor(byRegion [][]reportedReplica) uint32 {
 	var counts []int
 	for _, reported := range byRegion {
 		n := len(reported)
-		if c := compare(evidence{reported: reported}); c.configIsLatest {
+		if c := compareReplicas(regionEvidence{reported: reported}); c.configIsLatest {
 			n = len(slices.DeleteFunc(slices.Clone(c.config.Replicas), (*metasrvpb.ReplicaConfig).GetLearner))
 		}
 		if n > 0 {
@@ -124,9 +125,9 @@ func inferReplicationFactor(byRegion [][]reportedReplica) uint32 {
 	return uint32(min(counts[len(counts)/2], router.MaxReplicas))
 }
 
-// describeRows formats the region count, nodes and approximate row count of replicas, for
+// describeRowsAtRisk formats the region count, nodes and approximate row count of replicas, for
 // operators.
-func describeRows(replicas []reportedReplica) string {
+func describeRowsAtRisk(replicas []reportedReplica) string {
 	var nodes []metasrv.NodeID
 	rows, total := map[metasrv.RegionID]uint64{}, uint64(0)
 	for _, r := range replicas {

@@ -32,7 +32,7 @@ func TestRenumberedOrphansAreNotAdopted(t *testing.T) {
 		for _, number := range numbers {
 			reported = append(reported, at(uint64(number+1), 1, 1, func(r *reportedReplica) { r.Region = metasrv.NewRegionID(2000, number) }))
 		}
-		if got := fillAdoption(&storagepb.RestoreTable{TableId: 2000}, threePartitions(), reported); got != want {
+		if got := fillAdoptCommand(&storagepb.RestoreTable{TableId: 2000}, threePartitions(), reported); got != want {
 			t.Errorf("regions %d: %q, want %q", numbers, got, want)
 		}
 	}

@@ -40,9 +40,9 @@ func (v configVersion) compare(o configVersion) int {
 	return cmp.Or(cmp.Compare(v.epoch, o.epoch), cmp.Compare(v.conf, o.conf))
 }
 
-// evidence holds the backup's record and the datanodes' reports for a region that awaits
+// regionEvidence holds the backup's record and the datanodes' reports for a region that awaits
 // reconciliation.
-type evidence struct {
+type regionEvidence struct {
 	// backup is the region's record in the backup. Only its id is set if the region is not in the
 	// backup.
 	backup   *storagepb.RegionRecord
@@ -59,7 +59,7 @@ type evidence struct {
 
 // replicaComparison is the result of comparing the replicas of a region.
 type replicaComparison struct {
-	evidence
+	regionEvidence
 	// config is the newest known region configuration, or nil. configIsLatest is true if no replica
 	// reports a higher version.
 	config         *metasrvpb.RegionConfig
@@ -74,12 +74,13 @@ type replicaComparison struct {
 	hasAllWrites bool
 }
 
-// compare determines whether the reported replicas of a region contain all acknowledged writes.
+// compareReplicas determines whether the reported replicas of a region contain all acknowledged
+// writes.
 //
 // Only a replica in a region leader's configuration can become the next leader. So if all these
 // replicas have reported, and none has a newer configuration, no later leader exists.
-func compare(e evidence) replicaComparison {
-	c := replicaComparison{evidence: e, config: configOf(e.backup)}
+func compareReplicas(e regionEvidence) replicaComparison {
+	c := replicaComparison{regionEvidence: e, config: configOf(e.backup)}
 	if slices.ContainsFunc(e.reported, func(r reportedReplica) bool { return r.Rows > 0 && r.Log() == succession.Log{} }) {
 		// A non-empty replica reports no log position, so the replicas can't be ranked by position.
 		// Clear all positions.
@@ -234,8 +235,8 @@ func addReplica(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) {
 	}
 }
 
-// wasServed reports whether r contains data, or has a configuration newer than the given initial
+// hasBeenUsed reports whether r contains data, or has a configuration newer than the given initial
 // version. Either proves that the table's creation was committed.
-func (r reportedReplica) wasServed(created configVersion) bool {
+func (r reportedReplica) hasBeenUsed(created configVersion) bool {
 	return r.Rows > 0 || r.Log() != succession.Log{} || r.version().compare(created) > 0
 }

@@ -128,13 +128,13 @@ func TestCompare(t *testing.T) {
 			reported: []reportedReplica{at(1, 1, 9, leads(2, 3)), at(2, 2, 10), at(3, 2, 10)}, waits: true, elected: "2 leads: 1 2* 3*",
 		},
 	} {
-		c := compare(evidence{backup: backup, reported: test.reported, uncleanFailover: test.unclean, anySilent: test.anySilent})
+		c := compareReplicas(regionEvidence{backup: backup, reported: test.reported, uncleanFailover: test.unclean, anySilent: test.anySilent})
 		got := shape(c.electLeader(func(metasrv.NodeID) (uint64, bool) { return 0, true }))
 		if c.hasAllWrites == test.waits || got != test.elected {
 			t.Errorf("%s: waits %t, %s; want %t, %s", name, !c.hasAllWrites, got, test.waits, test.elected)
 		}
 	}
-	if compare(evidence{backup: backup}).hasAllWrites {
+	if compareReplicas(regionEvidence{backup: backup}).hasAllWrites {
 		t.Error("a region without reported replicas doesn't wait")
 	}
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// MaxListed is the maximum number of tables in a RestoreReport.
-const MaxListed = 5000
+// MaxReportedTables is the maximum number of tables in a RestoreReport.
+const MaxReportedTables = 5000
 
 // Report returns the reconciliation status of up to limit tables after the latest restore, or nil
 // if there was no restore. Unchanged tables are listed only during the quarantine.
@@ -72,7 +72,7 @@ func (l *Loop) Report(ctx context.Context, view state.View, limit int) (*metasrv
 
 // addUnregisteredNodes returns the unregistered nodes whose reports some table is waiting for. It
 // also adds them to s.silentNodes, because they may host the missing replicas of other tables too.
-func (s *inventoryScan) addUnregisteredNodes(findings map[metasrv.TableID]*tableFinding) []metasrv.NodeID {
+func (s *inventoryScan) addUnregisteredNodes(findings map[metasrv.TableID]*tableInspection) []metasrv.NodeID {
 	found := map[metasrv.NodeID]bool{}
 	for _, f := range findings {
 		if f.blockers == nil {
@@ -90,7 +90,7 @@ func (s *inventoryScan) addUnregisteredNodes(findings map[metasrv.TableID]*table
 }
 
 // tableStates returns the reconciliation state of each table that belongs in the RestoreReport.
-func (s *inventoryScan) tableStates(findings map[metasrv.TableID]*tableFinding) (map[metasrv.TableID]metasrvpb.RestoredTableState, error) {
+func (s *inventoryScan) tableStates(findings map[metasrv.TableID]*tableInspection) (map[metasrv.TableID]metasrvpb.RestoredTableState, error) {
 	states := map[metasrv.TableID]metasrvpb.RestoredTableState{}
 	if control.Quarantined(s.view) {
 		for route, err := range router.StoredAfter(s.view, 0) {
@@ -123,7 +123,7 @@ func (s *inventoryScan) tableStates(findings map[metasrv.TableID]*tableFinding) 
 
 // tableReport builds the given table's entry in the RestoreReport. f is nil if the table is fully
 // reconciled.
-func (s *inventoryScan) tableReport(id metasrv.TableID, state metasrvpb.RestoredTableState, f *tableFinding) (*metasrvpb.RestoredTable, error) {
+func (s *inventoryScan) tableReport(id metasrv.TableID, state metasrvpb.RestoredTableState, f *tableInspection) (*metasrvpb.RestoredTable, error) {
 	outcome, err := router.Restored(s.view, id)
 	if err != nil {
 		return nil, err
@@ -170,9 +170,9 @@ func (l *Loop) refreshRenamedTables(view state.View) error {
 	return nil
 }
 
-// Renamed returns the current names of the existing tables that were renamed on adoption because of
-// a name conflict.
-func (l *Loop) Renamed(view state.View) (names []string) {
+// RenamedTableNames returns the current names of the existing tables that were renamed on adoption
+// because of a name conflict.
+func (l *Loop) RenamedTableNames(view state.View) (names []string) {
 	if ids := l.renamedTables.Load(); ids != nil {
 		for _, id := range *ids {
 			if table, err := catalog.GetTable(view, id); err == nil && table.State == metasrvpb.TableState_TABLE_STATE_PUBLIC {

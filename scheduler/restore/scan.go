@@ -53,7 +53,7 @@ type datanode struct {
 	group             string
 }
 
-func newScan(view state.View, t *heartbeat.Tracker, now time.Time) (*inventoryScan, error) {
+func newInventoryScan(view state.View, t *heartbeat.Tracker, now time.Time) (*inventoryScan, error) {
 	s := &inventoryScan{
 		view: view, tracker: t, reportDeadlinePassed: now.After(t.ReportsDue()),
 		quarantineEnded: !control.Quarantined(view),
@@ -119,9 +119,9 @@ func newScan(view state.View, t *heartbeat.Tracker, now time.Time) (*inventorySc
 	return s, nil
 }
 
-// silentNodeStorage returns the given datanode's storage generation, and whether the node is
-// registered but has sent no final report.
-func (s *inventoryScan) silentNodeStorage(id metasrv.NodeID) (uint64, bool) {
+// storageGenerationIfSilent returns the given datanode's storage generation, and whether the node
+// is registered but has sent no final report.
+func (s *inventoryScan) storageGenerationIfSilent(id metasrv.NodeID) (uint64, bool) {
 	n, registered := s.nodes[id]
 	return n.storageGeneration, registered && !n.final
 }

@@ -19,8 +19,8 @@ const (
 	stateDropped  = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_DROPPED
 )
 
-// tableFinding holds one table's reconciliation state and the next change to make.
-type tableFinding struct {
+// tableInspection holds one table's reconciliation state and the next change to make.
+type tableInspection struct {
 	id metasrv.TableID
 	// name is the table's name, or nil if it is unknown.
 	name  *metasrvpb.TableName
@@ -29,7 +29,7 @@ type tableFinding struct {
 	waitingRegions      int
 	waitsFor, wouldLose string
 	// blockers, if not nil, supplies the wait reason in place of waitsFor.
-	blockers *blockers
+	blockers *electionBlockers
 	// change is the next change of the table, or nil. forcedChange, if set, is used instead when an
 	// operator accepts data loss.
 	change, forcedChange *storagepb.RestoreTable
@@ -39,13 +39,13 @@ type tableFinding struct {
 	missingFromState bool
 }
 
-func (f *tableFinding) newChange(a storagepb.RestoreAction) *storagepb.RestoreTable {
+func (f *tableInspection) newChange(a storagepb.RestoreAction) *storagepb.RestoreTable {
 	return &storagepb.RestoreTable{TableId: uint64(f.id), Action: a}
 }
 
 // inspectTable compares the given table with the datanodes' reports. It returns nil if the table
 // needs no reconciliation.
-func (s *inventoryScan) inspectTable(id metasrv.TableID) (*tableFinding, error) {
+func (s *inventoryScan) inspectTable(id metasrv.TableID) (*tableInspection, error) {
 	table, err := catalog.GetTable(s.view, id)
 	if err != nil && !errors.Is(err, metasrv.ErrTableNotFound) {
 		return nil, err
@@ -59,27 +59,27 @@ func (s *inventoryScan) inspectTable(id metasrv.TableID) (*tableFinding, error) 
 		case err != nil:
 			return nil, err
 		case unverified != nil:
-			return s.inspectUnverified(table, unverified), nil
+			return s.inspectLeaselessTable(table, unverified), nil
 		}
-		return s.inspectOrphans(id, table != nil)
+		return s.inspectOrphanedTable(id, table != nil)
 	}
 	route, err := router.Route(s.view, id)
 	if err != nil {
 		return nil, err
 	}
-	f := &tableFinding{id: id, name: table.GetName(), state: stateWaiting, waitingRegions: len(backup.Regions)}
+	f := &tableInspection{id: id, name: table.GetName(), state: stateWaiting, waitingRegions: len(backup.Regions)}
 	r := s.reportsOf(id, func(heartbeat.RegionReport) bool { return true })
 	unchanged := s.unchangedRegions(backup, r)
 	switch {
 	case r.nodeRestarted:
 		f.waitsFor = "a datanode that has restarted"
 	case table.GetState() == metasrvpb.TableState_TABLE_STATE_CREATING:
-		s.inspectCreation(f, backup, r)
+		s.inspectPendingCreation(f, backup, r)
 	case len(unchanged) > 0:
 		f.waitsFor, f.change = "its leaders", f.newChange(storagepb.RestoreAction_RESTORE_ACTION_ELECT)
 		f.change.Regions = unchanged
 	case len(r.allReplicas()) == 0 && len(backup.Regions) == len(route.Regions):
-		s.inspectAbsent(f, route)
+		s.inspectUnreportedTable(f, route)
 	default:
 		s.inspectRegions(f, route, backup, r)
 	}
@@ -105,11 +105,11 @@ func (s *inventoryScan) unchangedRegions(backup *storagepb.RouteRecord, r *table
 	return regions
 }
 
-// inspectUnverified checks a table whose datanodes used no leases at the time of the backup, so
+// inspectLeaselessTable checks a table whose datanodes used no leases at the time of the backup, so
 // that its leaders could not change. If any of these nodes has since enabled leases, the table is
 // suspended for reconciliation.
-func (s *inventoryScan) inspectUnverified(table *storagepb.TableRecord, backup *storagepb.RouteRecord) *tableFinding {
-	f := &tableFinding{id: metasrv.TableID(table.Id), name: table.Name, state: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_UNCHANGED}
+func (s *inventoryScan) inspectLeaselessTable(table *storagepb.TableRecord, backup *storagepb.RouteRecord) *tableInspection {
+	f := &tableInspection{id: metasrv.TableID(table.Id), name: table.Name, state: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_UNCHANGED}
 	switch {
 	case slices.ContainsFunc(s.nodesByTable[f.id], func(id metasrv.NodeID) bool { return s.nodes[id].usesLeases }),
 		!s.allReplicasMatch(backup, func(n datanode, _ *storagepb.ReplicaRecord) bool { return !n.usesLeases }):
@@ -120,17 +120,17 @@ func (s *inventoryScan) inspectUnverified(table *storagepb.TableRecord, backup *
 	return f
 }
 
-// allReported reports whether every node in route has sent a final report, and still uses the
+// allNodesReported reports whether every node in route has sent a final report, and still uses the
 // storage recorded for its replicas.
-func (s *inventoryScan) allReported(route *storagepb.RouteRecord) bool {
+func (s *inventoryScan) allNodesReported(route *storagepb.RouteRecord) bool {
 	return s.allReplicasMatch(route, func(n datanode, r *storagepb.ReplicaRecord) bool {
 		return n.final && n.storageGeneration == r.StorageGeneration
 	})
 }
 
-// allHadTimeToOpen reports whether the quarantine has ended, and all nodes in route have had time
-// to open their replicas.
-func (s *inventoryScan) allHadTimeToOpen(route *storagepb.RouteRecord) bool {
+// hasGracePeriodEnded reports whether the quarantine has ended, and all nodes in route have had
+// time to open their replicas.
+func (s *inventoryScan) hasGracePeriodEnded(route *storagepb.RouteRecord) bool {
 	return s.quarantineEnded && s.allReplicasMatch(route, func(n datanode, _ *storagepb.ReplicaRecord) bool { return n.hadTimeToOpen })
 }
 
@@ -145,11 +145,11 @@ func (s *inventoryScan) allReplicasMatch(route *storagepb.RouteRecord, predicate
 	})
 }
 
-// inspectAbsent fills in f for a table that no datanode reports. The table counts as dropped once
-// no datanode could still have it.
-func (s *inventoryScan) inspectAbsent(f *tableFinding, route *storagepb.RouteRecord) {
+// inspectUnreportedTable fills in f for a table that no datanode reports. The table counts as
+// dropped once no datanode could still have it.
+func (s *inventoryScan) inspectUnreportedTable(f *tableInspection, route *storagepb.RouteRecord) {
 	f.forcedChange = f.newChange(storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE)
-	d := &blockers{mayBeOnAnyNode: true, tableUnreported: true}
+	d := &electionBlockers{mayBeOnAnyNode: true, tableUnreported: true}
 	for _, region := range route.Regions {
 		for _, r := range region.Replicas {
 			id := metasrv.NodeID(r.NodeId)
@@ -167,62 +167,62 @@ func (s *inventoryScan) inspectAbsent(f *tableFinding, route *storagepb.RouteRec
 		return
 	}
 	f.state = stateDropped
-	if s.allHadTimeToOpen(route) {
+	if s.hasGracePeriodEnded(route) {
 		f.change = f.forcedChange
 	}
 }
 
-// inspectCreation fills in f for a table that was being created at the time of the backup. The
-// creation is aborted only if all replicas are reported and empty, because an unreported replica
-// may hold rows.
-func (s *inventoryScan) inspectCreation(f *tableFinding, backup *storagepb.RouteRecord, r *tableReports) {
+// inspectPendingCreation fills in f for a table that was being created at the time of the backup.
+// The creation is aborted only if all replicas are reported and empty, because an unreported
+// replica may hold rows.
+func (s *inventoryScan) inspectPendingCreation(f *tableInspection, backup *storagepb.RouteRecord, r *tableReports) {
 	f.waitingRegions = 0 // don't count its regions: the table is not visible to clients yet
 	end := f.newChange(storagepb.RestoreAction_RESTORE_ACTION_RELEASE)
 	for _, region := range backup.Regions {
-		if !compare(evidence{backup: region, reported: r.regions[metasrv.RegionID(region.RegionId)]}).hasAllWrites {
+		if !compareReplicas(regionEvidence{backup: region, reported: r.regions[metasrv.RegionID(region.RegionId)]}).hasAllWrites {
 			end.Action = storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE
 		}
 	}
 	switch {
-	case anyServed(r.allReplicas(), backup):
+	case anyReplicaUsed(r.allReplicas(), backup):
 		f.waitsFor, f.change = "its adoption", f.newChange(storagepb.RestoreAction_RESTORE_ACTION_PUBLISH)
-	case !s.allReported(backup) || len(s.silentNodes) > 0:
+	case !s.allNodesReported(backup) || len(s.silentNodes) > 0:
 		f.waitsFor = "all datanodes: it was being created at the time of the backup"
 		f.wouldLose, f.forcedChange = "the table, until a datanode reports rows of it", end
-	case s.allHadTimeToOpen(backup):
+	case s.hasGracePeriodEnded(backup):
 		f.waitsFor, f.change = "the end of its creation", end
 	default:
 		f.waitsFor = "the end of the quarantine: no datanode has rows of it, so its creation is given up then"
 	}
 }
 
-// anyServed reports whether any of replicas has been used, which proves that the table's creation
-// was committed. created is the table's initial route.
-func anyServed(replicas []reportedReplica, created *storagepb.RouteRecord) bool {
+// anyReplicaUsed reports whether any of replicas has been used, which proves that the table's
+// creation was committed. created is the table's initial route.
+func anyReplicaUsed(replicas []reportedReplica, created *storagepb.RouteRecord) bool {
 	first := versionOf(configOf(created.Regions[0]))
-	return slices.ContainsFunc(replicas, func(r reportedReplica) bool { return r.wasServed(first) })
+	return slices.ContainsFunc(replicas, func(r reportedReplica) bool { return r.hasBeenUsed(first) })
 }
 
 // inspectRegions compares the reported replicas of each unreconciled region, and records the
 // resulting elections or blockers in f.
-func (s *inventoryScan) inspectRegions(f *tableFinding, route, backup *storagepb.RouteRecord, r *tableReports) {
+func (s *inventoryScan) inspectRegions(f *tableInspection, route, backup *storagepb.RouteRecord, r *tableReports) {
 	elect, force := f.newChange(storagepb.RestoreAction_RESTORE_ACTION_ELECT), f.newChange(storagepb.RestoreAction_RESTORE_ACTION_ELECT)
-	f.blockers = &blockers{}
+	f.blockers = &electionBlockers{}
 	for _, region := range backup.Regions {
-		e := evidence{backup: region, reported: r.regions[metasrv.RegionID(region.RegionId)], uncleanFailover: route.UncleanFailover, anySilent: len(s.silentNodes) > 0}
+		e := regionEvidence{backup: region, reported: r.regions[metasrv.RegionID(region.RegionId)], uncleanFailover: route.UncleanFailover, anySilent: len(s.silentNodes) > 0}
 		if len(e.reported) > 0 && s.nodes[e.reported[0].node].group != "" {
 			e.group = s.nodes[e.reported[0].node].group
 			e.anySilent = s.waitingGroups[e.group]
 		}
-		c := compare(e)
+		c := compareReplicas(e)
 		if !c.hasAllWrites || !c.configIsLatest {
 			f.nodesToAsk = r.nodesToAsk
 		}
 		switch {
 		case c.hasAllWrites && (c.configIsLatest || len(f.nodesToAsk) == 0):
-			elect.Regions = append(elect.Regions, c.electLeader(s.silentNodeStorage))
+			elect.Regions = append(elect.Regions, c.electLeader(s.storageGenerationIfSilent))
 		case len(c.reported) > 0:
-			force.Regions = append(force.Regions, c.electLeader(s.silentNodeStorage))
+			force.Regions = append(force.Regions, c.electLeader(s.storageGenerationIfSilent))
 			force.ForcedRegions++
 			fallthrough
 		default:

@@ -157,7 +157,7 @@ func (c *cluster) countViolations() []int {
 	constraints, counts := placement.New(nodes, c.visible.Rules), make([]int, len(c.visible.Rules))
 	for _, r := range c.visible.Regions {
 		for _, rule := range r.Rules {
-			if len(r.Replicas) > 0 && constraints.ViolatedRule(&placement.Region{Rules: r.Rules, Replicas: r.Replicas}, rule) != 0 {
+			if len(r.Replicas) > 0 && constraints.RuleViolations(&placement.Region{Rules: r.Rules, Replicas: r.Replicas}, rule) != 0 {
 				counts[rule]++
 			}
 		}

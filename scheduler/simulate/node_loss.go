@@ -82,7 +82,7 @@ func (c *cluster) failOver(constraints *placement.Cluster, region, from int, why
 		return nil
 	}
 	setLeader(r, c.bestNode(live, func(n int) placement.Constraints {
-		return constraints.Violated(&placement.Region{Rules: r.Rules, Replicas: []int{n}}) & placement.LeaderRules
+		return constraints.Violations(&placement.Region{Rules: r.Rules, Replicas: []int{n}}) & placement.LeaderRules
 	}))
 	return []balance.Decision{{Op: balance.Lead, Region: region, From: from, To: r.Replicas[0], Why: why}}
 }
@@ -127,10 +127,10 @@ func (c *cluster) startRebuilds(at int64) (decided []balance.Decision) {
 			return false
 		}
 		violates := func(n int) placement.Constraints {
-			return constraints.Check(&placement.Region{Rules: r.Rules, Replicas: r.Replicas, Size: r.MB}, placement.Add(n)).Violates
+			return constraints.Check(&placement.Region{Rules: r.Rules, Replicas: r.Replicas, Size: r.MB}, placement.AddReplica(n)).Violates
 		}
 		free := slices.DeleteFunc(c.nodesWithoutReplica(r), func(n int) bool {
-			return violates(n).Has(placement.DiskSpace) || violates(n).Has(placement.LabelRules) && len(r.Replicas) > 1
+			return violates(n).HasAny(placement.DiskSpace) || violates(n).HasAny(placement.LabelRules) && len(r.Replicas) > 1
 		})
 		if len(free) == 0 {
 			return false

@@ -32,7 +32,7 @@ func RecordNodes(listed []*metasrvpb.Node, fetchMinutes func(node uint64) ([]*me
 		r.usage = append(r.usage, d)
 	}
 	if r.capacities = usage.CapacitiesOf(r.usage); r.capacities.Basis > usage.Assumed {
-		r.capacities.AtLeast(usage.MinCapacity, r.usage)
+		r.capacities.ScaleUpToMean(usage.MinCapacity, r.usage)
 		return r, nil
 	}
 	// The capacities must be estimated from the load. A single heartbeat is too noisy for that, so
@@ -47,7 +47,7 @@ func RecordNodes(listed []*metasrvpb.Node, fetchMinutes func(node uint64) ([]*me
 		}
 	}
 	if r.capacities = usage.CapacitiesOf(r.usage); r.capacities.Basis != usage.Unknown {
-		r.capacities.AtLeast(usage.MinCapacity, r.usage)
+		r.capacities.ScaleUpToMean(usage.MinCapacity, r.usage)
 	}
 	return r, nil
 }

@@ -33,13 +33,13 @@ func (u *Samples) Datanode(s heartbeat.NodeStatus) Datanode {
 	return d
 }
 
-// Basis identifies how datanode capacities were determined.
-type Basis int
+// CapacitySource identifies how datanode capacities were determined.
+type CapacitySource int
 
-// The values of Basis, from least to most accurate.
+// The values of CapacitySource, from least to most accurate.
 const (
 	// Unknown means that the capacities could not be determined, and are 0.
-	Unknown Basis = iota
+	Unknown CapacitySource = iota
 	// Assumed means that all datanodes are assumed to have the same capacity.
 	Assumed
 	// Processors means that the capacities are estimated from CPU usage, assuming that all cores
@@ -56,7 +56,7 @@ type Capacities struct {
 	Of []float64
 	// WriteWeight is the cost of one write capacity unit, in read capacity units.
 	WriteWeight float64
-	Basis       Basis
+	Basis       CapacitySource
 	// Missing explains why the capacities are unknown. It is "" if they are known.
 	Missing string
 	// Sized reports whether the capacities reflect each datanode's reported capacity or core count.
@@ -124,9 +124,9 @@ func CapacitiesOf(nodes []Datanode) Capacities {
 	return c
 }
 
-// AtLeast scales up estimated or unknown capacities, so that their mean is at least minMean. nodes
-// must be the slice that was passed to CapacitiesOf.
-func (c *Capacities) AtLeast(minMean float64, nodes []Datanode) {
+// ScaleUpToMean scales up estimated or unknown capacities, so that their mean is at least minMean.
+// nodes must be the slice that was passed to CapacitiesOf.
+func (c *Capacities) ScaleUpToMean(minMean float64, nodes []Datanode) {
 	sum, count := 0.0, 0.0
 	for i, n := range nodes {
 		if !n.Absent {
@@ -152,18 +152,18 @@ func (c *Capacities) Load(reads, writes float32) float64 {
 	return float64(reads) + c.WriteWeight*float64(writes)
 }
 
-// Pace returns a datanode's efficiency: load / capacity / CPU usage. A slower datanode has a lower
-// value. ok is false if the capacity or the CPU usage is unknown.
-func (c *Capacities) Pace(node int, m Measured) (pace float64, ok bool) {
+// CPUEfficiency returns a datanode's efficiency: load / capacity / CPU usage. A slower datanode has
+// a lower value. ok is false if the capacity or the CPU usage is unknown.
+func (c *Capacities) CPUEfficiency(node int, m Measured) (pace float64, ok bool) {
 	if m.CPU == 0 || c.Of[node] == 0 {
 		return 1, false
 	}
 	return c.Load(m.Reads, m.Writes) / c.Of[node] / float64(m.CPU), true
 }
 
-// Speed is like Pace, but capped at 1. Use the Speeds type for an estimate that excludes background
-// CPU usage.
+// Speed is like CPUEfficiency, but capped at 1. Use the SpeedEstimator type for an estimate that
+// excludes background CPU usage.
 func (c *Capacities) Speed(node int, m Measured) (speed float64, ok bool) {
-	pace, ok := c.Pace(node, m)
+	pace, ok := c.CPUEfficiency(node, m)
 	return min(1, pace), ok
 }

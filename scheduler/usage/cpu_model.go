@@ -18,16 +18,16 @@ const (
 	baseDrift, slopeDrift = 0.0003, 0.002
 	// saturatedCPU is the CPU usage above which additional load can't be measured.
 	saturatedCPU = 0.97
-	// minSensitivity is the lower bound for the derivative that cappedUsage returns. The derivative
-	// scales each correction and approaches 0 at saturation, so without this bound an overestimated
-	// slope would never be corrected.
+	// minSensitivity is the lower bound for the derivative that expectedCappedCPUUsage returns. The
+	// derivative scales each correction and approaches 0 at saturation, so without this bound an
+	// overestimated slope would never be corrected.
 	minSensitivity = 0.2
 	// residualWeight is the smoothing factor of the moving average cpuModel.meanResidual.
 	residualWeight = 0.25
 	// A measurement is an outlier if its error exceeds outlierThreshold standard deviations. Up to
-	// ignoredOutliers consecutive outliers are discarded as a burst of background work, such as a
-	// compaction.
-	outlierThreshold, ignoredOutliers = 3, 4
+	// maxIgnoredOutliers consecutive outliers are discarded as a burst of background work, such as
+	// a compaction.
+	outlierThreshold, maxIgnoredOutliers = 3, 4
 )
 
 // cpuModel is a Kalman filter that fits a datanode's CPU usage to the linear model base + slope ×
@@ -58,11 +58,11 @@ func (r *cpuModel) usageAt(load float64) float64 { return max(minUsage, r.base+r
 // including measurement noise.
 func (r *cpuModel) predictionStdDev(load, cpuScale float64) float64 {
 	line := max(0, r.baseVariance+2*load*r.covariance+load*load*r.slopeVariance)
-	return math.Hypot(cpuScale*math.Sqrt(line), noiseAt(cpuScale*r.usageAt(load)))
+	return math.Hypot(cpuScale*math.Sqrt(line), noiseStdDevAt(cpuScale*r.usageAt(load)))
 }
 
-// noiseAt returns the standard deviation of the measurement noise at the given CPU usage.
-func noiseAt(usage float64) float64 { return 0.015 + 0.07*min(1, usage) }
+// noiseStdDevAt returns the standard deviation of the measurement noise at the given CPU usage.
+func noiseStdDevAt(usage float64) float64 { return 0.015 + 0.07*min(1, usage) }
 
 // rescale adjusts the slope when the capacity changes by a factor.
 func (r *cpuModel) rescale(factor float64) {
@@ -73,11 +73,11 @@ func (r *cpuModel) rescale(factor float64) {
 // usage. cpuScale is the cluster-wide multiplier for CPU usage.
 func (r *cpuModel) observe(load, cpu, cpuScale float64) {
 	demand := cpuScale * r.usageAt(load)
-	expected, sensitivity := cappedUsage(demand, noiseAt(demand))
+	expected, sensitivity := expectedCappedCPUUsage(demand, noiseStdDevAt(demand))
 	if cpu >= saturatedCPU && cpu < expected || r.skipOutlier((cpu-expected)/r.predictionStdDev(load, cpuScale)) {
 		return
 	}
-	miss, noise := (cpu-expected)/cpuScale, noiseAt(demand)/cpuScale
+	miss, noise := (cpu-expected)/cpuScale, noiseStdDevAt(demand)/cpuScale
 	r.baseVariance += baseDrift * baseDrift
 	r.slopeVariance += slopeDrift * slopeDrift * r.slope * r.slope
 	if r.meanResidual += (miss - r.meanResidual) * residualWeight; math.Abs(r.meanResidual) > 1.5*noise {
@@ -104,20 +104,20 @@ func (r *cpuModel) observe(load, cpu, cpuScale float64) {
 }
 
 // skipOutlier reports whether to discard a measurement whose error is the given number of standard
-// deviations. It discards at most ignoredOutliers in a row.
+// deviations. It discards at most maxIgnoredOutliers in a row.
 func (r *cpuModel) skipOutlier(deviations float64) bool {
 	if math.Abs(deviations) <= outlierThreshold {
 		r.outliers = 0
 		return false
 	}
 	r.outliers++
-	return r.outliers <= ignoredOutliers
+	return r.outliers <= maxIgnoredOutliers
 }
 
-// cappedUsage returns the expected CPU usage, capped at 100%, for a normally distributed demand
-// with the given mean and deviation. It also returns the derivative with respect to the mean.
-// Without the cap, a nearly saturated datanode would look fast and attract more load.
-func cappedUsage(demand, deviation float64) (usage, sensitivity float64) {
+// expectedCappedCPUUsage returns the expected CPU usage, capped at 100%, for a normally distributed
+// demand with the given mean and deviation. It also returns the derivative with respect to the
+// mean. Without the cap, a nearly saturated datanode would look fast and attract more load.
+func expectedCappedCPUUsage(demand, deviation float64) (usage, sensitivity float64) {
 	z := (demand - 1) / deviation
 	above, density := math.Erfc(-z/math.Sqrt2)/2, math.Exp(-z*z/2)/math.Sqrt(2*math.Pi)
 	return demand - deviation*(z*above+density), max(minSensitivity, 1-above)

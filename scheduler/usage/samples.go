@@ -65,8 +65,8 @@ func (u *Samples) Mean(id metasrv.NodeID, excludeCopying bool) (mean Measured, o
 	return u.mean(id, func(s *sample) bool { return !excludeCopying || !s.copying })
 }
 
-// Since returns the mean of the node's samples taken after the given time.
-func (u *Samples) Since(id metasrv.NodeID, after time.Time) Measured {
+// MeanSince returns the mean of the node's samples taken after the given time.
+func (u *Samples) MeanSince(id metasrv.NodeID, after time.Time) Measured {
 	mean, _ := u.mean(id, func(s *sample) bool { return s.at.After(after) })
 	return mean
 }

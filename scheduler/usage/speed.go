@@ -13,26 +13,28 @@ import (
 const (
 	// averagingPeriod is the time over which samples are averaged. Shorter periods are too noisy.
 	averagingPeriod = time.Minute
-	// differThreshold and alikeThreshold provide hysteresis. A datanode's speed is flagged as
-	// different when it deviates from the median by more than differThreshold. The flag is cleared
-	// when the deviation falls below alikeThreshold.
-	differThreshold, alikeThreshold = 0.1, 0.05
+	// speedDeviationThreshold and speedDeviationResetThreshold provide hysteresis. A datanode's
+	// speed is flagged as different when it deviates from the median by more than
+	// speedDeviationThreshold. The flag is cleared when the deviation falls below
+	// speedDeviationResetThreshold.
+	speedDeviationThreshold, speedDeviationResetThreshold = 0.1, 0.05
 	// minSpeed and maxSpeed clamp a relative speed, because more extreme values are measurement
 	// errors.
 	minSpeed, maxSpeed = 0.1, 10
 	// smoothingFactor is the weight of the latest period in the exponential moving averages.
 	smoothingFactor = 0.2
-	// minNodesForCPUScale is the minimum number of busy datanodes for updating Speeds.cpuScale, so
-	// that one datanode can't skew it.
+	// minNodesForCPUScale is the minimum number of busy datanodes for updating
+	// SpeedEstimator.cpuScale, so that one datanode can't skew it.
 	minNodesForCPUScale = 3
-	// driftThreshold is the magnitude of Speeds.drift above which Speeds.cpuScale is updated.
+	// driftThreshold is the magnitude of SpeedEstimator.drift above which SpeedEstimator.cpuScale
+	// is updated.
 	driftThreshold = 3
 )
 
-// Speeds estimates the relative speed of datanodes, by comparing how steeply their CPU usage rises
-// with load. The estimate is unaffected by background CPU usage, or by a capacity that all
-// datanodes overstate.
-type Speeds struct {
+// SpeedEstimator estimates the relative speed of datanodes, by comparing how steeply their CPU
+// usage rises with load. The estimate is unaffected by background CPU usage, or by a capacity that
+// all datanodes overstate.
+type SpeedEstimator struct {
 	byNode map[metasrv.NodeID]*nodeEstimate
 	// periodStart is the beginning of the current period.
 	periodStart time.Time
@@ -58,14 +60,14 @@ type nodeEstimate struct {
 	differsFromMedian bool
 }
 
-// NewSpeeds returns an empty speed estimator.
-func NewSpeeds() *Speeds {
-	return &Speeds{byNode: map[metasrv.NodeID]*nodeEstimate{}, cpuScale: 1, meanCPUScale: 1}
+// NewSpeedEstimator returns an empty speed estimator.
+func NewSpeedEstimator() *SpeedEstimator {
+	return &SpeedEstimator{byNode: map[metasrv.NodeID]*nodeEstimate{}, cpuScale: 1, meanCPUScale: 1}
 }
 
-// Add records a sample for a datanode, which must not be copying replicas. load and capacity have
-// the same unit. cpu is the utilisation of all cores, or 0 if unknown.
-func (s *Speeds) Add(id metasrv.NodeID, load, capacity, cpu float64) {
+// AddSample records a sample for a datanode, which must not be copying replicas. load and capacity
+// have the same unit. cpu is the utilisation of all cores, or 0 if unknown.
+func (s *SpeedEstimator) AddSample(id metasrv.NodeID, load, capacity, cpu float64) {
 	if cpu <= 0 || capacity <= 0 {
 		return
 	}
@@ -78,9 +80,9 @@ func (s *Speeds) Add(id metasrv.NodeID, load, capacity, cpu float64) {
 	n.capacity, n.loadSum, n.cpuSum, n.sampleCount = capacity, n.loadSum+load, n.cpuSum+cpu, n.sampleCount+1
 }
 
-// Learn updates the speed estimates from the recorded samples, at most once per averaging period.
-// Call it after adding each round of samples.
-func (s *Speeds) Learn(now time.Time) {
+// UpdateEstimates updates the speed estimates from the recorded samples, at most once per averaging
+// period. Call it after adding each round of samples.
+func (s *SpeedEstimator) UpdateEstimates(now time.Time) {
 	if s.periodStart.IsZero() {
 		s.periodStart = now
 	}
@@ -109,7 +111,7 @@ func (n *nodeEstimate) periodMeans() (load, cpu float64) {
 // the same direction. Without this shared correction, each model would adapt at its own pace,
 // causing false speed differences. Nearly idle datanodes are ignored, because background work
 // dominates their CPU usage.
-func (s *Speeds) updateCPUScale() {
+func (s *SpeedEstimator) updateCPUScale() {
 	var ratios, deviations []float64
 	for _, n := range s.byNode {
 		if load, cpu := n.periodMeans(); n.sampleCount > 0 && cpu < saturatedCPU && n.slope*load >= baseStdDev {
@@ -132,9 +134,9 @@ func medianOf(values []float64) float64 {
 	return (values[(len(values)-1)/2] + values[len(values)/2]) / 2
 }
 
-// Needs returns the datanode's predicted CPU usage at the given load, or 0 if unknown. The
-// prediction is less noisy than a single measurement.
-func (s *Speeds) Needs(id metasrv.NodeID, load float64) float64 {
+// PredictCPUUsage returns the datanode's predicted CPU usage at the given load, or 0 if unknown.
+// The prediction is less noisy than a single measurement.
+func (s *SpeedEstimator) PredictCPUUsage(id metasrv.NodeID, load float64) float64 {
 	n := s.byNode[id]
 	if n == nil {
 		return 0
@@ -142,15 +144,15 @@ func (s *Speeds) Needs(id metasrv.NodeID, load float64) float64 {
 	return s.meanCPUScale * n.usageAt(load/n.capacity)
 }
 
-// Keep drops the estimates of the datanodes for which registered returns false.
-func (s *Speeds) Keep(registered func(metasrv.NodeID) bool) {
+// PruneUnregistered drops the estimates of the datanodes for which registered returns false.
+func (s *SpeedEstimator) PruneUnregistered(registered func(metasrv.NodeID) bool) {
 	maps.DeleteFunc(s.byNode, func(id metasrv.NodeID, _ *nodeEstimate) bool { return !registered(id) })
 }
 
-// Compare returns the speed of each given datanode, relative to the median datanode. A speed is 1
-// unless the difference is statistically significant. The second result is the median datanode's
-// effective capacity divided by its nominal capacity, capped at 1.
-func (s *Speeds) Compare(ids []metasrv.NodeID) (speeds []float64, all float64) {
+// RelativeSpeeds returns the speed of each given datanode, relative to the median datanode. A speed
+// is 1 unless the difference is statistically significant. The second result is the median
+// datanode's effective capacity divided by its nominal capacity, capped at 1.
+func (s *SpeedEstimator) RelativeSpeeds(ids []metasrv.NodeID) (speeds []float64, all float64) {
 	speeds = slices.Repeat([]float64{1}, len(ids))
 	median := s.medianEstimate(ids)
 	if median == nil {
@@ -163,9 +165,9 @@ func (s *Speeds) Compare(ids []metasrv.NodeID) (speeds []float64, all float64) {
 		}
 		difference, slopeStdDev := math.Abs(n.slope-median.slope), max(n.slopeStdDev(), median.slopeStdDev())
 		if n.differsFromMedian {
-			n.differsFromMedian = difference > max(alikeThreshold*median.slope, slopeStdDev/2)
+			n.differsFromMedian = difference > max(speedDeviationResetThreshold*median.slope, slopeStdDev/2)
 		} else {
-			n.differsFromMedian = difference > max(differThreshold*median.slope, 2*slopeStdDev) && n.usageConfirmsSlope(median)
+			n.differsFromMedian = difference > max(speedDeviationThreshold*median.slope, 2*slopeStdDev) && n.usageConfirmsSlope(median)
 		}
 		if n.differsFromMedian {
 			speeds[i] = min(max(median.slope/n.slope, minSpeed), maxSpeed)
@@ -182,12 +184,12 @@ func (n *nodeEstimate) usageConfirmsSlope(other *nodeEstimate) bool {
 	if n.slope < other.slope {
 		ratio = 1 / ratio
 	}
-	return ratio > 1+differThreshold
+	return ratio > 1+speedDeviationThreshold
 }
 
 // medianEstimate returns the estimate with the median slope, ignoring estimates with a highly
 // uncertain slope. It returns nil if none of the datanodes reports its CPU usage.
-func (s *Speeds) medianEstimate(ids []metasrv.NodeID) *nodeEstimate {
+func (s *SpeedEstimator) medianEstimate(ids []metasrv.NodeID) *nodeEstimate {
 	var known []*nodeEstimate
 	minStdDev := math.Inf(1)
 	for _, id := range ids {

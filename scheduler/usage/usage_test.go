@@ -25,7 +25,7 @@ func TestCapacities(t *testing.T) {
 		nodes  []Datanode
 		want   []float64
 		weight float64
-		basis  Basis
+		basis  CapacitySource
 	}{
 		{"no nodes", nil, nil, 1, Unknown},
 		{"neither load nor capacity", []Datanode{node(0, 0, 0.1), node(0, 0, 0)}, []float64{0, 0}, 1, Unknown},

@@ -109,9 +109,9 @@ func (r *Runner) Run(ctx context.Context, l raftfsm.Leadership) error {
 		func(ctx context.Context) { r.Member.Reachability().Run(ctx, r.Member, isFrontend, t.Log) },
 		func(ctx context.Context) { pause.Run(ctx, term) },
 		func(ctx context.Context) { groups.Elect(ctx, term) },
-		func(ctx context.Context) { groups.Follow(ctx, term) },
-		func(ctx context.Context) { registrations.Announce(ctx, term) },
-		func(ctx context.Context) { registrations.Forget(ctx, term) })
+		func(ctx context.Context) { groups.SyncRegionLeaders(ctx, term) },
+		func(ctx context.Context) { registrations.AnnounceAddressChanges(ctx, term) },
+		func(ctx context.Context) { registrations.UnregisterStaleNodes(ctx, term) })
 	return nil
 }
 

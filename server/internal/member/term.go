@@ -59,7 +59,7 @@ func (m *Member) ControlTerm() *control.Term {
 
 // PauseReason returns why failover and region moves are halted, or "" if they are not. A halt
 // caused by mass node failures is known only to the metasrv leader.
-func (m *Member) PauseReason(view state.View) string { return m.ControlTerm().Paused(view) }
+func (m *Member) PauseReason(view state.View) string { return m.ControlTerm().HaltReason(view) }
 
 // SchedulerLoop exposes the in-memory status of the leader's load balancing loop. The status is not
 // replicated.

@@ -25,7 +25,7 @@ const (
 type ProcedureProgress struct {
 	Running int
 	// LongestStall identifies the procedure that has been stalled the longest.
-	LongestStall moves.Standstill
+	LongestStall moves.StalledProcedure
 }
 
 // WatchProcedures periodically checks for stalled procedures until ctx is done.
@@ -34,7 +34,7 @@ func (m *Monitor) WatchProcedures(ctx context.Context, t *member.Term) {
 	ticker := time.NewTicker(stallCheckPeriod)
 	defer ticker.Stop()
 	for {
-		if running, longest, err := t.Moves.Standstill(ctx, m.member.View(), time.Now()); err == nil {
+		if running, longest, err := t.Moves.LongestStall(ctx, m.member.View(), time.Now()); err == nil {
 			m.Progress.Store(&ProcedureProgress{running, longest})
 		} else if ctx.Err() == nil {
 			m.member.Log().Warn("the progress of procedures can't be read", "error", err)

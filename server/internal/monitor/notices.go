@@ -27,7 +27,7 @@ func (m *Monitor) Notices(now time.Time) (notices []string) {
 		notices = append(notices, health.BackupOverdue(m.Backups.Store.String(), last).String())
 	}
 	if t := m.member.Term(); t != nil {
-		if names := t.Restore.Renamed(m.member.View()); len(names) > 0 {
+		if names := t.Restore.RenamedTableNames(m.member.View()); len(names) > 0 {
 			notices = append(notices, health.TablesRenamed(names).String())
 		}
 		if r := m.risks.Load(); r != nil {

@@ -40,9 +40,9 @@ func (m *Monitor) ClusterStats(ctx context.Context, req *metasrvpb.StatsRequest)
 		Header: view.Header(), Catalogs: counts.Catalogs, Schemas: counts.Schemas, Tables: counts.PublicTables,
 		Regions: regions,
 	}
-	unserved, route := cluster.Unserved(m.member.PauseReason(view) != ""), &storagepb.RouteRecord{}
-	unserved.AddRest(fewest)
-	for stored, err := range index.Doubtful(cluster, 0) {
+	unserved, route := cluster.NewRegionHealthCounter(m.member.PauseReason(view) != ""), &storagepb.RouteRecord{}
+	unserved.AddHealthyTables(fewest)
+	for stored, err := range index.PossiblyUnhealthyRoutes(cluster, 0) {
 		if err = cmp.Or(err, ctx.Err()); err == nil {
 			err = stored.Decode(route)
 		}
@@ -86,7 +86,7 @@ func (m *Monitor) Observe(view member.ReadView, nextPage bool) (*observed.Cluste
 		if _, err := c.Nodes(); err != nil {
 			return nil, err
 		}
-		c.Remember()
+		c.CacheNodes()
 		return c, nil
 	}
 	c := t.CachedObservation.Load()
@@ -96,7 +96,7 @@ func (m *Monitor) Observe(view member.ReadView, nextPage bool) (*observed.Cluste
 			return nil, err
 		}
 		c.IgnoreFailoverTimeouts()
-		c.Remember()
+		c.CacheNodes()
 		t.CachedObservation.Store(c.With(nil)) // omit the view, which would pin old state in memory
 	}
 	return c.With(view.View), nil

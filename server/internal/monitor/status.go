@@ -41,7 +41,7 @@ func (m *Monitor) Status(ctx context.Context) *metasrvpb.StatusResponse {
 		resp.FailoverPaused, resp.LeaseWaits = m.member.PauseReason(view), observed.DescribeLeaseWaits(ctx, view, t, m.member.ReplicaCounter())
 		resp.Notices, resp.GroupProblems = m.Notices(time.Now()), m.groupProblems(view)
 		if term := m.member.Term(); term != nil {
-			resp.OrphanedTables = term.Restore.Orphaned()
+			resp.OrphanedTables = term.Restore.OrphanedTableCount()
 			resp.Problems = append(resp.Problems, m.clusterProblems(term, status)...)
 		}
 	}

@@ -17,7 +17,7 @@ import (
 // placementViolations lists the violated placement rules and the datanodes with more reserved
 // throughput than capacity.
 type placementViolations struct {
-	rules      []observed.Violation
+	rules      []observed.RuleViolation
 	overbooked []metasrv.NodeID
 }
 
@@ -39,7 +39,7 @@ func (m *Monitor) refreshViolations(ctx context.Context, index *observed.Index, 
 	}
 	result, loads := &placementViolations{}, counts.Loads(nodes)
 	for i := range loads {
-		if n := loads[i].Placement(); n.Available && n.Overbooked() {
+		if n := loads[i].ToPlacementNode(); n.Available && n.IsOverbooked() {
 			result.overbooked = append(result.overbooked, loads[i].ID)
 		}
 	}
@@ -59,7 +59,7 @@ func (v *placementViolations) problems(view state.View, now time.Time) (problems
 	}
 	// Report all violated rules as one problem. List first a rule that the scheduler can't fix by
 	// itself, if there is one.
-	var worst *observed.Violation
+	var worst *observed.RuleViolation
 	others := map[string]uint64{}
 	for i, r := range v.rules {
 		exists := slices.ContainsFunc(set.Rules, func(rule *metasrvpb.PlacementRule) bool { return rule.GetName() == r.Rule })

@@ -27,7 +27,7 @@ func TestRemediesOfViolationsFollowTheSettings(t *testing.T) {
 		configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Rule{Rule: &metasrvpb.PlacementRule{Name: name, Spread: "zone"}}})
 	}
 	v := &placementViolations{
-		rules:      []observed.Violation{{Rule: "removed", Regions: 1}, {Rule: "a", Regions: 2}, {Rule: "b", Regions: 3}},
+		rules:      []observed.RuleViolation{{Rule: "removed", Regions: 1}, {Rule: "a", Regions: 2}, {Rule: "b", Regions: 3}},
 		overbooked: []metasrv.NodeID{7},
 	}
 	risks := &observed.Risks{OneZone: 1, Zone: "eu", From: 1, To: 3}

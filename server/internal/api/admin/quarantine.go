@@ -66,7 +66,7 @@ func (s *MaintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quar
 		},
 		func(n heartbeat.NodeStatus) string { return respond.IDToken(uint64(n.ID)) })
 	if err == nil && resp.NextPageToken == "" {
-		if resp.Report, err = t.Restore.Report(ctx, view, restore.MaxListed); err != nil {
+		if resp.Report, err = t.Restore.Report(ctx, view, restore.MaxReportedTables); err != nil {
 			s.budget.ReleaseUnsent(resp)
 		}
 	}

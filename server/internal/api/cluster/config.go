@@ -31,7 +31,7 @@ func (s *Service) GetConfig(ctx context.Context, req *metasrvpb.GetConfigRequest
 	}
 	found := t.Failover.Status()
 	resp.Failover = &metasrvpb.FailoverStatus{
-		Paused: s.member.PauseReason(view), RegionsWithoutLeader: uint64(found.Sum()),
+		Paused: s.member.PauseReason(view), RegionsWithoutLeader: uint64(found.LeaderlessRegions()),
 		FailedNodeIds: seq.Map(found.Failed, func(id metasrv.NodeID) uint64 { return uint64(id) }),
 	}
 	return resp, nil
@@ -50,7 +50,7 @@ func (s *Service) Configure(ctx context.Context, req *metasrvpb.ConfigureRequest
 	case *metasrvpb.ConfigureRequest_MaxFailedPercent:
 		command.Change = &storagepb.ConfigureCluster_MaxFailedPercent{MaxFailedPercent: change.MaxFailedPercent}
 	case *metasrvpb.ConfigureRequest_LeaseMs:
-		if err := cmp.Or(s.member.ControlTerm().CheckRecorded(), s.flags.CheckLease(change.LeaseMs)); err != nil {
+		if err := cmp.Or(s.member.ControlTerm().CheckSettingsStored(), s.flags.CheckLease(change.LeaseMs)); err != nil {
 			return nil, err
 		}
 		command.Change = &storagepb.ConfigureCluster_LeaseMs{LeaseMs: change.LeaseMs}

@@ -56,7 +56,7 @@ func (s *Service) GetNode(ctx context.Context, req *metasrvpb.GetNodeRequest) (*
 	} else {
 		var record *storagepb.NodeRecord
 		record, err = heartbeat.Node(view, id)
-		status = observed.Unheard(record)
+		status = observed.StatusWithoutHeartbeat(record)
 	}
 	if err != nil {
 		return nil, err

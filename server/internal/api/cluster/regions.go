@@ -115,7 +115,7 @@ func (l *regionLister) candidateRoutes(index *observed.Index, after metasrv.Tabl
 	case l.node != 0:
 		return index.OnNode(metasrv.NodeID(l.node), after)
 	case l.onlyProblems:
-		return index.Doubtful(l.Cluster, after)
+		return index.PossiblyUnhealthyRoutes(l.Cluster, after)
 	}
 	return router.StoredAfter(l.View, after)
 }
@@ -191,7 +191,7 @@ func (l *regionLister) fillReplica(out *replicaBuffer, region *storagepb.RegionR
 	out.ReplicaId = r.GetReplicaId()
 	out.Peer = l.Peer(node)
 	out.InSync = r.GetInSync()
-	out.Lost = l.Lost(r)
+	out.Lost = l.HasStorageChanged(r)
 	out.Stat = nil
 	switch {
 	case r.GetReplicaId() == region.GetLeaderReplicaId():

@@ -183,11 +183,11 @@ func (n *nodeStream) handleHeartbeat(ctx context.Context, req *metasrvpb.Heartbe
 // If Send were included, a node that stops reading could block this member from starting its next
 // term.
 func (n *nodeStream) respond(build func() (*metasrvpb.HeartbeatResponse, error)) error {
-	if !n.term.Join() {
+	if !n.term.BeginRequest() {
 		return n.member.NotLeaderError()
 	}
 	resp, err := build()
-	n.term.Leave()
+	n.term.EndRequest()
 	if err != nil || resp == nil {
 		return err
 	}

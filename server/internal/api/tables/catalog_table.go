@@ -94,7 +94,7 @@ func (s *CatalogService) reserveThroughput(ctx context.Context, table uint64, sc
 	if t == nil || schema == nil {
 		return func(uint64) {}, nil
 	}
-	return t.Creations.Reserve(ctx, metasrv.TableID(table), schema)
+	return t.Creations.ReserveThroughput(ctx, metasrv.TableID(table), schema)
 }
 
 func (s *CatalogService) RenameTable(ctx context.Context, req *metasrvpb.RenameTableRequest) (*metasrvpb.RenameTableResponse, error) {

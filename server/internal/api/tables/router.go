@@ -55,7 +55,7 @@ func (s *RouterService) create(ctx context.Context, req *metasrvpb.CreateRequest
 	if t == nil {
 		return nil, s.member.NotLeaderError()
 	}
-	if err := t.Restore.AwaitNames(ctx); err != nil {
+	if err := t.Restore.AwaitTableAdoption(ctx); err != nil {
 		return nil, err
 	}
 	for plans := 1; ; plans++ {

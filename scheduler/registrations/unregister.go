@@ -13,18 +13,19 @@ import (
 )
 
 const (
-	// forgetPeriod is the interval between scans for stale node registrations.
-	forgetPeriod = time.Minute
-	// forgetAfter is how long a node without replicas stays registered after its last heartbeat.
-	// crowdedForgetAfter applies instead while very many nodes are registered.
-	forgetAfter        = 24 * time.Hour
-	crowdedForgetAfter = 10 * time.Minute
+	// staleNodeScanInterval is the interval between scans for stale node registrations.
+	staleNodeScanInterval = time.Minute
+	// staleNodeTimeout is how long a node without replicas stays registered after its last
+	// heartbeat. staleNodeTimeoutInLargeCluster applies instead while very many nodes are
+	// registered.
+	staleNodeTimeout               = 24 * time.Hour
+	staleNodeTimeoutInLargeCluster = 10 * time.Minute
 )
 
-// Forget periodically unregisters nodes that host no replicas and have sent no heartbeats for a
-// long time. It runs until ctx is cancelled.
-func Forget(ctx context.Context, t *control.Term) {
-	ticker := time.NewTicker(forgetPeriod)
+// UnregisterStaleNodes periodically unregisters nodes that host no replicas and have sent no
+// heartbeats for a long time. It runs until ctx is cancelled.
+func UnregisterStaleNodes(ctx context.Context, t *control.Term) {
+	ticker := time.NewTicker(staleNodeScanInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -50,11 +51,11 @@ func unregisterSilentNodes(ctx context.Context, t *control.Term, now time.Time) 
 		if view.ClusterVersion() < heartbeat.ForgetSince || control.Quarantined(view) {
 			return forgotten, nil
 		}
-		silence := forgetAfter
+		silence := staleNodeTimeout
 		if t.Tracker.IsCrowded(view, now) {
-			silence = crowdedForgetAfter
+			silence = staleNodeTimeoutInLargeCluster
 		}
-		silent, err := forgettableNodes(ctx, t, view, now, silence)
+		silent, err := findStaleNodes(ctx, t, view, now, silence)
 		if err != nil || len(silent) == 0 {
 			return forgotten, err
 		}
@@ -66,9 +67,9 @@ func unregisterSilentNodes(ctx context.Context, t *control.Term, now time.Time) 
 	}
 }
 
-// forgettableNodes returns the unused nodes that have sent no heartbeat for at least the given
+// findStaleNodes returns the unused nodes that have sent no heartbeat for at least the given
 // duration. The result is limited to what fits in one ForgetNodes command.
-func forgettableNodes(ctx context.Context, t *control.Term, view state.View, now time.Time, silence time.Duration) ([]*storagepb.SilentNode, error) {
+func findStaleNodes(ctx context.Context, t *control.Term, view state.View, now time.Time, silence time.Duration) ([]*storagepb.SilentNode, error) {
 	// Check for silent nodes first: usually there are none, which saves computing the nodes in use.
 	noneInUse := func(metasrv.NodeID) bool { return false }
 	if silent, err := t.Tracker.Forgettable(view, now, silence, noneInUse); err != nil || len(silent) == 0 {

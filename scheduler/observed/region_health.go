@@ -8,8 +8,8 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// Unserved counts unwritable and under-replicated regions.
-type Unserved struct {
+// RegionHealthCounter counts unwritable and under-replicated regions.
+type RegionHealthCounter struct {
 	// Regions is the number of unwritable regions that can't currently fail over. Lost is how many
 	// of them have no complete replica left.
 	Regions, Lost uint64
@@ -28,23 +28,23 @@ type Unserved struct {
 	conditions map[nodeStorage]router.Condition
 }
 
-// Unserved returns an empty counter of unwritable and under-replicated regions. paused reports
-// whether failover is paused.
-func (c *Cluster) Unserved(paused bool) *Unserved {
-	return &Unserved{
+// NewRegionHealthCounter returns an empty counter of unwritable and under-replicated regions.
+// paused reports whether failover is paused.
+func (c *Cluster) NewRegionHealthCounter(paused bool) *RegionHealthCounter {
+	return &RegionHealthCounter{
 		Fewest: -1, ForLost: remedies{}, ForWaiting: remedies{}, ForShort: remedies{},
 		cluster: c, failoverPaused: paused, conditions: map[nodeStorage]router.Condition{},
 	}
 }
 
 // Add adds the regions of a PUBLIC table to the count.
-func (u *Unserved) Add(route *storagepb.RouteRecord) {
+func (u *RegionHealthCounter) Add(route *storagepb.RouteRecord) {
 	wanted := int(router.Wanted(route))
 	for _, region := range route.GetRegions() {
-		complete := u.completeReplicas(region)
-		u.Fewest = minKnown(u.Fewest, complete)
+		complete := u.countAvailableInSync(region)
+		u.Fewest = minIgnoringUnknown(u.Fewest, complete)
 		leader := Replica(region, region.GetLeaderReplicaId())
-		if leader != nil && u.canServe(leader) || u.hasSuccessor(route, region) {
+		if leader != nil && u.canLead(leader) || u.hasSuccessor(route, region) {
 			if complete < wanted {
 				u.Short++
 				u.addReplicationSteps(u.ForShort, region, wanted)
@@ -65,38 +65,40 @@ func (u *Unserved) Add(route *storagepb.RouteRecord) {
 	}
 }
 
-// AddRest updates Fewest for the healthy tables that Index.Doubtful skipped. Pass the minimum
-// replica count from Index.Totals. That minimum also covers the unhealthy tables, but can't distort
-// Fewest: a region never has fewer replicas than available replicas.
-func (u *Unserved) AddRest(minReplicas int) { u.Fewest = minKnown(u.Fewest, minReplicas) }
+// AddHealthyTables updates Fewest for the healthy tables that Index.PossiblyUnhealthyRoutes
+// skipped. Pass the minimum replica count from Index.Totals. That minimum also covers the unhealthy
+// tables, but can't distort Fewest: a region never has fewer replicas than available replicas.
+func (u *RegionHealthCounter) AddHealthyTables(minReplicas int) {
+	u.Fewest = minIgnoringUnknown(u.Fewest, minReplicas)
+}
 
-// minKnown returns the smaller of a and b, ignoring a value of -1 (unknown).
-func minKnown(a, b int) int {
+// minIgnoringUnknown returns the smaller of a and b, ignoring a value of -1 (unknown).
+func minIgnoringUnknown(a, b int) int {
 	if a < 0 || b < 0 {
 		return max(a, b)
 	}
 	return min(a, b)
 }
 
-// completeReplicas returns the number of replicas that have all rows and could serve the region
+// countAvailableInSync returns the number of replicas that have all rows and could serve the region
 // now.
-func (u *Unserved) completeReplicas(region *storagepb.RegionRecord) int {
+func (u *RegionHealthCounter) countAvailableInSync(region *storagepb.RegionRecord) int {
 	n := 0
 	for _, r := range region.GetReplicas() {
-		if r.GetInSync() && u.canServe(r) {
+		if r.GetInSync() && u.canLead(r) {
 			n++
 		}
 	}
 	return n
 }
 
-// canServe reports whether replica is available, so that it could act as the region leader.
-func (u *Unserved) canServe(replica *storagepb.ReplicaRecord) bool {
-	return !u.isAbsentOrUnable(replica) && u.condition(replica).MayLead()
+// canLead reports whether replica is available, so that it could act as the region leader.
+func (u *RegionHealthCounter) canLead(replica *storagepb.ReplicaRecord) bool {
+	return !u.isMissingOrFailedPromotion(replica) && u.condition(replica).MayLead()
 }
 
 // hasSuccessor reports whether region could fail over to another replica now.
-func (u *Unserved) hasSuccessor(route *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
+func (u *RegionHealthCounter) hasSuccessor(route *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
 	// Succession is expensive, so first check that any replica is reachable. This rules out most
 	// regions when whole zones are down.
 	reachable := func(r *storagepb.ReplicaRecord) bool { return u.condition(r) == router.Reachable }
@@ -104,8 +106,8 @@ func (u *Unserved) hasSuccessor(route *storagepb.RouteRecord, region *storagepb.
 }
 
 // condition is like Cluster.Condition, but caches the result by node and storage generation.
-func (u *Unserved) condition(replica *storagepb.ReplicaRecord) router.Condition {
-	if u.isAbsentOrUnable(replica) {
+func (u *RegionHealthCounter) condition(replica *storagepb.ReplicaRecord) router.Condition {
+	if u.isMissingOrFailedPromotion(replica) {
 		return u.cluster.Condition(replica)
 	}
 	key := nodeStorage{replica.GetNodeId(), replica.GetStorageGeneration()}
@@ -117,8 +119,8 @@ func (u *Unserved) condition(replica *storagepb.ReplicaRecord) router.Condition 
 	return c
 }
 
-// isAbsentOrUnable reports whether replica is missing on its node or has failed to become the
-// leader.
-func (u *Unserved) isAbsentOrUnable(replica *storagepb.ReplicaRecord) bool {
-	return u.cluster.IsAbsent(replica) || u.cluster.IsUnable(replica)
+// isMissingOrFailedPromotion reports whether replica is missing on its node or has failed to become
+// the leader.
+func (u *RegionHealthCounter) isMissingOrFailedPromotion(replica *storagepb.ReplicaRecord) bool {
+	return u.cluster.IsAbsent(replica) || u.cluster.HasFailedPromotion(replica)
 }

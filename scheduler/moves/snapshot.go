@@ -15,8 +15,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// observation is the view of the cluster that all plans of one round or request share.
-type observation struct {
+// clusterSnapshot is the view of the cluster that all plans of one round or request share.
+type clusterSnapshot struct {
 	*observed.Cluster
 	loop *Loop
 	// elector chooses region leaders. It is created on first use.
@@ -26,24 +26,24 @@ type observation struct {
 	incomingReservations observed.Counts
 	// repairThrottled reports that the copy budget has throttled a repair in this round.
 	repairThrottled bool
-	// ctx is the context of the request or round that uses the observation.
+	// ctx is the context of the request or round that uses the snapshot.
 	ctx context.Context
 }
 
 // observe combines view with the current heartbeat reports. decoded is an optional cache of table
 // records.
-func (d *Loop) observe(ctx context.Context, view state.View, decoded *router.Decoded) *observation {
-	return &observation{Cluster: observed.New(view, d.Tracker, decoded, time.Now()), loop: d, ctx: ctx}
+func (d *Loop) observe(ctx context.Context, view state.View, decoded *router.Decoded) *clusterSnapshot {
+	return &clusterSnapshot{Cluster: observed.New(view, d.Tracker, decoded, time.Now()), loop: d, ctx: ctx}
 }
 
 // procedureView returns the data about a region that procedure.Plan needs.
-func (s *observation) procedureView(region *storagepb.RegionRecord, leaseOver bool) procedure.View {
+func (s *clusterSnapshot) procedureView(region *storagepb.RegionRecord, leaseOver bool) procedure.View {
 	return procedure.View{
-		Region: region, Now: s.loop.Now(), Node: s.Node, Lost: s.Lost, Gone: s.Gone, LeaseOver: leaseOver,
+		Region: region, Now: s.loop.Now(), Node: s.Node, Lost: s.HasStorageChanged, Gone: s.IsPermanentlyLost, LeaseOver: leaseOver,
 		Prefer: func(eligible []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord {
 			return s.bestLeader(region, eligible)
 		},
-		Serves: func(r *storagepb.ReplicaRecord) bool { return s.Serves(region, r) },
+		Serves: func(r *storagepb.ReplicaRecord) bool { return s.IsReplicaAvailable(region, r) },
 		Limits: s.stepTimeouts(),
 		Report: func(r *storagepb.ReplicaRecord) procedure.Report {
 			report, ok := s.Tracker.Region(metasrv.NodeID(r.NodeId), metasrv.RegionID(region.RegionId), metasrv.ReplicaID(r.ReplicaId))
@@ -54,7 +54,7 @@ func (s *observation) procedureView(region *storagepb.RegionRecord, leaseOver bo
 }
 
 // countReplicasOn returns the number of replicas on a node.
-func (s *observation) countReplicasOn(node uint64) (int, error) {
+func (s *clusterSnapshot) countReplicasOn(node uint64) (int, error) {
 	count, err := s.loop.Placed.At(s.ctx, s.View)
 	return count[node].Replicas, err
 }
@@ -62,9 +62,9 @@ func (s *observation) countReplicasOn(node uint64) (int, error) {
 // stepTimeouts returns the timeouts of procedure steps. It disables the catch-up timeout if copy
 // bandwidth is limited, because throttled copies can take arbitrarily long. Stalled copies are
 // still aborted.
-func (s *observation) stepTimeouts() procedure.Limits {
+func (s *clusterSnapshot) stepTimeouts() procedure.Limits {
 	limits := procedure.DefaultLimits(s.Tracker.Config().Lease)
-	if settings, err := s.Scheduling(); err == nil && settings.CopyBytesPerSecond > 0 {
+	if settings, err := s.SchedulerSettings(); err == nil && settings.CopyBytesPerSecond > 0 {
 		limits.CatchUp = 0
 	}
 	return limits

@@ -79,12 +79,12 @@ func TestWaitingProceduresCostLittle(t *testing.T) {
 	record := &storagepb.ProcedureRecord{Id: 1 << 40, Spec: &storagepb.ProcedureSpec{
 		Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_SET_REPLICAS, TableId: uint64(id), Replicas: 3,
 	}}
-	q := d.queueOf(record.Id)
+	q := d.moveQueueOf(record.Id)
 	q.regions = []metasrv.RegionID{clustertest.RegionID(id, 0), clustertest.RegionID(id, 1), clustertest.RegionID(id, 2)}
-	begin := func(obs *observation) bool {
+	begin := func(obs *clusterSnapshot) bool {
 		t.Helper()
 		d.waitReasons.Delete(record.Id)
-		work, err := d.startChildren(setReplicasPlanner{}, obs, record, q, 0)
+		work, err := d.startSubprocedures(setReplicasPlanner{}, obs, record, q, 0)
 		if err != nil || len(work) > 0 || len(q.regions) != 3 {
 			t.Fatalf("planned %v, %v, left %v", work, err, q.regions)
 		}
@@ -172,7 +172,7 @@ func TestRepairsReadNoColumns(t *testing.T) {
 	if _, err := d.planRepairs(t.Context(), obs, 0); err != nil {
 		t.Errorf("repairs: %v", err)
 	}
-	if !obs.Used(id) {
+	if !obs.IsRouteCached(id) {
 		t.Error("the search did not see the table")
 	}
 }
@@ -205,7 +205,7 @@ func start(t *testing.T) (*clustertest.Cluster, *Loop) {
 // beginRound makes the loop forget its choices.
 func beginRound(t *testing.T, c *clustertest.Cluster, d *Loop) {
 	t.Helper()
-	budget, err := d.Budget(d.observe(t.Context(), c.View(), nil).Cluster, nil)
+	budget, err := d.CopyBudget(d.observe(t.Context(), c.View(), nil).Cluster, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -225,7 +225,7 @@ func TestSuccessorsAreSpread(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		next := obs.successor(region)
+		next := obs.chooseNextLeader(region)
 		if next == nil {
 			t.Fatalf("region %d has no successor", number)
 		}

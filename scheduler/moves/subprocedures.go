@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// maxRunningChildren limits the concurrent child procedures of one procedure, because each may
-	// copy a replica.
-	maxRunningChildren = 8
+	// maxRunningSubprocedures limits the concurrent subprocedures of one procedure, because each
+	// may copy a replica.
+	maxRunningSubprocedures = 8
 	// minRescanDelay is the initial delay before rescanning all routes for regions that still must
 	// move. It is short, so that moves resume soon after a node recovers.
 	//
@@ -48,10 +48,10 @@ type moveQueue struct {
 	failedAttempts int
 	retryAt        time.Time
 	retryDelay     time.Duration
-	// stalled reports that the last attempt started no child procedure.
+	// stalled reports that the last attempt started no subprocedure.
 	stalled bool
-	// runningChildren is the number of child procedures that were running at the last attempt.
-	runningChildren int
+	// runningSubprocedures is the number of subprocedures that were running at the last attempt.
+	runningSubprocedures int
 }
 
 // recordAttempt records how many regions were planned and how many failed. It doubles the backoff
@@ -67,40 +67,40 @@ func (q *moveQueue) recordAttempt(now time.Time, planned, refused int) {
 	}
 }
 
-// childPlanner splits a multi-region procedure into child procedures, each of which changes one
+// subprocedurePlanner splits a multi-region procedure into subprocedures, each of which changes one
 // region.
-type childPlanner interface {
+type subprocedurePlanner interface {
 	// pendingRegions returns the regions that the procedure must still change. waits reports that
 	// the list is incomplete, because a table is still being created.
-	pendingRegions(s *observation, spec *storagepb.ProcedureSpec) (regions []metasrv.RegionID, waits bool, err error)
-	// nextChild returns the next child procedure for region, or nil if none is needed. For a leader
-	// transfer, it also returns the new leader's replica id.
-	nextChild(d *Loop, obs *observation, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) (*storagepb.ProcedureSpec, uint64, error)
+	pendingRegions(s *clusterSnapshot, spec *storagepb.ProcedureSpec) (regions []metasrv.RegionID, waits bool, err error)
+	// nextSubprocedure returns the next subprocedure for region, or nil if none is needed. For a
+	// leader transfer, it also returns the new leader's replica id.
+	nextSubprocedure(d *Loop, obs *clusterSnapshot, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) (*storagepb.ProcedureSpec, uint64, error)
 }
 
 func isRollingBack(r *storagepb.ProcedureRecord) bool {
 	return r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK
 }
 
-// finishAfterChildren returns the step that finishes procedure r, or nil while any of its child
-// procedures is running.
-func finishAfterChildren(r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) []proposal {
+// finishAfterSubprocedures returns the step that finishes procedure r, or nil while any of its
+// subprocedures is running.
+func finishAfterSubprocedures(r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) []proposal {
 	if slices.ContainsFunc(running, func(part *storagepb.ProcedureRecord) bool { return part.Spec.ParentId == r.Id }) {
 		return nil
 	}
 	return []proposal{finalStepProposal(r, "")}
 }
 
-// planChildren returns the commands that start the next child procedures of r, or that finish r if
-// no work is left.
-func (d *Loop) planChildren(
-	p childPlanner, obs *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord,
+// planSubprocedures returns the commands that start the next subprocedures of r, or that finish r
+// if no work is left.
+func (d *Loop) planSubprocedures(
+	p subprocedurePlanner, obs *clusterSnapshot, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord,
 ) ([]proposal, error) {
-	runningChildren, active := 0, 0
+	runningSubprocedures, active := 0, 0
 	for _, part := range running {
 		if part.Spec.ParentId == r.Id {
-			runningChildren++
-			if !obs.LacksSource(part) {
+			runningSubprocedures++
+			if !obs.LacksCopySource(part) {
 				active++
 			}
 		}
@@ -109,10 +109,10 @@ func (d *Loop) planChildren(
 	if err != nil {
 		return nil, err
 	}
-	if done && runningChildren == 0 {
+	if done && runningSubprocedures == 0 {
 		return []proposal{finalStepProposal(r, "")}, nil
 	}
-	return d.startChildren(p, obs, r, q, active)
+	return d.startSubprocedures(p, obs, r, q, active)
 }
 
 // finalStepProposal returns the step that moves the multi-region procedure r to its final state:
@@ -129,7 +129,7 @@ func finalStepProposal(r *storagepb.ProcedureRecord, why string) proposal {
 	return stepProposal(r, &storagepb.StepProcedure{Id: r.Id, Version: r.Version, State: ended, Step: r.Step, Error: why}, procedure.View{})
 }
 
-func (d *Loop) queueOf(id uint64) *moveQueue {
+func (d *Loop) moveQueueOf(id uint64) *moveQueue {
 	q := d.moveQueues[id]
 	if q == nil {
 		q = &moveQueue{}
@@ -140,9 +140,9 @@ func (d *Loop) queueOf(id uint64) *moveQueue {
 
 // refreshQueue returns the queue of regions that r must still move. If the queue is empty or
 // stalled, it refills the queue by scanning all routes. done reports that the scan found no work.
-func (d *Loop) refreshQueue(p childPlanner, obs *observation, r *storagepb.ProcedureRecord, runningChildren int) (q *moveQueue, done bool, err error) {
-	q = d.queueOf(r.Id)
-	if len(q.regions) > 0 && !q.stalled || runningChildren > 0 || obs.Now.Sub(q.scannedAt) < q.rescanDelay {
+func (d *Loop) refreshQueue(p subprocedurePlanner, obs *clusterSnapshot, r *storagepb.ProcedureRecord, runningSubprocedures int) (q *moveQueue, done bool, err error) {
+	q = d.moveQueueOf(r.Id)
+	if len(q.regions) > 0 && !q.stalled || runningSubprocedures > 0 || obs.Now.Sub(q.scannedAt) < q.rescanDelay {
 		return q, false, nil
 	}
 	began := time.Now()
@@ -177,19 +177,19 @@ func (q *moveQueue) recordScan(began time.Time, left int) {
 	q.regionsLeft = left
 }
 
-// startChildren returns the commands that start child procedures of r for the regions in q. A
+// startSubprocedures returns the commands that start subprocedures of r for the regions in q. A
 // region stays queued if another procedure is changing it, or if no node can take its replica.
-func (d *Loop) startChildren(
-	p childPlanner, obs *observation, r *storagepb.ProcedureRecord, q *moveQueue, runningChildren int,
+func (d *Loop) startSubprocedures(
+	p subprocedurePlanner, obs *clusterSnapshot, r *storagepb.ProcedureRecord, q *moveQueue, runningSubprocedures int,
 ) (work []proposal, err error) {
-	ended := runningChildren < q.runningChildren // a finished child frees copy budget, so skip the backoff
-	if q.runningChildren = runningChildren; obs.Now.Before(q.retryAt) && !ended {
+	ended := runningSubprocedures < q.runningSubprocedures // a finished subprocedure frees copy budget, so skip the backoff
+	if q.runningSubprocedures = runningSubprocedures; obs.Now.Before(q.retryAt) && !ended {
 		return nil, nil
 	}
 	refused, refusals := "", 0
 	defer func() { q.recordAttempt(obs.Now, len(work), refusals) }()
 	for range len(q.regions) {
-		if runningChildren+len(work) >= maxRunningChildren || refusals == maxRunningChildren {
+		if runningSubprocedures+len(work) >= maxRunningSubprocedures || refusals == maxRunningSubprocedures {
 			break
 		}
 		id := q.regions[0]
@@ -205,7 +205,7 @@ func (d *Loop) startChildren(
 		if region == nil {
 			continue
 		}
-		spec, target, err := p.nextChild(d, obs, r.Spec, region)
+		spec, target, err := p.nextSubprocedure(d, obs, r.Spec, region)
 		if err != nil {
 			q.regions, refused = append(q.regions, id), err.Error()
 			refusals++
@@ -234,7 +234,7 @@ func (d *Loop) startChildren(
 
 // describeWait returns the operator-facing description of what the multi-region procedure r is
 // waiting for.
-func (s *observation) describeWait(r *storagepb.ProcedureRecord, left int) string {
+func (s *clusterSnapshot) describeWait(r *storagepb.ProcedureRecord, left int) string {
 	running := 0
 	for part, err := range procedure.Running(s.View) {
 		if err == nil && part.Spec.ParentId == r.Id {

@@ -8,23 +8,23 @@ import (
 )
 
 const (
-	// arrivalDecay is the factor by which the count of recently added replicas decays per
-	// arrivalDecayInterval. It matches the rate at which their load appears in load.History.
-	arrivalDecay         = 0.75
-	arrivalDecayInterval = 10 * time.Minute
-	// ArrivalPeriod is how often Counter.Use must be called. The Counter timestamps new replicas
-	// when it reads the change feed, so rarer calls make those times inaccurate.
+	// recentReplicaDecay is the factor by which the count of recently added replicas decays per
+	// recentReplicaDecayInterval. It matches the rate at which their load appears in load.History.
+	recentReplicaDecay         = 0.75
+	recentReplicaDecayInterval = 10 * time.Minute
+	// ArrivalPeriod is how often Counter.WithCounts must be called. The Counter timestamps new
+	// replicas when it reads the change feed, so rarer calls make those times inaccurate.
 	ArrivalPeriod = 10 * time.Second
 )
 
-// Arrived maps a node id to the net number of replicas recently added to the node. The numbers
-// decay exponentially.
-type Arrived map[uint64]float64
+// RecentReplicaCounts maps a node id to the net number of replicas recently added to the node. The
+// numbers decay exponentially.
+type RecentReplicaCounts map[uint64]float64
 
 // recentReplicaCounter maintains the exponentially decaying counts of replicas recently added to
 // each node.
 type recentReplicaCounter struct {
-	count Arrived
+	count RecentReplicaCounts
 	// decayedAt is when the counts were last decayed, and readAt is when the Counter was last used.
 	decayedAt, readAt time.Time
 	// stale makes add ignore route changes. It is set if the change feed was not read for a long
@@ -37,10 +37,10 @@ func (a *recentReplicaCounter) decay(now time.Time) {
 	a.stale = now.Sub(a.readAt) > 6*ArrivalPeriod
 	a.readAt = now
 	if a.count == nil {
-		a.count, a.decayedAt = Arrived{}, now
+		a.count, a.decayedAt = RecentReplicaCounts{}, now
 	}
 	if elapsed := now.Sub(a.decayedAt); elapsed >= ArrivalPeriod {
-		left := math.Pow(arrivalDecay, elapsed.Seconds()/arrivalDecayInterval.Seconds())
+		left := math.Pow(recentReplicaDecay, elapsed.Seconds()/recentReplicaDecayInterval.Seconds())
 		for node, replicas := range a.count {
 			if replicas *= left; math.Abs(replicas) < 0.01 {
 				delete(a.count, node)

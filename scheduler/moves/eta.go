@@ -2,9 +2,9 @@ package moves
 
 import "sync"
 
-// maxEstimates limits the number of cached completion estimates. An estimate is created only when a
-// client queries a procedure.
-const maxEstimates = 1000
+// maxCachedETAs limits the number of cached completion estimates. An estimate is created only when
+// a client queries a procedure.
+const maxCachedETAs = 1000
 
 // etaEstimator estimates when procedures will finish, by extrapolating their speed so far. An
 // estimate is updated only when its procedure makes progress. An overdue estimate is reported as
@@ -29,7 +29,7 @@ func (f *etaEstimator) timeLeft(procedure, step, done, left, age, extraMs uint64
 	defer f.mu.Unlock()
 	known, is := f.byProcedure[procedure]
 	if !is || known.step != step || done > known.done {
-		if f.byProcedure == nil || len(f.byProcedure) >= maxEstimates {
+		if f.byProcedure == nil || len(f.byProcedure) >= maxCachedETAs {
 			f.byProcedure = map[uint64]stepEstimate{}
 		}
 		known = stepEstimate{step, done, age + age*left/done + extraMs}

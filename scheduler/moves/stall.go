@@ -13,26 +13,26 @@ import (
 // stallTracker records when running procedures last made progress. The key is the procedure id.
 type stallTracker struct {
 	mu          sync.Mutex
-	byProcedure map[uint64]progressMark
+	byProcedure map[uint64]progressWatermark
 }
 
-// progressMark is the highest progress of a procedure so far, and when it was reached.
-type progressMark struct {
+// progressWatermark is the highest progress of a procedure so far, and when it was reached.
+type progressWatermark struct {
 	progress int
 	at       time.Time
 }
 
-// Standstill identifies a stalled procedure, and how long it has made no progress.
-type Standstill struct {
+// StalledProcedure identifies a stalled procedure, and how long it has made no progress.
+type StalledProcedure struct {
 	ProcedureID uint64
 	For         time.Duration
 }
 
-// Standstill returns the number of running procedures, and the procedure that has been stalled
-// longest. Progress is sampled only by these calls, so call Standstill regularly.
+// LongestStall returns the number of running procedures, and the procedure that has been stalled
+// longest. Progress is sampled only by these calls, so call LongestStall regularly.
 //
 // A repeated step counts as progress only when it gets further than the earlier attempt.
-func (d *Loop) Standstill(ctx context.Context, view state.View, now time.Time) (running int, longest Standstill, err error) {
+func (d *Loop) LongestStall(ctx context.Context, view state.View, now time.Time) (running int, longest StalledProcedure, err error) {
 	var records []*storagepb.ProcedureRecord
 	obs, progresses, ofParts := d.observe(ctx, view, nil), map[uint64]int{}, map[uint64]int{}
 	for r, err := range procedure.Running(view) {
@@ -49,16 +49,16 @@ func (d *Loop) Standstill(ctx context.Context, view state.View, now time.Time) (
 	s := &d.stalls
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	current := make(map[uint64]progressMark, len(records))
+	current := make(map[uint64]progressWatermark, len(records))
 	for _, r := range records {
 		progress := progresses[r.Id] + ofParts[r.Id]
 		last, known := s.byProcedure[r.Id]
 		if !known || progress > last.progress {
-			last = progressMark{progress, now}
+			last = progressWatermark{progress, now}
 		}
 		current[r.Id] = last
 		if still := now.Sub(last.at); longest.ProcedureID == 0 || still > longest.For {
-			longest = Standstill{r.Id, still}
+			longest = StalledProcedure{r.Id, still}
 		}
 	}
 	s.byProcedure = current

@@ -35,19 +35,20 @@ func (c *Cluster) IgnoreFailoverTimeouts() {
 	}
 }
 
-// IsUnreporting reports whether the given node sends heartbeats that omit its replica report.
-func (c *Cluster) IsUnreporting(node uint64) bool {
-	return c.Tracker != nil && IsUnreporting(c.nodes[metasrv.NodeID(node)], c.Tracker.Config())
+// OmitsReplicaReport reports whether the given node sends heartbeats that omit its replica report.
+func (c *Cluster) OmitsReplicaReport(node uint64) bool {
+	return c.Tracker != nil && OmitsReplicaReport(c.nodes[metasrv.NodeID(node)], c.Tracker.Config())
 }
 
-// IsUnreporting reports whether the node sends heartbeats, but has omitted its replica report for
-// at least cfg.SuspectAfter.
-func IsUnreporting(s heartbeat.NodeStatus, cfg heartbeat.Config) bool {
+// OmitsReplicaReport reports whether the node sends heartbeats, but has omitted its replica report
+// for at least cfg.SuspectAfter.
+func OmitsReplicaReport(s heartbeat.NodeStatus, cfg heartbeat.Config) bool {
 	return s.Heard && s.Age < cfg.SuspectAfter && s.Unreported >= cfg.SuspectAfter
 }
 
-// IsUnable reports whether the promotion of replica to region leader has failed or timed out.
-func (c *Cluster) IsUnable(replica *storagepb.ReplicaRecord) bool {
+// HasFailedPromotion reports whether the promotion of replica to region leader has failed or timed
+// out.
+func (c *Cluster) HasFailedPromotion(replica *storagepb.ReplicaRecord) bool {
 	_, is := c.Unable[metasrv.ReplicaID(replica.GetReplicaId())]
 	return is
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// Promised returns the throughput to reserve for the replicas that running procedures are about to
-// add. A Counter misses these replicas, because they are not in the routes yet. Only Count.Reserved
-// is set in the result.
-func Promised(v state.View) (Counts, error) {
+// PendingReservations returns the throughput to reserve for the replicas that running procedures
+// are about to add. A Counter misses these replicas, because they are not in the routes yet. Only
+// Count.Reserved is set in the result.
+func PendingReservations(v state.View) (Counts, error) {
 	promised := Counts{}
 	for r, err := range procedure.Running(v) {
 		if err != nil {

@@ -16,14 +16,14 @@ func TestStandstill(t *testing.T) {
 	alone := c.CreateTable("a", 1, 1)
 	id := c.CreateTable("b", 1, 2, 1)
 	now := time.Now()
-	check := func(what string, after time.Duration, running int, want Standstill) {
+	check := func(what string, after time.Duration, running int, want StalledProcedure) {
 		t.Helper()
-		n, got, err := d.Standstill(t.Context(), c.View(), now.Add(after))
+		n, got, err := d.LongestStall(t.Context(), c.View(), now.Add(after))
 		if err != nil || n != running || got != want {
 			t.Errorf("%s: %d procedures, %+v, %v; want %d and %+v", what, n, got, err, running, want)
 		}
 	}
-	check("without procedures", 0, 0, Standstill{})
+	check("without procedures", 0, 0, StalledProcedure{})
 	drain, err := d.Start(t.Context(), &metasrvpb.StartProcedureRequest{
 		Procedure: &metasrvpb.StartProcedureRequest_DrainNode{DrainNode: &metasrvpb.DrainNode{NodeId: 1}},
 	})
@@ -31,15 +31,15 @@ func TestStandstill(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, drain)
-	check("at the start", time.Minute, 1, Standstill{1, 0})
-	check("later", 11*time.Minute, 1, Standstill{1, 10 * time.Minute})
+	check("at the start", time.Minute, 1, StalledProcedure{1, 0})
+	check("later", 11*time.Minute, 1, StalledProcedure{1, 10 * time.Minute})
 	c.Connect(3, d.Tracker, d.Dispatcher)
 	obs := d.observe(t.Context(), c.View(), nil)
 	only, err := obs.Region(clustertest.RegionID(alone, 0))
 	if err != nil {
 		t.Fatal(err)
 	}
-	spec, target, err := drainPlanner{}.nextChild(d, obs, drain.Spec, only)
+	spec, target, err := drainPlanner{}.nextSubprocedure(d, obs, drain.Spec, only)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +49,7 @@ func TestStandstill(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, part)
-	check("with a move that has just begun", 11*time.Minute, 2, Standstill{1, 10 * time.Minute})
+	check("with a move that has just begun", 11*time.Minute, 2, StalledProcedure{1, 10 * time.Minute})
 	region, err := d.observe(t.Context(), c.View(), nil).Region(clustertest.RegionID(id, 0))
 	if err != nil {
 		t.Fatal(err)
@@ -58,6 +58,6 @@ func TestStandstill(t *testing.T) {
 		RegionId: region.RegionId, LeaderEpoch: region.LeaderEpoch, ConfVersion: region.ConfVersion,
 		Change: &storagepb.RegionChange_RemoveReplica{RemoveReplica: &storagepb.RemoveReplica{ReplicaId: observed.ReplicaOn(region, 1).ReplicaId}},
 	}}})
-	check("with less left", 12*time.Minute, 2, Standstill{2, time.Minute}) // the move has waited since it began
-	check("later again", 15*time.Minute, 2, Standstill{2, 4 * time.Minute})
+	check("with less left", 12*time.Minute, 2, StalledProcedure{2, time.Minute}) // the move has waited since it began
+	check("later again", 15*time.Minute, 2, StalledProcedure{2, 4 * time.Minute})
 }

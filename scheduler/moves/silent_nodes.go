@@ -14,7 +14,7 @@ import (
 // hasTooManySilentNodes reports whether more than maxPercent of the datanodes need their replicas
 // rebuilt. It also refreshes repairScan.silentNodes, the datanodes that have been down for at least
 // the repair delay.
-func (d *Loop) hasTooManySilentNodes(ctx context.Context, obs *observation, maxPercent int) (bool, error) {
+func (d *Loop) hasTooManySilentNodes(ctx context.Context, obs *clusterSnapshot, maxPercent int) (bool, error) {
 	statuses, err := d.Tracker.Nodes(obs.View, obs.Now)
 	if err != nil {
 		return false, err
@@ -24,7 +24,7 @@ func (d *Loop) hasTooManySilentNodes(ctx context.Context, obs *observation, maxP
 		return false, err
 	}
 	d.repairScan.silentNodes = map[metasrv.NodeID]time.Duration{}
-	all, repairAfter := 0, d.repairAfter()
+	all, repairAfter := 0, d.repairDelay()
 	for _, s := range statuses {
 		info := s.Record.GetInfo()
 		if s.Role != metasrvpb.NodeRole_NODE_ROLE_DATANODE || !info.GetKeepsLeases() || info.GetGroup() != "" {
@@ -43,19 +43,19 @@ func (d *Loop) hasTooManySilentNodes(ctx context.Context, obs *observation, maxP
 	if !exceed(len(d.repairScan.silentNodes)) {
 		return false, nil
 	}
-	n, err := d.countRebuildable(obs)
+	n, err := d.countRebuildableNodes(obs)
 	return exceed(n), err
 }
 
-// rebuildableCacheTTL is how long the result of countRebuildable is cached. The count may need a
-// scan of all routes.
-const rebuildableCacheTTL = 10 * time.Second
+// rebuildableNodesCacheTTL is how long the result of countRebuildableNodes is cached. The count may
+// need a scan of all routes.
+const rebuildableNodesCacheTTL = 10 * time.Second
 
-// countRebuildable returns how many silent nodes have replicas that can be rebuilt. Rebuilding a
-// replica requires a serving region leader to copy from.
-func (d *Loop) countRebuildable(obs *observation) (int, error) {
+// countRebuildableNodes returns how many silent nodes have replicas that can be rebuilt. Rebuilding
+// a replica requires a serving region leader to copy from.
+func (d *Loop) countRebuildableNodes(obs *clusterSnapshot) (int, error) {
 	r := &d.repairScan
-	if obs.Now.Before(r.countedAt.Add(rebuildableCacheTTL)) && r.silentAtCount == len(r.silentNodes) {
+	if obs.Now.Before(r.countedAt.Add(rebuildableNodesCacheTTL)) && r.silentAtCount == len(r.silentNodes) {
 		return r.rebuildableNodes, nil
 	}
 	found := map[uint64]bool{}
@@ -64,7 +64,7 @@ func (d *Loop) countRebuildable(obs *observation) (int, error) {
 			return 0, err
 		}
 		for _, region := range route.GetRegions() {
-			d.findRebuildable(obs, region, found)
+			d.collectRebuildableNodes(obs, region, found)
 		}
 		if len(found) == len(r.silentNodes) {
 			break
@@ -74,14 +74,14 @@ func (d *Loop) countRebuildable(obs *observation) (int, error) {
 	return r.rebuildableNodes, nil
 }
 
-// findRebuildable adds to found each silent node that hosts a replica of region, provided that
-// region has a serving leader to copy from.
-func (d *Loop) findRebuildable(obs *observation, region *storagepb.RegionRecord, found map[uint64]bool) {
+// collectRebuildableNodes adds to found each silent node that hosts a replica of region, provided
+// that region has a serving leader to copy from.
+func (d *Loop) collectRebuildableNodes(obs *clusterSnapshot, region *storagepb.RegionRecord, found map[uint64]bool) {
 	for _, r := range region.GetReplicas() {
 		if _, silent := d.repairScan.silentNodes[metasrv.NodeID(r.GetNodeId())]; !silent || found[r.GetNodeId()] {
 			continue
 		}
-		if leader := observed.Replica(region, region.GetLeaderReplicaId()); leader != nil && obs.Serves(region, leader) {
+		if leader := observed.Replica(region, region.GetLeaderReplicaId()); leader != nil && obs.IsReplicaAvailable(region, leader) {
 			found[r.GetNodeId()] = true
 		}
 	}

@@ -46,8 +46,8 @@ func TestSilentNodesWithoutReplicasAreForgotten(t *testing.T) {
 			left        []uint64
 		}{
 			{"at once", 0, false, []uint64{1, 2, 3}},
-			{"in quarantine", 2 * forgetAfter, true, []uint64{1, 2, 3}},
-			{"later", 2 * forgetAfter, false, []uint64{1, 3}},
+			{"in quarantine", 2 * staleNodeTimeout, true, []uint64{1, 2, 3}},
+			{"later", 2 * staleNodeTimeout, false, []uint64{1, 3}},
 		} {
 			c.Quarantined.Store(step.quarantined)
 			n, err := unregisterSilentNodes(t.Context(), term, time.Now().Add(step.after))
@@ -80,7 +80,7 @@ func TestNodeThatIsBeingForgottenCannotConnect(t *testing.T) {
 		}
 		forget := func() (int, error) {
 			node.Disconnect()
-			return unregisterSilentNodes(t.Context(), term, time.Now().Add(2*forgetAfter))
+			return unregisterSilentNodes(t.Context(), term, time.Now().Add(2*staleNodeTimeout))
 		}
 		refusal = metasrv.ErrDiskFull
 		if n, err := forget(); n != 0 || !errors.Is(err, metasrv.ErrDiskFull) {
