@@ -58,7 +58,7 @@ func (j *journal) recordAcks(at time.Time, r *store.Replica, epoch uint64, seqs 
 	return j.append(lines.String())
 }
 
-// publishStoredWrites appends a "store" line: follower r has stored all writes up to seq from the
+// recordStored appends a "store" line: follower r has stored all writes up to seq from the
 // leader of epoch.
 func (j *journal) recordStored(at time.Time, r *store.Replica, epoch, seq uint64) error {
 	if j == nil {
