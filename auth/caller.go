@@ -25,12 +25,12 @@ type Caller struct {
 // String returns a human-readable text, such as "ann (operator)".
 func (c Caller) String() string { return c.Name + " (" + NameOf(c.Role) + ")" }
 
-// Check returns ErrPermissionDenied if the caller's role may not call method. The error message
-// lists the permitted roles.
-func (c Caller) Check(method string) error {
-	allowed := MayCall(method)
+// CheckPermission returns ErrPermissionDenied if the caller's role may not call method. The error
+// message lists the permitted roles.
+func (c Caller) CheckPermission(method string) error {
+	allowed := AllowedRoles(method)
 	switch {
-	case allowed.Has(c.Role) || Open(method):
+	case allowed.Has(c.Role) || IsPublicMethod(method):
 		return nil
 	case allowed == 0:
 		return metasrv.ErrPermissionDenied.With("no role may call %s", method)
@@ -41,12 +41,12 @@ func (c Caller) Check(method string) error {
 // ShortName returns the name of an RPC for display, such as Cluster/StartProcedure.
 func ShortName(method string) string { return strings.TrimPrefix(method, "/metasrv.v1.") }
 
-// ActsAs returns ErrPermissionDenied if the caller may not act as the node identified in beat. A
-// frontend may not register as a datanode, or vice versa.
+// CheckNodeIdentity returns ErrPermissionDenied if the caller may not act as the node identified in
+// beat. A frontend may not register as a datanode, or vice versa.
 //
 // Set first for the first heartbeat of a stream. If that heartbeat has no NodeInfo, it counts as
 // the registration of a datanode.
-func (c Caller) ActsAs(beat *metasrvpb.HeartbeatRequest, first bool) error {
+func (c Caller) CheckNodeIdentity(beat *metasrvpb.HeartbeatRequest, first bool) error {
 	if beat.GetPeer() == nil { // a GreptimeDB handshake, which has no node id yet
 		return nil
 	}

@@ -69,7 +69,7 @@ func TestActsAs(t *testing.T) {
 		"handshake of a GreptimeDB client":  {auth.Caller{Role: auth.Frontend}, &metasrvpb.HeartbeatRequest{}, false, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			err := c.caller.ActsAs(c.beat, !c.later)
+			err := c.caller.CheckNodeIdentity(c.beat, !c.later)
 			if c.allowed != (err == nil) || err != nil && !errors.Is(err, metasrv.ErrPermissionDenied) {
 				t.Errorf("%v, want allowed %t", err, c.allowed)
 			}

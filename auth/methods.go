@@ -14,8 +14,8 @@ var (
 	allRoles      = roleSetOf(Admin, Operator, Frontend, Datanode, Reader)
 )
 
-// MayCall returns the roles that may call method. The set is empty for an unknown method.
-func MayCall(method string) Roles {
+// AllowedRoles returns the roles that may call method. The set is empty for an unknown method.
+func AllowedRoles(method string) Roles {
 	spec := rpcspec.Of(method)
 	if spec.Public {
 		return publicRoles
@@ -36,15 +36,15 @@ func MayCall(method string) Roles {
 	}
 }
 
-// Open reports whether method can be called without authentication, as health checks can.
-func Open(method string) bool { return rpcspec.Of(method).Public }
+// IsPublicMethod reports whether method can be called without authentication, as health checks can.
+func IsPublicMethod(method string) bool { return rpcspec.Of(method).Public }
 
 // Methods returns the sorted names of all RPCs and HTTP paths.
 func Methods() []string { return rpcspec.Methods() }
 
-// Audits reports whether a permitted call of method by role is audited. Denied calls are always
-// audited. bulk is true if the method may be called at a high rate.
-func Audits(method string, role metasrvpb.Role) (audited, bulk bool) {
+// AuditPolicy reports whether a permitted call of method by role is audited. Denied calls are
+// always audited. bulk is true if the method may be called at a high rate.
+func AuditPolicy(method string, role metasrvpb.Role) (audited, bulk bool) {
 	switch rpcspec.Of(method).Audit {
 	case metasrvpb.MethodSpec_AUDIT_ALWAYS:
 		return true, false

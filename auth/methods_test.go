@@ -21,10 +21,10 @@ func TestEveryRPCHasRoles(t *testing.T) {
 			s := f.Services().Get(i)
 			for j := range s.Methods().Len() {
 				method := "/" + string(s.FullName()) + "/" + string(s.Methods().Get(j).Name())
-				if count++; !auth.MayCall(method).Has(auth.Admin) {
+				if count++; !auth.AllowedRoles(method).Has(auth.Admin) {
 					t.Errorf("%s does not allow admins", method)
 				}
-				if auth.Open(method) {
+				if auth.IsPublicMethod(method) {
 					t.Errorf("%s is open to everybody", method)
 				}
 			}
@@ -50,13 +50,13 @@ func TestCheck(t *testing.T) {
 	}
 	for role, may := range allowed {
 		for _, method := range []string{tokens, drain, put, status, "/metasrv.v1.Cluster/Unknown"} {
-			err := auth.Caller{Name: "ann", Role: role}.Check(method)
+			err := auth.Caller{Name: "ann", Role: role}.CheckPermission(method)
 			if want := strings.Contains(strings.Join(may, " "), method); want != (err == nil) || err != nil && !errors.Is(err, metasrv.ErrPermissionDenied) {
 				t.Errorf("%s calls %s: %v, want allowed %t", auth.NameOf(role), method, err, want)
 			}
 		}
 	}
-	err := auth.Caller{Name: "ann", Role: auth.Reader}.Check(drain)
+	err := auth.Caller{Name: "ann", Role: auth.Reader}.CheckPermission(drain)
 	if want := "ann (reader) may not call Cluster/StartProcedure, which needs the role admin or operator"; err.Error() != want {
 		t.Errorf("says %q, want %q", err, want)
 	}

@@ -8,15 +8,15 @@ import (
 // authRequiredKey is a marker key that is present in the state while authentication is required.
 const authRequiredKey = "auth/required"
 
-// Required reports whether the cluster requires authentication.
-func Required(v state.View) bool {
+// IsRequired reports whether the cluster requires authentication.
+func IsRequired(v state.View) bool {
 	_, required := v.Get(authRequiredKey)
 	return required
 }
 
 func requireAuth(tx state.Tx, cmd *storagepb.RequireAuth) (*storagepb.RequireAuth, error) {
 	switch {
-	case cmd.GetRequired() == Required(tx):
+	case cmd.GetRequired() == IsRequired(tx):
 	case cmd.GetRequired():
 		tx.Put(authRequiredKey, state.Encode(cmd))
 	default:

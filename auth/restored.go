@@ -26,9 +26,9 @@ func confirmTokens(tx state.Tx, _ *storagepb.ConfirmTokens) (*storagepb.ConfirmT
 	return result, nil
 }
 
-// Unconfirmed returns a Caller for each restored token that is neither confirmed nor expired at
-// nowMs. The most privileged roles come first.
-func Unconfirmed(v state.View, nowMs int64) (callers []Caller) {
+// UnconfirmedTokenOwners returns a Caller for each restored token that is neither confirmed nor
+// expired at nowMs. The most privileged roles come first.
+func UnconfirmedTokenOwners(v state.View, nowMs int64) (callers []Caller) {
 	restore := state.RestoredAt(v)
 	if restore == 0 {
 		return nil

@@ -115,7 +115,7 @@ func inheritIdentity(v state.View, t *metasrvpb.Token, replaces string) error {
 		if old.GetRole() != t.GetRole() || old.GetNodeId() != t.GetNodeId() {
 			return metasrv.InvalidArgument("replaces", "the token %q has another role or node than the new token", replaces)
 		}
-		t.Identity = callerOf(old).Owner().GetName()
+		t.Identity = callerOf(old).AsLockOwner().GetName()
 		return nil
 	}
 	return metasrv.ErrTokenNotFound.With("there is no token %q to replace", replaces)
@@ -150,16 +150,16 @@ func Tokens(v state.View) iter.Seq[*metasrvpb.Token] {
 // Lookup returns the caller that token identifies. It returns ErrUnauthenticated if the token is
 // unknown, or expired at the wall time nowMs.
 func Lookup(v state.View, token string, nowMs int64) (Caller, error) {
-	t, err := Find(v, Hash(token))
+	t, err := FindTokenByHash(v, Hash(token))
 	if err != nil {
 		return Caller{}, err
 	}
 	return Authenticate(t, nowMs)
 }
 
-// Find returns the token with the given hash, even if it has expired. It returns ErrUnauthenticated
-// if the hash is unknown.
-func Find(v state.View, hash []byte) (*metasrvpb.Token, error) {
+// FindTokenByHash returns the token with the given hash, even if it has expired. It returns
+// ErrUnauthenticated if the hash is unknown.
+func FindTokenByHash(v state.View, hash []byte) (*metasrvpb.Token, error) {
 	value, known := v.Get(tokenKey(hash))
 	if !known {
 		return nil, metasrv.ErrUnauthenticated.With("the token is unknown or was revoked")

@@ -256,10 +256,10 @@ func TestValidity(t *testing.T) {
 
 // An intermediate in the file of the trusted CAs is not hidden by a root that ends later.
 func TestValidityOfTrustedIntermediate(t *testing.T) {
-	ca := certstest.NewCompany(t, "root").Intermediate("issuing", 24*time.Hour)
-	files := ca.Sign(certstest.Template("m1", "member", certstest.Year))
+	ca := certstest.NewExternalCA(t, "root").Intermediate("issuing", 24*time.Hour)
+	files := ca.Sign(certstest.CertTemplate("m1", "member", certstest.Year))
 	certstest.Write(t, files.TrustedCA, ca.PEM())
-	if _, cas := certstest.Open(t, files).Validity(); !cas.EndsSoon(time.Now()) {
+	if _, cas := certstest.Open(t, files).Validity(); !cas.ExpiresSoon(time.Now()) {
 		t.Errorf("the CAs end at %s", cas.Until)
 	}
 }
@@ -280,7 +280,7 @@ func TestFilesSavedOnWindows(t *testing.T) {
 
 // Neither a change that was rolled back nor an interrupted copy changes the trusted CAs.
 func TestFailedChangeOfTheCAs(t *testing.T) {
-	files, other := certstest.New(t).Member("m1"), certstest.NewCompany(t, "other").PEM()
+	files, other := certstest.New(t).Member("m1"), certstest.NewExternalCA(t, "other").PEM()
 	store := certstest.Open(t, files)
 	want := func(name string) {
 		t.Helper()

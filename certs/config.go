@@ -20,9 +20,9 @@ func (s *Store) Server() *tls.Config {
 	return config
 }
 
-// ServerIfGiven is like Server, but the client certificate is optional. A presented certificate is
-// still verified.
-func (s *Store) ServerIfGiven() *tls.Config {
+// ServerWithOptionalClientCert is like Server, but the client certificate is optional. A presented
+// certificate is still verified.
+func (s *Store) ServerWithOptionalClientCert() *tls.Config {
 	config := s.Server()
 	if config.ClientAuth == tls.RequireAndVerifyClientCert {
 		config.ClientAuth = tls.VerifyClientCertIfGiven
@@ -41,11 +41,11 @@ func PerConnection(config func() *tls.Config) *tls.Config {
 
 // Client returns the configuration for one connection to a metasrv member. The certificate of the
 // member must be for host, which is a name or an IP address.
-func (s *Store) Client(host string) *tls.Config { return s.ClientOf(RoleMember, host) }
+func (s *Store) Client(host string) *tls.Config { return s.ClientForServerRole(RoleMember, host) }
 
-// ClientOf is like Client, but expects a server with the given role, such as a datanode. The role
-// check keeps one kind of server from impersonating another.
-func (s *Store) ClientOf(role, host string) *tls.Config {
+// ClientForServerRole is like Client, but expects a server with the given role, such as a datanode.
+// The role check keeps one kind of server from impersonating another.
+func (s *Store) ClientForServerRole(role, host string) *tls.Config {
 	c := s.currentMaterial()
 	config := &tls.Config{
 		MinVersion: tls.VersionTLS12, ServerName: host, RootCAs: c.cas, VerifyPeerCertificate: c.revoked.checkChains, VerifyConnection: serverRoleVerifier(role),

@@ -23,8 +23,9 @@ const (
 	revocationGracePeriod = 2 * time.Second
 )
 
-// errRenewed is the reason for closing a connection after the local certificate was renewed.
-var errRenewed = errors.New("the own certificate was renewed")
+// errLocalCertRenewed is the reason for closing a connection after the local certificate was
+// renewed.
+var errLocalCertRenewed = errors.New("the own certificate was renewed")
 
 // Conn is the raw connection underneath TLS, tracked by a Store. The store closes it if the peer's
 // certificate is revoked or the peer's CA becomes untrusted. The peer then reconnects with its
@@ -33,7 +34,7 @@ type Conn struct {
 	net.Conn
 	store    *Store
 	incoming bool
-	// closeOnRenewal closes the connection when the local certificate is renewed: see Outgoing.
+	// closeOnRenewal closes the connection when the local certificate is renewed: see WrapOutgoing.
 	closeOnRenewal bool
 
 	// localMaterial is the local TLS material at the start of the handshake. peerCerts contains the
@@ -50,16 +51,19 @@ type Conn struct {
 	closed bool
 }
 
-// Incoming returns a Conn for an accepted connection. The store may be nil.
-func (s *Store) Incoming(raw net.Conn) *Conn { return &Conn{Conn: raw, store: s, incoming: true} }
+// WrapIncoming returns a Conn for an accepted connection. The store may be nil.
+func (s *Store) WrapIncoming(raw net.Conn) *Conn { return &Conn{Conn: raw, store: s, incoming: true} }
 
-// Outgoing returns a Conn for a dialed connection. If the local certificate is close to expiry and
-// gets renewed, the store closes the connection to force a new handshake. Otherwise the server
+// WrapOutgoing returns a Conn for a dialed connection. If the local certificate is close to expiry
+// and gets renewed, the store closes the connection to force a new handshake. Otherwise the server
 // would keep warning about the old certificate.
-func (s *Store) Outgoing(raw net.Conn) *Conn { return &Conn{Conn: raw, store: s, closeOnRenewal: true} }
+func (s *Store) WrapOutgoing(raw net.Conn) *Conn {
+	return &Conn{Conn: raw, store: s, closeOnRenewal: true}
+}
 
 // Handshake calls run, which must perform a TLS handshake on c with config. Handshake modifies
-// config. If an incoming handshake fails because of a certificate, the store reports a Refusal.
+// config. If an incoming handshake fails because of a certificate, the store reports a
+// RejectedConn.
 func (c *Conn) Handshake(config *tls.Config, run func() error) error {
 	if c.store == nil {
 		return run()
@@ -122,7 +126,7 @@ func (c *Conn) revalidate(files *tlsMaterial, now time.Time) error {
 		return err
 	}
 	if c.closeOnRenewal && files.isRenewalOf(c.localMaterial, now) && now.Before(chainValidity(longestLivedChain(*c.chains.Load())).Until) {
-		return errRenewed
+		return errLocalCertRenewed
 	}
 	return nil
 }
@@ -132,7 +136,7 @@ func (c *tlsMaterial) isRenewalOf(old *tlsMaterial, now time.Time) bool {
 	if !c.certValidity.Until.After(old.certValidity.Until) || now.Before(c.certValidity.From) || now.After(c.certValidity.Until) {
 		return false
 	}
-	if !slices.ContainsFunc(old.chain, func(cert *x509.Certificate) bool { return ValidityOf(cert).EndsSoon(now) }) {
+	if !slices.ContainsFunc(old.chain, func(cert *x509.Certificate) bool { return ValidityOf(cert).ExpiresSoon(now) }) {
 		return false
 	}
 	// A renewal closes working connections, so first check that servers will accept the new
@@ -170,7 +174,7 @@ func (o *openConns) list() []*Conn {
 // trackConn registers c for periodic certificate revalidation until it is closed.
 func (s *Store) trackConn(c *Conn) {
 	if c.incoming {
-		s.refusals.clearExpired(c.peerCerts[0])
+		s.rejections.clearExpired(c.peerCerts[0])
 	}
 	s.conns.mu.Lock()
 	defer s.conns.mu.Unlock()
@@ -192,7 +196,7 @@ func (s *Store) revalidateConns() {
 		if err := c.revalidate(files(), now); err != nil {
 			_ = c.Close()
 			if c.incoming {
-				s.reportRefusal(Refusal{Conn: c.Conn, Cert: c.peerCerts[0], Authentic: true, Err: err})
+				s.reportRejection(RejectedConn{Conn: c.Conn, Cert: c.peerCerts[0], Authentic: true, Err: err})
 			}
 		}
 	}
@@ -203,10 +207,10 @@ func (s *Store) revalidateConns() {
 	}
 }
 
-// Clients returns the verified certificate chain of each open incoming connection, plus the chains
-// recently rejected as expired. Each chain ends with a trusted CA.
-func (s *Store) Clients() [][]*x509.Certificate {
-	chains := s.refusals.expiredChains(time.Now())
+// ClientChains returns the verified certificate chain of each open incoming connection, plus the
+// chains recently rejected as expired. Each chain ends with a trusted CA.
+func (s *Store) ClientChains() [][]*x509.Certificate {
+	chains := s.rejections.expiredChains(time.Now())
 	for _, c := range s.conns.list() {
 		if c.incoming {
 			chains = append(chains, longestLivedChain(*c.chains.Load()))

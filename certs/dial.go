@@ -54,7 +54,7 @@ func (d Dialer) DialContext(ctx context.Context, addr string) (net.Conn, error) 
 		_ = raw.Close()
 		return nil, err
 	}
-	config := d.Store.ClientOf(cmp.Or(d.Role, RoleMember), host)
+	config := d.Store.ClientForServerRole(cmp.Or(d.Role, RoleMember), host)
 	config.NextProtos = d.Protocols
 	tracked := &Conn{Conn: raw, store: d.Store}
 	if len(d.AlsoTrusted) > 0 {
@@ -68,14 +68,14 @@ func (d Dialer) DialContext(ctx context.Context, addr string) (net.Conn, error) 
 		return &clientConn{Conn: conn, alerts: WithAlerts(conn), raw: tracked, addr: addr, localCert: d.Store.Certificate()}, nil
 	}
 	_ = raw.Close()
-	switch err = Explain(err); {
+	switch err = ClassifyHandshakeError(err); {
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
 	case d.AllowPlaintext && errors.Is(err, ErrPlaintext):
 		return d.Dial(ctx, addr)
 	}
 	if failed, is := errors.AsType[*tls.CertificateVerificationError](err); is {
-		err = untrustedError{failed}
+		err = untrustedServerError{failed}
 	}
 	return nil, &HandshakeError{addr, err}
 }
@@ -93,12 +93,12 @@ func extendPool(pool *x509.CertPool, more []*x509.Certificate) *x509.CertPool {
 	return pool
 }
 
-// untrustedError describes a server certificate that failed the client's verification.
-type untrustedError struct {
+// untrustedServerError describes a server certificate that failed the client's verification.
+type untrustedServerError struct {
 	cause *tls.CertificateVerificationError
 }
 
-func (e untrustedError) Error() string {
+func (e untrustedServerError) Error() string {
 	why := e.cause.Err
 	if invalid, is := errors.AsType[x509.CertificateInvalidError](why); is && invalid.Reason == x509.Expired {
 		// Replace the default detail. It contains the current time, so each attempt would look like
@@ -109,12 +109,12 @@ func (e untrustedError) Error() string {
 	return fmt.Sprintf("it has a %s that can't be accepted: %v", Describe(e.cause.UnverifiedCertificates[0]), why)
 }
 
-func (e untrustedError) Unwrap() error { return e.cause }
+func (e untrustedServerError) Unwrap() error { return e.cause }
 
-// Explain converts a client handshake error to ErrPlaintext if the server appears not to use TLS.
-// That is the case if the server sent non-TLS data or closed the connection. Other errors are
-// returned unchanged.
-func Explain(err error) error {
+// ClassifyHandshakeError converts a client handshake error to ErrPlaintext if the server appears
+// not to use TLS. That is the case if the server sent non-TLS data or closed the connection. Other
+// errors are returned unchanged.
+func ClassifyHandshakeError(err error) error {
 	if _, is := errors.AsType[tls.RecordHeaderError](err); is {
 		return fmt.Errorf("%w: the server has no TLS", ErrPlaintext)
 	}

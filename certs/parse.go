@@ -39,8 +39,8 @@ func ParseCertificates(text []byte) (all []*x509.Certificate, err error) {
 	return all, nil
 }
 
-// derSequence is the first byte of a revocation list in the DER format.
-const derSequence = 0x30
+// derSequenceTag is the first byte of a revocation list in the DER format.
+const derSequenceTag = 0x30
 
 // ParseRevocationLists returns the certificate revocation lists in a PEM or DER file, of version 1
 // or 2. It returns an error if there is no list, or if a list is damaged. It checks no signature.
@@ -58,7 +58,7 @@ func ParseRevocationLists(text []byte) (lists []*x509.RevocationList, err error)
 		}
 		lists = append(lists, list)
 	}
-	for len(blocks) == 0 && len(text) > 0 && text[0] == derSequence {
+	for len(blocks) == 0 && len(text) > 0 && text[0] == derSequenceTag {
 		list, err := parseRevocationList(text)
 		if err != nil {
 			return nil, err

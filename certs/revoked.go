@@ -11,19 +11,19 @@ import (
 // revocationCacheTTL is how long CheckRevoked caches the revocation lists.
 const revocationCacheTTL = time.Second
 
-// revocations is the set of certificates listed in a CRL file.
-type revocations map[revocation]struct{}
+// revokedCertSet is the set of certificates listed in a CRL file.
+type revokedCertSet map[revokedCertID]struct{}
 
-// revocation identifies a revoked certificate by its DER-encoded issuer and its serial number.
-type revocation struct{ issuer, serial string }
+// revokedCertID identifies a revoked certificate by its DER-encoded issuer and its serial number.
+type revokedCertID struct{ issuer, serial string }
 
-func revocationOf(issuer []byte, serial *big.Int) revocation {
-	return revocation{string(issuer), string(serial.Bytes())}
+func newRevokedCertID(issuer []byte, serial *big.Int) revokedCertID {
+	return revokedCertID{string(issuer), string(serial.Bytes())}
 }
 
 // readRevocations reads a CRL file in PEM or DER format. NextUpdate is ignored: a CRL applies as
 // long as it is in the file.
-func readRevocations(path string) (revocations, error) {
+func readRevocations(path string) (revokedCertSet, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
@@ -32,10 +32,10 @@ func readRevocations(path string) (revocations, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s has no valid certificate revocation list: %w", path, err)
 	}
-	revoked := revocations{}
+	revoked := revokedCertSet{}
 	for _, list := range lists {
 		for _, entry := range list.RevokedCertificateEntries {
-			revoked[revocationOf(list.RawIssuer, entry.SerialNumber)] = struct{}{}
+			revoked[newRevokedCertID(list.RawIssuer, entry.SerialNumber)] = struct{}{}
 		}
 	}
 	return revoked, nil
@@ -43,10 +43,10 @@ func readRevocations(path string) (revocations, error) {
 
 // checkChains returns an error if any chain contains a revoked certificate. Its signature matches
 // tls.Config.VerifyPeerCertificate.
-func (r revocations) checkChains(_ [][]byte, chains [][]*x509.Certificate) error {
+func (r revokedCertSet) checkChains(_ [][]byte, chains [][]*x509.Certificate) error {
 	for _, chain := range chains {
 		for _, cert := range chain {
-			if _, revoked := r[revocationOf(cert.RawIssuer, cert.SerialNumber)]; revoked {
+			if _, revoked := r[newRevokedCertID(cert.RawIssuer, cert.SerialNumber)]; revoked {
 				return fmt.Errorf("the certificate of %q was revoked", cert.Subject.CommonName)
 			}
 		}
@@ -54,8 +54,8 @@ func (r revocations) checkChains(_ [][]byte, chains [][]*x509.Certificate) error
 	return nil
 }
 
-// cachedMaterial is a snapshot of the store's parsed files, with the time at which it was taken.
-type cachedMaterial struct {
+// cachedTLSMaterial is a snapshot of the store's parsed files, with the time at which it was taken.
+type cachedTLSMaterial struct {
 	material *tlsMaterial
 	cachedAt time.Time
 }
@@ -68,7 +68,7 @@ func (s *Store) CheckRevoked(chains [][]*x509.Certificate) error {
 	}
 	last := s.cached.Load()
 	if last == nil || time.Since(last.cachedAt) > revocationCacheTTL {
-		last = &cachedMaterial{s.currentMaterial(), time.Now()}
+		last = &cachedTLSMaterial{s.currentMaterial(), time.Now()}
 		s.cached.Store(last)
 	}
 	return last.material.revoked.checkChains(nil, chains)

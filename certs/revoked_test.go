@@ -19,7 +19,7 @@ func TestRevokedCertificate(t *testing.T) {
 	files, alice, bob := ca.Member("m1"), ca.Client("alice", "admin"), ca.Client("bob", "admin")
 	files.CRL = ca.Revoke()
 	store := certstest.Open(t, files)
-	for name, config := range map[string]func() *tls.Config{"certificate needed": store.Server, "certificate checked": store.ServerIfGiven} {
+	for name, config := range map[string]func() *tls.Config{"certificate needed": store.Server, "certificate checked": store.ServerWithOptionalClientCert} {
 		t.Run(name, func(t *testing.T) {
 			addr := serve(t, func(c net.Conn) net.Conn { return certs.Accept(c, config, refuse) })
 			wantServed := func(who certs.Files, served bool) {

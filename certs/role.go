@@ -46,8 +46,8 @@ func valuesAfterPrefix(prefix string, values []string) []string {
 	return found
 }
 
-// ForServers reports whether the extended key usage of cert permits server authentication.
-func ForServers(cert *x509.Certificate) bool { return hasUsage(cert, x509.ExtKeyUsageServerAuth) }
+// AllowsServerAuth reports whether the extended key usage of cert permits server authentication.
+func AllowsServerAuth(cert *x509.Certificate) bool { return hasUsage(cert, x509.ExtKeyUsageServerAuth) }
 
 func hasUsage(cert *x509.Certificate, usage x509.ExtKeyUsage) bool {
 	unrestricted := len(cert.ExtKeyUsage) == 0 && len(cert.UnknownExtKeyUsage) == 0

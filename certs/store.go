@@ -40,9 +40,9 @@ type Store struct {
 	log          *slog.Logger
 
 	// cached lets CheckRevoked avoid a stat of the files on every call.
-	cached   atomic.Pointer[cachedMaterial]
-	conns    openConns
-	refusals refusalTracker
+	cached     atomic.Pointer[cachedTLSMaterial]
+	conns      openConns
+	rejections rejectionTracker
 
 	mu sync.Mutex
 	// material is the parsed TLS material, and fileInfos holds the Stat results from the last load.
@@ -66,7 +66,7 @@ type tlsMaterial struct {
 	// chain is the parsed local certificate chain. caList contains the trusted CAs, as a slice.
 	chain, caList []*x509.Certificate
 	// revoked is nil if Files.CRL is empty.
-	revoked revocations
+	revoked revokedCertSet
 	// certValidity and caValidity are the validity periods of the local certificate and of the CAs.
 	certValidity, caValidity Validity
 }
@@ -282,5 +282,5 @@ func (s *Store) Certificate() *x509.Certificate { return leafOf(s.currentMateria
 // CAs returns the certificates in Files.TrustedCA. They must not be modified.
 func (s *Store) CAs() []*x509.Certificate { return s.currentMaterial().caList }
 
-// Revoked returns the number of certificates in Files.CRL.
-func (s *Store) Revoked() int { return len(s.currentMaterial().revoked) }
+// RevokedCount returns the number of certificates in Files.CRL.
+func (s *Store) RevokedCount() int { return len(s.currentMaterial().revoked) }

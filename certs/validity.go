@@ -13,9 +13,9 @@ type Validity struct{ From, Until time.Time }
 // soon.
 const expiryWarningPeriod = 14 * 24 * time.Hour
 
-// EndsSoon reports whether the remaining lifetime is under both 14 days and a fifth of the total
+// ExpiresSoon reports whether the remaining lifetime is under both 14 days and a fifth of the total
 // lifetime. The second limit keeps short-lived certificates from always counting as expiring.
-func (v Validity) EndsSoon(now time.Time) bool {
+func (v Validity) ExpiresSoon(now time.Time) bool {
 	left := v.Until.Sub(now)
 	return !v.Until.IsZero() && left < expiryWarningPeriod && left < v.Until.Sub(v.From)/5
 }

@@ -50,13 +50,13 @@ func TestEveryMethodRefusesCallersWithoutItsRole(t *testing.T) {
 		for _, method := range info.Methods {
 			full := "/" + service + "/" + method.Name
 			native, _ := greptime.NativeMethod(full)
-			if auth.Open(native) {
+			if auth.IsPublicMethod(native) {
 				continue
 			}
 			if s := callEmpty(timeout(t), m.conn, full); s.Code() != codes.Unauthenticated || !strings.Contains(s.Message(), "needs a token") {
 				t.Errorf("%s without a token: %v", full, s)
 			}
-			allowed := auth.MayCall(native)
+			allowed := auth.AllowedRoles(native)
 			for _, role := range roles {
 				if allowed.Has(role) {
 					continue

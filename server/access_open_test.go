@@ -113,7 +113,7 @@ func changeTrust(t *testing.T, change, setup string) {
 	if err := askStatus(ctx, conn); !contains(fmt.Sprint(err), want) {
 		t.Errorf("got %v, want %q", err, want)
 	}
-	certstest.Replace(t, alice, renewed)
+	certstest.ReplaceKeyPair(t, alice, renewed)
 	time.Sleep(3 * time.Second)
 	if err := askStatus(ctx, conn); err != nil {
 		t.Errorf("with a new certificate: %v", err)
@@ -123,14 +123,14 @@ func changeTrust(t *testing.T, change, setup string) {
 // A further CA ends no connection, not even if its certificate has expired since the handshake.
 func TestAddedCAKeepsOpenConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ca := certstest.NewCompany(t, "old")
-		own := ca.Sign(certstest.Template("m1", "member", certstest.Year))
-		conn := startLeader(t, inMemory, func(c *Config) { c.TLS = own }).dialWith(t, ca.Sign(certstest.Template("dn1", "datanode", time.Second)))
+		ca := certstest.NewExternalCA(t, "old")
+		own := ca.Sign(certstest.CertTemplate("m1", "member", certstest.Year))
+		conn := startLeader(t, inMemory, func(c *Config) { c.TLS = own }).dialWith(t, ca.Sign(certstest.CertTemplate("dn1", "datanode", time.Second)))
 		for range 4 {
 			if err := askStatus(timeout(t), conn); err != nil {
 				t.Fatal(err)
 			}
-			certstest.Write(t, own.TrustedCA, append(ca.PEM(), certstest.NewCompany(t, "new").PEM()...))
+			certstest.Write(t, own.TrustedCA, append(ca.PEM(), certstest.NewExternalCA(t, "new").PEM()...))
 			time.Sleep(recheckTime)
 		}
 	})
@@ -139,8 +139,8 @@ func TestAddedCAKeepsOpenConnections(t *testing.T) {
 // Each port logs and audits refused certificates. A flood of them fills neither.
 func TestRefusedCertificatesAreRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ca, other, dir := certstest.NewCompany(t, "company"), certstest.NewCompany(t, "other"), t.TempDir()
-		own := ca.Sign(certstest.Template("m1", "member", certstest.Year))
+		ca, other, dir := certstest.NewExternalCA(t, "company"), certstest.NewExternalCA(t, "other"), t.TempDir()
+		own := ca.Sign(certstest.CertTemplate("m1", "member", certstest.Year))
 		log, err := os.Create(filepath.Join(dir, "log"))
 		if err != nil {
 			t.Fatal(err)
@@ -161,11 +161,11 @@ func TestRefusedCertificatesAreRecorded(t *testing.T) {
 			}
 			synctest.Wait()
 		}
-		knock(m.GRPCAddr(), ca.Sign(certstest.Template("dn1", "datanode", -time.Hour)))
-		knock(m.HTTPAddr(), ca.Sign(certstest.Template("prometheus", "reader", -time.Hour)))
+		knock(m.GRPCAddr(), ca.Sign(certstest.CertTemplate("dn1", "datanode", -time.Hour)))
+		knock(m.HTTPAddr(), ca.Sign(certstest.CertTemplate("prometheus", "reader", -time.Hour)))
 		knock(m.GRPCAddr(), certs.Files{})
 		for i := range 100 {
-			knock(m.GRPCAddr(), other.Sign(certstest.Template(fmt.Sprint("eve", i), "admin", time.Hour)))
+			knock(m.GRPCAddr(), other.Sign(certstest.CertTemplate(fmt.Sprint("eve", i), "admin", time.Hour)))
 		}
 		time.Sleep(11 * time.Second)
 		for name, line := range map[string]string{"log": "refused a certificate", "audit": "TLS/client"} {

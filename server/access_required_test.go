@@ -28,7 +28,7 @@ func TestMemberWithoutRequiredAuthServesNobody(t *testing.T) {
 	for service, info := range m.grpc.ActiveServer().GetServiceInfo() {
 		for _, method := range info.Methods {
 			full := "/" + service + "/" + method.Name
-			if s := callEmpty(timeout(t), m.conn, full); contains(s.Message(), "runs without --auth") == auth.Open(full) {
+			if s := callEmpty(timeout(t), m.conn, full); contains(s.Message(), "runs without --auth") == auth.IsPublicMethod(full) {
 				t.Errorf("%s: %v", full, s)
 			}
 		}

@@ -54,10 +54,10 @@ func TestEveryRegisteredMethodHasRoles(t *testing.T) {
 		for _, method := range info.Methods {
 			count++
 			native, _ := greptime.NativeMethod("/" + service + "/" + method.Name)
-			if auth.MayCall(native) == 0 {
+			if auth.AllowedRoles(native) == 0 {
 				t.Errorf("/%s/%s has no roles in package rpcspec", service, method.Name)
 			}
-			if auth.Open(native) && !strings.HasPrefix(native, "/grpc.health.v1.") {
+			if auth.IsPublicMethod(native) && !strings.HasPrefix(native, "/grpc.health.v1.") {
 				t.Errorf("/%s/%s is open to everybody", service, method.Name)
 			}
 		}

@@ -313,15 +313,15 @@ func memberIDs(peers []raftfsm.Server) []string {
 	return ids
 }
 
-// auditToLog is the Config.AuditLog value that sends audit records to the member's own log.
-const auditToLog = "log"
+// auditLogToMainLog is the Config.AuditLog value that sends audit records to the member's own log.
+const auditLogToMainLog = "log"
 
 // openAuditLog opens the configured audit log. It returns nil if AuditLog is empty.
 func (c *Config) openAuditLog() (trail.Log, error) {
 	switch c.AuditLog {
 	case "":
 		return nil, nil
-	case auditToLog:
+	case auditLogToMainLog:
 		return trail.ToLogger(c.Logger), nil
 	}
 	log, err := trail.OpenFile(trail.FileConfig{Path: c.AuditLog, MaxMiB: int(c.AuditLogMaxSize >> 20), MaxFiles: c.AuditLogMaxFiles})

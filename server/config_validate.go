@@ -74,11 +74,11 @@ func (c *Config) validateAddresses() error {
 		// A port counts as authenticated if it requires client certificates, or tokens over
 		// mandatory TLS. Without TLS, tokens could be intercepted.
 		encrypted := a.files.Cert != "" && !c.AllowPlaintext
-		errs = append(errs, c.validateListen(a.flag, a.addr, a.filesPrefix, c.requiresClientCert(a.files) || encrypted && a.tokens))
+		errs = append(errs, c.validateListenAddr(a.flag, a.addr, a.filesPrefix, c.requiresClientCert(a.files) || encrypted && a.tokens))
 	}
 	errs = append(errs, c.validatePprof(), c.validatePorts(),
-		validateAdvertised("advertise-grpc-addr", c.AdvertiseGRPCAddr, "grpc-addr", c.GRPCAddr),
-		validateAdvertised("advertise-raft-addr", c.AdvertiseRaftAddr, "raft-addr", c.RaftAddr))
+		validateAdvertisedAddr("advertise-grpc-addr", c.AdvertiseGRPCAddr, "grpc-addr", c.GRPCAddr),
+		validateAdvertisedAddr("advertise-raft-addr", c.AdvertiseRaftAddr, "raft-addr", c.RaftAddr))
 	return errors.Join(errs...)
 }
 
@@ -95,10 +95,10 @@ func (c *Config) validatePorts() error {
 	return nil
 }
 
-// validateListen rejects an unauthenticated, non-loopback listen address unless Insecure is set.
-// authenticates is true if the port requires a certificate or token. filesPrefix is the prefix of
-// the port's TLS flags: "" or "peer-".
-func (c *Config) validateListen(flag, addr, filesPrefix string, authenticates bool) error {
+// validateListenAddr rejects an unauthenticated, non-loopback listen address unless Insecure is
+// set. authenticates is true if the port requires a certificate or token. filesPrefix is the prefix
+// of the port's TLS flags: "" or "peer-".
+func (c *Config) validateListenAddr(flag, addr, filesPrefix string, authenticates bool) error {
 	host, err := hostport.Host(addr)
 	if err != nil {
 		return flagError(flag, "%q is not an address: %v; write host:port, for example 127.0.0.1:3002", addr, err)
@@ -131,9 +131,9 @@ func (c *Config) validatePprof() error {
 	return nil
 }
 
-// validateAdvertised checks that the advertised address addr can be dialed. If addr is empty, it
-// checks the listen address.
-func validateAdvertised(flag, addr, listenFlag, listen string) error {
+// validateAdvertisedAddr checks that the advertised address addr can be dialed. If addr is empty,
+// it checks the listen address.
+func validateAdvertisedAddr(flag, addr, listenFlag, listen string) error {
 	if addr == "" {
 		if host, err := hostport.Host(listen); err == nil && hostport.IsUnspecified(host) {
 			return flagError(flag, "is needed, since others can't dial --%s %s; name the address at which they reach this member",

@@ -39,7 +39,7 @@ func (c *stalledConn) Close() error {
 }
 
 // A client dies while it receives a large response. The next response must not wait for
-// LargeReadTimeout.
+// LargeResponseReadTimeout.
 func TestDeadClientReleasesTheSlot(t *testing.T) {
 	m := startPrepared(t, func(s *Server) { s.budget.LargeBytes = 256 << 10 })
 	m.lead(t)

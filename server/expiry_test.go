@@ -55,14 +55,14 @@ func TestCertificatesOfCallersExpire(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				root := certstest.NewCompany(t, "root")
-				files := root.Intermediate("issuing", test.intermediate).Sign(certstest.Template("dn1", "datanode", test.leaf))
+				root := certstest.NewExternalCA(t, "root")
+				files := root.Intermediate("issuing", test.intermediate).Sign(certstest.CertTemplate("dn1", "datanode", test.leaf))
 				first := min(test.leaf, test.intermediate)
 				end := time.Now().Add(first)
-				m := startLeader(t, inMemory, func(c *Config) { c.TLS = root.Sign(certstest.Template("m1", "member", certstest.Year)) })
-				forged := certstest.NewCompany(t, "other").Sign(certstest.Template("eve", "datanode", -day))
+				m := startLeader(t, inMemory, func(c *Config) { c.TLS = root.Sign(certstest.CertTemplate("m1", "member", certstest.Year)) })
+				forged := certstest.NewExternalCA(t, "other").Sign(certstest.CertTemplate("eve", "datanode", -day))
 				forged.TrustedCA = files.TrustedCA
-				if askStatus(timeout(t), m.dialWith(t, root.Sign(certstest.Template("dn2", "datanode", 20*day)))) != nil || askStatus(timeout(t), m.dialWith(t, forged)) == nil {
+				if askStatus(timeout(t), m.dialWith(t, root.Sign(certstest.CertTemplate("dn2", "datanode", 20*day)))) != nil || askStatus(timeout(t), m.dialWith(t, forged)) == nil {
 					t.Fatal("the wrong caller was served")
 				}
 				m.wantNotice(t)
@@ -75,7 +75,7 @@ func TestCertificatesOfCallersExpire(t *testing.T) {
 				if int64(at) != end.Unix() || count != 1 {
 					t.Errorf("the metrics have %v credentials, the first at %v", count, at)
 				}
-				certstest.Replace(t, files, root.Sign(certstest.Template("dn1", "datanode", certstest.Year)))
+				certstest.ReplaceKeyPair(t, files, root.Sign(certstest.CertTemplate("dn1", "datanode", certstest.Year)))
 				time.Sleep(2 * recheckTime)
 				if err := askStatus(timeout(t), conn); err != nil {
 					t.Fatal(err)
@@ -121,24 +121,24 @@ func TestRenewalCostsNoWorkingConnection(t *testing.T) {
 	for _, fault := range []string{"other CA", "no role", "the member has expired"} {
 		t.Run(fault, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				ca := certstest.NewCompany(t, "root")
+				ca := certstest.NewExternalCA(t, "root")
 				issuer, role, left := ca, "datanode", certstest.Year
 				switch fault {
 				case "other CA":
-					issuer = certstest.NewCompany(t, "root")
+					issuer = certstest.NewExternalCA(t, "root")
 				case "no role":
 					role = ""
 				default:
 					left = time.Second
 				}
-				files := ca.Sign(certstest.Template("dn1", "datanode", time.Hour))
-				conn := startLeader(t, inMemory, func(c *Config) { c.TLS, c.Auth = ca.Sign(certstest.Template("m1", "member", left)), true }).dialWith(t, files)
+				files := ca.Sign(certstest.CertTemplate("dn1", "datanode", time.Hour))
+				conn := startLeader(t, inMemory, func(c *Config) { c.TLS, c.Auth = ca.Sign(certstest.CertTemplate("m1", "member", left)), true }).dialWith(t, files)
 				for range 3 {
 					if err := askStatus(timeout(t), conn); err != nil {
 						t.Fatal(err)
 					}
 					time.Sleep(recheckTime)
-					certstest.Replace(t, files, issuer.Sign(certstest.Template("dn1", role, certstest.Year)))
+					certstest.ReplaceKeyPair(t, files, issuer.Sign(certstest.CertTemplate("dn1", role, certstest.Year)))
 				}
 			})
 		})

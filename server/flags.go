@@ -15,7 +15,7 @@ func (s *Server) reportOverriddenFlags(ctx context.Context) error {
 	ticker := time.NewTicker(healthRefreshInterval)
 	defer ticker.Stop()
 	for {
-		if s.canServe() {
+		if s.canServeClients() {
 			own := s.cfg.schedulerFlags()
 			var set control.Settings
 			var err error

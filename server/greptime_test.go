@@ -148,7 +148,7 @@ func TestLargeGreptimeRouteKeepsItsSlot(t *testing.T) {
 		t.Error("the response has given up its slot before it was sent")
 	}
 	m.budget.ReleaseUnsent(unsent)
-	ctx, cancel := context.WithTimeout(t.Context(), respond.LargeReadTimeout/2)
+	ctx, cancel := context.WithTimeout(t.Context(), respond.LargeResponseReadTimeout/2)
 	defer cancel()
 	for range 2 {
 		resp := &metasrvpb.RouteResponse{}
@@ -179,7 +179,7 @@ func TestGreptimeRouteDecodesNoTables(t *testing.T) {
 	if err != nil || len(resp.GetTableRoutes()) != 1 {
 		t.Fatalf("got %d routes, %v", len(resp.GetTableRoutes()), err)
 	}
-	if each := (after.TotalAlloc - before.TotalAlloc) / times; each > 8*respond.MaxCopiedBytes {
+	if each := (after.TotalAlloc - before.TotalAlloc) / times; each > 8*respond.ZeroCopyThresholdBytes {
 		t.Errorf("each name took %d bytes, and the table has %d", each, proto.Size(resp))
 	}
 }

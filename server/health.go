@@ -9,9 +9,9 @@ import (
 	"github.com/metasrv/metasrv/server/internal/monitor"
 )
 
-// canServe reports whether this member is ready and can either serve as leader or redirect clients
-// to the leader.
-func (s *Server) canServe() bool {
+// canServeClients reports whether this member is ready and can either serve as leader or redirect
+// clients to the leader.
+func (s *Server) canServeClients() bool {
 	if !monitor.AllPassed(s.monitor.Readiness()) {
 		return false
 	}
@@ -28,7 +28,7 @@ func (s *Server) refreshHealthLoop(ctx context.Context) error {
 	ticker := time.NewTicker(healthRefreshInterval)
 	defer ticker.Stop()
 	for {
-		s.authorizer.Refresh()
+		s.authorizer.RefreshAuthRequirement()
 		s.member.AnnounceMembers()
 		s.services.health.SetServingStatus("", servingStatus(monitor.AllPassed(s.monitor.Readiness())))
 		s.services.health.SetServingStatus(leaderHealthService, servingStatus(s.member.RequireLeader() == nil))

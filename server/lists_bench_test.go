@@ -178,13 +178,13 @@ func routePage(ctx context.Context, m *testMemberServer, limit uint32, token str
 		m.services.router = tables.NewRouter(m.member, m.budget, m.services.hub)
 	}
 	req, next := &metasrvpb.RouteRequest{}, ""
-	after, err := respond.ParseIDToken(&metasrvpb.ListTablesRequest{PageToken: token})
+	after, err := respond.ParseIDPageToken(&metasrvpb.ListTablesRequest{PageToken: token})
 	if err != nil {
 		return nil, "", err
 	}
 	for table := range catalog.StoredAfter(m.node.View(), metasrv.TableID(after)) {
 		if limit > 0 && len(req.TableIds) == int(limit) {
-			next = respond.IDToken(req.TableIds[limit-1])
+			next = respond.IDPageToken(req.TableIds[limit-1])
 			break
 		}
 		req.TableIds = append(req.TableIds, uint64(table.ID))

@@ -34,7 +34,7 @@ import (
 // cfg needs NodeID, DataDir, and AdvertiseRaftAddr or RaftAddr. It also needs LongestLease if the
 // region lease was increased after the snapshot.
 func Restore(cfg *Config, file string) (found raftfsm.Found, err error) {
-	if err := errors.Join(cfg.validateOffline(), validateLongestLease(cfg.LongestLease)); err != nil {
+	if err := errors.Join(cfg.validateForOfflineOperation(), validateLongestLease(cfg.LongestLease)); err != nil {
 		return found, err
 	}
 	f, err := backup.OpenFile(context.Background(), file)
@@ -47,7 +47,7 @@ func Restore(cfg *Config, file string) (found raftfsm.Found, err error) {
 
 // RestoreFrom is like Restore, but reads the snapshot from r. file is only used in messages.
 func RestoreFrom(cfg *Config, r io.Reader, file string) (found raftfsm.Found, err error) {
-	if err := errors.Join(cfg.validateOffline(), validateLongestLease(cfg.LongestLease)); err != nil {
+	if err := errors.Join(cfg.validateForOfflineOperation(), validateLongestLease(cfg.LongestLease)); err != nil {
 		return found, err
 	}
 	var warnings []string
@@ -66,7 +66,7 @@ func RestoreFrom(cfg *Config, r io.Reader, file string) (found raftfsm.Found, er
 // Rebuild is like Restore, for a cluster that has lost all members and backups. The new state
 // contains only clusterID. Tables are reconstructed later from the datanodes' reports.
 func Rebuild(cfg *Config, clusterID uint64) (found raftfsm.Found, err error) {
-	if err := errors.Join(cfg.validateOffline(), validateLongestLease(cfg.LongestLease)); err != nil {
+	if err := errors.Join(cfg.validateForOfflineOperation(), validateLongestLease(cfg.LongestLease)); err != nil {
 		return found, err
 	}
 	var warnings []string
@@ -96,7 +96,7 @@ func (c *Config) claimDataDir() error {
 // The member may have missed a recent increase of the region lease, so cfg needs LongestLease as in
 // Restore.
 func Recover(cfg *Config, confirm func(raftfsm.Found) error) (found raftfsm.Found, oldFilesDir string, err error) {
-	if err := errors.Join(cfg.validateOffline(), validateLongestLease(cfg.LongestLease)); err != nil {
+	if err := errors.Join(cfg.validateForOfflineOperation(), validateLongestLease(cfg.LongestLease)); err != nil {
 		return found, "", err
 	}
 	if _, err := os.Stat(cfg.DataDir); err != nil {
@@ -162,7 +162,7 @@ func validateMembers(servers []raftfsm.Server) error {
 	return errors.Join(errs...)
 }
 
-func (c *Config) validateOffline() error {
+func (c *Config) validateForOfflineOperation() error {
 	errs := []error{c.validateIdentity(), validateTLSFiles("peer-", c.PeerTLS, false)}
 	if host, err := hostport.Host(c.advertisedRaftAddr()); err != nil {
 		errs = append(errs, flagError("raft-addr", "%q is not host:port", c.advertisedRaftAddr()))
@@ -196,7 +196,7 @@ func (c *Config) offlineMemberForRestore(warnings *[]string) (offline.Member, er
 	}
 	o.Adopters = append(RestoreHooks(c.LongestLease), func(tx state.Tx) error {
 		*warnings = monitor.RestoredTokenNotices(tx)
-		if auth.Required(tx) {
+		if auth.IsRequired(tx) {
 			*warnings = append(*warnings, "the cluster requires authentication. Start the member with --auth, or it serves no client")
 		}
 		return nil

@@ -47,7 +47,7 @@ func openNode(s *Server) (Node, error) {
 		},
 		InitialCluster:      initial,
 		InitialClusterState: cfg.InitialClusterState,
-		AloneAfter:          singleBootstrapDelay(cfg.RaftAddr),
+		AloneAfter:          singleMemberBootstrapDelay(cfg.RaftAddr),
 		Appliers:            Appliers(),
 		Duties:              s.duties.Run,
 		AnswerPeer:          s.handlePeerRequest,
@@ -82,11 +82,11 @@ func openNode(s *Server) (Node, error) {
 	return node, nil
 }
 
-// singleBootstrapDelay returns how long to wait before bootstrapping a single-member cluster. If
-// raftAddr already belongs to a cluster, its members dial the address within this time, which
+// singleMemberBootstrapDelay returns how long to wait before bootstrapping a single-member cluster.
+// If raftAddr already belongs to a cluster, its members dial the address within this time, which
 // prevents a second cluster. There is no delay for port 0, because no peer can know an ephemeral
 // port.
-func singleBootstrapDelay(raftAddr string) time.Duration {
+func singleMemberBootstrapDelay(raftAddr string) time.Duration {
 	if strings.HasSuffix(raftAddr, ":0") {
 		return 0
 	}
@@ -122,7 +122,7 @@ func (s *Server) handlePeerRequest(request *peerpb.Request) *peerpb.Response {
 		return &peerpb.Response{Loads: s.loads.Store.Respond(loads)}
 	}
 	if r := request.GetAudit(); r != nil {
-		return access.StoreForPeer(s.member, r.GetRecord())
+		return access.StoreForwardedAuditRecords(s.member, r.GetRecord())
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ func TestChangedMembersArePushed(t *testing.T) {
 // However many clients connect, the member keeps files for its log and for probes. It says why it
 // refuses them.
 func TestOpenFilesAreRespected(t *testing.T) {
-	budget := admit.FileBudget{Limit: 32}
+	budget := admit.FDBudget{Limit: 32}
 	m := startPrepared(t, func(s *Server) { s.conns.Files = budget })
 	m.lead(t)
 	var conns []*grpc.ClientConn

@@ -138,7 +138,7 @@ func TestReloadChangesStreamsOfNewConnections(t *testing.T) {
 
 func TestReloadAllowedNames(t *testing.T) {
 	m := startLeader(t, func(c *Config) {
-		c.PeerTLS = certstest.NewCompany(t, "ca").Sign(certstest.Template("m1", "", certstest.Year))
+		c.PeerTLS = certstest.NewExternalCA(t, "ca").Sign(certstest.CertTemplate("m1", "", certstest.Year))
 	})
 	for _, names := range [][]string{{"m1"}, nil} {
 		next := m.cfg

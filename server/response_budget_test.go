@@ -22,7 +22,7 @@ func TestLargeSingleResponsesNeedBudget(t *testing.T) {
 	m := startPrepared(t, func(*Server) {})
 	m.lead(t)
 	key := []byte("large")
-	if _, err := m.store().Put(timeout(t), &metasrvpb.PutRequest{Key: key, Value: make([]byte, 2*respond.MaxCopiedBytes)}); err != nil {
+	if _, err := m.store().Put(timeout(t), &metasrvpb.PutRequest{Key: key, Value: make([]byte, 2*respond.ZeroCopyThresholdBytes)}); err != nil {
 		t.Fatal(err)
 	}
 	wide := createWide(t, m, "wide")
@@ -46,7 +46,7 @@ func TestLargeSingleResponsesNeedBudget(t *testing.T) {
 		wantWaited(t, name+" without memory", err)
 		cancel()
 		m.budget.Memory.Release(budget)
-		if resp, err := call(timeout(t)); err != nil || proto.Size(resp) < respond.MaxCopiedBytes || len(resp.ProtoReflect().GetUnknown()) > 0 {
+		if resp, err := call(timeout(t)); err != nil || proto.Size(resp) < respond.ZeroCopyThresholdBytes || len(resp.ProtoReflect().GetUnknown()) > 0 {
 			t.Errorf("%s with memory: %d bytes, %v", name, proto.Size(resp), err)
 		}
 	}
@@ -56,7 +56,7 @@ func TestLargeSingleResponsesNeedBudget(t *testing.T) {
 func createWide(t *testing.T, m *testMemberServer, name string) *metasrvpb.TableName {
 	t.Helper()
 	m.addDatanode(t, 1)
-	req := &metasrvpb.CreateRequest{TableName: tableName(name), TableInfo: make([]byte, 16*respond.MaxCopiedBytes), Partitions: []*metasrvpb.Partition{{}}}
+	req := &metasrvpb.CreateRequest{TableName: tableName(name), TableInfo: make([]byte, 16*respond.ZeroCopyThresholdBytes), Partitions: []*metasrvpb.Partition{{}}}
 	if _, err := m.services.router.CreatePublic(timeout(t), req); err != nil {
 		t.Fatal(err)
 	}

@@ -25,7 +25,7 @@ func TestScansWaitForTheirMethod(t *testing.T) {
 	m := startPrepared(t, func(*Server) {})
 	m.lead(t)
 	many := &metasrvpb.BatchPutRequest{}
-	for i := range store.ScanThreshold + 1 {
+	for i := range store.ScanThresholdKeys + 1 {
 		many.Kvs = append(many.Kvs, &metasrvpb.KeyValue{Key: fmt.Append(nil, "k", i)})
 	}
 	if _, err := m.store().BatchPut(timeout(t), many); err != nil {
@@ -55,19 +55,19 @@ func TestScansWaitForTheirMethod(t *testing.T) {
 			// Any message can be decoded as an empty one.
 			return status.Code(m.conn.Invoke(ctx, method, req, &metasrvpb.StatusRequest{})) == codes.DeadlineExceeded
 		}
-		for range admit.MaxScans() + 1 {
+		for range admit.MaxConcurrentScans() + 1 {
 			if waits(timeout(t)) {
 				t.Fatalf("%s waits for other methods, or for calls that have ended", method)
 			}
 		}
-		for range admit.MaxScans() {
-			if _, err := m.member.ScanLimiter.Acquire(timeout(t), method, admit.MaxScans()); err != nil {
+		for range admit.MaxConcurrentScans() {
+			if _, err := m.member.ScanLimiter.Acquire(timeout(t), method, admit.MaxConcurrentScans()); err != nil {
 				t.Fatal(err)
 			}
 		}
 		shortCtx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		if !waits(shortCtx) {
-			t.Errorf("%s doesn't wait for %d others", method, admit.MaxScans())
+			t.Errorf("%s doesn't wait for %d others", method, admit.MaxConcurrentScans())
 		}
 		cancel()
 	}
@@ -91,9 +91,9 @@ func TestBackupsAndBundlesWaitForOthers(t *testing.T) {
 			return errors.Join(stream.SendMsg(&emptypb.Empty{}), stream.RecvMsg(&emptypb.Empty{}))
 		}
 		var leave func()
-		for range admit.MaxDownloads {
+		for range admit.MaxConcurrentDownloads {
 			var err error
-			if leave, err = m.member.ScanLimiter.Acquire(timeout(t), method, admit.MaxDownloads); err != nil {
+			if leave, err = m.member.ScanLimiter.Acquire(timeout(t), method, admit.MaxConcurrentDownloads); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -122,10 +122,10 @@ func TestPagesPassListsThatWaitForTheSlot(t *testing.T) {
 	defer listing.Wait()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	for range admit.MaxScans() {
+	for range admit.MaxConcurrentScans() {
 		listing.Go(func() { _, _ = m.cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{}) })
 	}
-	eventually(t, "the whole lists wait", func() bool { return int(m.budget.LargeSlot.Waiting()) == admit.MaxScans() })
+	eventually(t, "the whole lists wait", func() bool { return int(m.budget.LargeSlot.Waiting()) == admit.MaxConcurrentScans() })
 	if _, err := m.cluster().ListRegions(timeout(t), &metasrvpb.ListRegionsRequest{Limit: 1}); err != nil {
 		t.Errorf("a page: %v", err)
 	}

@@ -22,12 +22,12 @@ func (s *Server) securitySettings() *metasrvpb.SecuritySettings {
 		Auth: c.Auth, Tls: c.TLS.Cert != "", ClientCertificates: c.TLS.TrustedCA != "",
 		PeerTls: c.PeerTLS.Cert != "", PeerCertificates: c.PeerTLS.TrustedCA != "", AllowPlaintext: c.AllowPlaintext,
 	}
-	s.member.Glance(func(v state.View) { set.AuthRequired = auth.Required(v) })
+	s.member.Glance(func(v state.View) { set.AuthRequired = auth.IsRequired(v) })
 	if set.ClientCertificates {
 		set.ClientCas = digestOfCAs(s.tls.Certs)
 	}
 	if c.TLS.CRL != "" {
-		set.RevokedCertificates = new(uint64(s.tls.Certs.Revoked()))
+		set.RevokedCertificates = new(uint64(s.tls.Certs.RevokedCount()))
 	}
 	if peers, encrypts := c.Network.(*peernet.TLS); encrypts && set.PeerCertificates {
 		set.PeerIdentity, set.PeerCas = peers.IdentifiesMembers(), digestOfCAs(peers.Certs)

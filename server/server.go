@@ -49,10 +49,10 @@ type Server struct {
 	authorizer       *access.Authorizer
 	auditor          *access.Auditor
 	conns            *admit.ConnTracker
-	budget           *respond.Budget
-	loads            *loadhistory.Keeper
+	budget           *respond.MemoryBudget
+	loads            *loadhistory.Replicator
 	monitor          *monitor.Monitor
-	duties           *duties.Runner
+	duties           *duties.LeaderLoopRunner
 	greptime         *greptime.Protocol
 	heartbeatMetrics *nodes.Metrics
 	syncDuration     prometheus.Histogram
@@ -63,7 +63,7 @@ type Server struct {
 	// These fields are nil until the raft node is open.
 	services *services
 	pipeline *pipeline.Pipeline
-	grpc     *pipeline.Port
+	grpc     *pipeline.ReloadableServer
 
 	// background runs the background goroutines. Its context is cancelled when one of them fails or
 	// the member stops.
@@ -201,7 +201,7 @@ func (s *Server) WaitReady(ctx context.Context) error {
 	ticker := time.NewTicker(readyPollInterval)
 	defer ticker.Stop()
 	for {
-		if s.canServe() {
+		if s.canServeClients() {
 			return nil
 		}
 		select {
@@ -236,8 +236,9 @@ func (s *Server) awaitNodeFailure(ctx context.Context) error {
 	}
 }
 
-// serveError wraps an error returned by Serve. It returns nil for the errors of a normal shutdown.
-func serveError(protocol string, err error) error {
+// wrapServeError wraps an error returned by Serve. It returns nil for the errors of a normal
+// shutdown.
+func wrapServeError(protocol string, err error) error {
 	if err == nil || errors.Is(err, http.ErrServerClosed) || errors.Is(err, grpc.ErrServerStopped) || errors.Is(err, net.ErrClosed) {
 		return nil
 	}

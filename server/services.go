@@ -51,7 +51,7 @@ func newServices(s *Server) *services {
 		router:    tables.NewRouter(m, s.budget, hub),
 		catalog:   tables.NewCatalog(m, s.budget, hub),
 		store:     store.New(m, s.budget, hub),
-		lock:      locks.NewLock(locks.NewClaimQueues(m, hub, s.authorizer), s.budget),
+		lock:      locks.NewLockService(locks.NewWaitQueues(m, hub, s.authorizer), s.budget),
 		cluster:   cluster.New(m, s.budget, hub, s.monitor, s.loads.Store, cfg.schedulerFlags()),
 		scheduler: decisions.New(m, s.budget),
 	}
@@ -67,7 +67,7 @@ func (s *Server) registerServices(r grpc.ServiceRegistrar) {
 	metasrvpb.RegisterCatalogServer(r, api.catalog)
 	metasrvpb.RegisterStoreServer(r, api.store)
 	metasrvpb.RegisterLockServer(r, api.lock)
-	metasrvpb.RegisterElectionServer(r, locks.NewElection(api.lock.ClaimQueues))
+	metasrvpb.RegisterElectionServer(r, locks.NewElectionService(api.lock.WaitQueues))
 	metasrvpb.RegisterClusterServer(r, api.cluster)
 	metasrvpb.RegisterSchedulerServer(r, api.scheduler)
 	metasrvpb.RegisterMaintenanceServer(r, admin.NewMaintenance(s.member, s.budget, api.debug))
@@ -75,6 +75,6 @@ func (s *Server) registerServices(r grpc.ServiceRegistrar) {
 	metasrvpb.RegisterAuditServer(r, admin.NewAudit(s.member, s.budget))
 	healthpb.RegisterHealthServer(r, api.health)
 	s.greptime.Register(r, greptime.Services{
-		Heartbeat: api.heartbeat.WithHandshake(), Router: api.router, Catalog: api.catalog, Lock: api.lock, Store: api.store, Budget: s.budget,
+		Heartbeat: api.heartbeat.WithGreptimeHandshake(), Router: api.router, Catalog: api.catalog, Lock: api.lock, Store: api.store, Budget: s.budget,
 	})
 }

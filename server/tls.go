@@ -77,7 +77,7 @@ func (c *Config) requiresClientCert(f certs.Files) bool {
 // checkMemberCertificate returns an error if the role or key usage of cert is invalid for a member.
 func (c *Config) checkMemberCertificate(cert *x509.Certificate) error {
 	err := certs.CheckRole(cert, certs.RoleMember)
-	if err == nil && !certs.ForServers(cert) {
+	if err == nil && !certs.AllowsServerAuth(cert) {
 		err = fmt.Errorf("the certificate of %q is for clients only", cert.Subject.CommonName)
 	}
 	if err != nil {
@@ -86,8 +86,9 @@ func (c *Config) checkMemberCertificate(cert *x509.Certificate) error {
 	return nil
 }
 
-// openTLS loads the TLS files of the gRPC and HTTP ports. It returns nil if TLS is not configured.
-func (c *Config) openTLS() (*access.TLS, error) {
+// loadClientPortTLS loads the TLS files of the gRPC and HTTP ports. It returns nil if TLS is not
+// configured.
+func (c *Config) loadClientPortTLS() (*access.TLS, error) {
 	if c.TLS.IsZero() {
 		return nil, nil
 	}

@@ -34,9 +34,9 @@ func newServer(cfg Config) (*Server, error) {
 	m := member.New(cfg.NodeID, cfg.Logger)
 	s := &Server{
 		cfg: cfg, member: m, registry: newRegistry(), auditor: &access.Auditor{}, heartbeatMetrics: nodes.NewMetrics(),
-		conns: &admit.ConnTracker{Files: admit.OpenFileBudget()}, loads: loadhistory.New(m, cfg.MinFreeDisk),
+		conns: &admit.ConnTracker{Files: admit.ProcessFDBudget()}, loads: loadhistory.New(m, cfg.MinFreeDisk),
 	}
-	s.budget = respond.NewBudget(s.conns)
+	s.budget = respond.NewMemoryBudget(s.conns)
 	s.budget.Slow.OnClose = func(client netip.Addr) {
 		cfg.Logger.Warn("closing the connection of a client that does not read its responses, because they take too much memory", "client", client)
 	}
@@ -49,7 +49,7 @@ func newServer(cfg Config) (*Server, error) {
 		return nil, err
 	}
 
-	if s.tls, err = cfg.openTLS(); err != nil {
+	if s.tls, err = cfg.loadClientPortTLS(); err != nil {
 		return nil, err
 	}
 	if s.cfg.Network, err = cfg.peerNetwork(cfg.Network); err != nil {
@@ -62,12 +62,12 @@ func newServer(cfg Config) (*Server, error) {
 	if s.authorizer, err = access.NewAuthorizer(m, cfg.Auth, cfg.BootstrapTokenFile, certificates["client"]); err != nil {
 		return nil, flagError("bootstrap-token-file", "%v", err)
 	}
-	m.CheckRead = s.authorizer.CheckRead
+	m.CheckRead = s.authorizer.CheckAuthRequirementAt
 
 	s.monitor = monitor.New(m, monitor.Sources{
 		Authorizer: s.authorizer, Conns: s.conns, Backups: backups, Certificates: certificates, Settings: s.securitySettings,
 	})
-	s.duties = &duties.Runner{
+	s.duties = &duties.LeaderLoopRunner{
 		Member: m, Authorizer: s.authorizer, Checks: s.monitor, Flags: cfg.schedulerFlags(), Loads: s.loads, Backups: backups, Platform: platform,
 		HeartbeatMetrics: &s.heartbeatMetrics.Counters, FailoverMetrics: failover.NewMetrics(), BalancerMetrics: autoadmin.NewMetrics(),
 	}
@@ -91,16 +91,16 @@ func (s *Server) serveHTTP() {
 		return access.AuthorizeHTTP(s.authorizer, s.auditor, method, next)
 	}
 	s.http = web.NewServer(s.monitor.Liveness, s.monitor.Readiness, s.monitor.HealthHandler(), s.registry, guard)
-	s.background.Go(func() error { return serveError("HTTP", s.tls.Serve(s.http, s.listeners.http)) })
+	s.background.Go(func() error { return wrapServeError("HTTP", s.tls.Serve(s.http, s.listeners.http)) })
 	if s.listeners.pprof != nil {
 		s.pprof = web.NewProfiler(guard)
-		s.background.Go(func() error { return serveError("pprof", s.tls.ServeProfiler(s.pprof, s.listeners.pprof)) })
+		s.background.Go(func() error { return wrapServeError("pprof", s.tls.ServeProfiler(s.pprof, s.listeners.pprof)) })
 	}
 }
 
 // serveGRPC starts the gRPC server, and registers the metrics that depend on the raft node.
 func (s *Server) serveGRPC() {
-	s.authorizer.Refresh()
+	s.authorizer.RefreshAuthRequirement()
 	s.member.AnnounceMembers()
 	s.registry.MustRegister(s.syncDuration, s.duties.FailoverMetrics, s.duties.BalancerMetrics, s.duties.Backups)
 	s.heartbeatMetrics.Register(s.registry)
@@ -108,18 +108,18 @@ func (s *Server) serveGRPC() {
 
 	s.services = newServices(s)
 	s.pipeline = &pipeline.Pipeline{
-		Member: s.member, Authorizer: s.authorizer, Auditor: s.auditor, Protocols: []pipeline.Protocol{s.greptime},
+		Member: s.member, Authorizer: s.authorizer, Auditor: s.auditor, Protocols: []pipeline.CompatProtocol{s.greptime},
 		Limiter: admit.NewLimiter(admit.Limits(s.cfg.Limits), s.conns, s.registry), Metrics: pipeline.NewMetrics(s.registry),
 		Budget: s.budget, Codec: respond.NewCodec(s.services.heartbeatSlots, s.budget),
 	}
 	options := slices.Concat(s.tls.GRPCOptions(), s.cfg.serverTracingOptions())
-	s.grpc = pipeline.NewPort(s.conns.Track(s.listeners.grpc), s.cfg.Limits.ConcurrentStreams, func(streams uint32) *grpc.Server {
+	s.grpc = pipeline.NewReloadableServer(s.conns.Track(s.listeners.grpc), s.cfg.Limits.ConcurrentStreams, func(streams uint32) *grpc.Server {
 		g := s.pipeline.NewServer(s.registerServices, append(slices.Clip(options), grpc.MaxConcurrentStreams(streams))...)
 		greptime.RegisterReflection(g)
 		return g
 	})
 	s.monitor.SetServing(true)
-	s.background.Go(func() error { return serveError("gRPC", s.grpc.Serve()) })
+	s.background.Go(func() error { return wrapServeError("gRPC", s.grpc.Serve()) })
 }
 
 // startLoops starts the background loops that run on every member, including followers.

@@ -33,7 +33,7 @@ func TestEveryChangeIsAudited(t *testing.T) {
 		if !spec.Native {
 			continue
 		}
-		audited, _ := auth.Audits(method, auth.Admin)
+		audited, _ := auth.AuditPolicy(method, auth.Admin)
 		if spec.IsWrite() && audited == unaudited[method] {
 			t.Errorf("%s is audited: %t", method, audited)
 		}

@@ -52,7 +52,7 @@ func (c *CA) Client(name, role string) certs.Files {
 // Node writes a datanode or frontend certificate and key that are valid for the loopback addresses.
 func (c *CA) Node(name, role string) certs.Files {
 	c.t.Helper()
-	pair, err := c.ca.Serving(name, role, 0, loopbackHosts, time.Hour)
+	pair, err := c.ca.IssueServerCert(name, role, 0, loopbackHosts, time.Hour)
 	return c.writePair(name, pair, err)
 }
 
@@ -64,7 +64,7 @@ func (c *CA) Expired(name, role string) certs.Files {
 	if slices.Contains(issue.ServingRoles(), role) {
 		hosts = loopbackHosts
 	}
-	pair, err := c.ca.Serving(name, role, 0, hosts, time.Nanosecond)
+	pair, err := c.ca.IssueServerCert(name, role, 0, hosts, time.Nanosecond)
 	return c.writePair(name, pair, err)
 }
 

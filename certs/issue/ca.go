@@ -122,10 +122,10 @@ func (ca *CA) encodeWithChain(der []byte) ([]byte, error) {
 	if _, err := cert.Verify(x509.VerifyOptions{Roots: roots, CurrentTime: cert.NotBefore, KeyUsages: cert.ExtKeyUsage}); err != nil {
 		return nil, fmt.Errorf("peers would refuse this certificate of the CA %q: %w", ca.cert.Subject.CommonName, err)
 	}
-	text := encodePEM(certType, der)
+	text := encodePEM(pemTypeCert, der)
 	for _, c := range ca.chain {
 		if !isRoot(c) {
-			text = append(text, encodePEM(certType, c.Raw)...)
+			text = append(text, encodePEM(pemTypeCert, c.Raw)...)
 		}
 	}
 	return text, nil

@@ -3,5 +3,5 @@
 //
 // The certificate subject identifies the owner. CommonName is the name of the member or client.
 // Organization is "metasrv:" followed by the role. OrganizationalUnit may be "node:" followed by a
-// datanode id. Datanodes and frontends may also be servers: see CA.Serving.
+// datanode id. Datanodes and frontends may also be servers: see CA.IssueServerCert.
 package issue

@@ -30,13 +30,14 @@ type CA struct {
 	// bundle contains all certificates parsed from Pair.Cert. chain contains cert followed by its
 	// issuers.
 	bundle, chain []*x509.Certificate
-	// previousCert is the certificate being renewed, or nil. Renewing sets it.
+	// previousCert is the certificate being renewed, or nil. ForRenewalOf sets it.
 	previousCert *x509.Certificate
 }
 
-// Renewing returns a copy of ca whose certificates keep the common name and URIs of the previous
-// certificate, which may be nil. The names are preserved because allowlists may reference them.
-func (ca *CA) Renewing(previous *x509.Certificate) *CA {
+// ForRenewalOf returns a copy of ca whose certificates keep the common name and URIs of the
+// previous certificate, which may be nil. The names are preserved because allowlists may reference
+// them.
+func (ca *CA) ForRenewalOf(previous *x509.Certificate) *CA {
 	renewing := *ca
 	renewing.previousCert = previous
 	return &renewing
@@ -45,7 +46,8 @@ func (ca *CA) Renewing(previous *x509.Certificate) *CA {
 // Roles returns the roles that are valid in a client certificate.
 func Roles() []string { return []string{"admin", "operator", "frontend", "datanode", "reader"} }
 
-// ServingRoles returns the client roles that may also get a server certificate. See CA.Serving.
+// ServingRoles returns the client roles that may also get a server certificate. See
+// CA.IssueServerCert.
 func ServingRoles() []string { return []string{"frontend", "datanode"} }
 
 // RoleMember is the role in the certificates of members.
@@ -107,13 +109,13 @@ func addHosts(template *x509.Certificate, hosts []string) error {
 
 // Client issues a client certificate. role must be one of Roles. node is a datanode id, or 0.
 func (ca *CA) Client(name, role string, node uint64, validFor time.Duration) (Pair, error) {
-	return ca.Serving(name, role, node, nil, validFor)
+	return ca.IssueServerCert(name, role, node, nil, validFor)
 }
 
-// Serving issues a certificate for both client and server authentication. role must be one of
-// ServingRoles, and hosts are the server's DNS names or IP addresses. Without hosts, it is the same
-// as Client.
-func (ca *CA) Serving(name, role string, node uint64, hosts []string, validFor time.Duration) (Pair, error) {
+// IssueServerCert issues a certificate for both client and server authentication. role must be one
+// of ServingRoles, and hosts are the server's DNS names or IP addresses. Without hosts, it is the
+// same as Client.
+func (ca *CA) IssueServerCert(name, role string, node uint64, hosts []string, validFor time.Duration) (Pair, error) {
 	subject := pkix.Name{CommonName: name, Organization: []string{certs.RolePrefix + role}}
 	switch {
 	case name == "":
@@ -172,7 +174,7 @@ func createCertificate(template *x509.Certificate, validFor time.Duration, ca *C
 	if err != nil {
 		return Pair{}, err
 	}
-	pair := Pair{Cert: encodePEM(certType, cert), Key: encodePEM("PRIVATE KEY", encoded)}
+	pair := Pair{Cert: encodePEM(pemTypeCert, cert), Key: encodePEM("PRIVATE KEY", encoded)}
 	if ca != nil {
 		if pair.Cert, err = ca.encodeWithChain(cert); err != nil {
 			return Pair{}, err
@@ -181,8 +183,9 @@ func createCertificate(template *x509.Certificate, validFor time.Duration, ca *C
 	return pair, nil
 }
 
-// certType and crlType are the PEM types of a certificate and of a certificate revocation list.
-const certType, crlType = "CERTIFICATE", "X509 CRL"
+// pemTypeCert and pemTypeCRL are the PEM types of a certificate and of a certificate revocation
+// list.
+const pemTypeCert, pemTypeCRL = "CERTIFICATE", "X509 CRL"
 
 func encodePEM(kind string, der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})

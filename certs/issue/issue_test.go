@@ -55,16 +55,16 @@ func TestSubjects(t *testing.T) {
 // With hosts, a client is also a server, but never a member.
 func TestServing(t *testing.T) {
 	ca := newCA(t)
-	pair, err := ca.Serving("dn7", "datanode", 7, []string{"10.0.0.7", "dn7.example"}, time.Hour)
+	pair, err := ca.IssueServerCert("dn7", "datanode", 7, []string{"10.0.0.7", "dn7.example"}, time.Hour)
 	cert := parse(t, pair, err)
-	if !certs.ForServers(cert) || cert.VerifyHostname("10.0.0.7") != nil || cert.VerifyHostname("dn7.example") != nil {
+	if !certs.AllowsServerAuth(cert) || cert.VerifyHostname("10.0.0.7") != nil || cert.VerifyHostname("dn7.example") != nil {
 		t.Error("the certificate can't serve")
 	}
 	if certs.CheckRole(cert, "datanode") != nil || certs.CheckRole(cert, certs.RoleMember) == nil {
 		t.Errorf("the role is %q", certs.RoleOf(cert))
 	}
 	pair, err = ca.Client("dn7", "datanode", 7, time.Hour)
-	if certs.ForServers(parse(t, pair, err)) {
+	if certs.AllowsServerAuth(parse(t, pair, err)) {
 		t.Error("a certificate without hosts can serve")
 	}
 }
@@ -106,7 +106,7 @@ func TestRefusals(t *testing.T) {
 	}{
 		"role":            {func() error { _, err := ca.Client("c", "root", 0, time.Hour); return err }, `"root" is no role`},
 		"node":            {func() error { _, err := ca.Client("c", "reader", 7, time.Hour); return err }, "only datanodes"},
-		"reader's host":   {func() error { _, err := ca.Serving("c", "reader", 0, []string{"h"}, time.Hour); return err }, "serves nobody"},
+		"reader's host":   {func() error { _, err := ca.IssueServerCert("c", "reader", 0, []string{"h"}, time.Hour); return err }, "serves nobody"},
 		"port":            {func() error { _, err := ca.Member("m1", []string{"h:1"}, time.Hour); return err }, "neither a host name"},
 		"no host":         {func() error { _, err := ca.Member("m1", nil, time.Hour); return err }, "no host"},
 		"every address":   {func() error { _, err := ca.Member("m1", []string{"0.0.0.0"}, time.Hour); return err }, "not the address"},

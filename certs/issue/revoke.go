@@ -53,7 +53,7 @@ func (ca *CA) Revoke(oldCRLs, cert []byte) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the CA %q can't sign the list: %w", ca.cert.Subject.CommonName, err)
 	}
-	return append(encodePEM(crlType, der), foreign...), nil
+	return append(encodePEM(pemTypeCRL, der), foreign...), nil
 }
 
 // splitCRLsByIssuer returns the CRLs in text that this CA signed, and the remaining CRLs as PEM. It
@@ -76,7 +76,7 @@ func (ca *CA) splitCRLsByIssuer(text []byte) (own []*x509.RevocationList, foreig
 		if signedBy(ca.cert) {
 			own = append(own, list)
 		} else {
-			foreign = append(foreign, encodePEM(crlType, list.Raw)...)
+			foreign = append(foreign, encodePEM(pemTypeCRL, list.Raw)...)
 		}
 	}
 	if !known {
@@ -128,13 +128,13 @@ func (ca *CA) revocableSerial(text []byte) (*big.Int, error) {
 	if err := cert.CheckSignatureFrom(ca.cert); err != nil {
 		return nil, fmt.Errorf("the certificate is not from this CA: %w", err)
 	}
-	if isMember(cert) {
+	if isMemberCert(cert) {
 		return nil, fmt.Errorf("%q is a member, and members read no list when they connect to each other. Change the CA instead", cert.Subject.CommonName)
 	}
 	return cert.SerialNumber, nil
 }
 
-// isMember reports whether cert would be accepted as the certificate of a cluster member.
-func isMember(cert *x509.Certificate) bool {
-	return certs.ForServers(cert) && certs.CheckRole(cert, RoleMember) == nil
+// isMemberCert reports whether cert would be accepted as the certificate of a cluster member.
+func isMemberCert(cert *x509.Certificate) bool {
+	return certs.AllowsServerAuth(cert) && certs.CheckRole(cert, RoleMember) == nil
 }

@@ -33,13 +33,13 @@ func (c clientCredentials) ClientHandshake(ctx context.Context, authority string
 	if err != nil {
 		host = authority
 	}
-	tracked, config := c.store.Outgoing(raw), c.store.Client(host)
+	tracked, config := c.store.WrapOutgoing(raw), c.store.Client(host)
 	err = tracked.Handshake(config, func() error {
 		conn, info, err = credentials.NewTLS(config).ClientHandshake(ctx, authority, tracked)
 		return err
 	})
 	if err != nil {
-		return nil, nil, certs.Explain(err)
+		return nil, nil, certs.ClassifyHandshakeError(err)
 	}
 	return certs.WithAlerts(conn), info, nil
 }
@@ -81,7 +81,7 @@ func (s *serverCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials
 		return nil, nil, err
 	case encrypted:
 		var info credentials.AuthInfo
-		tracked, config := s.store.Incoming(conn), s.store.Server()
+		tracked, config := s.store.WrapIncoming(conn), s.store.Server()
 		err = tracked.Handshake(config, func() error {
 			conn, info, err = credentials.NewTLS(config).ServerHandshake(tracked)
 			return err

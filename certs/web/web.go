@@ -16,8 +16,8 @@ func Serve(server *http.Server, l net.Listener, store *certs.Store) error {
 	return serve(server, l, store, refusePlaintext)
 }
 
-// ServeEither is like Serve, but accepts both HTTPS and plain HTTP.
-func ServeEither(server *http.Server, l net.Listener, store *certs.Store) error {
+// ServeTLSOrPlaintext is like Serve, but accepts both HTTPS and plain HTTP.
+func ServeTLSOrPlaintext(server *http.Server, l net.Listener, store *certs.Store) error {
 	return serve(server, l, store, nil)
 }
 
@@ -45,12 +45,12 @@ func serve(server *http.Server, l net.Listener, store *certs.Store, refuse func(
 	}
 	server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// Set r.TLS manually, because net/http only does so if the connection is a *tls.Conn.
-		if conn, is := r.Context().Value(connKey{}).(*certs.Accepted); is {
+		if conn, is := r.Context().Value(connKey{}).(*certs.AutoTLSConn); is {
 			r.TLS = conn.TLS()
 		}
 		next.ServeHTTP(w, r)
 	})
-	return server.Serve(certs.Listener{Listener: l, Config: store.ServerIfGiven, Refuse: refuse, Store: store})
+	return server.Serve(certs.Listener{Listener: l, Config: store.ServerWithOptionalClientCert, Refuse: refuse, Store: store})
 }
 
 // NeedCertificate returns a handler that rejects requests without a verified client certificate.

@@ -162,7 +162,7 @@ others reach them. Loopback is always included.`,
 				hosts = withLoopback(hosts)
 			}
 			return c.issueCert(args[0], func(ca *issue.CA, valid time.Duration) (issue.Pair, error) {
-				return ca.Serving(args[0], role, node, hosts, valid)
+				return ca.IssueServerCert(args[0], role, node, hosts, valid)
 			})
 		},
 	}
@@ -199,7 +199,7 @@ func (c *certFlags) issueCert(name string, create func(ca *issue.CA, valid time.
 	if err != nil {
 		return err
 	}
-	pair, err := create(ca.Renewing(c.oldCert), valid)
+	pair, err := create(ca.ForRenewalOf(c.oldCert), valid)
 	if err != nil {
 		return usagef("%v", err)
 	}

@@ -66,10 +66,10 @@ func TestRenewKeepsHostsAndRole(t *testing.T) {
 
 // Lists of allowed names must still match a renewed certificate of another tool.
 func TestRenewKeepsNames(t *testing.T) {
-	dir, template := t.TempDir(), certstest.Template("m1.example", "", time.Hour)
+	dir, template := t.TempDir(), certstest.CertTemplate("m1.example", "", time.Hour)
 	template.URIs = []*url.URL{{Scheme: "spiffe", Host: "acme", Path: "/m1"}}
 	files := certs.Files{Cert: filepath.Join(dir, "m1.crt"), Key: filepath.Join(dir, "m1.key")}
-	certstest.Replace(t, files, certstest.NewCompany(t, "acme").Sign(template))
+	certstest.ReplaceKeyPair(t, files, certstest.NewExternalCA(t, "acme").Sign(template))
 	for _, command := range []string{"cert create-ca", "cert create-member m1 --renew"} {
 		if _, says, code := runApp(t, append(strings.Fields(command), "--dir", dir)...); code != 0 {
 			t.Fatal(says)

@@ -89,7 +89,7 @@ func TestStatusAtAnotherPort(t *testing.T) {
 func TestStatusAtAnotherEncryptedPort(t *testing.T) {
 	files := certstest.New(t).Member("m1")
 	other := httptest.NewUnstartedServer(http.NotFoundHandler())
-	other.Listener = tls.NewListener(other.Listener, certstest.Open(t, files).ServerIfGiven())
+	other.Listener = tls.NewListener(other.Listener, certstest.Open(t, files).ServerWithOptionalClientCert())
 	other.Config.ErrorLog = log.New(io.Discard, "", 0)
 	other.Start()
 	defer other.Close()

@@ -61,7 +61,7 @@ func (t *TLS) IdentifiesMembers() bool {
 // allows a mix of certificates with and without roles, for example during a rotation.
 func (t *TLS) checkMemberCert(cert *x509.Certificate) error {
 	name := certs.NameOf(cert)
-	if !certs.ForServers(cert) {
+	if !certs.AllowsServerAuth(cert) {
 		return fmt.Errorf("the certificate of %q is for a client, not for a member", name)
 	}
 	if err := certs.CheckRole(cert, certs.RoleMember); err != nil {

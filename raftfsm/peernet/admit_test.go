@@ -19,9 +19,9 @@ import (
 // All certificates are from one CA, and valid for the host of the members.
 func TestWhichCertificatesAreMembers(t *testing.T) {
 	const spiffe = "spiffe://example.org/ns/db/sa/metasrv"
-	ca := certstest.NewCompany(t, "company")
+	ca := certstest.NewExternalCA(t, "company")
 	cert := func(name, role string) certs.Files {
-		template := certstest.Template(name, role, time.Hour)
+		template := certstest.CertTemplate(name, role, time.Hour)
 		if u, _ := url.Parse(name); u.Scheme != "" {
 			template.Subject.CommonName, template.URIs = "", []*url.URL{u}
 		}
@@ -71,8 +71,8 @@ func TestRemovedCAEndsConnectionsOfMembers(t *testing.T) {
 	for i, side := range []string{"the dialling member", "the accepting member"} {
 		t.Run(side, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				ca, host := certstest.NewCompany(t, "old"), new(memnet.Net).Host("127.0.0.1")
-				files := []certs.Files{ca.Sign(certstest.Template("m1", "member", time.Hour)), ca.Sign(certstest.Template("m2", "member", time.Hour))}
+				ca, host := certstest.NewExternalCA(t, "old"), new(memnet.Net).Host("127.0.0.1")
+				files := []certs.Files{ca.Sign(certstest.CertTemplate("m1", "member", time.Hour)), ca.Sign(certstest.CertTemplate("m2", "member", time.Hour))}
 				_, addr := startMux(t, &TLS{Network: host, Certs: certstest.Open(t, files[1])})
 				from := &TLS{Network: host, Certs: certstest.Open(t, files[0])}
 				peers := NewClient(func(ctx context.Context, addr string) (net.Conn, error) { return DialPeer(ctx, from, addr) }, time.Minute)
@@ -80,7 +80,7 @@ func TestRemovedCAEndsConnectionsOfMembers(t *testing.T) {
 				if _, err := peers.Ask(t.Context(), addr, &peerpb.Request{}); err != nil {
 					t.Fatal(err)
 				}
-				certstest.Write(t, files[i].TrustedCA, certstest.NewCompany(t, "new").PEM())
+				certstest.Write(t, files[i].TrustedCA, certstest.NewExternalCA(t, "new").PEM())
 				time.Sleep(1100 * time.Millisecond)
 				if _, err := peers.Ask(t.Context(), addr, &peerpb.Request{}); !Distrusted(err) || !errors.Is(peers.TLSError(addr), err) {
 					t.Errorf("after the change: %v; remembered: %v", err, peers.TLSError(addr))

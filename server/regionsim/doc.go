@@ -8,7 +8,7 @@
 //     dead;
 //   - the health status names each region that has not been writable for two leases, or has had a
 //     replica out of sync for a minute;
-//   - metasrv follows placement rules, reservations and the replica copy limits, except where it has
+//   - metasrv follows placement rules, reservations and replica copy limits, except where it has
 //     to break them, and the status names each violated rule and each overbooked node;
 //   - implausible reports are dropped and counted, and no decision is based on their stats.
 //
@@ -22,7 +22,7 @@
 // The package also has the tests of failover, leases and procedures. Each of them is a scenario, in
 // which the test causes the faults itself: see runScenario.
 //
-// The server, its leader loops, the heartbeats and the client library are the real ones. They use gRPC
+// The server, its leader loops, the heartbeats and the client library are real. They use gRPC
 // over a network in memory. Two parts are models: the state machine has no log, and a datanode
 // keeps the logs of its replicas in memory.
 //

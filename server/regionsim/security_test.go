@@ -20,14 +20,14 @@ import (
 // pki has the certificates of a secured cluster, by role.
 type pki struct {
 	t     *testing.T
-	ca    *certstest.Company
+	ca    *certstest.ExternalCA
 	files map[string]certs.Files
 	// replacing keeps a process from starting with a certificate and a key that don't match.
 	replacing sync.Mutex
 }
 
 func newPKI(t *testing.T) *pki {
-	p := &pki{t: t, ca: certstest.NewCompany(t, "ca"), files: map[string]certs.Files{}}
+	p := &pki{t: t, ca: certstest.NewExternalCA(t, "ca"), files: map[string]certs.Files{}}
 	for _, role := range []string{certs.RoleMember, "admin", "datanode"} {
 		p.files[role] = p.issue(role)
 	}
@@ -35,7 +35,7 @@ func newPKI(t *testing.T) *pki {
 }
 
 func (p *pki) issue(role string) certs.Files {
-	template := certstest.Template(role, role, certstest.Year)
+	template := certstest.CertTemplate(role, role, certstest.Year)
 	template.IPAddresses = []net.IP{net.IPv4(10, 0, 0, 1), net.IPv4(10, 0, 0, 2)}
 	return p.ca.Sign(template)
 }
@@ -55,10 +55,10 @@ func (c *cluster) changeCAs() {
 	p := c.pki
 	for {
 		old := p.ca
-		p.ca = certstest.NewCompany(p.t, "ca")
+		p.ca = certstest.NewExternalCA(p.t, "ca")
 		for _, step := range []func(role string){
 			func(role string) { certstest.Write(p.t, p.files[role].TrustedCA, append(old.PEM(), p.ca.PEM()...)) },
-			func(role string) { certstest.Replace(p.t, p.files[role], p.issue(role)) },
+			func(role string) { certstest.ReplaceKeyPair(p.t, p.files[role], p.issue(role)) },
 			func(role string) { certstest.Write(p.t, p.files[role].TrustedCA, p.ca.PEM()) },
 		} {
 			if !c.pause(20 * time.Second) {

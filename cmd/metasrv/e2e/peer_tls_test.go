@@ -48,13 +48,13 @@ func (c *cluster) awaitOutput(command string, parts ...string) (text string) {
 }
 
 // wrongCertificates returns faulty certificates of a member, by a part of their error.
-func wrongCertificates(t *testing.T, ca *certstest.Company, id string) map[string]certs.Files {
-	otherHost, serverOnly := certstest.Template(id, "member", certstest.Year), certstest.Template(id, "member", certstest.Year)
+func wrongCertificates(t *testing.T, ca *certstest.ExternalCA, id string) map[string]certs.Files {
+	otherHost, serverOnly := certstest.CertTemplate(id, "member", certstest.Year), certstest.CertTemplate(id, "member", certstest.Year)
 	otherHost.IPAddresses, serverOnly.ExtKeyUsage = []net.IP{net.IPv4(127, 0, 0, 2)}, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
 	return map[string]certs.Files{
-		"signed by unknown authority":             certstest.NewCompany(t, "other").Sign(certstest.Template(id, "member", certstest.Year)),
+		"signed by unknown authority":             certstest.NewExternalCA(t, "other").Sign(certstest.CertTemplate(id, "member", certstest.Year)),
 		"valid for 127.0.0.2, not 127.0.0.1":      ca.Sign(otherHost),
-		"has expired":                             ca.Sign(certstest.Template(id, "member", -time.Hour)),
+		"has expired":                             ca.Sign(certstest.CertTemplate(id, "member", -time.Hour)),
 		"lacks the extended key usage clientAuth": ca.Sign(serverOnly),
 	}
 }
@@ -63,8 +63,8 @@ func wrongCertificates(t *testing.T, ca *certstest.Company, id string) map[strin
 // faulty certificate. With the right files, the member goes on without a restart.
 func TestFaultyCertificateOfAMemberIsNamed(t *testing.T) {
 	t.Parallel()
-	ca := certstest.NewCompany(t, "company")
-	good := func(id string) certs.Files { return ca.Sign(certstest.Template(id, "member", certstest.Year)) }
+	ca := certstest.NewExternalCA(t, "company")
+	good := func(id string) certs.Files { return ca.Sign(certstest.CertTemplate(id, "member", certstest.Year)) }
 	for why, wrong := range wrongCertificates(t, ca, "faulty") {
 		t.Run(why, func(t *testing.T) {
 			t.Parallel()
@@ -73,7 +73,7 @@ func TestFaultyCertificateOfAMemberIsNamed(t *testing.T) {
 			t.Cleanup(c.end)
 			launch := func(m *member, cert certs.Files) certs.Files {
 				files := good(m.id)
-				certstest.Replace(t, files, cert)
+				certstest.ReplaceKeyPair(t, files, cert)
 				m.args = peerFlags(files)
 				c.start(m)
 				c.connect(m)
@@ -86,7 +86,7 @@ func TestFaultyCertificateOfAMemberIsNamed(t *testing.T) {
 			for _, m := range c.members {
 				eventually(t, m.id+" logs the certificate", func() bool { return strings.Contains(m.log(t), `certificate of \"faulty`) })
 			}
-			certstest.Replace(t, files, good("m2"))
+			certstest.ReplaceKeyPair(t, files, good("m2"))
 			c.awaitOutput("status", "healthy", "!notice")
 
 			m3 := c.newcomer("m3")
@@ -94,10 +94,10 @@ func TestFaultyCertificateOfAMemberIsNamed(t *testing.T) {
 			c.awaitOutput("member add m3 --raft-addr "+m3.raft, "m3")
 			c.awaitOutput("member promote m3", name, why)
 			c.awaitOutput("status", name, why, "!systemctl start", "!member add")
-			certstest.Replace(t, files, good("m3"))
+			certstest.ReplaceKeyPair(t, files, good("m3"))
 			c.awaitOutput("status", "healthy")
 
-			certstest.Replace(t, files, wrong) // the open connections still work
+			certstest.ReplaceKeyPair(t, files, wrong) // the open connections still work
 			c.awaitOutput("status", "degraded", name, why)
 		})
 	}
@@ -107,20 +107,20 @@ func TestFaultyCertificateOfAMemberIsNamed(t *testing.T) {
 // ports, until their members have the role or a list of names.
 func TestCertificatesWithAndWithoutTheRole(t *testing.T) {
 	t.Parallel()
-	ca, c := certstest.NewCompany(t, "company"), prepareCluster(t, t.TempDir())
+	ca, c := certstest.NewExternalCA(t, "company"), prepareCluster(t, t.TempDir())
 	var files []certs.Files
 	for i, role := range []string{"member", "", ""} {
-		files = append(files, ca.Sign(certstest.Template(c.members[i].id, role, certstest.Year)))
+		files = append(files, ca.Sign(certstest.CertTemplate(c.members[i].id, role, certstest.Year)))
 		c.members[i].args = append(peerFlags(files[i]), "--audit-log", "log")
 	}
 	c.startAll()
 	c.restart(c.members[0], c.members[0].args...)
 	c.awaitOutput("status", "healthy", "the raft port of m2, m3 accepts any certificate")
-	certstest.Replace(t, files[1], ca.Sign(certstest.Template("m2", "member", certstest.Year)))
+	certstest.ReplaceKeyPair(t, files[1], ca.Sign(certstest.CertTemplate("m2", "member", certstest.Year)))
 	c.restart(c.members[2], append(c.members[2].args, "--peer-cert-allowed-cn", "m3, m1", "--peer-cert-allowed-cn", "m2")...)
 	c.awaitOutput("status", "healthy", "!notice")
 	for _, m := range c.members {
-		caller{files: ca.Sign(certstest.Template("grafana", "", certstest.Year))}.callRaft(t, m.raft)
+		caller{files: ca.Sign(certstest.CertTemplate("grafana", "", certstest.Year))}.callRaft(t, m.raft)
 	}
 	c.awaitOutput("audit", "grafana", "TLS/peer", "UNAUTHENTICATED")
 }
@@ -128,9 +128,9 @@ func TestCertificatesWithAndWithoutTheRole(t *testing.T) {
 // A member with the role follows a leader without it that has joined while the member was down.
 func TestLeaderWithoutTheRoleJoinedMeanwhile(t *testing.T) {
 	t.Parallel()
-	ca, c := certstest.NewCompany(t, "company"), prepareCluster(t, t.TempDir())
+	ca, c := certstest.NewExternalCA(t, "company"), prepareCluster(t, t.TempDir())
 	flags := func(id, role string) []string {
-		return peerFlags(ca.Sign(certstest.Template(id, role, certstest.Year)))
+		return peerFlags(ca.Sign(certstest.CertTemplate(id, role, certstest.Year)))
 	}
 	for i, role := range []string{"member", "", ""} {
 		c.members[i].args = flags(c.members[i].id, role)
@@ -152,9 +152,9 @@ func TestLeaderWithoutTheRoleJoinedMeanwhile(t *testing.T) {
 // Members with the role accept a member without it at a new address, which it has not published.
 func TestMemberWithoutTheRoleMoves(t *testing.T) {
 	t.Parallel()
-	ca, c := certstest.NewCompany(t, "company"), prepareCluster(t, t.TempDir())
+	ca, c := certstest.NewExternalCA(t, "company"), prepareCluster(t, t.TempDir())
 	for i, role := range []string{"member", "member", ""} {
-		c.members[i].args = peerFlags(ca.Sign(certstest.Template(c.members[i].id, role, certstest.Year)))
+		c.members[i].args = peerFlags(ca.Sign(certstest.CertTemplate(c.members[i].id, role, certstest.Year)))
 	}
 	c.startAll()
 	c.awaitOutput("status", "healthy")
@@ -170,13 +170,13 @@ func TestMemberWithoutTheRoleMoves(t *testing.T) {
 // connections, because they began with the old certificates.
 func TestChangeOfTheCA(t *testing.T) {
 	t.Parallel()
-	old, next, c := certstest.NewCompany(t, "old"), certstest.NewCompany(t, "new"), prepareCluster(t, t.TempDir(), "--auth")
+	old, next, c := certstest.NewExternalCA(t, "old"), certstest.NewExternalCA(t, "new"), prepareCluster(t, t.TempDir(), "--auth")
 	t.Cleanup(c.end)
-	admin := old.Sign(certstest.Template("ann", "admin", certstest.Year))
-	renewals := map[certs.Files]certs.Files{admin: next.Sign(certstest.Template("ann", "admin", certstest.Year))}
+	admin := old.Sign(certstest.CertTemplate("ann", "admin", certstest.Year))
+	renewals := map[certs.Files]certs.Files{admin: next.Sign(certstest.CertTemplate("ann", "admin", certstest.Year))}
 	for _, m := range c.members {
-		f := old.Sign(certstest.Template(m.id, "member", certstest.Year))
-		renewals[f] = next.Sign(certstest.Template(m.id, "member", certstest.Year))
+		f := old.Sign(certstest.CertTemplate(m.id, "member", certstest.Year))
+		renewals[f] = next.Sign(certstest.CertTemplate(m.id, "member", certstest.Year))
 		m.args = append(peerFlags(f), "--cert-file", f.Cert, "--key-file", f.Key, "--trusted-ca-file", f.TrustedCA)
 		c.start(m)
 		c.connect(m)
@@ -188,7 +188,7 @@ func TestChangeOfTheCA(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer cl.Close()
-	stolen := old.Sign(certstest.Template("eve", "admin", 24*time.Hour))
+	stolen := old.Sign(certstest.CertTemplate("eve", "admin", 24*time.Hour))
 	conn, err := grpc.NewClient(c.members[0].grpc, grpc.WithTransportCredentials(rpc.Client(certstest.Open(t, stolen))))
 	if err != nil {
 		t.Fatal(err)
@@ -202,7 +202,7 @@ func TestChangeOfTheCA(t *testing.T) {
 	c.awaitOutput(status, "--trusted-ca-file is on (CAs ", "at m2, m3")
 	for _, step := range []func(certs.Files){
 		func(f certs.Files) { certstest.Write(t, f.TrustedCA, append(old.PEM(), next.PEM()...)) },
-		func(f certs.Files) { certstest.Replace(t, f, renewals[f]) },
+		func(f certs.Files) { certstest.ReplaceKeyPair(t, f, renewals[f]) },
 		func(f certs.Files) { certstest.Write(t, f.TrustedCA, next.PEM()) },
 	} {
 		for f := range renewals {

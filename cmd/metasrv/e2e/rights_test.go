@@ -34,7 +34,7 @@ type caller struct {
 
 // A cluster with certificates and roles refuses every unauthorized caller. The test calls each RPC,
 // each HTTP path and each port of three members, and compares the responses with the table in
-// auth.MayCall. Each refusal must say what the caller lacks.
+// auth.AllowedRoles. Each refusal must say what the caller lacks.
 func TestRights(t *testing.T) {
 	ca := certstest.New(t)
 	c, profilers := newSecuredCluster(t, ca)
@@ -143,9 +143,9 @@ func (who caller) with(ctx context.Context) context.Context {
 // refused says that the caller was refused, and message why.
 func (who caller) checkResponse(method string, refused bool, message string) error {
 	says := func(part string) bool { return strings.Contains(message, part) }
-	switch allowed := auth.MayCall(method); {
-	case auth.Open(method) && who.role == 0: // refused or not, by the certificate
-	case auth.Open(method), allowed.Has(who.role):
+	switch allowed := auth.AllowedRoles(method); {
+	case auth.IsPublicMethod(method) && who.role == 0: // refused or not, by the certificate
+	case auth.IsPublicMethod(method), allowed.Has(who.role):
 		if refused {
 			return fmt.Errorf("%s is refused: %s", method, message)
 		}

@@ -26,11 +26,11 @@ import (
 )
 
 const (
-	// recordWaitTimeout is how long an admin or operator call waits for its audit record to be
+	// auditRecordWaitTimeout is how long an admin or operator call waits for its audit record to be
 	// stored.
-	recordWaitTimeout = time.Second
-	// storeTimeout is the timeout of one attempt to store audit records.
-	storeTimeout = 5 * time.Second
+	auditRecordWaitTimeout = time.Second
+	// auditStoreTimeout is the timeout of one attempt to store audit records.
+	auditStoreTimeout = 5 * time.Second
 	// ForwardedForKey is the metadata key that carries the original client address in a forwarded
 	// request.
 	ForwardedForKey = "metasrv-forwarded-for"
@@ -56,7 +56,7 @@ type Auditor struct {
 // rejected by the given stores, which are keyed by port name. log may be nil.
 func StartAuditor(m AuditStore, log trail.Log, ports map[string]*certs.Store, r prometheus.Registerer) *Auditor {
 	a := &Auditor{member: m}
-	a.trail = trail.Start(trail.Config{Member: a.member.ID(), Log: log, Logger: a.member.Log(), Store: a.storeCalls})
+	a.trail = trail.Start(trail.Config{Member: a.member.ID(), Log: log, Logger: a.member.Log(), Store: a.storeAuditRecords})
 	a.trail.Register(r)
 	a.auditRejectedCerts(ports)
 	return a
@@ -72,12 +72,12 @@ func (a *Auditor) Close(timeout time.Duration) error {
 	return a.trail.Close(ctx)
 }
 
-// storeCalls stores audited calls in the replicated state, through the metasrv leader.
-func (a *Auditor) storeCalls(ctx context.Context, calls *storagepb.RecordCalls) error {
+// storeAuditRecords stores audited calls in the replicated state, through the metasrv leader.
+func (a *Auditor) storeAuditRecords(ctx context.Context, calls *storagepb.RecordCalls) error {
 	if err := awaitMemberOpen(ctx, a.member); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, auditStoreTimeout)
 	defer cancel()
 	leader := a.member.RemoteLeader()
 	if leader == nil {
@@ -88,10 +88,10 @@ func (a *Auditor) storeCalls(ctx context.Context, calls *storagepb.RecordCalls) 
 	return err
 }
 
-// StoreForPeer proposes audit records that another member has forwarded. It works even if auditing
-// is disabled on this member.
-func StoreForPeer(m AuditStore, calls *storagepb.RecordCalls) *peerpb.Response {
-	ctx, cancel := context.WithTimeout(context.Background(), storeTimeout)
+// StoreForwardedAuditRecords proposes audit records that another member has forwarded. It works
+// even if auditing is disabled on this member.
+func StoreForwardedAuditRecords(m AuditStore, calls *storagepb.RecordCalls) *peerpb.Response {
+	ctx, cancel := context.WithTimeout(context.Background(), auditStoreTimeout)
 	defer cancel()
 	err := awaitMemberOpen(ctx, m)
 	if err == nil {
@@ -120,9 +120,9 @@ func (a *Auditor) Record(ctx context.Context, method string, caller auth.Caller,
 		return
 	}
 	refused := err != nil && (errors.Is(err, metasrv.ErrPermissionDenied) || errors.Is(err, metasrv.ErrUnauthenticated))
-	audited, bulk := auth.Audits(method, caller.Role)
+	audited, bulk := auth.AuditPolicy(method, caller.Role)
 	owned := ""
-	if c := CallFromContext(ctx); c != nil && c.OtherOwner != "" {
+	if c := CallInfoFromContext(ctx); c != nil && c.OtherOwner != "" {
 		// Always audit calls that use another caller's lock holder (session). Calls by operators
 		// get individual records. Calls by nodes may be frequent, so they are aggregated.
 		audited, bulk, owned = true, !audited, " of "+c.OtherOwner
@@ -142,11 +142,11 @@ func (a *Auditor) Record(ctx context.Context, method string, caller auth.Caller,
 		}
 	}
 	if err != nil {
-		c.Outcome, c.Error = outcomeOf(err), tokentext.Redact(err.Error())
+		c.Outcome, c.Error = auditOutcomeOf(err), tokentext.Redact(err.Error())
 	}
 	record := a.trail.Add(c, bulk || err != nil)
 	if !bulk && !refused && (caller.Role == auth.Admin || caller.Role == auth.Operator) {
-		ctx, cancel := context.WithTimeout(ctx, recordWaitTimeout)
+		ctx, cancel := context.WithTimeout(ctx, auditRecordWaitTimeout)
 		defer cancel()
 		record.Wait(ctx)
 	}
@@ -156,10 +156,10 @@ func (a *Auditor) Record(ctx context.Context, method string, caller auth.Caller,
 // rate-limits these records.
 func (a *Auditor) auditRejectedCerts(ports map[string]*certs.Store) {
 	for port, store := range ports {
-		store.OnRefusal(func(r certs.Refusal) {
+		store.OnRejection(func(r certs.RejectedConn) {
 			c := &metasrvpb.AuditedCall{
 				TimeMs: time.Now().UnixMilli(), Address: hostOf(r.Conn.RemoteAddr().String()), Method: "TLS/" + port,
-				Object: r.Subject(), Outcome: metasrv.ErrUnauthenticated.Reason, Error: r.Err.Error(),
+				Object: r.DescribeCert(), Outcome: metasrv.ErrUnauthenticated.Reason, Error: r.Err.Error(),
 			}
 			if r.Authentic {
 				c.Who = certs.NameOf(r.Cert)
@@ -175,8 +175,8 @@ func isRetryable(err error) bool {
 	return err != nil && (errors.Is(err, metasrv.ErrNotLeader) || errors.Is(err, metasrv.ErrNotReady) || errors.Is(err, metasrv.ErrOverloaded))
 }
 
-// outcomeOf returns the machine-readable reason of an error, or else its gRPC code.
-func outcomeOf(err error) string {
+// auditOutcomeOf returns the machine-readable reason of an error, or else its gRPC code.
+func auditOutcomeOf(err error) string {
 	if e, ok := errors.AsType[*metasrv.Error](err); ok {
 		return e.Reason
 	}

@@ -98,7 +98,7 @@ func CredentialOf(ctx context.Context) Credential {
 // Authorize authenticates the credential and checks that its owner may call method. It returns
 // ErrUnauthenticated for an unknown caller, and ErrPermissionDenied for an insufficient role.
 func (a *Authorizer) Authorize(ctx context.Context, method string, credential Credential) (auth.Caller, error) {
-	if auth.Open(method) {
+	if auth.IsPublicMethod(method) {
 		return auth.Caller{}, nil
 	}
 	if credential.tls != nil {
@@ -107,34 +107,34 @@ func (a *Authorizer) Authorize(ctx context.Context, method string, credential Cr
 		}
 	}
 	if !a.enabled {
-		return auth.Caller{}, a.CheckServing()
+		return auth.Caller{}, a.CheckAuthRequirement()
 	}
-	caller, err := a.identify(ctx, credential)
+	caller, err := a.authenticate(ctx, credential)
 	if err != nil {
 		return auth.Caller{}, err
 	}
-	return caller, caller.Check(method)
+	return caller, caller.CheckPermission(method)
 }
 
 // Reauthorize repeats the authorization of a long-running gRPC call. It fails if, for example, the
 // caller's token has been revoked meanwhile.
 func (a *Authorizer) Reauthorize(ctx context.Context) error {
 	var method string // without --auth, the method makes no difference
-	if c := CallFromContext(ctx); c != nil {
+	if c := CallInfoFromContext(ctx); c != nil {
 		method = c.method
 	}
 	_, err := a.Authorize(ctx, method, CredentialOf(ctx))
 	return err
 }
 
-// identify authenticates a credential. A token takes precedence over a certificate.
-func (a *Authorizer) identify(ctx context.Context, credential Credential) (auth.Caller, error) {
+// authenticate authenticates a credential. A token takes precedence over a certificate.
+func (a *Authorizer) authenticate(ctx context.Context, credential Credential) (auth.Caller, error) {
 	if len(credential.Authorization) > 0 {
 		scheme, token, _ := strings.Cut(credential.Authorization[0], " ")
 		if len(credential.Authorization) > 1 || !strings.EqualFold(scheme, bearerScheme) || token == "" {
 			return auth.Caller{}, metasrv.ErrUnauthenticated.With("the authorization header must be one: Bearer TOKEN")
 		}
-		return a.identifyToken(ctx, token)
+		return a.authenticateToken(ctx, token)
 	}
 	if credential.tls == nil || len(credential.tls.VerifiedChains) == 0 {
 		return auth.Caller{}, metasrv.ErrUnauthenticated.With("this cluster needs a token, or a client certificate that names a role")
@@ -148,9 +148,9 @@ func (a *Authorizer) identify(ctx context.Context, credential Credential) (auth.
 	return caller, err
 }
 
-// identifyToken returns the caller that token identifies. A new token may not have replicated to
-// this member yet, so a failed lookup is retried after a read barrier.
-func (a *Authorizer) identifyToken(ctx context.Context, token string) (auth.Caller, error) {
+// authenticateToken returns the caller that token identifies. A new token may not have replicated
+// to this member yet, so a failed lookup is retried after a read barrier.
+func (a *Authorizer) authenticateToken(ctx context.Context, token string) (auth.Caller, error) {
 	var opened bool
 	select {
 	case <-a.member.Opened():
@@ -207,8 +207,8 @@ func (a *Authorizer) isBootstrapToken(token string) bool {
 	return want != "" && subtle.ConstantTimeCompare([]byte(want), []byte(token)) == 1
 }
 
-// Call holds the per-request state shared by the interceptors and the handler of a unary RPC.
-type Call struct {
+// CallInfo holds the per-request state shared by the interceptors and the handler of a unary RPC.
+type CallInfo struct {
 	method string
 	Caller auth.Caller
 	// OtherOwner names the owner of the lock holder (session) that the call acts on, if the owner
@@ -218,17 +218,18 @@ type Call struct {
 
 type callKey struct{}
 
-// WithCall returns a context with a new Call. Without --auth, it returns ctx.
-func (a *Authorizer) WithCall(ctx context.Context, method string) context.Context {
+// WithCallInfo returns a context with a new CallInfo. Without --auth, it returns ctx.
+func (a *Authorizer) WithCallInfo(ctx context.Context, method string) context.Context {
 	if !a.enabled {
 		return ctx
 	}
-	return context.WithValue(ctx, callKey{}, &Call{method: method})
+	return context.WithValue(ctx, callKey{}, &CallInfo{method: method})
 }
 
-// CallFromContext returns the Call stored in ctx by WithCall. It returns nil without --auth.
-func CallFromContext(ctx context.Context) *Call {
-	c, _ := ctx.Value(callKey{}).(*Call)
+// CallInfoFromContext returns the CallInfo stored in ctx by WithCallInfo. It returns nil without
+// --auth.
+func CallInfoFromContext(ctx context.Context) *CallInfo {
+	c, _ := ctx.Value(callKey{}).(*CallInfo)
 	return c
 }
 

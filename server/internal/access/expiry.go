@@ -51,7 +51,7 @@ type tokenUse struct {
 // lookup is like auth.Lookup, and records the use of the token.
 func (u *tokenUsageTracker) lookup(v state.View, secret string) (auth.Caller, error) {
 	hash, now := auth.Hash(secret), time.Now()
-	token, err := auth.Find(v, hash)
+	token, err := auth.FindTokenByHash(v, hash)
 	if err != nil || token.GetExpiresMs() != 0 {
 		u.record(hash, token, now)
 	}
@@ -90,7 +90,7 @@ func (u *tokenUsageTracker) list(node state.Viewer, now time.Time) (all []Caller
 	u.mu.Unlock()
 	view := sync.OnceValue(node.View)
 	for hash, t := range used {
-		if _, err := auth.Find(view(), []byte(hash)); err != nil && !auth.Expired(t, now.UnixMilli()) {
+		if _, err := auth.FindTokenByHash(view(), []byte(hash)); err != nil && !auth.Expired(t, now.UnixMilli()) {
 			u.mu.Lock()
 			delete(u.byHash, hash)
 			u.mu.Unlock()
@@ -107,7 +107,7 @@ func (a *Authorizer) CallerCredentials(now time.Time) []CallerCredential {
 	if store := a.certs; store != nil {
 		_, ownCA := store.Validity()
 		seen := map[CallerCredential]bool{}
-		for _, chain := range store.Clients() {
+		for _, chain := range store.ClientChains() {
 			for i, cert := range chain {
 				c := CallerCredential{Kind: health.CredentialCA, name: certs.NameOf(cert), Validity: certs.ValidityOf(cert)}
 				if i == 0 {
@@ -129,7 +129,7 @@ func (a *Authorizer) CallerCredentials(now time.Time) []CallerCredential {
 func ExpiringSoon(all []CallerCredential, now time.Time) (expiries []*peerpb.Expiry) {
 	count := map[string]int{}
 	for _, c := range all {
-		if c.EndsSoon(now) && count[c.Kind] < maxReportedExpiries {
+		if c.ExpiresSoon(now) && count[c.Kind] < maxReportedExpiries {
 			count[c.Kind]++
 			expiries = append(expiries, &peerpb.Expiry{
 				Kind: c.Kind, Name: strings.ToValidUTF8(c.name, "?"), ExpiresMs: c.Until.UnixMilli(), Role: c.token.GetRole(), NodeId: c.token.GetNodeId(),

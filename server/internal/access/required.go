@@ -7,15 +7,15 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Refresh rereads whether the cluster requires authentication, and caches the result for
-// CheckServing. The cache keeps requests from contending with the state machine.
-func (a *Authorizer) Refresh() {
+// RefreshAuthRequirement rereads whether the cluster requires authentication, and caches the result
+// for CheckAuthRequirement. The cache keeps requests from contending with the state machine.
+func (a *Authorizer) RefreshAuthRequirement() {
 	if a.enabled {
 		return
 	}
 	var began bool
 	a.member.Glance(func(v state.View) {
-		required := auth.Required(v)
+		required := auth.IsRequired(v)
 		began = !a.authMissing.Swap(required) && required
 	})
 	if began {
@@ -23,24 +23,24 @@ func (a *Authorizer) Refresh() {
 	}
 }
 
-// CheckServing returns ErrNotReady if the cluster requires authentication but this member runs
-// without --auth. The error makes clients fail over.
-func (a *Authorizer) CheckServing() error {
+// CheckAuthRequirement returns ErrNotReady if the cluster requires authentication but this member
+// runs without --auth. The error makes clients fail over.
+func (a *Authorizer) CheckAuthRequirement() error {
 	if a.authMissing.Load() {
-		return a.errAuthMissing()
+		return a.authMissingError()
 	}
 	return nil
 }
 
-// CheckRead is like CheckServing, but reads the setting from v, which may be newer than the value
-// cached by Refresh.
-func (a *Authorizer) CheckRead(v state.View) error {
-	if !a.enabled && auth.Required(v) {
-		return a.errAuthMissing()
+// CheckAuthRequirementAt is like CheckAuthRequirement, but reads the setting from v, which may be
+// newer than the value cached by RefreshAuthRequirement.
+func (a *Authorizer) CheckAuthRequirementAt(v state.View) error {
+	if !a.enabled && auth.IsRequired(v) {
+		return a.authMissingError()
 	}
 	return nil
 }
 
-func (a *Authorizer) errAuthMissing() error {
+func (a *Authorizer) authMissingError() error {
 	return metasrv.ErrNotReady.With("member %s %s", a.member.ID(), health.MsgAuthMissing)
 }

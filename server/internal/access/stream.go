@@ -36,7 +36,7 @@ func (s *authorizedStream) RecvMsg(m any) error {
 		return err
 	}
 	if beat, is := m.(*metasrvpb.HeartbeatRequest); is && s.authorizer.enabled {
-		err = caller.ActsAs(beat, !s.nodeIdentified)
+		err = caller.CheckNodeIdentity(beat, !s.nodeIdentified)
 		s.nodeIdentified = s.nodeIdentified || beat.GetPeer() != nil
 	}
 	return err

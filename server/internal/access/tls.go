@@ -42,10 +42,10 @@ func (t *TLS) Serve(server *http.Server, l net.Listener) error {
 	}
 	server.ErrorLog = slog.NewLogLogger(t.Log.Handler(), slog.LevelDebug)
 	if t.AllowPlaintext {
-		return web.ServeEither(server, l, t.Certs)
+		return web.ServeTLSOrPlaintext(server, l, t.Certs)
 	}
 	if t.ClientCertAuth {
-		server.Handler = web.NeedCertificate(server.Handler, func(path string) bool { return auth.Open("GET " + path) })
+		server.Handler = web.NeedCertificate(server.Handler, func(path string) bool { return auth.IsPublicMethod("GET " + path) })
 	}
 	return web.Serve(server, l, t.Certs)
 }
@@ -56,7 +56,7 @@ func (t *TLS) ServeProfiler(server *http.Server, l net.Listener) error {
 	if t == nil {
 		return server.Serve(l)
 	}
-	return web.ServeEither(server, l, t.Certs)
+	return web.ServeTLSOrPlaintext(server, l, t.Certs)
 }
 
 // MemberDialOptions returns the gRPC target and dial options for the member at addr. The

@@ -29,7 +29,7 @@ type ConnTracker struct {
 	onEvict func()
 	// Files is the file descriptor budget, which also caps connections. It must be set before the
 	// first Accept.
-	Files FileBudget
+	Files FDBudget
 
 	mu     sync.Mutex
 	limits Limits
@@ -42,16 +42,16 @@ type ConnTracker struct {
 	overLimitCount atomic.Int64
 }
 
-// AckTimeout is how long a client may leave pings or data unacknowledged. After that its
+// ClientAckTimeout is how long a client may leave pings or data unacknowledged. After that its
 // connection is closed.
-const AckTimeout = 10 * time.Second
+const ClientAckTimeout = 10 * time.Second
 
 // maxOverLimitConns is the number of over-limit connections at which eviction starts.
 const maxOverLimitConns = 1000
 
-// OpenFilesLimit is the label of the file descriptor limit in metrics and health reports. Other
+// OpenFilesLimitName is the label of the file descriptor limit in metrics and health reports. Other
 // limits use their flag name.
-const OpenFilesLimit = "open-files"
+const OpenFilesLimitName = "open-files"
 
 // Conn is a tracked client connection. Its context is cancelled when it is closed.
 type Conn struct {
@@ -65,7 +65,7 @@ type Conn struct {
 	// guards all three fields.
 	hasHeartbeats, admitted, closed bool
 	// extraPending counts this connection's pending calls in excess of the member-wide limit. See
-	// Limiter.AddPending.
+	// Limiter.AddPendingCall.
 	extraPending atomic.Int64
 }
 
@@ -105,7 +105,7 @@ func (l Listener) Accept() (net.Conn, error) {
 	}
 	conn := &Conn{Conn: accepted, tracker: l.tracker, ClientIP: ipOf(accepted.RemoteAddr())}
 	conn.ctx, conn.cancel = context.WithCancel(context.Background())
-	setTCPUserTimeout(accepted, AckTimeout)
+	setTCPUserTimeout(accepted, ClientAckTimeout)
 	l.tracker.byRemoteAddr.Store(conn.RemoteAddr().String(), conn)
 	if surplus := l.tracker.add(conn); surplus != nil {
 		_ = surplus.Close()
@@ -123,7 +123,7 @@ func (c *ConnTracker) add(conn *Conn) (surplus *Conn) {
 	if c.tryAdmit(conn) == "" {
 		return nil
 	}
-	if len(c.overLimit) >= c.Files.overLimitSlots() {
+	if len(c.overLimit) >= c.Files.overLimitConnSlots() {
 		for other := range c.overLimit { // in random order
 			if !other.hasHeartbeats {
 				surplus = other
@@ -145,9 +145,9 @@ func (c *ConnTracker) add(conn *Conn) (surplus *Conn) {
 	return surplus
 }
 
-// markHeartbeats marks the call's connection as carrying heartbeats, which protects it from
+// markHeartbeatConn marks the call's connection as carrying heartbeats, which protects it from
 // eviction.
-func (c *ConnTracker) markHeartbeats(call context.Context) {
+func (c *ConnTracker) markHeartbeatConn(call context.Context) {
 	if conn := c.ConnOf(call); conn != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -158,7 +158,7 @@ func (c *ConnTracker) markHeartbeats(call context.Context) {
 // tryAdmit admits conn and returns "", or returns the name of the limit that prevents it. The
 // caller must hold c.mu.
 func (c *ConnTracker) tryAdmit(conn *Conn) (flag string) {
-	if flag = c.reachedLimit(); flag != "" {
+	if flag = c.reachedLimitName(); flag != "" {
 		return flag
 	}
 	if limit := c.limits.ConnectionsPerClient; limit > 0 && c.perClient[conn.ClientIP] >= limit {
@@ -173,14 +173,14 @@ func (c *ConnTracker) tryAdmit(conn *Conn) (flag string) {
 	return ""
 }
 
-// reachedLimit returns the name of the member-wide connection limit that is reached, or "". c.mu is
-// held.
-func (c *ConnTracker) reachedLimit() (flag string) {
+// reachedLimitName returns the name of the member-wide connection limit that is reached, or "".
+// c.mu is held.
+func (c *ConnTracker) reachedLimitName() (flag string) {
 	switch {
 	case c.limits.Connections > 0 && c.admitted >= c.limits.Connections:
 		return "max-connections"
 	case c.admitted >= c.Files.MaxAdmittedConns():
-		return OpenFilesLimit
+		return OpenFilesLimitName
 	}
 	return ""
 }
@@ -193,7 +193,7 @@ func (c *ConnTracker) ExceededLimit() (flag string, connections int) {
 	if len(c.overLimit) == 0 {
 		return "", 0
 	}
-	return c.reachedLimit(), c.admitted
+	return c.reachedLimitName(), c.admitted
 }
 
 // remove unregisters conn. It is idempotent.
@@ -240,9 +240,9 @@ func (c *ConnTracker) HeartbeatConnCount() (n int) {
 	return n
 }
 
-// admitConnOf tries to admit the connection of call, if that connection was over a limit. If there
-// is still no free slot, it returns the limit's name and ErrOverloaded.
-func (c *ConnTracker) admitConnOf(call context.Context) (flag string, err error) {
+// retryConnAdmission tries to admit the connection of call, if that connection was over a limit. If
+// there is still no free slot, it returns the limit's name and ErrOverloaded.
+func (c *ConnTracker) retryConnAdmission(call context.Context) (flag string, err error) {
 	if c.overLimitCount.Load() == 0 {
 		return "", nil
 	}
@@ -260,7 +260,7 @@ func (c *ConnTracker) admitConnOf(call context.Context) (flag string, err error)
 		return "", nil
 	}
 	limit := "--" + flag
-	if flag == OpenFilesLimit {
+	if flag == OpenFilesLimitName {
 		limit = fmt.Sprintf("the member may open %d files", c.Files.Limit)
 	}
 	return flag, metasrv.ErrOverloaded.With("there are %d connections, %d of them from %s, which is the limit (%s): use fewer connections, or try again later",

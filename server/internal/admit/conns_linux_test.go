@@ -35,7 +35,7 @@ func TestConnectionsEndWithoutAcknowledgements(t *testing.T) {
 	}); failed != nil || err != nil {
 		t.Fatal(failed, err)
 	}
-	if int64(limit) != AckTimeout.Milliseconds() {
-		t.Errorf("data may stay unacknowledged for %d ms, want %s", limit, AckTimeout)
+	if int64(limit) != ClientAckTimeout.Milliseconds() {
+		t.Errorf("data may stay unacknowledged for %d ms, want %s", limit, ClientAckTimeout)
 	}
 }

@@ -15,16 +15,16 @@ import (
 const (
 	// Approximate decode costs in bytes of one message, one string or bytes value, and one repeated
 	// number.
-	messageCost, stringCost, numberCost = 128, 32, 8
+	messageDecodeCost, stringDecodeCost, numberDecodeCost = 128, 32, 8
 	// MaxDecodeCost is the maximum decode cost of a request, in bytes. It allows a million nested
 	// messages.
 	MaxDecodeCost = 128 << 20
-	// MaxUncheckedBytes is the largest encoded size that can't exceed MaxDecodeCost. Smaller
-	// requests need no check.
-	MaxUncheckedBytes = MaxDecodeCost / (messageCost / 2)
-	// maxDepth limits the recursion into nested messages. No message of the protocol is nested this
-	// deeply.
-	maxDepth = 32
+	// DecodeCostCheckThresholdBytes is the largest encoded size that can't exceed MaxDecodeCost.
+	// Smaller requests need no check.
+	DecodeCostCheckThresholdBytes = MaxDecodeCost / (messageDecodeCost / 2)
+	// maxMessageDepth limits the recursion into nested messages. No message of the protocol is
+	// nested this deeply.
+	maxMessageDepth = 32
 )
 
 // DecodeCost estimates the bytes needed to decode data into request. It returns ErrTooLarge above
@@ -37,7 +37,7 @@ func DecodeCost(data *mem.BufferSlice, request any) (int, error) {
 	buffer := data.MaterializeToBuffer(mem.DefaultBufferPool())
 	data.Free()
 	*data = mem.BufferSlice{buffer}
-	cost := estimateDecodeCost(buffer.ReadOnlyData(), m.ProtoReflect().Descriptor(), maxDepth)
+	cost := estimateDecodeCost(buffer.ReadOnlyData(), m.ProtoReflect().Descriptor(), maxMessageDepth)
 	if cost > MaxDecodeCost {
 		return 0, metasrv.ErrTooLarge.With("the request has so many entries that it would take more than %d MiB of memory: send fewer at a time", MaxDecodeCost>>20)
 	}
@@ -62,14 +62,14 @@ func estimateDecodeCost(b []byte, message protoreflect.MessageDescriptor, depth 
 		switch field := fields.ByNumber(number); {
 		case field == nil: // unknown fields are not decoded
 		case kind != protowire.BytesType:
-			cost += numberCost
+			cost += numberDecodeCost
 		case field.Kind() == protoreflect.MessageKind:
 			content, _ := protowire.ConsumeBytes(value)
-			cost += messageCost + estimateDecodeCost(content, field.Message(), depth-1)
+			cost += messageDecodeCost + estimateDecodeCost(content, field.Message(), depth-1)
 		case field.Kind() == protoreflect.StringKind || field.Kind() == protoreflect.BytesKind:
-			cost += stringCost
+			cost += stringDecodeCost
 		default:
-			cost += numberCost * countVarints(value)
+			cost += numberDecodeCost * countVarints(value)
 		}
 	}
 	return cost

@@ -85,10 +85,10 @@ func (l *Limiter) Admit(ctx context.Context, method string, stream bool) (end fu
 		if !stream {
 			return func() {}, nil
 		}
-		count, err := l.AddPending(ctx)
+		count, err := l.AddPendingCall(ctx)
 		return func() { count.Add(-1) }, err
 	}
-	if flag, err := l.conns.admitConnOf(ctx); err != nil && !spec.IsDiagnostic() {
+	if flag, err := l.conns.retryConnAdmission(ctx); err != nil && !spec.IsDiagnostic() {
 		l.refused.WithLabelValues(flag).Inc()
 		return nil, err
 	}
@@ -130,7 +130,7 @@ func (l *Limiter) CheckRate(ctx context.Context, method string, caller auth.Call
 // also protects its connection from eviction.
 func (l *Limiter) AddStream(ctx context.Context, method string, caller auth.Caller) (release func(), err error) {
 	if rpcspec.Of(method).IsHeartbeat() {
-		l.conns.markHeartbeats(ctx)
+		l.conns.markHeartbeatConn(ctx)
 	}
 	if rpcspec.Of(method).IsExemptFromLimits() {
 		return func() {}, nil

@@ -46,14 +46,15 @@ func (m *MemoryBudget) SetLimit(bytes uint64, timeout time.Duration) {
 	}
 }
 
-// Reservation is the memory that a request holds in a MemoryBudget. The zero value holds nothing.
-type Reservation struct {
+// MemoryReservation is the memory that a request holds in a MemoryBudget. The zero value holds
+// nothing.
+type MemoryReservation struct {
 	budget *semaphore.Semaphore
 	bytes  int64
 }
 
 // Shrink reduces the reservation to at most the given number of bytes and releases the rest.
-func (r *Reservation) Shrink(bytes int) {
+func (r *MemoryReservation) Shrink(bytes int) {
 	if surplus := r.bytes - int64(bytes); surplus > 0 {
 		r.budget.Release(surplus)
 		r.bytes -= surplus
@@ -62,27 +63,27 @@ func (r *Reservation) Shrink(bytes int) {
 
 // HasWaiters reports whether other requests are waiting for memory. It also checks the semaphore
 // that r came from, which a limit change may have replaced.
-func (m *MemoryBudget) HasWaiters(r Reservation) bool {
+func (m *MemoryBudget) HasWaiters(r MemoryReservation) bool {
 	return m.sem.Load().Waiting() > 0 || r.budget != nil && r.budget.Waiting() > 0
 }
 
 // Reserve blocks until the given number of bytes is available. A request larger than the limit
 // reserves the whole budget. It returns ErrOverloaded on a timeout or if the queue is full.
-func (m *MemoryBudget) Reserve(ctx context.Context, bytes int) (Reservation, error) {
+func (m *MemoryBudget) Reserve(ctx context.Context, bytes int) (MemoryReservation, error) {
 	budget := m.sem.Load()
 	limit := budget.Limits().Capacity
 	if limit == 0 {
-		return Reservation{}, nil
+		return MemoryReservation{}, nil
 	}
-	r := Reservation{budget, min(int64(bytes), limit)}
+	r := MemoryReservation{budget, min(int64(bytes), limit)}
 	if budget.Acquire(ctx, r.bytes) == nil {
 		return r, nil
 	}
 	if ctx.Err() != nil {
-		return Reservation{}, context.Cause(ctx)
+		return MemoryReservation{}, context.Cause(ctx)
 	}
 	m.refused.WithLabelValues("max-request-memory").Inc()
-	return Reservation{}, rpcerr.RetryAfter(m.retries.nextDelay(time.Now()), metasrv.ErrOverloaded.With(
+	return MemoryReservation{}, rpcerr.RetryAfter(m.retries.nextDelay(time.Now()), metasrv.ErrOverloaded.With(
 		"this member receives and handles large requests of %d MiB already, which is the limit (--max-request-memory): try again later",
 		limit>>20))
 }

@@ -13,7 +13,7 @@ func TestContentionIsSeenAfterAReload(t *testing.T) {
 	for _, waitsAfterReload := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			var m MemoryBudget
-			reserveAll := func() Reservation {
+			reserveAll := func() MemoryReservation {
 				r, err := m.Reserve(t.Context(), after)
 				if err != nil && t.Context().Err() == nil {
 					t.Error(err)

@@ -14,14 +14,14 @@ const (
 	// maxWaitingScans is the maximum number of queued scans per method. Queued scans count as
 	// in-flight requests, so keep this value far below the in-flight limit.
 	maxWaitingScans = 512
-	// MaxDownloads limits concurrent snapshot downloads and, separately, debug bundle downloads. It
-	// is generous because a slow client occupies its slot for a long time.
-	MaxDownloads = 8
+	// MaxConcurrentDownloads limits concurrent snapshot downloads and, separately, debug bundle
+	// downloads. It is generous because a slow client occupies its slot for a long time.
+	MaxConcurrentDownloads = 8
 )
 
-// MaxScans returns the maximum number of concurrent scans per method. Running more scans than CPUs
-// would use more memory without improving throughput.
-func MaxScans() int { return max(2, runtime.GOMAXPROCS(0)) }
+// MaxConcurrentScans returns the maximum number of concurrent scans per method. Running more scans
+// than CPUs would use more memory without improving throughput.
+func MaxConcurrentScans() int { return max(2, runtime.GOMAXPROCS(0)) }
 
 // ScanLimiter limits the concurrency of scans: calls that read a large part of the state, such as
 // all regions. A scan can allocate megabytes even if its response is small. Each method has its own

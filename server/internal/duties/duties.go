@@ -31,23 +31,24 @@ import (
 
 // Authorizer reports whether the member may serve clients. See access.Authorizer.
 type Authorizer interface {
-	Refresh()
-	CheckServing() error
+	RefreshAuthRequirement()
+	CheckAuthRequirement() error
 }
 
 // HealthChecks provides the periodic health checks that the leader runs. See monitor.Monitor.
 type HealthChecks interface {
-	WatchProcedures(ctx context.Context, t *member.Term)
-	WatchRisks(ctx context.Context, t *member.Term)
+	WatchStalledProcedures(ctx context.Context, t *member.Term)
+	RunRiskScans(ctx context.Context, t *member.Term)
 }
 
-// Runner runs the leader-only background loops whenever this member is the metasrv leader.
-type Runner struct {
+// LeaderLoopRunner runs the leader-only background loops whenever this member is the metasrv
+// leader.
+type LeaderLoopRunner struct {
 	Member     *member.Member
 	Authorizer Authorizer
 	Checks     HealthChecks
 	Flags      control.Flags
-	Loads      *loadhistory.Keeper
+	Loads      *loadhistory.Replicator
 	Backups    *backup.Schedule
 	// Platform receives advice to add or remove datanodes. It is nil if no platform URL is
 	// configured.
@@ -65,15 +66,15 @@ type Runner struct {
 
 // Run runs the leader-only loops for one term, until ctx is done. It enables the leader-only RPCs
 // by calling Member.SetTerm. An error means that the member can't act as leader.
-func (r *Runner) Run(ctx context.Context, l raftfsm.Leadership) error {
-	ctx, cancel := withCause(ctx, metasrv.ErrNotLeader.With("member %s is no longer the metasrv leader of term %d", r.Member.ID(), l.Term))
+func (r *LeaderLoopRunner) Run(ctx context.Context, l raftfsm.Leadership) error {
+	ctx, cancel := withCancellationCause(ctx, metasrv.ErrNotLeader.With("member %s is no longer the metasrv leader of term %d", r.Member.ID(), l.Term))
 	defer cancel()
 	select {
 	case <-r.Member.Opened(): // raft may elect this member before Member.Open is called
 	case <-ctx.Done():
 		return nil
 	}
-	if r.Authorizer.Refresh(); r.Authorizer.CheckServing() != nil {
+	if r.Authorizer.RefreshAuthRequirement(); r.Authorizer.CheckAuthRequirement() != nil {
 		r.stepDown(ctx)
 		return nil
 	}
@@ -104,8 +105,8 @@ func (r *Runner) Run(ctx context.Context, l raftfsm.Leadership) error {
 	defer r.Member.SetTerm(nil)
 	t.Run(ctx, t.Creations.Run, t.Failover.Run, t.Moves.Run, t.Restore.Run, t.Locks.Run, balancing.Run, t.Capacity.Run, r.Backups.Run,
 		func(ctx context.Context) { r.Loads.RunRecorder(ctx, t.History) },
-		func(ctx context.Context) { r.Checks.WatchProcedures(ctx, t) },
-		func(ctx context.Context) { r.Checks.WatchRisks(ctx, t) },
+		func(ctx context.Context) { r.Checks.WatchStalledProcedures(ctx, t) },
+		func(ctx context.Context) { r.Checks.RunRiskScans(ctx, t) },
 		func(ctx context.Context) { r.Member.Reachability().Run(ctx, r.Member, isFrontend, t.Log) },
 		func(ctx context.Context) { pause.Run(ctx, term) },
 		func(ctx context.Context) { groups.Elect(ctx, term) },
@@ -115,8 +116,9 @@ func (r *Runner) Run(ctx context.Context, l raftfsm.Leadership) error {
 	return nil
 }
 
-// withCause returns a context that is cancelled when parent is done, but reports the given cause.
-func withCause(parent context.Context, cause error) (context.Context, context.CancelFunc) {
+// withCancellationCause returns a context that is cancelled when parent is done, but reports the
+// given cause.
+func withCancellationCause(parent context.Context, cause error) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
 	stop := context.AfterFunc(parent, func() { cancel(cause) })
 	return ctx, func() {
@@ -128,7 +130,7 @@ func withCause(parent context.Context, cause error) (context.Context, context.Ca
 // stepDown tries to transfer leadership to a voter with --auth, until ctx is done. It is called if
 // the cluster requires authentication but this member lacks --auth. Such a member must not lead: it
 // rejects all heartbeats, so every node would appear failed.
-func (r *Runner) stepDown(ctx context.Context) {
+func (r *LeaderLoopRunner) stepDown(ctx context.Context) {
 	for ok := true; ok; ok = control.Pause(ctx, time.Second) {
 		for _, m := range r.Member.Members() {
 			if m.Leader || !m.Voter || m.Silent > 0 || !r.Member.PeerReport(ctx, m).GetSecurity().GetAuth() || ctx.Err() != nil {

@@ -37,9 +37,9 @@ type Member interface {
 const (
 	// forwardedByKey is the metadata key with the id of the member that has forwarded a request.
 	forwardedByKey = "metasrv-forwarded-by"
-	// leaderTimeout is how long forwarding waits for a metasrv leader to be known.
-	leaderTimeout    = 3 * time.Second
-	leaderPollPeriod = 20 * time.Millisecond
+	// leaderWaitTimeout is how long forwarding waits for a metasrv leader to be known.
+	leaderWaitTimeout = 3 * time.Second
+	leaderPollPeriod  = 20 * time.Millisecond
 )
 
 // Config configures the connection on which requests are forwarded to the metasrv leader.
@@ -54,7 +54,7 @@ type Config struct {
 	DialOptions       []grpc.DialOption
 }
 
-// Protocol implements pipeline.Protocol. It forwards requests to the metasrv leader, because
+// Protocol implements pipeline.CompatProtocol. It forwards requests to the metasrv leader, because
 // GreptimeDB clients send all requests to any member, and don't follow redirects.
 type Protocol struct {
 	member Member
@@ -103,10 +103,10 @@ func (p *Protocol) Forward(ctx context.Context, fullMethod string, request proto
 		leader.Addr, err)
 }
 
-// leaderConn returns a connection to the metasrv leader. It waits up to leaderTimeout for a leader
-// to be known.
+// leaderConn returns a connection to the metasrv leader. It waits up to leaderWaitTimeout for a
+// leader to be known.
 func (p *Protocol) leaderConn(ctx context.Context) (*grpc.ClientConn, error) {
-	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
+	ctx, cancel := context.WithTimeout(ctx, leaderWaitTimeout)
 	defer cancel()
 	for {
 		record, ok := p.member.Leader()

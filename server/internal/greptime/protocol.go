@@ -62,7 +62,7 @@ func newResponse(method string) (proto.Message, error) {
 	return t.New().Interface(), nil
 }
 
-// NativeMethod implements pipeline.Protocol.
+// NativeMethod implements pipeline.CompatProtocol.
 func (*Protocol) NativeMethod(fullMethod string) (string, bool) { return NativeMethod(fullMethod) }
 
 // ErrorResponse returns an empty response for a method, with the error in its header.
@@ -123,7 +123,7 @@ type Services struct {
 	Lock      metasrvpb.LockServer
 	Store     metasrvpb.StoreServer
 	// Budget is the response memory budget that these services use.
-	Budget *respond.Budget
+	Budget *respond.MemoryBudget
 }
 
 // Register registers the services under their GreptimeDB names.

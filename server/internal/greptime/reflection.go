@@ -98,7 +98,7 @@ func registerRenamedFile(files *protoregistry.Files, resolver protodesc.Resolver
 			return err
 		}
 	}
-	renameFile(file)
+	renameFileDescriptor(file)
 	renamed, err := protodesc.NewFile(file, resolver)
 	if err != nil {
 		return fmt.Errorf("describe %s: %w", file.GetName(), err)
@@ -106,15 +106,15 @@ func registerRenamedFile(files *protoregistry.Files, resolver protodesc.Resolver
 	return files.RegisterFile(renamed)
 }
 
-// renameFile rewrites file to use the GreptimeDB package name, and removes the services and methods
-// that GreptimeDB lacks.
-func renameFile(file *descriptorpb.FileDescriptorProto) {
+// renameFileDescriptor rewrites file to use the GreptimeDB package name, and removes the services
+// and methods that GreptimeDB lacks.
+func renameFileDescriptor(file *descriptorpb.FileDescriptorProto) {
 	file.Package = proto.String(greptimePackage)
 	file.Dependency = slices.DeleteFunc(file.GetDependency(), isMethodSpecFile)
 	for i, path := range file.GetDependency() {
 		file.Dependency[i] = toGreptimeName(path)
 	}
-	renameFields(file.GetMessageType())
+	renameFieldTypes(file.GetMessageType())
 	file.Service = slices.DeleteFunc(file.GetService(), func(s *descriptorpb.ServiceDescriptorProto) bool {
 		return servedMethods[s.GetName()] == nil
 	})
@@ -135,14 +135,14 @@ func isMethodSpecFile(path string) bool {
 	return path == metasrvpb.File_metasrv_v1_method_spec_proto.Path()
 }
 
-func renameFields(messages []*descriptorpb.DescriptorProto) {
+func renameFieldTypes(messages []*descriptorpb.DescriptorProto) {
 	for _, m := range messages {
 		for _, f := range m.GetField() {
 			if f.TypeName != nil {
 				f.TypeName = proto.String(toGreptimeName(f.GetTypeName()))
 			}
 		}
-		renameFields(m.GetNestedType())
+		renameFieldTypes(m.GetNestedType())
 	}
 }
 

@@ -23,7 +23,7 @@ type routerService struct {
 	Router
 	catalog metasrvpb.CatalogServer
 	member  Member
-	budget  *respond.Budget
+	budget  *respond.MemoryBudget
 }
 
 // Create creates a table with one replica per region. It also creates a missing catalog or schema.
@@ -59,7 +59,7 @@ func (s routerService) Route(ctx context.Context, req *metasrvpb.RouteRequest) (
 	}
 	req.TableNames = slices.DeleteFunc(req.GetTableNames(), func(name *metasrvpb.TableName) bool {
 		id, _, exists := catalog.NamedTable(view, catalog.NameOf(name))
-		return !exists || !tables.IsPublic(view, id)
+		return !exists || !tables.IsTablePublic(view, id)
 	})
 	if len(req.GetTableNames())+len(req.GetTableIds()) == 0 {
 		return &metasrvpb.RouteResponse{Header: view.Header()}, nil
@@ -79,7 +79,7 @@ func (s routerService) convertResponse(resp *metasrvpb.RouteResponse, err error)
 	}
 	convertRoutes(resp)
 	encoded, err := convertEncodedRoutes(resp.ProtoReflect().GetUnknown())
-	if err != nil || len(encoded) <= respond.MaxCopiedBytes { // gRPC won't free this buffer, so release its budget here
+	if err != nil || len(encoded) <= respond.ZeroCopyThresholdBytes { // gRPC won't free this buffer, so release its budget here
 		s.budget.ReleaseUnsent(resp)
 	}
 	if err != nil {

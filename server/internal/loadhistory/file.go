@@ -18,9 +18,9 @@ const (
 	// it.
 	fileName, tempFileName = "loads", "loads.part"
 	// savePeriod is the minimum interval between saves. The interval grows for large files, to keep
-	// the average write rate below meanSaveRate. saveRate limits the write rate during a save. Both
-	// rates are in bytes per second.
-	savePeriod, meanSaveRate, saveRate = time.Minute, 512 << 10, 16 << 20
+	// the average write rate below meanSaveBytesPerSec. peakSaveBytesPerSec limits the write rate
+	// during a save. Both rates are in bytes per second.
+	savePeriod, meanSaveBytesPerSec, peakSaveBytesPerSec = time.Minute, 512 << 10, 16 << 20
 	// bytesPerSync is the number of bytes written between fsyncs. It bounds the dirty data that can
 	// delay an fsync of the raft log.
 	bytesPerSync = 2 << 20
@@ -32,10 +32,10 @@ const (
 )
 
 // SetMinFreeDisk sets the free disk space, in bytes, that is reserved for the raft log.
-func (k *Keeper) SetMinFreeDisk(bytes uint64) { k.minFreeDisk.Store(bytes) }
+func (k *Replicator) SetMinFreeDisk(bytes uint64) { k.minFreeDisk.Store(bytes) }
 
 // awaitLoaded waits until the saved history is loaded. It returns false if ctx is done first.
-func (k *Keeper) awaitLoaded(ctx context.Context) bool {
+func (k *Replicator) awaitLoaded(ctx context.Context) bool {
 	select {
 	case <-k.loaded:
 		return true
@@ -46,7 +46,7 @@ func (k *Keeper) awaitLoaded(ctx context.Context) bool {
 
 // Persist loads the history from dir, then saves it periodically and once more when ctx is done. If
 // dir is empty, nothing is persisted.
-func (k *Keeper) Persist(ctx context.Context, dir string) {
+func (k *Replicator) Persist(ctx context.Context, dir string) {
 	if k.dir = dir; dir == "" {
 		close(k.loaded)
 		return
@@ -64,8 +64,8 @@ func (k *Keeper) Persist(ctx context.Context, dir string) {
 	}
 	close(k.loaded)
 	failing := false
-	for control.Pause(ctx, max(savePeriod, time.Duration(k.fileSize/meanSaveRate)*time.Second)) {
-		err := k.saveFile(ctx, origin, bytesPerSync*time.Second/saveRate)
+	for control.Pause(ctx, max(savePeriod, time.Duration(k.fileSize/meanSaveBytesPerSec)*time.Second)) {
+		err := k.saveFile(ctx, origin, bytesPerSync*time.Second/peakSaveBytesPerSec)
 		if err != nil && !failing && ctx.Err() == nil {
 			k.member.Log().Warn("the history of loads can't be saved", "error", err)
 		}
@@ -78,7 +78,7 @@ func (k *Keeper) Persist(ctx context.Context, dir string) {
 	}
 }
 
-func (k *Keeper) loadFile(ctx context.Context, origin history.Origin) error {
+func (k *Replicator) loadFile(ctx context.Context, origin history.Origin) error {
 	path := filepath.Join(k.dir, fileName)
 	info, err := os.Stat(path)
 	if err != nil {
@@ -101,7 +101,7 @@ func (k *Keeper) loadFile(ctx context.Context, origin history.Origin) error {
 
 // saveFile atomically rewrites the history file if the history has changed. To throttle the write,
 // it sleeps for the given duration after each intermediate fsync.
-func (k *Keeper) saveFile(ctx context.Context, origin history.Origin, pause time.Duration) error {
+func (k *Replicator) saveFile(ctx context.Context, origin history.Origin, pause time.Duration) error {
 	latest := k.Store.Latest()
 	if latest == k.savedSeq {
 		return nil

@@ -23,8 +23,8 @@ func (m *Member) clusterIdentity() *clusterIdentity {
 	return c
 }
 
-// CheckCluster returns ErrClusterMismatch if h specifies a different cluster id or incarnation.
-func (m *Member) CheckCluster(h *metasrvpb.RequestHeader) error {
+// CheckClusterID returns ErrClusterMismatch if h specifies a different cluster id or incarnation.
+func (m *Member) CheckClusterID(h *metasrvpb.RequestHeader) error {
 	c := m.clusterIdentity()
 	switch id, incarnation := h.GetClusterId(), h.GetClusterIncarnation(); {
 	case c.id == 0:
@@ -47,7 +47,7 @@ func (m *Member) FillHeader(h *metasrvpb.ResponseHeader) {
 // protocolVersion is the protocol version in each response header.
 const protocolVersion = 1
 
-// HeaderAt returns a response header with the revision of view.
-func HeaderAt(view state.View) *metasrvpb.ResponseHeader {
+// NewResponseHeader returns a response header with the revision of view.
+func NewResponseHeader(view state.View) *metasrvpb.ResponseHeader {
 	return &metasrvpb.ResponseHeader{Revision: view.Revision()}
 }

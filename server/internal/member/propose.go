@@ -39,12 +39,12 @@ func (m *Member) Submit(
 	return m.Propose(ctx, state.Proposal{Kind: kind, Payload: command, ID: id})
 }
 
-// ResultOfRetry looks up the result of an earlier attempt with the same request id, and decodes it
-// into result. If no earlier attempt was applied, it returns checkErr.
+// ResultOfEarlierAttempt looks up the result of an earlier attempt with the same request id, and
+// decodes it into result. If no earlier attempt was applied, it returns checkErr.
 //
 // Call it when a check fails before the proposal, because a retry can fail on the effects of its
 // own first attempt.
-func (m *Member) ResultOfRetry(ctx context.Context, h *metasrvpb.RequestHeader, checkErr error, result proto.Message) (*metasrvpb.ResponseHeader, error) {
+func (m *Member) ResultOfEarlierAttempt(ctx context.Context, h *metasrvpb.RequestHeader, checkErr error, result proto.Message) (*metasrvpb.ResponseHeader, error) {
 	id, err := commandID(h)
 	if err != nil || id == nil {
 		return nil, checkErr

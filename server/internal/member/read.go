@@ -29,7 +29,7 @@ type ReadView struct {
 
 // Header returns a response header with the view's revision and, if known, its staleness.
 func (r ReadView) Header() *metasrvpb.ResponseHeader {
-	h := HeaderAt(r.View)
+	h := NewResponseHeader(r.View)
 	if r.ageKnown {
 		h.AgeMs = proto.Uint64(uint64((r.age + time.Millisecond - 1).Milliseconds()))
 	}
@@ -116,8 +116,8 @@ func (m *Member) AcquireScanSlot(ctx context.Context, limit int) (release func()
 	return m.ScanLimiter.Acquire(ctx, method, limit)
 }
 
-// ScanAsLeader combines ReadAsLeader and BeginScan. On success, the caller must call release.
-func (m *Member) ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (view ReadView, release func(), err error) {
+// BeginLeaderScan combines ReadAsLeader and BeginScan. On success, the caller must call release.
+func (m *Member) BeginLeaderScan(ctx context.Context, h *metasrvpb.RequestHeader) (view ReadView, release func(), err error) {
 	if view, err = m.ReadAsLeader(ctx, h); err == nil {
 		release, err = m.BeginScan(ctx, &view)
 	}
@@ -131,7 +131,7 @@ func (m *Member) ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (
 // current state.
 func (m *Member) BeginScan(ctx context.Context, view *ReadView) (release func(), err error) {
 	view.View = nil
-	if release, err = m.AcquireScanSlot(ctx, admit.MaxScans()); err != nil {
+	if release, err = m.AcquireScanSlot(ctx, admit.MaxConcurrentScans()); err != nil {
 		return nil, err
 	}
 	if view.ageKnown {

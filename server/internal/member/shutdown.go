@@ -18,8 +18,8 @@ type Shutdown struct {
 	Resigning, Closing             context.Context
 	cancelResigning, cancelClosing context.CancelCauseFunc
 
-	// mu serializes Join with the cancellation of Resigning, so that no call joins after shutdown
-	// has begun.
+	// mu serializes TryBeginCall with the cancellation of Resigning, so that no call joins after
+	// shutdown has begun.
 	mu sync.Mutex
 	// activeCalls counts the calls that must finish before leadership is transferred.
 	activeCalls sync.WaitGroup
@@ -43,9 +43,9 @@ func (o *Shutdown) Run(cause error, handOver func()) {
 	o.cancelClosing(cause)
 }
 
-// Join registers a call that must finish before leadership is transferred. The caller must call
-// Leave when done. Join returns false if shutdown has already begun.
-func (o *Shutdown) Join() bool {
+// TryBeginCall registers a call that must finish before leadership is transferred. The caller must
+// call EndCall when done. TryBeginCall returns false if shutdown has already begun.
+func (o *Shutdown) TryBeginCall() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.Resigning.Err() != nil {
@@ -55,8 +55,8 @@ func (o *Shutdown) Join() bool {
 	return true
 }
 
-// Leave marks a call registered by Join as finished.
-func (o *Shutdown) Leave() { o.activeCalls.Done() }
+// EndCall marks a call registered by TryBeginCall as finished.
+func (o *Shutdown) EndCall() { o.activeCalls.Done() }
 
 // WithShutdownCancel returns a child of ctx that is also cancelled when the given shutdown phase
 // begins. The child inherits the phase's cancellation cause.

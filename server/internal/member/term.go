@@ -40,8 +40,8 @@ func (m *Member) Term() *Term { return m.term.Load() }
 // SetTerm publishes t as the current leadership term. nil means that this member is not the leader.
 func (m *Member) SetTerm(t *Term) { m.term.Store(t) }
 
-// Tracker returns the heartbeat tracker, or nil if this member is not the metasrv leader.
-func (m *Member) Tracker() *heartbeat.Tracker {
+// HeartbeatTracker returns the heartbeat tracker, or nil if this member is not the metasrv leader.
+func (m *Member) HeartbeatTracker() *heartbeat.Tracker {
 	if t := m.Term(); t != nil {
 		return t.Tracker
 	}

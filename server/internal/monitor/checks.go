@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// A procedure that makes no progress for stallThreshold raises a warning. The check runs every
-	// stallCheckPeriod.
-	stallThreshold   = 30 * time.Minute
-	stallCheckPeriod = 15 * time.Second
+	// A procedure that makes no progress for procedureStallThreshold raises a warning. The check
+	// runs every stallCheckPeriod.
+	procedureStallThreshold = 30 * time.Minute
+	stallCheckPeriod        = 15 * time.Second
 	// The pause between risk scans is max(riskScanInterval, riskScanPauseFactor * duration of the
 	// last scan). This bounds their CPU use.
 	riskScanInterval    = 15 * time.Second
@@ -28,8 +28,8 @@ type ProcedureProgress struct {
 	LongestStall moves.StalledProcedure
 }
 
-// WatchProcedures periodically checks for stalled procedures until ctx is done.
-func (m *Monitor) WatchProcedures(ctx context.Context, t *member.Term) {
+// WatchStalledProcedures periodically checks for stalled procedures until ctx is done.
+func (m *Monitor) WatchStalledProcedures(ctx context.Context, t *member.Term) {
 	defer m.Progress.Store(nil)
 	ticker := time.NewTicker(stallCheckPeriod)
 	defer ticker.Stop()
@@ -47,9 +47,9 @@ func (m *Monitor) WatchProcedures(ctx context.Context, t *member.Term) {
 	}
 }
 
-// WatchRisks periodically scans for single-zone regions, stuck table drops and placement rule
+// RunRiskScans periodically scans for single-zone regions, stuck table drops and placement rule
 // violations, until ctx is done.
-func (m *Monitor) WatchRisks(ctx context.Context, t *member.Term) {
+func (m *Monitor) RunRiskScans(ctx context.Context, t *member.Term) {
 	defer m.risks.Store(nil)
 	defer m.violations.Store(nil)
 	for pause := riskScanInterval; control.Pause(ctx, pause); {

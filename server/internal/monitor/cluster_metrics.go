@@ -18,7 +18,7 @@ type clusterStats struct {
 	totals  *metasrvpb.StatsResponse
 	members []*metasrvpb.Member
 	// nodes counts the registered nodes.
-	nodes map[nodeKind]int
+	nodes map[nodeRoleAndState]int
 	// missingDatanodes counts the datanodes that are down, except for drained ones.
 	missingDatanodes int
 	// leaseWaits lists the node leases that must expire before their regions can get a new leader.
@@ -29,7 +29,7 @@ type clusterStats struct {
 	procedures *ProcedureProgress
 }
 
-type nodeKind struct {
+type nodeRoleAndState struct {
 	role  metasrvpb.NodeRole
 	state metasrvpb.NodeState
 }
@@ -43,14 +43,14 @@ func (m *Monitor) collectStats(ctx context.Context) (f clusterStats, err error) 
 	if t == nil {
 		return f, m.member.NotLeaderError()
 	}
-	f.members, f.nodes, f.collectedAt = m.member.MemberInfos(), map[nodeKind]int{}, time.Now()
+	f.members, f.nodes, f.collectedAt = m.member.MemberInfos(), map[nodeRoleAndState]int{}, time.Now()
 	view := m.member.View()
 	nodes, err := t.Tracker.Nodes(view, f.collectedAt)
 	if err != nil {
 		return f, err
 	}
 	for _, n := range nodes {
-		f.nodes[nodeKind{n.Role, n.State}]++
+		f.nodes[nodeRoleAndState{n.Role, n.State}]++
 		if n.Role == metasrvpb.NodeRole_NODE_ROLE_DATANODE && n.State == metasrvpb.NodeState_NODE_STATE_DOWN &&
 			n.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_DRAINED {
 			f.missingDatanodes++
@@ -63,33 +63,34 @@ func (m *Monitor) collectStats(ctx context.Context) (f clusterStats, err error) 
 	return f, nil
 }
 
-// clusterDesc returns the descriptor of a cluster-wide metric, which only the leader exports.
-func clusterDesc(name, help string, labels ...string) *prometheus.Desc {
+// newClusterMetricDesc returns the descriptor of a cluster-wide metric, which only the leader
+// exports.
+func newClusterMetricDesc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("metasrv_"+name, help+" Only on the metasrv leader.", labels, nil)
 }
 
 var (
-	clusterHealthDesc    = clusterDesc("cluster_health", "1 for the state of the whole cluster, else 0.", "state")
-	memberFailuresDesc   = clusterDesc("member_failures_tolerated", "How many more voters may fail before there is no majority.")
-	datanodeFailuresDesc = clusterDesc("datanode_failures_tolerated", "How many more datanodes may fail before a region has no complete replica.")
-	problemsDesc         = clusterDesc("cluster_problems", "Number of problems that metactl status names.")
-	problemDesc          = clusterDesc("cluster_problem", "1 for each problem of a member that runs, or of the addresses. Absent otherwise.", "kind", "member")
-	noticesDesc          = clusterDesc("cluster_notices", "Number of notices that metactl status shows.")
-	memberSilentDesc     = clusterDesc("member_silent_seconds", "How long a member has not responded to the metasrv leader. 0 if it responds.", "member")
-	nodesDesc            = clusterDesc("nodes", "Registered nodes, by role and by state.", "role", "state")
-	missingDatanodesDesc = clusterDesc("datanodes_missing", "Datanodes that are down, except for drained ones.")
-	tablesDesc           = clusterDesc("tables", "Tables.")
-	regionsDesc          = clusterDesc("regions", "Regions.")
-	unservedRegionsDesc  = clusterDesc("regions_unserved", "Regions that can't be written, while no other node can lead them.")
-	lostRegionsDesc      = clusterDesc("regions_lost", "Unserved regions of which no node has all rows.")
-	underReplicatedDesc  = clusterDesc("regions_short_of_replicas",
+	clusterHealthDesc    = newClusterMetricDesc("cluster_health", "1 for the state of the whole cluster, else 0.", "state")
+	memberFailuresDesc   = newClusterMetricDesc("member_failures_tolerated", "How many more voters may fail before there is no majority.")
+	datanodeFailuresDesc = newClusterMetricDesc("datanode_failures_tolerated", "How many more datanodes may fail before a region has no complete replica.")
+	problemsDesc         = newClusterMetricDesc("cluster_problems", "Number of problems that metactl status names.")
+	problemDesc          = newClusterMetricDesc("cluster_problem", "1 for each problem of a member that runs, or of the addresses. Absent otherwise.", "kind", "member")
+	noticesDesc          = newClusterMetricDesc("cluster_notices", "Number of notices that metactl status shows.")
+	memberSilentDesc     = newClusterMetricDesc("member_silent_seconds", "How long a member has not responded to the metasrv leader. 0 if it responds.", "member")
+	nodesDesc            = newClusterMetricDesc("nodes", "Registered nodes, by role and by state.", "role", "state")
+	missingDatanodesDesc = newClusterMetricDesc("datanodes_missing", "Datanodes that are down, except for drained ones.")
+	tablesDesc           = newClusterMetricDesc("tables", "Tables.")
+	regionsDesc          = newClusterMetricDesc("regions", "Regions.")
+	unservedRegionsDesc  = newClusterMetricDesc("regions_unserved", "Regions that can't be written, while no other node can lead them.")
+	lostRegionsDesc      = newClusterMetricDesc("regions_lost", "Unserved regions of which no node has all rows.")
+	underReplicatedDesc  = newClusterMetricDesc("regions_short_of_replicas",
 		"Regions that can be written, and have fewer complete replicas on working nodes than their table wants.")
-	waitingRegionsDesc = clusterDesc("regions_waiting_for_lease",
+	waitingRegionsDesc = newClusterMetricDesc("regions_waiting_for_lease",
 		"Regions of nodes that are silent, or that lose regions, while a lease keeps other nodes from leading these regions.")
-	leaseEndDesc = clusterDesc("lease_wait_end_timestamp_seconds",
+	leaseEndDesc = newClusterMetricDesc("lease_wait_end_timestamp_seconds",
 		"Time at which the last lease ends for which regions wait. Absent if no region waits.")
-	proceduresDesc = clusterDesc("procedures_running", "Procedures that have not ended.")
-	stallDesc      = clusterDesc("procedure_standstill_seconds", "Longest time for which a running procedure has made no progress.")
+	proceduresDesc = newClusterMetricDesc("procedures_running", "Procedures that have not ended.")
+	stallDesc      = newClusterMetricDesc("procedure_standstill_seconds", "Longest time for which a running procedure has made no progress.")
 )
 
 // Describe implements prometheus.Collector.
@@ -140,7 +141,7 @@ func (f *clusterStats) collect(gauge func(desc *prometheus.Desc, value float64, 
 			metasrvpb.NodeState_NODE_STATE_LIVE, metasrvpb.NodeState_NODE_STATE_SUSPECT,
 			metasrvpb.NodeState_NODE_STATE_DOWN, metasrvpb.NodeState_NODE_STATE_UNKNOWN,
 		} {
-			gauge(nodesDesc, float64(f.nodes[nodeKind{role, state}]),
+			gauge(nodesDesc, float64(f.nodes[nodeRoleAndState{role, state}]),
 				strings.ToLower(strings.TrimPrefix(role.String(), "NODE_ROLE_")), strings.ToLower(strings.TrimPrefix(state.String(), "NODE_STATE_")))
 		}
 	}

@@ -18,14 +18,14 @@ import (
 const (
 	// HealthPath is the HTTP path of the health status of the cluster.
 	HealthPath = "/v1/health"
-	// evaluationTimeout is the timeout of one health evaluation.
-	evaluationTimeout = 5 * time.Second
-	// The health status is cached for cacheCostFactor times its evaluation time, clamped to
+	// healthEvaluationTimeout is the timeout of one health evaluation.
+	healthEvaluationTimeout = 5 * time.Second
+	// The health status is cached for cacheTTLPerEvalTime times its evaluation time, clamped to
 	// [minCacheTTL, maxCacheTTL]. This bounds the CPU cost of frequent requests, even with a
 	// million regions.
-	minCacheTTL     = time.Second
-	cacheCostFactor = 20
-	maxCacheTTL     = 15 * time.Second
+	minCacheTTL         = time.Second
+	cacheTTLPerEvalTime = 20
+	maxCacheTTL         = 15 * time.Second
 )
 
 // healthCache computes and caches the cluster health for the HTTP endpoint and for metrics. Only
@@ -48,12 +48,12 @@ type healthStatus struct {
 	expiresAt        time.Time
 }
 
-var errNotStarted = errors.New("the member is starting or stopping")
+var errNotServing = errors.New("the member is starting or stopping")
 
 // get returns the cached health status, recomputing it if it has expired. It fails on followers.
 func (h *healthCache) get() (*healthStatus, error) {
 	if !h.monitor.serving.Load() {
-		return nil, errNotStarted
+		return nil, errNotServing
 	}
 	if err := h.monitor.member.RequireLeader(); err != nil {
 		return nil, err
@@ -71,7 +71,7 @@ func (h *healthCache) get() (*healthStatus, error) {
 // evaluate computes the health status and caches it.
 func (h *healthCache) evaluate() (*healthStatus, error) {
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(context.Background(), evaluationTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), healthEvaluationTimeout)
 	defer cancel()
 	stats, err := h.monitor.collectStats(ctx)
 	if err != nil {
@@ -83,7 +83,7 @@ func (h *healthCache) evaluate() (*healthStatus, error) {
 		return nil, h.monitor.member.NotLeaderError()
 	}
 	result := &healthStatus{Status: health.Evaluate(cluster), stats: stats, reportedProblems: cluster.ReportedProblems()}
-	result.expiresAt = time.Now().Add(min(maxCacheTTL, max(minCacheTTL, cacheCostFactor*time.Since(began))))
+	result.expiresAt = time.Now().Add(min(maxCacheTTL, max(minCacheTTL, cacheTTLPerEvalTime*time.Since(began))))
 	h.latest.Store(result)
 	return result, nil
 }
@@ -114,9 +114,9 @@ func (m *Monitor) clusterHealth(ctx context.Context) health.Cluster {
 	return c
 }
 
-// partialHealth builds a reduced input for health.Evaluate from local information. It is the
-// fallback when the full evaluation has failed with err.
-func (m *Monitor) partialHealth(ctx context.Context, err error) health.Cluster {
+// fallbackClusterHealth builds a reduced input for health.Evaluate from local information. It is
+// the fallback when the full evaluation has failed with err.
+func (m *Monitor) fallbackClusterHealth(ctx context.Context, err error) health.Cluster {
 	if m.member.RequireLeader() == nil {
 		c := m.clusterHealth(ctx)
 		c.ProbeProblems = append(c.ProbeProblems, health.StatsUnavailable(err))
@@ -141,7 +141,7 @@ func (m *Monitor) partialHealth(ctx context.Context, err error) health.Cluster {
 // unavailable. A follower redirects to the metasrv leader.
 func (h *healthCache) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	result, err := h.get()
-	if err != nil && !errors.Is(err, errNotStarted) {
+	if err != nil && !errors.Is(err, errNotServing) {
 		leader, ok := h.monitor.member.Leader()
 		if ok && leader.GetId() != h.monitor.member.ID() && leader.GetHttpAddr() != "" {
 			scheme := "http://"
@@ -156,10 +156,10 @@ func (h *healthCache) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case err == nil:
 		status = result.Status
-	case errors.Is(err, errNotStarted):
+	case errors.Is(err, errNotServing):
 		status = health.Status{State: health.Unavailable, Problems: []string{health.MemberStarting().String()}}
 	default:
-		status = health.Evaluate(h.monitor.partialHealth(r.Context(), err))
+		status = health.Evaluate(h.monitor.fallbackClusterHealth(r.Context(), err))
 	}
 	w.Header().Set("Content-Type", "application/json")
 	if status.State == health.Unavailable {

@@ -41,16 +41,16 @@ type Member interface {
 	PeerStatus() raftfsm.PeerStatus
 	ReplicaCounter() *observed.Counter
 	RequireLeader() error
-	ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (view member.ReadView, release func(), err error)
+	BeginLeaderScan(ctx context.Context, h *metasrvpb.RequestHeader) (view member.ReadView, release func(), err error)
 	Status() raftfsm.Status
 	Term() *member.Term
-	Tracker() *heartbeat.Tracker
+	HeartbeatTracker() *heartbeat.Tracker
 	View() state.View
 }
 
 // Authorizer is the subset of access.Authorizer that a Monitor uses.
 type Authorizer interface {
-	CheckServing() error
+	CheckAuthRequirement() error
 	CallerCredentials(now time.Time) []access.CallerCredential
 }
 

@@ -35,7 +35,7 @@ func (m *Monitor) Notices(now time.Time) (notices []string) {
 		}
 		nodes, _ := t.Tracker.Nodes(m.member.View(), now) // ignore the error, which ListNodes reports
 		if store := m.Certificates["client"]; store != nil && slices.ContainsFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.State != metasrvpb.NodeState_NODE_STATE_LIVE }) {
-			if refusal := store.LastRefusal(); refusal != "" {
+			if refusal := store.LastRejection(); refusal != "" {
 				notices = append(notices, health.NodeTLSFailures(m.member.ID(), refusal).String())
 			}
 		}
@@ -45,7 +45,7 @@ func (m *Monitor) Notices(now time.Time) (notices []string) {
 		if flapping := t.Scheduler.FlappingNodes(); len(flapping) > 0 {
 			notices = append(notices, health.NodesFlap(flapping[0], len(flapping)-1).String())
 		}
-		if p := m.Progress.Load(); p != nil && p.LongestStall.For > stallThreshold {
+		if p := m.Progress.Load(); p != nil && p.LongestStall.For > procedureStallThreshold {
 			notices = append(notices, health.ProcedureStalled(p.LongestStall.ProcedureID, p.LongestStall.For).String())
 		}
 	}
@@ -75,10 +75,10 @@ func CertificateNotices(stores map[string]*certs.Store, memberID string, now tim
 	own, cas := map[time.Time][]string{}, map[time.Time][]string{}
 	for _, port := range slices.Sorted(maps.Keys(stores)) {
 		cert, ca := stores[port].Validity()
-		if cert.EndsSoon(now) {
+		if cert.ExpiresSoon(now) {
 			own[cert.Until] = append(own[cert.Until], port)
 		}
-		if ca.EndsSoon(now) {
+		if ca.ExpiresSoon(now) {
 			cas[ca.Until] = append(cas[ca.Until], port)
 		}
 	}
@@ -133,7 +133,7 @@ func (m *Monitor) expiryNotices(now time.Time) (notices []string) {
 // RestoredTokenNotices returns a warning if v contains tokens from a backup that no admin has
 // confirmed.
 func RestoredTokenNotices(v state.View) []string {
-	if callers := auth.Unconfirmed(v, time.Now().UnixMilli()); len(callers) > 0 {
+	if callers := auth.UnconfirmedTokenOwners(v, time.Now().UnixMilli()); len(callers) > 0 {
 		return []string{health.TokensRestored(seq.Map(callers, auth.Caller.String)).String()}
 	}
 	return nil

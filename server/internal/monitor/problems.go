@@ -24,13 +24,13 @@ func (m *Monitor) FillReport(r *peerpb.MemberReport) {
 		return
 	}
 	v := m.member.Reachability()
-	r.Problems, r.Unreachable = m.localProblems(m.member.Status()), len(v.StrandedNodes()) > 0
+	r.Problems, r.Unreachable = m.localProblems(m.member.Status()), len(v.CutOffNodes()) > 0
 	r.Security, r.Expiries = m.Settings(), access.ExpiringSoon(m.Authorizer.CallerCredentials(time.Now()), time.Now())
 	if store := m.Certificates["client"]; store != nil {
 		r.Certificate = store.Certificate().Raw
 	}
 	if _, leads := m.member.Leadership(); !leads {
-		r.SearchingNodeIds = v.SearchingNodes(time.Now())
+		r.SearchingNodeIds = v.NodesSeekingLeader(time.Now())
 	}
 }
 
@@ -48,17 +48,17 @@ func (m *Monitor) localProblems(status raftfsm.Status) (problems []*metasrvpb.Pr
 		problems = append(problems, health.WrongMemberAtAddress(other.At.ID, other.At.RaftAddr, other.ID, other.Cluster).ToProto(health.KindWrongAddress, other.At.ID))
 	}
 	problems = append(problems, m.tlsProblems(peers.TLSFailures)...)
-	if m.Authorizer.CheckServing() != nil {
+	if m.Authorizer.CheckAuthRequirement() != nil {
 		add(health.KindAuthMissing, health.AuthMissing(m.member.ID()))
 	}
-	switch missing := m.member.Reachability().StrandedNodes(); {
+	switch missing := m.member.Reachability().CutOffNodes(); {
 	case len(missing) == 0:
-	case len(reach.RealNodeIDs(missing)) == 0:
-		add(health.KindUnreachable, health.UnreachableFromClients(m.member.ID(), m.clientAddr()))
+	case len(reach.WithoutPseudoNodeID(missing)) == 0:
+		add(health.KindUnreachable, health.UnreachableFromClients(m.member.ID(), m.advertisedGRPCAddr()))
 	default:
-		add(health.KindUnreachable, health.UnreachableFromNodes(m.member.ID(), m.clientAddr(), reach.RealNodeIDs(missing)))
+		add(health.KindUnreachable, health.UnreachableFromNodes(m.member.ID(), m.advertisedGRPCAddr(), reach.WithoutPseudoNodeID(missing)))
 	}
-	if limit, connections := m.Conns.ExceededLimit(); limit == admit.OpenFilesLimit {
+	if limit, connections := m.Conns.ExceededLimit(); limit == admit.OpenFilesLimitName {
 		add(health.KindConnections, health.OutOfFiles(m.member.ID(), connections, m.Conns.Files.Limit))
 	} else if limit != "" {
 		add(health.KindConnections, health.OutOfConnections(m.member.ID(), connections))
@@ -66,8 +66,8 @@ func (m *Monitor) localProblems(status raftfsm.Status) (problems []*metasrvpb.Pr
 	return problems
 }
 
-// clientAddr returns this member's advertised gRPC address.
-func (m *Monitor) clientAddr() string {
+// advertisedGRPCAddr returns this member's advertised gRPC address.
+func (m *Monitor) advertisedGRPCAddr() string {
 	for _, other := range m.member.Members() {
 		if other.Record.GetId() == m.member.ID() {
 			return other.Record.GetGrpcAddr()

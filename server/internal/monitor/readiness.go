@@ -36,7 +36,7 @@ func (m *Monitor) fatalError() error {
 // Readiness returns the checks for /readyz. If one fails, clients should use another member.
 func (m *Monitor) Readiness() []CheckResult {
 	if !m.serving.Load() {
-		return []CheckResult{{"node", errNotStarted}}
+		return []CheckResult{{"node", errNotServing}}
 	}
 	status := m.member.Status()
 	age, known := m.member.Age()
@@ -67,7 +67,7 @@ func (m *Monitor) Readiness() []CheckResult {
 		checks[2].Err = fmt.Errorf("no metasrv leader is known (raft is %s in term %d); a majority of the members must reach each other",
 			status.State, status.Term)
 	}
-	if err := m.Authorizer.CheckServing(); err != nil {
+	if err := m.Authorizer.CheckAuthRequirement(); err != nil {
 		checks = append(checks, CheckResult{"auth", err})
 	}
 	return checks

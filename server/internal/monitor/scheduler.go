@@ -37,11 +37,11 @@ func policyName(p metasrvpb.SchedulerPolicy) string {
 }
 
 var (
-	schedulerPausedDesc  = clusterDesc("scheduler_paused", "1 while the scheduler is paused, else 0.")
-	policySetBackDesc    = clusterDesc("scheduler_policy_set_back", "1 if metasrv has set a policy back to advise, else 0.", "policy")
-	ruleViolationsDesc   = clusterDesc("placement_rule_violations", "Regions that violate a placement rule.", "rule")
-	datanodesWantedDesc  = clusterDesc("datanodes_wanted", "Number of datanodes that an autoscaler should run.")
-	datanodesAdvisedDesc = clusterDesc("datanodes_advised", "Number of datanodes after all open advice.")
+	schedulerPausedDesc  = newClusterMetricDesc("scheduler_paused", "1 while the scheduler is paused, else 0.")
+	policyDowngradedDesc = newClusterMetricDesc("scheduler_policy_set_back", "1 if metasrv has set a policy back to advise, else 0.", "policy")
+	ruleViolationsDesc   = newClusterMetricDesc("placement_rule_violations", "Regions that violate a placement rule.", "rule")
+	datanodesWantedDesc  = newClusterMetricDesc("datanodes_wanted", "Number of datanodes that an autoscaler should run.")
+	datanodesAdvisedDesc = newClusterMetricDesc("datanodes_advised", "Number of datanodes after all open advice.")
 )
 
 // schedulerCollector exports the scheduler settings and the desired datanode count. Only the
@@ -50,14 +50,14 @@ type schedulerCollector struct{ *Monitor }
 
 // Describe implements prometheus.Collector.
 func (schedulerCollector) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{schedulerPausedDesc, policySetBackDesc, ruleViolationsDesc, datanodesWantedDesc, datanodesAdvisedDesc} {
+	for _, d := range []*prometheus.Desc{schedulerPausedDesc, policyDowngradedDesc, ruleViolationsDesc, datanodesWantedDesc, datanodesAdvisedDesc} {
 		out <- d
 	}
 }
 
 // Collect implements prometheus.Collector. It leaves out stats that can't be read.
 func (c schedulerCollector) Collect(out chan<- prometheus.Metric) {
-	tracker, view, now := c.member.Tracker(), c.member.View(), time.Now()
+	tracker, view, now := c.member.HeartbeatTracker(), c.member.View(), time.Now()
 	if tracker == nil {
 		return
 	}
@@ -71,7 +71,7 @@ func (c schedulerCollector) Collect(out chan<- prometheus.Metric) {
 	one := map[bool]int{true: 1}
 	gauge(schedulerPausedDesc, one[set.PauseReason(now) != ""])
 	for _, p := range set.Policies {
-		gauge(policySetBackDesc, one[p.SetBack], policyName(p.Policy))
+		gauge(policyDowngradedDesc, one[p.SetBack], policyName(p.Policy))
 	}
 	if result := c.violations.Load(); result != nil {
 		for _, v := range result.rules {

@@ -17,7 +17,7 @@ var (
 		"Earliest expiry among the credentials of this member's callers, by kind: token, certificate, or ca.", []string{"kind"}, nil)
 	callersExpiringDesc = prometheus.NewDesc("metasrv_caller_credentials_expiring",
 		"Credentials of this member's callers that expire within 14 days and have used four fifths of their life, by kind.", []string{"kind"}, nil)
-	settingDiffersDesc = clusterDesc("security_setting_differs", "1 if a security setting differs between the members, else 0.", "setting")
+	settingDiffersDesc = newClusterMetricDesc("security_setting_differs", "1 if a security setting differs between the members, else 0.", "setting")
 )
 
 // Describe implements prometheus.Collector.
@@ -38,7 +38,7 @@ func (c securityCollector) Collect(out chan<- prometheus.Metric) {
 			seen[cred.Kind] = true
 			gauge(callerExpiryDesc, float64(cred.Until.Unix()), cred.Kind)
 		}
-		if cred.EndsSoon(now) {
+		if cred.ExpiresSoon(now) {
 			expiring[cred.Kind]++
 		}
 	}

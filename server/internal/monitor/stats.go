@@ -16,7 +16,7 @@ import (
 
 // ClusterStats counts the tables, regions and nodes of the cluster, and the regions with problems.
 func (m *Monitor) ClusterStats(ctx context.Context, req *metasrvpb.StatsRequest) (*metasrvpb.StatsResponse, error) {
-	view, leave, err := m.member.ScanAsLeader(ctx, req.GetHeader())
+	view, leave, err := m.member.BeginLeaderScan(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -26,7 +26,7 @@ func (m *Monitor) ClusterStats(ctx context.Context, req *metasrvpb.StatsRequest)
 		return nil, err
 	}
 	view.View = index.View
-	cluster, err := m.Observe(view, false)
+	cluster, err := m.SnapshotCluster(view, false)
 	if err != nil {
 		return nil, err
 	}
@@ -74,12 +74,13 @@ func (m *Monitor) ClusterStats(ctx context.Context, req *metasrvpb.StatsRequest)
 	return resp, nil
 }
 
-// observationTTL is how long the later pages of a listing reuse a cached node liveness snapshot.
-const observationTTL = 250 * time.Millisecond
+// livenessSnapshotTTL is how long the later pages of a listing reuse a cached node liveness
+// snapshot.
+const livenessSnapshotTTL = 250 * time.Millisecond
 
-// Observe combines view with a snapshot of node liveness. If nextPage is true, it reuses a recent
-// snapshot, because in large clusters a new snapshot costs more than a page of regions.
-func (m *Monitor) Observe(view member.ReadView, nextPage bool) (*observed.Cluster, error) {
+// SnapshotCluster combines view with a snapshot of node liveness. If nextPage is true, it reuses a
+// recent snapshot, because in large clusters a new snapshot costs more than a page of regions.
+func (m *Monitor) SnapshotCluster(view member.ReadView, nextPage bool) (*observed.Cluster, error) {
 	t, now := m.member.Term(), time.Now()
 	if t == nil {
 		c := observed.New(view.View, nil, nil, now)
@@ -90,7 +91,7 @@ func (m *Monitor) Observe(view member.ReadView, nextPage bool) (*observed.Cluste
 		return c, nil
 	}
 	c := t.CachedObservation.Load()
-	if !nextPage || c == nil || now.Sub(c.Now) >= observationTTL {
+	if !nextPage || c == nil || now.Sub(c.Now) >= livenessSnapshotTTL {
 		c = observed.New(view.View, t.Tracker, nil, now)
 		if _, err := c.Nodes(); err != nil {
 			return nil, err

@@ -36,7 +36,7 @@ func (m *Monitor) Status(ctx context.Context) *metasrvpb.StatusResponse {
 		DiskFreeBytes: status.DiskFreeBytes,
 		Security:      m.Settings(),
 	}
-	if t := m.member.Tracker(); t != nil && m.member.RequireLeader() == nil {
+	if t := m.member.HeartbeatTracker(); t != nil && m.member.RequireLeader() == nil {
 		view := m.member.View()
 		resp.FailoverPaused, resp.LeaseWaits = m.member.PauseReason(view), observed.DescribeLeaseWaits(ctx, view, t, m.member.ReplicaCounter())
 		resp.Notices, resp.GroupProblems = m.Notices(time.Now()), m.groupProblems(view)

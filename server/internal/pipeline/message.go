@@ -76,7 +76,7 @@ func (p *Pipeline) receiveStreamRequest(in messageReader, m any, singleRequest b
 		if errors.Is(err, io.EOF) && !singleRequest {
 			return io.EOF
 		}
-		return incompleteError(err)
+		return incompleteRequestError(err)
 	}
 	size := int(binary.BigEndian.Uint32(header[1:]))
 	if size > maxStreamRequestBytes {
@@ -88,7 +88,7 @@ func (p *Pipeline) receiveStreamRequest(in messageReader, m any, singleRequest b
 	}
 	data, err := read(size)
 	if err != nil {
-		return incompleteError(err)
+		return incompleteRequestError(err)
 	}
 	if header[0] != 0 {
 		if data, err = decompress(in.RecvCompress(), data, maxStreamRequestBytes); err != nil {
@@ -111,9 +111,9 @@ func tooLargeError(limit int) error {
 	return status.Errorf(codes.ResourceExhausted, "the request has more than the %d bytes that it can have", limit)
 }
 
-// incompleteError converts an EOF in the middle of a request to a gRPC status error. Other errors
-// are returned unchanged.
-func incompleteError(err error) error {
+// incompleteRequestError converts an EOF in the middle of a request to a gRPC status error. Other
+// errors are returned unchanged.
+func incompleteRequestError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return status.Error(codes.Internal, "the request is not complete")
 	}

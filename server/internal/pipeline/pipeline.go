@@ -24,7 +24,7 @@ import (
 // Member is the subset of member.Member that the pipeline uses.
 type Member interface {
 	AdmitWrite(h *metasrvpb.RequestHeader) error
-	CheckCluster(h *metasrvpb.RequestHeader) error
+	CheckClusterID(h *metasrvpb.RequestHeader) error
 	FillHeader(h *metasrvpb.ResponseHeader)
 	Go(f func())
 	Log() *slog.Logger
@@ -37,7 +37,7 @@ type Member interface {
 
 // Authorizer authenticates and authorizes callers. See access.Authorizer.
 type Authorizer interface {
-	WithCall(ctx context.Context, method string) context.Context
+	WithCallInfo(ctx context.Context, method string) context.Context
 	Authorize(ctx context.Context, method string, credential access.Credential) (auth.Caller, error)
 	ServeStream(srv any, ss grpc.ServerStream, method string, handler grpc.StreamHandler) error
 }
@@ -47,9 +47,9 @@ type Auditor interface {
 	Record(ctx context.Context, method string, caller auth.Caller, req any, err error)
 }
 
-// Protocol adapts a compatibility API, such as GreptimeDB's, on the gRPC port. Each of its methods
-// inherits the roles, limits and audit policy of a native method.
-type Protocol interface {
+// CompatProtocol adapts a compatibility API, such as GreptimeDB's, on the gRPC port. Each of its
+// methods inherits the roles, limits and audit policy of a native method.
+type CompatProtocol interface {
 	// NativeMethod maps fullMethod to its metasrv.v1 equivalent. It returns false if fullMethod is
 	// not part of this protocol.
 	NativeMethod(fullMethod string) (string, bool)
@@ -66,10 +66,10 @@ type Pipeline struct {
 	Authorizer Authorizer
 	Auditor    Auditor
 	Limiter    *admit.Limiter
-	Budget     *respond.Budget
+	Budget     *respond.MemoryBudget
 	Codec      encoding.CodecV2
 	Metrics    *Metrics
-	Protocols  []Protocol
+	Protocols  []CompatProtocol
 }
 
 // streamWorkers is the size of gRPC's worker pool. Reusing goroutines avoids growing a new stack
@@ -89,7 +89,7 @@ func (p *Pipeline) NewServer(register func(grpc.ServiceRegistrar), options ...gr
 		grpc.MaxSendMsgSize(respond.MaxMessageBytes),
 		grpc.NumStreamWorkers(streamWorkers),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 30 * time.Second, Timeout: admit.AckTimeout}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 30 * time.Second, Timeout: admit.ClientAckTimeout}),
 		grpc.WaitForHandlers(true),
 	}, options...)...)
 	register(&unaryReceiver{ServiceRegistrar: server, Pipeline: p})
@@ -98,7 +98,7 @@ func (p *Pipeline) NewServer(register func(grpc.ServiceRegistrar), options ...gr
 
 // resolveMethod maps fullMethod to its native method name and its compatibility protocol. The
 // protocol is nil for metasrv.v1 and for gRPC's built-in services.
-func (p *Pipeline) resolveMethod(fullMethod string) (string, Protocol) {
+func (p *Pipeline) resolveMethod(fullMethod string) (string, CompatProtocol) {
 	for _, protocol := range p.Protocols {
 		if method, ok := protocol.NativeMethod(fullMethod); ok {
 			return method, protocol

@@ -68,7 +68,7 @@ func (r *unaryReceiver) asStreamHandler(handler grpc.MethodHandler) grpc.StreamH
 			return err
 		}
 		m, isMessage := resp.(proto.Message)
-		if isMessage && len(m.ProtoReflect().GetUnknown()) > respond.MaxCopiedBytes {
+		if isMessage && len(m.ProtoReflect().GetUnknown()) > respond.ZeroCopyThresholdBytes {
 			// Disable compression for large responses, because the memory budget would not cover
 			// the compressed copy. gRPC compresses by default if the request was compressed. This
 			// call fails only on test streams.
@@ -92,7 +92,7 @@ func (r *unaryReceiver) withMemoryBudget(fullMethod string, next grpc.MethodHand
 			return next(service, ctx, decode, intercept)
 		}
 		began := time.Now()
-		var receiveMem, decodeMem admit.Reservation
+		var receiveMem, decodeMem admit.MemoryReservation
 		defer receiveMem.Shrink(0)
 		defer decodeMem.Shrink(0)
 		var refusal error
@@ -108,7 +108,7 @@ func (r *unaryReceiver) withMemoryBudget(fullMethod string, next grpc.MethodHand
 			return err
 		}, intercept)
 		if refusal != nil {
-			return r.finishUnary(ctx, fullMethod, began, nil, r.redirectAfterTransfer(ctx, method, refusal))
+			return r.finishUnary(ctx, fullMethod, began, nil, r.redirectAfterLeaderTransfer(ctx, method, refusal))
 		}
 		return resp, err
 	}
@@ -116,15 +116,15 @@ func (r *unaryReceiver) withMemoryBudget(fullMethod string, next grpc.MethodHand
 
 // receive reads a request and decodes it into m. It reserves memory for both steps, and stores the
 // reservations in receiveMem and decodeMem for the caller to release.
-func (r *unaryReceiver) receive(ctx context.Context, fullMethod string, in messageReader, m any, receiveMem, decodeMem *admit.Reservation) error {
-	arriving, err := r.Limiter.AddPending(ctx)
+func (r *unaryReceiver) receive(ctx context.Context, fullMethod string, in messageReader, m any, receiveMem, decodeMem *admit.MemoryReservation) error {
+	arriving, err := r.Limiter.AddPendingCall(ctx)
 	if err != nil {
-		return r.shedLoad(err)
+		return r.toNotReadyOnFollower(err)
 	}
 	defer arriving.Add(-1)
 	var header [5]byte // the format of gRPC: a flag for compression, and the size
 	if err := in.ReadMessageHeader(header[:]); err != nil {
-		return incompleteError(err)
+		return incompleteRequestError(err)
 	}
 	compressed, size := header[0] != 0, int(binary.BigEndian.Uint32(header[1:]))
 	if size > metasrv.MaxRequestBytes {
@@ -139,7 +139,7 @@ func (r *unaryReceiver) receive(ctx context.Context, fullMethod string, in messa
 	}
 	data, err := r.reserveAndRead(ctx, fullMethod, in, size, needed, receiveMem)
 	if err != nil {
-		return incompleteError(err)
+		return incompleteRequestError(err)
 	}
 	if compressed {
 		if data, err = decompress(in.RecvCompress(), data, needed); err != nil {
@@ -148,7 +148,7 @@ func (r *unaryReceiver) receive(ctx context.Context, fullMethod string, in messa
 		receiveMem.Shrink(data.Len())
 	}
 	if data.Len() > admit.SmallRequestBytes {
-		if *decodeMem, err = r.reserveDecodeCost(ctx, &data, m); err != nil {
+		if *decodeMem, err = r.reserveDecodeMemory(ctx, &data, m); err != nil {
 			data.Free()
 			return err
 		}
@@ -156,23 +156,23 @@ func (r *unaryReceiver) receive(ctx context.Context, fullMethod string, in messa
 	return r.decode(data, m)
 }
 
-// reserveDecodeCost reserves the memory needed to decode data into m. A request that exceeds the
+// reserveDecodeMemory reserves the memory needed to decode data into m. A request that exceeds the
 // budget reserves all of it.
-func (r *unaryReceiver) reserveDecodeCost(ctx context.Context, data *mem.BufferSlice, m any) (admit.Reservation, error) {
+func (r *unaryReceiver) reserveDecodeMemory(ctx context.Context, data *mem.BufferSlice, m any) (admit.MemoryReservation, error) {
 	cost, err := admit.DecodeCost(data, m)
 	if err != nil || cost <= admit.StreamWindowBytes {
-		return admit.Reservation{}, err
+		return admit.MemoryReservation{}, err
 	}
 	taken, err := r.Limiter.DecodeBudget.Reserve(ctx, cost)
 	if errors.Is(err, metasrv.ErrOverloaded) {
-		err = r.shedLoad(err)
+		err = r.toNotReadyOnFollower(err)
 	}
 	return taken, err
 }
 
 // reserveAndRead reserves reserveBytes of memory, and then reads a request body of the given size.
 // If this member can't execute a large request, the request is rejected before it is read.
-func (r *unaryReceiver) reserveAndRead(ctx context.Context, fullMethod string, in messageReader, size, reserveBytes int, memory *admit.Reservation) (_ mem.BufferSlice, err error) {
+func (r *unaryReceiver) reserveAndRead(ctx context.Context, fullMethod string, in messageReader, size, reserveBytes int, memory *admit.MemoryReservation) (_ mem.BufferSlice, err error) {
 	if reserveBytes <= admit.SmallRequestBytes {
 		return readUnary(in, size)
 	}
@@ -189,7 +189,7 @@ func (r *unaryReceiver) reserveAndRead(ctx context.Context, fullMethod string, i
 	}
 	if *memory, err = r.Limiter.ReceiveBudget.Reserve(ctx, reserveBytes); err != nil {
 		arrived.Free()
-		return nil, r.shedLoad(err)
+		return nil, r.toNotReadyOnFollower(err)
 	}
 	if arrived != nil {
 		return arrived, nil
@@ -202,7 +202,7 @@ func (r *unaryReceiver) admitLargeRequest(ctx context.Context, fullMethod string
 	method, protocol := r.resolveMethod(fullMethod)
 	end, err := r.Limiter.Admit(ctx, method, false)
 	if err != nil {
-		return r.shedLoad(err)
+		return r.toNotReadyOnFollower(err)
 	}
 	end()
 	if caller, err := r.Authorizer.Authorize(ctx, method, access.CredentialOf(ctx)); err != nil {
@@ -220,7 +220,7 @@ func (r *unaryReceiver) admitLargeRequest(ctx context.Context, fullMethod string
 
 // readWithTimeout reads a request body of size bytes. It returns ErrOverloaded if that exceeds
 // receiveTimeout while other requests are waiting for memory.
-func (r *unaryReceiver) readWithTimeout(in messageReader, size int, memory *admit.Reservation) (mem.BufferSlice, error) {
+func (r *unaryReceiver) readWithTimeout(in messageReader, size int, memory *admit.MemoryReservation) (mem.BufferSlice, error) {
 	type result struct {
 		data mem.BufferSlice
 		err  error

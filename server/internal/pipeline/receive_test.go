@@ -34,14 +34,14 @@ func (s droppingStream) SendMsg(m any) error {
 // The slot of a response that gRPC has dropped must be released at once.
 func TestDroppedResponseReleasesTheSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &Pipeline{Budget: respond.NewBudget(&admit.ConnTracker{})}
+		s := &Pipeline{Budget: respond.NewMemoryBudget(&admit.ConnTracker{})}
 		s.Budget.LargeBytes = 1
 		handler := func(_ any, ctx context.Context, _ func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
 			e := s.Budget.NewPage(ctx, 0)
 			defer e.Close()
 			resp := &metasrvpb.ListNodesResponse{}
 			err := e.Add(&metasrvpb.Node{Problem: strings.Repeat("x", 4<<10)})
-			e.Attach(resp)
+			e.AttachTo(resp)
 			return resp, err
 		}
 		stream := droppingStream{wire: respond.NewCodec(nil, s.Budget)}

@@ -29,7 +29,7 @@ func (p *Pipeline) interceptStream(srv any, ss grpc.ServerStream, info *grpc.Str
 		defer recoverPanic(&err)
 		end, err := p.Limiter.Admit(ctx, method, true)
 		if err != nil {
-			return caller, p.shedLoad(err)
+			return caller, p.toNotReadyOnFollower(err)
 		}
 		defer end()
 		if caller, err = p.admitCaller(ctx, method); err != nil {
@@ -37,7 +37,7 @@ func (p *Pipeline) interceptStream(srv any, ss grpc.ServerStream, info *grpc.Str
 		}
 		release, err := p.Limiter.AddStream(ctx, method, caller)
 		if err != nil {
-			return caller, p.shedLoad(err)
+			return caller, p.toNotReadyOnFollower(err)
 		}
 		defer release()
 		admitted := &interceptedStream{ServerStream: ss, ctx: ctx, pipeline: p, spec: spec, compatProtocol: protocol != nil, singleRequest: !info.IsClientStream}
@@ -46,7 +46,7 @@ func (p *Pipeline) interceptStream(srv any, ss grpc.ServerStream, info *grpc.Str
 	if ctx.Err() != nil && (errors.Is(err, context.Canceled) || status.Code(err) == codes.Canceled) {
 		err = context.Cause(ctx)
 	}
-	err = p.redirectAfterTransfer(ss.Context(), method, err)
+	err = p.redirectAfterLeaderTransfer(ss.Context(), method, err)
 	p.Auditor.Record(ss.Context(), method, caller, nil, err)
 	s := p.recordOutcome(ss.Context(), method, started, err)
 	switch {

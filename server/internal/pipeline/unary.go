@@ -24,13 +24,13 @@ import (
 func (p *Pipeline) interceptUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	started := time.Now()
 	method, protocol := p.resolveMethod(info.FullMethod)
-	ctx = p.Authorizer.WithCall(ctx, method)
+	ctx = p.Authorizer.WithCallInfo(ctx, method)
 	resp, caller, err := p.admitAndHandle(ctx, method, protocol != nil, req, handler)
 	forwarded := protocol != nil && errors.Is(err, metasrv.ErrNotLeader)
 	if forwarded {
 		resp, err = protocol.Forward(ctx, info.FullMethod, req.(proto.Message), err)
 	}
-	err = p.redirectAfterTransfer(ctx, method, err)
+	err = p.redirectAfterLeaderTransfer(ctx, method, err)
 	if !forwarded || err != nil { // the metasrv leader audits the calls that it serves
 		p.Auditor.Record(ctx, method, caller, req, err)
 	}
@@ -57,13 +57,13 @@ func (p *Pipeline) admitAndHandle(
 	defer recoverPanic(&err)
 	end, err := p.Limiter.Admit(ctx, method, false)
 	if err != nil {
-		return nil, caller, p.shedLoad(err)
+		return nil, caller, p.toNotReadyOnFollower(err)
 	}
 	defer end()
 	if caller, err = p.admitCaller(ctx, method); err != nil {
 		return nil, caller, err
 	}
-	if c := access.CallFromContext(ctx); c != nil {
+	if c := access.CallInfoFromContext(ctx); c != nil {
 		c.Caller = caller
 	}
 	if spec := rpcspec.Of(method); spec.Native {
@@ -77,9 +77,10 @@ func (p *Pipeline) admitAndHandle(
 	return resp, caller, err
 }
 
-// shedLoad converts an overload error to ErrNotReady if this member is a follower. Clients respond
-// to ErrNotReady by trying another member, but to ErrOverloaded by retrying the same member.
-func (p *Pipeline) shedLoad(err error) error {
+// toNotReadyOnFollower converts an overload error to ErrNotReady if this member is a follower.
+// Clients respond to ErrNotReady by trying another member, but to ErrOverloaded by retrying the
+// same member.
+func (p *Pipeline) toNotReadyOnFollower(err error) error {
 	if p.Member.RemoteLeader() == nil {
 		return err
 	}
@@ -102,7 +103,7 @@ func (p *Pipeline) admitCaller(ctx context.Context, method string) (auth.Caller,
 func (p *Pipeline) checkRequest(spec *rpcspec.Spec, compatProtocol bool, req any) error {
 	header := requestHeader(req)
 	if !compatProtocol {
-		if err := p.Member.CheckCluster(header); err != nil {
+		if err := p.Member.CheckClusterID(header); err != nil {
 			return err
 		}
 	}
@@ -202,10 +203,10 @@ func (e *panicError) Error() string {
 
 func (e *panicError) Unwrap() error { return metasrv.ErrInternal }
 
-// redirectAfterTransfer holds back a not-leader error while this member transfers leadership at
-// shutdown. Afterwards it returns an error that names the new leader, so clients can retry there
+// redirectAfterLeaderTransfer holds back a not-leader error while this member transfers leadership
+// at shutdown. Afterwards it returns an error that names the new leader, so clients can retry there
 // immediately. Other errors are returned unchanged.
-func (p *Pipeline) redirectAfterTransfer(ctx context.Context, method string, err error) error {
+func (p *Pipeline) redirectAfterLeaderTransfer(ctx context.Context, method string, err error) error {
 	if err == nil || p.Member.Shutdown().Resigning.Err() == nil {
 		return err
 	}

@@ -14,17 +14,17 @@ import (
 
 const (
 	checkPeriod = time.Second
-	// checksBeforeTransfer is the number of consecutive checks that must find cut-off nodes before
-	// leadership is transferred.
-	checksBeforeTransfer = 3
+	// failedChecksBeforeTransfer is the number of consecutive checks that must find cut-off nodes
+	// before leadership is transferred.
+	failedChecksBeforeTransfer = 3
 	// transferRetryDelay is the delay after a failed leadership transfer.
 	transferRetryDelay = 10 * time.Second
 )
 
-// checkResult is the outcome of one reachability check. stranded lists the nodes that reach a
+// checkResult is the outcome of one reachability check. cutOff lists the nodes that reach a
 // follower but not the leader.
 type checkResult struct {
-	stranded []uint64
+	cutOff []uint64
 	// target is the follower to transfer leadership to, or "" for no transfer.
 	target string
 }
@@ -36,7 +36,7 @@ func evaluateReachability(connected map[uint64]bool, members []raftfsm.Member, i
 	weigh := func(nodes []uint64) (weight int) {
 		for _, node := range nodes {
 			switch {
-			case node == anyClient:
+			case node == nonNodeClientID:
 				weight++
 			case isFrontend(node):
 				weight += 2
@@ -50,17 +50,17 @@ func evaluateReachability(connected map[uint64]bool, members []raftfsm.Member, i
 	var best raftfsm.Member
 	bestWeight := 0
 	for _, m := range members {
-		stranded := slices.DeleteFunc(slices.Clone(m.Report.GetSearchingNodeIds()), func(node uint64) bool { return connected[node] })
-		r.stranded = append(r.stranded, stranded...)
-		if len(stranded) == 0 || weigh(stranded) <= kept() || !m.Voter || m.NotReady != "" || m.DiskFull {
+		cutOff := slices.DeleteFunc(slices.Clone(m.Report.GetSearchingNodeIds()), func(node uint64) bool { return connected[node] })
+		r.cutOff = append(r.cutOff, cutOff...)
+		if len(cutOff) == 0 || weigh(cutOff) <= kept() || !m.Voter || m.NotReady != "" || m.DiskFull {
 			continue
 		}
-		if own, other := m.Report.GetLeaderPriority(), best.Report.GetLeaderPriority(); r.target == "" || own > other || own == other && weigh(stranded) > bestWeight {
-			best, bestWeight, r.target = m, weigh(stranded), m.Record.GetId()
+		if own, other := m.Report.GetLeaderPriority(), best.Report.GetLeaderPriority(); r.target == "" || own > other || own == other && weigh(cutOff) > bestWeight {
+			best, bestWeight, r.target = m, weigh(cutOff), m.Record.GetId()
 		}
 	}
-	slices.Sort(r.stranded)
-	r.stranded = slices.Compact(r.stranded)
+	slices.Sort(r.cutOff)
+	r.cutOff = slices.Compact(r.cutOff)
 	return r
 }
 
@@ -75,32 +75,32 @@ type Leader interface {
 // Run periodically checks whether nodes can reach this leader, and transfers leadership if a
 // follower is more reachable. It returns when ctx is done.
 func (t *Tracker) Run(ctx context.Context, leader Leader, isFrontend func(node uint64) bool, log *slog.Logger) {
-	// On exit, keep reporting the stranded nodes only if they caused the leadership transfer.
+	// On exit, keep reporting the cut-off nodes only if they caused the leadership transfer.
 	// Otherwise clear them, because the next leader evaluates reachability afresh.
 	handsOver := false
 	defer func() {
 		if !handsOver {
-			t.setStranded(nil)
+			t.setCutOffNodes(nil)
 		}
 	}()
 	// Wait before the first check, because clients need time to find a new leader.
-	t.record(anyClient, 0)
+	t.record(nonNodeClientID, 0)
 	control.Pause(ctx, nodeMaxCallGap)
 	for checks := 0; control.Pause(ctx, checkPeriod); {
 		r := evaluateReachability(t.connectedNodes(time.Now()), leader.Members(), isFrontend)
 		handsOver = r.target != ""
-		if checks++; len(r.stranded) == 0 {
+		if checks++; len(r.cutOff) == 0 {
 			checks = 0
 		}
-		if checks < checksBeforeTransfer {
-			t.setStranded(nil)
+		if checks < failedChecksBeforeTransfer {
+			t.setCutOffNodes(nil)
 			continue
 		}
-		t.setStranded(r.stranded)
+		t.setCutOffNodes(r.cutOff)
 		if r.target == "" {
 			continue
 		}
-		log.Warn("this member hands the metasrv leadership over, because its clients reach only other members", "to", r.target, "nodes", len(RealNodeIDs(r.stranded)))
+		log.Warn("this member hands the metasrv leadership over, because its clients reach only other members", "to", r.target, "nodes", len(WithoutPseudoNodeID(r.cutOff)))
 		if !leader.TryTransferLeadership(ctx, log, r.target) {
 			control.Pause(ctx, transferRetryDelay)
 		}

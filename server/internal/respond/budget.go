@@ -21,9 +21,9 @@ type ConnLookup interface {
 	OnClose(call context.Context, f func()) (stop func() bool)
 }
 
-// Budget limits the memory held by list responses, from their construction until the client has
-// read them.
-type Budget struct {
+// MemoryBudget limits the memory held by list responses, from their construction until the client
+// has read them.
+type MemoryBudget struct {
 	// MaxBytes is the maximum size of an unpaginated response.
 	MaxBytes int
 	// PageBytes is the target size of a page. It stays below 4 MB, the default message limit of
@@ -54,22 +54,24 @@ const (
 	// lower, but at least minResponseLimit. That minimum fits MaxRangeBytes of keys and values plus
 	// typical encoding overhead.
 	maxResponseBytes, minResponseLimit = 128 << 20, MaxRangeBytes + MaxRangeBytes/8
-	// defaultLargeBytes is the default of Budget.LargeBytes.
-	defaultLargeBytes = 8 << 20
+	// defaultLargeResponseBytes is the default of MemoryBudget.LargeBytes.
+	defaultLargeResponseBytes = 8 << 20
 )
 
-// NewBudget returns a Budget scaled to the Go memory limit of this process.
-func NewBudget(conns ConnLookup) *Budget { return newBudgetForLimit(debug.SetMemoryLimit(-1), conns) }
+// NewMemoryBudget returns a MemoryBudget scaled to the Go memory limit of this process.
+func NewMemoryBudget(conns ConnLookup) *MemoryBudget {
+	return newBudgetForLimit(debug.SetMemoryLimit(-1), conns)
+}
 
-// newBudgetForLimit returns a Budget scaled to the given memory limit in bytes.
-func newBudgetForLimit(limit int64, conns ConnLookup) *Budget {
-	return &Budget{
+// newBudgetForLimit returns a MemoryBudget scaled to the given memory limit in bytes.
+func newBudgetForLimit(limit int64, conns ConnLookup) *MemoryBudget {
+	return &MemoryBudget{
 		MaxBytes: int(max(scaleToMemory(limit, maxResponseBytes), minResponseLimit)), PageBytes: 2 << 20,
-		nearMemoryLimit: heap.NearLimit, LargeBytes: defaultLargeBytes, conns: conns,
+		nearMemoryLimit: heap.NearLimit, LargeBytes: defaultLargeResponseBytes, conns: conns,
 		// Allow one extra waiter, for the response that acquires the slot next.
-		LargeSlot: semaphore.New(semaphore.Limits{Capacity: 1, MaxWaiting: scaleToMemory(limit, maxWaitingLargeBytes)/defaultLargeBytes + 1}),
+		LargeSlot: semaphore.New(semaphore.Limits{Capacity: 1, MaxWaiting: scaleToMemory(limit, maxQueuedLargeResponseBytes)/defaultLargeResponseBytes + 1}),
 		Memory:    semaphore.New(semaphore.Limits{Capacity: scaleToMemory(limit, maxBudgetBytes), MaxWaiting: maxWaitingResponses}),
-		Slow:      SlowResponses{MaxBytes: int(scaleToMemory(limit, maxSlowBytes))}, ReadTimeout: defaultReadTimeout,
+		Slow:      SlowResponses{MaxBytes: int(scaleToMemory(limit, maxSlowResponseBytes))}, ReadTimeout: defaultReadTimeout,
 	}
 }
 
@@ -77,34 +79,35 @@ func newBudgetForLimit(limit int64, conns ConnLookup) *Budget {
 const MaxRangeBytes = 64 << 20
 
 const (
-	// maxBudgetBytes is the maximum capacity of Budget.Memory, which all responses below
-	// Budget.LargeBytes share.
+	// maxBudgetBytes is the maximum capacity of MemoryBudget.Memory, which all responses below
+	// MemoryBudget.LargeBytes share.
 	maxBudgetBytes = 128 << 20
-	// minBudgetedBytes is the size at which a growing response must reserve memory. Because the
-	// final size is unknown, it reserves in two steps: initialReservationBytes, and then
-	// Budget.LargeBytes.
-	minBudgetedBytes, initialReservationBytes = MaxCopiedBytes, 256 << 10
+	// reservationThresholdBytes is the size at which a growing response must reserve memory.
+	// Because the final size is unknown, it reserves in two steps: initialReservationBytes, and
+	// then MemoryBudget.LargeBytes.
+	reservationThresholdBytes, initialReservationBytes = ZeroCopyThresholdBytes, 256 << 10
 	// maxWaitingResponses limits how many responses may queue to enlarge their initial memory
 	// reservation.
 	maxWaitingResponses = 256
-	// defaultReadTimeout is the default for Budget.ReadTimeout.
+	// defaultReadTimeout is the default for MemoryBudget.ReadTimeout.
 	defaultReadTimeout = 5 * time.Second
-	// maxSlowBytes limits the total size of the responses that remain unread after their timeout.
-	maxSlowBytes = 128 << 20
-	// Each budget is at most 1/memoryDivisor of the process's memory limit, but at least
+	// maxSlowResponseBytes limits the total size of the responses that remain unread after their
+	// timeout.
+	maxSlowResponseBytes = 128 << 20
+	// Each budget is at most 1/memoryLimitDivisor of the process's memory limit, but at least
 	// minBudgetBytes.
-	memoryDivisor, minBudgetBytes = 16, 16 << 20
+	memoryLimitDivisor, minBudgetBytes = 16, 16 << 20
 )
 
 // scaleToMemory returns budgetBytes, reduced if necessary to a fraction of the Go memory limit.
 func scaleToMemory(memoryLimit int64, budgetBytes int64) int64 {
-	return min(budgetBytes, max(memoryLimit/memoryDivisor, minBudgetBytes))
+	return min(budgetBytes, max(memoryLimit/memoryLimitDivisor, minBudgetBytes))
 }
 
 // reservationFor returns the bytes to reserve for a response that has grown to size.
-func (b *Budget) reservationFor(size int) int64 {
+func (b *MemoryBudget) reservationFor(size int) int64 {
 	switch {
-	case size < minBudgetedBytes:
+	case size < reservationThresholdBytes:
 		return 0
 	case size < initialReservationBytes:
 		return initialReservationBytes

@@ -80,7 +80,7 @@ func TestSingleSlowResponseMayBeLarge(t *testing.T) {
 // gRPC can drop a response without a report while its connection stays open. The member must then
 // forget the response.
 func TestDroppedResponseIsForgotten(t *testing.T) {
-	a := NewBudget(&admit.ConnTracker{})
+	a := NewMemoryBudget(&admit.ConnTracker{})
 	conn := acceptCaller(t, listenTracked(t, a.conns.(*admit.ConnTracker)))
 	call := peer.NewContext(t.Context(), &peer.Peer{Addr: conn.RemoteAddr()})
 	late := func() int {
@@ -116,7 +116,7 @@ func TestBudgetForResponsesFitsIntoTheMemory(t *testing.T) {
 		{math.MaxInt64, maxBudgetBytes}, {4 << 30, maxBudgetBytes}, {1 << 30, 64 << 20}, {100 << 20, 16 << 20},
 	} {
 		before := debug.SetMemoryLimit(c.limit)
-		a := NewBudget(&admit.ConnTracker{})
+		a := NewMemoryBudget(&admit.ConnTracker{})
 		debug.SetMemoryLimit(before)
 		if fits, more := a.Memory.TryAcquire(c.want), a.Memory.TryAcquire(1); !fits || more {
 			t.Errorf("with a memory limit of %d MB, there is not memory for exactly %d MB of responses", c.limit>>20, c.want>>20)
@@ -146,7 +146,7 @@ func TestLargeResponsesFitIntoTheMemory(t *testing.T) {
 // The client's connection has ended before the response is made. The response must not keep the
 // slot.
 func TestResponseForADeadClientKeepsNoSlot(t *testing.T) {
-	a := NewBudget(&admit.ConnTracker{})
+	a := NewMemoryBudget(&admit.ConnTracker{})
 	a.LargeSlot.TryAcquire(1)
 	gone := peer.NewContext(t.Context(), &peer.Peer{Addr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}})
 	a.holdSlotUntilSent(gone, []byte("answer"))
@@ -158,21 +158,21 @@ func TestResponseForADeadClientKeepsNoSlot(t *testing.T) {
 // The slot of a response must be released after a while, even if its connection is broken.
 func TestLostResponseReleasesTheSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := NewBudget(&admit.ConnTracker{})
+		a := NewMemoryBudget(&admit.ConnTracker{})
 		a.LargeBytes = 1
 		e := a.NewPage(t.Context(), 0)
 		if err := e.Add(&metasrvpb.Node{Problem: strings.Repeat("x", 4<<10)}); err != nil {
 			t.Fatal(err)
 		}
 		resp := &metasrvpb.ListNodesResponse{}
-		e.Attach(resp)
+		e.AttachTo(resp)
 		e.Close()
 		wire := NewCodec(nil, a)
 		if _, err := wire.Marshal(resp); err != nil {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		if err := a.acquireLargeSlot(t.Context()); err != nil || time.Since(began) != LargeReadTimeout {
+		if err := a.acquireLargeResponseSlot(t.Context()); err != nil || time.Since(began) != LargeResponseReadTimeout {
 			t.Errorf("the next large response began after %s, %v", time.Since(began), err)
 		}
 	})
@@ -182,22 +182,22 @@ func TestLostResponseReleasesTheSlot(t *testing.T) {
 // memory.
 func TestWaitingForLargeResponsesIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := NewBudget(&admit.ConnTracker{})
-		if err := a.acquireLargeSlot(t.Context()); err != nil {
+		a := NewMemoryBudget(&admit.ConnTracker{})
+		if err := a.acquireLargeResponseSlot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		ctx, end := context.WithCancel(t.Context())
 		for range a.LargeSlot.Limits().MaxWaiting {
-			go func() { _ = a.acquireLargeSlot(ctx) }()
+			go func() { _ = a.acquireLargeResponseSlot(ctx) }()
 		}
 		synctest.Wait()
-		if err := a.acquireLargeSlot(ctx); !errors.Is(err, metasrv.ErrOverloaded) {
+		if err := a.acquireLargeResponseSlot(ctx); !errors.Is(err, metasrv.ErrOverloaded) {
 			t.Errorf("%d others wait: %v, want ErrOverloaded", a.LargeSlot.Limits().MaxWaiting-1, err)
 		}
 		end()
 		synctest.Wait()
 		a.LargeSlot.Release(1)
-		if err := a.acquireLargeSlot(t.Context()); err != nil {
+		if err := a.acquireLargeResponseSlot(t.Context()); err != nil {
 			t.Errorf("nobody waits: %v", err)
 		}
 	})
@@ -205,7 +205,7 @@ func TestWaitingForLargeResponsesIsBounded(t *testing.T) {
 
 // A member that is short of memory gives up a large response, and still makes small ones.
 func TestNoLargeResponseWhileMemoryIsShort(t *testing.T) {
-	a, short := NewBudget(&admit.ConnTracker{}), false
+	a, short := NewMemoryBudget(&admit.ConnTracker{}), false
 	a.nearMemoryLimit = func() bool { return short }
 	large, small := a.NewPage(t.Context(), 0), a.NewPage(t.Context(), 0)
 	defer large.Close()

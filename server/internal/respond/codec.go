@@ -43,11 +43,11 @@ type Codec struct {
 	// slots limits how many large heartbeats are decoded at the same time.
 	slots *heartbeat.Slots
 	// budget is notified when gRPC has sent a response buffer. It may be nil.
-	budget *Budget
+	budget *MemoryBudget
 }
 
 // NewCodec returns the codec for the gRPC server.
-func NewCodec(slots *heartbeat.Slots, budget *Budget) Codec {
+func NewCodec(slots *heartbeat.Slots, budget *MemoryBudget) Codec {
 	return Codec{CodecV2: encoding.GetCodecV2(encodingproto.Name), slots: slots, budget: budget}
 }
 
@@ -79,7 +79,7 @@ func (c Codec) Marshal(v any) (mem.BufferSlice, error) {
 // marshal encodes m without copying large unknown fields. Handlers store pre-encoded routes and
 // list entries in those fields.
 func (c Codec) marshal(m proto.Message) (mem.BufferSlice, error) {
-	if done := m.ProtoReflect().GetUnknown(); len(done) > MaxCopiedBytes {
+	if done := m.ProtoReflect().GetUnknown(); len(done) > ZeroCopyThresholdBytes {
 		m.ProtoReflect().SetUnknown(nil)
 		defer m.ProtoReflect().SetUnknown(done)
 		return marshalWithSuffix(m, c.budget.trackedBuffer(done))
@@ -95,7 +95,7 @@ func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 			return err
 		}
 		defer c.slots.Release()
-		if data.Len() > admit.MaxUncheckedBytes {
+		if data.Len() > admit.DecodeCostCheckThresholdBytes {
 			data.Ref() // gRPC frees its own reference
 			defer func() { data.Free() }()
 			if _, err := admit.DecodeCost(&data, v); err != nil {
@@ -106,9 +106,9 @@ func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	return c.CodecV2.Unmarshal(data, v)
 }
 
-// MaxCopiedBytes is the size up to which pre-encoded data is copied into the message buffer. Larger
-// data is passed to gRPC as a separate buffer.
-const MaxCopiedBytes = 4 << 10
+// ZeroCopyThresholdBytes is the size up to which pre-encoded data is copied into the message
+// buffer. Larger data is passed to gRPC as a separate buffer.
+const ZeroCopyThresholdBytes = 4 << 10
 
 // marshalWithSuffix marshals m and appends the pre-encoded suffix.
 func marshalWithSuffix(m proto.Message, suffix mem.Buffer) (mem.BufferSlice, error) {

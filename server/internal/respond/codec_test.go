@@ -32,7 +32,7 @@ func TestRoutesAreSentAsTheyAre(t *testing.T) {
 			if err != nil || !bytes.Equal(got.Materialize(), want) {
 				t.Fatalf("%d bytes of routes are sent as %d, %v; want %d", size, got.Len(), err, len(want))
 			}
-			if last := got[len(got)-1].ReadOnlyData(); size > MaxCopiedBytes && &last[0] != &routes[0] {
+			if last := got[len(got)-1].ReadOnlyData(); size > ZeroCopyThresholdBytes && &last[0] != &routes[0] {
 				t.Error("large routes were copied")
 			}
 		}
@@ -49,10 +49,10 @@ func TestWatchedValuesAreNotCopied(t *testing.T) {
 				return nil
 			}
 			p := &metasrvpb.KeyValue{Key: []byte(name), ModRevision: rapid.Uint64().Draw(t, "revision"), Version: 1}
-			if size := rapid.SampledFrom([]int{0, 1, MaxCopiedBytes, MaxCopiedBytes + 1, 20_000}).Draw(t, "size"); size > 0 {
+			if size := rapid.SampledFrom([]int{0, 1, ZeroCopyThresholdBytes, ZeroCopyThresholdBytes + 1, 20_000}).Draw(t, "size"); size > 0 {
 				p.Value = bytes.Repeat([]byte{7}, size)
 			}
-			if len(p.Value) > MaxCopiedBytes {
+			if len(p.Value) > ZeroCopyThresholdBytes {
 				large = append(large, p)
 			}
 			return p
@@ -82,7 +82,7 @@ func TestWatchedValuesAreNotCopied(t *testing.T) {
 
 // Many clients may read the same large value slowly. They share the value in the state.
 func TestReadValuesAreNotCopied(t *testing.T) {
-	for _, size := range []int{0, MaxCopiedBytes, MaxCopiedBytes + 1, 1 << 20} {
+	for _, size := range []int{0, ZeroCopyThresholdBytes, ZeroCopyThresholdBytes + 1, 1 << 20} {
 		pair := &metasrvpb.KeyValue{Key: []byte("k"), Value: make([]byte, size), CreateRevision: 1, ModRevision: 2, Version: 3}
 		m := &metasrvpb.RangeResponse{Header: &metasrvpb.ResponseHeader{Member: "m1"}, Kvs: []*metasrvpb.KeyValue{pair}, More: true, Count: 1}
 		encoded, err := NewCodec(nil, nil).Marshal(m)
@@ -93,7 +93,7 @@ func TestReadValuesAreNotCopied(t *testing.T) {
 		if err := proto.Unmarshal(encoded.Materialize(), got); err != nil || !proto.Equal(m, got) {
 			t.Errorf("a response with %d bytes has changed: %v", size, err)
 		}
-		if shared := encoded[len(encoded)-1].ReadOnlyData(); size > MaxCopiedBytes && &shared[0] != &pair.Value[0] {
+		if shared := encoded[len(encoded)-1].ReadOnlyData(); size > ZeroCopyThresholdBytes && &shared[0] != &pair.Value[0] {
 			t.Errorf("a value of %d bytes was copied", size)
 		}
 	}

@@ -13,10 +13,10 @@ import (
 
 // Protobuf field numbers of WatchResponse, WatchEvent and KeyValue.
 const (
-	eventsField, typeField, kvField, prevField = 2, 1, 2, 3
-	valueField                                 = 2
-	// kvsField is the field number of RangeResponse.Kvs.
-	kvsField = 2
+	eventsFieldNumber, typeFieldNumber, kvFieldNumber, prevKVFieldNumber = 2, 1, 2, 3
+	valueFieldNumber                                                     = 2
+	// kvsFieldNumber is the field number of RangeResponse.Kvs.
+	kvsFieldNumber = 2
 )
 
 // encodeWatch encodes m without copying its large values. It returns false if there are none, and
@@ -24,7 +24,7 @@ const (
 func encodeWatch(m *metasrvpb.WatchResponse) (mem.BufferSlice, bool) {
 	large := false
 	for _, e := range m.GetEvents() {
-		large = large || len(e.GetKv().GetValue()) > MaxCopiedBytes || len(e.GetPrevKv().GetValue()) > MaxCopiedBytes
+		large = large || len(e.GetKv().GetValue()) > ZeroCopyThresholdBytes || len(e.GetPrevKv().GetValue()) > ZeroCopyThresholdBytes
 	}
 	if !large {
 		return nil, false
@@ -36,12 +36,12 @@ func encodeWatch(m *metasrvpb.WatchResponse) (mem.BufferSlice, bool) {
 	w := bufferChain{tail: head}
 	for _, e := range m.GetEvents() {
 		kv, prev := encodePairPrefix(e.GetKv()), encodePairPrefix(e.GetPrevKv())
-		kind := protowire.AppendVarint(protowire.AppendTag(nil, typeField, protowire.VarintType), uint64(e.GetType()))
-		size := len(kind) + pairFieldSize(kvField, e.GetKv(), kv) + pairFieldSize(prevField, e.GetPrevKv(), prev)
-		w.tail = protowire.AppendVarint(protowire.AppendTag(w.tail, eventsField, protowire.BytesType), uint64(size))
+		kind := protowire.AppendVarint(protowire.AppendTag(nil, typeFieldNumber, protowire.VarintType), uint64(e.GetType()))
+		size := len(kind) + pairFieldSize(kvFieldNumber, e.GetKv(), kv) + pairFieldSize(prevKVFieldNumber, e.GetPrevKv(), prev)
+		w.tail = protowire.AppendVarint(protowire.AppendTag(w.tail, eventsFieldNumber, protowire.BytesType), uint64(size))
 		w.tail = append(w.tail, kind...)
-		w.addPair(kvField, e.GetKv(), kv)
-		w.addPair(prevField, e.GetPrevKv(), prev)
+		w.addPair(kvFieldNumber, e.GetKv(), kv)
+		w.addPair(prevKVFieldNumber, e.GetPrevKv(), prev)
 	}
 	return w.finish(), true
 }
@@ -49,7 +49,7 @@ func encodeWatch(m *metasrvpb.WatchResponse) (mem.BufferSlice, bool) {
 // encodeRange encodes a response with a single large value without copying that value. It returns
 // false for all other responses.
 func encodeRange(m *metasrvpb.RangeResponse) (mem.BufferSlice, bool) {
-	if len(m.GetKvs()) != 1 || len(m.GetKvs()[0].GetValue()) <= MaxCopiedBytes {
+	if len(m.GetKvs()) != 1 || len(m.GetKvs()[0].GetValue()) <= ZeroCopyThresholdBytes {
 		return nil, false
 	}
 	head, err := proto.Marshal(&metasrvpb.RangeResponse{Header: m.GetHeader(), More: m.GetMore(), Count: m.GetCount()})
@@ -57,7 +57,7 @@ func encodeRange(m *metasrvpb.RangeResponse) (mem.BufferSlice, bool) {
 		return nil, false
 	}
 	w, kv := bufferChain{tail: head}, m.GetKvs()[0]
-	w.addPair(kvsField, kv, encodePairPrefix(kv))
+	w.addPair(kvsFieldNumber, kv, encodePairPrefix(kv))
 	return w.finish(), true
 }
 
@@ -70,7 +70,7 @@ func encodePairPrefix(p *metasrvpb.KeyValue) []byte {
 	if err != nil {
 		return nil // unreachable: only invalid strings make Marshal fail
 	}
-	return protowire.AppendVarint(protowire.AppendTag(b, valueField, protowire.BytesType), uint64(len(p.GetValue())))
+	return protowire.AppendVarint(protowire.AppendTag(b, valueFieldNumber, protowire.BytesType), uint64(len(p.GetValue())))
 }
 
 // pairFieldSize returns the encoded size of p, including the tag for the given field number. prefix
@@ -95,7 +95,7 @@ func (w *bufferChain) addPair(field protowire.Number, p *metasrvpb.KeyValue, pre
 	value := p.GetValue()
 	w.tail = protowire.AppendVarint(protowire.AppendTag(w.tail, field, protowire.BytesType), uint64(len(prefix)+len(value)))
 	w.tail = append(w.tail, prefix...)
-	if len(value) <= MaxCopiedBytes {
+	if len(value) <= ZeroCopyThresholdBytes {
 		w.tail = append(w.tail, value...)
 		return
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// entriesField is the protobuf field number that most list responses use for their entries.
-const entriesField = 2
+// entriesFieldNumber is the protobuf field number that most list responses use for their entries.
+const entriesFieldNumber = 2
 
 // ContextCheckPeriod is the number of scanned items between checks for cancellation.
 const ContextCheckPeriod = 64
@@ -19,7 +19,7 @@ const ContextCheckPeriod = 64
 // Page accumulates the entries of a list response. It encodes each entry immediately, because
 // encoded entries use much less memory than messages. The caller must call Close or Paginate.
 type Page struct {
-	budget      *Budget
+	budget      *MemoryBudget
 	ctx         context.Context
 	FieldNumber protowire.Number
 	// limit is the maximum number of entries on the page. 0 disables pagination.
@@ -43,7 +43,7 @@ type Page struct {
 	nextMemoryCheck int
 	// releaseScan releases the request's slot in the scan limiter. It may be nil.
 	releaseScan func()
-	// reserved is the number of bytes acquired from Budget.Memory.
+	// reserved is the number of bytes acquired from MemoryBudget.Memory.
 	reserved int64
 }
 
@@ -53,19 +53,19 @@ const (
 	// minBufferBytes is the minimum size of the first buffer. maxBufferBytes caps the buffer growth
 	// of an unpaginated response.
 	minBufferBytes, maxBufferBytes = 1 << 10, 1 << 20
-	// sampleEntries is the number of entries needed before their average size is used to estimate
-	// the page size.
-	sampleEntries = 16
+	// minEntriesForSizeEstimate is the number of entries needed before their average size is used
+	// to estimate the page size.
+	minEntriesForSizeEstimate = 16
 )
 
 // NewPage starts a response with up to limit entries. 0 means all entries.
-func (b *Budget) NewPage(ctx context.Context, limit uint32) *Page {
-	return &Page{budget: b, ctx: ctx, FieldNumber: entriesField, limit: int(limit), TooLargeHint: defaultTooLargeHint}
+func (b *MemoryBudget) NewPage(ctx context.Context, limit uint32) *Page {
+	return &Page{budget: b, ctx: ctx, FieldNumber: entriesFieldNumber, limit: int(limit), TooLargeHint: defaultTooLargeHint}
 }
 
 // WithScanRelease registers the function that releases the request's slot in the scan limiter, and
-// returns p. The page gives that slot up before waiting for Budget.LargeSlot, so that smaller list
-// requests can proceed.
+// returns p. The page gives that slot up before waiting for MemoryBudget.LargeSlot, so that smaller
+// list requests can proceed.
 func (p *Page) WithScanRelease(release func()) *Page {
 	p.releaseScan = release
 	return p
@@ -122,7 +122,7 @@ func (p *Page) grow(n int) {
 		p.encoded = make([]byte, 0, max(min(2*extra, maxBufferBytes), n))
 		return
 	}
-	if p.Count >= sampleEntries {
+	if p.Count >= minEntriesForSizeEstimate {
 		// Estimate the rest of the page from the average entry size. Allow one entry beyond
 		// PageBytes, plus a margin of 1/16.
 		entry := len(p.encoded)/p.Count + entryOverhead
@@ -133,7 +133,7 @@ func (p *Page) grow(n int) {
 }
 
 // Reserve blocks until the budget allows the response to grow to size bytes. A large response waits
-// for Budget.LargeSlot. It returns ErrTooLarge if size exceeds the response limit.
+// for MemoryBudget.LargeSlot. It returns ErrTooLarge if size exceeds the response limit.
 func (p *Page) Reserve(size int) error {
 	if p.limit == 0 && size > p.budget.MaxBytes {
 		return metasrv.ErrTooLarge.With("the response has more than the %d bytes that it can have; %s", p.budget.MaxBytes, p.TooLargeHint)
@@ -156,12 +156,12 @@ func (p *Page) Reserve(size int) error {
 	if p.releaseScan != nil {
 		p.releaseScan()
 	}
-	err := p.budget.acquireLargeSlot(p.ctx)
+	err := p.budget.acquireLargeResponseSlot(p.ctx)
 	p.holdsLargeSlot = err == nil
 	return err
 }
 
-// Close releases the page's budget, unless Attach has transferred it to a response.
+// Close releases the page's budget, unless AttachTo has transferred it to a response.
 func (p *Page) Close() {
 	p.shrinkReservation(0)
 	if p.holdsLargeSlot {
@@ -170,9 +170,9 @@ func (p *Page) Close() {
 	}
 }
 
-// Attach moves the encoded entries into resp as unknown fields, which protobuf marshals verbatim.
+// AttachTo moves the encoded entries into resp as unknown fields, which protobuf marshals verbatim.
 // Their budget stays reserved until resp is sent.
-func (p *Page) Attach(resp proto.Message) {
+func (p *Page) AttachTo(resp proto.Message) {
 	if len(p.fullBuffers) > 0 {
 		p.encoded = slices.Concat(append(p.fullBuffers, p.encoded)...)
 		p.fullBuffers, p.fullBufferBytes = nil, 0
@@ -182,7 +182,7 @@ func (p *Page) Attach(resp proto.Message) {
 	case p.holdsLargeSlot:
 		p.budget.holdSlotUntilSent(p.ctx, p.encoded)
 		p.holdsLargeSlot = false
-	case len(p.encoded) <= MaxCopiedBytes: // small enough to be copied, so it needs no tracking
+	case len(p.encoded) <= ZeroCopyThresholdBytes: // small enough to be copied, so it needs no tracking
 		p.shrinkReservation(0)
 	case p.reserved > 0:
 		p.shrinkReservation(int64(len(p.encoded)))
@@ -192,9 +192,9 @@ func (p *Page) Attach(resp proto.Message) {
 	}
 }
 
-// AttachEncoded is like Attach, but attaches fields that the caller has encoded. The caller must
+// AttachEncoded is like AttachTo, but attaches fields that the caller has encoded. The caller must
 // have called Reserve for their size.
 func (p *Page) AttachEncoded(resp proto.Message, fields []byte) {
 	p.encoded = fields
-	p.Attach(resp)
+	p.AttachTo(resp)
 }

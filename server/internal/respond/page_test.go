@@ -12,7 +12,7 @@ import (
 
 // A whole list is put together from several buffers. No entry may be lost or cut between them.
 func TestWholeListHasAllEntries(t *testing.T) {
-	e := NewBudget(&admit.ConnTracker{}).NewPage(t.Context(), 0)
+	e := NewMemoryBudget(&admit.ConnTracker{}).NewPage(t.Context(), 0)
 	defer e.Close()
 	want := &metasrvpb.ListCatalogsResponse{}
 	for size := 1; size < 3*maxBufferBytes; size = size*5/4 + 1 {
@@ -23,7 +23,7 @@ func TestWholeListHasAllEntries(t *testing.T) {
 		}
 	}
 	resp, got := &metasrvpb.ListCatalogsResponse{}, &metasrvpb.ListCatalogsResponse{}
-	e.Attach(resp)
+	e.AttachTo(resp)
 	encoded, err := proto.Marshal(resp)
 	if err == nil {
 		err = proto.Unmarshal(encoded, got)

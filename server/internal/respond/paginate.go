@@ -29,7 +29,7 @@ func Paginate[T any](p *Page, resp proto.Message, items iter.Seq2[T, error], add
 		last = item
 		scanned++
 	}
-	p.Attach(resp)
+	p.AttachTo(resp)
 	return next, nil
 }
 

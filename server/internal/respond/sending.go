@@ -15,17 +15,18 @@ import (
 	"github.com/metasrv/metasrv/internal/semaphore"
 )
 
-// LargeReadTimeout limits how long an unread large response holds Budget.LargeSlot. It only affects
-// clients that stop reading. The slot is released earlier when gRPC frees the response or the
-// connection closes.
-const LargeReadTimeout = 30 * time.Second
+// LargeResponseReadTimeout limits how long an unread large response holds MemoryBudget.LargeSlot.
+// It only affects clients that stop reading. The slot is released earlier when gRPC frees the
+// response or the connection closes.
+const LargeResponseReadTimeout = 30 * time.Second
 
-// maxWaitingLargeBytes bounds the memory of the responses queued for Budget.LargeSlot. Each queued
-// response already occupies defaultLargeBytes.
-const maxWaitingLargeBytes = 256 << 20
+// maxQueuedLargeResponseBytes bounds the memory of the responses queued for MemoryBudget.LargeSlot.
+// Each queued response already occupies defaultLargeResponseBytes.
+const maxQueuedLargeResponseBytes = 256 << 20
 
-// acquireLargeSlot waits for b.LargeSlot. It returns ErrOverloaded if the wait queue is full.
-func (b *Budget) acquireLargeSlot(ctx context.Context) error {
+// acquireLargeResponseSlot waits for b.LargeSlot. It returns ErrOverloaded if the wait queue is
+// full.
+func (b *MemoryBudget) acquireLargeResponseSlot(ctx context.Context) error {
 	err := b.LargeSlot.Acquire(ctx, 1)
 	if errors.Is(err, semaphore.ErrBusy) {
 		return metasrv.ErrOverloaded.With("%d others wait for a large response: ask for smaller pages, or later", b.LargeSlot.Limits().MaxWaiting-1)
@@ -34,9 +35,9 @@ func (b *Budget) acquireLargeSlot(ctx context.Context) error {
 }
 
 // holdSlotUntilSent keeps b.LargeSlot acquired until the encoded response is sent, its connection
-// closes, or LargeReadTimeout expires. It doesn't block.
-func (b *Budget) holdSlotUntilSent(call context.Context, encoded []byte) {
-	b.releaseWhenSent(call, encoded, LargeReadTimeout, func() { b.LargeSlot.Release(1) })
+// closes, or LargeResponseReadTimeout expires. It doesn't block.
+func (b *MemoryBudget) holdSlotUntilSent(call context.Context, encoded []byte) {
+	b.releaseWhenSent(call, encoded, LargeResponseReadTimeout, func() { b.LargeSlot.Release(1) })
 }
 
 // releaseWhenSent calls release once the encoded response is sent, its connection closes, or
@@ -44,7 +45,7 @@ func (b *Budget) holdSlotUntilSent(call context.Context, encoded []byte) {
 //
 // If the response never reaches gRPC, its tracking ends when its buffer is garbage collected. The
 // closures here must not reference the buffer, or it would never be collected.
-func (b *Budget) releaseWhenSent(call context.Context, encoded []byte, timeout time.Duration, release func()) {
+func (b *MemoryBudget) releaseWhenSent(call context.Context, encoded []byte, timeout time.Duration, release func()) {
 	release = sync.OnceFunc(release)
 	key := weak.Make(&encoded[0])
 	sending := &slowResponse{bytes: len(encoded), conn: b.conns.ConnOf(call)}
@@ -77,7 +78,7 @@ func (b *Budget) releaseWhenSent(call context.Context, encoded []byte, timeout t
 
 // ReleaseUnsent releases the budget held by resp, which will not be sent. It does nothing if resp
 // holds no budget.
-func (b *Budget) ReleaseUnsent(resp proto.Message) {
+func (b *MemoryBudget) ReleaseUnsent(resp proto.Message) {
 	encoded := resp.ProtoReflect().GetUnknown()
 	if len(encoded) == 0 {
 		return
@@ -89,7 +90,7 @@ func (b *Budget) ReleaseUnsent(resp proto.Message) {
 
 // trackedBuffer wraps an encoded response in a gRPC buffer. When gRPC frees that buffer, the
 // response's memory budget is released.
-func (b *Budget) trackedBuffer(encoded []byte) mem.Buffer {
+func (b *MemoryBudget) trackedBuffer(encoded []byte) mem.Buffer {
 	if b == nil {
 		return mem.SliceBuffer(encoded)
 	}

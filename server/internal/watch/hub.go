@@ -61,16 +61,16 @@ type Hub struct {
 	bytesAtLagCheck uint64
 	// revisionOffsets samples the dispatched byte total at past revisions, oldest first. It spans
 	// the revisions still in the feed.
-	revisionOffsets []revisionOffset
+	revisionOffsets []revisionByteOffset
 }
 
-// revisionOffset records the total bytes dispatched up to and including a revision.
-type revisionOffset struct{ revision, dispatchedBytes uint64 }
+// revisionByteOffset records the total bytes dispatched up to and including a revision.
+type revisionByteOffset struct{ revision, dispatchedBytes uint64 }
 
 // NewHub returns a hub that starts at the current revision. Call Run to start dispatching.
 func NewHub(source Source) *Hub {
 	revision := source.View().Revision()
-	h := &Hub{source: source, watchers: make(map[*watcher]struct{}), index: newWatchIndex(), nextRevision: revision + 1, revisionOffsets: []revisionOffset{{revision: revision}}}
+	h := &Hub{source: source, watchers: make(map[*watcher]struct{}), index: newWatchIndex(), nextRevision: revision + 1, revisionOffsets: []revisionByteOffset{{revision: revision}}}
 	h.dispatchedRevision.Store(revision)
 	return h
 }
@@ -128,17 +128,17 @@ func (h *Hub) dispatch(revisions []state.Revision) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for i := range revisions {
-		h.dispatchOne(&revisions[i])
+		h.dispatchRevision(&revisions[i])
 	}
 	last := revisions[len(revisions)-1].Number
-	h.cancelLagging(last)
+	h.cancelLaggingWatchers(last)
 	h.nextRevision = last + 1
 	h.dispatchedRevision.Store(last)
 }
 
-// dispatchOne enqueues r for the matching watchers. Each watcher receives its changes as one unit,
-// so that it never sees a partial revision.
-func (h *Hub) dispatchOne(r *state.Revision) {
+// dispatchRevision enqueues r for the matching watchers. Each watcher receives its changes as one
+// unit, so that it never sees a partial revision.
+func (h *Hub) dispatchRevision(r *state.Revision) {
 	var concerned []*watcher
 	size := 0
 	for i := range r.Changes {
@@ -182,14 +182,14 @@ func (h *Hub) skipTo(revision uint64, reason error) {
 		w.mu.Unlock()
 	}
 	h.nextRevision = revision
-	h.revisionOffsets = []revisionOffset{{revision - 1, h.dispatchedBytes.Load()}}
+	h.revisionOffsets = []revisionByteOffset{{revision - 1, h.dispatchedBytes.Load()}}
 	h.dispatchedRevision.Store(revision - 1)
 }
 
-// cancelLagging cancels lagging watchers whose next revision is compacted or whose client has
-// stalled. Stalled clients are cut off early, while they can still resume. The watchers can't
+// cancelLaggingWatchers cancels lagging watchers whose next revision is compacted or whose client
+// has stalled. Stalled clients are cut off early, while they can still resume. The watchers can't
 // cancel themselves, because they are blocked in a send.
-func (h *Hub) cancelLagging(latestRevision uint64) {
+func (h *Hub) cancelLaggingWatchers(latestRevision uint64) {
 	totalBytes := h.dispatchedBytes.Load()
 	if totalBytes-h.bytesAtLagCheck < lagCheckIntervalBytes {
 		return
@@ -199,7 +199,7 @@ func (h *Hub) cancelLagging(latestRevision uint64) {
 	for len(h.revisionOffsets) > 1 && h.revisionOffsets[1].revision < oldest {
 		h.revisionOffsets = h.revisionOffsets[1:]
 	}
-	h.revisionOffsets = append(h.revisionOffsets, revisionOffset{latestRevision, totalBytes})
+	h.revisionOffsets = append(h.revisionOffsets, revisionByteOffset{latestRevision, totalBytes})
 	for w := range h.watchers {
 		stalled := h.isStalled(w, totalBytes)
 		w.mu.Lock()

@@ -14,16 +14,16 @@ const (
 	slowReaderTimeout = time.Second
 )
 
-// listing is the initial state of a watch topic, as encoded pages that several watches share. Pages
-// are produced on demand and buffered for the other readers.
+// sharedListing is the initial state of a watch topic, as encoded pages that several watches share.
+// Pages are produced on demand and buffered for the other readers.
 //
 // When the buffer reaches maxListingBufferBytes, the fastest reader waits for the slowest. After a
 // timeout, the oldest page is dropped, and the slow reader continues with a private listing.
-type listing struct {
+type sharedListing struct {
 	revision  uint64
 	createdAt time.Time
 	// restart creates a new listing of the same view, starting at the first page.
-	restart func() *listing
+	restart func() *sharedListing
 	stop    func()
 
 	mu      sync.Mutex
@@ -40,7 +40,7 @@ type listing struct {
 }
 
 // addReader adds r as a reader. It returns false if page 0 has already been dropped.
-func (l *listing) addReader(r *listingReader) bool {
+func (l *sharedListing) addReader(r *listingReader) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.firstPage > 0 {
@@ -51,7 +51,7 @@ func (l *listing) addReader(r *listingReader) bool {
 }
 
 // evictOldestPage evicts the oldest buffered page. The caller must hold l.mu.
-func (l *listing) evictOldestPage() {
+func (l *sharedListing) evictOldestPage() {
 	l.bytes -= len(l.pages[0])
 	l.pages, l.firstPage = l.pages[1:], l.firstPage+1
 	close(l.dropped)
@@ -60,7 +60,7 @@ func (l *listing) evictOldestPage() {
 
 // evictConsumedPages evicts pages that all readers have consumed, until the buffer is below its
 // limit. The caller must hold l.mu.
-func (l *listing) evictConsumedPages() {
+func (l *sharedListing) evictConsumedPages() {
 	lowest := l.firstPage + len(l.pages)
 	for r := range l.readers {
 		if r.nextPage >= l.firstPage { // skip readers whose next page was already evicted
@@ -73,7 +73,7 @@ func (l *listing) evictConsumedPages() {
 }
 
 // produceNextPage produces the next page and buffers it. The caller must hold l.mu.
-func (l *listing) produceNextPage() {
+func (l *sharedListing) produceNextPage() {
 	page, last, err := l.produce()
 	if l.complete = last || err != nil; err != nil {
 		l.err = err
@@ -98,12 +98,12 @@ func (l *listing) produceNextPage() {
 
 // listingReader is one watch's cursor into a shared listing.
 type listingReader struct {
-	lists *Listings
-	list  *listing
+	lists *SharedListingCache
+	list  *sharedListing
 	// nextPage is the number of the next page to read. list.mu guards it.
 	nextPage int
 	// privateListing is the private listing used after this reader fell too far behind, or nil.
-	privateListing *listing
+	privateListing *sharedListing
 }
 
 func (r *listingReader) revision() uint64 { return r.list.revision }
@@ -138,10 +138,10 @@ var errPageEvicted = errors.New("the reader was left behind")
 // next returns the next page, and whether it is the last one.
 func (r *listingReader) next(ctx context.Context) (page []byte, last bool, err error) {
 	for r.privateListing == nil {
-		page, last, full, err := r.nextShared()
+		page, last, full, err := r.nextSharedPage()
 		switch {
 		case errors.Is(err, errPageEvicted):
-			if err := r.detach(ctx); err != nil {
+			if err := r.switchToPrivateListing(ctx); err != nil {
 				return nil, false, err
 			}
 		case full == nil:
@@ -155,9 +155,9 @@ func (r *listingReader) next(ctx context.Context) (page []byte, last bool, err e
 	return r.privateListing.produce()
 }
 
-// nextShared returns the next page of the shared listing. If the buffer has no room for that page,
-// it returns a channel that is closed on the next eviction.
-func (r *listingReader) nextShared() (page []byte, last bool, full <-chan struct{}, err error) {
+// nextSharedPage returns the next page of the shared listing. If the buffer has no room for that
+// page, it returns a channel that is closed on the next eviction.
+func (r *listingReader) nextSharedPage() (page []byte, last bool, full <-chan struct{}, err error) {
 	l := r.list
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -200,8 +200,9 @@ func (r *listingReader) awaitEviction(ctx context.Context, full <-chan struct{})
 	return nil
 }
 
-// detach switches r to a private listing and skips the pages that r has already read.
-func (r *listingReader) detach(ctx context.Context) error {
+// switchToPrivateListing switches r to a private listing and skips the pages that r has already
+// read.
+func (r *listingReader) switchToPrivateListing(ctx context.Context) error {
 	r.privateListing = r.list.restart()
 	for range r.nextPage {
 		if _, _, err := r.privateListing.produce(); err != nil {

@@ -72,11 +72,11 @@ func TestBeginningsAreShared(t *testing.T) {
 	for _, n := range []int{0, 1, 127, 128, 129, 1000} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			made, begun := 0, 0
-			begin := func() *listing {
+			begin := func() *sharedListing {
 				begun++
-				return newListing(countedTopic(n, &made, nil), fixedRevision{revision: 7})
+				return newSharedListing(countedTopic(n, &made, nil), fixedRevision{revision: 7})
 			}
-			var lists Listings
+			var lists SharedListingCache
 			stays := lists.newReader(0, begin)
 			var wg sync.WaitGroup
 			for range 20 {
@@ -107,8 +107,10 @@ func TestBeginningsAreShared(t *testing.T) {
 
 func TestListThatFails(t *testing.T) {
 	made, broken := 0, errors.New("broken")
-	var lists Listings
-	begin := func() *listing { return newListing(countedTopic(300, &made, broken), fixedRevision{revision: 7}) }
+	var lists SharedListingCache
+	begin := func() *sharedListing {
+		return newSharedListing(countedTopic(300, &made, broken), fixedRevision{revision: 7})
+	}
 	// The second reader must get the same pages.
 	for _, l := range []*listingReader{lists.newReader(0, begin), lists.newReader(0, begin)} {
 		defer l.close()
@@ -133,8 +135,8 @@ func TestListsKeepFewPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const events = 40_000 // 1 KB each
 		made := 0
-		var lists Listings
-		begin := func() *listing {
+		var lists SharedListingCache
+		begin := func() *sharedListing {
 			topic := countedTopic(events, &made, nil)
 			message := topic.NewMessage
 			topic.NewMessage = func(v state.View, h *metasrvpb.ResponseHeader, e []*metasrvpb.CatalogEvent, revision uint64) *metasrvpb.WatchCatalogResponse {
@@ -143,7 +145,7 @@ func TestListsKeepFewPages(t *testing.T) {
 				}
 				return message(v, h, e, revision)
 			}
-			return newListing(topic, fixedRevision{revision: 7})
+			return newSharedListing(topic, fixedRevision{revision: 7})
 		}
 		fast, slow := lists.newReader(0, begin), lists.newReader(0, begin)
 		defer slow.close()

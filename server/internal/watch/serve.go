@@ -34,7 +34,7 @@ type Topic[M, E any] struct {
 	ChangeEvents func(state.View, state.Revision) ([]E, error)
 	// Listings lets watches that start together share the encoded initial events. If it is nil,
 	// each watch encodes its own.
-	Listings *Listings
+	Listings *SharedListingCache
 	// WantsView must be set if ChangeEvents needs a view. It is opt-in, because taking a view
 	// causes copy-on-write overhead.
 	WantsView bool
@@ -55,7 +55,7 @@ func Serve[M, E any](
 	if err != nil {
 		return err
 	}
-	m := &batcher[M, E]{Topic: t, hub: h}
+	m := &eventBatcher[M, E]{Topic: t, hub: h}
 	if startRevision > 0 {
 		return m.serve(ctx, stream, startRevision, func() error {
 			m.sender.watcher.resumeRevision.Store(startRevision)
@@ -65,7 +65,7 @@ func Serve[M, E any](
 	if t.Listings == nil || t.InitialEvents == nil {
 		return m.serve(ctx, stream, view.Revision()+1, func() error { return m.sendInitialState(ctx, view) })
 	}
-	list := t.Listings.newReader(header.GetMinRevision(), func() *listing { return newListing(t, view) })
+	list := t.Listings.newReader(header.GetMinRevision(), func() *sharedListing { return newSharedListing(t, view) })
 	defer list.close()
 	return m.serve(ctx, stream, list.revision()+1, func() error {
 		defer list.close()
@@ -74,12 +74,12 @@ func Serve[M, E any](
 }
 
 // serve registers a watcher at startRevision, calls sendInitial, and then streams changes.
-func (m *batcher[M, E]) serve(
+func (m *eventBatcher[M, E]) serve(
 	ctx context.Context, stream grpc.ServerStreamingServer[M], startRevision uint64, sendInitial func() error,
 ) error {
 	w := m.hub.addWatcher(m.Ranges, startRevision)
 	defer m.hub.removeWatcher(w)
-	m.sender = newSender(stream, w)
+	m.sender = newAsyncSender(stream, w)
 	defer m.sender.close()
 	if err := sendInitial(); err != nil {
 		return err
@@ -87,11 +87,11 @@ func (m *batcher[M, E]) serve(
 	return m.streamChanges(ctx, w)
 }
 
-// batcher groups the events of a watch into messages, and sends them.
-type batcher[M, E any] struct {
+// eventBatcher groups the events of a watch into messages, and sends them.
+type eventBatcher[M, E any] struct {
 	Topic[M, E]
 	hub    *Hub
-	sender *sender
+	sender *asyncSender
 
 	events []E
 	bytes  int
@@ -101,7 +101,7 @@ type batcher[M, E any] struct {
 
 // sendInitialState sends the topic's initial events, if any, and the revision of view. The client
 // can resume only after the last of these messages.
-func (m *batcher[M, E]) sendInitialState(ctx context.Context, view state.View) error {
+func (m *eventBatcher[M, E]) sendInitialState(ctx context.Context, view state.View) error {
 	m.sentRevision = view.Revision()
 	if m.InitialEvents != nil {
 		for e, err := range m.InitialEvents(view) {
@@ -117,7 +117,7 @@ func (m *batcher[M, E]) sendInitialState(ctx context.Context, view state.View) e
 }
 
 // sendSharedListing sends the initial state from a listing shared with other watches.
-func (m *batcher[M, E]) sendSharedListing(ctx context.Context, list *listingReader) error {
+func (m *eventBatcher[M, E]) sendSharedListing(ctx context.Context, list *listingReader) error {
 	m.sentRevision = list.revision()
 	for {
 		page, last, err := list.next(ctx)
@@ -135,7 +135,7 @@ func (m *batcher[M, E]) sendSharedListing(ctx context.Context, list *listingRead
 }
 
 // streamChanges streams changes and progress notifications until the watch fails or ctx is done.
-func (m *batcher[M, E]) streamChanges(ctx context.Context, w *watcher) error {
+func (m *eventBatcher[M, E]) streamChanges(ctx context.Context, w *watcher) error {
 	progress := time.NewTicker(ProgressInterval)
 	defer progress.Stop()
 	for {
@@ -170,7 +170,7 @@ func (m *batcher[M, E]) streamChanges(ctx context.Context, w *watcher) error {
 
 // sendRevisions sends the events of a batch. Small revisions share a message, and a large revision
 // is split across messages.
-func (m *batcher[M, E]) sendRevisions(ctx context.Context, t batch) error {
+func (m *eventBatcher[M, E]) sendRevisions(ctx context.Context, t revisionBatch) error {
 	view := m.view()
 	for i, r := range t.revisions {
 		events, err := m.ChangeEvents(view, r)
@@ -197,7 +197,7 @@ func (m *batcher[M, E]) sendRevisions(ctx context.Context, t batch) error {
 	return nil
 }
 
-func (m *batcher[M, E]) sendProgress(ctx context.Context, w *watcher) error {
+func (m *eventBatcher[M, E]) sendProgress(ctx context.Context, w *watcher) error {
 	next, err := w.nextBatch(ctx)
 	if err != nil {
 		return err
@@ -208,7 +208,7 @@ func (m *batcher[M, E]) sendProgress(ctx context.Context, w *watcher) error {
 	return m.send(ctx, m.view(), next.upTo)
 }
 
-func (m *batcher[M, E]) view() state.View {
+func (m *eventBatcher[M, E]) view() state.View {
 	if m.WantsView {
 		return m.hub.source.View()
 	}
@@ -216,7 +216,7 @@ func (m *batcher[M, E]) view() state.View {
 }
 
 // add appends e to the pending message, flushing that message first if it is full.
-func (m *batcher[M, E]) add(ctx context.Context, view state.View, e E) error {
+func (m *eventBatcher[M, E]) add(ctx context.Context, view state.View, e E) error {
 	if m.bytes >= m.hub.flushThresholdBytes() {
 		if err := m.send(ctx, view, 0); err != nil {
 			return err
@@ -227,7 +227,7 @@ func (m *batcher[M, E]) add(ctx context.Context, view state.View, e E) error {
 	return nil
 }
 
-func (m *batcher[M, E]) send(ctx context.Context, view state.View, revision uint64) error {
+func (m *eventBatcher[M, E]) send(ctx context.Context, view state.View, revision uint64) error {
 	m.sentRevision = max(m.sentRevision, revision)
 	message := m.NewMessage(view, &metasrvpb.ResponseHeader{Revision: m.sentRevision}, m.events, revision)
 	m.events, m.bytes = m.events[:0:0], 0
@@ -240,17 +240,18 @@ func (m *batcher[M, E]) send(ctx context.Context, view state.View, revision uint
 	return nil
 }
 
-// sender sends a watch's messages from a separate goroutine, so that the watch can be cancelled
-// while SendMsg blocks. When the handler returns, the stream closes and unblocks the goroutine.
-type sender struct {
+// asyncSender sends a watch's messages from a separate goroutine, so that the watch can be
+// cancelled while SendMsg blocks. When the handler returns, the stream closes and unblocks the
+// goroutine.
+type asyncSender struct {
 	watcher    *watcher
 	messages   chan any
 	sent       chan error
 	stallTimer *time.Timer
 }
 
-func newSender(stream grpc.ServerStream, w *watcher) *sender {
-	o := &sender{watcher: w, messages: make(chan any), sent: make(chan error, 1), stallTimer: time.NewTimer(sendTimeout)}
+func newAsyncSender(stream grpc.ServerStream, w *watcher) *asyncSender {
+	o := &asyncSender{watcher: w, messages: make(chan any), sent: make(chan error, 1), stallTimer: time.NewTimer(sendTimeout)}
 	w.hub.source.Go(func() {
 		for m := range o.messages {
 			o.sent <- stream.SendMsg(m)
@@ -260,13 +261,13 @@ func newSender(stream grpc.ServerStream, w *watcher) *sender {
 }
 
 // close makes the goroutine exit once its current SendMsg returns.
-func (o *sender) close() {
+func (o *asyncSender) close() {
 	o.stallTimer.Stop()
 	close(o.messages)
 }
 
 // send returns when gRPC has accepted the message. After an error, the caller must not send again.
-func (o *sender) send(ctx context.Context, m any) error {
+func (o *asyncSender) send(ctx context.Context, m any) error {
 	o.watcher.sendStartOffset.Store(1 + o.watcher.hub.dispatchedBytes.Load())
 	defer o.watcher.sendStartOffset.Store(0)
 	o.messages <- m
@@ -283,8 +284,8 @@ func (o *sender) send(ctx context.Context, m any) error {
 	}
 }
 
-// ValidateStart returns ErrInvalidArgument if both startRevision and changesOnly are set.
-func ValidateStart(startRevision uint64, changesOnly bool) error {
+// ValidateStartRevision returns ErrInvalidArgument if both startRevision and changesOnly are set.
+func ValidateStartRevision(startRevision uint64, changesOnly bool) error {
 	if startRevision > 0 && changesOnly {
 		return metasrv.InvalidArgument("changes_only", "is for watches from the present on, but start_revision is %d", startRevision)
 	}

@@ -12,15 +12,15 @@ import (
 
 // TopicCaches holds the caches that all watches of one topic share.
 type TopicCaches[E any] struct {
-	Listings Listings
+	Listings SharedListingCache
 	Cache    EventCache[E]
 }
 
-// Listings lets watches that start at about the same time share one encoding of the initial state.
-// This matters after a member restart, when all frontends reconnect at once.
-type Listings struct {
+// SharedListingCache lets watches that start at about the same time share one encoding of the
+// initial state. This matters after a member restart, when all frontends reconnect at once.
+type SharedListingCache struct {
 	mu      sync.Mutex
-	current *listing
+	current *sharedListing
 }
 
 // maxListingAge is how long a listing accepts new readers. It is short, because each reader must
@@ -30,7 +30,7 @@ const maxListingAge = time.Second
 // newReader returns a reader, which the caller must close. It reuses the current listing if the
 // listing is recent, still buffers its first page, and is at minRevision or later. Otherwise it
 // calls create for a new listing.
-func (l *Listings) newReader(minRevision uint64, create func() *listing) *listingReader {
+func (l *SharedListingCache) newReader(minRevision uint64, create func() *sharedListing) *listingReader {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := &listingReader{lists: l, list: l.current}
@@ -42,9 +42,9 @@ func (l *Listings) newReader(minRevision uint64, create func() *listing) *listin
 	return r
 }
 
-// newListing returns a listing of t's initial events in view. Only the last page carries a resume
-// revision.
-func newListing[M, E any](t Topic[M, E], view state.View) *listing {
+// newSharedListing returns a listing of t's initial events in view. Only the last page carries a
+// resume revision.
+func newSharedListing[M, E any](t Topic[M, E], view state.View) *sharedListing {
 	next, stop := iter.Pull2(t.InitialEvents(view))
 	revision := view.Revision()
 	var ahead *E
@@ -71,8 +71,8 @@ func newListing[M, E any](t Topic[M, E], view state.View) *listing {
 			}
 		}
 	}
-	return &listing{
-		revision: revision, createdAt: time.Now(), produce: produce, stop: stop, restart: func() *listing { return newListing(t, view) },
+	return &sharedListing{
+		revision: revision, createdAt: time.Now(), produce: produce, stop: stop, restart: func() *sharedListing { return newSharedListing(t, view) },
 		readers: map[*listingReader]struct{}{}, dropped: make(chan struct{}),
 	}
 }

@@ -81,8 +81,8 @@ func (w *watcher) cancel(reason error) {
 	}
 }
 
-// batch is a group of revisions dequeued by a watcher.
-type batch struct {
+// revisionBatch is a group of revisions dequeued by a watcher.
+type revisionBatch struct {
 	// revisions contains only the changes that match the watcher's ranges and filter.
 	revisions []state.Revision
 	// upTo is the revision through which the watcher has received all matching changes.
@@ -93,7 +93,7 @@ type batch struct {
 
 // nextBatch returns the watcher's pending changes, from its queue or, if it is lagging, from the
 // feed.
-func (w *watcher) nextBatch(ctx context.Context) (batch, error) {
+func (w *watcher) nextBatch(ctx context.Context) (revisionBatch, error) {
 	// Load the dispatched revision before reading the queue, so that the queue is complete up to
 	// that revision.
 	done := w.hub.dispatchedRevision.Load()
@@ -110,18 +110,18 @@ func (w *watcher) nextBatch(ctx context.Context) (batch, error) {
 		done = revisions[len(revisions)-1].Number
 	}
 	w.nextRevision = max(w.nextRevision, done+1)
-	return batch{revisions: revisions, upTo: w.nextRevision - 1, idle: len(revisions) == 0}, w.err
+	return revisionBatch{revisions: revisions, upTo: w.nextRevision - 1, idle: len(revisions) == 0}, w.err
 }
 
 // nextBatchFromFeed reads the feed for a lagging watcher. If the watcher has caught up with the
 // hub, it becomes synced.
-func (w *watcher) nextBatchFromFeed(ctx context.Context, next uint64) (batch, error) {
-	if w.trySync(next) {
-		return batch{upTo: next - 1}, nil
+func (w *watcher) nextBatchFromFeed(ctx context.Context, next uint64) (revisionBatch, error) {
+	if w.tryMarkSynced(next) {
+		return revisionBatch{upTo: next - 1}, nil
 	}
 	read, err := w.hub.source.Read(ctx, next)
 	if err != nil {
-		return batch{}, err
+		return revisionBatch{}, err
 	}
 	var revisions []state.Revision
 	size := 0
@@ -140,11 +140,11 @@ func (w *watcher) nextBatchFromFeed(ctx context.Context, next uint64) (batch, er
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.nextRevision = next
-	return batch{revisions: revisions, upTo: next - 1}, w.err
+	return revisionBatch{revisions: revisions, upTo: next - 1}, w.err
 }
 
-// trySync clears the lagging flag and returns true if the watcher has caught up with the hub.
-func (w *watcher) trySync(next uint64) bool {
+// tryMarkSynced clears the lagging flag and returns true if the watcher has caught up with the hub.
+func (w *watcher) tryMarkSynced(next uint64) bool {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
 	if next < w.hub.nextRevision {

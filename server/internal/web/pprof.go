@@ -17,5 +17,5 @@ func NewProfiler(guard AuthMiddleware) *http.Server {
 	mux.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
 	// Set no WriteTimeout, because the client chooses the duration of a profile or trace.
-	return withLimits(&http.Server{Handler: guard("GET /debug/pprof/", mux)}, admit.OpenFileBudget().MaxHTTPConns()/4+1)
+	return withLimits(&http.Server{Handler: guard("GET /debug/pprof/", mux)}, admit.ProcessFDBudget().MaxHTTPConns()/4+1)
 }

@@ -30,7 +30,7 @@ func NewServer(live, ready func() []monitor.CheckResult, health http.Handler, me
 	} {
 		mux.Handle(method, guard(method, handler))
 	}
-	return withLimits(&http.Server{Handler: mux, WriteTimeout: writeTimeout, MaxHeaderBytes: 64 << 10}, admit.OpenFileBudget().MaxHTTPConns())
+	return withLimits(&http.Server{Handler: mux, WriteTimeout: writeTimeout, MaxHeaderBytes: 64 << 10}, admit.ProcessFDBudget().MaxHTTPConns())
 }
 
 // checkHandler returns a handler that responds with 200 or 503. The body has one line per check, in

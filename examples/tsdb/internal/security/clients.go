@@ -26,7 +26,7 @@ func (n *Node) MySQLTLSConfig() (config *tls.Config, required bool) {
 		// Make client certificates optional. Many MySQL clients upgrade to TLS whenever it is
 		// offered, and never fall back to plaintext. Requiring a certificate would lock out those
 		// that have none.
-		return certs.PerConnection(n.clientFacingCerts.ServerIfGiven), false
+		return certs.PerConnection(n.clientFacingCerts.ServerWithOptionalClientCert), false
 	}
 	return certs.PerConnection(n.clientFacingCerts.Server), true
 }
@@ -45,7 +45,7 @@ func FrontendClientTLS(addr string, files client.TLSFiles) (*tls.Config, error) 
 	if err != nil {
 		return nil, err
 	}
-	return store.ClientOf(Frontend, host), nil
+	return store.ClientForServerRole(Frontend, host), nil
 }
 
 // NewMySQLConnector returns a connector for the given database on the frontend at addr. It uses TLS
@@ -109,7 +109,7 @@ func (n *Node) ServeHTTP(server *http.Server, l net.Listener, healthPath string)
 		return server.Serve(l)
 	}
 	if n.config.AllowPlaintext {
-		return web.ServeEither(server, l, n.clientFacingCerts)
+		return web.ServeTLSOrPlaintext(server, l, n.clientFacingCerts)
 	}
 	if n.config.ClientCA != "" {
 		server.Handler = web.NeedCertificate(server.Handler, func(path string) bool { return path == healthPath })

@@ -131,7 +131,7 @@ type clientOnlyCertError struct{ error }
 // checkServerCert verifies that the node can use cert as its server certificate. The error explains
 // how to create a suitable one.
 func (c Config) checkServerCert(cert *x509.Certificate) error {
-	if !certs.ForServers(cert) {
+	if !certs.AllowsServerAuth(cert) {
 		return clientOnlyCertError{fmt.Errorf("it is for clients only; create one that also serves: %s", c.metactlCertCommand(cert))}
 	}
 	if err := certs.CheckRole(cert, c.Role); err != nil {

@@ -13,11 +13,11 @@ import (
 type AuditService struct {
 	metasrvpb.UnimplementedAuditServer
 	member Backend
-	budget *respond.Budget
+	budget *respond.MemoryBudget
 }
 
 // NewAudit returns the Audit service.
-func NewAudit(m Backend, budget *respond.Budget) *AuditService {
+func NewAudit(m Backend, budget *respond.MemoryBudget) *AuditService {
 	return &AuditService{member: m, budget: budget}
 }
 
@@ -35,7 +35,7 @@ func parseAuditPageToken(req respond.PageRequest) (audit.Position, error) {
 	var p audit.Position
 	if token := req.GetPageToken(); token != "" {
 		if _, err := fmt.Sscanf(token, auditPageTokenFormat, &p.TimeMs, &p.ID); err != nil || auditPageToken(p) != token {
-			return p, respond.InvalidTokenError(token)
+			return p, respond.InvalidPageTokenError(token)
 		}
 	}
 	return p, nil

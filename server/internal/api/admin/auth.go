@@ -20,12 +20,12 @@ import (
 type AuthService struct {
 	metasrvpb.UnimplementedAuthServer
 	member      Backend
-	budget      *respond.Budget
+	budget      *respond.MemoryBudget
 	authEnabled bool
 }
 
 // NewAuth returns the Auth service.
-func NewAuth(m Backend, budget *respond.Budget, authEnabled bool) *AuthService {
+func NewAuth(m Backend, budget *respond.MemoryBudget, authEnabled bool) *AuthService {
 	return &AuthService{member: m, budget: budget, authEnabled: authEnabled}
 }
 
@@ -57,7 +57,7 @@ func (s *AuthService) CreateToken(ctx context.Context, req *metasrvpb.CreateToke
 }
 
 func (s *AuthService) ListTokens(ctx context.Context, req *metasrvpb.ListTokensRequest) (*metasrvpb.ListTokensResponse, error) {
-	after, err := respond.ParseNameToken(req)
+	after, err := respond.ParseNamePageToken(req)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func (s *AuthService) ListTokens(ctx context.Context, req *metasrvpb.ListTokensR
 	tokens = slices.DeleteFunc(tokens, func(t *metasrvpb.Token) bool { return t.GetName() <= after })
 	resp.NextPageToken, err = respond.Paginate(page, resp, seq.FromSlice(tokens),
 		func(t *metasrvpb.Token) error { return page.Add(t) },
-		func(t *metasrvpb.Token) string { return respond.NameToken(t.GetName()) })
+		func(t *metasrvpb.Token) string { return respond.NamePageToken(t.GetName()) })
 	return resp, err
 }
 

@@ -95,7 +95,7 @@ func (s *MaintenanceService) Debug(req *metasrvpb.DebugRequest, stream grpc.Serv
 		return metasrv.InvalidArgument("profile_ms", "is %d; a profile takes at most %s", ms, maxProfileDuration)
 	}
 	duration := time.Duration(req.GetProfileMs()) * time.Millisecond
-	release, err := s.member.AcquireScanSlot(stream.Context(), admit.MaxDownloads)
+	release, err := s.member.AcquireScanSlot(stream.Context(), admit.MaxConcurrentDownloads)
 	if err != nil {
 		return err
 	}

@@ -34,7 +34,7 @@ type Backend interface {
 	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.ReadView, error)
 	RemoveMember(ctx context.Context, id string, allowed raftfsm.Removal, change raftfsm.Change) (uint64, error)
 	RequestTransfer(ctx context.Context, id string) (string, error)
-	ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (view member.ReadView, release func(), err error)
+	BeginLeaderScan(ctx context.Context, h *metasrvpb.RequestHeader) (view member.ReadView, release func(), err error)
 	Snapshot() snapshot.Snapshot
 	Status() raftfsm.Status
 	Term() *member.Term
@@ -47,12 +47,12 @@ type Backend interface {
 type MaintenanceService struct {
 	metasrvpb.UnimplementedMaintenanceServer
 	member Backend
-	budget *respond.Budget
+	budget *respond.MemoryBudget
 	debug  *DebugSources
 }
 
 // NewMaintenance returns the Maintenance service.
-func NewMaintenance(m Backend, budget *respond.Budget, debug *DebugSources) *MaintenanceService {
+func NewMaintenance(m Backend, budget *respond.MemoryBudget, debug *DebugSources) *MaintenanceService {
 	return &MaintenanceService{member: m, budget: budget, debug: debug}
 }
 
@@ -62,7 +62,7 @@ func (s *MaintenanceService) Snapshot(req *metasrvpb.SnapshotRequest, stream grp
 	if _, err := s.member.ReadState(stream.Context(), req.GetHeader()); err != nil {
 		return err
 	}
-	release, err := s.member.AcquireScanSlot(stream.Context(), admit.MaxDownloads)
+	release, err := s.member.AcquireScanSlot(stream.Context(), admit.MaxConcurrentDownloads)
 	if err != nil {
 		return err
 	}

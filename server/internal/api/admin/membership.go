@@ -22,7 +22,7 @@ func (s *MaintenanceService) AddMember(ctx context.Context, req *metasrvpb.AddMe
 		return nil, err
 	}
 	s.member.Log().Info("member added as a non-voter", "added", server.ID, "raft_addr", server.RaftAddr, "promote", req.GetPromote(), "index", index)
-	return &metasrvpb.AddMemberResponse{Header: member.HeaderAt(s.member.View()), ConfigurationIndex: index, Promotes: req.GetPromote()}, nil
+	return &metasrvpb.AddMemberResponse{Header: member.NewResponseHeader(s.member.View()), ConfigurationIndex: index, Promotes: req.GetPromote()}, nil
 }
 
 // PromoteMember makes a non-voter a voter.
@@ -36,7 +36,7 @@ func (s *MaintenanceService) PromoteMember(ctx context.Context, req *metasrvpb.P
 	}
 	s.member.AnnounceMembers() // clients must learn of the new voter in case this member fails
 	s.member.Log().Info("member promoted to a voter", "promoted", req.GetId(), "index", index)
-	return &metasrvpb.PromoteMemberResponse{Header: member.HeaderAt(s.member.View()), ConfigurationIndex: index}, nil
+	return &metasrvpb.PromoteMemberResponse{Header: member.NewResponseHeader(s.member.View()), ConfigurationIndex: index}, nil
 }
 
 // RemoveMember permanently removes a member from the cluster.
@@ -49,7 +49,7 @@ func (s *MaintenanceService) RemoveMember(ctx context.Context, req *metasrvpb.Re
 		return nil, err
 	}
 	s.member.Log().Info("member removed", "removed", req.GetId(), "force", req.GetForce(), "shrink", req.GetShrink(), "index", index)
-	return &metasrvpb.RemoveMemberResponse{Header: member.HeaderAt(s.member.View()), ConfigurationIndex: index}, nil
+	return &metasrvpb.RemoveMemberResponse{Header: member.NewResponseHeader(s.member.View()), ConfigurationIndex: index}, nil
 }
 
 // UpdateMember changes the raft address of a member.
@@ -63,7 +63,7 @@ func (s *MaintenanceService) UpdateMember(ctx context.Context, req *metasrvpb.Up
 		return nil, err
 	}
 	s.member.Log().Info("raft address of a member changed", "changed", server.ID, "raft_addr", server.RaftAddr, "index", index)
-	return &metasrvpb.UpdateMemberResponse{Header: member.HeaderAt(s.member.View()), ConfigurationIndex: index}, nil
+	return &metasrvpb.UpdateMemberResponse{Header: member.NewResponseHeader(s.member.View()), ConfigurationIndex: index}, nil
 }
 
 // TransferLeadership makes another voter the metasrv leader. It can be called on any member.
@@ -75,7 +75,7 @@ func (s *MaintenanceService) TransferLeadership(
 		return nil, err
 	}
 	s.member.Log().Info("leadership handed over", "to", id)
-	return &metasrvpb.TransferLeadershipResponse{Header: member.HeaderAt(s.member.View()), Id: id}, nil
+	return &metasrvpb.TransferLeadershipResponse{Header: member.NewResponseHeader(s.member.View()), Id: id}, nil
 }
 
 func parseRaftServer(id, raftAddr string) (raftfsm.Server, error) {

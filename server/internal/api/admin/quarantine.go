@@ -23,11 +23,11 @@ import (
 // Quarantine reports whether the cluster is waiting for an operator to confirm a restore. It also
 // lists the replicas that the confirmation would drop.
 func (s *MaintenanceService) Quarantine(ctx context.Context, req *metasrvpb.QuarantineRequest) (*metasrvpb.QuarantineResponse, error) {
-	after, err := respond.ParseIDToken(req)
+	after, err := respond.ParseIDPageToken(req)
 	if err != nil {
 		return nil, err
 	}
-	view, release, err := s.member.ScanAsLeader(ctx, nil)
+	view, release, err := s.member.BeginLeaderScan(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -36,8 +36,8 @@ func (s *MaintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quar
 	if t == nil {
 		return nil, s.member.NotLeaderError()
 	}
-	resp := &metasrvpb.QuarantineResponse{Header: member.HeaderAt(view)}
-	if n := len(auth.Unconfirmed(view, time.Now().UnixMilli())); n > 0 {
+	resp := &metasrvpb.QuarantineResponse{Header: member.NewResponseHeader(view)}
+	if n := len(auth.UnconfirmedTokenOwners(view, time.Now().UnixMilli())); n > 0 {
 		resp.RestoredTokens = new(uint64(n))
 	}
 	if q := machine.Quarantined(view); q != nil {
@@ -52,7 +52,7 @@ func (s *MaintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quar
 		return nil, err
 	}
 	page := s.budget.NewPage(ctx, req.GetLimit()).WithScanRelease(release)
-	page.FieldNumber = unknownReplicasField
+	page.FieldNumber = unknownReplicasFieldNumber
 	datanodes := seq.Filter(seq.FromSlice(nodes), func(n heartbeat.NodeStatus) bool {
 		return uint64(n.ID) > after && heartbeat.RoleOf(n.Record) == metasrvpb.NodeRole_NODE_ROLE_DATANODE
 	})
@@ -64,7 +64,7 @@ func (s *MaintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quar
 			}
 			return addUnknownReplicas(ctx, page, view, t, unknown, n.ID)
 		},
-		func(n heartbeat.NodeStatus) string { return respond.IDToken(uint64(n.ID)) })
+		func(n heartbeat.NodeStatus) string { return respond.IDPageToken(uint64(n.ID)) })
 	if err == nil && resp.NextPageToken == "" {
 		if resp.Report, err = t.Restore.Report(ctx, view, restore.MaxReportedTables); err != nil {
 			s.budget.ReleaseUnsent(resp)
@@ -73,8 +73,9 @@ func (s *MaintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quar
 	return resp, err
 }
 
-// unknownReplicasField is the protobuf field number of the unknown replicas in QuarantineResponse.
-const unknownReplicasField = 5
+// unknownReplicasFieldNumber is the protobuf field number of the unknown replicas in
+// QuarantineResponse.
+const unknownReplicasFieldNumber = 5
 
 // addUnknownReplicas adds to page the replicas that the given node reports but that are missing
 // from the state.

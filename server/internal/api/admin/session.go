@@ -20,13 +20,13 @@ const (
 	MaxSessionTTL = 7 * 24 * time.Hour
 )
 
-// sessionsField is the protobuf field number of the session list in SessionsResponse.
-const sessionsField = 5
+// sessionsFieldNumber is the protobuf field number of the session list in SessionsResponse.
+const sessionsFieldNumber = 5
 
 // Sessions lists the open client sessions. Only the metasrv leader serves it, because idle times
 // are measured on the leader's clock.
 func (s *MaintenanceService) Sessions(ctx context.Context, req *metasrvpb.SessionsRequest) (*metasrvpb.SessionsResponse, error) {
-	after, err := respond.ParseIDToken(req)
+	after, err := respond.ParseIDPageToken(req)
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func (s *MaintenanceService) Sessions(ctx context.Context, req *metasrvpb.Sessio
 	}
 	now := leadership.Now()
 	resp := &metasrvpb.SessionsResponse{
-		Header:          member.HeaderAt(view),
+		Header:          member.NewResponseHeader(view),
 		TtlMs:           uint64(machine.SessionTTL(view, now).Milliseconds()),
 		ConfiguredTtlMs: uint64(machine.ConfiguredSessionTTL(view).Milliseconds()),
 		Open:            machine.CountSessions(view),
@@ -49,13 +49,13 @@ func (s *MaintenanceService) Sessions(ctx context.Context, req *metasrvpb.Sessio
 		return resp, nil
 	}
 	page := s.budget.NewPage(ctx, req.GetLimit())
-	page.FieldNumber = sessionsField
+	page.FieldNumber = sessionsFieldNumber
 	sessions := seq.FromPairs(machine.SessionsAfter(view, after), func(id uint64, r *storagepb.SessionRecord) *metasrvpb.SessionInfo {
 		return &metasrvpb.SessionInfo{Session: id, IdleMs: uint64(now) - min(uint64(now), r.LastUsedMs), Results: r.Results, ResultBytes: r.ResultBytes}
 	})
 	resp.NextPageToken, err = respond.Paginate(page, resp, sessions,
 		func(info *metasrvpb.SessionInfo) error { return page.Add(info) },
-		func(info *metasrvpb.SessionInfo) string { return respond.IDToken(info.Session) })
+		func(info *metasrvpb.SessionInfo) string { return respond.IDPageToken(info.Session) })
 	return resp, err
 }
 

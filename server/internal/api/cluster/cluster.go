@@ -34,12 +34,12 @@ type Backend interface {
 	ReadAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (member.ReadView, error)
 	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.ReadView, error)
 	ReplicaCounter() *observed.Counter
-	ResultOfRetry(ctx context.Context, h *metasrvpb.RequestHeader, refusal error, result proto.Message) (*metasrvpb.ResponseHeader, error)
-	ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (view member.ReadView, release func(), err error)
+	ResultOfEarlierAttempt(ctx context.Context, h *metasrvpb.RequestHeader, refusal error, result proto.Message) (*metasrvpb.ResponseHeader, error)
+	BeginLeaderScan(ctx context.Context, h *metasrvpb.RequestHeader) (view member.ReadView, release func(), err error)
 	Status() raftfsm.Status
 	Submit(ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command proto.Message) (state.Result, error)
 	Term() *member.Term
-	Tracker() *heartbeat.Tracker
+	HeartbeatTracker() *heartbeat.Tracker
 	View() state.View
 }
 
@@ -47,7 +47,7 @@ type Backend interface {
 type Monitor interface {
 	Status(ctx context.Context) *metasrvpb.StatusResponse
 	ClusterStats(ctx context.Context, req *metasrvpb.StatsRequest) (*metasrvpb.StatsResponse, error)
-	Observe(view member.ReadView, nextPage bool) (*observed.Cluster, error)
+	SnapshotCluster(view member.ReadView, nextPage bool) (*observed.Cluster, error)
 	GroupInfo(view state.View, g *storagepb.GroupRecord) (*metasrvpb.GroupInfo, error)
 }
 
@@ -55,7 +55,7 @@ type Monitor interface {
 type Service struct {
 	metasrvpb.UnimplementedClusterServer
 	member  Backend
-	budget  *respond.Budget
+	budget  *respond.MemoryBudget
 	hub     *watch.Hub
 	monitor Monitor
 	loads   *history.Store
@@ -63,7 +63,7 @@ type Service struct {
 }
 
 // New returns the Cluster service.
-func New(m Backend, budget *respond.Budget, hub *watch.Hub, monitor Monitor, loads *history.Store, flags control.Flags) *Service {
+func New(m Backend, budget *respond.MemoryBudget, hub *watch.Hub, monitor Monitor, loads *history.Store, flags control.Flags) *Service {
 	return &Service{member: m, budget: budget, hub: hub, monitor: monitor, loads: loads, flags: flags}
 }
 

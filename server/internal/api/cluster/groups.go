@@ -13,11 +13,11 @@ import (
 )
 
 func (s *Service) ListGroups(ctx context.Context, req *metasrvpb.ListGroupsRequest) (*metasrvpb.ListGroupsResponse, error) {
-	after, err := respond.ParseNameToken(req)
+	after, err := respond.ParseNamePageToken(req)
 	if err != nil {
 		return nil, err
 	}
-	view, release, err := s.member.ScanAsLeader(ctx, req.GetHeader())
+	view, release, err := s.member.BeginLeaderScan(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -33,7 +33,7 @@ func (s *Service) ListGroups(ctx context.Context, req *metasrvpb.ListGroupsReque
 			}
 			return page.Add(info)
 		},
-		func(g *storagepb.GroupRecord) string { return respond.NameToken(g.Name) })
+		func(g *storagepb.GroupRecord) string { return respond.NamePageToken(g.Name) })
 	return resp, err
 }
 
@@ -63,5 +63,5 @@ func (s *Service) ElectGroupWriter(
 	if err != nil {
 		return nil, err
 	}
-	return &metasrvpb.ElectGroupWriterResponse{Header: member.HeaderAt(view), Group: info}, nil
+	return &metasrvpb.ElectGroupWriterResponse{Header: member.NewResponseHeader(view), Group: info}, nil
 }

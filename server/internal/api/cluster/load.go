@@ -19,7 +19,7 @@ import (
 )
 
 func (s *Service) GetLoad(ctx context.Context, req *metasrvpb.GetLoadRequest) (*metasrvpb.GetLoadResponse, error) {
-	view, release, err := s.member.ScanAsLeader(ctx, req.GetHeader())
+	view, release, err := s.member.BeginLeaderScan(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func (s *Service) GetLoad(ctx context.Context, req *metasrvpb.GetLoadRequest) (*
 	known := report(s.loads)
 	resp := &metasrvpb.GetLoadResponse{Header: view.Header(), KnownSinceMs: known.Since * 1000}
 	if req.FromMs != nil || req.UntilMs != nil || req.ResolutionMs != nil {
-		if resp.Intervals, err = requestedIntervals(known, req, now); err != nil {
+		if resp.Intervals, err = loadIntervalsForRequest(known, req, now); err != nil {
 			return nil, err
 		}
 		known.Minutes, known.Hours, known.Samples = nil, nil, nil
@@ -65,8 +65,8 @@ func (s *Service) GetLoad(ctx context.Context, req *metasrvpb.GetLoadRequest) (*
 	return resp, nil
 }
 
-// requestedIntervals returns the load history for the time range and resolution in req.
-func requestedIntervals(report history.Report, req *metasrvpb.GetLoadRequest, now time.Time) ([]*metasrvpb.LoadInterval, error) {
+// loadIntervalsForRequest returns the load history for the time range and resolution in req.
+func loadIntervalsForRequest(report history.Report, req *metasrvpb.GetLoadRequest, now time.Time) ([]*metasrvpb.LoadInterval, error) {
 	begin, end := req.GetFromMs(), now.UnixMilli()
 	if req.UntilMs != nil {
 		end = min(end, req.GetUntilMs())
@@ -74,28 +74,28 @@ func requestedIntervals(report history.Report, req *metasrvpb.GetLoadRequest, no
 	if req.FromMs != nil && req.UntilMs != nil && req.GetFromMs() > req.GetUntilMs() {
 		return nil, metasrv.InvalidArgument("until_ms", "is %d, before from_ms %d", req.GetUntilMs(), req.GetFromMs())
 	}
-	resolution := min(req.GetResolutionMs(), uint64(maxResolution.Milliseconds()))
+	resolution := min(req.GetResolutionMs(), uint64(maxLoadResolution.Milliseconds()))
 	var out []*metasrvpb.LoadInterval
 	for _, s := range report.Spans(begin/1000, (end+999)/1000, int64(resolution/1000)) {
-		i := &metasrvpb.LoadInterval{StartMs: s.Start * 1000, Mean: toRate(s.Mean), LengthMs: uint64(s.Length) * 1000}
+		i := &metasrvpb.LoadInterval{StartMs: s.Start * 1000, Mean: toLoadRate(s.Mean), LengthMs: uint64(s.Length) * 1000}
 		if s.Peaked {
-			i.Peak = toRate(s.Peak)
+			i.Peak = toLoadRate(s.Peak)
 		}
 		out = append(out, i)
 	}
 	return out, nil
 }
 
-// maxResolution caps the requested resolution. It exceeds the retention of the load history, so
+// maxLoadResolution caps the requested resolution. It exceeds the retention of the load history, so
 // larger values are pointless.
-const maxResolution = 28 * 24 * time.Hour
+const maxLoadResolution = 28 * 24 * time.Hour
 
 func (s *Service) ListLoads(ctx context.Context, req *metasrvpb.ListLoadsRequest) (*metasrvpb.ListLoadsResponse, error) {
-	after, err := respond.ParseIDToken(req)
+	after, err := respond.ParseIDPageToken(req)
 	if err != nil {
 		return nil, err
 	}
-	view, release, err := s.member.ScanAsLeader(ctx, req.GetHeader())
+	view, release, err := s.member.BeginLeaderScan(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +117,7 @@ func (s *Service) ListLoads(ctx context.Context, req *metasrvpb.ListLoadsRequest
 			}
 			return nil
 		},
-		func(t table) string { return respond.IDToken(uint64(t.id)) })
+		func(t table) string { return respond.IDPageToken(uint64(t.id)) })
 	return resp, err
 }
 
@@ -137,15 +137,15 @@ func toRegionLoads(r history.RegionSeries) *metasrvpb.RegionLoads {
 func copyLoadReport(resp *metasrvpb.GetLoadResponse, r history.Report) {
 	resp.Minutes, resp.Hours = toIntervals(r.Minutes), toIntervals(r.Hours)
 	for _, s := range r.Samples {
-		resp.Samples = append(resp.Samples, &metasrvpb.LoadInterval{StartMs: s.Start * 1000, Mean: toRate(s.Load)})
+		resp.Samples = append(resp.Samples, &metasrvpb.LoadInterval{StartMs: s.Start * 1000, Mean: toLoadRate(s.Load)})
 	}
 	if r.Known {
-		resp.Present = toRate(r.Present)
+		resp.Present = toLoadRate(r.Present)
 	}
 	for _, f := range r.Forecasts {
 		forecast := &metasrvpb.LoadForecast{
 			AheadMs: uint64(f.Ahead.Milliseconds()),
-			Load:    toRate(f.Load), DailyPattern: f.Pattern,
+			Load:    toLoadRate(f.Load), DailyPattern: f.Pattern,
 		}
 		if f.Tested {
 			forecast.Error = proto.Float64(f.Error)
@@ -157,11 +157,11 @@ func copyLoadReport(resp *metasrvpb.GetLoadResponse, r history.Report) {
 func toIntervals(intervals []history.Interval) []*metasrvpb.LoadInterval {
 	var out []*metasrvpb.LoadInterval
 	for _, i := range intervals {
-		out = append(out, &metasrvpb.LoadInterval{StartMs: i.Start * 1000, Mean: toRate(i.Mean), Peak: toRate(i.Peak)})
+		out = append(out, &metasrvpb.LoadInterval{StartMs: i.Start * 1000, Mean: toLoadRate(i.Mean), Peak: toLoadRate(i.Peak)})
 	}
 	return out
 }
 
-func toRate(l load.Load) *metasrvpb.LoadRate {
+func toLoadRate(l load.Load) *metasrvpb.LoadRate {
 	return &metasrvpb.LoadRate{RcusPerSecond: float64(l.Read), WcusPerSecond: float64(l.Write)}
 }

@@ -42,12 +42,12 @@ func TestShowSpans(t *testing.T) {
 	}{
 		{&metasrvpb.GetLoadRequest{ResolutionMs: proto.Uint64(0)}, 2, 60_000},
 		{&metasrvpb.GetLoadRequest{ResolutionMs: proto.Uint64(600_000)}, 1, 600_000},
-		{&metasrvpb.GetLoadRequest{ResolutionMs: proto.Uint64(1<<64 - 1)}, 1, uint64(maxResolution.Milliseconds())},
+		{&metasrvpb.GetLoadRequest{ResolutionMs: proto.Uint64(1<<64 - 1)}, 1, uint64(maxLoadResolution.Milliseconds())},
 		{&metasrvpb.GetLoadRequest{FromMs: proto.Int64(120_000)}, 1, 60_000},
 		{&metasrvpb.GetLoadRequest{FromMs: proto.Int64(-1 << 63), UntilMs: proto.Int64(60_001)}, 1, 60_000},
 		{&metasrvpb.GetLoadRequest{UntilMs: proto.Int64(1<<63 - 1)}, 2, 60_000},
 	} {
-		out, err := requestedIntervals(known, test.req, time.Now())
+		out, err := loadIntervalsForRequest(known, test.req, time.Now())
 		if err != nil || len(out) != test.out || out[0].LengthMs != test.length {
 			t.Errorf("%v: %v, %v", test.req, out, err)
 		}

@@ -15,16 +15,16 @@ import (
 )
 
 func (s *Service) ListNodes(ctx context.Context, req *metasrvpb.ListNodesRequest) (*metasrvpb.ListNodesResponse, error) {
-	after, err := respond.ParseIDToken(req)
+	after, err := respond.ParseIDPageToken(req)
 	if err != nil {
 		return nil, err
 	}
-	view, release, err := s.member.ScanAsLeader(ctx, req.GetHeader())
+	view, release, err := s.member.BeginLeaderScan(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	statuses, err := observed.Nodes(view, s.member.Tracker(), time.Now())
+	statuses, err := observed.Nodes(view, s.member.HeartbeatTracker(), time.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -39,12 +39,12 @@ func (s *Service) ListNodes(ctx context.Context, req *metasrvpb.ListNodesRequest
 	})
 	resp.NextPageToken, err = respond.Paginate(page, resp, wanted,
 		func(n heartbeat.NodeStatus) error { return page.Add(s.nodeInfo(counts, n)) },
-		func(n heartbeat.NodeStatus) string { return respond.IDToken(uint64(n.ID)) })
+		func(n heartbeat.NodeStatus) string { return respond.IDPageToken(uint64(n.ID)) })
 	return resp, err
 }
 
 func (s *Service) GetNode(ctx context.Context, req *metasrvpb.GetNodeRequest) (*metasrvpb.GetNodeResponse, error) {
-	view, release, err := s.member.ScanAsLeader(ctx, req.GetHeader())
+	view, release, err := s.member.BeginLeaderScan(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}

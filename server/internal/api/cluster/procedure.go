@@ -27,7 +27,7 @@ func (s *Service) StartProcedure(ctx context.Context, req *metasrvpb.StartProced
 	if t == nil {
 		return nil, s.member.NotLeaderError()
 	}
-	release, err := s.member.AcquireScanSlot(ctx, admit.MaxScans())
+	release, err := s.member.AcquireScanSlot(ctx, admit.MaxConcurrentScans())
 	if err != nil {
 		return nil, err
 	}
@@ -37,7 +37,7 @@ func (s *Service) StartProcedure(ctx context.Context, req *metasrvpb.StartProced
 	var result storagepb.ProcedureResult
 	var h *metasrvpb.ResponseHeader
 	if err != nil {
-		h, err = s.member.ResultOfRetry(ctx, req.GetHeader(), err, &result)
+		h, err = s.member.ResultOfEarlierAttempt(ctx, req.GetHeader(), err, &result)
 	} else {
 		h, err = s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, command, &result)
 	}
@@ -49,11 +49,11 @@ func (s *Service) StartProcedure(ctx context.Context, req *metasrvpb.StartProced
 }
 
 func (s *Service) ListProcedures(ctx context.Context, req *metasrvpb.ListProceduresRequest) (*metasrvpb.ListProceduresResponse, error) {
-	after, err := respond.ParseIDToken(req)
+	after, err := respond.ParseIDPageToken(req)
 	if err != nil {
 		return nil, err
 	}
-	view, release, err := s.member.ScanAsLeader(ctx, req.GetHeader())
+	view, release, err := s.member.BeginLeaderScan(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +74,7 @@ func (s *Service) ListProcedures(ctx context.Context, req *metasrvpb.ListProcedu
 			}
 			return page.Add(info)
 		},
-		func(r *storagepb.ProcedureRecord) string { return respond.IDToken(r.Id) })
+		func(r *storagepb.ProcedureRecord) string { return respond.IDPageToken(r.Id) })
 	return resp, err
 }
 
@@ -106,7 +106,7 @@ func matchesProcedureFilter(req *metasrvpb.ListProceduresRequest, r *storagepb.P
 }
 
 func (s *Service) GetProcedure(ctx context.Context, req *metasrvpb.GetProcedureRequest) (*metasrvpb.GetProcedureResponse, error) {
-	view, release, err := s.member.ScanAsLeader(ctx, req.GetHeader())
+	view, release, err := s.member.BeginLeaderScan(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}

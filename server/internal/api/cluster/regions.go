@@ -16,11 +16,11 @@ import (
 )
 
 func (s *Service) ListRegions(ctx context.Context, req *metasrvpb.ListRegionsRequest) (*metasrvpb.ListRegionsResponse, error) {
-	after, err := respond.ParseIDToken(req)
+	after, err := respond.ParseIDPageToken(req)
 	if err != nil {
 		return nil, err
 	}
-	view, release, err := s.member.ScanAsLeader(ctx, req.GetHeader())
+	view, release, err := s.member.BeginLeaderScan(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -32,7 +32,7 @@ func (s *Service) ListRegions(ctx context.Context, req *metasrvpb.ListRegionsReq
 		}
 		view.View = index.View
 	}
-	cluster, err := s.monitor.Observe(view, req.GetPageToken() != "")
+	cluster, err := s.monitor.SnapshotCluster(view, req.GetPageToken() != "")
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +45,7 @@ func (s *Service) ListRegions(ctx context.Context, req *metasrvpb.ListRegionsReq
 		page.MaxScanned = catalog.MaxScanned
 		resp.NextPageToken, err = respond.Paginate(page, resp, regions.candidateRoutes(index, metasrv.TableID(after)),
 			func(r router.StoredRoute) error { return regions.addEncodedRoute(page, r) },
-			func(r router.StoredRoute) string { return respond.IDToken(uint64(r.Table)) })
+			func(r router.StoredRoute) string { return respond.IDPageToken(uint64(r.Table)) })
 		return resp, err
 	}
 	record, err := router.Find(view, catalog.NameOf(req.GetTableName()))
@@ -55,12 +55,12 @@ func (s *Service) ListRegions(ctx context.Context, req *metasrvpb.ListRegionsReq
 	if err != nil {
 		return nil, err
 	}
-	page.Attach(resp)
+	page.AttachTo(resp)
 	return resp, nil
 }
 
 func (s *Service) GetRegion(ctx context.Context, req *metasrvpb.GetRegionRequest) (*metasrvpb.GetRegionResponse, error) {
-	view, release, err := s.member.ScanAsLeader(ctx, req.GetHeader())
+	view, release, err := s.member.BeginLeaderScan(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +72,7 @@ func (s *Service) GetRegion(ctx context.Context, req *metasrvpb.GetRegionRequest
 		return nil, router.MissingRegion(view, id)
 	}
 	t := s.member.Term()
-	cluster, err := s.monitor.Observe(view, false)
+	cluster, err := s.monitor.SnapshotCluster(view, false)
 	if err != nil {
 		return nil, err
 	}

@@ -13,7 +13,7 @@ import (
 func TestFiltersComeBeforeTheWork(t *testing.T) {
 	regions := &regionLister{node: 2} // without a cluster, examining a region would panic
 	route := &storagepb.RouteRecord{Regions: []*storagepb.RegionRecord{{RegionId: 1, Replicas: []*storagepb.ReplicaRecord{{NodeId: 1}}}}}
-	page := respond.NewBudget(nil).NewPage(t.Context(), 0)
+	page := respond.NewMemoryBudget(nil).NewPage(t.Context(), 0)
 	if err := errors.Join(regions.addEncodedRoute(page, router.StoredRoute{}), regions.addTableRegions(page, router.Record{Route: route})); err != nil || page.Count != 0 {
 		t.Errorf("%d regions of a node without any, %v", page.Count, err)
 	}

@@ -16,7 +16,7 @@ import (
 
 // WatchNodes streams the registrations of nodes.
 func (s *Service) WatchNodes(req *metasrvpb.WatchNodesRequest, stream grpc.ServerStreamingServer[metasrvpb.WatchNodesResponse]) error {
-	if err := watch.ValidateStart(req.GetStartRevision(), req.GetChangesOnly()); err != nil {
+	if err := watch.ValidateStartRevision(req.GetStartRevision(), req.GetChangesOnly()); err != nil {
 		return err
 	}
 	if _, known := metasrvpb.NodeRole_name[int32(req.GetRole())]; !known {
@@ -54,7 +54,7 @@ func initialNodeEvents(view state.View, role metasrvpb.NodeRole) iter.Seq2[*meta
 			if !hasRole(record, role) {
 				continue
 			}
-			if !yield(&metasrvpb.NodeEvent{Revision: view.Revision(), Change: registeredEvent(record)}, nil) {
+			if !yield(&metasrvpb.NodeEvent{Revision: view.Revision(), Change: nodeRegisteredEvent(record)}, nil) {
 				return
 			}
 		}
@@ -70,9 +70,9 @@ func nodeEvents(r state.Revision, role metasrvpb.NodeRole) ([]*metasrvpb.NodeEve
 		switch {
 		case err != nil:
 			return nil, err
-		case !ok, isAddressConfirmation(before, after):
+		case !ok, onlyMarksAddressAnnounced(before, after):
 		case after != nil && hasRole(after, role):
-			events = append(events, &metasrvpb.NodeEvent{Revision: r.Number, Change: registeredEvent(after)})
+			events = append(events, &metasrvpb.NodeEvent{Revision: r.Number, Change: nodeRegisteredEvent(after)})
 		case after == nil && hasRole(before, role):
 			events = append(events, &metasrvpb.NodeEvent{Revision: r.Number, Change: &metasrvpb.NodeEvent_Removed{Removed: nodeFromRecord(before)}})
 		}
@@ -80,13 +80,13 @@ func nodeEvents(r state.Revision, role metasrvpb.NodeRole) ([]*metasrvpb.NodeEve
 	return events, nil
 }
 
-// isAddressConfirmation reports whether a node update only marks the node's address as announced.
-// The API doesn't expose that flag, so the update needs no event.
-func isAddressConfirmation(before, after *storagepb.NodeRecord) bool {
+// onlyMarksAddressAnnounced reports whether a node update only marks the node's address as
+// announced. The API doesn't expose that flag, so the update needs no event.
+func onlyMarksAddressAnnounced(before, after *storagepb.NodeRecord) bool {
 	return heartbeat.IsUnannounced(before) && after.GetAddressState() == storagepb.AddressState_ADDRESS_STATE_ANNOUNCED
 }
 
-func registeredEvent(record *storagepb.NodeRecord) *metasrvpb.NodeEvent_Registered {
+func nodeRegisteredEvent(record *storagepb.NodeRecord) *metasrvpb.NodeEvent_Registered {
 	return &metasrvpb.NodeEvent_Registered{Registered: nodeFromRecord(record)}
 }
 

@@ -33,7 +33,7 @@ type Backend interface {
 	PauseReason(view state.View) string
 	ReadAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (member.ReadView, error)
 	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.ReadView, error)
-	ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (view member.ReadView, release func(), err error)
+	BeginLeaderScan(ctx context.Context, h *metasrvpb.RequestHeader) (view member.ReadView, release func(), err error)
 	Term() *member.Term
 }
 
@@ -41,11 +41,11 @@ type Backend interface {
 type Service struct {
 	metasrvpb.UnimplementedSchedulerServer
 	member Backend
-	budget *respond.Budget
+	budget *respond.MemoryBudget
 }
 
 // New returns the Scheduler service.
-func New(m Backend, budget *respond.Budget) *Service {
+func New(m Backend, budget *respond.MemoryBudget) *Service {
 	return &Service{member: m, budget: budget}
 }
 
@@ -135,7 +135,7 @@ func (s *Service) ConfigureScheduler(
 }
 
 func (s *Service) ListDecisions(ctx context.Context, req *metasrvpb.ListDecisionsRequest) (*metasrvpb.ListDecisionsResponse, error) {
-	before, err := respond.ParseIDToken(req)
+	before, err := respond.ParseIDPageToken(req)
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +153,7 @@ func (s *Service) ListDecisions(ctx context.Context, req *metasrvpb.ListDecision
 	}
 	resp.NextPageToken, err = respond.Paginate(page, resp, decision.Latest(view, filter, before),
 		func(d *metasrvpb.Decision) error { return page.Add(d) },
-		func(d *metasrvpb.Decision) string { return respond.IDToken(d.DecisionId) })
+		func(d *metasrvpb.Decision) string { return respond.IDPageToken(d.DecisionId) })
 	return resp, err
 }
 
@@ -234,7 +234,7 @@ func (s *Service) revalidateDecision(ctx context.Context, d *metasrvpb.Decision)
 // ExplainRegion explains the placement of a region's replicas. It works even if the cluster version
 // is too low for scheduler decisions.
 func (s *Service) ExplainRegion(ctx context.Context, req *metasrvpb.ExplainRegionRequest) (*metasrvpb.ExplainRegionResponse, error) {
-	view, release, err := s.member.ScanAsLeader(ctx, req.GetHeader())
+	view, release, err := s.member.BeginLeaderScan(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}

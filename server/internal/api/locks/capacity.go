@@ -12,7 +12,7 @@ import (
 // awaitQueueSpace blocks until the named election's queue has room for another candidate. Waiting
 // helps if the queue is full of crashed candidates that will soon expire. It returns
 // ErrTooManyClaims if the queue is still full after all candidates have renewed their sessions.
-func (s *ClaimQueues) awaitQueueSpace(ctx context.Context, kind storagepb.ClaimKind, name []byte, holder uint64, value []byte) error {
+func (s *WaitQueues) awaitQueueSpace(ctx context.Context, kind storagepb.ClaimKind, name []byte, holder uint64, value []byte) error {
 	t := s.member.Term()
 	err := lock.CheckCapacity(s.member.View(), kind, name, holder, value)
 	if err == nil || t == nil {

@@ -20,12 +20,12 @@ import (
 // ElectionService implements the Election gRPC service on top of package lock.
 type ElectionService struct {
 	metasrvpb.UnimplementedElectionServer
-	*ClaimQueues
+	*WaitQueues
 }
 
-// NewElection returns the Election service.
-func NewElection(claims *ClaimQueues) *ElectionService {
-	return &ElectionService{ClaimQueues: claims}
+// NewElectionService returns the Election service.
+func NewElectionService(claims *WaitQueues) *ElectionService {
+	return &ElectionService{WaitQueues: claims}
 }
 
 func (s *ElectionService) Campaign(ctx context.Context, req *metasrvpb.CampaignRequest) (*metasrvpb.CampaignResponse, error) {
@@ -35,7 +35,7 @@ func (s *ElectionService) Campaign(ctx context.Context, req *metasrvpb.CampaignR
 	if req.GetHolder() == 0 {
 		return nil, metasrv.InvalidArgument("holder", "is 0: a candidate is a holder, made by Lock.OpenHolder")
 	}
-	if err := s.checkOwner(ctx, req.GetHolder(), actionClaim); err != nil {
+	if err := s.checkHolderPermission(ctx, req.GetHolder(), holderActionClaim); err != nil {
 		return nil, err
 	}
 	if err := s.awaitQueueSpace(ctx, electionKind, req.GetName(), req.GetHolder(), req.GetValue()); err != nil {
@@ -50,17 +50,17 @@ func (s *ElectionService) Campaign(ctx context.Context, req *metasrvpb.CampaignR
 	}
 	claim := result.GetClaim()
 	if result.GetAhead() > 0 {
-		wait := claimWaiter{ClaimQueues: s.ClaimQueues, kind: electionKind, name: req.GetName(), holder: req.GetHolder(), shutdownCtx: s.member.Shutdown().Closing}
+		wait := queueWaiter{WaitQueues: s.WaitQueues, kind: electionKind, name: req.GetName(), holder: req.GetHolder(), shutdownCtx: s.member.Shutdown().Closing}
 		if claim, err = wait.awaitAcquired(ctx); err != nil {
 			return nil, err
 		}
-		h = member.HeaderAt(s.member.View())
+		h = member.NewResponseHeader(s.member.View())
 	}
 	return &metasrvpb.CampaignResponse{Header: h, Elected: toElectedCandidate(s.member.View(), claim)}, nil
 }
 
 func (s *ElectionService) Proclaim(ctx context.Context, req *metasrvpb.ProclaimRequest) (*metasrvpb.ProclaimResponse, error) {
-	if err := s.checkOwner(ctx, req.GetHolder(), actionUse); err != nil {
+	if err := s.checkHolderPermission(ctx, req.GetHolder(), holderActionUse); err != nil {
 		return nil, err
 	}
 	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_PROCLAIM, &storagepb.Proclaim{
@@ -73,7 +73,7 @@ func (s *ElectionService) Proclaim(ctx context.Context, req *metasrvpb.ProclaimR
 }
 
 func (s *ElectionService) Resign(ctx context.Context, req *metasrvpb.ResignRequest) (*metasrvpb.ResignResponse, error) {
-	h, err := s.withdraw(ctx, req.GetHeader(), &storagepb.Withdraw{Kind: electionKind, Name: req.GetName(), Holder: req.GetHolder()})
+	h, err := s.releaseClaim(ctx, req.GetHeader(), &storagepb.Withdraw{Kind: electionKind, Name: req.GetName(), Holder: req.GetHolder()})
 	if err != nil {
 		return nil, err
 	}
@@ -115,7 +115,7 @@ func (s *ElectionService) Observe(req *metasrvpb.LeaderRequest, stream grpc.Serv
 			return err
 		}
 		if !begun || !proto.Equal(e, last) {
-			if err := stream.Send(&metasrvpb.LeaderResponse{Header: member.HeaderAt(view), Elected: e}); err != nil {
+			if err := stream.Send(&metasrvpb.LeaderResponse{Header: member.NewResponseHeader(view), Elected: e}); err != nil {
 				return err
 			}
 			begun, last = true, e

@@ -17,9 +17,9 @@ const (
 	lockKind     = storagepb.ClaimKind_CLAIM_KIND_LOCK
 	electionKind = storagepb.ClaimKind_CLAIM_KIND_ELECTION
 
-	// withdrawTimeout is the timeout for dequeuing an abandoned lock request. If dequeuing fails,
+	// leaveQueueTimeout is the timeout for dequeuing an abandoned lock request. If dequeuing fails,
 	// the request expires with its TTL.
-	withdrawTimeout = time.Second
+	leaveQueueTimeout = time.Second
 	// defaultListLimit is the default page size of ListLocks.
 	defaultListLimit = 1000
 )
@@ -27,13 +27,13 @@ const (
 // LockService implements the Lock gRPC service on top of package lock.
 type LockService struct {
 	metasrvpb.UnimplementedLockServer
-	*ClaimQueues
-	budget *respond.Budget
+	*WaitQueues
+	budget *respond.MemoryBudget
 }
 
-// NewLock returns the Lock service.
-func NewLock(claims *ClaimQueues, budget *respond.Budget) *LockService {
-	return &LockService{ClaimQueues: claims, budget: budget}
+// NewLockService returns the Lock service.
+func NewLockService(claims *WaitQueues, budget *respond.MemoryBudget) *LockService {
+	return &LockService{WaitQueues: claims, budget: budget}
 }
 
 func (s *LockService) Lock(ctx context.Context, req *metasrvpb.LockRequest) (*metasrvpb.LockResponse, error) {
@@ -43,7 +43,7 @@ func (s *LockService) Lock(ctx context.Context, req *metasrvpb.LockRequest) (*me
 	}
 	if req.GetHolder() == 0 {
 		command.Owner = s.callerAsOwner(ctx)
-	} else if err := s.checkOwner(ctx, req.GetHolder(), actionClaim); err != nil {
+	} else if err := s.checkHolderPermission(ctx, req.GetHolder(), holderActionClaim); err != nil {
 		return nil, err
 	}
 	var result storagepb.ClaimResult
@@ -54,14 +54,14 @@ func (s *LockService) Lock(ctx context.Context, req *metasrvpb.LockRequest) (*me
 	claim := result.GetClaim()
 	holder := claim.GetHolder()
 	if result.GetAhead() > 0 {
-		wait := &claimWaiter{ClaimQueues: s.ClaimQueues, kind: lockKind, name: req.GetName(), holder: holder, shutdownCtx: s.member.Shutdown().Closing}
+		wait := &queueWaiter{WaitQueues: s.WaitQueues, kind: lockKind, name: req.GetName(), holder: holder, shutdownCtx: s.member.Shutdown().Closing}
 		if command.GetHolder() == 0 {
 			if wait.resumable = req.GetHeader().GetRequestId() != nil; wait.resumable {
 				s.resumableWaits.Store(holder, wait)
 			} else {
 				wait.shutdownCtx = s.member.Shutdown().Resigning
-				if s.member.Shutdown().Join() {
-					defer s.member.Shutdown().Leave()
+				if s.member.Shutdown().TryBeginCall() {
+					defer s.member.Shutdown().EndCall()
 				}
 			}
 			wait.renewPeriod = time.Duration(command.GetTtlMs()) * time.Millisecond / 3
@@ -70,7 +70,7 @@ func (s *LockService) Lock(ctx context.Context, req *metasrvpb.LockRequest) (*me
 		if claim, err = wait.awaitAcquired(ctx); err != nil {
 			return nil, err
 		}
-		h = member.HeaderAt(s.member.View())
+		h = member.NewResponseHeader(s.member.View())
 	}
 	return &metasrvpb.LockResponse{Header: h, Key: lock.UnlockKey(holder, req.GetName()), FencingToken: claim.GetFencingToken()}, nil
 }
@@ -98,7 +98,7 @@ func (s *LockService) Unlock(ctx context.Context, req *metasrvpb.UnlockRequest) 
 	if err != nil {
 		return nil, err
 	}
-	h, err := s.withdraw(ctx, req.GetHeader(), &storagepb.Withdraw{Kind: lockKind, Name: name, Holder: holder})
+	h, err := s.releaseClaim(ctx, req.GetHeader(), &storagepb.Withdraw{Kind: lockKind, Name: name, Holder: holder})
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func (s *LockService) OpenHolder(ctx context.Context, req *metasrvpb.OpenHolderR
 }
 
 func (s *LockService) KeepHolder(ctx context.Context, req *metasrvpb.KeepHolderRequest) (*metasrvpb.KeepHolderResponse, error) {
-	if err := s.checkOwner(ctx, req.GetHolder(), actionRenew); err != nil {
+	if err := s.checkHolderPermission(ctx, req.GetHolder(), holderActionRenew); err != nil {
 		return nil, err
 	}
 	h, record, err := s.renewHolder(ctx, req.GetHeader(), req.GetHolder())
@@ -130,8 +130,8 @@ func (s *LockService) KeepHolder(ctx context.Context, req *metasrvpb.KeepHolderR
 }
 
 func (s *LockService) CloseHolder(ctx context.Context, req *metasrvpb.CloseHolderRequest) (*metasrvpb.CloseHolderResponse, error) {
-	if err := s.checkOwner(ctx, req.GetHolder(), actionClose); err != nil {
-		return &metasrvpb.CloseHolderResponse{Header: member.HeaderAt(s.member.View())}, ignoreUnknownHolder(err)
+	if err := s.checkHolderPermission(ctx, req.GetHolder(), holderActionClose); err != nil {
+		return &metasrvpb.CloseHolderResponse{Header: member.NewResponseHeader(s.member.View())}, ignoreUnknownHolder(err)
 	}
 	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CLOSE_HOLDER,
 		&storagepb.CloseHolder{Holder: req.GetHolder()}, &storagepb.HolderResult{})
@@ -142,7 +142,7 @@ func (s *LockService) CloseHolder(ctx context.Context, req *metasrvpb.CloseHolde
 }
 
 func (s *LockService) ListLocks(ctx context.Context, req *metasrvpb.ListLocksRequest) (*metasrvpb.ListLocksResponse, error) {
-	after, err := respond.ParseNameToken(req)
+	after, err := respond.ParseNamePageToken(req)
 	if err != nil {
 		return nil, err
 	}
@@ -158,7 +158,7 @@ func (s *LockService) ListLocks(ctx context.Context, req *metasrvpb.ListLocksReq
 	resp := &metasrvpb.ListLocksResponse{Header: view.Header()}
 	resp.NextPageToken, err = respond.Paginate(page, resp, lock.QueuesAfter(view, kind, req.GetPrefix(), []byte(after)),
 		func(n lock.NamedQueue) error { return page.Add(s.toNamedClaims(view, n)) },
-		func(n lock.NamedQueue) string { return respond.NameToken(string(n.Name)) })
+		func(n lock.NamedQueue) string { return respond.NamePageToken(string(n.Name)) })
 	resp.More = resp.NextPageToken != ""
 	return resp, err
 }

@@ -19,12 +19,12 @@ import (
 
 // callerAsOwner returns the caller's identity, to be stored in a new holder (lock session). It
 // returns nil without --auth, or if the cluster version doesn't support owners.
-func (s *ClaimQueues) callerAsOwner(ctx context.Context) *storagepb.Owner {
-	c := access.CallFromContext(ctx)
+func (s *WaitQueues) callerAsOwner(ctx context.Context) *storagepb.Owner {
+	c := access.CallInfoFromContext(ctx)
 	if c == nil || s.member.View().ClusterVersion() < lock.OwnersSince {
 		return nil
 	}
-	return c.Caller.Owner()
+	return c.Caller.AsLockOwner()
 }
 
 // holderAction is an operation on a holder (lock session). Its value is the verb used in error
@@ -32,17 +32,17 @@ func (s *ClaimQueues) callerAsOwner(ctx context.Context) *storagepb.Owner {
 type holderAction string
 
 const (
-	actionRenew holderAction = "renew"
-	actionClaim holderAction = "claim with"
-	actionUse   holderAction = "use"
-	actionClose holderAction = "close"
+	holderActionRenew holderAction = "renew"
+	holderActionClaim holderAction = "claim with"
+	holderActionUse   holderAction = "use"
+	holderActionClose holderAction = "close"
 )
 
-// checkOwner returns ErrPermissionDenied if the caller may not perform action on holder (a lock
-// session). It rejects an unallocated id with ErrHolderNotFound. Otherwise the id could be
+// checkHolderPermission returns ErrPermissionDenied if the caller may not perform action on holder
+// (a lock session). It rejects an unallocated id with ErrHolderNotFound. Otherwise the id could be
 // allocated to another caller between this check and the command.
-func (s *ClaimQueues) checkOwner(ctx context.Context, holder uint64, action holderAction) (err error) {
-	c := access.CallFromContext(ctx)
+func (s *WaitQueues) checkHolderPermission(ctx context.Context, holder uint64, action holderAction) (err error) {
+	c := access.CallInfoFromContext(ctx)
 	if c == nil {
 		return nil
 	}
@@ -59,22 +59,22 @@ func (s *ClaimQueues) checkOwner(ctx context.Context, holder uint64, action hold
 		return nil // the holder is closed; let a retry get its stored result
 	case err != nil:
 		return err
-	case owner == nil, c.Caller.Is(owner), action == actionRenew && c.Caller.MayRenew(owner):
+	case owner == nil, c.Caller.IsOwner(owner), action == holderActionRenew && c.Caller.MayRenewHolder(owner):
 		return nil
 	}
 	name := auth.Caller{Name: owner.GetName(), Role: owner.GetRole()}
-	if delegated := action == actionClaim && auth.Delegates(owner); !delegated && !c.Caller.MayUse(view, owner, time.Now().UnixMilli()) {
+	if delegated := action == holderActionClaim && auth.CanDelegateHolder(owner); !delegated && !c.Caller.MayUseHolder(view, owner, time.Now().UnixMilli()) {
 		return metasrv.ErrPermissionDenied.With("%s may not %s holder %d, which belongs to %s; that needs the role admin or operator", c.Caller, action, holder, name)
 	}
 	c.OtherOwner = name.String()
 	return nil
 }
 
-// withdraw checks ownership, then releases the lock or candidacy that command identifies. A missing
-// claim is not an error.
-func (s *ClaimQueues) withdraw(ctx context.Context, h *metasrvpb.RequestHeader, command *storagepb.Withdraw) (*metasrvpb.ResponseHeader, error) {
-	if err := s.checkOwner(ctx, command.GetHolder(), actionUse); err != nil {
-		return member.HeaderAt(s.member.View()), ignoreUnknownHolder(err)
+// releaseClaim checks ownership, then releases the lock or candidacy that command identifies. A
+// missing claim is not an error.
+func (s *WaitQueues) releaseClaim(ctx context.Context, h *metasrvpb.RequestHeader, command *storagepb.Withdraw) (*metasrvpb.ResponseHeader, error) {
+	if err := s.checkHolderPermission(ctx, command.GetHolder(), holderActionUse); err != nil {
+		return member.NewResponseHeader(s.member.View()), ignoreUnknownHolder(err)
 	}
 	return s.member.Execute(ctx, h, storagepb.CommandKind_COMMAND_KIND_WITHDRAW, command, &storagepb.ClaimResult{})
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/metasrv/metasrv/server/internal/member"
 )
 
-// claimWaiter is the state of an RPC that waits to reach the front of a lock or election queue.
-type claimWaiter struct {
-	*ClaimQueues
+// queueWaiter is the state of an RPC that waits to reach the front of a lock or election queue.
+type queueWaiter struct {
+	*WaitQueues
 	kind   storagepb.ClaimKind
 	name   []byte
 	holder uint64
@@ -36,10 +36,10 @@ const (
 	// defaultResumeTimeout is the default for ResumeTimeout. It exceeds the retry backoff of the
 	// client library.
 	defaultResumeTimeout = 3 * time.Second
-	// maxNewHolderAgeMs distinguishes a first Lock attempt from a retry. A first attempt has just
-	// created its holder (lock session), so a holder that was last renewed longer ago indicates a
-	// retry.
-	maxNewHolderAgeMs = 100
+	// retryDetectionThresholdMs distinguishes a first Lock attempt from a retry. A first attempt
+	// has just created its holder (lock session), so a holder that was last renewed longer ago
+	// indicates a retry.
+	retryDetectionThresholdMs = 100
 )
 
 // awaitAcquired blocks until the claim wins its lock or election, and returns it. Its errors are:
@@ -49,17 +49,17 @@ const (
 //   - ErrNotReady: this member is shutting down.
 //   - ErrUnauthenticated or ErrPermissionDenied: the caller lost its permission while waiting.
 //   - ErrStillWaiting: the caller's deadline is near. The claim keeps its place.
-func (w *claimWaiter) awaitAcquired(ctx context.Context) (*storagepb.ClaimRecord, error) {
+func (w *queueWaiter) awaitAcquired(ctx context.Context) (*storagepb.ClaimRecord, error) {
 	ctx, cancel := member.WithShutdownCancel(ctx, w.shutdownCtx)
 	defer cancel()
-	claim, err := w.awaitBeforeDeadline(ctx)
+	claim, err := w.awaitWithDeadlineMargin(ctx)
 	if err != nil && w.shutdownCtx.Err() != nil {
 		return nil, context.Cause(w.shutdownCtx)
 	}
 	return claim, err
 }
 
-func (w *claimWaiter) awaitBeforeDeadline(ctx context.Context) (*storagepb.ClaimRecord, error) {
+func (w *queueWaiter) awaitWithDeadlineMargin(ctx context.Context) (*storagepb.ClaimRecord, error) {
 	deadline, limited := ctx.Deadline()
 	if w.renewPeriod > 0 && !w.resumable || !limited {
 		return w.awaitQueueHead(ctx)
@@ -75,7 +75,7 @@ func (w *claimWaiter) awaitBeforeDeadline(ctx context.Context) (*storagepb.Claim
 
 // awaitQueueHead blocks until the claim is first in its queue. To avoid a thundering herd, it
 // watches only the claim itself and its direct predecessor.
-func (w *claimWaiter) awaitQueueHead(ctx context.Context) (*storagepb.ClaimRecord, error) {
+func (w *queueWaiter) awaitQueueHead(ctx context.Context) (*storagepb.ClaimRecord, error) {
 	if err := w.renewIfRetried(ctx); err != nil {
 		return nil, err
 	}
@@ -107,13 +107,13 @@ func (w *claimWaiter) awaitQueueHead(ctx context.Context) (*storagepb.ClaimRecor
 // renewIfRetried renews the holder (lock session) if this request is a retry. The server doesn't
 // renew holders between attempts, so the caller could otherwise receive a lock that is about to
 // expire.
-func (w *claimWaiter) renewIfRetried(ctx context.Context) error {
+func (w *queueWaiter) renewIfRetried(ctx context.Context) error {
 	leadership, leads := w.member.Leadership()
 	if !w.resumable || !leads {
 		return nil
 	}
 	record, err := lock.Holder(w.member.View(), w.holder)
-	if err != nil || uint64(leadership.Now()) <= record.GetRenewedAtMs()+maxNewHolderAgeMs {
+	if err != nil || uint64(leadership.Now()) <= record.GetRenewedAtMs()+retryDetectionThresholdMs {
 		return err
 	}
 	return w.keepAlive(ctx)
@@ -121,7 +121,7 @@ func (w *claimWaiter) renewIfRetried(ctx context.Context) error {
 
 // awaitPredecessor blocks until this claim, or the claim directly ahead of it, leaves the queue.
 // predecessor is the holder id of the claim ahead. Both claims must exist in view.
-func (w *claimWaiter) awaitPredecessor(ctx context.Context, view state.View, predecessor uint64, renewal <-chan time.Time) error {
+func (w *queueWaiter) awaitPredecessor(ctx context.Context, view state.View, predecessor uint64, renewal <-chan time.Time) error {
 	changes := w.hub.WatchKeys(view, nil, lock.ClaimKey(w.kind, w.name, predecessor), lock.ClaimKey(w.kind, w.name, w.holder))
 	defer changes.Close()
 	for {
@@ -136,7 +136,7 @@ func (w *claimWaiter) awaitPredecessor(ctx context.Context, view state.View, pre
 }
 
 // keepAlive reauthorizes the waiting caller and renews its holder (lock session).
-func (w *claimWaiter) keepAlive(ctx context.Context) error {
+func (w *queueWaiter) keepAlive(ctx context.Context) error {
 	if err := w.authorizer.Reauthorize(ctx); err != nil {
 		return err
 	}
@@ -146,32 +146,32 @@ func (w *claimWaiter) keepAlive(ctx context.Context) error {
 
 // cleanup removes the claim from the queue if the RPC returns without the lock. A resumable claim
 // is removed only after ResumeTimeout, to allow a retry.
-func (w *claimWaiter) cleanup(ctx context.Context) {
+func (w *queueWaiter) cleanup(ctx context.Context) {
 	switch {
 	case w.acquired:
 		w.resumableWaits.Delete(w.holder)
 	case !w.resumable:
-		w.withdraw(ctx)
+		w.leaveQueue(ctx)
 	default:
 		w.member.Go(func() {
 			select {
 			case <-w.shutdownCtx.Done(): // the claim keeps its place at the next metasrv leader
 			case <-time.After(w.ResumeTimeout):
 				if w.resumableWaits.CompareAndDelete(w.holder, w) {
-					w.withdraw(ctx)
+					w.leaveQueue(ctx)
 				}
 			}
 		})
 	}
 }
 
-// withdraw removes the claim from the queue. A failure is only logged, because the claim expires
+// leaveQueue removes the claim from the queue. A failure is only logged, because the claim expires
 // with its TTL.
-func (w *claimWaiter) withdraw(ctx context.Context) {
+func (w *queueWaiter) leaveQueue(ctx context.Context) {
 	if _, leads := w.member.Leadership(); !leads {
 		return // keep the claim, because the caller may resume on the new leader
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveQueueTimeout)
 	defer cancel()
 	_, err := w.member.Propose(ctx, state.Proposal{
 		Kind:    storagepb.CommandKind_COMMAND_KIND_WITHDRAW,

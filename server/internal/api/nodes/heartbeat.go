@@ -50,8 +50,8 @@ func New(m Backend, slots *heartbeat.Slots, metrics *Metrics) *Service {
 	return &Service{member: m, slots: slots, metrics: metrics}
 }
 
-// WithHandshake returns a copy of the service for nodes of the GreptimeDB protocol.
-func (s *Service) WithHandshake() *Service {
+// WithGreptimeHandshake returns a copy of the service for nodes of the GreptimeDB protocol.
+func (s *Service) WithGreptimeHandshake() *Service {
 	c := *s
 	c.expectsHandshake = true
 	return &c
@@ -60,7 +60,7 @@ func (s *Service) WithHandshake() *Service {
 // AskLeader returns the gRPC address of the metasrv leader. It can be called on any member.
 func (s *Service) AskLeader(_ context.Context, req *metasrvpb.AskLeaderRequest) (*metasrvpb.AskLeaderResponse, error) {
 	s.member.Reachability().RecordCall(req.GetHeader().GetMemberId(), 0)
-	resp := &metasrvpb.AskLeaderResponse{Header: member.HeaderAt(s.member.View())}
+	resp := &metasrvpb.AskLeaderResponse{Header: member.NewResponseHeader(s.member.View())}
 	if record, ok := s.member.Leader(); ok && record.GetGrpcAddr() != "" {
 		resp.Leader = &metasrvpb.Peer{Addr: record.GetGrpcAddr()}
 	}
@@ -108,7 +108,7 @@ func (s *Service) handshake(
 	stream grpc.BidiStreamingServer[metasrvpb.HeartbeatRequest, metasrvpb.HeartbeatResponse], req *metasrvpb.HeartbeatRequest,
 ) (*metasrvpb.HeartbeatRequest, error) {
 	for req.GetPeer() == nil {
-		if err := stream.Send(&metasrvpb.HeartbeatResponse{Header: member.HeaderAt(s.member.View())}); err != nil {
+		if err := stream.Send(&metasrvpb.HeartbeatResponse{Header: member.NewResponseHeader(s.member.View())}); err != nil {
 			return nil, err
 		}
 		var err error
@@ -194,7 +194,7 @@ func (n *nodeStream) respond(build func() (*metasrvpb.HeartbeatResponse, error))
 	if resp.GetFullReportWanted() {
 		n.metrics.FullAsked.Add(1)
 	}
-	resp.Header = member.HeaderAt(n.member.View())
+	resp.Header = member.NewResponseHeader(n.member.View())
 	return n.stream.Send(resp)
 }
 

@@ -37,7 +37,7 @@ func (s *Service) BatchGet(ctx context.Context, req *metasrvpb.BatchGetRequest) 
 			return nil, err
 		}
 	}
-	page.Attach(resp)
+	page.AttachTo(resp)
 	return resp, nil
 }
 

@@ -29,12 +29,12 @@ type Backend interface {
 type Service struct {
 	metasrvpb.UnimplementedStoreServer
 	member Backend
-	budget *respond.Budget
+	budget *respond.MemoryBudget
 	hub    *watch.Hub
 }
 
 // New returns the Store service.
-func New(m Backend, budget *respond.Budget, hub *watch.Hub) *Service {
+func New(m Backend, budget *respond.MemoryBudget, hub *watch.Hub) *Service {
 	return &Service{member: m, budget: budget, hub: hub}
 }
 
@@ -63,18 +63,19 @@ func (s *Service) Range(ctx context.Context, req *metasrvpb.RangeRequest) (*meta
 	if err != nil {
 		return nil, err
 	}
-	if len(pairs) > 0 && len(pairs[0].Value) > respond.MaxCopiedBytes { // large values count against the response budget
+	if len(pairs) > 0 && len(pairs[0].Value) > respond.ZeroCopyThresholdBytes { // large values count against the response budget
 		return s.rangeResponse(ctx, view, r, o)
 	}
 	return &metasrvpb.RangeResponse{Header: view.Header(), Kvs: toKeyValues(pairs), More: more, Count: int64(len(pairs))}, nil
 }
 
-// ScanThreshold is the number of keys above which a read is subject to the scan concurrency limit.
-const ScanThreshold = 1000
+// ScanThresholdKeys is the number of keys above which a read is subject to the scan concurrency
+// limit.
+const ScanThresholdKeys = 1000
 
-// beginScanIfLarge acquires a scan slot if ranges cover more than ScanThreshold keys.
+// beginScanIfLarge acquires a scan slot if ranges cover more than ScanThresholdKeys keys.
 func (s *Service) beginScanIfLarge(ctx context.Context, view *member.ReadView, ranges ...kv.Range) (release func(), err error) {
-	if !kv.HasMoreKeysThan(view, ScanThreshold, ranges...) {
+	if !kv.HasMoreKeysThan(view, ScanThresholdKeys, ranges...) {
 		return func() {}, nil
 	}
 	return s.member.BeginScan(ctx, view)
@@ -98,7 +99,7 @@ func (s *Service) rangeResponse(ctx context.Context, view member.ReadView, r kv.
 		return nil, err
 	}
 	resp := &metasrvpb.RangeResponse{Header: view.Header(), More: more, Count: int64(page.Count)}
-	page.Attach(resp)
+	page.AttachTo(resp)
 	return resp, nil
 }
 

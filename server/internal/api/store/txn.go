@@ -41,8 +41,8 @@ func (s *Service) Txn(ctx context.Context, req *metasrvpb.TxnRequest) (*metasrvp
 	return txnResponse(h, req, result)
 }
 
-// responsesField is the protobuf field number of TxnResponse.Responses.
-const responsesField = 3
+// responsesFieldNumber is the protobuf field number of TxnResponse.Responses.
+const responsesFieldNumber = 3
 
 // readTxn executes a read-only transaction. Its results count against the response memory budget.
 func (s *Service) readTxn(ctx context.Context, req *metasrvpb.TxnRequest, command *storagepb.Txn) (*metasrvpb.TxnResponse, error) {
@@ -65,7 +65,7 @@ func (s *Service) readTxn(ctx context.Context, req *metasrvpb.TxnRequest, comman
 	}
 	page := s.budget.NewPage(ctx, 0).WithScanRelease(release)
 	defer page.Close()
-	page.FieldNumber, page.TooLargeHint = responsesField, "read fewer keys in one transaction"
+	page.FieldNumber, page.TooLargeHint = responsesFieldNumber, "read fewer keys in one transaction"
 	for _, r := range resp.GetResponses() {
 		if err := page.Reserve(page.Size() + proto.Size(r)); err != nil { // reserve before Add copies r
 			return nil, err
@@ -75,7 +75,7 @@ func (s *Service) readTxn(ctx context.Context, req *metasrvpb.TxnRequest, comman
 		}
 	}
 	resp.Responses = nil
-	page.Attach(resp)
+	page.AttachTo(resp)
 	return resp, nil
 }
 

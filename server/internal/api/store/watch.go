@@ -17,7 +17,7 @@ func (s *Service) Watch(req *metasrvpb.WatchRequest, stream grpc.ServerStreaming
 	if err := r.Validate(); err != nil {
 		return err
 	}
-	if err := watch.ValidateStart(req.GetStartRevision(), req.GetChangesOnly()); err != nil {
+	if err := watch.ValidateStartRevision(req.GetStartRevision(), req.GetChangesOnly()); err != nil {
 		return err
 	}
 	return watch.Serve(s.hub, stream, req.GetHeader(), req.GetStartRevision(), storeTopic(req, r))

@@ -22,7 +22,7 @@ type Backend interface {
 	Execute(ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command, result proto.Message) (*metasrvpb.ResponseHeader, error)
 	NotLeaderError() error
 	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.ReadView, error)
-	ResultOfRetry(ctx context.Context, h *metasrvpb.RequestHeader, refusal error, result proto.Message) (*metasrvpb.ResponseHeader, error)
+	ResultOfEarlierAttempt(ctx context.Context, h *metasrvpb.RequestHeader, refusal error, result proto.Message) (*metasrvpb.ResponseHeader, error)
 	Term() *member.Term
 	View() state.View
 }
@@ -32,13 +32,13 @@ type Backend interface {
 type CatalogService struct {
 	metasrvpb.UnimplementedCatalogServer
 	member  Backend
-	budget  *respond.Budget
+	budget  *respond.MemoryBudget
 	hub     *watch.Hub
 	watches watch.TopicCaches[*metasrvpb.CatalogEvent]
 }
 
 // NewCatalog returns the Catalog service.
-func NewCatalog(m Backend, budget *respond.Budget, hub *watch.Hub) *CatalogService {
+func NewCatalog(m Backend, budget *respond.MemoryBudget, hub *watch.Hub) *CatalogService {
 	return &CatalogService{member: m, budget: budget, hub: hub}
 }
 
@@ -73,7 +73,7 @@ func (s *CatalogService) GetCatalog(ctx context.Context, req *metasrvpb.GetCatal
 func (s *CatalogService) ListCatalogs(
 	ctx context.Context, req *metasrvpb.ListCatalogsRequest,
 ) (*metasrvpb.ListCatalogsResponse, error) {
-	after, err := respond.ParseNameToken(req)
+	after, err := respond.ParseNamePageToken(req)
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +85,7 @@ func (s *CatalogService) ListCatalogs(
 	resp := &metasrvpb.ListCatalogsResponse{Header: view.Header()}
 	resp.NextPageToken, err = respond.Paginate(page, resp, catalog.CatalogsAfter(view, after),
 		func(r *storagepb.CatalogRecord) error { return page.Add(catalog.ToCatalogInfo(r)) },
-		func(r *storagepb.CatalogRecord) string { return respond.NameToken(r.Name) })
+		func(r *storagepb.CatalogRecord) string { return respond.NamePageToken(r.Name) })
 	return resp, err
 }
 
@@ -130,7 +130,7 @@ func (s *CatalogService) GetSchema(ctx context.Context, req *metasrvpb.GetSchema
 }
 
 func (s *CatalogService) ListSchemas(ctx context.Context, req *metasrvpb.ListSchemasRequest) (*metasrvpb.ListSchemasResponse, error) {
-	after, err := respond.ParseNameToken(req)
+	after, err := respond.ParseNamePageToken(req)
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +143,9 @@ func (s *CatalogService) ListSchemas(ctx context.Context, req *metasrvpb.ListSch
 	catalogName, schemaName, _ := strings.Cut(after, "/")
 	resp.NextPageToken, err = respond.Paginate(page, resp, catalog.SchemasAfter(view, req.GetCatalogName(), catalogName, schemaName),
 		func(r *storagepb.SchemaRecord) error { return page.Add(catalog.ToSchemaInfo(r)) },
-		func(r *storagepb.SchemaRecord) string { return respond.NameToken(r.CatalogName + "/" + r.SchemaName) })
+		func(r *storagepb.SchemaRecord) string {
+			return respond.NamePageToken(r.CatalogName + "/" + r.SchemaName)
+		})
 	return resp, err
 }
 

@@ -24,9 +24,9 @@ func (s *CatalogService) ListTables(ctx context.Context, req *metasrvpb.ListTabl
 	if err := filter.Check(view); err != nil {
 		return nil, err
 	}
-	tables, token := catalog.StoredAfter(view, after.ID), func(t catalog.StoredTable) string { return respond.IDToken(uint64(t.ID)) }
+	tables, token := catalog.StoredAfter(view, after.ID), func(t catalog.StoredTable) string { return respond.IDPageToken(uint64(t.ID)) }
 	if unpaged := req.GetLimit() == 0 && req.GetPageToken() == ""; unpaged || req.GetByName() {
-		tables, token = filter.After(view, after), func(t catalog.StoredTable) string { return respond.NameToken(t.Position().String()) }
+		tables, token = filter.After(view, after), func(t catalog.StoredTable) string { return respond.NamePageToken(t.Position().String()) }
 	}
 	resp := &metasrvpb.ListTablesResponse{Header: view.Header()}
 	if req.GetByName() {
@@ -47,16 +47,16 @@ func (s *CatalogService) ListTables(ctx context.Context, req *metasrvpb.ListTabl
 // name, only the ID field is set.
 func parseTablePageToken(req *metasrvpb.ListTablesRequest) (catalog.Position, error) {
 	if !req.GetByName() {
-		id, err := respond.ParseIDToken(req)
+		id, err := respond.ParseIDPageToken(req)
 		return catalog.Position{ID: metasrv.TableID(id)}, err
 	}
-	name, err := respond.ParseNameToken(req)
+	name, err := respond.ParseNamePageToken(req)
 	if err != nil || name == "" {
 		return catalog.Position{}, err
 	}
 	position, ok := catalog.ParsePosition(name)
 	if !ok {
-		err = respond.InvalidTokenError(req.GetPageToken())
+		err = respond.InvalidPageTokenError(req.GetPageToken())
 	}
 	return position, err
 }

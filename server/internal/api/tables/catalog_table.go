@@ -36,7 +36,7 @@ func (s *CatalogService) GetTable(ctx context.Context, req *metasrvpb.GetTableRe
 		return nil, err
 	}
 	resp := &metasrvpb.GetTableResponse{Header: view.Header()}
-	page.Attach(resp)
+	page.AttachTo(resp)
 	return resp, nil
 }
 
@@ -48,7 +48,7 @@ func resolvePublicTableID(view state.View, req *metasrvpb.GetTableRequest) (id m
 		id, _, _ = catalog.NamedTable(view, name)
 	}
 	switch {
-	case IsPublic(view, id):
+	case IsTablePublic(view, id):
 	case req.GetTableName() != nil:
 		_, err = catalog.FindTable(view, name)
 	default:
@@ -57,9 +57,9 @@ func resolvePublicTableID(view state.View, req *metasrvpb.GetTableRequest) (id m
 	return id, err
 }
 
-// IsPublic reports whether the table exists and is PUBLIC (committed). It doesn't decode the
+// IsTablePublic reports whether the table exists and is PUBLIC (committed). It doesn't decode the
 // record.
-func IsPublic(view state.View, id metasrv.TableID) bool {
+func IsTablePublic(view state.View, id metasrv.TableID) bool {
 	return catalog.StateIn(catalog.TableValue(view, id)) == metasrvpb.TableState_TABLE_STATE_PUBLIC
 }
 
@@ -70,7 +70,7 @@ func (s *CatalogService) AlterTable(ctx context.Context, req *metasrvpb.AlterTab
 	var result storagepb.TableResult
 	done, err := s.reserveThroughput(ctx, req.GetTableId(), req.GetSchema())
 	if err != nil {
-		h, err := s.member.ResultOfRetry(ctx, req.GetHeader(), err, &result)
+		h, err := s.member.ResultOfEarlierAttempt(ctx, req.GetHeader(), err, &result)
 		if err != nil {
 			return nil, err
 		}
@@ -127,7 +127,7 @@ func (s *CatalogService) CommitTable(ctx context.Context, req *metasrvpb.CommitT
 	var result router.TableOnly
 	done, err := s.reserveThroughput(ctx, req.GetTableId(), req.GetSchema())
 	if err != nil {
-		h, err := s.member.ResultOfRetry(ctx, req.GetHeader(), err, &result)
+		h, err := s.member.ResultOfEarlierAttempt(ctx, req.GetHeader(), err, &result)
 		if err != nil {
 			return nil, err
 		}

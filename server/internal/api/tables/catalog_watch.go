@@ -13,7 +13,7 @@ import (
 
 // Watch streams the changes of catalogs, schemas and tables.
 func (s *CatalogService) Watch(req *metasrvpb.WatchCatalogRequest, stream grpc.ServerStreamingServer[metasrvpb.WatchCatalogResponse]) error {
-	if err := watch.ValidateStart(req.GetStartRevision(), req.GetChangesOnly()); err != nil {
+	if err := watch.ValidateStartRevision(req.GetStartRevision(), req.GetChangesOnly()); err != nil {
 		return err
 	}
 	t := watch.Topic[metasrvpb.WatchCatalogResponse, *metasrvpb.CatalogEvent]{

@@ -26,7 +26,7 @@ const (
 type RouterService struct {
 	metasrvpb.UnimplementedRouterServer
 	member  Backend
-	budget  *respond.Budget
+	budget  *respond.MemoryBudget
 	hub     *watch.Hub
 	watches watch.TopicCaches[routeChange]
 	// routes caches the encoded routes of tables.
@@ -34,8 +34,8 @@ type RouterService struct {
 }
 
 // NewRouter returns the Router service.
-func NewRouter(m Backend, budget *respond.Budget, hub *watch.Hub) *RouterService {
-	return &RouterService{member: m, budget: budget, hub: hub, routes: newEncoder()}
+func NewRouter(m Backend, budget *respond.MemoryBudget, hub *watch.Hub) *RouterService {
+	return &RouterService{member: m, budget: budget, hub: hub, routes: newRouteEncoder()}
 }
 
 // Create plans the placement of a new table, and stores the table and its route in one command. A
@@ -63,7 +63,7 @@ func (s *RouterService) create(ctx context.Context, req *metasrvpb.CreateRequest
 		var result storagepb.TableResult
 		command, done, err := t.Creations.Plan(ctx, view, req, public)
 		if err != nil {
-			h, err := s.member.ResultOfRetry(ctx, req.GetHeader(), err, &result)
+			h, err := s.member.ResultOfEarlierAttempt(ctx, req.GetHeader(), err, &result)
 			if err != nil {
 				return nil, err
 			}
@@ -93,7 +93,7 @@ func (s *RouterService) createResponse(h *metasrvpb.ResponseHeader, t *member.Te
 // routeCacheBytes limits the cache of encoded routes, in bytes.
 const routeCacheBytes = 64 << 20
 
-func newEncoder() *router.Encoder {
+func newRouteEncoder() *router.Encoder {
 	return router.NewEncoder(router.NodeRecords{Value: heartbeat.Value, Address: heartbeat.Address}, routeCacheBytes)
 }
 

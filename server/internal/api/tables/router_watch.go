@@ -18,7 +18,7 @@ import (
 
 // Watch streams the changes of routes.
 func (s *RouterService) Watch(req *metasrvpb.WatchRoutesRequest, stream grpc.ServerStreamingServer[metasrvpb.WatchRoutesResponse]) error {
-	if err := watch.ValidateStart(req.GetStartRevision(), req.GetChangesOnly()); err != nil {
+	if err := watch.ValidateStartRevision(req.GetStartRevision(), req.GetChangesOnly()); err != nil {
 		return err
 	}
 	t := watch.Topic[metasrvpb.WatchRoutesResponse, routeChange]{
@@ -29,7 +29,7 @@ func (s *RouterService) Watch(req *metasrvpb.WatchRoutesRequest, stream grpc.Ser
 			return s.watches.Cache.Events(view, r, routeChanges)
 		},
 		EventSize:  routeChange.size,
-		NewMessage: routesMessage,
+		NewMessage: newWatchRoutesResponse,
 	}
 	if !req.GetChangesOnly() {
 		t.InitialEvents = initialRoutes
@@ -84,7 +84,7 @@ func routeChanges(view state.View, r state.Revision) ([]routeChange, error) {
 	return out, nil
 }
 
-func routesMessage(view state.View, h *metasrvpb.ResponseHeader, changes []routeChange, resume uint64) *metasrvpb.WatchRoutesResponse {
+func newWatchRoutesResponse(view state.View, h *metasrvpb.ResponseHeader, changes []routeChange, resume uint64) *metasrvpb.WatchRoutesResponse {
 	b := router.NewBuilder(member.NodeAddressLookup(view))
 	resp := &metasrvpb.WatchRoutesResponse{Header: h, Revision: resume}
 	for _, c := range changes {

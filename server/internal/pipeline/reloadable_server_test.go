@@ -21,7 +21,7 @@ func TestStopAfterChangeOfStreams(t *testing.T) {
 			port := listenForCallers(t, &admit.ConnTracker{})
 			accepting := make(chan struct{}, 8)
 			port.Listener = plainListener{port.Listener, accepting}
-			g := NewPort(port, 1, func(streams uint32) *grpc.Server { return grpc.NewServer(grpc.MaxConcurrentStreams(streams)) })
+			g := NewReloadableServer(port, 1, func(streams uint32) *grpc.Server { return grpc.NewServer(grpc.MaxConcurrentStreams(streams)) })
 			served := make(chan error, 1)
 			go func() { served <- g.Serve() }()
 			<-accepting
@@ -50,7 +50,7 @@ func TestConnectionAfterChangeOfStreamsGoesToTheNextServer(t *testing.T) {
 	port := listenForCallers(t, &admit.ConnTracker{})
 	accepting := make(chan struct{}, 8)
 	port.Listener = plainListener{port.Listener, accepting}
-	g := NewPort(port, 1, func(streams uint32) *grpc.Server {
+	g := NewReloadableServer(port, 1, func(streams uint32) *grpc.Server {
 		server := grpc.NewServer()
 		if streams == 2 {
 			healthpb.RegisterHealthServer(server, health.NewServer())

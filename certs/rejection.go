@@ -13,17 +13,18 @@ import (
 )
 
 const (
-	// Rejections are logged at most once per certificate and host in each logWindow, up to
+	// Rejections are logged at most once per certificate and host in each logRateLimitWindow, up to
 	// maxLinesPerWindow lines in total.
-	logWindow         = time.Minute
-	maxLinesPerWindow = 20
-	// expiredRetention is how long a chain that was rejected as expired is still reported. It
+	logRateLimitWindow = time.Minute
+	maxLinesPerWindow  = 20
+	// expiredChainRetention is how long a chain that was rejected as expired is still reported. It
 	// exceeds gRPC's maximum reconnect backoff, so a retrying client is reported without gaps.
-	expiredRetention = 3 * time.Minute
+	expiredChainRetention = 3 * time.Minute
 )
 
-// Refusal describes an incoming connection that was refused or closed because of its certificate.
-type Refusal struct {
+// RejectedConn describes an incoming connection that was refused or closed because of its
+// certificate.
+type RejectedConn struct {
 	Conn net.Conn
 	// Cert is nil if the client has sent no certificate.
 	Cert *x509.Certificate
@@ -32,18 +33,18 @@ type Refusal struct {
 	Err       error
 }
 
-// Subject returns a description of the refused certificate.
-func (r Refusal) Subject() string {
+// DescribeCert returns a description of the refused certificate.
+func (r RejectedConn) DescribeCert() string {
 	if r.Cert == nil {
 		return "no certificate"
 	}
 	return Describe(r.Cert)
 }
 
-// refusalTracker tracks recently refused connections, and rate-limits their log lines.
-type refusalTracker struct {
+// rejectionTracker tracks recently refused connections, and rate-limits their log lines.
+type rejectionTracker struct {
 	mu     sync.Mutex
-	notify func(Refusal)
+	notify func(RejectedConn)
 	// logged contains the keys logged since windowStart. suppressed counts the events dropped since
 	// the last log line.
 	logged      map[string]bool
@@ -62,23 +63,23 @@ type expiredChain struct {
 	refusedAt time.Time
 }
 
-// OnRefusal registers a callback for connections rejected because of their certificate. notify must
-// not block.
-func (s *Store) OnRefusal(notify func(Refusal)) {
-	s.refusals.mu.Lock()
-	defer s.refusals.mu.Unlock()
-	s.refusals.notify = notify
+// OnRejection registers a callback for connections rejected because of their certificate. notify
+// must not block.
+func (s *Store) OnRejection(notify func(RejectedConn)) {
+	s.rejections.mu.Lock()
+	defer s.rejections.mu.Unlock()
+	s.rejections.notify = notify
 }
 
-// LastRefusal describes the most recent certificate rejection, by either side, on an incoming
+// LastRejection describes the most recent certificate rejection, by either side, on an incoming
 // connection. It returns "" if there was none in the last minute.
-func (s *Store) LastRefusal() string {
-	s.refusals.mu.Lock()
-	defer s.refusals.mu.Unlock()
-	if time.Since(s.refusals.lastFailureAt) > logWindow {
+func (s *Store) LastRejection() string {
+	s.rejections.mu.Lock()
+	defer s.rejections.mu.Unlock()
+	if time.Since(s.rejections.lastFailureAt) > logRateLimitWindow {
 		return ""
 	}
-	return strings.ToValidUTF8(s.refusals.lastFailure, "?")
+	return strings.ToValidUTF8(s.rejections.lastFailure, "?")
 }
 
 // reportHandshakeFailure logs and reports a failed incoming handshake. It ignores errors unrelated
@@ -88,47 +89,47 @@ func (s *Store) reportHandshakeFailure(c *Conn, err error) {
 		presented := failed.UnverifiedCertificates
 		chains, forged := c.localMaterial.verifyChain(presented, chainValidity(presented).From)
 		if forged == nil && c.localMaterial.revoked.checkChains(nil, chains) == nil {
-			s.refusals.recordIfExpired(longestLivedChain(chains), time.Now())
+			s.rejections.recordIfExpired(longestLivedChain(chains), time.Now())
 		}
-		s.reportRefusal(Refusal{Conn: c.Conn, Cert: leafOf(presented), Authentic: forged == nil, Err: failed.Err})
+		s.reportRejection(RejectedConn{Conn: c.Conn, Cert: leafOf(presented), Authentic: forged == nil, Err: failed.Err})
 		return
 	}
 	switch {
 	case !strings.Contains(err.Error(), "certificate"): // package tls has no types for these errors
 	case !IsAlert(err):
-		s.reportRefusal(Refusal{Conn: c.Conn, Cert: leafOf(c.peerCerts), Err: err})
+		s.reportRejection(RejectedConn{Conn: c.Conn, Cert: leafOf(c.peerCerts), Err: err})
 	default:
-		s.logRefusal("the other side of a connection refused the certificate of this process", Refusal{Conn: c.Conn, Cert: leafOf(c.localMaterial.chain), Err: err})
+		s.logRejection("the other side of a connection refused the certificate of this process", RejectedConn{Conn: c.Conn, Cert: leafOf(c.localMaterial.chain), Err: err})
 	}
 }
 
-func (s *Store) reportRefusal(r Refusal) {
-	s.logRefusal("refused a certificate", r)
-	s.refusals.mu.Lock()
-	notify := s.refusals.notify
-	s.refusals.mu.Unlock()
+func (s *Store) reportRejection(r RejectedConn) {
+	s.logRejection("refused a certificate", r)
+	s.rejections.mu.Lock()
+	notify := s.rejections.notify
+	s.rejections.mu.Unlock()
 	if notify != nil {
 		notify(r)
 	}
 }
 
-func (s *Store) logRefusal(message string, r Refusal) {
+func (s *Store) logRejection(message string, r RejectedConn) {
 	remote := r.Conn.RemoteAddr().String()
 	host, _, _ := net.SplitHostPort(remote)
-	s.refusals.mu.Lock()
-	s.refusals.lastFailure, s.refusals.lastFailureAt = fmt.Sprintf("from %s: %s: %s: %.300v", host, message, r.Subject(), r.Err), time.Now()
-	s.refusals.mu.Unlock()
-	if suppressed, allowed := s.refusals.allowLogLine(host+" "+r.Subject(), time.Now()); allowed {
-		s.log.Warn(message, "cert", r.Subject(), "error", r.Err, "remote_addr", remote, "local_addr", r.Conn.LocalAddr().String(), "suppressed", suppressed)
+	s.rejections.mu.Lock()
+	s.rejections.lastFailure, s.rejections.lastFailureAt = fmt.Sprintf("from %s: %s: %s: %.300v", host, message, r.DescribeCert(), r.Err), time.Now()
+	s.rejections.mu.Unlock()
+	if suppressed, allowed := s.rejections.allowLogLine(host+" "+r.DescribeCert(), time.Now()); allowed {
+		s.log.Warn(message, "cert", r.DescribeCert(), "error", r.Err, "remote_addr", remote, "local_addr", r.Conn.LocalAddr().String(), "suppressed", suppressed)
 	}
 }
 
 // allowLogLine applies the log rate limit to the event with the given key. If logging is allowed,
 // it also returns the number of events suppressed since the last line.
-func (r *refusalTracker) allowLogLine(key string, now time.Time) (suppressed int, allowed bool) {
+func (r *rejectionTracker) allowLogLine(key string, now time.Time) (suppressed int, allowed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if now.Sub(r.windowStart) >= logWindow {
+	if now.Sub(r.windowStart) >= logRateLimitWindow {
 		r.logged, r.windowStart = map[string]bool{}, now
 	}
 	if r.logged[key] || len(r.logged) >= maxLinesPerWindow {
@@ -140,7 +141,7 @@ func (r *refusalTracker) allowLogLine(key string, now time.Time) (suppressed int
 	return suppressed, true
 }
 
-func (r *refusalTracker) recordIfExpired(chain []*x509.Certificate, now time.Time) {
+func (r *rejectionTracker) recordIfExpired(chain []*x509.Certificate, now time.Time) {
 	if !now.After(chainValidity(chain).Until) {
 		return
 	}
@@ -154,16 +155,16 @@ func (r *refusalTracker) recordIfExpired(chain []*x509.Certificate, now time.Tim
 
 // clearExpired drops the expired chain recorded for a client that has since presented an accepted
 // certificate.
-func (r *refusalTracker) clearExpired(accepted *x509.Certificate) {
+func (r *rejectionTracker) clearExpired(accepted *x509.Certificate) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.expired, NameOf(accepted))
 }
 
-func (r *refusalTracker) expiredChains(now time.Time) (chains [][]*x509.Certificate) {
+func (r *rejectionTracker) expiredChains(now time.Time) (chains [][]*x509.Certificate) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.expired, func(_ string, e expiredChain) bool { return now.Sub(e.refusedAt) > expiredRetention })
+	maps.DeleteFunc(r.expired, func(_ string, e expiredChain) bool { return now.Sub(e.refusedAt) > expiredChainRetention })
 	for _, e := range r.expired {
 		chains = append(chains, e.chain)
 	}

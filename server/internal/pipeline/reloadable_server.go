@@ -11,10 +11,10 @@ import (
 	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
-// Port serves the gRPC port with a MaxConcurrentStreams limit that can change at run time. A
-// grpc.Server can't change that limit, so Port keeps one server per value. Only the active server
-// accepts new connections, and the others keep serving their existing ones.
-type Port struct {
+// ReloadableServer serves the gRPC port with a MaxConcurrentStreams limit that can change at run
+// time. A grpc.Server can't change that limit, so this type keeps one server per value. Only the
+// active server accepts new connections, and the others keep serving their existing ones.
+type ReloadableServer struct {
 	listener admit.Listener
 	// newServer creates a server with the given MaxConcurrentStreams. 0 means unlimited.
 	newServer func(streams uint32) *grpc.Server
@@ -63,16 +63,16 @@ func (t *serverListener) Close() error {
 	return t.Listener.Close()
 }
 
-// NewPort returns a port that calls build to create its servers.
-func NewPort(l admit.Listener, streams uint32, build func(streams uint32) *grpc.Server) *Port {
-	p := &Port{listener: l, newServer: build, servers: map[uint32]*grpc.Server{}, handoff: make(chan net.Conn, 1)}
+// NewReloadableServer returns a ReloadableServer that calls build to create each grpc.Server.
+func NewReloadableServer(l admit.Listener, streams uint32, build func(streams uint32) *grpc.Server) *ReloadableServer {
+	p := &ReloadableServer{listener: l, newServer: build, servers: map[uint32]*grpc.Server{}, handoff: make(chan net.Conn, 1)}
 	p.active = p.listenerFor(streams)
 	return p
 }
 
 // listenerFor returns a listener for the server with the given stream limit, creating that server
 // if needed. The caller must hold p.mu.
-func (p *Port) listenerFor(streams uint32) *serverListener {
+func (p *ReloadableServer) listenerFor(streams uint32) *serverListener {
 	if p.servers[streams] == nil {
 		p.servers[streams] = p.newServer(streams)
 	}
@@ -80,7 +80,7 @@ func (p *Port) listenerFor(streams uint32) *serverListener {
 }
 
 // ActiveServer returns the server that currently accepts new connections.
-func (p *Port) ActiveServer() *grpc.Server {
+func (p *ReloadableServer) ActiveServer() *grpc.Server {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.active.server
@@ -88,7 +88,7 @@ func (p *Port) ActiveServer() *grpc.Server {
 
 // SetMaxConcurrentStreams changes the limit of concurrent streams per connection. Existing
 // connections keep their old limit.
-func (p *Port) SetMaxConcurrentStreams(streams uint32) {
+func (p *ReloadableServer) SetMaxConcurrentStreams(streams uint32) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.stopped || p.active.server == p.servers[streams] {
@@ -101,14 +101,14 @@ func (p *Port) SetMaxConcurrentStreams(streams uint32) {
 
 // setAcceptDeadline sets the listener's deadline to unblock Accept. The zero time clears it. If the
 // listener doesn't support deadlines, Accept stays blocked until the next connection.
-func (p *Port) setAcceptDeadline(at time.Time) {
+func (p *ReloadableServer) setAcceptDeadline(at time.Time) {
 	if l, ok := p.listener.Listener.(interface{ SetDeadline(at time.Time) error }); ok {
 		_ = l.SetDeadline(at) // fails only if the port is closed, which ends Accept as well
 	}
 }
 
 // Serve accepts connections until the servers are stopped, or until the port fails.
-func (p *Port) Serve() error {
+func (p *ReloadableServer) Serve() error {
 	defer func() {
 		if len(p.handoff) > 0 {
 			_ = (<-p.handoff).Close()
@@ -129,7 +129,7 @@ func (p *Port) Serve() error {
 	}
 }
 
-func (p *Port) isStopped() bool {
+func (p *ReloadableServer) isStopped() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.stopped
@@ -137,7 +137,7 @@ func (p *Port) isStopped() bool {
 
 // Stop closes the listener and stops all servers. If graceful is true, it waits for in-flight
 // requests.
-func (p *Port) Stop(graceful bool) {
+func (p *ReloadableServer) Stop(graceful bool) {
 	p.mu.Lock()
 	p.stopped = true
 	p.mu.Unlock() // p.servers is immutable once stopped is set

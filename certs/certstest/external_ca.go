@@ -17,9 +17,9 @@ import (
 	"github.com/metasrv/metasrv/certs"
 )
 
-// Company simulates an external CA, such as a corporate or service mesh CA. It signs any
+// ExternalCA simulates an external CA, such as a corporate or service mesh CA. It signs any
 // certificate template.
-type Company struct {
+type ExternalCA struct {
 	t    testing.TB
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
@@ -28,9 +28,9 @@ type Company struct {
 	root, chain []byte
 }
 
-// Template returns a certificate template for servers and clients on loopback. Its validity started
-// a year ago and lasts for another validFor. role may be empty.
-func Template(name, role string, validFor time.Duration) *x509.Certificate {
+// CertTemplate returns a certificate template for servers and clients on loopback. Its validity
+// started a year ago and lasts for another validFor. role may be empty.
+func CertTemplate(name, role string, validFor time.Duration) *x509.Certificate {
 	c := &x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-Year), NotAfter: time.Now().Add(validFor), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 	}
@@ -43,24 +43,24 @@ func Template(name, role string, validFor time.Duration) *x509.Certificate {
 // Year is a certificate lifetime that is long enough to cause no expiry warning.
 const Year = 365 * 24 * time.Hour
 
-// NewCompany creates a root CA.
-func NewCompany(t testing.TB, name string) *Company {
+// NewExternalCA creates a root CA.
+func NewExternalCA(t testing.TB, name string) *ExternalCA {
 	t.Helper()
-	c := (&Company{t: t}).Intermediate(name, 10*Year)
+	c := (&ExternalCA{t: t}).Intermediate(name, 10*Year)
 	c.root, c.chain = c.chain, nil
 	return c
 }
 
 // Intermediate creates an intermediate CA signed by c.
-func (c *Company) Intermediate(name string, validFor time.Duration) *Company {
+func (c *ExternalCA) Intermediate(name string, validFor time.Duration) *ExternalCA {
 	c.t.Helper()
-	template := Template(name, "", validFor)
+	template := CertTemplate(name, "", validFor)
 	template.IsCA, template.BasicConstraintsValid = true, true
 	return c.sign(template)
 }
 
 // Sign writes a certificate with its intermediates, its key and the root CA to a new folder.
-func (c *Company) Sign(template *x509.Certificate) certs.Files {
+func (c *ExternalCA) Sign(template *x509.Certificate) certs.Files {
 	c.t.Helper()
 	signed, dir := c.sign(template), c.t.TempDir()
 	key, err := x509.MarshalPKCS8PrivateKey(signed.key)
@@ -75,9 +75,9 @@ func (c *Company) Sign(template *x509.Certificate) certs.Files {
 }
 
 // PEM returns the certificate chain of c, including the root.
-func (c *Company) PEM() []byte { return slices.Concat(c.chain, c.root) }
+func (c *ExternalCA) PEM() []byte { return slices.Concat(c.chain, c.root) }
 
-func (c *Company) sign(template *x509.Certificate) *Company {
+func (c *ExternalCA) sign(template *x509.Certificate) *ExternalCA {
 	c.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -91,11 +91,11 @@ func (c *Company) sign(template *x509.Certificate) *Company {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return &Company{t: c.t, cert: cert, key: key, root: c.root, chain: append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), c.chain...)}
+	return &ExternalCA{t: c.t, cert: cert, key: key, root: c.root, chain: append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), c.chain...)}
 }
 
-// Replace overwrites the certificate and the key in files with those in next.
-func Replace(t testing.TB, files, next certs.Files) {
+// ReplaceKeyPair overwrites the certificate and the key in files with those in next.
+func ReplaceKeyPair(t testing.TB, files, next certs.Files) {
 	t.Helper()
 	Copy(t, files.Cert, next.Cert)
 	Copy(t, files.Key, next.Key)

@@ -11,7 +11,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/history"
 )
 
-// Member is the subset of member.Member that a Keeper uses.
+// Member is the subset of member.Member that a Replicator uses.
 type Member interface {
 	AskMember(ctx context.Context, id string, request *peerpb.Request) (*peerpb.Response, error)
 	ID() string
@@ -21,9 +21,9 @@ type Member interface {
 	Status() raftfsm.Status
 }
 
-// Keeper replicates and persists a member's copy of the load history. Its errors are never fatal to
-// the member.
-type Keeper struct {
+// Replicator replicates and persists a member's copy of the load history. Its errors are never
+// fatal to the member.
+type Replicator struct {
 	// Store is this member's in-memory load history.
 	Store *history.Store
 
@@ -39,16 +39,16 @@ type Keeper struct {
 	fileSize int64
 }
 
-// New returns a Keeper with an empty history. Replication and recording block until Persist has
+// New returns a Replicator with an empty history. Replication and recording block until Persist has
 // loaded the saved history.
-func New(m Member, minFreeDisk uint64) *Keeper {
-	k := &Keeper{Store: history.NewStore(), member: m, loaded: make(chan struct{})}
+func New(m Member, minFreeDisk uint64) *Replicator {
+	k := &Replicator{Store: history.NewStore(), member: m, loaded: make(chan struct{})}
 	k.SetMinFreeDisk(minFreeDisk)
 	return k
 }
 
 // ReplicateFromLeader replicates the load history from the metasrv leader until ctx is done.
-func (k *Keeper) ReplicateFromLeader(ctx context.Context) error {
+func (k *Replicator) ReplicateFromLeader(ctx context.Context) error {
 	if !k.awaitLoaded(ctx) {
 		return nil
 	}
@@ -62,7 +62,7 @@ func (k *Keeper) ReplicateFromLeader(ctx context.Context) error {
 }
 
 // historyFetcher returns a function that fetches load history from the given member.
-func (k *Keeper) historyFetcher(memberID string) history.FetchLoadsFunc {
+func (k *Replicator) historyFetcher(memberID string) history.FetchLoadsFunc {
 	return func(ctx context.Context, request *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
 		response, err := k.member.AskMember(ctx, memberID, &peerpb.Request{Request: &peerpb.Request_Loads{Loads: request}})
 		return response.GetLoads(), err
@@ -71,7 +71,7 @@ func (k *Keeper) historyFetcher(memberID string) history.FetchLoadsFunc {
 
 // RunRecorder runs l, the leader's load recording loop. It first fetches missing history from the
 // other members, because a newly started member can become leader before it has caught up.
-func (k *Keeper) RunRecorder(ctx context.Context, l *history.Loop) {
+func (k *Replicator) RunRecorder(ctx context.Context, l *history.Loop) {
 	if !k.awaitLoaded(ctx) {
 		return
 	}

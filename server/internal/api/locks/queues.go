@@ -37,9 +37,9 @@ type Authorizer interface {
 	Reauthorize(ctx context.Context) error
 }
 
-// ClaimQueues implements the logic shared by locks and elections. Both are FIFO queues of claims
+// WaitQueues implements the logic shared by locks and elections. Both are FIFO queues of claims
 // (acquire requests) on a name.
-type ClaimQueues struct {
+type WaitQueues struct {
 	// ResumeTimeout is how long a waiter keeps its queue position after its RPC returns, so that a
 	// retry can resume it.
 	ResumeTimeout time.Duration
@@ -47,18 +47,18 @@ type ClaimQueues struct {
 	member     Backend
 	hub        *watch.Hub
 	authorizer Authorizer
-	// resumableWaits maps a holder id to the latest *claimWaiter of its resumable lock request.
+	// resumableWaits maps a holder id to the latest *queueWaiter of its resumable lock request.
 	resumableWaits sync.Map
 }
 
-// NewClaimQueues returns the shared core of the Lock and Election services.
-func NewClaimQueues(m Backend, hub *watch.Hub, authorizer Authorizer) *ClaimQueues {
-	return &ClaimQueues{ResumeTimeout: defaultResumeTimeout, member: m, hub: hub, authorizer: authorizer}
+// NewWaitQueues returns the shared core of the Lock and Election services.
+func NewWaitQueues(m Backend, hub *watch.Hub, authorizer Authorizer) *WaitQueues {
+	return &WaitQueues{ResumeTimeout: defaultResumeTimeout, member: m, hub: hub, authorizer: authorizer}
 }
 
 // renewHolder renews a holder (a lock session, like an etcd lease). If the cluster rejects writes,
 // for example because disks are full, the leader may record the renewal in memory.
-func (s *ClaimQueues) renewHolder(
+func (s *WaitQueues) renewHolder(
 	ctx context.Context, h *metasrvpb.RequestHeader, holder uint64,
 ) (*metasrvpb.ResponseHeader, *storagepb.HolderRecord, error) {
 	var result storagepb.HolderResult
@@ -71,5 +71,5 @@ func (s *ClaimQueues) renewHolder(
 	if err != nil {
 		return nil, nil, err
 	}
-	return member.HeaderAt(view), record, nil
+	return member.NewResponseHeader(view), record, nil
 }

@@ -42,9 +42,9 @@ func (p *peekedConn) Read(b []byte) (int, error) {
 	return p.Conn.Read(b)
 }
 
-// Accepted is a server-side connection that detects TLS or plaintext from the client's first byte.
-// The first Read or Write blocks until that byte arrives.
-type Accepted struct {
+// AutoTLSConn is a server-side connection that detects TLS or plaintext from the client's first
+// byte. The first Read or Write blocks until that byte arrives.
+type AutoTLSConn struct {
 	// Conn is the underlying connection. Close closes it at once, without a TLS close_notify.
 	net.Conn
 	// tracked is the same value as the embedded net.Conn, kept to avoid type assertions.
@@ -61,10 +61,10 @@ type Accepted struct {
 	err   error
 }
 
-// Accept wraps the incoming conn in an Accepted, which calls config if the client starts a TLS
+// Accept wraps the incoming conn in an AutoTLSConn, which calls config if the client starts a TLS
 // handshake. If refuse is nil, clients may send plaintext.
-func Accept(conn net.Conn, config func() *tls.Config, refuse func(plain net.Conn) error) *Accepted {
-	return Listener{Config: config, Refuse: refuse}.newAccepted(conn)
+func Accept(conn net.Conn, config func() *tls.Config, refuse func(plain net.Conn) error) *AutoTLSConn {
+	return Listener{Config: config, Refuse: refuse}.newAutoTLSConn(conn)
 }
 
 // Listener accepts both TLS and plaintext connections on one port.
@@ -79,21 +79,21 @@ type Listener struct {
 	Store *Store
 }
 
-// Accept returns the next connection, which is an *Accepted.
+// Accept returns the next connection, which is an *AutoTLSConn.
 func (l Listener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return l.newAccepted(conn), nil
+	return l.newAutoTLSConn(conn), nil
 }
 
-func (l Listener) newAccepted(conn net.Conn) *Accepted {
-	tracked := l.Store.Incoming(conn)
-	return &Accepted{Conn: tracked, tracked: tracked, config: l.Config, refusePlaintext: l.Refuse}
+func (l Listener) newAutoTLSConn(conn net.Conn) *AutoTLSConn {
+	tracked := l.Store.WrapIncoming(conn)
+	return &AutoTLSConn{Conn: tracked, tracked: tracked, config: l.Config, refusePlaintext: l.Refuse}
 }
 
-func (a *Accepted) negotiateOnce() error {
+func (a *AutoTLSConn) negotiateOnce() error {
 	a.once.Do(func() {
 		conn, encrypted, err := Peek(a.Conn)
 		switch {
@@ -113,7 +113,7 @@ func (a *Accepted) negotiateOnce() error {
 }
 
 // Read reads decrypted data.
-func (a *Accepted) Read(b []byte) (int, error) {
+func (a *AutoTLSConn) Read(b []byte) (int, error) {
 	if err := a.negotiateOnce(); err != nil {
 		return 0, err
 	}
@@ -121,7 +121,7 @@ func (a *Accepted) Read(b []byte) (int, error) {
 }
 
 // Write writes b, encrypted if the client uses TLS.
-func (a *Accepted) Write(b []byte) (int, error) {
+func (a *AutoTLSConn) Write(b []byte) (int, error) {
 	if err := a.negotiateOnce(); err != nil {
 		return 0, err
 	}
@@ -130,7 +130,7 @@ func (a *Accepted) Write(b []byte) (int, error) {
 
 // TLS returns the TLS connection state. It returns nil if the client uses plaintext or has sent
 // nothing yet.
-func (a *Accepted) TLS() *tls.ConnectionState {
+func (a *AutoTLSConn) TLS() *tls.ConnectionState {
 	if encrypted, is := a.inner.(*tls.Conn); is {
 		state := encrypted.ConnectionState()
 		return &state
