@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	// Since is the command version that introduced audited calls.
-	Since = 3
-	// KeptOfPeople is the maximum number of stored calls by admins, operators and anonymous
+	// MinCommandVersion is the command version that introduced audited calls.
+	MinCommandVersion = 3
+	// MaxOperatorCalls is the maximum number of stored calls by admins, operators and anonymous
 	// callers.
-	KeptOfPeople = 10_000
-	// KeptOfNodes is the maximum number of stored calls by frontends and datanodes.
-	KeptOfNodes = 10_000
-	// KeptRefused is the maximum number of stored calls that access control denied.
-	KeptRefused = 1_000
+	MaxOperatorCalls = 10_000
+	// MaxNodeCalls is the maximum number of stored calls by frontends and datanodes.
+	MaxNodeCalls = 10_000
+	// MaxDeniedCalls is the maximum number of stored calls that access control denied.
+	MaxDeniedCalls = 1_000
 	// MaxBytes is the maximum size of a call, in bytes.
 	MaxBytes = 2 << 10
 )
@@ -36,7 +36,7 @@ const (
 // NewApplier returns the state machine handler for RECORD_CALLS, the command that stores audited
 // calls.
 func NewApplier() state.Applier {
-	return state.NewApplier(state.On(storagepb.CommandKind_COMMAND_KIND_RECORD_CALLS, recordCalls).Since(Since))
+	return state.NewApplier(state.On(storagepb.CommandKind_COMMAND_KIND_RECORD_CALLS, recordCalls).Since(MinCommandVersion))
 }
 
 // recordCalls stores the audited calls in cmd. It skips calls that an earlier attempt has already
@@ -77,7 +77,7 @@ func recordCalls(tx state.Tx, cmd *storagepb.RecordCalls) (*storagepb.RecordCall
 // storeCall stores c. If c's Class is over its retention limit, the oldest call of that Class is
 // evicted. Identical denied calls are merged into one record with the sum of their counts.
 func storeCall(tx state.Tx, c *metasrvpb.AuditedCall) error {
-	s := classStores[ClassOf(c)]
+	s := auditKeyspaces[ClassOf(c)]
 	c.Id = state.Next(tx, sequenceKey, firstSequence)
 	key := s.key(c)
 	if value, known := tx.Get(key); known {
@@ -101,13 +101,13 @@ func storeCall(tx state.Tx, c *metasrvpb.AuditedCall) error {
 }
 
 // oldestKey returns the key of the oldest call in the key range of s.
-func oldestKey(tx state.Tx, s classStore) string {
+func oldestKey(tx state.Tx, s auditKeyspace) string {
 	found, lowest := "", Position{}
 	for key, value := range tx.Ascend(s.prefix, s.endKey) {
 		if p := decodePosition(value); found == "" || p.ID < lowest.ID {
 			found, lowest = key, p
 		}
-		if s != classStores[Refused] { // keys are sorted by id, so the first is the oldest
+		if s != auditKeyspaces[Refused] { // keys are sorted by id, so the first is the oldest
 			break
 		}
 	}

@@ -120,15 +120,15 @@ func TestSharesAreBounded(t *testing.T) {
 			number += uint64(len(calls))
 		}
 	}
-	add(audit.KeptRefused+2000, func(i int) *metasrvpb.AuditedCall { return refusal(fmt.Sprint(i), 100) })
-	add(audit.KeptOfNodes+1000, func(i int) *metasrvpb.AuditedCall {
+	add(audit.MaxDeniedCalls+2000, func(i int) *metasrvpb.AuditedCall { return refusal(fmt.Sprint(i), 100) })
+	add(audit.MaxNodeCalls+1000, func(i int) *metasrvpb.AuditedCall {
 		created := call(fmt.Sprint("t", i))
 		created.Role = metasrvpb.Role_ROLE_FRONTEND
 		return created
 	})
 	found := strings.Fields(c.latest(audit.Filter{}, audit.Position{}))
-	if len(found) != audit.KeptOfNodes+audit.KeptRefused+1 || found[0] != "t10999" || found[audit.KeptOfNodes-1] != "t1000" ||
-		found[audit.KeptOfNodes] != "of-2999" || found[len(found)-2] != "of-2000" || found[len(found)-1] != "kept" {
+	if len(found) != audit.MaxNodeCalls+audit.MaxDeniedCalls+1 || found[0] != "t10999" || found[audit.MaxNodeCalls-1] != "t1000" ||
+		found[audit.MaxNodeCalls] != "of-2999" || found[len(found)-2] != "of-2000" || found[len(found)-1] != "kept" {
 		t.Errorf("the state has %d calls, from %s to %s", len(found), found[0], found[len(found)-1])
 	}
 }

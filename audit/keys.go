@@ -19,8 +19,8 @@ type Class int
 
 // The classes of calls: by admins and operators, by nodes, and denied calls.
 const (
-	OfPeople Class = iota
-	OfNodes
+	ClassOperator Class = iota
+	ClassNode
 	Refused
 	// Classes is the number of classes.
 	Classes
@@ -32,29 +32,29 @@ func ClassOf(c *metasrvpb.AuditedCall) Class {
 	case c.Outcome == unauthenticated || c.Outcome == permissionDenied:
 		return Refused
 	case c.Role == metasrvpb.Role_ROLE_FRONTEND || c.Role == metasrvpb.Role_ROLE_DATANODE:
-		return OfNodes
+		return ClassNode
 	}
-	return OfPeople
+	return ClassOperator
 }
 
-// classStore holds the key range and the retention limit for one Class of audited calls.
-type classStore struct {
+// auditKeyspace holds the key range and the retention limit for one Class of audited calls.
+type auditKeyspace struct {
 	prefix, endKey string
 	// countKey is the key that stores the number of calls.
 	countKey string
 	maxCalls uint64
 }
 
-var classStores = [Classes]classStore{
-	OfPeople: {"audit/people/", "audit/people0", "seq/audit-people", KeptOfPeople},
-	OfNodes:  {"audit/nodes/", "audit/nodes0", "seq/audit-nodes", KeptOfNodes},
-	Refused:  {"audit/refused/", "audit/refused0", "seq/audit-refused", KeptRefused},
+var auditKeyspaces = [Classes]auditKeyspace{
+	ClassOperator: {"audit/people/", "audit/people0", "seq/audit-people", MaxOperatorCalls},
+	ClassNode:     {"audit/nodes/", "audit/nodes0", "seq/audit-nodes", MaxNodeCalls},
+	Refused:       {"audit/refused/", "audit/refused0", "seq/audit-refused", MaxDeniedCalls},
 }
 
 // key returns the state key of c. Identical denied calls share a key, so that they are merged. That
 // key includes the connection's address, but not the client address reported by a forwarder.
-func (s classStore) key(c *metasrvpb.AuditedCall) string {
-	if s == classStores[Refused] {
+func (s auditKeyspace) key(c *metasrvpb.AuditedCall) string {
+	if s == auditKeyspaces[Refused] {
 		sender, _, _ := strings.Cut(c.Address, " ")
 		return s.prefix + strings.Join([]string{c.Outcome, c.Method, sender, c.Who}, "\x00")
 	}

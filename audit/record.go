@@ -56,7 +56,7 @@ func Latest(v state.View, f Filter, before Position) iter.Seq2[*metasrvpb.Audite
 	}
 	return func(yield func(*metasrvpb.AuditedCall, error) bool) {
 		var all []stored
-		for _, s := range classStores {
+		for _, s := range auditKeyspaces {
 			for _, value := range v.Ascend(s.prefix, s.endKey) {
 				if p := decodePosition(value); before == (Position{}) || p.compare(before) < 0 {
 					all = append(all, stored{p, value})

@@ -228,12 +228,12 @@ func TestChoose(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		got, err := Choose(t.Context(), dir)
+		got, err := ResolveBackupPath(t.Context(), dir)
 		if c.fail == "" && (err != nil || got != filepath.Join(dir, c.want)) || c.fail != "" && (err == nil || !strings.Contains(err.Error(), c.fail)) {
 			t.Errorf("of %v, it chose %s, %v", c.files, got, err)
 		}
 		if c.want != "" {
-			if again, err := Choose(t.Context(), got); err != nil || again != got {
+			if again, err := ResolveBackupPath(t.Context(), got); err != nil || again != got {
 				t.Errorf("of %s, it chose %s, %v", got, again, err)
 			}
 		}

@@ -84,13 +84,13 @@ func (b *bucketStore) Save(ctx context.Context, name Name, s snapshot.Snapshot, 
 	if err := pipeSnapshot(ctx, s, progress, func(r io.Reader) error { _, err := Verify(r); return err }); err != nil {
 		return Info{}, fmt.Errorf("verify the state before its upload: %w", err)
 	}
-	b.removeLeftovers(ctx, name)
+	b.removeIncompleteUploads(ctx, name)
 	if err := pipeSnapshot(ctx, s, progress, func(r io.Reader) error { return b.put(ctx, name.String(), r, s.Size()) }); err != nil {
 		return Info{}, b.annotateError(err)
 	}
 	info, err := b.verifyUpload(ctx, name, progress)
 	if err != nil {
-		return info, errors.Join(b.annotateError(err), b.discard(ctx, name))
+		return info, errors.Join(b.annotateError(err), b.discardFailedBackup(ctx, name))
 	}
 	return info, nil
 }
@@ -126,12 +126,12 @@ func (b *bucketStore) verifyUpload(ctx context.Context, name Name, progress func
 		return Info{}, err
 	}
 	defer func() { _ = object.Close() }() // read-only, so the error doesn't matter
-	return checkSaved(interruptibleReader{ctx, object, progress}, name)
+	return verifySavedBackup(interruptibleReader{ctx, object, progress}, name)
 }
 
-// discard deletes a backup that failed verification, even if ctx is done. If the deletion fails, it
-// writes a marker object that hides the backup from List.
-func (b *bucketStore) discard(ctx context.Context, name Name) error {
+// discardFailedBackup deletes a backup that failed verification, even if ctx is done. If the
+// deletion fails, it writes a marker object that hides the backup from List.
+func (b *bucketStore) discardFailedBackup(ctx context.Context, name Name) error {
 	removing, cancel := context.WithTimeout(context.WithoutCancel(ctx), removalTimeout)
 	defer cancel()
 	refusal := b.remove(removing, name.String())
@@ -147,10 +147,10 @@ func (b *bucketStore) discard(ctx context.Context, name Name) error {
 	return fmt.Errorf("%s can't be removed, and is marked as failed: %w", name, refusal)
 }
 
-// removeLeftovers aborts this cluster's incomplete uploads that predate the backup named next. It
-// also deletes the temporary object that an older release may have left. Errors are ignored,
-// because the credentials need not permit this cleanup.
-func (b *bucketStore) removeLeftovers(ctx context.Context, next Name) {
+// removeIncompleteUploads aborts this cluster's incomplete uploads that predate the backup named
+// next. It also deletes the temporary object that an older release may have left. Errors are
+// ignored, because the credentials need not permit this cleanup.
+func (b *bucketStore) removeIncompleteUploads(ctx context.Context, next Name) {
 	part := next.tempName(b.Writer)
 	for upload := range b.client.ListIncompleteUploads(ctx, b.bucket, b.prefix+namePrefix, true) {
 		file := strings.TrimPrefix(upload.Key, b.prefix)

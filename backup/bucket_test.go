@@ -69,7 +69,7 @@ func TestBucket(t *testing.T) {
 	if err != nil || len(files) != 2 || files[0].Name != first || files[1].Name != second || files[0].Bytes != stateAt(5).Size() {
 		t.Errorf("the bucket has %v, %v", files, err)
 	}
-	latest, err := Choose(t.Context(), location)
+	latest, err := ResolveBackupPath(t.Context(), location)
 	if err != nil || latest != location+"/"+second.String() {
 		t.Errorf("chose %s, %v", latest, err)
 	}

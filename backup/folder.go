@@ -61,7 +61,7 @@ func (f *folderStore) checkFreeSpace(needed int64) error {
 	}
 	leave := f.MinFree
 	if f.onDataDisk() {
-		leave *= dataDiskFactor
+		leave *= sharedDiskMinFreeFactor
 	}
 	if free < uint64(needed)+leave {
 		return fmt.Errorf("%s has %d MiB of free space, but the backup needs %d MiB, and %d MiB must stay free: make space",
@@ -70,9 +70,9 @@ func (f *folderStore) checkFreeSpace(needed int64) error {
 	return nil
 }
 
-// dataDiskFactor multiplies MinFree if backups share a disk with the data folder. The margin keeps
-// a backup from filling the disk to the point where the member refuses writes.
-const dataDiskFactor = 4
+// sharedDiskMinFreeFactor multiplies MinFree if backups share a disk with the data folder. The
+// margin keeps a backup from filling the disk to the point where the member refuses writes.
+const sharedDiskMinFreeFactor = 4
 
 // onDataDisk reports whether the backup folder and the member's data folder are on the same disk.
 func (f *folderStore) onDataDisk() bool {
@@ -115,7 +115,7 @@ func (f *folderStore) verifyFile(ctx context.Context, path string, name Name, pr
 	}
 	defer func() { _ = file.Close() }() // read-only, so the error doesn't matter
 	disk.DropCache(file)
-	return checkSaved(interruptibleReader{ctx, file, progress}, name)
+	return verifySavedBackup(interruptibleReader{ctx, file, progress}, name)
 }
 
 func (f *folderStore) List(context.Context) ([]File, error) {

@@ -63,9 +63,10 @@ func Path(s Store, name Name) string {
 	return filepath.Join(s.String(), name.String())
 }
 
-// Choose returns the path of the backup to restore: source itself if it is a file, or else the
-// newest backup in source. It fails if the choice is ambiguous, such as between two clusters.
-func Choose(ctx context.Context, source string) (string, error) {
+// ResolveBackupPath returns the path of the backup to restore: source itself if it is a file, or
+// else the newest backup in source. It fails if the choice is ambiguous, such as between two
+// clusters.
+func ResolveBackupPath(ctx context.Context, source string) (string, error) {
 	if isStore, err := IsStore(source); err != nil || !isStore {
 		return source, err
 	}

@@ -189,7 +189,7 @@ func (s *Schedule) saveIfDue(ctx context.Context, progress func()) (wait time.Du
 	s.lastSuccess.Store(name.Time.Unix())
 	s.Log.Info("saved a backup", "store", s.Store.String(), "file", name.String(), "keys", info.Keys, "bytes", info.Bytes)
 	s.warnIfSameDisk()
-	if err := s.removeOld(ctx, name); err != nil {
+	if err := s.removeOldBackups(ctx, name); err != nil {
 		s.Log.Warn("old backups can't be removed; remove them yourself before the store is full", "store", s.Store.String(), "error", err)
 	}
 	return time.Until(name.Time.Add(s.Interval)), nil
@@ -215,9 +215,9 @@ func nameOf(state *storagepb.ImageMeta) Name {
 	}
 }
 
-// removeOld deletes this cluster's oldest backups, so that s.Retain remain. It always keeps the
-// backup just written, which is named by saved.
-func (s *Schedule) removeOld(ctx context.Context, saved Name) error {
+// removeOldBackups deletes this cluster's oldest backups, so that s.Retain remain. It always keeps
+// the backup just written, which is named by saved.
+func (s *Schedule) removeOldBackups(ctx context.Context, saved Name) error {
 	ctx, cancel := context.WithTimeout(ctx, retentionTimeout)
 	defer cancel()
 	files, err := s.Store.List(ctx)

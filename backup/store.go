@@ -47,8 +47,9 @@ func sortByTime(files []File) []File {
 	return files
 }
 
-// checkSaved verifies the backup read from r, and checks that its cluster and revision match name.
-func checkSaved(r io.Reader, name Name) (Info, error) {
+// verifySavedBackup verifies the backup read from r, and checks that its cluster and revision match
+// name.
+func verifySavedBackup(r io.Reader, name Name) (Info, error) {
 	info, err := Verify(r)
 	if err != nil {
 		return info, fmt.Errorf("the backup was written, but reading it again failed: %w", err)

@@ -78,7 +78,7 @@ func (a *addressBook) release(addr string, s *stream) { a.streams.CompareAndDele
 // claimAddress marks the datanode's registered address as in use by this session.
 func (s *Session) claimAddress() {
 	s.releaseAddress()
-	if s.isReconciled() {
+	if s.hasManagedReplicas() {
 		s.addr = s.peer.GetAddr()
 		s.cfg.Tracker.addresses.claim(s.addr, s.stream)
 	}
@@ -86,10 +86,10 @@ func (s *Session) claimAddress() {
 
 func (s *Session) releaseAddress() { s.cfg.Tracker.addresses.release(s.addr, s.stream) }
 
-// Unannounced implements [Tracker.Unannounced].
-func (a *addressBook) Unannounced(v state.View) ([]*storagepb.NodeRecord, error) {
+// NodesWithUnannouncedAddress implements [Tracker.NodesWithUnannouncedAddress].
+func (a *addressBook) NodesWithUnannouncedAddress(v state.View) ([]*storagepb.NodeRecord, error) {
 	records, err := a.records.all(v)
-	return slices.DeleteFunc(records, func(r *storagepb.NodeRecord) bool { return !IsUnannounced(r) }), err
+	return slices.DeleteFunc(records, func(r *storagepb.NodeRecord) bool { return !HasUnannouncedAddress(r) }), err
 }
 
 // SharedAddress implements [Tracker.SharedAddress].

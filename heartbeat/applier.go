@@ -14,11 +14,11 @@ const (
 	// MaxNodeInfoBytes limits the size of a NodeInfo, because it is replicated.
 	MaxNodeInfoBytes = 64 << 10
 	maxAddrBytes     = 255
-	// leasesSince is the command version that introduced storage generations, keeps_leases and
+	// leasesMinVersion is the command version that introduced storage generations, keeps_leases and
 	// groups.
-	leasesSince = 2
-	// computeUnitsSince is the command version that introduced Capacity.ccus_per_second.
-	computeUnitsSince = 3
+	leasesMinVersion = 2
+	// computeUnitsMinVersion is the command version that introduced Capacity.ccus_per_second.
+	computeUnitsMinVersion = 3
 )
 
 // NewApplier returns the state machine handlers for the node and group commands. CHANGE_GROUP
@@ -29,14 +29,14 @@ func NewApplier() state.Applier {
 		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, registerNode),
 			func(cmd *storagepb.RegisterNode) uint32 {
 				if cmd.GetUnleasedGroupVersion() != 0 {
-					return completeStorageSince
+					return detachedStorageMinVersion
 				}
 				return minVersionFor(cmd.GetInfo())
 			}),
-		state.On(storagepb.CommandKind_COMMAND_KIND_SET_NODE_STATE, setNodeState).Since(leasesSince),
-		state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_GROUP, changeGroup).Since(leasesSince),
-		state.On(storagepb.CommandKind_COMMAND_KIND_FORGET_NODES, forgetNodes).Since(ForgetSince),
-		state.On(storagepb.CommandKind_COMMAND_KIND_CONFIRM_ADDRESSES, confirmAddresses).Since(AddressesSince),
+		state.On(storagepb.CommandKind_COMMAND_KIND_SET_NODE_STATE, setNodeState).Since(leasesMinVersion),
+		state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_GROUP, changeGroup).Since(leasesMinVersion),
+		state.On(storagepb.CommandKind_COMMAND_KIND_FORGET_NODES, forgetNodes).Since(ForgetNodesMinVersion),
+		state.On(storagepb.CommandKind_COMMAND_KIND_CONFIRM_ADDRESSES, confirmAddresses).Since(AddressStateMinVersion),
 	)
 }
 
@@ -45,9 +45,9 @@ func NewApplier() state.Applier {
 func minVersionFor(info *metasrvpb.NodeInfo) uint32 {
 	switch {
 	case info.GetCapacity().GetCcusPerSecond() != 0:
-		return computeUnitsSince
+		return computeUnitsMinVersion
 	case info.GetKeepsLeases() || info.GetGroup() != "":
-		return leasesSince
+		return leasesMinVersion
 	}
 	return 0
 }
@@ -60,10 +60,10 @@ func infoForVersion(info *metasrvpb.NodeInfo, version uint32) *metasrvpb.NodeInf
 		return info
 	}
 	info = proto.CloneOf(info)
-	if version < computeUnitsSince && info.Capacity != nil {
+	if version < computeUnitsMinVersion && info.Capacity != nil {
 		info.Capacity.CcusPerSecond = 0
 	}
-	if version < leasesSince {
+	if version < leasesMinVersion {
 		info.KeepsLeases, info.Group = false, ""
 	}
 	return info
@@ -73,7 +73,7 @@ func infoForVersion(info *metasrvpb.NodeInfo, version uint32) *metasrvpb.NodeInf
 // has registered under the id, ErrNodeRemoved if the node was removed, or ErrInvalidArgument.
 func registerNode(tx state.Tx, cmd *storagepb.RegisterNode) (*storagepb.RegisterNodeResult, error) {
 	id := metasrv.NodeID(cmd.GetPeer().GetId())
-	if err := checkRemoved(tx, id); err != nil {
+	if err := checkNotRemoved(tx, id); err != nil {
 		return nil, err
 	}
 	record, err := readNode(tx, id)
@@ -114,8 +114,8 @@ func nextNodeRecord(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, v
 	if record == nil {
 		return next, true, checkNoIncarnation(cmd, 0)
 	}
-	if version >= leasesSince {
-		recordStorage(next, record, version)
+	if version >= leasesMinVersion {
+		updateStorageGeneration(next, record, version)
 	}
 	switch {
 	case cmd.Legacy:

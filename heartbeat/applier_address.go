@@ -8,15 +8,15 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// AddressesSince is the command version that introduced NodeRecord.address_state.
-const AddressesSince = 4
+// AddressStateMinVersion is the command version that introduced NodeRecord.address_state.
+const AddressStateMinVersion = 4
 
 // nextAddressState returns the AddressState for the new node record next. That state tracks whether
 // the node's address has been propagated to the other replicas of its regions. before is the
 // previous record, or nil.
 func nextAddressState(v state.View, before, next *storagepb.NodeRecord) storagepb.AddressState {
 	switch {
-	case v.ClusterVersion() < AddressesSince || !usesRegionLeases(next):
+	case v.ClusterVersion() < AddressStateMinVersion || !usesRegionLeases(next):
 		return before.GetAddressState()
 	case before == nil && state.RestoredAt(v) == 0: // after a restore, even a new node may already host regions
 		return storagepb.AddressState_ADDRESS_STATE_ANNOUNCED
@@ -26,9 +26,9 @@ func nextAddressState(v state.View, before, next *storagepb.NodeRecord) storagep
 	return before.GetAddressState()
 }
 
-// IsUnannounced reports whether the node's current address may not have been propagated to the
-// other replicas of its regions yet.
-func IsUnannounced(record *storagepb.NodeRecord) bool {
+// HasUnannouncedAddress reports whether the node's current address may not have been propagated to
+// the other replicas of its regions yet.
+func HasUnannouncedAddress(record *storagepb.NodeRecord) bool {
 	return usesRegionLeases(record) && record.GetAddressState() != storagepb.AddressState_ADDRESS_STATE_ANNOUNCED
 }
 
@@ -41,7 +41,7 @@ func confirmAddresses(tx state.Tx, cmd *storagepb.ConfirmAddresses) (*emptypb.Em
 		if err != nil {
 			return nil, err
 		}
-		if IsUnannounced(record) && record.Incarnation == a.Incarnation && record.GetPeer().GetAddr() == a.GetPeer().GetAddr() {
+		if HasUnannouncedAddress(record) && record.Incarnation == a.Incarnation && record.GetPeer().GetAddr() == a.GetPeer().GetAddr() {
 			record.AddressState = storagepb.AddressState_ADDRESS_STATE_ANNOUNCED
 			tx.Put(nodeKey(id), state.Encode(record))
 		}

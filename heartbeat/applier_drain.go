@@ -45,19 +45,19 @@ func Remove(tx state.Tx, id metasrv.NodeID) error {
 		}
 	}
 	tx.Delete(nodeKey(id))
-	tx.Put(removedKey(id), state.Encode(record))
+	tx.Put(removedNodeKey(id), state.Encode(record))
 	return nil
 }
 
 // Removed reports whether the node was permanently removed from the cluster.
 func Removed(v state.View, id metasrv.NodeID) bool {
-	_, removed := v.Get(removedKey(id))
+	_, removed := v.Get(removedNodeKey(id))
 	return removed
 }
 
-// checkRemoved returns ErrNodeRemoved if id belongs to a removed node. Such ids are never reused,
-// because routes and logs may still reference them.
-func checkRemoved(v state.View, id metasrv.NodeID) error {
+// checkNotRemoved returns ErrNodeRemoved if id belongs to a removed node. Such ids are never
+// reused, because routes and logs may still reference them.
+func checkNotRemoved(v state.View, id metasrv.NodeID) error {
 	if !Removed(v, id) {
 		return nil
 	}

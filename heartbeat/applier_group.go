@@ -64,7 +64,7 @@ func electWriter(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.ElectWrit
 		}
 	case cmd.Failed && before != nil:
 		before.InSync = false
-	case before != nil && g.WriterStorageGeneration != nil && tx.ClusterVersion() >= completeStorageSince:
+	case before != nil && g.WriterStorageGeneration != nil && tx.ClusterVersion() >= detachedStorageMinVersion:
 		before.CompleteStorageGeneration = g.WriterStorageGeneration
 	}
 	member.InSync = true

@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// storageHistorySince is the command version that introduced NodeRecord.earlier_storages.
-	storageHistorySince = 3
+	// storageHistoryMinVersion is the command version that introduced NodeRecord.earlier_storages.
+	storageHistoryMinVersion = 3
 	// maxEarlierStorages is the number of previous data folders that a node record remembers. The
 	// least recently used one is evicted first.
 	maxEarlierStorages = 16
@@ -17,27 +17,27 @@ const (
 	maxStorageUUIDBytes = 128
 )
 
-// recordStorage sets the storage generation (the number of the node's data folder) and the folder
-// history in next. Both stay as in record if the node reports no storage UUID, because it may be an
-// older build on the same disk.
-func recordStorage(next, record *storagepb.NodeRecord, version uint32) {
+// updateStorageGeneration sets the storage generation (the number of the node's data folder) and
+// the folder history in next. Both stay as in record if the node reports no storage UUID, because
+// it may be an older build on the same disk.
+func updateStorageGeneration(next, record *storagepb.NodeRecord, version uint32) {
 	next.StorageGeneration, next.EarlierStorages = record.StorageGeneration, record.EarlierStorages
 	oldUUID, newUUID := lastStorageUUID(record), next.GetInfo().GetStorageUuid()
 	switch {
 	case newUUID == "":
 		next.LastStorageUuid = oldUUID
 	case oldUUID == "" || oldUUID == newUUID:
-	case version < storageHistorySince:
+	case version < storageHistoryMinVersion:
 		next.StorageGeneration++
 	default:
-		next.StorageGeneration, next.EarlierStorages = replaceStorage(record, oldUUID, newUUID)
+		next.StorageGeneration, next.EarlierStorages = nextStorageGeneration(record, oldUUID, newUUID)
 	}
 }
 
-// replaceStorage returns the storage generation and history of a node that switches data folders
-// from oldUUID to newUUID. A folder found in the history gets its old generation back. Any other
-// folder gets a new generation.
-func replaceStorage(record *storagepb.NodeRecord, oldUUID, newUUID string) (generation uint64, earlier []*storagepb.StorageRecord) {
+// nextStorageGeneration returns the storage generation and history of a node that switches data
+// folders from oldUUID to newUUID. A folder found in the history gets its old generation back. Any
+// other folder gets a new generation.
+func nextStorageGeneration(record *storagepb.NodeRecord, oldUUID, newUUID string) (generation uint64, earlier []*storagepb.StorageRecord) {
 	generation = record.StorageGeneration
 	found := false
 	for _, s := range record.EarlierStorages {

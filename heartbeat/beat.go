@@ -7,8 +7,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// beat summarizes a heartbeat request with the fields needed for lease and group decisions.
-type beat struct {
+// heartbeatSummary summarizes a heartbeat request with the fields needed for lease and group
+// decisions.
+type heartbeatSummary struct {
 	arrived  time.Time
 	sequence uint64
 	// hasAllReplicas is true if, after this request, the tracker has the node's complete replica
@@ -52,14 +53,14 @@ func hasReport(req *metasrvpb.HeartbeatRequest) bool {
 
 // recordBeat records the heartbeat req, which arrived on s at now. It retains req.NodeStat. It
 // returns ErrStreamReplaced or ErrStaleIncarnation if s is not the node's current stream.
-func (rs *reportStore) recordBeat(now time.Time, s *stream, lease leaseKind, req *metasrvpb.HeartbeatRequest) (beat, error) {
+func (rs *reportStore) recordBeat(now time.Time, s *stream, lease leaseKind, req *metasrvpb.HeartbeatRequest) (heartbeatSummary, error) {
 	rs.counters.Beats.Add(1)
 	rs.counters.Lines.Add(uint64(len(req.GetRegionStats())))
 	ns := s.node
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	if err := ns.checkStream(s); err != nil {
-		return beat{}, err
+	if err := ns.checkStreamIsCurrent(s); err != nil {
+		return heartbeatSummary{}, err
 	}
 	if !ns.arrivals.received || now.After(ns.arrivals.lastBeat) {
 		ns.arrivals.lastBeat, ns.arrivals.received = now, true
@@ -68,7 +69,7 @@ func (rs *reportStore) recordBeat(now time.Time, s *stream, lease leaseKind, req
 	if lease == noLease || ns.arrivals.lastValidBeat.IsZero() {
 		ns.arrivals.lastValidBeat = ns.arrivals.lastBeat
 	}
-	b := beat{arrived: now, sequence: req.GetSequence(), hasDigest: req.Digest != nil, nodeDigest: req.GetDigest()}
+	b := heartbeatSummary{arrived: now, sequence: req.GetSequence(), hasDigest: req.Digest != nil, nodeDigest: req.GetDigest()}
 	if repeated := s.checkSequence(req.GetSequence(), &ns.anomalies); repeated {
 		b.digest, b.duplicate = ns.digest, true
 		return b, nil
@@ -132,7 +133,7 @@ func (ns *nodeState) recordStats(cfg Config, now time.Time, req *metasrvpb.Heart
 	}
 	ns.digest += d.digest
 	if !ns.compareAll {
-		ns.addDirty(d.tables...)
+		ns.addDirtyTables(d.tables...)
 	}
 	return wrong
 }

@@ -25,7 +25,7 @@ func (c *recordCache) all(v state.View) ([]*storagepb.NodeRecord, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	records := make([]*storagepb.NodeRecord, 0, len(c.entries))
-	for key, value := range v.Ascend(NodePrefix, nodeEnd) {
+	for key, value := range v.Ascend(NodePrefix, nodeKeyRangeEnd) {
 		record, err := c.decode(key, value)
 		if err != nil {
 			return nil, err

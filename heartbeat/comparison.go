@@ -19,7 +19,7 @@ type comparisonState struct {
 	// compareAll is true if all of the node's tables must be compared, not only the dirty ones. If
 	// expected is not nil, a digest comparison is tried first.
 	compareAll bool
-	expected   *expectation
+	expected   *expectedDigest
 	// assignedTables lists the tables that have replicas assigned to this node. It is set only
 	// while compareAll is true.
 	assignedTables []metasrv.TableID
@@ -46,7 +46,7 @@ const maxCompareTime = 10 * time.Millisecond
 // maxCompareTime. The remaining tables stay dirty.
 func (ns *nodeState) compareTables(rules Rules, view state.View, reporter Reporter, arrived time.Time, out *reconcileResult) error {
 	if ns.compareAll {
-		if !ns.matchExpectation(rules, reporter, out) {
+		if !ns.compareByDigest(rules, reporter, out) {
 			ns.markAllTablesDirty()
 		}
 		ns.compareAll, ns.expected, ns.assignedTables = false, nil, nil
@@ -59,7 +59,7 @@ func (ns *nodeState) compareTables(rules Rules, view state.View, reporter Report
 		replicas := ns.reports.forTable(table)
 		agreement, err := rules.Agree(view, reporter, table, replicas)
 		if err == nil && len(ns.watermarks) > 0 {
-			err = ns.checkWatermarks(rules, view, table, replicas, &agreement)
+			err = ns.detectLogRollbacks(rules, view, table, replicas, &agreement)
 		}
 		if err != nil {
 			return err
@@ -68,7 +68,7 @@ func (ns *nodeState) compareTables(rules Rules, view state.View, reporter Report
 		delete(ns.dirty, table)
 	}
 	ns.dirty = nil // free the memory, because maps never shrink
-	ns.markRechecks()
+	ns.markRecheckTablesDirty()
 	out.newInstructions = out.newInstructions[:min(len(out.newInstructions), maxInstructions)]
 	return nil
 }
@@ -76,29 +76,29 @@ func (ns *nodeState) compareTables(rules Rules, view state.View, reporter Report
 // markTableDirty marks table as dirty, so that it is compared before the next lease is granted.
 // ns.mu is held.
 func (ns *nodeState) markTableDirty(table metasrv.TableID) {
-	ns.addDirty(table)
-	ns.wake()
+	ns.addDirtyTables(table)
+	ns.wakeStream()
 }
 
 // scheduleFullComparison schedules a table-by-table comparison of all the node's replicas with the
 // replicated state. It is called when the node's registration changes. ns.mu is held.
 func (ns *nodeState) scheduleFullComparison() {
 	ns.compareAll, ns.expected, ns.group.changed = true, nil, true
-	ns.wake()
+	ns.wakeStream()
 }
 
-// setExpectation stores e as the node's expected replica digest, and schedules a comparison of all
-// its tables. e is nil if no replicas are assigned to the node. ns.mu is held.
-func (ns *nodeState) setExpectation(e *expectation) {
+// setExpectedDigest stores e as the node's expected replica digest, and schedules a comparison of
+// all its tables. e is nil if no replicas are assigned to the node. ns.mu is held.
+func (ns *nodeState) setExpectedDigest(e *expectedDigest) {
 	ns.compareAll, ns.expected, ns.assignedTables, ns.group.changed = true, e, nil, true
 	if e != nil {
 		ns.assignedTables = e.tables
-		ns.addDirty(e.inexactTables...)
+		ns.addDirtyTables(e.inexactTables...)
 	}
-	ns.wake()
+	ns.wakeStream()
 }
 
-func (ns *nodeState) addDirty(tables ...metasrv.TableID) {
+func (ns *nodeState) addDirtyTables(tables ...metasrv.TableID) {
 	if ns.dirty == nil && len(tables) > 0 {
 		ns.dirty = make(map[metasrv.TableID]struct{})
 	}
@@ -107,8 +107,8 @@ func (ns *nodeState) addDirty(tables ...metasrv.TableID) {
 	}
 }
 
-// wake notifies the node's stream, without blocking, that a comparison is pending.
-func (ns *nodeState) wake() {
+// wakeStream notifies the node's stream, without blocking, that a comparison is pending.
+func (ns *nodeState) wakeStream() {
 	if ns.stream == nil {
 		return
 	}
@@ -118,20 +118,20 @@ func (ns *nodeState) wake() {
 	}
 }
 
-// markRechecks moves the tables in ns.recheck to the dirty set. ns.mu is held.
-func (ns *nodeState) markRechecks() {
-	ns.addDirty(ns.recheck...)
+// markRecheckTablesDirty moves the tables in ns.recheck to the dirty set. ns.mu is held.
+func (ns *nodeState) markRecheckTablesDirty() {
+	ns.addDirtyTables(ns.recheck...)
 	ns.recheck = nil
 }
 
 // markAllTablesDirty marks as dirty every table that the node reports or should report. ns.mu is
 // held.
 func (ns *nodeState) markAllTablesDirty() {
-	ns.addDirty(ns.assignedTables...)
+	ns.addDirtyTables(ns.assignedTables...)
 	for _, r := range ns.reports {
-		ns.addDirty(r.Region.Table())
+		ns.addDirtyTables(r.Region.Table())
 	}
 	for table := range ns.differences {
-		ns.addDirty(table)
+		ns.addDirtyTables(table)
 	}
 }

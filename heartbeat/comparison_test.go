@@ -19,8 +19,8 @@ import (
 )
 
 // dropEverything tells the node to drop each replica that it reports.
-func dropEverything(_ state.View, _ Reporter, _ metasrv.TableID, report []RegionReport) (Agreement, error) {
-	a := Agreement{Standings: make([]Standing, len(report))}
+func dropEverything(_ state.View, _ Reporter, _ metasrv.TableID, report []RegionReport) (ComparisonResult, error) {
+	a := ComparisonResult{Standings: make([]LeaseEligibility, len(report))}
 	for _, r := range report {
 		a.Instructions = append(a.Instructions, &metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_DropRegion{DropRegion: &metasrvpb.DropRegion{
 			RegionId: uint64(r.Region), ReplicaId: uint64(r.Replica), LeaderEpoch: r.LeaderEpoch, ConfVersion: r.ConfVersion,
@@ -30,8 +30,8 @@ func dropEverything(_ state.View, _ Reporter, _ metasrv.TableID, report []Region
 }
 
 // confirmOne finds one replica gone until a confirmation is applied.
-func confirmOne(v state.View, _ Reporter, _ metasrv.TableID, report []RegionReport) (Agreement, error) {
-	a := Agreement{Standings: make([]Standing, len(report))}
+func confirmOne(v state.View, _ Reporter, _ metasrv.TableID, report []RegionReport) (ComparisonResult, error) {
+	a := ComparisonResult{Standings: make([]LeaseEligibility, len(report))}
 	if _, done := v.Get("table/confirmed"); !done {
 		a.Gone = []*storagepb.DroppedReplica{{RegionId: 3, ReplicaId: 4}}
 	}
@@ -94,7 +94,7 @@ func TestBarrierDecides(t *testing.T) {
 		c.set(t, elect(regionAt(1024, 0), 1, 1, 1))
 		return c.Node.Barrier(ctx)
 	}
-	c.rules.agree = func(v state.View, reporter Reporter, id metasrv.TableID, r []RegionReport) (Agreement, error) {
+	c.rules.agree = func(v state.View, reporter Reporter, id metasrv.TableID, r []RegionReport) (ComparisonResult, error) {
 		if v.Revision() > local {
 			return leadingAll(r), nil
 		}
@@ -134,8 +134,8 @@ func TestConfirmationIsTriedAgain(t *testing.T) {
 	s := c.session(t)
 	mustBeat(t, s, firstBeat(1, 1))
 	c.confirmer.applied = nil
-	c.rules.agree = func(_ state.View, _ Reporter, _ metasrv.TableID, _ []RegionReport) (Agreement, error) {
-		return Agreement{Gone: []*storagepb.DroppedReplica{{RegionId: 3, ReplicaId: 4}}}, nil
+	c.rules.agree = func(_ state.View, _ Reporter, _ metasrv.TableID, _ []RegionReport) (ComparisonResult, error) {
+		return ComparisonResult{Gone: []*storagepb.DroppedReplica{{RegionId: 3, ReplicaId: 4}}}, nil
 	}
 	c.set(t, elect(regionAt(1024, 0), 1, 1, 2))
 	for sequence := range uint64(3) {
@@ -150,8 +150,8 @@ func TestConfirmationIsTriedAgain(t *testing.T) {
 // although neither the report nor the table has changed.
 func TestWaitingTableIsComparedAgain(t *testing.T) {
 	c := newCluster(t)
-	c.rules.agree = func(_ state.View, _ Reporter, _ metasrv.TableID, report []RegionReport) (Agreement, error) {
-		return Agreement{Standings: make([]Standing, len(report)), Waits: true}, nil
+	c.rules.agree = func(_ state.View, _ Reporter, _ metasrv.TableID, report []RegionReport) (ComparisonResult, error) {
+		return ComparisonResult{Standings: make([]LeaseEligibility, len(report)), Waits: true}, nil
 	}
 	s := c.session(t)
 	stats := regionStats(1)

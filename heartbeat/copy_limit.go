@@ -9,7 +9,7 @@ import (
 
 // copyLimitStore holds the bandwidth limits for copying replicas.
 type copyLimitStore struct {
-	limits atomic.Pointer[copyLimits] // nil before LimitCopies
+	limits atomic.Pointer[copyLimits] // nil before SetCopyRateLimits
 }
 
 // copyLimits is an immutable set of per-node bandwidth limits, with a default for unlisted nodes.
@@ -18,8 +18,8 @@ type copyLimits struct {
 	defaultLimit uint64
 }
 
-// LimitCopies implements [Tracker.LimitCopies].
-func (s *copyLimitStore) LimitCopies(byNode map[metasrv.NodeID]uint64, others uint64) {
+// SetCopyRateLimits implements [Tracker.SetCopyRateLimits].
+func (s *copyLimitStore) SetCopyRateLimits(byNode map[metasrv.NodeID]uint64, others uint64) {
 	if prev := s.limits.Load(); prev != nil && prev.defaultLimit == others && maps.Equal(prev.byNode, byNode) {
 		return
 	}

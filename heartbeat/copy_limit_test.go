@@ -25,10 +25,10 @@ func TestResponsesHaveTheLimitOfCopies(t *testing.T) {
 		{node: 1, limit: 0, others: 80, want: 0},
 	} {
 		byNode[step.node] = step.limit
-		s.cfg.Tracker.LimitCopies(byNode, step.others)
+		s.cfg.Tracker.SetCopyRateLimits(byNode, step.others)
 		clear(byNode) // the caller keeps the map
 		resp := mustBeat(t, s, &metasrvpb.HeartbeatRequest{Sequence: uint64(i + 2), Incarnation: 1})
-		if got, repeated := resp.GetCopyBytesPerSecond(), s.Repeat().GetCopyBytesPerSecond(); got != step.want || repeated != step.want {
+		if got, repeated := resp.GetCopyBytesPerSecond(), s.HeaderOnlyResponse().GetCopyBytesPerSecond(); got != step.want || repeated != step.want {
 			t.Errorf("%+v: the response has %d, and the repeated got %d", step, got, repeated)
 		}
 	}

@@ -56,11 +56,11 @@ type reconcileResult struct {
 // If maxCompareTime expires, the result is marked unfinished and grants nothing. To continue, call
 // again and pass that result in the last argument. On the first call, pass a result with only the
 // lease duration set.
-func (rc *reconciler) decide(s *stream, rules Rules, viewer state.Viewer, barrierView state.View, b beat, before reconcileResult) (reconcileResult, error) {
+func (rc *reconciler) decide(s *stream, rules Rules, viewer state.Viewer, barrierView state.View, b heartbeatSummary, before reconcileResult) (reconcileResult, error) {
 	ns := s.node
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	if err := ns.checkStream(s); err != nil {
+	if err := ns.checkStreamIsCurrent(s); err != nil {
 		return reconcileResult{}, err
 	}
 	view := viewer.View()
@@ -78,14 +78,14 @@ func (rc *reconciler) decide(s *stream, rules Rules, viewer state.Viewer, barrie
 	out := before
 	out.lease = rc.cfg.capLease(out.lease)
 	if !out.unfinished {
-		ns.markRechecks() // the comparison for an earlier heartbeat may have stopped halfway
+		ns.markRecheckTablesDirty() // the comparison for an earlier heartbeat may have stopped halfway
 	}
 	out.unfinished = false
 	ns.digestOnly = ns.matchesDigest(reporter, b)
 	if b.digestOnly {
 		if out.granted = ns.digestOnly; out.granted {
 			out.digestOnly = true
-			ns.resetAbsences() // the digest says that the node has all its replicas
+			ns.resetAbsenceTimers() // the digest says that the node has all its replicas
 			rc.counters.Presumed.Add(1)
 			out.wantsFullReport = rc.fullReports.allow(b.arrived, ns.expected.count)
 			rc.grantLease(ns, b, out.lease)

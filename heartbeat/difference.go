@@ -19,7 +19,7 @@ type tableDiff struct {
 	// deniedLeaders lists the replicas that are reported as region leaders, but get no lease.
 	deniedLeaders []*metasrvpb.ReplicaRef
 	// absent lists the replicas that the node lacks, or that don't lead as instructed.
-	absent []timedAbsence
+	absent []absentReplica
 	// demoting lists the regions that the node leads and is handing over.
 	demoting []metasrv.RegionID
 	// hasOrphans is true if the node reports replicas that the state doesn't list after a restore.
@@ -27,8 +27,8 @@ type tableDiff struct {
 	hasOrphans bool
 }
 
-// timedAbsence is a missing or non-leading replica, with the times at which it was noticed.
-type timedAbsence struct {
+// absentReplica is a missing or non-leading replica, with the times at which it was noticed.
+type absentReplica struct {
 	Absence
 	// since is when the replica was first missing from a report of the node's current process, or
 	// zero. firstNoticed is the same timestamp, except that it survives node restarts.
@@ -48,13 +48,13 @@ func (d *tableDiff) setLeaseEnd(end time.Time) {
 	}
 }
 
-// inheritTimes carries over the timestamps of replicas that were already absent in the previous
-// comparison.
-func (d *tableDiff) inheritTimes(prev *tableDiff) {
+// inheritAbsenceTimes carries over the timestamps of replicas that were already absent in the
+// previous comparison.
+func (d *tableDiff) inheritAbsenceTimes(prev *tableDiff) {
 	if d == nil || prev == nil {
 		return
 	}
-	known := make(map[Absence]timedAbsence, len(prev.absent))
+	known := make(map[Absence]absentReplica, len(prev.absent))
 	for _, before := range prev.absent {
 		known[before.Absence] = before
 	}
@@ -82,10 +82,10 @@ func (d *tableDiff) equal(o *tableDiff) bool {
 
 // recordComparison stores the result of comparing one table, and appends new instructions and
 // finished drops to out. ns.mu is held.
-func (ns *nodeState) recordComparison(table metasrv.TableID, replicas regionReports, a *Agreement, arrived time.Time, out *reconcileResult) {
+func (ns *nodeState) recordComparison(table metasrv.TableID, replicas regionReports, a *ComparisonResult, arrived time.Time, out *reconcileResult) {
 	prev, now := ns.differences[table], newTableDiff(replicas, a, arrived)
 	now.setLeaseEnd(ns.grants.expiry())
-	now.inheritTimes(prev)
+	now.inheritAbsenceTimes(prev)
 	ns.recordPromotions(prev, replicas, a.Standings, arrived)
 	if !prev.equal(now) {
 		out.changed = true
@@ -115,7 +115,7 @@ func (ns *nodeState) recordComparison(table metasrv.TableID, replicas regionRepo
 // only at the leader's own request. So a process that has matched once in this epoch keeps its
 // lease, even with an outdated configuration. A restarted process may not know about earlier
 // requests, so it must match again.
-func newTableDiff(replicas regionReports, a *Agreement, arrived time.Time) *tableDiff {
+func newTableDiff(replicas regionReports, a *ComparisonResult, arrived time.Time) *tableDiff {
 	d := &tableDiff{demoting: a.Demoting, hasOrphans: a.Kept}
 	for i, standing := range a.Standings {
 		switch {
@@ -123,7 +123,7 @@ func newTableDiff(replicas regionReports, a *Agreement, arrived time.Time) *tabl
 			replicas[i].matchedState = true
 		case standing == Outdated && !replicas[i].matchedState:
 			d.deniedLeaders = append(d.deniedLeaders, replicaRef(replicas[i]))
-			d.absent = append(d.absent, timedAbsence{
+			d.absent = append(d.absent, absentReplica{
 				Absence: Absence{Region: replicas[i].Region, Replica: replicas[i].Replica, Unled: replicas[i].LeaderEpoch}, since: arrived, firstNoticed: arrived,
 			})
 		case standing == Refused:
@@ -134,7 +134,7 @@ func newTableDiff(replicas regionReports, a *Agreement, arrived time.Time) *tabl
 		d.instructions = append(d.instructions, state.Encode(instruction))
 	}
 	for _, absent := range a.Absent {
-		d.absent = append(d.absent, timedAbsence{Absence: absent, since: arrived, firstNoticed: arrived})
+		d.absent = append(d.absent, absentReplica{Absence: absent, since: arrived, firstNoticed: arrived})
 	}
 	if len(d.instructions) == 0 && len(d.deniedLeaders) == 0 && len(d.absent) == 0 && len(d.demoting) == 0 && !d.hasOrphans {
 		return nil

@@ -30,7 +30,7 @@ type Dispatcher struct {
 	revision    atomic.Uint64
 	initialized bool
 	// baseViews holds the state views from which expected digests were computed, oldest first.
-	baseViews []*baseView
+	baseViews []*expiringView
 }
 
 // NewDispatcher returns a Dispatcher for t. It is idle until Run is called or the first heartbeat
@@ -104,7 +104,7 @@ func (d *Dispatcher) processRevisions(revisions []state.Revision, err error) err
 		if revisions[i].Number <= d.revision.Load() {
 			continue
 		}
-		if err := d.markChanges(current, revisions[i].Changes); err != nil {
+		if err := d.markAffectedNodesDirty(current, revisions[i].Changes); err != nil {
 			return fmt.Errorf("revision %d: %w", revisions[i].Number, err)
 		}
 		d.revision.Store(revisions[i].Number)
@@ -112,8 +112,9 @@ func (d *Dispatcher) processRevisions(revisions []state.Revision, err error) err
 	return nil
 }
 
-// markChanges flags the nodes, groups and tables affected by one revision's changes as dirty.
-func (d *Dispatcher) markChanges(current func() state.View, changes []state.Change) error {
+// markAffectedNodesDirty flags the nodes, groups and tables affected by one revision's changes as
+// dirty.
+func (d *Dispatcher) markAffectedNodesDirty(current func() state.View, changes []state.Change) error {
 	for i := range changes {
 		if strings.HasPrefix(changes[i].Key, GroupPrefix) {
 			if err := d.notifyGroupMembers(&changes[i]); err != nil {
@@ -155,26 +156,26 @@ func (d *Dispatcher) notifyGroupMembers(c *state.Change) error {
 // d.mu is held.
 func (d *Dispatcher) resyncAllNodes() error {
 	view := d.viewer.View()
-	expected, base, err := d.computeExpectations(d.rules, view)
+	expected, base, err := d.computeExpectedDigests(d.rules, view)
 	if err != nil {
 		return err
 	}
 	for node := range expected {
 		d.nodes.getOrAdd(node)
 	}
-	d.setExpectations(expected)
+	d.setExpectedDigests(expected)
 	d.baseViews = append(d.baseViews, base)
 	d.revision.Store(view.Revision())
 	d.initialized = true
 	return nil
 }
 
-// setExpectations sets each known node's expected digest, and schedules a full comparison of its
+// setExpectedDigests sets each known node's expected digest, and schedules a full comparison of its
 // tables.
-func (d *Dispatcher) setExpectations(expected map[metasrv.NodeID]*expectation) {
+func (d *Dispatcher) setExpectedDigests(expected map[metasrv.NodeID]*expectedDigest) {
 	for node, ns := range d.nodes.all {
 		ns.mu.Lock()
-		ns.setExpectation(expected[node])
+		ns.setExpectedDigest(expected[node])
 		ns.mu.Unlock()
 	}
 }

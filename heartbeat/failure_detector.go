@@ -30,12 +30,13 @@ type arrivalTimes struct {
 	lastPeriodic time.Time
 }
 
-// graceBeats is the grace period, in heartbeat intervals, after a leader change or a pause of this
-// process. No node is declared failed during it, so that nodes have time to reconnect.
-const graceBeats = 3
+// reconnectGraceHeartbeats is the grace period, in heartbeat intervals, after a leader change or a
+// pause of this process. No node is declared failed during it, so that nodes have time to
+// reconnect.
+const reconnectGraceHeartbeats = 3
 
-// Failed implements [Tracker.Failed].
-func (f *failureDetector) Failed(now time.Time) (failed []metasrv.NodeID, next time.Time) {
+// FailedNodes implements [Tracker.FailedNodes].
+func (f *failureDetector) FailedNodes(now time.Time) (failed []metasrv.NodeID, next time.Time) {
 	since := f.pauses.lastResume()
 	for id, ns := range f.nodes.all {
 		ns.mu.Lock()
@@ -66,13 +67,13 @@ func (f *failureDetector) HasFailed(node metasrv.NodeID, now time.Time) bool {
 // failureDeadline returns when the node will be declared failed if no more heartbeats arrive. since
 // is the end of this process's last pause. ns.mu is held.
 func (f *failureDetector) failureDeadline(ns *nodeState, since time.Time) time.Time {
-	at := since.Add(graceBeats * f.cfg.initial.Interval)
+	at := since.Add(reconnectGraceHeartbeats * f.cfg.initial.Interval)
 	if end := ns.grants.expiry(); end.After(at) {
 		at = end
 	}
 	// A heartbeat doesn't always renew the lease, so an expired lease doesn't prove that the node
 	// is silent. Also require one lease period without a valid heartbeat.
-	if silent := ns.arrivals.lastValidBeat.Add(HeldFor(f.cfg.lease())); ns.arrivals.received && silent.After(at) {
+	if silent := ns.arrivals.lastValidBeat.Add(LeaseWithMargin(f.cfg.lease())); ns.arrivals.received && silent.After(at) {
 		at = silent
 	}
 	return at
@@ -86,10 +87,10 @@ func (f *failureDetector) Silence(s NodeStatus, now time.Time) time.Duration {
 	return f.pauses.elapsed(now.Add(-s.Unreported), now)
 }
 
-// DoubtfulAfter returns the time without heartbeats after which a node counts as about to fail. It
-// is one heartbeat interval less than the failure timeout. Nodes that crash together time out up to
-// one interval apart, so this margin counts them all when the first one fails.
-func (c Config) DoubtfulAfter() time.Duration { return HeldFor(c.Lease) - c.Interval }
+// NearFailureTimeout returns the time without heartbeats after which a node counts as about to
+// fail. It is one heartbeat interval less than the failure timeout. Nodes that crash together time
+// out up to one interval apart, so this margin counts them all when the first one fails.
+func (c Config) NearFailureTimeout() time.Duration { return LeaseWithMargin(c.Lease) - c.Interval }
 
 // isConnectedAndLive reports whether the current process of a node has an open stream and is live.
 func (f *failureDetector) isConnectedAndLive(id metasrv.NodeID, now time.Time) bool {
@@ -144,9 +145,9 @@ func (f *failureDetector) stateOf(heard bool, silence time.Duration) metasrvpb.N
 	return metasrvpb.NodeState_NODE_STATE_LIVE
 }
 
-// hasFinalReport reports whether the node is live, and has reported since the last lease from a
-// previous metasrv leader expired. The report must have arrived over one heartbeat interval after
-// the expiry, because its data may be that old. ns.mu is held.
-func (f *failureDetector) hasFinalReport(ns *nodeState, now time.Time) bool {
+// hasReportedSinceOldLeasesExpired reports whether the node is live, and has reported since the
+// last lease from a previous metasrv leader expired. The report must have arrived over one
+// heartbeat interval after the expiry, because its data may be that old. ns.mu is held.
+func (f *failureDetector) hasReportedSinceOldLeasesExpired(ns *nodeState, now time.Time) bool {
 	return ns.arrivals.lastValidBeat.After(ns.inventory.inheritedLeaseEnd.Add(f.cfg.initial.Interval)) && now.Before(f.failureDeadline(ns, f.pauses.lastResume()))
 }

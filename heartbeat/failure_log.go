@@ -57,7 +57,7 @@ func (b *backoff) recordFailure(why string, now time.Time) (began bool) {
 	}
 	b.count = b.pastFailures(now)
 	b.reason, b.until = why, now.Add(min(minBackoff<<b.count, maxBackoff))
-	b.count = min(b.count+1, maxDoublings)
+	b.count = min(b.count+1, maxBackoffDoublings)
 	return true
 }
 
@@ -73,8 +73,8 @@ func (b *backoff) pastFailures(now time.Time) int {
 	return b.count
 }
 
-// maxDoublings limits how often backoffs and timeouts are doubled.
-const maxDoublings = 6
+// maxBackoffDoublings limits how often backoffs and timeouts are doubled.
+const maxBackoffDoublings = 6
 
 // NoteFailure implements [Tracker.NoteFailure].
 func (l *failureLog) NoteFailure(node metasrv.NodeID, why string, now time.Time) (until time.Time, began bool) {
@@ -97,11 +97,11 @@ func (l *failureLog) NoteFailedCreation(node metasrv.NodeID, now time.Time) {
 	ns.failures.backoff.creationFailedAt = now
 }
 
-// unreachableTTL is how long a node is shown as unreachable after NoteUnreached.
+// unreachableTTL is how long a node is shown as unreachable after RecordUnreachable.
 const unreachableTTL = 10 * time.Minute
 
-// NoteUnreached implements [Tracker.NoteUnreached].
-func (l *failureLog) NoteUnreached(node metasrv.NodeID, now time.Time) {
+// RecordUnreachable implements [Tracker.RecordUnreachable].
+func (l *failureLog) RecordUnreachable(node metasrv.NodeID, now time.Time) {
 	ns := l.nodes.get(node)
 	if ns == nil {
 		return
@@ -119,21 +119,21 @@ const electionBackoffTime = time.Minute
 // the recorded position.
 type electionBackoff struct {
 	until       time.Time
-	logPosition succession.Log
+	logPosition succession.LogPosition
 }
 
 // logPosition returns the last reported log position of the given replica. ns.mu is held.
-func (ns *nodeState) logPosition(replica metasrv.ReplicaID) succession.Log {
+func (ns *nodeState) logPosition(replica metasrv.ReplicaID) succession.LogPosition {
 	for _, r := range ns.reports {
 		if r.Replica == replica {
 			return r.Log()
 		}
 	}
-	return succession.Log{}
+	return succession.LogPosition{}
 }
 
-// NoteUnfit implements [Tracker.NoteUnfit].
-func (l *failureLog) NoteUnfit(node metasrv.NodeID, replica metasrv.ReplicaID, now time.Time) {
+// RecordFailedPromotion implements [Tracker.RecordFailedPromotion].
+func (l *failureLog) RecordFailedPromotion(node metasrv.NodeID, replica metasrv.ReplicaID, now time.Time) {
 	ns := l.nodes.getOrAdd(node)
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
@@ -144,8 +144,8 @@ func (l *failureLog) NoteUnfit(node metasrv.NodeID, replica metasrv.ReplicaID, n
 	ns.failures.electionBackoffs[replica] = electionBackoff{until: now.Add(electionBackoffTime), logPosition: ns.logPosition(replica)}
 }
 
-// Unfit implements [Tracker.Unfit].
-func (l *failureLog) Unfit(node metasrv.NodeID, replica metasrv.ReplicaID, now time.Time) bool {
+// InElectionBackoff implements [Tracker.InElectionBackoff].
+func (l *failureLog) InElectionBackoff(node metasrv.NodeID, replica metasrv.ReplicaID, now time.Time) bool {
 	ns := l.nodes.get(node)
 	if ns == nil {
 		return false

@@ -111,12 +111,12 @@ func (m *leaseModel) deliverRequest(s *modelStream) {
 
 // push responds to the last request of a stream again, as Push does.
 func (m *leaseModel) push(s *modelStream) {
-	if s.term != m.term || s.session.lastBeat.sequence == 0 || s.session.stream.mustCompare() {
+	if s.term != m.term || s.session.lastBeat.sequence == 0 || s.session.stream.needsComparison() {
 		return
 	}
 	if d, ok, err := s.session.reconcile(m.t.Context(), s.session.lastBeat); err == nil && ok {
 		resp := s.session.newResponse(s.session.lastBeat)
-		s.session.addDecision(resp, d)
+		s.session.addLeaseToResponse(resp, d)
 		s.responses = append(s.responses, resp)
 	}
 }
@@ -134,7 +134,7 @@ func (m *leaseModel) deliverResponse(s *modelStream) {
 		return
 	}
 	p.leased, s.leased = sent.number, resp.GetSequence()
-	until := sent.at.Add(HeldFor(time.Duration(resp.GetLeaseMs()) * time.Millisecond))
+	until := sent.at.Add(LeaseWithMargin(time.Duration(resp.GetLeaseMs()) * time.Millisecond))
 	covered := map[uint64]bool{}
 	for _, r := range sent.led {
 		covered[r.RegionId] = true
@@ -170,7 +170,7 @@ func (m *leaseModel) setLease(lease time.Duration) {
 
 // settle removes the record of longer leases from the state if metasrv finds that none are left.
 func (m *leaseModel) settle() {
-	if m.c.tracker.OnlyCurrentLeases() {
+	if m.c.tracker.AllLeasesFitCurrentDuration() {
 		m.longest = 0
 		m.c.tracker.SetLease(m.lease, 0)
 	}
@@ -188,9 +188,9 @@ func (m *leaseModel) takeOver() {
 
 func (m *leaseModel) toggleWithhold() {
 	if m.withheld = !m.withheld; m.withheld {
-		m.c.tracker.Withhold(1, regionB)
+		m.c.tracker.BlockRegionLease(1, regionB)
 	} else {
-		m.c.tracker.Release(1, regionB)
+		m.c.tracker.UnblockRegionLease(1, regionB)
 	}
 }
 
@@ -201,7 +201,7 @@ func (m *leaseModel) checkLeasesTracked() error {
 		for region, until := range p.until {
 			bound := m.c.tracker.LeaseEnd(1)
 			if m.withheld && region == uint64(regionB) {
-				bound = m.c.tracker.WithheldUntil(1, regionB)
+				bound = m.c.tracker.BlockedLeaseExpiry(1, regionB)
 			}
 			if until.After(now) && until.After(bound) {
 				return fmt.Errorf("a process on %s holds region %s for %s, and metasrv waits for %s",

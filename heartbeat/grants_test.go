@@ -123,11 +123,11 @@ func TestWithheldRegionEndsWithTheShorterLease(t *testing.T) {
 		c, s := clusterWithLongLease(t)
 		want := func(when string, left time.Duration) {
 			t.Helper()
-			if got := time.Until(c.tracker.WithheldUntil(1, regionB)).Round(time.Second); got != left {
+			if got := time.Until(c.tracker.BlockedLeaseExpiry(1, regionB)).Round(time.Second); got != left {
 				t.Errorf("%s the region's last lease ends in %s, want %s", when, got, left)
 			}
 		}
-		c.tracker.Withhold(1, regionB)
+		c.tracker.BlockRegionLease(1, regionB)
 		wantLease(t, mustBeat(t, s, beatWithLease(2, 1)), 2)
 		want("before the response was taken", hours)
 		time.Sleep(time.Second)
@@ -155,14 +155,14 @@ func TestLeaseOfWriterIsReplaced(t *testing.T) {
 	})
 }
 
-// Rule 5: OnlyCurrentLeases is true only if no node can hold a longer lease, including nodes that
-// weren't heard.
+// Rule 5: AllLeasesFitCurrentDuration is true only if no node can hold a longer lease, including
+// nodes that weren't heard.
 func TestOnlyCurrentLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := clusterWithLongLease(t)
 		want := func(when string, only bool) {
 			t.Helper()
-			if got := c.tracker.OnlyCurrentLeases(); got != only {
+			if got := c.tracker.AllLeasesFitCurrentDuration(); got != only {
 				t.Errorf("%s: only current leases %t, want %t", when, got, only)
 			}
 		}

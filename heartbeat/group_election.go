@@ -44,10 +44,10 @@ func NewElections(t *Tracker, proposer state.Proposer, log *slog.Logger) *Electi
 	return &Elections{tracker: t, proposer: proposer, log: log, groups: make(map[string]*electionState)}
 }
 
-// Hold elects a writer for every group that needs one. view must be this member's current state.
-// paused is the reason why failover is disabled, or "" if it is enabled. Failed elections are
-// retried on the next call, so an error only means that the state can't be read.
-func (e *Elections) Hold(ctx context.Context, view state.View, paused string) error {
+// ElectWriters elects a writer for every group that needs one. view must be this member's current
+// state. paused is the reason why failover is disabled, or "" if it is enabled. Failed elections
+// are retried on the next call, so an error only means that the state can't be read.
+func (e *Elections) ElectWriters(ctx context.Context, view state.View, paused string) error {
 	e.pauseReason = paused
 	for g, err := range Groups(view) {
 		if err == nil && (g.Restored || !e.Quarantined) {
@@ -68,7 +68,7 @@ func (e *Elections) electIfNeeded(ctx context.Context, view state.View, g *stora
 		e.groups[g.Name] = progress
 	}
 	if g.Version > progress.version {
-		e.releaseWriters(progress) // the pending proposal was applied, or is obsolete
+		e.unblockWriterLeases(progress) // the pending proposal was applied, or is obsolete
 	}
 	plan, err := e.plan(view, g, progress)
 	if err != nil {
@@ -81,7 +81,7 @@ func (e *Elections) electIfNeeded(ctx context.Context, view state.View, g *stora
 		}
 	}
 	if plan.Elect == 0 {
-		return e.shrinkInSync(ctx, view, g, progress)
+		return e.shrinkInSyncSet(ctx, view, g, progress)
 	}
 	if g.WriterNodeId != 0 {
 		// Block lease renewal and then plan again, because a heartbeat may have renewed the
@@ -90,10 +90,10 @@ func (e *Elections) electIfNeeded(ctx context.Context, view state.View, g *stora
 			e.afterPlan()
 		}
 		writer := metasrv.NodeID(g.WriterNodeId)
-		e.tracker.WithholdWriter(writer)
+		e.tracker.BlockWriterLease(writer)
 		progress.withheld, progress.version = append(progress.withheld, writer), g.Version
 		if plan, err = e.plan(view, g, progress); err != nil || plan.Elect == 0 {
-			e.releaseWriters(progress)
+			e.unblockWriterLeases(progress)
 			return err
 		}
 	}
@@ -117,7 +117,7 @@ func (e *Elections) elect(ctx context.Context, g *storagepb.GroupRecord, progres
 	err := e.propose(ctx, plan.Command(g))
 	progress.awaitsWriter = true
 	if !errors.Is(err, metasrv.ErrOutcomeUnknown) {
-		e.releaseWriters(progress)
+		e.unblockWriterLeases(progress)
 	}
 	switch {
 	case err == nil:
@@ -136,15 +136,16 @@ func (p GroupPlan) Command(g *storagepb.GroupRecord) *storagepb.ChangeGroup {
 	}}}
 }
 
-// shrinkInSync removes failed nodes from the group's in-sync set once the newly elected writer is
-// active. They are not removed earlier, so that they stay electable if the new writer never starts.
-func (e *Elections) shrinkInSync(ctx context.Context, view state.View, g *storagepb.GroupRecord, progress *electionState) error {
+// shrinkInSyncSet removes failed nodes from the group's in-sync set once the newly elected writer
+// is active. They are not removed earlier, so that they stay electable if the new writer never
+// starts.
+func (e *Elections) shrinkInSyncSet(ctx context.Context, view state.View, g *storagepb.GroupRecord, progress *electionState) error {
 	if !progress.awaitsWriter {
 		return nil
 	}
 	now := time.Now()
 	seen, err := e.tracker.GroupView(view, g, now)
-	if err != nil || !seen.Writing() {
+	if err != nil || !seen.HasActiveWriter() {
 		return err
 	}
 	set, leaves := &storagepb.SetGroupInSync{}, false
@@ -170,9 +171,9 @@ func (e *Elections) propose(ctx context.Context, cmd *storagepb.ChangeGroup) err
 	return err
 }
 
-func (e *Elections) releaseWriters(progress *electionState) {
+func (e *Elections) unblockWriterLeases(progress *electionState) {
 	for _, node := range progress.withheld {
-		e.tracker.ReleaseWriter(node)
+		e.tracker.UnblockWriterLease(node)
 	}
 	progress.withheld = nil
 }

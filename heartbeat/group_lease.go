@@ -26,14 +26,14 @@ type GroupReport struct {
 }
 
 // Log returns the position of the last entry in the node's log.
-func (r GroupReport) Log() succession.Log {
-	return succession.Log{Epoch: r.LogEpoch, Sequence: r.LogSequence}
+func (r GroupReport) Log() succession.LogPosition {
+	return succession.LogPosition{Epoch: r.LogEpoch, Sequence: r.LogSequence}
 }
 
 // progress converts r for comparison with a succession.Watermark. A zero log position is taken to
 // mean that the node has no rows.
 func (r GroupReport) progress() succession.Progress {
-	return succession.Progress{Epoch: r.Epoch, Leads: r.Leads, Log: r.Log(), HasRows: r.Log() != succession.Log{}}
+	return succession.Progress{Epoch: r.Epoch, Leads: r.Leads, Log: r.Log(), HasRows: r.Log() != succession.LogPosition{}}
 }
 
 // groupState is the state of a node as a member of its group. The node's mutex guards it.
@@ -44,7 +44,7 @@ type groupState struct {
 	// agreedEpoch is the last epoch in which the node's current process reported an up-to-date
 	// group version.
 	agreedEpoch uint64
-	// withholdCount counts the WithholdWriter calls not yet matched by ReleaseWriter.
+	// withholdCount counts the BlockWriterLease calls not yet matched by UnblockWriterLease.
 	withholdCount int
 	// These fields count proposals to change the in-sync set. inFlightChanges have not returned
 	// yet, and unknownOutcomes have returned without a known outcome. resolvedOutcomes is the part
@@ -72,7 +72,7 @@ func (g *groupState) recordReport(req *metasrvpb.HeartbeatRequest) GroupReport {
 		Leads: req.GetIsLeader(), Epoch: reported.GetEpoch(), Version: reported.GetVersion(),
 		LogEpoch: reported.GetLogEpoch(), LogSequence: reported.GetLogSequence(), Followers: req.GetReplicaStats(),
 	}
-	if g.rolledBack = g.watermark != nil && g.watermark.SetBack(g.progress()); !g.rolledBack {
+	if g.rolledBack = g.watermark != nil && g.watermark.DetectRollback(g.progress()); !g.rolledBack {
 		g.watermark = nil
 	}
 	return g.GroupReport
@@ -81,7 +81,7 @@ func (g *groupState) recordReport(req *metasrvpb.HeartbeatRequest) GroupReport {
 // clearReport clears the report after the node has restarted, and saves its log position as a
 // watermark. The counters of withheld leases and proposals are kept.
 func (g *groupState) clearReport() {
-	if g.Log() != (succession.Log{}) {
+	if g.Log() != (succession.LogPosition{}) {
 		g.watermark = cmp.Or(g.watermark, &succession.Watermark{})
 		g.watermark.Raise(g.progress())
 	}
@@ -103,8 +103,8 @@ func (g *groupState) updateFromRecord(record *storagepb.GroupRecord, node uint64
 	}
 }
 
-// WithholdWriter implements [Tracker.WithholdWriter].
-func (m *leaseManager) WithholdWriter(node metasrv.NodeID) time.Time {
+// BlockWriterLease implements [Tracker.BlockWriterLease].
+func (m *leaseManager) BlockWriterLease(node metasrv.NodeID) time.Time {
 	ns := m.nodes.getOrAdd(node)
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
@@ -112,8 +112,8 @@ func (m *leaseManager) WithholdWriter(node metasrv.NodeID) time.Time {
 	return ns.grants.expiry()
 }
 
-// ReleaseWriter implements [Tracker.ReleaseWriter].
-func (m *leaseManager) ReleaseWriter(node metasrv.NodeID) {
+// UnblockWriterLease implements [Tracker.UnblockWriterLease].
+func (m *leaseManager) UnblockWriterLease(node metasrv.NodeID) {
 	ns := m.nodes.getOrAdd(node)
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
@@ -124,7 +124,7 @@ func (m *leaseManager) ReleaseWriter(node metasrv.NodeID) {
 // markGroupChanged marks the group as changed, and wakes the node's stream.
 func (ns *nodeState) markGroupChanged() {
 	ns.group.changed = true
-	ns.wake()
+	ns.wakeStream()
 }
 
 // groupChanged reports whether the node's group has changed since its status was last sent to the
@@ -141,16 +141,16 @@ func (g *groupState) hasPendingChange() bool {
 	return g.inFlightChanges > 0 || g.unknownOutcomes > g.resolvedOutcomes
 }
 
-// beginChange marks a proposal to change the in-sync set as in flight. When the proposal returns,
-// the caller must call end(known), where known means that it was definitely applied or rejected.
-// Earlier proposals can't be applied after that, so they count as resolved too.
+// beginInSyncChange marks a proposal to change the in-sync set as in flight. When the proposal
+// returns, the caller must call end(known), where known means that it was definitely applied or
+// rejected. Earlier proposals can't be applied after that, so they count as resolved too.
 //
 // It returns ErrStreamReplaced or ErrStaleIncarnation if s is not the node's current stream.
-func (s *stream) beginChange() (end func(known bool), err error) {
+func (s *stream) beginInSyncChange() (end func(known bool), err error) {
 	ns := s.node
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	if err := ns.checkStream(s); err != nil {
+	if err := ns.checkStreamIsCurrent(s); err != nil {
 		return nil, err
 	}
 	ns.group.inFlightChanges++
@@ -181,17 +181,17 @@ func (s *stream) hasPendingChange() bool {
 	return s.node.group.hasPendingChange()
 }
 
-// decideGroup returns the group status to send to the node, with a lease if the node is the writer.
-// It returns nil if the node is in no group, or must not act on the status yet.
+// decideGroupStatus returns the group status to send to the node, with a lease if the node is the
+// writer. It returns nil if the node is in no group, or must not act on the status yet.
 //
-// It holds the node's mutex throughout, so a concurrent WithholdWriter either prevents the lease or
-// sees its expiry (docs/correctness.md, rule 17). barrierView must come from a read barrier that
+// It holds the node's mutex throughout, so a concurrent BlockWriterLease either prevents the lease
+// or sees its expiry (docs/correctness.md, rule 17). barrierView must come from a read barrier that
 // began after the request arrived. The member's current state is used if it is newer.
-func (rc *reconciler) decideGroup(s *stream, viewer state.Viewer, barrierView state.View, b beat, lease time.Duration) (*metasrvpb.GroupStatus, error) {
+func (rc *reconciler) decideGroupStatus(s *stream, viewer state.Viewer, barrierView state.View, b heartbeatSummary, lease time.Duration) (*metasrvpb.GroupStatus, error) {
 	ns := s.node
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	if err := ns.checkStream(s); err != nil {
+	if err := ns.checkStreamIsCurrent(s); err != nil {
 		return nil, err
 	}
 	view := viewer.View()
@@ -236,7 +236,7 @@ func (rc *reconciler) decideGroup(s *stream, viewer state.Viewer, barrierView st
 // A writer must know every in-sync member, so its process must have reported the current group
 // version once in this epoch. Once is enough, because the in-sync set grows only at the writer's
 // own request. A restarted process may not know about earlier requests, so it must qualify again.
-func (ns *nodeState) qualifiesForWriterLease(record *storagepb.NodeRecord, g *storagepb.GroupRecord, b beat) bool {
+func (ns *nodeState) qualifiesForWriterLease(record *storagepb.NodeRecord, g *storagepb.GroupRecord, b heartbeatSummary) bool {
 	if !canBeGroupWriter(record) || !isWriter(g, record.Peer.Id) || ns.group.withholdCount > 0 || !b.group.Leads || b.group.Epoch != g.Epoch {
 		return false
 	}
@@ -257,7 +257,7 @@ func isWriter(g *storagepb.GroupRecord, node uint64) bool {
 // groupStatus converts g to the GroupStatus that is sent to its nodes, leaving the lease unset.
 func groupStatus(v state.View, g *storagepb.GroupRecord) *metasrvpb.GroupStatus {
 	peer := func(id uint64) *metasrvpb.Peer {
-		return &metasrvpb.Peer{Id: id, Addr: Address(Value(v, metasrv.NodeID(id)))}
+		return &metasrvpb.Peer{Id: id, Addr: Address(EncodedNode(v, metasrv.NodeID(id)))}
 	}
 	status := &metasrvpb.GroupStatus{Name: g.Name, Epoch: g.Epoch, Version: g.Version, HandingOver: g.SuccessorNodeId != 0}
 	if g.WriterNodeId != 0 {

@@ -84,7 +84,7 @@ type GroupView struct {
 	// WriterStorage is the UUID of a detached data folder of the writer that still holds all
 	// acknowledged writes, or "".
 	WriterStorage string
-	// Due is true once all running nodes have had time to report: see Tracker.ReportsDue.
+	// Due is true once all running nodes have had time to report: see Tracker.FirstReportDeadline.
 	// AcceptLoss allows an election after a restore without waiting for silent nodes. Quarantined
 	// is true until an operator confirms the restored state.
 	Due, AcceptLoss, Quarantined bool
@@ -131,15 +131,15 @@ func (p groupPlanner) planFirstElection(known time.Duration) GroupPlan {
 	switch {
 	case !ok:
 		return GroupPlan{Problem: p.noCandidateMessage("has no writer yet")}
-	case !chosen.Report.Leads && known < firstElectionBeats*p.Interval:
+	case !chosen.Report.Leads && known < firstElectionWaitHeartbeats*p.Interval:
 		return GroupPlan{}
 	}
 	return GroupPlan{Elect: chosen.ID, Incarnation: chosen.Incarnation, Reason: "the group had no writer"}
 }
 
-// firstElectionBeats is the number of heartbeat intervals that a new metasrv leader waits for a
-// group's nodes to report.
-const firstElectionBeats = 3
+// firstElectionWaitHeartbeats is the number of heartbeat intervals that a new metasrv leader waits
+// for a group's nodes to report.
+const firstElectionWaitHeartbeats = 3
 
 // planHandover plans the election that completes a handover. The successor is elected once the
 // writer has stopped or its lease has expired. If the successor is unavailable, the writer is
@@ -205,13 +205,13 @@ func (p groupPlanner) planFailover() GroupPlan {
 	case p.pauseReason != "":
 		return GroupPlan{Problem: why + ", and metasrv elects no other writer at the moment: " + p.pauseReason}
 	}
-	next := succession.Next(p.members, p.asReplica, false)
+	next := succession.FindSuccessors(p.members, p.asReplica, false)
 	unable := p.asReplica(writer).Condition == succession.Unable
 	// If the writer is live but can't write, skip candidates in backoff. Otherwise two broken nodes
 	// would replace each other forever.
 	chosen, ok := p.bestCandidate(func(m GroupMember) bool { return hasMember(next.Candidates, m.ID) && (!unable || !m.Avoided) })
 	if !ok {
-		return GroupPlan{Problem: p.noCandidateMessage(why) + p.storageAdvice()}
+		return GroupPlan{Problem: p.noCandidateMessage(why) + p.reattachStorageHint()}
 	}
 	return GroupPlan{Elect: chosen.ID, Incarnation: chosen.Incarnation, Failed: hasMember(next.Failed, writer.ID), Unable: unable, Reason: why}
 }
@@ -241,9 +241,9 @@ func hasMember(members []GroupMember, id metasrv.NodeID) bool {
 	return slices.ContainsFunc(members, func(m GroupMember) bool { return m.ID == id })
 }
 
-// storageAdvice returns a hint to restart a node on a previous data folder that has all writes, or
-// "" if there is no such folder.
-func (p groupPlanner) storageAdvice() string {
+// reattachStorageHint returns a hint to restart a node on a previous data folder that has all
+// writes, or "" if there is no such folder.
+func (p groupPlanner) reattachStorageHint() string {
 	for _, m := range p.members {
 		if m.Storage != "" {
 			return fmt.Sprintf(": start node %d with storage %s again", m.ID, m.Storage)
@@ -261,7 +261,7 @@ func (p groupPlanner) storageAdvice() string {
 func (p groupPlanner) planAfterRestore(due, acceptLoss bool) GroupPlan {
 	var heard []GroupMember
 	var silent []metasrv.NodeID
-	hasLog := func(m GroupMember) bool { return m.Report.Log() != succession.Log{} }
+	hasLog := func(m GroupMember) bool { return m.Report.Log() != succession.LogPosition{} }
 	written := slices.ContainsFunc(p.members, hasLog)
 	for _, m := range p.members {
 		unmounted := written
@@ -286,7 +286,7 @@ func (p groupPlanner) planAfterRestore(due, acceptLoss bool) GroupPlan {
 		return GroupPlan{Problem: "its nodes are being compared after the restore"}
 	case len(heard) == 0, len(silent) > 0 && !acceptLoss:
 		return GroupPlan{Problem: fmt.Sprintf("nodes %v may have newer writes, but have reported none since the restore%s; see: metactl quarantine show",
-			slices.Compact(slices.Sorted(slices.Values(silent))), p.storageAdvice())}
+			slices.Compact(slices.Sorted(slices.Values(silent))), p.reattachStorageHint())}
 	}
 	newest := slices.MaxFunc(heard, func(a, b GroupMember) int {
 		return cmp.Or(
@@ -301,9 +301,9 @@ func (p groupPlanner) planAfterRestore(due, acceptLoss bool) GroupPlan {
 }
 
 // isSilent reports whether m has sent no report for longer than a lease. The timeout is at least
-// firstElectionBeats intervals, so that nodes can find a new metasrv leader.
+// firstElectionWaitHeartbeats intervals, so that nodes can find a new metasrv leader.
 func (p groupPlanner) isSilent(m GroupMember) bool {
-	return m.Silence > max(HeldFor(p.Lease), firstElectionBeats*p.Interval)
+	return m.Silence > max(LeaseWithMargin(p.Lease), firstElectionWaitHeartbeats*p.Interval)
 }
 
 // bestCandidate returns the best live member that passes the filter, or false if there is none. It

@@ -142,7 +142,7 @@ func TestDeadWriterIsReplaced(t *testing.T) {
 		wantGrant(t, nodes[0].beat(1, 4, true), true)
 		wantGrant(t, nodes[0].beat(1, 4, true, 2), true)
 		hold := func(e *Elections) string {
-			if err := e.Hold(t.Context(), c.Node.View(), ""); err != nil {
+			if err := e.ElectWriters(t.Context(), c.Node.View(), ""); err != nil {
 				t.Fatal(err)
 			}
 			return describeGroup(t, c.Node.View())
@@ -180,8 +180,8 @@ func TestDeadWriterIsReplaced(t *testing.T) {
 	})
 }
 
-// Rule 17: a heartbeat may arrive between the plan and WithholdWriter, and give the writer a lease.
-// The election must notice that lease.
+// Rule 17: a heartbeat may arrive between the plan and BlockWriterLease, and give the writer a
+// lease. The election must notice that lease.
 func TestElectionLooksAgainAtTheLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, nodes := clusterWithWriter(t)
@@ -194,7 +194,7 @@ func TestElectionLooksAgainAtTheLease(t *testing.T) {
 		// The plan is based on a state in which the writer is silent. Its heartbeat arrives before
 		// the lease is withheld.
 		e.afterPlan = func() { nodes[0].beat(1, 5, true, 2) }
-		if err := e.Hold(t.Context(), stale, ""); err != nil {
+		if err := e.ElectWriters(t.Context(), stale, ""); err != nil {
 			t.Fatal(err)
 		}
 		if got := describeGroup(t, c.Node.View()); got != "e1 v5 w1 s0: 1* 2* 3" {
@@ -218,7 +218,7 @@ func TestNoLeaseDuringAnElection(t *testing.T) {
 			wantGrant(t, nodes[0].beat(1, 5, true, 2), false)
 			return outcome
 		}
-		if err := e.Hold(t.Context(), c.Node.View(), ""); err != nil {
+		if err := e.ElectWriters(t.Context(), c.Node.View(), ""); err != nil {
 			t.Fatal(err)
 		}
 		wantGrant(t, nodes[0].beat(1, 5, true, 2), false)
@@ -230,7 +230,7 @@ func TestNoLeaseDuringAnElection(t *testing.T) {
 		if _, err := change(t, c, electChange(6, 1)); err != nil {
 			t.Fatal(err)
 		}
-		if err := e.Hold(t.Context(), c.Node.View(), ""); err != nil {
+		if err := e.ElectWriters(t.Context(), c.Node.View(), ""); err != nil {
 			t.Fatal(err)
 		}
 		wantGrant(t, nodes[0].beat(2, 7, true, 2), true)

@@ -13,20 +13,22 @@ import (
 )
 
 // inGroup reports whether the node is in a group.
-func (s *Session) inGroup() bool { return s.isReconciled() && s.record.GetInfo().GetGroup() != "" }
+func (s *Session) inGroup() bool {
+	return s.hasManagedReplicas() && s.record.GetInfo().GetGroup() != ""
+}
 
 // groupResponse returns the GroupStatus for a heartbeat response. If proposeChanges is true, it
 // first proposes the in-sync set that the heartbeat requests.
 //
 // It returns nil on a timeout, or while an in-sync change has an unknown outcome. The node then
 // keeps its previous status, and the next heartbeat retries.
-func (s *Session) groupResponse(ctx context.Context, b beat, proposeChanges bool) (*metasrvpb.GroupStatus, error) {
+func (s *Session) groupResponse(ctx context.Context, b heartbeatSummary, proposeChanges bool) (*metasrvpb.GroupStatus, error) {
 	if !s.inGroup() || b.duplicate {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Tracker.cfg.initial.Interval, errDecisionTimeout)
 	defer cancel()
-	status, err := s.decideGroup(ctx, b, proposeChanges)
+	status, err := s.decideGroupAfterBarrier(ctx, b, proposeChanges)
 	switch {
 	case err == nil:
 		return status, nil
@@ -37,7 +39,7 @@ func (s *Session) groupResponse(ctx context.Context, b beat, proposeChanges bool
 	return nil, nil
 }
 
-func (s *Session) decideGroup(ctx context.Context, b beat, proposeChanges bool) (*metasrvpb.GroupStatus, error) {
+func (s *Session) decideGroupAfterBarrier(ctx context.Context, b heartbeatSummary, proposeChanges bool) (*metasrvpb.GroupStatus, error) {
 	if proposeChanges {
 		if err := s.changeGroupInSync(ctx, b); err != nil {
 			return nil, err
@@ -51,7 +53,7 @@ func (s *Session) decideGroup(ctx context.Context, b beat, proposeChanges bool) 
 	if err := s.cfg.Dispatcher.catchUp(ctx, view); err != nil {
 		return nil, err
 	}
-	status, err := s.cfg.Tracker.reconciler.decideGroup(s.stream, s.cfg.Viewer, view, b, lease)
+	status, err := s.cfg.Tracker.reconciler.decideGroupStatus(s.stream, s.cfg.Viewer, view, b, lease)
 	if status != nil {
 		s.warnOfUnelectedWriter(b, status)
 	}
@@ -63,7 +65,7 @@ func (s *Session) decideGroup(ctx context.Context, b beat, proposeChanges bool) 
 //
 // If an earlier proposal has an unknown outcome, it proposes even an unchanged set. Once the new
 // proposal completes, the earlier one can't be applied any more.
-func (s *Session) changeGroupInSync(ctx context.Context, b beat) error {
+func (s *Session) changeGroupInSync(ctx context.Context, b heartbeatSummary) error {
 	g, err := Group(s.cfg.Viewer.View(), s.record.GetInfo().GetGroup())
 	if err != nil {
 		return err
@@ -73,7 +75,7 @@ func (s *Session) changeGroupInSync(ctx context.Context, b beat) error {
 	if !unsettled && (!differs || b.group.Version != g.Version || b.group.Epoch != g.Epoch || !isWriter(g, uint64(s.stream.id))) {
 		return nil
 	}
-	end, err := s.stream.beginChange()
+	end, err := s.stream.beginInSyncChange()
 	if err != nil {
 		return err
 	}
@@ -128,30 +130,30 @@ func reportedInSyncSet(g *storagepb.GroupRecord, writer uint64, r GroupReport) (
 	return wanted, differs
 }
 
-// withholdGroupLease blocks renewal of the group writer's lease while a member registers with a
-// different data folder. If the lease has already expired, it records that in
+// blockWriterLeaseDuringRegistration blocks renewal of the group writer's lease while a member
+// registers with a different data folder. If the lease has already expired, it records that in
 // cmd.UnleasedGroupVersion. The caller must call release with the registration's error.
-func (s *Session) withholdGroupLease(cmd *storagepb.RegisterNode) (release func(error)) {
+func (s *Session) blockWriterLeaseDuringRegistration(cmd *storagepb.RegisterNode) (release func(error)) {
 	view := s.cfg.Viewer.View()
 	g, err := Group(view, cmd.GetInfo().GetGroup())
 	writer := metasrv.NodeID(g.GetWriterNodeId())
-	if err != nil || writer == 0 || view.ClusterVersion() < completeStorageSince {
+	if err != nil || writer == 0 || view.ClusterVersion() < detachedStorageMinVersion {
 		return func(error) {}
 	}
-	if s.cfg.Tracker.WithholdWriter(writer).Before(time.Now()) {
+	if s.cfg.Tracker.BlockWriterLease(writer).Before(time.Now()) {
 		cmd.UnleasedGroupVersion = g.Version
 	}
 	return func(err error) {
 		if errors.Is(err, metasrv.ErrOutcomeUnknown) && cmd.UnleasedGroupVersion != 0 {
 			s.cfg.Tracker.leases.recordUnknownOutcome(writer) // the command may still be executed
 		}
-		s.cfg.Tracker.ReleaseWriter(writer)
+		s.cfg.Tracker.UnblockWriterLease(writer)
 	}
 }
 
 // warnOfUnelectedWriter warns, once for each epoch, if a node that wasn't elected reports itself as
 // the writer.
-func (s *Session) warnOfUnelectedWriter(b beat, status *metasrvpb.GroupStatus) {
+func (s *Session) warnOfUnelectedWriter(b heartbeatSummary, status *metasrvpb.GroupStatus) {
 	if !b.group.Leads || status.GetWriter().GetId() == uint64(s.stream.id) || s.warnedEpoch == status.GetEpoch()+1 {
 		return
 	}
@@ -160,9 +162,9 @@ func (s *Session) warnOfUnelectedWriter(b beat, status *metasrvpb.GroupStatus) {
 		"group", status.GetName(), "claimed_epoch", b.group.Epoch, "epoch", status.GetEpoch(), "writer_node_id", status.GetWriter().GetId())
 }
 
-// pushGroup returns an unsolicited response with the new group status, or nil if the group is
+// pushGroupStatus returns an unsolicited response with the new group status, or nil if the group is
 // unchanged.
-func (s *Session) pushGroup(ctx context.Context) (*metasrvpb.HeartbeatResponse, error) {
+func (s *Session) pushGroupStatus(ctx context.Context) (*metasrvpb.HeartbeatResponse, error) {
 	if !s.stream.groupChanged() {
 		return nil, nil
 	}

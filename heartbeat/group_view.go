@@ -13,7 +13,7 @@ import (
 
 // GroupView implements [Tracker.GroupView].
 func (r *statusReader) GroupView(v state.View, g *storagepb.GroupRecord, now time.Time) (GroupView, error) {
-	view := GroupView{Group: g, Due: now.After(r.cfg.ReportsDue()), Leased: g.WriterNodeId != 0 && now.Before(r.leases.LeaseEnd(metasrv.NodeID(g.WriterNodeId)))}
+	view := GroupView{Group: g, Due: now.After(r.cfg.FirstReportDeadline()), Leased: g.WriterNodeId != 0 && now.Before(r.leases.LeaseEnd(metasrv.NodeID(g.WriterNodeId)))}
 	for _, m := range g.Members {
 		member := GroupMember{ID: metasrv.NodeID(m.NodeId), InSync: m.InSync, Silence: r.pauses.elapsed(r.cfg.started, now)}
 		status, err := r.Node(v, member.ID, now)
@@ -28,7 +28,7 @@ func (r *statusReader) GroupView(v state.View, g *storagepb.GroupRecord, now tim
 			member.Draining = status.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED
 			member.Silence = r.liveness.Silence(status, now)
 			member.Unreporting, member.Avoided = status.Heard && status.Age < r.cfg.initial.SuspectAfter && status.Unreported > status.Age, status.Unable != ""
-			r.fillConditions(&member, now)
+			r.fillMemberHealth(&member, now)
 			if m.CompleteStorageGeneration != nil {
 				member.Storage = EarlierStorage(status.Record, *m.CompleteStorageGeneration)
 			}
@@ -42,11 +42,11 @@ func (r *statusReader) GroupView(v state.View, g *storagepb.GroupRecord, now tim
 	return view, nil
 }
 
-// fillConditions sets m.SetBack, m.Unable and m.Final from the node's in-memory state.
-func (r *statusReader) fillConditions(m *GroupMember, now time.Time) {
-	timeout := r.failures.InstructionTimeout(m.ID, succession.LeadLeases*r.cfg.lease(), now)
+// fillMemberHealth sets m.SetBack, m.Unable and m.Final from the node's in-memory state.
+func (r *statusReader) fillMemberHealth(m *GroupMember, now time.Time) {
+	timeout := r.failures.InstructionTimeout(m.ID, succession.PromotionTimeoutLeases*r.cfg.lease(), now)
 	r.nodes.update(m.ID, func(ns *nodeState) {
-		m.SetBack, m.Final = ns.group.rolledBack, ns.group.reported && r.liveness.hasFinalReport(ns, now)
+		m.SetBack, m.Final = ns.group.rolledBack, ns.group.reported && r.liveness.hasReportedSinceOldLeasesExpired(ns, now)
 		m.Unable = !ns.group.notWritingSince.IsZero() && r.pauses.elapsed(ns.group.notWritingSince, ns.arrivals.lastBeat) >= timeout
 	})
 }
@@ -54,9 +54,9 @@ func (r *statusReader) fillConditions(m *GroupMember, now time.Time) {
 // Status returns the status of the group for display, without lease_ms.
 func (v GroupView) Status(view state.View) *metasrvpb.GroupStatus { return groupStatus(view, v.Group) }
 
-// Writing reports whether the group's elected writer has reported itself as active in the current
-// epoch.
-func (v GroupView) Writing() bool {
+// HasActiveWriter reports whether the group's elected writer has reported itself as active in the
+// current epoch.
+func (v GroupView) HasActiveWriter() bool {
 	for _, m := range v.Members {
 		if uint64(m.ID) == v.Group.WriterNodeId {
 			return m.Report.Leads && m.Report.Epoch == v.Group.Epoch

@@ -9,11 +9,11 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// changeInSync proposes the in-sync set changes requested by the node's region leaders, and returns
-// the results. The node retries changes that get no result. Each change is conditional on
+// proposeInSyncChanges proposes the in-sync set changes requested by the node's region leaders, and
+// returns the results. The node retries changes that get no result. Each change is conditional on
 // leader_epoch and conf_version, so it applies at most once. It also fails if the node's
 // incarnation has changed.
-func (s *Session) changeInSync(ctx context.Context, changes []*metasrvpb.InSyncChange) ([]*metasrvpb.InSyncResult, error) {
+func (s *Session) proposeInSyncChanges(ctx context.Context, changes []*metasrvpb.InSyncChange) ([]*metasrvpb.InSyncResult, error) {
 	if len(changes) == 0 || !s.usesRegionLeases() {
 		return nil, nil
 	}

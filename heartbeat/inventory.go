@@ -41,8 +41,9 @@ type tableDescription struct {
 	replicas int
 }
 
-// countOpened returns the number of open replicas, which are the ones with a non-zero leader epoch.
-func countOpened(replicas regionReports) (n int) {
+// countOpenReplicas returns the number of open replicas, which are the ones with a non-zero leader
+// epoch.
+func countOpenReplicas(replicas regionReports) (n int) {
 	for _, line := range replicas {
 		if line.LeaderEpoch != 0 {
 			n++
@@ -54,7 +55,7 @@ func countOpened(replicas regionReports) (n int) {
 // descriptionOf returns the node's description of table, or nil if there is none or the number of
 // open replicas has changed. ns.mu is held.
 func (ns *nodeState) descriptionOf(table metasrv.TableID) *metasrvpb.TableDescription {
-	if d, ok := ns.inventory.descriptions[table]; ok && d.replicas == countOpened(ns.reports.forTable(table)) {
+	if d, ok := ns.inventory.descriptions[table]; ok && d.replicas == countOpenReplicas(ns.reports.forTable(table)) {
 		return d.table
 	}
 	return nil
@@ -72,7 +73,7 @@ func (s *inventory) recordDescriptions(req *metasrvpb.HeartbeatRequest, replicas
 		if s.descriptions == nil {
 			s.descriptions = map[metasrv.TableID]tableDescription{}
 		}
-		s.descriptions[table] = tableDescription{d, countOpened(replicas.forTable(table))}
+		s.descriptions[table] = tableDescription{d, countOpenReplicas(replicas.forTable(table))}
 		delete(s.requested, table)
 	}
 }
@@ -112,7 +113,7 @@ func (c *inventoryCollector) Inventory(node metasrv.NodeID, now time.Time) (Inve
 	}
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	found := Inventory{Incarnation: ns.incarnation, Since: ns.inventory.listedAt, Final: c.liveness.hasFinalReport(ns, now), Kept: ns.tablesWithOrphans()}
+	found := Inventory{Incarnation: ns.incarnation, Since: ns.inventory.listedAt, Final: c.liveness.hasReportedSinceOldLeasesExpired(ns, now), Kept: ns.tablesWithOrphans()}
 	for _, r := range ns.reports {
 		if n := len(found.Tables); n == 0 || found.Tables[n-1] != r.Region.Table() {
 			found.Tables = append(found.Tables, r.Region.Table())
@@ -132,20 +133,20 @@ func (ns *nodeState) tablesWithOrphans() (tables []metasrv.TableID) {
 	return tables
 }
 
-// Listing summarizes a node's reported replica list, for reconciliation after a restore.
-type Listing struct {
+// InventorySummary summarizes a node's reported replica list, for reconciliation after a restore.
+type InventorySummary struct {
 	// Empty is true if the node reports no replicas. Kept is true if it has unknown replicas that
 	// may be newer than the restored backup.
 	Empty, Kept bool
 }
 
-// Listings implements [Tracker.Listings].
-func (c *inventoryCollector) Listings() map[metasrv.NodeID]Listing {
-	listed := make(map[metasrv.NodeID]Listing, c.nodes.len())
+// InventorySummaries implements [Tracker.InventorySummaries].
+func (c *inventoryCollector) InventorySummaries() map[metasrv.NodeID]InventorySummary {
+	listed := make(map[metasrv.NodeID]InventorySummary, c.nodes.len())
 	for id, ns := range c.nodes.all {
 		ns.mu.Lock()
 		if !ns.inventory.listedAt.IsZero() && ns.load.stat.GetUnlistedReplicas() == 0 {
-			listed[id] = Listing{Empty: len(ns.reports) == 0, Kept: len(ns.tablesWithOrphans()) > 0}
+			listed[id] = InventorySummary{Empty: len(ns.reports) == 0, Kept: len(ns.tablesWithOrphans()) > 0}
 		}
 		ns.mu.Unlock()
 	}
@@ -155,8 +156,8 @@ func (c *inventoryCollector) Listings() map[metasrv.NodeID]Listing {
 // TableReport is what a node has reported about one table.
 type TableReport struct {
 	Replicas []RegionReport
-	// Description is nil until the node has answered Tracker.AskDescription. It is shared and must
-	// not be modified. Describes is true if the node supports such requests.
+	// Description is nil until the node has answered Tracker.RequestTableDescription. It is shared
+	// and must not be modified. Describes is true if the node supports such requests.
 	Description *metasrvpb.TableDescription
 	Describes   bool
 }
@@ -171,8 +172,8 @@ func (c *inventoryCollector) Table(node metasrv.NodeID, process metasrv.Incarnat
 	}, ns.incarnation == process
 }
 
-// AskDescription implements [Tracker.AskDescription].
-func (c *inventoryCollector) AskDescription(node metasrv.NodeID, table metasrv.TableID, definition bool) {
+// RequestTableDescription implements [Tracker.RequestTableDescription].
+func (c *inventoryCollector) RequestTableDescription(node metasrv.NodeID, table metasrv.TableID, definition bool) {
 	c.nodes.update(node, func(ns *nodeState) {
 		if ns.descriptionOf(table) != nil {
 			return

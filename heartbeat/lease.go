@@ -20,21 +20,21 @@ type leaseManager struct {
 // valid for 1/20 longer than the node does, because their clocks may drift.
 const leaseMarginDivisor = 20
 
-// HeldFor returns the given lease duration plus a margin for clock drift. metasrv treats a lease as
-// valid for this long after the heartbeat's arrival.
-func HeldFor(lease time.Duration) time.Duration { return lease + lease/leaseMarginDivisor }
+// LeaseWithMargin returns the given lease duration plus a margin for clock drift. metasrv treats a
+// lease as valid for this long after the heartbeat's arrival.
+func LeaseWithMargin(lease time.Duration) time.Duration { return lease + lease/leaseMarginDivisor }
 
 // maxLeaseWithMargin returns the duration of the longest lease that may still be valid, plus the
 // margin for clock drift.
-func (c Config) maxLeaseWithMargin() time.Duration { return HeldFor(max(c.Lease, c.Longest)) }
+func (c Config) maxLeaseWithMargin() time.Duration { return LeaseWithMargin(max(c.Lease, c.Longest)) }
 
-// Withhold implements [Tracker.Withhold].
-func (m *leaseManager) Withhold(node metasrv.NodeID, region metasrv.RegionID) time.Time {
+// BlockRegionLease implements [Tracker.BlockRegionLease].
+func (m *leaseManager) BlockRegionLease(node metasrv.NodeID, region metasrv.RegionID) time.Time {
 	ns := m.nodes.getOrAdd(node)
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
 	if ns.withheld == nil {
-		ns.withheld = make(map[metasrv.RegionID]withheldRegion)
+		ns.withheld = make(map[metasrv.RegionID]regionLeaseBlock)
 	}
 	w := ns.withheld[region]
 	if w.refs++; w.refs == 1 {
@@ -59,16 +59,16 @@ func (ns *nodeState) leasedUntil(region metasrv.RegionID) time.Time {
 	return end
 }
 
-// withheldRegion tracks a region whose lease renewal is blocked while its leader is replaced.
-type withheldRegion struct {
-	// refs counts the Withhold calls not yet matched by Release.
+// regionLeaseBlock tracks a region whose lease renewal is blocked while its leader is replaced.
+type regionLeaseBlock struct {
+	// refs counts the BlockRegionLease calls not yet matched by UnblockRegionLease.
 	refs int
 	// until is the expiry of the last lease that covers the region.
 	until time.Time
 }
 
-// WithheldUntil implements [Tracker.WithheldUntil].
-func (m *leaseManager) WithheldUntil(node metasrv.NodeID, region metasrv.RegionID) time.Time {
+// BlockedLeaseExpiry implements [Tracker.BlockedLeaseExpiry].
+func (m *leaseManager) BlockedLeaseExpiry(node metasrv.NodeID, region metasrv.RegionID) time.Time {
 	ns := m.nodes.getOrAdd(node)
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
@@ -78,8 +78,8 @@ func (m *leaseManager) WithheldUntil(node metasrv.NodeID, region metasrv.RegionI
 	return ns.grants.expiry()
 }
 
-// Release implements [Tracker.Release].
-func (m *leaseManager) Release(node metasrv.NodeID, region metasrv.RegionID) {
+// UnblockRegionLease implements [Tracker.UnblockRegionLease].
+func (m *leaseManager) UnblockRegionLease(node metasrv.NodeID, region metasrv.RegionID) {
 	ns := m.nodes.getOrAdd(node)
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
@@ -94,8 +94,8 @@ func (m *leaseManager) Release(node metasrv.NodeID, region metasrv.RegionID) {
 	ns.markTableDirty(region.Table())
 }
 
-// Withheld implements [Tracker.Withheld].
-func (m *leaseManager) Withheld() int {
+// BlockedRegionCount implements [Tracker.BlockedRegionCount].
+func (m *leaseManager) BlockedRegionCount() int {
 	n := 0
 	for _, ns := range m.nodes.all {
 		ns.mu.Lock()
@@ -109,16 +109,16 @@ func (m *leaseManager) Withheld() int {
 func (m *leaseManager) LeaseEnd(node metasrv.NodeID) time.Time {
 	ns := m.nodes.get(node)
 	if ns == nil {
-		return m.cfg.PredecessorsEnd()
+		return m.cfg.InheritedLeaseExpiry()
 	}
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
 	return ns.grants.expiry()
 }
 
-// OnlyCurrentLeases implements [Tracker.OnlyCurrentLeases].
-func (m *leaseManager) OnlyCurrentLeases() bool {
-	if time.Now().Before(m.cfg.PredecessorsEnd()) {
+// AllLeasesFitCurrentDuration implements [Tracker.AllLeasesFitCurrentDuration].
+func (m *leaseManager) AllLeasesFitCurrentDuration() bool {
+	if time.Now().Before(m.cfg.InheritedLeaseExpiry()) {
 		return false // an unheard or removed node may have a longer lease
 	}
 	last := time.Time{}
@@ -129,7 +129,7 @@ func (m *leaseManager) OnlyCurrentLeases() bool {
 		}
 		ns.mu.Unlock()
 	}
-	return !last.After(time.Now().Add(HeldFor(m.cfg.lease())))
+	return !last.After(time.Now().Add(LeaseWithMargin(m.cfg.lease())))
 }
 
 // setStorage records the storage generation of the process that opened s. It does nothing if s has
@@ -165,8 +165,8 @@ func (ns *nodeState) acknowledgeLease(sequence uint64) {
 // lease doesn't cover.
 //
 // ns.mu must be held from before the comparison until grantLease returns. So a concurrent
-// Tracker.Withhold either excludes its region from the lease, or sees the lease's expiry.
-func (rc *reconciler) grantLease(ns *nodeState, b beat, lease time.Duration) []*metasrvpb.ReplicaRef {
+// Tracker.BlockRegionLease either excludes its region from the lease, or sees the lease's expiry.
+func (rc *reconciler) grantLease(ns *nodeState, b heartbeatSummary, lease time.Duration) []*metasrvpb.ReplicaRef {
 	var ungranted []*metasrvpb.ReplicaRef
 	for _, d := range ns.differences {
 		ungranted = append(ungranted, d.deniedLeaders...)
@@ -186,8 +186,8 @@ func (rc *reconciler) grantLease(ns *nodeState, b beat, lease time.Duration) []*
 }
 
 // recordLease records a lease that starts at the arrival of heartbeat b. ns.mu is held.
-func (ns *nodeState) recordLease(b beat, lease time.Duration) {
-	ns.grants.add(b.sequence, b.arrived.Add(HeldFor(lease)))
+func (ns *nodeState) recordLease(b heartbeatSummary, lease time.Duration) {
+	ns.grants.add(b.sequence, b.arrived.Add(LeaseWithMargin(lease)))
 }
 
 func replicaRef(r RegionReport) *metasrvpb.ReplicaRef {

@@ -47,8 +47,8 @@ func (m *leaseManager) BlockedRegions(node metasrv.NodeID, now time.Time) (withh
 	return slices.Collect(maps.Keys(ns.withheld)), m.liveness.isSilent(ns, now)
 }
 
-// LongWaits implements [Tracker.LongWaits].
-func (m *leaseManager) LongWaits(now time.Time) []LeaseWait {
+// BlockingLeases implements [Tracker.BlockingLeases].
+func (m *leaseManager) BlockingLeases(now time.Time) []LeaseWait {
 	var waits []LeaseWait
 	soon := now.Add(m.cfg.initial.DownAfter)
 	for id, ns := range m.nodes.all {

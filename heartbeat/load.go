@@ -25,7 +25,7 @@ type nodeLoad struct {
 	rates         Rates
 	readLoad      float64 // rate of read units with the compute units included
 	computeWeight computeWeight
-	served        servedUnits // since the last call of TakeNodeUnits
+	served        loadTotals // since the last call of TakeNodeUnits
 	// samples holds the sorted per-replica counters as of the last SampleRegions call. sampledAt is
 	// when the node reported these counters.
 	samples   []loadSample
@@ -95,15 +95,15 @@ type NodeUnits struct {
 	Peak Rates
 }
 
-// servedUnits sums the capacity units in a node's reports.
-type servedUnits struct {
+// loadTotals sums the capacity units in a node's reports.
+type loadTotals struct {
 	reports    int
 	rcus, wcus uint64
 	peak       Rates
 }
 
 // add accumulates the units of one report, and updates the peak rates.
-func (s *servedUnits) add(rcus, wcus uint64, rates Rates) {
+func (s *loadTotals) add(rcus, wcus uint64, rates Rates) {
 	s.reports++
 	s.rcus += rcus
 	s.wcus += wcus
@@ -116,7 +116,7 @@ func (m *loadMeter) TakeNodeUnits() []NodeUnits {
 	for id, ns := range m.nodes.all {
 		ns.mu.Lock()
 		s, frontend := ns.load.served, ns.frontend
-		ns.load.served = servedUnits{}
+		ns.load.served = loadTotals{}
 		ns.mu.Unlock()
 		if s.reports > 0 && !frontend {
 			all = append(all, NodeUnits{Node: id, RCUs: s.rcus, WCUs: s.wcus, Peak: s.peak})

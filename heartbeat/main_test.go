@@ -80,7 +80,7 @@ func regionKey(id uint64) string { return fmt.Sprintf("region/%016x", id) }
 // fakeRules replaces the router's rules in tests. If agree is nil, every report agrees with the
 // state.
 type fakeRules struct {
-	agree func(v state.View, reporter Reporter, table metasrv.TableID, report []RegionReport) (Agreement, error)
+	agree func(v state.View, reporter Reporter, table metasrv.TableID, report []RegionReport) (ComparisonResult, error)
 	// exact is true if the digest of a node's replicas can be compared with the state.
 	exact bool
 	// generation is the storage generation of the replicas.
@@ -121,7 +121,7 @@ func (f *fakeRules) Concerns(_ func() state.View, changes []state.Change, visit 
 	return nil
 }
 
-func (f *fakeRules) Agree(v state.View, reporter Reporter, table metasrv.TableID, report []RegionReport) (Agreement, error) {
+func (f *fakeRules) Agree(v state.View, reporter Reporter, table metasrv.TableID, report []RegionReport) (ComparisonResult, error) {
 	f.compared, f.views = append(f.compared, table), append(f.views, v)
 	if f.agree == nil {
 		return leadingAll(report), nil
@@ -137,8 +137,8 @@ func tableIn(key string) metasrv.TableID {
 	return metasrv.RegionID(id).Table()
 }
 
-func leadingAll(report []RegionReport) Agreement {
-	a := Agreement{Standings: make([]Standing, len(report))}
+func leadingAll(report []RegionReport) ComparisonResult {
+	a := ComparisonResult{Standings: make([]LeaseEligibility, len(report))}
 	for i, r := range report {
 		if r.Leads() {
 			a.Standings[i] = Leading
@@ -149,8 +149,8 @@ func leadingAll(report []RegionReport) Agreement {
 
 // agreeByState compares the reported leaders with the records of their regions, and tells the
 // others to stop.
-func agreeByState(v state.View, reporter Reporter, _ metasrv.TableID, report []RegionReport) (Agreement, error) {
-	a := Agreement{Standings: make([]Standing, len(report))}
+func agreeByState(v state.View, reporter Reporter, _ metasrv.TableID, report []RegionReport) (ComparisonResult, error) {
+	a := ComparisonResult{Standings: make([]LeaseEligibility, len(report))}
 	for i, r := range report {
 		if !r.Leads() {
 			continue
@@ -158,7 +158,7 @@ func agreeByState(v state.View, reporter Reporter, _ metasrv.TableID, report []R
 		region := &storagepb.RegionRecord{}
 		if value, ok := v.Get(regionKey(uint64(r.Region))); ok {
 			if err := state.Decode(value, region); err != nil {
-				return Agreement{}, err
+				return ComparisonResult{}, err
 			}
 		}
 		switch {

@@ -31,7 +31,7 @@ type nodeState struct {
 	inventory inventory
 	grants    grantedLeases
 	// withheld holds the regions whose lease renewal is blocked.
-	withheld map[metasrv.RegionID]withheldRegion
+	withheld map[metasrv.RegionID]regionLeaseBlock
 
 	comparisonState
 }
@@ -40,18 +40,18 @@ type nodeState struct {
 // as dirty. ns.mu is held.
 func (ns *nodeState) clearReports() {
 	for _, r := range ns.reports {
-		ns.addDirty(r.Region.Table())
+		ns.addDirtyTables(r.Region.Table())
 	}
-	ns.resetAbsences() // give the new process time to open its replicas
-	ns.saveWatermarks()
+	ns.resetAbsenceTimers() // give the new process time to open its replicas
+	ns.saveLogWatermarks()
 	ns.inventory = inventory{inheritedLeaseEnd: ns.inventory.inheritedLeaseEnd}
 	ns.failures.backoff.creationFailedAt = time.Time{}
 	ns.reports, ns.digest, ns.compareAll, ns.digestOnly, ns.failures.instructions = nil, 0, true, false, nil
 }
 
-// resetAbsences clears the missing-since time of each absent replica, so that its timeout restarts
-// at the next comparison. ns.mu is held.
-func (ns *nodeState) resetAbsences() {
+// resetAbsenceTimers clears the missing-since time of each absent replica, so that its timeout
+// restarts at the next comparison. ns.mu is held.
+func (ns *nodeState) resetAbsenceTimers() {
 	for _, d := range ns.differences {
 		for i := range d.absent {
 			d.absent[i].since = time.Time{}
@@ -59,9 +59,9 @@ func (ns *nodeState) resetAbsences() {
 	}
 }
 
-// checkStream returns ErrStreamReplaced or ErrStaleIncarnation unless s is the node's current
-// stream. ns.mu is held.
-func (ns *nodeState) checkStream(s *stream) error {
+// checkStreamIsCurrent returns ErrStreamReplaced or ErrStaleIncarnation unless s is the node's
+// current stream. ns.mu is held.
+func (ns *nodeState) checkStreamIsCurrent(s *stream) error {
 	switch {
 	case s.incarnation < ns.incarnation:
 		return errStaleIncarnation(s.id, s.incarnation, ns.incarnation)
@@ -76,7 +76,8 @@ func errStaleIncarnation(id metasrv.NodeID, incarnation, current metasrv.Incarna
 		incarnation, id, current)
 }
 
-// setFrontend records whether the node is a frontend. Frontends are left out of Tracker.Failed.
+// setFrontend records whether the node is a frontend. Frontends are left out of
+// Tracker.FailedNodes.
 func (ns *nodeState) setFrontend(frontend bool) {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()

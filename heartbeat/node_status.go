@@ -97,19 +97,19 @@ func (r *statusReader) fillStatus(s *NodeStatus, record *storagepb.NodeRecord, n
 	s.Role = RoleOf(record)
 	ns := r.nodes.get(s.ID)
 	if ns == nil {
-		s.State = r.liveness.stateOf(false, r.pauses.elapsed(r.cfg.started, now)-extraGrace(record))
+		s.State = r.liveness.stateOf(false, r.pauses.elapsed(r.cfg.started, now)-extraLivenessTimeout(record))
 		return
 	}
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
 	if !ns.arrivals.received {
-		s.State = r.liveness.stateOf(false, r.pauses.elapsed(r.cfg.started, now)-extraGrace(record))
+		s.State = r.liveness.stateOf(false, r.pauses.elapsed(r.cfg.started, now)-extraLivenessTimeout(record))
 		return
 	}
 	s.Heard = true
 	s.Age = max(0, now.Sub(ns.arrivals.lastBeat))
 	s.Unreported = max(s.Age, now.Sub(ns.arrivals.lastValidBeat))
-	s.State = r.liveness.stateOf(true, r.pauses.elapsed(ns.arrivals.lastValidBeat, now)-extraGrace(record))
+	s.State = r.liveness.stateOf(true, r.pauses.elapsed(ns.arrivals.lastValidBeat, now)-extraLivenessTimeout(record))
 	if s.State == metasrvpb.NodeState_NODE_STATE_LIVE && r.liveness.isSuspect(ns, now) {
 		s.State = metasrvpb.NodeState_NODE_STATE_SUSPECT
 	}
@@ -128,13 +128,13 @@ func (r *statusReader) fillStatus(s *NodeStatus, record *storagepb.NodeRecord, n
 	}
 }
 
-// greptimeGrace extends the liveness timeouts for nodes of the GreptimeDB protocol. They send a
-// heartbeat every 5 s and must stay live for 15 s.
-const greptimeGrace = 12 * time.Second
+// greptimeExtraLivenessTimeout extends the liveness timeouts for nodes of the GreptimeDB protocol.
+// They send a heartbeat every 5 s and must stay live for 15 s.
+const greptimeExtraLivenessTimeout = 12 * time.Second
 
-func extraGrace(record *storagepb.NodeRecord) time.Duration {
+func extraLivenessTimeout(record *storagepb.NodeRecord) time.Duration {
 	if record.GetLegacy() {
-		return greptimeGrace
+		return greptimeExtraLivenessTimeout
 	}
 	return 0
 }

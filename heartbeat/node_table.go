@@ -16,7 +16,7 @@ type nodeTable struct {
 
 	mu   sync.RWMutex // guards the map, but not its values
 	byID map[metasrv.NodeID]*nodeState
-	// blocked has the ids of the nodes that must not connect: see Tracker.Bar.
+	// blocked has the ids of the nodes that must not connect: see Tracker.BlockSilentNodes.
 	blocked sync.Map
 }
 
@@ -55,7 +55,7 @@ func (t *nodeTable) lockNode(id metasrv.NodeID) *nodeState {
 
 // newNode returns the initial state of a node that has sent no heartbeat in this term.
 func (t *nodeTable) newNode() *nodeState {
-	return &nodeState{grants: assumeLeaseUntil(t.cfg.PredecessorsEnd()), inventory: inventory{inheritedLeaseEnd: t.cfg.PredecessorsEnd()}}
+	return &nodeState{grants: assumeLeaseUntil(t.cfg.InheritedLeaseExpiry()), inventory: inventory{inheritedLeaseEnd: t.cfg.InheritedLeaseExpiry()}}
 }
 
 // connect creates a stream for the node, replacing any previous stream. It returns

@@ -20,14 +20,14 @@ func TestPauseDoesNotCountAsSilence(t *testing.T) {
 		check := func(failed bool, want metasrvpb.NodeState) {
 			t.Helper()
 			now := time.Now()
-			if all, _ := c.tracker.Failed(now); len(all) > 0 != failed || c.tracker.HasFailed(1, now) != failed {
+			if all, _ := c.tracker.FailedNodes(now); len(all) > 0 != failed || c.tracker.HasFailed(1, now) != failed {
 				t.Errorf("failed are %v", all)
 			}
 			status, err := c.tracker.Node(c.View(), 1, now)
 			if err != nil || status.State != want {
 				t.Errorf("the node is %v, want %v: %v", status.State, want, err)
 			}
-			if silent := c.tracker.Silence(status, now) >= c.tracker.cfg.initial.DoubtfulAfter(); silent != failed {
+			if silent := c.tracker.Silence(status, now) >= c.tracker.cfg.initial.NearFailureTimeout(); silent != failed {
 				t.Errorf("it is silent for %v", c.tracker.Silence(status, now))
 			}
 		}
@@ -66,7 +66,7 @@ func TestPauseKeepsGroupWriter(t *testing.T) {
 		}
 		hold := func(want string) {
 			t.Helper()
-			if err := e.Hold(t.Context(), c.Node.View(), ""); err != nil {
+			if err := e.ElectWriters(t.Context(), c.Node.View(), ""); err != nil {
 				t.Fatal(err)
 			}
 			if got := describeGroup(t, c.Node.View()); got != want {
@@ -100,7 +100,7 @@ func TestPauseDelaysFirstElection(t *testing.T) {
 			{func() { c.tickFor(3 * time.Second); n.beat(0, 0, false) }, "e1 v2 w1 s0: 1*"},
 		} {
 			step.wait()
-			if err := e.Hold(t.Context(), c.Node.View(), ""); err != nil {
+			if err := e.ElectWriters(t.Context(), c.Node.View(), ""); err != nil {
 				t.Fatal(err)
 			}
 			if got := describeGroup(t, c.Node.View()); got != step.want {
@@ -116,7 +116,7 @@ func TestPauseDelaysFirstElection(t *testing.T) {
 func TestPauseMakesNoReplicaAbsent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
-		c.rules.agree = func(_ state.View, _ Reporter, table metasrv.TableID, report []RegionReport) (Agreement, error) {
+		c.rules.agree = func(_ state.View, _ Reporter, table metasrv.TableID, report []RegionReport) (ComparisonResult, error) {
 			a := leadingAll(report)
 			if len(report) == 0 {
 				a.Absent = []Absence{{Region: regionAt(table, 0), Replica: 1}}
@@ -129,7 +129,7 @@ func TestPauseMakesNoReplicaAbsent(t *testing.T) {
 		want := func(sequence uint64, absent int) {
 			t.Helper()
 			mustBeat(t, s, leaseBeat(sequence))
-			if found := c.tracker.Absent(); len(found) != absent {
+			if found := c.tracker.MissingReplicas(); len(found) != absent {
 				t.Errorf("absent are %v, want %d", found, absent)
 			}
 		}

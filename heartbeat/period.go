@@ -6,9 +6,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// maxPeriod is the longest accepted report interval. Longer intervals indicate a clock jump or a
-// missing start time.
-const maxPeriod = 24 * time.Hour
+// maxReportPeriod is the longest accepted report interval. Longer intervals indicate a clock jump
+// or a missing start time.
+const maxReportPeriod = 24 * time.Hour
 
 // Anomalies counts irregular heartbeats. The counters only rise.
 type Anomalies struct {
@@ -50,7 +50,7 @@ func (c Config) reportPeriod(iv *metasrvpb.TimeInterval, lastEnd uint64, elapsed
 	switch {
 	case start == 0 && end == 0:
 		// The node reported no interval, so use elapsed.
-	case end <= start || end-start > uint64(maxPeriod.Milliseconds()):
+	case end <= start || end-start > uint64(maxReportPeriod.Milliseconds()):
 		a.BadPeriods++
 		end = 0
 	default:

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// maxBytes, maxRows and maxQueries are sanity limits for reported sizes, row counts and
-	// concurrent queries.
-	maxBytes, maxRows, maxQueries = 1 << 54, 1 << 56, 1 << 24
+	// maxPlausibleBytes, maxPlausibleRows and maxPlausibleQueries are sanity limits for reported
+	// sizes, row counts and concurrent queries.
+	maxPlausibleBytes, maxPlausibleRows, maxPlausibleQueries = 1 << 54, 1 << 56, 1 << 24
 	// maxUsageRatio is the factor by which the reported CPU or disk usage may exceed the capacity.
 	// Measurements are inexact, and a disk may have grown.
 	maxUsageRatio = 2
@@ -27,8 +27,8 @@ const (
 	implausibleLogInterval = time.Minute
 )
 
-// unitKind holds the accessors for one type of capacity unit counter: RCUs, WCUs or CCUs.
-type unitKind struct {
+// unitAccessors holds the accessors for one type of capacity unit counter: RCUs, WCUs or CCUs.
+type unitAccessors struct {
 	name     string
 	node     func(*metasrvpb.NodeStat) *uint64
 	replica  func(*metasrvpb.RegionStat) *uint64
@@ -36,7 +36,7 @@ type unitKind struct {
 }
 
 // unitKinds lists the types of capacity units, in the index order of unitCounts.
-var unitKinds = [...]unitKind{
+var unitKinds = [...]unitAccessors{
 	{"RCUs", func(s *metasrvpb.NodeStat) *uint64 { return &s.Rcus }, func(s *metasrvpb.RegionStat) *uint64 { return &s.Rcus }, func(r RegionReport) uint32 { return r.RCUs }},
 	{"WCUs", func(s *metasrvpb.NodeStat) *uint64 { return &s.Wcus }, func(s *metasrvpb.RegionStat) *uint64 { return &s.Wcus }, func(r RegionReport) uint32 { return r.WCUs }},
 	{"CCUs", func(s *metasrvpb.NodeStat) *uint64 { return &s.Ccus }, func(s *metasrvpb.RegionStat) *uint64 { return &s.Ccus }, func(r RegionReport) uint32 { return r.CCUs }},
@@ -87,16 +87,16 @@ func sanitizeReplicas(stats []*metasrvpb.RegionStat, known regionReports) (sums 
 	add := func(sum, n uint64) uint64 { return sum + min(n, math.MaxUint64-sum) }
 	for _, s := range stats {
 		sums[0], sums[1], sums[2] = add(sums[0], s.GetRcus()), add(sums[1], s.GetWcus()), add(sums[2], s.GetCcus())
-		if s.GetApproximateSize() <= maxBytes && s.GetApproximateRows() <= maxRows && s.GetQueries() <= maxQueries {
+		if s.GetApproximateSize() <= maxPlausibleBytes && s.GetApproximateRows() <= maxPlausibleRows && s.GetQueries() <= maxPlausibleQueries {
 			continue
 		}
 		if wrong == "" {
 			wrong = fmt.Sprintf("%d bytes, %d rows and %d queries in region %s", s.ApproximateSize, s.ApproximateRows, s.Queries, metasrv.RegionID(s.RegionId))
 		}
 		before := known.previous(s)
-		replaceAbove(&s.ApproximateSize, maxBytes, before.Size)
-		replaceAbove(&s.ApproximateRows, maxRows, before.Rows)
-		replaceAbove(&s.Queries, maxQueries, uint32(before.Queries))
+		replaceIfAbove(&s.ApproximateSize, maxPlausibleBytes, before.Size)
+		replaceIfAbove(&s.ApproximateRows, maxPlausibleRows, before.Rows)
+		replaceIfAbove(&s.Queries, maxPlausibleQueries, uint32(before.Queries))
 	}
 	return sums, wrong
 }
@@ -149,14 +149,14 @@ func (c *statsFilter) sanitizeGauges(stat, before *metasrvpb.NodeStat) (wrong st
 			wrong = gauge.name + " of " + strconv.FormatFloat(v, 'g', -1, 64)
 		}
 	}
-	if n := stat.Queries; replaceAbove(&stat.Queries, maxQueries, before.GetQueries()) {
+	if n := stat.Queries; replaceIfAbove(&stat.Queries, maxPlausibleQueries, before.GetQueries()) {
 		wrong = fmt.Sprintf("%d queries", n)
 	}
-	if n := stat.MemoryUsedBytes; replaceAbove(&stat.MemoryUsedBytes, maxBytes, before.GetMemoryUsedBytes()) {
+	if n := stat.MemoryUsedBytes; replaceIfAbove(&stat.MemoryUsedBytes, maxPlausibleBytes, before.GetMemoryUsedBytes()) {
 		wrong = fmt.Sprintf("%d bytes of used memory", n)
 	}
-	disk := min(cmp.Or(c.capacity.GetDiskBytes(), maxBytes), maxBytes)
-	if n := stat.DiskUsedBytes; replaceAbove(&stat.DiskUsedBytes, maxUsageRatio*disk, before.GetDiskUsedBytes()) {
+	disk := min(cmp.Or(c.capacity.GetDiskBytes(), maxPlausibleBytes), maxPlausibleBytes)
+	if n := stat.DiskUsedBytes; replaceIfAbove(&stat.DiskUsedBytes, maxUsageRatio*disk, before.GetDiskUsedBytes()) {
 		wrong = fmt.Sprintf("%d used bytes on the disk", n)
 	}
 	if isWithin(stat.CpuUsage, maxUsageRatio) {
@@ -165,7 +165,7 @@ func (c *statsFilter) sanitizeGauges(stat, before *metasrvpb.NodeStat) (wrong st
 	}
 	wrong = fmt.Sprintf("a CPU usage of %g, which must be from 0 to 1", stat.CpuUsage)
 	stat.CpuUsage = before.GetCpuUsage()
-	if c.invalidCPUCount++; c.invalidCPUCount >= minConfirmations {
+	if c.invalidCPUCount++; c.invalidCPUCount >= minConfirmingReports {
 		stat.CpuUsage = 0 // report it as unknown, because the last valid value is stale
 	}
 	return wrong
@@ -174,8 +174,9 @@ func (c *statsFilter) sanitizeGauges(stat, before *metasrvpb.NodeStat) (wrong st
 // isWithin reports whether 0 <= value <= limit. It returns false for NaN.
 func isWithin(value, limit float64) bool { return value >= 0 && value <= limit }
 
-// replaceAbove overwrites *value with the fallback if it exceeds limit, and reports whether it did.
-func replaceAbove[T uint32 | uint64](value *T, limit, fallback T) bool {
+// replaceIfAbove overwrites *value with the fallback if it exceeds limit, and reports whether it
+// did.
+func replaceIfAbove[T uint32 | uint64](value *T, limit, fallback T) bool {
 	if *value <= limit {
 		return false
 	}

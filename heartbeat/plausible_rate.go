@@ -16,9 +16,9 @@ const (
 	spikePeakFactor, spikeCapacityFactor, minSpikeRate = 5, 2, 1000
 	// peakHalfLife is the half-life of the exponential decay of rateFilter.peak.
 	peakHalfLife = time.Hour
-	// minConfirmations is the number of consistent spikes after which a higher rate is accepted as
-	// real.
-	minConfirmations = 3
+	// minConfirmingReports is the number of consistent spikes after which a higher rate is accepted
+	// as real.
+	minConfirmingReports = 3
 	// maxBurstGap is the maximum time between two spikes that count as a recurring burst.
 	maxBurstGap = 15 * time.Minute
 	// A recurring burst is accepted up to burstCapacityFactor times the node's capacity. If the
@@ -40,7 +40,7 @@ type rateFilter struct {
 	// spikeBits is a bitmap of the last eight reports. A set bit marks an unconfirmed spike.
 	spikeBits uint8
 	// spikes holds the latest unconfirmed spikes, newest first.
-	spikes [minConfirmations]spike
+	spikes [minConfirmingReports]spike
 }
 
 type spike struct {
@@ -89,9 +89,9 @@ func (f *rateFilter) confirmSpike(j spike, burst float64) bool {
 			return false
 		}
 	}
-	if bits.OnesCount8(f.spikeBits) < minConfirmations && j.rate > burst {
+	if bits.OnesCount8(f.spikeBits) < minConfirmingReports && j.rate > burst {
 		return false
 	}
-	f.spikeBits, f.spikes = 0, [minConfirmations]spike{}
+	f.spikeBits, f.spikes = 0, [minConfirmingReports]spike{}
 	return true
 }

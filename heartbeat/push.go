@@ -15,10 +15,10 @@ func (s *Session) Wake() <-chan struct{} {
 	return s.stream.wake
 }
 
-// Repeat returns an extra response to the last heartbeat, without a lease or instructions. The
-// server uses it to push an updated header. It returns nil if the node may not support extra
-// responses.
-func (s *Session) Repeat() *metasrvpb.HeartbeatResponse {
+// HeaderOnlyResponse returns an extra response to the last heartbeat, without a lease or
+// instructions. The server uses it to push an updated header. It returns nil if the node may not
+// support extra responses.
+func (s *Session) HeaderOnlyResponse() *metasrvpb.HeartbeatResponse {
 	if s.stream == nil || s.stream.legacy || s.lastBeat.sequence == 0 {
 		return nil
 	}
@@ -33,9 +33,9 @@ func (s *Session) Repeat() *metasrvpb.HeartbeatResponse {
 // errors as HandleBeat.
 func (s *Session) Push(ctx context.Context) (*metasrvpb.HeartbeatResponse, error) {
 	if s.inGroup() {
-		return s.pushGroup(ctx)
+		return s.pushGroupStatus(ctx)
 	}
-	if !s.usesRegionLeases() || !s.stream.mustCompare() {
+	if !s.usesRegionLeases() || !s.stream.needsComparison() {
 		return nil, nil
 	}
 	if s.lastBeat.digestOnly && s.stream.hasDirtyTables() {
@@ -50,7 +50,7 @@ func (s *Session) Push(ctx context.Context) (*metasrvpb.HeartbeatResponse, error
 		return nil, err
 	}
 	resp := s.newResponse(s.lastBeat)
-	s.addDecision(resp, d)
+	s.addLeaseToResponse(resp, d)
 	resp.Payload = d.newInstructions
 	return resp, nil
 }

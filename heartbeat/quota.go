@@ -17,8 +17,8 @@ const (
 	// quotaExemptGrowthBytes is how much an existing node record may grow without a quota check, so
 	// that a known node can always re-register.
 	quotaExemptGrowthBytes = 1 << 10
-	// recountInterval is how long the count of the records is cached.
-	recountInterval = time.Second
+	// quotaRecountInterval is how long the count of the records is cached.
+	quotaRecountInterval = time.Second
 )
 
 // registrationQuota enforces MaxNodes and MaxNodeBytes. It counts the stored node records, plus the
@@ -30,13 +30,13 @@ type registrationQuota struct {
 }
 
 // refreshUsage refreshes the number and total size of node records, at most once per
-// recountInterval. r.mu is held.
+// quotaRecountInterval. r.mu is held.
 func (r *registrationQuota) refreshUsage(v state.View, now time.Time) {
-	if !r.countedAt.IsZero() && now.Sub(r.countedAt) < recountInterval {
+	if !r.countedAt.IsZero() && now.Sub(r.countedAt) < quotaRecountInterval {
 		return
 	}
 	r.countedAt, r.nodes, r.bytes = now, 0, 0
-	for _, value := range v.Ascend(NodePrefix, nodeEnd) {
+	for _, value := range v.Ascend(NodePrefix, nodeKeyRangeEnd) {
 		r.nodes++
 		r.bytes += len(value)
 	}
@@ -64,8 +64,8 @@ func (r *registrationQuota) admit(v state.View, now time.Time, id metasrv.NodeID
 	return nil
 }
 
-// IsCrowded implements [Tracker.IsCrowded].
-func (r *registrar) IsCrowded(v state.View, now time.Time) bool {
+// IsNodeQuotaHalfUsed implements [Tracker.IsNodeQuotaHalfUsed].
+func (r *registrar) IsNodeQuotaHalfUsed(v state.View, now time.Time) bool {
 	r.quota.mu.Lock()
 	defer r.quota.mu.Unlock()
 	r.quota.refreshUsage(v, now)

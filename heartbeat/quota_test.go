@@ -44,7 +44,7 @@ func TestRegistrationsAreBounded(t *testing.T) {
 		if n := c.registerUntilRefused(t, 1000, large, peak); n < peak*9/10 {
 			t.Errorf("%d nodes of 60 KiB are registered, want about %d", n, peak)
 		}
-		if !c.tracker.IsCrowded(c.View(), time.Now()) {
+		if !c.tracker.IsNodeQuotaHalfUsed(c.View(), time.Now()) {
 			t.Error("that is not crowded")
 		}
 		mustBeat(t, c.session(t), firstBeat(1, 78))
@@ -83,10 +83,10 @@ func TestOnlySilentNodesAreForgotten(t *testing.T) {
 		s.Close()
 	}
 	nobody := func(metasrv.NodeID) bool { return false }
-	if early, err := c.tracker.Forgettable(c.View(), time.Now().Add(time.Minute), time.Hour, nobody); err != nil || len(early) != 0 {
+	if early, err := c.tracker.ExpiredRegistrations(c.View(), time.Now().Add(time.Minute), time.Hour, nobody); err != nil || len(early) != 0 {
 		t.Errorf("after a minute: %v, %v", early, err)
 	}
-	silent, err := c.tracker.Forgettable(c.View(), time.Now().Add(2*time.Hour), time.Hour, nobody)
+	silent, err := c.tracker.ExpiredRegistrations(c.View(), time.Now().Add(2*time.Hour), time.Hour, nobody)
 	if err != nil || len(silent) != 2 {
 		t.Fatalf("silent for an hour: %v, %v", silent, err)
 	}

@@ -22,9 +22,9 @@ func Node(v state.View, id metasrv.NodeID) (*storagepb.NodeRecord, error) {
 	return record, err
 }
 
-// Value returns the encoded record of the given node, or nil if the node is not registered. Caches
-// can compare the bytes to detect that the record has changed.
-func Value(v state.View, id metasrv.NodeID) []byte {
+// EncodedNode returns the encoded record of the given node, or nil if the node is not registered.
+// Caches can compare the bytes to detect that the record has changed.
+func EncodedNode(v state.View, id metasrv.NodeID) []byte {
 	value, _ := v.Get(nodeKey(id))
 	return value
 }
@@ -65,7 +65,7 @@ func Nodes(v state.View) ([]*storagepb.NodeRecord, error) {
 // EachNode is like Nodes, but decodes one record at a time. The iteration stops after an error.
 func EachNode(v state.View) iter.Seq2[*storagepb.NodeRecord, error] {
 	return func(yield func(*storagepb.NodeRecord, error) bool) {
-		for key, value := range v.Ascend(NodePrefix, nodeEnd) {
+		for key, value := range v.Ascend(NodePrefix, nodeKeyRangeEnd) {
 			if record, err := decodeNode(key, value); !yield(record, err) || err != nil {
 				return
 			}
@@ -73,9 +73,9 @@ func EachNode(v state.View) iter.Seq2[*storagepb.NodeRecord, error] {
 	}
 }
 
-// Changed decodes the old and new node records in c. A record that doesn't exist is nil. ok is
-// false if c's key is not a node key.
-func Changed(c *state.Change) (before, after *storagepb.NodeRecord, ok bool, err error) {
+// DecodeNodeChange decodes the old and new node records in c. A record that doesn't exist is nil.
+// ok is false if c's key is not a node key.
+func DecodeNodeChange(c *state.Change) (before, after *storagepb.NodeRecord, ok bool, err error) {
 	if !strings.HasPrefix(c.Key, NodePrefix) {
 		return nil, nil, false, nil
 	}

@@ -15,9 +15,9 @@ import (
 // maxGroupNameBytes is the maximum length of a group name, in bytes.
 const maxGroupNameBytes = 128
 
-// completeStorageSince is the command version that introduced
+// detachedStorageMinVersion is the command version that introduced
 // GroupMemberRecord.complete_storage_generation.
-const completeStorageSince = 4
+const detachedStorageMinVersion = 4
 
 // Group returns the record of a group, or ErrGroupNotFound.
 func Group(v state.View, name string) (*storagepb.GroupRecord, error) {
@@ -31,7 +31,7 @@ func Group(v state.View, name string) (*storagepb.GroupRecord, error) {
 // Groups iterates over all group records, sorted by name. The iteration stops after an error.
 func Groups(v state.View) iter.Seq2[*storagepb.GroupRecord, error] {
 	return func(yield func(*storagepb.GroupRecord, error) bool) {
-		for key, value := range v.Ascend(GroupPrefix, groupEnd) {
+		for key, value := range v.Ascend(GroupPrefix, groupKeyRangeEnd) {
 			g, err := decodeGroup(key, value)
 			if !yield(g, err) || err != nil {
 				return
@@ -42,7 +42,7 @@ func Groups(v state.View) iter.Seq2[*storagepb.GroupRecord, error] {
 
 // AnyGroup reports whether at least one datanode group exists.
 func AnyGroup(v state.View) bool {
-	for range v.Ascend(GroupPrefix, groupEnd) {
+	for range v.Ascend(GroupPrefix, groupKeyRangeEnd) {
 		return true
 	}
 	return false
@@ -144,7 +144,7 @@ func replaceMemberStorage(g *storagepb.GroupRecord, m *storagepb.GroupMemberReco
 		m.InSync, m.CompleteStorageGeneration = true, nil
 	case m.NodeId != g.WriterNodeId && wasInSync && unleased:
 		m.CompleteStorageGeneration = &before
-	case m.NodeId != g.WriterNodeId || version < storageHistorySince:
+	case m.NodeId != g.WriterNodeId || version < storageHistoryMinVersion:
 	case wasInSync:
 		g.WriterStorageGeneration = &before
 	case wroteOn != nil && *wroteOn == generation:

@@ -24,10 +24,10 @@ type registrar struct {
 }
 
 const (
-	// ForgetSince is the command version that introduced FORGET_NODES.
-	ForgetSince = 3
-	// maxForgetBatch limits the nodes in one ForgetNodes command.
-	maxForgetBatch = 1000
+	// ForgetNodesMinVersion is the command version that introduced FORGET_NODES.
+	ForgetNodesMinVersion = 3
+	// maxNodesPerForgetCommand limits the nodes in one ForgetNodes command.
+	maxNodesPerForgetCommand = 1000
 )
 
 // forgetNodes deletes the registrations of the silent nodes in cmd. Their ids are safe to reuse: no
@@ -40,7 +40,7 @@ func forgetNodes(tx state.Tx, cmd *storagepb.ForgetNodes) (*storagepb.ForgetNode
 		if err != nil {
 			return nil, err
 		}
-		if record != nil && record.Incarnation == n.Incarnation && isForgettable(record) {
+		if record != nil && record.Incarnation == n.Incarnation && canGarbageCollect(record) {
 			tx.Delete(nodeKey(id))
 			result.Forgotten++
 		}
@@ -48,14 +48,14 @@ func forgetNodes(tx state.Tx, cmd *storagepb.ForgetNodes) (*storagepb.ForgetNode
 	return result, nil
 }
 
-// isForgettable reports whether record may be garbage-collected. Group members and drained nodes
-// can only be removed by an operator.
-func isForgettable(record *storagepb.NodeRecord) bool {
+// canGarbageCollect reports whether record may be garbage-collected. Group members and drained
+// nodes can only be removed by an operator.
+func canGarbageCollect(record *storagepb.NodeRecord) bool {
 	return record.GetInfo().GetGroup() == "" && record.Drain == metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED
 }
 
-// Forgettable implements [Tracker.Forgettable].
-func (r *registrar) Forgettable(v state.View, now time.Time, silence time.Duration, exclude func(metasrv.NodeID) bool) ([]*storagepb.SilentNode, error) {
+// ExpiredRegistrations implements [Tracker.ExpiredRegistrations].
+func (r *registrar) ExpiredRegistrations(v state.View, now time.Time, silence time.Duration, exclude func(metasrv.NodeID) bool) ([]*storagepb.SilentNode, error) {
 	records, err := r.records.all(v)
 	if err != nil {
 		return nil, err
@@ -63,19 +63,19 @@ func (r *registrar) Forgettable(v state.View, now time.Time, silence time.Durati
 	var silent []*storagepb.SilentNode
 	for _, record := range records {
 		id := metasrv.NodeID(record.GetPeer().GetId())
-		if !isForgettable(record) || r.liveness.silenceOf(id, now) < silence || exclude(id) {
+		if !canGarbageCollect(record) || r.liveness.silenceOf(id, now) < silence || exclude(id) {
 			continue
 		}
 		silent = append(silent, &storagepb.SilentNode{NodeId: uint64(id), Incarnation: record.Incarnation})
-		if len(silent) == maxForgetBatch {
+		if len(silent) == maxNodesPerForgetCommand {
 			break
 		}
 	}
 	return silent, nil
 }
 
-// Bar implements [Tracker.Bar].
-func (r *registrar) Bar(nodes []*storagepb.SilentNode, now time.Time, silence time.Duration) []*storagepb.SilentNode {
+// BlockSilentNodes implements [Tracker.BlockSilentNodes].
+func (r *registrar) BlockSilentNodes(nodes []*storagepb.SilentNode, now time.Time, silence time.Duration) []*storagepb.SilentNode {
 	var silent []*storagepb.SilentNode
 	for _, n := range nodes {
 		id := metasrv.NodeID(n.NodeId)
@@ -91,8 +91,8 @@ func (r *registrar) Bar(nodes []*storagepb.SilentNode, now time.Time, silence ti
 	return silent
 }
 
-// Admit implements [Tracker.Admit].
-func (r *registrar) Admit(nodes []*storagepb.SilentNode) {
+// UnblockNodes implements [Tracker.UnblockNodes].
+func (r *registrar) UnblockNodes(nodes []*storagepb.SilentNode) {
 	for _, n := range nodes {
 		r.nodes.unblock(metasrv.NodeID(n.NodeId))
 	}
@@ -103,7 +103,7 @@ func (r *registrar) Forget(v state.View, nodes []*storagepb.SilentNode) {
 	r.nodes.remove(func(yield func(metasrv.NodeID) bool) {
 		for _, n := range nodes {
 			id := metasrv.NodeID(n.NodeId)
-			if Value(v, id) != nil {
+			if EncodedNode(v, id) != nil {
 				continue
 			}
 			r.records.drop(nodeKey(id))

@@ -31,7 +31,7 @@ func TestNodeThatConnectsWhileItIsForgottenIsKnown(t *testing.T) {
 		}()
 		<-refused
 		tracker.Forget(unregistered, silent)
-		tracker.Admit(silent)
+		tracker.UnblockNodes(silent)
 		if s := <-connected; tracker.nodes.get(id) != s.node {
 			t.Fatalf("node %d is connected, and the tracker does not know it", id)
 		}

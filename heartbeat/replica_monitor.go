@@ -25,11 +25,11 @@ type NodeAbsence struct {
 	For   time.Duration
 }
 
-// Absent implements [Tracker.Absent].
-func (m *replicaMonitor) Absent() []NodeAbsence { return m.listAbsent(false) }
+// MissingReplicas implements [Tracker.MissingReplicas].
+func (m *replicaMonitor) MissingReplicas() []NodeAbsence { return m.listAbsent(false) }
 
-// Unopened implements [Tracker.Unopened].
-func (m *replicaMonitor) Unopened() []NodeAbsence { return m.listAbsent(true) }
+// MissingOrUnopenedReplicas implements [Tracker.MissingOrUnopenedReplicas].
+func (m *replicaMonitor) MissingOrUnopenedReplicas() []NodeAbsence { return m.listAbsent(true) }
 
 func (m *replicaMonitor) listAbsent(unopened bool) []NodeAbsence {
 	var found []NodeAbsence
@@ -41,7 +41,7 @@ func (m *replicaMonitor) listAbsent(unopened bool) []NodeAbsence {
 				if a.Unled != 0 || a.since.IsZero() {
 					continue // the node has the replica, or its current process has not reported yet
 				}
-				lasts := m.absentFor(a, ns.arrivals.lastBeat)
+				lasts := m.absenceDuration(a, ns.arrivals.lastBeat)
 				if a.Lost || a.SetBack || lasts >= lease || unopened && !a.since.After(ns.inventory.listedAt) {
 					found = append(found, NodeAbsence{Node: id, Absence: a.Absence, Since: a.since, For: lasts})
 				}
@@ -65,23 +65,23 @@ func (m *replicaMonitor) PendingHandovers() []metasrv.RegionID {
 	return found
 }
 
-// restartDiscount is the divisor applied to the total time that a replica has been missing across
-// node restarts. A restart resets the normal timer, so a crash-looping node would never time out
-// without this second, slower timer.
-const restartDiscount = 10
+// crashLoopTimeoutFactor is the divisor applied to the total time that a replica has been missing
+// across node restarts. A restart resets the normal timer, so a crash-looping node would never time
+// out without this second, slower timer.
+const crashLoopTimeoutFactor = 10
 
-// absentFor returns how long the replica has been missing as of lastBeat, excluding pauses of this
-// process.
-func (m *replicaMonitor) absentFor(a timedAbsence, lastBeat time.Time) time.Duration {
+// absenceDuration returns how long the replica has been missing as of lastBeat, excluding pauses of
+// this process.
+func (m *replicaMonitor) absenceDuration(a absentReplica, lastBeat time.Time) time.Duration {
 	if a.since.IsZero() {
 		return 0
 	}
-	return max(m.pauses.elapsed(a.since, lastBeat), m.pauses.elapsed(a.firstNoticed, lastBeat)/restartDiscount)
+	return max(m.pauses.elapsed(a.since, lastBeat), m.pauses.elapsed(a.firstNoticed, lastBeat)/crashLoopTimeoutFactor)
 }
 
-// UnledRegion is a region whose elected leader has not started leading, although its node is live
-// and has the replica.
-type UnledRegion struct {
+// PendingPromotion is a region whose elected leader has not started leading, although its node is
+// live and has the replica.
+type PendingPromotion struct {
 	Node    metasrv.NodeID
 	Region  metasrv.RegionID
 	Replica metasrv.ReplicaID
@@ -92,9 +92,9 @@ type UnledRegion struct {
 	Refusal string
 }
 
-// Unled implements [Tracker.Unled].
-func (m *replicaMonitor) Unled() []UnledRegion {
-	var found []UnledRegion
+// PendingPromotions implements [Tracker.PendingPromotions].
+func (m *replicaMonitor) PendingPromotions() []PendingPromotion {
+	var found []PendingPromotion
 	now, since := time.Now(), m.pauses.lastResume()
 	for id, ns := range m.nodes.all {
 		ns.mu.Lock()
@@ -107,8 +107,8 @@ func (m *replicaMonitor) Unled() []UnledRegion {
 				if a.Unled == 0 || a.since.IsZero() {
 					continue
 				}
-				lasts := min(m.absentFor(a, ns.arrivals.lastBeat), m.pauses.elapsed(ns.lastPromotion, ns.arrivals.lastBeat))
-				found = append(found, UnledRegion{id, a.Region, a.Replica, lasts, ns.persistentFailure(a.Region, a.Replica)})
+				lasts := min(m.absenceDuration(a, ns.arrivals.lastBeat), m.pauses.elapsed(ns.lastPromotion, ns.arrivals.lastBeat))
+				found = append(found, PendingPromotion{id, a.Region, a.Replica, lasts, ns.persistentFailure(a.Region, a.Replica)})
 			}
 		}
 		ns.mu.Unlock()
@@ -118,7 +118,7 @@ func (m *replicaMonitor) Unled() []UnledRegion {
 
 // recordPromotions updates ns.lastPromotion if a replica with a pending promotion has become
 // leader. ns.mu is held.
-func (ns *nodeState) recordPromotions(prev *tableDiff, replicas regionReports, standings []Standing, arrived time.Time) {
+func (ns *nodeState) recordPromotions(prev *tableDiff, replicas regionReports, standings []LeaseEligibility, arrived time.Time) {
 	if prev == nil {
 		return
 	}

@@ -12,8 +12,8 @@ import (
 )
 
 // toldToLead returns rules by which a node must lead, in epoch 2, all regions that it reports.
-func toldToLead(_ state.View, _ Reporter, _ metasrv.TableID, report []RegionReport) (Agreement, error) {
-	a := Agreement{Standings: make([]Standing, len(report))}
+func toldToLead(_ state.View, _ Reporter, _ metasrv.TableID, report []RegionReport) (ComparisonResult, error) {
+	a := ComparisonResult{Standings: make([]LeaseEligibility, len(report))}
 	for i, r := range report {
 		if r.LeaderEpoch == 2 && r.Leads() {
 			a.Standings[i] = Leading
@@ -37,12 +37,12 @@ func TestUnled(t *testing.T) {
 		c := newCluster(t)
 		c.rules.agree = toldToLead
 		s := c.session(t)
-		beat := func(sequence uint64, stats []*metasrvpb.RegionStat, replies ...*metasrvpb.InstructionReply) []UnledRegion {
+		beat := func(sequence uint64, stats []*metasrvpb.RegionStat, replies ...*metasrvpb.InstructionReply) []PendingPromotion {
 			t.Helper()
 			req := leaseBeat(sequence, stats...)
 			req.InstructionReplies = replies
 			mustBeat(t, s, req)
-			return c.tracker.Unled()
+			return c.tracker.PendingPromotions()
 		}
 		beat(1, followers())
 		time.Sleep(5 * time.Second)
@@ -65,8 +65,8 @@ func TestUnled(t *testing.T) {
 			t.Errorf("the second failure is %q", found[0].Refusal)
 		}
 		stats[1].Role, stats[1].LeaderEpoch = metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER, 2
-		if found = beat(6, stats); len(found) != 0 || c.tracker.Refusal(1, 2) != "" {
-			t.Errorf("unled are %+v, refused %q, want nothing", found, c.tracker.Refusal(1, 2))
+		if found = beat(6, stats); len(found) != 0 || c.tracker.LastInstructionError(1, 2) != "" {
+			t.Errorf("unled are %+v, refused %q, want nothing", found, c.tracker.LastInstructionError(1, 2))
 		}
 	})
 }
@@ -76,10 +76,10 @@ func TestUnled(t *testing.T) {
 func TestReplicaIsAbsentOverManyProcesses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
-		c.rules.agree = func(state.View, Reporter, metasrv.TableID, []RegionReport) (Agreement, error) {
-			return Agreement{Absent: []Absence{{Region: regionB, Replica: 2}}}, nil
+		c.rules.agree = func(state.View, Reporter, metasrv.TableID, []RegionReport) (ComparisonResult, error) {
+			return ComparisonResult{Absent: []Absence{{Region: regionB, Replica: 2}}}, nil
 		}
-		for nonce := uint64(1); len(c.tracker.Absent()) == 0; nonce++ {
+		for nonce := uint64(1); len(c.tracker.MissingReplicas()) == 0; nonce++ {
 			if nonce > 100 {
 				t.Fatal("100 processes that lacked a replica for a second each count as none")
 			}
@@ -131,16 +131,16 @@ func TestUnfit(t *testing.T) {
 	}
 	replica := metasrv.ReplicaID(regionStats(1)[0].ReplicaId)
 	report(5)
-	tracker.NoteUnfit(1, replica, start)
-	if !tracker.Unfit(1, replica, start) || tracker.Unfit(1, replica+1, start) || tracker.Unfit(1, replica, start.Add(electionBackoffTime)) {
+	tracker.RecordFailedPromotion(1, replica, start)
+	if !tracker.InElectionBackoff(1, replica, start) || tracker.InElectionBackoff(1, replica+1, start) || tracker.InElectionBackoff(1, replica, start.Add(electionBackoffTime)) {
 		t.Error("a replica must be unfit for a minute after it failed to lead, and no other replica")
 	}
 	report(5)
-	if !tracker.Unfit(1, replica, start) {
+	if !tracker.InElectionBackoff(1, replica, start) {
 		t.Error("a report without more rows has made the replica fit")
 	}
 	report(6)
-	if tracker.Unfit(1, replica, start) {
+	if tracker.InElectionBackoff(1, replica, start) {
 		t.Error("a replica that has received rows is still unfit")
 	}
 }

@@ -124,12 +124,12 @@ type reportDelta struct {
 
 func (d *reportDelta) recordAdd(r RegionReport) {
 	d.digest += r.hash()
-	d.markTable(r.Region)
+	d.markTableChanged(r.Region)
 }
 
 func (d *reportDelta) recordRemove(r RegionReport) {
 	d.digest -= r.hash()
-	d.markTable(r.Region)
+	d.markTableChanged(r.Region)
 }
 
 // recordUpdate records the update of an existing replica's report. It returns the new report, with
@@ -145,7 +145,7 @@ func (d *reportDelta) recordUpdate(prev, now RegionReport) RegionReport {
 	return now
 }
 
-func (d *reportDelta) markTable(region metasrv.RegionID) {
+func (d *reportDelta) markTableChanged(region metasrv.RegionID) {
 	table := region.Table()
 	if n := len(d.tables); n == 0 || d.tables[n-1] != table {
 		d.tables = append(d.tables, table)
@@ -203,7 +203,7 @@ func (r regionReports) applyIncremental(stats []*metasrvpb.RegionStat, removed [
 		r = append(r, report)
 	}
 	if len(r) > known {
-		r = r.mergeNew(known, &d)
+		r = r.mergeAppended(known, &d)
 	}
 	for _, ref := range removed {
 		if i, ok := r.search(metasrv.RegionID(ref.GetRegionId()), metasrv.ReplicaID(ref.GetReplicaId())); ok {
@@ -214,8 +214,8 @@ func (r regionReports) applyIncremental(stats []*metasrvpb.RegionStat, removed [
 	return r, d
 }
 
-// mergeNew merges the appended reports r[known:] into the sorted prefix, and adds them to d.
-func (r regionReports) mergeNew(known int, d *reportDelta) regionReports {
+// mergeAppended merges the appended reports r[known:] into the sorted prefix, and adds them to d.
+func (r regionReports) mergeAppended(known int, d *reportDelta) regionReports {
 	fresh := r[known:].sorted()
 	for _, report := range fresh {
 		d.recordAdd(report)

@@ -67,8 +67,8 @@ func (rs *reportStore) replicaCount(id metasrv.NodeID) int {
 	return len(ns.reports)
 }
 
-// Has implements [Tracker.Has].
-func (rs *reportStore) Has(node metasrv.NodeID, region metasrv.RegionID, replica metasrv.ReplicaID) bool {
+// HasReplica implements [Tracker.HasReplica].
+func (rs *reportStore) HasReplica(node metasrv.NodeID, region metasrv.RegionID, replica metasrv.ReplicaID) bool {
 	ns := rs.nodes.get(node)
 	if ns == nil {
 		return false

@@ -13,16 +13,16 @@ import (
 
 // respond returns the response to a heartbeat, without its header. It has the results of the
 // requested in-sync changes, the pending instructions, and a lease.
-func (s *Session) respond(ctx context.Context, b beat, req *metasrvpb.HeartbeatRequest) (resp *metasrvpb.HeartbeatResponse, err error) {
+func (s *Session) respond(ctx context.Context, b heartbeatSummary, req *metasrvpb.HeartbeatRequest) (resp *metasrvpb.HeartbeatResponse, err error) {
 	resp = s.newResponse(b)
 	resp.Describe = s.stream.describeRequests()
-	if resp.InSyncResults, err = s.changeInSync(ctx, req.GetInSyncChanges()); err != nil {
+	if resp.InSyncResults, err = s.proposeInSyncChanges(ctx, req.GetInSyncChanges()); err != nil {
 		return nil, err
 	}
 	if resp.Group, err = s.groupResponse(ctx, b, true); err != nil {
 		return nil, err
 	}
-	if !b.hasAllReplicas && !b.digestOnly || !s.isReconciled() || !s.usesRegionLeases() && !s.stream.needsReconcile() {
+	if !b.hasAllReplicas && !b.digestOnly || !s.hasManagedReplicas() || !s.usesRegionLeases() && !s.stream.needsReconcile() {
 		return resp, nil
 	}
 	d, ok, err := s.reconcile(ctx, b)
@@ -30,7 +30,7 @@ func (s *Session) respond(ctx context.Context, b beat, req *metasrvpb.HeartbeatR
 		return nil, err
 	}
 	if ok {
-		s.addDecision(resp, d)
+		s.addLeaseToResponse(resp, d)
 		resp.Payload = d.instructions
 	}
 	return resp, nil
@@ -55,12 +55,12 @@ func (s *Session) respond(ctx context.Context, b beat, req *metasrvpb.HeartbeatR
 //     and a conf version, and the node rejects outdated ones.
 //   - A confirmation carries the raft term and the node's incarnation, so a deposed metasrv leader
 //     can't confirm anything.
-func (s *Session) reconcile(ctx context.Context, b beat) (d reconcileResult, ok bool, err error) {
+func (s *Session) reconcile(ctx context.Context, b heartbeatSummary) (d reconcileResult, ok bool, err error) {
 	// Give up after one heartbeat interval, because the node would otherwise suspect that its
 	// stream is broken.
 	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Tracker.cfg.initial.Interval, errDecisionTimeout)
 	defer cancel()
-	d, err = s.decide(ctx, b)
+	d, err = s.decideAfterBarrier(ctx, b)
 	if err == nil {
 		err = s.confirmDropped(ctx, d.droppedReplicas)
 		ok = true
@@ -88,8 +88,8 @@ func isFatalToStream(err error) bool {
 	return false
 }
 
-// decide waits for a read barrier, and then computes the node's lease and instructions.
-func (s *Session) decide(ctx context.Context, b beat) (reconcileResult, error) {
+// decideAfterBarrier waits for a read barrier, and then computes the node's lease and instructions.
+func (s *Session) decideAfterBarrier(ctx context.Context, b heartbeatSummary) (reconcileResult, error) {
 	lease := s.cfg.Tracker.cfg.lease()
 	view, err := s.cfg.Barrier.Barrier(ctx)
 	if err != nil {
@@ -98,7 +98,7 @@ func (s *Session) decide(ctx context.Context, b beat) (reconcileResult, error) {
 	if err := s.cfg.Dispatcher.catchUp(ctx, view); err != nil {
 		return reconcileResult{}, err
 	}
-	if err := s.cfg.Dispatcher.batchExpectations(ctx, s.stream, s.cfg.Turns); err != nil {
+	if err := s.cfg.Dispatcher.batchComputeDigests(ctx, s.stream, s.cfg.Turns); err != nil {
 		return reconcileResult{}, err
 	}
 	d := reconcileResult{lease: lease}
@@ -130,7 +130,7 @@ func (s *Session) confirmDropped(ctx context.Context, gone []*storagepb.DroppedR
 }
 
 // newResponse returns the response to a heartbeat, without a lease or instructions.
-func (s *Session) newResponse(b beat) *metasrvpb.HeartbeatResponse {
+func (s *Session) newResponse(b heartbeatSummary) *metasrvpb.HeartbeatResponse {
 	resp := &metasrvpb.HeartbeatResponse{
 		Sequence:            b.sequence,
 		Incarnation:         s.record.Incarnation,
@@ -144,7 +144,7 @@ func (s *Session) newResponse(b beat) *metasrvpb.HeartbeatResponse {
 	return resp
 }
 
-func (s *Session) addDecision(resp *metasrvpb.HeartbeatResponse, d reconcileResult) {
+func (s *Session) addLeaseToResponse(resp *metasrvpb.HeartbeatResponse, d reconcileResult) {
 	if !d.granted {
 		return
 	}
@@ -155,19 +155,21 @@ func (s *Session) addDecision(resp *metasrvpb.HeartbeatResponse, d reconcileResu
 	resp.Ungranted = d.ungranted
 }
 
-// isReconciled reports whether the node's replicas are reconciled with the replicated state. This
-// holds for connected datanodes, except GreptimeDB-protocol nodes.
-func (s *Session) isReconciled() bool {
+// hasManagedReplicas reports whether the node's replicas are reconciled with the replicated state.
+// This holds for connected datanodes, except GreptimeDB-protocol nodes.
+func (s *Session) hasManagedReplicas() bool {
 	return s.stream != nil && !s.stream.legacy && RoleOf(s.record) == metasrvpb.NodeRole_NODE_ROLE_DATANODE
 }
 
-func (s *Session) usesRegionLeases() bool { return s.isReconciled() && usesRegionLeases(s.record) }
+func (s *Session) usesRegionLeases() bool {
+	return s.hasManagedReplicas() && usesRegionLeases(s.record)
+}
 
 func (s *Session) leaseKind() leaseKind {
 	switch {
 	case s.usesRegionLeases():
 		return regionLeases
-	case s.isReconciled() && canBeGroupWriter(s.record):
+	case s.hasManagedReplicas() && canBeGroupWriter(s.record):
 		return groupLease
 	}
 	return noLease

@@ -23,7 +23,7 @@ type Rules interface {
 	Concerns(current func() state.View, changes []state.Change, f func(table metasrv.TableID, nodes []metasrv.NodeID)) error
 	// Agree compares a node's reported replicas of table with v. v must be at least as new as the
 	// report, so it must come from a read barrier that began after the report arrived.
-	Agree(v state.View, reporter Reporter, table metasrv.TableID, report []RegionReport) (Agreement, error)
+	Agree(v state.View, reporter Reporter, table metasrv.TableID, report []RegionReport) (ComparisonResult, error)
 }
 
 // Reporter describes the node that sent the report passed to Rules.Agree.
@@ -37,12 +37,12 @@ type Reporter struct {
 	KeepsLeases bool
 }
 
-// Standing classifies a reported replica by its eligibility for a lease.
-type Standing uint8
+// LeaseEligibility classifies a reported replica by its eligibility for a lease.
+type LeaseEligibility uint8
 
 const (
 	// Idle means that the replica doesn't claim leadership, and so needs no lease.
-	Idle Standing = iota
+	Idle LeaseEligibility = iota
 	// Leading means that the replica is the elected leader, and has the region's current
 	// configuration.
 	Leading
@@ -53,11 +53,11 @@ const (
 	Refused
 )
 
-// Agreement is the result of comparing a node's report of one table with the state. If the two
-// agree, Instructions and Gone are empty.
-type Agreement struct {
+// ComparisonResult is the result of comparing a node's report of one table with the state. If the
+// two agree, Instructions and Gone are empty.
+type ComparisonResult struct {
 	// Standings holds the lease eligibility of each reported replica, in report order.
-	Standings []Standing
+	Standings []LeaseEligibility
 	// Instructions bring the node's replicas in line with the replicated state.
 	Instructions []*metasrvpb.Instruction
 	// Gone lists the replicas of an aborted or dropped table that the node has deleted. The caller

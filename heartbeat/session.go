@@ -60,7 +60,7 @@ type Session struct {
 
 	// lastBeat is the latest heartbeat. respondedAt is the time at which the latest response was
 	// ready.
-	lastBeat    beat
+	lastBeat    heartbeatSummary
 	respondedAt time.Time
 	// warnedEpoch is 1 plus the group epoch in which warnOfUnelectedWriter last logged, or 0 if it
 	// never did. It limits the warnings to one per epoch.
@@ -121,9 +121,9 @@ func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatReques
 }
 
 // recordBeat acquires a worker slot and records req in the tracker.
-func (s *Session) recordBeat(ctx context.Context, arrived time.Time, req *metasrvpb.HeartbeatRequest) (beat, error) {
+func (s *Session) recordBeat(ctx context.Context, arrived time.Time, req *metasrvpb.HeartbeatRequest) (heartbeatSummary, error) {
 	if err := s.cfg.Turns.Acquire(ctx); err != nil {
-		return beat{}, err
+		return heartbeatSummary{}, err
 	}
 	defer s.cfg.Turns.Release()
 	return s.cfg.Tracker.reports.recordBeat(arrived, s.stream, s.leaseKind(), req)
@@ -171,7 +171,7 @@ func (s *Session) register(ctx context.Context, arrived time.Time, req *metasrvp
 	cmd.Info = infoForVersion(reported, view.ClusterVersion())
 	id := metasrv.NodeID(cmd.GetPeer().GetId())
 	value, _ := view.Get(nodeKey(id))
-	if s.stream != nil && bytes.Equal(value, s.encodedRecord) && s.sameAsRecorded(cmd) {
+	if s.stream != nil && bytes.Equal(value, s.encodedRecord) && s.isRegistrationUnchanged(cmd) {
 		return nil
 	}
 	record, err := s.proposeRegistration(ctx, arrived, value, cmd)
@@ -219,8 +219,8 @@ func (s *Session) registerCommand(arrived time.Time, req *metasrvpb.HeartbeatReq
 	return cmd, nil
 }
 
-// sameAsRecorded reports whether cmd would leave s.record unchanged.
-func (s *Session) sameAsRecorded(cmd *storagepb.RegisterNode) bool {
+// isRegistrationUnchanged reports whether cmd would leave s.record unchanged.
+func (s *Session) isRegistrationUnchanged(cmd *storagepb.RegisterNode) bool {
 	if cmd.Peer.GetAddr() != s.peer.GetAddr() || cmd.Legacy != s.record.Legacy {
 		return false
 	}
@@ -234,7 +234,7 @@ func (s *Session) proposeRegistration(ctx context.Context, arrived time.Time, va
 	id := metasrv.NodeID(cmd.GetPeer().GetId())
 	var record *storagepb.NodeRecord
 	if value == nil {
-		if err := checkRemoved(s.cfg.Viewer.View(), id); err != nil {
+		if err := checkNotRemoved(s.cfg.Viewer.View(), id); err != nil {
 			return nil, err
 		}
 		if s.stream == nil && cmd.GetInfo().GetRole() == metasrvpb.NodeRole_NODE_ROLE_FRONTEND {
@@ -253,7 +253,7 @@ func (s *Session) proposeRegistration(ctx context.Context, arrived time.Time, va
 			return nil, errStaleIncarnation(id, s.stream.incarnation, metasrv.Incarnation(record.Incarnation))
 		}
 	}
-	if s.stream == nil && lostInRestore(s.cfg.Viewer.View(), record, cmd) {
+	if s.stream == nil && isIncarnationLostInRestore(s.cfg.Viewer.View(), record, cmd) {
 		s.lostIncarnation, cmd.Incarnation = cmd.Incarnation, 0
 	}
 	next, fresh, err := nextNodeRecord(record, cmd, s.cfg.Viewer.View().ClusterVersion())
@@ -272,7 +272,7 @@ func (s *Session) proposeRegistration(ctx context.Context, arrived time.Time, va
 			return nil, err
 		}
 	}
-	storageChanged := fresh && hasOtherStorage(record, cmd)
+	storageChanged := fresh && hasStorageChanged(record, cmd)
 	// A process with a different data folder must not displace a live node. awaitTakeover below
 	// enforces that only for new streams, so check open streams here.
 	if storageChanged && s.stream != nil && s.cfg.Tracker.liveness.isConnectedAndLive(id, arrived) {
@@ -301,7 +301,7 @@ func (s *Session) proposeRegistration(ctx context.Context, arrived time.Time, va
 func (s *Session) commitRegistration(ctx context.Context, record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, storageChanged bool) (_ *storagepb.NodeRecord, err error) {
 	id := metasrv.NodeID(cmd.GetPeer().GetId())
 	if storageChanged {
-		release := s.withholdGroupLease(cmd)
+		release := s.blockWriterLeaseDuringRegistration(cmd)
 		defer func() { release(err) }()
 	}
 	proposal := state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, Payload: cmd}
@@ -320,15 +320,15 @@ func (s *Session) commitRegistration(ctx context.Context, record *storagepb.Node
 		return nil, metasrv.ErrInternal.With("registration of node %d: %v", id, err)
 	}
 	if storageChanged {
-		s.warnOfOtherStorage(id, record, result.GetNode())
+		s.warnOfStorageChange(id, record, result.GetNode())
 	}
 	return result.GetNode(), nil
 }
 
-// lostInRestore reports whether cmd's incarnation was issued after the backup from which the
-// cluster was restored. Such a process must register as a new one. A retry of that registration is
-// recognized by its nonce.
-func lostInRestore(v state.View, record *storagepb.NodeRecord, cmd *storagepb.RegisterNode) bool {
+// isIncarnationLostInRestore reports whether cmd's incarnation was issued after the backup from
+// which the cluster was restored. Such a process must register as a new one. A retry of that
+// registration is recognized by its nonce.
+func isIncarnationLostInRestore(v state.View, record *storagepb.NodeRecord, cmd *storagepb.RegisterNode) bool {
 	if cmd.Incarnation == 0 || cmd.Incarnation == record.GetIncarnation() || state.RestoredAt(v) == 0 {
 		return false
 	}
@@ -336,15 +336,15 @@ func lostInRestore(v state.View, record *storagepb.NodeRecord, cmd *storagepb.Re
 	return cmd.Incarnation > record.GetIncarnation() || nonce != 0 && nonce == record.GetInfo().GetRegistrationNonce()
 }
 
-// hasOtherStorage reports whether cmd's storage UUID differs from the node's last known UUID. A
+// hasStorageChanged reports whether cmd's storage UUID differs from the node's last known UUID. A
 // missing UUID in cmd counts as different.
-func hasOtherStorage(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode) bool {
+func hasStorageChanged(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode) bool {
 	known := lastStorageUUID(record)
 	return known != "" && known != cmd.GetInfo().GetStorageUuid()
 }
 
-// warnOfOtherStorage logs that the node has registered with a different data folder.
-func (s *Session) warnOfOtherStorage(id metasrv.NodeID, before, now *storagepb.NodeRecord) {
+// warnOfStorageChange logs that the node has registered with a different data folder.
+func (s *Session) warnOfStorageChange(id metasrv.NodeID, before, now *storagepb.NodeRecord) {
 	message := "node registered with other storage, so its earlier replicas are missing"
 	if slices.Contains(EarlierStorages(before), now.GetInfo().GetStorageUuid()) {
 		message = "node registered with storage that it had before, so the replicas on it are available again"

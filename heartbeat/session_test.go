@@ -404,7 +404,7 @@ func TestFrontendsDoNotFail(t *testing.T) {
 	frontend.Node.Role = metasrvpb.NodeRole_NODE_ROLE_FRONTEND
 	mustBeat(t, c.session(t), frontend)
 	mustBeat(t, c.session(t), firstBeat(2, 1))
-	failed, next := c.tracker.Failed(time.Now().Add(time.Hour))
+	failed, next := c.tracker.FailedNodes(time.Now().Add(time.Hour))
 	if !slices.Equal(failed, []metasrv.NodeID{2}) || !next.IsZero() {
 		t.Errorf("failed are %v, next is %s", failed, next)
 	}

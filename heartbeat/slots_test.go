@@ -84,7 +84,7 @@ func TestSlotsBoundComparisons(t *testing.T) {
 		const nodes, slots = 50, 2
 		c := newLargeCluster(t, nodes, 1)
 		var comparing, peak atomic.Int32
-		c.rules.agree = func(_ state.View, _ Reporter, _ metasrv.TableID, report []RegionReport) (Agreement, error) {
+		c.rules.agree = func(_ state.View, _ Reporter, _ metasrv.TableID, report []RegionReport) (ComparisonResult, error) {
 			now := comparing.Add(1)
 			for m := peak.Load(); now > m && !peak.CompareAndSwap(m, now); m = peak.Load() {
 			}
@@ -117,7 +117,7 @@ type statelessRules struct{ largeClusterRules }
 
 func (statelessRules) Placements(state.View, func(Placement)) error { return nil }
 
-func (r statelessRules) Agree(v state.View, reporter Reporter, table metasrv.TableID, report []RegionReport) (Agreement, error) {
+func (r statelessRules) Agree(v state.View, reporter Reporter, table metasrv.TableID, report []RegionReport) (ComparisonResult, error) {
 	return r.agree(v, reporter, table, report)
 }
 
@@ -198,8 +198,8 @@ func TestManyNewProcessesAreComparedTogether(t *testing.T) {
 }
 
 func testManyNewProcessesAreComparedTogether(t *testing.T) {
-	const nodes = minBatchNodes
-	c := newLargeCluster(t, nodes, minBatchReplicas)
+	const nodes = digestBatchMinNodes
+	c := newLargeCluster(t, nodes, digestBatchMinReplicas)
 	sessions := make([]*Session, nodes)
 	for i := range sessions {
 		mustBeat(t, c.session(t, nil), c.beat(i+1, 1, 1))
@@ -237,7 +237,7 @@ func TestLongComparisonsTakeSeveralSlices(t *testing.T) {
 		const tables = 20
 		c := newCluster(t)
 		var compared, before atomic.Int32
-		c.rules.agree = func(_ state.View, reporter Reporter, _ metasrv.TableID, report []RegionReport) (Agreement, error) {
+		c.rules.agree = func(_ state.View, reporter Reporter, _ metasrv.TableID, report []RegionReport) (ComparisonResult, error) {
 			if reporter.Node == 1 {
 				compared.Add(1)
 				time.Sleep(maxCompareTime / 2)
@@ -275,14 +275,14 @@ func TestMarksBetweenSlicesCount(t *testing.T) {
 		c.set(t, elect(otherTableRegion, 3, 1, 1))
 		mustCatchUp(t, c)
 		agree := c.rules.agree
-		c.rules.agree = func(v state.View, reporter Reporter, table metasrv.TableID, report []RegionReport) (Agreement, error) {
+		c.rules.agree = func(v state.View, reporter Reporter, table metasrv.TableID, report []RegionReport) (ComparisonResult, error) {
 			time.Sleep(maxCompareTime)
 			return agree(v, reporter, table, report)
 		}
 		s.stream.node.mu.Lock()
 		s.stream.node.markAllTablesDirty()
 		s.stream.node.mu.Unlock()
-		c.tracker.Withhold(1, regionA)
+		c.tracker.BlockRegionLease(1, regionA)
 		decide := func(before reconcileResult) reconcileResult {
 			d, err := c.tracker.reconciler.decide(s.stream, c.rules, c, c.View(), s.lastBeat, before)
 			if err != nil {
@@ -298,7 +298,7 @@ func TestMarksBetweenSlicesCount(t *testing.T) {
 		// The leader of regionA changes and its withholding ends, whichever table was compared
 		// first.
 		c.set(t, elect(regionA, 9, 2, 2))
-		c.tracker.Release(1, regionA)
+		c.tracker.UnblockRegionLease(1, regionA)
 		for d.unfinished {
 			d = decide(d)
 		}
@@ -312,7 +312,7 @@ func TestMarksBetweenSlicesCount(t *testing.T) {
 func TestTablesThatWaitAreComparedOnceABeat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := clusterWithLease(t)
-		c.rules.agree = func(_ state.View, _ Reporter, _ metasrv.TableID, report []RegionReport) (Agreement, error) {
+		c.rules.agree = func(_ state.View, _ Reporter, _ metasrv.TableID, report []RegionReport) (ComparisonResult, error) {
 			time.Sleep(maxCompareTime)
 			a := leadingAll(report)
 			a.Waits = true

@@ -106,7 +106,7 @@ func TestEarlierStorages(t *testing.T) {
 				name = fmt.Sprint("new", len(storages))
 			}
 			next := &storagepb.NodeRecord{Info: &metasrvpb.NodeInfo{StorageUuid: name}}
-			recordStorage(next, record, storageHistorySince)
+			updateStorageGeneration(next, record, storageHistoryMinVersion)
 			if prev, used := storages[next.StorageGeneration]; used && prev != name {
 				t.Fatalf("storages %q and %q have generation %d", prev, name, next.StorageGeneration)
 			}

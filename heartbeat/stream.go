@@ -39,8 +39,8 @@ func (s *stream) checkSequence(sequence uint64, a *Anomalies) (repeated bool) {
 	return false
 }
 
-// mustCompare reports whether the node has dirty tables or needs a full comparison.
-func (s *stream) mustCompare() bool {
+// needsComparison reports whether the node has dirty tables or needs a full comparison.
+func (s *stream) needsComparison() bool {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
 	return s.node.compareAll || len(s.node.dirty) > 0

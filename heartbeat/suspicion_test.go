@@ -42,7 +42,7 @@ func TestSuspicionByHistory(t *testing.T) {
 		if nodes[0].State != c.want || nodes[1].State != live {
 			t.Errorf("after %s: %s and %s, want %s and live", c.silence, nodes[0].State, nodes[1].State, c.want)
 		}
-		if failed, _ := tracker.Failed(start.Add(end + c.silence)); len(failed) != 0 && slices.Contains(failed, 1) {
+		if failed, _ := tracker.FailedNodes(start.Add(end + c.silence)); len(failed) != 0 && slices.Contains(failed, 1) {
 			t.Errorf("after %s node 1 counts as failed", c.silence)
 		}
 	}

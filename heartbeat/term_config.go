@@ -33,12 +33,12 @@ func (c *termConfig) lease() time.Duration { return c.current.Load().Lease }
 // reduced it during the read barrier. Shortening a lease is always safe. The node's mutex is held.
 func (c *termConfig) capLease(lease time.Duration) time.Duration { return min(lease, c.lease()) }
 
-// PredecessorsEnd implements [Tracker.PredecessorsEnd].
-func (c *termConfig) PredecessorsEnd() time.Time {
+// InheritedLeaseExpiry implements [Tracker.InheritedLeaseExpiry].
+func (c *termConfig) InheritedLeaseExpiry() time.Time {
 	return c.started.Add(c.initial.maxLeaseWithMargin())
 }
 
-// ReportsDue implements [Tracker.ReportsDue].
-func (c *termConfig) ReportsDue() time.Time {
-	return c.started.Add(max(HeldFor(c.initial.Lease), graceBeats*c.initial.Interval) + 2*c.initial.Interval)
+// FirstReportDeadline implements [Tracker.FirstReportDeadline].
+func (c *termConfig) FirstReportDeadline() time.Time {
+	return c.started.Add(max(LeaseWithMargin(c.initial.Lease), reconnectGraceHeartbeats*c.initial.Interval) + 2*c.initial.Interval)
 }

@@ -74,27 +74,27 @@ func (t *Tracker) Config() Config { return t.cfg.Config() }
 // previous metasrv leaders is not affected.
 func (t *Tracker) SetLease(lease, longest time.Duration) { t.cfg.SetLease(lease, longest) }
 
-// PredecessorsEnd returns the time by which all leases granted by previous metasrv leaders have
-// expired.
-func (t *Tracker) PredecessorsEnd() time.Time { return t.cfg.PredecessorsEnd() }
+// InheritedLeaseExpiry returns the time by which all leases granted by previous metasrv leaders
+// have expired.
+func (t *Tracker) InheritedLeaseExpiry() time.Time { return t.cfg.InheritedLeaseExpiry() }
 
-// ReportsDue returns the time by which every running node should have reported to this metasrv
-// leader. By then, leases from previous leaders have also expired, unless they were longer than
-// Config.Lease.
-func (t *Tracker) ReportsDue() time.Time { return t.cfg.ReportsDue() }
+// FirstReportDeadline returns the time by which every running node should have reported to this
+// metasrv leader. By then, leases from previous leaders have also expired, unless they were longer
+// than Config.Lease.
+func (t *Tracker) FirstReportDeadline() time.Time { return t.cfg.FirstReportDeadline() }
 
 // Tick feeds the pause detector, which treats a long gap between calls as a stall of this process.
 // After the first call, it must be called every TickInterval.
 func (t *Tracker) Tick() { t.pauses.Tick() }
 
-// Failed returns the datanodes that have been silent for longer than a lease, and whose leases have
-// all expired. This includes leases from previous metasrv leaders. next is the earliest time at
-// which another node could fail, or zero.
+// FailedNodes returns the datanodes that have been silent for longer than a lease, and whose leases
+// have all expired. This includes leases from previous metasrv leaders. next is the earliest time
+// at which another node could fail, or zero.
 //
 // It considers the datanodes that have replicas or have sent a heartbeat in this term, even if they
 // don't use leases.
-func (t *Tracker) Failed(now time.Time) (failed []metasrv.NodeID, next time.Time) {
-	return t.liveness.Failed(now)
+func (t *Tracker) FailedNodes(now time.Time) (failed []metasrv.NodeID, next time.Time) {
+	return t.liveness.FailedNodes(now)
 }
 
 // HasFailed reports whether the given node has been silent for longer than a lease, and all its
@@ -110,50 +110,53 @@ func (t *Tracker) Silence(s NodeStatus, now time.Time) time.Duration {
 	return t.liveness.Silence(s, now)
 }
 
-// Withhold excludes region from the node's future leases, until a matching call of Tracker.Release.
-// It returns the expiry time of the region's last lease, on this member's monotonic clock. No other
-// replica may be elected before then.
+// BlockRegionLease excludes region from the node's future leases, until a matching call of
+// Tracker.UnblockRegionLease. It returns the expiry time of the region's last lease, on this
+// member's monotonic clock. No other replica may be elected before then.
 //
 // To replace a region leader, withhold the lease, wait until the returned time, and propose the
-// election. Call Tracker.Release once the election is applied on this member, or has definitely
-// failed.
-func (t *Tracker) Withhold(node metasrv.NodeID, region metasrv.RegionID) time.Time {
-	return t.leases.Withhold(node, region)
+// election. Call Tracker.UnblockRegionLease once the election is applied on this member, or has
+// definitely failed.
+func (t *Tracker) BlockRegionLease(node metasrv.NodeID, region metasrv.RegionID) time.Time {
+	return t.leases.BlockRegionLease(node, region)
 }
 
-// WithheldUntil returns the expiry time of the last lease that covers a region blocked by
-// Tracker.Withhold. The time moves earlier if the node acknowledges a shorter lease.
-func (t *Tracker) WithheldUntil(node metasrv.NodeID, region metasrv.RegionID) time.Time {
-	return t.leases.WithheldUntil(node, region)
+// BlockedLeaseExpiry returns the expiry time of the last lease that covers a region blocked by
+// Tracker.BlockRegionLease. The time moves earlier if the node acknowledges a shorter lease.
+func (t *Tracker) BlockedLeaseExpiry(node metasrv.NodeID, region metasrv.RegionID) time.Time {
+	return t.leases.BlockedLeaseExpiry(node, region)
 }
 
-// Release lets the node renew its lease for region again, undoing one Tracker.Withhold call. The
-// region's election must already be applied on this member, because the next lease is decided from
-// the local state.
-func (t *Tracker) Release(node metasrv.NodeID, region metasrv.RegionID) {
-	t.leases.Release(node, region)
+// UnblockRegionLease lets the node renew its lease for region again, undoing one
+// Tracker.BlockRegionLease call. The region's election must already be applied on this member,
+// because the next lease is decided from the local state.
+func (t *Tracker) UnblockRegionLease(node metasrv.NodeID, region metasrv.RegionID) {
+	t.leases.UnblockRegionLease(node, region)
 }
 
-// Withheld returns the number of regions whose lease renewal is blocked by Tracker.Withhold.
-func (t *Tracker) Withheld() int { return t.leases.Withheld() }
+// BlockedRegionCount returns the number of regions whose lease renewal is blocked by
+// Tracker.BlockRegionLease.
+func (t *Tracker) BlockedRegionCount() int { return t.leases.BlockedRegionCount() }
 
-// WithholdWriter blocks lease renewal for a group's writer until ReleaseWriter is called. It
+// BlockWriterLease blocks lease renewal for a group's writer until UnblockWriterLease is called. It
 // returns the expiry time of the node's last lease.
-func (t *Tracker) WithholdWriter(node metasrv.NodeID) time.Time { return t.leases.WithholdWriter(node) }
+func (t *Tracker) BlockWriterLease(node metasrv.NodeID) time.Time {
+	return t.leases.BlockWriterLease(node)
+}
 
-// ReleaseWriter undoes one WithholdWriter call. The election's result must already be applied on
-// this member, because the next lease is decided from the local state.
-func (t *Tracker) ReleaseWriter(node metasrv.NodeID) { t.leases.ReleaseWriter(node) }
+// UnblockWriterLease undoes one BlockWriterLease call. The election's result must already be
+// applied on this member, because the next lease is decided from the local state.
+func (t *Tracker) UnblockWriterLease(node metasrv.NodeID) { t.leases.UnblockWriterLease(node) }
 
 // LeaseEnd returns the time by which all of the node's leases have expired, on this member's
 // monotonic clock. Leases from previous metasrv leaders count until the node acknowledges a newer
 // lease.
 func (t *Tracker) LeaseEnd(node metasrv.NodeID) time.Time { return t.leases.LeaseEnd(node) }
 
-// OnlyCurrentLeases reports whether all outstanding leases expire within the current lease
-// duration. After the duration is reduced, this shows that a future metasrv leader needn't wait for
-// the old duration.
-func (t *Tracker) OnlyCurrentLeases() bool { return t.leases.OnlyCurrentLeases() }
+// AllLeasesFitCurrentDuration reports whether all outstanding leases expire within the current
+// lease duration. After the duration is reduced, this shows that a future metasrv leader needn't
+// wait for the old duration.
+func (t *Tracker) AllLeasesFitCurrentDuration() bool { return t.leases.AllLeasesFitCurrentDuration() }
 
 // BlockingLease returns the lease that must expire before region can get a new leader. It returns
 // false if the lease has expired, or if no leader change is pending. A change is pending if the
@@ -169,10 +172,10 @@ func (t *Tracker) BlockedRegions(node metasrv.NodeID, now time.Time) (withheld [
 	return t.leases.BlockedRegions(node, now)
 }
 
-// LongWaits returns the unexpired leases that delay a region leader change, at most one per node,
-// sorted by node. A silent node's lease is always included. A live node's lease is included only if
-// the remaining delay exceeds DownAfter.
-func (t *Tracker) LongWaits(now time.Time) []LeaseWait { return t.leases.LongWaits(now) }
+// BlockingLeases returns the unexpired leases that delay a region leader change, at most one per
+// node, sorted by node. A silent node's lease is always included. A live node's lease is included
+// only if the remaining delay exceeds DownAfter.
+func (t *Tracker) BlockingLeases(now time.Time) []LeaseWait { return t.leases.BlockingLeases(now) }
 
 // Region returns the node's latest report of the given replica, or false if there is none.
 func (t *Tracker) Region(node metasrv.NodeID, region metasrv.RegionID, replica metasrv.ReplicaID) (RegionReport, bool) {
@@ -185,27 +188,30 @@ func (t *Tracker) AppendRegions(dst []RegionReport, node metasrv.NodeID) []Regio
 	return t.reports.AppendRegions(dst, node)
 }
 
-// Has reports whether the node's current process has confirmed the given replica in this term,
-// either by reporting it or by a matching digest.
-func (t *Tracker) Has(node metasrv.NodeID, region metasrv.RegionID, replica metasrv.ReplicaID) bool {
-	return t.reports.Has(node, region, replica)
+// HasReplica reports whether the node's current process has confirmed the given replica in this
+// term, either by reporting it or by a matching digest.
+func (t *Tracker) HasReplica(node metasrv.NodeID, region metasrv.RegionID, replica metasrv.ReplicaID) bool {
+	return t.reports.HasReplica(node, region, replica)
 }
 
 // Anomalies returns the counts of irregular heartbeats, summed over all nodes.
 func (t *Tracker) Anomalies() Anomalies { return t.reports.Anomalies() }
 
-// Absent returns the leaders and in-sync replicas that are missing from their nodes. Lost and
-// rolled-back replicas are included immediately, and others after one lease duration. Nodes that
-// have sent no heartbeat in this term are skipped.
-func (t *Tracker) Absent() []NodeAbsence { return t.replicas.Absent() }
+// MissingReplicas returns the leaders and in-sync replicas that are missing from their nodes. Lost
+// and rolled-back replicas are included immediately, and others after one lease duration. Nodes
+// that have sent no heartbeat in this term are skipped.
+func (t *Tracker) MissingReplicas() []NodeAbsence { return t.replicas.MissingReplicas() }
 
-// Unopened is like Tracker.Absent, but also includes replicas that a node has not opened since its
-// first report. These are listed immediately, without waiting for one lease duration.
-func (t *Tracker) Unopened() []NodeAbsence { return t.replicas.Unopened() }
+// MissingOrUnopenedReplicas is like Tracker.MissingReplicas, but also includes replicas that a node
+// has not opened since its first report. These are listed immediately, without waiting for one
+// lease duration.
+func (t *Tracker) MissingOrUnopenedReplicas() []NodeAbsence {
+	return t.replicas.MissingOrUnopenedReplicas()
+}
 
-// Unled returns the regions whose elected leaders have not started leading. It skips failed nodes,
-// because they receive no instructions.
-func (t *Tracker) Unled() []UnledRegion { return t.replicas.Unled() }
+// PendingPromotions returns the regions whose elected leaders have not started leading. It skips
+// failed nodes, because they receive no instructions.
+func (t *Tracker) PendingPromotions() []PendingPromotion { return t.replicas.PendingPromotions() }
 
 // PendingHandovers returns the regions with a leadership handover in progress, whose old leader
 // replica is still reported by its node.
@@ -244,24 +250,24 @@ func (t *Tracker) NoteFailedCreation(node metasrv.NodeID, now time.Time) {
 	t.failures.NoteFailedCreation(node, now)
 }
 
-// NoteUnreached records that a caller could not reach a node, although the node sends heartbeats.
-// The record is only shown to operators. The node isn't avoided, because the caller's own network
-// may be at fault.
-func (t *Tracker) NoteUnreached(node metasrv.NodeID, now time.Time) {
-	t.failures.NoteUnreached(node, now)
+// RecordUnreachable records that a caller could not reach a node, although the node sends
+// heartbeats. The record is only shown to operators. The node isn't avoided, because the caller's
+// own network may be at fault.
+func (t *Tracker) RecordUnreachable(node metasrv.NodeID, now time.Time) {
+	t.failures.RecordUnreachable(node, now)
 }
 
-// NoteUnfit records that an elected replica failed to start leading, which starts its election
-// backoff. See Tracker.Unfit.
-func (t *Tracker) NoteUnfit(node metasrv.NodeID, replica metasrv.ReplicaID, now time.Time) {
-	t.failures.NoteUnfit(node, replica, now)
+// RecordFailedPromotion records that an elected replica failed to start leading, which starts its
+// election backoff. See Tracker.InElectionBackoff.
+func (t *Tracker) RecordFailedPromotion(node metasrv.NodeID, replica metasrv.ReplicaID, now time.Time) {
+	t.failures.RecordFailedPromotion(node, replica, now)
 }
 
-// Unfit reports whether the replica is in election backoff, because it failed to start leading
-// within the last minute. The backoff ends early if the replica's log grows, because new rows can
-// repair a rolled-back replica.
-func (t *Tracker) Unfit(node metasrv.NodeID, replica metasrv.ReplicaID, now time.Time) bool {
-	return t.failures.Unfit(node, replica, now)
+// InElectionBackoff reports whether the replica is in election backoff, because it failed to start
+// leading within the last minute. The backoff ends early if the replica's log grows, because new
+// rows can repair a rolled-back replica.
+func (t *Tracker) InElectionBackoff(node metasrv.NodeID, replica metasrv.ReplicaID, now time.Time) bool {
+	return t.failures.InElectionBackoff(node, replica, now)
 }
 
 // InstructionTimeout returns how long node may take to execute an instruction. The node may be
@@ -270,15 +276,16 @@ func (t *Tracker) InstructionTimeout(node metasrv.NodeID, base time.Duration, no
 	return t.failures.InstructionTimeout(node, base, now)
 }
 
-// Refusal returns the error message of the node's last failed instruction for replica, or "".
-func (t *Tracker) Refusal(node metasrv.NodeID, replica metasrv.ReplicaID) string {
-	return t.failures.Refusal(node, replica)
+// LastInstructionError returns the error message of the node's last failed instruction for replica,
+// or "".
+func (t *Tracker) LastInstructionError(node metasrv.NodeID, replica metasrv.ReplicaID) string {
+	return t.failures.LastInstructionError(node, replica)
 }
 
-// SettledRefusal returns the error message of an instruction for replica that has failed at least
-// twice on node, or "".
-func (t *Tracker) SettledRefusal(node metasrv.NodeID, region metasrv.RegionID, replica metasrv.ReplicaID) string {
-	return t.failures.SettledRefusal(node, region, replica)
+// RepeatedInstructionError returns the error message of an instruction for replica that has failed
+// at least twice on node, or "".
+func (t *Tracker) RepeatedInstructionError(node metasrv.NodeID, region metasrv.RegionID, replica metasrv.ReplicaID) string {
+	return t.failures.RepeatedInstructionError(node, region, replica)
 }
 
 // Inventory returns the tables for which node reports replicas. It returns false if the node's
@@ -287,9 +294,11 @@ func (t *Tracker) Inventory(node metasrv.NodeID, now time.Time) (Inventory, bool
 	return t.inventories.Inventory(node, now)
 }
 
-// Listings returns a summary for each node that has sent its replica list. It omits nodes that flag
-// their list as incomplete.
-func (t *Tracker) Listings() map[metasrv.NodeID]Listing { return t.inventories.Listings() }
+// InventorySummaries returns a summary for each node that has sent its replica list. It omits nodes
+// that flag their list as incomplete.
+func (t *Tracker) InventorySummaries() map[metasrv.NodeID]InventorySummary {
+	return t.inventories.InventorySummaries()
+}
 
 // Table returns the node's replica reports and description for table. It returns false if process
 // is not the node's current incarnation.
@@ -297,11 +306,11 @@ func (t *Tracker) Table(node metasrv.NodeID, process metasrv.Incarnation, table 
 	return t.inventories.Table(node, process, table)
 }
 
-// AskDescription asks a node to describe a table, in the next heartbeat response. It does nothing
-// if the description has already arrived. If definition is true, it also asks for the table's
-// definition.
-func (t *Tracker) AskDescription(node metasrv.NodeID, table metasrv.TableID, definition bool) {
-	t.inventories.AskDescription(node, table, definition)
+// RequestTableDescription asks a node to describe a table, in the next heartbeat response. It does
+// nothing if the description has already arrived. If definition is true, it also asks for the
+// table's definition.
+func (t *Tracker) RequestTableDescription(node metasrv.NodeID, table metasrv.TableID, definition bool) {
+	t.inventories.RequestTableDescription(node, table, definition)
 }
 
 // KeepDescriptions keeps the table descriptions for which needed returns true, and discards the
@@ -326,10 +335,10 @@ func (t *Tracker) GroupView(v state.View, g *storagepb.GroupRecord, now time.Tim
 	return t.status.GroupView(v, g, now)
 }
 
-// Unannounced returns the records of nodes whose addresses may not have been propagated to their
-// regions yet. The records must not be modified.
-func (t *Tracker) Unannounced(v state.View) ([]*storagepb.NodeRecord, error) {
-	return t.addresses.Unannounced(v)
+// NodesWithUnannouncedAddress returns the records of nodes whose addresses may not have been
+// propagated to their regions yet. The records must not be modified.
+func (t *Tracker) NodesWithUnannouncedAddress(v state.View) ([]*storagepb.NodeRecord, error) {
+	return t.addresses.NodesWithUnannouncedAddress(v)
 }
 
 // SharedAddress returns an address that several live datanodes advertise, and two of these nodes.
@@ -345,35 +354,38 @@ func (t *Tracker) WrongAddresses(v state.View, now time.Time) (reports []WrongAd
 	return t.addresses.WrongAddresses(v, now)
 }
 
-// IsCrowded reports whether the registrations have reached half of MaxNodes or MaxNodeBytes.
-func (t *Tracker) IsCrowded(v state.View, now time.Time) bool { return t.registrar.IsCrowded(v, now) }
+// IsNodeQuotaHalfUsed reports whether the registrations have reached half of MaxNodes or
+// MaxNodeBytes.
+func (t *Tracker) IsNodeQuotaHalfUsed(v state.View, now time.Time) bool {
+	return t.registrar.IsNodeQuotaHalfUsed(v, now)
+}
 
-// Forgettable returns the nodes whose registrations can be garbage-collected, because they have
-// sent no heartbeat for the given duration in this term. The result fits into one ForgetNodes
+// ExpiredRegistrations returns the nodes whose registrations can be garbage-collected, because they
+// have sent no heartbeat for the given duration in this term. The result fits into one ForgetNodes
 // command. exclude must return true for nodes that have replicas or are about to get some.
-func (t *Tracker) Forgettable(v state.View, now time.Time, silence time.Duration, exclude func(metasrv.NodeID) bool) ([]*storagepb.SilentNode, error) {
-	return t.registrar.Forgettable(v, now, silence, exclude)
+func (t *Tracker) ExpiredRegistrations(v state.View, now time.Time, silence time.Duration, exclude func(metasrv.NodeID) bool) ([]*storagepb.SilentNode, error) {
+	return t.registrar.ExpiredRegistrations(v, now, silence, exclude)
 }
 
-// Bar rejects new streams from the given nodes until Tracker.Admit is called. It skips nodes that
-// have become active again, and returns the blocked nodes. This keeps a node from reconnecting and
-// getting replicas while its registration is being deleted.
-func (t *Tracker) Bar(nodes []*storagepb.SilentNode, now time.Time, silence time.Duration) []*storagepb.SilentNode {
-	return t.registrar.Bar(nodes, now, silence)
+// BlockSilentNodes rejects new streams from the given nodes until Tracker.UnblockNodes is called.
+// It skips nodes that have become active again, and returns the blocked nodes. This keeps a node
+// from reconnecting and getting replicas while its registration is being deleted.
+func (t *Tracker) BlockSilentNodes(nodes []*storagepb.SilentNode, now time.Time, silence time.Duration) []*storagepb.SilentNode {
+	return t.registrar.BlockSilentNodes(nodes, now, silence)
 }
 
-// Admit undoes Tracker.Bar, so that the given nodes can connect again. The ForgetNodes command for
-// them must already be applied on this member.
-func (t *Tracker) Admit(nodes []*storagepb.SilentNode) { t.registrar.Admit(nodes) }
+// UnblockNodes undoes Tracker.BlockSilentNodes, so that the given nodes can connect again. The
+// ForgetNodes command for them must already be applied on this member.
+func (t *Tracker) UnblockNodes(nodes []*storagepb.SilentNode) { t.registrar.UnblockNodes(nodes) }
 
 // Forget discards the in-memory state of the given nodes, except those still registered in v.
 func (t *Tracker) Forget(v state.View, nodes []*storagepb.SilentNode) { t.registrar.Forget(v, nodes) }
 
-// LimitCopies sets how many bytes per second each node may send to fill new replicas. The second
-// argument is the default for nodes not in byNode, and 0 means unlimited. The limits replace all
-// earlier ones, and are sent with the next heartbeat response. byNode is copied.
-func (t *Tracker) LimitCopies(byNode map[metasrv.NodeID]uint64, others uint64) {
-	t.copyLimits.LimitCopies(byNode, others)
+// SetCopyRateLimits sets how many bytes per second each node may send to fill new replicas. The
+// second argument is the default for nodes not in byNode, and 0 means unlimited. The limits replace
+// all earlier ones, and are sent with the next heartbeat response. byNode is copied.
+func (t *Tracker) SetCopyRateLimits(byNode map[metasrv.NodeID]uint64, others uint64) {
+	t.copyLimits.SetCopyRateLimits(byNode, others)
 }
 
 // CopyLimit returns the node's bandwidth limit for copying replicas, in bytes per second, or 0 if

@@ -10,19 +10,19 @@ import (
 )
 
 // Log returns the position of the last entry in the replica's log.
-func (r RegionReport) Log() succession.Log {
-	return succession.Log{Epoch: r.LogEpoch, Sequence: r.LogSequence}
+func (r RegionReport) Log() succession.LogPosition {
+	return succession.LogPosition{Epoch: r.LogEpoch, Sequence: r.LogSequence}
 }
 
 func (r RegionReport) progress() succession.Progress {
 	return succession.Progress{Epoch: r.LeaderEpoch, Leads: r.Leads(), Log: r.Log(), HasRows: r.Rows > 0}
 }
 
-// saveWatermarks records each replica's log position, to detect a disk rollback after the node
+// saveLogWatermarks records each replica's log position, to detect a disk rollback after the node
 // restarts (docs/correctness.md, rule 21). ns.mu is held.
-func (ns *nodeState) saveWatermarks() {
+func (ns *nodeState) saveLogWatermarks() {
 	for _, r := range ns.reports {
-		if r.Log() == (succession.Log{}) {
+		if r.Log() == (succession.LogPosition{}) {
 			continue
 		}
 		if ns.watermarks == nil {
@@ -34,10 +34,10 @@ func (ns *nodeState) saveWatermarks() {
 	}
 }
 
-// checkWatermarks flags the table's in-sync replicas whose logs are shorter than before the node
+// detectLogRollbacks flags the table's in-sync replicas whose logs are shorter than before the node
 // restarted. They get no promotion or lease, and failover removes them from the in-sync set. ns.mu
 // is held.
-func (ns *nodeState) checkWatermarks(rules Rules, view state.View, table metasrv.TableID, replicas regionReports, a *Agreement) error {
+func (ns *nodeState) detectLogRollbacks(rules Rules, view state.View, table metasrv.TableID, replicas regionReports, a *ComparisonResult) error {
 	var shorter map[metasrv.ReplicaID]succession.Watermark
 	for _, line := range replicas {
 		w, known := ns.watermarks[line.Replica]
@@ -45,7 +45,7 @@ func (ns *nodeState) checkWatermarks(rules Rules, view state.View, table metasrv
 			continue
 		}
 		delete(ns.watermarks, line.Replica)
-		if w.SetBack(line.progress()) {
+		if w.DetectRollback(line.progress()) {
 			if shorter == nil {
 				shorter = map[metasrv.ReplicaID]succession.Watermark{}
 			}
@@ -66,7 +66,7 @@ func (ns *nodeState) checkWatermarks(rules Rules, view state.View, table metasrv
 
 // markRolledBack marks a replica as rolled back: it denies the lease, cancels any promotion, and
 // lists the replica as absent.
-func (a *Agreement) markRolledBack(replicas regionReports, region metasrv.RegionID, replica metasrv.ReplicaID) {
+func (a *ComparisonResult) markRolledBack(replicas regionReports, region metasrv.RegionID, replica metasrv.ReplicaID) {
 	if i, _ := replicas.search(region, replica); replicas[i].Leads() {
 		a.Standings[i] = Refused
 	}

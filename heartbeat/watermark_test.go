@@ -41,7 +41,7 @@ func TestLeaderThatWasSetBack(t *testing.T) {
 				s.Close()
 				again := c.session(t)
 				resp := mustBeat(t, again, process(2, test.now))
-				absent := c.tracker.Absent()
+				absent := c.tracker.MissingReplicas()
 				if !test.setBack {
 					wantLease(t, resp)
 					if len(absent) > 0 {

@@ -18,10 +18,10 @@ import (
 // when a datanode's address reaches a different node.
 
 const (
-	// liveReportTTL and downReportTTL are the lifetimes of a wrong-address report about a live and
-	// a down datanode. The second is longer, because a down node gets fewer requests that would
-	// renew the report.
-	liveReportTTL, downReportTTL = 30 * time.Second, 10 * time.Minute
+	// wrongAddressLiveTTL and wrongAddressDownTTL are the lifetimes of a wrong-address report about
+	// a live and a down datanode. The second is longer, because a down node gets fewer requests
+	// that would renew the report.
+	wrongAddressLiveTTL, wrongAddressDownTTL = 30 * time.Second, 10 * time.Minute
 	// maxWrongAddresses limits the wrong-address reports accepted per heartbeat.
 	// maxAddressErrorChars limits the length of their error messages, in characters.
 	maxWrongAddresses, maxAddressErrorChars = 16, 200
@@ -56,16 +56,16 @@ func (a *addressBook) recordWrongAddresses(v state.View, now time.Time, caller m
 	}
 	for _, r := range reports[:min(len(reports), maxWrongAddresses)] {
 		report := WrongAddress{Node: metasrv.NodeID(r.GetPeer().GetId()), Addr: r.GetPeer().GetAddr(), Caller: caller, Refusal: sanitizeMessage(r.GetError()), reportedAt: now}
-		if a.isCurrent(v, report) {
+		if a.isReportCurrent(v, report) {
 			w.byNode[report.Node] = report
 		}
 	}
 }
 
-// isCurrent reports whether the wrong-address report applies to the datanode's current address and
-// stream. A report that arrives within two heartbeat intervals after the datanode connected doesn't
-// count, because it may describe an earlier failure.
-func (a *addressBook) isCurrent(v state.View, report WrongAddress) bool {
+// isReportCurrent reports whether the wrong-address report applies to the datanode's current
+// address and stream. A report that arrives within two heartbeat intervals after the datanode
+// connected doesn't count, because it may describe an earlier failure.
+func (a *addressBook) isReportCurrent(v state.View, report WrongAddress) bool {
 	if record, err := a.records.get(v, report.Node); err != nil || record.GetPeer().GetAddr() != report.Addr {
 		return false
 	}
@@ -85,11 +85,11 @@ func (a *addressBook) WrongAddresses(v state.View, now time.Time) (reports []Wro
 	defer w.mu.Unlock()
 	for id, report := range w.byNode {
 		report.Down = !a.liveness.isConnectedAndLive(id, now)
-		ttl := liveReportTTL
+		ttl := wrongAddressLiveTTL
 		if report.Down {
-			ttl = downReportTTL
+			ttl = wrongAddressDownTTL
 		}
-		if now.Sub(report.reportedAt) > ttl || !a.isCurrent(v, report) {
+		if now.Sub(report.reportedAt) > ttl || !a.isReportCurrent(v, report) {
 			delete(w.byNode, id)
 			continue
 		}

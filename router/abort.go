@@ -27,16 +27,16 @@ func (a Abort) Command() *storagepb.AbortTable {
 	return &storagepb.AbortTable{TableId: uint64(a.Table), CreationToken: a.Token, Reason: a.Reason}
 }
 
-// Creations finds the table creations that must be aborted. It caches each creation's deadline and
-// nodes, so PlanAborts decodes only new creations. Create a new one for each raft term, because the
-// cache assumes that views never go backwards.
-type Creations struct {
-	cache      map[metasrv.TableID]pendingTable
-	unfinished Unfinished
+// CreationMonitor finds the table creations that must be aborted. It caches each creation's
+// deadline and nodes, so PlanAborts decodes only new creations. Create a new one for each raft
+// term, because the cache assumes that views never go backwards.
+type CreationMonitor struct {
+	cache      map[metasrv.TableID]pendingCreation
+	unfinished PendingCreationStats
 }
 
-// pendingTable caches the data needed to decide whether to abort one table creation.
-type pendingTable struct {
+// pendingCreation caches the data needed to decide whether to abort one table creation.
+type pendingCreation struct {
 	// ended is true if the table has left the state CREATING. It never returns to that state.
 	ended    bool
 	deadline state.LeaderTime
@@ -45,13 +45,13 @@ type pendingTable struct {
 	bytes int
 }
 
-// Unfinished holds the number of table creations in progress, and the approximate size of their
-// records in bytes.
-type Unfinished struct{ Tables, Bytes int }
+// PendingCreationStats holds the number of table creations in progress, and the approximate size of
+// their records in bytes.
+type PendingCreationStats struct{ Tables, Bytes int }
 
 // Unfinished returns the number and size of table creations in progress, as of the last PlanAborts
 // call.
-func (c *Creations) Unfinished() Unfinished { return c.unfinished }
+func (c *CreationMonitor) Unfinished() PendingCreationStats { return c.unfinished }
 
 // plannedNode is a node chosen to host replicas of a new table. region is one of its regions, for
 // the abort message.
@@ -65,29 +65,29 @@ type nodeIncarnation struct {
 	number metasrv.Incarnation
 }
 
-// Gone is a callback that reports whether the given incarnation of a node is permanently gone. It
-// also returns a reason for operators.
-type Gone func(metasrv.NodeID, metasrv.Incarnation) (bool, string)
+// NodeGoneFunc is a callback that reports whether the given incarnation of a node is permanently
+// gone. It also returns a reason for operators.
+type NodeGoneFunc func(metasrv.NodeID, metasrv.Incarnation) (bool, string)
 
 // PlanAborts returns the table creations to abort, because their deadline has passed or one of
 // their nodes is gone. It skips creations restored from a backup until datanode reports prove that
 // they were never committed.
-func (c *Creations) PlanAborts(v state.View, now state.LeaderTime, gone Gone) ([]Abort, error) {
+func (c *CreationMonitor) PlanAborts(v state.View, now state.LeaderTime, gone NodeGoneFunc) ([]Abort, error) {
 	var aborts []Abort
-	var unfinished Unfinished
+	var unfinished PendingCreationStats
 	gone = memoize(gone)
-	pending := make(map[metasrv.TableID]pendingTable, len(c.cache))
+	pending := make(map[metasrv.TableID]pendingCreation, len(c.cache))
 	for id, err := range catalog.PendingIDs(v) {
 		if err != nil {
 			return nil, err
 		}
 		one, known := c.cache[id]
 		if !known {
-			if one, err = readPendingTable(v, id); err != nil {
+			if one, err = readPendingCreation(v, id); err != nil {
 				return nil, err
 			}
 		}
-		if reason := one.abortReason(now, gone); reason != "" && !IsWaiting(v, id) {
+		if reason := one.abortReason(now, gone); reason != "" && !IsTableUnreconciled(v, id) {
 			table, err := catalog.GetTable(v, id)
 			if err != nil {
 				return nil, err
@@ -106,19 +106,19 @@ func (c *Creations) PlanAborts(v state.View, now state.LeaderTime, gone Gone) ([
 	return aborts, nil
 }
 
-func readPendingTable(v state.View, id metasrv.TableID) (pendingTable, error) {
+func readPendingCreation(v state.View, id metasrv.TableID) (pendingCreation, error) {
 	table, err := catalog.GetTable(v, id)
 	if err != nil {
-		return pendingTable{}, err
+		return pendingCreation{}, err
 	}
 	if table.State != metasrvpb.TableState_TABLE_STATE_CREATING {
-		return pendingTable{ended: true}, nil
+		return pendingCreation{ended: true}, nil
 	}
 	record, err := withRoute(v, table)
 	if err != nil {
-		return pendingTable{}, err
+		return pendingCreation{}, err
 	}
-	c := pendingTable{deadline: state.LeaderTime(table.CreationDeadlineMs), bytes: proto.Size(table) + proto.Size(record.Route)}
+	c := pendingCreation{deadline: state.LeaderTime(table.CreationDeadlineMs), bytes: proto.Size(table) + proto.Size(record.Route)}
 	for region, replica := range allReplicas(record.Route) {
 		on := nodeIncarnation{metasrv.NodeID(replica.NodeId), metasrv.Incarnation(replica.PlannedIncarnation)}
 		if !slices.ContainsFunc(c.planned, func(p plannedNode) bool { return p.nodeIncarnation == on }) {
@@ -130,7 +130,7 @@ func readPendingTable(v state.View, id metasrv.TableID) (pendingTable, error) {
 
 // abortReason returns why a creation must be aborted. It returns "" if the creation may continue or
 // has ended.
-func (c *pendingTable) abortReason(now state.LeaderTime, gone Gone) string {
+func (c *pendingCreation) abortReason(now state.LeaderTime, gone NodeGoneFunc) string {
 	switch {
 	case c.ended:
 		return ""
@@ -147,7 +147,7 @@ func (c *pendingTable) abortReason(now state.LeaderTime, gone Gone) string {
 
 // memoize wraps gone with a cache for one PlanAborts call, because many table creations check the
 // same few nodes.
-func memoize(gone Gone) Gone {
+func memoize(gone NodeGoneFunc) NodeGoneFunc {
 	type entry struct {
 		is  bool
 		why string

@@ -40,7 +40,7 @@ func TestPlanAborts(t *testing.T) {
 		{"first deadline", 1000, alive, map[metasrv.TableID]string{1024: "deadline", 1025: "deadline"}},
 		{"all deadlines", 1500, alive, map[metasrv.TableID]string{1024: "deadline", 1025: "deadline", 1028: "deadline"}},
 	}
-	var creations router.Creations
+	var creations router.CreationMonitor
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			aborts, err := creations.PlanAborts(c.View(), tt.now, tt.gone)

@@ -12,12 +12,12 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Registered looks up a node's registration, and returns false if there is none. It must depend
+// NodeLookupFunc looks up a node's registration, and returns false if there is none. It must depend
 // only on v.
-type Registered func(v state.View, id metasrv.NodeID) (metasrv.Registration, bool)
+type NodeLookupFunc func(v state.View, id metasrv.NodeID) (metasrv.Registration, bool)
 
 // cached returns a memoized version of r that is bound to v.
-func (r Registered) cached(v state.View) func(metasrv.NodeID) (metasrv.Registration, bool) {
+func (r NodeLookupFunc) cached(v state.View) func(metasrv.NodeID) (metasrv.Registration, bool) {
 	type entry struct {
 		id           metasrv.NodeID
 		registration metasrv.Registration
@@ -45,19 +45,19 @@ const maxCachedNodes = 64
 
 // applier executes the router's commands.
 type applier struct {
-	registered Registered
+	registered NodeLookupFunc
 	// scratch is reused across commands to avoid allocations.
 	scratch *storagepb.RouteRecord
 }
 
-// maxReusedRegions limits the memory held by applier.scratch. A scratch route with more regions is
-// discarded.
-const maxReusedRegions = 1024
+// maxScratchRouteRegions limits the memory held by applier.scratch. A scratch route with more
+// regions is discarded.
+const maxScratchRouteRegions = 1024
 
 // scratchRoute returns a reused route that is valid only during the current command. It may have
 // old content, so the caller must set all fields.
 func (a *applier) scratchRoute() *storagepb.RouteRecord {
-	if a.scratch == nil || len(a.scratch.Regions) > maxReusedRegions {
+	if a.scratch == nil || len(a.scratch.Regions) > maxScratchRouteRegions {
 		a.scratch = &storagepb.RouteRecord{}
 	}
 	return a.scratch
@@ -80,7 +80,7 @@ func (a *applier) plannedRoute(v state.View, table *storagepb.TableRecord) (*sto
 
 // NewApplier returns the applier of the router. Each command returns a TableResult with the table
 // and its route after the command. The result of ConfirmDropped is empty.
-func NewApplier(registered Registered) state.Applier {
+func NewApplier(registered NodeLookupFunc) state.Applier {
 	a := &applier{registered: registered}
 	return state.NewApplier(
 		state.Needing(state.OnReused(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, a.createTable), minVersionForCreate),
@@ -88,29 +88,29 @@ func NewApplier(registered Registered) state.Applier {
 		state.On(storagepb.CommandKind_COMMAND_KIND_ABORT_TABLE, a.abortTable),
 		state.On(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, a.dropTable),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CONFIRM_DROPPED, a.confirmDropped),
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, a.changeRegions).Since(ChangesSince), minVersionForChanges),
-		state.On(storagepb.CommandKind_COMMAND_KIND_RESTORE_TABLES, a.restoreTables).Since(RestoreSince),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, a.changeRegions).Since(ChangeRegionsMinVersion), minVersionForChanges),
+		state.On(storagepb.CommandKind_COMMAND_KIND_RESTORE_TABLES, a.restoreTables).Since(RestoreTablesMinVersion),
 	)
 }
 
-// ChangesSince is the command version that introduced CHANGE_REGIONS, CreateTable.replicas and
-// CreateTable.unclean_failover. Below this cluster version, such commands are rejected before they
-// reach the raft log.
-const ChangesSince = 2
+// ChangeRegionsMinVersion is the command version that introduced CHANGE_REGIONS,
+// CreateTable.replicas and CreateTable.unclean_failover. Below this cluster version, such commands
+// are rejected before they reach the raft log.
+const ChangeRegionsMinVersion = 2
 
 // minVersionForChanges returns the minimum command version that cmd requires.
 func minVersionForChanges(cmd *storagepb.ChangeRegions) uint32 {
 	if slices.ContainsFunc(cmd.GetChanges(), func(c *storagepb.RegionChange) bool { return c.GetAnnounceAddresses() != nil }) {
-		return heartbeat.AddressesSince
+		return heartbeat.AddressStateMinVersion
 	}
-	return ChangesSince
+	return ChangeRegionsMinVersion
 }
 
 // minVersionForCreate returns the minimum command version that cmd requires, or 0 if any version
 // works.
 func minVersionForCreate(cmd *storagepb.CreateTable) uint32 {
 	if cmd.GetReplicas() > 0 || cmd.GetUncleanFailover() {
-		return ChangesSince
+		return ChangeRegionsMinVersion
 	}
 	return 0
 }

@@ -47,7 +47,7 @@ func BenchmarkStoredRoute(b *testing.B) {
 			name string
 			run  func()
 		}{
-			{"Agree", func() { _, _ = router.Agree(view, reporter, id, report, nil) }},
+			{"Agree", func() { _, _ = router.CompareReport(view, reporter, id, report, nil) }},
 			{"Layouts", func() { _ = route.Layouts(func(router.Layout) {}) }},
 			{"Names", func() { route.HasReplicaOn(4) }},
 			{"PlacementsOf", func() { _ = router.PlacementsOf(view, id, func(heartbeat.Placement) {}) }},

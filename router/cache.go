@@ -30,14 +30,14 @@ type cacheGeneration struct {
 type nameEntry struct {
 	value   []byte
 	id      metasrv.TableID
-	checked validRevision
+	checked lastValidatedRevision
 }
 
 // encodedPeer is a cache entry that holds a node's encoded Peer message.
 type encodedPeer struct {
 	value   []byte
 	bytes   []byte
-	checked validRevision
+	checked lastValidatedRevision
 }
 
 // Approximate overhead of each cached entry, in bytes.
@@ -46,16 +46,19 @@ const (
 	nameOverhead  = 200
 )
 
-// maxPeers bounds the cache of encoded nodes. It is a safety limit, far above any real cluster
-// size.
-const maxPeers = 100_000
+// maxCachedPeers bounds the cache of encoded nodes. It is a safety limit, far above any real
+// cluster size.
+const maxCachedPeers = 100_000
 
-// validRevision records the state revision at which a cache entry was last validated, so that reads
-// at the same revision skip the validation. It stores revision+1, so the zero value means never.
-type validRevision struct{ revision atomic.Uint64 }
+// lastValidatedRevision records the state revision at which a cache entry was last validated, so
+// that reads at the same revision skip the validation. It stores revision+1, so the zero value
+// means never.
+type lastValidatedRevision struct{ revision atomic.Uint64 }
 
-func (c *validRevision) isValidAt(v state.View) bool { return c.revision.Load() == v.Revision()+1 }
-func (c *validRevision) set(v state.View)            { c.revision.Store(v.Revision() + 1) }
+func (c *lastValidatedRevision) isValidAt(v state.View) bool {
+	return c.revision.Load() == v.Revision()+1
+}
+func (c *lastValidatedRevision) set(v state.View) { c.revision.Store(v.Revision() + 1) }
 
 // sameSlice reports whether a and b have the same address and length. Stored values are immutable,
 // so this implies equal content.
@@ -171,7 +174,7 @@ func (c *cache) putPeer(v state.View, id metasrv.NodeID, value, bytes []byte) {
 	p.checked.set(v)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.peers == nil || len(c.peers) >= maxPeers {
+	if c.peers == nil || len(c.peers) >= maxCachedPeers {
 		c.peers = make(map[metasrv.NodeID]*encodedPeer)
 	}
 	c.peers[id] = p

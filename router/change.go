@@ -14,7 +14,7 @@ import (
 const MaxRegionChanges = 1000
 
 // Changer returns a function that applies ChangeRegions within another command's transaction.
-func Changer(registered Registered) func(state.Tx, *storagepb.ChangeRegions) (*storagepb.ChangeRegionsResult, error) {
+func Changer(registered NodeLookupFunc) func(state.Tx, *storagepb.ChangeRegions) (*storagepb.ChangeRegionsResult, error) {
 	return (&applier{registered: registered}).changeRegions
 }
 

@@ -7,9 +7,9 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-// keepLostInSyncSince is the cluster version from which a replica on a detached disk stays in the
-// in-sync set after a clean election.
-const keepLostInSyncSince = 4
+// keepDetachedInSyncMinVersion is the cluster version from which a replica on a detached disk stays
+// in the in-sync set after a clean election.
+const keepDetachedInSyncMinVersion = 4
 
 // elect makes a replica the region leader in the next epoch, and removes failed replicas from the
 // in-sync set. The replica must be in sync, so that it has every acknowledged row. A table with
@@ -22,7 +22,7 @@ func (r regionChange) elect(cmd *storagepb.ElectReplica) error {
 	if err := r.checkFailedReplicas(cmd); err != nil {
 		return err
 	}
-	if err := r.checkElected(elected, cmd); err != nil {
+	if err := r.checkElectable(elected, cmd); err != nil {
 		return err
 	}
 	if err := r.checkHandover(elected); err != nil {
@@ -31,7 +31,7 @@ func (r regionChange) elect(cmd *storagepb.ElectReplica) error {
 	// A replica is lost while its node runs on another disk. Keep it in the in-sync set, because
 	// the old disk may return before the new leader starts. An unclean election must remove it,
 	// because its rows would differ from the new leader's.
-	lostLeave := r.tx.ClusterVersion() < keepLostInSyncSince || !elected.InSync
+	lostLeave := r.tx.ClusterVersion() < keepDetachedInSyncMinVersion || !elected.InSync
 	for _, replica := range r.region.Replicas {
 		if slices.Contains(cmd.FailedReplicaIds, replica.ReplicaId) || lostLeave && r.isLost(replica) {
 			replica.InSync = false
@@ -56,8 +56,8 @@ func (r regionChange) checkFailedReplicas(cmd *storagepb.ElectReplica) error {
 	return nil
 }
 
-// checkElected checks that a replica can become the region leader.
-func (r regionChange) checkElected(elected *storagepb.ReplicaRecord, cmd *storagepb.ElectReplica) error {
+// checkElectable checks that a replica can become the region leader.
+func (r regionChange) checkElectable(elected *storagepb.ReplicaRecord, cmd *storagepb.ElectReplica) error {
 	switch {
 	case r.isLost(elected):
 		return metasrv.ErrReplicaLost.With("replica %d of region %s is lost: it was on other storage than node %d has now", elected.ReplicaId, r.id(), elected.NodeId)

@@ -32,7 +32,7 @@ func (r regionChange) addReplica(cmd *storagepb.AddReplica) error {
 		}
 	}
 	r.pinReplicaCount()
-	r.result.ReplicaId = state.Next(r.tx, sequenceKey, firstReplicaID)
+	r.result.ReplicaId = state.Next(r.tx, replicaIDSequenceKey, firstReplicaID)
 	r.region.Replicas = append(r.region.Replicas, &storagepb.ReplicaRecord{
 		ReplicaId:          r.result.ReplicaId,
 		NodeId:             cmd.NodeId,
@@ -87,7 +87,7 @@ func SetReplicas(tx state.Tx, id metasrv.TableID, replicas uint32) (before uint3
 	if replicas == 0 || replicas > MaxReplicas {
 		return 0, metasrv.InvalidArgument("replicas", "is %d, 1 to %d are allowed", replicas, MaxReplicas)
 	}
-	before = Wanted(record.Route)
+	before = ReplicationFactor(record.Route)
 	if before != replicas || record.Route.Replicas == 0 {
 		record.Route.Replicas = replicas
 		putRoute(tx, record.Route)
@@ -95,9 +95,9 @@ func SetReplicas(tx state.Tx, id metasrv.TableID, replicas uint32) (before uint3
 	return before, nil
 }
 
-// Wanted returns the route's replication factor. If none is set, it returns the highest replica
-// count of any region.
-func Wanted(route *storagepb.RouteRecord) uint32 {
+// ReplicationFactor returns the route's replication factor. If none is set, it returns the highest
+// replica count of any region.
+func ReplicationFactor(route *storagepb.RouteRecord) uint32 {
 	if route.Replicas != 0 {
 		return route.Replicas
 	}

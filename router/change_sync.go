@@ -15,7 +15,7 @@ func (r regionChange) setInSync(cmd *storagepb.SetInSync) (changed bool, err err
 	if err != nil {
 		return false, err
 	}
-	if err := r.checkSender(leader, cmd); err != nil {
+	if err := r.checkSentByLeader(leader, cmd); err != nil {
 		return false, err
 	}
 	if err := r.checkLeaderUsesLeases(); err != nil {
@@ -33,9 +33,9 @@ func (r regionChange) setInSync(cmd *storagepb.SetInSync) (changed bool, err err
 	return changed, nil
 }
 
-// checkSender checks that cmd comes from the current incarnation of the region leader's node. It
-// skips the check if cmd.Incarnation is 0.
-func (r regionChange) checkSender(leader *storagepb.ReplicaRecord, cmd *storagepb.SetInSync) error {
+// checkSentByLeader checks that cmd comes from the current incarnation of the region leader's node.
+// It skips the check if cmd.Incarnation is 0.
+func (r regionChange) checkSentByLeader(leader *storagepb.ReplicaRecord, cmd *storagepb.SetInSync) error {
 	if cmd.Incarnation == 0 {
 		return nil
 	}

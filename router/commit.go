@@ -32,7 +32,7 @@ func (a *applier) commitTable(tx state.Tx, cmd *storagepb.CommitTable) (proto.Me
 	if err != nil {
 		return nil, err
 	}
-	if err := a.checkCreated(tx, route, cmd.Replicas); err != nil {
+	if err := a.checkReplicasCreated(tx, route, cmd.Replicas); err != nil {
 		return nil, err
 	}
 	if err := catalog.Publish(tx, table, cmd.Schema); err != nil {
@@ -46,12 +46,12 @@ func (a *applier) commitTable(tx state.Tx, cmd *storagepb.CommitTable) (proto.Me
 	}
 	route.RouteVersion++
 	deleteBackupRoute(tx, metasrv.TableID(table.Id))
-	return &storedResult{table: table, route: putRoute(tx, route)}, nil
+	return &lazyTableResult{table: table, route: putRoute(tx, route)}, nil
 }
 
-// checkCreated returns ErrReplicaNotCreated unless created lists every planned replica, and no node
-// has restarted since the plan. A restarted node may have lost its new replicas.
-func (a *applier) checkCreated(v state.View, route *storagepb.RouteRecord, created []*storagepb.CommittedReplica) error {
+// checkReplicasCreated returns ErrReplicaNotCreated unless created lists every planned replica, and
+// no node has restarted since the plan. A restarted node may have lost its new replicas.
+func (a *applier) checkReplicasCreated(v state.View, route *storagepb.RouteRecord, created []*storagepb.CommittedReplica) error {
 	confirmed := newCreatedReplicas(created)
 	registered := a.registered.cached(v)
 	for region, replica := range allReplicas(route) {

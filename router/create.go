@@ -46,7 +46,7 @@ func (a *applier) createTable(tx state.Tx, cmd *storagepb.CreateTable) (proto.Me
 			return nil, err
 		}
 	}
-	return &storedResult{table: table, route: putRoute(tx, route)}, nil
+	return &lazyTableResult{table: table, route: putRoute(tx, route)}, nil
 }
 
 // checkPlan validates the regions and replicas in cmd. PlanRegions has already validated the
@@ -87,9 +87,9 @@ func partitionCount(rule *metasrvpb.PartitionRule) int {
 	return 0
 }
 
-// rejectDrainingSince is the cluster version from which a table can't be created on a node that is
-// being drained.
-const rejectDrainingSince = 3
+// rejectDrainingMinVersion is the cluster version from which a table can't be created on a node
+// that is being drained.
+const rejectDrainingMinVersion = 3
 
 // checkPlannedNodes checks that the nodes in cmd can still accept replicas. storageReplaced is true
 // if any of these nodes is not on its first data folder.
@@ -107,7 +107,7 @@ func checkPlannedNodes(
 				return false, metasrv.ErrStaleIncarnation.With("table %q: planned node %d has registered again (its incarnation is %d, but the table was planned for %d). Create the table again",
 					catalog.NameOf(cmd.Name), replica.NodeId, current.Incarnation, replica.Incarnation)
 			}
-			if current.Draining && version >= rejectDrainingSince {
+			if current.Draining && version >= rejectDrainingMinVersion {
 				return false, metasrv.ErrStaleIncarnation.With("table %q: planned node %d gets no replicas, because it is being drained or was drained. Create the table again",
 					catalog.NameOf(cmd.Name), replica.NodeId)
 			}
@@ -125,7 +125,7 @@ func fillInitialRoute(tx state.Tx, route *storagepb.RouteRecord, table metasrv.T
 	for _, p := range planned {
 		count += len(p.Replicas)
 	}
-	next := state.Take(tx, sequenceKey, firstReplicaID, uint64(count))
+	next := state.Take(tx, replicaIDSequenceKey, firstReplicaID, uint64(count))
 	var regionSlab wire.Slab[storagepb.RegionRecord]
 	var replicaSlab wire.Slab[storagepb.ReplicaRecord]
 	regions := regionSlab.Take(route.Regions, len(planned), 1)

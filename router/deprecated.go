@@ -15,8 +15,8 @@ import (
 // Deprecated: use the types of package heartbeat.
 type (
 	Reporter        = heartbeat.Reporter
-	Standing        = heartbeat.Standing
-	Agreement       = heartbeat.Agreement
+	Standing        = heartbeat.LeaseEligibility
+	Agreement       = heartbeat.ComparisonResult
 	Absence         = heartbeat.Absence
 	Placement       = heartbeat.Placement
 	ReportedReplica = heartbeat.RegionReport
@@ -181,4 +181,86 @@ func (e *Encoder) EncodeCreation(v state.View, r Record, now state.LeaderTime) [
 	})
 	route := b.AddCreation(r, now)
 	return state.Encode(&metasrvpb.RouteResponse{Peers: b.Peers(), TableRoutes: []*metasrvpb.TableRoute{route}})
+}
+
+// Creations is the former name of CreationMonitor.
+//
+// Deprecated: Use CreationMonitor.
+type Creations = CreationMonitor
+
+// Unfinished is the former name of PendingCreationStats.
+//
+// Deprecated: Use PendingCreationStats.
+type Unfinished = PendingCreationStats
+
+// Gone is the former name of NodeGoneFunc.
+//
+// Deprecated: Use NodeGoneFunc.
+type Gone = NodeGoneFunc
+
+// Placed is the former name of EachTablePlacement.
+//
+// Deprecated: Use EachTablePlacement.
+func Placed(v state.View, f func(table metasrv.TableID, nodes []metasrv.NodeID)) error {
+	return EachTablePlacement(v, f)
+}
+
+// Registered is the former name of NodeLookupFunc.
+//
+// Deprecated: Use NodeLookupFunc.
+type Registered = NodeLookupFunc
+
+// ChangesSince is the former name of ChangeRegionsMinVersion.
+//
+// Deprecated: Use ChangeRegionsMinVersion.
+const ChangesSince = ChangeRegionsMinVersion
+
+// Wanted is the former name of ReplicationFactor.
+//
+// Deprecated: Use ReplicationFactor.
+func Wanted(route *storagepb.RouteRecord) uint32 { return ReplicationFactor(route) }
+
+// Wanted is the former name of ReplicationFactor.
+//
+// Deprecated: Use ReplicationFactor.
+func (r StoredRoute) Wanted() int { return r.ReplicationFactor() }
+
+// Decoded is the former name of TableCache.
+//
+// Deprecated: Use TableCache.
+type Decoded = TableCache
+
+// WriterChanges is the former name of PlanLeaderMovesToWriter.
+//
+// Deprecated: Use PlanLeaderMovesToWriter.
+func WriterChanges(v state.View, registered NodeLookupFunc, table metasrv.TableID) ([]*storagepb.RegionChange, error) {
+	return PlanLeaderMovesToWriter(v, registered, table)
+}
+
+// OnNode is the former name of EachRegionOnNode.
+//
+// Deprecated: Use EachRegionOnNode.
+func OnNode(v state.View, node metasrv.NodeID, f func(*storagepb.RouteRecord, *storagepb.RegionRecord) bool) (creating bool, err error) {
+	return EachRegionOnNode(v, node, f)
+}
+
+// Standstill is the former name of FailoverBlockReason.
+//
+// Deprecated: Use FailoverBlockReason.
+func Standstill(region *storagepb.RegionRecord, condition func(*storagepb.ReplicaRecord) Condition) string {
+	return FailoverBlockReason(region, condition)
+}
+
+// Outline is the former name of GetWithoutColumns.
+//
+// Deprecated: Use GetWithoutColumns.
+func Outline(v state.View, id metasrv.TableID) (Record, error) { return GetWithoutColumns(v, id) }
+
+// Agree is the former name of CompareReport.
+//
+// Deprecated: Use CompareReport.
+func Agree(
+	v state.View, reporter heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport, address func(metasrv.NodeID) string,
+) (heartbeat.ComparisonResult, error) {
+	return CompareReport(v, reporter, table, report, address)
 }

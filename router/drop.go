@@ -80,7 +80,7 @@ func markDropped(tx state.Tx, id metasrv.TableID, node uint64, gone map[replicaK
 	if err != nil {
 		return err
 	}
-	if !isRetired(table.State) {
+	if !isAbortingOrDropping(table.State) {
 		return nil
 	}
 	route, err := Route(tx, id)
@@ -104,8 +104,8 @@ func markDropped(tx state.Tx, id metasrv.TableID, node uint64, gone map[replicaK
 	return nil
 }
 
-// isRetired reports whether s is ABORTING or DROPPING, in which a table only awaits the deletion of
-// its replicas.
-func isRetired(s metasrvpb.TableState) bool {
+// isAbortingOrDropping reports whether s is ABORTING or DROPPING, in which a table only awaits the
+// deletion of its replicas.
+func isAbortingOrDropping(s metasrvpb.TableState) bool {
 	return s == metasrvpb.TableState_TABLE_STATE_ABORTING || s == metasrvpb.TableState_TABLE_STATE_DROPPING
 }

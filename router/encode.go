@@ -86,7 +86,7 @@ func (b *Builder) regionRoute(r *storagepb.RegionRecord, rule *partition.Partiti
 		LeaderReplicaId: r.LeaderReplicaId,
 	}
 	if r.Partition == nil && rule != nil {
-		route.Region.Partition = rule.Compat(int(r.PartitionNumber))
+		route.Region.Partition = rule.ToGreptimePartition(int(r.PartitionNumber))
 	}
 	for _, replica := range r.Replicas {
 		if !isVisibleToClients(r, replica, public) {

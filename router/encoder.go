@@ -52,7 +52,7 @@ type encodedRoute struct {
 	table, route []byte // the stored records
 	bytes        []byte
 	nodes        []metasrv.NodeID
-	checked      validRevision
+	checked      lastValidatedRevision
 }
 
 // Encode returns the encoded peers and table_routes fields of a RouteResponse. It includes the
@@ -68,7 +68,7 @@ func (e *Encoder) EncodeWithin(
 	ctx context.Context, v state.View, names []*metasrvpb.TableName, ids []uint64, reserve func(size int) error,
 ) ([]byte, error) {
 	resp, w := routeResponse{reserve: reserve}, routeWriter{}
-	resp.beginList(len(names))
+	resp.beginTableList(len(names))
 	for i, name := range names {
 		r, err := e.find(v, &w, catalog.NameOf(name))
 		if err == nil {
@@ -78,7 +78,7 @@ func (e *Encoder) EncodeWithin(
 			return nil, err
 		}
 	}
-	resp.beginList(len(ids))
+	resp.beginTableList(len(ids))
 	for i, id := range ids {
 		r, err := e.get(v, &w, metasrv.TableID(id))
 		if err == nil {

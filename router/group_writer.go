@@ -7,10 +7,10 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// WriterChanges returns the elections needed for the table's regions on datanode groups. Each
-// election moves a region's leadership to the group's current writer. Regions without a replica on
-// the writer are skipped.
-func WriterChanges(v state.View, registered Registered, table metasrv.TableID) ([]*storagepb.RegionChange, error) {
+// PlanLeaderMovesToWriter returns the elections needed for the table's regions on datanode groups.
+// Each election moves a region's leadership to the group's current writer. Regions without a
+// replica on the writer are skipped.
+func PlanLeaderMovesToWriter(v state.View, registered NodeLookupFunc, table metasrv.TableID) ([]*storagepb.RegionChange, error) {
 	if tableState(v, table) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
 		return nil, nil
 	}

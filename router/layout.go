@@ -19,8 +19,8 @@ type Layout struct {
 	Settled bool
 }
 
-// Wanted returns the route's replication factor, or 0 if it is unset.
-func (r StoredRoute) Wanted() int {
+// ReplicationFactor returns the route's replication factor, or 0 if it is unset.
+func (r StoredRoute) ReplicationFactor() int {
 	n, _ := state.Field(r.Value, replicationFactorField)
 	return int(n)
 }

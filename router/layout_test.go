@@ -40,7 +40,7 @@ func TestLayouts(t *testing.T) {
 		{metasrv.NewRegionID(7, 3), []metasrv.NodeID{3}, []uint64{41}, false, false},
 		{metasrv.NewRegionID(7, 4), nil, nil, false, false},
 	}
-	if n := route.Wanted(); n != 3 {
+	if n := route.ReplicationFactor(); n != 3 {
 		t.Errorf("%d replicas are wanted, want 3", n)
 	}
 	if !reflect.DeepEqual(got, want) {

@@ -10,12 +10,12 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// OnNode calls f for each region of a PUBLIC table with a replica on node, until f returns false.
-// The result creating reports whether the scan also found a CREATING table with a replica on node.
-// Only the matching routes are decoded.
-func OnNode(v state.View, node metasrv.NodeID, f func(*storagepb.RouteRecord, *storagepb.RegionRecord) bool) (creating bool, err error) {
+// EachRegionOnNode calls f for each region of a PUBLIC table with a replica on node, until f
+// returns false. The result creating reports whether the scan also found a CREATING table with a
+// replica on node. Only the matching routes are decoded.
+func EachRegionOnNode(v state.View, node metasrv.NodeID, f func(*storagepb.RouteRecord, *storagepb.RegionRecord) bool) (creating bool, err error) {
 	var tables []metasrv.TableID
-	if err := Placed(v, func(table metasrv.TableID, nodes []metasrv.NodeID) {
+	if err := EachTablePlacement(v, func(table metasrv.TableID, nodes []metasrv.NodeID) {
 		if slices.Contains(nodes, node) {
 			tables = append(tables, table)
 		}
@@ -53,7 +53,7 @@ func ConfirmDropsOnNode(tx state.Tx, node metasrv.NodeID) error {
 		if err != nil {
 			return err
 		}
-		if isRetired(table.State) {
+		if isAbortingOrDropping(table.State) {
 			tables = append(tables, metasrv.TableID(table.Id))
 		}
 	}

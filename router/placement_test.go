@@ -37,14 +37,14 @@ func TestPlacementsAreWhatAgrees(t *testing.T) {
 		t.Fatalf("settled are %+v, not settled %v", settled, unsettled)
 	}
 	agree := func(node metasrv.NodeID, report []heartbeat.RegionReport) (instructions int) {
-		a, err := router.Agree(c.View(), heartbeat.Reporter{Node: node, KeepsLeases: true}, 1024, report,
+		a, err := router.CompareReport(c.View(), heartbeat.Reporter{Node: node, KeepsLeases: true}, 1024, report,
 			func(metasrv.NodeID) string { return "" })
 		if err != nil {
 			t.Fatal(err)
 		}
 		for i, r := range report {
 			leads := r.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER
-			if want := map[bool]heartbeat.Standing{true: heartbeat.Leading, false: heartbeat.Idle}[leads]; len(a.Instructions) == 0 && a.Standings[i] != want {
+			if want := map[bool]heartbeat.LeaseEligibility{true: heartbeat.Leading, false: heartbeat.Idle}[leads]; len(a.Instructions) == 0 && a.Standings[i] != want {
 				t.Errorf("node %d, %+v: standing %v", node, r, a.Standings[i])
 			}
 		}

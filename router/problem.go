@@ -32,9 +32,9 @@ const (
 	StandstillLost = "in_sync_replicas_lost"
 )
 
-// Standstill returns the reason why region's failover is blocked, as one of the Standstill
+// FailoverBlockReason returns the reason why region's failover is blocked, as one of the Standstill
 // constants.
-func Standstill(region *storagepb.RegionRecord, condition func(*storagepb.ReplicaRecord) Condition) string {
+func FailoverBlockReason(region *storagepb.RegionRecord, condition func(*storagepb.ReplicaRecord) Condition) string {
 	why := StandstillLost
 	for _, r := range region.GetReplicas() {
 		switch c := condition(r); {
@@ -84,9 +84,9 @@ func (h Health) describeSilence(node uint64) string {
 	return fmt.Sprintf("node %d has sent %s for %s", node, sends, h.Silence(node).Round(time.Second))
 }
 
-// failureSuffix formats the error of r's last failed instruction in parentheses. It returns "" if
-// there is none.
-func (h Health) failureSuffix(r *storagepb.ReplicaRecord) string {
+// instructionErrorSuffix formats the error of r's last failed instruction in parentheses. It
+// returns "" if there is none.
+func (h Health) instructionErrorSuffix(r *storagepb.ReplicaRecord) string {
 	if h.Refusal == nil {
 		return ""
 	}
@@ -167,15 +167,15 @@ func (p *problemList) checkFollower(r *storagepb.ReplicaRecord) {
 	case c == SetBack:
 		p.add("node %d has replica %d with fewer writes than before: its disk was set back to an earlier state", r.NodeId, r.ReplicaId)
 	case c == Opening:
-		p.add("node %d has not opened replica %d yet%s", r.NodeId, r.ReplicaId, p.failureSuffix(r))
+		p.add("node %d has not opened replica %d yet%s", r.NodeId, r.ReplicaId, p.instructionErrorSuffix(r))
 	case c == Absent && r.InSync:
-		p.add("node %d doesn't have replica %d, which is in sync%s", r.NodeId, r.ReplicaId, p.failureSuffix(r))
+		p.add("node %d doesn't have replica %d, which is in sync%s", r.NodeId, r.ReplicaId, p.instructionErrorSuffix(r))
 	case c == Absent:
-		p.add("node %d doesn't have replica %d%s", r.NodeId, r.ReplicaId, p.failureSuffix(r))
+		p.add("node %d doesn't have replica %d%s", r.NodeId, r.ReplicaId, p.instructionErrorSuffix(r))
 	case !r.InSync && (c == Failed || c == Down):
 		p.add("replica %d on node %d is not in sync, and %s", r.ReplicaId, r.NodeId, p.describeSilence(r.NodeId))
 	case !r.InSync:
-		p.add("replica %d on node %d is not in sync%s", r.ReplicaId, r.NodeId, p.failureSuffix(r))
+		p.add("replica %d on node %d is not in sync%s", r.ReplicaId, r.NodeId, p.instructionErrorSuffix(r))
 	case (c == Failed || c == Down) && p.hasUsableLeader():
 		p.add("%s, but its replica %d is in sync: the next write waits until the region leader continues without this replica", p.describeSilence(r.NodeId), r.ReplicaId)
 	case c == Failed || c == Down:
@@ -200,11 +200,11 @@ func (p *problemList) checkLeader(r *storagepb.ReplicaRecord) {
 		p.add("node %d has the region leader, replica %d, with fewer writes than before: its disk was set back to an earlier state; put the "+
 			"latest state back; nobody can write; %s", r.NodeId, r.ReplicaId, p.describeSuccessor())
 	case Opening:
-		p.add("node %d has not opened the region leader, replica %d, yet%s; nobody can write; %s", r.NodeId, r.ReplicaId, p.failureSuffix(r), p.describeSuccessor())
+		p.add("node %d has not opened the region leader, replica %d, yet%s; nobody can write; %s", r.NodeId, r.ReplicaId, p.instructionErrorSuffix(r), p.describeSuccessor())
 	case Unable:
-		p.add("node %d was told to lead it with replica %d, but does not%s; nobody can write; %s", r.NodeId, r.ReplicaId, p.failureSuffix(r), p.describeSuccessor())
+		p.add("node %d was told to lead it with replica %d, but does not%s; nobody can write; %s", r.NodeId, r.ReplicaId, p.instructionErrorSuffix(r), p.describeSuccessor())
 	case Absent:
-		p.add("node %d doesn't have the region leader, replica %d%s; nobody can write; %s", r.NodeId, r.ReplicaId, p.failureSuffix(r), p.describeSuccessor())
+		p.add("node %d doesn't have the region leader, replica %d%s; nobody can write; %s", r.NodeId, r.ReplicaId, p.instructionErrorSuffix(r), p.describeSuccessor())
 	case Failed, Down:
 		p.add("%s, but its replica %d leads the region; nobody can write; %s", p.describeSilence(r.NodeId), r.ReplicaId, p.describeSuccessor())
 	case UnleasedSilent:

@@ -134,7 +134,7 @@ func TestStandstill(t *testing.T) {
 		router.StandstillGroup: {router.GroupSilent, router.GroupSilent}, router.StandstillUnleased: {router.UnleasedSilent, router.Unleased},
 		router.StandstillSilent: {router.SetBack, router.Failed}, router.StandstillLost: {router.SetBack, router.Absent},
 	} {
-		if got := router.Standstill(region, func(r *storagepb.ReplicaRecord) router.Condition { return of[r.ReplicaId-1] }); got != why {
+		if got := router.FailoverBlockReason(region, func(r *storagepb.ReplicaRecord) router.Condition { return of[r.ReplicaId-1] }); got != why {
 			t.Errorf("%v: %s, want %s", of, got, why)
 		}
 	}

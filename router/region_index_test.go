@@ -33,7 +33,7 @@ func TestAgreeWithUnorderedRegions(t *testing.T) {
 		c.numbered("t", numbers, 1, 2, 3)
 		view, report := c.View(), c.exactReport(1)
 		return testing.AllocsPerRun(10, func() {
-			got, err := router.Agree(view, heartbeat.Reporter{Node: 1, KeepsLeases: true}, metasrv.FirstTableID, report, nil)
+			got, err := router.CompareReport(view, heartbeat.Reporter{Node: 1, KeepsLeases: true}, metasrv.FirstTableID, report, nil)
 			if err != nil || len(got.Instructions) > 0 {
 				t.Fatalf("regions %d: %v, %v", numbers, got.Instructions, err)
 			}

@@ -24,7 +24,7 @@ import (
 //
 // The function reads each non-PUBLIC table and each reported table once.
 func ReplicasToDrop(v state.View, node metasrv.NodeID, report []heartbeat.RegionReport) (drop []*metasrvpb.DropRegion, confirmed []*storagepb.DroppedReplica, err error) {
-	retired, err := retiredTables(v)
+	retired, err := abortingOrDroppingTables(v)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -38,17 +38,17 @@ func ReplicasToDrop(v state.View, node metasrv.NodeID, report []heartbeat.Region
 			drop = append(drop, dropInstruction(r, reason))
 		}
 	}
-	return drop, confirmedDrops(retired, node, report), nil
+	return drop, completedDrops(retired, node, report), nil
 }
 
 // UnknownReplicas returns the replicas in a node's full report that the replicated state doesn't
 // list. They are either about to be dropped, or preserved after a restore.
 type UnknownReplicas func(metasrv.NodeID, []heartbeat.RegionReport) ([]*metasrvpb.UnknownReplica, error)
 
-// UnknownIn returns an UnknownReplicas function that checks reports against v. The function caches
-// table lookups across nodes.
-func UnknownIn(v state.View) (UnknownReplicas, error) {
-	retired, err := retiredTables(v)
+// NewUnknownReplicaFinder returns an UnknownReplicas function that checks reports against v. The
+// function caches table lookups across nodes.
+func NewUnknownReplicaFinder(v state.View) (UnknownReplicas, error) {
+	retired, err := abortingOrDroppingTables(v)
 	return newDropChecker(v, retired).unknownReplicas, err
 }
 
@@ -76,14 +76,15 @@ func dropInstruction(r heartbeat.RegionReport, reason string) *metasrvpb.DropReg
 	}
 }
 
-// retiredTables returns the tables that are ABORTING or DROPPING, in the order of their ids.
-func retiredTables(v state.View) ([]Record, error) {
+// abortingOrDroppingTables returns the tables that are ABORTING or DROPPING, in the order of their
+// ids.
+func abortingOrDroppingTables(v state.View) ([]Record, error) {
 	var retired []Record
 	for table, err := range catalog.Pending(v) {
 		if err != nil {
 			return nil, err
 		}
-		if !isRetired(table.State) {
+		if !isAbortingOrDropping(table.State) {
 			continue
 		}
 		record, err := withRoute(v, table)
@@ -95,10 +96,10 @@ func retiredTables(v state.View) ([]Record, error) {
 	return retired, nil
 }
 
-// confirmedDrops returns the replicas that node has deleted, but that are not yet marked as
+// completedDrops returns the replicas that node has deleted, but that are not yet marked as
 // dropped. It checks the given ABORTING and DROPPING tables, and counts a replica as deleted if
 // report omits it.
-func confirmedDrops(retired []Record, node metasrv.NodeID, report []heartbeat.RegionReport) []*storagepb.DroppedReplica {
+func completedDrops(retired []Record, node metasrv.NodeID, report []heartbeat.RegionReport) []*storagepb.DroppedReplica {
 	if len(retired) == 0 {
 		return nil
 	}
@@ -163,11 +164,11 @@ func (c *dropChecker) dropReason(r heartbeat.RegionReport) (reason string, kept 
 		}
 	}
 	if c.orphans[id] == nil {
-		if c.orphans[id], err = Orphans(c.view, id); err != nil {
+		if c.orphans[id], err = OrphanPredicate(c.view, id); err != nil {
 			return "", false, err
 		}
 	}
-	if kept = c.orphans[id](r.Replica) || isUnverified(c.view, id); !kept && IsWaiting(c.view, id) {
+	if kept = c.orphans[id](r.Replica) || isRouteUnverified(c.view, id); !kept && IsTableUnreconciled(c.view, id) {
 		it := regionIterator{rest: routeValue(c.view, id)}
 		kept = it.seek(r.Region) && it.region.leader == 0
 		err = routeError(id, it.err)

@@ -30,9 +30,9 @@ const (
 	ctxCheckInterval = 256
 )
 
-// beginList resets the duplicate detection for the request's next list of table names or ids.
+// beginTableList resets the duplicate detection for the request's next list of table names or ids.
 // tables is the length of that list.
-func (resp *routeResponse) beginList(tables int) {
+func (resp *routeResponse) beginTableList(tables int) {
 	resp.routes = slices.Grow(resp.routes, min(tables, maxPreallocatedTables))
 	resp.seenTables = nil
 	if tables > 1 {
@@ -40,8 +40,8 @@ func (resp *routeResponse) beginList(tables int) {
 	}
 }
 
-// addOnce adds r to the response, unless the same table was added since the last beginList call. i
-// is the table's index in the request, and paces the checks of ctx.
+// addOnce adds r to the response, unless the same table was added since the last beginTableList
+// call. i is the table's index in the request, and paces the checks of ctx.
 func (resp *routeResponse) addOnce(ctx context.Context, i int, r *encodedRoute) error {
 	if i%ctxCheckInterval == ctxCheckInterval-1 && ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -77,7 +77,7 @@ func (r *encodedRoute) responseSize() int { return len(r.bytes) + len(r.bytes)/8
 // appendRoute appends r to b as an entry of RouteResponse.table_routes.
 func (resp *routeResponse) appendRoute(b []byte, r *encodedRoute) []byte {
 	b = protowire.AppendTag(b, tableRoutesField, protowire.BytesType)
-	if resp.hasSameIndexes(r) {
+	if resp.hasSamePeerIndexes(r) {
 		return protowire.AppendBytes(b, r.bytes)
 	}
 	// Reserve space for the length prefix and fill it in afterwards, because renumbering the peer
@@ -93,9 +93,9 @@ func (resp *routeResponse) appendRoute(b []byte, r *encodedRoute) []byte {
 	return b[:start+n+length]
 }
 
-// hasSameIndexes reports whether r's peer indexes match the response's peer list, so that r can be
-// copied verbatim.
-func (resp *routeResponse) hasSameIndexes(r *encodedRoute) bool {
+// hasSamePeerIndexes reports whether r's peer indexes match the response's peer list, so that r can
+// be copied verbatim.
+func (resp *routeResponse) hasSamePeerIndexes(r *encodedRoute) bool {
 	for i, id := range r.nodes {
 		if resp.nodes.index(id) != uint64(i) {
 			return false

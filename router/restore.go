@@ -15,8 +15,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// RestoreSince is the command version that introduced RESTORE_TABLES.
-const RestoreSince = 4
+// RestoreTablesMinVersion is the command version that introduced RESTORE_TABLES.
+const RestoreTablesMinVersion = 4
 
 // restoreTables applies the RESTORE_TABLES command, which reconciles restored tables with the
 // datanodes' reports. It returns ErrInvalidArgument for a change that could corrupt the state.
@@ -58,7 +58,7 @@ func (a *applier) restoreTable(tx state.Tx, cmd *storagepb.RestoreTable) (change
 	if r.Record, err = tableOrEmpty(tx, r.id); err != nil {
 		return false, err
 	}
-	if r.waiting, err = WaitingRoute(tx, r.id); err != nil {
+	if r.waiting, err = UnreconciledRoute(tx, r.id); err != nil {
 		return false, err
 	}
 	if r.outcome, err = Restored(tx, r.id); err != nil {
@@ -71,19 +71,19 @@ func (a *applier) restoreTable(tx state.Tx, cmd *storagepb.RestoreTable) (change
 	creating := r.waiting != nil && r.Table.GetState() == metasrvpb.TableState_TABLE_STATE_CREATING
 	switch action := cmd.Action; {
 	case action == storagepb.RestoreAction_RESTORE_ACTION_ELECT && public:
-		return r.elect(), nil
+		return r.assignLeaders(), nil
 	case action == storagepb.RestoreAction_RESTORE_ACTION_ADOPT && r.Table == nil:
-		return r.adopt()
+		return r.addReportedTable()
 	case action == storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE && (public || creating) && len(r.waiting.Regions) == len(r.Route.Regions):
-		r.setAside()
+		r.softDeleteTable()
 	case action == storagepb.RestoreAction_RESTORE_ACTION_DISCARD:
 		r.outcome.Discarded, r.outcome.DroppedTable, r.outcome.DroppedRoute = true, nil, nil
 		putRestoredTable(tx, r.outcome)
 	case action == storagepb.RestoreAction_RESTORE_ACTION_PUBLISH && creating:
-		return true, r.publish()
+		return true, r.publishTable()
 	case action == storagepb.RestoreAction_RESTORE_ACTION_SUSPEND:
-		return r.suspend()
-	case action == storagepb.RestoreAction_RESTORE_ACTION_RELEASE && creating, action == storagepb.RestoreAction_RESTORE_ACTION_VERIFY && isUnverified(tx, r.id):
+		return r.clearUnverifiedLeaders()
+	case action == storagepb.RestoreAction_RESTORE_ACTION_RELEASE && creating, action == storagepb.RestoreAction_RESTORE_ACTION_VERIFY && isRouteUnverified(tx, r.id):
 		deleteBackupRoute(tx, r.id)
 	default:
 		return false, nil
@@ -112,9 +112,9 @@ func validateRestoredRegions(table metasrv.TableID, regions []*storagepb.RegionR
 	return nil
 }
 
-// elect assigns the command's leaders and replicas to regions that are leaderless after a restore.
-// Each new epoch is higher than any that datanodes have seen.
-func (r *tableRestore) elect() (changed bool) {
+// assignLeaders assigns the command's leaders and replicas to regions that are leaderless after a
+// restore. Each new epoch is higher than any that datanodes have seen.
+func (r *tableRestore) assignLeaders() (changed bool) {
 	elected := make(map[uint64]*storagepb.RegionRecord, len(r.cmd.Regions))
 	for _, region := range r.cmd.Regions {
 		elected[region.RegionId] = region
@@ -136,7 +136,7 @@ func (r *tableRestore) elect() (changed bool) {
 	}
 	r.Route.RouteVersion++
 	putRoute(r.tx, r.Route)
-	putWaitingRoute(r.tx, r.waiting)
+	putUnreconciledRoute(r.tx, r.waiting)
 	if r.outcome.ForcedRegions += r.cmd.ForcedRegions; !proto.Equal(before, r.outcome) {
 		putRestoredTable(r.tx, r.outcome)
 	}
@@ -149,7 +149,7 @@ func (r *tableRestore) countDifferences(backup, region *storagepb.RegionRecord) 
 	differs := backup.LeaderReplicaId != region.LeaderReplicaId || len(backup.Replicas) != len(region.Replicas)
 	for _, replica := range region.Replicas {
 		if replicaOf(backup, replica.ReplicaId) == nil {
-			state.SkipPast(r.tx, sequenceKey, firstReplicaID, replica.ReplicaId)
+			state.SkipPast(r.tx, replicaIDSequenceKey, firstReplicaID, replica.ReplicaId)
 			r.outcome.AdoptedReplicas++
 			differs = true
 		}
@@ -159,9 +159,9 @@ func (r *tableRestore) countDifferences(backup, region *storagepb.RegionRecord) 
 	}
 }
 
-// adopt adds a table that datanodes report but the restored state lacks. It uses the records saved
-// by setAside, or else the definition in the command.
-func (r *tableRestore) adopt() (changed bool, err error) {
+// addReportedTable adds a table that datanodes report but the restored state lacks. It uses the
+// records saved by softDeleteTable, or else the definition in the command.
+func (r *tableRestore) addReportedTable() (changed bool, err error) {
 	table, route := r.outcome.DroppedTable, r.outcome.DroppedRoute
 	waiting := &storagepb.RouteRecord{TableId: uint64(r.id)}
 	switch {
@@ -208,13 +208,14 @@ func (r *tableRestore) storeUnreconciledRoute(route, backup *storagepb.RouteReco
 			}
 		}
 	}
-	markForReconciliation(r.tx, route, backup, Registered(heartbeat.Registration).cached(r.tx))
+	markForReconciliation(r.tx, route, backup, NodeLookupFunc(heartbeat.Registration).cached(r.tx))
 	putRoute(r.tx, route)
 }
 
-// suspend clears the region leaders of a table that still uses its route from the backup (see
-// UnverifiedRoute). The regions stay leaderless until they are reconciled with datanode reports.
-func (r *tableRestore) suspend() (changed bool, err error) {
+// clearUnverifiedLeaders clears the region leaders of a table that still uses its route from the
+// backup (see UnverifiedRoute). The regions stay leaderless until they are reconciled with datanode
+// reports.
+func (r *tableRestore) clearUnverifiedLeaders() (changed bool, err error) {
 	backup, err := UnverifiedRoute(r.tx, r.id)
 	if backup == nil {
 		return false, err
@@ -261,9 +262,9 @@ func CountRegions(definition *metasrvpb.Table) (int, error) {
 	return len(regions), err
 }
 
-// setAside soft-deletes a restored table: it removes the table and frees its name. It saves a copy
-// of the records, in case a datanode reports the table later.
-func (r *tableRestore) setAside() {
+// softDeleteTable soft-deletes a restored table: it removes the table and frees its name. It saves
+// a copy of the records, in case a datanode reports the table later.
+func (r *tableRestore) softDeleteTable() {
 	r.Route.Regions = r.waiting.Regions
 	r.outcome.DroppedTable, r.outcome.DroppedRoute = proto.CloneOf(r.Table), r.Route
 	putRestoredTable(r.tx, r.outcome)
@@ -273,8 +274,8 @@ func (r *tableRestore) setAside() {
 	deleteBackupRoute(r.tx, r.id)
 }
 
-// publish makes a CREATING table PUBLIC, because it was committed after the backup was taken.
-func (r *tableRestore) publish() error {
+// publishTable makes a CREATING table PUBLIC, because it was committed after the backup was taken.
+func (r *tableRestore) publishTable() error {
 	r.Route.RouteVersion++
 	r.storeUnreconciledRoute(r.Route, r.waiting)
 	r.outcome.CreatedLater, r.outcome.NewlyAdopted = true, true

@@ -21,7 +21,7 @@ import (
 // values lower than ones they have seen. It also clears region leaders until the datanodes' reports
 // are compared, because leaders and replicas may have changed since the backup.
 func RestoreHook(tx state.Tx) error {
-	state.IDRate.Raise(tx, sequenceKey, firstReplicaID)
+	state.IDRate.Raise(tx, replicaIDSequenceKey, firstReplicaID)
 	gaps, err := readRestoreGaps(tx)
 	if err != nil {
 		return err
@@ -30,18 +30,18 @@ func RestoreHook(tx state.Tx) error {
 	gaps.Gaps = append(gaps.Gaps, &storagepb.RestoreGap{
 		FirstTableId: first, EndTableId: state.TableIDRate.AfterRestore(tx, first), EndReplicaId: uint64(NextReplicaID(tx)),
 	})
-	tx.Put(gapsKey, state.Encode(gaps))
+	tx.Put(restoreIDGapsKey, state.Encode(gaps))
 	if err := recordRestoredNodes(tx); err != nil {
 		return err
 	}
-	registered := Registered(heartbeat.Registration).cached(tx)
+	registered := NodeLookupFunc(heartbeat.Registration).cached(tx)
 	for route, err := range Routes(tx) {
 		if err != nil {
 			return err
 		}
 		current := tableState(tx, metasrv.TableID(route.TableId))
-		if !isRetired(current) {
-			if err := suspendRoute(tx, route, current, registered); err != nil {
+		if !isAbortingOrDropping(current) {
+			if err := saveBackupRoute(tx, route, current, registered); err != nil {
 				return err
 			}
 		}
@@ -51,11 +51,11 @@ func RestoreHook(tx state.Tx) error {
 	return nil
 }
 
-// suspendRoute saves the backup's version of route, for later comparison with datanode reports.
+// saveBackupRoute saves the backup's version of route, for later comparison with datanode reports.
 // This includes CREATING tables, because they may have been committed after the backup.
-func suspendRoute(tx state.Tx, route *storagepb.RouteRecord, current metasrvpb.TableState, registered registrationLookup) error {
+func saveBackupRoute(tx state.Tx, route *storagepb.RouteRecord, current metasrvpb.TableState, registered registrationLookup) error {
 	id := metasrv.TableID(route.TableId)
-	earlier, err := WaitingRoute(tx, id) // left by an unfinished earlier restore
+	earlier, err := UnreconciledRoute(tx, id) // left by an unfinished earlier restore
 	if earlier == nil && err == nil {
 		earlier, err = UnverifiedRoute(tx, id)
 	}
@@ -67,7 +67,7 @@ func suspendRoute(tx state.Tx, route *storagepb.RouteRecord, current metasrvpb.T
 		backup.Regions = append(backup.Regions, cmp.Or(FindRegion(earlier, metasrv.RegionID(region.RegionId)), proto.CloneOf(region)))
 	}
 	if current == metasrvpb.TableState_TABLE_STATE_CREATING {
-		putWaitingRoute(tx, backup)
+		putUnreconciledRoute(tx, backup)
 	} else {
 		markForReconciliation(tx, route, backup, registered)
 	}
@@ -107,7 +107,7 @@ func clearLeaders(tx state.Tx, route, backup *storagepb.RouteRecord) {
 	for _, region := range backup.Regions {
 		clearLeader(FindRegion(route, metasrv.RegionID(region.RegionId)))
 	}
-	putWaitingRoute(tx, backup)
+	putUnreconciledRoute(tx, backup)
 }
 
 // clearLeader unsets region's leader and empties its in-sync set.

@@ -14,14 +14,14 @@ import (
 
 // State keys for restore bookkeeping. Each prefix is followed by a table id or a node id.
 const (
-	gapsKey          = "restore/gaps"
-	waitingPrefix    = "restore/waiting/"
-	waitingEnd       = "restore/waiting0"
-	unverifiedPrefix = "restore/unverified/"
-	unverifiedEnd    = "restore/unverified0"
-	nodePrefix       = "restore/node/"
-	restoredPrefix   = "restore/table/"
-	restoredEnd      = "restore/table0"
+	restoreIDGapsKey     = "restore/gaps"
+	unreconciledPrefix   = "restore/waiting/"
+	unreconciledRangeEnd = "restore/waiting0"
+	unverifiedPrefix     = "restore/unverified/"
+	unverifiedRangeEnd   = "restore/unverified0"
+	restoredNodePrefix   = "restore/node/"
+	restoredPrefix       = "restore/table/"
+	restoredRangeEnd     = "restore/table0"
 )
 
 // AwaitsRestore reports whether region is leaderless after a restore, pending reconciliation with
@@ -34,12 +34,17 @@ func AwaitsRestoreError(region metasrv.RegionID) error {
 	return metasrv.ErrReplicaNotInSync.With("region %s waits until its replicas are compared after the restore; see: metactl quarantine show", region)
 }
 
-// AnyWaiting reports whether any table has regions that await reconciliation after a restore.
-func AnyWaiting(v state.View) bool { return hasKeyInRange(v, waitingPrefix, waitingEnd) }
+// HasUnreconciledTables reports whether any table has regions that await reconciliation after a
+// restore.
+func HasUnreconciledTables(v state.View) bool {
+	return hasKeyInRange(v, unreconciledPrefix, unreconciledRangeEnd)
+}
 
-// AnyUnverified reports whether any table still uses a restored route that datanodes have not
+// HasUnverifiedTables reports whether any table still uses a restored route that datanodes have not
 // confirmed. See UnverifiedRoute.
-func AnyUnverified(v state.View) bool { return hasKeyInRange(v, unverifiedPrefix, unverifiedEnd) }
+func HasUnverifiedTables(v state.View) bool {
+	return hasKeyInRange(v, unverifiedPrefix, unverifiedRangeEnd)
+}
 
 func hasKeyInRange(v state.View, prefix, stop string) bool {
 	for range v.Ascend(prefix, stop) {
@@ -48,9 +53,10 @@ func hasKeyInRange(v state.View, prefix, stop string) bool {
 	return false
 }
 
-// IsWaiting reports whether the given table has regions that await reconciliation after a restore.
-func IsWaiting(v state.View, id metasrv.TableID) bool {
-	_, is := v.Get(waitingKey(id))
+// IsTableUnreconciled reports whether the given table has regions that await reconciliation after a
+// restore.
+func IsTableUnreconciled(v state.View, id metasrv.TableID) bool {
+	_, is := v.Get(unreconciledKey(id))
 	return is
 }
 
@@ -58,7 +64,7 @@ func IsWaiting(v state.View, id metasrv.TableID) bool {
 // after a restore.
 func PendingTables(v state.View) iter.Seq2[metasrv.TableID, error] {
 	return func(yield func(metasrv.TableID, error) bool) {
-		for _, keys := range [][2]string{{waitingPrefix, waitingEnd}, {unverifiedPrefix, unverifiedEnd}} {
+		for _, keys := range [][2]string{{unreconciledPrefix, unreconciledRangeEnd}, {unverifiedPrefix, unverifiedRangeEnd}} {
 			for key := range v.Ascend(keys[0], keys[1]) {
 				if !yield(parseTableID(key, keys[0])) {
 					return
@@ -68,10 +74,10 @@ func PendingTables(v state.View) iter.Seq2[metasrv.TableID, error] {
 	}
 }
 
-// WaitingRoute returns the backup's version of the table's regions that await reconciliation, or
-// nil if there are none. Regions that are newer than the backup have only their ids set.
-func WaitingRoute(v state.View, id metasrv.TableID) (*storagepb.RouteRecord, error) {
-	return routeAt(v, waitingKey(id))
+// UnreconciledRoute returns the backup's version of the table's regions that await reconciliation,
+// or nil if there are none. Regions that are newer than the backup have only their ids set.
+func UnreconciledRoute(v state.View, id metasrv.TableID) (*storagepb.RouteRecord, error) {
+	return routeAt(v, unreconciledKey(id))
 }
 
 // UnverifiedRoute returns the table's route from the backup if it is in use but not yet confirmed
@@ -92,23 +98,23 @@ func routeAt(v state.View, key string) (*storagepb.RouteRecord, error) {
 	return route, nil
 }
 
-func isUnverified(v state.View, id metasrv.TableID) bool {
+func isRouteUnverified(v state.View, id metasrv.TableID) bool {
 	_, is := v.Get(unverifiedKey(id))
 	return is
 }
 
 // deleteBackupRoute deletes the copy of the table's route that a restore saved for reconciliation.
 func deleteBackupRoute(tx state.Tx, id metasrv.TableID) {
-	tx.Delete(waitingKey(id))
+	tx.Delete(unreconciledKey(id))
 	tx.Delete(unverifiedKey(id))
 }
 
 func unverifiedKey(id metasrv.TableID) string { return state.IDKey(unverifiedPrefix, uint64(id)) }
 
-func waitingKey(id metasrv.TableID) string { return state.IDKey(waitingPrefix, uint64(id)) }
+func unreconciledKey(id metasrv.TableID) string { return state.IDKey(unreconciledPrefix, uint64(id)) }
 
-func putWaitingRoute(tx state.Tx, route *storagepb.RouteRecord) {
-	key := waitingKey(metasrv.TableID(route.TableId))
+func putUnreconciledRoute(tx state.Tx, route *storagepb.RouteRecord) {
+	key := unreconciledKey(metasrv.TableID(route.TableId))
 	if len(route.Regions) == 0 {
 		tx.Delete(key)
 		return
@@ -132,7 +138,7 @@ func Restored(v state.View, id metasrv.TableID) (*storagepb.RestoredTable, error
 // RestoredTables returns the records of the tables that the latest restore has changed.
 func RestoredTables(v state.View) iter.Seq2[*storagepb.RestoredTable, error] {
 	return func(yield func(*storagepb.RestoredTable, error) bool) {
-		for key := range v.Ascend(restoredPrefix, restoredEnd) {
+		for key := range v.Ascend(restoredPrefix, restoredRangeEnd) {
 			record := &storagepb.RestoredTable{}
 			_, err := readRecord(v, key, record)
 			if (err != nil || record.RestoredAtMs == restoredAt(v)) && !yield(record, err) {
@@ -151,18 +157,18 @@ func restoredAt(v state.View) int64 { return int64(state.RestoredAt(v)) }
 
 func readRestoreGaps(v state.View) (*storagepb.RestoreGaps, error) {
 	gaps := &storagepb.RestoreGaps{}
-	_, err := readRecord(v, gapsKey, gaps)
+	_, err := readRecord(v, restoreIDGapsKey, gaps)
 	return gaps, err
 }
 
-// Orphans returns a predicate that reports whether a replica of the table was orphaned by a
+// OrphanPredicate returns a predicate that reports whether a replica of the table was orphaned by a
 // restore. That happens if the table was created after the backup, or was soft-deleted during
 // reconciliation. An orphan may hold the last copy of its rows, so it is kept until the table is
 // re-added or an operator discards it.
 //
 // A restore skips a range of table ids, to cover the tables created after the backup. There may
 // have been more such tables, so the predicate also checks the replica id.
-func Orphans(v state.View, id metasrv.TableID) (func(metasrv.ReplicaID) bool, error) {
+func OrphanPredicate(v state.View, id metasrv.TableID) (func(metasrv.ReplicaID) bool, error) {
 	gaps, err := readRestoreGaps(v)
 	if err != nil {
 		return nil, err

@@ -12,7 +12,7 @@ import (
 // returns nil until the node has listed its replicas.
 func RestoredNode(v state.View, id metasrv.NodeID) (*storagepb.RestoredNode, error) {
 	record := &storagepb.RestoredNode{}
-	if found, err := readRecord(v, state.IDKey(nodePrefix, uint64(id)), record); !found {
+	if found, err := readRecord(v, state.IDKey(restoredNodePrefix, uint64(id)), record); !found {
 		return nil, err
 	}
 	return record, nil
@@ -26,11 +26,11 @@ func MayHaveOrphans(v state.View, id metasrv.NodeID) bool {
 }
 
 func putRestoredNode(tx state.Tx, record *storagepb.RestoredNode) {
-	tx.Put(state.IDKey(nodePrefix, record.NodeId), state.Encode(record))
+	tx.Put(state.IDKey(restoredNodePrefix, record.NodeId), state.Encode(record))
 }
 
 // recordRestoredNodes stores a RestoredNode record for each datanode in the backup. It must run
-// before suspendRoute.
+// before saveBackupRoute.
 func recordRestoredNodes(tx state.Tx) error {
 	nodes, err := heartbeat.Nodes(tx)
 	if err != nil {
@@ -38,7 +38,7 @@ func recordRestoredNodes(tx state.Tx) error {
 	}
 	// If an earlier restore is unfinished, take its node records into account too, because some
 	// routes still come from that older backup.
-	older := AnyWaiting(tx) || AnyUnverified(tx)
+	older := HasUnreconciledTables(tx) || HasUnverifiedTables(tx)
 	for _, node := range nodes {
 		if heartbeat.RoleOf(node) != metasrvpb.NodeRole_NODE_ROLE_DATANODE {
 			continue

@@ -13,9 +13,9 @@ func newTableResult(r Record) *storagepb.TableResult {
 	return &storagepb.TableResult{Table: r.Table, Route: r.Route}
 }
 
-// storedResult is a TableResult whose route is decoded lazily. Only the metasrv leader needs the
+// lazyTableResult is a TableResult whose route is decoded lazily. Only the metasrv leader needs the
 // decoded route, and only for some commands.
-type storedResult struct {
+type lazyTableResult struct {
 	table *storagepb.TableRecord
 	route []byte
 }
@@ -26,7 +26,7 @@ type TableOnly struct{ storagepb.TableResult }
 
 // ShareWith copies the result into other, reusing the memory of other's route. It is the fast path
 // of state.Result.Decode, and returns false for unsupported message types.
-func (r *storedResult) ShareWith(other proto.Message) bool {
+func (r *lazyTableResult) ShareWith(other proto.Message) bool {
 	switch to := other.(type) {
 	case *TableOnly:
 		to.Table = r.table
@@ -44,21 +44,21 @@ func (r *storedResult) ShareWith(other proto.Message) bool {
 
 // decodeRoute decodes r.route into route, reusing its memory. It panics on failure, because this
 // process encoded the bytes itself.
-func (r *storedResult) decodeRoute(route *storagepb.RouteRecord) {
+func (r *lazyTableResult) decodeRoute(route *storagepb.RouteRecord) {
 	if err := state.DecodeAgain(r.route, route); err != nil {
 		panic(err)
 	}
 }
 
 // ProtoReflect returns the whole TableResult, with the decoded route.
-func (r *storedResult) ProtoReflect() protoreflect.Message {
+func (r *lazyTableResult) ProtoReflect() protoreflect.Message {
 	full := &storagepb.TableResult{}
 	r.ShareWith(full)
 	return full.ProtoReflect()
 }
 
 // WireSize implements state.EncodedByHand.
-func (r *storedResult) WireSize() (int, bool) {
+func (r *lazyTableResult) WireSize() (int, bool) {
 	s := wire.Sizer{}
 	s.Message(r.table)
 	s.Add(wire.SizeMessage(len(r.route)))
@@ -66,7 +66,7 @@ func (r *storedResult) WireSize() (int, bool) {
 }
 
 // AppendWire implements state.EncodedByHand.
-func (r *storedResult) AppendWire(b []byte) []byte {
+func (r *lazyTableResult) AppendWire(b []byte) []byte {
 	b = wire.AppendMessage(b, 1, r.table)
 	return append(wire.AppendHead(b, 2, len(r.route)), r.route...)
 }

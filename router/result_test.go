@@ -20,7 +20,7 @@ func TestStoredResultIsATableResult(t *testing.T) {
 			Table: &storagepb.TableRecord{Id: 1024, Name: &metasrvpb.TableName{TableName: "t"}, Schema: &metasrvpb.TableSchema{Options: options}},
 			Route: &storagepb.RouteRecord{TableId: 1024, Regions: []*storagepb.RegionRecord{{RegionId: 7, Replicas: []*storagepb.ReplicaRecord{{NodeId: 1}}}}},
 		}
-		r := &storedResult{table: want.Table, route: state.Encode(want.Route)}
+		r := &lazyTableResult{table: want.Table, route: state.Encode(want.Route)}
 		if got := state.Encode(r); !bytes.Equal(got, state.Encode(want)) {
 			t.Errorf("it is encoded as %x, want %x", got, state.Encode(want))
 		}

@@ -133,7 +133,7 @@ func (w *routeWriter) writeRegion(r *storagepb.RegionRecord) {
 	if r.Partition != nil {
 		w.writeMessage(regionPartitionField, r.Partition)
 	} else if w.greptimeRule != nil {
-		if p := w.greptimeRule.Compat(int(r.PartitionNumber)); p != nil {
+		if p := w.greptimeRule.ToGreptimePartition(int(r.PartitionNumber)); p != nil {
 			w.writeMessage(regionPartitionField, p)
 		}
 	}

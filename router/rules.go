@@ -34,9 +34,9 @@ func (Rules) Concerns(current func() state.View, changes []state.Change, f func(
 // heartbeat.
 func (Rules) Agree(
 	v state.View, reporter heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport,
-) (heartbeat.Agreement, error) {
-	address := func(id metasrv.NodeID) string { return heartbeat.Address(heartbeat.Value(v, id)) }
-	found, err := Agree(v, reporter, table, report, address)
+) (heartbeat.ComparisonResult, error) {
+	address := func(id metasrv.NodeID) string { return heartbeat.Address(heartbeat.EncodedNode(v, id)) }
+	found, err := CompareReport(v, reporter, table, report, address)
 	if err != nil || len(found.Instructions) == 0 || machine.Quarantined(v) == nil {
 		return found, err
 	}

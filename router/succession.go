@@ -33,10 +33,10 @@ type Succession struct {
 	Unclean    bool
 }
 
-// Successors returns the candidates to replace region's failed leader, using succession.Next.
-// condition supplies each replica's availability.
+// Successors returns the candidates to replace region's failed leader, using
+// succession.FindSuccessors. condition supplies each replica's availability.
 func Successors(route *storagepb.RouteRecord, region *storagepb.RegionRecord, condition func(*storagepb.ReplicaRecord) Condition) Succession {
-	next := succession.Next(region.GetReplicas(), func(r *storagepb.ReplicaRecord) succession.Replica {
+	next := succession.FindSuccessors(region.GetReplicas(), func(r *storagepb.ReplicaRecord) succession.Replica {
 		return succession.Replica{
 			Leads: r.GetReplicaId() == region.GetLeaderReplicaId(), InSync: r.GetInSync(), Learner: r.GetLearner(), Condition: condition(r),
 		}

@@ -34,7 +34,7 @@ func PlanRegions(req *metasrvpb.CreateRequest) ([]*storagepb.PlannedRegion, erro
 		return nil, err
 	}
 	if len(req.Partitions) > 0 {
-		return opaqueRegions(req.Partitions)
+		return planGreptimeRegions(req.Partitions)
 	}
 	p, err := partition.New(req.PartitionRule, req.Schema)
 	if err != nil {
@@ -46,7 +46,7 @@ func PlanRegions(req *metasrvpb.CreateRequest) ([]*storagepb.PlannedRegion, erro
 
 func validateCreate(req *metasrvpb.CreateRequest) error {
 	if err := catalog.NameOf(req.TableName).Validate(); err != nil {
-		return prefixField("table_name", err)
+		return prefixErrorField("table_name", err)
 	}
 	if len(req.TableInfo) > catalog.MaxTableInfo {
 		return metasrv.InvalidArgument("table_info", "has %d bytes, at most %d are allowed", len(req.TableInfo), catalog.MaxTableInfo)
@@ -80,9 +80,9 @@ func validateCreate(req *metasrvpb.CreateRequest) error {
 	return nil
 }
 
-// opaqueRegions returns one region for each partition of the GreptimeDB protocol. metasrv does not
-// interpret the bytes of these partitions.
-func opaqueRegions(partitions []*metasrvpb.Partition) ([]*storagepb.PlannedRegion, error) {
+// planGreptimeRegions returns one region for each partition of the GreptimeDB protocol. metasrv
+// does not interpret the bytes of these partitions.
+func planGreptimeRegions(partitions []*metasrvpb.Partition) ([]*storagepb.PlannedRegion, error) {
 	if len(partitions) > MaxRegions {
 		return nil, metasrv.InvalidArgument("partitions", "has %d entries, at most %d are allowed", len(partitions), MaxRegions)
 	}
@@ -153,8 +153,8 @@ func ValidateAbort(req *metasrvpb.AbortTableRequest) error {
 	return nil
 }
 
-// prefixField prepends prefix to the field path in err, if err has one.
-func prefixField(prefix string, err error) error {
+// prefixErrorField prepends prefix to the field path in err, if err has one.
+func prefixErrorField(prefix string, err error) error {
 	e, ok := errors.AsType[*metasrv.Error](err)
 	if !ok || e.Field == "" {
 		return err

@@ -16,8 +16,8 @@ const (
 	// RoutePrefix is the prefix of the keys of routes. The table id follows.
 	RoutePrefix = "route/"
 	// RouteStop is the first key after all routes.
-	RouteStop   = "route0"
-	sequenceKey = "seq/replica"
+	RouteStop            = "route0"
+	replicaIDSequenceKey = "seq/replica"
 )
 
 // firstReplicaID is 1, because 0 means that there is no replica.
@@ -27,7 +27,7 @@ func routeKey(id metasrv.TableID) string { return state.IDKey(RoutePrefix, uint6
 
 // NextReplicaID returns the next replica id. All lower ids have been assigned.
 func NextReplicaID(v state.View) metasrv.ReplicaID {
-	return metasrv.ReplicaID(state.Peek(v, sequenceKey, firstReplicaID))
+	return metasrv.ReplicaID(state.Peek(v, replicaIDSequenceKey, firstReplicaID))
 }
 
 // Record is a table with its route.
@@ -55,9 +55,9 @@ func Get(v state.View, id metasrv.TableID) (Record, error) {
 	return withRoute(v, table)
 }
 
-// Outline is like Get, but the table has only its id, name and state. It does not read the columns,
-// because a table may have hundreds of them.
-func Outline(v state.View, id metasrv.TableID) (Record, error) {
+// GetWithoutColumns is like Get, but the table has only its id, name and state. It does not read
+// the columns, because a table may have hundreds of them.
+func GetWithoutColumns(v state.View, id metasrv.TableID) (Record, error) {
 	table, err := catalog.GetStoredTable(v, id)
 	if err == nil && table.State != metasrvpb.TableState_TABLE_STATE_PUBLIC {
 		_, err = catalog.GetPublicTable(v, id) // returns the specific error

@@ -54,7 +54,7 @@ func TestNobodyReadsColumnsInPassing(t *testing.T) {
 			t.Errorf("regions %s: %d, %v", name, len(resp.GetRegions()), err)
 		}
 	}
-	if _, err := router.Outline(view, id); err != nil {
+	if _, err := router.GetWithoutColumns(view, id); err != nil {
 		t.Errorf("a region's table: %v", err)
 	}
 }

@@ -34,7 +34,7 @@ func TestRestoredClusterWaitsForLeasesThatItDoesNotKnow(t *testing.T) {
 		}
 		began := time.Now()
 		end := startReal(t, cfg).member.Term().Tracker.LeaseEnd(1)
-		if end.Sub(began) < heartbeat.HeldFor(longest) || time.Until(end) > longest*21/20 {
+		if end.Sub(began) < heartbeat.LeaseWithMargin(longest) || time.Until(end) > longest*21/20 {
 			t.Errorf("the datanode may hold a lease for %s; want a little more than %s", time.Until(end), longest)
 		}
 	}

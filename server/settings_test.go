@@ -63,21 +63,21 @@ func TestLeaseIsSetForTheCluster(t *testing.T) {
 		takeover := time.Now()
 		m.lead(t)
 		tracker = m.member.Term().Tracker
-		if end := tracker.LeaseEnd(1); end.Before(takeover.Add(heartbeat.HeldFor(long))) {
+		if end := tracker.LeaseEnd(1); end.Before(takeover.Add(heartbeat.LeaseWithMargin(long))) {
 			t.Errorf("leases of before the takeover end %s after it", end.Sub(takeover))
 		}
 		if cfg := tracker.Config(); cfg.Lease != short || cfg.Longest != long {
 			t.Errorf("the next metasrv leader grants %s, and %s may run", cfg.Lease, cfg.Longest)
 		}
 		eventually(t, "no long lease runs", func() bool { return m.config(t).GetLongestLeaseMs() == 0 })
-		if after := time.Since(takeover); after < heartbeat.HeldFor(long) {
+		if after := time.Since(takeover); after < heartbeat.LeaseWithMargin(long) {
 			t.Errorf("the state says so %s after the takeover, %s after the change", after, time.Since(began))
 		}
 		eventually(t, "the short one counts", func() bool { return tracker.Config().Longest == 0 })
 
 		m.node.follow(otherMember())
 		m.lead(t)
-		if end := m.member.Term().Tracker.LeaseEnd(1); time.Until(end) > heartbeat.HeldFor(short) {
+		if end := m.member.Term().Tracker.LeaseEnd(1); time.Until(end) > heartbeat.LeaseWithMargin(short) {
 			t.Errorf("leases of before the takeover end in %s", time.Until(end))
 		}
 	}, func(c *Config) { c.HeartbeatInterval, c.RegionLease = 50*time.Millisecond, long })

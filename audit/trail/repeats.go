@@ -11,16 +11,16 @@ import (
 const (
 	// aggregationWindow is the period over which repeated calls are aggregated into one record.
 	aggregationWindow = 10 * time.Second
-	// maxObjects limits the distinct Object values per caller, method and outcome in one
-	// aggregation window. Calls beyond the limit are aggregated under severalObjects.
-	maxObjects = 20
-	// maxKeys limits the distinct repeatKeys per audit.Class in one aggregation window. Calls
-	// beyond the limit are aggregated under severalCallers.
-	maxKeys = 200
-	// severalCallers and severalObjects are placeholders for the Object field of an aggregated
-	// record.
-	severalCallers = "several callers"
-	severalObjects = "several objects"
+	// maxObjectsPerWindow limits the distinct Object values per caller, method and outcome in one
+	// aggregation window. Calls beyond the limit are aggregated under multipleObjectsLabel.
+	maxObjectsPerWindow = 20
+	// maxRepeatKeysPerWindow limits the distinct repeatKeys per audit.Class in one aggregation
+	// window. Calls beyond the limit are aggregated under multipleCallersLabel.
+	maxRepeatKeysPerWindow = 200
+	// multipleCallersLabel and multipleObjectsLabel are placeholders for the Object field of an
+	// aggregated record.
+	multipleCallersLabel = "several callers"
+	multipleObjectsLabel = "several objects"
 )
 
 // repeatKey identifies the calls that are aggregated into one record. sender is the IP address of
@@ -43,9 +43,9 @@ func newRepeatAggregator() *repeatAggregator {
 	return &repeatAggregator{seen: map[repeatKey]*metasrvpb.AuditedCall{}, objectCounts: map[repeatKey]int{}}
 }
 
-// isFirst reports whether c is the first call with its repeatKey in the current aggregation window.
-// If not, it merges c into the aggregate for that key.
-func (r *repeatAggregator) isFirst(c *metasrvpb.AuditedCall) bool {
+// isFirstInWindow reports whether c is the first call with its repeatKey in the current aggregation
+// window. If not, it merges c into the aggregate for that key.
+func (r *repeatAggregator) isFirstInWindow(c *metasrvpb.AuditedCall) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	sender, _, _ := strings.Cut(c.Address, " ")
@@ -54,13 +54,13 @@ func (r *repeatAggregator) isFirst(c *metasrvpb.AuditedCall) bool {
 	if !known {
 		group := repeatKey{c.Who, sender, c.Method, c.Outcome, ""}
 		switch {
-		case len(r.seen) >= maxKeys:
-			k = repeatKey{outcome: c.Outcome, object: severalCallers}
+		case len(r.seen) >= maxRepeatKeysPerWindow:
+			k = repeatKey{outcome: c.Outcome, object: multipleCallersLabel}
 			c.Who, c.Role, c.Proof, c.Address, c.Method = "", 0, 0, "", ""
-			c.Object, c.Reason, c.RequestId, c.Error = severalCallers, "", "", ""
-		case r.objectCounts[group] >= maxObjects:
-			k.object = severalObjects
-			c.Object, c.Reason, c.RequestId = severalObjects, "", ""
+			c.Object, c.Reason, c.RequestId, c.Error = multipleCallersLabel, "", "", ""
+		case r.objectCounts[group] >= maxObjectsPerWindow:
+			k.object = multipleObjectsLabel
+			c.Object, c.Reason, c.RequestId = multipleObjectsLabel, "", ""
 		default:
 			r.objectCounts[group]++
 		}

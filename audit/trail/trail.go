@@ -102,7 +102,7 @@ func (t *Trail) runFlushLoop(ctx context.Context) {
 func (t *Trail) Add(c *metasrvpb.AuditedCall, aggregate bool) *Receipt {
 	c.Member, c.Count, c.FirstMs = t.cfg.Member, 1, c.TimeMs
 	Shorten(c)
-	if aggregate && !t.aggregators[audit.ClassOf(c)].isFirst(c) {
+	if aggregate && !t.aggregators[audit.ClassOf(c)].isFirstInWindow(c) {
 		return &Receipt{}
 	}
 	return t.enqueue(c)

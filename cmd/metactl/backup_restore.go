@@ -68,7 +68,7 @@ func (a *app) restoreBackup(ctx context.Context, source string, flags []string) 
 	if err != nil {
 		return err
 	}
-	if source, err = backup.Choose(ctx, source); err != nil {
+	if source, err = backup.ResolveBackupPath(ctx, source); err != nil {
 		return err
 	}
 	b, err := readBackup(ctx, source)

@@ -43,7 +43,7 @@ If leases were made longer with "metactl config set lease", and this state may l
 `)
 		return
 	}
-	_, _ = fmt.Fprintf(out, "\nRegions of datanodes that stay silent get no other leader for %s after the start.\n", heartbeat.HeldFor(lease))
+	_, _ = fmt.Fprintf(out, "\nRegions of datanodes that stay silent get no other leader for %s after the start.\n", heartbeat.LeaseWithMargin(lease))
 }
 
 func newRestoreCommand() *cobra.Command {

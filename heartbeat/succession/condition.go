@@ -54,6 +54,6 @@ func (c Condition) Gone() bool {
 	return c == Absent || c == SetBack || c == OtherStorage || c == Removed
 }
 
-// IsWaitedFor reports whether the replica may soon return with its data, so that an unclean
+// MayReturnSoon reports whether the replica may soon return with its data, so that an unclean
 // failover must wait.
-func (c Condition) IsWaitedFor() bool { return c != Down && !c.Gone() }
+func (c Condition) MayReturnSoon() bool { return c != Down && !c.Gone() }

@@ -2,15 +2,15 @@ package succession
 
 import "cmp"
 
-// Log is a log position: the epoch and sequence number of a replica's last write. It is zero if the
+// LogPosition is the epoch and sequence number of a replica's last write. It is zero if the
 // log is empty or not reported.
 //
 // As in raft, a new leader holds all acknowledged writes before it appends any. So if one replica
 // is up to date, every replica with an equal or higher position is too.
-type Log struct{ Epoch, Sequence uint64 }
+type LogPosition struct{ Epoch, Sequence uint64 }
 
 // Compare returns -1, 0 or 1 if l is before, equal to or after o.
-func (l Log) Compare(o Log) int {
+func (l LogPosition) Compare(o LogPosition) int {
 	return cmp.Or(cmp.Compare(l.Epoch, o.Epoch), cmp.Compare(l.Sequence, o.Sequence))
 }
 
@@ -19,7 +19,7 @@ type Progress struct {
 	// Epoch is the latest epoch that the replica knows. Leads is true if it leads in this epoch.
 	Epoch uint64
 	Leads bool
-	Log   Log
+	Log   LogPosition
 	// HasRows is true if the replica has data. A zero Log means "not reported" if HasRows is true,
 	// and "empty" otherwise.
 	HasRows bool
@@ -40,14 +40,14 @@ func (w *Watermark) Raise(last Progress) {
 	}
 }
 
-// SetBack reports whether the replica has lost writes relative to the watermark. If not, the
+// DetectRollback reports whether the replica has lost writes relative to the watermark. If not, the
 // watermark can be discarded.
 //
 // A log may legitimately shrink in a new epoch, because followers discard writes that the new
 // leader lacks. But a detected rollback stays flagged until the log catches up, because a replica
 // can learn a new epoch without receiving its writes.
-func (w *Watermark) SetBack(now Progress) bool {
-	unreported := now.Log == Log{} && (now.HasRows || !w.reached.HasRows)
+func (w *Watermark) DetectRollback(now Progress) bool {
+	unreported := now.Log == LogPosition{} && (now.HasRows || !w.reached.HasRows)
 	switch {
 	case unreported, now.Log.Compare(w.reached.Log) >= 0:
 		w.rolledBack = false

@@ -4,7 +4,7 @@ import "testing"
 
 func TestWatermark(t *testing.T) {
 	at := func(epoch, logEpoch, sequence uint64) Progress {
-		return Progress{Epoch: epoch, Log: Log{logEpoch, sequence}, HasRows: sequence > 0}
+		return Progress{Epoch: epoch, Log: LogPosition{logEpoch, sequence}, HasRows: sequence > 0}
 	}
 	leading := func(p Progress) Progress { p.Leads = true; return p }
 	for name, test := range map[string]struct {
@@ -27,14 +27,14 @@ func TestWatermark(t *testing.T) {
 		w.Raise(test.was)
 		setBack := false
 		for _, now := range test.now {
-			setBack = w.SetBack(now)
+			setBack = w.DetectRollback(now)
 		}
 		if setBack != test.setBack {
 			t.Errorf("%s: set back: %t", name, setBack)
 		}
 		// The result is the same after another restart.
 		last := test.now[len(test.now)-1]
-		if w.Raise(last); w.SetBack(last) != test.setBack {
+		if w.Raise(last); w.DetectRollback(last) != test.setBack {
 			t.Errorf("%s: after a restart, set back: %t", name, !test.setBack)
 		}
 	}

@@ -4,9 +4,9 @@
 // The rules are pure functions, independent of the replicated state and of heartbeats.
 package succession
 
-// LeadLeases is the promotion timeout, as a multiple of the lease duration. An elected replica that
-// doesn't start leading within it is replaced.
-const LeadLeases = 3
+// PromotionTimeoutLeases is the promotion timeout, as a multiple of the lease duration. An elected
+// replica that doesn't start leading within it is replaced.
+const PromotionTimeoutLeases = 3
 
 // Replica holds the properties of a replica that matter for an election.
 type Replica struct {
@@ -28,9 +28,10 @@ type Result[T any] struct {
 	Unclean bool
 }
 
-// Next returns the candidates to replace a failed leader. Normally only in-sync replicas qualify.
-// If unclean is set and no in-sync replica is expected to return, out-of-sync replicas qualify too.
-func Next[T any](replicas []T, describe func(T) Replica, unclean bool) Result[T] {
+// FindSuccessors returns the candidates to replace a failed leader. Normally only in-sync replicas
+// qualify. If unclean is set and no in-sync replica is expected to return, out-of-sync replicas
+// qualify too.
+func FindSuccessors[T any](replicas []T, describe func(T) Replica, unclean bool) Result[T] {
 	var s Result[T]
 	var outside, unserving []T
 	waitedFor := false
@@ -50,7 +51,7 @@ func Next[T any](replicas []T, describe func(T) Replica, unclean bool) Result[T]
 		case r.Leads || !c.mayServe():
 			unserving = append(unserving, replica)
 		}
-		waitedFor = waitedFor || c.IsWaitedFor()
+		waitedFor = waitedFor || c.MayReturnSoon()
 	}
 	if len(s.Candidates) == 0 && !waitedFor && unclean && len(outside) > 0 {
 		s.Candidates, s.Unclean = outside, true

@@ -74,7 +74,7 @@ func killFirstNode(b *testing.B, h *Heartbeat, s *server.Server, lease time.Dura
 	dead, all := h.nodes[0], h.leaseStats().Led
 	dead.client.Close()
 	dead.mu.Lock()
-	leaseEnd := dead.lastResponse.Add(heartbeat.HeldFor(lease))
+	leaseEnd := dead.lastResponse.Add(heartbeat.LeaseWithMargin(lease))
 	var tables []metasrv.TableID
 	for _, r := range dead.replicas {
 		tables = append(tables, metasrv.RegionID(r.RegionId).Table())

@@ -152,7 +152,7 @@ func tableCodecs() []codec {
 	for _, r := range records {
 		ids, stored = append(ids, r.Table.Id), append(stored, state.Encode(r.Table))
 	}
-	encoder := router.NewEncoder(router.NodeRecords{Value: heartbeat.Value, Address: heartbeat.Address}, 64<<20)
+	encoder := router.NewEncoder(router.NodeRecords{Value: heartbeat.EncodedNode, Address: heartbeat.Address}, 64<<20)
 	respond := func(l library, records ...router.Record) {
 		b, response := router.NewBuilder(func(metasrv.NodeID) string { return nodeAddr }), &metasrvpb.RouteResponse{}
 		for _, r := range records {

@@ -121,14 +121,14 @@ func TestCompat(t *testing.T) {
 		ColumnList: [][]byte{[]byte("s"), []byte("i")},
 		ValueList:  [][]byte{[]byte(`{"Value":{"String":"hz"}}`), []byte(`{"Value":{"Int64":10}}`)},
 	}
-	if diff := cmp.Diff(want, p.Compat(0), protocmp.Transform()); diff != "" {
+	if diff := cmp.Diff(want, p.ToGreptimePartition(0), protocmp.Transform()); diff != "" {
 		t.Error(diff)
 	}
 	want.ValueList = [][]byte{[]byte(`"MaxValue"`), []byte(`"MaxValue"`)}
-	if diff := cmp.Diff(want, p.Compat(1), protocmp.Transform()); diff != "" {
+	if diff := cmp.Diff(want, p.ToGreptimePartition(1), protocmp.Transform()); diff != "" {
 		t.Error(diff)
 	}
-	if got := mustNew(t, hashRule(4, "s")).Compat(0); got != nil {
+	if got := mustNew(t, hashRule(4, "s")).ToGreptimePartition(0); got != nil {
 		t.Errorf("got %v for a hash rule", got)
 	}
 }

@@ -33,10 +33,10 @@ func (p *Partitioner) rangeName(i int) string {
 	return formatTuple(p.bounds[i-1]) + " <= " + columns + " < " + formatTuple(p.bounds[i])
 }
 
-// Compat converts a range partition to the GreptimeDB protocol's form: the column names, and the
-// upper bound as JSON. It returns nil for other rule types, and for bounds that JSON can't
-// represent (infinity or invalid UTF-8).
-func (p *Partitioner) Compat(partition int) *metasrvpb.Partition {
+// ToGreptimePartition converts a range partition to the GreptimeDB protocol's form: the column
+// names, and the upper bound as JSON. It returns nil for other rule types, and for bounds that JSON
+// can't represent (infinity or invalid UTF-8).
+func (p *Partitioner) ToGreptimePartition(partition int) *metasrvpb.Partition {
 	if len(p.bounds) == 0 {
 		return nil
 	}

@@ -43,7 +43,7 @@ const maxHashCombinations = 4096
 // It returns all partitions for no conditions, and none for contradictory ones. It ignores
 // malformed conditions, non-partition columns, and values that can't be compared with their column.
 func (p *Partitioner) Prune(conditions []Condition) []int {
-	sets := make([]columnSet, len(p.columns))
+	sets := make([]columnValueSet, len(p.columns))
 	for k, t := range p.types {
 		sets[k] = unrestrictedSet(t)
 	}
@@ -65,7 +65,7 @@ func (p *Partitioner) Prune(conditions []Condition) []int {
 	return p.pruneRange(sets)
 }
 
-func (p *Partitioner) pruneRange(sets []columnSet) []int {
+func (p *Partitioner) pruneRange(sets []columnValueSet) []int {
 	var left []int
 	for i := range p.Len() {
 		var lower, upper []Value
@@ -84,7 +84,7 @@ func (p *Partitioner) pruneRange(sets []columnSet) []int {
 
 // mayOverlapRange reports whether a row allowed by sets may fall in the range [lower, upper). Rows
 // are ordered lexicographically, and a nil bound is unlimited. No set may be empty.
-func mayOverlapRange(sets []columnSet, lower, upper []Value) bool {
+func mayOverlapRange(sets []columnValueSet, lower, upper []Value) bool {
 	switch {
 	case lower == nil && upper == nil:
 		return true
@@ -92,7 +92,7 @@ func mayOverlapRange(sets []columnSet, lower, upper []Value) bool {
 		return upper == nil // the row equals the bound: lower is inclusive, upper is not
 	case lower != nil && upper != nil && compareValues(lower[0], upper[0]) == 0:
 		return sets[0].has(lower[0]) && mayOverlapRange(sets[1:], lower[1:], upper[1:])
-	case sets[0].hasBetween(firstValue(lower), firstValue(upper)):
+	case sets[0].mayContainBetween(firstValue(lower), firstValue(upper)):
 		return true
 	case lower != nil && sets[0].has(lower[0]) && mayOverlapRange(sets[1:], lower[1:], nil):
 		return true
@@ -107,7 +107,7 @@ func firstValue(bound []Value) *Value {
 	return &bound[0]
 }
 
-func (p *Partitioner) pruneHash(sets []columnSet) []int {
+func (p *Partitioner) pruneHash(sets []columnValueSet) []int {
 	rows := 1
 	for k := range sets {
 		n, finite := sets[k].count()

@@ -7,29 +7,31 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// columnSet is the set of values that a query's conditions allow for one column: a list or an
+// columnValueSet is the set of values that a query's conditions allow for one column: a list or an
 // interval, and possibly NULL. It may overapproximate, but never omits a matching value.
-type columnSet struct {
+type columnValueSet struct {
 	columnType metasrvpb.DataType
 	hasNull    bool
 	// isList is true if the values are in list. Otherwise they are between lower and upper.
 	isList       bool
 	list         []Value
-	lower, upper limit
+	lower, upper intervalBound
 }
 
-// limit is one end of an interval. The zero value means unbounded.
-type limit struct {
+// intervalBound is one end of an interval. The zero value means unbounded.
+type intervalBound struct {
 	value   Value
 	bounded bool
 	// exclusive is true if the interval does not include the value itself.
 	exclusive bool
 }
 
-func unrestrictedSet(t metasrvpb.DataType) columnSet { return columnSet{columnType: t, hasNull: true} }
+func unrestrictedSet(t metasrvpb.DataType) columnValueSet {
+	return columnValueSet{columnType: t, hasNull: true}
+}
 
 // restrict removes the values for which the condition is not true.
-func (s *columnSet) restrict(c Condition) {
+func (s *columnValueSet) restrict(c Condition) {
 	if n := len(c.Values); c.Op != OpIn && n != operandCount(c.Op) {
 		return
 	}
@@ -66,7 +68,7 @@ func operandCount(op Op) int {
 
 // intersect removes everything from s that is not in values. It does nothing if a value can't be
 // compared with the column.
-func (s *columnSet) intersect(values []Value) {
+func (s *columnValueSet) intersect(values []Value) {
 	var list []Value
 	for _, v := range values {
 		converted, f := convert(v, s.columnType)
@@ -84,46 +86,46 @@ func (s *columnSet) intersect(values []Value) {
 }
 
 // limitLower removes the values below v. If open is set, it also removes v.
-func (s *columnSet) limitLower(v Value, open bool) {
+func (s *columnValueSet) limitLower(v Value, open bool) {
 	v, ok := s.convertOperand(v)
 	if !ok {
 		return
 	}
-	l := limit{value: v, bounded: true, exclusive: open}
+	l := intervalBound{value: v, bounded: true, exclusive: open}
 	if base, fraction, ok := s.floorToInteger(v); ok {
 		if !fraction && !open {
-			l = limit{value: base, bounded: true}
+			l = intervalBound{value: base, bounded: true}
 		} else if next, ok := increment(base); ok {
-			l = limit{value: next, bounded: true}
+			l = intervalBound{value: next, bounded: true}
 		}
 	}
 	s.hasNull = false
-	s.lower = tighterLimit(s.lower, l, 1)
+	s.lower = tighterBound(s.lower, l, 1)
 	s.clipListToInterval()
 }
 
 // limitUpper removes the values above v. If open is set, it also removes v.
-func (s *columnSet) limitUpper(v Value, open bool) {
+func (s *columnValueSet) limitUpper(v Value, open bool) {
 	v, ok := s.convertOperand(v)
 	if !ok {
 		return
 	}
-	l := limit{value: v, bounded: true, exclusive: open}
+	l := intervalBound{value: v, bounded: true, exclusive: open}
 	if base, fraction, ok := s.floorToInteger(v); ok {
 		if !fraction && open {
-			l = limit{value: base, bounded: true, exclusive: true}
+			l = intervalBound{value: base, bounded: true, exclusive: true}
 		} else if next, ok := increment(base); ok {
-			l = limit{value: next, bounded: true, exclusive: true}
+			l = intervalBound{value: next, bounded: true, exclusive: true}
 		}
 	}
 	s.hasNull = false
-	s.upper = tighterLimit(s.upper, l, -1)
+	s.upper = tighterBound(s.upper, l, -1)
 	s.clipListToInterval()
 }
 
 // convertOperand converts v to the column's type for a comparison. It returns false if v is NULL or
 // incomparable. NULL also empties the set, because a comparison with NULL matches no rows.
-func (s *columnSet) convertOperand(v Value) (_ Value, ok bool) {
+func (s *columnValueSet) convertOperand(v Value) (_ Value, ok bool) {
 	converted, f := convert(v, s.columnType)
 	switch {
 	case v.IsNull():
@@ -138,7 +140,7 @@ func (s *columnSet) convertOperand(v Value) (_ Value, ok bool) {
 // floorToInteger rounds v down for an integer or timestamp column. fraction is true if v was not an
 // integer. ok is false for other column types, and on overflow. Integer bounds allow exact pruning:
 // for example, c > 9 AND c < 10 matches nothing.
-func (s *columnSet) floorToInteger(v Value) (base Value, fraction, ok bool) {
+func (s *columnValueSet) floorToInteger(v Value) (base Value, fraction, ok bool) {
 	switch s.columnType {
 	case metasrvpb.DataType_DATA_TYPE_INT64, metasrvpb.DataType_DATA_TYPE_UINT64:
 		if v.kind == kindFloat64 {
@@ -162,9 +164,9 @@ func increment(v Value) (Value, bool) {
 	return Uint64(math.MaxInt64 + 1), v.kind == kindInt64
 }
 
-// tighterLimit returns the more restrictive of two limits. sign is 1 for lower and -1 for upper
+// tighterBound returns the more restrictive of two limits. sign is 1 for lower and -1 for upper
 // limits.
-func tighterLimit(a, b limit, sign int) limit {
+func tighterBound(a, b intervalBound, sign int) intervalBound {
 	switch {
 	case !a.bounded:
 		return b
@@ -177,19 +179,19 @@ func tighterLimit(a, b limit, sign int) limit {
 	return b
 }
 
-func (s *columnSet) clipListToInterval() {
+func (s *columnValueSet) clipListToInterval() {
 	if s.isList {
 		s.list = slices.DeleteFunc(s.list, func(v Value) bool { return !s.inInterval(v) })
 	}
 }
 
-func (s *columnSet) inInterval(v Value) bool {
-	point := limit{value: v, bounded: true}
+func (s *columnValueSet) inInterval(v Value) bool {
+	point := intervalBound{value: v, bounded: true}
 	return mayHaveValueBetween(s.lower, point) && mayHaveValueBetween(point, s.upper)
 }
 
 // mayHaveValueBetween reports whether the interval from lower to upper may be non-empty.
-func mayHaveValueBetween(lower, upper limit) bool {
+func mayHaveValueBetween(lower, upper intervalBound) bool {
 	if !lower.bounded || !upper.bounded {
 		return true
 	}
@@ -197,7 +199,7 @@ func mayHaveValueBetween(lower, upper limit) bool {
 	return c < 0 || c == 0 && !lower.exclusive && !upper.exclusive
 }
 
-func (s *columnSet) isEmpty() bool {
+func (s *columnValueSet) isEmpty() bool {
 	if s.hasNull {
 		return false
 	}
@@ -208,7 +210,7 @@ func (s *columnSet) isEmpty() bool {
 }
 
 // has reports whether the set includes v. v must be a bound or a value of the column's type.
-func (s *columnSet) has(v Value) bool {
+func (s *columnValueSet) has(v Value) bool {
 	switch {
 	case v.IsNull():
 		return s.hasNull
@@ -220,31 +222,31 @@ func (s *columnSet) has(v Value) bool {
 	return s.inInterval(v)
 }
 
-// hasBetween reports whether the set may include a value greater than lower and less than upper.
-// nil means no bound.
-func (s *columnSet) hasBetween(lower, upper *Value) bool {
+// mayContainBetween reports whether the set may include a value greater than lower and less than
+// upper. nil means no bound.
+func (s *columnValueSet) mayContainBetween(lower, upper *Value) bool {
 	if s.hasNull && lower == nil {
 		return true // bounds are never NULL, so NULL is less than each of them
 	}
-	var from, to limit
+	var from, to intervalBound
 	if lower != nil {
-		from = limit{value: *lower, bounded: true, exclusive: true}
+		from = intervalBound{value: *lower, bounded: true, exclusive: true}
 	}
 	if upper != nil {
-		to = limit{value: *upper, bounded: true, exclusive: true}
+		to = intervalBound{value: *upper, bounded: true, exclusive: true}
 	}
 	if s.isList {
 		return slices.ContainsFunc(s.list, func(v Value) bool {
-			point := limit{value: v, bounded: true}
+			point := intervalBound{value: v, bounded: true}
 			return mayHaveValueBetween(from, point) && mayHaveValueBetween(point, to)
 		})
 	}
-	return mayHaveValueBetween(tighterLimit(s.lower, from, 1), tighterLimit(s.upper, to, -1))
+	return mayHaveValueBetween(tighterBound(s.lower, from, 1), tighterBound(s.upper, to, -1))
 }
 
 // count returns the number of listed values, including NULL. finite is false if the set is an
 // interval.
-func (s *columnSet) count() (n int, finite bool) {
+func (s *columnValueSet) count() (n int, finite bool) {
 	if s.hasNull {
 		n++
 	}
@@ -253,7 +255,7 @@ func (s *columnSet) count() (n int, finite bool) {
 
 // at returns the i-th value of a finite set, with NULL last. i must be less than the result of
 // count.
-func (s *columnSet) at(i int) Value {
+func (s *columnValueSet) at(i int) Value {
 	if i < len(s.list) {
 		return s.list[i]
 	}

@@ -204,7 +204,7 @@ func (l *Loop) currentLimits(m *roundState) (*admissionLimits, error) {
 	lim.isUnopened = func(id metasrv.RegionID, node uint64) bool {
 		region, _ := m.cluster.Region(id) // an error resurfaces when the procedure starts
 		replica := observed.ReplicaOn(region, node)
-		return replica != nil && !l.Tracker.Has(metasrv.NodeID(node), id, metasrv.ReplicaID(replica.ReplicaId))
+		return replica != nil && !l.Tracker.HasReplica(metasrv.NodeID(node), id, metasrv.ReplicaID(replica.ReplicaId))
 	}
 	return lim, nil
 }

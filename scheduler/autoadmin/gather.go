@@ -162,7 +162,7 @@ func (c *clusterModel) addRoute(view state.View, route router.StoredRoute, loadH
 		current, _ := heartbeat.Registration(view, metasrv.NodeID(n.ID))
 		c.storageGenerations = append(c.storageGenerations, current.StorageGeneration)
 	}
-	regions, wanted := c.addTable(route.Table, route.Index(), apply, loadHistory), route.Wanted()
+	regions, wanted := c.addTable(route.Table, route.Index(), apply, loadHistory), route.ReplicationFactor()
 	each := catalog.ThroughputIn(catalog.TableValue(view, route.Table)).PerRegion(max(1, len(regions)))
 	return route.Layouts(func(l router.Layout) {
 		if cap(c.replicaArena)-len(c.replicaArena) < len(l.Nodes) {

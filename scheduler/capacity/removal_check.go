@@ -98,8 +98,9 @@ func (t *removalSimulation) simulateTable(route router.StoredRoute) (string, err
 	return fmt.Sprintf("table %s needs node %d: %s", table.Name, t.id, why), nil
 }
 
-// readRoute returns the table's replication factor (see router.Wanted), its regions on the leaving
-// datanode, and its total region count. wanted is 0 if the table belongs to a replication group.
+// readRoute returns the table's replication factor (see router.ReplicationFactor), its regions on
+// the leaving datanode, and its total region count. wanted is 0 if the table belongs to a
+// replication group.
 func (t *removalSimulation) readRoute(route router.StoredRoute) (wanted int, moving []placement.Region, regions int, err error) {
 	counted := false
 	err = route.Layouts(func(l router.Layout) {
@@ -120,8 +121,8 @@ func (t *removalSimulation) readRoute(route router.StoredRoute) (wanted int, mov
 	switch {
 	case !counted:
 		wanted = 0
-	case route.Wanted() != 0:
-		wanted = route.Wanted()
+	case route.ReplicationFactor() != 0:
+		wanted = route.ReplicationFactor()
 	}
 	return wanted, moving, regions, err
 }

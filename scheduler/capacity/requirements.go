@@ -56,7 +56,7 @@ func (l *Loop) updateMaxReplicas(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if wanted := route.Wanted(); wanted > largest && !belongsToGroup(view, route) {
+		if wanted := route.ReplicationFactor(); wanted > largest && !belongsToGroup(view, route) {
 			largest = wanted
 		}
 	}

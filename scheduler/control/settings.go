@@ -164,7 +164,7 @@ func (t *Term) pollSettings(ctx context.Context) {
 			t.Log.Info("settings of the cluster count now", "lease", now.Lease, "longest_lease", now.longestLease, "repair_after", now.RepairAfter)
 		case !now.Recorded && version >= minVersionForSettings:
 			err = t.storeInitialSettings(ctx)
-		case now.longestLease > 0 && t.Tracker.OnlyCurrentLeases():
+		case now.longestLease > 0 && t.Tracker.AllLeasesFitCurrentDuration():
 			err = t.proposeConfigChange(ctx, &storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_SettleLease{
 				SettleLease: &storagepb.SettleLease{LeaseChanges: now.leaseChanges},
 			}})

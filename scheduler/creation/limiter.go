@@ -21,7 +21,7 @@ type limiter struct {
 	mu sync.Mutex
 	// counted is the total found by the last scan of the state. admitted is the total admitted
 	// since that scan began.
-	counted, admitted router.Unfinished
+	counted, admitted router.PendingCreationStats
 }
 
 // admit returns ErrTooManyCreations if another creation of size bytes would exceed the limits.
@@ -45,11 +45,11 @@ func (r *limiter) beginRecount() {
 	defer r.mu.Unlock()
 	r.counted.Tables += r.admitted.Tables
 	r.counted.Bytes += r.admitted.Bytes
-	r.admitted = router.Unfinished{}
+	r.admitted = router.PendingCreationStats{}
 }
 
 // finishRecount stores the totals found by the scan that followed beginRecount.
-func (r *limiter) finishRecount(counted router.Unfinished) {
+func (r *limiter) finishRecount(counted router.PendingCreationStats) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.counted = counted

@@ -33,7 +33,7 @@ func New(t *control.Term, p *Placer) *Loop { return &Loop{Term: t, placer: p} }
 func (l *Loop) Run(ctx context.Context) {
 	ticker := time.NewTicker(abortScanInterval)
 	defer ticker.Stop()
-	var creations router.Creations
+	var creations router.CreationMonitor
 	var counted time.Time
 	for {
 		select {
@@ -49,7 +49,7 @@ func (l *Loop) Run(ctx context.Context) {
 		pending := false
 		l.Node.Glance(func(v state.View) { pending = catalog.AnyPending(v) })
 		if !pending {
-			l.limiter.finishRecount(router.Unfinished{})
+			l.limiter.finishRecount(router.PendingCreationStats{})
 			continue
 		}
 		view := l.View()

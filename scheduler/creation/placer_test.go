@@ -131,7 +131,7 @@ func TestCreationsUnderWayCount(t *testing.T) {
 // them again.
 func TestUnfinishedCreationsAreBounded(t *testing.T) {
 	start(t, 1, func(t *testing.T, c *clustertest.Cluster, l *Loop) {
-		for name, full := range map[string]router.Unfinished{"tables": {Tables: maxPendingCreations}, "bytes": {Bytes: maxPendingCreationBytes}} {
+		for name, full := range map[string]router.PendingCreationStats{"tables": {Tables: maxPendingCreations}, "bytes": {Bytes: maxPendingCreationBytes}} {
 			l.limiter.beginRecount()
 			l.limiter.finishRecount(full)
 			if _, _, err := plan(t, c, l, "t"); !errors.Is(err, metasrv.ErrTooManyCreations) {
@@ -142,7 +142,7 @@ func TestUnfinishedCreationsAreBounded(t *testing.T) {
 			}
 		}
 		l.limiter.beginRecount()
-		l.limiter.finishRecount(router.Unfinished{})
+		l.limiter.finishRecount(router.PendingCreationStats{})
 		if _, _, err := plan(t, c, l, "t"); err != nil {
 			t.Error(err)
 		}

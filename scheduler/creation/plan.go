@@ -42,7 +42,7 @@ func (l *Loop) Plan(
 	}
 	unreachable := req.GetUnreachableNodeIds()
 	for _, id := range unreachable {
-		l.Tracker.NoteUnreached(metasrv.NodeID(id), time.Now())
+		l.Tracker.RecordUnreachable(metasrv.NodeID(id), time.Now())
 	}
 	reserved, err := catalog.ThroughputOf("schema.options", req.GetSchema().GetOptions())
 	if err != nil {
@@ -71,7 +71,7 @@ func (l *Loop) Plan(
 	}
 	command = newCreateTableCommand(req, regions, placed, legacy)
 	command.UncleanFailover = req.GetUncleanFailover()
-	if view.ClusterVersion() >= router.ChangesSince {
+	if view.ClusterVersion() >= router.ChangeRegionsMinVersion {
 		command.Replicas = req.GetReplicas() // older members don't know this field
 	}
 	if !command.Commit {

@@ -43,7 +43,7 @@ type regionHistory struct {
 // Of explains the placement of the given region. It returns ErrRegionNotFound if the region does
 // not exist.
 func Of(v state.View, id metasrv.RegionID, now time.Time) (*Region, error) {
-	record, err := router.Outline(v, id.Table())
+	record, err := router.GetWithoutColumns(v, id.Table())
 	if err != nil {
 		return nil, router.MissingRegion(v, id)
 	}

@@ -102,10 +102,10 @@ func TestElectChecksTheLeaseBehindTheMark(t *testing.T) {
 		if n := c.elect(c.takeover(id)); n != 0 {
 			t.Errorf("%d regions were taken from a node that has a lease for them", n)
 		}
-		if n := c.f.Tracker.Withheld(); n != 0 {
+		if n := c.f.Tracker.BlockedRegionCount(); n != 0 {
 			t.Errorf("%d regions are still withheld", n)
 		}
-		time.Sleep(heartbeat.HeldFor(c.f.Settings().Lease))
+		time.Sleep(heartbeat.LeaseWithMargin(c.f.Settings().Lease))
 		if n := c.elect(c.takeover(id)); n != 1 {
 			t.Errorf("%d regions were taken from a node whose leases have ended", n)
 		}
@@ -118,7 +118,7 @@ func TestElectWithholds(t *testing.T) {
 	start(t, 2, func(t *testing.T, c *cluster) {
 		id := c.CreateTable("t", 1, 1, 2)
 		c.beat(3*time.Second, 1, 2)
-		time.Sleep(heartbeat.HeldFor(c.f.Settings().Lease))
+		time.Sleep(heartbeat.LeaseWithMargin(c.f.Settings().Lease))
 		leader := c.region(id).GetLeaderReplicaId()
 		c.OnPropose = func(p state.Proposal) error {
 			if p.Kind != storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS {
@@ -146,11 +146,11 @@ func TestElectKeepsTheMarkAtTheEndOfTheTerm(t *testing.T) {
 			cancel()
 			return nil
 		}
-		time.Sleep(heartbeat.HeldFor(c.f.Settings().Lease))
+		time.Sleep(heartbeat.LeaseWithMargin(c.f.Settings().Lease))
 		if _, err := c.f.elect(ctx, []plannedElection{c.takeover(id)}); err != nil && !errors.Is(err, context.Canceled) {
 			t.Fatal(err)
 		}
-		if n := c.f.Tracker.Withheld(); n != 1 {
+		if n := c.f.Tracker.BlockedRegionCount(); n != 1 {
 			t.Errorf("%d regions are withheld, want the one whose outcome nobody waited for", n)
 		}
 	})
@@ -196,7 +196,7 @@ func TestElectComparesAndSets(t *testing.T) {
 		c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{
 			newInSyncChange(region, []uint64{region.GetLeaderReplicaId(), observed.ReplicaOn(region, 2).GetReplicaId()}),
 		}})
-		time.Sleep(heartbeat.HeldFor(c.f.Settings().Lease))
+		time.Sleep(heartbeat.LeaseWithMargin(c.f.Settings().Lease))
 		if n := c.elect(stale); n != 0 {
 			t.Errorf("%d regions got another leader, as planned on an earlier configuration", n)
 		}

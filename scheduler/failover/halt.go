@@ -35,7 +35,7 @@ func detectMassFailure(t *heartbeat.Tracker, statuses []heartbeat.NodeStatus, ca
 			continue
 		}
 		silence := t.Silence(s, now)
-		doubtful := silence >= t.Config().DoubtfulAfter()
+		doubtful := silence >= t.Config().NearFailureTimeout()
 		switch {
 		case doubtful && (!s.Heard || silence > together) && !canFailOver(s.ID):
 			continue // not part of this outage: it went silent earlier, or at an unknown time

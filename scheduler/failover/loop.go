@@ -82,7 +82,7 @@ func (f *Loop) Run(ctx context.Context) {
 // runRound replaces region leaders that can't serve, and returns the pause until the next round.
 func (f *Loop) runRound(ctx context.Context) (time.Duration, error) {
 	now := time.Now()
-	failed, next := f.Tracker.Failed(now)
+	failed, next := f.Tracker.FailedNodes(now)
 	wait := Period
 	if err := f.shrinkInSyncSetsAfterElections(ctx, now); err != nil {
 		return 0, err
@@ -131,7 +131,7 @@ func (f *Loop) runRound(ctx context.Context) (time.Duration, error) {
 // during the term's first lease period, while all nodes reconnect.
 func (f *Loop) isFailureImminent(next, now time.Time) bool {
 	return !next.IsZero() && next.Sub(now) <= f.Interval()+2*Period &&
-		now.Sub(f.termStart) > heartbeat.HeldFor(f.Settings().Lease)
+		now.Sub(f.termStart) > heartbeat.LeaseWithMargin(f.Settings().Lease)
 }
 
 // updateIndex brings the index of region leaders up to date if needed is true, and frees it

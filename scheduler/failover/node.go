@@ -156,7 +156,7 @@ func (f *Loop) replaceLeaders(ctx context.Context, p *planner, node metasrv.Node
 // appendTableElections plans an election for each region that node leads in the next table of s,
 // and appends the elections to batch.
 func (f *Loop) appendTableElections(p *planner, node metasrv.NodeID, s *regionScan, batch []plannedElection) ([]plannedElection, error) {
-	record, err := router.Outline(p.View, s.remainingTables[0])
+	record, err := router.GetWithoutColumns(p.View, s.remainingTables[0])
 	if errors.Is(err, metasrv.ErrTableNotFound) {
 		return batch, nil // only PUBLIC tables are served
 	}

@@ -22,7 +22,7 @@ func startStuck(t *testing.T, test func(t *testing.T, c *cluster)) {
 		}
 		c.beat(3*time.Second, 1, 2)
 		time.Sleep(time.Minute)
-		if failed, _ := c.f.Tracker.Failed(time.Now()); len(failed) != 2 {
+		if failed, _ := c.f.Tracker.FailedNodes(time.Now()); len(failed) != 2 {
 			t.Fatalf("nodes %v have failed", failed)
 		}
 		if err := c.f.leaderIndex.advance(t.Context(), c.View()); err != nil {

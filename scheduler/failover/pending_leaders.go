@@ -63,7 +63,7 @@ func (f *Loop) shrinkInSyncSetsAfterElections(ctx context.Context, now time.Time
 	for i, id := range leading {
 		if i == 0 || id.Table() != leading[i-1].Table() {
 			var err error
-			if record, err = router.Outline(view, id.Table()); err != nil && !errors.Is(err, metasrv.ErrTableNotFound) {
+			if record, err = router.GetWithoutColumns(view, id.Table()); err != nil && !errors.Is(err, metasrv.ErrTableNotFound) {
 				return err
 			}
 		}

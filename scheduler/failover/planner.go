@@ -49,7 +49,7 @@ func (p *planner) planElection(route *storagepb.RouteRecord, region *storagepb.R
 	rules, _ := p.Rules(metasrv.RegionID(region.GetRegionId()).Table()) // unreadable rules must not leave a region without a leader
 	i := p.elector.ChooseWithRules(rules, observed.LeaderNode(region), among)
 	if i < 0 {
-		return plannedElection{}, router.Standstill(region, p.ElectionCondition(region)), false
+		return plannedElection{}, router.FailoverBlockReason(region, p.ElectionCondition(region)), false
 	}
 	return plannedElection{node: observed.LeaderNode(region), newLeaderNode: among[i], change: &storagepb.RegionChange{
 		RegionId: region.GetRegionId(), LeaderEpoch: region.GetLeaderEpoch(), ConfVersion: region.GetConfVersion(),

@@ -27,7 +27,7 @@ func (f *Loop) repair(ctx context.Context, p *planner) error {
 	}
 	for _, u := range p.Unable {
 		wanted[u.Region] = true
-		f.Tracker.NoteUnfit(u.Node, u.Replica, p.Now)
+		f.Tracker.RecordFailedPromotion(u.Node, u.Replica, p.Now)
 		f.RecordNodeFailure(u.Node, promotionFailureReason(u), p.Now)
 	}
 	for _, id := range f.Tracker.PendingHandovers() {
@@ -61,7 +61,7 @@ func (f *Loop) planRepairs(p *planner, regions []metasrv.RegionID) (repairPlan, 
 	for i, id := range regions {
 		if i == 0 || id.Table() != regions[i-1].Table() {
 			var err error
-			if record, err = router.Outline(p.View, id.Table()); err != nil && !errors.Is(err, metasrv.ErrTableNotFound) {
+			if record, err = router.GetWithoutColumns(p.View, id.Table()); err != nil && !errors.Is(err, metasrv.ErrTableNotFound) {
 				return w, err
 			}
 		}
@@ -156,10 +156,10 @@ func (f *Loop) planLeaderReplacement(p *planner, route *storagepb.RouteRecord, r
 	w, waits := f.awaitingLeaseExpiry[id]
 	if !waits || w.node != node {
 		f.allowLeases(id)
-		f.Tracker.Withhold(node, id)
+		f.Tracker.BlockRegionLease(node, id)
 		f.awaitingLeaseExpiry[id] = expiringLease{node: node}
 	}
-	t.leaseExpiry = f.Tracker.WithheldUntil(node, id)
+	t.leaseExpiry = f.Tracker.BlockedLeaseExpiry(node, id)
 	return t, !p.Now.Before(t.leaseExpiry)
 }
 
@@ -195,7 +195,7 @@ func (f *Loop) electAndAllowLeases(ctx context.Context, due []plannedElection) e
 // allowLeases allows leases for a region again.
 func (f *Loop) allowLeases(id metasrv.RegionID) {
 	if w, ok := f.awaitingLeaseExpiry[id]; ok {
-		f.Tracker.Release(w.node, id)
+		f.Tracker.UnblockRegionLease(w.node, id)
 		delete(f.awaitingLeaseExpiry, id)
 	}
 }
@@ -211,7 +211,7 @@ func (f *Loop) allowLeasesExcept(wanted map[metasrv.RegionID]bool) {
 }
 
 // promotionFailureReason returns a message explaining why u.Node can't lead u.Region.
-func promotionFailureReason(u heartbeat.UnledRegion) string {
+func promotionFailureReason(u heartbeat.PendingPromotion) string {
 	if u.Refusal != "" {
 		return fmt.Sprintf("it can't lead region %s: %s", u.Region, u.Refusal)
 	}

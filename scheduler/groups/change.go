@@ -38,7 +38,7 @@ func ChangeWriter(
 	}
 	elect := &storagepb.ElectWriter{NodeId: req.GetNodeId(), Incarnation: status.Record.GetIncarnation()}
 	change := &storagepb.ChangeGroup{Name: g.Name, Version: g.Version, Change: &storagepb.ChangeGroup_Elect{Elect: elect}}
-	switch left := time.Until(t.Tracker.PredecessorsEnd()); {
+	switch left := time.Until(t.Tracker.InheritedLeaseExpiry()); {
 	case g.Restored && !req.GetLoseWrites():
 		return nil, metasrv.ErrNodeNotInSync.With("group %q waits until its nodes are compared after the restore; see: metactl quarantine show", g.Name)
 	case g.Restored && left > 0:
@@ -61,16 +61,16 @@ func ChangeWriter(
 // next metasrv leader may still apply the election.
 func replaceWriter(t *control.Term, g *storagepb.GroupRecord, change *storagepb.ChangeGroup, propose Propose) (*storagepb.GroupRecord, error) {
 	writer := metasrv.NodeID(g.WriterNodeId)
-	end := t.Tracker.WithholdWriter(writer)
+	end := t.Tracker.BlockWriterLease(writer)
 	if left := time.Until(end); left > 0 {
-		t.Tracker.ReleaseWriter(writer)
+		t.Tracker.UnblockWriterLease(writer)
 		return nil, metasrv.ErrNotGroupWriter.With(
 			"the lease of node %d, the writer of group %q, lasts for another %s: stop the node and try again then, or hand over without losing writes",
 			writer, g.Name, left.Round(time.Millisecond))
 	}
 	changed, err := propose(t.Context(), change)
 	if !errors.Is(err, metasrv.ErrOutcomeUnknown) {
-		t.Tracker.ReleaseWriter(writer)
+		t.Tracker.UnblockWriterLease(writer)
 	}
 	return changed, err
 }

@@ -31,7 +31,7 @@ func Elect(ctx context.Context, t *control.Term) {
 		}
 		view := t.View()
 		elections.Quarantined = control.Quarantined(view)
-		if err := elections.Hold(ctx, view, t.HaltReason(view)); err != nil && ctx.Err() == nil {
+		if err := elections.ElectWriters(ctx, view, t.HaltReason(view)); err != nil && ctx.Err() == nil {
 			t.Log.Error("groups could not be checked", "error", err)
 		}
 	}

@@ -84,7 +84,7 @@ func (f *routeSyncer) scanRoutes() error {
 		return nil
 	}
 	grouped := newGroupMembershipCheck(func() state.View { return view })
-	return router.Placed(view, func(table metasrv.TableID, nodes []metasrv.NodeID) {
+	return router.EachTablePlacement(view, func(table metasrv.TableID, nodes []metasrv.NodeID) {
 		if slices.ContainsFunc(nodes, grouped) {
 			f.tables[table], f.dirtyTables[table] = struct{}{}, struct{}{}
 		}
@@ -98,7 +98,7 @@ func newGroupMembershipCheck(currentView func() state.View) func(metasrv.NodeID)
 	return func(id metasrv.NodeID) bool {
 		in, ok := known[id]
 		if !ok {
-			in = heartbeat.RegistrationIn(heartbeat.Value(currentView(), id)).Group != ""
+			in = heartbeat.RegistrationIn(heartbeat.EncodedNode(currentView(), id)).Group != ""
 			known[id] = in
 		}
 		return in
@@ -115,7 +115,7 @@ func (f *routeSyncer) applyChanges(currentView func() state.View, anyGroup bool,
 				f.dirtyTables[table] = struct{}{}
 			}
 		}
-		before, after, ok, err := heartbeat.Changed(&changes[i])
+		before, after, ok, err := heartbeat.DecodeNodeChange(&changes[i])
 		if err != nil || ok && before.GetInfo().GetGroup() != after.GetInfo().GetGroup() {
 			return true, err
 		}
@@ -141,7 +141,7 @@ func (f *routeSyncer) syncLeaders(ctx context.Context) error {
 	view := f.View()
 	cmd := &storagepb.ChangeRegions{}
 	for table := range f.dirtyTables {
-		changes, err := router.WriterChanges(view, heartbeat.Registration, table)
+		changes, err := router.PlanLeaderMovesToWriter(view, heartbeat.Registration, table)
 		if err != nil {
 			return err
 		}

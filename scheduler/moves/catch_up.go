@@ -75,7 +75,7 @@ func (d *Loop) stuckReason(obs *clusterSnapshot, region *storagepb.RegionRecord,
 	}
 	report, reported := d.Tracker.Region(node, metasrv.RegionID(region.RegionId), id)
 	idle := d.catchUps.stalledFor(id, report, reported, obs.Now)
-	refusal := d.Tracker.SettledRefusal(node, metasrv.RegionID(region.RegionId), id)
+	refusal := d.Tracker.RepeatedInstructionError(node, metasrv.RegionID(region.RegionId), id)
 	limit := d.repairDelay()
 	if limit == 0 {
 		limit = defaultStallTimeout

@@ -44,7 +44,7 @@ type Loop struct {
 	repairScan      repairScan
 	catchUps        catchUpTracker
 	// tableCache caches the decoded table records that the latest round used.
-	tableCache router.Decoded
+	tableCache router.TableCache
 }
 
 // withheldLease is a region lease that isn't renewed, because a procedure transfers the leadership.
@@ -125,7 +125,7 @@ func (d *Loop) runRound(ctx context.Context) (moved bool, err error) {
 	if d.budget, err = d.CopyBudget(obs.Cluster, records); err != nil {
 		return false, err
 	}
-	defer func() { d.Tracker.LimitCopies(d.budget.BandwidthBySource()) }()
+	defer func() { d.Tracker.SetCopyRateLimits(d.budget.BandwidthBySource()) }()
 	repairs := 0
 	for _, r := range records {
 		if r.Spec.Automatic && r.Spec.DecisionId == 0 && !obs.LacksCopySource(r) {
@@ -176,15 +176,15 @@ func (d *Loop) withholdLeaseForTransfer(r *storagepb.ProcedureRecord, region *st
 		return false
 	case !is:
 		held = withheldLease{node: leader, region: metasrv.RegionID(region.RegionId)}
-		d.Tracker.Withhold(held.node, held.region)
+		d.Tracker.BlockRegionLease(held.node, held.region)
 		d.withheldLeases[r.Id] = held
 	}
-	return time.Now().After(d.Tracker.WithheldUntil(held.node, held.region))
+	return time.Now().After(d.Tracker.BlockedLeaseExpiry(held.node, held.region))
 }
 
 func (d *Loop) resumeLeaseRenewal(id uint64) {
 	if held, is := d.withheldLeases[id]; is {
-		d.Tracker.Release(held.node, held.region)
+		d.Tracker.UnblockRegionLease(held.node, held.region)
 		delete(d.withheldLeases, id)
 	}
 }

@@ -51,7 +51,7 @@ func (s *clusterSnapshot) checkCopySource(region *storagepb.RegionRecord) error 
 func (s *clusterSnapshot) checkDrainable(node metasrv.NodeID) error {
 	var first error
 	total := 0
-	_, err := router.OnNode(s.View, node, func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
+	_, err := router.EachRegionOnNode(s.View, node, func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
 		if err := s.checkMovable(region); errors.Is(err, metasrv.ErrNodeKeepsNoLease) {
 			if total++; first == nil {
 				first = err

@@ -30,7 +30,7 @@ func (drainPlanner) replicasLeft(s *clusterSnapshot, spec *storagepb.ProcedureSp
 // because leader transfers are fast.
 func (drainPlanner) pendingRegions(s *clusterSnapshot, spec *storagepb.ProcedureSpec) (regions []metasrv.RegionID, waits bool, err error) {
 	led := map[metasrv.RegionID]bool{}
-	waits, err = router.OnNode(s.View, metasrv.NodeID(spec.NodeId), func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
+	waits, err = router.EachRegionOnNode(s.View, metasrv.NodeID(spec.NodeId), func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
 		id := metasrv.RegionID(region.RegionId)
 		regions, led[id] = append(regions, id), uint64(observed.LeaderNode(region)) == spec.NodeId
 		return true

@@ -37,7 +37,7 @@ func (removeNodePlanner) plan(d *Loop, obs *clusterSnapshot, r *storagepb.Proced
 	began := time.Now()
 	command := &storagepb.ChangeRegions{}
 	waits, lost := 0, 0
-	creating, err := router.OnNode(obs.View, id, func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
+	creating, err := router.EachRegionOnNode(obs.View, id, func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
 		replica := observed.ReplicaOn(region, r.Spec.NodeId)
 		available, expected := obs.countOtherInSyncReplicas(region, replica)
 		switch {

@@ -100,7 +100,7 @@ func (s *clusterSnapshot) mayHaveOrphanedReplicas(record *storagepb.NodeRecord) 
 	id := metasrv.NodeID(record.GetPeer().GetId())
 	inventory, listed := s.Tracker.Inventory(id, s.Now)
 	return len(inventory.Kept) > 0 || router.MayHaveOrphans(s.View, id) ||
-		(!listed || len(inventory.Tables) > 0) && (router.AnyWaiting(s.View) || control.Quarantined(s.View))
+		(!listed || len(inventory.Tables) > 0) && (router.HasUnreconciledTables(s.View) || control.Quarantined(s.View))
 }
 
 // missedHeartbeatLimit is the number of missed heartbeats after which the checks for draining and
@@ -131,7 +131,7 @@ func (s *clusterSnapshot) notDownYetError(id metasrv.NodeID, needsForce bool) er
 // regionsWithLastReplicaOn counts the regions whose only in-sync replica is on the given node. It
 // also returns up to maxListedRegions of their ids, for error messages.
 func (s *clusterSnapshot) regionsWithLastReplicaOn(node metasrv.NodeID) (first []string, total int, err error) {
-	_, err = router.OnNode(s.View, node, func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
+	_, err = router.EachRegionOnNode(s.View, node, func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
 		if r := observed.ReplicaOn(region, uint64(node)); s.isLastCompleteReplica(region, r) {
 			total++
 			switch {
@@ -162,7 +162,7 @@ func (s *clusterSnapshot) countOtherInSyncReplicas(region *storagepb.RegionRecor
 		case r == except || !r.InSync:
 		case s.IsReplicaAvailable(region, r):
 			available++
-		case s.ElectionCondition(region)(r).IsWaitedFor():
+		case s.ElectionCondition(region)(r).MayReturnSoon():
 			expected++
 		}
 	}

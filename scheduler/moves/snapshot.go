@@ -32,7 +32,7 @@ type clusterSnapshot struct {
 
 // observe combines view with the current heartbeat reports. decoded is an optional cache of table
 // records.
-func (d *Loop) observe(ctx context.Context, view state.View, decoded *router.Decoded) *clusterSnapshot {
+func (d *Loop) observe(ctx context.Context, view state.View, decoded *router.TableCache) *clusterSnapshot {
 	return &clusterSnapshot{Cluster: observed.New(view, d.Tracker, decoded, time.Now()), loop: d, ctx: ctx}
 }
 
@@ -47,7 +47,7 @@ func (s *clusterSnapshot) procedureView(region *storagepb.RegionRecord, leaseOve
 		Limits: s.stepTimeouts(),
 		Report: func(r *storagepb.ReplicaRecord) procedure.Report {
 			report, ok := s.Tracker.Region(metasrv.NodeID(r.NodeId), metasrv.RegionID(region.RegionId), metasrv.ReplicaID(r.ReplicaId))
-			unfit := s.Tracker.Unfit(metasrv.NodeID(r.NodeId), metasrv.ReplicaID(r.ReplicaId), s.Now)
+			unfit := s.Tracker.InElectionBackoff(metasrv.NodeID(r.NodeId), metasrv.ReplicaID(r.ReplicaId), s.Now)
 			return procedure.Report{Missing: observed.IsMissing(s.ElectionCondition(region)(r)), Unfit: unfit, Reported: ok, Role: report.Role, LeaderEpoch: report.LeaderEpoch, Demoted: report.Demoted}
 		},
 	}

@@ -29,7 +29,7 @@ func (s *clusterSnapshot) nodeLoads(region *storagepb.RegionRecord, extra observ
 	count.Add(extra)
 	var nodes []scheduler.NodeLoad
 	for _, status := range statuses {
-		if r := heartbeat.RegistrationIn(heartbeat.Value(s.View, status.ID)); r.KeepsLeases || observed.ReplicaOn(region, uint64(status.ID)) != nil {
+		if r := heartbeat.RegistrationIn(heartbeat.EncodedNode(s.View, status.ID)); r.KeepsLeases || observed.ReplicaOn(region, uint64(status.ID)) != nil {
 			nodes = append(nodes, count.Load(status))
 		}
 	}
@@ -91,7 +91,7 @@ func (s *clusterSnapshot) chooseNextLeader(region *storagepb.RegionRecord) *stor
 		id := metasrv.NodeID(r.NodeId)
 		switch {
 		case r.ReplicaId == region.LeaderReplicaId, !r.InSync, s.HasStorageChanged(r), !s.Node(id).Live:
-		case s.Tracker.Unfit(id, metasrv.ReplicaID(r.ReplicaId), s.Now), observed.IsMissing(s.ElectionCondition(region)(r)):
+		case s.Tracker.InElectionBackoff(id, metasrv.ReplicaID(r.ReplicaId), s.Now), observed.IsMissing(s.ElectionCondition(region)(r)):
 		default:
 			eligible = append(eligible, r)
 		}

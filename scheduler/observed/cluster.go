@@ -34,8 +34,8 @@ type Cluster struct {
 	Absent map[metasrv.ReplicaID]heartbeat.NodeAbsence
 	// Unled lists the regions whose designated leader has not started leading. Unable is the subset
 	// whose promotion has failed or timed out, keyed by the leader's replica id.
-	Unled  []heartbeat.UnledRegion
-	Unable map[metasrv.ReplicaID]heartbeat.UnledRegion
+	Unled  []heartbeat.PendingPromotion
+	Unable map[metasrv.ReplicaID]heartbeat.PendingPromotion
 
 	// nodeCache is the node cache that CacheNodes fills. It speeds up list requests, which may do a
 	// million lookups. Elections and moves leave it nil, because they need the latest heartbeat.
@@ -44,7 +44,7 @@ type Cluster struct {
 	routeCache map[metasrv.TableID]*storagepb.RouteRecord
 	// tableCache caches decoded table records across observations. The records must not be
 	// modified.
-	tableCache     *router.Decoded
+	tableCache     *router.TableCache
 	procedureNodes map[metasrv.NodeID]procedure.Node
 	// schedulerSettings caches the result of SchedulerSettings.
 	schedulerSettings decision.Settings
@@ -62,9 +62,9 @@ type cachedNode struct {
 
 // New returns a Cluster for view and the heartbeat reports in t. decoded is an optional cache of
 // table records.
-func New(view state.View, t *heartbeat.Tracker, decoded *router.Decoded, now time.Time) *Cluster {
+func New(view state.View, t *heartbeat.Tracker, decoded *router.TableCache, now time.Time) *Cluster {
 	if decoded == nil {
-		decoded = &router.Decoded{}
+		decoded = &router.TableCache{}
 	}
 	return &Cluster{
 		View: view, Tracker: t, Now: now, tableCache: decoded,
@@ -87,10 +87,10 @@ func (c *Cluster) Nodes() ([]heartbeat.NodeStatus, error) {
 	}
 	if c.Tracker != nil {
 		c.Absent = map[metasrv.ReplicaID]heartbeat.NodeAbsence{}
-		for _, a := range c.Tracker.Absent() {
+		for _, a := range c.Tracker.MissingReplicas() {
 			c.Absent[a.Replica] = a
 		}
-		c.Unled = c.Tracker.Unled()
+		c.Unled = c.Tracker.PendingPromotions()
 		c.Unable = failedPromotions(c.Tracker, c.Unled, c.Now)
 	}
 	return statuses, nil
@@ -162,7 +162,7 @@ func (c *Cluster) Peer(id metasrv.NodeID) *metasrvpb.Peer {
 	if k := c.nodeCache[id]; k != nil {
 		return k.peer
 	}
-	return &metasrvpb.Peer{Id: uint64(id), Addr: heartbeat.Address(heartbeat.Value(c.View, id))}
+	return &metasrvpb.Peer{Id: uint64(id), Addr: heartbeat.Address(heartbeat.EncodedNode(c.View, id))}
 }
 
 // lookupNode returns the given node's registration and liveness. ok is false if the node is not
@@ -264,7 +264,7 @@ func (c *Cluster) ElectionCondition(region *storagepb.RegionRecord) func(*storag
 		if found != router.Reachable {
 			return found
 		}
-		if !c.Tracker.Has(metasrv.NodeID(r.GetNodeId()), metasrv.RegionID(region.GetRegionId()), metasrv.ReplicaID(r.GetReplicaId())) {
+		if !c.Tracker.HasReplica(metasrv.NodeID(r.GetNodeId()), metasrv.RegionID(region.GetRegionId()), metasrv.ReplicaID(r.GetReplicaId())) {
 			return router.Silent
 		}
 		return found
@@ -285,7 +285,7 @@ func (c *Cluster) Succession(route *storagepb.RouteRecord, region *storagepb.Reg
 		// Skip replicas that recently failed to lead, so that two broken nodes don't replace each
 		// other for ever.
 		s.Candidates = slices.DeleteFunc(s.Candidates, func(r *storagepb.ReplicaRecord) bool {
-			return c.Tracker.Unfit(metasrv.NodeID(r.GetNodeId()), metasrv.ReplicaID(r.GetReplicaId()), c.Now)
+			return c.Tracker.InElectionBackoff(metasrv.NodeID(r.GetNodeId()), metasrv.ReplicaID(r.GetReplicaId()), c.Now)
 		})
 	}
 	return s

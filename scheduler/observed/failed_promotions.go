@@ -11,10 +11,10 @@ import (
 
 // failedPromotions returns the elements of unled whose leader promotion has failed or timed out,
 // keyed by the leader's replica id. The timeout doubles with each failure of the node.
-func failedPromotions(t *heartbeat.Tracker, unled []heartbeat.UnledRegion, now time.Time) map[metasrv.ReplicaID]heartbeat.UnledRegion {
-	found := map[metasrv.ReplicaID]heartbeat.UnledRegion{}
+func failedPromotions(t *heartbeat.Tracker, unled []heartbeat.PendingPromotion, now time.Time) map[metasrv.ReplicaID]heartbeat.PendingPromotion {
+	found := map[metasrv.ReplicaID]heartbeat.PendingPromotion{}
 	for _, u := range unled {
-		if u.Refusal != "" || u.For >= t.InstructionTimeout(u.Node, succession.LeadLeases*t.Config().Lease, now) {
+		if u.Refusal != "" || u.For >= t.InstructionTimeout(u.Node, succession.PromotionTimeoutLeases*t.Config().Lease, now) {
 			found[u.Replica] = u
 		}
 	}
@@ -25,7 +25,7 @@ func failedPromotions(t *heartbeat.Tracker, unled []heartbeat.UnledRegion, now t
 // timeouts, so that the health status shows problems early. Nodes must be called first, and Tracker
 // must be set.
 func (c *Cluster) IgnoreFailoverTimeouts() {
-	for _, a := range c.Tracker.Unopened() {
+	for _, a := range c.Tracker.MissingOrUnopenedReplicas() {
 		c.Absent[a.Replica] = a
 	}
 	for _, u := range c.Unled {

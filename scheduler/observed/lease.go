@@ -37,9 +37,9 @@ type NodeLeaseWait struct {
 }
 
 // LeaseWaits returns the unexpired leases that block region elections, at most one per node. It
-// omits short waits, as Tracker.LongWaits does.
+// omits short waits, as Tracker.BlockingLeases does.
 func LeaseWaits(ctx context.Context, v state.View, t *heartbeat.Tracker, placed *Counter, now time.Time) ([]NodeLeaseWait, error) {
-	waits := t.LongWaits(now)
+	waits := t.BlockingLeases(now)
 	if len(waits) == 0 {
 		return nil, nil
 	}

@@ -57,7 +57,7 @@ func (c *Cluster) instructionError(r *storagepb.ReplicaRecord) string {
 	if c.Tracker == nil {
 		return ""
 	}
-	return c.Tracker.Refusal(metasrv.NodeID(r.GetNodeId()), metasrv.ReplicaID(r.GetReplicaId()))
+	return c.Tracker.LastInstructionError(metasrv.NodeID(r.GetNodeId()), metasrv.ReplicaID(r.GetReplicaId()))
 }
 
 // NodeProblem returns why a node can't serve although it sends heartbeats. It returns "" if no

@@ -39,7 +39,7 @@ func (c *Cluster) NewRegionHealthCounter(paused bool) *RegionHealthCounter {
 
 // Add adds the regions of a PUBLIC table to the count.
 func (u *RegionHealthCounter) Add(route *storagepb.RouteRecord) {
-	wanted := int(router.Wanted(route))
+	wanted := int(router.ReplicationFactor(route))
 	for _, region := range route.GetRegions() {
 		complete := u.countAvailableInSync(region)
 		u.Fewest = minIgnoringUnknown(u.Fewest, complete)
@@ -56,7 +56,7 @@ func (u *RegionHealthCounter) Add(route *storagepb.RouteRecord) {
 			u.ForWaiting.add(region, remedyStep{kind: metasrvpb.RegionStep_REGION_STEP_COMPARE_REPLICAS})
 			continue
 		}
-		if router.Standstill(region, u.condition) == router.StandstillLost {
+		if router.FailoverBlockReason(region, u.condition) == router.StandstillLost {
 			u.Lost++
 			u.addRecoverySteps(u.ForLost, region, metasrvpb.RegionStep_REGION_STEP_RESTORE_TABLE)
 			continue

@@ -79,7 +79,7 @@ func (x *routeSummaries) add(route router.StoredRoute) error {
 		x.seen.remove(m)
 	}
 	s.nodes, s.minReplicas = slices.Clone(x.hashes), int16(minReplicas)
-	s.settled = s.settled && s.regions > 0 && minReplicas >= route.Wanted()
+	s.settled = s.settled && s.regions > 0 && minReplicas >= route.ReplicationFactor()
 	x.tables.Load(route.Table, s) // like Set, but faster for ascending ids
 	return err
 }

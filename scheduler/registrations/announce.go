@@ -33,10 +33,10 @@ func AnnounceAddressChanges(ctx context.Context, t *control.Term) {
 	var checked uint64 // the latest revision without unannounced addresses
 	for control.Pause(ctx, addressPollInterval) {
 		view := t.View()
-		if view.ClusterVersion() < heartbeat.AddressesSince || view.Revision() == checked {
+		if view.ClusterVersion() < heartbeat.AddressStateMinVersion || view.Revision() == checked {
 			continue
 		}
-		records, err := t.Tracker.Unannounced(view)
+		records, err := t.Tracker.NodesWithUnannouncedAddress(view)
 		if err == nil && len(records) == 0 {
 			checked = view.Revision()
 			continue

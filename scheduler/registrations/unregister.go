@@ -48,11 +48,11 @@ func UnregisterStaleNodes(ctx context.Context, t *control.Term) {
 func unregisterSilentNodes(ctx context.Context, t *control.Term, now time.Time) (forgotten int, err error) {
 	for {
 		view := t.View()
-		if view.ClusterVersion() < heartbeat.ForgetSince || control.Quarantined(view) {
+		if view.ClusterVersion() < heartbeat.ForgetNodesMinVersion || control.Quarantined(view) {
 			return forgotten, nil
 		}
 		silence := staleNodeTimeout
-		if t.Tracker.IsCrowded(view, now) {
+		if t.Tracker.IsNodeQuotaHalfUsed(view, now) {
 			silence = staleNodeTimeoutInLargeCluster
 		}
 		silent, err := findStaleNodes(ctx, t, view, now, silence)
@@ -72,14 +72,14 @@ func unregisterSilentNodes(ctx context.Context, t *control.Term, now time.Time) 
 func findStaleNodes(ctx context.Context, t *control.Term, view state.View, now time.Time, silence time.Duration) ([]*storagepb.SilentNode, error) {
 	// Check for silent nodes first: usually there are none, which saves computing the nodes in use.
 	noneInUse := func(metasrv.NodeID) bool { return false }
-	if silent, err := t.Tracker.Forgettable(view, now, silence, noneInUse); err != nil || len(silent) == 0 {
+	if silent, err := t.Tracker.ExpiredRegistrations(view, now, silence, noneInUse); err != nil || len(silent) == 0 {
 		return nil, err
 	}
 	used, err := nodesInUse(ctx, t, view)
 	if err != nil {
 		return nil, err
 	}
-	return t.Tracker.Forgettable(view, now, silence, func(id metasrv.NodeID) bool { return used[uint64(id)] })
+	return t.Tracker.ExpiredRegistrations(view, now, silence, func(id metasrv.NodeID) bool { return used[uint64(id)] })
 }
 
 // nodesInUse returns the set of nodes that host replicas, even of non-PUBLIC tables, or take part
@@ -110,11 +110,11 @@ func nodesInUse(ctx context.Context, t *control.Term, view state.View) (map[uint
 // Unblocking them after an error is safe: either the command has definitely failed, or this
 // member's term has ended.
 func unregisterNodes(ctx context.Context, t *control.Term, silent []*storagepb.SilentNode, now time.Time, silence time.Duration) (int, error) {
-	barred := t.Tracker.Bar(silent, now, silence)
+	barred := t.Tracker.BlockSilentNodes(silent, now, silence)
 	if len(barred) == 0 {
 		return 0, nil
 	}
-	defer t.Tracker.Admit(barred)
+	defer t.Tracker.UnblockNodes(barred)
 	if err := t.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_FORGET_NODES, &storagepb.ForgetNodes{Nodes: barred}); err != nil {
 		return 0, err
 	}

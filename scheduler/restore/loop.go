@@ -78,7 +78,7 @@ func (l *Loop) Run(ctx context.Context) {
 		if pause = minRoundDelay; !changed {
 			pause = max(minRoundDelay, idlePauseFactor*time.Since(began))
 		}
-		if due := l.Tracker.ReportsDue(); began.Before(due) {
+		if due := l.Tracker.FirstReportDeadline(); began.Before(due) {
 			pause = min(pause, time.Until(due)) // wake at the report deadline, when changes become possible
 		}
 	}
@@ -130,14 +130,14 @@ func (l *Loop) reconcileOnce(ctx context.Context, acceptsLoss func(metasrv.Table
 	case <-ctx.Done():
 		return false, context.Cause(ctx)
 	}
-	now, listed, waits := time.Now(), l.Tracker.Listings(), false
+	now, listed, waits := time.Now(), l.Tracker.InventorySummaries(), false
 	var nodes *storagepb.RestoreTables
 	l.Node.Glance(func(v state.View) {
-		nodes, waits = newRecordOrphansCommand(v, listed), router.AnyWaiting(v) || router.AnyUnverified(v)
+		nodes, waits = newRecordOrphansCommand(v, listed), router.HasUnreconciledTables(v) || router.HasUnverifiedTables(v)
 	})
 	var findings map[metasrv.TableID]*tableInspection
 	var s *inventoryScan
-	if waits || !l.areTableNamesReserved() || slices.ContainsFunc(slices.Collect(maps.Values(listed)), func(n heartbeat.Listing) bool { return n.Kept }) {
+	if waits || !l.areTableNamesReserved() || slices.ContainsFunc(slices.Collect(maps.Values(listed)), func(n heartbeat.InventorySummary) bool { return n.Kept }) {
 		if s, findings, err = l.inspectTables(ctx, l.View(), now); err != nil {
 			return false, err
 		}
@@ -146,7 +146,7 @@ func (l *Loop) reconcileOnce(ctx context.Context, acceptsLoss func(metasrv.Table
 	orphans, adopting := uint64(0), s != nil && s.awaitsInventory
 	for _, f := range findings {
 		for _, node := range f.nodesToAsk {
-			l.Tracker.AskDescription(node, f.id, f.missingFromState)
+			l.Tracker.RequestTableDescription(node, f.id, f.missingFromState)
 		}
 		if f.state == stateOrphaned {
 			orphans++
@@ -157,7 +157,7 @@ func (l *Loop) reconcileOnce(ctx context.Context, acceptsLoss func(metasrv.Table
 	if _, err := l.proposeAll(ctx, []*storagepb.RestoreTables{nodes}); err != nil {
 		return false, err
 	}
-	due := l.Tracker.ReportsDue()
+	due := l.Tracker.FirstReportDeadline()
 	if now.Before(due) {
 		return busy, nil
 	}
@@ -177,7 +177,7 @@ func (l *Loop) reconcileOnce(ctx context.Context, acceptsLoss func(metasrv.Table
 //
 // An empty replica list never overwrites an existing record, because a node with a full disk may
 // list no replicas without reporting an error.
-func newRecordOrphansCommand(v state.View, listed map[metasrv.NodeID]heartbeat.Listing) *storagepb.RestoreTables {
+func newRecordOrphansCommand(v state.View, listed map[metasrv.NodeID]heartbeat.InventorySummary) *storagepb.RestoreTables {
 	cmd := &storagepb.RestoreTables{}
 	for _, id := range slices.Sorted(maps.Keys(listed)) {
 		switch restored, err := router.RestoredNode(v, id); {
@@ -289,11 +289,11 @@ func (l *Loop) AcceptDataLoss(ctx context.Context, tables []metasrv.TableID) err
 	if state.RestoredAt(l.View()) == 0 {
 		return nil
 	}
-	if end := l.Tracker.PredecessorsEnd(); end.After(l.Tracker.ReportsDue()) && time.Now().Before(end) {
+	if end := l.Tracker.InheritedLeaseExpiry(); end.After(l.Tracker.FirstReportDeadline()) && time.Now().Before(end) {
 		return metasrv.ErrReplicaLeads.With("a silent datanode may write under a lease from before the restore for another %s: try again then",
 			time.Until(end).Round(time.Second))
 	}
-	if !control.Pause(ctx, time.Until(l.Tracker.ReportsDue())) {
+	if !control.Pause(ctx, time.Until(l.Tracker.FirstReportDeadline())) {
 		return context.Cause(ctx)
 	}
 	// Detach from the caller's context. In a large cluster the rounds outlast the caller's

@@ -33,7 +33,7 @@ func (s *inventoryScan) inspectOrphanedTable(id metasrv.TableID, idInUse bool) (
 	if err != nil {
 		return nil, err
 	}
-	isOrphan, err := router.Orphans(s.view, id)
+	isOrphan, err := router.OrphanPredicate(s.view, id)
 	if err != nil {
 		return nil, err
 	}

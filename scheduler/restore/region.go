@@ -81,7 +81,7 @@ type replicaComparison struct {
 // replicas have reported, and none has a newer configuration, no later leader exists.
 func compareReplicas(e regionEvidence) replicaComparison {
 	c := replicaComparison{regionEvidence: e, config: configOf(e.backup)}
-	if slices.ContainsFunc(e.reported, func(r reportedReplica) bool { return r.Rows > 0 && r.Log() == succession.Log{} }) {
+	if slices.ContainsFunc(e.reported, func(r reportedReplica) bool { return r.Rows > 0 && r.Log() == succession.LogPosition{} }) {
 		// A non-empty replica reports no log position, so the replicas can't be ranked by position.
 		// Clear all positions.
 		c.reported = slices.Clone(e.reported)
@@ -210,7 +210,7 @@ func (c replicaComparison) electLeader(storage func(metasrv.NodeID) (uint64, boo
 		m := c.replicaConfig(r)
 		stays := m != nil && !m.Learner || !c.configIsLatest && r.Role != metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
 		if i == 0 || stays {
-			same := c.group != "" || r.Log() == leader.Log() && (m.GetInSync() || !c.configIsLatest && r.Log() != succession.Log{})
+			same := c.group != "" || r.Log() == leader.Log() && (m.GetInSync() || !c.configIsLatest && r.Log() != succession.LogPosition{})
 			addReplica(region, &storagepb.ReplicaRecord{ReplicaId: r.id(), NodeId: uint64(r.node), InSync: i == 0 || same, StorageGeneration: r.storageGeneration})
 		}
 	}
@@ -238,5 +238,5 @@ func addReplica(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) {
 // hasBeenUsed reports whether r contains data, or has a configuration newer than the given initial
 // version. Either proves that the table's creation was committed.
 func (r reportedReplica) hasBeenUsed(created configVersion) bool {
-	return r.Rows > 0 || r.Log() != succession.Log{} || r.version().compare(created) > 0
+	return r.Rows > 0 || r.Log() != succession.LogPosition{} || r.version().compare(created) > 0
 }

@@ -55,7 +55,7 @@ type datanode struct {
 
 func newInventoryScan(view state.View, t *heartbeat.Tracker, now time.Time) (*inventoryScan, error) {
 	s := &inventoryScan{
-		view: view, tracker: t, reportDeadlinePassed: now.After(t.ReportsDue()),
+		view: view, tracker: t, reportDeadlinePassed: now.After(t.FirstReportDeadline()),
 		quarantineEnded: !control.Quarantined(view),
 		nodes:           map[metasrv.NodeID]datanode{}, nodesByTable: map[metasrv.TableID][]metasrv.NodeID{}, waitingGroups: map[string]bool{},
 	}

@@ -50,7 +50,7 @@ func (s *inventoryScan) inspectTable(id metasrv.TableID) (*tableInspection, erro
 	if err != nil && !errors.Is(err, metasrv.ErrTableNotFound) {
 		return nil, err
 	}
-	backup, err := router.WaitingRoute(s.view, id)
+	backup, err := router.UnreconciledRoute(s.view, id)
 	if err != nil {
 		return nil, err
 	}

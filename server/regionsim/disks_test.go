@@ -20,7 +20,7 @@ func (g *region) record() *storagepb.RegionRecord {
 	if g.id == groupLog {
 		return g.c.groupRecord()
 	}
-	table, err := router.Outline(g.c.quorum.View(), metasrv.TableID(g.table))
+	table, err := router.GetWithoutColumns(g.c.quorum.View(), metasrv.TableID(g.table))
 	if errors.Is(err, metasrv.ErrTableNotFound) {
 		return nil
 	}

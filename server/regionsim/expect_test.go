@@ -55,12 +55,12 @@ func (c *cluster) longestLease() time.Duration {
 		panic(err)
 	}
 	longest := time.Duration(0)
-	named := heartbeat.HeldFor(time.Duration(settings.GetLongestLeaseMs()) * time.Millisecond)
+	named := heartbeat.LeaseWithMargin(time.Duration(settings.GetLongestLeaseMs()) * time.Millisecond)
 	if time.Since(c.quorum.heardFrom()) < named {
 		longest = named
 	}
 	for i, l := range c.leases {
-		held := heartbeat.HeldFor(l.length)
+		held := heartbeat.LeaseWithMargin(l.length)
 		replaced := l.mistyped && settings.GetLongestLeaseMs() == 0
 		if i == len(c.leases)-1 || !replaced && time.Since(c.leases[i+1].since) < held {
 			longest = max(longest, held)

@@ -115,7 +115,7 @@ func wantInAnHour(t *testing.T, text string) {
 	if err != nil {
 		t.Fatalf("%q: %v", text, err)
 	}
-	if left := time.Until(at); left < time.Hour || left > heartbeat.HeldFor(time.Hour) {
+	if left := time.Until(at); left < time.Hour || left > heartbeat.LeaseWithMargin(time.Hour) {
 		t.Errorf("%q names a time in %s", text, left)
 	}
 }

@@ -217,7 +217,7 @@ func (c *cluster) regionProblem(g *region) string {
 		if err != nil {
 			return err.Error()
 		}
-		wanted = int(router.Wanted(route))
+		wanted = int(router.ReplicationFactor(route))
 	}
 	// A restore keeps the replicas of a move that was under way.
 	if inSync < min(wanted, live) || len(record.GetReplicas()) > wanted && c.restored.IsZero() && g.id != groupLog {

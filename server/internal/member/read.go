@@ -144,5 +144,5 @@ func (m *Member) BeginScan(ctx context.Context, view *ReadView) (release func(),
 // NodeAddressLookup returns a lookup function for the node addresses in view. Unregistered nodes
 // yield "".
 func NodeAddressLookup(view state.View) func(metasrv.NodeID) string {
-	return func(id metasrv.NodeID) string { return heartbeat.Address(heartbeat.Value(view, id)) }
+	return func(id metasrv.NodeID) string { return heartbeat.Address(heartbeat.EncodedNode(view, id)) }
 }

@@ -28,7 +28,7 @@ func (m *Monitor) GroupInfo(view state.View, g *storagepb.GroupRecord) (*metasrv
 	}
 	seen.Paused = m.member.PauseReason(view)
 	plan := seen.Plan(t.Tracker.Config())
-	info := &metasrvpb.GroupInfo{Status: seen.Status(view), Writing: seen.Writing(), Problem: plan.Problem}
+	info := &metasrvpb.GroupInfo{Status: seen.Status(view), Writing: seen.HasActiveWriter(), Problem: plan.Problem}
 	if plan.Waits != "" {
 		info.Problem = fmt.Sprintf("%s; it waits until %s for the last lease of that node",
 			plan.Waits, observed.ClockTime(t.Tracker.LeaseEnd(metasrv.NodeID(g.WriterNodeId)), now))

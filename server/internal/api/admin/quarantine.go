@@ -47,7 +47,7 @@ func (s *MaintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quar
 	if err != nil {
 		return nil, err
 	}
-	unknown, err := router.UnknownIn(view)
+	unknown, err := router.NewUnknownReplicaFinder(view)
 	if err != nil {
 		return nil, err
 	}

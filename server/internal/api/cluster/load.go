@@ -37,7 +37,7 @@ func (s *Service) GetLoad(ctx context.Context, req *metasrvpb.GetLoadRequest) (*
 		report = func(s *history.Store) history.Report { return s.Node(id, now) }
 	case *metasrvpb.GetLoadRequest_RegionId:
 		id := metasrv.RegionID(subject.RegionId)
-		record, err := router.Outline(view, id.Table())
+		record, err := router.GetWithoutColumns(view, id.Table())
 		if err != nil || router.FindRegion(record.Route, id) == nil {
 			return nil, router.MissingRegion(view, id)
 		}

@@ -66,7 +66,7 @@ func (s *Service) GetRegion(ctx context.Context, req *metasrvpb.GetRegionRequest
 	}
 	defer release()
 	id := metasrv.RegionID(req.GetRegionId())
-	record, err := router.Outline(view, id.Table())
+	record, err := router.GetWithoutColumns(view, id.Table())
 	region := router.FindRegion(record.Route, id)
 	if err != nil || region == nil {
 		return nil, router.MissingRegion(view, id)

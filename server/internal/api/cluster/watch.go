@@ -66,7 +66,7 @@ func initialNodeEvents(view state.View, role metasrvpb.NodeRole) iter.Seq2[*meta
 func nodeEvents(r state.Revision, role metasrvpb.NodeRole) ([]*metasrvpb.NodeEvent, error) {
 	var events []*metasrvpb.NodeEvent
 	for i := range r.Changes {
-		before, after, ok, err := heartbeat.Changed(&r.Changes[i])
+		before, after, ok, err := heartbeat.DecodeNodeChange(&r.Changes[i])
 		switch {
 		case err != nil:
 			return nil, err
@@ -83,7 +83,7 @@ func nodeEvents(r state.Revision, role metasrvpb.NodeRole) ([]*metasrvpb.NodeEve
 // onlyMarksAddressAnnounced reports whether a node update only marks the node's address as
 // announced. The API doesn't expose that flag, so the update needs no event.
 func onlyMarksAddressAnnounced(before, after *storagepb.NodeRecord) bool {
-	return heartbeat.IsUnannounced(before) && after.GetAddressState() == storagepb.AddressState_ADDRESS_STATE_ANNOUNCED
+	return heartbeat.HasUnannouncedAddress(before) && after.GetAddressState() == storagepb.AddressState_ADDRESS_STATE_ANNOUNCED
 }
 
 func nodeRegisteredEvent(record *storagepb.NodeRecord) *metasrvpb.NodeEvent_Registered {

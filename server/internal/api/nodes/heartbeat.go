@@ -154,7 +154,7 @@ func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatReques
 			pause = time.After(minPushInterval)
 		case <-members:
 			members = n.member.MembersChanged()
-			err = n.respond(func() (*metasrvpb.HeartbeatResponse, error) { return n.session.Repeat(), nil })
+			err = n.respond(func() (*metasrvpb.HeartbeatResponse, error) { return n.session.HeaderOnlyResponse(), nil })
 		case <-pause:
 			pause = nil
 		case <-n.session.Replaced():

@@ -94,7 +94,7 @@ func (s *RouterService) createResponse(h *metasrvpb.ResponseHeader, t *member.Te
 const routeCacheBytes = 64 << 20
 
 func newRouteEncoder() *router.Encoder {
-	return router.NewEncoder(router.NodeRecords{Value: heartbeat.Value, Address: heartbeat.Address}, routeCacheBytes)
+	return router.NewEncoder(router.NodeRecords{Value: heartbeat.EncodedNode, Address: heartbeat.Address}, routeCacheBytes)
 }
 
 // Route returns the routes of tables. Each version of a route is encoded once and then cached.

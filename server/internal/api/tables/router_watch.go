@@ -73,7 +73,7 @@ func routeChanges(view state.View, r state.Revision) ([]routeChange, error) {
 	}
 	out := seq.Map(changes, func(c router.Change) routeChange { return routeChange{Change: c} })
 	for i := range r.Changes {
-		before, after, _, err := heartbeat.Changed(&r.Changes[i])
+		before, after, _, err := heartbeat.DecodeNodeChange(&r.Changes[i])
 		if err != nil {
 			return nil, err
 		}

@@ -7,8 +7,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Refusal implements [Tracker.Refusal].
-func (l *failureLog) Refusal(node metasrv.NodeID, replica metasrv.ReplicaID) string {
+// LastInstructionError implements [Tracker.LastInstructionError].
+func (l *failureLog) LastInstructionError(node metasrv.NodeID, replica metasrv.ReplicaID) string {
 	ns := l.nodes.get(node)
 	if ns == nil {
 		return ""
@@ -18,8 +18,8 @@ func (l *failureLog) Refusal(node metasrv.NodeID, replica metasrv.ReplicaID) str
 	return ns.failures.instructions[replica].message
 }
 
-// SettledRefusal implements [Tracker.SettledRefusal].
-func (l *failureLog) SettledRefusal(node metasrv.NodeID, region metasrv.RegionID, replica metasrv.ReplicaID) string {
+// RepeatedInstructionError implements [Tracker.RepeatedInstructionError].
+func (l *failureLog) RepeatedInstructionError(node metasrv.NodeID, region metasrv.RegionID, replica metasrv.ReplicaID) string {
 	ns := l.nodes.get(node)
 	if ns == nil {
 		return ""

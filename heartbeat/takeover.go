@@ -16,13 +16,13 @@ const (
 	// takeoverMissedBeats is the number of heartbeats that the registered process must miss to
 	// count as gone.
 	takeoverMissedBeats = 2
-	// pollsPerInterval is how many times per heartbeat interval a takeover checks whether the old
-	// process is gone.
-	pollsPerInterval = 20
-	// aliveWaitDivisor sets the wait (Interval/aliveWaitDivisor) before a heartbeat counts as proof
-	// that the old process is alive. The heartbeat may have been sent just before the process was
-	// killed, so its stream must stay open during the wait.
-	aliveWaitDivisor = 4
+	// takeoverPollsPerHeartbeat is how many times per heartbeat interval a takeover checks whether
+	// the old process is gone.
+	takeoverPollsPerHeartbeat = 20
+	// takeoverConfirmDivisor sets the wait (Interval/takeoverConfirmDivisor) before a heartbeat
+	// counts as proof that the old process is alive. The heartbeat may have been sent just before
+	// the process was killed, so its stream must stay open during the wait.
+	takeoverConfirmDivisor = 4
 )
 
 // processState is the result of checking whether a node's registered process is still running.
@@ -105,12 +105,12 @@ func (f *failureDetector) isRunning(ctx context.Context, id metasrv.NodeID, inca
 			if seenAt.IsZero() {
 				seenAt = now
 			}
-			if now.Sub(seenAt) >= f.cfg.initial.Interval/aliveWaitDivisor {
+			if now.Sub(seenAt) >= f.cfg.initial.Interval/takeoverConfirmDivisor {
 				return true, nil
 			}
 		}
 		select {
-		case <-time.After(f.cfg.initial.Interval / pollsPerInterval):
+		case <-time.After(f.cfg.initial.Interval / takeoverPollsPerHeartbeat):
 		case <-ctx.Done():
 			return false, context.Cause(ctx)
 		}

@@ -8,10 +8,10 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Decoded caches decoded tables with their routes, for callers that read the same tables
-// repeatedly. Decoding a route with 10,000 regions takes milliseconds. A Decoded is not safe for
+// TableCache caches decoded tables with their routes, for callers that read the same tables
+// repeatedly. Decoding a route with 10,000 regions takes milliseconds. A TableCache is not safe for
 // concurrent use.
-type Decoded struct {
+type TableCache struct {
 	tables map[metasrv.TableID]decodedTable
 }
 
@@ -22,13 +22,13 @@ type decodedTable struct {
 }
 
 // Get is a cached version of [GetWithoutColumns]. The record is shared and must not be modified.
-func (d *Decoded) Get(v state.View, id metasrv.TableID) (Record, error) {
+func (d *TableCache) Get(v state.View, id metasrv.TableID) (Record, error) {
 	table, route := catalog.TableValue(v, id), routeValue(v, id)
 	if kept, ok := d.tables[id]; ok && sameSlice(kept.table, table) && sameSlice(kept.route, route) {
 		return kept.record, nil
 	}
 	delete(d.tables, id)
-	record, err := Outline(v, id)
+	record, err := GetWithoutColumns(v, id)
 	if err != nil {
 		return Record{}, err
 	}
@@ -40,6 +40,6 @@ func (d *Decoded) Get(v state.View, id metasrv.TableID) (Record, error) {
 }
 
 // Keep retains the cached tables for which wanted returns true, and evicts the rest.
-func (d *Decoded) Keep(wanted func(metasrv.TableID) bool) {
+func (d *TableCache) Keep(wanted func(metasrv.TableID) bool) {
 	maps.DeleteFunc(d.tables, func(id metasrv.TableID, _ decodedTable) bool { return !wanted(id) })
 }

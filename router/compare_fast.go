@@ -13,11 +13,11 @@ import (
 // matchesState is the fast path of CompareReport, for PUBLIC tables on nodes that use leases. If
 // report matches the route exactly, it returns each replica's lease status and true. It avoids
 // decoding records, because a new metasrv leader must compare all tables within a second.
-func matchesState(v state.View, reporter heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport) ([]heartbeat.Standing, bool) {
+func matchesState(v state.View, reporter heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport) ([]heartbeat.LeaseEligibility, bool) {
 	if !reporter.KeepsLeases || tableState(v, table) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
 		return nil, false
 	}
-	statuses, matched := make([]heartbeat.Standing, len(report)), 0
+	statuses, matched := make([]heartbeat.LeaseEligibility, len(report)), 0
 	it := regionIterator{rest: routeValue(v, table)}
 	for it.next() {
 		if it.region.demoting {
@@ -27,7 +27,7 @@ func matchesState(v state.View, reporter heartbeat.Reporter, table metasrv.Table
 			if replica.node != reporter.Node {
 				continue
 			}
-			i, ok := findReported(report, matched, it.region.id, replica.id)
+			i, ok := findReportedReplica(report, matched, it.region.id, replica.id)
 			if !ok || replica.storageGeneration != reporter.StorageGeneration {
 				return nil, false
 			}
@@ -40,9 +40,9 @@ func matchesState(v state.View, reporter heartbeat.Reporter, table metasrv.Table
 	return statuses, it.err == nil && matched == len(report)
 }
 
-// findReported returns the index of the replica in report, which is sorted by region id. It tries
-// report[hint] first, because routes usually list regions in the same order.
-func findReported(report []heartbeat.RegionReport, hint int, region metasrv.RegionID, replica metasrv.ReplicaID) (int, bool) {
+// findReportedReplica returns the index of the replica in report, which is sorted by region id. It
+// tries report[hint] first, because routes usually list regions in the same order.
+func findReportedReplica(report []heartbeat.RegionReport, hint int, region metasrv.RegionID, replica metasrv.ReplicaID) (int, bool) {
 	if hint < len(report) && report[hint].Replica == replica {
 		return hint, true
 	}
@@ -52,7 +52,7 @@ func findReported(report []heartbeat.RegionReport, hint int, region metasrv.Regi
 
 // matchReplica returns the lease status of a reported replica, and whether the report matches the
 // state.
-func matchReplica(region *storedRegion, replica storedReplica, r *heartbeat.RegionReport) (heartbeat.Standing, bool) {
+func matchReplica(region *storedRegion, replica storedReplica, r *heartbeat.RegionReport) (heartbeat.LeaseEligibility, bool) {
 	if region.leader == 0 { // leaderless after a restore, so accept any report
 		if r.Leads() {
 			return heartbeat.Refused, true

@@ -13,7 +13,7 @@ import (
 func TestDecoded(t *testing.T) {
 	c := clusterFor(t)
 	id := metasrv.RegionID(threeReplicas(c, "t").RegionId)
-	var kept router.Decoded
+	var kept router.TableCache
 	get := func() *storagepb.RouteRecord {
 		t.Helper()
 		r, err := kept.Get(c.View(), id.Table())

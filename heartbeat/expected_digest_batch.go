@@ -11,24 +11,25 @@ import (
 // compared table by table. If many nodes restart at once, a single scan of the state is cheaper.
 
 const (
-	// minBatchNodes is the minimum number of nodes awaiting a full comparison that triggers a
+	// digestBatchMinNodes is the minimum number of nodes awaiting a full comparison that triggers a
 	// batch.
-	minBatchNodes = 16
-	// minBatchReplicas is the number of replicas that a node needs to count towards minBatchNodes.
-	minBatchReplicas = 64
+	digestBatchMinNodes = 16
+	// digestBatchMinReplicas is the number of replicas that a node needs to count towards
+	// digestBatchMinNodes.
+	digestBatchMinReplicas = 64
 )
 
-// needsExpectation reports whether the node awaits a full comparison, has no expected digest, and
-// has at least minBatchReplicas replicas. ns.mu is held.
-func (ns *nodeState) needsExpectation() bool {
-	return ns.compareAll && ns.expected == nil && len(ns.reports) >= minBatchReplicas
+// needsExpectedDigest reports whether the node awaits a full comparison, has no expected digest,
+// and has at least digestBatchMinReplicas replicas. ns.mu is held.
+func (ns *nodeState) needsExpectedDigest() bool {
+	return ns.compareAll && ns.expected == nil && len(ns.reports) >= digestBatchMinReplicas
 }
 
-// batchExpectations computes the expected replica digests of many nodes in one scan of the state.
+// batchComputeDigests computes the expected replica digests of many nodes in one scan of the state.
 // It does nothing unless the node of s and enough other nodes need a digest. It must be called
 // after catchUp.
-func (d *Dispatcher) batchExpectations(ctx context.Context, s *stream, slots *Slots) error {
-	if !d.shouldBatch(s.node) {
+func (d *Dispatcher) batchComputeDigests(ctx context.Context, s *stream, slots *Slots) error {
+	if !d.shouldBatchDigests(s.node) {
 		return nil
 	}
 	if err := slots.Acquire(ctx); err != nil {
@@ -37,28 +38,28 @@ func (d *Dispatcher) batchExpectations(ctx context.Context, s *stream, slots *Sl
 	defer slots.Release()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !d.shouldBatch(s.node) { // a concurrent batch has already covered this node
+	if !d.shouldBatchDigests(s.node) { // a concurrent batch has already covered this node
 		return nil
 	}
 	// Clear the dirty sets before taking the view, so that the view includes every change whose
 	// mark was cleared.
 	marked := d.takeDirtyTables()
 	view := d.viewer.View()
-	expected, base, err := d.computeExpectations(d.rules, view)
+	expected, base, err := d.computeExpectedDigests(d.rules, view)
 	if err == nil {
 		d.baseViews = append(d.baseViews, base)
 	}
 	for ns, prev := range marked {
-		ns.finishBatch(expected, base, prev)
+		ns.applyBatchedDigest(expected, base, prev)
 	}
 	return err
 }
 
-// shouldBatch reports whether at least minBatchNodes nodes, including node, need an expected
-// digest.
-func (d *Dispatcher) shouldBatch(node *nodeState) bool {
+// shouldBatchDigests reports whether at least digestBatchMinNodes nodes, including node, need an
+// expected digest.
+func (d *Dispatcher) shouldBatchDigests(node *nodeState) bool {
 	node.mu.Lock()
-	unexpected := node.needsExpectation()
+	unexpected := node.needsExpectedDigest()
 	node.mu.Unlock()
 	if !unexpected {
 		return false
@@ -66,11 +67,11 @@ func (d *Dispatcher) shouldBatch(node *nodeState) bool {
 	n := 0
 	for _, ns := range d.nodes.all {
 		ns.mu.Lock()
-		if ns.needsExpectation() {
+		if ns.needsExpectedDigest() {
 			n++
 		}
 		ns.mu.Unlock()
-		if n >= minBatchNodes {
+		if n >= digestBatchMinNodes {
 			return true
 		}
 	}
@@ -90,7 +91,7 @@ func (d *Dispatcher) takeDirtyTables() dirtyTablesByNode {
 	taken := dirtyTablesByNode{}
 	for id, ns := range d.nodes.all {
 		ns.mu.Lock()
-		if ns.needsExpectation() {
+		if ns.needsExpectedDigest() {
 			taken[ns] = nodeDirtyTables{id, ns.dirty}
 			ns.dirty = nil
 		}
@@ -99,22 +100,22 @@ func (d *Dispatcher) takeDirtyTables() dirtyTablesByNode {
 	return taken
 }
 
-// finishBatch stores the expected digest that batchExpectations computed for the node. If the
-// computation failed or is not needed any more, it restores the dirty tables saved in prev.
-func (ns *nodeState) finishBatch(expected map[metasrv.NodeID]*expectation, b *baseView, prev nodeDirtyTables) {
+// applyBatchedDigest stores the expected digest that batchComputeDigests computed for the node. If
+// the computation failed or is not needed any more, it restores the dirty tables saved in prev.
+func (ns *nodeState) applyBatchedDigest(expected map[metasrv.NodeID]*expectedDigest, b *expiringView, prev nodeDirtyTables) {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	if b == nil || !ns.needsExpectation() {
+	if b == nil || !ns.needsExpectedDigest() {
 		for table := range prev.dirty {
-			ns.addDirty(table)
+			ns.addDirtyTables(table)
 		}
 		return
 	}
 	e := expected[prev.id]
 	if e == nil {
-		e = &expectation{base: b} // no replicas are assigned to the node
+		e = &expectedDigest{base: b} // no replicas are assigned to the node
 	}
-	ns.setExpectation(e)
+	ns.setExpectedDigest(e)
 }
 
 // expireBaseViews releases the base views whose deadline has passed. d.mu is held.

@@ -12,17 +12,17 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Agree compares a node's reported replicas of table with the replicated state. It returns which
-// replicas may lead, and the instructions that fix any differences. It drops replicas by the same
-// rules as ReplicasToDrop. address resolves a node id to its address.
+// CompareReport compares a node's reported replicas of table with the replicated state. It returns
+// which replicas may lead, and the instructions that fix any differences. It drops replicas by the
+// same rules as ReplicasToDrop. address resolves a node id to its address.
 //
 // Only regions of PUBLIC tables may have leaders. Missing replicas of a CREATING table are ignored,
 // because the frontend creates them.
-func Agree(
+func CompareReport(
 	v state.View, reporter heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport, address func(metasrv.NodeID) string,
-) (heartbeat.Agreement, error) {
+) (heartbeat.ComparisonResult, error) {
 	if statuses, ok := matchesState(v, reporter, table, report); ok {
-		return heartbeat.Agreement{Standings: statuses}, nil
+		return heartbeat.ComparisonResult{Standings: statuses}, nil
 	}
 	c := &tableComparison{view: v, reporter: reporter, report: report, address: address}
 	current := tableState(v, table)
@@ -31,36 +31,36 @@ func Agree(
 	// Decode the records only for table states that need them. Decoding CREATING tables would be
 	// expensive, because many are created at once, and each is compared for several nodes.
 	switch {
-	case isRetired(current):
+	case isAbortingOrDropping(current):
 		record, err := tableOrEmpty(v, table)
 		if err != nil {
-			return heartbeat.Agreement{}, err
+			return heartbeat.ComparisonResult{}, err
 		}
 		retired = []Record{record}
 	case public && reporter.KeepsLeases:
 		var err error
-		if c.record, err = Outline(v, table); err != nil {
-			return heartbeat.Agreement{}, err
+		if c.record, err = GetWithoutColumns(v, table); err != nil {
+			return heartbeat.ComparisonResult{}, err
 		}
 	}
-	c.Gone = confirmedDrops(retired, reporter.Node, report)
-	if err := c.dropObsolete(v, retired); err != nil {
-		return heartbeat.Agreement{}, err
+	c.Gone = completedDrops(retired, reporter.Node, report)
+	if err := c.dropObsoleteReplicas(v, retired); err != nil {
+		return heartbeat.ComparisonResult{}, err
 	}
 	if !reporter.KeepsLeases {
-		return c.Agreement, nil
+		return c.ComparisonResult, nil
 	}
-	c.refuseAllLeaders()
-	if isUnverified(v, table) {
+	c.denyAllLeases()
+	if isRouteUnverified(v, table) {
 		c.Waits = true // send no instructions: they would overwrite the reported epochs
 	} else if public {
 		for _, region := range c.record.Route.Regions {
 			if err := c.compareRegion(region); err != nil {
-				return heartbeat.Agreement{}, err
+				return heartbeat.ComparisonResult{}, err
 			}
 		}
 	}
-	return c.Agreement, nil
+	return c.ComparisonResult, nil
 }
 
 // tableOrEmpty returns the table and its route regardless of the table's lifecycle state, or an
@@ -85,15 +85,15 @@ type tableComparison struct {
 	record  Record
 	report  []heartbeat.RegionReport
 	address func(metasrv.NodeID) string
-	heartbeat.Agreement
+	heartbeat.ComparisonResult
 }
 
-// dropObsolete adds an instruction for each reported replica that the node must drop.
-func (c *tableComparison) dropObsolete(v state.View, retired []Record) error {
+// dropObsoleteReplicas adds an instruction for each reported replica that the node must drop.
+func (c *tableComparison) dropObsoleteReplicas(v state.View, retired []Record) error {
 	if len(c.report) == 0 {
 		return nil
 	}
-	c.Standings = make([]heartbeat.Standing, len(c.report))
+	c.Standings = make([]heartbeat.LeaseEligibility, len(c.report))
 	checker := newDropChecker(v, retired)
 	for _, r := range c.report {
 		reason, kept, err := checker.dropReason(r)
@@ -110,9 +110,9 @@ func (c *tableComparison) dropObsolete(v state.View, retired []Record) error {
 	return nil
 }
 
-// refuseAllLeaders denies a lease to every replica that claims leadership. This is the default,
+// denyAllLeases denies a lease to every replica that claims leadership. This is the default,
 // which compareLeader overrides for elected leaders.
-func (c *tableComparison) refuseAllLeaders() {
+func (c *tableComparison) denyAllLeases() {
 	for i, r := range c.report {
 		if r.Leads() {
 			c.Standings[i] = heartbeat.Refused
@@ -144,7 +144,7 @@ func (c *tableComparison) compareRegion(region *storagepb.RegionRecord) error {
 		switch leads := region.LeaderReplicaId == replica.ReplicaId; {
 		case at < 0:
 			c.recordAbsent(region, replica, false)
-			if err := c.openMissing(region, replica); err != nil {
+			if err := c.openMissingReplica(region, replica); err != nil {
 				return err
 			}
 		case leads && region.Demoting:
@@ -167,9 +167,9 @@ func (c *tableComparison) recordAbsent(region *storagepb.RegionRecord, replica *
 	}
 }
 
-// openMissing instructs the node to open a replica that it doesn't report. A learner may not exist
-// yet, so it gets AddLearner, which is idempotent.
-func (c *tableComparison) openMissing(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord) error {
+// openMissingReplica instructs the node to open a replica that it doesn't report. A learner may not
+// exist yet, so it gets AddLearner, which is idempotent.
+func (c *tableComparison) openMissingReplica(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord) error {
 	if !replica.Learner {
 		c.addInstruction(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_OpenRegion{
 			OpenRegion: &metasrvpb.OpenRegion{ReplicaId: replica.ReplicaId, Config: c.regionConfig(region)},
@@ -289,9 +289,9 @@ func EachChangedTable(current func() state.View, changes []state.Change, f func(
 	return nil
 }
 
-// Placed calls f for every table, including tables being created or dropped, with the nodes that
-// host its replicas. f must not retain nodes.
-func Placed(v state.View, f func(table metasrv.TableID, nodes []metasrv.NodeID)) error {
+// EachTablePlacement calls f for every table, including tables being created or dropped, with the
+// nodes that host its replicas. f must not retain nodes.
+func EachTablePlacement(v state.View, f func(table metasrv.TableID, nodes []metasrv.NodeID)) error {
 	for key, value := range v.Ascend(RoutePrefix, RouteStop) {
 		id, err := parseTableID(key, RoutePrefix)
 		if err != nil {

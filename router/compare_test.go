@@ -20,7 +20,7 @@ const (
 )
 
 // told returns the kind and the replica of each instruction in short form.
-func told(a heartbeat.Agreement) string {
+func told(a heartbeat.ComparisonResult) string {
 	var list []string
 	for _, i := range a.Instructions {
 		switch {
@@ -68,7 +68,7 @@ func TestAgree(t *testing.T) {
 		state    func(*cluster, *storagepb.RegionRecord)
 		node     metasrv.NodeID
 		report   []line
-		standing heartbeat.Standing
+		standing heartbeat.LeaseEligibility
 		told     string
 	}{
 		{"leader", asCreated, 1, []line{{1, leaderRole, 0, 0, false}}, heartbeat.Leading, ""},
@@ -113,8 +113,8 @@ func TestAgree(t *testing.T) {
 				})
 			}
 			address := func(id metasrv.NodeID) string { return fmt.Sprint("node ", id) }
-			agree := func(reporter heartbeat.Reporter) heartbeat.Agreement {
-				a, err := router.Agree(c.View(), reporter, metasrv.RegionID(region.RegionId).Table(), report, address)
+			agree := func(reporter heartbeat.Reporter) heartbeat.ComparisonResult {
+				a, err := router.CompareReport(c.View(), reporter, metasrv.RegionID(region.RegionId).Table(), report, address)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -136,7 +136,7 @@ func TestAgree(t *testing.T) {
 			if strings.HasPrefix(tt.told, "drop") {
 				want = tt.told
 			}
-			if got := told(a); got != want || slices.ContainsFunc(a.Standings, func(s heartbeat.Standing) bool { return s != heartbeat.Idle }) {
+			if got := told(a); got != want || slices.ContainsFunc(a.Standings, func(s heartbeat.LeaseEligibility) bool { return s != heartbeat.Idle }) {
 				t.Errorf("without leases: told to %q, standing %v", got, a.Standings)
 			}
 			a = agree(heartbeat.Reporter{Node: tt.node, KeepsLeases: true, StorageGeneration: 1})
@@ -159,7 +159,7 @@ func TestReplicaBelongsToItsStorage(t *testing.T) {
 		for _, current := range []uint64{1, 0, 2, created} {
 			c.registerStorage(1, current)
 			reporter := heartbeat.Reporter{Node: 1, KeepsLeases: true, StorageGeneration: current}
-			a, err := router.Agree(c.View(), reporter, id.Table(), report, func(metasrv.NodeID) string { return "" })
+			a, err := router.CompareReport(c.View(), reporter, id.Table(), report, func(metasrv.NodeID) string { return "" })
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -179,7 +179,7 @@ func TestReplicaBelongsToItsStorage(t *testing.T) {
 
 // checkConfigs checks that each instruction about a region has the complete configuration of the
 // region.
-func checkConfigs(t *testing.T, a heartbeat.Agreement, region *storagepb.RegionRecord) {
+func checkConfigs(t *testing.T, a heartbeat.ComparisonResult, region *storagepb.RegionRecord) {
 	t.Helper()
 	for _, i := range a.Instructions {
 		if i.GetDropRegion() != nil {
@@ -215,9 +215,9 @@ func TestAgreeOnTablesThatAreNotPublic(t *testing.T) {
 	c := newCluster(t)
 	created := c.create("t", 1, 1, 2)
 	report := []heartbeat.RegionReport{{Region: metasrv.RegionID(created.Route.Regions[0].RegionId), Replica: 1, Role: leaderRole, LeaderEpoch: 1}}
-	agree := func(report []heartbeat.RegionReport) heartbeat.Agreement {
+	agree := func(report []heartbeat.RegionReport) heartbeat.ComparisonResult {
 		t.Helper()
-		a, err := router.Agree(c.View(), heartbeat.Reporter{Node: 1, KeepsLeases: true}, 1024, report, func(metasrv.NodeID) string { return "" })
+		a, err := router.CompareReport(c.View(), heartbeat.Reporter{Node: 1, KeepsLeases: true}, 1024, report, func(metasrv.NodeID) string { return "" })
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -86,15 +86,15 @@ func TestDigestIsEnough(t *testing.T) {
 	})
 }
 
-// Has is based on the digest until the table changes, and then on the list. It is false for the
-// replicas of an earlier process.
+// HasReplica is based on the digest until the table changes, and then on the list. It is false for
+// the replicas of an earlier process.
 func TestHas(t *testing.T) { synctest.Test(t, testHas) }
 
 func testHas(t *testing.T) {
 	c, s := clusterAfterLeaderChange(t)
 	want := func(of string, region metasrv.RegionID, replica metasrv.ReplicaID, has bool) {
 		t.Helper()
-		if got := c.tracker.Has(1, region, replica); got != has {
+		if got := c.tracker.HasReplica(1, region, replica); got != has {
 			t.Errorf("%s: has replica %d: %t", of, replica, got)
 		}
 	}
@@ -123,7 +123,7 @@ func testHas(t *testing.T) {
 func TestAbsenceIsTimedPerProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
-		c.rules.agree = func(_ state.View, _ Reporter, _ metasrv.TableID, report []RegionReport) (Agreement, error) {
+		c.rules.agree = func(_ state.View, _ Reporter, _ metasrv.TableID, report []RegionReport) (ComparisonResult, error) {
 			a := leadingAll(report)
 			if len(report) == 1 {
 				a.Absent = []Absence{{Region: regionB, Replica: 2}}
@@ -137,7 +137,7 @@ func TestAbsenceIsTimedPerProcess(t *testing.T) {
 				req := leaseBeat(i+1, leaderStats()[0])
 				req.Node.RegistrationNonce = nonce
 				mustBeat(t, s, req)
-				if found := c.tracker.Absent(); len(found) != 0 {
+				if found := c.tracker.MissingReplicas(); len(found) != 0 {
 					t.Errorf("process %d, after %d beats: %v", nonce, i+1, found)
 				}
 				time.Sleep(time.Second)
@@ -151,7 +151,7 @@ func TestAbsenceIsTimedPerProcess(t *testing.T) {
 		req := leaseBeat(1, leaderStats()[0])
 		req.Node.RegistrationNonce = 2
 		mustBeat(t, s, req)
-		if found := c.tracker.Absent(); len(found) != 1 || found[0].Replica != 2 {
+		if found := c.tracker.MissingReplicas(); len(found) != 1 || found[0].Replica != 2 {
 			t.Errorf("after a lease: %v", found)
 		}
 	})
@@ -165,11 +165,11 @@ func TestDigestIsNotEnough(t *testing.T) {
 			mustCatchUp(t, c)
 			c.set(t, elect(regionA, 9, 2, 2))
 		},
-		"withheld": func(_ *testing.T, c *cluster, _ []*metasrvpb.RegionStat) { c.tracker.Withhold(1, regionA) },
+		"withheld": func(_ *testing.T, c *cluster, _ []*metasrvpb.RegionStat) { c.tracker.BlockRegionLease(1, regionA) },
 		"released": func(t *testing.T, c *cluster, _ []*metasrvpb.RegionStat) {
 			mustCatchUp(t, c)
-			c.tracker.Withhold(1, regionA)
-			c.tracker.Release(1, regionA)
+			c.tracker.BlockRegionLease(1, regionA)
+			c.tracker.UnblockRegionLease(1, regionA)
 		},
 		"inexact": func(_ *testing.T, c *cluster, _ []*metasrvpb.RegionStat) { c.rules.exact = false },
 	} {

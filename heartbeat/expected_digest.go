@@ -24,11 +24,11 @@ type Placement struct {
 	OutOfSync bool
 }
 
-// expectation is the replica digest that a node should report, computed from the replicated state.
-// If the node's digest matches, the per-table comparison is skipped. This lets a new metasrv leader
-// check a million replicas in one pass.
-type expectation struct {
-	base *baseView
+// expectedDigest is the replica digest that a node should report, computed from the replicated
+// state. If the node's digest matches, the per-table comparison is skipped. This lets a new metasrv
+// leader check a million replicas in one pass.
+type expectedDigest struct {
+	base *expiringView
 	// sum and count are the digest and the number of the node's replicas, excluding the tables
 	// listed in inexactTables.
 	sum           uint64
@@ -43,22 +43,22 @@ type expectation struct {
 	tableInexact bool
 }
 
-// baseView holds the state view from which expected digests were computed. The view is released
+// expiringView holds the state view from which expected digests were computed. The view is released
 // after a deadline, because it pins old values in memory.
-type baseView struct {
+type expiringView struct {
 	mu        sync.Mutex
 	view      state.View
 	expiresAt time.Time
 }
 
-func (b *baseView) get() state.View {
+func (b *expiringView) get() state.View {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.view
 }
 
 // expire releases the view if its deadline has passed, and reports whether the view is released.
-func (b *baseView) expire(now time.Time) bool {
+func (b *expiringView) expire(now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if now.After(b.expiresAt) {
@@ -68,7 +68,7 @@ func (b *baseView) expire(now time.Time) bool {
 }
 
 // add includes p in the expected digest. All replicas of a table must be added consecutively.
-func (e *expectation) add(p Placement, exact bool) {
+func (e *expectedDigest) add(p Placement, exact bool) {
 	if p.Table != e.table {
 		e.finishTable()
 		e.table = p.Table
@@ -81,7 +81,7 @@ func (e *expectation) add(p Placement, exact bool) {
 
 // finishTable adds the current table's totals to the expected digest, and resets them. A table that
 // a digest can't verify goes into inexactTables instead.
-func (e *expectation) finishTable() {
+func (e *expectedDigest) finishTable() {
 	switch {
 	case e.tableInexact:
 		e.inexactTables = append(e.inexactTables, e.table)
@@ -94,7 +94,7 @@ func (e *expectation) finishTable() {
 
 // digestWithout returns the expected digest, excluding the dirty tables. It returns false if the
 // base view was released or can't be read.
-func (e *expectation) digestWithout(rules Rules, node metasrv.NodeID, dirty map[metasrv.TableID]struct{}) (uint64, bool) {
+func (e *expectedDigest) digestWithout(rules Rules, node metasrv.NodeID, dirty map[metasrv.TableID]struct{}) (uint64, bool) {
 	sum := e.sum
 	for table := range dirty {
 		if _, inexact := slices.BinarySearch(e.inexactTables, table); inexact {
@@ -116,8 +116,9 @@ func (e *expectation) digestWithout(rules Rules, node metasrv.NodeID, dirty map[
 	return sum, true
 }
 
-// computeExpectations computes the expected digest of each node that has replicas assigned in view.
-func (d *Dispatcher) computeExpectations(rules Rules, view state.View) (map[metasrv.NodeID]*expectation, *baseView, error) {
+// computeExpectedDigests computes the expected digest of each node that has replicas assigned in
+// view.
+func (d *Dispatcher) computeExpectedDigests(rules Rules, view state.View) (map[metasrv.NodeID]*expectedDigest, *expiringView, error) {
 	records, err := d.records.all(view)
 	if err != nil {
 		return nil, nil, err
@@ -130,12 +131,12 @@ func (d *Dispatcher) computeExpectations(rules Rules, view state.View) (map[meta
 			generations[metasrv.NodeID(r.GetPeer().GetId())] = r.GetStorageGeneration()
 		}
 	}
-	b := &baseView{view: view, expiresAt: time.Now().Add(d.cfg.initial.Grace)}
-	all := make(map[metasrv.NodeID]*expectation, len(records))
+	b := &expiringView{view: view, expiresAt: time.Now().Add(d.cfg.initial.Grace)}
+	all := make(map[metasrv.NodeID]*expectedDigest, len(records))
 	err = rules.Placements(view, func(p Placement) {
 		e := all[p.Node]
 		if e == nil {
-			e = &expectation{base: b}
+			e = &expectedDigest{base: b}
 			all[p.Node] = e
 		}
 		generation, keeps := generations[p.Node]
@@ -150,9 +151,9 @@ func (d *Dispatcher) computeExpectations(rules Rules, view state.View) (map[meta
 	return all, b, err
 }
 
-// matchExpectation reports whether the digest of the node's reports equals the expected digest,
+// compareByDigest reports whether the digest of the node's reports equals the expected digest,
 // ignoring dirty tables. On a match, it records all other tables as up to date. ns.mu is held.
-func (ns *nodeState) matchExpectation(rules Rules, reporter Reporter, out *reconcileResult) bool {
+func (ns *nodeState) compareByDigest(rules Rules, reporter Reporter, out *reconcileResult) bool {
 	if ns.expected == nil || !reporter.KeepsLeases || len(ns.watermarks) > 0 {
 		return false
 	}
@@ -182,7 +183,7 @@ func (ns *nodeState) matchExpectation(rules Rules, reporter Reporter, out *recon
 
 // matchesDigest reports whether b is a digest-only heartbeat that matches the expected digest, with
 // no dirty tables or withheld leases. ns.mu is held.
-func (ns *nodeState) matchesDigest(reporter Reporter, b beat) bool {
+func (ns *nodeState) matchesDigest(reporter Reporter, b heartbeatSummary) bool {
 	return b.digestOnly && reporter.KeepsLeases && ns.compareAll && ns.expected != nil && len(ns.reports) == 0 &&
 		len(ns.dirty) == 0 && len(ns.withheld) == 0 && ns.expected.sum == b.nodeDigest
 }

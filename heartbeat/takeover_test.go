@@ -132,7 +132,7 @@ func TestLastBeatOfAPredecessorRefusesNobody(t *testing.T) {
 			_, err := next.HandleBeat(t.Context(), firstBeat(1, 2))
 			ended <- err
 		}()
-		pause := time.Second / pollsPerInterval
+		pause := time.Second / takeoverPollsPerHeartbeat
 		time.Sleep(pause - time.Millisecond)
 		mustBeat(t, old, &metasrvpb.HeartbeatRequest{Sequence: 2})
 		time.Sleep(2 * time.Millisecond) // the new process checks the old one
