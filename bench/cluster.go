@@ -20,15 +20,15 @@ const clusterSize = 3
 // storeDriver abstracts how a benchmarked store (metasrv or etcd) is started and called.
 type storeDriver interface {
 	name() string
-	// command returns the program and arguments of member i.
-	command(c *cluster, i int) (bin string, args []string)
-	// leader returns the index of the leader, or an error if no leader is ready.
-	leader(ctx context.Context, c *cluster) (int, error)
+	// memberCommand returns the program and arguments of member i.
+	memberCommand(c *cluster, i int) (bin string, args []string)
+	// leaderIndex returns the index of the leader, or an error if no leader is ready.
+	leaderIndex(ctx context.Context, c *cluster) (int, error)
 	// runWorkload runs the workload l against the cluster, in a separate load generator process.
 	runWorkload(ctx context.Context, c *cluster, l workload) (*loadgen.Report, error)
-	// writer returns put, which writes one key through the store's client library, and end, which
-	// closes the client.
-	writer(c *cluster) (put func(context.Context) error, end func(), err error)
+	// newKeyWriter returns put, which writes one key through the store's client library, and end,
+	// which closes the client.
+	newKeyWriter(c *cluster) (put func(context.Context) error, end func(), err error)
 }
 
 // workload holds the parameters of one benchmark workload.
@@ -64,7 +64,7 @@ func newCluster(ctx context.Context, k storeDriver, dir string) (*cluster, error
 	if c.dir, err = os.MkdirTemp(dir, k.name()+"-"); err != nil {
 		return nil, err
 	}
-	addrs, err := ports.Free(2 * clusterSize)
+	addrs, err := ports.ReserveAddrs(2 * clusterSize)
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +87,7 @@ func (c *cluster) memberID(i int) string { return fmt.Sprintf("m%d", i+1) }
 func (c *cluster) dataDir(i int) string  { return filepath.Join(c.dir, c.memberID(i)) }
 
 func (c *cluster) startMember(i int) error {
-	bin, args := c.command(c, i)
+	bin, args := c.memberCommand(c, i)
 	p, err := proc.Start(exec.Command(bin, args...), proc.Config{Dir: c.dir, Name: c.memberID(i)})
 	if err != nil {
 		return err
@@ -115,7 +115,7 @@ func (c *cluster) awaitLeader(ctx context.Context) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaderWaitTimeout)
 	defer cancel()
 	for {
-		i, err := c.leader(ctx, c)
+		i, err := c.leaderIndex(ctx, c)
 		if err == nil {
 			return i, nil
 		}

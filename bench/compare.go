@@ -52,10 +52,10 @@ type comparison struct {
 	dir                string
 	clientCounts       []int // numbers of clients
 	selectedBenchmarks []string
-	grpcBaseline       *stats // result of the no-op server; nil until measured
+	grpcBaseline       *benchStats // result of the no-op server; nil until measured
 }
 
-func compare(ctx context.Context, args []string, out io.Writer) error {
+func runComparison(ctx context.Context, args []string, out io.Writer) error {
 	c := &comparison{out: out}
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	f.StringVar(&c.metasrv, "metasrv", "metasrv", "the server")
@@ -135,7 +135,7 @@ func loadAverage() string {
 }
 
 func (c *comparison) metasrvDriver() storeDriver {
-	return metasrv{label: "metasrv", bin: c.metasrv, metactl: c.metactl}
+	return metasrvDriver{label: "metasrv", bin: c.metasrv, metactl: c.metactl}
 }
 
 // newWorkload returns a workload for op with the given number of clients and the configured
@@ -146,16 +146,16 @@ func (c *comparison) newWorkload(op string, clients int) workload {
 
 // measureInterleaved runs l against each cluster in turn, for c.rounds rounds, and returns the
 // stats per cluster.
-func (c *comparison) measureInterleaved(ctx context.Context, clusters []*cluster, l workload) ([]*stats, error) {
-	all := make([]*stats, len(clusters))
+func (c *comparison) measureInterleaved(ctx context.Context, clusters []*cluster, l workload) ([]*benchStats, error) {
+	all := make([]*benchStats, len(clusters))
 	for i := range all {
-		all[i] = &stats{}
+		all[i] = &benchStats{}
 	}
 	for range c.rounds {
 		for i, cl := range clusters {
 			// Let the disk writes of the previous run finish, so that they don't slow down this
 			// run.
-			if err := c.syncAndPause(ctx); err != nil {
+			if err := c.syncDisksAndPause(ctx); err != nil {
 				return nil, err
 			}
 			r, cpu, err := measureCPU(ctx, cl.pids(), func() (*loadgen.Report, error) { return cl.runWorkload(ctx, cl, l) })
@@ -168,7 +168,7 @@ func (c *comparison) measureInterleaved(ctx context.Context, clusters []*cluster
 	return all, nil
 }
 
-func (c *comparison) syncAndPause(ctx context.Context) error {
+func (c *comparison) syncDisksAndPause(ctx context.Context) error {
 	// Ignore errors: on a system without the sync command, rely on the pause below.
 	_ = exec.CommandContext(ctx, "sync").Run()
 	pause := 3 * time.Second

@@ -29,7 +29,7 @@ func TestMeterReadsBetweenSamples(t *testing.T) {
 }
 
 func TestLines(t *testing.T) {
-	a, b := &stats{}, &stats{}
+	a, b := &benchStats{}, &benchStats{}
 	a.add(&loadgen.Report{PerSecond: 200, LatencyMS: loadgen.Latencies{P50: 1, P99: 10}}, 40*time.Microsecond)
 	a.add(&loadgen.Report{PerSecond: 400, LatencyMS: loadgen.Latencies{P50: 3, P99: 6}}, 60*time.Microsecond)
 	b.add(&loadgen.Report{PerSecond: 150, LatencyMS: loadgen.Latencies{P50: 4, P99: 20}, Errors: map[string]uint64{"Unavailable": 2}}, 0)
@@ -52,7 +52,7 @@ func TestMedianAndWorst(t *testing.T) {
 func TestFlagsAreChecked(t *testing.T) {
 	for _, args := range [][]string{{"-clients", "1,x"}, {"-only", "put,gut"}, {"-duration", "x"}} {
 		var out bytes.Buffer
-		if err := compare(t.Context(), args, &out); err == nil || !strings.Contains(err.Error(), args[0][1:]) {
+		if err := runComparison(t.Context(), args, &out); err == nil || !strings.Contains(err.Error(), args[0][1:]) {
 			t.Errorf("%v: %v", args, err)
 		}
 	}
@@ -60,7 +60,7 @@ func TestFlagsAreChecked(t *testing.T) {
 
 func TestOutputTrigger(t *testing.T) {
 	called := make(chan struct{})
-	a := &outputTrigger{text: "measuring", callback: func() { close(called) }}
+	a := &outputTrigger{marker: "measuring", callback: func() { close(called) }}
 	for _, part := range []string{"creating; meas", "uring for 1s\n", "measuring still\n"} {
 		if _, err := a.Write([]byte(part)); err != nil {
 			t.Fatal(err)

@@ -14,12 +14,12 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// etcd is the storeDriver for etcd.
-type etcd struct{ bin string }
+// etcdDriver is the storeDriver for etcd.
+type etcdDriver struct{ bin string }
 
-func (etcd) name() string { return "etcd" }
+func (etcdDriver) name() string { return "etcd" }
 
-func (e etcd) command(c *cluster, i int) (string, []string) {
+func (e etcdDriver) memberCommand(c *cluster, i int) (string, []string) {
 	var initialMembers []string
 	for j := range clusterSize {
 		initialMembers = append(initialMembers, c.memberID(j)+"=http://"+c.peer[j])
@@ -36,7 +36,7 @@ func etcdClient(endpoints []string) (*clientv3.Client, error) {
 	return clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: 2 * time.Second, Logger: zap.NewNop()})
 }
 
-func (etcd) leader(ctx context.Context, c *cluster) (int, error) {
+func (etcdDriver) leaderIndex(ctx context.Context, c *cluster) (int, error) {
 	for i, addr := range c.client {
 		cl, err := etcdClient([]string{addr})
 		if err != nil {
@@ -55,7 +55,7 @@ func (etcd) leader(ctx context.Context, c *cluster) (int, error) {
 
 // runWorkload runs this program's load generator against the etcd leader. The generator shares its
 // request loop with metactl bench.
-func (e etcd) runWorkload(ctx context.Context, c *cluster, l workload) (*loadgen.Report, error) {
+func (e etcdDriver) runWorkload(ctx context.Context, c *cluster, l workload) (*loadgen.Report, error) {
 	i, err := c.awaitLeader(ctx)
 	if err != nil {
 		return nil, err
@@ -68,13 +68,13 @@ func runLoadProcess(ctx context.Context, target, addr string, l workload) (*load
 	if err != nil {
 		return nil, err
 	}
-	return runLoadCommand(exec.CommandContext(ctx, self, loadCommand, "-target", target, "-op", l.op, "-addr", addr,
+	return runLoadCommand(exec.CommandContext(ctx, self, loadGeneratorCommand, "-target", target, "-op", l.op, "-addr", addr,
 		"-clients", fmt.Sprint(l.clients), "-keys", fmt.Sprint(l.keys), "-value-size", fmt.Sprint(l.valueSize),
 		"-warmup", l.warmup.String(), "-duration", l.duration.String(), "-count", fmt.Sprint(l.count),
 		"-rate", fmt.Sprint(l.rate), fmt.Sprintf("-sequential=%v", l.sequential)))
 }
 
-func (etcd) writer(c *cluster) (func(context.Context) error, func(), error) {
+func (etcdDriver) newKeyWriter(c *cluster) (func(context.Context) error, func(), error) {
 	cl, err := etcdClient(c.client)
 	if err != nil {
 		return nil, nil, err

@@ -18,18 +18,18 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// metasrv is the storeDriver for metasrv.
-type metasrv struct {
+// metasrvDriver is the storeDriver for metasrv.
+type metasrvDriver struct {
 	label         string
 	bin, metactl  string
 	serverOptions []string
 }
 
-func (m metasrv) name() string { return m.label }
+func (m metasrvDriver) name() string { return m.label }
 
-// command returns the command line of member i. It uses --node-id, an alias of --member-id, so that
-// it also works with earlier releases.
-func (m metasrv) command(c *cluster, i int) (string, []string) {
+// memberCommand returns the command line of member i. It uses --node-id, an alias of --member-id,
+// so that it also works with earlier releases.
+func (m metasrvDriver) memberCommand(c *cluster, i int) (string, []string) {
 	var initialMembers []string
 	for j := range clusterSize {
 		initialMembers = append(initialMembers, c.memberID(j)+"="+c.peer[j])
@@ -40,7 +40,7 @@ func (m metasrv) command(c *cluster, i int) (string, []string) {
 	}, m.serverOptions...)
 }
 
-func (m metasrv) leader(ctx context.Context, c *cluster) (int, error) {
+func (m metasrvDriver) leaderIndex(ctx context.Context, c *cluster) (int, error) {
 	for i, addr := range c.client {
 		conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
 		if err != nil {
@@ -56,7 +56,7 @@ func (m metasrv) leader(ctx context.Context, c *cluster) (int, error) {
 }
 
 // runWorkload runs metactl bench.
-func (m metasrv) runWorkload(ctx context.Context, c *cluster, l workload) (*loadgen.Report, error) {
+func (m metasrvDriver) runWorkload(ctx context.Context, c *cluster, l workload) (*loadgen.Report, error) {
 	args := []string{
 		"bench", l.op, "--yes", "-o", "json", "--endpoints", strings.Join(c.client, ","), "--clients", fmt.Sprint(l.clients),
 		"--warmup", l.warmup.String(), "--duration", l.duration.String(), "--count", fmt.Sprint(l.count), "--rate", fmt.Sprint(l.rate),
@@ -80,14 +80,14 @@ func runLoadCommand(cmd *exec.Cmd) (*loadgen.Report, error) { return runLoadComm
 // as the output contains the marker string.
 type outputTrigger struct {
 	output   bytes.Buffer
-	text     string
+	marker   string
 	callback func()
 	work     sync.WaitGroup
 }
 
 func (a *outputTrigger) Write(p []byte) (int, error) {
 	n, err := a.output.Write(p)
-	if a.callback != nil && bytes.Contains(a.output.Bytes(), []byte(a.text)) {
+	if a.callback != nil && bytes.Contains(a.output.Bytes(), []byte(a.marker)) {
 		a.work.Go(a.callback)
 		a.callback = nil
 	}
@@ -98,7 +98,7 @@ func (a *outputTrigger) Write(p []byte) (int, error) {
 // calls the callback, if not nil, when the warm-up is over.
 func runLoadCommandWithHook(cmd *exec.Cmd, onMeasuring func()) (*loadgen.Report, error) {
 	var out bytes.Buffer
-	says := &outputTrigger{text: "measuring", callback: onMeasuring}
+	says := &outputTrigger{marker: "measuring", callback: onMeasuring}
 	defer says.work.Wait()
 	cmd.Stdout, cmd.Stderr = &out, says
 	proc.KillWithParent(cmd)
@@ -112,7 +112,7 @@ func runLoadCommandWithHook(cmd *exec.Cmd, onMeasuring func()) (*loadgen.Report,
 	return r, nil
 }
 
-func (m metasrv) writer(c *cluster) (func(context.Context) error, func(), error) {
+func (m metasrvDriver) newKeyWriter(c *cluster) (func(context.Context) error, func(), error) {
 	cl, err := client.New(client.Config{Endpoints: c.client})
 	if err != nil {
 		return nil, nil, err

@@ -18,7 +18,7 @@ const attemptTimeout = 250 * time.Millisecond
 // measureFailoverTimes repeatedly kills the leader of c while one client writes. It returns the
 // time from each kill to the next acknowledged write.
 func measureFailoverTimes(ctx context.Context, c *cluster, runs int) ([]time.Duration, error) {
-	put, end, err := c.writer(c)
+	put, end, err := c.newKeyWriter(c)
 	if err != nil {
 		return nil, err
 	}
@@ -37,7 +37,7 @@ func measureFailoverTimes(ctx context.Context, c *cluster, runs int) ([]time.Dur
 	}()
 	var took []time.Duration
 	for range runs {
-		d, err := w.failover(ctx, c)
+		d, err := w.measureFailover(ctx, c)
 		if err != nil {
 			return took, err
 		}
@@ -71,9 +71,9 @@ func (w *steadyWriter) run(ctx context.Context) {
 	}
 }
 
-// failover kills the leader, measures the time to the next acknowledged write, and restarts the
-// killed member.
-func (w *steadyWriter) failover(ctx context.Context, c *cluster) (time.Duration, error) {
+// measureFailover kills the leader, measures the time to the next acknowledged write, and restarts
+// the killed member.
+func (w *steadyWriter) measureFailover(ctx context.Context, c *cluster) (time.Duration, error) {
 	const steady = 100 // writes before the kill
 	limit := time.Now().Add(leaderWaitTimeout)
 	for begin := w.count.Load(); w.count.Load() < begin+steady; {
@@ -100,12 +100,12 @@ func (w *steadyWriter) failover(ctx context.Context, c *cluster) (time.Duration,
 	if err := c.startMember(i); err != nil {
 		return 0, err
 	}
-	loadgen.Sleep(ctx, settleTime)
+	loadgen.Sleep(ctx, memberCatchUpTime)
 	return took, nil
 }
 
-// settleTime is the time for a member to start and catch up.
-const settleTime = 2 * time.Second
+// memberCatchUpTime is the time for a member to start and catch up.
+const memberCatchUpTime = 2 * time.Second
 
 // medianAndWorst returns the median and the maximum of several durations.
 func medianAndWorst(all []time.Duration) (median, worst time.Duration) {

@@ -9,8 +9,9 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// heartbeatLoad returns a workload of simulated datanodes that renew the leases of many regions.
-func (c *comparison) heartbeatLoad() workload {
+// heartbeatWorkload returns a workload of simulated datanodes that renew the leases of many
+// regions.
+func (c *comparison) heartbeatWorkload() workload {
 	nodes, regions := 1000, 1000
 	if c.quick {
 		nodes, regions = 30, 100
@@ -40,7 +41,7 @@ func (c *comparison) benchHeartbeat(ctx context.Context) error {
 // measureHeartbeats runs the heartbeat workload once. If kill is set, it kills the leader halfway
 // through.
 func (c *comparison) measureHeartbeats(ctx context.Context, cl *cluster, kill bool) error {
-	l, title := c.heartbeatLoad(), "heartbeat"
+	l, title := c.heartbeatWorkload(), "heartbeat"
 	if kill {
 		title = "heartbeat with a kill of the leader"
 		l.whileMeasuring = func() {
@@ -56,10 +57,10 @@ func (c *comparison) measureHeartbeats(ctx context.Context, cl *cluster, kill bo
 	if err != nil {
 		return err
 	}
-	f := &stats{}
+	f := &benchStats{}
 	f.add(r, 0)
 	c.printf("%s%s", resultLine(title, f), formatStats(r))
-	for i, m := range cl.memory()[:clusterSize] {
+	for i, m := range cl.memoryByMember()[:clusterSize] {
 		c.printf("memory member=%d rss=%dMB anon=%dMB", i+1, m.Resident>>20, m.Anonymous>>20)
 	}
 	return nil

@@ -19,9 +19,9 @@ import (
 // Parameters of the write workload that runs while a new member receives a snapshot. The rate is
 // limited, so that queueing delay doesn't hide the effect of the snapshot.
 const (
-	joinClients = 64
-	joinRate    = 2000
-	maxJoinTime = 20 * time.Second
+	joinBenchClients = 64
+	joinBenchRate    = 2000
+	maxJoinTime      = 20 * time.Second
 )
 
 // measureJoin compares write latency before and while a new member receives its snapshot.
@@ -34,9 +34,9 @@ func (c *comparison) measureJoin(ctx context.Context, cl *cluster) error {
 		c.printf("feed: this metactl has no member add")
 		return nil
 	}
-	l := c.newWorkload("put", joinClients)
-	l.rate, l.duration = joinRate, min(l.duration, maxJoinTime)
-	without, with := &stats{}, &stats{}
+	l := c.newWorkload("put", joinBenchClients)
+	l.rate, l.duration = joinBenchRate, min(l.duration, maxJoinTime)
+	without, with := &benchStats{}, &benchStats{}
 	long := l
 	long.duration *= 2 // cover more checkpoints, which affect p99
 	r, err := cl.runWorkload(ctx, cl, long)
@@ -56,7 +56,7 @@ func (c *comparison) measureJoin(ctx context.Context, cl *cluster) error {
 		return err
 	}
 	with.add(r, 0)
-	c.printf("feed put clients=%d rate=%d fed_after=%s p99_without=%.1f p99_with=%.1f ratio=%.2f p50=%.2f/%.2f%s", joinClients, joinRate, fed.Round(time.Millisecond),
+	c.printf("feed put clients=%d rate=%d fed_after=%s p99_without=%.1f p99_with=%.1f ratio=%.2f p50=%.2f/%.2f%s", joinBenchClients, joinBenchRate, fed.Round(time.Millisecond),
 		without.p99, with.p99, ratio(with.p99, without.p99), without.p50, with.p50, with.formatErrors("requests"))
 	return nil
 }
@@ -64,7 +64,7 @@ func (c *comparison) measureJoin(ctx context.Context, cl *cluster) error {
 // addMember adds a fourth member to the cluster, and starts it. It returns how long the member
 // takes to catch up.
 func (c *comparison) addMember(ctx context.Context, cl *cluster) (time.Duration, error) {
-	addrs, err := ports.Free(2)
+	addrs, err := ports.ReserveAddrs(2)
 	if err != nil {
 		return 0, err
 	}

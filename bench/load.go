@@ -19,8 +19,8 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// loadCommand is the argument that runs this program as a load generator.
-const loadCommand = "load"
+// loadGeneratorCommand is the argument that runs this program as a load generator.
+const loadGeneratorCommand = "load"
 
 // loadGenerator generates gRPC requests for etcd or for the no-op server.
 type loadGenerator struct {
@@ -35,7 +35,7 @@ type loadGenerator struct {
 func runLoad(ctx context.Context, args []string, out io.Writer) error {
 	var l loadGenerator
 	var cfg loadgen.Config
-	f := flag.NewFlagSet(loadCommand, flag.ContinueOnError)
+	f := flag.NewFlagSet(loadGeneratorCommand, flag.ContinueOnError)
 	f.StringVar(&l.target, "target", "etcd", "etcd or empty")
 	f.StringVar(&l.op, "op", "put", "put, range or empty")
 	f.StringVar(&l.addr, "addr", "", "address of the server")
@@ -62,7 +62,7 @@ func runLoad(ctx context.Context, args []string, out io.Writer) error {
 		return err
 	}
 	defer l.close()
-	operation, err := l.operation()
+	operation, err := l.opFactory()
 	if err != nil {
 		return err
 	}
@@ -93,9 +93,9 @@ func (l *loadGenerator) close() {
 	}
 }
 
-// operation returns a factory that builds the request function of each client. The requests mirror
+// opFactory returns a factory that builds the request function of each client. The requests mirror
 // those of "metactl bench", using the target's message types.
-func (l *loadGenerator) operation() (func(int) loadgen.Op, error) {
+func (l *loadGenerator) opFactory() (func(int) loadgen.Op, error) {
 	names := loadgen.NewKeyGenerator("metactl-bench/", l.keys)
 	first := names.Append(nil, 0)
 	method, encoded, minSize := "", []byte(nil), 0
@@ -116,7 +116,7 @@ func (l *loadGenerator) operation() (func(int) loadgen.Op, error) {
 	if err != nil {
 		return nil, err
 	}
-	template, err := loadgen.NewTemplate(encoded, first)
+	template, err := loadgen.NewRequestTemplate(encoded, first)
 	if err != nil {
 		return nil, err
 	}

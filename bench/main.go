@@ -23,11 +23,11 @@ func main() {
 func run(ctx context.Context, args []string) error {
 	if len(args) > 0 {
 		switch args[0] {
-		case loadCommand:
+		case loadGeneratorCommand:
 			return runLoad(ctx, args[1:], os.Stdout)
 		case noopServerCommand:
 			return runNoopServer(args[1])
 		}
 	}
-	return compare(ctx, args, os.Stdout)
+	return runComparison(ctx, args, os.Stdout)
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// fixedClients is the client count of the benchmarks that ignore the -clients flag.
-const fixedClients = 256
+// defaultClientCount is the client count of the benchmarks that ignore the -clients flag.
+const defaultClientCount = 256
 
 func (c *comparison) fixedClientCount() int {
 	if c.quick {
 		return 16
 	}
-	return fixedClients
+	return defaultClientCount
 }
 
 // measureGRPC measures the cost of gRPC alone.
@@ -27,9 +27,9 @@ func (c *comparison) measureGRPC(ctx context.Context) error {
 		return err
 	}
 	defer target.process.Kill()
-	c.grpcBaseline = &stats{}
+	c.grpcBaseline = &benchStats{}
 	for range c.rounds {
-		if err := c.syncAndPause(ctx); err != nil {
+		if err := c.syncDisksAndPause(ctx); err != nil {
 			return err
 		}
 		r, cpu, err := measureCPU(ctx, []int{target.process.PID()}, func() (*loadgen.Report, error) {
@@ -58,7 +58,7 @@ func (c *comparison) benchPutWAL(ctx context.Context) error {
 		c.printf("put-wal: this metasrv has no --log-store")
 		return nil
 	}
-	m := metasrv{label: "metasrv-wal", bin: c.metasrv, metactl: c.metactl, serverOptions: []string{"--log-store=wal"}}
+	m := metasrvDriver{label: "metasrv-wal", bin: c.metasrv, metactl: c.metactl, serverOptions: []string{"--log-store=wal"}}
 	return c.comparePuts(ctx, "metasrv-wal", m)
 }
 
@@ -66,7 +66,7 @@ func (c *comparison) comparePuts(ctx context.Context, label string, k storeDrive
 	for _, clients := range c.clientCounts {
 		// Start new clusters for each number of clients, so that the logs of both stores grow
 		// equally.
-		clusters, end, err := c.startClusters(ctx, k, etcd{bin: c.etcd})
+		clusters, end, err := c.startClusters(ctx, k, etcdDriver{bin: c.etcd})
 		if err != nil {
 			return err
 		}
@@ -82,7 +82,7 @@ func (c *comparison) comparePuts(ctx context.Context, label string, k storeDrive
 
 // benchRange measures linearizable reads of one key on the leader.
 func (c *comparison) benchRange(ctx context.Context) error {
-	clusters, end, err := c.startClusters(ctx, c.metasrvDriver(), etcd{bin: c.etcd})
+	clusters, end, err := c.startClusters(ctx, c.metasrvDriver(), etcdDriver{bin: c.etcd})
 	if err != nil {
 		return err
 	}
@@ -100,15 +100,15 @@ func (c *comparison) benchRange(ctx context.Context) error {
 	return nil
 }
 
-// fillAttempts is the maximum number of attempts to write all keys. An attempt can fail on a busy
-// machine, because the leader may change.
-const fillAttempts = 5
+// maxPopulateAttempts is the maximum number of attempts to write all keys. An attempt can fail on a
+// busy machine, because the leader may change.
+const maxPopulateAttempts = 5
 
 // populateKeys writes every key once.
 func (c *comparison) populateKeys(ctx context.Context, cl *cluster) error {
 	l := workload{op: "put", clients: 64, keys: c.keys, valueSize: c.valueSize, count: c.keys, sequential: true}
 	var failed map[string]uint64
-	for range fillAttempts {
+	for range maxPopulateAttempts {
 		r, err := cl.runWorkload(ctx, cl, l)
 		if err != nil {
 			return err
@@ -120,8 +120,9 @@ func (c *comparison) populateKeys(ctx context.Context, cl *cluster) error {
 	return fmt.Errorf("%s was not filled: %v", cl.name(), failed)
 }
 
-// routeTables is the number of tables in the route lookup benchmark. Each table has 10 regions.
-const routeTables = 2000
+// routeBenchTableCount is the number of tables in the route lookup benchmark. Each table has 10
+// regions.
+const routeBenchTableCount = 2000
 
 // benchRoute measures lookups of routes on the leader.
 func (c *comparison) benchRoute(ctx context.Context) error {
@@ -130,7 +131,7 @@ func (c *comparison) benchRoute(ctx context.Context) error {
 		return err
 	}
 	defer end()
-	if err := createTables(ctx, clusters[0], min(routeTables, c.tables)); err != nil {
+	if err := createTables(ctx, clusters[0], min(routeBenchTableCount, c.tables)); err != nil {
 		return err
 	}
 	for _, m := range []struct {
@@ -173,7 +174,7 @@ func runCreateTableLoad(ctx context.Context, cl *cluster, count uint64) (*loadge
 // benchFailover measures how long writes stop when the leader is killed, for both stores.
 func (c *comparison) benchFailover(ctx context.Context) error {
 	var line []string
-	for _, k := range []storeDriver{c.metasrvDriver(), etcd{bin: c.etcd}} {
+	for _, k := range []storeDriver{c.metasrvDriver(), etcdDriver{bin: c.etcd}} {
 		clusters, end, err := c.startClusters(ctx, k)
 		if err != nil {
 			return err

@@ -27,12 +27,12 @@ func (c *comparison) measureMillionRegions(ctx context.Context) error {
 	}
 	defer end()
 	cl := clusters[0]
-	before := cl.memory()
+	before := cl.memoryByMember()
 	r, cpu, err := measureCPU(ctx, cl.pids(), func() (*loadgen.Report, error) { return runCreateTableLoad(ctx, cl, c.tables) })
 	if err != nil {
 		return err
 	}
-	created := &stats{}
+	created := &benchStats{}
 	created.add(r, cpu)
 	regions := r.Operations * regionsPerTable
 	c.printf("%s", resultLine(fmt.Sprintf("create-table clients=256 tables=%d regions=%d", c.tables, regions), created))
@@ -54,7 +54,7 @@ func (c *comparison) measureMillionRegions(ctx context.Context) error {
 // measurement.
 func (c *comparison) printMemory(when string, cl *cluster, before []proc.Memory, regions uint64) {
 	perRegion := func(b, a int64) float64 { return float64(a-min(a, b)) / float64(regions) }
-	for i, now := range cl.memory()[:clusterSize] {
+	for i, now := range cl.memoryByMember()[:clusterSize] {
 		c.printf("memory %s member=%d rss=%dMB anon=%dMB bytes_per_region: rss=%.0f anon=%.0f", when, i+1, now.Resident>>20, now.Anonymous>>20,
 			perRegion(before[i].Resident, now.Resident), perRegion(before[i].Anonymous, now.Anonymous))
 	}
@@ -69,7 +69,7 @@ func (c *comparison) awaitIdle(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func (c *cluster) memory() []proc.Memory {
+func (c *cluster) memoryByMember() []proc.Memory {
 	var all []proc.Memory
 	for _, p := range c.processes {
 		all = append(all, proc.MemoryOf(p.PID()))
@@ -94,8 +94,8 @@ func (c *comparison) measureRestarts(ctx context.Context, cl *cluster, before []
 		return err
 	}
 	c.printf("restart of one member: first linearizable read on it after %s", time.Since(began).Round(time.Millisecond))
-	loadgen.Sleep(ctx, settleTime)
-	now := cl.memory()[follower]
+	loadgen.Sleep(ctx, memberCatchUpTime)
+	now := cl.memoryByMember()[follower]
 	c.printf("memory after restart rss=%dMB anon=%dMB bytes_per_region: rss=%.0f anon=%.0f", now.Resident>>20, now.Anonymous>>20,
 		float64(now.Resident-before[follower].Resident)/float64(regions), float64(now.Anonymous-before[follower].Anonymous)/float64(regions))
 	for _, p := range cl.processes {

@@ -10,8 +10,8 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// stats aggregates all rounds of one benchmark for one store.
-type stats struct {
+// benchStats aggregates all rounds of one benchmark for one store.
+type benchStats struct {
 	rounds     int
 	perSecond  float64
 	items      float64
@@ -21,7 +21,7 @@ type stats struct {
 	operations uint64
 }
 
-func (f *stats) add(r *loadgen.Report, cpu time.Duration) {
+func (f *benchStats) add(r *loadgen.Report, cpu time.Duration) {
 	share := func(old, now float64) float64 { return (old*float64(f.rounds) + now) / float64(f.rounds+1) }
 	f.perSecond, f.items = share(f.perSecond, r.PerSecond), share(f.items, r.ItemsPerSecond)
 	f.p50, f.p99 = share(f.p50, r.LatencyMS.P50), max(f.p99, r.LatencyMS.P99)
@@ -36,10 +36,10 @@ func (f *stats) add(r *loadgen.Report, cpu time.Duration) {
 	}
 }
 
-func (f *stats) cpuMicros() float64 { return float64(f.cpu.Nanoseconds()) / 1000 }
+func (f *benchStats) cpuMicros() float64 { return float64(f.cpu.Nanoseconds()) / 1000 }
 
 // formatErrors returns the errors of a measurement, or "" if there were none.
-func (f *stats) formatErrors(name string) string {
+func (f *benchStats) formatErrors(name string) string {
 	var b strings.Builder
 	for _, reason := range slices.Sorted(maps.Keys(f.errors)) {
 		fmt.Fprintf(&b, " %s_failed=%d:%q", name, f.errors[reason], reason)
@@ -49,7 +49,7 @@ func (f *stats) formatErrors(name string) string {
 
 // comparisonLine formats the results of metasrv (a) and etcd (b) as one line. Paired values are
 // printed as a/b.
-func comparisonLine(title, label string, a, b *stats) string {
+func comparisonLine(title, label string, a, b *benchStats) string {
 	line := fmt.Sprintf("%s %s=%.0f/s etcd=%.0f/s ratio=%.2f p50=%.2f/%.2f p99=%.1f/%.1f", title, label, a.perSecond, b.perSecond,
 		ratio(a.perSecond, b.perSecond), a.p50, b.p50, a.p99, b.p99)
 	if a.cpu > 0 && b.cpu > 0 {
@@ -59,7 +59,7 @@ func comparisonLine(title, label string, a, b *stats) string {
 }
 
 // resultLine formats the results of a single store as one line.
-func resultLine(title string, f *stats) string {
+func resultLine(title string, f *benchStats) string {
 	line := fmt.Sprintf("%s %.0f/s", title, f.perSecond)
 	if f.items > 0 {
 		line += fmt.Sprintf(" items=%.0f/s", f.items)

@@ -311,7 +311,7 @@ func TestExactlyOnceUnderFaults(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		cluster := newFakeCluster()
 		var faults sync.Mutex
-		random := rand.New(rand.NewPCG(seed.One(t), 1))
+		random := rand.New(rand.NewPCG(seed.ForSingleRun(t), 1))
 		fault := func() int {
 			faults.Lock()
 			defer faults.Unlock()

@@ -26,7 +26,7 @@ func TestConnectionsTakeNoProxy(t *testing.T) {
 	}
 	m := startMember(t)
 	newFakeCluster().lead(m)
-	proxy, err := ports.NewTrap()
+	proxy, err := ports.NewConnCounter()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ import (
 // freeAddr returns a free address on loopback.
 func freeAddr(t *testing.T) string {
 	t.Helper()
-	addrs, err := ports.Free(1)
+	addrs, err := ports.ReserveAddrs(1)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,7 +13,7 @@ import (
 // freeNames returns addresses with the host name localhost and free ports.
 func freeNames(t *testing.T, count int) []string {
 	t.Helper()
-	addrs, err := ports.Free(count)
+	addrs, err := ports.ReserveAddrs(count)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -125,7 +125,7 @@ func TestPagesPassListsThatWaitForTheSlot(t *testing.T) {
 	for range admit.MaxConcurrentScans() {
 		listing.Go(func() { _, _ = m.cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{}) })
 	}
-	eventually(t, "the whole lists wait", func() bool { return int(m.budget.LargeSlot.Waiting()) == admit.MaxConcurrentScans() })
+	eventually(t, "the whole lists wait", func() bool { return int(m.budget.LargeSlot.QueueLength()) == admit.MaxConcurrentScans() })
 	if _, err := m.cluster().ListRegions(timeout(t), &metasrvpb.ListRegionsRequest{Limit: 1}); err != nil {
 		t.Errorf("a page: %v", err)
 	}

@@ -25,7 +25,7 @@ func TestNewFieldsOfCommandsHaveVersionGates(t *testing.T) {
 				continue
 			}
 			for sample := range samples(payload.ProtoReflect(), nil) {
-				lacks := release.FindUnknown(sample.Interface())
+				lacks := release.FirstUnknownName(sample.Interface())
 				if lacks == "" {
 					continue
 				}

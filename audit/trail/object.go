@@ -64,7 +64,7 @@ func ObjectOf(method string, req any) string {
 }
 
 // expandTemplate fills a template with the fields of a request.
-func expandTemplate(template rpcspec.Template, req protoreflect.Message) string {
+func expandTemplate(template rpcspec.AuditTemplate, req protoreflect.Message) string {
 	var text strings.Builder
 	for _, part := range template {
 		switch {

@@ -49,7 +49,7 @@ METHOD is the name in the protocol. Some of them are:
 				return err
 			}
 			req.Header = a.readHeader()
-			return a.withClient(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.listCalls(ctx, c, req) })
+			return a.withClient(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.listAuditedCalls(ctx, c, req) })
 		},
 	}
 	flags := cmd.Flags()
@@ -91,13 +91,13 @@ func parseDays(s string) (int, bool) {
 	return int(days), err == nil
 }
 
-func (a *app) listCalls(ctx context.Context, c *client.Client, req *metasrvpb.ListCallsRequest) error {
+func (a *app) listAuditedCalls(ctx context.Context, c *client.Client, req *metasrvpb.ListCallsRequest) error {
 	left, more := req.Limit, false
 	empty := "there are no audited calls. Members record calls if they run with --auth or --audit-log"
 	if req.SinceMs != 0 || req.OnlyFailed || req.Who+req.Method+req.Object != "" {
 		empty = "there are no such calls. See the names of methods with: metactl audit --help"
 	}
-	return showList(ctx, a, output.List[*metasrvpb.ListCallsResponse]{
+	return printPagedList(ctx, a, output.PagedList[*metasrvpb.ListCallsResponse]{
 		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListCallsResponse, error) {
 			req.PageToken, req.Limit = token, pageLimit(token)
 			if left > 0 {
@@ -117,7 +117,7 @@ func (a *app) listCalls(ctx context.Context, c *client.Client, req *metasrvpb.Li
 		},
 		Rows: func(g *output.Grid, page *metasrvpb.ListCallsResponse) {
 			for _, c := range page.Calls {
-				g.Row(output.Date(c.TimeMs), callerText(c), cmp.Or(c.Address, output.None), cmp.Or(c.Method, output.None), cmp.Or(c.Object, output.None), outcomeText(c), c.Reason)
+				g.Row(output.Date(c.TimeMs), callerText(c), cmp.Or(c.Address, output.EmptyCell), cmp.Or(c.Method, output.EmptyCell), cmp.Or(c.Object, output.EmptyCell), outcomeText(c), c.Reason)
 			}
 		},
 		Footer: func(w *output.Printer, _ *metasrvpb.ListCallsResponse) {

@@ -17,7 +17,7 @@ func (a *app) authCommand() *cobra.Command {
 		Use: "status", Args: noArgs(),
 		Short:   "Show the security settings of each member, and whether authentication is required",
 		Example: "  metactl auth status",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return a.authStatus(cmd.Context()) },
+		RunE:    func(cmd *cobra.Command, _ []string) error { return a.showAuthStatus(cmd.Context()) },
 	}
 	var off bool
 	require := &cobra.Command{
@@ -27,12 +27,12 @@ func (a *app) authCommand() *cobra.Command {
 metasrv leadership over. It still votes. Only an admin may call this, and the metasrv leader must run with --auth.`,
 		Example: "  metactl auth require",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := metasrvpb.NewAuthClient(c).RequireAuth(ctx, &metasrvpb.RequireAuthRequest{Required: new(!off)})
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *output.Printer) { printAuthRequired(w, !off) })
+				return a.printResponse(resp, func(w *output.Printer) { printAuthRequired(w, !off) })
 			})
 		},
 	}
@@ -48,9 +48,9 @@ func printAuthRequired(w *output.Printer, required bool) {
 	w.Printf("authentication is not required: a member without --auth serves every client\n")
 }
 
-// authStatus shows a column of settings for each member. Its JSON output is the same as for
+// showAuthStatus shows a column of settings for each member. Its JSON output is the same as for
 // "metactl status".
-func (a *app) authStatus(ctx context.Context) error {
+func (a *app) showAuthStatus(ctx context.Context) error {
 	found, err := a.checkCluster(ctx)
 	if err != nil {
 		return err
@@ -58,13 +58,13 @@ func (a *app) authStatus(ctx context.Context) error {
 	if a.format == output.FormatJSON {
 		return a.printStatusJSON(found.healthStatus, found.results, nil)
 	}
-	return a.out.Buffered(func(w *output.Printer) {
+	return a.out.PrintBuffered(func(w *output.Printer) {
 		columns := []string{"SETTING"}
 		for _, m := range found.results {
 			columns = append(columns, cmp.Or(m.id, m.endpoint))
 		}
 		g := output.NewGrid(w, columns...)
-		for _, setting := range health.Settings() {
+		for _, setting := range health.SecuritySettings() {
 			row := []string{"--" + setting.Flag}
 			for _, m := range found.results {
 				value := "unknown"

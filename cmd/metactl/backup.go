@@ -149,11 +149,11 @@ func (a *app) verifyBackup(ctx context.Context, path string) error {
 	case a.format == output.FormatJSON:
 		return output.WriteJSON(a.out, b)
 	}
-	a.printVerified(b)
+	a.printVerifiedBackup(b)
 	return nil
 }
 
-func (a *app) printVerified(b verifiedBackup) {
+func (a *app) printVerifiedBackup(b verifiedBackup) {
 	a.out.Printf("%s is complete: %s, revision %d of cluster %d, hash %s\n", b.File, output.Plural(b.Keys, "key"), b.Revision, b.ClusterID, b.Hash)
 }
 
@@ -180,7 +180,7 @@ func (a *app) verifyBackups(ctx context.Context, location string) error {
 		}
 		good = append(good, b)
 		if a.format != output.FormatJSON {
-			a.printVerified(b)
+			a.printVerifiedBackup(b)
 		}
 	}
 	if a.format == output.FormatJSON {

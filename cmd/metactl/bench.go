@@ -70,7 +70,7 @@ func (a *app) newBenchCommand(
 
 // runBench runs a measurement and prints the report.
 func (a *app) runBench(ctx context.Context, name string, m bench.Measurement, o *bench.Options) error {
-	planned, err := bench.Plan(name, m, *o)
+	planned, err := bench.NewRunner(name, m, *o)
 	if err != nil {
 		return benchError(err)
 	}
@@ -97,7 +97,7 @@ func (a *app) printReport(report *loadgen.Report) error {
 	if a.format == output.FormatJSON {
 		return report.WriteJSON(a.out.Writer())
 	}
-	return a.out.Buffered(func(w *output.Printer) { w.Printf("%s", output.EscapeLines(report.Text())) })
+	return a.out.PrintBuffered(func(w *output.Printer) { w.Printf("%s", output.EscapeLines(report.Text())) })
 }
 
 // benchError converts a bench.OptionError to a usageError, and returns other errors unchanged.
@@ -124,16 +124,17 @@ func (a *app) benchMembers(ctx context.Context) []bench.Member {
 	return members
 }
 
-// progressSeconds is the interval between progress lines when metactl is not run from a terminal.
-const progressSeconds = 10
+// progressIntervalSeconds is the interval between progress lines when metactl is not run from a
+// terminal.
+const progressIntervalSeconds = 10
 
 // benchProgress returns a function that shows the progress of a run. On a terminal it rewrites one
-// line each second. Elsewhere it writes a line every progressSeconds seconds.
+// line each second. Elsewhere it writes a line every progressIntervalSeconds seconds.
 func (a *app) benchProgress(name string) func(loadgen.Progress) {
 	n := 0
 	return func(p loadgen.Progress) {
 		n++
-		if !a.interactive && n%progressSeconds != 0 {
+		if !a.interactive && n%progressIntervalSeconds != 0 {
 			return
 		}
 		line := fmt.Sprintf("%s %4.0fs  %8.0f/s  %d done", name, p.Elapsed.Seconds(), p.RecentPerSecond, p.Operations)

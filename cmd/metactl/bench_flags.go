@@ -16,7 +16,7 @@ func addKeepFlag(o *bench.Options, f *pflag.FlagSet) {
 }
 
 func addReadFlags(o *bench.Options, f *pflag.FlagSet) {
-	f.StringVar(&o.ReadLevel, "read-level", bench.Linearizable, "`LEVEL` read level: linearizable or stale")
+	f.StringVar(&o.ReadLevel, "read-level", bench.ReadLevelLinearizable, "`LEVEL` read level: linearizable or stale")
 	f.StringVar(&o.Members, "members", bench.MembersLeader, "`WHICH` members that get the requests: leader, followers or all")
 }
 
@@ -36,19 +36,19 @@ func addKeyFlags(k *bench.KeySpace, f *pflag.FlagSet) {
 
 func (a *app) benchPutCommand() *cobra.Command {
 	cmd := a.benchWriteCommand("put", "Measure Store.Put: write random keys",
-		"Measures Store.Put: writes random keys.", &bench.Write{})
+		"Measures Store.Put: writes random keys.", &bench.WriteBenchmark{})
 	cmd.Example = "  metactl bench put --clients 64 --duration 30s"
 	return cmd
 }
 
 func (a *app) benchTxnCommand() *cobra.Command {
 	cmd := a.benchWriteCommand("txn", "Measure Store.Txn: compare, read and write random keys",
-		"Measures Store.Txn: each transaction writes a random key. If the key exists, the transaction also reads it.", &bench.Write{Txn: true})
+		"Measures Store.Txn: each transaction writes a random key. If the key exists, the transaction also reads it.", &bench.WriteBenchmark{Txn: true})
 	cmd.Example = "  metactl bench txn --clients 64"
 	return cmd
 }
 
-func (a *app) benchWriteCommand(use, short, long string, w *bench.Write) *cobra.Command {
+func (a *app) benchWriteCommand(use, short, long string, w *bench.WriteBenchmark) *cobra.Command {
 	return a.newBenchCommand(use, short, long, w, func(o *bench.Options, f *pflag.FlagSet) {
 		addKeyFlags(&w.KeySpace, f)
 		f.BoolVar(&w.Sequential, "sequential", false, "write the keys in order; if --count equals --keys, each is written once")
@@ -57,7 +57,7 @@ func (a *app) benchWriteCommand(use, short, long string, w *bench.Write) *cobra.
 }
 
 func (a *app) benchRangeCommand() *cobra.Command {
-	r := &bench.Range{}
+	r := &bench.RangeBenchmark{}
 	cmd := a.newBenchCommand("range", "Measure Store.Range: read random keys",
 		"Measures Store.Range: writes all keys, and then reads random ones, one with each request.",
 		r, func(o *bench.Options, f *pflag.FlagSet) {
@@ -71,7 +71,7 @@ func (a *app) benchRangeCommand() *cobra.Command {
 }
 
 func (a *app) benchWatchCommand() *cobra.Command {
-	w := &bench.Watch{}
+	w := &bench.WatchBenchmark{}
 	cmd := a.newBenchCommand("watch", "Measure Store.Watch: how soon a change is seen",
 		"Measures Store.Watch: each client writes its own key, and waits until a watch of all keys has seen the change. The\n"+
 			"latency begins when the write is sent. Every watch gets every change.",
@@ -86,13 +86,13 @@ func (a *app) benchWatchCommand() *cobra.Command {
 }
 
 func (a *app) benchRouteCommand() *cobra.Command {
-	r := &bench.Route{}
+	r := &bench.RouteBenchmark{}
 	cmd := a.newBenchCommand("route", "Measure Router.Route: look up where tables are",
 		"Measures Router.Route: looks up the routes of random tables in a schema. It writes nothing. To create tables for it, run:\n"+
 			"metactl bench create-table --nodes 3 --keep",
 		r, func(o *bench.Options, f *pflag.FlagSet) {
 			addReadFlags(o, f)
-			f.StringVar(&r.Name, "schema", bench.TableSchema, "`NAME` schema of the tables")
+			f.StringVar(&r.Name, "schema", bench.SchemaName, "`NAME` schema of the tables")
 			f.IntVar(&r.TablesPerCall, "tables-per-call", 1, "`N` tables in one request")
 		})
 	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
@@ -104,7 +104,7 @@ func (a *app) benchRouteCommand() *cobra.Command {
 }
 
 func (a *app) benchTableCommand() *cobra.Command {
-	t := &bench.CreateTable{}
+	t := &bench.CreateTableBenchmark{}
 	cmd := a.newBenchCommand("create-table", "Measure the creation of tables",
 		"Measures the creation of tables: Router.Create reserves the regions, and Catalog.CommitTable makes the table visible.\n"+
 			"The command simulates datanodes, which store no rows. So it refuses a cluster with real datanodes.",
@@ -124,7 +124,7 @@ func (a *app) benchTableCommand() *cobra.Command {
 const heartbeatSetupClients = "4"
 
 func (a *app) benchHeartbeatCommand() *cobra.Command {
-	h := &bench.Heartbeat{ChangedPercent: 5}
+	h := &bench.HeartbeatBenchmark{ChangedPercent: 5}
 	cmd := a.newBenchCommand("heartbeat", "Measure heartbeats: leases of many regions on many nodes",
 		"Measures heartbeats. Simulated datanodes report their replicas, and keep the leases of the regions that they lead.\n"+
 			"Each uses the client library over its own connection, as real datanodes do. So the command refuses a cluster with\n"+
@@ -139,7 +139,7 @@ func (a *app) benchHeartbeatCommand() *cobra.Command {
 			f.Uint32Var(&h.Replicas, "replicas", 1, "`N` replicas of a region, each on another node")
 			f.Uint32Var(&h.RegionsPerTable, "regions-per-table", 10, "`N` regions of a table")
 			f.DurationVar(&h.Interval, "interval", 0, "`TIME` time between two heartbeats; 0: as metasrv asks")
-			f.Var((*percent)(&h.ChangedPercent), "changed", "`PERCENT` share of a node's replicas that is written between two heartbeats")
+			f.Var((*percentFlag)(&h.ChangedPercent), "changed", "`PERCENT` share of a node's replicas that is written between two heartbeats")
 			addKeepFlag(o, f)
 			clients := f.Lookup("clients")
 			clients.DefValue = heartbeatSetupClients
@@ -149,20 +149,20 @@ func (a *app) benchHeartbeatCommand() *cobra.Command {
 	return cmd
 }
 
-// percent is a flag value for a percentage, written as 5 or 5%.
-type percent float64
+// percentFlag is a flag value for a percentage, written as 5 or 5%.
+type percentFlag float64
 
-func (p *percent) String() string { return fmt.Sprintf("%g%%", float64(*p)) }
+func (p *percentFlag) String() string { return fmt.Sprintf("%g%%", float64(*p)) }
 
 // Type returns the name of the flag's type.
-func (*percent) Type() string { return "percent" }
+func (*percentFlag) Type() string { return "percent" }
 
 // Set parses a percentage from 0 to 100.
-func (p *percent) Set(s string) error {
+func (p *percentFlag) Set(s string) error {
 	var v float64
 	if _, err := fmt.Sscanf(s, "%g", &v); err != nil || v < 0 || v > 100 {
 		return fmt.Errorf("%q is not a percentage from 0 to 100, such as 5%%", s)
 	}
-	*p = percent(v)
+	*p = percentFlag(v)
 	return nil
 }

@@ -21,7 +21,7 @@ func runBench(ctx context.Context, t *testing.T, c *fakeCluster, args ...string)
 		endpoints = append(endpoints, m.addr)
 	}
 	args = append([]string{"bench"}, append(args, "-o", "json", "--endpoints", strings.Join(endpoints, ","))...)
-	code = newTestApp(streams{in: strings.NewReader(""), out: &out, err: &errOut}).run(ctx, args, os.Getenv)
+	code = newTestApp(stdStreams{in: strings.NewReader(""), out: &out, err: &errOut}).run(ctx, args, os.Getenv)
 	if out.Len() > 0 {
 		if err := json.Unmarshal(out.Bytes(), &report); err != nil {
 			t.Fatalf("%v in %s", err, out.String())

@@ -24,7 +24,7 @@ func (a *app) catalogCommand() *cobra.Command {
 		Short:   "Show one catalog",
 		Example: "  metactl catalog get greptime",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				return a.getCatalog(ctx, c, args[0])
 			})
 		},
@@ -35,7 +35,7 @@ func (a *app) catalogCommand() *cobra.Command {
 }
 
 func (a *app) listCatalogs(ctx context.Context, c *client.Client) error {
-	return showList(ctx, a, output.List[*metasrvpb.ListCatalogsResponse]{
+	return printPagedList(ctx, a, output.PagedList[*metasrvpb.ListCatalogsResponse]{
 		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListCatalogsResponse, error) {
 			return c.Catalog().ListCatalogs(ctx, &metasrvpb.ListCatalogsRequest{Header: a.readHeader(), Limit: pageLimit(token), PageToken: token})
 		},
@@ -49,7 +49,7 @@ func (a *app) getCatalog(ctx context.Context, c *client.Client, name string) err
 	if err != nil {
 		return err
 	}
-	return a.show(resp, func(w *output.Printer) {
+	return a.printResponse(resp, func(w *output.Printer) {
 		g := output.NewGrid(w, catalogColumns...)
 		addCatalogRows(g, resp.GetCatalog())
 		g.Flush()
@@ -86,7 +86,7 @@ func (a *app) schemaCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				return a.getSchema(ctx, c, catalog, schema)
 			})
 		},
@@ -97,7 +97,7 @@ func (a *app) schemaCommand() *cobra.Command {
 }
 
 func (a *app) listSchemas(ctx context.Context, c *client.Client, catalog string) error {
-	return showList(ctx, a, output.List[*metasrvpb.ListSchemasResponse]{
+	return printPagedList(ctx, a, output.PagedList[*metasrvpb.ListSchemasResponse]{
 		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListSchemasResponse, error) {
 			return c.Catalog().ListSchemas(ctx, &metasrvpb.ListSchemasRequest{
 				Header: a.readHeader(), CatalogName: catalog, Limit: pageLimit(token), PageToken: token,
@@ -115,7 +115,7 @@ func (a *app) getSchema(ctx context.Context, c *client.Client, catalog, schema s
 	if err != nil {
 		return err
 	}
-	return a.show(resp, func(w *output.Printer) {
+	return a.printResponse(resp, func(w *output.Printer) {
 		g := output.NewGrid(w, schemaColumns...)
 		addSchemaRows(g, resp.GetSchema())
 		g.Flush()

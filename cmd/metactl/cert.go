@@ -20,8 +20,9 @@ import (
 
 const (
 	day = 24 * time.Hour
-	// caDays and certDays are the default lifetimes of a CA and of other certificates.
-	caDays, certDays = 3650, 365
+	// defaultCAValidityDays and defaultCertValidityDays are the default lifetimes of a CA and of
+	// other certificates.
+	defaultCAValidityDays, defaultCertValidityDays = 3650, 365
 )
 
 // loopbackHosts lists the hosts that are added to every server certificate.
@@ -33,12 +34,12 @@ type certFlags struct {
 	dir   string
 	days  int
 	renew bool
-	// oldCert is the old certificate that --renew replaces. previousOwner sets it.
+	// oldCert is the old certificate that --renew replaces. oldCertOwner sets it.
 	oldCert *x509.Certificate
 }
 
 func (a *app) certCommand() *cobra.Command {
-	cmd := commandGroup("cert", "Create certificates for encrypted connections", a.createCACommand(), a.createMemberCommand(), a.createClientCommand(),
+	cmd := commandGroup("cert", "Create certificates for encrypted connections", a.createCACommand(), a.createMemberCertCommand(), a.createClientCertCommand(),
 		a.revokeCertCommand())
 	cmd.Long = `Creates the files for encrypted connections. These commands need no cluster.
 
@@ -56,13 +57,13 @@ add its issuers to ca.crt. No certificate is valid for longer than this chain.`
 	return cmd
 }
 
-func (c *certFlags) registerDir(cmd *cobra.Command) {
+func (c *certFlags) addDirFlag(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&c.dir, "dir", ".", "`FOLDER` folder of the files")
 }
 
-// register adds the flags of all commands that create certificates.
-func (c *certFlags) register(cmd *cobra.Command, days int) {
-	c.registerDir(cmd)
+// addCommonFlags adds the flags of all commands that create certificates.
+func (c *certFlags) addCommonFlags(cmd *cobra.Command, days int) {
+	c.addDirFlag(cmd)
 	cmd.Flags().IntVar(&c.days, "days", days, "`N` days until the certificate expires")
 }
 
@@ -86,11 +87,11 @@ func (a *app) createCACommand() *cobra.Command {
 			return c.writeKeyPair("ca", ca.Pair)
 		},
 	}
-	c.register(cmd, caDays)
+	c.addCommonFlags(cmd, defaultCAValidityDays)
 	return cmd
 }
 
-func (a *app) createMemberCommand() *cobra.Command {
+func (a *app) createMemberCertCommand() *cobra.Command {
 	c := &certFlags{app: a}
 	var hosts []string
 	cmd := &cobra.Command{
@@ -102,7 +103,7 @@ member, which are the hosts of --advertise-grpc-addr and --advertise-raft-addr. 
 Clients get the IP address of the member if --grpc-addr has a name, so name both.`,
 		Example: "  metactl cert create-member m1 --host 10.0.0.1",
 		RunE: func(_ *cobra.Command, args []string) error {
-			earlier, err := c.previousOwner(args[0])
+			earlier, err := c.oldCertOwner(args[0])
 			if err != nil {
 				return err
 			}
@@ -121,12 +122,12 @@ Clients get the IP address of the member if --grpc-addr has a name, so name both
 		},
 	}
 	cmd.Flags().StringSliceVar(&hosts, "host", nil, "`HOST,…` names and IP addresses of the member (required, unless --renew finds them in the earlier certificate)")
-	c.register(cmd, certDays)
-	c.registerRenew(cmd)
+	c.addCommonFlags(cmd, defaultCertValidityDays)
+	c.addRenewFlag(cmd)
 	return cmd
 }
 
-func (a *app) createClientCommand() *cobra.Command {
+func (a *app) createClientCertCommand() *cobra.Command {
 	c := &certFlags{app: a}
 	var role string
 	var node uint64
@@ -141,7 +142,7 @@ Datanodes and frontends also serve others. With --host, they use the same certif
 others reach them. Loopback is always included.`,
 		Example: "  metactl cert create-client alice --role admin",
 		RunE: func(_ *cobra.Command, args []string) error {
-			earlier, err := c.previousOwner(args[0])
+			earlier, err := c.oldCertOwner(args[0])
 			if err != nil {
 				return err
 			}
@@ -169,12 +170,12 @@ others reach them. Loopback is always included.`,
 	cmd.Flags().StringVar(&role, "role", "", "`ROLE` role of the client: "+strings.Join(issue.Roles(), ", ")+" (required, unless --renew finds it in the earlier certificate)")
 	cmd.Flags().Uint64Var(&node, "node", 0, "`ID` the only datanode that may use the certificate (default any)")
 	cmd.Flags().StringSliceVar(&hosts, "host", nil, "`HOST,…` names and IP addresses of a datanode or a frontend, which then also serves with the certificate")
-	c.register(cmd, certDays)
-	c.registerRenew(cmd)
+	c.addCommonFlags(cmd, defaultCertValidityDays)
+	c.addRenewFlag(cmd)
 	return cmd
 }
 
-func (c *certFlags) registerRenew(cmd *cobra.Command) {
+func (c *certFlags) addRenewFlag(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&c.renew, "renew", false, "replace an earlier certificate, and keep its names; also its hosts and its role unless others are named; running processes notice the change")
 }
 

@@ -134,7 +134,7 @@ func (d certDir) verified(name string, root *foreignCA) *x509.Certificate {
 // wantRevoked reads the list as a member does.
 func (d certDir) wantRevoked(want bool, all ...*x509.Certificate) {
 	d.t.Helper()
-	store, err := certs.Open(certs.Files{CRL: filepath.Join(d.path, revokedFile)}, nil)
+	store, err := certs.Open(certs.Files{CRL: filepath.Join(d.path, crlFileName)}, nil)
 	if err != nil {
 		d.t.Fatal(err)
 	}
@@ -266,7 +266,7 @@ func TestCertAcceptsForeignLists(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := newCertDir(t, ca.crt()+root.crt(), ca.pkcs8())
-			d.write(revokedFile, test.text)
+			d.write(crlFileName, test.text)
 			d.wantRevoked(true, test.revoked...)
 			d.run("create-client alice --role admin", 0, "wrote")
 			d.run("revoke alice", 0, "is revoked")
@@ -277,7 +277,7 @@ func TestCertAcceptsForeignLists(t *testing.T) {
 	t.Run("truncated", func(t *testing.T) {
 		d := newCertDir(t, ca.crt(), ca.pkcs8())
 		for _, text := range []string{crl(ca.list(7)) + crl(ca.list(8))[:99], string(ca.list(7)) + string(ca.list(8)[:99]), "\x30\x02\x30\x00", "\x30\x00", ""} {
-			d.write(revokedFile, text)
+			d.write(crlFileName, text)
 			d.run("revoke", exitUsage, "can't be read")
 		}
 	})
@@ -286,10 +286,10 @@ func TestCertAcceptsForeignLists(t *testing.T) {
 		reason := pkix.Extension{Id: asn1.ObjectIdentifier{2, 5, 29, 21}, Value: orPanic(asn1.Marshal(asn1.Enumerated(1)))}
 		earlier := ca.list(7, since, reason)
 		d := newCertDir(t, ca.crt(), ca.pkcs8())
-		d.write(revokedFile, crl(earlier)+crl(earlier))
+		d.write(crlFileName, crl(earlier)+crl(earlier))
 		d.run("revoke", 0, "wrote")
 		d.run("revoke", 0, "wrote")
-		block, _ := pem.Decode(d.read(revokedFile))
+		block, _ := pem.Decode(d.read(crlFileName))
 		list, want := orPanic(x509.ParseRevocationList(block.Bytes)), orPanic(x509.ParseRevocationList(earlier)).RevokedCertificateEntries[0]
 		if got := list.RevokedCertificateEntries; fmt.Sprint(list.Number) != "2" || len(got) != 1 || !bytes.Equal(got[0].Raw, want.Raw) {
 			t.Errorf("list %s has %v, want list 2 with %v", list.Number, got, want)

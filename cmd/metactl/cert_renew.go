@@ -21,9 +21,9 @@ type certOwner struct {
 	node     uint64
 }
 
-// previousOwner returns the owner of the certificate that --renew replaces. It returns a zero owner
+// oldCertOwner returns the owner of the certificate that --renew replaces. It returns a zero owner
 // if there is no such certificate, or without --renew.
-func (c *certFlags) previousOwner(name string) (certOwner, error) {
+func (c *certFlags) oldCertOwner(name string) (certOwner, error) {
 	if !c.renew {
 		return certOwner{}, nil
 	}

@@ -24,7 +24,7 @@ func TestRenewKeepsHostsAndRole(t *testing.T) {
 	}
 	says := func(name string) string {
 		t.Helper()
-		owner, err := (&certFlags{dir: dir, renew: true}).previousOwner(name)
+		owner, err := (&certFlags{dir: dir, renew: true}).oldCertOwner(name)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -9,15 +9,15 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// revokedFile is the name of the certificate revocation list.
-const revokedFile = "revoked.crl"
+// crlFileName is the name of the certificate revocation list.
+const crlFileName = "revoked.crl"
 
 func (a *app) revokeCertCommand() *cobra.Command {
 	c := &certFlags{app: a}
 	cmd := &cobra.Command{
 		Use: "revoke [NAME]", Args: expectArgs(cobra.MaximumNArgs(1), "at most the name of a client"),
-		Short: "Refuse the certificate of a client: add NAME.crt to " + revokedFile,
-		Long: `Adds the certificate NAME.crt to the certificate revocation list ` + revokedFile + `. Members that have this file as --client-crl-file
+		Short: "Refuse the certificate of a client: add NAME.crt to " + crlFileName,
+		Long: `Adds the certificate NAME.crt to the certificate revocation list ` + crlFileName + `. Members that have this file as --client-crl-file
 refuse the certificate. They notice a changed file without a restart. Without a name, the command creates an empty list.
 An existing file may come from openssl. Its entries and its lists of other CAs are kept.
 
@@ -38,7 +38,7 @@ CAs and members can't be revoked. If somebody else has the key of one, change th
 			return c.revoke(name)
 		},
 	}
-	c.registerDir(cmd)
+	c.addDirFlag(cmd)
 	return cmd
 }
 
@@ -56,7 +56,7 @@ func (c *certFlags) revoke(name string) error {
 			return err
 		}
 	}
-	to := filepath.Join(c.dir, revokedFile)
+	to := filepath.Join(c.dir, crlFileName)
 	earlier, err := os.ReadFile(to)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

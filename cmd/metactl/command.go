@@ -42,8 +42,8 @@ const (
 	defaultProbeTimeout = time.Second
 )
 
-// streams holds the standard input, output and error of metactl.
-type streams struct {
+// stdStreams holds the standard input, output and error of metactl.
+type stdStreams struct {
 	in       io.Reader
 	out, err io.Writer
 	// interactive is true if standard input is a terminal.
@@ -92,7 +92,7 @@ type app struct {
 	span trace.Span
 }
 
-func newApp(s streams) *app {
+func newApp(s stdStreams) *app {
 	a := &app{
 		in: s.in, interactive: s.interactive, terminalSize: s.terminalSize, out: output.NewPrinter(s.out), err: output.NewPrinter(s.err), probeTimeout: defaultProbeTimeout,
 		completionTimeout: completionTimeout, timeout: defaultTimeout,
@@ -124,7 +124,7 @@ func (a *app) run(ctx context.Context, args []string, getenv func(string) string
 		a.err.Printf("metactl: %s\nSee: %s --help\n", usage.msg, cmd.CommandPath())
 		return exitUsage
 	}
-	a.err.Printf("metactl: %s\n", output.Text(stripGRPCBoilerplate(string(a.explainError(ctx, err)))))
+	a.err.Printf("metactl: %s\n", output.SafeText(stripGRPCBoilerplate(string(a.explainError(ctx, err)))))
 	if unhealthy, ok := errors.AsType[*unhealthyError](err); ok {
 		return cmp.Or(unhealthy.code, exitFailed)
 	}
@@ -138,7 +138,7 @@ func (a *app) rootCommand(getenv func(string) string) *cobra.Command {
 	root := commandGroup("metactl", "Look at a metasrv cluster, and change it",
 		a.statusCommand(), a.hashCommand(), a.sessionCommand(), a.memberCommand(), a.authCommand(), a.tokenCommand(), a.auditCommand(), a.snapshotCommand(), a.backupCommand(), a.quarantineCommand(), a.maintenanceCommand(), a.configCommand(), a.nodeCommand(), a.regionCommand(), a.procedureCommand(), a.decisionCommand(getenv), a.schedulerCommand(),
 		a.catalogCommand(), a.schemaCommand(), a.tableCommand(), a.kvCommand(), a.lockCommand(), a.electionCommand(), a.groupCommand(), a.topCommand(), a.benchCommand(), a.simulateCommand(), a.scenarioCommand(), a.certCommand(), a.debugCommand())
-	root.AddCommand(hintCommands()...)
+	root.AddCommand(foreignCommandStubs()...)
 	root.Long = `metactl shows the state of a metasrv cluster, and changes it.
 
 The NAME of a table is catalog.schema.table, schema.table or table. The default catalog is greptime, and the default
@@ -153,8 +153,8 @@ state, which may be older. That also works while the cluster has no metasrv lead
 	root.SetIn(a.in)
 	root.SetOut(a.out.Writer())
 	root.SetErr(a.err.Writer())
-	cli.Setup(root, noArgs())
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return usagef("%v", cli.FlagError(cmd, err)) })
+	cli.SetupRootCommand(root, noArgs())
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return usagef("%v", cli.AddFlagHint(cmd, err)) })
 	a.initGlobals = func(cmd *cobra.Command) error {
 		if err := a.checkFlags(cmd); err != nil {
 			return err
@@ -170,10 +170,10 @@ state, which may be older. That also works while the cluster has no metasrv lead
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return a.initGlobals(cmd) }
 
 	flags := root.PersistentFlags()
-	flags.StringSliceVar(&a.endpoints, "endpoints", endpointsFrom(getenv),
+	flags.StringSliceVar(&a.endpoints, "endpoints", endpointsFromEnv(getenv),
 		"`HOST:PORT,…` gRPC addresses of members (environment: METACTL_ENDPOINTS or METASRV_ENDPOINTS)")
 	a.addTLSFlags(flags, getenv)
-	a.credential.register(flags)
+	a.credential.addFlags(flags)
 	flags.StringVarP(&a.format, "output", "o", output.FormatTable, "`FORMAT` output format: table for people, json for programs")
 	flags.DurationVar(&a.timeout, "timeout", a.timeout, "`DURATION` longest wait for a response, such as 500ms or 1m; for a list, for each page")
 	flags.BoolVar(&a.stale, "stale", false, "let any member respond from its own state, however old")
@@ -185,12 +185,12 @@ state, which may be older. That also works while the cluster has no metasrv lead
 	return root
 }
 
-// endpointVariables are the environment variables that set the default --endpoints, in order of
+// endpointEnvVars are the environment variables that set the default --endpoints, in order of
 // precedence.
-var endpointVariables = []string{"METACTL_ENDPOINTS", "METASRV_ENDPOINTS"}
+var endpointEnvVars = []string{"METACTL_ENDPOINTS", "METASRV_ENDPOINTS"}
 
-func endpointsFrom(getenv func(string) string) []string {
-	for _, name := range endpointVariables {
+func endpointsFromEnv(getenv func(string) string) []string {
+	for _, name := range endpointEnvVars {
 		if v := getenv(name); v != "" {
 			return strings.Split(v, ",")
 		}
@@ -198,26 +198,26 @@ func endpointsFrom(getenv func(string) string) []string {
 	return []string{defaultEndpoint}
 }
 
-// metactlVariables are the environment variables that only metactl reads.
-var metactlVariables = []string{
-	endpointVariables[0], tokenVariable, tokenFileVariable, plaintextTokenVariable, caVariable, certVariable, keyVariable,
+// metactlEnvVars are the environment variables that only metactl reads.
+var metactlEnvVars = []string{
+	endpointEnvVars[0], tokenEnvVar, tokenFileEnvVar, plaintextTokenEnvVar, caFileEnvVar, certFileEnvVar, keyFileEnvVar,
 }
 
-// warnUnknownVariables warns about environment variables that are probably misspelt. It skips
+// warnUnknownEnvVars warns about environment variables that are probably misspelt. It skips
 // misspelt endpoint variables if the endpoints are configured anyway.
-func (a *app) warnUnknownVariables() {
+func (a *app) warnUnknownEnvVars() {
 	isSet := !slices.Equal(a.endpoints, []string{defaultEndpoint})
 	for _, v := range slices.Concat(
-		cli.UnknownVariables(a.environ, "METACTL_", metactlVariables), cli.UnknownVariables(a.environ, "METASRV_", endpointVariables[1:]),
+		cli.UnknownEnvVars(a.environ, "METACTL_", metactlEnvVars), cli.UnknownEnvVars(a.environ, "METASRV_", endpointEnvVars[1:]),
 	) {
-		if v.Suggestion != "" && (!isSet || !slices.Contains(endpointVariables, v.Suggestion)) {
+		if v.Suggestion != "" && (!isSet || !slices.Contains(endpointEnvVars, v.Suggestion)) {
 			a.err.Printf("metactl: warning: %s\n", v)
 		}
 	}
 }
 
 func (a *app) checkFlags(cmd *cobra.Command) error {
-	a.warnUnknownVariables()
+	a.warnUnknownEnvVars()
 	switch known := slices.Contains([]string{output.FormatTable, output.FormatJSON}, a.format); {
 	case cmd.Name() == loadCommandName && !known && a.format != output.FormatCSV:
 		return usagef("--output is %q; it can be table, json or csv", a.format)
@@ -241,8 +241,8 @@ func (a *app) checkFlags(cmd *cobra.Command) error {
 	return nil
 }
 
-// withTimedClient calls f with a client of the cluster. The whole call is limited by a.timeout.
-func (a *app) withTimedClient(ctx context.Context, f func(context.Context, *client.Client) error) error {
+// withClientTimeout calls f with a client of the cluster. The whole call is limited by a.timeout.
+func (a *app) withClientTimeout(ctx context.Context, f func(context.Context, *client.Client) error) error {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
 	return a.withClient(ctx, f)

@@ -21,17 +21,17 @@ const (
 	completionTimeout = 2 * time.Second
 )
 
-// nameFinder looks up shell completion candidates that start with prefix, such as table names. On
-// error it returns the partial result.
-type nameFinder func(ctx context.Context, c *client.Client, prefix string) ([]cobra.Completion, error)
+// completionLookup looks up shell completion candidates that start with prefix, such as table
+// names. On error it returns the partial result.
+type completionLookup func(ctx context.Context, c *client.Client, prefix string) ([]cobra.Completion, error)
 
 // completeFirstArg returns a function that completes a command's first argument by calling find. It
 // offers no candidates if the cluster is unreachable.
-func (a *app) completeFirstArg(find nameFinder) cobra.CompletionFunc {
+func (a *app) completeFirstArg(find completionLookup) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, typed string) (names []cobra.Completion, _ cobra.ShellCompDirective) {
 		if len(args) == 0 && a.initGlobals(cmd) == nil {
 			a.timeout = min(a.timeout, a.completionTimeout)
-			_ = a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) (err error) {
+			_ = a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) (err error) {
 				names, err = find(ctx, c, typed)
 				return err
 			})
@@ -76,9 +76,9 @@ func (a *app) completeTables(cmd *cobra.Command, args []string, typed string) ([
 	return a.completeFirstArg(tablesWithPrefix)(cmd, args, typed)
 }
 
-// staleHeader returns the header of a stale read, so that completion works without a metasrv
+// staleReadHeader returns the header of a stale read, so that completion works without a metasrv
 // leader.
-func staleHeader() *metasrvpb.RequestHeader {
+func staleReadHeader() *metasrvpb.RequestHeader {
 	return &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_STALE}
 }
 
@@ -96,7 +96,7 @@ func addCompletion(names []cobra.Completion, prefix, name, description string) [
 }
 
 func tablesWithPrefix(ctx context.Context, c *client.Client, prefix string) (names []cobra.Completion, err error) {
-	req := &metasrvpb.ListTablesRequest{Header: staleHeader(), View: metasrvpb.TableView_TABLE_VIEW_NAME, Limit: 10 * maxCompletions, ByName: true}
+	req := &metasrvpb.ListTablesRequest{Header: staleReadHeader(), View: metasrvpb.TableView_TABLE_VIEW_NAME, Limit: 10 * maxCompletions, ByName: true}
 	for {
 		page, err := c.Catalog().ListTables(ctx, req)
 		if err != nil {
@@ -112,7 +112,7 @@ func tablesWithPrefix(ctx context.Context, c *client.Client, prefix string) (nam
 }
 
 func nodesWithPrefix(ctx context.Context, c *client.Client, prefix string) (names []cobra.Completion, err error) {
-	page, err := c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Header: staleHeader(), Limit: maxCompletions})
+	page, err := c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Header: staleReadHeader(), Limit: maxCompletions})
 	for _, n := range page.GetNodes() {
 		names = addCompletion(names, prefix, output.Number(n.GetPeer().GetId()), nodeRole(n)+" at "+n.GetPeer().GetAddr())
 	}
@@ -122,7 +122,7 @@ func nodesWithPrefix(ctx context.Context, c *client.Client, prefix string) (name
 // regionsWithPrefix returns the region ids that start with prefix. It searches only the first page,
 // because a cluster can have a million regions.
 func regionsWithPrefix(ctx context.Context, c *client.Client, prefix string) (names []cobra.Completion, err error) {
-	page, err := c.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{Header: staleHeader(), Limit: maxCompletions})
+	page, err := c.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{Header: staleReadHeader(), Limit: maxCompletions})
 	for _, r := range page.GetRegions() {
 		names = addCompletion(names, prefix, metasrv.RegionID(r.GetRegionId()).String(), tableName(r.GetTableName()))
 	}
@@ -130,7 +130,7 @@ func regionsWithPrefix(ctx context.Context, c *client.Client, prefix string) (na
 }
 
 func membersWithPrefix(ctx context.Context, c *client.Client, prefix string) (names []cobra.Completion, err error) {
-	resp, err := c.Cluster().ListMembers(ctx, &metasrvpb.ListMembersRequest{Header: staleHeader()})
+	resp, err := c.Cluster().ListMembers(ctx, &metasrvpb.ListMembersRequest{Header: staleReadHeader()})
 	for _, m := range resp.GetMembers() {
 		names = addCompletion(names, prefix, m.GetId(), m.GetRaftAddr())
 	}

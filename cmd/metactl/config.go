@@ -67,7 +67,7 @@ func (a *app) configCommand() *cobra.Command {
 	get := &cobra.Command{
 		Use: "get", Args: noArgs(), Short: "Show the settings of the whole cluster",
 		Example: "  metactl config get",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return a.withTimedClient(cmd.Context(), a.showConfig) },
+		RunE:    func(cmd *cobra.Command, _ []string) error { return a.withClientTimeout(cmd.Context(), a.showConfig) },
 	}
 	set := &cobra.Command{
 		Use: "set NAME VALUE", Args: expectArgs(cobra.ExactArgs(2), "a name and a value"),
@@ -95,7 +95,7 @@ repair-after: how long a datanode may be silent before its replicas are rebuilt 
 				if err != nil {
 					return err
 				}
-				return a.configure(cmd.Context(), req, fmt.Sprintf("%s is %s", s.name, shown))
+				return a.updateClusterConfig(cmd.Context(), req, fmt.Sprintf("%s is %s", s.name, shown))
 			}
 			return usagef("there is no setting %q; the settings are %s", args[0], strings.Join(names, ", "))
 		},
@@ -109,7 +109,7 @@ func (a *app) showConfig(ctx context.Context, c *client.Client) error {
 		return err
 	}
 	span := func(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }
-	return a.show(resp, func(w *output.Printer) {
+	return a.printResponse(resp, func(w *output.Printer) {
 		set := resp.GetConfig()
 		w.Printf("max-failed-percent  %d\n", set.GetMaxFailedPercent())
 		w.Printf("lease               %s", span(set.GetLeaseMs()))

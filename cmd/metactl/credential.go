@@ -13,10 +13,10 @@ import (
 
 // Environment variables for the auth token. Flags take precedence.
 const (
-	tokenVariable     = "METACTL_TOKEN"
-	tokenFileVariable = "METACTL_TOKEN_FILE"
-	// plaintextTokenVariable is the environment variable for --allow-plaintext-token.
-	plaintextTokenVariable = "METACTL_ALLOW_PLAINTEXT_TOKEN"
+	tokenEnvVar     = "METACTL_TOKEN"
+	tokenFileEnvVar = "METACTL_TOKEN_FILE"
+	// plaintextTokenEnvVar is the environment variable for --allow-plaintext-token.
+	plaintextTokenEnvVar = "METACTL_ALLOW_PLAINTEXT_TOKEN"
 )
 
 // credential is the token with which metactl authenticates.
@@ -27,24 +27,24 @@ type credential struct {
 	plaintextFlag  *pflag.Flag
 }
 
-func (c *credential) register(flags *pflag.FlagSet) {
+func (c *credential) addFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&c.token, "token", "",
-		"`TOKEN` token of the caller (environment: "+tokenVariable+"). Other users of this machine can see the flag, so prefer --token-file")
-	flags.StringVar(&c.file, "token-file", "", "`FILE` file with the token of the caller (environment: "+tokenFileVariable+")")
+		"`TOKEN` token of the caller (environment: "+tokenEnvVar+"). Other users of this machine can see the flag, so prefer --token-file")
+	flags.StringVar(&c.file, "token-file", "", "`FILE` file with the token of the caller (environment: "+tokenFileEnvVar+")")
 	flags.BoolVar(&c.allowPlaintext, "allow-plaintext-token", false,
-		"send the token to other machines without encryption, where others on the network can read it (environment: "+plaintextTokenVariable+")")
+		"send the token to other machines without encryption, where others on the network can read it (environment: "+plaintextTokenEnvVar+")")
 	c.plaintextFlag = flags.Lookup("allow-plaintext-token")
 }
 
 // resolve fills unset token flags from the environment, and validates the token.
 func (c *credential) resolve(getenv func(string) string) error {
 	if c.token == "" && c.file == "" {
-		c.token, c.file = getenv(tokenVariable), getenv(tokenFileVariable)
+		c.token, c.file = getenv(tokenEnvVar), getenv(tokenFileEnvVar)
 	}
-	if text := getenv(plaintextTokenVariable); text != "" && !c.plaintextFlag.Changed {
+	if text := getenv(plaintextTokenEnvVar); text != "" && !c.plaintextFlag.Changed {
 		allowed, err := strconv.ParseBool(text)
 		if err != nil {
-			return usagef("%s is %q, but must be true or false", plaintextTokenVariable, text)
+			return usagef("%s is %q, but must be true or false", plaintextTokenEnvVar, text)
 		}
 		c.allowPlaintext = allowed
 	}

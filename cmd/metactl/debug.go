@@ -98,7 +98,7 @@ func (a *app) saveBundle(ctx context.Context, to string, profileDuration time.Du
 	}
 	a.out.Printf("%s\n", to)
 	if missing := b.failedFileCount(); missing > 0 {
-		a.err.Printf("%s missing: see manifest.json, or the files *.error.txt\n", countWithVerb(missing, "file"))
+		a.err.Printf("%s missing: see manifest.json, or the files *.error.txt\n", countWithIsOrAre(missing, "file"))
 	}
 	return errIfInterrupted(ctx, to)
 }
@@ -166,9 +166,9 @@ func (a *app) collectBundle(ctx context.Context, b *bundle, results []probeResul
 		if folder == "" || slices.ContainsFunc(results[:i], func(earlier probeResult) bool { return safeFileName(earlier.id) == folder }) {
 			folder = safeFileName(from.endpoint)
 		}
-		wg.Go(func() { say("%s", a.collectMember(ctx, b, folder, from, profileDuration)) })
+		wg.Go(func() { say("%s", a.collectMemberFiles(ctx, b, folder, from, profileDuration)) })
 	}
-	wg.Go(func() { say("%s", a.collectCluster(ctx, b, leaderOf(results))) })
+	wg.Go(func() { say("%s", a.collectClusterFiles(ctx, b, leaderOf(results))) })
 	wg.Wait()
 }
 
@@ -186,8 +186,8 @@ func safeFileName(text string) string {
 	return name
 }
 
-// countWithVerb returns a count with its noun, followed by "is" or "are".
-func countWithVerb(n int, noun string) string {
+// countWithIsOrAre returns a count with its noun, followed by "is" or "are".
+func countWithIsOrAre(n int, noun string) string {
 	if n == 1 {
 		return fmt.Sprintf("1 %s is", noun)
 	}

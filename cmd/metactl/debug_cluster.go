@@ -22,9 +22,9 @@ const (
 	maxBundleFileBytes = 32 << 20
 )
 
-// clusterFiles lists the metactl commands whose output a debug bundle includes, with their file
+// bundleCommands lists the metactl commands whose output a debug bundle includes, with their file
 // names. None of the commands prints stored values or table options.
-var clusterFiles = []struct{ file, command string }{
+var bundleCommands = []struct{ file, command string }{
 	{"status.txt", "status"},
 	{"status.json", "status -o json"},
 	{"members.json", "member list -o json"},
@@ -43,13 +43,13 @@ var clusterFiles = []struct{ file, command string }{
 	{"audit.json", "audit --limit 1000 -o json"},
 }
 
-// collectCluster adds the output of the clusterFiles commands to b, and returns a summary line.
-// Without a ready leader, the commands run with --stale.
-func (a *app) collectCluster(ctx context.Context, b *bundle, leader *probeResult) output.Text {
+// collectClusterFiles adds the output of the bundleCommands commands to b, and returns a summary
+// line. Without a ready leader, the commands run with --stale.
+func (a *app) collectClusterFiles(ctx context.Context, b *bundle, leader *probeResult) output.SafeText {
 	var running errgroup.Group
 	running.SetLimit(bundleConcurrency)
 	stale := leader == nil || !leader.status.GetLeaderReady()
-	for _, f := range clusterFiles {
+	for _, f := range bundleCommands {
 		running.Go(func() error {
 			command := f.command
 			if stale {
@@ -64,19 +64,19 @@ func (a *app) collectCluster(ctx context.Context, b *bundle, leader *probeResult
 		})
 	}
 	_ = running.Wait() // the functions return no errors
-	return output.Textf("cluster: %s", output.Plural(uint64(len(clusterFiles)), "file"))
+	return output.Textf("cluster: %s", output.Plural(uint64(len(bundleCommands)), "file"))
 }
 
 // captureOutput runs a metactl command in-process, and returns its output. On failure, failed
 // contains the error message.
 func (a *app) captureOutput(ctx context.Context, command string) (content []byte, failed string) {
 	out, errOut := &limitedBuffer{}, &limitedBuffer{}
-	other := newApp(streams{in: strings.NewReader(""), out: out, err: errOut})
+	other := newApp(stdStreams{in: strings.NewReader(""), out: out, err: errOut})
 	code := other.run(ctx, append(strings.Fields(command), "--timeout", a.timeout.String()), func(name string) string {
 		return map[string]string{
-			endpointVariables[0]: strings.Join(a.endpoints, ","),
-			caVariable:           a.tls.TrustedCA, certVariable: a.tls.Cert, keyVariable: a.tls.Key,
-			tokenVariable: a.credential.token, tokenFileVariable: a.credential.file, plaintextTokenVariable: strconv.FormatBool(a.credential.allowPlaintext),
+			endpointEnvVars[0]: strings.Join(a.endpoints, ","),
+			caFileEnvVar:       a.tls.TrustedCA, certFileEnvVar: a.tls.Cert, keyFileEnvVar: a.tls.Key,
+			tokenEnvVar: a.credential.token, tokenFileEnvVar: a.credential.file, plaintextTokenEnvVar: strconv.FormatBool(a.credential.allowPlaintext),
 		}[name]
 	})
 	switch {

@@ -14,15 +14,15 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// collectMember adds one member's diagnostic files to b, and returns a summary line. It tries even
-// if the status probe failed, because goroutine stacks show why a member hangs.
-func (a *app) collectMember(ctx context.Context, b *bundle, folder string, from probeResult, profileDuration time.Duration) output.Text {
+// collectMemberFiles adds one member's diagnostic files to b, and returns a summary line. It tries
+// even if the status probe failed, because goroutine stacks show why a member hangs.
+func (a *app) collectMemberFiles(ctx context.Context, b *bundle, folder string, from probeResult, profileDuration time.Duration) output.SafeText {
 	source := output.Textf("%s at %s", folder, from.endpoint)
 	files, failed := 0, 0
 	// Write the files only after all have arrived, so that slow output can't trigger the receive
 	// timeout.
 	var save []func()
-	err := a.receiveFiles(ctx, from.endpoint, profileDuration, func(name string, content []byte, why string) {
+	err := a.receiveDebugFiles(ctx, from.endpoint, profileDuration, func(name string, content []byte, why string) {
 		save = append(save, func() { b.add(folder+"/"+safeFileName(name), string(source), content, why) })
 		files, failed = files+1, failed+btoi(why != "")
 	})
@@ -40,9 +40,9 @@ func (a *app) collectMember(ctx context.Context, b *bundle, folder string, from 
 	return output.Textf("%s: %s", source, output.Plural(uint64(files), "file"))
 }
 
-// receiveFiles calls add for each diagnostic file that the member at endpoint streams. It fails if
-// the stream stalls for a.timeout plus the profiling duration.
-func (a *app) receiveFiles(ctx context.Context, endpoint string, profileDuration time.Duration, add func(name string, content []byte, why string)) error {
+// receiveDebugFiles calls add for each diagnostic file that the member at endpoint streams. It
+// fails if the stream stalls for a.timeout plus the profiling duration.
+func (a *app) receiveDebugFiles(ctx context.Context, endpoint string, profileDuration time.Duration, add func(name string, content []byte, why string)) error {
 	conn, err := a.connect(endpoint)
 	if err != nil {
 		return err

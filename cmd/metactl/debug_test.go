@@ -27,7 +27,7 @@ func bundleOf(ctx context.Context, t *testing.T, c *fakeCluster, args ...string)
 	for _, m := range c.members {
 		endpoints = append(endpoints, m.addr)
 	}
-	code = newTestApp(streams{in: strings.NewReader(""), out: &stdout, err: &stderr}).run(ctx,
+	code = newTestApp(stdStreams{in: strings.NewReader(""), out: &stdout, err: &stderr}).run(ctx,
 		append([]string{"debug", "bundle", "--duration", "0", "--timeout", testTimeout.String(), "--endpoints", strings.Join(endpoints, ",")}, args...), func(string) string { return "" })
 	return code, stdout.String(), stderr.String()
 }

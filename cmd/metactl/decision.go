@@ -22,8 +22,8 @@ const decisionArgHelp = "the id of a decision"
 func (a *app) decisionCommand(getenv func(string) string) *cobra.Command {
 	cmd := commandGroup("decision", "What metasrv changes because of load, and why",
 		a.decisionListCommand(), a.decisionGetCommand(),
-		a.reviewCommand("approve", "Let a decision happen that waits for a person", getenv),
-		a.reviewCommand("reject", "Stop a decision that has not begun", getenv),
+		a.decisionReviewCommand("approve", "Let a decision happen that waits for a person", getenv),
+		a.decisionReviewCommand("reject", "Stop a decision that has not begun", getenv),
 		a.decisionReportCommand(getenv), a.decisionFollowCommand())
 	cmd.Aliases = []string{"decisions"}
 	a.completeNodeFlags(cmd)
@@ -41,7 +41,7 @@ func (a *app) decisionListCommand() *cobra.Command {
 		Example: "  metactl decision list --state proposed\n  metactl decision list --region 1024/0",
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if region != "" {
-				if req.RegionId, err = parseRegion(region); err != nil {
+				if req.RegionId, err = parseRegionID(region); err != nil {
 					return err
 				}
 			}
@@ -67,7 +67,7 @@ func (a *app) decisionListCommand() *cobra.Command {
 }
 
 func (a *app) listDecisions(ctx context.Context, c *client.Client, req *metasrvpb.ListDecisionsRequest) error {
-	return showList(ctx, a, output.List[*metasrvpb.ListDecisionsResponse]{
+	return printPagedList(ctx, a, output.PagedList[*metasrvpb.ListDecisionsResponse]{
 		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListDecisionsResponse, error) {
 			req.PageToken, req.Limit = token, pageLimit(token)
 			return c.Scheduler().ListDecisions(ctx, req)
@@ -141,16 +141,16 @@ MEASURED is what came of it. The spread says how unevenly all datanodes are used
 INSTEAD has the best other changes. A gain of 90% means that the change would have gained 90% of what the decision gains.`,
 		Example: "  metactl decision get 12",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parseDecision(args[0])
+			id, err := parseDecisionID(args[0])
 			if err != nil {
 				return err
 			}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Scheduler().GetDecision(ctx, &metasrvpb.GetDecisionRequest{Header: a.readHeader(), DecisionId: id})
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *output.Printer) { printDecision(w, resp.Decision) })
+				return a.printResponse(resp, func(w *output.Printer) { printDecision(w, resp.Decision) })
 			})
 		},
 	}
@@ -165,7 +165,7 @@ func printDecision(w *output.Printer, d *metasrvpb.Decision) {
 		g.Row("Table", tableName(d.TableName))
 	}
 	title := "Why"
-	for clause := range strings.SplitSeq(cmp.Or(d.Reason, output.None), "; ") {
+	for clause := range strings.SplitSeq(cmp.Or(d.Reason, output.EmptyCell), "; ") {
 		g.Row(title, clause)
 		title = " "
 	}
@@ -254,7 +254,7 @@ func printDecisionLoad(w *output.Printer, d *metasrvpb.Decision) {
 		cells := []string{title}
 		for _, b := range []*metasrvpb.LoadBalance{d.Before, d.Expected, d.Measured} {
 			if b == nil {
-				cells = append(cells, output.None)
+				cells = append(cells, output.EmptyCell)
 				continue
 			}
 			cells = append(cells, value(b))
@@ -281,26 +281,26 @@ func printDecisionLoad(w *output.Printer, d *metasrvpb.Decision) {
 	}
 }
 
-// reviewCommand returns the command that approves or rejects a decision.
-func (a *app) reviewCommand(verb, short string, getenv func(string) string) *cobra.Command {
+// decisionReviewCommand returns the command that approves or rejects a decision.
+func (a *app) decisionReviewCommand(verb, short string, getenv func(string) string) *cobra.Command {
 	req := &metasrvpb.ReviewDecisionRequest{Approve: verb == "approve"}
 	cmd := &cobra.Command{
 		Use: verb + " ID", Args: expectArgs(cobra.ExactArgs(1), decisionArgHelp), Short: short,
 		Example: fmt.Sprintf("  metactl decision %s 12 --reason 'after the release'", verb),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if req.DecisionId, err = parseDecision(args[0]); err != nil {
+			if req.DecisionId, err = parseDecisionID(args[0]); err != nil {
 				return err
 			}
 			if req.Reviewer == "" {
 				return usagef("--by is missing: who reviews the decision")
 			}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Scheduler().ReviewDecision(ctx, req)
 				if err != nil {
 					return err
 				}
 				d := resp.GetDecision()
-				return a.show(resp, func(w *output.Printer) {
+				return a.printResponse(resp, func(w *output.Printer) {
 					w.Printf("decision %d is %s: %s\n", d.DecisionId, decisionState(d), explainDecisionState(d))
 				})
 			})
@@ -311,7 +311,7 @@ func (a *app) reviewCommand(verb, short string, getenv func(string) string) *cob
 	return cmd
 }
 
-func parseDecision(s string) (uint64, error) {
+func parseDecisionID(s string) (uint64, error) {
 	id, err := strconv.ParseUint(s, 10, 64)
 	if err != nil || id == 0 {
 		return 0, usagef("%q is not the id of a decision, which is a number", s)
@@ -328,16 +328,16 @@ func (a *app) regionExplainCommand() *cobra.Command {
 		Example:           "  metactl region explain 1024/0",
 		ValidArgsFunction: a.completeRegions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parseRegion(args[0])
+			id, err := parseRegionID(args[0])
 			if err != nil {
 				return err
 			}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Scheduler().ExplainRegion(ctx, &metasrvpb.ExplainRegionRequest{Header: a.readHeader(), RegionId: id})
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *output.Printer) { printRegionExplanation(w, resp) })
+				return a.printResponse(resp, func(w *output.Printer) { printRegionExplanation(w, resp) })
 			})
 		},
 	}

@@ -34,7 +34,7 @@ add a datanode, it undrains the datanode with the next ordinal, if that has come
 It follows approved advice, and all advice if the policy capacity is in mode auto. Don't use it beside --platform-url.`,
 		Example: "  metactl decision follow",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				advice, err := pendingScalingAdvice(ctx, c)
 				if err != nil {
 					return err
@@ -49,7 +49,7 @@ It follows approved advice, and all advice if the policy capacity is in mode aut
 						return err
 					}
 				}
-				return a.show(&metasrvpb.ListDecisionsResponse{Decisions: advice}, func(w *output.Printer) {
+				return a.printResponse(&metasrvpb.ListDecisionsResponse{Decisions: advice}, func(w *output.Printer) {
 					for i, d := range advice {
 						w.Printf("decision %d: %s\n", d.DecisionId, steps[i])
 					}

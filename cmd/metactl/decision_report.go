@@ -24,7 +24,7 @@ done:     the platform has acted
 refused:  the platform has not acted, and won't`,
 		Example: "  metactl decision report 12 accepted\n  metactl decision report 12 refused --reason 'no quota'",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if req.DecisionId, err = parseDecision(args[0]); err != nil {
+			if req.DecisionId, err = parseDecisionID(args[0]); err != nil {
 				return err
 			}
 			req.Outcome = metasrvpb.DecisionOutcome(metasrvpb.DecisionOutcome_value["DECISION_OUTCOME_"+strings.ToUpper(args[1])])
@@ -34,13 +34,13 @@ refused:  the platform has not acted, and won't`,
 			case req.Reporter == "":
 				return usagef("--by is missing: who reports")
 			}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Scheduler().ReportDecision(ctx, req)
 				if err != nil {
 					return err
 				}
 				d := resp.GetDecision()
-				return a.show(resp, func(w *output.Printer) {
+				return a.printResponse(resp, func(w *output.Printer) {
 					w.Printf("decision %d is %s: %s\n", d.DecisionId, decisionState(d), explainDecisionState(d))
 				})
 			})

@@ -10,7 +10,7 @@ import (
 
 // Each command has an example, whose arguments and flags exist.
 func TestExamples(t *testing.T) {
-	newRoot := func() *cobra.Command { return newTestApp(streams{}).rootCommand(func(string) string { return "" }) }
+	newRoot := func() *cobra.Command { return newTestApp(stdStreams{}).rootCommand(func(string) string { return "" }) }
 	quoted := regexp.MustCompile(`'[^']*'|"[^"]*"`)
 	for _, path := range commandPaths(newRoot()) {
 		// The command line ends at a pipe, a redirection or a comment.

@@ -38,17 +38,17 @@ var errorHints = map[string]string{
 	metasrv.ErrOutcomeUnknown.Reason:    "Check whether the change was made before you try again.",
 }
 
-// clusterErrors lists the error reasons that indicate a cluster problem rather than a bad request.
-// For these errors, metactl also prints the status of each endpoint.
-var clusterErrors = []string{
+// clusterErrorReasons lists the error reasons that indicate a cluster problem rather than a bad
+// request. For these errors, metactl also prints the status of each endpoint.
+var clusterErrorReasons = []string{
 	metasrv.ErrNotLeader.Reason, metasrv.ErrNotReady.Reason, metasrv.ErrOutcomeUnknown.Reason,
 }
 
 // explainError formats err for the operator, with a suggested fix. If the cluster may be at fault,
 // it probes the endpoints and includes their status.
-func (a *app) explainError(ctx context.Context, err error) output.Text {
+func (a *app) explainError(ctx context.Context, err error) output.SafeText {
 	if left, ok := errors.AsType[*waitAbortedError](err); ok {
-		why := output.Text("interrupted")
+		why := output.SafeText("interrupted")
 		if !isInterrupted(ctx, err) {
 			why = a.explainError(ctx, left.err)
 		}
@@ -63,9 +63,9 @@ func (a *app) explainError(ctx context.Context, err error) output.Text {
 		for i, fault := range unhealthy.problems {
 			faults[i] = cli.Sanitize(fault)
 		}
-		return output.Text((&unhealthyError{problems: faults}).Error())
+		return output.SafeText((&unhealthyError{problems: faults}).Error())
 	}
-	if part, ok := errors.AsType[*output.IncompleteError](err); ok {
+	if part, ok := errors.AsType[*output.IncompleteListError](err); ok {
 		if ctx.Err() != nil {
 			return "interrupted: the list is not complete"
 		}
@@ -93,7 +93,7 @@ func (a *app) explainError(ctx context.Context, err error) output.Text {
 			return output.Textf("%s; did you mean %s?", errorText(domain), near)
 		}
 	}
-	if isDomain && inTime && !slices.Contains(clusterErrors, domain.Reason) {
+	if isDomain && inTime && !slices.Contains(clusterErrorReasons, domain.Reason) {
 		return withErrorHint(output.Textf("%s", errorText(domain)), domain.Reason)
 	}
 
@@ -103,8 +103,8 @@ func (a *app) explainError(ctx context.Context, err error) output.Text {
 	if !slices.ContainsFunc(results, func(a probeResult) bool { return a.err == nil }) {
 		return explainUnreachable(results)
 	}
-	if waitingMember(results) != nil {
-		return msgNoLeader + " yet\n" + output.Text(strings.TrimSuffix(string(endpointTable(results)), "\n"))
+	if firstIfAllAwaitingJoin(results) != nil {
+		return msgNoLeader + " yet\n" + output.SafeText(strings.TrimSuffix(string(endpointTable(results)), "\n"))
 	}
 	if leaderOf(results) == nil {
 		return output.Textf("%s\n%s%sUntil then, writes fail, and reads work only with --stale.",
@@ -112,7 +112,7 @@ func (a *app) explainError(ctx context.Context, err error) output.Text {
 	}
 	switch {
 	case isDomain:
-		return withErrorHint(output.Textf("%s\n%s", textWithCause(domain, err), output.Text(strings.TrimSuffix(string(endpointTable(results)), "\n"))), domain.Reason)
+		return withErrorHint(output.Textf("%s\n%s", textWithCause(domain, err), output.SafeText(strings.TrimSuffix(string(endpointTable(results)), "\n"))), domain.Reason)
 	case !inTime:
 		return output.Textf("no response within %v\n%sTry again with a longer --timeout.", a.timeout, endpointTable(results))
 	}
@@ -173,9 +173,9 @@ func textWithCause(domain *metasrv.Error, err error) string {
 
 const msgNoLeader = "the cluster has no metasrv leader"
 
-// waitingMember returns the first responding member if every responding member is still waiting to
-// bootstrap or join a cluster. Otherwise it returns nil.
-func waitingMember(results []probeResult) *probeResult {
+// firstIfAllAwaitingJoin returns the first responding member if every responding member is still
+// waiting to bootstrap or join a cluster. Otherwise it returns nil.
+func firstIfAllAwaitingJoin(results []probeResult) *probeResult {
 	var first *probeResult
 	for i, a := range results {
 		switch {
@@ -196,7 +196,7 @@ func missingLeaderText(results []probeResult) string {
 		return "the metasrv leader " + id + " does not respond"
 	}
 	if slow := slices.DeleteFunc(slices.Clone(results), probeResult.finishedInTime); len(slow) > 0 {
-		return "no metasrv leader was found; " + joinNames(slow) + " did not respond in time, and may be the leader"
+		return "no metasrv leader was found; " + joinMemberNames(slow) + " did not respond in time, and may be the leader"
 	}
 	return msgNoLeader
 }
@@ -213,7 +213,7 @@ func reportedLeaderID(results []probeResult) string {
 	return id
 }
 
-func joinNames(results []probeResult) string {
+func joinMemberNames(results []probeResult) string {
 	var names []string
 	for _, a := range results {
 		names = append(names, cmp.Or(a.id, a.endpoint))
@@ -221,7 +221,7 @@ func joinNames(results []probeResult) string {
 	return strings.Join(names, ", ")
 }
 
-func noLeaderHint(results []probeResult) output.Text {
+func noLeaderHint(results []probeResult) output.SafeText {
 	if reportedLeaderID(results) != "" || slices.ContainsFunc(results, func(a probeResult) bool { return !a.finishedInTime() }) {
 		return "If the leader has failed, the other members elect another one within a second or two. If members are only slow,\n" +
 			"try again with a longer --timeout, and look at their logs and disks. If this machine doesn't reach the leader, look at\n" +
@@ -235,26 +235,26 @@ func noLeaderHint(results []probeResult) output.Text {
 		"default). Try again in some seconds. If that fails, look at the logs of the members.\n"
 }
 
-func withErrorHint(msg output.Text, reason string) output.Text {
+func withErrorHint(msg output.SafeText, reason string) output.SafeText {
 	if do := errorHints[reason]; do != "" {
-		return msg + "\n" + output.Text(do)
+		return msg + "\n" + output.SafeText(do)
 	}
 	return msg
 }
 
-func explainUnreachable(results []probeResult) output.Text {
+func explainUnreachable(results []probeResult) output.SafeText {
 	if !slices.ContainsFunc(results, func(a probeResult) bool { return a.failureKind() != failureRejected }) {
 		if slices.ContainsFunc(results, func(a probeResult) bool { return status.Code(a.err) != codes.Unavailable }) {
-			return "no member accepts this caller\n" + endpointTable(results) + output.Text(errorHints[metasrv.ErrUnauthenticated.Reason])
+			return "no member accepts this caller\n" + endpointTable(results) + output.SafeText(errorHints[metasrv.ErrUnauthenticated.Reason])
 		}
-		ofMembers := []health.Refusal{health.MemberLacksAuth, health.MemberCertExpired}
-		if !slices.ContainsFunc(results, func(a probeResult) bool { return !slices.Contains(ofMembers, causeOf(a.err).refusal) }) {
+		ofMembers := []health.RejectionReason{health.MemberLacksAuth, health.MemberCertExpired}
+		if !slices.ContainsFunc(results, func(a probeResult) bool { return !slices.Contains(ofMembers, failureCauseOf(a.err).refusal) }) {
 			return "no member can serve clients\n" + endpointTable(results) + "Correct that on the machines of the members."
 		}
 		return "no member can be reached with these certificates\n" + endpointTable(results) + "The certificates come from --cacert, --cert and --key, or METACTL_CACERT, METACTL_CERT and METACTL_KEY."
 	}
 	msg := "no metasrv responded\n" + endpointTable(results)
-	if len(results) == 1 && results[0].endpoint == defaultEndpoint && errorReason(results[0].err) == msgRefused {
+	if len(results) == 1 && results[0].endpoint == defaultEndpoint && errorReason(results[0].err) == msgConnectionRefused {
 		return msg + "Start one with \"metasrv dev\", or name the members of your cluster:\n" +
 			"  metactl --endpoints HOST:3002,…   or   export METACTL_ENDPOINTS=HOST:3002,…"
 	}
@@ -263,12 +263,12 @@ func explainUnreachable(results []probeResult) output.Text {
 }
 
 // endpointTable lists the response of each endpoint on a separate line.
-func endpointTable(results []probeResult) output.Text {
+func endpointTable(results []probeResult) output.SafeText {
 	var b strings.Builder
 	g := output.NewGrid(output.NewPrinter(&b))
 	for _, a := range results {
 		g.Row("  "+a.endpoint, a.describe())
 	}
 	g.Flush()
-	return output.Text(b.String())
+	return output.SafeText(b.String())
 }

@@ -55,7 +55,7 @@ type fakeCluster struct {
 const testTimeout = time.Minute
 
 // newTestApp is like newApp, with testTimeout as the default of all timeouts.
-func newTestApp(s streams) *app {
+func newTestApp(s stdStreams) *app {
 	a := newApp(s)
 	a.timeout, a.probeTimeout, a.completionTimeout = testTimeout, testTimeout, testTimeout
 	return a
@@ -112,7 +112,7 @@ func (f fakeStoreService) Watch(r *metasrvpb.WatchRequest, s grpc.ServerStreamin
 func startCluster(t testing.TB, state string, options ...grpc.ServerOption) *fakeCluster {
 	t.Helper()
 	c := &fakeCluster{state: state}
-	addrs, err := ports.Free(3) // no other test gets the port of a member that has stopped
+	addrs, err := ports.ReserveAddrs(3) // no other test gets the port of a member that has stopped
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -178,7 +178,7 @@ func (m *fakeMember) header() *metasrvpb.ResponseHeader {
 	return &metasrvpb.ResponseHeader{ClusterId: 77, Revision: 42, Member: m.pb().Id}
 }
 
-// staleHeader returns a response header. For a stale read it contains the age of the response.
+// staleReadHeader returns a response header. For a stale read it contains the age of the response.
 func (m *fakeMember) staleHeader(h *metasrvpb.RequestHeader) *metasrvpb.ResponseHeader {
 	resp := m.header()
 	if h.GetReadLevel() == metasrvpb.ReadLevel_READ_LEVEL_STALE {

@@ -57,7 +57,7 @@ func TestOneMemberHangs(t *testing.T) {
 func TestMembersBehindTunnels(t *testing.T) {
 	c := startCluster(t, "healthy")
 	defer c.stop()
-	a := newTestApp(streams{})
+	a := newTestApp(stdStreams{})
 	a.dialOptions = []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
 	for _, m := range c.members {
 		a.endpoints = append(a.endpoints, m.addr)

@@ -161,14 +161,14 @@ func (a *app) showHashes(results []hashResult, c hashComparison) error {
 	if a.format == output.FormatJSON {
 		return a.printHashJSON(results, c)
 	}
-	return a.out.Buffered(func(w *output.Printer) {
+	return a.out.PrintBuffered(func(w *output.Printer) {
 		g := output.NewGrid(w, "MEMBER", "ENDPOINT", "INDEX", "HASH", "COMPARED", "BUILD")
 		for i, m := range results {
 			if m.err != nil {
 				g.Row(m.id, m.endpoint, "no response", "", "", "")
 				continue
 			}
-			index, hash := output.None, output.None
+			index, hash := output.EmptyCell, output.EmptyCell
 			if c.hashes[i] != nil {
 				index, hash = output.Number(c.index), fmt.Sprintf("%016x", *c.hashes[i])
 			}

@@ -27,7 +27,7 @@ type commandHint struct {
 	byArgument map[string]string
 }
 
-func hintCommands() []*cobra.Command {
+func foreignCommandStubs() []*cobra.Command {
 	var cmds []*cobra.Command
 	for _, h := range []commandHint{
 		{"endpoint", "metactl status", map[string]string{"hashkv": "metactl hash"}},

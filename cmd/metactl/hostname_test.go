@@ -25,7 +25,7 @@ func TestMemberIsKnownByItsHostName(t *testing.T) {
 	if code != exitDegraded || strings.Count(out, "no response") != 1 || strings.Count(says, "\n") != 1 {
 		t.Errorf("exit code %d, prints\n%s\nsays\n%s", code, out, says)
 	}
-	if want := endpoints[1] + " does not respond: " + msgRefused + ". Start member m2 on its machine"; !strings.Contains(says, want) {
+	if want := endpoints[1] + " does not respond: " + msgConnectionRefused + ". Start member m2 on its machine"; !strings.Contains(says, want) {
 		t.Errorf("says %q, want %q", says, want)
 	}
 }

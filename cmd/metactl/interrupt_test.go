@@ -29,7 +29,7 @@ func TestInterruptedWaitNamesTheProcedure(t *testing.T) {
 		ctx, interrupt := context.WithCancel(t.Context())
 		var says bytes.Buffer
 		out := &lineWriter{prefix: "procedure 7: move", after: interrupt}
-		code := newTestApp(streams{in: strings.NewReader(""), out: out, err: &says}).run(ctx,
+		code := newTestApp(stdStreams{in: strings.NewReader(""), out: out, err: &says}).run(ctx,
 			append(strings.Fields(command), "--endpoints", c.members[0].addr), os.Getenv)
 		interrupt()
 		if code != 130 {
@@ -49,7 +49,7 @@ func TestLostWaitNamesTheProcedure(t *testing.T) {
 	defer c.stop()
 	var says bytes.Buffer
 	out := &lineWriter{prefix: "procedure 7: move", after: c.stop}
-	code := newTestApp(streams{in: strings.NewReader(""), out: out, err: &says}).run(t.Context(),
+	code := newTestApp(stdStreams{in: strings.NewReader(""), out: out, err: &says}).run(t.Context(),
 		[]string{"procedure", "get", "7", "--wait", "--endpoints", c.members[0].addr}, os.Getenv)
 	if code != exitFailed || !strings.Contains(says.String(), "no metasrv responded") || !strings.Contains(says.String(), "Procedure 7 goes on") {
 		t.Errorf("exit code %d, says %q", code, says.String())

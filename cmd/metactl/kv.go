@@ -12,19 +12,20 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// kvRange holds the --prefix and --from-key flags, which extend a KEY argument to a key range.
-type kvRange struct {
+// keyRangeFlags holds the --prefix and --from-key flags, which extend a KEY argument to a key
+// range.
+type keyRangeFlags struct {
 	prefix, fromKey bool
 }
 
-func (r *kvRange) addFlags(cmd *cobra.Command) {
+func (r *keyRangeFlags) addFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&r.prefix, "prefix", false, "all keys that begin with KEY")
 	cmd.Flags().BoolVar(&r.fromKey, "from-key", false, "all keys from KEY on")
 	cmd.MarkFlagsMutuallyExclusive("prefix", "from-key")
 }
 
 // bounds returns the range of keys that the arguments and the flags select.
-func (r *kvRange) bounds(args []string) (key, end []byte, err error) {
+func (r *keyRangeFlags) bounds(args []string) (key, end []byte, err error) {
 	key = []byte(args[0])
 	switch {
 	case len(args) == 2 && (r.prefix || r.fromKey):
@@ -52,7 +53,7 @@ func keyArgs() cobra.PositionalArgs {
 }
 
 func (a *app) kvGetCommand() *cobra.Command {
-	var r kvRange
+	var r keyRangeFlags
 	req, valuesOnly := &metasrvpb.RangeRequest{}, false
 	cmd := &cobra.Command{
 		Use: "get KEY [END]", Args: keyArgs(),
@@ -63,7 +64,7 @@ func (a *app) kvGetCommand() *cobra.Command {
 			if req.Key, req.RangeEnd, err = r.bounds(args); err != nil {
 				return err
 			}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				return a.kvGet(ctx, c, req, valuesOnly)
 			})
 		},
@@ -82,19 +83,19 @@ func (a *app) kvGet(ctx context.Context, c *client.Client, req *metasrvpb.RangeR
 	if err != nil {
 		return err
 	}
-	return a.show(resp, func(w *output.Printer) {
+	return a.printResponse(resp, func(w *output.Printer) {
 		if req.CountOnly {
 			w.Printf("%d\n", resp.Count)
 			return
 		}
 		for _, pair := range resp.Kvs {
-			printPair(w, pair, req.KeysOnly, valuesOnly)
+			printKeyValue(w, pair, req.KeysOnly, valuesOnly)
 		}
 	})
 }
 
-// printPair prints the key and the value on separate lines.
-func printPair(w *output.Printer, pair *metasrvpb.KeyValue, keysOnly, valuesOnly bool) {
+// printKeyValue prints the key and the value on separate lines.
+func printKeyValue(w *output.Printer, pair *metasrvpb.KeyValue, keysOnly, valuesOnly bool) {
 	if !valuesOnly {
 		w.PrintKey(pair.GetKey())
 	}
@@ -120,12 +121,12 @@ func (a *app) kvPutCommand() *cobra.Command {
 				}
 				req.Value = value
 			}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Store().Put(ctx, req, client.Once())
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *output.Printer) { printPut(w, resp) })
+				return a.printResponse(resp, func(w *output.Printer) { printPutResponse(w, resp) })
 			})
 		},
 	}
@@ -145,15 +146,15 @@ func (a *app) readInput(what string) ([]byte, error) {
 	return b, nil
 }
 
-func printPut(w *output.Printer, resp *metasrvpb.PutResponse) {
+func printPutResponse(w *output.Printer, resp *metasrvpb.PutResponse) {
 	w.Printf("OK\n")
 	if resp.GetPrevKv() != nil {
-		printPair(w, resp.GetPrevKv(), false, false)
+		printKeyValue(w, resp.GetPrevKv(), false, false)
 	}
 }
 
 func (a *app) kvDelCommand() *cobra.Command {
-	var r kvRange
+	var r keyRangeFlags
 	req := &metasrvpb.DeleteRangeRequest{}
 	cmd := &cobra.Command{
 		Use: "del KEY [END]", Aliases: []string{"delete", "rm"}, Args: keyArgs(),
@@ -163,12 +164,12 @@ func (a *app) kvDelCommand() *cobra.Command {
 			if req.Key, req.RangeEnd, err = r.bounds(args); err != nil {
 				return err
 			}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Store().DeleteRange(ctx, req)
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *output.Printer) { printDelete(w, resp) })
+				return a.printResponse(resp, func(w *output.Printer) { printDeleteResponse(w, resp) })
 			})
 		},
 	}
@@ -177,15 +178,15 @@ func (a *app) kvDelCommand() *cobra.Command {
 	return cmd
 }
 
-func printDelete(w *output.Printer, resp *metasrvpb.DeleteRangeResponse) {
+func printDeleteResponse(w *output.Printer, resp *metasrvpb.DeleteRangeResponse) {
 	w.Printf("%d\n", resp.GetDeleted())
 	for _, pair := range resp.GetPrevKvs() {
-		printPair(w, pair, false, false)
+		printKeyValue(w, pair, false, false)
 	}
 }
 
 func (a *app) kvWatchCommand() *cobra.Command {
-	var r kvRange
+	var r keyRangeFlags
 	req := &metasrvpb.WatchRequest{}
 	cmd := &cobra.Command{
 		Use: "watch KEY [END]", Args: keyArgs(),
@@ -213,7 +214,7 @@ func (a *app) kvWatch(ctx context.Context, req *metasrvpb.WatchRequest) error {
 	err := a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 		return c.WatchStore(ctx, req, func(u client.Update[*metasrvpb.WatchEvent]) error {
 			for _, e := range u.Events {
-				if err := a.show(e, func(w *output.Printer) { printEvent(w, e) }); err != nil {
+				if err := a.printResponse(e, func(w *output.Printer) { printWatchEvent(w, e) }); err != nil {
 					return err
 				}
 			}
@@ -226,15 +227,15 @@ func (a *app) kvWatch(ctx context.Context, req *metasrvpb.WatchRequest) error {
 	return err
 }
 
-func printEvent(w *output.Printer, e *metasrvpb.WatchEvent) {
+func printWatchEvent(w *output.Printer, e *metasrvpb.WatchEvent) {
 	kind := map[metasrvpb.WatchEvent_Type]string{
 		metasrvpb.WatchEvent_TYPE_PUT: "PUT", metasrvpb.WatchEvent_TYPE_DELETE: "DELETE", metasrvpb.WatchEvent_TYPE_PRESENT: "PRESENT",
 	}[e.GetType()]
 	w.Printf("%s\n", kind)
 	if e.GetPrevKv() != nil {
-		printPair(w, e.GetPrevKv(), false, false)
+		printKeyValue(w, e.GetPrevKv(), false, false)
 	}
-	printPair(w, e.GetKv(), e.GetType() == metasrvpb.WatchEvent_TYPE_DELETE, false)
+	printKeyValue(w, e.GetKv(), e.GetType() == metasrvpb.WatchEvent_TYPE_DELETE, false)
 }
 
 func (a *app) kvTxnCommand() *cobra.Command {
@@ -257,29 +258,29 @@ A comparison is mod("KEY"), create("KEY"), version("KEY") or value("KEY"), then 
 			if err != nil {
 				return err
 			}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Store().Txn(ctx, req)
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *output.Printer) { printTxn(w, resp) })
+				return a.printResponse(resp, func(w *output.Printer) { printTxnResponse(w, resp) })
 			})
 		},
 	}
 }
 
-func printTxn(w *output.Printer, resp *metasrvpb.TxnResponse) {
+func printTxnResponse(w *output.Printer, resp *metasrvpb.TxnResponse) {
 	w.Printf("%s\n", map[bool]string{true: "SUCCESS", false: "FAILURE"}[resp.GetSucceeded()])
 	for _, r := range resp.GetResponses() {
 		w.Printf("\n")
 		switch {
 		case r.GetPut() != nil:
-			printPut(w, r.GetPut())
+			printPutResponse(w, r.GetPut())
 		case r.GetDeleteRange() != nil:
-			printDelete(w, r.GetDeleteRange())
+			printDeleteResponse(w, r.GetDeleteRange())
 		default:
 			for _, pair := range r.GetRange().GetKvs() {
-				printPair(w, pair, false, false)
+				printKeyValue(w, pair, false, false)
 			}
 		}
 	}

@@ -143,7 +143,7 @@ func parseTxnOp(line string) (*metasrvpb.TxnOp, error) {
 	if err != nil {
 		return nil, err
 	}
-	var r kvRange
+	var r keyRangeFlags
 	var keysOnly, prevKV bool
 	var limit int64
 	flags := pflag.NewFlagSet(command[0], pflag.ContinueOnError)

@@ -25,8 +25,8 @@ var errLost = errors.New("the connection is lost")
 
 // procedurePages returns a list of procedures in pages of two. Page i has an age of 100+i ms. The
 // page with the number failing returns an error.
-func procedurePages(total, failing int) output.List[*metasrvpb.ListProceduresResponse] {
-	return output.List[*metasrvpb.ListProceduresResponse]{
+func procedurePages(total, failing int) output.PagedList[*metasrvpb.ListProceduresResponse] {
+	return output.PagedList[*metasrvpb.ListProceduresResponse]{
 		Fetch: func(_ context.Context, token string) (*metasrvpb.ListProceduresResponse, error) {
 			page, _ := strconv.Atoi(token)
 			if page == failing {
@@ -70,9 +70,9 @@ func TestListInPagesIsTheSameDocument(t *testing.T) {
 		if err := output.WriteJSON(output.NewPrinter(&want), encoded); err != nil {
 			t.Fatal(err)
 		}
-		a := newTestApp(streams{out: &got, err: &got})
+		a := newTestApp(stdStreams{out: &got, err: &got})
 		a.format = output.FormatJSON
-		if err := showList(t.Context(), a, l); err != nil {
+		if err := printPagedList(t.Context(), a, l); err != nil {
 			t.Fatal(err)
 		}
 		if diff := cmp.Diff(want.String(), got.String()); diff != "" {
@@ -86,9 +86,9 @@ func TestListInPagesIsTheSameDocument(t *testing.T) {
 func TestListThatFailsIsMarkedIncomplete(t *testing.T) {
 	for _, format := range []string{output.FormatTable, output.FormatJSON} {
 		var out bytes.Buffer
-		a := newTestApp(streams{out: &out, err: &out})
+		a := newTestApp(stdStreams{out: &out, err: &out})
 		a.format, a.endpoints = format, []string{"127.0.0.1:1"}
-		err := showList(t.Context(), a, procedurePages(5, 1))
+		err := printPagedList(t.Context(), a, procedurePages(5, 1))
 		if !errors.Is(err, errLost) || !strings.HasPrefix(string(a.explainError(t.Context(), err)), "the list is not complete") {
 			t.Errorf("as %s it ends with %v", format, err)
 		}
@@ -97,10 +97,10 @@ func TestListThatFailsIsMarkedIncomplete(t *testing.T) {
 		}
 		ended, end := context.WithCancel(t.Context())
 		end()
-		if got := a.explainError(ended, &output.IncompleteError{Err: context.Canceled}); got != "interrupted: the list is not complete" {
+		if got := a.explainError(ended, &output.IncompleteListError{Err: context.Canceled}); got != "interrupted: the list is not complete" {
 			t.Errorf("who interrupts a list is told %q", got)
 		}
-		if err := showList(t.Context(), a, procedurePages(5, 0)); !errors.Is(err, errLost) || errors.As(err, new(*output.IncompleteError)) {
+		if err := printPagedList(t.Context(), a, procedurePages(5, 0)); !errors.Is(err, errLost) || errors.As(err, new(*output.IncompleteListError)) {
 			t.Errorf("as %s a list without a first page ends with %v", format, err)
 		}
 	}
@@ -110,7 +110,7 @@ func TestListThatFailsIsMarkedIncomplete(t *testing.T) {
 // can.
 func TestListIsWrittenAsItArrives(t *testing.T) {
 	var out bytes.Buffer
-	a := newTestApp(streams{out: &out, err: &out})
+	a := newTestApp(stdStreams{out: &out, err: &out})
 	a.format = output.FormatTable
 	l := procedurePages(5, -1)
 	fetch := l.Fetch
@@ -123,7 +123,7 @@ func TestListIsWrittenAsItArrives(t *testing.T) {
 		out.Reset()
 		return fetch(ctx, token)
 	}
-	if err := showList(t.Context(), a, l); err != nil {
+	if err := printPagedList(t.Context(), a, l); err != nil {
 		t.Fatal(err)
 	}
 	want := []string{"", "ID  REASON  STATE\n1   <b>     -\n2   <b>x    -\n", "3   <b>xx   -\n4   <b>xxx  -\n", "5   <b>xxxx  -\n"}
@@ -135,14 +135,14 @@ func TestListIsWrittenAsItArrives(t *testing.T) {
 // The age of a stale list is the greatest age of its pages.
 func TestStaleListTellsItsAge(t *testing.T) {
 	var out, errOut bytes.Buffer
-	a := newTestApp(streams{out: &out, err: &errOut})
+	a := newTestApp(stdStreams{out: &out, err: &errOut})
 	a.format, a.stale = output.FormatTable, true
-	if err := showList(t.Context(), a, procedurePages(5, -1)); err != nil || !strings.Contains(errOut.String(), "102ms") {
+	if err := printPagedList(t.Context(), a, procedurePages(5, -1)); err != nil || !strings.Contains(errOut.String(), "102ms") {
 		t.Errorf("%v, it says %q", err, errOut.String())
 	}
 	a.format = output.FormatJSON
 	out.Reset()
-	if err := showList(t.Context(), a, procedurePages(5, -1)); err != nil {
+	if err := printPagedList(t.Context(), a, procedurePages(5, -1)); err != nil {
 		t.Fatal(err)
 	}
 	resp := &metasrvpb.ListProceduresResponse{}
@@ -170,21 +170,21 @@ func TestReaderThatGoesAwayEndsAList(t *testing.T) {
 	for out, want := range map[*os.File]int{to: 0, full: exitFailed} {
 		for _, args := range []string{"table list", "table list -o json", "node get 1", "member list"} {
 			var errOut bytes.Buffer
-			a := newTestApp(streams{in: strings.NewReader(""), out: out, err: &errOut})
+			a := newTestApp(stdStreams{in: strings.NewReader(""), out: out, err: &errOut})
 			code := a.run(t.Context(), append(strings.Fields(args), "--endpoints", c.members[0].addr), func(string) string { return "" })
 			if code != want || (errOut.Len() > 0) != (want != 0) {
 				t.Errorf("%s ends with %d, want %d, and says %q", args, code, want, errOut.String())
 			}
 		}
 	}
-	pages, a := 0, newTestApp(streams{out: to, err: to})
+	pages, a := 0, newTestApp(stdStreams{out: to, err: to})
 	l := procedurePages(5, -1)
 	fetch := l.Fetch
 	l.Fetch = func(ctx context.Context, token string) (*metasrvpb.ListProceduresResponse, error) {
 		pages++
 		return fetch(ctx, token)
 	}
-	if err := showList(t.Context(), a, l); !errors.Is(err, syscall.EPIPE) || pages != 1 {
+	if err := printPagedList(t.Context(), a, l); !errors.Is(err, syscall.EPIPE) || pages != 1 {
 		t.Errorf("%d pages were asked for: %v", pages, err)
 	}
 }
@@ -205,11 +205,11 @@ func pageOfTables(all *metasrvpb.ListTablesResponse, r *metasrvpb.ListTablesRequ
 func TestTablesOfAnEarlierMemberAreSorted(t *testing.T) {
 	cluster := startCluster(t, "healthy")
 	defer cluster.stop()
-	a := newTestApp(streams{})
+	a := newTestApp(stdStreams{})
 	a.endpoints = []string{cluster.members[0].addr}
 	for _, limit := range []uint32{1, 2, 3} {
-		err := a.withTimedClient(t.Context(), func(ctx context.Context, c *client.Client) error {
-			page, err := tablesByName(ctx, c, &metasrvpb.ListTablesRequest{AllStates: true, ByName: true, Limit: limit})
+		err := a.withClientTimeout(t.Context(), func(ctx context.Context, c *client.Client) error {
+			page, err := listTablesSortedByName(ctx, c, &metasrvpb.ListTablesRequest{AllStates: true, ByName: true, Limit: limit})
 			var names []string
 			for _, table := range page.GetTables() {
 				names = append(names, table.TableName.TableName)

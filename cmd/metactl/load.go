@@ -34,17 +34,17 @@ With --last or --resolution, only this part of the history is shown. With -o csv
 // only commands with CSV output.
 const loadCommandName = "load"
 
-// historyFlags select the time range and the resolution of the load history.
-type historyFlags struct{ last, resolution time.Duration }
+// loadHistoryFlags select the time range and the resolution of the load history.
+type loadHistoryFlags struct{ last, resolution time.Duration }
 
-func (f *historyFlags) addTo(cmd *cobra.Command) *cobra.Command {
+func (f *loadHistoryFlags) addTo(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().DurationVar(&f.last, "last", 0, "`DURATION` how much of the history is shown, such as 6h; default: all")
 	cmd.Flags().DurationVar(&f.resolution, "resolution", 0, "`DURATION` length of the intervals, such as 10m; default: the finest that are known")
 	return cmd
 }
 
 // applyTo validates the flags, and copies them to req.
-func (f *historyFlags) applyTo(req *metasrvpb.GetLoadRequest, now time.Time) error {
+func (f *loadHistoryFlags) applyTo(req *metasrvpb.GetLoadRequest, now time.Time) error {
 	if f.last < 0 || f.resolution < 0 {
 		return usagef("--last and --resolution can't be negative")
 	}
@@ -58,7 +58,7 @@ func (f *historyFlags) applyTo(req *metasrvpb.GetLoadRequest, now time.Time) err
 }
 
 func (a *app) nodeLoadCommand() *cobra.Command {
-	var history historyFlags
+	var history loadHistoryFlags
 	return history.addTo(&cobra.Command{
 		Use: "load ID", Args: expectArgs(cobra.ExactArgs(1), "the id of a node"),
 		Short:             "Show the load history of a datanode, and a forecast",
@@ -66,11 +66,11 @@ func (a *app) nodeLoadCommand() *cobra.Command {
 		Example:           "  metactl node load 3",
 		ValidArgsFunction: a.completeNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parseNode(args[0])
+			id, err := parseNodeID(args[0])
 			if err != nil {
 				return err
 			}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				return a.showLoad(ctx, c, &metasrvpb.GetLoadRequest{Subject: &metasrvpb.GetLoadRequest_NodeId{NodeId: id}}, history)
 			})
 		},
@@ -78,7 +78,7 @@ func (a *app) nodeLoadCommand() *cobra.Command {
 }
 
 func (a *app) regionLoadCommand() *cobra.Command {
-	var history historyFlags
+	var history loadHistoryFlags
 	return history.addTo(&cobra.Command{
 		Use: "load REGION", Args: expectArgs(cobra.ExactArgs(1), regionArgHelp),
 		Short:             "Show the load history of a region, and a forecast",
@@ -86,11 +86,11 @@ func (a *app) regionLoadCommand() *cobra.Command {
 		Example:           "  metactl region load 1024/0",
 		ValidArgsFunction: a.completeRegions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parseRegion(args[0])
+			id, err := parseRegionID(args[0])
 			if err != nil {
 				return err
 			}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				return a.showLoad(ctx, c, &metasrvpb.GetLoadRequest{Subject: &metasrvpb.GetLoadRequest_RegionId{RegionId: id}}, history)
 			})
 		},
@@ -98,7 +98,7 @@ func (a *app) regionLoadCommand() *cobra.Command {
 }
 
 func (a *app) tableLoadCommand() *cobra.Command {
-	var history historyFlags
+	var history loadHistoryFlags
 	cmd := a.newTableCommand("load NAME", "Show the load history of a table, and a forecast",
 		func(ctx context.Context, c *client.Client, name metasrv.TableName) error {
 			return a.showLoad(ctx, c, &metasrvpb.GetLoadRequest{Subject: &metasrvpb.GetLoadRequest_TableName{TableName: tableNameToProto(name)}}, history)
@@ -108,7 +108,7 @@ func (a *app) tableLoadCommand() *cobra.Command {
 	return history.addTo(cmd)
 }
 
-func (a *app) showLoad(ctx context.Context, c *client.Client, req *metasrvpb.GetLoadRequest, history historyFlags) error {
+func (a *app) showLoad(ctx context.Context, c *client.Client, req *metasrvpb.GetLoadRequest, history loadHistoryFlags) error {
 	if err := history.applyTo(req, time.Now()); err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func (a *app) showLoad(ctx context.Context, c *client.Client, req *metasrvpb.Get
 	if a.format == output.FormatCSV {
 		return a.writeLoadCSV(loadHistoryOf(resp))
 	}
-	return a.show(resp, func(w *output.Printer) {
+	return a.printResponse(resp, func(w *output.Printer) {
 		switch all := loadHistoryOf(resp); {
 		case len(all) == 0 && resp.Present == nil:
 			w.Printf("no load is known yet. The metasrv leader records datanodes every minute, and regions every 10 minutes\n")
@@ -145,7 +145,7 @@ func loadHistoryOf(resp *metasrvpb.GetLoadResponse) []*metasrvpb.LoadInterval {
 	for _, list := range []struct {
 		intervals []*metasrvpb.LoadInterval
 		length    time.Duration
-	}{{resp.Samples, sampleLength}, {resp.Hours, time.Hour}, {resp.Minutes, time.Minute}} {
+	}{{resp.Samples, regionLoadSampleInterval}, {resp.Hours, time.Hour}, {resp.Minutes, time.Minute}} {
 		for _, i := range list.intervals {
 			i = proto.CloneOf(i)
 			i.LengthMs = uint64(list.length.Milliseconds())
@@ -155,8 +155,8 @@ func loadHistoryOf(resp *metasrvpb.GetLoadResponse) []*metasrvpb.LoadInterval {
 	return all
 }
 
-// sampleLength is the length of the intervals in the load history of a region.
-const sampleLength = 10 * time.Minute
+// regionLoadSampleInterval is the length of the intervals in the load history of a region.
+const regionLoadSampleInterval = 10 * time.Minute
 
 // writeLoadCSV writes intervals as CSV.
 func (a *app) writeLoadCSV(history []*metasrvpb.LoadInterval) error {
@@ -178,8 +178,8 @@ func (a *app) writeLoadCSV(history []*metasrvpb.LoadInterval) error {
 	return a.out.PrintRaw(b.String())
 }
 
-// chart is a range of the load history or of the forecast, drawn with one bar for each step.
-type chart struct {
+// loadChart is a range of the load history or of the forecast, drawn with one bar for each step.
+type loadChart struct {
 	title     string
 	intervals []*metasrvpb.LoadInterval
 	step      time.Duration
@@ -188,7 +188,7 @@ type chart struct {
 
 // buildCharts groups history into charts: a single chart if the user chose a range or resolution,
 // otherwise one chart per resolution.
-func buildCharts(history []*metasrvpb.LoadInterval, rangeSelected bool) []chart {
+func buildCharts(history []*metasrvpb.LoadInterval, rangeSelected bool) []loadChart {
 	if rangeSelected && len(history) > 0 {
 		last := history[len(history)-1]
 		length := millisToDuration(uint64(last.StartMs-history[0].StartMs) + last.LengthMs)
@@ -196,15 +196,15 @@ func buildCharts(history []*metasrvpb.LoadInterval, rangeSelected bool) []chart 
 		for _, i := range history {
 			step = max(step, millisToDuration(i.LengthMs))
 		}
-		return []chart{{"last " + output.Duration(length), history, step, int(length/step) + 1}}
+		return []loadChart{{"last " + output.Duration(length), history, step, int(length/step) + 1}}
 	}
-	all := []chart{{"last hour", nil, time.Minute, 60}, {"last week", nil, 3 * time.Hour, 56}, {"last 4 days", nil, 130 * time.Minute, 48}}
+	all := []loadChart{{"last hour", nil, time.Minute, 60}, {"last week", nil, 3 * time.Hour, 56}, {"last 4 days", nil, 130 * time.Minute, 48}}
 	for _, i := range history {
 		kind := &all[1]
 		switch {
 		case i.LengthMs == uint64(time.Minute.Milliseconds()):
 			kind = &all[0]
-		case i.LengthMs == uint64(sampleLength.Milliseconds()) && i.Peak == nil:
+		case i.LengthMs == uint64(regionLoadSampleInterval.Milliseconds()) && i.Peak == nil:
 			kind = &all[2]
 		}
 		kind.intervals = append(kind.intervals, i)
@@ -212,13 +212,13 @@ func buildCharts(history []*metasrvpb.LoadInterval, rangeSelected bool) []chart 
 	return all
 }
 
-func printLoadCharts(w *output.Printer, resp *metasrvpb.GetLoadResponse, history []chart) {
+func printLoadCharts(w *output.Printer, resp *metasrvpb.GetLoadResponse, history []loadChart) {
 	var ahead []*metasrvpb.LoadInterval
 	for _, f := range resp.Forecasts {
 		ahead = append(ahead, &metasrvpb.LoadInterval{StartMs: int64(f.AheadMs), Mean: f.Load})
 	}
 	g := output.NewGrid(w, "LOAD", "CHART", "LOWEST", "MEAN", "HIGHEST", "PEAK")
-	for _, c := range append(history, chart{"next 24 hours", ahead, time.Hour, 24}) {
+	for _, c := range append(history, loadChart{"next 24 hours", ahead, time.Hour, 24}) {
 		if len(c.intervals) > 0 {
 			c.addRow(g, "reads", (*metasrvpb.LoadRate).GetRcusPerSecond)
 			c.addRow(g, "writes", (*metasrvpb.LoadRate).GetWcusPerSecond)
@@ -229,8 +229,8 @@ func printLoadCharts(w *output.Printer, resp *metasrvpb.GetLoadResponse, history
 
 // addRow adds a row with a sparkline and summary statistics to g. The value function selects the
 // read or the write rate.
-func (c chart) addRow(g *output.Grid, what string, value func(*metasrvpb.LoadRate) float64) {
-	lowest, highest, sum, peak := math.Inf(1), 0.0, 0.0, output.None
+func (c loadChart) addRow(g *output.Grid, what string, value func(*metasrvpb.LoadRate) float64) {
+	lowest, highest, sum, peak := math.Inf(1), 0.0, 0.0, output.EmptyCell
 	top := 0.0
 	for _, i := range c.intervals {
 		v := value(i.GetMean())
@@ -245,7 +245,7 @@ func (c chart) addRow(g *output.Grid, what string, value func(*metasrvpb.LoadRat
 
 // barValues returns the mean load for each bar of the chart, or NaN for a bar without data. Leading
 // bars without data are dropped.
-func (c chart) barValues(value func(*metasrvpb.LoadRate) float64) []float64 {
+func (c loadChart) barValues(value func(*metasrvpb.LoadRate) float64) []float64 {
 	sums, counts := make([]float64, c.bars), make([]float64, c.bars)
 	last := c.intervals[len(c.intervals)-1].GetStartMs() / c.step.Milliseconds()
 	first := c.bars
@@ -296,13 +296,13 @@ func printLoadForecasts(w *output.Printer, resp *metasrvpb.GetLoadResponse, isTa
 	}
 	w.Printf("\n")
 	g := output.NewGrid(w, "WHEN", "RCU/S", "WCU/S", "ERROR", "PATTERN")
-	g.Row("now", rateText(resp.Present.RcusPerSecond), rateText(resp.Present.WcusPerSecond), output.None, output.None)
+	g.Row("now", rateText(resp.Present.RcusPerSecond), rateText(resp.Present.WcusPerSecond), output.EmptyCell, output.EmptyCell)
 	for _, f := range resp.Forecasts {
 		ahead := millisToDuration(f.AheadMs)
 		if !slices.Contains([]time.Duration{time.Hour, 6 * time.Hour, 24 * time.Hour}, ahead) {
 			continue
 		}
-		wrong, pattern := output.None, "not tested yet"
+		wrong, pattern := output.EmptyCell, "not tested yet"
 		if f.Error != nil {
 			wrong, pattern = fmt.Sprintf("%.0f%%", 100*f.GetError()), "no daily pattern found"
 			if isTable {

@@ -29,7 +29,7 @@ The former holder may not notice at once, and may go on as if it had the lock. S
 the lower fencing token. A holder that has failed loses its locks automatically, after its time to live.`,
 		Example: "  metactl lock break backup",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.breakLock(ctx, c, args[0]) })
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.breakLock(ctx, c, args[0]) })
 		},
 	}
 	return commandGroup("lock", "Locks of clients", list, release)
@@ -49,14 +49,14 @@ func (a *app) listClaimsCommand(short string, elections bool) *cobra.Command {
 			if len(args) > 0 {
 				request.Prefix = []byte(args[0])
 			}
-			return a.withClient(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.listClaims(ctx, c, request) })
+			return a.withClient(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.listLockClaims(ctx, c, request) })
 		},
 	}
 	list.Flags().Uint32Var(&request.Limit, "limit", request.Limit, "`N` maximum number of names to list")
 	return list
 }
 
-func (a *app) listClaims(ctx context.Context, c *client.Client, request *metasrvpb.ListLocksRequest) error {
+func (a *app) listLockClaims(ctx context.Context, c *client.Client, request *metasrvpb.ListLocksRequest) error {
 	request.Header = a.readHeader()
 	request.Limit = cmp.Or(request.Limit, defaultLockLimit)
 	wanted := request.Limit
@@ -64,7 +64,7 @@ func (a *app) listClaims(ctx context.Context, c *client.Client, request *metasrv
 	if request.Elections {
 		columns = append(columns, "VALUE")
 	}
-	return showList(ctx, a, output.List[*metasrvpb.ListLocksResponse]{
+	return printPagedList(ctx, a, output.PagedList[*metasrvpb.ListLocksResponse]{
 		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListLocksResponse, error) {
 			request.PageToken = token
 			page, err := c.Locks().ListLocks(ctx, request)
@@ -80,7 +80,7 @@ func (a *app) listClaims(ctx context.Context, c *client.Client, request *metasrv
 		Rows: func(g *output.Grid, page *metasrvpb.ListLocksResponse) {
 			for _, n := range page.Names {
 				for _, claim := range n.Claims {
-					g.Row(claimRow(n.Name, claim, request.Elections)...)
+					g.Row(lockClaimRow(n.Name, claim, request.Elections)...)
 				}
 			}
 		},
@@ -92,7 +92,7 @@ func (a *app) listClaims(ctx context.Context, c *client.Client, request *metasrv
 	})
 }
 
-func claimRow(name []byte, claim *metasrvpb.HolderClaim, election bool) []string {
+func lockClaimRow(name []byte, claim *metasrvpb.HolderClaim, election bool) []string {
 	token := "waits"
 	if claim.FencingToken > 0 {
 		token = output.Number(claim.FencingToken)
@@ -124,7 +124,7 @@ func (a *app) breakLock(ctx context.Context, c *client.Client, name string) erro
 	if _, err := c.Locks().CloseHolder(ctx, &metasrvpb.CloseHolderRequest{Holder: holder.Holder}); err != nil {
 		return err
 	}
-	return a.show(resp, func(w *output.Printer) {
+	return a.printResponse(resp, func(w *output.Printer) {
 		w.Printf("holder %d (%s) has lost the lock %q, which it held with token %d\n",
 			holder.Holder, cmp.Or(holder.HolderName, "-"), name, holder.FencingToken)
 	})

@@ -115,7 +115,7 @@ func (s *scriptEnv) stop() {
 
 func (s *scriptEnv) metactl(ts *testscript.TestScript, neg bool, args []string) {
 	var out, errOut bytes.Buffer
-	st := streams{in: strings.NewReader(""), out: &out, err: &errOut}
+	st := stdStreams{in: strings.NewReader(""), out: &out, err: &errOut}
 	if s.input != nil {
 		st.in, st.interactive, s.input = strings.NewReader(*s.input+"\n"), true, nil
 	}
@@ -168,7 +168,7 @@ func TestHungMember(t *testing.T) {
 			t.Run(when+" of "+command, func(t *testing.T) {
 				t.Parallel()
 				var errOut bytes.Buffer
-				code := newApp(streams{in: strings.NewReader(""), out: io.Discard, err: &errOut}).run(t.Context(),
+				code := newApp(stdStreams{in: strings.NewReader(""), out: io.Discard, err: &errOut}).run(t.Context(),
 					append(strings.Fields(command), "--timeout", timeout.String(), "--endpoints", endpoint), os.Getenv)
 				if code != exitFailed || !strings.Contains(errOut.String(), "no response in time") {
 					t.Errorf("exit code %d, says %q", code, errOut.String())
@@ -193,7 +193,7 @@ func TestMisspeltVariables(t *testing.T) {
 		{[]string{"METASRV_DATA_DIR=/d", "METASRV_SERVICE_HOST=10.0.0.1"}, ""},
 	} {
 		var errOut bytes.Buffer
-		a := newTestApp(streams{out: io.Discard, err: &errOut})
+		a := newTestApp(stdStreams{out: io.Discard, err: &errOut})
 		a.environ = test.environ
 		getenv := func(name string) string {
 			for _, v := range test.environ {

@@ -24,7 +24,7 @@ operators start go on. If maintenance mode is on already, the command changes th
 			if strings.TrimSpace(args[0]) == "" {
 				return usagef("the reason is empty; other operators need it, to know why failover is off")
 			}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.beginMaintenance(ctx, c, args[0]) })
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.beginMaintenance(ctx, c, args[0]) })
 		},
 	}
 	off := &cobra.Command{
@@ -32,7 +32,7 @@ operators start go on. If maintenance mode is on already, the command changes th
 		Long:    "Ends maintenance mode. Regions of datanodes that have failed meanwhile are given to other datanodes at once.",
 		Example: "  metactl maintenance off",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.configure(cmd.Context(), &metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_EndMaintenance{
+			return a.updateClusterConfig(cmd.Context(), &metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_EndMaintenance{
 				EndMaintenance: &metasrvpb.EndMaintenance{},
 			}}, "maintenance mode is off: failover and repair work again")
 		},
@@ -41,7 +41,7 @@ operators start go on. If maintenance mode is on already, the command changes th
 		Use: "status", Args: noArgs(), Short: "Show whether failover and repair work, and why not",
 		Example: "  metactl maintenance status",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withTimedClient(cmd.Context(), a.maintenanceStatus)
+			return a.withClientTimeout(cmd.Context(), a.showMaintenanceStatus)
 		},
 	}
 	return commandGroup("maintenance", "Maintenance mode, in which failover and repair are off", on, off, status)
@@ -69,28 +69,28 @@ func (a *app) beginMaintenance(ctx context.Context, c *client.Client, reason str
 	if a.format == output.FormatJSON {
 		replaced(a.err)
 	}
-	return a.show(resp, func(w *output.Printer) {
+	return a.printResponse(resp, func(w *output.Printer) {
 		w.Printf("maintenance mode is on: failover and repair are off until: metactl maintenance off\n")
 		replaced(w)
 	})
 }
 
-func (a *app) configure(ctx context.Context, req *metasrvpb.ConfigureRequest, done string) error {
-	return a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
+func (a *app) updateClusterConfig(ctx context.Context, req *metasrvpb.ConfigureRequest, done string) error {
+	return a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
 		resp, err := c.Cluster().Configure(ctx, req)
 		if err != nil {
 			return err
 		}
-		return a.show(resp, func(w *output.Printer) { w.Printf("%s\n", done) })
+		return a.printResponse(resp, func(w *output.Printer) { w.Printf("%s\n", done) })
 	})
 }
 
-func (a *app) maintenanceStatus(ctx context.Context, c *client.Client) error {
+func (a *app) showMaintenanceStatus(ctx context.Context, c *client.Client) error {
 	resp, err := c.Cluster().GetConfig(ctx, &metasrvpb.GetConfigRequest{Header: a.readHeader()})
 	if err != nil {
 		return err
 	}
-	return a.show(resp, func(w *output.Printer) {
+	return a.printResponse(resp, func(w *output.Printer) {
 		m, failover := resp.GetConfig().GetMaintenance(), resp.GetFailover()
 		if m != nil {
 			w.Printf("maintenance mode is on since %s: %s\n", output.Date(m.SinceMs), m.Reason)

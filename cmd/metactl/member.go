@@ -17,11 +17,11 @@ func (a *app) memberCommand() *cobra.Command {
 		Short:   "List the members of the cluster",
 		Example: "  metactl member list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withTimedClient(cmd.Context(), a.listMembers)
+			return a.withClientTimeout(cmd.Context(), a.listMembers)
 		},
 	}
 	cmd := commandGroup("member", "The metasrv processes that form the cluster", list,
-		a.memberAddCommand(), a.memberPromoteCommand(), a.memberRemoveCommand(), a.memberUpdateCommand(), a.memberTransferCommand())
+		a.memberAddCommand(), a.memberPromoteCommand(), a.memberRemoveCommand(), a.memberUpdateCommand(), a.memberTransferLeaderCommand())
 	cmd.Aliases = []string{"members"}
 	return cmd
 }
@@ -52,7 +52,7 @@ func (a *app) listMembers(ctx context.Context, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	return a.show(resp, func(w *output.Printer) {
+	return a.printResponse(resp, func(w *output.Printer) {
 		g := output.NewGrid(w, "MEMBER", "ROLE", "GRPC", "RAFT", "HTTP", "VERSION")
 		hasLeader := slices.ContainsFunc(resp.Members, (*metasrvpb.Member).GetLeader)
 		for _, m := range resp.Members {

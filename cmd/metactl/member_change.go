@@ -11,7 +11,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-const atFlagUsage = "`INDEX` make the change only if the configuration still has this index (see: metactl member list)"
+const configIndexFlagUsage = "`INDEX` make the change only if the configuration still has this index (see: metactl member list)"
 
 func (a *app) memberAddCommand() *cobra.Command {
 	req := &metasrvpb.AddMemberRequest{}
@@ -30,7 +30,7 @@ The id of a removed member can't be used again. Adding a member twice changes no
 				return err
 			}
 			voter := isVoter(ctx, c, id)
-			return a.show(resp, func(w *output.Printer) {
+			return a.printResponse(resp, func(w *output.Printer) {
 				if voter {
 					w.Printf("member %s at %s is a voter of the cluster already (configuration %d); nothing was changed\n",
 						id, req.RaftAddr, resp.ConfigurationIndex)
@@ -51,7 +51,7 @@ The id of a removed member can't be used again. Adding a member twice changes no
 		})
 	cmd.Flags().StringVar(&req.RaftAddr, "raft-addr", "", "`HOST:PORT` address at which the other members reach it (required)")
 	cmd.Flags().BoolVar(&req.Promote, "promote", false, "make it a voter as soon as it has caught up")
-	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, atFlagUsage)
+	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, configIndexFlagUsage)
 	cmd.Example = "  metactl member add m4 --raft-addr 10.0.0.4:3003"
 	return cmd
 }
@@ -73,11 +73,11 @@ func (a *app) memberPromoteCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.show(resp, func(w *output.Printer) {
+			return a.printResponse(resp, func(w *output.Printer) {
 				w.Printf("member %s votes (configuration %d)\n", id, resp.ConfigurationIndex)
 			})
 		})
-	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, atFlagUsage)
+	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, configIndexFlagUsage)
 	cmd.Example = "  metactl member promote m4"
 	cmd.ValidArgsFunction = a.completeMembers
 	return cmd
@@ -102,14 +102,14 @@ A metasrv leader hands over before it is removed. If a majority is lost already,
 			if err != nil {
 				return err
 			}
-			return a.show(resp, func(w *output.Printer) {
+			return a.printResponse(resp, func(w *output.Printer) {
 				w.Printf("removed member %s (configuration %d)\n", id, resp.ConfigurationIndex)
 			})
 		})
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !yes {
-			if err := a.confirmRemoval(cmd.Context(), args[0]); err != nil {
+			if err := a.confirmMemberRemoval(cmd.Context(), args[0]); err != nil {
 				return err
 			}
 		}
@@ -118,17 +118,17 @@ A metasrv leader hands over before it is removed. If a majority is lost already,
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask before a silent member is removed")
 	cmd.Flags().BoolVar(&req.Force, "force", false, "don't check whether enough of the remaining voters respond")
 	cmd.Flags().BoolVar(&req.Shrink, "shrink", false, "allow that fewer than three voters remain")
-	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, atFlagUsage)
+	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, configIndexFlagUsage)
 	cmd.Example = "  metactl member remove m2"
 	cmd.ValidArgsFunction = a.completeMembers
 	return cmd
 }
 
-// confirmRemoval asks for confirmation before an unresponsive member is removed. Without a
+// confirmMemberRemoval asks for confirmation before an unresponsive member is removed. Without a
 // terminal, it only prints a warning.
-func (a *app) confirmRemoval(ctx context.Context, id string) error {
+func (a *app) confirmMemberRemoval(ctx context.Context, id string) error {
 	var silent *metasrvpb.Member
-	err := a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
+	err := a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
 		resp, err := membersFromLeader(ctx, c, a.readHeader())
 		for _, m := range resp.GetMembers() {
 			if m.GetId() == id && m.GetSilentMs() > 0 {
@@ -162,18 +162,18 @@ func (a *app) memberUpdateCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.show(resp, func(w *output.Printer) {
+			return a.printResponse(resp, func(w *output.Printer) {
 				w.Printf("the other members reach %s at %s now (configuration %d)\n", id, req.RaftAddr, resp.ConfigurationIndex)
 			})
 		})
 	cmd.Flags().StringVar(&req.RaftAddr, "raft-addr", "", "`HOST:PORT` new address (required)")
-	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, atFlagUsage)
+	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, configIndexFlagUsage)
 	cmd.Example = "  metactl member update m2 --raft-addr m2.example.org:3003"
 	cmd.ValidArgsFunction = a.completeMembers
 	return cmd
 }
 
-func (a *app) memberTransferCommand() *cobra.Command {
+func (a *app) memberTransferLeaderCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "transfer-leader [ID]", Args: expectArgs(cobra.MaximumNArgs(1), "at most the id of a member"),
 		Short: "Make another member the metasrv leader",
@@ -188,12 +188,12 @@ A working member with a higher --leader-priority takes the leadership back after
 			if len(args) == 1 {
 				req.Id = args[0]
 			}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Maintenance().TransferLeadership(ctx, req)
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *output.Printer) { w.Printf("member %s is the metasrv leader\n", resp.Id) })
+				return a.printResponse(resp, func(w *output.Printer) { w.Printf("member %s is the metasrv leader\n", resp.Id) })
 			})
 		},
 	}
@@ -204,7 +204,7 @@ func (a *app) newMemberCommand(use, short, long string, f func(context.Context, 
 	return &cobra.Command{
 		Use: use, Args: expectArgs(cobra.ExactArgs(1), "the id of a member"), Short: short, Long: long,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error { return f(ctx, c, args[0]) })
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error { return f(ctx, c, args[0]) })
 		},
 	}
 }

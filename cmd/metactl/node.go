@@ -42,7 +42,7 @@ func (a *app) nodeCommand() *cobra.Command {
 			if err != nil {
 				return usagef("%q is not the id of a node, which is a number", args[0])
 			}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				return a.getNode(ctx, c, id)
 			})
 		},
@@ -67,7 +67,7 @@ func parseRole(s string) (metasrvpb.NodeRole, error) {
 
 func (a *app) listNodes(ctx context.Context, c *client.Client, role metasrvpb.NodeRole) error {
 	var unhealthy []*metasrvpb.Node
-	err := showList(ctx, a, output.List[*metasrvpb.ListNodesResponse]{
+	err := printPagedList(ctx, a, output.PagedList[*metasrvpb.ListNodesResponse]{
 		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListNodesResponse, error) {
 			return c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Header: a.readHeader(), Role: role, Limit: pageLimit(token), PageToken: token})
 		},
@@ -90,7 +90,7 @@ func (a *app) listNodes(ctx context.Context, c *client.Client, role metasrvpb.No
 	return err
 }
 
-func anyInGroup(nodes []*metasrvpb.Node) bool {
+func anyNodeInGroup(nodes []*metasrvpb.Node) bool {
 	return slices.ContainsFunc(nodes, func(n *metasrvpb.Node) bool { return n.GetInfo().GetGroup() != "" })
 }
 
@@ -98,14 +98,14 @@ func anyInGroup(nodes []*metasrvpb.Node) bool {
 // belongs to a group.
 func nodeColumns(nodes []*metasrvpb.Node) []string {
 	columns := []string{"NODE", "ADDRESS", "ROLE"}
-	if anyInGroup(nodes) {
+	if anyNodeInGroup(nodes) {
 		columns = append(columns, "GROUP")
 	}
 	return append(columns, "STATE", "HEARTBEAT", "REPLICAS", "LEADERS", "CPU", "MEMORY", "DISK", "VERSION")
 }
 
 func addNodeRows(g *output.Grid, nodes []*metasrvpb.Node) {
-	grouped := anyInGroup(nodes)
+	grouped := anyNodeInGroup(nodes)
 	for _, n := range nodes {
 		row := []string{output.Number(n.GetPeer().GetId()), n.GetPeer().GetAddr(), nodeRole(n)}
 		if grouped {
@@ -122,7 +122,7 @@ func (a *app) getNode(ctx context.Context, c *client.Client, id uint64) error {
 		return err
 	}
 	n := resp.GetNode()
-	return a.show(resp, func(w *output.Printer) {
+	return a.printResponse(resp, func(w *output.Printer) {
 		g := output.NewGrid(w)
 		for _, row := range nodeRows(n) {
 			g.Row(row[0], row[1])
@@ -157,28 +157,28 @@ func nodeStatusText(n *metasrvpb.Node) string {
 func lastHeartbeatText(n *metasrvpb.Node) string {
 	// An age of 0 without statistics means that no heartbeat has arrived yet.
 	if n.GetLastHeartbeatAgeMs() == 0 && n.GetStat() == nil {
-		return output.None
+		return output.EmptyCell
 	}
 	return output.Ago(millisToDuration(n.GetLastHeartbeatAgeMs()))
 }
 
 func cpuText(s *metasrvpb.NodeStat) string {
 	if s == nil {
-		return output.None
+		return output.EmptyCell
 	}
 	return fmt.Sprintf("%.0f%%", s.CpuUsage*100)
 }
 
-// sizeOrNone formats a byte count. It returns output.None for 0, which means "not reported".
+// sizeOrNone formats a byte count. It returns output.EmptyCell for 0, which means "not reported".
 func sizeOrNone(n uint64) string {
 	if n == 0 {
-		return output.None
+		return output.EmptyCell
 	}
 	return output.Size(n)
 }
 
-// joinPairs returns a map as a list of name=value, sorted by name.
-func joinPairs(m map[string]string) string {
+// formatKeyValues returns a map as a list of name=value, sorted by name.
+func formatKeyValues(m map[string]string) string {
 	var s []string
 	for _, k := range slices.Sorted(maps.Keys(m)) {
 		s = append(s, k+"="+m[k])

@@ -11,7 +11,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-func parseNode(s string) (uint64, error) {
+func parseNodeID(s string) (uint64, error) {
 	id, err := strconv.ParseUint(s, 10, 64)
 	if err != nil {
 		return 0, usagef("%q is not the id of a node, which is a number", s)
@@ -26,7 +26,7 @@ func (a *app) newNodeCommand(use, short, long string, set func(node uint64, req 
 		ValidArgsFunction: a.completeNodes,
 	}
 	return a.newProcedureCommand(cmd, func(args []string) (*metasrvpb.StartProcedureRequest, error) {
-		id, err := parseNode(args[0])
+		id, err := parseNodeID(args[0])
 		if err != nil {
 			return nil, err
 		}
@@ -47,7 +47,7 @@ Afterwards, the node stays drained. "metactl node remove" forgets it, and "metac
 		})
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if id, err := parseNode(args[0]); err == nil {
+		if id, err := parseNodeID(args[0]); err == nil {
 			a.warnIfNodeDown(cmd.Context(), id)
 		}
 		return run(cmd, args)
@@ -58,11 +58,11 @@ Afterwards, the node stays drained. "metactl node remove" forgets it, and "metac
 
 // warnIfNodeDown prints a warning if the node that is about to be drained is down.
 func (a *app) warnIfNodeDown(ctx context.Context, id uint64) {
-	_ = a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error { // the drain itself reports errors
+	_ = a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) error { // the drain itself reports errors
 		resp, err := c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: id})
 		if n := resp.GetNode(); n.GetState() == metasrvpb.NodeState_NODE_STATE_DOWN {
 			last := lastHeartbeatText(n)
-			if last == output.None {
+			if last == output.EmptyCell {
 				last = "before the metasrv leader took over"
 			}
 			a.err.Printf("Node %d is down. Its last heartbeat was %s. A drain copies its replicas from other nodes.\n"+
@@ -80,16 +80,16 @@ func (a *app) nodeUndrainCommand() *cobra.Command {
 		Example:           "  metactl node undrain 3",
 		ValidArgsFunction: a.completeNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parseNode(args[0])
+			id, err := parseNodeID(args[0])
 			if err != nil {
 				return err
 			}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Cluster().UndrainNode(ctx, &metasrvpb.UndrainNodeRequest{NodeId: id})
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *output.Printer) { w.Printf("node %d gets replicas again\n", id) })
+				return a.printResponse(resp, func(w *output.Printer) { w.Printf("node %d gets replicas again\n", id) })
 			})
 		},
 	}
@@ -140,7 +140,7 @@ The region leader is never removed.`,
 // warnIfTooFewNodes warns if there are fewer datanodes than the requested number of replicas. It
 // does nothing if it can't count them.
 func (a *app) warnIfTooFewNodes(ctx context.Context, replicas uint64) {
-	_ = a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
+	_ = a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
 		resp, err := c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, Limit: 1000})
 		if err != nil || resp.GetNextPageToken() != "" {
 			return err

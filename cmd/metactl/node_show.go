@@ -21,22 +21,22 @@ func nodeRows(n *metasrvpb.Node) [][2]string {
 		{"Incarnation", output.Number(n.GetIncarnation())},
 		{"Registered", output.Date(n.GetRegisteredAtMs())},
 		{"Version", info.GetVersion()},
-		{"Labels", joinPairs(info.GetLabels())},
-		{"Attributes", joinPairs(info.GetAttrs())},
+		{"Labels", formatKeyValues(info.GetLabels())},
+		{"Attributes", formatKeyValues(info.GetAttrs())},
 		{"Storage", storageText(n)},
 		{"Leases", leaseText(n)},
 		{"Group", groupText(n)},
 		{"Replicas", replicasText(n)},
-		{"Reads", rateWithCapacity(n.GetRcusPerSecond(), "RCU", capacity.GetRcusPerSecond())},
-		{"Writes", rateWithCapacity(n.GetWcusPerSecond(), "WCU", capacity.GetWcusPerSecond())},
-		{"Queries", queriesText(n)},
-		{"CPU", withCapacity(cpuText(stat), uint64(capacity.GetCpuCores()), "%d cores")},
-		{"Memory used", withByteCapacity(stat.GetMemoryUsedBytes(), capacity.GetMemoryBytes())},
-		{"Disk used", withByteCapacity(stat.GetDiskUsedBytes(), capacity.GetDiskBytes())},
+		{"Reads", formatRateWithCapacity(n.GetRcusPerSecond(), "RCU", capacity.GetRcusPerSecond())},
+		{"Writes", formatRateWithCapacity(n.GetWcusPerSecond(), "WCU", capacity.GetWcusPerSecond())},
+		{"Queries", queryLoadText(n)},
+		{"CPU", formatWithCapacity(cpuText(stat), uint64(capacity.GetCpuCores()), "%d cores")},
+		{"Memory used", formatBytesWithCapacity(stat.GetMemoryUsedBytes(), capacity.GetMemoryBytes())},
+		{"Disk used", formatBytesWithCapacity(stat.GetDiskUsedBytes(), capacity.GetDiskBytes())},
 	}
 	if r, w := n.GetReservedRcusPerSecond(), n.GetReservedWcusPerSecond(); r+w > 0 {
-		rows = append(rows, [2]string{"Reserved", reservedText(r, capacity.GetRcusPerSecond(), "RCU") + ", " +
-			reservedText(w, capacity.GetWcusPerSecond(), "WCU")})
+		rows = append(rows, [2]string{"Reserved", reservedThroughputText(r, capacity.GetRcusPerSecond(), "RCU") + ", " +
+			reservedThroughputText(w, capacity.GetWcusPerSecond(), "WCU")})
 	}
 	if n.GetProblem() != "" {
 		rows = append(rows, [2]string{"Problem", n.GetProblem()})
@@ -44,10 +44,10 @@ func nodeRows(n *metasrvpb.Node) [][2]string {
 	return rows
 }
 
-// reservedText formats reserved throughput relative to capacity. If capacity is 0 (unknown), it
-// adds a warning that the reservation isn't guaranteed.
-func reservedText(reserved, capacity uint64, unit string) string {
-	text := withCapacity(output.Number(reserved)+" "+unit+"/s", capacity, "%d")
+// reservedThroughputText formats reserved throughput relative to capacity. If capacity is 0
+// (unknown), it adds a warning that the reservation isn't guaranteed.
+func reservedThroughputText(reserved, capacity uint64, unit string) string {
+	text := formatWithCapacity(output.Number(reserved)+" "+unit+"/s", capacity, "%d")
 	if reserved > 0 && capacity == 0 {
 		text += " (not kept: the datanode reports no capacity for " + unit + ")"
 	}
@@ -70,7 +70,7 @@ func leaseText(n *metasrvpb.Node) string {
 	case !n.GetKeepsLeases() && n.GetInfo().GetRole() != metasrvpb.NodeRole_NODE_ROLE_FRONTEND:
 		return "none: it keeps no leases, so no other node takes over its regions"
 	case !n.GetKeepsLeases():
-		return output.None
+		return output.EmptyCell
 	case n.GetLeaseLeftMs() > 0:
 		return "end in " + output.Duration(millisToDuration(n.GetLeaseLeftMs())) + " at the latest"
 	}
@@ -115,27 +115,27 @@ func replicasText(n *metasrvpb.Node) string {
 	return s
 }
 
-// queriesText returns the CPU time of queries, and how many are in progress.
-func queriesText(n *metasrvpb.Node) string {
+// queryLoadText returns the CPU time of queries, and how many are in progress.
+func queryLoadText(n *metasrvpb.Node) string {
 	capacity := n.GetInfo().GetCapacity()
-	text := rateWithCapacity(n.GetCcusPerSecond(), "CCU", cmp.Or(capacity.GetCcusPerSecond(), 1000*uint64(capacity.GetCpuCores())))
+	text := formatRateWithCapacity(n.GetCcusPerSecond(), "CCU", cmp.Or(capacity.GetCcusPerSecond(), 1000*uint64(capacity.GetCpuCores())))
 	return fmt.Sprintf("%s; %d in progress", text, n.GetStat().GetQueries())
 }
 
-func rateWithCapacity(value float64, unit string, capacity uint64) string {
-	return withCapacity(rateText(value)+" "+unit+"/s", capacity, "%d")
+func formatRateWithCapacity(value float64, unit string, capacity uint64) string {
+	return formatWithCapacity(rateText(value)+" "+unit+"/s", capacity, "%d")
 }
 
-func withByteCapacity(used, capacity uint64) string {
+func formatBytesWithCapacity(used, capacity uint64) string {
 	if used == 0 || capacity == 0 {
 		return sizeOrNone(used)
 	}
 	return output.Size(used) + " of " + output.Size(capacity)
 }
 
-// withCapacity adds the capacity to a value if the capacity is known.
-func withCapacity(value string, capacity uint64, format string) string {
-	if capacity == 0 || value == output.None {
+// formatWithCapacity adds the capacity to a value if the capacity is known.
+func formatWithCapacity(value string, capacity uint64, format string) string {
+	if capacity == 0 || value == output.EmptyCell {
 		return value
 	}
 	return value + " of " + fmt.Sprintf(format, capacity)

@@ -35,7 +35,7 @@ over, the current writer goes on. If a writer fails, metasrv elects another one 
 				return usagef("%q is not the id of a node, which is a number", args[1])
 			}
 			req := &metasrvpb.ElectGroupWriterRequest{Group: args[0], NodeId: id, LoseWrites: loseWrites}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.electWriter(ctx, c, req) })
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.electGroupWriter(ctx, c, req) })
 		},
 	}
 	elect.Flags().BoolVar(&loseWrites, "lose-writes", false,
@@ -45,7 +45,7 @@ over, the current writer goes on. If a writer fails, metasrv elects another one 
 
 func (a *app) listGroups(ctx context.Context, c *client.Client) error {
 	var unhealthy []*metasrvpb.GroupInfo
-	return showList(ctx, a, output.List[*metasrvpb.ListGroupsResponse]{
+	return printPagedList(ctx, a, output.PagedList[*metasrvpb.ListGroupsResponse]{
 		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListGroupsResponse, error) {
 			return c.Cluster().ListGroups(ctx, &metasrvpb.ListGroupsRequest{Header: a.readHeader(), Limit: pageLimit(token), PageToken: token})
 		},
@@ -70,14 +70,14 @@ func (a *app) listGroups(ctx context.Context, c *client.Client) error {
 
 func addGroupRow(g *output.Grid, info *metasrvpb.GroupInfo) {
 	s := info.GetStatus()
-	writer, lease := output.None, output.None
+	writer, lease := output.EmptyCell, output.EmptyCell
 	if s.GetWriter() != nil {
 		writer = nodeText(s.GetWriter())
 	}
 	if info.GetLeaseLeftMs() > 0 {
 		lease = output.Duration(millisToDuration(info.GetLeaseLeftMs()))
 	}
-	g.Row(s.GetName(), writer, groupState(info), output.Number(s.GetEpoch()), lease, groupNodes(s))
+	g.Row(s.GetName(), writer, groupState(info), output.Number(s.GetEpoch()), lease, groupNodesText(s))
 }
 
 // groupState returns the STATE column of "group list", such as "writing" or "no writer yet".
@@ -95,7 +95,7 @@ func groupState(info *metasrvpb.GroupInfo) string {
 	return "writing"
 }
 
-func groupNodes(s *metasrvpb.GroupStatus) string {
+func groupNodesText(s *metasrvpb.GroupStatus) string {
 	var nodes []string
 	for _, m := range s.GetMembers() {
 		text := output.Number(m.GetPeer().GetId())
@@ -107,12 +107,12 @@ func groupNodes(s *metasrvpb.GroupStatus) string {
 	return strings.Join(nodes, ", ")
 }
 
-func (a *app) electWriter(ctx context.Context, c *client.Client, req *metasrvpb.ElectGroupWriterRequest) error {
+func (a *app) electGroupWriter(ctx context.Context, c *client.Client, req *metasrvpb.ElectGroupWriterRequest) error {
 	resp, err := c.Cluster().ElectGroupWriter(ctx, req)
 	if err != nil {
 		return err
 	}
-	return a.show(resp, func(w *output.Printer) {
+	return a.printResponse(resp, func(w *output.Printer) {
 		if successor := resp.GetGroup().GetSuccessor(); successor != nil {
 			w.Printf("group %s is being handed over to node %d; see: metactl group list\n", req.Group, successor.GetId())
 			return

@@ -10,8 +10,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// describeRule returns the partition rule of a table as text.
-func describeRule(rule *metasrvpb.PartitionRule) string {
+// describePartitionRule returns the partition rule of a table as text.
+func describePartitionRule(rule *metasrvpb.PartitionRule) string {
 	switch r := rule.GetRule().(type) {
 	case *metasrvpb.PartitionRule_Range:
 		return fmt.Sprintf("RANGE (%s), %s", strings.Join(r.Range.GetColumns(), ", "),
@@ -20,7 +20,7 @@ func describeRule(rule *metasrvpb.PartitionRule) string {
 		return fmt.Sprintf("HASH (%s), %s", strings.Join(r.Hash.GetColumns(), ", "),
 			output.Plural(uint64(r.Hash.GetPartitions()), "partition"))
 	}
-	return output.None
+	return output.EmptyCell
 }
 
 // regionCount returns the number of regions that the partition rule defines.

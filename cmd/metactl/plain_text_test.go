@@ -162,7 +162,7 @@ func TestTextFromTheClusterIsPlain(t *testing.T) {
 	t.Parallel()
 	for _, fails := range []bool{false, true} {
 		usual, hostile := startAnyServer(t, "abc", fails), startAnyServer(t, controlChars, fails)
-		for _, path := range commandPaths(newTestApp(streams{}).rootCommand(func(string) string { return "" })) {
+		for _, path := range commandPaths(newTestApp(stdStreams{}).rootCommand(func(string) string { return "" })) {
 			args, known := commandLines[path]
 			switch {
 			case !known:
@@ -186,7 +186,7 @@ func TestTextFromTheClusterIsPlain(t *testing.T) {
 func onTerminal(t *testing.T, s *anyServer, path string, args []string) string {
 	t.Helper()
 	var out bytes.Buffer
-	a := newTestApp(streams{in: strings.NewReader(""), out: &out, err: &out, terminalSize: func() (int, int, bool) { return 80, 25, true }})
+	a := newTestApp(stdStreams{in: strings.NewReader(""), out: &out, err: &out, terminalSize: func() (int, int, bool) { return 80, 25, true }})
 	args = slices.Concat(strings.Fields(path), args, []string{"--endpoints", s.addr})
 	if i := slices.Index(args, textPlaceholder); i >= 0 {
 		args[i] = s.text
@@ -218,7 +218,7 @@ func commandPaths(cmd *cobra.Command) []string {
 func TestStoredBytesReachPrograms(t *testing.T) {
 	s := startAnyServer(t, controlChars, false)
 	var out bytes.Buffer
-	a := newTestApp(streams{in: strings.NewReader(""), out: &out, err: &out})
+	a := newTestApp(stdStreams{in: strings.NewReader(""), out: &out, err: &out})
 	if code := a.run(t.Context(), []string{"kv", "get", "k", "--print-value-only", "--endpoints", s.addr}, func(string) string { return "" }); code != 0 || out.String() != controlChars+"\n" {
 		t.Errorf("it ends with %d and writes %q", code, out.String())
 	}

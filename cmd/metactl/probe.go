@@ -71,9 +71,9 @@ func memberAt(ctx context.Context, endpoint string, members []*metasrvpb.Member)
 			continue
 		}
 		if resolved == nil {
-			resolved = resolve(ctx, endpoint)
+			resolved = resolveHostPort(ctx, endpoint)
 		}
-		for _, addr := range resolve(ctx, m.GetGrpcAddr()) {
+		for _, addr := range resolveHostPort(ctx, m.GetGrpcAddr()) {
 			if slices.Contains(resolved, addr) {
 				return m
 			}
@@ -82,9 +82,9 @@ func memberAt(ctx context.Context, endpoint string, members []*metasrvpb.Member)
 	return nil
 }
 
-// resolve resolves a host:port address to its ip:port forms. It returns an empty list if the lookup
-// fails.
-func resolve(ctx context.Context, addr string) []string {
+// resolveHostPort resolves a host:port address to its ip:port forms. It returns an empty list if
+// the lookup fails.
+func resolveHostPort(ctx context.Context, addr string) []string {
 	resolved := []string{}
 	host, port, _ := net.SplitHostPort(addr)
 	ips, _ := net.DefaultResolver.LookupHost(ctx, host) // an IP address is returned as it is
@@ -143,9 +143,9 @@ type unreachableError struct{ results []probeResult }
 func (e *unreachableError) Error() string { return "no metasrv responded" }
 
 const (
-	msgRefused = "connection refused: nothing listens there"
-	msgTimeout = "no response in time"
-	msgNoGRPC  = "responds, but doesn't speak gRPC in plaintext: does it need TLS (--cacert), or is it the HTTP or the raft port?"
+	msgConnectionRefused = "connection refused: nothing listens there"
+	msgTimeout           = "no response in time"
+	msgNoGRPC            = "responds, but doesn't speak gRPC in plaintext: does it need TLS (--cacert), or is it the HTTP or the raft port?"
 	// msgWrongHost is the message for all x509 host name verification errors.
 	msgWrongHost = "has a certificate for other addresses: create it again, with this address as --host"
 )
@@ -165,8 +165,8 @@ const (
 	failureWrongProtocol
 )
 
-// isReachable reports whether a server responded, although the call failed.
-func (c failureKind) isReachable() bool { return c == failureRejected || c == failureWrongProtocol }
+// serverResponded reports whether a server responded, although the call failed.
+func (c failureKind) serverResponded() bool { return c == failureRejected || c == failureWrongProtocol }
 
 // errorReason returns a short explanation of a connection error.
 func errorReason(err error) string {
@@ -177,7 +177,7 @@ func errorReason(err error) string {
 // failureMessage formats the probe error, prefixed with the endpoint.
 func (a probeResult) failureMessage() string {
 	c, reason := classifyError(a.err)
-	if c.isReachable() {
+	if c.serverResponded() {
 		return a.endpoint + " " + reason
 	}
 	return a.endpoint + " does not respond: " + reason
@@ -186,7 +186,7 @@ func (a probeResult) failureMessage() string {
 // classifyError returns the kind of a connection error, and a short explanation. If the server is
 // reachable, the explanation is worded to follow its address, as in "has no TLS".
 func classifyError(err error) (failureKind, string) {
-	c := causeOf(err)
+	c := failureCauseOf(err)
 	return c.kind, c.reason
 }
 
@@ -195,11 +195,11 @@ type failureCause struct {
 	kind   failureKind
 	reason string
 	// refusal is why the server rejected the call. It is valid only if the endpoint is reachable.
-	refusal health.Refusal
+	refusal health.RejectionReason
 }
 
-// causeOf classifies err by its gRPC code and message.
-func causeOf(err error) failureCause {
+// failureCauseOf classifies err by its gRPC code and message.
+func failureCauseOf(err error) failureCause {
 	if err == nil {
 		return failureCause{}
 	}
@@ -233,7 +233,7 @@ func causeOf(err error) failureCause {
 		{"signed by unknown authority", failureCause{failureRejected, "has a certificate that another CA than --cacert signed", health.NeedsCA}},
 		{"missing selected ALPN property", failureCause{failureWrongProtocol, "responds with TLS, but doesn't speak gRPC: is it the HTTP or the raft port, or a proxy without HTTP/2?", health.NotAMember}},
 		{"tls: ", failureCause{failureRejected, "", health.NeedsCertificate}},
-		{"connection refused", failureCause{kind: failureUnreachable, reason: msgRefused}},
+		{"connection refused", failureCause{kind: failureUnreachable, reason: msgConnectionRefused}},
 		{"no such host", failureCause{kind: failureUnreachable, reason: "no such host"}},
 		{"i/o timeout", failureCause{kind: failureTimeout, reason: msgTimeout}},
 		{"deadline exceeded", failureCause{kind: failureTimeout, reason: msgTimeout}},

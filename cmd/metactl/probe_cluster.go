@@ -24,13 +24,13 @@ type clusterProbe struct {
 }
 
 const (
-	// redialAfter is how long metactl waits for the members to respond at their advertised
-	// addresses. It then tries to reach the missing members through the endpoints, which may be
-	// load balancers.
-	redialAfter = 300 * time.Millisecond
-	// redialsPerMember limits the attempts, per member, to reach all members through a load
-	// balancer.
-	redialsPerMember = 6
+	// loadBalancerProbeDelay is how long metactl waits for the members to respond at their
+	// advertised addresses. It then tries to reach the missing members through the endpoints, which
+	// may be load balancers.
+	loadBalancerProbeDelay = 300 * time.Millisecond
+	// loadBalancerProbesPerMember limits the attempts, per member, to reach all members through a
+	// load balancer.
+	loadBalancerProbesPerMember = 6
 )
 
 // probeCluster requests the status of each endpoint, and of each member that the endpoints list.
@@ -65,7 +65,7 @@ func (a *app) probeCluster(ctx context.Context) clusterProbe {
 		select {
 		case others = <-asked:
 			asked <- others
-		case <-time.After(redialAfter):
+		case <-time.After(loadBalancerProbeDelay):
 		}
 	}
 	behind := a.probeThroughLoadBalancers(ctx, list, slices.Concat(given, others))
@@ -102,9 +102,9 @@ func (a *app) fetchLeaderMemberList(ctx context.Context, list *metasrvpb.ListMem
 	return list
 }
 
-// isFrom reports whether the probe reached member m. The responder must have m's id, and belong to
-// the same cluster as the member list.
-func (a probeResult) isFrom(list *metasrvpb.ListMembersResponse, m *metasrvpb.Member) bool {
+// isFromMember reports whether the probe reached member m. The responder must have m's id, and
+// belong to the same cluster as the member list.
+func (a probeResult) isFromMember(list *metasrvpb.ListMembersResponse, m *metasrvpb.Member) bool {
 	return a.err == nil && a.id == m.GetId() && !a.isFromOtherCluster(list)
 }
 
@@ -117,7 +117,7 @@ func (a probeResult) isFromOtherCluster(list *metasrvpb.ListMembersResponse) boo
 // missingMembers returns the listed members that have not responded.
 func missingMembers(list *metasrvpb.ListMembersResponse, results []probeResult) []*metasrvpb.Member {
 	return slices.DeleteFunc(slices.Clone(list.GetMembers()), func(m *metasrvpb.Member) bool {
-		return slices.ContainsFunc(results, func(a probeResult) bool { return a.isFrom(list, m) })
+		return slices.ContainsFunc(results, func(a probeResult) bool { return a.isFromMember(list, m) })
 	})
 }
 
@@ -134,14 +134,14 @@ func (a *app) probeThroughLoadBalancers(ctx context.Context, list *metasrvpb.Lis
 			continue
 		}
 		balances := false
-		for n := 0; n < redialsPerMember*len(list.GetMembers()) && (balances || n < redialsPerMember); n++ {
+		for n := 0; n < loadBalancerProbesPerMember*len(list.GetMembers()) && (balances || n < loadBalancerProbesPerMember); n++ {
 			missing := missingMembers(list, slices.Concat(results, found))
 			if len(missing) == 0 || ctx.Err() != nil {
 				return found
 			}
 			next := a.probeAll(ctx, []string{first.endpoint})[0]
 			balances = balances || next.id != first.id
-			if slices.ContainsFunc(missing, func(m *metasrvpb.Member) bool { return next.isFrom(list, m) }) {
+			if slices.ContainsFunc(missing, func(m *metasrvpb.Member) bool { return next.isFromMember(list, m) }) {
 				found = append(found, next)
 			}
 		}
@@ -163,7 +163,7 @@ func mergeProbes(list *metasrvpb.ListMembersResponse, given, others []probeResul
 			case a.err == nil:
 				return other.err != nil // keep two successes, to detect duplicate processes
 			}
-			return !a.failureKind().isReachable() // after a TLS error, the advertised address may still work
+			return !a.failureKind().serverResponded() // after a TLS error, the advertised address may still work
 		})
 		if !known {
 			c.results = append(c.results, other)
@@ -206,7 +206,7 @@ func wrongAddressProblems(list *metasrvpb.ListMembersResponse, results []probeRe
 		if len(membersAt(list.GetMembers(), m.GetGrpcAddr())) > 1 { // a load balancer may pick any member
 			candidates = results
 		}
-		if len(there) == 0 || there[0].status.GetClaimedBy() != "" || slices.ContainsFunc(candidates, func(a probeResult) bool { return a.isFrom(list, m) }) {
+		if len(there) == 0 || there[0].status.GetClaimedBy() != "" || slices.ContainsFunc(candidates, func(a probeResult) bool { return a.isFromMember(list, m) }) {
 			continue
 		}
 		var cluster uint64

@@ -37,7 +37,7 @@ func TestResponsesAreAttributedByMemberID(t *testing.T) {
 		"a copy":          {[]probeResult{m1, m2, m3, says("copy:3002", "m3", 77, 9)}, "member m3 runs at m3:3002 and at copy:3002", 1},
 	} {
 		found := mergeProbes(list, test.results, nil)
-		cluster := healthInput(found.results, found.members)
+		cluster := buildHealthInput(found.results, found.members)
 		cluster.ProbeProblems = append(found.problems, cluster.ProbeProblems...)
 		v := health.Evaluate(cluster)
 		if (v.State == health.Healthy) != (test.problem == "") || !strings.HasPrefix(strings.Join(v.Problems, ""), test.problem) || v.MemberFailures != test.spare {
@@ -60,7 +60,7 @@ func TestKnownCausesReplaceTheUsualAdvice(t *testing.T) {
 		"member m3 responds at":                     {deaf, []*metasrvpb.Problem{health.WrongMemberAtAddress("m2", "m2:3003", "m3", 0).ToProto(health.KindWrongAddress, "m2")}},
 	} {
 		leader := probeResult{id: "m1", status: &metasrvpb.StatusResponse{Member: m1, Leader: m1, LeaderReady: true, Problems: test.reported}}
-		v := health.Evaluate(healthInput([]probeResult{leader, test.other}, []*metasrvpb.Member{m1, m2}))
+		v := health.Evaluate(buildHealthInput([]probeResult{leader, test.other}, []*metasrvpb.Member{m1, m2}))
 		if len(v.Problems) != 1 || !strings.Contains(v.Problems[0], want) || strings.Contains(v.Problems[0], "member remove") {
 			t.Errorf("the problems are %q, want %q", v.Problems, want)
 		}

@@ -38,7 +38,7 @@ func (a *app) procedureListCommand() *cobra.Command {
 		Example: "  metactl procedure list --all",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if region != "" {
-				id, err := parseRegion(region)
+				id, err := parseRegionID(region)
 				if err != nil {
 					return err
 				}
@@ -56,7 +56,7 @@ func (a *app) procedureListCommand() *cobra.Command {
 }
 
 func (a *app) listProcedures(ctx context.Context, c *client.Client, req *metasrvpb.ListProceduresRequest) error {
-	return showList(ctx, a, output.List[*metasrvpb.ListProceduresResponse]{
+	return printPagedList(ctx, a, output.PagedList[*metasrvpb.ListProceduresResponse]{
 		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListProceduresResponse, error) {
 			req.PageToken, req.Limit = token, pageLimit(token)
 			return c.Cluster().ListProcedures(ctx, req)
@@ -70,7 +70,7 @@ func (a *app) listProcedures(ctx context.Context, c *client.Client, req *metasrv
 
 func addProcedureRows(g *output.Grid, page *metasrvpb.ListProceduresResponse) {
 	for _, p := range page.Procedures {
-		part := output.None
+		part := output.EmptyCell
 		if p.ParentId != 0 {
 			part = output.Number(p.ParentId)
 		}
@@ -119,21 +119,21 @@ func hasEnded(p *metasrvpb.Procedure) bool {
 
 func procedureProgress(p *metasrvpb.Procedure) string {
 	if hasEnded(p) && p.State != metasrvpb.ProcedureState_PROCEDURE_STATE_DONE {
-		return output.None
+		return output.EmptyCell
 	}
 	return fmt.Sprintf("%d%%", p.ProgressPermille/10)
 }
 
 func procedureAge(p *metasrvpb.Procedure) string {
 	if hasEnded(p) {
-		return output.None
+		return output.EmptyCell
 	}
 	return output.Duration(millisToDuration(p.AgeMs))
 }
 
 func procedureETA(p *metasrvpb.Procedure) string {
 	if hasEnded(p) || p.ExpectedEndMs == 0 {
-		return output.None
+		return output.EmptyCell
 	}
 	return "in " + output.Duration(millisToDuration(p.ExpectedEndMs))
 }
@@ -145,19 +145,19 @@ func (a *app) procedureGetCommand() *cobra.Command {
 		Short:   "Show the progress and the problems of a procedure",
 		Example: "  metactl procedure get 5 --wait",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parseProcedure(args[0])
+			id, err := parseProcedureID(args[0])
 			if err != nil {
 				return err
 			}
 			if wait {
 				return a.awaitProcedure(cmd.Context(), id, false)
 			}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Cluster().GetProcedure(ctx, &metasrvpb.GetProcedureRequest{Header: a.readHeader(), ProcedureId: id})
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *output.Printer) { printProcedure(w, resp.Procedure) })
+				return a.printResponse(resp, func(w *output.Printer) { printProcedure(w, resp.Procedure) })
 			})
 		},
 	}
@@ -202,7 +202,7 @@ func printProcedure(w *output.Printer, p *metasrvpb.Procedure) {
 
 func formatUTC(ms int64) string {
 	if ms == 0 {
-		return output.None
+		return output.EmptyCell
 	}
 	return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04:05 UTC")
 }
@@ -218,17 +218,17 @@ parts of the procedure are cancelled too. Parts that have ended are not undone.
 As soon as a region has its new leader, the procedure can't be undone. It then ends within seconds.`,
 		Example: "  metactl procedure cancel 5",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parseProcedure(args[0])
+			id, err := parseProcedureID(args[0])
 			if err != nil {
 				return err
 			}
 			req.ProcedureId = id
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Cluster().CancelProcedure(ctx, req)
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *output.Printer) {
+				return a.printResponse(resp, func(w *output.Printer) {
 					w.Printf("procedure %d undoes its changes; wait for it: metactl procedure get %d --wait\n", id, id)
 				})
 			})
@@ -238,7 +238,7 @@ As soon as a region has its new leader, the procedure can't be undone. It then e
 	return cmd
 }
 
-func parseProcedure(s string) (uint64, error) {
+func parseProcedureID(s string) (uint64, error) {
 	id, err := strconv.ParseUint(s, 10, 64)
 	if err != nil || id == 0 {
 		return 0, usagef("%q is not the id of a procedure, which is a number", s)
@@ -246,8 +246,8 @@ func parseProcedure(s string) (uint64, error) {
 	return id, nil
 }
 
-// startFlags has the flags of all commands that start a procedure.
-type startFlags struct {
+// procedureStartFlags has the flags of all commands that start a procedure.
+type procedureStartFlags struct {
 	reason string
 	wait   bool
 }
@@ -255,7 +255,7 @@ type startFlags struct {
 // newProcedureCommand turns cmd into a command that starts a procedure, and adds the --reason and
 // --wait flags. The request function builds the RPC request from the arguments.
 func (a *app) newProcedureCommand(cmd *cobra.Command, request func(args []string) (*metasrvpb.StartProcedureRequest, error)) *cobra.Command {
-	s := &startFlags{}
+	s := &procedureStartFlags{}
 	cmd.Flags().StringVar(&s.reason, "reason", "", "`TEXT` reason, which is shown with the procedure")
 	addWaitFlag(cmd, &s.wait)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -275,7 +275,7 @@ func addWaitFlag(cmd *cobra.Command, wait *bool) {
 
 func (a *app) startProcedure(ctx context.Context, req *metasrvpb.StartProcedureRequest, wait bool) error {
 	var id uint64
-	err := a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
+	err := a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
 		resp, err := c.Cluster().StartProcedure(ctx, req)
 		if err != nil {
 			return err
@@ -285,7 +285,7 @@ func (a *app) startProcedure(ctx context.Context, req *metasrvpb.StartProcedureR
 		if wait && a.format == output.FormatJSON {
 			return nil
 		}
-		return a.show(resp, func(w *output.Printer) {
+		return a.printResponse(resp, func(w *output.Printer) {
 			w.Printf("procedure %d (%s) has started: %s\n", id, procedureKind(p), procedureSubject(p))
 			if !wait {
 				w.Printf("wait for it: metactl procedure get %d --wait\n", id)
@@ -334,7 +334,7 @@ func (a *app) awaitProcedure(ctx context.Context, id uint64, started bool) error
 func (a *app) pollProcedure(ctx context.Context, id uint64) (p *metasrvpb.Procedure, err error) {
 	said := ""
 	for {
-		err := a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
+		err := a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
 			resp, err := c.Cluster().GetProcedure(ctx, &metasrvpb.GetProcedureRequest{ProcedureId: id})
 			if err != nil {
 				return err
@@ -342,12 +342,12 @@ func (a *app) pollProcedure(ctx context.Context, id uint64) (p *metasrvpb.Proced
 			if p = resp.GetProcedure(); a.format != output.FormatJSON || !hasEnded(p) {
 				return nil
 			}
-			return a.show(resp, nil)
+			return a.printResponse(resp, nil)
 		})
 		if err != nil {
 			return p, err
 		}
-		if line := procedureLine(p); line != said && a.format != output.FormatJSON {
+		if line := procedureProgressLine(p); line != said && a.format != output.FormatJSON {
 			said = line
 			a.out.Printf("%s\n", line)
 		}
@@ -362,8 +362,8 @@ func (a *app) pollProcedure(ctx context.Context, id uint64) (p *metasrvpb.Proced
 	}
 }
 
-// procedureLine describes the progress of a procedure in one line.
-func procedureLine(p *metasrvpb.Procedure) string {
+// procedureProgressLine describes the progress of a procedure in one line.
+func procedureProgressLine(p *metasrvpb.Procedure) string {
 	if hasEnded(p) {
 		return fmt.Sprintf("procedure %d: %s", p.ProcedureId, procedureState(p))
 	}

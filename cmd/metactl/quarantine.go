@@ -66,12 +66,12 @@ replicas of unknown tables are dropped. That can't be undone or interrupted, so 
 			if req.AcceptDataLoss {
 				a.extendTimeout(cmd)
 			}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Maintenance().EndQuarantine(ctx, req)
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *output.Printer) {
+				return a.printResponse(resp, func(w *output.Printer) {
 					w.Printf("the state of cluster %d is confirmed\n", req.ClusterId)
 					if left := pendingRestoreSummary(resp.Report); left != "" {
 						w.Printf("%s. See: metactl quarantine show\n", left)
@@ -107,7 +107,7 @@ func pendingRestoreSummary(r *metasrvpb.RestoreReport) string {
 func (a *app) showQuarantine(ctx context.Context, c *client.Client) error {
 	var silent []uint64
 	dropped := uint64(0)
-	return showList(ctx, a, output.List[*metasrvpb.QuarantineResponse]{
+	return printPagedList(ctx, a, output.PagedList[*metasrvpb.QuarantineResponse]{
 		Fetch: func(ctx context.Context, token string) (*metasrvpb.QuarantineResponse, error) {
 			page, err := c.Maintenance().Quarantine(ctx, &metasrvpb.QuarantineRequest{Limit: pageLimit(token), PageToken: token})
 			if err != nil {
@@ -146,14 +146,14 @@ func (a *app) showQuarantine(ctx context.Context, c *client.Client) error {
 				w.Printf("\nReplicas to drop after the confirmation: %s\n", output.Number(dropped))
 				w.Printf("\nConfirm it with: metactl quarantine end %d\n", cluster)
 			}
-			showDataLossCommand(w, cluster, last.Report)
+			printDataLossHint(w, cluster, last.Report)
 		},
 	})
 }
 
-// showDataLossCommand prints the "quarantine end --accept-data-loss" command as a hint, if any
+// printDataLossHint prints the "quarantine end --accept-data-loss" command as a hint, if any
 // table or group still waits for missing datanodes.
-func showDataLossCommand(w *output.Printer, cluster uint64, r *metasrvpb.RestoreReport) {
+func printDataLossHint(w *output.Printer, cluster uint64, r *metasrvpb.RestoreReport) {
 	const advice = "\nStart the datanodes that are missing. Only if they are lost for good: metactl quarantine end %d --accept-data-loss"
 	switch tables := slices.ContainsFunc(r.GetTables(), func(t *metasrvpb.RestoredTable) bool { return t.WouldLose != "" }); {
 	case tables && len(r.GetWaitingGroups()) > 0:
@@ -208,7 +208,7 @@ func printRestoredTables(w *output.Printer, r *metasrvpb.RestoreReport) {
 			if t.TableName != nil {
 				name = tableName(t.TableName)
 			}
-			g.Row(output.Number(t.TableId), name, strings.ToLower(strings.TrimPrefix(t.State.String(), "RESTORED_TABLE_STATE_")), restoredDetails(t))
+			g.Row(output.Number(t.TableId), name, strings.ToLower(strings.TrimPrefix(t.State.String(), "RESTORED_TABLE_STATE_")), restoredTableDetails(t))
 		}
 		g.Flush()
 	}
@@ -220,9 +220,9 @@ func printRestoredTables(w *output.Printer, r *metasrvpb.RestoreReport) {
 	}
 }
 
-// restoredDetails returns the DETAILS column for a restored table: recovered replicas, leaderless
-// regions and potential data loss.
-func restoredDetails(t *metasrvpb.RestoredTable) string {
+// restoredTableDetails returns the DETAILS column for a restored table: recovered replicas,
+// leaderless regions and potential data loss.
+func restoredTableDetails(t *metasrvpb.RestoredTable) string {
 	var parts []string
 	add := func(applies bool, format string, args ...any) {
 		if applies {

@@ -18,7 +18,7 @@ func TestLastResortEndsTheWaiting(t *testing.T) {
 		"":                                   {Tables: tables[:1]},
 	} {
 		var shown strings.Builder
-		showDataLossCommand(output.NewPrinter(&shown), 77, report)
+		printDataLossHint(output.NewPrinter(&shown), 77, report)
 		if got := shown.String(); !strings.HasSuffix(got, end) || (got == "") != (end == "") {
 			t.Errorf("the advice for %v is %q, want it to end with %q", report, got, end)
 		}

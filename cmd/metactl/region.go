@@ -52,7 +52,7 @@ func (a *app) regionCommand() *cobra.Command {
 	}
 	list.Flags().Uint64Var(&req.NodeId, "node", 0, "`ID` only regions with a replica on this node")
 	list.Flags().BoolVar(&req.OnlyProblems, "problem", false, "only regions with a problem, and what it is")
-	cmd := commandGroup("region", "Regions, the parts of tables", list, a.regionGetCommand(), a.regionLoadCommand(), a.regionExplainCommand(), a.regionMigrateCommand(), a.regionTransferCommand(),
+	cmd := commandGroup("region", "Regions, the parts of tables", list, a.regionGetCommand(), a.regionLoadCommand(), a.regionExplainCommand(), a.regionMigrateCommand(), a.regionTransferLeaderCommand(),
 		a.regionAddReplicaCommand(), a.regionRemoveReplicaCommand())
 	cmd.Aliases = []string{"regions"}
 	a.completeNodeFlags(cmd)
@@ -60,7 +60,7 @@ func (a *app) regionCommand() *cobra.Command {
 }
 
 func (a *app) listRegions(ctx context.Context, c *client.Client, req *metasrvpb.ListRegionsRequest) error {
-	l := output.List[*metasrvpb.ListRegionsResponse]{
+	l := output.PagedList[*metasrvpb.ListRegionsResponse]{
 		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListRegionsResponse, error) {
 			req.PageToken, req.Limit = token, pageLimit(token)
 			return c.Cluster().ListRegions(ctx, req)
@@ -78,7 +78,7 @@ func (a *app) listRegions(ctx context.Context, c *client.Client, req *metasrvpb.
 			l.Empty = "no problem is known"
 		}
 	}
-	err := showList(ctx, a, l)
+	err := printPagedList(ctx, a, l)
 	switch {
 	case err != nil || !req.OnlyProblems:
 	case a.stale:
@@ -104,7 +104,7 @@ func addRegionRows(g *output.Grid, page *metasrvpb.ListRegionsResponse) {
 	for _, r := range page.Regions {
 		leader, followers := leaderAndFollowers(r)
 		stat := leader.GetStat()
-		rows, bytes := output.None, output.None
+		rows, bytes := output.EmptyCell, output.EmptyCell
 		if stat != nil {
 			rows, bytes = output.Number(stat.ApproximateRows), output.Size(stat.ApproximateSize)
 		}

@@ -16,8 +16,8 @@ import (
 
 const regionArgHelp = "the id of a region, as metactl region list shows it: 1024/0"
 
-// parseRegion parses a region id, written as TABLE-ID/NUMBER or as one 64-bit integer.
-func parseRegion(s string) (uint64, error) {
+// parseRegionID parses a region id, written as TABLE-ID/NUMBER or as one 64-bit integer.
+func parseRegionID(s string) (uint64, error) {
 	table, number, two := strings.Cut(s, "/")
 	if !two {
 		id, err := strconv.ParseUint(s, 10, 64)
@@ -42,16 +42,16 @@ func (a *app) regionGetCommand() *cobra.Command {
 		Example:           "  metactl region get 1024/0",
 		ValidArgsFunction: a.completeRegions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parseRegion(args[0])
+			id, err := parseRegionID(args[0])
 			if err != nil {
 				return err
 			}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Cluster().GetRegion(ctx, &metasrvpb.GetRegionRequest{Header: a.readHeader(), RegionId: id})
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *output.Printer) { printRegion(w, resp) })
+				return a.printResponse(resp, func(w *output.Printer) { printRegion(w, resp) })
 			})
 		},
 	}
@@ -80,7 +80,7 @@ func printRegion(w *output.Printer, resp *metasrvpb.GetRegionResponse) {
 		case rep.InSync:
 			inSync = "yes"
 		}
-		rows, bytes := output.None, output.None
+		rows, bytes := output.EmptyCell, output.EmptyCell
 		if stat := rep.GetStat(); stat != nil {
 			rows, bytes = output.Number(stat.ApproximateRows), output.Size(stat.ApproximateSize)
 		}
@@ -96,7 +96,7 @@ func (a *app) newRegionCommand(use, short, long string, set func(region uint64, 
 		ValidArgsFunction: a.completeRegions,
 	}
 	return a.newProcedureCommand(cmd, func(args []string) (*metasrvpb.StartProcedureRequest, error) {
-		id, err := parseRegion(args[0])
+		id, err := parseRegionID(args[0])
 		if err != nil {
 			return nil, err
 		}
@@ -121,7 +121,7 @@ the old one, which is then removed. Until the new replica leads the region, "met
 	return cmd
 }
 
-func (a *app) regionTransferCommand() *cobra.Command {
+func (a *app) regionTransferLeaderCommand() *cobra.Command {
 	t := &metasrvpb.TransferRegionLeader{}
 	cmd := a.newRegionCommand("transfer-leader", "Make another in-sync replica the leader of a region",
 		`Makes another replica the leader of a region. The replica must be in sync, so that it has every acknowledged row.`,

@@ -53,11 +53,11 @@ const scenarioPageSize = 1000
 // recordScenario writes the cluster's nodes, regions and load history to w as a simulation
 // scenario.
 func (a *app) recordScenario(ctx context.Context, c *client.Client, w io.Writer) error {
-	nodes, err := a.recordNodes(ctx, c)
+	nodes, err := a.fetchScenarioNodes(ctx, c)
 	if err != nil {
 		return err
 	}
-	rules, err := a.recordRules(ctx, c)
+	rules, err := a.fetchScenarioRules(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func (a *app) recordScenario(ctx context.Context, c *client.Client, w io.Writer)
 			return err
 		}
 		for _, r := range page.Regions {
-			history := recordedRegion(r, positions)
+			history := toRegionHistory(r, positions)
 			if len(history.Replicas) == 0 {
 				continue
 			}
@@ -94,8 +94,8 @@ func (a *app) recordScenario(ctx context.Context, c *client.Client, w io.Writer)
 	return recorder.Finish(simulate.RecordedCluster{Name: "recorded " + time.Now().UTC().Format(time.DateOnly), Nodes: nodes.Nodes(), Rules: rules.Rules()})
 }
 
-// recordNodes fetches the datanodes and their load history for a scenario.
-func (a *app) recordNodes(ctx context.Context, c *client.Client) (*simulate.RecordedNodes, error) {
+// fetchScenarioNodes fetches the datanodes and their load history for a scenario.
+func (a *app) fetchScenarioNodes(ctx context.Context, c *client.Client) (*simulate.RecordedNodes, error) {
 	listed, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.ListNodesResponse, error) {
 		return c.ListNodes(ctx, &metasrvpb.ListNodesRequest{Header: a.readHeader(), Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})
 	})
@@ -110,9 +110,9 @@ func (a *app) recordNodes(ctx context.Context, c *client.Client) (*simulate.Reco
 	})
 }
 
-// recordRules fetches the placement rules. It returns no rules if the cluster is too old to support
-// the Scheduler service.
-func (a *app) recordRules(ctx context.Context, c *client.Client) (*simulate.RecordedRules, error) {
+// fetchScenarioRules fetches the placement rules. It returns no rules if the cluster is too old to
+// support the Scheduler service.
+func (a *app) fetchScenarioRules(ctx context.Context, c *client.Client) (*simulate.RecordedRules, error) {
 	resp, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.GetSchedulerResponse, error) {
 		return c.Scheduler().GetScheduler(ctx, &metasrvpb.GetSchedulerRequest{Header: a.readHeader()})
 	})
@@ -122,9 +122,9 @@ func (a *app) recordRules(ctx context.Context, c *client.Client) (*simulate.Reco
 	return simulate.RecordRules(resp.GetSettings().GetRules()), nil
 }
 
-// recordedRegion converts r to a RegionHistory without load data. positions maps node ids to their
+// toRegionHistory converts r to a RegionHistory without load data. positions maps node ids to their
 // indexes in the scenario.
-func recordedRegion(r *metasrvpb.RegionInfo, positions map[uint64]int) simulate.RegionHistory {
+func toRegionHistory(r *metasrvpb.RegionInfo, positions map[uint64]int) simulate.RegionHistory {
 	var history simulate.RegionHistory
 	history.Table = int(metasrv.RegionID(r.RegionId).Table())
 	for _, replica := range r.Replicas {

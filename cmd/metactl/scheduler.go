@@ -58,12 +58,12 @@ PLANNED is when the policy has last looked for changes, and WANTED is how many i
 PROPOSED ones wait for a review, and WAITING ones for the limits.`,
 		Example: "  metactl scheduler status",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Scheduler().GetScheduler(ctx, &metasrvpb.GetSchedulerRequest{Header: a.readHeader()})
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *output.Printer) { printSchedulerStatus(w, resp) })
+				return a.printResponse(resp, func(w *output.Printer) { printSchedulerStatus(w, resp) })
 			})
 		},
 	}
@@ -75,7 +75,7 @@ func printSchedulerStatus(w *output.Printer, resp *metasrvpb.GetSchedulerRespons
 	}
 	g := output.NewGrid(w, "POLICY", "MODE", "PLANNED", "WANTED", "PROPOSED", "WAITING", "RUNNING", "DONE", "FAILED")
 	for _, p := range resp.Policies {
-		wanted := output.None
+		wanted := output.EmptyCell
 		if p.PlannedAtMs != 0 {
 			wanted = output.Number(p.Wanted)
 		}
@@ -267,11 +267,11 @@ Drains, repairs and balancing share one budget of copies and bandwidth. The data
 
 // configureScheduler changes a setting of the scheduler, and shows the settings afterwards.
 func (a *app) configureScheduler(ctx context.Context, req *metasrvpb.ConfigureSchedulerRequest, show func(*output.Printer, *metasrvpb.SchedulerSettings)) error {
-	return a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
+	return a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
 		resp, err := c.Scheduler().ConfigureScheduler(ctx, req)
 		if err != nil {
 			return err
 		}
-		return a.show(resp, func(w *output.Printer) { show(w, resp.GetSettings()) })
+		return a.printResponse(resp, func(w *output.Printer) { show(w, resp.GetSettings()) })
 	})
 }

@@ -20,7 +20,7 @@ func (a *app) schedulerPauseCommand() *cobra.Command {
 Advice that the platform has got, but has not accepted yet, is withdrawn. Another pause replaces the current one.`,
 		Example: "  metactl scheduler pause --for 2h --reason 'load test'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if cmd.Flags().Changed("for") && (length < time.Second || length > maxPause) {
+			if cmd.Flags().Changed("for") && (length < time.Second || length > maxSchedulerPause) {
 				return usagef("--for is %s; it can be 1s to 30d. Without it, the pause lasts until: metactl scheduler resume", length)
 			}
 			return a.configureScheduler(cmd.Context(), &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Pause{
@@ -34,8 +34,8 @@ Advice that the platform has got, but has not accepted yet, is withdrawn. Anothe
 	return cmd
 }
 
-// maxPause is the longest timed pause that metasrv accepts.
-const maxPause = 30 * 24 * time.Hour
+// maxSchedulerPause is the longest timed pause that metasrv accepts.
+const maxSchedulerPause = 30 * 24 * time.Hour
 
 func pauseText(p *metasrvpb.SchedulerPause) string {
 	text := "the scheduler is paused since " + output.Date(p.GetSinceMs())
@@ -59,7 +59,7 @@ func (a *app) schedulerResumeCommand() *cobra.Command {
 }
 
 func (a *app) schedulerExcludeCommand() *cobra.Command {
-	cmd := a.exclusionCommand("exclude", "Let no policy move the regions of a table", "is excluded from moves",
+	cmd := a.newTableExclusionCommand("exclude", "Let no policy move the regions of a table", "is excluded from moves",
 		func(req *metasrvpb.ConfigureSchedulerRequest, name *metasrvpb.TableName) {
 			req.Change = &metasrvpb.ConfigureSchedulerRequest_ExcludeTable{ExcludeTable: name}
 		})
@@ -70,14 +70,14 @@ The exclusion belongs to the name. It also holds for a new table of that name, b
 }
 
 func (a *app) schedulerIncludeCommand() *cobra.Command {
-	return a.exclusionCommand("include", "Let the policies move the regions of an excluded table again", "may move again",
+	return a.newTableExclusionCommand("include", "Let the policies move the regions of an excluded table again", "may move again",
 		func(req *metasrvpb.ConfigureSchedulerRequest, name *metasrvpb.TableName) {
 			req.Change = &metasrvpb.ConfigureSchedulerRequest_IncludeTable{IncludeTable: name}
 		})
 }
 
-// exclusionCommand returns the "scheduler exclude" or "scheduler include" command.
-func (a *app) exclusionCommand(verb, short, result string, set func(*metasrvpb.ConfigureSchedulerRequest, *metasrvpb.TableName)) *cobra.Command {
+// newTableExclusionCommand returns the "scheduler exclude" or "scheduler include" command.
+func (a *app) newTableExclusionCommand(verb, short, result string, set func(*metasrvpb.ConfigureSchedulerRequest, *metasrvpb.TableName)) *cobra.Command {
 	return &cobra.Command{
 		Use: verb + " TABLE", Args: expectArgs(cobra.ExactArgs(1), "the name of a table"), ValidArgsFunction: a.completeTables,
 		Short: short, Example: "  metactl scheduler " + verb + " orders",

@@ -36,12 +36,12 @@ func (a *app) schedulerRuleCommand() *cobra.Command {
 }
 
 func (a *app) listRules(ctx context.Context) error {
-	return a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
+	return a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
 		resp, err := c.Scheduler().GetScheduler(ctx, &metasrvpb.GetSchedulerRequest{Header: a.readHeader()})
 		if err != nil {
 			return err
 		}
-		return a.show(resp, func(w *output.Printer) { printPlacementRules(w, resp.Settings) })
+		return a.printResponse(resp, func(w *output.Printer) { printPlacementRules(w, resp.Settings) })
 	})
 }
 
@@ -85,11 +85,11 @@ or a catalog. Policy "rules" moves replicas and region leaders to follow it.
 // warnUnknownRuleTargets warns if rule references a table or label that doesn't exist. This is not
 // an error, because the table or the datanodes may be added later.
 func (a *app) warnUnknownRuleTargets(ctx context.Context, rule *metasrvpb.PlacementRule) {
-	_ = a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error { // best effort: the rule is already set
+	_ = a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) error { // best effort: the rule is already set
 		if rule.GetTableName().GetTableName() != "" {
 			_, err := c.Catalog().GetTable(ctx, &metasrvpb.GetTableRequest{TableName: rule.TableName})
 			if errors.Is(err, metasrv.ErrTableNotFound) || errors.Is(err, metasrv.ErrSchemaNotFound) || errors.Is(err, metasrv.ErrCatalogNotFound) {
-				a.err.Printf("metactl: warning: there is no table %s; the rule waits for one of that name\n", scopeText(rule.TableName))
+				a.err.Printf("metactl: warning: there is no table %s; the rule waits for one of that name\n", ruleScopeText(rule.TableName))
 			}
 		}
 		resp, err := c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, Limit: 1000})
@@ -151,12 +151,12 @@ func printPlacementRules(w *output.Printer, s *metasrvpb.SchedulerSettings) {
 		if r.Leaders {
 			replicas = "leaders"
 		}
-		g.Row(r.Name, scopeText(r.TableName), replicas, joinPairs(r.Require), joinPairs(r.Forbid), r.Spread)
+		g.Row(r.Name, ruleScopeText(r.TableName), replicas, formatKeyValues(r.Require), formatKeyValues(r.Forbid), r.Spread)
 	}
 	g.Flush()
 }
 
-func scopeText(n *metasrvpb.TableName) string {
+func ruleScopeText(n *metasrvpb.TableName) string {
 	parts := slices.DeleteFunc([]string{n.GetCatalogName(), n.GetSchemaName(), n.GetTableName()}, func(s string) bool { return s == "" })
 	return cmp.Or(strings.Join(parts, "."), "all tables")
 }

@@ -35,7 +35,7 @@ OUTCOME_UNKNOWN, so the time must outlast their retries. A shorter time counts w
 			if err != nil || d <= 0 {
 				return usagef("%q is not a duration such as 30s or 10m", args[0])
 			}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				_, err := c.Maintenance().ConfigureSessions(ctx, &metasrvpb.ConfigureSessionsRequest{TtlMs: uint64(d.Milliseconds())})
 				return err
 			})
@@ -45,7 +45,7 @@ OUTCOME_UNKNOWN, so the time must outlast their retries. A shorter time counts w
 }
 
 func (a *app) listSessions(ctx context.Context, c *client.Client, limit uint32) error {
-	return showList(ctx, a, output.List[*metasrvpb.SessionsResponse]{
+	return printPagedList(ctx, a, output.PagedList[*metasrvpb.SessionsResponse]{
 		Fetch: func(ctx context.Context, token string) (*metasrvpb.SessionsResponse, error) {
 			page, err := c.Maintenance().Sessions(ctx, &metasrvpb.SessionsRequest{Limit: limit, PageToken: token})
 			if err != nil {

@@ -14,13 +14,13 @@ func (a *app) renderer() output.Renderer {
 	return output.Renderer{Out: a.out, Err: a.err, Format: a.format, Stale: a.stale}
 }
 
-// show prints a response in the format that --output selects.
-func (a *app) show(m proto.Message, text func(w *output.Printer)) error {
+// printResponse prints a response in the format that --output selects.
+func (a *app) printResponse(m proto.Message, text func(w *output.Printer)) error {
 	return a.renderer().Show(m, text)
 }
 
-// showList prints a list page by page. --timeout limits each page, not the whole list.
-func showList[P output.Page](ctx context.Context, a *app, l output.List[P]) error {
+// printPagedList prints a list page by page. --timeout limits each page, not the whole list.
+func printPagedList[P output.Page](ctx context.Context, a *app, l output.PagedList[P]) error {
 	fetch := l.Fetch
 	l.Fetch = func(ctx context.Context, token string) (P, error) {
 		return withTimeout(ctx, a.timeout, func(ctx context.Context) (P, error) { return fetch(ctx, token) })

@@ -157,7 +157,7 @@ func (a *app) showSimulationStats(scenario string, policies []string, results []
 		}
 		return output.WriteJSON(a.out, response)
 	}
-	return a.out.Buffered(func(w *output.Printer) {
+	return a.out.PrintBuffered(func(w *output.Printer) {
 		g := output.NewGrid(w, "POLICY", "CV", "WORST", "PEAK P50", "P99", "ABOVE 90 %", "OVERLOAD",
 			"MOVES", "GB", "LEADS", "RETURNS", "REFUSED", "EVEN AFTER", "AFTER EVENT")
 		for i, r := range results {

@@ -39,11 +39,11 @@ With - as FILE, the snapshot goes to the standard output, and is verified on its
 			if args[0] == "-" {
 				return a.streamSnapshot(cmd.Context())
 			}
-			if err := checkReplaceable(args[0]); err != nil {
+			if err := checkRegularFileOrAbsent(args[0]); err != nil {
 				return err
 			}
 			if !yes {
-				if err := a.confirmReplacement(args[0]); err != nil {
+				if err := a.confirmOverwrite(args[0]); err != nil {
 					return err
 				}
 			}
@@ -130,9 +130,9 @@ func (a *app) streamSnapshot(ctx context.Context) error {
 	return nil
 }
 
-// checkReplaceable returns an error if path exists and is not a regular file. Saving renames a file
-// over path, which would destroy a device such as /dev/null.
-func checkReplaceable(path string) error {
+// checkRegularFileOrAbsent returns an error if path exists and is not a regular file. Saving
+// renames a file over path, which would destroy a device such as /dev/null.
+func checkRegularFileOrAbsent(path string) error {
 	info, err := os.Stat(path)
 	switch {
 	case err != nil:
@@ -145,9 +145,9 @@ func checkReplaceable(path string) error {
 	return nil
 }
 
-// confirmReplacement asks for confirmation before overwriting path. Without a terminal it doesn't
+// confirmOverwrite asks for confirmation before overwriting path. Without a terminal it doesn't
 // ask, because scripts may reuse one file name.
-func (a *app) confirmReplacement(path string) error {
+func (a *app) confirmOverwrite(path string) error {
 	info, err := os.Stat(path)
 	if err != nil || !a.interactive {
 		return nil // nothing to overwrite, or no terminal

@@ -56,11 +56,11 @@ type unhealthyError struct {
 
 func (e *unhealthyError) Error() string { return strings.Join(e.problems, "\n         ") }
 
-// statusInterval is the pause between two checks of status --wait.
-const statusInterval = time.Second
+// statusPollInterval is the pause between two checks of status --wait.
+const statusPollInterval = time.Second
 
-// healthCheck is the result of one check of the cluster.
-type healthCheck struct {
+// healthCheckResult is the result of one check of the cluster.
+type healthCheckResult struct {
 	healthStatus health.Status
 	results      []probeResult
 	// stats holds the cluster-wide totals, or nil if they could not be fetched.
@@ -88,12 +88,12 @@ func (a *app) runStatus(ctx context.Context, wait time.Duration) error {
 
 // awaitHealth polls the cluster until it is healthy or the wait duration has passed, and returns
 // the last result. The last poll may overrun by up to a.timeout.
-func (a *app) awaitHealth(ctx context.Context, wait time.Duration) (healthCheck, error) {
+func (a *app) awaitHealth(ctx context.Context, wait time.Duration) (healthCheckResult, error) {
 	end, said := time.Now().Add(wait), ""
 	for {
 		found, err := a.checkCluster(ctx)
 		if ctx.Err() != nil {
-			return healthCheck{}, ctx.Err() // discard the interrupted check
+			return healthCheckResult{}, ctx.Err() // discard the interrupted check
 		}
 		left := time.Until(end)
 		if found.healthStatus.State == health.Healthy || left <= 0 {
@@ -118,19 +118,19 @@ func (a *app) awaitHealth(ctx context.Context, wait time.Duration) (healthCheck,
 		}
 		select {
 		case <-ctx.Done():
-			return healthCheck{}, ctx.Err()
-		case <-time.After(min(left, statusInterval)):
+			return healthCheckResult{}, ctx.Err()
+		case <-time.After(min(left, statusPollInterval)):
 		}
 	}
 }
 
 // checkCluster probes all members once, and computes the health status. It returns an error if no
 // member responds.
-func (a *app) checkCluster(ctx context.Context) (healthCheck, error) {
+func (a *app) checkCluster(ctx context.Context) (healthCheckResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
 	if err := dialAny(ctx, a.endpoints); err != nil {
-		return healthCheck{}, err
+		return healthCheckResult{}, err
 	}
 	// Use only half the timeout for probing, so that a hung member leaves time for the Stats call
 	// below.
@@ -141,20 +141,20 @@ func (a *app) checkCluster(ctx context.Context) (healthCheck, error) {
 	if !slices.ContainsFunc(results, probeResult.finishedInTime) {
 		// All probes timed out. The members may just be slow, so report a timeout rather than an
 		// outage.
-		return healthCheck{}, fmt.Errorf("no member responded: %w", context.DeadlineExceeded)
+		return healthCheckResult{}, fmt.Errorf("no member responded: %w", context.DeadlineExceeded)
 	}
 	if allFailed(results) {
 		// No member was reached, so the health is unknown: return an error rather than a status.
-		return healthCheck{}, &unreachableError{results}
+		return healthCheckResult{}, &unreachableError{results}
 	}
 
-	cluster := healthInput(results, members)
+	cluster := buildHealthInput(results, members)
 	cluster.ProbeProblems = append(found.problems, cluster.ProbeProblems...)
 	if cluster.Leader != nil && len(members) == 0 {
 		cluster.ProbeProblems = append(cluster.ProbeProblems, health.MemberListUnavailable())
 	}
 	if cluster.Leader.GetLeaderReady() {
-		err := a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) (err error) {
+		err := a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) (err error) {
 			// Ignore --stale here, because only the metasrv leader tracks datanode liveness.
 			cluster.Stats, err = c.Cluster().Stats(ctx, &metasrvpb.StatsRequest{})
 			return err
@@ -163,7 +163,7 @@ func (a *app) checkCluster(ctx context.Context) (healthCheck, error) {
 			cluster.ProbeProblems = append(cluster.ProbeProblems, health.StatsUnavailable(err))
 		}
 	}
-	return healthCheck{health.Evaluate(cluster), results, cluster.Stats}, nil
+	return healthCheckResult{health.Evaluate(cluster), results, cluster.Stats}, nil
 }
 
 // allFailed reports whether every endpoint returned an error before the timeout.

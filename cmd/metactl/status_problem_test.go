@@ -25,19 +25,19 @@ func exampleProblems() map[string][]health.Problem {
 		add      = "a cluster to add it as member m4. Run: metactl member add m4 --raft-addr 10.0.0.4:3003"
 	)
 	all := map[string][]health.Problem{
-		"MemberSilent":          {health.MemberSilent("m3", time.Minute)},
+		"MemberUnresponsive":    {health.MemberUnresponsive("m3", time.Minute)},
 		"MemberUnreachable":     {health.MemberUnreachable("m3", silent, true), health.MemberUnreachable("m3", silent, false)},
 		"EndpointUnknown":       {health.EndpointUnknown(silent, []string{"10.0.0.1:3002", "10.0.0.2:3002"})},
 		"MemberAddressUnknown":  {health.MemberAddressUnknown("m3")},
 		"MemberNotReady":        {health.MemberNotReady("m3", "its state is old", true), health.MemberNotReady("m4", "its state is old", false)},
 		"MemberNotJoined":       {health.MemberNotJoined("m4", add), health.MemberNotJoined("m4", founders)},
-		"NotPromoted":           {health.NotPromoted("m4")},
+		"NonVoterNotPromoted":   {health.NonVoterNotPromoted("m4")},
 		"MemberWithoutLeader":   {health.MemberWithoutLeader("m3", "10.0.0.3:3002", "10.0.0.3:3003", "m1")},
 		"NoLeader":              {health.NoLeader()},
 		"LeaderUnreachable":     {health.LeaderUnreachable("the metasrv leader m1 does not respond")},
 		"MemberListUnavailable": {health.MemberListUnavailable()},
 		"StatsUnavailable":      {health.StatsUnavailable(errors.New("deadline exceeded"))},
-		"StatesDiffer":          {health.StatesDiffer("m1, m2 and m3 have different states at index 7")},
+		"StatesDiverged":        {health.StatesDiverged("m1, m2 and m3 have different states at index 7")},
 		"BackupOverdue":         {health.BackupOverdue("/backups", time.Time{}), health.BackupOverdue("s3://backups/a", time.Unix(1, 0).UTC())},
 		"ProcedureStalled":      {health.ProcedureStalled(5, time.Hour)},
 		"CertificateExpires":    {health.CertificateExpires("m1", []string{"client", "peer"}, time.Time{})},
@@ -49,49 +49,49 @@ func exampleProblems() map[string][]health.Problem {
 		"FailoverPaused":        {health.FailoverPaused("maintenance mode is on since 2026-12-21 14:05:10 UTC (new switch); end it with: metactl maintenance off")},
 		"ClaimedByOtherCluster": {health.ClaimedByOtherCluster("member m2 works in cluster 5, but cluster 77 also lists it as a member")},
 		"EndpointUnreachable":   {health.EndpointUnreachable(silent)},
-		"ClustersMixed":         {health.ClustersMixed("10.0.0.1:3002", 77, "10.0.0.2:3002", 5)},
-		"IncarnationsMixed": {
-			health.IncarnationsMixed(77, health.Incarnation{Endpoint: "10.0.0.1:3002"}, health.Incarnation{Endpoint: "10.0.0.2:3002", ID: 9, Generation: 1}),
-			health.IncarnationsMixed(77, health.Incarnation{Endpoint: "10.0.0.1:3002", ID: 8}, health.Incarnation{Endpoint: "10.0.0.2:3002", ID: 9}),
+		"ClusterIDMismatch":     {health.ClusterIDMismatch("10.0.0.1:3002", 77, "10.0.0.2:3002", 5)},
+		"ClusterIncarnationMismatch": {
+			health.ClusterIncarnationMismatch(77, health.EndpointIncarnation{Endpoint: "10.0.0.1:3002"}, health.EndpointIncarnation{Endpoint: "10.0.0.2:3002", ID: 9, Generation: 1}),
+			health.ClusterIncarnationMismatch(77, health.EndpointIncarnation{Endpoint: "10.0.0.1:3002", ID: 8}, health.EndpointIncarnation{Endpoint: "10.0.0.2:3002", ID: 9}),
 		},
-		"EntriesLost":            {health.EntriesLost("m1", errors.New("member m1 has committed entries that the other members have lost"))},
-		"DuplicateMember":        {health.DuplicateMember("m1", "at 10.0.0.1:3002 and at 10.0.0.2:3002")},
-		"UnreachableFromNodes":   {health.UnreachableFromNodes("m1", "10.0.0.1:3002", []uint64{4, 5})},
-		"ClientPortHangs":        {health.ClientPortHangs("m3", silent, true), health.ClientPortHangs("m3", silent, false)},
-		"WrongMemberAtAddress":   {health.WrongMemberAtAddress("m1", "10.0.0.1:3002", "m2", 5)},
-		"OutOfFiles":             {health.OutOfFiles("m1", 784, 1024)},
-		"OutOfConnections":       {health.OutOfConnections("m1", 100)},
-		"DiskSlow":               {health.DiskSlow("m1", time.Second)},
-		"MembersOnLoopback":      {health.MembersOnLoopback([]string{"m1", "m2"}, "127.0.0.1:3002")},
-		"MembersMissing":         {health.MembersMissing(2, []string{"m2", "m3"}, "recovery")},
-		"PromotionPending":       {health.PromotionPending("m4")},
-		"NodesShareAddress":      {health.NodesShareAddress([]metasrv.NodeID{1, 2}, "10.0.0.4:4001")},
-		"UnreachableFromClients": {health.UnreachableFromClients("m1", "10.0.0.1:3002")},
-		"ReportsImplausible": {
-			health.ReportsImplausible(1, "4294967290 WCUs in 1s", 2),
+		"LeaderLacksCommittedEntries": {health.LeaderLacksCommittedEntries("m1", errors.New("member m1 has committed entries that the other members have lost"))},
+		"DuplicateMember":             {health.DuplicateMember("m1", "at 10.0.0.1:3002 and at 10.0.0.2:3002")},
+		"UnreachableFromNodes":        {health.UnreachableFromNodes("m1", "10.0.0.1:3002", []uint64{4, 5})},
+		"ClientPortHangs":             {health.ClientPortHangs("m3", silent, true), health.ClientPortHangs("m3", silent, false)},
+		"WrongMemberAtAddress":        {health.WrongMemberAtAddress("m1", "10.0.0.1:3002", "m2", 5)},
+		"OpenFileLimitReached":        {health.OpenFileLimitReached("m1", 784, 1024)},
+		"ConnectionLimitReached":      {health.ConnectionLimitReached("m1", 100)},
+		"DiskSlow":                    {health.DiskSlow("m1", time.Second)},
+		"MembersOnLoopback":           {health.MembersOnLoopback([]string{"m1", "m2"}, "127.0.0.1:3002")},
+		"MembersMissing":              {health.MembersMissing(2, []string{"m2", "m3"}, "recovery")},
+		"PromotionPending":            {health.PromotionPending("m4")},
+		"NodesShareAddress":           {health.NodesShareAddress([]metasrv.NodeID{1, 2}, "10.0.0.4:4001")},
+		"UnreachableFromClients":      {health.UnreachableFromClients("m1", "10.0.0.1:3002")},
+		"ImplausibleNodeStats": {
+			health.ImplausibleNodeStats(1, "4294967290 WCUs in 1s", 2),
 		},
 		"WrongNodeAtAddress": {
 			health.WrongNodeAtAddress(1, "10.0.0.4:4001", true, 101, "node 7 has this address", 0),
 			health.WrongNodeAtAddress(1, "10.0.0.4:4001", false, 101, "node 7 has this address", 2),
 		},
-		"SchedulerPaused":   {health.SchedulerPaused(time.Time{}, ""), health.SchedulerPaused(time.Unix(1, 0), "load test")},
-		"PolicyDowngraded":  {health.PolicyDowngraded("capacity", "the platform responded 410 Gone")},
-		"NodesFlap":         {health.NodesFlap(3, 0), health.NodesFlap(3, 2)},
-		"TableDropsBlocked": {health.TableDropsBlocked(2, 7)},
-		"BootstrapPending":  {health.BootstrapPending("m1", founders), health.BootstrapPending("m4", add)},
-		"MemberStarting":    {health.MemberStarting()},
-		"LeaderNotReady":    {health.LeaderNotReady("m1")},
-		"DiskFull":          {health.DiskFull("the disk of member m2 is full")},
-		"LeaseWait":         {health.LeaseWait("regions that node 3 leads wait until 14:05:10 UTC for its last lease")},
+		"SchedulerPaused":           {health.SchedulerPaused(time.Time{}, ""), health.SchedulerPaused(time.Unix(1, 0), "load test")},
+		"PolicyDowngraded":          {health.PolicyDowngraded("capacity", "the platform responded 410 Gone")},
+		"NodesFlapping":             {health.NodesFlapping(3, 0), health.NodesFlapping(3, 2)},
+		"TableDropsBlocked":         {health.TableDropsBlocked(2, 7)},
+		"BootstrapPending":          {health.BootstrapPending("m1", founders), health.BootstrapPending("m4", add)},
+		"MemberStarting":            {health.MemberStarting()},
+		"LeaderNotReady":            {health.LeaderNotReady("m1")},
+		"DiskFull":                  {health.DiskFull("the disk of member m2 is full")},
+		"FailoverAwaitsLeaseExpiry": {health.FailoverAwaitsLeaseExpiry("regions that node 3 leads wait until 14:05:10 UTC for its last lease")},
 	}
-	for c := range health.CorrectionExcluded + 1 {
+	for c := range health.PlacementFixTableExcluded + 1 {
 		all["RuleViolated"] = append(all["RuleViolated"], health.RuleViolated("eu", 2, 1024<<32, "", nil, c), health.RuleViolated("eu", 2, 1024<<32, "no live datanode has zone=eu", nil, c))
 		all["NodesOverbooked"] = append(all["NodesOverbooked"], health.NodesOverbooked(1, 2, c, false), health.NodesOverbooked(1, 0, c, true))
 		all["RegionsInOneZone"] = append(all["RegionsInOneZone"], health.RegionsInOneZone(2, 1024<<32, "eu", 1, 3, c))
 	}
 	all["AuthMissing"], all["TLSPreventsElection"] = []health.Problem{health.AuthMissing("m2")}, []health.Problem{health.TLSPreventsElection()}
 	all["NodeTLSFailures"] = []health.Problem{health.NodeTLSFailures("m1", "from 10.0.0.7")}
-	all["TokensRestored"] = []health.Problem{health.TokensRestored([]string{"ann (admin)"})}
+	all["RestoredTokensUnconfirmed"] = []health.Problem{health.RestoredTokensUnconfirmed([]string{"ann (admin)"})}
 	all["SettingsDiffer"] = []health.Problem{health.SettingsDiffer(health.MemberSettings{"m1": {Auth: true}, "m2": {}})}
 	all["PeerIdentityUnchecked"] = []health.Problem{health.PeerIdentityUnchecked([]string{"m1"})}
 	for _, cause := range []string{"needs TLS", "expired", "unknown authority", "may not be allowed", "is valid for"} {
@@ -111,7 +111,7 @@ func exampleProblems() map[string][]health.Problem {
 		}
 		r := &metasrvpb.RegionRemedy{Step: metasrvpb.RegionStep(step), Regions: 2, RegionId: 1024 << 32, NodeId: 7, StorageUuid: "4f2a"}
 		all["RegionsLost"] = append(all["RegionsLost"], health.RegionsLost(2, r))
-		all["RegionsUnserved"] = append(all["RegionsUnserved"], health.RegionsUnserved(2, r))
+		all["RegionsUnwritable"] = append(all["RegionsUnwritable"], health.RegionsUnwritable(2, r))
 		all["RegionsUnderReplicated"] = append(all["RegionsUnderReplicated"], health.RegionsUnderReplicated(2, r, false), health.RegionsUnderReplicated(2, r, true))
 	}
 	return all

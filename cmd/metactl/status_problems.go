@@ -7,9 +7,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// healthInput builds the input of health.Evaluate from the probe results and the member list. It
-// leaves Stats unset.
-func healthInput(results []probeResult, members []*metasrvpb.Member) health.Cluster {
+// buildHealthInput builds the input of health.Evaluate from the probe results and the member list.
+// It leaves Stats unset.
+func buildHealthInput(results []probeResult, members []*metasrvpb.Member) health.Cluster {
 	var c health.Cluster
 	leader := leaderOf(results)
 	c.ProbeProblems = unreachableProblems(results, leader != nil)
@@ -17,7 +17,7 @@ func healthInput(results []probeResult, members []*metasrvpb.Member) health.Clus
 		c.Leader = leader.status
 		c.ProbeProblems = append(c.ProbeProblems, isolatedMemberProblems(results, leader)...)
 	}
-	if claims := claimedMemberProblems(results); len(claims) > 0 {
+	if claims := claimedByOtherClusterProblems(results); len(claims) > 0 {
 		c.ProbeProblems = append(c.ProbeProblems, claims...)
 	} else {
 		// Skip other-cluster responses that came from a member's advertised address, because
@@ -79,8 +79,8 @@ func unreachableProblems(results []probeResult, hasLeader bool) (faults []health
 		case hasLeader && health.IsAuthMissing(leaderOf(results).status.GetProblems(), a.id): // already reported by the leader
 		case a.id == "" && hasLeader:
 			faults = append(faults, health.EndpointUnknown(a.failureMessage(), working))
-		case a.failureKind().isReachable():
-			faults = append(faults, health.CallerRefused(a.id, a.failureMessage(), causeOf(a.err).refusal))
+		case a.failureKind().serverResponded():
+			faults = append(faults, health.CallerRefused(a.id, a.failureMessage(), failureCauseOf(a.err).refusal))
 		case a.id == "":
 			faults = append(faults, health.EndpointUnreachable(a.failureMessage()))
 		case a.activeInRaft && !a.finishedInTime():
@@ -94,11 +94,11 @@ func unreachableProblems(results []probeResult, hasLeader bool) (faults []health
 
 // noLeaderProblem diagnoses why results contain no metasrv leader.
 func noLeaderProblem(results []probeResult) health.Problem {
-	running := slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool { return a.err != nil && !a.failureKind().isReachable() })
+	running := slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool { return a.err != nil && !a.failureKind().serverResponded() })
 	if reportedLeaderID(results) == "" && 2*len(running) > len(results) && slices.ContainsFunc(results, func(a probeResult) bool { return health.IsBlockedOnlyByTLS(a.status) }) {
 		return health.TLSPreventsElection()
 	}
-	if first := waitingMember(results); first != nil {
+	if first := firstIfAllAwaitingJoin(results); first != nil {
 		return health.BootstrapPending(first.id, first.status.WaitsFor)
 	}
 	if wrong := missingLeaderText(results); wrong != msgNoLeader {
@@ -121,10 +121,10 @@ func isolatedMemberProblems(results []probeResult, leader *probeResult) (faults 
 	return faults
 }
 
-// claimedMemberProblems returns a problem for each process that belongs to one cluster, but is also
-// listed as a member by another cluster. In that case, mismatched cluster ids don't mean that
-// --endpoints is wrong.
-func claimedMemberProblems(results []probeResult) (faults []health.Problem) {
+// claimedByOtherClusterProblems returns a problem for each process that belongs to one cluster, but
+// is also listed as a member by another cluster. In that case, mismatched cluster ids don't mean
+// that --endpoints is wrong.
+func claimedByOtherClusterProblems(results []probeResult) (faults []health.Problem) {
 	for _, a := range results {
 		if claim := a.status.GetClaimedBy(); claim != "" {
 			faults = append(faults, health.ClaimedByOtherCluster(claim))
@@ -144,16 +144,16 @@ func mixedClusterProblems(results []probeResult) []health.Problem {
 		case first == nil:
 			first = &results[i]
 		case h.GetClusterId() != first.status.Header.GetClusterId():
-			return []health.Problem{health.ClustersMixed(first.endpoint, first.status.Header.GetClusterId(), a.endpoint, h.GetClusterId())}
+			return []health.Problem{health.ClusterIDMismatch(first.endpoint, first.status.Header.GetClusterId(), a.endpoint, h.GetClusterId())}
 		case h.GetClusterIncarnation() != first.status.Header.GetClusterIncarnation():
-			return []health.Problem{health.IncarnationsMixed(h.GetClusterId(), first.incarnation(), a.incarnation())}
+			return []health.Problem{health.ClusterIncarnationMismatch(h.GetClusterId(), first.incarnation(), a.incarnation())}
 		}
 	}
 	return nil
 }
 
 // incarnation returns the cluster incarnation in the response header.
-func (a probeResult) incarnation() health.Incarnation {
+func (a probeResult) incarnation() health.EndpointIncarnation {
 	h := a.status.GetHeader()
-	return health.Incarnation{Endpoint: a.endpoint, ID: h.GetClusterIncarnation(), Generation: h.GetClusterGeneration()}
+	return health.EndpointIncarnation{Endpoint: a.endpoint, ID: h.GetClusterIncarnation(), Generation: h.GetClusterGeneration()}
 }

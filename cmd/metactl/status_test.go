@@ -20,11 +20,11 @@ import (
 func TestVoterWithoutAddressIsNamed(t *testing.T) {
 	m1 := &metasrvpb.Member{Id: "m1", GrpcAddr: "10.0.0.1:3002", Voter: true}
 	leader := probeResult{id: "m1", status: &metasrvpb.StatusResponse{Member: m1, Leader: m1, LeaderReady: true}}
-	v := health.Evaluate(healthInput([]probeResult{leader}, []*metasrvpb.Member{m1, {Id: "m2", Voter: true}}))
+	v := health.Evaluate(buildHealthInput([]probeResult{leader}, []*metasrvpb.Member{m1, {Id: "m2", Voter: true}}))
 	if v.State != health.Degraded || len(v.Problems) != 1 || !strings.HasPrefix(v.Problems[0], "member m2 has not told the cluster its address yet") {
 		t.Errorf("%s, with the problems %q", v.State, v.Problems)
 	}
-	if v := health.Evaluate(healthInput([]probeResult{leader}, []*metasrvpb.Member{m1})); v.State != health.Healthy {
+	if v := health.Evaluate(buildHealthInput([]probeResult{leader}, []*metasrvpb.Member{m1})); v.State != health.Healthy {
 		t.Errorf("alone, m1 is %s: %q", v.State, v.Problems)
 	}
 }
@@ -38,11 +38,11 @@ func TestMemberThatIsNotReadyDoesNotCount(t *testing.T) {
 		members = append(members, m)
 		results = append(results, probeResult{id: id, status: &metasrvpb.StatusResponse{Member: m, Leader: members[0], LeaderReady: id == "m1"}})
 	}
-	if v := health.Evaluate(healthInput(results, members)); v.State != health.Healthy || v.MemberFailures != 1 {
+	if v := health.Evaluate(buildHealthInput(results, members)); v.State != health.Healthy || v.MemberFailures != 1 {
 		t.Errorf("all are ready: %+v", v)
 	}
 	results[2].status.NotReady = "its state is old"
-	v := health.Evaluate(healthInput(results, members))
+	v := health.Evaluate(buildHealthInput(results, members))
 	if v.State != health.Degraded || v.MemberFailures != 0 || len(v.Problems) != 1 || !strings.HasPrefix(v.Problems[0], "member m3 is not ready: its state is old. ") {
 		t.Errorf("m3 is not ready: %+v", v)
 	}
@@ -51,7 +51,7 @@ func TestMemberThatIsNotReadyDoesNotCount(t *testing.T) {
 // A member whose certificate has expired runs. It must not be started again, and not be replaced.
 func TestMemberWithAnExpiredCertificateIsNotReplaced(t *testing.T) {
 	m1 := &metasrvpb.Member{Id: "m1", GrpcAddr: "10.0.0.1:3002", Voter: true}
-	faults := healthInput([]probeResult{
+	faults := buildHealthInput([]probeResult{
 		{id: "m1", endpoint: m1.GrpcAddr, status: &metasrvpb.StatusResponse{Member: m1, Leader: m1, LeaderReady: true}},
 		{id: "m2", endpoint: "10.0.0.2:3002", err: status.Error(codes.Unavailable, `connection error: desc = "transport: authentication handshake failed: `+
 			`tls: failed to verify certificate: x509: certificate has expired or is not yet valid: current time 2026-01-02T03:04:05Z is after 2026-01-01T03:04:05Z"`)},
@@ -105,12 +105,12 @@ func TestProblemsOfNonVoters(t *testing.T) {
 			results: says(&metasrvpb.StatusResponse{WaitsFor: waits, NotReady: "it waits"}),
 		},
 	} {
-		v := health.Evaluate(healthInput(slices.Concat(results, test.results), slices.Concat(voters, test.listed)))
+		v := health.Evaluate(buildHealthInput(slices.Concat(results, test.results), slices.Concat(voters, test.listed)))
 		if v.State != health.Degraded || v.MemberFailures != 1 || len(v.Notices) != 0 || len(v.Problems) != 1 || !strings.HasPrefix(v.Problems[0], want) {
 			t.Errorf("%+v; want the problem %q", v, want)
 		}
 	}
-	v := health.Evaluate(healthInput(slices.Concat(results, says(&metasrvpb.StatusResponse{Leader: voters[0]})), append(voters, m4)))
+	v := health.Evaluate(buildHealthInput(slices.Concat(results, says(&metasrvpb.StatusResponse{Leader: voters[0]})), append(voters, m4)))
 	if v.State != health.Healthy || v.MemberFailures != 1 || len(v.Notices) != 1 || !strings.Contains(v.Notices[0], "metactl member promote m4") {
 		t.Errorf("a non-voter that is ready: %+v", v)
 	}

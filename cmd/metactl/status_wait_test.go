@@ -18,7 +18,7 @@ import (
 func runWaiting(ctx context.Context, c *fakeCluster, meanwhile func()) (out string, code int) {
 	var stdout bytes.Buffer
 	says := &lineWriter{prefix: "waiting: ", after: meanwhile}
-	code = newTestApp(streams{in: strings.NewReader(""), out: &stdout, err: says}).run(ctx,
+	code = newTestApp(stdStreams{in: strings.NewReader(""), out: &stdout, err: says}).run(ctx,
 		[]string{"status", "--wait", "1h", "--endpoints", c.members[0].addr}, os.Getenv)
 	return stdout.String(), code
 }
@@ -78,7 +78,7 @@ func TestWaitForHealthSaysWhyItHasNoStatus(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	says := &interruptingWriter{interrupt: interrupt}
-	newTestApp(streams{in: strings.NewReader(""), out: io.Discard, err: says}).run(ctx,
+	newTestApp(stdStreams{in: strings.NewReader(""), out: io.Discard, err: says}).run(ctx,
 		[]string{"status", "--wait", "1h", "--timeout", "1m", "--endpoints", c.members[0].addr}, os.Getenv)
 	if !strings.Contains(says.text.String(), "the token has expired") {
 		t.Errorf("while it waits, metactl says %q", says.text.String())

@@ -21,7 +21,7 @@ func runAgainst(t *testing.T, register func(*grpc.Server), args ...string) strin
 	go func() { _ = server.Serve(l) }()
 	defer server.Stop()
 	var stdout, stderr strings.Builder
-	app := newTestApp(streams{in: strings.NewReader(""), out: &stdout, err: &stderr})
+	app := newTestApp(stdStreams{in: strings.NewReader(""), out: &stdout, err: &stderr})
 	if code := app.run(t.Context(), append(args, "--endpoints", l.Addr().String()), func(string) string { return "" }); code != 0 {
 		t.Fatalf("%v: exit code %d: %s", args, code, &stderr)
 	}

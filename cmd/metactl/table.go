@@ -60,7 +60,7 @@ func (a *app) newTableCommand(
 			if err != nil {
 				return err
 			}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				return f(ctx, c, name)
 			})
 		},
@@ -84,10 +84,10 @@ func (a *app) listTables(ctx context.Context, c *client.Client, req *metasrvpb.L
 	if a.format != output.FormatJSON {
 		req.View = metasrvpb.TableView_TABLE_VIEW_SUMMARY
 	}
-	return showList(ctx, a, output.List[*metasrvpb.ListTablesResponse]{
+	return printPagedList(ctx, a, output.PagedList[*metasrvpb.ListTablesResponse]{
 		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListTablesResponse, error) {
 			req.PageToken, req.Limit, req.ByName = token, pageLimit(token), true
-			return tablesByName(ctx, c, req)
+			return listTablesSortedByName(ctx, c, req)
 		},
 		Columns: func(*metasrvpb.ListTablesResponse) []string {
 			return []string{"TABLE", "ID", "STATE", "REGIONS", "PARTITIONED BY", "CREATED"}
@@ -95,15 +95,15 @@ func (a *app) listTables(ctx context.Context, c *client.Client, req *metasrvpb.L
 		Rows: func(g *output.Grid, page *metasrvpb.ListTablesResponse) {
 			for _, t := range page.Tables {
 				g.Row(tableName(t.GetTableName()), output.Number(t.Id), tableState(t), output.Number(regionCount(t.PartitionRule)),
-					describeRule(t.PartitionRule), output.Date(t.CreatedAtMs))
+					describePartitionRule(t.PartitionRule), output.Date(t.CreatedAtMs))
 			}
 		},
 	})
 }
 
-// tablesByName returns a page of tables, sorted by name. If the server doesn't support sorting, it
-// fetches all tables and sorts them locally.
-func tablesByName(ctx context.Context, c *client.Client, req *metasrvpb.ListTablesRequest) (*metasrvpb.ListTablesResponse, error) {
+// listTablesSortedByName returns a page of tables, sorted by name. If the server doesn't support
+// sorting, it fetches all tables and sorts them locally.
+func listTablesSortedByName(ctx context.Context, c *client.Client, req *metasrvpb.ListTablesRequest) (*metasrvpb.ListTablesResponse, error) {
 	resp, err := c.Catalog().ListTables(ctx, req)
 	if err != nil {
 		return nil, err
@@ -137,16 +137,16 @@ func (a *app) getTable(ctx context.Context, c *client.Client, name metasrv.Table
 		return err
 	}
 	t := resp.GetTable()
-	return a.show(resp, func(w *output.Printer) {
+	return a.printResponse(resp, func(w *output.Printer) {
 		g := output.NewGrid(w)
 		g.Row("Table", tableName(t.GetTableName()))
 		g.Row("Id", output.Number(t.GetId()))
 		g.Row("State", tableState(t))
 		g.Row("Created", output.Date(t.GetCreatedAtMs()))
-		g.Row("Partitioned by", describeRule(t.GetPartitionRule()))
+		g.Row("Partitioned by", describePartitionRule(t.GetPartitionRule()))
 		g.Row("Primary key", strings.Join(t.GetSchema().GetPrimaryKey(), ", "))
 		g.Row("Time index", t.GetSchema().GetTimeIndex())
-		g.Row("Options", joinPairs(t.GetSchema().GetOptions()))
+		g.Row("Options", formatKeyValues(t.GetSchema().GetOptions()))
 		g.Row("Schema version", output.Number(t.GetSchemaVersion()))
 		g.Flush()
 		if len(t.GetSchema().GetColumns()) == 0 {
@@ -175,8 +175,8 @@ func yesNo(b bool) string {
 	return "no"
 }
 
-// routeOf returns the route of one table.
-func (a *app) routeOf(
+// fetchTableRoute returns the route of one table.
+func (a *app) fetchTableRoute(
 	ctx context.Context, c *client.Client, name metasrv.TableName,
 ) (*metasrvpb.RouteResponse, *metasrvpb.TableRoute, error) {
 	resp, err := c.Router().Route(ctx, &metasrvpb.RouteRequest{
@@ -192,12 +192,12 @@ func (a *app) routeOf(
 }
 
 func (a *app) showTableRoute(ctx context.Context, c *client.Client, name metasrv.TableName) error {
-	resp, route, err := a.routeOf(ctx, c, name)
+	resp, route, err := a.fetchTableRoute(ctx, c, name)
 	if err != nil {
 		return err
 	}
 	t := route.GetTable()
-	return a.show(resp, func(w *output.Printer) {
+	return a.printResponse(resp, func(w *output.Printer) {
 		w.Printf("table %s, id %d, route version %d, schema version %d\n\n",
 			tableName(t.GetTableName()), t.GetId(), route.RouteVersion, t.GetSchemaVersion())
 		g := output.NewGrid(w, "REGION", "PARTITION", "LEADER", "FOLLOWERS", "LEADER EPOCH", "CONF VERSION")
@@ -256,8 +256,8 @@ func (a *app) confirmDrop(ctx context.Context, arg string) error {
 	if !a.interactive {
 		return usagef("a table is dropped only after a confirmation, and the input is not a terminal. To drop %s, add --yes", name)
 	}
-	err = a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
-		_, route, err := a.routeOf(ctx, c, name)
+	err = a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
+		_, route, err := a.fetchTableRoute(ctx, c, name)
 		if err != nil {
 			return err
 		}
@@ -279,7 +279,7 @@ func (a *app) dropTable(ctx context.Context, c *client.Client, name metasrv.Tabl
 	if err != nil {
 		return err
 	}
-	return a.show(resp, func(w *output.Printer) {
+	return a.printResponse(resp, func(w *output.Printer) {
 		var id, regions uint64
 		for _, r := range resp.TableRoutes {
 			id, regions = r.GetTable().GetId(), uint64(len(r.RegionRoutes))

@@ -21,7 +21,7 @@ func (a *app) parseTableArg(arg string) (metasrv.TableName, error) {
 // closestTable returns the existing table whose name is most similar to a.table, or "".
 func (a *app) closestTable(ctx context.Context) string {
 	var names []string
-	err := a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) (err error) {
+	err := a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) (err error) {
 		names, err = tablesWithPrefix(ctx, c, "")
 		return err
 	})

@@ -13,16 +13,16 @@ import (
 
 // Environment variables with the paths of the TLS files.
 const (
-	caVariable   = "METACTL_CACERT"
-	certVariable = "METACTL_CERT"
-	keyVariable  = "METACTL_KEY"
+	caFileEnvVar   = "METACTL_CACERT"
+	certFileEnvVar = "METACTL_CERT"
+	keyFileEnvVar  = "METACTL_KEY"
 )
 
 // addTLSFlags registers the TLS flags, which are named as in etcdctl.
 func (a *app) addTLSFlags(flags *pflag.FlagSet, getenv func(string) string) {
-	flags.StringVar(&a.tls.TrustedCA, "cacert", getenv(caVariable), "`FILE` CA of the members, which turns TLS on (environment: "+caVariable+")")
-	flags.StringVar(&a.tls.Cert, "cert", getenv(certVariable), "`FILE` your certificate, if the members ask for one (environment: "+certVariable+")")
-	flags.StringVar(&a.tls.Key, "key", getenv(keyVariable), "`FILE` private key of --cert (environment: "+keyVariable+")")
+	flags.StringVar(&a.tls.TrustedCA, "cacert", getenv(caFileEnvVar), "`FILE` CA of the members, which turns TLS on (environment: "+caFileEnvVar+")")
+	flags.StringVar(&a.tls.Cert, "cert", getenv(certFileEnvVar), "`FILE` your certificate, if the members ask for one (environment: "+certFileEnvVar+")")
+	flags.StringVar(&a.tls.Key, "key", getenv(keyFileEnvVar), "`FILE` private key of --cert (environment: "+keyFileEnvVar+")")
 }
 
 // loadCredentials loads the TLS files, and builds the gRPC dial options and the HTTPS

@@ -18,7 +18,7 @@ func (a *app) tokenCommand() *cobra.Command {
 		Use: "list", Aliases: []string{"ls"}, Args: noArgs(),
 		Short:   "List tokens with their roles, and when they expire",
 		Example: "  metactl token list",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return a.withTimedClient(cmd.Context(), a.listTokens) },
+		RunE:    func(cmd *cobra.Command, _ []string) error { return a.withClientTimeout(cmd.Context(), a.listTokens) },
 	}
 	confirm := &cobra.Command{
 		Use: "confirm", Args: noArgs(),
@@ -26,7 +26,7 @@ func (a *app) tokenCommand() *cobra.Command {
 		Long: `A restored or recovered state has the tokens of its time, also tokens that were revoked later. "metactl status" has a notice
 until each of them is revoked or confirmed. Look at "metactl token list" first, and revoke again what was revoked.`,
 		Example: "  metactl token confirm",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return a.withTimedClient(cmd.Context(), a.confirmTokens) },
+		RunE:    func(cmd *cobra.Command, _ []string) error { return a.withClientTimeout(cmd.Context(), a.confirmTokens) },
 	}
 	return commandGroup("token", "Tokens of callers, and their roles", a.tokenCreateCommand(), list, a.tokenRevokeCommand(), confirm)
 }
@@ -59,7 +59,7 @@ ROLE is one of these:
 				return usagef("--ttl is %s; it must be above zero, or 0 for a token that doesn't expire", ttl)
 			}
 			req := &metasrvpb.CreateTokenRequest{Name: name, Role: r, NodeId: node, Replaces: replaces, TtlMs: uint64(ttl.Milliseconds())}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.createToken(ctx, c, req) })
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.createToken(ctx, c, req) })
 		},
 	}
 	flags := cmd.Flags()
@@ -96,7 +96,7 @@ func (a *app) createToken(ctx context.Context, c *client.Client, req *metasrvpb.
 		ends = "expires at " + output.Date(resp.Token.ExpiresMs)
 	}
 	a.err.Printf("This is the token %s with the role %s. It %s. Store it now: it can't be shown again.\n", resp.Token.Name, auth.NameOf(resp.Token.Role), ends)
-	return a.out.Buffered(func(w *output.Printer) { w.Printf("%s\n", token) })
+	return a.out.PrintBuffered(func(w *output.Printer) { w.Printf("%s\n", token) })
 }
 
 func (a *app) listTokens(ctx context.Context, c *client.Client) error {
@@ -104,10 +104,10 @@ func (a *app) listTokens(ctx context.Context, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	return a.show(resp, func(w *output.Printer) {
+	return a.printResponse(resp, func(w *output.Printer) {
 		g := output.NewGrid(w, "NAME", "ROLE", "NODE", "CREATED", "EXPIRES")
 		for _, t := range resp.Tokens {
-			node := output.None
+			node := output.EmptyCell
 			if t.NodeId != 0 {
 				node = output.Number(t.NodeId)
 			}
@@ -128,5 +128,5 @@ func (a *app) confirmTokens(ctx context.Context, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	return a.show(resp, func(w *output.Printer) { w.Printf("confirmed %s\n", output.Plural(resp.Confirmed, "restored token")) })
+	return a.printResponse(resp, func(w *output.Printer) { w.Printf("confirmed %s\n", output.Plural(resp.Confirmed, "restored token")) })
 }

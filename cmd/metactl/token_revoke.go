@@ -30,12 +30,12 @@ On a terminal, the command asks before it revokes the last token of an admin.`,
 					return err
 				}
 			}
-			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := metasrvpb.NewAuthClient(c).RevokeToken(ctx, &metasrvpb.RevokeTokenRequest{Name: name})
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *output.Printer) { w.Printf("revoked the token %s\n", resp.Token.Name) })
+				return a.printResponse(resp, func(w *output.Printer) { w.Printf("revoked the token %s\n", resp.Token.Name) })
 			})
 		},
 	}
@@ -47,9 +47,9 @@ On a terminal, the command asks before it revokes the last token of an admin.`,
 // terminal, it only prints a warning.
 func (a *app) confirmRevocation(ctx context.Context, name string) error {
 	var last bool
-	err := a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
+	err := a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
 		resp, err := metasrvpb.NewAuthClient(c).ListTokens(ctx, &metasrvpb.ListTokensRequest{})
-		last = isLastAdmin(resp.GetTokens(), name, time.Now())
+		last = isLastAdminToken(resp.GetTokens(), name, time.Now())
 		return err
 	})
 	if err != nil || !last {
@@ -64,8 +64,8 @@ func (a *app) confirmRevocation(ctx context.Context, name string) error {
 	return a.confirm(name, "the token "+name+" was not revoked")
 }
 
-// isLastAdmin reports whether the named token is the only unexpired admin token.
-func isLastAdmin(tokens []*metasrvpb.Token, name string, now time.Time) bool {
+// isLastAdminToken reports whether the named token is the only unexpired admin token.
+func isLastAdminToken(tokens []*metasrvpb.Token, name string, now time.Time) bool {
 	admins := slices.DeleteFunc(slices.Clone(tokens), func(t *metasrvpb.Token) bool {
 		return t.GetRole() != auth.Admin || auth.Expired(t, now.UnixMilli())
 	})

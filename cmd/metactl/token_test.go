@@ -51,7 +51,7 @@ func TestFirstAdminGetsAToken(t *testing.T) {
 	run := func(wantCode int, args ...string) (out, errOut string) {
 		t.Helper()
 		var o, e bytes.Buffer
-		code := newTestApp(streams{in: strings.NewReader(""), out: &o, err: &e}).run(t.Context(), args, func(name string) string { return env[name] })
+		code := newTestApp(stdStreams{in: strings.NewReader(""), out: &o, err: &e}).run(t.Context(), args, func(name string) string { return env[name] })
 		if code != wantCode {
 			t.Fatalf("%v: exit code %d, want %d: %s%s", args, code, wantCode, o.String(), e.String())
 		}
@@ -71,7 +71,7 @@ func TestFirstAdminGetsAToken(t *testing.T) {
 	if err := os.WriteFile(own, []byte(token), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	env[tokenFileVariable] = own
+	env[tokenFileEnvVar] = own
 	out, _ := run(0, "token", "create", "--role", "reader", "--name", "bob", "--ttl", "1h", "-o", "json")
 	var created struct{ Secret string }
 	if err := json.Unmarshal([]byte(out), &created); err != nil || !strings.HasPrefix(created.Secret, tokentext.Prefix) {
@@ -109,7 +109,7 @@ func TestFirstAdminGetsAToken(t *testing.T) {
 
 	// Revoking the last admin token needs a confirmation.
 	var e bytes.Buffer
-	person := newTestApp(streams{in: strings.NewReader("no\n"), interactive: true, out: &bytes.Buffer{}, err: &e})
+	person := newTestApp(stdStreams{in: strings.NewReader("no\n"), interactive: true, out: &bytes.Buffer{}, err: &e})
 	if code := person.run(t.Context(), []string{"token", "revoke", "ann"}, func(name string) string { return env[name] }); code != exitFailed ||
 		!strings.Contains(e.String(), "the last token of an admin") || !strings.Contains(e.String(), "was not revoked") {
 		t.Errorf("exit code %d, says %q", code, e.String())
@@ -134,7 +134,7 @@ func TestTokenUsage(t *testing.T) {
 		{"node list --token-file " + file, "is empty"},
 	} {
 		var errOut bytes.Buffer
-		code := newTestApp(streams{in: strings.NewReader(""), out: &bytes.Buffer{}, err: &errOut}).run(t.Context(), strings.Fields(c.args), func(string) string { return "" })
+		code := newTestApp(stdStreams{in: strings.NewReader(""), out: &bytes.Buffer{}, err: &errOut}).run(t.Context(), strings.Fields(c.args), func(string) string { return "" })
 		if code != exitUsage || !strings.Contains(errOut.String(), c.want) {
 			t.Errorf("%s: exit code %d, %q, want %q", c.args, code, errOut.String(), c.want)
 		}

@@ -82,8 +82,8 @@ func (a *app) runTop(ctx context.Context, o topOptions) error {
 	// If the first request fails, the command fails. Later failures are only shown, because they
 	// may be temporary.
 	var load *topSnapshot
-	if err := a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) (err error) {
-		load, err = a.fetchTop(ctx, c, o)
+	if err := a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) (err error) {
+		load, err = a.fetchTopSnapshot(ctx, c, o)
 		return err
 	}); err != nil || o.once {
 		if err != nil {
@@ -112,7 +112,7 @@ func (a *app) runTop(ctx context.Context, o topOptions) error {
 			return nil
 		case <-ticker.C:
 		}
-		fetched, err := a.refreshTop(ctx, c, o)
+		fetched, err := a.refreshTopSnapshot(ctx, c, o)
 		switch {
 		case ctx.Err() != nil:
 			return nil
@@ -124,11 +124,11 @@ func (a *app) runTop(ctx context.Context, o topOptions) error {
 	}
 }
 
-// refreshTop fetches the data for one refresh, within a.timeout.
-func (a *app) refreshTop(ctx context.Context, c *client.Client, o topOptions) (*topSnapshot, error) {
+// refreshTopSnapshot fetches the data for one refresh, within a.timeout.
+func (a *app) refreshTopSnapshot(ctx context.Context, c *client.Client, o topOptions) (*topSnapshot, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
-	return a.fetchTop(ctx, c, o)
+	return a.fetchTopSnapshot(ctx, c, o)
 }
 
 // topSnapshot holds the cluster data for one refresh of "metactl top".
@@ -144,7 +144,7 @@ type topSnapshot struct {
 	refreshError string
 }
 
-func (a *app) fetchTop(ctx context.Context, c *client.Client, o topOptions) (*topSnapshot, error) {
+func (a *app) fetchTopSnapshot(ctx context.Context, c *client.Client, o topOptions) (*topSnapshot, error) {
 	l := &topSnapshot{node: o.node, stale: a.stale}
 	var err error
 	if l.stats, err = c.Cluster().Stats(ctx, &metasrvpb.StatsRequest{Header: a.readHeader()}); err != nil {
@@ -183,7 +183,7 @@ func (a *app) showTop(l *topSnapshot, o topOptions) error {
 // printTopJSON prints the stats and the top-ranked nodes and regions as JSON.
 func (a *app) printTopJSON(l *topSnapshot, o topOptions) error {
 	nodes := rankNodes(l.nodes.GetNodes(), o.sort)
-	regions := rankRegions(l.regions.GetRegions(), l.reportPeriods(), o.sort)
+	regions := rankRegions(l.regions.GetRegions(), l.heartbeatPeriodsByNode(), o.sort)
 	l.nodes.Nodes = nodes[:min(len(nodes), o.rows)]
 	l.regions.Regions = regions[:min(len(regions), o.rows)]
 	all := map[string]any{}

@@ -67,9 +67,9 @@ func sortDescending[T any](list []T, value func(T) float64, id func(T) uint64) [
 	return list
 }
 
-// reportPeriods maps each node id to the length, in seconds, of the period that its last heartbeat
-// reported on. Dividing a region's counters by this period yields rates.
-func (l *topSnapshot) reportPeriods() map[uint64]float64 {
+// heartbeatPeriodsByNode maps each node id to the length, in seconds, of the period that its last
+// heartbeat reported on. Dividing a region's counters by this period yields rates.
+func (l *topSnapshot) heartbeatPeriodsByNode() map[uint64]float64 {
 	periods := map[uint64]float64{}
 	for _, n := range l.nodes.GetNodes() {
 		if rate := n.GetRcusPerSecond() + n.GetWcusPerSecond(); rate > 0 {
@@ -100,7 +100,7 @@ func (l *topSnapshot) renderFrame(o topOptions, height int) []string {
 		lines = append(lines, "NOT UP TO DATE: "+l.refreshError)
 	}
 	nodes := rankNodes(l.nodes.GetNodes(), o.sort)
-	regions := rankRegions(l.regions.GetRegions(), l.reportPeriods(), o.sort)
+	regions := rankRegions(l.regions.GetRegions(), l.heartbeatPeriodsByNode(), o.sort)
 	nodeRows, regionRows := min(len(nodes), o.rows), min(len(regions), o.rows)
 	if height > 0 {
 		// Reserve 4 lines for separators and table headers. On a small screen, shrink the region
@@ -110,14 +110,14 @@ func (l *topSnapshot) renderFrame(o topOptions, height int) []string {
 		regionRows = min(regionRows, freeRows-nodeRows)
 	}
 	lines = append(lines, "")
-	lines = append(lines, nodeLines(nodes[:nodeRows])...)
-	lines = append(lines, omittedLine(len(nodes)-nodeRows, "node"))
-	lines = append(lines, l.regionLines(regions[:regionRows])...)
+	lines = append(lines, nodeTableLines(nodes[:nodeRows])...)
+	lines = append(lines, omittedRowsLine(len(nodes)-nodeRows, "node"))
+	lines = append(lines, l.regionTableLines(regions[:regionRows])...)
 	return lines
 }
 
-// omittedLine returns a line such as "… and 3 more nodes", or "" if n is 0.
-func omittedLine(n int, noun string) string {
+// omittedRowsLine returns a line such as "… and 3 more nodes", or "" if n is 0.
+func omittedRowsLine(n int, noun string) string {
 	if n == 0 {
 		return ""
 	}
@@ -132,7 +132,7 @@ func (l *topSnapshot) summary() string {
 		rateText(s.GetRcusPerSecond()), rateText(s.GetWcusPerSecond()))
 }
 
-func nodeLines(nodes []*metasrvpb.Node) []string {
+func nodeTableLines(nodes []*metasrvpb.Node) []string {
 	var b strings.Builder
 	g := output.NewGrid(output.NewPrinter(&b), "NODE", "ADDRESS", "STATE", "RCU/S", "WCU/S", "CCU/S", "CPU", "MEMORY", "DISK", "LEADERS", "REPLICAS", "BEAT")
 	for _, n := range nodes {
@@ -144,14 +144,14 @@ func nodeLines(nodes []*metasrvpb.Node) []string {
 	return splitLines(b.String())
 }
 
-func (l *topSnapshot) regionLines(regions []*metasrvpb.RegionInfo) []string {
+func (l *topSnapshot) regionTableLines(regions []*metasrvpb.RegionInfo) []string {
 	var b strings.Builder
 	title := "REGION"
 	if l.node != 0 {
 		title = fmt.Sprintf("REGION OF NODE %d", l.node)
 	}
 	g := output.NewGrid(output.NewPrinter(&b), title, "TABLE", "LEADER", "RCU/S", "WCU/S", "ROWS", "SIZE")
-	periods := l.reportPeriods()
+	periods := l.heartbeatPeriodsByNode()
 	for _, r := range regions {
 		leader, _ := leaderAndFollowers(r)
 		reads, writes := regionRates(r, periods)

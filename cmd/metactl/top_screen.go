@@ -9,11 +9,11 @@ import (
 
 // Control sequences of ECMA-48 and xterm.
 const (
-	enterScreen = "\x1b[?1049h\x1b[?25l" // the alternate screen, without a cursor
-	leaveScreen = "\x1b[?25h\x1b[?1049l"
-	cursorHome  = "\x1b[H"
-	clearLine   = "\x1b[K"
-	clearBelow  = "\x1b[J"
+	ansiEnterAltScreen = "\x1b[?1049h\x1b[?25l" // the alternate screen, without a cursor
+	ansiLeaveAltScreen = "\x1b[?25h\x1b[?1049l"
+	ansiCursorHome     = "\x1b[H"
+	ansiClearLine      = "\x1b[K"
+	ansiClearBelow     = "\x1b[J"
 )
 
 // enterAltScreen switches the terminal to the alternate screen, and returns a function that
@@ -22,10 +22,10 @@ func (a *app) enterAltScreen() (end func(), err error) {
 	if _, _, terminal := a.screenSize(topOptions{}); !terminal || a.format == output.FormatJSON {
 		return func() {}, nil
 	}
-	if err := a.out.PrintRaw(enterScreen); err != nil {
+	if err := a.out.PrintRaw(ansiEnterAltScreen); err != nil {
 		return nil, err
 	}
-	return func() { _ = a.out.PrintRaw(leaveScreen) }, nil
+	return func() { _ = a.out.PrintRaw(ansiLeaveAltScreen) }, nil
 }
 
 // screenSize returns the terminal size. terminal is false with --once, or if the output is
@@ -41,14 +41,14 @@ func (a *app) screenSize(o topOptions) (width, height int, terminal bool) {
 // crops lines to width and height.
 func redrawSequence(lines []string, width, height int) string {
 	var b strings.Builder
-	b.WriteString(cursorHome)
+	b.WriteString(ansiCursorHome)
 	for i, line := range lines[:min(len(lines), height)] {
 		if i > 0 {
 			b.WriteString("\r\n")
 		}
 		b.WriteString(cli.Truncate(line, width))
-		b.WriteString(clearLine)
+		b.WriteString(ansiClearLine)
 	}
-	b.WriteString(clearBelow)
+	b.WriteString(ansiClearBelow)
 	return b.String()
 }

@@ -80,7 +80,7 @@ type screenText struct {
 func (s *screenText) Write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.paints += bytes.Count(b, []byte(cursorHome)); s.paints >= s.want && s.seen != nil {
+	if s.paints += bytes.Count(b, []byte(ansiCursorHome)); s.paints >= s.want && s.seen != nil {
 		close(s.seen)
 		s.seen = nil
 	}
@@ -102,7 +102,7 @@ func TestTopOnATerminal(t *testing.T) {
 	defer c.stop()
 	seen := make(chan struct{})
 	out := &screenText{want: 3, seen: seen}
-	a := newTestApp(streams{in: strings.NewReader(""), out: out, err: out, terminalSize: func() (int, int, bool) { return 50, 20, true }})
+	a := newTestApp(stdStreams{in: strings.NewReader(""), out: out, err: out, terminalSize: func() (int, int, bool) { return 50, 20, true }})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	ended := make(chan int, 1)
@@ -121,10 +121,10 @@ func TestTopOnATerminal(t *testing.T) {
 		t.Errorf("it ended with %d:\n%s", code, out.String())
 	}
 	text := out.String()
-	if !strings.HasPrefix(text, enterScreen) || !strings.HasSuffix(text, leaveScreen) {
+	if !strings.HasPrefix(text, ansiEnterAltScreen) || !strings.HasSuffix(text, ansiLeaveAltScreen) {
 		t.Errorf("the terminal is left as %q", text[max(0, len(text)-50):])
 	}
-	plain := strings.NewReplacer(enterScreen, "", leaveScreen, "", cursorHome, "\r\n", clearLine, "", clearBelow, "").Replace(text)
+	plain := strings.NewReplacer(ansiEnterAltScreen, "", ansiLeaveAltScreen, "", ansiCursorHome, "\r\n", ansiClearLine, "", ansiClearBelow, "").Replace(text)
 	for line := range strings.SplitSeq(plain, "\r\n") {
 		if len([]rune(line)) > 50 || strings.Contains(line, "\x1b") {
 			t.Errorf("a line is too long: %q", line)
@@ -139,7 +139,7 @@ func TestTopOverAPipe(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	out := &pipe{lines: make(chan string, 100)}
-	a := newTestApp(streams{in: strings.NewReader(""), out: out, err: out})
+	a := newTestApp(stdStreams{in: strings.NewReader(""), out: out, err: out})
 	ended := make(chan int, 1)
 	go func() {
 		ended <- a.run(ctx, []string{"top", "--interval", "200ms", "--endpoints", c.members[0].addr}, func(string) string { return "" })

@@ -28,7 +28,7 @@ import (
 func runApp(t *testing.T, args ...string) (out, says string, code int) {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
-	code = newTestApp(streams{in: strings.NewReader(""), out: &stdout, err: &stderr}).run(t.Context(), args, os.Getenv)
+	code = newTestApp(stdStreams{in: strings.NewReader(""), out: &stdout, err: &stderr}).run(t.Context(), args, os.Getenv)
 	return stdout.String(), stderr.String(), code
 }
 
@@ -170,7 +170,7 @@ func TestSnapshotOverwriteIsConfirmed(t *testing.T) {
 		{"", []string{"--yes"}, false, "no metasrv responded"},
 	} {
 		var says bytes.Buffer
-		a := newTestApp(streams{in: strings.NewReader(test.typed + "\n"), interactive: true, out: &bytes.Buffer{}, err: &says})
+		a := newTestApp(stdStreams{in: strings.NewReader(test.typed + "\n"), interactive: true, out: &bytes.Buffer{}, err: &says})
 		code := a.run(t.Context(), append([]string{"snapshot", "save", path, "--endpoints", "127.0.0.1:1"}, test.args...), os.Getenv)
 		if code != exitFailed || !strings.Contains(says.String(), test.want) || strings.Contains(says.String(), "Type yes") != test.asks {
 			t.Errorf("typed %q %v: exit code %d, says %q, want %q", test.typed, test.args, code, says.String(), test.want)

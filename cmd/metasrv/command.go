@@ -36,10 +36,10 @@ environment, such as --grpc-addr as METASRV_GRPC_ADDR, and in a file: see "metas
 		if !cmd.HasParent() {
 			return &usageError{fmt.Errorf("%w; flags come after a command, such as %q or %q; %q lists all commands", err, "metasrv server", "metasrv dev", help)}
 		}
-		return &usageError{fmt.Errorf("%w; %q lists all flags", cli.FlagError(cmd, err), help)}
+		return &usageError{fmt.Errorf("%w; %q lists all flags", cli.AddFlagHint(cmd, err), help)}
 	})
 	root.AddCommand(newDevCommand(), newServerCommand(), newRestoreCommand(), newRebuildCommand(), newRecoverCommand(), newSetAddressesCommand(), newConfigCommand(), newHealthcheckCommand())
-	cli.Setup(root, noArgs)
+	cli.SetupRootCommand(root, noArgs)
 	return root
 }
 

@@ -128,7 +128,7 @@ func inspectConfig(path string) (faults []error, warnings []string, err error) {
 			warnings = append(warnings, why)
 		}
 	}
-	warnings = append(warnings, valueWarnings(file, flags)...)
+	warnings = append(warnings, suspiciousValueWarnings(file, flags)...)
 	slices.SortStableFunc(faults, func(a, b error) int { return cmp.Compare(errorLine(a), errorLine(b)) })
 	return faults, warnings, nil
 }
@@ -149,14 +149,14 @@ func newConfigDefaultCommand() *cobra.Command {
 		Example: `  metasrv config default > metasrv.toml`,
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			_, err := io.WriteString(cmd.OutOrStdout(), defaultConfig())
+			_, err := io.WriteString(cmd.OutOrStdout(), defaultConfigFile())
 			return err
 		},
 	}
 }
 
-// defaultConfig returns a configuration file with all settings as comments.
-func defaultConfig() string {
+// defaultConfigFile returns a configuration file with all settings as comments.
+func defaultConfigFile() string {
 	_, flags := newServerFlagSet()
 	return configfile.Template(`Settings of a metasrv member. Remove the "#" before a setting to change it. The values are the defaults, or examples in capitals.
 Flags and METASRV_* variables have the same names, and win over this file.`, flags, func(flag string) string {

@@ -17,7 +17,7 @@ import (
 // there by itself, if it is added in member.register.
 func TestDefaultConfigHasEveryFlag(t *testing.T) {
 	lines := map[string]string{}
-	for _, found := range regexp.MustCompile(`(?m)^#(\S+) = (.+)$`).FindAllStringSubmatch(defaultConfig(), -1) {
+	for _, found := range regexp.MustCompile(`(?m)^#(\S+) = (.+)$`).FindAllStringSubmatch(defaultConfigFile(), -1) {
 		lines[found[1]] = found[0][1:]
 	}
 	newServerCommand().Flags().VisitAll(func(f *pflag.Flag) {

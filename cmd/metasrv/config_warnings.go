@@ -14,19 +14,20 @@ import (
 )
 
 var (
-	// variablePattern matches the shell syntax $NAME and $(…), which configuration files don't
+	// shellVariablePattern matches the shell syntax $NAME and $(…), which configuration files don't
 	// expand. It omits ~ and ${NAME}, because the parser already rejects them.
-	variablePattern = regexp.MustCompile(`\$[A-Za-z_]\w*|\$\([^)]*\)`)
+	shellVariablePattern = regexp.MustCompile(`\$[A-Za-z_]\w*|\$\([^)]*\)`)
 	// remotePathPattern matches a remote path in mount or scp syntax, such as nas:/export or
 	// ann@nas:backups.
 	remotePathPattern = regexp.MustCompile(`^[\w.@-]+:`)
 )
 
-// valueWarnings returns warnings about values that are valid, but probably not what was meant.
-func valueWarnings(file *configfile.File, flags *pflag.FlagSet) (warnings []string) {
+// suspiciousValueWarnings returns warnings about values that are valid, but probably not what was
+// meant.
+func suspiciousValueWarnings(file *configfile.File, flags *pflag.FlagSet) (warnings []string) {
 	for _, s := range file.Settings {
 		for _, value := range s.Values {
-			if doubt := valueWarning(flags.Lookup(s.Name), value); doubt != "" {
+			if doubt := suspiciousValueWarning(flags.Lookup(s.Name), value); doubt != "" {
 				warnings = append(warnings, fmt.Sprintf("line %d: %s %s", s.Line, s.Name, doubt))
 			}
 		}
@@ -34,13 +35,13 @@ func valueWarnings(file *configfile.File, flags *pflag.FlagSet) (warnings []stri
 	return warnings
 }
 
-// valueWarning returns a warning about the value of a flag, or "".
-func valueWarning(flag *pflag.Flag, value string) string {
+// suspiciousValueWarning returns a warning about the value of a flag, or "".
+func suspiciousValueWarning(flag *pflag.Flag, value string) string {
 	if flag == nil {
 		return ""
 	}
 	number, err := strconv.ParseUint(value, 10, 64)
-	switch found := variablePattern.FindString(value); {
+	switch found := shellVariablePattern.FindString(value); {
 	case found != "":
 		return fmt.Sprintf("has %s, which is not replaced in this file. Write the value itself, or set %s in the environment", found, server.EnvName(flag.Name))
 	case flag.Value.Type() == "size" && err == nil && number > 0 && number < 1<<20:

@@ -52,7 +52,7 @@ func newDevCommand() *cobra.Command {
 	addIntervalFlags(flags, &cfg)
 	addDiskFlags(flags, &cfg)
 	logs.register(flags, "warn")
-	runWithConfig(cmd, func(cmd *cobra.Command, _ []string, from *configSources) error {
+	setRunWithConfig(cmd, func(cmd *cobra.Command, _ []string, from *configSources) error {
 		if err := logs.validate(); err != nil {
 			return err
 		}

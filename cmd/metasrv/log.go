@@ -41,7 +41,7 @@ func (f *logFlags) applyTo(cfg *server.Config, w io.Writer, inUse *effectiveSett
 	// Write to the in-memory buffer first, because MultiWriter stops at the first error and w may
 	// be a closed pipe.
 	cfg.Logger = f.logger(io.MultiWriter(last, w))
-	cfg.LogLines, cfg.Settings = last.Lines, inUse.text
+	cfg.LogLines, cfg.Settings = last.Lines, inUse.toConfigFile
 }
 
 // logger returns a logger that writes to w. validate must have been called.

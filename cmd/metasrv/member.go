@@ -21,7 +21,7 @@ const minElectionTimeout, maxElectionTimeout = 50 * time.Millisecond, 30 * time.
 type serverFlags struct {
 	cfg                    server.Config
 	logs                   logFlags
-	initialCluster         commaList
+	initialCluster         commaListFlag
 	initialState, logStore string
 	logEntries             uint64
 	electionTimeout        time.Duration

@@ -36,15 +36,15 @@ The cluster begins another incarnation, in quarantine, as after a restore: see "
 		Example: `  metasrv recover --member-id m1 --data-dir /var/lib/metasrv --raft-addr 10.0.0.1:3003`,
 		Args:    noArgs,
 	}
-	addOfflineFlags(cmd, &cfg)
+	addRecoveryFlags(cmd, &cfg)
 	addLongestLeaseFlag(cmd, &cfg)
 	cmd.Flags().StringVar(&confirmed, "i-understand-that-writes-may-be-lost", "",
 		"`CLUSTER-ID` id of the cluster, to confirm without a question")
-	runWithConfig(cmd, func(cmd *cobra.Command, _ []string, from *configSources) error {
+	setRunWithConfig(cmd, func(cmd *cobra.Command, _ []string, from *configSources) error {
 		out := cmd.OutOrStdout()
 		found, kept, err := server.Recover(&cfg, func(found raftfsm.Found) error {
 			printStateSummary(out, &cfg, found)
-			printLongestLease(out, cfg.LongestLease)
+			printLongestLeaseNotice(out, cfg.LongestLease)
 			return confirmRecovery(out, cmd.InOrStdin(), found, confirmed)
 		})
 		if err != nil {

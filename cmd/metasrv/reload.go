@@ -10,8 +10,8 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// reloader reloads the configuration of a running member on SIGHUP.
-type reloader struct {
+// configReloader reloads the configuration of a running member on SIGHUP.
+type configReloader struct {
 	sources *configSources
 	server  *server.Server
 	logs    *logFlags
@@ -27,7 +27,7 @@ func isReloadable(flag string) bool { return flag == "log-level" || server.Reloa
 
 // reload reloads the configuration file and the certificates. If either is invalid, it logs the
 // errors and keeps the current settings.
-func (r *reloader) reload() {
+func (r *configReloader) reload() {
 	m, flags := newServerFlagSet()
 	from, err := r.sources.reload(flags)
 	if err == nil {
@@ -49,7 +49,7 @@ func (r *reloader) reload() {
 }
 
 // recordChanges records and logs the applied changes, and warns about changes that need a restart.
-func (r *reloader) recordChanges(flags *pflag.FlagSet, from *configSources, cfg *server.Config) {
+func (r *configReloader) recordChanges(flags *pflag.FlagSet, from *configSources, cfg *server.Config) {
 	var changed, later []string
 	flags.VisitAll(func(f *pflag.Flag) {
 		value := f.Value.String()

@@ -15,8 +15,8 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// addOfflineFlags adds the flags that the offline commands restore, rebuild and recover share.
-func addOfflineFlags(cmd *cobra.Command, cfg *server.Config) {
+// addRecoveryFlags adds the flags that the offline commands restore, rebuild and recover share.
+func addRecoveryFlags(cmd *cobra.Command, cfg *server.Config) {
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	addMemberIDFlag(flags, &cfg.NodeID, "`NAME` name of the member (required)")
@@ -33,9 +33,9 @@ func addLongestLeaseFlag(cmd *cobra.Command, cfg *server.Config) {
 		"`DURATION` longest lease that was set after the backup, if leases were made longer. Silent datanodes keep their regions for so long")
 }
 
-// printLongestLease prints how long failover will wait for existing leases to expire. If lease is 0
-// (flag not set), it explains when --longest-lease is needed.
-func printLongestLease(out io.Writer, lease time.Duration) {
+// printLongestLeaseNotice prints how long failover will wait for existing leases to expire. If
+// lease is 0 (flag not set), it explains when --longest-lease is needed.
+func printLongestLeaseNotice(out io.Writer, lease time.Duration) {
 	if lease == 0 {
 		_, _ = fmt.Fprint(out, `
 If leases were made longer with "metactl config set lease", and this state may lack that change, repeat this command with
@@ -118,10 +118,10 @@ The cluster begins another incarnation, in quarantine, as after a restore: see "
 func setUpRestoreCommand(cmd *cobra.Command, create func(out io.Writer, cfg *server.Config, arg string) (raftfsm.Found, error)) *cobra.Command {
 	cfg := server.Default()
 	var logStore string
-	addOfflineFlags(cmd, &cfg)
+	addRecoveryFlags(cmd, &cfg)
 	addLongestLeaseFlag(cmd, &cfg)
 	cmd.Flags().StringVar(&logStore, "log-store", string(logstore.Bolt), "`STORE` format of the log: boltdb or wal, as for metasrv server")
-	runWithConfig(cmd, func(cmd *cobra.Command, args []string, from *configSources) error {
+	setRunWithConfig(cmd, func(cmd *cobra.Command, args []string, from *configSources) error {
 		cfg.LogStore = logstore.Kind(logStore)
 		if cfg.LogStore != logstore.Bolt && cfg.LogStore != logstore.WAL {
 			return &usageError{fmt.Errorf("--log-store is %q; it can be %s or %s", logStore, logstore.Bolt, logstore.WAL)}
@@ -131,7 +131,7 @@ func setUpRestoreCommand(cmd *cobra.Command, create func(out io.Writer, cfg *ser
 		if err != nil {
 			return err
 		}
-		printLongestLease(out, cfg.LongestLease)
+		printLongestLeaseNotice(out, cfg.LongestLease)
 		if cfg.LongestLease == 0 {
 			_, _ = fmt.Fprintf(out, "Before you repeat it, empty %s.\n", cfg.DataDir)
 		}

@@ -29,7 +29,7 @@ func newServerCommand() *cobra.Command {
 	}
 	cmd.Flags().SortFlags = false
 	m.register(cmd.Flags())
-	runWithConfig(cmd, func(cmd *cobra.Command, _ []string, from *configSources) error {
+	setRunWithConfig(cmd, func(cmd *cobra.Command, _ []string, from *configSources) error {
 		cfg, err := m.config()
 		if err != nil {
 			return errors.Join(err, cfg.Validate())
@@ -49,7 +49,7 @@ func newServerCommand() *cobra.Command {
 		}
 		cfg.Logger.Info("member started", "member", cfg.NodeID, "version", cfg.Version, "config", from.path, "data_dir", cfg.DataDir,
 			"grpc_addr", s.GRPCAddr(), "raft_addr", s.RaftAddr(), "http_addr", s.HTTPAddr())
-		r := &reloader{sources: from, server: s, logs: &m.logs, log: cfg.Logger, currentValues: flagValues(cmd.Flags()), effective: inUse}
+		r := &configReloader{sources: from, server: s, logs: &m.logs, log: cfg.Logger, currentValues: flagValues(cmd.Flags()), effective: inUse}
 		ctx, stop := context.WithCancel(ctx)
 		var telling sync.WaitGroup
 		telling.Go(func() { notifySystemd(ctx, s, cfg.Logger) })
@@ -74,7 +74,7 @@ func startTracing(cmd *cobra.Command, cfg *server.Config) (end func()) {
 }
 
 // serve blocks until s stops. Meanwhile, it tunes the garbage collector, and calls reload on
-// SIGHUP. It returns an abortedError if a signal such as SIGABRT caused the stop.
+// SIGHUP. It returns an abortSignalError if a signal such as SIGABRT caused the stop.
 func serve(ctx context.Context, s *server.Server, memory *heap.Tuner, caught *signalHandler, reload func()) error {
 	ctx, stop := context.WithCancel(ctx)
 	var tending sync.WaitGroup
@@ -94,7 +94,7 @@ func serve(ctx context.Context, s *server.Server, memory *heap.Tuner, caught *si
 	if err := s.Wait(ctx); err != nil {
 		return err
 	}
-	if aborted, ok := errors.AsType[*abortedError](context.Cause(ctx)); ok {
+	if aborted, ok := errors.AsType[*abortSignalError](context.Cause(ctx)); ok {
 		return aborted
 	}
 	return nil

@@ -56,8 +56,8 @@ func (s *effectiveSettings) update(f *pflag.Flag, from *configSources) {
 	s.entries = append(s.entries, newEffectiveSetting(f, from))
 }
 
-// text returns the settings as a configuration file. The defaults come last.
-func (s *effectiveSettings) text() []byte {
+// toConfigFile returns the settings as a configuration file. The defaults come last.
+func (s *effectiveSettings) toConfigFile() []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var set, defaults bytes.Buffer
@@ -69,7 +69,7 @@ func (s *effectiveSettings) text() []byte {
 		fmt.Fprintf(&set, "%s  # %s\n", one.line, one.source)
 	}
 	return fmt.Appendf(nil, "# The settings in use. What follows the host in a URL is replaced by %s, because it may have secrets.\n%s\n# Defaults:\n%s",
-		redacted, &set, &defaults)
+		redactedPlaceholder, &set, &defaults)
 }
 
 // origin returns the source of f's value: "command line", FILE:LINE or an environment variable. It
@@ -90,8 +90,8 @@ func (s *configSources) origin(f *pflag.Flag) string {
 	return server.EnvName(f.Name)
 }
 
-// redacted is the placeholder for the parts of a value that may contain secrets.
-const redacted = "HIDDEN"
+// redactedPlaceholder is the placeholder for the parts of a value that may contain secrets.
+const redactedPlaceholder = "HIDDEN"
 
 // redactURL redacts everything but the scheme and host of a URL, because --platform-url may
 // embed a token. Other values, including s3:// locations, contain no secrets and are returned
@@ -102,10 +102,10 @@ func redactURL(value string) string {
 	}
 	u, err := url.Parse(value)
 	if err != nil {
-		return redacted
+		return redactedPlaceholder
 	}
 	if plain := u.Scheme + "://" + u.Host; value == plain || value == plain+"/" {
 		return value
 	}
-	return u.Scheme + "://" + u.Host + "/" + redacted
+	return u.Scheme + "://" + u.Host + "/" + redactedPlaceholder
 }

@@ -33,8 +33,8 @@ func TestSettingsInUse(t *testing.T) {
 		"min-free-disk = \"1GiB\"  # METASRV_MIN_FREE_DISK\n",
 		"\nlog-level = \"info\"\n",
 	} {
-		if !strings.Contains(string(inUse.text()), want) {
-			t.Errorf("the settings lack %s:\n%s", want, inUse.text())
+		if !strings.Contains(string(inUse.toConfigFile()), want) {
+			t.Errorf("the settings lack %s:\n%s", want, inUse.toConfigFile())
 		}
 	}
 	_, next := newServerFlagSet()
@@ -42,12 +42,12 @@ func TestSettingsInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	inUse.update(next.Lookup("log-level"), &configSources{commandLine: commandLineFlags(next)})
-	if want := "log-level = \"debug\"  # command line\n"; !strings.Contains(string(inUse.text()), want) {
-		t.Errorf("after a change, the settings lack %s:\n%s", want, inUse.text())
+	if want := "log-level = \"debug\"  # command line\n"; !strings.Contains(string(inUse.toConfigFile()), want) {
+		t.Errorf("after a change, the settings lack %s:\n%s", want, inUse.toConfigFile())
 	}
 
 	again := filepath.Join(dir, "again.toml")
-	if err := os.WriteFile(again, inUse.text(), 0o600); err != nil {
+	if err := os.WriteFile(again, inUse.toConfigFile(), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	_, flags = newServerFlagSet()

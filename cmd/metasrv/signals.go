@@ -46,11 +46,11 @@ type signalHandler struct {
 	waitForHandlers func()
 }
 
-// abortedError reports that a signal such as SIGABRT stopped the member. It causes a non-zero exit
-// code, so that a supervisor restarts the member.
-type abortedError struct{ name string }
+// abortSignalError reports that a signal such as SIGABRT stopped the member. It causes a non-zero
+// exit code, so that a supervisor restarts the member.
+type abortSignalError struct{ name string }
 
-func (e *abortedError) Error() string { return "stopped because of " + e.name }
+func (e *abortSignalError) Error() string { return "stopped because of " + e.name }
 
 // stopSignals returns the signals that trigger a graceful shutdown. On Linux they include SIGPWR,
 // which announces a power failure or a container shutdown.
@@ -102,7 +102,7 @@ func catchSignals(parent context.Context, w io.Writer, log *slog.Logger) (contex
 		defer abort(nil)
 		for sig := range s.aborts {
 			signal.Reset(abortSignals()...) // a second signal is fatal, except SIGXCPU
-			dumpAndStop(w, log, signalName(sig), abort)
+			dumpStacksAndStop(w, log, signalName(sig), abort)
 		}
 	})
 	acting.Go(func() { s.handle(w, log) })
@@ -110,16 +110,16 @@ func catchSignals(parent context.Context, w io.Writer, log *slog.Logger) (contex
 	return ctx, s
 }
 
-// dumpAndStop writes a goroutine dump, and then calls stop. If logging blocks for stackDumpTimeout,
-// it exits the process, because a graceful shutdown would block on the log too.
-func dumpAndStop(w io.Writer, log *slog.Logger, name string, stop context.CancelCauseFunc) {
+// dumpStacksAndStop writes a goroutine dump, and then calls stop. If logging blocks for
+// stackDumpTimeout, it exits the process, because a graceful shutdown would block on the log too.
+func dumpStacksAndStop(w io.Writer, log *slog.Logger, name string, stop context.CancelCauseFunc) {
 	stacks := allStacks()
 	hangs := time.AfterFunc(stackDumpTimeout, func() { os.Exit(exitFailed) }) //nolint:forbidigo // main would write to the log, too
 	log.Error("the member was told to abort; the stacks of all goroutines follow, and then the member stops. Another such signal ends it at once",
 		"signal", name)
 	_, _ = w.Write(stacks) // nothing can be done about a closed terminal
 	hangs.Stop()
-	stop(&abortedError{name})
+	stop(&abortSignalError{name})
 }
 
 func (s *signalHandler) handle(w io.Writer, log *slog.Logger) {

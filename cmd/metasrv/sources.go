@@ -37,13 +37,13 @@ type commandLineFlag struct {
 	isList bool
 }
 
-// runWithConfig adds --config to cmd, and installs run as its action. Before run is called, unset
-// flags are filled from METASRV_* variables and the configuration file.
-func runWithConfig(cmd *cobra.Command, run func(cmd *cobra.Command, args []string, from *configSources) error) {
+// setRunWithConfig adds --config to cmd, and installs run as its action. Before run is called,
+// unset flags are filled from METASRV_* variables and the configuration file.
+func setRunWithConfig(cmd *cobra.Command, run func(cmd *cobra.Command, args []string, from *configSources) error) {
 	cmd.Flags().String(configFlag, "", "`FILE` configuration file. It can have all flags of \"metasrv server\": see \"metasrv config --help\"")
 	cli.AcceptReadableDurations(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		warnUnknownVariables(cmd)
+		warnUnknownEnvVars(cmd)
 		s := &configSources{commandLine: commandLineFlags(cmd.Flags())}
 		if err := s.fillUnsetFlags(cmd.Flags()); err != nil {
 			return err
@@ -166,22 +166,22 @@ func applyEnvironment(flags *pflag.FlagSet) error {
 	return errors.Join(errs...)
 }
 
-// warnUnknownVariables warns about METASRV_* variables that no command reads. Its suggestions are
+// warnUnknownEnvVars warns about METASRV_* variables that no command reads. Its suggestions are
 // limited to the variables of cmd.
-func warnUnknownVariables(cmd *cobra.Command) {
-	known := knownVariables(cmd.Root().Commands()...)
+func warnUnknownEnvVars(cmd *cobra.Command) {
+	known := knownEnvVars(cmd.Root().Commands()...)
 	unknown := slices.DeleteFunc(os.Environ(), func(v string) bool {
 		name, _, _ := strings.Cut(v, "=")
 		return slices.Contains(known, name)
 	})
-	for _, warning := range cli.UnknownVariables(unknown, server.EnvName(""), knownVariables(cmd)) {
+	for _, warning := range cli.UnknownEnvVars(unknown, server.EnvName(""), knownEnvVars(cmd)) {
 		_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "metasrv: warning: %s\n", warning)
 	}
 }
 
-// knownVariables returns the environment variable of each flag of commands. It adds
+// knownEnvVars returns the environment variable of each flag of commands. It adds
 // METASRV_ENDPOINTS, which metactl reads, and METASRV_VERSION, which container images set.
-func knownVariables(commands ...*cobra.Command) []string {
+func knownEnvVars(commands ...*cobra.Command) []string {
 	names := []string{server.EnvName("endpoints"), server.EnvName("version")}
 	for _, cmd := range commands {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) { names = append(names, server.EnvName(f.Name)) })

@@ -17,9 +17,9 @@ func addTLSFlags(flags *pflag.FlagSet, cfg *server.Config) {
 	flags.BoolVar(&cfg.ClientCertAuth, "client-cert-auth", false, "refuse clients without a certificate; needs --trusted-ca-file")
 	addPeerTLSFlags(flags, &cfg.PeerTLS)
 	flags.BoolVar(&cfg.PeerClientCertAuth, "peer-client-cert-auth", false, "refuse members without a certificate; needs --peer-trusted-ca-file")
-	flags.Var(nameList{(*commaList)(&cfg.PeerAllowed.CommonNames)}, "peer-cert-allowed-cn",
+	flags.Var(repeatableListFlag{(*commaListFlag)(&cfg.PeerAllowed.CommonNames)}, "peer-cert-allowed-cn",
 		"`NAMES` common names of the certificates of all members, with commas; other certificates are refused at the raft port")
-	flags.Var(nameList{(*commaList)(&cfg.PeerAllowed.URIs)}, "peer-cert-allowed-uri", "`URIS` like --peer-cert-allowed-cn, for URI names such as SPIFFE IDs")
+	flags.Var(repeatableListFlag{(*commaListFlag)(&cfg.PeerAllowed.URIs)}, "peer-cert-allowed-uri", "`URIS` like --peer-cert-allowed-cn, for URI names such as SPIFFE IDs")
 	flags.BoolVar(&cfg.AllowPlaintext, "allow-plaintext", false,
 		"also allow connections without TLS, while a running cluster is switched to TLS member by member")
 }

@@ -208,7 +208,7 @@ func (l *connPool) discoverMembers(ctx context.Context) error {
 		asking, cancel := context.WithTimeout(ctx, discoveryTimeout)
 		members := l.members(asking)
 		cancel()
-		if wanted := l.targets(members); len(wanted) > 0 {
+		if wanted := l.targetMembers(members); len(wanted) > 0 {
 			return l.connect(wanted)
 		}
 		if !loadgen.Sleep(ctx, discoveryRetryInterval) {
@@ -217,8 +217,8 @@ func (l *connPool) discoverMembers(ctx context.Context) error {
 	}
 }
 
-// targets returns the members that l.memberFilter selects, or nil if no leader is ready.
-func (l *connPool) targets(members []Member) []Member {
+// targetMembers returns the members that l.memberFilter selects, or nil if no leader is ready.
+func (l *connPool) targetMembers(members []Member) []Member {
 	if !slices.ContainsFunc(members, func(m Member) bool { return m.Leader && m.Ready }) {
 		return nil
 	}

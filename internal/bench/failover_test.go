@@ -45,8 +45,8 @@ func benchmarkFailover(b *testing.B, led uint32) {
 	if err := s.WaitReady(b.Context()); err != nil {
 		b.Fatal(err)
 	}
-	h := &Heartbeat{Nodes: 4, ReplicasPerNode: 3 * led, Replicas: 3, RegionsPerTable: 500}
-	p, err := Plan("failover", h, Options{Clients: 1, Conns: 1, Duration: time.Second, Timeout: time.Minute, Keep: true})
+	h := &HeartbeatBenchmark{Nodes: 4, ReplicasPerNode: 3 * led, Replicas: 3, RegionsPerTable: 500}
+	p, err := NewRunner("failover", h, Options{Clients: 1, Conns: 1, Duration: time.Second, Timeout: time.Minute, Keep: true})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func benchmarkFailover(b *testing.B, led uint32) {
 }
 
 // killFirstNode ends the heartbeats of a node, and reports the times of the failover.
-func killFirstNode(b *testing.B, h *Heartbeat, s *server.Server, lease time.Duration) {
+func killFirstNode(b *testing.B, h *HeartbeatBenchmark, s *server.Server, lease time.Duration) {
 	dead, all := h.nodes[0], h.leaseStats().Led
 	dead.client.Close()
 	dead.mu.Lock()

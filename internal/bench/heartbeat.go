@@ -17,9 +17,10 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Heartbeat benchmarks lease renewal by simulated datanodes that use the client library. It refuses
-// a cluster with real datanodes. Options.Clients applies only to the initial table creation.
-type Heartbeat struct {
+// HeartbeatBenchmark benchmarks lease renewal by simulated datanodes that use the client library.
+// It refuses a cluster with real datanodes. Options.Clients applies only to the initial table
+// creation.
+type HeartbeatBenchmark struct {
 	// Nodes is the number of simulated datanodes.
 	Nodes int
 	// ReplicasPerNode is the number of replicas on each node, each of a different region.
@@ -34,7 +35,7 @@ type Heartbeat struct {
 	// heartbeats.
 	ChangedPercent float64
 
-	tables CreateTable
+	tables CreateTableBenchmark
 	placed []*placedReplicas // by node
 	nodes  []*heartbeatNode
 	stop   context.CancelFunc
@@ -48,7 +49,7 @@ type Heartbeat struct {
 // gcPercent is the GOGC value during the heartbeat benchmark.
 const gcPercent = 300
 
-func (h *Heartbeat) plan(o *Options) (workload, error) {
+func (h *HeartbeatBenchmark) buildWorkload(o *Options) (workload, error) {
 	t := &h.tables
 	t.Nodes, t.Regions, t.Replicas, t.onCreated = h.Nodes, h.RegionsPerTable, h.Replicas, h.recordPlacement
 	switch {
@@ -73,7 +74,7 @@ func (h *Heartbeat) plan(o *Options) (workload, error) {
 		run: func(ctx context.Context, cluster Cluster, c *client.Client, l *connPool) (*loadgen.Result, []loadgen.Stat, error) {
 			return h.run(ctx, cluster, c, l, o)
 		},
-		clean:    func(ctx context.Context, c *client.Client) ([]string, error) { return h.clean(ctx, c, o) },
+		clean:    func(ctx context.Context, c *client.Client) ([]string, error) { return h.dropTables(ctx, c, o) },
 		itemUnit: "regions", itemsPerOp: int(h.ReplicasPerNode),
 		settings: map[string]any{
 			"nodes": t.Nodes, "regions": h.ReplicasPerNode, "replicas": t.Replicas, "regions_per_table": t.Regions,
@@ -83,13 +84,13 @@ func (h *Heartbeat) plan(o *Options) (workload, error) {
 }
 
 // tableCount returns the number of tables needed for ReplicasPerNode replicas on each node.
-func (h *Heartbeat) tableCount() uint64 {
+func (h *HeartbeatBenchmark) tableCount() uint64 {
 	perTable := uint64(h.RegionsPerTable) * uint64(h.Replicas)
 	return (uint64(h.Nodes)*uint64(h.ReplicasPerNode) + perTable - 1) / perTable
 }
 
 // run creates the tables, starts the heartbeats of the nodes, and measures.
-func (h *Heartbeat) run(ctx context.Context, cluster Cluster, c *client.Client, l *connPool, o *Options) (*loadgen.Result, []loadgen.Stat, error) {
+func (h *HeartbeatBenchmark) run(ctx context.Context, cluster Cluster, c *client.Client, l *connPool, o *Options) (*loadgen.Result, []loadgen.Stat, error) {
 	h.placed = newPlacedReplicas(h.Nodes)
 	if err := h.createTables(ctx, cluster, l, o); err != nil {
 		return nil, nil, err
@@ -110,19 +111,19 @@ func (h *Heartbeat) run(ctx context.Context, cluster Cluster, c *client.Client, 
 	return h.measure(ctx, cluster, c, o)
 }
 
-// creationRounds is the maximum number of passes to create all tables. Retries are needed because a
-// leader change can fail some creations.
-const creationRounds = 5
+// maxCreationAttempts is the maximum number of passes to create all tables. Retries are needed
+// because a leader change can fail some creations.
+const maxCreationAttempts = 5
 
-// createTables creates the benchmark's tables, and retries failures for up to creationRounds
+// createTables creates the benchmark's tables, and retries failures for up to maxCreationAttempts
 // passes.
-func (h *Heartbeat) createTables(ctx context.Context, cluster Cluster, l *connPool, o *Options) error {
+func (h *HeartbeatBenchmark) createTables(ctx context.Context, cluster Cluster, l *connPool, o *Options) error {
 	missing, named := h.tableCount(), uint64(0)
-	for range creationRounds {
+	for range maxCreationAttempts {
 		created, err := loadgen.Run(ctx, loadgen.Config{
 			Clients: o.Clients, Count: missing, ErrorLabel: errorLabel, Progress: cluster.Progress("creating tables"),
 		}, func(client int) loadgen.Op {
-			create := h.tables.operation(l, client)
+			create := h.tables.newClientOp(l, client)
 			return func(ctx context.Context, n uint64) error { return create(ctx, named+n) }
 		})
 		if err = cmp.Or(err, ctx.Err()); err != nil {
@@ -134,11 +135,11 @@ func (h *Heartbeat) createTables(ctx context.Context, cluster Cluster, l *connPo
 		}
 		cluster.Print(fmt.Sprintf("%d tables were not created: %v", missing, created.Errors))
 	}
-	return fmt.Errorf("%d of %d tables were not created in %d attempts", missing, h.tableCount(), creationRounds)
+	return fmt.Errorf("%d of %d tables were not created in %d attempts", missing, h.tableCount(), maxCreationAttempts)
 }
 
 // startHeartbeats creates the simulated nodes, and starts their heartbeat loops.
-func (h *Heartbeat) startHeartbeats(ctx context.Context, cluster Cluster) error {
+func (h *HeartbeatBenchmark) startHeartbeats(ctx context.Context, cluster Cluster) error {
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	h.stop, h.work = stop, &errgroup.Group{}
 	for i, placed := range h.placed {
@@ -168,7 +169,7 @@ const firstLeaseTimeout = 5 * time.Minute
 var errMissingLeases = errors.New("not all regions got a lease")
 
 // awaitLeases waits until every region with a leader has a lease.
-func (h *Heartbeat) awaitLeases(ctx context.Context) error {
+func (h *HeartbeatBenchmark) awaitLeases(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, firstLeaseTimeout, errMissingLeases)
 	defer cancel()
 	for {
@@ -183,7 +184,7 @@ func (h *Heartbeat) awaitLeases(ctx context.Context) error {
 }
 
 // leaseStats returns the sum of the nodes' lease statistics.
-func (h *Heartbeat) leaseStats() client.KeeperStats {
+func (h *HeartbeatBenchmark) leaseStats() client.KeeperStats {
 	var sum client.KeeperStats
 	for _, n := range h.nodes {
 		s := n.keeper.Stats()
@@ -195,25 +196,26 @@ func (h *Heartbeat) leaseStats() client.KeeperStats {
 	return sum
 }
 
-func (h *Heartbeat) takeStats() heartbeatStats {
+func (h *HeartbeatBenchmark) getAndResetStats() heartbeatStats {
 	var sum heartbeatStats
 	for _, n := range h.nodes {
-		f := n.takeStats()
+		f := n.getAndResetStats()
 		sum.add(&f)
 	}
 	return sum
 }
 
-// pauseSampleInterval is the sampling interval for the longest gap between heartbeat responses.
-const pauseSampleInterval = 20 * time.Millisecond
+// responseGapSampleInterval is the sampling interval for the longest gap between heartbeat
+// responses.
+const responseGapSampleInterval = 20 * time.Millisecond
 
-func (h *Heartbeat) measure(ctx context.Context, cluster Cluster, c *client.Client, o *Options) (*loadgen.Result, []loadgen.Stat, error) {
-	before, usedBefore := h.leaseStats(), memberUsages(ctx, cluster.HTTPS, c)
-	h.takeStats()
+func (h *HeartbeatBenchmark) measure(ctx context.Context, cluster Cluster, c *client.Client, o *Options) (*loadgen.Result, []loadgen.Stat, error) {
+	before, usedBefore := h.leaseStats(), scrapeAllMembers(ctx, cluster.HTTPS, c)
+	h.getAndResetStats()
 	began := time.Now()
 	h.lastResponse.Store(began.UnixNano())
 	pause := time.Duration(0)
-	ticker := time.NewTicker(pauseSampleInterval)
+	ticker := time.NewTicker(responseGapSampleInterval)
 	defer ticker.Stop()
 	for now := began; now.Sub(began) < o.Duration && ctx.Err() == nil; {
 		select {
@@ -223,11 +225,11 @@ func (h *Heartbeat) measure(ctx context.Context, cluster Cluster, c *client.Clie
 		pause = max(pause, time.Duration(now.UnixNano()-h.lastResponse.Load()))
 	}
 	ended := time.Now()
-	sum, after := h.takeStats(), h.leaseStats()
+	sum, after := h.getAndResetStats(), h.leaseStats()
 	// Detach from ctx, so that the metrics are fetched even after Ctrl-C.
 	asking, cancel := context.WithTimeout(context.WithoutCancel(ctx), o.Timeout)
 	defer cancel()
-	used := memberUsages(asking, cluster.HTTPS, c)
+	used := scrapeAllMembers(asking, cluster.HTTPS, c)
 	h.ended.Store(true)
 	res := &loadgen.Result{Began: began, Ended: ended, Latency: sum.latency, Errors: sum.errors, LongestPause: pause}
 	stats := h.stats(sum, before, after, ended.Sub(began))
@@ -236,7 +238,7 @@ func (h *Heartbeat) measure(ctx context.Context, cluster Cluster, c *client.Clie
 }
 
 // stopNodes stops the heartbeat loops, and waits for them to exit.
-func (h *Heartbeat) stopNodes() {
+func (h *HeartbeatBenchmark) stopNodes() {
 	if h.stop != nil {
 		h.ended.Store(true)
 		h.stop()
@@ -244,9 +246,9 @@ func (h *Heartbeat) stopNodes() {
 	}
 }
 
-// clean drops the benchmark's tables. A drop completes only when the datanodes report its replicas
-// gone, so the simulated nodes are first restarted empty.
-func (h *Heartbeat) clean(ctx context.Context, c *client.Client, o *Options) ([]string, error) {
+// dropTables drops the benchmark's tables. A drop completes only when the datanodes report its
+// replicas gone, so the simulated nodes are first restarted empty.
+func (h *HeartbeatBenchmark) dropTables(ctx context.Context, c *client.Client, o *Options) ([]string, error) {
 	h.stopNodes()
 	if !o.Keep && h.stop != nil {
 		nodes, err := startNodes(ctx, c, h.Nodes)
@@ -255,7 +257,7 @@ func (h *Heartbeat) clean(ctx context.Context, c *client.Client, o *Options) ([]
 		}
 		h.tables.nodes = nodes
 	}
-	return h.tables.clean(ctx, c, o)
+	return h.tables.dropTables(ctx, c, o)
 }
 
 // committedConfVersion is the conf_version that every region has right after its table is
@@ -263,8 +265,8 @@ func (h *Heartbeat) clean(ctx context.Context, c *client.Client, o *Options) ([]
 const committedConfVersion = 2
 
 // recordPlacement records on which nodes the replicas of a table were placed.
-func (h *Heartbeat) recordPlacement(name []byte, c *createdTable) error {
-	table := &metasrvpb.TableName{CatalogName: tableCatalog, SchemaName: TableSchema, TableName: string(name)}
+func (h *HeartbeatBenchmark) recordPlacement(name []byte, c *createdTable) error {
+	table := &metasrvpb.TableName{CatalogName: catalogName, SchemaName: SchemaName, TableName: string(name)}
 	leads := uint64(0)
 	for _, r := range c.replicas {
 		i := c.peers[r.node] - firstNodeID

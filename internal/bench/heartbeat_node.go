@@ -16,9 +16,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// heartbeatsPerHotSet is the number of heartbeats after which a node shifts its simulated writes to
-// a different set of replicas.
-const heartbeatsPerHotSet = 60
+// hotReplicaRotationHeartbeats is the number of heartbeats after which a node shifts its simulated
+// writes to a different set of replicas.
+const hotReplicaRotationHeartbeats = 60
 
 // wcusPerHeartbeat is the number of write capacity units that a busy replica uses between two
 // heartbeats.
@@ -27,7 +27,7 @@ const wcusPerHeartbeat = 10
 // heartbeatNode is a simulated datanode with replicas. It uses the client library, over its own
 // connection.
 type heartbeatNode struct {
-	bench  *Heartbeat
+	bench  *HeartbeatBenchmark
 	id     uint64
 	client *client.Client
 	task   *client.HeartbeatTask
@@ -94,7 +94,7 @@ func (p *placedReplicas) add(r *metasrvpb.RegionStat) {
 	p.replicas = append(p.replicas, r)
 }
 
-func (b *Heartbeat) newNode(cluster Cluster, id uint64, replicas []*metasrvpb.RegionStat) (*heartbeatNode, error) {
+func (b *HeartbeatBenchmark) newNode(cluster Cluster, id uint64, replicas []*metasrvpb.RegionStat) (*heartbeatNode, error) {
 	n := &heartbeatNode{bench: b, id: id, replicas: copyContiguous(replicas), keeper: client.NewRegionKeeper(), pending: map[uint64]time.Time{}}
 	for _, r := range n.replicas {
 		n.trackLeaseIfLeader(r)
@@ -112,7 +112,7 @@ func (b *Heartbeat) newNode(cluster Cluster, id uint64, replicas []*metasrvpb.Re
 	info.KeepsLeases = true
 	n.task = client.NewHeartbeatTask(n.client, client.HeartbeatConfig{
 		Peer: &metasrvpb.Peer{Id: id, Addr: nodeAddr(id)}, NodeInfo: info, Keeper: n.keeper, Logger: discardLogger,
-		Collect: n.collect, OnInstruction: n.execute, Interval: b.Interval,
+		Collect: n.collectReport, OnInstruction: n.executeInstruction, Interval: b.Interval,
 	})
 	return n, nil
 }
@@ -135,12 +135,12 @@ func (n *heartbeatNode) trackLeaseIfLeader(r *metasrvpb.RegionStat) {
 	}
 }
 
-// collect simulates writes to some replicas, and returns the node's heartbeat report.
-func (n *heartbeatNode) collect(context.Context) (client.HeartbeatReport, error) {
+// collectReport simulates writes to some replicas, and returns the node's heartbeat report.
+func (n *heartbeatNode) collectReport(context.Context) (client.HeartbeatReport, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	count := int(float64(len(n.replicas)) * float64(n.bench.ChangedPercent) / 100)
-	if n.collected++; n.collected%heartbeatsPerHotSet == 0 {
+	if n.collected++; n.collected%hotReplicaRotationHeartbeats == 0 {
 		for i := range count {
 			n.busyReplica(i).Wcus = 0
 		}
@@ -163,8 +163,8 @@ func (n *heartbeatNode) busyReplica(i int) *metasrvpb.RegionStat {
 	return n.replicas[(n.firstBusyReplica+i)%len(n.replicas)]
 }
 
-// execute applies a server instruction to the simulated replicas immediately.
-func (n *heartbeatNode) execute(_ context.Context, instruction *metasrvpb.Instruction) error {
+// executeInstruction applies a server instruction to the simulated replicas immediately.
+func (n *heartbeatNode) executeInstruction(_ context.Context, instruction *metasrvpb.Instruction) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.stats.instructions++
@@ -188,7 +188,7 @@ func (n *heartbeatNode) execute(_ context.Context, instruction *metasrvpb.Instru
 		}
 		n.upsertReplica(i.CatchUpRegion.GetReplicaId(), i.CatchUpRegion.GetConfig(), role)
 	case *metasrvpb.Instruction_DropRegion:
-		n.drop(i.DropRegion)
+		n.dropReplica(i.DropRegion)
 	}
 	return nil
 }
@@ -213,8 +213,8 @@ func (n *heartbeatNode) upsertReplica(replica uint64, c *metasrvpb.RegionConfig,
 	return stat
 }
 
-// drop removes a replica. n.mu is held.
-func (n *heartbeatNode) drop(d *metasrvpb.DropRegion) {
+// dropReplica removes a replica. n.mu is held.
+func (n *heartbeatNode) dropReplica(d *metasrvpb.DropRegion) {
 	var list []*metasrvpb.RegionStat
 	for _, r := range n.replicas {
 		if r.RegionId != d.GetRegionId() || r.ReplicaId != d.GetReplicaId() {
@@ -227,8 +227,8 @@ func (n *heartbeatNode) drop(d *metasrvpb.DropRegion) {
 	}
 }
 
-// takeStats returns the node's stats, and resets them.
-func (n *heartbeatNode) takeStats() heartbeatStats {
+// getAndResetStats returns the node's stats, and resets them.
+func (n *heartbeatNode) getAndResetStats() heartbeatStats {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	f := n.stats

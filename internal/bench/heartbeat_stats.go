@@ -12,12 +12,12 @@ import (
 
 // leaderStats returns the leader changes and the detected node failures between two metric samples.
 // Counts from a process that was killed in between are lost.
-func leaderStats(before, after map[string]memberUsage) []loadgen.Stat {
+func leaderStats(before, after map[string]memberMetrics) []loadgen.Stat {
 	terms, failures := 0.0, 0.0
 	for id, is := range after {
 		was := before[id]
 		if was.started != is.started {
-			was = memberUsage{}
+			was = memberMetrics{}
 		}
 		terms += is.terms - was.terms
 		failures += is.failures - was.failures
@@ -26,7 +26,7 @@ func leaderStats(before, after map[string]memberUsage) []loadgen.Stat {
 }
 
 // stats returns the lease and heartbeat counters for the benchmark report.
-func (h *Heartbeat) stats(f heartbeatStats, before, after client.KeeperStats, d time.Duration) []loadgen.Stat {
+func (h *HeartbeatBenchmark) stats(f heartbeatStats, before, after client.KeeperStats, d time.Duration) []loadgen.Stat {
 	lost := after.Lapses - before.Lapses + uint64(after.Lapsed)
 	return []loadgen.Stat{
 		{Name: "regions_led", Value: float64(after.Led)},
@@ -43,7 +43,7 @@ func (h *Heartbeat) stats(f heartbeatStats, before, after client.KeeperStats, d 
 
 // usageStats returns how much processor time and memory the members used. It omits processes that
 // were restarted during the measurement.
-func usageStats(before, after map[string]memberUsage, d time.Duration, f heartbeatStats, replicas uint32) []loadgen.Stat {
+func usageStats(before, after map[string]memberMetrics, d time.Duration, f heartbeatStats, replicas uint32) []loadgen.Stat {
 	var stats []loadgen.Stat
 	cpu, known := 0.0, len(after) > 0
 	for _, id := range slices.Sorted(maps.Keys(after)) {

@@ -14,7 +14,7 @@ import (
 
 func beatingNodeOf(t *testing.T, replicas ...*metasrvpb.RegionStat) *heartbeatNode {
 	t.Helper()
-	h := &Heartbeat{ChangedPercent: 50}
+	h := &HeartbeatBenchmark{ChangedPercent: 50}
 	n, err := h.newNode(Cluster{Client: client.Config{Endpoints: []string{"127.0.0.1:1"}}}, firstNodeID, replicas)
 	if err != nil {
 		t.Fatal(err)
@@ -32,7 +32,7 @@ func TestBeatingNodeWrites(t *testing.T) {
 	leader := metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER
 	n := beatingNodeOf(t, simulated(1, leader), simulated(2, leader))
 	written := func() string {
-		report, err := n.collect(t.Context())
+		report, err := n.collectReport(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -44,7 +44,7 @@ func TestBeatingNodeWrites(t *testing.T) {
 		}
 		return strings.Join(which, " ")
 	}
-	for i := range heartbeatsPerHotSet - 1 {
+	for i := range hotReplicaRotationHeartbeats - 1 {
 		if got := written(); got != "1" {
 			t.Fatalf("in beat %d region %s is written", i, got)
 		}
@@ -68,7 +68,7 @@ func TestBeatingNodeExecutes(t *testing.T) {
 		{Instruction: &metasrvpb.Instruction_DropRegion{DropRegion: &metasrvpb.DropRegion{RegionId: 2, ReplicaId: 21}}},
 		{Instruction: &metasrvpb.Instruction_AddLearner{AddLearner: &metasrvpb.AddLearner{ReplicaId: 40, Config: config(4)}}},
 	} {
-		if err := n.execute(t.Context(), i); err != nil {
+		if err := n.executeInstruction(t.Context(), i); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -87,7 +87,7 @@ func TestBeatingNodeExecutes(t *testing.T) {
 }
 
 func TestHeartbeatStats(t *testing.T) {
-	h := &Heartbeat{}
+	h := &HeartbeatBenchmark{}
 	f := heartbeatStats{regionReports: 4_000_000}
 	f.latency.Add(time.Millisecond)
 	lost := h.stats(f, client.KeeperStats{Lapses: 3}, client.KeeperStats{Led: 9, Lapsed: 1, Lapses: 5}, 2*time.Second)
@@ -103,14 +103,14 @@ func TestHeartbeatStats(t *testing.T) {
 			t.Errorf("no %s of %v in %v", want.name, want.value, lost)
 		}
 	}
-	before := map[string]memberUsage{"m1": {started: 1, cpuSeconds: 10}, "m2": {started: 1, cpuSeconds: 1}}
-	after := map[string]memberUsage{"m1": {started: 1, cpuSeconds: 12, leader: true, resident: 5 << 20}, "m2": {started: 1, cpuSeconds: 3}}
+	before := map[string]memberMetrics{"m1": {started: 1, cpuSeconds: 10}, "m2": {started: 1, cpuSeconds: 1}}
+	after := map[string]memberMetrics{"m1": {started: 1, cpuSeconds: 12, leader: true, resident: 5 << 20}, "m2": {started: 1, cpuSeconds: 3}}
 	use := usageStats(before, after, 4*time.Second, f, 2_000_000)
 	if len(use) != 6 || use[0].Name != "cores_used_by_leader_m1" || use[0].Value != 0.5 || use[1].Value != 5 ||
 		use[4].Value != 2 || use[5].Value != 1 {
 		t.Errorf("use is %v", use)
 	}
-	after["m2"] = memberUsage{started: 2, cpuSeconds: 3} // another process
+	after["m2"] = memberMetrics{started: 2, cpuSeconds: 3} // another process
 	if use := usageStats(before, after, 4*time.Second, f, 2_000_000); len(use) != 2 {
 		t.Errorf("use is %v", use)
 	}
@@ -118,8 +118,8 @@ func TestHeartbeatStats(t *testing.T) {
 
 func TestParseUsage(t *testing.T) {
 	text := "# HELP x\nprocess_cpu_seconds_total 12.5\nprocess_resident_memory_bytes 1.048576e+06\nprocess_start_time_seconds 1.5e+09\nother{a=\"b\"} 3\n"
-	got, err := parseUsage(strings.NewReader(text))
-	if want := (memberUsage{started: 1.5e9, cpuSeconds: 12.5, resident: 1 << 20}); err != nil || got != want {
+	got, err := parseMemberMetrics(strings.NewReader(text))
+	if want := (memberMetrics{started: 1.5e9, cpuSeconds: 12.5, resident: 1 << 20}); err != nil || got != want {
 		t.Errorf("%+v, %v", got, err)
 	}
 }

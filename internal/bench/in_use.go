@@ -9,9 +9,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// checkLoadAllowed returns an error if the cluster contains nodes, tables or keys, unless
-// o.Confirmed is set.
-func checkLoadAllowed(ctx context.Context, c *client.Client, o *Options) error {
+// checkClusterEmptyOrConfirmed returns an error if the cluster contains nodes, tables or keys,
+// unless o.Confirmed is set.
+func checkClusterEmptyOrConfirmed(ctx context.Context, c *client.Client, o *Options) error {
 	if o.Confirmed {
 		return nil
 	}

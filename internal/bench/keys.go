@@ -37,7 +37,7 @@ func (k *KeySpace) keyGenerator() loadgen.KeyGenerator {
 	return loadgen.NewKeyGenerator(k.Prefix, k.Keys)
 }
 
-func (k *KeySpace) settings() map[string]any {
+func (k *KeySpace) reportSettings() map[string]any {
 	return map[string]any{"keys": k.Keys, "value_size": k.ValueSize, "prefix": k.Prefix}
 }
 
@@ -96,9 +96,9 @@ func (k *KeySpace) writeAll(ctx context.Context, c *client.Client, o *Options) e
 // stall other writes.
 const deleteBatchSize = 2000
 
-// clean deletes the benchmark's keys, unless o.Keep is set. It returns a description of any data
-// left behind.
-func (k *KeySpace) clean(ctx context.Context, c *client.Client, o *Options) ([]string, error) {
+// deleteKeys deletes the benchmark's keys, unless o.Keep is set. It returns a description of any
+// data left behind.
+func (k *KeySpace) deleteKeys(ctx context.Context, c *client.Client, o *Options) ([]string, error) {
 	left := []string{fmt.Sprintf("keys under %q", k.Prefix)}
 	if o.Keep {
 		return left, nil

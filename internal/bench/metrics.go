@@ -14,8 +14,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// memberUsage is the resource use of a member's process, according to its /metrics.
-type memberUsage struct {
+// memberMetrics is the resource use of a member's process, according to its /metrics.
+type memberMetrics struct {
 	id     string
 	leader bool
 	// started is the start time of the process. It differs after a restart.
@@ -30,16 +30,16 @@ type memberUsage struct {
 // measurement.
 const metricsTimeout = time.Second
 
-// memberUsages scrapes /metrics of each reachable member, and returns the results by member id. The
-// TLS configuration is nil for plain HTTP.
-func memberUsages(ctx context.Context, tlsConfig *tls.Config, c *client.Client) map[string]memberUsage {
-	uses := map[string]memberUsage{}
+// scrapeAllMembers scrapes /metrics of each reachable member, and returns the results by member id.
+// The TLS configuration is nil for plain HTTP.
+func scrapeAllMembers(ctx context.Context, tlsConfig *tls.Config, c *client.Client) map[string]memberMetrics {
+	uses := map[string]memberMetrics{}
 	resp, err := c.Cluster().ListMembers(ctx, &metasrvpb.ListMembersRequest{})
 	if err != nil {
 		return uses
 	}
 	for _, m := range resp.GetMembers() {
-		if u, err := fetchUsage(ctx, tlsConfig, m.GetHttpAddr()); err == nil {
+		if u, err := scrapeMember(ctx, tlsConfig, m.GetHttpAddr()); err == nil {
 			u.id, u.leader = m.GetId(), m.GetLeader()
 			uses[u.id] = u
 		}
@@ -47,7 +47,7 @@ func memberUsages(ctx context.Context, tlsConfig *tls.Config, c *client.Client) 
 	return uses
 }
 
-func fetchUsage(ctx context.Context, tlsConfig *tls.Config, addr string) (memberUsage, error) {
+func scrapeMember(ctx context.Context, tlsConfig *tls.Config, addr string) (memberMetrics, error) {
 	ctx, cancel := context.WithTimeout(ctx, metricsTimeout)
 	defer cancel()
 	switch {
@@ -59,20 +59,20 @@ func fetchUsage(ctx context.Context, tlsConfig *tls.Config, addr string) (member
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, addr+"/metrics", nil)
 	if err != nil {
-		return memberUsage{}, err
+		return memberMetrics{}, err
 	}
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: tlsConfig}} // ignores the proxy settings of the environment
 	resp, err := client.Do(req)
 	if err != nil {
-		return memberUsage{}, err
+		return memberMetrics{}, err
 	}
 	defer resp.Body.Close()
-	return parseUsage(resp.Body)
+	return parseMemberMetrics(resp.Body)
 }
 
-// parseUsage extracts a memberUsage from metrics in the Prometheus text format.
-func parseUsage(r io.Reader) (memberUsage, error) {
-	u := memberUsage{}
+// parseMemberMetrics extracts a memberMetrics from metrics in the Prometheus text format.
+func parseMemberMetrics(r io.Reader) (memberMetrics, error) {
+	u := memberMetrics{}
 	lines := bufio.NewScanner(r)
 	for lines.Scan() {
 		name, text, _ := strings.Cut(lines.Text(), " ")

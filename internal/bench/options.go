@@ -30,7 +30,8 @@ type Options struct {
 	Keep bool
 	// Members selects the members that receive the requests. "" means MembersLeader.
 	Members string
-	// ReadLevel is Linearizable or Stale for read benchmarks, and empty otherwise.
+	// ReadLevel is ReadLevelLinearizable or ReadLevelStale for read benchmarks, and empty
+	// otherwise.
 	ReadLevel string
 }
 
@@ -43,8 +44,8 @@ const (
 
 // The values of Options.ReadLevel.
 const (
-	Linearizable = "linearizable"
-	Stale        = "stale"
+	ReadLevelLinearizable = "linearizable"
+	ReadLevelStale        = "stale"
 )
 
 // OptionError reports an invalid option, or a cluster that is unsafe to benchmark. Its message
@@ -68,7 +69,7 @@ func (o *Options) validateAndSetDefaults() error {
 		return optionErrorf("--duration is %v; it must be above zero", o.Duration)
 	case o.Warmup < 0 || o.Rate < 0:
 		return optionErrorf("--warmup and --rate can't be negative")
-	case o.ReadLevel != "" && o.ReadLevel != Linearizable && o.ReadLevel != Stale:
+	case o.ReadLevel != "" && o.ReadLevel != ReadLevelLinearizable && o.ReadLevel != ReadLevelStale:
 		return optionErrorf("--read-level is %q; it can be linearizable or stale", o.ReadLevel)
 	}
 	if o.Conns == 0 {
@@ -86,14 +87,14 @@ func (o *Options) validateAndSetDefaults() error {
 
 // readHeader returns a request header with the configured read level.
 func (o *Options) readHeader() *metasrvpb.RequestHeader {
-	if o.ReadLevel == Stale {
+	if o.ReadLevel == ReadLevelStale {
 		return &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_STALE}
 	}
 	return &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_LINEARIZABLE}
 }
 
-// settings returns the options to include in the benchmark report.
-func (o *Options) settings() map[string]any {
+// reportSettings returns the options to include in the benchmark report.
+func (o *Options) reportSettings() map[string]any {
 	s := map[string]any{"clients": o.Clients, "conns": o.Conns, "members": o.Members}
 	if o.Rate > 0 {
 		s["rate"] = o.Rate

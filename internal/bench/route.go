@@ -11,17 +11,17 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// TableSchema is the schema in which CreateTable and Heartbeat create their tables. It is in the
-// catalog tableCatalog.
-const TableSchema = "bench"
+// SchemaName is the schema in which the benchmarks create their tables. It is in the
+// catalog catalogName.
+const SchemaName = "bench"
 
-const tableCatalog = "greptime"
+const catalogName = "greptime"
 
 // routeRequestPoolSize is the number of different requests that are encoded before the run.
 const routeRequestPoolSize = 4096
 
-// Route measures Router.Route with random tables of a schema. It writes nothing.
-type Route struct {
+// RouteBenchmark measures Router.Route with random tables of a schema. It writes nothing.
+type RouteBenchmark struct {
 	// Catalog and Schema identify the schema whose tables are looked up. Name is the unparsed
 	// --schema value, for messages.
 	Catalog, Schema, Name string
@@ -31,20 +31,20 @@ type Route struct {
 	requests [][]byte
 }
 
-func (r *Route) plan(o *Options) (workload, error) {
+func (r *RouteBenchmark) buildWorkload(o *Options) (workload, error) {
 	if r.TablesPerCall < 1 {
 		return workload{}, optionErrorf("--tables-per-call is %d; it must be at least 1", r.TablesPerCall)
 	}
 	return workload{
-		setUp:     func(ctx context.Context, c *client.Client) error { return r.encodeRequests(ctx, c, o) },
-		operation: r.operation,
-		itemUnit:  "routes", itemsPerOp: r.TablesPerCall,
+		setUp:       func(ctx context.Context, c *client.Client) error { return r.encodeRequests(ctx, c, o) },
+		newClientOp: r.newClientOp,
+		itemUnit:    "routes", itemsPerOp: r.TablesPerCall,
 		settings: map[string]any{"schema": r.Name, "tables_per_call": r.TablesPerCall},
 	}, nil
 }
 
 // encodeRequests encodes requests for random tables.
-func (r *Route) encodeRequests(ctx context.Context, c *client.Client, o *Options) error {
+func (r *RouteBenchmark) encodeRequests(ctx context.Context, c *client.Client, o *Options) error {
 	resp, err := c.ListTables(ctx, &metasrvpb.ListTablesRequest{CatalogName: r.Catalog, SchemaName: r.Schema})
 	if err != nil {
 		return err
@@ -67,7 +67,7 @@ func (r *Route) encodeRequests(ctx context.Context, c *client.Client, o *Options
 	return nil
 }
 
-func (r *Route) operation(l *connPool, client int) loadgen.Op {
+func (r *RouteBenchmark) newClientOp(l *connPool, client int) loadgen.Op {
 	random := newClientRand(client)
 	var resp loadgen.Response
 	return func(context.Context, uint64) error {

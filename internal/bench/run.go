@@ -36,22 +36,22 @@ type Member struct {
 	Leader, Ready bool
 }
 
-// Measurement is a kind of benchmark: Write, Range, Watch, Route, CreateTable or Heartbeat.
+// Measurement is a kind of benchmark, such as WriteBenchmark or HeartbeatBenchmark.
 type Measurement interface {
-	// plan validates the benchmark's options, and returns its workload. The defaults of o are
-	// already set.
-	plan(o *Options) (workload, error)
+	// buildWorkload validates the benchmark's options, and returns its workload. The defaults of o
+	// are already set.
+	buildWorkload(o *Options) (workload, error)
 }
 
-// workload defines the phases of a benchmark. Either operation or run must be set; the other fields
-// are optional.
+// workload defines the phases of a benchmark. Either newClientOp or run must be set; the other
+// fields are optional.
 type workload struct {
 	// writeNotice is a notice for the user about the data that the benchmark writes.
 	writeNotice string
 	// setUp sets up the cluster before the load starts.
 	setUp func(ctx context.Context, c *client.Client) error
-	// operation returns the operation that a client repeats.
-	operation func(l *connPool, client int) loadgen.Op
+	// newClientOp returns the operation that a client repeats.
+	newClientOp func(l *connPool, client int) loadgen.Op
 	// run, if set, replaces the standard client loop. It can return additional stats.
 	run func(ctx context.Context, cluster Cluster, c *client.Client, l *connPool) (*loadgen.Result, []loadgen.Stat, error)
 	// clean deletes the benchmark's data, and returns descriptions of anything left behind.
@@ -63,20 +63,20 @@ type workload struct {
 	settings   map[string]any
 }
 
-// Benchmark is a validated benchmark that is ready to run.
-type Benchmark struct {
+// Runner is a validated benchmark that is ready to run.
+type Runner struct {
 	name     string
 	options  Options
 	workload workload
 }
 
-// Plan validates o for the benchmark m, and returns an OptionError if it is invalid. name labels
-// the report.
-func Plan(name string, m Measurement, o Options) (*Benchmark, error) {
-	p := &Benchmark{name: name, options: o}
+// NewRunner validates o for the benchmark m, and returns an OptionError if it is invalid. name
+// labels the report.
+func NewRunner(name string, m Measurement, o Options) (*Runner, error) {
+	p := &Runner{name: name, options: o}
 	err := p.options.validateAndSetDefaults()
 	if err == nil {
-		p.workload, err = m.plan(&p.options)
+		p.workload, err = m.buildWorkload(&p.options)
 	}
 	if err != nil {
 		return nil, err
@@ -84,15 +84,15 @@ func Plan(name string, m Measurement, o Options) (*Benchmark, error) {
 	return p, nil
 }
 
-// cleanTimeout limits the cleanup after a benchmark.
-const cleanTimeout = 5 * time.Minute
+// cleanupTimeout limits the cleanup after a benchmark.
+const cleanupTimeout = 5 * time.Minute
 
 // discardLogger silences the client library, because the report already counts its errors.
 var discardLogger = slog.New(slog.DiscardHandler)
 
 // Run runs the benchmark, and then deletes its data. It returns an OptionError if the options don't
 // permit load on this cluster. If only the cleanup fails, it returns both the report and the error.
-func (p *Benchmark) Run(ctx context.Context, cluster Cluster) (*loadgen.Report, error) {
+func (p *Runner) Run(ctx context.Context, cluster Cluster) (*loadgen.Report, error) {
 	o, w := &p.options, &p.workload
 	cfg := cluster.Client
 	cfg.CallTimeout = max(o.Timeout, client.DefaultCallTimeout)
@@ -101,7 +101,7 @@ func (p *Benchmark) Run(ctx context.Context, cluster Cluster) (*loadgen.Report, 
 		return nil, err
 	}
 	defer c.Close()
-	if err := checkLoadAllowed(ctx, c, o); err != nil {
+	if err := checkClusterEmptyOrConfirmed(ctx, c, o); err != nil {
 		return nil, err
 	}
 	l, err := openConnPool(ctx, cluster, o)
@@ -117,7 +117,7 @@ func (p *Benchmark) Run(ctx context.Context, cluster Cluster) (*loadgen.Report, 
 	if err != nil {
 		return nil, err
 	}
-	settings := o.settings()
+	settings := o.reportSettings()
 	settings["asked"] = l.memberIDs()
 	maps.Copy(settings, w.settings)
 	report := result.Report(p.name, settings, w.itemUnit, w.itemsPerOp)
@@ -127,7 +127,7 @@ func (p *Benchmark) Run(ctx context.Context, cluster Cluster) (*loadgen.Report, 
 }
 
 // runWorkload runs the workload's setup phase, and then the measured phase.
-func (p *Benchmark) runWorkload(ctx context.Context, cluster Cluster, c *client.Client, l *connPool) (*loadgen.Result, []loadgen.Stat, error) {
+func (p *Runner) runWorkload(ctx context.Context, cluster Cluster, c *client.Client, l *connPool) (*loadgen.Result, []loadgen.Stat, error) {
 	o, w := &p.options, &p.workload
 	if w.setUp != nil {
 		if err := w.setUp(ctx, c); err != nil {
@@ -143,7 +143,7 @@ func (p *Benchmark) runWorkload(ctx context.Context, cluster Cluster, c *client.
 	result, err := loadgen.Run(ctx, loadgen.Config{
 		Clients: o.Clients, Duration: o.Duration, Count: o.Count, Warmup: o.Warmup, Rate: o.Rate,
 		ErrorLabel: errorLabel, Progress: cluster.Progress(p.name),
-	}, func(client int) loadgen.Op { return w.operation(l, client) })
+	}, func(client int) loadgen.Op { return w.newClientOp(l, client) })
 	return result, nil, err
 }
 
@@ -153,7 +153,7 @@ func (w *workload) cleanUp(ctx context.Context, c *client.Client) ([]string, err
 	if w.clean == nil {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	left, err := w.clean(ctx, c)
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Write measures Store.Put or Store.Txn, which write random keys.
-type Write struct {
+// WriteBenchmark measures Store.Put or Store.Txn, which write random keys.
+type WriteBenchmark struct {
 	KeySpace
 	// Txn writes each key in a transaction, which also reads the key if it exists.
 	Txn bool
@@ -21,16 +21,16 @@ type Write struct {
 	Sequential bool
 }
 
-func (k *Write) plan(o *Options) (workload, error) {
+func (k *WriteBenchmark) buildWorkload(o *Options) (workload, error) {
 	if err := k.validate(); err != nil {
 		return workload{}, err
 	}
 	return workload{
 		writeNotice: k.describeWrites(o),
 		setUp:       func(ctx context.Context, c *client.Client) error { return k.checkOverwrite(ctx, c, o) },
-		operation:   k.operation,
-		clean:       func(ctx context.Context, c *client.Client) ([]string, error) { return k.clean(ctx, c, o) },
-		settings:    k.settings(),
+		newClientOp: k.newClientOp,
+		clean:       func(ctx context.Context, c *client.Client) ([]string, error) { return k.deleteKeys(ctx, c, o) },
+		settings:    k.reportSettings(),
 	}, nil
 }
 
@@ -48,7 +48,7 @@ func txnRequest(key, value []byte) proto.Message {
 	}
 }
 
-func (k *Write) operation(l *connPool, client int) loadgen.Op {
+func (k *WriteBenchmark) newClientOp(l *connPool, client int) loadgen.Op {
 	method, request := metasrvpb.Store_Put_FullMethodName, putRequest
 	if k.Txn {
 		method, request = metasrvpb.Store_Txn_FullMethodName, txnRequest
@@ -69,30 +69,30 @@ func (k *Write) operation(l *connPool, client int) loadgen.Op {
 	}
 }
 
-// Range measures Store.Range of one random key.
-type Range struct {
+// RangeBenchmark measures Store.Range of one random key.
+type RangeBenchmark struct {
 	KeySpace
 	// Fill populates the keys before the benchmark. If it is false, the keys must already exist.
 	Fill bool
 }
 
-func (k *Range) plan(o *Options) (workload, error) {
+func (k *RangeBenchmark) buildWorkload(o *Options) (workload, error) {
 	if err := k.validate(); err != nil {
 		return workload{}, err
 	}
 	w := workload{
-		operation: func(l *connPool, client int) loadgen.Op { return k.operation(o, l, client) },
-		settings:  k.settings(),
+		newClientOp: func(l *connPool, client int) loadgen.Op { return k.newClientOp(o, l, client) },
+		settings:    k.reportSettings(),
 	}
 	if k.Fill {
 		w.writeNotice = k.describeWrites(o)
 		w.setUp = func(ctx context.Context, c *client.Client) error { return k.writeAll(ctx, c, o) }
-		w.clean = func(ctx context.Context, c *client.Client) ([]string, error) { return k.clean(ctx, c, o) }
+		w.clean = func(ctx context.Context, c *client.Client) ([]string, error) { return k.deleteKeys(ctx, c, o) }
 	}
 	return w, nil
 }
 
-func (k *Range) operation(o *Options, l *connPool, client int) loadgen.Op {
+func (k *RangeBenchmark) newClientOp(o *Options, l *connPool, client int) loadgen.Op {
 	random, names := newClientRand(client), k.keyGenerator()
 	key := names.Append(nil, 0)
 	template, err := newRequestTemplate(&metasrvpb.RangeRequest{Header: o.readHeader(), Key: key}, key)
@@ -115,12 +115,12 @@ func (k *Range) operation(o *Options, l *connPool, client int) loadgen.Op {
 var errMissingKey = errors.New("the key does not exist")
 
 // newRequestTemplate encodes request as a template in which key can be substituted.
-func newRequestTemplate(request proto.Message, key []byte) (*loadgen.Template, error) {
+func newRequestTemplate(request proto.Message, key []byte) (*loadgen.RequestTemplate, error) {
 	b, err := proto.Marshal(request)
 	if err != nil {
 		return nil, err
 	}
-	return loadgen.NewTemplate(b, key)
+	return loadgen.NewRequestTemplate(b, key)
 }
 
 // newClientRand returns a new random number generator for the given client index.

@@ -17,9 +17,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// CreateTable benchmarks table creation: Router.Create and Catalog.CommitTable. It simulates the
-// datanodes, so it refuses a cluster with real datanodes.
-type CreateTable struct {
+// CreateTableBenchmark benchmarks table creation: Router.Create and Catalog.CommitTable. It
+// simulates the datanodes, so it refuses a cluster with real datanodes.
+type CreateTableBenchmark struct {
 	// Nodes is the number of simulated datanodes.
 	Nodes int
 	// Regions is the number of regions of a table, and Replicas the number of replicas of a region.
@@ -28,13 +28,13 @@ type CreateTable struct {
 	// prefix is the table name prefix that is unique to this run.
 	prefix   string
 	names    loadgen.KeyGenerator
-	template *loadgen.Template
+	template *loadgen.RequestTemplate
 	nodes    *simulatedNodes
 	// onCreated, if not nil, is called for each created table. It must not keep its arguments.
 	onCreated func(name []byte, c *createdTable) error
 }
 
-func (t *CreateTable) plan(o *Options) (workload, error) {
+func (t *CreateTableBenchmark) buildWorkload(o *Options) (workload, error) {
 	switch {
 	case t.Nodes == 0:
 		return workload{}, optionErrorf("--nodes is missing: the number of datanodes to simulate, for example --nodes 10")
@@ -50,27 +50,27 @@ func (t *CreateTable) plan(o *Options) (workload, error) {
 	return workload{
 		writeNotice: t.describeWrites(o),
 		setUp:       t.setUpCluster,
-		operation:   t.operation,
-		clean:       func(ctx context.Context, c *client.Client) ([]string, error) { return t.clean(ctx, c, o) },
+		newClientOp: t.newClientOp,
+		clean:       func(ctx context.Context, c *client.Client) ([]string, error) { return t.dropTables(ctx, c, o) },
 		itemUnit:    "regions", itemsPerOp: int(t.Regions),
 		settings: map[string]any{"nodes": t.Nodes, "regions": t.Regions, "replicas": t.Replicas},
 	}, nil
 }
 
-func (t *CreateTable) describeWrites(o *Options) string {
+func (t *CreateTableBenchmark) describeWrites(o *Options) string {
 	end := "and drops them afterwards"
 	if o.Keep {
 		end = "and keeps them"
 	}
 	return fmt.Sprintf("Registers %d simulated datanodes, from id %d on, which stay registered. Creates tables %s.%s.%s… on them, %s.",
-		t.Nodes, firstNodeID, tableCatalog, TableSchema, t.prefix, end)
+		t.Nodes, firstNodeID, catalogName, SchemaName, t.prefix, end)
 }
 
-func (t *CreateTable) setUpCluster(ctx context.Context, c *client.Client) error {
+func (t *CreateTableBenchmark) setUpCluster(ctx context.Context, c *client.Client) error {
 	if err := checkNoRealDatanodes(ctx, c); err != nil {
 		return err
 	}
-	_, err := c.Catalog().CreateSchema(ctx, &metasrvpb.CreateSchemaRequest{CatalogName: tableCatalog, SchemaName: TableSchema})
+	_, err := c.Catalog().CreateSchema(ctx, &metasrvpb.CreateSchemaRequest{CatalogName: catalogName, SchemaName: SchemaName})
 	if err != nil && !errors.Is(err, metasrv.ErrSchemaExists) {
 		return err
 	}
@@ -79,9 +79,9 @@ func (t *CreateTable) setUpCluster(ctx context.Context, c *client.Client) error 
 }
 
 // request returns a request that creates a table.
-func (t *CreateTable) request(name string) *metasrvpb.CreateRequest {
+func (t *CreateTableBenchmark) request(name string) *metasrvpb.CreateRequest {
 	return &metasrvpb.CreateRequest{
-		TableName: &metasrvpb.TableName{CatalogName: tableCatalog, SchemaName: TableSchema, TableName: name},
+		TableName: &metasrvpb.TableName{CatalogName: catalogName, SchemaName: SchemaName, TableName: name},
 		Schema: &metasrvpb.TableSchema{
 			Columns: []*metasrvpb.Column{
 				{Name: "host", Type: metasrvpb.DataType_DATA_TYPE_STRING},
@@ -99,18 +99,18 @@ func (t *CreateTable) request(name string) *metasrvpb.CreateRequest {
 }
 
 // buildTemplate builds the CreateRequest template, in which only the table name varies.
-func (t *CreateTable) buildTemplate() error {
+func (t *CreateTableBenchmark) buildTemplate() error {
 	t.names = loadgen.NewKeyGenerator(t.prefix, 0)
 	first := t.names.Append(nil, 0)
 	encoded, err := proto.Marshal(t.request(string(first)))
 	if err != nil {
 		return err
 	}
-	t.template, err = loadgen.NewTemplate(encoded, first)
+	t.template, err = loadgen.NewRequestTemplate(encoded, first)
 	return err
 }
 
-func (t *CreateTable) operation(l *connPool, client int) loadgen.Op {
+func (t *CreateTableBenchmark) newClientOp(l *connPool, client int) loadgen.Op {
 	var name []byte
 	var created createdTable
 	creating, committing := loadgen.Response{Keep: true}, loadgen.Response{}
@@ -133,18 +133,19 @@ func (t *CreateTable) operation(l *connPool, client int) loadgen.Op {
 	}
 }
 
-// clean drops the tables of this run. It also drops the schema if there are no other tables in it.
-func (t *CreateTable) clean(ctx context.Context, c *client.Client, o *Options) ([]string, error) {
+// dropTables drops the tables of this run. It also drops the schema if there are no other tables in
+// it.
+func (t *CreateTableBenchmark) dropTables(ctx context.Context, c *client.Client, o *Options) ([]string, error) {
 	if t.nodes == nil {
 		return nil, nil // setup failed, so no tables exist
 	}
 	defer t.nodes.stopHeartbeats()
-	tables := fmt.Sprintf("tables %s.%s.%s…", tableCatalog, TableSchema, t.prefix)
+	tables := fmt.Sprintf("tables %s.%s.%s…", catalogName, SchemaName, t.prefix)
 	left := []string{t.nodes.describeRegistrations()}
 	if o.Keep {
 		return append(left, tables), nil
 	}
-	resp, err := c.ListTables(ctx, &metasrvpb.ListTablesRequest{CatalogName: tableCatalog, SchemaName: TableSchema})
+	resp, err := c.ListTables(ctx, &metasrvpb.ListTablesRequest{CatalogName: catalogName, SchemaName: SchemaName})
 	if err != nil {
 		return append(left, tables), err
 	}
@@ -170,11 +171,11 @@ func (t *CreateTable) clean(ctx context.Context, c *client.Client, o *Options) (
 	if others {
 		return left, nil
 	}
-	_, err = c.Catalog().DropSchema(ctx, &metasrvpb.DropSchemaRequest{CatalogName: tableCatalog, SchemaName: TableSchema})
+	_, err = c.Catalog().DropSchema(ctx, &metasrvpb.DropSchemaRequest{CatalogName: catalogName, SchemaName: SchemaName})
 	if err != nil {
 		// Interrupted table creations keep the schema non-empty until metasrv aborts them. So
 		// report the schema as left behind, rather than failing.
-		left = append(left, fmt.Sprintf("schema %s.%s", tableCatalog, TableSchema))
+		left = append(left, fmt.Sprintf("schema %s.%s", catalogName, SchemaName))
 	}
 	return left, nil
 }

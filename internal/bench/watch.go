@@ -15,9 +15,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Watch benchmarks the latency from a write to its watch event. Each client writes its own key, so
-// KeySpace.Keys is ignored.
-type Watch struct {
+// WatchBenchmark benchmarks the latency from a write to its watch event. Each client writes its own
+// key, so KeySpace.Keys is ignored.
+type WatchBenchmark struct {
 	KeySpace
 	// Watches is the number of watch streams, each covering all keys.
 	Watches int
@@ -30,7 +30,7 @@ type Watch struct {
 	work           *errgroup.Group
 }
 
-func (w *Watch) plan(o *Options) (workload, error) {
+func (w *WatchBenchmark) buildWorkload(o *Options) (workload, error) {
 	w.Keys, w.timeout = uint64(o.Clients), o.Timeout
 	if w.Watches < 1 {
 		return workload{}, optionErrorf("--watches is %d; it must be at least 1", w.Watches)
@@ -41,10 +41,10 @@ func (w *Watch) plan(o *Options) (workload, error) {
 	return workload{
 		writeNotice: w.describeWrites(o),
 		setUp:       func(ctx context.Context, c *client.Client) error { return w.openWatches(ctx, c, o) },
-		operation:   w.operation,
+		newClientOp: w.newClientOp,
 		clean: func(ctx context.Context, c *client.Client) ([]string, error) {
 			w.stopWatches()
-			return w.clean(ctx, c, o)
+			return w.deleteKeys(ctx, c, o)
 		},
 		itemUnit: "events", itemsPerOp: w.Watches,
 		settings: map[string]any{"watches": w.Watches, "value_size": w.ValueSize, "prefix": w.Prefix},
@@ -52,7 +52,7 @@ func (w *Watch) plan(o *Options) (workload, error) {
 }
 
 // openWatches starts all watch streams, and waits until each is established.
-func (w *Watch) openWatches(ctx context.Context, c *client.Client, o *Options) error {
+func (w *WatchBenchmark) openWatches(ctx context.Context, c *client.Client, o *Options) error {
 	if err := w.checkOverwrite(ctx, c, o); err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func (w *Watch) openWatches(ctx context.Context, c *client.Client, o *Options) e
 	return nil
 }
 
-func (w *Watch) stopWatches() {
+func (w *WatchBenchmark) stopWatches() {
 	if w.stop != nil {
 		w.stop()
 		_ = w.work.Wait() // no error is returned
@@ -91,7 +91,7 @@ func (w *Watch) stopWatches() {
 
 // watch runs one watch stream until ctx is done, and reconnects after errors. It sends the result
 // of the first attempt to the channel.
-func (w *Watch) watch(ctx context.Context, c *client.Client, index int, open chan<- error) {
+func (w *WatchBenchmark) watch(ctx context.Context, c *client.Client, index int, open chan<- error) {
 	next, opened := uint64(0), false
 	for ctx.Err() == nil {
 		err := w.receiveEvents(ctx, c, index, &next, func() {
@@ -111,7 +111,7 @@ func (w *Watch) watch(ctx context.Context, c *client.Client, index int, open cha
 	}
 }
 
-func (w *Watch) receiveEvents(ctx context.Context, c *client.Client, index int, next *uint64, opened func()) error {
+func (w *WatchBenchmark) receiveEvents(ctx context.Context, c *client.Client, index int, next *uint64, opened func()) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the stream
 	stream, err := c.Store().Watch(ctx, &metasrvpb.WatchRequest{
@@ -137,7 +137,7 @@ func (w *Watch) receiveEvents(ctx context.Context, c *client.Client, index int, 
 
 // notifyClient sends the revision of kv to the client that wrote it. Every watch sees every event,
 // but each client is notified by only one watch, selected by index.
-func (w *Watch) notifyClient(index int, kv *metasrvpb.KeyValue) {
+func (w *WatchBenchmark) notifyClient(index int, kv *metasrvpb.KeyValue) {
 	number, err := strconv.Atoi(strings.TrimPrefix(string(kv.GetKey()), w.Prefix))
 	if err != nil || number >= len(w.eventRevisions) || number%w.Watches != index {
 		return
@@ -150,7 +150,7 @@ func (w *Watch) notifyClient(index int, kv *metasrvpb.KeyValue) {
 
 var errEventTimeout = errors.New("the watch did not show the change in time")
 
-func (w *Watch) operation(l *connPool, client int) loadgen.Op {
+func (w *WatchBenchmark) newClientOp(l *connPool, client int) loadgen.Op {
 	request := &metasrvpb.PutRequest{
 		Key: w.keyGenerator().Append(nil, uint64(client)), Value: loadgen.RandomValue(w.ValueSize),
 	}

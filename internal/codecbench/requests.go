@@ -71,15 +71,15 @@ func measureRequests(times map[string]samples) {
 	}
 	load := func(request string, count uint64, m bench.Measurement) {
 		options := bench.Options{Clients: 256, Count: count, Timeout: time.Minute, Confirmed: true, Keep: true}
-		report := must(must(bench.Plan(request, m, options)).Run(ctx, cluster))
+		report := must(must(bench.NewRunner(request, m, options)).Run(ctx, cluster))
 		if len(report.Errors) > 0 {
 			panic(fmt.Sprint(request, ": ", report.Errors))
 		}
 		record(request, report.Operations)
 	}
-	load(put, 40_000, &bench.Write{KeySpace: bench.KeySpace{Prefix: "bench/", Keys: 10_000, ValueSize: valueBytes}})
-	load(create, 4000, &bench.CreateTable{Nodes: nodes, Regions: regions, Replicas: replicas})
-	load(route, 2000, &bench.Route{Catalog: metasrv.DefaultCatalog, Schema: bench.TableSchema, TablesPerCall: tables})
+	load(put, 40_000, &bench.WriteBenchmark{KeySpace: bench.KeySpace{Prefix: "bench/", Keys: 10_000, ValueSize: valueBytes}})
+	load(create, 4000, &bench.CreateTableBenchmark{Nodes: nodes, Regions: regions, Replicas: replicas})
+	load(route, 2000, &bench.RouteBenchmark{Catalog: metasrv.DefaultCatalog, Schema: bench.SchemaName, TablesPerCall: tables})
 
 	c := must(client.New(cluster.Client))
 	defer c.Close()

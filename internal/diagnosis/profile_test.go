@@ -41,7 +41,7 @@ func TestWatch(t *testing.T) {
 }
 
 func TestLook(t *testing.T) {
-	s := ReadSystem(t.TempDir(), "/missing")
+	s := ReadSystemInfo(t.TempDir(), "/missing")
 	if s.CPUs == 0 || s.MemoryBytes == 0 || s.Go != runtime.Version() {
 		t.Errorf("the facts are %+v", s)
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
-// System describes this process and its host.
-type System struct {
+// SystemInfo describes this process and its host.
+type SystemInfo struct {
 	Time     time.Time `json:"time"`
 	Hostname string    `json:"hostname"`
 	PID      int       `json:"pid"`
@@ -38,21 +38,21 @@ type System struct {
 	// Environment contains only Go runtime variables such as GOGC, because other variables may
 	// contain secrets.
 	Environment map[string]string `json:"environment"`
-	Disks       []Disk            `json:"disks"`
+	Disks       []DiskUsage       `json:"disks"`
 }
 
-// Disk is the total and free space of the file system that contains Folder.
-type Disk struct {
+// DiskUsage is the total and free space of the file system that contains Folder.
+type DiskUsage struct {
 	Folder     string `json:"folder"`
 	TotalBytes uint64 `json:"totalBytes,omitempty"`
 	FreeBytes  uint64 `json:"freeBytes,omitempty"`
 	Error      string `json:"error,omitempty"`
 }
 
-// ReadSystem collects information about this process, its host, and the disk space of the given
+// ReadSystemInfo collects information about this process, its host, and the disk space of the given
 // folders.
-func ReadSystem(folders ...string) System {
-	s := System{
+func ReadSystemInfo(folders ...string) SystemInfo {
+	s := SystemInfo{
 		Time: time.Now().UTC(), PID: os.Getpid(), Go: runtime.Version(), Build: map[string]string{}, OS: runtime.GOOS, Arch: runtime.GOARCH,
 		CPUs: runtime.NumCPU(), GoMaxProcs: runtime.GOMAXPROCS(0), Goroutines: runtime.NumGoroutine(),
 		Environment: map[string]string{},
@@ -79,16 +79,16 @@ func ReadSystem(folders ...string) System {
 		}
 	}
 	for _, folder := range folders {
-		s.Disks = append(s.Disks, diskUsage(folder))
+		s.Disks = append(s.Disks, readDiskUsage(folder))
 	}
 	return s
 }
 
-func diskUsage(folder string) Disk {
+func readDiskUsage(folder string) DiskUsage {
 	var st syscall.Statfs_t
 	if err := syscall.Statfs(folder, &st); err != nil {
-		return Disk{Folder: folder, Error: err.Error()}
+		return DiskUsage{Folder: folder, Error: err.Error()}
 	}
 	block := uint64(st.Bsize)
-	return Disk{Folder: folder, TotalBytes: st.Blocks * block, FreeBytes: st.Bavail * block}
+	return DiskUsage{Folder: folder, TotalBytes: st.Blocks * block, FreeBytes: st.Bavail * block}
 }

@@ -22,9 +22,9 @@ import (
 	"time"
 )
 
-// fence describes a safety check in the source code, and the test that must fail when the check is
-// removed.
-type fence struct {
+// safetyCheck describes a safety check in the source code, and the test that must fail when the
+// check is removed.
+type safetyCheck struct {
 	name string
 	// module is the folder of the Go module. file contains the safety check, and pkg contains the
 	// test. Both paths are relative to module.
@@ -36,7 +36,7 @@ type fence struct {
 	env []string
 }
 
-var fences = []fence{
+var safetyChecks = []safetyCheck{
 	{
 		name:   "the lease is checked before a write is acknowledged",
 		module: "examples/tsdb", file: "datanode/write_group.go", pkg: "./datanode", test: "TestNoLease",
@@ -93,7 +93,7 @@ func main() {
 
 func run(ctx context.Context, out io.Writer) error {
 	var errs []error
-	for _, f := range fences {
+	for _, f := range safetyChecks {
 		began := time.Now()
 		if err := f.verify(ctx); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", f.name, err))
@@ -105,17 +105,17 @@ func run(ctx context.Context, out io.Writer) error {
 }
 
 // verify returns nil if the test passes with the safety check, and fails without it.
-func (f fence) verify(ctx context.Context) error {
+func (f safetyCheck) verify(ctx context.Context) error {
 	if output, err := f.run(ctx); err != nil {
 		return fmt.Errorf("%s fails with it, too: %w\n%s", f.test, err, output)
 	}
-	_, err := f.runWithoutGuard(ctx)
+	_, err := f.runWithCheckRemoved(ctx)
 	return err
 }
 
-// runWithoutGuard runs the test with the safety check removed, and returns its output. The test is
-// expected to fail, so passing is an error.
-func (f fence) runWithoutGuard(ctx context.Context, flags ...string) (output []byte, err error) {
+// runWithCheckRemoved runs the test with the safety check removed, and returns its output. The test
+// is expected to fail, so passing is an error.
+func (f safetyCheck) runWithCheckRemoved(ctx context.Context, flags ...string) (output []byte, err error) {
 	dir, err := os.MkdirTemp("", "metasrv-fences-")
 	if err != nil {
 		return nil, err
@@ -137,7 +137,7 @@ func (f fence) runWithoutGuard(ctx context.Context, flags ...string) (output []b
 
 // writeOverlay writes the mutated source file to dir, and returns the path to pass to go test
 // -overlay.
-func (f fence) writeOverlay(dir string) (overlay string, err error) {
+func (f safetyCheck) writeOverlay(dir string) (overlay string, err error) {
 	path, err := filepath.Abs(filepath.Join(f.module, f.file))
 	if err != nil {
 		return "", err
@@ -162,7 +162,7 @@ func (f fence) writeOverlay(dir string) (overlay string, err error) {
 }
 
 // run runs the test and returns its output. The error is nil if the test passes.
-func (f fence) run(ctx context.Context, flags ...string) ([]byte, error) {
+func (f safetyCheck) run(ctx context.Context, flags ...string) ([]byte, error) {
 	args := append([]string{"test", "-timeout", "3m", "-run", "^" + f.test + "$"}, flags...)
 	command := exec.CommandContext(ctx, "go", append(args, f.pkg)...)
 	command.Dir = f.module

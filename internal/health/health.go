@@ -68,7 +68,7 @@ func Evaluate(c Cluster) Status {
 	for _, p := range c.ReportedProblems() {
 		v.Problems = append(v.Problems, p.GetText())
 	}
-	for _, p := range slices.Concat(c.ProbeProblems, c.unreadyProblems(), c.writeBlockingProblems(), leaderProblems(c.Leader), regionProblems(c.Stats)) {
+	for _, p := range slices.Concat(c.ProbeProblems, c.notReadyMemberProblems(), c.writeBlockingProblems(), leaderProblems(c.Leader), regionProblems(c.Stats)) {
 		v.Problems = append(v.Problems, p.String())
 	}
 	if c.Stats != nil {
@@ -99,9 +99,9 @@ func (c *Cluster) toleratedMemberFailures() int {
 	return max(0, ready-(voters/2+1))
 }
 
-// unreadyProblems returns a problem for each member, voter or not, that is reachable but not ready
-// to serve.
-func (c *Cluster) unreadyProblems() (problems []Problem) {
+// notReadyMemberProblems returns a problem for each member, voter or not, that is reachable but not
+// ready to serve.
+func (c *Cluster) notReadyMemberProblems() (problems []Problem) {
 	if c.Leader == nil {
 		return nil // the missing leader is reported separately
 	}
@@ -127,8 +127,8 @@ func (c *Cluster) notices() []string {
 	notices := slices.Clone(c.Leader.GetNotices())
 	for _, m := range c.Members {
 		s := m.Status
-		if m.NonVoter && s.GetLeader() != nil && s.GetNotReady() == "" && s.GetDiskFull() == "" && !hasProblem(c.Leader.GetProblems(), KindPromotion, m.ID) {
-			notices = append(notices, NotPromoted(m.ID).String())
+		if m.NonVoter && s.GetLeader() != nil && s.GetNotReady() == "" && s.GetDiskFull() == "" && !hasProblem(c.Leader.GetProblems(), KindPromotionPending, m.ID) {
+			notices = append(notices, NonVoterNotPromoted(m.ID).String())
 		}
 	}
 	return notices
@@ -140,26 +140,26 @@ func (c *Cluster) writeBlockingProblems() (problems []Problem) {
 	split, shortage := "", ""
 	for _, m := range c.Members {
 		split = cmp.Or(split, m.Status.GetSplit())
-		if full := m.Status.GetDiskFull(); !mentionsDiskOf(full, m.ID) {
+		if full := m.Status.GetDiskFull(); !mentionsFullDiskOf(full, m.ID) {
 			shortage = cmp.Or(shortage, full)
 		}
 	}
 	if split != "" {
-		problems = append(problems, StatesDiffer(split))
+		problems = append(problems, StatesDiverged(split))
 	}
 	if shortage != "" {
 		problems = append(problems, DiskFull(shortage))
 	}
 	for _, m := range c.Members {
-		if full := m.Status.GetDiskFull(); mentionsDiskOf(full, m.ID) && !mentionsDiskOf(shortage, m.ID) {
+		if full := m.Status.GetDiskFull(); mentionsFullDiskOf(full, m.ID) && !mentionsFullDiskOf(shortage, m.ID) {
 			problems = append(problems, DiskFull(full))
 		}
 	}
 	return problems
 }
 
-// mentionsDiskOf reports whether a disk-full message refers to the given member.
-func mentionsDiskOf(full, member string) bool {
+// mentionsFullDiskOf reports whether a disk-full message refers to the given member.
+func mentionsFullDiskOf(full, member string) bool {
 	return strings.Contains(full, "the disk of member "+member+" is full")
 }
 
@@ -177,7 +177,7 @@ func leaderProblems(s *metasrvpb.StatusResponse) (problems []Problem) {
 		problems = append(problems, FailoverPaused(s.GetFailoverPaused()))
 	}
 	for _, wait := range s.GetLeaseWaits() {
-		problems = append(problems, LeaseWait(wait))
+		problems = append(problems, FailoverAwaitsLeaseExpiry(wait))
 	}
 	for _, group := range s.GetGroupProblems() {
 		problems = append(problems, GroupUnhealthy(group))
@@ -193,14 +193,14 @@ func (v Status) String() string {
 	if v.State == Unavailable {
 		return string(v.State)
 	}
-	text := fmt.Sprintf("%s; %s", v.State, toleranceText(uint64(v.MemberFailures), "more member"))
+	text := fmt.Sprintf("%s; %s", v.State, failureToleranceText(uint64(v.MemberFailures), "more member"))
 	if v.DatanodeFailures != nil {
-		text += ", and " + toleranceText(uint64(*v.DatanodeFailures), "more datanode")
+		text += ", and " + failureToleranceText(uint64(*v.DatanodeFailures), "more datanode")
 	}
 	return text
 }
 
-func toleranceText(n uint64, what string) string {
+func failureToleranceText(n uint64, what string) string {
 	if n == 0 {
 		return "no " + what + " may fail"
 	}

@@ -27,7 +27,7 @@ func TestEvaluate(t *testing.T) {
 			Leader: leader, Members: members(leader, ready, ready, ready, ready), Stats: &metasrvpb.StatsResponse{DatanodeFailures: proto.Uint32(1)},
 		},
 		"degraded; no more member may fail": {Leader: leader, Members: members(leader, ready, old)},
-		"degraded; 1 more member may fail":  {Leader: leader, Members: members(leader, ready, ready, ready, nil), ProbeProblems: []Problem{MemberSilent("m5", time.Minute)}},
+		"degraded; 1 more member may fail":  {Leader: leader, Members: members(leader, ready, ready, ready, nil), ProbeProblems: []Problem{MemberUnresponsive("m5", time.Minute)}},
 		"degraded; 1 more member may fail, and no more datanode may fail": {
 			Leader: leader, Members: members(leader, ready, ready), Stats: &metasrvpb.StatsResponse{ShortRegions: 2, DatanodeFailures: proto.Uint32(0)},
 		},

@@ -9,30 +9,30 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// CorrectionMode indicates whether the scheduler will fix a placement rule violation automatically,
-// or what prevents it.
-type CorrectionMode int
+// PlacementFixMode indicates whether the scheduler will fix a placement rule violation
+// automatically, or what prevents it.
+type PlacementFixMode int
 
 // The first three values mirror the mode (auto, advise or off) of the scheduler policy that
 // enforces placement rules. The last two mean that the scheduler is paused, or that the table is
 // excluded from moves.
 const (
-	CorrectionAuto CorrectionMode = iota
-	CorrectionAdvised
-	CorrectionOff
-	CorrectionPaused
-	CorrectionExcluded
+	PlacementFixAuto PlacementFixMode = iota
+	PlacementFixNeedsApproval
+	PlacementFixOff
+	PlacementFixPaused
+	PlacementFixTableExcluded
 )
 
-func (c CorrectionMode) remedy() string {
+func (c PlacementFixMode) remedy() string {
 	switch c {
-	case CorrectionAdvised:
+	case PlacementFixNeedsApproval:
 		return "The policy rules only advises. Look at its decisions: metactl decision list --policy rules. Then approve each: metactl decision approve ID"
-	case CorrectionOff:
+	case PlacementFixOff:
 		return "The policy rules is off. To let it correct this: metactl scheduler set rules auto"
-	case CorrectionPaused:
+	case PlacementFixPaused:
 		return "The scheduler is paused. To let it correct this: metactl scheduler resume"
-	case CorrectionExcluded:
+	case PlacementFixTableExcluded:
 		return "Its table is excluded from moves. To let it move: metactl scheduler include TABLE"
 	default:
 		return "The policy rules corrects this if other datanodes have free capacity: metactl status --wait 30m. If it lasts, look for the reason: metactl scheduler status"
@@ -42,19 +42,19 @@ func (c CorrectionMode) remedy() string {
 // RuleViolated describes n regions that violate a placement rule. region is one example. obstacle
 // explains why the rule can't be satisfied, or is "". The map holds the region count of each other
 // violated rule.
-func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle string, others map[string]uint64, c CorrectionMode) Problem {
+func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle string, others map[string]uint64, c PlacementFixMode) Problem {
 	text := fmt.Sprintf("the placement rule %q is violated by %s, such as %s", rule, plural(n, "region"), region)
 	remedy := c.remedy()
 	if obstacle != "" {
 		text += ", and can't be followed: " + obstacle
 		remedy = fmt.Sprintf("Start datanodes that fit the rule, or remove it: metactl scheduler rule remove %s", rule)
 	}
-	var more []string
+	var otherRules []string
 	for _, name := range slices.Sorted(maps.Keys(others)) {
-		more = append(more, fmt.Sprintf("%q by %s", name, plural(others[name], "region")))
+		otherRules = append(otherRules, fmt.Sprintf("%q by %s", name, plural(others[name], "region")))
 	}
-	if len(more) > 0 {
-		text += ". Also violated: " + strings.Join(more, ", ")
+	if len(otherRules) > 0 {
+		text += ". Also violated: " + strings.Join(otherRules, ", ")
 	}
 	return Problem{text, remedy}
 }
@@ -62,10 +62,10 @@ func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle strin
 // NodesOverbooked describes a datanode whose reserved throughput exceeds its capacity.
 // otherNodeCount is the number of other overbooked datanodes. someExcluded is true if any table is
 // excluded from moves.
-func NodesOverbooked(node metasrv.NodeID, more int, c CorrectionMode, someExcluded bool) Problem {
+func NodesOverbooked(node metasrv.NodeID, otherNodeCount int, c PlacementFixMode, someExcluded bool) Problem {
 	text := fmt.Sprintf("tables reserve more throughput on node %d than it can serve", node)
-	if more > 0 {
-		text += ". The same holds for " + plural(uint64(more), "more node")
+	if otherNodeCount > 0 {
+		text += ". The same holds for " + plural(uint64(otherNodeCount), "more node")
 	}
 	remedy := c.remedy()
 	if someExcluded {

@@ -42,8 +42,8 @@ func (p Problem) String() string {
 	return p.description + ". " + p.fix
 }
 
-// MemberSilent describes a member that the metasrv leader can't reach.
-func MemberSilent(id string, silent time.Duration) Problem {
+// MemberUnresponsive describes a member that the metasrv leader can't reach.
+func MemberUnresponsive(id string, silent time.Duration) Problem {
 	return Problem{
 		fmt.Sprintf("member %s has not responded for %s", id, silent.Round(time.Second)),
 		fmt.Sprintf("Start it on its machine: %s. If it is lost, replace it: metactl member remove %s", cmdStartMember, id),
@@ -115,9 +115,9 @@ func MemberNotJoined(id, reason string) Problem {
 // command. reason is the member's WaitsFor status text.
 func needsOperatorCommand(reason string) bool { return strings.Contains(reason, "Run: metactl ") }
 
-// NotPromoted describes a non-voter that is ready for promotion. It is only a notice, because
-// permanent non-voters are allowed.
-func NotPromoted(id string) Problem {
+// NonVoterNotPromoted describes a non-voter that is ready for promotion. It is only a notice,
+// because permanent non-voters are allowed.
+func NonVoterNotPromoted(id string) Problem {
 	return Problem{
 		fmt.Sprintf("member %s doesn't vote, so it can't stand in for a voter that fails", id),
 		"Let it vote: metactl member promote " + id,
@@ -140,25 +140,26 @@ func ClaimedByOtherCluster(claim string) Problem {
 	return Problem{claim, "To stop a member, run on its machine: " + cmdStopMember}
 }
 
-// ClustersMixed describes two endpoints that belong to different clusters.
-func ClustersMixed(one string, cluster uint64, other string, otherCluster uint64) Problem {
+// ClusterIDMismatch describes two endpoints that belong to different clusters.
+func ClusterIDMismatch(one string, cluster uint64, other string, otherCluster uint64) Problem {
 	return Problem{
 		fmt.Sprintf("%s belongs to cluster %d, but %s belongs to cluster %d", one, cluster, other, otherCluster),
 		fmt.Sprintf("Name the endpoints of one cluster. For the first: %s. For the second: %s", statusCommand(one), statusCommand(other)),
 	}
 }
 
-// Incarnation identifies the cluster incarnation found at an endpoint. Each restore or recovery
-// starts a new incarnation.
-type Incarnation struct {
+// EndpointIncarnation identifies the cluster incarnation found at an endpoint. Each restore or
+// recovery starts a new incarnation.
+type EndpointIncarnation struct {
 	Endpoint string
 	ID       uint64
 	// Generation is the number of restores and recoveries before this incarnation.
 	Generation uint64
 }
 
-// IncarnationsMixed describes two endpoints that belong to different incarnations of a cluster.
-func IncarnationsMixed(cluster uint64, one, other Incarnation) Problem {
+// ClusterIncarnationMismatch describes two endpoints that belong to different incarnations of a
+// cluster.
+func ClusterIncarnationMismatch(cluster uint64, one, other EndpointIncarnation) Problem {
 	description := fmt.Sprintf("%s and %s belong to different incarnations of cluster %d (%016x and %016x), before and after a restore or a recovery",
 		one.Endpoint, other.Endpoint, cluster, one.ID, other.ID)
 	if one.Generation == other.Generation { // two restores of one backup
@@ -222,9 +223,9 @@ func StatsUnavailable(err error) Problem {
 	return Problem{"the totals of the cluster could not be read: " + err.Error(), "Give it more time: metactl status --timeout 30s"}
 }
 
-// StatesDiffer describes diverged state machines, where no majority of members has the same state.
-// cause lists the members.
-func StatesDiffer(cause string) Problem {
+// StatesDiverged describes diverged state machines, where no majority of members has the same
+// state. cause lists the members.
+func StatesDiverged(cause string) Problem {
 	return Problem{
 		"writes are refused: " + cause,
 		"Keep all data folders. Save the state of each member: metactl snapshot save FILE --stale --endpoints HOST:PORT. " +
@@ -270,9 +271,9 @@ func FailoverPaused(reason string) Problem {
 	return Problem{fix: "regions of failed datanodes are not given to other datanodes: " + reason}
 }
 
-// LeaseWait describes regions that can't fail over until a datanode's lease expires. Its argument
-// is a message with the datanode and the time.
-func LeaseWait(wait string) Problem {
+// FailoverAwaitsLeaseExpiry describes regions that can't fail over until a datanode's lease
+// expires. Its argument is a message with the datanode and the time.
+func FailoverAwaitsLeaseExpiry(wait string) Problem {
 	return Problem{wait, "Start that datanode again, and it serves them at once. Otherwise wait: " + cmdAwaitLease}
 }
 
@@ -296,9 +297,9 @@ func BackupOverdue(store string, last time.Time) Problem {
 }
 
 // ProcedureStalled describes a move, a drain or a removal that makes no progress.
-func ProcedureStalled(id uint64, still time.Duration) Problem {
+func ProcedureStalled(id uint64, stalledFor time.Duration) Problem {
 	return Problem{
-		fmt.Sprintf("procedure %d has made no progress for %s", id, still.Round(time.Minute)),
+		fmt.Sprintf("procedure %d has made no progress for %s", id, stalledFor.Round(time.Minute)),
 		fmt.Sprintf("What it waits for: metactl procedure get %d. To take its changes back: metactl procedure cancel %d", id, id),
 	}
 }

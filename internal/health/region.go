@@ -10,7 +10,7 @@ import (
 // RegionsLost describes n regions that have no complete replica on any datanode.
 func RegionsLost(n uint64, r *metasrvpb.RegionRemedy) Problem {
 	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK { // a full disk still has the rows
-		p := RegionsUnserved(n, r)
+		p := RegionsUnwritable(n, r)
 		p.fix += ". Only if the rows are gone there, restore the tables from a backup of the database"
 		return p
 	}
@@ -21,17 +21,18 @@ func RegionsLost(n uint64, r *metasrvpb.RegionRemedy) Problem {
 	return Problem{fmt.Sprintf("%s %s lost, because no datanode has all rows", plural(n, "region"), isOrAre(n)), fix}
 }
 
-// RegionsUnserved describes n regions that can't accept writes and can't fail over.
-func RegionsUnserved(n uint64, r *metasrvpb.RegionRemedy) Problem {
+// RegionsUnwritable describes n regions that can't accept writes and can't fail over.
+func RegionsUnwritable(n uint64, r *metasrvpb.RegionRemedy) Problem {
 	fix := remedyText(r, n)
 	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK {
-		fix = keepDiskAdvice(r, n)
+		fix = preserveDiskAdvice(r, n)
 	}
 	return Problem{plural(n, "region") + " can't be written", fix}
 }
 
-// keepDiskAdvice returns the advice for a disk that may have the only complete replica of a region.
-func keepDiskAdvice(r *metasrvpb.RegionRemedy, regions uint64) string {
+// preserveDiskAdvice returns the advice for a disk that may have the only complete replica of a
+// region.
+func preserveDiskAdvice(r *metasrvpb.RegionRemedy, regions uint64) string {
 	return withRemainingRegionsHint(fmt.Sprintf("Look at the log of node %d, and free or repair its disk. Keep its data, which may be the only complete copy. %s",
 		r.GetNodeId(), awaitRegionsAdvice), r, regions)
 }
@@ -42,12 +43,12 @@ func keepDiskAdvice(r *metasrvpb.RegionRemedy, regions uint64) string {
 // nodeDataNeeded is true if that node may hold the only complete copy of an unavailable region. The
 // advice then omits replacing its disk, which would lose data, and draining it, which could not
 // finish.
-func RegionsUnderReplicated(n uint64, r *metasrvpb.RegionRemedy, needed bool) Problem {
+func RegionsUnderReplicated(n uint64, r *metasrvpb.RegionRemedy, nodeDataNeeded bool) Problem {
 	fix := remedyText(r, n)
-	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK && needed {
-		fix = keepDiskAdvice(r, n)
+	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK && nodeDataNeeded {
+		fix = preserveDiskAdvice(r, n)
 	}
-	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_START_NODE && !needed {
+	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_START_NODE && !nodeDataNeeded {
 		fix += fmt.Sprintf(". If node %d stays down, rebuild its replicas elsewhere: metactl node drain %d", r.GetNodeId(), r.GetNodeId())
 	}
 	return Problem{fmt.Sprintf("%s %s short of complete replicas", plural(n, "region"), isOrAre(n)), fix}
@@ -61,12 +62,12 @@ func regionProblems(s *metasrvpb.StatsResponse) (problems []Problem) {
 		problems = append(problems, RegionsLost(lost, s.GetLostRemedy()))
 	}
 	if unserved > 0 {
-		problems = append(problems, RegionsUnserved(unserved, s.GetUnservedRemedy()))
+		problems = append(problems, RegionsUnwritable(unserved, s.GetUnservedRemedy()))
 	}
 	if short > 0 {
 		node := s.GetShortRemedy().GetNodeId()
-		needed := mayDependOnNode(node, unserved, s.GetUnservedRemedy()) || mayDependOnNode(node, lost, s.GetLostRemedy())
-		problems = append(problems, RegionsUnderReplicated(short, s.GetShortRemedy(), needed))
+		nodeDataNeeded := mayDependOnNode(node, unserved, s.GetUnservedRemedy()) || mayDependOnNode(node, lost, s.GetLostRemedy())
+		problems = append(problems, RegionsUnderReplicated(short, s.GetShortRemedy(), nodeDataNeeded))
 	}
 	return problems
 }
@@ -81,7 +82,7 @@ func mayDependOnNode(node, regions uint64, r *metasrvpb.RegionRemedy) bool {
 // remedyText formats the remedy r as operator advice. regions is the number of affected regions, of
 // which r may fix only some.
 func remedyText(r *metasrvpb.RegionRemedy, regions uint64) string {
-	return withRemainingRegionsHint(stepText(r), r, regions)
+	return withRemainingRegionsHint(remedyStepText(r), r, regions)
 }
 
 // withRemainingRegionsHint extends the advice text if the remedy r fixes only some of the affected
@@ -100,8 +101,8 @@ func withRemainingRegionsHint(text string, r *metasrvpb.RegionRemedy, regions ui
 // awaitRegionsAdvice is the closing sentence of any advice that asks for manual work on a datanode.
 const awaitRegionsAdvice = "Then wait for the regions: " + cmdAwaitCatchUp
 
-// stepText formats r's action as operator advice. It returns "" for an unknown action.
-func stepText(r *metasrvpb.RegionRemedy) string {
+// remedyStepText formats r's action as operator advice. It returns "" for an unknown action.
+func remedyStepText(r *metasrvpb.RegionRemedy) string {
 	node, region := r.GetNodeId(), metasrv.RegionID(r.GetRegionId())
 	switch r.GetStep() {
 	case metasrvpb.RegionStep_REGION_STEP_START_NODE:

@@ -11,7 +11,7 @@ import (
 // the problem must neither call the region lost, nor advise to replace the disk.
 func TestFullDiskIsKept(t *testing.T) {
 	r := &metasrvpb.RegionRemedy{Step: metasrvpb.RegionStep_REGION_STEP_MEND_DISK, NodeId: 4, Regions: 2}
-	for _, p := range []Problem{RegionsLost(2, r), RegionsUnserved(2, r)} {
+	for _, p := range []Problem{RegionsLost(2, r), RegionsUnwritable(2, r)} {
 		if text := p.String(); strings.Contains(text, "lost") || strings.Contains(text, "replace") || !strings.Contains(text, "Keep its data") {
 			t.Errorf("the problem is %q", text)
 		}

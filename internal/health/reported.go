@@ -12,21 +12,21 @@ import (
 
 // Problem kinds that members report in their status. They are also metric label values.
 const (
-	KindLostEntries    = "lost_entries"
-	KindCopiedMember   = "copied_member"
-	KindWrongAddress   = "wrong_address"
-	KindUnreachable    = "unreachable_member"
-	KindConnections    = "too_many_connections"
-	KindSlowDisk       = "slow_disk"
-	KindAddresses      = "loopback_address"
-	KindMissingMembers = "missing_members"
-	KindPromotion      = "promotion_due"
-	KindSharedAddress  = "shared_node_address"
-	KindViolatedRule   = "violated_rule"
-	KindOverbooked     = "overbooked_node"
-	KindNodeAddress    = "wrong_node_address"
-	KindPeerTLS        = "peer_tls"
-	KindAuthMissing    = "auth_missing"
+	KindLostEntries        = "lost_entries"
+	KindDuplicateMember    = "copied_member"
+	KindWrongAddress       = "wrong_address"
+	KindUnreachable        = "unreachable_member"
+	KindTooManyConnections = "too_many_connections"
+	KindSlowDisk           = "slow_disk"
+	KindLoopbackAddress    = "loopback_address"
+	KindMissingMembers     = "missing_members"
+	KindPromotionPending   = "promotion_due"
+	KindSharedAddress      = "shared_node_address"
+	KindViolatedRule       = "violated_rule"
+	KindOverbookedNode     = "overbooked_node"
+	KindWrongNodeAddress   = "wrong_node_address"
+	KindPeerTLS            = "peer_tls"
+	KindAuthMissing        = "auth_missing"
 )
 
 // ToProto converts p to its protobuf form. member is empty for a cluster-wide problem.
@@ -71,8 +71,9 @@ func hasProblem(problems []*metasrvpb.Problem, kind, member string) bool {
 	return slices.ContainsFunc(problems, func(p *metasrvpb.Problem) bool { return p.GetKind() == kind && p.GetMember() == member })
 }
 
-// EntriesLost describes a member with committed entries that the metasrv leader lacks.
-func EntriesLost(id string, conflict error) Problem {
+// LeaderLacksCommittedEntries describes a member with committed entries that the metasrv leader
+// lacks.
+func LeaderLacksCommittedEntries(id string, conflict error) Problem {
 	return Problem{conflict.Error(), fmt.Sprintf("Keep all data folders, and save the current state: metactl snapshot save FILE. Then choose. "+
 		"To go on with the writes of %s, and lose the later ones, stop all members, and run on its machine: metasrv recover. "+
 		"To give up the writes of %s, replace it: metactl member remove %s", id, id, id)}
@@ -128,16 +129,16 @@ func WrongMemberAtAddress(id, addr, other string, cluster uint64) Problem {
 	}
 }
 
-// OutOfFiles describes a member that refuses clients because of the limit of open files.
-func OutOfFiles(id string, connections, files int) Problem {
+// OpenFileLimitReached describes a member that refuses clients because of the limit of open files.
+func OpenFileLimitReached(id string, connections, files int) Problem {
 	return Problem{
 		fmt.Sprintf("member %s refuses clients: it has the %d connections that its limit of %d open files allows", id, connections, files),
 		"Close unused clients, or raise LimitNOFILE or ulimit -n, and restart it on its machine: " + cmdRestartMember,
 	}
 }
 
-// OutOfConnections describes a member that refuses clients because of --max-connections.
-func OutOfConnections(id string, connections int) Problem {
+// ConnectionLimitReached describes a member that refuses clients because of --max-connections.
+func ConnectionLimitReached(id string, connections int) Problem {
 	return Problem{
 		fmt.Sprintf("member %s refuses clients: it has the %d connections that max-connections allows", id, connections),
 		"Close unused clients, or raise max-connections in its configuration, and reload it on its machine: systemctl reload metasrv",
@@ -190,10 +191,10 @@ func NodesShareAddress(nodes []metasrv.NodeID, addr string) Problem {
 // WrongNodeAtAddress describes a datanode whose address is answered by a different node. caller is
 // the node that detected this, and refusal is the error it received. otherNodeCount is the number
 // of other affected datanodes.
-func WrongNodeAtAddress(node metasrv.NodeID, addr string, down bool, caller metasrv.NodeID, refusal string, more int) Problem {
+func WrongNodeAtAddress(node metasrv.NodeID, addr string, down bool, caller metasrv.NodeID, refusal string, otherNodeCount int) Problem {
 	text := fmt.Sprintf("another node responds at %s, the address of datanode %d. So requests for that datanode fail. Node %d was told: %s", addr, node, caller, refusal)
-	if more > 0 {
-		text += fmt.Sprintf(". The same holds for %s", plural(uint64(more), "more datanode"))
+	if otherNodeCount > 0 {
+		text += fmt.Sprintf(". The same holds for %s", plural(uint64(otherNodeCount), "more datanode"))
 	}
 	if down {
 		return Problem{text, fmt.Sprintf("Start node %d again, at a free address. If it is gone for good: metactl node remove %d --force", node, node)}
@@ -204,19 +205,19 @@ func WrongNodeAtAddress(node metasrv.NodeID, addr string, down bool, caller meta
 
 // RegionsInOneZone describes n regions whose replicas are all in one zone. region is an example.
 // The two node ids are the source and the target of a suggested migration.
-func RegionsInOneZone(n uint64, region metasrv.RegionID, zone string, from, to metasrv.NodeID, c CorrectionMode) Problem {
+func RegionsInOneZone(n uint64, region metasrv.RegionID, zone string, from, to metasrv.NodeID, c PlacementFixMode) Problem {
 	return Problem{
 		fmt.Sprintf("all replicas of %s are in one zone, although there are datanodes in others. For example, region %s is only in zone %s", plural(n, "region"), region, zone),
 		fmt.Sprintf("%s. To move a replica yourself: metactl region migrate %s --from %d --to %d", c.remedy(), region, from, to),
 	}
 }
 
-// ReportsImplausible describes a node that keeps reporting implausible stats. example is one such
+// ImplausibleNodeStats describes a node that keeps reporting implausible stats. example is one such
 // value. otherNodeCount is the number of other affected nodes.
-func ReportsImplausible(node metasrv.NodeID, example string, more int) Problem {
+func ImplausibleNodeStats(node metasrv.NodeID, example string, otherNodeCount int) Problem {
 	text := fmt.Sprintf("node %d keeps reporting implausible stats, such as %s", node, example)
-	if more > 0 {
-		text += fmt.Sprintf(". The same holds for %s", plural(uint64(more), "more node"))
+	if otherNodeCount > 0 {
+		text += fmt.Sprintf(". The same holds for %s", plural(uint64(otherNodeCount), "more node"))
 	}
 	return Problem{text, fmt.Sprintf("They are dropped. Look at its counters and its stated capacity: metactl node get %d. "+
 		"If they can't be corrected, move its replicas away: metactl node drain %d", node, node)}

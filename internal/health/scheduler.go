@@ -29,12 +29,12 @@ func PolicyDowngraded(policy, reason string) Problem {
 	}
 }
 
-// NodesFlap describes a flapping datanode. otherNodeCount is the number of other flapping
+// NodesFlapping describes a flapping datanode. otherNodeCount is the number of other flapping
 // datanodes.
-func NodesFlap(node metasrv.NodeID, more int) Problem {
+func NodesFlapping(node metasrv.NodeID, otherNodeCount int) Problem {
 	text := fmt.Sprintf("node %d has come back several times in a row, so no policy moves its regions or gives it region leaders", node)
-	if more > 0 {
-		text += ". The same holds for " + plural(uint64(more), "more node")
+	if otherNodeCount > 0 {
+		text += ". The same holds for " + plural(uint64(otherNodeCount), "more node")
 	}
 	return Problem{text, fmt.Sprintf("This ends when it has stayed for 2 to 32 minutes. Look for the cause in its log. "+
 		"If it goes on, move its replicas away: metactl node drain %d", node)}

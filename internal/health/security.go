@@ -75,8 +75,8 @@ func NodeTLSFailures(member, refusal string) Problem {
 	}
 }
 
-// TokensRestored describes tokens of a restored state that no admin has confirmed.
-func TokensRestored(callers []string) Problem {
+// RestoredTokensUnconfirmed describes tokens of a restored state that no admin has confirmed.
+func RestoredTokensUnconfirmed(callers []string) Problem {
 	n := uint64(len(callers))
 	return Problem{
 		fmt.Sprintf("%s of the restored state %s valid, even if revoked after the backup: %s", plural(n, "token"), isOrAre(n), joinTruncated(callers)),

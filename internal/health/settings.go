@@ -9,34 +9,34 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Setting is a security setting that all members should share.
-type Setting struct {
+// SecuritySetting is a security setting that all members should share.
+type SecuritySetting struct {
 	// Flag is the name of the flag of metasrv server.
 	Flag string
 	// Value returns the setting of a member as text.
 	Value func(*metasrvpb.SecuritySettings) string
 }
 
-// Settings returns all security settings.
-func Settings() []Setting {
+// SecuritySettings returns all security settings.
+func SecuritySettings() []SecuritySetting {
 	type set = *metasrvpb.SecuritySettings
-	onOff := func(flag string, on func(set) bool) Setting {
-		return Setting{flag, func(s set) string {
+	onOff := func(flag string, on func(set) bool) SecuritySetting {
+		return SecuritySetting{flag, func(s set) string {
 			if on(s) {
 				return "on"
 			}
 			return "off"
 		}}
 	}
-	cas := func(flag string, digest func(set) string) Setting {
-		return Setting{flag, func(s set) string {
+	cas := func(flag string, digest func(set) string) SecuritySetting {
+		return SecuritySetting{flag, func(s set) string {
 			if digest(s) == "" {
 				return "off"
 			}
 			return "on (CAs " + digest(s) + ")"
 		}}
 	}
-	return []Setting{
+	return []SecuritySetting{
 		onOff("auth", set.GetAuth), onOff("cert-file", set.GetTls), cas("trusted-ca-file", set.GetClientCas),
 		{"client-crl-file", func(s set) string {
 			if s.RevokedCertificates == nil {
@@ -51,8 +51,8 @@ func Settings() []Setting {
 // MemberSettings maps member ids to their security settings.
 type MemberSettings map[string]*metasrvpb.SecuritySettings
 
-// byValue groups the member ids by their value for setting s. Each group is sorted.
-func (all MemberSettings) byValue(s Setting) map[string][]string {
+// groupByValue groups the member ids by their value for setting s. Each group is sorted.
+func (all MemberSettings) groupByValue(s SecuritySetting) map[string][]string {
 	ids := map[string][]string{}
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		ids[s.Value(all[id])] = append(ids[s.Value(all[id])], id)
@@ -61,8 +61,8 @@ func (all MemberSettings) byValue(s Setting) map[string][]string {
 }
 
 // Differences returns the settings that differ between the members.
-func (all MemberSettings) Differences() []Setting {
-	return slices.DeleteFunc(Settings(), func(s Setting) bool { return len(all.byValue(s)) < 2 })
+func (all MemberSettings) Differences() []SecuritySetting {
+	return slices.DeleteFunc(SecuritySettings(), func(s SecuritySetting) bool { return len(all.groupByValue(s)) < 2 })
 }
 
 // Notices returns warnings about settings that differ between members, and about members that
@@ -84,7 +84,7 @@ func SettingsDiffer(all MemberSettings) Problem {
 	fix := "Give all members the same files and flags. After a change of its flags, restart a member: " + cmdRestartMember
 	for _, s := range all.Differences() {
 		var values []string
-		ids := all.byValue(s)
+		ids := all.groupByValue(s)
 		for _, value := range slices.Sorted(maps.Keys(ids)) {
 			values = append(values, value+" at "+strings.Join(ids[value], ", "))
 		}

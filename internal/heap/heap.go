@@ -20,11 +20,11 @@ const tuneInterval = time.Second
 // Tuner adjusts the garbage collector and the huge pages of the Go heap. Create only one per
 // process.
 type Tuner struct {
-	pages pages
+	pages hugePageRanges
 	// gcPercent is the current GOGC value.
 	gcPercent int
 	// limit is the initial memory limit in bytes, or 0. currentLimit is the limit after
-	// adjustLimit.
+	// adjustMemoryLimit.
 	limit, currentLimit int64
 }
 
@@ -56,7 +56,7 @@ func (h *Tuner) Tune(ctx context.Context) {
 		if paced {
 			h.setGCPercent(live)
 		}
-		h.adjustLimit(counted)
+		h.adjustMemoryLimit(counted)
 		if h.pages.needsExtension(held) {
 			h.pages.extend(held)
 		}

@@ -29,27 +29,28 @@ func setMemoryLimit(logger *slog.Logger) int64 {
 	return 0
 }
 
-// limitStep is the hysteresis for Go's memory limit, in bytes: smaller changes are not applied.
-const limitStep = 4 << 20
+// minMemoryLimitChange is the hysteresis for Go's memory limit, in bytes: smaller changes are not
+// applied.
+const minMemoryLimitChange = 4 << 20
 
-// adjustLimit lowers Go's memory limit by the resident memory that Go doesn't count. Partly used
-// huge pages are fully resident, which can add a tenth of the heap. Without the adjustment, the
-// kernel could kill a process that is within Go's limit.
-func (h *Tuner) adjustLimit(counted uint64) {
+// adjustMemoryLimit lowers Go's memory limit by the resident memory that Go doesn't count. Partly
+// used huge pages are fully resident, which can add a tenth of the heap. Without the adjustment,
+// the kernel could kill a process that is within Go's limit.
+func (h *Tuner) adjustMemoryLimit(counted uint64) {
 	if h.limit == 0 {
 		return
 	}
-	uncounted := anonymousBytes() - int64(counted)
+	uncounted := anonymousRSSBytes() - int64(counted)
 	next := h.limit - min(max(uncounted, 0), h.limit/4)
-	if next < h.currentLimit-limitStep || next > h.currentLimit+limitStep {
+	if next < h.currentLimit-minMemoryLimitChange || next > h.currentLimit+minMemoryLimitChange {
 		h.currentLimit = next
 		debug.SetMemoryLimit(next)
 	}
 }
 
-// anonymousBytes returns the anonymous resident memory of the process, or 0 if it is unknown. See
-// proc_pid_statm(5).
-func anonymousBytes() int64 {
+// anonymousRSSBytes returns the anonymous resident memory of the process, or 0 if it is unknown.
+// See proc_pid_statm(5).
+func anonymousRSSBytes() int64 {
 	text, err := os.ReadFile("/proc/self/statm")
 	if err != nil {
 		return 0

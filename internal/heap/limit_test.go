@@ -90,7 +90,7 @@ func TestOperatorsGOMEMLIMITIsKept(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "3GiB")
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(3 << 30))
 	h := &Tuner{limit: setMemoryLimit(slog.New(slog.DiscardHandler))}
-	h.adjustLimit(0)
+	h.adjustMemoryLimit(0)
 	if got := debug.SetMemoryLimit(-1); got != 3<<30 {
 		t.Errorf("Go's limit of memory is %d, want %d", got, 3<<30)
 	}

@@ -37,8 +37,8 @@ func TestHeapIsAskedForInHugePages(t *testing.T) {
 	}
 	runtime.KeepAlive(state)
 	before = resident(t)
-	h.pages.extend(3 * extendBytes)
-	if now := resident(t); now > before+32<<20 || h.pages.needsExtension(3*extendBytes) {
+	h.pages.extend(3 * hugePageRangeBytes)
+	if now := resident(t); now > before+32<<20 || h.pages.needsExtension(3*hugePageRangeBytes) {
 		t.Errorf("for a heap of 3 GB %d were asked for; the process had %d MB before and has %d MB", h.pages.covered>>30, before>>20, now>>20)
 	}
 }
@@ -51,7 +51,7 @@ func TestLimitCountsAllMemory(t *testing.T) {
 	h := &Tuner{limit: maxBytes, currentLimit: maxBytes}
 	keep := func() int64 {
 		_, _, counted := readHeapSizes()
-		h.adjustLimit(counted)
+		h.adjustMemoryLimit(counted)
 		return debug.SetMemoryLimit(-1)
 	}
 	before := keep()
@@ -81,10 +81,10 @@ func TestOperatorsChoiceOfPagesIsKept(t *testing.T) {
 }
 
 func TestPagesAreAskedForBeforeTheyRunShort(t *testing.T) {
-	p := pages{covered: extendBytes}
-	for held, want := range map[uint64]bool{extendBytes / 2: false, extendBytes - extendBytes/8: true} {
+	p := hugePageRanges{covered: hugePageRangeBytes}
+	for held, want := range map[uint64]bool{hugePageRangeBytes / 2: false, hugePageRangeBytes - hugePageRangeBytes/8: true} {
 		if got := p.needsExtension(held); got != want {
-			t.Errorf("%d MB of %d: short is %v", held>>20, extendBytes>>20, got)
+			t.Errorf("%d MB of %d: short is %v", held>>20, hugePageRangeBytes>>20, got)
 		}
 	}
 }

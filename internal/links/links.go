@@ -11,16 +11,16 @@ import (
 	"time"
 )
 
-// Links manages the TCP proxies of one test. It identifies processes by names that the test
+// ProxyNetwork manages the TCP proxies of one test. It identifies processes by names that the test
 // chooses.
-type Links struct {
+type ProxyNetwork struct {
 	// pids maps process names to process ids.
 	pids sync.Map
 	// targets maps each proxy's listen address to its target.
 	targets sync.Map
 
 	mu        sync.Mutex
-	held      map[link]chan struct{}
+	paused    map[link]chan struct{}
 	conns     map[net.Conn]link
 	closed    bool
 	running   sync.WaitGroup
@@ -33,12 +33,14 @@ type link struct{ from, to string }
 // target is the process to which a proxy connects, and its address.
 type target struct{ name, addr string }
 
-// New returns Links without proxies.
-func New() *Links { return &Links{held: map[link]chan struct{}{}, conns: map[net.Conn]link{}} }
+// New returns a ProxyNetwork without proxies.
+func New() *ProxyNetwork {
+	return &ProxyNetwork{paused: map[link]chan struct{}{}, conns: map[net.Conn]link{}}
+}
 
-// Listen starts a proxy that forwards to the named process at addr, and returns the proxy's
+// StartProxy starts a proxy that forwards to the named process at addr, and returns the proxy's
 // address. The process need not be listening yet.
-func (l *Links) Listen(name, addr string) (proxyAddr string, err error) {
+func (l *ProxyNetwork) StartProxy(name, addr string) (proxyAddr string, err error) {
 	port, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", err
@@ -53,16 +55,16 @@ func (l *Links) Listen(name, addr string) (proxyAddr string, err error) {
 
 // Redirect points an existing proxy at a different process. As with a DNS change, open connections
 // are unaffected. With an empty addr, the proxy closes new connections.
-func (l *Links) Redirect(proxyAddr, name, addr string) {
+func (l *ProxyNetwork) Redirect(proxyAddr, name, addr string) {
 	l.targets.Store(proxyAddr, target{name, addr})
 }
 
 // RegisterProcess registers the pid of the named process. The proxies reject connections from
 // unregistered processes.
-func (l *Links) RegisterProcess(name string, pid int) { l.pids.Store(name, pid) }
+func (l *ProxyNetwork) RegisterProcess(name string, pid int) { l.pids.Store(name, pid) }
 
 // Close breaks all connections, and waits for the goroutines of the proxies.
-func (l *Links) Close() {
+func (l *ProxyNetwork) Close() {
 	l.mu.Lock()
 	l.closed = true
 	for _, port := range l.listeners {
@@ -71,38 +73,38 @@ func (l *Links) Close() {
 	for conn := range l.conns {
 		_ = conn.Close()
 	}
-	for direction, held := range l.held {
+	for direction, held := range l.paused {
 		close(held)
-		delete(l.held, direction)
+		delete(l.paused, direction)
 	}
 	l.mu.Unlock()
 	l.running.Wait()
 }
 
-// Hold pauses the traffic in one direction between two processes, until Release is called. No data
-// is lost.
-func (l *Links) Hold(from, to string) {
+// PauseTraffic pauses the traffic in one direction between two processes, until ResumeTraffic is
+// called. No data is lost.
+func (l *ProxyNetwork) PauseTraffic(from, to string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	direction := link{from, to}
-	if l.held[direction] == nil && !l.closed {
-		l.held[direction] = make(chan struct{})
+	if l.paused[direction] == nil && !l.closed {
+		l.paused[direction] = make(chan struct{})
 	}
 }
 
-// Release resumes the traffic that Hold paused, and delivers the delayed data.
-func (l *Links) Release(from, to string) {
+// ResumeTraffic resumes the traffic that PauseTraffic paused, and delivers the delayed data.
+func (l *ProxyNetwork) ResumeTraffic(from, to string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	direction := link{from, to}
-	if held := l.held[direction]; held != nil {
+	if held := l.paused[direction]; held != nil {
 		close(held)
-		delete(l.held, direction)
+		delete(l.paused, direction)
 	}
 }
 
-// Reset closes all connections to and from the named process. Delayed data is lost.
-func (l *Links) Reset(name string) {
+// ResetConnections closes all connections to and from the named process. Delayed data is lost.
+func (l *ProxyNetwork) ResetConnections(name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for conn, direction := range l.conns {
@@ -112,7 +114,7 @@ func (l *Links) Reset(name string) {
 	}
 }
 
-func (l *Links) accept(port net.Listener) {
+func (l *ProxyNetwork) accept(port net.Listener) {
 	for {
 		conn, err := port.Accept()
 		if err != nil {
@@ -128,7 +130,7 @@ func (l *Links) accept(port net.Listener) {
 }
 
 // serve proxies conn to the process at addr.
-func (l *Links) serve(conn net.Conn, to, addr string) {
+func (l *ProxyNetwork) serve(conn net.Conn, to, addr string) {
 	defer conn.Close()
 	from := ""
 	for range 3 { // retry, because reading /proc/net/tcp can miss entries
@@ -156,12 +158,12 @@ func (l *Links) serve(conn net.Conn, to, addr string) {
 }
 
 // copy forwards data in one direction, and blocks while that direction is paused.
-func (l *Links) copy(to, from net.Conn, direction link) {
+func (l *ProxyNetwork) copy(to, from net.Conn, direction link) {
 	defer func() { _, _ = to.Close(), from.Close() }()
 	buffer := make([]byte, 64<<10)
 	for {
 		n, err := from.Read(buffer)
-		l.awaitRelease(direction)
+		l.waitWhilePaused(direction)
 		if n > 0 {
 			if _, err := to.Write(buffer[:n]); err != nil {
 				return
@@ -173,11 +175,11 @@ func (l *Links) copy(to, from net.Conn, direction link) {
 	}
 }
 
-// awaitRelease blocks while the traffic in the given direction is paused.
-func (l *Links) awaitRelease(direction link) {
+// waitWhilePaused blocks while the traffic in the given direction is paused.
+func (l *ProxyNetwork) waitWhilePaused(direction link) {
 	for {
 		l.mu.Lock()
-		held := l.held[direction]
+		held := l.paused[direction]
 		l.mu.Unlock()
 		if held == nil {
 			return
@@ -186,7 +188,7 @@ func (l *Links) awaitRelease(direction link) {
 	}
 }
 
-func (l *Links) track(conn net.Conn, direction link) bool {
+func (l *ProxyNetwork) track(conn net.Conn, direction link) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
@@ -196,7 +198,7 @@ func (l *Links) track(conn net.Conn, direction link) bool {
 	return true
 }
 
-func (l *Links) untrack(conn net.Conn) {
+func (l *ProxyNetwork) untrack(conn net.Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.conns, conn)

@@ -74,7 +74,7 @@ func broken(err error) bool {
 func TestLinks(t *testing.T) {
 	l := links.New()
 	defer l.Close()
-	proxyAddr, err := l.Listen("server", echo(t))
+	proxyAddr, err := l.StartProxy("server", echo(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,16 +88,16 @@ func TestLinks(t *testing.T) {
 		t.Fatalf("no response through the proxy: %v", err)
 	}
 	for _, direction := range [][2]string{{"client", "server"}, {"server", "client"}} {
-		l.Hold(direction[0], direction[1])
+		l.PauseTraffic(direction[0], direction[1])
 		if err := ask(conn, 50*time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("%s to %s is held, and a read ends with %v", direction[0], direction[1], err)
 		}
-		l.Release(direction[0], direction[1])
+		l.ResumeTraffic(direction[0], direction[1])
 		if err := receive(conn, waitLimit); err != nil {
 			t.Errorf("%s to %s was released, and what was held did not come: %v", direction[0], direction[1], err)
 		}
 	}
-	l.Reset("client")
+	l.ResetConnections("client")
 	if err := ask(conn, waitLimit); !broken(err) {
 		t.Errorf("a connection outlived its reset: %v", err)
 	}
@@ -124,7 +124,7 @@ func TestConnectionsWithTheSameLocalPort(t *testing.T) {
 		},
 	}
 	for i := range 10 {
-		proxyAddr, err := l.Listen("server", server)
+		proxyAddr, err := l.StartProxy("server", server)
 		if err != nil {
 			t.Fatal(err)
 		}

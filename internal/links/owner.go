@@ -11,7 +11,7 @@ import (
 
 // dialerName returns the name of the registered process that dialled conn, or "". It looks up the
 // socket in /proc, because all processes dial from 127.0.0.1.
-func (l *Links) dialerName(conn net.Conn) string {
+func (l *ProxyNetwork) dialerName(conn net.Conn) string {
 	inode := socketInode(conn.RemoteAddr(), conn.LocalAddr())
 	if inode == "" {
 		return ""

@@ -74,19 +74,19 @@ func (h *Histogram) Quantile(q float64) time.Duration {
 	return min(time.Duration(h.buckets.ValueAtPercentile(100*rank/float64(h.count))), h.max)
 }
 
-// Bar is one row of a histogram for display.
-type Bar struct {
+// HistogramBar is one row of a histogram for display.
+type HistogramBar struct {
 	// UpTo is the inclusive upper bound of the row. It is a power of two in microseconds.
 	UpTo  time.Duration
 	Count uint64
 }
 
 // Bars regroups the counts into power-of-two rows, from the first non-empty row to the last.
-func (h *Histogram) Bars() []Bar {
+func (h *Histogram) Bars() []HistogramBar {
 	if h.count == 0 {
 		return nil
 	}
-	var bars []Bar
+	var bars []HistogramBar
 	for _, bucket := range h.buckets.Distribution() {
 		if bucket.Count == 0 {
 			continue
@@ -96,10 +96,10 @@ func (h *Histogram) Bars() []Bar {
 			top *= 2
 		}
 		for len(bars) > 0 && bars[len(bars)-1].UpTo < top/2 {
-			bars = append(bars, Bar{UpTo: 2 * bars[len(bars)-1].UpTo})
+			bars = append(bars, HistogramBar{UpTo: 2 * bars[len(bars)-1].UpTo})
 		}
 		if len(bars) == 0 || bars[len(bars)-1].UpTo < top {
-			bars = append(bars, Bar{UpTo: top})
+			bars = append(bars, HistogramBar{UpTo: top})
 		}
 		bars[len(bars)-1].Count += uint64(bucket.Count)
 	}

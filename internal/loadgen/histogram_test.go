@@ -22,7 +22,7 @@ func TestQuantileRoundsTheRankUp(t *testing.T) {
 func TestQuantiles(t *testing.T) {
 	var all []time.Duration
 	parts := make([]Histogram, 3)
-	random := rand.New(rand.NewPCG(seed.One(t), 2))
+	random := rand.New(rand.NewPCG(seed.ForSingleRun(t), 2))
 	for i := range 10_000 {
 		d := time.Duration(random.ExpFloat64() * float64(time.Millisecond))
 		all = append(all, d)

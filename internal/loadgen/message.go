@@ -11,19 +11,19 @@ import (
 	"google.golang.org/grpc/mem"
 )
 
-// Template is an encoded request with a fixed-length placeholder, such as a key, that is replaced
-// for each call.
-type Template struct {
+// RequestTemplate is an encoded request with a fixed-length placeholder, such as a key, that is
+// replaced for each call.
+type RequestTemplate struct {
 	encoded []byte
 	len     int
 	// offsets lists the byte offsets of the placeholder.
 	offsets []int
 }
 
-// NewTemplate returns a Template for the encoded request. Each occurrence of the byte sequence part
-// becomes a placeholder.
-func NewTemplate(encoded, part []byte) (*Template, error) {
-	t := &Template{encoded: encoded, len: len(part)}
+// NewRequestTemplate returns a template for the encoded request. Each occurrence of the byte
+// sequence part becomes a placeholder.
+func NewRequestTemplate(encoded, part []byte) (*RequestTemplate, error) {
+	t := &RequestTemplate{encoded: encoded, len: len(part)}
 	for at := 0; ; {
 		i := bytes.Index(encoded[at:], part)
 		if i < 0 {
@@ -40,7 +40,7 @@ func NewTemplate(encoded, part []byte) (*Template, error) {
 
 // Fill returns a copy of the request with the placeholder replaced by part. It panics if their
 // lengths differ.
-func (t *Template) Fill(part []byte) []byte {
+func (t *RequestTemplate) Fill(part []byte) []byte {
 	if len(part) != t.len {
 		panic(fmt.Sprintf("%q has another length than %d", part, t.len))
 	}
@@ -120,8 +120,8 @@ func (rawCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	return nil
 }
 
-// RandomValue returns size random bytes. All are non-ASCII, so that NewTemplate can't mistake part
-// of a value for a key.
+// RandomValue returns size random bytes. All are non-ASCII, so that NewRequestTemplate can't
+// mistake part of a value for a key.
 func RandomValue(size int) []byte {
 	value := make([]byte, size)
 	for i := range value {

@@ -11,7 +11,7 @@ func TestTemplate(t *testing.T) {
 	if first != "k/00000000" || string(keys.Append(nil, 107)) != "k/00000107" {
 		t.Errorf("keys %q and %q", first, keys.Append(nil, 107))
 	}
-	template, err := NewTemplate([]byte("a "+first+" and "+first), []byte(first))
+	template, err := NewRequestTemplate([]byte("a "+first+" and "+first), []byte(first))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -20,7 +20,7 @@ func TestTemplate(t *testing.T) {
 			t.Errorf("request %q", got)
 		}
 	}
-	if _, err := NewTemplate([]byte("nothing"), []byte(first)); err == nil || !strings.Contains(err.Error(), "does not contain") {
+	if _, err := NewRequestTemplate([]byte("nothing"), []byte(first)); err == nil || !strings.Contains(err.Error(), "does not contain") {
 		t.Errorf("a request without the part was taken (error: %v)", err)
 	}
 	if value := RandomValue(100); len(value) != 100 {

@@ -25,7 +25,7 @@ type Result struct {
 	LongestPause time.Duration
 }
 
-func (r *run) result() *Result {
+func (r *runState) result() *Result {
 	res := &Result{Began: r.measureFrom, Ended: r.measureFrom, Errors: map[string]uint64{}}
 	for i := range r.clients {
 		c := &r.clients[i]
@@ -76,7 +76,7 @@ type Report struct {
 	// LeftBehind lists what the run has created and not removed.
 	LeftBehind []string `json:"left_behind"`
 
-	bars []Bar
+	bars []HistogramBar
 }
 
 // Stat is a measured number. Its name includes the unit.
@@ -114,7 +114,7 @@ func (r *Result) Report(name string, settings map[string]any, items string, perO
 	return rep
 }
 
-func roundTo3(v float64) float64 { return math.Round(v*1000) / 1000 }
+func roundTo3Decimals(v float64) float64 { return math.Round(v*1000) / 1000 }
 
 func toMillis(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
@@ -150,7 +150,7 @@ func (r *Report) Text() string {
 		fmt.Fprintf(&b, "  up to %10s %10d %s\n", bar.UpTo, bar.Count, strings.Repeat("▇", int(bar.Count*barWidth/maxCount)))
 	}
 	for _, f := range r.Stats {
-		fmt.Fprintf(&b, "%s: %s\n", strings.ReplaceAll(f.Name, "_", " "), strconv.FormatFloat(roundTo3(f.Value), 'f', -1, 64))
+		fmt.Fprintf(&b, "%s: %s\n", strings.ReplaceAll(f.Name, "_", " "), strconv.FormatFloat(roundTo3Decimals(f.Value), 'f', -1, 64))
 	}
 	reasons := slices.SortedFunc(maps.Keys(r.Errors), func(x, y string) int {
 		return cmp.Or(cmp.Compare(r.Errors[y], r.Errors[x]), cmp.Compare(x, y))

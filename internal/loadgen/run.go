@@ -60,13 +60,13 @@ func Run(ctx context.Context, cfg Config, operation func(client int) Op) (*Resul
 	}
 	// Raise GOGC, because the load generator's small heap would otherwise be collected very often.
 	defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))
-	r := &run{Config: cfg, began: time.Now()}
+	r := &runState{Config: cfg, began: time.Now()}
 	r.measureFrom = r.began.Add(cfg.Warmup)
 	if cfg.Duration > 0 {
 		r.end = r.measureFrom.Add(cfg.Duration)
 	}
 	r.lastSuccess.Store(int64(cfg.Warmup))
-	r.clients = make([]client, cfg.Clients)
+	r.clients = make([]clientStats, cfg.Clients)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var watch sync.WaitGroup
@@ -93,19 +93,19 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// run holds the state shared by the clients of one Run call.
-type run struct {
+// runState holds the state shared by the clients of one Run call.
+type runState struct {
 	Config
 	began, measureFrom, end time.Time
-	clients                 []client
+	clients                 []clientStats
 	// next is the number of the next operation.
 	next atomic.Uint64
 	// lastSuccess is the time of the last successful operation, in nanoseconds since began.
 	lastSuccess atomic.Int64
 }
 
-// client holds the measurements of one client goroutine, kept separate to avoid contention.
-type client struct {
+// clientStats holds the measurements of one client goroutine, kept separate to avoid contention.
+type clientStats struct {
 	latency Histogram
 	errors  map[string]uint64
 	// longestPause is the longest gap between a success of this client and the preceding success of
@@ -117,7 +117,7 @@ type client struct {
 	_            [64]byte      // keeps the next client's counters out of this cache line
 }
 
-func (c *client) loop(ctx context.Context, r *run, op Op) {
+func (c *clientStats) loop(ctx context.Context, r *runState, op Op) {
 	for ctx.Err() == nil {
 		n := r.next.Add(1) - 1
 		if r.Count > 0 && n >= r.Count {
@@ -144,7 +144,7 @@ func (c *client) loop(ctx context.Context, r *run, op Op) {
 
 // record adds an operation's outcome to c. The results exclude warm-up operations, and successes
 // that finish after the run's end.
-func (c *client) record(r *run, start, end time.Time, err error) {
+func (c *clientStats) record(r *runState, start, end time.Time, err error) {
 	c.done.Add(1)
 	if err != nil {
 		c.failed.Add(1)
@@ -177,7 +177,7 @@ func (c *Config) errorLabel(err error) string {
 }
 
 // reportProgress calls Progress periodically until ctx is done.
-func (r *run) reportProgress(ctx context.Context) {
+func (r *runState) reportProgress(ctx context.Context) {
 	if r.Progress == nil {
 		return
 	}

@@ -10,11 +10,11 @@ import (
 	"syscall"
 )
 
-// firstPort and portCount define the range from which Free picks ports. It is below the ephemeral
-// range, so the kernel never gives a stopped server's port to an outgoing connection.
+// firstPort and portCount define the range from which ReserveAddrs picks ports. It is below the
+// ephemeral range, so the kernel never gives a stopped server's port to an outgoing connection.
 const firstPort, portCount = 12000, 20000
 
-// reserved holds one UDP socket per port that Free has returned. Each socket acts as a
+// reserved holds one UDP socket per port that ReserveAddrs has returned. Each socket acts as a
 // cross-process lock on the port number, without blocking TCP listeners. The slice keeps the
 // sockets from being garbage collected.
 var reserved struct {
@@ -22,9 +22,9 @@ var reserved struct {
 	sockets []net.PacketConn
 }
 
-// Free returns n free loopback TCP addresses, and reserves them until this process exits. So a
-// parallel test can't take the port of a server that is temporarily stopped.
-func Free(n int) ([]string, error) {
+// ReserveAddrs returns n free loopback TCP addresses, and reserves them until this process exits.
+// So a parallel test can't take the port of a server that is temporarily stopped.
+func ReserveAddrs(n int) ([]string, error) {
 	addrs := make([]string, 0, n)
 	for tries := 0; len(addrs) < n; tries++ {
 		port := firstPort + rand.IntN(portCount)

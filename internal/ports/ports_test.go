@@ -10,10 +10,10 @@ import (
 	"testing"
 )
 
-// Systems choose ports from 32768 on for listeners without a fixed port and for connections. Free
-// must return lower ports, so that nothing else takes them.
+// Systems choose ports from 32768 on for listeners without a fixed port and for connections.
+// ReserveAddrs must return lower ports, so that nothing else takes them.
 func TestFreeAddressesStayFree(t *testing.T) {
-	addrs, err := Free(50)
+	addrs, err := ReserveAddrs(50)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func TestFreeAddressesStayFree(t *testing.T) {
 func TestFreeReturnsNoAddressTwice(t *testing.T) {
 	found := map[string]bool{}
 	for range 600 {
-		addrs, err := Free(1)
+		addrs, err := ReserveAddrs(1)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -66,7 +66,7 @@ func TestFreeAddressesCanBeUsedWhileProcessesStart(t *testing.T) {
 		})
 	}
 	for range 1000 {
-		addrs, err := Free(1)
+		addrs, err := ReserveAddrs(1)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -90,7 +90,7 @@ func TestPortWithAListenerIsNotReserved(t *testing.T) {
 }
 
 func TestTrapCountsConnections(t *testing.T) {
-	trap, err := NewTrap()
+	trap, err := NewConnCounter()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,13 +6,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// CanFillDisk reports whether this system supports FillDisk.
-const CanFillDisk = true
+// CanSimulateFullDisk reports whether this system supports SimulateFullDisk.
+const CanSimulateFullDisk = true
 
-// FillDisk turns the simulation of a full disk on or off for the process. File writes fail, but
-// reads, renames and deletes still work. It sets RLIMIT_FSIZE to 0, which needs neither root nor a
-// separate file system.
-func (p *Process) FillDisk(full bool) error {
+// SimulateFullDisk turns the simulation of a full disk on or off for the process. File writes fail,
+// but reads, renames and deletes still work. It sets RLIMIT_FSIZE to 0, which needs neither root
+// nor a separate file system.
+func (p *Process) SimulateFullDisk(full bool) error {
 	var limit unix.Rlimit
 	if err := unix.Prlimit(p.PID(), unix.RLIMIT_FSIZE, nil, &limit); err != nil {
 		return fmt.Errorf("limit of file sizes of %s: %w", p.Name, err)

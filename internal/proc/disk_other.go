@@ -4,8 +4,8 @@ package proc
 
 import "errors"
 
-// CanFillDisk reports whether this system supports FillDisk.
-const CanFillDisk = false
+// CanSimulateFullDisk reports whether this system supports SimulateFullDisk.
+const CanSimulateFullDisk = false
 
-// FillDisk returns errors.ErrUnsupported, because this system lacks prlimit.
-func (p *Process) FillDisk(bool) error { return errors.ErrUnsupported }
+// SimulateFullDisk returns errors.ErrUnsupported, because this system lacks prlimit.
+func (p *Process) SimulateFullDisk(bool) error { return errors.ErrUnsupported }

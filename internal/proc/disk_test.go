@@ -15,7 +15,7 @@ func TestFillDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a process")
 	}
-	if !CanFillDisk {
+	if !CanSimulateFullDisk {
 		t.Skip("this system can't limit another process")
 	}
 	dir := t.TempDir()
@@ -32,7 +32,7 @@ func TestFillDisk(t *testing.T) {
 		full bool
 		want string
 	}{{false, "written"}, {true, "refused"}, {false, "written"}} {
-		if err := p.FillDisk(step.full); err != nil {
+		if err := p.SimulateFullDisk(step.full); err != nil {
 			t.Fatal(err)
 		}
 		testwait.Poller{Timeout: time.Minute, Interval: 5 * time.Millisecond}.Until(t, "the last line is "+step.want, func() bool {

@@ -34,8 +34,8 @@ type Process struct {
 	killed, stopped atomic.Bool
 }
 
-// Exit describes a process that exited without a call of Kill or Stop.
-type Exit struct {
+// ExitError describes a process that exited without a call of Kill or Stop.
+type ExitError struct {
 	Name  string
 	State *os.ProcessState
 	// Output is the whole output of the process.
@@ -49,7 +49,7 @@ const tailLines = 8
 var panicLine = regexp.MustCompile(`(?m)^(panic|fatal error): .*`)
 
 // Error implements error. The text has the exit status and the last lines of the output.
-func (e *Exit) Error() string {
+func (e *ExitError) Error() string {
 	return fmt.Sprintf("%s ended by itself (%s); its last lines:\n%s", e.Name, e.State, tail(e.Output))
 }
 
@@ -127,23 +127,23 @@ func (p *Process) State() *os.ProcessState {
 // otherwise.
 func (p *Process) CheckRunning() error {
 	if p.Exited() {
-		return p.exit()
+		return p.exitError()
 	}
 	return nil
 }
 
 // Wait waits for the process to exit. It returns nil if Kill or Stop caused the exit, and otherwise
 // describes the exit. A crash just before Kill is still reported.
-func (p *Process) Wait() *Exit {
+func (p *Process) Wait() *ExitError {
 	<-p.done
 	if p.stopped.Load() || p.killed.Load() && p.wasKilledBy(syscall.SIGKILL) {
 		return nil
 	}
-	return p.exit()
+	return p.exitError()
 }
 
-func (p *Process) exit() *Exit {
-	return &Exit{Name: p.Name, State: p.cmd.ProcessState, Output: p.Output()}
+func (p *Process) exitError() *ExitError {
+	return &ExitError{Name: p.Name, State: p.cmd.ProcessState, Output: p.Output()}
 }
 
 // wasKilledBy reports whether the given signal terminated the process.

@@ -51,9 +51,9 @@ func load(commit string, version uint32) Release {
 	return Release{Commit: commit, Version: version, files: files}
 }
 
-// FindUnknown returns the name of the first message, field or enum value in m that the release
+// FirstUnknownName returns the name of the first message, field or enum value in m that the release
 // doesn't define, or "".
-func (r Release) FindUnknown(m proto.Message) (name protoreflect.FullName) {
+func (r Release) FirstUnknownName(m proto.Message) (name protoreflect.FullName) {
 	_ = protorange.Range(m.ProtoReflect(), func(path protopath.Values) error {
 		for _, d := range descriptorsOf(path) {
 			if _, err := r.files.FindDescriptorByName(d.FullName()); err != nil {

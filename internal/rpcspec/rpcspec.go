@@ -31,7 +31,7 @@ type Spec struct {
 	Audit       metasrvpb.MethodSpec_Audit
 	Retry       metasrvpb.MethodSpec_Retry
 	Limits      metasrvpb.MethodSpec_Limits
-	AuditObject Template
+	AuditObject AuditTemplate
 
 	// ServerSpan is true if a member creates a trace span for each call.
 	ServerSpan bool

@@ -7,26 +7,26 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// Template is a parsed MethodSpec.audit_object: a format string that describes a request's target
-// in the audit log.
-type Template []Part
+// AuditTemplate is a parsed MethodSpec.audit_object: a format string that describes a request's
+// target in the audit log.
+type AuditTemplate []AuditTemplatePart
 
-// Part is one element of a Template. If only Text is set, it is a literal. If only Field is set, it
-// expands to the value of that request field. If both are set, Text is emitted only if the request
-// has the field.
-type Part struct {
+// AuditTemplatePart is one element of an AuditTemplate. If only Text is set, it is a literal. If
+// only Field is set, it expands to the value of that request field. If both are set, Text is
+// emitted only if the request has the field.
+type AuditTemplatePart struct {
 	Text  string
 	Field protoreflect.FieldDescriptor
 }
 
 // parseTemplate parses text, whose {field} and {field?text} placeholders refer to fields of
 // request.
-func parseTemplate(text string, request protoreflect.MessageDescriptor) (Template, error) {
-	var t Template
+func parseTemplate(text string, request protoreflect.MessageDescriptor) (AuditTemplate, error) {
+	var t AuditTemplate
 	for {
 		literal, rest, found := strings.Cut(text, "{")
 		if literal != "" {
-			t = append(t, Part{Text: literal})
+			t = append(t, AuditTemplatePart{Text: literal})
 		}
 		if !found {
 			return t, nil
@@ -44,6 +44,6 @@ func parseTemplate(text string, request protoreflect.MessageDescriptor) (Templat
 			// the audit log.
 			return nil, fmt.Errorf("audit_object: the field %q is a message or a map", name)
 		}
-		t, text = append(t, Part{Text: ifSet, Field: field}), rest
+		t, text = append(t, AuditTemplatePart{Text: ifSet, Field: field}), rest
 	}
 }

@@ -12,9 +12,9 @@ import (
 	"testing"
 )
 
-// First returns the base seed: $FIRST, or 1. A test with many random runs uses consecutive seeds
+// Base returns the base seed: $FIRST, or 1. A test with many random runs uses consecutive seeds
 // from this value.
-func First(t testing.TB) uint64 {
+func Base(t testing.TB) uint64 {
 	t.Helper()
 	if first, ok := lookup(t, "FIRST"); ok {
 		return first
@@ -22,20 +22,20 @@ func First(t testing.TB) uint64 {
 	return 1
 }
 
-// Replay returns the value of $SEED, which selects one random run to replay, and reports whether it
-// is set.
-func Replay(t testing.TB) (uint64, bool) {
+// ToReplay returns the value of $SEED, which selects one random run to replay, and reports whether
+// it is set.
+func ToReplay(t testing.TB) (uint64, bool) {
 	t.Helper()
 	return lookup(t, "SEED")
 }
 
-// One returns the seed for a test with a single random run: $SEED if set, otherwise the base seed.
-// It logs how to replay the run.
-func One(t testing.TB) uint64 {
+// ForSingleRun returns the seed for a test with a single random run: $SEED if set, otherwise the
+// base seed. It logs how to replay the run.
+func ForSingleRun(t testing.TB) uint64 {
 	t.Helper()
-	seed, ok := Replay(t)
+	seed, ok := ToReplay(t)
 	if !ok {
-		seed = First(t)
+		seed = Base(t)
 	}
 	t.Logf("replay with SEED=%d", seed)
 	return seed

@@ -17,7 +17,7 @@ func TestOne(t *testing.T) {
 	} {
 		t.Setenv("FIRST", test.first)
 		t.Setenv("SEED", test.seed)
-		if got := One(t); got != test.want {
+		if got := ForSingleRun(t); got != test.want {
 			t.Errorf("FIRST=%s SEED=%s: seed %d, want %d", test.first, test.seed, got, test.want)
 		}
 	}
@@ -35,7 +35,7 @@ func TestBadSeedIsRefused(t *testing.T) {
 	for _, text := range []string{"0", "-1", "1,000", "now"} {
 		t.Setenv("FIRST", text)
 		r := &recorder{TB: t}
-		First(r)
+		Base(r)
 		if !strings.Contains(r.message, fmt.Sprintf("FIRST=%q", text)) {
 			t.Errorf("FIRST=%s: message %q, want the variable and its value", text, r.message)
 		}

@@ -47,11 +47,11 @@ func (s *Semaphore) Acquire(ctx context.Context, weight int64) error {
 	if n := s.waiting.Add(1); s.limits.MaxWaiting > 0 && n > s.limits.MaxWaiting {
 		return ErrBusy
 	}
-	return s.Wait(ctx, weight)
+	return s.AcquireIgnoringQueueLimit(ctx, weight)
 }
 
-// Wait is like Acquire, but is exempt from MaxWaiting.
-func (s *Semaphore) Wait(ctx context.Context, weight int64) error {
+// AcquireIgnoringQueueLimit is like Acquire, but is exempt from MaxWaiting.
+func (s *Semaphore) AcquireIgnoringQueueLimit(ctx context.Context, weight int64) error {
 	if s.weighted.TryAcquire(weight) {
 		return nil
 	}
@@ -78,5 +78,5 @@ func (s *Semaphore) Release(weight int64) { s.weighted.Release(weight) }
 // Limits returns the limits of the semaphore.
 func (s *Semaphore) Limits() Limits { return s.limits }
 
-// Waiting returns the number of callers that wait in Acquire.
-func (s *Semaphore) Waiting() int64 { return s.waiting.Load() }
+// QueueLength returns the number of callers that wait in Acquire.
+func (s *Semaphore) QueueLength() int64 { return s.waiting.Load() }

@@ -13,16 +13,16 @@ func TestQueueIsBounded(t *testing.T) {
 		s := New(Limits{Capacity: 3, MaxWaiting: 2})
 		s.TryAcquire(3)
 		results := make(chan error)
-		for _, acquire := range []func(context.Context, int64) error{s.Acquire, s.Acquire, s.Wait} {
+		for _, acquire := range []func(context.Context, int64) error{s.Acquire, s.Acquire, s.AcquireIgnoringQueueLimit} {
 			go func() { results <- acquire(t.Context(), 1) }()
 			synctest.Wait()
 		}
-		if err := s.Acquire(t.Context(), 1); !errors.Is(err, ErrBusy) || s.Waiting() != 2 {
-			t.Errorf("with a full queue: %v, and %d wait", err, s.Waiting())
+		if err := s.Acquire(t.Context(), 1); !errors.Is(err, ErrBusy) || s.QueueLength() != 2 {
+			t.Errorf("with a full queue: %v, and %d wait", err, s.QueueLength())
 		}
 		s.Release(3)
-		if err := errors.Join(<-results, <-results, <-results); err != nil || s.Waiting() != 0 || s.TryAcquire(1) {
-			t.Errorf("the waiting callers don't hold the capacity: %v, and %d wait", err, s.Waiting())
+		if err := errors.Join(<-results, <-results, <-results); err != nil || s.QueueLength() != 0 || s.TryAcquire(1) {
+			t.Errorf("the waiting callers don't hold the capacity: %v, and %d wait", err, s.QueueLength())
 		}
 	})
 }

@@ -17,7 +17,7 @@ import (
 // Rule 5: the settings in force follow the state. When the lease becomes shorter, every metasrv
 // leader must still wait for the longer leases that nodes have.
 func TestSettingsFollowTheState(t *testing.T) {
-	first := seed.One(t)
+	first := seed.ForSingleRun(t)
 	for schedule := range uint64(8) {
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(first, schedule))

@@ -134,7 +134,7 @@ func (c *cluster) change(node metasrv.NodeID, loseWrites bool) error {
 // writer again, which leads the regions.
 func TestGroupHasOneWriterAtATime(t *testing.T) {
 	writers := map[metasrv.NodeID]bool{}
-	first := seed.One(t)
+	first := seed.ForSingleRun(t)
 	for schedule := range uint64(5) {
 		start(t, func(c *cluster) {
 			random := rand.New(rand.NewPCG(first, schedule))

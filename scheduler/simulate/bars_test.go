@@ -82,7 +82,7 @@ func playAndCheck(t *testing.T, s *Scenario) *Result {
 func TestBarsOfGeneratedScenarios(t *testing.T) {
 	skipUnderRace(t)
 	const samples = 3
-	first := seed.One(t) * samples
+	first := seed.ForSingleRun(t) * samples
 	var all, still, counted []*Result
 	for _, kind := range kinds {
 		if testing.Short() {
@@ -120,7 +120,7 @@ func TestBarsOfManyNodes(t *testing.T) {
 	skipUnderRace(t)
 	for _, nodes := range []int{30, 100} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
-			r := playAndCheck(t, generated("steady", nodes, seed.One(t)))
+			r := playAndCheck(t, generated("steady", nodes, seed.ForSingleRun(t)))
 			checkThresholds(t,
 				threshold{"CV", r.CV, balancedCVThreshold},
 				threshold{"time above 90 %", r.Hot, 0.02},
@@ -132,7 +132,7 @@ func TestBarsOfManyNodes(t *testing.T) {
 }
 
 func TestEvenLoadStays(t *testing.T) {
-	s := generated("steady", 6, seed.One(t))
+	s := generated("steady", 6, seed.ForSingleRun(t))
 	s.Regions = nil
 	for i := range 60 {
 		load := []Part{{Series: "one", Scale: 20}, {Series: "noise", Shift: float64(i * 10000), Scale: 1}}
@@ -171,7 +171,7 @@ func withExplicitLoads(s *Scenario, until int64) *Scenario {
 
 func TestNoLoadFromTheFuture(t *testing.T) {
 	const until = 10*hour + 300
-	s := generated("hot table", 6, seed.One(t))
+	s := generated("hot table", 6, seed.ForSingleRun(t))
 	decided := func(s *Scenario) []Entry {
 		log := balanced(s).Log
 		after := slices.IndexFunc(log, func(e Entry) bool { return e.At > until })

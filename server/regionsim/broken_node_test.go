@@ -22,7 +22,7 @@ func TestChecksDetectFaults(t *testing.T) {
 		{"in-sync", "crash,severed", "acknowledged writes"},
 	} {
 		t.Run(test.broken, func(t *testing.T) {
-			first := seed.First(t)
+			first := seed.Base(t)
 			for i := range uint64(detectionSchedules) {
 				s := newSchedule(first+i, kindsNamed(test.kinds))
 				s.broken = test.broken

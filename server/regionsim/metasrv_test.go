@@ -90,8 +90,8 @@ func (q *quorum) propose(ctx context.Context, m *member, p state.Proposal) (stat
 		q.addChoice(p.Payload, before)
 	}
 	for _, r := range released.All() {
-		if r.Version >= version && !errors.Is(err, metasrv.ErrClusterVersion) && r.FindUnknown(p.Payload) != "" {
-			q.onUnknownField(r.Commit, r.FindUnknown(p.Payload))
+		if r.Version >= version && !errors.Is(err, metasrv.ErrClusterVersion) && r.FirstUnknownName(p.Payload) != "" {
+			q.onUnknownField(r.Commit, r.FirstUnknownName(p.Payload))
 		}
 	}
 	return result, err

@@ -49,8 +49,8 @@ func skipIfShort(t *testing.T) {
 // Regions must stay writable and lose no writes under faults of datanodes, of metasrv and of
 // operators.
 func TestRegions(t *testing.T) {
-	first, count := seed.First(t), number(t, "SCHEDULES", fewSchedules())
-	if one, replay := seed.Replay(t); replay {
+	first, count := seed.Base(t), number(t, "SCHEDULES", fewSchedules())
+	if one, replay := seed.ToReplay(t); replay {
 		first, count = one, 1
 	}
 	began, limit := time.Now(), time.Duration(number(t, "SECONDS_LIMIT", 0))*time.Second

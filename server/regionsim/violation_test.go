@@ -90,7 +90,7 @@ func (c *cluster) violations(v state.View) map[violation]bool {
 	}
 	for _, id := range c.candidates(nil, v) {
 		if c.node(id).isOverbooked(p.placed[id], p.placed[id]) {
-			found[violation{fmt.Sprintf("node %d is overbooked", id), health.KindOverbooked, ""}] = true
+			found[violation{fmt.Sprintf("node %d is overbooked", id), health.KindOverbookedNode, ""}] = true
 		}
 	}
 	return found

@@ -55,7 +55,7 @@ func newCluster(t *testing.T, m *manifests) *cluster {
 		t.Skip("BIN doesn't name the folder with metasrv and metactl; run: make kubernetes")
 	}
 	container := m.members.Spec.Template.Spec.Containers[0]
-	addrs, err := ports.Free(int(*m.members.Spec.Replicas) * len(container.Ports))
+	addrs, err := ports.ReserveAddrs(int(*m.members.Spec.Replicas) * len(container.Ports))
 	if err != nil {
 		t.Fatal(err)
 	}

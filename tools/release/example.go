@@ -22,9 +22,9 @@ const (
 	exampleDir = "examples/tsdb"
 )
 
-// commitExample creates a commit on top of parent that makes the example module require the given
-// metasrv version. It returns the commit id, and changes no branch.
-func (r repository) commitExample(ctx context.Context, parent, version string) (string, error) {
+// commitExampleVersionPin creates a commit on top of parent that makes the example module require
+// the given metasrv version. It returns the commit id, and changes no branch.
+func (r repository) commitExampleVersionPin(ctx context.Context, parent, version string) (string, error) {
 	tmp, err := os.MkdirTemp("", "metasrv-release-")
 	if err != nil {
 		return "", err
@@ -35,7 +35,7 @@ func (r repository) commitExample(ctx context.Context, parent, version string) (
 	if err != nil {
 		return "", err
 	}
-	if err := requireRelease(files, version); err != nil {
+	if err := pinExampleToRelease(files, version); err != nil {
 		return "", err
 	}
 	for _, name := range []string{exampleDir + "/go.mod", exampleDir + "/go.sum"} {
@@ -54,9 +54,9 @@ func (r repository) commitExample(ctx context.Context, parent, version string) (
 	return r.git(ctx, "commit-tree", "-p", parent, "-m", "Require metasrv "+version+" in the example", tree)
 }
 
-// requireRelease edits the example's go.mod and go.sum in a checkout. It drops the replace
+// pinExampleToRelease edits the example's go.mod and go.sum in a checkout. It drops the replace
 // directive, and requires the given metasrv version.
-func requireRelease(files, version string) error {
+func pinExampleToRelease(files, version string) error {
 	mod, sum := filepath.Join(files, exampleDir, "go.mod"), filepath.Join(files, exampleDir, "go.sum")
 	text, err := os.ReadFile(mod)
 	if err != nil {
@@ -89,7 +89,7 @@ func requireRelease(files, version string) error {
 	if text, err = os.ReadFile(sum); err != nil {
 		return err
 	}
-	return os.WriteFile(sum, addHashes(string(text), hashes), 0o600)
+	return os.WriteFile(sum, insertGoSumLines(string(text), hashes), 0o600)
 }
 
 // goSumLines computes the go.sum lines for the checked-out metasrv module at the given version.
@@ -106,8 +106,8 @@ func goSumLines(files, version string) ([]string, error) {
 	return []string{modulePath + " " + version + " " + ofZip, modulePath + " " + version + "/go.mod " + ofMod}, err
 }
 
-// addHashes inserts the hash lines into the given go.sum content, keeping it sorted.
-func addHashes(sum string, hashes []string) []byte {
+// insertGoSumLines inserts the hash lines into the given go.sum content, keeping it sorted.
+func insertGoSumLines(sum string, hashes []string) []byte {
 	lines := strings.SplitAfter(sum, "\n")
 	at := slices.IndexFunc(lines, func(line string) bool { return line == "" || line > modulePath })
 	return []byte(strings.Join(slices.Insert(lines, at, strings.Join(hashes, "\n")+"\n"), ""))

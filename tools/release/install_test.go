@@ -29,7 +29,7 @@ func TestInstall(t *testing.T) {
 	// The version is new for each commit, because Go keeps what it has installed.
 	now := time.Now()
 	version := module.PseudoVersion("v0", "", now, commit[:12])
-	ofExample, err := repo.commitExample(t.Context(), commit, version)
+	ofExample, err := repo.commitExampleVersionPin(t.Context(), commit, version)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -49,7 +49,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if found, err := repo.git(ctx, append([]string{"tag", "--list"}, tags...)...); err != nil || found != "" {
 		return errors.Join(err, fmt.Errorf("there is a tag %s already", strings.ReplaceAll(found, "\n", " and ")))
 	}
-	ofExample, err := repo.commitExample(ctx, head, version)
+	ofExample, err := repo.commitExampleVersionPin(ctx, head, version)
 	if err != nil {
 		return err
 	}

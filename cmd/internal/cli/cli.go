@@ -14,10 +14,10 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Setup adds the usage text, --version, and the version, completion and man commands to root.
-// noArgs validates the arguments of the version command. Call Setup after setting root's output and
-// adding the other subcommands.
-func Setup(root *cobra.Command, noArgs cobra.PositionalArgs) {
+// SetupRootCommand adds the usage text, --version, and the version, completion and man commands to
+// root. noArgs validates the arguments of the version command. Call it after setting root's output
+// and adding the other subcommands.
+func SetupRootCommand(root *cobra.Command, noArgs cobra.PositionalArgs) {
 	root.SetUsageFunc(func(cmd *cobra.Command) error {
 		_, err := io.WriteString(cmd.OutOrStderr(), usage(cmd))
 		return err

@@ -23,7 +23,7 @@ func newTree(b *strings.Builder) *cobra.Command {
 	do.Flags().String("old", "", "")
 	_ = do.Flags().MarkHidden("old")
 	root.AddCommand(do)
-	Setup(root, cobra.NoArgs)
+	SetupRootCommand(root, cobra.NoArgs)
 	return root
 }
 
@@ -150,7 +150,7 @@ func TestFlagError(t *testing.T) {
 		var b strings.Builder
 		root := newTree(&b)
 		root.SilenceErrors, root.SilenceUsage = true, true
-		root.SetFlagErrorFunc(FlagError)
+		root.SetFlagErrorFunc(AddFlagHint)
 		root.SetArgs([]string{"do", flag})
 		if err := root.Execute(); err == nil || err.Error() != want {
 			t.Errorf("%s: %v, want %q", flag, err, want)
@@ -178,7 +178,7 @@ func TestForeignFlags(t *testing.T) {
 		do.Flags().String("member-id", "", "`ID` of the member")
 		do.Flags().Duration("election-timeout", 0, "`DURATION` without contact")
 		root.SilenceErrors, root.SilenceUsage = true, true
-		root.SetFlagErrorFunc(FlagError)
+		root.SetFlagErrorFunc(AddFlagHint)
 		root.SetArgs(strings.Fields(test.args))
 		if err := root.Execute(); err == nil || err.Error() != test.want {
 			t.Errorf("%s: %v, want %q", test.args, err, test.want)
@@ -191,7 +191,7 @@ func TestFlagErrorWithoutArguments(t *testing.T) {
 	var b strings.Builder
 	root := newTree(&b)
 	root.SilenceErrors, root.SilenceUsage = true, true
-	root.SetFlagErrorFunc(FlagError)
+	root.SetFlagErrorFunc(AddFlagHint)
 	root.SetArgs([]string{"-5"})
 	if err := root.Execute(); err == nil || err.Error() != "unknown shorthand flag: '5' in -5" {
 		t.Errorf("%v", err)

@@ -12,9 +12,9 @@ import (
 // durationPart matches one number and unit of a duration, such as "10 s" or "5min".
 var durationPart = regexp.MustCompile(`^\s*(\d+(?:\.\d+)?)\s*([a-z]+)`)
 
-// goUnits maps common spellings of time units to the units of time.ParseDuration. Days are handled
-// separately.
-var goUnits = map[string]string{
+// durationUnitAliases maps common spellings of time units to the units of time.ParseDuration. Days
+// are handled separately.
+var durationUnitAliases = map[string]string{
 	"ms": "ms", "millisecond": "ms",
 	"s": "s", "sec": "s", "second": "s",
 	"m": "m", "min": "m", "minute": "m",
@@ -53,8 +53,8 @@ func normalizeDuration(s string) string {
 		switch days, err := strconv.ParseFloat(number, 64); {
 		case err == nil && (unit == "d" || unit == "day"):
 			fmt.Fprintf(&b, "%gh", days*24)
-		case goUnits[unit] != "":
-			b.WriteString(number + goUnits[unit])
+		case durationUnitAliases[unit] != "":
+			b.WriteString(number + durationUnitAliases[unit])
 		default:
 			return s
 		}

@@ -25,7 +25,7 @@ func TestUnknownVariables(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			var got []string
-			for _, v := range UnknownVariables([]string{"HOME=/root", test.variable}, "TOOL_", known) {
+			for _, v := range UnknownEnvVars([]string{"HOME=/root", test.variable}, "TOOL_", known) {
 				got = append(got, v.String())
 			}
 			if diff := cmp.Diff(test.want, got); diff != "" {
@@ -45,7 +45,7 @@ func TestVariablesOfKubernetesAreNobodysMistake(t *testing.T) {
 			service+"_PORT=tcp://10.0.0.1:3002", service+"_PORT_3002_TCP=tcp://10.0.0.1:3002", service+"_PORT_3002_TCP_PROTO=tcp",
 			service+"_PORT_3002_TCP_PORT=3002", service+"_PORT_3002_TCP_ADDR=10.0.0.1")
 	}
-	if got := UnknownVariables(environ, "TOOL_", []string{"TOOL_PORTS", "TOOL_GRPC_ADDR"}); len(got) > 0 {
+	if got := UnknownEnvVars(environ, "TOOL_", []string{"TOOL_PORTS", "TOOL_GRPC_ADDR"}); len(got) > 0 {
 		t.Errorf("warns of %q", got)
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// FlagError adds a hint to an unknown-flag error. The hint suggests a similar or equivalent flag,
+// AddFlagHint adds a hint to an unknown-flag error. The hint suggests a similar or equivalent flag,
 // or explains how to pass an argument that starts with "-".
-func FlagError(cmd *cobra.Command, err error) error {
+func AddFlagHint(cmd *cobra.Command, err error) error {
 	var unknown *pflag.NotExistError
 	if !errors.As(err, &unknown) {
 		return err

@@ -38,7 +38,7 @@ func writeManual(root *cobra.Command, folder string) error {
 		}
 		header.Date = &date
 	}
-	convertForManual(root, map[*pflag.Flag]bool{})
+	convertHelpForManPages(root, map[*pflag.Flag]bool{})
 	return writeManPages(root, *header, folder)
 }
 
@@ -69,10 +69,10 @@ func writeManPages(cmd *cobra.Command, header doc.GenManHeader, folder string) e
 	return nil
 }
 
-// convertForManual converts the help texts of cmd and its subcommands to the Markdown that cobra
-// expects. A command without an example inherits examples from its subcommands. done tracks the
-// converted flags, because commands can share a flag.
-func convertForManual(cmd *cobra.Command, done map[*pflag.Flag]bool) {
+// convertHelpForManPages converts the help texts of cmd and its subcommands to the Markdown that
+// cobra expects. A command without an example inherits examples from its subcommands. done tracks
+// the converted flags, because commands can share a flag.
+func convertHelpForManPages(cmd *cobra.Command, done map[*pflag.Flag]bool) {
 	cmd.DisableAutoGenTag = true
 	cmd.Long = helpToMarkdown(cmd.Long)
 	cmd.InitDefaultHelpFlag()
@@ -84,7 +84,7 @@ func convertForManual(cmd *cobra.Command, done map[*pflag.Flag]bool) {
 	})
 	var examples []string
 	for _, sub := range cmd.Commands() {
-		if convertForManual(sub, done); sub.IsAvailableCommand() && sub.Name() != "help" {
+		if convertHelpForManPages(sub, done); sub.IsAvailableCommand() && sub.Name() != "help" {
 			first, _, _ := strings.Cut(sub.Example, "\n")
 			examples = append(examples, first)
 		}

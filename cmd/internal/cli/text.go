@@ -52,9 +52,9 @@ func isControl(r rune) bool {
 	return unicode.In(r, unicode.Cc, unicode.Cf, unicode.Zl, unicode.Zp)
 }
 
-// Width returns the number of terminal columns that a text needs. A wide character needs two
+// DisplayWidth returns the number of terminal columns that a text needs. A wide character needs two
 // columns. A combining accent needs none.
-func Width(text string) int {
+func DisplayWidth(text string) int {
 	n := 0
 	for _, r := range text {
 		n += runeWidth(r)

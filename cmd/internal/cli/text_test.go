@@ -32,7 +32,7 @@ func TestPlain(t *testing.T) {
 
 func TestWidth(t *testing.T) {
 	for text, want := range map[string]int{"": 0, "cpu": 3, "Größe": 5, "中文": 4, "e\u0301": 1, "👍": 2, "a\u200db": 2} {
-		if got := Width(text); got != want {
+		if got := DisplayWidth(text); got != want {
 			t.Errorf("%q takes %d columns, want %d", text, got, want)
 		}
 	}

@@ -20,8 +20,8 @@ const maxSyntaxErrors = 20
 // typographic quotes, and ":" for "=".
 var assignmentPattern = regexp.MustCompile(`^\s*(?:--)?([\w-]+)\s*[=:]\s*(.*?)\s*$`)
 
-// groupedNumber matches a number with thousands separators.
-var groupedNumber = regexp.MustCompile(`^\d{1,3}(,\d{3})+$`)
+// thousandsSeparatorPattern matches a number with thousands separators.
+var thousandsSeparatorPattern = regexp.MustCompile(`^\d{1,3}(,\d{3})+$`)
 
 // quotedWithSuffix matches a quoted string followed by extra text, such as a non-TOML comment.
 var quotedWithSuffix = regexp.MustCompile(`^("[^"]*"|'[^']*')\s*[^\s"'].*$`)
@@ -58,7 +58,7 @@ func (f *File) fixSyntax(text []byte) (fixed []byte, errs []error) {
 			message += "; is a quote or a bracket above this line not closed?"
 		} else if first := lineOfKey(lines[:number-1], wrong.Key()); first > 0 {
 			message = fmt.Sprintf("%s is already set in line %d", strings.Join(wrong.Key(), "."), first)
-		} else if text, hint := suggestLine(line); hint != "" {
+		} else if text, hint := suggestLineFix(line); hint != "" {
 			corrected, message = text, hint
 		}
 		errs = append(errs, f.errorAt(number, errors.New(message)))
@@ -94,9 +94,9 @@ func lineOfKey(lines [][]byte, key toml.Key) int {
 
 func isValidTOML(line string) bool { return toml.Unmarshal([]byte(line), new(map[string]any)) == nil }
 
-// suggestLine guesses the corrected form of an invalid line, and returns a hint for the user.
+// suggestLineFix guesses the corrected form of an invalid line, and returns a hint for the user.
 // Either result may be "". The hint omits the value, which could be a secret.
-func suggestLine(line string) (corrected, hint string) {
+func suggestLineFix(line string) (corrected, hint string) {
 	if isValidTOML(line) {
 		return "", ""
 	}
@@ -124,7 +124,7 @@ func suggestLine(line string) (corrected, hint string) {
 		return name + " = false", fmt.Sprintf("write %s = false", name)
 	}
 	value, _, _ = strings.Cut(value, " #")
-	if groupedNumber.MatchString(value) {
+	if thousandsSeparatorPattern.MatchString(value) {
 		return name + " = " + strings.ReplaceAll(value, ",", ""), "write the number without commas"
 	}
 	if text := quotedWithSuffix.FindStringSubmatch(value); text != nil && isValidTOML(name+" = "+text[1]) {

@@ -143,7 +143,7 @@ func foreignDatanode(c *cluster) expectedProblem {
 	clienttest.StartDatanode(c.t, cl, 1)
 	dead.Stop()
 	stranger := client.Addressee{Cluster: func() uint64 { return 99 }, Node: 7}
-	f := problem(c.leader(), health.KindNodeAddress, "", "the address of datanode 2", "node 7 of cluster 99", "metactl node remove 2 --force")
+	f := problem(c.leader(), health.KindWrongNodeAddress, "", "the address of datanode 2", "node 7 of cluster 99", "metactl node remove 2 --force")
 	eventuallySays(c.t, func() string {
 		cl.ReportWrongNode(2, "127.0.0.1:10002", stranger.Check(cl.ClusterID(), 2))
 		return healthAt(f.at)
@@ -163,13 +163,13 @@ func clonedMember(c *cluster) expectedProblem {
 	c.start(original)
 	c.members = []*member{original, clone}
 	c.t.Cleanup(func() { c.members = c.members[:1] })
-	return problem(clone, health.KindCopiedMember, clone.id, "copies of one data folder", "metactl snapshot save")
+	return problem(clone, health.KindDuplicateMember, clone.id, "copies of one data folder", "metactl snapshot save")
 }
 
 func sharedLoopback(c *cluster) expectedProblem {
 	c.args = []string{"--advertise-grpc-addr", c.members[0].grpc}
 	c.startAll()
-	return problem(c.leader(), health.KindAddresses, "", "all tell clients the address", "Set grpc-addr")
+	return problem(c.leader(), health.KindLoopbackAddress, "", "all tell clients the address", "Set grpc-addr")
 }
 
 // hangingPort holds what this process sends to the client port of the metasrv leader. The process
@@ -180,7 +180,7 @@ func hangingPort(c *cluster, datanode bool) expectedProblem {
 	l.RegisterProcess("test", os.Getpid())
 	var proxies []string
 	for _, m := range c.members {
-		via, err := l.Listen(m.id, m.grpc)
+		via, err := l.StartProxy(m.id, m.grpc)
 		if err != nil {
 			c.t.Fatal(err)
 		}
@@ -198,7 +198,7 @@ func hangingPort(c *cluster, datanode bool) expectedProblem {
 		c.keepWriting(cl)
 	}
 	cut := c.leader()
-	l.Hold("test", cut.id)
+	l.PauseTraffic("test", cut.id)
 	next := (&cluster{t: c.t, members: c.others(cut)}).leader()
 	return problem(next, health.KindUnreachable, cut.id, "could reach other members, but not member "+cut.id, "metactl status --endpoints")
 }
@@ -256,7 +256,7 @@ func manyConnections(c *cluster) expectedProblem {
 		c.t.Cleanup(func() { _ = conn.Close() })
 		_, _ = conn.Write([]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00")) // the member may have refused it
 	}
-	return problem(leader, health.KindConnections, full.id, "member "+full.id+" refuses clients", "raise max-connections")
+	return problem(leader, health.KindTooManyConnections, full.id, "member "+full.id+" refuses clients", "raise max-connections")
 }
 
 func waitingPromotion(c *cluster) expectedProblem {
@@ -266,7 +266,7 @@ func waitingPromotion(c *cluster) expectedProblem {
 		out, _ := c.runMetactl("member", "add", "m4", "--raft-addr", freeAddrs(c.t, 1)[0], "--promote") // the output says whether it has worked
 		return out
 	}, "member m4 at ")
-	f := problem(leader, health.KindPromotion, "m4", "member m4 doesn't vote yet", "metactl member promote m4")
+	f := problem(leader, health.KindPromotionPending, "m4", "member m4 doesn't vote yet", "metactl member promote m4")
 	f.alert, f.after = `alertname="MetasrvPromotionDue",member="m4"`, 30*time.Minute
 	return f
 }

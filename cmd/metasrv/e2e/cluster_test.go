@@ -295,7 +295,7 @@ var eventually = testwait.Poller{Timeout: waitLimit, Interval: 20 * time.Millise
 // freeAddrs returns free addresses on loopback.
 func freeAddrs(t *testing.T, n int) []string {
 	t.Helper()
-	addrs, err := ports.Free(n)
+	addrs, err := ports.ReserveAddrs(n)
 	if err != nil {
 		t.Fatal(err)
 	}

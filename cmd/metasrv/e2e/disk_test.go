@@ -140,7 +140,7 @@ func TestEveryAcknowledgedWriteSurvivesKills(t *testing.T) {
 func killUnderLoad(t *testing.T, c *cluster) {
 	t.Helper()
 	cl := c.client()
-	random := rand.New(rand.NewPCG(seed.One(t), 1))
+	random := rand.New(rand.NewPCG(seed.ForSingleRun(t), 1))
 	length := 5 * time.Second
 	if s, err := strconv.Atoi(os.Getenv("METASRV_KILL_SECONDS")); err == nil {
 		length = time.Duration(s) * time.Second

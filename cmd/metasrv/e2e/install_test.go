@@ -53,7 +53,7 @@ func TestWatchesAcrossASnapshotInstall(t *testing.T) {
 		reach("the watches follow", lagging, 1, from+n)
 	}
 
-	cut(c, behind, l.Hold)
+	cut(c, behind, l.PauseTraffic)
 	status, err := metasrvpb.NewClusterClient(behind.conn).Status(t.Context(), &metasrvpb.StatusRequest{})
 	if err != nil {
 		t.Fatal(err)
@@ -67,8 +67,8 @@ func TestWatchesAcrossASnapshotInstall(t *testing.T) {
 		}
 		return true
 	})
-	l.Reset(behind.id) // otherwise the follower could get all entries that it lacks from the delayed messages
-	cut(c, behind, l.Release)
+	l.ResetConnections(behind.id) // otherwise the follower could get all entries that it lacks from the delayed messages
+	cut(c, behind, l.ResumeTraffic)
 	reach("the watches have begun again", lagging, 2, 0)
 	reach("the watches follow after the install", lagging, 2, written(t, cl)+100)
 	endLoad()

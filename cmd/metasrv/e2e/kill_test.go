@@ -31,7 +31,7 @@ func TestLeaderKilledWhileTablesAreCreated(t *testing.T) {
 	c := newCluster(t)
 	cl := c.client()
 	nodes := c.datanodes(cl, 3)
-	random := rand.New(rand.NewPCG(seed.One(t), 1))
+	random := rand.New(rand.NewPCG(seed.ForSingleRun(t), 1))
 
 	acknowledged := &createdTables{tables: map[string]*metasrvpb.Table{}}
 	ctx, stop := context.WithCancel(t.Context())

@@ -30,7 +30,7 @@ func TestLargeWritesOnSlowDisks(t *testing.T) {
 	// With these timeouts, the members can also wait for a processor. raftfsm has the same test
 	// with the usual ones, in simulated time.
 	c := prepareCluster(t, t.TempDir(), stableLeaderFlag, "--disk-timeout", "30s")
-	c.addSlowDisks(rand.New(rand.NewPCG(seed.One(t), 1)))
+	c.addSlowDisks(rand.New(rand.NewPCG(seed.ForSingleRun(t), 1)))
 	c.startAll()
 	for _, m := range c.members {
 		if m.disk.unavailable.Load() {

@@ -7,11 +7,11 @@ import (
 )
 
 // newLinks starts a proxy for the raft port of each member.
-func newLinks(t *testing.T, members []*member) *links.Links {
+func newLinks(t *testing.T, members []*member) *links.ProxyNetwork {
 	l := links.New()
 	t.Cleanup(l.Close)
 	for _, m := range members {
-		via, err := l.Listen(m.id, m.raft)
+		via, err := l.StartProxy(m.id, m.raft)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -57,7 +57,7 @@ func TestOverload(t *testing.T) {
 	c := prepareCluster(t, t.TempDir(), "--max-requests-inflight", "150")
 	c.members = c.members[:1]
 	c.members[0].group = os.Getenv("CGROUP")
-	disk := &slowDisk{seed: seed.One(t)}
+	disk := &slowDisk{seed: seed.ForSingleRun(t)}
 	if load.duration == 0 { // a slow disk would lower the measured rates
 		c.members[0].disk = disk
 	}

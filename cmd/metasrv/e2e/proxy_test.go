@@ -12,7 +12,7 @@ import (
 // A proxy in the environment is for external servers. Neither metactl nor a member that forwards a
 // request uses it.
 func TestProcessesTakeNoProxy(t *testing.T) {
-	proxy, err := ports.NewTrap()
+	proxy, err := ports.NewConnCounter()
 	if err != nil {
 		t.Fatal(err)
 	}

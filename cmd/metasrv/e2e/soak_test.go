@@ -49,7 +49,7 @@ func TestSoak(t *testing.T) {
 		}
 	}
 	t.Logf("seed %d: %d rounds in %s; faults: %s\n%s", s.seed, rounds, time.Since(began).Round(time.Second), s.tally(), &total)
-	if err := total.CheckConclusive(); err != nil {
+	if err := total.CheckEnoughPartitionsDecided(); err != nil {
 		t.Error(err)
 	}
 }
@@ -57,7 +57,7 @@ func TestSoak(t *testing.T) {
 // soak is a cluster with its faults.
 type soak struct {
 	*cluster
-	links    *links.Links
+	links    *links.ProxyNetwork
 	library  *client.Client
 	seed     uint64
 	random   *rand.Rand
@@ -70,7 +70,7 @@ type soak struct {
 }
 
 func newSoak(t *testing.T) *soak {
-	s := &soak{cluster: prepareCluster(t, t.TempDir()), seed: seed.One(t), duration: shortSoak, made: map[string]int{}, out: outDir()}
+	s := &soak{cluster: prepareCluster(t, t.TempDir()), seed: seed.ForSingleRun(t), duration: shortSoak, made: map[string]int{}, out: outDir()}
 	if d, err := time.ParseDuration(os.Getenv("DURATION")); err == nil {
 		s.duration = d
 	}
@@ -150,7 +150,7 @@ func (s *soak) round(number int) *linear.Report {
 
 	ctx, cancel := context.WithTimeout(s.t.Context(), waitLimit)
 	defer cancel()
-	if err := workload.Verify(ctx, load); err != nil {
+	if err := workload.RecordFinalReads(ctx, load); err != nil {
 		s.t.Errorf("seed %d, round %d: after all faults were undone: %v", s.seed, number, err)
 	}
 	r, err := linear.Check(history.Ops(), filepath.Join(s.out, fmt.Sprintf("seed-%d-round-%d", s.seed, number)))
@@ -213,19 +213,19 @@ var soakFaults = []struct {
 	}},
 	{"links held", func(ctx context.Context, s *soak, i int, _ *member, lasts time.Duration) {
 		for _, other := range s.members {
-			s.links.Hold(s.members[i].id, other.id)
-			s.links.Hold(other.id, s.members[i].id)
+			s.links.PauseTraffic(s.members[i].id, other.id)
+			s.links.PauseTraffic(other.id, s.members[i].id)
 		}
 		sleep(ctx, lasts)
 		for _, other := range s.members {
-			s.links.Release(s.members[i].id, other.id)
-			s.links.Release(other.id, s.members[i].id)
+			s.links.ResumeTraffic(s.members[i].id, other.id)
+			s.links.ResumeTraffic(other.id, s.members[i].id)
 		}
 	}},
 	{"link held one way", func(ctx context.Context, s *soak, i int, peer *member, lasts time.Duration) {
-		s.links.Hold(s.members[i].id, peer.id)
+		s.links.PauseTraffic(s.members[i].id, peer.id)
 		sleep(ctx, lasts)
-		s.links.Release(s.members[i].id, peer.id)
+		s.links.ResumeTraffic(s.members[i].id, peer.id)
 	}},
 	{"slow disk", func(ctx context.Context, s *soak, i int, _ *member, lasts time.Duration) {
 		s.slowDisks(ctx, lasts, s.members[i])
@@ -239,7 +239,7 @@ var soakFaults = []struct {
 		s.begin(i)
 	}},
 	{"links reset", func(_ context.Context, s *soak, i int, _ *member, _ time.Duration) {
-		s.links.Reset(s.members[i].id)
+		s.links.ResetConnections(s.members[i].id)
 	}},
 	{"transfer", func(ctx context.Context, s *soak, i int, peer *member, _ time.Duration) {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)

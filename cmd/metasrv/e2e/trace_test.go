@@ -32,7 +32,7 @@ func TestTraceOfAWrite(t *testing.T) {
 		ways = append(ways, append(command[:2:2],
 			"metactl: "+put, "metasrv "+leader.id+": "+put, "metasrv "+leader.id+": raft.propose", "metasrv "+leader.id+": "+stage))
 	}
-	received.Await(func() {
+	received.AwaitTrace(func() {
 		out, err := exec.Command(metactl, "--endpoints", follower.grpc, "kv", "put", "secret-key", "secret-value").CombinedOutput()
 		if err != nil {
 			t.Logf("put: %v: %s", err, out) // on a busy machine it may time out
@@ -44,7 +44,7 @@ func TestTraceOfAWrite(t *testing.T) {
 	ctx := metadata.AppendToOutgoingContext(t.Context(), "traceparent", "00-"+trace+"-"+parent+"-01")
 	request := &metasrvpb.PutRequest{Key: []byte("secret-key"), Value: []byte("secret-value")}
 	const early = "greptime.v1.meta.Store/Put"
-	received.Await(func() {
+	received.AwaitTrace(func() {
 		if err := follower.conn.Invoke(ctx, "/"+early, request, &metasrvpb.PutResponse{}); err != nil {
 			t.Log(err)
 		}
@@ -57,7 +57,7 @@ func TestTraceOfAWrite(t *testing.T) {
 
 	// The message of an error has the name that the client has sent, and its span must not have it.
 	const drop = "metasrv.v1.Catalog/DropCatalog"
-	received.Await(func() {
+	received.AwaitTrace(func() {
 		_, err := metasrvpb.NewCatalogClient(leader.conn).DropCatalog(ctx, &metasrvpb.DropCatalogRequest{CatalogName: "secret_name"})
 		if client.Reason(err) != metasrv.ErrCatalogNotFound.Reason || !strings.Contains(err.Error(), "secret_name") {
 			t.Errorf("a catalog that doesn't exist was dropped: %v", err)

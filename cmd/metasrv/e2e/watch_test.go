@@ -56,7 +56,7 @@ func TestStoreWatchAcrossKilledMembers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	cl := c.client()
-	random := rand.New(rand.NewPCG(seed.One(t), 1))
+	random := rand.New(rand.NewPCG(seed.ForSingleRun(t), 1))
 	all := &metasrvpb.WatchRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true}
 
 	ctx, stop := context.WithCancel(t.Context())

@@ -59,7 +59,7 @@ func TestCheckerBites(t *testing.T) {
 			if os.Getenv("LINEAR_OUT") == "" {
 				t.Setenv("LINEAR_OUT", t.TempDir())
 			}
-			first, tried := seed.First(t), 0
+			first, tried := seed.Base(t), 0
 			for n := first; tried < maxSchedulesPerFault; n++ {
 				s := newSchedule(n)
 				if !test.in(s) {

@@ -29,7 +29,7 @@ func withoutFaults(initialMembers, machines int) schedule {
 // inCluster runs a test with a cluster in simulated time.
 func inCluster(t *testing.T, s schedule, test func(t *testing.T, c *cluster)) {
 	t.Helper()
-	s.seed = seed.One(t)
+	s.seed = seed.ForSingleRun(t)
 	defer startWatchdog(s.seed, realLimit).Stop()
 	dir := filepath.Join(root, t.Name())
 	defer func() { _ = os.RemoveAll(dir) }()

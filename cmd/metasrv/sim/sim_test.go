@@ -56,8 +56,8 @@ func fewSchedules() uint64 {
 // SCHEDULES is the number of schedules. If SECONDS_LIMIT is set, no schedule begins after that
 // time.
 func TestSchedules(t *testing.T) {
-	first, count := seed.First(t), number(t, "SCHEDULES", fewSchedules())
-	if one, ok := seed.Replay(t); ok {
+	first, count := seed.Base(t), number(t, "SCHEDULES", fewSchedules())
+	if one, ok := seed.ToReplay(t); ok {
 		first, count = one, 1
 	}
 	began, limit := time.Now(), time.Duration(number(t, "SECONDS_LIMIT", 0))*time.Second
@@ -67,7 +67,7 @@ func TestSchedules(t *testing.T) {
 		total.Add(runSchedule(t, newSchedule(first+done)))
 	}
 	t.Logf("%d schedules from seed %d on: %s", done, first, &total)
-	if err := total.CheckConclusive(); err != nil {
+	if err := total.CheckEnoughPartitionsDecided(); err != nil {
 		t.Error(err)
 	}
 }

@@ -53,7 +53,7 @@ func (c *cluster) verify(load *workload.Config) {
 		}
 		load.Members = append(load.Members, workload.Member{ID: m.id, Conn: m.conn, ProcessName: m.processName})
 	}
-	if err := workload.Verify(ctx, load); err != nil {
+	if err := workload.RecordFinalReads(ctx, load); err != nil {
 		c.problem("after all faults were undone: %v", err)
 		return
 	}

@@ -47,7 +47,7 @@ type chaos struct {
 	config
 	out           *local.StepPrinter
 	cluster       *local.Cluster
-	links         *links.Links
+	links         *links.ProxyNetwork
 	client        *client.Client
 	dbs           []*sql.DB
 	load          *workload
@@ -274,10 +274,10 @@ func (c *chaos) printSummary() {
 // start starts the processes behind proxies, and prepares the cluster.
 func (c *chaos) start(ctx context.Context) (err error) {
 	for _, m := range c.cluster.Members {
-		if m.DialGRPC, err = c.links.Listen(m.ID, m.GRPC); err != nil {
+		if m.DialGRPC, err = c.links.StartProxy(m.ID, m.GRPC); err != nil {
 			return err
 		}
-		if m.DialRaft, err = c.links.Listen(m.ID, m.Raft); err != nil {
+		if m.DialRaft, err = c.links.StartProxy(m.ID, m.Raft); err != nil {
 			return err
 		}
 	}
@@ -294,7 +294,7 @@ func (c *chaos) start(ctx context.Context) (err error) {
 		if c.balance {
 			d.Speed = balanceSpeeds[i]
 		}
-		if d.DialAddr, err = c.links.Listen(datanodeName(d), d.Addr); err != nil {
+		if d.DialAddr, err = c.links.StartProxy(datanodeName(d), d.Addr); err != nil {
 			return err
 		}
 		d.Zone = fmt.Sprintf("zone-%d", d.ID%3)

@@ -42,7 +42,7 @@ func (c *chaos) allowExit(p *proc.Process, reason expectedExit) {
 	c.expectedExits[p] = reason
 }
 
-func (c *chaos) isExpectedExit(p *proc.Process, exit *proc.Exit) bool {
+func (c *chaos) isExpectedExit(p *proc.Process, exit *proc.ExitError) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	reason, ok := c.expectedExits[p]

@@ -87,7 +87,7 @@ var memberAddressFaults = []fault{
 // moveAddress closes the proxy listening on via, starts a new proxy for addr, and returns its
 // address.
 func (f *injector) moveAddress(via, name, addr string) string {
-	next, err := f.links.Listen(name, addr)
+	next, err := f.links.StartProxy(name, addr)
 	if f.reportIfError(err); err != nil {
 		return via
 	}

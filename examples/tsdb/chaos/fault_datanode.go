@@ -64,7 +64,7 @@ var datanodeFaults = []fault{
 		return fmt.Sprintf("%s and %s for %s, one way: %t", datanodeName(d), datanodeName(other), duration, oneWay)
 	})},
 	{"reset connections", 1, onDatanode(func(_ context.Context, f *injector, d *local.Datanode, _ *rand.Rand) string {
-		f.links.Reset(datanodeName(d))
+		f.links.ResetConnections(datanodeName(d))
 		return datanodeName(d)
 	})},
 }
@@ -102,18 +102,18 @@ func (f *injector) memberNames() []string {
 func (f *injector) partition(ctx context.Context, duration time.Duration, name string, others []string, to, from bool) {
 	for _, o := range others {
 		if to {
-			f.links.Hold(name, o)
+			f.links.PauseTraffic(name, o)
 		}
 		if from {
-			f.links.Hold(o, name)
+			f.links.PauseTraffic(o, name)
 		}
 	}
 	loadgen.Sleep(ctx, duration)
 	if duration.Milliseconds()%2 == 0 {
-		f.links.Reset(name)
+		f.links.ResetConnections(name)
 	}
 	for _, o := range others {
-		f.links.Release(name, o)
-		f.links.Release(o, name)
+		f.links.ResumeTraffic(name, o)
+		f.links.ResumeTraffic(o, name)
 	}
 }

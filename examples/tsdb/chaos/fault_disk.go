@@ -18,7 +18,7 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// fullDiskFaultNames is a comma-separated list of the faults that need Process.FillDisk.
+// fullDiskFaultNames is a comma-separated list of the faults that need Process.SimulateFullDisk.
 const fullDiskFaultNames = "full disk,disk stays full,rebuild beside a full disk"
 
 // diskFaults wipe, unmount or fill a datanode's disk.
@@ -127,7 +127,7 @@ func (f *injector) fillDisk(d *local.Datanode, full bool) {
 	}
 	// Ignore ESRCH, which means that the process has just exited. watchProcess reports unexpected
 	// exits.
-	if err := d.Process.FillDisk(full); err != nil && !errors.Is(err, syscall.ESRCH) {
+	if err := d.Process.SimulateFullDisk(full); err != nil && !errors.Is(err, syscall.ESRCH) {
 		f.reportViolation(err)
 	}
 }

@@ -22,7 +22,7 @@ import (
 // TestFreeDisk checks that freeDisk restarts a datanode that has not finished its start. Such a
 // datanode may have seen the full disk, and may end only after a slow sync.
 func TestFreeDisk(t *testing.T) {
-	if !proc.CanFillDisk {
+	if !proc.CanSimulateFullDisk {
 		t.Skip("this system can't limit another process")
 	}
 	for _, c := range []struct {
@@ -64,7 +64,7 @@ func TestFreeDisk(t *testing.T) {
 // TestDatanodeEndsByItself checks that a datanode that ends by itself fails the run, even if a
 // fault restarts it. The only exception is its refusal to start on a disk that the run has filled.
 func TestDatanodeEndsByItself(t *testing.T) {
-	if !proc.CanFillDisk {
+	if !proc.CanSimulateFullDisk {
 		t.Skip("this system can't limit another process")
 	}
 	const refusal = "tsdb: data folder /d: the disk takes no writes: write /d/disk-check.tmp: file too large"

@@ -80,7 +80,7 @@ func newInjector(c *chaos) *injector {
 // An empty list selects all faults. Faults that this OS doesn't support are omitted.
 func filterFaults(all []fault, only string) []fault {
 	return slices.DeleteFunc(slices.Clone(all), func(f fault) bool {
-		return !proc.CanFillDisk && matchesPrefix(f, fullDiskFaultNames) || only != "" && !matchesPrefix(f, only)
+		return !proc.CanSimulateFullDisk && matchesPrefix(f, fullDiskFaultNames) || only != "" && !matchesPrefix(f, only)
 	})
 }
 

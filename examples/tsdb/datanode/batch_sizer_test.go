@@ -132,8 +132,8 @@ func TestSmallWritesRecoverFromASlowGroup(t *testing.T) {
 func TestAnyHistoryIsForgotten(t *testing.T) {
 	sizes := []int{0, 1, 1000, minBatchBytes, minBatchBytes, maxBatchBytes, 64 << 20}
 	times := []time.Duration{0, time.Microsecond, 10 * time.Millisecond, 10 * time.Millisecond, 4 * time.Second, time.Hour}
-	first, count := seed.First(t), uint64(2000)
-	if one, ok := seed.Replay(t); ok {
+	first, count := seed.Base(t), uint64(2000)
+	if one, ok := seed.ToReplay(t); ok {
 		first, count = one, 1
 	}
 	for seed := first; seed < first+count; seed++ {

@@ -96,7 +96,7 @@ func startSystem(s *system, datanodes int) *system {
 	t.Helper()
 	s.nodes = map[uint64]*runner{}
 	s.startMetasrv()
-	addrs, err := ports.Free(datanodes) // nobody else takes them while a datanode is away
+	addrs, err := ports.ReserveAddrs(datanodes) // nobody else takes them while a datanode is away
 	if err != nil {
 		t.Fatal(err)
 	}

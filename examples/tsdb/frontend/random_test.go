@@ -17,7 +17,7 @@ import (
 // rows, but different partitions. In SQLite, times are stored as text. Both databases compare
 // strings byte by byte.
 func TestRandomQueries(t *testing.T) {
-	seed := seed.One(t)
+	seed := seed.ForSingleRun(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	s := start(t, 2)
 	reference, err := sql.Open("sqlite", ":memory:")

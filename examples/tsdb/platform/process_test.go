@@ -168,7 +168,7 @@ func TestDatanodeProcessIsRemoved(t *testing.T) {
 	const removed, rows = 2, 1000
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
-	listen, err := ports.Free(1)
+	listen, err := ports.ReserveAddrs(1)
 	if err != nil {
 		t.Fatal(err)
 	}

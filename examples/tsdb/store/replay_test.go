@@ -168,7 +168,7 @@ func (m logModel) rows(keyed bool) [][]any {
 // end, each replica must have exactly the rows of the leader's log, even after crashes.
 func TestLogsAgree(t *testing.T) {
 	t.Parallel()
-	seed := seed.One(t)
+	seed := seed.ForSingleRun(t)
 	for _, schema := range []*metasrvpb.TableSchema{keyed(), {Columns: keyed().GetColumns(), TimeIndex: "t"}} {
 		t.Run(fmt.Sprintf("key of %d columns", len(schema.GetPrimaryKey())), func(t *testing.T) {
 			t.Parallel()

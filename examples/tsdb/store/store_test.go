@@ -285,7 +285,7 @@ func TestHostileNames(t *testing.T) {
 // orders and limits.
 func TestFilters(t *testing.T) {
 	t.Parallel()
-	seed := seed.One(t)
+	seed := seed.ForSingleRun(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	schema := everyType()
 	r := create(t, open(t, t.TempDir()), definition(schema))

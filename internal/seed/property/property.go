@@ -16,11 +16,11 @@ import (
 // seedFlagOnce guards the flag -rapid.seed, which all tests of a process share.
 var seedFlagOnce sync.Once
 
-// Check is like rapid.Check, but takes its seed from seed.One. The -rapid.seed flag takes
+// Check is like rapid.Check, but takes its seed from seed.ForSingleRun. The -rapid.seed flag takes
 // precedence, so that the replay command in rapid's failure messages works.
 func Check(t *testing.T, property func(*rapid.T)) {
 	t.Helper()
-	first := seed.One(t)
+	first := seed.ForSingleRun(t)
 	seedFlagOnce.Do(func() {
 		if value := flag.Lookup("rapid.seed").Value; value.String() == "0" {
 			if err := value.Set(strconv.FormatUint(first, 10)); err != nil {

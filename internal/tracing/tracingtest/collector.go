@@ -22,8 +22,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// waitLimit is the longest wait for a trace.
-const waitLimit = 60 * time.Second
+// traceWaitTimeout is the longest wait for a trace.
+const traceWaitTimeout = 60 * time.Second
 
 // Collector receives spans over OTLP.
 type Collector struct {
@@ -60,7 +60,7 @@ func Start(t *testing.T, protocol string) *Collector {
 	} else {
 		mux := http.NewServeMux()
 		mux.HandleFunc("POST /v1/traces", c.serveHTTP)
-		h := &http.Server{Handler: mux, ReadHeaderTimeout: waitLimit}
+		h := &http.Server{Handler: mux, ReadHeaderTimeout: traceWaitTimeout}
 		go func() { _ = h.Serve(l) }()
 		t.Cleanup(func() { _ = h.Close() })
 	}
@@ -124,15 +124,15 @@ func (c *Collector) Text() string {
 	return c.text.String()
 }
 
-// Await calls send, and waits until a single trace contains all the given paths. A path is a chain
-// of spans from the root downwards, each written like "metasrv m1: raft.propose". root identifies
-// the root span.
+// AwaitTrace calls send, and waits until a single trace contains all the given paths. A path is a
+// chain of spans from the root downwards, each written like "metasrv m1: raft.propose". root
+// identifies the root span.
 //
-// Await calls send again every 5 seconds, because spans may be lost on a busy machine.
-func (c *Collector) Await(send func(), root func(*Span) bool, paths ...[]string) {
+// AwaitTrace calls send again every 5 seconds, because spans may be lost on a busy machine.
+func (c *Collector) AwaitTrace(send func(), root func(*Span) bool, paths ...[]string) {
 	c.t.Helper()
 	send()
-	sent, deadline := time.Now(), time.Now().Add(waitLimit)
+	sent, deadline := time.Now(), time.Now().Add(traceWaitTimeout)
 	for !c.hasPaths(root, paths) {
 		switch now := time.Now(); {
 		case now.After(deadline):
@@ -140,7 +140,7 @@ func (c *Collector) Await(send func(), root func(*Span) bool, paths ...[]string)
 			for _, way := range paths {
 				text.WriteString("\n\n" + strings.Join(way, "\n"))
 			}
-			c.t.Fatalf("not within %s: a trace has%s", waitLimit, text.String())
+			c.t.Fatalf("not within %s: a trace has%s", traceWaitTimeout, text.String())
 		case now.Sub(sent) > 5*time.Second:
 			send()
 			sent = time.Now()

@@ -15,10 +15,10 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// NewRand returns a random number generator for t, seeded by seed.One.
+// NewRand returns a random number generator for t, seeded by seed.ForSingleRun.
 func NewRand(t *testing.T) *rand.Rand {
 	t.Helper()
-	return rand.New(rand.NewPCG(seed.One(t), 1))
+	return rand.New(rand.NewPCG(seed.ForSingleRun(t), 1))
 }
 
 // RoundCount returns the number of rounds of a random test: n times METASRV_TEST_ROUNDS, or a

@@ -162,7 +162,7 @@ func TestTreeIsAnOrderedMap(t *testing.T) {
 func TestTreeCopiesAreApart(t *testing.T) {
 	first := &treeModel{tree: New(), pairs: make(map[string]string)}
 	models := []*treeModel{first}
-	random := rand.New(rand.NewPCG(seed.One(t), 2))
+	random := rand.New(rand.NewPCG(seed.ForSingleRun(t), 2))
 	for round := range 8 {
 		for i, m := range models {
 			for range 500 {

@@ -64,7 +64,7 @@ func (r *MemoryReservation) Shrink(bytes int) {
 // HasWaiters reports whether other requests are waiting for memory. It also checks the semaphore
 // that r came from, which a limit change may have replaced.
 func (m *MemoryBudget) HasWaiters(r MemoryReservation) bool {
-	return m.sem.Load().Waiting() > 0 || r.budget != nil && r.budget.Waiting() > 0
+	return m.sem.Load().QueueLength() > 0 || r.budget != nil && r.budget.QueueLength() > 0
 }
 
 // Reserve blocks until the given number of bytes is available. A request larger than the limit

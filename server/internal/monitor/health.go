@@ -100,7 +100,7 @@ func (m *Monitor) clusterHealth(ctx context.Context) health.Cluster {
 			known.Status = own
 		case health.HasLogConflict(own.GetProblems(), known.ID), other.Silent > 0 && health.HasKnownCause(own.GetProblems(), known.ID):
 		case other.Silent > 0:
-			c.ProbeProblems = append(c.ProbeProblems, health.MemberSilent(known.ID, other.Silent))
+			c.ProbeProblems = append(c.ProbeProblems, health.MemberUnresponsive(known.ID, other.Silent))
 		case other.Record.GetGrpcAddr() == "":
 			c.ProbeProblems = append(c.ProbeProblems, health.MemberAddressUnknown(known.ID))
 		default:

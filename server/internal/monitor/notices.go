@@ -40,10 +40,10 @@ func (m *Monitor) Notices(now time.Time) (notices []string) {
 			}
 		}
 		if nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.Implausible == "" }); len(nodes) > 0 {
-			notices = append(notices, health.ReportsImplausible(nodes[0].ID, nodes[0].Implausible, len(nodes)-1).String())
+			notices = append(notices, health.ImplausibleNodeStats(nodes[0].ID, nodes[0].Implausible, len(nodes)-1).String())
 		}
 		if flapping := t.Scheduler.FlappingNodes(); len(flapping) > 0 {
-			notices = append(notices, health.NodesFlap(flapping[0], len(flapping)-1).String())
+			notices = append(notices, health.NodesFlapping(flapping[0], len(flapping)-1).String())
 		}
 		if p := m.Progress.Load(); p != nil && p.LongestStall.For > procedureStallThreshold {
 			notices = append(notices, health.ProcedureStalled(p.LongestStall.ProcedureID, p.LongestStall.For).String())
@@ -94,7 +94,7 @@ func CertificateNotices(stores map[string]*certs.Store, memberID string, now tim
 // riskNotices formats r as warnings. The suggested remedies depend on the scheduler settings.
 func riskNotices(r *observed.Risks, view state.View, now time.Time) (notices []string) {
 	if set, err := decision.SettingsOf(view); r.OneZone > 0 && err == nil { // the scheduler loops log the error
-		c := tableCorrectionMode(r.Table, set, now)
+		c := tablePlacementFixMode(r.Table, set, now)
 		notices = append(notices, health.RegionsInOneZone(r.OneZone, r.Region, r.Zone, r.From, r.To, c).String())
 	}
 	if r.Undropped > 0 {
@@ -134,7 +134,7 @@ func (m *Monitor) expiryNotices(now time.Time) (notices []string) {
 // confirmed.
 func RestoredTokenNotices(v state.View) []string {
 	if callers := auth.UnconfirmedTokenOwners(v, time.Now().UnixMilli()); len(callers) > 0 {
-		return []string{health.TokensRestored(seq.Map(callers, auth.Caller.String)).String()}
+		return []string{health.RestoredTokensUnconfirmed(seq.Map(callers, auth.Caller.String)).String()}
 	}
 	return nil
 }

@@ -38,10 +38,10 @@ func (m *Monitor) FillReport(r *peerpb.MemberReport) {
 func (m *Monitor) localProblems(status raftfsm.Status) (problems []*metasrvpb.Problem) {
 	add := func(kind string, p health.Problem) { problems = append(problems, p.ToProto(kind, m.member.ID())) }
 	if status.Conflict != nil {
-		add(health.KindLostEntries, health.EntriesLost(m.member.ID(), status.Conflict))
+		add(health.KindLostEntries, health.LeaderLacksCommittedEntries(m.member.ID(), status.Conflict))
 	}
 	if status.Twin != "" {
-		add(health.KindCopiedMember, health.DuplicateMember(m.member.ID(), "a second time, with the raft address "+status.Twin))
+		add(health.KindDuplicateMember, health.DuplicateMember(m.member.ID(), "a second time, with the raft address "+status.Twin))
 	}
 	peers := m.member.PeerStatus()
 	for _, other := range peers.Strangers {
@@ -59,9 +59,9 @@ func (m *Monitor) localProblems(status raftfsm.Status) (problems []*metasrvpb.Pr
 		add(health.KindUnreachable, health.UnreachableFromNodes(m.member.ID(), m.advertisedGRPCAddr(), reach.WithoutPseudoNodeID(missing)))
 	}
 	if limit, connections := m.Conns.ExceededLimit(); limit == admit.OpenFilesLimitName {
-		add(health.KindConnections, health.OutOfFiles(m.member.ID(), connections, m.Conns.Files.Limit))
+		add(health.KindTooManyConnections, health.OpenFileLimitReached(m.member.ID(), connections, m.Conns.Files.Limit))
 	} else if limit != "" {
-		add(health.KindConnections, health.OutOfConnections(m.member.ID(), connections))
+		add(health.KindTooManyConnections, health.ConnectionLimitReached(m.member.ID(), connections))
 	}
 	return problems
 }
@@ -87,13 +87,13 @@ func (m *Monitor) clusterProblems(t *member.Term, status raftfsm.Status) (proble
 		}
 	}
 	if ids, addr := sharedLoopbackAddr(members); len(ids) > 0 {
-		problems = append(problems, health.MembersOnLoopback(ids, addr).ToProto(health.KindAddresses, ""))
+		problems = append(problems, health.MembersOnLoopback(ids, addr).ToProto(health.KindLoopbackAddress, ""))
 	}
 	view := m.member.View()
 	plan := machine.Plan(view)
 	for _, other := range members {
 		if id := other.Record.GetId(); !other.Voter && slices.Contains(plan.GetPromote(), id) {
-			problems = append(problems, health.PromotionPending(id).ToProto(health.KindPromotion, id))
+			problems = append(problems, health.PromotionPending(id).ToProto(health.KindPromotionPending, id))
 		}
 	}
 	if lost := missingMemberIDs(plan, members); status.MissingVoters > 0 && len(lost) > 0 && plan.GetRecovered() {
@@ -104,7 +104,7 @@ func (m *Monitor) clusterProblems(t *member.Term, status raftfsm.Status) (proble
 	}
 	if all := t.Tracker.WrongAddresses(view, time.Now()); len(all) > 0 {
 		w := all[0]
-		problems = append(problems, health.WrongNodeAtAddress(w.Node, w.Addr, w.Down, w.Caller, w.Refusal, len(all)-1).ToProto(health.KindNodeAddress, ""))
+		problems = append(problems, health.WrongNodeAtAddress(w.Node, w.Addr, w.Down, w.Caller, w.Refusal, len(all)-1).ToProto(health.KindWrongNodeAddress, ""))
 	}
 	return append(problems, m.violations.Load().problems(view, time.Now())...)
 }

@@ -52,7 +52,7 @@ func (c securityCollector) Collect(out chan<- prometheus.Metric) {
 	for _, setting := range c.memberSecuritySettings().Differences() {
 		differs[setting.Flag] = 1
 	}
-	for _, setting := range health.Settings() {
+	for _, setting := range health.SecuritySettings() {
 		gauge(settingDiffersDesc, differs[setting.Flag], setting.Flag)
 	}
 }

@@ -72,34 +72,34 @@ func (v *placementViolations) problems(view state.View, now time.Time) (problems
 	}
 	if worst != nil {
 		delete(others, worst.Rule)
-		c := tableCorrectionMode(worst.Table, set, now)
+		c := tablePlacementFixMode(worst.Table, set, now)
 		problems = append(problems, health.RuleViolated(worst.Rule, worst.Regions, worst.Region, worst.Obstacle, others, c).ToProto(health.KindViolatedRule, ""))
 	}
 	if n := len(v.overbooked); n > 0 {
-		problems = append(problems, health.NodesOverbooked(v.overbooked[0], n-1, correctionMode(set, now), len(set.ExcludedTables) > 0).ToProto(health.KindOverbooked, ""))
+		problems = append(problems, health.NodesOverbooked(v.overbooked[0], n-1, placementFixMode(set, now), len(set.ExcludedTables) > 0).ToProto(health.KindOverbookedNode, ""))
 	}
 	return problems
 }
 
-// tableCorrectionMode returns whether and how the scheduler fixes placement violations of the given
-// table.
-func tableCorrectionMode(table metasrv.TableName, set decision.Settings, now time.Time) health.CorrectionMode {
+// tablePlacementFixMode returns whether and how the scheduler fixes placement violations of the
+// given table.
+func tablePlacementFixMode(table metasrv.TableName, set decision.Settings, now time.Time) health.PlacementFixMode {
 	if set.Excludes(table) {
-		return health.CorrectionExcluded
+		return health.PlacementFixTableExcluded
 	}
-	return correctionMode(set, now)
+	return placementFixMode(set, now)
 }
 
-// correctionMode returns whether and how the scheduler fixes placement violations, ignoring table
+// placementFixMode returns whether and how the scheduler fixes placement violations, ignoring table
 // exclusions.
-func correctionMode(set decision.Settings, now time.Time) health.CorrectionMode {
+func placementFixMode(set decision.Settings, now time.Time) health.PlacementFixMode {
 	switch mode := set.Mode(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES); {
 	case mode == metasrvpb.PolicyMode_POLICY_MODE_OFF:
-		return health.CorrectionOff
+		return health.PlacementFixOff
 	case set.PauseReason(now) != "":
-		return health.CorrectionPaused
+		return health.PlacementFixPaused
 	case mode == metasrvpb.PolicyMode_POLICY_MODE_ADVISE:
-		return health.CorrectionAdvised
+		return health.PlacementFixNeedsApproval
 	}
-	return health.CorrectionAuto
+	return health.PlacementFixAuto
 }

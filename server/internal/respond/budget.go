@@ -126,7 +126,7 @@ func (p *Page) reserveMemory(size int) error {
 	p.shrinkReservation(0)
 	acquire := p.budget.Memory.Acquire
 	if need <= initialReservationBytes { // skip the queue limit, because the response is still tiny
-		acquire = p.budget.Memory.Wait
+		acquire = p.budget.Memory.AcquireIgnoringQueueLimit
 	}
 	switch err := acquire(p.ctx, need); {
 	case errors.Is(err, semaphore.ErrBusy):

@@ -39,10 +39,10 @@ func Size(bytes uint64) string {
 	return fmt.Sprintf("%.1f %ciB", f, units[i])
 }
 
-// Date formats a Unix time in milliseconds as a UTC timestamp. It returns None for 0.
+// Date formats a Unix time in milliseconds as a UTC timestamp. It returns EmptyCell for 0.
 func Date(ms int64) string {
 	if ms == 0 {
-		return None
+		return EmptyCell
 	}
 	return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04:05Z")
 }

@@ -32,14 +32,14 @@ func (g *Grid) Row(cells ...string) {
 	row := make([]string, len(cells))
 	for i, c := range cells {
 		if c == "" {
-			c = None
+			c = EmptyCell
 		}
 		row[i] = cli.Sanitize(c)
 		if i == len(g.widths) {
 			g.widths = append(g.widths, 0)
 		}
 		if i < len(cells)-1 { // the last cell needs no padding
-			g.widths[i] = max(g.widths[i], cli.Width(row[i]))
+			g.widths[i] = max(g.widths[i], cli.DisplayWidth(row[i]))
 		}
 	}
 	g.rows = append(g.rows, row)
@@ -52,11 +52,11 @@ func (g *Grid) Flush() {
 		for i, cell := range row {
 			b.WriteString(cell)
 			if i < len(row)-1 {
-				b.WriteString(strings.Repeat(" ", g.widths[i]-cli.Width(cell)+columnGap))
+				b.WriteString(strings.Repeat(" ", g.widths[i]-cli.DisplayWidth(cell)+columnGap))
 			}
 		}
 		b.WriteByte('\n')
 	}
 	g.rows = slices.Delete(g.rows, 0, len(g.rows))
-	g.out.Printf("%s", Text(b.String()))
+	g.out.Printf("%s", SafeText(b.String()))
 }

@@ -16,8 +16,8 @@ type Page interface {
 	GetNextPageToken() string
 }
 
-// List defines how to fetch a paginated list, and how to print it as a table.
-type List[P Page] struct {
+// PagedList defines how to fetch a paginated list, and how to print it as a table.
+type PagedList[P Page] struct {
 	// Fetch returns the page for a token. The token of the first page is "".
 	Fetch func(ctx context.Context, token string) (P, error)
 	// Columns returns the column headers for page.
@@ -42,8 +42,8 @@ type pageWriter[P Page] interface {
 
 // Show writes each page of the list as soon as it arrives. So the first lines appear early, and
 // memory use doesn't depend on the length of the list.
-func (l List[P]) Show(ctx context.Context, r Renderer) error {
-	var to pageWriter[P] = &tablePageWriter[P]{List: l, r: r}
+func (l PagedList[P]) Show(ctx context.Context, r Renderer) error {
+	var to pageWriter[P] = &tablePageWriter[P]{PagedList: l, r: r}
 	if r.Format == FormatJSON {
 		to = &jsonPageWriter[P]{out: r.Out, headerLast: r.Stale}
 	}
@@ -53,7 +53,7 @@ func (l List[P]) Show(ctx context.Context, r Renderer) error {
 		var err error
 		page, err = l.Fetch(ctx, token)
 		if err != nil && !first {
-			return &IncompleteError{err}
+			return &IncompleteListError{err}
 		}
 		if err != nil {
 			return err
@@ -67,12 +67,12 @@ func (l List[P]) Show(ctx context.Context, r Renderer) error {
 	return to.end(page, header)
 }
 
-// IncompleteError means that only the first part of a list was shown.
-type IncompleteError struct{ Err error }
+// IncompleteListError means that only the first part of a list was shown.
+type IncompleteListError struct{ Err error }
 
-func (e *IncompleteError) Error() string { return "the list is not complete: " + e.Err.Error() }
+func (e *IncompleteListError) Error() string { return "the list is not complete: " + e.Err.Error() }
 
-func (e *IncompleteError) Unwrap() error { return e.Err }
+func (e *IncompleteListError) Unwrap() error { return e.Err }
 
 // mergeHeaders merges the response headers of two pages. It returns a copy of the later header with
 // the larger AgeMs (staleness). AgeMs is unset if either header lacks it.
@@ -91,7 +91,7 @@ func mergeHeaders(before, last *metasrvpb.ResponseHeader) *metasrvpb.ResponseHea
 
 // tablePageWriter writes pages as a text table. It starts a new table whenever the columns change.
 type tablePageWriter[P Page] struct {
-	List[P]
+	PagedList[P]
 	r       Renderer
 	grid    *Grid
 	columns []string
@@ -130,7 +130,7 @@ func (t *tablePageWriter[P]) end(last P, header *metasrvpb.ResponseHeader) error
 		t.Footer(t.r.Out, last)
 	}
 	if t.r.Stale {
-		t.r.Err.Printf("%s\n", Staleness(header))
+		t.r.Err.Printf("%s\n", DescribeStaleness(header))
 	}
 	return t.r.Out.err
 }

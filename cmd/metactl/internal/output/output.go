@@ -21,8 +21,8 @@ const (
 	FormatCSV   = "csv"
 )
 
-// None is shown in a table cell without a value.
-const None = "-"
+// EmptyCell is shown in a table cell without a value.
+const EmptyCell = "-"
 
 // Renderer prints responses in one output format.
 type Renderer struct {
@@ -39,7 +39,7 @@ func (r Renderer) Show(m proto.Message, tables func(w *Printer)) error {
 	if resp, ok := m.(interface {
 		GetHeader() *metasrvpb.ResponseHeader
 	}); ok && r.Stale && r.Format != FormatJSON {
-		r.Err.Printf("%s\n", Staleness(resp.GetHeader()))
+		r.Err.Printf("%s\n", DescribeStaleness(resp.GetHeader()))
 	}
 	if r.Format == FormatJSON {
 		b, err := ToJSON(m)
@@ -48,11 +48,11 @@ func (r Renderer) Show(m proto.Message, tables func(w *Printer)) error {
 		}
 		return WriteJSON(r.Out, b)
 	}
-	return r.Out.Buffered(tables)
+	return r.Out.PrintBuffered(tables)
 }
 
-// Staleness describes how old the response to a stale read may be.
-func Staleness(h *metasrvpb.ResponseHeader) string {
+// DescribeStaleness describes how old the response to a stale read may be.
+func DescribeStaleness(h *metasrvpb.ResponseHeader) string {
 	if h.AgeMs == nil {
 		return fmt.Sprintf("%s responded. It does not know how old its state is, because it has not reached a metasrv leader since its start", h.GetMember())
 	}

@@ -42,32 +42,32 @@ func (p *Printer) PrintRaw(s string) error {
 
 // PrintKey prints a key of the key-value store, followed by a newline. Control characters are
 // escaped only on a terminal.
-func (p *Printer) PrintKey(b []byte) { p.printStored(b, Textf("%s", b)) }
+func (p *Printer) PrintKey(b []byte) { p.printStoredBytes(b, Textf("%s", b)) }
 
 // PrintValue is like PrintKey, but keeps the line breaks in b.
-func (p *Printer) PrintValue(b []byte) { p.printStored(b, EscapeLines(string(b))) }
+func (p *Printer) PrintValue(b []byte) { p.printStoredBytes(b, EscapeLines(string(b))) }
 
-func (p *Printer) printStored(b []byte, plain Text) {
+func (p *Printer) printStoredBytes(b []byte, plain SafeText) {
 	if p.Terminal {
 		b = []byte(plain)
 	}
 	_ = p.PrintRaw(string(b) + "\n")
 }
 
-// Text is text whose control characters are already escaped. It may have several lines, and is
+// SafeText is text whose control characters are already escaped. It may have several lines, and is
 // written unchanged.
-type Text string
+type SafeText string
 
 // Textf is like fmt.Sprintf, but escapes control characters in args.
-func Textf(format string, args ...any) Text {
+func Textf(format string, args ...any) SafeText {
 	for i, arg := range args {
 		switch arg.(type) {
-		case Text, int, uint32, uint64, float64: // safe, and %* needs a real int
+		case SafeText, int, uint32, uint64, float64: // safe, and %* needs a real int
 		default:
 			args[i] = escapedArg{arg}
 		}
 	}
-	return Text(fmt.Sprintf(format, args...))
+	return SafeText(fmt.Sprintf(format, args...))
 }
 
 // escapedArg is a fmt.Formatter that escapes control characters in the formatted value.
@@ -78,16 +78,16 @@ func (a escapedArg) Format(f fmt.State, verb rune) {
 }
 
 // EscapeLines escapes the control characters in s, except for newlines.
-func EscapeLines(s string) Text {
+func EscapeLines(s string) SafeText {
 	all := strings.Split(s, "\n")
 	for i, line := range all {
 		all[i] = cli.Sanitize(line)
 	}
-	return Text(strings.Join(all, "\n"))
+	return SafeText(strings.Join(all, "\n"))
 }
 
-// Buffered collects the output of f, writes it all at once, and returns the write error.
-func (p *Printer) Buffered(f func(w *Printer)) error {
+// PrintBuffered collects the output of f, writes it all at once, and returns the write error.
+func (p *Printer) PrintBuffered(f func(w *Printer)) error {
 	var buf bytes.Buffer
 	f(&Printer{w: &buf, Terminal: p.Terminal})
 	return p.PrintRaw(buf.String())

@@ -38,9 +38,9 @@ func (r *Report) Add(other *Report) {
 // passing run.
 const maxUndecidedPercent = 10
 
-// CheckConclusive returns an error if no partition was checked, or too many hit the step limit.
-// Call it on the merged report of a whole test run.
-func (r *Report) CheckConclusive() error {
+// CheckEnoughPartitionsDecided returns an error if no partition was checked, or too many hit the
+// step limit. Call it on the merged report of a whole test run.
+func (r *Report) CheckEnoughPartitionsDecided() error {
 	switch {
 	case r.Partitions == 0:
 		return errors.New("no part of a history was checked")
@@ -54,8 +54,8 @@ func (r *Report) CheckConclusive() error {
 // violations.
 func (r *Report) Failed() bool { return len(r.NonLinearizable)+len(r.Problems) > 0 }
 
-// maxProblems limits the problems that String lists, because a single bug can cause many.
-const maxProblems = 8
+// maxPrintedProblems limits the problems that String lists, because a single bug can cause many.
+const maxPrintedProblems = 8
 
 // String summarizes the report, including the violations and the paths of the debug files.
 func (r *Report) String() string {
@@ -68,7 +68,7 @@ func (r *Report) String() string {
 		fmt.Fprintf(&b, "\nnot linearizable: %s", part)
 	}
 	for i, p := range r.Problems {
-		if i == maxProblems {
+		if i == maxPrintedProblems {
 			fmt.Fprintf(&b, "\nand %d more", len(r.Problems)-i)
 			break
 		}
@@ -80,13 +80,15 @@ func (r *Report) String() string {
 	return b.String()
 }
 
-// maxSteps limits the model steps for checking one partition, which amounts to a few CPU seconds. A
-// wall-clock timeout would make the result depend on machine load.
-const maxSteps = 20_000_000
+// maxCheckerSteps limits the model steps for checking one partition, which amounts to a few CPU
+// seconds. A wall-clock timeout would make the result depend on machine load.
+const maxCheckerSteps = 20_000_000
 
 // Check verifies that the history ops is linearizable. On failure, it writes HTML visualizations of
 // the non-linearizable partitions to dir, creating dir if needed. An empty dir disables this.
-func Check(ops []Op, dir string) (*Report, error) { return checkWithStepLimit(ops, maxSteps, dir) }
+func Check(ops []Op, dir string) (*Report, error) {
+	return checkWithStepLimit(ops, maxCheckerSteps, dir)
+}
 
 // checkWithStepLimit is like Check, with a custom step limit per partition.
 func checkWithStepLimit(ops []Op, limit int, dir string) (*Report, error) {
@@ -120,7 +122,7 @@ func checkWithStepLimit(ops []Op, limit int, dir string) (*Report, error) {
 			return nil, err
 		}
 	}
-	r.Problems = slices.Concat(checkIDs(ops), checkRevisions(ops), checkExpiries(ops))
+	r.Problems = slices.Concat(checkIDs(ops), checkRevisions(ops), checkSessionExpiries(ops))
 	if r.Failed() && dir != "" {
 		return r, r.writeOps(ops, dir)
 	}

@@ -10,9 +10,9 @@ type Op struct {
 	Client int
 	// Call and Return are the logical timestamps of the invocation and the response.
 	Call, Return int64
-	// In is the request: a KVCall, TableCall, IDCall or SessionExpiry. Out is the response, or nil
-	// if the outcome is unknown. An operation with an unknown outcome may take effect at any later
-	// time, or never.
+	// In is the request: a KVCall, TableCall, AllocIDCall or SessionExpiry. Out is the response, or
+	// nil if the outcome is unknown. An operation with an unknown outcome may take effect at any
+	// later time, or never.
 	In, Out any
 	// Revision is the revision in the response, or 0 if it has none.
 	Revision uint64
@@ -59,8 +59,9 @@ func (p *PendingOp) End(out any, meta func(*Op)) {
 	p.h.ops = append(p.h.ops, p.op)
 }
 
-// EndUnknown records that the client stopped waiting, and doesn't know whether its change was made.
-func (p *PendingOp) EndUnknown() {
+// EndWithUnknownOutcome records that the client stopped waiting, and doesn't know whether its
+// change was made.
+func (p *PendingOp) EndWithUnknownOutcome() {
 	p.h.mu.Lock()
 	defer p.h.mu.Unlock()
 	p.op.Return = math.MaxInt64
@@ -68,7 +69,7 @@ func (p *PendingOp) EndUnknown() {
 }
 
 // Ops returns the operations in completion order. It omits operations for which neither End nor
-// EndUnknown was called, such as failed reads and rejected writes.
+// EndWithUnknownOutcome was called, such as failed reads and rejected writes.
 func (h *History) Ops() []Op {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -18,8 +18,8 @@ type KVState [KeysPerGroup]string
 // AllSlots is the Slot value that selects every key of a key group.
 const AllSlots = -1
 
-// Action is one step of a KVCall. It is a read unless Put, Delete or Move is set.
-type Action struct {
+// KVAction is one step of a KVCall. It is a read unless Put, Delete or Move is set.
+type KVAction struct {
 	// Put writes Value to the key at Slot. Delete removes that key. Move renames it to the key at
 	// To.
 	Put, Delete, Move bool
@@ -29,23 +29,23 @@ type Action struct {
 	Blind bool
 }
 
-// Compare is a condition on a key, or on all keys of a group (AllSlots).
+// KVCondition is a condition on a key, or on all keys of a group (AllSlots).
 //
 //   - With a Value, the key must exist with this value. With Not, it must exist with another value.
 //     For AllSlots, at least one key must exist, and the condition must hold for every existing
 //     key.
 //   - Without a Value, the key must be missing. With Not, it must exist. For AllSlots, every key
 //     must be missing. With Not, at least one must exist.
-type Compare struct {
+type KVCondition struct {
 	Slot  int
 	Value string
 	Not   bool
 }
 
-func (c Compare) holds(s KVState) bool {
+func (c KVCondition) holds(s KVState) bool {
 	there, all := false, true
 	for i, value := range s {
-		if value != "" && selectsKey(c.Slot, i) {
+		if value != "" && slotSelectsKey(c.Slot, i) {
 			there = true
 			all = all && (value == c.Value) != c.Not
 		}
@@ -56,16 +56,16 @@ func (c Compare) holds(s KVState) bool {
 	return there && all
 }
 
-// selectsKey reports whether slot, which may be AllSlots, selects the given key index.
-func selectsKey(slot, key int) bool { return slot == AllSlots || slot == key }
+// slotSelectsKey reports whether slot, which may be AllSlots, selects the given key index.
+func slotSelectsKey(slot, key int) bool { return slot == AllSlots || slot == key }
 
 // KVCall is an operation on one group of keys. It executes Then if all comparisons hold, and
 // otherwise Else. Each action sees the effects of the previous ones.
 type KVCall struct {
 	Group   string
-	Compare []Compare
-	Then    []Action
-	Else    []Action
+	Compare []KVCondition
+	Then    []KVAction
+	Else    []KVAction
 	// Name is the type of RPC that carries the operation, such as "put" or "txn".
 	Name string
 }
@@ -89,7 +89,7 @@ func (c *KVCall) MayWrite() bool {
 }
 
 // executedBranch returns the actions of the branch that was executed.
-func (c *KVCall) executedBranch(a *KVResponse) []Action {
+func (c *KVCall) executedBranch(a *KVResponse) []KVAction {
 	if a.Else {
 		return c.Else
 	}
@@ -111,7 +111,7 @@ func (c *KVCall) apply(s KVState) (KVState, KVResponse) {
 }
 
 // apply applies the action to s, and returns the new state and the values that the action read.
-func (a Action) apply(s KVState) (after, found KVState) {
+func (a KVAction) apply(s KVState) (after, found KVState) {
 	after = s
 	if a.Move {
 		told := a.Slot
@@ -125,7 +125,7 @@ func (a Action) apply(s KVState) (after, found KVState) {
 		return after, found
 	}
 	for i := range s {
-		if !selectsKey(a.Slot, i) {
+		if !slotSelectsKey(a.Slot, i) {
 			continue
 		}
 		if !a.Blind {
@@ -138,12 +138,12 @@ func (a Action) apply(s KVState) (after, found KVState) {
 	return after, found
 }
 
-// UpdateView returns a client's cached values of the key group, updated with the reads and writes
-// that response confirms.
-func (c *KVCall) UpdateView(before KVState, response KVResponse) KVState {
+// UpdateCachedValues returns a client's cached values of the key group, updated with the reads and
+// writes that response confirms.
+func (c *KVCall) UpdateCachedValues(before KVState, response KVResponse) KVState {
 	for i, a := range c.executedBranch(&response) {
 		for slot, value := range response.Found[i] {
-			if selectsKey(a.Slot, slot) && !a.Blind || value != "" {
+			if slotSelectsKey(a.Slot, slot) && !a.Blind || value != "" {
 				before[slot] = value
 			}
 		}
@@ -164,8 +164,8 @@ func (a *KVResponse) equal(b *KVResponse) bool {
 	return true
 }
 
-// modifiedStore reports whether response shows that c modified the store.
-func modifiedStore(c *KVCall, response *KVResponse) bool {
+// didModifyStore reports whether response shows that c modified the store.
+func didModifyStore(c *KVCall, response *KVResponse) bool {
 	for i, a := range c.executedBranch(response) {
 		switch found := response.Found[i]; {
 		case a.Put, a.Delete && (a.Blind || found != KVState{}), a.Move && a.Slot != a.To && found[a.Slot] != "":
@@ -227,7 +227,7 @@ func (c *KVCall) String() string {
 	return b.String()
 }
 
-func describeActions(b *strings.Builder, actions []Action) {
+func describeActions(b *strings.Builder, actions []KVAction) {
 	for _, a := range actions {
 		switch slot := slotName(a.Slot); {
 		case a.Put:

@@ -12,10 +12,10 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func put(value string) KVCall {
-	return KVCall{Name: "put", Group: "g", Then: []Action{{Put: true, Value: value, Blind: true}}}
+	return KVCall{Name: "put", Group: "g", Then: []KVAction{{Put: true, Value: value, Blind: true}}}
 }
 
-func get() KVCall { return KVCall{Name: "get", Group: "g", Then: []Action{{}}} }
+func get() KVCall { return KVCall{Name: "get", Group: "g", Then: []KVAction{{}}} }
 
 func found(values ...string) KVResponse {
 	var a KVResponse
@@ -52,15 +52,15 @@ func TestHistories(t *testing.T) {
 		}, "not linearizable: store g"},
 		{"an old revision", func(s *script) {
 			s.do(put("1"), found(""), at(2, "a"))
-			s.do(KVCall{Name: "get", Group: "h", Then: []Action{{}}}, found(""), at(1, "b"))
+			s.do(KVCall{Name: "get", Group: "h", Then: []KVAction{{}}}, found(""), at(1, "b"))
 		}, "a linearizable answer is of revision 1 after one of 2"},
 		{"a write that may come later", func(s *script) {
-			s.Begin(2, put("1")).EndUnknown()
+			s.Begin(2, put("1")).EndWithUnknownOutcome()
 			s.do(get(), found(""), at(1, "a"))
 			s.do(get(), found("1"), at(2, "a"))
 		}, ""},
 		{"a write that comes twice", func(s *script) {
-			s.Begin(2, put("1")).EndUnknown()
+			s.Begin(2, put("1")).EndWithUnknownOutcome()
 			s.do(get(), found("1"), at(1, "a"))
 			s.do(put("2"), found(""), at(2, "a"))
 			s.do(get(), found("2"), at(2, "a"))
@@ -94,14 +94,14 @@ func TestHistories(t *testing.T) {
 			p.End(found(""), at(1, "a"))
 		}, "two changes have revision 1"},
 		{"a transaction", func(s *script) {
-			txn := KVCall{Name: "txn", Group: "g", Compare: []Compare{{0, "", false}}, Then: []Action{{Put: true, Value: "1"}, {Slot: AllSlots}}, Else: []Action{{Slot: AllSlots}}}
+			txn := KVCall{Name: "txn", Group: "g", Compare: []KVCondition{{0, "", false}}, Then: []KVAction{{Put: true, Value: "1"}, {Slot: AllSlots}}, Else: []KVAction{{Slot: AllSlots}}}
 			s.do(txn, KVResponse{Found: []KVState{{""}, {"1"}}}, at(1, "a"))
 			s.do(txn, KVResponse{Else: true, Found: []KVState{{"1"}}}, at(1, "a"))
 		}, ""},
 		{"a transaction by half", func(s *script) {
-			txn := KVCall{Name: "txn", Group: "g", Then: []Action{{Put: true, Value: "1"}, {Put: true, Slot: 1, Value: "2"}}}
+			txn := KVCall{Name: "txn", Group: "g", Then: []KVAction{{Put: true, Value: "1"}, {Put: true, Slot: 1, Value: "2"}}}
 			s.do(txn, KVResponse{Found: []KVState{{}, {}}}, at(1, "a"))
-			s.do(KVCall{Name: "range", Group: "g", Then: []Action{{Slot: AllSlots}}}, KVResponse{Found: []KVState{{"1", ""}}}, at(1, "a"))
+			s.do(KVCall{Name: "range", Group: "g", Then: []KVAction{{Slot: AllSlots}}}, KVResponse{Found: []KVState{{"1", ""}}}, at(1, "a"))
 		}, "not linearizable"},
 		{"a session that expires in time", func(s *script) {
 			s.do(SessionExpiry{Session: 4, Idle: time.Second, TTL: time.Second}, struct{}{}, nil)
@@ -112,31 +112,31 @@ func TestHistories(t *testing.T) {
 		{"comparisons", func(s *script) {
 			s.do(put("1"), found(""), at(1, "a"))
 			for _, c := range []struct {
-				compare Compare
+				compare KVCondition
 				holds   bool
 			}{
-				{Compare{0, "1", false}, true}, {Compare{0, "2", false}, false}, {Compare{0, "", false}, false}, {Compare{1, "", false}, true},
-				{Compare{0, "2", true}, true}, {Compare{0, "1", true}, false}, {Compare{0, "", true}, true}, {Compare{1, "", true}, false},
-				{Compare{1, "1", false}, false}, {Compare{1, "1", true}, false}, // a missing value doesn't count as another one
-				{Compare{AllSlots, "1", false}, true}, {Compare{AllSlots, "2", false}, false}, {Compare{AllSlots, "", false}, false}, {Compare{AllSlots, "", true}, true},
+				{KVCondition{0, "1", false}, true}, {KVCondition{0, "2", false}, false}, {KVCondition{0, "", false}, false}, {KVCondition{1, "", false}, true},
+				{KVCondition{0, "2", true}, true}, {KVCondition{0, "1", true}, false}, {KVCondition{0, "", true}, true}, {KVCondition{1, "", true}, false},
+				{KVCondition{1, "1", false}, false}, {KVCondition{1, "1", true}, false}, // a missing value doesn't count as another one
+				{KVCondition{AllSlots, "1", false}, true}, {KVCondition{AllSlots, "2", false}, false}, {KVCondition{AllSlots, "", false}, false}, {KVCondition{AllSlots, "", true}, true},
 			} {
-				read := KVCall{Name: "txn", Group: "g", Compare: []Compare{c.compare}, Then: []Action{{}}, Else: []Action{{}}}
+				read := KVCall{Name: "txn", Group: "g", Compare: []KVCondition{c.compare}, Then: []KVAction{{}}, Else: []KVAction{{}}}
 				s.do(read, KVResponse{Else: !c.holds, Found: []KVState{{"1"}}}, at(1, "a"))
 			}
 		}, ""},
 		{"a move", func(s *script) {
-			move := KVCall{Name: "move-value", Group: "g", Then: []Action{{Move: true, To: 1}}}
+			move := KVCall{Name: "move-value", Group: "g", Then: []KVAction{{Move: true, To: 1}}}
 			s.do(move, found(""), at(0, "a"))
 			s.do(put("1"), found(""), at(1, "a"))
 			s.do(move, found("1"), at(2, "a"))
 			s.do(move, KVResponse{Found: []KVState{{"", "1"}}}, at(2, "a"))
-			s.do(KVCall{Name: "move-value", Group: "g", Then: []Action{{Move: true, Slot: 1, To: 1}}}, KVResponse{Found: []KVState{{"", "1"}}}, at(2, "a"))
-			s.do(KVCall{Name: "range", Group: "g", Then: []Action{{Slot: AllSlots}}}, KVResponse{Found: []KVState{{"", "1"}}}, at(2, "a"))
+			s.do(KVCall{Name: "move-value", Group: "g", Then: []KVAction{{Move: true, Slot: 1, To: 1}}}, KVResponse{Found: []KVState{{"", "1"}}}, at(2, "a"))
+			s.do(KVCall{Name: "range", Group: "g", Then: []KVAction{{Slot: AllSlots}}}, KVResponse{Found: []KVState{{"", "1"}}}, at(2, "a"))
 		}, ""},
 		{"a move that leaves the old key", func(s *script) {
 			s.do(put("1"), found(""), at(1, "a"))
-			s.do(KVCall{Name: "move-value", Group: "g", Then: []Action{{Move: true, To: 1}}}, found("1"), at(2, "a"))
-			s.do(KVCall{Name: "range", Group: "g", Then: []Action{{Slot: AllSlots}}}, KVResponse{Found: []KVState{{"1", "1"}}}, at(2, "a"))
+			s.do(KVCall{Name: "move-value", Group: "g", Then: []KVAction{{Move: true, To: 1}}}, found("1"), at(2, "a"))
+			s.do(KVCall{Name: "range", Group: "g", Then: []KVAction{{Slot: AllSlots}}}, KVResponse{Found: []KVState{{"1", "1"}}}, at(2, "a"))
 		}, "not linearizable"},
 		{"the life of a table", func(s *script) {
 			s.do(TableCall{Op: CreateTable, Name: "t"}, TableResponse{ID: 1024}, nil)
@@ -144,7 +144,7 @@ func TestHistories(t *testing.T) {
 			s.do(TableCall{Op: CreateTable, Name: "t"}, TableResponse{Refused: true}, nil)
 			s.do(TableCall{Op: CommitTable, Name: "t", ID: 1024}, TableResponse{ID: 1024}, nil)
 			s.do(TableCall{Op: GetTable, Name: "t"}, TableResponse{ID: 1024}, nil)
-			s.Begin(2, TableCall{Op: DropTable, Name: "t"}).EndUnknown()
+			s.Begin(2, TableCall{Op: DropTable, Name: "t"}).EndWithUnknownOutcome()
 			s.do(TableCall{Op: CreateTable, Name: "t"}, TableResponse{ID: 1025}, nil)
 			s.do(TableCall{Op: CommitTable, Name: "t", ID: 1024}, TableResponse{Refused: true}, nil)
 			s.do(TableCall{Op: AbortTable, Name: "t", ID: 1025}, TableResponse{ID: 1025}, nil)
@@ -154,12 +154,12 @@ func TestHistories(t *testing.T) {
 			s.do(TableCall{Op: CreateTable, Name: "t"}, TableResponse{ID: 1025}, nil)
 		}, "not linearizable: tables t"},
 		{"an id twice", func(s *script) {
-			s.do(IDCall{"session"}, IDResponse{4}, nil)
-			s.do(IDCall{"session"}, IDResponse{4}, nil)
+			s.do(AllocIDCall{"session"}, AllocIDResponse{4}, nil)
+			s.do(AllocIDCall{"session"}, AllocIDResponse{4}, nil)
 		}, "session 4 was given out twice"},
 		{"ids out of order", func(s *script) {
-			s.do(IDCall{"session"}, IDResponse{4}, nil)
-			s.do(IDCall{"session"}, IDResponse{2}, nil)
+			s.do(AllocIDCall{"session"}, AllocIDResponse{4}, nil)
+			s.do(AllocIDCall{"session"}, AllocIDResponse{2}, nil)
 		}, "session 2 was given out after 4"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -193,7 +193,7 @@ func TestUndecidedParts(t *testing.T) {
 		for i := range test.easy + test.hard {
 			var s script
 			for client := 0; i < test.hard && client < 30; client++ { // each subset of them must be tried
-				s.Begin(2+client, TableCall{Op: DropTable, Name: "t"}).EndUnknown()
+				s.Begin(2+client, TableCall{Op: DropTable, Name: "t"}).EndWithUnknownOutcome()
 			}
 			s.do(TableCall{Op: GetTable, Name: "t"}, TableResponse{Refused: i >= test.hard}, nil)
 			r, err := checkWithStepLimit(s.Ops(), 1000, "")
@@ -203,7 +203,7 @@ func TestUndecidedParts(t *testing.T) {
 			total.Add(r)
 		}
 		got := ""
-		if err := total.CheckConclusive(); err != nil {
+		if err := total.CheckEnoughPartitionsDecided(); err != nil {
 			got = err.Error()
 		}
 		if got != test.want || len(total.Undecided) != test.hard {
@@ -232,19 +232,19 @@ func TestIllegalHistoriesAreShown(t *testing.T) {
 func TestKnownAfterAResponse(t *testing.T) {
 	before := KVState{"1", "2", "3"}
 	for _, test := range []struct {
-		action Action
+		action KVAction
 		found  KVState
 		want   KVState
 	}{
-		{Action{Slot: AllSlots}, KVState{"4", "", "5"}, KVState{"4", "", "5"}},
-		{Action{Put: true, Value: "4"}, KVState{"0"}, KVState{"4", "2", "3"}},
-		{Action{Put: true, Value: "4", Blind: true}, KVState{}, KVState{"4", "2", "3"}},
-		{Action{Delete: true, Slot: 1}, KVState{"", "9"}, KVState{"1", "", "3"}},
-		{Action{Move: true, To: 1}, KVState{"7"}, KVState{"", "7", "3"}},
-		{Action{Move: true, To: 1}, KVState{"", "7"}, KVState{"", "7", "3"}},
+		{KVAction{Slot: AllSlots}, KVState{"4", "", "5"}, KVState{"4", "", "5"}},
+		{KVAction{Put: true, Value: "4"}, KVState{"0"}, KVState{"4", "2", "3"}},
+		{KVAction{Put: true, Value: "4", Blind: true}, KVState{}, KVState{"4", "2", "3"}},
+		{KVAction{Delete: true, Slot: 1}, KVState{"", "9"}, KVState{"1", "", "3"}},
+		{KVAction{Move: true, To: 1}, KVState{"7"}, KVState{"", "7", "3"}},
+		{KVAction{Move: true, To: 1}, KVState{"", "7"}, KVState{"", "7", "3"}},
 	} {
-		call := KVCall{Then: []Action{test.action}}
-		if got := call.UpdateView(before, KVResponse{Found: []KVState{test.found}}); got != test.want {
+		call := KVCall{Then: []KVAction{test.action}}
+		if got := call.UpdateCachedValues(before, KVResponse{Found: []KVState{test.found}}); got != test.want {
 			t.Errorf("%s with the answer %s: %s, want %s", &call, test.found, got, test.want)
 		}
 	}

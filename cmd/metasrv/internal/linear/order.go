@@ -6,23 +6,23 @@ import (
 	"slices"
 )
 
-// IDCall allocates the next id of a sequence. Ids must be unique and increasing. Gaps are allowed,
-// because unrecorded clients may also allocate ids.
-type IDCall struct{ Sequence string }
+// AllocIDCall allocates the next id of a sequence. Ids must be unique and increasing. Gaps are
+// allowed, because unrecorded clients may also allocate ids.
+type AllocIDCall struct{ Sequence string }
 
-// IDResponse holds the id that an IDCall allocated.
-type IDResponse struct{ ID uint64 }
+// AllocIDResponse holds the id that an AllocIDCall allocated.
+type AllocIDResponse struct{ ID uint64 }
 
 // checkIDs reports the ids that were allocated twice or out of order.
 func checkIDs(ops []Op) (problems []string) {
 	sequences := map[string][]Op{}
 	for _, op := range ops {
-		if call, ok := op.In.(IDCall); ok && op.HasResponse() {
+		if call, ok := op.In.(AllocIDCall); ok && op.HasResponse() {
 			sequences[call.Sequence] = append(sequences[call.Sequence], op)
 		}
 	}
 	for name, given := range sequences {
-		id := func(op *Op) uint64 { return op.Out.(IDResponse).ID }
+		id := func(op *Op) uint64 { return op.Out.(AllocIDResponse).ID }
 		owner := map[uint64]bool{}
 		for _, op := range given {
 			if owner[id(&op)] {
@@ -30,7 +30,7 @@ func checkIDs(ops []Op) (problems []string) {
 			}
 			owner[id(&op)] = true
 		}
-		problems = append(problems, checkOrder(given, func(before, after *Op) string {
+		problems = append(problems, checkRealTimeOrder(given, func(before, after *Op) string {
 			if id(before) < id(after) {
 				return ""
 			}
@@ -40,10 +40,10 @@ func checkIDs(ops []Op) (problems []string) {
 	return problems
 }
 
-// checkOrder checks that ranks, such as revisions, respect real-time order. It pairs each operation
-// with the highest-ranked operation that had returned before its invocation. compare describes the
-// violation in a pair, or returns "".
-func checkOrder(ops []Op, compare func(before, after *Op) string, rank func(*Op) uint64) (problems []string) {
+// checkRealTimeOrder checks that ranks, such as revisions, respect real-time order. It pairs each
+// operation with the highest-ranked operation that had returned before its invocation. compare
+// describes the violation in a pair, or returns "".
+func checkRealTimeOrder(ops []Op, compare func(before, after *Op) string, rank func(*Op) uint64) (problems []string) {
 	byCall, byReturn := slices.Clone(ops), slices.Clone(ops)
 	slices.SortFunc(byCall, func(a, b Op) int { return int(a.Call - b.Call) })
 	slices.SortFunc(byReturn, func(a, b Op) int { return int(a.Return - b.Return) })
@@ -88,7 +88,7 @@ func checkRevisions(ops []Op) (problems []string) {
 		if kv && !call.MayWrite() {
 			members[op.Member] = append(members[op.Member], *op)
 		}
-		if !kv || !createdRevision(op) {
+		if !kv || !didCreateRevision(op) {
 			continue
 		}
 		if other := changes[op.Revision]; other != nil {
@@ -97,15 +97,15 @@ func checkRevisions(ops []Op) (problems []string) {
 		changes[op.Revision] = op
 	}
 	revision := func(op *Op) uint64 { return op.Revision }
-	problems = append(problems, checkOrder(linearizable, func(before, after *Op) string {
-		if before.Revision < after.Revision || before.Revision == after.Revision && !createdRevision(after) {
+	problems = append(problems, checkRealTimeOrder(linearizable, func(before, after *Op) string {
+		if before.Revision < after.Revision || before.Revision == after.Revision && !didCreateRevision(after) {
 			return ""
 		}
 		return fmt.Sprintf("a linearizable answer is of revision %d after one of %d: %s (by %s); %s (by %s)",
 			after.Revision, before.Revision, describe(before), before.Member, describe(after), after.Member)
 	}, revision)...)
 	for member, reads := range members {
-		problems = append(problems, checkOrder(reads, func(before, after *Op) string {
+		problems = append(problems, checkRealTimeOrder(reads, func(before, after *Op) string {
 			if before.Revision <= after.Revision {
 				return ""
 			}
@@ -115,14 +115,14 @@ func checkRevisions(ops []Op) (problems []string) {
 	return problems
 }
 
-// createdRevision reports whether op is a KV write that definitely created a new revision.
-func createdRevision(op *Op) bool {
+// didCreateRevision reports whether op is a KV write that definitely created a new revision.
+func didCreateRevision(op *Op) bool {
 	call, ok := op.In.(KVCall)
 	if !ok {
 		return false
 	}
 	response := op.Out.(KVResponse)
-	return modifiedStore(&call, &response)
+	return didModifyStore(&call, &response)
 }
 
 func describe(op *Op) string {
@@ -130,7 +130,7 @@ func describe(op *Op) string {
 	case KVCall:
 		return kvModel.DescribeOperation(in, op.Out)
 	case TableCall:
-		return describeTable(in, op.Out)
+		return describeTableOp(in, op.Out)
 	}
 	return fmt.Sprintf("%v → %v", op.In, op.Out)
 }
@@ -168,7 +168,7 @@ func orderByRevision(ops []Op) []Op {
 			}
 		case op.Revision == 0:
 			continue
-		case createdRevision(&op):
+		case didCreateRevision(&op):
 			op.Call = 2 * int64(op.Revision)
 			op.Return = op.Call
 		default:

@@ -16,8 +16,8 @@ type SessionExpiry struct {
 // timeTolerance allows for rounding, because the cluster measures time in milliseconds.
 const timeTolerance = 5 * time.Millisecond
 
-// checkExpiries returns the sessions that expired too early.
-func checkExpiries(ops []Op) (problems []string) {
+// checkSessionExpiries returns the sessions that expired too early.
+func checkSessionExpiries(ops []Op) (problems []string) {
 	for _, op := range ops {
 		if e, ok := op.In.(SessionExpiry); ok && e.Idle+timeTolerance < e.TTL {
 			problems = append(problems, fmt.Sprintf("session %d had expired %s after its last use, it was to live for %s", e.Session, e.Idle, e.TTL))

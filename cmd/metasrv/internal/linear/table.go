@@ -57,12 +57,12 @@ const (
 var tableModel = porcupine.Model{
 	Partition:         partitionBy(func(in any) string { return in.(TableCall).Name }),
 	Init:              func() any { return tableState{phase: tableAbsent} },
-	Step:              func(s, in, out any) (bool, any) { return stepTable(s.(tableState), in.(TableCall), out) },
-	DescribeOperation: describeTable,
+	Step:              func(s, in, out any) (bool, any) { return stepTableModel(s.(tableState), in.(TableCall), out) },
+	DescribeOperation: describeTableOp,
 	DescribeState:     func(s any) string { return fmt.Sprintf("%s %d", s.(tableState).phase, s.(tableState).id) },
 }
 
-func stepTable(s tableState, call TableCall, out any) (bool, tableState) {
+func stepTableModel(s tableState, call TableCall, out any) (bool, tableState) {
 	after, want := applyTableCall(s, call)
 	if out == nil {
 		return true, after
@@ -101,7 +101,7 @@ func applyTableCall(s tableState, call TableCall) (tableState, TableResponse) {
 	return s, refused
 }
 
-func describeTable(in, out any) string {
+func describeTableOp(in, out any) string {
 	call := in.(TableCall)
 	text := fmt.Sprintf("%s %s", call.Op, call.Name)
 	if call.ID != 0 {

@@ -18,28 +18,28 @@ import (
 // slotKey returns the store key for the given slot of a key group.
 func slotKey(group string, slot int) []byte { return []byte(group + "/" + strconv.Itoa(slot)) }
 
-func groupRange(group string) (from, to []byte) { return []byte(group + "/"), []byte(group + "0") }
+func groupKeyRange(group string) (from, to []byte) { return []byte(group + "/"), []byte(group + "0") }
 
-// send executes call as a single RPC on conn. It returns the response and its revision.
-func send(ctx context.Context, conn grpc.ClientConnInterface, call *linear.KVCall, header *metasrvpb.RequestHeader) (linear.KVResponse, uint64, error) {
+// sendKVCall executes call as a single RPC on conn. It returns the response and its revision.
+func sendKVCall(ctx context.Context, conn grpc.ClientConnInterface, call *linear.KVCall, header *metasrvpb.RequestHeader) (linear.KVResponse, uint64, error) {
 	store, first := metasrvpb.NewStoreClient(conn), call.Then[0]
-	from, to := slotRange(call.Group, first.Slot)
+	from, to := slotKeyRange(call.Group, first.Slot)
 	switch call.Name {
 	case opGet, opRange:
 		r, err := store.Range(ctx, &metasrvpb.RangeRequest{Header: header, Key: from, RangeEnd: to})
-		return resultWithPairs(call, r.GetKvs()...), r.GetHeader().GetRevision(), err
+		return responseFromPairs(call, r.GetKvs()...), r.GetHeader().GetRevision(), err
 	case opPut:
 		r, err := store.Put(ctx, &metasrvpb.PutRequest{Header: header, Key: from, Value: []byte(first.Value), PrevKv: !first.Blind}, client.Once())
-		return resultWithPairs(call, r.GetPrevKv()), r.GetHeader().GetRevision(), err
+		return responseFromPairs(call, r.GetPrevKv()), r.GetHeader().GetRevision(), err
 	case opDeleteRange:
 		r, err := store.DeleteRange(ctx, &metasrvpb.DeleteRangeRequest{Header: header, Key: from, RangeEnd: to, PrevKv: true})
 		if err == nil && int(r.GetDeleted()) != len(r.GetPrevKvs()) {
 			panic(fmt.Sprintf("deleted %d keys and returned %d", r.GetDeleted(), len(r.GetPrevKvs())))
 		}
-		return resultWithPairs(call, r.GetPrevKvs()...), r.GetHeader().GetRevision(), err
+		return responseFromPairs(call, r.GetPrevKvs()...), r.GetHeader().GetRevision(), err
 	case opMoveValue:
 		r, err := store.MoveValue(ctx, &metasrvpb.MoveValueRequest{Header: header, FromKey: from, ToKey: slotKey(call.Group, first.To)})
-		return resultWithPairs(call, r.GetKv()), r.GetHeader().GetRevision(), err
+		return responseFromPairs(call, r.GetKv()), r.GetHeader().GetRevision(), err
 	case opCompareAndPut:
 		return sendCompareAndPut(ctx, store, call, header)
 	case opTxn:
@@ -53,9 +53,9 @@ func sendCompareAndPut(ctx context.Context, store metasrvpb.StoreClient, call *l
 	r, err := store.CompareAndPut(ctx, &metasrvpb.CompareAndPutRequest{
 		Header: header, Key: slotKey(call.Group, put.Slot), Expect: []byte(call.Compare[0].Value), Value: []byte(put.Value),
 	})
-	result := resultWithPairs(call)
+	result := responseFromPairs(call)
 	if !r.GetSuccess() {
-		result = resultWithPairs(call, r.GetPrevKv())
+		result = responseFromPairs(call, r.GetPrevKv())
 		result.Else = true
 	}
 	return result, r.GetHeader().GetRevision(), err
@@ -71,27 +71,27 @@ func sendBatch(ctx context.Context, store metasrvpb.StoreClient, call *linear.KV
 	switch call.Name {
 	case opBatchGet:
 		r, err := store.BatchGet(ctx, &metasrvpb.BatchGetRequest{Header: header, Keys: keys})
-		return resultWithPairs(call, r.GetKvs()...), r.GetHeader().GetRevision(), err
+		return responseFromPairs(call, r.GetKvs()...), r.GetHeader().GetRevision(), err
 	case opBatchPut:
 		r, err := store.BatchPut(ctx, &metasrvpb.BatchPutRequest{Header: header, Kvs: pairs, PrevKv: !call.Then[0].Blind}, client.Once())
-		return resultWithPairs(call, r.GetPrevKvs()...), r.GetHeader().GetRevision(), err
+		return responseFromPairs(call, r.GetPrevKvs()...), r.GetHeader().GetRevision(), err
 	case opBatchDelete:
 		r, err := store.BatchDelete(ctx, &metasrvpb.BatchDeleteRequest{Header: header, Keys: keys, PrevKv: true})
-		return resultWithPairs(call, r.GetPrevKvs()...), r.GetHeader().GetRevision(), err
+		return responseFromPairs(call, r.GetPrevKvs()...), r.GetHeader().GetRevision(), err
 	}
 	panic("no request is called " + call.Name)
 }
 
-func slotRange(group string, slot int) (from, to []byte) {
+func slotKeyRange(group string, slot int) (from, to []byte) {
 	if slot == linear.AllSlots {
-		return groupRange(group)
+		return groupKeyRange(group)
 	}
 	return slotKey(group, slot), nil
 }
 
-// resultWithPairs builds the model response for call's Then branch. It assigns each returned pair
+// responseFromPairs builds the model response for call's Then branch. It assigns each returned pair
 // to the action that covers its key.
-func resultWithPairs(call *linear.KVCall, pairs ...*metasrvpb.KeyValue) linear.KVResponse {
+func responseFromPairs(call *linear.KVCall, pairs ...*metasrvpb.KeyValue) linear.KVResponse {
 	var result linear.KVResponse
 	for _, a := range call.Then {
 		own := pairsToState(call.Group, pairs)
@@ -124,9 +124,9 @@ var errOutcomeUnknown = errors.New("outcome unknown")
 // errRefused means that the cluster rejected the operation, so it definitely has no effect.
 var errRefused = errors.New("refused")
 
-// isRefused reports whether err guarantees that the request has no effect. It panics on
+// isDefiniteFailure reports whether err guarantees that the request has no effect. It panics on
 // ErrInvalidArgument, which indicates a bug in the workload.
-func isRefused(err error) bool {
+func isDefiniteFailure(err error) bool {
 	switch client.Reason(err) {
 	case metasrv.ErrInvalidArgument.Reason:
 		panic(err)

@@ -15,8 +15,8 @@ import (
 // itself.
 const creationTimeoutMs = 24 * 60 * 60 * 1000
 
-// tableOperation performs a random create, commit, abort, drop or get of a table.
-func (w *worker) tableOperation(ctx context.Context) {
+// runRandomTableOp performs a random create, commit, abort, drop or get of a table.
+func (w *worker) runRandomTableOp(ctx context.Context) {
 	name := w.Tables[w.random.IntN(len(w.Tables))]
 	switch {
 	case len(w.pendingTables) > 0 && w.chance(70):
@@ -103,7 +103,7 @@ func (w *worker) recordOutcome(p *linear.PendingOp, id uint64, err error, refusa
 		p.End(linear.TableResponse{ID: id}, nil)
 		return true
 	case errors.Is(err, metasrv.ErrOutcomeUnknown):
-		p.EndUnknown()
+		p.EndWithUnknownOutcome()
 		return false
 	}
 	for _, refusal := range refusals {

@@ -33,8 +33,8 @@ func sendTxn(ctx context.Context, store metasrvpb.StoreClient, call *linear.KVCa
 	return result, r.GetHeader().GetRevision(), nil
 }
 
-func compareToProto(group string, c linear.Compare) *metasrvpb.Compare {
-	from, to := slotRange(group, c.Slot)
+func compareToProto(group string, c linear.KVCondition) *metasrvpb.Compare {
+	from, to := slotKeyRange(group, c.Slot)
 	compare := &metasrvpb.Compare{Key: from, RangeEnd: to, Target: &metasrvpb.Compare_Value{Value: []byte(c.Value)}}
 	switch {
 	case c.Value == "":
@@ -45,10 +45,10 @@ func compareToProto(group string, c linear.Compare) *metasrvpb.Compare {
 	return compare
 }
 
-func txnOps(group string, actions []linear.Action) []*metasrvpb.TxnOp {
+func txnOps(group string, actions []linear.KVAction) []*metasrvpb.TxnOp {
 	var ops []*metasrvpb.TxnOp
 	for _, a := range actions {
-		from, to := slotRange(group, a.Slot)
+		from, to := slotKeyRange(group, a.Slot)
 		switch {
 		case a.Put:
 			ops = append(ops, &metasrvpb.TxnOp{Op: &metasrvpb.TxnOp_Put{Put: &metasrvpb.PutRequest{Key: from, Value: []byte(a.Value), PrevKv: !a.Blind}}})

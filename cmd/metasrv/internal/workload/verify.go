@@ -9,15 +9,15 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Verify reads all data once more after fault injection has stopped, from the leader and from each
-// member. It records the reads in the history, so that the later check detects lost writes. It
-// returns an error if the cluster doesn't respond.
-func Verify(ctx context.Context, cfg *Config) error {
+// RecordFinalReads reads all data once more after fault injection has stopped, from the leader and
+// from each member. It records the reads in the history, so that the later check detects lost
+// writes. It returns an error if the cluster doesn't respond.
+func RecordFinalReads(ctx context.Context, cfg *Config) error {
 	w := cfg.newWorker(cfg.Workers + cfg.TableWorkers)
 	for _, group := range cfg.Groups {
-		call := linear.KVCall{Name: opRange, Group: group, Then: []linear.Action{{Slot: linear.AllSlots}}}
+		call := linear.KVCall{Name: opRange, Group: group, Then: []linear.KVAction{{Slot: linear.AllSlots}}}
 		if err := w.retry(ctx, func(ctx context.Context) error {
-			_, revision, err := send(ctx, cfg.Client, &call, &metasrvpb.RequestHeader{})
+			_, revision, err := sendKVCall(ctx, cfg.Client, &call, &metasrvpb.RequestHeader{})
 			w.maxRevision = max(w.maxRevision, revision)
 			return err
 		}); err != nil {
@@ -30,10 +30,10 @@ func Verify(ctx context.Context, cfg *Config) error {
 	}
 	for _, m := range cfg.Members {
 		for _, group := range cfg.Groups {
-			call := linear.KVCall{Name: opRange, Group: group, Then: []linear.Action{{Slot: linear.AllSlots}}}
+			call := linear.KVCall{Name: opRange, Group: group, Then: []linear.KVAction{{Slot: linear.AllSlots}}}
 			header := &metasrvpb.RequestHeader{MinRevision: w.maxRevision}
 			if err := w.retry(ctx, func(ctx context.Context) error {
-				_, _, err := send(ctx, m.Conn, &call, header)
+				_, _, err := sendKVCall(ctx, m.Conn, &call, header)
 				return err
 			}); err != nil {
 				return fmt.Errorf("member %s has not reached revision %d: %w", m.ID, w.maxRevision, err)

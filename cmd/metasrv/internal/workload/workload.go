@@ -52,11 +52,11 @@ func Run(ctx context.Context, cfg *Config) {
 	var workers sync.WaitGroup
 	for i := range cfg.Workers {
 		w := cfg.newWorker(i)
-		workers.Go(func() { w.run(ctx, w.storeOperation) })
+		workers.Go(func() { w.run(ctx, w.runRandomKVOp) })
 	}
 	for i := range cfg.TableWorkers {
 		w := cfg.newWorker(cfg.Workers + i)
-		workers.Go(func() { w.run(ctx, w.tableOperation) })
+		workers.Go(func() { w.run(ctx, w.runRandomTableOp) })
 	}
 	workers.Wait()
 }
@@ -114,8 +114,8 @@ func (w *worker) chance(percent int) bool { return w.randomPercent() < percent }
 // randomPercent returns a random number below 100.
 func (w *worker) randomPercent() int { return w.random.IntN(100) }
 
-// storeOperation performs a random read or write on a key group, or opens a session.
-func (w *worker) storeOperation(ctx context.Context) {
+// runRandomKVOp performs a random read or write on a key group, or opens a session.
+func (w *worker) runRandomKVOp(ctx context.Context) {
 	group := w.Groups[w.random.IntN(len(w.Groups))]
 	switch {
 	case w.chance(3):
@@ -128,12 +128,12 @@ func (w *worker) storeOperation(ctx context.Context) {
 }
 
 func (w *worker) openSession(ctx context.Context) {
-	p, began := w.History.Begin(w.id, linear.IDCall{Sequence: "session"}), time.Now()
+	p, began := w.History.Begin(w.id, linear.AllocIDCall{Sequence: "session"}), time.Now()
 	result, err := w.Client.Cluster().OpenSession(ctx, &metasrvpb.OpenSessionRequest{})
 	if err != nil {
 		return
 	}
-	p.End(linear.IDResponse{ID: result.GetSession()}, nil)
+	p.End(linear.AllocIDResponse{ID: result.GetSession()}, nil)
 	w.session, w.sequence, w.sessionUsedAt = result.GetSession(), 0, began
 }
 
@@ -164,7 +164,7 @@ func (w *worker) sendRead(ctx context.Context, call linear.KVCall, conn grpc.Cli
 	}
 	before := processNameOf(processName)
 	p := w.History.Begin(w.id, call)
-	result, revision, err := send(ctx, conn, &call, header)
+	result, revision, err := sendKVCall(ctx, conn, &call, header)
 	if err != nil {
 		if client.Reason(err) == metasrv.ErrInvalidArgument.Reason {
 			panic(err) // the workload sends no invalid requests
@@ -192,7 +192,7 @@ func processNameOf(processName func() string) string {
 // cacheResult updates the worker's cached values and maxRevision from result.
 func (w *worker) cacheResult(call *linear.KVCall, result *linear.KVResponse, revision uint64) {
 	w.maxRevision = max(w.maxRevision, revision)
-	w.lastSeen[call.Group] = call.UpdateView(w.lastSeen[call.Group], *result)
+	w.lastSeen[call.Group] = call.UpdateCachedValues(w.lastSeen[call.Group], *result)
 }
 
 // write executes call by a randomly chosen method, and records the outcome. The methods are the
@@ -204,11 +204,11 @@ func (w *worker) write(ctx context.Context, call linear.KVCall) {
 	var err error
 	switch {
 	case w.chance(40):
-		result, revision, err = send(ctx, w.Client, &call, &metasrvpb.RequestHeader{})
+		result, revision, err = sendKVCall(ctx, w.Client, &call, &metasrvpb.RequestHeader{})
 		err = classifyClientError(err)
 	case w.session == 0 || w.chance(40):
 		attempt, cancel := context.WithTimeout(ctx, w.AttemptTimeout)
-		result, revision, err = send(attempt, w.randomMember().Conn, &call, &metasrvpb.RequestHeader{})
+		result, revision, err = sendKVCall(attempt, w.randomMember().Conn, &call, &metasrvpb.RequestHeader{})
 		cancel()
 	default:
 		result, revision, err = w.sendWithRetries(ctx, &call)
@@ -217,8 +217,8 @@ func (w *worker) write(ctx context.Context, call linear.KVCall) {
 	case err == nil:
 		p.End(result, func(op *linear.Op) { op.Revision = revision })
 		w.cacheResult(&call, &result, revision)
-	case !isRefused(err):
-		p.EndUnknown()
+	case !isDefiniteFailure(err):
+		p.EndWithUnknownOutcome()
 	}
 }
 
@@ -231,7 +231,7 @@ func (w *worker) sendWithRetries(ctx context.Context, call *linear.KVCall) (line
 	for {
 		// Use a short timeout, so that retries overlap with slow earlier attempts.
 		attempt, cancel := context.WithTimeout(ctx, w.AttemptTimeout)
-		result, revision, err := send(attempt, w.randomMember().Conn, call, header)
+		result, revision, err := sendKVCall(attempt, w.randomMember().Conn, call, header)
 		cancel()
 		switch {
 		case err == nil:
@@ -245,7 +245,7 @@ func (w *worker) sendWithRetries(ctx context.Context, call *linear.KVCall) (line
 			}
 			return result, 0, err
 		}
-		unknown = unknown || !isRefused(err)
+		unknown = unknown || !isDefiniteFailure(err)
 		select {
 		case <-time.After(w.Pause / 2):
 		case <-ctx.Done():

@@ -40,7 +40,7 @@ func memberConfig(t *testing.T, id string) server.Config {
 
 func freeAddrs(t *testing.T, n int) []string {
 	t.Helper()
-	addrs, err := ports.Free(n)
+	addrs, err := ports.ReserveAddrs(n)
 	if err != nil {
 		t.Fatal(err)
 	}

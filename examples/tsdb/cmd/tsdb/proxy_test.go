@@ -15,7 +15,7 @@ func TestProcessesTakeNoProxy(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	proxy, err := ports.NewTrap()
+	proxy, err := ports.NewConnCounter()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -91,24 +91,24 @@ func TestTraceFromFrontendToDisks(t *testing.T) {
 		return err == nil
 	}
 	tables, created := 0, 0
-	received.Await(func() {
+	received.AwaitTrace(func() {
 		tables++
 		if query(fmt.Sprintf("CREATE TABLE secret_%d (k BIGINT PRIMARY KEY, v VARCHAR(20))", tables)) {
 			created = tables
 		}
 	}, tracingtest.IsRoot, logged(statement, plan), stored(statement, create), logged(statement, commit))
 
-	received.Await(func() {
+	received.AwaitTrace(func() {
 		query(fmt.Sprintf("INSERT INTO secret_%d VALUES (1, 'secret')", created))
 	}, tracingtest.IsRoot, stored(statement, write, datanode+"region.wait"), stored(statement, write, datanode+"region.store"),
 		stored(statement, write, datanode+"region.replicate"))
 
-	received.Await(func() {
+	received.AwaitTrace(func() {
 		query(fmt.Sprintf("SELECT v FROM secret_%d WHERE k = 1", created))
 	}, tracingtest.IsRoot, []string{frontend + statement, datanode + "tsdb.v1.Datanode/Query"})
 
 	// The first write of a measurement creates its table.
-	received.Await(func() {
+	received.AwaitTrace(func() {
 		tables++
 		resp, err := http.Post("http://"+c.Frontends[0].HTTP+"/write?db=public", "", strings.NewReader(fmt.Sprintf("secret_%d v=1", tables)))
 		if err != nil {
@@ -118,7 +118,7 @@ func TestTraceFromFrontendToDisks(t *testing.T) {
 		resp.Body.Close()
 	}, tracingtest.IsRoot, logged(lines, plan), stored(lines, create), logged(lines, commit), stored(lines, write, datanode+"region.store"))
 
-	received.Await(func() { query("SELECT * FROM secret_missing") }, func(s *tracingtest.Span) bool {
+	received.AwaitTrace(func() { query("SELECT * FROM secret_missing") }, func(s *tracingtest.Span) bool {
 		return s.Status.GetMessage() == "1146" // MySQL's code for a missing table
 	}, []string{frontend + statement})
 	if text := received.Text(); strings.Contains(text, "secret") {

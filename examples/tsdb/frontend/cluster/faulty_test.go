@@ -181,7 +181,7 @@ func begin(t *testing.T, nodes int) *fixture {
 // freeAddr returns an address that no other test takes.
 func freeAddr(t *testing.T) string {
 	t.Helper()
-	addrs, err := ports.Free(1)
+	addrs, err := ports.ReserveAddrs(1)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -52,7 +52,7 @@ func TestConnectionsTakeNoProxy(t *testing.T) {
 		datanode.Stop()
 		<-served
 	}()
-	proxy, err := ports.NewTrap()
+	proxy, err := ports.NewConnCounter()
 	if err != nil {
 		t.Fatal(err)
 	}

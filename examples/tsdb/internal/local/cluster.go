@@ -62,7 +62,7 @@ const firstFrontendID = 101
 
 // New returns a cluster that stores its data in dir. It starts no processes.
 func New(dir string, bin Binaries, size ClusterSize) (*Cluster, error) {
-	addrs, err := ports.Free(3*size.Members + size.Datanodes + 2*size.Frontends)
+	addrs, err := ports.ReserveAddrs(3*size.Members + size.Datanodes + 2*size.Frontends)
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +90,7 @@ func New(dir string, bin Binaries, size ClusterSize) (*Cluster, error) {
 
 // AddDatanode adds a datanode to the cluster. It starts no process.
 func (c *Cluster) AddDatanode(id uint64) (*Datanode, error) {
-	addrs, err := ports.Free(1)
+	addrs, err := ports.ReserveAddrs(1)
 	if err != nil {
 		return nil, err
 	}

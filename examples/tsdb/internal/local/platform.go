@@ -27,7 +27,7 @@ type Platform struct {
 // UsePlatform configures the members to send their scaling advice to p. Call it before starting
 // them.
 func (c *Cluster) UsePlatform(p *Platform) error {
-	addrs, err := ports.Free(1)
+	addrs, err := ports.ReserveAddrs(1)
 	if err != nil {
 		return err
 	}

@@ -56,7 +56,7 @@ func (d *DebugSources) bundleFiles() []debugFile {
 		{"system.json", func(w io.Writer) error {
 			e := json.NewEncoder(w)
 			e.SetIndent("", "  ")
-			return e.Encode(diagnosis.ReadSystem(d.DataDir))
+			return e.Encode(diagnosis.ReadSystemInfo(d.DataDir))
 		}},
 		{"metrics.txt", d.writeMetrics},
 	}

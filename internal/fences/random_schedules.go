@@ -10,9 +10,9 @@ import (
 // maxSchedules limits the random fault schedules that are run to detect one removed safety check.
 const maxSchedules = "2000"
 
-// randomScheduleFences lists the safety checks that -random removes. Each removal must make some
+// randomScheduleChecks lists the safety checks that -random removes. Each removal must make some
 // random fault schedule fail.
-var randomScheduleFences = []fence{
+var randomScheduleChecks = []safetyCheck{
 	{
 		name: "a restored region waits until its replicas are compared",
 		file: "router/restore_hook.go", original: "if !isRetired(current) {", mutated: "if current == metasrvpb.TableState_TABLE_STATE_CREATING {",
@@ -36,13 +36,13 @@ var randomScheduleFences = []fence{
 // output of TestRegions.
 var failurePattern = regexp.MustCompile(`(?s)(seed (\d+): [^\n]*).* (\d+) schedules from seed`)
 
-// runRandomSchedules removes each check in randomScheduleFences, and prints how many random
+// runRandomSchedules removes each check in randomScheduleChecks, and prints how many random
 // schedules passed before one failed.
 func runRandomSchedules(ctx context.Context, out io.Writer) error {
-	for _, f := range randomScheduleFences {
+	for _, f := range randomScheduleChecks {
 		f.module, f.pkg, f.test = ".", "./server/regionsim", "TestRegions"
 		f.env = []string{"SCHEDULES=" + maxSchedules, "QUIET=1", "KINDS=", "SEED=", "GO_ON="}
-		output, err := f.runWithoutGuard(ctx, "-timeout", "0")
+		output, err := f.runWithCheckRemoved(ctx, "-timeout", "0")
 		if err != nil {
 			return fmt.Errorf("%s: %w", f.name, err)
 		}

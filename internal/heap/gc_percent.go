@@ -12,8 +12,8 @@ const (
 	targetHeapBytes = 320 << 20
 	minGCPercent    = 75
 	maxGCPercent    = 400
-	// gcPercentStep is the hysteresis for GOGC: smaller changes are not applied.
-	gcPercentStep = 10
+	// minGCPercentChange is the hysteresis for GOGC: smaller changes are not applied.
+	minGCPercentChange = 10
 )
 
 // gcPercentFor returns the GOGC value for the given live heap size in bytes.
@@ -26,7 +26,7 @@ func gcPercentFor(live uint64) int {
 
 // setGCPercent adjusts GOGC to the given live heap size in bytes.
 func (h *Tuner) setGCPercent(live uint64) {
-	if next := gcPercentFor(live); next < h.gcPercent-gcPercentStep || next > h.gcPercent+gcPercentStep {
+	if next := gcPercentFor(live); next < h.gcPercent-minGCPercentChange || next > h.gcPercent+minGCPercentChange {
 		h.gcPercent = next
 		debug.SetGCPercent(next)
 	}

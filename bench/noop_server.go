@@ -47,7 +47,7 @@ type noopTarget struct {
 }
 
 func newNoopTarget(dir string) (*noopTarget, error) {
-	addrs, err := ports.Free(1)
+	addrs, err := ports.ReserveAddrs(1)
 	if err != nil {
 		return nil, err
 	}

@@ -2,12 +2,12 @@ package health
 
 import "cmp"
 
-// Refusal classifies why a reachable endpoint rejected a status request.
-type Refusal int
+// RejectionReason classifies why a reachable endpoint rejected a status request.
+type RejectionReason int
 
 const (
 	// NeedsCertificate means that the client certificate is missing or was rejected.
-	NeedsCertificate Refusal = iota
+	NeedsCertificate RejectionReason = iota
 	// NeedsToken means that the caller is unauthenticated, or lacks the required role.
 	NeedsToken
 	// NeedsCA means that the member uses TLS, and the caller doesn't have its CA.
@@ -28,7 +28,7 @@ const (
 
 // CallerRefused describes a reachable endpoint that rejects this caller. id is the member at the
 // endpoint, or "" if unknown. failure is the error message.
-func CallerRefused(id, failure string, why Refusal) Problem {
+func CallerRefused(id, failure string, why RejectionReason) Problem {
 	renew := "metactl cert create-member " + cmp.Or(id, "ID") + " --renew"
 	fix := ""
 	switch why {
