@@ -74,9 +74,9 @@ func (p *proposer) endDelay() int {
 	return p.queuedCommands
 }
 
-// commandAdded ends the delay once enough commands or bytes are queued. The caller must hold
+// endIfTargetReached ends the delay once enough commands or bytes are queued. The caller must hold
 // proposer.mu.
-func (g *batchDelay) commandAdded(waiting, bytes int) {
+func (g *batchDelay) endIfTargetReached(waiting, bytes int) {
 	if g.targetCommands > 0 && (waiting >= g.targetCommands || bytes >= targetBatchBytes) {
 		g.targetCommands = 0
 		g.targetReached <- struct{}{}

@@ -22,12 +22,12 @@ const (
 	waitingLogInterval = 10 * time.Second
 )
 
-// bootstrap brings a member without data into a cluster. The member either creates a new cluster
+// bootstrapper brings a member without data into a cluster. The member either creates a new cluster
 // with the other initial members, or joins an existing cluster.
-type bootstrap struct {
+type bootstrapper struct {
 	cfg     *Config
 	log     *slog.Logger
-	applied *fsm.Applied
+	applied *fsm.AppliedState
 	store   *logstore.Store
 	disk    *disk.Space
 	file    *memberFile
@@ -52,7 +52,7 @@ type bootstrap struct {
 
 // start bootstraps or joins the configured cluster. It returns an error if this member must not
 // participate. If other members are not ready yet, start returns nil and retries in the background.
-func (bs *bootstrap) start(ctx context.Context) error {
+func (bs *bootstrapper) start(ctx context.Context) error {
 	if bs.cfg.InitialClusterState == ClusterExisting {
 		return bs.startWithRetry(ctx, bs.tryJoin, joinInterval)
 	}
@@ -61,7 +61,7 @@ func (bs *bootstrap) start(ctx context.Context) error {
 
 // startWithRetry calls try once. If this member has to wait for other members, startWithRetry
 // repeats the call in the background.
-func (bs *bootstrap) startWithRetry(ctx context.Context, try func(context.Context) (string, error), interval time.Duration) error {
+func (bs *bootstrapper) startWithRetry(ctx context.Context, try func(context.Context) (string, error), interval time.Duration) error {
 	waiting, err := try(ctx)
 	if err != nil || waiting == "" {
 		return err
@@ -72,7 +72,7 @@ func (bs *bootstrap) startWithRetry(ctx context.Context, try func(context.Contex
 
 // retry calls try until this member is in the cluster, try fails, or ctx is done. It periodically
 // logs what the member is waiting for.
-func (bs *bootstrap) retry(ctx context.Context, try func(context.Context) (string, error), interval time.Duration, waiting string) {
+func (bs *bootstrapper) retry(ctx context.Context, try func(context.Context) (string, error), interval time.Duration, waiting string) {
 	var logged string
 	var loggedAt time.Time
 	for {
@@ -105,10 +105,10 @@ func (bs *bootstrap) retry(ctx context.Context, try func(context.Context) (strin
 
 // checkBeforeRaftStart validates the bootstrap options before raft starts, and reports whether an
 // earlier bootstrap was interrupted. hasData is true if raft state exists on disk.
-func (bs *bootstrap) checkBeforeRaftStart(hasData bool) (interrupted bool, err error) {
+func (bs *bootstrapper) checkBeforeRaftStart(hasData bool) (interrupted bool, err error) {
 	switch {
 	case hasData: // the bootstrap options only apply to a member without data
-		interrupted, err = bs.resetInterrupted()
+		interrupted, err = bs.resetTermIfInterrupted()
 	case bs.cfg.InitialClusterState == "":
 		err = ErrClusterStateNeeded
 	case bs.cfg.InitialClusterState == ClusterNew:
@@ -119,19 +119,19 @@ func (bs *bootstrap) checkBeforeRaftStart(hasData bool) (interrupted bool, err e
 }
 
 // resume is like start, but continues an interrupted bootstrap.
-func (bs *bootstrap) resume(ctx context.Context) error {
+func (bs *bootstrapper) resume(ctx context.Context) error {
 	return bs.startWithRetry(ctx, bs.tryResume, bootstrapInterval)
 }
 
-// isAdmitted reports whether other members may send raft messages to this member.
-func (bs *bootstrap) isAdmitted() bool { return bs.admitted.Load() }
+// acceptsRaftMessages reports whether other members may send raft messages to this member.
+func (bs *bootstrapper) acceptsRaftMessages() bool { return bs.admitted.Load() }
 
-// waitingFor returns what a member without data waits for, or "".
-func (bs *bootstrap) waitingFor() string { return derefOrZero(bs.waitReason.Load()) }
+// currentWaitReason returns what a member without data waits for, or "".
+func (bs *bootstrapper) currentWaitReason() string { return derefOrZero(bs.waitReason.Load()) }
 
-// fillHistoryResponse fills in the bootstrap fields of response: the random id (nonce) of this
+// fillClusterInfoResponse fills in the bootstrap fields of response: the random id (nonce) of this
 // member's data folder, and whether the requester was an initial member.
-func (bs *bootstrap) fillHistoryResponse(r *peerpb.HistoryRequest, response *peerpb.HistoryResponse) {
+func (bs *bootstrapper) fillClusterInfoResponse(r *peerpb.HistoryRequest, response *peerpb.HistoryResponse) {
 	bs.file.view(func(f *memberFile) {
 		switch {
 		case len(f.InitialNonces) > 0:
@@ -147,7 +147,7 @@ func (bs *bootstrap) fillHistoryResponse(r *peerpb.HistoryRequest, response *pee
 
 // knownPeers returns the other members of the raft configuration. A newly added member has no
 // configuration yet and falls back to seedAddrs, so that it can still learn of its own removal.
-func (bs *bootstrap) knownPeers() []Server {
+func (bs *bootstrapper) knownPeers() []Server {
 	var others []Server
 	servers := bs.group.configuration().Servers
 	for _, s := range servers {

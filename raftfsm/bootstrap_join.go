@@ -13,12 +13,12 @@ import (
 // and has never had data. Before that, it rejects raft messages but records the senders' addresses.
 // It polls those senders and the members of --initial-cluster for the confirmation.
 
-// maxInboundPeerAddrs is the maximum length of bootstrap.inboundPeerAddrs.
+// maxInboundPeerAddrs is the maximum length of bootstrapper.inboundPeerAddrs.
 const maxInboundPeerAddrs = 8
 
 // recordInboundPeer records that the member at addr has tried to send raft messages to this member.
 // This is how a new member discovers its cluster.
-func (bs *bootstrap) recordInboundPeer(addr string) {
+func (bs *bootstrapper) recordInboundPeer(addr string) {
 	bs.mu.Lock()
 	if addr != "" && !slices.Contains(bs.inboundPeerAddrs, addr) {
 		bs.inboundPeerAddrs = append(bs.inboundPeerAddrs, addr)
@@ -33,7 +33,7 @@ func (bs *bootstrap) recordInboundPeer(addr string) {
 
 // seedAddrs returns the addresses at which a member without data may find other members. These
 // are the members that have dialled it, and the members of InitialCluster.
-func (bs *bootstrap) seedAddrs() []string {
+func (bs *bootstrapper) seedAddrs() []string {
 	bs.mu.Lock()
 	addrs := slices.Clone(bs.inboundPeerAddrs)
 	bs.mu.Unlock()
@@ -47,13 +47,13 @@ func (bs *bootstrap) seedAddrs() []string {
 
 // tryJoin asks the members at seedAddrs whether the cluster has added this member, and joins if so.
 // Otherwise it returns a description of what this member is waiting for.
-func (bs *bootstrap) tryJoin(ctx context.Context) (waiting string, err error) {
+func (bs *bootstrapper) tryJoin(ctx context.Context) (waiting string, err error) {
 	ask := bs.seedAddrs()
 	waiting = fmt.Sprintf("a cluster to add it as member %s. Run: metactl member add %s --raft-addr %s",
 		bs.cfg.MemberID, bs.cfg.MemberID, bs.self.raftAddr())
 	heard := false // whether the metasrv leader has responded
 	for i := 0; i < len(ask); i++ {
-		response, err := bs.peers.client.Ask(ctx, ask[i], &peerpb.Request{Request: &peerpb.Request_Join{
+		response, err := bs.peers.client.Call(ctx, ask[i], &peerpb.Request{Request: &peerpb.Request_Join{
 			Join: &peerpb.JoinRequest{MemberId: bs.cfg.MemberID, RaftAddr: bs.self.raftAddr()},
 		}})
 		if err != nil {
@@ -83,7 +83,7 @@ func (bs *bootstrap) tryJoin(ctx context.Context) (waiting string, err error) {
 		case peerpb.Standing_STANDING_ADDED:
 			return "", bs.join(peernet.Identity{Cluster: join.GetClusterId(), Incarnation: join.GetIncarnation()})
 		case peerpb.Standing_STANDING_DATA_LOST:
-			return "", bs.self.errDataLost("at "+ask[i], replaceAdvice(bs.cfg.MemberID, bs.self.raftAddr()))
+			return "", bs.self.errDataLost("at "+ask[i], memberReplacementAdvice(bs.cfg.MemberID, bs.self.raftAddr()))
 		case peerpb.Standing_STANDING_REMOVED:
 			return "", bs.self.errRemoved("at " + ask[i])
 		}
@@ -92,7 +92,7 @@ func (bs *bootstrap) tryJoin(ctx context.Context) (waiting string, err error) {
 }
 
 // join stores the identity of the cluster and starts accepting its raft messages.
-func (bs *bootstrap) join(cluster peernet.Identity) error {
+func (bs *bootstrapper) join(cluster peernet.Identity) error {
 	if err := bs.file.edit(func(f *memberFile) { f.ClusterID, f.Incarnation = cluster.Cluster, cluster.Incarnation }); err != nil {
 		return err
 	}

@@ -26,7 +26,7 @@ import (
 
 // tryCreateCluster bootstraps the cluster if every other initial member is ready. Otherwise it
 // returns a description of what this member is waiting for.
-func (bs *bootstrap) tryCreateCluster(ctx context.Context) (waiting string, err error) {
+func (bs *bootstrapper) tryCreateCluster(ctx context.Context) (waiting string, err error) {
 	var others []Server
 	for _, s := range bs.cfg.InitialCluster {
 		if s.ID != bs.cfg.MemberID {
@@ -82,7 +82,7 @@ var errLostData = errors.New("the data of this member is lost")
 
 // checkInitialMember returns why another initial member is not ready, or "" if it is ready. An
 // error means that this member must not bootstrap the cluster.
-func (bs *bootstrap) checkInitialMember(s Server, resp *peerpb.HistoryResponse) (waiting string, err error) {
+func (bs *bootstrapper) checkInitialMember(s Server, resp *peerpb.HistoryResponse) (waiting string, err error) {
 	switch {
 	case resp == nil:
 		if cause := bs.peers.tlsError(s.RaftAddr); cause != nil {
@@ -111,7 +111,7 @@ func (bs *bootstrap) checkInitialMember(s Server, resp *peerpb.HistoryResponse) 
 
 // createCluster persists the data folder ids (nonces) of the initial members, and then bootstraps
 // raft.
-func (bs *bootstrap) createCluster(ctx context.Context, cluster uint64, nonces map[string]uint64) error {
+func (bs *bootstrapper) createCluster(ctx context.Context, cluster uint64, nonces map[string]uint64) error {
 	if err := bs.file.edit(func(f *memberFile) { f.InitialNonces, f.ClusterID = nonces, cluster }); err != nil {
 		return err
 	}
@@ -145,9 +145,9 @@ func (bs *bootstrap) createCluster(ctx context.Context, cluster uint64, nonces m
 // It may accept raft messages meanwhile: elections begin at term 2, so it has not voted yet. If the
 // other initial members have elected a leader, that leader sends it the log.
 
-// resetInterrupted reports whether a bootstrap was interrupted. If so, it resets raft's term so
-// that raft can bootstrap again.
-func (bs *bootstrap) resetInterrupted() (bool, error) {
+// resetTermIfInterrupted reports whether a bootstrap was interrupted. If so, it resets raft's term
+// so that raft can bootstrap again.
+func (bs *bootstrapper) resetTermIfInterrupted() (bool, error) {
 	if len(bs.file.InitialNonces) == 0 || bs.applied.Index() > 0 {
 		return false, nil
 	}
@@ -165,7 +165,7 @@ func (bs *bootstrap) resetInterrupted() (bool, error) {
 }
 
 // tryResume does the work of tryCreateCluster for a member whose bootstrap was interrupted.
-func (bs *bootstrap) tryResume(ctx context.Context) (waiting string, err error) {
+func (bs *bootstrapper) tryResume(ctx context.Context) (waiting string, err error) {
 	if last, err := bs.store.LastIndex(); err != nil || last > 0 || bs.applied.Index() > 0 {
 		return "", err // nothing to resume: the leader has sent entries or a snapshot
 	}
@@ -181,7 +181,7 @@ func (bs *bootstrap) tryResume(ctx context.Context) (waiting string, err error) 
 	return bs.tryCreateCluster(ctx)
 }
 
-func (bs *bootstrap) initialMembers() []string {
+func (bs *bootstrapper) initialMembers() []string {
 	if bs.cfg.InitialClusterState != ClusterNew {
 		return nil
 	}
@@ -196,7 +196,7 @@ func (bs *bootstrap) initialMembers() []string {
 // dataLossAdvice returns instructions for the operator of a member that has lost its data.
 // Replacing a member needs a quorum, so the instructions depend on how many other members still
 // have data.
-func (bs *bootstrap) dataLossAdvice(others []Server, responses []*peerpb.HistoryResponse) string {
+func (bs *bootstrapper) dataLossAdvice(others []Server, responses []*peerpb.HistoryResponse) string {
 	all, have := []string{bs.cfg.MemberID}, []string{}
 	for i, resp := range responses {
 		all = append(all, others[i].ID)
@@ -205,7 +205,7 @@ func (bs *bootstrap) dataLossAdvice(others []Server, responses []*peerpb.History
 		}
 	}
 	if len(have) > len(all)/2 {
-		return replaceAdvice(bs.cfg.MemberID, bs.self.raftAddr())
+		return memberReplacementAdvice(bs.cfg.MemberID, bs.self.raftAddr())
 	}
 	slices.Sort(all)
 	return fmt.Sprintf("Put its latest data folder back, not an older copy. If that folder is lost, a majority must replace the member, but only member %s of %s answers with data. "+

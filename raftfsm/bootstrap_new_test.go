@@ -230,7 +230,7 @@ func TestStrangersAreNotAdmitted(t *testing.T) {
 			{"its own, for this member", peernet.Handshake{Identity: own, Addr: "b:3003", To: "a"}, ""},
 			{"its own, for another member", peernet.Handshake{Identity: own, Addr: "b:3003", To: "c"}, "wants to reach member c"},
 		} {
-			if err := n.handshake.admit(test.g); (err == nil) != (test.refusal == "") || err != nil && !strings.Contains(err.Error(), test.refusal) {
+			if err := n.handshake.checkIncoming(test.g); (err == nil) != (test.refusal == "") || err != nil && !strings.Contains(err.Error(), test.refusal) {
 				t.Errorf("%s: %v", test.name, err)
 			}
 		}
@@ -254,6 +254,6 @@ func TestStrangersAreNotAdmitted(t *testing.T) {
 }
 
 // openGateAt returns the gate of a member at an address. It admits every other member.
-func openGateAt(addr string) peernet.Gate {
-	return peernet.Gate{Greet: func(string) peernet.Handshake { return peernet.Handshake{Addr: addr} }, Admit: func(peernet.Handshake) error { return nil }}
+func openGateAt(addr string) peernet.HandshakeHooks {
+	return peernet.HandshakeHooks{Greet: func(string) peernet.Handshake { return peernet.Handshake{Addr: addr} }, Admit: func(peernet.Handshake) error { return nil }}
 }

@@ -129,7 +129,7 @@ func halfBootstrappedCatchesUp(t *testing.T, state ClusterState) {
 		t.Fatal(err)
 	}
 	log := openLogIn(t, c.folder(2))
-	_, err = log.Claim(nonce)
+	_, err = log.LoadOrStoreOwner(nonce)
 	if err := errors.Join(err, log.SetUint64(logstore.KeyCurrentTerm, 1), log.Close()); err != nil {
 		t.Fatal(err)
 	}

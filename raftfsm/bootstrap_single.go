@@ -13,7 +13,7 @@ import (
 // checkSingleMemberBootstrap returns an error if this member is about to bootstrap a single-member
 // cluster, but a peer reports that it already belongs to a cluster. To give peers time to connect,
 // it returns a reason to wait until Config.AloneAfter has elapsed.
-func (bs *bootstrap) checkSingleMemberBootstrap(ctx context.Context) (waiting string, err error) {
+func (bs *bootstrapper) checkSingleMemberBootstrap(ctx context.Context) (waiting string, err error) {
 	if bs.cfg.AloneAfter == 0 {
 		return "", nil
 	}
@@ -24,7 +24,7 @@ func (bs *bootstrap) checkSingleMemberBootstrap(ctx context.Context) (waiting st
 		resp := bs.peers.fetchClusterInfo(ctx, addr)
 		switch {
 		case resp.GetKnown():
-			return "", bs.self.errDataLost(resp.GetMemberId(), replaceAdvice(bs.cfg.MemberID, bs.self.raftAddr()))
+			return "", bs.self.errDataLost(resp.GetMemberId(), memberReplacementAdvice(bs.cfg.MemberID, bs.self.raftAddr()))
 		case resp.GetRaftAddr() != "":
 			return "", fmt.Errorf("member %s was started to bootstrap a new cluster, but cluster %d has already added it. Start it with --initial-cluster-state existing",
 				bs.cfg.MemberID, resp.GetClusterId())

@@ -14,7 +14,7 @@ const catchUpInterval = 100 * time.Millisecond
 // catchUpTracker detects when a newly started member has caught up with the metasrv leader.
 type catchUpTracker struct {
 	id      string
-	applied *fsm.Applied
+	applied *fsm.AppliedState
 	group   *raftGroup
 	peers   *peerClient
 	leader  *leaderState
@@ -22,9 +22,9 @@ type catchUpTracker struct {
 	done atomic.Bool
 }
 
-// isDone reports whether this member has caught up with the metasrv leader at least once since it
-// started.
-func (cu *catchUpTracker) isDone() bool { return cu.done.Load() }
+// hasCaughtUp reports whether this member has caught up with the metasrv leader at least once since
+// it started.
+func (cu *catchUpTracker) hasCaughtUp() bool { return cu.done.Load() }
 
 // run fetches the metasrv leader's applied index once, and sets cu.done when this member reaches
 // that index or becomes the leader.
@@ -55,7 +55,7 @@ func (cu *catchUpTracker) fetchLeaderIndex(ctx context.Context) uint64 {
 	if leader == "" || string(leader) == cu.id {
 		return 0
 	}
-	response, err := cu.peers.client.Ask(ctx, string(addr), cu.peers.termRequest(string(leader)))
+	response, err := cu.peers.client.Call(ctx, string(addr), cu.peers.termRequest(string(leader)))
 	if err != nil {
 		return 0
 	}

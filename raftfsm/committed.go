@@ -72,9 +72,9 @@ func (l committedList) encode(nonce uint64) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b))
 }
 
-// decodeCommitted parses b, the content of the file "committed". It returns nil if b is damaged, or
-// was not written for the data folder that nonce identifies.
-func decodeCommitted(b []byte, nonce uint64) (l committedList) {
+// decodeCommittedList parses b, the content of the file "committed". It returns nil if b is
+// damaged, or was not written for the data folder that nonce identifies.
+func decodeCommittedList(b []byte, nonce uint64) (l committedList) {
 	if len(b) != committedFileBytes || binary.BigEndian.Uint64(b) != nonce ||
 		crc32.ChecksumIEEE(b[:committedFileBytes-4]) != binary.BigEndian.Uint32(b[committedFileBytes-4:]) {
 		return nil
@@ -85,25 +85,27 @@ func decodeCommitted(b []byte, nonce uint64) (l committedList) {
 	return l
 }
 
-func (cg *commitGuard) path() string { return filepath.Join(cg.dataDir, committedFileName) }
+func (cg *commitGuard) committedFilePath() string {
+	return filepath.Join(cg.dataDir, committedFileName)
+}
 
-// load reads the file "committed". It must be called before raft starts.
-func (cg *commitGuard) load() {
-	content, _ := os.ReadFile(cg.path()) // earlier releases don't write the file
-	list := decodeCommitted(content, cg.file.Nonce)
+// loadCommittedFile reads the file "committed". It must be called before raft starts.
+func (cg *commitGuard) loadCommittedFile() {
+	content, _ := os.ReadFile(cg.committedFilePath()) // earlier releases don't write the file
+	list := decodeCommittedList(content, cg.file.Nonce)
 	cg.positions.Store(&list)
 	cg.snapshotIndex.Store(cg.applied.Index())
 }
 
-// knownCommitted returns the recorded committed entries and the last applied entry.
-func (cg *commitGuard) knownCommitted() (committedList, logPosition) {
+// committedAndAppliedPositions returns the recorded committed entries and the last applied entry.
+func (cg *commitGuard) committedAndAppliedPositions() (committedList, logPosition) {
 	pos := cg.applied.Position()
 	return *cg.positions.Load(), logPosition{pos.Index, pos.Term}
 }
 
 // run updates the file "committed" as entries are applied, until ctx is done.
 func (cg *commitGuard) run(ctx context.Context) {
-	file, err := os.OpenFile(cg.path(), os.O_CREATE|os.O_WRONLY, 0o600)
+	file, err := os.OpenFile(cg.committedFilePath(), os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		cg.log.Warn("after a restart, this member won't know which of its latest entries are committed", "error", err)
 		return
@@ -112,9 +114,9 @@ func (cg *commitGuard) run(ctx context.Context) {
 	for ended := false; !ended; sleep(ctx, committedFileWriteInterval) {
 		list := *cg.positions.Load()
 		ended = cg.applied.AwaitPosition(ctx, func(p *machine.Position) bool { return p.Index > list.last().index }) != nil || ctx.Err() != nil
-		_, now := cg.knownCommitted()
+		_, now := cg.committedAndAppliedPositions()
 		if now.term != list.last().term && !ended {
-			list = cg.withTermStart(list, now)
+			list = cg.appendTermBoundary(list, now)
 		}
 		list = list.withPosition(now)
 		cg.positions.Store(&list)
@@ -122,10 +124,10 @@ func (cg *commitGuard) run(ctx context.Context) {
 	}
 }
 
-// withTermStart appends the boundary at which p's term begins to a copy of l: the last entry of the
-// previous term, and the first entry of p's term. It only considers entries that are still in the
-// log.
-func (cg *commitGuard) withTermStart(l committedList, p logPosition) committedList {
+// appendTermBoundary appends the boundary at which p's term begins to a copy of l: the last entry
+// of the previous term, and the first entry of p's term. It only considers entries that are still
+// in the log.
+func (cg *commitGuard) appendTermBoundary(l committedList, p logPosition) committedList {
 	termAt := func(index uint64) uint64 {
 		var entry raft.Log
 		if index <= cg.snapshotIndex.Load() || cg.store.GetLog(index, &entry) != nil {

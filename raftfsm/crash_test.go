@@ -138,7 +138,7 @@ func writeToCrash(t *testing.T, c *cluster, random *rand.Rand, acknowledged func
 // check creates the files of a power cut in the middle of a write, and opens them.
 func (c crash) check(t *testing.T, number int, random *rand.Rand) {
 	t.Helper()
-	content := disktest.PowerCut(random, c.before, c.after)
+	content := disktest.SimulatePowerCut(random, c.before, c.after)
 	dir := disktest.MemoryDir(t)
 	content.Write(t, filepath.Join(dir, c.file))
 	if c.otherContent.Size > 0 {
@@ -197,7 +197,7 @@ func TestPowerCutAtAnyMomentOnWAL(t *testing.T) {
 				cuts = append(cuts, memberCut{cut, now, now, acked})
 			})
 			c.configure = func(_ int, cfg *Config) {
-				cfg.LogStore, cfg.wal = logstore.WAL, logstore.WALOptions{SegmentBytes: shortSegment, AroundMeta: disk.AroundMeta, Files: disk.WrapVFS}
+				cfg.LogStore, cfg.wal = logstore.WAL, logstore.WALOptions{SegmentBytes: shortSegment, AroundMeta: disk.WrapMetaWrite, Files: disk.WrapVFS}
 			}
 		})
 		writeToCrash(t, c, random, func(n int) {
@@ -220,7 +220,7 @@ func TestPowerCutAtAnyMomentOnWAL(t *testing.T) {
 				if cut.to.Size > 0 {
 					content := cut.from
 					if cut.Call == "flush" {
-						content = disktest.PowerCut(random, cut.from, cut.to)
+						content = disktest.SimulatePowerCut(random, cut.from, cut.to)
 					}
 					content.Write(t, filepath.Join(dir, "state.db"))
 				}

@@ -121,7 +121,7 @@ func damageIsFoundOrHarmless(t *testing.T, kind logstore.Kind) {
 		file, how := names[random.IntN(len(names))], "not damaged"
 		if round > 0 {
 			var changed disktest.File
-			changed, how = disktest.Damage(files[file], random)
+			changed, how = disktest.CorruptRandomly(files[file], random)
 			_ = os.Remove(filepath.Join(dir, file))
 			changed.Write(t, filepath.Join(dir, file))
 		}
@@ -131,7 +131,7 @@ func damageIsFoundOrHarmless(t *testing.T, kind logstore.Kind) {
 			if got := contentOf(v); !maps.Equal(got, want) {
 				t.Errorf("%s, %s: another state of %d keys, want %d: %s", file, how, len(got), len(want), difference(got, want))
 			}
-		case !strings.Contains(err.Error(), disk.ReplaceMember):
+		case !strings.Contains(err.Error(), disk.ReplaceMemberAdvice):
 			t.Errorf("%s, %s: not told what to do: %v", file, how, err)
 		case round == 0:
 			t.Fatalf("undamaged: %v", err)

@@ -72,4 +72,39 @@ type FoundersError = InitialClusterError
 // MustBeEmpty calls CheckEmpty.
 //
 // Deprecated: Use CheckEmpty.
-func (o Stopped) MustBeEmpty() error { return o.CheckEmpty() }
+func (o StoppedMember) MustBeEmpty() error { return o.CheckEmpty() }
+
+// Stopped is the former name of StoppedMember.
+//
+// Deprecated: Use StoppedMember.
+type Stopped = StoppedMember
+
+// Saved is the former name of SavedState.
+//
+// Deprecated: Use SavedState.
+type Saved = SavedState
+
+// Found is the former name of StateSummary.
+//
+// Deprecated: Use StateSummary.
+type Found = StateSummary
+
+// Change is the former name of MemberChangeOptions.
+//
+// Deprecated: Use MemberChangeOptions.
+type Change = MemberChangeOptions
+
+// Removal is the former name of RemoveMemberOptions.
+//
+// Deprecated: Use RemoveMemberOptions.
+type Removal = RemoveMemberOptions
+
+// EndedError is the former name of MembershipEndedError.
+//
+// Deprecated: Use MembershipEndedError.
+type EndedError = MembershipEndedError
+
+// Split is the former name of StateDivergence.
+//
+// Deprecated: Use StateDivergence.
+func (n *Node) Split() string { return n.StateDivergence() }

@@ -85,7 +85,7 @@ func TestWritesAreRefusedBelowTheFloor(t *testing.T) {
 			t.Errorf("a read without space: %v", err)
 		}
 		free[at].Store(1 << 30) // first, because the metasrv leader would hand over if it saw the space of the others before its own
-		eventually(t, "the metasrv leader has space", func() bool { return leader.storage.disk.CheckLevel(disk.Low) == nil })
+		eventually(t, "the metasrv leader has space", func() bool { return leader.storage.disk.CheckLevel(disk.LevelLow) == nil })
 		setAll(1 << 30)
 		eventually(t, "writes go on", func() bool {
 			_, err := put(within(t, time.Minute), leader, "after", "v")
@@ -126,7 +126,7 @@ func onEachLog(t *testing.T, test func(t *testing.T, keepLog func(*Config))) {
 func TestFullDiskOfTheOnlyMember(t *testing.T) { onEachLog(t, fullDiskOfTheOnlyMember) }
 
 func fullDiskOfTheOnlyMember(t *testing.T, keepLog func(*Config)) {
-	disk := disktest.SmallDisk(t, 64<<20)
+	disk := disktest.MountSmallDisk(t, 64<<20)
 	c := newCluster(t, 1, func(c *cluster) {
 		c.dir = disk
 		c.timing.Flush = 50 * time.Millisecond
@@ -209,7 +209,7 @@ func TestLeaderWithoutSpaceHandsOver(t *testing.T) {
 func TestFullDiskOfALeader(t *testing.T) { onEachLog(t, fullDiskOfALeader) }
 
 func fullDiskOfALeader(t *testing.T, keepLog func(*Config)) {
-	disk := disktest.SmallDisk(t, 64<<20)
+	disk := disktest.MountSmallDisk(t, 64<<20)
 	const small = 0
 	c := newCluster(t, 3, func(c *cluster) {
 		c.timing.Flush = 50 * time.Millisecond
@@ -264,7 +264,7 @@ func fullDiskOfALeader(t *testing.T, keepLog func(*Config)) {
 func TestFullDiskOfAFollower(t *testing.T) { onEachLog(t, fullDiskOfAFollower) }
 
 func fullDiskOfAFollower(t *testing.T, keepLog func(*Config)) {
-	disk := disktest.SmallDisk(t, 64<<20)
+	disk := disktest.MountSmallDisk(t, 64<<20)
 	const small = 2
 	c := newCluster(t, 3, func(c *cluster) {
 		c.timing.Flush = 50 * time.Millisecond
@@ -323,7 +323,7 @@ func TestMemberClosesWhileAnEntryWaitsForSpace(t *testing.T) {
 		follower := c.nodes[full]
 		follower.fsm.Checkpoints.SetFlushBytes(1000)
 		free[full].Store(0)
-		eventually(t, "the follower sees that its disk is full", follower.storage.disk.Out)
+		eventually(t, "the follower sees that its disk is full", follower.storage.disk.IsExhausted)
 		for i := 0; !follower.fsm.Checkpoints.IsApplyPaused(); i++ {
 			mustPut(t, leader, key(i))
 		}

@@ -21,8 +21,8 @@ const (
 	// duplicateCheckInterval is how often a member probes its previous address for a duplicate
 	// process.
 	duplicateCheckInterval = 10 * time.Second
-	// duplicateTTL is how long a duplicate process is reported after the last contact.
-	duplicateTTL = 3 * duplicateCheckInterval
+	// duplicateReportTTL is how long a duplicate process is reported after the last contact.
+	duplicateReportTTL = 3 * duplicateCheckInterval
 )
 
 // duplicateProcess describes another process that runs with this member's identity.
@@ -49,7 +49,7 @@ type duplicateDetector struct {
 
 // checkNoDuplicateAt returns an error if a process with this member's identity is running at addr.
 func (dc *duplicateDetector) checkNoDuplicateAt(addr string) error {
-	if !dc.probe(dc.life.ctx, addr, nil) {
+	if !dc.hasDuplicateAt(dc.life.ctx, addr, nil) {
 		return nil
 	}
 	return fmt.Errorf("member %s of cluster %d already runs at %s, so %s is a copy of its data folder. Two copies would accept different writes. "+
@@ -58,11 +58,11 @@ func (dc *duplicateDetector) checkNoDuplicateAt(addr string) error {
 		dc.id, dc.self.identity().Cluster, addr, dc.dataDir, dc.self.raftAddr())
 }
 
-// probe reports whether a process with this member's identity responds at addr. The request
-// includes self, unless that is nil, so that the other process detects the duplicate too.
-func (dc *duplicateDetector) probe(ctx context.Context, addr string, self *peerpb.Process) bool {
-	defer dc.peers.client.Forget(addr)
-	response, _ := dc.peers.client.Ask(ctx, addr, &peerpb.Request{Request: &peerpb.Request_History{
+// hasDuplicateAt reports whether a process with this member's identity responds at addr. The
+// request includes self, unless that is nil, so that the other process detects the duplicate too.
+func (dc *duplicateDetector) hasDuplicateAt(ctx context.Context, addr string, self *peerpb.Process) bool {
+	defer dc.peers.client.CloseIdleConns(addr)
+	response, _ := dc.peers.client.Call(ctx, addr, &peerpb.Request{Request: &peerpb.Request_History{
 		History: &peerpb.HistoryRequest{MemberId: dc.id, Nonce: dc.file.Nonce, Process: self},
 	}})
 	h := response.GetHistory() // nil without a response
@@ -82,7 +82,7 @@ func (dc *duplicateDetector) run(ctx context.Context) {
 	dc.file.view(func(f *memberFile) { left = f.PreviousAddr })
 	for ; left != "" && ctx.Err() == nil; sleep(ctx, duplicateCheckInterval) {
 		own := dc.self.identity()
-		if dc.probe(ctx, left, &peerpb.Process{Id: dc.processID, RaftAddr: dc.self.raftAddr(), ClusterId: own.Cluster, Incarnation: own.Incarnation}) {
+		if dc.hasDuplicateAt(ctx, left, &peerpb.Process{Id: dc.processID, RaftAddr: dc.self.raftAddr(), ClusterId: own.Cluster, Incarnation: own.Incarnation}) {
 			dc.recordDuplicate(left)
 		}
 	}
@@ -98,7 +98,7 @@ func (dc *duplicateDetector) recordDuplicate(addr string) {
 
 // duplicateAddr returns the raft address of another process of this member, or "" if none is known.
 func (dc *duplicateDetector) duplicateAddr() string {
-	if t := dc.latest.Load(); t != nil && time.Since(t.lastSeen) < duplicateTTL {
+	if t := dc.latest.Load(); t != nil && time.Since(t.lastSeen) < duplicateReportTTL {
 		return t.raftAddr
 	}
 	return ""

@@ -31,7 +31,7 @@ type leaderDuties struct {
 	commandVersion uint32
 	sessionTTL     time.Duration
 	log            *slog.Logger
-	applied        *fsm.Applied
+	applied        *fsm.AppliedState
 	propose        proposeFunc
 	versions       *versionGate
 }
@@ -84,9 +84,9 @@ func (ld *leaderDuties) proposeInTerm(ctx context.Context, l Leadership, kind st
 // versionCheckInterval is how often the metasrv leader checks whether the cluster version can rise.
 const versionCheckInterval = 100 * time.Millisecond
 
-// raiseVersion keeps raising the cluster version to the highest version that all members support.
-// It returns when the cluster has reached this build's version, or when ctx is done.
-func (ld *leaderDuties) raiseVersion(ctx context.Context, l Leadership) {
+// raiseClusterVersion keeps raising the cluster version to the highest version that all members
+// support. It returns when the cluster has reached this build's version, or when ctx is done.
+func (ld *leaderDuties) raiseClusterVersion(ctx context.Context, l Leadership) {
 	ticker := time.NewTicker(versionCheckInterval)
 	defer ticker.Stop()
 	for ld.applied.Position().Version < ld.commandVersion {

@@ -32,8 +32,8 @@ type electionManager struct {
 	steering *leaderSteering
 }
 
-// observeVote adapts the election timeout to the measured latency of a vote request.
-func (el *electionManager) observeVote(took time.Duration) {
+// observeVoteLatency adapts the election timeout to the measured latency of a vote request.
+func (el *electionManager) observeVoteLatency(took time.Duration) {
 	usual := el.timing.Election
 	if took > usual {
 		el.log.Warn("a vote took longer than an election may take, probably because of a slow disk, so the next election gets more time",
@@ -46,9 +46,9 @@ func (el *electionManager) observeVote(took time.Duration) {
 	})
 }
 
-// resetTimeout restores the configured election timeout whenever there is a leader. It runs until
-// ctx is done.
-func (el *electionManager) resetTimeout(ctx context.Context) {
+// runTimeoutResetLoop restores the configured election timeout whenever there is a leader. It runs
+// until ctx is done.
+func (el *electionManager) runTimeoutResetLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		if _, leader := el.group.raft.LeaderWithID(); leader != "" && el.group.raft.ReloadableConfig().ElectionTimeout != el.timing.Election {
 			el.group.reloadConfig(func(c *raft.ReloadableConfig) { c.ElectionTimeout = el.timing.Election })

@@ -31,7 +31,7 @@ func (el *electionManager) campaignOnLeaderExit(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-el.group.mux.Lost():
+		case <-el.group.mux.ConnClosedEvents():
 		}
 		addr, id := el.group.raft.LeaderWithID()
 		if !el.isLeaderGone(ctx, addr, id) {

@@ -21,13 +21,13 @@ const (
 	committedFileName = "committed"
 )
 
-// fileNames lists everything that a member keeps in its data folder. A restore or a recovery
+// dataDirFileNames lists everything that a member keeps in its data folder. A restore or a recovery
 // replaces all of it.
-var fileNames = []string{checkpoint.FileName, logstore.BoltName, logstore.WALName, memberFileName, checkpoint.InstallName, checkpoint.CompactName, committedFileName}
+var dataDirFileNames = []string{checkpoint.FileName, logstore.BoltName, logstore.WALName, memberFileName, checkpoint.InstallFileName, checkpoint.CompactFileName, committedFileName}
 
 // dataDirMarkers are the files and folders that identify a member's data folder. "wal" is left out,
 // because other programs use that name too.
-var dataDirMarkers = []string{memberFileName, logstore.BoltName, checkpoint.FileName, restoringFolder, recoveringFolder}
+var dataDirMarkers = []string{memberFileName, logstore.BoltName, checkpoint.FileName, restoreStagingFolder, recoveryStagingFolder}
 
 // HasMember reports whether dir contains any file of a member. It also returns true if dir can't be
 // inspected.
@@ -42,7 +42,7 @@ func HasMember(dir string) bool {
 // folder in place of a file. That happens when a container runtime is told to mount a file that
 // doesn't exist. Opening such an entry would fail with a confusing error.
 func checkFileTypes(dir string) error {
-	for _, name := range fileNames {
+	for _, name := range dataDirFileNames {
 		path := filepath.Join(dir, name)
 		info, err := os.Stat(path)
 		switch {
@@ -76,8 +76,8 @@ func describeFileType(mode fs.FileMode) string {
 // Staging folders inside the data folder. Each exists only until its restore or recovery has moved
 // all files into place.
 const (
-	restoringFolder  = "restoring"
-	recoveringFolder = "recovering"
+	restoreStagingFolder  = "restoring"
+	recoveryStagingFolder = "recovering"
 )
 
 // lockRestoreFolder creates and locks the staging folder of a restore, and removes any files of an
@@ -106,7 +106,7 @@ func lockRestoreFolder(path string) (*os.File, error) {
 
 // recoveryTempFolder is the folder in which a recovery writes its new files before moving them into
 // place.
-const recoveryTempFolder = recoveringFolder + ".part"
+const recoveryTempFolder = recoveryStagingFolder + ".part"
 
 // removeTempFiles removes the temporary files of an interrupted snapshot install, compaction or
 // recovery. That is safe, because the originals stay in place until an atomic rename. Call it
@@ -132,13 +132,13 @@ func removeTempFiles(dir string) error {
 	case err != nil:
 		return fmt.Errorf("lock %s: %w", path, err)
 	}
-	return errors.Join(os.RemoveAll(filepath.Join(dir, checkpoint.InstallName)), os.RemoveAll(filepath.Join(dir, checkpoint.CompactName)), os.RemoveAll(filepath.Join(dir, recoveryTempFolder)))
+	return errors.Join(os.RemoveAll(filepath.Join(dir, checkpoint.InstallFileName)), os.RemoveAll(filepath.Join(dir, checkpoint.CompactFileName)), os.RemoveAll(filepath.Join(dir, recoveryTempFolder)))
 }
 
 // checkNoPendingRestore returns an error if a restore or a recovery in dir was interrupted, because
 // the files may be incomplete or a mix of old and new.
 func checkNoPendingRestore(dir string) error {
-	restoring, swapped := filepath.Join(dir, restoringFolder), filepath.Join(dir, recoveringFolder)
+	restoring, swapped := filepath.Join(dir, restoreStagingFolder), filepath.Join(dir, recoveryStagingFolder)
 	switch there, err := exists(restoring); {
 	case err != nil:
 		return err
@@ -155,7 +155,7 @@ func checkNoPendingRestore(dir string) error {
 // swapFiles moves the member's files from dir to backupDir, and replaces them with the files in
 // newDir.
 func swapFiles(dir, newDir, backupDir string) error {
-	from := filepath.Join(dir, recoveringFolder)
+	from := filepath.Join(dir, recoveryStagingFolder)
 	if err := os.Mkdir(backupDir, 0o700); err != nil {
 		return err
 	}
@@ -179,7 +179,7 @@ func moveStagedFiles(dir, from string) error {
 
 // moveFiles moves a member's files from one folder to another, and syncs the destination.
 func moveFiles(from, to string) error {
-	for _, name := range fileNames {
+	for _, name := range dataDirFileNames {
 		err := os.Rename(filepath.Join(from, name), filepath.Join(to, name))
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err

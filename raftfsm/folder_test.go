@@ -18,7 +18,7 @@ import (
 // do. That holds for each log format.
 func TestOtherThingsUnderTheNamesOfFilesAreRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for _, name := range fileNames {
+		for _, name := range dataDirFileNames {
 			for _, kind := range []logstore.Kind{logstore.Bolt, logstore.WAL} {
 				c := newCluster(t, 0)
 				c.servers, c.initialMembers = []Server{{ID: "a", RaftAddr: "a:3003"}}, 1
@@ -59,7 +59,7 @@ func TestLeftoversAreRemovedAtAStart(t *testing.T) {
 				c := newCluster(t, 1, setUp)
 				_, leader := c.leader()
 				mustPut(t, leader, "k")
-				received := filepath.Join(c.folder(0), checkpoint.InstallName)
+				received := filepath.Join(c.folder(0), checkpoint.InstallFileName)
 				leave := func() {
 					t.Helper()
 					part := filepath.Join(c.folder(0), recoveryTempFolder)
@@ -76,7 +76,7 @@ func TestLeftoversAreRemovedAtAStart(t *testing.T) {
 					t.Errorf("the member that runs has lost what it receives: %v", err)
 				}
 				c.stop(0)
-				full := filepath.Join(disktest.SmallDisk(t, 128<<20), "member")
+				full := filepath.Join(disktest.MountSmallDisk(t, 128<<20), "member")
 				if err := os.CopyFS(full, os.DirFS(c.folder(0))); err != nil {
 					t.Fatal(err)
 				}
@@ -87,7 +87,7 @@ func TestLeftoversAreRemovedAtAStart(t *testing.T) {
 					c.configure = func(_ int, cfg *Config) { cfg.DataDir, cfg.LogStore = folder, kind }
 					n := c.start(0)
 					eventually(t, "the state is there", func() bool { return get(n.View(), "k") == "v" })
-					for _, name := range []string{checkpoint.InstallName, recoveryTempFolder} {
+					for _, name := range []string{checkpoint.InstallFileName, recoveryTempFolder} {
 						if _, err := os.Stat(filepath.Join(folder, name)); !errors.Is(err, os.ErrNotExist) {
 							t.Errorf("%s is still in %s: %v", name, folder, err)
 						}

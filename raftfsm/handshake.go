@@ -11,9 +11,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// minVersionWithRecipient is the command version of the first release that understands
+// minVersionWithHandshakeRecipient is the command version of the first release that understands
 // Handshake.To.
-const minVersionWithRecipient = 3
+const minVersionWithHandshakeRecipient = 3
 
 // handshaker creates and checks the first message of each raft connection.
 type handshaker struct {
@@ -23,21 +23,21 @@ type handshaker struct {
 	life      *lifecycle
 	self      *localMember
 	group     *raftGroup
-	bootstrap *bootstrap
+	bootstrap *bootstrapper
 
 	// lastForeignHandshake is the latest handshake from a different cluster that also lists this
 	// member in its raft configuration.
 	lastForeignHandshake atomic.Pointer[foreignHandshake]
 }
 
-// header returns the handshake of this member.
-func (hs *handshaker) header() peernet.Handshake {
+// localHandshake returns the handshake of this member.
+func (hs *handshaker) localHandshake() peernet.Handshake {
 	return peernet.Handshake{Identity: hs.self.identity(), Addr: hs.self.raftAddr()}
 }
 
-// headerFor returns the handshake for a connection to the member with the given id.
-func (hs *handshaker) headerFor(id string) peernet.Handshake {
-	g := hs.header()
+// handshakeFor returns the handshake for a connection to the member with the given id.
+func (hs *handshaker) handshakeFor(id string) peernet.Handshake {
+	g := hs.localHandshake()
 	if !hs.mayLackRecipientSupport(id) {
 		g.To = id
 	}
@@ -53,18 +53,19 @@ func (hs *handshaker) mayLackRecipientSupport(id string) bool {
 	default:
 		return false
 	}
-	record, _ := hs.group.publishedMember(id)
-	return record.GetCommandVersion() < minVersionWithRecipient && hs.group.isNonvoter(raft.ServerID(id))
+	record, _ := hs.group.publishedRecord(id)
+	return record.GetCommandVersion() < minVersionWithHandshakeRecipient && hs.group.isNonvoter(raft.ServerID(id))
 }
 
-// admit validates the handshake of an incoming raft connection. It returns an error in three cases:
+// checkIncoming validates the handshake of an incoming raft connection. It returns an error in
+// three cases:
 //
 //   - The dialler expects a different member, for example because of stale DNS. Raft could count
 //     one member's vote twice.
 //   - The dialler belongs to a different cluster, or to a different incarnation of this cluster.
 //   - This member has not joined a cluster yet. It may be a former voter that has lost its data,
 //     which must not vote again.
-func (hs *handshaker) admit(g peernet.Handshake) error {
+func (hs *handshaker) checkIncoming(g peernet.Handshake) error {
 	own := hs.self.identity()
 	if own.Cluster != 0 && g.Cluster != 0 && own != g.Identity {
 		if own.Cluster != g.Cluster && g.To == hs.id {
@@ -76,7 +77,7 @@ func (hs *handshaker) admit(g peernet.Handshake) error {
 	if g.To != "" && g.To != hs.id {
 		return fmt.Errorf("%s wants to reach member %s, but this is member %s", g.Addr, g.To, hs.id)
 	}
-	if !hs.bootstrap.isAdmitted() {
+	if !hs.bootstrap.acceptsRaftMessages() {
 		hs.bootstrap.recordInboundPeer(g.Addr)
 		return fmt.Errorf("%s sends raft messages to this member, which has not joined a cluster yet", g.Addr)
 	}

@@ -112,7 +112,7 @@ func (hx *hashExchange) fetchPeerHashes(ctx context.Context, servers []raft.Serv
 // fetchHashesFrom fetches the state hashes of s. It returns the zero value if s doesn't respond.
 func (hx *hashExchange) fetchHashesFrom(ctx context.Context, s raft.Server) statecheck.Report {
 	request := hx.self.withRecipient(string(s.ID), &peerpb.Request{Request: &peerpb.Request_Hashes{Hashes: &peerpb.HashesRequest{}}})
-	response, err := hx.peers.client.Ask(ctx, string(s.Address), request)
+	response, err := hx.peers.client.Call(ctx, string(s.Address), request)
 	if err != nil || response.GetHashes() == nil {
 		return statecheck.Report{}
 	}

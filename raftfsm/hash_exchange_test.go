@@ -111,7 +111,7 @@ func writesStopWhereNoMajorityAgrees(t *testing.T) {
 	if leader == c.nodes[1] {
 		gone = c.servers[2].ID
 	}
-	if _, err := leader.RemoveMember(within(t, 10*time.Second), gone, Removal{Force: true, Shrink: true}, Change{}); err != nil {
+	if _, err := leader.RemoveMember(within(t, 10*time.Second), gone, RemoveMemberOptions{Force: true, Shrink: true}, MemberChangeOptions{}); err != nil {
 		t.Errorf("member %s was not removed: %v", gone, err)
 	}
 	if _, recorded := machine.Removed(leader.View(), gone); !recorded {
@@ -162,8 +162,8 @@ func equalMembersAgree(t *testing.T) {
 	c.putMany(0, 3*statecheck.HashInterval)
 	for _, n := range c.nodes {
 		eventually(t, "the states are compared", func() bool { return n.Status().ComparedIndex > statecheck.HashInterval })
-		if n.Err() != nil || n.Split() != "" {
-			t.Errorf("found %v, %q", n.Err(), n.Split())
+		if n.Err() != nil || n.StateDivergence() != "" {
+			t.Errorf("found %v, %q", n.Err(), n.StateDivergence())
 		}
 	}
 }

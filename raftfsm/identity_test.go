@@ -115,7 +115,7 @@ func TestOriginalAndCopyReportEachOther(t *testing.T) {
 		original := c.start(0)
 		eventually(t, "both report the other", func() bool { return original.Status().Twin == "clone:3003" && clone.Status().Twin == "a:3003" })
 		c.stop(1)
-		if time.Sleep(duplicateTTL); original.Status().Twin != "" {
+		if time.Sleep(duplicateReportTTL); original.Status().Twin != "" {
 			t.Error("the original still reports a copy that has stopped")
 		}
 	})

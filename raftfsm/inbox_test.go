@@ -36,7 +36,7 @@ func TestConnectionsWhileAMemberWaitsForSpace(t *testing.T) {
 		}
 		for range disktest.RoundCount(5) {
 			time.Sleep(time.Minute)
-			if n := c.nodes[full].group.mux.Accepted(); n > 20 {
+			if n := c.nodes[full].group.mux.InboundConnCount(); n > 20 {
 				t.Fatalf("%d connections", n)
 			}
 		}

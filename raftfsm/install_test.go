@@ -23,7 +23,7 @@ func TestInstallOnAFullDisk(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		folder := filepath.Join(disktest.SmallDisk(t, 64<<20), "member")
+		folder := filepath.Join(disktest.MountSmallDisk(t, 64<<20), "member")
 		if err := os.CopyFS(folder, os.DirFS(c.folder(behind))); err != nil {
 			t.Fatal(err)
 		}

@@ -19,7 +19,7 @@ import (
 type leaderState struct {
 	id      string
 	timing  Timing
-	applied *fsm.Applied
+	applied *fsm.AppliedState
 	life    *lifecycle
 	group   *raftGroup
 	monitor *memberMonitor
@@ -56,7 +56,7 @@ func (ls *leaderState) awaitLeadership(ctx context.Context) error {
 		if ls.group.raft.State() != raft.Leader {
 			return metasrv.ErrNotLeader.With("member %s is not the metasrv leader", ls.id)
 		}
-		if err := ls.monitor.checkQuorumDiskSpace(disk.Out); err != nil { // don't wait: the takeover needs disk space too
+		if err := ls.monitor.checkQuorumDiskSpace(disk.LevelExhausted); err != nil { // don't wait: the takeover needs disk space too
 			return err
 		}
 		select {
@@ -83,13 +83,13 @@ func (ls *leaderState) isLeader() bool { return ls.term.Load() != nil }
 // endTerm records that this member's term is over.
 func (ls *leaderState) endTerm() { ls.term.Store(nil) }
 
-// proposeEmpty proposes an entry without commands. The returned channel receives the result.
-func (ls *leaderState) proposeEmpty() <-chan error {
-	if err := ls.monitor.checkEntrySpace(); err != nil {
+// proposeEmptyEntry proposes an entry without commands. The returned channel receives the result.
+func (ls *leaderState) proposeEmptyEntry() <-chan error {
+	if err := ls.monitor.checkDiskSpaceForEntry(); err != nil {
 		resp := make(chan error, 1)
 		resp <- err
 		return resp
 	}
 	entry := &storagepb.Entry{Version: ls.applied.Position().Version, Term: ls.group.raft.CurrentTerm()}
-	return ls.life.futureDone(ls.group.raft.Apply(state.Encode(entry), ls.timing.Election))
+	return ls.life.futureResultChan(ls.group.raft.Apply(state.Encode(entry), ls.timing.Election))
 }

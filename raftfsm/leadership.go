@@ -59,7 +59,7 @@ func (n *Node) startLeaderTerm(ctx context.Context) (end func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		l, ok := n.takeOver(ctx)
+		l, ok := n.establishTermWithRetry(ctx)
 		if !ok {
 			return
 		}
@@ -69,7 +69,7 @@ func (n *Node) startLeaderTerm(ctx context.Context) (end func()) {
 		var own sync.WaitGroup
 		defer own.Wait()
 		own.Go(func() { n.duties.expireSessions(ctx, l) })
-		own.Go(func() { n.duties.raiseVersion(ctx, l) })
+		own.Go(func() { n.duties.raiseClusterVersion(ctx, l) })
 		own.Go(func() { n.members.runPlannedPromotions(ctx) })
 		own.Go(func() { n.steering.run(ctx) })
 		if err := n.cfg.Duties(ctx, l); err != nil && ctx.Err() == nil {
@@ -85,9 +85,10 @@ func (n *Node) startLeaderTerm(ctx context.Context) (end func()) {
 	}
 }
 
-// takeOver retries establishTerm until it succeeds or the term is over. Giving up earlier would
-// leave the cluster without a working leader, because this member remains the raft leader.
-func (n *Node) takeOver(ctx context.Context) (Leadership, bool) {
+// establishTermWithRetry retries establishTerm until it succeeds or the term is over. Giving up
+// earlier would leave the cluster without a working leader, because this member remains the raft
+// leader.
+func (n *Node) establishTermWithRetry(ctx context.Context) (Leadership, bool) {
 	for {
 		l, err := n.establishTerm(ctx)
 		if err == nil {
@@ -122,7 +123,7 @@ func (n *Node) establishTerm(ctx context.Context) (Leadership, error) {
 		})
 		future := n.group.raft.Apply(entry, firstEntryEnqueueTimeout)
 		err := n.life.awaitFuture(ctx, future)
-		n.transferGuard.recordProposalResult(err, time.Now())
+		n.transferWatchdog.recordProposalResult(err, time.Now())
 		if err != nil {
 			return Leadership{}, err
 		}

@@ -42,7 +42,7 @@ func newLifecycle(log *slog.Logger) *lifecycle {
 // awaitFuture waits until future completes, ctx is done or raft has stopped, whichever is first.
 func (lc *lifecycle) awaitFuture(ctx context.Context, future raft.Future) error {
 	select {
-	case err := <-lc.futureDone(future):
+	case err := <-lc.futureResultChan(future):
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
@@ -57,8 +57,8 @@ type funcFuture func() error
 // Error calls the function and returns its error.
 func (c funcFuture) Error() error { return c() }
 
-// futureDone returns a channel that receives the result of future when it completes.
-func (lc *lifecycle) futureDone(future raft.Future) <-chan error {
+// futureResultChan returns a channel that receives the result of future when it completes.
+func (lc *lifecycle) futureResultChan(future raft.Future) <-chan error {
 	done := make(chan error, 1)
 	lc.futures.begin()
 	go func() {
@@ -68,12 +68,12 @@ func (lc *lifecycle) futureDone(future raft.Future) <-chan error {
 	return done
 }
 
-// drainTimeout is how long a closing Node waits for pending raft futures. It is ample, because a
-// leader without a quorum fails its futures within Timing.LeaderLease.
-const drainTimeout = 2 * time.Second
+// futureDrainTimeout is how long a closing Node waits for pending raft futures. It is ample,
+// because a leader without a quorum fails its futures within Timing.LeaderLease.
+const futureDrainTimeout = 2 * time.Second
 
-// drainFutures waits up to drainTimeout for all pending raft futures. Call it before raft stops,
-// because a stopped raft may never complete them.
+// drainFutures waits up to futureDrainTimeout for all pending raft futures. Call it before raft
+// stops, because a stopped raft may never complete them.
 func (lc *lifecycle) drainFutures() {
 	responded := make(chan struct{})
 	go func() {
@@ -83,7 +83,7 @@ func (lc *lifecycle) drainFutures() {
 	}()
 	select {
 	case <-responded:
-	case <-time.After(drainTimeout):
+	case <-time.After(futureDrainTimeout):
 	}
 }
 

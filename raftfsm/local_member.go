@@ -17,7 +17,7 @@ import (
 // localMember holds the identity of this member: its cluster, its member record and its address.
 type localMember struct {
 	cfg     *Config
-	applied *fsm.Applied
+	applied *fsm.AppliedState
 	file    *memberFile
 
 	// listenAddr is the address of the raft port, as the listener reports it.
@@ -55,8 +55,8 @@ func (lm *localMember) adoptAddressIfOwn(addr string) bool {
 	return true
 }
 
-// replaceAdvice returns instructions for the operator of a member that has lost its data.
-func replaceAdvice(id, raftAddr string) string {
+// memberReplacementAdvice returns instructions for the operator of a member that has lost its data.
+func memberReplacementAdvice(id, raftAddr string) string {
 	return fmt.Sprintf("Put its latest data folder back, not an older copy. If that folder is lost, replace the member: metactl member remove %s; then %s", id, joinAdvice(raftAddr))
 }
 
@@ -123,7 +123,7 @@ func (lm *localMember) isOtherCluster(id uint64) bool {
 
 // errRemoved returns the error for a member that was removed from the cluster.
 func (lm *localMember) errRemoved(reporter string) error {
-	return EndedError(fmt.Sprintf("member %s was removed from the cluster (says member %s), and its id can't be used again. "+
+	return MembershipEndedError(fmt.Sprintf("member %s was removed from the cluster (says member %s), and its id can't be used again. "+
 		"Its data folder %s is no longer needed. To run a new member on this machine: %s",
 		lm.cfg.MemberID, reporter, lm.cfg.DataDir, joinAdvice(lm.raftAddr())))
 }

@@ -217,7 +217,7 @@ func handsOverWithoutSpace(t *testing.T, vain bool) {
 func (c *cluster) awaitQuiet(leader *Node) {
 	c.t.Helper()
 	eventually(c.t, "all members are known", func() bool {
-		return leader.fsm.Applied.Position().Version == leader.cfg.CommandVersion && !slices.ContainsFunc(c.servers, func(s Server) bool { _, ok := leader.group.publishedMember(s.ID); return !ok })
+		return leader.fsm.Applied.Position().Version == leader.cfg.CommandVersion && !slices.ContainsFunc(c.servers, func(s Server) bool { _, ok := leader.group.publishedRecord(s.ID); return !ok })
 	})
 }
 

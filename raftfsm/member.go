@@ -14,9 +14,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// publishInterval is how often a member checks that its record in the replicated state is up to
-// date.
-const publishInterval = 500 * time.Millisecond
+// memberRecordPublishInterval is how often a member checks that its record in the replicated state
+// is up to date.
+const memberRecordPublishInterval = 500 * time.Millisecond
 
 // Member describes a member of the cluster: its addresses, role and health.
 type Member struct {
@@ -48,7 +48,7 @@ type Member struct {
 // publishOwnRecord keeps this member's addresses and version up to date in the replicated state.
 // Members use these records to redirect clients to the metasrv leader.
 func (ms *membership) publishOwnRecord(ctx context.Context) {
-	ticker := time.NewTicker(publishInterval)
+	ticker := time.NewTicker(memberRecordPublishInterval)
 	defer ticker.Stop()
 	// The loop publishes the record whenever the stored copy differs. But a leader of an earlier
 	// release drops unknown fields, so the copy may never match. So after a successful request,
@@ -61,7 +61,7 @@ func (ms *membership) publishOwnRecord(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		stored, _ := ms.group.publishedMember(ms.id)
+		stored, _ := ms.group.publishedRecord(ms.id)
 		term := ms.group.raft.CurrentTerm()
 		own := ms.self.record()
 		if proto.Equal(stored, own) || accepted == term && proto.Equal(stored, before) {
@@ -72,7 +72,7 @@ func (ms *membership) publishOwnRecord(ctx context.Context) {
 			continue // LeaderEstablished publishes the record of a leader
 		}
 		request := &peerpb.Request{Request: &peerpb.Request_Publish{Publish: &peerpb.PublishRequest{Member: own}}}
-		_, err := ms.peers.client.Ask(ctx, string(addr), ms.self.withRecipient(string(leader), request))
+		_, err := ms.peers.client.Call(ctx, string(addr), ms.self.withRecipient(string(leader), request))
 		switch {
 		case err == nil:
 			before, accepted = stored, term
@@ -82,9 +82,9 @@ func (ms *membership) publishOwnRecord(ctx context.Context) {
 	}
 }
 
-// acceptRecord validates and stores the record that another member publishes about itself. It drops
-// unknown fields.
-func (ms *membership) acceptRecord(ctx context.Context, member *storagepb.MemberRecord) error {
+// acceptMemberRecord validates and stores the record that another member publishes about itself. It
+// drops unknown fields.
+func (ms *membership) acceptMemberRecord(ctx context.Context, member *storagepb.MemberRecord) error {
 	known := &storagepb.MemberRecord{
 		Id: member.GetId(), RaftAddr: member.GetRaftAddr(), GrpcAddr: member.GetGrpcAddr(),
 		HttpAddr: member.GetHttpAddr(), Version: member.GetVersion(), CommandVersion: member.GetCommandVersion(),
@@ -96,12 +96,12 @@ func (ms *membership) acceptRecord(ctx context.Context, member *storagepb.Member
 	if !slices.ContainsFunc(ms.group.configuration().Servers, isMember) {
 		return fmt.Errorf("%q at %s is not a member of this cluster", known.Id, known.RaftAddr)
 	}
-	return ms.storeRecord(ctx, known, 0)
+	return ms.proposeMemberRecord(ctx, known, 0)
 }
 
-// storeRecord proposes the given member record. If term is not 0, the proposal is only valid in
-// that term.
-func (ms *membership) storeRecord(ctx context.Context, member *storagepb.MemberRecord, term uint64) error {
+// proposeMemberRecord proposes the given member record. If term is not 0, the proposal is only
+// valid in that term.
+func (ms *membership) proposeMemberRecord(ctx context.Context, member *storagepb.MemberRecord, term uint64) error {
 	_, err := ms.propose(ctx, state.Proposal{
 		Kind:        storagepb.CommandKind_COMMAND_KIND_PUBLISH_MEMBER,
 		Payload:     &storagepb.PublishMember{Member: member},

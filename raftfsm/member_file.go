@@ -30,7 +30,7 @@ type memberFile struct {
 	ClusterID   uint64 `json:"cluster_id,string,omitempty"`
 	Incarnation uint64 `json:"incarnation,string,omitempty"`
 	// Moved holds the new raft addresses that an operator assigned while this member was stopped.
-	Moved movedMembers `json:"moved,omitempty"`
+	Moved addressOverrideMap `json:"moved,omitempty"`
 	// PreviousAddr is this member's former raft address, if the address changed in a single-member
 	// cluster.
 	PreviousAddr string `json:"left,omitempty"`
@@ -50,7 +50,7 @@ func openMemberFile(dir string) (*memberFile, error) {
 		return nil, err
 	}
 	if err := json.Unmarshal(content, f); err != nil {
-		return nil, fmt.Errorf("%s is damaged (%w). Restore it from a copy of this folder, or "+disk.ReplaceMember, f.path, err)
+		return nil, fmt.Errorf("%s is damaged (%w). Restore it from a copy of this folder, or "+disk.ReplaceMemberAdvice, f.path, err)
 	}
 	return f, nil
 }

@@ -46,7 +46,7 @@ func TestPublishTakesOnlyWhatItKnows(t *testing.T) {
 				t.Error(n.Err())
 			}
 		}
-		if record, _ := leader.group.publishedMember(other.ID); record.GetGrpcAddr() != "new:1" {
+		if record, _ := leader.group.publishedRecord(other.ID); record.GetGrpcAddr() != "new:1" {
 			t.Errorf("the record is %v", record)
 		}
 	})
@@ -66,10 +66,10 @@ func TestRecordIsPublishedOnceToAnOlderVersion(t *testing.T) {
 		}
 		c.start(newer)
 		eventually(t, "its record is there", func() bool {
-			record, _ := leader.group.publishedMember(c.servers[newer].ID)
+			record, _ := leader.group.publishedRecord(c.servers[newer].ID)
 			return record.GetHttpAddr() == "new:1"
 		})
-		time.Sleep(10 * publishInterval)
+		time.Sleep(10 * memberRecordPublishInterval)
 		index := leader.Status().AppliedIndex
 		time.Sleep(time.Minute)
 		if now := leader.Status().AppliedIndex; now != index {
@@ -87,7 +87,7 @@ func TestMemberWithoutItsDataIsRefused(t *testing.T) {
 		for _, n := range c.nodes {
 			eventually(t, "every member knows every other", func() bool {
 				for _, s := range c.servers {
-					if _, ok := n.group.publishedMember(s.ID); !ok {
+					if _, ok := n.group.publishedRecord(s.ID); !ok {
 						return false
 					}
 				}
@@ -196,17 +196,17 @@ func TestStrangerAtAnAddressIsNotHeard(t *testing.T) {
 		c.nodes[b] = stranger
 		eventually(t, "the other cluster has a leader", func() bool { _, leads := stranger.Leadership(); return leads })
 		term = max(term, stranger.group.raft.CurrentTerm()) // the term would count as a confirmation
-		if err := leader.readIndex.confirmWithAll(within(t, 10*time.Second), others, need, term); !errors.Is(err, metasrv.ErrNotReady) {
+		if err := leader.readIndex.confirmWithAllVoters(within(t, 10*time.Second), others, need, term); !errors.Is(err, metasrv.ErrNotReady) {
 			t.Errorf("a member of another cluster has confirmed the leadership (error: %v)", err)
 		}
 		if reports := leader.hashes.fetchPeerHashes(t.Context(), leader.group.configuration().Servers); len(reports) != 0 {
 			t.Errorf("a member of another cluster was compared with: %v", reports)
 		}
-		_, err = leader.peers.client.Ask(t.Context(), cfg.RaftAddr, leader.readIndex.barrierRequest(cfg.MemberID))
+		_, err = leader.peers.client.Call(t.Context(), cfg.RaftAddr, leader.readIndex.barrierRequest(cfg.MemberID))
 		if err == nil || !strings.Contains(err.Error(), "belongs to cluster") {
 			t.Errorf("a member of another cluster was asked for a barrier: %v", err)
 		}
-		_, err = stranger.peers.client.Ask(t.Context(), cfg.RaftAddr, stranger.readIndex.barrierRequest("x"))
+		_, err = stranger.peers.client.Call(t.Context(), cfg.RaftAddr, stranger.readIndex.barrierRequest("x"))
 		if err == nil || !strings.Contains(err.Error(), "this is member") {
 			t.Errorf("another member than the one that was asked answers: %v", err)
 		}

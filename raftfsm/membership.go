@@ -16,8 +16,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/machine"
 )
 
-// Change holds the options of a membership change.
-type Change struct {
+// MemberChangeOptions holds the options of a membership change.
+type MemberChangeOptions struct {
 	// At is the expected log index of the current raft configuration, or 0 to skip the check. On a
 	// mismatch, the change fails with ErrConfigurationChanged.
 	At uint64
@@ -30,7 +30,7 @@ type Change struct {
 type membership struct {
 	id        string
 	log       *slog.Logger
-	applied   *fsm.Applied
+	applied   *fsm.AppliedState
 	store     *logstore.Store
 	disk      *disk.Space
 	propose   proposeFunc
@@ -53,7 +53,7 @@ type membership struct {
 }
 
 // add implements Node.AddMember.
-func (ms *membership) add(ctx context.Context, server Server, change Change) (uint64, error) {
+func (ms *membership) add(ctx context.Context, server Server, change MemberChangeOptions) (uint64, error) {
 	c, unlock, err := ms.beginChange(ctx)
 	if err != nil {
 		return 0, err
@@ -71,13 +71,13 @@ func (ms *membership) add(ctx context.Context, server Server, change Change) (ui
 }
 
 // add adds a member as a non-voter, unless it is there already.
-func (c *membershipTx) add(ctx context.Context, server Server, change Change) (uint64, error) {
+func (c *membershipTx) add(ctx context.Context, server Server, change MemberChangeOptions) (uint64, error) {
 	if gone, was := machine.Removed(c.members.applied, server.ID); was {
 		return 0, metasrv.ErrMemberRemoved.With("member %s was removed on %s, and its id can't be used again. Choose a new id",
 			gone.Id, time.UnixMilli(gone.RemovedAtMs).UTC().Format("2006-01-02 15:04:05Z"))
 	}
 	s, found := findServer(c.servers, server.ID)
-	if _, published := c.members.group.publishedMember(server.ID); published && !found {
+	if _, published := c.members.group.publishedRecord(server.ID); published && !found {
 		return 0, metasrv.ErrMemberRemoved.With("member %s was just removed, and its id can't be used again. Choose a new id", server.ID)
 	}
 	if found {
@@ -106,7 +106,7 @@ func (c *membershipTx) add(ctx context.Context, server Server, change Change) (u
 }
 
 // update implements Node.UpdateMember.
-func (ms *membership) update(ctx context.Context, server Server, change Change) (uint64, error) {
+func (ms *membership) update(ctx context.Context, server Server, change MemberChangeOptions) (uint64, error) {
 	c, unlock, err := ms.beginChange(ctx)
 	if err != nil {
 		return 0, err
@@ -123,7 +123,7 @@ func (ms *membership) update(ctx context.Context, server Server, change Change) 
 		return 0, err
 	}
 	if server.ID == ms.id && len(ms.group.voters()) > 1 { // the only voter can't hand the leadership over
-		return 0, ms.handOver(ctx, c, change, "changes its address")
+		return 0, ms.transferLeadershipAndRedirect(ctx, c, change, "changes its address")
 	}
 	index, err := c.commit(ctx, change, func(prev uint64) raft.IndexFuture { return ms.setAddress(s, server.RaftAddr, prev) })
 	if err != nil {
@@ -141,11 +141,11 @@ func (ms *membership) setAddress(s raft.Server, addr string, prev uint64) raft.I
 	return ms.group.raft.AddNonvoter(s.ID, raft.ServerAddress(addr), prev, configChangeTimeout)
 }
 
-// handOver transfers the leadership when a membership change targets the leader itself. On success
-// it returns ErrNotLeader, so that the caller retries at the new leader. action describes the
-// change in that error.
-func (ms *membership) handOver(ctx context.Context, c *membershipTx, change Change, action string) error {
-	if err := c.checkIndex(change); err != nil {
+// transferLeadershipAndRedirect transfers the leadership when a membership change targets the
+// leader itself. On success it returns ErrNotLeader, so that the caller retries at the new leader.
+// action describes the change in that error.
+func (ms *membership) transferLeadershipAndRedirect(ctx context.Context, c *membershipTx, change MemberChangeOptions, action string) error {
+	if err := c.checkConfigurationIndex(change); err != nil {
 		return err
 	}
 	if err := ms.transfer.handOver(ctx, c, ""); err != nil {

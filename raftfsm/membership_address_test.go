@@ -19,7 +19,7 @@ func TestGRPCAddressIsNoRaftAddress(t *testing.T) {
 		ctx := within(t, time.Minute)
 		eventually(t, "the members have published their addresses", func() bool {
 			for _, s := range c.servers {
-				if _, published := leader.group.publishedMember(s.ID); !published {
+				if _, published := leader.group.publishedRecord(s.ID); !published {
 					return false
 				}
 			}
@@ -37,16 +37,16 @@ func TestGRPCAddressIsNoRaftAddress(t *testing.T) {
 				}
 			}
 		}
-		_, err := leader.AddMember(ctx, wrong, Change{})
+		_, err := leader.AddMember(ctx, wrong, MemberChangeOptions{})
 		wantRefused(err, "--raft-addr")
 		c.join("d")
 		eventually(t, "the new member is heard", func() bool {
-			_, err = leader.AddMember(ctx, wrong, Change{})
+			_, err = leader.AddMember(ctx, wrong, MemberChangeOptions{})
 			return err == nil || strings.Contains(err.Error(), "d:3003")
 		})
 		wantRefused(err)
 		for _, id := range []string{"b", "c"} {
-			_, err = leader.UpdateMember(ctx, Server{ID: id, RaftAddr: "b:3002"}, Change{})
+			_, err = leader.UpdateMember(ctx, Server{ID: id, RaftAddr: "b:3002"}, MemberChangeOptions{})
 			wantRefused(err)
 		}
 	})

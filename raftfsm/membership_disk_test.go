@@ -45,7 +45,7 @@ func refusedRemoval(t *testing.T, refusals int32) {
 	}
 	logs[at].before.Store(&full)
 	began := time.Now()
-	_, err := leader.RemoveMember(within(t, time.Minute), c.servers[victim].ID, Removal{Shrink: true}, Change{})
+	_, err := leader.RemoveMember(within(t, time.Minute), c.servers[victim].ID, RemoveMemberOptions{Shrink: true}, MemberChangeOptions{})
 	if err != nil && !errors.Is(err, metasrv.ErrOutcomeUnknown) {
 		t.Errorf("the answer is %v", err)
 	}
@@ -106,7 +106,7 @@ func TestChangeOfMembersOnFullDisksIsRefused(t *testing.T) {
 		full.Store(true)
 		time.Sleep(time.Minute)
 		victim := c.servers[(at+1)%3].ID
-		_, err := leader.RemoveMember(within(t, time.Minute), victim, Removal{Shrink: true}, Change{})
+		_, err := leader.RemoveMember(within(t, time.Minute), victim, RemoveMemberOptions{Shrink: true}, MemberChangeOptions{})
 		if !errors.Is(err, metasrv.ErrDiskFull) {
 			t.Errorf("the answer is %v", err)
 		}
@@ -118,7 +118,7 @@ func TestChangeOfMembersOnFullDisksIsRefused(t *testing.T) {
 		}
 		full.Store(false)
 		time.Sleep(10 * time.Second)
-		if _, err := leader.RemoveMember(within(t, time.Minute), victim, Removal{Shrink: true}, Change{}); err != nil {
+		if _, err := leader.RemoveMember(within(t, time.Minute), victim, RemoveMemberOptions{Shrink: true}, MemberChangeOptions{}); err != nil {
 			t.Errorf("a removal after there is space again: %v", err)
 		}
 	})

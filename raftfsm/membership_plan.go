@@ -13,13 +13,13 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// planCheckInterval is how often the metasrv leader checks for non-voters that are due for
+// promotionCheckInterval is how often the metasrv leader checks for non-voters that are due for
 // automatic promotion.
-const planCheckInterval = 500 * time.Millisecond
+const promotionCheckInterval = 500 * time.Millisecond
 
-// editPlan calls edit on a copy of the MemberPlan, and proposes the result if it differs. The plan
-// lists pending promotions, and the voters to replace after a restore or recovery.
-func (c *membershipTx) editPlan(ctx context.Context, edit func(*storagepb.MemberPlan)) error {
+// editMemberPlan calls edit on a copy of the MemberPlan, and proposes the result if it differs. The
+// plan lists pending promotions, and the voters to replace after a restore or recovery.
+func (c *membershipTx) editMemberPlan(ctx context.Context, edit func(*storagepb.MemberPlan)) error {
 	before := machine.Plan(c.members.applied)
 	plan := proto.CloneOf(before)
 	if edit(plan); proto.Equal(plan, before) {
@@ -33,7 +33,7 @@ func (c *membershipTx) editPlan(ctx context.Context, edit func(*storagepb.Member
 // planPromotion records that the metasrv leader should promote member id once that member has
 // caught up.
 func (c *membershipTx) planPromotion(ctx context.Context, id string) error {
-	return c.editPlan(ctx, func(plan *storagepb.MemberPlan) {
+	return c.editMemberPlan(ctx, func(plan *storagepb.MemberPlan) {
 		if !slices.Contains(plan.Promote, id) {
 			plan.Promote = append(plan.Promote, id)
 		}
@@ -43,29 +43,29 @@ func (c *membershipTx) planPromotion(ctx context.Context, id string) error {
 // runPlannedPromotions carries out the pending promotions in the MemberPlan and removes completed
 // items from it, until ctx is done.
 func (ms *membership) runPlannedPromotions(ctx context.Context) {
-	for sleep(ctx, planCheckInterval); ctx.Err() == nil; sleep(ctx, planCheckInterval) {
+	for sleep(ctx, promotionCheckInterval); ctx.Err() == nil; sleep(ctx, promotionCheckInterval) {
 		plan := machine.Plan(ms.applied)
 		for _, id := range plan.GetPromote() {
 			// Skip members that are not ready, because a promotion holds the membership lock while
 			// it waits for the member to catch up.
 			if r := ms.monitor.reportOf(raft.ServerID(id)); r.isReady() && !r.voter {
-				ms.promotePlanned(ctx, id)
+				ms.tryAutoPromote(ctx, id)
 			}
 		}
-		if rest := remainingPlan(proto.CloneOf(plan), ms.group.configuration()); proto.Equal(rest, plan) {
+		if rest := removeCompletedPlanItems(proto.CloneOf(plan), ms.group.configuration()); proto.Equal(rest, plan) {
 			continue
 		}
-		if err := ms.prunePlan(ctx); err != nil && ctx.Err() == nil {
+		if err := ms.pruneMemberPlan(ctx); err != nil && ctx.Err() == nil {
 			ms.log.Debug("the plan of the members is not up to date yet", "error", err)
 		}
 	}
 }
 
-func (ms *membership) promotePlanned(ctx context.Context, id string) {
+func (ms *membership) tryAutoPromote(ctx context.Context, id string) {
 	if !ms.group.isNonvoter(raft.ServerID(id)) {
 		return
 	}
-	index, err := ms.promote(ctx, id, Change{})
+	index, err := ms.promote(ctx, id, MemberChangeOptions{})
 	if err != nil {
 		ms.log.Debug("a member can't be promoted yet", "promoted", id, "error", err)
 		return
@@ -73,31 +73,31 @@ func (ms *membership) promotePlanned(ctx context.Context, id string) {
 	ms.log.Info("member promoted to a voter, because it has caught up", "promoted", id, "index", index)
 }
 
-func (ms *membership) prunePlan(ctx context.Context) error {
+func (ms *membership) pruneMemberPlan(ctx context.Context) error {
 	c, unlock, err := ms.beginChange(ctx)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	return c.editPlan(ctx, func(plan *storagepb.MemberPlan) { remainingPlan(plan, c.servers) })
+	return c.editMemberPlan(ctx, func(plan *storagepb.MemberPlan) { removeCompletedPlanItems(plan, c.servers) })
 }
 
-// remainingPlan removes from plan the items that the raft configuration c already satisfies, and
-// returns plan.
-func remainingPlan(plan *storagepb.MemberPlan, c raft.Configuration) *storagepb.MemberPlan {
+// removeCompletedPlanItems removes from plan the items that the raft configuration c already
+// satisfies, and returns plan.
+func removeCompletedPlanItems(plan *storagepb.MemberPlan, c raft.Configuration) *storagepb.MemberPlan {
 	plan.Promote = slices.DeleteFunc(plan.Promote, func(id string) bool {
 		s, member := findServer(c, id)
 		return !member || isVoter(s)
 	})
-	if missingVoters(plan, c) == 0 {
+	if missingVoterCount(plan, c) == 0 {
 		plan.Lost, plan.Recovered = nil, false
 	}
 	return plan
 }
 
-// missingVoters returns how many voters must be added to c to regain the cluster's former size. A
-// restore or recovery shrinks the cluster to one voter, and lists the other voters in plan.
-func missingVoters(plan *storagepb.MemberPlan, c raft.Configuration) int {
+// missingVoterCount returns how many voters must be added to c to regain the cluster's former size.
+// A restore or recovery shrinks the cluster to one voter, and lists the other voters in plan.
+func missingVoterCount(plan *storagepb.MemberPlan, c raft.Configuration) int {
 	missing := 1 + len(plan.GetLost())
 	for _, s := range c.Servers {
 		if isVoter(s) {

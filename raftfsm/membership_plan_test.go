@@ -17,7 +17,7 @@ func TestMemberIsPromotedAsPlanned(t *testing.T) {
 		c := newCluster(t, 3)
 		at, leader := c.leader()
 		eventually(t, "member d is added", func() bool {
-			_, err := leader.AddMember(within(t, time.Minute), Server{ID: "d", RaftAddr: "d:3003"}, Change{Promote: true})
+			_, err := leader.AddMember(within(t, time.Minute), Server{ID: "d", RaftAddr: "d:3003"}, MemberChangeOptions{Promote: true})
 			return err == nil
 		})
 		if time.Sleep(5 * time.Second); len(leader.group.voters()) != 3 {
@@ -30,7 +30,7 @@ func TestMemberIsPromotedAsPlanned(t *testing.T) {
 		eventually(t, "member d votes, and the plan is empty", func() bool {
 			return len(leader.group.voters()) == 4 && len(machine.Plan(leader.View()).GetPromote()) == 0
 		})
-		if _, err := leader.AddMember(within(t, time.Minute), c.servers[c.join("e")], Change{}); err != nil {
+		if _, err := leader.AddMember(within(t, time.Minute), c.servers[c.join("e")], MemberChangeOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		if time.Sleep(5 * time.Second); len(leader.group.voters()) != 4 {
@@ -45,7 +45,7 @@ func TestPlannedPromotionNeedsUpgradedMembers(t *testing.T) {
 			c.configure = func(_ int, cfg *Config) { cfg.CommandVersion = machine.PlanSince - 1 }
 		})
 		_, leader := c.leader()
-		_, err := leader.AddMember(within(t, time.Minute), Server{ID: "b", RaftAddr: "b:3003"}, Change{Promote: true})
+		_, err := leader.AddMember(within(t, time.Minute), Server{ID: "b", RaftAddr: "b:3003"}, MemberChangeOptions{Promote: true})
 		if !errors.Is(err, metasrv.ErrClusterVersion) || len(leader.Members()) != 1 {
 			t.Errorf("%d members after the error %v", len(leader.Members()), err)
 		}

@@ -18,7 +18,7 @@ const (
 )
 
 // promote implements Node.PromoteMember.
-func (ms *membership) promote(ctx context.Context, id string, change Change) (uint64, error) {
+func (ms *membership) promote(ctx context.Context, id string, change MemberChangeOptions) (uint64, error) {
 	c, unlock, err := ms.beginChange(ctx)
 	if err != nil {
 		return 0, err
@@ -59,7 +59,7 @@ func (ms *membership) awaitCaughtUp(ctx context.Context, s raft.Server) error {
 		if ctx.Err() == nil { // ignore a request that the timeout interrupted
 			last = resp
 		}
-		_, published := ms.group.publishedMember(string(s.ID))
+		_, published := ms.group.publishedRecord(string(s.ID))
 		switch {
 		case resp != nil && resp.GetMemberId() != string(s.ID):
 			return metasrv.ErrMemberNotCaughtUp.With("%s is the address of member %s, not of %s", s.Address, resp.GetMemberId(), s.ID)

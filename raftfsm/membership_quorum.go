@@ -12,9 +12,9 @@ import (
 
 // A membership change must leave a majority of voters that respond and have disk space.
 
-// checkQuorumWithout returns ErrQuorumAtRisk if removing the given voter would lose the quorum, or
-// leave too few voters to tolerate a failure.
-func (ms *membership) checkQuorumWithout(ctx context.Context, c *membershipTx, removed raft.Server, allowed Removal) error {
+// checkQuorumAfterRemoval returns ErrQuorumAtRisk if removing the given voter would lose the
+// quorum, or leave too few voters to tolerate a failure.
+func (ms *membership) checkQuorumAfterRemoval(ctx context.Context, c *membershipTx, removed raft.Server, allowed RemoveMemberOptions) error {
 	var remaining []Server
 	for _, s := range c.servers.Servers {
 		if isVoter(s) && s.ID != removed.ID {
@@ -39,15 +39,15 @@ func (ms *membership) checkQuorumWithout(ctx context.Context, c *membershipTx, r
 	}
 	live, need := len(remaining)-len(silent), len(remaining)/2+1
 	if live >= need {
-		return ms.checkSpaceWithout(ctx, removed, need)
+		return ms.checkDiskSpaceAfterRemoval(ctx, removed, need)
 	}
 	return metasrv.ErrQuorumAtRisk.With("without member %s the cluster has %d voters and needs %d of them, but only %d answer (silent: %s). "+
 		"Writes would stop. Start the silent members again, or remove one of them first", removed.ID, len(remaining), need, live, strings.Join(silent, ", "))
 }
 
-// checkSpaceWithout returns ErrQuorumAtRisk if removing the given voter would leave less than a
-// quorum of voters with free disk space.
-func (ms *membership) checkSpaceWithout(ctx context.Context, removed raft.Server, quorum int) error {
+// checkDiskSpaceAfterRemoval returns ErrQuorumAtRisk if removing the given voter would leave less
+// than a quorum of voters with free disk space.
+func (ms *membership) checkDiskSpaceAfterRemoval(ctx context.Context, removed raft.Server, quorum int) error {
 	voters := ms.group.voters()
 	responses := ms.peers.fetchStatuses(ctx, voters, false)
 	able, full := 0, []string{}
@@ -63,7 +63,7 @@ func (ms *membership) checkSpaceWithout(ctx context.Context, removed raft.Server
 			}
 			space = diskLevelOf(resp)
 		}
-		if space == disk.Enough {
+		if space == disk.LevelOK {
 			able++
 		} else {
 			full = append(full, string(s.ID))
@@ -78,8 +78,8 @@ func (ms *membership) checkSpaceWithout(ctx context.Context, removed raft.Server
 
 // checkMemberDiskSpace returns ErrDiskFull if the disk of a member is full.
 func (ms *membership) checkMemberDiskSpace(ctx context.Context, s raft.Server) error {
-	response, err := ms.peers.client.Ask(ctx, string(s.Address), ms.peers.termRequest(string(s.ID)))
-	if err == nil && diskLevelOf(response.GetTerm()) != disk.Enough {
+	response, err := ms.peers.client.Call(ctx, string(s.Address), ms.peers.termRequest(string(s.ID)))
+	if err == nil && diskLevelOf(response.GetTerm()) != disk.LevelOK {
 		return metasrv.ErrDiskFull.With("the disk of member %s is full, and writes would wait for it if it voted. Free some space there first", s.ID)
 	}
 	return nil

@@ -12,8 +12,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Removal selects the safety checks that RemoveMember skips.
-type Removal struct {
+// RemoveMemberOptions selects the safety checks that RemoveMember skips.
+type RemoveMemberOptions struct {
 	// Force skips the check whether enough of the remaining voters respond and have disk space.
 	Force bool
 	// Shrink allows removing a healthy voter even if that leaves fewer than three voters.
@@ -21,12 +21,12 @@ type Removal struct {
 }
 
 // minVoters is the smallest number of voters that tolerates one failure. A removal may only go
-// below it with Removal.Shrink, or if the removed voter is already unreachable
+// below it with RemoveMemberOptions.Shrink, or if the removed voter is already unreachable
 // (hashicorp/consul#5922).
 const minVoters = 3
 
 // remove implements Node.RemoveMember.
-func (ms *membership) remove(ctx context.Context, id string, allowed Removal, change Change) (uint64, error) {
+func (ms *membership) remove(ctx context.Context, id string, allowed RemoveMemberOptions, change MemberChangeOptions) (uint64, error) {
 	c, unlock, err := ms.beginChange(ctx)
 	if err != nil {
 		return 0, err
@@ -35,28 +35,28 @@ func (ms *membership) remove(ctx context.Context, id string, allowed Removal, ch
 	s, err := c.member(id)
 	if err != nil {
 		if slices.Contains(machine.Plan(ms.applied).GetLost(), id) { // stop expecting a replacement for this lost voter
-			return c.index, c.editPlan(ctx, func(plan *storagepb.MemberPlan) {
+			return c.index, c.editMemberPlan(ctx, func(plan *storagepb.MemberPlan) {
 				plan.Lost = slices.DeleteFunc(plan.Lost, func(lost string) bool { return lost == id })
 			})
 		}
 		if _, was := machine.Removed(ms.applied, id); was {
 			return c.index, nil
 		}
-		if record, published := ms.group.publishedMember(id); published {
+		if record, published := ms.group.publishedRecord(id); published {
 			return c.index, ms.recordRemoval(ctx, id, record.GetRaftAddr(), 0)
 		}
 		return 0, err
 	}
-	if err := c.checkSpace(); err != nil {
+	if err := c.checkDiskSpace(); err != nil {
 		return 0, err
 	}
 	if isVoter(s) {
-		if err := ms.checkQuorumWithout(ctx, c, s, allowed); err != nil {
+		if err := ms.checkQuorumAfterRemoval(ctx, c, s, allowed); err != nil {
 			return 0, err
 		}
 	}
 	if id == ms.id {
-		return 0, ms.handOver(ctx, c, change, "removes it")
+		return 0, ms.transferLeadershipAndRedirect(ctx, c, change, "removes it")
 	}
 	index, err := c.remove(ctx, s, change)
 	if err != nil {
@@ -76,13 +76,13 @@ func (ms *membership) remove(ctx context.Context, id string, allowed Removal, ch
 // If the leader crashes between the two steps, the next leader finds a member record without a
 // member, and records the removal. For that to work, remove first stores a member record if s is a
 // voter without one.
-func (c *membershipTx) remove(ctx context.Context, s raft.Server, change Change) (uint64, error) {
-	if err := c.checkIndex(change); err != nil {
+func (c *membershipTx) remove(ctx context.Context, s raft.Server, change MemberChangeOptions) (uint64, error) {
+	if err := c.checkConfigurationIndex(change); err != nil {
 		return 0, err
 	}
-	if _, published := c.members.group.publishedMember(string(s.ID)); !published && isVoter(s) {
+	if _, published := c.members.group.publishedRecord(string(s.ID)); !published && isVoter(s) {
 		l, _ := c.members.leader.current()
-		if err := c.members.storeRecord(ctx, c.members.group.memberRecord(s), l.Term); err != nil {
+		if err := c.members.proposeMemberRecord(ctx, c.members.group.memberRecord(s), l.Term); err != nil {
 			return 0, err
 		}
 	}

@@ -31,28 +31,28 @@ func TestChangesOfMembersKeepAMajorityWithSpace(t *testing.T) {
 		full[(at+1)%5].Store(true)
 		full[(at+2)%5].Store(true)
 		time.Sleep(10 * time.Second)
-		if _, err := leader.RemoveMember(within(t, time.Minute), c.servers[(at+3)%5].ID, Removal{}, Change{}); !errors.Is(err, metasrv.ErrQuorumAtRisk) {
+		if _, err := leader.RemoveMember(within(t, time.Minute), c.servers[(at+3)%5].ID, RemoveMemberOptions{}, MemberChangeOptions{}); !errors.Is(err, metasrv.ErrQuorumAtRisk) {
 			t.Errorf("the removal of a member with space is answered with %v", err)
 		}
 		mustPut(t, leader, "after")
-		if _, err := leader.RemoveMember(within(t, time.Minute), c.servers[(at+1)%5].ID, Removal{}, Change{}); err != nil {
+		if _, err := leader.RemoveMember(within(t, time.Minute), c.servers[(at+1)%5].ID, RemoveMemberOptions{}, MemberChangeOptions{}); err != nil {
 			t.Errorf("the removal of a member without space is answered with %v", err)
 		}
 		mustPut(t, leader, "without it")
 
 		joined := c.join("f")
-		if _, err := leader.AddMember(within(t, time.Minute), c.servers[joined], Change{}); err != nil {
+		if _, err := leader.AddMember(within(t, time.Minute), c.servers[joined], MemberChangeOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "the new member follows", func() bool { return get(c.nodes[joined].View(), "without it") == "v" })
 		full[joined].Store(true)
 		time.Sleep(10 * time.Second)
-		if _, err := leader.PromoteMember(within(t, time.Minute), "f", Change{}); !errors.Is(err, metasrv.ErrDiskFull) {
+		if _, err := leader.PromoteMember(within(t, time.Minute), "f", MemberChangeOptions{}); !errors.Is(err, metasrv.ErrDiskFull) {
 			t.Errorf("the promotion of a member without space is answered with %v", err)
 		}
 		full[joined].Store(false)
 		time.Sleep(10 * time.Second)
-		if _, err := leader.PromoteMember(within(t, time.Minute), "f", Change{}); err != nil {
+		if _, err := leader.PromoteMember(within(t, time.Minute), "f", MemberChangeOptions{}); err != nil {
 			t.Errorf("the promotion of a member with space is answered with %v", err)
 		}
 		_ = c.nodes[(at+1)%5].Close(t.Context()) // it was removed

@@ -52,21 +52,21 @@ func TestMemberIsReplacedUnderWrites(t *testing.T) {
 			return strings.Contains(c.nodes[d].Status().Waiting, "metactl member add d --raft-addr d:3003")
 		})
 		at := leader.ConfigurationIndex()
-		if _, err := leader.PromoteMember(ctx, "d", Change{}); !errors.Is(err, metasrv.ErrMemberNotFound) {
+		if _, err := leader.PromoteMember(ctx, "d", MemberChangeOptions{}); !errors.Is(err, metasrv.ErrMemberNotFound) {
 			t.Errorf("promoted before it was added: %v", err)
 		}
-		if _, err := leader.AddMember(ctx, c.servers[d], Change{At: at + 1}); !errors.Is(err, metasrv.ErrConfigurationChanged) {
+		if _, err := leader.AddMember(ctx, c.servers[d], MemberChangeOptions{At: at + 1}); !errors.Is(err, metasrv.ErrConfigurationChanged) {
 			t.Errorf("added on a configuration that is not there: %v", err)
 		}
-		added, err := leader.AddMember(ctx, c.servers[d], Change{At: at})
+		added, err := leader.AddMember(ctx, c.servers[d], MemberChangeOptions{At: at})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if again, err := leader.AddMember(ctx, c.servers[d], Change{At: at}); err != nil || again != added {
+		if again, err := leader.AddMember(ctx, c.servers[d], MemberChangeOptions{At: at}); err != nil || again != added {
 			t.Errorf("added again: %d, %v; want %d", again, err, added)
 		}
 		eventually(t, "it is promoted", func() bool {
-			_, err := leader.PromoteMember(ctx, "d", Change{})
+			_, err := leader.PromoteMember(ctx, "d", MemberChangeOptions{})
 			if err != nil && !errors.Is(err, metasrv.ErrMemberNotCaughtUp) {
 				t.Fatal(err)
 			}
@@ -74,17 +74,17 @@ func TestMemberIsReplacedUnderWrites(t *testing.T) {
 		})
 		old := leader
 		eventually(t, "a metasrv leader that is to be removed hands over", func() bool {
-			_, err := old.RemoveMember(ctx, old.cfg.MemberID, Removal{}, Change{})
+			_, err := old.RemoveMember(ctx, old.cfg.MemberID, RemoveMemberOptions{}, MemberChangeOptions{})
 			if err != nil && !errors.Is(err, metasrv.ErrNotLeader) && !errors.Is(err, metasrv.ErrNotTransferred) {
 				t.Fatal(err)
 			}
 			return errors.Is(err, metasrv.ErrNotLeader)
 		})
 		_, leader = c.leader()
-		if _, err := leader.RemoveMember(ctx, old.cfg.MemberID, Removal{}, Change{}); err != nil {
+		if _, err := leader.RemoveMember(ctx, old.cfg.MemberID, RemoveMemberOptions{}, MemberChangeOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := leader.RemoveMember(ctx, old.cfg.MemberID, Removal{}, Change{}); err != nil {
+		if _, err := leader.RemoveMember(ctx, old.cfg.MemberID, RemoveMemberOptions{}, MemberChangeOptions{}); err != nil {
 			t.Errorf("removed again: %v", err)
 		}
 		eventually(t, "the removed member ends", func() bool { return old.Err() != nil })
@@ -109,7 +109,7 @@ func TestMemberIsReplacedUnderWrites(t *testing.T) {
 			if _, err := Open(c.config(i)); err == nil || !strings.Contains(err.Error(), "was removed from the cluster") {
 				t.Errorf("a removed member was started again: %v", err)
 			}
-			if _, err := leader.AddMember(ctx, s, Change{}); !errors.Is(err, metasrv.ErrMemberRemoved) {
+			if _, err := leader.AddMember(ctx, s, MemberChangeOptions{}); !errors.Is(err, metasrv.ErrMemberRemoved) {
 				t.Errorf("its id was taken again: %v", err)
 			}
 			if err := os.RemoveAll(c.folder(i)); err != nil {
@@ -131,21 +131,21 @@ func TestRemovalKeepsAQuorum(t *testing.T) {
 		silent, other := c.servers[(at+1)%3], c.servers[(at+2)%3]
 		ctx := within(t, time.Minute)
 		for _, s := range c.servers {
-			if _, err := leader.RemoveMember(ctx, s.ID, Removal{Force: true}, Change{}); !errors.Is(err, metasrv.ErrQuorumAtRisk) || !strings.Contains(err.Error(), "--shrink") {
+			if _, err := leader.RemoveMember(ctx, s.ID, RemoveMemberOptions{Force: true}, MemberChangeOptions{}); !errors.Is(err, metasrv.ErrQuorumAtRisk) || !strings.Contains(err.Error(), "--shrink") {
 				t.Errorf("removed one of three that work: %v", err)
 			}
 		}
 		c.net.Cut(silent.RaftAddr)
-		if _, err := leader.RemoveMember(ctx, other.ID, Removal{Shrink: true}, Change{}); !errors.Is(err, metasrv.ErrQuorumAtRisk) || !strings.Contains(err.Error(), "silent: "+silent.ID) {
+		if _, err := leader.RemoveMember(ctx, other.ID, RemoveMemberOptions{Shrink: true}, MemberChangeOptions{}); !errors.Is(err, metasrv.ErrQuorumAtRisk) || !strings.Contains(err.Error(), "silent: "+silent.ID) {
 			t.Errorf("removed a voter that the cluster needs: %v", err)
 		}
-		if _, err := leader.RemoveMember(ctx, silent.ID, Removal{}, Change{}); err != nil {
+		if _, err := leader.RemoveMember(ctx, silent.ID, RemoveMemberOptions{}, MemberChangeOptions{}); err != nil {
 			t.Errorf("the silent one: %v", err)
 		}
-		if _, err := leader.RemoveMember(ctx, other.ID, Removal{}, Change{}); err != nil {
+		if _, err := leader.RemoveMember(ctx, other.ID, RemoveMemberOptions{}, MemberChangeOptions{}); err != nil {
 			t.Errorf("down to one: %v", err)
 		}
-		if _, err := leader.RemoveMember(ctx, c.servers[at].ID, Removal{Force: true}, Change{}); !errors.Is(err, metasrv.ErrQuorumAtRisk) {
+		if _, err := leader.RemoveMember(ctx, c.servers[at].ID, RemoveMemberOptions{Force: true}, MemberChangeOptions{}); !errors.Is(err, metasrv.ErrQuorumAtRisk) {
 			t.Errorf("removed the last voter: %v", err)
 		}
 	})
@@ -158,14 +158,14 @@ func TestPromotionWaitsForTheState(t *testing.T) {
 		_, leader := c.leader()
 		ctx := within(t, time.Minute)
 		server := Server{ID: "b", RaftAddr: "b:3003"}
-		if _, err := leader.AddMember(ctx, server, Change{}); err != nil {
+		if _, err := leader.AddMember(ctx, server, MemberChangeOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := leader.PromoteMember(ctx, "b", Change{}); !errors.Is(err, metasrv.ErrMemberNotCaughtUp) || !strings.Contains(err.Error(), "does not answer") {
+		if _, err := leader.PromoteMember(ctx, "b", MemberChangeOptions{}); !errors.Is(err, metasrv.ErrMemberNotCaughtUp) || !strings.Contains(err.Error(), "does not answer") {
 			t.Errorf("promoted a member that was never started: %v", err)
 		}
 		brief, cancel := context.WithTimeout(ctx, time.Second)
-		_, err := leader.PromoteMember(brief, "b", Change{})
+		_, err := leader.PromoteMember(brief, "b", MemberChangeOptions{})
 		if cancel(); !errors.Is(err, metasrv.ErrMemberNotCaughtUp) {
 			t.Errorf("who waits for a second only hears %v", err)
 		}
@@ -178,7 +178,7 @@ func TestPromotionWaitsForTheState(t *testing.T) {
 			t.Fatal(err)
 		}
 		eventually(t, "it leads another cluster", func() bool { _, leads := stranger.Leadership(); return leads })
-		if _, err := leader.PromoteMember(ctx, "b", Change{}); !errors.Is(err, metasrv.ErrMemberNotCaughtUp) || !strings.Contains(err.Error(), "belongs to cluster") {
+		if _, err := leader.PromoteMember(ctx, "b", MemberChangeOptions{}); !errors.Is(err, metasrv.ErrMemberNotCaughtUp) || !strings.Contains(err.Error(), "belongs to cluster") {
 			t.Errorf("promoted a member of another cluster: %v", err)
 		}
 		if err := stranger.Close(ctx); err != nil {
@@ -186,7 +186,7 @@ func TestPromotionWaitsForTheState(t *testing.T) {
 		}
 		b := c.join("b")
 		eventually(t, "it is promoted", func() bool {
-			_, err := leader.PromoteMember(ctx, "b", Change{})
+			_, err := leader.PromoteMember(ctx, "b", MemberChangeOptions{})
 			return err == nil
 		})
 		if err := c.nodes[b].Err(); err != nil {
@@ -202,7 +202,7 @@ func TestRemovalOfAnUnpublishedVoterIsRemembered(t *testing.T) {
 		c := newCluster(t, 3)
 		at, leader := c.leader()
 		gone := c.servers[(at+1)%3]
-		c.stop((at + 1) % 3) // before its first publishInterval has passed
+		c.stop((at + 1) % 3) // before its first memberRecordPublishInterval has passed
 		ctx := within(t, time.Minute)
 		configuration, unlock, err := leader.members.beginChange(ctx)
 		if err != nil {
@@ -212,14 +212,14 @@ func TestRemovalOfAnUnpublishedVoterIsRemembered(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := configuration.remove(ctx, s, Change{}); err != nil {
+		if _, err := configuration.remove(ctx, s, MemberChangeOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		unlock()
-		if _, err := leader.AddMember(ctx, gone, Change{}); !errors.Is(err, metasrv.ErrMemberRemoved) {
+		if _, err := leader.AddMember(ctx, gone, MemberChangeOptions{}); !errors.Is(err, metasrv.ErrMemberRemoved) {
 			t.Errorf("added again: %v", err)
 		}
-		if _, err := leader.RemoveMember(ctx, gone.ID, Removal{}, Change{}); err != nil {
+		if _, err := leader.RemoveMember(ctx, gone.ID, RemoveMemberOptions{}, MemberChangeOptions{}); err != nil {
 			t.Errorf("removed again: %v", err)
 		}
 		eventually(t, "the id is remembered", func() bool {
@@ -295,7 +295,7 @@ func TestMemberMoves(t *testing.T) {
 		c.stop(moved)
 		ctx := within(t, time.Minute)
 		c.servers[moved].RaftAddr = "elsewhere:1"
-		if _, err := leader.UpdateMember(ctx, c.servers[moved], Change{}); err != nil {
+		if _, err := leader.UpdateMember(ctx, c.servers[moved], MemberChangeOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		n := c.start(moved)
@@ -313,14 +313,14 @@ func TestRefusedChangeCostsNoLeadership(t *testing.T) {
 		at, leader := c.leader()
 		ctx := within(t, time.Minute)
 		term := leader.group.raft.CurrentTerm()
-		self, other, stale := c.servers[at], c.servers[(at+1)%3], Change{At: leader.ConfigurationIndex() + 1}
-		if _, err := leader.RemoveMember(ctx, self.ID, Removal{Shrink: true}, stale); !errors.Is(err, metasrv.ErrConfigurationChanged) {
+		self, other, stale := c.servers[at], c.servers[(at+1)%3], MemberChangeOptions{At: leader.ConfigurationIndex() + 1}
+		if _, err := leader.RemoveMember(ctx, self.ID, RemoveMemberOptions{Shrink: true}, stale); !errors.Is(err, metasrv.ErrConfigurationChanged) {
 			t.Errorf("removed on a configuration that is not there: %v", err)
 		}
 		if _, err := leader.UpdateMember(ctx, Server{ID: self.ID, RaftAddr: "elsewhere:1"}, stale); !errors.Is(err, metasrv.ErrConfigurationChanged) {
 			t.Errorf("moved on a configuration that is not there: %v", err)
 		}
-		if _, err := leader.UpdateMember(ctx, Server{ID: self.ID, RaftAddr: other.RaftAddr}, Change{}); !errors.Is(err, metasrv.ErrMemberExists) {
+		if _, err := leader.UpdateMember(ctx, Server{ID: self.ID, RaftAddr: other.RaftAddr}, MemberChangeOptions{}); !errors.Is(err, metasrv.ErrMemberExists) {
 			t.Errorf("moved to the address of another member: %v", err)
 		}
 		if l, leads := leader.Leadership(); !leads || l.Term != term {
@@ -337,12 +337,12 @@ func TestOnlyVoterMoves(t *testing.T) {
 		_, leader := c.leader()
 		ctx := within(t, time.Minute)
 		b := c.join("b")
-		if _, err := leader.AddMember(ctx, c.servers[b], Change{}); err != nil {
+		if _, err := leader.AddMember(ctx, c.servers[b], MemberChangeOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "the other member follows", func() bool { return c.nodes[b].ClusterID() == leader.ClusterID() })
 		c.servers[0].RaftAddr = "elsewhere:1"
-		if _, err := leader.UpdateMember(ctx, c.servers[0], Change{}); err != nil {
+		if _, err := leader.UpdateMember(ctx, c.servers[0], MemberChangeOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		c.stop(0)
@@ -365,7 +365,7 @@ func TestRemovalIsRemembered(t *testing.T) {
 		c := newCluster(t, 3)
 		at, leader := c.leader()
 		gone := c.servers[(at+1)%3]
-		eventually(t, "its record is there", func() bool { _, ok := leader.group.publishedMember(gone.ID); return ok })
+		eventually(t, "its record is there", func() bool { _, ok := leader.group.publishedRecord(gone.ID); return ok })
 		c.stop((at + 1) % 3)
 		s, _ := findServer(leader.group.configuration(), gone.ID)
 		if err := leader.group.raft.RemoveServer(s.ID, 0, time.Minute).Error(); err != nil {
@@ -424,11 +424,11 @@ func TestMemberRemovedBeforeItHadDataStops(t *testing.T) {
 		ctx := within(t, time.Minute)
 		d := c.join("d")
 		opened.Store(true)
-		if _, err := leader.AddMember(ctx, c.servers[d], Change{}); err != nil {
+		if _, err := leader.AddMember(ctx, c.servers[d], MemberChangeOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "it is let in", func() bool { return c.nodes[d].bootstrap.admitted.Load() })
-		if _, err := leader.RemoveMember(ctx, "d", Removal{}, Change{}); err != nil {
+		if _, err := leader.RemoveMember(ctx, "d", RemoveMemberOptions{}, MemberChangeOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "the removed member ends", func() bool { return c.nodes[d].Err() != nil })

@@ -87,9 +87,9 @@ func (c *membershipTx) checkAddressFree(server Server) error {
 	return nil
 }
 
-// checkIndex returns ErrConfigurationChanged if change.At is set and differs from the index of the
-// current configuration.
-func (c *membershipTx) checkIndex(change Change) error {
+// checkConfigurationIndex returns ErrConfigurationChanged if change.At is set and differs from the
+// index of the current configuration.
+func (c *membershipTx) checkConfigurationIndex(change MemberChangeOptions) error {
 	if change.At == 0 || change.At == c.index {
 		return nil
 	}
@@ -97,22 +97,22 @@ func (c *membershipTx) checkIndex(change Change) error {
 		c.index, change.At)
 }
 
-// checkSpace returns ErrDiskFull unless this member and a quorum have the disk space to log a
+// checkDiskSpace returns ErrDiskFull unless this member and a quorum have the disk space to log a
 // membership change.
-func (c *membershipTx) checkSpace() error {
-	if err := c.members.disk.CheckLevel(disk.Out); err != nil {
+func (c *membershipTx) checkDiskSpace() error {
+	if err := c.members.disk.CheckLevel(disk.LevelExhausted); err != nil {
 		return err
 	}
-	return c.members.monitor.checkQuorumDiskSpace(disk.Out)
+	return c.members.monitor.checkQuorumDiskSpace(disk.LevelExhausted)
 }
 
 // commit submits the change to raft and waits for it. It fails if the configuration has changed
 // since beginChange.
-func (c *membershipTx) commit(ctx context.Context, change Change, start func(prev uint64) raft.IndexFuture) (uint64, error) {
-	if err := c.checkIndex(change); err != nil {
+func (c *membershipTx) commit(ctx context.Context, change MemberChangeOptions, start func(prev uint64) raft.IndexFuture) (uint64, error) {
+	if err := c.checkConfigurationIndex(change); err != nil {
 		return 0, err
 	}
-	if err := c.checkSpace(); err != nil {
+	if err := c.checkDiskSpace(); err != nil {
 		return 0, err
 	}
 	future := start(c.index)
@@ -123,7 +123,7 @@ func (c *membershipTx) commit(ctx context.Context, change Change, start func(pre
 		if now := c.members.group.configurationIndex(); now != c.index && c.members.group.raft.State() == raft.Leader {
 			return 0, metasrv.ErrConfigurationChanged.With("the members have changed meanwhile (configuration %d, now %d): %v", c.index, now, err)
 		}
-		return 0, proposeError(fmt.Errorf("change the members: %w", err))
+		return 0, translateRaftError(fmt.Errorf("change the members: %w", err))
 	}
 	return future.Index(), nil
 }
@@ -131,7 +131,7 @@ func (c *membershipTx) commit(ctx context.Context, change Change, start func(pre
 // awaitChange waits for the future of a membership change. It returns early if the local disk is
 // too full for the entry, because the future would block until space is freed.
 func (ms *membership) awaitChange(ctx context.Context, future raft.Future) error {
-	resp := ms.life.futureDone(future)
+	resp := ms.life.futureResultChan(future)
 	ticker := time.NewTicker(diskFullPollInterval)
 	defer ticker.Stop()
 	for {
@@ -143,7 +143,7 @@ func (ms *membership) awaitChange(ctx context.Context, future raft.Future) error
 		case <-ms.life.raftDown.Done():
 			return cmp.Or(ms.life.err(), ms.life.raftDown.Err())
 		case <-ticker.C:
-			if ms.store.IsRefused() {
+			if ms.store.IsWaitingForDiskSpace() {
 				return errLocalWriteFailed(ms.disk)
 			}
 		}

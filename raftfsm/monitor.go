@@ -96,7 +96,7 @@ func (mm *memberMonitor) run(ctx context.Context) {
 		reports := mm.poll(bounded, known)
 		cancel()
 		if ctx.Err() == nil {
-			mm.setShortage(quorumDiskShortage(voterReports(reports)))
+			mm.setDiskShortage(quorumDiskShortage(voterReports(reports)))
 			mm.setReports(reports)
 		}
 	}
@@ -156,19 +156,20 @@ func (mm *memberMonitor) setReports(reports []memberReport) {
 	mm.reports.Store(&others)
 }
 
-// silentFor returns how long a member has not responded to raft's heartbeats, or 0.
-func (mm *memberMonitor) silentFor(id raft.ServerID) time.Duration {
-	return mm.heartbeats.silentFor(id, mm.timing.Heartbeat)
+// unresponsiveDuration returns how long a member has not responded to raft's heartbeats, or 0.
+func (mm *memberMonitor) unresponsiveDuration(id raft.ServerID) time.Duration {
+	return mm.heartbeats.unresponsiveDuration(id, mm.timing.Heartbeat)
 }
 
 // observeRaft subscribes to raft's heartbeat failures.
 func (mm *memberMonitor) observeRaft() { mm.heartbeats.watch(mm.group.raft) }
 
-// checkEntrySpace returns ErrDiskFull if disk space is low on this member or on too many voters.
-// Call it before proposing, because a leader that fails to write an entry loses its leadership.
-func (mm *memberMonitor) checkEntrySpace() error {
-	if err := mm.disk.CheckLevel(disk.Low); err != nil {
+// checkDiskSpaceForEntry returns ErrDiskFull if disk space is low on this member or on too many
+// voters. Call it before proposing, because a leader that fails to write an entry loses its
+// leadership.
+func (mm *memberMonitor) checkDiskSpaceForEntry() error {
+	if err := mm.disk.CheckLevel(disk.LevelLow); err != nil {
 		return err
 	}
-	return mm.checkQuorumDiskSpace(disk.Low)
+	return mm.checkQuorumDiskSpace(disk.LevelLow)
 }

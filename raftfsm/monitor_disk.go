@@ -40,23 +40,23 @@ func quorumDiskShortage(reports []memberReport) *diskShortage {
 			silent = append(silent, fmt.Sprintf("member %s does not answer", v.id))
 			continue
 		}
-		if v.diskLevel != disk.Enough {
+		if v.diskLevel != disk.LevelOK {
 			causes = append(causes, fmt.Sprintf("the disk of member %s is full", v.id))
 		}
 		with[v.diskLevel]++
 	}
 	need := len(reports)/2 + 1
-	if len(causes) == 0 || with[disk.Enough] >= need {
+	if len(causes) == 0 || with[disk.LevelOK] >= need {
 		return nil
 	}
-	s := &diskShortage{level: disk.Out, cause: strings.Join(append(causes, silent...), ", ")}
-	if with[disk.Enough]+with[disk.Low] >= need {
-		s.level = disk.Low
+	s := &diskShortage{level: disk.LevelExhausted, cause: strings.Join(append(causes, silent...), ", ")}
+	if with[disk.LevelOK]+with[disk.LevelLow] >= need {
+		s.level = disk.LevelLow
 	}
 	return s
 }
 
-func (mm *memberMonitor) setShortage(now *diskShortage) {
+func (mm *memberMonitor) setDiskShortage(now *diskShortage) {
 	was := mm.shortage.Swap(now)
 	switch {
 	case was == nil && now != nil:
@@ -70,20 +70,20 @@ func (mm *memberMonitor) setShortage(now *diskShortage) {
 func diskLevelOf(resp *peerpb.TermResponse) disk.Level {
 	switch {
 	case resp.GetDiskOut():
-		return disk.Out
+		return disk.LevelExhausted
 	case resp.GetDiskLow():
-		return disk.Low
+		return disk.LevelLow
 	}
-	return disk.Enough
+	return disk.LevelOK
 }
 
-// requireSpace returns ErrDiskFull unless this member and a quorum have disk space for proposal.
-// Client commands are refused as soon as space is low. The leader's internal commands and member
-// records may use the reserved space.
-func (mm *memberMonitor) requireSpace(proposal state.Proposal) error {
-	from := disk.Low
+// checkDiskSpaceForProposal returns ErrDiskFull unless this member and a quorum have disk space for
+// proposal. Client commands are refused as soon as space is low. The leader's internal commands and
+// member records may use the reserved space.
+func (mm *memberMonitor) checkDiskSpaceForProposal(proposal state.Proposal) error {
+	from := disk.LevelLow
 	if proposal.PlannedTerm != 0 || proposal.Kind == storagepb.CommandKind_COMMAND_KIND_PUBLISH_MEMBER {
-		from = disk.Out
+		from = disk.LevelExhausted
 	}
 	if err := mm.disk.CheckLevel(from); err != nil {
 		return err

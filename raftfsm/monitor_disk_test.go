@@ -16,22 +16,22 @@ import (
 )
 
 func TestShortageOfAMajority(t *testing.T) {
-	enough, low, out := memberReport{id: "e"}, memberReport{id: "l", diskLevel: disk.Low}, memberReport{id: "o", diskLevel: disk.Out}
+	enough, low, out := memberReport{id: "e"}, memberReport{id: "l", diskLevel: disk.LevelLow}, memberReport{id: "o", diskLevel: disk.LevelExhausted}
 	silent := memberReport{id: "s", missedPolls: maxMissedPolls}
 	for _, c := range []struct {
 		reports []memberReport
 		want    disk.Level
 		cause   string
 	}{
-		{[]memberReport{enough}, disk.Enough, ""},
-		{[]memberReport{enough, enough, out}, disk.Enough, ""},
-		{[]memberReport{enough, low, low}, disk.Low, "the disk of member l is full, the disk of member l is full"},
-		{[]memberReport{enough, low, out}, disk.Low, "the disk of member l is full, the disk of member o is full"},
-		{[]memberReport{enough, out, out}, disk.Out, "the disk of member o is full, the disk of member o is full"},
-		{[]memberReport{enough, silent, out}, disk.Out, "the disk of member o is full, member s does not answer"},
-		{[]memberReport{enough, silent, silent}, disk.Enough, ""},
-		{[]memberReport{enough, out}, disk.Out, "the disk of member o is full"},
-		{[]memberReport{enough, enough, out, out}, disk.Out, "the disk of member o is full, the disk of member o is full"},
+		{[]memberReport{enough}, disk.LevelOK, ""},
+		{[]memberReport{enough, enough, out}, disk.LevelOK, ""},
+		{[]memberReport{enough, low, low}, disk.LevelLow, "the disk of member l is full, the disk of member l is full"},
+		{[]memberReport{enough, low, out}, disk.LevelLow, "the disk of member l is full, the disk of member o is full"},
+		{[]memberReport{enough, out, out}, disk.LevelExhausted, "the disk of member o is full, the disk of member o is full"},
+		{[]memberReport{enough, silent, out}, disk.LevelExhausted, "the disk of member o is full, member s does not answer"},
+		{[]memberReport{enough, silent, silent}, disk.LevelOK, ""},
+		{[]memberReport{enough, out}, disk.LevelExhausted, "the disk of member o is full"},
+		{[]memberReport{enough, enough, out, out}, disk.LevelExhausted, "the disk of member o is full, the disk of member o is full"},
 	} {
 		got := diskShortage{}
 		if s := quorumDiskShortage(c.reports); s != nil {
@@ -61,7 +61,7 @@ func TestWritesAreRefusedWhereNoMajorityHasSpace(t *testing.T) {
 		time.Sleep(3 * disk.MeasureInterval) // simulated
 		mustPut(t, leader, "one of three is full")
 		free[d].Store(100 << 20)
-		eventually(t, "the shortage is known", refused(disk.Low))
+		eventually(t, "the shortage is known", refused(disk.LevelLow))
 		_, err := put(within(t, time.Minute), leader, "refused", "1")
 		if !errors.Is(err, metasrv.ErrDiskFull) || !strings.Contains(err.Error(), "member "+c.servers[b].ID+" is full") {
 			t.Errorf("a write that no majority has space for ended with %v; want ErrDiskFull that names the members", err)
@@ -74,7 +74,7 @@ func TestWritesAreRefusedWhereNoMajorityHasSpace(t *testing.T) {
 		}
 		free[b].Store(1 << 20)
 		free[d].Store(1 << 20)
-		eventually(t, "the end of the reserves is known", refused(disk.Out))
+		eventually(t, "the end of the reserves is known", refused(disk.LevelExhausted))
 		if _, err := leader.Propose(within(t, time.Minute), duty); !errors.Is(err, metasrv.ErrDiskFull) {
 			t.Errorf("a duty without space: %v", err)
 		}
@@ -143,7 +143,7 @@ func TestLeaderKnowsTheConditionOfNonVoters(t *testing.T) {
 		})
 		_, leader := c.leader()
 		d := c.join("d")
-		if _, err := leader.AddMember(t.Context(), c.servers[d], Change{}); err != nil {
+		if _, err := leader.AddMember(t.Context(), c.servers[d], MemberChangeOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "its readiness is known", func() bool {
@@ -192,7 +192,7 @@ func TestShortageIsKnownWhereNobodyLeads(t *testing.T) {
 func TestFullDisksOfBothFollowers(t *testing.T) { onEachLog(t, fullDisksOfBothFollowers) }
 
 func fullDisksOfBothFollowers(t *testing.T, keepLog func(*Config)) {
-	disk := disktest.SmallDisk(t, 64<<20)
+	disk := disktest.MountSmallDisk(t, 64<<20)
 	const roomy = 0
 	c := newCluster(t, 3, func(c *cluster) {
 		c.timing.Flush = 50 * time.Millisecond

@@ -41,9 +41,9 @@ func (s *heartbeatFailures) observe(data any) {
 	}
 }
 
-// silentFor returns how long a member has not responded. It returns 0 if the member responds, or
-// has been silent for less than limit.
-func (s *heartbeatFailures) silentFor(id raft.ServerID, limit time.Duration) time.Duration {
+// unresponsiveDuration returns how long a member has not responded. It returns 0 if the member
+// responds, or has been silent for less than limit.
+func (s *heartbeatFailures) unresponsiveDuration(id raft.ServerID, limit time.Duration) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	heard, silent := s.lastContact[id]

@@ -52,16 +52,16 @@ type Node struct {
 	retention   *logRetention
 
 	// Components for elections, leadership transfers and leader-only work.
-	duties        *leaderDuties
-	steering      *leaderSteering
-	elections     *electionManager
-	transfer      *leaderTransfer
-	fullDisk      *fullDiskHandler
-	transferGuard *transferGuard
+	duties           *leaderDuties
+	steering         *leaderSteering
+	elections        *electionManager
+	transfer         *leaderTransfer
+	fullDisk         *fullDiskHandler
+	transferWatchdog *transferWatchdog
 
 	// Components for bootstrapping and membership changes.
 	members         *membership
-	bootstrap       *bootstrap
+	bootstrap       *bootstrapper
 	handshake       *handshaker
 	removalDetector *removalDetector
 	duplicates      *duplicateDetector
@@ -98,7 +98,7 @@ var (
 )
 
 // SetMinFreeDisk changes Config.MinFreeDisk while the member runs.
-func (n *Node) SetMinFreeDisk(bytes uint64) { n.storage.disk.SetFloor(bytes) }
+func (n *Node) SetMinFreeDisk(bytes uint64) { n.storage.disk.SetMinFreeBytes(bytes) }
 
 // Err returns why the member has failed, or nil if it has not failed.
 func (n *Node) Err() error { return n.life.err() }

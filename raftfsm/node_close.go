@@ -25,7 +25,7 @@ func (n *Node) disconnectOnFailure() {
 	select {
 	case <-n.life.failed:
 		n.group.logger.Stop()
-		n.group.mux.Shut()
+		n.group.mux.CloseNoWait()
 		n.life.markRaftDown()
 	case <-n.life.ctx.Done():
 	}
@@ -68,8 +68,8 @@ func (n *Node) closeComponents() error {
 		n.life.drainFutures()
 		stopped := n.group.raft.Shutdown()
 		// Abort pending RPCs, or raft's shutdown would wait for unresponsive members.
-		n.group.trans.Release()
-		n.group.mux.Shut()
+		n.group.trans.UnblockSenders()
+		n.group.mux.CloseNoWait()
 		errs = append(errs, stopped.Error())
 	}
 	n.life.markRaftDown()

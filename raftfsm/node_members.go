@@ -22,8 +22,8 @@ func (n *Node) Members() []Member {
 			Record:   n.group.memberRecord(s),
 			Voter:    isVoter(s),
 			Leader:   s.ID == leader,
-			Silent:   n.monitor.silentFor(s.ID),
-			DiskFull: reported.diskLevel != disk.Enough, NotReady: reported.notReadyReason, Notices: reported.notices,
+			Silent:   n.monitor.unresponsiveDuration(s.ID),
+			DiskFull: reported.diskLevel != disk.LevelOK, NotReady: reported.notReadyReason, Notices: reported.notices,
 			Report: reported.reportIfResponsive(), SlowWrites: n.steering.slowDiskLatency(s.ID),
 		})
 	}
@@ -55,18 +55,18 @@ func (n *Node) ConfigurationIndex() uint64 { return n.group.configurationIndex()
 // the id or the address. It returns ErrInvalidArgument if the wrong member responds at the address.
 // Like the other membership changes, it also returns the errors of Propose. Only the metasrv leader
 // makes membership changes.
-func (n *Node) AddMember(ctx context.Context, server Server, change Change) (uint64, error) {
+func (n *Node) AddMember(ctx context.Context, server Server, change MemberChangeOptions) (uint64, error) {
 	return n.members.add(ctx, server, change)
 }
 
 // UpdateMember sets the raft address of the member server.ID to server.RaftAddr.
-func (n *Node) UpdateMember(ctx context.Context, server Server, change Change) (uint64, error) {
+func (n *Node) UpdateMember(ctx context.Context, server Server, change MemberChangeOptions) (uint64, error) {
 	return n.members.update(ctx, server, change)
 }
 
 // PromoteMember promotes the non-voter id to a voter if it has caught up. Otherwise it returns
 // ErrMemberNotCaughtUp, which reports the member's lag.
-func (n *Node) PromoteMember(ctx context.Context, id string, change Change) (uint64, error) {
+func (n *Node) PromoteMember(ctx context.Context, id string, change MemberChangeOptions) (uint64, error) {
 	return n.members.promote(ctx, id, change)
 }
 
@@ -75,7 +75,7 @@ func (n *Node) PromoteMember(ctx context.Context, id string, change Change) (uin
 //
 // RemoveMember returns ErrQuorumAtRisk unless a majority of the remaining voters is reachable and
 // has disk space. It returns the same error if the cluster would shrink below three voters. The
-// Removal options skip these checks. The last voter is never removed.
-func (n *Node) RemoveMember(ctx context.Context, id string, allowed Removal, change Change) (uint64, error) {
+// RemoveMemberOptions can skip these checks. The last voter is never removed.
+func (n *Node) RemoveMember(ctx context.Context, id string, allowed RemoveMemberOptions, change MemberChangeOptions) (uint64, error) {
 	return n.members.remove(ctx, id, allowed, change)
 }

@@ -37,10 +37,10 @@ func (n *Node) open() error {
 		return fmt.Errorf("listen for members on %s: %w", n.cfg.RaftAddr, err)
 	}
 	n.wireComponents(listener.Addr().String(), opened)
-	n.commitGuard.load()
+	n.commitGuard.loadCommittedFile()
 	logger := raftlog.New(n.log)
 	n.group.logger = logger
-	n.group.mux = peernet.NewMux(n.cfg.Network, listener, n.cfg.Member.RaftAddr, n.servePeer, peernet.Gate{Greet: n.handshake.headerFor, Admit: n.handshake.admit})
+	n.group.mux = peernet.NewMux(n.cfg.Network, listener, n.cfg.Member.RaftAddr, n.servePeer, peernet.HandshakeHooks{Greet: n.handshake.handshakeFor, Admit: n.handshake.checkIncoming})
 	n.group.trans = transport.New(n.group.mux, n.cfg.Timing.messageTimeout(), n.storage.store, logger)
 	n.group.trans.Locate = func(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 		return n.overrides.current().addressOf(id, addr)
@@ -65,7 +65,7 @@ func (n *Node) open() error {
 func (n *Node) startLoops(notify <-chan bool) {
 	ctx, raftCallers, others := n.life.ctx, &n.life.raftCallers, &n.life.wg
 	raftCallers.Go(func() { n.runLeadership(ctx, notify) })
-	raftCallers.Go(func() { n.proposer.run(ctx, n.commit) })
+	raftCallers.Go(func() { n.proposer.run(ctx, n.commitBatch) })
 	others.Go(func() { n.members.publishOwnRecord(ctx) })
 	others.Go(func() { n.catchUp.run(ctx) })
 	others.Go(func() { n.retention.run(ctx) })
@@ -74,9 +74,9 @@ func (n *Node) startLoops(notify <-chan bool) {
 	others.Go(func() { n.elections.campaignOnLeaderExit(ctx) })
 	others.Go(func() { n.removalDetector.run(ctx) })
 	raftCallers.Go(func() { n.addressUpdater.run(ctx) })
-	others.Go(func() { n.elections.resetTimeout(ctx) })
-	raftCallers.Go(func() { n.transferGuard.run(ctx) })
-	raftCallers.Go(func() { n.fullDisk.transferWhenFull(ctx) })
+	others.Go(func() { n.elections.runTimeoutResetLoop(ctx) })
+	raftCallers.Go(func() { n.transferWatchdog.run(ctx) })
+	raftCallers.Go(func() { n.fullDisk.transferLeadershipWhenFull(ctx) })
 	raftCallers.Go(func() { n.fullDisk.stepDownOnRejectedWrite(ctx) })
 	others.Go(func() { n.monitor.run(ctx) })
 	others.Go(func() { n.commitGuard.run(ctx) })
@@ -89,7 +89,7 @@ func (n *Node) raftConfig(logger *raftlog.Logger, notify chan bool) *raft.Config
 	c.HeartbeatTimeout = n.cfg.Timing.Heartbeat
 	c.ElectionTimeout = n.cfg.Timing.Election
 	c.LeaderLeaseTimeout = n.cfg.Timing.LeaderLease
-	c.MaxAppendEntries = transport.MaxAppend
+	c.MaxAppendEntries = transport.MaxAppendEntries
 	c.TrailingLogs = n.cfg.Log.Trailing
 	c.SnapshotThreshold = n.cfg.Log.Threshold
 	c.SnapshotInterval = n.cfg.Log.Interval
@@ -119,8 +119,8 @@ func (n *Node) startRaft(c *raft.Config) error {
 	}
 	n.monitor.observeRaft()
 	n.group.trans.SetTerm(n.group.raft.CurrentTerm)
-	n.storage.store.SetLeads(func() bool { return n.group.raft.State() == raft.Leader })
-	n.group.trans.SetVoted(n.elections.observeVote)
+	n.storage.store.SetIsLeaderFunc(func() bool { return n.group.raft.State() == raft.Leader })
+	n.group.trans.SetVoteLatencyObserver(n.elections.observeVoteLatency)
 	switch {
 	case interrupted:
 		return n.bootstrap.resume(n.life.ctx)

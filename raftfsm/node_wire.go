@@ -21,13 +21,13 @@ type (
 // served.
 func (n *Node) wireComponents(listenAddr string, opened time.Time) {
 	n.fsm = n.storage.fsm
-	n.wireShared(listenAddr)
-	n.wireState()
+	n.wireSharedComponents(listenAddr)
+	n.wireStateComponents()
 	n.wireLeadership(opened)
 	n.wireMembership()
 }
 
-func (n *Node) wireShared(listenAddr string) {
+func (n *Node) wireSharedComponents(listenAddr string) {
 	cfg, timing, applied := &n.cfg, n.cfg.Timing, &n.fsm.Applied
 	n.self = &localMember{cfg: cfg, applied: applied, file: n.storage.file, listenAddr: listenAddr}
 	n.overrides = &addressOverrides{file: n.storage.file}
@@ -46,7 +46,7 @@ func (n *Node) wireShared(listenAddr string) {
 	}
 }
 
-func (n *Node) wireState() {
+func (n *Node) wireStateComponents() {
 	cfg, timing, applied := &n.cfg, n.cfg.Timing, &n.fsm.Applied
 	n.commitGuard = &commitGuard{
 		id: cfg.MemberID, dataDir: cfg.DataDir, log: n.log, applied: applied, store: n.storage.store,
@@ -80,7 +80,7 @@ func (n *Node) wireLeadership(opened time.Time) {
 		leader: n.leader, startedAt: opened,
 	}
 	n.steering.priority.Store(*cfg.LeaderPriority)
-	n.transferGuard = newTransferGuard(timing.Election, n.leader.proposeEmpty, n.life.fail)
+	n.transferWatchdog = newTransferWatchdog(timing.Election, n.leader.proposeEmptyEntry, n.life.fail)
 	n.elections = &electionManager{
 		id: cfg.MemberID, timing: timing, network: cfg.Network, log: n.log, disk: n.storage.disk, self: n.self,
 		group: n.group, steering: n.steering,
@@ -91,7 +91,7 @@ func (n *Node) wireLeadership(opened time.Time) {
 	}
 	n.fullDisk = &fullDiskHandler{
 		dataDir: cfg.DataDir, log: n.log, applied: applied, checkpoints: n.fsm.Checkpoints,
-		store: n.storage.store, disk: n.storage.disk, transferGuard: n.transferGuard,
+		store: n.storage.store, disk: n.storage.disk, transferWatchdog: n.transferWatchdog,
 		transferLeadership: n.TransferLeadership, life: n.life, group: n.group, peers: n.peers, leader: n.leader,
 		entryRejected: make(chan struct{}, 1),
 	}
@@ -105,7 +105,7 @@ func (n *Node) wireMembership() {
 		monitor: n.monitor, leader: n.leader, versions: n.versions, transfer: n.transfer,
 		changeLock: make(chan struct{}, 1),
 	}
-	n.bootstrap = &bootstrap{
+	n.bootstrap = &bootstrapper{
 		cfg: cfg, log: n.log, applied: applied, store: n.storage.store, disk: n.storage.disk,
 		file: n.storage.file, life: n.life, self: n.self, group: n.group, peers: n.peers,
 		wake: make(chan struct{}, 1),

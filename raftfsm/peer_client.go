@@ -34,7 +34,7 @@ func (pc *peerClient) fetchClusterInfos(ctx context.Context, servers []Server) [
 		asked.Go(func() {
 			responses[i] = pc.fetchClusterInfo(ctx, s.RaftAddr)
 			if pc.isWrongMember(s, responses[i]) {
-				pc.client.Forget(s.RaftAddr)
+				pc.client.CloseIdleConns(s.RaftAddr)
 			}
 		})
 	}
@@ -50,7 +50,7 @@ func (pc *peerClient) isWrongMember(asked Server, resp *peerpb.HistoryResponse) 
 // fetchClusterInfo asks the member at addr for its cluster and its view of the membership. It
 // returns nil if there is no response.
 func (pc *peerClient) fetchClusterInfo(ctx context.Context, addr string) *peerpb.HistoryResponse {
-	response, err := pc.client.Ask(ctx, addr, &peerpb.Request{
+	response, err := pc.client.Call(ctx, addr, &peerpb.Request{
 		Request: &peerpb.Request_History{History: &peerpb.HistoryRequest{MemberId: pc.id, Nonce: pc.file.Nonce, RaftAddr: pc.self.raftAddr()}},
 	})
 	if err != nil {
@@ -73,7 +73,7 @@ func (pc *peerClient) fetchStatuses(ctx context.Context, members []raft.Server, 
 		pc.life.wg.Go(func() {
 			request := pc.termRequest(string(s.ID))
 			request.GetTerm().Readiness = readiness
-			response, err := pc.client.Ask(ctx, string(s.Address), request)
+			response, err := pc.client.Call(ctx, string(s.Address), request)
 			if err != nil {
 				responses <- result{id: s.ID}
 				return
@@ -92,7 +92,7 @@ func (pc *peerClient) fetchStatuses(ctx context.Context, members []raft.Server, 
 
 // fetchTerm returns the term of another member, or 0 if it doesn't respond.
 func (pc *peerClient) fetchTerm(ctx context.Context, server raft.Server) uint64 {
-	response, err := pc.client.Ask(ctx, string(server.Address), pc.termRequest(string(server.ID)))
+	response, err := pc.client.Call(ctx, string(server.Address), pc.termRequest(string(server.ID)))
 	if err != nil {
 		return 0
 	}

@@ -22,7 +22,7 @@ func (n *Node) handlePeerRequest(ctx context.Context, request *peerpb.Request) *
 	if r := request.GetHistory(); r != nil {
 		// Serve this request even before raft runs, because members that start together need each
 		// other's responses to finish starting.
-		return &peerpb.Response{History: n.handleHistory(r)}
+		return &peerpb.Response{History: n.handleClusterInfoRequest(r)}
 	}
 	select {
 	case <-n.life.started:
@@ -36,7 +36,7 @@ func (n *Node) handlePeerRequest(ctx context.Context, request *peerpb.Request) *
 	case *peerpb.Request_Term:
 		resp := &peerpb.TermResponse{
 			Term: n.group.raft.CurrentTerm(), AppliedIndex: n.fsm.Applied.Index(),
-			HasSpace: n.storage.disk.Ample(), DiskLow: n.storage.disk.Level() != disk.Enough, DiskOut: n.storage.disk.Out(),
+			HasSpace: n.storage.disk.HasSpareSpace(), DiskLow: n.storage.disk.Level() != disk.LevelOK, DiskOut: n.storage.disk.IsExhausted(),
 		}
 		if r.Term.GetReadiness() && n.cfg.NotReady != nil {
 			resp.NotReady = n.cfg.NotReady()
@@ -61,7 +61,7 @@ func (n *Node) handlePeerRequest(ctx context.Context, request *peerpb.Request) *
 	case *peerpb.Request_Publish:
 		ctx, cancel := context.WithTimeout(ctx, n.cfg.Timing.PeerTimeout)
 		defer cancel()
-		if err := n.members.acceptRecord(ctx, r.Publish.GetMember()); err != nil {
+		if err := n.members.acceptMemberRecord(ctx, r.Publish.GetMember()); err != nil {
 			return &peerpb.Response{Error: err.Error()}
 		}
 		return &peerpb.Response{}
@@ -90,7 +90,7 @@ func (n *Node) AskMember(ctx context.Context, id string, request *peerpb.Request
 	}
 	for _, s := range n.group.configuration().Servers {
 		if string(s.ID) == id && id != n.cfg.MemberID {
-			return n.peers.client.AskWithin(ctx, timeout, string(s.Address), n.self.withRecipient(id, request))
+			return n.peers.client.CallWithTimeout(ctx, timeout, string(s.Address), n.self.withRecipient(id, request))
 		}
 	}
 	return nil, fmt.Errorf("this member knows no other member %q", id)
@@ -133,9 +133,9 @@ func (n *Node) handleJoin(ctx context.Context, r *peerpb.JoinRequest) *peerpb.Jo
 	return response
 }
 
-// handleHistory responds with this member's cluster, its view of the membership, and whether the
-// sender is or was a member.
-func (n *Node) handleHistory(r *peerpb.HistoryRequest) *peerpb.HistoryResponse {
+// handleClusterInfoRequest responds with this member's cluster, its view of the membership, and
+// whether the sender is or was a member.
+func (n *Node) handleClusterInfoRequest(r *peerpb.HistoryRequest) *peerpb.HistoryResponse {
 	own := n.self.identity()
 	response := &peerpb.HistoryResponse{MemberId: n.cfg.MemberID, ClusterId: own.Cluster, Incarnation: own.Incarnation, Process: n.duplicates.processID, Committed: n.commitGuard.committedPositions()}
 	if n.duplicates.isDuplicate(r.GetMemberId(), r.GetProcess()) {
@@ -164,6 +164,6 @@ func (n *Node) handleHistory(r *peerpb.HistoryRequest) *peerpb.HistoryResponse {
 	for _, s := range configuration.Servers {
 		response.Members = append(response.Members, &peerpb.HistoryMember{Id: string(s.ID), RaftAddr: string(s.Address), Voter: isVoter(s)})
 	}
-	n.bootstrap.fillHistoryResponse(r, response)
+	n.bootstrap.fillClusterInfoResponse(r, response)
 	return response
 }

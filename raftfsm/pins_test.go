@@ -67,7 +67,7 @@ func TestLogOutlastsTheTransferOfASnapshot(t *testing.T) {
 		eventually(t, "the log is shortened", write)
 		c.net.Delay("a", "b", 150*time.Millisecond)
 		b := c.join("b")
-		if _, err := leader.AddMember(within(t, time.Minute), c.servers[b], Change{}); err != nil {
+		if _, err := leader.AddMember(within(t, time.Minute), c.servers[b], MemberChangeOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "the member is fed and catches up under load", func() bool {

@@ -107,7 +107,7 @@ func (p *proposer) add(ctx context.Context, proposal *state.Proposal) (*batch, i
 	open.largeCommandBytes += large
 	p.queuedCommands++
 	p.queuedBytes += size
-	p.delay.commandAdded(p.queuedCommands, p.queuedBytes)
+	p.delay.endIfTargetReached(p.queuedCommands, p.queuedBytes)
 	select {
 	case p.wake <- struct{}{}:
 	default:
@@ -179,7 +179,7 @@ func (n *Node) propose(ctx context.Context, proposal *state.Proposal) (*batch, i
 	if err := n.leader.awaitLeadership(ctx); err != nil {
 		return nil, 0, err
 	}
-	if err := n.monitor.requireSpace(*proposal); err != nil {
+	if err := n.monitor.checkDiskSpaceForProposal(*proposal); err != nil {
 		return nil, 0, err
 	}
 	if err := n.checkCheckpointBacklog(*proposal); err != nil {
@@ -209,15 +209,15 @@ func (n *Node) propose(ctx context.Context, proposal *state.Proposal) (*batch, i
 // checkCheckpointBacklog returns ErrOverloaded for client commands while the checkpoint lags too
 // far behind. The leader's internal commands are exempt.
 func (n *Node) checkCheckpointBacklog(proposal state.Proposal) error {
-	if proposal.PlannedTerm != 0 || !n.fsm.Checkpoints.Overloaded() {
+	if proposal.PlannedTerm != 0 || !n.fsm.Checkpoints.IsOverloaded() {
 		return nil
 	}
 	return metasrv.ErrOverloaded.With("the disk of member %s is too slow: "+
-		"%d MB of changes are waiting to be written to state.db. Try again later", n.cfg.MemberID, n.fsm.Checkpoints.OverloadBytes()>>20)
+		"%d MB of changes are waiting to be written to state.db. Try again later", n.cfg.MemberID, n.fsm.Checkpoints.OverloadThresholdBytes()>>20)
 }
 
-// commit writes a batch to the log as one entry, and waits until the entry is executed.
-func (n *Node) commit(b *batch) {
+// commitBatch writes a batch to the log as one entry, and waits until the entry is executed.
+func (n *Node) commitBatch(b *batch) {
 	l, ok := n.Leadership()
 	if !ok {
 		b.err = metasrv.ErrNotLeader.With("member %s is not the metasrv leader", n.cfg.MemberID)
@@ -229,9 +229,9 @@ func (n *Node) commit(b *batch) {
 	}
 	future := n.group.raft.Apply(state.FinishEntry(b.entry, n.fsm.Applied.Position().Version, l.Term, l.Now()), enqueueTimeout)
 	err := n.awaitEntry(future)
-	n.transferGuard.recordProposalResult(err, time.Now())
+	n.transferWatchdog.recordProposalResult(err, time.Now())
 	if err != nil {
-		b.err = proposeError(err)
+		b.err = translateRaftError(err)
 		return
 	}
 	result, ok := future.Response().(fsm.Result)
@@ -253,7 +253,7 @@ func (n *Node) commit(b *batch) {
 // raft has stopped.
 func (n *Node) awaitEntry(future raft.Future) error {
 	select {
-	case err := <-n.life.futureDone(future):
+	case err := <-n.life.futureResultChan(future):
 		return err
 	case <-n.fullDisk.entryRejections():
 		return errLocalWriteFailed(n.storage.disk)
@@ -262,9 +262,9 @@ func (n *Node) awaitEntry(future raft.Future) error {
 	}
 }
 
-// proposeError maps a raft error to a metasrv error that distinguishes a definite failure from an
-// unknown outcome.
-func proposeError(err error) error {
+// translateRaftError maps a raft error to a metasrv error that distinguishes a definite failure
+// from an unknown outcome.
+func translateRaftError(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return metasrv.ErrNotLeader.With("%v", err)

@@ -22,7 +22,7 @@ import (
 // configuration.
 type raftGroup struct {
 	log       *slog.Logger
-	applied   *fsm.Applied
+	applied   *fsm.AppliedState
 	store     *logstore.Store
 	overrides *addressOverrides
 
@@ -49,7 +49,7 @@ func (rg *raftGroup) reloadConfig(change func(*raft.ReloadableConfig)) {
 	}
 }
 
-func (rg *raftGroup) publishedMember(id string) (*storagepb.MemberRecord, bool) {
+func (rg *raftGroup) publishedRecord(id string) (*storagepb.MemberRecord, bool) {
 	return machine.Member(rg.applied, id)
 }
 
@@ -86,7 +86,7 @@ func (rg *raftGroup) configuration() raft.Configuration {
 // memberRecord returns the published record of server. If there is none, it returns a record with
 // only the id and raft address.
 func (rg *raftGroup) memberRecord(server raft.Server) *storagepb.MemberRecord {
-	if record, ok := rg.publishedMember(string(server.ID)); ok {
+	if record, ok := rg.publishedRecord(string(server.ID)); ok {
 		return record
 	}
 	return &storagepb.MemberRecord{Id: string(server.ID), RaftAddr: string(server.Address)}

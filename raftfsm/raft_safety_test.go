@@ -291,7 +291,7 @@ func TestProposeErrors(t *testing.T) {
 		raft.ErrAbortedByRestore:             metasrv.ErrOutcomeUnknown,
 		syscall.EIO:                          metasrv.ErrOutcomeUnknown,
 	} {
-		if got := proposeError(err); !errors.Is(got, want) {
+		if got := translateRaftError(err); !errors.Is(got, want) {
 			t.Errorf("%v is %v, want %v", err, got, want)
 		}
 	}

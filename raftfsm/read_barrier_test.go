@@ -93,7 +93,7 @@ func TestPeriodicChecksTakeNoView(t *testing.T) {
 			if _, known := n.Age(); !known {
 				t.Error("a member that has asked the metasrv leader doesn't know how old its state is")
 			}
-			n.handleHistory(&peerpb.HistoryRequest{MemberId: "x"})
+			n.handleClusterInfoRequest(&peerpb.HistoryRequest{MemberId: "x"})
 			if n.fsm.Applied.ResetReadCount() {
 				t.Error("a look that repeats took a view")
 			}

@@ -21,7 +21,7 @@ import (
 type readIndex struct {
 	id          string
 	timing      Timing
-	applied     *fsm.Applied
+	applied     *fsm.AppliedState
 	life        *lifecycle
 	self        *localMember
 	group       *raftGroup
@@ -30,13 +30,13 @@ type readIndex struct {
 	commitGuard *commitGuard
 
 	// leaderRounds batches the leader's quorum checks. voterLinks holds the connections for them.
-	leaderRounds readRounds
+	leaderRounds readIndexBatcher
 	voterLinks   voterLinks
 	// followerRounds batches a follower's read index requests. leaderLink is the connection for
 	// them.
-	followerRounds readRounds
+	followerRounds readIndexBatcher
 	leaderLink     peernet.Link
-	freshness      freshness
+	freshness      freshnessTracker
 }
 
 // barrier waits until this member has applied all commands acknowledged before the call. It is
@@ -48,18 +48,18 @@ func (ri *readIndex) barrier(ctx context.Context) error {
 	case broken.Has("follower"):
 		return nil
 	}
-	return ri.awaitRound(ctx, ri.followerRounds.join(ri.runFollowerRound))
+	return ri.awaitRound(ctx, ri.followerRounds.joinNextRound(ri.runFollowerRound))
 }
 
 func (ri *readIndex) leaderBarrier(ctx context.Context) error {
 	if err := ri.leader.awaitLeadership(ctx); err != nil {
 		return err
 	}
-	return ri.awaitRound(ctx, ri.leaderRounds.join(ri.runLeaderRound))
+	return ri.awaitRound(ctx, ri.leaderRounds.joinNextRound(ri.runLeaderRound))
 }
 
 // awaitRound waits until r has completed and its read index is applied.
-func (ri *readIndex) awaitRound(ctx context.Context, r *readRound) error {
+func (ri *readIndex) awaitRound(ctx context.Context, r *readIndexRound) error {
 	select {
 	case <-r.done:
 	case <-ctx.Done():
@@ -75,8 +75,9 @@ func (ri *readIndex) awaitRound(ctx context.Context, r *readRound) error {
 	return nil
 }
 
-// readRound is one read index request, shared by all readers that were waiting when it started.
-type readRound struct {
+// readIndexRound is one read index request, shared by all readers that were waiting when it
+// started.
+type readIndexRound struct {
 	done chan struct{}
 	// The other fields may be read once done is closed.
 	began clock.Instant
@@ -84,27 +85,28 @@ type readRound struct {
 	err   error
 }
 
-// readRounds runs one readRound at a time. Callers that arrive during a round share the next round.
-type readRounds struct {
+// readIndexBatcher runs one readIndexRound at a time. Callers that arrive during a round share the
+// next round.
+type readIndexBatcher struct {
 	mu      sync.Mutex
 	running bool
-	next    *readRound
+	next    *readIndexRound
 	// closed is set by close. No new rounds are accepted afterwards.
 	closed bool
 	wg     sync.WaitGroup
 }
 
-// join returns the next round that has not started yet, and schedules it if necessary.
-func (rs *readRounds) join(exchange func(*readRound)) *readRound {
+// joinNextRound returns the next round that has not started yet, and schedules it if necessary.
+func (rs *readIndexBatcher) joinNextRound(exchange func(*readIndexRound)) *readIndexRound {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	if rs.closed {
-		r := &readRound{done: make(chan struct{}), err: metasrv.ErrNotReady.With("this member is stopping")}
+		r := &readIndexRound{done: make(chan struct{}), err: metasrv.ErrNotReady.With("this member is stopping")}
 		close(r.done)
 		return r
 	}
 	if rs.next == nil {
-		rs.next = &readRound{done: make(chan struct{})}
+		rs.next = &readIndexRound{done: make(chan struct{})}
 	}
 	r := rs.next
 	if !rs.running {
@@ -115,14 +117,14 @@ func (rs *readRounds) join(exchange func(*readRound)) *readRound {
 }
 
 // close rejects new rounds and waits for the pending ones to finish.
-func (rs *readRounds) close() {
+func (rs *readIndexBatcher) close() {
 	rs.mu.Lock()
 	rs.closed = true
 	rs.mu.Unlock()
 	rs.wg.Wait()
 }
 
-func (rs *readRounds) run(exchange func(*readRound)) {
+func (rs *readIndexBatcher) run(exchange func(*readIndexRound)) {
 	for {
 		rs.mu.Lock()
 		r := rs.next
@@ -141,7 +143,7 @@ func (rs *readRounds) run(exchange func(*readRound)) {
 // runLeaderRound determines the read index for r on the metasrv leader: it reads the commit index,
 // and then confirms the leadership. Entries committed in between may be left out, because they were
 // not acknowledged when the reads began.
-func (ri *readIndex) runLeaderRound(r *readRound) {
+func (ri *readIndex) runLeaderRound(r *readIndexRound) {
 	l, ok := ri.leader.current()
 	if !ok {
 		r.err = metasrv.ErrNotLeader.With("member %s is not the metasrv leader", ri.id)
@@ -152,12 +154,12 @@ func (ri *readIndex) runLeaderRound(r *readRound) {
 		return
 	}
 	if r.err = ri.confirmLeadership(ri.life.ctx, l.Term); r.err == nil {
-		ri.markFresh(r)
+		ri.recordFreshnessIfApplied(r)
 	}
 }
 
 // runFollowerRound fetches the read index for r from the metasrv leader.
-func (ri *readIndex) runFollowerRound(r *readRound) {
+func (ri *readIndex) runFollowerRound(r *readIndexRound) {
 	if err := ri.commitGuard.conflictError(); err != nil { // the logs have diverged, so the leader's index is meaningless
 		r.err = metasrv.ErrNotReady.With("%v", err)
 		return
@@ -171,20 +173,20 @@ func (ri *readIndex) runFollowerRound(r *readRound) {
 		r.err = metasrv.ErrNotReady.With("member %s is taking over as metasrv leader", ri.id)
 		return
 	}
-	response, err := ri.leaderLink.Ask(ri.life.ctx, string(addr), ri.timing.PeerTimeout, ri.barrierRequest(string(id)))
+	response, err := ri.leaderLink.Call(ri.life.ctx, string(addr), ri.timing.PeerTimeout, ri.barrierRequest(string(id)))
 	if err != nil {
 		r.err = metasrv.ErrNotReady.With("member %s can't check that its state is current, because the metasrv leader %s did not confirm it: %v",
 			ri.id, id, err)
 		return
 	}
 	r.index = response.GetBarrier().GetIndex()
-	ri.markFresh(r)
+	ri.recordFreshnessIfApplied(r)
 }
 
-// markFresh records that the state was up to date when r began, if r's read index is already
-// applied. Normally a local reader records this in awaitRound. But a round may have no local
-// reader, because it serves followers or its readers gave up.
-func (ri *readIndex) markFresh(r *readRound) {
+// recordFreshnessIfApplied records that the state was up to date when r began, if r's read index is
+// already applied. Normally a local reader records this in awaitRound. But a round may have no
+// local reader, because it serves followers or its readers gave up.
+func (ri *readIndex) recordFreshnessIfApplied(r *readIndexRound) {
 	if ri.applied.Index() >= r.index {
 		ri.freshness.record(&r.began)
 	}
@@ -199,7 +201,7 @@ func (ri *readIndex) serveFollower(ctx context.Context) *peerpb.Response {
 	if err := ri.leader.awaitLeadership(ctx); err != nil {
 		return &peerpb.Response{Error: err.Error()}
 	}
-	r := ri.leaderRounds.join(ri.runLeaderRound)
+	r := ri.leaderRounds.joinNextRound(ri.runLeaderRound)
 	select {
 	case <-r.done:
 	case <-ctx.Done():

@@ -11,16 +11,16 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// fastConfirmTimeout is the timeout of confirmWithFastest, after which the leader falls back to
-// asking all voters.
-const fastConfirmTimeout = 50 * time.Millisecond
+// fastQuorumCheckTimeout is the timeout of confirmWithFastestVoters, after which the leader falls
+// back to asking all voters.
+const fastQuorumCheckTimeout = 50 * time.Millisecond
 
 // voterLinks are the connections over which a metasrv leader asks the voters for their terms. Only
 // the goroutine of readIndex.leaderRounds uses them.
 type voterLinks struct {
 	links map[raft.ServerID]*peernet.Link
-	// fastestVoters lists the voters that formed the quorum in the last confirmWithAll, fastest
-	// first. Later checks try only these voters, to save messages.
+	// fastestVoters lists the voters that formed the quorum in the last confirmWithAllVoters,
+	// fastest first. Later checks try only these voters, to save messages.
 	fastestVoters []raft.ServerID
 }
 
@@ -33,10 +33,10 @@ func (ri *readIndex) confirmLeadership(ctx context.Context, term uint64) error {
 		return metasrv.ErrNotLeader.With("member %s is no longer the metasrv leader of term %d", ri.id, term)
 	}
 	others, need := otherVotersForQuorum(ri.group.voters(), ri.id)
-	if need == 0 || ri.confirmWithFastest(ctx, others, need, term) {
+	if need == 0 || ri.confirmWithFastestVoters(ctx, others, need, term) {
 		return nil
 	}
-	return ri.confirmWithAll(ctx, others, need, term)
+	return ri.confirmWithAllVoters(ctx, others, need, term)
 }
 
 // otherVotersForQuorum returns the voters except self, and how many of them are needed for a
@@ -53,11 +53,12 @@ func otherVotersForQuorum(voters []raft.Server, self string) (others []raft.Serv
 	return others, need
 }
 
-// confirmWithFastest tries to confirm the leadership with a minimal quorum of the fastest voters,
-// over persistent connections. It returns false if any of them is slow, down or in a newer term.
-func (ri *readIndex) confirmWithFastest(ctx context.Context, voters []raft.Server, need int, term uint64) bool {
-	asked := ri.fastestFirst(voters)[:need]
-	deadline := time.Now().Add(min(fastConfirmTimeout, ri.timing.PeerTimeout))
+// confirmWithFastestVoters tries to confirm the leadership with a minimal quorum of the fastest
+// voters, over persistent connections. It returns false if any of them is slow, down or in a newer
+// term.
+func (ri *readIndex) confirmWithFastestVoters(ctx context.Context, voters []raft.Server, need int, term uint64) bool {
+	asked := ri.sortFastestFirst(voters)[:need]
+	deadline := time.Now().Add(min(fastQuorumCheckTimeout, ri.timing.PeerTimeout))
 	sent := 0
 	for _, v := range asked {
 		if ri.voterLinks.link(ri.peers.client, v.ID).Send(ctx, string(v.Address), deadline, ri.peers.termRequest(string(v.ID))) != nil {
@@ -77,9 +78,9 @@ func (ri *readIndex) confirmWithFastest(ctx context.Context, voters []raft.Serve
 	return agreed == need
 }
 
-// fastestFirst sorts voters in place by their response order in the last full quorum check, and
+// sortFastestFirst sorts voters in place by their response order in the last full quorum check, and
 // returns them.
-func (ri *readIndex) fastestFirst(voters []raft.Server) []raft.Server {
+func (ri *readIndex) sortFastestFirst(voters []raft.Server) []raft.Server {
 	rank := func(s raft.Server) int {
 		if i := slices.Index(ri.voterLinks.fastestVoters, s.ID); i >= 0 {
 			return i
@@ -90,9 +91,9 @@ func (ri *readIndex) fastestFirst(voters []raft.Server) []raft.Server {
 	return voters
 }
 
-// confirmWithAll queries all the given voters concurrently, and succeeds once the needed number of
-// them has confirmed term.
-func (ri *readIndex) confirmWithAll(ctx context.Context, voters []raft.Server, need int, term uint64) error {
+// confirmWithAllVoters queries all the given voters concurrently, and succeeds once the needed
+// number of them has confirmed term.
+func (ri *readIndex) confirmWithAllVoters(ctx context.Context, voters []raft.Server, need int, term uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, ri.timing.PeerTimeout)
 	defer cancel()
 	type result struct {

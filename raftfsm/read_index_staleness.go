@@ -8,13 +8,13 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/internal/clock"
 )
 
-// freshness records when the state was last confirmed to be current.
-type freshness struct {
+// freshnessTracker records when the state was last confirmed to be current.
+type freshnessTracker struct {
 	confirmedAt atomic.Pointer[clock.Instant]
 }
 
 // record notes that the state contains every command acknowledged before the given instant.
-func (f *freshness) record(at *clock.Instant) {
+func (f *freshnessTracker) record(at *clock.Instant) {
 	for {
 		old := f.confirmedAt.Load()
 		if old != nil && !at.After(old.Time) || f.confirmedAt.CompareAndSwap(old, at) {
@@ -24,7 +24,7 @@ func (f *freshness) record(at *clock.Instant) {
 }
 
 // age returns an upper bound for the staleness of the state. It returns false if that is not known.
-func (f *freshness) age(now clock.Instant) (time.Duration, bool) {
+func (f *freshnessTracker) age(now clock.Instant) (time.Duration, bool) {
 	complete := f.confirmedAt.Load()
 	if complete == nil {
 		return 0, false

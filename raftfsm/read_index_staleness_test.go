@@ -11,7 +11,7 @@ import (
 // was set to since.
 func TestAgeCountsSuspendedTime(t *testing.T) {
 	began := clock.Instant{Time: time.Now(), MinSuspended: time.Minute, MaxSuspended: time.Minute + time.Microsecond}
-	var f freshness
+	var f freshnessTracker
 	if _, known := f.age(began); known {
 		t.Error("an age is known before the first exchange")
 	}

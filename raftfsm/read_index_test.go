@@ -81,7 +81,7 @@ func TestBarrierWaitsForTheTakeOver(t *testing.T) {
 		if _, err := put(ctx, n, "x", "1"); !errors.Is(err, metasrv.ErrNotReady) {
 			t.Errorf("write before the take-over: %v, want ErrNotReady", err)
 		}
-		var late readRound // it was joined before the leadership ended
+		var late readIndexRound // it was joined before the leadership ended
 		if n.readIndex.runLeaderRound(&late); !errors.Is(late.err, metasrv.ErrNotLeader) {
 			t.Errorf("read index without the leadership: %v, want ErrNotLeader", late.err)
 		}
@@ -126,17 +126,17 @@ func TestBarrierSeesAcknowledgedWrites(t *testing.T) {
 }
 
 func TestRoundsAreShared(t *testing.T) {
-	var rs readRounds
+	var rs readIndexBatcher
 	begun, release := make(chan struct{}), make(chan struct{})
 	proofs := 0
-	prove := func(*readRound) {
+	prove := func(*readIndexRound) {
 		proofs++
 		begun <- struct{}{}
 		<-release
 	}
-	first := rs.join(prove)
+	first := rs.joinNextRound(prove)
 	<-begun
-	second, third := rs.join(prove), rs.join(prove)
+	second, third := rs.joinNextRound(prove), rs.joinNextRound(prove)
 	if second == first || second != third {
 		t.Error("a request that came after the round had begun must wait for the next, with all that do")
 	}
@@ -153,17 +153,17 @@ func TestRoundsAreShared(t *testing.T) {
 // A member that closes waits for the rounds that have begun, even if callers keep asking for more.
 func TestRoundsEndWhileCallersCome(t *testing.T) {
 	for began := time.Now(); time.Since(began) < time.Second; {
-		var rs readRounds
+		var rs readIndexBatcher
 		var callers sync.WaitGroup
 		var ended atomic.Bool
 		for range 4 {
 			callers.Go(func() {
 				for !ended.Load() {
-					<-rs.join(func(*readRound) {}).done
+					<-rs.joinNextRound(func(*readIndexRound) {}).done
 				}
 			})
 		}
-		<-rs.join(func(*readRound) {}).done
+		<-rs.joinNextRound(func(*readIndexRound) {}).done
 		rs.close()
 		ended.Store(true)
 		callers.Wait()

@@ -30,7 +30,7 @@ func TestMemberDropsASnapshotThatStalls(t *testing.T) {
 		c.net.Hold(from, to)
 		held := time.Now()
 		eventually(t, "what was received is dropped", func() bool { return !there() })
-		if took := time.Since(held); took > peernet.ReceiveStall+time.Second {
+		if took := time.Since(held); took > peernet.ReceiveStallTimeout+time.Second {
 			t.Errorf("it took %s", took)
 		}
 		c.net.Release(from, to)

@@ -87,12 +87,12 @@ func (n *Node) Status() Status {
 		State:          n.group.raft.State().String(),
 		ClusterID:      n.ClusterID(),
 		ClusterVersion: pos.Version, CommandVersion: n.cfg.CommandVersion,
-		ComparedIndex: n.stateCheck.ComparedIndex(), Split: n.Split(),
-		CaughtUp: n.catchUp.isDone(),
+		ComparedIndex: n.stateCheck.LastMatchedIndex(), Split: n.StateDivergence(),
+		CaughtUp: n.catchUp.hasCaughtUp(),
 
 		DiskFreeBytes: n.storage.disk.FreeBytes(),
-		DiskFull:      cmp.Or(n.storage.disk.CheckLevel(disk.Low), n.monitor.checkQuorumDiskSpace(disk.Low)),
-		DiskOut:       n.storage.disk.Out(),
+		DiskFull:      cmp.Or(n.storage.disk.CheckLevel(disk.LevelLow), n.monitor.checkQuorumDiskSpace(disk.LevelLow)),
+		DiskOut:       n.storage.disk.IsExhausted(),
 	}
 	_, s.FeedBytes = n.fsm.Feed.Remembered()
 	s.LogCacheEntries, s.LogCacheBytes = n.group.logCache.Size()
@@ -101,9 +101,9 @@ func (n *Node) Status() Status {
 	s.RestoredAtMs = state.RestoredAt(&n.fsm.Applied)
 	s.ClaimedBy, s.Conflict = n.handshake.foreignClusterWarning(), n.Conflict()
 	s.Process, s.Twin, s.LeaderPriority = n.duplicates.processID, n.duplicates.duplicateAddr(), n.steering.leaderPriority()
-	s.MissingVoters = missingVoters(machine.Plan(&n.fsm.Applied), n.group.configuration())
+	s.MissingVoters = missingVoterCount(machine.Plan(&n.fsm.Applied), n.group.configuration())
 	s.ConfigurationIndex = n.ConfigurationIndex()
-	s.Waiting = n.bootstrap.waitingFor()
+	s.Waiting = n.bootstrap.currentWaitReason()
 	if s.State != raft.Leader.String() {
 		s.LastContact = n.group.raft.LastContact()
 	}
@@ -148,10 +148,10 @@ func (n *Node) Conflict() error { return n.commitGuard.conflictError() }
 // Hashes returns the hashes of the current state and of some earlier states.
 func (n *Node) Hashes() Hashes { return n.hashes.localHashes() }
 
-// Split describes how the members' states differ if no state has a majority. Otherwise it returns
-// "".
-func (n *Node) Split() string { return n.stateCheck.Divergence() }
+// StateDivergence describes how the members' states differ if no state has a majority. Otherwise it
+// returns "".
+func (n *Node) StateDivergence() string { return n.stateCheck.Divergence() }
 
 // Shortage returns ErrDiskFull if fewer than a quorum of voters have disk space left, which can
 // also prevent elections. It always returns nil on a follower that has a leader.
-func (n *Node) Shortage() error { return n.monitor.checkQuorumDiskSpace(disk.Out) }
+func (n *Node) Shortage() error { return n.monitor.checkQuorumDiskSpace(disk.LevelExhausted) }

@@ -28,29 +28,29 @@ const DefaultLeaderPriority = 1
 
 const (
 	leaderSteeringInterval = time.Second
-	// minSlowDuration is how long high write latency must persist before a disk counts as slow.
-	minSlowDuration = 3 * time.Second
-	// minEligibleDuration is how long a member with a higher priority must stay healthy in this
-	// term before the leader hands over to it. A leader with priority 0 waits only
-	// minEligibleDurationZeroPriority.
-	minEligibleDuration, minEligibleDurationZeroPriority = 10 * time.Second, time.Second
+	// minSlowDiskDuration is how long high write latency must persist before a disk counts as slow.
+	minSlowDiskDuration = 3 * time.Second
+	// successorStabilizationTime is how long a member with a higher priority must stay healthy in
+	// this term before the leader hands over to it. A leader with priority 0 waits only
+	// zeroPriorityStabilizationTime.
+	successorStabilizationTime, zeroPriorityStabilizationTime = 10 * time.Second, time.Second
 	// transferRetryDelay is the pause after a failed attempt to hand over, because an attempt may
 	// stall writes.
 	transferRetryDelay = 5 * time.Second
-	// yieldCooldown is how long a member is avoided as leader after it gave up the leadership for
-	// being slow or unreachable.
-	yieldCooldown = 5 * time.Minute
+	// leadershipCooldown is how long a member is avoided as leader after it gave up the leadership
+	// for being slow or unreachable.
+	leadershipCooldown = 5 * time.Minute
 	// slowDiskProbeInterval is how often the leader proposes an empty entry to measure a slow disk
 	// again.
 	slowDiskProbeInterval = 10 * time.Second
-	// zeroPriorityDelayFactor is how long a member with priority 0 waits before it campaigns, in
-	// multiples of Timing.Heartbeat. Other followers wait at most three times Timing.Heartbeat, so
-	// they campaign first.
-	zeroPriorityDelayFactor = 6
+	// zeroPriorityElectionDelayFactor is how long a member with priority 0 waits before it
+	// campaigns, in multiples of Timing.Heartbeat. Other followers wait at most three times
+	// Timing.Heartbeat, so they campaign first.
+	zeroPriorityElectionDelayFactor = 6
 )
 
-// candidate is the metasrv leader's view of a member as a possible leader.
-type candidate struct {
+// leaderCandidate is the metasrv leader's view of a member as a possible leader.
+type leaderCandidate struct {
 	id             string
 	voter          bool
 	priority       uint32
@@ -69,15 +69,17 @@ func hasLasted(since, now time.Time, minimum time.Duration) bool {
 	return !since.IsZero() && now.Sub(since) >= minimum
 }
 
-func (c *candidate) isSlow(now time.Time) bool { return hasLasted(c.slowSince, now, minSlowDuration) }
+func (c *leaderCandidate) hasSlowDisk(now time.Time) bool {
+	return hasLasted(c.slowSince, now, minSlowDiskDuration)
+}
 
-// candidates lists all members as possible leaders. Element 0 is the current metasrv leader.
-type candidates []candidate
+// leaderCandidates lists all members as possible leaders. Element 0 is the current metasrv leader.
+type leaderCandidates []leaderCandidate
 
-// evaluate sets eligibleSince and slowSince of each candidate, continuing from the previous
+// updateHealth sets eligibleSince and slowSince of each candidate, continuing from the previous
 // evaluation. It returns true if more latency samples are needed: some member's latest write was
 // slow, but its disk doesn't count as slow yet.
-func (all candidates) evaluate(previous candidates, now time.Time) (suspect bool) {
+func (all leaderCandidates) updateHealth(previous leaderCandidates, now time.Time) (suspect bool) {
 	since := func(holds bool, was time.Time) time.Time {
 		switch {
 		case !holds:
@@ -88,20 +90,20 @@ func (all candidates) evaluate(previous candidates, now time.Time) (suspect bool
 		return was
 	}
 	for i := range all {
-		c, was := &all[i], candidate{}
-		if j := slices.IndexFunc(previous, func(b candidate) bool { return b.id == c.id }); j >= 0 {
+		c, was := &all[i], leaderCandidate{}
+		if j := slices.IndexFunc(previous, func(b leaderCandidate) bool { return b.id == c.id }); j >= 0 {
 			was = previous[j]
 		}
 		others, majority := all.voterLatenciesExcept(c.id)
 		c.eligibleSince = since(c.eligible, was.eligibleSince)
-		c.slowSince = since(len(c.writeLatencies) >= writeSamples && isSlow(slices.Min(c.writeLatencies), others, majority), was.slowSince)
-		suspect = suspect || len(c.writeLatencies) > 0 && !c.isSlow(now) && isSlow(c.writeLatencies[len(c.writeLatencies)-1], others, majority)
+		c.slowSince = since(len(c.writeLatencies) >= writeLatencySampleCount && isLatencyOutlier(slices.Min(c.writeLatencies), others, majority), was.slowSince)
+		suspect = suspect || len(c.writeLatencies) > 0 && !c.hasSlowDisk(now) && isLatencyOutlier(c.writeLatencies[len(c.writeLatencies)-1], others, majority)
 	}
 	return suspect
 }
 
 // voterLatenciesExcept returns the write latencies of all voters except id, and the quorum size.
-func (all candidates) voterLatenciesExcept(id string) (others []writeLatencies, majority int) {
+func (all leaderCandidates) voterLatenciesExcept(id string) (others []writeLatencies, majority int) {
 	voters := 0
 	for _, c := range all {
 		if !c.voter {
@@ -116,19 +118,19 @@ func (all candidates) voterLatenciesExcept(id string) (others []writeLatencies, 
 
 // betterLeader returns the member to which the metasrv leader should hand over, and why. It returns
 // "" if the leader should stay.
-func (all candidates) betterLeader(now time.Time) (id, why string) {
+func (all leaderCandidates) betterLeader(now time.Time) (id, why string) {
 	own := &all[0]
-	var best *candidate
+	var best *leaderCandidate
 	for i := 1; i < len(all); i++ {
 		c, fastDisk := &all[i], all[i].slowSince.IsZero()
 		switch {
 		case !c.eligible || c.priority == 0:
 		case best != nil && !c.isBetterThan(best):
-		case own.priority == 0 && hasLasted(c.eligibleSince, now, minEligibleDurationZeroPriority):
+		case own.priority == 0 && hasLasted(c.eligibleSince, now, zeroPriorityStabilizationTime):
 			best, why = c, "its leader priority is 0"
-		case own.isSlow(now) && fastDisk && !c.yielded:
+		case own.hasSlowDisk(now) && fastDisk && !c.yielded:
 			best, why = c, fmt.Sprintf("its disk needs %s for a write, much longer than the others", slices.Min(own.writeLatencies).Round(time.Millisecond))
-		case c.priority > own.priority && fastDisk && !c.yielded && hasLasted(c.eligibleSince, now, minEligibleDuration):
+		case c.priority > own.priority && fastDisk && !c.yielded && hasLasted(c.eligibleSince, now, successorStabilizationTime):
 			best, why = c, "another member has a higher leader priority"
 		}
 	}
@@ -139,7 +141,7 @@ func (all candidates) betterLeader(now time.Time) (id, why string) {
 }
 
 // isBetterThan reports whether c is a better successor than other.
-func (c *candidate) isBetterThan(other *candidate) bool {
+func (c *leaderCandidate) isBetterThan(other *leaderCandidate) bool {
 	if fastDisk := c.slowSince.IsZero(); fastDisk != other.slowSince.IsZero() {
 		return fastDisk
 	}
@@ -170,38 +172,38 @@ type leaderSteering struct {
 	// nil.
 	yieldedAt atomic.Pointer[time.Time]
 	// lastCandidates is the result of the last evaluation. It is nil unless this member leads.
-	lastCandidates atomic.Pointer[candidates]
+	lastCandidates atomic.Pointer[leaderCandidates]
 }
 
 // run hands the leadership over whenever another member is clearly better, until ctx is done.
 func (sr *leaderSteering) run(ctx context.Context) {
 	defer sr.lastCandidates.Store(nil)
-	var all candidates
+	var all leaderCandidates
 	var probe <-chan error
 	var probed time.Time
 	for sleep(ctx, leaderSteeringInterval); ctx.Err() == nil; sleep(ctx, leaderSteeringInterval) {
 		now, evaluated := time.Now(), sr.listCandidates()
-		suspect := evaluated.evaluate(all, now)
+		suspect := evaluated.updateHealth(all, now)
 		all = evaluated
 		sr.lastCandidates.Store(&evaluated)
 		if id, why := all.betterLeader(now); id != "" {
-			sr.yieldTo(ctx, id, why, all[0].isSlow(now))
+			sr.yieldLeadershipTo(ctx, id, why, all[0].hasSlowDisk(now))
 			continue
 		}
 		// Probe slow or suspect disks with an empty entry, because an idle cluster produces no new
 		// latency samples.
-		stale := now.Sub(probed) >= slowDiskProbeInterval && slices.ContainsFunc(all, func(c candidate) bool { return c.isSlow(now) })
+		stale := now.Sub(probed) >= slowDiskProbeInterval && slices.ContainsFunc(all, func(c leaderCandidate) bool { return c.hasSlowDisk(now) })
 		if (suspect || stale) && (probe == nil || len(probe) > 0) {
-			probe, probed = sr.leader.proposeEmpty(), now
+			probe, probed = sr.leader.proposeEmptyEntry(), now
 		}
 	}
 }
 
-// yieldTo hands the leadership over to member id. If startCooldown is set, this member is avoided
-// as leader for yieldCooldown.
-func (sr *leaderSteering) yieldTo(ctx context.Context, id, reason string, startCooldown bool) {
+// yieldLeadershipTo hands the leadership over to member id. If startCooldown is set, this member is
+// avoided as leader for leadershipCooldown.
+func (sr *leaderSteering) yieldLeadershipTo(ctx context.Context, id, reason string, startCooldown bool) {
 	if startCooldown {
-		sr.markYielded()
+		sr.startLeadershipCooldown()
 	}
 	sr.log.Warn("this member hands the metasrv leadership over, because "+reason, "to", id)
 	bounded, cancel := context.WithTimeout(ctx, autoTransferTimeout+4*sr.writes.latest().longest())
@@ -213,8 +215,8 @@ func (sr *leaderSteering) yieldTo(ctx context.Context, id, reason string, startC
 }
 
 // listCandidates returns all members as leader candidates, based on their latest status reports.
-func (sr *leaderSteering) listCandidates() candidates {
-	all := candidates{candidateOf(sr.id, sr.ownReport())}
+func (sr *leaderSteering) listCandidates() leaderCandidates {
+	all := leaderCandidates{candidateOf(sr.id, sr.ownReport())}
 	all[0].voter = true
 	for _, s := range sr.group.configuration().Servers {
 		if string(s.ID) == sr.id {
@@ -229,15 +231,15 @@ func (sr *leaderSteering) listCandidates() candidates {
 	return all
 }
 
-func candidateOf(id string, r *peerpb.MemberReport) candidate {
-	c := candidate{id: id, priority: priorityOf(r), yielded: r.GetYielded()}
+func candidateOf(id string, r *peerpb.MemberReport) leaderCandidate {
+	c := leaderCandidate{id: id, priority: leaderPriorityOf(r), yielded: r.GetYielded()}
 	for _, us := range r.GetWriteTimesUs() {
 		c.writeLatencies = append(c.writeLatencies, time.Duration(us)*time.Microsecond)
 	}
 	return c
 }
 
-func priorityOf(r *peerpb.MemberReport) uint32 {
+func leaderPriorityOf(r *peerpb.MemberReport) uint32 {
 	if r == nil {
 		return DefaultLeaderPriority
 	}
@@ -254,21 +256,21 @@ func (sr *leaderSteering) ownReport() *peerpb.MemberReport {
 		sr.extendReport(r)
 	}
 	if r.Unreachable {
-		sr.markYielded()
+		sr.startLeadershipCooldown()
 	}
 	yielded := sr.yieldedAt.Load()
-	r.Yielded = yielded != nil && time.Since(*yielded) < yieldCooldown
+	r.Yielded = yielded != nil && time.Since(*yielded) < leadershipCooldown
 	return r
 }
 
-func (sr *leaderSteering) markYielded() { sr.yieldedAt.Store(new(time.Now())) }
+func (sr *leaderSteering) startLeadershipCooldown() { sr.yieldedAt.Store(new(time.Now())) }
 
 // slowDiskLatency returns the write latency of member id if its disk counts as slow, or else 0. It
 // always returns 0 on a follower.
 func (sr *leaderSteering) slowDiskLatency(id raft.ServerID) time.Duration {
 	if all := sr.lastCandidates.Load(); all != nil {
 		for _, c := range *all {
-			if c.id == string(id) && c.isSlow(time.Now()) {
+			if c.id == string(id) && c.hasSlowDisk(time.Now()) {
 				return slices.Min(c.writeLatencies)
 			}
 		}
@@ -290,7 +292,7 @@ func (sr *leaderSteering) shouldDelayElection() bool {
 	default:
 		return true
 	}
-	return min(time.Since(sr.startedAt), time.Since(sr.group.raft.LastContact())) < zeroPriorityDelayFactor*sr.timing.Heartbeat
+	return min(time.Since(sr.startedAt), time.Since(sr.group.raft.LastContact())) < zeroPriorityElectionDelayFactor*sr.timing.Heartbeat
 }
 
 func (sr *leaderSteering) leaderPriority() uint32 { return sr.priority.Load() }

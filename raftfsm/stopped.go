@@ -22,9 +22,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Stopped gives offline access to the data folder of a member that is not running. Package offline
-// builds its restore and recovery commands on it.
-type Stopped struct {
+// StoppedMember gives offline access to the data folder of a member that is not running. Package
+// offline builds its restore and recovery commands on it.
+type StoppedMember struct {
 	MemberID string
 	// RaftAddr is the address at which other members will dial the member.
 	RaftAddr string
@@ -35,14 +35,14 @@ type Stopped struct {
 	LogStore logstore.Kind
 }
 
-// Saved is a state that was read from a snapshot or from a stopped member.
-type Saved struct {
-	Found
+// SavedState is a state that was read from a snapshot or from a stopped member.
+type SavedState struct {
+	Found // an alias of StateSummary; the field name is part of the API
 	state *checkpoint.State
 }
 
-// Found summarizes the state that a restore or a recovery starts from.
-type Found struct {
+// StateSummary summarizes the state that a restore or a recovery starts from.
+type StateSummary struct {
 	ClusterID, Generation uint64
 	// Index, Term and Revision identify the last entry that the state includes.
 	Index, Term, Revision uint64
@@ -64,30 +64,30 @@ type Found struct {
 }
 
 // ReadSnapshot decodes and verifies the snapshot in r.
-func ReadSnapshot(r io.Reader) (*Saved, error) {
+func ReadSnapshot(r io.Reader) (*SavedState, error) {
 	a, err := checkpoint.ReadSnapshot(r)
 	if err != nil {
 		return nil, err
 	}
-	return &Saved{summarizeState(a), a}, nil
+	return &SavedState{summarizeState(a), a}, nil
 }
 
 // EmptyState returns an empty state with the given cluster id, for rebuilding a cluster whose data
 // is lost.
-func EmptyState(clusterID uint64) *Saved {
+func EmptyState(clusterID uint64) *SavedState {
 	a := &checkpoint.State{View: machine.NewEmptyView(clusterID)}
-	return &Saved{summarizeState(a), a}
+	return &SavedState{summarizeState(a), a}
 }
 
 // Create restores a saved state as a new single-member cluster. The data folder must be absent or
 // empty. The caller sets Origin, KeepIDs and Adopters in opts.
-func (o Stopped) Create(from *Saved, opts machine.RestoreOptions) error {
+func (o StoppedMember) Create(from *SavedState, opts machine.RestoreOptions) error {
 	if err := o.CheckEmpty(); err != nil {
 		return err
 	}
 	// Stage the files in a subfolder. The data folder itself can't be replaced by a rename, because
 	// it may be a mount point or a symlink.
-	tempDir := filepath.Join(o.DataDir, restoringFolder)
+	tempDir := filepath.Join(o.DataDir, restoreStagingFolder)
 	claimed, err := lockRestoreFolder(tempDir)
 	if err != nil {
 		return err
@@ -104,16 +104,16 @@ func (o Stopped) Create(from *Saved, opts machine.RestoreOptions) error {
 
 // CheckEmpty returns an error if the data folder is not empty. It ignores lost+found and the
 // staging folder of an interrupted restore.
-func (o Stopped) CheckEmpty() error {
+func (o StoppedMember) CheckEmpty() error {
 	dir := o.DataDir
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	restoring := slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.Name() == restoringFolder })
+	restoring := slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.Name() == restoreStagingFolder })
 	for _, e := range entries {
 		switch name := e.Name(); {
-		case name == restoringFolder, name == "lost+found":
+		case name == restoreStagingFolder, name == "lost+found":
 		case restoring:
 			return fmt.Errorf("%s has files of a restore that is still running or was interrupted. If it was interrupted, empty %s and restore again", dir, dir)
 		default:
@@ -125,7 +125,7 @@ func (o Stopped) CheckEmpty() error {
 
 // Replace is like Create, but for a member with data. It moves the old files to a subfolder and
 // returns the subfolder's path.
-func (o Stopped) Replace(from *Saved, opts machine.RestoreOptions) (backupDir string, err error) {
+func (o StoppedMember) Replace(from *SavedState, opts machine.RestoreOptions) (backupDir string, err error) {
 	o.LogStore = from.LogStore
 	// Remove the temporary folder that an interrupted Replace may have left. That is safe, because
 	// the original files are untouched as long as this folder exists.
@@ -142,7 +142,7 @@ func (o Stopped) Replace(from *Saved, opts machine.RestoreOptions) (backupDir st
 
 // logKind returns the log format of the member. It returns an error if the folder doesn't belong to
 // a member, or is not complete.
-func (o Stopped) logKind() (logstore.Kind, error) {
+func (o StoppedMember) logKind() (logstore.Kind, error) {
 	if err := checkNoPendingRestore(o.DataDir); err != nil {
 		return "", err
 	}
@@ -157,7 +157,7 @@ func (o Stopped) logKind() (logstore.Kind, error) {
 }
 
 // withStorage opens the member's files, calls fn, and closes them.
-func (o Stopped) withStorage(fn func(*storage) error) (err error) {
+func (o StoppedMember) withStorage(fn func(*storage) error) (err error) {
 	cfg := Config{MemberID: o.MemberID, DataDir: o.DataDir, Appliers: o.Appliers, LogStore: o.LogStore, Member: &storagepb.MemberRecord{RaftAddr: o.RaftAddr}}
 	cfg.setDefaults()
 	cfg.Timing.FlushBytes = math.MaxInt / 2 // disable backpressure, because no checkpoints are written offline
@@ -172,15 +172,15 @@ func (o Stopped) withStorage(fn func(*storage) error) (err error) {
 
 // Read returns the member's state after replaying its whole log. The state's index and term are
 // raised to the member's last log index and current term, so that the recovered cluster reuses
-// neither. Saved.Found reports the original values.
-func (o Stopped) Read() (saved *Saved, err error) {
+// neither. SavedState.Found reports the original values.
+func (o StoppedMember) Read() (saved *SavedState, err error) {
 	if o.LogStore, err = o.logKind(); err != nil {
 		return nil, err
 	}
 	err = o.withStorage(func(st *storage) error {
-		a, found, err := st.replay()
+		a, found, err := st.replayLog()
 		found.LogStore = o.LogStore
-		saved = &Saved{found, a}
+		saved = &SavedState{found, a}
 		return err
 	})
 	if err != nil {
@@ -189,7 +189,7 @@ func (o Stopped) Read() (saved *Saved, err error) {
 	return saved, nil
 }
 
-func (st *storage) replay() (a *checkpoint.State, found Found, err error) {
+func (st *storage) replayLog() (a *checkpoint.State, found StateSummary, err error) {
 	from := st.fsm.Applied.Index()
 	last, err := st.store.LastIndex()
 	if err != nil {
@@ -231,9 +231,9 @@ func (st *storage) replayEntry(index uint64, entry *raft.Log) error {
 	return nil
 }
 
-func summarizeState(a *checkpoint.State) Found {
+func summarizeState(a *checkpoint.State) StateSummary {
 	pos, cluster := a.View.Position(), machine.Cluster(a.View)
-	found := Found{
+	found := StateSummary{
 		ClusterID: cluster.GetClusterId(), Generation: cluster.GetGeneration(),
 		Index: pos.Index, Term: pos.Term, Revision: pos.Revision, Keys: a.View.Len(),
 	}
@@ -249,7 +249,7 @@ func summarizeState(a *checkpoint.State) Found {
 
 // writeRestoredDataDir writes the files of a restored single-member cluster to dir. It fills in the
 // new incarnation id, the member, the former voters and the time in opts.
-func (o Stopped) writeRestoredDataDir(dir string, from *checkpoint.State, opts machine.RestoreOptions) error {
+func (o StoppedMember) writeRestoredDataDir(dir string, from *checkpoint.State, opts machine.RestoreOptions) error {
 	opts.Incarnation, opts.Member = randomID(), o.MemberID
 	for _, s := range from.Configuration.Servers {
 		if isVoter(s) {
@@ -292,7 +292,7 @@ func (o Stopped) writeRestoredDataDir(dir string, from *checkpoint.State, opts m
 }
 
 // createEmptyLog creates an empty log in dir, with term as raft's current term.
-func (o Stopped) createEmptyLog(dir string, term uint64) error {
+func (o StoppedMember) createEmptyLog(dir string, term uint64) error {
 	store, err := logstore.Open(dir, logstore.Config{Kind: cmp.Or(o.LogStore, logstore.Bolt), Fail: func(error) {}, Logger: hclog.NewNullLogger()})
 	if err != nil {
 		return err

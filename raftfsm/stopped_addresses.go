@@ -15,7 +15,7 @@ type AddressChange struct {
 // SetAddresses stores new raft addresses for the cluster's members, effective at this member's next
 // start. The callback receives the current members and returns their new addresses. Neither the log
 // nor the state is modified: see address_overrides.go.
-func (o Stopped) SetAddresses(change func(known []Server) ([]AddressChange, error)) (err error) {
+func (o StoppedMember) SetAddresses(change func(known []Server) ([]AddressChange, error)) (err error) {
 	if o.LogStore, err = o.logKind(); err != nil {
 		return err
 	}
@@ -32,10 +32,10 @@ func (o Stopped) SetAddresses(change func(known []Server) ([]AddressChange, erro
 		if err != nil {
 			return err
 		}
-		moved := make(movedMembers)
+		moved := make(addressOverrideMap)
 		for _, c := range changes {
 			if c.From != c.To {
-				moved[c.ID] = movedMember{From: addressesOf(known, c.ID, c.To), To: c.To}
+				moved[c.ID] = addressOverride{From: addressesOf(known, c.ID, c.To), To: c.To}
 			}
 		}
 		return st.file.edit(func(f *memberFile) { f.Moved = moved })

@@ -83,8 +83,8 @@ func (st *storage) open() error {
 	}
 	st.fsm = fsm.New(fsm.Config{
 		Dir: st.cfg.DataDir, Appliers: st.cfg.Appliers, CommandVersion: st.cfg.CommandVersion, CheckVersion: st.cfg.checkVersion,
-		Limits: fsm.Limits{Flush: st.cfg.Timing.Flush, FlushBytes: st.cfg.Timing.FlushBytes, FlushReplay: st.cfg.Timing.FlushReplay},
-		Log:    store, AfterCheckpoint: store.NoteEnd, Logger: st.log, Fail: st.life.fail, Closing: st.life.ctx.Done(),
+		Limits: fsm.CheckpointLimits{Flush: st.cfg.Timing.Flush, FlushBytes: st.cfg.Timing.FlushBytes, FlushReplay: st.cfg.Timing.FlushReplay},
+		Log:    store, AfterCheckpoint: store.PersistLastIndex, Logger: st.log, Fail: st.life.fail, Closing: st.life.ctx.Done(),
 		Watchdog: st.watchdog, Space: st.disk, WrapWrite: st.cfg.Disk, BeforeInstallCall: st.cfg.beforeInstallCall,
 	}, file, from)
 	store.SetPins(logstore.NewPins(st.cfg.Log.Bytes, st.fsm.EntryBytes, st.disk))
@@ -138,7 +138,7 @@ func (st *storage) readMemberFile() error {
 		return err
 	}
 	if st.file.EndReason != "" {
-		return EndedError(st.file.EndReason)
+		return MembershipEndedError(st.file.EndReason)
 	}
 	return st.checkLogExists(hadLog)
 }
@@ -155,7 +155,7 @@ func exists(path string) (bool, error) {
 // votes. It compares the folder ids (nonces) in the log and in member.json. If member.json was lost
 // and recreated, the log's nonce is copied into it.
 func (st *storage) checkLogOwner() error {
-	owner, err := st.store.Claim(st.file.Nonce)
+	owner, err := st.store.LoadOrStoreOwner(st.file.Nonce)
 	switch {
 	case err != nil || owner == st.file.Nonce:
 		return err
@@ -170,7 +170,7 @@ func (st *storage) checkLogOwner() error {
 func (st *storage) checkLogExists(hadLog bool) error {
 	if len(st.file.InitialNonces) > 0 && !hadLog {
 		return fmt.Errorf("%s says that member %s has bootstrapped its cluster, but its log is missing. Without its log, the member must not vote again. %s",
-			st.file.path, st.cfg.MemberID, replaceAdvice(st.cfg.MemberID, st.cfg.Member.GetRaftAddr()))
+			st.file.path, st.cfg.MemberID, memberReplacementAdvice(st.cfg.MemberID, st.cfg.Member.GetRaftAddr()))
 	}
 	return nil
 }

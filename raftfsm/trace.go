@@ -33,7 +33,7 @@ func (n *Node) proposeTraced(ctx context.Context, proposal *state.Proposal) (res
 	ctx, span := tracer.Start(ctx, "raft.propose", trace.WithAttributes(attribute.Stringer("metasrv.command", proposal.Kind)))
 	defer func() {
 		if err != nil {
-			span.SetStatus(codes.Error, reasonOf(err))
+			span.SetStatus(codes.Error, errorReasonCode(err))
 		}
 		span.End()
 	}()
@@ -74,9 +74,9 @@ func (s *writeStages) traceStages(proposed time.Time) []traceStage {
 	}
 }
 
-// reasonOf returns the reason code of err. Traces must not contain the error message, because it
-// may include client names and keys.
-func reasonOf(err error) string {
+// errorReasonCode returns the reason code of err. Traces must not contain the error message,
+// because it may include client names and keys.
+func errorReasonCode(err error) string {
 	if e, ok := errors.AsType[*metasrv.Error](err); ok {
 		return e.Reason
 	}

@@ -14,9 +14,9 @@ import (
 const (
 	// transferPollInterval is the time between two checks of a leadership transfer.
 	transferPollInterval = 20 * time.Millisecond
-	// successorTimeout is how long a member waits for a new leader after handing over. An election
-	// takes seconds at most, but may never finish without a quorum.
-	successorTimeout = 10 * time.Second
+	// newLeaderWaitTimeout is how long a member waits for a new leader after handing over. An
+	// election takes seconds at most, but may never finish without a quorum.
+	newLeaderWaitTimeout = 10 * time.Second
 )
 
 // leaderTransfer chooses a successor, and transfers the leadership to it.
@@ -24,7 +24,7 @@ type leaderTransfer struct {
 	id       string
 	timing   Timing
 	log      *slog.Logger
-	applied  *fsm.Applied
+	applied  *fsm.AppliedState
 	writes   *writeLatencyTracker
 	life     *lifecycle
 	group    *raftGroup
@@ -38,7 +38,7 @@ type leaderTransfer struct {
 // once this member has stopped acting as leader.
 func (lt *leaderTransfer) handOver(ctx context.Context, c *membershipTx, id string) error {
 	term := lt.group.raft.CurrentTerm()
-	if err := lt.toMember(ctx, c, id); err != nil {
+	if err := lt.transferToMember(ctx, c, id); err != nil {
 		return err
 	}
 	// Wait until lt.leader reports the end of the term, which happens shortly after raft steps
@@ -49,10 +49,10 @@ func (lt *leaderTransfer) handOver(ctx context.Context, c *membershipTx, id stri
 	return nil
 }
 
-// toMember transfers the leadership to member id, or to the best voter if id is empty.
-func (lt *leaderTransfer) toMember(ctx context.Context, c *membershipTx, id string) error {
+// transferToMember transfers the leadership to member id, or to the best voter if id is empty.
+func (lt *leaderTransfer) transferToMember(ctx context.Context, c *membershipTx, id string) error {
 	if id == "" {
-		return lt.toBestVoter(ctx)
+		return lt.transferToBestVoter(ctx)
 	}
 	s, missing := c.member(id)
 	switch {
@@ -77,7 +77,7 @@ func (lt *leaderTransfer) errNotTransferred(cause error) error {
 // returns its id. It fails if this member is re-elected, which happens if the target crashes or
 // loses the election.
 func (lt *leaderTransfer) awaitSuccessor(ctx context.Context, term uint64) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, successorTimeout)
+	ctx, cancel := context.WithTimeout(ctx, newLeaderWaitTimeout)
 	defer cancel()
 	for ctx.Err() == nil {
 		if _, leader := lt.group.raft.LeaderWithID(); leader != "" && string(leader) != lt.id {
@@ -125,7 +125,7 @@ func (lt *leaderTransfer) resign(ctx context.Context) {
 	if ctx.Err() != nil || lt.life.err() != nil || lt.group.raft.State() != raft.Leader || len(lt.group.voters()) < 2 {
 		return
 	}
-	if err := lt.toBestVoter(ctx); err != nil {
+	if err := lt.transferToBestVoter(ctx); err != nil {
 		lt.log.Info("the metasrv leadership was not handed over, so the other members hold an election", "error", err)
 	}
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // transferRequestTimeout is the timeout of a leadership transfer that a follower has requested.
-const transferRequestTimeout = targetCatchUpTimeout + successorTimeout
+const transferRequestTimeout = targetCatchUpTimeout + newLeaderWaitTimeout
 
 // RequestTransfer is like TransferLeadership, but works on any member. A follower forwards the
 // request over the raft port, so it works even if clients can't reach the leader.
@@ -21,7 +21,7 @@ func (n *Node) RequestTransfer(ctx context.Context, id string) (string, error) {
 		return n.TransferLeadership(ctx, id)
 	}
 	request := n.self.withRecipient(string(leader), &peerpb.Request{Request: &peerpb.Request_Transfer{Transfer: &peerpb.TransferRequest{Id: id, Term: term}}})
-	response, err := n.peers.client.AskWithin(ctx, transferRequestTimeout+time.Second, string(addr), request)
+	response, err := n.peers.client.CallWithTimeout(ctx, transferRequestTimeout+time.Second, string(addr), request)
 	switch resp := response.GetTransfer(); {
 	case err != nil && err.Error() == unknownRequestMessage:
 		return "", metasrv.ErrNotLeader.With("member %s is not the metasrv leader, and the leader %s runs a release that must be asked itself", n.cfg.MemberID, leader)

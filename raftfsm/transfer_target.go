@@ -27,13 +27,14 @@ import (
 const (
 	// targetCatchUpTimeout is how long the target of a leadership transfer may take to catch up.
 	targetCatchUpTimeout = 3 * time.Second
-	// targetPollInterval is how often the leader checks whether the transfer target has caught up.
-	targetPollInterval = 2 * time.Millisecond
+	// transferTargetPollInterval is how often the leader checks whether the transfer target has
+	// caught up.
+	transferTargetPollInterval = 2 * time.Millisecond
 )
 
-// toBestVoter tries to transfer the leadership to each possible successor, best first, until a
-// transfer succeeds.
-func (lt *leaderTransfer) toBestVoter(ctx context.Context) error {
+// transferToBestVoter tries to transfer the leadership to each possible successor, best first,
+// until a transfer succeeds.
+func (lt *leaderTransfer) transferToBestVoter(ctx context.Context) error {
 	voters := lt.group.voters()
 	if others, _ := otherVotersForQuorum(voters, lt.id); len(others) == 0 {
 		return metasrv.ErrNotTransferred.With("member %s is the only voter, so nobody can take over the metasrv leadership", lt.id)
@@ -42,7 +43,7 @@ func (lt *leaderTransfer) toBestVoter(ctx context.Context) error {
 	responses := lt.peers.fetchStatuses(bounded, voters, true)
 	cancel()
 	var failures []string
-	for _, s := range lt.successors(voters, responses) {
+	for _, s := range lt.rankSuccessors(voters, responses) {
 		err := lt.transferWhenReady(ctx, s)
 		if err == nil {
 			return nil
@@ -58,10 +59,10 @@ func (lt *leaderTransfer) toBestVoter(ctx context.Context) error {
 	return lt.errNotTransferred(errors.New(strings.Join(failures, "; ")))
 }
 
-// successors returns the voters that can take over, best first: by fewest problems (see penalty),
-// then highest priority, then highest applied index. Voters whose disk is nearly full are only
-// included if there is no alternative.
-func (lt *leaderTransfer) successors(voters []raft.Server, responses map[raft.ServerID]*peerpb.TermResponse) []raft.Server {
+// rankSuccessors returns the voters that can take over, best first: by fewest problems (see
+// successorPenalty), then highest priority, then highest applied index. Voters whose disk is nearly
+// full are only included if there is no alternative.
+func (lt *leaderTransfer) rankSuccessors(voters []raft.Server, responses map[raft.ServerID]*peerpb.TermResponse) []raft.Server {
 	able := func(has func(*peerpb.TermResponse) bool) (able []raft.Server) {
 		for _, s := range voters {
 			if resp := responses[s.ID]; resp != nil && has(resp) {
@@ -72,25 +73,26 @@ func (lt *leaderTransfer) successors(voters []raft.Server, responses map[raft.Se
 	}
 	chosen := able((*peerpb.TermResponse).GetHasSpace)
 	if len(chosen) == 0 {
-		chosen = able(func(resp *peerpb.TermResponse) bool { return diskLevelOf(resp) == disk.Enough })
+		chosen = able(func(resp *peerpb.TermResponse) bool { return diskLevelOf(resp) == disk.LevelOK })
 	}
 	slices.SortStableFunc(chosen, func(a, b raft.Server) int {
 		x, y := responses[a.ID], responses[b.ID]
-		return cmp.Or(cmp.Compare(lt.penalty(a.ID, x), lt.penalty(b.ID, y)),
-			cmp.Compare(priorityOf(y.GetReport()), priorityOf(x.GetReport())), cmp.Compare(y.GetAppliedIndex(), x.GetAppliedIndex()))
+		return cmp.Or(cmp.Compare(lt.successorPenalty(a.ID, x), lt.successorPenalty(b.ID, y)),
+			cmp.Compare(leaderPriorityOf(y.GetReport()), leaderPriorityOf(x.GetReport())), cmp.Compare(y.GetAppliedIndex(), x.GetAppliedIndex()))
 	})
 	return chosen
 }
 
-// penalty rates how unsuitable the voter id is as leader. 0 means no problems, and higher is worse.
-func (lt *leaderTransfer) penalty(id raft.ServerID, resp *peerpb.TermResponse) int {
+// successorPenalty rates how unsuitable the voter id is as leader. 0 means no problems, and higher
+// is worse.
+func (lt *leaderTransfer) successorPenalty(id raft.ServerID, resp *peerpb.TermResponse) int {
 	p, r := lt.group.trans.Progress(id), resp.GetReport()
 	switch {
 	case r.GetUnreachable():
 		return 4
 	case max(p.Took, p.PendingFor()) > lt.timing.Election, resp.GetNotReady() != "":
 		return 3
-	case priorityOf(r) == 0:
+	case leaderPriorityOf(r) == 0:
 		return 2
 	case r.GetYielded(), lt.steering.slowDiskLatency(id) > 0:
 		return 1
@@ -101,7 +103,7 @@ func (lt *leaderTransfer) penalty(id raft.ServerID, resp *peerpb.TermResponse) i
 // transferWhenReady transfers the leadership to the given server once that server has caught up. It
 // also returns nil if this member has lost the leadership meanwhile.
 func (lt *leaderTransfer) transferWhenReady(ctx context.Context, to raft.Server) error {
-	err := lt.awaitReady(ctx, to.ID)
+	err := lt.awaitTargetCaughtUp(ctx, to.ID)
 	if err == nil {
 		err = lt.life.awaitFuture(ctx, lt.group.raft.LeadershipTransferToServer(to.ID, to.Address))
 	}
@@ -111,15 +113,16 @@ func (lt *leaderTransfer) transferWhenReady(ctx context.Context, to raft.Server)
 	return err
 }
 
-// awaitReady waits until member id has replicated this member's log. It fails if the member needs
-// more than an election timeout to store entries, because it could not win an election.
-func (lt *leaderTransfer) awaitReady(ctx context.Context, id raft.ServerID) error {
+// awaitTargetCaughtUp waits until member id has replicated this member's log. It fails if the
+// member needs more than an election timeout to store entries, because it could not win an
+// election.
+func (lt *leaderTransfer) awaitTargetCaughtUp(ctx context.Context, id raft.ServerID) error {
 	goal, before := lt.group.raft.LastIndex(), lt.group.trans.Progress(id).Sent
 	began, limit := time.Now(), lt.timing.Election
 	var proposed <-chan error
-	writable := lt.monitor.checkEntrySpace() == nil
+	writable := lt.monitor.checkDiskSpaceForEntry() == nil
 	if writable {
-		proposed = lt.leader.proposeEmpty() // give the target an entry, to measure its latency
+		proposed = lt.leader.proposeEmptyEntry() // give the target an entry, to measure its latency
 	}
 	for {
 		p := lt.group.trans.Progress(id)
@@ -139,11 +142,11 @@ func (lt *leaderTransfer) awaitReady(ctx context.Context, id raft.ServerID) erro
 			// on the local disk.
 			if errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrEnqueueTimeout) {
 				sleep(ctx, transferPollInterval)
-				proposed = lt.leader.proposeEmpty()
+				proposed = lt.leader.proposeEmptyEntry()
 			} else if err != nil {
 				return err
 			}
-		case <-time.After(targetPollInterval):
+		case <-time.After(transferTargetPollInterval):
 		case <-ctx.Done():
 			return fmt.Errorf("member %s has not stored the log yet: %w", id, context.Cause(ctx))
 		}

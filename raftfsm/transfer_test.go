@@ -96,7 +96,7 @@ func TestLeadershipGoesToAMemberThatCanLead(t *testing.T) {
 			return err
 		},
 		"removal of itself": func(t *testing.T, leader *Node) error {
-			_, err := leader.RemoveMember(within(t, time.Minute), leader.cfg.MemberID, Removal{}, Change{})
+			_, err := leader.RemoveMember(within(t, time.Minute), leader.cfg.MemberID, RemoveMemberOptions{}, MemberChangeOptions{})
 			if errors.Is(err, metasrv.ErrNotLeader) {
 				return nil
 			}
@@ -150,7 +150,7 @@ func TestTransferThatDoesNotEnd(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var failure atomic.Pointer[error]
 				var end atomic.Int64 // the end of the transfer
-				g := newTransferGuard(300*time.Millisecond, func() <-chan error {
+				g := newTransferWatchdog(300*time.Millisecond, func() <-chan error {
 					resp := make(chan error, 1)
 					if time.Now().UnixNano() < end.Load() {
 						resp <- raft.ErrLeadershipTransferInProgress

@@ -29,7 +29,7 @@ type versionGate struct {
 func (vg *versionGate) commonVersion() uint32 {
 	version := vg.commandVersion
 	for _, server := range vg.group.configuration().Servers {
-		record, _ := vg.group.publishedMember(string(server.ID))
+		record, _ := vg.group.publishedRecord(string(server.ID))
 		version = min(version, machine.CommandVersion(record))
 	}
 	return version
@@ -60,7 +60,7 @@ func (vg *versionGate) checkProposal(p *state.Proposal) error {
 func (vg *versionGate) membersBelowVersion(version uint32) (below []string, unpublishedSuffix string) {
 	var names []string
 	for _, server := range vg.group.configuration().Servers {
-		record, published := vg.group.publishedMember(string(server.ID))
+		record, published := vg.group.publishedRecord(string(server.ID))
 		switch {
 		case !published:
 			names = append(names, string(server.ID))

@@ -157,7 +157,7 @@ func oldMemberEndsAtLaterEntries(t *testing.T) {
 	if err := old.Checkpoints.Close(false); err != nil {
 		t.Fatal(err)
 	}
-	if err := leader.members.acceptRecord(within(t, time.Second), &storagepb.MemberRecord{Id: c.servers[behind].ID, RaftAddr: c.servers[behind].RaftAddr}); err == nil || !strings.Contains(err.Error(), "it needs command version 2") {
+	if err := leader.members.acceptMemberRecord(within(t, time.Second), &storagepb.MemberRecord{Id: c.servers[behind].ID, RaftAddr: c.servers[behind].RaftAddr}); err == nil || !strings.Contains(err.Error(), "it needs command version 2") {
 		t.Errorf("the leader took the record of a member that is too old (error: %v)", err)
 	}
 }

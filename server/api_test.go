@@ -21,8 +21,8 @@ var (
 	_ func() server.Config                                                           = server.Default
 	_ func(string) string                                                            = server.EnvName
 	_ func(string) ([]raftfsm.Server, error)                                         = server.ParseInitialCluster
-	_ func(*server.Config, func(raftfsm.Found) error) (raftfsm.Found, string, error) = server.Recover
-	_ func(*server.Config, string) (raftfsm.Found, error)                            = server.Restore
+	_ func(*server.Config, func(raftfsm.Found) error) (raftfsm.Found, string, error) = server.Recover //nolint:staticcheck // the former name must keep working
+	_ func(*server.Config, string) (raftfsm.Found, error)                            = server.Restore //nolint:staticcheck // the former name must keep working
 	_ func(server.Config) (*server.Server, error)                                    = server.Start
 	_ func(*server.Config) error                                                     = (*server.Config).Validate
 

@@ -114,7 +114,7 @@ func TestMembersKnownByAddressAreStartedWithNames(t *testing.T) {
 	joined := startNamed(t, joins)
 	eventually(t, "a member that was started with a name is added by its address", func() bool {
 		for _, m := range members {
-			_, _ = m.Node().AddMember(timeout(t), raftfsm.Server{ID: "m4", RaftAddr: joined.RaftAddr()}, raftfsm.Change{})
+			_, _ = m.Node().AddMember(timeout(t), raftfsm.Server{ID: "m4", RaftAddr: joined.RaftAddr()}, raftfsm.MemberChangeOptions{})
 		}
 		return joined.Node().Status().CaughtUp
 	})

@@ -33,7 +33,7 @@ import (
 //
 // cfg needs NodeID, DataDir, and AdvertiseRaftAddr or RaftAddr. It also needs LongestLease if the
 // region lease was increased after the snapshot.
-func Restore(cfg *Config, file string) (found raftfsm.Found, err error) {
+func Restore(cfg *Config, file string) (found raftfsm.StateSummary, err error) {
 	if err := errors.Join(cfg.validateForOfflineOperation(), validateLongestLease(cfg.LongestLease)); err != nil {
 		return found, err
 	}
@@ -46,7 +46,7 @@ func Restore(cfg *Config, file string) (found raftfsm.Found, err error) {
 }
 
 // RestoreFrom is like Restore, but reads the snapshot from r. file is only used in messages.
-func RestoreFrom(cfg *Config, r io.Reader, file string) (found raftfsm.Found, err error) {
+func RestoreFrom(cfg *Config, r io.Reader, file string) (found raftfsm.StateSummary, err error) {
 	if err := errors.Join(cfg.validateForOfflineOperation(), validateLongestLease(cfg.LongestLease)); err != nil {
 		return found, err
 	}
@@ -65,7 +65,7 @@ func RestoreFrom(cfg *Config, r io.Reader, file string) (found raftfsm.Found, er
 
 // Rebuild is like Restore, for a cluster that has lost all members and backups. The new state
 // contains only clusterID. Tables are reconstructed later from the datanodes' reports.
-func Rebuild(cfg *Config, clusterID uint64) (found raftfsm.Found, err error) {
+func Rebuild(cfg *Config, clusterID uint64) (found raftfsm.StateSummary, err error) {
 	if err := errors.Join(cfg.validateForOfflineOperation(), validateLongestLease(cfg.LongestLease)); err != nil {
 		return found, err
 	}
@@ -95,7 +95,7 @@ func (c *Config) claimDataDir() error {
 //
 // The member may have missed a recent increase of the region lease, so cfg needs LongestLease as in
 // Restore.
-func Recover(cfg *Config, confirm func(raftfsm.Found) error) (found raftfsm.Found, oldFilesDir string, err error) {
+func Recover(cfg *Config, confirm func(raftfsm.StateSummary) error) (found raftfsm.StateSummary, oldFilesDir string, err error) {
 	if err := errors.Join(cfg.validateForOfflineOperation(), validateLongestLease(cfg.LongestLease)); err != nil {
 		return found, "", err
 	}

@@ -30,7 +30,7 @@ func (s *Server) securitySettings() *metasrvpb.SecuritySettings {
 		set.RevokedCertificates = new(uint64(s.tls.Certs.RevokedCount()))
 	}
 	if peers, encrypts := c.Network.(*peernet.TLS); encrypts && set.PeerCertificates {
-		set.PeerIdentity, set.PeerCas = peers.IdentifiesMembers(), digestOfCAs(peers.Certs)
+		set.PeerIdentity, set.PeerCas = peers.CanIdentifyMemberCerts(), digestOfCAs(peers.Certs)
 	}
 	return set
 }

@@ -56,7 +56,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if _, wrong := errors.AsType[*configfile.ParseError](err); wrong {
 		return exitUsage
 	}
-	if _, ended := errors.AsType[raftfsm.EndedError](err); ended {
+	if _, ended := errors.AsType[raftfsm.MembershipEndedError](err); ended {
 		return exitNoRestart
 	}
 	return exitFailed

@@ -42,7 +42,7 @@ The cluster begins another incarnation, in quarantine, as after a restore: see "
 		"`CLUSTER-ID` id of the cluster, to confirm without a question")
 	setRunWithConfig(cmd, func(cmd *cobra.Command, _ []string, from *configSources) error {
 		out := cmd.OutOrStdout()
-		found, kept, err := server.Recover(&cfg, func(found raftfsm.Found) error {
+		found, kept, err := server.Recover(&cfg, func(found raftfsm.StateSummary) error {
 			printStateSummary(out, &cfg, found)
 			printLongestLeaseNotice(out, cfg.LongestLease)
 			return confirmRecovery(out, cmd.InOrStdin(), found, confirmed)
@@ -57,7 +57,7 @@ The cluster begins another incarnation, in quarantine, as after a restore: see "
 	return cmd
 }
 
-func printStateSummary(out io.Writer, cfg *server.Config, found raftfsm.Found) {
+func printStateSummary(out io.Writer, cfg *server.Config, found raftfsm.StateSummary) {
 	last := "not known"
 	if !found.LastAt.IsZero() {
 		last = found.LastAt.UTC().Format(time.DateTime) + "Z, by the clock of its metasrv leader"
@@ -83,7 +83,7 @@ If a majority of the members can be started again, do that instead.
 
 // confirmRecovery requires the cluster id as confirmation. It prompts for the id unless a flag has
 // supplied it.
-func confirmRecovery(out io.Writer, in io.Reader, found raftfsm.Found, given string) error {
+func confirmRecovery(out io.Writer, in io.Reader, found raftfsm.StateSummary, given string) error {
 	id := strconv.FormatUint(found.ClusterID, 10)
 	if given == "" {
 		_, _ = fmt.Fprintf(out, "\nType the id of the cluster, %s, to go on: ", id)

@@ -68,7 +68,7 @@ in quarantine, without failover and repairs, until somebody confirms the state w
 			return nil
 		},
 	}
-	return setUpRestoreCommand(cmd, func(out io.Writer, cfg *server.Config, file string) (found raftfsm.Found, err error) {
+	return setUpRestoreCommand(cmd, func(out io.Writer, cfg *server.Config, file string) (found raftfsm.StateSummary, err error) {
 		if file == "-" {
 			found, err = server.RestoreFrom(cfg, cmd.InOrStdin(), "the standard input")
 		} else {
@@ -100,10 +100,10 @@ The cluster begins another incarnation, in quarantine, as after a restore: see "
 			return nil
 		},
 	}
-	return setUpRestoreCommand(cmd, func(out io.Writer, cfg *server.Config, cluster string) (raftfsm.Found, error) {
+	return setUpRestoreCommand(cmd, func(out io.Writer, cfg *server.Config, cluster string) (raftfsm.StateSummary, error) {
 		id, err := strconv.ParseUint(cluster, 10, 64)
 		if err != nil || id == 0 {
-			return raftfsm.Found{}, &usageError{fmt.Errorf("%q is not the id of a cluster, which is a number", cluster)}
+			return raftfsm.StateSummary{}, &usageError{fmt.Errorf("%q is not the id of a cluster, which is a number", cluster)}
 		}
 		found, err := server.Rebuild(cfg, id)
 		if err == nil {
@@ -115,7 +115,7 @@ The cluster begins another incarnation, in quarantine, as after a restore: see "
 
 // setUpRestoreCommand adds the flags and the RunE that "restore" and "rebuild" share. create builds
 // the new data folder from the command's argument.
-func setUpRestoreCommand(cmd *cobra.Command, create func(out io.Writer, cfg *server.Config, arg string) (raftfsm.Found, error)) *cobra.Command {
+func setUpRestoreCommand(cmd *cobra.Command, create func(out io.Writer, cfg *server.Config, arg string) (raftfsm.StateSummary, error)) *cobra.Command {
 	cfg := server.Default()
 	var logStore string
 	addRecoveryFlags(cmd, &cfg)
@@ -143,7 +143,7 @@ func setUpRestoreCommand(cmd *cobra.Command, create func(out io.Writer, cfg *ser
 
 // printNextSteps prints the commands that the operator must run after a restore, rebuild or
 // recovery.
-func printNextSteps(out io.Writer, cfg *server.Config, found raftfsm.Found, from *configSources) {
+func printNextSteps(out io.Writer, cfg *server.Config, found raftfsm.StateSummary, from *configSources) {
 	for _, warning := range found.Warnings {
 		_, _ = fmt.Fprintf(out, "\nWarning: %s\n", cli.Sanitize(warning))
 	}

@@ -38,7 +38,7 @@ const (
 // Check removes a file that bbolt had not finished creating.
 func Check(path string, buckets ...string) error {
 	err := readMapped(path, func(data []byte) error {
-		if isUnfinished(data) {
+		if isPartiallyCreated(data) {
 			return os.Remove(path)
 		}
 		if err := (&checker{data: data}).run(buckets); err != nil {
@@ -68,12 +68,12 @@ func readMapped(path string, check func(data []byte) error) error {
 		return fmt.Errorf("read %s: %w", path, err)
 	}
 	defer func() { _ = syscall.Munmap(data) }()
-	return disk.Guarded(path, func() error { return check(data) })
+	return disk.RecoverAsDamaged(path, func() error { return check(data) })
 }
 
-// isUnfinished reports whether data is a bbolt file whose creation was interrupted by a power cut.
-// Such a file lacks some of its four initial pages and contains no transaction.
-func isUnfinished(data []byte) bool {
+// isPartiallyCreated reports whether data is a bbolt file whose creation was interrupted by a power
+// cut. Such a file lacks some of its four initial pages and contains no transaction.
+func isPartiallyCreated(data []byte) bool {
 	size, n := uint64(os.Getpagesize()), uint64(len(data))
 	if n%size != 0 || n > 4*size {
 		return false
@@ -87,7 +87,7 @@ func isUnfinished(data []byte) bool {
 		if at >= 2*size { // only the first two pages are meta pages
 			continue
 		}
-		if m, err := metaAt(data, at); err != nil || m.txID >= firstTxID {
+		if m, err := parseMetaPage(data, at); err != nil || m.txID >= firstTxID {
 			return false
 		}
 	}
@@ -141,8 +141,8 @@ func (c *checker) run(buckets []string) error {
 // can't cause such damage, since each meta page lies within one sector.
 func (c *checker) findMeta() error {
 	for size := uint64(minPageSize); size <= maxPageSize && 2*size <= uint64(len(c.data)); size *= 2 {
-		first, err0 := metaAt(c.data, 0)
-		second, err1 := metaAt(c.data, size)
+		first, err0 := parseMetaPage(c.data, 0)
+		second, err1 := parseMetaPage(c.data, size)
 		if err0 == nil && first.pageSize != size || err1 == nil && second.pageSize != size || err0 != nil && err1 != nil {
 			continue // try the next page size
 		}
@@ -158,7 +158,7 @@ func (c *checker) findMeta() error {
 	return errors.New("it has no readable meta page")
 }
 
-func metaAt(data []byte, page uint64) (meta, error) {
+func parseMetaPage(data []byte, page uint64) (meta, error) {
 	m := data[page+metaStart:][:metaSize]
 	u32 := func(at int) uint64 { return uint64(binary.NativeEndian.Uint32(m[at:])) }
 	u64 := func(at int) uint64 { return binary.NativeEndian.Uint64(m[at:]) }

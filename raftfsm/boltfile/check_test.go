@@ -28,7 +28,7 @@ func TestDamagedListOfFreePagesIsNamed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	meta, err := metaAt(data, 0)
+	meta, err := parseMetaPage(data, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

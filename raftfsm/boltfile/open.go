@@ -54,7 +54,7 @@ func OpenError(path string, err error) error {
 		return fmt.Errorf("%s is locked, because another metasrv process uses the data folder %s. Stop that process, or use another data folder", path, filepath.Dir(path))
 	case errors.Is(err, berrors.ErrInvalid), errors.Is(err, berrors.ErrChecksum), errors.Is(err, berrors.ErrVersionMismatch):
 		return disk.Damaged(path, "%v", err)
-	case disk.SaysNoSpace(err):
+	case disk.HasNoSpaceMessage(err):
 		return fmt.Errorf("open %s: %w: %w", path, (*disk.Space)(nil).FullError(), err)
 	}
 	return fmt.Errorf("open %s: %w", path, err)

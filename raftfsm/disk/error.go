@@ -12,20 +12,20 @@ import (
 // ErrDamaged is the error for a corrupted file.
 var ErrDamaged = errors.New("damaged")
 
-// ReplaceMember is the advice for an operator when a member's data is unusable.
-const ReplaceMember = "replace this member: run metactl member remove for it, and add a new member with a new id and an empty data folder"
+// ReplaceMemberAdvice is the advice for an operator when a member's data is unusable.
+const ReplaceMemberAdvice = "replace this member: run metactl member remove for it, and add a new member with a new id and an empty data folder"
 
 // Damaged returns an error that wraps ErrDamaged for the file at path. Its message includes advice
 // for the operator.
 func Damaged(path, format string, args ...any) error {
 	return fmt.Errorf("%s is %w: %s. The other members have its data, so %s. Keep the old data folder until the new member votes",
-		path, ErrDamaged, fmt.Sprintf(format, args...), ReplaceMember)
+		path, ErrDamaged, fmt.Sprintf(format, args...), ReplaceMemberAdvice)
 }
 
-// Guarded runs call, which reads the memory-mapped file at path, and converts a panic into
+// RecoverAsDamaged runs call, which reads the memory-mapped file at path, and converts a panic into
 // ErrDamaged. bbolt panics on corrupted data, and the runtime panics if a mapped page can't be
 // read.
-func Guarded(path string, call func() error) (err error) {
+func RecoverAsDamaged(path string, call func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
@@ -45,12 +45,12 @@ func IsFull(err error) bool {
 		return pathErr.Op != "sync" && NoSpace(pathErr.Err)
 	}
 	const growing = "file resize error: "
-	return err != nil && strings.Contains(err.Error(), growing) && SaysNoSpace(err)
+	return err != nil && strings.Contains(err.Error(), growing) && HasNoSpaceMessage(err)
 }
 
-// SaysNoSpace is like NoSpace, but searches the error message, so it also matches errors that were
-// formatted without wrapping.
-func SaysNoSpace(err error) bool {
+// HasNoSpaceMessage is like NoSpace, but searches the error message, so it also matches errors that
+// were formatted without wrapping.
+func HasNoSpaceMessage(err error) bool {
 	return err != nil && (strings.Contains(err.Error(), syscall.ENOSPC.Error()) || strings.Contains(err.Error(), syscall.EDQUOT.Error()))
 }
 

@@ -18,29 +18,29 @@ import (
 type Level int32
 
 const (
-	// Enough means that all writes are allowed.
-	Enough Level = iota
-	// Low means that client writes are refused. The metasrv leader's internal writes may still use
-	// the reserved space.
-	Low
-	// Out means that all proposals are refused. A metasrv leader keeps its leadership and serves
-	// reads.
-	Out
+	// LevelOK means that all writes are allowed.
+	LevelOK Level = iota
+	// LevelLow means that client writes are refused. The metasrv leader's internal writes may still
+	// use the reserved space.
+	LevelLow
+	// LevelExhausted means that all proposals are refused. A metasrv leader keeps its leadership
+	// and serves reads.
+	LevelExhausted
 )
 
 const (
 	// MeasureInterval is the time between two measurements of the free space.
 	MeasureInterval = time.Second
-	// reserveDivisor sets the threshold at which even internal writes are refused: less than
-	// Space.minFreeBytes / reserveDivisor bytes are free.
-	reserveDivisor = 8
-	// minRecoveryBytes is the free space that is needed to accept writes again after a write has
-	// failed for lack of space. It applies even if no minimum is configured.
-	minRecoveryBytes = 1 << 20
+	// reservedSpaceDivisor sets the threshold at which even internal writes are refused: less than
+	// Space.minFreeBytes / reservedSpaceDivisor bytes are free.
+	reservedSpaceDivisor = 8
+	// minFreeBytesToResumeWrites is the free space that is needed to accept writes again after a
+	// write has failed for lack of space. It applies even if no minimum is configured.
+	minFreeBytesToResumeWrites = 1 << 20
 )
 
 // Space monitors the free disk space of a data folder. Set its fields before Run. A nil Space
-// always reports the level Enough.
+// always reports LevelOK.
 type Space struct {
 	member, dir string
 	// minFreeBytes is the free space in bytes below which client writes are refused. 0 means no
@@ -72,9 +72,9 @@ func NewSpace(member, dir string, minFreeBytes uint64, log *slog.Logger) *Space 
 	return d
 }
 
-// SetFloor sets the free space in bytes below which client writes are refused. It takes effect at
-// the next measurement.
-func (d *Space) SetFloor(bytes uint64) { d.minFreeBytes.Store(bytes) }
+// SetMinFreeBytes sets the free space in bytes below which client writes are refused. It takes
+// effect at the next measurement.
+func (d *Space) SetMinFreeBytes(bytes uint64) { d.minFreeBytes.Store(bytes) }
 
 // FreeSpace returns the bytes available to unprivileged users on the file system of dir.
 func FreeSpace(dir string) (uint64, error) {
@@ -130,18 +130,18 @@ func (d *Space) Measure(now time.Time) {
 	d.freeBytes.Store(free)
 	floor := d.minFreeBytes.Load()
 	switch {
-	case free < floor/reserveDivisor, now.Sub(d.writeFailedAt) < MeasureInterval, free < minRecoveryBytes && !d.writeFailedAt.IsZero():
-		d.setLevel(Out)
+	case free < floor/reservedSpaceDivisor, now.Sub(d.writeFailedAt) < MeasureInterval, free < minFreeBytesToResumeWrites && !d.writeFailedAt.IsZero():
+		d.setLevel(LevelExhausted)
 		return
 	case free < floor:
-		d.setLevel(Low)
+		d.setLevel(LevelLow)
 	default:
-		d.setLevel(Enough)
+		d.setLevel(LevelOK)
 	}
 	d.writeFailedAt = time.Time{}
 }
 
-// MarkFull records that a write has failed for lack of space, and sets the level to Out.
+// MarkFull records that a write has failed for lack of space, and sets the level to LevelExhausted.
 func (d *Space) MarkFull() {
 	if d == nil {
 		return
@@ -149,7 +149,7 @@ func (d *Space) MarkFull() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.writeFailedAt = time.Now()
-	d.setLevel(Out)
+	d.setLevel(LevelExhausted)
 }
 
 // setLevel changes the level. The caller holds d.mu.
@@ -161,9 +161,9 @@ func (d *Space) setLevel(to Level) {
 	close(d.changed)
 	d.changed = make(chan struct{})
 	switch {
-	case to == Enough:
+	case to == LevelOK:
 		d.log.Info("the data folder has space again, so writes are accepted", "data_dir", d.dir, "free_bytes", d.freeBytes.Load())
-	case was == Enough:
+	case was == LevelOK:
 		d.log.Error("the disk of the data folder is full: writes are refused, but reads still work. Free some space; no restart is needed",
 			"data_dir", d.dir, "free_bytes", d.freeBytes.Load(), "min_free_bytes", d.minFreeBytes.Load())
 	}
@@ -172,7 +172,7 @@ func (d *Space) setLevel(to Level) {
 // Level returns the current severity of the disk space shortage.
 func (d *Space) Level() Level {
 	if d == nil {
-		return Enough
+		return LevelOK
 	}
 	return Level(d.level.Load())
 }
@@ -180,28 +180,28 @@ func (d *Space) Level() Level {
 // FreeBytes returns the free space at the last measurement.
 func (d *Space) FreeBytes() uint64 { return d.freeBytes.Load() }
 
-// Ample reports whether the free space exceeds the configured minimum by a safety margin.
+// HasSpareSpace reports whether the free space exceeds the configured minimum by a safety margin.
 // Leadership transfers prefer such members, because a leader whose disk fills up must hand over
 // again.
-func (d *Space) Ample() bool {
+func (d *Space) HasSpareSpace() bool {
 	floor := d.minFreeBytes.Load()
-	return d.Level() == Enough && d.freeBytes.Load() >= floor+floor/reserveDivisor
+	return d.Level() == LevelOK && d.freeBytes.Load() >= floor+floor/reservedSpaceDivisor
 }
 
-// Has reports whether all writes are allowed and at least the given number of bytes was free at the
-// last measurement.
-func (d *Space) Has(free uint64) bool {
-	return d == nil || d.Level() == Enough && d.freeBytes.Load() >= free
+// HasFreeBytes reports whether all writes are allowed and at least the given number of bytes was
+// free at the last measurement.
+func (d *Space) HasFreeBytes(free uint64) bool {
+	return d == nil || d.Level() == LevelOK && d.freeBytes.Load() >= free
 }
 
 // Fits reports whether a file of the given size can be written, even if less than the configured
 // minimum would stay free. A nil Space accepts any size.
 func (d *Space) Fits(bytes int64) bool {
-	return d == nil || d.Level() != Out && d.FreeBytes() > uint64(max(0, bytes))
+	return d == nil || d.Level() != LevelExhausted && d.FreeBytes() > uint64(max(0, bytes))
 }
 
-// Out reports whether the disk is so full that all proposals are refused.
-func (d *Space) Out() bool { return d.Level() == Out }
+// IsExhausted reports whether the disk is so full that all proposals are refused.
+func (d *Space) IsExhausted() bool { return d.Level() == LevelExhausted }
 
 // CheckWritable returns ErrDiskFull while the file system itself refuses writes.
 func (d *Space) CheckWritable() error {
@@ -230,7 +230,7 @@ func (d *Space) FullError() *metasrv.Error {
 	if d == nil { // called during startup
 		return metasrv.ErrDiskFull.With("the disk of the data folder is full. Free some space there, then start the member again")
 	}
-	if free := d.freeBytes.Load(); free >= max(d.minFreeBytes.Load(), minRecoveryBytes) {
+	if free := d.freeBytes.Load(); free >= max(d.minFreeBytes.Load(), minFreeBytesToResumeWrites) {
 		return metasrv.ErrDiskFull.With("the disk of member %s is full: it refuses writes, although %s seems to have %d MiB left. "+
 			"Check for a quota, and free some space. Writes then work again without a restart", d.member, d.dir, free>>20)
 	}
@@ -238,13 +238,14 @@ func (d *Space) FullError() *metasrv.Error {
 		"Free some space. Writes then work again without a restart", d.member, d.dir, d.freeBytes.Load()>>20, d.minFreeBytes.Load()>>20)
 }
 
-// Await blocks while the disk is too full for any write. It returns false if stop is closed first.
-func (d *Space) Await(stop <-chan struct{}) bool {
+// AwaitFreeSpace blocks while the disk is too full for any write. It returns false if stop is
+// closed first.
+func (d *Space) AwaitFreeSpace(stop <-chan struct{}) bool {
 	for {
 		d.mu.Lock()
 		changed := d.changed
 		d.mu.Unlock()
-		if !d.Out() {
+		if !d.IsExhausted() {
 			return true
 		}
 		select {

@@ -16,17 +16,17 @@ func TestFullDiskWithoutAFloorStaysFull(t *testing.T) {
 	d := NewSpace("a", t.TempDir(), 0, slog.New(slog.DiscardHandler))
 	d.Free = func(string) (uint64, error) { return free, nil }
 	d.Measure(time.Now())
-	if d.Out() {
+	if d.IsExhausted() {
 		t.Error("without a floor it is full before a write was refused")
 	}
 	d.MarkFull()
 	d.Measure(time.Now().Add(time.Minute))
-	if !d.Out() || !errors.Is(d.CheckWritable(), metasrv.ErrDiskFull) {
+	if !d.IsExhausted() || !errors.Is(d.CheckWritable(), metasrv.ErrDiskFull) {
 		t.Error("it has space again without any free")
 	}
-	free = minRecoveryBytes
+	free = minFreeBytesToResumeWrites
 	d.Measure(time.Now().Add(time.Minute))
-	if d.Out() || d.CheckWritable() != nil {
+	if d.IsExhausted() || d.CheckWritable() != nil {
 		t.Error("it is full although there is free space")
 	}
 }
@@ -37,8 +37,8 @@ func TestFloorCanChange(t *testing.T) {
 	for _, c := range []struct {
 		floor uint64
 		want  Level
-	}{{100, Enough}, {200, Low}, {10_000, Out}, {0, Enough}} {
-		d.SetFloor(c.floor)
+	}{{100, LevelOK}, {200, LevelLow}, {10_000, LevelExhausted}, {0, LevelOK}} {
+		d.SetMinFreeBytes(c.floor)
 		d.Measure(time.Now())
 		if got := d.Level(); got != c.want {
 			t.Errorf("with a floor of %d, the level is %d, want %d", c.floor, got, c.want)

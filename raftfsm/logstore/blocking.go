@@ -1,8 +1,8 @@
 package logstore
 
-// markBlocking marks raft's main goroutine as blocked on a disk write. The caller must call end
+// markRaftBlocked marks raft's main goroutine as blocked on a disk write. The caller must call end
 // after the write.
-func (s *Store) markBlocking() (end func()) {
+func (s *Store) markRaftBlocked() (end func()) {
 	s.blocking.Store(true)
 	select {
 	case s.blocked <- struct{}{}:
@@ -11,9 +11,9 @@ func (s *Store) markBlocking() (end func()) {
 	return func() { s.blocking.Store(false) }
 }
 
-// IsBlocking reports whether raft's main goroutine is blocked writing received entries to disk. The
-// member's term and vote can't change during that time.
-func (s *Store) IsBlocking() bool { return s.blocking.Load() }
+// IsRaftBlockedOnWrite reports whether raft's main goroutine is blocked writing received entries to
+// disk. The member's term and vote can't change during that time.
+func (s *Store) IsRaftBlockedOnWrite() bool { return s.blocking.Load() }
 
-// Blocked returns a channel that receives a value when IsBlocking becomes true.
-func (s *Store) Blocked() <-chan struct{} { return s.blocked }
+// RaftBlockedEvents returns a channel that receives a value when IsRaftBlockedOnWrite becomes true.
+func (s *Store) RaftBlockedEvents() <-chan struct{} { return s.blocked }

@@ -12,10 +12,10 @@ func (p *Pins) Feed(id raft.ServerID, index uint64) *Pin { return p.BeginTransfe
 // Deprecated: Use EndTransfer.
 func (p *Pins) Fed(id raft.ServerID, held *Pin, has bool) { p.EndTransfer(id, held, has) }
 
-// Presses is the former name of IsUrgent.
+// Presses is the former name of IsTransferUrgent.
 //
-// Deprecated: Use IsUrgent.
-func (p *Pins) Presses(id raft.ServerID) bool { return p.IsUrgent(id) }
+// Deprecated: Use IsTransferUrgent.
+func (p *Pins) Presses(id raft.ServerID) bool { return p.IsTransferUrgent(id) }
 
 // SetFounding is the former name of SetBootstrapping.
 //
@@ -46,3 +46,50 @@ func (s *Store) Durable(index uint64) uint64 { return s.CapToDurable(index) }
 //
 // Deprecated: Use CheckWritable.
 func (s *Store) Refusing() error { return s.CheckWritable() }
+
+// NoteEnd is the former name of PersistLastIndex.
+//
+// Deprecated: Use PersistLastIndex.
+func (s *Store) NoteEnd() { s.PersistLastIndex() }
+
+// Claim is the former name of LoadOrStoreOwner.
+//
+// Deprecated: Use LoadOrStoreOwner.
+func (s *Store) Claim(owner uint64) (uint64, error) { return s.LoadOrStoreOwner(owner) }
+
+// Refusals is the former name of DiskFullEvents.
+//
+// Deprecated: Use DiskFullEvents.
+func (s *Store) Refusals() <-chan struct{} { return s.DiskFullEvents() }
+
+// IsRefused is the former name of IsWaitingForDiskSpace.
+//
+// Deprecated: Use IsWaitingForDiskSpace.
+func (s *Store) IsRefused() bool { return s.IsWaitingForDiskSpace() }
+
+// SetLeads is the former name of SetIsLeaderFunc.
+//
+// Deprecated: Use SetIsLeaderFunc.
+func (s *Store) SetLeads(leads func() bool) { s.SetIsLeaderFunc(leads) }
+
+// IsBlocking is the former name of IsRaftBlockedOnWrite.
+//
+// Deprecated: Use IsRaftBlockedOnWrite.
+func (s *Store) IsBlocking() bool { return s.IsRaftBlockedOnWrite() }
+
+// Blocked is the former name of RaftBlockedEvents.
+//
+// Deprecated: Use RaftBlockedEvents.
+func (s *Store) Blocked() <-chan struct{} { return s.RaftBlockedEvents() }
+
+// Acknowledged is the former name of AdvancePin.
+//
+// Deprecated: Use AdvancePin.
+func (p *Pins) Acknowledged(id raft.ServerID, index, commitIndex uint64) {
+	p.AdvancePin(id, index, commitIndex)
+}
+
+// Written is the former name of BytesWritten.
+//
+// Deprecated: Use BytesWritten.
+func (p *Pins) Written() uint64 { return p.BytesWritten() }

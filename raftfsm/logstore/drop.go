@@ -23,7 +23,7 @@ func extraDropTimeout(entries uint64) time.Duration {
 // DeleteRange deletes either a prefix of the log that the checkpoint covers (compaction), or a
 // suffix that a new metasrv leader overwrites (truncation).
 func (s *Store) DeleteRange(first, last uint64) error {
-	if err := s.awaitBeforeDrop(last); err != nil {
+	if err := s.awaitWriteBeforeDelete(last); err != nil {
 		return err
 	}
 	truncations, wasTruncated := s.truncations.Load(), s.truncated.Load()

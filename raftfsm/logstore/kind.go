@@ -30,7 +30,7 @@ type KindError struct {
 
 func (e *KindError) Error() string {
 	return fmt.Sprintf("the log in %s has the format %s, not %s. Start the member with the log store %s. The format of a log can't be changed. To get the other format, %s",
-		e.Dir, e.Have, e.Asked, e.Have, disk.ReplaceMember)
+		e.Dir, e.Have, e.Asked, e.Have, disk.ReplaceMemberAdvice)
 }
 
 // checkKind returns a KindError if dir contains a log that is not of the given kind.

@@ -12,9 +12,9 @@ import (
 // member.json holds the same nonce.
 var keyOwner = []byte("metasrv.Owner")
 
-// Claim returns the random id (nonce) of the data folder that owns the log. A log that is new or
-// from an older release has no owner yet, so Claim first stores the given one.
-func (s *Store) Claim(owner uint64) (uint64, error) {
+// LoadOrStoreOwner returns the random id (nonce) of the data folder that owns the log. A log that
+// is new or from an older release has no owner yet, so the given owner is stored first.
+func (s *Store) LoadOrStoreOwner(owner uint64) (uint64, error) {
 	have, err := s.GetUint64(keyOwner)
 	if !errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return have, err

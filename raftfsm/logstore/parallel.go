@@ -36,10 +36,10 @@ import (
 // a failed write of such an entry (appendConfigurationEntry), and would later act on a change that
 // is in no log.
 
-// parallelMinFreeBytes is the free disk space that the leader needs to write entries in parallel
-// with replicating them. Such a write should never find the disk full, so the value exceeds what
-// can be written between two measurements.
-const parallelMinFreeBytes = 256 << 20
+// minFreeBytesForParallelWrite is the free disk space that the leader needs to write entries in
+// parallel with replicating them. Such a write should never find the disk full, so the value
+// exceeds what can be written between two measurements.
+const minFreeBytesForParallelWrite = 256 << 20
 
 // parallelWrite is a background write of the leader's entries, which runs in parallel with their
 // replication. There is at most one at a time.
@@ -58,7 +58,7 @@ func (w *parallelWrite) lastIndex() uint64 { return w.first + uint64(len(w.entri
 
 // mayStoreInParallel reports whether StoreLogs may return before logs are durable.
 func (s *Store) mayStoreInParallel(logs []*raft.Log) bool {
-	return s.IsLeading() && !s.parallelDisabled.Load() && s.disk.Has(parallelMinFreeBytes) &&
+	return s.IsLeading() && !s.parallelDisabled.Load() && s.disk.HasFreeBytes(minFreeBytesForParallelWrite) &&
 		!slices.ContainsFunc(logs, func(log *raft.Log) bool { return log.Type != raft.LogCommand })
 }
 
@@ -119,12 +119,12 @@ func (s *Store) storeInParallel(logs []*raft.Log) {
 // are not durable yet.
 func (s *Store) IsWriting() bool { return s.pendingWrite.Load() != nil }
 
-// Refusals returns a channel that is signalled when a background write of entries fails for lack of
-// space.
-func (s *Store) Refusals() <-chan struct{} { return s.stepDown }
+// DiskFullEvents returns a channel that is signalled when a background write of entries fails for
+// lack of space.
+func (s *Store) DiskFullEvents() <-chan struct{} { return s.stepDown }
 
-// IsRefused reports whether a background write of entries is waiting for disk space.
-func (s *Store) IsRefused() bool {
+// IsWaitingForDiskSpace reports whether a background write of entries is waiting for disk space.
+func (s *Store) IsWaitingForDiskSpace() bool {
 	w := s.pendingWrite.Load()
 	if w == nil {
 		return false
@@ -189,10 +189,10 @@ func (s *Store) awaitPendingWrite() error {
 	}
 }
 
-// awaitBeforeDrop waits until the entries up to index last are on disk, so that they can be
+// awaitWriteBeforeDelete waits until the entries up to index last are on disk, so that they can be
 // deleted. On a full disk it normally returns ErrDiskFull. After a snapshot install it waits for
 // space, because raft would ignore the error and keep the old log.
-func (s *Store) awaitBeforeDrop(last uint64) error {
+func (s *Store) awaitWriteBeforeDelete(last uint64) error {
 	switch {
 	case s.CapToDurable(last+1) == last+1: // the entries are on the disk
 		return nil
@@ -202,9 +202,9 @@ func (s *Store) awaitBeforeDrop(last uint64) error {
 	return s.awaitPendingWrite()
 }
 
-// awaitBeforeSet waits for the pending background write before a term or vote is stored. It ignores
-// ErrDiskFull, because terms and votes may overtake entries that wait for disk space.
-func (s *Store) awaitBeforeSet() error {
+// awaitWriteBeforeStableSet waits for the pending background write before a term or vote is stored.
+// It ignores ErrDiskFull, because terms and votes may overtake entries that wait for disk space.
+func (s *Store) awaitWriteBeforeStableSet() error {
 	if err := s.awaitPendingWrite(); !errors.Is(err, metasrv.ErrDiskFull) {
 		return err
 	}

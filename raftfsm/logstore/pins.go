@@ -38,7 +38,7 @@ type Pins struct {
 // member already has the entry at index, but raft needs that entry's term to send the next one.
 type Pin struct {
 	index uint64
-	// bytesWrittenAtStart is the value of Pins.Written when the pin was created.
+	// bytesWrittenAtStart is the value of Pins.BytesWritten when the pin was created.
 	bytesWrittenAtStart uint64
 	// transferring is set while the snapshot is being sent. lastProgress is when the member last
 	// acknowledged the snapshot or new entries.
@@ -57,28 +57,28 @@ func NewPins(maxBytes uint64, bytesWritten func() uint64, disk *disk.Space) *Pin
 func (p *Pins) BeginTransfer(id raft.ServerID, index uint64) *Pin {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	held := &Pin{index: index, bytesWrittenAtStart: p.Written(), transferring: true}
+	held := &Pin{index: index, bytesWrittenAtStart: p.BytesWritten(), transferring: true}
 	p.byMember[id] = held
 	p.hasPins.Store(true)
 	return held
 }
 
-// Written returns the cumulative size of all log entries, in bytes.
-func (p *Pins) Written() uint64 {
+// BytesWritten returns the cumulative size of all log entries, in bytes.
+func (p *Pins) BytesWritten() uint64 {
 	if p.bytesWritten == nil {
 		return 0
 	}
 	return p.bytesWritten()
 }
 
-// IsUrgent reports whether the snapshot transfer to member id must speed up. The member's pin
-// expires when the log has grown by maxBytes, and a transfer is urgent after a quarter of that
+// IsTransferUrgent reports whether the snapshot transfer to member id must speed up. The member's
+// pin expires when the log has grown by maxBytes, and a transfer is urgent after a quarter of that
 // growth. This leaves a quarter for the rest of the transfer, and half for catching up.
-func (p *Pins) IsUrgent(id raft.ServerID) bool {
+func (p *Pins) IsTransferUrgent(id raft.ServerID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	held := p.byMember[id]
-	return held != nil && p.Written()-held.bytesWrittenAtStart > p.maxBytes/4
+	return held != nil && p.BytesWritten()-held.bytesWrittenAtStart > p.maxBytes/4
 }
 
 // EndTransfer records the end of a snapshot transfer to id. It releases pin unless the snapshot was
@@ -95,9 +95,9 @@ func (p *Pins) EndTransfer(id raft.ServerID, pin *Pin, installed bool) {
 	}
 }
 
-// Acknowledged records that member id has stored the log up to index, and advances its pin. The pin
+// AdvancePin records that member id has stored the log up to index, and advances its pin. The pin
 // is released once the member has reached commitIndex.
-func (p *Pins) Acknowledged(id raft.ServerID, index, commitIndex uint64) {
+func (p *Pins) AdvancePin(id raft.ServerID, index, commitIndex uint64) {
 	if !p.hasPins.Load() {
 		return
 	}
@@ -127,7 +127,7 @@ func (p *Pins) MaxDroppableIndex() uint64 {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	last, written, full := uint64(math.MaxUint64), p.Written(), p.disk.Level() != disk.Enough
+	last, written, full := uint64(math.MaxUint64), p.BytesWritten(), p.disk.Level() != disk.LevelOK
 	for id, held := range p.byMember {
 		if full || written-held.bytesWrittenAtStart > p.maxBytes || !held.transferring && time.Since(held.lastProgress) > pinTimeout {
 			p.drop(id)

@@ -19,8 +19,8 @@ func TestPinsGiveWay(t *testing.T) {
 	}{
 		"while it is fed":       {func(*Pins, *uint64) { time.Sleep(time.Hour) }, 99},
 		"when it has the state": {func(p *Pins, _ *uint64) { p.EndTransfer("b", p.byMember["b"], true); time.Sleep(pinTimeout) }, 99},
-		"as it catches up":      {func(p *Pins, _ *uint64) { p.EndTransfer("b", p.byMember["b"], true); p.Acknowledged("b", 132, 500) }, 131},
-		"when it has caught up": {func(p *Pins, _ *uint64) { p.EndTransfer("b", p.byMember["b"], true); p.Acknowledged("b", 500, 500) }, none},
+		"as it catches up":      {func(p *Pins, _ *uint64) { p.EndTransfer("b", p.byMember["b"], true); p.AdvancePin("b", 132, 500) }, 131},
+		"when it has caught up": {func(p *Pins, _ *uint64) { p.EndTransfer("b", p.byMember["b"], true); p.AdvancePin("b", 500, 500) }, none},
 		"when it was not fed":   {func(p *Pins, _ *uint64) { p.EndTransfer("b", p.byMember["b"], false) }, none},
 		"when it falls silent":  {func(p *Pins, _ *uint64) { p.EndTransfer("b", p.byMember["b"], true); time.Sleep(pinTimeout + 1) }, none},
 		"at the bound":          {func(_ *Pins, written *uint64) { *written += 1000 }, 99},

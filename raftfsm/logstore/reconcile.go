@@ -18,7 +18,7 @@ func (s *Store) Reconcile(index, term uint64) error {
 	}
 	if current == 0 && index > 0 {
 		return fmt.Errorf("the state is at index %d, but there is no log in %s. A member without its log must not vote again, so "+
-			disk.ReplaceMember, index, s.path)
+			disk.ReplaceMemberAdvice, index, s.path)
 	}
 	first, err := s.FirstIndex()
 	if err != nil {
@@ -32,7 +32,7 @@ func (s *Store) Reconcile(index, term uint64) error {
 		return nil
 	case first > index+1:
 		return fmt.Errorf("the log begins at entry %d, but the checkpoint ends at entry %d. Entries are missing, perhaps because state.db was removed or replaced, so "+
-			disk.ReplaceMember, first, index)
+			disk.ReplaceMemberAdvice, first, index)
 	case last < index:
 		// The log ends before the checkpoint, so empty it. This happens if the member stopped
 		// between installing a snapshot and clearing its log.

@@ -22,7 +22,7 @@ func DefaultRetention() Retention { return RetainEntries(100_000) }
 
 // MinEntries is the lowest sensible argument for RetainEntries, because this many entries can be in
 // flight to followers.
-const MinEntries = minTrailing
+const MinEntries = minTrailingEntries
 
 // RetainEntries returns a Retention that keeps n entries. Its Interval shrinks with n, so that the
 // log doesn't grow far beyond n between compactions.
@@ -34,12 +34,12 @@ func RetainEntries(n uint64) Retention {
 // ForSize returns r.Trailing and r.Threshold for an average entry size of entryBytes. It lowers
 // both as needed to keep the retained entries within r.Bytes.
 func (r Retention) ForSize(entryBytes uint64) (trailing, threshold uint64) {
-	maxEntries := max(r.Bytes/max(entryBytes, 1), minTrailing)
-	return min(r.Trailing, maxEntries), min(r.Threshold, max(maxEntries/2, minTrailing/2))
+	maxEntries := max(r.Bytes/max(entryBytes, 1), minTrailingEntries)
+	return min(r.Trailing, maxEntries), min(r.Threshold, max(maxEntries/2, minTrailingEntries/2))
 }
 
 const (
-	// minTrailing is the minimum number of entries kept regardless of their size, because they can
-	// be in flight to followers.
-	minTrailing = 256
+	// minTrailingEntries is the minimum number of entries kept regardless of their size, because
+	// they can be in flight to followers.
+	minTrailingEntries = 256
 )

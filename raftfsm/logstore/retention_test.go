@@ -10,7 +10,7 @@ func TestLogIsKeptByBytesToo(t *testing.T) {
 		{300, 100_000, 50_000},
 		{64 << 10, 16384, 8192},
 		{1 << 20, 1024, 512},
-		{32 << 20, minTrailing, minTrailing / 2},
+		{32 << 20, minTrailingEntries, minTrailingEntries / 2},
 	} {
 		if trailing, threshold := r.ForSize(tt.entryBytes); trailing != tt.trailing || threshold != tt.threshold {
 			t.Errorf("of entries of %d bytes %d and %d are kept, want %d and %d", tt.entryBytes, trailing, threshold, tt.trailing, tt.threshold)

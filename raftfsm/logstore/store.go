@@ -183,7 +183,9 @@ func (s *Store) Path() string { return s.path }
 
 // SetStateIndexesFunc sets the callback that returns the checkpoint index and the applied index.
 // Call it before raft starts.
-func (s *Store) SetStateIndexesFunc(indexes func() (flushed, applied uint64)) { s.stateIndexes = indexes }
+func (s *Store) SetStateIndexesFunc(indexes func() (flushed, applied uint64)) {
+	s.stateIndexes = indexes
+}
 
 // SetPins sets the Pins that protect entries from compaction. Call it before raft starts.
 func (s *Store) SetPins(p *Pins) { s.pins = p }
@@ -191,8 +193,8 @@ func (s *Store) SetPins(p *Pins) { s.pins = p }
 // Pins returns the pins that protect entries from compaction for lagging members.
 func (s *Store) Pins() *Pins { return s.pins }
 
-// SetLeads sets the callback that reports whether this member is the raft leader.
-func (s *Store) SetLeads(leads func() bool) { s.isLeader.Store(&leads) }
+// SetIsLeaderFunc sets the callback that reports whether this member is the raft leader.
+func (s *Store) SetIsLeaderFunc(leads func() bool) { s.isLeader.Store(&leads) }
 
 // SetBootstrapping marks whether raft is bootstrapping the cluster. RaftLog normally hides fatal
 // errors from raft, which can't handle them. During the bootstrap it returns them, because raft
@@ -218,7 +220,7 @@ func (s *Store) Close() error {
 // member.
 func (s *Store) read(call func() error) error {
 	c := s.watchdog.Begin("a read of "+s.path, 0)
-	err := disk.Guarded(s.path, call)
+	err := disk.RecoverAsDamaged(s.path, call)
 	c.End()
 	switch {
 	case err == nil, isBenignError(err):
@@ -240,7 +242,7 @@ func (s *Store) write(operation string, call func() error) error {
 // writeWithExtraTimeout is like write, but extends the watchdog timeout by extra.
 func (s *Store) writeWithExtraTimeout(operation string, extra time.Duration, call func() error) error {
 	c := s.watchdog.Begin(operation+" to "+s.path, extra)
-	err := s.wrapWrite(func() error { return disk.Guarded(s.path, call) })
+	err := s.wrapWrite(func() error { return disk.RecoverAsDamaged(s.path, call) })
 	c.End()
 	switch {
 	case err == nil, isBenignError(err):
@@ -269,15 +271,15 @@ func (s *Store) writeLargeRetryingIfFull(operation string, extra time.Duration, 
 		if !errors.Is(err, metasrv.ErrDiskFull) || s.disk == nil {
 			return err
 		}
-		if !s.disk.Await(s.stop) {
+		if !s.disk.AwaitFreeSpace(s.stop) {
 			return ErrStopping
 		}
 	}
 }
 
-// NoteEnd persists the last log index, so that lost entries are detected at the next start. On a
-// full disk it keeps the older index, which only weakens the check.
-func (s *Store) NoteEnd() {
+// PersistLastIndex persists the last log index, so that lost entries are detected at the next
+// start. On a full disk it keeps the older index, which only weakens the check.
+func (s *Store) PersistLastIndex() {
 	if s.persistLastIndex != nil {
 		_ = s.write("a write", s.persistLastIndex)
 	}
@@ -376,7 +378,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	if s.truncated.Load() {
 		do = s.writeLargeRetryingIfFull // not marked as blocking: heartbeats must fail while it waits for space
 	} else {
-		defer s.markBlocking()()
+		defer s.markRaftBlocked()()
 	}
 	entries := withChecksums(logs)
 	if err := do("a write", extraWriteTimeout(entries), func() error { return s.append(entries) }); err != nil {

@@ -41,8 +41,8 @@ type walTail struct {
 	hasBatchAfterDamage bool
 }
 
-// readTail scans the segment in data up to its last complete batch.
-func readTail(data []byte) walTail {
+// scanTailSegment scans the segment in data up to its last complete batch.
+func scanTailSegment(data []byte) walTail {
 	var t, next walTail          // next also includes the batch being scanned
 	offset := walFileHeaderBytes // the first batch's checksum covers the file header
 frames:
@@ -67,13 +67,14 @@ frames:
 		offset += walFrameHeaderBytes + (int(n)+7)&^7
 	}
 	rest := data[t.end:]
-	rest = rest[:writtenLength(rest)]
+	rest = rest[:lengthWithoutTrailingZeros(rest)]
 	t.tornBytes, t.hasBatchAfterDamage = len(rest), containsCompleteBatch(rest)
 	return t
 }
 
-// writtenLength returns the length of data without the zeros at its end, rounded up to eight bytes.
-func writtenLength(data []byte) int {
+// lengthWithoutTrailingZeros returns the length of data without the zeros at its end, rounded up to
+// eight bytes.
+func lengthWithoutTrailingZeros(data []byte) int {
 	n := len(data) &^ 7
 	if !disk.AllZero(data[n:]) {
 		return len(data)

@@ -103,7 +103,7 @@ func (w *walDB) open() (log *wal.WAL, err error) {
 	if err := repairWAL(w.dir, w.files, w.meta); err != nil {
 		return nil, err
 	}
-	err = disk.Guarded(w.dir, func() (err error) {
+	err = disk.RecoverAsDamaged(w.dir, func() (err error) {
 		log, err = wal.Open(w.dir, wal.WithLogger(w.options.logger), wal.WithSegmentSize(w.options.SegmentBytes),
 			wal.WithMetaStore(w.meta), wal.WithSegmentFiler(segment.NewFiler(w.dir, w.files)))
 		return err
@@ -208,7 +208,7 @@ func (w *walDB) StoreLogs(logs []*raft.Log) error {
 	}
 	// Persist the last index after the first write to each segment. Otherwise the startup check
 	// could not distinguish a segment that has lost its content from a new, empty one.
-	list, persistedLastIndex := w.meta.current()
+	list, persistedLastIndex := w.meta.segmentsAndLastIndex()
 	if n := len(list.Segments); n > 0 && persistedLastIndex < list.Segments[n-1].BaseIndex {
 		if err := w.persistLastIndex(); err != nil && !disk.IsFull(err) { // on a full disk, a later write retries
 			return err

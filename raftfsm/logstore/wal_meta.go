@@ -73,7 +73,7 @@ func openWALMeta(dir string) (*walMeta, error) {
 		return nil, err
 	}
 	m := &walMeta{db: db, lastIndexCap: math.MaxUint64}
-	if err := disk.Guarded(path, func() error { return m.db.View(m.read) }); err != nil {
+	if err := disk.RecoverAsDamaged(path, func() error { return m.db.View(m.read) }); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
 	return m, nil
@@ -168,8 +168,8 @@ func (m *walMeta) setLastIndexCap(ceiling uint64) {
 	m.lastIndexCap = ceiling
 }
 
-// current returns the persisted segment list and last log index.
-func (m *walMeta) current() (types.PersistentState, uint64) {
+// segmentsAndLastIndex returns the persisted segment list and last log index.
+func (m *walMeta) segmentsAndLastIndex() (types.PersistentState, uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.list, m.persistedLastIndex
@@ -193,7 +193,7 @@ func (m *walMeta) SetStable(key, value []byte) error {
 
 func (m *walMeta) update(bucket string, change func(*bbolt.Bucket) error) error {
 	write := func() error {
-		return disk.Guarded(m.db.Path(), func() error {
+		return disk.RecoverAsDamaged(m.db.Path(), func() error {
 			return m.db.Update(func(tx *bbolt.Tx) error { return change(tx.Bucket([]byte(bucket))) })
 		})
 	}

@@ -61,7 +61,7 @@ func (m walModel) change(random *rand.Rand, log *Store) (after walModel, do func
 		after.term++
 		return after, func() error { return log.SetUint64(KeyCurrentTerm, after.term) }
 	case 1:
-		return after, func() error { log.NoteEnd(); return nil }
+		return after, func() error { log.PersistLastIndex(); return nil }
 	case 2, 3: // at the end; sometimes everything
 		if n == 0 {
 			return after, func() error { return nil }

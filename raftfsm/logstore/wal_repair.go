@@ -48,7 +48,7 @@ func requireNoSegments(dir, problem string) error {
 
 // repairWAL validates the WAL files in dir and repairs the effects of a crash.
 func repairWAL(dir string, files types.VFS, meta *walMeta) error {
-	list, persistedLastIndex := meta.current()
+	list, persistedLastIndex := meta.segmentsAndLastIndex()
 	last := len(list.Segments) - 1
 	if last < 0 {
 		if persistedLastIndex > 0 {
@@ -64,7 +64,7 @@ func repairWAL(dir string, files types.VFS, meta *walMeta) error {
 		case info.SealTime.IsZero() != (i == last):
 			return disk.Damaged(dir, "segment %d of %d has the wrong state: only the last segment is open for writes", i+1, last+1)
 		case i < last:
-			if err := checkSealed(path, info); err != nil {
+			if err := checkSealedSegment(path, info); err != nil {
 				return err
 			}
 		}
@@ -83,22 +83,22 @@ type walRepairer struct {
 func (m *walRepairer) repair(list types.PersistentState) error {
 	info := list.Segments[len(list.Segments)-1]
 	path := filepath.Join(m.dir, segment.FileName(info))
-	tail, size, err := loadTail(path)
+	tail, size, err := loadTailSegment(path)
 	missing := errors.Is(err, fs.ErrNotExist)
 	if err != nil && !missing {
 		return err
 	}
-	if err := m.check(path, info, tail, size, missing); err != nil {
+	if err := m.checkNoEntriesLost(path, info, tail, size, missing); err != nil {
 		return err
 	}
 	switch {
 	case missing:
-		return m.create(info)
+		return m.createSegment(info)
 	case size < int64(info.SizeLimit): // a crash interrupted the creation of this empty segment
 		if err := m.files.Delete(m.dir, segment.FileName(info)); err != nil {
 			return err
 		}
-		return m.create(info)
+		return m.createSegment(info)
 	case tail.tornBytes > 0:
 		if err := m.zeroRange(segment.FileName(info), int64(tail.end), tail.tornBytes); err != nil {
 			return err
@@ -114,8 +114,8 @@ func (m *walRepairer) repair(list types.PersistentState) error {
 	return m.repair(list)
 }
 
-// check returns an error if the segment has lost entries.
-func (m *walRepairer) check(path string, info types.SegmentInfo, tail walTail, size int64, missing bool) error {
+// checkNoEntriesLost returns an error if the segment has lost entries.
+func (m *walRepairer) checkNoEntriesLost(path string, info types.SegmentInfo, tail walTail, size int64, missing bool) error {
 	end := info.BaseIndex + tail.entries - 1
 	switch {
 	case tail.hasBatchAfterDamage:
@@ -130,7 +130,7 @@ func (m *walRepairer) check(path string, info types.SegmentInfo, tail walTail, s
 	return nil
 }
 
-func (m *walRepairer) create(info types.SegmentInfo) error {
+func (m *walRepairer) createSegment(info types.SegmentInfo) error {
 	file, err := m.files.Create(m.dir, segment.FileName(info), uint64(info.SizeLimit))
 	if err != nil {
 		return err
@@ -175,8 +175,8 @@ func withNextSegment(list types.PersistentState, tail walTail) types.PersistentS
 	return list
 }
 
-// loadTail reads the last segment.
-func loadTail(path string) (tail walTail, size int64, err error) {
+// loadTailSegment reads the last segment.
+func loadTailSegment(path string) (tail walTail, size int64, err error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return walTail{}, 0, err
@@ -197,7 +197,7 @@ func loadTail(path string) (tail walTail, size int64, err error) {
 	if err != nil {
 		return walTail{}, 0, err
 	}
-	return readTail(data[:written]), info.Size(), nil
+	return scanTailSegment(data[:written]), info.Size(), nil
 }
 
 // readSparseFile reads file into data, which must be zeroed. It skips holes and all-zero chunks, so
@@ -239,9 +239,9 @@ func nextDataRange(file *os.File, from, size int64) (begin, end int64) {
 	return begin, min(end, size)
 }
 
-// checkSealed validates the length and the offset index of a sealed segment. It skips the entries,
-// because their checksums are verified on each read.
-func checkSealed(path string, info types.SegmentInfo) error {
+// checkSealedSegment validates the length and the offset index of a sealed segment. It skips the
+// entries, because their checksums are verified on each read.
+func checkSealedSegment(path string, info types.SegmentInfo) error {
 	file, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return disk.Damaged(path, "it is missing. It had the entries %d to %d", info.MinIndex, info.MaxIndex)
@@ -255,7 +255,7 @@ func checkSealed(path string, info types.SegmentInfo) error {
 		return disk.Damaged(path, "its record can't be right: %d entries, and an index at byte %d", entries, info.IndexStart)
 	}
 	reader := io.NewSectionReader(file, int64(info.IndexStart)-walFrameHeaderBytes, 1<<32)
-	err = checkIndex(reader, info.IndexStart, entries)
+	err = checkSegmentIndex(reader, info.IndexStart, entries)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = errors.New("the end of the file is missing")
 	}
@@ -265,8 +265,9 @@ func checkSealed(path string, info types.SegmentInfo) error {
 	return nil
 }
 
-// checkIndex validates the offset index of a sealed segment, and the commit frame that follows it.
-func checkIndex(from io.Reader, start, entries uint64) error {
+// checkSegmentIndex validates the offset index of a sealed segment, and the commit frame that
+// follows it.
+func checkSegmentIndex(from io.Reader, start, entries uint64) error {
 	head := make([]byte, walFrameHeaderBytes)
 	if _, err := io.ReadFull(from, head); err != nil {
 		return err

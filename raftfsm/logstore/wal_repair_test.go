@@ -88,7 +88,7 @@ func TestShortenedWALIsRefused(t *testing.T) {
 				t.Fatal(err)
 			}
 			err = openSegments(t, dir)
-			if !errors.Is(err, disk.ErrDamaged) || !strings.Contains(err.Error(), name) || !strings.Contains(err.Error(), disk.ReplaceMember) {
+			if !errors.Is(err, disk.ErrDamaged) || !strings.Contains(err.Error(), name) || !strings.Contains(err.Error(), disk.ReplaceMemberAdvice) {
 				t.Errorf("%s, %s: %v; want ErrDamaged that names it and says what to do", name, how, err)
 			}
 		}
@@ -99,7 +99,7 @@ func TestShortenedWALIsRefused(t *testing.T) {
 // From then on, missing entries are no longer taken for an interrupted write.
 func TestEndOfWALIsNoted(t *testing.T) {
 	for name, note := range map[string]func(*Store) error{
-		"noted":  func(s *Store) error { s.NoteEnd(); return nil },
+		"noted":  func(s *Store) error { s.PersistLastIndex(); return nil },
 		"closed": (*Store).Close,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -140,7 +140,7 @@ func TestDroppedEndOfWALIsNotMissed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	log.NoteEnd()
+	log.PersistLastIndex()
 	if err := log.db.DeleteRange(15, walEntries); err != nil {
 		t.Fatal(err)
 	}
@@ -161,7 +161,7 @@ func TestDamagedListOfSegmentsIsRefused(t *testing.T) {
 	refused := 0
 	for range disktest.RoundCount(150) {
 		dir := disktest.CopyFolder(t, whole)
-		changed, how := disktest.Damage(list, random)
+		changed, how := disktest.CorruptRandomly(list, random)
 		changed.Write(t, filepath.Join(dir, "wal-meta.db"))
 		log, err := openWAL(dir, WALOptions{SegmentBytes: smallSegment, logger: hclog.NewNullLogger()}, func(error) {})
 		if errors.Is(err, disk.ErrDamaged) {

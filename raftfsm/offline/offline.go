@@ -10,7 +10,7 @@
 // permanently. Both operations therefore refuse to run while the old cluster has a quorum.
 //
 // The commands are "metasrv restore", "rebuild", "recover" and "set-addresses". This package
-// decides what happens, and raftfsm.Stopped reads and writes the files.
+// decides what happens, and raftfsm.StoppedMember reads and writes the files.
 package offline
 
 import (
@@ -41,20 +41,20 @@ type Member struct {
 	Adopters []state.RestoreHook
 }
 
-func (m Member) stopped() raftfsm.Stopped {
-	return raftfsm.Stopped{MemberID: m.ID, RaftAddr: m.RaftAddr, DataDir: m.DataDir, Appliers: m.Appliers, LogStore: m.LogStore}
+func (m Member) stopped() raftfsm.StoppedMember {
+	return raftfsm.StoppedMember{MemberID: m.ID, RaftAddr: m.RaftAddr, DataDir: m.DataDir, Appliers: m.Appliers, LogStore: m.LogStore}
 }
 
 // Restore creates m.DataDir, which must be absent or empty, from the snapshot in r. It fails if m
 // reuses an old member's address while the old cluster still has a quorum. origin is a
 // human-readable description of the snapshot's source.
-func (m Member) Restore(r io.Reader, origin string) (raftfsm.Found, error) {
+func (m Member) Restore(r io.Reader, origin string) (raftfsm.StateSummary, error) {
 	if err := m.stopped().CheckEmpty(); err != nil {
-		return raftfsm.Found{}, err
+		return raftfsm.StateSummary{}, err
 	}
 	saved, err := raftfsm.ReadSnapshot(r)
 	if err != nil {
-		return raftfsm.Found{}, err
+		return raftfsm.StateSummary{}, err
 	}
 	saved.LogStore = m.LogStore
 	for _, members := range [][]raftfsm.Member{saved.Members, m.currentMembers(saved.Found)} {
@@ -71,7 +71,7 @@ func (m Member) Restore(r io.Reader, origin string) (raftfsm.Found, error) {
 
 // Rebuild creates a data folder for a cluster whose members and backups are all lost. The state has
 // only the id of the cluster. The folder must be absent or empty.
-func (m Member) Rebuild(clusterID uint64, origin string) (raftfsm.Found, error) {
+func (m Member) Rebuild(clusterID uint64, origin string) (raftfsm.StateSummary, error) {
 	lost := raftfsm.EmptyState(clusterID)
 	lost.LogStore = m.LogStore
 	return lost.Found, m.stopped().Create(lost, machine.RestoreOptions{Origin: origin, Adopters: m.Adopters})
@@ -80,10 +80,10 @@ func (m Member) Rebuild(clusterID uint64, origin string) (raftfsm.Found, error) 
 // Recover turns m, a survivor of quorum loss, into a single-member cluster. It fails if m and the
 // running members would form a quorum, or if another member was already recovered. It calls confirm
 // before replacing any file. kept is the directory to which the old files were moved.
-func (m Member) Recover(origin string, confirm func(raftfsm.Found) error) (found raftfsm.Found, kept string, err error) {
+func (m Member) Recover(origin string, confirm func(raftfsm.StateSummary) error) (found raftfsm.StateSummary, kept string, err error) {
 	saved, err := m.stopped().Read()
 	if err != nil {
-		return raftfsm.Found{}, "", err
+		return raftfsm.StateSummary{}, "", err
 	}
 	// Without a cluster id there is nothing to recover, and no way to check whether the cluster
 	// still runs.

@@ -117,7 +117,7 @@ func testRestore(t *testing.T, kind logstore.Kind) {
 	}
 
 	at := r.join("a") // the id was used in the old incarnation, and is free in the new one
-	if _, err := n.AddMember(ctx, r.servers[at], raftfsm.Change{}); err != nil {
+	if _, err := n.AddMember(ctx, r.servers[at], raftfsm.MemberChangeOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the member that joins has it all", func() bool { return get(r.nodes[at].View(), key(99)) == "v" })
@@ -267,7 +267,7 @@ func TestHalfRecoveredFolderIsRefused(t *testing.T) {
 		} else if !strings.Contains(err.Error(), want) {
 			t.Errorf("a member says %v", err)
 		}
-		if _, _, err := o.Recover("test", func(raftfsm.Found) error { return nil }); err == nil || !strings.Contains(err.Error(), want) {
+		if _, _, err := o.Recover("test", func(raftfsm.StateSummary) error { return nil }); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("another recovery: %v", err)
 		}
 	})
@@ -303,11 +303,11 @@ func testRecovery(t *testing.T, kind logstore.Kind) {
 	o := stopped(c.servers[survivor].ID, c.folder(survivor))
 	o.Network = c.net.Host(o.RaftAddr)
 	refused := errors.New("refused")
-	if _, _, err := o.Recover("test", func(raftfsm.Found) error { return refused }); !errors.Is(err, refused) {
+	if _, _, err := o.Recover("test", func(raftfsm.StateSummary) error { return refused }); !errors.Is(err, refused) {
 		t.Errorf("recovered without a confirmation: %v", err)
 	}
 	abandon(t, filepath.Join(o.DataDir, "recovering.part"))
-	found, kept, err := o.Recover("test", func(f raftfsm.Found) error {
+	found, kept, err := o.Recover("test", func(f raftfsm.StateSummary) error {
 		if len(f.Members) != 3 || f.Revision != revision || f.LastAt.IsZero() || f.LogStore != kind {
 			t.Errorf("asked to confirm %+v, want revision %d and a log of %s", f, revision, kind)
 		}
@@ -357,11 +357,11 @@ func testRecovery(t *testing.T, kind logstore.Kind) {
 	if missing := n.Status().MissingVoters; missing != 2 {
 		t.Errorf("%d voters are missing, want 2", missing)
 	}
-	if _, err := n.AddMember(ctx, c.servers[c.join("d")], raftfsm.Change{Promote: true}); err != nil {
+	if _, err := n.AddMember(ctx, c.servers[c.join("d")], raftfsm.MemberChangeOptions{Promote: true}); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "one voter is missing", func() bool { return n.Status().MissingVoters == 1 })
-	if _, err := n.RemoveMember(ctx, c.servers[at].ID, raftfsm.Removal{}, raftfsm.Change{}); err != nil || n.Status().MissingVoters != 0 {
+	if _, err := n.RemoveMember(ctx, c.servers[at].ID, raftfsm.RemoveMemberOptions{}, raftfsm.MemberChangeOptions{}); err != nil || n.Status().MissingVoters != 0 {
 		t.Errorf("%d voters are missing after the error %v", n.Status().MissingVoters, err)
 	}
 }
@@ -383,7 +383,7 @@ func TestLivingMajorityIsNotGivenUp(t *testing.T) {
 		o := stopped(c.servers[down].ID, c.folder(down))
 		o.RaftAddr, o.Network = c.servers[down].RaftAddr, c.net.Host(c.servers[down].RaftAddr)
 		recovery := func() error {
-			_, _, err := o.Recover("test", func(raftfsm.Found) error { return errors.New("asked") })
+			_, _, err := o.Recover("test", func(raftfsm.StateSummary) error { return errors.New("asked") })
 			return err
 		}
 		restore := func(id, addr string) error {
@@ -414,7 +414,7 @@ func TestLivingMajorityIsNotGivenUp(t *testing.T) {
 
 		first := stopped(c.servers[at].ID, c.folder(at))
 		first.RaftAddr, first.Network = c.servers[at].RaftAddr, c.net.Host(c.servers[at].RaftAddr)
-		if _, _, err := first.Recover("test", func(raftfsm.Found) error { return nil }); err != nil {
+		if _, _, err := first.Recover("test", func(raftfsm.StateSummary) error { return nil }); err != nil {
 			t.Fatal(err)
 		}
 		n := c.start(at)
@@ -436,7 +436,7 @@ func TestAddressOfALaterMemberIsNotFree(t *testing.T) {
 		later := c.join("d")
 		eventually(t, "the member is added", func() bool {
 			_, leader := c.leader()
-			_, err := leader.AddMember(within(t, time.Minute), c.servers[later], raftfsm.Change{})
+			_, err := leader.AddMember(within(t, time.Minute), c.servers[later], raftfsm.MemberChangeOptions{})
 			return err == nil
 		})
 		c.stop(later)
@@ -459,7 +459,7 @@ func TestRecoverNeedsAState(t *testing.T) {
 		c.stop(0)
 		o := stopped("a", c.folder(0))
 		o.Network = c.net.Host(o.RaftAddr)
-		_, _, err := o.Recover("test", func(raftfsm.Found) error { return errors.New("asked") })
+		_, _, err := o.Recover("test", func(raftfsm.StateSummary) error { return errors.New("asked") })
 		if err == nil || !strings.Contains(err.Error(), "has no state of a cluster") {
 			t.Errorf("recovered from nothing: %v", err)
 		}

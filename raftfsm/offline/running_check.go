@@ -24,7 +24,7 @@ const probeTimeout = 2 * time.Second
 // restored or recovered. Restoring over a live cluster would stop its members permanently and lose
 // acknowledged writes. startable is the id of a stopped member that counts towards the quorum, or
 // "".
-func (m Member) refuseIfClusterRuns(found raftfsm.Found, startable string) error {
+func (m Member) refuseIfClusterRuns(found raftfsm.StateSummary, startable string) error {
 	var voters, live []string
 	for _, old := range found.Members {
 		if old.Voter {
@@ -78,11 +78,11 @@ func (m Member) probeMembers(members []raftfsm.Member, except string) ([]*peerpb
 			continue
 		}
 		asked.Go(func() {
-			response, err := peers.Ask(context.Background(), old.Record.GetRaftAddr(), request)
+			response, err := peers.Call(context.Background(), old.Record.GetRaftAddr(), request)
 			switch {
 			case err == nil:
 				responses[i] = response.GetHistory()
-			case peernet.Distrusted(err):
+			case peernet.IsTLSError(err):
 				errs[i] = fmt.Errorf("member %s seems to run at %s, but can't be asked: %w. Use the --peer-… flags of the other members, or stop it",
 					old.Record.GetId(), old.Record.GetRaftAddr(), err)
 			}
@@ -94,7 +94,7 @@ func (m Member) probeMembers(members []raftfsm.Member, except string) ([]*peerpb
 
 // currentMembers asks the members listed in the backup for the current membership, which may have
 // changed since. It returns nil if none responds.
-func (m Member) currentMembers(found raftfsm.Found) []raftfsm.Member {
+func (m Member) currentMembers(found raftfsm.StateSummary) []raftfsm.Member {
 	responses, _ := m.probeMembers(found.Members, "") // refuseIfClusterRuns reports members that can't be asked
 	responses = slices.DeleteFunc(responses, func(a *peerpb.HistoryResponse) bool {
 		return a.GetClusterId() != found.ClusterID || a.GetGeneration() < found.Generation

@@ -46,10 +46,10 @@ func (t *TLS) SetAllowlist(names CertAllowlist) {
 	t.allowlist.Store(&names)
 }
 
-// IdentifiesMembers reports whether t can distinguish member certificates from other certificates
-// of the same CA. It can if an allowlist is set, or if this member's own certificate has the member
-// role.
-func (t *TLS) IdentifiesMembers() bool {
+// CanIdentifyMemberCerts reports whether t can distinguish member certificates from other
+// certificates of the same CA. It can if an allowlist is set, or if this member's own certificate
+// has the member role.
+func (t *TLS) CanIdentifyMemberCerts() bool {
 	own := t.Certs.Certificate()
 	return t.allowlist.Load() != nil || own != nil && certs.RoleOf(own) == certs.RoleMember
 }
@@ -70,7 +70,7 @@ func (t *TLS) checkMemberCert(cert *x509.Certificate) error {
 	switch allowed := t.allowlist.Load(); {
 	case allowed != nil && !allowed.matches(cert):
 		return fmt.Errorf("the certificate of %q has none of the names in --peer-cert-allowed-cn and --peer-cert-allowed-uri", name)
-	case allowed != nil, certs.RoleOf(cert) == certs.RoleMember, !t.IdentifiesMembers(), t.isPresentedByMember(cert):
+	case allowed != nil, certs.RoleOf(cert) == certs.RoleMember, !t.CanIdentifyMemberCerts(), t.isPresentedByMember(cert):
 		return nil
 	}
 	return fmt.Errorf("the certificate of %q names no role, and no member serves with it; it needs the organization %s%s, "+

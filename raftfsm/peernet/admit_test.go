@@ -59,7 +59,7 @@ func TestWhichCertificatesAreMembers(t *testing.T) {
 			_, addr := startMux(t, own)
 			from, _ := startMux(t, network(test.peer))
 			peerErr, raftErr := talk(t, from, addr)
-			if (peerErr == nil) != test.served || (raftErr == nil) != test.served || Distrusted(peerErr) == test.served {
+			if (peerErr == nil) != test.served || (raftErr == nil) != test.served || IsTLSError(peerErr) == test.served {
 				t.Errorf("peer protocol: %v; raft: %v; want served %t", peerErr, raftErr, test.served)
 			}
 		})
@@ -77,12 +77,12 @@ func TestRemovedCAEndsConnectionsOfMembers(t *testing.T) {
 				from := &TLS{Network: host, Certs: certstest.Open(t, files[0])}
 				peers := NewClient(func(ctx context.Context, addr string) (net.Conn, error) { return DialPeer(ctx, from, addr) }, time.Minute)
 				defer peers.Close()
-				if _, err := peers.Ask(t.Context(), addr, &peerpb.Request{}); err != nil {
+				if _, err := peers.Call(t.Context(), addr, &peerpb.Request{}); err != nil {
 					t.Fatal(err)
 				}
 				certstest.Write(t, files[i].TrustedCA, certstest.NewExternalCA(t, "new").PEM())
 				time.Sleep(1100 * time.Millisecond)
-				if _, err := peers.Ask(t.Context(), addr, &peerpb.Request{}); !Distrusted(err) || !errors.Is(peers.TLSError(addr), err) {
+				if _, err := peers.Call(t.Context(), addr, &peerpb.Request{}); !IsTLSError(err) || !errors.Is(peers.TLSError(addr), err) {
 					t.Errorf("after the change: %v; remembered: %v", err, peers.TLSError(addr))
 				}
 			})

@@ -58,14 +58,14 @@ func NewClient(dial func(ctx context.Context, addr string) (net.Conn, error), ti
 	return &Client{dial: dial, timeout: timeout, idle: make(map[string][]net.Conn), tlsFailures: make(map[string]tlsFailure)}
 }
 
-// Ask sends request to the member at the raft address addr and returns the response. An error
+// Call sends request to the member at the raft address addr and returns the response. An error
 // response is returned as an error.
-func (c *Client) Ask(ctx context.Context, addr string, request *peerpb.Request) (*peerpb.Response, error) {
-	return c.AskWithin(ctx, c.timeout, addr, request)
+func (c *Client) Call(ctx context.Context, addr string, request *peerpb.Request) (*peerpb.Response, error) {
+	return c.CallWithTimeout(ctx, c.timeout, addr, request)
 }
 
-// AskWithin is like Ask, but uses the given timeout.
-func (c *Client) AskWithin(ctx context.Context, timeout time.Duration, addr string, request *peerpb.Request) (*peerpb.Response, error) {
+// CallWithTimeout is like Call, but uses the given timeout.
+func (c *Client) CallWithTimeout(ctx context.Context, timeout time.Duration, addr string, request *peerpb.Request) (*peerpb.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	response, err := c.send(ctx, addr, request)
@@ -79,7 +79,7 @@ func (c *Client) AskWithin(ctx context.Context, timeout time.Duration, addr stri
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
-	case isTLSFailure(err):
+	case isDefiniteTLSError(err):
 		c.tlsFailures[addr] = tlsFailure{err, time.Now()}
 	case err == nil, ctx.Err() == nil && !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, context.DeadlineExceeded):
 		delete(c.tlsFailures, addr)
@@ -101,8 +101,8 @@ func (c *Client) TLSError(addr string) error {
 // send sends request to addr and returns the response. It retries on a new connection if a pooled
 // one is broken, so requests must be idempotent.
 func (c *Client) send(ctx context.Context, addr string, request *peerpb.Request) (*peerpb.Response, error) {
-	if conn := c.takeIdle(addr); conn != nil {
-		if response, err := c.exchange(ctx, addr, conn, request); err == nil || ctx.Err() != nil {
+	if conn := c.takeIdleConn(addr); conn != nil {
+		if response, err := c.roundTrip(ctx, addr, conn, request); err == nil || ctx.Err() != nil {
 			return response, err
 		}
 	}
@@ -110,10 +110,10 @@ func (c *Client) send(ctx context.Context, addr string, request *peerpb.Request)
 	if err != nil {
 		return nil, err
 	}
-	return c.exchange(ctx, addr, conn, request)
+	return c.roundTrip(ctx, addr, conn, request)
 }
 
-func (c *Client) exchange(ctx context.Context, addr string, conn net.Conn, request *peerpb.Request) (*peerpb.Response, error) {
+func (c *Client) roundTrip(ctx context.Context, addr string, conn net.Conn, request *peerpb.Request) (*peerpb.Response, error) {
 	deadline, _ := ctx.Deadline()
 	_ = conn.SetDeadline(deadline)
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
@@ -132,11 +132,11 @@ func (c *Client) exchange(ctx context.Context, addr string, conn net.Conn, reque
 		_ = conn.Close()
 		return response, nil
 	}
-	c.putIdle(addr, conn)
+	c.putIdleConn(addr, conn)
 	return response, nil
 }
 
-func (c *Client) takeIdle(addr string) net.Conn {
+func (c *Client) takeIdleConn(addr string) net.Conn {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	conns := c.idle[addr]
@@ -148,7 +148,7 @@ func (c *Client) takeIdle(addr string) net.Conn {
 	return conn
 }
 
-func (c *Client) putIdle(addr string, conn net.Conn) {
+func (c *Client) putIdleConn(addr string, conn net.Conn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed || len(c.idle[addr]) >= maxIdleConns {
@@ -158,8 +158,9 @@ func (c *Client) putIdle(addr string, conn net.Conn) {
 	c.idle[addr] = append(c.idle[addr], conn)
 }
 
-// Forget closes the idle connections to addr. Call it when the wrong member has responded there.
-func (c *Client) Forget(addr string) {
+// CloseIdleConns closes the idle connections to addr. Call it when the wrong member has responded
+// there.
+func (c *Client) CloseIdleConns(addr string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, conn := range c.idle[addr] {

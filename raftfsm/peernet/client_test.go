@@ -33,7 +33,7 @@ func TestRefusedRequestIsSentOnce(t *testing.T) {
 	}
 	defer peers.Close()
 	for range 3 {
-		if _, err := peers.Ask(t.Context(), "b:1", &peerpb.Request{}); err == nil || err.Error() != "refused" {
+		if _, err := peers.Call(t.Context(), "b:1", &peerpb.Request{}); err == nil || err.Error() != "refused" {
 			t.Errorf("the refusal is %v", err)
 		}
 	}
@@ -54,10 +54,10 @@ func TestAskWithin(t *testing.T) {
 			return near, nil
 		}, 2*time.Second)
 		defer peers.Close()
-		if _, err := peers.Ask(t.Context(), "b:1", &peerpb.Request{}); !errors.Is(err, os.ErrDeadlineExceeded) {
+		if _, err := peers.Call(t.Context(), "b:1", &peerpb.Request{}); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("a request has no limit (error: %v)", err)
 		}
-		if _, err := peers.AskWithin(t.Context(), 20*time.Second, "b:1", &peerpb.Request{}); err != nil {
+		if _, err := peers.CallWithTimeout(t.Context(), 20*time.Second, "b:1", &peerpb.Request{}); err != nil {
 			t.Errorf("a request within 20 s fails after 10 s: %v", err)
 		}
 	})

@@ -3,7 +3,7 @@
 // Each member has one port, on which a Mux serves two protocols. The first byte of a connection
 // selects the protocol:
 //
-//   - Raft RPCs. The connection begins with a Handshake, which a Gate accepts or rejects.
+//   - Raft RPCs. The connection begins with a Handshake, which the receiver may reject.
 //   - The peer protocol, for all other requests between members. Client and Link send the requests,
 //     and Serve handles them.
 //

@@ -22,20 +22,20 @@ type Link struct {
 	stopAfterFunc func() bool
 }
 
-// Ask sends request to addr and returns the response. An error response is returned as an error.
+// Call sends request to addr and returns the response. An error response is returned as an error.
 // All calls must pass the same ctx, because the connection closes when the context that opened it
 // is done.
-func (l *Link) Ask(ctx context.Context, addr string, timeout time.Duration, request *peerpb.Request) (*peerpb.Response, error) {
+func (l *Link) Call(ctx context.Context, addr string, timeout time.Duration, request *peerpb.Request) (*peerpb.Response, error) {
 	deadline := time.Now().Add(timeout)
 	kept := l.conn != nil
-	response, err := l.exchange(ctx, addr, deadline, request)
+	response, err := l.roundTrip(ctx, addr, deadline, request)
 	if err != nil && l.conn == nil && kept && ctx.Err() == nil && time.Now().Before(deadline) {
-		return l.exchange(ctx, addr, deadline, request) // retry, because the reused connection was broken
+		return l.roundTrip(ctx, addr, deadline, request) // retry, because the reused connection was broken
 	}
 	return response, err
 }
 
-func (l *Link) exchange(ctx context.Context, addr string, deadline time.Time, request *peerpb.Request) (*peerpb.Response, error) {
+func (l *Link) roundTrip(ctx context.Context, addr string, deadline time.Time, request *peerpb.Request) (*peerpb.Response, error) {
 	if err := l.Send(ctx, addr, deadline, request); err != nil {
 		return nil, err
 	}

@@ -36,10 +36,10 @@ func TestLateResponseIsDropped(t *testing.T) {
 			_ = w.write(far, &peerpb.Response{Barrier: &peerpb.BarrierResponse{Index: 7}})
 		}()
 		question := &peerpb.Request{Request: &peerpb.Request_Barrier{Barrier: &peerpb.BarrierRequest{}}}
-		if _, err := l.Ask(t.Context(), "x", 10*time.Millisecond, question); !errors.Is(err, os.ErrDeadlineExceeded) {
+		if _, err := l.Call(t.Context(), "x", 10*time.Millisecond, question); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("an answer in time, want none (error: %v)", err)
 		}
-		if response, err := l.Ask(t.Context(), "x", time.Second, question); err == nil || !strings.Contains(err.Error(), "no second connection") {
+		if response, err := l.Call(t.Context(), "x", time.Second, question); err == nil || !strings.Contains(err.Error(), "no second connection") {
 			t.Errorf("the next question was answered with %v (error: %v)", response, err)
 		}
 		<-served

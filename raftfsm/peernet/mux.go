@@ -21,11 +21,11 @@ const (
 
 const (
 	preambleTimeout = 5 * time.Second
-	// maxConns limits all accepted connections, and maxUnidentifiedConns limits those that have not
+	// maxConns limits all accepted connections, and maxPendingHandshakes limits those that have not
 	// sent their protocol byte yet. Excess connections are closed immediately. Each peer needs only
 	// a few.
 	maxConns             = 1024
-	maxUnidentifiedConns = 128
+	maxPendingHandshakes = 128
 )
 
 // Mux multiplexes raft RPCs and other member-to-member requests (the peer protocol) on one port.
@@ -34,7 +34,7 @@ type Mux struct {
 	listener  net.Listener
 	advertise raft.ServerAddress
 	servePeer func(net.Conn)
-	gate      Gate
+	gate      HandshakeHooks
 	// raftConns delivers incoming raft connections to Accept.
 	raftConns chan net.Conn
 	// closed is cancelled when the Mux closes, which also aborts pending dials.
@@ -47,14 +47,14 @@ type Mux struct {
 	// sent their protocol byte yet.
 	mu                sync.Mutex
 	accepted, dialled map[net.Conn]struct{}
-	unidentified      int
+	pendingHandshakes int
 	// connClosed is signalled when an outgoing connection or an incoming raft connection is closed.
 	connClosed chan struct{}
 }
 
-// Gate holds the callbacks that create outgoing and validate incoming handshakes of raft
+// HandshakeHooks holds the callbacks that create outgoing and validate incoming handshakes of raft
 // connections.
-type Gate struct {
+type HandshakeHooks struct {
 	// Greet returns the handshake to send to the member with the given id.
 	Greet func(id string) Handshake
 	Admit func(Handshake) error
@@ -63,7 +63,7 @@ type Gate struct {
 // NewMux starts accepting connections on listener. Peer protocol connections are passed to
 // servePeer. Raft connections are returned by Accept, if g admits their handshake. advertise is the
 // address that other members dial.
-func NewMux(network Network, listener net.Listener, advertise string, servePeer func(net.Conn), g Gate) *Mux {
+func NewMux(network Network, listener net.Listener, advertise string, servePeer func(net.Conn), g HandshakeHooks) *Mux {
 	m := &Mux{
 		network: network, listener: listener, advertise: raft.ServerAddress(advertise), servePeer: servePeer, gate: g,
 		raftConns: make(chan net.Conn), connClosed: make(chan struct{}, 1),
@@ -93,7 +93,7 @@ func (m *Mux) accept() {
 }
 
 func (m *Mux) dispatch(conn net.Conn) {
-	if !m.trackAccepted(conn) {
+	if !m.trackInboundConn(conn) {
 		_ = conn.Close()
 		return
 	}
@@ -116,9 +116,9 @@ func (m *Mux) dispatch(conn net.Conn) {
 }
 
 // readProtocol reads the protocol byte from conn, and for raft also the handshake. It fails if the
-// protocol is unknown or Gate.Admit rejects the handshake.
+// protocol is unknown or HandshakeHooks.Admit rejects the handshake.
 func (m *Mux) readProtocol(conn net.Conn) (byte, error) {
-	defer m.markIdentified()
+	defer m.endPendingHandshake()
 	_ = conn.SetReadDeadline(time.Now().Add(preambleTimeout))
 	defer func() { _ = conn.SetReadDeadline(time.Time{}) }()
 	var preamble [1]byte
@@ -138,30 +138,30 @@ func (m *Mux) readProtocol(conn net.Conn) (byte, error) {
 	return 0, fmt.Errorf("unknown protocol %q", preamble[0])
 }
 
-// trackAccepted records an accepted connection, so that Shut can close it. It returns false if
-// there are too many connections, or if the Mux is closed.
-func (m *Mux) trackAccepted(conn net.Conn) bool {
+// trackInboundConn records an accepted connection, so that CloseNoWait can close it. It returns
+// false if there are too many connections, or if the Mux is closed.
+func (m *Mux) trackInboundConn(conn net.Conn) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.isClosed() || m.unidentified >= maxUnidentifiedConns || len(m.accepted) >= maxConns {
+	if m.isClosed() || m.pendingHandshakes >= maxPendingHandshakes || len(m.accepted) >= maxConns {
 		return false
 	}
 	m.accepted[conn] = struct{}{}
-	m.unidentified++
+	m.pendingHandshakes++
 	return true
 }
 
-// markIdentified decrements m.unidentified once reading a connection's protocol byte has succeeded
-// or failed.
-func (m *Mux) markIdentified() {
+// endPendingHandshake decrements m.unidentified once reading a connection's protocol byte has
+// succeeded or failed.
+func (m *Mux) endPendingHandshake() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.unidentified--
+	m.pendingHandshakes--
 }
 
-// trackDialled records a dialled connection, so that Shut can close it. It returns false if the Mux
-// is closed.
-func (m *Mux) trackDialled(conn net.Conn) bool {
+// trackOutboundConn records a dialled connection, so that CloseNoWait can close it. It returns
+// false if the Mux is closed.
+func (m *Mux) trackOutboundConn(conn net.Conn) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.isClosed() {
@@ -180,13 +180,13 @@ func (m *Mux) closeConn(conn net.Conn) {
 	_ = conn.Close()
 }
 
-// trackedConn is a connection that is registered with a Mux, so that Mux.Shut can close it.
+// trackedConn is a connection that is registered with a Mux, so that Mux.CloseNoWait can close it.
 type trackedConn struct {
 	net.Conn
 	mux *Mux
 }
 
-// Close closes the connection and signals Mux.Lost.
+// Close closes the connection and signals Mux.ConnClosedEvents.
 func (c *trackedConn) Close() error {
 	c.mux.closeConn(c.Conn)
 	select {
@@ -244,7 +244,7 @@ func (m *Mux) dial(ctx context.Context, addr string, hello []byte) (net.Conn, er
 	if err != nil {
 		return nil, err
 	}
-	if !m.trackDialled(conn) {
+	if !m.trackOutboundConn(conn) {
 		_ = conn.Close()
 		return nil, net.ErrClosed
 	}
@@ -260,22 +260,22 @@ func (m *Mux) dial(ctx context.Context, addr string, hello []byte) (net.Conn, er
 	return conn, nil
 }
 
-// Lost returns a channel that is signalled when an outgoing connection or an incoming raft
-// connection is closed.
-func (m *Mux) Lost() <-chan struct{} { return m.connClosed }
+// ConnClosedEvents returns a channel that is signalled when an outgoing connection or an incoming
+// raft connection is closed.
+func (m *Mux) ConnClosedEvents() <-chan struct{} { return m.connClosed }
 
 // ListenAddr returns the address of the listener.
 func (m *Mux) ListenAddr() net.Addr { return m.listener.Addr() }
 
-// Accepted returns the number of open incoming connections.
-func (m *Mux) Accepted() int {
+// InboundConnCount returns the number of open incoming connections.
+func (m *Mux) InboundConnCount() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return len(m.accepted)
 }
 
-// Shut closes the listener and all connections. After that, nothing can be dialled.
-func (m *Mux) Shut() {
+// CloseNoWait closes the listener and all connections. After that, nothing can be dialled.
+func (m *Mux) CloseNoWait() {
 	m.closeOnce.Do(func() {
 		m.mu.Lock()
 		m.cancel()
@@ -291,9 +291,9 @@ func (m *Mux) Shut() {
 	})
 }
 
-// Close calls Shut, and waits for the handlers of the peer protocol.
+// Close calls CloseNoWait, and waits for the handlers of the peer protocol.
 func (m *Mux) Close() error {
-	m.Shut()
+	m.CloseNoWait()
 	m.wg.Wait()
 	return m.closeErr
 }

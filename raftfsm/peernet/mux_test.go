@@ -21,7 +21,7 @@ func TestSilentConnectionsAreBounded(t *testing.T) {
 		}
 		m := NewMux(network.Host("a:1"), listener, "a:1", func(c net.Conn) { _ = c.Close() }, openGate("a:1"))
 		var silent []net.Conn
-		for range 2 * maxUnidentifiedConns {
+		for range 2 * maxPendingHandshakes {
 			conn, err := network.Host("b:1").Dial(t.Context(), "a:1")
 			if err != nil {
 				t.Fatal(err)
@@ -34,8 +34,8 @@ func TestSilentConnectionsAreBounded(t *testing.T) {
 			defer m.mu.Unlock()
 			return len(m.accepted)
 		}
-		if n := open(); n != maxUnidentifiedConns {
-			t.Errorf("%d silent connections are open, want %d", n, maxUnidentifiedConns)
+		if n := open(); n != maxPendingHandshakes {
+			t.Errorf("%d silent connections are open, want %d", n, maxPendingHandshakes)
 		}
 		time.Sleep(preambleTimeout + time.Second)
 		synctest.Wait()
@@ -101,6 +101,6 @@ func TestAcceptedConnectionsDoNotBlockDialling(t *testing.T) {
 }
 
 // openGate admits every member.
-func openGate(addr string) Gate {
-	return Gate{Greet: func(string) Handshake { return Handshake{Addr: addr} }, Admit: func(Handshake) error { return nil }}
+func openGate(addr string) HandshakeHooks {
+	return HandshakeHooks{Greet: func(string) Handshake { return Handshake{Addr: addr} }, Admit: func(Handshake) error { return nil }}
 }

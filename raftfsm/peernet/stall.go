@@ -15,16 +15,16 @@ import (
 // a snapshot.
 
 const (
-	// ReceiveStall is the receiver's timeout for each read within a raft request, and for each
-	// write of the response.
-	ReceiveStall = 5 * time.Second
-	// SendStall is the sender's timeout for each write of a raft request. It allows for a receiver
-	// that is busy with its disk.
-	SendStall = 10 * time.Second
-	// InstallWait is added to the write and response timeouts when a snapshot is sent. An install
-	// makes seven disk calls, each of which may take up to the disk timeout. A sender that gave up
-	// earlier would needlessly send another snapshot.
-	InstallWait = time.Minute
+	// ReceiveStallTimeout is the receiver's timeout for each read within a raft request, and for
+	// each write of the response.
+	ReceiveStallTimeout = 5 * time.Second
+	// SendStallTimeout is the sender's timeout for each write of a raft request. It allows for a
+	// receiver that is busy with its disk.
+	SendStallTimeout = 10 * time.Second
+	// SnapshotInstallTimeout is added to the write and response timeouts when a snapshot is sent.
+	// An install makes seven disk calls, each of which may take up to the disk timeout. A sender
+	// that gave up earlier would needlessly send another snapshot.
+	SnapshotInstallTimeout = time.Minute
 	// rpcInstallSnapshot is the first byte of raft's request to install a snapshot.
 	rpcInstallSnapshot = 2
 )
@@ -41,7 +41,7 @@ type clientConn struct {
 
 // SetDeadline converts t into the timeout for reading the response. Raft calls it before each RPC.
 func (c *clientConn) SetDeadline(t time.Time) error {
-	c.responseTimeout, c.writeTimeout, c.firstWrite = time.Until(t), SendStall, true
+	c.responseTimeout, c.writeTimeout, c.firstWrite = time.Until(t), SendStallTimeout, true
 	return nil
 }
 
@@ -50,7 +50,7 @@ func (c *clientConn) Write(p []byte) (int, error) {
 	if c.firstWrite && len(p) > 0 {
 		c.firstWrite = false
 		if p[0] == rpcInstallSnapshot {
-			c.responseTimeout, c.writeTimeout = c.responseTimeout+InstallWait, c.writeTimeout+InstallWait
+			c.responseTimeout, c.writeTimeout = c.responseTimeout+SnapshotInstallTimeout, c.writeTimeout+SnapshotInstallTimeout
 		}
 	}
 	if err := c.SetWriteDeadline(time.Now().Add(c.writeTimeout)); err != nil {
@@ -82,7 +82,7 @@ func (c *serverConn) Read(p []byte) (int, error) {
 	if c.inRequest || c.hasDeadline {
 		var by time.Time
 		if c.inRequest {
-			by = time.Now().Add(ReceiveStall)
+			by = time.Now().Add(ReceiveStallTimeout)
 		}
 		if err := c.SetReadDeadline(by); err != nil {
 			return 0, err
@@ -100,7 +100,7 @@ func (c *serverConn) Read(p []byte) (int, error) {
 // Write sends a part of a response.
 func (c *serverConn) Write(p []byte) (int, error) {
 	c.inRequest = false
-	if err := c.SetWriteDeadline(time.Now().Add(ReceiveStall)); err != nil {
+	if err := c.SetWriteDeadline(time.Now().Add(ReceiveStallTimeout)); err != nil {
 		return 0, err
 	}
 	return c.Conn.Write(p)

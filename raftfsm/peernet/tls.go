@@ -74,22 +74,22 @@ const probeTimeout = 2 * time.Second
 func probe(ctx context.Context, network Network, addr string) error {
 	c := NewClient(func(ctx context.Context, addr string) (net.Conn, error) { return DialPeer(ctx, network, addr) }, probeTimeout)
 	defer c.Close()
-	_, err := c.Ask(ctx, addr, &peerpb.Request{Request: &peerpb.Request_History{History: &peerpb.HistoryRequest{}}})
+	_, err := c.Call(ctx, addr, &peerpb.Request{Request: &peerpb.Request_History{History: &peerpb.HistoryRequest{}}})
 	return err
 }
 
 // Probe opens a new connection to addr and returns the error if it fails because of TLS. Otherwise
 // it returns nil.
 func (t *TLS) Probe(ctx context.Context, addr string) error {
-	if err := probe(ctx, t, addr); isTLSFailure(err) {
+	if err := probe(ctx, t, addr); isDefiniteTLSError(err) {
 		return err
 	}
 	return nil
 }
 
-// isTLSFailure reports whether err is certainly a TLS problem. Unlike Distrusted, it excludes
+// isDefiniteTLSError reports whether err is certainly a TLS problem. Unlike IsTLSError, it excludes
 // failures where the member may just be down.
-func isTLSFailure(err error) bool { return Distrusted(err) && !errors.Is(err, errNoMemberAtAddr) }
+func isDefiniteTLSError(err error) bool { return IsTLSError(err) && !errors.Is(err, errNoMemberAtAddr) }
 
 func (t *TLS) config() *tls.Config {
 	config := t.Certs.Server()
@@ -102,9 +102,9 @@ func (t *TLS) config() *tls.Config {
 // ErrNeedsTLS is the error sent to a member that connects without TLS.
 var ErrNeedsTLS = errors.New("this member needs TLS: use --peer-cert-file, --peer-key-file and --peer-trusted-ca-file")
 
-// Distrusted reports whether err means that one side requires TLS or has rejected the other's
+// IsTLSError reports whether err means that one side requires TLS or has rejected the other's
 // certificate. Such an error indicates that the remote member is running.
-func Distrusted(err error) bool {
+func IsTLSError(err error) bool {
 	if _, failed := errors.AsType[*certs.HandshakeError](err); failed || errors.Is(err, ErrNeedsTLS) {
 		return true
 	}
@@ -112,20 +112,21 @@ func Distrusted(err error) bool {
 }
 
 const (
-	// refusalTimeout is how long a rejected plaintext connection stays open to deliver ErrNeedsTLS.
-	refusalTimeout = time.Second
-	// refusalLogInterval is the time between two log lines about refused connections.
-	refusalLogInterval = 10 * time.Second
+	// plaintextRejectTimeout is how long a rejected plaintext connection stays open to deliver
+	// ErrNeedsTLS.
+	plaintextRejectTimeout = time.Second
+	// plaintextRejectLogInterval is the time between two log lines about refused connections.
+	plaintextRejectLogInterval = 10 * time.Second
 )
 
 // rejectPlaintext sends ErrNeedsTLS on a plaintext connection, so that the remote member can report
 // why it was rejected.
 func (t *TLS) rejectPlaintext(plain net.Conn) error {
-	if now, last := time.Now().UnixNano(), t.lastLogged.Load(); now-last > int64(refusalLogInterval) && t.lastLogged.CompareAndSwap(last, now) {
+	if now, last := time.Now().UnixNano(), t.lastLogged.Load(); now-last > int64(plaintextRejectLogInterval) && t.lastLogged.CompareAndSwap(last, now) {
 		t.Logger.Warn("refused a member that has no TLS. To accept such members while the cluster is switched to TLS, use --allow-plaintext",
 			"remote_addr", plain.RemoteAddr())
 	}
-	_ = plain.SetDeadline(time.Now().Add(refusalTimeout))
+	_ = plain.SetDeadline(time.Now().Add(plaintextRejectTimeout))
 	var protocol [1]byte
 	if _, err := plain.Read(protocol[:]); err == nil && protocol[0] == protocolPeer {
 		_ = (&messageWriter{}).write(plain, &peerpb.Response{Error: ErrNeedsTLS.Error()})

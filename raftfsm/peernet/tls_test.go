@@ -54,7 +54,7 @@ func startMux(t *testing.T, network Network) (m *Mux, addr string) {
 func talk(t *testing.T, m *Mux, addr string) (peerErr, raftErr error) {
 	peers := NewClient(m.DialPeer, time.Minute)
 	defer peers.Close()
-	_, peerErr = peers.Ask(t.Context(), addr, &peerpb.Request{})
+	_, peerErr = peers.Call(t.Context(), addr, &peerpb.Request{})
 	conn, err := m.Dial(Target("b", raft.ServerAddress(addr)), time.Minute)
 	if err != nil {
 		return peerErr, err
@@ -103,7 +103,7 @@ func TestMembersWithAndWithoutTLS(t *testing.T) {
 				}
 				return
 			}
-			if peerErr == nil || !strings.Contains(peerErr.Error(), test.want) || !Distrusted(peerErr) {
+			if peerErr == nil || !strings.Contains(peerErr.Error(), test.want) || !IsTLSError(peerErr) {
 				t.Errorf("peer: %v, want %q", peerErr, test.want)
 			}
 			// Raft may notice the closed connection before it has read the reason.

@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// absentLogInterval is the minimum time between two "waiting for other members" log lines.
-const absentLogInterval = 5 * time.Second
+// absentMembersLogInterval is the minimum time between two "waiting for other members" log lines.
+const absentMembersLogInterval = 5 * time.Second
 
 // absentMembers tracks the members that fail to respond to vote requests before the first leader is
 // seen. They have probably not started yet, so this is not logged as an error.
@@ -36,7 +36,7 @@ func (m *absentMembers) markLeaderSeen() {
 func (m *absentMembers) recentlyLogged(now time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return !m.sawLeader && !m.loggedAt.IsZero() && now.Sub(m.loggedAt) < 2*absentLogInterval
+	return !m.sawLeader && !m.loggedAt.IsZero() && now.Sub(m.loggedAt) < 2*absentMembersLogInterval
 }
 
 // recordFailedVote records a failed vote request, given the arguments of raft's log line. It
@@ -57,7 +57,7 @@ func (m *absentMembers) recordFailedVote(args []any, now time.Time) (text string
 		m.names[server.ID] = fmt.Sprintf("%s at %s", server.ID, server.Address)
 		// Log only at a member's second failure. By then every member has been asked once, so the
 		// list of absent members is complete.
-		if again && now.Sub(m.loggedAt) >= absentLogInterval {
+		if again && now.Sub(m.loggedAt) >= absentMembersLogInterval {
 			text = strings.Join(slices.Sorted(maps.Values(m.names)), ", ")
 			m.loggedAt = now
 			clear(m.names)

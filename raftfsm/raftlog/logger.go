@@ -55,7 +55,7 @@ var slogLevels = map[hclog.Level]slog.Level{
 func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
 	to, known := slogLevels[level]
 	switch {
-	case l.stopping.Load(), hasDeposedError(args):
+	case l.stopping.Load(), hasLeadershipLostError(args):
 		to = slog.LevelDebug
 	case !known:
 		to = slog.LevelInfo
@@ -95,13 +95,13 @@ func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
 func hasTLSError(args []any) bool {
 	return slices.ContainsFunc(args, func(arg any) bool {
 		err, is := arg.(error)
-		return is && peernet.Distrusted(err)
+		return is && peernet.IsTLSError(err)
 	})
 }
 
-// hasDeposedError reports whether args contain the error for an RPC that was dropped because this
-// member lost the leadership.
-func hasDeposedError(args []any) bool {
+// hasLeadershipLostError reports whether args contain the error for an RPC that was dropped because
+// this member lost the leadership.
+func hasLeadershipLostError(args []any) bool {
 	return slices.ContainsFunc(args, func(arg any) bool {
 		err, is := arg.(error)
 		return is && (errors.Is(err, transport.ErrDeposed) || errors.Is(err, transport.ErrTermOver))

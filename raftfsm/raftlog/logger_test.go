@@ -84,10 +84,10 @@ func TestAbsentMembersAreNoErrorBeforeTheFirstLeader(t *testing.T) {
 				both := `level=INFO msg="waiting for other members: m2 at h:m2, m3 at h:m3" member=m1`
 				expect("second round", elect("m3", "m2"), both)
 				expect("at once again", elect("m3", "m2")+elect("m3", "m2"), "")
-				time.Sleep(absentLogInterval)
+				time.Sleep(absentMembersLogInterval)
 				expect("5 s later", elect("m3", "m2"), both)
 				expect("a round with absent members", candidate(), "")
-				time.Sleep(2 * absentLogInterval)
+				time.Sleep(2 * absentMembersLogInterval)
 				expect("all were reached since", candidate(), round)
 				elect("m3", "m2")
 				leader.seen(logger)

@@ -14,16 +14,16 @@ import (
 //
 //   - Raft rejects entries whose predecessor is only in the snapshot (raft.go, appendEntries). The
 //     leader then backtracks one entry per request, and finally sends another snapshot. A single
-//     failed write or lost response after an install triggers this. skipCompactedPrevCheck makes
+//     failed write or lost response after an install triggers this. skipLogMatchIfCompacted makes
 //     raft accept the entries.
 //   - Raft installs a delayed snapshot and deletes all later log entries (raft.go,
 //     installSnapshot), although a commit may depend on them. isSnapshotRedundant detects such
 //     redundant snapshots.
 
-// skipCompactedPrevCheck disables raft's log matching check for req if its PrevLogEntry is already
+// skipLogMatchIfCompacted disables raft's log matching check for req if its PrevLogEntry is already
 // applied and compacted on this member. That is safe, because applied entries are committed and so
 // match every later leader's log.
-func skipCompactedPrevCheck(log *logstore.Store, req *raft.AppendEntriesRequest) {
+func skipLogMatchIfCompacted(log *logstore.Store, req *raft.AppendEntriesRequest) {
 	_, applied := log.StateIndexes()
 	if req.PrevLogEntry == 0 || req.PrevLogEntry > applied {
 		return

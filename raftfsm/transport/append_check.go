@@ -32,10 +32,10 @@ func capCommitIndex(req *raft.AppendEntriesRequest) {
 	}
 }
 
-// checkAppend validates an incoming AppendEntries request and caps its commit index. Indexes must
-// be consecutive, and terms must neither decrease nor exceed the leader's term. Other request types
-// pass unchanged.
-func checkAppend(rpc raft.RPC) error {
+// checkAppendEntries validates an incoming AppendEntries request and caps its commit index. Indexes
+// must be consecutive, and terms must neither decrease nor exceed the leader's term. Other request
+// types pass unchanged.
+func checkAppendEntries(rpc raft.RPC) error {
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
 	if !ok {
 		return nil

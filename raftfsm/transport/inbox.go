@@ -56,7 +56,7 @@ type waitingRPC struct {
 func (in *inbox) run() {
 	var waiting []waitingRPC
 	for {
-		if in.log.IsBlocking() {
+		if in.log.IsRaftBlockedOnWrite() {
 			waiting = slices.DeleteFunc(waiting, in.interceptHeartbeat)
 		}
 		var (
@@ -83,7 +83,7 @@ func (in *inbox) run() {
 			}
 		case out <- next:
 			waiting = slices.Delete(waiting, 0, 1)
-		case <-in.log.Blocked():
+		case <-in.log.RaftBlockedEvents():
 		case <-expired:
 			in.respond(waiting[soonest].rpc, nil, errBusy)
 			waiting = slices.Delete(waiting, soonest, soonest+1)
@@ -99,7 +99,7 @@ func (in *inbox) run() {
 // timeoutFor returns how long rpc may stay queued, based on the sender's timeout.
 func (in *inbox) timeoutFor(rpc raft.RPC) time.Duration {
 	if rpc.Reader != nil {
-		return in.timeout + peernet.InstallWait
+		return in.timeout + peernet.SnapshotInstallTimeout
 	}
 	if _, is := rpc.Command.(*raft.TimeoutNowRequest); is {
 		return min(in.timeout, maxTimeoutNowAge)
@@ -114,7 +114,7 @@ const maxTimeoutNowAge = time.Second
 // intercept validates and corrects rpc. If rpc is invalid or redundant, intercept responds in place
 // of raft and returns true.
 func (in *inbox) intercept(rpc raft.RPC) bool {
-	err := checkAppend(rpc)
+	err := checkAppendEntries(rpc)
 	if check := in.check.Load(); check != nil && err == nil {
 		err = (*check)(rpc)
 	}
@@ -124,7 +124,7 @@ func (in *inbox) intercept(rpc raft.RPC) bool {
 	}
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
-		skipCompactedPrevCheck(in.log, req)
+		skipLogMatchIfCompacted(in.log, req)
 	case *raft.InstallSnapshotRequest:
 		if !in.isPastTerm(req.Term) && isSnapshotRedundant(in.log, req) {
 			in.respond(rpc, &raft.InstallSnapshotResponse{Term: req.Term, Success: true}, nil)
@@ -158,7 +158,7 @@ func (in *inbox) respond(rpc raft.RPC, response any, err error) {
 	in.responders.Go(func() {
 		if err != nil {
 			select {
-			case <-time.After(peernet.SendStall):
+			case <-time.After(peernet.SendStallTimeout):
 			case <-in.closed:
 			}
 		}

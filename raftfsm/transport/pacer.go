@@ -14,12 +14,12 @@ import (
 // The limit always exceeds the current write rate, so the non-voter still catches up.
 
 const (
-	// nonvoterRate is the base rate limit for replicating entries to a non-voter, in bytes per
-	// second. It is about a third of what one core can store and apply.
-	nonvoterRate = 4 << 20
-	// snapshotRate is the rate limit for sending a snapshot to a non-voter, in bytes per second. It
-	// exceeds nonvoterRate, because a snapshot is only stored, not executed.
-	snapshotRate = 16 << 20
+	// nonvoterBytesPerSecond is the base rate limit for replicating entries to a non-voter, in
+	// bytes per second. It is about a third of what one core can store and apply.
+	nonvoterBytesPerSecond = 4 << 20
+	// snapshotBytesPerSecond is the rate limit for sending a snapshot to a non-voter, in bytes per
+	// second. It exceeds nonvoterBytesPerSecond, because a snapshot is only stored, not executed.
+	snapshotBytesPerSecond = 16 << 20
 	// maxPaceDelay caps the rate limiter's delay after one message. Any delay beyond the cap is
 	// dropped, so that one huge message doesn't hold up the small messages after it.
 	maxPaceDelay = time.Second
@@ -45,7 +45,7 @@ type pacer struct {
 	peers    map[raft.ServerID]*pacedMember
 }
 
-func (p *pacer) setNonvoter(nonvoter func(raft.ServerID) bool) {
+func (p *pacer) setIsNonvoterFunc(nonvoter func(raft.ServerID) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.nonvoter = nonvoter
@@ -99,7 +99,7 @@ func (p *pacer) nextDelay(id raft.ServerID, bytes int, sentAt, now time.Time) ti
 		}
 		p.peers[id] = s
 	}
-	rate := float64(nonvoterRate)
+	rate := float64(nonvoterBytesPerSecond)
 	if elapsed := now.Sub(s.respondedAt).Seconds(); elapsed > 0 {
 		rate = max(rate, 2*float64(bytesWritten-s.bytesWritten)/elapsed)
 	}
@@ -139,7 +139,8 @@ func (p *pacer) throttleSnapshot(id raft.ServerID, term uint64, r io.Reader) io.
 // other RPCs.
 var errTransferObsolete = errors.New("the snapshot was not sent completely, because this member no longer leads in the same term, or the receiver has left the cluster")
 
-// pacedReader limits reads of a snapshot to snapshotRate, unless pacer.isUrgent lifts the limit.
+// pacedReader limits reads of a snapshot to snapshotBytesPerSecond, unless pacer.isUrgent lifts the
+// limit.
 type pacedReader struct {
 	pacer      *pacer
 	id         raft.ServerID
@@ -158,6 +159,6 @@ func (r *pacedReader) Read(b []byte) (int, error) {
 	}
 	r.pacer.wait(time.Until(r.nextReadAt))
 	n, err := r.r.Read(b[:min(len(b), snapshotChunkBytes)])
-	r.nextReadAt = r.nextReadAt.Add(time.Duration(n) * time.Second / snapshotRate)
+	r.nextReadAt = r.nextReadAt.Add(time.Duration(n) * time.Second / snapshotBytesPerSecond)
 	return n, err
 }

@@ -40,8 +40,8 @@ func TestNonvotersAreRateLimited(t *testing.T) {
 		want         int // bytes per second
 	}{
 		"a voter":                   {"voter", 0, 20 << 20},
-		"a member that was added":   {"added", 0, nonvoterRate},
-		"while little is written":   {"added", 1 << 20, nonvoterRate},
+		"a member that was added":   {"added", 0, nonvoterBytesPerSecond},
+		"while little is written":   {"added", 1 << 20, nonvoterBytesPerSecond},
 		"while more is written":     {"added", 6 << 20, 12 << 20},
 		"while too much is written": {"added", 50 << 20, 20 << 20},
 	} {
@@ -59,7 +59,7 @@ func TestNonvotersAreRateLimited(t *testing.T) {
 func TestStateIsSentSlowlyToMembersThatDontVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pacer{nonvoter: func(id raft.ServerID) bool { return id == "added" }, isUrgent: never, replicatesTo: always, closed: make(chan struct{})}
-		state := make([]byte, 2*snapshotRate)
+		state := make([]byte, 2*snapshotBytesPerSecond)
 		for id, want := range map[raft.ServerID]time.Duration{"voter": 0, "added": 2 * time.Second} {
 			began := time.Now()
 			got, err := io.ReadAll(p.throttleSnapshot(id, 1, bytes.NewReader(state)))
@@ -75,7 +75,7 @@ func TestStateIsSentSlowlyToMembersThatDontVote(t *testing.T) {
 func TestPausesOfAReceiverAreNotMadeUpFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pacer{nonvoter: func(raft.ServerID) bool { return true }, isUrgent: never, replicatesTo: always, closed: make(chan struct{})}
-		r := p.throttleSnapshot("added", 1, bytes.NewReader(make([]byte, 2*snapshotRate)))
+		r := p.throttleSnapshot("added", 1, bytes.NewReader(make([]byte, 2*snapshotBytesPerSecond)))
 		if _, err := io.CopyN(io.Discard, r, snapshotChunkBytes); err != nil {
 			t.Fatal(err)
 		}
@@ -97,7 +97,7 @@ func TestPaceEndsWithItsTransport(t *testing.T) {
 		p := &pacer{nonvoter: func(raft.ServerID) bool { return true }, closed: closed}
 		began := time.Now()
 		time.AfterFunc(10*time.Millisecond, func() { close(closed) })
-		p.throttleAfterSend("added", []*raft.Log{{Data: make([]byte, nonvoterRate)}}, began)
+		p.throttleAfterSend("added", []*raft.Log{{Data: make([]byte, nonvoterBytesPerSecond)}}, began)
 		if took := time.Since(began); took != 10*time.Millisecond {
 			t.Errorf("it waited for %v", took)
 		}
@@ -110,11 +110,11 @@ func TestLargeMessagesDontHoldBackLaterOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pacer{nonvoter: func(raft.ServerID) bool { return true }, closed: make(chan struct{})}
 		for range 20 {
-			p.throttleAfterSend("added", []*raft.Log{{Data: make([]byte, 8*nonvoterRate)}}, time.Now())
+			p.throttleAfterSend("added", []*raft.Log{{Data: make([]byte, 8*nonvoterBytesPerSecond)}}, time.Now())
 		}
 		began := time.Now()
 		for range 32 {
-			p.throttleAfterSend("added", []*raft.Log{{Data: make([]byte, nonvoterRate/32)}}, time.Now())
+			p.throttleAfterSend("added", []*raft.Log{{Data: make([]byte, nonvoterBytesPerSecond/32)}}, time.Now())
 		}
 		if took := time.Since(began); took > time.Second+maxPaceDelay {
 			t.Errorf("what takes a second was sent in %v", took)
@@ -130,9 +130,9 @@ func TestStateIsSentBeforeItsPinGivesWay(t *testing.T) {
 		began := time.Now()
 		bytesWritten := func() uint64 { return uint64(time.Since(began).Seconds() * maxBytes / 2) }
 		held := logstore.NewPins(maxBytes, bytesWritten, nil)
-		p := &pacer{nonvoter: func(raft.ServerID) bool { return true }, isUrgent: held.IsUrgent, replicatesTo: always, closed: make(chan struct{})}
+		p := &pacer{nonvoter: func(raft.ServerID) bool { return true }, isUrgent: held.IsTransferUrgent, replicatesTo: always, closed: make(chan struct{})}
 		held.BeginTransfer("added", 7)
-		if _, err := io.Copy(io.Discard, p.throttleSnapshot("added", 1, bytes.NewReader(make([]byte, 4*snapshotRate)))); err != nil {
+		if _, err := io.Copy(io.Discard, p.throttleSnapshot("added", 1, bytes.NewReader(make([]byte, 4*snapshotBytesPerSecond)))); err != nil {
 			t.Fatal(err)
 		}
 		if last := held.MaxDroppableIndex(); last != 6 {
@@ -148,7 +148,7 @@ func TestStateOfAnEndedTermIsNotSentToItsEnd(t *testing.T) {
 		began := time.Now()
 		leads := func(_ raft.ServerID, term uint64) bool { return term == 3 && time.Since(began) < time.Second }
 		p := &pacer{nonvoter: func(raft.ServerID) bool { return true }, isUrgent: never, replicatesTo: leads, closed: make(chan struct{})}
-		_, err := io.Copy(io.Discard, p.throttleSnapshot("added", 3, bytes.NewReader(make([]byte, 4*snapshotRate))))
+		_, err := io.Copy(io.Discard, p.throttleSnapshot("added", 3, bytes.NewReader(make([]byte, 4*snapshotBytesPerSecond))))
 		if took := time.Since(began); !errors.Is(err, errTransferObsolete) || took > time.Second+maxPaceDelay/10 {
 			t.Errorf("ended with %v after %v", err, took)
 		}

@@ -31,7 +31,7 @@ func newReachability() *reachability {
 		replicatesTo: func(raft.ServerID, uint64) bool { return false }}
 }
 
-func (r *reachability) setReplicatesTo(replicatesTo func(id raft.ServerID, term uint64) bool) {
+func (r *reachability) setReplicatesToFunc(replicatesTo func(id raft.ServerID, term uint64) bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.replicatesTo = replicatesTo

@@ -17,7 +17,7 @@ func TestEntriesWaitForTheMember(t *testing.T) {
 		r := newReachability()
 		var leads atomic.Bool
 		leads.Store(true)
-		r.setReplicatesTo(func(raft.ServerID, uint64) bool { return leads.Load() })
+		r.setReplicatesToFunc(func(raft.ServerID, uint64) bool { return leads.Load() })
 		r.awaitReachable("b", 1) // it has not failed yet
 		r.record("b", errors.New("no route"))
 		sent := make(chan time.Time, 1)

@@ -24,9 +24,9 @@ func TestSenderOfASnapshotGivesUp(t *testing.T) {
 		size  int64
 		limit time.Duration
 	}{
-		{"nothing is read", false, 160 << 20, peernet.SendStall + peernet.InstallWait},
-		{"a small one is not answered", true, 1 << 20, timeout + peernet.InstallWait},
-		{"a large one is not answered", true, 160 << 20, 4*timeout + peernet.InstallWait},
+		{"nothing is read", false, 160 << 20, peernet.SendStallTimeout + peernet.SnapshotInstallTimeout},
+		{"a small one is not answered", true, 1 << 20, timeout + peernet.SnapshotInstallTimeout},
+		{"a large one is not answered", true, 160 << 20, 4*timeout + peernet.SnapshotInstallTimeout},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -20,8 +20,8 @@ import (
 
 // Size limits for an AppendEntries request.
 const (
-	// MaxAppend is the maximum number of entries per request.
-	MaxAppend = 32
+	// MaxAppendEntries is the maximum number of entries per request.
+	MaxAppendEntries = 32
 	// MaxAppendBytes is the maximum total size of the entries in a request, unless there is only
 	// one entry. Writing a larger request could exceed the receiver's disk timeout.
 	MaxAppendBytes = 8 << 20
@@ -83,7 +83,7 @@ func New(layer raft.StreamLayer, timeout time.Duration, log *logstore.Store, log
 	reach, pins := newReachability(), log.Pins()
 	t := &Transport{
 		log: log, reachability: reach, progress: newProgressTracker(), TimeoutNowLimit: timeout, NetworkTransport: network,
-		pacer: &pacer{bytesWritten: pins.Written, isUrgent: pins.IsUrgent, replicatesTo: reach.isReplicationTarget, closed: reach.closed},
+		pacer: &pacer{bytesWritten: pins.BytesWritten, isUrgent: pins.IsTransferUrgent, replicatesTo: reach.isReplicationTarget, closed: reach.closed},
 		inbox: &inbox{incoming: network.Consumer(), toRaft: make(chan raft.RPC), timeout: timeout, closed: reach.closed, log: log},
 	}
 	t.inbox.isPastTerm, t.inbox.isCurrentTerm, t.inbox.responders = t.isPastTerm, t.isCurrentTerm, &t.detachedCalls
@@ -135,7 +135,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	if isHeartbeat(req) && !t.log.IsLeading() {
 		return ErrDeposed
 	}
-	full := len(req.Entries) == MaxAppend
+	full := len(req.Entries) == MaxAppendEntries
 	truncateToMaxBytes(req)
 	message, stored := t.progress.begin(id, req), false
 	defer func() { t.progress.end(id, message, stored) }()
@@ -155,7 +155,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	t.reachability.record(id, err)
 	stored = err == nil && resp.Success
 	if err == nil && resp.Success && !isHeartbeat(req) {
-		t.log.Pins().Acknowledged(id, req.PrevLogEntry+uint64(len(req.Entries)), committed)
+		t.log.Pins().AdvancePin(id, req.PrevLogEntry+uint64(len(req.Entries)), committed)
 		if full {
 			t.pacer.throttleAfterSend(id, req.Entries, began)
 		}
@@ -261,21 +261,22 @@ func (t *Transport) SetTerm(term func() uint64) { t.term.Store(&term) }
 // rejects the RPC. Call SetRPCValidator before raft starts.
 func (t *Transport) SetRPCValidator(check func(raft.RPC) error) { t.inbox.check.Store(&check) }
 
-// SetVoted sets the callback that receives the latency of each completed vote request.
-func (t *Transport) SetVoted(voted func(time.Duration)) { t.onVote.Store(&voted) }
+// SetVoteLatencyObserver sets the callback that receives the latency of each completed vote
+// request.
+func (t *Transport) SetVoteLatencyObserver(voted func(time.Duration)) { t.onVote.Store(&voted) }
 
 // SetMembers sets the membership callbacks. The first reports whether this member still replicates
 // to id in term, and the second whether a member is a non-voter.
 func (t *Transport) SetMembers(replicatesTo func(id raft.ServerID, term uint64) bool, nonvoter func(raft.ServerID) bool) {
-	t.reachability.setReplicatesTo(replicatesTo)
-	t.pacer.setNonvoter(nonvoter)
+	t.reachability.setReplicatesToFunc(replicatesTo)
+	t.pacer.setIsNonvoterFunc(nonvoter)
 }
 
 // Progress returns the replication progress and latency of member id.
 func (t *Transport) Progress(id raft.ServerID) Progress { return t.progress.progressOf(id) }
 
-// Release unblocks all calls that wait for unreachable members, so that raft can shut down.
-func (t *Transport) Release() { t.reachability.close() }
+// UnblockSenders unblocks all calls that wait for unreachable members, so that raft can shut down.
+func (t *Transport) UnblockSenders() { t.reachability.close() }
 
 // Wait waits for the goroutines of requests that raft has abandoned.
 func (t *Transport) Wait() { t.detachedCalls.Wait() }

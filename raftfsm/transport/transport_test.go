@@ -29,7 +29,7 @@ func testTransports(t *testing.T, timeout time.Duration) (a, b *Transport) {
 		}
 		t.Cleanup(func() { _ = log.Close() })
 		log.SetPins(logstore.NewPins(1, nil, nil))
-		log.SetLeads(func() bool { return true })
+		log.SetIsLeaderFunc(func() bool { return true })
 		trans := New(m, timeout, log, hclog.NewNullLogger())
 		t.Cleanup(func() {
 			trans.CloseStreams()
@@ -76,6 +76,6 @@ func TestReplicationUsesNoPipeline(t *testing.T) {
 }
 
 // everyMember returns a gate that admits every member.
-func everyMember(addr string) peernet.Gate {
-	return peernet.Gate{Greet: func(string) peernet.Handshake { return peernet.Handshake{Addr: addr} }, Admit: func(peernet.Handshake) error { return nil }}
+func everyMember(addr string) peernet.HandshakeHooks {
+	return peernet.HandshakeHooks{Greet: func(string) peernet.Handshake { return peernet.Handshake{Addr: addr} }, Admit: func(peernet.Handshake) error { return nil }}
 }

@@ -218,8 +218,8 @@ func (who caller) callRaft(t *testing.T, addr string) {
 	for i := range questions.Len() {
 		request := &peerpb.Request{}
 		request.ProtoReflect().Mutable(questions.Get(i))
-		_, err := peers.Ask(t.Context(), addr, request)
-		if refused := err != nil && peernet.Distrusted(err); refused == who.member {
+		_, err := peers.Call(t.Context(), addr, request)
+		if refused := err != nil && peernet.IsTLSError(err); refused == who.member {
 			t.Errorf("%s: %v", questions.Get(i).Name(), err)
 		}
 		if !who.member {

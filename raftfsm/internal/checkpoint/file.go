@@ -22,9 +22,9 @@ import (
 
 // The names of checkpoint files in a data folder.
 const (
-	FileName    = "state.db"
-	InstallName = "install.db" // a snapshot that is being received
-	CompactName = "compact.db" // a checkpoint that is being compacted
+	FileName        = "state.db"
+	InstallFileName = "install.db" // a snapshot that is being received
+	CompactFileName = "compact.db" // a checkpoint that is being compacted
 )
 
 // Path returns the path of the checkpoint in a data folder.
@@ -107,7 +107,7 @@ func (f *File) Load() (*State, error) {
 // view runs fn in a read transaction. It returns disk.ErrDamaged if the data is unreadable.
 func (f *File) view(fn func(*bbolt.Tx) error) error {
 	path := f.db.Path()
-	return disk.Guarded(path, func() error { return f.db.View(fn) })
+	return disk.RecoverAsDamaged(path, func() error { return f.db.View(fn) })
 }
 
 // readMeta returns the meta record, or an empty record if nothing was written yet.
@@ -142,7 +142,7 @@ func metaChecksum(encoded []byte) []byte {
 // error it is unchanged, unless the sync failed.
 func (f *File) Write(s *State, changedKeys []string) error {
 	slices.Sort(changedKeys)
-	return disk.Guarded(f.db.Path(), func() error {
+	return disk.RecoverAsDamaged(f.db.Path(), func() error {
 		tx, err := f.db.Begin(true)
 		if err != nil {
 			return err

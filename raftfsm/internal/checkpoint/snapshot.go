@@ -49,7 +49,7 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 }
 
 // Create writes the given state to a new checkpoint at path. diskCall wraps each bbolt commit.
-func Create(path string, a *State, diskCall DiskCall) error {
+func Create(path string, a *State, diskCall DiskCallWrapper) error {
 	file, err := Open(path)
 	if err != nil {
 		return err
@@ -66,11 +66,11 @@ func Create(path string, a *State, diskCall DiskCall) error {
 	return errors.Join(err, file.Close())
 }
 
-// DiskCall wraps a disk operation, for example to enforce a timeout. operation describes it
+// DiskCallWrapper wraps a disk operation, for example to enforce a timeout. operation describes it
 // in errors, and bytes is the amount that it reads or writes.
-type DiskCall func(operation string, bytes int64, call func() error) error
+type DiskCallWrapper func(operation string, bytes int64, call func() error) error
 
-// CallWithoutTimeout is a DiskCall without a timeout. It is for offline commands, which the
+// CallWithoutTimeout is a DiskCallWrapper without a timeout. It is for offline commands, which the
 // operator can interrupt.
 func CallWithoutTimeout(_ string, _ int64, call func() error) error { return call() }
 
@@ -82,7 +82,7 @@ const installBatchBytes = 16 << 20
 //
 // diskCall wraps each bbolt commit, to enforce the disk timeout. Reads from r have no such timeout,
 // because their duration depends on the sender.
-func (f *File) ImportSnapshot(r io.Reader, checkMeta func(*storagepb.ImageMeta) error, diskCall DiskCall) error {
+func (f *File) ImportSnapshot(r io.Reader, checkMeta func(*storagepb.ImageMeta) error, diskCall DiskCallWrapper) error {
 	var meta *storagepb.ImageMeta
 	tx, err := f.db.Begin(true)
 	if err != nil {

@@ -101,8 +101,8 @@ func (s File) Write(t *testing.T, path string) {
 	}
 }
 
-// Damage returns a randomly corrupted copy of file, and a description of the corruption.
-func Damage(file File, random *rand.Rand) (File, string) {
+// CorruptRandomly returns a randomly corrupted copy of file, and a description of the corruption.
+func CorruptRandomly(file File, random *rand.Rand) (File, string) {
 	data := bytes.Clone(file.Data)
 	at := random.IntN(len(data))
 	how := ""
@@ -132,12 +132,12 @@ const (
 	sectorBytes = 512
 )
 
-// PowerCut simulates a power cut during a bbolt transaction, and returns one possible file content
-// at random. from and to are the contents before and after the transaction.
+// SimulatePowerCut simulates a power cut during a bbolt transaction, and returns one possible file
+// content at random. from and to are the contents before and after the transaction.
 //
 // bbolt writes the data pages, syncs, writes the meta page, and syncs again. So the meta page can
 // only be new if all data pages are complete.
-func PowerCut(random *rand.Rand, from, to File) File {
+func SimulatePowerCut(random *rand.Rand, from, to File) File {
 	length := (max(len(from.Data), len(to.Data)) + sectorBytes - 1) / sectorBytes * sectorBytes
 	before, after := make([]byte, length), make([]byte, length)
 	copy(before, from.Data)

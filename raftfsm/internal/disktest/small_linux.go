@@ -11,10 +11,10 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// SmallDisk mounts a tmpfs of size bytes and returns its path. Only an open file descriptor keeps
-// the mount alive, so it disappears even if the process is killed. The test is skipped if mounting
-// is not permitted.
-func SmallDisk(t *testing.T, size int) string {
+// MountSmallDisk mounts a tmpfs of size bytes and returns its path. Only an open file descriptor
+// keeps the mount alive, so it disappears even if the process is killed. The test is skipped if
+// mounting is not permitted.
+func MountSmallDisk(t *testing.T, size int) string {
 	t.Helper()
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=%d", size)); err != nil {

@@ -96,9 +96,9 @@ func (d *WALDisk) recordCall(operation, name string, during, after segmentState,
 
 func (d *WALDisk) readMetaFile() File { return ReadFile(d.t, filepath.Join(d.dir, metadb.FileName)) }
 
-// AroundMeta runs write, which updates the segment metadata file, and reports it as a possible
+// WrapMetaWrite runs write, which updates the segment metadata file, and reports it as a possible
 // point of a power cut.
-func (d *WALDisk) AroundMeta(write func() error) error {
+func (d *WALDisk) WrapMetaWrite(write func() error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	cut := WALCrashState{Call: "list", files: maps.Clone(d.files), metaBefore: d.readMetaFile()}
@@ -117,7 +117,7 @@ func (d *WALDisk) Create(dir, name string, size uint64) (file types.WritableFile
 		file, err = d.VFS.Create(dir, name, size)
 		return err
 	})
-	return &watchedFile{file, d, name}, err
+	return &recordingFile{file, d, name}, err
 }
 
 // Delete implements types.VFS.
@@ -134,16 +134,16 @@ func (d *WALDisk) Delete(dir, name string) error {
 // OpenWriter implements types.VFS.
 func (d *WALDisk) OpenWriter(dir, name string) (types.WritableFile, error) {
 	file, err := d.VFS.OpenWriter(dir, name)
-	return &watchedFile{file, d, name}, err
+	return &recordingFile{file, d, name}, err
 }
 
-type watchedFile struct {
+type recordingFile struct {
 	types.WritableFile
 	disk *WALDisk
 	name string
 }
 
-func (f *watchedFile) WriteAt(data []byte, at int64) (n int, err error) {
+func (f *recordingFile) WriteAt(data []byte, at int64) (n int, err error) {
 	file := f.disk.files[f.name]
 	file.writes = append(slices.Clone(file.writes), segmentWrite{at, bytes.Clone(data)})
 	file.size = max(file.size, at+int64(len(data)))
@@ -153,7 +153,7 @@ func (f *watchedFile) WriteAt(data []byte, at int64) (n int, err error) {
 	})
 }
 
-func (f *watchedFile) Sync() error {
+func (f *recordingFile) Sync() error {
 	file := f.disk.files[f.name]
 	after := segmentState{synced: file.content(func(int64) bool { return true }), syncedSize: file.size, size: file.size}
 	return f.disk.recordCall("sync", f.name, file, after, f.WritableFile.Sync)
@@ -202,7 +202,7 @@ func (c WALCrashState) Write(t *testing.T, dir string, random *rand.Rand) {
 	}
 	list := c.metaBefore
 	if !bytes.Equal(c.metaBefore.Data, c.metaAfter.Data) || c.metaBefore.Size != c.metaAfter.Size {
-		list = PowerCut(random, c.metaBefore, c.metaAfter)
+		list = SimulatePowerCut(random, c.metaBefore, c.metaAfter)
 	}
 	if list.Size > 0 {
 		list.Write(t, filepath.Join(dir, metadb.FileName))

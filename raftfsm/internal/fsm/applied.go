@@ -12,7 +12,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Applied gives readers access to the state after the last applied entry.
+// AppliedState gives readers access to the state after the last applied entry.
 //
 // A view is a copy-on-write snapshot: after one is created, the machine must copy each page before
 // modifying it. At thousands of random writes a second, that is a fifth of a member's work. So
@@ -20,7 +20,7 @@ import (
 //
 // If reads are frequent, a view is published after every entry, and readers never wait. If reads
 // are rare, the reader creates the view, and waits a millisecond or two for the current entry.
-type Applied struct {
+type AppliedState struct {
 	fsm *FSM
 	// lastView is the most recent snapshot of the state. It may lag behind pos.
 	lastView atomic.Pointer[checkpoint.State]
@@ -40,7 +40,7 @@ const minReadsToPublishView = 2
 
 // Load returns a state that includes all entries applied before the call. The caller must not hold
 // FSM.mu; see loadLocked.
-func (p *Applied) Load() *checkpoint.State {
+func (p *AppliedState) Load() *checkpoint.State {
 	if p.reads.Load() < minReadsToPublishView {
 		p.reads.Add(1)
 	}
@@ -54,7 +54,7 @@ func (p *Applied) Load() *checkpoint.State {
 }
 
 // loadLocked is like Load, but the caller must hold FSM.mu.
-func (p *Applied) loadLocked() *checkpoint.State {
+func (p *AppliedState) loadLocked() *checkpoint.State {
 	was := p.lastView.Load()
 	if was.Index() == p.Index() {
 		return was
@@ -65,21 +65,21 @@ func (p *Applied) loadLocked() *checkpoint.State {
 }
 
 // Get returns the current value of key, without the cost of a copy-on-write view.
-func (p *Applied) Get(key string) ([]byte, bool) {
+func (p *AppliedState) Get(key string) ([]byte, bool) {
 	p.fsm.mu.Lock()
 	defer p.fsm.mu.Unlock()
 	return p.fsm.machine.Get(key)
 }
 
 // Position returns the index, term and revision of the last applied entry. It is cheaper than Load.
-func (p *Applied) Position() *machine.Position { return p.pos.Load() }
+func (p *AppliedState) Position() *machine.Position { return p.pos.Load() }
 
 // Index returns the index of the last entry that was executed.
-func (p *Applied) Index() uint64 { return p.pos.Load().Index }
+func (p *AppliedState) Index() uint64 { return p.pos.Load().Index }
 
 // advance publishes pos as the position of the last applied entry. If reads are frequent, it also
 // publishes a new view of the state. The caller must hold FSM.mu.
-func (p *Applied) advance(pos machine.Position) {
+func (p *AppliedState) advance(pos machine.Position) {
 	if p.reads.Swap(0) >= minReadsToPublishView {
 		was := p.lastView.Load()
 		p.lastView.Store(&checkpoint.State{View: p.fsm.machine.View(), Configuration: was.Configuration, ConfigurationIndex: was.ConfigurationIndex})
@@ -88,13 +88,13 @@ func (p *Applied) advance(pos machine.Position) {
 }
 
 // store replaces the state and the configuration. FSM.mu is held.
-func (p *Applied) store(a *checkpoint.State) {
+func (p *AppliedState) store(a *checkpoint.State) {
 	pos := a.View.Position()
 	p.lastView.Store(a)
 	p.setPosition(&pos)
 }
 
-func (p *Applied) setPosition(pos *machine.Position) {
+func (p *AppliedState) setPosition(pos *machine.Position) {
 	p.pos.Store(pos)
 	p.waitMu.Lock()
 	defer p.waitMu.Unlock()
@@ -106,7 +106,7 @@ func (p *Applied) setPosition(pos *machine.Position) {
 
 // Peek calls fn with the current state, without the cost of a copy-on-write view. fn blocks the
 // apply loop, so it must return within microseconds. It must not retain any part of the state.
-func (p *Applied) Peek(fn func(state.View)) {
+func (p *AppliedState) Peek(fn func(state.View)) {
 	p.fsm.mu.Lock()
 	defer p.fsm.mu.Unlock()
 	fn(p.fsm.machine)
@@ -114,7 +114,7 @@ func (p *Applied) Peek(fn func(state.View)) {
 
 // Wait blocks until reached returns true for the last applied entry, and returns a state that
 // includes that entry.
-func (p *Applied) Wait(ctx context.Context, reached func(*machine.Position) bool) (*checkpoint.State, error) {
+func (p *AppliedState) Wait(ctx context.Context, reached func(*machine.Position) bool) (*checkpoint.State, error) {
 	if err := p.AwaitPosition(ctx, reached); err != nil {
 		return nil, err
 	}
@@ -122,7 +122,7 @@ func (p *Applied) Wait(ctx context.Context, reached func(*machine.Position) bool
 }
 
 // AwaitPosition blocks until reached returns true for the last applied entry, or ctx is done.
-func (p *Applied) AwaitPosition(ctx context.Context, reached func(*machine.Position) bool) error {
+func (p *AppliedState) AwaitPosition(ctx context.Context, reached func(*machine.Position) bool) error {
 	for {
 		if reached(p.Position()) {
 			return nil
@@ -146,7 +146,7 @@ func (p *Applied) AwaitPosition(ctx context.Context, reached func(*machine.Posit
 
 // Configuration returns the last applied raft configuration and its log index. It is cheap and
 // lock-free.
-func (p *Applied) Configuration() (raft.Configuration, uint64) {
+func (p *AppliedState) Configuration() (raft.Configuration, uint64) {
 	s := p.lastView.Load()
 	return s.Configuration, s.ConfigurationIndex
 }

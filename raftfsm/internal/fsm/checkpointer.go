@@ -23,7 +23,7 @@ var errStopped = errors.New("the checkpointer has stopped")
 type Checkpointer struct {
 	fsm *FSM
 	// limits holds the thresholds that trigger a checkpoint.
-	limits   Limits
+	limits   CheckpointLimits
 	fail     func(error)
 	log      *slog.Logger
 	watchdog *disk.Watchdog
@@ -40,7 +40,7 @@ type Checkpointer struct {
 	file *checkpoint.File
 	// peakStateBytes is the largest measured size of the state since the last compaction, in bytes.
 	peakStateBytes int64
-	gauge          sizeGauge
+	gauge          stateSizeGauge
 	// err is the error of a write that has left the file's content unknown. A full disk is not such
 	// an error. Once err is set, no more checkpoints are written: they only write newly changed
 	// keys, so they could not repair the file.
@@ -56,15 +56,15 @@ type Checkpointer struct {
 	wake           chan struct{}
 	stop           chan struct{}
 	stopped        sync.WaitGroup
-	// refuseClients is set when unflushedBytes reaches OverloadBytes, and applyPaused when it
-	// reaches applyPauseBytes. The next checkpoint resets both.
+	// refuseClients is set when unflushedBytes reaches OverloadThresholdBytes, and applyPaused when
+	// it reaches applyPauseThresholdBytes. The next checkpoint resets both.
 	refuseClients, applyPaused atomic.Bool
 	// resume is closed and replaced when a checkpoint starts, to wake the callers of throttle.
 	resumeMu sync.Mutex
 	resume   chan struct{}
 }
 
-func newCheckpointer(f *FSM, file *checkpoint.File, limits Limits, fail func(error)) *Checkpointer {
+func newCheckpointer(f *FSM, file *checkpoint.File, limits CheckpointLimits, fail func(error)) *Checkpointer {
 	cp := &Checkpointer{
 		fsm: f, file: file, limits: limits, fail: fail, wrapWrite: writeDirectly, log: slog.New(slog.DiscardHandler), peakStateBytes: file.Size() / steadySpaceAmplification,
 		mu:   disk.NewLock(),
@@ -82,8 +82,9 @@ func (cp *Checkpointer) Index() uint64 { return cp.flushedIndex.Load() }
 // Size returns the size of the checkpoint file in bytes.
 func (cp *Checkpointer) Size() int64 { return cp.size.Load() }
 
-// Overloaded reports whether the checkpoint lags so far behind that client writes must be refused.
-func (cp *Checkpointer) Overloaded() bool { return cp.refuseClients.Load() }
+// IsOverloaded reports whether the checkpoint lags so far behind that client writes must be
+// refused.
+func (cp *Checkpointer) IsOverloaded() bool { return cp.refuseClients.Load() }
 
 // Start starts the goroutine that writes checkpoints.
 func (cp *Checkpointer) Start() { cp.stopped.Go(cp.run) }
@@ -103,7 +104,7 @@ func (cp *Checkpointer) run() {
 		case <-cp.stop:
 			return
 		}
-		if cp.disk.Out() {
+		if cp.disk.IsExhausted() {
 			pace.retrySoon()
 			continue
 		}
@@ -117,24 +118,26 @@ func (cp *Checkpointer) run() {
 	}
 }
 
-// OverloadBytes returns the backlog limit for client writes. When this many bytes of entries await
-// a checkpoint, the metasrv leader refuses client writes with a retryable error. The limit exceeds
-// FlushBytes, to leave room for entries that arrive while a checkpoint is written.
-func (cp *Checkpointer) OverloadBytes() int { return cp.limits.FlushBytes + cp.limits.FlushBytes/2 }
+// OverloadThresholdBytes returns the backlog limit for client writes. When this many bytes of
+// entries await a checkpoint, the metasrv leader refuses client writes with a retryable error. The
+// limit exceeds FlushBytes, to leave room for entries that arrive while a checkpoint is written.
+func (cp *Checkpointer) OverloadThresholdBytes() int {
+	return cp.limits.FlushBytes + cp.limits.FlushBytes/2
+}
 
-// applyPauseBytes returns the backlog limit for applying entries. When this many bytes of entries
-// await a checkpoint, the member pauses until the next checkpoint starts.
-func (cp *Checkpointer) applyPauseBytes() int { return 2 * cp.limits.FlushBytes }
+// applyPauseThresholdBytes returns the backlog limit for applying entries. When this many bytes of
+// entries await a checkpoint, the member pauses until the next checkpoint starts.
+func (cp *Checkpointer) applyPauseThresholdBytes() int { return 2 * cp.limits.FlushBytes }
 
-// setUnflushed records the backlog since the last checkpoint. If the backlog exceeds the limits, it
+// setBacklog records the backlog since the last checkpoint. If the backlog exceeds the limits, it
 // triggers a checkpoint and backpressure.
-func (cp *Checkpointer) setUnflushed(u flushBacklog) {
+func (cp *Checkpointer) setBacklog(u flushBacklog) {
 	cp.unflushedBytes.Store(int64(u.bytes))
 	if !u.exceeds(cp.limits) {
 		return
 	}
-	cp.refuseClients.Store(u.bytes >= cp.OverloadBytes())
-	if u.bytes >= cp.applyPauseBytes() {
+	cp.refuseClients.Store(u.bytes >= cp.OverloadThresholdBytes())
+	if u.bytes >= cp.applyPauseThresholdBytes() {
 		cp.applyPaused.Store(true)
 	}
 	select {
@@ -143,9 +146,9 @@ func (cp *Checkpointer) setUnflushed(u flushBacklog) {
 	}
 }
 
-// throttle blocks while too many applied entries await a checkpoint (see applyPauseBytes). Apply
-// calls it before each entry, to bound the memory of unflushed changes. This is a last resort:
-// client writes are already refused at the lower limit OverloadBytes.
+// throttle blocks while too many applied entries await a checkpoint (see applyPauseThresholdBytes).
+// Apply calls it before each entry, to bound the memory of unflushed changes. This is a last
+// resort: client writes are already refused at the lower limit OverloadThresholdBytes.
 func (cp *Checkpointer) throttle() {
 	for cp.applyPaused.Load() {
 		cp.resumeMu.Lock()
@@ -181,7 +184,7 @@ func (cp *Checkpointer) writeCheckpoint() (bool, error) {
 	if cp.err != nil {
 		return false, cp.err
 	}
-	a, keys, work := cp.fsm.takeDirty()
+	a, keys, work := cp.fsm.takeDirtyKeys()
 	cp.resumeApply()
 	if a.Index() == cp.flushedIndex.Load() {
 		return false, nil
@@ -199,9 +202,9 @@ func (cp *Checkpointer) writeCheckpoint() (bool, error) {
 	return true, cp.err
 }
 
-// checkpointToWrite returns s unchanged in normal builds. In test builds with the injected bug
+// withInjectedBug returns s unchanged in normal builds. In test builds with the injected bug
 // "cut", it returns an inconsistent state: the current values with the older log index of s.
-func (cp *Checkpointer) checkpointToWrite(s *checkpoint.State) *checkpoint.State {
+func (cp *Checkpointer) withInjectedBug(s *checkpoint.State) *checkpoint.State {
 	if !broken.Has("cut") {
 		return s
 	}
@@ -216,14 +219,14 @@ func (cp *Checkpointer) checkpointToWrite(s *checkpoint.State) *checkpoint.State
 func (cp *Checkpointer) write(a *checkpoint.State, keys []string, work flushBacklog) error {
 	path := cp.file.Path()
 	call := cp.watchdog.Begin("the flush to "+path, extraFlushTimeout(len(keys), work.bytes))
-	err := cp.wrapWrite(func() error { return cp.file.Write(cp.checkpointToWrite(a), keys) })
+	err := cp.wrapWrite(func() error { return cp.file.Write(cp.withInjectedBug(a), keys) })
 	call.End()
 	switch {
 	case err == nil:
 		return nil
 	case disk.IsFull(err):
 		cp.disk.MarkFull()
-		cp.fsm.restoreDirty(keys, work)
+		cp.fsm.restoreDirtyKeys(keys, work)
 		return fmt.Errorf("write %s at index %d: %w", path, a.Index(), cp.disk.FullError())
 	}
 	cp.err = fmt.Errorf("write %s at index %d: %w", path, a.Index(), err)

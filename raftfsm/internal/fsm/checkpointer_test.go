@@ -250,7 +250,7 @@ func TestEntriesWaitForTheDisk(t *testing.T) {
 
 // If a checkpoint finds no space, the next checkpoint contains its keys.
 func TestFlushOnAFullDiskKeepsItsKeys(t *testing.T) {
-	dir := disktest.SmallDisk(t, 16<<20)
+	dir := disktest.MountSmallDisk(t, 16<<20)
 	b := newFixtureIn(t, dir)
 	b.Checkpoints.disk = disk.NewSpace("a", dir, 0, testLogger())
 	b.put("first", "1")

@@ -21,8 +21,8 @@ import (
 const (
 	// minCompactionBytes is the minimum space that a compaction must reclaim to be worthwhile.
 	minCompactionBytes = 4 << 20
-	// pairOverhead is bbolt's overhead per key-value pair, in bytes.
-	pairOverhead = 16
+	// keyValueOverheadBytes is bbolt's overhead per key-value pair, in bytes.
+	keyValueOverheadBytes = 16
 	// steadySpaceAmplification is the ratio of file size to state size under steady writes.
 	steadySpaceAmplification = 4
 	// Measuring the state's size needs a full scan. So it is only repeated after
@@ -30,8 +30,8 @@ const (
 	remeasureKeyDivisor, remeasureInterval = 100, time.Minute
 )
 
-// sizeGauge measures the size of the state, and limits how often that happens.
-type sizeGauge struct {
+// stateSizeGauge measures the size of the state, and limits how often that happens.
+type stateSizeGauge struct {
 	// The next measurement is due after keysLeft more keys are written, or at dueAt.
 	keysLeft int
 	dueAt    time.Time
@@ -39,16 +39,16 @@ type sizeGauge struct {
 
 // shouldMeasure records that a checkpoint has written the given number of keys, and reports whether
 // the state's size should be measured again.
-func (g *sizeGauge) shouldMeasure(keys int, now time.Time) bool {
+func (g *stateSizeGauge) shouldMeasure(keys int, now time.Time) bool {
 	g.keysLeft -= keys
 	return g.keysLeft <= 0 || !now.Before(g.dueAt)
 }
 
 // measure returns the number of bytes that v needs in bbolt, and schedules the next measurement.
-func (g *sizeGauge) measure(v state.View, now time.Time) (used int64) {
+func (g *stateSizeGauge) measure(v state.View, now time.Time) (used int64) {
 	keys := 0
 	for key, value := range v.Ascend("", "") {
-		used += int64(len(key) + len(value) + pairOverhead)
+		used += int64(len(key) + len(value) + keyValueOverheadBytes)
 		keys++
 	}
 	g.keysLeft, g.dueAt = keys/remeasureKeyDivisor, now.Add(remeasureInterval)
@@ -70,7 +70,7 @@ func (cp *Checkpointer) compactIfShrunk(a *checkpoint.State, writtenKeys int) er
 		return nil
 	}
 	path := cp.file.Path()
-	next := filepath.Join(filepath.Dir(path), checkpoint.CompactName)
+	next := filepath.Join(filepath.Dir(path), checkpoint.CompactFileName)
 	cp.peakStateBytes = used // set even on failure, so that not every checkpoint retries
 	if err := checkpoint.Create(next, a, cp.withWatchdogUnlessClosing); err != nil {
 		cp.log.Warn("the state's file could not be compacted, so it keeps its size", "file", path, "error", errors.Join(err, os.Remove(next)))

@@ -13,9 +13,9 @@ func TestSmallCheckpointsDoNotScanTheState(t *testing.T) {
 		for i := range 10 * remeasureKeyDivisor {
 			b.put(key(i), "v")
 		}
-		var g sizeGauge
+		var g stateSizeGauge
 		now := time.Now()
-		if !g.shouldMeasure(1, now) || g.measure(b.Applied.Load().View, now) < 10*remeasureKeyDivisor*pairOverhead {
+		if !g.shouldMeasure(1, now) || g.measure(b.Applied.Load().View, now) < 10*remeasureKeyDivisor*keyValueOverheadBytes {
 			t.Fatal("the first checkpoint doesn't measure the state")
 		}
 		if g.shouldMeasure(5, now) || !g.shouldMeasure(0, now.Add(remeasureInterval)) || !g.shouldMeasure(10, now) {

@@ -21,7 +21,7 @@ type Config struct {
 	CommandVersion uint32
 	CheckVersion   func(cluster uint32) error
 	Log            raft.LogStore
-	Limits         Limits
+	Limits         CheckpointLimits
 	Logger         *slog.Logger
 	// Fail is called on a fatal error, to stop the member.
 	Fail func(error)
@@ -36,8 +36,9 @@ type Config struct {
 	BeforeInstallCall func(operation string)
 }
 
-// Limits holds the thresholds that trigger a checkpoint. raftfsm.Timing documents the fields.
-type Limits struct {
+// CheckpointLimits holds the thresholds that trigger a checkpoint. raftfsm.Timing documents the
+// fields.
+type CheckpointLimits struct {
 	Flush       time.Duration
 	FlushBytes  int
 	FlushReplay time.Duration

@@ -44,7 +44,7 @@ func newFixtureIn(t *testing.T, dir string) *fixture {
 	f := newFSM(from, []state.Applier{kv.NewApplier()}, logs, fail)
 	// The flush interval is an hour, so that checkpoints are written only when the test asks for
 	// them.
-	newCheckpointer(f, file, Limits{Flush: time.Hour, FlushBytes: 1 << 30}, fail)
+	newCheckpointer(f, file, CheckpointLimits{Flush: time.Hour, FlushBytes: 1 << 30}, fail)
 	f.Checkpoints.Start()
 	return &fixture{FSM: f, t: t, path: path}
 }

@@ -31,7 +31,7 @@ type FSM struct {
 	// time of the entries applied since that checkpoint.
 	dirty     map[string]struct{}
 	unflushed flushBacklog
-	hashes    statecheck.Ring
+	hashes    statecheck.HashHistory
 	// failed is set after a fatal error. No further entries are applied.
 	failed bool
 
@@ -39,7 +39,7 @@ type FSM struct {
 	entryBytes atomic.Uint64
 
 	Feed        *machine.Feed
-	Applied     Applied
+	Applied     AppliedState
 	Checkpoints *Checkpointer
 	logs        raft.LogStore
 	// awaitDurable waits until an entry is on this member's disk, see logstore.Store.AwaitDurable.
@@ -120,7 +120,7 @@ func (f *FSM) Apply(log *raft.Log) any {
 	f.Applied.advance(f.machine.Position())
 	f.Feed.Publish(out.Revisions)
 	f.unflushed = f.unflushed.plus(flushBacklog{bytes: len(log.Data), cpuTime: took})
-	f.Checkpoints.setUnflushed(f.unflushed)
+	f.Checkpoints.setBacklog(f.unflushed)
 	times.Executed = time.Now()
 	return Result{Term: log.Term, Outcome: out, Times: times}
 }
@@ -153,10 +153,10 @@ func (f *FSM) halt(err error) {
 	f.fail(err)
 }
 
-// takeDirty returns the current state, the keys changed since the last checkpoint, and the size of
-// that backlog. It resets the keys and the backlog. All three are read atomically, so a checkpoint
-// written from them matches exactly one log index.
-func (f *FSM) takeDirty() (*checkpoint.State, []string, flushBacklog) {
+// takeDirtyKeys returns the current state, the keys changed since the last checkpoint, and the size
+// of that backlog. It resets the keys and the backlog. All three are read atomically, so a
+// checkpoint written from them matches exactly one log index.
+func (f *FSM) takeDirtyKeys() (*checkpoint.State, []string, flushBacklog) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	keys := make([]string, 0, len(f.dirty))
@@ -170,16 +170,16 @@ func (f *FSM) takeDirty() (*checkpoint.State, []string, flushBacklog) {
 	return f.Applied.loadLocked(), keys, work
 }
 
-// restoreDirty undoes takeDirty after a failed checkpoint, so that the next checkpoint writes the
-// keys.
-func (f *FSM) restoreDirty(keys []string, work flushBacklog) {
+// restoreDirtyKeys undoes takeDirtyKeys after a failed checkpoint, so that the next checkpoint
+// writes the keys.
+func (f *FSM) restoreDirtyKeys(keys []string, work flushBacklog) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, key := range keys {
 		f.dirty[key] = struct{}{}
 	}
 	f.unflushed = f.unflushed.plus(work)
-	f.Checkpoints.setUnflushed(f.unflushed)
+	f.Checkpoints.setBacklog(f.unflushed)
 }
 
 // Snapshot implements raft.FSM, so that raft can compact the log. It copies no data: Persist on the
@@ -194,7 +194,7 @@ func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 // state.
 func (f *FSM) Restore(source io.ReadCloser) error {
 	_ = source.Close()
-	if err := f.snapshots.checkReceived(); err != nil {
+	if err := f.snapshots.checkReceivedSnapshot(); err != nil {
 		return err // not fatal: the state is unchanged, and the leader resends
 	}
 	err := f.Checkpoints.replaceFile(func(old *checkpoint.File) (*checkpoint.File, uint64, error) {

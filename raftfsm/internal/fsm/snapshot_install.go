@@ -98,10 +98,10 @@ func (s *snapshotStore) receivedMeta() (meta *storagepb.ImageMeta, err error) {
 	return meta, err
 }
 
-// checkReceived checks the received file before the install, and removes the file if it can't be
-// installed. It refuses a snapshot that is older than the state. That can happen, because entries
-// may have been executed since the snapshot arrived.
-func (s *snapshotStore) checkReceived() error {
+// checkReceivedSnapshot checks the received file before the install, and removes the file if it
+// can't be installed. It refuses a snapshot that is older than the state. That can happen, because
+// entries may have been executed since the snapshot arrived.
+func (s *snapshotStore) checkReceivedSnapshot() error {
 	meta, err := s.receivedMeta()
 	if have := s.fsm.Applied.Index(); err == nil && meta.Index < have {
 		err = fmt.Errorf("the snapshot has index %d, but this member has applied the entries up to %d", meta.Index, have)

@@ -22,14 +22,14 @@ import (
 // An install may find no space for even an empty file. The member treats that like any other failed
 // write: it refuses writes, and says so.
 func TestInstallWithoutSpaceForItsFile(t *testing.T) {
-	dir := disktest.SmallDisk(t, 1<<20)
+	dir := disktest.MountSmallDisk(t, 1<<20)
 	b := newFixture(t)
 	b.Checkpoints.disk = disk.NewSpace("a", dir, 0, testLogger())
 	store := &snapshotStore{fsm: b.FSM, checkpointer: b.Checkpoints, dir: dir}
 	disktest.FillDisk(t, dir, 0)
 	err := store.receive(strings.NewReader(""))
-	if !errors.Is(err, metasrv.ErrDiskFull) || !strings.Contains(err.Error(), "Writes then work again") || !b.Checkpoints.disk.Out() {
-		t.Errorf("ended with %v, and the disk is full: %v", err, b.Checkpoints.disk.Out())
+	if !errors.Is(err, metasrv.ErrDiskFull) || !strings.Contains(err.Error(), "Writes then work again") || !b.Checkpoints.disk.IsExhausted() {
+		t.Errorf("ended with %v, and the disk is full: %v", err, b.Checkpoints.disk.IsExhausted())
 	}
 	if _, err := os.Stat(store.installPath()); !os.IsNotExist(err) {
 		t.Errorf("a part of the file is left: %v", err)

@@ -33,12 +33,12 @@ type snapshotStore struct {
 }
 
 const (
-	ownSnapshotID     = "image"
+	localSnapshotID   = "image"
 	installSnapshotID = "install"
 )
 
 func (s *snapshotStore) checkpointPath() string { return checkpoint.Path(s.dir) }
-func (s *snapshotStore) installPath() string    { return filepath.Join(s.dir, checkpoint.InstallName) }
+func (s *snapshotStore) installPath() string    { return filepath.Join(s.dir, checkpoint.InstallFileName) }
 
 // List returns the metadata of the checkpoint as the only snapshot, or nothing if the checkpoint is
 // empty.
@@ -52,7 +52,7 @@ func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", s.checkpointPath(), err)
 	}
-	return []*raft.SnapshotMeta{raftMeta(ownSnapshotID, meta, 0)}, nil
+	return []*raft.SnapshotMeta{raftMeta(localSnapshotID, meta, 0)}, nil
 }
 
 func raftMeta(id string, meta *storagepb.ImageMeta, size int64) *raft.SnapshotMeta {
@@ -110,7 +110,7 @@ type snapshotSink struct {
 // which has the id of the checkpoint.
 func (s *snapshotSink) ID() string {
 	if s.pipe == nil {
-		return ownSnapshotID
+		return localSnapshotID
 	}
 	return installSnapshotID
 }

@@ -8,7 +8,7 @@ func (cp *Checkpointer) Pause() (resume func()) {
 	return cp.mu.Unlock
 }
 
-// SetFlushBytes changes Limits.FlushBytes.
+// SetFlushBytes changes CheckpointLimits.FlushBytes.
 func (cp *Checkpointer) SetFlushBytes(bytes int) {
 	cp.fsm.mu.Lock()
 	defer cp.fsm.mu.Unlock()
@@ -26,4 +26,4 @@ func (f *FSM) SnapshotInstallCount() uint64 { return f.installCount.Load() }
 
 // ResetReadCount resets the count of Load calls, and reports whether there were any since the last
 // entry or reset.
-func (p *Applied) ResetReadCount() bool { return p.reads.Swap(0) > 0 }
+func (p *AppliedState) ResetReadCount() bool { return p.reads.Swap(0) > 0 }

@@ -49,8 +49,8 @@ func (c *Checker) Compare(self Report, others []Report, voters int) error {
 // other members.
 func (c *Checker) Reset() { c.setDivergence(nil) }
 
-// ComparedIndex returns the latest index at which another member had the same state, or 0.
-func (c *Checker) ComparedIndex() uint64 { return c.comparedIndex.Load() }
+// LastMatchedIndex returns the latest index at which another member had the same state, or 0.
+func (c *Checker) LastMatchedIndex() uint64 { return c.comparedIndex.Load() }
 
 // Divergence describes how the members' states differ if no state has a majority. Otherwise it
 // returns "".

@@ -68,7 +68,7 @@ func compare(self Report, others []Report, voters int) comparison {
 		return cmp.Compare(b.Index, a.Index)
 	})
 	for _, mine := range own {
-		t := tallyAt(mine, self, others)
+		t := tallyHashes(mine, self, others)
 		if t.peerCount == 0 {
 			continue
 		}
@@ -98,7 +98,7 @@ type hashTally struct {
 	peerCount int
 }
 
-func tallyAt(mine Hash, self Report, others []Report) hashTally {
+func tallyHashes(mine Hash, self Report, others []Report) hashTally {
 	t := hashTally{votersByHash: map[uint64][]string{}, membersByHash: map[uint64][]string{}}
 	t.add(self, mine.Sum)
 	for _, o := range others {

@@ -3,7 +3,7 @@ package statecheck
 import "testing"
 
 func TestHashRing(t *testing.T) {
-	var r Ring
+	var r HashHistory
 	hash := func() uint64 { return 1 }
 	steps := []uint64{1, 255, 257, 258, 511, 512, 513, 1500}
 	for i, to := range steps {
@@ -20,12 +20,12 @@ func TestHashRing(t *testing.T) {
 	if len(got) != 3 || got[0] != 257 || got[1] != 512 || got[2] != 1500 {
 		t.Errorf("noted at %v, want the first index from each multiple of %d on", got, HashInterval)
 	}
-	for i := range uint64(3 * ringCapacity) {
+	for i := range uint64(3 * hashHistoryCapacity) {
 		r.Record(2000+i*HashInterval, 2000+(i+1)*HashInterval, hash)
 	}
 	oldest := r.hashes[r.next].Index
-	if want := uint64(2000 + 2*ringCapacity*HashInterval + HashInterval); len(r.hashes) != ringCapacity || oldest != want {
-		t.Errorf("keeps %d from %d on, want %d from %d on", len(r.hashes), oldest, ringCapacity, want)
+	if want := uint64(2000 + 2*hashHistoryCapacity*HashInterval + HashInterval); len(r.hashes) != hashHistoryCapacity || oldest != want {
+		t.Errorf("keeps %d from %d on, want %d from %d on", len(r.hashes), oldest, hashHistoryCapacity, want)
 	}
 }
 

@@ -12,10 +12,10 @@ import (
 
 // Membership is the set of raft membership operations. They succeed only on the metasrv leader.
 type Membership interface {
-	AddMember(ctx context.Context, server raftfsm.Server, change raftfsm.Change) (uint64, error)
-	PromoteMember(ctx context.Context, id string, change raftfsm.Change) (uint64, error)
-	RemoveMember(ctx context.Context, id string, allowed raftfsm.Removal, change raftfsm.Change) (uint64, error)
-	UpdateMember(ctx context.Context, server raftfsm.Server, change raftfsm.Change) (uint64, error)
+	AddMember(ctx context.Context, server raftfsm.Server, change raftfsm.MemberChangeOptions) (uint64, error)
+	PromoteMember(ctx context.Context, id string, change raftfsm.MemberChangeOptions) (uint64, error)
+	RemoveMember(ctx context.Context, id string, allowed raftfsm.RemoveMemberOptions, change raftfsm.MemberChangeOptions) (uint64, error)
+	UpdateMember(ctx context.Context, server raftfsm.Server, change raftfsm.MemberChangeOptions) (uint64, error)
 	TransferLeadership(ctx context.Context, id string) (string, error)
 }
 

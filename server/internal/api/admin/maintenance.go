@@ -20,7 +20,7 @@ import (
 // Backend is the subset of member.Member that this package uses.
 type Backend interface {
 	AcquireScanSlot(ctx context.Context, limit int) (release func(), err error)
-	AddMember(ctx context.Context, server raftfsm.Server, change raftfsm.Change) (uint64, error)
+	AddMember(ctx context.Context, server raftfsm.Server, change raftfsm.MemberChangeOptions) (uint64, error)
 	AnnounceMembers()
 	Barrier(ctx context.Context) (state.View, error)
 	BeginScan(ctx context.Context, view *member.ReadView) (release func(), err error)
@@ -30,15 +30,15 @@ type Backend interface {
 	Leadership() (raftfsm.Leadership, bool)
 	Log() *slog.Logger
 	NotLeaderError() error
-	PromoteMember(ctx context.Context, id string, change raftfsm.Change) (uint64, error)
+	PromoteMember(ctx context.Context, id string, change raftfsm.MemberChangeOptions) (uint64, error)
 	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.ReadView, error)
-	RemoveMember(ctx context.Context, id string, allowed raftfsm.Removal, change raftfsm.Change) (uint64, error)
+	RemoveMember(ctx context.Context, id string, allowed raftfsm.RemoveMemberOptions, change raftfsm.MemberChangeOptions) (uint64, error)
 	RequestTransfer(ctx context.Context, id string) (string, error)
 	BeginLeaderScan(ctx context.Context, h *metasrvpb.RequestHeader) (view member.ReadView, release func(), err error)
 	Snapshot() snapshot.Snapshot
 	Status() raftfsm.Status
 	Term() *member.Term
-	UpdateMember(ctx context.Context, server raftfsm.Server, change raftfsm.Change) (uint64, error)
+	UpdateMember(ctx context.Context, server raftfsm.Server, change raftfsm.MemberChangeOptions) (uint64, error)
 	View() state.View
 }
 

@@ -17,7 +17,7 @@ func (s *MaintenanceService) AddMember(ctx context.Context, req *metasrvpb.AddMe
 	if err != nil {
 		return nil, err
 	}
-	index, err := s.member.AddMember(ctx, server, raftfsm.Change{At: req.GetConfigurationIndex(), Promote: req.GetPromote()})
+	index, err := s.member.AddMember(ctx, server, raftfsm.MemberChangeOptions{At: req.GetConfigurationIndex(), Promote: req.GetPromote()})
 	if err != nil {
 		return nil, err
 	}
@@ -30,7 +30,7 @@ func (s *MaintenanceService) PromoteMember(ctx context.Context, req *metasrvpb.P
 	if err := member.ValidateID(req.GetId()); err != nil {
 		return nil, err
 	}
-	index, err := s.member.PromoteMember(ctx, req.GetId(), raftfsm.Change{At: req.GetConfigurationIndex()})
+	index, err := s.member.PromoteMember(ctx, req.GetId(), raftfsm.MemberChangeOptions{At: req.GetConfigurationIndex()})
 	if err != nil {
 		return nil, err
 	}
@@ -44,7 +44,7 @@ func (s *MaintenanceService) RemoveMember(ctx context.Context, req *metasrvpb.Re
 	if err := member.ValidateID(req.GetId()); err != nil {
 		return nil, err
 	}
-	index, err := s.member.RemoveMember(ctx, req.GetId(), raftfsm.Removal{Force: req.GetForce(), Shrink: req.GetShrink()}, raftfsm.Change{At: req.GetConfigurationIndex()})
+	index, err := s.member.RemoveMember(ctx, req.GetId(), raftfsm.RemoveMemberOptions{Force: req.GetForce(), Shrink: req.GetShrink()}, raftfsm.MemberChangeOptions{At: req.GetConfigurationIndex()})
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +58,7 @@ func (s *MaintenanceService) UpdateMember(ctx context.Context, req *metasrvpb.Up
 	if err != nil {
 		return nil, err
 	}
-	index, err := s.member.UpdateMember(ctx, server, raftfsm.Change{At: req.GetConfigurationIndex()})
+	index, err := s.member.UpdateMember(ctx, server, raftfsm.MemberChangeOptions{At: req.GetConfigurationIndex()})
 	if err != nil {
 		return nil, err
 	}

@@ -36,7 +36,7 @@ type commitGuard struct {
 	id      string
 	dataDir string
 	log     *slog.Logger
-	applied *fsm.Applied
+	applied *fsm.AppliedState
 	store   *logstore.Store
 	file    *memberFile
 	life    *lifecycle
@@ -74,23 +74,23 @@ func (cg *commitGuard) checkLeaderLog(rpc raft.RPC) error {
 		for _, entry := range req.Entries {
 			positions = append(positions, logPosition{entry.Index, entry.Term})
 		}
-		if err := cg.checkPositions(string(req.ID), req.Term, positions); err != nil {
+		if err := cg.checkLeaderPositions(string(req.ID), req.Term, positions); err != nil {
 			return err
 		}
-		return cg.checkCommands(req)
+		return cg.checkCommittedDataMatches(req)
 	case *raft.InstallSnapshotRequest:
-		return cg.checkPositions(string(req.ID), req.Term, []logPosition{{req.LastLogIndex, req.LastLogTerm}})
+		return cg.checkLeaderPositions(string(req.ID), req.Term, []logPosition{{req.LastLogIndex, req.LastLogTerm}})
 	}
 	return nil
 }
 
-// checkPositions returns an error if any of the given (index, term) pairs from the leader's log
-// contradicts a committed entry. Once rejected, a leader stays rejected for the whole term.
-func (cg *commitGuard) checkPositions(leader string, term uint64, positions []logPosition) error {
+// checkLeaderPositions returns an error if any of the given (index, term) pairs from the leader's
+// log contradicts a committed entry. Once rejected, a leader stays rejected for the whole term.
+func (cg *commitGuard) checkLeaderPositions(leader string, term uint64, positions []logPosition) error {
 	if c := cg.conflict.Load(); c != nil && c.term == term {
 		return c.err
 	}
-	list, applied := cg.knownCommitted()
+	list, applied := cg.committedAndAppliedPositions()
 	i := slices.IndexFunc(positions, func(p logPosition) bool {
 		return p.index > 0 && (applied.contradicts(p) || slices.ContainsFunc(list, p.contradicts))
 	})
@@ -100,11 +100,12 @@ func (cg *commitGuard) checkPositions(leader string, term uint64, positions []lo
 	return cg.refuseLeader(leader, term, positions[i])
 }
 
-// checkCommands returns an error if an entry in req has the index and term of a committed entry,
-// but different data. Raft compares only index and term, so it would miss the difference. Such
-// entries arise if one term has two leaders, because a member with a rolled-back disk voted twice.
-func (cg *commitGuard) checkCommands(req *raft.AppendEntriesRequest) error {
-	committed := cg.lastCommitted()
+// checkCommittedDataMatches returns an error if an entry in req has the index and term of a
+// committed entry, but different data. Raft compares only index and term, so it would miss the
+// difference. Such entries arise if one term has two leaders, because a member with a rolled-back
+// disk voted twice.
+func (cg *commitGuard) checkCommittedDataMatches(req *raft.AppendEntriesRequest) error {
+	committed := cg.lastCommittedIndex()
 	for _, sent := range req.Entries {
 		if sent.Index > committed {
 			break
@@ -119,9 +120,9 @@ func (cg *commitGuard) checkCommands(req *raft.AppendEntriesRequest) error {
 	return nil
 }
 
-// lastCommitted returns the last index that this member knows to be committed.
-func (cg *commitGuard) lastCommitted() uint64 {
-	list, applied := cg.knownCommitted()
+// lastCommittedIndex returns the last index that this member knows to be committed.
+func (cg *commitGuard) lastCommittedIndex() uint64 {
+	list, applied := cg.committedAndAppliedPositions()
 	return max(list.last().index, applied.index)
 }
 
@@ -137,7 +138,7 @@ func (cg *commitGuard) refuseLeader(leader string, term uint64, entry logPositio
 	if term < cg.group.raft.CurrentTerm() {
 		return nil // a deposed leader may have entries that were never committed, and raft refuses it
 	}
-	committed := cg.lastCommitted()
+	committed := cg.lastCommittedIndex()
 	c := &logConflict{term: term, commitIndex: committed, err: fmt.Errorf(
 		"member %s has committed entries, up to entry %d, that the other members have lost, perhaps because a disk was set back to an earlier image. "+
 			"It keeps them, and follows no metasrv leader that lacks them", cg.id, committed)}
@@ -152,7 +153,7 @@ func (cg *commitGuard) refuseLeader(leader string, term uint64, entry logPositio
 // leader's committedList.
 func (cg *commitGuard) checkSnapshotSender(index uint64) error {
 	cg.snapshotIndex.Store(max(index, cg.snapshotIndex.Load()))
-	if list, applied := cg.knownCommitted(); len(list) == 0 && applied.index == 0 {
+	if list, applied := cg.committedAndAppliedPositions(); len(list) == 0 && applied.index == 0 {
 		return nil
 	}
 	select {
@@ -170,7 +171,7 @@ func (cg *commitGuard) checkSnapshotSender(index uint64) error {
 	for _, p := range resp.GetCommitted() {
 		positions = append(positions, logPosition{p.GetIndex(), p.GetTerm()})
 	}
-	return cg.checkPositions(string(id), term, positions)
+	return cg.checkLeaderPositions(string(id), term, positions)
 }
 
 // committedPositions returns the indexes and terms of recent committed entries, in protobuf form.

@@ -16,23 +16,23 @@ import (
 // cluster. A removed member has to ask, because it gets no more raft messages.
 const removalCheckInterval = 2 * time.Second
 
-// EndedError means that the member must never run again, because it was removed or its cluster was
-// restored without it.
-type EndedError string
+// MembershipEndedError means that the member must never run again, because it was removed or its
+// cluster was restored without it.
+type MembershipEndedError string
 
-func (e EndedError) Error() string { return string(e) }
+func (e MembershipEndedError) Error() string { return string(e) }
 
 // removalDetector stops a member that was removed, or whose cluster was restored without it.
 type removalDetector struct {
 	id        string
-	applied   *fsm.Applied
+	applied   *fsm.AppliedState
 	file      *memberFile
 	life      *lifecycle
 	self      *localMember
 	peers     *peerClient
 	leader    *leaderState
 	members   *membership
-	bootstrap *bootstrap
+	bootstrap *bootstrapper
 
 	// unexpectedPeers and reportedAddrs hold the latest values for PeerStatus, or nil.
 	unexpectedPeers atomic.Pointer[[]UnexpectedPeer]
@@ -50,7 +50,7 @@ func (rc *removalDetector) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if !rc.bootstrap.isAdmitted() {
+		if !rc.bootstrap.acceptsRaftMessages() {
 			continue
 		}
 		if l, leads := rc.leader.current(); leads {
@@ -66,8 +66,8 @@ func (rc *removalDetector) run(ctx context.Context) {
 	}
 }
 
-// check returns an EndedError if a peer reports that this member was removed, or that the cluster
-// was restored without it.
+// check returns an MembershipEndedError if a peer reports that this member was removed, or that the
+// cluster was restored without it.
 func (rc *removalDetector) check(ctx context.Context) error {
 	peers := rc.bootstrap.knownPeers()
 	var strangers []UnexpectedPeer
@@ -113,7 +113,7 @@ func (rc *removalDetector) checkResponse(resp *peerpb.HistoryResponse) error {
 		if resp.GetGeneration() <= machine.Cluster(rc.applied).GetGeneration() {
 			return nil
 		}
-		return EndedError(fmt.Sprintf("member %s says that cluster %d was restored or recovered without member %s, so the state of this member is outdated. "+
+		return MembershipEndedError(fmt.Sprintf("member %s says that cluster %d was restored or recovered without member %s, so the state of this member is outdated. "+
 			"Keep its data folder until you are sure that no data is missing. Then add a new member: %s",
 			reporter, own.Cluster, rc.id, joinAdvice(rc.self.raftAddr())))
 	case resp.GetRemoved():

@@ -9,16 +9,16 @@ import (
 )
 
 const (
-	// writeSamples is the number of recent log writes by which a disk's speed is judged.
-	writeSamples = 3
+	// writeLatencySampleCount is the number of recent log writes by which a disk's speed is judged.
+	writeLatencySampleCount = 3
 	// A disk is slow if each sampled write took at least minSlowWriteLatency, and at least
 	// slowWriteFactor times as long as on the other voters.
 	minSlowWriteLatency = 100 * time.Millisecond
 	slowWriteFactor     = 4
-	// writeSampleBytes is the reference size for write latencies: the latency of a larger write is
-	// scaled down to this size. Otherwise a member that catches up with large writes would appear
-	// slow.
-	writeSampleBytes = 1 << 20
+	// referenceWriteBytes is the reference size for write latencies: the latency of a larger write
+	// is scaled down to this size. Otherwise a member that catches up with large writes would
+	// appear slow.
+	referenceWriteBytes = 1 << 20
 )
 
 // writeLatencies holds the latencies of the most recent log writes, oldest first. It is immutable.
@@ -31,9 +31,9 @@ type writeLatencyTracker struct {
 }
 
 func (t *writeLatencyTracker) record(w logstore.Write) {
-	took := time.Duration(float64(w.Took) / max(1, float64(w.Bytes)/writeSampleBytes))
+	took := time.Duration(float64(w.Took) / max(1, float64(w.Bytes)/referenceWriteBytes))
 	before := t.latest()
-	times := append(slices.Clone(before[max(0, len(before)+1-writeSamples):]), took)
+	times := append(slices.Clone(before[max(0, len(before)+1-writeLatencySampleCount):]), took)
 	t.times.Store(&times)
 }
 
@@ -54,10 +54,10 @@ func (times writeLatencies) median() time.Duration {
 	return slices.Sorted(slices.Values(times))[len(times)/2]
 }
 
-// isSlow reports whether the given write latency is much higher than the latency at which the other
-// voters could commit. That baseline is the median latency of the slowest member in their fastest
-// quorum.
-func isSlow(latency time.Duration, others []writeLatencies, majority int) bool {
+// isLatencyOutlier reports whether the given write latency is much higher than the latency at which
+// the other voters could commit. That baseline is the median latency of the slowest member in their
+// fastest quorum.
+func isLatencyOutlier(latency time.Duration, others []writeLatencies, majority int) bool {
 	var medians []time.Duration
 	for _, times := range others {
 		if len(times) > 0 {

@@ -18,9 +18,10 @@ import (
 // Voting needs a disk write, so the successor must be able to win with only the voters that have
 // free space. If these voters are not a quorum, the leader stays in office to serve reads.
 
-// fullChecksBeforeTransfer is the number of consecutive checks that must find the disk full before
-// the leader hands over. The delay lets the other members detect whether their disks are full too.
-const fullChecksBeforeTransfer = 3
+// diskFullChecksBeforeTransfer is the number of consecutive checks that must find the disk full
+// before the leader hands over. The delay lets the other members detect whether their disks are
+// full too.
+const diskFullChecksBeforeTransfer = 3
 
 // autoTransferTimeout is the timeout of one automatic leadership transfer.
 const autoTransferTimeout = 10 * time.Second
@@ -29,11 +30,11 @@ const autoTransferTimeout = 10 * time.Second
 type fullDiskHandler struct {
 	dataDir            string
 	log                *slog.Logger
-	applied            *fsm.Applied
+	applied            *fsm.AppliedState
 	checkpoints        *fsm.Checkpointer
 	store              *logstore.Store
 	disk               *disk.Space
-	transferGuard      *transferGuard
+	transferWatchdog   *transferWatchdog
 	transferLeadership transferFunc
 	life               *lifecycle
 	group              *raftGroup
@@ -45,9 +46,9 @@ type fullDiskHandler struct {
 	entryRejected chan struct{}
 }
 
-// transferWhenFull tries to hand over the leadership whenever the disk is full. It runs until ctx
-// is done.
-func (dw *fullDiskHandler) transferWhenFull(ctx context.Context) {
+// transferLeadershipWhenFull tries to hand over the leadership whenever the disk is full. It runs
+// until ctx is done.
+func (dw *fullDiskHandler) transferLeadershipWhenFull(ctx context.Context) {
 	ticker := time.NewTicker(disk.MeasureInterval)
 	defer ticker.Stop()
 	for full := 0; ; {
@@ -56,19 +57,19 @@ func (dw *fullDiskHandler) transferWhenFull(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if _, leads := dw.leader.current(); !leads || dw.disk.Level() == disk.Enough {
+		if _, leads := dw.leader.current(); !leads || dw.disk.Level() == disk.LevelOK {
 			full = 0
-		} else if full++; full >= fullChecksBeforeTransfer {
-			dw.transferOnce(ctx)
+		} else if full++; full >= diskFullChecksBeforeTransfer {
+			dw.tryTransferLeadership(ctx)
 		}
 	}
 }
 
-func (dw *fullDiskHandler) transferOnce(ctx context.Context) {
+func (dw *fullDiskHandler) tryTransferLeadership(ctx context.Context) {
 	if !dw.majorityHasSpace(ctx) {
 		return
 	}
-	if dw.disk.Measure(time.Now()); dw.disk.Level() == disk.Enough {
+	if dw.disk.Measure(time.Now()); dw.disk.Level() == disk.LevelOK {
 		return // the local disk has free space again too
 	}
 	dw.log.Warn("the disk is full, so this member hands the metasrv leadership over to a member with free space", "data_dir", dw.dataDir)
@@ -97,7 +98,7 @@ func (dw *fullDiskHandler) majorityHasSpace(ctx context.Context) bool {
 func (dw *fullDiskHandler) stepDownOnRejectedWrite(ctx context.Context) {
 	for {
 		select {
-		case <-dw.store.Refusals():
+		case <-dw.store.DiskFullEvents():
 		case <-ctx.Done():
 			return
 		}
@@ -117,7 +118,7 @@ func (dw *fullDiskHandler) stepDown(ctx context.Context) {
 		// The entry has no commands, so it does no harm if the disk has space again.
 		next := &storagepb.Entry{Version: dw.applied.Position().Version, Term: dw.group.raft.CurrentTerm()}
 		err := dw.life.awaitFuture(ctx, dw.group.raft.Apply(state.Encode(next), enqueueTimeout))
-		dw.transferGuard.recordProposalResult(err, time.Now())
+		dw.transferWatchdog.recordProposalResult(err, time.Now())
 		if err == nil {
 			return
 		}

@@ -13,9 +13,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
 )
 
-// overrideCheckInterval is how often a member checks whether its address overrides have reached the
-// raft configuration.
-const overrideCheckInterval = time.Second
+// addressOverrideCheckInterval is how often a member checks whether its address overrides have
+// reached the raft configuration.
+const addressOverrideCheckInterval = time.Second
 
 // addressUpdater handles changed raft addresses. It validates this member's address at startup, and
 // commits address overrides to the raft configuration.
@@ -23,7 +23,7 @@ type addressUpdater struct {
 	id         string
 	dataDir    string
 	log        *slog.Logger
-	applied    *fsm.Applied
+	applied    *fsm.AppliedState
 	life       *lifecycle
 	storage    *storage
 	self       *localMember
@@ -33,7 +33,7 @@ type addressUpdater struct {
 	leader     *leaderState
 	catchUp    *catchUpTracker
 	members    *membership
-	bootstrap  *bootstrap
+	bootstrap  *bootstrapper
 	duplicates *duplicateDetector
 }
 
@@ -49,7 +49,7 @@ func (rl *addressUpdater) updateSoleMemberAddress(from string) error {
 		return err
 	}
 	id, to := rl.id, rl.self.raftAddr()
-	moved := movedMembers{id: {From: addressesOf(known, id, to), To: to}}
+	moved := addressOverrideMap{id: {From: addressesOf(known, id, to), To: to}}
 	return rl.overrides.setOwnOverride(moved, from)
 }
 
@@ -64,7 +64,7 @@ func (rl *addressUpdater) run(ctx context.Context) {
 		if err := rl.pruneOverrides(); err != nil {
 			rl.log.Warn("the earlier addresses of members could not be removed yet", "error", err)
 		}
-		sleep(ctx, overrideCheckInterval)
+		sleep(ctx, addressOverrideCheckInterval)
 	}
 }
 
@@ -72,11 +72,11 @@ func (rl *addressUpdater) run(ctx context.Context) {
 // does nothing until this member has caught up, because its configuration may be stale or missing
 // before that.
 func (rl *addressUpdater) pruneOverrides() error {
-	if !rl.catchUp.isDone() {
+	if !rl.catchUp.hasCaughtUp() {
 		return nil
 	}
 	configuration, _ := rl.applied.Configuration()
-	return rl.overrides.retain(func(m movedMembers) movedMembers { return m.pendingIn(configuration) })
+	return rl.overrides.retain(func(m addressOverrideMap) addressOverrideMap { return m.notYetAppliedTo(configuration) })
 }
 
 // commitAddresses updates the raft configuration for each member that responds at its new address.
@@ -98,7 +98,7 @@ func (rl *addressUpdater) commitAddresses(ctx context.Context, silent map[string
 	}
 }
 
-func (rl *addressUpdater) commitAddress(ctx context.Context, id string, moved movedMember) error {
+func (rl *addressUpdater) commitAddress(ctx context.Context, id string, moved addressOverride) error {
 	ctx, cancel := context.WithTimeout(ctx, configChangeTimeout)
 	defer cancel()
 	c, unlock, err := rl.members.beginChange(ctx)
@@ -111,7 +111,7 @@ func (rl *addressUpdater) commitAddress(ctx context.Context, id string, moved mo
 	if !found || !slices.Contains(moved.From, string(s.Address)) {
 		return nil
 	}
-	_, err = c.commit(ctx, Change{}, func(prev uint64) raft.IndexFuture { return rl.members.setAddress(s, moved.To, prev) })
+	_, err = c.commit(ctx, MemberChangeOptions{}, func(prev uint64) raft.IndexFuture { return rl.members.setAddress(s, moved.To, prev) })
 	if err == nil {
 		rl.log.Info("raft address of a moved member changed", "moved", id, "from", string(s.Address), "raft_addr", moved.To)
 	}

@@ -11,5 +11,5 @@ const smallSegment = 8 << 10
 
 // watchedWAL returns the options of a log with small segments on a disk.
 func watchedWAL(disk *disktest.WALDisk) WALOptions {
-	return WALOptions{SegmentBytes: smallSegment, logger: hclog.NewNullLogger(), AroundMeta: disk.AroundMeta, Files: disk.WrapVFS}
+	return WALOptions{SegmentBytes: smallSegment, logger: hclog.NewNullLogger(), AroundMeta: disk.WrapMetaWrite, Files: disk.WrapVFS}
 }

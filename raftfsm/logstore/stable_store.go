@@ -113,7 +113,7 @@ func (s *Store) GetUint64(key []byte) (uint64, error) {
 
 // Set stores a value in raft's stable store.
 func (s *Store) Set(key, value []byte) error {
-	if err := s.awaitBeforeSet(); err != nil {
+	if err := s.awaitWriteBeforeStableSet(); err != nil {
 		return err
 	}
 	return s.write("a write", func() error { return s.db.Set(key, valueWithChecksum(key, value)) })
@@ -123,7 +123,7 @@ func (s *Store) Set(key, value []byte) error {
 // raft panics if it can't store its term. Raft rewrites its unchanged term at startup and
 // bootstrap. SetUint64 skips that write, so that it can't block or fail.
 func (s *Store) SetUint64(key []byte, value uint64) error {
-	if err := s.awaitBeforeSet(); err != nil {
+	if err := s.awaitWriteBeforeStableSet(); err != nil {
 		return err
 	}
 	if bytes.Equal(key, KeyCurrentTerm) {

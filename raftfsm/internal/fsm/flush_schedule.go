@@ -16,7 +16,7 @@ func (u flushBacklog) plus(v flushBacklog) flushBacklog {
 }
 
 // flushCheckInterval is how often the checkpointer checks whether a checkpoint is due, unless
-// Limits.Flush is shorter.
+// CheckpointLimits.Flush is shorter.
 const flushCheckInterval = time.Second
 
 const (
@@ -31,7 +31,7 @@ const (
 
 // exceeds reports whether the size or CPU time in u has reached a limit that triggers an immediate
 // checkpoint.
-func (u flushBacklog) exceeds(t Limits) bool {
+func (u flushBacklog) exceeds(t CheckpointLimits) bool {
 	return u.bytes >= t.FlushBytes || t.FlushReplay > 0 && u.cpuTime >= t.FlushReplay
 }
 

@@ -17,20 +17,20 @@ import (
 // dialling. The next metasrv leader updates the raft configuration, and the members delete the
 // overrides.
 
-// movedMember maps a member's outdated addresses in the raft log to its new address.
-type movedMember struct {
+// addressOverride maps a member's outdated addresses in the raft log to its new address.
+type addressOverride struct {
 	// From lists the outdated addresses. There can be several, because the log may contain several
 	// configurations, and the latest may still be rolled back.
 	From []string `json:"from"`
 	To   string   `json:"to"`
 }
 
-// movedMembers maps member ids to their address overrides. It is immutable.
-type movedMembers map[string]movedMember
+// addressOverrideMap maps member ids to their address overrides. It is immutable.
+type addressOverrideMap map[string]addressOverride
 
 // addressOf returns the address at which to dial member id, given its address in the raft
 // configuration.
-func (m movedMembers) addressOf(id raft.ServerID, configured raft.ServerAddress) raft.ServerAddress {
+func (m addressOverrideMap) addressOf(id raft.ServerID, configured raft.ServerAddress) raft.ServerAddress {
 	if moved, ok := m[string(id)]; ok && slices.Contains(moved.From, string(configured)) {
 		return raft.ServerAddress(moved.To)
 	}
@@ -38,7 +38,7 @@ func (m movedMembers) addressOf(id raft.ServerID, configured raft.ServerAddress)
 }
 
 // applyTo returns c with the address overrides applied. It doesn't modify c.
-func (m movedMembers) applyTo(c raft.Configuration) raft.Configuration {
+func (m addressOverrideMap) applyTo(c raft.Configuration) raft.Configuration {
 	if len(m) == 0 {
 		return c
 	}
@@ -49,11 +49,11 @@ func (m movedMembers) applyTo(c raft.Configuration) raft.Configuration {
 	return c
 }
 
-// pendingIn returns the overrides that are still needed, because c contains the member's old
+// notYetAppliedTo returns the overrides that are still needed, because c contains the member's old
 // address.
-func (m movedMembers) pendingIn(c raft.Configuration) movedMembers {
+func (m addressOverrideMap) notYetAppliedTo(c raft.Configuration) addressOverrideMap {
 	left := maps.Clone(m)
-	maps.DeleteFunc(left, func(id string, moved movedMember) bool {
+	maps.DeleteFunc(left, func(id string, moved addressOverride) bool {
 		s, found := findServer(c, id)
 		return !found || !slices.Contains(moved.From, string(s.Address))
 	})
@@ -65,12 +65,12 @@ type addressOverrides struct {
 	file *memberFile
 
 	// moved is a copy of file.Moved for lock-free reads. mu serializes removals from it.
-	moved atomic.Pointer[movedMembers]
+	moved atomic.Pointer[addressOverrideMap]
 	mu    sync.Mutex
 }
 
 // current returns the address overrides in effect.
-func (ao *addressOverrides) current() movedMembers {
+func (ao *addressOverrides) current() addressOverrideMap {
 	if moved := ao.moved.Load(); moved != nil {
 		return *moved
 	}
@@ -79,7 +79,7 @@ func (ao *addressOverrides) current() movedMembers {
 
 // setOwnOverride persists an address override for this member, along with its previous address. It
 // is only used in a single-member cluster.
-func (ao *addressOverrides) setOwnOverride(moved movedMembers, from string) error {
+func (ao *addressOverrides) setOwnOverride(moved addressOverrideMap, from string) error {
 	if err := ao.file.edit(func(f *memberFile) { f.Moved, f.PreviousAddr = moved, from }); err != nil {
 		return err
 	}
@@ -91,9 +91,9 @@ func (ao *addressOverrides) setOwnOverride(moved movedMembers, from string) erro
 // address. An override is normally removed once the old address leaves the raft configuration,
 // which never happens in this case.
 func (ao *addressOverrides) removeRevertedOverride(s Server) error {
-	return ao.retain(func(m movedMembers) movedMembers {
+	return ao.retain(func(m addressOverrideMap) addressOverrideMap {
 		left := maps.Clone(m)
-		maps.DeleteFunc(left, func(id string, moved movedMember) bool {
+		maps.DeleteFunc(left, func(id string, moved addressOverride) bool {
 			return id == s.ID && slices.Contains(moved.From, s.RaftAddr)
 		})
 		return left
@@ -101,7 +101,7 @@ func (ao *addressOverrides) removeRevertedOverride(s Server) error {
 }
 
 // retain replaces the overrides with the subset that keep returns, and persists it.
-func (ao *addressOverrides) retain(keep func(movedMembers) movedMembers) error {
+func (ao *addressOverrides) retain(keep func(addressOverrideMap) addressOverrideMap) error {
 	ao.mu.Lock()
 	defer ao.mu.Unlock()
 	moved := ao.current()

@@ -46,7 +46,7 @@ func (c *cluster) addressesCommitted() bool {
 // setAddresses tells a stopped member where the members are.
 func (c *cluster) setAddresses(i int, members []Server) {
 	c.t.Helper()
-	stopped := Stopped{MemberID: c.servers[i].ID, DataDir: c.folder(i), Appliers: []state.Applier{kv.NewApplier()}}
+	stopped := StoppedMember{MemberID: c.servers[i].ID, DataDir: c.folder(i), Appliers: []state.Applier{kv.NewApplier()}}
 	err := stopped.SetAddresses(func(known []Server) (changes []AddressChange, err error) {
 		for _, s := range known {
 			at := slices.IndexFunc(members, func(m Server) bool { return m.ID == s.ID })
@@ -132,7 +132,7 @@ func TestMembersAreToldDifferentAddresses(t *testing.T) {
 		c.setAddresses(2, moved)
 		last := c.start(2)
 		eventually(t, "the metasrv leader is told the right address", func() bool { // works once no other member has the address
-			_, err := leader.UpdateMember(within(t, time.Minute), moved[2], Change{})
+			_, err := leader.UpdateMember(within(t, time.Minute), moved[2], MemberChangeOptions{})
 			return err == nil
 		})
 		eventually(t, "the last member has caught up", func() bool { return last.Status().CaughtUp })
@@ -161,7 +161,7 @@ func TestMemberThatHasNotMoved(t *testing.T) {
 		}
 		_, leader := c.leader()
 		last := c.start(2)
-		if _, err := leader.UpdateMember(within(t, time.Minute), c.servers[2], Change{}); err != nil {
+		if _, err := leader.UpdateMember(within(t, time.Minute), c.servers[2], MemberChangeOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "the last member has caught up", func() bool { return last.Status().CaughtUp })

@@ -85,16 +85,16 @@ func TestCommittedFile(t *testing.T) {
 		t.Fatalf("the list is %v", l)
 	}
 	file := l.encode(7)
-	if got := decodeCommitted(file, 7); !slices.Equal(got, l) {
+	if got := decodeCommittedList(file, 7); !slices.Equal(got, l) {
 		t.Errorf("read %v", got)
 	}
 	// A wrong position would make the member refuse a good leader.
-	if decodeCommitted(file, 8) != nil || decodeCommitted(file[:100], 7) != nil {
+	if decodeCommittedList(file, 8) != nil || decodeCommittedList(file[:100], 7) != nil {
 		t.Error("a short file, or that of another folder, was read")
 	}
 	for i := range file {
 		damaged := slices.Clone(file)
-		if damaged[i]++; decodeCommitted(damaged, 7) != nil {
+		if damaged[i]++; decodeCommittedList(damaged, 7) != nil {
 			t.Fatalf("damage at byte %d was not noticed", i)
 		}
 	}

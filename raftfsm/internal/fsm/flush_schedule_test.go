@@ -99,7 +99,7 @@ func TestCheckpointIsWrittenOnceThereIsSpace(t *testing.T) {
 // The processor time of a replay at the next start is limited, too, because even small commands may
 // take long.
 func TestWhatTakesLongToExecuteIsFlushed(t *testing.T) {
-	limits := Limits{FlushBytes: 1000, FlushReplay: time.Second}
+	limits := CheckpointLimits{FlushBytes: 1000, FlushReplay: time.Second}
 	for _, c := range []struct {
 		flushBacklog
 		tooMuch bool
