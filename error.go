@@ -60,8 +60,8 @@ func (e *Error) With(format string, args ...any) *Error {
 	return &c
 }
 
-// At returns a copy of e with Revision set to revision.
-func (e *Error) At(revision uint64) *Error {
+// WithRevision returns a copy of e with Revision set to revision.
+func (e *Error) WithRevision(revision uint64) *Error {
 	c := *e
 	c.Revision = revision
 	return &c

@@ -78,7 +78,7 @@ func recordCalls(tx state.Tx, cmd *storagepb.RecordCalls) (*storagepb.RecordCall
 // evicted. Identical denied calls are merged into one record with the sum of their counts.
 func storeCall(tx state.Tx, c *metasrvpb.AuditedCall) error {
 	s := auditKeyspaces[ClassOf(c)]
-	c.Id = state.Next(tx, sequenceKey, firstSequence)
+	c.Id = state.NextSequence(tx, sequenceKey, firstSequence)
 	key := s.key(c)
 	if value, known := tx.Get(key); known {
 		earlier := &metasrvpb.AuditedCall{}
@@ -91,7 +91,7 @@ func storeCall(tx state.Tx, c *metasrvpb.AuditedCall) error {
 		return nil
 	}
 	tx.Put(key, state.Encode(c))
-	count := state.Peek(tx, s.countKey, 0) + 1
+	count := state.PeekSequence(tx, s.countKey, 0) + 1
 	if count > s.maxCalls {
 		tx.Delete(oldestKey(tx, s))
 		count--

@@ -28,7 +28,7 @@ const (
 // NewApplier returns the applier that executes the token commands and RequireAuth.
 func NewApplier() state.Applier {
 	return state.NewApplier(
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CREATE_TOKEN, createToken).Since(commandVersion), createTokenMinVersion),
+		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_CREATE_TOKEN, createToken).Since(commandVersion), createTokenMinVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_REVOKE_TOKEN, revokeToken).Since(commandVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CONFIRM_TOKENS, confirmTokens).Since(identityCommandVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_REQUIRE_AUTH, requireAuth).Since(identityCommandVersion),

@@ -32,7 +32,7 @@ func stateAt(revision uint64) snapshot.Snapshot { return stateOf(revision, 10_00
 // stateOf returns a state with a value of some size.
 func stateOf(revision uint64, size int) snapshot.Snapshot {
 	pairs := map[string][]byte{"kv/a": []byte("1"), "kv/b": incompressible(size)}
-	view := machine.NewView(machine.Position{}, maps.All(pairs)).At(machine.Position{Index: revision + 9, Term: 2, Revision: revision})
+	view := machine.NewView(machine.Position{}, maps.All(pairs)).WithPosition(machine.Position{Index: revision + 9, Term: 2, Revision: revision})
 	return snapshot.Snapshot{
 		Meta: &storagepb.ImageMeta{
 			Version: snapshot.Version, ClusterId: testCluster, Index: revision + 9, Term: 2, Revision: revision,

@@ -42,7 +42,7 @@ func Verify(r io.Reader) (Info, error) {
 	if err != nil {
 		return Info{}, err
 	}
-	sum := hash.At(machine.PositionOf(meta))
+	sum := hash.SumAt(machine.PositionOf(meta))
 	if err := machine.CheckHash(meta, sum); err != nil {
 		return Info{}, fmt.Errorf("%w: %w", snapshot.ErrDamaged, err)
 	}

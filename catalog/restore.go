@@ -15,13 +15,13 @@ import (
 // RestoreHook raises the next table id and all schema versions after a restore, so that no number
 // assigned since the backup is reused.
 func RestoreHook(tx state.Tx) error {
-	state.TableIDRate.Raise(tx, sequenceKey, uint64(metasrv.FirstTableID))
+	state.TableIDRate.AdvanceAfterRestore(tx, sequenceKey, uint64(metasrv.FirstTableID))
 	for key, value := range tx.Ascend(TablePrefix, prefixEnd(TablePrefix)) {
 		table := &storagepb.TableRecord{}
 		if err := decodeRecord(key, value, table); err != nil {
 			return err
 		}
-		table.SchemaVersion = state.VersionRate.AfterRestore(tx, table.SchemaVersion)
+		table.SchemaVersion = state.VersionRate.ValueAfterRestore(tx, table.SchemaVersion)
 		tx.Put(key, state.Encode(table))
 	}
 	return nil
@@ -29,7 +29,7 @@ func RestoreHook(tx state.Tx) error {
 
 // SkipTableIDs advances the id sequence so that new tables get ids greater than last.
 func SkipTableIDs(tx state.Tx, last metasrv.TableID) {
-	state.SkipPast(tx, sequenceKey, uint64(metasrv.FirstTableID), uint64(last))
+	state.AdvanceSequencePast(tx, sequenceKey, uint64(metasrv.FirstTableID), uint64(last))
 }
 
 // FromTable is the inverse of ToTable. The result shares memory with t.
@@ -60,7 +60,7 @@ func Reinstate(tx state.Tx, table *storagepb.TableRecord) (renamed bool, err err
 	}
 	table = proto.CloneOf(table)
 	table.Name.TableName, table.State = name.Table, metasrvpb.TableState_TABLE_STATE_PUBLIC
-	table.SchemaVersion = max(table.SchemaVersion, state.VersionRate.Floor(tx))
+	table.SchemaVersion = max(table.SchemaVersion, state.VersionRate.MinAfterRestore(tx))
 	tx.Put(nameKey(name), encodeID(metasrv.TableID(table.Id)))
 	putTable(tx, table)
 	SkipTableIDs(tx, metasrv.TableID(table.Id))

@@ -22,7 +22,7 @@ func Reserve(tx state.Tx, cmd *storagepb.CreateTable) (*storagepb.TableRecord, e
 	if err := checkNameFree(tx, name); err != nil {
 		return nil, err
 	}
-	id := metasrv.TableID(state.Next(tx, sequenceKey, uint64(metasrv.FirstTableID)))
+	id := metasrv.TableID(state.NextSequence(tx, sequenceKey, uint64(metasrv.FirstTableID)))
 	if id > math.MaxUint32 {
 		return nil, metasrv.ErrOverloaded.With("all table ids are used")
 	}

@@ -194,7 +194,7 @@ func AnyPending(v state.View) bool {
 
 // NextTableID returns the next table id. All lower ids have been assigned.
 func NextTableID(v state.View) metasrv.TableID {
-	return metasrv.TableID(state.Peek(v, sequenceKey, uint64(metasrv.FirstTableID)))
+	return metasrv.TableID(state.PeekSequence(v, sequenceKey, uint64(metasrv.FirstTableID)))
 }
 
 // Counts holds the number of catalogs, schemas and PUBLIC tables.

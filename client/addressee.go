@@ -58,13 +58,13 @@ func (addresseeCredentials) RequireTransportSecurity() bool { return false }
 func (a Addressee) ServerOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.ChainUnaryInterceptor(func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-			if err := a.checkCall(ctx); err != nil {
+			if err := a.checkIncomingMetadata(ctx); err != nil {
 				return nil, err
 			}
 			return handler(ctx, request)
 		}),
 		grpc.ChainStreamInterceptor(func(service any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-			if err := a.checkCall(stream.Context()); err != nil {
+			if err := a.checkIncomingMetadata(stream.Context()); err != nil {
 				return err
 			}
 			return handler(service, stream)
@@ -95,9 +95,9 @@ func (a Addressee) mismatchError(cluster uint64, node metasrv.NodeID) *metasrv.E
 	return metasrv.ErrWrongNode.With("the request is for node %s of cluster %d, but node %s of cluster %d has this address", node, cluster, a.Node, own)
 }
 
-// checkCall returns a gRPC status error if the metadata in ctx is malformed or identifies another
+// checkIncomingMetadata returns a gRPC status error if the metadata in ctx is malformed or identifies another
 // datanode.
-func (a Addressee) checkCall(ctx context.Context) error {
+func (a Addressee) checkIncomingMetadata(ctx context.Context) error {
 	var ids [2]uint64
 	for i, key := range [...]string{clusterIDMetadataKey, nodeIDMetadataKey} {
 		for _, value := range metadata.ValueFromIncomingContext(ctx, key) {

@@ -15,12 +15,12 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// call holds the state of one unary RPC across its retries.
-type call struct {
-	method      string
-	retryPolicy retryPolicy
-	firstTarget firstTarget
-	request     proto.Message
+// unaryCall holds the state of one unary RPC across its retries.
+type unaryCall struct {
+	method        string
+	retryPolicy   retryPolicy
+	routingPolicy routingPolicy
+	request       proto.Message
 	// beforeAttempt updates request before each attempt. It is nil if all attempts send the same
 	// request.
 	beforeAttempt func()
@@ -43,7 +43,7 @@ type call struct {
 // runAtMostOnce sends a write with a request id from the client's session, so that the cluster
 // deduplicates retries. If the session has expired, the write is repeated in a new session, but
 // only if it certainly was not executed.
-func (c *Client) runAtMostOnce(ctx context.Context, k *call) error {
+func (c *Client) runAtMostOnce(ctx context.Context, k *unaryCall) error {
 	request, header := cloneWithHeader(k.request)
 	if header == nil {
 		// Without a request id, a write is retried only if it certainly was not executed.
@@ -52,10 +52,10 @@ func (c *Client) runAtMostOnce(ctx context.Context, k *call) error {
 	}
 	k.request = request
 	w := c.members.newPicker(targetLeader)
-	begun := c.incarnationNumber()
+	begun := c.restoreCount()
 	var expired *session
 	for {
-		s, err := c.sessions.get(ctx, expired)
+		s, err := c.sessions.getOrOpen(ctx, expired)
 		if errors.Is(err, metasrv.ErrPermissionDenied) {
 			// A caller without permission to open a session can't write either. Send the write
 			// anyway, so that the error and the audit log show the write's method, not OpenSession.
@@ -65,8 +65,8 @@ func (c *Client) runAtMostOnce(ctx context.Context, k *call) error {
 		if err != nil {
 			return k.sessionError(err)
 		}
-		if c.incarnationNumber() != begun {
-			return errIncarnationEnded(k.method)
+		if c.restoreCount() != begun {
+			return errClusterRestored(k.method)
 		}
 		sequence, ok := s.beginRequest()
 		if !ok {
@@ -91,7 +91,7 @@ func (c *Client) runAtMostOnce(ctx context.Context, k *call) error {
 
 // sessionError returns the error of a write that was never sent, because no session could be
 // opened.
-func (k *call) sessionError(err error) error {
+func (k *unaryCall) sessionError(err error) error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return &Error{Method: k.method, status: e.status, causes: e.causes, attempts: e.attempts}
 	}
@@ -100,8 +100,8 @@ func (k *call) sessionError(err error) error {
 
 // runWithRetries sends the call and retries it until it succeeds, fails permanently, or runs out of
 // time.
-func (c *Client) runWithRetries(ctx context.Context, k *call) error {
-	w := c.members.newPicker(k.firstTarget)
+func (c *Client) runWithRetries(ctx context.Context, k *unaryCall) error {
+	w := c.members.newPicker(k.routingPolicy)
 	if deadline, ok := ctx.Deadline(); ok {
 		k.totalTimeout = time.Until(deadline)
 	}
@@ -109,7 +109,7 @@ func (c *Client) runWithRetries(ctx context.Context, k *call) error {
 		if k.beforeAttempt != nil {
 			k.beforeAttempt()
 		}
-		if err := k.checkSize(); err != nil {
+		if err := k.checkRequestSize(); err != nil {
 			return k.finalError(ctx, err, retryDecision{action: giveUp})
 		}
 		tokenChanges := c.token.changes.Load()
@@ -130,7 +130,7 @@ func (c *Client) runWithRetries(ctx context.Context, k *call) error {
 		}
 		member := w.target
 		k.leaderUnreached = k.leaderUnreached || v.noResponse || v.action == followRedirect && c.members.isUnresponsive(v.leader)
-		if ctx.Err() != nil || !sleepContext(ctx, w.advance(v)) {
+		if ctx.Err() != nil || !sleepContext(ctx, w.advanceAfterFailure(v)) {
 			// If this attempt only failed because ctx is done, report the previous attempt's error,
 			// which is more informative.
 			if k.lastErr != nil && isContextError(err) {
@@ -144,9 +144,9 @@ func (c *Client) runWithRetries(ctx context.Context, k *call) error {
 	}
 }
 
-// checkSize rejects a request larger than metasrv.MaxRequestBytes. The server would reject it too,
+// checkRequestSize rejects a request larger than metasrv.MaxRequestBytes. The server would reject it too,
 // but gRPC's error doesn't distinguish an oversized request from an oversized response.
-func (k *call) checkSize() error {
+func (k *unaryCall) checkRequestSize() error {
 	if size := proto.Size(k.request); size > metasrv.MaxRequestBytes {
 		return toGRPCStatus(codes.InvalidArgument, metasrv.InvalidArgument("", "the request has %d bytes, at most %d are allowed",
 			size, metasrv.MaxRequestBytes)).Err()
@@ -156,7 +156,7 @@ func (k *call) checkSize() error {
 
 // sendAttempt sends the request once to the member at addr. sent reports whether it may have
 // arrived.
-func (c *Client) sendAttempt(ctx context.Context, addr string, k *call) (sent bool, err error) {
+func (c *Client) sendAttempt(ctx context.Context, addr string, k *unaryCall) (sent bool, err error) {
 	cc, release, err := c.conns.acquire(addr)
 	if err != nil {
 		return false, err
@@ -186,7 +186,7 @@ func (c *Client) sendAttempt(ctx context.Context, addr string, k *call) (sent bo
 // buildRequest returns k's request with the header filled in. Writes carry the cluster id, so that
 // another cluster rejects them. This is needed because gRPC silently reconnects to an address that
 // was reassigned.
-func (c *Client) buildRequest(k *call) proto.Message {
+func (c *Client) buildRequest(k *unaryCall) proto.Message {
 	var cluster uint64
 	if k.retryPolicy != retryRead && headerOf(k.request).GetClusterId() == 0 {
 		cluster = c.identities.clusterID()
@@ -204,7 +204,7 @@ func (c *Client) buildRequest(k *call) proto.Message {
 // attemptTimeout returns the timeout of the next attempt. Initially it is at most half of the
 // call's total timeout, which leaves time to try another member. It doubles whenever an attempt
 // times out, so that slow calls succeed.
-func (c *Client) attemptTimeout(k *call) time.Duration {
+func (c *Client) attemptTimeout(k *unaryCall) time.Duration {
 	timeout := c.cfg.AttemptTimeout << min(k.timeoutCount, 10)
 	if k.timeoutCount == 0 && k.totalTimeout > 0 {
 		timeout = min(timeout, k.totalTimeout/2)
@@ -214,17 +214,17 @@ func (c *Client) attemptTimeout(k *call) time.Duration {
 
 // recordSuccess updates the cached leader address after a successful call. If the call needed
 // retries, it also triggers a refresh of the member list.
-func (c *Client) recordSuccess(k *call, w *memberPicker) {
-	if k.firstTarget == targetLeader && (k.retryPolicy == retryWithRequestID || c.members.knownLeader() == "") {
+func (c *Client) recordSuccess(k *unaryCall, w *memberPicker) {
+	if k.routingPolicy == targetLeader && (k.retryPolicy == retryWithRequestID || c.members.knownLeader() == "") {
 		c.members.setLeader(w.target)
 	}
 	if w.failures > 0 || len(w.tried) > 0 {
-		c.members.onAllFailed()
+		c.members.requestRefresh()
 	}
 }
 
 // mayRetry reports whether another attempt is safe and may succeed.
-func (k *call) mayRetry(v retryDecision) bool {
+func (k *unaryCall) mayRetry(v retryDecision) bool {
 	switch v.action {
 	case giveUp, renewSession:
 		return false
@@ -233,7 +233,7 @@ func (k *call) mayRetry(v retryDecision) bool {
 }
 
 // finalError builds the error that the call returns to its caller. err is the last attempt's error.
-func (k *call) finalError(ctx context.Context, err error, v retryDecision) error {
+func (k *unaryCall) finalError(ctx context.Context, err error, v retryDecision) error {
 	if v.action == renewSession && k.outcomeUnknown {
 		return errOutcomeUnknown(k.method, err)
 	}

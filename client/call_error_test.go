@@ -95,7 +95,7 @@ func TestErrorKeepsWhatWasSaidBeforeTheDeadline(t *testing.T) {
 		c := dial(t, nil, m.addr)
 		ctx, cancel := context.WithTimeout(t.Context(), 400*time.Millisecond)
 		defer cancel()
-		k := &call{method: rangeMethod, retryPolicy: retryRead, request: &metasrvpb.RangeRequest{}, reply: &metasrvpb.RangeResponse{}, timeoutCount: 1}
+		k := &unaryCall{method: rangeMethod, retryPolicy: retryRead, request: &metasrvpb.RangeRequest{}, reply: &metasrvpb.RangeResponse{}, timeoutCount: 1}
 		err := c.runWithRetries(ctx, k)
 		wantIs(t, err, metasrv.ErrNotReady)
 		wantIs(t, err, context.DeadlineExceeded)

@@ -8,13 +8,13 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// claimRequest manages the request ids for one attempt to acquire or release a lock or an election.
+// claimRequester manages the request ids for one attempt to acquire or release a lock or an election.
 //
 // A request that got no response may still be executed later. A late acquire would take a lock that
 // nobody wants. A late release would free a lock that the Holder has since reacquired. The cluster
 // executes only one request per id, so an id is reused until its outcome is known. In particular, a
 // release reuses the id of an unanswered acquire, which prevents a late acquire.
-type claimRequest struct {
+type claimRequester struct {
 	client *Client
 	// pendingID is the id of a request whose outcome is unknown, nil if there is none.
 	pendingID *claimRequestID
@@ -28,12 +28,12 @@ type claimRequestID struct {
 	outcomeUnknown bool
 }
 
-// claimCall sends an acquire or release request with the given header.
-type claimCall func(context.Context, *metasrvpb.RequestHeader) error
+// claimRPC sends an acquire or release request with the given header.
+type claimRPC func(context.Context, *metasrvpb.RequestHeader) error
 
 // send invokes call with a request id. If the previous request's outcome is unknown, it reuses that
 // request's id.
-func (r *claimRequest) send(ctx context.Context, call claimCall) error {
+func (r *claimRequester) send(ctx context.Context, call claimRPC) error {
 	var expired *session
 	for {
 		if r.pendingID == nil {
@@ -62,9 +62,9 @@ func isFinalOutcome(err error) bool {
 	return err == nil || v.definitive || v.action == renewSession || errors.Is(err, metasrv.ErrStillWaiting)
 }
 
-// withdraw sends a release request by invoking call. This undoes an earlier acquire request, in
+// sendRelease sends a release request by invoking call. This undoes an earlier acquire request, in
 // case that request was executed.
-func (r *claimRequest) withdraw(ctx context.Context, call claimCall) error {
+func (r *claimRequester) sendRelease(ctx context.Context, call claimRPC) error {
 	claimed := r.pendingID != nil
 	err := r.send(ctx, call)
 	if claimed && errors.Is(err, metasrv.ErrInvalidArgument) {
@@ -76,7 +76,7 @@ func (r *claimRequest) withdraw(ctx context.Context, call claimCall) error {
 }
 
 // finishRequest marks the current request id as finished, so that it is never sent again.
-func (r *claimRequest) finishRequest() {
+func (r *claimRequester) finishRequest() {
 	if n := r.pendingID; n != nil && n.session.endRequest(n.sequence) {
 		r.client.closeSessionAsync(n.session)
 	}
@@ -87,7 +87,7 @@ func (r *claimRequest) finishRequest() {
 // current session, it opens a new session first.
 func (c *Client) nextClaimRequestID(ctx context.Context, expired *session) (*claimRequestID, error) {
 	for {
-		s, err := c.claimSessions.get(ctx, expired)
+		s, err := c.claimSessions.getOrOpen(ctx, expired)
 		if err != nil {
 			return nil, err
 		}

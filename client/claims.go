@@ -108,13 +108,13 @@ func (c *claimTracker) isReleased(use *claimState) bool {
 // acquireClaim acquires the given lock or election by calling acquire, which may send several
 // requests. If acquire fails, it calls release, unless another caller holds the claim or is waiting
 // for it.
-func (h *Holder) acquireClaim(ctx context.Context, name claimName, acquire func(context.Context, *claimRequest) error, release claimCall) (*claimState, error) {
+func (h *Holder) acquireClaim(ctx context.Context, name claimName, acquire func(context.Context, *claimRequester) error, release claimRPC) (*claimState, error) {
 	for {
 		use, err := h.claims.beginAcquire(ctx, name)
 		if err != nil {
 			return nil, err
 		}
-		request := &claimRequest{client: h.client}
+		request := &claimRequester{client: h.client}
 		err = acquire(ctx, request)
 		withdraw, again := h.claims.endAcquire(use, err == nil)
 		switch {
@@ -136,8 +136,8 @@ func (h *Holder) acquireClaim(ctx context.Context, name claimName, acquire func(
 type claimWithdrawal struct {
 	name    claimName
 	state   *claimState
-	request *claimRequest
-	call    claimCall
+	request *claimRequester
+	call    claimRPC
 }
 
 // abandonClaim withdraws a claim whose last waiting caller has failed. It runs even if ctx is
@@ -145,16 +145,16 @@ type claimWithdrawal struct {
 func (h *Holder) abandonClaim(ctx context.Context, w claimWithdrawal) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.client.cfg.AttemptTimeout)
 	defer cancel()
-	if err := h.withdraw(ctx, w); err != nil {
+	if err := h.withdrawClaim(ctx, w); err != nil {
 		h.client.cfg.Logger.Warn("claim is not withdrawn yet", "holder", h.id, "name", w.name.name, "error", err)
 	}
 }
 
 // releaseClaim releases the given lock or election for all callers of the Holder.
-func (h *Holder) releaseClaim(ctx context.Context, name claimName, use *claimState, call claimCall) error {
+func (h *Holder) releaseClaim(ctx context.Context, name claimName, use *claimState, call claimRPC) error {
 	withdrawing, first := h.claims.markReleased(use)
 	if first {
-		return h.withdraw(ctx, claimWithdrawal{name, use, &claimRequest{client: h.client}, call})
+		return h.withdrawClaim(ctx, claimWithdrawal{name, use, &claimRequester{client: h.client}, call})
 	}
 	select {
 	case <-withdrawing:
@@ -164,10 +164,10 @@ func (h *Holder) releaseClaim(ctx context.Context, name claimName, use *claimSta
 	}
 }
 
-// withdraw removes a claim from the cluster. If the request fails, it retries in the background,
+// withdrawClaim removes a claim from the cluster. If the request fails, it retries in the background,
 // because the claim would otherwise block other Holders for as long as h lives.
-func (h *Holder) withdraw(ctx context.Context, w claimWithdrawal) error {
-	err := w.request.withdraw(ctx, w.call)
+func (h *Holder) withdrawClaim(ctx context.Context, w claimWithdrawal) error {
+	err := w.request.sendRelease(ctx, w.call)
 	if err == nil {
 		h.claims.finishWithdrawal(w.name, w.state)
 		return nil
@@ -190,7 +190,7 @@ func (h *Holder) withdraw(ctx context.Context, w claimWithdrawal) error {
 func (h *Holder) retryWithdrawal(ctx context.Context, w claimWithdrawal) {
 	for wait := h.client.cfg.MinBackoff; sleepContext(ctx, wait); wait = min(2*wait, h.ttl/renewalsPerTTL) {
 		attempt, cancel := context.WithTimeout(ctx, h.client.cfg.CallTimeout)
-		err := w.request.withdraw(attempt, w.call)
+		err := w.request.sendRelease(attempt, w.call)
 		cancel()
 		if err == nil {
 			return

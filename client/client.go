@@ -26,7 +26,7 @@ type Client struct {
 	// time. They use a separate session, because the cluster retains a session's results from its
 	// oldest unfinished request onward.
 	claimSessions *sessionManager
-	identities    identityTracker
+	identities    clusterIdentityTracker
 
 	wrongAddresses wrongAddressQueue
 
@@ -69,7 +69,7 @@ func New(cfg Config) (*Client, error) {
 		c.members.resetListVersion()
 	}
 	c.baseCtx, c.cancel = context.WithCancel(context.Background())
-	c.members.onAllFailed = func() { c.refreshMembers(true) }
+	c.members.requestRefresh = func() { c.refreshMembers(true) }
 	_, release, err := c.conns.acquire(cfg.Endpoints[0])
 	if err != nil {
 		c.cancel()
@@ -156,7 +156,7 @@ func (c *Client) closeSessionAsync(s *session) {
 func (c *Client) sendCloseSession(ctx context.Context, s *session) {
 	ctx, cancel := context.WithTimeout(ctx, closeSessionTimeout)
 	defer cancel()
-	_ = c.runWithRetries(ctx, &call{
+	_ = c.runWithRetries(ctx, &unaryCall{
 		method:      metasrvpb.Cluster_CloseSession_FullMethodName,
 		retryPolicy: retryIdempotent,
 		request:     &metasrvpb.CloseSessionRequest{Session: s.id},
@@ -211,13 +211,13 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 		defer cancel()
 	}
 	kind := retryPolicyOf(method, request, opts)
-	k := &call{
-		method:      method,
-		retryPolicy: kind,
-		firstTarget: c.firstTargetOf(method, kind, request),
-		request:     request,
-		reply:       reply,
-		opts:        opts,
+	k := &unaryCall{
+		method:        method,
+		retryPolicy:   kind,
+		routingPolicy: c.routingPolicyOf(method, kind, request),
+		request:       request,
+		reply:         reply,
+		opts:          opts,
 	}
 	if k.retryPolicy == retryWithRequestID && headerOf(request).GetRequestId() == nil {
 		return c.runAtMostOnce(ctx, k)
@@ -237,13 +237,13 @@ func (c *Client) NewStream(
 	if !desc.ClientStreams {
 		return c.newWatchStream(ctx, desc, method, opts)
 	}
-	return c.newPlainStream(ctx, desc, method, opts)
+	return c.newNonRetryingStream(ctx, desc, method, opts)
 }
 
 // openSession calls the OpenSession RPC and returns the new session's id.
 func (c *Client) openSession(ctx context.Context) (uint64, error) {
 	reply := &metasrvpb.OpenSessionResponse{}
-	err := c.runWithRetries(ctx, &call{
+	err := c.runWithRetries(ctx, &unaryCall{
 		method:      metasrvpb.Cluster_OpenSession_FullMethodName,
 		retryPolicy: retryIdempotent,
 		request:     &metasrvpb.OpenSessionRequest{},

@@ -72,7 +72,7 @@ func newConnPool(cfg Config, own *tokenSource, known *memberTracker) (*connPool,
 	}
 	options = append(append(options, encryption...), cfg.DialOptions...)
 	return &connPool{
-		options:     append(options, grpc.WithResolvers(dnsBuilder{net.DefaultResolver, cfg.MaxBackoff})),
+		options:     append(options, grpc.WithResolvers(dnsResolverBuilder{net.DefaultResolver, cfg.MaxBackoff})),
 		bearer:      bearerCredentials{token: own, allowPlaintext: cfg.AllowPlaintextToken || !cfg.TLS.IsZero()},
 		idleTimeout: cfg.IdleTimeout,
 		members:     known,
@@ -136,7 +136,7 @@ func (c *connPool) acquire(addr string) (cc *grpc.ClientConn, release func(), er
 	}
 	cn := c.byAddr[addr]
 	if cn == nil {
-		c.pruneLocked()
+		c.closeIdleLocked()
 		if cn, err = c.dial(addr); err != nil {
 			return nil, nil, status.Errorf(codes.Unavailable, "connection to %s: %v", addr, err)
 		}
@@ -158,19 +158,19 @@ func (c *connPool) dial(addr string) (cn *pooledConn, err error) {
 	cn = &pooledConn{openedAt: time.Now()}
 	options := append(slices.Clip(c.options), grpc.WithDefaultCallOptions(grpc.OnFinish(func(err error) {
 		if err != nil && c.members.needsRedial(addr, err) {
-			c.retire(addr, cn.ClientConn, minRedialAge)
+			c.retireConn(addr, cn.ClientConn, minRedialAge)
 		}
 	})))
-	if c.bearer.isNeeded(addr) {
+	if c.bearer.isNeededFor(addr) {
 		options = append(options, grpc.WithPerRPCCredentials(c.bearer))
 	}
 	cn.ClientConn, err = grpc.NewClient(dnsScheme+":///"+addr, options...)
 	return cn, err
 }
 
-// retire makes later calls to addr use a new connection. It does nothing if cc was already replaced
+// retireConn makes later calls to addr use a new connection. It does nothing if cc was already replaced
 // or is younger than age. Running calls and streams keep using cc.
-func (c *connPool) retire(addr string, cc *grpc.ClientConn, age time.Duration) {
+func (c *connPool) retireConn(addr string, cc *grpc.ClientConn, age time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if cn := c.byAddr[addr]; cn != nil && cn.ClientConn == cc && time.Since(cn.openedAt) >= age {
@@ -189,9 +189,9 @@ func (c *connPool) closeRetiredLocked(cn *pooledConn) {
 	}
 }
 
-// pruneLocked closes idle connections to addresses that are neither endpoints nor members. Calling
+// closeIdleLocked closes idle connections to addresses that are neither endpoints nor members. Calling
 // it before each dial is enough to bound the pool.
-func (c *connPool) pruneLocked() {
+func (c *connPool) closeIdleLocked() {
 	for addr, cn := range c.byAddr {
 		if cn.refCount == 0 && time.Since(cn.lastUsed) >= c.idleTimeout && !c.members.isKnown(addr) {
 			delete(c.byAddr, addr)

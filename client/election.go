@@ -29,7 +29,7 @@ func (h *Holder) Campaign(ctx context.Context, name string, value []byte) (*Lead
 		o.token = r.GetElected().GetFencingToken()
 		return err
 	}
-	use, err := h.acquireClaim(ctx, o.claimName(), func(ctx context.Context, r *claimRequest) error {
+	use, err := h.acquireClaim(ctx, o.claimName(), func(ctx context.Context, r *claimRequester) error {
 		return h.retryUntilAcquired(ctx, func(ctx context.Context) error { return r.send(ctx, campaign) })
 	}, o.sendResign)
 	if err != nil {

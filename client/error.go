@@ -68,7 +68,7 @@ func domainError(st *status.Status) error {
 	if d.field != "" && d.description != "" {
 		message = d.description
 	}
-	return metasrv.ErrorOf(d.reason, message, d.field).At(d.revision)
+	return metasrv.ErrorOf(d.reason, message, d.field).WithRevision(d.revision)
 }
 
 // newError builds the Error for a failed call. err is the last attempt's error. extraCauses precede

@@ -120,7 +120,7 @@ func TestLongWriteDoesNotHoldUpOthers(t *testing.T) {
 			long <- err
 		}()
 		<-arrived
-		const others = maxUnacknowledged + 10
+		const others = maxUnacknowledgedRequests + 10
 		for range others {
 			if _, err := put(t.Context(), c, "k"); err != nil {
 				t.Fatal(err)
@@ -297,8 +297,8 @@ func TestUnknownMethodIsSentOnce(t *testing.T) {
 		if status.Code(err) != codes.Unimplemented {
 			t.Errorf("error is %v", err)
 		}
-		k := &call{retryPolicy: retryIfNotExecuted}
-		if k.mayRetry(retryDecision{action: tryAnother, outcomeUnknown: true}) || !k.mayRetry(retryDecision{action: tryAnother}) {
+		k := &unaryCall{retryPolicy: retryIfNotExecuted}
+		if k.mayRetry(retryDecision{action: tryAnotherMember, outcomeUnknown: true}) || !k.mayRetry(retryDecision{action: tryAnotherMember}) {
 			t.Error("an unknown method may be sent again only where it was not executed")
 		}
 	})

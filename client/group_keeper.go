@@ -26,7 +26,7 @@ type GroupKeeper struct {
 	// now returns the current time on the lease clock, which has an arbitrary origin.
 	now func() time.Duration
 	// term is nil while the node is read-only. It is changed only with mu held.
-	term atomic.Pointer[writerTerm]
+	term atomic.Pointer[groupWriterTerm]
 	// inSyncCache caches the result of InSync. To update it, hold mu and replace the whole slice.
 	inSyncCache atomic.Pointer[[]uint64]
 
@@ -46,8 +46,8 @@ type GroupKeeper struct {
 	required map[uint64]struct{}
 }
 
-// writerTerm is the period in which the node is the writer under one epoch.
-type writerTerm struct {
+// groupWriterTerm is the period in which the node is the writer under one epoch.
+type groupWriterTerm struct {
 	epoch uint64
 	// leaseExpiry is the lease expiry on the lease clock, in ns. It is 0 before the first lease and
 	// after the term has ended.
@@ -72,7 +72,7 @@ func (k *GroupKeeper) Lead(epoch uint64) {
 		return
 	}
 	k.stopLocked()
-	k.term.Store(&writerTerm{epoch: epoch})
+	k.term.Store(&groupWriterTerm{epoch: epoch})
 }
 
 // isElected reports whether this node is the writer for epoch according to the latest group status.
@@ -160,12 +160,12 @@ func (k *GroupKeeper) BeginWrite() (GroupWrite, error) {
 	return GroupWrite{keeper: k, term: o}, nil
 }
 
-func (k *GroupKeeper) hasLease(o *writerTerm) bool { return int64(k.now()) < o.leaseExpiry.Load() }
+func (k *GroupKeeper) hasLease(o *groupWriterTerm) bool { return int64(k.now()) < o.leaseExpiry.Load() }
 
 // GroupWrite is a write in progress.
 type GroupWrite struct {
 	keeper *GroupKeeper
-	term   *writerTerm
+	term   *groupWriterTerm
 }
 
 // Epoch returns the writer's epoch at the time of BeginWrite.
@@ -198,8 +198,8 @@ type groupLeaseRequest struct {
 	sentAt time.Duration
 }
 
-// fillRequest adds the state of the node's group to a request that is about to be sent.
-func (k *GroupKeeper) fillRequest(request *metasrvpb.HeartbeatRequest) groupLeaseRequest {
+// fillHeartbeat adds the state of the node's group to a request that is about to be sent.
+func (k *GroupKeeper) fillHeartbeat(request *metasrvpb.HeartbeatRequest) groupLeaseRequest {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.requestCount++
@@ -255,13 +255,13 @@ func (k *GroupKeeper) handleResponse(t groupLeaseRequest, status *metasrvpb.Grou
 		k.stopLocked()
 		o = nil
 	}
-	return changed, o != nil && status.GetEpoch() == o.epoch && k.applyLease(o, t, clampedDuration(status.GetLeaseMs()))
+	return changed, o != nil && status.GetEpoch() == o.epoch && k.applyLease(o, t, clampedDurationFromMillis(status.GetLeaseMs()))
 }
 
 // applyLease applies the lease granted for heartbeat t. The new expiry replaces the old one, even
 // if it is earlier. applyLease returns false if lease is 0, or if a later heartbeat's lease is
 // already applied. The caller holds k.mu.
-func (k *GroupKeeper) applyLease(o *writerTerm, t groupLeaseRequest, lease time.Duration) bool {
+func (k *GroupKeeper) applyLease(o *groupWriterTerm, t groupLeaseRequest, lease time.Duration) bool {
 	if lease == 0 || t.number < k.leasedRequest {
 		return false
 	}

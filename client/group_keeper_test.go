@@ -27,7 +27,7 @@ func (k *groupKeeperAt) ask(inSync ...uint64) (groupLeaseRequest, *metasrvpb.Hea
 	for _, id := range inSync {
 		request.ReplicaStats = append(request.ReplicaStats, &metasrvpb.ReplicaStat{Peer: &metasrvpb.Peer{Id: id}, InSync: true})
 	}
-	return k.fillRequest(request), request
+	return k.fillHeartbeat(request), request
 }
 
 // writtenBy returns the status of a group with the nodes 1, 2 and 3. inSync has the nodes that are

@@ -13,10 +13,10 @@ import (
 // HeartbeatConfig.OnRegistered may call it.
 func (t *HeartbeatTask) ClusterID() uint64 { return cmp.Or(t.cfg.ClusterID, t.learnedClusterID.Load()) }
 
-// checkCluster returns metasrv.ErrClusterMismatch if a member responded with a nonzero cluster id
+// checkClusterID returns metasrv.ErrClusterMismatch if a member responded with a nonzero cluster id
 // that differs from the node's. If the node has no cluster id yet, it adopts the id from the
 // response, and learned is true.
-func (t *HeartbeatTask) checkCluster(member string, responded uint64) (learned bool, err error) {
+func (t *HeartbeatTask) checkClusterID(member string, responded uint64) (learned bool, err error) {
 	if responded == 0 {
 		return false, nil
 	}

@@ -9,9 +9,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// fullReportPeriod is the number of heartbeats from one full report to the next. A full report
+// beatsPerFullReport is the number of heartbeats from one full report to the next. A full report
 // lists every replica.
-const fullReportPeriod = 60
+const beatsPerFullReport = 60
 
 // maxDigestOnlyBeats limits how many initial heartbeats of a stream may send a digest in place of
 // the replica list.
@@ -26,10 +26,10 @@ type deltaEncoder struct {
 	// sent holds the last reported state of each replica. The slice listed holds the same records
 	// in the order of the last report. That order rarely changes, so most lookups can use the slice
 	// and skip the map.
-	sent   map[replicaKey]*sentReplica
-	listed []*sentReplica
+	sent   map[replicaKey]*reportedReplica
+	listed []*reportedReplica
 	// slab holds preallocated records for a full report, contiguous for cache locality.
-	slab []sentReplica
+	slab []reportedReplica
 	// round counts the encoded reports. beats counts the heartbeats since the last full report. The
 	// next full report is due when beats reaches fullPeriod.
 	round             uint64
@@ -57,11 +57,11 @@ func (d *deltaEncoder) fillDigestOnly(request *metasrvpb.HeartbeatRequest, stats
 // counts as changed.
 func (d *deltaEncoder) fillReplicas(request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.RegionStat, total usageCounts, full bool) {
 	if full || d.beats >= d.fullPeriod {
-		d.fullPeriod = fullReportPeriod
+		d.fullPeriod = beatsPerFullReport
 		if d.sent == nil {
 			// Jitter the first period, so that nodes that connect together don't keep sending their
 			// full reports at the same time.
-			d.fullPeriod -= rand.N(fullReportPeriod / 2)
+			d.fullPeriod -= rand.N(beatsPerFullReport / 2)
 		}
 		d.reset(len(stats))
 		full = true
@@ -71,7 +71,7 @@ func (d *deltaEncoder) fillReplicas(request *metasrvpb.HeartbeatRequest, stats [
 	d.round++
 	sum := uint64(0)
 	for i, s := range stats {
-		known, before := d.recordAt(i, replicaKeyOf(s))
+		known, before := d.findOrCreateRecord(i, replicaKeyOf(s))
 		var units capacityUnits
 		if len(total.regions) > 0 {
 			units = total.regions[replicaKeyOf(s)]
@@ -95,19 +95,19 @@ func (d *deltaEncoder) fillReplicas(request *metasrvpb.HeartbeatRequest, stats [
 
 // reset clears the encoder, and sizes it for a full report with the given number of replicas.
 func (d *deltaEncoder) reset(replicas int) {
-	d.sent, d.listed, d.beats = make(map[replicaKey]*sentReplica, replicas), make([]*sentReplica, 0, replicas), 0
-	d.slab = make([]sentReplica, replicas)
+	d.sent, d.listed, d.beats = make(map[replicaKey]*reportedReplica, replicas), make([]*reportedReplica, 0, replicas), 0
+	d.slab = make([]reportedReplica, replicas)
 }
 
-// recordAt returns or creates the record for key, the replica at index i of the current report. The
+// findOrCreateRecord returns or creates the record for key, the replica at index i of the current report. The
 // second result reports whether the record already existed.
-func (d *deltaEncoder) recordAt(i int, key replicaKey) (known *sentReplica, before bool) {
+func (d *deltaEncoder) findOrCreateRecord(i int, key replicaKey) (known *reportedReplica, before bool) {
 	if i < len(d.listed) && d.listed[i].key() == key {
 		return d.listed[i], true
 	}
 	if known, before = d.sent[key]; !before {
 		if len(d.slab) == 0 {
-			d.slab = make([]sentReplica, 1)
+			d.slab = make([]reportedReplica, 1)
 		}
 		known, d.slab = &d.slab[0], d.slab[1:]
 		d.sent[key] = known

@@ -71,8 +71,8 @@ func drawStats(t *rapid.T) []*metasrvpb.RegionStat {
 	return list
 }
 
-func sent(s *metasrvpb.RegionStat) *sentReplica {
-	r := &sentReplica{}
+func sent(s *metasrvpb.RegionStat) *reportedReplica {
+	r := &reportedReplica{}
 	r.update(s, capacityUnits{rcus: s.GetRcus(), wcus: s.GetWcus(), ccus: s.GetCcus()})
 	return r
 }

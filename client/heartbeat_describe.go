@@ -27,8 +27,8 @@ type ReplicaDescription struct {
 	Config *metasrvpb.RegionConfig
 }
 
-// handleDescribe records which tables the next heartbeat must describe.
-func (s *heartbeatStream) handleDescribe(response *metasrvpb.HeartbeatResponse) {
+// queueDescribeRequests records which tables the next heartbeat must describe.
+func (s *heartbeatStream) queueDescribeRequests(response *metasrvpb.HeartbeatResponse) {
 	if questions := response.GetDescribe(); len(questions) > 0 && s.task.cfg.Describe != nil {
 		s.toDescribe.Store(&questions)
 		s.task.Beat()
@@ -72,14 +72,14 @@ func (t *HeartbeatTask) describeTable(ctx context.Context, q *metasrvpb.Describe
 		}
 		if stored.Config != nil {
 			replica := &metasrvpb.ReplicaDescription{ReplicaId: stat.GetReplicaId(), Config: stored.Config}
-			replica.RequestedReplicaIds, replica.InSyncFinal = t.cfg.Keeper.inSyncRequestedSince(region, stored.Config)
+			replica.RequestedReplicaIds, replica.InSyncFinal = t.cfg.Keeper.inSyncAdditionsSince(region, stored.Config)
 			table.Replicas = append(table.Replicas, replica)
 		}
 	}
 	return table
 }
 
-// recordInSyncRequest remembers the replicas in a requested in-sync set, for inSyncRequestedSince.
+// recordInSyncRequest remembers the replicas in a requested in-sync set, for inSyncAdditionsSince.
 // k may be nil.
 func (k *RegionKeeper) recordInSyncRequest(change *metasrvpb.InSyncChange) {
 	if k == nil {
@@ -97,11 +97,11 @@ func (k *RegionKeeper) recordInSyncRequest(change *metasrvpb.InSyncChange) {
 	}
 }
 
-// inSyncRequestedSince returns the replicas that may have joined region's in-sync set since config.
+// inSyncAdditionsSince returns the replicas that may have joined region's in-sync set since config.
 // Only the region leader requests such additions, so known is true only if this node leads in
 // config's epoch. The node must also have been granted a lease, which proves that it has seen the
 // additions from before a restart. k may be nil.
-func (k *RegionKeeper) inSyncRequestedSince(region metasrv.RegionID, config *metasrvpb.RegionConfig) (ids []uint64, known bool) {
+func (k *RegionKeeper) inSyncAdditionsSince(region metasrv.RegionID, config *metasrvpb.RegionConfig) (ids []uint64, known bool) {
 	if k == nil {
 		return nil, false
 	}

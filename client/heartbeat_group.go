@@ -14,7 +14,7 @@ func (s *heartbeatStream) addGroupReport(request *metasrvpb.HeartbeatRequest, re
 		return
 	}
 	request.Group = &metasrvpb.GroupReport{LogEpoch: report.LogEpoch, LogSequence: report.LogSequence}
-	t := keeper.fillRequest(request)
+	t := keeper.fillHeartbeat(request)
 	s.leaseRequestsMu.Lock()
 	defer s.leaseRequestsMu.Unlock()
 	if s.groupLeaseRequests == nil {
@@ -23,8 +23,8 @@ func (s *heartbeatStream) addGroupReport(request *metasrvpb.HeartbeatRequest, re
 	s.groupLeaseRequests[request.GetSequence()] = t
 }
 
-// handleGroup processes the group status in a response.
-func (s *heartbeatStream) handleGroup(response *metasrvpb.HeartbeatResponse) {
+// handleGroupStatus processes the group status in a response.
+func (s *heartbeatStream) handleGroupStatus(response *metasrvpb.HeartbeatResponse) {
 	keeper := s.task.cfg.GroupKeeper
 	if keeper == nil || response.GetGroup() == nil {
 		return

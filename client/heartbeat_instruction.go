@@ -29,7 +29,7 @@ type instructionWorker struct {
 	// while the region's last instruction runs.
 	waiting map[uint64][]queuedInstruction
 
-	failures instructionFailures
+	failures failureLogThrottle
 }
 
 // queuedInstruction is an instruction with its serialized form, which is the deduplication key.

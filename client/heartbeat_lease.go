@@ -31,13 +31,13 @@ func (s *heartbeatStream) handleLease(response *metasrvpb.HeartbeatResponse) {
 	if !ok || response.GetLeaseMs() == 0 || response.Digest == nil || response.GetDigest() != t.digest {
 		return
 	}
-	if keeper.applyLease(t, clampedDuration(response.GetLeaseMs()), response.GetUngranted()) {
+	if keeper.applyLease(t, clampedDurationFromMillis(response.GetLeaseMs()), response.GetUngranted()) {
 		s.leaseSequence.Store(t.sequence)
 	}
 }
 
-// clampedDuration converts milliseconds to a duration of at most one hour.
-func clampedDuration(ms uint64) time.Duration {
+// clampedDurationFromMillis converts milliseconds to a duration of at most one hour.
+func clampedDurationFromMillis(ms uint64) time.Duration {
 	return time.Duration(min(ms, uint64(time.Hour/time.Millisecond))) * time.Millisecond
 }
 

@@ -6,13 +6,13 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// reportLedger tracks which usage reports metasrv has acknowledged. It keeps report intervals free
+// reportAckTracker tracks which usage reports metasrv has acknowledged. It keeps report intervals free
 // of gaps and overlaps, so that each count is in exactly one acknowledged heartbeat. Counts lost on
 // a broken stream are added to the next heartbeat.
 //
 // The client can't tell a lost response from a lost request, so metasrv may receive an interval
 // twice.
-type reportLedger struct {
+type reportAckTracker struct {
 	// units is HeartbeatConfig.Units. It may be nil.
 	units *UnitCounter
 	// intervalStart is the start of the next report interval, which is the end of the last interval
@@ -72,13 +72,13 @@ func (c *usageCounts) add(d usageCounts) {
 }
 
 // reset clears l and starts the first report interval at now.
-func (l *reportLedger) reset(now uint64) {
-	*l = reportLedger{intervalStart: now, deliveredEnd: now}
+func (l *reportAckTracker) reset(now uint64) {
+	*l = reportAckTracker{intervalStart: now, deliveredEnd: now}
 }
 
 // fillNodeStat sets the report interval and NodeStat in request. It returns the usage counts of the
 // node and its replicas, including counts carried over from earlier reports.
-func (l *reportLedger) fillNodeStat(request *metasrvpb.HeartbeatRequest, report HeartbeatReport, now uint64) usageCounts {
+func (l *reportAckTracker) fillNodeStat(request *metasrvpb.HeartbeatRequest, report HeartbeatReport, now uint64) usageCounts {
 	now = max(now, l.intervalStart)
 	total := usageCountsOf(report)
 	total.add(l.carriedOver)
@@ -101,11 +101,13 @@ func (l *reportLedger) fillNodeStat(request *metasrvpb.HeartbeatRequest, report 
 	return total
 }
 
-// carryOver adds the counts of an unsent report to the next report.
-func (l *reportLedger) carryOver(report HeartbeatReport) { l.carriedOver.add(usageCountsOf(report)) }
+// carryOverCounts adds the counts of an unsent report to the next report.
+func (l *reportAckTracker) carryOverCounts(report HeartbeatReport) {
+	l.carriedOver.add(usageCountsOf(report))
+}
 
 // recordSent records request as in flight, and attaches the pending instruction replies to it.
-func (l *reportLedger) recordSent(request *metasrvpb.HeartbeatRequest) {
+func (l *reportAckTracker) recordSent(request *metasrvpb.HeartbeatRequest) {
 	request.InstructionReplies, l.replies = l.replies, nil
 	l.inFlight = append(l.inFlight, sentHeartbeat{
 		sequence:    request.GetSequence(),
@@ -118,7 +120,7 @@ func (l *reportLedger) recordSent(request *metasrvpb.HeartbeatRequest) {
 }
 
 // recordDelivered marks all heartbeats up to and including sequence as received by metasrv.
-func (l *reportLedger) recordDelivered(sequence uint64) {
+func (l *reportAckTracker) recordDelivered(sequence uint64) {
 	for len(l.inFlight) > 0 && l.inFlight[0].sequence <= sequence {
 		l.deliveredEnd = max(l.deliveredEnd, l.inFlight[0].intervalEnd)
 		l.inFlight = l.inFlight[1:]
@@ -126,7 +128,7 @@ func (l *reportLedger) recordDelivered(sequence uint64) {
 }
 
 // requeueInFlight treats all unanswered heartbeats as lost, and requeues their counts and replies.
-func (l *reportLedger) requeueInFlight() {
+func (l *reportAckTracker) requeueInFlight() {
 	var replies []*metasrvpb.InstructionReply
 	for _, b := range l.inFlight {
 		l.carriedOver.add(b.counts)

@@ -16,7 +16,7 @@ func TestLedger(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		now := rapid.Uint64Range(1, 1<<40).Draw(t, "begin")
 		begin := now
-		var l reportLedger
+		var l reportAckTracker
 		l.reset(now)
 		var collected, reported usageCounts
 		var onStream []*metasrvpb.HeartbeatRequest
@@ -94,7 +94,7 @@ func TestLedger(t *testing.T) {
 }
 
 func TestLedgerKeepsReplies(t *testing.T) {
-	var l reportLedger
+	var l reportAckTracker
 	l.replies = []*metasrvpb.InstructionReply{{RegionId: 1}}
 	first := &metasrvpb.HeartbeatRequest{Sequence: 1}
 	l.recordSent(first)

@@ -13,9 +13,9 @@ import (
 // node its lease. The node therefore asks other members for the leader before the timeout. It
 // reconnects only if they report a different leader.
 
-// leaderCheckHalfIntervals is how long a stream may be silent before the node asks other members
+// halfIntervalsBeforeLeaderCheck is how long a stream may be silent before the node asks other members
 // who leads. The unit is half a heartbeat interval.
-const leaderCheckHalfIntervals = 3
+const halfIntervalsBeforeLeaderCheck = 3
 
 // leaderChangedError is the cause for cancelling an unresponsive stream after a leader change.
 type leaderChangedError struct{ leader string }
@@ -35,7 +35,7 @@ func (s *heartbeatStream) sinceLastResponse() time.Duration {
 // watchForLeaderChange polls other members for the metasrv leader whenever the stream is
 // unresponsive. It cancels the stream if the leader has changed.
 func (s *heartbeatStream) watchForLeaderChange(ctx context.Context, end context.CancelCauseFunc) {
-	timer := time.NewTimer(s.task.currentInterval() * leaderCheckHalfIntervals / 2)
+	timer := time.NewTimer(s.task.currentInterval() * halfIntervalsBeforeLeaderCheck / 2)
 	defer timer.Stop()
 	for {
 		select {
@@ -44,7 +44,7 @@ func (s *heartbeatStream) watchForLeaderChange(ctx context.Context, end context.
 		case <-timer.C:
 		}
 		half := s.task.currentInterval() / 2
-		if due := leaderCheckHalfIntervals*half - s.sinceLastResponse(); due > 0 {
+		if due := halfIntervalsBeforeLeaderCheck*half - s.sinceLastResponse(); due > 0 {
 			timer.Reset(due)
 			continue
 		}
@@ -60,7 +60,7 @@ func (s *heartbeatStream) watchForLeaderChange(ctx context.Context, end context.
 // askForLeader asks one member for the metasrv leader's address, skipping the member at the given
 // address. It returns "" on an error or a timeout, or if no leader is known.
 func (t *HeartbeatTask) askForLeader(ctx context.Context, except string, limit time.Duration) string {
-	member := t.client.members.nextExcept(except)
+	member := t.client.members.nextAddrExcept(except)
 	if member == except {
 		return ""
 	}

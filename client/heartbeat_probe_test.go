@@ -66,9 +66,9 @@ func TestSecondBeatsAreSpread(t *testing.T) {
 	shares := map[float64]bool{}
 	for range 100 {
 		first, later := heartbeatStream{sequence: 1}, heartbeatStream{sequence: 2}
-		share := first.intervalFraction()
-		if share <= 0 || share > 1 || later.intervalFraction() != 1 {
-			t.Fatalf("the second beat comes after %v of an interval, the third after %v", share, later.intervalFraction())
+		share := first.intervalJitterFactor()
+		if share <= 0 || share > 1 || later.intervalJitterFactor() != 1 {
+			t.Fatalf("the second beat comes after %v of an interval, the third after %v", share, later.intervalJitterFactor())
 		}
 		shares[share] = true
 	}

@@ -11,9 +11,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// sentReplica is the last reported state of a replica. Each heartbeat compares thousands of them,
+// reportedReplica is the last reported state of a replica. Each heartbeat compares thousands of them,
 // so the struct is small and has few pointers.
-type sentReplica struct {
+type reportedReplica struct {
 	leaseFields                       digest.Replica
 	size, rows, logEpoch, logSequence uint64
 	table                             metasrv.TableName
@@ -26,21 +26,21 @@ type sentReplica struct {
 	// round is the deltaEncoder.round of the last report that included this replica.
 	round uint64
 	// extra holds the rarely used fields, or is nil if they are empty.
-	extra *extraFields
+	extra *optionalReplicaFields
 }
 
-type extraFields struct {
+type optionalReplicaFields struct {
 	attrs  map[string]string
 	states []*metasrvpb.ReplicaState
 }
 
-func (r *sentReplica) key() replicaKey {
+func (r *reportedReplica) key() replicaKey {
 	return replicaKey{r.leaseFields.RegionID, r.leaseFields.ReplicaID}
 }
 
 // update stores s as the last reported state. It makes a deep copy, because s may be modified
 // later.
-func (r *sentReplica) update(s *metasrvpb.RegionStat, units capacityUnits) {
+func (r *reportedReplica) update(s *metasrvpb.RegionStat, units capacityUnits) {
 	r.leaseFields = digest.Stat(s)
 	r.hash = r.leaseFields.Sum()
 	r.size, r.rows, r.logEpoch, r.logSequence = s.GetApproximateSize(), s.GetApproximateRows(), s.GetLogEpoch(), s.GetLogSequence()
@@ -53,7 +53,7 @@ func (r *sentReplica) update(s *metasrvpb.RegionStat, units capacityUnits) {
 	if len(s.GetAttrs())+len(s.GetReplicaStates()) == 0 {
 		return
 	}
-	r.extra = &extraFields{attrs: maps.Clone(s.GetAttrs()), states: make([]*metasrvpb.ReplicaState, len(s.GetReplicaStates()))}
+	r.extra = &optionalReplicaFields{attrs: maps.Clone(s.GetAttrs()), states: make([]*metasrvpb.ReplicaState, len(s.GetReplicaStates()))}
 	for i, state := range s.GetReplicaStates() {
 		r.extra.states[i] = proto.CloneOf(state)
 	}
@@ -61,7 +61,7 @@ func (r *sentReplica) update(s *metasrvpb.RegionStat, units capacityUnits) {
 
 // isUnchanged reports whether s equals the last reported state and that report had no usage counts.
 // If so, an idle replica can be omitted from a delta report.
-func (r *sentReplica) isUnchanged(s *metasrvpb.RegionStat) bool {
+func (r *reportedReplica) isUnchanged(s *metasrvpb.RegionStat) bool {
 	return !r.hadUsage && r.leaseFields == digest.Stat(s) &&
 		r.size == s.GetApproximateSize() && r.rows == s.GetApproximateRows() &&
 		r.logEpoch == s.GetLogEpoch() && r.logSequence == s.GetLogSequence() && r.queries == s.GetQueries() &&
@@ -70,7 +70,7 @@ func (r *sentReplica) isUnchanged(s *metasrvpb.RegionStat) bool {
 		r.extra.matches(s)
 }
 
-func (r *extraFields) matches(s *metasrvpb.RegionStat) bool {
+func (r *optionalReplicaFields) matches(s *metasrvpb.RegionStat) bool {
 	if r == nil {
 		return len(s.GetAttrs())+len(s.GetReplicaStates()) == 0
 	}

@@ -138,7 +138,7 @@ func (s *heartbeatStream) sendLoop(ctx context.Context, ended <-chan struct{}) e
 
 // waitForBeat waits until the next heartbeat is due. It returns false if the stream has ended.
 func (s *heartbeatStream) waitForBeat(ctx context.Context, ended <-chan struct{}) (bool, error) {
-	share := s.intervalFraction()
+	share := s.intervalJitterFactor()
 	pause := func() time.Duration { return time.Duration(share * float64(s.task.currentInterval())) }
 	due := time.NewTimer(time.Until(s.lastBeat.Add(pause())))
 	defer due.Stop()
@@ -164,10 +164,10 @@ func (s *heartbeatStream) waitForBeat(ctx context.Context, ended <-chan struct{}
 	}
 }
 
-// intervalFraction returns the fraction of an interval to wait before the next heartbeat. It is
+// intervalJitterFactor returns the fraction of an interval to wait before the next heartbeat. It is
 // random before the second heartbeat of a stream. This jitter spreads the heartbeats of nodes that
 // all reconnect after an election.
-func (s *heartbeatStream) intervalFraction() float64 {
+func (s *heartbeatStream) intervalJitterFactor() float64 {
 	if s.sequence > 1 {
 		return 1
 	}
@@ -225,7 +225,7 @@ func (s *heartbeatStream) addReplicas(request *metasrvpb.HeartbeatRequest, repor
 	t := s.task
 	wanted := s.fullReportWanted.Swap(false)
 	if !wanted && t.serverSendsDigests && s.deltas.fillDigestOnly(request, report.RegionStats) {
-		t.ledger.carryOver(report)
+		t.ledger.carryOverCounts(report)
 		return
 	}
 	full := wanted || !s.acceptsDeltas.Load() || s.deltas.sent == nil
@@ -244,7 +244,7 @@ func (s *heartbeatStream) receiveLoop() error {
 		if err != nil {
 			return err
 		}
-		learned, err := s.task.checkCluster(s.member, response.GetHeader().GetClusterId())
+		learned, err := s.task.checkClusterID(s.member, response.GetHeader().GetClusterId())
 		if err != nil {
 			return err
 		}
@@ -275,7 +275,7 @@ func (s *heartbeatStream) handleResponse(response *metasrvpb.HeartbeatResponse, 
 	if registered {
 		t.incarnation = response.GetIncarnation()
 	}
-	interval := clampedDuration(response.GetHeartbeatIntervalMs())
+	interval := clampedDurationFromMillis(response.GetHeartbeatIntervalMs())
 	retimed := interval > 0 && interval != t.interval
 	if retimed {
 		t.interval = interval
@@ -305,8 +305,8 @@ func (s *heartbeatStream) handleResponse(response *metasrvpb.HeartbeatResponse, 
 		s.worker.enqueue(payload)
 	}
 	t.copyLimiter.SetLimit(response.GetCopyBytesPerSecond())
-	s.handleDescribe(response)
+	s.queueDescribeRequests(response)
 	s.handleLease(response)
-	s.handleGroup(response)
+	s.handleGroupStatus(response)
 	t.handleInSyncResults(s, response)
 }

@@ -159,7 +159,7 @@ type HeartbeatTask struct {
 	// serverSendsDigests is true if the last response contained a digest, so a new stream may start
 	// with digest-only heartbeats.
 	serverSendsDigests bool
-	ledger             reportLedger
+	ledger             reportAckTracker
 	// pendingInSync holds the ChangeInSync requests that are waiting for a result.
 	pendingInSync map[replicaKey]*inSyncRequest
 	// unreachable lists the members that heartbeats failed to reach. See probeUnreachable.
@@ -276,11 +276,11 @@ func (t *HeartbeatTask) Run(ctx context.Context) error {
 		}
 		if v.action != followRedirect {
 			t.outage.logFailure(w.target, t.client.cfg.withTLSHint(err))
-			if v.action != retrySame && v.action != skipForeignCluster {
-				v.action = tryAnother
+			if v.action != retrySameMember && v.action != skipForeignCluster {
+				v.action = tryAnotherMember
 			}
 		}
-		if !sleepContext(runCtx, w.advance(v)) {
+		if !sleepContext(runCtx, w.advanceAfterFailure(v)) {
 			if ctx.Err() != nil {
 				return nil
 			}

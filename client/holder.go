@@ -34,9 +34,9 @@ type Holder struct {
 	client *Client
 	id     uint64
 	ttl    time.Duration
-	// incarnation is Client.incarnationNumber at open time. A different value means that the
+	// restoreCountAtOpen is Client.restoreCount at open time. A different value means that the
 	// cluster was restored or recovered since.
-	incarnation uint64
+	restoreCountAtOpen uint64
 	// aliveCtx is cancelled when the Holder may have expired.
 	aliveCtx    context.Context
 	cancelAlive context.CancelFunc
@@ -71,7 +71,7 @@ func (c *Client) OpenHolder(ctx context.Context, cfg HolderConfig) (*Holder, err
 		return nil, err
 	}
 	runCtx, end := context.WithCancel(runCtx)
-	h := &Holder{client: c, id: r.GetHolder(), ttl: cfg.TTL, incarnation: c.incarnationNumber(), runCtx: runCtx, cancelRun: end, keepAliveDone: make(chan struct{})}
+	h := &Holder{client: c, id: r.GetHolder(), ttl: cfg.TTL, restoreCountAtOpen: c.restoreCount(), runCtx: runCtx, cancelRun: end, keepAliveDone: make(chan struct{})}
 	h.aliveCtx, h.cancelAlive = context.WithCancel(context.Background())
 	h.expiryTimer = time.AfterFunc(cfg.TTL, h.expire)
 	h.extendValidity(sent)
@@ -101,7 +101,7 @@ func (h *Holder) Valid() error {
 	defer h.mu.Unlock()
 	switch {
 	case h.err != nil:
-	case h.incarnation != h.client.incarnationNumber():
+	case h.restoreCountAtOpen != h.client.restoreCount():
 		h.markLost(metasrv.ErrHolderNotFound.With("the cluster was restored or recovered, so holder %d has ended", h.id))
 	case leaseClock() >= h.validUntil:
 		h.markLost(h.errExpired())

@@ -34,10 +34,10 @@ func (i clusterIdentity) compare(known clusterIdentity) int {
 	return cmp.Compare(i.generation, known.generation)
 }
 
-// identityTracker detects a cluster restore or recovery (a new incarnation) from response headers.
+// clusterIdentityTracker detects a cluster restore or recovery (a new incarnation) from response headers.
 // Revisions, routes and sessions are valid only within one incarnation. Members of an earlier
 // incarnation may still be running, so their responses are rejected.
-type identityTracker struct {
+type clusterIdentityTracker struct {
 	logger *slog.Logger
 	// onChange is called after a cluster restore or recovery is detected.
 	onChange func()
@@ -50,7 +50,7 @@ type identityTracker struct {
 
 // observe updates the tracked cluster identity from member's response. If it returns an error, the
 // response must be discarded.
-func (l *identityTracker) observe(member string, response any) error {
+func (l *clusterIdentityTracker) observe(member string, response any) error {
 	now := identityOf(responseHeader(response))
 	if now.cluster == 0 {
 		return nil
@@ -61,11 +61,11 @@ func (l *identityTracker) observe(member string, response any) error {
 	return l.adoptIfNewer(member, now)
 }
 
-// checkCurrent returns an error if h is not from the current cluster incarnation. Unlike observe,
+// checkSameIncarnation returns an error if h is not from the current cluster incarnation. Unlike observe,
 // it never switches to a newer incarnation, so background requests use it. A switch in the
 // background would hide a restore from the application, which could then base a write on outdated
 // reads.
-func (l *identityTracker) checkCurrent(member string, h *metasrvpb.ResponseHeader) error {
+func (l *clusterIdentityTracker) checkSameIncarnation(member string, h *metasrvpb.ResponseHeader) error {
 	known := l.current.Load()
 	switch now := identityOf(h); {
 	case now.cluster == 0 || known == nil || now == *known:
@@ -82,7 +82,7 @@ func identityOf(h *metasrvpb.ResponseHeader) clusterIdentity {
 	return clusterIdentity{h.GetClusterId(), h.GetClusterIncarnation(), h.GetClusterGeneration(), h.GetClusterRestoredAtMs()}
 }
 
-func (l *identityTracker) adoptIfNewer(member string, now clusterIdentity) error {
+func (l *clusterIdentityTracker) adoptIfNewer(member string, now clusterIdentity) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	known := l.current.Load()
@@ -110,7 +110,7 @@ func (l *identityTracker) adoptIfNewer(member string, now clusterIdentity) error
 }
 
 // clusterID returns the id of the cluster, 0 if it is unknown.
-func (l *identityTracker) clusterID() uint64 {
+func (l *clusterIdentityTracker) clusterID() uint64 {
 	if known := l.current.Load(); known != nil {
 		return known.cluster
 	}
@@ -119,16 +119,16 @@ func (l *identityTracker) clusterID() uint64 {
 
 // incarnation returns the id of the current cluster incarnation. It returns 0 if the cluster was
 // never restored or recovered, or has not responded yet.
-func (l *identityTracker) incarnation() uint64 {
+func (l *clusterIdentityTracker) incarnation() uint64 {
 	if known := l.current.Load(); known != nil {
 		return known.incarnation
 	}
 	return 0
 }
 
-// incarnationNumber returns a counter that increases whenever the client detects a cluster restore
+// restoreCount returns a counter that increases whenever the client detects a cluster restore
 // or recovery.
-func (c *Client) incarnationNumber() uint64 { return c.identities.changeCount.Load() }
+func (c *Client) restoreCount() uint64 { return c.identities.changeCount.Load() }
 
 // checkIncarnation asks member for its cluster incarnation, and returns an error if the member's
 // responses must be discarded. Call it after an ErrClusterMismatch, because that error lacks a
@@ -143,9 +143,9 @@ func (c *Client) checkIncarnation(ctx context.Context, member string) error {
 	return c.identities.observe(member, response)
 }
 
-// errIncarnationEnded returns the error for a write that was interrupted by a cluster restore or
+// errClusterRestored returns the error for a write that was interrupted by a cluster restore or
 // recovery.
-func errIncarnationEnded(method string) error {
+func errClusterRestored(method string) error {
 	e := metasrv.ErrClusterMismatch.With("%s was not executed, because the cluster was restored or recovered meanwhile. Read the data again on which the request depends", method)
 	return newError(method, status.Error(codes.FailedPrecondition, e.Message), nil, e)
 }

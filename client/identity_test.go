@@ -72,8 +72,8 @@ func TestWritesOfAnEarlierIncarnationAreRefused(t *testing.T) {
 				if _, err := put(t.Context(), c, "a"); err != nil {
 					t.Errorf("the next write: %v", err)
 				}
-				if c.incarnationNumber() != 1 {
-					t.Errorf("%d changes of incarnation", c.incarnationNumber())
+				if c.restoreCount() != 1 {
+					t.Errorf("%d changes of incarnation", c.restoreCount())
 				}
 			})
 		})
@@ -96,8 +96,8 @@ func TestResponsesOfAnEarlierIncarnationAreNotUsed(t *testing.T) {
 		if _, err := put(t.Context(), c, "a"); err != nil {
 			t.Errorf("a write: %v", err)
 		}
-		if outdated.executed.Load() != 0 || current.executed.Load() != 1 || c.incarnationNumber() != 0 {
-			t.Errorf("%d writes in the past, %d in the present, %d changes of incarnation", outdated.executed.Load(), current.executed.Load(), c.incarnationNumber())
+		if outdated.executed.Load() != 0 || current.executed.Load() != 1 || c.restoreCount() != 0 {
+			t.Errorf("%d writes in the past, %d in the present, %d changes of incarnation", outdated.executed.Load(), current.executed.Load(), c.restoreCount())
 		}
 		current.stop()
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
@@ -116,8 +116,8 @@ func TestLatestRestoreIsFollowed(t *testing.T) {
 		c := dial(t, nil, m.addr)
 		for i, next := range []clusterIdentity{{11, 97, 2, 1000}, {11, 98, 2, 2000}, {11, 99, 1, 3000}} {
 			m.identity.Store(&next)
-			if err := rangeAll(t.Context(), c); err != nil || c.incarnationNumber() != uint64(i) {
-				t.Errorf("%+v: %v, %d changes of incarnation", next, err, c.incarnationNumber())
+			if err := rangeAll(t.Context(), c); err != nil || c.restoreCount() != uint64(i) {
+				t.Errorf("%+v: %v, %d changes of incarnation", next, err, c.restoreCount())
 			}
 		}
 		m.identity.Store(&clusterIdentity{11, 98, 2, 2000})
@@ -162,7 +162,7 @@ func TestRoutesOfAnEarlierIncarnationAreForgotten(t *testing.T) {
 	s.put(routeOf("cpu", 1024, 1))
 	c := s.cache(t)
 	var number uint64
-	c.incarnationNumber = func() uint64 { return number }
+	c.restoreCount = func() uint64 { return number }
 	mustGet(t, c, "cpu")
 	s.put(routeOf("cpu", 2048, 1))
 	if r := mustGet(t, c, "cpu"); r.ID != 1024 {
@@ -174,7 +174,7 @@ func TestRoutesOfAnEarlierIncarnationAreForgotten(t *testing.T) {
 	}
 	client := dial(t, nil, deadAddr(t))
 	client.identities.changeCount.Store(7)
-	if got := NewRouteCache(client).incarnationNumber(); got != 7 {
+	if got := NewRouteCache(client).restoreCount(); got != 7 {
 		t.Errorf("a cache on a client sees incarnation %d", got)
 	}
 }

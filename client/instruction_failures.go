@@ -9,9 +9,9 @@ import (
 // a failed instruction with each heartbeat, so a persistent error would flood the log.
 const failureLogPeriod = time.Minute
 
-// instructionFailures remembers each replica's last logged instruction error, to suppress
+// failureLogThrottle remembers each replica's last logged instruction error, to suppress
 // duplicates for failureLogPeriod.
-type instructionFailures struct {
+type failureLogThrottle struct {
 	mu     sync.Mutex
 	logged map[uint64]loggedFailure
 }
@@ -22,7 +22,7 @@ type loggedFailure struct {
 }
 
 // shouldLog records a failure, and reports whether it must be logged.
-func (f *instructionFailures) shouldLog(replica uint64, text string, now time.Time) bool {
+func (f *failureLogThrottle) shouldLog(replica uint64, text string, now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if last, ok := f.logged[replica]; ok && last.text == text && now.Sub(last.at) < failureLogPeriod {

@@ -7,7 +7,7 @@ import (
 
 // A repeated failure is logged once a minute. Another error, or another replica, is logged at once.
 func TestRepeatedFailuresAreLoggedRarely(t *testing.T) {
-	f := instructionFailures{}
+	f := failureLogThrottle{}
 	began := time.Now()
 	for _, step := range []struct {
 		after   time.Duration

@@ -21,8 +21,8 @@ type Lock struct {
 // or is still waiting.
 func (h *Holder) Lock(ctx context.Context, name string) (*Lock, error) {
 	l := &Lock{holder: h, name: name}
-	return l.acquire(ctx, func(ctx context.Context, r *claimRequest) error {
-		return h.retryUntilAcquired(ctx, func(ctx context.Context) error { return r.send(ctx, l.lockCall(false)) })
+	return l.acquire(ctx, func(ctx context.Context, r *claimRequester) error {
+		return h.retryUntilAcquired(ctx, func(ctx context.Context) error { return r.send(ctx, l.newLockRPC(false)) })
 	})
 }
 
@@ -33,10 +33,10 @@ func (h *Holder) TryLock(ctx context.Context, name string) (*Lock, error) {
 		return nil, err
 	}
 	l := &Lock{holder: h, name: name}
-	return l.acquire(ctx, func(ctx context.Context, r *claimRequest) error { return r.send(ctx, l.lockCall(true)) })
+	return l.acquire(ctx, func(ctx context.Context, r *claimRequester) error { return r.send(ctx, l.newLockRPC(true)) })
 }
 
-func (l *Lock) acquire(ctx context.Context, acquire func(context.Context, *claimRequest) error) (*Lock, error) {
+func (l *Lock) acquire(ctx context.Context, acquire func(context.Context, *claimRequester) error) (*Lock, error) {
 	use, err := l.holder.acquireClaim(ctx, l.claimName(), acquire, l.release)
 	if err != nil {
 		return nil, err
@@ -45,8 +45,8 @@ func (l *Lock) acquire(ctx context.Context, acquire func(context.Context, *claim
 	return l, nil
 }
 
-// lockCall returns a function that sends the Lock RPC and stores the fencing token in l.
-func (l *Lock) lockCall(noWait bool) claimCall {
+// newLockRPC returns a function that sends the Lock RPC and stores the fencing token in l.
+func (l *Lock) newLockRPC(noWait bool) claimRPC {
 	return func(ctx context.Context, header *metasrvpb.RequestHeader) error {
 		r, err := l.holder.client.Locks().Lock(ctx, &metasrvpb.LockRequest{
 			Header: header, Name: []byte(l.name), Holder: l.holder.id, NoWait: noWait,

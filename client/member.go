@@ -15,9 +15,9 @@ type memberTracker struct {
 	logger     *slog.Logger
 	minBackoff time.Duration
 	maxBackoff time.Duration
-	// onAllFailed triggers a refresh of the member list. It is called when a call has failed at
+	// requestRefresh triggers a refresh of the member list. It is called when a call has failed at
 	// every member, or has succeeded only after retries.
-	onAllFailed func()
+	requestRefresh func()
 
 	endpoints []string // configured; never changed
 
@@ -54,11 +54,11 @@ type addrHealth struct {
 	foreignUntil time.Time
 }
 
-// firstTarget selects the member that a call asks first.
-type firstTarget int
+// routingPolicy selects the member that a call asks first.
+type routingPolicy int
 
 const (
-	targetLeader firstTarget = iota
+	targetLeader routingPolicy = iota
 	targetRoundRobin
 	targetNearest
 )
@@ -74,8 +74,8 @@ const (
 // Ranks of addresses. A call asks addresses with a lower rank first.
 const (
 	rankReachable = iota
-	rankAvoided
-	rankForeign
+	rankRecentlyFailed
+	rankForeignCluster
 	// rankUnverified is the rank of discovered addresses that are untried or didn't respond last
 	// time. Calls use them only as a last resort. The client probes them in the background.
 	rankUnverified
@@ -84,12 +84,12 @@ const (
 
 func newMemberTracker(cfg Config) *memberTracker {
 	return &memberTracker{
-		logger:      cfg.Logger,
-		minBackoff:  cfg.MinBackoff,
-		maxBackoff:  cfg.MaxBackoff,
-		onAllFailed: func() {},
-		endpoints:   cfg.Endpoints,
-		health:      map[string]addrHealth{},
+		logger:         cfg.Logger,
+		minBackoff:     cfg.MinBackoff,
+		maxBackoff:     cfg.MaxBackoff,
+		requestRefresh: func() {},
+		endpoints:      cfg.Endpoints,
+		health:         map[string]addrHealth{},
 	}
 }
 
@@ -102,11 +102,11 @@ func (m *memberTracker) rankLocked(i int, now time.Time) int {
 	case !known && configured:
 		return rankReachable
 	case now.Before(c.foreignUntil):
-		return rankForeign
+		return rankForeignCluster
 	case !configured && !c.responded:
 		return rankUnverified
 	case now.Before(c.avoidUntil):
-		return rankAvoided
+		return rankRecentlyFailed
 	}
 	return rankReachable
 }
@@ -118,32 +118,32 @@ func (m *memberTracker) addrLocked(i int) string {
 	return m.discovered[i-len(m.endpoints)]
 }
 
-// pick returns the best-ranked address, excluding those already asked, or "" if there is none. It
+// pickAddr returns the best-ranked address, excluding those already asked, or "" if there is none. It
 // advances the round-robin cursor. It considers addresses of rankUnverified only if unverified is
 // true.
-func (m *memberTracker) pick(asked []string, unverified bool) string {
+func (m *memberTracker) pickAddr(asked []string, unverified bool) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.pickLocked(asked, unverified)
+	return m.pickAddrLocked(asked, unverified)
 }
 
-func (m *memberTracker) pickLocked(asked []string, unverified bool) string {
-	i, addr := m.peekLocked(asked, unverified)
+func (m *memberTracker) pickAddrLocked(asked []string, unverified bool) string {
+	i, addr := m.peekAddrLocked(asked, unverified)
 	if addr != "" {
 		m.cursor = i + 1
 	}
 	return addr
 }
 
-// peek returns the same member as pick, but does not advance the round-robin cursor.
-func (m *memberTracker) peek(asked []string, unverified bool) string {
+// peekAddr returns the same member as pick, but does not advance the round-robin cursor.
+func (m *memberTracker) peekAddr(asked []string, unverified bool) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	_, addr := m.peekLocked(asked, unverified)
+	_, addr := m.peekAddrLocked(asked, unverified)
 	return addr
 }
 
-func (m *memberTracker) peekLocked(asked []string, unverified bool) (index int, addr string) {
+func (m *memberTracker) peekAddrLocked(asked []string, unverified bool) (index int, addr string) {
 	now, all := time.Now(), len(m.endpoints)+len(m.discovered)
 	best, at := numRanks, 0
 	if !unverified {
@@ -161,35 +161,35 @@ func (m *memberTracker) peekLocked(asked []string, unverified bool) (index int, 
 	return at, m.addrLocked(at)
 }
 
-// nextExcept returns the next member in round-robin order, skipping the given address unless there
+// nextAddrExcept returns the next member in round-robin order, skipping the given address unless there
 // is no other member.
-func (m *memberTracker) nextExcept(except string) string {
+func (m *memberTracker) nextAddrExcept(except string) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.nextExceptLocked(except)
+	return m.nextAddrExceptLocked(except)
 }
 
-func (m *memberTracker) nextExceptLocked(except string) string {
-	if addr := m.pickLocked([]string{except}, true); addr != "" {
+func (m *memberTracker) nextAddrExceptLocked(except string) string {
+	if addr := m.pickAddrLocked([]string{except}, true); addr != "" {
 		return addr
 	}
 	return except
 }
 
-// leaderOrNext returns the metasrv leader. If the leader is unknown, it returns the next member in
+// leaderOrNextAddr returns the metasrv leader. If the leader is unknown, it returns the next member in
 // round-robin order.
-func (m *memberTracker) leaderOrNext() string {
+func (m *memberTracker) leaderOrNextAddr() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.leader != "" {
 		return m.leader
 	}
-	return m.nextExceptLocked("")
+	return m.nextAddrExceptLocked("")
 }
 
-// nearest returns the first endpoint that has not failed recently. If there is none, it returns the
+// nearestAddr returns the first endpoint that has not failed recently. If there is none, it returns the
 // next member in round-robin order.
-func (m *memberTracker) nearest() string {
+func (m *memberTracker) nearestAddr() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
@@ -198,7 +198,7 @@ func (m *memberTracker) nearest() string {
 			return addr
 		}
 	}
-	return m.nextExceptLocked("")
+	return m.nextAddrExceptLocked("")
 }
 
 // markResponded records a response from addr. It reports whether this is the client's first
@@ -223,15 +223,15 @@ func (m *memberTracker) markFailed(addr string, silent bool) {
 	m.health[addr] = c
 }
 
-// markForeign records that another cluster responded at addr.
-func (m *memberTracker) markForeign(addr string) {
+// markForeignCluster records that another cluster responded at addr.
+func (m *memberTracker) markForeignCluster(addr string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.health[addr] = addrHealth{foreignUntil: time.Now().Add(foreignClusterPenalty)}
 }
 
-// allEndpointsForeign reports whether another cluster responds at every configured endpoint.
-func (m *memberTracker) allEndpointsForeign() bool {
+// allEndpointsInForeignCluster reports whether another cluster responds at every configured endpoint.
+func (m *memberTracker) allEndpointsInForeignCluster() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
@@ -305,9 +305,9 @@ func (m *memberTracker) forgetLeader(addr string) {
 	}
 }
 
-// setDiscovered replaces the discovered members with the given list, unless the current list is
+// setDiscoveredMembers replaces the discovered members with the given list, unless the current list is
 // newer.
-func (m *memberTracker) setDiscovered(listed []*metasrvpb.Member, now memberListVersion) {
+func (m *memberTracker) setDiscoveredMembers(listed []*metasrvpb.Member, now memberListVersion) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if now.configuration < m.listVersion.configuration || now.revision < m.listVersion.revision {

@@ -27,8 +27,8 @@ const (
 	retryIdempotent = metasrvpb.MethodSpec_RETRY_IDEMPOTENT
 )
 
-// firstTargetOf selects the member that a call asks first.
-func (c *Client) firstTargetOf(method string, kind retryPolicy, request proto.Message) firstTarget {
+// routingPolicyOf selects the member that a call asks first.
+func (c *Client) routingPolicyOf(method string, kind retryPolicy, request proto.Message) routingPolicy {
 	stale := isStaleRead(request)
 	switch {
 	case !stale && (kind != retryRead || rpcspec.Of(method).IsLeaderRead() || c.cfg.ReadFrom == ReadFromLeader):

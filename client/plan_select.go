@@ -29,11 +29,11 @@ type ReadTask struct {
 // To spread the load, the follower order rotates per call and per region. If a region has no
 // replica, PlanSelect returns ErrRegionUnavailable.
 func PlanSelect(r *TableRoute, conditions []partition.Condition, preference Preference) ([]ReadTask, error) {
-	rotation := r.nextCursor()
+	rotation := r.nextFollowerOffset()
 	var tasks []ReadTask
 	for _, i := range r.matchingRegions(conditions) {
 		region := &r.Regions[i]
-		endpoints := region.readOrder(preference, rotation+uint64(i))
+		endpoints := region.endpointsInReadOrder(preference, rotation+uint64(i))
 		if len(endpoints) == 0 {
 			return nil, ErrRegionUnavailable.With("region %s of table %s has no replica that can be read", region.ID, r.Name)
 		}
@@ -54,9 +54,9 @@ func (r *TableRoute) matchingRegions(conditions []partition.Condition) []int {
 	return every
 }
 
-// readOrder returns the region's replicas in the order to try them. rotation selects the first
+// endpointsInReadOrder returns the region's replicas in the order to try them. rotation selects the first
 // follower.
-func (r *Region) readOrder(preference Preference, rotation uint64) []Endpoint {
+func (r *Region) endpointsInReadOrder(preference Preference, rotation uint64) []Endpoint {
 	endpoints := make([]Endpoint, 0, len(r.Followers)+1)
 	if preference == LeaderFirst && r.HasLeader() {
 		endpoints = append(endpoints, r.Leader)

@@ -31,24 +31,24 @@ func TestClassify(t *testing.T) {
 		want retryDecision
 	}{
 		{"leader named", notLeader("h:1"), retryDecision{action: followRedirect, leader: "h:1"}},
-		{"no leader", notLeader(""), retryDecision{action: tryAnother}},
-		{"not ready", refusal(metasrv.ErrNotReady), retryDecision{action: tryAnother}},
-		{"not ready, with a delay", refusal(metasrv.ErrNotReady, retryAfter(time.Second)), retryDecision{action: tryAnother, delay: time.Second}},
-		{"nodes not heard", refusal(metasrv.ErrNodesNotHeard, retryAfter(time.Second)), retryDecision{action: retrySame, delay: time.Second}},
-		{"overloaded", refusal(metasrv.ErrOverloaded), retryDecision{action: retrySame}},
-		{"negative delay", refusal(metasrv.ErrOverloaded, retryAfter(-time.Second)), retryDecision{action: retrySame}},
-		{"outcome unknown", refusal(metasrv.ErrOutcomeUnknown), retryDecision{action: tryAnother, outcomeUnknown: true}},
+		{"no leader", notLeader(""), retryDecision{action: tryAnotherMember}},
+		{"not ready", refusal(metasrv.ErrNotReady), retryDecision{action: tryAnotherMember}},
+		{"not ready, with a delay", refusal(metasrv.ErrNotReady, retryAfter(time.Second)), retryDecision{action: tryAnotherMember, delay: time.Second}},
+		{"nodes not heard", refusal(metasrv.ErrNodesNotHeard, retryAfter(time.Second)), retryDecision{action: retrySameMember, delay: time.Second}},
+		{"overloaded", refusal(metasrv.ErrOverloaded), retryDecision{action: retrySameMember}},
+		{"negative delay", refusal(metasrv.ErrOverloaded, retryAfter(-time.Second)), retryDecision{action: retrySameMember}},
+		{"outcome unknown", refusal(metasrv.ErrOutcomeUnknown), retryDecision{action: tryAnotherMember, outcomeUnknown: true}},
 		{"session expired", refusal(metasrv.ErrSessionExpired), retryDecision{action: renewSession}},
 		{"not found", refusal(metasrv.ErrTableNotFound), retryDecision{action: giveUp, definitive: true}},
-		{"disk full", refusal(metasrv.ErrDiskFull), retryDecision{action: retrySame}},
+		{"disk full", refusal(metasrv.ErrDiskFull), retryDecision{action: retrySameMember}},
 		{"states differ", refusal(metasrv.ErrStatesDiffer), retryDecision{action: giveUp}},
 		{"another incarnation of the cluster", refusal(metasrv.ErrClusterMismatch), retryDecision{action: giveUp}},
 		{"invalid", refusal(metasrv.ErrInvalidArgument), retryDecision{action: giveUp, definitive: true}},
 		{"aborted", refusal(metasrv.ErrSchemaVersionChanged), retryDecision{action: giveUp, definitive: true}},
 		{"internal", refusal(metasrv.ErrInternal), retryDecision{action: giveUp, outcomeUnknown: true}},
-		{"connection lost", status.Error(codes.Unavailable, "eof"), retryDecision{action: tryAnother, outcomeUnknown: true, noResponse: true}},
-		{"attempt took too long", status.FromContextError(context.DeadlineExceeded).Err(), retryDecision{action: tryAnother, outcomeUnknown: true, noResponse: true}},
-		{"member stops", status.Error(codes.Canceled, "stopping"), retryDecision{action: tryAnother, outcomeUnknown: true, noResponse: true}},
+		{"connection lost", status.Error(codes.Unavailable, "eof"), retryDecision{action: tryAnotherMember, outcomeUnknown: true, noResponse: true}},
+		{"attempt took too long", status.FromContextError(context.DeadlineExceeded).Err(), retryDecision{action: tryAnotherMember, outcomeUnknown: true, noResponse: true}},
+		{"member stops", status.Error(codes.Canceled, "stopping"), retryDecision{action: tryAnotherMember, outcomeUnknown: true, noResponse: true}},
 		{"message too large", status.Error(codes.ResourceExhausted, "too large"), retryDecision{action: giveUp, outcomeUnknown: true}},
 		{"too many claims", refusal(metasrv.ErrTooManyClaims), retryDecision{action: giveUp, definitive: true}},
 		{"unimplemented", status.Error(codes.Unimplemented, "no"), retryDecision{action: giveUp}},
@@ -221,19 +221,19 @@ func TestWalk(t *testing.T) {
 	redirect := func(to string) retryDecision { return retryDecision{action: followRedirect, leader: to} }
 
 	w := start()
-	if wait := w.advance(redirect("x")); w.target != "x" || wait != 0 {
+	if wait := w.advanceAfterFailure(redirect("x")); w.target != "x" || wait != 0 {
 		t.Errorf("redirect: target %s after %s", w.target, wait)
 	}
-	if wait := w.advance(retryDecision{action: retrySame, delay: time.Minute}); w.target != "x" || wait != time.Minute {
+	if wait := w.advanceAfterFailure(retryDecision{action: retrySameMember, delay: time.Minute}); w.target != "x" || wait != time.Minute {
 		t.Errorf("again: target %s after %s", w.target, wait)
 	}
 
 	w = start()
-	w.advance(retryDecision{action: tryAnother, outcomeUnknown: true})
+	w.advanceAfterFailure(retryDecision{action: tryAnotherMember, outcomeUnknown: true})
 	if w.target == "a" || ms.knownLeader() != "" {
 		t.Errorf("after a silent leader: target %s, leader %q", w.target, ms.knownLeader())
 	}
-	if wait := w.advance(redirect("a")); w.target != "a" || wait == 0 {
+	if wait := w.advanceAfterFailure(redirect("a")); w.target != "a" || wait == 0 {
 		t.Errorf("sent back to a silent member: target %s after %s", w.target, wait)
 	}
 
@@ -244,7 +244,7 @@ func TestWalk(t *testing.T) {
 		if i%2 == 1 {
 			to = "a"
 		}
-		if wait := w.advance(redirect(to)); wait > 0 {
+		if wait := w.advanceAfterFailure(redirect(to)); wait > 0 {
 			pauses++
 		}
 	}
@@ -253,7 +253,7 @@ func TestWalk(t *testing.T) {
 	}
 
 	w = start()
-	if wait := w.advance(redirect("a")); wait == 0 && w.target == "a" {
+	if wait := w.advanceAfterFailure(redirect("a")); wait == 0 && w.target == "a" {
 		t.Error("a member that names itself is asked again without a pause")
 	}
 
@@ -261,7 +261,7 @@ func TestWalk(t *testing.T) {
 	for i := range 100 {
 		asked := map[string]bool{w.target: true}
 		for range 2 {
-			if wait := w.advance(retryDecision{action: tryAnother}); wait != 0 {
+			if wait := w.advanceAfterFailure(retryDecision{action: tryAnotherMember}); wait != 0 {
 				t.Errorf("pause of %s before every member was asked", wait)
 			}
 			asked[w.target] = true
@@ -270,7 +270,7 @@ func TestWalk(t *testing.T) {
 			t.Errorf("asked %v before a pause", asked)
 		}
 		longest := min(8*time.Second, time.Duration(float64(time.Second)*math.Pow(1.25, float64(i))))
-		if wait := w.advance(retryDecision{action: tryAnother}); wait < longest/2 || wait > longest {
+		if wait := w.advanceAfterFailure(retryDecision{action: tryAnotherMember}); wait < longest/2 || wait > longest {
 			t.Errorf("pause %d is %s, want %s to %s", i, wait, longest/2, longest)
 		}
 	}
@@ -278,19 +278,19 @@ func TestWalk(t *testing.T) {
 
 func TestMembersRotate(t *testing.T) {
 	ms := newMemberTracker(Config{Endpoints: []string{"a", "b"}})
-	ms.setDiscovered([]*metasrvpb.Member{{GrpcAddr: "b"}, {GrpcAddr: "c"}, {}, {GrpcAddr: "c"}, {GrpcAddr: "d"}}, memberListVersion{})
+	ms.setDiscoveredMembers([]*metasrvpb.Member{{GrpcAddr: "b"}, {GrpcAddr: "c"}, {}, {GrpcAddr: "c"}, {GrpcAddr: "d"}}, memberListVersion{})
 	ms.markResponded("c")
 	var got []string
 	for range 6 {
-		got = append(got, ms.nextExcept(""))
+		got = append(got, ms.nextAddrExcept(""))
 	}
 	if diff := cmp.Diff([]string{"a", "b", "c", "a", "b", "c"}, got); diff != "" {
 		t.Error(diff)
 	}
-	if addr := ms.nextExcept("a"); addr != "b" {
+	if addr := ms.nextAddrExcept("a"); addr != "b" {
 		t.Errorf("rotate to %s", addr)
 	}
-	if addr := newMemberTracker(Config{Endpoints: []string{"a"}}).nextExcept("a"); addr != "a" {
+	if addr := newMemberTracker(Config{Endpoints: []string{"a"}}).nextAddrExcept("a"); addr != "a" {
 		t.Errorf("the only member: %q", addr)
 	}
 }

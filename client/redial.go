@@ -65,7 +65,7 @@ func (m *memberTracker) isWrongMember(addr, id string) bool {
 func (c *Client) redialIfMisrouted(addr string, cc *grpc.ClientConn, h *metasrvpb.ResponseHeader) {
 	own := c.identities.clusterID()
 	if own != 0 && h.GetClusterId() != 0 && h.GetClusterId() != own || c.members.isWrongMember(addr, h.GetMember()) {
-		c.conns.retire(addr, cc, wrongMemberRedialAge)
+		c.conns.retireConn(addr, cc, wrongMemberRedialAge)
 	}
 }
 

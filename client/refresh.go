@@ -18,12 +18,12 @@ const (
 	// doubles up to refreshPeriod. It is short, because the members of a new cluster publish their
 	// addresses one by one.
 	initialRefreshPeriod = time.Second
-	// failureRefreshPeriod is the minimum interval between member list refreshes triggered by
+	// minRefreshIntervalOnFailure is the minimum interval between member list refreshes triggered by
 	// failed calls.
-	failureRefreshPeriod = 2 * time.Second
-	// digestRefreshPeriod is the minimum interval between refreshes triggered by a changed
+	minRefreshIntervalOnFailure = 2 * time.Second
+	// minRefreshIntervalOnChange is the minimum interval between refreshes triggered by a changed
 	// members_digest. The limit is needed because the digest flaps while some members lag.
-	digestRefreshPeriod = 100 * time.Millisecond
+	minRefreshIntervalOnChange = 100 * time.Millisecond
 	// maxMemberListAge is the maximum staleness of a member list that still counts as current.
 	maxMemberListAge = 10 * time.Second
 )
@@ -36,10 +36,10 @@ type memberRefresher struct {
 	stopped   bool
 	// digest is the latest ResponseHeader.members_digest.
 	digest atomic.Uint32
-	// announcer is the address of the last member that sent a changed digest, or "". The member
+	// pendingAddr is the address of the last member that sent a changed digest, or "". The member
 	// list is fetched from there next. fetching is true while the fetching goroutine runs.
-	announcer string
-	fetching  bool
+	pendingAddr string
+	fetching    bool
 }
 
 // tryBegin reports whether a refresh may start, and if so records its start time. It returns false
@@ -106,7 +106,7 @@ func (c *Client) refreshMembersFrom(addr string) {
 	r := &c.refresher
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.announcer = addr; r.fetching {
+	if r.pendingAddr = addr; r.fetching {
 		return
 	}
 	ctx, done, err := c.beginCall(context.Background())
@@ -116,18 +116,18 @@ func (c *Client) refreshMembersFrom(addr string) {
 	r.fetching = true
 	go func() {
 		defer done()
-		for addr := r.nextAnnouncer(); addr != ""; addr = r.nextAnnouncer() {
+		for addr := r.popPendingAddr(); addr != ""; addr = r.popPendingAddr() {
 			c.fetchMembers(ctx, addr)
-			sleepContext(ctx, digestRefreshPeriod)
+			sleepContext(ctx, minRefreshIntervalOnChange)
 		}
 	}()
 }
 
-// nextAnnouncer returns and clears r.announcer. If it returns "", the fetching goroutine must exit.
-func (r *memberRefresher) nextAnnouncer() (addr string) {
+// popPendingAddr returns and clears r.announcer. If it returns "", the fetching goroutine must exit.
+func (r *memberRefresher) popPendingAddr() (addr string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	addr, r.announcer = r.announcer, ""
+	addr, r.pendingAddr = r.pendingAddr, ""
 	r.fetching = addr != ""
 	return addr
 }
@@ -135,10 +135,10 @@ func (r *memberRefresher) nextAnnouncer() (addr string) {
 // refreshMembers refreshes the member list in the background. A refresh triggered by a failed call
 // is rate-limited. After a failed call, or with ReadFromAny, it also probes the addresses that are
 // not known to respond.
-func (c *Client) refreshMembers(searching bool) {
+func (c *Client) refreshMembers(afterFailure bool) {
 	minPeriod := time.Duration(0)
-	if searching {
-		minPeriod = failureRefreshPeriod
+	if afterFailure {
+		minPeriod = minRefreshIntervalOnFailure
 	}
 	if !c.refresher.tryBegin(minPeriod) {
 		return
@@ -151,13 +151,13 @@ func (c *Client) refreshMembers(searching bool) {
 		defer done()
 		var probes sync.WaitGroup
 		defer probes.Wait()
-		if searching || c.cfg.ReadFrom == ReadFromAny {
+		if afterFailure || c.cfg.ReadFrom == ReadFromAny {
 			for _, addr := range c.members.unverifiedAddrs() {
 				probes.Go(func() { c.fetchMembers(ctx, addr) })
 			}
 		}
 		var asked []string
-		for addr := c.members.lastResponderAddr(); addr != "" && ctx.Err() == nil; addr = c.members.peek(asked, true) {
+		for addr := c.members.lastResponderAddr(); addr != "" && ctx.Err() == nil; addr = c.members.peekAddr(asked, true) {
 			if c.fetchMembers(ctx, addr) {
 				return
 			}
@@ -173,13 +173,13 @@ func (c *Client) fetchMembers(ctx context.Context, addr string) bool {
 	defer cancel()
 	reply, err := c.listMembers(ctx, addr)
 	if err == nil {
-		err = c.identities.checkCurrent(addr, reply.GetHeader())
+		err = c.identities.checkSameIncarnation(addr, reply.GetHeader())
 	}
 	if err != nil {
 		c.cfg.Logger.Debug("the list of members could not be read", "member", addr, "error", err)
 		switch v := classifyError(err); {
 		case v.action == skipForeignCluster:
-			c.members.markForeign(addr)
+			c.members.markForeignCluster(addr)
 		case v.noResponse && c.baseCtx.Err() == nil:
 			c.members.markFailed(addr, true)
 		}
@@ -190,7 +190,7 @@ func (c *Client) fetchMembers(ctx context.Context, addr string) bool {
 		return false
 	}
 	h := reply.GetHeader()
-	c.members.setDiscovered(reply.GetMembers(), memberListVersion{reply.GetConfigurationIndex(), h.GetRevision()})
+	c.members.setDiscoveredMembers(reply.GetMembers(), memberListVersion{reply.GetConfigurationIndex(), h.GetRevision()})
 	return h != nil && h.AgeMs != nil && time.Duration(h.GetAgeMs())*time.Millisecond <= maxMemberListAge
 }
 

@@ -9,9 +9,9 @@ import (
 	"google.golang.org/grpc/resolver"
 )
 
-// dnsBuilder builds the gRPC resolvers for members' host names. gRPC's own DNS resolver re-resolves
+// dnsResolverBuilder builds the gRPC resolvers for members' host names. gRPC's own DNS resolver re-resolves
 // at most every 30 seconds, which is too slow after a member's IP address changes.
-type dnsBuilder struct {
+type dnsResolverBuilder struct {
 	resolver *net.Resolver
 	// minInterval is the minimum time between two lookups of the same host name.
 	minInterval time.Duration
@@ -21,20 +21,20 @@ type dnsBuilder struct {
 // times out after 5 seconds by default.
 const lookupTimeout = 30 * time.Second
 
-// dnsScheme is the scheme of the targets that dnsBuilder resolves.
+// dnsScheme is the scheme of the targets that dnsResolverBuilder resolves.
 const dnsScheme = "member"
 
 // Scheme implements resolver.Builder.
-func (dnsBuilder) Scheme() string { return dnsScheme }
+func (dnsResolverBuilder) Scheme() string { return dnsScheme }
 
 // Build implements resolver.Builder.
-func (n dnsBuilder) Build(target resolver.Target, conn resolver.ClientConn, _ resolver.BuildOptions) (resolver.Resolver, error) {
+func (n dnsResolverBuilder) Build(target resolver.Target, conn resolver.ClientConn, _ resolver.BuildOptions) (resolver.Resolver, error) {
 	host, port, err := net.SplitHostPort(target.Endpoint())
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &hostResolver{dnsBuilder: n, host: host, port: port, conn: conn, cancel: cancel, lookupRequested: make(chan struct{}, 1)}
+	w := &hostResolver{dnsResolverBuilder: n, host: host, port: port, conn: conn, cancel: cancel, lookupRequested: make(chan struct{}, 1)}
 	w.ResolveNow(resolver.ResolveNowOptions{})
 	w.running.Go(func() { w.run(ctx) })
 	return w, nil
@@ -42,7 +42,7 @@ func (n dnsBuilder) Build(target resolver.Target, conn resolver.ClientConn, _ re
 
 // hostResolver resolves the host name of one connection.
 type hostResolver struct {
-	dnsBuilder
+	dnsResolverBuilder
 	host, port      string
 	conn            resolver.ClientConn
 	cancel          context.CancelFunc

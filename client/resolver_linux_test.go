@@ -46,7 +46,7 @@ func serveName(t *testing.T) (point func(ips ...string), use func(*Config)) {
 	return func(ips ...string) { addresses.Store(&ips) }, func(cfg *Config) {
 		cfg.DialOptions = []grpc.DialOption{
 			grpc.WithTransportCredentials(insecure.NewCredentials()),
-			grpc.WithResolvers(dnsBuilder{resolver: asks, minInterval: cfg.MaxBackoff}),
+			grpc.WithResolvers(dnsResolverBuilder{resolver: asks, minInterval: cfg.MaxBackoff}),
 			grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) { return dialer.DialContext(ctx, "tcp", addr) }),
 		}
 	}

@@ -18,8 +18,8 @@ type retryAction int
 const (
 	giveUp             retryAction = iota // the error is permanent
 	followRedirect                        // retry immediately at the leader address in the error
-	tryAnother                            // ask another member, after a pause
-	retrySame                             // ask the same member, after a pause
+	tryAnotherMember                      // ask another member, after a pause
+	retrySameMember                       // ask the same member, after a pause
 	skipForeignCluster                    // the member belongs to another cluster: ask another member
 	renewSession                          // the session has expired; runAtMostOnce may open a new one
 )
@@ -51,7 +51,7 @@ func classifyError(err error) retryDecision {
 	v := retryDecision{delay: d.retryDelay}
 	switch d.reason {
 	case metasrv.ErrNotLeader.Reason:
-		v.action, v.leader = tryAnother, d.leader
+		v.action, v.leader = tryAnotherMember, d.leader
 		if d.leader != "" {
 			v.action = followRedirect
 		}
@@ -61,17 +61,17 @@ func classifyError(err error) retryDecision {
 		return v
 	case metasrv.ErrNodesNotHeard.Reason, metasrv.ErrOverloaded.Reason, metasrv.ErrSessionFull.Reason, metasrv.ErrTooManySessions.Reason,
 		metasrv.ErrDiskFull.Reason, metasrv.ErrStillWaiting.Reason:
-		v.action = retrySame
+		v.action = retrySameMember
 		return v
 	case metasrv.ErrStatesDiffer.Reason, metasrv.ErrClusterMismatch.Reason:
 		// Give up, because a retry would fail again. The result is not definitive: this attempt was
 		// rejected before reaching the log, but an earlier one may have been executed.
 		return v
 	case metasrv.ErrNotReady.Reason:
-		v.action = tryAnother
+		v.action = tryAnotherMember
 		return v
 	case metasrv.ErrOutcomeUnknown.Reason:
-		v.action, v.outcomeUnknown = tryAnother, true
+		v.action, v.outcomeUnknown = tryAnotherMember, true
 		return v
 	}
 	v.definitive = d.reason != ""
@@ -79,7 +79,7 @@ func classifyError(err error) retryDecision {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
 		// A lost connection, a timeout or a member shutdown leaves the outcome unknown. The same
 		// goes for an unrecognized reason from a newer server.
-		v.action, v.outcomeUnknown, v.definitive, v.noResponse = tryAnother, true, false, d.reason == ""
+		v.action, v.outcomeUnknown, v.definitive, v.noResponse = tryAnotherMember, true, false, d.reason == ""
 	case codes.Internal, codes.Unknown, codes.DataLoss:
 		// An internal error may occur after the write was logged, so the outcome is unknown. Don't
 		// retry, because that could trigger the error again.
@@ -87,7 +87,7 @@ func classifyError(err error) retryDecision {
 	case codes.ResourceExhausted:
 		switch {
 		case d.hasRetryInfo:
-			v.action = retrySame
+			v.action = retrySameMember
 		case d.reason == "":
 			// gRPC itself rejected an oversized message, so don't retry. The outcome is unknown,
 			// because that message may have been the response.
@@ -102,7 +102,7 @@ func classifyError(err error) retryDecision {
 func (c *Client) classifyAttempt(err error, tokenChanges uint64) retryDecision {
 	v := classifyError(err)
 	if v.action == giveUp && status.Code(err) == codes.Unauthenticated && c.token.changedSince(tokenChanges) {
-		v.action, v.definitive = retrySame, false
+		v.action, v.definitive = retrySameMember, false
 	}
 	return v
 }

@@ -27,14 +27,14 @@ type RouteCache struct {
 	// required.
 	catchUpTimeout time.Duration
 
-	// incarnationNumber returns a counter that changes when the cluster is restored or recovered,
+	// restoreCount returns a counter that changes when the cluster is restored or recovered,
 	// which invalidates all cached routes.
-	incarnationNumber func() uint64
+	restoreCount func() uint64
 
-	mu                sync.Mutex
-	cachedIncarnation uint64 // incarnationNumber for which the entries are valid
-	entries           map[metasrv.TableName]*routeEntry
-	namesByID         map[metasrv.TableID]metasrv.TableName // index of the cached routes
+	mu                 sync.Mutex
+	cachedRestoreCount uint64 // restoreCount for which the entries are valid
+	entries            map[metasrv.TableName]*routeEntry
+	namesByID          map[metasrv.TableID]metasrv.TableName // index of the cached routes
 	// watchedSince is the revision since which Run has seen every change. Routes read at a lower
 	// revision may be outdated.
 	watchedSince uint64
@@ -86,16 +86,16 @@ func WithCatchUp(d time.Duration) RouteCacheOption {
 // NewRouteCache returns an empty cache.
 func NewRouteCache(source RouterSource, options ...RouteCacheOption) *RouteCache {
 	c := &RouteCache{
-		router:            source.Router(),
-		logger:            slog.New(slog.DiscardHandler),
-		catchUpTimeout:    time.Second,
-		incarnationNumber: func() uint64 { return 0 },
-		entries:           make(map[metasrv.TableName]*routeEntry),
-		namesByID:         make(map[metasrv.TableID]metasrv.TableName),
-		addressChanges:    make(map[metasrv.NodeID]addressChange),
+		router:         source.Router(),
+		logger:         slog.New(slog.DiscardHandler),
+		catchUpTimeout: time.Second,
+		restoreCount:   func() uint64 { return 0 },
+		entries:        make(map[metasrv.TableName]*routeEntry),
+		namesByID:      make(map[metasrv.TableID]metasrv.TableName),
+		addressChanges: make(map[metasrv.NodeID]addressChange),
 	}
-	if s, ok := source.(interface{ incarnationNumber() uint64 }); ok {
-		c.incarnationNumber = s.incarnationNumber
+	if s, ok := source.(interface{ restoreCount() uint64 }); ok {
+		c.restoreCount = s.restoreCount
 	}
 	for _, o := range options {
 		o(c)
@@ -106,11 +106,11 @@ func NewRouteCache(source RouterSource, options ...RouteCacheOption) *RouteCache
 // resetIfRestored discards all routes if the cluster was restored or recovered. The caller holds
 // c.mu.
 func (c *RouteCache) resetIfRestored() {
-	now := c.incarnationNumber()
-	if now == c.cachedIncarnation {
+	now := c.restoreCount()
+	if now == c.cachedRestoreCount {
 		return
 	}
-	c.cachedIncarnation, c.watchedSince = now, 0
+	c.cachedRestoreCount, c.watchedSince = now, 0
 	clear(c.addressChanges)
 	for name := range c.entries {
 		c.drop(name)
@@ -162,7 +162,7 @@ func (c *RouteCache) getAll(ctx context.Context, fresh bool, names ...metasrv.Ta
 	routes := make(map[metasrv.TableName]*TableRoute, len(names))
 	failed := make(map[metasrv.TableName]error)
 	for again := true; again; {
-		owned, joined := c.lookUpAll(names, fresh, routes, failed)
+		owned, joined := c.lookUpOrPlanFetches(names, fresh, routes, failed)
 		if len(owned) > 0 {
 			c.runFetches(ctx, owned, fresh)
 		}
@@ -204,10 +204,10 @@ func (c *RouteCache) getAll(ctx context.Context, fresh bool, names ...metasrv.Ta
 	return routes, errors.Join(errs...)
 }
 
-// lookUpAll adds the cached routes of the named tables to routes. For each cache miss it returns a
+// lookUpOrPlanFetches adds the cached routes of the named tables to routes. For each cache miss it returns a
 // fetch, unless that table has already failed. The caller must run the owned fetches. Other callers
 // are already running the joined fetches.
-func (c *RouteCache) lookUpAll(
+func (c *RouteCache) lookUpOrPlanFetches(
 	names []metasrv.TableName, fresh bool, routes map[metasrv.TableName]*TableRoute, failed map[metasrv.TableName]error,
 ) (owned, joined map[metasrv.TableName]*routeFetch) {
 	c.mu.Lock()

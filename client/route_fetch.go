@@ -78,8 +78,8 @@ const (
 	maxCatchUpBackoff = 200 * time.Millisecond
 )
 
-// errNotFetched is the result of a fetch that panicked.
-var errNotFetched = errors.New("the fetch was given up")
+// errFetchPanicked is the result of a fetch that panicked.
+var errFetchPanicked = errors.New("the fetch was given up")
 
 // runFetches runs the given fetches and completes each with a route or an error. If all have a
 // stale route to fall back on and fresh is false, it waits at most fetchTimeout.
@@ -102,10 +102,10 @@ func (c *RouteCache) runFetches(caller context.Context, owned map[metasrv.TableN
 	for name := range owned {
 		left[name] = struct{}{}
 	}
-	err := errNotFetched
+	err := errFetchPanicked
 	defer func() {
 		for name := range left {
-			c.completeFetch(name, owned[name], fetchResult{err: err}, errors.Is(err, errNotFetched) || abandoned(err))
+			c.completeFetch(name, owned[name], fetchResult{err: err}, errors.Is(err, errFetchPanicked) || abandoned(err))
 		}
 	}()
 	deadline := time.Now().Add(c.catchUpTimeout)
@@ -185,8 +185,8 @@ type fetchResult struct {
 	err   error
 }
 
-// maxSingleFetches limits the concurrency when a rejected batch is retried table by table.
-const maxSingleFetches = 8
+// maxConcurrentFetches limits the concurrency when a rejected batch is retried table by table.
+const maxConcurrentFetches = 8
 
 // fetchRoutes fetches the routes of names in one batch. One missing table fails the whole batch, so
 // it retries a rejected batch table by table. If the response is too large, it splits the batch in
@@ -196,9 +196,9 @@ func (c *RouteCache) fetchRoutes(ctx context.Context, names map[metasrv.TableNam
 }
 
 func (c *RouteCache) fetchBatch(ctx context.Context, list []metasrv.TableName) map[metasrv.TableName]fetchResult {
-	routes, err := c.callRoute(ctx, list)
+	routes, err := c.sendRouteRequest(ctx, list)
 	switch {
-	case len(list) > 1 && isTooLarge(err):
+	case len(list) > 1 && isResponseTooLarge(err):
 		got := c.fetchBatch(ctx, list[:len(list)/2])
 		maps.Copy(got, c.fetchBatch(ctx, list[len(list)/2:]))
 		return got
@@ -207,7 +207,7 @@ func (c *RouteCache) fetchBatch(ctx context.Context, list []metasrv.TableName) m
 	}
 	got := make(map[metasrv.TableName]fetchResult, len(list))
 	for _, name := range list {
-		got[name] = resultFor(name, routes, err)
+		got[name] = fetchResultFor(name, routes, err)
 	}
 	return got
 }
@@ -217,13 +217,13 @@ func (c *RouteCache) fetchIndividually(ctx context.Context, list []metasrv.Table
 	got := make(map[metasrv.TableName]fetchResult, len(list))
 	var mu sync.Mutex
 	var g errgroup.Group
-	g.SetLimit(maxSingleFetches)
+	g.SetLimit(maxConcurrentFetches)
 	for _, name := range list {
 		g.Go(func() error {
-			routes, err := c.callRoute(ctx, []metasrv.TableName{name})
+			routes, err := c.sendRouteRequest(ctx, []metasrv.TableName{name})
 			mu.Lock()
 			defer mu.Unlock()
-			got[name] = resultFor(name, routes, err)
+			got[name] = fetchResultFor(name, routes, err)
 			return nil
 		})
 	}
@@ -231,7 +231,7 @@ func (c *RouteCache) fetchIndividually(ctx context.Context, list []metasrv.Table
 	return got
 }
 
-func resultFor(name metasrv.TableName, routes map[metasrv.TableName]*TableRoute, err error) fetchResult {
+func fetchResultFor(name metasrv.TableName, routes map[metasrv.TableName]*TableRoute, err error) fetchResult {
 	switch {
 	case err != nil:
 		return fetchResult{err: err}
@@ -241,8 +241,8 @@ func resultFor(name metasrv.TableName, routes map[metasrv.TableName]*TableRoute,
 	return fetchResult{route: routes[name]}
 }
 
-// callRoute calls Router.Route once.
-func (c *RouteCache) callRoute(
+// sendRouteRequest calls Router.Route once.
+func (c *RouteCache) sendRouteRequest(
 	ctx context.Context, names []metasrv.TableName,
 ) (map[metasrv.TableName]*TableRoute, error) {
 	request := &metasrvpb.RouteRequest{Header: &metasrvpb.RequestHeader{
@@ -278,8 +278,8 @@ func isTableNameError(err error) bool {
 	return err != nil && (isNotFound(err) || errorKind(err) == metasrv.KindInvalidArgument)
 }
 
-// isTooLarge reports whether metasrv or gRPC refused a response because it was too large.
-func isTooLarge(err error) bool {
+// isResponseTooLarge reports whether metasrv or gRPC refused a response because it was too large.
+func isResponseTooLarge(err error) bool {
 	reason := Reason(err)
 	return status.Code(err) == codes.ResourceExhausted && (reason == "" || reason == metasrv.ErrTooLarge.Reason)
 }

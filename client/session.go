@@ -53,16 +53,16 @@ func (s *session) endRequest(sequence uint64) (done bool) {
 	}
 }
 
-// maxUnacknowledged is the number of unacknowledged requests at which the client switches to a new
+// maxUnacknowledgedRequests is the number of unacknowledged requests at which the client switches to a new
 // session. Acknowledgements are cumulative, so one slow request forces the cluster to retain the
 // results of all later requests. The value is well below the server's limit.
-const maxUnacknowledged = 2048
+const maxUnacknowledgedRequests = 2048
 
-// isBacklogged reports whether the session has reached maxUnacknowledged requests.
+// isBacklogged reports whether the session has reached maxUnacknowledgedRequests requests.
 func (s *session) isBacklogged() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.lastSequence-s.acknowledged >= maxUnacknowledged
+	return s.lastSequence-s.acknowledged >= maxUnacknowledgedRequests
 }
 
 // markReplaced closes the session to new requests.
@@ -100,8 +100,8 @@ func (s *sessionManager) dropCurrent() {
 	}
 }
 
-// get returns a session that is neither expired nor backlogged, and opens one if necessary.
-func (s *sessionManager) get(ctx context.Context, expired *session) (*session, error) {
+// getOrOpen returns a session that is neither expired nor backlogged, and opens one if necessary.
+func (s *sessionManager) getOrOpen(ctx context.Context, expired *session) (*session, error) {
 	usable := func(c *session) bool { return c != nil && c != expired && !c.isBacklogged() }
 	if c := s.current.Load(); usable(c) {
 		return c, nil

@@ -57,7 +57,7 @@ func (c *RouteCache) SplitInsert(ctx context.Context, batch []Insert) ([]WriteGr
 	}
 	var groups []WriteGroup
 	for i := range batch {
-		of, err := c.splitOne(ctx, i, &batch[i], routes[batch[i].Table])
+		of, err := c.splitTableRows(ctx, i, &batch[i], routes[batch[i].Table])
 		if err != nil {
 			return nil, err
 		}
@@ -66,7 +66,7 @@ func (c *RouteCache) SplitInsert(ctx context.Context, batch []Insert) ([]WriteGr
 	return groups, nil
 }
 
-func (c *RouteCache) splitOne(ctx context.Context, i int, insert *Insert, r *TableRoute) ([]WriteGroup, error) {
+func (c *RouteCache) splitTableRows(ctx context.Context, i int, insert *Insert, r *TableRoute) ([]WriteGroup, error) {
 	groups, err := splitByRoute(i, insert, r)
 	if err != nil {
 		return nil, err

@@ -32,16 +32,16 @@ func (c *Client) openStream(
 	return s, nil
 }
 
-// plainStream wraps a stream that is not retried. On failure it updates the client's cached leader
+// nonRetryingStream wraps a stream that is not retried. On failure it updates the client's cached leader
 // address from the error.
-type plainStream struct {
+type nonRetryingStream struct {
 	grpc.ClientStream
 	client *Client
 	picker *memberPicker
 	method string
 }
 
-func (c *Client) newPlainStream(
+func (c *Client) newNonRetryingStream(
 	ctx context.Context, desc *grpc.StreamDesc, method string, opts []grpc.CallOption,
 ) (grpc.ClientStream, error) {
 	ctx, done, err := c.beginCall(ctx)
@@ -53,20 +53,20 @@ func (c *Client) newPlainStream(
 	s, err := c.openStream(ctx, w.target, desc, method, opts)
 	if err != nil {
 		done()
-		w.advance(classifyError(err))
+		w.advanceAfterFailure(classifyError(err))
 		return nil, newError(method, err, nil)
 	}
-	return &plainStream{ClientStream: s, client: c, picker: w, method: method}, nil
+	return &nonRetryingStream{ClientStream: s, client: c, picker: w, method: method}, nil
 }
 
 // RecvMsg implements grpc.ClientStream.
-func (s *plainStream) RecvMsg(m any) error {
+func (s *nonRetryingStream) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
 	if err == nil || errors.Is(err, io.EOF) {
 		return err
 	}
 	if s.Context().Err() == nil {
-		s.picker.advance(classifyError(err))
+		s.picker.advanceAfterFailure(classifyError(err))
 	}
 	return newError(s.method, err, nil)
 }
@@ -122,7 +122,7 @@ func (s *watchStream) CloseSend() error {
 	if s.request == nil {
 		return status.Errorf(codes.Internal, "%s: no request was sent", s.method)
 	}
-	s.picker = s.client.members.newPicker(s.client.firstTargetOf(s.method, rpcspec.Of(s.method).Retry, s.request))
+	s.picker = s.client.members.newPicker(s.client.routingPolicyOf(s.method, rpcspec.Of(s.method).Retry, s.request))
 	return s.openWithRetries()
 }
 
@@ -186,7 +186,7 @@ func (s *watchStream) prepareRetry(err error) error {
 		err, v.action = permanentErr, giveUp
 	}
 	final := v.action == giveUp || v.action == renewSession
-	wait := s.picker.advance(v)
+	wait := s.picker.advanceAfterFailure(v)
 	if final || now.Add(wait).After(s.retryDeadline) || !sleepContext(s.ctx, wait) {
 		s.done()
 		return newError(s.method, err, s.attempts)
@@ -211,7 +211,7 @@ func (s *watchStream) RecvMsg(m any) error {
 		}
 		if s.responded {
 			if s.ctx.Err() == nil {
-				s.picker.advance(classifyError(err))
+				s.picker.advanceAfterFailure(classifyError(err))
 			}
 			s.done()
 			return newError(s.method, err, nil)

@@ -119,8 +119,8 @@ func (r *TableRoute) Partitioner() (*partition.Partitioner, error) {
 	return r.partitioner, nil
 }
 
-// nextCursor returns 0, 1, 2, … on successive calls, for round-robin reads from followers.
-func (r *TableRoute) nextCursor() uint64 { return r.cursor.Add(1) - 1 }
+// nextFollowerOffset returns 0, 1, 2, … on successive calls, for round-robin reads from followers.
+func (r *TableRoute) nextFollowerOffset() uint64 { return r.cursor.Add(1) - 1 }
 
 // withAddresses returns a copy of r with each endpoint's Addr replaced by address(endpoint). If no
 // address changes, it returns r itself.

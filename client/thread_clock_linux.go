@@ -6,19 +6,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// threadClock is the CPU clock of a thread of this process. Every thread can read it.
-type threadClock int32
+// threadCPUClock is the CPU clock of a thread of this process. Every thread can read it.
+type threadCPUClock int32
 
-// newThreadClock returns the CPU clock of the calling thread. It encodes the thread id as a Linux
+// newThreadCPUClock returns the CPU clock of the calling thread. It encodes the thread id as a Linux
 // clock id, like pthread_getcpuclockid(3).
-func newThreadClock() threadClock {
+func newThreadCPUClock() threadCPUClock {
 	const ofThread, cpuTime = 4, 2
-	return threadClock(^unix.Gettid()<<3 | ofThread | cpuTime)
+	return threadCPUClock(^unix.Gettid()<<3 | ofThread | cpuTime)
 }
 
 // now returns the CPU time that the thread has used. It falls back to elapsed time if the kernel
 // lacks per-thread CPU clocks.
-func (c threadClock) now() time.Duration {
+func (c threadCPUClock) now() time.Duration {
 	var now unix.Timespec
 	if err := unix.ClockGettime(int32(c), &now); err != nil {
 		return leaseClock()

@@ -4,10 +4,10 @@ package client
 
 import "time"
 
-// threadClock approximates a thread's CPU time by elapsed time. This platform can't read another
+// threadCPUClock approximates a thread's CPU time by elapsed time. This platform can't read another
 // thread's CPU clock.
-type threadClock struct{}
+type threadCPUClock struct{}
 
-func newThreadClock() threadClock { return threadClock{} }
+func newThreadCPUClock() threadCPUClock { return threadCPUClock{} }
 
-func (threadClock) now() time.Duration { return leaseClock() }
+func (threadCPUClock) now() time.Duration { return leaseClock() }

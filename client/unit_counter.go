@@ -14,8 +14,8 @@ const (
 	// writeUnitBytes and readUnitBytes are the sizes of a write and a read capacity unit, in bytes.
 	writeUnitBytes = 1 << 10
 	readUnitBytes  = 4 << 10
-	// computeUnit is the CPU time of a compute capacity unit.
-	computeUnit = time.Millisecond
+	// computeUnitCPUTime is the CPU time of a compute capacity unit.
+	computeUnitCPUTime = time.Millisecond
 )
 
 // UnitCounter counts a datanode's load in read, write and compute capacity units. Set it as
@@ -66,8 +66,8 @@ type ReplicaCounter struct {
 	isActive atomic.Bool
 
 	mu sync.Mutex
-	// measuredQueries lists the running calls of Query.
-	measuredQueries []*measuredQuery
+	// queryTimers lists the running calls of Query.
+	queryTimers []*queryCPUTimer
 }
 
 // Wrote counts a stored write whose rows total the given number of bytes. It charges one write
@@ -95,15 +95,15 @@ func (r *ReplicaCounter) Read(bytes int) {
 func (r *ReplicaCounter) Query(run func() error) error {
 	runtime.LockOSThread() // so that the CPU time of the thread belongs to the query
 	defer runtime.UnlockOSThread()
-	q := &measuredQuery{clock: newThreadClock()}
+	q := &queryCPUTimer{clock: newThreadCPUClock()}
 	q.lastReading = q.clock.now()
 	r.mu.Lock()
-	r.measuredQueries = append(r.measuredQueries, q)
+	r.queryTimers = append(r.queryTimers, q)
 	r.mu.Unlock()
 	r.BeginQuery()
 	defer func() {
 		r.mu.Lock()
-		r.measuredQueries = slices.DeleteFunc(r.measuredQueries, func(other *measuredQuery) bool { return other == q })
+		r.queryTimers = slices.DeleteFunc(r.queryTimers, func(other *queryCPUTimer) bool { return other == q })
 		rest := q.cpuSinceLastCall()
 		r.mu.Unlock()
 		r.EndQuery(rest)
@@ -138,13 +138,13 @@ func (r *ReplicaCounter) markActive() {
 func (r *ReplicaCounter) drainCounts() capacityUnits {
 	r.isActive.Store(false) // clear first, so that a concurrent count reactivates the replica
 	r.mu.Lock()
-	for _, q := range r.measuredQueries {
+	for _, q := range r.queryTimers {
 		r.cpu.Add(int64(q.cpuSinceLastCall()))
 	}
 	r.mu.Unlock()
 	units := capacityUnits{rcus: r.rcus.Swap(0), wcus: r.wcus.Swap(0)}
-	if whole := r.cpu.Load() / int64(computeUnit); whole > 0 {
-		r.cpu.Add(-whole * int64(computeUnit)) // keep the remainder for the next report
+	if whole := r.cpu.Load() / int64(computeUnitCPUTime); whole > 0 {
+		r.cpu.Add(-whole * int64(computeUnitCPUTime)) // keep the remainder for the next report
 		units.ccus = uint64(whole)
 	}
 	if queries := r.queries.Load(); queries > 0 {
@@ -160,16 +160,16 @@ func bytesToUnits(bytes, unit int) uint64 {
 	return uint64(max(1, (bytes+unit-1)/unit))
 }
 
-// measuredQuery tracks the CPU time of a query that is locked to one OS thread.
-type measuredQuery struct {
-	clock threadClock
+// queryCPUTimer tracks the CPU time of a query that is locked to one OS thread.
+type queryCPUTimer struct {
+	clock threadCPUClock
 	// lastReading is the clock reading up to which CPU time has been charged.
 	lastReading time.Duration
 }
 
 // cpuSinceLastCall returns the CPU time used since the last call. The caller holds
 // ReplicaCounter.mu, which keeps the query's thread from exiting.
-func (q *measuredQuery) cpuSinceLastCall() time.Duration {
+func (q *queryCPUTimer) cpuSinceLastCall() time.Duration {
 	now := q.clock.now()
 	used := max(0, now-q.lastReading)
 	q.lastReading = now

@@ -47,7 +47,7 @@ func TestUnitsAreCountedOnce(t *testing.T) {
 				shared.Wrote(1)
 				own.Read(1)
 				shared.BeginQuery()
-				shared.EndQuery(computeUnit / 2)
+				shared.EndQuery(computeUnitCPUTime / 2)
 				if i == 0 {
 					runtime.Gosched()
 				}
@@ -83,7 +83,7 @@ func TestQueryMeasuresCPUTime(t *testing.T) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	var counter UnitCounter
-	clock, failure := newThreadClock(), errors.New("failed")
+	clock, failure := newThreadCPUClock(), errors.New("failed")
 	work := func(cpu time.Duration) {
 		for end := clock.now() + cpu; clock.now() < end; {
 		}
@@ -98,7 +98,7 @@ func TestQueryMeasuresCPUTime(t *testing.T) {
 		work(20 * time.Millisecond)
 		return failure
 	})
-	maxCCUs := uint64((clock.now() - began) / computeUnit)
+	maxCCUs := uint64((clock.now() - began) / computeUnitCPUTime)
 	if !errors.Is(err, failure) {
 		t.Errorf("the query returned %v", err)
 	}
@@ -134,7 +134,7 @@ func TestQueriesInProgress(t *testing.T) {
 
 // Heartbeats have the units of a UnitCounter in addition to those of the reports, each once.
 func TestHeartbeatsReportUnits(t *testing.T) {
-	var l reportLedger
+	var l reportAckTracker
 	l.reset(1)
 	l.units = &UnitCounter{}
 	r := l.units.Replica(7, 1)

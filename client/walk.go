@@ -34,15 +34,15 @@ type memberPicker struct {
 }
 
 // newPicker returns the member selection state for one call, starting at the given target.
-func (m *memberTracker) newPicker(at firstTarget) *memberPicker {
+func (m *memberTracker) newPicker(at routingPolicy) *memberPicker {
 	w := &memberPicker{members: m}
 	switch at {
 	case targetRoundRobin:
-		w.target = m.nextExcept("")
+		w.target = m.nextAddrExcept("")
 	case targetNearest:
-		w.target = m.nearest()
+		w.target = m.nearestAddr()
 	default:
-		w.target = m.leaderOrNext()
+		w.target = m.leaderOrNextAddr()
 	}
 	return w
 }
@@ -51,29 +51,29 @@ func (m *memberTracker) newPicker(at firstTarget) *memberPicker {
 // is pointless: every configured endpoint belongs to another cluster, and no other member responds.
 func (w *memberPicker) checkClusterMismatch(v retryDecision, err error) error {
 	if v.action == skipForeignCluster {
-		w.members.markForeign(w.target)
+		w.members.markForeignCluster(w.target)
 		if w.mismatchErr == nil {
 			w.mismatchErr = err
 		}
 	}
-	if w.mismatchErr == nil || w.responded || v.action == followRedirect || !w.members.allEndpointsForeign() {
+	if w.mismatchErr == nil || w.responded || v.action == followRedirect || !w.members.allEndpointsInForeignCluster() {
 		return nil
 	}
-	if w.members.peek(append(w.tried, w.target), true) != "" {
+	if w.members.peekAddr(append(w.tried, w.target), true) != "" {
 		return nil
 	}
 	return w.mismatchErr
 }
 
-// advance selects the next target after a failed attempt, and returns how long to wait before
+// advanceAfterFailure selects the next target after a failed attempt, and returns how long to wait before
 // trying it.
-func (w *memberPicker) advance(v retryDecision) time.Duration {
+func (w *memberPicker) advanceAfterFailure(v retryDecision) time.Duration {
 	failed := w.target
 	// Try another member if the redirect target is unreachable, or is the address just tried. A
 	// redirect to the same address means that the connection leads to the wrong member: see
 	// needsRedial.
 	if v.action == followRedirect && (v.leader == failed || !w.members.shouldFollowRedirect(v.leader)) {
-		v.action = tryAnother
+		v.action = tryAnotherMember
 	}
 	switch v.action {
 	case followRedirect:
@@ -85,23 +85,23 @@ func (w *memberPicker) advance(v retryDecision) time.Duration {
 		}
 		if w.redirects > maxRedirects {
 			w.members.forgetLeader(v.leader)
-			w.target = w.members.nextExcept(failed)
+			w.target = w.members.nextAddrExcept(failed)
 		}
-	case tryAnother, skipForeignCluster:
+	case tryAnotherMember, skipForeignCluster:
 		w.members.forgetLeader(failed)
 		w.markFailed(v)
 		// Try every member once before backing off, so that one unavailable member doesn't delay
 		// the call.
-		if w.target = w.members.pick(w.tried, !w.responded); w.target != "" {
+		if w.target = w.members.pickAddr(w.tried, !w.responded); w.target != "" {
 			return v.delay
 		}
 		w.target = failed
-		if other := w.members.pick([]string{failed}, !w.responded); other != "" {
+		if other := w.members.pickAddr([]string{failed}, !w.responded); other != "" {
 			w.target = other
 		}
 	}
-	if v.action != retrySame {
-		w.members.onAllFailed()
+	if v.action != retrySameMember {
+		w.members.requestRefresh()
 	}
 	w.redirects, w.tried, w.responded, w.mismatchErr = 0, nil, false, nil
 	return max(v.delay, w.backoff())

@@ -37,7 +37,7 @@ func (c *Client) WatchStore(ctx context.Context, request *metasrvpb.WatchRequest
 	return resumingWatch[*metasrvpb.WatchEvent, *metasrvpb.WatchResponse]{
 		startsWithSnapshot: request.GetStartRevision() == 0 && !request.GetChangesOnly(),
 		handle:             f,
-		open: func(ctx context.Context, p watchPosition) (receiver[*metasrvpb.WatchResponse], error) {
+		open: func(ctx context.Context, p watchPosition) (streamReceiver[*metasrvpb.WatchResponse], error) {
 			r, header := cloneWithHeader(request)
 			header.MinRevision = max(header.MinRevision, p.minRevision)
 			watch := r.(*metasrvpb.WatchRequest)
@@ -55,7 +55,7 @@ func (c *Client) WatchCatalog(
 	return resumingWatch[*metasrvpb.CatalogEvent, *metasrvpb.WatchCatalogResponse]{
 		startsWithSnapshot: request.GetStartRevision() == 0 && !request.GetChangesOnly(),
 		handle:             f,
-		open: func(ctx context.Context, p watchPosition) (receiver[*metasrvpb.WatchCatalogResponse], error) {
+		open: func(ctx context.Context, p watchPosition) (streamReceiver[*metasrvpb.WatchCatalogResponse], error) {
 			r, header := cloneWithHeader(request)
 			header.MinRevision = max(header.MinRevision, p.minRevision)
 			watch := r.(*metasrvpb.WatchCatalogRequest)
@@ -73,7 +73,7 @@ func (c *Client) WatchNodes(
 	return resumingWatch[*metasrvpb.NodeEvent, *metasrvpb.WatchNodesResponse]{
 		startsWithSnapshot: request.GetStartRevision() == 0 && !request.GetChangesOnly(),
 		handle:             f,
-		open: func(ctx context.Context, p watchPosition) (receiver[*metasrvpb.WatchNodesResponse], error) {
+		open: func(ctx context.Context, p watchPosition) (streamReceiver[*metasrvpb.WatchNodesResponse], error) {
 			r, header := cloneWithHeader(request)
 			header.MinRevision = max(header.MinRevision, p.minRevision)
 			watch := r.(*metasrvpb.WatchNodesRequest)
@@ -94,7 +94,7 @@ type watchPosition struct {
 	isInitial bool
 }
 
-type receiver[M any] = interface{ Recv() (M, error) }
+type streamReceiver[M any] = interface{ Recv() (M, error) }
 
 type watchMessage[E any] interface {
 	GetEvents() []E
@@ -103,7 +103,7 @@ type watchMessage[E any] interface {
 
 // resumingWatch keeps a watch open. After an error it opens the watch again at its last position.
 type resumingWatch[E any, M watchMessage[E]] struct {
-	open   func(context.Context, watchPosition) (receiver[M], error)
+	open   func(context.Context, watchPosition) (streamReceiver[M], error)
 	handle func(Update[E]) error
 	// startsWithSnapshot is true if the watch starts with a snapshot of the current state.
 	startsWithSnapshot bool

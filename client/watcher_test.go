@@ -108,7 +108,7 @@ func TestWatcherGoesOnWhereItWas(t *testing.T) {
 				enough := errors.New("enough")
 				err := resumingWatch[*metasrvpb.WatchEvent, *metasrvpb.WatchResponse]{
 					startsWithSnapshot: tt.begins,
-					open: func(_ context.Context, p watchPosition) (receiver[*metasrvpb.WatchResponse], error) {
+					open: func(_ context.Context, p watchPosition) (streamReceiver[*metasrvpb.WatchResponse], error) {
 						opened = append(opened, p)
 						return &tt.streams[len(opened)-1], nil
 					},
@@ -133,7 +133,9 @@ func TestWatcherGoesOnWhereItWas(t *testing.T) {
 func TestWatcherEndsWhereItIsRefused(t *testing.T) {
 	refused := status.Error(codes.InvalidArgument, "key: is empty")
 	err := resumingWatch[*metasrvpb.WatchEvent, *metasrvpb.WatchResponse]{
-		open: func(context.Context, watchPosition) (receiver[*metasrvpb.WatchResponse], error) { return nil, refused },
+		open: func(context.Context, watchPosition) (streamReceiver[*metasrvpb.WatchResponse], error) {
+			return nil, refused
+		},
 	}.run(t.Context(), 1, &Client{cfg: Config{}.withDefaults()})
 	if !errors.Is(err, refused) {
 		t.Errorf("ended with %v", err)

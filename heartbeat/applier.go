@@ -26,7 +26,7 @@ const (
 // nothing. The other commands return a RegisterNodeResult.
 func NewApplier() state.Applier {
 	return state.NewApplier(
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, registerNode),
+		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, registerNode),
 			func(cmd *storagepb.RegisterNode) uint32 {
 				if cmd.GetUnleasedGroupVersion() != 0 {
 					return detachedStorageMinVersion
@@ -85,7 +85,7 @@ func registerNode(tx state.Tx, cmd *storagepb.RegisterNode) (*storagepb.Register
 		return nil, err
 	}
 	if fresh {
-		next.Incarnation = state.Next(tx, incarnationKey, firstIncarnation)
+		next.Incarnation = state.NextSequence(tx, incarnationKey, firstIncarnation)
 	}
 	if next != record {
 		next.AddressState = nextAddressState(tx, record, next)

@@ -69,7 +69,7 @@ func electWriter(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.ElectWrit
 	}
 	member.InSync = true
 	g.WriterNodeId, g.SuccessorNodeId, g.WriterStorageGeneration = cmd.NodeId, 0, nil
-	g.Epoch, g.Restored = max(g.Epoch+1, state.VersionRate.Floor(tx)), false
+	g.Epoch, g.Restored = max(g.Epoch+1, state.VersionRate.MinAfterRestore(tx)), false
 	return nil
 }
 

@@ -14,14 +14,14 @@ import (
 // may have changed since the backup. CompleteStorageGeneration remembers which storage held each
 // member's writes at backup time.
 func RestoreHook(tx state.Tx) error {
-	state.IDRate.Raise(tx, incarnationKey, firstIncarnation)
+	state.IDRate.AdvanceAfterRestore(tx, incarnationKey, firstIncarnation)
 	for g, err := range Groups(tx) {
 		if err != nil {
 			return err
 		}
-		g.Version = state.VersionRate.AfterRestore(tx, g.Version)
+		g.Version = state.VersionRate.ValueAfterRestore(tx, g.Version)
 		if g.Epoch > 0 {
-			g.Epoch, g.Restored = state.VersionRate.AfterRestore(tx, g.Epoch), len(g.Members) > 0
+			g.Epoch, g.Restored = state.VersionRate.ValueAfterRestore(tx, g.Epoch), len(g.Members) > 0
 			for _, m := range g.Members {
 				own := new(m.StorageGeneration)
 				if m.NodeId == g.WriterNodeId {

@@ -107,7 +107,7 @@ func updateGroupMembership(tx state.Tx, record, next *storagepb.NodeRecord, unle
 func joinGroup(tx state.Tx, name string, node *storagepb.NodeRecord, unleased uint64) error {
 	// After a restore, a seemingly new group may just be missing from the backup. So mark it as
 	// restored, and start above any version that its nodes have seen.
-	g := &storagepb.GroupRecord{Name: name, Version: state.VersionRate.Floor(tx), Restored: state.RestoredAt(tx) != 0 && canBeGroupWriter(node)}
+	g := &storagepb.GroupRecord{Name: name, Version: state.VersionRate.MinAfterRestore(tx), Restored: state.RestoredAt(tx) != 0 && canBeGroupWriter(node)}
 	if value, ok := tx.Get(groupKey(name)); ok {
 		var err error
 		if g, err = decodeGroup(groupKey(name), value); err != nil {

@@ -13,7 +13,7 @@ import (
 // result contains the current pair.
 func NewApplier() state.Applier {
 	return state.NewApplier(
-		state.OnReused(storagepb.CommandKind_COMMAND_KIND_PUT, put),
+		state.OnReusingMessage(storagepb.CommandKind_COMMAND_KIND_PUT, put),
 		state.On(storagepb.CommandKind_COMMAND_KIND_COMPARE_AND_PUT, compareAndPut),
 		state.On(storagepb.CommandKind_COMMAND_KIND_DELETE_RANGE, deleteRange),
 		state.On(storagepb.CommandKind_COMMAND_KIND_BATCH_PUT, batchPut),

@@ -14,10 +14,10 @@ const OwnersSince = 4
 // NewApplier returns the applier for lock and election commands.
 func NewApplier() state.Applier {
 	return state.NewApplier(
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_OPEN_HOLDER, openHolder).Since(commandVersion), minVersionForOwnerField[*storagepb.OpenHolder]),
+		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_OPEN_HOLDER, openHolder).Since(commandVersion), minVersionForOwnerField[*storagepb.OpenHolder]),
 		state.On(storagepb.CommandKind_COMMAND_KIND_KEEP_HOLDER, keepHolderAlive).Since(commandVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CLOSE_HOLDER, closeHolder).Since(commandVersion),
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CLAIM, enqueueClaim).Since(commandVersion), minVersionForOwnerField[*storagepb.Claim]),
+		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_CLAIM, enqueueClaim).Since(commandVersion), minVersionForOwnerField[*storagepb.Claim]),
 		state.On(storagepb.CommandKind_COMMAND_KIND_WITHDRAW, withdrawClaim).Since(commandVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_PROCLAIM, proclaim).Since(commandVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_EXPIRE_HOLDERS, expireHolders).Since(commandVersion),

@@ -24,12 +24,12 @@ func addHolder(tx state.Tx, record *storagepb.HolderRecord) (uint64, *storagepb.
 	if err := validateHolderName(record.Name); err != nil {
 		return 0, nil, err
 	}
-	open := state.Peek(tx, holderCountKey, 0)
+	open := state.PeekSequence(tx, holderCountKey, 0)
 	if open >= maxHolders {
 		return 0, nil, metasrv.ErrTooManyClaims.With("there are %d holders of locks and candidacies, which is the maximum. A holder ends when it is closed, or is not renewed for its ttl", open)
 	}
-	state.Take(tx, holderCountKey, 0, 1)
-	holder := state.Next(tx, holderSequenceKey, 1)
+	state.AllocSequenceRange(tx, holderCountKey, 0, 1)
+	holder := state.NextSequence(tx, holderSequenceKey, 1)
 	record.RenewedAtMs = uint64(tx.Now())
 	tx.Put(holderKey(holder), state.Encode(record))
 	return holder, record, nil
@@ -74,7 +74,7 @@ func removeHolders(tx state.Tx, idSet map[uint64]bool, ids []uint64) error {
 		}
 		tx.Delete(holderKey(holder))
 	}
-	left := state.Peek(tx, holderCountKey, 0) - uint64(len(ids))
+	left := state.PeekSequence(tx, holderCountKey, 0) - uint64(len(ids))
 	putHolderCount(tx, left)
 	return nil
 }

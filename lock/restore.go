@@ -12,6 +12,6 @@ func RestoreHook(tx state.Tx) error {
 		}
 	}
 	putHolderCount(tx, 0)
-	state.IDRate.Raise(tx, holderSequenceKey, 1)
+	state.IDRate.AdvanceAfterRestore(tx, holderSequenceKey, 1)
 	return nil
 }

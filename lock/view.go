@@ -27,7 +27,9 @@ func Holder(v state.View, holder uint64) (*storagepb.HolderRecord, error) {
 }
 
 // WasOpened reports whether the given holder id was ever assigned. Ids are never reused.
-func WasOpened(v state.View, holder uint64) bool { return holder < state.Peek(v, holderSequenceKey, 1) }
+func WasOpened(v state.View, holder uint64) bool {
+	return holder < state.PeekSequence(v, holderSequenceKey, 1)
+}
 
 // Holders yields the id and record of every holder (lock session), in id order.
 func Holders(v state.View) iter.Seq2[uint64, *storagepb.HolderRecord] {

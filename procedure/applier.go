@@ -53,8 +53,8 @@ type applier struct{ Effects }
 func NewApplier(e Effects) state.Applier {
 	a := &applier{e}
 	return state.NewApplier(
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, a.create).Since(Since), minVersionForCreate),
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_STEP_PROCEDURE, a.applyStep).Since(Since), minVersionForStep),
+		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, a.create).Since(Since), minVersionForCreate),
+		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_STEP_PROCEDURE, a.applyStep).Since(Since), minVersionForStep),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CANCEL_PROCEDURE, a.cancel).Since(Since),
 	)
 }
@@ -82,7 +82,7 @@ func (a *applier) create(tx state.Tx, cmd *storagepb.CreateProcedure) (*storagep
 	if err := kind.validate(spec); err != nil {
 		return nil, err
 	}
-	running := state.Peek(tx, runningCountKey, 0)
+	running := state.PeekSequence(tx, runningCountKey, 0)
 	if running >= MaxRunning {
 		return nil, metasrv.ErrTooManyProcedures.With("%d procedures are running, which is the maximum. Wait until some have ended", running)
 	}
@@ -104,7 +104,7 @@ func (a *applier) create(tx state.Tx, cmd *storagepb.CreateProcedure) (*storagep
 	if err := kind.onStart(a.Effects, tx, record); err != nil {
 		return nil, err
 	}
-	record.Id = state.Next(tx, sequenceKey, firstSequence)
+	record.Id = state.NextSequence(tx, sequenceKey, firstSequence)
 	if err := acquireLocks(tx, record); err != nil {
 		return nil, err
 	}

@@ -30,6 +30,6 @@ func RestoreHook(tx state.Tx) error {
 		tx.Delete(key)
 	}
 	putCount(tx, runningCountKey, 0)
-	state.IDRate.Raise(tx, sequenceKey, firstSequence)
+	state.IDRate.AdvanceAfterRestore(tx, sequenceKey, firstSequence)
 	return nil
 }

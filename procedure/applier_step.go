@@ -73,14 +73,14 @@ func (a *applier) saveRecord(tx state.Tx, r *storagepb.ProcedureRecord, wallTime
 	}
 	tx.Delete(runningRecordKey(r.Id))
 	tx.Put(endedRecordKey(r.Id), state.Encode(r))
-	putCount(tx, runningCountKey, state.Peek(tx, runningCountKey, 1)-1)
+	putCount(tx, runningCountKey, state.PeekSequence(tx, runningCountKey, 1)-1)
 	return &storagepb.ProcedureResult{Procedure: r}, trimHistory(tx, r.Id)
 }
 
 // trimHistory counts a newly finished procedure, and evicts an old record if more than
 // MaxRetainedRecords are retained. It never evicts justEndedID.
 func trimHistory(tx state.Tx, justEndedID uint64) error {
-	n := state.Peek(tx, endedCountKey, 0) + 1
+	n := state.PeekSequence(tx, endedCountKey, 0) + 1
 	if n > MaxRetainedRecords {
 		key, err := evictionCandidate(tx, justEndedID)
 		if err != nil {

@@ -115,11 +115,11 @@ func TestEveryCommandIsInAGoldenLog(t *testing.T) {
 	m := machine.New(goldenAppliers()...)
 	for _, number := range slices.Sorted(maps.Keys(storagepb.CommandKind_name)) {
 		kind := storagepb.CommandKind(number)
-		if m.Since(kind) > 0 && !seen[kind] {
+		if m.IntroducedInVersion(kind) > 0 && !seen[kind] {
 			t.Errorf("%s is in no golden log: add it to goldenScript in golden_script_test.go, then run go test ./raftfsm -run TestGolden -update "+
 				"(CONTRIBUTING.md, adding a command)", kind)
 		}
-		if since := m.Since(kind); since > 0 && since <= releasedCommandVersion && !released[kind] {
+		if since := m.IntroducedInVersion(kind); since > 0 && since <= releasedCommandVersion && !released[kind] {
 			t.Errorf("%s comes with command version %d, but released builds of that version don't know it: give it version %d by state.On(…).Since",
 				kind, since, releasedCommandVersion+1)
 		}
@@ -169,7 +169,7 @@ func replay(t *testing.T, m *machine.Machine, entries []goldenEntry, from uint64
 		if err != nil {
 			t.Fatal(err)
 		}
-		for j, r := range out.Encoded() {
+		for j, r := range out.EncodeResults() {
 			fmt.Fprintf(&b, "%d.%d %s revision %d: ", index, j, kindName(e.entry.Commands[j].Kind), r.Revision)
 			if r.Refusal != nil {
 				fmt.Fprintf(&b, "refused %s %s\n", r.Refusal.Reason, r.Refusal.Field)

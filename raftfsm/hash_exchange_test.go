@@ -114,7 +114,7 @@ func writesStopWhereNoMajorityAgrees(t *testing.T) {
 	if _, err := leader.RemoveMember(within(t, 10*time.Second), gone, RemoveMemberOptions{Force: true, Shrink: true}, MemberChangeOptions{}); err != nil {
 		t.Errorf("member %s was not removed: %v", gone, err)
 	}
-	if _, recorded := machine.Removed(leader.View(), gone); !recorded {
+	if _, recorded := machine.RemovedMember(leader.View(), gone); !recorded {
 		t.Errorf("that member %s was removed is not recorded", gone)
 	}
 	// A member that gets no responses has learned nothing new.

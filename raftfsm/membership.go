@@ -59,9 +59,9 @@ func (ms *membership) add(ctx context.Context, server Server, change MemberChang
 		return 0, err
 	}
 	defer unlock()
-	if version := ms.applied.Position().Version; change.Promote && version < machine.PlanSince {
+	if version := ms.applied.Position().Version; change.Promote && version < machine.MemberPlanVersion {
 		return 0, metasrv.ErrClusterVersion.With("a member can be promoted automatically only when all members are upgraded: that needs cluster version %d, and this is %d. "+
-			"Add the member without --promote, and then run: metactl member promote %s", machine.PlanSince, version, server.ID)
+			"Add the member without --promote, and then run: metactl member promote %s", machine.MemberPlanVersion, version, server.ID)
 	}
 	index, err := c.add(ctx, server, change)
 	if s, _ := findServer(ms.group.configuration(), server.ID); err == nil && change.Promote && !isVoter(s) {
@@ -72,7 +72,7 @@ func (ms *membership) add(ctx context.Context, server Server, change MemberChang
 
 // add adds a member as a non-voter, unless it is there already.
 func (c *membershipTx) add(ctx context.Context, server Server, change MemberChangeOptions) (uint64, error) {
-	if gone, was := machine.Removed(c.members.applied, server.ID); was {
+	if gone, was := machine.RemovedMember(c.members.applied, server.ID); was {
 		return 0, metasrv.ErrMemberRemoved.With("member %s was removed on %s, and its id can't be used again. Choose a new id",
 			gone.Id, time.UnixMilli(gone.RemovedAtMs).UTC().Format("2006-01-02 15:04:05Z"))
 	}

@@ -20,7 +20,7 @@ const promotionCheckInterval = 500 * time.Millisecond
 // editMemberPlan calls edit on a copy of the MemberPlan, and proposes the result if it differs. The
 // plan lists pending promotions, and the voters to replace after a restore or recovery.
 func (c *membershipTx) editMemberPlan(ctx context.Context, edit func(*storagepb.MemberPlan)) error {
-	before := machine.Plan(c.members.applied)
+	before := machine.MemberPlan(c.members.applied)
 	plan := proto.CloneOf(before)
 	if edit(plan); proto.Equal(plan, before) {
 		return nil
@@ -44,7 +44,7 @@ func (c *membershipTx) planPromotion(ctx context.Context, id string) error {
 // items from it, until ctx is done.
 func (ms *membership) runPlannedPromotions(ctx context.Context) {
 	for sleep(ctx, promotionCheckInterval); ctx.Err() == nil; sleep(ctx, promotionCheckInterval) {
-		plan := machine.Plan(ms.applied)
+		plan := machine.MemberPlan(ms.applied)
 		for _, id := range plan.GetPromote() {
 			// Skip members that are not ready, because a promotion holds the membership lock while
 			// it waits for the member to catch up.

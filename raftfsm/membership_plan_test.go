@@ -28,7 +28,7 @@ func TestMemberIsPromotedAsPlanned(t *testing.T) {
 		c.start(at)
 		c.join("d")
 		eventually(t, "member d votes, and the plan is empty", func() bool {
-			return len(leader.group.voters()) == 4 && len(machine.Plan(leader.View()).GetPromote()) == 0
+			return len(leader.group.voters()) == 4 && len(machine.MemberPlan(leader.View()).GetPromote()) == 0
 		})
 		if _, err := leader.AddMember(within(t, time.Minute), c.servers[c.join("e")], MemberChangeOptions{}); err != nil {
 			t.Fatal(err)
@@ -42,7 +42,7 @@ func TestMemberIsPromotedAsPlanned(t *testing.T) {
 func TestPlannedPromotionNeedsUpgradedMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, func(c *cluster) {
-			c.configure = func(_ int, cfg *Config) { cfg.CommandVersion = machine.PlanSince - 1 }
+			c.configure = func(_ int, cfg *Config) { cfg.CommandVersion = machine.MemberPlanVersion - 1 }
 		})
 		_, leader := c.leader()
 		_, err := leader.AddMember(within(t, time.Minute), Server{ID: "b", RaftAddr: "b:3003"}, MemberChangeOptions{Promote: true})

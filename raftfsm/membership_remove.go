@@ -34,12 +34,12 @@ func (ms *membership) remove(ctx context.Context, id string, allowed RemoveMembe
 	defer unlock()
 	s, err := c.member(id)
 	if err != nil {
-		if slices.Contains(machine.Plan(ms.applied).GetLost(), id) { // stop expecting a replacement for this lost voter
+		if slices.Contains(machine.MemberPlan(ms.applied).GetLost(), id) { // stop expecting a replacement for this lost voter
 			return c.index, c.editMemberPlan(ctx, func(plan *storagepb.MemberPlan) {
 				plan.Lost = slices.DeleteFunc(plan.Lost, func(lost string) bool { return lost == id })
 			})
 		}
-		if _, was := machine.Removed(ms.applied, id); was {
+		if _, was := machine.RemovedMember(ms.applied, id); was {
 			return c.index, nil
 		}
 		if record, published := ms.group.publishedRecord(id); published {

@@ -223,7 +223,7 @@ func TestRemovalOfAnUnpublishedVoterIsRemembered(t *testing.T) {
 			t.Errorf("removed again: %v", err)
 		}
 		eventually(t, "the id is remembered", func() bool {
-			_, was := machine.Removed(leader.View(), gone.ID)
+			_, was := machine.RemovedMember(leader.View(), gone.ID)
 			return was
 		})
 	})
@@ -372,7 +372,7 @@ func TestRemovalIsRemembered(t *testing.T) {
 			t.Fatal(err)
 		}
 		eventually(t, "the id is remembered", func() bool {
-			_, was := machine.Removed(leader.View(), gone.ID)
+			_, was := machine.RemovedMember(leader.View(), gone.ID)
 			return was
 		})
 	})

@@ -104,7 +104,7 @@ func (n *Node) handleJoin(ctx context.Context, r *peerpb.JoinRequest) *peerpb.Jo
 	response := &peerpb.JoinResponse{
 		Standing: peerpb.Standing_STANDING_ASK_LEADER, ClusterId: own.Cluster, Incarnation: own.Incarnation,
 	}
-	if _, gone := machine.Removed(&n.fsm.Applied, r.GetMemberId()); gone {
+	if _, gone := machine.RemovedMember(&n.fsm.Applied, r.GetMemberId()); gone {
 		response.Standing = peerpb.Standing_STANDING_REMOVED
 		return response
 	}
@@ -117,7 +117,7 @@ func (n *Node) handleJoin(ctx context.Context, r *peerpb.JoinRequest) *peerpb.Jo
 	}
 	server, found := findServer(n.group.configuration(), r.GetMemberId())
 	_, published := machine.Member(view, r.GetMemberId())
-	_, gone := machine.Removed(view, r.GetMemberId())
+	_, gone := machine.RemovedMember(view, r.GetMemberId())
 	response.RaftAddr = string(server.Address)
 	switch {
 	case gone:
@@ -144,7 +144,7 @@ func (n *Node) handleClusterInfoRequest(r *peerpb.HistoryRequest) *peerpb.Histor
 	var configuration raft.Configuration
 	n.fsm.Applied.Peek(func(v state.View) {
 		_, response.Known = machine.Member(v, r.GetMemberId())
-		_, response.Removed = machine.Removed(v, r.GetMemberId())
+		_, response.Removed = machine.RemovedMember(v, r.GetMemberId())
 		response.Generation = machine.Cluster(v).GetGeneration()
 		response.AppliedIndex = n.fsm.Applied.Index()
 		applied, _ := n.fsm.Applied.Configuration()

@@ -31,7 +31,7 @@ const enqueueTimeout = 5 * time.Second
 
 // batch is a group of commands that are committed as one log entry.
 type batch struct {
-	// entry is the encoding of the commands, see state.Prepared.
+	// entry is the encoding of the commands, see state.PreparedProposal.
 	entry    []byte
 	commands int
 	// largeCommandBytes is the number of bytes that this batch has acquired from the budget for

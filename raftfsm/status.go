@@ -101,7 +101,7 @@ func (n *Node) Status() Status {
 	s.RestoredAtMs = state.RestoredAt(&n.fsm.Applied)
 	s.ClaimedBy, s.Conflict = n.handshake.foreignClusterWarning(), n.Conflict()
 	s.Process, s.Twin, s.LeaderPriority = n.duplicates.processID, n.duplicates.duplicateAddr(), n.steering.leaderPriority()
-	s.MissingVoters = missingVoterCount(machine.Plan(&n.fsm.Applied), n.group.configuration())
+	s.MissingVoters = missingVoterCount(machine.MemberPlan(&n.fsm.Applied), n.group.configuration())
 	s.ConfigurationIndex = n.ConfigurationIndex()
 	s.Waiting = n.bootstrap.currentWaitReason()
 	if s.State != raft.Leader.String() {

@@ -214,7 +214,7 @@ func (st *storage) replayLog() (a *checkpoint.State, found StateSummary, err err
 	}
 	pos := a.View.Position()
 	pos.Index, pos.Term = max(pos.Index, last), max(pos.Term, term)
-	return &checkpoint.State{View: a.View.At(pos), Configuration: a.Configuration, ConfigurationIndex: a.ConfigurationIndex}, found, nil
+	return &checkpoint.State{View: a.View.WithPosition(pos), Configuration: a.Configuration, ConfigurationIndex: a.ConfigurationIndex}, found, nil
 }
 
 // replayEntry reads the log entry at index into entry and applies it.

@@ -72,7 +72,7 @@ func (a *applier) plannedRoute(v state.View, table *storagepb.TableRecord) (*sto
 		return nil, errNoRoute(table)
 	}
 	route := a.scratchRoute()
-	if err := state.DecodeAgain(value, route); err != nil {
+	if err := state.DecodeReusingSlices(value, route); err != nil {
 		return nil, fmt.Errorf("%s: %w", routeKey(id), err)
 	}
 	return route, nil
@@ -83,12 +83,12 @@ func (a *applier) plannedRoute(v state.View, table *storagepb.TableRecord) (*sto
 func NewApplier(registered NodeLookupFunc) state.Applier {
 	a := &applier{registered: registered}
 	return state.NewApplier(
-		state.Needing(state.OnReused(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, a.createTable), minVersionForCreate),
-		state.OnReused(storagepb.CommandKind_COMMAND_KIND_COMMIT_TABLE, a.commitTable),
+		state.WithRequiredVersion(state.OnReusingMessage(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, a.createTable), minVersionForCreate),
+		state.OnReusingMessage(storagepb.CommandKind_COMMAND_KIND_COMMIT_TABLE, a.commitTable),
 		state.On(storagepb.CommandKind_COMMAND_KIND_ABORT_TABLE, a.abortTable),
 		state.On(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, a.dropTable),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CONFIRM_DROPPED, a.confirmDropped),
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, a.changeRegions).Since(ChangeRegionsMinVersion), minVersionForChanges),
+		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, a.changeRegions).Since(ChangeRegionsMinVersion), minVersionForChanges),
 		state.On(storagepb.CommandKind_COMMAND_KIND_RESTORE_TABLES, a.restoreTables).Since(RestoreTablesMinVersion),
 	)
 }

@@ -32,7 +32,7 @@ func (r regionChange) addReplica(cmd *storagepb.AddReplica) error {
 		}
 	}
 	r.pinReplicaCount()
-	r.result.ReplicaId = state.Next(r.tx, replicaIDSequenceKey, firstReplicaID)
+	r.result.ReplicaId = state.NextSequence(r.tx, replicaIDSequenceKey, firstReplicaID)
 	r.region.Replicas = append(r.region.Replicas, &storagepb.ReplicaRecord{
 		ReplicaId:          r.result.ReplicaId,
 		NodeId:             cmd.NodeId,

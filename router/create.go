@@ -125,13 +125,13 @@ func fillInitialRoute(tx state.Tx, route *storagepb.RouteRecord, table metasrv.T
 	for _, p := range planned {
 		count += len(p.Replicas)
 	}
-	next := state.Take(tx, replicaIDSequenceKey, firstReplicaID, uint64(count))
+	next := state.AllocSequenceRange(tx, replicaIDSequenceKey, firstReplicaID, uint64(count))
 	var regionSlab wire.Slab[storagepb.RegionRecord]
 	var replicaSlab wire.Slab[storagepb.ReplicaRecord]
-	regions := regionSlab.Take(route.Regions, len(planned), 1)
+	regions := regionSlab.Alloc(route.Regions, len(planned), 1)
 	for i, p := range planned {
 		number := uint32(i)
-		replicas := replicaSlab.Take(regions[i].Replicas, len(p.Replicas), len(planned)-i)
+		replicas := replicaSlab.Alloc(regions[i].Replicas, len(p.Replicas), len(planned)-i)
 		for j, planned := range p.Replicas {
 			*replicas[j] = storagepb.ReplicaRecord{ReplicaId: next, NodeId: planned.NodeId, PlannedIncarnation: planned.Incarnation}
 			next++

@@ -53,7 +53,7 @@ func (nodes) Apply(tx state.Tx, _ storagepb.CommandKind, payload []byte) (proto.
 	}
 	incarnation := cmd.Incarnation
 	if incarnation == 0 {
-		incarnation = state.Next(tx, "seq/incarnation", 1)
+		incarnation = state.NextSequence(tx, "seq/incarnation", 1)
 	}
 	tx.Put(nodeKey(cmd.Peer.Id), state.Encode(&storagepb.NodeRecord{
 		Incarnation: incarnation, StorageGeneration: uint64(cmd.WallTimeMs), Legacy: cmd.Legacy, Drain: drainOf(cmd),

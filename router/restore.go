@@ -149,7 +149,7 @@ func (r *tableRestore) countDifferences(backup, region *storagepb.RegionRecord) 
 	differs := backup.LeaderReplicaId != region.LeaderReplicaId || len(backup.Replicas) != len(region.Replicas)
 	for _, replica := range region.Replicas {
 		if replicaOf(backup, replica.ReplicaId) == nil {
-			state.SkipPast(r.tx, replicaIDSequenceKey, firstReplicaID, replica.ReplicaId)
+			state.AdvanceSequencePast(r.tx, replicaIDSequenceKey, firstReplicaID, replica.ReplicaId)
 			r.outcome.AdoptedReplicas++
 			differs = true
 		}
@@ -186,7 +186,7 @@ func (r *tableRestore) addReportedTable() (changed bool, err error) {
 	if renamed {
 		r.outcome.WantedName = table.Name
 	}
-	floor := state.VersionRate.Floor(r.tx)
+	floor := state.VersionRate.MinAfterRestore(r.tx)
 	for _, region := range route.Regions {
 		region.LeaderEpoch, region.ConfVersion = max(region.LeaderEpoch+1, floor), max(region.ConfVersion+1, floor)
 	}

@@ -21,14 +21,14 @@ import (
 // values lower than ones they have seen. It also clears region leaders until the datanodes' reports
 // are compared, because leaders and replicas may have changed since the backup.
 func RestoreHook(tx state.Tx) error {
-	state.IDRate.Raise(tx, replicaIDSequenceKey, firstReplicaID)
+	state.IDRate.AdvanceAfterRestore(tx, replicaIDSequenceKey, firstReplicaID)
 	gaps, err := readRestoreGaps(tx)
 	if err != nil {
 		return err
 	}
 	first := uint64(catalog.NextTableID(tx))
 	gaps.Gaps = append(gaps.Gaps, &storagepb.RestoreGap{
-		FirstTableId: first, EndTableId: state.TableIDRate.AfterRestore(tx, first), EndReplicaId: uint64(NextReplicaID(tx)),
+		FirstTableId: first, EndTableId: state.TableIDRate.ValueAfterRestore(tx, first), EndReplicaId: uint64(NextReplicaID(tx)),
 	})
 	tx.Put(restoreIDGapsKey, state.Encode(gaps))
 	if err := recordRestoredNodes(tx); err != nil {
@@ -120,8 +120,8 @@ func clearLeader(region *storagepb.RegionRecord) {
 
 func raiseVersions(v state.View, route *storagepb.RouteRecord) {
 	for _, region := range route.Regions {
-		region.LeaderEpoch = state.VersionRate.AfterRestore(v, region.LeaderEpoch)
-		region.ConfVersion = state.VersionRate.AfterRestore(v, region.ConfVersion)
+		region.LeaderEpoch = state.VersionRate.ValueAfterRestore(v, region.LeaderEpoch)
+		region.ConfVersion = state.VersionRate.ValueAfterRestore(v, region.ConfVersion)
 	}
-	route.RouteVersion = state.VersionRate.AfterRestore(v, route.RouteVersion)
+	route.RouteVersion = state.VersionRate.ValueAfterRestore(v, route.RouteVersion)
 }

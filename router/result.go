@@ -45,7 +45,7 @@ func (r *lazyTableResult) ShareWith(other proto.Message) bool {
 // decodeRoute decodes r.route into route, reusing its memory. It panics on failure, because this
 // process encoded the bytes itself.
 func (r *lazyTableResult) decodeRoute(route *storagepb.RouteRecord) {
-	if err := state.DecodeAgain(r.route, route); err != nil {
+	if err := state.DecodeReusingSlices(r.route, route); err != nil {
 		panic(err)
 	}
 }
@@ -68,5 +68,5 @@ func (r *lazyTableResult) WireSize() (int, bool) {
 // AppendWire implements state.EncodedByHand.
 func (r *lazyTableResult) AppendWire(b []byte) []byte {
 	b = wire.AppendMessage(b, 1, r.table)
-	return append(wire.AppendHead(b, 2, len(r.route)), r.route...)
+	return append(wire.AppendMessageHeader(b, 2, len(r.route)), r.route...)
 }

@@ -37,7 +37,7 @@ func (Rules) Agree(
 ) (heartbeat.ComparisonResult, error) {
 	address := func(id metasrv.NodeID) string { return heartbeat.Address(heartbeat.EncodedNode(v, id)) }
 	found, err := CompareReport(v, reporter, table, report, address)
-	if err != nil || len(found.Instructions) == 0 || machine.Quarantined(v) == nil {
+	if err != nil || len(found.Instructions) == 0 || machine.QuarantineRecord(v) == nil {
 		return found, err
 	}
 	asked := len(found.Instructions)

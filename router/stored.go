@@ -96,5 +96,5 @@ func routeError(table metasrv.TableID, err error) error {
 
 // Decode decodes r into route, reusing route's memory.
 func (r StoredRoute) Decode(route *storagepb.RouteRecord) error {
-	return routeError(r.Table, state.DecodeAgain(r.Value, route))
+	return routeError(r.Table, state.DecodeReusingSlices(r.Value, route))
 }

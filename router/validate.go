@@ -41,7 +41,7 @@ func PlanRegions(req *metasrvpb.CreateRequest) ([]*storagepb.PlannedRegion, erro
 		return nil, err
 	}
 	var regions wire.Slab[storagepb.PlannedRegion]
-	return regions.Take(nil, p.Len(), 1), nil
+	return regions.Alloc(nil, p.Len(), 1), nil
 }
 
 func validateCreate(req *metasrvpb.CreateRequest) error {

@@ -27,7 +27,7 @@ func routeKey(id metasrv.TableID) string { return state.IDKey(RoutePrefix, uint6
 
 // NextReplicaID returns the next replica id. All lower ids have been assigned.
 func NextReplicaID(v state.View) metasrv.ReplicaID {
-	return metasrv.ReplicaID(state.Peek(v, replicaIDSequenceKey, firstReplicaID))
+	return metasrv.ReplicaID(state.PeekSequence(v, replicaIDSequenceKey, firstReplicaID))
 }
 
 // Record is a table with its route.

@@ -148,7 +148,7 @@ func compared(t *testing.T, pairs iter.Seq2[string, []byte]) comparedState {
 		h.Add([]byte(key), value)
 		c.records[key] = string(value)
 	}
-	c.hash = h.At(machine.Position{})
+	c.hash = h.SumAt(machine.Position{})
 	return c
 }
 

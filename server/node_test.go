@@ -242,7 +242,7 @@ func (n *testNode) Status() raftfsm.Status {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return raftfsm.Status{Term: n.term, Revision: view.Revision(), State: "Follower", ClusterID: machine.ClusterID(view), CaughtUp: true,
-		DiskOut: n.diskOut != nil, DiskFull: n.diskOut, Quarantined: machine.Quarantined(view) != nil}
+		DiskOut: n.diskOut != nil, DiskFull: n.diskOut, Quarantined: machine.QuarantineRecord(view) != nil}
 }
 
 func (n *testNode) Hashes() raftfsm.Hashes {

@@ -30,8 +30,8 @@ func TestNewFieldsOfCommandsHaveVersionGates(t *testing.T) {
 					continue
 				}
 				gated++
-				if needs := m.Needs(kind, sample.Interface()); needs <= release.Version {
-					t.Errorf("%s with %s is proposed at cluster version %d, but members of %s don't know that: gate it with state.Needing",
+				if needs := m.RequiredVersion(kind, sample.Interface()); needs <= release.Version {
+					t.Errorf("%s with %s is proposed at cluster version %d, but members of %s don't know that: gate it with state.WithRequiredVersion",
 						kind, lacks, needs, release.Commit)
 				}
 			}

@@ -98,18 +98,18 @@ func (d *Datanode) Replicas() map[uint64]uint64 {
 	return have
 }
 
-// Serve sets the read and write capacity units that each replica reports per heartbeat.
-func (d *Datanode) Serve(rcus, wcus uint64) {
+// SetLoad sets the read and write capacity units that each replica reports per heartbeat.
+func (d *Datanode) SetLoad(rcus, wcus uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.rcus, d.wcus = rcus, wcus
 }
 
-// Deafen makes the datanode fail every instruction, until it is called with false.
-func (d *Datanode) Deafen(deaf bool) {
+// FailInstructions makes the datanode fail every instruction, until it is called with false.
+func (d *Datanode) FailInstructions(fail bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.failInstructions = deaf
+	d.failInstructions = fail
 }
 
 func (d *Datanode) collect(context.Context) (client.HeartbeatReport, error) {

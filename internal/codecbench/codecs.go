@@ -58,7 +58,7 @@ var vt = library{
 
 var plain = library{
 	// The wrapper hides the hand-written methods.
-	checkCommand: func(m message) { check(state.Known(struct{ proto.Message }{m})) },
+	checkCommand: func(m message) { check(state.CheckNoUnknownFields(struct{ proto.Message }{m})) },
 	encode:       func(m message) []byte { return must(proto.Marshal(m)) },
 	decode:       func(b []byte, m message) { check(proto.Unmarshal(b, m)) },
 	decodeStored: func(b []byte, m message) {
@@ -189,7 +189,7 @@ func roundTrips(name string, commands bool, messages ...message) codec {
 	return newCodec(create, name, 1, func() {
 		for i, m := range messages {
 			if commands {
-				check(state.Known(m))
+				check(state.CheckNoUnknownFields(m))
 			}
 			handTargets[i].(interface{ DecodeWire([]byte) bool }).DecodeWire(state.Encode(m))
 		}

@@ -111,7 +111,7 @@ func (f *Feed) tryRead(from uint64) (found []state.Revision, changed <-chan stru
 	oldest := f.oldestRevision()
 	switch {
 	case from < oldest:
-		return nil, nil, metasrv.ErrCompacted.With("changes are available from revision %d on, but revision %d was requested", oldest, from).At(oldest)
+		return nil, nil, metasrv.ErrCompacted.With("changes are available from revision %d on, but revision %d was requested", oldest, from).WithRevision(oldest)
 	case from <= f.lastRevision:
 		return slices.Clip(f.revisions[from-oldest:]), nil, nil
 	case f.changed == nil:

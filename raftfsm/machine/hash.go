@@ -25,30 +25,30 @@ func pairHash(key string, value []byte) uint64 {
 	if isResultKey(key) {
 		value = stripErrorText(value)
 	}
-	return mixPair(xxhash.Sum64String(key), xxhash.Sum64(value))
+	return combineHashes(xxhash.Sum64String(key), xxhash.Sum64(value))
 }
 
-func mixPair(key, value uint64) uint64 {
-	return mix(key*hashKeyFactor ^ bits.RotateLeft64(value, 31)*hashValueFactor)
+func combineHashes(key, value uint64) uint64 {
+	return mixBits(key*hashKeyFactor ^ bits.RotateLeft64(value, 31)*hashValueFactor)
 }
 
-// mix makes each bit of the result depend on every bit of h. It is the last step of splitmix64.
-func mix(h uint64) uint64 {
+// mixBits makes each bit of the result depend on every bit of h. It is the last step of splitmix64.
+func mixBits(h uint64) uint64 {
 	h = (h ^ h>>30) * 0xBF58476D1CE4E5B9
 	h = (h ^ h>>27) * 0x94D049BB133111EB
 	return h ^ h>>31
 }
 
 // Hash returns a hash of v's contents and Position.
-func (v *View) Hash() uint64 { return hashAt(v.hashSum, v.pos) }
+func (v *View) Hash() uint64 { return hashWithPosition(v.hashSum, v.pos) }
 
 // Hash returns the hash of the current state.
-func (m *Machine) Hash() uint64 { return hashAt(m.hashSum, m.pos) }
+func (m *Machine) Hash() uint64 { return hashWithPosition(m.hashSum, m.pos) }
 
-func hashAt(sum uint64, pos Position) uint64 {
+func hashWithPosition(sum uint64, pos Position) uint64 {
 	h := sum
 	for _, n := range [...]uint64{pos.Index, pos.Term, pos.Revision, uint64(pos.Now)} {
-		h = mix(h*hashKeyFactor ^ n)
+		h = mixBits(h*hashKeyFactor ^ n)
 	}
 	return h
 }
@@ -61,8 +61,8 @@ func (h *Hasher) Add(key, value []byte) {
 	if isResultKey(key) {
 		value = stripErrorText(value)
 	}
-	h.sum += mixPair(xxhash.Sum64(key), xxhash.Sum64(value))
+	h.sum += combineHashes(xxhash.Sum64(key), xxhash.Sum64(value))
 }
 
-// At returns the hash of a state that consists of the added pairs and has the position pos.
-func (h *Hasher) At(pos Position) uint64 { return hashAt(h.sum, pos) }
+// SumAt returns the hash of a state that consists of the added pairs and has the position pos.
+func (h *Hasher) SumAt(pos Position) uint64 { return hashWithPosition(h.sum, pos) }

@@ -102,7 +102,7 @@ func TestHashLeavesOutTheWordsOfRefusals(t *testing.T) {
 		var h Hasher
 		h.Add([]byte(resultKey(1, 2)), value)
 		v := NewView(Position{Index: 1}, maps.All(map[string][]byte{resultKey(1, 2): value}))
-		return v.Hash(), h.At(v.Position()), resultBytes(value)
+		return v.Hash(), h.SumAt(v.Position()), resultBytes(value)
 	}
 	hash, added, bytes := stateOf("TABLE_NOT_FOUND", "there is no table")
 	if h, a, b := stateOf("TABLE_NOT_FOUND", "no such table, create it first"); h != hash || a != added || b != bytes || h != a {

@@ -17,9 +17,9 @@ import (
 // Machine holds the replicated state and applies log entries to it. It is not safe for concurrent
 // use, but the views that it returns are.
 type Machine struct {
-	executors map[storagepb.CommandKind]executor
-	tree      *tree.Map
-	pos       Position
+	handlers map[storagepb.CommandKind]commandHandler
+	tree     *tree.Map
+	pos      Position
 	// hashSum is the sum of pairHash over all key-value pairs.
 	hashSum uint64
 	// resultMemory is the approximate memory, in bytes, of the command results cached by all
@@ -31,8 +31,8 @@ type Machine struct {
 	tx tx
 }
 
-// executor executes the commands of one kind.
-type executor struct {
+// commandHandler executes the commands of one kind.
+type commandHandler struct {
 	applier state.Applier
 	// sinceVersion is the command version that introduced this kind of command.
 	sinceVersion uint32
@@ -58,13 +58,13 @@ type Outcome struct {
 // New returns a machine with an empty state. It panics if two appliers handle the same kind of
 // command.
 func New(appliers ...state.Applier) *Machine {
-	m := &Machine{executors: make(map[storagepb.CommandKind]executor), maxVersion: EntryVersion}
+	m := &Machine{handlers: make(map[storagepb.CommandKind]commandHandler), maxVersion: EntryVersion}
 	for _, a := range append([]state.Applier{m.systemApplier()}, appliers...) {
 		for _, kind := range a.Kinds() {
-			if _, taken := m.executors[kind]; taken {
+			if _, taken := m.handlers[kind]; taken {
 				panic(fmt.Sprintf("two appliers for %s", kind))
 			}
-			m.executors[kind] = executor{applier: a, sinceVersion: introducedInVersion(a, kind)}
+			m.handlers[kind] = commandHandler{applier: a, sinceVersion: introducedInVersion(a, kind)}
 		}
 	}
 	m.Reset(NewView(Position{}, func(func(string, []byte) bool) {}))
@@ -126,8 +126,8 @@ func (m *Machine) Apply(index, term uint64, data []byte) (Outcome, error) {
 	dst := make([]storagepb.Result, len(entry.Commands))
 	for i, c := range entry.Commands {
 		result := &dst[i]
-		if since := m.Since(c.Kind); since > entry.Version {
-			result, err = refusalResult(metasrv.ErrClusterVersion.With("%s exists since version %d, so it can't be executed in an entry of version %d",
+		if since := m.IntroducedInVersion(c.Kind); since > entry.Version {
+			result, err = errorToResult(metasrv.ErrClusterVersion.With("%s exists since version %d, so it can't be executed in an entry of version %d",
 				c.Kind, since, entry.Version), m.pos.Revision)
 		} else {
 			result, out.Messages[i], err = m.applyCommand(term, c, result, &out)
@@ -154,12 +154,12 @@ func (m *Machine) applyCommand(term uint64, c *storagepb.Command, dst *storagepb
 // execute runs c in a transaction. It returns the result and, separately, the result's unencoded
 // payload.
 func (m *Machine) execute(term uint64, c *storagepb.Command, dst *storagepb.Result, out *Outcome) (*storagepb.Result, proto.Message, error) {
-	executor, known := m.executors[c.Kind]
+	executor, known := m.handlers[c.Kind]
 	if !known {
 		return nil, nil, fmt.Errorf("kind %s is unknown to this version of metasrv", c.Kind)
 	}
 	if c.PlannedTerm != 0 && c.PlannedTerm != term {
-		r, err := refusalResult(metasrv.ErrStaleTerm.With("%s was planned in term %d, but it is now term %d", c.Kind, c.PlannedTerm, term), m.pos.Revision)
+		r, err := errorToResult(metasrv.ErrStaleTerm.With("%s was planned in term %d, but it is now term %d", c.Kind, c.PlannedTerm, term), m.pos.Revision)
 		return r, nil, err
 	}
 	t := &m.tx
@@ -167,7 +167,7 @@ func (m *Machine) execute(term uint64, c *storagepb.Command, dst *storagepb.Resu
 	message, err := executor.applier.Apply(t, c.Kind, c.Payload)
 	if err != nil {
 		t.rollback()
-		r, err := refusalResult(err, m.pos.Revision)
+		r, err := errorToResult(err, m.pos.Revision)
 		return r, nil, err
 	}
 	if changes := m.commitTx(t, out); len(changes) > 0 {
@@ -222,8 +222,8 @@ func (o *Outcome) Result(i int) (state.Result, error) {
 	return r, err
 }
 
-// Encoded encodes o.Messages into o.Results, and returns o.Results.
-func (o *Outcome) Encoded() []*storagepb.Result {
+// EncodeResults encodes o.Messages into o.Results, and returns o.Results.
+func (o *Outcome) EncodeResults() []*storagepb.Result {
 	for i, message := range o.Messages {
 		if message != nil {
 			o.Results[i].Payload, o.Messages[i] = state.Encode(message), nil
@@ -232,9 +232,9 @@ func (o *Outcome) Encoded() []*storagepb.Result {
 	return o.Results
 }
 
-// refusalResult converts a *metasrv.Error to a command result. Any other error may be
+// errorToResult converts a *metasrv.Error to a command result. Any other error may be
 // nondeterministic, so it is returned as is and stops the member.
-func refusalResult(err error, revision uint64) (*storagepb.Result, error) {
+func errorToResult(err error, revision uint64) (*storagepb.Result, error) {
 	e, ok := errors.AsType[*metasrv.Error](err)
 	if !ok {
 		return nil, err

@@ -51,9 +51,9 @@ func (testApplier) Apply(tx state.Tx, kind storagepb.CommandKind, payload []byte
 		if _, fresh := tx.Get("fresh"); !fresh {
 			return nil, metasrv.ErrStaleIncarnation.With("refused")
 		}
-		return &storagepb.KvResult{Deleted: int64(state.Next(tx, "counter", 1))}, nil
+		return &storagepb.KvResult{Deleted: int64(state.NextSequence(tx, "counter", 1))}, nil
 	case count:
-		return &storagepb.KvResult{Deleted: int64(state.Next(tx, "counter", 1))}, nil
+		return &storagepb.KvResult{Deleted: int64(state.NextSequence(tx, "counter", 1))}, nil
 	default:
 		tx.Put(string(c.Key), c.Value)
 		tx.Delete("other")
@@ -88,7 +88,7 @@ func (f *fixture) applyEntry(term uint64, entry *storagepb.Entry) []*storagepb.R
 		f.t.Fatal(err)
 	}
 	f.feed = append(f.feed, out.Revisions...)
-	return out.Encoded()
+	return out.EncodeResults()
 }
 
 func (f *fixture) openSession() uint64 {
@@ -188,7 +188,7 @@ func TestRetryReturnsTheFirstResult(t *testing.T) {
 			t.Errorf("a retry returned %v, want %v", r, results[0])
 		}
 	}
-	if n := state.Peek(f.View(), "counter", 1); n != 2 {
+	if n := state.PeekSequence(f.View(), "counter", 1); n != 2 {
 		t.Errorf("executed %d times, want once", n-1)
 	}
 }

@@ -10,38 +10,38 @@ import (
 
 const (
 	memberPrefix = SystemPrefix + "member/"
-	// removedPrefix is the prefix for the records of removed members. Their ids must not be used
+	// removedMemberPrefix is the prefix for the records of removed members. Their ids must not be used
 	// again, because a removed member may still believe that it can vote.
-	removedPrefix = SystemPrefix + "removed/"
-	planKey       = SystemPrefix + "member-plan"
+	removedMemberPrefix = SystemPrefix + "removed/"
+	memberPlanKey       = SystemPrefix + "member-plan"
 )
 
-// PlanSince is the command version that introduced the MemberPlan.
-const PlanSince = 4
+// MemberPlanVersion is the command version that introduced the MemberPlan.
+const MemberPlanVersion = 4
 
-func planMembers(tx state.Tx, plan *storagepb.MemberPlan) (*emptypb.Empty, error) {
-	putPlan(tx, plan)
+func applyMemberPlan(tx state.Tx, plan *storagepb.MemberPlan) (*emptypb.Empty, error) {
+	putMemberPlan(tx, plan)
 	return &emptypb.Empty{}, nil
 }
 
-func putPlan(tx state.Tx, plan *storagepb.MemberPlan) {
+func putMemberPlan(tx state.Tx, plan *storagepb.MemberPlan) {
 	if len(plan.GetPromote())+len(plan.GetLost()) == 0 {
-		tx.Delete(planKey)
+		tx.Delete(memberPlanKey)
 		return
 	}
-	tx.Put(planKey, state.Encode(plan))
+	tx.Put(memberPlanKey, state.Encode(plan))
 }
 
-// Plan returns the pending membership changes: members to promote and lost voters to replace. It is
+// MemberPlan returns the pending membership changes: members to promote and lost voters to replace. It is
 // empty if there are none.
-func Plan(v Getter) *storagepb.MemberPlan {
+func MemberPlan(v Getter) *storagepb.MemberPlan {
 	plan := &storagepb.MemberPlan{}
-	readRecord(v, planKey, plan)
+	readRecord(v, memberPlanKey, plan)
 	return plan
 }
 
 func publishMember(tx state.Tx, c *storagepb.PublishMember) (*emptypb.Empty, error) {
-	if gone, was := Removed(tx, c.GetMember().GetId()); was {
+	if gone, was := RemovedMember(tx, c.GetMember().GetId()); was {
 		return nil, metasrv.ErrMemberRemoved.With("member %s was removed", gone.Id)
 	}
 	return putMember(tx, c.Member)
@@ -59,8 +59,8 @@ func removeMember(tx state.Tx, c *storagepb.RemoveMember) (*emptypb.Empty, error
 	if c.GetId() == "" {
 		return nil, metasrv.InvalidArgument("id", "is empty")
 	}
-	if _, was := Removed(tx, c.Id); !was {
-		tx.Put(removedPrefix+c.Id, state.Encode(&storagepb.RemovedMember{Id: c.Id, RaftAddr: c.RaftAddr, RemovedAtMs: c.WallTimeMs}))
+	if _, was := RemovedMember(tx, c.Id); !was {
+		tx.Put(removedMemberPrefix+c.Id, state.Encode(&storagepb.RemovedMember{Id: c.Id, RaftAddr: c.RaftAddr, RemovedAtMs: c.WallTimeMs}))
 	}
 	tx.Delete(memberPrefix + c.Id)
 	return &emptypb.Empty{}, nil
@@ -87,11 +87,11 @@ func Members(v state.View) []*storagepb.MemberRecord {
 	return members
 }
 
-// Removed returns the tombstone of the member with the given id, and whether that member was
+// RemovedMember returns the tombstone of the member with the given id, and whether that member was
 // removed.
-func Removed(v Getter, id string) (*storagepb.RemovedMember, bool) {
+func RemovedMember(v Getter, id string) (*storagepb.RemovedMember, bool) {
 	record := &storagepb.RemovedMember{}
-	if !readRecord(v, removedPrefix+id, record) {
+	if !readRecord(v, removedMemberPrefix+id, record) {
 		return nil, false
 	}
 	return record, true

@@ -29,13 +29,13 @@ func isResultKey[K string | []byte](key K) bool {
 	return len(key) > len(sessionPrefix)+len("0000000000000000") && string(key[:len(sessionPrefix)]) == sessionPrefix
 }
 
-// refusalField is the protobuf field number of storagepb.Result.refusal.
-const refusalField = 2
+// refusalFieldNumber is the protobuf field number of storagepb.Result.refusal.
+const refusalFieldNumber = 2
 
 // stripErrorText strips the error text from an encoded command result. The text may differ between
 // builds, so it must not affect command execution or the state hash.
 func stripErrorText(value []byte) []byte {
-	if _, refusal := state.Field(value, refusalField); refusal == nil {
+	if _, refusal := state.Field(value, refusalFieldNumber); refusal == nil {
 		return value
 	}
 	result := &storagepb.Result{}
@@ -54,9 +54,9 @@ func (m *Machine) executeOnce(term uint64, c *storagepb.Command, dst *storagepb.
 	session, remembered, err := m.lookupResult(c.Id)
 	switch {
 	case err != nil:
-		return refusalResult(err, m.pos.Revision)
+		return errorToResult(err, m.pos.Revision)
 	case remembered != nil && remembered.Kind != c.Kind:
-		return refusalResult(metasrv.InvalidArgument("header.request_id", "sequence %d of session %d was already used for another request, a %s",
+		return errorToResult(metasrv.InvalidArgument("header.request_id", "sequence %d of session %d was already used for another request, a %s",
 			c.Id.Sequence, c.Id.Session, remembered.Kind), m.pos.Revision)
 	case remembered != nil:
 		return remembered, nil
@@ -70,7 +70,7 @@ func (m *Machine) executeOnce(term uint64, c *storagepb.Command, dst *storagepb.
 	session.LastUsedMs = uint64(m.pos.Now)
 	var result *storagepb.Result
 	if full := m.checkResultLimits(c.Id, session, others); full != nil {
-		result, err = refusalResult(full, m.pos.Revision)
+		result, err = errorToResult(full, m.pos.Revision)
 	} else {
 		var message proto.Message
 		if result, message, err = m.execute(term, c, dst, out); message != nil {
@@ -122,13 +122,13 @@ func (m *Machine) lookupResult(id *storagepb.CommandId) (*storagepb.SessionRecor
 		return nil, nil, metasrv.ErrSessionExpired.With("sequence %d of session %d was acknowledged, so its result is no longer available",
 			id.Sequence, id.Session)
 	}
-	result, err := Remembered(m, id)
+	result, err := CachedResult(m, id)
 	return session, result, err
 }
 
-// Remembered returns the cached result of the command with the given id, or nil. Call it before
+// CachedResult returns the cached result of the command with the given id, or nil. Call it before
 // rejecting a proposal, because a retry of an executed command must get the original result.
-func Remembered(v state.View, id *storagepb.CommandId) (*storagepb.Result, error) {
+func CachedResult(v state.View, id *storagepb.CommandId) (*storagepb.Result, error) {
 	value, ok := v.Get(resultKey(id.GetSession(), id.GetSequence()))
 	if !ok {
 		return nil, nil

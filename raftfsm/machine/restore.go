@@ -23,7 +23,7 @@ type RestoreOptions struct {
 	// KeepIDs keeps the ids of the other old members reserved, by marking those members as removed.
 	KeepIDs bool
 	// Origin is a human-readable description of the state's source. WallTimeMs is the time of the
-	// restore, from which new ids and revisions are derived: see state.Rate.
+	// restore, from which new ids and revisions are derived: see state.SequenceRate.
 	Origin     string
 	WallTimeMs int64
 	// Adopters are hooks that advance each package's id and version sequences past any values used
@@ -56,7 +56,7 @@ func Restore(v *View, opts RestoreOptions) (*View, error) {
 		t.Delete(key)
 	}
 	putSessionCount(t, 0)
-	state.IDRate.Raise(t, sessionSequenceKey, 1)
+	state.IDRate.AdvanceAfterRestore(t, sessionSequenceKey, 1)
 	for _, hook := range opts.Adopters {
 		if err := hook(t); err != nil {
 			return nil, err
@@ -65,7 +65,7 @@ func Restore(v *View, opts RestoreOptions) (*View, error) {
 	pos := v.pos
 	pos.Index++
 	pos.Term++
-	pos.Revision = state.IDRate.AfterRestore(t, pos.Revision)
+	pos.Revision = state.IDRate.ValueAfterRestore(t, pos.Revision)
 	return NewView(pos, ascend(t.tree, "", "")), nil
 }
 
@@ -74,18 +74,18 @@ func Restore(v *View, opts RestoreOptions) (*View, error) {
 func resetMembers(t *tx, opts RestoreOptions) {
 	lost := slices.DeleteFunc(slices.Clone(opts.Voters), func(id string) bool { return id == opts.Member })
 	lost = lost[:min(len(lost), max(0, len(opts.Voters)-1))] // opts.Member replaces one voter
-	putPlan(t, &storagepb.MemberPlan{Lost: lost, Recovered: opts.KeepIDs && len(lost) > 0})
+	putMemberPlan(t, &storagepb.MemberPlan{Lost: lost, Recovered: opts.KeepIDs && len(lost) > 0})
 	if !opts.KeepIDs {
 		// Ids of removed members are reserved so that those members can't vote again. They can't
 		// join the restored raft group anyway, so free the ids.
-		for key := range t.Ascend(removedPrefix, prefixEnd(removedPrefix)) {
+		for key := range t.Ascend(removedMemberPrefix, prefixEnd(removedMemberPrefix)) {
 			t.Delete(key)
 		}
 	}
 	for _, member := range Members(t) {
 		t.Delete(memberPrefix + member.Id)
 		if opts.KeepIDs && member.Id != opts.Member {
-			t.Put(removedPrefix+member.Id, state.Encode(&storagepb.RemovedMember{
+			t.Put(removedMemberPrefix+member.Id, state.Encode(&storagepb.RemovedMember{
 				Id: member.Id, RaftAddr: member.RaftAddr, RemovedAtMs: opts.WallTimeMs,
 			}))
 		}
@@ -106,9 +106,9 @@ func endQuarantine(tx state.Tx, c *storagepb.EndQuarantine) (*emptypb.Empty, err
 	return &emptypb.Empty{}, nil
 }
 
-// Quarantined returns the quarantine record if v was restored and no operator has confirmed it yet.
+// QuarantineRecord returns the quarantine record if v was restored and no operator has confirmed it yet.
 // Otherwise it returns nil.
-func Quarantined(v Getter) *storagepb.Quarantine { return Cluster(v).GetQuarantine() }
+func QuarantineRecord(v Getter) *storagepb.Quarantine { return Cluster(v).GetQuarantine() }
 
 // NewEmptyView returns a state that contains only clusterID. Pass it to Restore to rebuild a
 // cluster without a backup.

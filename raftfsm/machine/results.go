@@ -14,13 +14,13 @@ import (
 // same limits, so changing them requires a new command version.
 //
 // Above hardResultLimit, all sessions' commands are rejected. Above softResultLimit, only sessions
-// that exceed sessionFairShare are affected, so a few clients that never acknowledge results can't
+// that exceed sessionFairShareBytes are affected, so a few clients that never acknowledge results can't
 // block the others. For scale, 1,000 frontends with 64 concurrent requests each need about 20 MiB.
 const (
 	hardResultLimit = 128 << 20
 	softResultLimit = hardResultLimit / 2
-	// sessionFairShare is the per-session limit in bytes while the total is above softResultLimit.
-	sessionFairShare = 256 << 10
+	// sessionFairShareBytes is the per-session limit in bytes while the total is above softResultLimit.
+	sessionFairShareBytes = 256 << 10
 	// resultOverheadBytes is the approximate memory overhead of one cached result: its key and its
 	// tree slot.
 	resultOverheadBytes = 256
@@ -75,7 +75,7 @@ func (m *Machine) checkResultLimits(id *storagepb.CommandId, session *storagepb.
 	}
 	own := sessionMemory(session)
 	all := own + others
-	if m.pos.Version < resultLimitsVersion || all < softResultLimit || all < hardResultLimit && own < sessionFairShare {
+	if m.pos.Version < resultLimitsVersion || all < softResultLimit || all < hardResultLimit && own < sessionFairShareBytes {
 		return nil
 	}
 	return metasrv.ErrSessionFull.With("unacknowledged results take %d MiB in all sessions, and at most %d MiB are allowed. They take %d KiB "+

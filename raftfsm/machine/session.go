@@ -33,7 +33,7 @@ func openSession(tx state.Tx, _ *storagepb.OpenSession) (*storagepb.OpenSessionR
 		return nil, metasrv.ErrTooManySessions.With("%d sessions are open, which is the maximum. A session ends when its client closes it, or when it was not used for %s",
 			open, SessionTTL(tx, tx.Now()))
 	}
-	session := state.Next(tx, sessionSequenceKey, 1)
+	session := state.NextSequence(tx, sessionSequenceKey, 1)
 	now := uint64(tx.Now())
 	tx.Put(sessionKey(session), state.Encode(&storagepb.SessionRecord{OpenedAtMs: now, LastUsedMs: now}))
 	putSessionCount(tx, open+1)
@@ -59,7 +59,7 @@ func deleteSession(tx state.Tx, session uint64) {
 // have been used, or the TTL extended, since the command was proposed.
 func expireSessions(tx state.Tx, c *storagepb.ExpireSessions) (*storagepb.ExpireSessionsResult, error) {
 	result := &storagepb.ExpireSessionsResult{}
-	until := expiryCutoff(tx, tx.Now())
+	until := sessionExpiryCutoff(tx, tx.Now())
 	for _, use := range c.Sessions {
 		record := &storagepb.SessionRecord{}
 		if !readRecord(tx, sessionKey(use.Session), record) || record.LastUsedMs != use.LastUsedMs || record.LastUsedMs >= until {
@@ -112,10 +112,10 @@ func ConfiguredSessionTTL(v state.View) time.Duration {
 	return time.Duration(config.TtlMs) * time.Millisecond
 }
 
-// expiryCutoff returns a leader time such that sessions last used before it have expired. Clients
+// sessionExpiryCutoff returns a leader time such that sessions last used before it have expired. Clients
 // can't use their sessions while there is no leader. So for one TTL after an election it returns 0,
 // and no session expires.
-func expiryCutoff(v state.View, now state.LeaderTime) uint64 {
+func sessionExpiryCutoff(v state.View, now state.LeaderTime) uint64 {
 	ttl := uint64(SessionTTL(v, now).Milliseconds())
 	leader := &storagepb.LeaderRecord{}
 	if ttl == 0 || !readRecord(v, leaderKey, leader) || uint64(now) < leader.EstablishedAtMs+ttl {
@@ -126,7 +126,7 @@ func expiryCutoff(v state.View, now state.LeaderTime) uint64 {
 
 // ExpiredSessions returns at most limit sessions that have expired at now.
 func ExpiredSessions(v state.View, now state.LeaderTime, limit int) []*storagepb.SessionUse {
-	until := expiryCutoff(v, now)
+	until := sessionExpiryCutoff(v, now)
 	if until == 0 {
 		return nil
 	}
@@ -169,7 +169,7 @@ func firstSessionKey(v state.View, from string) string {
 
 // CountSessions returns the number of open sessions.
 func CountSessions(v state.View) uint64 {
-	return state.Peek(v, sessionCountKey, 0)
+	return state.PeekSequence(v, sessionCountKey, 0)
 }
 
 func putSessionCount(tx state.Tx, n uint64) {

@@ -268,7 +268,7 @@ func TestRefusedPlanIsNotRemembered(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if n := state.Peek(f.View(), "counter", 1); n != 2 {
+	if n := state.PeekSequence(f.View(), "counter", 1); n != 2 {
 		t.Errorf("executed %d times, want once", n-1)
 	}
 }

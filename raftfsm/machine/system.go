@@ -27,7 +27,7 @@ func (m *Machine) systemApplier() state.Applier {
 		state.On(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SESSIONS, configureSessions),
 		state.On(storagepb.CommandKind_COMMAND_KIND_REMOVE_MEMBER, removeMember),
 		state.On(storagepb.CommandKind_COMMAND_KIND_END_QUARANTINE, endQuarantine),
-		state.On(storagepb.CommandKind_COMMAND_KIND_PLAN_MEMBERS, planMembers).Since(PlanSince),
+		state.On(storagepb.CommandKind_COMMAND_KIND_PLAN_MEMBERS, applyMemberPlan).Since(MemberPlanVersion),
 	)
 }
 

@@ -29,14 +29,14 @@ type writeRecord struct {
 	existed, exists bool
 }
 
-// maxReusedWrites is the largest tx.writes buffer that is reused between commands. It is also the
+// maxReusedUndoLogLen is the largest tx.writes buffer that is reused between commands. It is also the
 // size above which mergeWrites switches from a linear search to a map.
-const maxReusedWrites = 16
+const maxReusedUndoLogLen = 16
 
 // begin resets t for the next command, reusing the writes buffer.
 func (t *tx) begin(m *Machine) {
 	writes := t.writes[:0]
-	if cap(writes) > maxReusedWrites {
+	if cap(writes) > maxReusedUndoLogLen {
 		writes = nil
 	}
 	clear(writes[:cap(writes)])
@@ -95,7 +95,7 @@ func mergeWrites(writes []writeRecord) []writeRecord {
 	find := func(key string) int {
 		return slices.IndexFunc(merged, func(w writeRecord) bool { return w.key == key })
 	}
-	if len(writes) > maxReusedWrites {
+	if len(writes) > maxReusedUndoLogLen {
 		at := make(map[string]int, len(writes))
 		find = func(key string) int {
 			if i, again := at[key]; again {
@@ -118,17 +118,17 @@ func mergeWrites(writes []writeRecord) []writeRecord {
 func (w *writeRecord) toChange() state.Change {
 	c := state.Change{Key: w.key}
 	if w.exists {
-		c.Value = nonNil(w.value)
+		c.Value = emptyIfNil(w.value)
 	}
 	if w.existed {
-		c.Prev = nonNil(w.prev)
+		c.Prev = emptyIfNil(w.prev)
 	}
 	return c
 }
 
-// nonNil converts nil to an empty slice, because nil in a state.Change means that the key doesn't
+// emptyIfNil converts nil to an empty slice, because nil in a state.Change means that the key doesn't
 // exist.
-func nonNil(b []byte) []byte {
+func emptyIfNil(b []byte) []byte {
 	if b == nil {
 		return []byte{}
 	}

@@ -15,7 +15,7 @@ import (
 func TestWritesOfAKeyAreJoined(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		var writes, want []writeRecord
-		n := rapid.IntRange(0, 3*maxReusedWrites).Draw(t, "writes")
+		n := rapid.IntRange(0, 3*maxReusedUndoLogLen).Draw(t, "writes")
 		for i := range n {
 			w := writeRecord{
 				key:  fmt.Sprint(rapid.IntRange(0, n).Draw(t, "key")),

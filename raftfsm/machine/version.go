@@ -27,8 +27,8 @@ func (e *TooOldError) Error() string {
 		"Install the release of metasrv that the other members run, and start this member again. Its data is intact", e.Need, e.Known)
 }
 
-// Know overrides the highest supported command version, to simulate an older or newer build.
-func (m *Machine) Know(version uint32) { m.maxVersion = version }
+// SetMaxCommandVersion overrides the highest supported command version, to simulate an older or newer build.
+func (m *Machine) SetMaxCommandVersion(version uint32) { m.maxVersion = version }
 
 // checkVersion returns a TooOldError if the given command version is not supported.
 func (m *Machine) checkVersion(version uint32) error {
@@ -46,9 +46,11 @@ type Versioned interface {
 	Needs(kind storagepb.CommandKind, payload proto.Message) uint32
 }
 
-// Since returns the command version that introduced kind, or 0 if no applier handles it. It is safe
+// IntroducedInVersion returns the command version that introduced kind, or 0 if no applier handles it. It is safe
 // for concurrent use.
-func (m *Machine) Since(kind storagepb.CommandKind) uint32 { return m.executors[kind].sinceVersion }
+func (m *Machine) IntroducedInVersion(kind storagepb.CommandKind) uint32 {
+	return m.handlers[kind].sinceVersion
+}
 
 func introducedInVersion(applier state.Applier, kind storagepb.CommandKind) uint32 {
 	if v, ok := applier.(Versioned); ok {
@@ -57,11 +59,11 @@ func introducedInVersion(applier state.Applier, kind storagepb.CommandKind) uint
 	return FirstVersion
 }
 
-// Needs returns the minimum command version for the given kind and payload, or 0 if no applier
+// RequiredVersion returns the minimum command version for the given kind and payload, or 0 if no applier
 // handles kind. It is safe for concurrent use.
-func (m *Machine) Needs(kind storagepb.CommandKind, payload proto.Message) uint32 {
-	since := m.Since(kind)
-	if v, ok := m.executors[kind].applier.(Versioned); ok && since > 0 {
+func (m *Machine) RequiredVersion(kind storagepb.CommandKind, payload proto.Message) uint32 {
+	since := m.IntroducedInVersion(kind)
+	if v, ok := m.handlers[kind].applier.(Versioned); ok && since > 0 {
 		return max(since, v.Needs(kind, payload))
 	}
 	return since
@@ -70,7 +72,7 @@ func (m *Machine) Needs(kind storagepb.CommandKind, payload proto.Message) uint3
 // NewPayload returns an empty payload message for the given command kind, or nil if its type is
 // unknown.
 func (m *Machine) NewPayload(kind storagepb.CommandKind) proto.Message {
-	if a, ok := m.executors[kind].applier.(interface {
+	if a, ok := m.handlers[kind].applier.(interface {
 		NewPayload(storagepb.CommandKind) proto.Message
 	}); ok {
 		return a.NewPayload(kind)

@@ -61,7 +61,7 @@ func TestLaterVersionStopsTheMember(t *testing.T) {
 		"a cluster version":              state.Encode(&storagepb.Entry{Version: 1, Commands: []*storagepb.Command{{Kind: raise, Payload: raised}}}),
 	} {
 		f := newVersionFixture(t)
-		f.Know(1)
+		f.SetMaxCommandVersion(1)
 		before := f.View().Hash()
 		_, err := f.Apply(f.index+1, 1, entry)
 		if tooOld, ok := errors.AsType[*TooOldError](err); !ok || tooOld.Need != 2 || tooOld.Known != 1 || !strings.Contains(err.Error(), "Install") {
@@ -91,9 +91,9 @@ func TestCommandNeedsItsVersion(t *testing.T) {
 		tx.Put("later", nil)
 		return &storagepb.KvResult{}, nil
 	}).Since(2)))
-	m.Know(2)
-	if m.Since(later) != 2 || m.Since(put) != 0 || m.Since(raise) != 1 {
-		t.Errorf("since %d, %d, %d", m.Since(later), m.Since(put), m.Since(raise))
+	m.SetMaxCommandVersion(2)
+	if m.IntroducedInVersion(later) != 2 || m.IntroducedInVersion(put) != 0 || m.IntroducedInVersion(raise) != 1 {
+		t.Errorf("since %d, %d, %d", m.IntroducedInVersion(later), m.IntroducedInVersion(put), m.IntroducedInVersion(raise))
 	}
 	for version, executed := range []bool{1: false, 2: true} {
 		if version == 0 {

@@ -43,8 +43,8 @@ func NewView(pos Position, pairs iter.Seq2[string, []byte]) *View {
 	return v
 }
 
-// At returns a copy of v with its position set to pos. The cluster version is unchanged.
-func (v *View) At(pos Position) *View {
+// WithPosition returns a copy of v with its position set to pos. The cluster version is unchanged.
+func (v *View) WithPosition(pos Position) *View {
 	pos.Version = v.pos.Version
 	return &View{tree: v.tree, pos: pos, hashSum: v.hashSum}
 }

@@ -54,8 +54,8 @@ func NewAt(version uint32, appliers ...state.Applier) *Node {
 	return &Node{machine: m, feed: machine.NewFeed(0, feedBytes), view: m.View(), term: 1}
 }
 
-// From returns a Node whose initial state is view, such as the result of machine.Restore.
-func From(view *machine.View, appliers ...state.Applier) *Node {
+// NewFromView returns a Node whose initial state is view, such as the result of machine.Restore.
+func NewFromView(view *machine.View, appliers ...state.Applier) *Node {
 	m, pos := machine.New(appliers...), view.Position()
 	m.Reset(view)
 	return &Node{machine: m, feed: machine.NewFeed(pos.Revision, feedBytes), view: view, term: pos.Term, now: pos.Now}
@@ -87,12 +87,12 @@ func (n *Node) Propose(ctx context.Context, p state.Proposal) (state.Result, err
 	if err := ctx.Err(); err != nil {
 		return state.Result{}, err
 	}
-	if err := state.Known(p.Payload); err != nil {
+	if err := state.CheckNoUnknownFields(p.Payload); err != nil {
 		return state.Result{}, metasrv.ErrInvalidArgument.With("%s: %v", p.Kind, err)
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if needs, current := n.machine.Needs(p.Kind, p.Payload), n.view.Position().Version; needs > current {
+	if needs, current := n.machine.RequiredVersion(p.Kind, p.Payload), n.view.Position().Version; needs > current {
 		return state.Result{}, metasrv.ErrClusterVersion.With("%s needs cluster version %d, but the cluster has version %d", p.Kind, needs, current)
 	}
 	entry := state.Encode(&storagepb.Entry{
@@ -108,7 +108,7 @@ func (n *Node) Propose(ctx context.Context, p state.Proposal) (state.Result, err
 	}
 	n.view = n.machine.View()
 	n.feed.Publish(out.Revisions)
-	return machine.ResultOf(out.Encoded()[0])
+	return machine.ResultOf(out.EncodeResults()[0])
 }
 
 // View returns the current state.

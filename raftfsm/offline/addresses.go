@@ -12,7 +12,7 @@ import (
 // next start. Use it when all addresses change at once. members must list the whole cluster. It
 // returns each known member's old and new address, sorted by id.
 func (m Member) SetAddresses(members []raftfsm.Server) (changes []raftfsm.AddressChange, err error) {
-	err = m.stopped().SetAddresses(func(known []raftfsm.Server) ([]raftfsm.AddressChange, error) {
+	err = m.asStoppedMember().SetAddresses(func(known []raftfsm.Server) ([]raftfsm.AddressChange, error) {
 		changes, err = addressChanges(known, members)
 		return changes, err
 	})

@@ -41,7 +41,7 @@ type Member struct {
 	Adopters []state.RestoreHook
 }
 
-func (m Member) stopped() raftfsm.StoppedMember {
+func (m Member) asStoppedMember() raftfsm.StoppedMember {
 	return raftfsm.StoppedMember{MemberID: m.ID, RaftAddr: m.RaftAddr, DataDir: m.DataDir, Appliers: m.Appliers, LogStore: m.LogStore}
 }
 
@@ -49,7 +49,7 @@ func (m Member) stopped() raftfsm.StoppedMember {
 // reuses an old member's address while the old cluster still has a quorum. origin is a
 // human-readable description of the snapshot's source.
 func (m Member) Restore(r io.Reader, origin string) (raftfsm.StateSummary, error) {
-	if err := m.stopped().CheckEmpty(); err != nil {
+	if err := m.asStoppedMember().CheckEmpty(); err != nil {
 		return raftfsm.StateSummary{}, err
 	}
 	saved, err := raftfsm.ReadSnapshot(r)
@@ -62,11 +62,11 @@ func (m Member) Restore(r io.Reader, origin string) (raftfsm.StateSummary, error
 		if found.Members = members; !m.reusesAddressOf(members) {
 			continue
 		}
-		if err := m.refuseIfClusterRuns(found, ""); err != nil {
+		if err := m.checkClusterIsDown(found, ""); err != nil {
 			return saved.Found, err
 		}
 	}
-	return saved.Found, m.stopped().Create(saved, machine.RestoreOptions{Origin: origin, Adopters: m.Adopters})
+	return saved.Found, m.asStoppedMember().Create(saved, machine.RestoreOptions{Origin: origin, Adopters: m.Adopters})
 }
 
 // Rebuild creates a data folder for a cluster whose members and backups are all lost. The state has
@@ -74,14 +74,14 @@ func (m Member) Restore(r io.Reader, origin string) (raftfsm.StateSummary, error
 func (m Member) Rebuild(clusterID uint64, origin string) (raftfsm.StateSummary, error) {
 	lost := raftfsm.EmptyState(clusterID)
 	lost.LogStore = m.LogStore
-	return lost.Found, m.stopped().Create(lost, machine.RestoreOptions{Origin: origin, Adopters: m.Adopters})
+	return lost.Found, m.asStoppedMember().Create(lost, machine.RestoreOptions{Origin: origin, Adopters: m.Adopters})
 }
 
 // Recover turns m, a survivor of quorum loss, into a single-member cluster. It fails if m and the
 // running members would form a quorum, or if another member was already recovered. It calls confirm
 // before replacing any file. kept is the directory to which the old files were moved.
 func (m Member) Recover(origin string, confirm func(raftfsm.StateSummary) error) (found raftfsm.StateSummary, kept string, err error) {
-	saved, err := m.stopped().Read()
+	saved, err := m.asStoppedMember().Read()
 	if err != nil {
 		return raftfsm.StateSummary{}, "", err
 	}
@@ -90,12 +90,12 @@ func (m Member) Recover(origin string, confirm func(raftfsm.StateSummary) error)
 	if saved.ClusterID == 0 {
 		return saved.Found, "", fmt.Errorf("member %s has no state of a cluster: recover another member, or bootstrap a new cluster", m.ID)
 	}
-	if err := m.refuseIfClusterRuns(saved.Found, m.ID); err != nil {
+	if err := m.checkClusterIsDown(saved.Found, m.ID); err != nil {
 		return saved.Found, "", err
 	}
 	if err := confirm(saved.Found); err != nil {
 		return saved.Found, "", err
 	}
-	kept, err = m.stopped().Replace(saved, machine.RestoreOptions{Origin: origin, KeepIDs: true, Adopters: m.Adopters})
+	kept, err = m.asStoppedMember().Replace(saved, machine.RestoreOptions{Origin: origin, KeepIDs: true, Adopters: m.Adopters})
 	return saved.Found, kept, err
 }

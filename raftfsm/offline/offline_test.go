@@ -104,8 +104,8 @@ func testRestore(t *testing.T, kind logstore.Kind) {
 	if view.Revision() < revision+1<<39 {
 		t.Errorf("revision %d after %d", view.Revision(), revision)
 	}
-	if machine.Quarantined(view).GetOrigin() != "restored from a test" {
-		t.Errorf("quarantine: %v", machine.Quarantined(view))
+	if machine.QuarantineRecord(view).GetOrigin() != "restored from a test" {
+		t.Errorf("quarantine: %v", machine.QuarantineRecord(view))
 	}
 	again, err := n.Propose(ctx, state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_OPEN_SESSION, Payload: &storagepb.OpenSession{}})
 	if err != nil {
@@ -125,7 +125,7 @@ func testRestore(t *testing.T, kind logstore.Kind) {
 	if _, err := n.Propose(ctx, state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_END_QUARANTINE, Payload: end}); err != nil {
 		t.Fatal(err)
 	}
-	if machine.Quarantined(n.View()) != nil {
+	if machine.QuarantineRecord(n.View()) != nil {
 		t.Error("it is in quarantine after it was confirmed")
 	}
 	c.stop(0)
@@ -323,8 +323,8 @@ func testRecovery(t *testing.T, kind logstore.Kind) {
 	n := c.start(survivor)
 	eventually(t, "it leads alone", func() bool { _, leads := n.Leadership(); return leads })
 	view, err := n.Barrier(ctx)
-	if err != nil || get(view, key(0)) != "v" || get(view, key(49)) != "v" || machine.Quarantined(view) == nil {
-		t.Errorf("%v: %s, %s, %v", err, get(view, key(0)), get(view, key(49)), machine.Quarantined(view))
+	if err != nil || get(view, key(0)) != "v" || get(view, key(49)) != "v" || machine.QuarantineRecord(view) == nil {
+		t.Errorf("%v: %s, %s, %v", err, get(view, key(0)), get(view, key(49)), machine.QuarantineRecord(view))
 	}
 	if view.Revision() < found.Revision+1<<39 {
 		t.Errorf("revision %d after %d", view.Revision(), found.Revision)

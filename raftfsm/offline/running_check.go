@@ -20,11 +20,11 @@ import (
 // probeTimeout limits each check of whether another member is running.
 const probeTimeout = 2 * time.Second
 
-// refuseIfClusterRuns returns an error if the old cluster still has a quorum, or was already
+// checkClusterIsDown returns an error if the old cluster still has a quorum, or was already
 // restored or recovered. Restoring over a live cluster would stop its members permanently and lose
 // acknowledged writes. startable is the id of a stopped member that counts towards the quorum, or
 // "".
-func (m Member) refuseIfClusterRuns(found raftfsm.StateSummary, startable string) error {
+func (m Member) checkClusterIsDown(found raftfsm.StateSummary, startable string) error {
 	var voters, live []string
 	for _, old := range found.Members {
 		if old.Voter {
@@ -95,7 +95,7 @@ func (m Member) probeMembers(members []raftfsm.Member, except string) ([]*peerpb
 // currentMembers asks the members listed in the backup for the current membership, which may have
 // changed since. It returns nil if none responds.
 func (m Member) currentMembers(found raftfsm.StateSummary) []raftfsm.Member {
-	responses, _ := m.probeMembers(found.Members, "") // refuseIfClusterRuns reports members that can't be asked
+	responses, _ := m.probeMembers(found.Members, "") // checkClusterIsDown reports members that can't be asked
 	responses = slices.DeleteFunc(responses, func(a *peerpb.HistoryResponse) bool {
 		return a.GetClusterId() != found.ClusterID || a.GetGeneration() < found.Generation
 	})

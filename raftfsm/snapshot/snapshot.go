@@ -30,9 +30,9 @@ import (
 const Version = 2
 
 const (
-	magic        = "metasrv\x01"
-	maxMetaBytes = 1 << 20
-	maxItemBytes = 64 << 20
+	magic              = "metasrv\x01"
+	maxMetaBytes       = 1 << 20
+	maxKeyOrValueBytes = 64 << 20
 	// readChunkBytes is the chunk size for reading a key or value.
 	readChunkBytes = 256 << 10
 )
@@ -103,11 +103,11 @@ func Read(source io.Reader, begin func(*storagepb.ImageMeta) error, put func(key
 		return err
 	}
 	for range meta.Keys {
-		key, err := readItem(r)
+		key, err := readLengthPrefixed(r)
 		if err != nil {
 			return err
 		}
-		value, err := readItem(r)
+		value, err := readLengthPrefixed(r)
 		if err != nil {
 			return err
 		}
@@ -167,12 +167,12 @@ func DecodeMeta(encoded []byte) (*storagepb.ImageMeta, error) {
 	return meta, nil
 }
 
-func readItem(r *checksumReader) ([]byte, error) {
+func readLengthPrefixed(r *checksumReader) ([]byte, error) {
 	length, err := binary.ReadUvarint(r)
 	if err != nil {
 		return nil, fmt.Errorf("%w: it ends early (%w)", ErrDamaged, err)
 	}
-	if length > maxItemBytes {
+	if length > maxKeyOrValueBytes {
 		return nil, fmt.Errorf("%w: it has an entry of %d bytes", ErrDamaged, length)
 	}
 	// Allocate memory as bytes arrive, because a damaged length may be very large.

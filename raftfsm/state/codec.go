@@ -62,7 +62,7 @@ func Encode(m proto.Message) []byte {
 // must outlive b.
 func Decode(b []byte, m proto.Message) error {
 	proto.Reset(m)
-	if len(b) == 0 || tryDecodeByHand(b, m) {
+	if len(b) == 0 || tryFastDecode(b, m) {
 		return nil
 	}
 	if err := (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(b, m); err != nil {
@@ -76,23 +76,23 @@ func Decode(b []byte, m proto.Message) error {
 	if err := proto.Unmarshal(b, m); err != nil {
 		return decodeError(m, err)
 	}
-	if err := Known(m); err != nil {
+	if err := CheckNoUnknownFields(m); err != nil {
 		return decodeError(m, err)
 	}
 	return nil
 }
 
-// DecodeAgain is like Decode, but reuses and overwrites m's existing slices.
-func DecodeAgain(b []byte, m CodedByHand) error {
+// DecodeReusingSlices is like Decode, but reuses and overwrites m's existing slices.
+func DecodeReusingSlices(b []byte, m CodedByHand) error {
 	if len(b) > 0 && m.DecodeWire(b) {
 		return nil
 	}
 	return Decode(b, m)
 }
 
-// tryDecodeByHand decodes b into m with a hand-written decoder, if possible. If it returns false, m
+// tryFastDecode decodes b into m with a hand-written decoder, if possible. If it returns false, m
 // may be partly filled.
-func tryDecodeByHand(b []byte, m proto.Message) bool {
+func tryFastDecode(b []byte, m proto.Message) bool {
 	switch m := m.(type) {
 	case *storagepb.Entry:
 		return decodeEntry(b, m)
@@ -106,26 +106,26 @@ func decodeError(m proto.Message, err error) error {
 	return fmt.Errorf("decode %s: %w", m.ProtoReflect().Descriptor().FullName(), err)
 }
 
-// Known returns an error if m or a nested message has unknown fields, which Decode would reject.
-func Known(m proto.Message) error {
+// CheckNoUnknownFields returns an error if m or a nested message has unknown fields, which Decode would reject.
+func CheckNoUnknownFields(m proto.Message) error {
 	c, _ := asHandCoded(m)
 	return checkKnownFields(m, c)
 }
 
-// checkKnownFields implements Known. c is the result of asHandCoded(m).
+// checkKnownFields implements CheckNoUnknownFields. c is the result of asHandCoded(m).
 func checkKnownFields(m proto.Message, c CodedByHand) error {
 	if c == nil {
-		return checkKnownByReflection(m)
+		return checkKnownFieldsByReflection(m)
 	}
 	for _, part := range c.LeftToProtobuf() {
-		if err := checkKnownByReflection(part); err != nil {
+		if err := checkKnownFieldsByReflection(part); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func checkKnownByReflection(m proto.Message) error {
+func checkKnownFieldsByReflection(m proto.Message) error {
 	if name := findUnknownFields(m.ProtoReflect()); name != "" {
 		return fmt.Errorf("%s has fields that this version of metasrv does not know", name)
 	}

@@ -27,10 +27,10 @@ func (c Command) Since(version uint32) Command {
 	return c
 }
 
-// Needing returns a copy of c whose minimum command version depends on the payload. Use it when a
+// WithRequiredVersion returns a copy of c whose minimum command version depends on the payload. Use it when a
 // payload gains new fields. The callback returns the minimum version, or 0 for any. A proposal is
 // rejected until all members support that version.
-func Needing[P proto.Message](c Command, needs func(P) uint32) Command {
+func WithRequiredVersion[P proto.Message](c Command, needs func(P) uint32) Command {
 	c.minVersionOf = func(payload proto.Message) uint32 {
 		p, ok := payload.(P)
 		if !ok {
@@ -54,13 +54,13 @@ func On[C any, P interface {
 	})
 }
 
-// maxReusedPayloadBytes is the largest payload, in bytes, that OnReused decodes into its reused
+// maxReusedPayloadBytes is the largest payload, in bytes, that OnReusingMessage decodes into its reused
 // message.
 const maxReusedPayloadBytes = 64 << 10
 
-// OnReused is like On, but saves allocations by decoding every payload into the same C. Neither
+// OnReusingMessage is like On, but saves allocations by decoding every payload into the same C. Neither
 // apply nor its result may retain the message or its slices.
-func OnReused[C any, P interface {
+func OnReusingMessage[C any, P interface {
 	*C
 	CodedByHand
 }, R proto.Message](kind storagepb.CommandKind, apply func(Tx, P) (R, error)) Command {
@@ -70,7 +70,7 @@ func OnReused[C any, P interface {
 		if len(payload) > maxReusedPayloadBytes {
 			command = new(C)
 		}
-		return command, DecodeAgain(payload, command)
+		return command, DecodeReusingSlices(payload, command)
 	})
 }
 

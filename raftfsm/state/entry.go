@@ -54,8 +54,8 @@ func decodeCommandID(b []byte, m *storagepb.CommandId) bool {
 	return r.Done()
 }
 
-// Prepared is a validated proposal with its encoded size, ready to be appended to a log entry.
-type Prepared struct {
+// PreparedProposal is a validated proposal with its encoded size, ready to be appended to a log entry.
+type PreparedProposal struct {
 	proposal *Proposal
 	// handCoded is the payload if it has a hand-written encoder, and otherwise nil.
 	handCoded   CodedByHand
@@ -64,39 +64,39 @@ type Prepared struct {
 
 // Prepare validates p and computes its encoded size. p must not change afterwards. Prepare fails if
 // the payload has unknown fields, because other members could not decode it.
-func Prepare(p *Proposal) (Prepared, error) {
+func Prepare(p *Proposal) (PreparedProposal, error) {
 	c, size := asHandCoded(p.Payload)
 	if err := checkKnownFields(p.Payload, c); err != nil {
-		return Prepared{}, err
+		return PreparedProposal{}, err
 	}
 	if c == nil {
 		size = proto.Size(p.Payload)
 	}
-	return Prepared{proposal: p, handCoded: c, payloadSize: size}, nil
+	return PreparedProposal{proposal: p, handCoded: c, payloadSize: size}, nil
 }
 
 // Size returns the number of bytes that Append adds to an entry. The first command adds
 // EntryHeaderBytes as well.
-func (p Prepared) Size() int { return wire.SizeMessage(commandSize(p.proposal, p.payloadSize)) }
+func (p PreparedProposal) Size() int { return wire.SizeMessage(commandSize(p.proposal, p.payloadSize)) }
 
 // Append appends the encoded command to a log entry under construction. Pass an empty buffer for an
 // entry's first command.
-func (p Prepared) Append(entry []byte) []byte {
+func (p PreparedProposal) Append(entry []byte) []byte {
 	size := commandSize(p.proposal, p.payloadSize)
 	if len(entry) == 0 {
 		entry = append(entry, make([]byte, EntryHeaderBytes)...)
 	}
-	entry = wire.AppendHead(entry, 4, size)
+	entry = wire.AppendMessageHeader(entry, 4, size)
 	entry = wire.AppendVarint(entry, 1, uint64(p.proposal.Kind))
 	switch {
 	case p.payloadSize == 0:
 	case p.handCoded != nil:
-		entry = p.handCoded.AppendWire(wire.AppendHead(entry, 2, p.payloadSize))
+		entry = p.handCoded.AppendWire(wire.AppendMessageHeader(entry, 2, p.payloadSize))
 	default:
-		entry = wire.AppendProto(wire.AppendHead(entry, 2, p.payloadSize), p.proposal.Payload)
+		entry = wire.AppendProto(wire.AppendMessageHeader(entry, 2, p.payloadSize), p.proposal.Payload)
 	}
 	if id := p.proposal.ID; id != nil {
-		entry = wire.AppendHead(entry, 3, commandIDSize(id))
+		entry = wire.AppendMessageHeader(entry, 3, commandIDSize(id))
 		entry = wire.AppendVarint(entry, 1, id.Session)
 		entry = wire.AppendVarint(entry, 2, id.Sequence)
 		entry = wire.AppendVarint(entry, 3, id.Acknowledged)

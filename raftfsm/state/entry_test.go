@@ -120,7 +120,7 @@ func FuzzDecodeEntry(f *testing.F) {
 		got, want := &storagepb.Entry{}, &storagepb.Entry{}
 		wantErr := proto.Unmarshal(b, want)
 		if wantErr == nil {
-			wantErr = Known(want)
+			wantErr = CheckNoUnknownFields(want)
 		}
 		gotErr := Decode(b, got)
 		if (gotErr == nil) != (wantErr == nil) || gotErr == nil && !proto.Equal(got, want) {

@@ -126,30 +126,32 @@ type Viewer interface {
 	View() View
 }
 
-// Next allocates the next number of the sequence stored under key. first is the initial number of a
+// NextSequence allocates the next number of the sequence stored under key. first is the initial number of a
 // new sequence.
-func Next(tx Tx, key string, first uint64) uint64 { return Take(tx, key, first, 1) }
+func NextSequence(tx Tx, key string, first uint64) uint64 {
+	return AllocSequenceRange(tx, key, first, 1)
+}
 
-// Take allocates count consecutive numbers from the sequence stored under key, and returns the
+// AllocSequenceRange allocates count consecutive numbers from the sequence stored under key, and returns the
 // lowest.
-func Take(tx Tx, key string, first, count uint64) uint64 {
-	n := Peek(tx, key, first)
+func AllocSequenceRange(tx Tx, key string, first, count uint64) uint64 {
+	n := PeekSequence(tx, key, first)
 	tx.Put(key, binary.BigEndian.AppendUint64(nil, n+count))
 	return n
 }
 
-// Peek returns the number that Next would return. All lower numbers of the sequence have been used.
-func Peek(v View, key string, first uint64) uint64 {
+// PeekSequence returns the number that NextSequence would return. All lower numbers of the sequence have been used.
+func PeekSequence(v View, key string, first uint64) uint64 {
 	if value, ok := v.Get(key); ok && len(value) == 8 {
 		return binary.BigEndian.Uint64(value)
 	}
 	return first
 }
 
-// Raise advances the sequence stored under key by the given amount. first is the initial number of
+// AdvanceSequence advances the sequence stored under key by the given amount. first is the initial number of
 // a new sequence.
-func Raise(tx Tx, key string, first, by uint64) {
-	tx.Put(key, binary.BigEndian.AppendUint64(nil, Peek(tx, key, first)+by))
+func AdvanceSequence(tx Tx, key string, first, by uint64) {
+	tx.Put(key, binary.BigEndian.AppendUint64(nil, PeekSequence(tx, key, first)+by))
 }
 
 // IDKey returns prefix followed by id as 16 hex digits, so that keys sort in id order.

@@ -28,7 +28,7 @@ type Halt struct {
 
 // Quarantined reports whether the state was restored or recovered and awaits an operator's
 // confirmation. A quarantined state may lack replicas that exist on the datanodes.
-func Quarantined(v state.View) bool { return machine.Quarantined(v) != nil }
+func Quarantined(v state.View) bool { return machine.QuarantineRecord(v) != nil }
 
 // CurrentHalt returns the Halt caused by quarantine or maintenance mode, or the zero Halt if
 // neither is active. It also returns the cluster settings.
@@ -37,7 +37,7 @@ func CurrentHalt(v state.View) (Halt, *storagepb.ClusterConfig, error) {
 	if err != nil {
 		return Halt{}, nil, err
 	}
-	if q := machine.Quarantined(v); q != nil {
+	if q := machine.QuarantineRecord(v); q != nil {
 		return Halt{HaltQuarantine, fmt.Sprintf("the state was %s and is not confirmed, so it may name replicas in sync that lack rows; "+
 			"see: metactl quarantine show", q.GetOrigin())}, c, nil
 	}

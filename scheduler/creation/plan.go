@@ -103,11 +103,11 @@ func newCreateTableCommand(
 	// Allocate regions and replicas in slabs, because a table can have many of them.
 	var planned wire.Slab[storagepb.PlannedRegion]
 	var replicas wire.Slab[storagepb.PlannedReplica]
-	command.Regions = planned.Take(nil, len(placed), 1)
+	command.Regions = planned.Alloc(nil, len(placed), 1)
 	for i, assignments := range placed {
 		region := command.Regions[i]
 		region.Partition = regions[i].GetPartition()
-		region.Replicas = replicas.Take(nil, len(assignments), len(placed)-i)
+		region.Replicas = replicas.Alloc(nil, len(assignments), len(placed)-i)
 		for j, a := range assignments {
 			region.Replicas[j].NodeId, region.Replicas[j].Incarnation = uint64(a.Node), uint64(a.Incarnation)
 		}

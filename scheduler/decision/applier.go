@@ -41,9 +41,9 @@ const (
 // NewApplier returns the applier for commands that change decisions or scheduler settings.
 func NewApplier() state.Applier {
 	return state.NewApplier(
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, recordDecisions).Since(Since), minVersionForRecord),
+		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, recordDecisions).Since(Since), minVersionForRecord),
 		state.On(storagepb.CommandKind_COMMAND_KIND_REVIEW_DECISION, reviewDecision).Since(Since),
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, configure).Since(Since), minVersionForConfigure),
+		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, configure).Since(Since), minVersionForConfigure),
 	)
 }
 
@@ -84,7 +84,7 @@ func recordDecisions(tx state.Tx, cmd *storagepb.RecordDecisions) (*storagepb.Re
 			continue
 		}
 		if d.DecisionId == 0 {
-			d.DecisionId = state.Next(tx, sequenceKey, firstSequence)
+			d.DecisionId = state.NextSequence(tx, sequenceKey, firstSequence)
 			if !HasEnded(d.State) {
 				open++
 			}
@@ -167,7 +167,7 @@ func deleteDecision(tx state.Tx, key string) {
 // trimHistory evicts the oldest finished decisions until their count and size are within
 // MaxRetainedRecords and MaxRetainedBytes. It never evicts the decision keepID.
 func trimHistory(tx state.Tx, keepID uint64) {
-	for state.Peek(tx, endedCountKey, 0) > MaxRetainedRecords || state.Peek(tx, endedBytesKey, 0) > MaxRetainedBytes {
+	for state.PeekSequence(tx, endedCountKey, 0) > MaxRetainedRecords || state.PeekSequence(tx, endedBytesKey, 0) > MaxRetainedBytes {
 		oldest := ""
 		for key := range tx.Ascend(endedPrefix, endedPrefixEnd) {
 			if key != endedRecordKey(keepID) {
@@ -184,6 +184,6 @@ func trimHistory(tx state.Tx, keepID uint64) {
 
 // addToCounter adds delta, which may be negative, to the counter stored under key.
 func addToCounter(tx state.Tx, key string, delta int) {
-	n := state.Peek(tx, key, 0) + uint64(delta)
+	n := state.PeekSequence(tx, key, 0) + uint64(delta)
 	tx.Put(key, binary.BigEndian.AppendUint64(nil, n))
 }

@@ -75,6 +75,6 @@ func RestoreHook(tx state.Tx) error {
 		d.Note = "the state was restored or recovered while the decision was open"
 		putDecision(tx, before, d)
 	}
-	state.IDRate.Raise(tx, sequenceKey, firstSequence)
+	state.IDRate.AdvanceAfterRestore(tx, sequenceKey, firstSequence)
 	return nil
 }

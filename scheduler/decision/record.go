@@ -83,7 +83,7 @@ const idBatchSize = 256
 // included. Iteration stops after the first error.
 func Latest(v state.View, f Filter, before uint64) iter.Seq2[*metasrvpb.Decision, error] {
 	return func(yield func(*metasrvpb.Decision, error) bool) {
-		end := state.Peek(v, sequenceKey, firstSequence)
+		end := state.PeekSequence(v, sequenceKey, firstSequence)
 		if before > 0 {
 			end = min(end, before)
 		}

@@ -82,7 +82,7 @@ func fillAdoptCommand(adopt *storagepb.RestoreTable, definition *metasrvpb.Table
 	switch {
 	case err != nil:
 		return fmt.Sprintf("its definition is invalid: %v", err)
-	case state.Known(definition) != nil:
+	case state.CheckNoUnknownFields(definition) != nil:
 		return "its definition is from a later release of metasrv"
 	case definition.Id != adopt.TableId, slices.ContainsFunc(replicas, unexpected):
 		return "its definition doesn't fit its replicas"

@@ -72,7 +72,7 @@ func (c *cluster) checkBudget(p *plan, spec *storagepb.ProcedureSpec, before sta
 	if err != nil {
 		panic(err)
 	}
-	if c.copyLimits == nil || !c.restored.IsZero() || !c.isSettled() || settings.GetMaintenance() != nil || machine.Quarantined(before) != nil {
+	if c.copyLimits == nil || !c.restored.IsZero() || !c.isSettled() || settings.GetMaintenance() != nil || machine.QuarantineRecord(before) != nil {
 		return
 	}
 	ends := func(spec *storagepb.ProcedureSpec) []uint64 {

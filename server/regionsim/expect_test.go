@@ -191,7 +191,7 @@ func (c *cluster) isFailoverHalted() bool {
 			return true
 		}
 	}
-	return settings.GetMaintenance() != nil || machine.Quarantined(c.quorum.View()) != nil
+	return settings.GetMaintenance() != nil || machine.QuarantineRecord(c.quorum.View()) != nil
 }
 
 // describe returns the state of a region in metasrv and on its nodes, as a text.

@@ -67,7 +67,7 @@ func (q *quorum) node() *memory.Node {
 func (q *quorum) replace(view *machine.View) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.state, q.advanced = memory.From(view, server.Appliers()...), time.Duration(view.Position().Now)*time.Millisecond
+	q.state, q.advanced = memory.NewFromView(view, server.Appliers()...), time.Duration(view.Position().Now)*time.Millisecond
 }
 
 // View returns the current state.

@@ -36,13 +36,13 @@ func withLoad(t *testing.T, test func(t *testing.T, c *cluster, region uint64, b
 			t.Fatal(err)
 		}
 		region := table.GetId()<<32 | 1
-		node.Serve(300, 100)
+		node.SetLoad(300, 100)
 		time.Sleep(2*time.Minute + 20*time.Second)
 		before := c.regionLoad(t, region)
 		if before.GetPresent().GetWcusPerSecond() == 0 || before.GetKnownSinceMs() == 0 {
 			t.Fatalf("the metasrv leader knows no load: %v", before)
 		}
-		node.Serve(0, 0)
+		node.SetLoad(0, 0)
 		test(t, c, region, before)
 	})
 }

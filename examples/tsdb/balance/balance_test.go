@@ -82,18 +82,18 @@ func TestUsageTable(t *testing.T) {
 busiest                   60 %      40 %
 spread (CV)               0.50      0.00
 `
-	got := u.formatTable([]float64{0.1, 0.05}, []period{{"before", seconds(0, 10)}, {"after", seconds(10, 20)}})
+	got := u.formatTable([]float64{0.1, 0.05}, []namedSpan{{"before", seconds(0, 10)}, {"after", seconds(10, 20)}})
 	if got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
-	if cv := spread([]float64{1, 3}); math.Abs(cv-0.5) > 1e-9 {
+	if cv := coefficientOfVariation([]float64{1, 3}); math.Abs(cv-0.5) > 1e-9 {
 		t.Errorf("the spread of 1 and 3 is %g", cv)
 	}
 }
 
 // A run fails unless the load is clearly less uneven in the end.
 func TestSpreadMustFall(t *testing.T) {
-	before := period{"before", seconds(0, 10)}
+	before := namedSpan{"before", seconds(0, 10)}
 	for _, c := range []struct {
 		name string
 		used []float64 // after the load was balanced
@@ -111,7 +111,7 @@ func TestSpreadMustFall(t *testing.T) {
 		if c.used != nil {
 			u.add(start.Add(10*time.Second), nodesUsing(c.used...), utilisation)
 		}
-		err := u.checkSpread(before, period{"balanced", seconds(10, 20)})
+		err := u.checkImbalanceReduced(before, namedSpan{"balanced", seconds(10, 20)})
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", c.name, err, c.want)
 		}

@@ -25,10 +25,10 @@ var datanodeSpeeds = []float64{0.12, 0.12, 0.12, 0.08, 0.08, 0.08, 0.05, 0.05}
 const (
 	// loadWindow and cooldown shorten two settings of the scheduler: the planning interval (usually
 	// 10 minutes), and the time between two moves of a region (usually hours).
-	loadWindow = 20 * time.Second
-	cooldown   = 2 * time.Minute
-	// maxCopies limits concurrent replica copies. It is low, because all datanodes share one disk.
-	maxCopies = 1
+	loadWindow         = 20 * time.Second
+	regionMoveCooldown = 2 * time.Minute
+	// maxConcurrentCopies limits concurrent replica copies. It is low, because all datanodes share one disk.
+	maxConcurrentCopies = 1
 	// reportWindow is the length of the measurement window at the end of each phase.
 	reportWindow = 30 * time.Second
 )
@@ -46,7 +46,7 @@ type demo struct {
 	client    *client.Client
 	load      *workload
 	decisions decisionLog
-	replay    replay
+	replay    scenarioReplay
 	// utilisation records each datanode's utilisation, including CPU usage. served records only its
 	// read and write load.
 	utilisation, served usageSeries
@@ -61,7 +61,7 @@ func (d *demo) run(ctx context.Context) (err error) {
 	if d.cluster, err = local.New(dir, d.bin, local.ClusterSize{Members: 1, Datanodes: len(datanodeSpeeds), Frontends: 1}); err != nil {
 		return err
 	}
-	d.replay = replay{metactl: commandRunner(d.bin.Metactl), dir: dir}
+	d.replay = scenarioReplay{metactl: commandRunner(d.bin.Metactl), dir: dir}
 	d.out.Print("data and logs in %s (removed at the end)", dir)
 	defer func() {
 		if d.client != nil {
@@ -103,8 +103,8 @@ func (d *demo) start(ctx context.Context) (err error) {
 	}); err != nil {
 		return err
 	}
-	if err := d.configure(ctx, &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Limits{Limits: &metasrvpb.SchedulerLimits{
-		MoveRestMs: proto.Uint64(uint64(cooldown.Milliseconds())), LeaderRestMs: proto.Uint64(uint64(cooldown.Milliseconds())), Copies: proto.Uint32(maxCopies),
+	if err := d.configureScheduler(ctx, &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Limits{Limits: &metasrvpb.SchedulerLimits{
+		MoveRestMs: proto.Uint64(uint64(regionMoveCooldown.Milliseconds())), LeaderRestMs: proto.Uint64(uint64(regionMoveCooldown.Milliseconds())), Copies: proto.Uint32(maxConcurrentCopies),
 	}}}); err != nil {
 		return err
 	}
@@ -130,7 +130,7 @@ func (d *demo) createTables(ctx context.Context) (err error) {
 	return nil
 }
 
-func (d *demo) configure(ctx context.Context, change *metasrvpb.ConfigureSchedulerRequest) error {
+func (d *demo) configureScheduler(ctx context.Context, change *metasrvpb.ConfigureSchedulerRequest) error {
 	_, err := d.client.Scheduler().ConfigureScheduler(ctx, change)
 	return err
 }
@@ -140,7 +140,7 @@ func (d *demo) setBalancingMode(ctx context.Context, mode metasrvpb.PolicyMode) 
 	for _, policy := range []metasrvpb.SchedulerPolicy{
 		metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF,
 	} {
-		if err := d.configure(ctx, &metasrvpb.ConfigureSchedulerRequest{
+		if err := d.configureScheduler(ctx, &metasrvpb.ConfigureSchedulerRequest{
 			Change: &metasrvpb.ConfigureSchedulerRequest_Policy{Policy: &metasrvpb.PolicySetting{Policy: policy, Mode: mode}},
 		}); err != nil {
 			return err
@@ -176,11 +176,11 @@ func (d *demo) runPhases(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	balanced, err := d.waitWithoutMoves(ctx)
+	balanced, err := d.waitWithBalancingOff(ctx)
 	if err != nil {
 		return err
 	}
-	d.load.setHottest(numTables - 1)
+	d.load.setHottestTable(numTables - 1)
 	d.out.Print("table t%d becomes the hottest one", numTables-1)
 	changed, err := d.wait(ctx, d.duration*3/8)
 	if err != nil {
@@ -189,16 +189,16 @@ func (d *demo) runPhases(ctx context.Context) error {
 	stop()
 	background.Wait()
 	d.out.Print("clients have stopped\n")
-	err = d.report(before, []period{
-		{"before", lastWindow(before)}, {"balanced", balanced}, {"new hot table", timeSpan{changed.begin, changed.begin.Add(loadWindow)}}, {"in the end", lastWindow(changed)},
+	err = d.report(before, []namedSpan{
+		{"before", lastReportWindow(before)}, {"balanced", balanced}, {"new hot table", timeSpan{changed.begin, changed.begin.Add(loadWindow)}}, {"in the end", lastReportWindow(changed)},
 	})
-	return errors.Join(err, d.reportReplay(ctx, phases{before, balancing, balanced}))
+	return errors.Join(err, d.reportReplay(ctx, phaseSpans{before, balancing, balanced}))
 }
 
-// waitWithoutMoves turns balancing off for one reportWindow, and returns that interval for
+// waitWithBalancingOff turns balancing off for one reportWindow, and returns that interval for
 // measurement. Replica copies would distort the result, because they can keep a slow datanode busy
 // for seconds.
-func (d *demo) waitWithoutMoves(ctx context.Context) (timeSpan, error) {
+func (d *demo) waitWithBalancingOff(ctx context.Context) (timeSpan, error) {
 	if err := d.setBalancingMode(ctx, metasrvpb.PolicyMode_POLICY_MODE_OFF); err != nil {
 		return timeSpan{}, err
 	}
@@ -216,8 +216,8 @@ func (d *demo) waitWithoutMoves(ctx context.Context) (timeSpan, error) {
 	return held, d.setBalancingMode(ctx, metasrvpb.PolicyMode_POLICY_MODE_AUTO)
 }
 
-// lastWindow returns the last reportWindow of s, or all of s if it is shorter.
-func lastWindow(s timeSpan) timeSpan {
+// lastReportWindow returns the last reportWindow of s, or all of s if it is shorter.
+func lastReportWindow(s timeSpan) timeSpan {
 	return timeSpan{s.end.Add(-min(reportWindow, s.end.Sub(s.begin))), s.end}
 }
 
@@ -257,7 +257,7 @@ func (d *demo) monitor(ctx context.Context) {
 
 // report prints the results, and returns an error if they miss the targets. periods[0] and
 // periods[1] must be the same workload before and after balancing.
-func (d *demo) report(before timeSpan, periods []period) error {
+func (d *demo) report(before timeSpan, periods []namedSpan) error {
 	d.out.PrintRaw("Use of the datanodes, relative to their speed:\n\n" + d.utilisation.formatTable(datanodeSpeeds, periods))
 	written, moves := &d.load.written, d.decisions.executionSpans()
 	quiet, moving := written.latencyDuring(before), written.latencyDuring(moves...)
@@ -269,7 +269,7 @@ func (d *demo) report(before timeSpan, periods []period) error {
 	if len(moves) == 0 {
 		return errors.New("metasrv has moved nothing, although the load was uneven")
 	}
-	if err := d.utilisation.checkSpread(periods[0], periods[1]); err != nil {
+	if err := d.utilisation.checkImbalanceReduced(periods[0], periods[1]); err != nil {
 		return err
 	}
 	if moving.count > 0 && moving.p99 > 2*quiet.p99 {
@@ -281,11 +281,11 @@ func (d *demo) report(before timeSpan, periods []period) error {
 
 // reportReplay prints the load imbalance of the real cluster and of its simulation. It returns an
 // error if they differ too much.
-func (d *demo) reportReplay(ctx context.Context, p phases) error {
-	spreads, err := d.replay.compare(ctx, &d.served, p)
+func (d *demo) reportReplay(ctx context.Context, p phaseSpans) error {
+	spreads, err := d.replay.compareWithMeasured(ctx, &d.served, p)
 	if err != nil {
 		return err
 	}
 	d.out.PrintRaw("Spread (CV) in the cluster, and in metactl simulate from the recorded scenario:\n\n" + comparisonTable(spreads) + "\n")
-	return checkReplay(spreads)
+	return checkReplayMatches(spreads)
 }

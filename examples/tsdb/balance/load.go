@@ -42,8 +42,8 @@ func newWorkload(addr string, perSecond float64) *workload {
 	return &workload{writer: writer, writesPerSecond: perSecond}
 }
 
-// setHottest directs the largest share of the writes to table.
-func (l *workload) setHottest(table int) {
+// setHottestTable directs the largest share of the writes to table.
+func (l *workload) setHottestTable(table int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.hottestTable = table
@@ -55,7 +55,7 @@ func (l *workload) run(ctx context.Context) {
 	var writing sync.WaitGroup
 	defer writing.Wait()
 	random := rand.New(rand.NewPCG(1, 2))
-	writers, next := newTargetPicker(), time.Now()
+	writers, next := newWriteTargetPicker(), time.Now()
 	for {
 		next = next.Add(time.Duration(random.ExpFloat64() / l.writesPerSecond * float64(time.Second)))
 		if !loadgen.Sleep(ctx, time.Until(next)) {

@@ -17,13 +17,13 @@ const (
 	// timeScale is the ratio of simulated to real time. The simulator plans every 10 minutes and
 	// the demo every loadWindow, so this ratio gives both the same number of planning rounds.
 	timeScale = 10 * time.Minute / loadWindow
-	// spreadTolerance is the maximum allowed difference between the real and the simulated load
+	// imbalanceTolerance is the maximum allowed difference between the real and the simulated load
 	// spread (coefficient of variation).
-	spreadTolerance = 0.05
+	imbalanceTolerance = 0.05
 )
 
-// replay records the cluster as a scenario and replays it with metactl simulate.
-type replay struct {
+// scenarioReplay records the cluster as a scenario and replays it with metactl simulate.
+type scenarioReplay struct {
 	// metactl runs metactl, and returns its output.
 	metactl func(ctx context.Context, args ...string) ([]byte, error)
 	// dir is the folder for scenarios.
@@ -46,7 +46,7 @@ func commandRunner(program string) func(context.Context, ...string) ([]byte, err
 }
 
 // record saves the cluster's current region placement and load as the scenario.
-func (r *replay) record(ctx context.Context, endpoint string) error {
+func (r *scenarioReplay) record(ctx context.Context, endpoint string) error {
 	out, err := r.metactl(ctx, "scenario", "record", "--endpoints", endpoint)
 	if err != nil {
 		return err
@@ -62,10 +62,10 @@ func (r *replay) record(ctx context.Context, endpoint string) error {
 	return nil
 }
 
-// simulatedSpread returns the simulated load imbalance (coefficient of variation) after policy has
+// simulatedImbalance returns the simulated load imbalance (coefficient of variation) after policy has
 // run for the given real time. The simulator reports only an aggregate over all steps. To isolate
-// the last step, simulatedSpread subtracts the total of n steps from the total of n+1.
-func (r *replay) simulatedSpread(ctx context.Context, policy string, after time.Duration) (float64, error) {
+// the last step, simulatedImbalance subtracts the total of n steps from the total of n+1.
+func (r *scenarioReplay) simulatedImbalance(ctx context.Context, policy string, after time.Duration) (float64, error) {
 	steps := int(after * timeScale / r.step)
 	without, err := r.simulate(ctx, policy, steps)
 	if err != nil {
@@ -77,7 +77,7 @@ func (r *replay) simulatedSpread(ctx context.Context, policy string, after time.
 
 // simulate simulates policy for the given number of steps, and returns the load spread summed over
 // them.
-func (r *replay) simulate(ctx context.Context, policy string, steps int) (float64, error) {
+func (r *scenarioReplay) simulate(ctx context.Context, policy string, steps int) (float64, error) {
 	if steps == 0 {
 		return 0, nil
 	}
@@ -101,37 +101,37 @@ func (r *replay) simulate(ctx context.Context, policy string, steps int) (float6
 	return stats.Policies[0].CV * float64(steps), nil
 }
 
-// spreadComparison pairs a measured load spread with the simulated one.
-type spreadComparison struct {
+// imbalanceComparison pairs a measured load spread with the simulated one.
+type imbalanceComparison struct {
 	name           string
 	real, replayed float64
 }
 
-// phases holds the intervals of the demo's three phases. The scenario is recorded at the end of
+// phaseSpans holds the intervals of the demo's three phases. The scenario is recorded at the end of
 // "before". Replicas move only during "balancing".
-type phases struct{ before, balancing, balanced timeSpan }
+type phaseSpans struct{ before, balancing, balanced timeSpan }
 
-// compare replays the scenario, and pairs the measured and simulated load spread at two times:
+// compareWithMeasured replays the scenario, and pairs the measured and simulated load spread at two times:
 //
 //   - Before balancing, which validates the recording.
 //   - After an equal number of load windows of balancing, which validates the policy.
 //
 // It compares request load only. The simulator doesn't model CPU usage, which is higher per write
 // on a lightly loaded datanode.
-func (r *replay) compare(ctx context.Context, served *usageSeries, p phases) ([]spreadComparison, error) {
-	still, err := r.simulatedSpread(ctx, "none", 0)
+func (r *scenarioReplay) compareWithMeasured(ctx context.Context, served *usageSeries, p phaseSpans) ([]imbalanceComparison, error) {
+	still, err := r.simulatedImbalance(ctx, "none", 0)
 	if err != nil {
 		return nil, err
 	}
-	balanced, err := r.simulatedSpread(ctx, "balance", p.balancing.end.Sub(p.balancing.begin))
-	return []spreadComparison{
-		{"served load, before", spread(served.mean(lastWindow(p.before))), still},
-		{"served load, balanced", spread(served.mean(p.balanced)), balanced},
+	balanced, err := r.simulatedImbalance(ctx, "balance", p.balancing.end.Sub(p.balancing.begin))
+	return []imbalanceComparison{
+		{"served load, before", coefficientOfVariation(served.mean(lastReportWindow(p.before))), still},
+		{"served load, balanced", coefficientOfVariation(served.mean(p.balanced)), balanced},
 	}, err
 }
 
 // comparisonTable formats the measured and simulated load spreads as a text table.
-func comparisonTable(all []spreadComparison) string {
+func comparisonTable(all []imbalanceComparison) string {
 	text := fmt.Sprintf("%-22s%10s%11s\n", "", "cluster", "simulator")
 	for _, c := range all {
 		text += fmt.Sprintf("%-22s%10.3f%11.3f\n", c.name, c.real, c.replayed)
@@ -139,12 +139,12 @@ func comparisonTable(all []spreadComparison) string {
 	return text
 }
 
-// checkReplay returns an error if a simulated load spread is too far from the measured one.
-func checkReplay(all []spreadComparison) error {
+// checkReplayMatches returns an error if a simulated load spread is too far from the measured one.
+func checkReplayMatches(all []imbalanceComparison) error {
 	for _, c := range all {
-		if !(math.Abs(c.real-c.replayed) <= spreadTolerance) {
+		if !(math.Abs(c.real-c.replayed) <= imbalanceTolerance) {
 			return fmt.Errorf("the spread (%s) is %.3f in the cluster and %.3f in the simulator, but they may differ by %g at most",
-				c.name, c.real, c.replayed, spreadTolerance)
+				c.name, c.real, c.replayed, imbalanceTolerance)
 		}
 	}
 	return nil

@@ -46,7 +46,7 @@ func TestReplayIsCompared(t *testing.T) {
 		{"more even", []float64{0.2, 0.6}, []float64{0.5, 0.5}, "is 0.000 in the cluster and 0.100 in the simulator"},
 		{"another beginning", []float64{0.3, 0.5}, []float64{0.45, 0.55}, "is 0.250 in the cluster and 0.500 in the simulator"},
 	} {
-		r := replay{metactl: fakeMetactl, dir: t.TempDir()}
+		r := scenarioReplay{metactl: fakeMetactl, dir: t.TempDir()}
 		if err := r.record(t.Context(), ""); err != nil {
 			t.Fatal(err)
 		}
@@ -54,11 +54,11 @@ func TestReplayIsCompared(t *testing.T) {
 		for second, used := range map[int][]float64{50: c.before, 100: {0, 1}, 170: c.balanced} {
 			u.add(start.Add(time.Duration(second)*time.Second), nodesUsing(used...), utilisation)
 		}
-		spreads, err := r.compare(t.Context(), &u, phases{seconds(0, 60), seconds(60, 150), seconds(150, 180)})
+		spreads, err := r.compareWithMeasured(t.Context(), &u, phaseSpans{seconds(0, 60), seconds(60, 150), seconds(150, 180)})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := checkReplay(spreads); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if err := checkReplayMatches(spreads); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", c.name, err, c.want)
 		}
 	}
@@ -79,7 +79,7 @@ func TestUtilisation(t *testing.T) {
 // Each half minute has nearly the same writes, and about half of them go to the first table.
 func TestWritersAreSteady(t *testing.T) {
 	const writes = 2400
-	w := newTargetPicker()
+	w := newWriteTargetPicker()
 	var counts [2][numTables][hostsPerTable]float64
 	first := 0.0
 	for i := range 2 * writes {

@@ -66,8 +66,8 @@ func (u *usageSeries) mean(s timeSpan) []float64 {
 	return sum
 }
 
-// spread returns the coefficient of variation. 0 means that all datanodes are equally busy.
-func spread(nodes []float64) float64 {
+// coefficientOfVariation returns the coefficient of variation. 0 means that all datanodes are equally busy.
+func coefficientOfVariation(nodes []float64) float64 {
 	sum, squares := 0.0, 0.0
 	for _, used := range nodes {
 		sum += used
@@ -80,32 +80,32 @@ func spread(nodes []float64) float64 {
 	return math.Sqrt(max(0, squares/float64(len(nodes))-mean*mean)) / mean
 }
 
-// minImprovement is the fraction by which balancing must reduce the load spread (coefficient of
+// minImbalanceReduction is the fraction by which balancing must reduce the load spread (coefficient of
 // variation).
-const minImprovement = 0.2
+const minImbalanceReduction = 0.2
 
-// checkSpread returns an error unless the spread has fallen by minImprovement.
-func (u *usageSeries) checkSpread(before, after period) error {
+// checkImbalanceReduced returns an error unless the spread has fallen by minImbalanceReduction.
+func (u *usageSeries) checkImbalanceReduced(before, after namedSpan) error {
 	used := u.mean(after.span)
 	if len(used) == 0 {
 		return errors.New("the datanodes have not reported their load after metasrv balanced it")
 	}
-	was, is := spread(u.mean(before.span)), spread(used)
-	if is < (1-minImprovement)*was {
+	was, is := coefficientOfVariation(u.mean(before.span)), coefficientOfVariation(used)
+	if is < (1-minImbalanceReduction)*was {
 		return nil
 	}
 	return fmt.Errorf("the spread of the load was %.2f before metasrv balanced it, and %.2f after that, but it must fall by %.0f %% at least; "+
-		"if other programs keep this machine busy, try again without them", was, is, 100*minImprovement)
+		"if other programs keep this machine busy, try again without them", was, is, 100*minImbalanceReduction)
 }
 
-// period is a named time span in the report.
-type period struct {
+// namedSpan is a named time span in the report.
+type namedSpan struct {
 	name string
 	span timeSpan
 }
 
 // formatTable formats the utilisation of each datanode, and the spread, for each period.
-func (u *usageSeries) formatTable(speeds []float64, periods []period) string {
+func (u *usageSeries) formatTable(speeds []float64, periods []namedSpan) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%-12s%8s", "DATANODE", "SPEED")
 	means := make([][]float64, len(periods))
@@ -128,9 +128,9 @@ func (u *usageSeries) formatTable(speeds []float64, periods []period) string {
 		})
 	}
 	row("busiest", "", func(i int) string { return fmt.Sprintf("%.0f %%", 100*slices.Max(append(means[i], 0))) })
-	row("spread (CV)", "", func(i int) string { return fmt.Sprintf("%.2f", spread(means[i])) })
+	row("spread (CV)", "", func(i int) string { return fmt.Sprintf("%.2f", coefficientOfVariation(means[i])) })
 	b.WriteString("\n")
 	return b.String()
 }
 
-func columnWidth(m period) int { return max(10, len(m.name)+3) }
+func columnWidth(m namedSpan) int { return max(10, len(m.name)+3) }

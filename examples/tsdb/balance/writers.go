@@ -5,10 +5,10 @@ import (
 	"slices"
 )
 
-// targetPicker picks the table and host of each write, so that each host writes at a steady rate.
+// writeTargetPicker picks the table and host of each write, so that each host writes at a steady rate.
 // Random picks would add about 5 % of noise to a datanode's 30-second load, which no placement
 // could balance.
-type targetPicker struct {
+type writeTargetPicker struct {
 	// cdf is the cumulative distribution of writes over all (table rank, host) pairs.
 	cdf []float64
 	// point is the current value of the golden-ratio sequence, which covers [0, 1) more evenly than
@@ -16,10 +16,10 @@ type targetPicker struct {
 	point float64
 }
 
-// newTargetPicker returns a picker with a Zipf distribution: the second table gets about half as
+// newWriteTargetPicker returns a picker with a Zipf distribution: the second table gets about half as
 // many writes as the first.
-func newTargetPicker() *targetPicker {
-	w, sum := &targetPicker{}, 0.0
+func newWriteTargetPicker() *writeTargetPicker {
+	w, sum := &writeTargetPicker{}, 0.0
 	for table := range numTables {
 		for host := range hostsPerTable {
 			sum += math.Pow(float64((1+table)*(4+host)), -1.1)
@@ -33,7 +33,7 @@ func newTargetPicker() *targetPicker {
 }
 
 // next picks the table and host for the next write. rank 0 is the hottest table.
-func (w *targetPicker) next() (rank, host int) {
+func (w *writeTargetPicker) next() (rank, host int) {
 	_, w.point = math.Modf(w.point + math.Phi)
 	i, _ := slices.BinarySearch(w.cdf, w.point)
 	return i / hostsPerTable, i % hostsPerTable

@@ -61,9 +61,9 @@ type expectedRows struct {
 	required []int
 }
 
-// expect returns the expected result of reading the given number of most recent rows. 0 means all
+// expectRecentRows returns the expected result of reading the given number of most recent rows. 0 means all
 // rows.
-func (s *appendHistory) expect(last int) expectedRows {
+func (s *appendHistory) expectRecentRows(last int) expectedRows {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := expectedRows{history: s, from: 1}

@@ -15,9 +15,9 @@ const (
 	// (usually 10 minutes), and the time between two moves of a region (usually hours).
 	loadWindow     = 10 * time.Second
 	regionCooldown = 20 * time.Second
-	// memberFaultPeriod limits metasrv member faults to every third round when testing balancing. A
+	// roundsPerMemberFault limits metasrv member faults to every third round when testing balancing. A
 	// new leader needs time to collect load history before it moves regions.
-	memberFaultPeriod = 3
+	roundsPerMemberFault = 3
 	// leaderCrashFault is the name prefix of the datanode fault that also kills the metasrv leader.
 	leaderCrashFault = "metasrv leader dies"
 )
@@ -27,7 +27,7 @@ const (
 var balanceSpeeds = []float64{1, 1, 0.5, 0.5, 0.25}
 
 // setBalancingMode sets the mode of the load balancing policies, and shortens their cooldowns.
-func (c *chaos) setBalancingMode(ctx context.Context, mode metasrvpb.PolicyMode) error {
+func (c *chaosRun) setBalancingMode(ctx context.Context, mode metasrvpb.PolicyMode) error {
 	changes := []*metasrvpb.ConfigureSchedulerRequest{{Change: &metasrvpb.ConfigureSchedulerRequest_Limits{Limits: &metasrvpb.SchedulerLimits{
 		MoveRestMs: proto.Uint64(uint64(regionCooldown.Milliseconds())), LeaderRestMs: proto.Uint64(uint64(regionCooldown.Milliseconds())),
 	}}}}
@@ -48,7 +48,7 @@ func (c *chaos) setBalancingMode(ctx context.Context, mode metasrvpb.PolicyMode)
 
 // stopBalancing turns load balancing off, so that the cluster can settle. It returns an error if a
 // long run moved no region, because such a run has not tested balancing.
-func (c *chaos) stopBalancing() error {
+func (c *chaosRun) stopBalancing() error {
 	c.faults.retry("metasrv moves no more regions", func(ctx context.Context) error {
 		return c.setBalancingMode(ctx, metasrvpb.PolicyMode_POLICY_MODE_OFF)
 	})
@@ -67,7 +67,7 @@ func (c *chaos) stopBalancing() error {
 
 // recordMoves copies the scheduler's move decisions to c.moves, so that they can be counted even
 // after a restore erases them.
-func (c *chaos) recordMoves() {
+func (c *chaosRun) recordMoves() {
 	if !c.balance {
 		return
 	}
@@ -84,6 +84,6 @@ func (c *chaos) recordMoves() {
 
 // shouldSkipMemberFault reports whether to skip f in the given round (0-based), so that one metasrv
 // leader lasts long enough to balance the load.
-func (c *chaos) shouldSkipMemberFault(round int, l *faultLane, f fault) bool {
-	return c.balance && round%memberFaultPeriod != 0 && (l.exclusive != nil || matchesPrefix(f, leaderCrashFault))
+func (c *chaosRun) shouldSkipMemberFault(round int, l *faultLane, f fault) bool {
+	return c.balance && round%roundsPerMemberFault != 0 && (l.exclusive != nil || matchesPrefix(f, leaderCrashFault))
 }

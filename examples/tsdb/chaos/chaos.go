@@ -42,8 +42,8 @@ var errViolation = errors.New("a promise was broken")
 // deliberately disabled safety check must fail with this error.
 var errWrongData = fmt.Errorf("%w: rows or journals are wrong", errViolation)
 
-// chaos is the state of one chaos run.
-type chaos struct {
+// chaosRun is the state of one chaos run.
+type chaosRun struct {
 	config
 	out           *local.StepPrinter
 	cluster       *local.Cluster
@@ -55,9 +55,9 @@ type chaos struct {
 	journalIndex  *journalIndex
 	// regionIDs lists the region ids of the workload's tables.
 	regionIDs []uint64
-	lock      exclusionCheck
-	election  exclusionCheck
-	faults    *injector
+	lock      mutualExclusionChecker
+	election  mutualExclusionChecker
+	faults    *faultInjector
 	// backups lists the paths of the saved backups.
 	backups []string
 	// moves maps the id of each region move decision to its last seen state.
@@ -77,7 +77,7 @@ type chaos struct {
 }
 
 // reportViolation reports a violation and ends the run.
-func (c *chaos) reportViolation(err error) {
+func (c *chaosRun) reportViolation(err error) {
 	c.mu.Lock()
 	c.violations++
 	n := c.violations
@@ -89,24 +89,24 @@ func (c *chaos) reportViolation(err error) {
 }
 
 // reportIfError reports err as a violation, unless it is nil.
-func (c *chaos) reportIfError(err error) {
+func (c *chaosRun) reportIfError(err error) {
 	if err != nil {
 		c.reportViolation(err)
 	}
 }
 
 // reportWrongData reports a violation found in rows or datanode journals, and stops the run.
-func (c *chaos) reportWrongData(err error) {
+func (c *chaosRun) reportWrongData(err error) {
 	c.mu.Lock()
 	c.wrongData++
 	c.mu.Unlock()
 	c.reportViolation(err)
 }
 
-func (c *chaos) hasViolations() bool { return c.violationError() != nil }
+func (c *chaosRun) hasViolations() bool { return c.violationError() != nil }
 
 // violationError returns errWrongData or errViolation if the run has found violations.
-func (c *chaos) violationError() error {
+func (c *chaosRun) violationError() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch c.violations {
@@ -118,7 +118,7 @@ func (c *chaos) violationError() error {
 	return errViolation
 }
 
-func (c *chaos) run(ctx context.Context) (err error) {
+func (c *chaosRun) run(ctx context.Context) (err error) {
 	dir, err := os.MkdirTemp("", "metasrv-chaos-")
 	if err != nil {
 		return err
@@ -127,18 +127,18 @@ func (c *chaos) run(ctx context.Context) (err error) {
 	if c.isUpgrade() {
 		target = "upgrade"
 	}
-	c.out.Print("seed %d, for %s; SEED=%d make %s makes the same faults again; data and logs in %s", c.seed, c.describeLength(), c.seed, target, dir)
+	c.out.Print("seed %d, for %s; SEED=%d make %s makes the same faults again; data and logs in %s", c.seed, c.describeRunLength(), c.seed, target, dir)
 	c.links = links.New()
 	if c.cluster, err = local.New(dir, c.bin, local.ClusterSize{Members: numMembers, Datanodes: numDatanodes, Frontends: numFrontends}); err != nil {
 		return err
 	}
 	if c.isUpgrade() {
-		c.useRelease()
+		c.useOldRelease()
 	}
 	err = c.runAndVerify(ctx)
 	c.close()
 	if err = cmp.Or(err, c.violationError()); err == nil {
-		err = c.checkCoverage()
+		err = c.checkNotVacuous()
 	}
 	if err == nil {
 		c.out.Print("nothing acknowledged was lost, missed or there twice (seed %d)", c.seed)
@@ -153,7 +153,7 @@ func (c *chaos) run(ctx context.Context) (err error) {
 
 // runAndVerify starts the cluster, injects faults, and verifies the rows. It does not return
 // violations: call violationError for those.
-func (c *chaos) runAndVerify(ctx context.Context) error {
+func (c *chaosRun) runAndVerify(ctx context.Context) error {
 	faultCtx, end := context.WithCancel(ctx)
 	defer end()
 	c.stopFaults = end
@@ -166,9 +166,9 @@ func (c *chaos) runAndVerify(ctx context.Context) error {
 	return c.verify(ctx)
 }
 
-// checkCoverage returns an error if the run passed vacuously, for example because no row was
+// checkNotVacuous returns an error if the run passed vacuously, for example because no row was
 // acknowledged.
-func (c *chaos) checkCoverage() error {
+func (c *chaosRun) checkNotVacuous() error {
 	_, acknowledged := c.load.rowCounts()
 	for _, n := range []struct {
 		count int
@@ -181,13 +181,13 @@ func (c *chaos) checkCoverage() error {
 		{c.election.acquisitions(), "no client won the election"},
 	} {
 		if n.count == 0 {
-			return fmt.Errorf("seed %d: %s in %s, so the run proves nothing", c.seed, n.none, c.describeLength())
+			return fmt.Errorf("seed %d: %s in %s, so the run proves nothing", c.seed, n.none, c.describeRunLength())
 		}
 	}
 	return nil
 }
 
-func (c *chaos) close() {
+func (c *chaosRun) close() {
 	for _, db := range c.dbs {
 		_ = db.Close()
 	}
@@ -200,7 +200,7 @@ func (c *chaos) close() {
 
 // runWithFaults runs the workload and injects faults until c.duration has passed or faultCtx is
 // done. It then waits for the cluster to recover.
-func (c *chaos) runWithFaults(ctx, faultCtx context.Context) error {
+func (c *chaosRun) runWithFaults(ctx, faultCtx context.Context) error {
 	clients, stop := context.WithCancel(ctx)
 	defer stop()
 	if c.hasDuration() && !c.isUpgrade() {
@@ -216,22 +216,22 @@ func (c *chaos) runWithFaults(ctx, faultCtx context.Context) error {
 		c.load.writePause /= 10 // so that more writes are in progress when a node is paused
 	}
 	for w := range numWriters {
-		working.Go(func() { c.load.writeEvents(clients, w) })
-		working.Go(func() { c.load.writeLatest(clients, w) })
+		working.Go(func() { c.load.writeEventsTable(clients, w) })
+		working.Go(func() { c.load.writeLatestTable(clients, w) })
 	}
 	for r := range numReaders {
 		working.Go(func() { c.load.runReader(clients, r) })
 	}
 	for range numContenders {
-		working.Go(func() { c.lock.compete(clients, c.client, claimLock, c.reportViolation) })
-		working.Go(func() { c.election.compete(clients, c.client, claimElection, c.reportViolation) })
+		working.Go(func() { c.lock.runContender(clients, c.client, acquireLock, c.reportViolation) })
+		working.Go(func() { c.election.runContender(clients, c.client, winElection, c.reportViolation) })
 	}
 	working.Go(func() { c.leaderHistory.watch(clients, c.client, c.reportViolation) })
 	working.Go(func() { c.reportProgress(faultCtx) })
-	c.faults = newInjector(c)
+	c.faults = newFaultInjector(c)
 	disturb := c.faults.runRounds
 	if c.isUpgrade() {
-		disturb = c.faults.upgrade
+		disturb = c.faults.runUpgrade
 	}
 	err := disturb(faultCtx)
 	c.stopFaults()
@@ -249,7 +249,7 @@ func (c *chaos) runWithFaults(ctx, faultCtx context.Context) error {
 }
 
 // reportProgress periodically prints workload statistics and verifies the datanode journals.
-func (c *chaos) reportProgress(ctx context.Context) {
+func (c *chaosRun) reportProgress(ctx context.Context) {
 	for n := 1; loadgen.Sleep(ctx, 5*time.Second); n++ {
 		if n%3 == 0 {
 			c.printSummary()
@@ -260,7 +260,7 @@ func (c *chaos) reportProgress(ctx context.Context) {
 	}
 }
 
-func (c *chaos) printSummary() {
+func (c *chaosRun) printSummary() {
 	all, known := c.load.rowCounts()
 	last := ""
 	if f := c.load.lastFailure.Swap(nil); f != nil {
@@ -272,7 +272,7 @@ func (c *chaos) printSummary() {
 }
 
 // start starts the processes behind proxies, and prepares the cluster.
-func (c *chaos) start(ctx context.Context) (err error) {
+func (c *chaosRun) start(ctx context.Context) (err error) {
 	for _, m := range c.cluster.Members {
 		if m.DialGRPC, err = c.links.StartProxy(m.ID, m.GRPC); err != nil {
 			return err
@@ -331,9 +331,9 @@ func (c *chaos) start(ctx context.Context) (err error) {
 }
 
 // setUpCluster creates the tables, configures the scheduler, and saves the first backup.
-func (c *chaos) setUpCluster(ctx context.Context) error {
+func (c *chaosRun) setUpCluster(ctx context.Context) error {
 	c.leaderHistory, c.journalIndex, c.moves = newLeaderHistory(), newJournalIndex(), map[uint64]metasrvpb.DecisionState{}
-	for _, statement := range []string{createEventsSQL, createLatestSQL} {
+	for _, statement := range []string{createEventsTableSQL, createLatestTableSQL} {
 		if _, err := c.dbs[0].ExecContext(ctx, statement); err != nil {
 			return fmt.Errorf("%s: %w", statement, err)
 		}
@@ -362,7 +362,7 @@ type discardLogger struct{}
 
 func (discardLogger) Print(...any) {}
 
-func (c *chaos) connect() (err error) {
+func (c *chaosRun) connect() (err error) {
 	_ = mysql.SetLogger(discardLogger{}) // the only error is a nil logger
 	var direct []string
 	for _, m := range c.cluster.Members {
@@ -382,7 +382,7 @@ func (c *chaos) connect() (err error) {
 	return nil
 }
 
-func (c *chaos) startMember(m *local.Member) error {
+func (c *chaosRun) startMember(m *local.Member) error {
 	args := []string{"--repair-after", repairAfter}
 	if c.balance {
 		args = append(args, "--load-window", loadWindow.String())
@@ -399,7 +399,7 @@ func (c *chaos) startMember(m *local.Member) error {
 	return nil
 }
 
-func (c *chaos) startDatanode(d *local.Datanode) error {
+func (c *chaosRun) startDatanode(d *local.Datanode) error {
 	if err := c.cluster.StartDatanode(d); err != nil {
 		return err
 	}
@@ -413,7 +413,7 @@ func dialDatanode(d *local.Datanode) (*grpc.ClientConn, error) {
 	return grpc.NewClient(d.Addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
 }
 
-func (c *chaos) startFrontend(f *local.Frontend) error {
+func (c *chaosRun) startFrontend(f *local.Frontend) error {
 	if err := c.cluster.StartFrontend(f, "--write-timeout", writeTimeout); err != nil {
 		return err
 	}

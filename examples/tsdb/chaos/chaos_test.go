@@ -15,12 +15,12 @@ import (
 )
 
 // newIdleRun returns a run without processes. Its faults end with the returned context.
-func newIdleRun(t *testing.T, c config) (*chaos, context.Context) {
+func newIdleRun(t *testing.T, c config) (*chaosRun, context.Context) {
 	t.Helper()
 	ctx, end := context.WithCancel(t.Context())
 	t.Cleanup(end)
-	run := &chaos{config: c, out: local.NewStepPrinter(io.Discard), stopFaults: end, cluster: &local.Cluster{}, journalIndex: newJournalIndex()}
-	run.load, run.faults = newWorkload(nil, run.reportWrongData), newInjector(run)
+	run := &chaosRun{config: c, out: local.NewStepPrinter(io.Discard), stopFaults: end, cluster: &local.Cluster{}, journalIndex: newJournalIndex()}
+	run.load, run.faults = newWorkload(nil, run.reportWrongData), newFaultInjector(run)
 	return run, ctx
 }
 
@@ -55,7 +55,7 @@ func TestFaultsAreCounted(t *testing.T) {
 			c, ctx := newIdleRun(t, config{maxFaults: 30, faultFilter: "pause datanode"})
 			f, tries := c.faults, 0
 			f.lanes = f.lanes[:1]
-			f.lanes[0].faults[0].inject = func(ctx context.Context, _ *injector, _ *rand.Rand) string {
+			f.lanes[0].faults[0].inject = func(ctx context.Context, _ *faultInjector, _ *rand.Rand) string {
 				loadgen.Sleep(ctx, time.Minute)
 				if tries++; !test.possible(tries) {
 					return ""
@@ -85,10 +85,10 @@ func TestCheckCoverage(t *testing.T) {
 		{"no client had the lock", func() { c.lock.count++ }},
 		{"no client won the election", func() { c.election.count++ }},
 	} {
-		check(t, "an incomplete run", c.checkCoverage(), step.want)
+		check(t, "an incomplete run", c.checkNotVacuous(), step.want)
 		step.add()
 	}
-	check(t, "a complete run", c.checkCoverage(), "")
+	check(t, "a complete run", c.checkNotVacuous(), "")
 }
 
 // TestInvalidFlags checks that a run that could inject no faults doesn't start.

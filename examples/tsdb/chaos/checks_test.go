@@ -22,7 +22,7 @@ func TestAppendHistory(t *testing.T) {
 	s.acknowledge(s.recordSent(2), 2)
 	s.recordSent(1)
 	s.acknowledge(s.recordSent(1), 1)
-	before := s.expect(0)
+	before := s.expectRecentRows(0)
 	s.acknowledge(s.recordSent(1), 1) // during the read
 	for _, c := range []struct {
 		name  string
@@ -38,8 +38,8 @@ func TestAppendHistory(t *testing.T) {
 	} {
 		check(t, c.name, before.check(c.found), c.want)
 	}
-	check(t, "only the last rows are asked for", s.expect(2).check([]int{4, 5}), "")
-	check(t, "more than was asked for", s.expect(2).check([]int{3, 4, 5}), "never sent")
+	check(t, "only the last rows are asked for", s.expectRecentRows(2).check([]int{4, 5}), "")
+	check(t, "more than was asked for", s.expectRecentRows(2).check([]int{3, 4, 5}), "never sent")
 }
 
 func TestOverwriteHistory(t *testing.T) {
@@ -122,7 +122,7 @@ func TestCheckJournals(t *testing.T) {
 }
 
 func TestExclusionCheck(t *testing.T) {
-	lock := &exclusionCheck{resourceName: "lock"}
+	lock := &mutualExclusionChecker{resourceName: "lock"}
 	check(t, "the first", lock.recordAcquire(1, 5), "")
 	check(t, "a second one meanwhile", lock.recordAcquire(2, 6), "holders 1 and 2 have the lock at the same time")
 	lock.recordRelease()

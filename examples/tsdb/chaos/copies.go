@@ -18,9 +18,9 @@ const (
 	// maxLostNodes is the maximum number of datanodes with a lasting fault. It is at most half,
 	// because metasrv suspends failover when more datanodes are down.
 	maxLostNodes = numDatanodes / 2
-	// settleDelay is the wait between killing a datanode and checking its regions. It lets metasrv
+	// postKillDelay is the wait between killing a datanode and checking its regions. It lets metasrv
 	// finish the datanode's last requests.
-	settleDelay = 700 * time.Millisecond
+	postKillDelay = 700 * time.Millisecond
 	// redundancyTimeout limits the wait until a datanode can be destroyed without losing data.
 	// rebuildRedundancyTimeout is the longer limit for when metasrv may have to rebuild replicas
 	// first.
@@ -38,7 +38,7 @@ type lastingFault struct {
 // regionSnapshot is the result of one ListRegions call, keyed by region id.
 type regionSnapshot map[uint64]*metasrvpb.RegionInfo
 
-func (f *injector) snapshotRegions(ctx context.Context) regionSnapshot {
+func (f *faultInjector) snapshotRegions(ctx context.Context) regionSnapshot {
 	regions, err := f.listRegions(ctx)
 	if err != nil {
 		return nil
@@ -50,16 +50,16 @@ func (f *injector) snapshotRegions(ctx context.Context) regionSnapshot {
 	return all
 }
 
-// loseDiskIfSafe calls fn to make d's data unavailable, as soon as every region has a complete
+// removeDiskIfSafe calls fn to make d's data unavailable, as soon as every region has a complete
 // replica elsewhere. If that doesn't happen in time, it skips fn and returns the reason.
 //
 // d must be dead, so that it acknowledges no more writes. The region snapshot must date from before
 // d was killed. d is nil if fn removes only a temporary directory.
-func (f *injector) loseDiskIfSafe(ctx context.Context, d *local.Datanode, before regionSnapshot, fn func()) (reason string) {
+func (f *faultInjector) removeDiskIfSafe(ctx context.Context, d *local.Datanode, before regionSnapshot, fn func()) (reason string) {
 	switch {
 	case before == nil:
 		return "metasrv did not respond before"
-	case !loadgen.Sleep(ctx, settleDelay):
+	case !loadgen.Sleep(ctx, postKillDelay):
 		return "the round is over"
 	}
 	return f.runWhenRedundant(ctx, d, before, redundancyTimeout, fn)
@@ -67,7 +67,7 @@ func (f *injector) loseDiskIfSafe(ctx context.Context, d *local.Datanode, before
 
 // runWhenRedundant calls fn as soon as every region has a complete replica on a datanode other than
 // d. On timeout it skips fn and returns the reason.
-func (f *injector) runWhenRedundant(ctx context.Context, d *local.Datanode, before regionSnapshot, timeout time.Duration, fn func()) (reason string) {
+func (f *faultInjector) runWhenRedundant(ctx context.Context, d *local.Datanode, before regionSnapshot, timeout time.Duration, fn func()) (reason string) {
 	for deadline := time.Now().Add(timeout); ; {
 		if reason = f.runIfRedundant(ctx, d, before, fn); reason == "" {
 			return ""
@@ -78,7 +78,7 @@ func (f *injector) runWhenRedundant(ctx context.Context, d *local.Datanode, befo
 	}
 }
 
-func (f *injector) runIfRedundant(ctx context.Context, d *local.Datanode, before regionSnapshot, fn func()) (reason string) {
+func (f *faultInjector) runIfRedundant(ctx context.Context, d *local.Datanode, before regionSnapshot, fn func()) (reason string) {
 	f.lastingMu.Lock()
 	defer f.lastingMu.Unlock()
 	now := f.snapshotRegions(ctx)
@@ -113,7 +113,7 @@ func (f *injector) runIfRedundant(ctx context.Context, d *local.Datanode, before
 // An election must not evict a replica that metasrv still needs, and the final checks verify this.
 //
 // A replica that has been moved away doesn't count, because its datanode is about to delete it.
-func (f *injector) hasCompleteReplica(before, now *metasrvpb.RegionInfo, away map[uint64]bool) bool {
+func (f *faultInjector) hasCompleteReplica(before, now *metasrvpb.RegionInfo, away map[uint64]bool) bool {
 	present := map[uint64]bool{}
 	for _, p := range now.GetReplicas() {
 		present[p.GetReplicaId()] = true
@@ -124,8 +124,8 @@ func (f *injector) hasCompleteReplica(before, now *metasrvpb.RegionInfo, away ma
 	}
 	for _, r := range from {
 		for _, p := range r.GetReplicas() {
-			if node := p.GetPeer().GetId(); p.GetInSync() && present[p.GetReplicaId()] && !away[node] && f.journalIndex.isComplete(r.GetRegionId(), p.GetReplicaId()) &&
-				f.isOnDisk(node, r.GetRegionId(), p.GetReplicaId()) {
+			if node := p.GetPeer().GetId(); p.GetInSync() && present[p.GetReplicaId()] && !away[node] && f.journalIndex.hasAllAckedWrites(r.GetRegionId(), p.GetReplicaId()) &&
+				f.isReplicaOnDisk(node, r.GetRegionId(), p.GetReplicaId()) {
 				return true
 			}
 		}
@@ -133,8 +133,8 @@ func (f *injector) hasCompleteReplica(before, now *metasrvpb.RegionInfo, away ma
 	return false
 }
 
-// isOnDisk reports whether the given replica's file exists in node's real data directory.
-func (f *injector) isOnDisk(node, region, replica uint64) bool {
+// isReplicaOnDisk reports whether the given replica's file exists in node's real data directory.
+func (f *faultInjector) isReplicaOnDisk(node, region, replica uint64) bool {
 	id := metasrv.RegionID(region)
 	name := fmt.Sprintf("region-%d-%d-%d.db", id.Table(), id.Number(), replica)
 	_, err := os.Stat(filepath.Join(f.realDataDir(f.cluster.Datanodes[node-1]), name))
@@ -143,26 +143,26 @@ func (f *injector) isOnDisk(node, region, replica uint64) bool {
 
 // realDataDir returns d's real data directory. It differs from d.Dir during a "volume not mounted"
 // fault.
-func (f *injector) realDataDir(d *local.Datanode) string {
+func (f *faultInjector) realDataDir(d *local.Datanode) string {
 	return filepath.Join(f.cluster.Dir, fmt.Sprintf("datanode-%d", d.ID))
 }
 
-// tryKeepFault leaves the given fault active on d until the recovery phase ends, provided that
+// tryLeaveFaultActive leaves the given fault active on d until the recovery phase ends, provided that
 // every region has a complete replica elsewhere. If it returns false, the caller must undo the
 // fault and call releaseNode.
-func (f *injector) tryKeepFault(ctx context.Context, d *local.Datanode, before regionSnapshot, l lastingFault, maxAway int) bool {
+func (f *faultInjector) tryLeaveFaultActive(ctx context.Context, d *local.Datanode, before regionSnapshot, l lastingFault, maxAway int) bool {
 	l.node = d
 	if f.lastingFaultCount() >= maxAway {
 		return false
 	}
-	reason := f.loseDiskIfSafe(ctx, d, before, func() { f.lasting = append(f.lasting, l) })
+	reason := f.removeDiskIfSafe(ctx, d, before, func() { f.lasting = append(f.lasting, l) })
 	if reason != "" && ctx.Err() == nil {
 		f.out.Print("  %s does not stay %s: %s", datanodeName(d), l.description, reason)
 	}
 	return reason == ""
 }
 
-func (f *injector) lastingFaultCount() int {
+func (f *faultInjector) lastingFaultCount() int {
 	f.lastingMu.Lock()
 	defer f.lastingMu.Unlock()
 	return len(f.lasting)
@@ -170,7 +170,7 @@ func (f *injector) lastingFaultCount() int {
 
 // undoLastingFaults undoes the faults that were kept beyond their round, and releases their
 // datanodes.
-func (f *injector) undoLastingFaults() {
+func (f *faultInjector) undoLastingFaults() {
 	f.lastingMu.Lock()
 	defer f.lastingMu.Unlock()
 	for _, l := range f.lasting {

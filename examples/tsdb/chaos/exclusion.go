@@ -26,8 +26,8 @@ const (
 	acquireTimeout = 2 * time.Minute
 )
 
-// exclusionCheck checks mutual exclusion for a lock or an election.
-type exclusionCheck struct {
+// mutualExclusionChecker checks mutual exclusion for a lock or an election.
+type mutualExclusionChecker struct {
 	resourceName string
 	// retryTimeouts makes clients retry after errors such as timeouts, without reporting a
 	// violation.
@@ -46,12 +46,12 @@ type exclusionCheck struct {
 // claim is an acquired lock or a won election.
 type claim interface{ FencingToken() uint64 }
 
-// errExclusion means that mutual exclusion was violated.
-var errExclusion = errors.New("mutual exclusion is violated")
+// errExclusionViolated means that mutual exclusion was violated.
+var errExclusionViolated = errors.New("mutual exclusion is violated")
 
 // recordAcquire records that holder has acquired the lock or won the election. It fails if the
 // previous holder hasn't released it, or if the fencing token has not increased.
-func (t *exclusionCheck) recordAcquire(holder, token uint64) error {
+func (t *mutualExclusionChecker) recordAcquire(holder, token uint64) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	before, last := t.holder, t.token
@@ -59,22 +59,22 @@ func (t *exclusionCheck) recordAcquire(holder, token uint64) error {
 	t.count++
 	switch {
 	case before != 0:
-		return fmt.Errorf("%w: holders %d and %d have the %s at the same time", errExclusion, before, holder, t.resourceName)
+		return fmt.Errorf("%w: holders %d and %d have the %s at the same time", errExclusionViolated, before, holder, t.resourceName)
 	case token <= last:
-		return fmt.Errorf("%w: holder %d has the %s under the fencing token %d, after %d", errExclusion, holder, t.resourceName, token, last)
+		return fmt.Errorf("%w: holder %d has the %s under the fencing token %d, after %d", errExclusionViolated, holder, t.resourceName, token, last)
 	}
 	return nil
 }
 
 // recordRelease records a release. Call it before the actual release, so that the next holder can't
 // be recorded first.
-func (t *exclusionCheck) recordRelease() {
+func (t *mutualExclusionChecker) recordRelease() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.holder = 0
 }
 
-func (t *exclusionCheck) acquisitions() int {
+func (t *mutualExclusionChecker) acquisitions() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.count
@@ -82,26 +82,26 @@ func (t *exclusionCheck) acquisitions() int {
 
 // allowErrors tolerates client errors until done is called. Use it around a restore, which
 // invalidates all lock sessions.
-func (t *exclusionCheck) allowErrors() (done func()) {
+func (t *mutualExclusionChecker) allowErrors() (done func()) {
 	t.restores.Add(1)
 	return func() { t.restores.Add(1) }
 }
 
-// compete acquires and releases the lock or leadership in a loop until ctx is done. The client
+// runContender acquires and releases the lock or leadership in a loop until ctx is done. The client
 // library must mask metasrv faults, so any error is a violation, except with retryTimeouts or
 // during a restore.
-func (t *exclusionCheck) compete(ctx context.Context, cl *client.Client, claim func(context.Context, *client.Holder) (claim, error), onViolation func(error)) {
+func (t *mutualExclusionChecker) runContender(ctx context.Context, cl *client.Client, claim func(context.Context, *client.Holder) (claim, error), onViolation func(error)) {
 	for ctx.Err() == nil {
 		before := t.restores.Load()
 		err := t.acquireOnce(ctx, cl, claim)
 		excused := t.retryTimeouts || before%2 == 1 || t.restores.Load() != before
-		if err != nil && ctx.Err() == nil && (!excused || errors.Is(err, errExclusion)) {
+		if err != nil && ctx.Err() == nil && (!excused || errors.Is(err, errExclusionViolated)) {
 			onViolation(fmt.Errorf("a client that wants the %s: %w", t.resourceName, err))
 		}
 	}
 }
 
-func (t *exclusionCheck) acquireOnce(ctx context.Context, cl *client.Client, claim func(context.Context, *client.Holder) (claim, error)) (err error) {
+func (t *mutualExclusionChecker) acquireOnce(ctx context.Context, cl *client.Client, claim func(context.Context, *client.Holder) (claim, error)) (err error) {
 	limited, cancel := context.WithTimeout(ctx, acquireTimeout)
 	defer cancel()
 	h, err := cl.OpenHolder(limited, client.HolderConfig{TTL: holderTTL, Name: "chaos"})
@@ -127,8 +127,8 @@ func (t *exclusionCheck) acquireOnce(ctx context.Context, cl *client.Client, cla
 	return nil
 }
 
-func claimLock(ctx context.Context, h *client.Holder) (claim, error) { return h.Lock(ctx, "chaos") }
+func acquireLock(ctx context.Context, h *client.Holder) (claim, error) { return h.Lock(ctx, "chaos") }
 
-func claimElection(ctx context.Context, h *client.Holder) (claim, error) {
+func winElection(ctx context.Context, h *client.Holder) (claim, error) {
 	return h.Campaign(ctx, "chaos", nil)
 }

@@ -22,7 +22,7 @@ var (
 
 // watchProcess registers p with the proxies under name, and reports a violation if p exits
 // unexpectedly. See allowExit.
-func (c *chaos) watchProcess(name string, p *proc.Process) {
+func (c *chaosRun) watchProcess(name string, p *proc.Process) {
 	c.links.RegisterProcess(name, p.PID())
 	c.exitWatchers.Go(func() {
 		if exit := p.Wait(); exit != nil && !c.isExpectedExit(p, exit) {
@@ -33,7 +33,7 @@ func (c *chaos) watchProcess(name string, p *proc.Process) {
 
 // allowExit permits p to exit as described by reason. Call it before injecting the fault that
 // causes the exit.
-func (c *chaos) allowExit(p *proc.Process, reason expectedExit) {
+func (c *chaosRun) allowExit(p *proc.Process, reason expectedExit) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.expectedExits == nil {
@@ -42,7 +42,7 @@ func (c *chaos) allowExit(p *proc.Process, reason expectedExit) {
 	c.expectedExits[p] = reason
 }
 
-func (c *chaos) isExpectedExit(p *proc.Process, exit *proc.ExitError) bool {
+func (c *chaosRun) isExpectedExit(p *proc.Process, exit *proc.ExitError) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	reason, ok := c.expectedExits[p]
@@ -50,7 +50,7 @@ func (c *chaos) isExpectedExit(p *proc.Process, exit *proc.ExitError) bool {
 }
 
 // killAll kills all processes, and waits until any unexpected exits have been reported.
-func (c *chaos) killAll() {
+func (c *chaosRun) killAll() {
 	c.cluster.Kill()
 	c.exitWatchers.Wait()
 }

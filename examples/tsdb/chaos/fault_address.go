@@ -17,15 +17,15 @@ import (
 
 // datanodeAddressFaults restart datanodes at other addresses, as Kubernetes does with pods.
 var datanodeAddressFaults = []fault{
-	{"new address of datanode", 2, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
+	{"new address of datanode", 2, onRandomDatanode(func(ctx context.Context, f *faultInjector, d *local.Datanode, r *rand.Rand) string {
 		away := randomDuration(r, 0, 5*time.Second)
 		d.Process.Kill()
-		d.DialAddr = f.moveAddress(d.DialAddr, datanodeName(d), d.Addr)
+		d.DialAddr = f.moveProxyToNewPort(d.DialAddr, datanodeName(d), d.Addr)
 		loadgen.Sleep(ctx, away)
 		f.restartDatanode(d)
 		return fmt.Sprintf("%s was away for %s", datanodeName(d), away)
 	})},
-	{"swap addresses of datanodes", 2, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
+	{"swap addresses of datanodes", 2, onRandomDatanode(func(ctx context.Context, f *faultInjector, d *local.Datanode, r *rand.Rand) string {
 		other := f.reserveRandomNode(r)
 		if other == nil {
 			return ""
@@ -46,12 +46,12 @@ var datanodeAddressFaults = []fault{
 
 // memberAddressFaults restart members at other addresses.
 var memberAddressFaults = []fault{
-	{"new address of member", 2, func(ctx context.Context, f *injector, r *rand.Rand) string {
+	{"new address of member", 2, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		m := f.randomMember(ctx, r)
 		m.Process.Kill()
-		m.DialRaft = f.moveAddress(m.DialRaft, m.ID, m.Raft)
+		m.DialRaft = f.moveProxyToNewPort(m.DialRaft, m.ID, m.Raft)
 		if m != f.cluster.Members[0] { // keep one stable endpoint for nodes that miss the changes
-			f.cluster.SetAdvertisedAddr(m, f.moveAddress(m.DialGRPC, m.ID, m.GRPC))
+			f.cluster.SetAdvertisedAddr(m, f.moveProxyToNewPort(m.DialGRPC, m.ID, m.GRPC))
 		}
 		f.retry(m.Name+" has its new address", func(ctx context.Context) error {
 			_, err := f.client.Maintenance().UpdateMember(ctx, &metasrvpb.UpdateMemberRequest{Id: m.Name, RaftAddr: m.DialRaft})
@@ -63,7 +63,7 @@ var memberAddressFaults = []fault{
 		f.awaitReady(m)
 		return m.Name
 	}},
-	{"swap addresses of members", 2, func(ctx context.Context, f *injector, r *rand.Rand) string {
+	{"swap addresses of members", 2, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		stale, members := randomDuration(r, 500*time.Millisecond, 4*time.Second), f.cluster.Members
 		route := func(to []*local.Member) {
 			for i, m := range members {
@@ -84,9 +84,9 @@ var memberAddressFaults = []fault{
 	}},
 }
 
-// moveAddress closes the proxy listening on via, starts a new proxy for addr, and returns its
+// moveProxyToNewPort closes the proxy listening on via, starts a new proxy for addr, and returns its
 // address.
-func (f *injector) moveAddress(via, name, addr string) string {
+func (f *faultInjector) moveProxyToNewPort(via, name, addr string) string {
 	next, err := f.links.StartProxy(name, addr)
 	if f.reportIfError(err); err != nil {
 		return via

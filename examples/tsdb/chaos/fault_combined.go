@@ -16,7 +16,7 @@ import (
 
 // combinedFaults hit several processes, timed to make recovery harder.
 var combinedFaults = []fault{
-	{"second datanode dies in a failover", 3, func(ctx context.Context, f *injector, r *rand.Rand) string {
+	{"second datanode dies in a failover", 3, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		// The lease lasts 3 s, so with a gap of 0 to 5 s the second kill may come before, during or
 		// after the first failover.
 		first, second, gap := killPlan{staysDead: r.IntN(3) == 0}, killPlan{staysDead: r.IntN(2) == 0}, randomDuration(r, 0, 5*time.Second)
@@ -24,7 +24,7 @@ var combinedFaults = []fault{
 		second.delay = gap
 		return f.killDatanodes(ctx, r, first, second)
 	}},
-	{"power cut", 3, func(ctx context.Context, f *injector, r *rand.Rand) string {
+	{"power cut", 3, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		plans := make([]killPlan, 2+r.IntN(numDatanodes-1))
 		for i := range plans {
 			plans[i].downtime = randomDuration(r, 0, 7*time.Second)
@@ -32,7 +32,7 @@ var combinedFaults = []fault{
 		plans[0].staysDead = r.IntN(3) > 0
 		return f.killDatanodes(ctx, r, plans...)
 	}},
-	{"metasrv leader dies with a datanode", 3, func(ctx context.Context, f *injector, r *rand.Rand) string {
+	{"metasrv leader dies with a datanode", 3, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		f.memberFaultMu.Lock()
 		defer f.memberFaultMu.Unlock()
 		away, death := randomDuration(r, 0, 4*time.Second), killPlan{downtime: randomDuration(r, 0, 8*time.Second), staysDead: r.IntN(2) == 0}
@@ -55,7 +55,7 @@ var combinedFaults = []fault{
 		}
 		return fmt.Sprintf("%s was away for %s; %s", m.Name, away, what)
 	}},
-	{"target of a drain dies", 2, func(ctx context.Context, f *injector, r *rand.Rand) string {
+	{"target of a drain dies", 2, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		d, away := f.reserveRandomNode(r), randomDuration(r, 0, 14*time.Second)
 		if d == nil {
 			return ""
@@ -101,7 +101,7 @@ const staysDeadSuffix = "and stays dead"
 
 // killDatanodes kills and restarts one fault-free datanode per plan. It returns a log description,
 // or "" if too few datanodes were available.
-func (f *injector) killDatanodes(ctx context.Context, r *rand.Rand, plans ...killPlan) string {
+func (f *faultInjector) killDatanodes(ctx context.Context, r *rand.Rand, plans ...killPlan) string {
 	var victims []*local.Datanode
 	for range plans {
 		if d := f.reserveRandomNode(r); d != nil {
@@ -117,13 +117,13 @@ func (f *injector) killDatanodes(ctx context.Context, r *rand.Rand, plans ...kil
 	parts := make([]string, len(victims))
 	var dying sync.WaitGroup
 	for i, d := range victims {
-		dying.Go(func() { parts[i] = f.killOne(ctx, d, plans[i]) })
+		dying.Go(func() { parts[i] = f.killDatanode(ctx, d, plans[i]) })
 	}
 	dying.Wait()
 	return strings.Join(parts, ", ")
 }
 
-func (f *injector) killOne(ctx context.Context, d *local.Datanode, plan killPlan) string {
+func (f *faultInjector) killDatanode(ctx context.Context, d *local.Datanode, plan killPlan) string {
 	var before regionSnapshot
 	if loadgen.Sleep(ctx, plan.delay); plan.staysDead {
 		before = f.snapshotRegions(ctx)
@@ -133,7 +133,7 @@ func (f *injector) killOne(ctx context.Context, d *local.Datanode, plan killPlan
 	}
 	d.Process.Kill()
 	died := time.Now()
-	if plan.staysDead && f.tryKeepFault(ctx, d, before, f.deadNodeFault(d), maxLostNodes) {
+	if plan.staysDead && f.tryLeaveFaultActive(ctx, d, before, f.deadNodeFault(d), maxLostNodes) {
 		return fmt.Sprintf("%s died after %s, %s", datanodeName(d), plan.delay, staysDeadSuffix)
 	}
 	loadgen.Sleep(ctx, plan.downtime-time.Since(died))
@@ -143,12 +143,12 @@ func (f *injector) killOne(ctx context.Context, d *local.Datanode, plan killPlan
 }
 
 // deadNodeFault returns a lastingFault for the killed datanode d. Undoing it restarts d.
-func (f *injector) deadNodeFault(d *local.Datanode) lastingFault {
+func (f *faultInjector) deadNodeFault(d *local.Datanode) lastingFault {
 	return lastingFault{description: "dead", undo: func() { f.restartDatanode(d) }}
 }
 
 // drainTarget returns a datanode that is receiving a replica because of a drain, or nil.
-func (f *injector) drainTarget(ctx context.Context, drain *metasrvpb.Procedure) *local.Datanode {
+func (f *faultInjector) drainTarget(ctx context.Context, drain *metasrvpb.Procedure) *local.Datanode {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	resp, err := f.client.Cluster().ListProcedures(ctx, &metasrvpb.ListProceduresRequest{})

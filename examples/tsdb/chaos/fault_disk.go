@@ -23,11 +23,11 @@ const fullDiskFaultNames = "full disk,disk stays full,rebuild beside a full disk
 
 // diskFaults wipe, unmount or fill a datanode's disk.
 var diskFaults = []fault{
-	{"empty disk", 2, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, _ *rand.Rand) string {
+	{"empty disk", 2, onRandomDatanode(func(ctx context.Context, f *faultInjector, d *local.Datanode, _ *rand.Rand) string {
 		before := f.snapshotRegions(ctx)
 		d.Process.Kill()
 		defer f.restartDatanode(d)
-		reason := f.loseDiskIfSafe(ctx, d, before, func() {
+		reason := f.removeDiskIfSafe(ctx, d, before, func() {
 			f.reportIfError(os.RemoveAll(d.Dir))
 			f.diskEmptied.Store(true)
 		})
@@ -39,7 +39,7 @@ var diskFaults = []fault{
 		}
 		return datanodeName(d)
 	})},
-	{"volume not mounted", 3, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
+	{"volume not mounted", 3, onRandomDatanode(func(ctx context.Context, f *faultInjector, d *local.Datanode, r *rand.Rand) string {
 		duration := randomDuration(r, 300*time.Millisecond, 15*time.Second)
 		d.Process.Kill()
 		d.Dir = filepath.Join(f.cluster.Dir, fmt.Sprintf("mount-point-%d", d.ID))
@@ -48,7 +48,7 @@ var diskFaults = []fault{
 		f.remount(d)
 		return fmt.Sprintf("%s ran on an empty folder for %s, then on its own disk again", datanodeName(d), duration)
 	})},
-	{"full disk", 3, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
+	{"full disk", 3, onRandomDatanode(func(ctx context.Context, f *faultInjector, d *local.Datanode, r *rand.Rand) string {
 		duration, restarts := randomDuration(r, 500*time.Millisecond, 12*time.Second), r.IntN(3) == 0
 		f.fillDisk(d, true)
 		if restarts {
@@ -63,14 +63,14 @@ var diskFaults = []fault{
 		f.freeDisk(d)
 		return fmt.Sprintf("%s could write nothing for %s, restarted meanwhile: %t", datanodeName(d), duration, restarts)
 	})},
-	{"disk stays full", 1, func(ctx context.Context, f *injector, r *rand.Rand) string {
+	{"disk stays full", 1, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		d := f.reserveRandomNode(r)
 		if d == nil {
 			return ""
 		}
 		before := f.snapshotRegions(ctx)
 		f.fillDisk(d, true)
-		if f.tryKeepFault(ctx, d, before, f.fullDiskFault(d), maxLostNodes) {
+		if f.tryLeaveFaultActive(ctx, d, before, f.fullDiskFault(d), maxLostNodes) {
 			return datanodeName(d)
 		}
 		f.freeDisk(d)
@@ -87,12 +87,12 @@ const remountTimeout = 3 * time.Minute
 // its real one. A migration may have put a region's only in-sync replica in the temporary
 // directory. So remount first waits until every region has an in-sync, complete replica on a real
 // disk.
-func (f *injector) remount(d *local.Datanode) {
+func (f *faultInjector) remount(d *local.Datanode) {
 	for began := time.Now(); ; {
 		// Wait before killing d, because other datanodes can copy its replicas only while it runs.
 		_ = f.runWhenRedundant(context.Background(), nil, regionSnapshot{}, rebuildRedundancyTimeout, func() {})
 		d.Process.Kill()
-		reason := f.loseDiskIfSafe(context.Background(), nil, regionSnapshot{}, func() {
+		reason := f.removeDiskIfSafe(context.Background(), nil, regionSnapshot{}, func() {
 			f.reportIfError(os.RemoveAll(d.Dir))
 			d.Dir = f.realDataDir(d)
 		})
@@ -110,11 +110,11 @@ func (f *injector) remount(d *local.Datanode) {
 }
 
 // fullDiskFault returns a lastingFault for d's full disk. Undoing it frees the disk.
-func (f *injector) fullDiskFault(d *local.Datanode) lastingFault {
+func (f *faultInjector) fullDiskFault(d *local.Datanode) lastingFault {
 	return lastingFault{description: "without space", undo: func() { f.freeDisk(d) }}
 }
 
-func (f *injector) fillDisk(d *local.Datanode, full bool) {
+func (f *faultInjector) fillDisk(d *local.Datanode, full bool) {
 	if d.Process.CheckRunning() != nil {
 		return
 	}
@@ -134,7 +134,7 @@ func (f *injector) fillDisk(d *local.Datanode, full bool) {
 
 // freeDisk ends d's full-disk fault. If d has not finished starting, freeDisk also restarts it. A
 // datanode that started on a full disk is bound to exit, possibly seconds later.
-func (f *injector) freeDisk(d *local.Datanode) {
+func (f *faultInjector) freeDisk(d *local.Datanode) {
 	f.fillDisk(d, false)
 	if f.hasStarted(d) {
 		return
@@ -151,7 +151,7 @@ func (f *injector) freeDisk(d *local.Datanode) {
 
 // hasStarted reports whether d passes its health check. From then on, a full disk can't make d
 // exit.
-func (f *injector) hasStarted(d *local.Datanode) bool {
+func (f *faultInjector) hasStarted(d *local.Datanode) bool {
 	conn, err := dialDatanode(d)
 	if err != nil {
 		return false

@@ -113,7 +113,7 @@ func TestDatanodeEndsByItself(t *testing.T) {
 
 // scriptedDatanode returns a run with one datanode, whose process is a shell script. It also
 // returns the output of the run.
-func scriptedDatanode(t *testing.T, script string) (*injector, *local.Datanode, *strings.Builder) {
+func scriptedDatanode(t *testing.T, script string) (*faultInjector, *local.Datanode, *strings.Builder) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -128,7 +128,7 @@ func scriptedDatanode(t *testing.T, script string) (*injector, *local.Datanode, 
 		t.Fatal(err)
 	}
 	out := &strings.Builder{}
-	f := &injector{chaos: &chaos{cluster: cluster, links: links.New(), out: local.NewStepPrinter(out), stopFaults: func() {}}}
+	f := &faultInjector{chaosRun: &chaosRun{cluster: cluster, links: links.New(), out: local.NewStepPrinter(out), stopFaults: func() {}}}
 	t.Cleanup(f.close)
 	if err := f.startDatanode(cluster.Datanodes[0]); err != nil {
 		t.Fatal(err)

@@ -17,26 +17,26 @@ import (
 
 // memberFaults are the faults of metasrv members. Most of them affect the metasrv leader.
 var memberFaults = []fault{
-	{"kill member", 6, func(ctx context.Context, f *injector, r *rand.Rand) string {
+	{"kill member", 6, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		m, away := f.randomMember(ctx, r), randomDuration(r, 0, 3*time.Second)
 		m.Process.Kill()
 		loadgen.Sleep(ctx, away)
 		f.restartMember(m)
 		return fmt.Sprintf("%s was away for %s", m.Name, away)
 	}},
-	{"pause member", 5, func(ctx context.Context, f *injector, r *rand.Rand) string {
+	{"pause member", 5, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		m, duration := f.randomMember(ctx, r), randomDuration(r, 100*time.Millisecond, 5*time.Second)
 		m.Process.Pause()
 		loadgen.Sleep(ctx, duration)
 		m.Process.Resume()
 		return fmt.Sprintf("%s stood still for %s", m.Name, duration)
 	}},
-	{"cut member", 4, func(ctx context.Context, f *injector, r *rand.Rand) string {
+	{"cut member", 4, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		m, duration := f.randomMember(ctx, r), randomDuration(r, 500*time.Millisecond, 5*time.Second)
-		f.partition(ctx, duration, m.ID, f.memberNames(), true, true)
+		f.partitionNetwork(ctx, duration, m.ID, f.memberNames(), true, true)
 		return fmt.Sprintf("%s from the other members for %s", m.Name, duration)
 	}},
-	{"transfer metasrv leadership", 2, func(ctx context.Context, f *injector, r *rand.Rand) string {
+	{"transfer metasrv leadership", 2, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		m := f.cluster.Members[r.IntN(len(f.cluster.Members))]
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
@@ -45,7 +45,7 @@ var memberFaults = []fault{
 		}
 		return m.Name
 	}},
-	{"kill all members", 1, func(ctx context.Context, f *injector, r *rand.Rand) string {
+	{"kill all members", 1, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		away := randomDuration(r, 0, time.Second)
 		for _, m := range f.cluster.Members {
 			m.Process.Kill()
@@ -56,14 +56,14 @@ var memberFaults = []fault{
 		}
 		return fmt.Sprintf("away for %s", away)
 	}},
-	{"stop member", 4, func(ctx context.Context, f *injector, r *rand.Rand) string {
+	{"stop member", 4, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		m, away := f.randomMember(ctx, r), randomDuration(r, 0, 3*time.Second)
 		took := f.stopMembers(m)
 		loadgen.Sleep(ctx, away)
 		f.restartMember(m)
 		return fmt.Sprintf("%s ended in order within %s, and was away for %s", m.Name, took, away)
 	}},
-	{"stop all members", 1, func(ctx context.Context, f *injector, r *rand.Rand) string {
+	{"stop all members", 1, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		away := randomDuration(r, 0, time.Second)
 		took := f.stopMembers(f.cluster.Members...)
 		loadgen.Sleep(ctx, away)
@@ -72,14 +72,14 @@ var memberFaults = []fault{
 		}
 		return fmt.Sprintf("ended in order within %s, and were away for %s", took, away)
 	}},
-	{"restart members in order", 1, func(_ context.Context, f *injector, _ *rand.Rand) string {
+	{"restart members in order", 1, func(_ context.Context, f *faultInjector, _ *rand.Rand) string {
 		began := time.Now()
 		for _, m := range f.cluster.Members {
 			f.restartGracefully(m)
 		}
 		return fmt.Sprintf("within %s", time.Since(began).Round(time.Millisecond))
 	}},
-	{"replace member", 2, func(ctx context.Context, f *injector, r *rand.Rand) string {
+	{"replace member", 2, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		m, lost := f.randomMember(ctx, r), r.IntN(2) == 0
 		return f.replaceMember(m, lost)
 	}},
@@ -87,7 +87,7 @@ var memberFaults = []fault{
 
 // frontendFaults kill and restart a frontend.
 var frontendFaults = []fault{
-	{"kill frontend", 1, func(ctx context.Context, f *injector, r *rand.Rand) string {
+	{"kill frontend", 1, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		e, away := f.cluster.Frontends[r.IntN(len(f.cluster.Frontends))], randomDuration(r, 0, 2*time.Second)
 		e.Process.Kill()
 		f.load.frontendKills.Add(1)
@@ -98,7 +98,7 @@ var frontendFaults = []fault{
 }
 
 // randomMember returns the metasrv leader with probability 2/3, and otherwise any member.
-func (f *injector) randomMember(ctx context.Context, r *rand.Rand) *local.Member {
+func (f *faultInjector) randomMember(ctx context.Context, r *rand.Rand) *local.Member {
 	m, leader := f.cluster.Members[r.IntN(len(f.cluster.Members))], r.IntN(3) > 0
 	if leader {
 		if l := f.cluster.Leader(ctx); l != nil {
@@ -108,16 +108,16 @@ func (f *injector) randomMember(ctx context.Context, r *rand.Rand) *local.Member
 	return m
 }
 
-func (f *injector) restartMember(m *local.Member) { f.reportIfError(f.startMember(m)) }
+func (f *faultInjector) restartMember(m *local.Member) { f.reportIfError(f.startMember(m)) }
 
 // restartGracefully stops a member, starts it again, and waits until it is ready.
-func (f *injector) restartGracefully(m *local.Member) {
+func (f *faultInjector) restartGracefully(m *local.Member) {
 	f.stopMembers(m)
 	f.restartMember(m)
 	f.awaitReady(m)
 }
 
-func (f *injector) awaitReady(m *local.Member) {
+func (f *faultInjector) awaitReady(m *local.Member) {
 	f.retry(m.Name+" is ready after its restart", func(ctx context.Context) error {
 		if !m.Ready(ctx) {
 			return errors.New("it says that it is not")
@@ -127,7 +127,7 @@ func (f *injector) awaitReady(m *local.Member) {
 }
 
 // stopMembers stops the given members gracefully and concurrently. It returns how long that took.
-func (f *injector) stopMembers(members ...*local.Member) time.Duration {
+func (f *faultInjector) stopMembers(members ...*local.Member) time.Duration {
 	began := time.Now()
 	var stopping sync.WaitGroup
 	for _, m := range members {
@@ -141,7 +141,7 @@ func (f *injector) stopMembers(members ...*local.Member) time.Duration {
 
 // replaceMember removes m from the cluster and adds a new member with an empty data directory. If
 // lost is true, it kills m first, to simulate a lost machine.
-func (f *injector) replaceMember(m *local.Member, lost bool) string {
+func (f *faultInjector) replaceMember(m *local.Member, lost bool) string {
 	began, old, folder := time.Now(), m.Name, f.cluster.DataDir(m)
 	if lost {
 		m.Process.Kill()
@@ -167,14 +167,14 @@ func (f *injector) replaceMember(m *local.Member, lost bool) string {
 }
 
 // assignNewID assigns m a member id that has never been used.
-func (f *injector) assignNewID(m *local.Member) {
+func (f *faultInjector) assignNewID(m *local.Member) {
 	f.replacedMembers++
 	m.Name = fmt.Sprintf("m%d", numMembers+f.replacedMembers)
 }
 
 // joinAsVoter starts m with an empty data directory, adds it to the cluster, and promotes it to a
 // voter.
-func (f *injector) joinAsVoter(m *local.Member) {
+func (f *faultInjector) joinAsVoter(m *local.Member) {
 	f.restartMember(m)
 	f.retry(m.Name+" is added", func(ctx context.Context) error {
 		_, err := f.client.Maintenance().AddMember(ctx, &metasrvpb.AddMemberRequest{Id: m.Name, RaftAddr: m.DialRaft})

@@ -14,7 +14,7 @@ import (
 
 // operatorFaults are actions of operators. They may be refused, or fail because of other faults.
 var operatorFaults = []fault{
-	{"transfer region leader", 4, func(ctx context.Context, f *injector, r *rand.Rand) string {
+	{"transfer region leader", 4, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		region := f.randomRegion(ctx, r)
 		return f.runProcedure(ctx, fmt.Sprintf("region %d", region), 15*time.Second, &metasrvpb.StartProcedureRequest{
 			Procedure: &metasrvpb.StartProcedureRequest_TransferRegionLeader{
@@ -22,20 +22,20 @@ var operatorFaults = []fault{
 			},
 		})
 	}},
-	{"migrate region", 4, func(ctx context.Context, f *injector, r *rand.Rand) string {
+	{"migrate region", 4, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		region := f.randomRegion(ctx, r)
 		return f.runProcedure(ctx, fmt.Sprintf("region %d", region), 30*time.Second, &metasrvpb.StartProcedureRequest{
 			Procedure: &metasrvpb.StartProcedureRequest_MigrateRegion{MigrateRegion: &metasrvpb.MigrateRegion{RegionId: region}},
 		})
 	}},
-	{"drain datanode", 2, func(ctx context.Context, f *injector, r *rand.Rand) string {
+	{"drain datanode", 2, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		d := f.cluster.Datanodes[r.IntN(len(f.cluster.Datanodes))]
 		return f.drain(ctx, d, func(*metasrvpb.Procedure) {})
 	}},
 }
 
 // drain drains d, calling watch periodically until the procedure finishes. It then undrains d.
-func (f *injector) drain(ctx context.Context, d *local.Datanode, watch func(*metasrvpb.Procedure)) string {
+func (f *faultInjector) drain(ctx context.Context, d *local.Datanode, watch func(*metasrvpb.Procedure)) string {
 	what := f.runProcedure(ctx, datanodeName(d), 30*time.Second, &metasrvpb.StartProcedureRequest{
 		Procedure: &metasrvpb.StartProcedureRequest_DrainNode{DrainNode: &metasrvpb.DrainNode{NodeId: d.ID}},
 	}, watch)
@@ -44,7 +44,7 @@ func (f *injector) drain(ctx context.Context, d *local.Datanode, watch func(*met
 }
 
 // randomRegion returns the id of a random region, or 0 if metasrv doesn't respond.
-func (f *injector) randomRegion(ctx context.Context, r *rand.Rand) uint64 {
+func (f *faultInjector) randomRegion(ctx context.Context, r *rand.Rand) uint64 {
 	n := r.IntN(1 << 20)
 	regions, err := f.listRegions(ctx)
 	if err != nil || len(regions) == 0 {
@@ -55,7 +55,7 @@ func (f *injector) randomRegion(ctx context.Context, r *rand.Rand) uint64 {
 
 // runProcedure starts a procedure and polls it until it finishes, passing each state to watch. It
 // cancels the procedure after timeout. It returns a log description, or "" if the start failed.
-func (f *injector) runProcedure(
+func (f *faultInjector) runProcedure(
 	ctx context.Context, on string, timeout time.Duration, request *metasrvpb.StartProcedureRequest, watch ...func(*metasrvpb.Procedure),
 ) string {
 	request.Reason = "chaos"
@@ -84,7 +84,7 @@ func (f *injector) runProcedure(
 
 // refreshProcedure returns the current state of a procedure. If metasrv doesn't respond, it returns
 // p.
-func (f *injector) refreshProcedure(ctx context.Context, p *metasrvpb.Procedure) *metasrvpb.Procedure {
+func (f *faultInjector) refreshProcedure(ctx context.Context, p *metasrvpb.Procedure) *metasrvpb.Procedure {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	resp, err := f.client.Cluster().GetProcedure(ctx, &metasrvpb.GetProcedureRequest{ProcedureId: p.GetProcedureId()})
@@ -104,7 +104,7 @@ func isFinished(p *metasrvpb.Procedure) bool {
 }
 
 // undrain makes d eligible for replicas again, so that no datanode stays drained.
-func (f *injector) undrain(d *local.Datanode) {
+func (f *faultInjector) undrain(d *local.Datanode) {
 	f.retry(datanodeName(d)+" is undrained", func(ctx context.Context) error {
 		_, err := f.client.Cluster().UndrainNode(ctx, &metasrvpb.UndrainNodeRequest{NodeId: d.ID})
 		return err
@@ -114,7 +114,7 @@ func (f *injector) undrain(d *local.Datanode) {
 // retry calls step until it succeeds, even after the run's deadline. It gives up if the run has
 // found a violation. Failing for longer than a minute plus f.slack is itself reported as a
 // violation.
-func (f *injector) retry(what string, step func(context.Context) error) {
+func (f *faultInjector) retry(what string, step func(context.Context) error) {
 	var err error
 	for deadline := time.Now().Add(time.Minute + f.slack); time.Now().Before(deadline); {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)

@@ -23,28 +23,28 @@ const creationBackoff = time.Minute
 // recoveryFaults are injected one at a time between rounds, so that the recovery time can be
 // checked without interference.
 var recoveryFaults = []fault{
-	{"datanode dies in the recovery phase", 1, recoveryFault(func(ctx context.Context, f *injector, r *rand.Rand) error {
+	{"datanode dies in the recovery phase", 1, recoveryFault(func(ctx context.Context, f *faultInjector, r *rand.Rand) error {
 		return f.killSequentially(ctx, r, 1)
 	})},
-	{"three datanodes die in turn", 1, recoveryFault(func(ctx context.Context, f *injector, r *rand.Rand) error {
+	{"three datanodes die in turn", 1, recoveryFault(func(ctx context.Context, f *faultInjector, r *rand.Rand) error {
 		f.undoLastingFaults()
 		return f.killSequentially(ctx, r, 3)
 	})},
-	{"rebuild beside a full disk", 1, recoveryFault(func(ctx context.Context, f *injector, r *rand.Rand) error {
+	{"rebuild beside a full disk", 1, recoveryFault(func(ctx context.Context, f *faultInjector, r *rand.Rand) error {
 		f.undoLastingFaults()
-		return f.rebuildBesideFullDisk(ctx, r)
+		return f.checkRebuildAvoidsFullDisk(ctx, r)
 	})},
 }
 
-// errNotPossible means that no datanode could be taken out of service for a fault.
-var errNotPossible = errors.New("the fault is not possible now")
+// errFaultNotPossible means that no datanode could be taken out of service for a fault.
+var errFaultNotPossible = errors.New("the fault is not possible now")
 
 // recoveryFault adapts the given function to the signature of fault.inject. If the function returns
-// errNotPossible, the fault is skipped. Any other error is reported as a violation.
-func recoveryFault(do func(context.Context, *injector, *rand.Rand) error) func(context.Context, *injector, *rand.Rand) string {
-	return func(ctx context.Context, f *injector, r *rand.Rand) string {
+// errFaultNotPossible, the fault is skipped. Any other error is reported as a violation.
+func recoveryFault(do func(context.Context, *faultInjector, *rand.Rand) error) func(context.Context, *faultInjector, *rand.Rand) string {
+	return func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		switch err := do(ctx, f, r); {
-		case errors.Is(err, errNotPossible):
+		case errors.Is(err, errFaultNotPossible):
 			return ""
 		case err != nil:
 			f.reportViolation(err)
@@ -55,32 +55,32 @@ func recoveryFault(do func(context.Context, *injector, *rand.Rand) error) func(c
 
 // killSequentially kills up to n datanodes without restarting them. After each kill it waits until
 // all regions accept writes again.
-func (f *injector) killSequentially(ctx context.Context, r *rand.Rand, n int) error {
+func (f *faultInjector) killSequentially(ctx context.Context, r *rand.Rand, n int) error {
 	for i := range n {
 		died := f.disableNode(ctx, r, max(n, maxLostNodes), f.deadNodeFault, func(d *local.Datanode) { d.Process.Kill() })
 		if died.IsZero() && i == 0 {
-			return errNotPossible
+			return errFaultNotPossible
 		}
 		if died.IsZero() {
 			return nil
 		}
-		if err := f.awaitWrites(ctx, died); err != nil {
+		if err := f.awaitWritesToAllRegions(ctx, died); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// rebuildBesideFullDisk fills the disk of one datanode and kills another datanode. metasrv must
+// checkRebuildAvoidsFullDisk fills the disk of one datanode and kills another datanode. metasrv must
 // rebuild the replicas of both on the other datanodes. It must not choose the datanode with the
 // full disk, although that datanode has the fewest replicas.
-func (f *injector) rebuildBesideFullDisk(ctx context.Context, r *rand.Rand) error {
+func (f *faultInjector) checkRebuildAvoidsFullDisk(ctx context.Context, r *rand.Rand) error {
 	if f.disableNode(ctx, r, maxLostNodes, f.fullDiskFault, func(d *local.Datanode) { f.fillDisk(d, true) }).IsZero() {
-		return errNotPossible
+		return errFaultNotPossible
 	}
 	died := f.disableNode(ctx, r, maxLostNodes, f.deadNodeFault, func(d *local.Datanode) { d.Process.Kill() })
 	if died.IsZero() {
-		return errNotPossible
+		return errFaultNotPossible
 	}
 	f.mu.Lock()
 	// metasrv avoids a datanode for creationBackoff after its disk was full. That datanode may be
@@ -105,7 +105,7 @@ func (f *injector) rebuildBesideFullDisk(ctx context.Context, r *rand.Rand) erro
 // disableNode injects a fault into a random datanode and keeps it until the recovery phase is over.
 // It first waits until every region has a complete replica elsewhere. It returns the injection
 // time, or the zero time if the fault was not possible.
-func (f *injector) disableNode(
+func (f *faultInjector) disableNode(
 	ctx context.Context, r *rand.Rand, maxAway int, newFault func(*local.Datanode) lastingFault, do func(*local.Datanode),
 ) (at time.Time) {
 	if f.lastingFaultCount() >= maxAway {
@@ -122,7 +122,7 @@ func (f *injector) disableNode(
 	}
 	before, began, l := f.snapshotRegions(ctx), time.Now(), newFault(d)
 	do(d)
-	if f.tryKeepFault(ctx, d, before, l, maxAway) {
+	if f.tryLeaveFaultActive(ctx, d, before, l, maxAway) {
 		f.out.Print("  recovery phase: %s is %s", datanodeName(d), l.description)
 		return began
 	}
@@ -133,7 +133,7 @@ func (f *injector) disableNode(
 
 // describeUnderReplicated returns a description of a region that lacks replicas on working
 // datanodes, or "".
-func (f *injector) describeUnderReplicated(ctx context.Context) string {
+func (f *faultInjector) describeUnderReplicated(ctx context.Context) string {
 	now := f.snapshotRegions(ctx)
 	if now == nil {
 		return "metasrv does not respond"
@@ -156,7 +156,7 @@ func (f *injector) describeUnderReplicated(ctx context.Context) string {
 
 // isOnFaultyNode reports whether replica p is on a datanode with a lasting fault. The caller holds
 // lastingMu.
-func (f *injector) isOnFaultyNode(p *metasrvpb.Replica) bool {
+func (f *faultInjector) isOnFaultyNode(p *metasrvpb.Replica) bool {
 	for _, l := range f.lasting {
 		if l.node.ID == p.GetPeer().GetId() {
 			return true

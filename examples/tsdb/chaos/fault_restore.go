@@ -18,7 +18,7 @@ import (
 
 // backupFaults save the backups that restoreFaults later restore.
 var backupFaults = []fault{
-	{"save backup", 1, func(ctx context.Context, f *injector, _ *rand.Rand) string {
+	{"save backup", 1, func(ctx context.Context, f *faultInjector, _ *rand.Rand) string {
 		file, err := f.saveBackup(ctx, f.bin.Metactl)
 		if err != nil {
 			return "" // for example, there is no metasrv leader now
@@ -30,16 +30,16 @@ var backupFaults = []fault{
 // restoreFaults restore metasrv from a random backup. They run between rounds, while lasting
 // datanode faults are still active.
 var restoreFaults = []fault{
-	{"restore backup", 1, func(ctx context.Context, f *injector, r *rand.Rand) string {
+	{"restore backup", 1, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		file := f.backups[r.IntN(len(f.backups))]
-		f.reportIfError(f.restore(ctx, file, randomDuration(r, 0, 8*time.Second)))
+		f.reportIfError(f.restoreBackup(ctx, file, randomDuration(r, 0, 8*time.Second)))
 		return filepath.Base(file)
 	}},
 }
 
 // saveBackup saves a backup with the given metactl, and returns its path. Only one call may run at
 // a time.
-func (c *chaos) saveBackup(ctx context.Context, metactl string) (string, error) {
+func (c *chaosRun) saveBackup(ctx context.Context, metactl string) (string, error) {
 	file := filepath.Join(c.cluster.Dir, fmt.Sprintf("backup-%d.snap", len(c.backups)+1))
 	if err := c.runMetactl(ctx, metactl, "snapshot", "save", file); err != nil {
 		return "", err
@@ -49,13 +49,13 @@ func (c *chaos) saveBackup(ctx context.Context, metactl string) (string, error) 
 }
 
 // runMetactl runs the metactl binary at program with the cluster's endpoints and args.
-func (c *chaos) runMetactl(ctx context.Context, program string, args ...string) error {
+func (c *chaosRun) runMetactl(ctx context.Context, program string, args ...string) error {
 	return c.runCommand(ctx, program, append([]string{"--endpoints", strings.Join(c.cluster.Endpoints(), ",")}, args...)...)
 }
 
 // runCommand runs program, and registers it with the proxies as "operator". On failure, the error
 // includes its output.
-func (c *chaos) runCommand(ctx context.Context, program string, args ...string) error {
+func (c *chaosRun) runCommand(ctx context.Context, program string, args ...string) error {
 	var out strings.Builder
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Stdout, cmd.Stderr = &out, &out
@@ -70,9 +70,9 @@ func (c *chaos) runCommand(ctx context.Context, program string, args ...string) 
 	return nil
 }
 
-// restore wipes all members and restores the backup in file, following the documented procedure.
+// restoreBackup wipes all members and restores the backup in file, following the documented procedure.
 // After the given delay, it also undoes the datanode faults that are still active.
-func (f *injector) restore(ctx context.Context, file string, late time.Duration) error {
+func (f *faultInjector) restoreBackup(ctx context.Context, file string, late time.Duration) error {
 	f.recordMoves()
 	defer f.lock.allowErrors()()
 	defer f.election.allowErrors()()
@@ -97,13 +97,13 @@ func (f *injector) restore(ctx context.Context, file string, late time.Duration)
 	loadgen.Sleep(ctx, late)
 	f.undoLastingFaults()
 	f.endQuarantine(false)
-	err := f.awaitWrites(ctx, time.Now())
-	if emptied := f.diskEmptied.Swap(false); err != nil && emptied && f.waitsForMissingReplicas(ctx) {
+	err := f.awaitWritesToAllRegions(ctx, time.Now())
+	if emptied := f.diskEmptied.Swap(false); err != nil && emptied && f.isBlockedOnMissingReplicas(ctx) {
 		// The restore is blocked on a replica whose disk was wiped, so override it with
 		// AcceptDataLoss. No rows are actually lost, because the other replicas are complete.
 		f.out.Print("  a region waits for a replica on an emptied disk, so the operator accepts the loss")
 		f.endQuarantine(true)
-		err = f.awaitWrites(ctx, time.Now())
+		err = f.awaitWritesToAllRegions(ctx, time.Now())
 	}
 	for _, d := range f.cluster.Datanodes {
 		f.undrain(d) // the backup may have been taken during a drain
@@ -111,16 +111,16 @@ func (f *injector) restore(ctx context.Context, file string, late time.Duration)
 	return errors.Join(err, f.awaitFullRecovery(ctx))
 }
 
-// waitsForMissingReplicas reports whether restored tables are blocked only by replicas that the
+// isBlockedOnMissingReplicas reports whether restored tables are blocked only by replicas that the
 // running datanodes lack.
-func (f *injector) waitsForMissingReplicas(ctx context.Context) bool {
+func (f *faultInjector) isBlockedOnMissingReplicas(ctx context.Context) bool {
 	shown, _ := f.client.Maintenance().Quarantine(ctx, &metasrvpb.QuarantineRequest{})
 	return shown.GetReport().GetWaitingRegions() > 0 && !slices.ContainsFunc(shown.GetReport().GetTables(), func(t *metasrvpb.RestoredTable) bool {
 		return t.GetWaitingRegions() > 0 && !strings.HasPrefix(t.GetWaitsFor(), "replicas that are missing on")
 	})
 }
 
-func (f *injector) endQuarantine(acceptLoss bool) {
+func (f *faultInjector) endQuarantine(acceptLoss bool) {
 	f.retry("the quarantine ends", func(ctx context.Context) error {
 		shown, err := f.client.Maintenance().Quarantine(ctx, &metasrvpb.QuarantineRequest{})
 		if err == nil {

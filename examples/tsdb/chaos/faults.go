@@ -20,12 +20,12 @@ import (
 type fault struct {
 	name   string
 	weight int
-	inject func(ctx context.Context, f *injector, r *rand.Rand) string
+	inject func(ctx context.Context, f *faultInjector, r *rand.Rand) string
 }
 
-// injector injects faults into the cluster.
-type injector struct {
-	*chaos
+// faultInjector injects faults into the cluster.
+type faultInjector struct {
+	*chaosRun
 	lanes []*faultLane
 	// recoveries supplies the single fault that is injected in each recovery phase, between rounds.
 	recoveries *faultLane
@@ -51,8 +51,8 @@ type injector struct {
 	diskFreedAt time.Time
 }
 
-func newInjector(c *chaos) *injector {
-	f := &injector{chaos: c, injected: map[string]int{}, reserved: map[*local.Datanode]bool{}}
+func newFaultInjector(c *chaosRun) *faultInjector {
+	f := &faultInjector{chaosRun: c, injected: map[string]int{}, reserved: map[*local.Datanode]bool{}}
 	f.recoveries = &faultLane{name: "recovery phase", faults: recoveryFaults}
 	f.restores = &faultLane{name: "restore", faults: restoreFaults}
 	for i, l := range []*faultLane{
@@ -92,7 +92,7 @@ func matchesPrefix(f fault, list string) bool {
 
 // reserveRandomNode reserves a random datanode for a fault. It returns nil if all are already
 // reserved.
-func (f *injector) reserveRandomNode(r *rand.Rand) *local.Datanode {
+func (f *faultInjector) reserveRandomNode(r *rand.Rand) *local.Datanode {
 	first := r.IntN(len(f.cluster.Datanodes))
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -106,7 +106,7 @@ func (f *injector) reserveRandomNode(r *rand.Rand) *local.Datanode {
 }
 
 // reserveNode reserves d for a fault. It returns false if d is already reserved.
-func (f *injector) reserveNode(d *local.Datanode) bool {
+func (f *faultInjector) reserveNode(d *local.Datanode) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	free := !f.reserved[d]
@@ -114,21 +114,21 @@ func (f *injector) reserveNode(d *local.Datanode) bool {
 	return free
 }
 
-func (f *injector) releaseNode(d *local.Datanode) {
+func (f *faultInjector) releaseNode(d *local.Datanode) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.reserved, d)
 }
 
 // formatCounts formats the injection count of each kind of fault.
-func (f *injector) formatCounts() string {
+func (f *faultInjector) formatCounts() string {
 	var parts []string
 	f.forEachFault(func(name string, count int) { parts = append(parts, fmt.Sprintf("%s %d", name, count)) })
 	return strings.Join(parts, ", ")
 }
 
-// neverInjected returns the names of the faults that were never injected.
-func (f *injector) neverInjected() (names []string) {
+// uninjectedFaultNames returns the names of the faults that were never injected.
+func (f *faultInjector) uninjectedFaultNames() (names []string) {
 	f.forEachFault(func(name string, count int) {
 		if count == 0 {
 			names = append(names, name)
@@ -137,12 +137,12 @@ func (f *injector) neverInjected() (names []string) {
 	return names
 }
 
-func (f *injector) allLanes() []*faultLane {
+func (f *faultInjector) allLanes() []*faultLane {
 	return append(slices.Clone(f.lanes), f.recoveries, f.restores)
 }
 
 // forEachFault calls fn once for each kind of fault.
-func (f *injector) forEachFault(fn func(name string, count int)) {
+func (f *faultInjector) forEachFault(fn func(name string, count int)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	seen := map[string]bool{}

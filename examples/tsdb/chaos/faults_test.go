@@ -33,8 +33,8 @@ func TestQueue(t *testing.T) {
 // acknowledged write. It must also be on the disk of a datanode that will return.
 func TestSurvives(t *testing.T) {
 	dir := t.TempDir()
-	c := &chaos{journalIndex: newJournalIndex(), cluster: &local.Cluster{Dir: dir, Datanodes: []*local.Datanode{{ID: 1}, {ID: 2}, {ID: 3}}}}
-	f := &injector{chaos: c}
+	c := &chaosRun{journalIndex: newJournalIndex(), cluster: &local.Cluster{Dir: dir, Datanodes: []*local.Datanode{{ID: 1}, {ID: 2}, {ID: 3}}}}
+	f := &faultInjector{chaosRun: c}
 	for name, text := range map[string]string{
 		"journal-1": "ack 4294967296 11 2 7 1 aa\nack 4294967296 11 2 8 1 bb\nack 4294967296 11 2 9 1",
 		"journal-2": "store 4294967296 12 2 8 1\n",
@@ -99,7 +99,7 @@ func TestSurvives(t *testing.T) {
 // round only, and datanodes in each. Other runs disturb both in each round.
 func TestMembersAreSpared(t *testing.T) {
 	for _, balance := range []bool{false, true} {
-		f := newInjector(&chaos{config: config{balance: balance}})
+		f := newFaultInjector(&chaosRun{config: config{balance: balance}})
 		for round := range 6 {
 			for _, l := range f.lanes {
 				for _, fault := range l.faults {

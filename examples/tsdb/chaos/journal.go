@@ -14,7 +14,7 @@ import (
 
 // journalFile returns the path of the file in which a datanode logs the writes that it stores and
 // acknowledges. The file survives restarts.
-func (c *chaos) journalFile(node uint64) string {
+func (c *chaosRun) journalFile(node uint64) string {
 	return filepath.Join(c.cluster.Dir, fmt.Sprintf("journal-%d", node))
 }
 
@@ -105,9 +105,9 @@ func (r *journalIndex) add(l journalLine) {
 	r.stored[l.replica] = l
 }
 
-// isComplete reports whether a replica has every acknowledged write of its region. It compares only
+// hasAllAckedWrites reports whether a replica has every acknowledged write of its region. It compares only
 // the last writes, because logs that agree at one position agree at all earlier positions.
-func (r *journalIndex) isComplete(region, replica uint64) bool {
+func (r *journalIndex) hasAllAckedWrites(region, replica uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	has, all := r.stored[replica], r.acked[region]
@@ -122,7 +122,7 @@ func (r *journalIndex) lastAck(region uint64) time.Time {
 }
 
 // readJournals reads any new journal lines, and returns each datanode's whole journal.
-func (c *chaos) readJournals() ([][]journalLine, error) {
+func (c *chaosRun) readJournals() ([][]journalLine, error) {
 	var journals [][]journalLine
 	for _, d := range c.cluster.Datanodes {
 		path := c.journalFile(d.ID)

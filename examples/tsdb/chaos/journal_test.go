@@ -30,7 +30,7 @@ func TestIsComplete(t *testing.T) {
 			if err := r.update(path); err != nil {
 				t.Fatal(err)
 			}
-			if got := r.isComplete(7, 91); got != test.complete {
+			if got := r.hasAllAckedWrites(7, 91); got != test.complete {
 				t.Errorf("complete: %t, want %t", got, test.complete)
 			}
 		})

@@ -52,7 +52,7 @@ func (l *faultLane) requeue(f fault) {
 
 // runLane injects the lane's faults one after another until ctx is done. When it returns, each
 // fault has been undone, or registered as a lastingFault to be undone later.
-func (f *injector) runLane(ctx context.Context, round int, l *faultLane) {
+func (f *faultInjector) runLane(ctx context.Context, round int, l *faultLane) {
 	for loadgen.Sleep(ctx, jitter(l.random, l.meanPause)) {
 		if fault := l.next(); f.shouldSkipMemberFault(round, l, fault) || !f.tryInject(ctx, l, fault) {
 			l.requeue(fault)
@@ -61,7 +61,7 @@ func (f *injector) runLane(ctx context.Context, round int, l *faultLane) {
 }
 
 // tryInject injects, logs and counts fault. It returns false if the fault was not possible.
-func (f *injector) tryInject(ctx context.Context, l *faultLane, fault fault) bool {
+func (f *faultInjector) tryInject(ctx context.Context, l *faultLane, fault fault) bool {
 	// Give each fault its own generator, so that its random draws don't affect later faults.
 	r := rand.New(rand.NewPCG(l.random.Uint64(), 0))
 	what := f.injectOne(ctx, l, fault, r)
@@ -74,14 +74,14 @@ func (f *injector) tryInject(ctx context.Context, l *faultLane, fault fault) boo
 }
 
 // wasInjected reports whether a fault was injected at least once.
-func (f *injector) wasInjected(name string) bool {
+func (f *faultInjector) wasInjected(name string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.injected[name] > 0
 }
 
 // countFault records one injection of the named fault, and stops fault injection at maxFaults.
-func (f *injector) countFault(name string) {
+func (f *faultInjector) countFault(name string) {
 	f.mu.Lock()
 	f.injected[name]++
 	f.mu.Unlock()
@@ -91,12 +91,12 @@ func (f *injector) countFault(name string) {
 }
 
 // totalInjected returns how many faults were injected.
-func (f *injector) totalInjected() (sum int) {
+func (f *faultInjector) totalInjected() (sum int) {
 	f.forEachFault(func(_ string, count int) { sum += count })
 	return sum
 }
 
-func (f *injector) injectOne(ctx context.Context, l *faultLane, fault fault, r *rand.Rand) string {
+func (f *faultInjector) injectOne(ctx context.Context, l *faultLane, fault fault, r *rand.Rand) string {
 	if l.exclusive != nil {
 		l.exclusive.Lock()
 		defer l.exclusive.Unlock()

@@ -26,10 +26,10 @@ const (
 	rowsPerCheck = 200
 )
 
-const createEventsSQL = `CREATE TABLE events (writer BIGINT NOT NULL, seq BIGINT NOT NULL, note VARCHAR(64))
+const createEventsTableSQL = `CREATE TABLE events (writer BIGINT NOT NULL, seq BIGINT NOT NULL, note VARCHAR(64))
   COMMENT 'replicas=3' PARTITION BY KEY (writer) PARTITIONS 8`
 
-const createLatestSQL = `CREATE TABLE latest (writer BIGINT NOT NULL, k BIGINT NOT NULL, v BIGINT, PRIMARY KEY (writer, k))
+const createLatestTableSQL = `CREATE TABLE latest (writer BIGINT NOT NULL, k BIGINT NOT NULL, v BIGINT, PRIMARY KEY (writer, k))
   COMMENT 'replicas=2' PARTITION BY KEY (writer) PARTITIONS 4`
 
 // totalRegions is the number of regions of both tables.
@@ -69,9 +69,9 @@ func newWorkload(frontends []*sql.DB, onViolation func(error)) *workload {
 	return l
 }
 
-// writeEvents runs writer w on the append-only table "events" until ctx is done. It lets the last
+// writeEventsTable runs writer w on the append-only table "events" until ctx is done. It lets the last
 // statement finish.
-func (l *workload) writeEvents(ctx context.Context, w int) {
+func (l *workload) writeEventsTable(ctx context.Context, w int) {
 	l.runWriter(ctx, w, func(random *rand.Rand, frontend int) error {
 		n := 1 + random.IntN(4)
 		first := l.appendHistories[w].recordSent(n)
@@ -83,9 +83,9 @@ func (l *workload) writeEvents(ctx context.Context, w int) {
 	})
 }
 
-// writeLatest runs writer w on the keyed table "latest" until ctx is done. It lets the last
+// writeLatestTable runs writer w on the keyed table "latest" until ctx is done. It lets the last
 // statement finish.
-func (l *workload) writeLatest(ctx context.Context, w int) {
+func (l *workload) writeLatestTable(ctx context.Context, w int) {
 	l.runWriter(ctx, w, func(_ *rand.Rand, frontend int) error {
 		key, value := l.overwriteHistories[w].nextWrite()
 		err := l.exec(frontend, fmt.Sprintf("INSERT INTO latest VALUES (%d, %d, %d)", w, key, value))
@@ -139,15 +139,15 @@ func (l *workload) runReader(ctx context.Context, r int) {
 		w, frontend := random.IntN(numWriters), random.IntN(len(l.frontends))
 		var wrong, err error
 		if random.IntN(2) > 0 {
-			expect := l.appendHistories[w].expect(rowsPerCheck)
+			expect := l.appendHistories[w].expectRecentRows(rowsPerCheck)
 			var found []int
-			if found, err = l.queryEvents(frontend, w, expect.from); err == nil {
+			if found, err = l.queryEventsTable(frontend, w, expect.from); err == nil {
 				wrong = expect.check(found)
 			}
 		} else {
 			minValues := l.overwriteHistories[w].minValues()
 			var found map[int]int
-			if found, err = l.queryLatest(frontend, w); err == nil {
+			if found, err = l.queryLatestTable(frontend, w); err == nil {
 				wrong = l.overwriteHistories[w].check(minValues, found)
 			}
 		}
@@ -162,9 +162,9 @@ func (l *workload) runReader(ctx context.Context, r int) {
 	}
 }
 
-// queryEvents reads writer w's row numbers from the table "events", starting at the given row
+// queryEventsTable reads writer w's row numbers from the table "events", starting at the given row
 // number.
-func (l *workload) queryEvents(frontend, w, from int) (found []int, err error) {
+func (l *workload) queryEventsTable(frontend, w, from int) (found []int, err error) {
 	err = l.query(frontend, fmt.Sprintf("SELECT seq FROM events WHERE writer = %d AND seq >= %d", w, from), func(rows *sql.Rows) error {
 		var seq int
 		err := rows.Scan(&seq)
@@ -174,8 +174,8 @@ func (l *workload) queryEvents(frontend, w, from int) (found []int, err error) {
 	return found, err
 }
 
-// queryLatest returns writer w's key-value pairs in the table "latest".
-func (l *workload) queryLatest(frontend, w int) (found map[int]int, err error) {
+// queryLatestTable returns writer w's key-value pairs in the table "latest".
+func (l *workload) queryLatestTable(frontend, w int) (found map[int]int, err error) {
 	found = map[int]int{}
 	err = l.query(frontend, fmt.Sprintf("SELECT k, v FROM latest WHERE writer = %d", w), func(rows *sql.Rows) error {
 		var k, v int

@@ -18,8 +18,8 @@ var queryRangeStart = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 // rowsPerQuery is the number of rows that a query reads.
 const rowsPerQuery = 60
 
-// writeQueryRows writes the fixed data set for the query benchmark.
-func writeQueryRows(ctx context.Context, w local.Writer) error {
+// seedQueryData writes the fixed data set for the query benchmark.
+func seedQueryData(ctx context.Context, w local.Writer) error {
 	for second := range rowsPerQuery {
 		var body strings.Builder
 		for host := range numHosts {

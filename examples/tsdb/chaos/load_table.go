@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// loadTitle is the heading row for this benchmark in the table in docs/performance.md.
-const loadTitle = "| **Example database**, 2 datanodes, 1,000 rows a write | | |\n"
+// throughputTableHeading is the heading row for this benchmark in the table in docs/performance.md.
+const throughputTableHeading = "| **Example database**, 2 datanodes, 1,000 rows a write | | |\n"
 
 // formatWriteResult formats a write benchmark result as a Markdown table row. best is the highest
 // rows/s measured with fewer writers, or 0.

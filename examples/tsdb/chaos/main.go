@@ -60,8 +60,8 @@ func (c config) isUpgrade() bool { return c.oldRelease != local.Binaries{} }
 // hasDuration reports whether the run has a time limit. With -faults, the limit is optional.
 func (c config) hasDuration() bool { return c.duration > 0 || c.maxFaults == 0 }
 
-// describeLength describes how long the run lasts.
-func (c config) describeLength() string {
+// describeRunLength describes how long the run lasts.
+func (c config) describeRunLength() string {
 	switch {
 	case c.isUpgrade():
 		return "an upgrade"
@@ -141,7 +141,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	out := local.NewStepPrinter(stdout)
-	do := (&chaos{config: c, out: out}).run
+	do := (&chaosRun{config: c, out: out}).run
 	if *times {
 		do = func(ctx context.Context) error { return measureFailoverAndDrain(ctx, c.bin, out) }
 	}

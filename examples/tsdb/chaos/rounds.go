@@ -21,7 +21,7 @@ const (
 	minRoundDuration = 15 * time.Second
 	// maxEmptyRounds is the number of rounds after which a run without a time limit fails if it
 	// could not inject any fault.
-	maxEmptyRounds = 2 * memberFaultPeriod
+	maxEmptyRounds = 2 * roundsPerMemberFault
 	// recoveryTimeout is how long it may take after a round until every region accepts writes
 	// again. It is the sum of these steps:
 	//   - Processes start, and the members elect a metasrv leader. That takes 3 s.
@@ -36,7 +36,7 @@ const (
 // runRounds injects rounds of faults until ctx is done, and then undoes all faults. After each
 // round, every region must accept writes again, even with some datanodes still down. A backup is
 // restored after every third round and after the last.
-func (f *injector) runRounds(ctx context.Context) error {
+func (f *faultInjector) runRounds(ctx context.Context) error {
 	for n := 0; ; n++ {
 		round, end := context.WithTimeout(ctx, roundDuration)
 		var disturbing sync.WaitGroup
@@ -51,7 +51,7 @@ func (f *injector) runRounds(ctx context.Context) error {
 		}
 		deadline, timed := ctx.Deadline()
 		last := ctx.Err() != nil || timed && time.Until(deadline) < minRoundDuration
-		if due := last || n%memberFaultPeriod == memberFaultPeriod-1; due && err == nil && !f.hasViolations() && len(f.restores.faults) > 0 {
+		if due := last || n%roundsPerMemberFault == roundsPerMemberFault-1; due && err == nil && !f.hasViolations() && len(f.restores.faults) > 0 {
 			f.tryInject(context.WithoutCancel(ctx), f.restores, f.restores.next())
 		}
 		f.undoLastingFaults()
@@ -59,7 +59,7 @@ func (f *injector) runRounds(ctx context.Context) error {
 			return err
 		}
 		if last || ctx.Err() != nil {
-			return f.injectMissing(context.WithoutCancel(ctx))
+			return f.injectRemainingFaults(context.WithoutCancel(ctx))
 		}
 		if !timed && n+1 >= maxEmptyRounds && f.totalInjected() == 0 {
 			return fmt.Errorf("seed %d: no fault was possible in %d rounds", f.seed, maxEmptyRounds)
@@ -67,9 +67,9 @@ func (f *injector) runRounds(ctx context.Context) error {
 	}
 }
 
-// injectMissing ends a long run by injecting each kind of fault that was never possible during the
+// injectRemainingFaults ends a long run by injecting each kind of fault that was never possible during the
 // rounds. With no other fault active, each should succeed.
-func (f *injector) injectMissing(ctx context.Context) error {
+func (f *faultInjector) injectRemainingFaults(ctx context.Context) error {
 	if f.duration < fullCoverageDuration {
 		return nil
 	}
@@ -77,7 +77,7 @@ func (f *injector) injectMissing(ctx context.Context) error {
 		for _, fault := range l.faults {
 			for tries := 0; tries < 10 && !f.wasInjected(fault.name) && !f.hasViolations(); tries++ {
 				if f.tryInject(ctx, l, fault) {
-					err := f.awaitWrites(ctx, time.Now())
+					err := f.awaitWritesToAllRegions(ctx, time.Now())
 					f.undoLastingFaults()
 					if err != nil {
 						return err
@@ -91,8 +91,8 @@ func (f *injector) injectMissing(ctx context.Context) error {
 }
 
 // checkAllInjected returns an error if a long run has not injected every kind of fault.
-func (f *injector) checkAllInjected() error {
-	if missing := f.neverInjected(); f.duration >= fullCoverageDuration && len(missing) > 0 {
+func (f *faultInjector) checkAllInjected() error {
+	if missing := f.uninjectedFaultNames(); f.duration >= fullCoverageDuration && len(missing) > 0 {
 		return fmt.Errorf("seed %d: faults that were never made in %s: %s", f.seed, f.duration, strings.Join(missing, ", "))
 	}
 	return nil
@@ -100,8 +100,8 @@ func (f *injector) checkAllInjected() error {
 
 // runRecoveryPhase waits until all regions accept writes again. If timeLeft is true, it then
 // injects one of recoveryFaults.
-func (f *injector) runRecoveryPhase(ctx context.Context, timeLeft bool) error {
-	if err := f.awaitWrites(ctx, time.Now()); err != nil || !timeLeft || f.hasViolations() || len(f.recoveries.faults) == 0 {
+func (f *faultInjector) runRecoveryPhase(ctx context.Context, timeLeft bool) error {
+	if err := f.awaitWritesToAllRegions(ctx, time.Now()); err != nil || !timeLeft || f.hasViolations() || len(f.recoveries.faults) == 0 {
 		return err
 	}
 	if next := f.recoveries.next(); next.inject(ctx, f, f.recoveries.random) != "" {
@@ -110,8 +110,8 @@ func (f *injector) runRecoveryPhase(ctx context.Context, timeLeft bool) error {
 	return nil
 }
 
-// awaitWrites waits until every region has acknowledged a write after since.
-func (f *injector) awaitWrites(ctx context.Context, since time.Time) error {
+// awaitWritesToAllRegions waits until every region has acknowledged a write after since.
+func (f *faultInjector) awaitWritesToAllRegions(ctx context.Context, since time.Time) error {
 	for {
 		if _, err := f.readJournals(); err != nil {
 			return err
@@ -131,7 +131,7 @@ func (f *injector) awaitWrites(ctx context.Context, since time.Time) error {
 }
 
 // regionsWithoutWrites returns the regions that have acknowledged no write after since.
-func (f *injector) regionsWithoutWrites(since time.Time) (waiting []uint64) {
+func (f *faultInjector) regionsWithoutWrites(since time.Time) (waiting []uint64) {
 	for _, region := range f.regionIDs {
 		if !f.journalIndex.lastAck(region).After(since) {
 			waiting = append(waiting, region)
@@ -142,7 +142,7 @@ func (f *injector) regionsWithoutWrites(since time.Time) (waiting []uint64) {
 
 // describeLastingFaults lists the datanode faults that are still active, as a suffix for log
 // messages.
-func (f *injector) describeLastingFaults() string {
+func (f *faultInjector) describeLastingFaults() string {
 	f.lastingMu.Lock()
 	defer f.lastingMu.Unlock()
 	text := ""
@@ -153,14 +153,14 @@ func (f *injector) describeLastingFaults() string {
 }
 
 // describeRegions formats metasrv's view of the given regions for an error message.
-func (f *injector) describeRegions(ctx context.Context, ids []uint64) string {
+func (f *faultInjector) describeRegions(ctx context.Context, ids []uint64) string {
 	now := f.snapshotRegions(ctx)
 	var parts []string
 	for _, id := range ids {
 		var replicas []string
 		for _, p := range now[id].GetReplicas() {
 			text := describeReplica(p)
-			if f.journalIndex.isComplete(id, p.GetReplicaId()) {
+			if f.journalIndex.hasAllAckedWrites(id, p.GetReplicaId()) {
 				text += " complete"
 			}
 			replicas = append(replicas, text)
@@ -171,7 +171,7 @@ func (f *injector) describeRegions(ctx context.Context, ids []uint64) string {
 }
 
 // describeNodes formats each node's state and the running procedures for an error message.
-func (f *injector) describeNodes(ctx context.Context) string {
+func (f *faultInjector) describeNodes(ctx context.Context) string {
 	nodes, err := f.client.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{})
 	if err != nil {
 		return err.Error()

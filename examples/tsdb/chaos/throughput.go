@@ -78,11 +78,11 @@ func measureThroughput(ctx context.Context, bin local.Binaries, out *local.StepP
 	}
 	writer := local.NewWriter(c.Frontends[0].HTTP, slices.Max(writerCounts))
 	defer writer.Client.CloseIdleConnections()
-	if err := writeQueryRows(ctx, writer); err != nil {
+	if err := seedQueryData(ctx, writer); err != nil {
 		return err
 	}
 	var table strings.Builder
-	table.WriteString(loadTitle)
+	table.WriteString(throughputTableHeading)
 	best := 0.0
 	for _, clients := range writerCounts {
 		d := runClients(ctx, clients, func(ctx context.Context) error { return writeBatch(ctx, writer) })

@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	// timedRegions is how many regions a datanode leads when it is killed or drained.
-	timedRegions = 500
+	// numTimingRegions is how many regions a datanode leads when it is killed or drained.
+	numTimingRegions = 500
 	// numKills is the number of failovers. The first is a setup step that moves all region leaders
 	// to one datanode, and is excluded from the result.
 	numKills = 6
@@ -102,7 +102,7 @@ func (t *timingRun) start(ctx context.Context) (err error) {
 	if _, err := t.db.ExecContext(ctx, timingTableSQL()); err != nil {
 		return err
 	}
-	t.out.Print("a table of %d regions with 2 replicas was created in %s", timedRegions, time.Since(began).Round(time.Millisecond))
+	t.out.Print("a table of %d regions with 2 replicas was created in %s", numTimingRegions, time.Since(began).Round(time.Millisecond))
 	if err := c.StartDatanode(c.Datanodes[2]); err != nil {
 		return err
 	}
@@ -112,11 +112,11 @@ func (t *timingRun) start(ctx context.Context) (err error) {
 
 // timingTableSQL returns the CREATE TABLE statement for the timing test. Key k maps to region k.
 func timingTableSQL() string {
-	bounds := make([]string, timedRegions)
+	bounds := make([]string, numTimingRegions)
 	for i := range bounds {
 		bounds[i] = fmt.Sprintf("PARTITION p%d VALUES LESS THAN (%d)", i, i+1)
 	}
-	bounds[timedRegions-1] = fmt.Sprintf("PARTITION p%d VALUES LESS THAN (MAXVALUE)", timedRegions-1)
+	bounds[numTimingRegions-1] = fmt.Sprintf("PARTITION p%d VALUES LESS THAN (MAXVALUE)", numTimingRegions-1)
 	return "CREATE TABLE timed (k BIGINT PRIMARY KEY, v BIGINT) COMMENT 'replicas=2' PARTITION BY RANGE COLUMNS (k) (" +
 		strings.Join(bounds, ", ") + ")"
 }
@@ -124,10 +124,10 @@ func timingTableSQL() string {
 // probeRegions concurrently writes one row to each region, with retries, and returns the sorted
 // latencies. After a kill, they show how long each region was unavailable.
 func (t *timingRun) probeRegions(ctx context.Context, v int) ([]time.Duration, error) {
-	took, errs := make([]time.Duration, timedRegions), make([]error, timedRegions)
+	took, errs := make([]time.Duration, numTimingRegions), make([]error, numTimingRegions)
 	var clients sync.WaitGroup
 	began := time.Now()
-	for k := range timedRegions {
+	for k := range numTimingRegions {
 		clients.Go(func() {
 			statement := fmt.Sprintf("INSERT INTO timed VALUES (%d, %d)", k, v)
 			for attempt := 1; ; attempt++ {
@@ -166,15 +166,15 @@ func (t *timingRun) measureFailover(ctx context.Context) error {
 		// Kill the datanode at a random point in its heartbeat interval.
 		loadgen.Sleep(ctx, time.Duration(rand.Int64N(int64(time.Second))))
 		victim.Process.Kill()
-		elected := t.awaitElections(ctx, victim.ID)
+		elected := t.timeLeaderFailover(ctx, victim.ID)
 		afterKill, err := t.probeRegions(ctx, n+1)
 		if err != nil {
 			return err
 		}
-		election, first, middle, last := <-elected, afterKill[0], afterKill[timedRegions/2], afterKill[timedRegions-1]
+		election, first, middle, last := <-elected, afterKill[0], afterKill[numTimingRegions/2], afterKill[numTimingRegions-1]
 		t.out.Print("killed datanode %d with %d region leaders → the last led elsewhere after %s; writes to %d regions acknowledged after "+
-			"%s (first), %s (median), %s (last); while all was well %s (last)", victim.ID, led, roundToMillis(election), timedRegions, roundToMillis(first), roundToMillis(middle),
-			roundToMillis(last), roundToMillis(baseline[timedRegions-1]))
+			"%s (first), %s (median), %s (last); while all was well %s (last)", victim.ID, led, roundToMillis(election), numTimingRegions, roundToMillis(first), roundToMillis(middle),
+			roundToMillis(last), roundToMillis(baseline[numTimingRegions-1]))
 		if n > 0 {
 			elections, writes = append(elections, election), append(writes, last)
 		}
@@ -184,7 +184,7 @@ func (t *timingRun) measureFailover(ctx context.Context) error {
 	}
 	elected, written := median(elections), median(writes)
 	t.out.Print("median of %d: the last of %d regions led elsewhere after %s, written elsewhere after %s (lease %s)",
-		len(elections), timedRegions, roundToMillis(elected), roundToMillis(written), leaseDuration)
+		len(elections), numTimingRegions, roundToMillis(elected), roundToMillis(written), leaseDuration)
 	if written > leaseDuration+failoverSlack {
 		return fmt.Errorf("the median until the last region is written elsewhere is %s, above %s", roundToMillis(written), leaseDuration+failoverSlack)
 	}
@@ -198,8 +198,8 @@ func median(list []time.Duration) time.Duration {
 	return list[len(list)/2]
 }
 
-// awaitElections measures how long it takes until a datanode leads no region, according to metasrv.
-func (t *timingRun) awaitElections(ctx context.Context, node uint64) <-chan time.Duration {
+// timeLeaderFailover measures how long it takes until a datanode leads no region, according to metasrv.
+func (t *timingRun) timeLeaderFailover(ctx context.Context, node uint64) <-chan time.Duration {
 	began, elected := time.Now(), make(chan time.Duration, 1)
 	go func() {
 		for loadgen.Sleep(ctx, leaderPollInterval) {
@@ -248,7 +248,7 @@ func (t *timingRun) measureDrain(ctx context.Context) error {
 		clients.Go(func() {
 			for loadgen.Sleep(writing, 10*time.Millisecond) {
 				began := time.Now()
-				_, err := t.db.ExecContext(ctx, fmt.Sprintf("INSERT INTO timed VALUES (%d, 1)", rand.IntN(timedRegions)))
+				_, err := t.db.ExecContext(ctx, fmt.Sprintf("INSERT INTO timed VALUES (%d, 1)", rand.IntN(numTimingRegions)))
 				mu.Lock()
 				writes, slowest, failed = writes+1, max(slowest, time.Since(began)), errors.Join(failed, err)
 				mu.Unlock()
@@ -274,6 +274,6 @@ func (t *timingRun) measureDrain(ctx context.Context) error {
 		return fmt.Errorf("drain of datanode %d: %s after %s: %s", d.ID, p.GetState(), time.Since(began).Round(time.Second), p.GetError())
 	}
 	t.out.Print("drained datanode %d, which led %d of %d regions, in %s: of %d writes of clients none failed, the slowest took %s",
-		d.ID, led, timedRegions, time.Since(began).Round(100*time.Millisecond), writes, slowest.Round(time.Millisecond))
+		d.ID, led, numTimingRegions, time.Since(began).Round(100*time.Millisecond), writes, slowest.Round(time.Millisecond))
 	return nil
 }

@@ -17,26 +17,26 @@ import (
 // upgradeSteps is the script for a rolling upgrade from an old release to the current build. The
 // last datanode runs only the current build, and joins once an upgraded member is the leader.
 var upgradeSteps = []fault{
-	upgradeStep("upgrade a member, and let it lead", func(f *injector) {
+	upgradeStep("upgrade a member, and let it lead", func(f *faultInjector) {
 		f.restartMemberWith(f.cluster.Members[0], "")
 		f.transferLeadership(f.cluster.Members[0])
 	}),
-	upgradeStep("add a new datanode", func(f *injector) { f.restartDatanode(f.cluster.Datanodes[numDatanodes-1]) }),
-	upgradeStep("upgrade a datanode and a frontend", func(f *injector) { f.restartDatanodeWith(f.cluster.Datanodes[0], "") }, restartFrontendAction(0, false)),
-	upgradeStep("change regions under the new leader", (*injector).changeRegions),
-	upgradeStep("let an old member lead", func(f *injector) { f.transferLeadership(f.cluster.Members[1]) }),
-	upgradeStep("change regions under an old leader", (*injector).changeRegions),
-	upgradeStep("go back with the member, the datanode and the frontend", func(f *injector) {
+	upgradeStep("add a new datanode", func(f *faultInjector) { f.restartDatanode(f.cluster.Datanodes[numDatanodes-1]) }),
+	upgradeStep("upgrade a datanode and a frontend", func(f *faultInjector) { f.restartDatanodeWith(f.cluster.Datanodes[0], "") }, restartFrontendAction(0, false)),
+	upgradeStep("change regions under the new leader", (*faultInjector).exerciseRegionChanges),
+	upgradeStep("let an old member lead", func(f *faultInjector) { f.transferLeadership(f.cluster.Members[1]) }),
+	upgradeStep("change regions under an old leader", (*faultInjector).exerciseRegionChanges),
+	upgradeStep("go back with the member, the datanode and the frontend", func(f *faultInjector) {
 		f.restartMemberWith(f.cluster.Members[0], f.oldRelease.Metasrv)
 		f.transferLeadership(f.cluster.Members[0])
 		f.restartDatanodeWith(f.cluster.Datanodes[0], f.oldRelease.TSDB)
 	}, restartFrontendAction(0, true)),
-	upgradeStep("upgrade all members", (*injector).upgradeMembers),
-	upgradeStep("change regions of old datanodes", (*injector).changeRegions),
-	upgradeStep("restore the backup of the release", func(f *injector) {
-		f.reportIfError(f.restore(context.Background(), f.backups[0], 0))
+	upgradeStep("upgrade all members", (*faultInjector).upgradeMembers),
+	upgradeStep("change regions of old datanodes", (*faultInjector).exerciseRegionChanges),
+	upgradeStep("restore the backup of the release", func(f *faultInjector) {
+		f.reportIfError(f.restoreBackup(context.Background(), f.backups[0], 0))
 	}),
-	upgradeStep("upgrade all datanodes and frontends", func(f *injector) {
+	upgradeStep("upgrade all datanodes and frontends", func(f *faultInjector) {
 		for _, d := range f.cluster.Datanodes[:numDatanodes-1] {
 			f.restartDatanodeWith(d, "")
 		}
@@ -45,8 +45,8 @@ var upgradeSteps = []fault{
 
 // upgradeStep combines the given actions into one step of the upgrade. The step has the type fault,
 // so that the injector can run and log it.
-func upgradeStep(name string, parts ...func(*injector)) fault {
-	return fault{name, 1, func(_ context.Context, f *injector, _ *rand.Rand) string {
+func upgradeStep(name string, parts ...func(*faultInjector)) fault {
+	return fault{name, 1, func(_ context.Context, f *faultInjector, _ *rand.Rand) string {
 		for _, part := range parts {
 			part(f)
 		}
@@ -59,8 +59,8 @@ func releaseBinaries(dir string) local.Binaries {
 	return local.Binaries{Metasrv: filepath.Join(dir, "metasrv"), Metactl: filepath.Join(dir, "metactl"), TSDB: filepath.Join(dir, "tsdb")}
 }
 
-// useRelease configures the processes to start with the old release's binaries.
-func (c *chaos) useRelease() {
+// useOldRelease configures the processes to start with the old release's binaries.
+func (c *chaosRun) useOldRelease() {
 	for _, m := range c.cluster.Members {
 		m.ReleaseBinary = c.oldRelease.Metasrv
 	}
@@ -72,16 +72,16 @@ func (c *chaos) useRelease() {
 	}
 }
 
-// upgrade runs the steps of an upgrade. After each step, every region must accept writes, and both
+// runUpgrade runs the steps of an upgrade. After each step, every region must accept writes, and both
 // versions of metactl must report a healthy cluster.
-func (f *injector) upgrade(ctx context.Context) error {
+func (f *faultInjector) runUpgrade(ctx context.Context) error {
 	steps := &faultLane{faults: upgradeSteps, random: f.recoveries.random}
 	f.lanes = []*faultLane{steps}
 	for _, s := range steps.faults {
 		if f.tryInject(ctx, steps, s); f.hasViolations() {
 			return nil
 		}
-		if err := errors.Join(f.awaitWrites(ctx, time.Now()), f.awaitFullRecovery(ctx)); err != nil {
+		if err := errors.Join(f.awaitWritesToAllRegions(ctx, time.Now()), f.awaitFullRecovery(ctx)); err != nil {
 			return err
 		}
 		for _, metactl := range []string{f.oldRelease.Metactl, f.bin.Metactl} {
@@ -92,24 +92,24 @@ func (f *injector) upgrade(ctx context.Context) error {
 }
 
 // restartMemberWith restarts m with the given binary. An empty path selects the current build.
-func (f *injector) restartMemberWith(m *local.Member, release string) {
+func (f *faultInjector) restartMemberWith(m *local.Member, release string) {
 	m.ReleaseBinary = release
 	f.restartGracefully(m)
 }
 
 // restartDatanodeWith restarts d with the given binary, and waits until all replicas are in sync.
 // An empty path selects the current build.
-func (f *injector) restartDatanodeWith(d *local.Datanode, release string) {
+func (f *faultInjector) restartDatanodeWith(d *local.Datanode, release string) {
 	f.reportIfError(d.Process.Stop())
 	d.ReleaseBinary = release
 	f.restartDatanode(d)
-	f.reportIfError(errors.Join(f.awaitWrites(context.Background(), time.Now()), f.awaitFullRecovery(context.Background())))
+	f.reportIfError(errors.Join(f.awaitWritesToAllRegions(context.Background(), time.Now()), f.awaitFullRecovery(context.Background())))
 }
 
 // restartFrontendAction returns an action that restarts frontend i with the old release if old is
 // true, and otherwise with the current build.
-func restartFrontendAction(i int, old bool) func(*injector) {
-	return func(f *injector) {
+func restartFrontendAction(i int, old bool) func(*faultInjector) {
+	return func(f *faultInjector) {
 		e := f.cluster.Frontends[i]
 		f.reportIfError(e.Process.Stop())
 		f.load.frontendKills.Add(1)
@@ -121,7 +121,7 @@ func restartFrontendAction(i int, old bool) func(*injector) {
 }
 
 // transferLeadership makes a member the metasrv leader.
-func (f *injector) transferLeadership(m *local.Member) {
+func (f *faultInjector) transferLeadership(m *local.Member) {
 	f.retry(m.Name+" leads", func(ctx context.Context) error {
 		if f.cluster.Leader(ctx) == m {
 			return nil
@@ -132,7 +132,7 @@ func (f *injector) transferLeadership(m *local.Member) {
 }
 
 // upgradeMembers upgrades all members, and waits until the cluster version has increased.
-func (f *injector) upgradeMembers() {
+func (f *faultInjector) upgradeMembers() {
 	version := func(ctx context.Context) (uint32, error) {
 		s, err := f.client.Cluster().Status(ctx, &metasrvpb.StatusRequest{})
 		return s.GetClusterVersion(), err
@@ -154,9 +154,9 @@ func (f *injector) upgradeMembers() {
 	})
 }
 
-// changeRegions exercises the common commands. It creates and drops a table through each frontend,
+// exerciseRegionChanges exercises the common commands. It creates and drops a table through each frontend,
 // moves a replica, and fails a datanode over.
-func (f *injector) changeRegions() {
+func (f *faultInjector) exerciseRegionChanges() {
 	ctx, r := context.Background(), f.recoveries.random
 	for _, db := range f.dbs {
 		for _, statement := range []string{"CREATE TABLE IF NOT EXISTS passing (k BIGINT NOT NULL PRIMARY KEY)", "DROP TABLE IF EXISTS passing"} {

@@ -23,7 +23,7 @@ import (
 const settleTimeout = 90 * time.Second
 
 // listRegions returns metasrv's description of all regions.
-func (c *chaos) listRegions(ctx context.Context) ([]*metasrvpb.RegionInfo, error) {
+func (c *chaosRun) listRegions(ctx context.Context) ([]*metasrvpb.RegionInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	resp, err := c.client.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{})
@@ -41,10 +41,10 @@ func leaderOf(r *metasrvpb.RegionInfo) *metasrvpb.Replica {
 
 // awaitFullRecovery waits until the cluster has recovered completely. Every region must have a
 // leader and all of its replicas in sync, and no procedure may be running.
-func (c *chaos) awaitFullRecovery(ctx context.Context) error {
+func (c *chaosRun) awaitFullRecovery(ctx context.Context) error {
 	began := time.Now()
 	for {
-		reason := c.recoveryBlocker(ctx)
+		reason := c.whyNotRecovered(ctx)
 		if reason == "" {
 			c.out.Print("every region is led and has its replicas in sync, and no procedure runs, after %s", time.Since(began).Round(100*time.Millisecond))
 			return nil
@@ -61,8 +61,8 @@ func (c *chaos) awaitFullRecovery(ctx context.Context) error {
 	}
 }
 
-// recoveryBlocker returns the first reason why the cluster has not fully recovered, or "".
-func (c *chaos) recoveryBlocker(ctx context.Context) string {
+// whyNotRecovered returns the first reason why the cluster has not fully recovered, or "".
+func (c *chaosRun) whyNotRecovered(ctx context.Context) string {
 	regions, err := c.listRegions(ctx)
 	if err != nil {
 		return err.Error()
@@ -116,18 +116,18 @@ func (c *chaos) recoveryBlocker(ctx context.Context) string {
 
 // verify reads all rows through each frontend and from each replica, and checks them. It also
 // checks the journals.
-func (c *chaos) verify(ctx context.Context) error {
+func (c *chaosRun) verify(ctx context.Context) error {
 	c.printSummary()
 	for frontend := range c.dbs {
 		for w := range numWriters {
-			found, err := c.load.queryEvents(frontend, w, 0)
+			found, err := c.load.queryEventsTable(frontend, w, 0)
 			if err != nil {
 				return fmt.Errorf("reading everything back through frontend %d: %w", frontend, err)
 			}
-			if err := c.load.appendHistories[w].expect(0).check(found); err != nil {
+			if err := c.load.appendHistories[w].expectRecentRows(0).check(found); err != nil {
 				c.reportWrongData(fmt.Errorf("in the end, through frontend %d: %w", frontend, err))
 			}
-			values, err := c.load.queryLatest(frontend, w)
+			values, err := c.load.queryLatestTable(frontend, w)
 			if err != nil {
 				return fmt.Errorf("reading everything back through frontend %d: %w", frontend, err)
 			}
@@ -146,7 +146,7 @@ func (c *chaos) verify(ctx context.Context) error {
 
 // verifyJournals checks the datanodes' write journals, and returns the number of acknowledged
 // writes in them.
-func (c *chaos) verifyJournals() (acks int, err error) {
+func (c *chaosRun) verifyJournals() (acks int, err error) {
 	journals, err := c.readJournals()
 	if err != nil {
 		return 0, err
@@ -167,7 +167,7 @@ func (c *chaos) verifyJournals() (acks int, err error) {
 // compareReplicas reads each replica directly and checks that all replicas of a region have the
 // same rows. Reads can fail while a restarted datanode reconnects or drops out of the in-sync set.
 // In that case it waits for the cluster to recover and retries.
-func (c *chaos) compareReplicas(ctx context.Context) error {
+func (c *chaosRun) compareReplicas(ctx context.Context) error {
 	for deadline := time.Now().Add(settleTimeout + c.slack); ; {
 		err := c.compareReplicasOnce(ctx)
 		transient := status.Code(err) == codes.Unavailable || status.Code(err) == codes.FailedPrecondition
@@ -181,7 +181,7 @@ func (c *chaos) compareReplicas(ctx context.Context) error {
 	}
 }
 
-func (c *chaos) compareReplicasOnce(ctx context.Context) error {
+func (c *chaosRun) compareReplicasOnce(ctx context.Context) error {
 	regions, err := c.listRegions(ctx)
 	if err != nil {
 		return err
@@ -210,7 +210,7 @@ func (c *chaos) compareReplicasOnce(ctx context.Context) error {
 }
 
 // dumpReplica returns the sorted rows of one replica as text.
-func (c *chaos) dumpReplica(ctx context.Context, r *metasrvpb.RegionInfo, p *metasrvpb.Replica) ([]string, error) {
+func (c *chaosRun) dumpReplica(ctx context.Context, r *metasrvpb.RegionInfo, p *metasrvpb.Replica) ([]string, error) {
 	conn, err := dialDatanode(c.cluster.Datanodes[p.GetPeer().GetId()-1])
 	if err != nil {
 		return nil, err

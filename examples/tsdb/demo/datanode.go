@@ -12,7 +12,7 @@ import (
 
 // killDatanode kills the datanode that leads the most regions. It shows that all rows can still be
 // read and written. Then it restarts the datanode.
-func (d *demo) killDatanode(ctx context.Context, w *writer) error {
+func (d *demo) killDatanode(ctx context.Context, w *metricsWriter) error {
 	// Wait until all followers are in sync and able to take over. On a busy machine, one may have
 	// fallen behind.
 	inSync := func() bool { return local.AllReplicasInSync(ctx, d.client) }

@@ -22,13 +22,13 @@ const (
 	loadWindow = 10 * time.Second
 	// electionTimeout and diskTimeout are longer than the defaults, to avoid leader changes on a
 	// busy machine. A leader change would delay the scaling advice.
-	electionTimeout = 3 * time.Second
-	diskTimeout     = time.Minute
-	addLookahead    = time.Minute
-	removeLookback  = time.Minute
-	addCooldown     = time.Minute
-	removeCooldown  = time.Minute
-	regionCooldown  = 30 * time.Second
+	electionTimeout   = 3 * time.Second
+	diskTimeout       = time.Minute
+	scaleUpLookahead  = time.Minute
+	scaleDownLookback = time.Minute
+	scaleUpCooldown   = time.Minute
+	scaleDownCooldown = time.Minute
+	regionCooldown    = 30 * time.Second
 )
 
 const (
@@ -53,7 +53,7 @@ func (d *demo) enableAutoscaling(ctx context.Context) error {
 	ms := func(d time.Duration) *uint64 { return proto.Uint64(uint64(d.Milliseconds())) }
 	for _, change := range []*metasrvpb.ConfigureSchedulerRequest{
 		{Change: &metasrvpb.ConfigureSchedulerRequest_Limits{Limits: &metasrvpb.SchedulerLimits{
-			AddNodeAheadMs: ms(addLookahead), RemoveNodePastMs: ms(removeLookback), AddNodeRestMs: ms(addCooldown), RemoveNodeRestMs: ms(removeCooldown),
+			AddNodeAheadMs: ms(scaleUpLookahead), RemoveNodePastMs: ms(scaleDownLookback), AddNodeRestMs: ms(scaleUpCooldown), RemoveNodeRestMs: ms(scaleDownCooldown),
 			MoveRestMs: ms(regionCooldown), LeaderRestMs: ms(regionCooldown),
 		}}},
 		{Change: &metasrvpb.ConfigureSchedulerRequest_Policy{Policy: &metasrvpb.PolicySetting{
@@ -152,8 +152,8 @@ func (f *fleetTracker) sizeHistory() []int {
 	return slices.Clone(f.sizes)
 }
 
-// isSettled reports whether no scaling decision is admitted or running.
-func (f *fleetTracker) isSettled() bool {
+// isScalingIdle reports whether no scaling decision is admitted or running.
+func (f *fleetTracker) isScalingIdle() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, state := range f.decisions {
@@ -192,14 +192,14 @@ func (d *demo) checkAutoscaling(ctx context.Context) error {
 		rows, err = d.generateLoad(loading)
 		loaded <- err
 	})
-	if err := d.awaitSize(ctx, f, maxDatanodes); err != nil {
+	if err := d.awaitDatanodeCount(ctx, f, maxDatanodes); err != nil {
 		return err
 	}
 	endLoad()
 	if err := <-loaded; err != nil {
 		return err
 	}
-	if err := d.awaitSize(ctx, f, numDatanodes); err != nil {
+	if err := d.awaitDatanodeCount(ctx, f, numDatanodes); err != nil {
 		return err
 	}
 	if sizes, want := f.sizeHistory(), []int{3, 4, 5, 4, 3}; !slices.Equal(sizes, want) {
@@ -216,11 +216,11 @@ func (d *demo) checkAutoscaling(ctx context.Context) error {
 	return nil
 }
 
-// awaitSize waits until the cluster has size datanodes and no scaling decision is in progress.
-func (d *demo) awaitSize(ctx context.Context, f *fleetTracker, size int) error {
+// awaitDatanodeCount waits until the cluster has size datanodes and no scaling decision is in progress.
+func (d *demo) awaitDatanodeCount(ctx context.Context, f *fleetTracker, size int) error {
 	defer d.out.ReportWaiting(fmt.Sprintf("the cluster to have %d datanodes, which takes minutes", size))()
 	last, since := f.size(), time.Now()
-	for f.size() != size || !f.isSettled() {
+	for f.size() != size || !f.isScalingIdle() {
 		if now := f.size(); now != last {
 			last, since = now, time.Now()
 		}

@@ -24,14 +24,14 @@ func TestAdviceIsPrintedOnce(t *testing.T) {
 	if messages := f.describeDecisions([]*metasrvpb.Decision{removing, adding}); !slices.Equal(messages, want) {
 		t.Errorf("got %q, want %q", messages, want)
 	}
-	if f.isSettled() {
+	if f.isScalingIdle() {
 		t.Error("the datanode that is being added is forgotten")
 	}
 	adding.State, adding.EndedAtMs = metasrvpb.DecisionState_DECISION_STATE_DONE, 9
 	if messages := f.describeDecisions([]*metasrvpb.Decision{removing, adding}); !slices.Equal(messages, []string{"decision 1 is done"}) {
 		t.Errorf("after the end: %q", messages)
 	}
-	if !f.isSettled() || len(f.describeDecisions([]*metasrvpb.Decision{removing, adding})) > 0 {
+	if !f.isScalingIdle() || len(f.describeDecisions([]*metasrvpb.Decision{removing, adding})) > 0 {
 		t.Error("the advice has not settled")
 	}
 }

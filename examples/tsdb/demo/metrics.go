@@ -13,8 +13,8 @@ import (
 	"github.com/shirou/gopsutil/v4/net"
 )
 
-// point is one row of the "metrics" table.
-type point struct {
+// metricPoint is one row of the "metrics" table.
+type metricPoint struct {
 	metric, device string
 	// timestamp is truncated to microseconds, the precision of the MySQL protocol.
 	timestamp time.Time
@@ -22,7 +22,7 @@ type point struct {
 }
 
 // lineProtocol returns the point in InfluxDB line protocol. The time is in microseconds.
-func (p point) lineProtocol(table, host string) string {
+func (p metricPoint) lineProtocol(table, host string) string {
 	return fmt.Sprintf("%s,host=%s,metric=%s,device=%s value=%s %d",
 		table, escapeTag(host), p.metric, escapeTag(p.device), formatValue(p.value), p.timestamp.UnixMicro())
 }
@@ -43,11 +43,11 @@ func hostName() string {
 }
 
 // collectMetrics returns the current metrics of the machine.
-func collectMetrics(ctx context.Context, dir string) ([]point, error) {
+func collectMetrics(ctx context.Context, dir string) ([]metricPoint, error) {
 	at := time.Now().Truncate(time.Microsecond)
-	var points []point
+	var points []metricPoint
 	add := func(metric, device string, value float64) {
-		points = append(points, point{metric: metric, device: device, timestamp: at, value: value})
+		points = append(points, metricPoint{metric: metric, device: device, timestamp: at, value: value})
 	}
 	cores, err := cpu.PercentWithContext(ctx, 0, true)
 	if err != nil {

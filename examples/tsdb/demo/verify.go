@@ -62,19 +62,19 @@ func (d *demo) compareRows(ctx context.Context, l *writeHistory) error {
 	return nil
 }
 
-// aggregate holds the expected count, minimum, maximum and sum of one metric.
-type aggregate struct {
+// metricAggregate holds the expected count, minimum, maximum and sum of one metric.
+type metricAggregate struct {
 	count           int
 	lowest, highest float64
 	sum             float64
 }
 
 func (d *demo) compareAggregates(ctx context.Context, l *writeHistory) error {
-	want := map[string]*aggregate{}
+	want := map[string]*metricAggregate{}
 	for k, v := range l.acknowledged {
 		a := want[k.metric]
 		if a == nil {
-			a = &aggregate{lowest: math.Inf(1), highest: math.Inf(-1)}
+			a = &metricAggregate{lowest: math.Inf(1), highest: math.Inf(-1)}
 			want[k.metric] = a
 		}
 		a.count, a.sum = a.count+1, a.sum+v

@@ -24,8 +24,8 @@ type writeHistory struct {
 	batches, retries int
 }
 
-// writer writes the machine's metrics as line protocol.
-type writer struct {
+// metricsWriter writes the machine's metrics as line protocol.
+type metricsWriter struct {
 	frontend local.Writer
 	// host is the machine's name. dir selects the file system whose usage is reported.
 	host, dir string
@@ -35,14 +35,14 @@ type writer struct {
 }
 
 // newWriter returns a writer that sends its rows to the frontend.
-func (d *demo) newWriter(every time.Duration) (*writer, error) {
+func (d *demo) newWriter(every time.Duration) (*metricsWriter, error) {
 	url, c, err := d.cluster.Frontends[0].HTTPClient()
-	return &writer{frontend: local.Writer{Client: c, URL: url + "/write?precision=us&db=public"}, host: hostName(), dir: d.cluster.Dir, interval: every}, err
+	return &metricsWriter{frontend: local.Writer{Client: c, URL: url + "/write?precision=us&db=public"}, host: hostName(), dir: d.cluster.Dir, interval: every}, err
 }
 
 // run writes until ctx is done, retrying each batch until it is acknowledged. Retries are
 // idempotent, because they reuse the primary keys.
-func (w *writer) run(ctx context.Context) (*writeHistory, error) {
+func (w *metricsWriter) run(ctx context.Context) (*writeHistory, error) {
 	l := &writeHistory{acknowledged: map[rowKey]float64{}}
 	ticker := time.NewTicker(w.interval)
 	defer ticker.Stop()
@@ -68,7 +68,7 @@ func (w *writer) run(ctx context.Context) (*writeHistory, error) {
 // batchTimeout limits how long one batch is retried.
 const batchTimeout = 30 * time.Second
 
-func (w *writer) send(points []point, l *writeHistory) error {
+func (w *metricsWriter) send(points []metricPoint, l *writeHistory) error {
 	var body strings.Builder
 	for _, p := range points {
 		body.WriteString(p.lineProtocol(tableName, w.host) + "\n")
@@ -93,7 +93,7 @@ func (w *writer) send(points []point, l *writeHistory) error {
 	return nil
 }
 
-func (w *writer) post(body string) error {
+func (w *metricsWriter) post(body string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), batchTimeout)
 	defer cancel()
 	return w.frontend.Write(ctx, body)

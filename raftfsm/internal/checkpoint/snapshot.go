@@ -39,7 +39,7 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 		return nil, &machine.TooOldError{Need: need, Known: machine.EntryVersion}
 	}
 	a := &State{
-		View:          read.At(machine.PositionOf(meta)),
+		View:          read.WithPosition(machine.PositionOf(meta)),
 		Configuration: ConfigurationOf(meta), ConfigurationIndex: meta.ConfigurationIndex,
 	}
 	if err := machine.CheckHash(meta, a.View.Hash()); err != nil {
@@ -118,7 +118,7 @@ func (f *File) ImportSnapshot(r io.Reader, checkMeta func(*storagepb.ImageMeta) 
 	if err := snapshot.Read(r, begin, put); err != nil {
 		return err
 	}
-	if err := machine.CheckHash(meta, hash.At(machine.PositionOf(meta))); err != nil {
+	if err := machine.CheckHash(meta, hash.SumAt(machine.PositionOf(meta))); err != nil {
 		return fmt.Errorf("the data of the snapshot does not match its description: %w", err)
 	}
 	meta.Keys, meta.ClusterId, meta.ClusterIncarnation, meta.ClusterVersion = 0, 0, 0, 0 // only snapshots use these fields

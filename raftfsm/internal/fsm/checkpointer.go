@@ -209,7 +209,7 @@ func (cp *Checkpointer) withInjectedBug(s *checkpoint.State) *checkpoint.State {
 		return s
 	}
 	return &checkpoint.State{
-		View:               cp.fsm.Applied.Load().View.At(s.View.Position()),
+		View:               cp.fsm.Applied.Load().View.WithPosition(s.View.Position()),
 		Configuration:      s.Configuration,
 		ConfigurationIndex: s.ConfigurationIndex,
 	}

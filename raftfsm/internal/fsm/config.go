@@ -48,7 +48,7 @@ type CheckpointLimits struct {
 // FSM owns file until Checkpoints.Close. Call Checkpoints.Start to begin writing checkpoints.
 func New(c Config, file *checkpoint.File, from *checkpoint.State) *FSM {
 	f := newFSM(from, c.Appliers, c.Log, c.Fail)
-	f.machine.Know(c.CommandVersion)
+	f.machine.SetMaxCommandVersion(c.CommandVersion)
 	cp := newCheckpointer(f, file, c.Limits, c.Fail)
 	cp.watchdog, cp.disk, cp.afterCheckpoint, cp.closing, cp.log = c.Watchdog, c.Space, c.AfterCheckpoint, c.Closing, c.Logger
 	if c.WrapWrite != nil {

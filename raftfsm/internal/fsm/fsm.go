@@ -270,4 +270,6 @@ func (f *FSM) Hashes() []statecheck.Hash {
 func (f *FSM) EntryBytes() uint64 { return f.entryBytes.Load() }
 
 // RequiredVersion returns the cluster version that a proposal needs, or 0 if its kind is unknown.
-func (f *FSM) RequiredVersion(p *state.Proposal) uint32 { return f.machine.Needs(p.Kind, p.Payload) }
+func (f *FSM) RequiredVersion(p *state.Proposal) uint32 {
+	return f.machine.RequiredVersion(p.Kind, p.Payload)
+}

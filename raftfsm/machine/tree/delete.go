@@ -40,7 +40,7 @@ func (t *Map) delete(at **page, key string) (prev []byte) {
 // remove deletes the i-th key, along with its value (leaf) or its right child (inner page).
 func (p *page) remove(i int) {
 	n := int(p.n)
-	copy(p.heads[i:], p.heads[i+1:n])
+	copy(p.abbrevs[i:], p.abbrevs[i+1:n])
 	copy(p.keys[i:], p.keys[i+1:n])
 	p.keys[n-1] = ""
 	if p.children == nil {
@@ -83,7 +83,7 @@ func (t *Map) mergeChildren(p *page, i int) {
 		from++
 	}
 	right.setContents(keys[from:n], values[from:n], children[from:n+1])
-	p.recomputeHeads()
+	p.recomputeAbbrevs()
 }
 
 // setContents replaces the content of a page.

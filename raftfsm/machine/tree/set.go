@@ -109,7 +109,7 @@ func (t *Map) splitPage(p *page, middle int) *pageSplit {
 	right.n = int32(copy(right.keys[:], p.keys[from:]))
 	copy(right.values[:], p.values[from:])
 	p.truncate(middle)
-	right.recomputeHeads()
+	right.recomputeAbbrevs()
 	return s
 }
 
@@ -118,14 +118,14 @@ func (p *page) truncate(n int) {
 	clear(p.keys[n:])
 	clear(p.values[n:])
 	p.n = int32(n)
-	p.recomputeHeads()
+	p.recomputeAbbrevs()
 }
 
 // insert inserts a key into a page that is not full.
 func (p *page) insert(i int, key string, value []byte, child *page) {
 	n := int(p.n)
 	sharesPrefix := n > 0 && strings.HasPrefix(key, p.keys[0][:p.prefixLen])
-	copy(p.heads[i+1:n+1], p.heads[i:n])
+	copy(p.abbrevs[i+1:n+1], p.abbrevs[i:n])
 	copy(p.keys[i+1:n+1], p.keys[i:n])
 	p.keys[i] = key
 	if p.children == nil {
@@ -137,8 +137,8 @@ func (p *page) insert(i int, key string, value []byte, child *page) {
 	}
 	p.n++
 	if !sharesPrefix {
-		p.recomputeHeads()
+		p.recomputeAbbrevs()
 		return
 	}
-	p.heads[i] = headOf(key, int(p.prefixLen))
+	p.abbrevs[i] = abbreviateKey(key, int(p.prefixLen))
 }

@@ -7,8 +7,8 @@ import "strings"
 // Map is an ordered map, implemented as a copy-on-write B+tree. Copies are cheap, because they
 // share pages.
 //
-// Each page stores an inline "head" per key: the eight bytes after the prefix that all keys of the
-// page share. Searches compare heads first, which avoids a cache miss per key.
+// Each page stores an inline abbreviation of each key: the eight bytes after the prefix that all keys of the
+// page share. Searches compare abbreviations first, which avoids a cache miss per key.
 type Map struct {
 	root *page
 	// owner tags the pages that this Map may modify in place.
@@ -34,10 +34,10 @@ type page struct {
 	n        int32
 	// prefixLen is the length of a prefix that all keys in the page share.
 	prefixLen int32
-	// heads holds each key's first eight bytes after the shared prefix, big-endian and zero-padded.
-	heads  [maxPageKeys]uint64
-	keys   [maxPageKeys]string
-	values [maxPageKeys][]byte
+	// abbrevs holds each key's first eight bytes after the shared prefix, big-endian and zero-padded.
+	abbrevs [maxPageKeys]uint64
+	keys    [maxPageKeys]string
+	values  [maxPageKeys][]byte
 }
 
 // New returns an empty map.
@@ -122,9 +122,9 @@ func (p *page) childIndex(key string) int {
 
 // search returns the index of the first key >= key, and whether it is an exact match.
 func (p *page) search(key string) (int, bool) {
-	head := headOf(key, int(p.prefixLen))
-	i := p.searchHeads(head)
-	if i < int(p.n) && p.heads[i] == head && p.keys[i] == key {
+	abbrev := abbreviateKey(key, int(p.prefixLen))
+	i := p.searchAbbrevs(abbrev)
+	if i < int(p.n) && p.abbrevs[i] == abbrev && p.keys[i] == key {
 		return i, true
 	}
 	if p.n == 0 {
@@ -138,15 +138,15 @@ func (p *page) search(key string) (int, bool) {
 		}
 		return int(p.n), false
 	}
-	return p.searchSameHead(i, head, key)
+	return p.searchEqualAbbrevs(i, abbrev, key)
 }
 
-// searchHeads returns the first index i with p.heads[i] >= head, or p.n.
-func (p *page) searchHeads(head uint64) int {
+// searchAbbrevs returns the first index i with p.abbrevs[i] >= abbrev, or p.n.
+func (p *page) searchAbbrevs(abbrev uint64) int {
 	low, high := 0, int(p.n)
 	for low < high {
 		middle := (low + high) / 2
-		if p.heads[middle] < head {
+		if p.abbrevs[middle] < abbrev {
 			low = middle + 1
 		} else {
 			high = middle
@@ -155,11 +155,11 @@ func (p *page) searchHeads(head uint64) int {
 	return low
 }
 
-// searchSameHead binary-searches for key among the adjacent keys whose entry in p.heads equals
-// head, starting at index low.
-func (p *page) searchSameHead(low int, head uint64, key string) (int, bool) {
+// searchEqualAbbrevs binary-searches for key among the adjacent keys whose entry in p.abbrevs equals
+// abbrev, starting at index low.
+func (p *page) searchEqualAbbrevs(low int, abbrev uint64, key string) (int, bool) {
 	high := low
-	for high < int(p.n) && p.heads[high] == head {
+	for high < int(p.n) && p.abbrevs[high] == abbrev {
 		high++
 	}
 	for low < high {
@@ -176,8 +176,8 @@ func (p *page) searchSameHead(low int, head uint64, key string) (int, bool) {
 	return low, false
 }
 
-// headOf returns key[skip:skip+8] as a big-endian integer, zero-padded if key is shorter.
-func headOf(key string, skip int) uint64 {
+// abbreviateKey returns key[skip:skip+8] as a big-endian integer, zero-padded if key is shorter.
+func abbreviateKey(key string, skip int) uint64 {
 	rest := len(key) - skip
 	switch {
 	case rest >= 8:
@@ -187,11 +187,11 @@ func headOf(key string, skip int) uint64 {
 	case len(key) >= 8: // load the last eight bytes and shift out the prefix
 		return bigEndian(key[len(key)-8:]) << (8 * (8 - rest))
 	}
-	head := uint64(0)
+	abbrev := uint64(0)
 	for i := range rest {
-		head |= uint64(key[skip+i]) << (8 * (7 - i))
+		abbrev |= uint64(key[skip+i]) << (8 * (7 - i))
 	}
-	return head
+	return abbrev
 }
 
 func bigEndian(s string) uint64 {
@@ -200,14 +200,14 @@ func bigEndian(s string) uint64 {
 		uint64(s[4])<<24 | uint64(s[5])<<16 | uint64(s[6])<<8 | uint64(s[7])
 }
 
-// recomputeHeads recomputes p.prefixLen and p.heads from p.keys.
-func (p *page) recomputeHeads() {
+// recomputeAbbrevs recomputes p.prefixLen and p.abbrevs from p.keys.
+func (p *page) recomputeAbbrevs() {
 	p.prefixLen = 0
 	if p.n > 0 {
 		p.prefixLen = int32(commonPrefixLen(p.keys[0], p.keys[p.n-1]))
 	}
 	for i := range p.n {
-		p.heads[i] = headOf(p.keys[i], int(p.prefixLen))
+		p.abbrevs[i] = abbreviateKey(p.keys[i], int(p.prefixLen))
 	}
 }
 

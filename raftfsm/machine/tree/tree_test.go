@@ -51,7 +51,7 @@ func checkPages(t interface{ Fatalf(string, ...any) }, p *page) {
 		return
 	}
 	for i := range int(p.n) {
-		if p.keys[i][:p.prefixLen] != p.keys[0][:p.prefixLen] || p.heads[i] != headOf(p.keys[i], int(p.prefixLen)) {
+		if p.keys[i][:p.prefixLen] != p.keys[0][:p.prefixLen] || p.abbrevs[i] != abbreviateKey(p.keys[i], int(p.prefixLen)) {
 			t.Fatalf("key %q of a page that begins with %q, %d bytes in common", p.keys[i], p.keys[0], p.prefixLen)
 		}
 	}
@@ -65,14 +65,14 @@ func checkPages(t interface{ Fatalf(string, ...any) }, p *page) {
 	}
 }
 
-// A head has the eight bytes after the first skip bytes. Missing bytes are zeros.
+// An abbreviation has the eight bytes after the first skip bytes. Missing bytes are zeros.
 func TestHeadOf(t *testing.T) {
 	for length := range 20 {
 		key := "abcdefghijklmnopqrstuvwxyz"[:length]
 		for skip := range 22 {
 			padded := key + string(make([]byte, 40))
 			want := binary.BigEndian.Uint64([]byte(padded[skip:]))
-			if got := headOf(key, skip); got != want {
+			if got := abbreviateKey(key, skip); got != want {
 				t.Errorf("behind %d bytes of %q: %016x, want %016x", skip, key, got, want)
 			}
 		}

@@ -53,7 +53,7 @@ func (m *Member) ResultOfEarlierAttempt(ctx context.Context, h *metasrvpb.Reques
 	if err != nil {
 		return nil, err
 	}
-	first, err := machine.Remembered(view, id)
+	first, err := machine.CachedResult(view, id)
 	switch {
 	case err != nil:
 		return nil, err

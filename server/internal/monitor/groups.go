@@ -33,7 +33,7 @@ func (m *Monitor) GroupInfo(view state.View, g *storagepb.GroupRecord) (*metasrv
 		info.Problem = fmt.Sprintf("%s; it waits until %s for the last lease of that node",
 			plan.Waits, observed.ClockTime(t.Tracker.LeaseEnd(metasrv.NodeID(g.WriterNodeId)), now))
 	}
-	if info.Problem == "" && g.Restored && g.Epoch == 0 && machine.Quarantined(view) != nil {
+	if info.Problem == "" && g.Restored && g.Epoch == 0 && machine.QuarantineRecord(view) != nil {
 		info.Problem = "it gets its first writer when the quarantine ends, because a node with writes may still report; see: metactl quarantine show"
 	}
 	if g.SuccessorNodeId != 0 {

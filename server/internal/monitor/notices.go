@@ -52,7 +52,7 @@ func (m *Monitor) Notices(now time.Time) (notices []string) {
 	notices = append(notices, schedulerNotices(m.member.View(), now)...)
 	// After a restore, missing members are only a warning, because the backup may have been
 	// restored just for inspection.
-	plan := machine.Plan(m.member.View())
+	plan := machine.MemberPlan(m.member.View())
 	if lost, missing := missingMemberIDs(plan, m.member.Members()), m.member.Status().MissingVoters; missing > 0 && len(lost) > 0 && !plan.GetRecovered() {
 		notices = append(notices, health.MembersMissing(missing, lost, "restore").String())
 	}

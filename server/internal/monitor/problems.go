@@ -90,7 +90,7 @@ func (m *Monitor) clusterProblems(t *member.Term, status raftfsm.Status) (proble
 		problems = append(problems, health.MembersOnLoopback(ids, addr).ToProto(health.KindLoopbackAddress, ""))
 	}
 	view := m.member.View()
-	plan := machine.Plan(view)
+	plan := machine.MemberPlan(view)
 	for _, other := range members {
 		if id := other.Record.GetId(); !other.Voter && slices.Contains(plan.GetPromote(), id) {
 			problems = append(problems, health.PromotionPending(id).ToProto(health.KindPromotionPending, id))

@@ -45,7 +45,7 @@ func (w *watcher) slowWatcherError(reason string, args ...any) error {
 	if resume == 0 {
 		how = "begin again"
 	}
-	return metasrv.ErrSlowWatcher.With("the watch was cut off because its client reads too slowly ("+reason+"); "+how, args...).At(resume)
+	return metasrv.ErrSlowWatcher.With("the watch was cut off because its client reads too slowly ("+reason+"); "+how, args...).WithRevision(resume)
 }
 
 // push enqueues r. On overflow, it discards the queue and marks the watcher as lagging.

@@ -10,14 +10,14 @@ import (
 // WireSize implements state.CodedByHand.
 func (m *RouteRecord) WireSize() (int, bool) {
 	s := wire.Sizer{}
-	if !s.Look(m != nil) {
+	if !s.CheckNonNil(m != nil) {
 		return s.Size()
 	}
-	s.Unknown(m.unknownFields)
+	s.CheckUnknownFields(m.unknownFields)
 	s.Varint(m.TableId)
 	s.Varint(m.RouteVersion)
 	for _, region := range m.Regions {
-		s.Part(region.size())
+		s.AddNested(region.size())
 	}
 	s.Varint(uint64(m.Replicas))
 	s.Add(wire.SizeBool(m.UncleanFailover))
@@ -26,10 +26,10 @@ func (m *RouteRecord) WireSize() (int, bool) {
 }
 
 func (m *RegionRecord) size() (s wire.Sizer) {
-	if !s.Look(m != nil) {
+	if !s.CheckNonNil(m != nil) {
 		return s
 	}
-	s.Unknown(m.unknownFields)
+	s.CheckUnknownFields(m.unknownFields)
 	s.Varint(m.RegionId)
 	s.Varint(uint64(m.PartitionNumber))
 	s.Message(m.Partition)
@@ -37,8 +37,8 @@ func (m *RegionRecord) size() (s wire.Sizer) {
 	s.Varint(m.ConfVersion)
 	s.Varint(m.LeaderReplicaId)
 	for _, replica := range m.Replicas {
-		if s.Look(replica != nil) {
-			s.Unknown(replica.unknownFields)
+		if s.CheckNonNil(replica != nil) {
+			s.CheckUnknownFields(replica.unknownFields)
 			s.Add(wire.SizeMessage(replica.size()))
 		}
 	}
@@ -59,7 +59,7 @@ func (m *RouteRecord) AppendWire(b []byte) []byte {
 	for _, region := range m.Regions {
 		s := region.size()
 		n, _ := s.Size()
-		b = region.appendWire(wire.AppendHead(b, 3, n))
+		b = region.appendWire(wire.AppendMessageHeader(b, 3, n))
 	}
 	b = wire.AppendVarint(b, 4, uint64(m.Replicas))
 	b = wire.AppendBool(b, 5, m.UncleanFailover)
@@ -74,7 +74,7 @@ func (m *RegionRecord) appendWire(b []byte) []byte {
 	b = wire.AppendVarint(b, 5, m.ConfVersion)
 	b = wire.AppendVarint(b, 6, m.LeaderReplicaId)
 	for _, replica := range m.Replicas {
-		b = wire.AppendHead(b, 7, replica.size())
+		b = wire.AppendMessageHeader(b, 7, replica.size())
 		b = wire.AppendVarint(b, 1, replica.ReplicaId)
 		b = wire.AppendVarint(b, 2, replica.NodeId)
 		b = wire.AppendVarint(b, 3, replica.PlannedIncarnation)
@@ -93,7 +93,7 @@ func (m *RouteRecord) DecodeWire(b []byte) bool {
 	m.RouteVersion = r.Varint(2)
 	var regions wire.Slab[RegionRecord]
 	var replicas wire.Slab[ReplicaRecord]
-	m.Regions = regions.Take(m.Regions, r.Count(3), 1)
+	m.Regions = regions.Alloc(m.Regions, r.Count(3), 1)
 	for i, region := range m.Regions {
 		if !region.decode(r.Bytes(3), &replicas, len(m.Regions)-i) {
 			return false
@@ -113,7 +113,7 @@ func (m *RegionRecord) decode(b []byte, replicas *wire.Slab[ReplicaRecord], list
 	m.LeaderEpoch = r.Varint(4)
 	m.ConfVersion = r.Varint(5)
 	m.LeaderReplicaId = r.Varint(6)
-	m.Replicas = replicas.Take(m.Replicas, r.Count(7), lists)
+	m.Replicas = replicas.Alloc(m.Replicas, r.Count(7), lists)
 	for _, replica := range m.Replicas {
 		f := wire.Read(r.Bytes(7))
 		replica.ReplicaId = f.Varint(1)

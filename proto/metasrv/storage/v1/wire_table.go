@@ -9,16 +9,16 @@ import (
 // WireSize implements state.CodedByHand.
 func (m *CreateTable) WireSize() (int, bool) {
 	s := wire.Sizer{}
-	if !s.Look(m != nil) {
+	if !s.CheckNonNil(m != nil) {
 		return s.Size()
 	}
-	s.Unknown(m.unknownFields)
+	s.CheckUnknownFields(m.unknownFields)
 	s.Message(m.Name)
 	s.Message(m.Schema)
 	s.Message(m.PartitionRule)
 	s.Add(wire.SizeBytes(m.TableInfo))
 	for _, region := range m.Regions {
-		s.Part(region.size())
+		s.AddNested(region.size())
 	}
 	s.Varint(m.CreationToken)
 	s.Varint(m.CreationTimeoutMs)
@@ -30,14 +30,14 @@ func (m *CreateTable) WireSize() (int, bool) {
 }
 
 func (m *PlannedRegion) size() (s wire.Sizer) {
-	if !s.Look(m != nil) {
+	if !s.CheckNonNil(m != nil) {
 		return s
 	}
-	s.Unknown(m.unknownFields)
+	s.CheckUnknownFields(m.unknownFields)
 	s.Message(m.Partition)
 	for _, replica := range m.Replicas {
-		if s.Look(replica != nil) {
-			s.Unknown(replica.unknownFields)
+		if s.CheckNonNil(replica != nil) {
+			s.CheckUnknownFields(replica.unknownFields)
 			s.Add(wire.SizeMessage(replica.size()))
 		}
 	}
@@ -57,9 +57,9 @@ func (m *CreateTable) AppendWire(b []byte) []byte {
 	for _, region := range m.Regions {
 		s := region.size()
 		n, _ := s.Size()
-		b = wire.AppendMessage(wire.AppendHead(b, 5, n), 1, region.Partition)
+		b = wire.AppendMessage(wire.AppendMessageHeader(b, 5, n), 1, region.Partition)
 		for _, replica := range region.Replicas {
-			b = wire.AppendHead(b, 2, replica.size())
+			b = wire.AppendMessageHeader(b, 2, replica.size())
 			b = wire.AppendVarint(b, 1, replica.NodeId)
 			b = wire.AppendVarint(b, 2, replica.Incarnation)
 		}
@@ -81,7 +81,7 @@ func (m *CreateTable) DecodeWire(b []byte) bool {
 	m.TableInfo = r.Bytes(4)
 	var regions wire.Slab[PlannedRegion]
 	var replicas wire.Slab[PlannedReplica]
-	m.Regions = regions.Take(m.Regions, r.Count(5), 1)
+	m.Regions = regions.Alloc(m.Regions, r.Count(5), 1)
 	for i, region := range m.Regions {
 		if !region.decode(r.Bytes(5), &replicas, len(m.Regions)-i) {
 			return false
@@ -99,7 +99,7 @@ func (m *CreateTable) DecodeWire(b []byte) bool {
 func (m *PlannedRegion) decode(b []byte, replicas *wire.Slab[PlannedReplica], lists int) bool {
 	r := wire.Read(b)
 	m.Partition = wire.Message(&r, 1, m.Partition)
-	m.Replicas = replicas.Take(m.Replicas, r.Count(2), lists)
+	m.Replicas = replicas.Alloc(m.Replicas, r.Count(2), lists)
 	for _, replica := range m.Replicas {
 		f := wire.Read(r.Bytes(2))
 		replica.NodeId = f.Varint(1)
@@ -125,16 +125,16 @@ func (m *CreateTable) LeftToProtobuf() []proto.Message {
 // WireSize implements state.CodedByHand.
 func (m *CommitTable) WireSize() (int, bool) {
 	s := wire.Sizer{}
-	if !s.Look(m != nil) {
+	if !s.CheckNonNil(m != nil) {
 		return s.Size()
 	}
-	s.Unknown(m.unknownFields)
+	s.CheckUnknownFields(m.unknownFields)
 	s.Varint(m.TableId)
 	s.Varint(m.CreationToken)
 	s.Message(m.Schema)
 	for _, replica := range m.Replicas {
-		if s.Look(replica != nil) {
-			s.Unknown(replica.unknownFields)
+		if s.CheckNonNil(replica != nil) {
+			s.CheckUnknownFields(replica.unknownFields)
 			s.Add(wire.SizeMessage(replica.size()))
 		}
 	}
@@ -151,7 +151,7 @@ func (m *CommitTable) AppendWire(b []byte) []byte {
 	b = wire.AppendVarint(b, 2, m.CreationToken)
 	b = wire.AppendMessage(b, 3, m.Schema)
 	for _, replica := range m.Replicas {
-		b = wire.AppendHead(b, 4, replica.size())
+		b = wire.AppendMessageHeader(b, 4, replica.size())
 		b = wire.AppendVarint(b, 1, replica.RegionId)
 		b = wire.AppendVarint(b, 2, replica.ReplicaId)
 		b = wire.AppendVarint(b, 3, replica.NodeId)
@@ -167,7 +167,7 @@ func (m *CommitTable) DecodeWire(b []byte) bool {
 	m.CreationToken = r.Varint(2)
 	m.Schema = wire.Message(&r, 3, m.Schema)
 	var replicas wire.Slab[CommittedReplica]
-	m.Replicas = replicas.Take(m.Replicas, r.Count(4), 1)
+	m.Replicas = replicas.Alloc(m.Replicas, r.Count(4), 1)
 	for _, replica := range m.Replicas {
 		f := wire.Read(r.Bytes(4))
 		replica.RegionId = f.Varint(1)

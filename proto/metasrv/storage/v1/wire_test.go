@@ -58,7 +58,7 @@ func TestDecodingAgainLeavesNothing(t *testing.T) {
 		used := draw(t).ProtoReflect().New().Interface().(state.CodedByHand)
 		for range 4 {
 			want := draw(t)
-			if err := state.DecodeAgain(state.Encode(want), used); err != nil || !proto.Equal(used, want) {
+			if err := state.DecodeReusingSlices(state.Encode(want), used); err != nil || !proto.Equal(used, want) {
 				t.Fatalf("%v is decoded as %v, %v", want, used, err)
 			}
 		}
@@ -175,11 +175,11 @@ func TestUnknownFieldsOfRouteMessages(t *testing.T) {
 		},
 	} {
 		m, with := make()
-		if err := state.Known(m); err != nil {
+		if err := state.CheckNoUnknownFields(m); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 		with.ProtoReflect().SetUnknown(unknown)
-		if state.Known(m) == nil {
+		if state.CheckNoUnknownFields(m) == nil {
 			t.Errorf("%s: an unknown field was taken", name)
 		}
 		want, err := proto.Marshal(m)
@@ -219,7 +219,7 @@ func FuzzDecode(f *testing.F) {
 			got, want := m, proto.Clone(m)
 			wantErr := proto.Unmarshal(b, want)
 			if wantErr == nil {
-				wantErr = state.Known(want)
+				wantErr = state.CheckNoUnknownFields(want)
 			}
 			gotErr := state.Decode(b, got)
 			if (gotErr == nil) != (wantErr == nil) || gotErr == nil && !proto.Equal(got, want) {

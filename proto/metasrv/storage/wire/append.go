@@ -40,8 +40,8 @@ func AppendBool(b []byte, field protowire.Number, v bool) []byte {
 	return append(protowire.AppendTag(b, field, protowire.VarintType), 1)
 }
 
-// AppendHead appends the tag and length of a message field. The caller appends the message itself.
-func AppendHead(b []byte, field protowire.Number, size int) []byte {
+// AppendMessageHeader appends the tag and length of a message field. The caller appends the message itself.
+func AppendMessageHeader(b []byte, field protowire.Number, size int) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.BytesType), uint64(size))
 }
 
@@ -50,7 +50,7 @@ func AppendMessage(b []byte, field protowire.Number, m proto.Message) []byte {
 	if !m.ProtoReflect().IsValid() {
 		return b
 	}
-	return AppendProto(AppendHead(b, field, proto.Size(m)), m)
+	return AppendProto(AppendMessageHeader(b, field, proto.Size(m)), m)
 }
 
 // AppendProto appends the deterministic protobuf encoding of m. It uses the cached size, so the

@@ -14,7 +14,7 @@ func AppendText(b []byte, field protowire.Number, v string) []byte {
 	if v == "" {
 		return b
 	}
-	return append(AppendHead(b, field, len(v)), v...)
+	return append(AppendMessageHeader(b, field, len(v)), v...)
 }
 
 // Text reads a string field.
@@ -52,7 +52,7 @@ func AppendBy[M any, P interface {
 		return b
 	}
 	if n, ok := size(m); ok {
-		return write(AppendHead(b, field, n), m)
+		return write(AppendMessageHeader(b, field, n), m)
 	}
 	return AppendMessage(b, field, m)
 }
@@ -94,3 +94,30 @@ func SizeBy[M any, P interface {
 	}
 	s.Message(m)
 }
+
+// AppendHead is the former name of AppendMessageHeader.
+//
+// Deprecated: Use AppendMessageHeader.
+func AppendHead(b []byte, field protowire.Number, size int) []byte {
+	return AppendMessageHeader(b, field, size)
+}
+
+// Look is the former name of CheckNonNil.
+//
+// Deprecated: Use CheckNonNil.
+func (s *Sizer) Look(nonNil bool) bool { return s.CheckNonNil(nonNil) }
+
+// Unknown is the former name of CheckUnknownFields.
+//
+// Deprecated: Use CheckUnknownFields.
+func (s *Sizer) Unknown(fields []byte) { s.CheckUnknownFields(fields) }
+
+// Part is the former name of AddNested.
+//
+// Deprecated: Use AddNested.
+func (s *Sizer) Part(part Sizer) { s.AddNested(part) }
+
+// Take is the former name of Alloc.
+//
+// Deprecated: Use Alloc.
+func (s *Slab[T]) Take(used []*T, n, lists int) []*T { return s.Alloc(used, n, lists) }

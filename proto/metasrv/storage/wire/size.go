@@ -48,16 +48,18 @@ func (s *Sizer) Add(n int) { s.n += n }
 // Varint adds the size of a varint field.
 func (s *Sizer) Varint(v uint64) { s.n += SizeVarint(v) }
 
-// Look returns nonNil. If it is false, Look forces a fallback to the protobuf library, because
+// CheckNonNil returns nonNil. If it is false, CheckNonNil forces a fallback to the protobuf library, because
 // hand-written encoders don't support nil messages. Call it before reading a message's fields.
-func (s *Sizer) Look(nonNil bool) bool {
+func (s *Sizer) CheckNonNil(nonNil bool) bool {
 	s.needsProtobuf = s.needsProtobuf || !nonNil
 	return nonNil
 }
 
-// Unknown takes a message's unknown fields. If there are any, it forces a fallback to the protobuf
+// CheckUnknownFields takes a message's unknown fields. If there are any, it forces a fallback to the protobuf
 // library.
-func (s *Sizer) Unknown(fields []byte) { s.needsProtobuf = s.needsProtobuf || len(fields) > 0 }
+func (s *Sizer) CheckUnknownFields(fields []byte) {
+	s.needsProtobuf = s.needsProtobuf || len(fields) > 0
+}
 
 // Message adds the number of bytes that AppendMessage appends for m.
 func (s *Sizer) Message(m proto.Message) {
@@ -66,8 +68,8 @@ func (s *Sizer) Message(m proto.Message) {
 	}
 }
 
-// Part adds the size of a nested message that was measured with another Sizer.
-func (s *Sizer) Part(part Sizer) {
+// AddNested adds the size of a nested message that was measured with another Sizer.
+func (s *Sizer) AddNested(part Sizer) {
 	s.n += SizeMessage(part.n)
 	s.needsProtobuf = s.needsProtobuf || part.needsProtobuf
 }

@@ -40,7 +40,7 @@ func (s *MaintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quar
 	if n := len(auth.UnconfirmedTokenOwners(view, time.Now().UnixMilli())); n > 0 {
 		resp.RestoredTokens = new(uint64(n))
 	}
-	if q := machine.Quarantined(view); q != nil {
+	if q := machine.QuarantineRecord(view); q != nil {
 		resp.Quarantined, resp.Origin, resp.SinceMs = true, q.GetOrigin(), q.GetSinceMs()
 	}
 	nodes, err := t.Tracker.Nodes(view, time.Now())
@@ -88,7 +88,7 @@ func addUnknownReplicas(ctx context.Context, page *respond.Page, view state.View
 		return err
 	}
 	for _, u := range unknown {
-		if u.Kept && machine.Quarantined(view) == nil {
+		if u.Kept && machine.QuarantineRecord(view) == nil {
 			continue
 		}
 		if err := page.Add(u); err != nil {

@@ -201,7 +201,7 @@ func (n *nodeStream) respond(build func() (*metasrvpb.HeartbeatResponse, error))
 // discardUnknownFields strips unknown protobuf fields from m. Newer nodes may send such fields,
 // which must not enter the raft log.
 func discardUnknownFields(m proto.Message) {
-	if !m.ProtoReflect().IsValid() || state.Known(m) == nil {
+	if !m.ProtoReflect().IsValid() || state.CheckNoUnknownFields(m) == nil {
 		return
 	}
 	b, err := proto.Marshal(m)

@@ -119,7 +119,7 @@ func (s *CatalogService) CommitTable(ctx context.Context, req *metasrvpb.CommitT
 	}
 	// Allocate all replica records in one slab, because a table can have many.
 	var slab wire.Slab[storagepb.CommittedReplica]
-	replicas := slab.Take(nil, len(req.GetReplicas()), 1)
+	replicas := slab.Alloc(nil, len(req.GetReplicas()), 1)
 	for i, r := range req.GetReplicas() {
 		to := replicas[i]
 		to.RegionId, to.ReplicaId, to.NodeId, to.Incarnation = r.GetRegionId(), r.GetReplicaId(), r.GetNodeId(), r.GetIncarnation()
