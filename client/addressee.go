@@ -95,8 +95,8 @@ func (a Addressee) mismatchError(cluster uint64, node metasrv.NodeID) *metasrv.E
 	return metasrv.ErrWrongNode.With("the request is for node %s of cluster %d, but node %s of cluster %d has this address", node, cluster, a.Node, own)
 }
 
-// checkIncomingMetadata returns a gRPC status error if the metadata in ctx is malformed or identifies another
-// datanode.
+// checkIncomingMetadata returns a gRPC status error if the metadata in ctx is malformed or
+// identifies another datanode.
 func (a Addressee) checkIncomingMetadata(ctx context.Context) error {
 	var ids [2]uint64
 	for i, key := range [...]string{clusterIDMetadataKey, nodeIDMetadataKey} {

@@ -144,8 +144,8 @@ func (c *Client) runWithRetries(ctx context.Context, k *unaryCall) error {
 	}
 }
 
-// checkRequestSize rejects a request larger than metasrv.MaxRequestBytes. The server would reject it too,
-// but gRPC's error doesn't distinguish an oversized request from an oversized response.
+// checkRequestSize rejects a request larger than metasrv.MaxRequestBytes. The server would reject
+// it too, but gRPC's error doesn't distinguish an oversized request from an oversized response.
 func (k *unaryCall) checkRequestSize() error {
 	if size := proto.Size(k.request); size > metasrv.MaxRequestBytes {
 		return toGRPCStatus(codes.InvalidArgument, metasrv.InvalidArgument("", "the request has %d bytes, at most %d are allowed",

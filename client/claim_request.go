@@ -8,7 +8,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// claimRequester manages the request ids for one attempt to acquire or release a lock or an election.
+// claimRequester manages the request ids for one attempt to acquire or release a lock or an
+// election.
 //
 // A request that got no response may still be executed later. A late acquire would take a lock that
 // nobody wants. A late release would free a lock that the Holder has since reacquired. The cluster

@@ -164,8 +164,8 @@ func (h *Holder) releaseClaim(ctx context.Context, name claimName, use *claimSta
 	}
 }
 
-// withdrawClaim removes a claim from the cluster. If the request fails, it retries in the background,
-// because the claim would otherwise block other Holders for as long as h lives.
+// withdrawClaim removes a claim from the cluster. If the request fails, it retries in the
+// background, because the claim would otherwise block other Holders for as long as h lives.
 func (h *Holder) withdrawClaim(ctx context.Context, w claimWithdrawal) error {
 	err := w.request.sendRelease(ctx, w.call)
 	if err == nil {

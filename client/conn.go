@@ -168,8 +168,8 @@ func (c *connPool) dial(addr string) (cn *pooledConn, err error) {
 	return cn, err
 }
 
-// retireConn makes later calls to addr use a new connection. It does nothing if cc was already replaced
-// or is younger than age. Running calls and streams keep using cc.
+// retireConn makes later calls to addr use a new connection. It does nothing if cc was already
+// replaced or is younger than age. Running calls and streams keep using cc.
 func (c *connPool) retireConn(addr string, cc *grpc.ClientConn, age time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -189,8 +189,8 @@ func (c *connPool) closeRetiredLocked(cn *pooledConn) {
 	}
 }
 
-// closeIdleLocked closes idle connections to addresses that are neither endpoints nor members. Calling
-// it before each dial is enough to bound the pool.
+// closeIdleLocked closes idle connections to addresses that are neither endpoints nor members.
+// Calling it before each dial is enough to bound the pool.
 func (c *connPool) closeIdleLocked() {
 	for addr, cn := range c.byAddr {
 		if cn.refCount == 0 && time.Since(cn.lastUsed) >= c.idleTimeout && !c.members.isKnown(addr) {

@@ -99,8 +99,8 @@ func (d *deltaEncoder) reset(replicas int) {
 	d.slab = make([]reportedReplica, replicas)
 }
 
-// findOrCreateRecord returns or creates the record for key, the replica at index i of the current report. The
-// second result reports whether the record already existed.
+// findOrCreateRecord returns or creates the record for key, the replica at index i of the current
+// report. The second result reports whether the record already existed.
 func (d *deltaEncoder) findOrCreateRecord(i int, key replicaKey) (known *reportedReplica, before bool) {
 	if i < len(d.listed) && d.listed[i].key() == key {
 		return d.listed[i], true

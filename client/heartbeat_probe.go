@@ -13,8 +13,8 @@ import (
 // node its lease. The node therefore asks other members for the leader before the timeout. It
 // reconnects only if they report a different leader.
 
-// halfIntervalsBeforeLeaderCheck is how long a stream may be silent before the node asks other members
-// who leads. The unit is half a heartbeat interval.
+// halfIntervalsBeforeLeaderCheck is how long a stream may be silent before the node asks other
+// members who leads. The unit is half a heartbeat interval.
 const halfIntervalsBeforeLeaderCheck = 3
 
 // leaderChangedError is the cause for cancelling an unresponsive stream after a leader change.

@@ -34,9 +34,9 @@ func (i clusterIdentity) compare(known clusterIdentity) int {
 	return cmp.Compare(i.generation, known.generation)
 }
 
-// clusterIdentityTracker detects a cluster restore or recovery (a new incarnation) from response headers.
-// Revisions, routes and sessions are valid only within one incarnation. Members of an earlier
-// incarnation may still be running, so their responses are rejected.
+// clusterIdentityTracker detects a cluster restore or recovery (a new incarnation) from response
+// headers. Revisions, routes and sessions are valid only within one incarnation. Members of an
+// earlier incarnation may still be running, so their responses are rejected.
 type clusterIdentityTracker struct {
 	logger *slog.Logger
 	// onChange is called after a cluster restore or recovery is detected.
@@ -61,8 +61,8 @@ func (l *clusterIdentityTracker) observe(member string, response any) error {
 	return l.adoptIfNewer(member, now)
 }
 
-// checkSameIncarnation returns an error if h is not from the current cluster incarnation. Unlike observe,
-// it never switches to a newer incarnation, so background requests use it. A switch in the
+// checkSameIncarnation returns an error if h is not from the current cluster incarnation. Unlike
+// observe, it never switches to a newer incarnation, so background requests use it. A switch in the
 // background would hide a restore from the application, which could then base a write on outdated
 // reads.
 func (l *clusterIdentityTracker) checkSameIncarnation(member string, h *metasrvpb.ResponseHeader) error {

@@ -118,9 +118,9 @@ func (m *memberTracker) addrLocked(i int) string {
 	return m.discovered[i-len(m.endpoints)]
 }
 
-// pickAddr returns the best-ranked address, excluding those already asked, or "" if there is none. It
-// advances the round-robin cursor. It considers addresses of rankUnverified only if unverified is
-// true.
+// pickAddr returns the best-ranked address, excluding those already asked, or "" if there is none.
+// It advances the round-robin cursor. It considers addresses of rankUnverified only if unverified
+// is true.
 func (m *memberTracker) pickAddr(asked []string, unverified bool) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -135,7 +135,7 @@ func (m *memberTracker) pickAddrLocked(asked []string, unverified bool) string {
 	return addr
 }
 
-// peekAddr returns the same member as pick, but does not advance the round-robin cursor.
+// peekAddr returns the same member as pickAddr, but does not advance the round-robin cursor.
 func (m *memberTracker) peekAddr(asked []string, unverified bool) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -161,8 +161,8 @@ func (m *memberTracker) peekAddrLocked(asked []string, unverified bool) (index i
 	return at, m.addrLocked(at)
 }
 
-// nextAddrExcept returns the next member in round-robin order, skipping the given address unless there
-// is no other member.
+// nextAddrExcept returns the next member in round-robin order, skipping the given address unless
+// there is no other member.
 func (m *memberTracker) nextAddrExcept(except string) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -176,8 +176,8 @@ func (m *memberTracker) nextAddrExceptLocked(except string) string {
 	return except
 }
 
-// leaderOrNextAddr returns the metasrv leader. If the leader is unknown, it returns the next member in
-// round-robin order.
+// leaderOrNextAddr returns the metasrv leader. If the leader is unknown, it returns the next member
+// in round-robin order.
 func (m *memberTracker) leaderOrNextAddr() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -187,8 +187,8 @@ func (m *memberTracker) leaderOrNextAddr() string {
 	return m.nextAddrExceptLocked("")
 }
 
-// nearestAddr returns the first endpoint that has not failed recently. If there is none, it returns the
-// next member in round-robin order.
+// nearestAddr returns the first endpoint that has not failed recently. If there is none, it returns
+// the next member in round-robin order.
 func (m *memberTracker) nearestAddr() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -230,7 +230,8 @@ func (m *memberTracker) markForeignCluster(addr string) {
 	m.health[addr] = addrHealth{foreignUntil: time.Now().Add(foreignClusterPenalty)}
 }
 
-// allEndpointsInForeignCluster reports whether another cluster responds at every configured endpoint.
+// allEndpointsInForeignCluster reports whether another cluster responds at every configured
+// endpoint.
 func (m *memberTracker) allEndpointsInForeignCluster() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -305,8 +306,8 @@ func (m *memberTracker) forgetLeader(addr string) {
 	}
 }
 
-// setDiscoveredMembers replaces the discovered members with the given list, unless the current list is
-// newer.
+// setDiscoveredMembers replaces the discovered members with the given list, unless the current list
+// is newer.
 func (m *memberTracker) setDiscoveredMembers(listed []*metasrvpb.Member, now memberListVersion) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

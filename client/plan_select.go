@@ -54,8 +54,8 @@ func (r *TableRoute) matchingRegions(conditions []partition.Condition) []int {
 	return every
 }
 
-// endpointsInReadOrder returns the region's replicas in the order to try them. rotation selects the first
-// follower.
+// endpointsInReadOrder returns the region's replicas in the order to try them. rotation selects the
+// first follower.
 func (r *Region) endpointsInReadOrder(preference Preference, rotation uint64) []Endpoint {
 	endpoints := make([]Endpoint, 0, len(r.Followers)+1)
 	if preference == LeaderFirst && r.HasLeader() {

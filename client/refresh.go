@@ -18,8 +18,8 @@ const (
 	// doubles up to refreshPeriod. It is short, because the members of a new cluster publish their
 	// addresses one by one.
 	initialRefreshPeriod = time.Second
-	// minRefreshIntervalOnFailure is the minimum interval between member list refreshes triggered by
-	// failed calls.
+	// minRefreshIntervalOnFailure is the minimum interval between member list refreshes triggered
+	// by failed calls.
 	minRefreshIntervalOnFailure = 2 * time.Second
 	// minRefreshIntervalOnChange is the minimum interval between refreshes triggered by a changed
 	// members_digest. The limit is needed because the digest flaps while some members lag.
@@ -123,7 +123,8 @@ func (c *Client) refreshMembersFrom(addr string) {
 	}()
 }
 
-// popPendingAddr returns and clears r.announcer. If it returns "", the fetching goroutine must exit.
+// popPendingAddr returns and clears r.pendingAddr. If it returns "", the fetching goroutine must
+// exit.
 func (r *memberRefresher) popPendingAddr() (addr string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/resolver"
 )
 
-// dnsResolverBuilder builds the gRPC resolvers for members' host names. gRPC's own DNS resolver re-resolves
-// at most every 30 seconds, which is too slow after a member's IP address changes.
+// dnsResolverBuilder builds the gRPC resolvers for members' host names. gRPC's own DNS resolver
+// re-resolves at most every 30 seconds, which is too slow after a member's IP address changes.
 type dnsResolverBuilder struct {
 	resolver *net.Resolver
 	// minInterval is the minimum time between two lookups of the same host name.

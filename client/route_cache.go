@@ -204,9 +204,9 @@ func (c *RouteCache) getAll(ctx context.Context, fresh bool, names ...metasrv.Ta
 	return routes, errors.Join(errs...)
 }
 
-// lookUpOrPlanFetches adds the cached routes of the named tables to routes. For each cache miss it returns a
-// fetch, unless that table has already failed. The caller must run the owned fetches. Other callers
-// are already running the joined fetches.
+// lookUpOrPlanFetches adds the cached routes of the named tables to routes. For each cache miss it
+// returns a fetch, unless that table has already failed. The caller must run the owned fetches.
+// Other callers are already running the joined fetches.
 func (c *RouteCache) lookUpOrPlanFetches(
 	names []metasrv.TableName, fresh bool, routes map[metasrv.TableName]*TableRoute, failed map[metasrv.TableName]error,
 ) (owned, joined map[metasrv.TableName]*routeFetch) {

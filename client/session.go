@@ -53,9 +53,9 @@ func (s *session) endRequest(sequence uint64) (done bool) {
 	}
 }
 
-// maxUnacknowledgedRequests is the number of unacknowledged requests at which the client switches to a new
-// session. Acknowledgements are cumulative, so one slow request forces the cluster to retain the
-// results of all later requests. The value is well below the server's limit.
+// maxUnacknowledgedRequests is the number of unacknowledged requests at which the client switches
+// to a new session. Acknowledgements are cumulative, so one slow request forces the cluster to
+// retain the results of all later requests. The value is well below the server's limit.
 const maxUnacknowledgedRequests = 2048
 
 // isBacklogged reports whether the session has reached maxUnacknowledgedRequests requests.

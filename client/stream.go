@@ -32,8 +32,8 @@ func (c *Client) openStream(
 	return s, nil
 }
 
-// nonRetryingStream wraps a stream that is not retried. On failure it updates the client's cached leader
-// address from the error.
+// nonRetryingStream wraps a stream that is not retried. On failure it updates the client's cached
+// leader address from the error.
 type nonRetryingStream struct {
 	grpc.ClientStream
 	client *Client

@@ -9,8 +9,8 @@ import (
 // threadCPUClock is the CPU clock of a thread of this process. Every thread can read it.
 type threadCPUClock int32
 
-// newThreadCPUClock returns the CPU clock of the calling thread. It encodes the thread id as a Linux
-// clock id, like pthread_getcpuclockid(3).
+// newThreadCPUClock returns the CPU clock of the calling thread. It encodes the thread id as a
+// Linux clock id, like pthread_getcpuclockid(3).
 func newThreadCPUClock() threadCPUClock {
 	const ofThread, cpuTime = 4, 2
 	return threadCPUClock(^unix.Gettid()<<3 | ofThread | cpuTime)

@@ -53,8 +53,8 @@ func (b bearerCredentials) GetRequestMetadata(ctx context.Context, uri ...string
 	return map[string]string{authorizationKey: "Bearer " + value}, nil
 }
 
-// isNeededFor reports whether these credentials must be installed on connections to addr. They may be
-// needed even without a configured token, because they keep a per-call token (WithToken) from
+// isNeededFor reports whether these credentials must be installed on connections to addr. They may
+// be needed even without a configured token, because they keep a per-call token (WithToken) from
 // reaching a remote host unencrypted.
 func (b bearerCredentials) isNeededFor(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)

@@ -10,8 +10,8 @@ import (
 
 const (
 	memberPrefix = SystemPrefix + "member/"
-	// removedMemberPrefix is the prefix for the records of removed members. Their ids must not be used
-	// again, because a removed member may still believe that it can vote.
+	// removedMemberPrefix is the prefix for the records of removed members. Their ids must not be
+	// used again, because a removed member may still believe that it can vote.
 	removedMemberPrefix = SystemPrefix + "removed/"
 	memberPlanKey       = SystemPrefix + "member-plan"
 )
@@ -32,8 +32,8 @@ func putMemberPlan(tx state.Tx, plan *storagepb.MemberPlan) {
 	tx.Put(memberPlanKey, state.Encode(plan))
 }
 
-// MemberPlan returns the pending membership changes: members to promote and lost voters to replace. It is
-// empty if there are none.
+// MemberPlan returns the pending membership changes: members to promote and lost voters to replace.
+// It is empty if there are none.
 func MemberPlan(v Getter) *storagepb.MemberPlan {
 	plan := &storagepb.MemberPlan{}
 	readRecord(v, memberPlanKey, plan)

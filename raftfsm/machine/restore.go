@@ -106,8 +106,8 @@ func endQuarantine(tx state.Tx, c *storagepb.EndQuarantine) (*emptypb.Empty, err
 	return &emptypb.Empty{}, nil
 }
 
-// QuarantineRecord returns the quarantine record if v was restored and no operator has confirmed it yet.
-// Otherwise it returns nil.
+// QuarantineRecord returns the quarantine record if v was restored and no operator has confirmed it
+// yet. Otherwise it returns nil.
 func QuarantineRecord(v Getter) *storagepb.Quarantine { return Cluster(v).GetQuarantine() }
 
 // NewEmptyView returns a state that contains only clusterID. Pass it to Restore to rebuild a

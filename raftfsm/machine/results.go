@@ -14,12 +14,14 @@ import (
 // same limits, so changing them requires a new command version.
 //
 // Above hardResultLimit, all sessions' commands are rejected. Above softResultLimit, only sessions
-// that exceed sessionFairShareBytes are affected, so a few clients that never acknowledge results can't
-// block the others. For scale, 1,000 frontends with 64 concurrent requests each need about 20 MiB.
+// that exceed sessionFairShareBytes are affected, so a few clients that never acknowledge results
+// can't block the others. For scale, 1,000 frontends with 64 concurrent requests each need about 20
+// MiB.
 const (
 	hardResultLimit = 128 << 20
 	softResultLimit = hardResultLimit / 2
-	// sessionFairShareBytes is the per-session limit in bytes while the total is above softResultLimit.
+	// sessionFairShareBytes is the per-session limit in bytes while the total is above
+	// softResultLimit.
 	sessionFairShareBytes = 256 << 10
 	// resultOverheadBytes is the approximate memory overhead of one cached result: its key and its
 	// tree slot.

@@ -112,9 +112,9 @@ func ConfiguredSessionTTL(v state.View) time.Duration {
 	return time.Duration(config.TtlMs) * time.Millisecond
 }
 
-// sessionExpiryCutoff returns a leader time such that sessions last used before it have expired. Clients
-// can't use their sessions while there is no leader. So for one TTL after an election it returns 0,
-// and no session expires.
+// sessionExpiryCutoff returns a leader time such that sessions last used before it have expired.
+// Clients can't use their sessions while there is no leader. So for one TTL after an election it
+// returns 0, and no session expires.
 func sessionExpiryCutoff(v state.View, now state.LeaderTime) uint64 {
 	ttl := uint64(SessionTTL(v, now).Milliseconds())
 	leader := &storagepb.LeaderRecord{}

@@ -29,8 +29,8 @@ type writeRecord struct {
 	existed, exists bool
 }
 
-// maxReusedUndoLogLen is the largest tx.writes buffer that is reused between commands. It is also the
-// size above which mergeWrites switches from a linear search to a map.
+// maxReusedUndoLogLen is the largest tx.writes buffer that is reused between commands. It is also
+// the size above which mergeWrites switches from a linear search to a map.
 const maxReusedUndoLogLen = 16
 
 // begin resets t for the next command, reusing the writes buffer.
@@ -126,8 +126,8 @@ func (w *writeRecord) toChange() state.Change {
 	return c
 }
 
-// emptyIfNil converts nil to an empty slice, because nil in a state.Change means that the key doesn't
-// exist.
+// emptyIfNil converts nil to an empty slice, because nil in a state.Change means that the key
+// doesn't exist.
 func emptyIfNil(b []byte) []byte {
 	if b == nil {
 		return []byte{}

@@ -27,7 +27,8 @@ func (e *TooOldError) Error() string {
 		"Install the release of metasrv that the other members run, and start this member again. Its data is intact", e.Need, e.Known)
 }
 
-// SetMaxCommandVersion overrides the highest supported command version, to simulate an older or newer build.
+// SetMaxCommandVersion overrides the highest supported command version, to simulate an older or
+// newer build.
 func (m *Machine) SetMaxCommandVersion(version uint32) { m.maxVersion = version }
 
 // checkVersion returns a TooOldError if the given command version is not supported.
@@ -46,8 +47,8 @@ type Versioned interface {
 	Needs(kind storagepb.CommandKind, payload proto.Message) uint32
 }
 
-// IntroducedInVersion returns the command version that introduced kind, or 0 if no applier handles it. It is safe
-// for concurrent use.
+// IntroducedInVersion returns the command version that introduced kind, or 0 if no applier handles
+// it. It is safe for concurrent use.
 func (m *Machine) IntroducedInVersion(kind storagepb.CommandKind) uint32 {
 	return m.handlers[kind].sinceVersion
 }
@@ -59,8 +60,8 @@ func introducedInVersion(applier state.Applier, kind storagepb.CommandKind) uint
 	return FirstVersion
 }
 
-// RequiredVersion returns the minimum command version for the given kind and payload, or 0 if no applier
-// handles kind. It is safe for concurrent use.
+// RequiredVersion returns the minimum command version for the given kind and payload, or 0 if no
+// applier handles kind. It is safe for concurrent use.
 func (m *Machine) RequiredVersion(kind storagepb.CommandKind, payload proto.Message) uint32 {
 	since := m.IntroducedInVersion(kind)
 	if v, ok := m.handlers[kind].applier.(Versioned); ok && since > 0 {

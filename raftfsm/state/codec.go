@@ -106,7 +106,8 @@ func decodeError(m proto.Message, err error) error {
 	return fmt.Errorf("decode %s: %w", m.ProtoReflect().Descriptor().FullName(), err)
 }
 
-// CheckNoUnknownFields returns an error if m or a nested message has unknown fields, which Decode would reject.
+// CheckNoUnknownFields returns an error if m or a nested message has unknown fields, which Decode
+// would reject.
 func CheckNoUnknownFields(m proto.Message) error {
 	c, _ := asHandCoded(m)
 	return checkKnownFields(m, c)

@@ -27,9 +27,9 @@ func (c Command) Since(version uint32) Command {
 	return c
 }
 
-// WithRequiredVersion returns a copy of c whose minimum command version depends on the payload. Use it when a
-// payload gains new fields. The callback returns the minimum version, or 0 for any. A proposal is
-// rejected until all members support that version.
+// WithRequiredVersion returns a copy of c whose minimum command version depends on the payload. Use
+// it when a payload gains new fields. The callback returns the minimum version, or 0 for any. A
+// proposal is rejected until all members support that version.
 func WithRequiredVersion[P proto.Message](c Command, needs func(P) uint32) Command {
 	c.minVersionOf = func(payload proto.Message) uint32 {
 		p, ok := payload.(P)
@@ -54,12 +54,12 @@ func On[C any, P interface {
 	})
 }
 
-// maxReusedPayloadBytes is the largest payload, in bytes, that OnReusingMessage decodes into its reused
-// message.
+// maxReusedPayloadBytes is the largest payload, in bytes, that OnReusingMessage decodes into its
+// reused message.
 const maxReusedPayloadBytes = 64 << 10
 
-// OnReusingMessage is like On, but saves allocations by decoding every payload into the same C. Neither
-// apply nor its result may retain the message or its slices.
+// OnReusingMessage is like On, but saves allocations by decoding every payload into the same C.
+// Neither apply nor its result may retain the message or its slices.
 func OnReusingMessage[C any, P interface {
 	*C
 	CodedByHand

@@ -54,7 +54,8 @@ func decodeCommandID(b []byte, m *storagepb.CommandId) bool {
 	return r.Done()
 }
 
-// PreparedProposal is a validated proposal with its encoded size, ready to be appended to a log entry.
+// PreparedProposal is a validated proposal with its encoded size, ready to be appended to a log
+// entry.
 type PreparedProposal struct {
 	proposal *Proposal
 	// handCoded is the payload if it has a hand-written encoder, and otherwise nil.

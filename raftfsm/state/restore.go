@@ -16,16 +16,16 @@ const (
 	restoreJumpSeconds = 1 << 20
 )
 
-// SequenceRate is the assumed maximum growth of a sequence per second. It converts the time of a restore to
-// a safe restart value.
+// SequenceRate is the assumed maximum growth of a sequence per second. It converts the time of a
+// restore to a safe restart value.
 type SequenceRate uint64
 
 const (
-	// IDRate is the SequenceRate for revisions and 64-bit ids. At this rate they stay below 2^53 for 270
-	// years.
+	// IDRate is the SequenceRate for revisions and 64-bit ids. At this rate they stay below 2^53
+	// for 270 years.
 	IDRate SequenceRate = 1 << 20
-	// VersionRate is the SequenceRate for epochs and versions. It is low to keep their varints short,
-	// because every record stores them.
+	// VersionRate is the SequenceRate for epochs and versions. It is low to keep their varints
+	// short, because every record stores them.
 	VersionRate SequenceRate = 1 << 10
 	// TableIDRate is the SequenceRate for table ids. At this rate their 32 bits last until 2059.
 	TableIDRate SequenceRate = 4
@@ -46,15 +46,15 @@ func RestoredAt(v interface{ Get(string) ([]byte, bool) }) uint64 {
 	return 0
 }
 
-// MinAfterRestore returns the minimum value for a sequence with rate r, derived from the time of the latest
-// restore. It is 0 if v was never restored.
+// MinAfterRestore returns the minimum value for a sequence with rate r, derived from the time of
+// the latest restore. It is 0 if v was never restored.
 func (r SequenceRate) MinAfterRestore(v View) uint64 {
 	ms := max(RestoredAt(v), rateOriginMs) - rateOriginMs
 	return ms/1000*uint64(r) + ms%1000*uint64(r)/1000
 }
 
-// ValueAfterRestore returns the value at which a sequence resumes after a restore. n is its value in the
-// backup.
+// ValueAfterRestore returns the value at which a sequence resumes after a restore. n is its value
+// in the backup.
 func (r SequenceRate) ValueAfterRestore(v View, n uint64) uint64 {
 	if floor := r.MinAfterRestore(v); floor > n {
 		return floor
@@ -62,14 +62,14 @@ func (r SequenceRate) ValueAfterRestore(v View, n uint64) uint64 {
 	return n + restoreJumpSeconds*uint64(r)
 }
 
-// AdvanceAfterRestore advances the sequence stored under key past all numbers that may have been issued since the
-// backup. See ValueAfterRestore.
+// AdvanceAfterRestore advances the sequence stored under key past all numbers that may have been
+// issued since the backup. See ValueAfterRestore.
 func (r SequenceRate) AdvanceAfterRestore(tx Tx, key string, first uint64) {
 	AdvanceSequencePast(tx, key, first, r.ValueAfterRestore(tx, PeekSequence(tx, key, first))-1)
 }
 
-// AdvanceSequencePast advances the sequence stored under key, if necessary, so that its next number is greater
-// than last.
+// AdvanceSequencePast advances the sequence stored under key, if necessary, so that its next number
+// is greater than last.
 func AdvanceSequencePast(tx Tx, key string, first, last uint64) {
 	if next := PeekSequence(tx, key, first); next <= last {
 		AdvanceSequence(tx, key, first, last+1-next)

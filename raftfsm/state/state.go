@@ -126,21 +126,22 @@ type Viewer interface {
 	View() View
 }
 
-// NextSequence allocates the next number of the sequence stored under key. first is the initial number of a
-// new sequence.
+// NextSequence allocates the next number of the sequence stored under key. first is the initial
+// number of a new sequence.
 func NextSequence(tx Tx, key string, first uint64) uint64 {
 	return AllocSequenceRange(tx, key, first, 1)
 }
 
-// AllocSequenceRange allocates count consecutive numbers from the sequence stored under key, and returns the
-// lowest.
+// AllocSequenceRange allocates count consecutive numbers from the sequence stored under key, and
+// returns the lowest.
 func AllocSequenceRange(tx Tx, key string, first, count uint64) uint64 {
 	n := PeekSequence(tx, key, first)
 	tx.Put(key, binary.BigEndian.AppendUint64(nil, n+count))
 	return n
 }
 
-// PeekSequence returns the number that NextSequence would return. All lower numbers of the sequence have been used.
+// PeekSequence returns the number that NextSequence would return. All lower numbers of the sequence
+// have been used.
 func PeekSequence(v View, key string, first uint64) uint64 {
 	if value, ok := v.Get(key); ok && len(value) == 8 {
 		return binary.BigEndian.Uint64(value)
@@ -148,8 +149,8 @@ func PeekSequence(v View, key string, first uint64) uint64 {
 	return first
 }
 
-// AdvanceSequence advances the sequence stored under key by the given amount. first is the initial number of
-// a new sequence.
+// AdvanceSequence advances the sequence stored under key by the given amount. first is the initial
+// number of a new sequence.
 func AdvanceSequence(tx Tx, key string, first, by uint64) {
 	tx.Put(key, binary.BigEndian.AppendUint64(nil, PeekSequence(tx, key, first)+by))
 }

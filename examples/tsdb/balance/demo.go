@@ -27,7 +27,8 @@ const (
 	// 10 minutes), and the time between two moves of a region (usually hours).
 	loadWindow         = 20 * time.Second
 	regionMoveCooldown = 2 * time.Minute
-	// maxConcurrentCopies limits concurrent replica copies. It is low, because all datanodes share one disk.
+	// maxConcurrentCopies limits concurrent replica copies. It is low, because all datanodes share
+	// one disk.
 	maxConcurrentCopies = 1
 	// reportWindow is the length of the measurement window at the end of each phase.
 	reportWindow = 30 * time.Second

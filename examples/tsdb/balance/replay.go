@@ -62,9 +62,9 @@ func (r *scenarioReplay) record(ctx context.Context, endpoint string) error {
 	return nil
 }
 
-// simulatedImbalance returns the simulated load imbalance (coefficient of variation) after policy has
-// run for the given real time. The simulator reports only an aggregate over all steps. To isolate
-// the last step, simulatedImbalance subtracts the total of n steps from the total of n+1.
+// simulatedImbalance returns the simulated load imbalance (coefficient of variation) after policy
+// has run for the given real time. The simulator reports only an aggregate over all steps. To
+// isolate the last step, simulatedImbalance subtracts the total of n steps from the total of n+1.
 func (r *scenarioReplay) simulatedImbalance(ctx context.Context, policy string, after time.Duration) (float64, error) {
 	steps := int(after * timeScale / r.step)
 	without, err := r.simulate(ctx, policy, steps)
@@ -111,7 +111,8 @@ type imbalanceComparison struct {
 // "before". Replicas move only during "balancing".
 type phaseSpans struct{ before, balancing, balanced timeSpan }
 
-// compareWithMeasured replays the scenario, and pairs the measured and simulated load spread at two times:
+// compareWithMeasured replays the scenario, and pairs the measured and simulated load spread at two
+// times:
 //
 //   - Before balancing, which validates the recording.
 //   - After an equal number of load windows of balancing, which validates the policy.

@@ -66,7 +66,8 @@ func (u *usageSeries) mean(s timeSpan) []float64 {
 	return sum
 }
 
-// coefficientOfVariation returns the coefficient of variation. 0 means that all datanodes are equally busy.
+// coefficientOfVariation returns the coefficient of variation. 0 means that all datanodes are
+// equally busy.
 func coefficientOfVariation(nodes []float64) float64 {
 	sum, squares := 0.0, 0.0
 	for _, used := range nodes {
@@ -80,8 +81,8 @@ func coefficientOfVariation(nodes []float64) float64 {
 	return math.Sqrt(max(0, squares/float64(len(nodes))-mean*mean)) / mean
 }
 
-// minImbalanceReduction is the fraction by which balancing must reduce the load spread (coefficient of
-// variation).
+// minImbalanceReduction is the fraction by which balancing must reduce the load spread (coefficient
+// of variation).
 const minImbalanceReduction = 0.2
 
 // checkImbalanceReduced returns an error unless the spread has fallen by minImbalanceReduction.

@@ -61,8 +61,8 @@ type expectedRows struct {
 	required []int
 }
 
-// expectRecentRows returns the expected result of reading the given number of most recent rows. 0 means all
-// rows.
+// expectRecentRows returns the expected result of reading the given number of most recent rows. 0
+// means all rows.
 func (s *appendHistory) expectRecentRows(last int) expectedRows {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -15,8 +15,8 @@ const (
 	// (usually 10 minutes), and the time between two moves of a region (usually hours).
 	loadWindow     = 10 * time.Second
 	regionCooldown = 20 * time.Second
-	// roundsPerMemberFault limits metasrv member faults to every third round when testing balancing. A
-	// new leader needs time to collect load history before it moves regions.
+	// roundsPerMemberFault limits metasrv member faults to every third round when testing
+	// balancing. A new leader needs time to collect load history before it moves regions.
 	roundsPerMemberFault = 3
 	// leaderCrashFault is the name prefix of the datanode fault that also kills the metasrv leader.
 	leaderCrashFault = "metasrv leader dies"

@@ -84,8 +84,8 @@ var memberAddressFaults = []fault{
 	}},
 }
 
-// moveProxyToNewPort closes the proxy listening on via, starts a new proxy for addr, and returns its
-// address.
+// moveProxyToNewPort closes the proxy listening on via, starts a new proxy for addr, and returns
+// its address.
 func (f *faultInjector) moveProxyToNewPort(via, name, addr string) string {
 	next, err := f.links.StartProxy(name, addr)
 	if f.reportIfError(err); err != nil {

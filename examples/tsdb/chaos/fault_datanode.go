@@ -69,8 +69,8 @@ var datanodeFaults = []fault{
 	})},
 }
 
-// onRandomDatanode returns a fault.inject function that reserves a random fault-free datanode and passes
-// it to the given callback.
+// onRandomDatanode returns a fault.inject function that reserves a random fault-free datanode and
+// passes it to the given callback.
 func onRandomDatanode(
 	do func(context.Context, *faultInjector, *local.Datanode, *rand.Rand) string,
 ) func(context.Context, *faultInjector, *rand.Rand) string {
@@ -96,9 +96,9 @@ func (f *faultInjector) memberNames() []string {
 	return names
 }
 
-// partitionNetwork blocks traffic between the named process and the other given processes, in the selected
-// directions. Afterwards, it either drops the blocked data by resetting the connections, or
-// delivers it late. Both are equally likely.
+// partitionNetwork blocks traffic between the named process and the other given processes, in the
+// selected directions. Afterwards, it either drops the blocked data by resetting the connections,
+// or delivers it late. Both are equally likely.
 func (f *faultInjector) partitionNetwork(ctx context.Context, duration time.Duration, name string, others []string, to, from bool) {
 	for _, o := range others {
 		if to {

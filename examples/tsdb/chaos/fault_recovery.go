@@ -71,9 +71,9 @@ func (f *faultInjector) killSequentially(ctx context.Context, r *rand.Rand, n in
 	return nil
 }
 
-// checkRebuildAvoidsFullDisk fills the disk of one datanode and kills another datanode. metasrv must
-// rebuild the replicas of both on the other datanodes. It must not choose the datanode with the
-// full disk, although that datanode has the fewest replicas.
+// checkRebuildAvoidsFullDisk fills the disk of one datanode and kills another datanode. metasrv
+// must rebuild the replicas of both on the other datanodes. It must not choose the datanode with
+// the full disk, although that datanode has the fewest replicas.
 func (f *faultInjector) checkRebuildAvoidsFullDisk(ctx context.Context, r *rand.Rand) error {
 	if f.disableNode(ctx, r, maxLostNodes, f.fullDiskFault, func(d *local.Datanode) { f.fillDisk(d, true) }).IsZero() {
 		return errFaultNotPossible

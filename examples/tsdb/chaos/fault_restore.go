@@ -70,8 +70,8 @@ func (c *chaosRun) runCommand(ctx context.Context, program string, args ...strin
 	return nil
 }
 
-// restoreBackup wipes all members and restores the backup in file, following the documented procedure.
-// After the given delay, it also undoes the datanode faults that are still active.
+// restoreBackup wipes all members and restores the backup in file, following the documented
+// procedure. After the given delay, it also undoes the datanode faults that are still active.
 func (f *faultInjector) restoreBackup(ctx context.Context, file string, late time.Duration) error {
 	f.recordMoves()
 	defer f.lock.allowErrors()()

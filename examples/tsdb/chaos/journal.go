@@ -105,8 +105,9 @@ func (r *journalIndex) add(l journalLine) {
 	r.stored[l.replica] = l
 }
 
-// hasAllAckedWrites reports whether a replica has every acknowledged write of its region. It compares only
-// the last writes, because logs that agree at one position agree at all earlier positions.
+// hasAllAckedWrites reports whether a replica has every acknowledged write of its region. It
+// compares only the last writes, because logs that agree at one position agree at all earlier
+// positions.
 func (r *journalIndex) hasAllAckedWrites(region, replica uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

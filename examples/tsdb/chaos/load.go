@@ -69,8 +69,8 @@ func newWorkload(frontends []*sql.DB, onViolation func(error)) *workload {
 	return l
 }
 
-// writeEventsTable runs writer w on the append-only table "events" until ctx is done. It lets the last
-// statement finish.
+// writeEventsTable runs writer w on the append-only table "events" until ctx is done. It lets the
+// last statement finish.
 func (l *workload) writeEventsTable(ctx context.Context, w int) {
 	l.runWriter(ctx, w, func(random *rand.Rand, frontend int) error {
 		n := 1 + random.IntN(4)

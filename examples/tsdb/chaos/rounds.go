@@ -67,8 +67,8 @@ func (f *faultInjector) runRounds(ctx context.Context) error {
 	}
 }
 
-// injectRemainingFaults ends a long run by injecting each kind of fault that was never possible during the
-// rounds. With no other fault active, each should succeed.
+// injectRemainingFaults ends a long run by injecting each kind of fault that was never possible
+// during the rounds. With no other fault active, each should succeed.
 func (f *faultInjector) injectRemainingFaults(ctx context.Context) error {
 	if f.duration < fullCoverageDuration {
 		return nil

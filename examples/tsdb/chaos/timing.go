@@ -198,7 +198,8 @@ func median(list []time.Duration) time.Duration {
 	return list[len(list)/2]
 }
 
-// timeLeaderFailover measures how long it takes until a datanode leads no region, according to metasrv.
+// timeLeaderFailover measures how long it takes until a datanode leads no region, according to
+// metasrv.
 func (t *timingRun) timeLeaderFailover(ctx context.Context, node uint64) <-chan time.Duration {
 	began, elected := time.Now(), make(chan time.Duration, 1)
 	go func() {

@@ -72,8 +72,8 @@ func (c *chaosRun) useOldRelease() {
 	}
 }
 
-// runUpgrade runs the steps of an upgrade. After each step, every region must accept writes, and both
-// versions of metactl must report a healthy cluster.
+// runUpgrade runs the steps of an upgrade. After each step, every region must accept writes, and
+// both versions of metactl must report a healthy cluster.
 func (f *faultInjector) runUpgrade(ctx context.Context) error {
 	steps := &faultLane{faults: upgradeSteps, random: f.recoveries.random}
 	f.lanes = []*faultLane{steps}
@@ -154,8 +154,8 @@ func (f *faultInjector) upgradeMembers() {
 	})
 }
 
-// exerciseRegionChanges exercises the common commands. It creates and drops a table through each frontend,
-// moves a replica, and fails a datanode over.
+// exerciseRegionChanges exercises the common commands. It creates and drops a table through each
+// frontend, moves a replica, and fails a datanode over.
 func (f *faultInjector) exerciseRegionChanges() {
 	ctx, r := context.Background(), f.recoveries.random
 	for _, db := range f.dbs {

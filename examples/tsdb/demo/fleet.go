@@ -216,7 +216,8 @@ func (d *demo) checkAutoscaling(ctx context.Context) error {
 	return nil
 }
 
-// awaitDatanodeCount waits until the cluster has size datanodes and no scaling decision is in progress.
+// awaitDatanodeCount waits until the cluster has size datanodes and no scaling decision is in
+// progress.
 func (d *demo) awaitDatanodeCount(ctx context.Context, f *fleetTracker, size int) error {
 	defer d.out.ReportWaiting(fmt.Sprintf("the cluster to have %d datanodes, which takes minutes", size))()
 	last, since := f.size(), time.Now()

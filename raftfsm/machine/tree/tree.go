@@ -7,8 +7,8 @@ import "strings"
 // Map is an ordered map, implemented as a copy-on-write B+tree. Copies are cheap, because they
 // share pages.
 //
-// Each page stores an inline abbreviation of each key: the eight bytes after the prefix that all keys of the
-// page share. Searches compare abbreviations first, which avoids a cache miss per key.
+// Each page stores an inline abbreviation of each key: the eight bytes after the prefix that all
+// keys of the page share. Searches compare abbreviations first, which avoids a cache miss per key.
 type Map struct {
 	root *page
 	// owner tags the pages that this Map may modify in place.
@@ -34,7 +34,8 @@ type page struct {
 	n        int32
 	// prefixLen is the length of a prefix that all keys in the page share.
 	prefixLen int32
-	// abbrevs holds each key's first eight bytes after the shared prefix, big-endian and zero-padded.
+	// abbrevs holds each key's first eight bytes after the shared prefix, big-endian and
+	// zero-padded.
 	abbrevs [maxPageKeys]uint64
 	keys    [maxPageKeys]string
 	values  [maxPageKeys][]byte
@@ -155,8 +156,8 @@ func (p *page) searchAbbrevs(abbrev uint64) int {
 	return low
 }
 
-// searchEqualAbbrevs binary-searches for key among the adjacent keys whose entry in p.abbrevs equals
-// abbrev, starting at index low.
+// searchEqualAbbrevs binary-searches for key among the adjacent keys whose entry in p.abbrevs
+// equals abbrev, starting at index low.
 func (p *page) searchEqualAbbrevs(low int, abbrev uint64, key string) (int, bool) {
 	high := low
 	for high < int(p.n) && p.abbrevs[high] == abbrev {

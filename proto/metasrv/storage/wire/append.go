@@ -40,7 +40,8 @@ func AppendBool(b []byte, field protowire.Number, v bool) []byte {
 	return append(protowire.AppendTag(b, field, protowire.VarintType), 1)
 }
 
-// AppendMessageHeader appends the tag and length of a message field. The caller appends the message itself.
+// AppendMessageHeader appends the tag and length of a message field. The caller appends the message
+// itself.
 func AppendMessageHeader(b []byte, field protowire.Number, size int) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.BytesType), uint64(size))
 }

@@ -107,9 +107,9 @@ type Slab[T any] struct {
 // maxSlabSize limits how many messages are allocated in advance.
 const maxSlabSize = 256
 
-// Alloc returns n messages. It reuses the messages in the given slice if there are enough. Otherwise
-// it allocates from the slab, which it sizes for the given number of lists of length n. The
-// messages are not zeroed, so the caller must set every field.
+// Alloc returns n messages. It reuses the messages in the given slice if there are enough.
+// Otherwise it allocates from the slab, which it sizes for the given number of lists of length n.
+// The messages are not zeroed, so the caller must set every field.
 func (s *Slab[T]) Alloc(used []*T, n, lists int) []*T {
 	if n <= cap(used) && !slices.Contains(used[:n], nil) {
 		return used[:n]

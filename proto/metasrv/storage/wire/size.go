@@ -48,15 +48,16 @@ func (s *Sizer) Add(n int) { s.n += n }
 // Varint adds the size of a varint field.
 func (s *Sizer) Varint(v uint64) { s.n += SizeVarint(v) }
 
-// CheckNonNil returns nonNil. If it is false, CheckNonNil forces a fallback to the protobuf library, because
-// hand-written encoders don't support nil messages. Call it before reading a message's fields.
+// CheckNonNil returns nonNil. If it is false, CheckNonNil forces a fallback to the protobuf
+// library, because hand-written encoders don't support nil messages. Call it before reading a
+// message's fields.
 func (s *Sizer) CheckNonNil(nonNil bool) bool {
 	s.needsProtobuf = s.needsProtobuf || !nonNil
 	return nonNil
 }
 
-// CheckUnknownFields takes a message's unknown fields. If there are any, it forces a fallback to the protobuf
-// library.
+// CheckUnknownFields takes a message's unknown fields. If there are any, it forces a fallback to
+// the protobuf library.
 func (s *Sizer) CheckUnknownFields(fields []byte) {
 	s.needsProtobuf = s.needsProtobuf || len(fields) > 0
 }

@@ -18,8 +18,8 @@ const (
 	// maxLostNodes is the maximum number of datanodes with a lasting fault. It is at most half,
 	// because metasrv suspends failover when more datanodes are down.
 	maxLostNodes = numDatanodes / 2
-	// postKillDelay is the wait between killing a datanode and checking its regions. It lets metasrv
-	// finish the datanode's last requests.
+	// postKillDelay is the wait between killing a datanode and checking its regions. It lets
+	// metasrv finish the datanode's last requests.
 	postKillDelay = 700 * time.Millisecond
 	// redundancyTimeout limits the wait until a datanode can be destroyed without losing data.
 	// rebuildRedundancyTimeout is the longer limit for when metasrv may have to rebuild replicas
@@ -147,8 +147,8 @@ func (f *faultInjector) realDataDir(d *local.Datanode) string {
 	return filepath.Join(f.cluster.Dir, fmt.Sprintf("datanode-%d", d.ID))
 }
 
-// tryLeaveFaultActive leaves the given fault active on d until the recovery phase ends, provided that
-// every region has a complete replica elsewhere. If it returns false, the caller must undo the
+// tryLeaveFaultActive leaves the given fault active on d until the recovery phase ends, provided
+// that every region has a complete replica elsewhere. If it returns false, the caller must undo the
 // fault and call releaseNode.
 func (f *faultInjector) tryLeaveFaultActive(ctx context.Context, d *local.Datanode, before regionSnapshot, l lastingFault, maxAway int) bool {
 	l.node = d

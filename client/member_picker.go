@@ -65,8 +65,8 @@ func (w *memberPicker) checkClusterMismatch(v retryDecision, err error) error {
 	return w.mismatchErr
 }
 
-// advanceAfterFailure selects the next target after a failed attempt, and returns how long to wait before
-// trying it.
+// advanceAfterFailure selects the next target after a failed attempt, and returns how long to wait
+// before trying it.
 func (w *memberPicker) advanceAfterFailure(v retryDecision) time.Duration {
 	failed := w.target
 	// Try another member if the redirect target is unreachable, or is the address just tried. A

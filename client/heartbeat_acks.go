@@ -6,9 +6,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// reportAckTracker tracks which usage reports metasrv has acknowledged. It keeps report intervals free
-// of gaps and overlaps, so that each count is in exactly one acknowledged heartbeat. Counts lost on
-// a broken stream are added to the next heartbeat.
+// reportAckTracker tracks which usage reports metasrv has acknowledged. It keeps report intervals
+// free of gaps and overlaps, so that each count is in exactly one acknowledged heartbeat. Counts
+// lost on a broken stream are added to the next heartbeat.
 //
 // The client can't tell a lost response from a lost request, so metasrv may receive an interval
 // twice.

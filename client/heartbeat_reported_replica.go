@@ -11,8 +11,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// reportedReplica is the last reported state of a replica. Each heartbeat compares thousands of them,
-// so the struct is small and has few pointers.
+// reportedReplica is the last reported state of a replica. Each heartbeat compares thousands of
+// them, so the struct is small and has few pointers.
 type reportedReplica struct {
 	leaseFields                       digest.Replica
 	size, rows, logEpoch, logSequence uint64

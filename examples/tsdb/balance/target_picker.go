@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// writeTargetPicker picks the table and host of each write, so that each host writes at a steady rate.
-// Random picks would add about 5 % of noise to a datanode's 30-second load, which no placement
-// could balance.
+// writeTargetPicker picks the table and host of each write, so that each host writes at a steady
+// rate. Random picks would add about 5 % of noise to a datanode's 30-second load, which no
+// placement could balance.
 type writeTargetPicker struct {
 	// cdf is the cumulative distribution of writes over all (table rank, host) pairs.
 	cdf []float64
@@ -16,8 +16,8 @@ type writeTargetPicker struct {
 	point float64
 }
 
-// newWriteTargetPicker returns a picker with a Zipf distribution: the second table gets about half as
-// many writes as the first.
+// newWriteTargetPicker returns a picker with a Zipf distribution: the second table gets about half
+// as many writes as the first.
 func newWriteTargetPicker() *writeTargetPicker {
 	w, sum := &writeTargetPicker{}, 0.0
 	for table := range numTables {
