@@ -77,10 +77,10 @@ func (t StoredTable) Place() Position {
 	return t.Position()
 }
 
-// PageTables returns one page of the selected tables, decoded and sorted by id. The page begins
-// after the id after. It has at most limit tables, and PageTables reads at most MaxScanned tables
-// for it. next is the value of after for the next page, 0 if this is the last page. PageTables
-// returns the errors of Check.
+// PageTables returns one page of the selected tables, decoded and sorted by id. It returns at most
+// limit tables, and scans at most MaxScanned. The cursor "after" is the last id of the previous
+// page; "next" is the cursor for the following page, or 0 at the end. It returns the errors of
+// Check.
 //
 // Deprecated: Use StoredAfter and Filter.Matches.
 func PageTables(v state.View, f Filter, after metasrv.TableID, limit int) (records []*storagepb.TableRecord, next metasrv.TableID, err error) {

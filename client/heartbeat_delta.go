@@ -23,10 +23,10 @@ func ReplicaDigest(stats []*metasrvpb.RegionStat) uint64 { return digest.Of(stat
 
 // deltaEncoder delta-encodes the replica lists of successive heartbeats on one stream.
 type deltaEncoder struct {
-	// sent holds the last reported state of each replica. The slice listed holds the same records
-	// in the order of the last report. That order rarely changes, so most lookups can use the slice
-	// and skip the map.
-	sent   map[replicaKey]*reportedReplica
+	// sent holds the last reported state of each replica.
+	sent map[replicaKey]*reportedReplica
+	// listed holds the same records in the order of the last report. That order rarely changes, so
+	// most lookups can skip the map.
 	listed []*reportedReplica
 	// slab holds preallocated records for a full report, contiguous for cache locality.
 	slab []reportedReplica

@@ -82,11 +82,11 @@ func (t *Tracker) WaitFor(node metasrv.NodeID, region metasrv.RegionID, now time
 	return t.BlockingLease(node, region, now)
 }
 
-// MayWait is the former name of BlockedRegions.
+// MayWait is the former name of WithheldRegions.
 //
-// Deprecated: Use BlockedRegions.
+// Deprecated: Use WithheldRegions.
 func (t *Tracker) MayWait(node metasrv.NodeID, now time.Time) (withheld []metasrv.RegionID, silent bool) {
-	return t.BlockedRegions(node, now)
+	return t.WithheldRegions(node, now)
 }
 
 // HandedOver is the former name of PendingHandovers.
@@ -110,41 +110,41 @@ func (t *Tracker) Failed(now time.Time) (failed []metasrv.NodeID, next time.Time
 	return t.FailedNodes(now)
 }
 
-// Withhold is the former name of BlockRegionLease.
+// Withhold is the former name of WithholdLease.
 //
-// Deprecated: Use BlockRegionLease.
+// Deprecated: Use WithholdLease.
 func (t *Tracker) Withhold(node metasrv.NodeID, region metasrv.RegionID) time.Time {
-	return t.BlockRegionLease(node, region)
+	return t.WithholdLease(node, region)
 }
 
-// Release is the former name of UnblockRegionLease.
+// Release is the former name of ResumeRegionLease.
 //
-// Deprecated: Use UnblockRegionLease.
+// Deprecated: Use ResumeRegionLease.
 func (t *Tracker) Release(node metasrv.NodeID, region metasrv.RegionID) {
-	t.UnblockRegionLease(node, region)
+	t.ResumeRegionLease(node, region)
 }
 
-// WithheldUntil is the former name of BlockedLeaseExpiry.
+// WithheldUntil is the former name of WithheldLeaseExpiry.
 //
-// Deprecated: Use BlockedLeaseExpiry.
+// Deprecated: Use WithheldLeaseExpiry.
 func (t *Tracker) WithheldUntil(node metasrv.NodeID, region metasrv.RegionID) time.Time {
-	return t.BlockedLeaseExpiry(node, region)
+	return t.WithheldLeaseExpiry(node, region)
 }
 
-// Withheld is the former name of BlockedRegionCount.
+// Withheld is the former name of WithheldRegionCount.
 //
-// Deprecated: Use BlockedRegionCount.
-func (t *Tracker) Withheld() int { return t.BlockedRegionCount() }
+// Deprecated: Use WithheldRegionCount.
+func (t *Tracker) Withheld() int { return t.WithheldRegionCount() }
 
-// WithholdWriter is the former name of BlockWriterLease.
+// WithholdWriter is the former name of WithholdWriterLease.
 //
-// Deprecated: Use BlockWriterLease.
-func (t *Tracker) WithholdWriter(node metasrv.NodeID) time.Time { return t.BlockWriterLease(node) }
+// Deprecated: Use WithholdWriterLease.
+func (t *Tracker) WithholdWriter(node metasrv.NodeID) time.Time { return t.WithholdWriterLease(node) }
 
-// ReleaseWriter is the former name of UnblockWriterLease.
+// ReleaseWriter is the former name of ResumeWriterLease.
 //
-// Deprecated: Use UnblockWriterLease.
-func (t *Tracker) ReleaseWriter(node metasrv.NodeID) { t.UnblockWriterLease(node) }
+// Deprecated: Use ResumeWriterLease.
+func (t *Tracker) ReleaseWriter(node metasrv.NodeID) { t.ResumeWriterLease(node) }
 
 // LongWaits is the former name of BlockingLeases.
 //

@@ -165,11 +165,11 @@ func TestDigestIsNotEnough(t *testing.T) {
 			mustCatchUp(t, c)
 			c.set(t, elect(regionA, 9, 2, 2))
 		},
-		"withheld": func(_ *testing.T, c *cluster, _ []*metasrvpb.RegionStat) { c.tracker.BlockRegionLease(1, regionA) },
+		"withheld": func(_ *testing.T, c *cluster, _ []*metasrvpb.RegionStat) { c.tracker.WithholdLease(1, regionA) },
 		"released": func(t *testing.T, c *cluster, _ []*metasrvpb.RegionStat) {
 			mustCatchUp(t, c)
-			c.tracker.BlockRegionLease(1, regionA)
-			c.tracker.UnblockRegionLease(1, regionA)
+			c.tracker.WithholdLease(1, regionA)
+			c.tracker.ResumeRegionLease(1, regionA)
 		},
 		"inexact": func(_ *testing.T, c *cluster, _ []*metasrvpb.RegionStat) { c.rules.exact = false },
 	} {

@@ -188,9 +188,9 @@ func (m *leaseModel) takeOver() {
 
 func (m *leaseModel) toggleWithhold() {
 	if m.withheld = !m.withheld; m.withheld {
-		m.c.tracker.BlockRegionLease(1, regionB)
+		m.c.tracker.WithholdLease(1, regionB)
 	} else {
-		m.c.tracker.UnblockRegionLease(1, regionB)
+		m.c.tracker.ResumeRegionLease(1, regionB)
 	}
 }
 
@@ -201,7 +201,7 @@ func (m *leaseModel) checkLeasesTracked() error {
 		for region, until := range p.until {
 			bound := m.c.tracker.LeaseEnd(1)
 			if m.withheld && region == uint64(regionB) {
-				bound = m.c.tracker.BlockedLeaseExpiry(1, regionB)
+				bound = m.c.tracker.WithheldLeaseExpiry(1, regionB)
 			}
 			if until.After(now) && until.After(bound) {
 				return fmt.Errorf("a process on %s holds region %s for %s, and metasrv waits for %s",

@@ -123,11 +123,11 @@ func TestWithheldRegionEndsWithTheShorterLease(t *testing.T) {
 		c, s := clusterWithLongLease(t)
 		want := func(when string, left time.Duration) {
 			t.Helper()
-			if got := time.Until(c.tracker.BlockedLeaseExpiry(1, regionB)).Round(time.Second); got != left {
+			if got := time.Until(c.tracker.WithheldLeaseExpiry(1, regionB)).Round(time.Second); got != left {
 				t.Errorf("%s the region's last lease ends in %s, want %s", when, got, left)
 			}
 		}
-		c.tracker.BlockRegionLease(1, regionB)
+		c.tracker.WithholdLease(1, regionB)
 		wantLease(t, mustBeat(t, s, beatWithLease(2, 1)), 2)
 		want("before the response was taken", hours)
 		time.Sleep(time.Second)

@@ -68,7 +68,7 @@ func (e *Elections) electIfNeeded(ctx context.Context, view state.View, g *stora
 		e.groups[g.Name] = progress
 	}
 	if g.Version > progress.version {
-		e.unblockWriterLeases(progress) // the pending proposal was applied, or is obsolete
+		e.resumeWriterLeases(progress) // the pending proposal was applied, or is obsolete
 	}
 	plan, err := e.plan(view, g, progress)
 	if err != nil {
@@ -90,10 +90,10 @@ func (e *Elections) electIfNeeded(ctx context.Context, view state.View, g *stora
 			e.afterPlan()
 		}
 		writer := metasrv.NodeID(g.WriterNodeId)
-		e.tracker.BlockWriterLease(writer)
+		e.tracker.WithholdWriterLease(writer)
 		progress.withheld, progress.version = append(progress.withheld, writer), g.Version
 		if plan, err = e.plan(view, g, progress); err != nil || plan.Elect == 0 {
-			e.unblockWriterLeases(progress)
+			e.resumeWriterLeases(progress)
 			return err
 		}
 	}
@@ -117,7 +117,7 @@ func (e *Elections) elect(ctx context.Context, g *storagepb.GroupRecord, progres
 	err := e.propose(ctx, plan.Command(g))
 	progress.awaitsWriter = true
 	if !errors.Is(err, metasrv.ErrOutcomeUnknown) {
-		e.unblockWriterLeases(progress)
+		e.resumeWriterLeases(progress)
 	}
 	switch {
 	case err == nil:
@@ -171,9 +171,9 @@ func (e *Elections) propose(ctx context.Context, cmd *storagepb.ChangeGroup) err
 	return err
 }
 
-func (e *Elections) unblockWriterLeases(progress *electionState) {
+func (e *Elections) resumeWriterLeases(progress *electionState) {
 	for _, node := range progress.withheld {
-		e.tracker.UnblockWriterLease(node)
+		e.tracker.ResumeWriterLease(node)
 	}
 	progress.withheld = nil
 }

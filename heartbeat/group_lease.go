@@ -44,7 +44,7 @@ type groupState struct {
 	// agreedEpoch is the last epoch in which the node's current process reported an up-to-date
 	// group version.
 	agreedEpoch uint64
-	// withholdCount counts the BlockWriterLease calls not yet matched by UnblockWriterLease.
+	// withholdCount counts the WithholdWriterLease calls not yet matched by ResumeWriterLease.
 	withholdCount int
 	// These fields count proposals to change the in-sync set. inFlightChanges have not returned
 	// yet, and unknownOutcomes have returned without a known outcome. resolvedOutcomes is the part
@@ -103,8 +103,8 @@ func (g *groupState) updateFromRecord(record *storagepb.GroupRecord, node uint64
 	}
 }
 
-// BlockWriterLease implements [Tracker.BlockWriterLease].
-func (m *leaseManager) BlockWriterLease(node metasrv.NodeID) time.Time {
+// WithholdWriterLease implements [Tracker.WithholdWriterLease].
+func (m *leaseManager) WithholdWriterLease(node metasrv.NodeID) time.Time {
 	ns := m.nodes.getOrAdd(node)
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
@@ -112,8 +112,8 @@ func (m *leaseManager) BlockWriterLease(node metasrv.NodeID) time.Time {
 	return ns.grants.expiry()
 }
 
-// UnblockWriterLease implements [Tracker.UnblockWriterLease].
-func (m *leaseManager) UnblockWriterLease(node metasrv.NodeID) {
+// ResumeWriterLease implements [Tracker.ResumeWriterLease].
+func (m *leaseManager) ResumeWriterLease(node metasrv.NodeID) {
 	ns := m.nodes.getOrAdd(node)
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
@@ -184,9 +184,9 @@ func (s *stream) hasPendingChange() bool {
 // decideGroupStatus returns the group status to send to the node, with a lease if the node is the
 // writer. It returns nil if the node is in no group, or must not act on the status yet.
 //
-// It holds the node's mutex throughout, so a concurrent BlockWriterLease either prevents the lease
-// or sees its expiry (docs/correctness.md, rule 17). barrierView must come from a read barrier that
-// began after the request arrived. The member's current state is used if it is newer.
+// It holds the node's mutex throughout, so a concurrent WithholdWriterLease either prevents the
+// lease or sees its expiry (docs/correctness.md, rule 17). barrierView must come from a read
+// barrier that began after the request arrived. The member's current state is used if it is newer.
 func (rc *reconciler) decideGroupStatus(s *stream, viewer state.Viewer, barrierView state.View, b heartbeatSummary, lease time.Duration) (*metasrvpb.GroupStatus, error) {
 	ns := s.node
 	ns.mu.Lock()

@@ -180,7 +180,7 @@ func TestDeadWriterIsReplaced(t *testing.T) {
 	})
 }
 
-// Rule 17: a heartbeat may arrive between the plan and BlockWriterLease, and give the writer a
+// Rule 17: a heartbeat may arrive between the plan and WithholdWriterLease, and give the writer a
 // lease. The election must notice that lease.
 func TestElectionLooksAgainAtTheLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

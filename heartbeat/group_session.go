@@ -130,24 +130,24 @@ func reportedInSyncSet(g *storagepb.GroupRecord, writer uint64, r GroupReport) (
 	return wanted, differs
 }
 
-// blockWriterLeaseDuringRegistration blocks renewal of the group writer's lease while a member
+// withholdWriterLeaseDuringRegistration blocks renewal of the group writer's lease while a member
 // registers with a different data folder. If the lease has already expired, it records that in
 // cmd.UnleasedGroupVersion. The caller must call release with the registration's error.
-func (s *Session) blockWriterLeaseDuringRegistration(cmd *storagepb.RegisterNode) (release func(error)) {
+func (s *Session) withholdWriterLeaseDuringRegistration(cmd *storagepb.RegisterNode) (release func(error)) {
 	view := s.cfg.Viewer.View()
 	g, err := Group(view, cmd.GetInfo().GetGroup())
 	writer := metasrv.NodeID(g.GetWriterNodeId())
 	if err != nil || writer == 0 || view.ClusterVersion() < detachedStorageMinVersion {
 		return func(error) {}
 	}
-	if s.cfg.Tracker.BlockWriterLease(writer).Before(time.Now()) {
+	if s.cfg.Tracker.WithholdWriterLease(writer).Before(time.Now()) {
 		cmd.UnleasedGroupVersion = g.Version
 	}
 	return func(err error) {
 		if errors.Is(err, metasrv.ErrOutcomeUnknown) && cmd.UnleasedGroupVersion != 0 {
 			s.cfg.Tracker.leases.recordUnknownOutcome(writer) // the command may still be executed
 		}
-		s.cfg.Tracker.UnblockWriterLease(writer)
+		s.cfg.Tracker.ResumeWriterLease(writer)
 	}
 }
 

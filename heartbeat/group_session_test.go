@@ -99,14 +99,14 @@ func TestWriterLease(t *testing.T) {
 		granted := time.Now()
 		wantGrant(t, nodes[0].beat(1, 4, true), true)
 		time.Sleep(time.Second)
-		if end := c.tracker.BlockWriterLease(1); !end.Equal(granted.Add(held)) {
+		if end := c.tracker.WithholdWriterLease(1); !end.Equal(granted.Add(held)) {
 			t.Errorf("the last lease ends in %s", time.Until(end))
 		}
 		wantGrant(t, nodes[0].beat(1, 4, true), false)
 		if end := c.tracker.LeaseEnd(1); !end.Equal(granted.Add(held)) {
 			t.Errorf("a beat moved the end of the lease to %s", time.Until(end))
 		}
-		c.tracker.UnblockWriterLease(1)
+		c.tracker.ResumeWriterLease(1)
 		wantGrant(t, nodes[0].beat(1, 4, true), true)
 	})
 }

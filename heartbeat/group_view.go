@@ -42,7 +42,9 @@ func (r *statusReader) GroupView(v state.View, g *storagepb.GroupRecord, now tim
 	return view, nil
 }
 
-// fillMemberHealth sets m.SetBack, m.Unable and m.Final from the node's in-memory state.
+// fillMemberHealth records whether the storage of m was rolled back (SetBack), whether its
+// promotion to writer timed out (Unable), and whether it has reported since all old leases expired
+// (Final).
 func (r *statusReader) fillMemberHealth(m *GroupMember, now time.Time) {
 	timeout := r.failures.InstructionTimeout(m.ID, succession.PromotionTimeoutLeases*r.cfg.lease(), now)
 	r.nodes.update(m.ID, func(ns *nodeState) {

@@ -28,13 +28,13 @@ func LeaseWithMargin(lease time.Duration) time.Duration { return lease + lease/l
 // margin for clock drift.
 func (c Config) maxLeaseWithMargin() time.Duration { return LeaseWithMargin(max(c.Lease, c.Longest)) }
 
-// BlockRegionLease implements [Tracker.BlockRegionLease].
-func (m *leaseManager) BlockRegionLease(node metasrv.NodeID, region metasrv.RegionID) time.Time {
+// WithholdLease implements [Tracker.WithholdLease].
+func (m *leaseManager) WithholdLease(node metasrv.NodeID, region metasrv.RegionID) time.Time {
 	ns := m.nodes.getOrAdd(node)
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
 	if ns.withheld == nil {
-		ns.withheld = make(map[metasrv.RegionID]regionLeaseBlock)
+		ns.withheld = make(map[metasrv.RegionID]withheldRegion)
 	}
 	w := ns.withheld[region]
 	if w.refs++; w.refs == 1 {
@@ -59,16 +59,16 @@ func (ns *nodeState) leasedUntil(region metasrv.RegionID) time.Time {
 	return end
 }
 
-// regionLeaseBlock tracks a region whose lease renewal is blocked while its leader is replaced.
-type regionLeaseBlock struct {
-	// refs counts the BlockRegionLease calls not yet matched by UnblockRegionLease.
+// withheldRegion tracks a region whose lease renewal is blocked while its leader is replaced.
+type withheldRegion struct {
+	// refs counts the WithholdLease calls not yet matched by ResumeRegionLease.
 	refs int
 	// until is the expiry of the last lease that covers the region.
 	until time.Time
 }
 
-// BlockedLeaseExpiry implements [Tracker.BlockedLeaseExpiry].
-func (m *leaseManager) BlockedLeaseExpiry(node metasrv.NodeID, region metasrv.RegionID) time.Time {
+// WithheldLeaseExpiry implements [Tracker.WithheldLeaseExpiry].
+func (m *leaseManager) WithheldLeaseExpiry(node metasrv.NodeID, region metasrv.RegionID) time.Time {
 	ns := m.nodes.getOrAdd(node)
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
@@ -78,8 +78,8 @@ func (m *leaseManager) BlockedLeaseExpiry(node metasrv.NodeID, region metasrv.Re
 	return ns.grants.expiry()
 }
 
-// UnblockRegionLease implements [Tracker.UnblockRegionLease].
-func (m *leaseManager) UnblockRegionLease(node metasrv.NodeID, region metasrv.RegionID) {
+// ResumeRegionLease implements [Tracker.ResumeRegionLease].
+func (m *leaseManager) ResumeRegionLease(node metasrv.NodeID, region metasrv.RegionID) {
 	ns := m.nodes.getOrAdd(node)
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
@@ -94,8 +94,8 @@ func (m *leaseManager) UnblockRegionLease(node metasrv.NodeID, region metasrv.Re
 	ns.markTableDirty(region.Table())
 }
 
-// BlockedRegionCount implements [Tracker.BlockedRegionCount].
-func (m *leaseManager) BlockedRegionCount() int {
+// WithheldRegionCount implements [Tracker.WithheldRegionCount].
+func (m *leaseManager) WithheldRegionCount() int {
 	n := 0
 	for _, ns := range m.nodes.all {
 		ns.mu.Lock()
@@ -165,7 +165,7 @@ func (ns *nodeState) acknowledgeLease(sequence uint64) {
 // lease doesn't cover.
 //
 // ns.mu must be held from before the comparison until grantLease returns. So a concurrent
-// Tracker.BlockRegionLease either excludes its region from the lease, or sees the lease's expiry.
+// Tracker.WithholdLease either excludes its region from the lease, or sees the lease's expiry.
 func (rc *reconciler) grantLease(ns *nodeState, b heartbeatSummary, lease time.Duration) []*metasrvpb.ReplicaRef {
 	var ungranted []*metasrvpb.ReplicaRef
 	for _, d := range ns.differences {

@@ -152,7 +152,7 @@ func TestGrantRestsOnBarrier(t *testing.T) {
 	})
 }
 
-// Rule 17: from BlockRegionLease until UnblockRegionLease, a region gets no lease.
+// Rule 17: from WithholdLease until ResumeRegionLease, a region gets no lease.
 func TestWithhold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := clusterWithLease(t)
@@ -162,7 +162,7 @@ func TestWithhold(t *testing.T) {
 		time.Sleep(time.Second)
 		var end time.Time
 		c.barrier = func(ctx context.Context) (state.View, error) {
-			end = c.tracker.BlockRegionLease(1, regionB)
+			end = c.tracker.WithholdLease(1, regionB)
 			return c.Node.Barrier(ctx)
 		}
 		wantLease(t, mustBeat(t, s, leaseBeat(2, leaderStats()...)), 2)
@@ -170,11 +170,11 @@ func TestWithhold(t *testing.T) {
 			t.Errorf("the last grant ends in %s", time.Until(end))
 		}
 		c.barrier = nil
-		// Each BlockRegionLease needs its own UnblockRegionLease.
-		c.tracker.BlockRegionLease(1, regionB)
-		c.tracker.UnblockRegionLease(1, regionB)
+		// Each WithholdLease needs its own ResumeRegionLease.
+		c.tracker.WithholdLease(1, regionB)
+		c.tracker.ResumeRegionLease(1, regionB)
 		wantLease(t, mustBeat(t, s, leaseBeat(3, leaderStats()...)), 2)
-		c.tracker.UnblockRegionLease(1, regionB)
+		c.tracker.ResumeRegionLease(1, regionB)
 		wantLease(t, mustBeat(t, s, leaseBeat(4, leaderStats()...)))
 	})
 }
@@ -206,8 +206,8 @@ func TestAbsentRegionWaitsForEarlierLeasesOnly(t *testing.T) {
 			wantLease(t, mustBeat(t, s, req))
 		}
 		withheld := func(region metasrv.RegionID) time.Time {
-			defer c.tracker.UnblockRegionLease(1, region)
-			return c.tracker.BlockRegionLease(1, region)
+			defer c.tracker.ResumeRegionLease(1, region)
+			return c.tracker.WithholdLease(1, region)
 		}
 		for i := range uint64(3) {
 			beat(i+1, leaderStats()[0])
@@ -225,16 +225,16 @@ func TestAbsentRegionWaitsForEarlierLeasesOnly(t *testing.T) {
 	})
 }
 
-// Rule 17: if a lease is granted during a BlockRegionLease, there are two possible results. Either
-// the lease leaves the region out, or BlockRegionLease returns the end of the lease.
+// Rule 17: if a lease is granted during a WithholdLease, there are two possible results. Either
+// the lease leaves the region out, or WithholdLease returns the end of the lease.
 func TestGrantAndWithholdAreOrdered(t *testing.T) {
 	c, s := clusterWithLease(t)
 	mustBeat(t, s, leaseBeat(1, leaderStats()...))
 	for i := range uint64(200) {
 		told := make(chan time.Time, 1)
 		c.rules.agree = func(v state.View, reporter Reporter, id metasrv.TableID, r []RegionReport) (ComparisonResult, error) {
-			go func() { told <- c.tracker.BlockRegionLease(1, regionB) }()
-			time.Sleep(50 * time.Microsecond) // until BlockRegionLease waits for the mutex
+			go func() { told <- c.tracker.WithholdLease(1, regionB) }()
+			time.Sleep(50 * time.Microsecond) // until WithholdLease waits for the mutex
 			return agreeByState(v, reporter, id, r)
 		}
 		c.set(t, elect(regionA, 1, 1, 1)) // marks the table
@@ -245,12 +245,12 @@ func TestGrantAndWithholdAreOrdered(t *testing.T) {
 			t.Fatal("a grant covers a region whose taker was told of an earlier end")
 		}
 		c.rules.agree = agreeByState
-		c.tracker.UnblockRegionLease(1, regionB)
+		c.tracker.ResumeRegionLease(1, regionB)
 		mustBeat(t, s, &metasrvpb.HeartbeatRequest{Digest: proto.Uint64(digest.Of(leaderStats()))})
 	}
 }
 
-// Rule 17: after UnblockRegionLease, the outcome also counts for heartbeats whose barrier began
+// Rule 17: after ResumeRegionLease, the outcome also counts for heartbeats whose barrier began
 // before it was committed.
 func TestReleaseHasTheOutcomeCompared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -258,9 +258,9 @@ func TestReleaseHasTheOutcomeCompared(t *testing.T) {
 		wantLease(t, mustBeat(t, s, leaseBeat(1, leaderStats()...)))
 		c.barrier = func(ctx context.Context) (state.View, error) {
 			before, err := c.Node.Barrier(ctx)
-			c.tracker.BlockRegionLease(1, regionB)
+			c.tracker.WithholdLease(1, regionB)
 			c.set(t, elect(regionB, 99, 2, 2))
-			c.tracker.UnblockRegionLease(1, regionB)
+			c.tracker.ResumeRegionLease(1, regionB)
 			return before, err
 		}
 		wantLease(t, mustBeat(t, s, leaseBeat(2, leaderStats()...)), 2)
@@ -277,7 +277,7 @@ func TestNewLeaderWaitsOneLease(t *testing.T) {
 		takeover := time.Now()
 		time.Sleep(time.Second)
 		for name, end := range map[string]time.Time{
-			"LeaseEnd": c.tracker.LeaseEnd(1), "Withhold": c.tracker.BlockRegionLease(1, regionA), "LeaseEnd of a node withheld": c.tracker.LeaseEnd(1),
+			"LeaseEnd": c.tracker.LeaseEnd(1), "Withhold": c.tracker.WithholdLease(1, regionA), "LeaseEnd of a node withheld": c.tracker.LeaseEnd(1),
 		} {
 			if !end.Equal(takeover.Add(held)) {
 				t.Errorf("%s: the leases of the term before end %s after the takeover, want %s", name, end.Sub(takeover), held)
@@ -345,7 +345,7 @@ func TestNewLeaderWaitsForTheLongestLease(t *testing.T) {
 		if end := tracker.LeaseEnd(2); !end.Equal(start.Add(held)) {
 			t.Errorf("the leases of the terms before end %s after the takeover, want %s", end.Sub(start), held)
 		}
-		if end := tracker.BlockRegionLease(1, regionA); !end.Equal(start.Add(held)) {
+		if end := tracker.WithholdLease(1, regionA); !end.Equal(start.Add(held)) {
 			t.Errorf("the leases of the terms before end %s after the takeover, want %s", end.Sub(start), held)
 		}
 		tracker.SetLease(time.Second, 0)

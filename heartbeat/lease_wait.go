@@ -36,8 +36,8 @@ func (m *leaseManager) BlockingLease(node metasrv.NodeID, region metasrv.RegionI
 	return w, w.Until.After(now)
 }
 
-// BlockedRegions implements [Tracker.BlockedRegions].
-func (m *leaseManager) BlockedRegions(node metasrv.NodeID, now time.Time) (withheld []metasrv.RegionID, silent bool) {
+// WithheldRegions implements [Tracker.WithheldRegions].
+func (m *leaseManager) WithheldRegions(node metasrv.NodeID, now time.Time) (withheld []metasrv.RegionID, silent bool) {
 	ns := m.nodes.get(node)
 	if ns == nil {
 		ns = m.nodes.newNode()

@@ -31,7 +31,7 @@ type nodeState struct {
 	inventory inventory
 	grants    grantedLeases
 	// withheld holds the regions whose lease renewal is blocked.
-	withheld map[metasrv.RegionID]regionLeaseBlock
+	withheld map[metasrv.RegionID]withheldRegion
 
 	comparisonState
 }

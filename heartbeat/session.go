@@ -76,10 +76,10 @@ func NewSession(cfg SessionConfig) *Session {
 	return &Session{cfg: cfg, log: cfg.Logger}
 }
 
-// HandleBeat handles a heartbeat. It registers the node if necessary, stores the report, and returns
-// the response without its header. The response is nil if the heartbeat needs none. The heartbeat
-// counts as arrived when HandleBeat is called. The session keeps the request, so the caller must
-// not use it afterwards.
+// HandleBeat handles a heartbeat. It registers the node if necessary, stores the report, and
+// returns the response without its header. The response is nil if the heartbeat needs none. The
+// heartbeat counts as arrived when HandleBeat is called. The session keeps the request, so the
+// caller must not use it afterwards.
 //
 // The caller must close the stream after any error:
 //
@@ -301,7 +301,7 @@ func (s *Session) proposeRegistration(ctx context.Context, arrived time.Time, va
 func (s *Session) commitRegistration(ctx context.Context, record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, storageChanged bool) (_ *storagepb.NodeRecord, err error) {
 	id := metasrv.NodeID(cmd.GetPeer().GetId())
 	if storageChanged {
-		release := s.blockWriterLeaseDuringRegistration(cmd)
+		release := s.withholdWriterLeaseDuringRegistration(cmd)
 		defer func() { release(err) }()
 	}
 	proposal := state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, Payload: cmd}

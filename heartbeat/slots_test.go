@@ -282,7 +282,7 @@ func TestMarksBetweenSlicesCount(t *testing.T) {
 		s.stream.node.mu.Lock()
 		s.stream.node.markAllTablesDirty()
 		s.stream.node.mu.Unlock()
-		c.tracker.BlockRegionLease(1, regionA)
+		c.tracker.WithholdLease(1, regionA)
 		decide := func(before reconcileResult) reconcileResult {
 			d, err := c.tracker.reconciler.decide(s.stream, c.rules, c, c.View(), s.lastBeat, before)
 			if err != nil {
@@ -298,7 +298,7 @@ func TestMarksBetweenSlicesCount(t *testing.T) {
 		// The leader of regionA changes and its withholding ends, whichever table was compared
 		// first.
 		c.set(t, elect(regionA, 9, 2, 2))
-		c.tracker.UnblockRegionLease(1, regionA)
+		c.tracker.ResumeRegionLease(1, regionA)
 		for d.unfinished {
 			d = decide(d)
 		}

@@ -110,43 +110,43 @@ func (t *Tracker) Silence(s NodeStatus, now time.Time) time.Duration {
 	return t.liveness.Silence(s, now)
 }
 
-// BlockRegionLease excludes region from the node's future leases, until a matching call of
-// Tracker.UnblockRegionLease. It returns the expiry time of the region's last lease, on this
+// WithholdLease excludes region from the node's future leases, until a matching call of
+// Tracker.ResumeRegionLease. It returns the expiry time of the region's last lease, on this
 // member's monotonic clock. No other replica may be elected before then.
 //
 // To replace a region leader, withhold the lease, wait until the returned time, and propose the
-// election. Call Tracker.UnblockRegionLease once the election is applied on this member, or has
+// election. Call Tracker.ResumeRegionLease once the election is applied on this member, or has
 // definitely failed.
-func (t *Tracker) BlockRegionLease(node metasrv.NodeID, region metasrv.RegionID) time.Time {
-	return t.leases.BlockRegionLease(node, region)
+func (t *Tracker) WithholdLease(node metasrv.NodeID, region metasrv.RegionID) time.Time {
+	return t.leases.WithholdLease(node, region)
 }
 
-// BlockedLeaseExpiry returns the expiry time of the last lease that covers a region blocked by
-// Tracker.BlockRegionLease. The time moves earlier if the node acknowledges a shorter lease.
-func (t *Tracker) BlockedLeaseExpiry(node metasrv.NodeID, region metasrv.RegionID) time.Time {
-	return t.leases.BlockedLeaseExpiry(node, region)
+// WithheldLeaseExpiry returns the expiry time of the last lease that covers a region blocked by
+// Tracker.WithholdLease. The time moves earlier if the node acknowledges a shorter lease.
+func (t *Tracker) WithheldLeaseExpiry(node metasrv.NodeID, region metasrv.RegionID) time.Time {
+	return t.leases.WithheldLeaseExpiry(node, region)
 }
 
-// UnblockRegionLease lets the node renew its lease for region again, undoing one
-// Tracker.BlockRegionLease call. The region's election must already be applied on this member,
+// ResumeRegionLease lets the node renew its lease for region again, undoing one
+// Tracker.WithholdLease call. The region's election must already be applied on this member,
 // because the next lease is decided from the local state.
-func (t *Tracker) UnblockRegionLease(node metasrv.NodeID, region metasrv.RegionID) {
-	t.leases.UnblockRegionLease(node, region)
+func (t *Tracker) ResumeRegionLease(node metasrv.NodeID, region metasrv.RegionID) {
+	t.leases.ResumeRegionLease(node, region)
 }
 
-// BlockedRegionCount returns the number of regions whose lease renewal is blocked by
-// Tracker.BlockRegionLease.
-func (t *Tracker) BlockedRegionCount() int { return t.leases.BlockedRegionCount() }
+// WithheldRegionCount returns the number of regions whose lease renewal is blocked by
+// Tracker.WithholdLease.
+func (t *Tracker) WithheldRegionCount() int { return t.leases.WithheldRegionCount() }
 
-// BlockWriterLease blocks lease renewal for a group's writer until UnblockWriterLease is called. It
-// returns the expiry time of the node's last lease.
-func (t *Tracker) BlockWriterLease(node metasrv.NodeID) time.Time {
-	return t.leases.BlockWriterLease(node)
+// WithholdWriterLease blocks lease renewal for a group's writer until ResumeWriterLease is called.
+// It returns the expiry time of the node's last lease.
+func (t *Tracker) WithholdWriterLease(node metasrv.NodeID) time.Time {
+	return t.leases.WithholdWriterLease(node)
 }
 
-// UnblockWriterLease undoes one BlockWriterLease call. The election's result must already be
+// ResumeWriterLease undoes one WithholdWriterLease call. The election's result must already be
 // applied on this member, because the next lease is decided from the local state.
-func (t *Tracker) UnblockWriterLease(node metasrv.NodeID) { t.leases.UnblockWriterLease(node) }
+func (t *Tracker) ResumeWriterLease(node metasrv.NodeID) { t.leases.ResumeWriterLease(node) }
 
 // LeaseEnd returns the time by which all of the node's leases have expired, on this member's
 // monotonic clock. Leases from previous metasrv leaders count until the node acknowledges a newer
@@ -165,11 +165,11 @@ func (t *Tracker) BlockingLease(node metasrv.NodeID, region metasrv.RegionID, no
 	return t.leases.BlockingLease(node, region, now)
 }
 
-// BlockedRegions returns the node's regions whose lease renewal is blocked for a leader change.
+// WithheldRegions returns the node's regions whose lease renewal is blocked for a leader change.
 // silent is true if the node has stopped sending heartbeats, so that any of its regions may be
 // waiting for the lease to expire.
-func (t *Tracker) BlockedRegions(node metasrv.NodeID, now time.Time) (withheld []metasrv.RegionID, silent bool) {
-	return t.leases.BlockedRegions(node, now)
+func (t *Tracker) WithheldRegions(node metasrv.NodeID, now time.Time) (withheld []metasrv.RegionID, silent bool) {
+	return t.leases.WithheldRegions(node, now)
 }
 
 // BlockingLeases returns the unexpired leases that delay a region leader change, at most one per

@@ -66,8 +66,8 @@ func (a *applier) checkReplicasCreated(v state.View, route *storagepb.RouteRecor
 	return nil
 }
 
-// createdReplicas looks up the replicas listed in a CommitTable command by id. Each entry can be
-// consumed only once.
+// createdReplicas is an index, by replica id, of the replicas in a CommitTable command. A lookup
+// removes the entry that it finds.
 type createdReplicas struct {
 	list []*storagepb.CommittedReplica
 	// next is the cursor into list while lookups arrive in order. After the first out-of-order

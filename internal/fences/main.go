@@ -45,7 +45,7 @@ var safetyChecks = []safetyCheck{
 	{
 		name:   "a region that is being taken away is in no grant",
 		module: ".", file: "heartbeat/lease.go", pkg: "./heartbeat", test: "TestWithhold",
-		original: "range ns.withheld {\n\t\tfor _, r", mutated: "range map[metasrv.RegionID]regionLeaseBlock(nil) {\n\t\tfor _, r",
+		original: "range ns.withheld {\n\t\tfor _, r", mutated: "range map[metasrv.RegionID]withheldRegion(nil) {\n\t\tfor _, r",
 	},
 	{
 		name:   "a lease is waited for until its node has replaced it",

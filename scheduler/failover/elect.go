@@ -38,7 +38,7 @@ func (f *Loop) elect(ctx context.Context, batch []plannedElection) (elected int,
 	for _, t := range batch {
 		ends := t.leaseExpiry
 		if ends.IsZero() {
-			ends = f.Tracker.BlockRegionLease(t.node, t.region())
+			ends = f.Tracker.WithholdLease(t.node, t.region())
 			defer f.allowLeasesAfterElection(ctx, t)
 		}
 		if time.Now().Before(ends) {
@@ -73,7 +73,7 @@ func (f *Loop) elect(ctx context.Context, batch []plannedElection) (elected int,
 // election. A heartbeat response in progress on this member must not renew the old leader's lease.
 func (f *Loop) allowLeasesAfterElection(ctx context.Context, t plannedElection) {
 	if ctx.Err() == nil {
-		f.Tracker.UnblockRegionLease(t.node, t.region())
+		f.Tracker.ResumeRegionLease(t.node, t.region())
 	}
 }
 

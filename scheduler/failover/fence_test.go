@@ -102,7 +102,7 @@ func TestElectChecksTheLeaseBehindTheMark(t *testing.T) {
 		if n := c.elect(c.takeover(id)); n != 0 {
 			t.Errorf("%d regions were taken from a node that has a lease for them", n)
 		}
-		if n := c.f.Tracker.BlockedRegionCount(); n != 0 {
+		if n := c.f.Tracker.WithheldRegionCount(); n != 0 {
 			t.Errorf("%d regions are still withheld", n)
 		}
 		time.Sleep(heartbeat.LeaseWithMargin(c.f.Settings().Lease))
@@ -150,7 +150,7 @@ func TestElectKeepsTheMarkAtTheEndOfTheTerm(t *testing.T) {
 		if _, err := c.f.elect(ctx, []plannedElection{c.takeover(id)}); err != nil && !errors.Is(err, context.Canceled) {
 			t.Fatal(err)
 		}
-		if n := c.f.Tracker.BlockedRegionCount(); n != 1 {
+		if n := c.f.Tracker.WithheldRegionCount(); n != 1 {
 			t.Errorf("%d regions are withheld, want the one whose outcome nobody waited for", n)
 		}
 	})

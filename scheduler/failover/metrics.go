@@ -98,7 +98,7 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(v), labels...)
 	}
 	gauge(m.failedNodes, len(found.Failed))
-	gauge(m.withheld, f.Tracker.BlockedRegionCount())
+	gauge(m.withheld, f.Tracker.WithheldRegionCount())
 	for _, kind := range []string{control.HaltMaintenance, control.HaltStorm, control.HaltQuarantine} {
 		on := 0
 		if found.halt.Kind == kind {

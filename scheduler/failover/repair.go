@@ -130,8 +130,8 @@ func (f *Loop) shrinkInSyncSets(ctx context.Context, command *storagepb.ChangeRe
 	return nil
 }
 
-// expiringLease records the live node whose lease on a region must expire before a new leader is
-// elected.
+// expiringLease is the lease of a region leader that can't serve, although its node is live. The
+// lease must expire before a new leader is elected.
 type expiringLease struct {
 	node metasrv.NodeID
 }
@@ -156,10 +156,10 @@ func (f *Loop) planLeaderReplacement(p *planner, route *storagepb.RouteRecord, r
 	w, waits := f.awaitingLeaseExpiry[id]
 	if !waits || w.node != node {
 		f.allowLeases(id)
-		f.Tracker.BlockRegionLease(node, id)
+		f.Tracker.WithholdLease(node, id)
 		f.awaitingLeaseExpiry[id] = expiringLease{node: node}
 	}
-	t.leaseExpiry = f.Tracker.BlockedLeaseExpiry(node, id)
+	t.leaseExpiry = f.Tracker.WithheldLeaseExpiry(node, id)
 	return t, !p.Now.Before(t.leaseExpiry)
 }
 
@@ -195,7 +195,7 @@ func (f *Loop) electAndAllowLeases(ctx context.Context, due []plannedElection) e
 // allowLeases allows leases for a region again.
 func (f *Loop) allowLeases(id metasrv.RegionID) {
 	if w, ok := f.awaitingLeaseExpiry[id]; ok {
-		f.Tracker.UnblockRegionLease(w.node, id)
+		f.Tracker.ResumeRegionLease(w.node, id)
 		delete(f.awaitingLeaseExpiry, id)
 	}
 }

@@ -61,16 +61,16 @@ func ChangeWriter(
 // next metasrv leader may still apply the election.
 func replaceWriter(t *control.Term, g *storagepb.GroupRecord, change *storagepb.ChangeGroup, propose Propose) (*storagepb.GroupRecord, error) {
 	writer := metasrv.NodeID(g.WriterNodeId)
-	end := t.Tracker.BlockWriterLease(writer)
+	end := t.Tracker.WithholdWriterLease(writer)
 	if left := time.Until(end); left > 0 {
-		t.Tracker.UnblockWriterLease(writer)
+		t.Tracker.ResumeWriterLease(writer)
 		return nil, metasrv.ErrNotGroupWriter.With(
 			"the lease of node %d, the writer of group %q, lasts for another %s: stop the node and try again then, or hand over without losing writes",
 			writer, g.Name, left.Round(time.Millisecond))
 	}
 	changed, err := propose(t.Context(), change)
 	if !errors.Is(err, metasrv.ErrOutcomeUnknown) {
-		t.Tracker.UnblockWriterLease(writer)
+		t.Tracker.ResumeWriterLease(writer)
 	}
 	return changed, err
 }

@@ -53,9 +53,9 @@ func (e *backtestErrors) profileWeight(h Horizon) float32 {
 	return flat / (seasonal + flat)
 }
 
-// Error returns the mean forecast error at the given horizon, relative to the mean load. pattern is
-// true if the daily profile predicts better than the overall mean.
-func (h *History) Error(ahead Horizon) (relative float64, pattern bool) {
+// Error returns the mean forecast error at the given horizon, relative to the mean load. seasonal
+// is true if the seasonal (daily) model predicts better than the overall mean.
+func (h *History) Error(ahead Horizon) (relative float64, seasonal bool) {
 	e := h.errors[ahead]
 	return float64(min(e.seasonal, e.flat)) * errorUnit, e.seasonal < e.flat
 }

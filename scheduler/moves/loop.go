@@ -176,15 +176,15 @@ func (d *Loop) withholdLeaseForTransfer(r *storagepb.ProcedureRecord, region *st
 		return false
 	case !is:
 		held = withheldLease{node: leader, region: metasrv.RegionID(region.RegionId)}
-		d.Tracker.BlockRegionLease(held.node, held.region)
+		d.Tracker.WithholdLease(held.node, held.region)
 		d.withheldLeases[r.Id] = held
 	}
-	return time.Now().After(d.Tracker.BlockedLeaseExpiry(held.node, held.region))
+	return time.Now().After(d.Tracker.WithheldLeaseExpiry(held.node, held.region))
 }
 
 func (d *Loop) resumeLeaseRenewal(id uint64) {
 	if held, is := d.withheldLeases[id]; is {
-		d.Tracker.UnblockRegionLease(held.node, held.region)
+		d.Tracker.ResumeRegionLease(held.node, held.region)
 		delete(d.withheldLeases, id)
 	}
 }

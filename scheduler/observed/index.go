@@ -143,7 +143,7 @@ func (c *Cluster) findSuspectTablesAndNodes(storages []nodeStorage) *suspectSet 
 		node, silent := metasrv.NodeID(storage.node), false
 		if c.Tracker != nil {
 			var withheld []metasrv.RegionID
-			withheld, silent = c.Tracker.BlockedRegions(node, c.Now)
+			withheld, silent = c.Tracker.WithheldRegions(node, c.Now)
 			for _, region := range withheld {
 				d.tables[region.Table()] = true
 			}

@@ -122,7 +122,7 @@ func TestIndexLeavesOtherTablesOut(t *testing.T) {
 		w.silent[3] = true
 		w.pass(20)
 		check("node 3 is down", doubtful(), second)
-		w.tracker.BlockRegionLease(1, clustertest.RegionID(first, 0))
+		w.tracker.WithholdLease(1, clustertest.RegionID(first, 0))
 		check("a region of node 1 is handed over, too", doubtful(), first, second)
 	})
 }
@@ -266,7 +266,7 @@ func (w *watched) injectInRegion(region *storagepb.RegionRecord, m fault) {
 		w.pass(m.Pick)
 		return
 	case "withhold":
-		w.tracker.BlockRegionLease(LeaderNode(region), metasrv.RegionID(region.GetRegionId()))
+		w.tracker.WithholdLease(LeaderNode(region), metasrv.RegionID(region.GetRegionId()))
 		return
 	case "demote":
 		change.Change = &storagepb.RegionChange_BeginDemotion{BeginDemotion: &storagepb.BeginDemotion{}}

@@ -23,9 +23,9 @@ import (
 var datanodeSpeeds = []float64{0.12, 0.12, 0.12, 0.08, 0.08, 0.08, 0.05, 0.05}
 
 const (
-	// loadWindow and cooldown shorten two settings of the scheduler: the planning interval (usually
-	// 10 minutes), and the time between two moves of a region (usually hours).
-	loadWindow         = 20 * time.Second
+	// loadWindow shortens the period over which load is averaged (10 minutes by default).
+	loadWindow = 20 * time.Second
+	// regionMoveCooldown shortens the time between two moves of a region (hours by default).
 	regionMoveCooldown = 2 * time.Minute
 	// maxConcurrentCopies limits concurrent replica copies. It is low, because all datanodes share
 	// one disk.

@@ -38,5 +38,5 @@ func (f *follower) awaitCopyRateLimit(records []*tsdbpb.LogRecord) {
 	}
 	ctx, cancel := context.WithTimeout(f.ctx, maxThrottleDelay)
 	defer cancel()
-	_ = f.l.region.service.limiter.Wait(ctx, recordsSize(records)) // cancellation also fails the send
+	_ = f.l.region.service.limiter.Wait(ctx, recordsSize(records)) // send anyway after maxThrottleDelay
 }
