@@ -15,7 +15,7 @@ const maxSchedules = "2000"
 var randomScheduleChecks = []safetyCheck{
 	{
 		name: "a restored region waits until its replicas are compared",
-		file: "router/restore_hook.go", original: "if !isRetired(current) {", mutated: "if current == metasrvpb.TableState_TABLE_STATE_CREATING {",
+		file: "router/restore_hook.go", original: "if !isAbortingOrDropping(current) {", mutated: "if current == metasrvpb.TableState_TABLE_STATE_CREATING {",
 	},
 	{
 		name: "replicas from after the backup are adopted",
@@ -28,7 +28,7 @@ var randomScheduleChecks = []safetyCheck{
 	},
 	{
 		name: "a follower whose log has shrunk is not in sync",
-		file: "heartbeat/watermark.go", original: "if r.Log() == (succession.Log{}) {", mutated: "if !r.Leads() || r.Log() == (succession.Log{}) {",
+		file: "heartbeat/watermark.go", original: "if r.Log() == (succession.LogPosition{}) {", mutated: "if !r.Leads() || r.Log() == (succession.LogPosition{}) {",
 	},
 }
 

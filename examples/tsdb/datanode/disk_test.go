@@ -34,10 +34,10 @@ func testFullDiskIsNotReported(t *testing.T) {
 	}
 	free()
 	if !errors.Is(err, store.ErrDiskNotWritable) {
-		t.Errorf("a change on a full disk: %v, want ErrNoWrites", err)
+		t.Errorf("a change on a full disk: %v, want ErrDiskNotWritable", err)
 	}
 	if _, _, err := g.beginWrite(); !errors.Is(err, store.ErrDiskNotWritable) {
-		t.Errorf("a write on a full disk: %v, want ErrNoWrites", err)
+		t.Errorf("a write on a full disk: %v, want ErrDiskNotWritable", err)
 	}
 }
 
@@ -59,14 +59,14 @@ func testFullDiskRefusesInstructions(t *testing.T) {
 	}
 	fulldisk.Fill(t)
 	if err := r.UpdateState(t.Context(), func(*store.State) error { return nil }); !errors.Is(err, store.ErrDiskNotWritable) {
-		t.Fatalf("a change on a full disk: %v, want ErrNoWrites", err)
+		t.Fatalf("a change on a full disk: %v, want ErrDiskNotWritable", err)
 	}
 	for name, err := range map[string]error{
 		"AddLearner": s.addLearner(t.Context(), add),
 		"OpenRegion": s.openRegion(&metasrvpb.OpenRegion{Config: add.GetConfig(), ReplicaId: add.GetReplicaId()}),
 	} {
 		if !errors.Is(err, store.ErrDiskNotWritable) {
-			t.Errorf("%s on a full disk: %v, want ErrNoWrites", name, err)
+			t.Errorf("%s on a full disk: %v, want ErrDiskNotWritable", name, err)
 		}
 	}
 }
@@ -129,7 +129,7 @@ func testFullDiskBringsFollowersBack(t *testing.T) {
 	fulldisk.Fill(t)
 	l.reconcileInSyncSet(2 * inSyncRejoinDelay)
 	if err := l.region.replica.UpdateState(t.Context(), func(*store.State) error { return nil }); !errors.Is(err, store.ErrDiskNotWritable) {
-		t.Fatalf("a change on a full disk: %v, want ErrNoWrites", err)
+		t.Fatalf("a change on a full disk: %v, want ErrDiskNotWritable", err)
 	}
 	config := &metasrvpb.RegionConfig{
 		RegionId: uint64(testRegion), LeaderEpoch: 3, ConfVersion: 7, LeaderReplicaId: 10,
@@ -139,7 +139,7 @@ func testFullDiskBringsFollowersBack(t *testing.T) {
 	other.LeaderEpoch, other.ConfVersion, other.LeaderReplicaId = 4, 8, 11
 	for _, c := range []*metasrvpb.RegionConfig{config, other} {
 		if err := l.region.service.openRegion(&metasrvpb.OpenRegion{Config: c, ReplicaId: 10}); !errors.Is(err, store.ErrDiskNotWritable) {
-			t.Fatalf("OpenRegion on a full disk: %v, want ErrNoWrites", err)
+			t.Fatalf("OpenRegion on a full disk: %v, want ErrDiskNotWritable", err)
 		}
 	}
 	l.reconcileInSyncSet(healthCheckInterval)

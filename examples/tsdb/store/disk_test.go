@@ -35,7 +35,7 @@ func testFullDisk(t *testing.T) {
 	// No replica can be opened now. Open must fail, because a replica that is marked as damaged
 	// would not be served later.
 	if _, err := store.Open(t.Context(), store.Config{Folder: folder, NodeID: 1}); !errors.Is(err, store.ErrDiskNotWritable) {
-		t.Errorf("a start on a full disk: %v, want ErrNoWrites", err)
+		t.Errorf("a start on a full disk: %v, want ErrDiskNotWritable", err)
 	}
 
 	free()
@@ -54,12 +54,12 @@ func testDiskTakesWritesAgain(t *testing.T) {
 	s := open(t, t.TempDir())
 	free := fulldisk.Fill(t)
 	if _, err := s.Create(t.Context(), definition(keyed())); !errors.Is(err, store.ErrDiskNotWritable) {
-		t.Errorf("a replica on a full disk: %v, want ErrNoWrites", err)
+		t.Errorf("a replica on a full disk: %v, want ErrDiskNotWritable", err)
 	}
 	free()
 	for deadline := time.Now().Add(time.Minute); s.ProbeDiskIfFailed() != nil; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("the disk has space again, CheckDisk returns %v", s.ProbeDiskIfFailed())
+			t.Fatalf("the disk has space again, ProbeDiskIfFailed returns %v", s.ProbeDiskIfFailed())
 		}
 	}
 	if _, err := s.Create(t.Context(), definition(keyed())); err != nil {
