@@ -50,3 +50,8 @@ type Ask = FetchLoadsFunc
 //
 // Deprecated: Use NodePeakForecast.
 func (l *Loop) Expected(id metasrv.NodeID) (load.Load, bool) { return l.NodePeakForecast(id) }
+
+// Observed is the former name of HasHistorySince.
+//
+// Deprecated: Use HasHistorySince.
+func (s Snapshot) Observed(from time.Time) bool { return s.HasHistorySince(from) }
