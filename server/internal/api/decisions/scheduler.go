@@ -96,9 +96,7 @@ func (s *Service) GetScheduler(ctx context.Context, req *metasrvpb.GetSchedulerR
 	return resp, nil
 }
 
-func (s *Service) ConfigureScheduler(
-	ctx context.Context, req *metasrvpb.ConfigureSchedulerRequest,
-) (*metasrvpb.ConfigureSchedulerResponse, error) {
+func (s *Service) ConfigureScheduler(ctx context.Context, req *metasrvpb.ConfigureSchedulerRequest) (*metasrvpb.ConfigureSchedulerResponse, error) {
 	command := &storagepb.ConfigureScheduler{}
 	switch change := req.GetChange().(type) {
 	case *metasrvpb.ConfigureSchedulerRequest_Policy:

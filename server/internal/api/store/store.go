@@ -124,9 +124,7 @@ func (s *Service) Put(ctx context.Context, req *metasrvpb.PutRequest) (*metasrvp
 	return resp, nil
 }
 
-func (s *Service) CompareAndPut(
-	ctx context.Context, req *metasrvpb.CompareAndPutRequest,
-) (*metasrvpb.CompareAndPutResponse, error) {
+func (s *Service) CompareAndPut(ctx context.Context, req *metasrvpb.CompareAndPutRequest) (*metasrvpb.CompareAndPutResponse, error) {
 	if err := kv.ValidatePair(req.GetKey(), req.GetValue()); err != nil {
 		return nil, err
 	}

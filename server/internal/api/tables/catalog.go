@@ -42,9 +42,7 @@ func NewCatalog(m Backend, budget *respond.MemoryBudget, hub *watch.Hub) *Catalo
 	return &CatalogService{member: m, budget: budget, hub: hub}
 }
 
-func (s *CatalogService) CreateCatalog(
-	ctx context.Context, req *metasrvpb.CreateCatalogRequest,
-) (*metasrvpb.CreateCatalogResponse, error) {
+func (s *CatalogService) CreateCatalog(ctx context.Context, req *metasrvpb.CreateCatalogRequest) (*metasrvpb.CreateCatalogResponse, error) {
 	if err := metasrv.ValidateName("catalog_name", req.GetCatalogName()); err != nil {
 		return nil, err
 	}
@@ -70,9 +68,7 @@ func (s *CatalogService) GetCatalog(ctx context.Context, req *metasrvpb.GetCatal
 	return &metasrvpb.GetCatalogResponse{Header: view.Header(), Catalog: catalog.ToCatalogInfo(record)}, nil
 }
 
-func (s *CatalogService) ListCatalogs(
-	ctx context.Context, req *metasrvpb.ListCatalogsRequest,
-) (*metasrvpb.ListCatalogsResponse, error) {
+func (s *CatalogService) ListCatalogs(ctx context.Context, req *metasrvpb.ListCatalogsRequest) (*metasrvpb.ListCatalogsResponse, error) {
 	after, err := respond.ParseNamePageToken(req)
 	if err != nil {
 		return nil, err
@@ -101,9 +97,7 @@ func (s *CatalogService) DropCatalog(ctx context.Context, req *metasrvpb.DropCat
 	return &metasrvpb.DropCatalogResponse{Header: h}, nil
 }
 
-func (s *CatalogService) CreateSchema(
-	ctx context.Context, req *metasrvpb.CreateSchemaRequest,
-) (*metasrvpb.CreateSchemaResponse, error) {
+func (s *CatalogService) CreateSchema(ctx context.Context, req *metasrvpb.CreateSchemaRequest) (*metasrvpb.CreateSchemaResponse, error) {
 	if err := validateSchemaName(req.GetCatalogName(), req.GetSchemaName()); err != nil {
 		return nil, err
 	}
