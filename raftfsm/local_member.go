@@ -62,7 +62,7 @@ func memberReplacementAdvice(id, raftAddr string) string {
 
 // joinAdvice returns the two commands that bring a new member into a cluster.
 func joinAdvice(raftAddr string) string {
-	return fmt.Sprintf("metactl member add NEW-ID --raft-addr %s; metasrv server --member-id NEW-ID --data-dir EMPTY-FOLDER --initial-cluster-state existing …",
+	return fmt.Sprintf("metactl member add NEW-ID --raft-addr %s --promote; metasrv server --member-id NEW-ID --data-dir EMPTY-FOLDER --initial-cluster-state existing …",
 		raftAddr)
 }
 

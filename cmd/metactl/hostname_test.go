@@ -37,7 +37,7 @@ func TestEndpointAtAnotherPort(t *testing.T) {
 	defer c.stop()
 	other := startOtherPort(t)
 	_, says, code := runApp(t, "status", "--endpoints", strings.Join(slices.Concat(c.byName(), []string{other}), ","))
-	want := "metactl: " + other + " " + msgNoGRPC + " No member of the cluster has this address. If the member was removed or has moved, correct --endpoints or METACTL_ENDPOINTS: " +
+	want := "metactl: " + other + " " + msgNoGRPC + " No member of the cluster has this address. If the member was just added, start it. If it was removed or has moved, correct --endpoints or METACTL_ENDPOINTS: " +
 		"metactl status --endpoints " + strings.Join(c.byName(), ",") + "\n"
 	if code != exitDegraded || says != want {
 		t.Errorf("exit code %d, says %q, want %q", code, says, want)

@@ -70,7 +70,7 @@ func EndpointUnreachable(failure string) Problem {
 func EndpointUnknown(failure string, members []string) Problem {
 	return Problem{
 		failure,
-		"No member of the cluster has this address. If the member was removed or has moved, correct --endpoints or METACTL_ENDPOINTS: " +
+		"No member of the cluster has this address. If the member was just added, start it. If it was removed or has moved, correct --endpoints or METACTL_ENDPOINTS: " +
 			statusCommand(members...),
 	}
 }
