@@ -282,6 +282,7 @@ ROUNDS ?= 2
 CLIENTS ?= 1,64,256
 KILLS ?= 20
 TABLES ?= 100000
+CORES ?= 0
 ONLY ?=
 
 .PHONY: bench-tools
@@ -292,8 +293,8 @@ bench-tools:
 BENCH = $(BIN)/bench -metasrv $(BIN)/metasrv -metactl $(BIN)/metactl -etcd $(BIN)/etcd
 
 .PHONY: bench-etcd
-bench-etcd: bench-tools ## Compare with etcd (DURATION=60s ROUNDS=2 CLIENTS=1,64,256 KILLS=20 TABLES=100000 ONLY=put,range)
-	$(BENCH) -duration $(DURATION) -rounds $(ROUNDS) -clients $(CLIENTS) -kills $(KILLS) -tables $(TABLES) -only '$(ONLY)'
+bench-etcd: bench-tools ## Compare with etcd (DURATION=60s ROUNDS=2 CLIENTS=1,64,256 KILLS=20 TABLES=100000 CORES=0.5 ONLY=put,range)
+	$(BENCH) -duration $(DURATION) -rounds $(ROUNDS) -clients $(CLIENTS) -kills $(KILLS) -tables $(TABLES) -cores $(CORES) -only '$(ONLY)'
 
 .PHONY: bench-quick
 bench-quick: bench-tools ## Show in a minute or two that the comparison works; its results mean nothing

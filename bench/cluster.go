@@ -52,14 +52,16 @@ type workload struct {
 type cluster struct {
 	storeDriver
 	dir string
+	// cores is the CPU limit of each member. 0 means no limit.
+	cores float64
 	// client and peer are the client and raft addresses, indexed by member.
 	client, peer []string
 	processes    []*proc.Process
 }
 
 // newCluster starts a cluster in a new folder in dir, and waits until the cluster is ready.
-func newCluster(ctx context.Context, k storeDriver, dir string) (*cluster, error) {
-	c := &cluster{storeDriver: k, processes: make([]*proc.Process, clusterSize)}
+func newCluster(ctx context.Context, k storeDriver, dir string, cores float64) (*cluster, error) {
+	c := &cluster{storeDriver: k, cores: cores, processes: make([]*proc.Process, clusterSize)}
 	var err error
 	if c.dir, err = os.MkdirTemp(dir, k.name()+"-"); err != nil {
 		return nil, err
@@ -93,6 +95,9 @@ func (c *cluster) startMember(i int) error {
 		return err
 	}
 	c.processes[i] = p
+	if c.cores > 0 {
+		return p.LimitCPU(c.cores)
+	}
 	return nil
 }
 

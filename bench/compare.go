@@ -27,6 +27,7 @@ type options struct {
 	tables                 uint64
 	keys                   uint64
 	valueSize              int
+	cores                  float64
 	quick                  bool
 }
 
@@ -70,6 +71,7 @@ func runComparison(ctx context.Context, args []string, out io.Writer) error {
 	f.Uint64Var(&c.tables, "tables", 100_000, "tables of the measurement million, of 10 regions each")
 	f.Uint64Var(&c.keys, "keys", 200_000, "different keys")
 	f.IntVar(&c.valueSize, "value-size", 256, "bytes of a value")
+	f.Float64Var(&c.cores, "cores", 0, "CPU limit of each member, such as 0.5; 0: no limit")
 	f.BoolVar(&c.quick, "quick", false, "everything for some seconds only: shows that it works")
 	if err := f.Parse(args); err != nil {
 		return err
@@ -187,7 +189,7 @@ func (c *comparison) startClusters(ctx context.Context, kinds ...storeDriver) (c
 		}
 	}
 	for _, k := range kinds {
-		cl, err := newCluster(ctx, k, c.dir)
+		cl, err := newCluster(ctx, k, c.dir, c.cores)
 		if err != nil {
 			end()
 			return nil, nil, err
