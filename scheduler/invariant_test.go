@@ -175,6 +175,9 @@ func TestLeadersAreBest(t *testing.T) {
 		for range rapid.IntRange(1, 6).Draw(t, "regions") {
 			order := rapid.Permutation(nodes).Draw(t, "region")
 			tab.regions = append(tab.regions, append([]*node(nil), order[:replicas]...))
+			for _, n := range order[:replicas] {
+				n.replicas++
+			}
 		}
 		best := cheapest(tab.regions, make([]int, count), 0)
 		tab.chooseLeaders()

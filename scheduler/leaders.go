@@ -1,6 +1,9 @@
 package scheduler
 
-import "slices"
+import (
+	"math"
+	"slices"
+)
 
 // chooseLeaders picks the leader of each region, and moves it to the front of the region's
 // replicas.
@@ -45,6 +48,15 @@ type leaderSearch struct {
 	// searches.
 	reachedVia []leaderTransferEdge
 	searchID   int
+	// minCost is the lowest cost of another leader on any of the nodes.
+	minCost int64
+}
+
+func (h *leaderSearch) updateMinCost() {
+	h.minCost = math.MaxInt64
+	for _, n := range h.nodes {
+		h.minCost = min(h.minCost, n.leaderCost(n.leaders))
+	}
 }
 
 // leaderTransferEdge is one leader transfer on an augmenting path.
@@ -56,14 +68,12 @@ type leaderTransferEdge struct {
 
 func (t *tablePlacement) newLeaderSearch() *leaderSearch {
 	h := &leaderSearch{}
-	for _, region := range t.regions {
-		h.nodes = append(h.nodes, region...)
+	for _, n := range t.nodes {
+		if n.replicas > 0 {
+			n.searchIndex, h.nodes = len(h.nodes), append(h.nodes, n)
+		}
 	}
-	slices.SortFunc(h.nodes, func(a, b *node) int { return a.index - b.index })
-	h.nodes = slices.Compact(h.nodes)
-	for i, n := range h.nodes {
-		n.searchIndex = i
-	}
+	h.updateMinCost()
 	h.ledRegions, h.reachedVia = make([][]int, len(h.nodes)), make([]leaderTransferEdge, len(h.nodes))
 	for i, region := range t.regions {
 		h.ledRegions[region[0].searchIndex] = append(h.ledRegions[region[0].searchIndex], i)
@@ -84,7 +94,7 @@ func (n *node) leaderCost(leaders int) int64 {
 // transfers. It returns false if no chain reduces the cost.
 func (t *tablePlacement) shiftLeader(from *node, h *leaderSearch) bool {
 	cost := from.leaderCost(from.leaders - 1)
-	if !slices.ContainsFunc(h.nodes, func(n *node) bool { return n.leaderCost(n.leaders) < cost }) {
+	if cost <= h.minCost {
 		return false
 	}
 	h.searchID++
@@ -109,6 +119,7 @@ func (t *tablePlacement) shiftLeader(from *node, h *leaderSearch) bool {
 	}
 	best.leaders++
 	from.leaders--
+	h.updateMinCost()
 	for n := best; n != from; {
 		s := h.reachedVia[n.searchIndex]
 		setLeader(t.regions[s.region], slices.Index(t.regions[s.region], n))
