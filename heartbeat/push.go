@@ -7,9 +7,10 @@ import (
 )
 
 // Wake returns a channel that is signaled when Push may have something to send. It returns nil
-// before the first heartbeat. Each heartbeat may change the channel.
+// before the first heartbeat, and for a node that gets no pushes. Each heartbeat may change the
+// channel.
 func (s *Session) Wake() <-chan struct{} {
-	if s.stream == nil {
+	if s.stream == nil || !s.inGroup() && !s.usesRegionLeases() {
 		return nil
 	}
 	return s.stream.wake
