@@ -16,7 +16,7 @@ func (c *comparison) heartbeatWorkload() workload {
 	if c.quick {
 		nodes, regions = 30, 100
 	}
-	return workload{op: "heartbeat", clients: 4, warmup: c.warmup, duration: c.duration, extraArgs: []string{
+	return workload{op: "heartbeat", clients: 32, warmup: c.warmup, duration: c.duration, extraArgs: []string{
 		"--nodes", fmt.Sprint(nodes), "--regions", fmt.Sprint(regions), "--regions-per-table", fmt.Sprint(regions), "--keep",
 	}}
 }

@@ -119,9 +119,9 @@ func (a *app) benchTableCommand() *cobra.Command {
 }
 
 // heartbeatSetupClients is the default --clients of the heartbeat benchmark, where clients only
-// create the tables. It is low, because placing tables on many nodes is CPU-intensive for the
-// members.
-const heartbeatSetupClients = "4"
+// create the tables. It is high enough for creations to share log entries, and low enough for
+// large tables to be created within --timeout.
+const heartbeatSetupClients = "32"
 
 func (a *app) benchHeartbeatCommand() *cobra.Command {
 	h := &bench.HeartbeatBenchmark{ChangedPercent: 5}
