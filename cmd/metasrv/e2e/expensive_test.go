@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
@@ -41,7 +42,7 @@ type expensiveLoad struct {
 
 // Clients send the requests that cost the member most, all at the same time. Each is served or
 // refused, and the member goes on. Afterwards it starts again with its state, and sends the state
-// to another member.
+// to another member. The test logs the p99 of small requests, and its ratio to the idle p99.
 //
 // OVERLOAD is a factor for the numbers of clients, nodes, and regions of each node. With 50, there
 // are a million regions. CGROUP is a folder of a cgroup for the member, such as one with limited
@@ -57,43 +58,10 @@ func TestExpensiveRequests(t *testing.T) {
 	e.m.knowsItsLimit(t)
 	e.fill(t)
 	filled := peakMemory(t, e.m.PID())
-	conn, err := grpc.NewClient(e.m.grpc, grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30), grpc.MaxCallSendMsgSize(1<<30)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = conn.Close() }()
-	e.conn = conn
-
-	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
-	defer cancel()
 	cl := c.client()
-	honest := startProbeClient(ctx, cl)
-	var sending sync.WaitGroup
-	for name, send := range map[string]func(context.Context) error{
-		"a table named 200,000 times":       e.route,
-		"lists that nobody waits for":       e.abandonLists,
-		"lists without a limit":             e.listAll,
-		"the routes of all tables":          e.routeAll,
-		"questions about the whole cluster": e.scan,
-		"waiters for one lock":              e.lock,
-		"results that nobody acknowledges":  e.keepResults,
-		"registrations with other ids":      e.register,
-		"tables that are never committed":   e.create,
-		"bodies that are sent byte by byte": e.sendSlowBodies,
-	} {
-		sending.Go(func() {
-			began := time.Now()
-			err := send(ctx)
-			t.Logf("%s: %s, last refusal: %v", name, time.Since(began).Round(time.Millisecond), err)
-			if !slices.Contains(refusals, status.Code(err)) {
-				t.Errorf("%s: this is no refusal because of load: %v", name, err)
-			}
-		})
-	}
-	sending.Wait()
-
-	honest.end(t)
+	probes := newProbes(t, cl, e.m.conn)
+	idle := probes.measure(t, func() { time.Sleep(time.Duration(min(e.scale, 10)) * time.Second) })
+	probes.report(t, idle, probes.measure(t, func() { e.runProcess(t) }))
 	e.check(t, cl, "after the requests")
 	t.Logf("peak memory %d MB, %d MB before the requests", peakMemory(t, e.m.PID())>>20, filled>>20)
 
@@ -130,50 +98,64 @@ func (e expensiveLoad) check(t *testing.T, cl *client.Client, when string) {
 	}
 }
 
-// probeClient sends small requests, one after the other, and measures their time.
-type probeClient struct {
-	stop  context.CancelFunc
-	asked sync.WaitGroup
-	times []time.Duration
-	err   error
-}
+// expensiveLoadVar makes the test binary send the expensive requests. It has the member's gRPC and
+// HTTP addresses, and the scale.
+const expensiveLoadVar = "E2E_EXPENSIVE_LOAD"
 
-func startProbeClient(ctx context.Context, cl *client.Client) *probeClient {
-	ctx, cancel := context.WithCancel(ctx)
-	h := &probeClient{stop: cancel}
-	h.asked.Go(func() {
-		for n := 0; h.err == nil; n++ {
-			began, err := time.Now(), error(nil)
-			switch n % 3 {
-			case 0:
-				_, err = cl.Store().Put(ctx, &metasrvpb.PutRequest{Key: []byte("honest"), Value: []byte("1")})
-			case 1:
-				_, err = cl.Store().Range(ctx, &metasrvpb.RangeRequest{Key: []byte("honest")})
-			case 2:
-				_, err = cl.Catalog().ListTables(ctx, &metasrvpb.ListTablesRequest{Limit: 10})
-			}
-			if ctx.Err() != nil {
-				return
-			}
-			h.times, h.err = append(h.times, time.Since(began)), err
-			time.Sleep(10 * time.Millisecond)
-		}
-	})
-	return h
-}
-
-// end stops the requests, and fails the test if one of them has failed.
-func (h *probeClient) end(t *testing.T) {
+// runProcess sends the requests from another process, so that their goroutines don't delay the
+// probes. In a measurement, that process has a low priority: real clients have their own machines.
+func (e expensiveLoad) runProcess(t *testing.T) {
 	t.Helper()
-	h.stop()
-	h.asked.Wait()
-	if h.err != nil || len(h.times) == 0 {
-		t.Errorf("%d small requests were sent meanwhile, and the last one failed: %v", len(h.times), h.err)
-		return
+	cmd := exec.CommandContext(t.Context(), os.Args[0])
+	if e.scale > 1 {
+		cmd = exec.CommandContext(t.Context(), "nice", "-n", "10", os.Args[0])
 	}
-	slices.Sort(h.times)
-	t.Logf("%d small requests meanwhile: median %s, 99 %% within %s, slowest %s", len(h.times),
-		h.times[len(h.times)/2], h.times[len(h.times)*99/100], h.times[len(h.times)-1])
+	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%s %s %d", expensiveLoadVar, e.m.grpc, e.m.http, e.scale))
+	out, err := cmd.CombinedOutput()
+	t.Logf("expensive requests:\n%s", out)
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+// sendExpensiveLoad is the main function of the process that runProcess starts.
+func sendExpensiveLoad() (err error) {
+	e := expensiveLoad{m: &member{}}
+	if _, err := fmt.Sscan(os.Getenv(expensiveLoadVar), &e.m.grpc, &e.m.http, &e.scale); err != nil {
+		return err
+	}
+	e.conn, err = grpc.NewClient(e.m.grpc, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30), grpc.MaxCallSendMsgSize(1<<30)))
+	if err != nil {
+		return err
+	}
+	defer func() { _ = e.conn.Close() }()
+	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
+	defer cancel()
+	var sending errgroup.Group
+	for name, send := range map[string]func(context.Context) error{
+		"a table named 200,000 times":       e.route,
+		"lists that nobody waits for":       e.abandonLists,
+		"lists without a limit":             e.listAll,
+		"the routes of all tables":          e.routeAll,
+		"questions about the whole cluster": e.scan,
+		"waiters for one lock":              e.lock,
+		"results that nobody acknowledges":  e.keepResults,
+		"registrations with other ids":      e.register,
+		"tables that are never committed":   e.create,
+		"bodies that are sent byte by byte": e.sendSlowBodies,
+	} {
+		sending.Go(func() error {
+			began := time.Now()
+			err := send(ctx)
+			fmt.Printf("%s: %s, last refusal: %v\n", name, time.Since(began).Round(time.Millisecond), err)
+			if !slices.Contains(refusals, status.Code(err)) {
+				return fmt.Errorf("%s: this is no refusal because of load: %w", name, err)
+			}
+			return nil
+		})
+	}
+	return sending.Wait()
 }
 
 // fill creates nodes and tables, and keeps the nodes alive until the test ends.

@@ -17,6 +17,13 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, execFiltered())
 		os.Exit(1)
 	}
+	if os.Getenv(expensiveLoadVar) != "" {
+		if err := sendExpensiveLoad(); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
+		return
+	}
 	if flag.Parse(); testing.Short() {
 		fmt.Println("skipped with -short: these tests build the programs and run them as processes")
 		return
