@@ -46,6 +46,8 @@ type workload struct {
 	extraArgs []string
 	// whileMeasuring runs concurrently with the load, after the warm-up. It may be nil.
 	whileMeasuring func()
+	// reportOnCancel makes a cancelled metasrv workload return its results so far.
+	reportOnCancel bool
 }
 
 // cluster is a running metasrv or etcd cluster of local processes.

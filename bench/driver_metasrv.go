@@ -2,9 +2,11 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
+	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -70,7 +72,14 @@ func (m metasrvDriver) runWorkload(ctx context.Context, c *cluster, l workload) 
 	if l.keys > 0 {
 		args = append(args, "--keys", fmt.Sprint(l.keys), "--value-size", fmt.Sprint(l.valueSize))
 	}
-	return runLoadCommandWithHook(exec.CommandContext(ctx, m.metactl, append(args, l.extraArgs...)...), l.whileMeasuring)
+	cmd := exec.CommandContext(ctx, m.metactl, append(args, l.extraArgs...)...)
+	if l.reportOnCancel {
+		cmd.Cancel = func() error {
+			// With ErrProcessDone, the exit status alone decides whether the command has failed.
+			return cmp.Or(cmd.Process.Signal(os.Interrupt), os.ErrProcessDone)
+		}
+	}
+	return runLoadCommandWithHook(cmd, l.whileMeasuring)
 }
 
 // runLoadCommand runs the load generator cmd, and parses the JSON report that it prints.

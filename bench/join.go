@@ -21,10 +21,15 @@ import (
 const (
 	joinBenchClients = 64
 	joinBenchRate    = 2000
-	maxJoinTime      = 20 * time.Second
+	// maxBaselineTime is the interval between checkpoints, which affect p99.
+	maxBaselineTime = 40 * time.Second
+	joinTimeout     = 3 * time.Minute
+	// joinPollInterval is long, so that polling adds no load to the measurement.
+	joinPollInterval = 200 * time.Millisecond
 )
 
-// measureJoin compares write latency before and while a new member receives its snapshot.
+// measureJoin compares write latency before and while a new member receives the state. The second
+// measurement ends when the member has caught up.
 func (c *comparison) measureJoin(ctx context.Context, cl *cluster) error {
 	help, err := exec.CommandContext(ctx, c.metactl, "member", "--help").CombinedOutput()
 	if err != nil {
@@ -35,23 +40,25 @@ func (c *comparison) measureJoin(ctx context.Context, cl *cluster) error {
 		return nil
 	}
 	l := c.newWorkload("put", joinBenchClients)
-	l.rate, l.duration = joinBenchRate, min(l.duration, maxJoinTime)
+	l.rate, l.duration = joinBenchRate, min(2*l.duration, maxBaselineTime)
 	without, with := &benchStats{}, &benchStats{}
-	long := l
-	long.duration *= 2 // cover more checkpoints, which affect p99
-	r, err := cl.runWorkload(ctx, cl, long)
+	r, err := cl.runWorkload(ctx, cl, l)
 	if err != nil {
 		return err
 	}
 	without.add(r, 0)
 	var fed time.Duration
-	adding, adds := errgroup.WithContext(ctx)
+	joining, joined := context.WithCancel(ctx)
+	defer joined()
+	l.duration, l.reportOnCancel = joinTimeout, true
+	var adding errgroup.Group
 	adding.Go(func() (err error) {
-		loadgen.Sleep(adds, l.warmup)
-		fed, err = c.addMember(adds, cl)
+		defer joined()
+		loadgen.Sleep(ctx, l.warmup)
+		fed, err = c.addMember(ctx, cl)
 		return err
 	})
-	r, err = cl.runWorkload(ctx, cl, l)
+	r, err = cl.runWorkload(joining, cl, l)
 	if err := errors.Join(err, adding.Wait()); err != nil {
 		return err
 	}
@@ -80,6 +87,11 @@ func (c *comparison) addMember(ctx context.Context, cl *cluster) (time.Duration,
 		return 0, err
 	}
 	cl.processes = append(cl.processes, p)
-	err = awaitFirstRead(ctx, addrs[0])
+	if cl.cores > 0 {
+		if err := p.LimitCPU(cl.cores); err != nil {
+			return 0, err
+		}
+	}
+	err = pollRead(ctx, addrs[0], joinPollInterval, joinTimeout)
 	return time.Since(began), err
 }

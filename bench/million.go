@@ -116,14 +116,19 @@ func (c *comparison) measureRestarts(ctx context.Context, cl *cluster, before []
 
 // awaitFirstRead sends linearizable reads to a member until one is served.
 func awaitFirstRead(ctx context.Context, addr string) error {
-	ctx, cancel := context.WithTimeout(ctx, leaderWaitTimeout)
+	return pollRead(ctx, addr, 5*time.Millisecond, leaderWaitTimeout)
+}
+
+// pollRead is like awaitFirstRead, with the given pause between attempts and the given timeout.
+func pollRead(ctx context.Context, addr string, interval, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
 		err := readOnce(ctx, addr)
 		if err == nil {
 			return nil
 		}
-		if !loadgen.Sleep(ctx, 5*time.Millisecond) {
+		if !loadgen.Sleep(ctx, interval) {
 			return fmt.Errorf("%s serves no linearizable read: %w", addr, err)
 		}
 	}
