@@ -153,8 +153,8 @@ func (in *inbox) respond(rpc raft.RPC, response any, err error) {
 		return
 	}
 	// Drain the snapshot data, because the next request on this connection comes after it. If the
-	// snapshot is rejected, wait first, so that the sender may time out before it transfers a large
-	// snapshot for nothing.
+	// snapshot is rejected, wait first, which slows down the sender's retries. If the request has
+	// expired in the queue, the sender times out meanwhile, and doesn't transfer the rest.
 	in.responders.Go(func() {
 		if err != nil {
 			select {

@@ -51,6 +51,29 @@ func TestSenderOfASnapshotGivesUp(t *testing.T) {
 	}
 }
 
+// A transfer has no overall deadline, so a slow receiver doesn't make it start over.
+func TestSlowReceiverGetsTheWholeSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 64 << 20
+		a, b := testTransports(t, timeout)
+		go func() {
+			rpc := <-b.Consumer()
+			for range size >> 20 {
+				if _, err := io.CopyN(io.Discard, rpc.Reader, 1<<20); err != nil {
+					t.Error(err)
+				}
+				time.Sleep(timeout)
+			}
+			rpc.Respond(&raft.InstallSnapshotResponse{Success: true}, nil)
+		}()
+		var resp raft.InstallSnapshotResponse
+		err := a.InstallSnapshot("b", "b:1", &raft.InstallSnapshotRequest{Size: size}, &resp, io.LimitReader(&countedZeros{}, size))
+		if err != nil || !resp.Success {
+			t.Errorf("success is %v: %v", resp.Success, err)
+		}
+	})
+}
+
 // Connections may be silent between requests, and while a request is handled.
 func TestConnectionsWaitForRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
