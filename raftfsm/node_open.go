@@ -138,7 +138,7 @@ func (n *Node) newRaft(c *raft.Config, snapshots raft.SnapshotStore) (r *raft.Ra
 	started := make(chan struct{})
 	go func() {
 		defer close(started)
-		r, err = raft.NewRaft(c, n.fsm, n.group.logCache, log, snapshots, n.group.trans)
+		r, err = raft.NewRaft(c, n.fsm, snapshotFirstLog{n.group.logCache, n.prefersSnapshot}, log, snapshots, n.group.trans)
 	}()
 	<-started
 	if r == nil && err == nil {

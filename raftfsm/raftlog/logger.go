@@ -65,6 +65,8 @@ func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
 		} else {
 			l.absent.markLeaderSeen()
 		}
+	case msg == "failed to get log" && slices.Equal(args, []any{"index", uint64(1), "error", raft.ErrLogNotFound}):
+		to = slog.LevelDebug // an empty member gets a snapshot
 	case msg == "entering leader state":
 		l.absent.markLeaderSeen()
 	case msg == "failed to make requestVote RPC" && !hasTLSError(args):

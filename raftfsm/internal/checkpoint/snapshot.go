@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
@@ -74,8 +75,12 @@ type DiskCallWrapper func(operation string, bytes int64, call func() error) erro
 // operator can interrupt.
 func CallWithoutTimeout(_ string, _ int64, call func() error) error { return call() }
 
-// installBatchBytes is the number of snapshot bytes that are written per bbolt transaction.
-const installBatchBytes = 16 << 20
+// A snapshot is written in small bbolt transactions, because a large sync delays all other syncs on
+// the disk. The size doubles after each slow commit, so that a disk with slow syncs needs few.
+const (
+	minInstallBatchBytes, maxInstallBatchBytes = 1 << 20, 16 << 20
+	slowCommitTime                             = 250 * time.Millisecond
+)
 
 // ImportSnapshot writes the snapshot in r to f, which must be empty. It writes the meta record
 // last, after verifying the checksum, so a partial checkpoint is never mistaken for a complete one.
@@ -89,7 +94,7 @@ func (f *File) ImportSnapshot(r io.Reader, checkMeta func(*storagepb.ImageMeta) 
 		return err
 	}
 	defer func() { _ = tx.Rollback() }()
-	pending := 0
+	pending, batchBytes := 0, minInstallBatchBytes
 	commit := func() error {
 		return diskCall("a write to "+f.db.Path(), int64(pending), func() error { return tx.Commit() })
 	}
@@ -101,11 +106,15 @@ func (f *File) ImportSnapshot(r io.Reader, checkMeta func(*storagepb.ImageMeta) 
 		if err := b.Put(key, value); err != nil {
 			return err
 		}
-		if pending += len(key) + len(value); pending < installBatchBytes {
+		if pending += len(key) + len(value); pending < batchBytes {
 			return nil
 		}
+		began := time.Now()
 		if err := commit(); err != nil {
 			return err
+		}
+		if time.Since(began) > slowCommitTime {
+			batchBytes = min(2*batchBytes, maxInstallBatchBytes)
 		}
 		pending = 0
 		tx, err = f.db.Begin(true)
