@@ -54,7 +54,7 @@ func NewTracker(cfg Config, term uint64, now time.Time) (*Tracker, error) {
 	t.inventories = inventoryCollector{nodes: &t.nodes, liveness: &t.liveness}
 	t.status = statusReader{cfg: &t.cfg, pauses: &t.pauses, nodes: &t.nodes, records: &t.records, liveness: &t.liveness, leases: &t.leases, failures: &t.failures}
 	t.addresses = addressBook{cfg: &t.cfg, nodes: &t.nodes, records: &t.records, liveness: &t.liveness}
-	t.registrar = registrar{nodes: &t.nodes, records: &t.records, liveness: &t.liveness}
+	t.registrar = registrar{nodes: &t.nodes, records: &t.records, liveness: &t.liveness, newNodes: make(chan struct{}, maxConcurrentNewNodes)}
 	t.SetCounters(&Counters{})
 	return t, nil
 }
