@@ -62,8 +62,8 @@ func (e *Encoder) Encode(v state.View, names []*metasrvpb.TableName, ids []uint6
 	return e.EncodeWithin(context.Background(), v, names, ids, func(int) error { return nil })
 }
 
-// EncodeWithin is like Encode, but calls reserve with the new size before the response grows. It
-// stops if reserve returns an error or ctx is done.
+// EncodeWithin is like Encode, but calls reserve for each requested table, with the size that the
+// response is about to have. It stops if reserve returns an error or ctx is done.
 func (e *Encoder) EncodeWithin(
 	ctx context.Context, v state.View, names []*metasrvpb.TableName, ids []uint64, reserve func(size int) error,
 ) ([]byte, error) {

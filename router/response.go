@@ -48,7 +48,7 @@ func (resp *routeResponse) addOnce(ctx context.Context, i int, r *encodedRoute) 
 	}
 	if resp.seenTables != nil {
 		if _, twice := resp.seenTables[r.id]; twice {
-			return nil
+			return resp.reserve(resp.bytes)
 		}
 		resp.seenTables[r.id] = struct{}{}
 	}

@@ -3,6 +3,7 @@ package admit
 import (
 	"cmp"
 	"context"
+	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -43,6 +44,8 @@ type Limiter struct {
 	// MinPendingLimit is the lower bound of the limit on pending calls, which otherwise equals
 	// --max-streams. The bound keeps a low --max-streams from rejecting bursts of requests.
 	MinPendingLimit atomic.Int64
+	// CPU limits the processors that expensive calls use.
+	CPU *CPULimiter
 	// ReceiveBudget and DecodeBudget are the memory budgets for receiving and for decoding
 	// requests.
 	ReceiveBudget, DecodeBudget MemoryBudget
@@ -53,7 +56,7 @@ type Limiter struct {
 
 // NewLimiter returns a limiter for the connections of c, and registers its metrics.
 func NewLimiter(l Limits, c *ConnTracker, r prometheus.Registerer) *Limiter {
-	m := &Limiter{conns: c, refused: prometheus.NewCounterVec(prometheus.CounterOpts{
+	m := &Limiter{conns: c, CPU: NewCPULimiter(runtime.GOMAXPROCS(0)), refused: prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "metasrv_grpc_refused_total",
 		Help: "Requests and connections that were refused because of a limit, by the flag that sets the limit.",
 	}, []string{"limit"})}

@@ -12,6 +12,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/api/tables"
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
@@ -36,7 +37,7 @@ func (s routerService) Create(ctx context.Context, req *metasrvpb.CreateRequest)
 		}
 		resp, err = s.CreatePublic(ctx, req)
 	}
-	return s.convertResponse(resp, err)
+	return s.convertResponse(ctx, resp, err)
 }
 
 func (s routerService) createSchema(ctx context.Context, name *metasrvpb.TableName) error {
@@ -57,28 +58,36 @@ func (s routerService) Route(ctx context.Context, req *metasrvpb.RouteRequest) (
 	if err != nil {
 		return nil, err
 	}
+	if len(req.GetTableNames()) > respond.MaxCheapItems {
+		if err := admit.Yield(ctx); err != nil {
+			return nil, err
+		}
+	}
 	req.TableNames = slices.DeleteFunc(req.GetTableNames(), func(name *metasrvpb.TableName) bool {
 		id, _, exists := catalog.NamedTable(view, catalog.NameOf(name))
 		return !exists || !tables.IsTablePublic(view, id)
 	})
+	admit.ReleaseCPU(ctx)
 	if len(req.GetTableNames())+len(req.GetTableIds()) == 0 {
 		return &metasrvpb.RouteResponse{Header: view.Header()}, nil
 	}
-	return s.convertResponse(s.Router.Route(ctx, req))
+	resp, err := s.Router.Route(ctx, req)
+	return s.convertResponse(ctx, resp, err)
 }
 
 // Delete implements metasrvpb.RouterServer.
 func (s routerService) Delete(ctx context.Context, req *metasrvpb.DeleteRequest) (*metasrvpb.RouteResponse, error) {
-	return s.convertResponse(s.Router.Delete(ctx, req))
+	resp, err := s.Router.Delete(ctx, req)
+	return s.convertResponse(ctx, resp, err)
 }
 
 // convertResponse rewrites the routes in resp to the GreptimeDB format.
-func (s routerService) convertResponse(resp *metasrvpb.RouteResponse, err error) (*metasrvpb.RouteResponse, error) {
+func (s routerService) convertResponse(ctx context.Context, resp *metasrvpb.RouteResponse, err error) (*metasrvpb.RouteResponse, error) {
 	if err != nil {
 		return nil, err
 	}
 	convertRoutes(resp)
-	encoded, err := convertEncodedRoutes(resp.ProtoReflect().GetUnknown())
+	encoded, err := convertEncodedRoutes(ctx, resp.ProtoReflect().GetUnknown())
 	if err != nil || len(encoded) <= respond.ZeroCopyThresholdBytes { // gRPC won't free this buffer, so release its budget here
 		s.budget.ReleaseUnsent(resp)
 	}
@@ -94,9 +103,14 @@ func (s routerService) convertResponse(resp *metasrvpb.RouteResponse, err error)
 //
 // The result overwrites the input buffer, because the response memory budget identifies the
 // response by that buffer. Overwriting is safe, since a converted route never grows.
-func convertEncodedRoutes(encoded []byte) ([]byte, error) {
+func convertEncodedRoutes(ctx context.Context, encoded []byte) ([]byte, error) {
 	converted := encoded[:0]
-	for read := 0; read < len(encoded); {
+	for read, items := 0, 0; read < len(encoded); items++ {
+		if items > respond.MaxCheapItems {
+			if err := admit.Yield(ctx); err != nil {
+				return nil, err
+			}
+		}
 		_, _, size := protowire.ConsumeField(encoded[read:])
 		if size < 0 {
 			return nil, protowire.ParseError(size)

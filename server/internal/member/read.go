@@ -124,14 +124,18 @@ func (m *Member) BeginLeaderScan(ctx context.Context, h *metasrvpb.RequestHeader
 	return view, release, err
 }
 
-// BeginScan waits for a slot in the scan concurrency limiter. Call it after ReadState or
-// ReadAsLeader, so that no slot is occupied during a slow read barrier.
+// BeginScan waits for a slot in the scan concurrency limiter, and for a time slice. Call it after
+// ReadState or ReadAsLeader, so that no slot is occupied during a slow read barrier.
 //
 // To avoid pinning old state in memory, it releases view while waiting, and then points view at the
 // current state.
 func (m *Member) BeginScan(ctx context.Context, view *ReadView) (release func(), err error) {
 	view.View = nil
 	if release, err = m.AcquireScanSlot(ctx, admit.MaxConcurrentScans()); err != nil {
+		return nil, err
+	}
+	if err := admit.Yield(ctx); err != nil {
+		release()
 		return nil, err
 	}
 	if view.ageKnown {

@@ -11,6 +11,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/member"
 )
 
@@ -43,7 +44,7 @@ func (m *Monitor) ClusterStats(ctx context.Context, req *metasrvpb.StatsRequest)
 	unserved, route := cluster.NewRegionHealthCounter(m.member.PauseReason(view) != ""), &storagepb.RouteRecord{}
 	unserved.AddHealthyTables(fewest)
 	for stored, err := range index.PossiblyUnhealthyRoutes(cluster, 0) {
-		if err = cmp.Or(err, ctx.Err()); err == nil {
+		if err = cmp.Or(err, admit.Yield(ctx)); err == nil {
 			err = stored.Decode(route)
 		}
 		if err != nil {

@@ -92,6 +92,8 @@ func (r *unaryReceiver) withMemoryBudget(fullMethod string, next grpc.MethodHand
 			return next(service, ctx, decode, intercept)
 		}
 		began := time.Now()
+		ctx = r.Limiter.CPU.WithCall(ctx)
+		defer admit.ReleaseCPU(ctx)
 		var receiveMem, decodeMem admit.MemoryReservation
 		defer receiveMem.Shrink(0)
 		defer decodeMem.Shrink(0)
@@ -148,6 +150,7 @@ func (r *unaryReceiver) receive(ctx context.Context, fullMethod string, in messa
 		receiveMem.Shrink(data.Len())
 	}
 	if data.Len() > admit.SmallRequestBytes {
+		defer admit.ReleaseCPU(ctx)
 		if *decodeMem, err = r.reserveDecodeMemory(ctx, &data, m); err != nil {
 			data.Free()
 			return err
@@ -157,13 +160,22 @@ func (r *unaryReceiver) receive(ctx context.Context, fullMethod string, in messa
 }
 
 // reserveDecodeMemory reserves the memory needed to decode data into m. A request that exceeds the
-// budget reserves all of it.
+// budget reserves all of it. If decoding is expensive, it also waits for a time slice.
 func (r *unaryReceiver) reserveDecodeMemory(ctx context.Context, data *mem.BufferSlice, m any) (admit.MemoryReservation, error) {
+	if data.Len() > admit.StreamWindowBytes {
+		if err := admit.Yield(ctx); err != nil {
+			return admit.MemoryReservation{}, err
+		}
+	}
 	cost, err := admit.DecodeCost(data, m)
 	if err != nil || cost <= admit.StreamWindowBytes {
 		return admit.MemoryReservation{}, err
 	}
+	admit.ReleaseCPU(ctx)
 	taken, err := r.Limiter.DecodeBudget.Reserve(ctx, cost)
+	if err == nil {
+		err = admit.Yield(ctx)
+	}
 	if errors.Is(err, metasrv.ErrOverloaded) {
 		err = r.toNotReadyOnFollower(err)
 	}

@@ -124,6 +124,11 @@ func (p *Page) reserveMemory(size int) error {
 		return nil
 	}
 	p.shrinkReservation(0)
+	if p.budget.Memory.TryAcquire(need) {
+		p.reserved = need
+		return nil
+	}
+	admit.ReleaseCPU(p.ctx)
 	acquire := p.budget.Memory.Acquire
 	if need <= initialReservationBytes { // skip the queue limit, because the response is still tiny
 		acquire = p.budget.Memory.AcquireIgnoringQueueLimit

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
 // entriesFieldNumber is the protobuf field number that most list responses use for their entries.
@@ -15,6 +16,10 @@ const entriesFieldNumber = 2
 
 // ContextCheckPeriod is the number of scanned items between checks for cancellation.
 const ContextCheckPeriod = 64
+
+// MaxCheapItems is the number of items that a call may read before it counts as expensive. See
+// admit.CPULimiter.
+const MaxCheapItems = 256
 
 // Page accumulates the entries of a list response. It encodes each entry immediately, because
 // encoded entries use much less memory than messages. The caller must call Close or Paginate.
@@ -78,12 +83,15 @@ const defaultTooLargeHint = "read it in pages: set limit, and ask for the next p
 func (p *Page) Size() int { return p.fullBufferBytes + len(p.encoded) }
 
 // CheckContext returns an error if the request was cancelled. Call it for every scanned item. It
-// consults the context only every ContextCheckPeriod calls.
+// consults the context only every ContextCheckPeriod calls. A long list also yields the processor.
 func (p *Page) CheckContext() error {
-	if p.candidates++; p.candidates%ContextCheckPeriod == 0 && p.ctx.Err() != nil {
-		return context.Cause(p.ctx)
+	switch p.candidates++; {
+	case p.candidates%ContextCheckPeriod != 0:
+		return nil
+	case p.candidates > MaxCheapItems:
+		return admit.Yield(p.ctx)
 	}
-	return nil
+	return context.Cause(p.ctx)
 }
 
 // Add encodes m and appends it to the page.
@@ -156,6 +164,7 @@ func (p *Page) Reserve(size int) error {
 	if p.releaseScan != nil {
 		p.releaseScan()
 	}
+	admit.ReleaseCPU(p.ctx)
 	err := p.budget.acquireLargeResponseSlot(p.ctx)
 	p.holdsLargeSlot = err == nil
 	return err

@@ -1,6 +1,7 @@
 package tables
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -10,6 +11,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/watch"
@@ -59,9 +61,13 @@ func (s *RouterService) create(ctx context.Context, req *metasrvpb.CreateRequest
 		return nil, err
 	}
 	for plans := 1; ; plans++ {
+		if err := admit.Yield(ctx); err != nil { // a placement looks at all nodes
+			return nil, err
+		}
 		view := s.member.View()
 		var result storagepb.TableResult
 		command, done, err := t.Creations.Plan(ctx, view, req, public)
+		admit.ReleaseCPU(ctx)
 		if err != nil {
 			h, err := s.member.ResultOfEarlierAttempt(ctx, req.GetHeader(), err, &result)
 			if err != nil {
@@ -106,7 +112,9 @@ func (s *RouterService) Route(ctx context.Context, req *metasrvpb.RouteRequest) 
 	page := s.budget.NewPage(ctx, 0)
 	defer page.Close()
 	page.TooLargeHint = "ask for the routes of fewer tables at a time"
-	routes, err := s.routes.EncodeWithin(ctx, view.View, req.GetTableNames(), req.GetTableIds(), page.Reserve)
+	routes, err := s.routes.EncodeWithin(ctx, view.View, req.GetTableNames(), req.GetTableIds(), func(size int) error {
+		return cmp.Or(page.CheckContext(), page.Reserve(size))
+	})
 	if err != nil {
 		return nil, err
 	}
