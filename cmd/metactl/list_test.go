@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -106,30 +108,43 @@ func TestListThatFailsIsMarkedIncomplete(t *testing.T) {
 	}
 }
 
-// Each page is written before the next one is requested. Later pages keep the column widths if they
+// pageRecorder passes each write to a function.
+type pageRecorder func(text string)
+
+func (r pageRecorder) Write(b []byte) (int, error) {
+	r(string(b))
+	return len(b), nil
+}
+
+// Each page is written while the next one is fetched. Later pages keep the column widths if they
 // can.
 func TestListIsWrittenAsItArrives(t *testing.T) {
-	var out bytes.Buffer
-	a := newTestApp(stdStreams{out: &out, err: &out})
-	a.format = output.FormatTable
-	l := procedurePages(5, -1)
-	fetch := l.Fetch
-	var written []string
-	l.Fetch = func(ctx context.Context, token string) (*metasrvpb.ListProceduresResponse, error) {
-		if _, bounded := ctx.Deadline(); !bounded {
-			t.Error("a page may take forever")
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		var written []string
+		out := pageRecorder(func(text string) {
+			written = append(written, time.Since(began).String(), text)
+			time.Sleep(time.Second)
+		})
+		a := newTestApp(stdStreams{out: out, err: out})
+		a.format = output.FormatTable
+		l := procedurePages(5, -1)
+		fetch := l.Fetch
+		l.Fetch = func(ctx context.Context, token string) (*metasrvpb.ListProceduresResponse, error) {
+			if _, bounded := ctx.Deadline(); !bounded {
+				t.Error("a page may take forever")
+			}
+			time.Sleep(time.Second)
+			return fetch(ctx, token)
 		}
-		written = append(written, out.String())
-		out.Reset()
-		return fetch(ctx, token)
-	}
-	if err := printPagedList(t.Context(), a, l); err != nil {
-		t.Fatal(err)
-	}
-	want := []string{"", "ID  REASON  STATE\n1   <b>     -\n2   <b>x    -\n", "3   <b>xx   -\n4   <b>xxx  -\n", "5   <b>xxxx  -\n"}
-	if diff := cmp.Diff(want, append(written, out.String())); diff != "" {
-		t.Error(diff)
-	}
+		if err := printPagedList(t.Context(), a, l); err != nil {
+			t.Fatal(err)
+		}
+		want := []string{"1s", "ID  REASON  STATE\n1   <b>     -\n2   <b>x    -\n", "2s", "3   <b>xx   -\n4   <b>xxx  -\n", "3s", "5   <b>xxxx  -\n"}
+		if diff := cmp.Diff(want, written); diff != "" {
+			t.Error(diff)
+		}
+	})
 }
 
 // The age of a stale list is the greatest age of its pages.
@@ -151,8 +166,8 @@ func TestStaleListTellsItsAge(t *testing.T) {
 	}
 }
 
-// If a reader such as head closes its input, the list ends without an error, and no further page is
-// requested. A full disk is an error.
+// If a reader such as head closes its input, the list ends without an error, and only one page
+// has been requested in advance. A full disk is an error.
 func TestReaderThatGoesAwayEndsAList(t *testing.T) {
 	c := startCluster(t, "healthy")
 	defer c.stop()
@@ -184,7 +199,7 @@ func TestReaderThatGoesAwayEndsAList(t *testing.T) {
 		pages++
 		return fetch(ctx, token)
 	}
-	if err := printPagedList(t.Context(), a, l); !errors.Is(err, syscall.EPIPE) || pages != 1 {
+	if err := printPagedList(t.Context(), a, l); !errors.Is(err, syscall.EPIPE) || pages != 2 {
 		t.Errorf("%d pages were asked for: %v", pages, err)
 	}
 }

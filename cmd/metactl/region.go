@@ -60,23 +60,20 @@ func (a *app) regionCommand() *cobra.Command {
 }
 
 func (a *app) listRegions(ctx context.Context, c *client.Client, req *metasrvpb.ListRegionsRequest) error {
+	if a.format != output.FormatJSON && !req.OnlyProblems {
+		return printPagedList(ctx, a, regionTable(c, req))
+	}
 	l := output.PagedList[*metasrvpb.ListRegionsResponse]{
 		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListRegionsResponse, error) {
 			req.PageToken, req.Limit = token, pageLimit(token)
 			return c.Cluster().ListRegions(ctx, req)
 		},
-		Columns: func(*metasrvpb.ListRegionsResponse) []string {
-			return []string{"REGION", "TABLE", "STATE", "LEADER", "FOLLOWERS", "LEADER EPOCH", "CONF VERSION", "ROWS", "SIZE"}
-		},
-		Rows: addRegionRows,
+		Columns: func(*metasrvpb.ListRegionsResponse) []string { return []string{"REGION", "TABLE", "LEADER", "PROBLEM"} },
+		Rows:    addProblemRows,
+		Empty:   "no region has a problem",
 	}
-	if req.OnlyProblems {
-		l.Columns = func(*metasrvpb.ListRegionsResponse) []string { return []string{"REGION", "TABLE", "LEADER", "PROBLEM"} }
-		l.Rows = addProblemRows
-		l.Empty = "no region has a problem"
-		if a.stale {
-			l.Empty = "no problem is known"
-		}
+	if a.stale {
+		l.Empty = "no problem is known"
 	}
 	err := printPagedList(ctx, a, l)
 	switch {
@@ -100,19 +97,6 @@ func (a *app) warnIfHeartbeatsPending(ctx context.Context, c *client.Client) {
 	}
 }
 
-func addRegionRows(g *output.Grid, page *metasrvpb.ListRegionsResponse) {
-	for _, r := range page.Regions {
-		leader, followers := leaderAndFollowers(r)
-		stat := leader.GetStat()
-		rows, bytes := output.EmptyCell, output.EmptyCell
-		if stat != nil {
-			rows, bytes = output.Number(stat.ApproximateRows), output.Size(stat.ApproximateSize)
-		}
-		g.Row(metasrv.RegionID(r.RegionId).String(), tableName(r.GetTableName()), regionState(r),
-			replicaText(leader), followers, output.Number(r.LeaderEpoch), output.Number(r.ConfVersion), rows, bytes)
-	}
-}
-
 func addProblemRows(g *output.Grid, page *metasrvpb.ListRegionsResponse) {
 	for _, r := range page.Regions {
 		leader, _ := leaderAndFollowers(r)
@@ -123,7 +107,10 @@ func addProblemRows(g *output.Grid, page *metasrvpb.ListRegionsResponse) {
 // regionState returns the STATE column of r: the table state, plus "demoting" during a leader
 // transfer.
 func regionState(r *metasrvpb.RegionInfo) string {
-	text := output.EnumName(r.TableState, "TABLE_STATE_")
+	text := "public" // saves a lookup by reflection for nearly all regions
+	if r.TableState != metasrvpb.TableState_TABLE_STATE_PUBLIC {
+		text = output.EnumName(r.TableState, "TABLE_STATE_")
+	}
 	if r.Demoting {
 		text += ", demoting"
 	}

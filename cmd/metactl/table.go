@@ -223,7 +223,7 @@ func peerText(peers []*metasrvpb.Peer, index uint64) string {
 	return nodeText(peers[index])
 }
 
-func nodeText(p *metasrvpb.Peer) string { return fmt.Sprintf("%d (%s)", p.GetId(), p.GetAddr()) }
+func nodeText(p *metasrvpb.Peer) string { return output.Number(p.GetId()) + " (" + p.GetAddr() + ")" }
 
 func (a *app) tableDropCommand() *cobra.Command {
 	yes := false

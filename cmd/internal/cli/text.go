@@ -56,7 +56,10 @@ func isControl(r rune) bool {
 // columns. A combining accent needs none.
 func DisplayWidth(text string) int {
 	n := 0
-	for _, r := range text {
+	for n < len(text) && text[n] < utf8.RuneSelf {
+		n++
+	}
+	for _, r := range text[n:] {
 		n += runeWidth(r)
 	}
 	return n

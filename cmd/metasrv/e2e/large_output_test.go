@@ -11,6 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/types/known/emptypb"
+
 	"github.com/metasrv/metasrv/internal/proc"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -78,6 +82,10 @@ func TestLargeClusterIsShown(t *testing.T) {
 			err = errors.Join(cmd.Wait(), ignoreEnd(err))
 			t.Logf("%d lines, the first after %s, all after %s, with %d MB",
 				lines, first.Round(time.Millisecond), time.Since(began).Round(time.Millisecond), memory>>20)
+			if took := time.Since(began); test.command == "region list" {
+				member := timeRegionPages(t, c.client())
+				t.Logf("%.1f times the %s in which the member sends the pages", took.Seconds()/member.Seconds(), member.Round(time.Millisecond))
+			}
 			// With a single member, the cluster tolerates no failure.
 			if degraded := test.command == "status" && cmd.ProcessState.ExitCode() == 3; err != nil && !degraded || lines < test.lines {
 				t.Errorf("%d lines, want %d; %v", lines, test.lines, err)
@@ -86,6 +94,30 @@ func TestLargeClusterIsShown(t *testing.T) {
 				t.Errorf("metactl took %d MB", memory>>20)
 			}
 		})
+	}
+}
+
+// timeRegionPages returns how long it takes to receive all regions, without decoding them.
+func timeRegionPages(t *testing.T, conn grpc.ClientConnInterface) time.Duration {
+	t.Helper()
+	tokenField := (&metasrvpb.ListRegionsResponse{}).ProtoReflect().Descriptor().Fields().ByName("next_page_token").Number()
+	began := time.Now()
+	for req := (&metasrvpb.ListRegionsRequest{Limit: 5000}); ; {
+		page := &emptypb.Empty{}
+		if err := conn.Invoke(t.Context(), metasrvpb.Cluster_ListRegions_FullMethodName, req, page); err != nil {
+			t.Fatal(err)
+		}
+		req.PageToken = ""
+		for b := page.ProtoReflect().GetUnknown(); len(b) > 0; {
+			field, _, n := protowire.ConsumeField(b)
+			if field == tokenField {
+				req.PageToken, _ = protowire.ConsumeString(b[protowire.SizeTag(field):])
+			}
+			b = b[n:]
+		}
+		if req.PageToken == "" {
+			return time.Since(began)
+		}
 	}
 }
 

@@ -30,7 +30,7 @@ func Duration(d time.Duration) string {
 func Size(bytes uint64) string {
 	const units = "KMGTPE"
 	if bytes < 1024 {
-		return fmt.Sprintf("%d B", bytes)
+		return Number(bytes) + " B"
 	}
 	f, i := float64(bytes)/1024, 0
 	for f >= 1024 && i < len(units)-1 {

@@ -1,8 +1,7 @@
 package output
 
 import (
-	"slices"
-	"strings"
+	"cmp"
 
 	"github.com/metasrv/metasrv/cmd/internal/cli"
 )
@@ -13,9 +12,18 @@ const columnGap = 2
 // Grid is a text table with aligned columns. Column widths carry over from one Flush to the next,
 // and only grow.
 type Grid struct {
-	out    *Printer
-	rows   [][]string
+	out *Printer
+	// cells holds the cells of all unwritten rows, and rows the number of cells in each row.
+	cells  []cell
+	rows   []int
 	widths []int
+	buf    []byte
+}
+
+// cell is escaped text with its width in terminal columns.
+type cell struct {
+	text  string
+	width int
 }
 
 // NewGrid returns a Grid with the given column headers. Without columns, it has no header row.
@@ -29,34 +37,34 @@ func NewGrid(to *Printer, columns ...string) *Grid {
 
 // Row adds a row, and escapes control characters in its cells.
 func (g *Grid) Row(cells ...string) {
-	row := make([]string, len(cells))
-	for i, c := range cells {
-		if c == "" {
-			c = EmptyCell
-		}
-		row[i] = cli.Sanitize(c)
+	for i, text := range cells {
+		c := cell{text: cli.Sanitize(cmp.Or(text, EmptyCell))}
 		if i == len(g.widths) {
 			g.widths = append(g.widths, 0)
 		}
 		if i < len(cells)-1 { // the last cell needs no padding
-			g.widths[i] = max(g.widths[i], cli.DisplayWidth(row[i]))
+			c.width = cli.DisplayWidth(c.text)
+			g.widths[i] = max(g.widths[i], c.width)
 		}
+		g.cells = append(g.cells, c)
 	}
-	g.rows = append(g.rows, row)
+	g.rows = append(g.rows, len(cells))
 }
 
 // Flush writes the rows that were added since the last flush.
 func (g *Grid) Flush() {
-	var b strings.Builder
-	for _, row := range g.rows {
-		for i, cell := range row {
-			b.WriteString(cell)
-			if i < len(row)-1 {
-				b.WriteString(strings.Repeat(" ", g.widths[i]-cli.DisplayWidth(cell)+columnGap))
+	b, cells := g.buf[:0], g.cells
+	for _, n := range g.rows {
+		for i, c := range cells[:n] {
+			b = append(b, c.text...)
+			if i < n-1 {
+				for range g.widths[i] - c.width + columnGap {
+					b = append(b, ' ')
+				}
 			}
 		}
-		b.WriteByte('\n')
+		b, cells = append(b, '\n'), cells[n:]
 	}
-	g.rows = slices.Delete(g.rows, 0, len(g.rows))
-	g.out.Printf("%s", SafeText(b.String()))
+	g.buf, g.cells, g.rows = b, g.cells[:0], g.rows[:0]
+	_ = g.out.write(b) // the printer keeps the error
 }

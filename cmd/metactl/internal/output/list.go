@@ -3,6 +3,7 @@ package output
 import (
 	"context"
 	"slices"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 
@@ -18,7 +19,8 @@ type Page interface {
 
 // PagedList defines how to fetch a paginated list, and how to print it as a table.
 type PagedList[P Page] struct {
-	// Fetch returns the page for a token. The token of the first page is "".
+	// Fetch returns the page for a token. The token of the first page is "". Fetch runs
+	// concurrently with the other functions, but not with itself.
 	Fetch func(ctx context.Context, token string) (P, error)
 	// Columns returns the column headers for page.
 	Columns func(page P) []string
@@ -48,23 +50,37 @@ func (l PagedList[P]) Show(ctx context.Context, r Renderer) error {
 		to = &jsonPageWriter[P]{out: r.Out, headerLast: r.Stale}
 	}
 	var header *metasrvpb.ResponseHeader
-	var page P
-	for token, first := "", true; first || token != ""; first = false {
-		var err error
-		page, err = l.Fetch(ctx, token)
-		if err != nil && !first {
-			return &IncompleteListError{err}
-		}
-		if err != nil {
-			return err
-		}
-		header = mergeHeaders(header, page.GetHeader())
-		if err := to.write(page); err != nil {
-			return err
-		}
-		token = page.GetNextPageToken()
+	page, err := l.Fetch(ctx, "")
+	if err != nil {
+		return err
 	}
-	return to.end(page, header)
+	for page.GetNextPageToken() != "" {
+		header = mergeHeaders(header, page.GetHeader())
+		if page, err = l.writeAndFetchNext(ctx, to, page); err != nil {
+			return err
+		}
+	}
+	if err := to.write(page); err != nil {
+		return err
+	}
+	return to.end(page, mergeHeaders(header, page.GetHeader()))
+}
+
+// writeAndFetchNext writes page while it fetches the next page.
+func (l PagedList[P]) writeAndFetchNext(ctx context.Context, to pageWriter[P], page P) (next P, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var fetching sync.WaitGroup
+	var fetchErr error
+	fetching.Go(func() { next, fetchErr = l.Fetch(ctx, page.GetNextPageToken()) })
+	if err = to.write(page); err != nil {
+		cancel()
+	}
+	fetching.Wait()
+	if err == nil && fetchErr != nil {
+		err = &IncompleteListError{fetchErr}
+	}
+	return next, err
 }
 
 // IncompleteListError means that only the first part of a list was shown.

@@ -166,5 +166,5 @@ func (j *jsonPageWriter[P]) end(last P, header *metasrvpb.ResponseHeader) error 
 // flush writes and resets the buffer.
 func (j *jsonPageWriter[P]) flush() error {
 	defer j.buf.Reset()
-	return j.out.PrintRaw(j.buf.String())
+	return j.out.write(j.buf.Bytes())
 }

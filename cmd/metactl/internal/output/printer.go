@@ -40,6 +40,14 @@ func (p *Printer) PrintRaw(s string) error {
 	return p.err
 }
 
+// write is like PrintRaw, for bytes.
+func (p *Printer) write(b []byte) error {
+	if p.err == nil {
+		_, p.err = p.w.Write(b)
+	}
+	return p.err
+}
+
 // PrintKey prints a key of the key-value store, followed by a newline. Control characters are
 // escaped only on a terminal.
 func (p *Printer) PrintKey(b []byte) { p.printStoredBytes(b, Textf("%s", b)) }
