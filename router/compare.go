@@ -55,9 +55,10 @@ func CompareReport(
 		c.Waits = true // send no instructions: they would overwrite the reported epochs
 	} else if public {
 		for _, region := range c.record.Route.Regions {
-			if err := c.compareRegion(region); err != nil {
-				return heartbeat.ComparisonResult{}, err
-			}
+			c.compareRegion(region)
+		}
+		if err := c.describeLearners(); err != nil {
+			return heartbeat.ComparisonResult{}, err
 		}
 	}
 	return c.ComparisonResult, nil
@@ -85,6 +86,11 @@ type tableComparison struct {
 	record  Record
 	report  []heartbeat.RegionReport
 	address func(metasrv.NodeID) string
+	// nextReport is the likely index of the next replica in report.
+	nextReport int
+	// learners lists the AddLearner instructions, and learnerRegions the region of each.
+	learners       []*metasrvpb.AddLearner
+	learnerRegions []*storagepb.RegionRecord
 	heartbeat.ComparisonResult
 }
 
@@ -126,9 +132,9 @@ func (c *tableComparison) addInstruction(i *metasrvpb.Instruction) {
 
 // compareRegion checks the node's replica of region against its report, and adds any needed
 // instructions. The table must be PUBLIC.
-func (c *tableComparison) compareRegion(region *storagepb.RegionRecord) error {
+func (c *tableComparison) compareRegion(region *storagepb.RegionRecord) {
 	if AwaitsRestore(region) {
-		return nil // send no instruction: it would overwrite the reported epoch
+		return // send no instruction: it would overwrite the reported epoch
 	}
 	for _, replica := range region.Replicas {
 		if replica.NodeId != uint64(c.reporter.Node) {
@@ -138,15 +144,11 @@ func (c *tableComparison) compareRegion(region *storagepb.RegionRecord) error {
 			c.recordAbsent(region, replica, true)
 			continue // no instruction can fix a lost replica
 		}
-		at := slices.IndexFunc(c.report, func(r heartbeat.RegionReport) bool {
-			return uint64(r.Region) == region.RegionId && uint64(r.Replica) == replica.ReplicaId
-		})
+		at := c.findReport(region, replica)
 		switch leads := region.LeaderReplicaId == replica.ReplicaId; {
 		case at < 0:
 			c.recordAbsent(region, replica, false)
-			if err := c.openMissingReplica(region, replica); err != nil {
-				return err
-			}
+			c.openMissingReplica(region, replica)
 		case leads && region.Demoting:
 			c.Demoting = append(c.Demoting, metasrv.RegionID(region.RegionId))
 			c.demote(region, c.report[at], "the region is being handed over")
@@ -158,7 +160,20 @@ func (c *tableComparison) compareRegion(region *storagepb.RegionRecord) error {
 			c.compareFollower(region, replica, c.report[at])
 		}
 	}
-	return nil
+}
+
+// findReport returns the index of replica in the report, or -1. The search starts behind the last
+// match, because reports and routes usually have the same order.
+func (c *tableComparison) findReport(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord) int {
+	for _, from := range [...]int{c.nextReport, 0} {
+		for i := from; i < len(c.report); i++ {
+			if r := &c.report[i]; uint64(r.Region) == region.RegionId && uint64(r.Replica) == replica.ReplicaId {
+				c.nextReport = i + 1
+				return i
+			}
+		}
+	}
+	return -1
 }
 
 func (c *tableComparison) recordAbsent(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord, lost bool) {
@@ -169,24 +184,32 @@ func (c *tableComparison) recordAbsent(region *storagepb.RegionRecord, replica *
 
 // openMissingReplica instructs the node to open a replica that it doesn't report. A learner may not
 // exist yet, so it gets AddLearner, which is idempotent.
-func (c *tableComparison) openMissingReplica(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord) error {
+func (c *tableComparison) openMissingReplica(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord) {
 	if !replica.Learner {
 		c.addInstruction(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_OpenRegion{
 			OpenRegion: &metasrvpb.OpenRegion{ReplicaId: replica.ReplicaId, Config: c.regionConfig(region)},
 		}})
+		return
+	}
+	add := &metasrvpb.AddLearner{ReplicaId: replica.ReplicaId, Config: c.regionConfig(region)}
+	c.addInstruction(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_AddLearner{AddLearner: add}})
+	c.learners, c.learnerRegions = append(c.learners, add), append(c.learnerRegions, region)
+}
+
+// describeLearners adds the table and the region to each AddLearner instruction. It decodes the
+// table once for all of them.
+func (c *tableComparison) describeLearners() error {
+	if len(c.learners) == 0 {
 		return nil
 	}
-	full, err := Get(c.view, metasrv.TableID(c.record.Table.Id))
+	table, err := catalog.GetPublicTable(c.view, metasrv.TableID(c.record.Table.Id))
 	if err != nil {
 		return err
 	}
-	add := &metasrvpb.AddLearner{ReplicaId: replica.ReplicaId, Config: c.regionConfig(region), Table: catalog.ToTable(full.Table)}
-	for _, route := range NewBuilder(c.address).Add(full).RegionRoutes {
-		if route.Region.Id == region.RegionId {
-			add.Region = route.Region
-		}
+	route := NewBuilder(c.address).Add(Record{Table: table, Route: &storagepb.RouteRecord{Regions: c.learnerRegions}})
+	for i, add := range c.learners {
+		add.Table, add.Region = catalog.ToTable(table), route.RegionRoutes[i].Region
 	}
-	c.addInstruction(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_AddLearner{AddLearner: add}})
 	return nil
 }
 

@@ -284,3 +284,27 @@ func TestConcerned(t *testing.T) {
 		t.Errorf("concerned are %v, want %v", got, want)
 	}
 }
+
+// Each new learner must be told its own region, and must not cost a pass over the whole table.
+func TestManyMissingLearners(t *testing.T) {
+	const regions, learners = 500, 20
+	c := newCluster(t)
+	table := c.public("t", regions, 1, 2)
+	for _, region := range table.Route.Regions[regions-learners:] {
+		c.change(to(region, &storagepb.AddReplica{NodeId: 4, Incarnation: c.incarnation(4)}))
+	}
+	allocations := testing.AllocsPerRun(1, func() {
+		a, err := router.Rules{}.Agree(c.View(), heartbeat.Reporter{Node: 4, KeepsLeases: true}, metasrv.TableID(table.Table.Id), nil)
+		if err != nil || len(a.Instructions) != learners {
+			t.Fatalf("told %q, %v", told(a), err)
+		}
+		for _, i := range a.Instructions {
+			if add := i.GetAddLearner(); add.GetRegion().GetId() != add.GetConfig().GetRegionId() || add.GetTable().GetId() != table.Table.Id {
+				t.Errorf("told %v", add)
+			}
+		}
+	})
+	if allocations > regions*learners {
+		t.Errorf("%.0f allocations for %d learners in a table of %d regions", allocations, learners, regions)
+	}
+}
