@@ -151,37 +151,39 @@ func (p *Counter) applyFeed(ctx context.Context, revision uint64) (bool, error) 
 		if err != nil {
 			return false, err
 		}
-		touched := map[metasrv.TableID]bool{}
-		for _, r := range revisions {
-			if r.Number > revision {
-				break
-			}
-			if err := p.applyRevision(r, touched); err != nil {
-				p.byNode = nil // force a full recount after the partial update
-				return false, err
-			}
-		}
-		if err := p.recountReservations(touched); err != nil {
-			p.byNode = nil
+		if err := p.applyRevisions(revisions, revision); err != nil {
+			p.byNode = nil // force a full recount after the partial update
 			return false, err
 		}
 	}
 	return true, nil
 }
 
-// applyRevision updates the counts for the changes in r. It adds the tables whose reservations may
-// have changed to touched.
-func (p *Counter) applyRevision(r state.Revision, touched map[metasrv.TableID]bool) error {
-	for _, c := range r.Changes {
-		if strings.HasPrefix(c.Key, heartbeat.NodePrefix) {
-			p.nodesRevision = r.Number
+// applyRevisions updates the counts for the revisions up to last. Consecutive changes of one route
+// count as one change, because a drain changes a large route once for each step of each region.
+func (p *Counter) applyRevisions(revisions []state.Revision, last uint64) error {
+	touched := map[metasrv.TableID]bool{} // tables whose reservations may have changed
+	var routes []state.Change
+	for _, r := range revisions {
+		if r.Number > last {
+			break
 		}
-		if id, is := catalog.TableOf(c.Key); is && (p.reservedByTable[id] != nil || catalog.ThroughputIn(c.Value) != catalog.Throughput{}) {
-			touched[id] = true
+		for _, c := range r.Changes {
+			if id, is := catalog.TableOf(c.Key); is && (p.reservedByTable[id] != nil || catalog.ThroughputIn(c.Value) != catalog.Throughput{}) {
+				touched[id] = true
+			}
+			switch n := len(routes); {
+			case strings.HasPrefix(c.Key, heartbeat.NodePrefix):
+				p.nodesRevision = r.Number
+			case n > 0 && routes[n-1].Key == c.Key:
+				routes[n-1].Value = c.Value
+			case strings.HasPrefix(c.Key, router.RoutePrefix):
+				routes = append(routes, c)
+			}
 		}
-		if !strings.HasPrefix(c.Key, router.RoutePrefix) {
-			continue
-		}
+		p.revision = r.Number
+	}
+	for _, c := range routes {
 		id, err := router.TableOfRoute(c.Key)
 		if err != nil {
 			return err
@@ -198,8 +200,7 @@ func (p *Counter) applyRevision(r state.Revision, touched map[metasrv.TableID]bo
 			return err
 		}
 	}
-	p.revision = r.Number
-	return nil
+	return p.recountReservations(touched)
 }
 
 // recountAll rebuilds the counts from all routes in v. It is not cancellable, because the next
