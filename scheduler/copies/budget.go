@@ -11,6 +11,18 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
+const (
+	// maxSmallBytes is the size of the largest small replica. The copy of a small replica spends
+	// most of its time waiting for heartbeats, and loads its nodes little.
+	maxSmallBytes = 4 << 20
+	// fullWeight is the weight of a copy that is not small. A small copy has the weight 1.
+	fullWeight = 16
+)
+
+// IsSmall reports whether a replica of the given size in bytes is small. A size of 0 is unknown,
+// and so is not small.
+func IsSmall(size uint64) bool { return 0 < size && size <= maxSmallBytes }
+
 // Budget decides whether another replica copy may start. The source of a copy is always the region
 // leader's node.
 type Budget struct {
@@ -19,10 +31,12 @@ type Budget struct {
 	RepairWaiting bool
 
 	limits *metasrvpb.SchedulerSettings
-	// byNode counts the copies from and to each node, bySource the copies from each node, and total
-	// all copies.
+	// byNode is the weight of the copies from and to each node, bySource the weight of the copies
+	// from each node, and weight the weight of all copies.
 	byNode, bySource map[metasrv.NodeID]int
-	total            int
+	weight           int
+	// total is the number of copies.
+	total int
 	// bytesLeft is the balance of the bandwidth token bucket. It is negative if the bucket is
 	// overdrawn.
 	bytesLeft float64
@@ -37,10 +51,21 @@ func New(limits *metasrvpb.SchedulerSettings, b *BandwidthLimiter, now time.Time
 // AddCopy charges one replica copy to the budget. size is the replica's size in bytes for a new
 // copy, and 0 for a copy already in progress.
 func (b *Budget) AddCopy(source, target metasrv.NodeID, size uint64) {
+	b.add(source, target, size, fullWeight)
+}
+
+// AddSmallCopy is like AddCopy, for a replica that IsSmall. Towards the limit per node, 16 small
+// copies count as one copy. The other limits count each small copy in full.
+func (b *Budget) AddSmallCopy(source, target metasrv.NodeID, size uint64) {
+	b.add(source, target, size, 1)
+}
+
+func (b *Budget) add(source, target metasrv.NodeID, size uint64, weight int) {
 	b.total++
-	b.byNode[source]++
-	b.byNode[target]++
-	b.bySource[source]++
+	b.weight += weight
+	b.byNode[source] += weight
+	b.byNode[target] += weight
+	b.bySource[source] += weight
 	if b.limits.CopyBytesPerSecond > 0 {
 		b.bytesLeft -= float64(size)
 	}
@@ -70,18 +95,24 @@ func (b *Budget) exceededLimitReason(bandwidthExhausted bool, nodes []metasrv.No
 		return fmt.Sprintf("copies may transfer %d bytes a second, and have used that up", b.limits.CopyBytesPerSecond)
 	}
 	for _, node := range nodes {
-		if b.byNode[node] >= int(b.limits.CopiesPerNode) {
+		if b.isAtLimit(node) {
 			return fmt.Sprintf("%d copies from and to node %d are under way, which is the limit", b.limits.CopiesPerNode, node)
 		}
 	}
 	return ""
 }
 
+// isAtLimit reports whether node has reached its limit. It rounds small copies down, so that they
+// can't starve a large copy.
+func (b *Budget) isAtLimit(node metasrv.NodeID) bool {
+	return b.byNode[node]/fullWeight >= int(b.limits.CopiesPerNode)
+}
+
 // NodesAtCopyLimit returns the nodes that have reached their limit of concurrent copies, sorted by
 // id. Nodes for which isUnreliable returns true are limited to one incoming copy.
 func (b *Budget) NodesAtCopyLimit(isUnreliable func(metasrv.NodeID) bool) (nodes []metasrv.NodeID) {
 	for node, n := range b.byNode {
-		if n >= int(b.limits.CopiesPerNode) || n > b.bySource[node] && isUnreliable(node) {
+		if b.isAtLimit(node) || n > b.bySource[node] && isUnreliable(node) {
 			nodes = append(nodes, node)
 		}
 	}
@@ -97,12 +128,12 @@ func (b *Budget) BandwidthBySource() (bySource map[metasrv.NodeID]uint64, newSou
 	if limit == 0 {
 		return nil, 0
 	}
-	share := func(copies, of int) uint64 { return max(1, uint64(float64(limit)*float64(copies)/float64(of))) }
+	share := func(weight, of int) uint64 { return max(1, uint64(float64(limit)*float64(weight)/float64(of))) }
 	bySource = make(map[metasrv.NodeID]uint64, len(b.bySource))
 	for node, n := range b.bySource {
-		bySource[node] = share(n, b.total)
+		bySource[node] = share(n, b.weight)
 	}
-	return bySource, share(1, b.total+1)
+	return bySource, share(fullWeight, b.weight+fullWeight)
 }
 
 // BandwidthLimiter is a token bucket that limits the average byte rate of replica copies, even if

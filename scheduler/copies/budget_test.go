@@ -39,3 +39,18 @@ func TestBandwidthRefills(t *testing.T) {
 	wantWait(t, at(9).RepairWaitReason(), "")
 	wantWait(t, at(10).WaitReason(), "")
 }
+
+func TestSmallCopies(t *testing.T) {
+	b := New(&metasrvpb.SchedulerSettings{Copies: 18, CopiesPerNode: 2, CopyBytesPerSecond: 330}, &BandwidthLimiter{}, time.Unix(0, 0))
+	b.AddCopy(1, 3, 0)
+	for range 16 {
+		wantWait(t, b.WaitReason(2, 3), "")
+		b.AddSmallCopy(2, 3, 0)
+	}
+	wantWait(t, b.WaitReason(2, 3), "node 3")
+	b.AddSmallCopy(4, 5, 0)
+	wantWait(t, b.WaitReason(4, 5), "in the cluster")
+	if shares, _ := b.BandwidthBySource(); shares[1] != 160 || shares[2] != 160 || shares[4] != 10 {
+		t.Errorf("bandwidths: %v", shares)
+	}
+}

@@ -92,7 +92,12 @@ func (d *Loop) CopyBudget(obs *observed.Cluster, running []*storagepb.ProcedureR
 		if stopped.Kind != "" && !runsInMaintenance(r) && (replica == nil || replica.InSync) {
 			continue
 		}
-		b.AddCopy(observed.LeaderNode(region), target, 0)
+		// The balancer plans with whole copies, so the copy of a decision is never small.
+		if r.Spec.DecisionId == 0 && copies.IsSmall(regionBytes(obs, region)) {
+			b.AddSmallCopy(observed.LeaderNode(region), target, 0)
+		} else {
+			b.AddCopy(observed.LeaderNode(region), target, 0)
+		}
 	}
 	return b, nil
 }
@@ -136,7 +141,12 @@ func (d *Loop) reserveTargetNode(obs *clusterSnapshot, region *storagepb.RegionR
 	}
 	reserved, err := obs.reservedThroughputPerReplica(region)
 	d.plannedReplicas.Add(observed.Counts{to: {Replicas: 1, Reserved: reserved}})
-	d.budget.AddCopy(source, metasrv.NodeID(to), obs.regionBytes(region))
-	d.copyLimiter.spendBandwidth(obs.regionBytes(region))
+	size := regionBytes(obs.Cluster, region)
+	if copies.IsSmall(size) {
+		d.budget.AddSmallCopy(source, metasrv.NodeID(to), size)
+	} else {
+		d.budget.AddCopy(source, metasrv.NodeID(to), size)
+	}
+	d.copyLimiter.spendBandwidth(size)
 	return to, err
 }

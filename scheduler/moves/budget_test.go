@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/decision"
@@ -82,5 +83,53 @@ func TestStoppedCopiesLeaveTheBudget(t *testing.T) {
 	})
 	if why := wait(); why != "" {
 		t.Errorf("in maintenance mode, a drain waits: %s", why)
+	}
+}
+
+func TestDrainMovesMoreSmallRegionsAtOnce(t *testing.T) {
+	for _, test := range []struct {
+		name          string
+		size          uint64
+		copiesPerNode uint32
+		want          int
+	}{
+		{"small", 4 << 20, 0, 32},
+		{"small, low limit", 4 << 20, 1, 16},
+		{"small, high limit", 4 << 20, 100, 32},
+		{"large", 4<<20 + 1, 0, 2},
+		{"large, high limit", 4<<20 + 1, 100, 8},
+		{"unknown size", 0, 0, 2},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			c, d := start(t)
+			c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, &storagepb.ConfigureScheduler{
+				Change: &storagepb.ConfigureScheduler_Limits{Limits: &metasrvpb.SchedulerLimits{CopiesPerNode: &test.copiesPerNode}},
+			})
+			c.CreateTable("a", 40, 1)
+			source := c.Connect(1, d.Tracker, d.Dispatcher)
+			source.OnReport = func(r *metasrvpb.HeartbeatRequest) {
+				for _, s := range r.RegionStats {
+					s.ApproximateSize = test.size
+				}
+			}
+			c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, &storagepb.CreateProcedure{
+				Spec: &storagepb.ProcedureSpec{Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, NodeId: 1},
+			})
+			for round := range 3 {
+				source.SendHeartbeat()
+				if _, err := d.runRound(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				running := 0
+				for r, err := range procedure.Running(c.View()) {
+					if err == nil && procedure.IsCopyingReplica(r) {
+						running++
+					}
+				}
+				if running != test.want {
+					t.Errorf("after round %d, %d copies run, want %d", round, running, test.want)
+				}
+			}
+		})
 	}
 }

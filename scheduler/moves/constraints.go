@@ -36,7 +36,7 @@ func (s *clusterSnapshot) newPlacementChecker(region *storagepb.RegionRecord) (c
 	for i := range c.Nodes {
 		c.Nodes[i].Used = c.Nodes[i].Reserved
 	}
-	c.region.Size, c.region.Reserved = float64(s.regionBytes(region)), placement.Throughput{RCUs: float64(reserved.RCUs), WCUs: float64(reserved.WCUs)}
+	c.region.Size, c.region.Reserved = float64(regionBytes(s.Cluster, region)), placement.Throughput{RCUs: float64(reserved.RCUs), WCUs: float64(reserved.WCUs)}
 	for _, r := range region.Replicas {
 		switch i := c.nodeIndex(r.NodeId); {
 		case i < 0:

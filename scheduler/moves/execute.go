@@ -56,7 +56,7 @@ func (d *Loop) Execute(ctx context.Context, decision *metasrvpb.Decision) error 
 	if err := d.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, command); err != nil {
 		return err
 	}
-	d.copyLimiter.spendBandwidth(obs.regionBytes(region))
+	d.copyLimiter.spendBandwidth(regionBytes(obs.Cluster, region))
 	return nil
 }
 

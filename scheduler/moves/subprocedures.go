@@ -10,12 +10,14 @@ import (
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/copies"
 )
 
 const (
-	// maxRunningSubprocedures limits the concurrent subprocedures of one procedure, because each
-	// may copy a replica.
-	maxRunningSubprocedures = 8
+	// maxSlots limits the concurrent subprocedures of one procedure: see slotsFor.
+	maxSlots = 32
+	// maxRefusals is the number of refused regions after which a round stops planning.
+	maxRefusals = 8
 	// minRescanDelay is the initial delay before rescanning all routes for regions that still must
 	// move. It is short, so that moves resume soon after a node recovers.
 	//
@@ -50,8 +52,8 @@ type moveQueue struct {
 	retryDelay     time.Duration
 	// stalled reports that the last attempt started no subprocedure.
 	stalled bool
-	// runningSubprocedures is the number of subprocedures that were running at the last attempt.
-	runningSubprocedures int
+	// usedSlots is the number of slots that running subprocedures took at the last attempt.
+	usedSlots int
 }
 
 // recordAttempt records how many regions were planned and how many failed. It doubles the backoff
@@ -96,23 +98,39 @@ func finishAfterSubprocedures(r *storagepb.ProcedureRecord, running []*storagepb
 func (d *Loop) planSubprocedures(
 	p subprocedurePlanner, obs *clusterSnapshot, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord,
 ) ([]proposal, error) {
-	runningSubprocedures, active := 0, 0
+	runningSubprocedures, usedSlots := 0, 0
 	for _, part := range running {
 		if part.Spec.ParentId == r.Id {
 			runningSubprocedures++
 			if !obs.LacksCopySource(part) {
-				active++
+				region, err := obs.Region(metasrv.RegionID(part.Spec.RegionId))
+				if err != nil {
+					return nil, err
+				}
+				usedSlots += obs.slotsFor(part.Spec, region)
 			}
 		}
 	}
-	q, done, err := d.refreshQueue(p, obs, r, active)
+	q, done, err := d.refreshQueue(p, obs, r, usedSlots)
 	if err != nil {
 		return nil, err
 	}
 	if done && runningSubprocedures == 0 {
 		return []proposal{finalStepProposal(r, "")}, nil
 	}
-	return d.startSubprocedures(p, obs, r, q, active)
+	return d.startSubprocedures(p, obs, r, q, usedSlots)
+}
+
+// slotsFor returns the number of slots that the subprocedure spec takes. A leader transfer
+// takes more than a small copy, because writes wait for it.
+func (s *clusterSnapshot) slotsFor(spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) int {
+	switch {
+	case !copies.IsSmall(regionBytes(s.Cluster, region)):
+		return maxSlots / 8
+	case spec.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER:
+		return maxSlots / 16
+	}
+	return 1
 }
 
 // finalStepProposal returns the step that moves the multi-region procedure r to its final state:
@@ -140,9 +158,9 @@ func (d *Loop) moveQueueOf(id uint64) *moveQueue {
 
 // refreshQueue returns the queue of regions that r must still move. If the queue is empty or
 // stalled, it refills the queue by scanning all routes. done reports that the scan found no work.
-func (d *Loop) refreshQueue(p subprocedurePlanner, obs *clusterSnapshot, r *storagepb.ProcedureRecord, runningSubprocedures int) (q *moveQueue, done bool, err error) {
+func (d *Loop) refreshQueue(p subprocedurePlanner, obs *clusterSnapshot, r *storagepb.ProcedureRecord, usedSlots int) (q *moveQueue, done bool, err error) {
 	q = d.moveQueueOf(r.Id)
-	if len(q.regions) > 0 && !q.stalled || runningSubprocedures > 0 || obs.Now.Sub(q.scannedAt) < q.rescanDelay {
+	if len(q.regions) > 0 && !q.stalled || usedSlots > 0 || obs.Now.Sub(q.scannedAt) < q.rescanDelay {
 		return q, false, nil
 	}
 	began := time.Now()
@@ -180,16 +198,16 @@ func (q *moveQueue) recordScan(began time.Time, left int) {
 // startSubprocedures returns the commands that start subprocedures of r for the regions in q. A
 // region stays queued if another procedure is changing it, or if no node can take its replica.
 func (d *Loop) startSubprocedures(
-	p subprocedurePlanner, obs *clusterSnapshot, r *storagepb.ProcedureRecord, q *moveQueue, runningSubprocedures int,
+	p subprocedurePlanner, obs *clusterSnapshot, r *storagepb.ProcedureRecord, q *moveQueue, usedSlots int,
 ) (work []proposal, err error) {
-	ended := runningSubprocedures < q.runningSubprocedures // a finished subprocedure frees copy budget, so skip the backoff
-	if q.runningSubprocedures = runningSubprocedures; obs.Now.Before(q.retryAt) && !ended {
+	ended := usedSlots < q.usedSlots // a finished subprocedure frees copy budget, so skip the backoff
+	if q.usedSlots = usedSlots; obs.Now.Before(q.retryAt) && !ended {
 		return nil, nil
 	}
 	refused, refusals := "", 0
 	defer func() { q.recordAttempt(obs.Now, len(work), refusals) }()
 	for range len(q.regions) {
-		if runningSubprocedures+len(work) >= maxRunningSubprocedures || refusals == maxRunningSubprocedures {
+		if usedSlots >= maxSlots || refusals == maxRefusals {
 			break
 		}
 		id := q.regions[0]
@@ -222,6 +240,7 @@ func (d *Loop) startSubprocedures(
 		if spec.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER {
 			q.regions = append(q.regions, id)
 		}
+		usedSlots += obs.slotsFor(spec, region)
 		work = append(work, proposal{record: r, kind: storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, command: command})
 	}
 	if refused == "" {

@@ -44,8 +44,8 @@ func (s *clusterSnapshot) reservedThroughputPerReplica(region *storagepb.RegionR
 }
 
 // regionBytes returns the size of a region in bytes, as its leader reports it.
-func (s *clusterSnapshot) regionBytes(region *storagepb.RegionRecord) uint64 {
-	report, _ := s.Tracker.Region(observed.LeaderNode(region), metasrv.RegionID(region.RegionId), metasrv.ReplicaID(region.LeaderReplicaId))
+func regionBytes(c *observed.Cluster, region *storagepb.RegionRecord) uint64 {
+	report, _ := c.Tracker.Region(observed.LeaderNode(region), metasrv.RegionID(region.GetRegionId()), metasrv.ReplicaID(region.GetLeaderReplicaId()))
 	return report.Size
 }
 
@@ -61,7 +61,7 @@ func (s *clusterSnapshot) chooseTarget(region *storagepb.RegionRecord, request s
 	if request.Rules, err = s.Rules(table); err != nil {
 		return 0, err
 	}
-	request.Table, request.Rotation, request.Bytes = map[metasrv.NodeID]int{}, region.RegionId, s.regionBytes(region)
+	request.Table, request.Rotation, request.Bytes = map[metasrv.NodeID]int{}, region.RegionId, regionBytes(s.Cluster, region)
 	for _, r := range region.Replicas {
 		request.Have = append(request.Have, metasrv.NodeID(r.NodeId))
 	}
