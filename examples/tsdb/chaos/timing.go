@@ -48,6 +48,8 @@ type timingRun struct {
 	cluster *local.Cluster
 	client  *client.Client
 	db      *sql.DB
+	// creation is how long the creation of the table took.
+	creation time.Duration
 }
 
 func measureFailoverAndDrain(ctx context.Context, bin local.Binaries, out *local.StepPrinter) (err error) {
@@ -102,7 +104,8 @@ func (t *timingRun) start(ctx context.Context) (err error) {
 	if _, err := t.db.ExecContext(ctx, timingTableSQL()); err != nil {
 		return err
 	}
-	t.out.Print("a table of %d regions with 2 replicas was created in %s", numTimingRegions, time.Since(began).Round(time.Millisecond))
+	t.creation = time.Since(began)
+	t.out.Print("a table of %d regions with 2 replicas was created in %s", numTimingRegions, roundToMillis(t.creation))
 	if err := c.StartDatanode(c.Datanodes[2]); err != nil {
 		return err
 	}
@@ -266,6 +269,7 @@ func (t *timingRun) measureDrain(ctx context.Context) error {
 		resp, err = t.client.Cluster().GetProcedure(ctx, &metasrvpb.GetProcedureRequest{ProcedureId: p.GetProcedureId()})
 		p = resp.GetProcedure()
 	}
+	took := time.Since(began)
 	stop()
 	clients.Wait()
 	if err = errors.Join(err, failed); err != nil {
@@ -274,7 +278,8 @@ func (t *timingRun) measureDrain(ctx context.Context) error {
 	if p.GetState() != metasrvpb.ProcedureState_PROCEDURE_STATE_DONE {
 		return fmt.Errorf("drain of datanode %d: %s after %s: %s", d.ID, p.GetState(), time.Since(began).Round(time.Second), p.GetError())
 	}
-	t.out.Print("drained datanode %d, which led %d of %d regions, in %s: of %d writes of clients none failed, the slowest took %s",
-		d.ID, led, numTimingRegions, time.Since(began).Round(100*time.Millisecond), writes, slowest.Round(time.Millisecond))
+	t.out.Print("drained datanode %d, which led %d of %d regions, in %s, %.1f times the creation of the table: "+
+		"of %d writes of clients none failed, the slowest took %s",
+		d.ID, led, numTimingRegions, took.Round(100*time.Millisecond), took.Seconds()/t.creation.Seconds(), writes, slowest.Round(time.Millisecond))
 	return nil
 }

@@ -18,7 +18,12 @@ const maxThrottleDelay = 30 * time.Second
 func (f *follower) isRateLimited() bool {
 	f.l.mu.Lock()
 	defer f.l.mu.Unlock()
-	return !f.isRequiredForAck() && slices.ContainsFunc(f.l.config.GetReplicas(), func(r *metasrvpb.ReplicaConfig) bool {
+	return !f.isRequiredForAck() && f.isLearner()
+}
+
+// isLearner reports whether the follower has never been in sync. The caller must hold l.mu.
+func (f *follower) isLearner() bool {
+	return slices.ContainsFunc(f.l.config.GetReplicas(), func(r *metasrvpb.ReplicaConfig) bool {
 		return r.GetReplicaId() == f.id && r.GetLearner()
 	})
 }

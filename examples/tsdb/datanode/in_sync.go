@@ -61,6 +61,16 @@ func (l *leadership) hasStalled(f *follower) bool {
 	return f.inSync && f.stalledFor > followerStallTimeout+followerGracePeriod(l.recentStoreTime)
 }
 
+// joinDelay returns how long replication to f must be error-free before f may join the in-sync set.
+// The delay keeps a failing follower from joining and leaving in turn. A learner joins only once,
+// so it needs no delay. The caller must hold l.mu.
+func (f *follower) joinDelay() time.Duration {
+	if f.isLearner() {
+		return 0
+	}
+	return inSyncRejoinDelay
+}
+
 // planInSyncChange returns the in-sync set change to request from metasrv, or nil. It marks the
 // followers to add as joining, so that new writes wait for them. This ensures that they have every
 // acknowledged write when metasrv commits the change.
@@ -76,7 +86,7 @@ func (l *leadership) planInSyncChange(mayShrink bool) *metasrvpb.InSyncChange {
 			shrinks = true
 		case f.inSync:
 			set = append(set, f.id)
-		case f.isCaughtUp() && f.stalledFor < inSyncRejoinDelay && f.errorFreeFor > inSyncRejoinDelay:
+		case f.isCaughtUp() && f.stalledFor < inSyncRejoinDelay && f.errorFreeFor > f.joinDelay():
 			grows = append(grows, f)
 		}
 	}

@@ -69,6 +69,25 @@ func TestFollowerJoinsOnlyWithInheritedWrites(t *testing.T) {
 	}
 }
 
+// A learner that has caught up joins at the next check. A follower that was in sync before must
+// first work without errors for a while.
+func TestOnlyLearnersJoinWithoutDelay(t *testing.T) {
+	t.Parallel()
+	g := newLedRegion(t)
+	for _, learner := range []bool{false, true} {
+		l := newLeadership(g, g.replica.State())
+		defer l.stop()
+		l.followers[11] = newFollower(l, 11)
+		l.config = &metasrvpb.RegionConfig{Replicas: []*metasrvpb.ReplicaConfig{{ReplicaId: 11, Learner: learner}}}
+		if err := l.followers[11].applyResponse(sendResult{matched: true}, nil); err != nil {
+			t.Fatal(err)
+		}
+		if joins := l.planInSyncChange(l.advanceFollowerTimers(healthCheckInterval)) != nil; joins != learner {
+			t.Errorf("the replica is a learner: %t, and joins: %t", learner, joins)
+		}
+	}
+}
+
 // storeOneWrite stores a write in epoch 3, which is not known to be acknowledged.
 func storeOneWrite(t *testing.T, g *region) {
 	t.Helper()

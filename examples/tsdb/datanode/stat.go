@@ -28,12 +28,21 @@ const (
 	// sizeCacheTTL is how long a replica's size is cached. It keeps the frequent heartbeats during
 	// role changes cheap.
 	sizeCacheTTL = 500 * time.Millisecond
+	// idleSizeCacheTTL applies to a replica that has stored no write since its size was read.
+	idleSizeCacheTTL = 5 * time.Second
 )
 
 // cachedSize caches the size of a replica, because reading the size takes system calls.
 type cachedSize struct {
 	measuredAt time.Time
 	size       uint64
+	// logEnd is the replica's last write at measuredAt.
+	logEnd store.Position
+}
+
+func (c cachedSize) hasExpired(now time.Time, logEnd store.Position) bool {
+	age := now.Sub(c.measuredAt)
+	return age >= idleSizeCacheTTL || age >= sizeCacheTTL && logEnd != c.logEnd
 }
 
 // refreshRowCountsLoop refreshes the row counts of all replicas every second. It runs separately
@@ -76,8 +85,9 @@ func (s *Service) heartbeatReport() client.HeartbeatReport {
 		if s.isClosed(r) {
 			continue
 		}
-		if now := time.Now(); now.Sub(began) < sizeRefreshBudget && now.Sub(g.size.measuredAt) >= sizeCacheTTL {
-			g.size = cachedSize{measuredAt: now, size: r.Size()}
+		state := r.State() // one consistent copy
+		if now := time.Now(); now.Sub(began) < sizeRefreshBudget && g.size.hasExpired(now, state.LastPosition()) {
+			g.size = cachedSize{measuredAt: now, size: r.Size(), logEnd: state.LastPosition()}
 		}
 		d := r.Definition()
 		tables[r.Region().Table()] = true
@@ -85,7 +95,6 @@ func (s *Service) heartbeatReport() client.HeartbeatReport {
 			RegionId: uint64(r.Region()), ReplicaId: uint64(r.ID()), TableName: d.GetTableName(),
 			ApproximateSize: g.size.size + g.copyBytesReceived.Load(),
 		}
-		state := r.State() // one consistent copy
 		stat.ApproximateRows = state.Rows
 		stat.Role, stat.LeaderEpoch, stat.ConfVersion, stat.Demoted = state.Role, state.LeaderEpoch, state.ConfVersion, state.Demoted
 		stat.Demoted = stat.Demoted || state.Leads() && g.checkNotResigned(state.LeaderEpoch) != nil

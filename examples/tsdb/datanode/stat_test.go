@@ -129,3 +129,16 @@ func TestSpeed(t *testing.T) {
 		}
 	}
 }
+
+func TestSizeOfIdleReplicaIsCachedLonger(t *testing.T) {
+	c := cachedSize{measuredAt: time.Unix(1, 0), logEnd: store.Position{Seq: 1}}
+	for _, test := range []struct {
+		age  time.Duration
+		seq  uint64
+		want bool
+	}{{0, 2, false}, {sizeCacheTTL, 2, true}, {sizeCacheTTL, 1, false}, {idleSizeCacheTTL, 1, true}} {
+		if got := c.hasExpired(c.measuredAt.Add(test.age), store.Position{Seq: test.seq}); got != test.want {
+			t.Errorf("%+v: expired: %t", test, got)
+		}
+	}
+}
