@@ -91,21 +91,24 @@ func TestDrainMovesMoreSmallRegionsAtOnce(t *testing.T) {
 		name          string
 		size          uint64
 		copiesPerNode uint32
+		drained       uint64
 		want          int
 	}{
-		{"small", 4 << 20, 0, 32},
-		{"small, low limit", 4 << 20, 1, 16},
-		{"small, high limit", 4 << 20, 100, 32},
-		{"large", 4<<20 + 1, 0, 2},
-		{"large, high limit", 4<<20 + 1, 100, 8},
-		{"unknown size", 0, 0, 2},
+		{"small", 4 << 20, 0, 2, 32},
+		{"small, with leaders", 4 << 20, 0, 1, 16},
+		{"small, low limit", 4 << 20, 1, 2, 16},
+		{"small, high limit", 4 << 20, 100, 2, 32},
+		{"large", 4<<20 + 1, 0, 2, 2},
+		{"large, high limit", 4<<20 + 1, 100, 2, 8},
+		{"unknown size", 0, 0, 2, 2},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			c, d := start(t)
 			c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, &storagepb.ConfigureScheduler{
 				Change: &storagepb.ConfigureScheduler_Limits{Limits: &metasrvpb.SchedulerLimits{CopiesPerNode: &test.copiesPerNode}},
 			})
-			c.CreateTable("a", 40, 1)
+			c.Connect(3, d.Tracker, d.Dispatcher)
+			c.CreateTable("a", 40, 1, 2)
 			source := c.Connect(1, d.Tracker, d.Dispatcher)
 			source.OnReport = func(r *metasrvpb.HeartbeatRequest) {
 				for _, s := range r.RegionStats {
@@ -113,7 +116,7 @@ func TestDrainMovesMoreSmallRegionsAtOnce(t *testing.T) {
 				}
 			}
 			c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, &storagepb.CreateProcedure{
-				Spec: &storagepb.ProcedureSpec{Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, NodeId: 1},
+				Spec: &storagepb.ProcedureSpec{Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, NodeId: test.drained},
 			})
 			for round := range 3 {
 				source.SendHeartbeat()
@@ -122,12 +125,12 @@ func TestDrainMovesMoreSmallRegionsAtOnce(t *testing.T) {
 				}
 				running := 0
 				for r, err := range procedure.Running(c.View()) {
-					if err == nil && procedure.IsCopyingReplica(r) {
+					if err == nil && r.Spec.ParentId != 0 {
 						running++
 					}
 				}
 				if running != test.want {
-					t.Errorf("after round %d, %d copies run, want %d", round, running, test.want)
+					t.Errorf("after round %d, %d subprocedures run, want %d", round, running, test.want)
 				}
 			}
 		})

@@ -121,13 +121,13 @@ func (d *Loop) planSubprocedures(
 	return d.startSubprocedures(p, obs, r, q, usedSlots)
 }
 
-// slotsFor returns the number of slots that the subprocedure spec takes. A leader transfer
-// takes more than a small copy, because writes wait for it.
+// slotsFor returns the number of slots that the subprocedure spec takes. A change of the
+// region leader takes more than a small copy, because writes wait for it.
 func (s *clusterSnapshot) slotsFor(spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) int {
 	switch {
 	case !copies.IsSmall(regionBytes(s.Cluster, region)):
 		return maxSlots / 8
-	case spec.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER:
+	case spec.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER, spec.ReplicaId == region.GetLeaderReplicaId():
 		return maxSlots / 16
 	}
 	return 1
