@@ -24,9 +24,9 @@ func EncodeJSON(v Value) ([]byte, error) {
 	case kindBool:
 		inner = map[string]any{"Boolean": v.bool()}
 	case kindInt64:
-		inner = map[string]any{"Int64": v.int()}
+		return fmt.Appendf(nil, `{"Value":{"Int64":%d}}`, v.int()), nil
 	case kindUint64:
-		inner = map[string]any{"UInt64": v.bits}
+		return fmt.Appendf(nil, `{"Value":{"UInt64":%d}}`, v.bits), nil
 	case kindFloat64:
 		if f := v.float(); math.IsNaN(f) || math.IsInf(f, 0) {
 			return nil, metasrv.InvalidArgument("", "%s can't be written in JSON", v)
