@@ -62,7 +62,7 @@ func (c *RouteCache) watchOnce(ctx context.Context, next *uint64) error {
 		}
 		*next = revision + 1
 	}
-	stream, err := c.router.Watch(ctx, &metasrvpb.WatchRoutesRequest{StartRevision: *next})
+	stream, err := c.router.Watch(ctx, &metasrvpb.WatchRoutesRequest{StartRevision: *next, SkipSuperseded: true})
 	if err != nil {
 		return err
 	}

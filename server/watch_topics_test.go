@@ -6,7 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
 func shortCatalogEvent(e *metasrvpb.CatalogEvent) string {
@@ -124,5 +126,49 @@ func TestWatchNodesAndTheirAddresses(t *testing.T) {
 	moved, err := routes.Recv()
 	if err != nil || moved.GetEvents()[0].GetMoved().GetAddr() != "127.0.0.1:2" || moved.GetEvents()[0].GetRevision() != changed.GetRevision() {
 		t.Errorf("routes go on with %v, %v", moved, err)
+	}
+}
+
+// A watch gets every version of a route, unless it allows superseded versions to be left out.
+func TestWatchSkipsSupersededRoutes(t *testing.T) {
+	m := startLeader(t)
+	node := m.addDatanode(t, 1)
+	m.createTable(t, "a", node)
+	m.createTable(t, "b", node)
+	var start uint64
+	for i, name := range []string{"a", "a", "a", "b", "b"} {
+		resp, err := m.router().Route(timeout(t), &metasrvpb.RouteRequest{TableNames: []*metasrvpb.TableName{tableName(name)}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if i == 0 {
+			start = resp.GetHeader().GetRevision() + 1
+		}
+		r := resp.GetTableRoutes()[0].GetRegionRoutes()[0]
+		if _, err := m.node.Propose(timeout(t), state.Proposal{
+			Kind: storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS,
+			Payload: &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{{
+				RegionId: r.GetRegion().GetId(), LeaderEpoch: r.GetLeaderEpoch(), ConfVersion: r.GetConfVersion(),
+				Change: &storagepb.RegionChange_Elect{Elect: &storagepb.ElectReplica{ReplicaId: r.GetLeaderReplicaId()}},
+			}}},
+		}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	// The first watch also ensures that all changes are dispatched before the second begins.
+	for i, want := range []string{"a2 a3 a4 b2 b3", "a4 b3"} {
+		watch, err := m.router().Watch(timeout(t), &metasrvpb.WatchRoutesRequest{StartRevision: start, SkipSuperseded: i == 1})
+		var epochs []string
+		for err == nil && !slices.Contains(epochs, "b3") {
+			var resp *metasrvpb.WatchRoutesResponse
+			resp, err = watch.Recv()
+			for _, e := range resp.GetEvents() {
+				route := e.GetUpdated()
+				epochs = append(epochs, fmt.Sprint(route.GetTable().GetTableName().GetTableName(), route.GetRegionRoutes()[0].GetLeaderEpoch()))
+			}
+		}
+		if got := strings.Join(epochs, " "); err != nil || got != want {
+			t.Errorf("watch %d gets the leader epochs %q, %v; want %q", i, got, err, want)
+		}
 	}
 }

@@ -359,9 +359,12 @@ type WatchRoutesRequest struct {
 	StartRevision uint64 `protobuf:"varint,2,opt,name=start_revision,json=startRevision,proto3" json:"start_revision,omitempty"`
 	// Leave out the current routes. Only with start_revision 0. The first response has the revision
 	// from which changes are reported.
-	ChangesOnly   bool `protobuf:"varint,20,opt,name=changes_only,json=changesOnly,proto3" json:"changes_only,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ChangesOnly bool `protobuf:"varint,20,opt,name=changes_only,json=changesOnly,proto3" json:"changes_only,omitempty"`
+	// Allows the member to leave out an updated route if the next event updates the same table again.
+	// Caches should set it, because each event has the whole route. Older members ignore it.
+	SkipSuperseded bool `protobuf:"varint,21,opt,name=skip_superseded,json=skipSuperseded,proto3" json:"skip_superseded,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *WatchRoutesRequest) Reset() {
@@ -411,6 +414,13 @@ func (x *WatchRoutesRequest) GetStartRevision() uint64 {
 func (x *WatchRoutesRequest) GetChangesOnly() bool {
 	if x != nil {
 		return x.ChangesOnly
+	}
+	return false
+}
+
+func (x *WatchRoutesRequest) GetSkipSuperseded() bool {
+	if x != nil {
+		return x.SkipSuperseded
 	}
 	return false
 }
@@ -632,11 +642,12 @@ const file_metasrv_v1_router_proto_rawDesc = "" +
 	"\rRouteResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12&\n" +
 	"\x05peers\x18\x02 \x03(\v2\x10.metasrv.v1.PeerR\x05peers\x129\n" +
-	"\ftable_routes\x18\x03 \x03(\v2\x16.metasrv.v1.TableRouteR\vtableRoutes\"\x91\x01\n" +
+	"\ftable_routes\x18\x03 \x03(\v2\x16.metasrv.v1.TableRouteR\vtableRoutes\"\xba\x01\n" +
 	"\x12WatchRoutesRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12%\n" +
 	"\x0estart_revision\x18\x02 \x01(\x04R\rstartRevision\x12!\n" +
-	"\fchanges_only\x18\x14 \x01(\bR\vchangesOnly\"\xbd\x01\n" +
+	"\fchanges_only\x18\x14 \x01(\bR\vchangesOnly\x12'\n" +
+	"\x0fskip_superseded\x18\x15 \x01(\bR\x0eskipSuperseded\"\xbd\x01\n" +
 	"\x13WatchRoutesResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12.\n" +
 	"\x06events\x18\x02 \x03(\v2\x16.metasrv.v1.RouteEventR\x06events\x12\x1a\n" +

@@ -32,6 +32,9 @@ type Topic[M, E any] struct {
 	// ChangeEvents converts one revision's changes within Ranges to events. The view is nil unless
 	// WantsView is set, and may be newer than the revision.
 	ChangeEvents func(state.View, state.Revision) ([]E, error)
+	// Supersedes, if not nil, reports whether the revision next makes the events of r unnecessary.
+	// They are then left out if both revisions are waiting to be sent.
+	Supersedes func(next, r state.Revision) bool
 	// Listings lets watches that start together share the encoded initial events. If it is nil,
 	// each watch encodes its own.
 	Listings *SharedListingCache
@@ -173,6 +176,10 @@ func (m *eventBatcher[M, E]) streamChanges(ctx context.Context, w *watcher) erro
 func (m *eventBatcher[M, E]) sendRevisions(ctx context.Context, t revisionBatch) error {
 	view := m.view()
 	for i, r := range t.revisions {
+		last := i == len(t.revisions)-1
+		if !last && m.Supersedes != nil && m.Supersedes(t.revisions[i+1], r) {
+			continue
+		}
 		events, err := m.ChangeEvents(view, r)
 		if err != nil {
 			return err
@@ -183,7 +190,6 @@ func (m *eventBatcher[M, E]) sendRevisions(ctx context.Context, t revisionBatch)
 				return err
 			}
 		}
-		last := i == len(t.revisions)-1
 		switch {
 		case last && len(m.events) > 0:
 			err = m.send(ctx, view, t.upTo)

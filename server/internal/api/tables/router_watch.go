@@ -2,6 +2,7 @@ package tables
 
 import (
 	"iter"
+	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
@@ -34,7 +35,16 @@ func (s *RouterService) Watch(req *metasrvpb.WatchRoutesRequest, stream grpc.Ser
 	if !req.GetChangesOnly() {
 		t.InitialEvents = initialRoutes
 	}
+	if req.GetSkipSuperseded() {
+		t.Supersedes = changeSameRoute
+	}
 	return watch.Serve(s.hub, stream, req.GetHeader(), req.GetStartRevision(), t)
+}
+
+// changeSameRoute reports whether both revisions update the same route, and nothing else.
+func changeSameRoute(next, r state.Revision) bool {
+	return len(r.Changes) == 1 && len(next.Changes) == 1 && next.Changes[0].Value != nil &&
+		r.Changes[0].Key == next.Changes[0].Key && strings.HasPrefix(r.Changes[0].Key, router.RoutePrefix)
 }
 
 // routeChange is a route watch event: either a changed table route or a changed node address.
