@@ -35,6 +35,7 @@ func measureCPU(ctx context.Context, pids []int, load func() (*loadgen.Report, e
 	r, err := load()
 	cancel()
 	<-done
+	m.sample() // the load may have ended after the last periodic sample
 	if err != nil || r.Operations == 0 {
 		return r, 0, err
 	}

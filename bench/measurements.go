@@ -45,7 +45,7 @@ func (c *comparison) measureGRPC(ctx context.Context) error {
 }
 
 func (c *comparison) benchPut(ctx context.Context) error {
-	return c.comparePuts(ctx, "metasrv", c.metasrvDriver())
+	return c.comparePuts(ctx, c.metasrvDriver(), 2)
 }
 
 // benchPutWAL measures writes with --log-store=wal, if the metasrv binary supports that flag.
@@ -59,10 +59,12 @@ func (c *comparison) benchPutWAL(ctx context.Context) error {
 		return nil
 	}
 	m := metasrvDriver{label: "metasrv-wal", bin: c.metasrv, metactl: c.metactl, serverOptions: []string{"--log-store=wal"}}
-	return c.comparePuts(ctx, "metasrv-wal", m)
+	return c.comparePuts(ctx, m, 1)
 }
 
-func (c *comparison) comparePuts(ctx context.Context, label string, k storeDriver) error {
+// comparePuts measures the puts of k and of etcd. syncs is the number of syncs in which k appends
+// an entry to its log.
+func (c *comparison) comparePuts(ctx context.Context, k storeDriver, syncs int) error {
 	for _, clients := range c.clientCounts {
 		// Start new clusters for each number of clients, so that the logs of both stores grow
 		// equally.
@@ -75,7 +77,18 @@ func (c *comparison) comparePuts(ctx context.Context, label string, k storeDrive
 		if err != nil {
 			return err
 		}
-		c.printf("%s", comparisonLine(fmt.Sprintf("put clients=%d", clients), label, all[0], all[1]))
+		line := comparisonLine(fmt.Sprintf("put clients=%d", clients), k.name(), all[0], all[1])
+		switch {
+		case clients == 1:
+			floor, err := measureSyncFloor(ctx, c.dir, syncs)
+			if err != nil {
+				return err
+			}
+			line += fmt.Sprintf(" sync_floor_ms=%.2f", floor.Seconds()*1000)
+		case clients == c.fixedClientCount() && c.grpcBaseline != nil:
+			line += fmt.Sprintf(" of_empty_rate=%.2f", ratio(all[0].perSecond, c.grpcBaseline.perSecond))
+		}
+		c.printf("%s", line)
 	}
 	return nil
 }

@@ -17,8 +17,8 @@ import (
 // noopServerCommand is the argument that runs this program as a no-op gRPC server.
 const noopServerCommand = "empty-server"
 
-// noopServerWorkers is the number of gRPC stream workers of the no-op server. metasrv uses the same
-// number.
+// noopServerWorkers is the number of gRPC stream workers of the no-op server. It exceeds the
+// number of clients, so that no call needs a new goroutine.
 const noopServerWorkers = 512
 
 type noopServer struct {
