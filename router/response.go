@@ -62,6 +62,9 @@ func (resp *routeResponse) addOnce(ctx context.Context, i int, r *encodedRoute) 
 func (resp *routeResponse) add(r *encodedRoute) {
 	resp.routes = append(resp.routes, r)
 	resp.bytes += r.responseSize()
+	if len(resp.routes) == 1 {
+		resp.nodes.ids = make([]metasrv.NodeID, 0, len(r.nodes))
+	}
 	for _, id := range r.nodes {
 		resp.nodes.index(id)
 	}

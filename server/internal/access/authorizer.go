@@ -89,7 +89,7 @@ func CredentialOf(ctx context.Context) Credential {
 	c := Credential{Authorization: metadata.ValueFromIncomingContext(ctx, AuthorizationKey)}
 	if p, ok := peer.FromContext(ctx); ok {
 		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
-			c.tls = &info.State
+			c.tls = new(info.State) // a copy, so that only encrypted calls allocate
 		}
 	}
 	return c

@@ -62,8 +62,9 @@ func (r *unaryReceiver) RegisterService(desc *grpc.ServiceDesc, service any) {
 // the send, gRPC silently drops the response. The adapter detects this from the context and
 // releases the response's memory budget.
 func (r *unaryReceiver) asStreamHandler(handler grpc.MethodHandler) grpc.StreamHandler {
+	intercept := r.interceptUnary // allocate the method value once
 	return func(service any, stream grpc.ServerStream) error {
-		resp, err := handler(service, stream.Context(), stream.RecvMsg, r.interceptUnary)
+		resp, err := handler(service, stream.Context(), stream.RecvMsg, intercept)
 		if err != nil {
 			return err
 		}
@@ -86,6 +87,7 @@ func (r *unaryReceiver) asStreamHandler(handler grpc.MethodHandler) grpc.StreamH
 // the memory budget.
 func (r *unaryReceiver) withMemoryBudget(fullMethod string, next grpc.MethodHandler) grpc.MethodHandler {
 	method, _ := r.resolveMethod(fullMethod)
+	blocking := rpcspec.Of(method).IsBlocking()
 	return func(service any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
 		in, ok := grpc.ServerTransportStreamFromContext(ctx).(messageReader)
 		if !ok {
@@ -103,7 +105,7 @@ func (r *unaryReceiver) withMemoryBudget(fullMethod string, next grpc.MethodHand
 			if _, ours := errors.AsType[*metasrv.Error](err); ours {
 				refusal = err
 			}
-			if rpcspec.Of(method).IsBlocking() { // release early, because a lock wait can last minutes (lock queues have their own limit)
+			if blocking { // release early, because a lock wait can last minutes (lock queues have their own limit)
 				receiveMem.Shrink(0)
 				decodeMem.Shrink(0)
 			}
