@@ -14,7 +14,6 @@ import (
 	berrors "go.etcd.io/bbolt/errors"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/raftfsm/boltfile"
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
@@ -154,14 +153,11 @@ func Open(dir string, c Config) (s *Store, err error) {
 	return s, nil
 }
 
-// openBolt opens the raft-boltdb log at path.
+// openBolt opens the Bolt log at path.
 func openBolt(path string, fail func(error)) (*Store, error) {
-	if err := boltfile.Check(path, "logs", "conf"); err != nil {
-		return nil, err
-	}
-	db, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltfile.Options()})
+	db, err := openBoltDB(path)
 	if err != nil {
-		return nil, boltfile.OpenError(path, err)
+		return nil, err
 	}
 	return newStore(db, path, fail)
 }
