@@ -26,9 +26,13 @@ const (
 	// minCommandsForDelay is the lowest load at which a batch is delayed. The load is the number of
 	// commands in the previous entry plus the number of queued commands.
 	minCommandsForDelay = 16
-	// maxBatchDelay is the longest delay. A delay also never exceeds the commit latency of the
-	// previous entry.
+	// maxBatchDelay is the longest delay.
 	maxBatchDelay = 50 * time.Millisecond
+	// turnaroundPerCommand is the time that a slow machine needs to send one response and to
+	// receive the next request.
+	turnaroundPerCommand = 100 * time.Microsecond
+	// maxDelayCommits is the longest delay, as a multiple of the previous entry's commit latency.
+	maxDelayCommits = 4
 	// targetBatchBytes is the total size of queued commands at which the delay ends. A larger entry
 	// would gain little throughput.
 	targetBatchBytes = 1 << 20
@@ -48,8 +52,16 @@ func (p *proposer) delayBatch(ctx context.Context, lastCommands int, lastLatency
 	}
 	g.targetCommands = wanted
 	p.mu.Unlock()
-	g.wait(ctx, min(lastLatency, maxBatchDelay))
+	g.wait(ctx, delayLimit(lastCommands, lastLatency))
 	g.backoff.recordAttempt(p.endDelay()-before >= lastCommands/2)
+}
+
+// delayLimit returns the longest delay after an entry with the given number of commands and commit
+// latency. That is the commit latency, unless the clients of a large entry need longer to return.
+// Below a steady 5,000 commands a second, entries are never that large.
+func delayLimit(commands int, latency time.Duration) time.Duration {
+	turnaround := time.Duration(commands) * turnaroundPerCommand
+	return min(max(latency, turnaround), maxDelayCommits*latency, maxBatchDelay)
 }
 
 func (g *batchDelay) wait(ctx context.Context, limit time.Duration) {

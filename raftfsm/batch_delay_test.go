@@ -93,6 +93,26 @@ func TestClientsOfAnEntryAreGathered(t *testing.T) {
 	}
 }
 
+// On a busy CPU, clients return one after another, which takes longer than a commit.
+func TestClientsThatShareACPUAreGathered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const clients = 400
+		cpu := make(chan struct{}, 1)
+		sizes, _ := runBatchLoad(t, clients, func(ctx context.Context, propose func()) {
+			for ctx.Err() == nil {
+				cpu <- struct{}{}
+				time.Sleep(80 * time.Microsecond)
+				<-cpu
+				propose()
+			}
+		})
+		late := sizes[len(sizes)/2 : len(sizes)-2]
+		if mean := total(late) / len(late); mean < clients*7/8 {
+			t.Errorf("%d commands an entry of %d clients: %v", mean, clients, sizes)
+		}
+	})
+}
+
 func TestLoneClientIsNotDelayed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sizes, delay := runBatchLoad(t, 1, closedLoopSender())
@@ -123,7 +143,7 @@ func TestFewCommandsAreNotDelayed(t *testing.T) {
 	})
 }
 
-// Commands that don't depend on responses wait for one more entry at most.
+// At 4,000 a second, commands that don't depend on responses wait for one more entry at most.
 func TestCommandsThatComeByThemselvesWaitForOneEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sizes, delay := runBatchLoad(t, 1, openLoopSender(thinkTime/4))
