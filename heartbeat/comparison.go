@@ -22,7 +22,7 @@ type comparisonState struct {
 	expected   *expectedDigest
 	// assignedTables lists the tables that have replicas assigned to this node. It is set only
 	// while compareAll is true.
-	assignedTables []metasrv.TableID
+	assignedTables []tableDigest
 	// digestOnly is true if the node has sent the expected digest, but no list of replicas yet.
 	digestOnly bool
 	// dirty is the set of tables whose reports must be compared with the replicated state again.
@@ -46,7 +46,7 @@ const maxCompareTime = 10 * time.Millisecond
 // maxCompareTime. The remaining tables stay dirty.
 func (ns *nodeState) compareTables(rules Rules, view state.View, reporter Reporter, arrived time.Time, out *reconcileResult) error {
 	if ns.compareAll {
-		if !ns.compareByDigest(rules, reporter, out) {
+		if !ns.compareByDigest(reporter, out) {
 			ns.markAllTablesDirty()
 		}
 		ns.compareAll, ns.expected, ns.assignedTables = false, nil, nil
@@ -127,7 +127,9 @@ func (ns *nodeState) markRecheckTablesDirty() {
 // markAllTablesDirty marks as dirty every table that the node reports or should report. ns.mu is
 // held.
 func (ns *nodeState) markAllTablesDirty() {
-	ns.addDirtyTables(ns.assignedTables...)
+	for _, table := range ns.assignedTables {
+		ns.addDirtyTables(table.id)
+	}
 	for _, r := range ns.reports {
 		ns.addDirtyTables(r.Region.Table())
 	}

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -18,7 +17,6 @@ import (
 // it. The nodes' reports of dirty tables are then compared again. At startup, and after missing
 // changes, it marks all tables.
 type Dispatcher struct {
-	cfg     *termConfig
 	nodes   *nodeTable
 	records *recordCache
 	rules   Rules
@@ -29,14 +27,12 @@ type Dispatcher struct {
 	// revision is the last revision processed. It is written only with mu held.
 	revision    atomic.Uint64
 	initialized bool
-	// baseViews holds the state views from which expected digests were computed, oldest first.
-	baseViews []*expiringView
 }
 
 // NewDispatcher returns a Dispatcher for t. It is idle until Run is called or the first heartbeat
 // arrives.
 func NewDispatcher(t *Tracker, rules Rules, viewer state.Viewer, feed state.Feed) *Dispatcher {
-	return &Dispatcher{cfg: &t.cfg, nodes: &t.nodes, records: &t.records, rules: rules, viewer: viewer, feed: feed}
+	return &Dispatcher{nodes: &t.nodes, records: &t.records, rules: rules, viewer: viewer, feed: feed}
 }
 
 // Run follows the change feed until ctx is done, and then returns nil. While it runs, changes are
@@ -98,7 +94,6 @@ func (d *Dispatcher) processRevisions(revisions []state.Revision, err error) err
 	if err != nil {
 		return err
 	}
-	d.expireBaseViews(time.Now())
 	current := sync.OnceValue(d.viewer.View)
 	for i := range revisions {
 		if revisions[i].Number <= d.revision.Load() {
@@ -156,7 +151,7 @@ func (d *Dispatcher) notifyGroupMembers(c *state.Change) error {
 // d.mu is held.
 func (d *Dispatcher) resyncAllNodes() error {
 	view := d.viewer.View()
-	expected, base, err := d.computeExpectedDigests(d.rules, view)
+	expected, err := d.computeExpectedDigests(view)
 	if err != nil {
 		return err
 	}
@@ -164,7 +159,6 @@ func (d *Dispatcher) resyncAllNodes() error {
 		d.nodes.getOrAdd(node)
 	}
 	d.setExpectedDigests(expected)
-	d.baseViews = append(d.baseViews, base)
 	d.revision.Store(view.Revision())
 	d.initialized = true
 	return nil

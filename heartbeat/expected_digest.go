@@ -1,11 +1,13 @@
 package heartbeat
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/metasrv/metasrv"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
@@ -28,143 +30,88 @@ type Placement struct {
 // state. If the node's digest matches, the per-table comparison is skipped. This lets a new metasrv
 // leader check a million replicas in one pass.
 type expectedDigest struct {
-	base *expiringView
-	// sum and count are the digest and the number of the node's replicas, excluding the tables
-	// listed in inexactTables.
-	sum           uint64
-	count         int
-	tables        []metasrv.TableID // ascending
-	inexactTables []metasrv.TableID // ascending
-	// table is the table whose replicas are currently being added. tableSum, tableCount and
-	// tableInexact are its running totals.
-	table        metasrv.TableID
-	tableSum     uint64
-	tableCount   int
-	tableInexact bool
+	// usesLeases and storageGeneration are from the node's record.
+	usesLeases        bool
+	storageGeneration uint64
+	// sum and count are the digest and the number of the node's replicas.
+	sum   uint64
+	count int
+	// tables has the share of each table in sum, sorted by table.
+	tables []tableDigest
+	// inexactTables lists the tables that a digest can't verify.
+	inexactTables []metasrv.TableID
 }
 
-// expiringView holds the state view from which expected digests were computed. The view is released
-// after a deadline, because it pins old values in memory.
-type expiringView struct {
-	mu        sync.Mutex
-	view      state.View
-	expiresAt time.Time
+type tableDigest struct {
+	id  metasrv.TableID
+	sum uint64
 }
 
-func (b *expiringView) get() state.View {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.view
-}
-
-// expire releases the view if its deadline has passed, and reports whether the view is released.
-func (b *expiringView) expire(now time.Time) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if now.After(b.expiresAt) {
-		b.view = nil
+// add includes p in the expected digest. Tables must be added in id order.
+func (e *expectedDigest) add(p *Placement, exact bool) {
+	if n := len(e.tables); n == 0 || e.tables[n-1].id != p.Table {
+		e.tables = append(e.tables, tableDigest{id: p.Table})
 	}
-	return b.view == nil
-}
-
-// add includes p in the expected digest. All replicas of a table must be added consecutively.
-func (e *expectedDigest) add(p Placement, exact bool) {
-	if p.Table != e.table {
-		e.finishTable()
-		e.table = p.Table
-		e.tables = append(e.tables, p.Table)
+	hash := p.Report.hash()
+	e.tables[len(e.tables)-1].sum += hash
+	e.sum += hash
+	e.count++
+	if n := len(e.inexactTables); !exact && (n == 0 || e.inexactTables[n-1] != p.Table) {
+		e.inexactTables = append(e.inexactTables, p.Table)
 	}
-	e.tableSum += p.Report.hash()
-	e.tableCount++
-	e.tableInexact = e.tableInexact || !exact
 }
 
-// finishTable adds the current table's totals to the expected digest, and resets them. A table that
-// a digest can't verify goes into inexactTables instead.
-func (e *expectedDigest) finishTable() {
-	switch {
-	case e.tableInexact:
-		e.inexactTables = append(e.inexactTables, e.table)
-	default:
-		e.sum += e.tableSum
-		e.count += e.tableCount
-	}
-	e.table, e.tableSum, e.tableCount, e.tableInexact = 0, 0, 0, false
-}
-
-// digestWithout returns the expected digest, excluding the dirty tables. It returns false if the
-// base view was released or can't be read.
-func (e *expectedDigest) digestWithout(rules Rules, node metasrv.NodeID, dirty map[metasrv.TableID]struct{}) (uint64, bool) {
+// digestWithout returns the expected digest, excluding the dirty tables.
+func (e *expectedDigest) digestWithout(dirty map[metasrv.TableID]struct{}) uint64 {
 	sum := e.sum
 	for table := range dirty {
-		if _, inexact := slices.BinarySearch(e.inexactTables, table); inexact {
-			continue
-		}
-		view := e.base.get()
-		if view == nil {
-			return 0, false
-		}
-		err := rules.PlacementsOf(view, table, func(p Placement) {
-			if p.Node == node {
-				sum -= p.Report.hash()
-			}
-		})
-		if err != nil {
-			return 0, false
+		if i, ok := slices.BinarySearchFunc(e.tables, table, func(t tableDigest, id metasrv.TableID) int { return cmp.Compare(t.id, id) }); ok {
+			sum -= e.tables[i].sum
 		}
 	}
-	return sum, true
+	return sum
 }
 
 // computeExpectedDigests computes the expected digest of each node that has replicas assigned in
 // view.
-func (d *Dispatcher) computeExpectedDigests(rules Rules, view state.View) (map[metasrv.NodeID]*expectedDigest, *expiringView, error) {
+func (d *Dispatcher) computeExpectedDigests(view state.View) (map[metasrv.NodeID]*expectedDigest, error) {
 	records, err := d.records.all(view)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	// Skip nodes that don't use leases: their digests aren't compared, and they only receive
-	// DropRegion.
-	generations := make(map[metasrv.NodeID]uint64, len(records))
-	for _, r := range records {
-		if usesRegionLeases(r) {
-			generations[metasrv.NodeID(r.GetPeer().GetId())] = r.GetStorageGeneration()
-		}
-	}
-	b := &expiringView{view: view, expiresAt: time.Now().Add(d.cfg.initial.Grace)}
 	all := make(map[metasrv.NodeID]*expectedDigest, len(records))
-	err = rules.Placements(view, func(p Placement) {
+	err = d.rules.Placements(view, func(p Placement) {
 		e := all[p.Node]
 		if e == nil {
-			e = &expectedDigest{base: b}
+			e = &expectedDigest{}
 			all[p.Node] = e
+			if i, ok := slices.BinarySearchFunc(records, p.Node, func(r *storagepb.NodeRecord, id metasrv.NodeID) int {
+				return cmp.Compare(r.GetPeer().GetId(), uint64(id))
+			}); ok {
+				e.usesLeases, e.storageGeneration = usesRegionLeases(records[i]), records[i].GetStorageGeneration()
+			}
 		}
-		generation, keeps := generations[p.Node]
-		if !keeps && p.Exact {
-			return // nodes without leases get no instructions to open replicas
+		// Nodes without leases only receive DropRegion, so their other tables need no comparison.
+		if e.usesLeases || !p.Exact {
+			e.add(&p, p.Exact && p.StorageGeneration == e.storageGeneration)
 		}
-		e.add(p, p.Exact && keeps && p.StorageGeneration == generation)
 	})
-	for _, e := range all {
-		e.finishTable()
-	}
-	return all, b, err
+	return all, err
 }
 
 // compareByDigest reports whether the digest of the node's reports equals the expected digest,
 // ignoring dirty tables. On a match, it records all other tables as up to date. ns.mu is held.
-func (ns *nodeState) compareByDigest(rules Rules, reporter Reporter, out *reconcileResult) bool {
+func (ns *nodeState) compareByDigest(reporter Reporter, out *reconcileResult) bool {
 	if ns.expected == nil || !reporter.KeepsLeases || len(ns.watermarks) > 0 {
 		return false
 	}
-	want, known := ns.expected.digestWithout(rules, reporter.Node, ns.dirty)
 	got := ns.digest
 	for table := range ns.dirty {
 		for _, r := range ns.reports.forTable(table) {
 			got -= r.hash()
 		}
 	}
-	if !known || got != want {
+	if got != ns.expected.digestWithout(ns.dirty) {
 		return false
 	}
 	for i := range ns.reports {

@@ -192,8 +192,7 @@ func mustCatchUp(t *testing.T, c *cluster) {
 	}
 }
 
-// If tables have changed since the beginning of the term, only these are compared. If the old state
-// is released, all tables are compared.
+// If tables have changed since the beginning of the term, only these are compared.
 func TestExpectationSkipsChangedTables(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := clusterAfterLeaderChange(t)
@@ -206,12 +205,9 @@ func TestExpectationSkipsChangedTables(t *testing.T) {
 
 		c, s = clusterAfterLeaderChange(t)
 		mustCatchUp(t, c)
-		c.dispatcher.expireBaseViews(time.Now().Add(time.Hour))
 		c.set(t, elect(regionA, 9, 2, 2))
 		wantLease(t, mustBeat(t, s, leaseBeat(1, twoTableStats()...)), 1)
-		if len(c.rules.compared) != 2 {
-			t.Errorf("compared tables %v", c.rules.compared)
-		}
+		wantCompared(t, c, 1024)
 	})
 }
 

@@ -98,9 +98,6 @@ func (s *Session) decideAfterBarrier(ctx context.Context, b heartbeatSummary) (r
 	if err := s.cfg.Dispatcher.catchUp(ctx, view); err != nil {
 		return reconcileResult{}, err
 	}
-	if err := s.cfg.Dispatcher.batchComputeDigests(ctx, s.stream, s.cfg.Turns); err != nil {
-		return reconcileResult{}, err
-	}
 	d := reconcileResult{lease: lease}
 	for {
 		if err := s.cfg.Turns.Acquire(ctx); err != nil {

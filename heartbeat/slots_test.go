@@ -192,44 +192,6 @@ func TestBacklogIsNotComparedBeatByBeat(t *testing.T) {
 	})
 }
 
-// If many nodes register at once, they are compared in one pass over the state.
-func TestManyNewProcessesAreComparedTogether(t *testing.T) {
-	synctest.Test(t, testManyNewProcessesAreComparedTogether)
-}
-
-func testManyNewProcessesAreComparedTogether(t *testing.T) {
-	const nodes = digestBatchMinNodes
-	c := newLargeCluster(t, nodes, digestBatchMinReplicas)
-	sessions := make([]*Session, nodes)
-	for i := range sessions {
-		mustBeat(t, c.session(t, nil), c.beat(i+1, 1, 1))
-		sessions[i] = c.session(t, nil)
-	}
-	c.barrier = func(context.Context) (state.View, error) { return nil, errDecisionTimeout }
-	for i, s := range sessions { // registered again, and not compared yet
-		s.cfg.Barrier = c
-		mustBeat(t, s, c.beat(i+1, 1, 2))
-	}
-	c.rules.compared = nil
-	for i, s := range sessions {
-		s.cfg.Barrier = c.Node
-		if err := c.dispatcher.catchUp(t.Context(), c.View()); err != nil {
-			t.Fatal(err)
-		}
-		req := c.beat(i+1, 2, 2)
-		req.FullReport, req.RegionStats = false, nil
-		if resp := mustBeat(t, s, req); resp.GetLeaseMs() == 0 || len(resp.GetUngranted()) > 0 {
-			t.Fatalf("node %d got %v", i+1, resp)
-		}
-	}
-	if len(c.rules.compared) > 0 {
-		t.Errorf("tables %v were compared one by one", c.rules.compared)
-	}
-	if d := c.tracker.reports.counters.Mismatches.Load(); d != 0 {
-		t.Errorf("%d digests were not as known", d)
-	}
-}
-
 // A node with many tables releases its slot in between, and gets its lease when all tables are
 // compared.
 func TestLongComparisonsTakeSeveralSlices(t *testing.T) {

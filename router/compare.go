@@ -1,7 +1,6 @@
 package router
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/metasrv/metasrv"
@@ -21,40 +20,47 @@ import (
 func CompareReport(
 	v state.View, reporter heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport, address func(metasrv.NodeID) string,
 ) (heartbeat.ComparisonResult, error) {
-	if statuses, ok := matchesState(v, reporter, table, report); ok {
-		return heartbeat.ComparisonResult{Standings: statuses}, nil
-	}
-	c := &tableComparison{view: v, reporter: reporter, report: report, address: address}
-	current := tableState(v, table)
-	public := current == metasrvpb.TableState_TABLE_STATE_PUBLIC
+	return (&tableComparison{view: v, reporter: reporter, table: table, report: report, address: address}).run(nil)
+}
+
+// run compares the report. It reads only the regions of the reporting node, unless the node has
+// replicas that it shouldn't have.
+func (c *tableComparison) run(cache *nodeRegionsCache) (heartbeat.ComparisonResult, error) {
+	v := c.view
 	var retired []Record
-	// Decode the records only for table states that need them. Decoding CREATING tables would be
-	// expensive, because many are created at once, and each is compared for several nodes.
-	switch {
+	switch current := tableState(v, c.table); {
 	case isAbortingOrDropping(current):
-		record, err := tableOrEmpty(v, table)
+		record, err := tableOrEmpty(v, c.table)
 		if err != nil {
 			return heartbeat.ComparisonResult{}, err
 		}
 		retired = []Record{record}
-	case public && reporter.KeepsLeases:
-		var err error
-		if c.record, err = GetWithoutColumns(v, table); err != nil {
+	case len(c.report) > 0 || current == metasrvpb.TableState_TABLE_STATE_PUBLIC && c.reporter.KeepsLeases:
+		regions, err := cache.regionsOn(v, c.table, c.reporter.Node)
+		if err != nil {
+			return heartbeat.ComparisonResult{}, err
+		}
+		if c.public = current == metasrvpb.TableState_TABLE_STATE_PUBLIC; c.public && c.reporter.KeepsLeases {
+			if statuses, ok := matchesState(regions, c.reporter, c.report); ok {
+				return heartbeat.ComparisonResult{Standings: statuses}, nil
+			}
+		}
+		if c.own, err = decodeRoute(routeKey(c.table), regions); err != nil {
 			return heartbeat.ComparisonResult{}, err
 		}
 	}
-	c.Gone = completedDrops(retired, reporter.Node, report)
-	if err := c.dropObsoleteReplicas(v, retired); err != nil {
+	c.Gone = completedDrops(retired, c.reporter.Node, c.report)
+	if err := c.dropObsoleteReplicas(retired); err != nil {
 		return heartbeat.ComparisonResult{}, err
 	}
-	if !reporter.KeepsLeases {
+	if !c.reporter.KeepsLeases {
 		return c.ComparisonResult, nil
 	}
 	c.denyAllLeases()
-	if isRouteUnverified(v, table) {
+	if isRouteUnverified(v, c.table) {
 		c.Waits = true // send no instructions: they would overwrite the reported epochs
-	} else if public {
-		for _, region := range c.record.Route.Regions {
+	} else if c.public {
+		for _, region := range c.own.Regions {
 			c.compareRegion(region)
 		}
 		if err := c.describeLearners(); err != nil {
@@ -82,8 +88,11 @@ func tableOrEmpty(v state.View, id metasrv.TableID) (Record, error) {
 type tableComparison struct {
 	view     state.View
 	reporter heartbeat.Reporter
-	// record is the table without its columns. It is set only for a PUBLIC table.
-	record  Record
+	table    metasrv.TableID
+	public   bool
+	// own has the regions with a replica on the reporting node. It is nil for a table that is being
+	// dropped.
+	own     *storagepb.RouteRecord
 	report  []heartbeat.RegionReport
 	address func(metasrv.NodeID) string
 	// nextReport is the likely index of the next replica in report.
@@ -95,12 +104,26 @@ type tableComparison struct {
 }
 
 // dropObsoleteReplicas adds an instruction for each reported replica that the node must drop.
-func (c *tableComparison) dropObsoleteReplicas(v state.View, retired []Record) error {
+func (c *tableComparison) dropObsoleteReplicas(retired []Record) error {
 	if len(c.report) == 0 {
 		return nil
 	}
 	c.Standings = make([]heartbeat.LeaseEligibility, len(c.report))
-	checker := newDropChecker(v, retired)
+	assigned := make([]bool, len(c.report))
+	for _, region := range c.own.GetRegions() {
+		for _, replica := range region.Replicas {
+			if replica.NodeId != uint64(c.reporter.Node) {
+				continue
+			}
+			if at := c.findReport(region, replica); at >= 0 {
+				assigned[at] = true
+			}
+		}
+	}
+	if !slices.Contains(assigned, false) {
+		return nil
+	}
+	checker := newDropChecker(c.view, retired)
 	for _, r := range c.report {
 		reason, kept, err := checker.dropReason(r)
 		if err != nil {
@@ -202,7 +225,7 @@ func (c *tableComparison) describeLearners() error {
 	if len(c.learners) == 0 {
 		return nil
 	}
-	table, err := catalog.GetPublicTable(c.view, metasrv.TableID(c.record.Table.Id))
+	table, err := catalog.GetPublicTable(c.view, c.table)
 	if err != nil {
 		return err
 	}
@@ -271,76 +294,4 @@ func (c *tableComparison) regionConfig(region *storagepb.RegionRecord) *metasrvp
 		})
 	}
 	return config
-}
-
-// EachChangedTable calls f for each table whose record or route is in changes, with the nodes that
-// have or had its replicas. f must not retain nodes.
-//
-// current returns a view that includes the changes. It is called only if needed, because views are
-// copy-on-write and slow down later writes.
-func EachChangedTable(current func() state.View, changes []state.Change, f func(table metasrv.TableID, nodes []metasrv.NodeID)) error {
-	routed := make(map[metasrv.TableID]struct{})
-	for i := range changes {
-		id, isTable, err := ChangedTable(changes[i].Key)
-		if err != nil {
-			return err
-		}
-		if id == 0 || isTable {
-			continue
-		}
-		nodes, err := nodesInRoutes(changes[i].Prev, changes[i].Value)
-		if err != nil {
-			return fmt.Errorf("%s: %w", changes[i].Key, err)
-		}
-		routed[id] = struct{}{}
-		f(id, nodes)
-	}
-	for i := range changes {
-		id, isTable, err := ChangedTable(changes[i].Key)
-		if err != nil {
-			return err
-		}
-		if _, done := routed[id]; done || !isTable {
-			continue // already reported with its route, or not a table record
-		}
-		nodes, err := nodesInRoutes(routeValue(current(), id))
-		if err != nil {
-			return fmt.Errorf("%s: %w", routeKey(id), err)
-		}
-		f(id, nodes)
-	}
-	return nil
-}
-
-// EachTablePlacement calls f for every table, including tables being created or dropped, with the
-// nodes that host its replicas. f must not retain nodes.
-func EachTablePlacement(v state.View, f func(table metasrv.TableID, nodes []metasrv.NodeID)) error {
-	for key, value := range v.Ascend(RoutePrefix, RouteStop) {
-		id, err := parseTableID(key, RoutePrefix)
-		if err != nil {
-			return err
-		}
-		nodes, err := nodesInRoutes(value)
-		if err != nil {
-			return fmt.Errorf("%s: %w", key, err)
-		}
-		f(id, nodes)
-	}
-	return nil
-}
-
-// nodesInRoutes returns the nodes in the given stored routes, each node once.
-func nodesInRoutes(routes ...[]byte) ([]metasrv.NodeID, error) {
-	var nodes []metasrv.NodeID
-	for _, route := range routes {
-		err := ReplicasIn(route, func(node uint64, _ bool) {
-			if id := metasrv.NodeID(node); !slices.Contains(nodes, id) {
-				nodes = append(nodes, id)
-			}
-		})
-		if err != nil {
-			return nil, err
-		}
-	}
-	return nodes, nil
 }

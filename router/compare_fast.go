@@ -6,19 +6,14 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
 // matchesState is the fast path of CompareReport, for PUBLIC tables on nodes that use leases. If
 // report matches the route exactly, it returns each replica's lease status and true. It avoids
 // decoding records, because a new metasrv leader must compare all tables within a second.
-func matchesState(v state.View, reporter heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport) ([]heartbeat.LeaseEligibility, bool) {
-	if !reporter.KeepsLeases || tableState(v, table) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
-		return nil, false
-	}
+func matchesState(regions []byte, reporter heartbeat.Reporter, report []heartbeat.RegionReport) ([]heartbeat.LeaseEligibility, bool) {
 	statuses, matched := make([]heartbeat.LeaseEligibility, len(report)), 0
-	it := regionIterator{rest: routeValue(v, table)}
+	it := regionIterator{rest: regions}
 	for it.next() {
 		if it.region.demoting {
 			return nil, false

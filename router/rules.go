@@ -13,6 +13,33 @@ import (
 // Rules implements heartbeat.Rules. It compares the reports of nodes with the routes.
 type Rules struct{}
 
+// IndexedRules is like Rules, but indexes large routes by node. A comparison then takes time in
+// proportion to the node's replicas, whatever the size of their tables.
+type IndexedRules struct {
+	Rules
+	cache nodeRegionsCache
+}
+
+// NewIndexedRules returns IndexedRules with an empty index.
+func NewIndexedRules() *IndexedRules {
+	return &IndexedRules{cache: nodeRegionsCache{tables: map[metasrv.TableID]indexedRoute{}}}
+}
+
+// Concerns implements heartbeat.Rules. It leaves out nodes whose regions are unchanged.
+func (r *IndexedRules) Concerns(current func() state.View, changes []state.Change, f func(metasrv.TableID, []metasrv.NodeID)) error {
+	return eachChangedTable(current, changes, nodesOfChangedRegions, func(table metasrv.TableID, nodes []metasrv.NodeID) {
+		r.cache.evict(table)
+		f(table, nodes)
+	})
+}
+
+// Agree implements heartbeat.Rules.
+func (r *IndexedRules) Agree(
+	v state.View, reporter heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport,
+) (heartbeat.ComparisonResult, error) {
+	return agree(&r.cache, v, reporter, table, report)
+}
+
 var _ heartbeat.Rules = Rules{}
 
 // Placements implements heartbeat.Rules.
@@ -35,8 +62,14 @@ func (Rules) Concerns(current func() state.View, changes []state.Change, f func(
 func (Rules) Agree(
 	v state.View, reporter heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport,
 ) (heartbeat.ComparisonResult, error) {
+	return agree(nil, v, reporter, table, report)
+}
+
+func agree(
+	cache *nodeRegionsCache, v state.View, reporter heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport,
+) (heartbeat.ComparisonResult, error) {
 	address := func(id metasrv.NodeID) string { return heartbeat.Address(heartbeat.EncodedNode(v, id)) }
-	found, err := CompareReport(v, reporter, table, report, address)
+	found, err := (&tableComparison{view: v, reporter: reporter, table: table, report: report, address: address}).run(cache)
 	if err != nil || len(found.Instructions) == 0 || machine.QuarantineRecord(v) == nil {
 		return found, err
 	}

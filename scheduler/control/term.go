@@ -84,7 +84,7 @@ func Begin(ctx context.Context, cfg Config, number uint64, now func() state.Lead
 		return nil, err
 	}
 	t.Tracker.SetCounters(cfg.Counters)
-	t.Dispatcher = heartbeat.NewDispatcher(t.Tracker, router.Rules{}, t.Node, t.Node)
+	t.Dispatcher = heartbeat.NewDispatcher(t.Tracker, router.NewIndexedRules(), t.Node, t.Node)
 	return t, nil
 }
 
