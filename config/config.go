@@ -30,11 +30,27 @@ const (
 
 	// commandVersion is the command version that introduced the commands of this package.
 	commandVersion = 2
+	// ExtendedLeaseMinVersion is the command version that introduced extended leases.
+	ExtendedLeaseMinVersion = 4
 )
 
 // NewApplier returns the applier for commands that change cluster settings.
 func NewApplier() state.Applier {
-	return state.NewApplier(state.On(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_CLUSTER, configure).Since(commandVersion))
+	return state.NewApplier(state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_CLUSTER, configure).Since(commandVersion),
+		func(cmd *storagepb.ConfigureCluster) uint32 {
+			if _, extends := cmd.Change.(*storagepb.ConfigureCluster_ExtendedLeaseMs); extends {
+				return ExtendedLeaseMinVersion
+			}
+			return commandVersion
+		}))
+}
+
+// MaxExtendedLease returns the longest lease that an overloaded metasrv leader may choose, if the
+// operator has set the given lease. A restore relies on this bound, so it must never be lowered.
+func MaxExtendedLease(lease time.Duration) time.Duration { return min(8*lease, 30*time.Second) }
+
+func maxExtendedLeaseMs(leaseMs uint64) uint64 {
+	return uint64(MaxExtendedLease(time.Duration(leaseMs) * time.Millisecond).Milliseconds())
 }
 
 // Of returns the settings of the cluster, with defaults for missing values.
@@ -92,6 +108,8 @@ func configure(tx state.Tx, cmd *storagepb.ConfigureCluster) (*storagepb.Cluster
 		c.MaxFailedPercent = change.MaxFailedPercent
 	case *storagepb.ConfigureCluster_LeaseMs:
 		err = setLease(c, change.LeaseMs)
+	case *storagepb.ConfigureCluster_ExtendedLeaseMs:
+		setLeaseLengths(c, c.LeaseMs, change.ExtendedLeaseMs)
 	case *storagepb.ConfigureCluster_SettleLease:
 		if change.SettleLease.GetLeaseChanges() == c.LeaseChanges {
 			c.LongestLeaseMs = 0
@@ -112,23 +130,29 @@ func configure(tx state.Tx, cmd *storagepb.ConfigureCluster) (*storagepb.Cluster
 	return c, nil
 }
 
-// setLease sets the lease duration. If the duration shrinks, leases granted with the old duration
-// may still be valid. LongestLeaseMs therefore keeps the old duration until those leases have
-// expired.
+// setLease sets the lease duration that the operator has chosen.
 func setLease(c *storagepb.ClusterConfig, ms uint64) error {
 	if ms < uint64(MinLease.Milliseconds()) || ms > uint64(MaxLease.Milliseconds()) {
 		return metasrv.InvalidArgument("lease_ms", "is %d ms, but must be %s to %s", ms, MinLease, MaxLease)
 	}
-	if ms == c.LeaseMs {
-		return nil
+	setLeaseLengths(c, ms, c.ExtendedLeaseMs)
+	return nil
+}
+
+// setLeaseLengths sets the operator's lease and the extended lease, which it limits to its bound. New
+// leases have the longer of the two durations. If that shrinks, LongestLeaseMs keeps the old
+// duration until the old leases have expired.
+func setLeaseLengths(c *storagepb.ClusterConfig, lease, extended uint64) {
+	extended = min(extended, maxExtendedLeaseMs(lease))
+	if lease == c.LeaseMs && extended == c.ExtendedLeaseMs {
+		return
 	}
-	longest := max(c.LeaseMs, c.LongestLeaseMs)
-	if longest <= ms {
+	longest := max(c.LeaseMs, c.ExtendedLeaseMs, c.LongestLeaseMs)
+	if longest <= max(lease, extended) {
 		longest = 0
 	}
-	c.LeaseMs, c.LongestLeaseMs = ms, longest
+	c.LeaseMs, c.ExtendedLeaseMs, c.LongestLeaseMs = lease, extended, longest
 	c.LeaseChanges++
-	return nil
 }
 
 func setRepairAfter(c *storagepb.ClusterConfig, ms uint64) error {

@@ -1,6 +1,8 @@
 package config
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"time"
 
@@ -28,5 +30,19 @@ func RestoreHook(longest time.Duration) state.RestoreHook {
 		}
 		tx.Put(Key, state.Encode(c))
 		return nil
+	}
+}
+
+// ExtendedLeaseRestoreHook is like RestoreHook, but also allows for leases that an overloaded
+// metasrv leader has extended after the backup. The operator can't be expected to know of those.
+func ExtendedLeaseRestoreHook(longest time.Duration) state.RestoreHook {
+	return func(tx state.Tx) error {
+		c, err := readStoredConfig(tx)
+		if err != nil {
+			return err
+		}
+		// A state without a recorded lease may have got any lease since.
+		lease := max(cmp.Or(time.Duration(c.LeaseMs)*time.Millisecond, MaxLease), longest)
+		return errors.Join(RestoreHook(longest)(tx), RestoreHook(MaxExtendedLease(lease))(tx))
 	}
 }

@@ -84,7 +84,7 @@ func (rs *reportStore) recordBeat(now time.Time, s *stream, lease leaseKind, req
 	full := req.GetFullReport() || s.legacy
 	b.digestOnly = b.hasDigest && b.nodeDigest != 0 && !full && len(ns.reports)+len(req.GetRegionStats()) == 0
 	if !b.digestOnly || req.GetNodeStat() != nil {
-		if wrong := ns.recordStats(rs.cfg.initial, now, req, full); wrong != "" {
+		if wrong := ns.recordStats(rs.cfg.Config(), now, req, full); wrong != "" {
 			rs.counters.Implausible.Add(1)
 			if ns.load.filter.mayLog(now) {
 				b.droppedStat = wrong

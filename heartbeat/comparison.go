@@ -109,12 +109,8 @@ func (ns *nodeState) addDirtyTables(tables ...metasrv.TableID) {
 
 // wakeStream notifies the node's stream, without blocking, that a comparison is pending.
 func (ns *nodeState) wakeStream() {
-	if ns.stream == nil {
-		return
-	}
-	select {
-	case ns.stream.wake <- struct{}{}:
-	default:
+	if ns.stream != nil {
+		ns.stream.signal()
 	}
 }
 

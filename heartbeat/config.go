@@ -28,6 +28,11 @@ type Config struct {
 	// Longest is the maximum duration of any outstanding lease. It exceeds Lease for a while after
 	// Lease is reduced. If it is 0, Lease is used.
 	Longest time.Duration
+	// ExtendedLease is the lease that an overloaded metasrv leader has committed, or 0. It applies if
+	// it is longer than Lease, and lengthens the interval and the timeouts too.
+	ExtendedLease time.Duration
+	// MaxExtendedLease is the upper bound of ExtendedLease. 0 means that leases are never extended.
+	MaxExtendedLease time.Duration
 }
 
 // DefaultConfig returns the default configuration.
@@ -53,4 +58,41 @@ func (c Config) Validate() error {
 		return metasrv.InvalidArgument("region_lease", "is %s, but must be longer than heartbeat_interval %s", c.Lease, c.Interval)
 	}
 	return nil
+}
+
+const (
+	// maxSlowdown is the largest factor by which the metasrv leader lengthens the interval.
+	maxSlowdown = 8
+	// An extended lease lasts for extendedLeaseIntervals, so that a slow member has time to take
+	// over. Config.MaxExtendedLease may cut it down to minExtendedLeaseIntervals.
+	extendedLeaseIntervals, minExtendedLeaseIntervals = 5, 3
+)
+
+// maxInterval returns the longest interval that an extended lease allows.
+func (c Config) maxInterval() time.Duration {
+	interval := c.Interval
+	for interval < maxSlowdown*c.Interval && minExtendedLeaseIntervals*2*interval <= c.MaxExtendedLease {
+		interval *= 2
+	}
+	return interval
+}
+
+// leaseFor returns the extended lease that suits interval, or 0 if interval is not lengthened.
+func (c Config) leaseFor(interval time.Duration) time.Duration {
+	if interval <= c.Interval {
+		return 0
+	}
+	return min(extendedLeaseIntervals*interval, c.MaxExtendedLease).Truncate(time.Millisecond)
+}
+
+// effective returns c with the lease, the interval and the timeouts that c.ExtendedLease implies.
+func (c Config) effective() Config {
+	interval := c.maxInterval()
+	for c.leaseFor(interval) > c.ExtendedLease {
+		interval /= 2
+	}
+	extra := reconnectGraceHeartbeats * (interval - c.Interval)
+	c.Interval, c.Lease = interval, max(c.Lease, c.ExtendedLease)
+	c.SuspectAfter, c.DownAfter, c.Grace = c.SuspectAfter+extra, c.DownAfter+extra, c.Grace+extra
+	return c
 }

@@ -87,7 +87,7 @@ func (rc *reconciler) decide(s *stream, rules Rules, viewer state.Viewer, barrie
 			out.digestOnly = true
 			ns.resetAbsenceTimers() // the digest says that the node has all its replicas
 			rc.counters.Presumed.Add(1)
-			out.wantsFullReport = rc.fullReports.allow(b.arrived, ns.expected.count)
+			out.wantsFullReport = rc.fullReports.allow(b.arrived, ns.expected.count*int(rc.cfg.get().Interval/rc.cfg.configured().Interval))
 			rc.grantLease(ns, b, out.lease)
 		}
 		return out, nil

@@ -136,6 +136,7 @@ func (ns *nodeState) matchesDigest(reporter Reporter, b heartbeatSummary) bool {
 }
 
 // fullReportRate limits the full reports that the metasrv leader requests, in replicas per second.
+// The rate falls in proportion while heartbeats are slowed down.
 const fullReportRate = 250_000
 
 // fullReportLimiter limits the rate at which nodes are asked for full reports.

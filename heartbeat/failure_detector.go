@@ -67,7 +67,7 @@ func (f *failureDetector) HasFailed(node metasrv.NodeID, now time.Time) bool {
 // failureDeadline returns when the node will be declared failed if no more heartbeats arrive. since
 // is the end of this process's last pause. ns.mu is held.
 func (f *failureDetector) failureDeadline(ns *nodeState, since time.Time) time.Time {
-	at := since.Add(reconnectGraceHeartbeats * f.cfg.initial.Interval)
+	at := since.Add(reconnectGraceHeartbeats * f.cfg.get().Interval)
 	if end := ns.grants.expiry(); end.After(at) {
 		at = end
 	}
@@ -76,7 +76,7 @@ func (f *failureDetector) failureDeadline(ns *nodeState, since time.Time) time.T
 	if silent := ns.arrivals.lastValidBeat.Add(LeaseWithMargin(f.cfg.lease())); ns.arrivals.received && silent.After(at) {
 		at = silent
 	}
-	return at
+	return at.Add(f.pauses.lag())
 }
 
 // Silence implements [Tracker.Silence].
@@ -110,7 +110,7 @@ func (f *failureDetector) isSilent(ns *nodeState, now time.Time) bool {
 	if ns.arrivals.received {
 		last = ns.arrivals.lastValidBeat
 	}
-	return f.pauses.elapsed(last, now) >= f.cfg.initial.SuspectAfter
+	return f.pauses.elapsed(last, now) >= f.cfg.get().SuspectAfter
 }
 
 // silenceOf returns the time since the node's last heartbeat, or since the term began. It returns 0
@@ -135,11 +135,11 @@ func (f *failureDetector) silenceOf(id metasrv.NodeID, now time.Time) time.Durat
 // silence is measured from the start of the term.
 func (f *failureDetector) stateOf(heard bool, silence time.Duration) metasrvpb.NodeState {
 	switch {
-	case !heard && silence < f.cfg.initial.Grace:
+	case !heard && silence < f.cfg.get().Grace:
 		return metasrvpb.NodeState_NODE_STATE_UNKNOWN
-	case !heard || silence >= f.cfg.initial.DownAfter:
+	case !heard || silence >= f.cfg.get().DownAfter:
 		return metasrvpb.NodeState_NODE_STATE_DOWN
-	case silence >= f.cfg.initial.SuspectAfter:
+	case silence >= f.cfg.get().SuspectAfter:
 		return metasrvpb.NodeState_NODE_STATE_SUSPECT
 	}
 	return metasrvpb.NodeState_NODE_STATE_LIVE
@@ -149,5 +149,5 @@ func (f *failureDetector) stateOf(heard bool, silence time.Duration) metasrvpb.N
 // last lease from a previous metasrv leader expired. The report must have arrived over one
 // heartbeat interval after the expiry, because its data may be that old. ns.mu is held.
 func (f *failureDetector) hasReportedSinceOldLeasesExpired(ns *nodeState, now time.Time) bool {
-	return ns.arrivals.lastValidBeat.After(ns.inventory.inheritedLeaseEnd.Add(f.cfg.initial.Interval)) && now.Before(f.failureDeadline(ns, f.pauses.lastResume()))
+	return ns.arrivals.lastValidBeat.After(ns.inventory.inheritedLeaseEnd.Add(f.cfg.get().Interval)) && now.Before(f.failureDeadline(ns, f.pauses.lastResume()))
 }

@@ -3,6 +3,7 @@ package heartbeat
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -26,7 +27,7 @@ func (s *Session) groupResponse(ctx context.Context, b heartbeatSummary, propose
 	if !s.inGroup() || b.duplicate {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Tracker.cfg.initial.Interval, errDecisionTimeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, s.interval, errDecisionTimeout)
 	defer cancel()
 	status, err := s.decideGroupAfterBarrier(ctx, b, proposeChanges)
 	switch {
@@ -35,7 +36,7 @@ func (s *Session) groupResponse(ctx context.Context, b heartbeatSummary, propose
 	case ctx.Err() != nil && !errors.Is(context.Cause(ctx), errDecisionTimeout), isFatalToStream(err):
 		return nil, err
 	}
-	s.log.Warn("the status of the group will be decided at the next heartbeat", "group", s.record.GetInfo().GetGroup(), "error", err)
+	s.warn("the status of the group will be decided at the next heartbeat", err, slog.String("group", s.record.GetInfo().GetGroup()))
 	return nil, nil
 }
 

@@ -27,7 +27,7 @@ func (r *statusReader) GroupView(v state.View, g *storagepb.GroupRecord, now tim
 			member.State, member.Report = status.State, status.Group
 			member.Draining = status.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED
 			member.Silence = r.liveness.Silence(status, now)
-			member.Unreporting, member.Avoided = status.Heard && status.Age < r.cfg.initial.SuspectAfter && status.Unreported > status.Age, status.Unable != ""
+			member.Unreporting, member.Avoided = status.Heard && status.Age < r.cfg.get().SuspectAfter && status.Unreported > status.Age, status.Unable != ""
 			r.fillMemberHealth(&member, now)
 			if m.CompleteStorageGeneration != nil {
 				member.Storage = EarlierStorage(status.Record, *m.CompleteStorageGeneration)

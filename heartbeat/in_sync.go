@@ -2,6 +2,7 @@ package heartbeat
 
 import (
 	"context"
+	"log/slog"
 
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
@@ -17,7 +18,7 @@ func (s *Session) proposeInSyncChanges(ctx context.Context, changes []*metasrvpb
 	if len(changes) == 0 || !s.usesRegionLeases() {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Tracker.cfg.initial.Interval, errDecisionTimeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, s.interval, errDecisionTimeout)
 	defer cancel()
 	cmd := &storagepb.ChangeRegions{}
 	for _, c := range changes {
@@ -41,7 +42,7 @@ func (s *Session) proposeInSyncChanges(ctx context.Context, changes []*metasrvpb
 		return nil, err
 	}
 	if err != nil {
-		s.log.Warn("changes of in-sync sets will be tried again at the next heartbeat", "changes", len(changes), "error", err)
+		s.warn("changes of in-sync sets will be tried again at the next heartbeat", err, slog.Int("changes", len(changes)))
 		return nil, nil
 	}
 	return inSyncResults(changes, result.GetResults()), nil

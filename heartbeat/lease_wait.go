@@ -50,7 +50,7 @@ func (m *leaseManager) WithheldRegions(node metasrv.NodeID, now time.Time) (with
 // BlockingLeases implements [Tracker.BlockingLeases].
 func (m *leaseManager) BlockingLeases(now time.Time) []LeaseWait {
 	var waits []LeaseWait
-	soon := now.Add(m.cfg.initial.DownAfter)
+	soon := now.Add(m.cfg.get().DownAfter)
 	for id, ns := range m.nodes.all {
 		ns.mu.Lock()
 		w := LeaseWait{Node: id, Silent: !ns.frontend && m.liveness.isSilent(ns, now)}

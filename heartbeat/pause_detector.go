@@ -15,6 +15,8 @@ const (
 // pauseDetector detects when this process was stalled or suspended. No heartbeats are read during a
 // pause, so all nodes would otherwise appear to have failed.
 type pauseDetector struct {
+	pacer *pacer
+
 	mu sync.Mutex
 	// lastTick is the time of the last Tick call. While it is zero, pause detection is off.
 	lastTick time.Time
@@ -22,12 +24,16 @@ type pauseDetector struct {
 	resumedAt time.Time
 }
 
-// Tick implements [Tracker.Tick].
-func (p *pauseDetector) Tick() {
+// Tick records a tick, and returns how late it is. A pause doesn't count as late.
+func (p *pauseDetector) Tick() (delay time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.detectPause()
+	if !p.lastTick.IsZero() {
+		delay = max(0, time.Since(p.lastTick)-TickInterval)
+	}
 	p.lastTick = time.Now()
+	return delay
 }
 
 // detectPause sets p.resumedAt to the current time if the last tick is more than pauseThreshold
@@ -48,8 +54,11 @@ func (p *pauseDetector) lastResume() time.Time {
 	return p.resumedAt
 }
 
-// elapsed returns now.Sub(since). If this process was paused in between, it counts only the time
-// after the pause.
+// lag returns how long heartbeats may be waiting in this process, or 0 if it keeps up.
+func (p *pauseDetector) lag() time.Duration { return time.Duration(p.pacer.lag.Load()) }
+
+// elapsed returns now.Sub(since), less the lag. If this process was paused in between, it counts
+// only the time after the pause.
 func (p *pauseDetector) elapsed(since, now time.Time) time.Duration {
-	return max(0, min(now.Sub(since), now.Sub(p.lastResume())))
+	return max(0, min(now.Sub(since), now.Sub(p.lastResume()))-p.lag())
 }

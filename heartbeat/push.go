@@ -36,6 +36,9 @@ func (s *Session) Push(ctx context.Context) (*metasrvpb.HeartbeatResponse, error
 	if s.inGroup() {
 		return s.pushGroupStatus(ctx)
 	}
+	if s.interrupted && s.usesRegionLeases() {
+		return s.resume(ctx)
+	}
 	if !s.usesRegionLeases() || !s.stream.needsComparison() {
 		return nil, nil
 	}
@@ -53,5 +56,23 @@ func (s *Session) Push(ctx context.Context) (*metasrvpb.HeartbeatResponse, error
 	resp := s.newResponse(s.lastBeat)
 	s.addLeaseToResponse(resp, d)
 	resp.Payload = d.newInstructions
+	return resp, nil
+}
+
+// resume finishes a comparison that ran out of time, and returns the lease and instructions that the
+// first response lacked. If a newer heartbeat waits, its comparison continues the work instead.
+func (s *Session) resume(ctx context.Context) (*metasrvpb.HeartbeatResponse, error) {
+	if s.hasNewer() || !s.lastBeat.digestMatches && !s.lastBeat.digestOnly {
+		return nil, nil
+	}
+	delays := &s.cfg.Tracker.pacer.delays
+	defer delays.end(delays.begin())
+	d, ok, err := s.reconcile(ctx, s.lastBeat)
+	if err != nil || !ok {
+		return nil, err
+	}
+	resp := s.newResponse(s.lastBeat)
+	s.addLeaseToResponse(resp, d)
+	resp.Payload = d.instructions
 	return resp, nil
 }

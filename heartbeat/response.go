@@ -3,6 +3,7 @@ package heartbeat
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -32,6 +33,8 @@ func (s *Session) respond(ctx context.Context, b heartbeatSummary, req *metasrvp
 	if ok {
 		s.addLeaseToResponse(resp, d)
 		resp.Payload = d.instructions
+	} else if b.digestOnly {
+		resp.FullReportWanted = false // the digest may still match, and lists would add to the delay
 	}
 	return resp, nil
 }
@@ -58,9 +61,12 @@ func (s *Session) respond(ctx context.Context, b heartbeatSummary, req *metasrvp
 func (s *Session) reconcile(ctx context.Context, b heartbeatSummary) (d reconcileResult, ok bool, err error) {
 	// Give up after one heartbeat interval, because the node would otherwise suspect that its
 	// stream is broken.
-	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Tracker.cfg.initial.Interval, errDecisionTimeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, s.interval, errDecisionTimeout)
 	defer cancel()
 	d, err = s.decideAfterBarrier(ctx, b)
+	if s.interrupted = err != nil && ctx.Err() != nil; s.interrupted {
+		s.stream.signal()
+	}
 	if err == nil {
 		err = s.confirmDropped(ctx, d.droppedReplicas)
 		ok = true
@@ -71,8 +77,8 @@ func (s *Session) reconcile(ctx context.Context, b heartbeatSummary) (d reconcil
 	case ctx.Err() != nil && !errors.Is(context.Cause(ctx), errDecisionTimeout), isFatalToStream(err):
 		return reconcileResult{}, false, err
 	}
-	// Only log the error, because the next heartbeat repeats the comparison.
-	s.log.Warn("replicas will be compared again at the next heartbeat", "error", err, "granted", d.granted)
+	// Only log the error, because Push or the next heartbeat continues the comparison.
+	s.warn("the comparison of a node's replicas is delayed", err, slog.Bool("granted", d.granted))
 	return d, ok, nil
 }
 
@@ -100,15 +106,28 @@ func (s *Session) decideAfterBarrier(ctx context.Context, b heartbeatSummary) (r
 	}
 	d := reconcileResult{lease: lease}
 	for {
-		if err := s.cfg.Turns.Acquire(ctx); err != nil {
+		if err := s.cfg.Turns.acquire(ctx, s.priority()); err != nil {
 			return reconcileResult{}, err
 		}
+		s.compared = true
 		d, err = s.cfg.Tracker.reconciler.decide(s.stream, s.cfg.Dispatcher.rules, s.cfg.Viewer, view, b, d)
 		s.cfg.Turns.Release()
 		if err != nil || !d.unfinished {
 			return d, err
 		}
 	}
+}
+
+// maxUrgentReplicas is the number of replicas up to which a first comparison is too cheap to wait.
+const maxUrgentReplicas = 64
+
+// priority returns the priority of the next comparison. A large node that has just started has no
+// lease to lose. It waits until all renewals and all comparisons in progress are done.
+func (s *Session) priority() priority {
+	if s.started && !s.compared && s.cfg.Tracker.reports.replicaCount(s.NodeID()) > maxUrgentReplicas {
+		return lowPriority
+	}
+	return highPriority
 }
 
 // confirmDropped proposes a CONFIRM_DROPPED command for the replicas that the node has deleted.
@@ -131,7 +150,7 @@ func (s *Session) newResponse(b heartbeatSummary) *metasrvpb.HeartbeatResponse {
 	resp := &metasrvpb.HeartbeatResponse{
 		Sequence:            b.sequence,
 		Incarnation:         s.record.Incarnation,
-		HeartbeatIntervalMs: uint64(s.cfg.Tracker.cfg.initial.Interval.Milliseconds()),
+		HeartbeatIntervalMs: uint64(s.interval.Milliseconds()),
 		CopyBytesPerSecond:  s.cfg.Tracker.CopyLimit(s.NodeID()),
 	}
 	if b.hasDigest {

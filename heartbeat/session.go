@@ -62,6 +62,13 @@ type Session struct {
 	// ready.
 	lastBeat    heartbeatSummary
 	respondedAt time.Time
+	// interval is the heartbeat interval that the node was last asked for on this stream.
+	interval time.Duration
+	// started is true if the node's process has had no response before this stream.
+	started bool
+	// compared is true once a comparison has begun on this stream. interrupted is true if the last
+	// comparison ran out of time, so that Push must finish it.
+	compared, interrupted bool
 	// warnedEpoch is 1 plus the group epoch in which warnOfUnelectedWriter last logged, or 0 if it
 	// never did. It limits the warnings to one per epoch.
 	warnedEpoch uint64
@@ -73,7 +80,7 @@ type Session struct {
 
 // NewSession returns the session of a new stream. The caller must close it.
 func NewSession(cfg SessionConfig) *Session {
-	return &Session{cfg: cfg, log: cfg.Logger}
+	return &Session{cfg: cfg, log: cfg.Logger, interval: cfg.Tracker.cfg.configured().Interval}
 }
 
 // HandleBeat handles a heartbeat. It registers the node if necessary, stores the report, and
@@ -98,6 +105,8 @@ func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatReques
 	if err := s.register(ctx, arrived, req); err != nil {
 		return nil, err
 	}
+	delays := &s.cfg.Tracker.pacer.delays
+	defer delays.end(delays.begin())
 	b, err := s.recordBeat(ctx, arrived, req)
 	s.unlockTakeover()
 	if err != nil {
@@ -116,8 +125,14 @@ func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatReques
 		s.cfg.Tracker.reports.counters.Superseded.Add(1)
 		return nil, nil
 	}
-	defer func() { s.respondedAt = time.Now() }()
-	return s.respond(ctx, b, req)
+	// Read the interval before the lease is decided, so that the lease is long enough for it.
+	interval := s.cfg.Tracker.pacer.currentInterval()
+	resp, err := s.respond(ctx, b, req)
+	if err != nil {
+		return nil, err
+	}
+	s.respondedAt, s.interval, resp.HeartbeatIntervalMs = time.Now(), interval, uint64(interval.Milliseconds())
+	return resp, nil
 }
 
 // recordBeat acquires a worker slot and records req in the tracker.
@@ -135,9 +150,11 @@ func (s *Session) recordBeat(ctx context.Context, arrived time.Time, req *metasr
 // At least one heartbeat per interval is answered, so that a slow member still responds. Heartbeats
 // with in-sync changes, and heartbeats of group members, are always answered.
 func (s *Session) isSuperseded(arrived time.Time, req *metasrvpb.HeartbeatRequest) bool {
-	return s.cfg.Newer != nil && req.GetSequence() > 0 && len(req.GetInSyncChanges()) == 0 && !s.inGroup() &&
-		arrived.Sub(s.respondedAt) < s.cfg.Tracker.cfg.initial.Interval && s.cfg.Newer()
+	return req.GetSequence() > 0 && len(req.GetInSyncChanges()) == 0 && !s.inGroup() &&
+		arrived.Sub(s.respondedAt) < s.interval && s.hasNewer()
 }
+
+func (s *Session) hasNewer() bool { return s.cfg.Newer != nil && s.cfg.Newer() }
 
 // Replaced returns a channel that is closed when another stream replaces this one. The stream can
 // then end at once. Replaced returns nil before the first heartbeat. Each heartbeat may change the
@@ -147,6 +164,14 @@ func (s *Session) Replaced() <-chan struct{} {
 		return nil
 	}
 	return s.stream.replaced
+}
+
+// Slowdown returns the factor by which the node's heartbeat interval is lengthened, at least 1.
+func (s *Session) Slowdown() int { return int(s.interval / s.cfg.Tracker.cfg.configured().Interval) }
+
+// warn logs a warning that may recur for every node and heartbeat.
+func (s *Session) warn(message string, err error, attrs ...slog.Attr) {
+	s.cfg.Tracker.warnings.warn(s.log, message, append(attrs, slog.String("error", err.Error()))...)
 }
 
 // NodeID returns the id of the session's node, or 0 before the first heartbeat.
@@ -195,7 +220,8 @@ func (s *Session) registerCommand(arrived time.Time, req *metasrvpb.HeartbeatReq
 		Peer: req.GetPeer(), Info: req.GetNode(), Incarnation: req.GetIncarnation(), WallTimeMs: arrived.UnixMilli(),
 	}
 	if s.stream == nil {
-		cmd.Legacy = cmd.Info == nil && cmd.Incarnation == 0
+		s.started = cmd.Incarnation == 0
+		cmd.Legacy = cmd.Info == nil && s.started
 		return cmd, nil
 	}
 	if cmd.Peer == nil {
@@ -319,6 +345,8 @@ func (s *Session) commitRegistration(ctx context.Context, record *storagepb.Node
 			return nil, context.Cause(ctx)
 		}
 	}
+	delays := &s.cfg.Tracker.pacer.delays
+	defer delays.end(delays.begin())
 	out, err := s.cfg.Proposer.Propose(ctx, proposal)
 	if err != nil {
 		return nil, err

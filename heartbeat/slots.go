@@ -1,40 +1,84 @@
 package heartbeat
 
 import (
+	"container/list"
 	"context"
 	"runtime"
+	"sync"
 )
 
-// Slots is a FIFO semaphore that limits how many goroutines process heartbeats concurrently. After
-// a process pause or a leader change, thousands become runnable at once. Without a limit they would
-// starve raft's goroutines, and cost the member its leadership.
+// Slots is a semaphore that limits how many goroutines process heartbeats concurrently. After a
+// process pause or a leader change, thousands become runnable at once. Without a limit they would
+// starve raft's goroutines, and cost the member its leadership. Waiters of the same priority are
+// served in order.
 //
 // A goroutine that holds a slot must not block, except on mutexes that guard pure computation. A
 // nil Slots imposes no limit.
-type Slots struct{ taken chan struct{} }
+type Slots struct {
+	mu   sync.Mutex
+	free int
+	// waiters holds a queue of channels for each priority. Closing a channel passes a slot on.
+	waiters [lowPriority + 1]list.List
+}
+
+type priority int
+
+const (
+	highPriority priority = iota
+	// lowPriority gets a slot only if no goroutine with highPriority waits.
+	lowPriority
+)
 
 // NewSlots returns a semaphore with max(1, n) slots.
-func NewSlots(n int) *Slots { return &Slots{taken: make(chan struct{}, max(1, n))} }
+func NewSlots(n int) *Slots { return &Slots{free: max(1, n)} }
 
 // DefaultSlots returns the number of processors minus one, and at least one.
 func DefaultSlots() int { return max(1, runtime.GOMAXPROCS(0)-1) }
 
 // Acquire waits for a free slot. If ctx is done first, it returns context.Cause(ctx).
-func (s *Slots) Acquire(ctx context.Context) error {
+func (s *Slots) Acquire(ctx context.Context) error { return s.acquire(ctx, highPriority) }
+
+func (s *Slots) acquire(ctx context.Context, p priority) error {
 	if s == nil {
 		return nil
 	}
+	s.mu.Lock()
+	if s.free > 0 {
+		s.free--
+		s.mu.Unlock()
+		return nil
+	}
+	ready := make(chan struct{})
+	waiter := s.waiters[p].PushBack(ready)
+	s.mu.Unlock()
 	select {
-	case s.taken <- struct{}{}:
+	case <-ready:
 		return nil
 	case <-ctx.Done():
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	select {
+	case <-ready:
+		return nil
+	default:
+		s.waiters[p].Remove(waiter)
 		return context.Cause(ctx)
 	}
 }
 
 // Release frees a slot.
 func (s *Slots) Release() {
-	if s != nil {
-		<-s.taken
+	if s == nil {
+		return
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for p := range s.waiters {
+		if queue := &s.waiters[p]; queue.Len() > 0 {
+			close(queue.Remove(queue.Front()).(chan struct{}))
+			return
+		}
+	}
+	s.free++
 }

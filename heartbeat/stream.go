@@ -15,6 +15,14 @@ type stream struct {
 	wake        chan struct{} // signaled when there is something to compare
 }
 
+// signal wakes the goroutine that serves s, without blocking.
+func (s *stream) signal() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
 // disconnect detaches s from its node, unless a newer stream has replaced it.
 func (s *stream) disconnect() {
 	s.node.mu.Lock()

@@ -6,7 +6,7 @@ import "time"
 // that follow within half an interval, and intervals in which this process was paused. ns.mu is
 // held.
 func (f *failureDetector) recordArrival(ns *nodeState, now time.Time) {
-	if now.Sub(ns.arrivals.lastPeriodic) < f.cfg.initial.Interval/2 {
+	if now.Sub(ns.arrivals.lastPeriodic) < f.cfg.configured().Interval/2 {
 		return
 	}
 	if f.pauses.lastResume().After(ns.arrivals.lastPeriodic) {
@@ -21,9 +21,9 @@ func (f *failureDetector) recordArrival(ns *nodeState, now time.Time) {
 // placement of new replicas and region leaders, and never triggers failover. ns.mu is held.
 func (f *failureDetector) isSuspect(ns *nodeState, now time.Time) bool {
 	silence := f.pauses.elapsed(ns.arrivals.lastBeat, now)
-	if f.cfg.initial.SuspectPhi == 0 || silence < f.cfg.initial.Interval+f.cfg.initial.Interval/2 {
+	if f.cfg.get().SuspectPhi == 0 || silence < f.cfg.get().Interval+f.cfg.get().Interval/2 {
 		return false
 	}
-	p, known := ns.arrivals.history.Phi(ns.arrivals.lastBeat.Add(silence), f.cfg.initial.Interval/10)
-	return known && p >= f.cfg.initial.SuspectPhi
+	p, known := ns.arrivals.history.Phi(ns.arrivals.lastBeat.Add(silence), f.cfg.get().Interval/10)
+	return known && p >= f.cfg.get().SuspectPhi
 }

@@ -37,7 +37,7 @@ const (
 // processState determines whether the given incarnation of the node is still running. arrived is
 // when the competing process connected. Only later activity counts as a sign of life.
 func (f *failureDetector) processState(id metasrv.NodeID, incarnation metasrv.Incarnation, arrived, now time.Time) processState {
-	missed := takeoverMissedBeats * f.cfg.initial.Interval
+	missed := takeoverMissedBeats * f.cfg.get().Interval
 	ns := f.nodes.get(id)
 	if ns == nil {
 		return processStateAfterSilence(missed, f.pauses.elapsed(f.cfg.started, now))
@@ -105,12 +105,12 @@ func (f *failureDetector) isRunning(ctx context.Context, id metasrv.NodeID, inca
 			if seenAt.IsZero() {
 				seenAt = now
 			}
-			if now.Sub(seenAt) >= f.cfg.initial.Interval/takeoverConfirmDivisor {
+			if now.Sub(seenAt) >= f.cfg.get().Interval/takeoverConfirmDivisor {
 				return true, nil
 			}
 		}
 		select {
-		case <-time.After(f.cfg.initial.Interval / takeoverPollsPerHeartbeat):
+		case <-time.After(f.cfg.get().Interval / takeoverPollsPerHeartbeat):
 		case <-ctx.Done():
 			return false, context.Cause(ctx)
 		}

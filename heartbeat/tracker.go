@@ -18,6 +18,7 @@ type Tracker struct {
 
 	// Each component may refer to the components above it. None refers to the Tracker.
 	cfg         termConfig
+	pacer       pacer
 	pauses      pauseDetector
 	nodes       nodeTable
 	records     recordCache
@@ -33,6 +34,7 @@ type Tracker struct {
 	addresses   addressBook
 	registrar   registrar
 	copyLimits  copyLimitStore
+	warnings    warningSummary
 }
 
 // NewTracker returns an empty Tracker for a leadership term that began at now. The lease durations
@@ -41,8 +43,11 @@ func NewTracker(cfg Config, term uint64, now time.Time) (*Tracker, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	t := &Tracker{term: term, cfg: termConfig{initial: cfg, started: now}, pauses: pauseDetector{resumedAt: now}}
-	t.cfg.current.Store(&cfg)
+	t := &Tracker{term: term, cfg: termConfig{initial: cfg.effective(), started: now}}
+	t.cfg.set(cfg)
+	t.pacer = pacer{cfg: &t.cfg, interval: t.cfg.initial.Interval, leasedInterval: t.cfg.initial.Interval, calmSince: now, settleTime: minSettleTime}
+	t.pauses = pauseDetector{pacer: &t.pacer, resumedAt: now}
+	t.warnings.byMessage = map[string]*repeatedWarning{}
 	t.nodes = nodeTable{cfg: &t.cfg, byID: map[metasrv.NodeID]*nodeState{}}
 	t.liveness = failureDetector{cfg: &t.cfg, pauses: &t.pauses, nodes: &t.nodes}
 	t.leases = leaseManager{cfg: &t.cfg, nodes: &t.nodes, liveness: &t.liveness}
@@ -66,13 +71,23 @@ func (t *Tracker) SetCounters(c *Counters) { t.reports.counters, t.reconciler.co
 // Term returns the raft term for which the tracker was created.
 func (t *Tracker) Term() uint64 { return t.term }
 
-// Config returns the current configuration.
+// Config returns the current configuration. While leases are extended, it has the longer lease and
+// timeouts, and the longest interval that a node may be using.
 func (t *Tracker) Config() Config { return t.cfg.Config() }
 
 // SetLease sets the duration of all leases granted after it returns. longest is the maximum
 // duration of any outstanding lease, and defaults to lease if it is 0. The wait for leases of
 // previous metasrv leaders is not affected.
-func (t *Tracker) SetLease(lease, longest time.Duration) { t.cfg.SetLease(lease, longest) }
+func (t *Tracker) SetLease(lease, longest time.Duration) {
+	t.SetLeases(Config{Lease: lease, Longest: longest})
+}
+
+// SetLeases is like SetLease, but also sets the extended lease and its bound. It ignores the other
+// fields of cfg. The durations must be committed.
+func (t *Tracker) SetLeases(cfg Config) { t.cfg.SetLeases(cfg) }
+
+// Pace reports whether the metasrv leader keeps up with the heartbeats, and how it slows them down.
+func (t *Tracker) Pace() Pace { return t.pacer.Pace() }
 
 // InheritedLeaseExpiry returns the time by which all leases granted by previous metasrv leaders
 // have expired.
@@ -84,8 +99,12 @@ func (t *Tracker) InheritedLeaseExpiry() time.Time { return t.cfg.InheritedLease
 func (t *Tracker) FirstReportDeadline() time.Time { return t.cfg.FirstReportDeadline() }
 
 // Tick feeds the pause detector, which treats a long gap between calls as a stall of this process.
-// After the first call, it must be called every TickInterval.
-func (t *Tracker) Tick() { t.pauses.Tick() }
+// It also updates Pace. After the first call, it must be called every TickInterval.
+func (t *Tracker) Tick() {
+	now := time.Now()
+	t.pacer.tick(now, t.pauses.Tick())
+	t.warnings.flush(now)
+}
 
 // FailedNodes returns the datanodes that have been silent for longer than a lease, and whose leases
 // have all expired. This includes leases from previous metasrv leaders. next is the earliest time

@@ -75,7 +75,7 @@ func (a *addressBook) isReportCurrent(v state.View, report WrongAddress) bool {
 	}
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	return report.reportedAt.Sub(ns.arrivals.connectedAt) > 2*a.cfg.initial.Interval
+	return report.reportedAt.Sub(ns.arrivals.connectedAt) > 2*a.cfg.get().Interval
 }
 
 // WrongAddresses implements [Tracker.WrongAddresses].

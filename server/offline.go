@@ -209,6 +209,6 @@ func (c *Config) offlineMemberForRestore(warnings *[]string) (offline.Member, er
 func RestoreHooks(longestLease time.Duration) []state.RestoreHook {
 	return []state.RestoreHook{
 		router.RestoreHook, catalog.RestoreHook, heartbeat.RestoreHook, lock.RestoreHook, procedure.RestoreHook, decision.RestoreHook, audit.RestoreHook,
-		config.RestoreHook(longestLease),
+		config.ExtendedLeaseRestoreHook(longestLease),
 	}
 }

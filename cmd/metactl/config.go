@@ -113,6 +113,9 @@ func (a *app) showConfig(ctx context.Context, c *client.Client) error {
 		set := resp.GetConfig()
 		w.Printf("max-failed-percent  %d\n", set.GetMaxFailedPercent())
 		w.Printf("lease               %s", span(set.GetLeaseMs()))
+		if extended := set.GetExtendedLeaseMs(); extended > 0 {
+			w.Printf(" (extended to %s because of overload)", span(extended))
+		}
 		if longest := set.GetLongestLeaseMs(); longest > 0 {
 			w.Printf(" (leases of %s were granted before, and may not have ended)", span(longest))
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/cmd/internal/cli"
+	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
@@ -43,7 +44,7 @@ If leases were made longer with "metactl config set lease", and this state may l
 `)
 		return
 	}
-	_, _ = fmt.Fprintf(out, "\nRegions of datanodes that stay silent get no other leader for %s after the start.\n", heartbeat.LeaseWithMargin(lease))
+	_, _ = fmt.Fprintf(out, "\nRegions of datanodes that stay silent get no other leader for %s after the start.\n", heartbeat.LeaseWithMargin(max(lease, config.MaxExtendedLease(lease))))
 }
 
 func newRestoreCommand() *cobra.Command {

@@ -27,6 +27,7 @@ const (
 	KindWrongNodeAddress   = "wrong_node_address"
 	KindPeerTLS            = "peer_tls"
 	KindAuthMissing        = "auth_missing"
+	KindOverloadedLeader   = "overloaded_leader"
 )
 
 // ToProto converts p to its protobuf form. member is empty for a cluster-wide problem.
@@ -152,6 +153,27 @@ func DiskSlow(id string, write time.Duration) Problem {
 		"Look for other load on that disk, or move the data folder to a faster one. Then wait: " + cmdAwaitElection,
 	}
 }
+
+// HeartbeatsSlowedDown describes a metasrv leader that has lengthened the heartbeat interval and the
+// lease, and keeps up at that pace.
+func HeartbeatsSlowedDown(interval, lease time.Duration) Problem {
+	return Problem{
+		fmt.Sprintf("the metasrv leader fell behind with heartbeats. It now asks for one every %s, and grants leases of %s, so failover takes that long", interval, lease),
+		"This ends by itself when the load allows it: " + cmdAwaitCatchUp + ". " + overloadRemedy,
+	}
+}
+
+// LeaderBehind describes a metasrv leader at which heartbeats wait for delay. canExtend is false if
+// the cluster version doesn't allow extended leases.
+func LeaderBehind(delay, interval, lease time.Duration, canExtend bool) Problem {
+	text := fmt.Sprintf("the metasrv leader is behind: heartbeats wait for %s. It asks for one every %s, and grants leases of %s", delay.Round(10*time.Millisecond), interval, lease)
+	if !canExtend {
+		return Problem{text, fmt.Sprintf("It can't lengthen them until all members are upgraded. Until then: metactl config set lease %s. %s", min(3*lease, time.Hour), overloadRemedy)}
+	}
+	return Problem{text, "It lengthens both by itself, up to a limit. Wait for it: " + cmdAwaitCatchUp + ". " + overloadRemedy}
+}
+
+const overloadRemedy = "If it lasts, give the members more CPU and check the network between them, or raise the lease and their heartbeat-interval"
 
 // MembersOnLoopback describes members that all advertise the same loopback address to clients.
 func MembersOnLoopback(ids []string, addr string) Problem {

@@ -33,6 +33,9 @@ type Settings struct {
 	// Lease is the duration of new leases. After Lease is reduced, longestLease is the duration of
 	// the longest earlier lease that may still be valid. Otherwise it is 0.
 	Lease, longestLease time.Duration
+	// ExtendedLease is the lease that an overloaded metasrv leader has chosen, or 0. It applies if
+	// it is longer than Lease.
+	ExtendedLease time.Duration
 	// leaseChanges is the number of times that Lease has been changed.
 	leaseChanges uint64
 	RepairAfter  time.Duration
@@ -54,7 +57,8 @@ func (f Flags) Settings(v state.View) (Settings, error) {
 func (f Flags) SettingsOf(c *storagepb.ClusterConfig) Settings {
 	s := Settings{
 		Lease: fromMilliseconds(c.LeaseMs), longestLease: fromMilliseconds(c.LongestLeaseMs), leaseChanges: c.LeaseChanges,
-		RepairAfter: fromMilliseconds(c.GetRepairAfterMs()), Recorded: c.LeaseMs > 0 && c.RepairAfterMs != nil,
+		ExtendedLease: fromMilliseconds(c.ExtendedLeaseMs),
+		RepairAfter:   fromMilliseconds(c.GetRepairAfterMs()), Recorded: c.LeaseMs > 0 && c.RepairAfterMs != nil,
 	}
 	if c.LeaseMs == 0 {
 		s.Lease = f.Beats.Lease
@@ -79,6 +83,7 @@ func InMilliseconds(d time.Duration) uint64 {
 func (f Flags) trackerConfig(s Settings) heartbeat.Config {
 	cfg := f.Beats
 	cfg.Lease, cfg.Longest = s.Lease, s.longestLease
+	cfg.ExtendedLease, cfg.MaxExtendedLease = s.ExtendedLease, config.MaxExtendedLease(s.Lease)
 	cfg.Interval = max(time.Millisecond, min(cfg.Interval, s.Lease/MinHeartbeatsPerLease))
 	return cfg
 }
@@ -138,6 +143,19 @@ func (t *Term) proposeConfigChange(ctx context.Context, command *storagepb.Confi
 	return nil
 }
 
+// setExtendedLease commits the lease that the load calls for. The tracker grants it only after
+// pollSettings has read it from the state, so the next metasrv leader knows of it.
+func (t *Term) setExtendedLease(ctx context.Context, pace heartbeat.Pace) error {
+	err := t.proposeConfigChange(ctx, &storagepb.ConfigureCluster{
+		Change: &storagepb.ConfigureCluster_ExtendedLeaseMs{ExtendedLeaseMs: InMilliseconds(pace.WantedLease)},
+	})
+	if err == nil && pace.WantedLease > t.Settings().ExtendedLease {
+		t.Log.Warn("the metasrv leader is behind with heartbeats, so it lengthens their interval and the leases",
+			"delay", pace.Delay.Round(time.Millisecond), "extended_lease", pace.WantedLease)
+	}
+	return err
+}
+
 // pollSettings polls the cluster settings and applies changes until ctx is cancelled. After a
 // reduction of the lease duration, it proposes SettleLease once all the longer leases have expired.
 func (t *Term) pollSettings(ctx context.Context) {
@@ -156,14 +174,17 @@ func (t *Term) pollSettings(ctx context.Context) {
 			now, err = t.flags.Settings(v)
 			version = v.ClusterVersion()
 		})
-		switch {
+		switch pace := t.Tracker.Pace(); {
 		case err != nil:
 		case now != t.Settings():
-			t.Tracker.SetLease(now.Lease, now.longestLease)
+			t.Tracker.SetLeases(t.flags.trackerConfig(now))
 			t.settings.Store(&now)
-			t.Log.Info("settings of the cluster count now", "lease", now.Lease, "longest_lease", now.longestLease, "repair_after", now.RepairAfter)
+			t.Log.Info("settings of the cluster count now", "lease", now.Lease, "extended_lease", now.ExtendedLease,
+				"longest_lease", now.longestLease, "repair_after", now.RepairAfter)
 		case !now.Recorded && version >= minVersionForSettings:
 			err = t.storeInitialSettings(ctx)
+		case pace.WantedLease != now.ExtendedLease && version >= config.ExtendedLeaseMinVersion:
+			err = t.setExtendedLease(ctx, pace)
 		case now.longestLease > 0 && t.Tracker.AllLeasesFitCurrentDuration():
 			err = t.proposeConfigChange(ctx, &storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_SettleLease{
 				SettleLease: &storagepb.SettleLease{LeaseChanges: now.leaseChanges},

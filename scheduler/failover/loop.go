@@ -131,7 +131,7 @@ func (f *Loop) runRound(ctx context.Context) (time.Duration, error) {
 // during the term's first lease period, while all nodes reconnect.
 func (f *Loop) isFailureImminent(next, now time.Time) bool {
 	return !next.IsZero() && next.Sub(now) <= f.Interval()+2*Period &&
-		now.Sub(f.termStart) > heartbeat.LeaseWithMargin(f.Settings().Lease)
+		now.Sub(f.termStart) > heartbeat.LeaseWithMargin(f.Tracker.Config().Lease)
 }
 
 // updateIndex brings the index of region leaders up to date if needed is true, and frees it

@@ -2568,8 +2568,11 @@ type ClusterConfig struct {
 	LongestLeaseMs uint64 `protobuf:"varint,4,opt,name=longest_lease_ms,json=longestLeaseMs,proto3" json:"longest_lease_ms,omitempty"`
 	// Silence after which the replicas of a datanode are rebuilt on other nodes, in ms. 0: never.
 	RepairAfterMs uint64 `protobuf:"varint,5,opt,name=repair_after_ms,json=repairAfterMs,proto3" json:"repair_after_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Length of new leases while an overloaded metasrv leader has extended them, in ms. 0: lease_ms
+	// applies.
+	ExtendedLeaseMs uint64 `protobuf:"varint,6,opt,name=extended_lease_ms,json=extendedLeaseMs,proto3" json:"extended_lease_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ClusterConfig) Reset() {
@@ -2633,6 +2636,13 @@ func (x *ClusterConfig) GetLongestLeaseMs() uint64 {
 func (x *ClusterConfig) GetRepairAfterMs() uint64 {
 	if x != nil {
 		return x.RepairAfterMs
+	}
+	return 0
+}
+
+func (x *ClusterConfig) GetExtendedLeaseMs() uint64 {
+	if x != nil {
+		return x.ExtendedLeaseMs
 	}
 	return 0
 }
@@ -4293,13 +4303,14 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"registered\x18\x02 \x01(\v2\x10.metasrv.v1.NodeH\x00R\n" +
 	"registered\x12,\n" +
 	"\aremoved\x18\x03 \x01(\v2\x10.metasrv.v1.NodeH\x00R\aremovedB\b\n" +
-	"\x06change\"\xe9\x01\n" +
+	"\x06change\"\x95\x02\n" +
 	"\rClusterConfig\x12=\n" +
 	"\vmaintenance\x18\x01 \x01(\v2\x1b.metasrv.v1.MaintenanceModeR\vmaintenance\x12,\n" +
 	"\x12max_failed_percent\x18\x02 \x01(\rR\x10maxFailedPercent\x12\x19\n" +
 	"\blease_ms\x18\x03 \x01(\x04R\aleaseMs\x12(\n" +
 	"\x10longest_lease_ms\x18\x04 \x01(\x04R\x0elongestLeaseMs\x12&\n" +
-	"\x0frepair_after_ms\x18\x05 \x01(\x04R\rrepairAfterMs\"D\n" +
+	"\x0frepair_after_ms\x18\x05 \x01(\x04R\rrepairAfterMs\x12*\n" +
+	"\x11extended_lease_ms\x18\x06 \x01(\x04R\x0fextendedLeaseMs\"D\n" +
 	"\x0fMaintenanceMode\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x19\n" +
 	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"E\n" +

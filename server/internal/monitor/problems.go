@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/internal/health"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
@@ -105,6 +106,13 @@ func (m *Monitor) clusterProblems(t *member.Term, status raftfsm.Status) (proble
 	if all := t.Tracker.WrongAddresses(view, time.Now()); len(all) > 0 {
 		w := all[0]
 		problems = append(problems, health.WrongNodeAtAddress(w.Node, w.Addr, w.Down, w.Caller, w.Refusal, len(all)-1).ToProto(health.KindWrongNodeAddress, ""))
+	}
+	switch pace, lease := t.Tracker.Pace(), t.Tracker.Config().Lease; {
+	case pace.Behind:
+		canExtend := view.ClusterVersion() >= config.ExtendedLeaseMinVersion
+		problems = append(problems, health.LeaderBehind(pace.Delay, pace.Interval, lease, canExtend).ToProto(health.KindOverloadedLeader, ""))
+	case t.Settings().ExtendedLease > 0:
+		problems = append(problems, health.HeartbeatsSlowedDown(pace.Interval, lease).ToProto(health.KindOverloadedLeader, ""))
 	}
 	return append(problems, m.violations.Load().problems(view, time.Now())...)
 }

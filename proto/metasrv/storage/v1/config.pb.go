@@ -34,13 +34,16 @@ type ClusterConfig struct {
 	// Length of the longest lease that may still run, from before lease_ms became shorter. 0: there
 	// is none.
 	LongestLeaseMs uint64 `protobuf:"varint,4,opt,name=longest_lease_ms,json=longestLeaseMs,proto3" json:"longest_lease_ms,omitempty"`
-	// Number of changes to lease_ms.
+	// Number of changes to lease_ms or extended_lease_ms.
 	LeaseChanges uint64 `protobuf:"varint,5,opt,name=lease_changes,json=leaseChanges,proto3" json:"lease_changes,omitempty"`
 	// Silence after which the replicas of a datanode are rebuilt on other nodes. 0: never. Absent if
 	// it isn't recorded yet.
 	RepairAfterMs *uint64 `protobuf:"varint,6,opt,name=repair_after_ms,json=repairAfterMs,proto3,oneof" json:"repair_after_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Length of new leases while the metasrv leader is overloaded, if it is above lease_ms. 0: leases
+	// are not extended. Since version 4.
+	ExtendedLeaseMs uint64 `protobuf:"varint,7,opt,name=extended_lease_ms,json=extendedLeaseMs,proto3" json:"extended_lease_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ClusterConfig) Reset() {
@@ -115,6 +118,13 @@ func (x *ClusterConfig) GetRepairAfterMs() uint64 {
 	return 0
 }
 
+func (x *ClusterConfig) GetExtendedLeaseMs() uint64 {
+	if x != nil {
+		return x.ExtendedLeaseMs
+	}
+	return 0
+}
+
 // MaintenanceMode is set while metasrv must not move anything on its own.
 type MaintenanceMode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -182,6 +192,7 @@ type ConfigureCluster struct {
 	//	*ConfigureCluster_SettleLease
 	//	*ConfigureCluster_RepairAfterMs
 	//	*ConfigureCluster_Found
+	//	*ConfigureCluster_ExtendedLeaseMs
 	Change        isConfigureCluster_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -287,6 +298,15 @@ func (x *ConfigureCluster) GetFound() *FoundConfig {
 	return nil
 }
 
+func (x *ConfigureCluster) GetExtendedLeaseMs() uint64 {
+	if x != nil {
+		if x, ok := x.Change.(*ConfigureCluster_ExtendedLeaseMs); ok {
+			return x.ExtendedLeaseMs
+		}
+	}
+	return 0
+}
+
 type isConfigureCluster_Change interface {
 	isConfigureCluster_Change()
 }
@@ -321,6 +341,11 @@ type ConfigureCluster_Found struct {
 	Found *FoundConfig `protobuf:"bytes,7,opt,name=found,proto3,oneof"`
 }
 
+type ConfigureCluster_ExtendedLeaseMs struct {
+	// 0 ends the extension. Since version 4.
+	ExtendedLeaseMs uint64 `protobuf:"varint,8,opt,name=extended_lease_ms,json=extendedLeaseMs,proto3,oneof"`
+}
+
 func (*ConfigureCluster_BeginMaintenance) isConfigureCluster_Change() {}
 
 func (*ConfigureCluster_EndMaintenance) isConfigureCluster_Change() {}
@@ -334,6 +359,8 @@ func (*ConfigureCluster_SettleLease) isConfigureCluster_Change() {}
 func (*ConfigureCluster_RepairAfterMs) isConfigureCluster_Change() {}
 
 func (*ConfigureCluster_Found) isConfigureCluster_Change() {}
+
+func (*ConfigureCluster_ExtendedLeaseMs) isConfigureCluster_Change() {}
 
 // SettleLease records that all leases from before the lease was shortened have expired.
 type SettleLease struct {
@@ -477,18 +504,19 @@ var File_metasrv_storage_v1_config_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_config_proto_rawDesc = "" +
 	"\n" +
-	"\x1fmetasrv/storage/v1/config.proto\x12\x12metasrv.storage.v1\"\xaf\x02\n" +
+	"\x1fmetasrv/storage/v1/config.proto\x12\x12metasrv.storage.v1\"\xdb\x02\n" +
 	"\rClusterConfig\x12E\n" +
 	"\vmaintenance\x18\x01 \x01(\v2#.metasrv.storage.v1.MaintenanceModeR\vmaintenance\x12,\n" +
 	"\x12max_failed_percent\x18\x02 \x01(\rR\x10maxFailedPercent\x12\x19\n" +
 	"\blease_ms\x18\x03 \x01(\x04R\aleaseMs\x12(\n" +
 	"\x10longest_lease_ms\x18\x04 \x01(\x04R\x0elongestLeaseMs\x12#\n" +
 	"\rlease_changes\x18\x05 \x01(\x04R\fleaseChanges\x12+\n" +
-	"\x0frepair_after_ms\x18\x06 \x01(\x04H\x00R\rrepairAfterMs\x88\x01\x01B\x12\n" +
+	"\x0frepair_after_ms\x18\x06 \x01(\x04H\x00R\rrepairAfterMs\x88\x01\x01\x12*\n" +
+	"\x11extended_lease_ms\x18\a \x01(\x04R\x0fextendedLeaseMsB\x12\n" +
 	"\x10_repair_after_ms\"D\n" +
 	"\x0fMaintenanceMode\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x19\n" +
-	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"\xb5\x03\n" +
+	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"\xe3\x03\n" +
 	"\x10ConfigureCluster\x12R\n" +
 	"\x11begin_maintenance\x18\x01 \x01(\v2#.metasrv.storage.v1.MaintenanceModeH\x00R\x10beginMaintenance\x12M\n" +
 	"\x0fend_maintenance\x18\x02 \x01(\v2\".metasrv.storage.v1.EndMaintenanceH\x00R\x0eendMaintenance\x12.\n" +
@@ -496,7 +524,8 @@ const file_metasrv_storage_v1_config_proto_rawDesc = "" +
 	"\blease_ms\x18\x04 \x01(\x04H\x00R\aleaseMs\x12D\n" +
 	"\fsettle_lease\x18\x05 \x01(\v2\x1f.metasrv.storage.v1.SettleLeaseH\x00R\vsettleLease\x12(\n" +
 	"\x0frepair_after_ms\x18\x06 \x01(\x04H\x00R\rrepairAfterMs\x127\n" +
-	"\x05found\x18\a \x01(\v2\x1f.metasrv.storage.v1.FoundConfigH\x00R\x05foundB\b\n" +
+	"\x05found\x18\a \x01(\v2\x1f.metasrv.storage.v1.FoundConfigH\x00R\x05found\x12,\n" +
+	"\x11extended_lease_ms\x18\b \x01(\x04H\x00R\x0fextendedLeaseMsB\b\n" +
 	"\x06change\"2\n" +
 	"\vSettleLease\x12#\n" +
 	"\rlease_changes\x18\x01 \x01(\x04R\fleaseChanges\"P\n" +
@@ -553,6 +582,7 @@ func file_metasrv_storage_v1_config_proto_init() {
 		(*ConfigureCluster_SettleLease)(nil),
 		(*ConfigureCluster_RepairAfterMs)(nil),
 		(*ConfigureCluster_Found)(nil),
+		(*ConfigureCluster_ExtendedLeaseMs)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -80,6 +80,9 @@ func (s *Service) toClusterConfig(c *storagepb.ClusterConfig) *metasrvpb.Cluster
 		LeaseMs:          control.InMilliseconds(set.Lease), LongestLeaseMs: c.GetLongestLeaseMs(),
 		RepairAfterMs: control.InMilliseconds(set.RepairAfter),
 	}
+	if set.ExtendedLease > set.Lease {
+		out.ExtendedLeaseMs = c.GetExtendedLeaseMs()
+	}
 	if m := c.GetMaintenance(); m != nil {
 		out.Maintenance = &metasrvpb.MaintenanceMode{Reason: m.GetReason(), SinceMs: m.GetSinceMs()}
 	}

@@ -151,7 +151,7 @@ func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatReques
 			err = n.handleHeartbeat(ctx, r.request)
 		case <-wake:
 			err = n.respond(func() (*metasrvpb.HeartbeatResponse, error) { return n.session.Push(ctx) })
-			pause = time.After(minPushInterval)
+			pause = time.After(minPushInterval * time.Duration(n.session.Slowdown()))
 		case <-members:
 			members = n.member.MembersChanged()
 			err = n.respond(func() (*metasrvpb.HeartbeatResponse, error) { return n.session.HeaderOnlyResponse(), nil })

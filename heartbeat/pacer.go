@@ -1,0 +1,127 @@
+package heartbeat
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// lateTicks is by how many the late ticks must outnumber the others before the metasrv leader
+	// counts as behind. A single stall therefore changes nothing.
+	lateTicks = 4
+	// longQueue is the average number of waiting heartbeats at which a shorter delay counts as late.
+	// Such a leader still renews leases in time, but its successor could not.
+	longQueue = 100
+	// minSettleTime is how long the leader must keep up before it halves the interval. The time
+	// doubles, up to maxSettleTime, each time that the shorter interval turns out to be too short.
+	minSettleTime, maxSettleTime = 30 * time.Second, 4 * time.Minute
+)
+
+// Pace describes whether the metasrv leader keeps up with the heartbeats.
+type Pace struct {
+	// Behind is true while heartbeats wait too long. Delay is then their mean waiting time.
+	Behind bool
+	Delay  time.Duration
+	// Interval is the heartbeat interval that nodes are asked for.
+	Interval time.Duration
+	// WantedLease is the extended lease that the load calls for, or 0 for none. It takes effect once
+	// it is committed and passed to Tracker.SetLeases.
+	WantedLease time.Duration
+}
+
+// pacer slows heartbeats down while the metasrv leader is behind. The lease grows before the
+// interval does, and shrinks only after the shorter interval has proved to work.
+type pacer struct {
+	cfg    *termConfig
+	delays delayMeter
+	// lag is the longest recent delay in ns, or 0 if no heartbeat was late. That much of a node's
+	// silence may be the fault of this process.
+	lag atomic.Int64
+
+	mu sync.Mutex
+	// interval is the wanted heartbeat interval. The lease must suit leasedInterval, which is the
+	// same, or twice as long while a shorter interval is being tried.
+	interval, leasedInterval time.Duration
+	// lateScore rises with each late tick and falls with each other one, from 0 to lateTicks.
+	lateScore  int
+	behind     bool
+	delay      time.Duration
+	lagExpiry  time.Time
+	calmSince  time.Time
+	settleTime time.Duration
+}
+
+// currentInterval returns the interval that nodes are asked for. It suits the committed lease.
+func (p *pacer) currentInterval() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return min(p.interval, p.cfg.get().Interval)
+}
+
+// Pace implements [Tracker.Pace].
+func (p *pacer) Pace() Pace {
+	interval := p.currentInterval()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return Pace{Behind: p.behind, Delay: p.delay, Interval: interval, WantedLease: p.cfg.configured().leaseFor(p.leasedInterval)}
+}
+
+// tick evaluates the delays since the last tick. tickDelay is how late this tick is. Heartbeats
+// wait about as long for a processor before they are read.
+func (p *pacer) tick(now time.Time, tickDelay time.Duration) {
+	interval := p.currentInterval()
+	limit := max(interval/2, TickInterval)
+	s := p.delays.take(now, limit)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.updateLag(now, s.longest+tickDelay, limit)
+	if s.count > 0 {
+		delay := s.total/time.Duration(s.count) + tickDelay
+		waiting := time.Duration(s.count) * delay / (TickInterval + tickDelay) // Little's law
+		if delay > limit || delay > limit/5 && waiting >= longQueue {
+			p.lateScore, p.delay = p.lateScore+1, delay
+		} else {
+			p.lateScore = max(0, p.lateScore-1)
+		}
+	}
+	switch {
+	case p.lateScore >= lateTicks:
+		p.lateScore, p.behind, p.calmSince = 0, true, now
+		p.slowDown(interval)
+	case now.Sub(p.calmSince) >= p.settleTime:
+		p.behind, p.calmSince = false, now
+		p.speedUp()
+	case now.Sub(p.calmSince) > lateTicks*max(interval, 2*TickInterval):
+		p.behind = false
+	}
+}
+
+// updateLag remembers a delay above limit for as long as nodes may need to reconnect after it.
+func (p *pacer) updateLag(now time.Time, delay, limit time.Duration) {
+	if delay <= limit {
+		delay = 0
+	}
+	if int64(delay) >= p.lag.Load() || now.After(p.lagExpiry) {
+		p.lag.Store(int64(delay))
+		p.lagExpiry = now.Add(reconnectGraceHeartbeats * p.cfg.get().Interval)
+	}
+}
+
+// slowDown doubles the current interval, if the limits allow it.
+func (p *pacer) slowDown(current time.Duration) {
+	if p.interval < p.leasedInterval {
+		p.settleTime = min(2*p.settleTime, maxSettleTime)
+	}
+	p.interval = min(2*current, p.cfg.configured().maxInterval())
+	p.leasedInterval = p.interval
+}
+
+// speedUp shortens the lease to suit the interval that has worked, and tries half of that interval.
+func (p *pacer) speedUp() {
+	if p.interval < p.leasedInterval {
+		p.settleTime = minSettleTime
+	}
+	p.leasedInterval = p.interval
+	p.interval = max(p.interval/2, p.cfg.configured().Interval)
+}
