@@ -44,8 +44,9 @@ type workload struct {
 	rate       float64
 	// extraArgs are additional arguments for metactl bench.
 	extraArgs []string
-	// whileMeasuring runs concurrently with the load, after the warm-up. It may be nil.
-	whileMeasuring func()
+	// triggers maps texts to functions. Each runs concurrently with the load, as soon as the load
+	// generator has printed its text.
+	triggers map[string]func()
 	// reportOnCancel makes a cancelled metasrv workload return its results so far.
 	reportOnCancel bool
 }
@@ -101,6 +102,25 @@ func (c *cluster) startMember(i int) error {
 		return p.LimitCPU(c.cores)
 	}
 	return nil
+}
+
+func (c *cluster) killLeader(ctx context.Context) error {
+	leader, err := c.awaitLeader(ctx)
+	if err == nil {
+		c.processes[leader].Kill()
+	}
+	return err
+}
+
+// restartAll kills all members, and starts them again.
+func (c *cluster) restartAll() (err error) {
+	for _, p := range c.processes {
+		p.Kill()
+	}
+	for i := range clusterSize {
+		err = errors.Join(err, c.startMember(i))
+	}
+	return err
 }
 
 // close kills the members, and removes their data.

@@ -44,6 +44,8 @@ var measurements = []struct {
 	{"failover", (*comparison).benchFailover},
 	{"million", (*comparison).measureMillionRegions},
 	{"heartbeat", (*comparison).benchHeartbeat},
+	{"slow-members", (*comparison).checkSlowMembers},
+	{"overload", (*comparison).checkOverload},
 }
 
 // comparison holds the state of one benchmark run of metasrv against etcd.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"strings"
@@ -79,35 +80,36 @@ func (m metasrvDriver) runWorkload(ctx context.Context, c *cluster, l workload) 
 			return cmp.Or(cmd.Process.Signal(os.Interrupt), os.ErrProcessDone)
 		}
 	}
-	return runLoadCommandWithHook(cmd, l.whileMeasuring)
+	return runLoadCommandWithHook(cmd, l.triggers)
 }
 
 // runLoadCommand runs the load generator cmd, and parses the JSON report that it prints.
 func runLoadCommand(cmd *exec.Cmd) (*loadgen.Report, error) { return runLoadCommandWithHook(cmd, nil) }
 
-// outputTrigger is an io.Writer that buffers output. It runs callback once, in a goroutine, as soon
-// as the output contains the marker string.
+// outputTrigger is an io.Writer that buffers output. It runs each trigger once, in a goroutine, as
+// soon as the output contains its text.
 type outputTrigger struct {
 	output   bytes.Buffer
-	marker   string
-	callback func()
+	triggers map[string]func()
 	work     sync.WaitGroup
 }
 
 func (a *outputTrigger) Write(p []byte) (int, error) {
 	n, err := a.output.Write(p)
-	if a.callback != nil && bytes.Contains(a.output.Bytes(), []byte(a.marker)) {
-		a.work.Go(a.callback)
-		a.callback = nil
+	for text, trigger := range a.triggers {
+		if bytes.Contains(a.output.Bytes(), []byte(text)) {
+			a.work.Go(trigger)
+			delete(a.triggers, text)
+		}
 	}
 	return n, err
 }
 
-// runLoadCommandWithHook runs the load generator cmd, and parses the JSON report that it prints. It
-// calls the callback, if not nil, when the warm-up is over.
-func runLoadCommandWithHook(cmd *exec.Cmd, onMeasuring func()) (*loadgen.Report, error) {
+// runLoadCommandWithHook runs the load generator cmd, and parses the JSON report that it prints.
+// See workload.triggers.
+func runLoadCommandWithHook(cmd *exec.Cmd, triggers map[string]func()) (*loadgen.Report, error) {
 	var out bytes.Buffer
-	says := &outputTrigger{marker: "measuring", callback: onMeasuring}
+	says := &outputTrigger{triggers: maps.Clone(triggers)}
 	defer says.work.Wait()
 	cmd.Stdout, cmd.Stderr = &out, says
 	proc.KillWithParent(cmd)

@@ -1,69 +1,98 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// heartbeatWorkload returns a workload of simulated datanodes that renew the leases of many
-// regions.
-func (c *comparison) heartbeatWorkload() workload {
-	nodes, regions := 1000, 1000
-	if c.quick {
-		nodes, regions = 30, 100
-	}
-	return workload{op: "heartbeat", clients: 32, warmup: c.warmup, duration: c.duration, extraArgs: []string{
-		"--nodes", fmt.Sprint(nodes), "--regions", fmt.Sprint(regions), "--regions-per-table", fmt.Sprint(regions), "--keep",
-	}}
+// heartbeatRun describes one run of simulated datanodes that renew the leases of 1,000 regions each.
+type heartbeatRun struct {
+	title                  string
+	nodes, regionsPerTable int
+	// cores is the CPU limit of each member, or 0.
+	cores float64
+	// kill kills the leader when the measurement begins. restart restarts all nodes at once after the
+	// measurement, and then all nodes and members.
+	kill, restart bool
+	// mustBeZero lists the prefixes of the stats that fail the run unless they are 0.
+	mustBeZero []string
 }
 
 // benchHeartbeat measures the cost of renewing the leases of many regions. It runs twice:
 // undisturbed, and with a leader kill.
 func (c *comparison) benchHeartbeat(ctx context.Context) error {
-	for _, kill := range []bool{false, true} {
-		clusters, end, err := c.startClusters(ctx, c.metasrvDriver())
-		if err != nil {
-			return err
-		}
-		err = c.measureHeartbeats(ctx, clusters[0], kill)
-		end()
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return errors.Join(
+		c.measureHeartbeats(ctx, heartbeatRun{title: "heartbeat", nodes: 1000, regionsPerTable: 1000, cores: c.cores}),
+		c.measureHeartbeats(ctx, heartbeatRun{title: "heartbeat with a kill of the leader", nodes: 1000, regionsPerTable: 1000, cores: c.cores, kill: true}))
 }
 
-// measureHeartbeats runs the heartbeat workload once. If kill is set, it kills the leader halfway
-// through.
-func (c *comparison) measureHeartbeats(ctx context.Context, cl *cluster, kill bool) error {
-	l, title := c.heartbeatWorkload(), "heartbeat"
-	if kill {
-		title = "heartbeat with a kill of the leader"
-		l.whileMeasuring = func() {
-			if !loadgen.Sleep(ctx, c.duration/2) {
-				return
-			}
-			if leader, err := cl.awaitLeader(ctx); err == nil {
-				cl.processes[leader].Kill()
-			}
-		}
+// slowMemberCores is the default CPU limit of each member in checkSlowMembers and checkOverload.
+const slowMemberCores = 0.5
+
+// checkSlowMembers fails unless slow members keep the leases of a million regions through a leader
+// kill, and grant them again after restarts.
+func (c *comparison) checkSlowMembers(ctx context.Context) error {
+	return c.measureHeartbeats(ctx, heartbeatRun{
+		title: "slow members", nodes: 1000, regionsPerTable: 1000, cores: cmp.Or(c.cores, slowMemberCores), kill: true, restart: true,
+		mustBeZero: []string{"nodes_taken_for_failed", "leases_lost"},
+	})
+}
+
+// checkOverload is like checkSlowMembers with twice the load, at which leases may be lost.
+func (c *comparison) checkOverload(ctx context.Context) error {
+	return c.measureHeartbeats(ctx, heartbeatRun{
+		title: "overload", nodes: 2000, regionsPerTable: 100, cores: cmp.Or(c.cores, slowMemberCores), kill: true, restart: true,
+		mustBeZero: []string{"nodes_taken_for_failed"},
+	})
+}
+
+// measureHeartbeats executes run on a new cluster.
+func (c *comparison) measureHeartbeats(ctx context.Context, run heartbeatRun) error {
+	regions := 1000
+	if c.quick {
+		run.nodes, regions, run.regionsPerTable, run.mustBeZero = 30, 100, 100, nil
+	}
+	cl, err := newCluster(ctx, c.metasrvDriver(), c.dir, run.cores)
+	if err != nil {
+		return err
+	}
+	defer cl.close()
+	l := workload{op: "heartbeat", clients: 32, warmup: c.warmup, duration: c.duration, triggers: map[string]func(){}, extraArgs: []string{
+		"--nodes", fmt.Sprint(run.nodes), "--regions", fmt.Sprint(regions), "--regions-per-table", fmt.Sprint(run.regionsPerTable), "--keep",
+	}}
+	var killErr, restartErr error
+	if run.kill {
+		// The warm-up lets the leader settle. Its counters are read before the kill.
+		l.warmup, l.duration = c.duration, c.duration/2
+		l.triggers["measuring"] = func() { killErr = cl.killLeader(ctx) }
+	}
+	if run.restart {
+		l.extraArgs = append(l.extraArgs, "--restarts", "2")
+		l.triggers["Restart 2"] = func() { restartErr = cl.restartAll() }
 	}
 	r, err := cl.runWorkload(ctx, cl, l)
-	if err != nil {
+	if err = errors.Join(err, killErr, restartErr); err != nil {
 		return err
 	}
 	f := &benchStats{}
 	f.add(r, 0)
-	c.printf("%s%s", resultLine(title, f), formatStats(r))
+	c.printf("%s%s", resultLine(run.title, f), formatStats(r))
 	for i, m := range cl.memoryByMember()[:clusterSize] {
 		c.printf("memory member=%d rss=%dMB anon=%dMB", i+1, m.Resident>>20, m.Anonymous>>20)
 	}
-	return nil
+	for _, s := range r.Stats {
+		if s.Value != 0 && slices.ContainsFunc(run.mustBeZero, func(prefix string) bool { return strings.HasPrefix(s.Name, prefix) }) {
+			err = errors.Join(err, fmt.Errorf("%s is %.0f, but must be 0", s.Name, s.Value))
+		}
+	}
+	return err
 }
 
 // formatStats returns the stats of a report as name=value.

@@ -131,7 +131,8 @@ func (a *app) benchHeartbeatCommand() *cobra.Command {
 			"real datanodes.\n\n"+
 			"The latency is the time from a heartbeat to its response. A lease counts as lost if it ends before the next one is\n"+
 			"granted. The /metrics of the members tell their processor time and memory, changes of the metasrv leader, and nodes\n"+
-			"that were found to have failed.\n\n"+
+			"that were found to have failed. The processor time and the delay of the simulated nodes show how much of the\n"+
+			"latency is their own.\n\n"+
 			"--clients and --conns apply to the creation of the tables.",
 		h, func(o *bench.Options, f *pflag.FlagSet) {
 			f.IntVar(&h.Nodes, "nodes", 0, "`N` datanodes to simulate (required)")
@@ -139,6 +140,7 @@ func (a *app) benchHeartbeatCommand() *cobra.Command {
 			f.Uint32Var(&h.Replicas, "replicas", 1, "`N` replicas of a region, each on another node")
 			f.Uint32Var(&h.RegionsPerTable, "regions-per-table", 10, "`N` regions of a table")
 			f.DurationVar(&h.Interval, "interval", 0, "`TIME` time between two heartbeats; 0: as metasrv asks")
+			f.UintVar(&h.Restarts, "restarts", 0, "`N` times that all nodes restart at once, after the measurement")
 			f.Var((*percentFlag)(&h.ChangedPercent), "changed", "`PERCENT` share of a node's replicas that is written between two heartbeats")
 			addKeepFlag(o, f)
 			clients := f.Lookup("clients")

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -34,6 +35,8 @@ type HeartbeatBenchmark struct {
 	// ChangedPercent is the percentage of a node's replicas that are written between two
 	// heartbeats.
 	ChangedPercent float64
+	// Restarts is how often all nodes restart at once after the measurement.
+	Restarts uint
 
 	tables CreateTableBenchmark
 	placed []*placedReplicas // by node
@@ -78,7 +81,7 @@ func (h *HeartbeatBenchmark) buildWorkload(o *Options) (workload, error) {
 		itemUnit: "regions", itemsPerOp: int(h.ReplicasPerNode),
 		settings: map[string]any{
 			"nodes": t.Nodes, "regions": h.ReplicasPerNode, "replicas": t.Replicas, "regions_per_table": t.Regions,
-			"interval_ms": h.Interval.Milliseconds(), "changed_percent": h.ChangedPercent,
+			"interval_ms": h.Interval.Milliseconds(), "changed_percent": h.ChangedPercent, "restarts": h.Restarts,
 		},
 	}, nil
 }
@@ -92,23 +95,33 @@ func (h *HeartbeatBenchmark) tableCount() uint64 {
 // run creates the tables, starts the heartbeats of the nodes, and measures.
 func (h *HeartbeatBenchmark) run(ctx context.Context, cluster Cluster, c *client.Client, l *connPool, o *Options) (*loadgen.Result, []loadgen.Stat, error) {
 	h.placed = newPlacedReplicas(h.Nodes)
+	// Collect garbage less often, because the simulated nodes keep a large live heap.
+	defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))
+	failures := newFailureCounter(ctx, cluster, c)
+	began := time.Now()
 	if err := h.createTables(ctx, cluster, l, o); err != nil {
 		return nil, nil, err
 	}
-	h.tables.nodes.stopHeartbeats()
-	// Collect garbage less often, because the simulated nodes keep a large live heap.
-	defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))
-	if err := h.startHeartbeats(ctx, cluster); err != nil {
-		return nil, nil, err
-	}
-	if err := h.awaitLeases(ctx); err != nil {
+	phases := []loadgen.Stat{{Name: "creation_seconds", Value: time.Since(began).Seconds()}}
+	took, err := h.startAllNodes(ctx, cluster, 0)
+	if err != nil {
 		return nil, nil, err
 	}
 	if !loadgen.Sleep(ctx, o.Warmup) {
 		return nil, nil, ctx.Err()
 	}
-	cluster.Print(fmt.Sprintf("%d regions have leases; measuring for %v.", h.leaseStats().Led, o.Duration))
-	return h.measure(ctx, cluster, c, o)
+	phases = append(phases, loadgen.Stat{Name: "start_seconds", Value: took.Seconds()},
+		loadgen.Stat{Name: "nodes_taken_for_failed_at_start", Value: failures()})
+	result, stats := h.measure(ctx, cluster, c, o)
+	for restart := uint(1); restart <= h.Restarts && ctx.Err() == nil; restart++ {
+		failures()
+		if took, err = h.startAllNodes(ctx, cluster, restart); err != nil {
+			return nil, nil, fmt.Errorf("restart %d: %w", restart, err)
+		}
+		phases = append(phases, loadgen.Stat{Name: fmt.Sprintf("restart_%d_seconds", restart), Value: took.Seconds()},
+			loadgen.Stat{Name: fmt.Sprintf("nodes_taken_for_failed_at_restart_%d", restart), Value: failures()})
+	}
+	return result, append(stats, phases...), nil
 }
 
 // maxCreationAttempts is the maximum number of passes to create all tables. Retries are needed
@@ -138,35 +151,55 @@ func (h *HeartbeatBenchmark) createTables(ctx context.Context, cluster Cluster, 
 	return fmt.Errorf("%d of %d tables were not created in %d attempts", missing, h.tableCount(), maxCreationAttempts)
 }
 
-// startHeartbeats creates the simulated nodes, and starts their heartbeat loops.
-func (h *HeartbeatBenchmark) startHeartbeats(ctx context.Context, cluster Cluster) error {
-	running, stop := context.WithCancel(context.WithoutCancel(ctx))
-	h.stop, h.work = stop, &errgroup.Group{}
+// startAllNodes replaces the running nodes with new ones, and returns the time until all regions have
+// leases. restart is 0 for the first start.
+func (h *HeartbeatBenchmark) startAllNodes(ctx context.Context, cluster Cluster, restart uint) (time.Duration, error) {
+	// Building the nodes takes seconds. The running nodes must not be silent meanwhile.
+	nodes := make([]*heartbeatNode, len(h.placed))
 	for i, placed := range h.placed {
-		n, err := h.newNode(cluster, nodeID(i), placed.replicas)
-		if err != nil {
-			return err
+		var err error
+		if restart == 0 {
+			nodes[i], err = h.newNode(cluster, nodeID(i), placed.replicas, 0)
+			placed.replicas = nil
+		} else {
+			nodes[i], err = h.nodes[i].successor(cluster, restart)
 		}
-		h.nodes = append(h.nodes, n)
+		if err != nil {
+			return 0, err
+		}
 	}
-	interval := max(h.Interval, time.Second)
-	for i, n := range h.nodes {
+	if restart > 0 {
+		cluster.Print(fmt.Sprintf("Restart %d of all nodes.", restart))
+	}
+	began := time.Now()
+	h.tables.nodes.stopHeartbeats()
+	h.stopNodes()
+	running, stop := context.WithCancel(context.WithoutCancel(ctx))
+	h.nodes, h.stop, h.work = nodes, stop, &errgroup.Group{}
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	for i, n := range nodes {
 		h.work.Go(func() error {
 			defer n.client.Close()
-			// Stagger the starts of the nodes.
-			if !loadgen.Sleep(running, interval*time.Duration(i)/time.Duration(len(h.nodes))) {
+			// Spread the starts over one interval.
+			if !loadgen.Sleep(running, max(h.Interval, time.Second)*time.Duration(i)/time.Duration(len(nodes))) {
 				return nil
 			}
-			return n.task.Run(running)
+			err := n.task.Run(running)
+			if err != nil {
+				fail(fmt.Errorf("simulated datanode %d: %w", n.id, err))
+			}
+			return err
 		})
 	}
-	return nil
+	err := h.awaitLeases(ctx)
+	return time.Since(began), err
 }
 
 // firstLeaseTimeout limits the wait for the first leases of all regions.
 const firstLeaseTimeout = 5 * time.Minute
 
-var errMissingLeases = errors.New("not all regions got a lease")
+var errMissingLeases = errors.New("not all regions got a lease within " + firstLeaseTimeout.String())
 
 // awaitLeases waits until every region with a leader has a lease.
 func (h *HeartbeatBenchmark) awaitLeases(ctx context.Context) error {
@@ -178,7 +211,7 @@ func (h *HeartbeatBenchmark) awaitLeases(ctx context.Context) error {
 			return nil
 		}
 		if !loadgen.Sleep(ctx, time.Second) {
-			return fmt.Errorf("%w: %d of %d", context.Cause(ctx), s.Covered, s.Led)
+			return fmt.Errorf("%w: %d of %d have one", context.Cause(ctx), s.Covered, s.Led)
 		}
 	}
 }
@@ -209,9 +242,11 @@ func (h *HeartbeatBenchmark) getAndResetStats() heartbeatStats {
 // responses.
 const responseGapSampleInterval = 20 * time.Millisecond
 
-func (h *HeartbeatBenchmark) measure(ctx context.Context, cluster Cluster, c *client.Client, o *Options) (*loadgen.Result, []loadgen.Stat, error) {
-	before, usedBefore := h.leaseStats(), scrapeAllMembers(ctx, cluster.HTTPS, c)
+func (h *HeartbeatBenchmark) measure(ctx context.Context, cluster Cluster, c *client.Client, o *Options) (*loadgen.Result, []loadgen.Stat) {
+	usedBefore, before := scrapeAllMembers(ctx, cluster.HTTPS, c), h.leaseStats()
 	h.getAndResetStats()
+	cluster.Print(fmt.Sprintf("%d regions have leases; measuring for %v.", before.Led, o.Duration))
+	own := startSelfMeter()
 	began := time.Now()
 	h.lastResponse.Store(began.UnixNano())
 	pause := time.Duration(0)
@@ -220,11 +255,13 @@ func (h *HeartbeatBenchmark) measure(ctx context.Context, cluster Cluster, c *cl
 	for now := began; now.Sub(began) < o.Duration && ctx.Err() == nil; {
 		select {
 		case now = <-ticker.C:
+			own.delays.Add(time.Since(now))
 		case <-ctx.Done():
 		}
 		pause = max(pause, time.Duration(now.UnixNano()-h.lastResponse.Load()))
 	}
 	ended := time.Now()
+	ownStats := own.stats(ended.Sub(began))
 	sum, after := h.getAndResetStats(), h.leaseStats()
 	// Detach from ctx, so that the metrics are fetched even after Ctrl-C.
 	asking, cancel := context.WithTimeout(context.WithoutCancel(ctx), o.Timeout)
@@ -234,7 +271,7 @@ func (h *HeartbeatBenchmark) measure(ctx context.Context, cluster Cluster, c *cl
 	res := &loadgen.Result{Began: began, Ended: ended, Latency: sum.latency, Errors: sum.errors, LongestPause: pause}
 	stats := h.stats(sum, before, after, ended.Sub(began))
 	stats = append(stats, leaderStats(usedBefore, used)...)
-	return res, append(stats, usageStats(usedBefore, used, ended.Sub(began), sum, h.ReplicasPerNode)...), nil
+	return res, slices.Concat(stats, usageStats(usedBefore, used, ended.Sub(began), sum, h.ReplicasPerNode), ownStats)
 }
 
 // stopNodes stops the heartbeat loops, and waits for them to exit.

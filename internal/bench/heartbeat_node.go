@@ -40,6 +40,7 @@ type heartbeatNode struct {
 	// firstBusyReplica is the index of the first replica that receives simulated writes. collected
 	// counts the heartbeat reports.
 	firstBusyReplica, collected int
+	readOnly                    bool
 	stats                       heartbeatStats
 	// pending maps the sequence number of each unanswered heartbeat to its send time.
 	pending map[uint64]time.Time
@@ -51,6 +52,8 @@ type heartbeatNode struct {
 type heartbeatStats struct {
 	latency loadgen.Histogram
 	errors  map[string]uint64
+	// leaseMs and intervalMs are the largest values in any response.
+	leaseMs, intervalMs uint64
 	// maxGap is the longest time between two responses.
 	maxGap                                                                           time.Duration
 	regionReports, fullReports, fullReportRequests, pushedResponses, ungrantedLeases uint64
@@ -65,7 +68,7 @@ func (f *heartbeatStats) add(o *heartbeatStats) {
 	for reason, n := range o.errors {
 		f.errors[reason] += n
 	}
-	f.maxGap = max(f.maxGap, o.maxGap)
+	f.maxGap, f.leaseMs, f.intervalMs = max(f.maxGap, o.maxGap), max(f.leaseMs, o.leaseMs), max(f.intervalMs, o.intervalMs)
 	f.regionReports += o.regionReports
 	f.fullReports += o.fullReports
 	f.fullReportRequests += o.fullReportRequests
@@ -94,7 +97,21 @@ func (p *placedReplicas) add(r *metasrvpb.RegionStat) {
 	p.replicas = append(p.replicas, r)
 }
 
-func (b *HeartbeatBenchmark) newNode(cluster Cluster, id uint64, replicas []*metasrvpb.RegionStat) (*heartbeatNode, error) {
+// successor returns the node's next process, which has the same replicas. n stops simulating writes,
+// because the successor must not have shorter logs.
+func (n *heartbeatNode) successor(cluster Cluster, restart uint) (*heartbeatNode, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.readOnly = true
+	next, err := n.bench.newNode(cluster, n.id, n.replicas, restart)
+	if err == nil {
+		next.firstBusyReplica = n.firstBusyReplica
+	}
+	return next, err
+}
+
+// newNode returns a node that doesn't run yet. restart is the number of its earlier processes.
+func (b *HeartbeatBenchmark) newNode(cluster Cluster, id uint64, replicas []*metasrvpb.RegionStat, restart uint) (*heartbeatNode, error) {
 	n := &heartbeatNode{bench: b, id: id, replicas: copyContiguous(replicas), keeper: client.NewRegionKeeper(), pending: map[uint64]time.Time{}}
 	for _, r := range n.replicas {
 		n.trackLeaseIfLeader(r)
@@ -110,6 +127,7 @@ func (b *HeartbeatBenchmark) newNode(cluster Cluster, id uint64, replicas []*met
 	}
 	info := nodeInfo(id)
 	info.KeepsLeases = true
+	info.RegistrationNonce += uint64(restart)
 	n.task = client.NewHeartbeatTask(n.client, client.HeartbeatConfig{
 		Peer: &metasrvpb.Peer{Id: id, Addr: nodeAddr(id)}, NodeInfo: info, Keeper: n.keeper, Logger: discardLogger,
 		Collect: n.collectReport, OnInstruction: n.executeInstruction, Interval: b.Interval,
@@ -140,6 +158,9 @@ func (n *heartbeatNode) collectReport(context.Context) (client.HeartbeatReport, 
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	count := int(float64(len(n.replicas)) * float64(n.bench.ChangedPercent) / 100)
+	if n.readOnly {
+		count = 0
+	}
 	if n.collected++; n.collected%hotReplicaRotationHeartbeats == 0 {
 		for i := range count {
 			n.busyReplica(i).Wcus = 0
@@ -295,6 +316,7 @@ func (n *heartbeatNode) recordResponse(resp *metasrvpb.HeartbeatResponse) {
 	if resp.GetFullReportWanted() {
 		n.stats.fullReportRequests++
 	}
+	n.stats.leaseMs, n.stats.intervalMs = max(n.stats.leaseMs, resp.GetLeaseMs()), max(n.stats.intervalMs, resp.GetHeartbeatIntervalMs())
 	n.stats.ungrantedLeases += uint64(len(resp.GetUngranted()))
 	sent, first := n.pending[resp.GetSequence()]
 	if !first {

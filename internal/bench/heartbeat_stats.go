@@ -1,19 +1,26 @@
 package bench
 
 import (
+	"context"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/loadgen"
+	"github.com/metasrv/metasrv/internal/proc"
 )
 
 // leaderStats returns the leader changes and the detected node failures between two metric samples.
 // Counts from a process that was killed in between are lost.
 func leaderStats(before, after map[string]memberMetrics) []loadgen.Stat {
-	terms, failures := 0.0, 0.0
+	terms, failures := countEvents(before, after)
+	return []loadgen.Stat{{Name: "metasrv_leader_changes", Value: terms}, {Name: "nodes_taken_for_failed", Value: failures}}
+}
+
+func countEvents(before, after map[string]memberMetrics) (terms, failures float64) {
 	for id, is := range after {
 		was := before[id]
 		if was.started != is.started {
@@ -22,7 +29,42 @@ func leaderStats(before, after map[string]memberMetrics) []loadgen.Stat {
 		terms += is.terms - was.terms
 		failures += is.failures - was.failures
 	}
-	return []loadgen.Stat{{Name: "metasrv_leader_changes", Value: terms}, {Name: "nodes_taken_for_failed", Value: failures}}
+	return terms, failures
+}
+
+// newFailureCounter returns a function that counts the node failures that the members have detected
+// since its previous call.
+func newFailureCounter(ctx context.Context, cluster Cluster, c *client.Client) func() float64 {
+	before := scrapeAllMembers(ctx, cluster.HTTPS, c)
+	return func() float64 {
+		after := scrapeAllMembers(ctx, cluster.HTTPS, c)
+		_, failures := countEvents(before, after)
+		maps.Copy(before, after)
+		return failures
+	}
+}
+
+// selfMeter measures the share of the simulated nodes in the results: the CPU time of this process,
+// and how long its goroutines wait for a processor.
+type selfMeter struct {
+	cpuAtStart time.Duration
+	delays     loadgen.Histogram
+}
+
+func startSelfMeter() *selfMeter {
+	cpu, _ := proc.CPUTime(os.Getpid())
+	return &selfMeter{cpuAtStart: cpu}
+}
+
+func (m *selfMeter) stats(d time.Duration) []loadgen.Stat {
+	stats := []loadgen.Stat{
+		{Name: "delay_of_simulated_nodes_p99_ms", Value: float64(m.delays.Quantile(0.99).Milliseconds())},
+		{Name: "delay_of_simulated_nodes_max_ms", Value: float64(m.delays.Quantile(1).Milliseconds())},
+	}
+	if cpu, known := proc.CPUTime(os.Getpid()); known {
+		stats = append(stats, loadgen.Stat{Name: "cores_used_by_simulated_nodes", Value: (cpu - m.cpuAtStart).Seconds() / d.Seconds()})
+	}
+	return stats
 }
 
 // stats returns the lease and heartbeat counters for the benchmark report.
@@ -38,6 +80,8 @@ func (h *HeartbeatBenchmark) stats(f heartbeatStats, before, after client.Keeper
 		{Name: "full_reports_asked_for", Value: float64(f.fullReportRequests)},
 		{Name: "answers_pushed", Value: float64(f.pushedResponses)},
 		{Name: "instructions", Value: float64(f.instructions)},
+		{Name: "longest_interval_ms", Value: float64(f.intervalMs)},
+		{Name: "longest_lease_ms", Value: float64(f.leaseMs)},
 	}
 }
 

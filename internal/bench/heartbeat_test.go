@@ -15,7 +15,7 @@ import (
 func beatingNodeOf(t *testing.T, replicas ...*metasrvpb.RegionStat) *heartbeatNode {
 	t.Helper()
 	h := &HeartbeatBenchmark{ChangedPercent: 50}
-	n, err := h.newNode(Cluster{Client: client.Config{Endpoints: []string{"127.0.0.1:1"}}}, firstNodeID, replicas)
+	n, err := h.newNode(Cluster{Client: client.Config{Endpoints: []string{"127.0.0.1:1"}}}, firstNodeID, replicas, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -28,7 +28,7 @@ type memberMetrics struct {
 
 // metricsTimeout limits the wait for one member, so that a missing member doesn't delay the
 // measurement.
-const metricsTimeout = time.Second
+const metricsTimeout = 5 * time.Second
 
 // scrapeAllMembers scrapes /metrics of each reachable member, and returns the results by member id.
 // The TLS configuration is nil for plain HTTP.
