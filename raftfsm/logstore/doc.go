@@ -1,6 +1,6 @@
 // Package logstore stores a member's raft log, term and vote.
 //
-// A Store is raft's log store and stable store. It has two formats: Bolt is one bbolt file,
+// A Store is raft's log store and stable store. It has two formats: Bolt is one raft-boltdb file,
 // and WAL is a folder of raft-wal segments. The Store protects acknowledged data:
 //
 //   - It verifies the checksum of each entry and value, and stops the member on a mismatch.

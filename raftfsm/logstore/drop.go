@@ -10,7 +10,7 @@ import (
 var errDeleteRefused = errors.New("refused")
 
 // dropBatchEntries is the number of entries that log compaction deletes at a time. It is small
-// because deletion blocks appends. With Bolt and 10 KB entries, one step takes under 0.1 s,
+// because deletion blocks appends. With raft-boltdb and 10 KB entries, one step takes under 0.1 s,
 // whereas 100,000 entries take 9 s.
 const dropBatchEntries = 1024
 

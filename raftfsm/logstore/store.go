@@ -14,6 +14,7 @@ import (
 	berrors "go.etcd.io/bbolt/errors"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/raftfsm/boltfile"
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
@@ -153,11 +154,14 @@ func Open(dir string, c Config) (s *Store, err error) {
 	return s, nil
 }
 
-// openBolt opens the Bolt log at path.
+// openBolt opens the raft-boltdb log at path.
 func openBolt(path string, fail func(error)) (*Store, error) {
-	db, err := openBoltDB(path)
-	if err != nil {
+	if err := boltfile.Check(path, "logs", "conf"); err != nil {
 		return nil, err
+	}
+	db, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltfile.Options()})
+	if err != nil {
+		return nil, boltfile.OpenError(path, err)
 	}
 	return newStore(db, path, fail)
 }
