@@ -26,17 +26,14 @@ func (p *Process) LimitCPU(cores float64) error {
 		for !p.Exited() {
 			time.Sleep(quotaSampleInterval)
 			used, _ = CPUTime(p.PID())
-			throttled := used >= allowed && time.Now().Before(periodEnd)
-			if throttled {
+			if used >= allowed && time.Now().Before(periodEnd) {
 				p.Pause()
+				time.Sleep(time.Until(periodEnd))
+				p.Resume()
 			}
 			// An overrun is paid back in the next periods. Unused quota expires.
-			for throttled && used >= allowed || !time.Now().Before(periodEnd) {
-				time.Sleep(time.Until(periodEnd))
+			for !time.Now().Before(periodEnd) {
 				allowed, periodEnd = min(allowed, used)+quota, periodEnd.Add(quotaPeriod)
-			}
-			if throttled {
-				p.Resume()
 			}
 		}
 	}()
