@@ -89,7 +89,11 @@ func (c Codec) marshal(m proto.Message) (mem.BufferSlice, error) {
 
 // Unmarshal implements encoding.CodecV2.
 func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
-	if _, beat := v.(*metasrvpb.HeartbeatRequest); beat && data.Len() >= largeHeartbeatBytes {
+	req, beat := v.(*metasrvpb.HeartbeatRequest)
+	if !beat {
+		return c.CodecV2.Unmarshal(data, v)
+	}
+	if data.Len() >= largeHeartbeatBytes {
 		// Wait without a timeout. Slots are only held for CPU-bound work, so one will be free soon.
 		if err := c.slots.Acquire(context.Background()); err != nil {
 			return err
@@ -103,7 +107,9 @@ func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 			}
 		}
 	}
-	return c.CodecV2.Unmarshal(data, v)
+	buffer := data.MaterializeToBuffer(mem.DefaultBufferPool())
+	defer buffer.Free()
+	return decodeHeartbeat(buffer.ReadOnlyData(), req)
 }
 
 // ZeroCopyThresholdBytes is the size up to which pre-encoded data is copied into the message
