@@ -35,7 +35,7 @@ type Pace struct {
 type pacer struct {
 	cfg    *termConfig
 	delays delayMeter
-	// lag is the longest recent delay in ns, or 0 if no heartbeat was late. That much of a node's
+	// lag is twice the longest recent delay in ns, or 0 if no heartbeat was late. That much of a node's
 	// silence may be the fault of this process.
 	lag atomic.Int64
 
@@ -99,11 +99,12 @@ func (p *pacer) tick(now time.Time, tickDelay time.Duration) {
 
 // updateLag remembers a delay above limit for as long as nodes may need to reconnect after it.
 func (p *pacer) updateLag(now time.Time, delay, limit time.Duration) {
-	if delay <= limit {
-		delay = 0
+	var lag int64
+	if delay > limit {
+		lag = 2 * int64(delay) // a heartbeat may wait as long again before it is decoded and measured
 	}
-	if int64(delay) >= p.lag.Load() || now.After(p.lagExpiry) {
-		p.lag.Store(int64(delay))
+	if lag >= p.lag.Load() || now.After(p.lagExpiry) {
+		p.lag.Store(lag)
 		p.lagExpiry = now.Add(reconnectGraceHeartbeats * p.cfg.get().Interval)
 	}
 }

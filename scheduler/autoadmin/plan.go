@@ -26,6 +26,9 @@ func (l *Loop) planIfDue(ctx context.Context, m *roundState, status *roundStatus
 	if status.blockReason == "" && (l.MemoryShort() || m.now.Before(l.memoryBackoffUntil)) {
 		status.blockReason = errLowMemory.Error()
 	}
+	if status.blockReason == "" && l.BusyWithLeases() {
+		status.blockReason = "the metasrv leader is behind with heartbeats, which come first. See: metactl status"
+	}
 	if status.blockReason != "" {
 		return nil
 	}

@@ -126,6 +126,12 @@ func (t *Term) Settings() Settings { return *t.settings.Load() }
 // Interval returns the heartbeat interval from the flags of this member.
 func (t *Term) Interval() time.Duration { return t.flags.Beats.Interval }
 
+// BusyWithLeases reports whether optional work should wait, because lease renewals need the CPU: the
+// leader is behind, or it has just taken over from a leader that was.
+func (t *Term) BusyWithLeases() bool {
+	return t.Tracker.Pace().Behind || t.Settings().ExtendedLease > 0 && time.Now().Before(t.Tracker.FirstReportDeadline())
+}
+
 // LoadWindow returns the interval at which region load is recorded and balanced.
 func (t *Term) LoadWindow() time.Duration {
 	return cmp.Or(t.flags.LoadWindow, load.Window*time.Second)

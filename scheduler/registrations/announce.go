@@ -25,6 +25,8 @@ const (
 	// announceBatchDelay is the delay after each full batch of region changes. It throttles the
 	// disk writes that the changes cause on every replica.
 	announceBatchDelay = 100 * time.Millisecond
+	// scanPauseFactor is the pause after a scan of the routes, as a multiple of its duration.
+	scanPauseFactor = 4
 )
 
 // AnnounceAddressChanges propagates each changed datanode address to the replicas of that
@@ -63,6 +65,7 @@ func announceAddresses(ctx context.Context, t *control.Term, records []*storagep
 		states[r.GetPeer().GetId()], nodes = r.GetAddressState(), append(nodes, metasrv.NodeID(r.GetPeer().GetId()))
 		confirm.Addresses = append(confirm.Addresses, &storagepb.ConfirmedAddress{Peer: r.GetPeer(), Incarnation: r.GetIncarnation()})
 	}
+	began := time.Now()
 	var changes []*storagepb.RegionChange
 	route := &storagepb.RouteRecord{}
 	for stored, err := range index.RoutesOnNodes(nodes) {
@@ -78,6 +81,8 @@ func announceAddresses(ctx context.Context, t *control.Term, records []*storagep
 			}
 		}
 	}
+	// While many nodes restart, each of them would cause another scan right away.
+	defer control.Pause(ctx, scanPauseFactor*time.Since(began))
 	if err := raiseConfVersions(ctx, t, changes); err != nil {
 		return err
 	}
