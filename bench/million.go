@@ -47,6 +47,9 @@ func (c *comparison) measureMillionRegions(ctx context.Context) error {
 	if err := c.measureRestarts(ctx, cl, before, regions); err != nil {
 		return err
 	}
+	if err := c.awaitIdle(ctx); err != nil { // the work after an election would raise the baseline
+		return err
+	}
 	return c.measureJoin(ctx, cl)
 }
 
