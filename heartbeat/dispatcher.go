@@ -22,6 +22,7 @@ type Dispatcher struct {
 	rules   Rules
 	viewer  state.Viewer
 	feed    state.Feed
+	drops   *dropQueue
 
 	mu sync.Mutex
 	// revision is the last revision processed. It is written only with mu held.
@@ -32,7 +33,7 @@ type Dispatcher struct {
 // NewDispatcher returns a Dispatcher for t. It is idle until Run is called or the first heartbeat
 // arrives.
 func NewDispatcher(t *Tracker, rules Rules, viewer state.Viewer, feed state.Feed) *Dispatcher {
-	return &Dispatcher{nodes: &t.nodes, records: &t.records, rules: rules, viewer: viewer, feed: feed}
+	return &Dispatcher{nodes: &t.nodes, records: &t.records, rules: rules, viewer: viewer, feed: feed, drops: newDropQueue(t, rules)}
 }
 
 // Run follows the change feed until ctx is done, and then returns nil. While it runs, changes are

@@ -57,7 +57,8 @@ func (s *Session) respond(ctx context.Context, b heartbeatSummary, req *metasrvp
 //     changes. Drops are permanent, so they never become wrong. Other instructions carry an epoch
 //     and a conf version, and the node rejects outdated ones.
 //   - A confirmation carries the raft term and the node's incarnation, so a deposed metasrv leader
-//     can't confirm anything.
+//     can't confirm anything. Both are checked when the command is applied, so a confirmation may
+//     wait in the dropQueue for any time.
 func (s *Session) reconcile(ctx context.Context, b heartbeatSummary) (d reconcileResult, ok bool, err error) {
 	// Give up after one heartbeat interval, because the node would otherwise suspect that its
 	// stream is broken.
@@ -110,7 +111,7 @@ func (s *Session) decideAfterBarrier(ctx context.Context, b heartbeatSummary) (r
 			return reconcileResult{}, err
 		}
 		s.compared = true
-		d, err = s.cfg.Tracker.reconciler.decide(s.stream, s.cfg.Dispatcher.rules, s.cfg.Viewer, view, b, d)
+		d, err = s.cfg.Tracker.reconciler.decide(s.stream, s.cfg.Dispatcher.drops.rulesFor(s.stream, view), s.cfg.Viewer, view, b, d)
 		s.cfg.Turns.Release()
 		if err != nil || !d.unfinished {
 			return d, err
@@ -131,6 +132,7 @@ func (s *Session) priority() priority {
 }
 
 // confirmDropped proposes a CONFIRM_DROPPED command for the replicas that the node has deleted.
+// gone is empty if the dropQueue has taken them.
 func (s *Session) confirmDropped(ctx context.Context, gone []*storagepb.DroppedReplica) error {
 	if len(gone) == 0 {
 		return nil

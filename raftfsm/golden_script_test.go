@@ -75,6 +75,8 @@ func goldenScript() []goldenEntry {
 	goldenMemberPlan(g)
 	goldenSchedulerControls(g)
 	goldenIdentities(g)
+	goldenExtendedLease(g)
+	goldenBatchedDrops(g)
 	return g.entries
 }
 

@@ -152,3 +152,24 @@ func goldenIdentities(g *goldenLog) {
 		cmd(storagepb.CommandKind_COMMAND_KIND_CLAIM, &storagepb.Claim{Kind: storagepb.ClaimKind_CLAIM_KIND_LOCK, Name: []byte("owned"), TtlMs: 9000, Owner: owner}))
 	g.add(cmd(storagepb.CommandKind_COMMAND_KIND_KEEP_HOLDER, &storagepb.KeepHolder{Holder: 5}), cmd(storagepb.CommandKind_COMMAND_KIND_CLOSE_HOLDER, &storagepb.CloseHolder{Holder: 5}))
 }
+
+// goldenExtendedLease has the extended lease, which version 4 added.
+func goldenExtendedLease(g *goldenLog) {
+	for _, ms := range []uint64{10_000, 0} {
+		g.add(cmd(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_CLUSTER, &storagepb.ConfigureCluster{
+			Change: &storagepb.ConfigureCluster_ExtendedLeaseMs{ExtendedLeaseMs: ms},
+		}))
+	}
+}
+
+// goldenBatchedDrops has the confirmation of drops by several nodes, which version 4 added. Of the
+// aborted table 1026, only replica 12 remains.
+func goldenBatchedDrops(g *goldenLog) {
+	drops := func(node, incarnation, region, replica uint64) *storagepb.NodeDrops {
+		return &storagepb.NodeDrops{NodeId: node, Incarnation: incarnation, Replicas: []*storagepb.DroppedReplica{{RegionId: 1026<<32 | region, ReplicaId: replica}}}
+	}
+	g.add(cmd(storagepb.CommandKind_COMMAND_KIND_CONFIRM_DROPPED, &storagepb.ConfirmDropped{Nodes: []*storagepb.NodeDrops{
+		drops(2, 1, 1, 12), drops(99, 1, 1, 12), drops(1, 1, 1, 12), // ignored: stale, unknown, and another node
+		drops(2, 2, 0, 10), drops(1, 1, 1, 11),
+	}}))
+}

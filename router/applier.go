@@ -87,7 +87,7 @@ func NewApplier(registered NodeLookupFunc) state.Applier {
 		state.OnReusingMessage(storagepb.CommandKind_COMMAND_KIND_COMMIT_TABLE, a.commitTable),
 		state.On(storagepb.CommandKind_COMMAND_KIND_ABORT_TABLE, a.abortTable),
 		state.On(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, a.dropTable),
-		state.On(storagepb.CommandKind_COMMAND_KIND_CONFIRM_DROPPED, a.confirmDropped),
+		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_CONFIRM_DROPPED, a.confirmDropped), minVersionForConfirm),
 		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, a.changeRegions).Since(ChangeRegionsMinVersion), minVersionForChanges),
 		state.On(storagepb.CommandKind_COMMAND_KIND_RESTORE_TABLES, a.restoreTables).Since(RestoreTablesMinVersion),
 	)
@@ -111,6 +111,15 @@ func minVersionForChanges(cmd *storagepb.ChangeRegions) uint32 {
 func minVersionForCreate(cmd *storagepb.CreateTable) uint32 {
 	if cmd.GetReplicas() > 0 || cmd.GetUncleanFailover() {
 		return ChangeRegionsMinVersion
+	}
+	return 0
+}
+
+// minVersionForConfirm returns the minimum command version that cmd requires, or 0 if any version
+// works.
+func minVersionForConfirm(cmd *storagepb.ConfirmDropped) uint32 {
+	if len(cmd.GetNodes()) > 0 {
+		return heartbeat.BatchedDropsMinVersion
 	}
 	return 0
 }

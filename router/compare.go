@@ -3,6 +3,8 @@ package router
 import (
 	"slices"
 
+	"google.golang.org/protobuf/encoding/protowire"
+
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
@@ -28,9 +30,13 @@ func CompareReport(
 func (c *tableComparison) run(cache *nodeRegionsCache) (heartbeat.ComparisonResult, error) {
 	v := c.view
 	var retired []Record
-	switch current := tableState(v, c.table); {
+	current := tableState(v, c.table)
+	if current == metasrvpb.TableState_TABLE_STATE_UNSPECIFIED && cache != nil {
+		cache.evict(c.table) // a comparison with an older view may have indexed it after its removal
+	}
+	switch {
 	case isAbortingOrDropping(current):
-		record, err := tableOrEmpty(v, c.table)
+		record, err := c.retiredRecord(cache)
 		if err != nil {
 			return heartbeat.ComparisonResult{}, err
 		}
@@ -68,6 +74,39 @@ func (c *tableComparison) run(cache *nodeRegionsCache) (heartbeat.ComparisonResu
 		}
 	}
 	return c.ComparisonResult, nil
+}
+
+// retiredRecord returns an ABORTING or DROPPING table with only the regions of the reporting node.
+// Record.Table is nil if the report is empty, because only instructions need it.
+func (c *tableComparison) retiredRecord(cache *nodeRegionsCache) (record Record, err error) {
+	regions, err := cache.regionsOn(c.view, c.table, c.reporter.Node)
+	if err != nil {
+		return Record{}, err
+	}
+	if record.Route, err = decodeRoute(routeKey(c.table), regions); err != nil || len(c.report) == 0 {
+		return record, err
+	}
+	record.Table, err = decodeWithoutRule(catalog.TableValue(c.view, c.table))
+	return record, err
+}
+
+// decodeWithoutRule decodes a table without its partition rule, which may have a bound for each
+// region.
+func decodeWithoutRule(value []byte) (*storagepb.TableRecord, error) {
+	table := &storagepb.TableRecord{}
+	rule := table.ProtoReflect().Descriptor().Fields().ByName("partition_rule").Number()
+	for at := 0; at < len(value); {
+		field, _, size := protowire.ConsumeField(value[at:])
+		if size < 0 {
+			break // Decode reports the error
+		}
+		if field == rule {
+			value = slices.Concat(value[:at], value[at+size:])
+			break
+		}
+		at += size
+	}
+	return table, state.Decode(value, table)
 }
 
 // tableOrEmpty returns the table and its route regardless of the table's lifecycle state, or an

@@ -30,35 +30,56 @@ func (a *applier) markDroppedOnRemovedNodes(tx state.Tx, id metasrv.TableID) err
 	})
 }
 
-// confirmDropped records that a node has deleted replicas of aborted or dropped tables. A table's
+// confirmDropped records that nodes have deleted replicas of aborted or dropped tables. A table's
 // records are removed with its last replica. It ignores replicas that are unknown, on another node
-// or still in use, because the report may be stale. It returns ErrNodeNotFound or
-// ErrStaleIncarnation unless cmd comes from the node's current incarnation.
+// or still in use, because the report may be stale. Only a node's current incarnation can confirm:
+// others are skipped in cmd.Nodes, and are otherwise refused.
 func (a *applier) confirmDropped(tx state.Tx, cmd *storagepb.ConfirmDropped) (*storagepb.TableResult, error) {
-	current, ok := a.registered(tx, metasrv.NodeID(cmd.NodeId))
-	if !ok {
-		return nil, metasrv.ErrNodeNotFound.With("node %d is not registered", cmd.NodeId)
-	}
-	if uint64(current.Incarnation) != cmd.Incarnation {
-		return nil, metasrv.ErrStaleIncarnation.With("node %d has incarnation %d, not %d", cmd.NodeId, current.Incarnation, cmd.Incarnation)
+	nodes := cmd.Nodes
+	if len(nodes) == 0 {
+		nodes = []*storagepb.NodeDrops{{NodeId: cmd.NodeId, Incarnation: cmd.Incarnation, Replicas: cmd.Replicas}}
 	}
 	var tables []metasrv.TableID // the keys of gone, in deterministic order
-	gone := make(map[metasrv.TableID]map[replicaKey]bool)
-	for _, r := range cmd.Replicas {
-		id := metasrv.RegionID(r.RegionId).Table()
-		if gone[id] == nil {
-			gone[id] = make(map[replicaKey]bool)
-			tables = append(tables, id)
+	gone := make(map[metasrv.TableID]map[replicaOnNode]bool)
+	for _, node := range nodes {
+		if err := a.checkConfirmingNode(tx, node); err != nil {
+			if len(cmd.Nodes) == 0 {
+				return nil, err
+			}
+			continue
 		}
-		gone[id][replicaKey{metasrv.RegionID(r.RegionId), metasrv.ReplicaID(r.ReplicaId)}] = true
+		for _, r := range node.Replicas {
+			id := metasrv.RegionID(r.RegionId).Table()
+			if gone[id] == nil {
+				gone[id] = make(map[replicaOnNode]bool)
+				tables = append(tables, id)
+			}
+			gone[id][replicaOnNode{r.RegionId, r.ReplicaId, node.NodeId}] = true
+		}
 	}
 	for _, id := range tables {
-		if err := markDropped(tx, id, cmd.NodeId, gone[id]); err != nil {
+		if err := markDropped(tx, id, gone[id]); err != nil {
 			return nil, err
 		}
 	}
 	return &storagepb.TableResult{}, nil
 }
+
+// checkConfirmingNode returns ErrNodeNotFound or ErrStaleIncarnation unless drops comes from the
+// node's current incarnation.
+func (a *applier) checkConfirmingNode(v state.View, drops *storagepb.NodeDrops) error {
+	current, ok := a.registered(v, metasrv.NodeID(drops.NodeId))
+	if !ok {
+		return metasrv.ErrNodeNotFound.With("node %d is not registered", drops.NodeId)
+	}
+	if uint64(current.Incarnation) != drops.Incarnation {
+		return metasrv.ErrStaleIncarnation.With("node %d has incarnation %d, not %d", drops.NodeId, current.Incarnation, drops.Incarnation)
+	}
+	return nil
+}
+
+// replicaOnNode identifies a replica together with its node.
+type replicaOnNode struct{ region, replica, node uint64 }
 
 // replicaKey identifies a replica by its region and its replica id.
 type replicaKey struct {
@@ -70,9 +91,9 @@ func replicaKeyOf(region *storagepb.RegionRecord, replica *storagepb.ReplicaReco
 	return replicaKey{metasrv.RegionID(region.RegionId), metasrv.ReplicaID(replica.ReplicaId)}
 }
 
-// markDropped records that node has deleted the given replicas of an ABORTING or DROPPING table. It
+// markDropped records the deletion of the given replicas of an ABORTING or DROPPING table. It
 // ignores other tables. Once all replicas are dropped, it removes the table.
-func markDropped(tx state.Tx, id metasrv.TableID, node uint64, gone map[replicaKey]bool) error {
+func markDropped(tx state.Tx, id metasrv.TableID, gone map[replicaOnNode]bool) error {
 	table, err := catalog.GetTable(tx, id)
 	if isNotFound(err) {
 		return nil
@@ -89,7 +110,7 @@ func markDropped(tx state.Tx, id metasrv.TableID, node uint64, gone map[replicaK
 	}
 	changed, left := false, false
 	for region, replica := range allReplicas(route) {
-		if !replica.Dropped && replica.NodeId == node && gone[replicaKeyOf(region, replica)] {
+		if !replica.Dropped && gone[replicaOnNode{region.RegionId, replica.ReplicaId, replica.NodeId}] {
 			replica.Dropped, changed = true, true
 		}
 		left = left || !replica.Dropped

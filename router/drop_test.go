@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/router"
 )
@@ -145,5 +146,49 @@ func TestRemovedNodesCountAsConfirmed(t *testing.T) {
 				t.Errorf("when node 1 has confirmed: %v", err)
 			}
 		})
+	}
+}
+
+func TestBatchOfConfirmationsSkipsStaleNodes(t *testing.T) {
+	c := newCluster(t)
+	c.public("t", 3, 1, 2, 3)
+	r := c.must(dropTable, dropInstruction("t"))
+	batch := func(nodes ...uint64) *storagepb.ConfirmDropped {
+		cmd := &storagepb.ConfirmDropped{}
+		for _, node := range nodes {
+			cmd.Nodes = append(cmd.Nodes, &storagepb.NodeDrops{NodeId: node, Incarnation: c.incarnation(node), Replicas: c.confirmOf(r, node).Replicas})
+		}
+		return cmd
+	}
+	all := batch(99, 1, 2, 3)
+	c.register(2)
+	c.must(confirmDropped, all)
+	if _, err := catalog.GetTable(c.View(), metasrv.TableID(r.Table.Id)); err != nil {
+		t.Fatalf("an earlier incarnation has confirmed: %v", err)
+	}
+	c.must(confirmDropped, batch(2))
+	if _, err := catalog.GetTable(c.View(), metasrv.TableID(r.Table.Id)); !errors.Is(err, metasrv.ErrTableNotFound) {
+		t.Errorf("after all confirmations: %v, want no table", err)
+	}
+}
+
+func TestComparisonOfDroppedTableDecodesOnlyOwnRegions(t *testing.T) {
+	const regions = 1000
+	c := newCluster(t)
+	plan := c.plan("t", regions, 2)
+	plan.Regions[0].Replicas[0] = &storagepb.PlannedReplica{NodeId: 1, Incarnation: c.incarnation(1)}
+	c.must(commitTable, commitOf(c.must(createTable, plan)))
+	own := c.confirmOf(c.must(dropTable, dropInstruction("t")), 1).Replicas[0]
+	region, rules, v := metasrv.RegionID(own.RegionId), router.NewIndexedRules(), c.View()
+	for _, report := range [][]heartbeat.RegionReport{{{Region: region, Replica: metasrv.ReplicaID(own.ReplicaId)}}, nil} {
+		allocs := testing.AllocsPerRun(5, func() {
+			got, err := rules.Agree(v, heartbeat.Reporter{Node: 1, KeepsLeases: true}, region.Table(), report)
+			if err != nil || len(got.Instructions) != len(report) || len(got.Gone) != 1-len(report) {
+				t.Fatalf("report %v: got %v, %v", report, got, err)
+			}
+		})
+		if allocs > regions/10 {
+			t.Errorf("report %v: %v allocations for one region", report, allocs)
+		}
 	}
 }

@@ -72,22 +72,14 @@ func markDroppedOnNodes(tx state.Tx, id metasrv.TableID, matches func(node uint6
 	if err != nil {
 		return err
 	}
-	gone := map[uint64]map[replicaKey]bool{}
-	var nodes []uint64
+	gone := map[replicaOnNode]bool{}
 	for region, replica := range allReplicas(route) {
-		if !matches(replica.NodeId) {
-			continue
-		}
-		if gone[replica.NodeId] == nil {
-			gone[replica.NodeId] = map[replicaKey]bool{}
-			nodes = append(nodes, replica.NodeId)
-		}
-		gone[replica.NodeId][replicaKeyOf(region, replica)] = true
-	}
-	for _, node := range nodes {
-		if err := markDropped(tx, id, node, gone[node]); err != nil {
-			return err
+		if matches(replica.NodeId) {
+			gone[replicaOnNode{region.RegionId, replica.ReplicaId, replica.NodeId}] = true
 		}
 	}
-	return nil
+	if len(gone) == 0 {
+		return nil
+	}
+	return markDropped(tx, id, gone)
 }

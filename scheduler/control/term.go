@@ -105,7 +105,7 @@ func (t *Term) FillLoadForecasts(loads []scheduler.NodeLoad) {
 // of them to return.
 func (t *Term) Run(ctx context.Context, loops ...func(context.Context)) {
 	var all sync.WaitGroup
-	for _, loop := range append([]func(context.Context){t.detectProcessStalls, t.runDispatcher, t.pollSettings}, loops...) {
+	for _, loop := range append([]func(context.Context){t.detectProcessStalls, t.runDispatcher, t.confirmDrops, t.pollSettings}, loops...) {
 		all.Go(func() { loop(ctx) })
 	}
 	all.Wait()
@@ -167,6 +167,8 @@ func (t *Term) detectProcessStalls(ctx context.Context) {
 		}
 	}
 }
+
+func (t *Term) confirmDrops(ctx context.Context) { t.Dispatcher.ConfirmDrops(ctx, t.Node, t.Log) }
 
 // runDispatcher runs the Dispatcher, which pushes state changes to the nodes, and restarts it after
 // errors.

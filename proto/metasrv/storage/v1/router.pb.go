@@ -803,8 +803,11 @@ type ConfirmDropped struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// Incarnation of the node that reported this.
-	Incarnation   uint64            `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	Replicas      []*DroppedReplica `protobuf:"bytes,3,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	Incarnation uint64            `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Replicas    []*DroppedReplica `protobuf:"bytes,3,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	// The confirmations of several nodes, instead of the fields above. Those of a node that is gone or
+	// has another incarnation are ignored. Since command version 4.
+	Nodes         []*NodeDrops `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -860,6 +863,74 @@ func (x *ConfirmDropped) GetReplicas() []*DroppedReplica {
 	return nil
 }
 
+func (x *ConfirmDropped) GetNodes() []*NodeDrops {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+// NodeDrops lists the replicas that one incarnation of a node no longer has.
+type NodeDrops struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Replicas      []*DroppedReplica      `protobuf:"bytes,3,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeDrops) Reset() {
+	*x = NodeDrops{}
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeDrops) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeDrops) ProtoMessage() {}
+
+func (x *NodeDrops) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeDrops.ProtoReflect.Descriptor instead.
+func (*NodeDrops) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *NodeDrops) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *NodeDrops) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *NodeDrops) GetReplicas() []*DroppedReplica {
+	if x != nil {
+		return x.Replicas
+	}
+	return nil
+}
+
 // ChangeRegions changes regions of PUBLIC tables. Each change is executed or refused by itself.
 type ChangeRegions struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -870,7 +941,7 @@ type ChangeRegions struct {
 
 func (x *ChangeRegions) Reset() {
 	*x = ChangeRegions{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[11]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -882,7 +953,7 @@ func (x *ChangeRegions) String() string {
 func (*ChangeRegions) ProtoMessage() {}
 
 func (x *ChangeRegions) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[11]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -895,7 +966,7 @@ func (x *ChangeRegions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRegions.ProtoReflect.Descriptor instead.
 func (*ChangeRegions) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ChangeRegions) GetChanges() []*RegionChange {
@@ -927,7 +998,7 @@ type RegionChange struct {
 
 func (x *RegionChange) Reset() {
 	*x = RegionChange{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[12]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -939,7 +1010,7 @@ func (x *RegionChange) String() string {
 func (*RegionChange) ProtoMessage() {}
 
 func (x *RegionChange) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[12]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -952,7 +1023,7 @@ func (x *RegionChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionChange.ProtoReflect.Descriptor instead.
 func (*RegionChange) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RegionChange) GetRegionId() uint64 {
@@ -1088,7 +1159,7 @@ type AnnounceAddresses struct {
 
 func (x *AnnounceAddresses) Reset() {
 	*x = AnnounceAddresses{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[13]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1100,7 +1171,7 @@ func (x *AnnounceAddresses) String() string {
 func (*AnnounceAddresses) ProtoMessage() {}
 
 func (x *AnnounceAddresses) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[13]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1113,7 +1184,7 @@ func (x *AnnounceAddresses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnounceAddresses.ProtoReflect.Descriptor instead.
 func (*AnnounceAddresses) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{14}
 }
 
 // ElectReplica makes a replica the region leader with a new leader_epoch, and ends a demotion. The
@@ -1132,7 +1203,7 @@ type ElectReplica struct {
 
 func (x *ElectReplica) Reset() {
 	*x = ElectReplica{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[14]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1144,7 +1215,7 @@ func (x *ElectReplica) String() string {
 func (*ElectReplica) ProtoMessage() {}
 
 func (x *ElectReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[14]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1157,7 +1228,7 @@ func (x *ElectReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectReplica.ProtoReflect.Descriptor instead.
 func (*ElectReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ElectReplica) GetReplicaId() uint64 {
@@ -1190,7 +1261,7 @@ type BeginDemotion struct {
 
 func (x *BeginDemotion) Reset() {
 	*x = BeginDemotion{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[15]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1202,7 +1273,7 @@ func (x *BeginDemotion) String() string {
 func (*BeginDemotion) ProtoMessage() {}
 
 func (x *BeginDemotion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[15]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1215,7 +1286,7 @@ func (x *BeginDemotion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginDemotion.ProtoReflect.Descriptor instead.
 func (*BeginDemotion) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{16}
 }
 
 // SetInSync replaces the in-sync set. The region leader must stay in it. A learner that enters it
@@ -1231,7 +1302,7 @@ type SetInSync struct {
 
 func (x *SetInSync) Reset() {
 	*x = SetInSync{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[16]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1243,7 +1314,7 @@ func (x *SetInSync) String() string {
 func (*SetInSync) ProtoMessage() {}
 
 func (x *SetInSync) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[16]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1256,7 +1327,7 @@ func (x *SetInSync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetInSync.ProtoReflect.Descriptor instead.
 func (*SetInSync) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SetInSync) GetReplicaIds() []uint64 {
@@ -1285,7 +1356,7 @@ type AddReplica struct {
 
 func (x *AddReplica) Reset() {
 	*x = AddReplica{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[17]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1297,7 +1368,7 @@ func (x *AddReplica) String() string {
 func (*AddReplica) ProtoMessage() {}
 
 func (x *AddReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[17]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1310,7 +1381,7 @@ func (x *AddReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReplica.ProtoReflect.Descriptor instead.
 func (*AddReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AddReplica) GetNodeId() uint64 {
@@ -1338,7 +1409,7 @@ type RemoveReplica struct {
 
 func (x *RemoveReplica) Reset() {
 	*x = RemoveReplica{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[18]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1350,7 +1421,7 @@ func (x *RemoveReplica) String() string {
 func (*RemoveReplica) ProtoMessage() {}
 
 func (x *RemoveReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[18]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1363,7 +1434,7 @@ func (x *RemoveReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveReplica.ProtoReflect.Descriptor instead.
 func (*RemoveReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RemoveReplica) GetReplicaId() uint64 {
@@ -1388,7 +1459,7 @@ type RegionChangeResult struct {
 
 func (x *RegionChangeResult) Reset() {
 	*x = RegionChangeResult{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[19]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1400,7 +1471,7 @@ func (x *RegionChangeResult) String() string {
 func (*RegionChangeResult) ProtoMessage() {}
 
 func (x *RegionChangeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[19]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1413,7 +1484,7 @@ func (x *RegionChangeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionChangeResult.ProtoReflect.Descriptor instead.
 func (*RegionChangeResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RegionChangeResult) GetRefusal() *Refusal {
@@ -1447,7 +1518,7 @@ type ChangeRegionsResult struct {
 
 func (x *ChangeRegionsResult) Reset() {
 	*x = ChangeRegionsResult{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[20]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1459,7 +1530,7 @@ func (x *ChangeRegionsResult) String() string {
 func (*ChangeRegionsResult) ProtoMessage() {}
 
 func (x *ChangeRegionsResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[20]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1472,7 +1543,7 @@ func (x *ChangeRegionsResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRegionsResult.ProtoReflect.Descriptor instead.
 func (*ChangeRegionsResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{20}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ChangeRegionsResult) GetResults() []*RegionChangeResult {
@@ -1493,7 +1564,7 @@ type DroppedReplica struct {
 
 func (x *DroppedReplica) Reset() {
 	*x = DroppedReplica{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[21]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1505,7 +1576,7 @@ func (x *DroppedReplica) String() string {
 func (*DroppedReplica) ProtoMessage() {}
 
 func (x *DroppedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[21]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1518,7 +1589,7 @@ func (x *DroppedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DroppedReplica.ProtoReflect.Descriptor instead.
 func (*DroppedReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{21}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DroppedReplica) GetRegionId() uint64 {
@@ -1546,7 +1617,7 @@ type TableResult struct {
 
 func (x *TableResult) Reset() {
 	*x = TableResult{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[22]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1558,7 +1629,7 @@ func (x *TableResult) String() string {
 func (*TableResult) ProtoMessage() {}
 
 func (x *TableResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[22]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1571,7 +1642,7 @@ func (x *TableResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableResult.ProtoReflect.Descriptor instead.
 func (*TableResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{22}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TableResult) GetTable() *TableRecord {
@@ -1656,8 +1727,13 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\x0ecreation_token\x18\x02 \x01(\x04R\rcreationToken\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\"6\n" +
 	"\tDropTable\x12)\n" +
-	"\x04name\x18\x01 \x01(\v2\x15.metasrv.v1.TableNameR\x04name\"\x8b\x01\n" +
+	"\x04name\x18\x01 \x01(\v2\x15.metasrv.v1.TableNameR\x04name\"\xc0\x01\n" +
 	"\x0eConfirmDropped\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12>\n" +
+	"\breplicas\x18\x03 \x03(\v2\".metasrv.storage.v1.DroppedReplicaR\breplicas\x123\n" +
+	"\x05nodes\x18\x04 \x03(\v2\x1d.metasrv.storage.v1.NodeDropsR\x05nodes\"\x86\x01\n" +
+	"\tNodeDrops\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12>\n" +
 	"\breplicas\x18\x03 \x03(\v2\".metasrv.storage.v1.DroppedReplicaR\breplicas\"K\n" +
@@ -1720,7 +1796,7 @@ func file_metasrv_storage_v1_router_proto_rawDescGZIP() []byte {
 	return file_metasrv_storage_v1_router_proto_rawDescData
 }
 
-var file_metasrv_storage_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_metasrv_storage_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_metasrv_storage_v1_router_proto_goTypes = []any{
 	(*RouteRecord)(nil),         // 0: metasrv.storage.v1.RouteRecord
 	(*RegionRecord)(nil),        // 1: metasrv.storage.v1.RegionRecord
@@ -1733,58 +1809,61 @@ var file_metasrv_storage_v1_router_proto_goTypes = []any{
 	(*AbortTable)(nil),          // 8: metasrv.storage.v1.AbortTable
 	(*DropTable)(nil),           // 9: metasrv.storage.v1.DropTable
 	(*ConfirmDropped)(nil),      // 10: metasrv.storage.v1.ConfirmDropped
-	(*ChangeRegions)(nil),       // 11: metasrv.storage.v1.ChangeRegions
-	(*RegionChange)(nil),        // 12: metasrv.storage.v1.RegionChange
-	(*AnnounceAddresses)(nil),   // 13: metasrv.storage.v1.AnnounceAddresses
-	(*ElectReplica)(nil),        // 14: metasrv.storage.v1.ElectReplica
-	(*BeginDemotion)(nil),       // 15: metasrv.storage.v1.BeginDemotion
-	(*SetInSync)(nil),           // 16: metasrv.storage.v1.SetInSync
-	(*AddReplica)(nil),          // 17: metasrv.storage.v1.AddReplica
-	(*RemoveReplica)(nil),       // 18: metasrv.storage.v1.RemoveReplica
-	(*RegionChangeResult)(nil),  // 19: metasrv.storage.v1.RegionChangeResult
-	(*ChangeRegionsResult)(nil), // 20: metasrv.storage.v1.ChangeRegionsResult
-	(*DroppedReplica)(nil),      // 21: metasrv.storage.v1.DroppedReplica
-	(*TableResult)(nil),         // 22: metasrv.storage.v1.TableResult
-	(v1.StorageKind)(0),         // 23: metasrv.v1.StorageKind
-	(*v1.Partition)(nil),        // 24: metasrv.v1.Partition
-	(*v1.TableName)(nil),        // 25: metasrv.v1.TableName
-	(*v1.TableSchema)(nil),      // 26: metasrv.v1.TableSchema
-	(*v1.PartitionRule)(nil),    // 27: metasrv.v1.PartitionRule
-	(*Refusal)(nil),             // 28: metasrv.storage.v1.Refusal
-	(*TableRecord)(nil),         // 29: metasrv.storage.v1.TableRecord
+	(*NodeDrops)(nil),           // 11: metasrv.storage.v1.NodeDrops
+	(*ChangeRegions)(nil),       // 12: metasrv.storage.v1.ChangeRegions
+	(*RegionChange)(nil),        // 13: metasrv.storage.v1.RegionChange
+	(*AnnounceAddresses)(nil),   // 14: metasrv.storage.v1.AnnounceAddresses
+	(*ElectReplica)(nil),        // 15: metasrv.storage.v1.ElectReplica
+	(*BeginDemotion)(nil),       // 16: metasrv.storage.v1.BeginDemotion
+	(*SetInSync)(nil),           // 17: metasrv.storage.v1.SetInSync
+	(*AddReplica)(nil),          // 18: metasrv.storage.v1.AddReplica
+	(*RemoveReplica)(nil),       // 19: metasrv.storage.v1.RemoveReplica
+	(*RegionChangeResult)(nil),  // 20: metasrv.storage.v1.RegionChangeResult
+	(*ChangeRegionsResult)(nil), // 21: metasrv.storage.v1.ChangeRegionsResult
+	(*DroppedReplica)(nil),      // 22: metasrv.storage.v1.DroppedReplica
+	(*TableResult)(nil),         // 23: metasrv.storage.v1.TableResult
+	(v1.StorageKind)(0),         // 24: metasrv.v1.StorageKind
+	(*v1.Partition)(nil),        // 25: metasrv.v1.Partition
+	(*v1.TableName)(nil),        // 26: metasrv.v1.TableName
+	(*v1.TableSchema)(nil),      // 27: metasrv.v1.TableSchema
+	(*v1.PartitionRule)(nil),    // 28: metasrv.v1.PartitionRule
+	(*Refusal)(nil),             // 29: metasrv.storage.v1.Refusal
+	(*TableRecord)(nil),         // 30: metasrv.storage.v1.TableRecord
 }
 var file_metasrv_storage_v1_router_proto_depIdxs = []int32{
 	1,  // 0: metasrv.storage.v1.RouteRecord.regions:type_name -> metasrv.storage.v1.RegionRecord
-	23, // 1: metasrv.storage.v1.RouteRecord.storage:type_name -> metasrv.v1.StorageKind
-	24, // 2: metasrv.storage.v1.RegionRecord.partition:type_name -> metasrv.v1.Partition
+	24, // 1: metasrv.storage.v1.RouteRecord.storage:type_name -> metasrv.v1.StorageKind
+	25, // 2: metasrv.storage.v1.RegionRecord.partition:type_name -> metasrv.v1.Partition
 	2,  // 3: metasrv.storage.v1.RegionRecord.replicas:type_name -> metasrv.storage.v1.ReplicaRecord
-	25, // 4: metasrv.storage.v1.CreateTable.name:type_name -> metasrv.v1.TableName
-	26, // 5: metasrv.storage.v1.CreateTable.schema:type_name -> metasrv.v1.TableSchema
-	27, // 6: metasrv.storage.v1.CreateTable.partition_rule:type_name -> metasrv.v1.PartitionRule
+	26, // 4: metasrv.storage.v1.CreateTable.name:type_name -> metasrv.v1.TableName
+	27, // 5: metasrv.storage.v1.CreateTable.schema:type_name -> metasrv.v1.TableSchema
+	28, // 6: metasrv.storage.v1.CreateTable.partition_rule:type_name -> metasrv.v1.PartitionRule
 	4,  // 7: metasrv.storage.v1.CreateTable.regions:type_name -> metasrv.storage.v1.PlannedRegion
-	24, // 8: metasrv.storage.v1.PlannedRegion.partition:type_name -> metasrv.v1.Partition
+	25, // 8: metasrv.storage.v1.PlannedRegion.partition:type_name -> metasrv.v1.Partition
 	5,  // 9: metasrv.storage.v1.PlannedRegion.replicas:type_name -> metasrv.storage.v1.PlannedReplica
-	26, // 10: metasrv.storage.v1.CommitTable.schema:type_name -> metasrv.v1.TableSchema
+	27, // 10: metasrv.storage.v1.CommitTable.schema:type_name -> metasrv.v1.TableSchema
 	7,  // 11: metasrv.storage.v1.CommitTable.replicas:type_name -> metasrv.storage.v1.CommittedReplica
-	25, // 12: metasrv.storage.v1.DropTable.name:type_name -> metasrv.v1.TableName
-	21, // 13: metasrv.storage.v1.ConfirmDropped.replicas:type_name -> metasrv.storage.v1.DroppedReplica
-	12, // 14: metasrv.storage.v1.ChangeRegions.changes:type_name -> metasrv.storage.v1.RegionChange
-	14, // 15: metasrv.storage.v1.RegionChange.elect:type_name -> metasrv.storage.v1.ElectReplica
-	15, // 16: metasrv.storage.v1.RegionChange.begin_demotion:type_name -> metasrv.storage.v1.BeginDemotion
-	16, // 17: metasrv.storage.v1.RegionChange.set_in_sync:type_name -> metasrv.storage.v1.SetInSync
-	17, // 18: metasrv.storage.v1.RegionChange.add_replica:type_name -> metasrv.storage.v1.AddReplica
-	18, // 19: metasrv.storage.v1.RegionChange.remove_replica:type_name -> metasrv.storage.v1.RemoveReplica
-	13, // 20: metasrv.storage.v1.RegionChange.announce_addresses:type_name -> metasrv.storage.v1.AnnounceAddresses
-	28, // 21: metasrv.storage.v1.RegionChangeResult.refusal:type_name -> metasrv.storage.v1.Refusal
-	1,  // 22: metasrv.storage.v1.RegionChangeResult.region:type_name -> metasrv.storage.v1.RegionRecord
-	19, // 23: metasrv.storage.v1.ChangeRegionsResult.results:type_name -> metasrv.storage.v1.RegionChangeResult
-	29, // 24: metasrv.storage.v1.TableResult.table:type_name -> metasrv.storage.v1.TableRecord
-	0,  // 25: metasrv.storage.v1.TableResult.route:type_name -> metasrv.storage.v1.RouteRecord
-	26, // [26:26] is the sub-list for method output_type
-	26, // [26:26] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	26, // 12: metasrv.storage.v1.DropTable.name:type_name -> metasrv.v1.TableName
+	22, // 13: metasrv.storage.v1.ConfirmDropped.replicas:type_name -> metasrv.storage.v1.DroppedReplica
+	11, // 14: metasrv.storage.v1.ConfirmDropped.nodes:type_name -> metasrv.storage.v1.NodeDrops
+	22, // 15: metasrv.storage.v1.NodeDrops.replicas:type_name -> metasrv.storage.v1.DroppedReplica
+	13, // 16: metasrv.storage.v1.ChangeRegions.changes:type_name -> metasrv.storage.v1.RegionChange
+	15, // 17: metasrv.storage.v1.RegionChange.elect:type_name -> metasrv.storage.v1.ElectReplica
+	16, // 18: metasrv.storage.v1.RegionChange.begin_demotion:type_name -> metasrv.storage.v1.BeginDemotion
+	17, // 19: metasrv.storage.v1.RegionChange.set_in_sync:type_name -> metasrv.storage.v1.SetInSync
+	18, // 20: metasrv.storage.v1.RegionChange.add_replica:type_name -> metasrv.storage.v1.AddReplica
+	19, // 21: metasrv.storage.v1.RegionChange.remove_replica:type_name -> metasrv.storage.v1.RemoveReplica
+	14, // 22: metasrv.storage.v1.RegionChange.announce_addresses:type_name -> metasrv.storage.v1.AnnounceAddresses
+	29, // 23: metasrv.storage.v1.RegionChangeResult.refusal:type_name -> metasrv.storage.v1.Refusal
+	1,  // 24: metasrv.storage.v1.RegionChangeResult.region:type_name -> metasrv.storage.v1.RegionRecord
+	20, // 25: metasrv.storage.v1.ChangeRegionsResult.results:type_name -> metasrv.storage.v1.RegionChangeResult
+	30, // 26: metasrv.storage.v1.TableResult.table:type_name -> metasrv.storage.v1.TableRecord
+	0,  // 27: metasrv.storage.v1.TableResult.route:type_name -> metasrv.storage.v1.RouteRecord
+	28, // [28:28] is the sub-list for method output_type
+	28, // [28:28] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_storage_v1_router_proto_init() }
@@ -1794,7 +1873,7 @@ func file_metasrv_storage_v1_router_proto_init() {
 	}
 	file_metasrv_storage_v1_catalog_proto_init()
 	file_metasrv_storage_v1_entry_proto_init()
-	file_metasrv_storage_v1_router_proto_msgTypes[12].OneofWrappers = []any{
+	file_metasrv_storage_v1_router_proto_msgTypes[13].OneofWrappers = []any{
 		(*RegionChange_Elect)(nil),
 		(*RegionChange_BeginDemotion)(nil),
 		(*RegionChange_SetInSync)(nil),
@@ -1808,7 +1887,7 @@ func file_metasrv_storage_v1_router_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_storage_v1_router_proto_rawDesc), len(file_metasrv_storage_v1_router_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
