@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -168,6 +169,9 @@ func (t *CreateTableBenchmark) dropTables(ctx context.Context, c *client.Client,
 	if err := g.Wait(); err != nil {
 		return append(left, tables), err
 	}
+	if err := t.awaitDrops(ctx, c); err != nil {
+		return append(left, tables), err
+	}
 	if others {
 		return left, nil
 	}
@@ -178,4 +182,25 @@ func (t *CreateTableBenchmark) dropTables(ctx context.Context, c *client.Client,
 		left = append(left, fmt.Sprintf("schema %s.%s", catalogName, SchemaName))
 	}
 	return left, nil
+}
+
+// awaitDrops waits until the dropped tables of this run are gone. If the simulated nodes stopped
+// earlier, the tables would stay in the state DROPPING.
+func (t *CreateTableBenchmark) awaitDrops(ctx context.Context, c *client.Client) error {
+	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+		resp, err := c.ListTables(ctx, &metasrvpb.ListTablesRequest{CatalogName: catalogName, SchemaName: SchemaName, AllStates: true})
+		if err != nil {
+			return err
+		}
+		if !slices.ContainsFunc(resp.GetTables(), func(table *metasrvpb.Table) bool {
+			return table.GetState() == metasrvpb.TableState_TABLE_STATE_DROPPING && strings.HasPrefix(table.GetTableName().GetTableName(), t.prefix)
+		}) {
+			return nil
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return fmt.Errorf("wait for dropped tables: %w", ctx.Err())
+		}
+	}
 }
