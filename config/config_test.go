@@ -122,3 +122,33 @@ func TestConfigureNeedsItsVersion(t *testing.T) {
 		t.Errorf("in a cluster of version 1: %v", err)
 	}
 }
+
+// An extended lease leaves the operator's lease alone, stays within its bound, and is remembered after
+// it has shrunk.
+func TestExtendedLease(t *testing.T) {
+	node := memory.New(config.NewApplier())
+	set := func(ms uint64) *storagepb.ConfigureCluster {
+		return &storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_LeaseMs{LeaseMs: ms}}
+	}
+	extend := func(ms uint64) *storagepb.ConfigureCluster {
+		return &storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_ExtendedLeaseMs{ExtendedLeaseMs: ms}}
+	}
+	for i, step := range []struct {
+		command                  *storagepb.ConfigureCluster
+		lease, extended, longest uint64
+	}{
+		{set(3000), 3000, 0, 0},
+		{extend(10_000), 3000, 10_000, 0},
+		{extend(1 << 63), 3000, 24_000, 0},
+		{set(2000), 2000, 16_000, 24_000},
+		{extend(0), 2000, 0, 24_000},
+		{set(60_000), 60_000, 0, 0},
+		{extend(40_000), 60_000, 30_000, 0},
+	} {
+		propose(t, node, storagepb.CommandKind_COMMAND_KIND_CONFIGURE_CLUSTER, step.command)
+		c, err := config.Of(node.View())
+		if err != nil || c.LeaseMs != step.lease || c.ExtendedLeaseMs != step.extended || c.LongestLeaseMs != step.longest || c.LeaseChanges != uint64(i+1) {
+			t.Errorf("after %v: %v, %v", step.command, c, err)
+		}
+	}
+}

@@ -74,6 +74,8 @@ func exampleProblems() map[string][]health.Problem {
 			health.WrongNodeAtAddress(1, "10.0.0.4:4001", true, 101, "node 7 has this address", 0),
 			health.WrongNodeAtAddress(1, "10.0.0.4:4001", false, 101, "node 7 has this address", 2),
 		},
+		"HeartbeatsSlowedDown":      {health.HeartbeatsSlowedDown(2*time.Second, 10*time.Second)},
+		"LeaderBehind":              {health.LeaderBehind(time.Second, time.Second, 3*time.Second, true), health.LeaderBehind(time.Second, time.Second, 3*time.Second, false)},
 		"SchedulerPaused":           {health.SchedulerPaused(time.Time{}, ""), health.SchedulerPaused(time.Unix(1, 0), "load test")},
 		"PolicyDowngraded":          {health.PolicyDowngraded("capacity", "the platform responded 410 Gone")},
 		"NodesFlapping":             {health.NodesFlapping(3, 0), health.NodesFlapping(3, 2)},

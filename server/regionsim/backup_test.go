@@ -32,7 +32,7 @@ func (c *cluster) restore(backup *machine.View, outage time.Duration) {
 	time.Sleep(outage)
 	c.mu.Lock()
 	c.forgetSetBacks()
-	longest := c.longestLease().Truncate(time.Second)
+	longest := c.longestSetLease().Truncate(time.Second)
 	c.restored = time.Now()
 	for _, g := range c.regions {
 		g.eligible = nil

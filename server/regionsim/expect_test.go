@@ -50,6 +50,11 @@ func (c *cluster) noteLease() {
 // If leases are shortened shortly before metasrv loses its leader, the next metasrv leader still
 // waits for the end of the longer leases. The state has their length until then.
 func (c *cluster) longestLease() time.Duration {
+	return max(c.longestSetLease(), heartbeat.LeaseWithMargin(c.extendedLease()))
+}
+
+// longestSetLease is like longestLease, but ignores an extended lease, as an operator would.
+func (c *cluster) longestSetLease() time.Duration {
 	settings, err := config.Of(c.quorum.View())
 	if err != nil {
 		panic(err)

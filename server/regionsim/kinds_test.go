@@ -54,6 +54,7 @@ var kinds = []faultKind{
 	{name: "rules", make: (*fault).changeRules, extra: true},
 	{name: "reserve", make: (*fault).reserve, extra: true},
 	{name: "wrong-reports", make: (*fault).wrongReports, extra: true},
+	{name: "overload", make: (*fault).overload, extra: true},
 }
 
 func running(n *datanode) bool { return n.process != nil && n.asleep == nil && !n.busy }

@@ -1,0 +1,192 @@
+package heartbeat
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+// pacedTracker is a tracker whose wanted lease is committed after each tick, if commits is true.
+type pacedTracker struct {
+	*Tracker
+	commits bool
+}
+
+func newPacedTracker(t *testing.T) *pacedTracker {
+	cfg := DefaultConfig()
+	cfg.MaxExtendedLease = 24 * time.Second
+	tracker, err := NewTracker(cfg, 1, time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &pacedTracker{tracker, true}
+}
+
+// run lets the time d pass. In each tick, the given number of heartbeats finish after delay.
+func (p *pacedTracker) run(d time.Duration, heartbeats int, delay time.Duration) {
+	for range d / TickInterval {
+		time.Sleep(TickInterval)
+		for range heartbeats {
+			p.pacer.delays.finished.add(delay)
+		}
+		if p.Tick(); p.commits {
+			cfg := p.cfg.configured()
+			cfg.ExtendedLease = p.Pace().WantedLease
+			p.SetLeases(cfg)
+		}
+	}
+}
+
+func (p *pacedTracker) want(t *testing.T, intervalSeconds, leaseSeconds int) {
+	t.Helper()
+	if interval, lease := p.Pace().Interval, p.Config().Lease; interval != time.Duration(intervalSeconds)*time.Second || lease != time.Duration(leaseSeconds)*time.Second {
+		t.Fatalf("interval %s and lease %s, want %d s and %d s", interval, lease, intervalSeconds, leaseSeconds)
+	}
+}
+
+func TestPaceFollowsTheDelay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPacedTracker(t)
+		p.run(2*TickInterval, 250, time.Second)     // a single stall
+		p.run(time.Minute, 1, 300*time.Millisecond) // a small cluster on a slow network
+		p.want(t, 1, 3)
+
+		p.commits = false
+		p.run(10*time.Second, 250, 150*time.Millisecond)
+		p.want(t, 1, 3)
+		p.commits = true
+		p.run(10*time.Second, 125, 150*time.Millisecond)
+		p.want(t, 2, 10)
+
+		p.run(time.Minute, 30, time.Minute)
+		p.want(t, 8, 24)
+		for _, step := range [][2]int{{4, 24}, {2, 20}, {1, 10}, {1, 3}} {
+			p.run(minSettleTime, 30, time.Millisecond)
+			p.want(t, step[0], step[1])
+		}
+		if p.Pace().Behind {
+			t.Error("the leader still counts as behind")
+		}
+	})
+}
+
+// Under a steady load, the tries of a shorter interval must get rarer, and never shorten the lease.
+func TestShorterIntervalIsTriedUnderTheLongLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPacedTracker(t)
+		p.run(time.Second, 1, 700*time.Millisecond)
+		tries := 0
+		for range 1200 {
+			if p.run(time.Second, 1, 700*time.Millisecond); p.Pace().Interval == time.Second {
+				tries++
+			}
+			if lease := p.Config().Lease; lease != 10*time.Second {
+				t.Fatalf("the lease is %s", lease)
+			}
+		}
+		if tries < 5 || tries > 8 {
+			t.Errorf("the interval was too short for %d s in 20 minutes", tries)
+		}
+	})
+}
+
+// While heartbeats wait in the leader, silence proves nothing. Afterwards it does again.
+func TestOwnDelayIsNoFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s := clusterWithLease(t)
+		p := &pacedTracker{Tracker: c.tracker}
+		s.cfg.Turns = NewSlots(1)
+		if err := s.cfg.Turns.Acquire(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		p.run(time.Second, 0, 0)
+		go mustBeat(t, s, leaseBeat(2, leaderStats()...))
+		for i := range 20 {
+			if p.run(time.Second, 0, 0); p.HasFailed(1, time.Now()) {
+				t.Errorf("the node has failed while its heartbeat has waited for %d s", i+1)
+			}
+		}
+		s.cfg.Turns.Release()
+		if p.run(5*time.Second, 0, 0); !p.HasFailed(1, time.Now()) {
+			t.Error("the silent node has not failed")
+		}
+	})
+}
+
+// A comparison that runs out of time goes on without another heartbeat, and without the list.
+func TestInterruptedComparisonIsResumed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s := clusterAfterLeaderChange(t)
+		c.barrier = func(ctx context.Context) (state.View, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		if resp := mustBeat(t, s, digestOnlyBeat(1, twoTableStats()...)); resp.GetLeaseMs() != 0 || resp.GetFullReportWanted() {
+			t.Fatalf("got %v", resp)
+		}
+		c.barrier = nil
+		<-s.Wake()
+		resp, err := s.Push(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantLease(t, resp)
+	})
+}
+
+func TestRenewalsComeBeforeStartingNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const nodes, cost = 20, 5 * time.Millisecond
+		c, slots := newLargeCluster(t, nodes, maxUrgentReplicas+1), NewSlots(1)
+		c.rules.agree = func(_ state.View, _ Reporter, _ metasrv.TableID, report []RegionReport) (ComparisonResult, error) {
+			time.Sleep(cost)
+			return leadingAll(report), nil
+		}
+		running := c.session(t, slots)
+		mustBeat(t, running, c.beat(1, 1, 1))
+		var starting sync.WaitGroup
+		defer starting.Wait()
+		for node := 2; node <= nodes; node++ {
+			mustBeat(t, c.session(t, nil), firstBeatOf(c, node))
+		}
+		for node := 2; node <= nodes; node++ {
+			s := c.session(t, slots)
+			starting.Go(func() { wantLease(t, mustBeat(t, s, c.beat(node, 1, 1))) })
+		}
+		time.Sleep(3 * cost)
+		began := time.Now()
+		if wantLease(t, mustBeat(t, running, c.beat(1, 2, 1))); time.Since(began) > 2*cost {
+			t.Errorf("the renewal has waited for %d comparisons", time.Since(began)/cost)
+		}
+	})
+}
+
+// firstBeatOf registers a node without listing its replicas.
+func firstBeatOf(c *largeCluster, node int) *metasrvpb.HeartbeatRequest {
+	req := c.beat(node, 1, 1)
+	req.RegionStats, req.Digest = nil, nil
+	return req
+}
+
+func TestRepeatedWarningsAreSummedUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out bytes.Buffer
+		p, log := newPacedTracker(t), slog.New(slog.NewTextHandler(&out, nil))
+		for range 1000 {
+			p.warnings.warn(log, "late")
+		}
+		p.run(time.Minute, 0, 0)
+		if strings.Count(out.String(), "\n") != 2 || !strings.Contains(out.String(), "times=999") {
+			t.Errorf("logged:\n%s", &out)
+		}
+	})
+}
