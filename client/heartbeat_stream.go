@@ -21,6 +21,10 @@ const maxTimeoutDoublings = 3
 // maxBeatsPerInterval limits the rate of heartbeats that Beat can trigger.
 const maxBeatsPerInterval = 20
 
+// maxUnaskedReplicas is the number of replicas up to which the first heartbeat of a process lists
+// them.
+const maxUnaskedReplicas = 256
+
 var errNoResponse = status.Error(codes.Unavailable, "the member doesn't respond")
 
 // heartbeatStream holds the state of one gRPC heartbeat stream to one member.
@@ -224,7 +228,9 @@ func (s *heartbeatStream) sendHeartbeat(ctx context.Context) error {
 func (s *heartbeatStream) addReplicas(request *metasrvpb.HeartbeatRequest, report HeartbeatReport, now uint64) {
 	t := s.task
 	wanted := s.fullReportWanted.Swap(false)
-	if !wanted && t.serverSendsDigests && s.deltas.fillDigestOnly(request, report.RegionStats) {
+	// A long list waits for the first response, or each failed try would send it again.
+	defers := t.serverSendsDigests || t.incarnation == 0 && len(report.RegionStats) > maxUnaskedReplicas
+	if !wanted && defers && s.deltas.fillDigestOnly(request, report.RegionStats) {
 		t.ledger.carryOverCounts(report)
 		return
 	}

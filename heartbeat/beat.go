@@ -82,8 +82,10 @@ func (rs *reportStore) recordBeat(now time.Time, s *stream, lease leaseKind, req
 	}
 	// GreptimeDB-protocol nodes always send full reports.
 	full := req.GetFullReport() || s.legacy
-	b.digestOnly = b.hasDigest && b.nodeDigest != 0 && !full && len(ns.reports)+len(req.GetRegionStats()) == 0
-	if !b.digestOnly || req.GetNodeStat() != nil {
+	// A stream may begin without stats, even if the list is known. A later report covers that time.
+	unlisted := b.hasDigest && b.nodeDigest != 0 && !full && len(req.GetRegionStats())+len(req.GetRemovedReplicas()) == 0
+	b.digestOnly = unlisted && len(ns.reports) == 0
+	if !unlisted || req.GetNodeStat() != nil {
 		if wrong := ns.recordStats(rs.cfg.Config(), now, req, full); wrong != "" {
 			rs.counters.Implausible.Add(1)
 			if ns.load.filter.mayLog(now) {

@@ -13,6 +13,8 @@ const (
 	// longQueue is the average number of waiting heartbeats at which a shorter delay counts as late.
 	// Such a leader still renews leases in time, but its successor could not.
 	longQueue = 100
+	// behindHoldTime is how much longer than an interval the leader counts as behind.
+	behindHoldTime = 3 * time.Second
 	// minSettleTime is how long the leader must keep up before it halves the interval. The time
 	// doubles, up to maxSettleTime, each time that the shorter interval turns out to be too short.
 	minSettleTime, maxSettleTime = 30 * time.Second, 4 * time.Minute
@@ -35,8 +37,8 @@ type Pace struct {
 type pacer struct {
 	cfg    *termConfig
 	delays delayMeter
-	// lag is twice the longest recent delay in ns, or 0 if no heartbeat was late. That much of a node's
-	// silence may be the fault of this process.
+	// lag is how much of a node's silence may be the fault of this process, in ns. It is 0 if no
+	// heartbeat was late recently.
 	lag atomic.Int64
 
 	mu sync.Mutex
@@ -44,10 +46,13 @@ type pacer struct {
 	// same, or twice as long while a shorter interval is being tried.
 	interval, leasedInterval time.Duration
 	// lateScore rises with each late tick and falls with each other one, from 0 to lateTicks.
-	lateScore  int
-	behind     bool
-	delay      time.Duration
-	lagExpiry  time.Time
+	lateScore int
+	behind    bool
+	delay     time.Duration
+	// peakDelay is the longest late delay, which counts until peakExpiry.
+	peakDelay  time.Duration
+	peakExpiry time.Time
+	// calmSince is when the leader was last found behind, or last sped up.
 	calmSince  time.Time
 	settleTime time.Duration
 }
@@ -92,21 +97,24 @@ func (p *pacer) tick(now time.Time, tickDelay time.Duration) {
 	case now.Sub(p.calmSince) >= p.settleTime:
 		p.behind, p.calmSince = false, now
 		p.speedUp()
-	case now.Sub(p.calmSince) > lateTicks*max(interval, 2*TickInterval):
+	case now.Sub(p.calmSince) > interval+behindHoldTime:
 		p.behind = false
 	}
 }
 
 // updateLag remembers a delay above limit for as long as nodes may need to reconnect after it.
 func (p *pacer) updateLag(now time.Time, delay, limit time.Duration) {
-	var lag int64
-	if delay > limit {
-		lag = 2 * int64(delay) // a heartbeat may wait as long again before it is decoded and measured
+	if delay <= limit {
+		delay = 0
 	}
-	if lag >= p.lag.Load() || now.After(p.lagExpiry) {
-		p.lag.Store(lag)
-		p.lagExpiry = now.Add(reconnectGraceHeartbeats * p.cfg.get().Interval)
+	if delay >= p.peakDelay || now.After(p.peakExpiry) {
+		p.peakDelay, p.peakExpiry = delay, now.Add(reconnectGraceHeartbeats*p.cfg.get().Interval)
 	}
+	lag := 2 * p.peakDelay // a heartbeat may wait as long again before it is decoded and measured
+	if p.behind {
+		lag = max(lag, p.cfg.lease()) // connections may wait unseen until they are accepted
+	}
+	p.lag.Store(int64(lag))
 }
 
 // slowDown doubles the current interval, if the limits allow it.

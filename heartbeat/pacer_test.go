@@ -116,7 +116,7 @@ func TestOwnDelayIsNoFailure(t *testing.T) {
 			}
 		}
 		s.cfg.Turns.Release()
-		if p.run(5*time.Second, 0, 0); !p.HasFailed(1, time.Now()) {
+		if p.run(10*time.Second, 0, 0); !p.HasFailed(1, time.Now()) {
 			t.Error("the silent node has not failed")
 		}
 	})

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"sort"
 	"sync"
 
 	"github.com/metasrv/metasrv"
@@ -239,7 +240,9 @@ func (r regionReports) forTable(id metasrv.TableID) regionReports {
 }
 
 func (r regionReports) search(region metasrv.RegionID, replica metasrv.ReplicaID) (int, bool) {
-	return slices.BinarySearchFunc(r, RegionReport{Region: region, Replica: replica}, RegionReport.compare)
+	// slices.BinarySearchFunc would copy two reports in each step.
+	i := sort.Search(len(r), func(i int) bool { return r[i].Region > region || r[i].Region == region && r[i].Replica >= replica })
+	return i, i < len(r) && r[i].Region == region && r[i].Replica == replica
 }
 
 // forRegion returns the reports of one region.

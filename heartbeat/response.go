@@ -110,7 +110,7 @@ func (s *Session) decideAfterBarrier(ctx context.Context, b heartbeatSummary) (r
 		if err := s.cfg.Turns.acquire(ctx, s.priority()); err != nil {
 			return reconcileResult{}, err
 		}
-		s.compared = true
+		s.compared = s.compared || !b.digestOnly
 		d, err = s.cfg.Tracker.reconciler.decide(s.stream, s.cfg.Dispatcher.drops.rulesFor(s.stream, view), s.cfg.Viewer, view, b, d)
 		s.cfg.Turns.Release()
 		if err != nil || !d.unfinished {

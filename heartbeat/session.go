@@ -114,7 +114,7 @@ func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatReques
 	}
 	s.lastBeat = b
 	if b.droppedStat != "" {
-		s.log.Warn("node reported implausible stats, which were dropped", "example", b.droppedStat)
+		s.cfg.Tracker.warnings.warn(s.log, "node reported implausible stats, which were dropped", slog.String("example", b.droppedStat))
 	}
 	s.stream.recordFailedInstructions(req.GetInstructionReplies())
 	s.logFailedInstructions(req.GetInstructionReplies())

@@ -28,21 +28,26 @@ type Status struct {
 // Only datanodes that use leases are counted. Long-silent nodes are counted only if canFailOver
 // reports that one of their regions could fail over.
 func detectMassFailure(t *heartbeat.Tracker, statuses []heartbeat.NodeStatus, canFailOver func(metasrv.NodeID) bool, maxPercent uint32, now time.Time) control.Halt {
-	var silent []time.Duration
+	var doubtful []heartbeat.NodeStatus
 	all, together := 0, t.Config().DownAfter
 	for _, s := range statuses {
 		if !s.Record.GetInfo().GetKeepsLeases() || s.Role != metasrvpb.NodeRole_NODE_ROLE_DATANODE {
 			continue
 		}
-		silence := t.Silence(s, now)
-		doubtful := silence >= t.Config().NearFailureTimeout()
-		switch {
-		case doubtful && (!s.Heard || silence > together) && !canFailOver(s.ID):
-			continue // not part of this outage: it went silent earlier, or at an unknown time
-		case doubtful:
-			silent = append(silent, silence)
+		if all++; t.Silence(s, now) >= t.Config().NearFailureTimeout() {
+			doubtful = append(doubtful, s)
 		}
-		all++
+	}
+	if len(doubtful)*100 <= all*int(maxPercent) {
+		return control.Halt{} // avoid canFailOver, which may read all routes
+	}
+	var silent []time.Duration
+	for _, s := range doubtful {
+		if silence := t.Silence(s, now); s.Heard && silence <= together || canFailOver(s.ID) {
+			silent = append(silent, silence)
+		} else {
+			all-- // not part of this outage: it went silent earlier, or at an unknown time
+		}
 	}
 	n := maxCountInWindow(silent, together)
 	if n < 2 || n*100 <= all*int(maxPercent) {

@@ -83,7 +83,8 @@ func (f *Loop) Run(ctx context.Context) {
 func (f *Loop) runRound(ctx context.Context) (time.Duration, error) {
 	now := time.Now()
 	failed, next := f.Tracker.FailedNodes(now)
-	wait := Period
+	// With thousands of silent nodes, one is due at any moment. Limit the share of time for finding them.
+	wait, minWait := Period, 20*time.Since(now)
 	if err := f.shrinkInSyncSetsAfterElections(ctx, now); err != nil {
 		return 0, err
 	}
@@ -91,7 +92,7 @@ func (f *Loop) runRound(ctx context.Context) (time.Duration, error) {
 		wait = pendingLeaderPollInterval
 	}
 	if !next.IsZero() {
-		wait = min(wait, max(0, next.Sub(now)))
+		wait = min(wait, max(minWait, next.Sub(now)))
 	}
 	doubtful := len(failed) > 0 || f.isFailureImminent(next, now)
 	if !doubtful && now.Before(f.nextFullScan) {

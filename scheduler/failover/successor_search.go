@@ -97,7 +97,7 @@ func (s *successorSearch) readTable(table metasrv.TableID) error {
 	}
 	for _, region := range s.route.GetRegions() {
 		leader := observed.LeaderNode(region)
-		if !s.replaceable[leader] && len(router.Successors(&s.route, region, s.cluster.ElectionCondition(region)).Candidates) > 0 {
+		if len(region.GetReplicas()) > 1 && !s.replaceable[leader] && len(router.Successors(&s.route, region, s.cluster.ElectionCondition(region)).Candidates) > 0 {
 			s.replaceable[leader] = true
 		}
 	}

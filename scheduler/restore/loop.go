@@ -12,6 +12,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -161,7 +162,7 @@ func (l *Loop) reconcileOnce(ctx context.Context, acceptsLoss func(metasrv.Table
 	if now.Before(due) {
 		return busy, nil
 	}
-	if !adopting || now.After(due.Add(l.Tracker.Config().DownAfter)) {
+	if !adopting || now.After(l.shortLeasesEnd().Add(l.Tracker.Config().DownAfter)) {
 		defer l.markNamesReserved()
 	}
 	if s == nil {
@@ -282,6 +283,13 @@ func (l *Loop) proposeAll(ctx context.Context, commands []*storagepb.RestoreTabl
 	return changed, nil
 }
 
+// shortLeasesEnd returns when the running datanodes have reported, and the leases from before the
+// restore have expired. It doesn't wait for leases that are longer than an extended lease can be.
+func (l *Loop) shortLeasesEnd() time.Time {
+	due := l.Tracker.FirstReportDeadline()
+	return due.Add(min(max(0, l.Tracker.InheritedLeaseExpiry().Sub(due)), heartbeat.LeaseWithMargin(config.MaxExtendedLease(config.MaxLease))))
+}
+
 // AcceptDataLoss stops waiting for unreported replicas, and discards the replicas of tables that
 // can't be adopted. If tables is empty, it applies to all tables and groups. It first waits for the
 // reports of all running datanodes.
@@ -289,11 +297,11 @@ func (l *Loop) AcceptDataLoss(ctx context.Context, tables []metasrv.TableID) err
 	if state.RestoredAt(l.View()) == 0 {
 		return nil
 	}
-	if end := l.Tracker.InheritedLeaseExpiry(); end.After(l.Tracker.FirstReportDeadline()) && time.Now().Before(end) {
+	if end := l.Tracker.InheritedLeaseExpiry(); end.After(l.shortLeasesEnd()) && time.Now().Before(end) {
 		return metasrv.ErrReplicaLeads.With("a silent datanode may write under a lease from before the restore for another %s: try again then",
 			time.Until(end).Round(time.Second))
 	}
-	if !control.Pause(ctx, time.Until(l.Tracker.FirstReportDeadline())) {
+	if !control.Pause(ctx, time.Until(l.shortLeasesEnd())) {
 		return context.Cause(ctx)
 	}
 	// Detach from the caller's context. In a large cluster the rounds outlast the caller's

@@ -105,7 +105,7 @@ func TestFailoverWaitsForExtendedLease(t *testing.T) {
 					}
 					return
 				}
-				c.eventually("another node has a lease", func() bool { return followers[0].hasLease(region) || followers[1].hasLease(region) })
+				c.within(time.Minute, "another node has a lease", func() bool { return followers[0].hasLease(region) || followers[1].hasLease(region) })
 			})
 		})
 	}

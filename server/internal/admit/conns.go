@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -100,9 +99,6 @@ func (c *ConnTracker) Track(l net.Listener) Listener { return Listener{l, c} }
 
 // Accept returns the next connection.
 func (l Listener) Accept() (net.Conn, error) {
-	// Let earlier connections go on first. After an election, all nodes connect at once, and their
-	// handshakes would keep raft's goroutines waiting until the leadership is lost again.
-	runtime.Gosched()
 	accepted, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
