@@ -12,8 +12,8 @@
 //     to break them, and the status names each violated rule and each overbooked node;
 //   - implausible reports are dropped and counted, and no decision is based on their stats.
 //
-// Two in three schedules also have zones, and events of the kinds rules, reserve and wrong-reports.
-// These events come from their own random stream, and are numbered from 100.
+// Two in three schedules also have zones, and events of the kinds rules, reserve, wrong-reports and
+// overload. These events come from their own random stream, and are numbered from 100.
 //
 // One in eight schedules runs with TLS and roles, and changes its CA every minute.
 //
