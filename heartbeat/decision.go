@@ -77,9 +77,6 @@ func (rc *reconciler) decide(s *stream, rules Rules, viewer state.Viewer, barrie
 	reporter := Reporter{Node: s.id, StorageGeneration: record.StorageGeneration, KeepsLeases: usesRegionLeases(record)}
 	out := before
 	out.lease = rc.cfg.capLease(out.lease)
-	if !out.unfinished {
-		ns.markRecheckTablesDirty() // the comparison for an earlier heartbeat may have stopped halfway
-	}
 	out.unfinished = false
 	ns.digestOnly = ns.matchesDigest(reporter, b)
 	if b.digestOnly {
@@ -87,7 +84,7 @@ func (rc *reconciler) decide(s *stream, rules Rules, viewer state.Viewer, barrie
 			out.digestOnly = true
 			ns.resetAbsenceTimers() // the digest says that the node has all its replicas
 			rc.counters.Presumed.Add(1)
-			out.wantsFullReport = rc.fullReports.allow(b.arrived, ns.expected.count*int(rc.cfg.get().Interval/rc.cfg.configured().Interval))
+			out.wantsFullReport = rc.fullReports.allow(b.arrived, ns.expected.count*rc.cfg.slowdown())
 			rc.grantLease(ns, b, out.lease)
 		}
 		return out, nil

@@ -30,6 +30,7 @@ func (s *Session) groupResponse(ctx context.Context, b heartbeatSummary, propose
 	ctx, cancel := context.WithTimeoutCause(ctx, s.interval, errDecisionTimeout)
 	defer cancel()
 	status, err := s.decideGroupAfterBarrier(ctx, b, proposeChanges)
+	s.setInterrupted(err != nil && ctx.Err() != nil)
 	switch {
 	case err == nil:
 		return status, nil
@@ -164,9 +165,9 @@ func (s *Session) warnOfUnelectedWriter(b heartbeatSummary, status *metasrvpb.Gr
 }
 
 // pushGroupStatus returns an unsolicited response with the new group status, or nil if the group is
-// unchanged.
+// unchanged. It also repeats a decision that has run out of time.
 func (s *Session) pushGroupStatus(ctx context.Context) (*metasrvpb.HeartbeatResponse, error) {
-	if !s.stream.groupChanged() {
+	if !s.stream.groupChanged() && (!s.interrupted || s.hasNewer()) {
 		return nil, nil
 	}
 	status, err := s.groupResponse(ctx, s.lastBeat, false)

@@ -190,3 +190,60 @@ func TestRepeatedWarningsAreSummedUp(t *testing.T) {
 		}
 	})
 }
+
+// Tables that are compared with every heartbeat must not make an interrupted comparison start over.
+func TestInterruptedComparisonKeepsWaitingTables(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const tables = 5
+		c, s := clusterWithLease(t)
+		c.rules.agree = func(_ state.View, _ Reporter, _ metasrv.TableID, report []RegionReport) (ComparisonResult, error) {
+			time.Sleep(maxCompareTime)
+			a := leadingAll(report)
+			a.Waits = true
+			return a, nil
+		}
+		mustBeat(t, s, leaseBeat(2, regionStats(8*tables)...))
+		for range tables {
+			if d, err := c.tracker.reconciler.decide(s.stream, c.rules, c, c.View(), s.lastBeat, reconcileResult{}); err == nil && d.granted {
+				return
+			}
+		}
+		t.Errorf("no lease after %d slices", tables)
+	})
+}
+
+func TestLowPriorityDoesNotStarve(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		slots, began := NewSlots(1), time.Now()
+		var work sync.WaitGroup
+		var turns [lowPriority + 1]int
+		for _, p := range []priority{highPriority, highPriority, highPriority, lowPriority} {
+			work.Go(func() {
+				for time.Since(began) < time.Second && slots.acquire(t.Context(), p) == nil {
+					turns[p]++
+					time.Sleep(time.Millisecond)
+					slots.Release()
+				}
+			})
+		}
+		if work.Wait(); turns[lowPriority] < 10 || turns[lowPriority] > 12 {
+			t.Errorf("the turns by priority are %v", turns)
+		}
+	})
+}
+
+// A slowed-down leader that stalls again and again must still notice a dead node.
+func TestRecurringStallsDoNotPreventFailover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPacedTracker(t)
+		p.run(5*time.Second, 30, 5*time.Second)
+		p.want(t, 8, 24)
+		for range 4 {
+			p.run(10*time.Second, 0, 0)
+			time.Sleep(2 * time.Second)
+		}
+		if !p.HasFailed(1, time.Now()) {
+			t.Error("the node has not failed")
+		}
+	})
+}

@@ -9,6 +9,8 @@ const (
 	// TickInterval is the interval at which Tick must be called.
 	TickInterval = 250 * time.Millisecond
 	// pauseThreshold is the longest time between two calls of Tick that doesn't count as a pause.
+	// It grows with the interval, as the grace period after a pause does. Otherwise recurring stalls
+	// would put off all failovers.
 	pauseThreshold = time.Second
 )
 
@@ -39,7 +41,7 @@ func (p *pauseDetector) Tick() (delay time.Duration) {
 // detectPause sets p.resumedAt to the current time if the last tick is more than pauseThreshold
 // ago. p.mu is held.
 func (p *pauseDetector) detectPause() {
-	if now := time.Now(); !p.lastTick.IsZero() && now.Sub(p.lastTick) > pauseThreshold {
+	if now := time.Now(); !p.lastTick.IsZero() && now.Sub(p.lastTick) > pauseThreshold*time.Duration(p.pacer.cfg.slowdown()) {
 		p.lastTick, p.resumedAt = now, now
 	}
 }

@@ -59,6 +59,14 @@ func (s *Session) Push(ctx context.Context) (*metasrvpb.HeartbeatResponse, error
 	return resp, nil
 }
 
+// setInterrupted records whether a decision has run out of time. If so, it has Push called.
+func (s *Session) setInterrupted(interrupted bool) {
+	if interrupted {
+		s.stream.signal()
+	}
+	s.interrupted = interrupted
+}
+
 // resume finishes a comparison that ran out of time, and returns the lease and instructions that the
 // first response lacked. If a newer heartbeat waits, its comparison continues the work instead.
 func (s *Session) resume(ctx context.Context) (*metasrvpb.HeartbeatResponse, error) {

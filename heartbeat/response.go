@@ -65,9 +65,7 @@ func (s *Session) reconcile(ctx context.Context, b heartbeatSummary) (d reconcil
 	ctx, cancel := context.WithTimeoutCause(ctx, s.interval, errDecisionTimeout)
 	defer cancel()
 	d, err = s.decideAfterBarrier(ctx, b)
-	if s.interrupted = err != nil && ctx.Err() != nil; s.interrupted {
-		s.stream.signal()
-	}
+	s.setInterrupted(err != nil && ctx.Err() != nil)
 	if err == nil {
 		err = s.confirmDropped(ctx, d.droppedReplicas)
 		ok = true
@@ -105,9 +103,11 @@ func (s *Session) decideAfterBarrier(ctx context.Context, b heartbeatSummary) (r
 	if err := s.cfg.Dispatcher.catchUp(ctx, view); err != nil {
 		return reconcileResult{}, err
 	}
-	d := reconcileResult{lease: lease}
+	d := reconcileResult{lease: lease, droppedReplicas: s.unconfirmedDrops}
+	s.unconfirmedDrops = nil
 	for {
 		if err := s.cfg.Turns.acquire(ctx, s.priority()); err != nil {
+			s.unconfirmedDrops = d.droppedReplicas
 			return reconcileResult{}, err
 		}
 		s.compared = s.compared || !b.digestOnly
@@ -123,7 +123,7 @@ func (s *Session) decideAfterBarrier(ctx context.Context, b heartbeatSummary) (r
 const maxUrgentReplicas = 64
 
 // priority returns the priority of the next comparison. A large node that has just started has no
-// lease to lose. It waits until all renewals and all comparisons in progress are done.
+// lease to lose. So renewals and comparisons in progress go first.
 func (s *Session) priority() priority {
 	if s.started && !s.compared && s.cfg.Tracker.reports.replicaCount(s.NodeID()) > maxUrgentReplicas {
 		return lowPriority

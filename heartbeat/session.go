@@ -69,6 +69,8 @@ type Session struct {
 	// compared is true once a comparison has begun on this stream. interrupted is true if the last
 	// comparison ran out of time, so that Push must finish it.
 	compared, interrupted bool
+	// unconfirmedDrops holds the finished drops that an interrupted comparison has found.
+	unconfirmedDrops []*storagepb.DroppedReplica
 	// warnedEpoch is 1 plus the group epoch in which warnOfUnelectedWriter last logged, or 0 if it
 	// never did. It limits the warnings to one per epoch.
 	warnedEpoch uint64

@@ -5,6 +5,7 @@ import (
 	"context"
 	"runtime"
 	"sync"
+	"time"
 )
 
 // Slots is a semaphore that limits how many goroutines process heartbeats concurrently. After a
@@ -19,13 +20,18 @@ type Slots struct {
 	free int
 	// waiters holds a queue of channels for each priority. Closing a channel passes a slot on.
 	waiters [lowPriority + 1]list.List
+	// lowServedAt is when a waiter with lowPriority last got a slot.
+	lowServedAt time.Time
 }
+
+// maxLowPriorityPause is how long waiters with highPriority can keep all others from a slot.
+const maxLowPriorityPause = 100 * time.Millisecond
 
 type priority int
 
 const (
 	highPriority priority = iota
-	// lowPriority gets a slot only if no goroutine with highPriority waits.
+	// lowPriority gets a slot if no goroutine with highPriority waits, or after maxLowPriorityPause.
 	lowPriority
 )
 
@@ -74,11 +80,13 @@ func (s *Slots) Release() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for p := range s.waiters {
-		if queue := &s.waiters[p]; queue.Len() > 0 {
-			close(queue.Remove(queue.Front()).(chan struct{}))
-			return
-		}
+	queue := &s.waiters[highPriority]
+	if low := &s.waiters[lowPriority]; low.Len() > 0 && (queue.Len() == 0 || time.Since(s.lowServedAt) >= maxLowPriorityPause) {
+		queue, s.lowServedAt = low, time.Now()
+	}
+	if queue.Len() > 0 {
+		close(queue.Remove(queue.Front()).(chan struct{}))
+		return
 	}
 	s.free++
 }

@@ -24,6 +24,12 @@ func (c *termConfig) get() *Config { return &c.current.Load().effective }
 // configured returns the configuration without the effects of an extended lease.
 func (c *termConfig) configured() Config { return c.current.Load().configured }
 
+// slowdown returns the factor by which the extended lease lengthens the interval, at least 1.
+func (c *termConfig) slowdown() int {
+	v := c.current.Load()
+	return int(v.effective.Interval / v.configured.Interval)
+}
+
 // Config implements [Tracker.Config].
 func (c *termConfig) Config() Config { return *c.get() }
 

@@ -167,10 +167,13 @@ func HeartbeatsSlowedDown(interval, lease time.Duration) Problem {
 // the cluster version doesn't allow extended leases.
 func LeaderBehind(delay, interval, lease time.Duration, canExtend bool) Problem {
 	text := fmt.Sprintf("the metasrv leader is behind: heartbeats wait for %s. It asks for one every %s, and grants leases of %s", delay.Round(10*time.Millisecond), interval, lease)
-	if !canExtend {
-		return Problem{text, fmt.Sprintf("It can't lengthen them until all members are upgraded. Until then: metactl config set lease %s. %s", min(3*lease, time.Hour), overloadRemedy)}
+	switch {
+	case canExtend:
+		return Problem{text + ". It lengthens both up to a limit", overloadRemedy + ". Then wait: " + cmdAwaitCatchUp}
+	case lease < 10*interval:
+		return Problem{text, fmt.Sprintf("It can't lengthen them until all members are upgraded. Until then: metactl config set lease %s. %s", 10*interval, overloadRemedy)}
 	}
-	return Problem{text, "It lengthens both by itself, up to a limit. Wait for it: " + cmdAwaitCatchUp + ". " + overloadRemedy}
+	return Problem{text, "Upgrade all members, so that it can lengthen them. " + overloadRemedy + ". Then wait: " + cmdAwaitCatchUp}
 }
 
 const overloadRemedy = "If it lasts, give the members more CPU and check the network between them, or raise the lease and their heartbeat-interval"

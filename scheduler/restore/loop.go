@@ -284,10 +284,15 @@ func (l *Loop) proposeAll(ctx context.Context, commands []*storagepb.RestoreTabl
 }
 
 // shortLeasesEnd returns when the running datanodes have reported, and the leases from before the
-// restore have expired. It doesn't wait for leases that are longer than an extended lease can be.
+// restore have expired. It doesn't wait for leases that are much longer than an extended lease can be.
 func (l *Loop) shortLeasesEnd() time.Time {
 	due := l.Tracker.FirstReportDeadline()
-	return due.Add(min(max(0, l.Tracker.InheritedLeaseExpiry().Sub(due)), heartbeat.LeaseWithMargin(config.MaxExtendedLease(config.MaxLease))))
+	// A report is final only if it was collected after the expiry.
+	reported := l.Tracker.InheritedLeaseExpiry().Add(2 * l.Tracker.Config().Interval)
+	if wait := reported.Sub(due); wait > 0 && wait <= 2*config.MaxExtendedLease(config.MaxLease) {
+		return reported
+	}
+	return due
 }
 
 // AcceptDataLoss stops waiting for unreported replicas, and discards the replicas of tables that

@@ -126,7 +126,7 @@ func TestOverloadDuringAnUpgrade(t *testing.T) {
 		region := c.table("t", 1, 2)[0]
 		leader := c.leaderOf(region)
 		c.quorum.barrier.Store(int64(interval * 7 / 10))
-		c.awaitHealthProblem("heartbeats wait for", "metactl config set lease 9s")
+		c.awaitHealthProblem("heartbeats wait for", "metactl config set lease 10s")
 		c.wantLeasesFor(10*time.Second, leader, region)
 		if left := time.Until(leader.leaseEnd()); left > lease || c.extendedLease() != 0 {
 			t.Errorf("the lease lasts for another %s", left)
