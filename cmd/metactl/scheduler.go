@@ -248,7 +248,7 @@ Drains, repairs and balancing share one budget of copies and bandwidth. The data
 				printSchedulerLimits)
 		},
 	}
-	cmd.Flags().Uint32Var(&perNode, "copies-per-node", 0, "`N` copies from and to a datanode at once (default 2)")
+	cmd.Flags().Uint32Var(&perNode, "copies-per-node", 0, "`N` copies from and to a datanode at once (default 2, or 32 of up to 4 MiB)")
 	cmd.Flags().Uint32Var(&copies, "copies", 0, "`N` copies in the whole cluster at once (default no limit)")
 	cmd.Flags().Float64Var(&speed, "copy-mbps", 0, "`MB/S` data that all copies together transfer, in MB per second (default no limit)")
 	cmd.Flags().DurationVar(&moveRest, "move-rest", 0, "`DURATION` rest of a region after one of its replicas has moved (default 4h)")

@@ -29,6 +29,8 @@ type Budget struct {
 	// RepairWaiting reports that a repair is waiting for budget. While it is set, only repairs may
 	// start.
 	RepairWaiting bool
+	// Strict makes small copies count in full, for a limit per node that an operator has set.
+	Strict bool
 
 	limits *metasrvpb.SchedulerSettings
 	// byNode is the weight of the copies from and to each node, bySource the weight of the copies
@@ -57,7 +59,11 @@ func (b *Budget) AddCopy(source, target metasrv.NodeID, size uint64) {
 // AddSmallCopy is like AddCopy, for a replica that IsSmall. Towards the limit per node, 16 small
 // copies count as one copy. The other limits count each small copy in full.
 func (b *Budget) AddSmallCopy(source, target metasrv.NodeID, size uint64) {
-	b.add(source, target, size, 1)
+	if b.Strict {
+		b.AddCopy(source, target, size)
+	} else {
+		b.add(source, target, size, 1)
+	}
 }
 
 func (b *Budget) add(source, target metasrv.NodeID, size uint64, weight int) {

@@ -45,6 +45,8 @@ type Settings struct {
 	Version uint64
 	// PausedAt is the leader time at which the scheduler was paused.
 	PausedAt state.LeaderTime
+	// CopiesPerNodeSet is true if an operator has set CopiesPerNode.
+	CopiesPerNodeSet bool
 }
 
 // SettingsOf reads the scheduler settings from v and fills in the defaults.
@@ -61,7 +63,7 @@ func SettingsOf(v interface {
 // WithDefaults fills in the defaults in r and returns the resulting settings. State machine code
 // must not call it, because members running different releases may have different defaults.
 func WithDefaults(r *storagepb.SchedulerRecord) Settings {
-	s := Settings{r.Settings, r.Version, state.LeaderTime(r.PausedAtMs)}
+	s := Settings{r.Settings, r.Version, state.LeaderTime(r.PausedAtMs), r.Settings.GetCopiesPerNode() > 0}
 	all := make([]*metasrvpb.PolicySetting, 0, len(policyDefaults))
 	for _, p := range policyDefaults {
 		setting := &metasrvpb.PolicySetting{Policy: p.policy, Mode: p.mode}

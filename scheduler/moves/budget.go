@@ -77,6 +77,7 @@ func (d *Loop) CopyBudget(obs *observed.Cluster, running []*storagepb.ProcedureR
 	}
 	d.copyLimiter.mu.Lock()
 	b := copies.New(settings.SchedulerSettings, &d.copyLimiter.bandwidth, time.Now())
+	b.Strict = settings.CopiesPerNodeSet
 	d.copyLimiter.mu.Unlock()
 	b.RepairWaiting = d.copyLimiter.isRepairWaiting(obs.Now)
 	for _, r := range running {

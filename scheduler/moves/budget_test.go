@@ -96,7 +96,7 @@ func TestDrainMovesMoreSmallRegionsAtOnce(t *testing.T) {
 	}{
 		{"small", 4 << 20, 0, 2, 32},
 		{"small, with leaders", 4 << 20, 0, 1, 16},
-		{"small, low limit", 4 << 20, 1, 2, 16},
+		{"small, low limit", 4 << 20, 1, 2, 1},
 		{"small, high limit", 4 << 20, 100, 2, 32},
 		{"large", 4<<20 + 1, 0, 2, 2},
 		{"large, high limit", 4<<20 + 1, 100, 2, 8},

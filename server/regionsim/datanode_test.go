@@ -330,9 +330,6 @@ func (p *process) collect(context.Context) (client.HeartbeatReport, error) {
 			Demoted:         r.demoted || r.leads() && r.epoch <= p.outdated[r.region],
 			ApproximateRows: uint64(len(r.log)), ApproximateSize: uint64(len(r.log)) * recordBytes,
 		}
-		if p.n.c.limits != nil {
-			stat.ApproximateSize += largeReplicaBytes
-		}
 		if p.n.capacity != nil {
 			stat.Wcus = p.written[r.region]
 			report.NodeStat.Wcus += stat.Wcus

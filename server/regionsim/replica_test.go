@@ -22,10 +22,6 @@ type record struct{ epoch, write uint64 }
 // recordBytes is the size of a record: one write capacity unit.
 const recordBytes = 1024
 
-// largeReplicaBytes is added to the size of each replica in schedules that check the limits of
-// copies, so that every copy counts in full.
-const largeReplicaBytes = 5 << 20
-
 // disk has the data that a datanode keeps after a restart.
 type disk struct {
 	storage  string

@@ -403,7 +403,7 @@ type SchedulerSettings struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Policies []*PolicySetting       `protobuf:"bytes,1,rep,name=policies,proto3" json:"policies,omitempty"`
 	// Maximum number of copies from and to a datanode at once. The copies of decisions, drains and
-	// repairs share this limit and the next two. Towards this limit, 16 copies of up to 4 MiB count
+	// repairs share this limit and the next two. Towards its default, 16 copies of up to 4 MiB count
 	// as one, except for the copies of decisions.
 	CopiesPerNode uint32 `protobuf:"varint,2,opt,name=copies_per_node,json=copiesPerNode,proto3" json:"copies_per_node,omitempty"`
 	// Maximum number of copies in the whole cluster at once. 0: no limit.

@@ -805,8 +805,8 @@ type ConfirmDropped struct {
 	// Incarnation of the node that reported this.
 	Incarnation uint64            `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	Replicas    []*DroppedReplica `protobuf:"bytes,3,rep,name=replicas,proto3" json:"replicas,omitempty"`
-	// The confirmations of several nodes, instead of the fields above. Those of a node that is gone or
-	// has another incarnation are ignored. Since command version 4.
+	// The confirmations of several nodes, instead of the fields above. A node that is gone or has
+	// another incarnation is ignored. Since command version 4.
 	Nodes         []*NodeDrops `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
