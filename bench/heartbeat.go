@@ -26,10 +26,10 @@ type heartbeatRun struct {
 }
 
 // benchHeartbeat measures the cost of renewing the leases of many regions. It runs twice:
-// undisturbed, and with a leader kill.
+// undisturbed with tables of 100 regions, and with a leader kill and tables of 1,000 regions.
 func (c *comparison) benchHeartbeat(ctx context.Context) error {
 	return errors.Join(
-		c.measureHeartbeats(ctx, heartbeatRun{title: "heartbeat", nodes: 1000, regionsPerTable: 1000, cores: c.cores}),
+		c.measureHeartbeats(ctx, heartbeatRun{title: "heartbeat", nodes: 1000, regionsPerTable: 100, cores: c.cores}),
 		c.measureHeartbeats(ctx, heartbeatRun{title: "heartbeat with a kill of the leader", nodes: 1000, regionsPerTable: 1000, cores: c.cores, kill: true}))
 }
 
@@ -41,15 +41,15 @@ const slowMemberCores = 0.5
 func (c *comparison) checkSlowMembers(ctx context.Context) error {
 	return c.measureHeartbeats(ctx, heartbeatRun{
 		title: "slow members", nodes: 1000, regionsPerTable: 1000, cores: cmp.Or(c.cores, slowMemberCores), kill: true, restart: true,
-		mustBeZero: []string{"nodes_taken_for_failed", "leases_lost"},
+		mustBeZero: []string{"leader_metrics_missing", "nodes_taken_for_failed", "leases_lost"},
 	})
 }
 
 // checkOverload is like checkSlowMembers with twice the load, at which leases may be lost.
 func (c *comparison) checkOverload(ctx context.Context) error {
 	return c.measureHeartbeats(ctx, heartbeatRun{
-		title: "overload", nodes: 2000, regionsPerTable: 100, cores: cmp.Or(c.cores, slowMemberCores), kill: true, restart: true,
-		mustBeZero: []string{"nodes_taken_for_failed"},
+		title: "overload", nodes: 2000, regionsPerTable: 1000, cores: cmp.Or(c.cores, slowMemberCores), kill: true, restart: true,
+		mustBeZero: []string{"leader_metrics_missing", "nodes_taken_for_failed"},
 	})
 }
 
@@ -70,7 +70,7 @@ func (c *comparison) measureHeartbeats(ctx context.Context, run heartbeatRun) er
 	var killErr, restartErr error
 	if run.kill {
 		// The warm-up lets the leader settle. Its counters are read before the kill.
-		l.warmup, l.duration = c.duration, c.duration/2
+		l.warmup = c.duration
 		l.triggers["measuring"] = func() { killErr = cl.killLeader(ctx) }
 	}
 	if run.restart {

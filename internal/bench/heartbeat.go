@@ -43,6 +43,8 @@ type HeartbeatBenchmark struct {
 	nodes  []*heartbeatNode
 	stop   context.CancelFunc
 	work   *errgroup.Group
+	// leaderlessScrapes counts the samples of the metrics that lack the metasrv leader.
+	leaderlessScrapes int
 	// lastResponse is the time of the latest heartbeat response to any node, in Unix nanoseconds.
 	// ended is set when the benchmark is over.
 	lastResponse atomic.Int64
@@ -97,7 +99,7 @@ func (h *HeartbeatBenchmark) run(ctx context.Context, cluster Cluster, c *client
 	h.placed = newPlacedReplicas(h.Nodes)
 	// Collect garbage less often, because the simulated nodes keep a large live heap.
 	defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))
-	failures := newFailureCounter(ctx, cluster, c)
+	failures := h.newFailureCounter(ctx, cluster, c)
 	began := time.Now()
 	if err := h.createTables(ctx, cluster, l, o); err != nil {
 		return nil, nil, err
@@ -115,11 +117,16 @@ func (h *HeartbeatBenchmark) run(ctx context.Context, cluster Cluster, c *client
 	result, stats := h.measure(ctx, cluster, c, o)
 	for restart := uint(1); restart <= h.Restarts && ctx.Err() == nil; restart++ {
 		failures()
-		if took, err = h.startAllNodes(ctx, cluster, restart); err != nil {
+		if took, err = h.startAllNodes(ctx, cluster, restart); ctx.Err() != nil {
+			break // report the measurement
+		} else if err != nil {
 			return nil, nil, fmt.Errorf("restart %d: %w", restart, err)
 		}
 		phases = append(phases, loadgen.Stat{Name: fmt.Sprintf("restart_%d_seconds", restart), Value: took.Seconds()},
 			loadgen.Stat{Name: fmt.Sprintf("nodes_taken_for_failed_at_restart_%d", restart), Value: failures()})
+	}
+	if h.leaderlessScrapes > 0 {
+		phases = append(phases, loadgen.Stat{Name: "leader_metrics_missing", Value: float64(h.leaderlessScrapes)})
 	}
 	return result, append(stats, phases...), nil
 }
@@ -243,7 +250,7 @@ func (h *HeartbeatBenchmark) getAndResetStats() heartbeatStats {
 const responseGapSampleInterval = 20 * time.Millisecond
 
 func (h *HeartbeatBenchmark) measure(ctx context.Context, cluster Cluster, c *client.Client, o *Options) (*loadgen.Result, []loadgen.Stat) {
-	usedBefore, before := scrapeAllMembers(ctx, cluster.HTTPS, c), h.leaseStats()
+	usedBefore, before := h.scrape(ctx, cluster, c), h.leaseStats()
 	h.getAndResetStats()
 	cluster.Print(fmt.Sprintf("%d regions have leases; measuring for %v.", before.Led, o.Duration))
 	own := startSelfMeter()
@@ -266,7 +273,7 @@ func (h *HeartbeatBenchmark) measure(ctx context.Context, cluster Cluster, c *cl
 	// Detach from ctx, so that the metrics are fetched even after Ctrl-C.
 	asking, cancel := context.WithTimeout(context.WithoutCancel(ctx), o.Timeout)
 	defer cancel()
-	used := scrapeAllMembers(asking, cluster.HTTPS, c)
+	used := h.scrape(asking, cluster, c)
 	h.ended.Store(true)
 	res := &loadgen.Result{Began: began, Ended: ended, Latency: sum.latency, Errors: sum.errors, LongestPause: pause}
 	stats := h.stats(sum, before, after, ended.Sub(began))

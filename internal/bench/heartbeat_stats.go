@@ -32,12 +32,25 @@ func countEvents(before, after map[string]memberMetrics) (terms, failures float6
 	return terms, failures
 }
 
+// scrape returns the metrics of the members. Only the metasrv leader counts failed nodes, so scrape
+// records if the leader is still missing after three attempts.
+func (h *HeartbeatBenchmark) scrape(ctx context.Context, cluster Cluster, c *client.Client) (all map[string]memberMetrics) {
+	for range 3 {
+		all = scrapeAllMembers(ctx, cluster.HTTPS, c)
+		if slices.ContainsFunc(slices.Collect(maps.Values(all)), func(m memberMetrics) bool { return m.leader }) {
+			return all
+		}
+	}
+	h.leaderlessScrapes++
+	return all
+}
+
 // newFailureCounter returns a function that counts the node failures that the members have detected
 // since its previous call.
-func newFailureCounter(ctx context.Context, cluster Cluster, c *client.Client) func() float64 {
-	before := scrapeAllMembers(ctx, cluster.HTTPS, c)
+func (h *HeartbeatBenchmark) newFailureCounter(ctx context.Context, cluster Cluster, c *client.Client) func() float64 {
+	before := h.scrape(ctx, cluster, c)
 	return func() float64 {
-		after := scrapeAllMembers(ctx, cluster.HTTPS, c)
+		after := h.scrape(ctx, cluster, c)
 		_, failures := countEvents(before, after)
 		maps.Copy(before, after)
 		return failures

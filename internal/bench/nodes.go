@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -55,6 +56,9 @@ func checkNoRealDatanodes(ctx context.Context, c *client.Client) error {
 	return nil
 }
 
+// registrationTimeout limits the wait for the registrations of all simulated datanodes.
+const registrationTimeout = 2 * time.Minute
+
 // startNodes registers count simulated datanodes, which send heartbeats until they are stopped.
 func startNodes(ctx context.Context, c *client.Client, count int) (*simulatedNodes, error) {
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
@@ -90,6 +94,8 @@ func startNodes(ctx context.Context, c *client.Client, count int) (*simulatedNod
 	case <-done:
 		return b, nil
 	case err = <-failed:
+	case <-time.After(registrationTimeout):
+		err = fmt.Errorf("not all %d simulated datanodes have registered within %s. See: metactl status", count, registrationTimeout)
 	case <-ctx.Done():
 		err = ctx.Err()
 	}

@@ -15,10 +15,9 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 	"github.com/metasrv/metasrv/internal/loadgen"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-
-	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 )
 
 const (
@@ -38,6 +37,7 @@ const (
 	// costly, because each poll lists all regions.
 	leaderPollInterval = 100 * time.Millisecond
 	drainTimeout       = 5 * time.Minute
+	timingRunTimeout   = 30 * time.Minute
 )
 
 // timingRun measures the effects of a killed and of a drained datanode, with the default settings
@@ -53,6 +53,8 @@ type timingRun struct {
 }
 
 func measureFailoverAndDrain(ctx context.Context, bin local.Binaries, out *local.StepPrinter) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, timingRunTimeout)
+	defer cancel()
 	dir, err := os.MkdirTemp("", "metasrv-times-")
 	if err != nil {
 		return err
