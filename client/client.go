@@ -207,7 +207,11 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 	defer done()
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, c.cfg.CallTimeout)
+		timeout := c.cfg.CallTimeout
+		if method == metasrvpb.Maintenance_EndQuarantine_FullMethodName && timeout == DefaultCallTimeout {
+			timeout = time.Minute // the call may wait for the leases from before a restore
+		}
+		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
 	kind := retryPolicyOf(method, request, opts)
