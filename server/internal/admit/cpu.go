@@ -3,6 +3,7 @@ package admit
 import (
 	"context"
 	"runtime"
+	"sync/atomic"
 	"time"
 )
 
@@ -17,7 +18,11 @@ const (
 // CPULimiter runs expensive calls in round-robin order, on a limited number of processors. Go's
 // scheduler has no priorities: a small request waits 10 ms for each busy goroutine, in each of its
 // steps. A call counts as expensive from its first Yield.
-type CPULimiter struct{ slots chan struct{} }
+type CPULimiter struct {
+	slots chan struct{}
+	// turns counts the time slices that have begun.
+	turns atomic.Int64
+}
 
 // NewCPULimiter returns a limiter that leaves at least half of the processors to other work, unless
 // there is only one.
@@ -28,14 +33,14 @@ func NewCPULimiter(processors int) *CPULimiter {
 // WithCall returns the context for one call. Only the goroutine of that call may pass the context
 // to Yield and ReleaseCPU. It must call ReleaseCPU at the end.
 func (l *CPULimiter) WithCall(ctx context.Context) context.Context {
-	return &limitedCall{Context: ctx, slots: l.slots}
+	return &limitedCall{Context: ctx, CPULimiter: l}
 }
 
 // limitedCall is the context of a call, with its state in the CPULimiter.
 type limitedCall struct {
 	context.Context
-	slots      chan struct{}
-	acquiredAt time.Time
+	*CPULimiter
+	sliceEnd time.Time
 	// expiry frees the slot after slotTimeout. It is nil before Yield and after ReleaseCPU.
 	expiry *time.Timer
 }
@@ -55,14 +60,17 @@ func (c *limitedCall) Value(key any) any {
 // wait if ctx belongs to no CPULimiter.
 func Yield(ctx context.Context) error {
 	c, ok := ctx.Value(limitedCallKey{}).(*limitedCall)
-	if !ok || c.expiry != nil && time.Since(c.acquiredAt) < timeSlice {
+	if !ok || c.expiry != nil && time.Now().Before(c.sliceEnd) {
 		return context.Cause(ctx)
 	}
 	ReleaseCPU(ctx)
+	queuedAt, turn := time.Now(), c.turns.Load()
 	select {
 	case c.slots <- struct{}{}:
+		// Beside calls that can't yield as often, take half of their mean slice, so as not to starve.
+		slice := max(timeSlice, time.Since(queuedAt)/time.Duration(2*(c.turns.Add(1)-turn)))
 		runtime.Gosched() // a woken goroutine would overtake all runnable ones
-		c.acquiredAt, c.expiry = time.Now(), time.AfterFunc(slotTimeout, func() { <-c.slots })
+		c.sliceEnd, c.expiry = time.Now().Add(slice), time.AfterFunc(slotTimeout, func() { <-c.slots })
 	case <-ctx.Done():
 	}
 	return context.Cause(ctx)
