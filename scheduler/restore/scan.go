@@ -30,7 +30,7 @@ type inventoryScan struct {
 	// waitingGroups is true for each datanode group that is not reconciled yet, or that contains a
 	// node without a final report.
 	waitingGroups map[string]bool
-	// awaitsInventory is true if a running datanode with region leases has not listed its replicas
+	// awaitsInventory is true if a running datanode with region leases has sent no final report
 	// yet.
 	awaitsInventory bool
 	// nodesByTable maps each table that needs inspection to the datanodes that report it.
@@ -98,7 +98,7 @@ func newInventoryScan(view state.View, t *heartbeat.Tracker, now time.Time) (*in
 		case n.final:
 		case n.usesLeases:
 			s.silentNodes = append(s.silentNodes, status.ID)
-			s.awaitsInventory = s.awaitsInventory || status.Heard && !listed
+			s.awaitsInventory = s.awaitsInventory || status.Heard
 		case n.group != "":
 			s.waitingGroups[n.group] = true
 		}
