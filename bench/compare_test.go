@@ -60,7 +60,7 @@ func TestFlagsAreChecked(t *testing.T) {
 
 func TestOutputTrigger(t *testing.T) {
 	called := make(chan struct{})
-	a := &outputTrigger{marker: "measuring", callback: func() { close(called) }}
+	a := &outputTrigger{triggers: map[string]func(){"measuring": func() { close(called) }}}
 	for _, part := range []string{"creating; meas", "uring for 1s\n", "measuring still\n"} {
 		if _, err := a.Write([]byte(part)); err != nil {
 			t.Fatal(err)

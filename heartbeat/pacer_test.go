@@ -109,7 +109,9 @@ func TestOwnDelayIsNoFailure(t *testing.T) {
 			t.Fatal(err)
 		}
 		p.run(time.Second, 0, 0)
-		go mustBeat(t, s, leaseBeat(2, leaderStats()...))
+		var beating sync.WaitGroup
+		defer beating.Wait()
+		beating.Go(func() { mustBeat(t, s, leaseBeat(2, leaderStats()...)) })
 		for i := range 20 {
 			if p.run(time.Second, 0, 0); p.HasFailed(1, time.Now()) {
 				t.Errorf("the node has failed while its heartbeat has waited for %d s", i+1)

@@ -82,7 +82,8 @@ func announceAddresses(ctx context.Context, t *control.Term, records []*storagep
 		}
 	}
 	// While many nodes restart, each of them would cause another scan right away.
-	defer control.Pause(ctx, scanPauseFactor*time.Since(began))
+	pause := scanPauseFactor * time.Since(began)
+	defer control.Pause(ctx, pause)
 	if err := raiseConfVersions(ctx, t, changes); err != nil {
 		return err
 	}

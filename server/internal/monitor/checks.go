@@ -53,9 +53,6 @@ func (m *Monitor) RunRiskScans(ctx context.Context, t *member.Term) {
 	defer m.risks.Store(nil)
 	defer m.violations.Store(nil)
 	for pause := riskScanInterval; control.Pause(ctx, pause); {
-		if t.BusyWithLeases() {
-			continue
-		}
 		began := time.Now()
 		if risks, err := m.findRisks(ctx, t); err == nil {
 			m.risks.Store(&risks)
