@@ -490,6 +490,7 @@ linters:
           allow:
             - github.com/metasrv/metasrv/client
             - github.com/metasrv/metasrv/internal/loadgen
+            - github.com/metasrv/metasrv/internal/proc
             - github.com/metasrv/metasrv/proto/metasrv/v1
           deny: *own
         loadgen:

@@ -12,14 +12,15 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// heartbeatRun describes one run of simulated datanodes that renew the leases of 1,000 regions each.
+// heartbeatRun describes one run of simulated datanodes that renew the leases of 1,000 regions
+// each.
 type heartbeatRun struct {
 	title                  string
 	nodes, regionsPerTable int
 	// cores is the CPU limit of each member, or 0.
 	cores float64
-	// kill kills the leader when the measurement begins. restart restarts all nodes at once after the
-	// measurement, and then all nodes and members.
+	// kill kills the leader when the measurement begins. restart restarts all nodes at once after
+	// the measurement, and then all nodes and members.
 	kill, restart bool
 	// mustBeZero lists the prefixes of the stats that fail the run unless they are 0.
 	mustBeZero []string

@@ -139,8 +139,8 @@ func setLease(c *storagepb.ClusterConfig, ms uint64) error {
 	return nil
 }
 
-// setLeaseLengths sets the operator's lease and the extended lease, which it limits to its bound. New
-// leases have the longer of the two durations. If that shrinks, LongestLeaseMs keeps the old
+// setLeaseLengths sets the operator's lease and the extended lease, which it limits to its bound.
+// New leases have the longer of the two durations. If that shrinks, LongestLeaseMs keeps the old
 // duration until the old leases have expired.
 func setLeaseLengths(c *storagepb.ClusterConfig, lease, extended uint64) {
 	extended = min(extended, maxExtendedLeaseMs(lease))

@@ -123,8 +123,8 @@ func TestConfigureNeedsItsVersion(t *testing.T) {
 	}
 }
 
-// An extended lease leaves the operator's lease alone, stays within its bound, and is remembered after
-// it has shrunk.
+// An extended lease leaves the operator's lease alone, stays within its bound, and is remembered
+// after it has shrunk.
 func TestExtendedLease(t *testing.T) {
 	node := memory.New(config.NewApplier())
 	set := func(ms uint64) *storagepb.ConfigureCluster {

@@ -28,8 +28,8 @@ type Config struct {
 	// Longest is the maximum duration of any outstanding lease. It exceeds Lease for a while after
 	// Lease is reduced. If it is 0, Lease is used.
 	Longest time.Duration
-	// ExtendedLease is the lease that an overloaded metasrv leader has committed, or 0. It applies if
-	// it is longer than Lease, and lengthens the interval and the timeouts too.
+	// ExtendedLease is the lease that an overloaded metasrv leader has committed, or 0. It applies
+	// if it is longer than Lease, and lengthens the interval and the timeouts too.
 	ExtendedLease time.Duration
 	// MaxExtendedLease is the upper bound of ExtendedLease. 0 means that leases are never extended.
 	MaxExtendedLease time.Duration

@@ -27,7 +27,8 @@ const (
 )
 
 // dropQueue collects the drops that nodes have finished, and commits them table by table. Every
-// command rewrites the whole route of a table, so a command for each node would take quadratic time.
+// command rewrites the whole route of a table, so a command for each node would take quadratic
+// time.
 type dropQueue struct {
 	rules    Rules
 	term     uint64

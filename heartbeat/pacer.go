@@ -10,8 +10,8 @@ const (
 	// lateTicks is by how many the late ticks must outnumber the others before the metasrv leader
 	// counts as behind. A single stall therefore changes nothing.
 	lateTicks = 4
-	// longQueue is the average number of waiting heartbeats at which a shorter delay counts as late.
-	// Such a leader still renews leases in time, but its successor could not.
+	// longQueue is the average number of waiting heartbeats at which a shorter delay counts as
+	// late. Such a leader still renews leases in time, but its successor could not.
 	longQueue = 100
 	// behindHoldTime is how much longer than an interval the leader counts as behind.
 	behindHoldTime = 3 * time.Second
@@ -27,8 +27,8 @@ type Pace struct {
 	Delay  time.Duration
 	// Interval is the heartbeat interval that nodes are asked for.
 	Interval time.Duration
-	// WantedLease is the extended lease that the load calls for, or 0 for none. It takes effect once
-	// it is committed and passed to Tracker.SetLeases.
+	// WantedLease is the extended lease that the load calls for, or 0 for none. It takes effect
+	// once it is committed and passed to Tracker.SetLeases.
 	WantedLease time.Duration
 }
 

@@ -9,8 +9,8 @@ const (
 	// TickInterval is the interval at which Tick must be called.
 	TickInterval = 250 * time.Millisecond
 	// pauseThreshold is the longest time between two calls of Tick that doesn't count as a pause.
-	// It grows with the interval, as the grace period after a pause does. Otherwise recurring stalls
-	// would put off all failovers.
+	// It grows with the interval, as the grace period after a pause does. Otherwise recurring
+	// stalls would put off all failovers.
 	pauseThreshold = time.Second
 )
 

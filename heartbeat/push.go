@@ -67,8 +67,8 @@ func (s *Session) setInterrupted(interrupted bool) {
 	s.interrupted = interrupted
 }
 
-// resume finishes a comparison that ran out of time, and returns the lease and instructions that the
-// first response lacked. If a newer heartbeat waits, its comparison continues the work instead.
+// resume finishes a comparison that ran out of time, and returns the lease and instructions that
+// the first response lacked. If a newer heartbeat waits, its comparison continues the work instead.
 func (s *Session) resume(ctx context.Context) (*metasrvpb.HeartbeatResponse, error) {
 	if s.hasNewer() || !s.lastBeat.digestMatches && !s.lastBeat.digestOnly {
 		return nil, nil

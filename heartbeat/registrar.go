@@ -26,8 +26,9 @@ type registrar struct {
 }
 
 const (
-	// maxConcurrentNewNodes limits how many unknown nodes register at a time, so that a flood of them
-	// doesn't delay other requests. Registered nodes never wait, because they may lead regions.
+	// maxConcurrentNewNodes limits how many unknown nodes register at a time, so that a flood of
+	// them doesn't delay other requests. Registered nodes never wait, because they may lead
+	// regions.
 	maxConcurrentNewNodes = 16
 	// ForgetNodesMinVersion is the command version that introduced FORGET_NODES.
 	ForgetNodesMinVersion = 3

@@ -31,7 +31,8 @@ type priority int
 
 const (
 	highPriority priority = iota
-	// lowPriority gets a slot if no goroutine with highPriority waits, or after maxLowPriorityPause.
+	// lowPriority gets a slot if no goroutine with highPriority waits, or after
+	// maxLowPriorityPause.
 	lowPriority
 )
 

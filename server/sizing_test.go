@@ -154,7 +154,8 @@ func (c *recordedCluster) connect(cfg heartbeat.SessionConfig) {
 	}
 }
 
-// replay sends heartbeats of all nodes, which must get leases. It returns the CPU seconds of a round.
+// replay sends heartbeats of all nodes, which must get leases. It returns the CPU seconds of a
+// round.
 func (c *recordedCluster) replay(rounds int, list func(*recordedNode) (encoded []byte, full bool)) float64 {
 	codec := respond.NewCodec(nil, nil)
 	runtime.GC()

@@ -158,8 +158,8 @@ func (h *HeartbeatBenchmark) createTables(ctx context.Context, cluster Cluster, 
 	return fmt.Errorf("%d of %d tables were not created in %d attempts", missing, h.tableCount(), maxCreationAttempts)
 }
 
-// startAllNodes replaces the running nodes with new ones, and returns the time until all regions have
-// leases. restart is 0 for the first start.
+// startAllNodes replaces the running nodes with new ones, and returns the time until all regions
+// have leases. restart is 0 for the first start.
 func (h *HeartbeatBenchmark) startAllNodes(ctx context.Context, cluster Cluster, restart uint) (time.Duration, error) {
 	// Building the nodes takes seconds. The running nodes must not be silent meanwhile.
 	nodes := make([]*heartbeatNode, len(h.placed))

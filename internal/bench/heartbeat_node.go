@@ -97,8 +97,8 @@ func (p *placedReplicas) add(r *metasrvpb.RegionStat) {
 	p.replicas = append(p.replicas, r)
 }
 
-// successor returns the node's next process, which has the same replicas. n stops simulating writes,
-// because the successor must not have shorter logs.
+// successor returns the node's next process, which has the same replicas. n stops simulating
+// writes, because the successor must not have shorter logs.
 func (n *heartbeatNode) successor(cluster Cluster, restart uint) (*heartbeatNode, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

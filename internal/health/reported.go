@@ -154,8 +154,8 @@ func DiskSlow(id string, write time.Duration) Problem {
 	}
 }
 
-// HeartbeatsSlowedDown describes a metasrv leader that has lengthened the heartbeat interval and the
-// lease, and keeps up at that pace.
+// HeartbeatsSlowedDown describes a metasrv leader that has lengthened the heartbeat interval and
+// the lease, and keeps up at that pace.
 func HeartbeatsSlowedDown(interval, lease time.Duration) Problem {
 	return Problem{
 		fmt.Sprintf("the metasrv leader fell behind with heartbeats. It now asks for one every %s, and grants leases of %s, so failover takes that long", interval, lease),

@@ -126,9 +126,9 @@ func (t *Term) Settings() Settings { return *t.settings.Load() }
 // Interval returns the heartbeat interval from the flags of this member.
 func (t *Term) Interval() time.Duration { return t.flags.Beats.Interval }
 
-// BusyWithLeases reports whether optional work should wait, because lease renewals need the CPU: the
-// leader is behind, or it has just taken over from a leader that was. It is false for every fifth
-// minute, so that a lasting overload doesn't stop that work.
+// BusyWithLeases reports whether optional work should wait, because lease renewals need the CPU:
+// the leader is behind, or it has just taken over from a leader that was. It is false for every
+// fifth minute, so that a lasting overload doesn't stop that work.
 func (t *Term) BusyWithLeases() bool {
 	settled := time.Since(t.Tracker.FirstReportDeadline())
 	return t.Tracker.Pace().Behind && settled%(5*time.Minute) < 4*time.Minute || settled < 0 && t.Settings().ExtendedLease > 0

@@ -83,7 +83,8 @@ func (f *Loop) Run(ctx context.Context) {
 func (f *Loop) runRound(ctx context.Context) (time.Duration, error) {
 	now := time.Now()
 	failed, next := f.Tracker.FailedNodes(now)
-	// With thousands of silent nodes, one is due at any moment. Limit the share of time for finding them.
+	// With thousands of silent nodes, one is due at any moment. Limit the share of time for finding
+	// them.
 	wait, minWait := Period, 20*time.Since(now)
 	if err := f.shrinkInSyncSetsAfterElections(ctx, now); err != nil {
 		return 0, err

@@ -284,7 +284,8 @@ func (l *Loop) proposeAll(ctx context.Context, commands []*storagepb.RestoreTabl
 }
 
 // shortLeasesEnd returns when the running datanodes have reported, and the leases from before the
-// restore have expired. It doesn't wait for leases that are much longer than an extended lease can be.
+// restore have expired. It doesn't wait for leases that are much longer than an extended lease can
+// be.
 func (l *Loop) shortLeasesEnd() time.Time {
 	due := l.Tracker.FirstReportDeadline()
 	// A report is final only if it was collected after the expiry.

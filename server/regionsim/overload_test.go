@@ -52,8 +52,9 @@ func (c *scenario) awaitHealthProblem(parts ...string) {
 	c.eventually("the status says: "+strings.Join(parts, " … "), func() bool { return contains(strings.Join(c.healthStatus().Problems, "; "), parts...) })
 }
 
-// A leader that needs longer than an interval for each heartbeat must grant leases all the same, also
-// while it tries shorter intervals, and after a leader change. Afterwards everything is as before.
+// A leader that needs longer than an interval for each heartbeat must grant leases all the same,
+// also while it tries shorter intervals, and after a leader change. Afterwards everything is as
+// before.
 func TestOverloadSlowsHeartbeatsDown(t *testing.T) {
 	runScenario(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 		region := c.table("t", 1, 2)[0]

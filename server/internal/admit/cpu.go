@@ -67,7 +67,8 @@ func Yield(ctx context.Context) error {
 	queuedAt, turn := time.Now(), c.turns.Load()
 	select {
 	case c.slots <- struct{}{}:
-		// Beside calls that can't yield as often, take half of their mean slice, so as not to starve.
+		// Beside calls that can't yield as often, take half of their mean slice, so as not to
+		// starve.
 		slice := max(timeSlice, time.Since(queuedAt)/time.Duration(2*(c.turns.Add(1)-turn)))
 		runtime.Gosched() // a woken goroutine would overtake all runnable ones
 		c.sliceEnd, c.expiry = time.Now().Add(slice), time.AfterFunc(slotTimeout, func() { <-c.slots })

@@ -12,8 +12,8 @@ const (
 	replicaStatesField = 27 // of RegionStat
 )
 
-// decodeHeartbeat is like proto.Unmarshal, but skips the table names, attrs and unknown fields of the
-// replicas. metasrv reads none of them, and they cause most of the allocations.
+// decodeHeartbeat is like proto.Unmarshal, but skips the table names, attrs and unknown fields of
+// the replicas. metasrv reads none of them, and they cause most of the allocations.
 func decodeHeartbeat(b []byte, req *metasrvpb.HeartbeatRequest) error {
 	var others []byte
 	count := 0
