@@ -73,16 +73,16 @@ func (p *pacer) Pace() Pace {
 }
 
 // tick evaluates the delays since the last tick. tickDelay is how late this tick is. Heartbeats
-// wait about as long for a processor before they are read.
-func (p *pacer) tick(now time.Time, tickDelay time.Duration) {
+// wait about as long for a processor before they are read, and then for readDelay.
+func (p *pacer) tick(now time.Time, tickDelay, readDelay time.Duration) {
 	interval := p.currentInterval()
 	limit := max(interval/2, TickInterval)
 	s := p.delays.take(now, limit)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.updateLag(now, s.longest+tickDelay, limit)
+	p.updateLag(now, s.longest+tickDelay+readDelay, limit)
 	if s.count > 0 {
-		delay := s.total/time.Duration(s.count) + tickDelay
+		delay := s.total/time.Duration(s.count) + tickDelay + readDelay
 		waiting := time.Duration(s.count) * delay / (TickInterval + tickDelay) // Little's law
 		if delay > limit || delay > limit/5 && waiting >= longQueue {
 			p.lateScore, p.delay = p.lateScore+1, delay

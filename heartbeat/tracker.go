@@ -100,9 +100,13 @@ func (t *Tracker) FirstReportDeadline() time.Time { return t.cfg.FirstReportDead
 
 // Tick feeds the pause detector, which treats a long gap between calls as a stall of this process.
 // It also updates Pace. After the first call, it must be called every TickInterval.
-func (t *Tracker) Tick() {
+func (t *Tracker) Tick() { t.TickWithReadDelay(0) }
+
+// TickWithReadDelay is Tick for a server in which heartbeats currently wait for readDelay before
+// they reach their Session.
+func (t *Tracker) TickWithReadDelay(readDelay time.Duration) {
 	now := time.Now()
-	t.pacer.tick(now, t.pauses.Tick())
+	t.pacer.tick(now, t.pauses.Tick(), readDelay)
 	t.warnings.flush(now)
 }
 

@@ -177,6 +177,8 @@ func (h *HeartbeatBenchmark) startAllNodes(ctx context.Context, cluster Cluster,
 	}
 	if restart > 0 {
 		cluster.Print(fmt.Sprintf("Restart %d of all nodes.", restart))
+	} else {
+		cluster.Print("Starting all nodes with their regions.")
 	}
 	began := time.Now()
 	h.tables.nodes.stopHeartbeats()

@@ -42,6 +42,8 @@ type Config struct {
 	// Counters accumulates the heartbeat metrics across terms.
 	Counters *heartbeat.Counters
 	Logger   *slog.Logger
+	// ReadDelay, if set, returns how long the server currently holds back incoming requests.
+	ReadDelay func() time.Duration
 }
 
 // Term holds the state that the background loops share during one raft term in which this member
@@ -62,6 +64,7 @@ type Term struct {
 
 	ctx         context.Context
 	flags       Flags
+	readDelay   func() time.Duration
 	settings    atomic.Pointer[Settings]
 	stormReason atomic.Pointer[string]
 	requests    inFlightRequests
@@ -71,7 +74,10 @@ type Term struct {
 // default catalog and the default schema if they are missing, retrying after errors. It returns
 // nil, nil if ctx is cancelled first. An error means that the member can't act as leader.
 func Begin(ctx context.Context, cfg Config, number uint64, now func() state.LeaderTime) (*Term, error) {
-	t := &Term{Node: cfg.Node, Number: number, Now: now, Placed: cfg.Placed, Log: cfg.Logger, ctx: ctx, flags: cfg.Flags}
+	t := &Term{Node: cfg.Node, Number: number, Now: now, Placed: cfg.Placed, Log: cfg.Logger, ctx: ctx, flags: cfg.Flags, readDelay: cfg.ReadDelay}
+	if t.readDelay == nil {
+		t.readDelay = func() time.Duration { return 0 }
+	}
 	if !t.createDefaults(ctx) {
 		return nil, nil
 	}
@@ -161,7 +167,7 @@ func (t *Term) detectProcessStalls(ctx context.Context) {
 	ticker := time.NewTicker(heartbeat.TickInterval)
 	defer ticker.Stop()
 	for {
-		t.Tracker.Tick()
+		t.Tracker.TickWithReadDelay(t.readDelay())
 		select {
 		case <-ctx.Done():
 			return

@@ -30,6 +30,8 @@ type ConnTracker struct {
 	// Files is the file descriptor budget, which also caps connections. It must be set before the
 	// first Accept.
 	Files FDBudget
+	// accepts has its own queue, or each new connection would wait for a read of all others.
+	reads, accepts throttle
 
 	mu     sync.Mutex
 	limits Limits
@@ -72,6 +74,16 @@ type Conn struct {
 // Context returns a context that is cancelled when the connection is closed.
 func (c *Conn) Context() context.Context { return c.ctx }
 
+// Read holds the data back while the member is short of CPU. Connections then take turns.
+func (c *Conn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.tracker.reads.wait()
+	return n, err
+}
+
+// ReadDelay returns how long requests currently wait in Conn.Read.
+func (c *ConnTracker) ReadDelay() time.Duration { return c.reads.delay() }
+
 // Close closes the connection and removes it from the tracker.
 func (c *Conn) Close() error {
 	c.cancel()
@@ -99,6 +111,7 @@ func (c *ConnTracker) Track(l net.Listener) Listener { return Listener{l, c} }
 
 // Accept returns the next connection.
 func (l Listener) Accept() (net.Conn, error) {
+	l.tracker.accepts.wait()
 	accepted, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
