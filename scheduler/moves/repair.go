@@ -152,6 +152,9 @@ func (d *Loop) planTableRepairs(obs *clusterSnapshot, route *storagepb.RouteReco
 // New replicas copy from the region leader, so a region without a leader must wait for failover. A
 // region is never repaired if its leader's node doesn't use leases or belongs to a group.
 func (d *Loop) planRegionRepair(obs *clusterSnapshot, region *storagepb.RegionRecord, wanted int) *storagepb.ProcedureSpec {
+	if len(region.Replicas) == 1 && wanted <= 1 {
+		return nil // there is no follower to repair
+	}
 	leader := observed.LeaderNode(region)
 	replica := observed.Replica(region, region.LeaderReplicaId)
 	if r, _ := heartbeat.Registration(obs.View, leader); !r.KeepsLeases || replica == nil || !obs.IsReplicaAvailable(region, replica) {
