@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"os/exec"
@@ -46,7 +47,7 @@ type expensiveLoad struct {
 //
 // OVERLOAD is a factor for the numbers of clients, nodes, and regions of each node. With 50, there
 // are a million regions. CGROUP is a folder of a cgroup for the member, such as one with limited
-// memory.
+// memory. With ONLY_READS=1, all expensive requests are reads.
 func TestExpensiveRequests(t *testing.T) {
 	e := expensiveLoad{scale: overloadFactor(t)}
 	c := prepareCluster(t, t.TempDir())
@@ -133,18 +134,25 @@ func sendExpensiveLoad() (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
 	defer cancel()
 	var sending errgroup.Group
-	for name, send := range map[string]func(context.Context) error{
+	reads := map[string]func(context.Context) error{
 		"a table named 200,000 times":       e.route,
 		"lists that nobody waits for":       e.abandonLists,
 		"lists without a limit":             e.listAll,
 		"the routes of all tables":          e.routeAll,
 		"questions about the whole cluster": e.scan,
+	}
+	kinds := map[string]func(context.Context) error{
 		"waiters for one lock":              e.lock,
 		"results that nobody acknowledges":  e.keepResults,
 		"registrations with other ids":      e.register,
 		"tables that are never committed":   e.create,
 		"bodies that are sent byte by byte": e.sendSlowBodies,
-	} {
+	}
+	if os.Getenv("ONLY_READS") != "" {
+		clear(kinds)
+	}
+	maps.Copy(kinds, reads)
+	for name, send := range kinds {
 		sending.Go(func() error {
 			began := time.Now()
 			err := send(ctx)
