@@ -22,6 +22,8 @@ type heartbeatRun struct {
 	// kill kills the leader when the measurement begins. restart restarts all nodes at once after
 	// the measurement, and then all nodes and members.
 	kill, restart bool
+	// settle is the minimum time between the start of the nodes and the kill.
+	settle time.Duration
 	// mustBeZero lists the prefixes of the stats that fail the run unless they are 0.
 	mustBeZero []string
 }
@@ -37,12 +39,16 @@ func (c *comparison) benchHeartbeat(ctx context.Context) error {
 // slowMemberCores is the default CPU limit of each member in checkSlowMembers and checkOverload.
 const slowMemberCores = 0.5
 
+// leaseShrinkTime is how long extended leases need to shrink after the start of the nodes. An
+// earlier kill would be too easy to survive.
+const leaseShrinkTime = 150 * time.Second
+
 // checkSlowMembers fails unless slow members keep the leases of a million regions through a leader
 // kill, and grant them again after restarts.
 func (c *comparison) checkSlowMembers(ctx context.Context) error {
 	return c.measureHeartbeats(ctx, heartbeatRun{
 		title: "slow members", nodes: 1000, regionsPerTable: 1000, cores: cmp.Or(c.cores, slowMemberCores), kill: true, restart: true,
-		mustBeZero: []string{"leader_metrics_missing", "nodes_taken_for_failed", "leases_lost"},
+		mustBeZero: []string{"leader_metrics_missing", "nodes_taken_for_failed", "leases_lost"}, settle: leaseShrinkTime,
 	})
 }
 
@@ -58,7 +64,7 @@ func (c *comparison) checkOverload(ctx context.Context) error {
 func (c *comparison) measureHeartbeats(ctx context.Context, run heartbeatRun) error {
 	regions := 1000
 	if c.quick {
-		run.nodes, regions, run.regionsPerTable, run.mustBeZero = 30, 100, 100, nil
+		run.nodes, regions, run.regionsPerTable, run.settle, run.mustBeZero = 30, 100, 100, 0, nil
 	}
 	cl, err := newCluster(ctx, c.metasrvDriver(), c.dir, run.cores)
 	if err != nil {
@@ -71,7 +77,7 @@ func (c *comparison) measureHeartbeats(ctx context.Context, run heartbeatRun) er
 	var killErr, restartErr error
 	if run.kill {
 		// The warm-up lets the leader settle. Its counters are read before the kill.
-		l.warmup = c.duration
+		l.warmup = max(c.duration, run.settle)
 		l.triggers["measuring"] = func() { killErr = cl.killLeader(ctx) }
 	}
 	if run.restart {

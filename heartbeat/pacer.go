@@ -30,6 +30,9 @@ type Pace struct {
 	// WantedLease is the extended lease that the load calls for, or 0 for none. It takes effect
 	// once it is committed and passed to Tracker.SetLeases.
 	WantedLease time.Duration
+	// Takeover is the time given to Tracker.SetTakeoverTime, if it is the only reason for
+	// WantedLease. Otherwise it is 0.
+	Takeover time.Duration
 }
 
 // pacer slows heartbeats down while the metasrv leader is behind. The lease grows before the
@@ -55,6 +58,7 @@ type pacer struct {
 	// calmSince is when the leader was last found behind, or last sped up.
 	calmSince  time.Time
 	settleTime time.Duration
+	takeover   time.Duration
 }
 
 // currentInterval returns the interval that nodes are asked for. It suits the committed lease.
@@ -69,7 +73,31 @@ func (p *pacer) Pace() Pace {
 	interval := p.currentInterval()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return Pace{Behind: p.behind, Delay: p.delay, Interval: interval, WantedLease: p.cfg.configured().leaseFor(p.leasedInterval)}
+	pace := Pace{Behind: p.behind, Delay: p.delay, Interval: interval, WantedLease: p.cfg.configured().leaseFor(p.leasedInterval)}
+	if pace.WantedLease > 0 && p.leasedInterval == p.minInterval() {
+		pace.Takeover = p.takeover
+	}
+	return pace
+}
+
+// SetTakeoverTime implements [Tracker.SetTakeoverTime].
+func (p *pacer) SetTakeoverTime(d time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.takeover = d
+	p.interval = max(p.interval, p.minInterval())
+	p.leasedInterval = max(p.leasedInterval, p.interval)
+}
+
+// minInterval returns the shortest interval whose lease outlasts a takeover. Half of the lease is
+// left for the age of the last heartbeat, and for the election. p.mu is held.
+func (p *pacer) minInterval() time.Duration {
+	cfg := p.cfg.configured()
+	interval := cfg.Interval
+	for interval < cfg.maxInterval() && max(cfg.Lease, cfg.leaseFor(interval)) < 2*p.takeover {
+		interval *= 2
+	}
+	return interval
 }
 
 // tick evaluates the delays since the last tick. tickDelay is how late this tick is. Heartbeats
@@ -122,7 +150,7 @@ func (p *pacer) slowDown(current time.Duration) {
 	if p.interval < p.leasedInterval {
 		p.settleTime = min(2*p.settleTime, maxSettleTime)
 	}
-	p.interval = min(2*current, p.cfg.configured().maxInterval())
+	p.interval = max(min(2*current, p.cfg.configured().maxInterval()), p.minInterval())
 	p.leasedInterval = p.interval
 }
 
@@ -132,5 +160,5 @@ func (p *pacer) speedUp() {
 		p.settleTime = minSettleTime
 	}
 	p.leasedInterval = p.interval
-	p.interval = max(p.interval/2, p.cfg.configured().Interval)
+	p.interval = max(p.interval/2, p.minInterval())
 }

@@ -18,7 +18,8 @@ import (
 // pacedTracker is a tracker whose wanted lease is committed after each tick, if commits is true.
 type pacedTracker struct {
 	*Tracker
-	commits bool
+	commits   bool
+	readDelay time.Duration
 }
 
 func newPacedTracker(t *testing.T) *pacedTracker {
@@ -28,7 +29,7 @@ func newPacedTracker(t *testing.T) *pacedTracker {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &pacedTracker{tracker, true}
+	return &pacedTracker{Tracker: tracker, commits: true}
 }
 
 // run lets the time d pass. In each tick, the given number of heartbeats finish after delay.
@@ -38,7 +39,7 @@ func (p *pacedTracker) run(d time.Duration, heartbeats int, delay time.Duration)
 		for range heartbeats {
 			p.pacer.delays.finished.add(delay)
 		}
-		if p.Tick(); p.commits {
+		if p.TickWithReadDelay(p.readDelay); p.commits {
 			cfg := p.cfg.configured()
 			cfg.ExtendedLease = p.Pace().WantedLease
 			p.SetLeases(cfg)
@@ -76,6 +77,43 @@ func TestPaceFollowsTheDelay(t *testing.T) {
 		if p.Pace().Behind {
 			t.Error("the leader still counts as behind")
 		}
+	})
+}
+
+// A leader that keeps up must still leave its successor enough time.
+func TestLeaseOutlastsATakeover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPacedTracker(t)
+		for _, step := range []struct {
+			takeover        time.Duration
+			interval, lease int
+		}{{time.Second, 1, 3}, {2 * time.Second, 2, 10}, {time.Minute, 8, 24}, {6 * time.Second, 4, 20}, {0, 1, 3}} {
+			p.SetTakeoverTime(step.takeover)
+			p.run(3*time.Minute, 1, time.Millisecond)
+			p.want(t, step.interval, step.lease)
+			p.run(5*time.Second, 1, time.Minute)
+			if step.lease < 24 && p.Pace().Takeover != 0 {
+				t.Errorf("an overload is put down to a takeover of %s", step.takeover)
+			}
+			p.run(3*time.Minute, 1, time.Millisecond)
+			p.want(t, step.interval, step.lease)
+			if got := p.Pace().Takeover; (got > 0) != (step.lease > 3) {
+				t.Errorf("the lease of %d s is put down to a takeover of %s", step.lease, got)
+			}
+		}
+	})
+}
+
+// Heartbeats that the server holds back count like those that wait in a session.
+func TestReadDelayIsTheLeadersOwn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPacedTracker(t)
+		p.readDelay = 5 * time.Second
+		if p.run(8*time.Second, 0, 0); p.HasFailed(1, time.Now()) {
+			t.Error("a node has failed while its heartbeat may be waiting")
+		}
+		p.run(5*time.Second, 1, time.Millisecond)
+		p.want(t, 8, 24)
 	})
 }
 

@@ -114,7 +114,7 @@ func (a *app) showConfig(ctx context.Context, c *client.Client) error {
 		w.Printf("max-failed-percent  %d\n", set.GetMaxFailedPercent())
 		w.Printf("lease               %s", span(set.GetLeaseMs()))
 		if extended := set.GetExtendedLeaseMs(); extended > 0 {
-			w.Printf(" (extended to %s because of overload)", span(extended))
+			w.Printf(" (extended to %s because of the cluster's load or size)", span(extended))
 		}
 		if longest := set.GetLongestLeaseMs(); longest > 0 {
 			w.Printf(" (leases of %s were granted before, and may not have ended)", span(longest))

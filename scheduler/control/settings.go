@@ -33,8 +33,8 @@ type Settings struct {
 	// Lease is the duration of new leases. After Lease is reduced, longestLease is the duration of
 	// the longest earlier lease that may still be valid. Otherwise it is 0.
 	Lease, longestLease time.Duration
-	// ExtendedLease is the lease that an overloaded metasrv leader has chosen, or 0. It applies if
-	// it is longer than Lease.
+	// ExtendedLease is the lease that the metasrv leader has chosen for its load, or 0. It applies
+	// if it is longer than Lease.
 	ExtendedLease time.Duration
 	// leaseChanges is the number of times that Lease has been changed.
 	leaseChanges uint64
@@ -149,7 +149,7 @@ func (t *Term) setExtendedLease(ctx context.Context, pace heartbeat.Pace) error 
 	err := t.proposeConfigChange(ctx, &storagepb.ConfigureCluster{
 		Change: &storagepb.ConfigureCluster_ExtendedLeaseMs{ExtendedLeaseMs: InMilliseconds(pace.WantedLease)},
 	})
-	if err == nil && pace.WantedLease > t.Settings().ExtendedLease {
+	if err == nil && pace.Behind && pace.WantedLease > t.Settings().ExtendedLease {
 		t.Log.Warn("the metasrv leader is behind with heartbeats, so it lengthens their interval and the leases",
 			"delay", pace.Delay.Round(time.Millisecond), "extended_lease", pace.WantedLease)
 	}

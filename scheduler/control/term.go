@@ -111,7 +111,7 @@ func (t *Term) FillLoadForecasts(loads []scheduler.NodeLoad) {
 // of them to return.
 func (t *Term) Run(ctx context.Context, loops ...func(context.Context)) {
 	var all sync.WaitGroup
-	for _, loop := range append([]func(context.Context){t.detectProcessStalls, t.runDispatcher, t.confirmDrops, t.pollSettings}, loops...) {
+	for _, loop := range append([]func(context.Context){t.detectProcessStalls, t.runDispatcher, t.confirmDrops, t.pollSettings, t.estimateTakeoverTime}, loops...) {
 		all.Go(func() { loop(ctx) })
 	}
 	all.Wait()
@@ -133,7 +133,7 @@ func (t *Term) Settings() Settings { return *t.settings.Load() }
 func (t *Term) Interval() time.Duration { return t.flags.Beats.Interval }
 
 // BusyWithLeases reports whether optional work should wait, because lease renewals need the CPU:
-// the leader is behind, or it has just taken over from a leader that was. It is false for every
+// the leader is behind, or it has just taken over under extended leases. It is false for every
 // fifth minute, so that a lasting overload doesn't stop that work.
 func (t *Term) BusyWithLeases() bool {
 	settled := time.Since(t.Tracker.FirstReportDeadline())

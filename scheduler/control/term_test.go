@@ -3,6 +3,7 @@ package control_test
 import (
 	"context"
 	"errors"
+	"runtime"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -159,4 +160,32 @@ func TestHaltsPauseTheTerm(t *testing.T) {
 	if why := term.HaltReason(c.View()); why != "" {
 		t.Errorf("the term stays paused: %s", why)
 	}
+}
+
+// A cluster that has grown too large for its lease gets an extended one before any overload.
+func TestLargeClusterGetsExtendedLease(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t)
+		term := termtest.Begin(t, c, 1)
+		defer termtest.Run(term)()
+		nodes := make([]metasrv.NodeID, 1600)
+		for i := range nodes {
+			nodes[i] = metasrv.NodeID(i + 1)
+			c.Register(nodes[i])
+		}
+		want := func(extended time.Duration) {
+			t.Helper()
+			time.Sleep(2 * time.Minute)
+			if s := term.Settings(); s.ExtendedLease != extended {
+				t.Errorf("the settings are %+v, want an extended lease of %s", s, extended)
+			}
+		}
+		c.CreateSpreadTable("first", nodes[:800]...)
+		want(0)
+		c.CreateSpreadTable("second", nodes[800:]...)
+		want(10 * time.Second)
+		c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_CLUSTER, &storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_LeaseMs{LeaseMs: 5000}})
+		want(0)
+	})
 }
