@@ -105,7 +105,8 @@ func (l *Loop) AwaitTableAdoption(ctx context.Context) error {
 	case <-l.Context().Done():
 		return context.Cause(l.Context())
 	case <-ctx.Done():
-		return metasrv.ErrNotReady.With("tables can be created in a few seconds, when the datanodes have reported to the restored cluster")
+		return metasrv.ErrNotReady.With("tables can be created when the datanodes have reported to the restored cluster, and their old leases have ended: "+
+			"try again in %s", max(time.Second, time.Until(l.shortLeasesEnd()).Round(time.Second)))
 	}
 }
 
