@@ -45,7 +45,7 @@ func NewApplier() state.Applier {
 		}))
 }
 
-// MaxExtendedLease returns the longest lease that an overloaded metasrv leader may choose, if the
+// MaxExtendedLease returns the longest lease that the metasrv leader may choose, if the
 // operator has set the given lease. A restore relies on this bound, so it must never be lowered.
 func MaxExtendedLease(lease time.Duration) time.Duration { return min(8*lease, 30*time.Second) }
 

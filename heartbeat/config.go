@@ -28,7 +28,7 @@ type Config struct {
 	// Longest is the maximum duration of any outstanding lease. It exceeds Lease for a while after
 	// Lease is reduced. If it is 0, Lease is used.
 	Longest time.Duration
-	// ExtendedLease is the lease that an overloaded metasrv leader has committed, or 0. It applies
+	// ExtendedLease is the lease that the metasrv leader has committed, or 0. It applies
 	// if it is longer than Lease, and lengthens the interval and the timeouts too.
 	ExtendedLease time.Duration
 	// MaxExtendedLease is the upper bound of ExtendedLease. 0 means that leases are never extended.

@@ -30,9 +30,12 @@ type Pace struct {
 	// WantedLease is the extended lease that the load calls for, or 0 for none. It takes effect
 	// once it is committed and passed to Tracker.SetLeases.
 	WantedLease time.Duration
-	// Takeover is the time given to Tracker.SetTakeoverTime, if it is the only reason for
-	// WantedLease. Otherwise it is 0.
-	Takeover time.Duration
+	// Recovering is true while WantedLease is longer than a leader change needs, because this
+	// leader or its predecessor was behind.
+	Recovering bool
+	// LeaderChangeTime is the time given to Tracker.SetLeaderChangeTime, if the configured lease is
+	// too short for it. Otherwise it is 0.
+	LeaderChangeTime time.Duration
 }
 
 // pacer slows heartbeats down while the metasrv leader is behind. The lease grows before the
@@ -43,6 +46,8 @@ type pacer struct {
 	// lag is how much of a node's silence may be the fault of this process, in ns. It is 0 if no
 	// heartbeat was late recently.
 	lag atomic.Int64
+	// readDelay is the latest argument of Tracker.TickWithReadDelay, in ns.
+	readDelay atomic.Int64
 
 	mu sync.Mutex
 	// interval is the wanted heartbeat interval. The lease must suit leasedInterval, which is the
@@ -58,7 +63,9 @@ type pacer struct {
 	// calmSince is when the leader was last found behind, or last sped up.
 	calmSince  time.Time
 	settleTime time.Duration
-	takeover   time.Duration
+	// recovered is true once leasedInterval has reached minInterval, until the leader is behind.
+	recovered        bool
+	leaderChangeTime time.Duration
 }
 
 // currentInterval returns the interval that nodes are asked for. It suits the committed lease.
@@ -74,36 +81,43 @@ func (p *pacer) Pace() Pace {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	pace := Pace{Behind: p.behind, Delay: p.delay, Interval: interval, WantedLease: p.cfg.configured().leaseFor(p.leasedInterval)}
-	if pace.WantedLease > 0 && p.leasedInterval == p.minInterval() {
-		pace.Takeover = p.takeover
+	pace.Recovering = !p.recovered && pace.WantedLease > 0
+	if !p.outlastsLeaderChange(p.cfg.configured().Lease) {
+		pace.LeaderChangeTime = p.leaderChangeTime
 	}
 	return pace
 }
 
-// SetTakeoverTime implements [Tracker.SetTakeoverTime].
-func (p *pacer) SetTakeoverTime(d time.Duration) {
+// SetLeaderChangeTime implements [Tracker.SetLeaderChangeTime].
+func (p *pacer) SetLeaderChangeTime(d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.takeover = d
+	p.leaderChangeTime = d
 	p.interval = max(p.interval, p.minInterval())
 	p.leasedInterval = max(p.leasedInterval, p.interval)
+	p.recovered = p.recovered || p.leasedInterval == p.minInterval()
 }
 
-// minInterval returns the shortest interval whose lease outlasts a takeover. Half of the lease is
-// left for the age of the last heartbeat, and for the election. p.mu is held.
+// outlastsLeaderChange reports whether the next leader can renew a lease in time. Half of the lease
+// is left for the age of the last heartbeat, and for the election. p.mu is held.
+func (p *pacer) outlastsLeaderChange(lease time.Duration) bool { return lease >= 2*p.leaderChangeTime }
+
+// minInterval returns the shortest interval whose lease outlasts a leader change, or is as long as
+// it can be. p.mu is held.
 func (p *pacer) minInterval() time.Duration {
 	cfg := p.cfg.configured()
-	interval := cfg.Interval
-	for interval < cfg.maxInterval() && max(cfg.Lease, cfg.leaseFor(interval)) < 2*p.takeover {
-		interval *= 2
+	for interval := cfg.Interval; ; interval *= 2 {
+		if lease := max(cfg.Lease, cfg.leaseFor(interval)); p.outlastsLeaderChange(lease) || lease >= cfg.leaseFor(cfg.maxInterval()) {
+			return interval
+		}
 	}
-	return interval
 }
 
 // tick evaluates the delays since the last tick. tickDelay is how late this tick is. Heartbeats
 // wait about as long for a processor before they are read, and then for readDelay.
 func (p *pacer) tick(now time.Time, tickDelay, readDelay time.Duration) {
 	interval := p.currentInterval()
+	p.readDelay.Store(int64(readDelay))
 	limit := max(interval/2, TickInterval)
 	s := p.delays.take(now, limit)
 	p.mu.Lock()
@@ -151,7 +165,7 @@ func (p *pacer) slowDown(current time.Duration) {
 		p.settleTime = min(2*p.settleTime, maxSettleTime)
 	}
 	p.interval = max(min(2*current, p.cfg.configured().maxInterval()), p.minInterval())
-	p.leasedInterval = p.interval
+	p.leasedInterval, p.recovered = p.interval, false
 }
 
 // speedUp shortens the lease to suit the interval that has worked, and tries half of that interval.
@@ -160,5 +174,6 @@ func (p *pacer) speedUp() {
 		p.settleTime = minSettleTime
 	}
 	p.leasedInterval = p.interval
+	p.recovered = p.recovered || p.leasedInterval == p.minInterval()
 	p.interval = max(p.interval/2, p.minInterval())
 }

@@ -81,26 +81,30 @@ func TestPaceFollowsTheDelay(t *testing.T) {
 }
 
 // A leader that keeps up must still leave its successor enough time.
-func TestLeaseOutlastsATakeover(t *testing.T) {
+func TestLeaseOutlastsALeaderChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPacedTracker(t)
 		for _, step := range []struct {
-			takeover        time.Duration
+			leaderChange    time.Duration
 			interval, lease int
 		}{{time.Second, 1, 3}, {2 * time.Second, 2, 10}, {time.Minute, 8, 24}, {6 * time.Second, 4, 20}, {0, 1, 3}} {
-			p.SetTakeoverTime(step.takeover)
-			p.run(3*time.Minute, 1, time.Millisecond)
-			p.want(t, step.interval, step.lease)
-			p.run(5*time.Second, 1, time.Minute)
-			if step.lease < 24 && p.Pace().Takeover != 0 {
-				t.Errorf("an overload is put down to a takeover of %s", step.takeover)
+			p.SetLeaderChangeTime(step.leaderChange)
+			if pace := p.Pace(); pace.Recovering || (pace.LeaderChangeTime > 0) != (step.lease > 3) {
+				t.Errorf("with a leader change of %s: %+v", step.leaderChange, pace)
 			}
 			p.run(3*time.Minute, 1, time.Millisecond)
 			p.want(t, step.interval, step.lease)
-			if got := p.Pace().Takeover; (got > 0) != (step.lease > 3) {
-				t.Errorf("the lease of %d s is put down to a takeover of %s", step.lease, got)
+			if p.run(5*time.Second, 1, time.Minute); !p.Pace().Recovering {
+				t.Errorf("a leader change of %s hides an overload", step.leaderChange)
 			}
+			p.run(3*time.Minute, 1, time.Millisecond)
+			p.want(t, step.interval, step.lease)
 		}
+		// A longer interval is useless if the lease can't grow.
+		p.SetLeases(Config{Lease: 30 * time.Second, MaxExtendedLease: 30 * time.Second})
+		p.SetLeaderChangeTime(time.Minute)
+		p.run(time.Minute, 1, time.Millisecond)
+		p.want(t, 1, 30)
 	})
 }
 

@@ -93,7 +93,8 @@ func (s *Session) awaitTakeover(ctx context.Context, arrived time.Time, record *
 // arrived, or is gone. It reports true in the first case. If waitWhileLive is true, a connected
 // process counts as gone only once it leaves the LIVE state.
 func (f *failureDetector) isRunning(ctx context.Context, id metasrv.NodeID, incarnation metasrv.Incarnation, arrived time.Time, waitWhileLive bool) (bool, error) {
-	var seenAt time.Time // when the process was first seen running
+	var seenAt time.Time        // when the process was first seen running
+	var readDelay time.Duration // how long the end of its stream may wait until it is read
 	for {
 		now := time.Now()
 		switch f.processState(id, incarnation, arrived, now) {
@@ -105,7 +106,8 @@ func (f *failureDetector) isRunning(ctx context.Context, id metasrv.NodeID, inca
 			if seenAt.IsZero() {
 				seenAt = now
 			}
-			if now.Sub(seenAt) >= f.cfg.get().Interval/takeoverConfirmDivisor {
+			readDelay = max(readDelay, time.Duration(f.pauses.pacer.readDelay.Load()))
+			if now.Sub(seenAt) >= f.cfg.get().Interval/takeoverConfirmDivisor+2*readDelay {
 				return true, nil
 			}
 		}

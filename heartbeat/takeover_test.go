@@ -121,24 +121,27 @@ func TestOneOfTwoNewcomersIsAccepted(t *testing.T) {
 // The last heartbeat of a killed process may be handled after its successor has connected. A
 // metasrv leader that was paused reads both at the same time.
 func TestLastBeatOfAPredecessorRefusesNobody(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
-		old := c.session(t)
-		mustBeat(t, old, firstBeat(1, 1))
-		time.Sleep(time.Second)
-		ended := make(chan error, 1)
-		next := c.session(t)
-		go func() {
-			_, err := next.HandleBeat(t.Context(), firstBeat(1, 2))
-			ended <- err
-		}()
-		pause := time.Second / takeoverPollsPerHeartbeat
-		time.Sleep(pause - time.Millisecond)
-		mustBeat(t, old, &metasrvpb.HeartbeatRequest{Sequence: 2})
-		time.Sleep(2 * time.Millisecond) // the new process checks the old one
-		old.Close()
-		if err := <-ended; err != nil {
-			t.Errorf("the next process is refused: %v", err)
-		}
-	})
+	for _, readDelay := range []time.Duration{0, 400 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t)
+			old := c.session(t)
+			mustBeat(t, old, firstBeat(1, 1))
+			time.Sleep(time.Second)
+			ended := make(chan error, 1)
+			next := c.session(t)
+			go func() {
+				_, err := next.HandleBeat(t.Context(), firstBeat(1, 2))
+				ended <- err
+			}()
+			pause := time.Second / takeoverPollsPerHeartbeat
+			time.Sleep(pause - time.Millisecond)
+			mustBeat(t, old, &metasrvpb.HeartbeatRequest{Sequence: 2})
+			c.tracker.TickWithReadDelay(readDelay)
+			time.Sleep(2*time.Millisecond + readDelay) // the new process checks the old one
+			old.Close()
+			if err := <-ended; err != nil {
+				t.Errorf("the next process is refused: %v", err)
+			}
+		})
+	}
 }

@@ -89,9 +89,9 @@ func (t *Tracker) SetLeases(cfg Config) { t.cfg.SetLeases(cfg) }
 // Pace reports whether the metasrv leader keeps up with the heartbeats, and how it slows them down.
 func (t *Tracker) Pace() Pace { return t.pacer.Pace() }
 
-// SetTakeoverTime sets how long the next metasrv leader may need to renew all leases. If that is
+// SetLeaderChangeTime sets how long the next metasrv leader may need to renew all leases. If that is
 // more than half a lease, Pace asks for an extended lease even while this leader keeps up.
-func (t *Tracker) SetTakeoverTime(d time.Duration) { t.pacer.SetTakeoverTime(d) }
+func (t *Tracker) SetLeaderChangeTime(d time.Duration) { t.pacer.SetLeaderChangeTime(d) }
 
 // InheritedLeaseExpiry returns the time by which all leases granted by previous metasrv leaders
 // have expired.

@@ -158,7 +158,7 @@ func DiskSlow(id string, write time.Duration) Problem {
 // the lease, and keeps up at that pace.
 func HeartbeatsSlowedDown(interval, lease time.Duration) Problem {
 	return Problem{
-		fmt.Sprintf("the metasrv leader has slowed heartbeats down, so as not to fall behind. It asks for one every %s, and grants leases of %s, so failover takes that long", interval, lease),
+		fmt.Sprintf("the metasrv leader fell behind with heartbeats. It now asks for one every %s, and grants leases of %s, so failover takes that long", interval, lease),
 		"This ends by itself when the load allows it: " + cmdAwaitCatchUp + ". " + overloadRemedy,
 	}
 }
@@ -176,15 +176,18 @@ func LeaderBehind(delay, interval, lease time.Duration, canExtend bool) Problem 
 	return Problem{text, "Upgrade all members, so that it can lengthen them. " + overloadRemedy + ". Then wait: " + cmdAwaitCatchUp}
 }
 
-// LeaseTooShortForTakeover describes a cluster that is too large for its configured lease. granted
+// LeaseTooShortForLeaderChange describes a cluster that is too large for its configured lease. granted
 // is the lease in effect.
-func LeaseTooShortForTakeover(takeover, configured, granted time.Duration) Problem {
+func LeaseTooShortForLeaderChange(leaderChange, configured, granted time.Duration) Problem {
 	text := fmt.Sprintf("a new metasrv leader may need %s to renew all leases of this large cluster, which is too long for the lease of %s",
-		takeover.Round(100*time.Millisecond), configured)
+		leaderChange.Round(100*time.Millisecond), configured)
 	if granted > configured {
 		text += fmt.Sprintf(". Leases are extended to %s, so failover takes that long", granted)
 	}
-	return Problem{text, fmt.Sprintf("Give the members more CPU, or choose a longer lease: metactl config set lease %s", (3*takeover).Truncate(time.Second)+time.Second)}
+	if granted < 2*leaderChange {
+		text += ". Datanodes may refuse writes for a while when the metasrv leader changes"
+	}
+	return Problem{text, fmt.Sprintf("Give the members more CPU, or choose a longer lease: metactl config set lease %s", (3*leaderChange).Truncate(time.Second)+time.Second)}
 }
 
 const overloadRemedy = "If it lasts, give the members more CPU and check the network between them, or raise the lease and their heartbeat-interval"

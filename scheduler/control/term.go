@@ -58,13 +58,14 @@ type Term struct {
 	Dispatcher *heartbeat.Dispatcher
 	Placed     *observed.Counter
 	Log        *slog.Logger
+	// ReadDelay is Config.ReadDelay, and never nil.
+	ReadDelay func() time.Duration
 	// Expected returns a node's forecast peak load over the next day, or false if there is no
 	// forecast. It is optional, and must not be set after the loops start.
 	Expected func(metasrv.NodeID) (load.Load, bool)
 
 	ctx         context.Context
 	flags       Flags
-	readDelay   func() time.Duration
 	settings    atomic.Pointer[Settings]
 	stormReason atomic.Pointer[string]
 	requests    inFlightRequests
@@ -74,9 +75,9 @@ type Term struct {
 // default catalog and the default schema if they are missing, retrying after errors. It returns
 // nil, nil if ctx is cancelled first. An error means that the member can't act as leader.
 func Begin(ctx context.Context, cfg Config, number uint64, now func() state.LeaderTime) (*Term, error) {
-	t := &Term{Node: cfg.Node, Number: number, Now: now, Placed: cfg.Placed, Log: cfg.Logger, ctx: ctx, flags: cfg.Flags, readDelay: cfg.ReadDelay}
-	if t.readDelay == nil {
-		t.readDelay = func() time.Duration { return 0 }
+	t := &Term{Node: cfg.Node, Number: number, Now: now, Placed: cfg.Placed, Log: cfg.Logger, ctx: ctx, flags: cfg.Flags, ReadDelay: cfg.ReadDelay}
+	if t.ReadDelay == nil {
+		t.ReadDelay = func() time.Duration { return 0 }
 	}
 	if !t.createDefaults(ctx) {
 		return nil, nil
@@ -111,7 +112,7 @@ func (t *Term) FillLoadForecasts(loads []scheduler.NodeLoad) {
 // of them to return.
 func (t *Term) Run(ctx context.Context, loops ...func(context.Context)) {
 	var all sync.WaitGroup
-	for _, loop := range append([]func(context.Context){t.detectProcessStalls, t.runDispatcher, t.confirmDrops, t.pollSettings, t.estimateTakeoverTime}, loops...) {
+	for _, loop := range append([]func(context.Context){t.detectProcessStalls, t.runDispatcher, t.confirmDrops, t.pollSettings, t.estimateLeaderChangeTime}, loops...) {
 		all.Go(func() { loop(ctx) })
 	}
 	all.Wait()
@@ -167,7 +168,7 @@ func (t *Term) detectProcessStalls(ctx context.Context) {
 	ticker := time.NewTicker(heartbeat.TickInterval)
 	defer ticker.Stop()
 	for {
-		t.Tracker.TickWithReadDelay(t.readDelay())
+		t.Tracker.TickWithReadDelay(t.ReadDelay())
 		select {
 		case <-ctx.Done():
 			return

@@ -40,7 +40,10 @@ func (l *Loop) Run(ctx context.Context) {
 		if !open {
 			continue
 		}
-		if expired := l.Renewals.Expire(l.View(), since, l.Now()); len(expired) > 0 {
+		// A renewal that was sent in time may still wait in this member.
+		now := l.Now()
+		now -= min(now, state.LeaderTime(2*l.ReadDelay().Milliseconds()))
+		if expired := l.Renewals.Expire(l.View(), since, now); len(expired) > 0 {
 			l.removeExpired(ctx, expired)
 		}
 	}

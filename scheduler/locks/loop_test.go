@@ -80,3 +80,18 @@ func TestSilentHoldersExpire(t *testing.T) {
 		c.want("without a metasrv leader", renewed, true)
 	})
 }
+
+func TestReadDelayPostponesExpiry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := cluster{clustertest.New(t), t}
+		l := New(termtest.Begin(t, c, 1))
+		l.ReadDelay = func() time.Duration { return time.Second }
+		defer termtest.Run(l.Term, l.Run)()
+		synctest.Wait()
+		holder := c.open()
+		c.advance(ttl + time.Second)
+		c.want("while its renewal may be waiting", holder, true)
+		c.advance(2 * time.Second)
+		c.want("later", holder, false)
+	})
+}

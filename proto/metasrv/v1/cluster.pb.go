@@ -2568,7 +2568,7 @@ type ClusterConfig struct {
 	LongestLeaseMs uint64 `protobuf:"varint,4,opt,name=longest_lease_ms,json=longestLeaseMs,proto3" json:"longest_lease_ms,omitempty"`
 	// Silence after which the replicas of a datanode are rebuilt on other nodes, in ms. 0: never.
 	RepairAfterMs uint64 `protobuf:"varint,5,opt,name=repair_after_ms,json=repairAfterMs,proto3" json:"repair_after_ms,omitempty"`
-	// Length of new leases while an overloaded metasrv leader has extended them, in ms. 0: lease_ms
+	// Length of new leases while the metasrv leader has extended them, in ms. 0: lease_ms
 	// applies.
 	ExtendedLeaseMs uint64 `protobuf:"varint,6,opt,name=extended_lease_ms,json=extendedLeaseMs,proto3" json:"extended_lease_ms,omitempty"`
 	unknownFields   protoimpl.UnknownFields

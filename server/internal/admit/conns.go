@@ -30,8 +30,9 @@ type ConnTracker struct {
 	// Files is the file descriptor budget, which also caps connections. It must be set before the
 	// first Accept.
 	Files FDBudget
-	// accepts has its own queue, or each new connection would wait for a read of all others.
-	reads, accepts throttle
+	// handshakes throttles Accept and the first reads of each connection, and reads throttles the
+	// rest. In one queue, each step of a handshake would wait for a read of all other connections.
+	reads, handshakes throttle
 
 	mu     sync.Mutex
 	limits Limits
@@ -69,20 +70,29 @@ type Conn struct {
 	// extraPending counts this connection's pending calls in excess of the member-wide limit. See
 	// Limiter.AddPendingCall.
 	extraPending atomic.Int64
+	readCount    atomic.Int64
 }
 
 // Context returns a context that is cancelled when the connection is closed.
 func (c *Conn) Context() context.Context { return c.ctx }
 
-// Read holds the data back while the member is short of CPU. Connections then take turns.
+// handshakeReads is the number of reads that a TLS handshake needs.
+const handshakeReads = 5
+
+// Read holds the data back while the member is short of CPU. Connections are then served in
+// round-robin order.
 func (c *Conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	c.tracker.reads.wait()
+	if c.readCount.Add(1) <= handshakeReads {
+		c.tracker.handshakes.wait()
+	} else {
+		c.tracker.reads.wait()
+	}
 	return n, err
 }
 
 // ReadDelay returns how long requests currently wait in Conn.Read.
-func (c *ConnTracker) ReadDelay() time.Duration { return c.reads.delay() }
+func (c *ConnTracker) ReadDelay() time.Duration { return max(c.reads.delay(), c.handshakes.delay()) }
 
 // Close closes the connection and removes it from the tracker.
 func (c *Conn) Close() error {
@@ -111,7 +121,7 @@ func (c *ConnTracker) Track(l net.Listener) Listener { return Listener{l, c} }
 
 // Accept returns the next connection.
 func (l Listener) Accept() (net.Conn, error) {
-	l.tracker.accepts.wait()
+	l.tracker.handshakes.wait()
 	accepted, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err

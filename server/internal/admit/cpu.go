@@ -20,8 +20,8 @@ const (
 // steps. A call counts as expensive from its first Yield.
 type CPULimiter struct {
 	slots chan struct{}
-	// turns counts the time slices that have begun.
-	turns atomic.Int64
+	// slices counts the time slices that have begun.
+	slices atomic.Int64
 }
 
 // NewCPULimiter returns a limiter that leaves at least half of the processors to other work, unless
@@ -64,12 +64,12 @@ func Yield(ctx context.Context) error {
 		return context.Cause(ctx)
 	}
 	ReleaseCPU(ctx)
-	queuedAt, turn := time.Now(), c.turns.Load()
+	queuedAt, before := time.Now(), c.slices.Load()
 	select {
 	case c.slots <- struct{}{}:
 		// Beside calls that can't yield as often, take half of their mean slice, so as not to
 		// starve.
-		slice := max(timeSlice, time.Since(queuedAt)/time.Duration(2*(c.turns.Add(1)-turn)))
+		slice := max(timeSlice, time.Since(queuedAt)/time.Duration(2*(c.slices.Add(1)-before)))
 		runtime.Gosched() // a woken goroutine would overtake all runnable ones
 		c.sliceEnd, c.expiry = time.Now().Add(slice), time.AfterFunc(slotTimeout, func() { <-c.slots })
 	case <-ctx.Done():

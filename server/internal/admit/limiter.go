@@ -66,7 +66,9 @@ func NewLimiter(l Limits, c *ConnTracker, r prometheus.Registerer) *Limiter {
 	c.onEvict = func() { m.refused.WithLabelValues("max-connections").Inc() }
 	r.MustRegister(m.refused, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "metasrv_grpc_connections", Help: "Open connections of clients.",
-	}, func() float64 { return float64(c.Count()) }))
+	}, func() float64 { return float64(c.Count()) }), prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "metasrv_grpc_read_delay_seconds", Help: "How long the member holds back requests, because it is short of CPU.",
+	}, func() float64 { return c.ReadDelay().Seconds() }))
 	return m
 }
 

@@ -17,10 +17,11 @@ func (readyConn) Read(p []byte) (int, error) { return len(p), nil }
 func readAtOnce(t *testing.T, tracker *ConnTracker, n int, handle func()) {
 	start := make(chan struct{})
 	var reading sync.WaitGroup
-	for range n {
+	for i := range n {
 		reading.Go(func() {
 			<-start
 			conn := &Conn{Conn: readyConn{}, tracker: tracker}
+			conn.readCount.Store(int64(i % 2 * handshakeReads)) // half of the connections are new
 			if got, err := conn.Read(make([]byte, 3)); got != 3 || err != nil {
 				t.Errorf("read %d bytes: %v", got, err)
 			}

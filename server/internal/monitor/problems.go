@@ -111,7 +111,7 @@ func (m *Monitor) clusterProblems(t *member.Term, status raftfsm.Status) (proble
 	case pace.Behind:
 		canExtend := view.ClusterVersion() >= config.ExtendedLeaseMinVersion
 		problems = append(problems, health.LeaderBehind(pace.Delay, pace.Interval, lease, canExtend).ToProto(health.KindOverloadedLeader, ""))
-	case t.Settings().ExtendedLease > 0 && pace.Takeover == 0:
+	case t.Settings().ExtendedLease > 0 && pace.Recovering:
 		problems = append(problems, health.HeartbeatsSlowedDown(pace.Interval, lease).ToProto(health.KindOverloadedLeader, ""))
 	}
 	return append(problems, m.violations.Load().problems(view, time.Now())...)

@@ -39,7 +39,7 @@ type ClusterConfig struct {
 	// Silence after which the replicas of a datanode are rebuilt on other nodes. 0: never. Absent if
 	// it isn't recorded yet.
 	RepairAfterMs *uint64 `protobuf:"varint,6,opt,name=repair_after_ms,json=repairAfterMs,proto3,oneof" json:"repair_after_ms,omitempty"`
-	// Length of new leases while the metasrv leader is overloaded, if it is above lease_ms. 0: leases
+	// Length of new leases that the metasrv leader has chosen, if it is above lease_ms. 0: leases
 	// are not extended. Since version 4.
 	ExtendedLeaseMs uint64 `protobuf:"varint,7,opt,name=extended_lease_ms,json=extendedLeaseMs,proto3" json:"extended_lease_ms,omitempty"`
 	unknownFields   protoimpl.UnknownFields
