@@ -32,6 +32,8 @@ func TestInterruptedBackupLeavesNothing(t *testing.T) {
 	startS3(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet && strings.HasSuffix(r.URL.Path, nameSuffix) {
 			cancel()
+			<-r.Context().Done() // a response could overtake the cancellation
+			return
 		}
 		fake.ServeHTTP(w, r)
 	}))
