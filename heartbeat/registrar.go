@@ -18,18 +18,12 @@ type registrar struct {
 	liveness *failureDetector
 
 	quota registrationQuota
-	// newNodes is a semaphore for the registrations of unknown nodes.
-	newNodes chan struct{}
 	// takeoverLocks maps each node id to a channel that serves as a lock. A session must hold it to
 	// replace the node's registered process.
 	takeoverLocks sync.Map
 }
 
 const (
-	// maxConcurrentNewNodes limits how many unknown nodes register at a time, so that a flood of
-	// them doesn't delay other requests. Registered nodes never wait, because they may lead
-	// regions.
-	maxConcurrentNewNodes = 16
 	// ForgetNodesMinVersion is the command version that introduced FORGET_NODES.
 	ForgetNodesMinVersion = 3
 	// maxNodesPerForgetCommand limits the nodes in one ForgetNodes command.

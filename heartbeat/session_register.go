@@ -165,14 +165,6 @@ func (s *Session) commitRegistration(ctx context.Context, record *storagepb.Node
 		// Failover keeps running during that time, so a restarted node must be able to re-register,
 		// or it would lose its regions.
 		proposal.PlannedTerm = s.cfg.Tracker.term
-	} else {
-		newNodes := s.cfg.Tracker.registrar.newNodes
-		select {
-		case newNodes <- struct{}{}:
-			defer func() { <-newNodes }()
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
-		}
 	}
 	delays := &s.cfg.Tracker.pacer.delays
 	defer delays.end(delays.begin())

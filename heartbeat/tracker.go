@@ -59,7 +59,7 @@ func NewTracker(cfg Config, term uint64, now time.Time) (*Tracker, error) {
 	t.inventories = inventoryCollector{nodes: &t.nodes, liveness: &t.liveness}
 	t.status = statusReader{cfg: &t.cfg, pauses: &t.pauses, nodes: &t.nodes, records: &t.records, liveness: &t.liveness, leases: &t.leases, failures: &t.failures}
 	t.addresses = addressBook{cfg: &t.cfg, nodes: &t.nodes, records: &t.records, liveness: &t.liveness}
-	t.registrar = registrar{nodes: &t.nodes, records: &t.records, liveness: &t.liveness, newNodes: make(chan struct{}, maxConcurrentNewNodes)}
+	t.registrar = registrar{nodes: &t.nodes, records: &t.records, liveness: &t.liveness}
 	t.SetCounters(&Counters{})
 	return t, nil
 }
@@ -89,8 +89,8 @@ func (t *Tracker) SetLeases(cfg Config) { t.cfg.SetLeases(cfg) }
 // Pace reports whether the metasrv leader keeps up with the heartbeats, and how it slows them down.
 func (t *Tracker) Pace() Pace { return t.pacer.Pace() }
 
-// SetLeaderChangeTime sets how long the next metasrv leader may need to renew all leases. If that is
-// more than half a lease, Pace asks for an extended lease even while this leader keeps up.
+// SetLeaderChangeTime sets how long the next metasrv leader may need to renew all leases. If that
+// is more than half a lease, Pace asks for an extended lease even while this leader keeps up.
 func (t *Tracker) SetLeaderChangeTime(d time.Duration) { t.pacer.SetLeaderChangeTime(d) }
 
 // InheritedLeaseExpiry returns the time by which all leases granted by previous metasrv leaders

@@ -176,8 +176,8 @@ func LeaderBehind(delay, interval, lease time.Duration, canExtend bool) Problem 
 	return Problem{text, "Upgrade all members, so that it can lengthen them. " + overloadRemedy + ". Then wait: " + cmdAwaitCatchUp}
 }
 
-// LeaseTooShortForLeaderChange describes a cluster that is too large for its configured lease. granted
-// is the lease in effect.
+// LeaseTooShortForLeaderChange describes a cluster that is too large for its configured lease.
+// granted is the lease in effect.
 func LeaseTooShortForLeaderChange(leaderChange, configured, granted time.Duration) Problem {
 	text := fmt.Sprintf("a new metasrv leader may need %s to renew all leases of this large cluster, which is too long for the lease of %s",
 		leaderChange.Round(100*time.Millisecond), configured)
