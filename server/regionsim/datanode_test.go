@@ -85,7 +85,7 @@ func (c *cluster) addNode(rate float64) *datanode {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	id := uint64(len(c.nodes) + 1)
-	n := &datanode{c: c, id: id, ip: fmt.Sprintf("10.0.1.%d", id), rate: rate, port: 1, disk: newDisk(fmt.Sprintf("disk-%d", id))}
+	n := &datanode{c: c, id: id, ip: fmt.Sprintf("10.%d.1.%d", id/256, id%256), rate: rate, port: 1, disk: newDisk(fmt.Sprintf("disk-%d", id))}
 	n.name = n.ip
 	c.nodes = append(c.nodes, n)
 	return n

@@ -24,7 +24,8 @@
 //
 // The server, its leader loops, the heartbeats and the client library are real. They use gRPC
 // over a network in memory. Two parts are models: the state machine has no log, and a datanode
-// keeps the logs of its replicas in memory.
+// keeps the logs of its replicas in memory. Computation takes no simulated time, so throttled
+// reads are never late here; .ci/long scale tests them with real members.
 //
 // A failed schedule prints its events. These environment variables select what runs:
 //

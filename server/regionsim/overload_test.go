@@ -1,10 +1,13 @@
 package regionsim
 
 import (
+	"os"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/client/clienttest"
 	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/internal/health"
 )
@@ -135,4 +138,33 @@ func TestOverloadDuringAnUpgrade(t *testing.T) {
 	}) {
 		t.Error(problem)
 	}
+}
+
+// The configured lease is too short for a leader change with this many datanodes. The next leader
+// keeps the extended lease, and failover waits for it.
+func TestLargeClusterKeepsExtendedLease(t *testing.T) {
+	if os.Getenv("LARGE") == "" {
+		t.Skip("runs 1,600 datanodes; set LARGE=1, or run .ci/long scale")
+	}
+	const nodes = 1600
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // the estimate depends on the processors
+	runScenario(t, 3, noRepairs, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		leader, followers, _ := c.roles(region)
+		for range nodes {
+			c.addNode(1).start()
+		}
+		time.Sleep(interval)
+		must(c.operator.Router().Create(c.ctx, clienttest.HashTable("wide", nodes, 1)))(c)
+		c.eventually("an extended lease", func() bool { return time.Until(leader.leaseEnd()) > 2*lease })
+
+		c.changeLeader()
+		c.wantLeasesFor(lease, leader, region)
+		if notices := strings.Join(c.healthStatus().Notices, "; "); !contains(notices, "extended to 10s", "metactl config set lease 5s") {
+			t.Errorf("the notices are %q", notices)
+		}
+		leader.change(func() { leader.partitioned = true })
+		leader.setPartitioned()
+		c.eventually("another node has a lease", func() bool { return followers[0].hasLease(region) || followers[1].hasLease(region) })
+	})
 }
