@@ -492,6 +492,7 @@ linters:
             - github.com/metasrv/metasrv/internal/loadgen
             - github.com/metasrv/metasrv/internal/proc
             - github.com/metasrv/metasrv/proto/metasrv/v1
+            - github.com/metasrv/metasrv/router/partition
           deny: *own
         loadgen:
           list-mode: lax

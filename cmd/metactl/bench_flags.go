@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"math"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -18,6 +19,11 @@ func addKeepFlag(o *bench.Options, f *pflag.FlagSet) {
 func addReadFlags(o *bench.Options, f *pflag.FlagSet) {
 	f.StringVar(&o.ReadLevel, "read-level", bench.ReadLevelLinearizable, "`LEVEL` read level: linearizable or stale")
 	f.StringVar(&o.Members, "members", bench.MembersLeader, "`WHICH` members that get the requests: leader, followers or all")
+}
+
+func addNodeFlags(count *int, firstID *uint64, f *pflag.FlagSet) {
+	f.IntVar(count, "nodes", 0, "`N` datanodes to simulate (required)")
+	f.Uint64Var(firstID, "first-node-id", bench.MinNodeID, "`ID` id of the first simulated datanode")
 }
 
 func addPrefixFlag(k *bench.KeySpace, f *pflag.FlagSet) {
@@ -109,7 +115,7 @@ func (a *app) benchTableCommand() *cobra.Command {
 		"Measures the creation of tables: Router.Create reserves the regions, and Catalog.CommitTable makes the table visible.\n"+
 			"The command simulates datanodes, which store no rows. So it refuses a cluster with real datanodes.",
 		t, func(o *bench.Options, f *pflag.FlagSet) {
-			f.IntVar(&t.Nodes, "nodes", 0, "`N` datanodes to simulate (required)")
+			addNodeFlags(&t.Nodes, &t.FirstNodeID, f)
 			f.Uint32Var(&t.Regions, "regions", 10, "`N` regions of a table")
 			f.Uint32Var(&t.Replicas, "replicas", 2, "`N` replicas of a region")
 			addKeepFlag(o, f)
@@ -132,17 +138,18 @@ func (a *app) benchHeartbeatCommand() *cobra.Command {
 			"The latency is the time from a heartbeat to its response. A lease counts as lost if it ends before the next one is\n"+
 			"granted. The /metrics of the members tell their processor time and memory, changes of the metasrv leader, and nodes\n"+
 			"that were found to have failed. The processor time and the delay of the simulated nodes show how much of the\n"+
-			"latency is their own.\n\n"+
+			"latency is their own. A line is the report of one replica in a heartbeat; unchanged replicas need none.\n\n"+
 			"--clients and --conns apply to the creation of the tables.",
 		h, func(o *bench.Options, f *pflag.FlagSet) {
-			f.IntVar(&h.Nodes, "nodes", 0, "`N` datanodes to simulate (required)")
-			f.Uint32Var(&h.ReplicasPerNode, "regions", 1000, "`N` replicas on each node, of different regions")
+			addNodeFlags(&h.Nodes, &h.FirstNodeID, f)
+			f.Uint32Var(&h.ReplicasPerNode, "regions", 1000, "`N` replicas on each node, of different regions; rounded up to whole tables")
 			f.Uint32Var(&h.Replicas, "replicas", 1, "`N` replicas of a region, each on another node")
 			f.Uint32Var(&h.RegionsPerTable, "regions-per-table", 10, "`N` regions of a table")
 			f.DurationVar(&h.Interval, "interval", 0, "`TIME` time between two heartbeats; 0: as metasrv asks")
 			f.UintVar(&h.Restarts, "restarts", 0, "`N` times that all nodes restart at once, after the measurement")
-			f.Var((*percentFlag)(&h.ChangedPercent), "changed", "`PERCENT` share of a node's replicas that is written between two heartbeats")
+			f.Var((*percentFlag)(&h.ChangedPercent), "changed", "`PERCENT` share of a node's replicas that is written between two heartbeats; rounded up")
 			addKeepFlag(o, f)
+			f.Lookup("count").Hidden, f.Lookup("rate").Hidden = true, true // refused with advice
 			clients := f.Lookup("clients")
 			clients.DefValue = heartbeatSetupClients
 			_ = clients.Value.Set(heartbeatSetupClients) // can't fail for this constant
@@ -162,7 +169,7 @@ func (*percentFlag) Type() string { return "percent" }
 // Set parses a percentage from 0 to 100.
 func (p *percentFlag) Set(s string) error {
 	var v float64
-	if _, err := fmt.Sscanf(s, "%g", &v); err != nil || v < 0 || v > 100 {
+	if _, err := fmt.Sscanf(s, "%g", &v); err != nil || math.IsNaN(v) || v < 0 || v > 100 {
 		return fmt.Errorf("%q is not a percentage from 0 to 100, such as 5%%", s)
 	}
 	*p = percentFlag(v)

@@ -180,6 +180,8 @@ func TestBenchFlagsAreChecked(t *testing.T) {
 	for _, args := range [][]string{
 		{"put", "--clients", "0"}, {"route", "--tables-per-call", "0"}, {"create-table", "--nodes", "0"}, {"create-table", "--nodes", "1"}, {"put", "--duration", "0"}, {"put", "--value-size", "0"}, {"put", "--prefix", ""},
 		{"range", "--read-level", "fresh"}, {"range", "--members", "m1"}, {"put", "--keys", "0"},
+		{"heartbeat", "--changed", "NaN"}, {"put", "--rate", "Inf"}, {"heartbeat", "--interval", "1h"}, {"heartbeat", "--first-node-id", "1", "--nodes", "1"},
+		{"heartbeat", "--regions-per-table", "999999", "--nodes", "1"}, {"create-table", "--regions", "999999", "--nodes", "2"},
 		{"watch", "--watches", "0"}, {"txn", "--prefix", ""},
 		{"heartbeat", "--nodes", "0"}, {"heartbeat", "--changed", "101%"}, {"heartbeat", "--regions", "0", "--nodes", "3"}, {"heartbeat", "--replicas", "2", "--nodes", "1"},
 	} {

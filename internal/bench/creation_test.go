@@ -17,7 +17,7 @@ import (
 func creationOf(table uint64) *metasrvpb.RouteResponse {
 	return &metasrvpb.RouteResponse{
 		Header: &metasrvpb.ResponseHeader{Revision: 300},
-		Peers:  []*metasrvpb.Peer{{Id: firstNodeID, Addr: "a"}, {Id: firstNodeID + 300, Addr: "b"}, {Id: firstNodeID + 1}},
+		Peers:  []*metasrvpb.Peer{{Id: MinNodeID, Addr: "a"}, {Id: MinNodeID + 300, Addr: "b"}, {Id: MinNodeID + 1}},
 		TableRoutes: []*metasrvpb.TableRoute{{
 			Table: &metasrvpb.Table{Id: table, TableName: &metasrvpb.TableName{TableName: "t"}},
 			RegionRoutes: []*metasrvpb.RegionRoute{
@@ -42,7 +42,7 @@ func encodedMessage(t *testing.T, m proto.Message) []byte {
 }
 
 func TestBenchCommitsWhatWasCreated(t *testing.T) {
-	incarnation := func(node uint64) (uint64, bool) { return node - firstNodeID + 40, true }
+	incarnation := func(node uint64) (uint64, bool) { return node - MinNodeID + 40, true }
 	var c createdTable
 	for _, table := range []uint64{1025, 1026} { // the second response reuses the lists of the first
 		if err := c.decode(encodedMessage(t, creationOf(table))); err != nil {
@@ -57,10 +57,10 @@ func TestBenchCommitsWhatWasCreated(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := &metasrvpb.CommitTableRequest{TableId: table, CreationToken: 1<<63 | 5, Replicas: []*metasrvpb.CreatedReplica{
-			{RegionId: table << 32, ReplicaId: 7, NodeId: firstNodeID + 300, Incarnation: 340},
-			{RegionId: table << 32, ReplicaId: 8, NodeId: firstNodeID, Incarnation: 40},
-			{RegionId: table << 32, ReplicaId: 900, NodeId: firstNodeID + 1, Incarnation: 41},
-			{RegionId: table<<32 | 1, ReplicaId: 10, NodeId: firstNodeID, Incarnation: 40},
+			{RegionId: table << 32, ReplicaId: 7, NodeId: MinNodeID + 300, Incarnation: 340},
+			{RegionId: table << 32, ReplicaId: 8, NodeId: MinNodeID, Incarnation: 40},
+			{RegionId: table << 32, ReplicaId: 900, NodeId: MinNodeID + 1, Incarnation: 41},
+			{RegionId: table<<32 | 1, ReplicaId: 10, NodeId: MinNodeID, Incarnation: 40},
 		}}
 		if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {
 			t.Error(diff)

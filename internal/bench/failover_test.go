@@ -10,7 +10,6 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/heartbeat"
-	"github.com/metasrv/metasrv/internal/loadgen"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/observed"
@@ -34,17 +33,8 @@ func BenchmarkFailover(b *testing.B) {
 }
 
 func benchmarkFailover(b *testing.B, led uint32) {
-	cfg := server.Default()
-	cfg.NodeID, cfg.DataDir, cfg.Logger = "m1", b.TempDir(), discardLogger
-	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	s, err := server.Start(cfg)
-	if err != nil {
-		b.Fatal(err)
-	}
+	s, cluster := startCluster(b)
 	defer s.Close()
-	if err := s.WaitReady(b.Context()); err != nil {
-		b.Fatal(err)
-	}
 	h := &HeartbeatBenchmark{Nodes: 4, ReplicasPerNode: 3 * led, Replicas: 3, RegionsPerTable: 500}
 	p, err := NewRunner("failover", h, Options{Clients: 1, Conns: 1, Duration: time.Second, Timeout: time.Minute, Keep: true})
 	if err != nil {
@@ -53,18 +43,11 @@ func benchmarkFailover(b *testing.B, led uint32) {
 	clean := p.workload.clean
 	p.workload.clean = func(ctx context.Context, c *client.Client) ([]string, error) {
 		if len(h.nodes) > 0 {
-			killFirstNode(b, h, s, cfg.RegionLease)
+			killFirstNode(b, h, s, server.Default().RegionLease)
 		}
 		return clean(ctx, c)
 	}
-	if _, err := p.Run(b.Context(), Cluster{
-		Client: client.Config{Endpoints: []string{s.GRPCAddr()}, Logger: discardLogger},
-		Members: func(context.Context) []Member {
-			return []Member{{ID: cfg.NodeID, Endpoint: s.GRPCAddr(), Leader: true, Ready: true}}
-		},
-		Print:    func(string) {},
-		Progress: func(string) func(loadgen.Progress) { return func(loadgen.Progress) {} },
-	}); err != nil {
+	if _, err := p.Run(b.Context(), cluster); err != nil {
 		b.Fatal(err)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"runtime/debug"
 	"slices"
-	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -24,6 +23,8 @@ import (
 type HeartbeatBenchmark struct {
 	// Nodes is the number of simulated datanodes.
 	Nodes int
+	// FirstNodeID is the id of the first simulated datanode. 0 means MinNodeID.
+	FirstNodeID uint64
 	// ReplicasPerNode is the number of replicas on each node, each of a different region.
 	ReplicasPerNode uint32
 	// Replicas is the number of replicas of a region, and RegionsPerTable the number of regions of
@@ -57,20 +58,16 @@ const gcPercent = 300
 func (h *HeartbeatBenchmark) buildWorkload(o *Options) (workload, error) {
 	t := &h.tables
 	t.Nodes, t.Regions, t.Replicas, t.onCreated = h.Nodes, h.RegionsPerTable, h.Replicas, h.recordPlacement
+	t.FirstNodeID = h.FirstNodeID
 	switch {
-	case t.Nodes == 0:
-		return workload{}, optionErrorf("--nodes is missing: the number of datanodes to simulate, for example --nodes 100")
-	case t.Nodes < int(t.Replicas):
-		return workload{}, optionErrorf("--nodes is %d; each of the --replicas %d of a region needs a node of its own", t.Nodes, t.Replicas)
-	case h.ReplicasPerNode < 1 || t.Replicas < 1 || t.Regions < 1:
-		return workload{}, optionErrorf("--regions, --replicas and --regions-per-table must be at least 1")
-	case h.Interval < 0:
-		return workload{}, optionErrorf("--interval is %v; it can't be negative", h.Interval)
+	case h.ReplicasPerNode < 1:
+		return workload{}, optionErrorf("--regions must be at least 1")
+	case h.Interval < 0 || h.Interval >= firstLeaseTimeout:
+		return workload{}, optionErrorf("--interval is %v; it must be positive, and shorter than the lease", h.Interval)
 	case o.Count > 0 || o.Rate > 0:
 		return workload{}, optionErrorf("--count and --rate do not apply to heartbeats; use --duration and --interval")
 	}
-	t.prefix = "h" + strconv.FormatInt(time.Now().UnixMilli(), 36) + "_"
-	if err := t.buildTemplate(); err != nil {
+	if err := t.prepare("h", "--regions-per-table"); err != nil {
 		return workload{}, err
 	}
 	return workload{
@@ -80,7 +77,7 @@ func (h *HeartbeatBenchmark) buildWorkload(o *Options) (workload, error) {
 			return h.run(ctx, cluster, c, l, o)
 		},
 		clean:    func(ctx context.Context, c *client.Client) ([]string, error) { return h.dropTables(ctx, c, o) },
-		itemUnit: "regions", itemsPerOp: int(h.ReplicasPerNode),
+		itemUnit: "regions", itemsPerOp: h.meanReplicas(),
 		settings: map[string]any{
 			"nodes": t.Nodes, "regions": h.ReplicasPerNode, "replicas": t.Replicas, "regions_per_table": t.Regions,
 			"interval_ms": h.Interval.Milliseconds(), "changed_percent": h.ChangedPercent, "restarts": h.Restarts,
@@ -92,6 +89,12 @@ func (h *HeartbeatBenchmark) buildWorkload(o *Options) (workload, error) {
 func (h *HeartbeatBenchmark) tableCount() uint64 {
 	perTable := uint64(h.RegionsPerTable) * uint64(h.Replicas)
 	return (uint64(h.Nodes)*uint64(h.ReplicasPerNode) + perTable - 1) / perTable
+}
+
+// meanReplicas returns the mean number of replicas on a node. It exceeds ReplicasPerNode if
+// tableCount has rounded up.
+func (h *HeartbeatBenchmark) meanReplicas() float64 {
+	return float64(h.tableCount()) * float64(h.RegionsPerTable) * float64(h.Replicas) / float64(h.Nodes)
 }
 
 // run creates the tables, starts the heartbeats of the nodes, and measures.
@@ -166,7 +169,7 @@ func (h *HeartbeatBenchmark) startAllNodes(ctx context.Context, cluster Cluster,
 	for i, placed := range h.placed {
 		var err error
 		if restart == 0 {
-			nodes[i], err = h.newNode(cluster, nodeID(i), placed.replicas, 0)
+			nodes[i], err = h.newNode(cluster, h.tables.FirstNodeID+uint64(i), placed.replicas, 0)
 			placed.replicas = nil
 		} else {
 			nodes[i], err = h.nodes[i].successor(cluster, restart)
@@ -280,7 +283,7 @@ func (h *HeartbeatBenchmark) measure(ctx context.Context, cluster Cluster, c *cl
 	res := &loadgen.Result{Began: began, Ended: ended, Latency: sum.latency, Errors: sum.errors, LongestPause: pause}
 	stats := h.stats(sum, before, after, ended.Sub(began))
 	stats = append(stats, leaderStats(usedBefore, used)...)
-	return res, slices.Concat(stats, usageStats(usedBefore, used, ended.Sub(began), sum, h.ReplicasPerNode), ownStats)
+	return res, slices.Concat(stats, usageStats(usedBefore, used, ended.Sub(began), sum, h.meanReplicas()), ownStats)
 }
 
 // stopNodes stops the heartbeat loops, and waits for them to exit.
@@ -297,9 +300,13 @@ func (h *HeartbeatBenchmark) stopNodes() {
 func (h *HeartbeatBenchmark) dropTables(ctx context.Context, c *client.Client, o *Options) ([]string, error) {
 	h.stopNodes()
 	if !o.Keep && h.stop != nil {
-		nodes, err := startNodes(ctx, c, h.Nodes)
+		// Fail early if the cluster is down, because the nodes would retry for minutes.
+		if _, err := c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Limit: 1}); err != nil {
+			return h.tables.describeCreated(), err
+		}
+		nodes, err := startNodes(ctx, c, h.tables.FirstNodeID, h.Nodes)
 		if err != nil {
-			return nil, err
+			return h.tables.describeCreated(), err
 		}
 		h.tables.nodes = nodes
 	}
@@ -315,7 +322,7 @@ func (h *HeartbeatBenchmark) recordPlacement(name []byte, c *createdTable) error
 	table := &metasrvpb.TableName{CatalogName: catalogName, SchemaName: SchemaName, TableName: string(name)}
 	leads := uint64(0)
 	for _, r := range c.replicas {
-		i := c.peers[r.node] - firstNodeID
+		i := c.peers[r.node] - h.tables.FirstNodeID
 		if i >= uint64(len(h.placed)) {
 			return errUnknownNode
 		}

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -157,7 +158,7 @@ func (n *heartbeatNode) trackLeaseIfLeader(r *metasrvpb.RegionStat) {
 func (n *heartbeatNode) collectReport(context.Context) (client.HeartbeatReport, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	count := int(float64(len(n.replicas)) * float64(n.bench.ChangedPercent) / 100)
+	count := int(math.Ceil(float64(len(n.replicas)) * n.bench.ChangedPercent / 100))
 	if n.readOnly {
 		count = 0
 	}

@@ -100,7 +100,7 @@ func (h *HeartbeatBenchmark) stats(f heartbeatStats, before, after client.Keeper
 
 // usageStats returns how much processor time and memory the members used. It omits processes that
 // were restarted during the measurement.
-func usageStats(before, after map[string]memberMetrics, d time.Duration, f heartbeatStats, replicas uint32) []loadgen.Stat {
+func usageStats(before, after map[string]memberMetrics, d time.Duration, f heartbeatStats, replicas float64) []loadgen.Stat {
 	var stats []loadgen.Stat
 	cpu, known := 0.0, len(after) > 0
 	for _, id := range slices.Sorted(maps.Keys(after)) {
@@ -118,10 +118,11 @@ func usageStats(before, after map[string]memberMetrics, d time.Duration, f heart
 			loadgen.Stat{Name: fmt.Sprintf("cores_used_by_%s_%s", role, id), Value: (is.cpuSeconds - was.cpuSeconds) / d.Seconds()},
 			loadgen.Stat{Name: fmt.Sprintf("resident_mb_of_%s_%s", role, id), Value: float64(is.resident >> 20)})
 	}
-	if reports := float64(f.latency.Count()) * float64(replicas) / 1e6; known && reports > 0 {
-		stats = append(stats,
-			loadgen.Stat{Name: "cpu_seconds_per_million_region_reports", Value: cpu / reports},
-			loadgen.Stat{Name: "cpu_seconds_per_million_lines", Value: cpu / (float64(f.regionReports) / 1e6)})
+	if reports := float64(f.latency.Count()) * replicas / 1e6; known && reports > 0 {
+		stats = append(stats, loadgen.Stat{Name: "cpu_seconds_per_million_region_reports", Value: cpu / reports})
+	}
+	if known && f.regionReports > 0 {
+		stats = append(stats, loadgen.Stat{Name: "cpu_seconds_per_million_lines", Value: cpu / (float64(f.regionReports) / 1e6)})
 	}
 	return stats
 }

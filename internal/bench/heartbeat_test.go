@@ -15,7 +15,7 @@ import (
 func beatingNodeOf(t *testing.T, replicas ...*metasrvpb.RegionStat) *heartbeatNode {
 	t.Helper()
 	h := &HeartbeatBenchmark{ChangedPercent: 50}
-	n, err := h.newNode(Cluster{Client: client.Config{Endpoints: []string{"127.0.0.1:1"}}}, firstNodeID, replicas, 0)
+	n, err := h.newNode(Cluster{Client: client.Config{Endpoints: []string{"127.0.0.1:1"}}}, MinNodeID, replicas, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,6 +51,13 @@ func TestBeatingNodeWrites(t *testing.T) {
 	}
 	if got := written(); got != "2" {
 		t.Errorf("then region %s is written", got)
+	}
+}
+
+func TestSmallNodeWritesOneReplica(t *testing.T) {
+	report, err := beatingNodeOf(t, simulated(1, metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER)).collectReport(t.Context())
+	if err != nil || report.RegionStats[0].Wcus == 0 {
+		t.Errorf("report %v, error %v", report, err)
 	}
 }
 

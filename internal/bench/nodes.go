@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -9,13 +10,14 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/loadgen"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// firstNodeID is the id of the first simulated datanode. Real nodes are unlikely to have such
-// ids.
-const firstNodeID = 900_000_001
+// MinNodeID is the lowest id of a simulated datanode. Real nodes are unlikely to have such ids.
+const MinNodeID = 900_000_001
 
 // simulatedNodes is a set of fake datanodes. They send heartbeats without replicas, and acknowledge
 // every instruction.
@@ -26,10 +28,8 @@ type simulatedNodes struct {
 }
 
 func nodeAddr(id uint64) string {
-	return fmt.Sprintf("metactl-bench-%d.invalid:4001", id-firstNodeID+1)
+	return fmt.Sprintf("metactl-bench-%d.invalid:4001", id-MinNodeID+1)
 }
-
-func nodeID(i int) uint64 { return uint64(firstNodeID + i) }
 
 // nodeInfo returns the registration data of a simulated datanode. metasrv identifies a process by
 // its nonce, so the nonce is derived from the id to avoid looking like a restart.
@@ -40,35 +40,49 @@ func nodeInfo(id uint64) *metasrvpb.NodeInfo {
 	}
 }
 
-// checkNoRealDatanodes returns an error if the cluster has real datanodes, because the benchmark's
-// fake regions could be placed on them.
-func checkNoRealDatanodes(ctx context.Context, c *client.Client) error {
-	resp, err := c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})
-	if err != nil {
-		return err
-	}
-	for _, n := range resp.GetNodes() {
-		if n.GetPeer().GetId() < firstNodeID && n.GetState() != metasrvpb.NodeState_NODE_STATE_DOWN {
-			return optionErrorf("the cluster has real datanodes, such as %s, and would place simulated regions on them. "+
-				"Measure the creation of tables on a cluster without datanodes", fmt.Sprintf("%d (%s)", n.GetPeer().GetId(), n.GetPeer().GetAddr()))
+// otherRunTimeout limits the wait for the simulated datanodes of another run to fall silent.
+const otherRunTimeout = time.Minute
+
+// awaitNoOtherDatanodes makes sure that regions are placed only on the count nodes from firstID on.
+// It refuses real datanodes, and waits while simulated ones of an earlier run still count as live.
+func awaitNoOtherDatanodes(ctx context.Context, c *client.Client, firstID uint64, count int) error {
+	for deadline := time.Now().Add(otherRunTimeout); ; {
+		resp, err := c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})
+		if err != nil {
+			return err
+		}
+		var other uint64
+		for _, n := range resp.GetNodes() {
+			switch id := n.GetPeer().GetId(); {
+			case id < MinNodeID && n.GetState() != metasrvpb.NodeState_NODE_STATE_DOWN:
+				return optionErrorf("the cluster has real datanodes, such as %d (%s), and would place simulated regions on them. "+
+					"Measure the creation of tables on a cluster without datanodes", id, n.GetPeer().GetAddr())
+			case (id < firstID || id >= firstID+uint64(count)) && n.GetState() == metasrvpb.NodeState_NODE_STATE_LIVE:
+				other = id
+			}
+		}
+		switch {
+		case other == 0:
+			return nil
+		case time.Now().After(deadline):
+			return fmt.Errorf("datanode %d is live, and doesn't belong to this run. Stop the benchmark that simulates it", other)
+		case !loadgen.Sleep(ctx, time.Second):
+			return ctx.Err()
 		}
 	}
-	return nil
 }
 
 // registrationTimeout limits the wait for the registrations of all simulated datanodes.
 const registrationTimeout = 2 * time.Minute
 
 // startNodes registers count simulated datanodes, which send heartbeats until they are stopped.
-func startNodes(ctx context.Context, c *client.Client, count int) (*simulatedNodes, error) {
+func startNodes(ctx context.Context, c *client.Client, firstID uint64, count int) (*simulatedNodes, error) {
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	b := &simulatedNodes{tasks: map[uint64]*client.HeartbeatTask{}, stop: stop, work: &errgroup.Group{}}
-	var registered sync.WaitGroup
-	failed := make(chan error, count)
+	registered, failed := make(chan struct{}, count), make(chan error, count)
 	for i := range count {
-		id := nodeID(i)
-		registered.Add(1)
-		once := sync.OnceFunc(registered.Done)
+		id := firstID + uint64(i)
+		once := sync.OnceFunc(func() { registered <- struct{}{} })
 		task := client.NewHeartbeatTask(c, client.HeartbeatConfig{
 			Peer: &metasrvpb.Peer{Id: id, Addr: nodeAddr(id)}, NodeInfo: nodeInfo(id),
 			OnRegistered:  func(uint64) { once() },
@@ -84,22 +98,24 @@ func startNodes(ctx context.Context, c *client.Client, count int) (*simulatedNod
 			return err
 		})
 	}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		registered.Wait()
-	}()
 	var err error
-	select {
-	case <-done:
-		return b, nil
-	case err = <-failed:
-	case <-time.After(registrationTimeout):
-		err = fmt.Errorf("not all %d simulated datanodes have registered within %s. See: metactl status", count, registrationTimeout)
-	case <-ctx.Done():
-		err = ctx.Err()
+	for missing, timeout := count, time.After(registrationTimeout); err == nil; {
+		select {
+		case <-registered:
+			if missing--; missing == 0 {
+				return b, nil
+			}
+		case err = <-failed:
+		case <-timeout:
+			err = fmt.Errorf("not all %d simulated datanodes have registered within %s. See: metactl status", count, registrationTimeout)
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
 	}
 	b.stopHeartbeats()
+	if errors.Is(err, metasrv.ErrNodeRemoved) {
+		err = fmt.Errorf("a simulated datanode was removed from this cluster, so its id can't be used again. Add --first-node-id %d", firstID+uint64(count))
+	}
 	return nil, err
 }
 

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/metasrv/metasrv/internal/loadgen"
@@ -67,6 +68,8 @@ func (o *Options) validateAndSetDefaults() error {
 		return optionErrorf("--conns is %d; it can't be negative", o.Conns)
 	case o.Duration < 0 || o.Duration == 0 && o.Count == 0:
 		return optionErrorf("--duration is %v; it must be above zero", o.Duration)
+	case math.IsNaN(o.Rate) || math.IsInf(o.Rate, 0):
+		return optionErrorf("--rate is %g; write a number, or 0 for no limit", o.Rate)
 	case o.Warmup < 0 || o.Rate < 0:
 		return optionErrorf("--warmup and --rate can't be negative")
 	case o.ReadLevel != "" && o.ReadLevel != ReadLevelLinearizable && o.ReadLevel != ReadLevelStale:

@@ -38,7 +38,7 @@ func (r *RouteBenchmark) buildWorkload(o *Options) (workload, error) {
 	return workload{
 		setUp:       func(ctx context.Context, c *client.Client) error { return r.encodeRequests(ctx, c, o) },
 		newClientOp: r.newClientOp,
-		itemUnit:    "routes", itemsPerOp: r.TablesPerCall,
+		itemUnit:    "routes", itemsPerOp: float64(r.TablesPerCall),
 		settings: map[string]any{"schema": r.Name, "tables_per_call": r.TablesPerCall},
 	}, nil
 }

@@ -59,7 +59,7 @@ type workload struct {
 	// itemUnit names what a batch operation processes, such as "routes", and itemsPerOp is the
 	// batch size. Both are unset for single-item operations.
 	itemUnit   string
-	itemsPerOp int
+	itemsPerOp float64
 	settings   map[string]any
 }
 
@@ -113,8 +113,14 @@ func (p *Runner) Run(ctx context.Context, cluster Cluster) (*loadgen.Report, err
 		cluster.Print(w.writeNotice)
 	}
 	result, stats, err := p.runWorkload(ctx, cluster, c, l)
+	if w.clean != nil && !o.Keep && err == nil {
+		cluster.Print("The measurement has ended. Cleaning up.")
+	}
 	left, cleanErr := w.cleanUp(ctx, c)
 	if err != nil {
+		for _, what := range left {
+			cluster.Print("left behind: " + what)
+		}
 		return nil, err
 	}
 	settings := o.reportSettings()

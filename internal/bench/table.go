@@ -1,9 +1,11 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +18,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/loadgen"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router/partition"
 )
 
 // CreateTableBenchmark benchmarks table creation: Router.Create and Catalog.CommitTable. It
@@ -23,6 +26,8 @@ import (
 type CreateTableBenchmark struct {
 	// Nodes is the number of simulated datanodes.
 	Nodes int
+	// FirstNodeID is the id of the first simulated datanode. 0 means MinNodeID.
+	FirstNodeID uint64
 	// Regions is the number of regions of a table, and Replicas the number of replicas of a region.
 	Regions, Replicas uint32
 
@@ -35,17 +40,28 @@ type CreateTableBenchmark struct {
 	onCreated func(name []byte, c *createdTable) error
 }
 
-func (t *CreateTableBenchmark) buildWorkload(o *Options) (workload, error) {
+// prepare validates the settings, and builds the request template. regionsFlag names the flag that
+// sets Regions.
+func (t *CreateTableBenchmark) prepare(namePrefix, regionsFlag string) error {
+	t.FirstNodeID = cmp.Or(t.FirstNodeID, MinNodeID)
 	switch {
-	case t.Nodes == 0:
-		return workload{}, optionErrorf("--nodes is missing: the number of datanodes to simulate, for example --nodes 10")
+	case t.Nodes < 1:
+		return optionErrorf("--nodes needs the number of datanodes to simulate, for example --nodes 10")
+	case t.Replicas < 1:
+		return optionErrorf("--replicas must be at least 1")
 	case t.Nodes < int(t.Replicas):
-		return workload{}, optionErrorf("--nodes is %d; each of the --replicas %d of a region needs a node of its own", t.Nodes, t.Replicas)
-	case t.Regions < 1 || t.Replicas < 1:
-		return workload{}, optionErrorf("--regions and --replicas must be at least 1")
+		return optionErrorf("--nodes is %d; each of the --replicas %d of a region needs a node of its own", t.Nodes, t.Replicas)
+	case t.Regions < 1 || t.Regions > partition.MaxPartitions:
+		return optionErrorf("%s is %d; a table has 1 to %d regions", regionsFlag, t.Regions, partition.MaxPartitions)
+	case t.FirstNodeID < MinNodeID || t.FirstNodeID > math.MaxUint32:
+		return optionErrorf("--first-node-id is %d; it must be from %d to %d", t.FirstNodeID, MinNodeID, uint32(math.MaxUint32))
 	}
-	t.prefix = "t" + strconv.FormatInt(time.Now().UnixMilli(), 36) + "_"
-	if err := t.buildTemplate(); err != nil {
+	t.prefix = namePrefix + strconv.FormatInt(time.Now().UnixMilli(), 36) + "_"
+	return t.buildTemplate()
+}
+
+func (t *CreateTableBenchmark) buildWorkload(o *Options) (workload, error) {
+	if err := t.prepare("t", "--regions"); err != nil {
 		return workload{}, err
 	}
 	return workload{
@@ -53,7 +69,7 @@ func (t *CreateTableBenchmark) buildWorkload(o *Options) (workload, error) {
 		setUp:       t.setUpCluster,
 		newClientOp: t.newClientOp,
 		clean:       func(ctx context.Context, c *client.Client) ([]string, error) { return t.dropTables(ctx, c, o) },
-		itemUnit:    "regions", itemsPerOp: int(t.Regions),
+		itemUnit:    "regions", itemsPerOp: float64(t.Regions),
 		settings: map[string]any{"nodes": t.Nodes, "regions": t.Regions, "replicas": t.Replicas},
 	}, nil
 }
@@ -64,18 +80,18 @@ func (t *CreateTableBenchmark) describeWrites(o *Options) string {
 		end = "and keeps them"
 	}
 	return fmt.Sprintf("Registers %d simulated datanodes, from id %d on, which stay registered. Creates tables %s.%s.%s… on them, %s.",
-		t.Nodes, firstNodeID, catalogName, SchemaName, t.prefix, end)
+		t.Nodes, t.FirstNodeID, catalogName, SchemaName, t.prefix, end)
 }
 
 func (t *CreateTableBenchmark) setUpCluster(ctx context.Context, c *client.Client) error {
-	if err := checkNoRealDatanodes(ctx, c); err != nil {
+	if err := awaitNoOtherDatanodes(ctx, c, t.FirstNodeID, t.Nodes); err != nil {
 		return err
 	}
 	_, err := c.Catalog().CreateSchema(ctx, &metasrvpb.CreateSchemaRequest{CatalogName: catalogName, SchemaName: SchemaName})
 	if err != nil && !errors.Is(err, metasrv.ErrSchemaExists) {
 		return err
 	}
-	t.nodes, err = startNodes(ctx, c, t.Nodes)
+	t.nodes, err = startNodes(ctx, c, t.FirstNodeID, t.Nodes)
 	return err
 }
 
@@ -134,6 +150,11 @@ func (t *CreateTableBenchmark) newClientOp(l *connPool, client int) loadgen.Op {
 	}
 }
 
+// describeCreated describes all that the run has created.
+func (t *CreateTableBenchmark) describeCreated() []string {
+	return []string{t.nodes.describeRegistrations(), fmt.Sprintf("tables %s.%s.%s…", catalogName, SchemaName, t.prefix)}
+}
+
 // dropTables drops the tables of this run. It also drops the schema if there are no other tables in
 // it.
 func (t *CreateTableBenchmark) dropTables(ctx context.Context, c *client.Client, o *Options) ([]string, error) {
@@ -141,14 +162,12 @@ func (t *CreateTableBenchmark) dropTables(ctx context.Context, c *client.Client,
 		return nil, nil // setup failed, so no tables exist
 	}
 	defer t.nodes.stopHeartbeats()
-	tables := fmt.Sprintf("tables %s.%s.%s…", catalogName, SchemaName, t.prefix)
-	left := []string{t.nodes.describeRegistrations()}
 	if o.Keep {
-		return append(left, tables), nil
+		return t.describeCreated(), nil
 	}
 	resp, err := c.ListTables(ctx, &metasrvpb.ListTablesRequest{CatalogName: catalogName, SchemaName: SchemaName})
 	if err != nil {
-		return append(left, tables), err
+		return t.describeCreated(), err
 	}
 	g, dropping := errgroup.WithContext(ctx)
 	g.SetLimit(64)
@@ -167,11 +186,12 @@ func (t *CreateTableBenchmark) dropTables(ctx context.Context, c *client.Client,
 		})
 	}
 	if err := g.Wait(); err != nil {
-		return append(left, tables), err
+		return t.describeCreated(), err
 	}
 	if err := t.awaitDrops(ctx, c); err != nil {
-		return append(left, tables), err
+		return t.describeCreated(), err
 	}
+	left := []string{t.nodes.describeRegistrations()}
 	if others {
 		return left, nil
 	}

@@ -46,7 +46,7 @@ func (w *WatchBenchmark) buildWorkload(o *Options) (workload, error) {
 			w.stopWatches()
 			return w.deleteKeys(ctx, c, o)
 		},
-		itemUnit: "events", itemsPerOp: w.Watches,
+		itemUnit: "events", itemsPerOp: float64(w.Watches),
 		settings: map[string]any{"watches": w.Watches, "value_size": w.ValueSize, "prefix": w.Prefix},
 	}, nil
 }

@@ -97,7 +97,7 @@ type Latencies struct {
 }
 
 // Report summarizes r. For batch operations, items is the unit and perOperation is the batch size.
-func (r *Result) Report(name string, settings map[string]any, items string, perOperation int) *Report {
+func (r *Result) Report(name string, settings map[string]any, items string, perOperation float64) *Report {
 	l := &r.Latency
 	rep := &Report{
 		Name: name, Settings: settings, Began: r.Began, Ended: r.Ended, Seconds: r.Ended.Sub(r.Began).Seconds(),
@@ -109,7 +109,7 @@ func (r *Result) Report(name string, settings map[string]any, items string, perO
 		LongestPauseMS: toMillis(r.LongestPause), Errors: r.Errors, LeftBehind: []string{}, bars: l.Bars(),
 	}
 	if items != "" {
-		rep.ItemsPerSecond = rep.PerSecond * float64(perOperation)
+		rep.ItemsPerSecond = rep.PerSecond * perOperation
 	}
 	return rep
 }
