@@ -27,6 +27,11 @@ func TestVoterWithoutAddressIsNamed(t *testing.T) {
 	if v := health.Evaluate(buildHealthInput([]probeResult{leader}, []*metasrvpb.Member{m1})); v.State != health.Healthy {
 		t.Errorf("alone, m1 is %s: %q", v.State, v.Problems)
 	}
+	restarted := probeResult{id: "m1", status: &metasrvpb.StatusResponse{Member: m1}}
+	v = health.Evaluate(buildHealthInput([]probeResult{restarted}, []*metasrvpb.Member{m1, {Id: "m2", Voter: true}}))
+	if v.State == health.Healthy || strings.Contains(strings.Join(v.Problems, ";"), "member remove") {
+		t.Errorf("without a leader, the cluster is %s: %q", v.State, v.Problems)
+	}
 }
 
 // A member that responds, but isn't ready, can't replace another one.
