@@ -61,7 +61,7 @@ type Config struct {
 	// no other member can. nil means raftfsm.DefaultLeaderPriority.
 	LeaderPriority *uint32
 
-	// LogStore is the format of the raft log. An existing data folder keeps its format.
+	// LogStore is the format of the raft log. It must match an existing data folder.
 	LogStore logstore.Kind
 
 	// TLS configures the gRPC and HTTP ports, and PeerTLS the raft port. Empty values mean

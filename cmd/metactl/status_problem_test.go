@@ -78,7 +78,7 @@ func exampleProblems() map[string][]health.Problem {
 		"LeaderBehind":                 {health.LeaderBehind(time.Second, time.Second, 3*time.Second, true), health.LeaderBehind(time.Second, time.Second, 3*time.Second, false)},
 		"SchedulerPaused":              {health.SchedulerPaused(time.Time{}, ""), health.SchedulerPaused(time.Unix(1, 0), "load test")},
 		"PolicyDowngraded":             {health.PolicyDowngraded("capacity", "the platform responded 410 Gone")},
-		"LeaseTooShortForLeaderChange": {health.LeaseTooShortForLeaderChange(2*time.Second, 3*time.Second, 10*time.Second)},
+		"LeaseTooShortForLeaderChange": {health.LeaseTooShortForLeaderChange(2*time.Second, 3*time.Second, 10*time.Second, 2*time.Second)},
 		"NodesFlapping":                {health.NodesFlapping(3, 0), health.NodesFlapping(3, 2)},
 		"TableDropsBlocked":            {health.TableDropsBlocked(2, 7)},
 		"BootstrapPending":             {health.BootstrapPending("m1", founders), health.BootstrapPending("m4", add)},

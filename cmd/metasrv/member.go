@@ -49,7 +49,7 @@ func (m *serverFlags) register(flags *pflag.FlagSet) {
 		"`STATE` what a member without data does: bootstrap a cluster (new), or wait until it is added to one (existing). "+
 			"Required for such a member, and ignored by others")
 	flags.StringVar(&m.logStore, "log-store", string(cfg.LogStore),
-		"`STORE` format of the log: boltdb, or wal, which is faster and newer. An existing data folder keeps its format")
+		"`STORE` format of the log: boltdb, or wal, which is faster and newer. It must match an existing data folder")
 	flags.Uint64Var(&m.logEntries, "log-entries", cfg.Log.Trailing,
 		"`N` log entries that are kept for members that lag, up to 1 GiB. A member that lags by more receives the whole state")
 	addIntervalFlags(flags, cfg)

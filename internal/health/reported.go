@@ -177,17 +177,17 @@ func LeaderBehind(delay, interval, lease time.Duration, canExtend bool) Problem 
 }
 
 // LeaseTooShortForLeaderChange describes a cluster that is too large for its configured lease.
-// granted is the lease in effect.
-func LeaseTooShortForLeaderChange(leaderChange, configured, granted time.Duration) Problem {
-	text := fmt.Sprintf("a new metasrv leader may need %s to renew all leases of this large cluster, which is too long for the lease of %s",
+// granted and interval are the lease and the heartbeat interval in effect.
+func LeaseTooShortForLeaderChange(leaderChange, configured, granted, interval time.Duration) Problem {
+	text := fmt.Sprintf("a new metasrv leader may need %s to renew all leases of this large cluster, which is over half of the configured lease of %s",
 		leaderChange.Round(100*time.Millisecond), configured)
 	if granted > configured {
-		text += fmt.Sprintf(". Leases are extended to %s, so failover takes that long", granted)
+		text += fmt.Sprintf(". The heartbeat interval is now %s. Leases are extended to %s, so failover takes that long", interval, granted)
 	}
 	if granted < 2*leaderChange {
 		text += ". Datanodes may refuse writes for a while when the metasrv leader changes"
 	}
-	return Problem{text, fmt.Sprintf("Give the members more CPU, or choose a longer lease: metactl config set lease %s", (3*leaderChange).Truncate(time.Second)+time.Second)}
+	return Problem{text, fmt.Sprintf("Give the members more CPU, or configure a lease that needs no extension: metactl config set lease %s", (3*leaderChange).Truncate(time.Second)+time.Second)}
 }
 
 const overloadRemedy = "If it lasts, give the members more CPU and check the network between them, or raise the lease and their heartbeat-interval"

@@ -160,7 +160,7 @@ func TestLargeClusterKeepsExtendedLease(t *testing.T) {
 
 		c.changeLeader()
 		c.wantLeasesFor(lease, leader, region)
-		if notices := strings.Join(c.healthStatus().Notices, "; "); !contains(notices, "extended to 10s", "metactl config set lease 5s") {
+		if notices := strings.Join(c.healthStatus().Notices, "; "); !contains(notices, "interval is now 2s", "extended to 10s", "metactl config set lease 5s") {
 			t.Errorf("the notices are %q", notices)
 		}
 		leader.change(func() { leader.partitioned = true })

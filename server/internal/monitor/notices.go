@@ -42,8 +42,8 @@ func (m *Monitor) Notices(now time.Time) (notices []string) {
 		if nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.Implausible == "" }); len(nodes) > 0 {
 			notices = append(notices, health.ImplausibleNodeStats(nodes[0].ID, nodes[0].Implausible, len(nodes)-1).String())
 		}
-		if d := t.Tracker.Pace().LeaderChangeTime; d > 0 {
-			notices = append(notices, health.LeaseTooShortForLeaderChange(d, t.Settings().Lease, t.Tracker.Config().Lease).String())
+		if pace := t.Tracker.Pace(); pace.LeaderChangeTime > 0 {
+			notices = append(notices, health.LeaseTooShortForLeaderChange(pace.LeaderChangeTime, t.Settings().Lease, t.Tracker.Config().Lease, pace.Interval).String())
 		}
 		if flapping := t.Scheduler.FlappingNodes(); len(flapping) > 0 {
 			notices = append(notices, health.NodesFlapping(flapping[0], len(flapping)-1).String())
