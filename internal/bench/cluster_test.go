@@ -5,6 +5,7 @@ import (
 	"io"
 	"math"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -67,16 +68,21 @@ func TestReportOfIdleNodes(t *testing.T) {
 func TestFailedCleanupNamesTheTables(t *testing.T) {
 	t.Parallel()
 	s, cluster := startCluster(t)
-	p := newHeartbeatRunner(t, 0)
-	clean := p.workload.clean
-	p.workload.clean = func(ctx context.Context, c *client.Client) ([]string, error) {
-		_ = s.Close()
-		ctx, cancel := context.WithTimeout(ctx, time.Millisecond)
-		defer cancel()
-		return clean(ctx, c)
+	members, stopped := cluster.Members, atomic.Bool{}
+	cluster.Members = func(ctx context.Context) []Member {
+		if stopped.Load() {
+			return nil
+		}
+		return members(ctx)
 	}
-	report, err := p.Run(t.Context(), cluster)
-	if err == nil || report == nil || !strings.Contains(strings.Join(report.LeftBehind, ";"), "tables ") {
+	cluster.Print = func(line string) {
+		if strings.Contains(line, "Cleaning up") {
+			_ = s.Close()
+			stopped.Store(true)
+		}
+	}
+	report, err := newHeartbeatRunner(t, 0).Run(t.Context(), cluster)
+	if err == nil || !strings.Contains(err.Error(), "no member responds") || report == nil || !strings.Contains(strings.Join(report.LeftBehind, ";"), "tables ") {
 		t.Errorf("report %+v, error %v", report, err)
 	}
 }
@@ -109,10 +115,10 @@ func TestRunAfterRemovalOfASimulatedNode(t *testing.T) {
 	_ = nodes.work.Wait() // the node stops when it is removed
 
 	_, err = newHeartbeatRunner(t, 0).Run(t.Context(), cluster)
-	if err == nil || !strings.Contains(err.Error(), "--first-node-id 900000004") {
+	if err == nil || !strings.Contains(err.Error(), "--first-node-id 901000001") {
 		t.Errorf("with the removed id: %v", err)
 	}
-	if _, err := newHeartbeatRunner(t, 900000004).Run(t.Context(), cluster); err != nil {
+	if _, err := newHeartbeatRunner(t, 901000001).Run(t.Context(), cluster); err != nil {
 		t.Errorf("with new ids: %v", err)
 	}
 }

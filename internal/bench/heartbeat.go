@@ -44,6 +44,8 @@ type HeartbeatBenchmark struct {
 	nodes  []*heartbeatNode
 	stop   context.CancelFunc
 	work   *errgroup.Group
+	// members is Cluster.Members.
+	members func(context.Context) []Member
 	// leaderlessScrapes counts the samples of the metrics that lack the metasrv leader.
 	leaderlessScrapes int
 	// lastResponse is the time of the latest heartbeat response to any node, in Unix nanoseconds.
@@ -63,7 +65,7 @@ func (h *HeartbeatBenchmark) buildWorkload(o *Options) (workload, error) {
 	case h.ReplicasPerNode < 1:
 		return workload{}, optionErrorf("--regions must be at least 1")
 	case h.Interval < 0 || h.Interval >= firstLeaseTimeout:
-		return workload{}, optionErrorf("--interval is %v; it must be positive, and shorter than the lease", h.Interval)
+		return workload{}, optionErrorf("--interval is %v; it must be at least 0 and below %v", h.Interval, firstLeaseTimeout)
 	case o.Count > 0 || o.Rate > 0:
 		return workload{}, optionErrorf("--count and --rate do not apply to heartbeats; use --duration and --interval")
 	}
@@ -99,7 +101,7 @@ func (h *HeartbeatBenchmark) meanReplicas() float64 {
 
 // run creates the tables, starts the heartbeats of the nodes, and measures.
 func (h *HeartbeatBenchmark) run(ctx context.Context, cluster Cluster, c *client.Client, l *connPool, o *Options) (*loadgen.Result, []loadgen.Stat, error) {
-	h.placed = newPlacedReplicas(h.Nodes)
+	h.placed, h.members = newPlacedReplicas(h.Nodes), cluster.Members
 	// Collect garbage less often, because the simulated nodes keep a large live heap.
 	defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))
 	failures := h.newFailureCounter(ctx, cluster, c)
@@ -298,12 +300,13 @@ func (h *HeartbeatBenchmark) stopNodes() {
 // dropTables drops the benchmark's tables. A drop completes only when the datanodes report its
 // replicas gone, so the simulated nodes are first restarted empty.
 func (h *HeartbeatBenchmark) dropTables(ctx context.Context, c *client.Client, o *Options) ([]string, error) {
-	h.stopNodes()
+	defer h.stopNodes()
 	if !o.Keep && h.stop != nil {
 		// Fail early if the cluster is down, because the nodes would retry for minutes.
-		if _, err := c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Limit: 1}); err != nil {
-			return h.tables.describeCreated(), err
+		if len(h.members(ctx)) == 0 {
+			return h.tables.describeCreated(), errors.New("no member responds")
 		}
+		h.stopNodes()
 		nodes, err := startNodes(ctx, c, h.tables.FirstNodeID, h.Nodes)
 		if err != nil {
 			return h.tables.describeCreated(), err

@@ -65,7 +65,7 @@ func awaitNoOtherDatanodes(ctx context.Context, c *client.Client, firstID uint64
 		case other == 0:
 			return nil
 		case time.Now().After(deadline):
-			return fmt.Errorf("datanode %d is live, and doesn't belong to this run. Stop the benchmark that simulates it", other)
+			return fmt.Errorf("datanode %d is live, and doesn't belong to this run. Stop the benchmark that simulates it, or wait until it counts as suspect", other)
 		case !loadgen.Sleep(ctx, time.Second):
 			return ctx.Err()
 		}
@@ -114,7 +114,7 @@ func startNodes(ctx context.Context, c *client.Client, firstID uint64, count int
 	}
 	b.stopHeartbeats()
 	if errors.Is(err, metasrv.ErrNodeRemoved) {
-		err = fmt.Errorf("a simulated datanode was removed from this cluster, so its id can't be used again. Add --first-node-id %d", firstID+uint64(count))
+		err = fmt.Errorf("%w. For this benchmark, add --first-node-id %d", err, firstID+1_000_000)
 	}
 	return nil, err
 }
