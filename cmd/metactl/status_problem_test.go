@@ -28,7 +28,7 @@ func exampleProblems() map[string][]health.Problem {
 		"MemberUnresponsive":    {health.MemberUnresponsive("m3", time.Minute)},
 		"MemberUnreachable":     {health.MemberUnreachable("m3", silent, true), health.MemberUnreachable("m3", silent, false)},
 		"EndpointUnknown":       {health.EndpointUnknown(silent, []string{"10.0.0.1:3002", "10.0.0.2:3002"})},
-		"MemberAddressUnknown":  {health.MemberAddressUnknown("m3")},
+		"MemberAddressUnknown":  {health.MemberAddressUnknown("m3", true), health.MemberAddressUnknown("m3", false)},
 		"MemberNotReady":        {health.MemberNotReady("m3", "its state is old", true), health.MemberNotReady("m4", "its state is old", false)},
 		"MemberNotJoined":       {health.MemberNotJoined("m4", add), health.MemberNotJoined("m4", founders)},
 		"NonVoterNotPromoted":   {health.NonVoterNotPromoted("m4")},

@@ -36,9 +36,8 @@ func buildHealthInput(results []probeResult, members []*metasrvpb.Member) health
 			continue
 		}
 		c.Members = append(c.Members, health.Member{ID: m.GetId(), Voter: m.GetVoter(), NonVoter: !m.GetVoter()})
-		// Without a leader, a restarted member may not have replayed the addresses yet.
-		if leader != nil && m.GetGrpcAddr() == "" && !health.HasKnownCause(c.Leader.GetProblems(), m.GetId()) {
-			c.ProbeProblems = append(c.ProbeProblems, health.MemberAddressUnknown(m.GetId()))
+		if m.GetGrpcAddr() == "" && !health.HasKnownCause(c.Leader.GetProblems(), m.GetId()) {
+			c.ProbeProblems = append(c.ProbeProblems, health.MemberAddressUnknown(m.GetId(), leader != nil))
 		}
 	}
 	for _, a := range results {

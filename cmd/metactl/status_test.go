@@ -29,7 +29,7 @@ func TestVoterWithoutAddressIsNamed(t *testing.T) {
 	}
 	restarted := probeResult{id: "m1", status: &metasrvpb.StatusResponse{Member: m1}}
 	v = health.Evaluate(buildHealthInput([]probeResult{restarted}, []*metasrvpb.Member{m1, {Id: "m2", Voter: true}}))
-	if v.State == health.Healthy || strings.Contains(strings.Join(v.Problems, ";"), "member remove") {
+	if text := strings.Join(v.Problems, ";"); !strings.Contains(text, "member m2") || strings.Contains(text, "member remove") {
 		t.Errorf("without a leader, the cluster is %s: %q", v.State, v.Problems)
 	}
 }

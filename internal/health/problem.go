@@ -81,7 +81,12 @@ func statusCommand(endpoints ...string) string {
 }
 
 // MemberAddressUnknown describes a member that has not published its client address yet.
-func MemberAddressUnknown(id string) Problem {
+// Without a leader, a restarted member may not have replayed the address, and nobody can be
+// removed.
+func MemberAddressUnknown(id string, hasLeader bool) Problem {
+	if !hasLeader {
+		return Problem{fmt.Sprintf("the address of member %s is unknown while there is no metasrv leader", id), "Start it on its machine: " + cmdStartMember}
+	}
 	return Problem{
 		fmt.Sprintf("member %s has not told the cluster its address yet", id),
 		fmt.Sprintf("Start it on its machine: %s. If it has just started, wait: %s. If it is lost: metactl member remove %s",

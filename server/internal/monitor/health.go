@@ -102,7 +102,7 @@ func (m *Monitor) clusterHealth(ctx context.Context) health.Cluster {
 		case other.Silent > 0:
 			c.ProbeProblems = append(c.ProbeProblems, health.MemberUnresponsive(known.ID, other.Silent))
 		case other.Record.GetGrpcAddr() == "":
-			c.ProbeProblems = append(c.ProbeProblems, health.MemberAddressUnknown(known.ID))
+			c.ProbeProblems = append(c.ProbeProblems, health.MemberAddressUnknown(known.ID, true))
 		default:
 			known.Status = &metasrvpb.StatusResponse{Leader: own.GetLeader(), NotReady: other.NotReady}
 			if other.DiskFull {
