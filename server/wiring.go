@@ -70,7 +70,7 @@ func newServer(cfg Config) (*Server, error) {
 	s.duties = &duties.LeaderLoopRunner{
 		Member: m, Authorizer: s.authorizer, Checks: s.monitor, Flags: cfg.schedulerFlags(), Loads: s.loads, Backups: backups, Platform: platform,
 		HeartbeatMetrics: &s.heartbeatMetrics.Counters, FailoverMetrics: failover.NewMetrics(), BalancerMetrics: autoadmin.NewMetrics(),
-		ReadDelay: s.conns.ReadDelay,
+		Throttle: s.conns,
 	}
 	s.greptime = greptime.New(m, greptime.Config{
 		TLS: s.tls, PeerCerts: certificates["peer"], Auth: cfg.Auth, HasClientCA: cfg.TLS.TrustedCA != "", DialOptions: cfg.clientTracingOptions(),

@@ -33,6 +33,12 @@ type Node interface {
 	Glance(use func(state.View))
 }
 
+// ReadThrottle delays incoming requests while the server is overloaded.
+type ReadThrottle interface {
+	// ReadDelay returns how long requests currently wait.
+	ReadDelay() time.Duration
+}
+
 // Config holds the dependencies of a Term. A member reuses them across terms.
 type Config struct {
 	Node  Node
@@ -42,8 +48,8 @@ type Config struct {
 	// Counters accumulates the heartbeat metrics across terms.
 	Counters *heartbeat.Counters
 	Logger   *slog.Logger
-	// ReadDelay, if set, returns how long the server currently holds back incoming requests.
-	ReadDelay func() time.Duration
+	// Throttle is the server's read throttle, or nil.
+	Throttle ReadThrottle
 }
 
 // Term holds the state that the background loops share during one raft term in which this member
@@ -58,7 +64,7 @@ type Term struct {
 	Dispatcher *heartbeat.Dispatcher
 	Placed     *observed.Counter
 	Log        *slog.Logger
-	// ReadDelay is Config.ReadDelay, and never nil.
+	// ReadDelay returns the delay of Config.Throttle, or 0 without one.
 	ReadDelay func() time.Duration
 	// Expected returns a node's forecast peak load over the next day, or false if there is no
 	// forecast. It is optional, and must not be set after the loops start.
@@ -75,9 +81,10 @@ type Term struct {
 // default catalog and the default schema if they are missing, retrying after errors. It returns
 // nil, nil if ctx is cancelled first. An error means that the member can't act as leader.
 func Begin(ctx context.Context, cfg Config, number uint64, now func() state.LeaderTime) (*Term, error) {
-	t := &Term{Node: cfg.Node, Number: number, Now: now, Placed: cfg.Placed, Log: cfg.Logger, ctx: ctx, flags: cfg.Flags, ReadDelay: cfg.ReadDelay}
-	if t.ReadDelay == nil {
-		t.ReadDelay = func() time.Duration { return 0 }
+	t := &Term{Node: cfg.Node, Number: number, Now: now, Placed: cfg.Placed, Log: cfg.Logger, ctx: ctx, flags: cfg.Flags}
+	t.ReadDelay = func() time.Duration { return 0 }
+	if cfg.Throttle != nil {
+		t.ReadDelay = cfg.Throttle.ReadDelay
 	}
 	if !t.createDefaults(ctx) {
 		return nil, nil

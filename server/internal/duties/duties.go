@@ -50,8 +50,8 @@ type LeaderLoopRunner struct {
 	Flags      control.Flags
 	Loads      *loadhistory.Replicator
 	Backups    *backup.Schedule
-	// ReadDelay is control.Config.ReadDelay.
-	ReadDelay func() time.Duration
+	// Throttle is control.Config.Throttle.
+	Throttle control.ReadThrottle
 	// Platform receives advice to add or remove datanodes. It is nil if no platform URL is
 	// configured.
 	Platform *capacity.Platform
@@ -82,7 +82,7 @@ func (r *LeaderLoopRunner) Run(ctx context.Context, l raftfsm.Leadership) error 
 	}
 	term, err := control.Begin(ctx, control.Config{
 		Node: r.Member.Node, Flags: r.Flags, Placed: r.Member.ReplicaCounter(), Counters: r.HeartbeatMetrics,
-		Logger: r.Member.Log().With("term", l.Term, "member", r.Member.ID()), ReadDelay: r.ReadDelay,
+		Logger: r.Member.Log().With("term", l.Term, "member", r.Member.ID()), Throttle: r.Throttle,
 	}, l.Term, l.Now)
 	if term == nil {
 		return err
