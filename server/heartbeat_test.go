@@ -160,6 +160,7 @@ func TestDroppedTableIsDroppedOnDatanodes(t *testing.T) {
 			}
 		}
 		d.beat(t)
+		synctest.Wait() // confirmations are committed in the background
 		resp, err := m.catalog().ListTables(timeout(t), &metasrvpb.ListTablesRequest{AllStates: true})
 		if err != nil || len(resp.GetTables()) != 0 {
 			t.Errorf("after the confirmation there are %v, %v", resp.GetTables(), err)
