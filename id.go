@@ -2,6 +2,7 @@ package metasrv
 
 import (
 	"strconv"
+	"strings"
 )
 
 // NodeID is the id of a datanode or a frontend. Nodes choose their own ids. 0 means no node.
@@ -34,6 +35,20 @@ func (id RegionID) Number() uint32 { return uint32(id) }
 // String returns the id for display: "1024/3" is region 3 of table 1024.
 func (id RegionID) String() string {
 	return strconv.FormatUint(uint64(id.Table()), 10) + "/" + strconv.FormatUint(uint64(id.Number()), 10)
+}
+
+// ParseRegionID parses the result of RegionID.String, such as 1024/0, or one 64-bit number.
+func ParseRegionID(s string) (RegionID, error) {
+	if id, err := strconv.ParseUint(s, 10, 64); err == nil {
+		return RegionID(id), nil
+	}
+	table, number, _ := strings.Cut(s, "/")
+	t, tableErr := strconv.ParseUint(table, 10, 32)
+	n, numberErr := strconv.ParseUint(number, 10, 32)
+	if tableErr != nil || numberErr != nil {
+		return 0, InvalidArgument("", "%q is not the id of a region, such as 1024/0", s)
+	}
+	return NewRegionID(TableID(t), uint32(n)), nil
 }
 
 // ReplicaID is the id of a copy of a region on a datanode. Ids are never reused in a cluster.

@@ -1,6 +1,8 @@
 package metasrv
 
 import (
+	"slices"
+	"strings"
 	"unicode"
 	"unicode/utf8"
 )
@@ -51,4 +53,19 @@ func ValidateName(field, name string) error {
 		}
 	}
 	return nil
+}
+
+// ParseTableName parses catalog.schema.table, schema.table or table. Missing parts are
+// DefaultCatalog and DefaultSchema.
+func ParseTableName(s string) (TableName, error) {
+	parts := strings.Split(s, ".")
+	if len(parts) > 3 {
+		return TableName{}, InvalidArgument("", "%q is not the name of a table: write catalog.schema.table, schema.table or table", s)
+	}
+	full := slices.Concat([]string{DefaultCatalog, DefaultSchema}[:3-len(parts)], parts)
+	name := TableName{Catalog: full[0], Schema: full[1], Table: full[2]}
+	if err := name.Validate(); err != nil {
+		return TableName{}, InvalidArgument("", "%q is not the name of a table: %v", s, err)
+	}
+	return name, nil
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/metasrv/metasrv"
@@ -16,14 +15,9 @@ const (
 
 // parseTableName parses a name such as catalog.schema.table, schema.table or table.
 func parseTableName(s string) (metasrv.TableName, error) {
-	parts := strings.Split(s, ".")
-	if len(parts) > 3 {
-		return metasrv.TableName{}, usagef("%q is not the name of a table: write catalog.schema.table, schema.table or table", s)
-	}
-	full := slices.Concat([]string{defaultCatalog, defaultSchema}[:3-len(parts)], parts)
-	name := metasrv.TableName{Catalog: full[0], Schema: full[1], Table: full[2]}
-	if err := name.Validate(); err != nil {
-		return metasrv.TableName{}, usagef("%q is not the name of a table: %v", s, err)
+	name, err := metasrv.ParseTableName(s)
+	if err != nil {
+		return name, usagef("%v", err)
 	}
 	return name, nil
 }

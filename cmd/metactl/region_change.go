@@ -3,8 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -18,20 +16,11 @@ const regionArgHelp = "the id of a region, as metactl region list shows it: 1024
 
 // parseRegionID parses a region id, written as TABLE-ID/NUMBER or as one 64-bit integer.
 func parseRegionID(s string) (uint64, error) {
-	table, number, two := strings.Cut(s, "/")
-	if !two {
-		id, err := strconv.ParseUint(s, 10, 64)
-		if err != nil {
-			return 0, usagef("%q is not the id of a region, such as 1024/0", s)
-		}
-		return id, nil
+	id, err := metasrv.ParseRegionID(s)
+	if err != nil {
+		return 0, usagef("%v", err)
 	}
-	t, err := strconv.ParseUint(table, 10, 32)
-	n, err2 := strconv.ParseUint(number, 10, 32)
-	if err != nil || err2 != nil {
-		return 0, usagef("%q is not the id of a region, such as 1024/0", s)
-	}
-	return uint64(metasrv.NewRegionID(metasrv.TableID(t), uint32(n))), nil
+	return uint64(id), nil
 }
 
 func (a *app) regionGetCommand() *cobra.Command {
