@@ -22,6 +22,7 @@ MODULES := . examples/tsdb bench
 BIN := $(CURDIR)/bin
 BINARIES := -metasrv $(BIN)/metasrv -metactl $(BIN)/metactl -tsdb $(BIN)/tsdb
 PROTO_DIRS := proto examples/tsdb/proto
+OPENAPI_DIR := $(CURDIR)/server/internal/gateway
 BUF := $(GO) tool -modfile=$(CURDIR)/tools/go.mod buf
 # The example's messages use those of metasrv.v1, so buf reads them from the root.
 FROM_ROOT := ../../.. --config buf.yaml --path ../../../examples/tsdb/proto/tsdb
@@ -124,6 +125,14 @@ quick: check-fmt ## Vet and test with -short the packages that the current chang
 .PHONY: test
 test: ## Run every test of all modules (FIRST=n sets the base seed)
 	@$(call each-module,$(GO_TEST) $(PACKAGES))
+	.ci/chromium > /dev/null || echo 'skipped: the browser tests of the console, because Chromium is not installed. CHROMIUM=PATH names it'
+
+.PHONY: screenshots
+screenshots: ## Take pictures of the console after HISTORY (13m) of load: docs/console.png, and all pages in bin/screenshots
+	@.ci/chromium > /dev/null || { echo 'this needs Chromium. CHROMIUM=PATH names it' >&2; exit 1; }
+	mkdir -p $(BIN)/screenshots
+	$(GO) test -C examples/tsdb ./consoletest -v -count=1 -timeout 0 -run TestScreenshots -screenshots $(BIN)/screenshots $(if $(HISTORY),-history $(HISTORY))
+	cp $(BIN)/screenshots/overview-light.png docs/console.png
 
 # In simulated time, timers that fire on two processors at once crash the race detector of Go 1.26
 # (golang/go#78156). It finds races on one processor, too.
@@ -313,17 +322,17 @@ docs: ## Generate the tables of flags and metrics in docs/reference.md
 	$(GO) test ./cmd/metasrv -run '^TestReference$$' -update
 
 .PHONY: proto
-proto: ## Generate the Go code of the protocol
-	cd $(CURDIR)/proto && $(BUF) generate
+proto: ## Generate the Go code of the protocol, and openapi.json
+	cd $(CURDIR)/proto && $(BUF) generate && $(BUF) generate --template buf.gen.openapi.yaml -o $(OPENAPI_DIR)
 	cd $(CURDIR)/examples/tsdb/proto && $(BUF) generate $(FROM_ROOT) --template buf.gen.yaml
 
 .PHONY: check-proto
 check-proto: ## Fail if the generated code is not what the protocol generates
 	tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT
-	cd $(CURDIR)/proto && $(BUF) generate -o "$$tmp/proto"
+	cd $(CURDIR)/proto && $(BUF) generate -o "$$tmp/proto" && $(BUF) generate --template buf.gen.openapi.yaml -o "$$tmp"
 	cd $(CURDIR)/examples/tsdb/proto && $(BUF) generate $(FROM_ROOT) --template buf.gen.yaml -o "$$tmp/examples/tsdb/proto"
 	sums() { cd "$$1" && find $(PROTO_DIRS) -name '*.pb.go' -exec sha256sum {} + | sort -k 2; }
-	diff <(sums $(CURDIR)) <(sums "$$tmp") || { echo 'run make proto, and commit what it changes' >&2; exit 1; }
+	diff <(sums $(CURDIR)) <(sums "$$tmp") && cmp {$(OPENAPI_DIR),"$$tmp"}/openapi.json || { echo 'run make proto, and commit what it changes' >&2; exit 1; }
 
 .PHONY: proto-lint
 proto-lint: ## Check the style of the protocol

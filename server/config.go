@@ -77,6 +77,11 @@ type Config struct {
 	AllowPlaintext bool
 	// Insecure allows listening on non-loopback addresses without authentication.
 	Insecure bool
+	// HTTPAllowUnauthenticated opens the HTTP API and the console to other machines, although they
+	// have neither a token nor a client certificate. It has no effect with Auth.
+	HTTPAllowUnauthenticated bool
+	// HTTPAllowedHosts are further names by which clients may call the HTTP API and the console.
+	HTTPAllowedHosts []string
 
 	// Auth enables access control. Each caller needs a token or a certificate with a role.
 	Auth bool

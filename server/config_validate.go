@@ -76,6 +76,11 @@ func (c *Config) validateAddresses() error {
 		encrypted := a.files.Cert != "" && !c.AllowPlaintext
 		errs = append(errs, c.validateListenAddr(a.flag, a.addr, a.filesPrefix, c.requiresClientCert(a.files) || encrypted && a.tokens))
 	}
+	for _, host := range c.HTTPAllowedHosts {
+		if host == "" || strings.ContainsAny(host, "/* ") {
+			errs = append(errs, flagError("http-allowed-hosts", "%q is not a host name, such as metasrv.example.org", host))
+		}
+	}
 	errs = append(errs, c.validatePprof(), c.validatePorts(),
 		validateAdvertisedAddr("advertise-grpc-addr", c.AdvertiseGRPCAddr, "grpc-addr", c.GRPCAddr),
 		validateAdvertisedAddr("advertise-raft-addr", c.AdvertiseRaftAddr, "raft-addr", c.RaftAddr))

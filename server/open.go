@@ -115,11 +115,14 @@ func newSyncHistogram() prometheus.Histogram {
 	})
 }
 
-// handlePeerRequest serves the load history and audit requests that other members send to the raft
-// port.
+// handlePeerRequest serves the requests for load histories, callers and audit records that other
+// members send to the raft port.
 func (s *Server) handlePeerRequest(request *peerpb.Request) *peerpb.Response {
 	if loads := request.GetLoads(); loads != nil {
 		return &peerpb.Response{Loads: s.loads.Store.Respond(loads)}
+	}
+	if r := request.GetCaller(); r != nil {
+		return &peerpb.Response{Caller: s.origins.Respond(r)}
 	}
 	if r := request.GetAudit(); r != nil {
 		return access.StoreForwardedAuditRecords(s.member, r.GetRecord())

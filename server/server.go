@@ -24,6 +24,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/monitor"
 	"github.com/metasrv/metasrv/server/internal/pipeline"
+	"github.com/metasrv/metasrv/server/internal/relay"
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
@@ -53,6 +54,10 @@ type Server struct {
 	loads            *loadhistory.Replicator
 	monitor          *monitor.Monitor
 	duties           *duties.LeaderLoopRunner
+	cpu              *admit.CPULimiter
+	leader           *relay.Leader
+	origins          *relay.Origins
+	relay            *relay.Conn
 	greptime         *greptime.Protocol
 	heartbeatMetrics *nodes.Metrics
 	syncDuration     prometheus.Histogram
@@ -64,6 +69,8 @@ type Server struct {
 	services *services
 	pipeline *pipeline.Pipeline
 	grpc     *pipeline.ReloadableServer
+	// relayed serves the calls of the HTTP API and the console within the process.
+	relayed *grpc.Server
 
 	// background runs the background goroutines. Its context is cancelled when one of them fails or
 	// the member stops.
@@ -168,17 +175,19 @@ func (s *Server) resignLeadership() {
 	}
 }
 
-// drainGRPC stops the gRPC server gracefully, and aborts the remaining requests when ctx is done.
+// drainGRPC stops the gRPC servers gracefully, and aborts the remaining requests when ctx is done.
 func (s *Server) drainGRPC(ctx context.Context) {
 	drained := make(chan struct{})
 	go func() {
 		defer close(drained)
 		s.grpc.Stop(true)
+		s.relayed.GracefulStop()
 	}()
 	select {
 	case <-drained:
 	case <-ctx.Done():
 		s.grpc.Stop(false)
+		s.relayed.Stop()
 		<-drained
 	}
 }
@@ -192,7 +201,7 @@ func (s *Server) releaseResources() error {
 		httpErr = errors.Join(httpErr, s.pprof.Close())
 	}
 	err := s.background.Wait()
-	return errors.Join(err, httpErr, s.greptime.Close(), s.listeners.close(), s.dir.close())
+	return errors.Join(err, httpErr, s.relay.Close(), s.leader.Close(), s.listeners.close(), s.dir.close())
 }
 
 // WaitReady blocks until this member can serve clients or redirect them to a leader. It doesn't

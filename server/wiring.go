@@ -5,12 +5,14 @@ import (
 	"net/http"
 	"net/netip"
 	"regexp"
+	"runtime"
 	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"google.golang.org/grpc"
 
+	"github.com/metasrv/metasrv/console"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 	"github.com/metasrv/metasrv/scheduler/autoadmin"
@@ -19,11 +21,13 @@ import (
 	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/api/nodes"
 	"github.com/metasrv/metasrv/server/internal/duties"
+	"github.com/metasrv/metasrv/server/internal/gateway"
 	"github.com/metasrv/metasrv/server/internal/greptime"
 	"github.com/metasrv/metasrv/server/internal/loadhistory"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/monitor"
 	"github.com/metasrv/metasrv/server/internal/pipeline"
+	"github.com/metasrv/metasrv/server/internal/relay"
 	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/web"
 )
@@ -35,6 +39,7 @@ func newServer(cfg Config) (*Server, error) {
 	s := &Server{
 		cfg: cfg, member: m, registry: newRegistry(), auditor: &access.Auditor{}, heartbeatMetrics: nodes.NewMetrics(),
 		conns: &admit.ConnTracker{Files: admit.ProcessFDBudget()}, loads: loadhistory.New(m, cfg.MinFreeDisk),
+		cpu: admit.NewCPULimiter(runtime.GOMAXPROCS(0)), origins: relay.NewOrigins(m),
 	}
 	s.budget = respond.NewMemoryBudget(s.conns)
 	s.budget.Slow.OnClose = func(client netip.Addr) {
@@ -72,9 +77,10 @@ func newServer(cfg Config) (*Server, error) {
 		HeartbeatMetrics: &s.heartbeatMetrics.Counters, FailoverMetrics: failover.NewMetrics(), BalancerMetrics: autoadmin.NewMetrics(),
 		Throttle: s.conns,
 	}
-	s.greptime = greptime.New(m, greptime.Config{
-		TLS: s.tls, PeerCerts: certificates["peer"], Auth: cfg.Auth, HasClientCA: cfg.TLS.TrustedCA != "", DialOptions: cfg.clientTracingOptions(),
+	s.leader = relay.NewLeader(m, relay.Config{
+		TLS: s.tls, PeerCerts: certificates["peer"], HasClientCA: cfg.TLS.TrustedCA != "", DialOptions: cfg.clientTracingOptions(),
 	})
+	s.greptime, s.relay = greptime.New(m, s.leader, cfg.Auth), relay.NewConn(m, s.leader, s.origins)
 	s.syncDuration = newSyncHistogram()
 	return s, nil
 }
@@ -91,7 +97,12 @@ func (s *Server) serveHTTP() {
 	guard := func(method string, next http.Handler) http.Handler {
 		return access.AuthorizeHTTP(s.authorizer, s.auditor, method, next)
 	}
-	s.http = web.NewServer(s.monitor.Liveness, s.monitor.Readiness, s.monitor.HealthHandler(), s.registry, guard)
+	gate := web.Gate{
+		Hosts: append([]string{s.cfg.HTTPAddr, s.cfg.GRPCAddr, s.cfg.RaftAddr, s.cfg.AdvertiseGRPCAddr, s.cfg.AdvertiseRaftAddr}, s.cfg.HTTPAllowedHosts...),
+		TLS:   s.tls, AllowRemote: s.cfg.Auth || s.cfg.HTTPAllowUnauthenticated,
+	}
+	probes := web.NewProbes(s.monitor.Liveness, s.monitor.Readiness, s.monitor.HealthHandler(), s.registry, guard)
+	s.http = web.NewServer(gate.Mount(gateway.New(s.relay, s.cpu), console.New(s.relay), probes))
 	s.background.Go(func() error { return wrapServeError("HTTP", s.tls.Serve(s.http, s.listeners.http)) })
 	if s.listeners.pprof != nil {
 		s.pprof = web.NewProfiler(guard)
@@ -111,8 +122,12 @@ func (s *Server) serveGRPC() {
 	s.pipeline = &pipeline.Pipeline{
 		Member: s.member, Authorizer: s.authorizer, Auditor: s.auditor, Protocols: []pipeline.CompatProtocol{s.greptime},
 		Limiter: admit.NewLimiter(admit.Limits(s.cfg.Limits), s.conns, s.registry), Metrics: pipeline.NewMetrics(s.registry),
-		Budget: s.budget, Codec: respond.NewCodec(s.services.heartbeatSlots, s.budget),
+		Budget: s.budget, Codec: respond.NewCodec(s.services.heartbeatSlots, s.budget), ResolveOrigin: s.origins.Resolve,
 	}
+	s.pipeline.Limiter.CPU = s.cpu // shared with the HTTP API
+	s.relayed = s.pipeline.NewServer(s.registerServices, append(s.cfg.serverTracingOptions(), grpc.NumStreamWorkers(0))...)
+	inProcess := s.relay.Open()
+	s.background.Go(func() error { return wrapServeError("relayed calls", s.relayed.Serve(inProcess)) })
 	options := slices.Concat(s.tls.GRPCOptions(), s.cfg.serverTracingOptions())
 	s.grpc = pipeline.NewReloadableServer(s.conns.Track(s.listeners.grpc), s.cfg.Limits.ConcurrentStreams, func(streams uint32) *grpc.Server {
 		g := s.pipeline.NewServer(s.registerServices, append(slices.Clip(options), grpc.MaxConcurrentStreams(streams))...)

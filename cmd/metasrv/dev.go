@@ -48,7 +48,8 @@ func newDevCommand() *cobra.Command {
 	flags.SortFlags = false
 	flags.StringVar(&cfg.DataDir, "data-dir", "", "`FOLDER` folder for the data (default a temporary folder, which is removed at the end)")
 	flags.StringVar(&cfg.GRPCAddr, "grpc-addr", cfg.GRPCAddr, "`HOST:PORT` address to listen on for clients")
-	flags.StringVar(&cfg.HTTPAddr, "http-addr", cfg.HTTPAddr, "`HOST:PORT` address of /livez, /readyz and /metrics")
+	flags.StringVar(&cfg.HTTPAddr, "http-addr", cfg.HTTPAddr, "`HOST:PORT` address of the console, the HTTP API, /livez, /readyz and /metrics")
+	addHTTPFlags(flags, &cfg)
 	addIntervalFlags(flags, &cfg)
 	addDiskFlags(flags, &cfg)
 	logs.register(flags, "warn")
@@ -102,11 +103,13 @@ func printDevBanner(out io.Writer, s *server.Server, dataDir, kept string) {
   gRPC   %s
   HTTP   http://%s (/livez, /readyz, /metrics)
 
+Open the console: http://%s/ui/
+
 Try in another terminal:
 
   curl http://%s/readyz
   metactl status --endpoints %s
 
 Stop with Ctrl-C.
-`, dataDir, kept, s.GRPCAddr(), s.HTTPAddr(), s.HTTPAddr(), s.GRPCAddr())
+`, dataDir, kept, s.GRPCAddr(), s.HTTPAddr(), s.HTTPAddr(), s.HTTPAddr(), s.GRPCAddr())
 }

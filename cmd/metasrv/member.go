@@ -98,7 +98,7 @@ func addMemberFlags(flags *pflag.FlagSet, cfg *server.Config) {
 	flags.StringVar(&cfg.DataDir, "data-dir", "", "`FOLDER` data folder of this member, on a local disk (required)")
 	flags.StringVar(&cfg.GRPCAddr, "grpc-addr", cfg.GRPCAddr, "`HOST:PORT` address to listen on for clients")
 	flags.StringVar(&cfg.RaftAddr, "raft-addr", cfg.RaftAddr, "`HOST:PORT` address to listen on for other members")
-	flags.StringVar(&cfg.HTTPAddr, "http-addr", cfg.HTTPAddr, "`HOST:PORT` address of /livez, /readyz and /metrics")
+	flags.StringVar(&cfg.HTTPAddr, "http-addr", cfg.HTTPAddr, "`HOST:PORT` address of the console, the HTTP API, /livez, /readyz and /metrics")
 	flags.StringVar(&cfg.PprofAddr, "pprof-addr", "", "`HOST:PORT` loopback address of Go's profiler (default none)")
 	flags.StringVar(&cfg.AdvertiseGRPCAddr, "advertise-grpc-addr", "", "`HOST:PORT` address that clients dial (default --grpc-addr)")
 	flags.StringVar(&cfg.AdvertiseRaftAddr, "advertise-raft-addr", "", "`HOST:PORT` address that other members dial (default --raft-addr)")
@@ -106,6 +106,15 @@ func addMemberFlags(flags *pflag.FlagSet, cfg *server.Config) {
 	flags.StringVar(&cfg.BootstrapTokenFile, "bootstrap-token-file", "",
 		"`FILE` file with a token for the first admin, which counts until the file is removed. Only with --auth")
 	flags.BoolVar(&cfg.Insecure, "insecure", false, "allow connections from other machines without certificates")
+	addHTTPFlags(flags, cfg)
+}
+
+// addHTTPFlags adds the flags that say who may use the console and the HTTP API.
+func addHTTPFlags(flags *pflag.FlagSet, cfg *server.Config) {
+	flags.BoolVar(&cfg.HTTPAllowUnauthenticated, "http-allow-unauthenticated", false,
+		"let other machines read and change everything through the console and the HTTP API, without --auth or a client certificate")
+	flags.Var(repeatableListFlag{(*commaListFlag)(&cfg.HTTPAllowedHosts)}, "http-allowed-hosts",
+		"`NAMES` further host names of the console and the HTTP API, with commas, such as the name of a proxy")
 }
 
 // addIntervalFlags adds the heartbeat, lease and timeout flags that "metasrv server" and "metasrv

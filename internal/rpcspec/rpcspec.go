@@ -25,6 +25,10 @@ type Spec struct {
 	Native bool
 	// Public is true if callers need no credentials. No RPC of metasrv.v1 is public.
 	Public bool
+	// Descriptor is nil unless the method is a valid RPC of metasrv.v1.
+	Descriptor protoreflect.MethodDescriptor
+	// Routes are the RPC's routes in the HTTP API.
+	Routes []Route
 
 	ServedBy    metasrvpb.MethodSpec_ServedBy
 	Roles       metasrvpb.MethodSpec_Roles
@@ -134,7 +138,7 @@ func newSpec(m protoreflect.MethodDescriptor, o *metasrvpb.MethodSpec) *Spec {
 	}
 	return &Spec{
 		Native: true, ServedBy: o.GetServedBy(), Roles: o.GetRoles(), Audit: o.GetAudit(), Retry: o.GetRetry(),
-		Limits: o.GetLimits(), AuditObject: object,
+		Limits: o.GetLimits(), AuditObject: object, Descriptor: m, Routes: RoutesOf(o),
 		// Create no spans for streams: a span is exported only when it ends, and streams can last
 		// for days.
 		ServerSpan: !stream && !o.GetNoServerSpan(), NoClientSpan: o.GetNoClientSpan(),

@@ -147,8 +147,8 @@ func (s *regionSampler) flush() []byte {
 	return loads
 }
 
-// busyRegionIDs returns the regions that have a per-minute load history.
-func (s *Store) busyRegionIDs() []metasrv.RegionID {
+// BusyRegionIDs returns the regions that have a per-minute load history.
+func (s *Store) BusyRegionIDs() []metasrv.RegionID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	regions := make([]metasrv.RegionID, 0, len(s.busyRegions))

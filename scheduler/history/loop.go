@@ -58,7 +58,7 @@ func New(t *control.Term, store *Store) *Loop {
 
 // Run records the loads until ctx is cancelled.
 func (l *Loop) Run(ctx context.Context) {
-	l.sampler = newRegionSampler(l.busyRegionIDs()) // includes regions synced since New
+	l.sampler = newRegionSampler(l.BusyRegionIDs()) // includes regions synced since New
 	for {
 		now := time.Now()
 		if !control.Pause(ctx, now.Truncate(samplePeriod).Add(samplePeriod).Sub(now)) {

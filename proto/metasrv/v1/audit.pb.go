@@ -462,9 +462,9 @@ const file_metasrv_v1_audit_proto_rawDesc = "" +
 	"\x11PROOF_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vPROOF_TOKEN\x10\x01\x12\x15\n" +
 	"\x11PROOF_CERTIFICATE\x10\x02\x12\x19\n" +
-	"\x15PROOF_BOOTSTRAP_TOKEN\x10\x032_\n" +
-	"\x05Audit\x12V\n" +
-	"\tListCalls\x12\x1c.metasrv.v1.ListCallsRequest\x1a\x1d.metasrv.v1.ListCallsResponse\"\f\x92\x87$\b\b\x02\x10\x02\x18\x01 \x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\x15PROOF_BOOTSTRAP_TOKEN\x10\x032n\n" +
+	"\x05Audit\x12e\n" +
+	"\tListCalls\x12\x1c.metasrv.v1.ListCallsRequest\x1a\x1d.metasrv.v1.ListCallsResponse\"\x1b\x92\x87$\x17\b\x02\x10\x02\x18\x01 \x01J\rGET /v1/auditB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_audit_proto_rawDescOnce sync.Once

@@ -758,6 +758,112 @@ func (x *RequireAuthResponse) GetHeader() *ResponseHeader {
 	return nil
 }
 
+type WhoAmIRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Header        *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WhoAmIRequest) Reset() {
+	*x = WhoAmIRequest{}
+	mi := &file_metasrv_v1_auth_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WhoAmIRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WhoAmIRequest) ProtoMessage() {}
+
+func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_auth_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
+func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_auth_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *WhoAmIRequest) GetHeader() *RequestHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+type WhoAmIResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// Empty if the member runs without --auth.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Without --auth, every caller is an admin.
+	Role          Role `protobuf:"varint,3,opt,name=role,proto3,enum=metasrv.v1.Role" json:"role,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WhoAmIResponse) Reset() {
+	*x = WhoAmIResponse{}
+	mi := &file_metasrv_v1_auth_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WhoAmIResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WhoAmIResponse) ProtoMessage() {}
+
+func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_auth_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
+func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_auth_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *WhoAmIResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *WhoAmIResponse) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *WhoAmIResponse) GetRole() Role {
+	if x != nil {
+		return x.Role
+	}
+	return Role_ROLE_UNSPECIFIED
+}
+
 var File_metasrv_v1_auth_proto protoreflect.FileDescriptor
 
 const file_metasrv_v1_auth_proto_rawDesc = "" +
@@ -810,7 +916,13 @@ const file_metasrv_v1_auth_proto_rawDesc = "" +
 	"\brequired\x18\x02 \x01(\bH\x00R\brequired\x88\x01\x01B\v\n" +
 	"\t_required\"I\n" +
 	"\x13RequireAuthResponse\x122\n" +
-	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header*v\n" +
+	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\"B\n" +
+	"\rWhoAmIRequest\x121\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"~\n" +
+	"\x0eWhoAmIResponse\x122\n" +
+	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12$\n" +
+	"\x04role\x18\x03 \x01(\x0e2\x10.metasrv.v1.RoleR\x04role*v\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -818,14 +930,15 @@ const file_metasrv_v1_auth_proto_rawDesc = "" +
 	"\rROLE_OPERATOR\x10\x02\x12\x11\n" +
 	"\rROLE_FRONTEND\x10\x03\x12\x11\n" +
 	"\rROLE_DATANODE\x10\x04\x12\x0f\n" +
-	"\vROLE_READER\x10\x052\xa4\x04\n" +
-	"\x04Auth\x12\\\n" +
-	"\vCreateToken\x12\x1e.metasrv.v1.CreateTokenRequest\x1a\x1f.metasrv.v1.CreateTokenResponse\"\f\x92\x87$\b\b\x01\x10\x01\x18\x03 \x02\x12Y\n" +
+	"\vROLE_READER\x10\x052\xf7\x05\n" +
+	"\x04Auth\x12m\n" +
+	"\vCreateToken\x12\x1e.metasrv.v1.CreateTokenRequest\x1a\x1f.metasrv.v1.CreateTokenResponse\"\x1d\x92\x87$\x19\b\x01\x10\x01\x18\x03 \x02J\x0fPOST /v1/tokens\x12i\n" +
 	"\n" +
-	"ListTokens\x12\x1d.metasrv.v1.ListTokensRequest\x1a\x1e.metasrv.v1.ListTokensResponse\"\f\x92\x87$\b\b\x02\x10\x01\x18\x01 \x01\x12j\n" +
-	"\vRevokeToken\x12\x1e.metasrv.v1.RevokeTokenRequest\x1a\x1f.metasrv.v1.RevokeTokenResponse\"\x1a\x92\x87$\x16\b\x01\x10\x01\x18\x03 \x022\ftoken {name}\x12s\n" +
-	"\rConfirmTokens\x12 .metasrv.v1.ConfirmTokensRequest\x1a!.metasrv.v1.ConfirmTokensResponse\"\x1d\x92\x87$\x19\b\x01\x10\x01\x18\x03 \x022\x0frestored tokens\x12\x81\x01\n" +
-	"\vRequireAuth\x12\x1e.metasrv.v1.RequireAuthRequest\x1a\x1f.metasrv.v1.RequireAuthResponse\"1\x92\x87$-\b\x01\x10\x01\x18\x03 \x022#authentication required: {required}B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"ListTokens\x12\x1d.metasrv.v1.ListTokensRequest\x1a\x1e.metasrv.v1.ListTokensResponse\"\x1c\x92\x87$\x18\b\x02\x10\x01\x18\x01 \x01J\x0eGET /v1/tokens\x12\x84\x01\n" +
+	"\vRevokeToken\x12\x1e.metasrv.v1.RevokeTokenRequest\x1a\x1f.metasrv.v1.RevokeTokenResponse\"4\x92\x87$0\b\x01\x10\x01\x18\x03 \x022\ftoken {name}J\x18DELETE /v1/tokens/{name}\x12\x91\x01\n" +
+	"\rConfirmTokens\x12 .metasrv.v1.ConfirmTokensRequest\x1a!.metasrv.v1.ConfirmTokensResponse\";\x92\x87$7\b\x01\x10\x01\x18\x03 \x022\x0frestored tokensJ\x1cPOST /v1/auth/confirm-tokens\x12\x98\x01\n" +
+	"\vRequireAuth\x12\x1e.metasrv.v1.RequireAuthRequest\x1a\x1f.metasrv.v1.RequireAuthResponse\"H\x92\x87$D\b\x01\x10\x01\x18\x03 \x022#authentication required: {required}J\x15POST /v1/auth/require\x12_\n" +
+	"\x06WhoAmI\x12\x19.metasrv.v1.WhoAmIRequest\x1a\x1a.metasrv.v1.WhoAmIResponse\"\x1e\x92\x87$\x1a\b\x04\x10\x05\x18\x01 \x01(\x02J\x0eGET /v1/whoamiB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_auth_proto_rawDescOnce sync.Once
@@ -840,7 +953,7 @@ func file_metasrv_v1_auth_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_auth_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_metasrv_v1_auth_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_metasrv_v1_auth_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_metasrv_v1_auth_proto_goTypes = []any{
 	(Role)(0),                     // 0: metasrv.v1.Role
 	(*Token)(nil),                 // 1: metasrv.v1.Token
@@ -854,40 +967,47 @@ var file_metasrv_v1_auth_proto_goTypes = []any{
 	(*ConfirmTokensResponse)(nil), // 9: metasrv.v1.ConfirmTokensResponse
 	(*RequireAuthRequest)(nil),    // 10: metasrv.v1.RequireAuthRequest
 	(*RequireAuthResponse)(nil),   // 11: metasrv.v1.RequireAuthResponse
-	(*RequestHeader)(nil),         // 12: metasrv.v1.RequestHeader
-	(*ResponseHeader)(nil),        // 13: metasrv.v1.ResponseHeader
+	(*WhoAmIRequest)(nil),         // 12: metasrv.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),        // 13: metasrv.v1.WhoAmIResponse
+	(*RequestHeader)(nil),         // 14: metasrv.v1.RequestHeader
+	(*ResponseHeader)(nil),        // 15: metasrv.v1.ResponseHeader
 }
 var file_metasrv_v1_auth_proto_depIdxs = []int32{
 	0,  // 0: metasrv.v1.Token.role:type_name -> metasrv.v1.Role
-	12, // 1: metasrv.v1.CreateTokenRequest.header:type_name -> metasrv.v1.RequestHeader
+	14, // 1: metasrv.v1.CreateTokenRequest.header:type_name -> metasrv.v1.RequestHeader
 	0,  // 2: metasrv.v1.CreateTokenRequest.role:type_name -> metasrv.v1.Role
-	13, // 3: metasrv.v1.CreateTokenResponse.header:type_name -> metasrv.v1.ResponseHeader
+	15, // 3: metasrv.v1.CreateTokenResponse.header:type_name -> metasrv.v1.ResponseHeader
 	1,  // 4: metasrv.v1.CreateTokenResponse.token:type_name -> metasrv.v1.Token
-	12, // 5: metasrv.v1.ListTokensRequest.header:type_name -> metasrv.v1.RequestHeader
-	13, // 6: metasrv.v1.ListTokensResponse.header:type_name -> metasrv.v1.ResponseHeader
+	14, // 5: metasrv.v1.ListTokensRequest.header:type_name -> metasrv.v1.RequestHeader
+	15, // 6: metasrv.v1.ListTokensResponse.header:type_name -> metasrv.v1.ResponseHeader
 	1,  // 7: metasrv.v1.ListTokensResponse.tokens:type_name -> metasrv.v1.Token
-	12, // 8: metasrv.v1.RevokeTokenRequest.header:type_name -> metasrv.v1.RequestHeader
-	13, // 9: metasrv.v1.RevokeTokenResponse.header:type_name -> metasrv.v1.ResponseHeader
+	14, // 8: metasrv.v1.RevokeTokenRequest.header:type_name -> metasrv.v1.RequestHeader
+	15, // 9: metasrv.v1.RevokeTokenResponse.header:type_name -> metasrv.v1.ResponseHeader
 	1,  // 10: metasrv.v1.RevokeTokenResponse.token:type_name -> metasrv.v1.Token
-	12, // 11: metasrv.v1.ConfirmTokensRequest.header:type_name -> metasrv.v1.RequestHeader
-	13, // 12: metasrv.v1.ConfirmTokensResponse.header:type_name -> metasrv.v1.ResponseHeader
-	12, // 13: metasrv.v1.RequireAuthRequest.header:type_name -> metasrv.v1.RequestHeader
-	13, // 14: metasrv.v1.RequireAuthResponse.header:type_name -> metasrv.v1.ResponseHeader
-	2,  // 15: metasrv.v1.Auth.CreateToken:input_type -> metasrv.v1.CreateTokenRequest
-	4,  // 16: metasrv.v1.Auth.ListTokens:input_type -> metasrv.v1.ListTokensRequest
-	6,  // 17: metasrv.v1.Auth.RevokeToken:input_type -> metasrv.v1.RevokeTokenRequest
-	8,  // 18: metasrv.v1.Auth.ConfirmTokens:input_type -> metasrv.v1.ConfirmTokensRequest
-	10, // 19: metasrv.v1.Auth.RequireAuth:input_type -> metasrv.v1.RequireAuthRequest
-	3,  // 20: metasrv.v1.Auth.CreateToken:output_type -> metasrv.v1.CreateTokenResponse
-	5,  // 21: metasrv.v1.Auth.ListTokens:output_type -> metasrv.v1.ListTokensResponse
-	7,  // 22: metasrv.v1.Auth.RevokeToken:output_type -> metasrv.v1.RevokeTokenResponse
-	9,  // 23: metasrv.v1.Auth.ConfirmTokens:output_type -> metasrv.v1.ConfirmTokensResponse
-	11, // 24: metasrv.v1.Auth.RequireAuth:output_type -> metasrv.v1.RequireAuthResponse
-	20, // [20:25] is the sub-list for method output_type
-	15, // [15:20] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	14, // 11: metasrv.v1.ConfirmTokensRequest.header:type_name -> metasrv.v1.RequestHeader
+	15, // 12: metasrv.v1.ConfirmTokensResponse.header:type_name -> metasrv.v1.ResponseHeader
+	14, // 13: metasrv.v1.RequireAuthRequest.header:type_name -> metasrv.v1.RequestHeader
+	15, // 14: metasrv.v1.RequireAuthResponse.header:type_name -> metasrv.v1.ResponseHeader
+	14, // 15: metasrv.v1.WhoAmIRequest.header:type_name -> metasrv.v1.RequestHeader
+	15, // 16: metasrv.v1.WhoAmIResponse.header:type_name -> metasrv.v1.ResponseHeader
+	0,  // 17: metasrv.v1.WhoAmIResponse.role:type_name -> metasrv.v1.Role
+	2,  // 18: metasrv.v1.Auth.CreateToken:input_type -> metasrv.v1.CreateTokenRequest
+	4,  // 19: metasrv.v1.Auth.ListTokens:input_type -> metasrv.v1.ListTokensRequest
+	6,  // 20: metasrv.v1.Auth.RevokeToken:input_type -> metasrv.v1.RevokeTokenRequest
+	8,  // 21: metasrv.v1.Auth.ConfirmTokens:input_type -> metasrv.v1.ConfirmTokensRequest
+	10, // 22: metasrv.v1.Auth.RequireAuth:input_type -> metasrv.v1.RequireAuthRequest
+	12, // 23: metasrv.v1.Auth.WhoAmI:input_type -> metasrv.v1.WhoAmIRequest
+	3,  // 24: metasrv.v1.Auth.CreateToken:output_type -> metasrv.v1.CreateTokenResponse
+	5,  // 25: metasrv.v1.Auth.ListTokens:output_type -> metasrv.v1.ListTokensResponse
+	7,  // 26: metasrv.v1.Auth.RevokeToken:output_type -> metasrv.v1.RevokeTokenResponse
+	9,  // 27: metasrv.v1.Auth.ConfirmTokens:output_type -> metasrv.v1.ConfirmTokensResponse
+	11, // 28: metasrv.v1.Auth.RequireAuth:output_type -> metasrv.v1.RequireAuthResponse
+	13, // 29: metasrv.v1.Auth.WhoAmI:output_type -> metasrv.v1.WhoAmIResponse
+	24, // [24:30] is the sub-list for method output_type
+	18, // [18:24] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_auth_proto_init() }
@@ -904,7 +1024,7 @@ func file_metasrv_v1_auth_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_auth_proto_rawDesc), len(file_metasrv_v1_auth_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   11,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -24,6 +24,7 @@ const (
 	Auth_RevokeToken_FullMethodName   = "/metasrv.v1.Auth/RevokeToken"
 	Auth_ConfirmTokens_FullMethodName = "/metasrv.v1.Auth/ConfirmTokens"
 	Auth_RequireAuth_FullMethodName   = "/metasrv.v1.Auth/RequireAuth"
+	Auth_WhoAmI_FullMethodName        = "/metasrv.v1.Auth/WhoAmI"
 )
 
 // AuthClient is the client API for Auth service.
@@ -48,6 +49,8 @@ type AuthClient interface {
 	// --auth refuses all clients with NOT_READY. The error is AUTH_DISABLED if the metasrv leader
 	// runs without --auth.
 	RequireAuth(ctx context.Context, in *RequireAuthRequest, opts ...grpc.CallOption) (*RequireAuthResponse, error)
+	// WhoAmI returns the caller's name and role.
+	WhoAmI(ctx context.Context, in *WhoAmIRequest, opts ...grpc.CallOption) (*WhoAmIResponse, error)
 }
 
 type authClient struct {
@@ -108,6 +111,16 @@ func (c *authClient) RequireAuth(ctx context.Context, in *RequireAuthRequest, op
 	return out, nil
 }
 
+func (c *authClient) WhoAmI(ctx context.Context, in *WhoAmIRequest, opts ...grpc.CallOption) (*WhoAmIResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WhoAmIResponse)
+	err := c.cc.Invoke(ctx, Auth_WhoAmI_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AuthServer is the server API for Auth service.
 // All implementations must embed UnimplementedAuthServer
 // for forward compatibility.
@@ -130,6 +143,8 @@ type AuthServer interface {
 	// --auth refuses all clients with NOT_READY. The error is AUTH_DISABLED if the metasrv leader
 	// runs without --auth.
 	RequireAuth(context.Context, *RequireAuthRequest) (*RequireAuthResponse, error)
+	// WhoAmI returns the caller's name and role.
+	WhoAmI(context.Context, *WhoAmIRequest) (*WhoAmIResponse, error)
 	mustEmbedUnimplementedAuthServer()
 }
 
@@ -154,6 +169,9 @@ func (UnimplementedAuthServer) ConfirmTokens(context.Context, *ConfirmTokensRequ
 }
 func (UnimplementedAuthServer) RequireAuth(context.Context, *RequireAuthRequest) (*RequireAuthResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RequireAuth not implemented")
+}
+func (UnimplementedAuthServer) WhoAmI(context.Context, *WhoAmIRequest) (*WhoAmIResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method WhoAmI not implemented")
 }
 func (UnimplementedAuthServer) mustEmbedUnimplementedAuthServer() {}
 func (UnimplementedAuthServer) testEmbeddedByValue()              {}
@@ -266,6 +284,24 @@ func _Auth_RequireAuth_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Auth_WhoAmI_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(WhoAmIRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AuthServer).WhoAmI(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Auth_WhoAmI_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AuthServer).WhoAmI(ctx, req.(*WhoAmIRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Auth_ServiceDesc is the grpc.ServiceDesc for Auth service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -292,6 +328,10 @@ var Auth_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RequireAuth",
 			Handler:    _Auth_RequireAuth_Handler,
+		},
+		{
+			MethodName: "WhoAmI",
+			Handler:    _Auth_WhoAmI_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

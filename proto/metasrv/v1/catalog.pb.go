@@ -1233,7 +1233,10 @@ type ListTablesRequest struct {
 	View TableView `protobuf:"varint,22,opt,name=view,proto3,enum=metasrv.v1.TableView" json:"view,omitempty"`
 	// Sort pages by name instead of id. A table that is renamed meanwhile may be on two pages or on
 	// none.
-	ByName        bool `protobuf:"varint,23,opt,name=by_name,json=byName,proto3" json:"by_name,omitempty"`
+	ByName bool `protobuf:"varint,23,opt,name=by_name,json=byName,proto3" json:"by_name,omitempty"`
+	// Only tables whose full name, catalog.schema.table, contains this text in any case. Members of
+	// earlier releases ignore it.
+	NameContains  string `protobuf:"bytes,24,opt,name=name_contains,json=nameContains,proto3" json:"name_contains,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1322,6 +1325,13 @@ func (x *ListTablesRequest) GetByName() bool {
 		return x.ByName
 	}
 	return false
+}
+
+func (x *ListTablesRequest) GetNameContains() string {
+	if x != nil {
+		return x.NameContains
+	}
+	return ""
 }
 
 type ListTablesResponse struct {
@@ -2314,7 +2324,7 @@ const file_metasrv_v1_catalog_proto_rawDesc = "" +
 	"\btable_id\x18\x03 \x01(\x04R\atableId\"o\n" +
 	"\x10GetTableResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12'\n" +
-	"\x05table\x18\x02 \x01(\v2\x11.metasrv.v1.TableR\x05table\"\xa2\x02\n" +
+	"\x05table\x18\x02 \x01(\v2\x11.metasrv.v1.TableR\x05table\"\xc7\x02\n" +
 	"\x11ListTablesRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12!\n" +
 	"\fcatalog_name\x18\x02 \x01(\tR\vcatalogName\x12\x1f\n" +
@@ -2326,7 +2336,8 @@ const file_metasrv_v1_catalog_proto_rawDesc = "" +
 	"\n" +
 	"page_token\x18\x15 \x01(\tR\tpageToken\x12)\n" +
 	"\x04view\x18\x16 \x01(\x0e2\x15.metasrv.v1.TableViewR\x04view\x12\x17\n" +
-	"\aby_name\x18\x17 \x01(\bR\x06byName\"\xc5\x01\n" +
+	"\aby_name\x18\x17 \x01(\bR\x06byName\x12#\n" +
+	"\rname_contains\x18\x18 \x01(\tR\fnameContains\"\xc5\x01\n" +
 	"\x12ListTablesResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12)\n" +
 	"\x06tables\x18\x02 \x03(\v2\x11.metasrv.v1.TableR\x06tables\x12&\n" +
@@ -2392,28 +2403,28 @@ const file_metasrv_v1_catalog_proto_rawDesc = "" +
 	"\tTableView\x12\x1a\n" +
 	"\x16TABLE_VIEW_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12TABLE_VIEW_SUMMARY\x10\x01\x12\x13\n" +
-	"\x0fTABLE_VIEW_NAME\x10\x022\xd1\f\n" +
-	"\aCatalog\x12z\n" +
-	"\rCreateCatalog\x12 .metasrv.v1.CreateCatalogRequest\x1a!.metasrv.v1.CreateCatalogResponse\"$\x92\x87$ \b\x01\x10\x03\x18\x03 \x022\x16catalog {catalog_name}\x12Y\n" +
+	"\x0fTABLE_VIEW_NAME\x10\x022\x90\x11\n" +
+	"\aCatalog\x12\x8d\x01\n" +
+	"\rCreateCatalog\x12 .metasrv.v1.CreateCatalogRequest\x1a!.metasrv.v1.CreateCatalogResponse\"7\x92\x87$3\b\x01\x10\x03\x18\x03 \x022\x16catalog {catalog_name}J\x11POST /v1/catalogs\x12z\n" +
 	"\n" +
-	"GetCatalog\x12\x1d.metasrv.v1.GetCatalogRequest\x1a\x1e.metasrv.v1.GetCatalogResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12_\n" +
-	"\fListCatalogs\x12\x1f.metasrv.v1.ListCatalogsRequest\x1a .metasrv.v1.ListCatalogsResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12t\n" +
-	"\vDropCatalog\x12\x1e.metasrv.v1.DropCatalogRequest\x1a\x1f.metasrv.v1.DropCatalogResponse\"$\x92\x87$ \b\x01\x10\x03\x18\x03 \x022\x16catalog {catalog_name}\x12\x84\x01\n" +
-	"\fCreateSchema\x12\x1f.metasrv.v1.CreateSchemaRequest\x1a .metasrv.v1.CreateSchemaResponse\"1\x92\x87$-\b\x01\x10\x03\x18\x03 \x022#schema {catalog_name}.{schema_name}\x12V\n" +
-	"\tGetSchema\x12\x1c.metasrv.v1.GetSchemaRequest\x1a\x1d.metasrv.v1.GetSchemaResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12\\\n" +
-	"\vListSchemas\x12\x1e.metasrv.v1.ListSchemasRequest\x1a\x1f.metasrv.v1.ListSchemasResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12~\n" +
+	"GetCatalog\x12\x1d.metasrv.v1.GetCatalogRequest\x1a\x1e.metasrv.v1.GetCatalogResponse\"-\x92\x87$)\b\x02\x10\x05\x18\x01 \x01J\x1fGET /v1/catalogs/{catalog_name}\x12q\n" +
+	"\fListCatalogs\x12\x1f.metasrv.v1.ListCatalogsRequest\x1a .metasrv.v1.ListCatalogsResponse\"\x1e\x92\x87$\x1a\b\x02\x10\x05\x18\x01 \x01J\x10GET /v1/catalogs\x12\x98\x01\n" +
+	"\vDropCatalog\x12\x1e.metasrv.v1.DropCatalogRequest\x1a\x1f.metasrv.v1.DropCatalogResponse\"H\x92\x87$D\b\x01\x10\x03\x18\x03 \x022\x16catalog {catalog_name}J\"DELETE /v1/catalogs/{catalog_name}\x12\xae\x01\n" +
+	"\fCreateSchema\x12\x1f.metasrv.v1.CreateSchemaRequest\x1a .metasrv.v1.CreateSchemaResponse\"[\x92\x87$W\b\x01\x10\x03\x18\x03 \x022#schema {catalog_name}.{schema_name}J(POST /v1/catalogs/{catalog_name}/schemas\x12\x8d\x01\n" +
+	"\tGetSchema\x12\x1c.metasrv.v1.GetSchemaRequest\x1a\x1d.metasrv.v1.GetSchemaResponse\"C\x92\x87$?\b\x02\x10\x05\x18\x01 \x01J5GET /v1/catalogs/{catalog_name}/schemas/{schema_name}\x12\x96\x01\n" +
+	"\vListSchemas\x12\x1e.metasrv.v1.ListSchemasRequest\x1a\x1f.metasrv.v1.ListSchemasResponse\"F\x92\x87$B\b\x02\x10\x05\x18\x01 \x01J\x0fGET /v1/schemasJ'GET /v1/catalogs/{catalog_name}/schemas\x12\xb8\x01\n" +
 	"\n" +
-	"DropSchema\x12\x1d.metasrv.v1.DropSchemaRequest\x1a\x1e.metasrv.v1.DropSchemaResponse\"1\x92\x87$-\b\x01\x10\x03\x18\x03 \x022#schema {catalog_name}.{schema_name}\x12S\n" +
-	"\bGetTable\x12\x1b.metasrv.v1.GetTableRequest\x1a\x1c.metasrv.v1.GetTableResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12Y\n" +
+	"DropSchema\x12\x1d.metasrv.v1.DropSchemaRequest\x1a\x1e.metasrv.v1.DropSchemaResponse\"k\x92\x87$g\b\x01\x10\x03\x18\x03 \x022#schema {catalog_name}.{schema_name}J8DELETE /v1/catalogs/{catalog_name}/schemas/{schema_name}\x12\x8e\x01\n" +
+	"\bGetTable\x12\x1b.metasrv.v1.GetTableRequest\x1a\x1c.metasrv.v1.GetTableResponse\"G\x92\x87$C\b\x02\x10\x05\x18\x01 \x01J\x1bGET /v1/tables/{table_name}J\x1cGET /v1/table-ids/{table_id}\x12i\n" +
 	"\n" +
-	"ListTables\x12\x1d.metasrv.v1.ListTablesRequest\x1a\x1e.metasrv.v1.ListTablesResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12k\n" +
+	"ListTables\x12\x1d.metasrv.v1.ListTablesRequest\x1a\x1e.metasrv.v1.ListTablesResponse\"\x1c\x92\x87$\x18\b\x02\x10\x05\x18\x01 \x01J\x0eGET /v1/tables\x12\x90\x01\n" +
 	"\n" +
-	"AlterTable\x12\x1d.metasrv.v1.AlterTableRequest\x1a\x1e.metasrv.v1.AlterTableResponse\"\x1e\x92\x87$\x1a\b\x01\x10\x03\x18\x03 \x022\x10table {table_id}\x12\x84\x01\n" +
-	"\vRenameTable\x12\x1e.metasrv.v1.RenameTableRequest\x1a\x1f.metasrv.v1.RenameTableResponse\"4\x92\x87$0\b\x01\x10\x03\x18\x03 \x022&table {table_name} to {new_table_name}\x12n\n" +
-	"\vCommitTable\x12\x1e.metasrv.v1.CommitTableRequest\x1a\x1f.metasrv.v1.CommitTableResponse\"\x1e\x92\x87$\x1a\b\x01\x10\x03\x18\x02 \x022\x10table {table_id}\x12k\n" +
+	"AlterTable\x12\x1d.metasrv.v1.AlterTableRequest\x1a\x1e.metasrv.v1.AlterTableResponse\"C\x92\x87$?\b\x01\x10\x03\x18\x03 \x022\x10table {table_id}J#POST /v1/table-ids/{table_id}/alter\x12\xa9\x01\n" +
+	"\vRenameTable\x12\x1e.metasrv.v1.RenameTableRequest\x1a\x1f.metasrv.v1.RenameTableResponse\"Y\x92\x87$U\b\x01\x10\x03\x18\x03 \x022&table {table_name} to {new_table_name}J#POST /v1/tables/{table_name}/rename\x12\x94\x01\n" +
+	"\vCommitTable\x12\x1e.metasrv.v1.CommitTableRequest\x1a\x1f.metasrv.v1.CommitTableResponse\"D\x92\x87$@\b\x01\x10\x03\x18\x02 \x022\x10table {table_id}J$POST /v1/table-ids/{table_id}/commit\x12\x90\x01\n" +
 	"\n" +
-	"AbortTable\x12\x1d.metasrv.v1.AbortTableRequest\x1a\x1e.metasrv.v1.AbortTableResponse\"\x1e\x92\x87$\x1a\b\x01\x10\x03\x18\x02 \x022\x10table {table_id}\x12Z\n" +
-	"\x05Watch\x12\x1f.metasrv.v1.WatchCatalogRequest\x1a .metasrv.v1.WatchCatalogResponse\"\f\x92\x87$\b\b\x04\x10\x05\x18\x01 \x040\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"AbortTable\x12\x1d.metasrv.v1.AbortTableRequest\x1a\x1e.metasrv.v1.AbortTableResponse\"C\x92\x87$?\b\x01\x10\x03\x18\x02 \x022\x10table {table_id}J#POST /v1/table-ids/{table_id}/abort\x12q\n" +
+	"\x05Watch\x12\x1f.metasrv.v1.WatchCatalogRequest\x1a .metasrv.v1.WatchCatalogResponse\"#\x92\x87$\x1f\b\x04\x10\x05\x18\x01 \x04J\x15GET /v1/watch/catalog0\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_catalog_proto_rawDescOnce sync.Once

@@ -741,6 +741,148 @@ func (x *Problem) GetText() string {
 	return ""
 }
 
+type GetHealthRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Header        *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetHealthRequest) Reset() {
+	*x = GetHealthRequest{}
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetHealthRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetHealthRequest) ProtoMessage() {}
+
+func (x *GetHealthRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetHealthRequest.ProtoReflect.Descriptor instead.
+func (*GetHealthRequest) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *GetHealthRequest) GetHeader() *RequestHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+type GetHealthResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// "healthy", "degraded" or "unavailable", as in metactl status.
+	State string `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
+	// How many more members may fail before the cluster loses its quorum.
+	MemberFailures uint32 `protobuf:"varint,3,opt,name=member_failures,json=memberFailures,proto3" json:"member_failures,omitempty"`
+	// As in StatsResponse.
+	DatanodeFailures *uint32 `protobuf:"varint,4,opt,name=datanode_failures,json=datanodeFailures,proto3,oneof" json:"datanode_failures,omitempty"`
+	// Each problem with the command or the step that fixes it (human-readable).
+	Problems []string `protobuf:"bytes,5,rep,name=problems,proto3" json:"problems,omitempty"`
+	// Warnings that don't affect the state (human-readable).
+	Notices []string `protobuf:"bytes,6,rep,name=notices,proto3" json:"notices,omitempty"`
+	// The totals on which the state rests. Absent if they are unknown.
+	Stats         *StatsResponse `protobuf:"bytes,7,opt,name=stats,proto3" json:"stats,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetHealthResponse) Reset() {
+	*x = GetHealthResponse{}
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetHealthResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetHealthResponse) ProtoMessage() {}
+
+func (x *GetHealthResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetHealthResponse.ProtoReflect.Descriptor instead.
+func (*GetHealthResponse) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *GetHealthResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *GetHealthResponse) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *GetHealthResponse) GetMemberFailures() uint32 {
+	if x != nil {
+		return x.MemberFailures
+	}
+	return 0
+}
+
+func (x *GetHealthResponse) GetDatanodeFailures() uint32 {
+	if x != nil && x.DatanodeFailures != nil {
+		return *x.DatanodeFailures
+	}
+	return 0
+}
+
+func (x *GetHealthResponse) GetProblems() []string {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+func (x *GetHealthResponse) GetNotices() []string {
+	if x != nil {
+		return x.Notices
+	}
+	return nil
+}
+
+func (x *GetHealthResponse) GetStats() *StatsResponse {
+	if x != nil {
+		return x.Stats
+	}
+	return nil
+}
+
 type ListMembersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Header        *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
@@ -750,7 +892,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[4]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -762,7 +904,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[4]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -775,7 +917,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListMembersRequest) GetHeader() *RequestHeader {
@@ -799,7 +941,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[5]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -811,7 +953,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[5]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -824,7 +966,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListMembersResponse) GetHeader() *ResponseHeader {
@@ -906,7 +1048,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[6]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -918,7 +1060,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[6]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -931,7 +1073,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Node) GetPeer() *Peer {
@@ -1124,7 +1266,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[7]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1136,7 +1278,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[7]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1149,7 +1291,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListNodesRequest) GetHeader() *RequestHeader {
@@ -1194,7 +1336,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[8]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1206,7 +1348,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[8]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1219,7 +1361,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListNodesResponse) GetHeader() *ResponseHeader {
@@ -1253,7 +1395,7 @@ type GetNodeRequest struct {
 
 func (x *GetNodeRequest) Reset() {
 	*x = GetNodeRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[9]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1265,7 +1407,7 @@ func (x *GetNodeRequest) String() string {
 func (*GetNodeRequest) ProtoMessage() {}
 
 func (x *GetNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[9]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1278,7 +1420,7 @@ func (x *GetNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNodeRequest.ProtoReflect.Descriptor instead.
 func (*GetNodeRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetNodeRequest) GetHeader() *RequestHeader {
@@ -1305,7 +1447,7 @@ type GetNodeResponse struct {
 
 func (x *GetNodeResponse) Reset() {
 	*x = GetNodeResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[10]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1317,7 +1459,7 @@ func (x *GetNodeResponse) String() string {
 func (*GetNodeResponse) ProtoMessage() {}
 
 func (x *GetNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[10]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1330,7 +1472,7 @@ func (x *GetNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNodeResponse.ProtoReflect.Descriptor instead.
 func (*GetNodeResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetNodeResponse) GetHeader() *ResponseHeader {
@@ -1366,7 +1508,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[11]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1378,7 +1520,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[11]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1391,7 +1533,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Replica) GetReplicaId() uint64 {
@@ -1457,7 +1599,7 @@ type RegionInfo struct {
 
 func (x *RegionInfo) Reset() {
 	*x = RegionInfo{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[12]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1469,7 +1611,7 @@ func (x *RegionInfo) String() string {
 func (*RegionInfo) ProtoMessage() {}
 
 func (x *RegionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[12]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1482,7 +1624,7 @@ func (x *RegionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionInfo.ProtoReflect.Descriptor instead.
 func (*RegionInfo) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RegionInfo) GetRegionId() uint64 {
@@ -1568,7 +1710,7 @@ type ListRegionsRequest struct {
 
 func (x *ListRegionsRequest) Reset() {
 	*x = ListRegionsRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[13]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1580,7 +1722,7 @@ func (x *ListRegionsRequest) String() string {
 func (*ListRegionsRequest) ProtoMessage() {}
 
 func (x *ListRegionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[13]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1593,7 +1735,7 @@ func (x *ListRegionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRegionsRequest.ProtoReflect.Descriptor instead.
 func (*ListRegionsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListRegionsRequest) GetHeader() *RequestHeader {
@@ -1652,7 +1794,7 @@ type ListRegionsResponse struct {
 
 func (x *ListRegionsResponse) Reset() {
 	*x = ListRegionsResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[14]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1664,7 +1806,7 @@ func (x *ListRegionsResponse) String() string {
 func (*ListRegionsResponse) ProtoMessage() {}
 
 func (x *ListRegionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[14]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1677,7 +1819,7 @@ func (x *ListRegionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRegionsResponse.ProtoReflect.Descriptor instead.
 func (*ListRegionsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListRegionsResponse) GetHeader() *ResponseHeader {
@@ -1711,7 +1853,7 @@ type GetRegionRequest struct {
 
 func (x *GetRegionRequest) Reset() {
 	*x = GetRegionRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[15]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1723,7 +1865,7 @@ func (x *GetRegionRequest) String() string {
 func (*GetRegionRequest) ProtoMessage() {}
 
 func (x *GetRegionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[15]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1736,7 +1878,7 @@ func (x *GetRegionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRegionRequest.ProtoReflect.Descriptor instead.
 func (*GetRegionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GetRegionRequest) GetHeader() *RequestHeader {
@@ -1765,7 +1907,7 @@ type GetRegionResponse struct {
 
 func (x *GetRegionResponse) Reset() {
 	*x = GetRegionResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[16]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1777,7 +1919,7 @@ func (x *GetRegionResponse) String() string {
 func (*GetRegionResponse) ProtoMessage() {}
 
 func (x *GetRegionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[16]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1790,7 +1932,7 @@ func (x *GetRegionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRegionResponse.ProtoReflect.Descriptor instead.
 func (*GetRegionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GetRegionResponse) GetHeader() *ResponseHeader {
@@ -1823,7 +1965,7 @@ type StatsRequest struct {
 
 func (x *StatsRequest) Reset() {
 	*x = StatsRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[17]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1835,7 +1977,7 @@ func (x *StatsRequest) String() string {
 func (*StatsRequest) ProtoMessage() {}
 
 func (x *StatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[17]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1848,7 +1990,7 @@ func (x *StatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsRequest.ProtoReflect.Descriptor instead.
 func (*StatsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *StatsRequest) GetHeader() *RequestHeader {
@@ -1897,7 +2039,7 @@ type StatsResponse struct {
 
 func (x *StatsResponse) Reset() {
 	*x = StatsResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[18]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1909,7 +2051,7 @@ func (x *StatsResponse) String() string {
 func (*StatsResponse) ProtoMessage() {}
 
 func (x *StatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[18]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1922,7 +2064,7 @@ func (x *StatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsResponse.ProtoReflect.Descriptor instead.
 func (*StatsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *StatsResponse) GetHeader() *ResponseHeader {
@@ -2069,7 +2211,7 @@ type RegionRemedy struct {
 
 func (x *RegionRemedy) Reset() {
 	*x = RegionRemedy{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[19]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2081,7 +2223,7 @@ func (x *RegionRemedy) String() string {
 func (*RegionRemedy) ProtoMessage() {}
 
 func (x *RegionRemedy) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[19]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2094,7 +2236,7 @@ func (x *RegionRemedy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionRemedy.ProtoReflect.Descriptor instead.
 func (*RegionRemedy) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RegionRemedy) GetStep() RegionStep {
@@ -2141,7 +2283,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[20]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2153,7 +2295,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[20]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2166,7 +2308,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *OpenSessionRequest) GetHeader() *RequestHeader {
@@ -2186,7 +2328,7 @@ type OpenSessionResponse struct {
 
 func (x *OpenSessionResponse) Reset() {
 	*x = OpenSessionResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[21]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2198,7 +2340,7 @@ func (x *OpenSessionResponse) String() string {
 func (*OpenSessionResponse) ProtoMessage() {}
 
 func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[21]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2211,7 +2353,7 @@ func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*OpenSessionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *OpenSessionResponse) GetHeader() *ResponseHeader {
@@ -2238,7 +2380,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[22]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2250,7 +2392,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[22]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2263,7 +2405,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CloseSessionRequest) GetHeader() *RequestHeader {
@@ -2289,7 +2431,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[23]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2301,7 +2443,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[23]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2314,7 +2456,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CloseSessionResponse) GetHeader() *ResponseHeader {
@@ -2340,7 +2482,7 @@ type WatchNodesRequest struct {
 
 func (x *WatchNodesRequest) Reset() {
 	*x = WatchNodesRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2352,7 +2494,7 @@ func (x *WatchNodesRequest) String() string {
 func (*WatchNodesRequest) ProtoMessage() {}
 
 func (x *WatchNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2365,7 +2507,7 @@ func (x *WatchNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodesRequest.ProtoReflect.Descriptor instead.
 func (*WatchNodesRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *WatchNodesRequest) GetHeader() *RequestHeader {
@@ -2410,7 +2552,7 @@ type WatchNodesResponse struct {
 
 func (x *WatchNodesResponse) Reset() {
 	*x = WatchNodesResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2422,7 +2564,7 @@ func (x *WatchNodesResponse) String() string {
 func (*WatchNodesResponse) ProtoMessage() {}
 
 func (x *WatchNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2435,7 +2577,7 @@ func (x *WatchNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodesResponse.ProtoReflect.Descriptor instead.
 func (*WatchNodesResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *WatchNodesResponse) GetHeader() *ResponseHeader {
@@ -2474,7 +2616,7 @@ type NodeEvent struct {
 
 func (x *NodeEvent) Reset() {
 	*x = NodeEvent{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2486,7 +2628,7 @@ func (x *NodeEvent) String() string {
 func (*NodeEvent) ProtoMessage() {}
 
 func (x *NodeEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2499,7 +2641,7 @@ func (x *NodeEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeEvent.ProtoReflect.Descriptor instead.
 func (*NodeEvent) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *NodeEvent) GetRevision() uint64 {
@@ -2577,7 +2719,7 @@ type ClusterConfig struct {
 
 func (x *ClusterConfig) Reset() {
 	*x = ClusterConfig{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2589,7 +2731,7 @@ func (x *ClusterConfig) String() string {
 func (*ClusterConfig) ProtoMessage() {}
 
 func (x *ClusterConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2602,7 +2744,7 @@ func (x *ClusterConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterConfig.ProtoReflect.Descriptor instead.
 func (*ClusterConfig) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ClusterConfig) GetMaintenance() *MaintenanceMode {
@@ -2659,7 +2801,7 @@ type MaintenanceMode struct {
 
 func (x *MaintenanceMode) Reset() {
 	*x = MaintenanceMode{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2671,7 +2813,7 @@ func (x *MaintenanceMode) String() string {
 func (*MaintenanceMode) ProtoMessage() {}
 
 func (x *MaintenanceMode) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2684,7 +2826,7 @@ func (x *MaintenanceMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MaintenanceMode.ProtoReflect.Descriptor instead.
 func (*MaintenanceMode) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *MaintenanceMode) GetReason() string {
@@ -2710,7 +2852,7 @@ type GetConfigRequest struct {
 
 func (x *GetConfigRequest) Reset() {
 	*x = GetConfigRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2722,7 +2864,7 @@ func (x *GetConfigRequest) String() string {
 func (*GetConfigRequest) ProtoMessage() {}
 
 func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2735,7 +2877,7 @@ func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GetConfigRequest) GetHeader() *RequestHeader {
@@ -2757,7 +2899,7 @@ type GetConfigResponse struct {
 
 func (x *GetConfigResponse) Reset() {
 	*x = GetConfigResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2769,7 +2911,7 @@ func (x *GetConfigResponse) String() string {
 func (*GetConfigResponse) ProtoMessage() {}
 
 func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2782,7 +2924,7 @@ func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetConfigResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GetConfigResponse) GetHeader() *ResponseHeader {
@@ -2821,7 +2963,7 @@ type FailoverStatus struct {
 
 func (x *FailoverStatus) Reset() {
 	*x = FailoverStatus{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2833,7 +2975,7 @@ func (x *FailoverStatus) String() string {
 func (*FailoverStatus) ProtoMessage() {}
 
 func (x *FailoverStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2846,7 +2988,7 @@ func (x *FailoverStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailoverStatus.ProtoReflect.Descriptor instead.
 func (*FailoverStatus) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *FailoverStatus) GetPaused() string {
@@ -2887,7 +3029,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2899,7 +3041,7 @@ func (x *ConfigureRequest) String() string {
 func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2912,7 +3054,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ConfigureRequest) GetHeader() *RequestHeader {
@@ -3022,7 +3164,7 @@ type EndMaintenance struct {
 
 func (x *EndMaintenance) Reset() {
 	*x = EndMaintenance{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3034,7 +3176,7 @@ func (x *EndMaintenance) String() string {
 func (*EndMaintenance) ProtoMessage() {}
 
 func (x *EndMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3047,7 +3189,7 @@ func (x *EndMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndMaintenance.ProtoReflect.Descriptor instead.
 func (*EndMaintenance) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 type ConfigureResponse struct {
@@ -3060,7 +3202,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3072,7 +3214,7 @@ func (x *ConfigureResponse) String() string {
 func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3085,7 +3227,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ConfigureResponse) GetHeader() *ResponseHeader {
@@ -3115,7 +3257,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3127,7 +3269,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3140,7 +3282,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ListGroupsRequest) GetHeader() *RequestHeader {
@@ -3178,7 +3320,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3190,7 +3332,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3203,7 +3345,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ListGroupsResponse) GetHeader() *ResponseHeader {
@@ -3247,7 +3389,7 @@ type GroupInfo struct {
 
 func (x *GroupInfo) Reset() {
 	*x = GroupInfo{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3259,7 +3401,7 @@ func (x *GroupInfo) String() string {
 func (*GroupInfo) ProtoMessage() {}
 
 func (x *GroupInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3272,7 +3414,7 @@ func (x *GroupInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupInfo.ProtoReflect.Descriptor instead.
 func (*GroupInfo) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{37}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *GroupInfo) GetStatus() *GroupStatus {
@@ -3325,7 +3467,7 @@ type ElectGroupWriterRequest struct {
 
 func (x *ElectGroupWriterRequest) Reset() {
 	*x = ElectGroupWriterRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3337,7 +3479,7 @@ func (x *ElectGroupWriterRequest) String() string {
 func (*ElectGroupWriterRequest) ProtoMessage() {}
 
 func (x *ElectGroupWriterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3350,7 +3492,7 @@ func (x *ElectGroupWriterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectGroupWriterRequest.ProtoReflect.Descriptor instead.
 func (*ElectGroupWriterRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{38}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ElectGroupWriterRequest) GetHeader() *RequestHeader {
@@ -3391,7 +3533,7 @@ type ElectGroupWriterResponse struct {
 
 func (x *ElectGroupWriterResponse) Reset() {
 	*x = ElectGroupWriterResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3403,7 +3545,7 @@ func (x *ElectGroupWriterResponse) String() string {
 func (*ElectGroupWriterResponse) ProtoMessage() {}
 
 func (x *ElectGroupWriterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3416,7 +3558,7 @@ func (x *ElectGroupWriterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectGroupWriterResponse.ProtoReflect.Descriptor instead.
 func (*ElectGroupWriterResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{39}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ElectGroupWriterResponse) GetHeader() *ResponseHeader {
@@ -3459,7 +3601,7 @@ type GetLoadRequest struct {
 
 func (x *GetLoadRequest) Reset() {
 	*x = GetLoadRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3471,7 +3613,7 @@ func (x *GetLoadRequest) String() string {
 func (*GetLoadRequest) ProtoMessage() {}
 
 func (x *GetLoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3484,7 +3626,7 @@ func (x *GetLoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadRequest.ProtoReflect.Descriptor instead.
 func (*GetLoadRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{40}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *GetLoadRequest) GetHeader() *RequestHeader {
@@ -3597,7 +3739,7 @@ type GetLoadResponse struct {
 
 func (x *GetLoadResponse) Reset() {
 	*x = GetLoadResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3609,7 +3751,7 @@ func (x *GetLoadResponse) String() string {
 func (*GetLoadResponse) ProtoMessage() {}
 
 func (x *GetLoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3622,7 +3764,7 @@ func (x *GetLoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadResponse.ProtoReflect.Descriptor instead.
 func (*GetLoadResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{41}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *GetLoadResponse) GetHeader() *ResponseHeader {
@@ -3694,7 +3836,7 @@ type LoadRate struct {
 
 func (x *LoadRate) Reset() {
 	*x = LoadRate{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3706,7 +3848,7 @@ func (x *LoadRate) String() string {
 func (*LoadRate) ProtoMessage() {}
 
 func (x *LoadRate) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3719,7 +3861,7 @@ func (x *LoadRate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRate.ProtoReflect.Descriptor instead.
 func (*LoadRate) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{42}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *LoadRate) GetRcusPerSecond() float64 {
@@ -3753,7 +3895,7 @@ type LoadInterval struct {
 
 func (x *LoadInterval) Reset() {
 	*x = LoadInterval{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3765,7 +3907,7 @@ func (x *LoadInterval) String() string {
 func (*LoadInterval) ProtoMessage() {}
 
 func (x *LoadInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3778,7 +3920,7 @@ func (x *LoadInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadInterval.ProtoReflect.Descriptor instead.
 func (*LoadInterval) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{43}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *LoadInterval) GetStartMs() int64 {
@@ -3827,7 +3969,7 @@ type LoadForecast struct {
 
 func (x *LoadForecast) Reset() {
 	*x = LoadForecast{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3839,7 +3981,7 @@ func (x *LoadForecast) String() string {
 func (*LoadForecast) ProtoMessage() {}
 
 func (x *LoadForecast) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3852,7 +3994,7 @@ func (x *LoadForecast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadForecast.ProtoReflect.Descriptor instead.
 func (*LoadForecast) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{44}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *LoadForecast) GetAheadMs() uint64 {
@@ -3896,7 +4038,7 @@ type ListLoadsRequest struct {
 
 func (x *ListLoadsRequest) Reset() {
 	*x = ListLoadsRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3908,7 +4050,7 @@ func (x *ListLoadsRequest) String() string {
 func (*ListLoadsRequest) ProtoMessage() {}
 
 func (x *ListLoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3921,7 +4063,7 @@ func (x *ListLoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLoadsRequest.ProtoReflect.Descriptor instead.
 func (*ListLoadsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{45}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ListLoadsRequest) GetHeader() *RequestHeader {
@@ -3959,7 +4101,7 @@ type ListLoadsResponse struct {
 
 func (x *ListLoadsResponse) Reset() {
 	*x = ListLoadsResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3971,7 +4113,7 @@ func (x *ListLoadsResponse) String() string {
 func (*ListLoadsResponse) ProtoMessage() {}
 
 func (x *ListLoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3984,7 +4126,7 @@ func (x *ListLoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLoadsResponse.ProtoReflect.Descriptor instead.
 func (*ListLoadsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{46}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ListLoadsResponse) GetHeader() *ResponseHeader {
@@ -4029,7 +4171,7 @@ type RegionLoads struct {
 
 func (x *RegionLoads) Reset() {
 	*x = RegionLoads{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[47]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4041,7 +4183,7 @@ func (x *RegionLoads) String() string {
 func (*RegionLoads) ProtoMessage() {}
 
 func (x *RegionLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[47]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4054,7 +4196,7 @@ func (x *RegionLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionLoads.ProtoReflect.Descriptor instead.
 func (*RegionLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{47}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RegionLoads) GetRegionId() uint64 {
@@ -4104,7 +4246,7 @@ var File_metasrv_v1_cluster_proto protoreflect.FileDescriptor
 const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x18metasrv/v1/cluster.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x1ametasrv/v1/procedure.proto\x1a\x16metasrv/v1/table.proto\"B\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x15metasrv/v1/load.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x1ametasrv/v1/procedure.proto\x1a\x16metasrv/v1/table.proto\"B\n" +
 	"\rStatusRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xd5\a\n" +
 	"\x0eStatusResponse\x122\n" +
@@ -4156,7 +4298,18 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\aProblem\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
 	"\x06member\x18\x02 \x01(\tR\x06member\x12\x12\n" +
-	"\x04text\x18\x03 \x01(\tR\x04text\"G\n" +
+	"\x04text\x18\x03 \x01(\tR\x04text\"E\n" +
+	"\x10GetHealthRequest\x121\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xb5\x02\n" +
+	"\x11GetHealthResponse\x122\n" +
+	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x14\n" +
+	"\x05state\x18\x02 \x01(\tR\x05state\x12'\n" +
+	"\x0fmember_failures\x18\x03 \x01(\rR\x0ememberFailures\x120\n" +
+	"\x11datanode_failures\x18\x04 \x01(\rH\x00R\x10datanodeFailures\x88\x01\x01\x12\x1a\n" +
+	"\bproblems\x18\x05 \x03(\tR\bproblems\x12\x18\n" +
+	"\anotices\x18\x06 \x03(\tR\anotices\x12/\n" +
+	"\x05stats\x18\a \x01(\v2\x19.metasrv.v1.StatsResponseR\x05statsB\x14\n" +
+	"\x12_datanode_failures\"G\n" +
 	"\x12ListMembersRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xa8\x01\n" +
 	"\x13ListMembersResponse\x122\n" +
@@ -4434,34 +4587,36 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x19REGION_STEP_RESTORE_TABLE\x10\x06\x12\x1f\n" +
 	"\x1bREGION_STEP_RESUME_FAILOVER\x10\a\x12\x1a\n" +
 	"\x16REGION_STEP_AWAIT_NODE\x10\b\x12 \n" +
-	"\x1cREGION_STEP_COMPARE_REPLICAS\x10\t2\x93\x10\n" +
-	"\aCluster\x12O\n" +
-	"\x06Status\x12\x19.metasrv.v1.StatusRequest\x1a\x1a.metasrv.v1.StatusResponse\"\x0e\x92\x87$\n" +
-	"\b\x04\x10\x05\x18\x01 \x01(\x02\x12^\n" +
-	"\vListMembers\x12\x1e.metasrv.v1.ListMembersRequest\x1a\x1f.metasrv.v1.ListMembersResponse\"\x0e\x92\x87$\n" +
-	"\b\x03\x10\x05\x18\x01 \x01(\x02\x12V\n" +
-	"\tListNodes\x12\x1c.metasrv.v1.ListNodesRequest\x1a\x1d.metasrv.v1.ListNodesResponse\"\f\x92\x87$\b\b\x03\x10\x05\x18\x01 \x01\x12P\n" +
-	"\aGetNode\x12\x1a.metasrv.v1.GetNodeRequest\x1a\x1b.metasrv.v1.GetNodeResponse\"\f\x92\x87$\b\b\x03\x10\x05\x18\x01 \x01\x12\\\n" +
-	"\vListRegions\x12\x1e.metasrv.v1.ListRegionsRequest\x1a\x1f.metasrv.v1.ListRegionsResponse\"\f\x92\x87$\b\b\x03\x10\x05\x18\x01 \x01\x12L\n" +
-	"\x05Stats\x12\x18.metasrv.v1.StatsRequest\x1a\x19.metasrv.v1.StatsResponse\"\x0e\x92\x87$\n" +
-	"\b\x03\x10\x05\x18\x01 \x01(\x02\x12\\\n" +
-	"\vOpenSession\x12\x1e.metasrv.v1.OpenSessionRequest\x1a\x1f.metasrv.v1.OpenSessionResponse\"\f\x92\x87$\b\b\x01\x10\x04\x18\x01 \x03\x12_\n" +
-	"\fCloseSession\x12\x1f.metasrv.v1.CloseSessionRequest\x1a .metasrv.v1.CloseSessionResponse\"\f\x92\x87$\b\b\x01\x10\x04\x18\x01 \x03\x12[\n" +
+	"\x1cREGION_STEP_COMPARE_REPLICAS\x10\t2\xfd\x19\n" +
+	"\aCluster\x12_\n" +
+	"\x06Status\x12\x19.metasrv.v1.StatusRequest\x1a\x1a.metasrv.v1.StatusResponse\"\x1e\x92\x87$\x1a\b\x04\x10\x05\x18\x01 \x01(\x02J\x0eGET /v1/status\x12o\n" +
+	"\vListMembers\x12\x1e.metasrv.v1.ListMembersRequest\x1a\x1f.metasrv.v1.ListMembersResponse\"\x1f\x92\x87$\x1b\b\x03\x10\x05\x18\x01 \x01(\x02J\x0fGET /v1/members\x12e\n" +
+	"\tListNodes\x12\x1c.metasrv.v1.ListNodesRequest\x1a\x1d.metasrv.v1.ListNodesResponse\"\x1b\x92\x87$\x17\b\x03\x10\x05\x18\x01 \x01J\rGET /v1/nodes\x12i\n" +
+	"\aGetNode\x12\x1a.metasrv.v1.GetNodeRequest\x1a\x1b.metasrv.v1.GetNodeResponse\"%\x92\x87$!\b\x03\x10\x05\x18\x01 \x01J\x17GET /v1/nodes/{node_id}\x12\xb3\x01\n" +
+	"\vListRegions\x12\x1e.metasrv.v1.ListRegionsRequest\x1a\x1f.metasrv.v1.ListRegionsResponse\"c\x92\x87$_\b\x03\x10\x05\x18\x01 \x01J\x0fGET /v1/regionsJ\x1fGET /v1/nodes/{node_id}/regionsJ#GET /v1/tables/{table_name}/regions\x12[\n" +
+	"\x05Stats\x12\x18.metasrv.v1.StatsRequest\x1a\x19.metasrv.v1.StatsResponse\"\x1d\x92\x87$\x19\b\x03\x10\x05\x18\x01 \x01(\x02J\rGET /v1/stats\x12o\n" +
+	"\vOpenSession\x12\x1e.metasrv.v1.OpenSessionRequest\x1a\x1f.metasrv.v1.OpenSessionResponse\"\x1f\x92\x87$\x1b\b\x01\x10\x04\x18\x01 \x03J\x11POST /v1/sessions\x12~\n" +
+	"\fCloseSession\x12\x1f.metasrv.v1.CloseSessionRequest\x1a .metasrv.v1.CloseSessionResponse\"+\x92\x87$'\b\x01\x10\x04\x18\x01 \x03J\x1dDELETE /v1/sessions/{session}\x12p\n" +
 	"\n" +
-	"WatchNodes\x12\x1d.metasrv.v1.WatchNodesRequest\x1a\x1e.metasrv.v1.WatchNodesResponse\"\f\x92\x87$\b\b\x04\x10\x05\x18\x01 \x040\x01\x12V\n" +
-	"\tGetRegion\x12\x1c.metasrv.v1.GetRegionRequest\x1a\x1d.metasrv.v1.GetRegionResponse\"\f\x92\x87$\b\b\x03\x10\x05\x18\x01 \x01\x12e\n" +
-	"\x0eStartProcedure\x12!.metasrv.v1.StartProcedureRequest\x1a\".metasrv.v1.StartProcedureResponse\"\f\x92\x87$\b\b\x01\x10\x02\x18\x03 \x02\x12e\n" +
-	"\x0eListProcedures\x12!.metasrv.v1.ListProceduresRequest\x1a\".metasrv.v1.ListProceduresResponse\"\f\x92\x87$\b\b\x03\x10\x05\x18\x01 \x01\x12_\n" +
-	"\fGetProcedure\x12\x1f.metasrv.v1.GetProcedureRequest\x1a .metasrv.v1.GetProcedureResponse\"\f\x92\x87$\b\b\x03\x10\x05\x18\x01 \x01\x12\x82\x01\n" +
-	"\x0fCancelProcedure\x12\".metasrv.v1.CancelProcedureRequest\x1a#.metasrv.v1.CancelProcedureResponse\"&\x92\x87$\"\b\x01\x10\x02\x18\x03 \x022\x18procedure {procedure_id}\x12l\n" +
-	"\vUndrainNode\x12\x1e.metasrv.v1.UndrainNodeRequest\x1a\x1f.metasrv.v1.UndrainNodeResponse\"\x1c\x92\x87$\x18\b\x01\x10\x02\x18\x03 \x022\x0enode {node_id}\x12V\n" +
-	"\tGetConfig\x12\x1c.metasrv.v1.GetConfigRequest\x1a\x1d.metasrv.v1.GetConfigResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12V\n" +
-	"\tConfigure\x12\x1c.metasrv.v1.ConfigureRequest\x1a\x1d.metasrv.v1.ConfigureResponse\"\f\x92\x87$\b\b\x01\x10\x02\x18\x03 \x02\x12Y\n" +
+	"WatchNodes\x12\x1d.metasrv.v1.WatchNodesRequest\x1a\x1e.metasrv.v1.WatchNodesResponse\"!\x92\x87$\x1d\b\x04\x10\x05\x18\x01 \x04J\x13GET /v1/watch/nodes0\x01\x12s\n" +
+	"\tGetRegion\x12\x1c.metasrv.v1.GetRegionRequest\x1a\x1d.metasrv.v1.GetRegionResponse\")\x92\x87$%\b\x03\x10\x05\x18\x01 \x01J\x1bGET /v1/regions/{region_id}\x12\xc9\x02\n" +
+	"\x0eStartProcedure\x12!.metasrv.v1.StartProcedureRequest\x1a\".metasrv.v1.StartProcedureResponse\"\xef\x01\x92\x87$\xea\x01\b\x01\x10\x02\x18\x03 \x02J\x13POST /v1/proceduresJ)POST /v1/nodes/{drain_node.node_id}/drainJ&DELETE /v1/nodes/{remove_node.node_id}J3POST /v1/regions/{migrate_region.region_id}/migrateJCPOST /v1/regions/{transfer_region_leader.region_id}/transfer-leader\x12y\n" +
+	"\x0eListProcedures\x12!.metasrv.v1.ListProceduresRequest\x1a\".metasrv.v1.ListProceduresResponse\" \x92\x87$\x1c\b\x03\x10\x05\x18\x01 \x01J\x12GET /v1/procedures\x12\x82\x01\n" +
+	"\fGetProcedure\x12\x1f.metasrv.v1.GetProcedureRequest\x1a .metasrv.v1.GetProcedureResponse\"/\x92\x87$+\b\x03\x10\x05\x18\x01 \x01J!GET /v1/procedures/{procedure_id}\x12\xad\x01\n" +
+	"\x0fCancelProcedure\x12\".metasrv.v1.CancelProcedureRequest\x1a#.metasrv.v1.CancelProcedureResponse\"Q\x92\x87$M\b\x01\x10\x02\x18\x03 \x022\x18procedure {procedure_id}J)POST /v1/procedures/{procedure_id}/cancel\x12\x8e\x01\n" +
+	"\vUndrainNode\x12\x1e.metasrv.v1.UndrainNodeRequest\x1a\x1f.metasrv.v1.UndrainNodeResponse\">\x92\x87$:\b\x01\x10\x02\x18\x03 \x022\x0enode {node_id}J POST /v1/nodes/{node_id}/undrain\x12f\n" +
+	"\tGetConfig\x12\x1c.metasrv.v1.GetConfigRequest\x1a\x1d.metasrv.v1.GetConfigResponse\"\x1c\x92\x87$\x18\b\x02\x10\x05\x18\x01 \x01J\x0eGET /v1/config\x12\xb7\x01\n" +
+	"\tConfigure\x12\x1c.metasrv.v1.ConfigureRequest\x1a\x1d.metasrv.v1.ConfigureResponse\"m\x92\x87$i\b\x01\x10\x02\x18\x03 \x02J\x0fPOST /v1/configJ&POST /v1/maintenance?begin_maintenanceJ&DELETE /v1/maintenance?end_maintenance\x12i\n" +
 	"\n" +
-	"ListGroups\x12\x1d.metasrv.v1.ListGroupsRequest\x1a\x1e.metasrv.v1.ListGroupsResponse\"\f\x92\x87$\b\b\x03\x10\x05\x18\x01 \x01\x12\xb5\x01\n" +
-	"\x10ElectGroupWriter\x12#.metasrv.v1.ElectGroupWriterRequest\x1a$.metasrv.v1.ElectGroupWriterResponse\"V\x92\x87$R\b\x01\x10\x02\x18\x03 \x022Hgroup {group}, node {node_id}{lose_writes? (accepts the loss of writes)}\x12P\n" +
-	"\aGetLoad\x12\x1a.metasrv.v1.GetLoadRequest\x1a\x1b.metasrv.v1.GetLoadResponse\"\f\x92\x87$\b\b\x03\x10\x05\x18\x01 \x01\x12V\n" +
-	"\tListLoads\x12\x1c.metasrv.v1.ListLoadsRequest\x1a\x1d.metasrv.v1.ListLoadsResponse\"\f\x92\x87$\b\b\x03\x10\x05\x18\x01 \x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"ListGroups\x12\x1d.metasrv.v1.ListGroupsRequest\x1a\x1e.metasrv.v1.ListGroupsResponse\"\x1c\x92\x87$\x18\b\x03\x10\x05\x18\x01 \x01J\x0eGET /v1/groups\x12\xd4\x01\n" +
+	"\x10ElectGroupWriter\x12#.metasrv.v1.ElectGroupWriterRequest\x1a$.metasrv.v1.ElectGroupWriterResponse\"u\x92\x87$q\b\x01\x10\x02\x18\x03 \x022Hgroup {group}, node {node_id}{lose_writes? (accepts the loss of writes)}J\x1dPOST /v1/groups/{group}/elect\x12\xb2\x01\n" +
+	"\aGetLoad\x12\x1a.metasrv.v1.GetLoadRequest\x1a\x1b.metasrv.v1.GetLoadResponse\"n\x92\x87$j\b\x03\x10\x05\x18\x01 \x01J\x1cGET /v1/nodes/{node_id}/loadJ GET /v1/regions/{region_id}/loadJ GET /v1/tables/{table_name}/load\x12l\n" +
+	"\tListLoads\x12\x1c.metasrv.v1.ListLoadsRequest\x1a\x1d.metasrv.v1.ListLoadsResponse\"\"\x92\x87$\x1e\b\x03\x10\x05\x18\x01 \x01J\x14GET /v1/load/regions\x12p\n" +
+	"\tGetHealth\x12\x1c.metasrv.v1.GetHealthRequest\x1a\x1d.metasrv.v1.GetHealthResponse\"&\x92\x87$\"\b\x03\x10\x05\x18\x01 \x01(\x02J\x16GET /v1/cluster/health\x12k\n" +
+	"\n" +
+	"GetTopLoad\x12\x1d.metasrv.v1.GetTopLoadRequest\x1a\x1e.metasrv.v1.GetTopLoadResponse\"\x1e\x92\x87$\x1a\b\x03\x10\x05\x18\x01 \x01J\x10GET /v1/load/top\x12p\n" +
+	"\n" +
+	"GetHeatMap\x12\x1d.metasrv.v1.GetHeatMapRequest\x1a\x1e.metasrv.v1.GetHeatMapResponse\"#\x92\x87$\x1f\b\x03\x10\x05\x18\x01 \x01J\x15GET /v1/load/heat-mapB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_cluster_proto_rawDescOnce sync.Once
@@ -4476,7 +4631,7 @@ func file_metasrv_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_metasrv_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_metasrv_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_metasrv_v1_cluster_proto_goTypes = []any{
 	(NodeState)(0),                   // 0: metasrv.v1.NodeState
 	(NodeDrain)(0),                   // 1: metasrv.v1.NodeDrain
@@ -4485,208 +4640,223 @@ var file_metasrv_v1_cluster_proto_goTypes = []any{
 	(*StatusResponse)(nil),           // 4: metasrv.v1.StatusResponse
 	(*SecuritySettings)(nil),         // 5: metasrv.v1.SecuritySettings
 	(*Problem)(nil),                  // 6: metasrv.v1.Problem
-	(*ListMembersRequest)(nil),       // 7: metasrv.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),      // 8: metasrv.v1.ListMembersResponse
-	(*Node)(nil),                     // 9: metasrv.v1.Node
-	(*ListNodesRequest)(nil),         // 10: metasrv.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 11: metasrv.v1.ListNodesResponse
-	(*GetNodeRequest)(nil),           // 12: metasrv.v1.GetNodeRequest
-	(*GetNodeResponse)(nil),          // 13: metasrv.v1.GetNodeResponse
-	(*Replica)(nil),                  // 14: metasrv.v1.Replica
-	(*RegionInfo)(nil),               // 15: metasrv.v1.RegionInfo
-	(*ListRegionsRequest)(nil),       // 16: metasrv.v1.ListRegionsRequest
-	(*ListRegionsResponse)(nil),      // 17: metasrv.v1.ListRegionsResponse
-	(*GetRegionRequest)(nil),         // 18: metasrv.v1.GetRegionRequest
-	(*GetRegionResponse)(nil),        // 19: metasrv.v1.GetRegionResponse
-	(*StatsRequest)(nil),             // 20: metasrv.v1.StatsRequest
-	(*StatsResponse)(nil),            // 21: metasrv.v1.StatsResponse
-	(*RegionRemedy)(nil),             // 22: metasrv.v1.RegionRemedy
-	(*OpenSessionRequest)(nil),       // 23: metasrv.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),      // 24: metasrv.v1.OpenSessionResponse
-	(*CloseSessionRequest)(nil),      // 25: metasrv.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),     // 26: metasrv.v1.CloseSessionResponse
-	(*WatchNodesRequest)(nil),        // 27: metasrv.v1.WatchNodesRequest
-	(*WatchNodesResponse)(nil),       // 28: metasrv.v1.WatchNodesResponse
-	(*NodeEvent)(nil),                // 29: metasrv.v1.NodeEvent
-	(*ClusterConfig)(nil),            // 30: metasrv.v1.ClusterConfig
-	(*MaintenanceMode)(nil),          // 31: metasrv.v1.MaintenanceMode
-	(*GetConfigRequest)(nil),         // 32: metasrv.v1.GetConfigRequest
-	(*GetConfigResponse)(nil),        // 33: metasrv.v1.GetConfigResponse
-	(*FailoverStatus)(nil),           // 34: metasrv.v1.FailoverStatus
-	(*ConfigureRequest)(nil),         // 35: metasrv.v1.ConfigureRequest
-	(*EndMaintenance)(nil),           // 36: metasrv.v1.EndMaintenance
-	(*ConfigureResponse)(nil),        // 37: metasrv.v1.ConfigureResponse
-	(*ListGroupsRequest)(nil),        // 38: metasrv.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),       // 39: metasrv.v1.ListGroupsResponse
-	(*GroupInfo)(nil),                // 40: metasrv.v1.GroupInfo
-	(*ElectGroupWriterRequest)(nil),  // 41: metasrv.v1.ElectGroupWriterRequest
-	(*ElectGroupWriterResponse)(nil), // 42: metasrv.v1.ElectGroupWriterResponse
-	(*GetLoadRequest)(nil),           // 43: metasrv.v1.GetLoadRequest
-	(*GetLoadResponse)(nil),          // 44: metasrv.v1.GetLoadResponse
-	(*LoadRate)(nil),                 // 45: metasrv.v1.LoadRate
-	(*LoadInterval)(nil),             // 46: metasrv.v1.LoadInterval
-	(*LoadForecast)(nil),             // 47: metasrv.v1.LoadForecast
-	(*ListLoadsRequest)(nil),         // 48: metasrv.v1.ListLoadsRequest
-	(*ListLoadsResponse)(nil),        // 49: metasrv.v1.ListLoadsResponse
-	(*RegionLoads)(nil),              // 50: metasrv.v1.RegionLoads
-	(*RequestHeader)(nil),            // 51: metasrv.v1.RequestHeader
-	(*ResponseHeader)(nil),           // 52: metasrv.v1.ResponseHeader
-	(*Member)(nil),                   // 53: metasrv.v1.Member
-	(*Peer)(nil),                     // 54: metasrv.v1.Peer
-	(*NodeInfo)(nil),                 // 55: metasrv.v1.NodeInfo
-	(*NodeStat)(nil),                 // 56: metasrv.v1.NodeStat
-	(*ReplicaStat)(nil),              // 57: metasrv.v1.ReplicaStat
-	(NodeRole)(0),                    // 58: metasrv.v1.NodeRole
-	(ReplicaRole)(0),                 // 59: metasrv.v1.ReplicaRole
-	(*RegionStat)(nil),               // 60: metasrv.v1.RegionStat
-	(*TableName)(nil),                // 61: metasrv.v1.TableName
-	(TableState)(0),                  // 62: metasrv.v1.TableState
-	(*Procedure)(nil),                // 63: metasrv.v1.Procedure
-	(*GroupStatus)(nil),              // 64: metasrv.v1.GroupStatus
-	(*StartProcedureRequest)(nil),    // 65: metasrv.v1.StartProcedureRequest
-	(*ListProceduresRequest)(nil),    // 66: metasrv.v1.ListProceduresRequest
-	(*GetProcedureRequest)(nil),      // 67: metasrv.v1.GetProcedureRequest
-	(*CancelProcedureRequest)(nil),   // 68: metasrv.v1.CancelProcedureRequest
-	(*UndrainNodeRequest)(nil),       // 69: metasrv.v1.UndrainNodeRequest
-	(*StartProcedureResponse)(nil),   // 70: metasrv.v1.StartProcedureResponse
-	(*ListProceduresResponse)(nil),   // 71: metasrv.v1.ListProceduresResponse
-	(*GetProcedureResponse)(nil),     // 72: metasrv.v1.GetProcedureResponse
-	(*CancelProcedureResponse)(nil),  // 73: metasrv.v1.CancelProcedureResponse
-	(*UndrainNodeResponse)(nil),      // 74: metasrv.v1.UndrainNodeResponse
+	(*GetHealthRequest)(nil),         // 7: metasrv.v1.GetHealthRequest
+	(*GetHealthResponse)(nil),        // 8: metasrv.v1.GetHealthResponse
+	(*ListMembersRequest)(nil),       // 9: metasrv.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),      // 10: metasrv.v1.ListMembersResponse
+	(*Node)(nil),                     // 11: metasrv.v1.Node
+	(*ListNodesRequest)(nil),         // 12: metasrv.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 13: metasrv.v1.ListNodesResponse
+	(*GetNodeRequest)(nil),           // 14: metasrv.v1.GetNodeRequest
+	(*GetNodeResponse)(nil),          // 15: metasrv.v1.GetNodeResponse
+	(*Replica)(nil),                  // 16: metasrv.v1.Replica
+	(*RegionInfo)(nil),               // 17: metasrv.v1.RegionInfo
+	(*ListRegionsRequest)(nil),       // 18: metasrv.v1.ListRegionsRequest
+	(*ListRegionsResponse)(nil),      // 19: metasrv.v1.ListRegionsResponse
+	(*GetRegionRequest)(nil),         // 20: metasrv.v1.GetRegionRequest
+	(*GetRegionResponse)(nil),        // 21: metasrv.v1.GetRegionResponse
+	(*StatsRequest)(nil),             // 22: metasrv.v1.StatsRequest
+	(*StatsResponse)(nil),            // 23: metasrv.v1.StatsResponse
+	(*RegionRemedy)(nil),             // 24: metasrv.v1.RegionRemedy
+	(*OpenSessionRequest)(nil),       // 25: metasrv.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),      // 26: metasrv.v1.OpenSessionResponse
+	(*CloseSessionRequest)(nil),      // 27: metasrv.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),     // 28: metasrv.v1.CloseSessionResponse
+	(*WatchNodesRequest)(nil),        // 29: metasrv.v1.WatchNodesRequest
+	(*WatchNodesResponse)(nil),       // 30: metasrv.v1.WatchNodesResponse
+	(*NodeEvent)(nil),                // 31: metasrv.v1.NodeEvent
+	(*ClusterConfig)(nil),            // 32: metasrv.v1.ClusterConfig
+	(*MaintenanceMode)(nil),          // 33: metasrv.v1.MaintenanceMode
+	(*GetConfigRequest)(nil),         // 34: metasrv.v1.GetConfigRequest
+	(*GetConfigResponse)(nil),        // 35: metasrv.v1.GetConfigResponse
+	(*FailoverStatus)(nil),           // 36: metasrv.v1.FailoverStatus
+	(*ConfigureRequest)(nil),         // 37: metasrv.v1.ConfigureRequest
+	(*EndMaintenance)(nil),           // 38: metasrv.v1.EndMaintenance
+	(*ConfigureResponse)(nil),        // 39: metasrv.v1.ConfigureResponse
+	(*ListGroupsRequest)(nil),        // 40: metasrv.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),       // 41: metasrv.v1.ListGroupsResponse
+	(*GroupInfo)(nil),                // 42: metasrv.v1.GroupInfo
+	(*ElectGroupWriterRequest)(nil),  // 43: metasrv.v1.ElectGroupWriterRequest
+	(*ElectGroupWriterResponse)(nil), // 44: metasrv.v1.ElectGroupWriterResponse
+	(*GetLoadRequest)(nil),           // 45: metasrv.v1.GetLoadRequest
+	(*GetLoadResponse)(nil),          // 46: metasrv.v1.GetLoadResponse
+	(*LoadRate)(nil),                 // 47: metasrv.v1.LoadRate
+	(*LoadInterval)(nil),             // 48: metasrv.v1.LoadInterval
+	(*LoadForecast)(nil),             // 49: metasrv.v1.LoadForecast
+	(*ListLoadsRequest)(nil),         // 50: metasrv.v1.ListLoadsRequest
+	(*ListLoadsResponse)(nil),        // 51: metasrv.v1.ListLoadsResponse
+	(*RegionLoads)(nil),              // 52: metasrv.v1.RegionLoads
+	(*RequestHeader)(nil),            // 53: metasrv.v1.RequestHeader
+	(*ResponseHeader)(nil),           // 54: metasrv.v1.ResponseHeader
+	(*Member)(nil),                   // 55: metasrv.v1.Member
+	(*Peer)(nil),                     // 56: metasrv.v1.Peer
+	(*NodeInfo)(nil),                 // 57: metasrv.v1.NodeInfo
+	(*NodeStat)(nil),                 // 58: metasrv.v1.NodeStat
+	(*ReplicaStat)(nil),              // 59: metasrv.v1.ReplicaStat
+	(NodeRole)(0),                    // 60: metasrv.v1.NodeRole
+	(ReplicaRole)(0),                 // 61: metasrv.v1.ReplicaRole
+	(*RegionStat)(nil),               // 62: metasrv.v1.RegionStat
+	(*TableName)(nil),                // 63: metasrv.v1.TableName
+	(TableState)(0),                  // 64: metasrv.v1.TableState
+	(*Procedure)(nil),                // 65: metasrv.v1.Procedure
+	(*GroupStatus)(nil),              // 66: metasrv.v1.GroupStatus
+	(*StartProcedureRequest)(nil),    // 67: metasrv.v1.StartProcedureRequest
+	(*ListProceduresRequest)(nil),    // 68: metasrv.v1.ListProceduresRequest
+	(*GetProcedureRequest)(nil),      // 69: metasrv.v1.GetProcedureRequest
+	(*CancelProcedureRequest)(nil),   // 70: metasrv.v1.CancelProcedureRequest
+	(*UndrainNodeRequest)(nil),       // 71: metasrv.v1.UndrainNodeRequest
+	(*GetTopLoadRequest)(nil),        // 72: metasrv.v1.GetTopLoadRequest
+	(*GetHeatMapRequest)(nil),        // 73: metasrv.v1.GetHeatMapRequest
+	(*StartProcedureResponse)(nil),   // 74: metasrv.v1.StartProcedureResponse
+	(*ListProceduresResponse)(nil),   // 75: metasrv.v1.ListProceduresResponse
+	(*GetProcedureResponse)(nil),     // 76: metasrv.v1.GetProcedureResponse
+	(*CancelProcedureResponse)(nil),  // 77: metasrv.v1.CancelProcedureResponse
+	(*UndrainNodeResponse)(nil),      // 78: metasrv.v1.UndrainNodeResponse
+	(*GetTopLoadResponse)(nil),       // 79: metasrv.v1.GetTopLoadResponse
+	(*GetHeatMapResponse)(nil),       // 80: metasrv.v1.GetHeatMapResponse
 }
 var file_metasrv_v1_cluster_proto_depIdxs = []int32{
-	51,  // 0: metasrv.v1.StatusRequest.header:type_name -> metasrv.v1.RequestHeader
-	52,  // 1: metasrv.v1.StatusResponse.header:type_name -> metasrv.v1.ResponseHeader
-	53,  // 2: metasrv.v1.StatusResponse.member:type_name -> metasrv.v1.Member
-	53,  // 3: metasrv.v1.StatusResponse.leader:type_name -> metasrv.v1.Member
+	53,  // 0: metasrv.v1.StatusRequest.header:type_name -> metasrv.v1.RequestHeader
+	54,  // 1: metasrv.v1.StatusResponse.header:type_name -> metasrv.v1.ResponseHeader
+	55,  // 2: metasrv.v1.StatusResponse.member:type_name -> metasrv.v1.Member
+	55,  // 3: metasrv.v1.StatusResponse.leader:type_name -> metasrv.v1.Member
 	6,   // 4: metasrv.v1.StatusResponse.problems:type_name -> metasrv.v1.Problem
 	5,   // 5: metasrv.v1.StatusResponse.security:type_name -> metasrv.v1.SecuritySettings
-	51,  // 6: metasrv.v1.ListMembersRequest.header:type_name -> metasrv.v1.RequestHeader
-	52,  // 7: metasrv.v1.ListMembersResponse.header:type_name -> metasrv.v1.ResponseHeader
-	53,  // 8: metasrv.v1.ListMembersResponse.members:type_name -> metasrv.v1.Member
-	54,  // 9: metasrv.v1.Node.peer:type_name -> metasrv.v1.Peer
-	55,  // 10: metasrv.v1.Node.info:type_name -> metasrv.v1.NodeInfo
-	0,   // 11: metasrv.v1.Node.state:type_name -> metasrv.v1.NodeState
-	56,  // 12: metasrv.v1.Node.stat:type_name -> metasrv.v1.NodeStat
-	1,   // 13: metasrv.v1.Node.drain:type_name -> metasrv.v1.NodeDrain
-	57,  // 14: metasrv.v1.Node.replica_stats:type_name -> metasrv.v1.ReplicaStat
-	51,  // 15: metasrv.v1.ListNodesRequest.header:type_name -> metasrv.v1.RequestHeader
-	58,  // 16: metasrv.v1.ListNodesRequest.role:type_name -> metasrv.v1.NodeRole
-	52,  // 17: metasrv.v1.ListNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
-	9,   // 18: metasrv.v1.ListNodesResponse.nodes:type_name -> metasrv.v1.Node
-	51,  // 19: metasrv.v1.GetNodeRequest.header:type_name -> metasrv.v1.RequestHeader
-	52,  // 20: metasrv.v1.GetNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
-	9,   // 21: metasrv.v1.GetNodeResponse.node:type_name -> metasrv.v1.Node
-	54,  // 22: metasrv.v1.Replica.peer:type_name -> metasrv.v1.Peer
-	59,  // 23: metasrv.v1.Replica.role:type_name -> metasrv.v1.ReplicaRole
-	60,  // 24: metasrv.v1.Replica.stat:type_name -> metasrv.v1.RegionStat
-	61,  // 25: metasrv.v1.RegionInfo.table_name:type_name -> metasrv.v1.TableName
-	62,  // 26: metasrv.v1.RegionInfo.table_state:type_name -> metasrv.v1.TableState
-	14,  // 27: metasrv.v1.RegionInfo.replicas:type_name -> metasrv.v1.Replica
-	51,  // 28: metasrv.v1.ListRegionsRequest.header:type_name -> metasrv.v1.RequestHeader
-	61,  // 29: metasrv.v1.ListRegionsRequest.table_name:type_name -> metasrv.v1.TableName
-	52,  // 30: metasrv.v1.ListRegionsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	15,  // 31: metasrv.v1.ListRegionsResponse.regions:type_name -> metasrv.v1.RegionInfo
-	51,  // 32: metasrv.v1.GetRegionRequest.header:type_name -> metasrv.v1.RequestHeader
-	52,  // 33: metasrv.v1.GetRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	15,  // 34: metasrv.v1.GetRegionResponse.region:type_name -> metasrv.v1.RegionInfo
-	63,  // 35: metasrv.v1.GetRegionResponse.procedure:type_name -> metasrv.v1.Procedure
-	51,  // 36: metasrv.v1.StatsRequest.header:type_name -> metasrv.v1.RequestHeader
-	52,  // 37: metasrv.v1.StatsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	22,  // 38: metasrv.v1.StatsResponse.lost_remedy:type_name -> metasrv.v1.RegionRemedy
-	22,  // 39: metasrv.v1.StatsResponse.unserved_remedy:type_name -> metasrv.v1.RegionRemedy
-	22,  // 40: metasrv.v1.StatsResponse.short_remedy:type_name -> metasrv.v1.RegionRemedy
-	2,   // 41: metasrv.v1.RegionRemedy.step:type_name -> metasrv.v1.RegionStep
-	51,  // 42: metasrv.v1.OpenSessionRequest.header:type_name -> metasrv.v1.RequestHeader
-	52,  // 43: metasrv.v1.OpenSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	51,  // 44: metasrv.v1.CloseSessionRequest.header:type_name -> metasrv.v1.RequestHeader
-	52,  // 45: metasrv.v1.CloseSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	51,  // 46: metasrv.v1.WatchNodesRequest.header:type_name -> metasrv.v1.RequestHeader
-	58,  // 47: metasrv.v1.WatchNodesRequest.role:type_name -> metasrv.v1.NodeRole
-	52,  // 48: metasrv.v1.WatchNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
-	29,  // 49: metasrv.v1.WatchNodesResponse.events:type_name -> metasrv.v1.NodeEvent
-	9,   // 50: metasrv.v1.NodeEvent.registered:type_name -> metasrv.v1.Node
-	9,   // 51: metasrv.v1.NodeEvent.removed:type_name -> metasrv.v1.Node
-	31,  // 52: metasrv.v1.ClusterConfig.maintenance:type_name -> metasrv.v1.MaintenanceMode
-	51,  // 53: metasrv.v1.GetConfigRequest.header:type_name -> metasrv.v1.RequestHeader
-	52,  // 54: metasrv.v1.GetConfigResponse.header:type_name -> metasrv.v1.ResponseHeader
-	30,  // 55: metasrv.v1.GetConfigResponse.config:type_name -> metasrv.v1.ClusterConfig
-	34,  // 56: metasrv.v1.GetConfigResponse.failover:type_name -> metasrv.v1.FailoverStatus
-	51,  // 57: metasrv.v1.ConfigureRequest.header:type_name -> metasrv.v1.RequestHeader
-	31,  // 58: metasrv.v1.ConfigureRequest.begin_maintenance:type_name -> metasrv.v1.MaintenanceMode
-	36,  // 59: metasrv.v1.ConfigureRequest.end_maintenance:type_name -> metasrv.v1.EndMaintenance
-	52,  // 60: metasrv.v1.ConfigureResponse.header:type_name -> metasrv.v1.ResponseHeader
-	30,  // 61: metasrv.v1.ConfigureResponse.config:type_name -> metasrv.v1.ClusterConfig
-	51,  // 62: metasrv.v1.ListGroupsRequest.header:type_name -> metasrv.v1.RequestHeader
-	52,  // 63: metasrv.v1.ListGroupsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	40,  // 64: metasrv.v1.ListGroupsResponse.groups:type_name -> metasrv.v1.GroupInfo
-	64,  // 65: metasrv.v1.GroupInfo.status:type_name -> metasrv.v1.GroupStatus
-	54,  // 66: metasrv.v1.GroupInfo.successor:type_name -> metasrv.v1.Peer
-	51,  // 67: metasrv.v1.ElectGroupWriterRequest.header:type_name -> metasrv.v1.RequestHeader
-	52,  // 68: metasrv.v1.ElectGroupWriterResponse.header:type_name -> metasrv.v1.ResponseHeader
-	40,  // 69: metasrv.v1.ElectGroupWriterResponse.group:type_name -> metasrv.v1.GroupInfo
-	51,  // 70: metasrv.v1.GetLoadRequest.header:type_name -> metasrv.v1.RequestHeader
-	61,  // 71: metasrv.v1.GetLoadRequest.table_name:type_name -> metasrv.v1.TableName
-	52,  // 72: metasrv.v1.GetLoadResponse.header:type_name -> metasrv.v1.ResponseHeader
-	46,  // 73: metasrv.v1.GetLoadResponse.minutes:type_name -> metasrv.v1.LoadInterval
-	46,  // 74: metasrv.v1.GetLoadResponse.hours:type_name -> metasrv.v1.LoadInterval
-	46,  // 75: metasrv.v1.GetLoadResponse.samples:type_name -> metasrv.v1.LoadInterval
-	45,  // 76: metasrv.v1.GetLoadResponse.present:type_name -> metasrv.v1.LoadRate
-	47,  // 77: metasrv.v1.GetLoadResponse.forecasts:type_name -> metasrv.v1.LoadForecast
-	46,  // 78: metasrv.v1.GetLoadResponse.intervals:type_name -> metasrv.v1.LoadInterval
-	45,  // 79: metasrv.v1.LoadInterval.mean:type_name -> metasrv.v1.LoadRate
-	45,  // 80: metasrv.v1.LoadInterval.peak:type_name -> metasrv.v1.LoadRate
-	45,  // 81: metasrv.v1.LoadForecast.load:type_name -> metasrv.v1.LoadRate
-	51,  // 82: metasrv.v1.ListLoadsRequest.header:type_name -> metasrv.v1.RequestHeader
-	52,  // 83: metasrv.v1.ListLoadsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	50,  // 84: metasrv.v1.ListLoadsResponse.regions:type_name -> metasrv.v1.RegionLoads
-	3,   // 85: metasrv.v1.Cluster.Status:input_type -> metasrv.v1.StatusRequest
-	7,   // 86: metasrv.v1.Cluster.ListMembers:input_type -> metasrv.v1.ListMembersRequest
-	10,  // 87: metasrv.v1.Cluster.ListNodes:input_type -> metasrv.v1.ListNodesRequest
-	12,  // 88: metasrv.v1.Cluster.GetNode:input_type -> metasrv.v1.GetNodeRequest
-	16,  // 89: metasrv.v1.Cluster.ListRegions:input_type -> metasrv.v1.ListRegionsRequest
-	20,  // 90: metasrv.v1.Cluster.Stats:input_type -> metasrv.v1.StatsRequest
-	23,  // 91: metasrv.v1.Cluster.OpenSession:input_type -> metasrv.v1.OpenSessionRequest
-	25,  // 92: metasrv.v1.Cluster.CloseSession:input_type -> metasrv.v1.CloseSessionRequest
-	27,  // 93: metasrv.v1.Cluster.WatchNodes:input_type -> metasrv.v1.WatchNodesRequest
-	18,  // 94: metasrv.v1.Cluster.GetRegion:input_type -> metasrv.v1.GetRegionRequest
-	65,  // 95: metasrv.v1.Cluster.StartProcedure:input_type -> metasrv.v1.StartProcedureRequest
-	66,  // 96: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
-	67,  // 97: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
-	68,  // 98: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
-	69,  // 99: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
-	32,  // 100: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
-	35,  // 101: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
-	38,  // 102: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
-	41,  // 103: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
-	43,  // 104: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
-	48,  // 105: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
-	4,   // 106: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
-	8,   // 107: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
-	11,  // 108: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
-	13,  // 109: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
-	17,  // 110: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
-	21,  // 111: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
-	24,  // 112: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
-	26,  // 113: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
-	28,  // 114: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
-	19,  // 115: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
-	70,  // 116: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
-	71,  // 117: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
-	72,  // 118: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
-	73,  // 119: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
-	74,  // 120: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
-	33,  // 121: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
-	37,  // 122: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
-	39,  // 123: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
-	42,  // 124: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
-	44,  // 125: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
-	49,  // 126: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
-	106, // [106:127] is the sub-list for method output_type
-	85,  // [85:106] is the sub-list for method input_type
-	85,  // [85:85] is the sub-list for extension type_name
-	85,  // [85:85] is the sub-list for extension extendee
-	0,   // [0:85] is the sub-list for field type_name
+	53,  // 6: metasrv.v1.GetHealthRequest.header:type_name -> metasrv.v1.RequestHeader
+	54,  // 7: metasrv.v1.GetHealthResponse.header:type_name -> metasrv.v1.ResponseHeader
+	23,  // 8: metasrv.v1.GetHealthResponse.stats:type_name -> metasrv.v1.StatsResponse
+	53,  // 9: metasrv.v1.ListMembersRequest.header:type_name -> metasrv.v1.RequestHeader
+	54,  // 10: metasrv.v1.ListMembersResponse.header:type_name -> metasrv.v1.ResponseHeader
+	55,  // 11: metasrv.v1.ListMembersResponse.members:type_name -> metasrv.v1.Member
+	56,  // 12: metasrv.v1.Node.peer:type_name -> metasrv.v1.Peer
+	57,  // 13: metasrv.v1.Node.info:type_name -> metasrv.v1.NodeInfo
+	0,   // 14: metasrv.v1.Node.state:type_name -> metasrv.v1.NodeState
+	58,  // 15: metasrv.v1.Node.stat:type_name -> metasrv.v1.NodeStat
+	1,   // 16: metasrv.v1.Node.drain:type_name -> metasrv.v1.NodeDrain
+	59,  // 17: metasrv.v1.Node.replica_stats:type_name -> metasrv.v1.ReplicaStat
+	53,  // 18: metasrv.v1.ListNodesRequest.header:type_name -> metasrv.v1.RequestHeader
+	60,  // 19: metasrv.v1.ListNodesRequest.role:type_name -> metasrv.v1.NodeRole
+	54,  // 20: metasrv.v1.ListNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	11,  // 21: metasrv.v1.ListNodesResponse.nodes:type_name -> metasrv.v1.Node
+	53,  // 22: metasrv.v1.GetNodeRequest.header:type_name -> metasrv.v1.RequestHeader
+	54,  // 23: metasrv.v1.GetNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
+	11,  // 24: metasrv.v1.GetNodeResponse.node:type_name -> metasrv.v1.Node
+	56,  // 25: metasrv.v1.Replica.peer:type_name -> metasrv.v1.Peer
+	61,  // 26: metasrv.v1.Replica.role:type_name -> metasrv.v1.ReplicaRole
+	62,  // 27: metasrv.v1.Replica.stat:type_name -> metasrv.v1.RegionStat
+	63,  // 28: metasrv.v1.RegionInfo.table_name:type_name -> metasrv.v1.TableName
+	64,  // 29: metasrv.v1.RegionInfo.table_state:type_name -> metasrv.v1.TableState
+	16,  // 30: metasrv.v1.RegionInfo.replicas:type_name -> metasrv.v1.Replica
+	53,  // 31: metasrv.v1.ListRegionsRequest.header:type_name -> metasrv.v1.RequestHeader
+	63,  // 32: metasrv.v1.ListRegionsRequest.table_name:type_name -> metasrv.v1.TableName
+	54,  // 33: metasrv.v1.ListRegionsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	17,  // 34: metasrv.v1.ListRegionsResponse.regions:type_name -> metasrv.v1.RegionInfo
+	53,  // 35: metasrv.v1.GetRegionRequest.header:type_name -> metasrv.v1.RequestHeader
+	54,  // 36: metasrv.v1.GetRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	17,  // 37: metasrv.v1.GetRegionResponse.region:type_name -> metasrv.v1.RegionInfo
+	65,  // 38: metasrv.v1.GetRegionResponse.procedure:type_name -> metasrv.v1.Procedure
+	53,  // 39: metasrv.v1.StatsRequest.header:type_name -> metasrv.v1.RequestHeader
+	54,  // 40: metasrv.v1.StatsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	24,  // 41: metasrv.v1.StatsResponse.lost_remedy:type_name -> metasrv.v1.RegionRemedy
+	24,  // 42: metasrv.v1.StatsResponse.unserved_remedy:type_name -> metasrv.v1.RegionRemedy
+	24,  // 43: metasrv.v1.StatsResponse.short_remedy:type_name -> metasrv.v1.RegionRemedy
+	2,   // 44: metasrv.v1.RegionRemedy.step:type_name -> metasrv.v1.RegionStep
+	53,  // 45: metasrv.v1.OpenSessionRequest.header:type_name -> metasrv.v1.RequestHeader
+	54,  // 46: metasrv.v1.OpenSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	53,  // 47: metasrv.v1.CloseSessionRequest.header:type_name -> metasrv.v1.RequestHeader
+	54,  // 48: metasrv.v1.CloseSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	53,  // 49: metasrv.v1.WatchNodesRequest.header:type_name -> metasrv.v1.RequestHeader
+	60,  // 50: metasrv.v1.WatchNodesRequest.role:type_name -> metasrv.v1.NodeRole
+	54,  // 51: metasrv.v1.WatchNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	31,  // 52: metasrv.v1.WatchNodesResponse.events:type_name -> metasrv.v1.NodeEvent
+	11,  // 53: metasrv.v1.NodeEvent.registered:type_name -> metasrv.v1.Node
+	11,  // 54: metasrv.v1.NodeEvent.removed:type_name -> metasrv.v1.Node
+	33,  // 55: metasrv.v1.ClusterConfig.maintenance:type_name -> metasrv.v1.MaintenanceMode
+	53,  // 56: metasrv.v1.GetConfigRequest.header:type_name -> metasrv.v1.RequestHeader
+	54,  // 57: metasrv.v1.GetConfigResponse.header:type_name -> metasrv.v1.ResponseHeader
+	32,  // 58: metasrv.v1.GetConfigResponse.config:type_name -> metasrv.v1.ClusterConfig
+	36,  // 59: metasrv.v1.GetConfigResponse.failover:type_name -> metasrv.v1.FailoverStatus
+	53,  // 60: metasrv.v1.ConfigureRequest.header:type_name -> metasrv.v1.RequestHeader
+	33,  // 61: metasrv.v1.ConfigureRequest.begin_maintenance:type_name -> metasrv.v1.MaintenanceMode
+	38,  // 62: metasrv.v1.ConfigureRequest.end_maintenance:type_name -> metasrv.v1.EndMaintenance
+	54,  // 63: metasrv.v1.ConfigureResponse.header:type_name -> metasrv.v1.ResponseHeader
+	32,  // 64: metasrv.v1.ConfigureResponse.config:type_name -> metasrv.v1.ClusterConfig
+	53,  // 65: metasrv.v1.ListGroupsRequest.header:type_name -> metasrv.v1.RequestHeader
+	54,  // 66: metasrv.v1.ListGroupsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	42,  // 67: metasrv.v1.ListGroupsResponse.groups:type_name -> metasrv.v1.GroupInfo
+	66,  // 68: metasrv.v1.GroupInfo.status:type_name -> metasrv.v1.GroupStatus
+	56,  // 69: metasrv.v1.GroupInfo.successor:type_name -> metasrv.v1.Peer
+	53,  // 70: metasrv.v1.ElectGroupWriterRequest.header:type_name -> metasrv.v1.RequestHeader
+	54,  // 71: metasrv.v1.ElectGroupWriterResponse.header:type_name -> metasrv.v1.ResponseHeader
+	42,  // 72: metasrv.v1.ElectGroupWriterResponse.group:type_name -> metasrv.v1.GroupInfo
+	53,  // 73: metasrv.v1.GetLoadRequest.header:type_name -> metasrv.v1.RequestHeader
+	63,  // 74: metasrv.v1.GetLoadRequest.table_name:type_name -> metasrv.v1.TableName
+	54,  // 75: metasrv.v1.GetLoadResponse.header:type_name -> metasrv.v1.ResponseHeader
+	48,  // 76: metasrv.v1.GetLoadResponse.minutes:type_name -> metasrv.v1.LoadInterval
+	48,  // 77: metasrv.v1.GetLoadResponse.hours:type_name -> metasrv.v1.LoadInterval
+	48,  // 78: metasrv.v1.GetLoadResponse.samples:type_name -> metasrv.v1.LoadInterval
+	47,  // 79: metasrv.v1.GetLoadResponse.present:type_name -> metasrv.v1.LoadRate
+	49,  // 80: metasrv.v1.GetLoadResponse.forecasts:type_name -> metasrv.v1.LoadForecast
+	48,  // 81: metasrv.v1.GetLoadResponse.intervals:type_name -> metasrv.v1.LoadInterval
+	47,  // 82: metasrv.v1.LoadInterval.mean:type_name -> metasrv.v1.LoadRate
+	47,  // 83: metasrv.v1.LoadInterval.peak:type_name -> metasrv.v1.LoadRate
+	47,  // 84: metasrv.v1.LoadForecast.load:type_name -> metasrv.v1.LoadRate
+	53,  // 85: metasrv.v1.ListLoadsRequest.header:type_name -> metasrv.v1.RequestHeader
+	54,  // 86: metasrv.v1.ListLoadsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	52,  // 87: metasrv.v1.ListLoadsResponse.regions:type_name -> metasrv.v1.RegionLoads
+	3,   // 88: metasrv.v1.Cluster.Status:input_type -> metasrv.v1.StatusRequest
+	9,   // 89: metasrv.v1.Cluster.ListMembers:input_type -> metasrv.v1.ListMembersRequest
+	12,  // 90: metasrv.v1.Cluster.ListNodes:input_type -> metasrv.v1.ListNodesRequest
+	14,  // 91: metasrv.v1.Cluster.GetNode:input_type -> metasrv.v1.GetNodeRequest
+	18,  // 92: metasrv.v1.Cluster.ListRegions:input_type -> metasrv.v1.ListRegionsRequest
+	22,  // 93: metasrv.v1.Cluster.Stats:input_type -> metasrv.v1.StatsRequest
+	25,  // 94: metasrv.v1.Cluster.OpenSession:input_type -> metasrv.v1.OpenSessionRequest
+	27,  // 95: metasrv.v1.Cluster.CloseSession:input_type -> metasrv.v1.CloseSessionRequest
+	29,  // 96: metasrv.v1.Cluster.WatchNodes:input_type -> metasrv.v1.WatchNodesRequest
+	20,  // 97: metasrv.v1.Cluster.GetRegion:input_type -> metasrv.v1.GetRegionRequest
+	67,  // 98: metasrv.v1.Cluster.StartProcedure:input_type -> metasrv.v1.StartProcedureRequest
+	68,  // 99: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
+	69,  // 100: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
+	70,  // 101: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
+	71,  // 102: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
+	34,  // 103: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
+	37,  // 104: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
+	40,  // 105: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
+	43,  // 106: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
+	45,  // 107: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
+	50,  // 108: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
+	7,   // 109: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
+	72,  // 110: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
+	73,  // 111: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
+	4,   // 112: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
+	10,  // 113: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
+	13,  // 114: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
+	15,  // 115: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
+	19,  // 116: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
+	23,  // 117: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
+	26,  // 118: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
+	28,  // 119: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
+	30,  // 120: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
+	21,  // 121: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
+	74,  // 122: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
+	75,  // 123: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
+	76,  // 124: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
+	77,  // 125: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
+	78,  // 126: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
+	35,  // 127: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
+	39,  // 128: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
+	41,  // 129: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
+	44,  // 130: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
+	46,  // 131: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
+	51,  // 132: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
+	8,   // 133: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
+	79,  // 134: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
+	80,  // 135: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
+	112, // [112:136] is the sub-list for method output_type
+	88,  // [88:112] is the sub-list for method input_type
+	88,  // [88:88] is the sub-list for extension type_name
+	88,  // [88:88] is the sub-list for extension extendee
+	0,   // [0:88] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_cluster_proto_init() }
@@ -4696,36 +4866,38 @@ func file_metasrv_v1_cluster_proto_init() {
 	}
 	file_metasrv_v1_header_proto_init()
 	file_metasrv_v1_heartbeat_proto_init()
+	file_metasrv_v1_load_proto_init()
 	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_procedure_proto_init()
 	file_metasrv_v1_table_proto_init()
 	file_metasrv_v1_cluster_proto_msgTypes[1].OneofWrappers = []any{}
 	file_metasrv_v1_cluster_proto_msgTypes[2].OneofWrappers = []any{}
-	file_metasrv_v1_cluster_proto_msgTypes[18].OneofWrappers = []any{}
-	file_metasrv_v1_cluster_proto_msgTypes[26].OneofWrappers = []any{
+	file_metasrv_v1_cluster_proto_msgTypes[5].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[20].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[28].OneofWrappers = []any{
 		(*NodeEvent_Registered)(nil),
 		(*NodeEvent_Removed)(nil),
 	}
-	file_metasrv_v1_cluster_proto_msgTypes[32].OneofWrappers = []any{
+	file_metasrv_v1_cluster_proto_msgTypes[34].OneofWrappers = []any{
 		(*ConfigureRequest_BeginMaintenance)(nil),
 		(*ConfigureRequest_EndMaintenance)(nil),
 		(*ConfigureRequest_MaxFailedPercent)(nil),
 		(*ConfigureRequest_LeaseMs)(nil),
 		(*ConfigureRequest_RepairAfterMs)(nil),
 	}
-	file_metasrv_v1_cluster_proto_msgTypes[40].OneofWrappers = []any{
+	file_metasrv_v1_cluster_proto_msgTypes[42].OneofWrappers = []any{
 		(*GetLoadRequest_NodeId)(nil),
 		(*GetLoadRequest_RegionId)(nil),
 		(*GetLoadRequest_TableName)(nil),
 	}
-	file_metasrv_v1_cluster_proto_msgTypes[44].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[46].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_cluster_proto_rawDesc), len(file_metasrv_v1_cluster_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   48,
+			NumMessages:   50,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -40,6 +40,9 @@ const (
 	Cluster_ElectGroupWriter_FullMethodName = "/metasrv.v1.Cluster/ElectGroupWriter"
 	Cluster_GetLoad_FullMethodName          = "/metasrv.v1.Cluster/GetLoad"
 	Cluster_ListLoads_FullMethodName        = "/metasrv.v1.Cluster/ListLoads"
+	Cluster_GetHealth_FullMethodName        = "/metasrv.v1.Cluster/GetHealth"
+	Cluster_GetTopLoad_FullMethodName       = "/metasrv.v1.Cluster/GetTopLoad"
+	Cluster_GetHeatMap_FullMethodName       = "/metasrv.v1.Cluster/GetHeatMap"
 )
 
 // ClusterClient is the client API for Cluster service.
@@ -92,8 +95,16 @@ type ClusterClient interface {
 	// GetLoad returns the load history of a datanode, a region or a table, and a forecast. In a stale
 	// read from another member, the last seconds may be missing.
 	GetLoad(ctx context.Context, in *GetLoadRequest, opts ...grpc.CallOption) (*GetLoadResponse, error)
-	// ListLoads returns the load historys of all regions.
+	// ListLoads returns the load histories of all regions.
 	ListLoads(ctx context.Context, in *ListLoadsRequest, opts ...grpc.CallOption) (*ListLoadsResponse, error)
+	// GetHealth returns the health status of the cluster, with the fix for each problem. A follower
+	// responds only while it knows no metasrv leader.
+	GetHealth(ctx context.Context, in *GetHealthRequest, opts ...grpc.CallOption) (*GetHealthResponse, error)
+	// GetTopLoad returns the busiest tables and regions, by the latest heartbeats. Only the metasrv
+	// leader responds. In a large cluster, a result without a filter may be 15 seconds old.
+	GetTopLoad(ctx context.Context, in *GetTopLoadRequest, opts ...grpc.CallOption) (*GetTopLoadResponse, error)
+	// GetHeatMap returns the load history of datanodes, tables or regions as a matrix of bounded size.
+	GetHeatMap(ctx context.Context, in *GetHeatMapRequest, opts ...grpc.CallOption) (*GetHeatMapResponse, error)
 }
 
 type clusterClient struct {
@@ -323,6 +334,36 @@ func (c *clusterClient) ListLoads(ctx context.Context, in *ListLoadsRequest, opt
 	return out, nil
 }
 
+func (c *clusterClient) GetHealth(ctx context.Context, in *GetHealthRequest, opts ...grpc.CallOption) (*GetHealthResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetHealthResponse)
+	err := c.cc.Invoke(ctx, Cluster_GetHealth_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) GetTopLoad(ctx context.Context, in *GetTopLoadRequest, opts ...grpc.CallOption) (*GetTopLoadResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetTopLoadResponse)
+	err := c.cc.Invoke(ctx, Cluster_GetTopLoad_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) GetHeatMap(ctx context.Context, in *GetHeatMapRequest, opts ...grpc.CallOption) (*GetHeatMapResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetHeatMapResponse)
+	err := c.cc.Invoke(ctx, Cluster_GetHeatMap_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServer is the server API for Cluster service.
 // All implementations must embed UnimplementedClusterServer
 // for forward compatibility.
@@ -373,8 +414,16 @@ type ClusterServer interface {
 	// GetLoad returns the load history of a datanode, a region or a table, and a forecast. In a stale
 	// read from another member, the last seconds may be missing.
 	GetLoad(context.Context, *GetLoadRequest) (*GetLoadResponse, error)
-	// ListLoads returns the load historys of all regions.
+	// ListLoads returns the load histories of all regions.
 	ListLoads(context.Context, *ListLoadsRequest) (*ListLoadsResponse, error)
+	// GetHealth returns the health status of the cluster, with the fix for each problem. A follower
+	// responds only while it knows no metasrv leader.
+	GetHealth(context.Context, *GetHealthRequest) (*GetHealthResponse, error)
+	// GetTopLoad returns the busiest tables and regions, by the latest heartbeats. Only the metasrv
+	// leader responds. In a large cluster, a result without a filter may be 15 seconds old.
+	GetTopLoad(context.Context, *GetTopLoadRequest) (*GetTopLoadResponse, error)
+	// GetHeatMap returns the load history of datanodes, tables or regions as a matrix of bounded size.
+	GetHeatMap(context.Context, *GetHeatMapRequest) (*GetHeatMapResponse, error)
 	mustEmbedUnimplementedClusterServer()
 }
 
@@ -447,6 +496,15 @@ func (UnimplementedClusterServer) GetLoad(context.Context, *GetLoadRequest) (*Ge
 }
 func (UnimplementedClusterServer) ListLoads(context.Context, *ListLoadsRequest) (*ListLoadsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListLoads not implemented")
+}
+func (UnimplementedClusterServer) GetHealth(context.Context, *GetHealthRequest) (*GetHealthResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetHealth not implemented")
+}
+func (UnimplementedClusterServer) GetTopLoad(context.Context, *GetTopLoadRequest) (*GetTopLoadResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetTopLoad not implemented")
+}
+func (UnimplementedClusterServer) GetHeatMap(context.Context, *GetHeatMapRequest) (*GetHeatMapResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetHeatMap not implemented")
 }
 func (UnimplementedClusterServer) mustEmbedUnimplementedClusterServer() {}
 func (UnimplementedClusterServer) testEmbeddedByValue()                 {}
@@ -840,6 +898,60 @@ func _Cluster_ListLoads_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_GetHealth_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetHealthRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).GetHealth(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_GetHealth_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).GetHealth(ctx, req.(*GetHealthRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_GetTopLoad_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetTopLoadRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).GetTopLoad(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_GetTopLoad_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).GetTopLoad(ctx, req.(*GetTopLoadRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_GetHeatMap_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetHeatMapRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).GetHeatMap(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_GetHeatMap_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).GetHeatMap(ctx, req.(*GetHeatMapRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Cluster_ServiceDesc is the grpc.ServiceDesc for Cluster service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -926,6 +1038,18 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListLoads",
 			Handler:    _Cluster_ListLoads_Handler,
+		},
+		{
+			MethodName: "GetHealth",
+			Handler:    _Cluster_GetHealth_Handler,
+		},
+		{
+			MethodName: "GetTopLoad",
+			Handler:    _Cluster_GetTopLoad_Handler,
+		},
+		{
+			MethodName: "GetHeatMap",
+			Handler:    _Cluster_GetHeatMap_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -582,13 +582,13 @@ const file_metasrv_v1_election_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\fR\x04name\"|\n" +
 	"\x0eLeaderResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x126\n" +
-	"\aelected\x18\x02 \x01(\v2\x1c.metasrv.v1.ElectedCandidateR\aelected2\xf1\x03\n" +
-	"\bElection\x12n\n" +
-	"\bCampaign\x12\x1b.metasrv.v1.CampaignRequest\x1a\x1c.metasrv.v1.CampaignResponse\"'\x92\x87$#\b\x01\x10\x04\x18\x02 \x03(\x032\x17{name}, holder {holder}\x12l\n" +
-	"\bProclaim\x12\x1b.metasrv.v1.ProclaimRequest\x1a\x1c.metasrv.v1.ProclaimResponse\"%\x92\x87$!\b\x01\x10\x04\x18\x02 \x022\x17{name}, holder {holder}\x12f\n" +
-	"\x06Resign\x12\x19.metasrv.v1.ResignRequest\x1a\x1a.metasrv.v1.ResignResponse\"%\x92\x87$!\b\x01\x10\x04\x18\x02 \x032\x17{name}, holder {holder}\x12M\n" +
-	"\x06Leader\x12\x19.metasrv.v1.LeaderRequest\x1a\x1a.metasrv.v1.LeaderResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12P\n" +
-	"\aObserve\x12\x19.metasrv.v1.LeaderRequest\x1a\x1a.metasrv.v1.LeaderResponse\"\f\x92\x87$\b\b\x04\x10\x05\x18\x01 \x040\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\aelected\x18\x02 \x01(\v2\x1c.metasrv.v1.ElectedCandidateR\aelected2\x98\x05\n" +
+	"\bElection\x12\x92\x01\n" +
+	"\bCampaign\x12\x1b.metasrv.v1.CampaignRequest\x1a\x1c.metasrv.v1.CampaignResponse\"K\x92\x87$G\b\x01\x10\x04\x18\x02 \x03(\x032\x17{name}, holder {holder}J\"POST /v1/elections/{name}/campaign\x12\x90\x01\n" +
+	"\bProclaim\x12\x1b.metasrv.v1.ProclaimRequest\x1a\x1c.metasrv.v1.ProclaimResponse\"I\x92\x87$E\b\x01\x10\x04\x18\x02 \x022\x17{name}, holder {holder}J\"POST /v1/elections/{name}/proclaim\x12\x88\x01\n" +
+	"\x06Resign\x12\x19.metasrv.v1.ResignRequest\x1a\x1a.metasrv.v1.ResignResponse\"G\x92\x87$C\b\x01\x10\x04\x18\x02 \x032\x17{name}, holder {holder}J POST /v1/elections/{name}/resign\x12g\n" +
+	"\x06Leader\x12\x19.metasrv.v1.LeaderRequest\x1a\x1a.metasrv.v1.LeaderResponse\"&\x92\x87$\"\b\x02\x10\x05\x18\x01 \x01J\x18GET /v1/elections/{name}\x12p\n" +
+	"\aObserve\x12\x19.metasrv.v1.LeaderRequest\x1a\x1a.metasrv.v1.LeaderResponse\",\x92\x87$(\b\x04\x10\x05\x18\x01 \x04J\x1eGET /v1/watch/elections/{name}0\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_election_proto_rawDescOnce sync.Once

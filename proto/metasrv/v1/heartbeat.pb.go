@@ -3317,11 +3317,11 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\bNodeRole\x12\x19\n" +
 	"\x15NODE_ROLE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12NODE_ROLE_DATANODE\x10\x01\x12\x16\n" +
-	"\x12NODE_ROLE_FRONTEND\x10\x022\xc5\x01\n" +
+	"\x12NODE_ROLE_FRONTEND\x10\x022\xd5\x01\n" +
 	"\tHeartbeat\x12\\\n" +
 	"\tHeartbeat\x12\x1c.metasrv.v1.HeartbeatRequest\x1a\x1d.metasrv.v1.HeartbeatResponse\"\x0e\x92\x87$\n" +
-	"\b\x05\x10\x04\x18\x01 \x04(\x01(\x010\x01\x12Z\n" +
-	"\tAskLeader\x12\x1c.metasrv.v1.AskLeaderRequest\x1a\x1d.metasrv.v1.AskLeaderResponse\"\x10\x92\x87$\f\b\x04\x10\x05\x18\x01 \x01(\x018\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\b\x05\x10\x04\x18\x01 \x04(\x01(\x010\x01\x12j\n" +
+	"\tAskLeader\x12\x1c.metasrv.v1.AskLeaderRequest\x1a\x1d.metasrv.v1.AskLeaderResponse\" \x92\x87$\x1c\b\x04\x10\x05\x18\x01 \x01(\x018\x01J\x0eGET /v1/leaderB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_heartbeat_proto_rawDescOnce sync.Once

@@ -974,16 +974,16 @@ const file_metasrv_v1_lock_proto_rawDesc = "" +
 	"\x05value\x18\x05 \x01(\fR\x05value\x12\x15\n" +
 	"\x06age_ms\x18\x06 \x01(\x04R\x05ageMs\x12\x19\n" +
 	"\x05owner\x18\a \x01(\tH\x00R\x05owner\x88\x01\x01B\b\n" +
-	"\x06_owner2\xdc\x04\n" +
-	"\x04Lock\x12b\n" +
-	"\x04Lock\x12\x17.metasrv.v1.LockRequest\x1a\x18.metasrv.v1.LockResponse\"'\x92\x87$#\b\x01\x10\x04\x18\x02 \x02(\x032\x17{name}, holder {holder}\x12M\n" +
-	"\x06Unlock\x12\x19.metasrv.v1.UnlockRequest\x1a\x1a.metasrv.v1.UnlockResponse\"\f\x92\x87$\b\b\x01\x10\x04\x18\x02 \x03\x12h\n" +
+	"\x06_owner2\x88\x06\n" +
+	"\x04Lock\x12~\n" +
+	"\x04Lock\x12\x17.metasrv.v1.LockRequest\x1a\x18.metasrv.v1.LockResponse\"C\x92\x87$?\b\x01\x10\x04\x18\x02 \x02(\x032\x17{name}, holder {holder}J\x1aPOST /v1/locks/{name}/lock\x12|\n" +
+	"\x06Unlock\x12\x19.metasrv.v1.UnlockRequest\x1a\x1a.metasrv.v1.UnlockResponse\";\x92\x87$7\b\x01\x10\x04\x18\x02 \x03J\x1cPOST /v1/locks/{name}/unlockJ\x0fPOST /v1/unlock\x12z\n" +
 	"\n" +
-	"OpenHolder\x12\x1d.metasrv.v1.OpenHolderRequest\x1a\x1e.metasrv.v1.OpenHolderResponse\"\x1b\x92\x87$\x17\b\x01\x10\x04\x18\x02 \x032\rholder {name}\x12p\n" +
+	"OpenHolder\x12\x1d.metasrv.v1.OpenHolderRequest\x1a\x1e.metasrv.v1.OpenHolderResponse\"-\x92\x87$)\b\x01\x10\x04\x18\x02 \x032\rholder {name}J\x10POST /v1/holders\x12\x91\x01\n" +
 	"\n" +
-	"KeepHolder\x12\x1d.metasrv.v1.KeepHolderRequest\x1a\x1e.metasrv.v1.KeepHolderResponse\"#\x92\x87$\x1f\b\x01\x10\x04\x18\x01 \x03(\x012\x0fholder {holder}8\x01@\x01\x12m\n" +
-	"\vCloseHolder\x12\x1e.metasrv.v1.CloseHolderRequest\x1a\x1f.metasrv.v1.CloseHolderResponse\"\x1d\x92\x87$\x19\b\x01\x10\x04\x18\x02 \x032\x0fholder {holder}\x12V\n" +
-	"\tListLocks\x12\x1c.metasrv.v1.ListLocksRequest\x1a\x1d.metasrv.v1.ListLocksResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"KeepHolder\x12\x1d.metasrv.v1.KeepHolderRequest\x1a\x1e.metasrv.v1.KeepHolderResponse\"D\x92\x87$@\b\x01\x10\x04\x18\x01 \x03(\x012\x0fholder {holder}8\x01@\x01J\x1fPOST /v1/holders/{holder}/renew\x12\x8a\x01\n" +
+	"\vCloseHolder\x12\x1e.metasrv.v1.CloseHolderRequest\x1a\x1f.metasrv.v1.CloseHolderResponse\":\x92\x87$6\b\x01\x10\x04\x18\x02 \x032\x0fholder {holder}J\x1bDELETE /v1/holders/{holder}\x12e\n" +
+	"\tListLocks\x12\x1c.metasrv.v1.ListLocksRequest\x1a\x1d.metasrv.v1.ListLocksResponse\"\x1b\x92\x87$\x17\b\x02\x10\x05\x18\x01 \x01J\rGET /v1/locksB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_lock_proto_rawDescOnce sync.Once

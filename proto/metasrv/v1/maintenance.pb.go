@@ -2233,22 +2233,21 @@ const file_metasrv_v1_maintenance_proto_rawDesc = "" +
 	"\x1cRESTORED_TABLE_STATE_DROPPED\x10\x03\x12 \n" +
 	"\x1cRESTORED_TABLE_STATE_ADOPTED\x10\x04\x12\"\n" +
 	"\x1eRESTORED_TABLE_STATE_DISCARDED\x10\x05\x12\"\n" +
-	"\x1eRESTORED_TABLE_STATE_UNCHANGED\x10\x062\xa4\n" +
+	"\x1eRESTORED_TABLE_STATE_UNCHANGED\x10\x062\xad\f\n" +
+	"\vMaintenance\x12h\n" +
+	"\bSnapshot\x12\x1b.metasrv.v1.SnapshotRequest\x1a\x1c.metasrv.v1.SnapshotResponse\"\x1f\x92\x87$\x1b\b\x02\x10\x02\x18\x03 \x04J\x11POST /v1/snapshot0\x01\x12U\n" +
+	"\x04Hash\x12\x17.metasrv.v1.HashRequest\x1a\x18.metasrv.v1.HashResponse\"\x1a\x92\x87$\x16\b\x04\x10\x05\x18\x01 \x01J\fGET /v1/hash\x12e\n" +
+	"\bSessions\x12\x1b.metasrv.v1.SessionsRequest\x1a\x1c.metasrv.v1.SessionsResponse\"\x1e\x92\x87$\x1a\b\x01\x10\x05\x18\x01 \x01J\x10GET /v1/sessions\x12\x88\x01\n" +
+	"\x11ConfigureSessions\x12$.metasrv.v1.ConfigureSessionsRequest\x1a%.metasrv.v1.ConfigureSessionsResponse\"&\x92\x87$\"\b\x01\x10\x02\x18\x03 \x03J\x18POST /v1/config/sessions\x12\x84\x01\n" +
+	"\tAddMember\x12\x1c.metasrv.v1.AddMemberRequest\x1a\x1d.metasrv.v1.AddMemberResponse\":\x92\x87$6\b\x01\x10\x02\x18\x03 \x032\x1amember {id} at {raft_addr}J\x10POST /v1/members\x12\x8e\x01\n" +
+	"\rPromoteMember\x12 .metasrv.v1.PromoteMemberRequest\x1a!.metasrv.v1.PromoteMemberResponse\"8\x92\x87$4\b\x01\x10\x02\x18\x03 \x032\vmember {id}J\x1dPOST /v1/members/{id}/promote\x12\xa7\x01\n" +
+	"\fRemoveMember\x12\x1f.metasrv.v1.RemoveMemberRequest\x1a .metasrv.v1.RemoveMemberResponse\"T\x92\x87$P\b\x01\x10\x02\x18\x03 \x032-member {id}{force? (force)}{shrink? (shrink)}J\x17DELETE /v1/members/{id}\x12\x91\x01\n" +
+	"\fUpdateMember\x12\x1f.metasrv.v1.UpdateMemberRequest\x1a .metasrv.v1.UpdateMemberResponse\">\x92\x87$:\b\x01\x10\x02\x18\x03 \x032\x1amember {id} at {raft_addr}J\x14PUT /v1/members/{id}\x12\x8b\x01\n" +
+	"\x12TransferLeadership\x12%.metasrv.v1.TransferLeadershipRequest\x1a&.metasrv.v1.TransferLeadershipResponse\"&\x92\x87$\"\b\x04\x10\x02\x18\x03 \x03J\x18POST /v1/leader/transfer\x12m\n" +
 	"\n" +
-	"\vMaintenance\x12U\n" +
-	"\bSnapshot\x12\x1b.metasrv.v1.SnapshotRequest\x1a\x1c.metasrv.v1.SnapshotResponse\"\f\x92\x87$\b\b\x02\x10\x02\x18\x03 \x040\x01\x12G\n" +
-	"\x04Hash\x12\x17.metasrv.v1.HashRequest\x1a\x18.metasrv.v1.HashResponse\"\f\x92\x87$\b\b\x04\x10\x05\x18\x01 \x01\x12S\n" +
-	"\bSessions\x12\x1b.metasrv.v1.SessionsRequest\x1a\x1c.metasrv.v1.SessionsResponse\"\f\x92\x87$\b\b\x01\x10\x05\x18\x01 \x01\x12n\n" +
-	"\x11ConfigureSessions\x12$.metasrv.v1.ConfigureSessionsRequest\x1a%.metasrv.v1.ConfigureSessionsResponse\"\f\x92\x87$\b\b\x01\x10\x02\x18\x03 \x03\x12r\n" +
-	"\tAddMember\x12\x1c.metasrv.v1.AddMemberRequest\x1a\x1d.metasrv.v1.AddMemberResponse\"(\x92\x87$$\b\x01\x10\x02\x18\x03 \x032\x1amember {id} at {raft_addr}\x12o\n" +
-	"\rPromoteMember\x12 .metasrv.v1.PromoteMemberRequest\x1a!.metasrv.v1.PromoteMemberResponse\"\x19\x92\x87$\x15\b\x01\x10\x02\x18\x03 \x032\vmember {id}\x12\x8e\x01\n" +
-	"\fRemoveMember\x12\x1f.metasrv.v1.RemoveMemberRequest\x1a .metasrv.v1.RemoveMemberResponse\";\x92\x87$7\b\x01\x10\x02\x18\x03 \x032-member {id}{force? (force)}{shrink? (shrink)}\x12{\n" +
-	"\fUpdateMember\x12\x1f.metasrv.v1.UpdateMemberRequest\x1a .metasrv.v1.UpdateMemberResponse\"(\x92\x87$$\b\x01\x10\x02\x18\x03 \x032\x1amember {id} at {raft_addr}\x12q\n" +
-	"\x12TransferLeadership\x12%.metasrv.v1.TransferLeadershipRequest\x1a&.metasrv.v1.TransferLeadershipResponse\"\f\x92\x87$\b\b\x04\x10\x02\x18\x03 \x03\x12Y\n" +
-	"\n" +
-	"Quarantine\x12\x1d.metasrv.v1.QuarantineRequest\x1a\x1e.metasrv.v1.QuarantineResponse\"\f\x92\x87$\b\b\x01\x10\x05\x18\x01 \x01\x12\xa0\x01\n" +
-	"\rEndQuarantine\x12 .metasrv.v1.EndQuarantineRequest\x1a!.metasrv.v1.EndQuarantineResponse\"J\x92\x87$F\b\x01\x10\x02\x18\x03 \x032<cluster {cluster_id}{accept_data_loss?, accepting data loss}\x12L\n" +
-	"\x05Debug\x12\x18.metasrv.v1.DebugRequest\x1a\x19.metasrv.v1.DebugResponse\"\f\x92\x87$\b\b\x04\x10\x02\x18\x03 \x040\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"Quarantine\x12\x1d.metasrv.v1.QuarantineRequest\x1a\x1e.metasrv.v1.QuarantineResponse\" \x92\x87$\x1c\b\x01\x10\x05\x18\x01 \x01J\x12GET /v1/quarantine\x12\xb9\x01\n" +
+	"\rEndQuarantine\x12 .metasrv.v1.EndQuarantineRequest\x1a!.metasrv.v1.EndQuarantineResponse\"c\x92\x87$_\b\x01\x10\x02\x18\x03 \x032<cluster {cluster_id}{accept_data_loss?, accepting data loss}J\x17POST /v1/quarantine/end\x12\\\n" +
+	"\x05Debug\x12\x18.metasrv.v1.DebugRequest\x1a\x19.metasrv.v1.DebugResponse\"\x1c\x92\x87$\x18\b\x04\x10\x02\x18\x03 \x04J\x0ePOST /v1/debug0\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_maintenance_proto_rawDescOnce sync.Once

@@ -344,7 +344,13 @@ type MethodSpec struct {
 	// Members create no trace span for the RPC. They never create one for a stream.
 	NoServerSpan bool `protobuf:"varint,7,opt,name=no_server_span,json=noServerSpan,proto3" json:"no_server_span,omitempty"`
 	// The Go client creates no trace span for the RPC.
-	NoClientSpan  bool `protobuf:"varint,8,opt,name=no_client_span,json=noClientSpan,proto3" json:"no_client_span,omitempty"`
+	NoClientSpan bool `protobuf:"varint,8,opt,name=no_client_span,json=noClientSpan,proto3" json:"no_client_span,omitempty"`
+	// The RPC's routes in the HTTP API, such as "GET /v1/nodes/{node_id}". Each RPC needs one, except
+	// the heartbeat stream. Only RPCs that change nothing may use GET.
+	//
+	// {name} sets a field of the request, and {name=**} also matches slashes. A suffix ?name=value
+	// sets a field to a constant. A suffix ?name selects a message in a oneof.
+	Http          []string `protobuf:"bytes,9,rep,name=http,proto3" json:"http,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -435,6 +441,13 @@ func (x *MethodSpec) GetNoClientSpan() bool {
 	return false
 }
 
+func (x *MethodSpec) GetHttp() []string {
+	if x != nil {
+		return x.Http
+	}
+	return nil
+}
+
 var file_metasrv_v1_method_spec_proto_extTypes = []protoimpl.ExtensionInfo{
 	{
 		ExtendedType:  (*descriptorpb.MethodOptions)(nil),
@@ -459,7 +472,7 @@ var File_metasrv_v1_method_spec_proto protoreflect.FileDescriptor
 const file_metasrv_v1_method_spec_proto_rawDesc = "" +
 	"\n" +
 	"\x1cmetasrv/v1/method_spec.proto\x12\n" +
-	"metasrv.v1\x1a google/protobuf/descriptor.proto\"\xe3\a\n" +
+	"metasrv.v1\x1a google/protobuf/descriptor.proto\"\xf7\a\n" +
 	"\n" +
 	"MethodSpec\x12<\n" +
 	"\tserved_by\x18\x01 \x01(\x0e2\x1f.metasrv.v1.MethodSpec.ServedByR\bservedBy\x122\n" +
@@ -469,7 +482,8 @@ const file_metasrv_v1_method_spec_proto_rawDesc = "" +
 	"\x06limits\x18\x05 \x01(\x0e2\x1d.metasrv.v1.MethodSpec.LimitsR\x06limits\x12!\n" +
 	"\faudit_object\x18\x06 \x01(\tR\vauditObject\x12$\n" +
 	"\x0eno_server_span\x18\a \x01(\bR\fnoServerSpan\x12$\n" +
-	"\x0eno_client_span\x18\b \x01(\bR\fnoClientSpan\"\xa7\x01\n" +
+	"\x0eno_client_span\x18\b \x01(\bR\fnoClientSpan\x12\x12\n" +
+	"\x04http\x18\t \x03(\tR\x04http\"\xa7\x01\n" +
 	"\bServedBy\x12\x19\n" +
 	"\x15SERVED_BY_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10SERVED_BY_LEADER\x10\x01\x12\x18\n" +

@@ -659,12 +659,12 @@ const file_metasrv_v1_router_proto_rawDesc = "" +
 	"\aupdated\x18\x02 \x01(\v2\x16.metasrv.v1.TableRouteH\x00R\aupdated\x12-\n" +
 	"\aremoved\x18\x03 \x01(\v2\x11.metasrv.v1.TableH\x00R\aremoved\x12(\n" +
 	"\x05moved\x18\x14 \x01(\v2\x10.metasrv.v1.PeerH\x00R\x05movedB\b\n" +
-	"\x06change2\xf2\x02\n" +
-	"\x06Router\x12`\n" +
-	"\x06Create\x12\x19.metasrv.v1.CreateRequest\x1a\x19.metasrv.v1.RouteResponse\" \x92\x87$\x1c\b\x01\x10\x03\x18\x03 \x022\x12table {table_name}\x12J\n" +
-	"\x05Route\x12\x18.metasrv.v1.RouteRequest\x1a\x19.metasrv.v1.RouteResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12`\n" +
-	"\x06Delete\x12\x19.metasrv.v1.DeleteRequest\x1a\x19.metasrv.v1.RouteResponse\" \x92\x87$\x1c\b\x01\x10\x03\x18\x03 \x022\x12table {table_name}\x12X\n" +
-	"\x05Watch\x12\x1e.metasrv.v1.WatchRoutesRequest\x1a\x1f.metasrv.v1.WatchRoutesResponse\"\f\x92\x87$\b\b\x04\x10\x05\x18\x01 \x040\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\x06change2\xee\x03\n" +
+	"\x06Router\x12q\n" +
+	"\x06Create\x12\x19.metasrv.v1.CreateRequest\x1a\x19.metasrv.v1.RouteResponse\"1\x92\x87$-\b\x01\x10\x03\x18\x03 \x022\x12table {table_name}J\x0fPOST /v1/tables\x12~\n" +
+	"\x05Route\x12\x18.metasrv.v1.RouteRequest\x1a\x19.metasrv.v1.RouteResponse\"@\x92\x87$<\b\x02\x10\x05\x18\x01 \x01J\x0eGET /v1/routesJ\"GET /v1/tables/{table_names}/route\x12\x80\x01\n" +
+	"\x06Delete\x12\x19.metasrv.v1.DeleteRequest\x1a\x19.metasrv.v1.RouteResponse\"@\x92\x87$<\b\x01\x10\x03\x18\x03 \x022\x12table {table_name}J\x1eDELETE /v1/tables/{table_name}\x12n\n" +
+	"\x05Watch\x12\x1e.metasrv.v1.WatchRoutesRequest\x1a\x1f.metasrv.v1.WatchRoutesResponse\"\"\x92\x87$\x1e\b\x04\x10\x05\x18\x01 \x04J\x14GET /v1/watch/routes0\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_router_proto_rawDescOnce sync.Once

@@ -2982,15 +2982,15 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\x1cDECISION_OUTCOME_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19DECISION_OUTCOME_ACCEPTED\x10\x01\x12\x19\n" +
 	"\x15DECISION_OUTCOME_DONE\x10\x02\x12\x1c\n" +
-	"\x18DECISION_OUTCOME_REFUSED\x10\x032\xd3\x05\n" +
-	"\tScheduler\x12_\n" +
-	"\fGetScheduler\x12\x1f.metasrv.v1.GetSchedulerRequest\x1a .metasrv.v1.GetSchedulerResponse\"\f\x92\x87$\b\b\x03\x10\x05\x18\x01 \x01\x12q\n" +
-	"\x12ConfigureScheduler\x12%.metasrv.v1.ConfigureSchedulerRequest\x1a&.metasrv.v1.ConfigureSchedulerResponse\"\f\x92\x87$\b\b\x01\x10\x02\x18\x03 \x02\x12b\n" +
-	"\rListDecisions\x12 .metasrv.v1.ListDecisionsRequest\x1a!.metasrv.v1.ListDecisionsResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12\\\n" +
-	"\vGetDecision\x12\x1e.metasrv.v1.GetDecisionRequest\x1a\x1f.metasrv.v1.GetDecisionResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12e\n" +
-	"\x0eReviewDecision\x12!.metasrv.v1.ReviewDecisionRequest\x1a\".metasrv.v1.ReviewDecisionResponse\"\f\x92\x87$\b\b\x01\x10\x02\x18\x03 \x02\x12e\n" +
-	"\x0eReportDecision\x12!.metasrv.v1.ReportDecisionRequest\x1a\".metasrv.v1.ReportDecisionResponse\"\f\x92\x87$\b\b\x01\x10\x02\x18\x03 \x02\x12b\n" +
-	"\rExplainRegion\x12 .metasrv.v1.ExplainRegionRequest\x1a!.metasrv.v1.ExplainRegionResponse\"\f\x92\x87$\b\b\x03\x10\x05\x18\x01 \x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\x18DECISION_OUTCOME_REFUSED\x10\x032\xb5\b\n" +
+	"\tScheduler\x12r\n" +
+	"\fGetScheduler\x12\x1f.metasrv.v1.GetSchedulerRequest\x1a .metasrv.v1.GetSchedulerResponse\"\x1f\x92\x87$\x1b\b\x03\x10\x05\x18\x01 \x01J\x11GET /v1/scheduler\x12\xcc\x01\n" +
+	"\x12ConfigureScheduler\x12%.metasrv.v1.ConfigureSchedulerRequest\x1a&.metasrv.v1.ConfigureSchedulerResponse\"g\x92\x87$c\b\x01\x10\x02\x18\x03 \x02J\x12POST /v1/schedulerJ\x1ePOST /v1/scheduler/pause?pauseJ%POST /v1/scheduler/resume?resume=true\x12u\n" +
+	"\rListDecisions\x12 .metasrv.v1.ListDecisionsRequest\x1a!.metasrv.v1.ListDecisionsResponse\"\x1f\x92\x87$\x1b\b\x02\x10\x05\x18\x01 \x01J\x11GET /v1/decisions\x12}\n" +
+	"\vGetDecision\x12\x1e.metasrv.v1.GetDecisionRequest\x1a\x1f.metasrv.v1.GetDecisionResponse\"-\x92\x87$)\b\x02\x10\x05\x18\x01 \x01J\x1fGET /v1/decisions/{decision_id}\x12\xd3\x01\n" +
+	"\x0eReviewDecision\x12!.metasrv.v1.ReviewDecisionRequest\x1a\".metasrv.v1.ReviewDecisionResponse\"z\x92\x87$v\b\x01\x10\x02\x18\x03 \x02J5POST /v1/decisions/{decision_id}/approve?approve=trueJ5POST /v1/decisions/{decision_id}/reject?approve=false\x12\x8e\x01\n" +
+	"\x0eReportDecision\x12!.metasrv.v1.ReportDecisionRequest\x1a\".metasrv.v1.ReportDecisionResponse\"5\x92\x87$1\b\x01\x10\x02\x18\x03 \x02J'POST /v1/decisions/{decision_id}/report\x12\x87\x01\n" +
+	"\rExplainRegion\x12 .metasrv.v1.ExplainRegionRequest\x1a!.metasrv.v1.ExplainRegionResponse\"1\x92\x87$-\b\x03\x10\x05\x18\x01 \x01J#GET /v1/regions/{region_id}/explainB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_scheduler_proto_rawDescOnce sync.Once

@@ -1989,19 +1989,21 @@ const file_metasrv_v1_store_proto_rawDesc = "" +
 	"\x16COMPARE_OPERATOR_EQUAL\x10\x01\x12\x1e\n" +
 	"\x1aCOMPARE_OPERATOR_NOT_EQUAL\x10\x02\x12\x1c\n" +
 	"\x18COMPARE_OPERATOR_GREATER\x10\x03\x12\x19\n" +
-	"\x15COMPARE_OPERATOR_LESS\x10\x042\xd3\a\n" +
-	"\x05Store\x12U\n" +
-	"\x05Range\x12\x18.metasrv.v1.RangeRequest\x1a\x19.metasrv.v1.RangeResponse\"\x17\x92\x87$\x13\b\x02\x10\x05\x18\x01 \x012\tkey {key}\x12O\n" +
-	"\x03Put\x12\x16.metasrv.v1.PutRequest\x1a\x17.metasrv.v1.PutResponse\"\x17\x92\x87$\x13\b\x01\x10\x04\x18\x02 \x022\tkey {key}\x12S\n" +
-	"\bBatchGet\x12\x1b.metasrv.v1.BatchGetRequest\x1a\x1c.metasrv.v1.BatchGetResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12_\n" +
-	"\bBatchPut\x12\x1b.metasrv.v1.BatchPutRequest\x1a\x1c.metasrv.v1.BatchPutResponse\"\x18\x92\x87$\x14\b\x01\x10\x04\x18\x02 \x022\n" +
-	"{kvs} keys\x12m\n" +
-	"\rCompareAndPut\x12 .metasrv.v1.CompareAndPutRequest\x1a!.metasrv.v1.CompareAndPutResponse\"\x17\x92\x87$\x13\b\x01\x10\x04\x18\x02 \x022\tkey {key}\x12\\\n" +
-	"\vDeleteRange\x12\x1e.metasrv.v1.DeleteRangeRequest\x1a\x1f.metasrv.v1.DeleteRangeResponse\"\f\x92\x87$\b\b\x01\x10\x04\x18\x02 \x02\x12i\n" +
-	"\vBatchDelete\x12\x1e.metasrv.v1.BatchDeleteRequest\x1a\x1f.metasrv.v1.BatchDeleteResponse\"\x19\x92\x87$\x15\b\x01\x10\x04\x18\x02 \x022\v{keys} keys\x12r\n" +
-	"\tMoveValue\x12\x1c.metasrv.v1.MoveValueRequest\x1a\x1d.metasrv.v1.MoveValueResponse\"(\x92\x87$$\b\x01\x10\x04\x18\x02 \x022\x1akey {from_key} to {to_key}\x12g\n" +
-	"\x03Txn\x12\x16.metasrv.v1.TxnRequest\x1a\x17.metasrv.v1.TxnResponse\"/\x92\x87$+\b\x02\x10\x04\x18\x02 \x022!{success} or {failure} operations\x12W\n" +
-	"\x05Watch\x12\x18.metasrv.v1.WatchRequest\x1a\x19.metasrv.v1.WatchResponse\"\x17\x92\x87$\x13\b\x04\x10\x05\x18\x01 \x042\tkey {key}0\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\x15COMPARE_OPERATOR_LESS\x10\x042\xf6\t\n" +
+	"\x05Store\x12v\n" +
+	"\x05Range\x12\x18.metasrv.v1.RangeRequest\x1a\x19.metasrv.v1.RangeResponse\"8\x92\x87$4\b\x02\x10\x05\x18\x01 \x012\tkey {key}J\x13GET /v1/kv/{key=**}J\n" +
+	"GET /v1/kv\x12p\n" +
+	"\x03Put\x12\x16.metasrv.v1.PutRequest\x1a\x17.metasrv.v1.PutResponse\"8\x92\x87$4\b\x01\x10\x04\x18\x02 \x022\tkey {key}J\x13PUT /v1/kv/{key=**}J\n" +
+	"PUT /v1/kv\x12j\n" +
+	"\bBatchGet\x12\x1b.metasrv.v1.BatchGetRequest\x1a\x1c.metasrv.v1.BatchGetResponse\"#\x92\x87$\x1f\b\x02\x10\x05\x18\x01 \x01J\x15POST /v1/kv/batch-get\x12v\n" +
+	"\bBatchPut\x12\x1b.metasrv.v1.BatchPutRequest\x1a\x1c.metasrv.v1.BatchPutResponse\"/\x92\x87$+\b\x01\x10\x04\x18\x02 \x022\n" +
+	"{kvs} keysJ\x15POST /v1/kv/batch-put\x12\x8a\x01\n" +
+	"\rCompareAndPut\x12 .metasrv.v1.CompareAndPutRequest\x1a!.metasrv.v1.CompareAndPutResponse\"4\x92\x87$0\b\x01\x10\x04\x18\x02 \x022\tkey {key}J\x1bPOST /v1/kv/compare-and-put\x12\x83\x01\n" +
+	"\vDeleteRange\x12\x1e.metasrv.v1.DeleteRangeRequest\x1a\x1f.metasrv.v1.DeleteRangeResponse\"3\x92\x87$/\b\x01\x10\x04\x18\x02 \x02J\x16DELETE /v1/kv/{key=**}J\rDELETE /v1/kv\x12\x83\x01\n" +
+	"\vBatchDelete\x12\x1e.metasrv.v1.BatchDeleteRequest\x1a\x1f.metasrv.v1.BatchDeleteResponse\"3\x92\x87$/\b\x01\x10\x04\x18\x02 \x022\v{keys} keysJ\x18POST /v1/kv/batch-delete\x12\x84\x01\n" +
+	"\tMoveValue\x12\x1c.metasrv.v1.MoveValueRequest\x1a\x1d.metasrv.v1.MoveValueResponse\":\x92\x87$6\b\x01\x10\x04\x18\x02 \x022\x1akey {from_key} to {to_key}J\x10POST /v1/kv/move\x12x\n" +
+	"\x03Txn\x12\x16.metasrv.v1.TxnRequest\x1a\x17.metasrv.v1.TxnResponse\"@\x92\x87$<\b\x02\x10\x04\x18\x02 \x022!{success} or {failure} operationsJ\x0fPOST /v1/kv/txn\x12\x84\x01\n" +
+	"\x05Watch\x12\x18.metasrv.v1.WatchRequest\x1a\x19.metasrv.v1.WatchResponse\"D\x92\x87$@\b\x04\x10\x05\x18\x01 \x042\tkey {key}J\x19GET /v1/watch/kv/{key=**}J\x10GET /v1/watch/kv0\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_store_proto_rawDescOnce sync.Once

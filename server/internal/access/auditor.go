@@ -186,6 +186,9 @@ func auditOutcomeOf(err error) string {
 // CallerAddress returns the caller's IP address. For a forwarded request, the result is "MEMBER for
 // CLIENT".
 func CallerAddress(ctx context.Context) string {
+	if origin, relayed := OriginOf(ctx); relayed {
+		return origin.IP.String()
+	}
 	p, ok := peer.FromContext(ctx)
 	if !ok {
 		return ""

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/subtle"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"io/fs"
 	"log/slog"
@@ -87,7 +88,11 @@ type Credential struct {
 // CredentialOf returns the credential of a gRPC call.
 func CredentialOf(ctx context.Context) Credential {
 	c := Credential{Authorization: metadata.ValueFromIncomingContext(ctx, AuthorizationKey)}
-	if p, ok := peer.FromContext(ctx); ok {
+	if origin, relayed := OriginOf(ctx); relayed {
+		if len(origin.Chain) > 0 {
+			c.tls = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{origin.Chain}}
+		}
+	} else if p, ok := peer.FromContext(ctx); ok {
 		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
 			c.tls = new(info.State) // a copy, so that only encrypted calls allocate
 		}

@@ -22,8 +22,18 @@ func callerName(ctx context.Context, caller auth.Caller) string {
 	return clientIP(ctx).String()
 }
 
+type clientIPKey struct{}
+
+// WithClientIP returns a context whose call counts against the limits of the client at ip.
+func WithClientIP(ctx context.Context, ip netip.Addr) context.Context {
+	return context.WithValue(ctx, clientIPKey{}, ip)
+}
+
 // clientIP returns the IP address of a caller.
 func clientIP(ctx context.Context) netip.Addr {
+	if ip, ok := ctx.Value(clientIPKey{}).(netip.Addr); ok {
+		return ip
+	}
 	p, _ := peer.FromContext(ctx)
 	if p == nil {
 		return netip.Addr{}

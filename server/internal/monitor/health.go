@@ -13,6 +13,7 @@ import (
 
 	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/member"
 )
 
 const (
@@ -152,18 +153,38 @@ func (h *healthCache) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	var status health.Status
-	switch {
-	case err == nil:
-		status = result.Status
-	case errors.Is(err, errNotServing):
-		status = health.Status{State: health.Unavailable, Problems: []string{health.MemberStarting().String()}}
-	default:
-		status = health.Evaluate(h.monitor.fallbackClusterHealth(r.Context(), err))
-	}
+	status := h.statusOf(r.Context(), result, err)
 	w.Header().Set("Content-Type", "application/json")
 	if status.State == health.Unavailable {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}
 	_ = json.NewEncoder(w).Encode(status) // fails only if the client has disconnected
+}
+
+// statusOf returns the health status for the results of get.
+func (h *healthCache) statusOf(ctx context.Context, result *healthStatus, err error) health.Status {
+	switch {
+	case err == nil:
+		return result.Status
+	case errors.Is(err, errNotServing):
+		return health.Status{State: health.Unavailable, Problems: []string{health.MemberStarting().String()}}
+	}
+	return health.Evaluate(h.monitor.fallbackClusterHealth(ctx, err))
+}
+
+// Health returns the same status as HealthPath. It returns ErrNotLeader if another member leads.
+func (m *Monitor) Health(ctx context.Context) (*metasrvpb.GetHealthResponse, error) {
+	result, err := m.health.get()
+	if leader, ok := m.member.Leader(); err != nil && ok && leader.GetId() != m.member.ID() {
+		return nil, m.member.NotLeaderError()
+	}
+	s := m.health.statusOf(ctx, result, err)
+	resp := &metasrvpb.GetHealthResponse{
+		Header: member.NewResponseHeader(m.member.View()), State: string(s.State), Problems: s.Problems, Notices: s.Notices,
+		MemberFailures: uint32(s.MemberFailures), DatanodeFailures: s.DatanodeFailures,
+	}
+	if err == nil {
+		resp.Stats = result.stats.totals
+	}
+	return resp, nil
 }

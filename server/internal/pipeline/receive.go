@@ -89,11 +89,15 @@ func (r *unaryReceiver) withMemoryBudget(fullMethod string, next grpc.MethodHand
 	method, _ := r.resolveMethod(fullMethod)
 	blocking := rpcspec.Of(method).IsBlocking()
 	return func(service any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
+		began := time.Now()
+		ctx, err := r.ResolveOrigin(ctx)
+		if err != nil {
+			return r.finishUnary(ctx, fullMethod, began, nil, err)
+		}
 		in, ok := grpc.ServerTransportStreamFromContext(ctx).(messageReader)
 		if !ok {
 			return next(service, ctx, decode, intercept)
 		}
-		began := time.Now()
 		ctx = r.Limiter.CPU.WithCall(ctx)
 		defer admit.ReleaseCPU(ctx)
 		var receiveMem, decodeMem admit.MemoryReservation

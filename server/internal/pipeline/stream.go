@@ -17,7 +17,11 @@ import (
 func (p *Pipeline) interceptStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	started := time.Now()
 	method, protocol := p.resolveMethod(info.FullMethod)
-	ctx, cancel := member.WithShutdownCancel(ss.Context(), p.Member.Shutdown().Closing)
+	call, err := p.ResolveOrigin(ss.Context())
+	if err != nil {
+		return p.recordOutcome(call, method, started, err).Err()
+	}
+	ctx, cancel := member.WithShutdownCancel(call, p.Member.Shutdown().Closing)
 	defer cancel()
 
 	open := p.Metrics.openStreams.WithLabelValues(method)
@@ -47,7 +51,7 @@ func (p *Pipeline) interceptStream(srv any, ss grpc.ServerStream, info *grpc.Str
 		err = context.Cause(ctx)
 	}
 	err = p.redirectAfterLeaderTransfer(ss.Context(), method, err)
-	p.Auditor.Record(ss.Context(), method, caller, nil, err)
+	p.Auditor.Record(call, method, caller, nil, err)
 	s := p.recordOutcome(ss.Context(), method, started, err)
 	switch {
 	case s == nil:

@@ -123,3 +123,13 @@ func statusOfError(e *metasrv.Error, message string, leader *metasrvpb.Member, d
 func IsInternal(c codes.Code) bool {
 	return c == codes.Internal || c == codes.Unknown || c == codes.DataLoss
 }
+
+// Reason returns the reason in a gRPC status from a member, or "" for any other error.
+func Reason(err error) string {
+	for _, detail := range status.Convert(err).Details() {
+		if info, ok := detail.(*errdetails.ErrorInfo); ok {
+			return info.GetReason()
+		}
+	}
+	return ""
+}

@@ -29,7 +29,7 @@ func onHTTPPort(t *testing.T, use func(t *testing.T, p *httpPort)) {
 	checks := func() []monitor.CheckResult { return nil }
 	for name, s := range map[string]func() *http.Server{
 		"http": func() *http.Server {
-			return NewServer(checks, checks, http.NotFoundHandler(), prometheus.NewRegistry(), allowAll)
+			return NewServer(NewProbes(checks, checks, http.NotFoundHandler(), prometheus.NewRegistry(), allowAll))
 		},
 		"pprof": func() *http.Server { return NewProfiler(allowAll) },
 	} {

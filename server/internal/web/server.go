@@ -19,8 +19,8 @@ const maxConcurrentScrapes = 16
 // AuthMiddleware wraps the handler of a method, such as "GET /metrics", with access control.
 type AuthMiddleware func(method string, next http.Handler) http.Handler
 
-// NewServer returns the server for health checks and metrics. health serves monitor.HealthPath.
-func NewServer(live, ready func() []monitor.CheckResult, health http.Handler, metrics prometheus.Gatherer, guard AuthMiddleware) *http.Server {
+// NewProbes returns the handler for health checks and metrics. health serves monitor.HealthPath.
+func NewProbes(live, ready func() []monitor.CheckResult, health http.Handler, metrics prometheus.Gatherer, guard AuthMiddleware) http.Handler {
 	mux := http.NewServeMux()
 	for method, handler := range map[string]http.Handler{
 		"GET /livez":                checkHandler("livez", live),
@@ -30,7 +30,12 @@ func NewServer(live, ready func() []monitor.CheckResult, health http.Handler, me
 	} {
 		mux.Handle(method, guard(method, handler))
 	}
-	return withLimits(&http.Server{Handler: mux, WriteTimeout: writeTimeout, MaxHeaderBytes: 64 << 10}, admit.ProcessFDBudget().MaxHTTPConns())
+	return mux
+}
+
+// NewServer returns the server of the HTTP port.
+func NewServer(handler http.Handler) *http.Server {
+	return withLimits(&http.Server{Handler: handler, WriteTimeout: writeTimeout, MaxHeaderBytes: 64 << 10}, admit.ProcessFDBudget().MaxHTTPConns())
 }
 
 // checkHandler returns a handler that responds with 200 or 503. The body has one line per check, in

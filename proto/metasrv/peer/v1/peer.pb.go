@@ -155,6 +155,7 @@ type Request struct {
 	//	*Request_Loads
 	//	*Request_Audit
 	//	*Request_Transfer
+	//	*Request_Caller
 	Request isRequest_Request `protobuf_oneof:"request"`
 	// The sender's cluster and its incarnation, or 0 if the sender knows none yet. A member of
 	// another cluster or incarnation refuses the request. So does a member whose id isn't in the
@@ -286,6 +287,15 @@ func (x *Request) GetTransfer() *TransferRequest {
 	return nil
 }
 
+func (x *Request) GetCaller() *CallerRequest {
+	if x != nil {
+		if x, ok := x.Request.(*Request_Caller); ok {
+			return x.Caller
+		}
+	}
+	return nil
+}
+
 func (x *Request) GetClusterId() uint64 {
 	if x != nil {
 		return x.ClusterId
@@ -347,6 +357,10 @@ type Request_Transfer struct {
 	Transfer *TransferRequest `protobuf:"bytes,12,opt,name=transfer,proto3,oneof"`
 }
 
+type Request_Caller struct {
+	Caller *CallerRequest `protobuf:"bytes,13,opt,name=caller,proto3,oneof"`
+}
+
 func (*Request_Term) isRequest_Request() {}
 
 func (*Request_Publish) isRequest_Request() {}
@@ -365,6 +379,8 @@ func (*Request_Audit) isRequest_Request() {}
 
 func (*Request_Transfer) isRequest_Request() {}
 
+func (*Request_Caller) isRequest_Request() {}
+
 // Response is the response to a Request.
 type Response struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -377,6 +393,7 @@ type Response struct {
 	Join          *JoinResponse     `protobuf:"bytes,6,opt,name=join,proto3" json:"join,omitempty"`
 	Loads         *LoadsResponse    `protobuf:"bytes,7,opt,name=loads,proto3" json:"loads,omitempty"`
 	Transfer      *TransferResponse `protobuf:"bytes,8,opt,name=transfer,proto3" json:"transfer,omitempty"`
+	Caller        *CallerResponse   `protobuf:"bytes,9,opt,name=caller,proto3" json:"caller,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -467,6 +484,113 @@ func (x *Response) GetTransfer() *TransferResponse {
 	return nil
 }
 
+func (x *Response) GetCaller() *CallerResponse {
+	if x != nil {
+		return x.Caller
+	}
+	return nil
+}
+
+// CallerRequest asks a member for the HTTP client whose call that member is forwarding.
+type CallerRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ticket in the metadata of the call.
+	Ticket        string `protobuf:"bytes,1,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallerRequest) Reset() {
+	*x = CallerRequest{}
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallerRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallerRequest) ProtoMessage() {}
+
+func (x *CallerRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallerRequest.ProtoReflect.Descriptor instead.
+func (*CallerRequest) Descriptor() ([]byte, []int) {
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *CallerRequest) GetTicket() string {
+	if x != nil {
+		return x.Ticket
+	}
+	return ""
+}
+
+// CallerResponse describes an HTTP client.
+type CallerResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Ip    string                 `protobuf:"bytes,1,opt,name=ip,proto3" json:"ip,omitempty"`
+	// The client's verified certificate chain in DER, the leaf first. Empty without a certificate.
+	Certificates  [][]byte `protobuf:"bytes,2,rep,name=certificates,proto3" json:"certificates,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallerResponse) Reset() {
+	*x = CallerResponse{}
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallerResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallerResponse) ProtoMessage() {}
+
+func (x *CallerResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallerResponse.ProtoReflect.Descriptor instead.
+func (*CallerResponse) Descriptor() ([]byte, []int) {
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *CallerResponse) GetIp() string {
+	if x != nil {
+		return x.Ip
+	}
+	return ""
+}
+
+func (x *CallerResponse) GetCertificates() [][]byte {
+	if x != nil {
+		return x.Certificates
+	}
+	return nil
+}
+
 // TermRequest asks for the raft term of the member.
 type TermRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -478,7 +602,7 @@ type TermRequest struct {
 
 func (x *TermRequest) Reset() {
 	*x = TermRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[2]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -490,7 +614,7 @@ func (x *TermRequest) String() string {
 func (*TermRequest) ProtoMessage() {}
 
 func (x *TermRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[2]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -503,7 +627,7 @@ func (x *TermRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TermRequest.ProtoReflect.Descriptor instead.
 func (*TermRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{2}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TermRequest) GetReadiness() bool {
@@ -537,7 +661,7 @@ type TermResponse struct {
 
 func (x *TermResponse) Reset() {
 	*x = TermResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[3]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -549,7 +673,7 @@ func (x *TermResponse) String() string {
 func (*TermResponse) ProtoMessage() {}
 
 func (x *TermResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[3]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -562,7 +686,7 @@ func (x *TermResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TermResponse.ProtoReflect.Descriptor instead.
 func (*TermResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{3}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *TermResponse) GetTerm() uint64 {
@@ -648,7 +772,7 @@ type MemberReport struct {
 
 func (x *MemberReport) Reset() {
 	*x = MemberReport{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[4]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -660,7 +784,7 @@ func (x *MemberReport) String() string {
 func (*MemberReport) ProtoMessage() {}
 
 func (x *MemberReport) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[4]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -673,7 +797,7 @@ func (x *MemberReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReport.ProtoReflect.Descriptor instead.
 func (*MemberReport) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MemberReport) GetLeaderPriority() uint32 {
@@ -758,7 +882,7 @@ type Expiry struct {
 
 func (x *Expiry) Reset() {
 	*x = Expiry{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[5]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -770,7 +894,7 @@ func (x *Expiry) String() string {
 func (*Expiry) ProtoMessage() {}
 
 func (x *Expiry) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[5]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -783,7 +907,7 @@ func (x *Expiry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expiry.ProtoReflect.Descriptor instead.
 func (*Expiry) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Expiry) GetKind() string {
@@ -841,7 +965,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[6]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -853,7 +977,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[6]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -866,7 +990,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TransferRequest) GetId() string {
@@ -897,7 +1021,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -909,7 +1033,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -922,7 +1046,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TransferResponse) GetId() string {
@@ -956,7 +1080,7 @@ type PublishRequest struct {
 
 func (x *PublishRequest) Reset() {
 	*x = PublishRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -968,7 +1092,7 @@ func (x *PublishRequest) String() string {
 func (*PublishRequest) ProtoMessage() {}
 
 func (x *PublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -981,7 +1105,7 @@ func (x *PublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishRequest.ProtoReflect.Descriptor instead.
 func (*PublishRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PublishRequest) GetMember() *v11.MemberRecord {
@@ -1009,7 +1133,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1021,7 +1145,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1034,7 +1158,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *HistoryRequest) GetMemberId() string {
@@ -1080,7 +1204,7 @@ type Process struct {
 
 func (x *Process) Reset() {
 	*x = Process{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1092,7 +1216,7 @@ func (x *Process) String() string {
 func (*Process) ProtoMessage() {}
 
 func (x *Process) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1105,7 +1229,7 @@ func (x *Process) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Process.ProtoReflect.Descriptor instead.
 func (*Process) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Process) GetId() uint64 {
@@ -1174,7 +1298,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1186,7 +1310,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1199,7 +1323,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *HistoryResponse) GetKnown() bool {
@@ -1318,7 +1442,7 @@ type LogPosition struct {
 
 func (x *LogPosition) Reset() {
 	*x = LogPosition{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1330,7 +1454,7 @@ func (x *LogPosition) String() string {
 func (*LogPosition) ProtoMessage() {}
 
 func (x *LogPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1343,7 +1467,7 @@ func (x *LogPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogPosition.ProtoReflect.Descriptor instead.
 func (*LogPosition) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LogPosition) GetIndex() uint64 {
@@ -1372,7 +1496,7 @@ type HistoryMember struct {
 
 func (x *HistoryMember) Reset() {
 	*x = HistoryMember{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1384,7 +1508,7 @@ func (x *HistoryMember) String() string {
 func (*HistoryMember) ProtoMessage() {}
 
 func (x *HistoryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1397,7 +1521,7 @@ func (x *HistoryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryMember.ProtoReflect.Descriptor instead.
 func (*HistoryMember) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *HistoryMember) GetId() string {
@@ -1433,7 +1557,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1445,7 +1569,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1458,7 +1582,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *JoinRequest) GetMemberId() string {
@@ -1492,7 +1616,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1504,7 +1628,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1517,7 +1641,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *JoinResponse) GetStanding() Standing {
@@ -1565,7 +1689,7 @@ type BarrierRequest struct {
 
 func (x *BarrierRequest) Reset() {
 	*x = BarrierRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1577,7 +1701,7 @@ func (x *BarrierRequest) String() string {
 func (*BarrierRequest) ProtoMessage() {}
 
 func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1590,7 +1714,7 @@ func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierRequest.ProtoReflect.Descriptor instead.
 func (*BarrierRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 // BarrierResponse is the response to BarrierRequest.
@@ -1604,7 +1728,7 @@ type BarrierResponse struct {
 
 func (x *BarrierResponse) Reset() {
 	*x = BarrierResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1616,7 +1740,7 @@ func (x *BarrierResponse) String() string {
 func (*BarrierResponse) ProtoMessage() {}
 
 func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1629,7 +1753,7 @@ func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierResponse.ProtoReflect.Descriptor instead.
 func (*BarrierResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *BarrierResponse) GetIndex() uint64 {
@@ -1648,7 +1772,7 @@ type HashesRequest struct {
 
 func (x *HashesRequest) Reset() {
 	*x = HashesRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1660,7 +1784,7 @@ func (x *HashesRequest) String() string {
 func (*HashesRequest) ProtoMessage() {}
 
 func (x *HashesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1673,7 +1797,7 @@ func (x *HashesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashesRequest.ProtoReflect.Descriptor instead.
 func (*HashesRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 // HashesResponse is the response to HashesRequest.
@@ -1689,7 +1813,7 @@ type HashesResponse struct {
 
 func (x *HashesResponse) Reset() {
 	*x = HashesResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1701,7 +1825,7 @@ func (x *HashesResponse) String() string {
 func (*HashesResponse) ProtoMessage() {}
 
 func (x *HashesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1714,7 +1838,7 @@ func (x *HashesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashesResponse.ProtoReflect.Descriptor instead.
 func (*HashesResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *HashesResponse) GetHashes() []*StateHash {
@@ -1742,7 +1866,7 @@ type StateHash struct {
 
 func (x *StateHash) Reset() {
 	*x = StateHash{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1754,7 +1878,7 @@ func (x *StateHash) String() string {
 func (*StateHash) ProtoMessage() {}
 
 func (x *StateHash) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1767,7 +1891,7 @@ func (x *StateHash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateHash.ProtoReflect.Descriptor instead.
 func (*StateHash) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StateHash) GetIndex() uint64 {
@@ -1798,7 +1922,7 @@ type LoadsRequest struct {
 
 func (x *LoadsRequest) Reset() {
 	*x = LoadsRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1810,7 +1934,7 @@ func (x *LoadsRequest) String() string {
 func (*LoadsRequest) ProtoMessage() {}
 
 func (x *LoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1823,7 +1947,7 @@ func (x *LoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadsRequest.ProtoReflect.Descriptor instead.
 func (*LoadsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *LoadsRequest) GetAfter() uint64 {
@@ -1860,7 +1984,7 @@ type LoadsResponse struct {
 
 func (x *LoadsResponse) Reset() {
 	*x = LoadsResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1872,7 +1996,7 @@ func (x *LoadsResponse) String() string {
 func (*LoadsResponse) ProtoMessage() {}
 
 func (x *LoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1885,7 +2009,7 @@ func (x *LoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadsResponse.ProtoReflect.Descriptor instead.
 func (*LoadsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LoadsResponse) GetRecords() []*LoadRecord {
@@ -1944,7 +2068,7 @@ type LoadRecord struct {
 
 func (x *LoadRecord) Reset() {
 	*x = LoadRecord{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1956,7 +2080,7 @@ func (x *LoadRecord) String() string {
 func (*LoadRecord) ProtoMessage() {}
 
 func (x *LoadRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1969,7 +2093,7 @@ func (x *LoadRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRecord.ProtoReflect.Descriptor instead.
 func (*LoadRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LoadRecord) GetNumber() uint64 {
@@ -2059,7 +2183,7 @@ type MinuteLoads struct {
 
 func (x *MinuteLoads) Reset() {
 	*x = MinuteLoads{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2071,7 +2195,7 @@ func (x *MinuteLoads) String() string {
 func (*MinuteLoads) ProtoMessage() {}
 
 func (x *MinuteLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2084,7 +2208,7 @@ func (x *MinuteLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MinuteLoads.ProtoReflect.Descriptor instead.
 func (*MinuteLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *MinuteLoads) GetNodeIds() []uint64 {
@@ -2132,7 +2256,7 @@ type TableLoads struct {
 
 func (x *TableLoads) Reset() {
 	*x = TableLoads{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2144,7 +2268,7 @@ func (x *TableLoads) String() string {
 func (*TableLoads) ProtoMessage() {}
 
 func (x *TableLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2157,7 +2281,7 @@ func (x *TableLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableLoads.ProtoReflect.Descriptor instead.
 func (*TableLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TableLoads) GetTableIds() []uint64 {
@@ -2201,7 +2325,7 @@ type SparseTableLoads struct {
 
 func (x *SparseTableLoads) Reset() {
 	*x = SparseTableLoads{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2213,7 +2337,7 @@ func (x *SparseTableLoads) String() string {
 func (*SparseTableLoads) ProtoMessage() {}
 
 func (x *SparseTableLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2226,7 +2350,7 @@ func (x *SparseTableLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SparseTableLoads.ProtoReflect.Descriptor instead.
 func (*SparseTableLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SparseTableLoads) GetTableId() uint64 {
@@ -2269,7 +2393,7 @@ type WindowEnd struct {
 
 func (x *WindowEnd) Reset() {
 	*x = WindowEnd{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2281,7 +2405,7 @@ func (x *WindowEnd) String() string {
 func (*WindowEnd) ProtoMessage() {}
 
 func (x *WindowEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2294,7 +2418,7 @@ func (x *WindowEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowEnd.ProtoReflect.Descriptor instead.
 func (*WindowEnd) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *WindowEnd) GetNodeIds() []uint64 {
@@ -2329,7 +2453,7 @@ type LoadKey struct {
 
 func (x *LoadKey) Reset() {
 	*x = LoadKey{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2341,7 +2465,7 @@ func (x *LoadKey) String() string {
 func (*LoadKey) ProtoMessage() {}
 
 func (x *LoadKey) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2354,7 +2478,7 @@ func (x *LoadKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadKey.ProtoReflect.Descriptor instead.
 func (*LoadKey) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LoadKey) GetKind() LoadKind {
@@ -2389,7 +2513,7 @@ type LoadHistory struct {
 
 func (x *LoadHistory) Reset() {
 	*x = LoadHistory{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2401,7 +2525,7 @@ func (x *LoadHistory) String() string {
 func (*LoadHistory) ProtoMessage() {}
 
 func (x *LoadHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2414,7 +2538,7 @@ func (x *LoadHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadHistory.ProtoReflect.Descriptor instead.
 func (*LoadHistory) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{29}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LoadHistory) GetKey() *LoadKey {
@@ -2463,7 +2587,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2475,7 +2599,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2488,7 +2612,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{30}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AuditRequest) GetRecord() *v11.RecordCalls {
@@ -2502,7 +2626,7 @@ var File_metasrv_peer_v1_peer_proto protoreflect.FileDescriptor
 
 const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x1ametasrv/peer/v1/peer.proto\x12\x0fmetasrv.peer.v1\x1a\x1emetasrv/storage/v1/audit.proto\x1a\x1fmetasrv/storage/v1/system.proto\x1a\x15metasrv/v1/auth.proto\x1a\x18metasrv/v1/cluster.proto\"\xec\x04\n" +
+	"\x1ametasrv/peer/v1/peer.proto\x12\x0fmetasrv.peer.v1\x1a\x1emetasrv/storage/v1/audit.proto\x1a\x1fmetasrv/storage/v1/system.proto\x1a\x15metasrv/v1/auth.proto\x1a\x18metasrv/v1/cluster.proto\"\xa6\x05\n" +
 	"\aRequest\x122\n" +
 	"\x04term\x18\x01 \x01(\v2\x1c.metasrv.peer.v1.TermRequestH\x00R\x04term\x12;\n" +
 	"\apublish\x18\x02 \x01(\v2\x1f.metasrv.peer.v1.PublishRequestH\x00R\apublish\x12;\n" +
@@ -2513,12 +2637,13 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\x05loads\x18\n" +
 	" \x01(\v2\x1d.metasrv.peer.v1.LoadsRequestH\x00R\x05loads\x125\n" +
 	"\x05audit\x18\v \x01(\v2\x1d.metasrv.peer.v1.AuditRequestH\x00R\x05audit\x12>\n" +
-	"\btransfer\x18\f \x01(\v2 .metasrv.peer.v1.TransferRequestH\x00R\btransfer\x12\x1d\n" +
+	"\btransfer\x18\f \x01(\v2 .metasrv.peer.v1.TransferRequestH\x00R\btransfer\x128\n" +
+	"\x06caller\x18\r \x01(\v2\x1e.metasrv.peer.v1.CallerRequestH\x00R\x06caller\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\a \x01(\x06R\tclusterId\x12 \n" +
 	"\vincarnation\x18\b \x01(\x06R\vincarnation\x12\x0e\n" +
 	"\x02to\x18\t \x01(\tR\x02toB\t\n" +
-	"\arequest\"\xac\x03\n" +
+	"\arequest\"\xe5\x03\n" +
 	"\bResponse\x12\x14\n" +
 	"\x05error\x18\x01 \x01(\tR\x05error\x121\n" +
 	"\x04term\x18\x02 \x01(\v2\x1d.metasrv.peer.v1.TermResponseR\x04term\x12:\n" +
@@ -2527,7 +2652,13 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\x06hashes\x18\x05 \x01(\v2\x1f.metasrv.peer.v1.HashesResponseR\x06hashes\x121\n" +
 	"\x04join\x18\x06 \x01(\v2\x1d.metasrv.peer.v1.JoinResponseR\x04join\x124\n" +
 	"\x05loads\x18\a \x01(\v2\x1e.metasrv.peer.v1.LoadsResponseR\x05loads\x12=\n" +
-	"\btransfer\x18\b \x01(\v2!.metasrv.peer.v1.TransferResponseR\btransfer\"+\n" +
+	"\btransfer\x18\b \x01(\v2!.metasrv.peer.v1.TransferResponseR\btransfer\x127\n" +
+	"\x06caller\x18\t \x01(\v2\x1f.metasrv.peer.v1.CallerResponseR\x06caller\"'\n" +
+	"\rCallerRequest\x12\x16\n" +
+	"\x06ticket\x18\x01 \x01(\tR\x06ticket\"D\n" +
+	"\x0eCallerResponse\x12\x0e\n" +
+	"\x02ip\x18\x01 \x01(\tR\x02ip\x12\"\n" +
+	"\fcertificates\x18\x02 \x03(\fR\fcertificates\"+\n" +
 	"\vTermRequest\x12\x1c\n" +
 	"\treadiness\x18\x01 \x01(\bR\treadiness\"\x88\x02\n" +
 	"\fTermResponse\x12\x12\n" +
@@ -2702,90 +2833,94 @@ func file_metasrv_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_metasrv_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_metasrv_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_metasrv_peer_v1_peer_proto_goTypes = []any{
 	(Standing)(0),               // 0: metasrv.peer.v1.Standing
 	(LoadKind)(0),               // 1: metasrv.peer.v1.LoadKind
 	(*Request)(nil),             // 2: metasrv.peer.v1.Request
 	(*Response)(nil),            // 3: metasrv.peer.v1.Response
-	(*TermRequest)(nil),         // 4: metasrv.peer.v1.TermRequest
-	(*TermResponse)(nil),        // 5: metasrv.peer.v1.TermResponse
-	(*MemberReport)(nil),        // 6: metasrv.peer.v1.MemberReport
-	(*Expiry)(nil),              // 7: metasrv.peer.v1.Expiry
-	(*TransferRequest)(nil),     // 8: metasrv.peer.v1.TransferRequest
-	(*TransferResponse)(nil),    // 9: metasrv.peer.v1.TransferResponse
-	(*PublishRequest)(nil),      // 10: metasrv.peer.v1.PublishRequest
-	(*HistoryRequest)(nil),      // 11: metasrv.peer.v1.HistoryRequest
-	(*Process)(nil),             // 12: metasrv.peer.v1.Process
-	(*HistoryResponse)(nil),     // 13: metasrv.peer.v1.HistoryResponse
-	(*LogPosition)(nil),         // 14: metasrv.peer.v1.LogPosition
-	(*HistoryMember)(nil),       // 15: metasrv.peer.v1.HistoryMember
-	(*JoinRequest)(nil),         // 16: metasrv.peer.v1.JoinRequest
-	(*JoinResponse)(nil),        // 17: metasrv.peer.v1.JoinResponse
-	(*BarrierRequest)(nil),      // 18: metasrv.peer.v1.BarrierRequest
-	(*BarrierResponse)(nil),     // 19: metasrv.peer.v1.BarrierResponse
-	(*HashesRequest)(nil),       // 20: metasrv.peer.v1.HashesRequest
-	(*HashesResponse)(nil),      // 21: metasrv.peer.v1.HashesResponse
-	(*StateHash)(nil),           // 22: metasrv.peer.v1.StateHash
-	(*LoadsRequest)(nil),        // 23: metasrv.peer.v1.LoadsRequest
-	(*LoadsResponse)(nil),       // 24: metasrv.peer.v1.LoadsResponse
-	(*LoadRecord)(nil),          // 25: metasrv.peer.v1.LoadRecord
-	(*MinuteLoads)(nil),         // 26: metasrv.peer.v1.MinuteLoads
-	(*TableLoads)(nil),          // 27: metasrv.peer.v1.TableLoads
-	(*SparseTableLoads)(nil),    // 28: metasrv.peer.v1.SparseTableLoads
-	(*WindowEnd)(nil),           // 29: metasrv.peer.v1.WindowEnd
-	(*LoadKey)(nil),             // 30: metasrv.peer.v1.LoadKey
-	(*LoadHistory)(nil),         // 31: metasrv.peer.v1.LoadHistory
-	(*AuditRequest)(nil),        // 32: metasrv.peer.v1.AuditRequest
-	(*v1.Problem)(nil),          // 33: metasrv.v1.Problem
-	(*v1.SecuritySettings)(nil), // 34: metasrv.v1.SecuritySettings
-	(v1.Role)(0),                // 35: metasrv.v1.Role
-	(*v11.MemberRecord)(nil),    // 36: metasrv.storage.v1.MemberRecord
-	(*v11.RecordCalls)(nil),     // 37: metasrv.storage.v1.RecordCalls
+	(*CallerRequest)(nil),       // 4: metasrv.peer.v1.CallerRequest
+	(*CallerResponse)(nil),      // 5: metasrv.peer.v1.CallerResponse
+	(*TermRequest)(nil),         // 6: metasrv.peer.v1.TermRequest
+	(*TermResponse)(nil),        // 7: metasrv.peer.v1.TermResponse
+	(*MemberReport)(nil),        // 8: metasrv.peer.v1.MemberReport
+	(*Expiry)(nil),              // 9: metasrv.peer.v1.Expiry
+	(*TransferRequest)(nil),     // 10: metasrv.peer.v1.TransferRequest
+	(*TransferResponse)(nil),    // 11: metasrv.peer.v1.TransferResponse
+	(*PublishRequest)(nil),      // 12: metasrv.peer.v1.PublishRequest
+	(*HistoryRequest)(nil),      // 13: metasrv.peer.v1.HistoryRequest
+	(*Process)(nil),             // 14: metasrv.peer.v1.Process
+	(*HistoryResponse)(nil),     // 15: metasrv.peer.v1.HistoryResponse
+	(*LogPosition)(nil),         // 16: metasrv.peer.v1.LogPosition
+	(*HistoryMember)(nil),       // 17: metasrv.peer.v1.HistoryMember
+	(*JoinRequest)(nil),         // 18: metasrv.peer.v1.JoinRequest
+	(*JoinResponse)(nil),        // 19: metasrv.peer.v1.JoinResponse
+	(*BarrierRequest)(nil),      // 20: metasrv.peer.v1.BarrierRequest
+	(*BarrierResponse)(nil),     // 21: metasrv.peer.v1.BarrierResponse
+	(*HashesRequest)(nil),       // 22: metasrv.peer.v1.HashesRequest
+	(*HashesResponse)(nil),      // 23: metasrv.peer.v1.HashesResponse
+	(*StateHash)(nil),           // 24: metasrv.peer.v1.StateHash
+	(*LoadsRequest)(nil),        // 25: metasrv.peer.v1.LoadsRequest
+	(*LoadsResponse)(nil),       // 26: metasrv.peer.v1.LoadsResponse
+	(*LoadRecord)(nil),          // 27: metasrv.peer.v1.LoadRecord
+	(*MinuteLoads)(nil),         // 28: metasrv.peer.v1.MinuteLoads
+	(*TableLoads)(nil),          // 29: metasrv.peer.v1.TableLoads
+	(*SparseTableLoads)(nil),    // 30: metasrv.peer.v1.SparseTableLoads
+	(*WindowEnd)(nil),           // 31: metasrv.peer.v1.WindowEnd
+	(*LoadKey)(nil),             // 32: metasrv.peer.v1.LoadKey
+	(*LoadHistory)(nil),         // 33: metasrv.peer.v1.LoadHistory
+	(*AuditRequest)(nil),        // 34: metasrv.peer.v1.AuditRequest
+	(*v1.Problem)(nil),          // 35: metasrv.v1.Problem
+	(*v1.SecuritySettings)(nil), // 36: metasrv.v1.SecuritySettings
+	(v1.Role)(0),                // 37: metasrv.v1.Role
+	(*v11.MemberRecord)(nil),    // 38: metasrv.storage.v1.MemberRecord
+	(*v11.RecordCalls)(nil),     // 39: metasrv.storage.v1.RecordCalls
 }
 var file_metasrv_peer_v1_peer_proto_depIdxs = []int32{
-	4,  // 0: metasrv.peer.v1.Request.term:type_name -> metasrv.peer.v1.TermRequest
-	10, // 1: metasrv.peer.v1.Request.publish:type_name -> metasrv.peer.v1.PublishRequest
-	11, // 2: metasrv.peer.v1.Request.history:type_name -> metasrv.peer.v1.HistoryRequest
-	18, // 3: metasrv.peer.v1.Request.barrier:type_name -> metasrv.peer.v1.BarrierRequest
-	20, // 4: metasrv.peer.v1.Request.hashes:type_name -> metasrv.peer.v1.HashesRequest
-	16, // 5: metasrv.peer.v1.Request.join:type_name -> metasrv.peer.v1.JoinRequest
-	23, // 6: metasrv.peer.v1.Request.loads:type_name -> metasrv.peer.v1.LoadsRequest
-	32, // 7: metasrv.peer.v1.Request.audit:type_name -> metasrv.peer.v1.AuditRequest
-	8,  // 8: metasrv.peer.v1.Request.transfer:type_name -> metasrv.peer.v1.TransferRequest
-	5,  // 9: metasrv.peer.v1.Response.term:type_name -> metasrv.peer.v1.TermResponse
-	13, // 10: metasrv.peer.v1.Response.history:type_name -> metasrv.peer.v1.HistoryResponse
-	19, // 11: metasrv.peer.v1.Response.barrier:type_name -> metasrv.peer.v1.BarrierResponse
-	21, // 12: metasrv.peer.v1.Response.hashes:type_name -> metasrv.peer.v1.HashesResponse
-	17, // 13: metasrv.peer.v1.Response.join:type_name -> metasrv.peer.v1.JoinResponse
-	24, // 14: metasrv.peer.v1.Response.loads:type_name -> metasrv.peer.v1.LoadsResponse
-	9,  // 15: metasrv.peer.v1.Response.transfer:type_name -> metasrv.peer.v1.TransferResponse
-	6,  // 16: metasrv.peer.v1.TermResponse.report:type_name -> metasrv.peer.v1.MemberReport
-	33, // 17: metasrv.peer.v1.MemberReport.problems:type_name -> metasrv.v1.Problem
-	34, // 18: metasrv.peer.v1.MemberReport.security:type_name -> metasrv.v1.SecuritySettings
-	7,  // 19: metasrv.peer.v1.MemberReport.expiries:type_name -> metasrv.peer.v1.Expiry
-	35, // 20: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
-	36, // 21: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
-	12, // 22: metasrv.peer.v1.HistoryRequest.process:type_name -> metasrv.peer.v1.Process
-	15, // 23: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
-	14, // 24: metasrv.peer.v1.HistoryResponse.committed:type_name -> metasrv.peer.v1.LogPosition
-	0,  // 25: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
-	22, // 26: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
-	30, // 27: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
-	25, // 28: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
-	31, // 29: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
-	26, // 30: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
-	27, // 31: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
-	29, // 32: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
-	28, // 33: metasrv.peer.v1.TableLoads.sparse_tables:type_name -> metasrv.peer.v1.SparseTableLoads
-	1,  // 34: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
-	30, // 35: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
-	37, // 36: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
-	37, // [37:37] is the sub-list for method output_type
-	37, // [37:37] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	6,  // 0: metasrv.peer.v1.Request.term:type_name -> metasrv.peer.v1.TermRequest
+	12, // 1: metasrv.peer.v1.Request.publish:type_name -> metasrv.peer.v1.PublishRequest
+	13, // 2: metasrv.peer.v1.Request.history:type_name -> metasrv.peer.v1.HistoryRequest
+	20, // 3: metasrv.peer.v1.Request.barrier:type_name -> metasrv.peer.v1.BarrierRequest
+	22, // 4: metasrv.peer.v1.Request.hashes:type_name -> metasrv.peer.v1.HashesRequest
+	18, // 5: metasrv.peer.v1.Request.join:type_name -> metasrv.peer.v1.JoinRequest
+	25, // 6: metasrv.peer.v1.Request.loads:type_name -> metasrv.peer.v1.LoadsRequest
+	34, // 7: metasrv.peer.v1.Request.audit:type_name -> metasrv.peer.v1.AuditRequest
+	10, // 8: metasrv.peer.v1.Request.transfer:type_name -> metasrv.peer.v1.TransferRequest
+	4,  // 9: metasrv.peer.v1.Request.caller:type_name -> metasrv.peer.v1.CallerRequest
+	7,  // 10: metasrv.peer.v1.Response.term:type_name -> metasrv.peer.v1.TermResponse
+	15, // 11: metasrv.peer.v1.Response.history:type_name -> metasrv.peer.v1.HistoryResponse
+	21, // 12: metasrv.peer.v1.Response.barrier:type_name -> metasrv.peer.v1.BarrierResponse
+	23, // 13: metasrv.peer.v1.Response.hashes:type_name -> metasrv.peer.v1.HashesResponse
+	19, // 14: metasrv.peer.v1.Response.join:type_name -> metasrv.peer.v1.JoinResponse
+	26, // 15: metasrv.peer.v1.Response.loads:type_name -> metasrv.peer.v1.LoadsResponse
+	11, // 16: metasrv.peer.v1.Response.transfer:type_name -> metasrv.peer.v1.TransferResponse
+	5,  // 17: metasrv.peer.v1.Response.caller:type_name -> metasrv.peer.v1.CallerResponse
+	8,  // 18: metasrv.peer.v1.TermResponse.report:type_name -> metasrv.peer.v1.MemberReport
+	35, // 19: metasrv.peer.v1.MemberReport.problems:type_name -> metasrv.v1.Problem
+	36, // 20: metasrv.peer.v1.MemberReport.security:type_name -> metasrv.v1.SecuritySettings
+	9,  // 21: metasrv.peer.v1.MemberReport.expiries:type_name -> metasrv.peer.v1.Expiry
+	37, // 22: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
+	38, // 23: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
+	14, // 24: metasrv.peer.v1.HistoryRequest.process:type_name -> metasrv.peer.v1.Process
+	17, // 25: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
+	16, // 26: metasrv.peer.v1.HistoryResponse.committed:type_name -> metasrv.peer.v1.LogPosition
+	0,  // 27: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
+	24, // 28: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
+	32, // 29: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
+	27, // 30: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
+	33, // 31: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
+	28, // 32: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
+	29, // 33: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
+	31, // 34: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
+	30, // 35: metasrv.peer.v1.TableLoads.sparse_tables:type_name -> metasrv.peer.v1.SparseTableLoads
+	1,  // 36: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
+	32, // 37: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
+	39, // 38: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
+	39, // [39:39] is the sub-list for method output_type
+	39, // [39:39] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_peer_v1_peer_proto_init() }
@@ -2803,8 +2938,9 @@ func file_metasrv_peer_v1_peer_proto_init() {
 		(*Request_Loads)(nil),
 		(*Request_Audit)(nil),
 		(*Request_Transfer)(nil),
+		(*Request_Caller)(nil),
 	}
-	file_metasrv_peer_v1_peer_proto_msgTypes[23].OneofWrappers = []any{
+	file_metasrv_peer_v1_peer_proto_msgTypes[25].OneofWrappers = []any{
 		(*LoadRecord_Minute)(nil),
 		(*LoadRecord_Tables)(nil),
 		(*LoadRecord_WindowEnd)(nil),
@@ -2815,7 +2951,7 @@ func file_metasrv_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_peer_v1_peer_proto_rawDesc), len(file_metasrv_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   31,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

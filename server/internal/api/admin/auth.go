@@ -12,6 +12,7 @@ import (
 	"github.com/metasrv/metasrv/internal/tokentext"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
@@ -27,6 +28,13 @@ type AuthService struct {
 // NewAuth returns the Auth service.
 func NewAuth(m Backend, budget *respond.MemoryBudget, authEnabled bool) *AuthService {
 	return &AuthService{member: m, budget: budget, authEnabled: authEnabled}
+}
+
+func (s *AuthService) WhoAmI(ctx context.Context, _ *metasrvpb.WhoAmIRequest) (*metasrvpb.WhoAmIResponse, error) {
+	if call := access.CallInfoFromContext(ctx); call != nil {
+		return &metasrvpb.WhoAmIResponse{Name: call.Caller.Name, Role: call.Caller.Role}, nil
+	}
+	return &metasrvpb.WhoAmIResponse{Role: auth.Admin}, nil
 }
 
 func (s *AuthService) CreateToken(ctx context.Context, req *metasrvpb.CreateTokenRequest) (*metasrvpb.CreateTokenResponse, error) {

@@ -46,6 +46,7 @@ type Backend interface {
 // Monitor reports the status and the stats of the cluster. See monitor.Monitor.
 type Monitor interface {
 	Status(ctx context.Context) *metasrvpb.StatusResponse
+	Health(ctx context.Context) (*metasrvpb.GetHealthResponse, error)
 	ClusterStats(ctx context.Context, req *metasrvpb.StatsRequest) (*metasrvpb.StatsResponse, error)
 	SnapshotCluster(view member.ReadView, nextPage bool) (*observed.Cluster, error)
 	GroupInfo(view state.View, g *storagepb.GroupRecord) (*metasrvpb.GroupInfo, error)
@@ -54,21 +55,26 @@ type Monitor interface {
 // Service implements the Cluster service.
 type Service struct {
 	metasrvpb.UnimplementedClusterServer
-	member  Backend
-	budget  *respond.MemoryBudget
-	hub     *watch.Hub
-	monitor Monitor
-	loads   *history.Store
-	flags   control.Flags
+	member   Backend
+	budget   *respond.MemoryBudget
+	hub      *watch.Hub
+	monitor  Monitor
+	loads    *history.Store
+	flags    control.Flags
+	rankings rankingCache
 }
 
 // New returns the Cluster service.
 func New(m Backend, budget *respond.MemoryBudget, hub *watch.Hub, monitor Monitor, loads *history.Store, flags control.Flags) *Service {
-	return &Service{member: m, budget: budget, hub: hub, monitor: monitor, loads: loads, flags: flags}
+	return &Service{member: m, budget: budget, hub: hub, monitor: monitor, loads: loads, flags: flags, rankings: newRankingCache()}
 }
 
 func (s *Service) Status(ctx context.Context, _ *metasrvpb.StatusRequest) (*metasrvpb.StatusResponse, error) {
 	return s.monitor.Status(ctx), nil
+}
+
+func (s *Service) GetHealth(ctx context.Context, _ *metasrvpb.GetHealthRequest) (*metasrvpb.GetHealthResponse, error) {
+	return s.monitor.Health(ctx)
 }
 
 func (s *Service) ListMembers(ctx context.Context, req *metasrvpb.ListMembersRequest) (*metasrvpb.ListMembersResponse, error) {

@@ -2,6 +2,7 @@ package tables
 
 import (
 	"context"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -34,8 +35,9 @@ func (s *CatalogService) ListTables(ctx context.Context, req *metasrvpb.ListTabl
 	}
 	page := s.budget.NewPage(ctx, req.GetLimit())
 	page.MaxScanned = catalog.MaxScanned
+	part := strings.ToLower(req.GetNameContains())
 	resp.NextPageToken, err = respond.Paginate(page, resp, tables, func(t catalog.StoredTable) error {
-		if !filter.Matches(t) {
+		if !filter.Matches(t) || part != "" && !strings.Contains(strings.ToLower(t.Name.String()), part) {
 			return nil
 		}
 		return addTable(page, t, req.GetView())

@@ -1,0 +1,148 @@
+package console
+
+import (
+	"fmt"
+	"html/template"
+	"maps"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/dustin/go-humanize"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+var templateFuncs = template.FuncMap{
+	"annotate":   annotate,
+	"bytes":      humanize.IBytes,
+	"capitalize": capitalize,
+	"clip":       clip,
+	"count":      formatCount[uint64],
+	"duration":   formatDuration,
+	"labels":     formatLabels,
+	"percent":    formatPercent,
+	"rate":       formatRate,
+	"region":     func(id uint64) metasrv.RegionID { return metasrv.RegionID(id) },
+	"shortName":  shortName,
+	"tableHref":  tableHref,
+	"time":       formatTime,
+	"word":       word,
+}
+
+func formatCount[N int | uint32 | uint64](n N) string { return humanize.Comma(int64(n)) }
+
+func plural[N int | uint32](n N, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return formatCount(n) + " " + noun
+}
+
+func formatPercent(share float64) string { return fmt.Sprintf("%.0f%%", 100*share) }
+
+// formatRate returns a rate such as 7.5, 120 or 1.2k.
+func formatRate(perSecond float64) string {
+	switch {
+	case perSecond >= 1000:
+		value, prefix := humanize.ComputeSI(perSecond)
+		return fmt.Sprintf("%.1f%s", value, prefix)
+	case perSecond == 0 || perSecond >= 10:
+		return fmt.Sprintf("%.0f", perSecond)
+	}
+	return fmt.Sprintf("%.1f", perSecond)
+}
+
+func formatDuration(ms uint64) string {
+	switch seconds := ms / 1000; {
+	case seconds < 120:
+		return fmt.Sprintf("%d s", seconds)
+	case seconds < 2*3600:
+		return fmt.Sprintf("%d min", seconds/60)
+	case seconds < 48*3600:
+		return fmt.Sprintf("%d h", seconds/3600)
+	default:
+		return fmt.Sprintf("%d days", seconds/(24*3600))
+	}
+}
+
+func formatTime(unixMs int64) string {
+	if unixMs == 0 {
+		return "–"
+	}
+	return time.UnixMilli(unixMs).UTC().Format("2006-01-02 15:04:05 UTC")
+}
+
+func formatLabels(labels map[string]string) string {
+	var pairs []string
+	for _, key := range slices.Sorted(maps.Keys(labels)) {
+		pairs = append(pairs, key+"="+labels[key])
+	}
+	return strings.Join(pairs, ", ")
+}
+
+// word returns an enum value without its prefix, such as "rolling back". The zero value is "".
+func word(e protoreflect.Enum) string {
+	if e.Number() == 0 {
+		return ""
+	}
+	prefix := strings.TrimSuffix(string(e.Descriptor().Values().Get(0).Name()), "UNSPECIFIED")
+	return strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(fmt.Sprint(e), prefix), "_", " "))
+}
+
+func capitalize(text string) string {
+	if text == "" || text[0] >= utf8.RuneSelf || strings.HasPrefix(text, "meta") {
+		return text
+	}
+	return strings.ToUpper(text[:1]) + text[1:]
+}
+
+// clip shortens text that users choose, so that it can't inflate a page.
+func clip(maxBytes int, text string) string {
+	if len(text) <= maxBytes {
+		return text
+	}
+	return strings.ToValidUTF8(text[:maxBytes], "") + "…"
+}
+
+func fullName(n *metasrvpb.TableName) string {
+	return n.GetCatalogName() + "." + n.GetSchemaName() + "." + n.GetTableName()
+}
+
+// shortName omits the default catalog, and then the default schema.
+func shortName(n *metasrvpb.TableName) string {
+	name, isDefault := strings.CutPrefix(fullName(n), metasrv.DefaultCatalog+".")
+	if isDefault {
+		name = strings.TrimPrefix(name, metasrv.DefaultSchema+".")
+	}
+	return clip(80, name)
+}
+
+func tableHref(n *metasrvpb.TableName) string { return "tables/" + url.PathEscape(fullName(n)) }
+
+// span is a part of a message: plain text, a link or a command.
+type span struct {
+	Text, Href string
+	Command    bool
+}
+
+var mention = regexp.MustCompile(`: ((?:metactl|systemctl) .*?)(?:[.,;] |\.?$)|(?i)\b(?:data)?(node|region|procedure|decision) (\d+(?:/\d+)?)\b`)
+
+// annotate finds the commands and the objects that a message mentions.
+func annotate(text string) (spans []span) {
+	done := 0
+	for _, m := range mention.FindAllStringSubmatchIndex(text, 12) {
+		from, to, found := m[2], m[3], span{Command: true}
+		if from < 0 {
+			from, to, found = m[0], m[1], span{Href: strings.ToLower(text[m[4]:m[5]]) + "s/" + text[m[6]:m[7]]}
+		}
+		found.Text = text[from:to]
+		spans, done = append(spans, span{Text: text[done:from]}, found), to
+	}
+	return append(spans, span{Text: text[done:]})
+}

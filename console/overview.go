@@ -1,0 +1,58 @@
+package console
+
+import (
+	"cmp"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+type overviewPage struct {
+	*page
+	Health    *panel[*metasrvpb.GetHealthResponse]
+	Stats     panel[*metasrvpb.StatsResponse]
+	Members   *panel[*metasrvpb.ListMembersResponse]
+	Config    *panel[*metasrvpb.GetConfigResponse]
+	Scheduler *panel[*metasrvpb.GetSchedulerResponse]
+	Timeline  *timeline
+	Top       ranking
+	Heat      heatPanel
+
+	Problems, Notices []string
+	Pager             pager
+}
+
+func showOverview(p *page) error {
+	o := overviewPage{
+		page:      p,
+		Health:    fetch(p, p.cluster.GetHealth, &metasrvpb.GetHealthRequest{}),
+		Members:   fetch(p, p.cluster.ListMembers, &metasrvpb.ListMembersRequest{}),
+		Config:    fetch(p, p.cluster.GetConfig, &metasrvpb.GetConfigRequest{}),
+		Scheduler: fetch(p, p.scheduler.GetScheduler, &metasrvpb.GetSchedulerRequest{}),
+		Timeline:  fetchTimeline(p, timelineFilter{}, 5),
+		Top:       fetchRanking(p, &metasrvpb.GetTopLoadRequest{Count: 6}),
+	}
+	o.Heat = fetchHeat(p, &metasrvpb.GetHeatMapRequest{Rows: 10}, o.Timeline.Procedures)
+	p.reads.Wait()
+	if o.Stats.Data = o.Health.Data.GetStats(); o.Stats.Data == nil {
+		o.Stats = read(p, p.cluster.Stats, &metasrvpb.StatsRequest{})
+	}
+	o.Problems, o.Pager = paginate(p, "from", o.Health.Data.GetProblems(), 20)
+	o.Notices = head(o.Health.Data.GetNotices(), pageSize)
+	return p.render("overview", capitalize(o.State()), o)
+}
+
+// State returns the health of the cluster as a word.
+func (o overviewPage) State() string { return cmp.Or(o.Health.Data.GetState(), "unknown") }
+
+// Tolerance says how many further failures the cluster tolerates.
+func (o overviewPage) Tolerance() string {
+	h := o.Health.Data
+	text := "Tolerates the failure of " + plural(h.GetMemberFailures(), "member")
+	if h.DatanodeFailures != nil {
+		text += " and " + plural(h.GetDatanodeFailures(), "datanode")
+	}
+	return text + "."
+}
+
+// FromLeader reports whether a response has the data that only the metasrv leader knows.
+func (o overviewPage) FromLeader(note string) bool { return o.NoLeader == "" && note == "" }

@@ -1,0 +1,125 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router/partition"
+)
+
+type tablesPage struct {
+	*page
+	Tables tableList
+}
+
+func showTables(p *page) error {
+	return p.render("tables", "Tables", tablesPage{p, fetchTables(p, p.Param("filter"))})
+}
+
+// tableList is a panel with a page of tables.
+type tableList struct {
+	*panel[*metasrvpb.ListTablesResponse]
+}
+
+func fetchTables(p *page, nameContains string) tableList {
+	return tableList{fetch(p, skipEmptyPages(p.catalog.ListTables, (*metasrvpb.ListTablesResponse).GetTables), &metasrvpb.ListTablesRequest{
+		NameContains: nameContains, ByName: true, View: metasrvpb.TableView_TABLE_VIEW_SUMMARY, Limit: pageSize, PageToken: p.Param("after"),
+	})}
+}
+
+// Rows returns the tables of the page.
+func (l tableList) Rows() []table {
+	return mapSlice(l.Data.GetTables(), func(t *metasrvpb.Table) table { return table{t} })
+}
+
+// table adds what the templates need to a table of the API, which may be nil.
+type table struct{ *metasrvpb.Table }
+
+// Partitioning describes the partition rule.
+func (t table) Partitioning() string {
+	switch rule := t.GetPartitionRule(); {
+	case rule.GetRange() != nil:
+		return clip(200, plural(len(rule.GetRange().GetBounds()), "range")+" of "+strings.Join(rule.GetRange().GetColumns(), ", "))
+	case rule.GetHash() != nil:
+		return clip(200, plural(rule.GetHash().GetPartitions(), "hash partition")+" of "+strings.Join(rule.GetHash().GetColumns(), ", "))
+	}
+	return "–"
+}
+
+// Keys describes the rows of a partition.
+func (t table) Keys(number uint32) string {
+	bounds := t.GetPartitionRule().GetRange().GetBounds()
+	if int(number) >= len(bounds) {
+		return fmt.Sprint("partition ", number)
+	}
+	bound := func(i uint32) string {
+		return clip(80, strings.Join(mapSlice(bounds[i].GetValues(), func(m *metasrvpb.Value) string {
+			value, _ := partition.FromProto(m) // metasrv has validated the rule
+			return value.String()
+		}), ", "))
+	}
+	if number == 0 {
+		return "below " + bound(0)
+	}
+	return bound(number-1) + " to " + bound(number)
+}
+
+type tablePage struct {
+	*page
+	Table       table
+	Note        string
+	Columns     []*metasrvpb.Column
+	ColumnPager pager
+	List        *panel[*metasrvpb.ListRegionsResponse]
+	Nodes       *panel[*metasrvpb.ListNodesResponse]
+	Regions     []region
+	Pager       pager
+	Grid        []gridZone
+	Top         ranking
+	Heat        heatPanel
+}
+
+func parseTableName(text string) (*metasrvpb.TableName, error) {
+	name, err := metasrv.ParseTableName(text)
+	return &metasrvpb.TableName{CatalogName: name.Catalog, SchemaName: name.Schema, TableName: name.Table}, err
+}
+
+func showTable(p *page) error {
+	name, err := parseTableName(p.r.PathValue("name"))
+	if err != nil {
+		return err
+	}
+	found := fetch(p, p.catalog.GetTable, &metasrvpb.GetTableRequest{TableName: name})
+	t := tablePage{
+		page:  p,
+		List:  fetch(p, p.cluster.ListRegions, &metasrvpb.ListRegionsRequest{TableName: name}),
+		Nodes: fetch(p, p.cluster.ListNodes, &metasrvpb.ListNodesRequest{}),
+		Top:   ranking{fetch(p, p.cluster.GetTopLoad, &metasrvpb.GetTopLoadRequest{Count: partition.MaxPartitions, Filter: &metasrvpb.GetTopLoadRequest_TableName{TableName: name}})},
+		Heat:  fetchHeat(p, &metasrvpb.GetHeatMapRequest{TableName: name, Rows: heatRows}, fetchProcedures(p, timelineFilter{})),
+	}
+	p.reads.Wait()
+	if err := found.notFound(); err != nil {
+		return err
+	}
+	t.Table, t.Note = table{found.Data.GetTable()}, found.Note
+	t.Columns, t.ColumnPager = paginate(p, "column", t.Table.GetSchema().GetColumns(), 25)
+	regions := regionsOf(t.List.Data)
+	slices.SortFunc(regions, func(a, b region) int { return cmp.Compare(a.GetPartitionNumber(), b.GetPartitionNumber()) })
+	t.Regions, t.Pager = paginate(p, "from", regions, gridColumns(regions))
+	t.Grid = newGrid(regions, t.Regions, nodesOf(t.Nodes.Data))
+	return p.render("table", shortName(name), t)
+}
+
+// LoadOf returns the current load of a region, or nil if it has none.
+func (t tablePage) LoadOf(id uint64) *metasrvpb.RankedLoad {
+	for _, l := range t.Top.Data.GetRegions() {
+		if l.GetRegionId() == id {
+			return l
+		}
+	}
+	return nil
+}

@@ -1,0 +1,181 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// event is a procedure or a decision on the timeline.
+type event struct {
+	Kind, Title, State string
+	ID                 uint64
+	AtMs               int64
+	Table              *metasrvpb.TableName
+	// Detail is what the event waits for, or why it has failed.
+	Reason, Detail, Effect string
+	// Open is true until the event has ended.
+	Open bool
+	// Running is the procedure whose progress is shown, or nil.
+	Running *metasrvpb.Procedure
+	Actions []link
+}
+
+// describeChange returns a title such as "Move replica: region 1024/0, node 1 → node 2".
+func describeChange(kind protoreflect.Enum, region, from, to uint64) string {
+	var objects, nodes []string
+	if region != 0 {
+		objects = append(objects, "region "+metasrv.RegionID(region).String())
+	}
+	for _, id := range []uint64{from, to} {
+		if id != 0 {
+			nodes = append(nodes, fmt.Sprint("node ", id))
+		}
+	}
+	if len(nodes) > 0 {
+		objects = append(objects, strings.Join(nodes, " → "))
+	}
+	title := strings.TrimSuffix(capitalize(word(kind))+": "+strings.Join(objects, ", "), ": ")
+	return strings.NewReplacer("node: node", "node", "region: region", "region").Replace(title)
+}
+
+func (p *page) procedureEvent(r *metasrvpb.Procedure) event {
+	running := r.GetState() == metasrvpb.ProcedureState_PROCEDURE_STATE_RUNNING
+	e := event{
+		Kind: "procedure", ID: r.GetProcedureId(), State: word(r.GetState()), AtMs: r.GetStartedAtMs(), Table: r.GetTableName(),
+		Title: describeChange(r.GetKind(), r.GetRegionId(), r.GetNodeId(), r.GetTargetNodeId()), Reason: r.GetReason(), Detail: r.GetError(),
+		Open: isOpen(r),
+	}
+	if e.Open {
+		e.Running = r
+	}
+	if r.GetWaitingFor() != "" {
+		e.Detail = strings.TrimSuffix("Waits for: "+r.GetWaitingFor()+". "+capitalize(r.GetError()), ". ")
+	}
+	if running && p.CanAct() {
+		e.Actions = []link{{Text: "Cancel", Href: fmt.Sprint("actions/cancel?id=", e.ID)}}
+	}
+	return e
+}
+
+func isOpen(r *metasrvpb.Procedure) bool {
+	return r.GetState() == metasrvpb.ProcedureState_PROCEDURE_STATE_RUNNING || r.GetState() == metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK
+}
+
+func (p *page) decisionEvent(d *metasrvpb.Decision) event {
+	proposed := d.GetState() == metasrvpb.DecisionState_DECISION_STATE_PROPOSED
+	waiting := proposed || d.GetState() == metasrvpb.DecisionState_DECISION_STATE_ADMITTED || d.GetAwaitsAcceptance()
+	e := event{
+		Kind: "decision", ID: d.GetDecisionId(), State: word(d.GetState()), AtMs: d.GetDecidedAtMs(), Table: d.GetTableName(),
+		Title: describeChange(d.GetKind(), d.GetRegionId(), d.GetFromNodeId(), d.GetToNodeId()), Reason: d.GetReason(), Detail: d.GetNote(),
+		Open: waiting || d.GetState() == metasrvpb.DecisionState_DECISION_STATE_RUNNING,
+	}
+	switch {
+	case d.GetMeasured() != nil:
+		e.Effect = "Measured: " + describeEffect(d, d.GetMeasured())
+	case d.GetExpected() != nil:
+		e.Effect = "Expected: " + describeEffect(d, d.GetExpected())
+	}
+	if proposed && p.CanAct() && d.GetKind() != metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION {
+		e.Actions = append(e.Actions, link{Text: "Approve", Href: fmt.Sprint("actions/approve?id=", e.ID)})
+	}
+	if waiting && p.CanAct() {
+		e.Actions = append(e.Actions, link{Text: "Reject", Href: fmt.Sprint("actions/reject?id=", e.ID)})
+	}
+	return e
+}
+
+func describeEffect(d *metasrvpb.Decision, after *metasrvpb.LoadBalance) string {
+	change := func(of func(*metasrvpb.LoadBalance) float64) string {
+		return formatPercent(of(d.GetBefore())) + " → " + formatPercent(of(after))
+	}
+	if d.GetFromNodeId() == 0 || d.GetToNodeId() == 0 {
+		return "mean utilisation " + change((*metasrvpb.LoadBalance).GetMeanUtilisation)
+	}
+	return fmt.Sprintf("utilisation %s on node %d, %s on node %d",
+		change((*metasrvpb.LoadBalance).GetFromUtilisation), d.GetFromNodeId(), change((*metasrvpb.LoadBalance).GetToUtilisation), d.GetToNodeId())
+}
+
+// timelineFilter selects the events of a node or a region. Its zero value selects all events.
+type timelineFilter struct{ node, region uint64 }
+
+// timeline merges the latest procedures and decisions.
+type timeline struct {
+	page       *page
+	limit      int
+	Procedures *panel[*metasrvpb.ListProceduresResponse]
+	Decisions  *panel[*metasrvpb.ListDecisionsResponse]
+	// proposed has the decisions that wait for an operator, however old they are.
+	proposed *panel[*metasrvpb.ListDecisionsResponse]
+}
+
+func fetchTimeline(p *page, f timelineFilter, limit int) *timeline {
+	decisions := func(state metasrvpb.DecisionState) *panel[*metasrvpb.ListDecisionsResponse] {
+		return fetch(p, p.scheduler.ListDecisions, &metasrvpb.ListDecisionsRequest{NodeId: f.node, RegionId: f.region, State: state, Limit: pageSize})
+	}
+	return &timeline{p, limit, fetchProcedures(p, f), decisions(0), decisions(metasrvpb.DecisionState_DECISION_STATE_PROPOSED)}
+}
+
+// fetchProcedures needs no paging: metasrv keeps at most 1,000 running and 1,000 ended procedures.
+func fetchProcedures(p *page, f timelineFilter) *panel[*metasrvpb.ListProceduresResponse] {
+	return fetch(p, p.cluster.ListProcedures, &metasrvpb.ListProceduresRequest{Ended: true, NodeId: f.node, RegionId: f.region})
+}
+
+// Events returns the open events and then the others, each the latest first. A decision stands for
+// its procedure, and a procedure for its parts.
+func (t *timeline) Events() (events []event) {
+	procedures := map[uint64]*metasrvpb.Procedure{}
+	for _, r := range t.Procedures.Data.GetProcedures() {
+		procedures[r.GetProcedureId()] = r
+	}
+	listed, executing := map[uint64]bool{}, map[uint64]bool{}
+	for _, d := range slices.Concat(t.Decisions.Data.GetDecisions(), t.proposed.Data.GetDecisions()) {
+		if listed[d.GetDecisionId()] {
+			continue
+		}
+		listed[d.GetDecisionId()], executing[d.GetProcedureId()] = true, true
+		e := t.page.decisionEvent(d)
+		if r := procedures[d.GetProcedureId()]; isOpen(r) {
+			own := t.page.procedureEvent(r)
+			e.Running, e.Detail, e.Actions = r, cmp.Or(own.Detail, e.Detail), append(e.Actions, own.Actions...)
+		}
+		events = append(events, e)
+	}
+	others := slices.DeleteFunc(openFirst(t.Procedures.Data), func(r *metasrvpb.Procedure) bool {
+		return executing[r.GetProcedureId()] || procedures[r.GetParentId()] != nil
+	})
+	events = append(events, mapSlice(head(others, t.limit), t.page.procedureEvent)...)
+	slices.SortStableFunc(events, func(a, b event) int { return cmp.Or(trueFirst(a.Open, b.Open), cmp.Compare(b.AtMs, a.AtMs)) })
+	return head(events, t.limit)
+}
+
+// openFirst returns the running procedures and then the others, each the latest first.
+func openFirst(list *metasrvpb.ListProceduresResponse) []*metasrvpb.Procedure {
+	return slices.SortedFunc(slices.Values(list.GetProcedures()), func(a, b *metasrvpb.Procedure) int {
+		return cmp.Or(trueFirst(isOpen(a), isOpen(b)), cmp.Compare(b.GetProcedureId(), a.GetProcedureId()))
+	})
+}
+
+func trueFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return -1
+	}
+	return 1
+}
+
+func mapSlice[A, B any](list []A, convert func(A) B) []B {
+	converted := make([]B, len(list))
+	for i, a := range list {
+		converted[i] = convert(a)
+	}
+	return converted
+}

@@ -1,0 +1,177 @@
+package gateway
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/base64"
+	"errors"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/rpcspec"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// defaultLimit is the page size of a list whose request has none.
+const defaultLimit = 1000
+
+// readBody decodes the JSON in the body of r, if there is any, into request.
+func (g *gateway) readBody(ctx context.Context, r *http.Request, request proto.Message, memory *reservation) error {
+	tooLarge := metasrv.ErrTooLarge.With("the body has more than %d MiB: send less at a time, or use gRPC", maxBodyBytes>>20)
+	if r.ContentLength > maxBodyBytes {
+		return tooLarge
+	}
+	body, err := io.ReadAll(io.LimitReader(r.Body, smallBytes+1))
+	if err == nil && len(body) > smallBytes {
+		// Unknown callers must not use up the budget.
+		if _, err := metasrvpb.NewAuthClient(g.conn).WhoAmI(ctx, &metasrvpb.WhoAmIRequest{}); err != nil {
+			return err
+		}
+		if err := memory.reserve(ctx, cmp.Or(int(max(0, r.ContentLength)), maxBodyBytes)); err != nil {
+			return err
+		}
+		if body, err = io.ReadAll(io.LimitReader(io.MultiReader(bytes.NewReader(body), r.Body), maxBodyBytes+1)); len(body) > maxBodyBytes {
+			return tooLarge
+		}
+	}
+	if err == nil { // Windows saves files with a byte order mark, or as UTF-16
+		body, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), body)
+	}
+	if err != nil {
+		return metasrv.InvalidArgument("", "the body can't be read: %v", err)
+	}
+	if len(bytes.TrimSpace(body)) == 0 {
+		return nil
+	}
+	defer g.limitCPU(ctx, len(body))()
+	if err := protojson.Unmarshal(body, request); err != nil {
+		cause := strings.TrimSpace(strings.TrimPrefix(err.Error(), "proto:"))
+		return metasrv.InvalidArgument("", "the body must be JSON, with bytes in base64: %.300s; %s", cause, rpcspec.DescribeFields(request.ProtoReflect().Descriptor()))
+	}
+	return nil
+}
+
+// setParameters sets the fields that the query, the path and the route name, in this order. An
+// unknown parameter is an error, so that a typing mistake can't widen a request.
+func setParameters(request proto.Message, route rpcspec.Route, path map[string]string, rawQuery string) error {
+	query, err := url.ParseQuery(rawQuery)
+	if err != nil {
+		return metasrv.InvalidArgument("", "the query is invalid: %v", err)
+	}
+	m := request.ProtoReflect()
+	for _, name := range slices.Sorted(maps.Keys(query)) {
+		err = cmp.Or(err, setField(m, name, false, query[name]...))
+	}
+	for name, value := range path {
+		err = cmp.Or(err, setField(m, name, true, value))
+	}
+	if route.ConstField != "" {
+		err = cmp.Or(err, setField(m, route.ConstField, false, route.ConstValue))
+	}
+	fields := m.Descriptor().Fields()
+	if limit := fields.ByName("limit"); fields.ByName("page_token") != nil && !m.Has(limit) {
+		m.Set(limit, protoreflect.ValueOfUint32(defaultLimit))
+	}
+	return err
+}
+
+// setField sets the field with the given path. Bytes are text if inPath is true, or else base64.
+func setField(m protoreflect.Message, name string, inPath bool, values ...string) error {
+	fields, err := rpcspec.FieldPath(m.Descriptor(), name)
+	if err != nil {
+		return metasrv.InvalidArgument(name, "%v", err)
+	}
+	last := fields[len(fields)-1]
+	for _, field := range fields {
+		if oneof := field.ContainingOneof(); oneof != nil && m.WhichOneof(oneof) != nil && m.WhichOneof(oneof) != field {
+			return metasrv.InvalidArgument(name, "can't be combined with %s", m.WhichOneof(oneof).JSONName())
+		}
+		if field != last {
+			m = m.Mutable(field).Message()
+		}
+	}
+	if len(values) > 1 && !last.IsList() {
+		return metasrv.InvalidArgument(name, "is given %d times", len(values))
+	}
+	for _, value := range values {
+		if inPath && last.Kind() == protoreflect.BytesKind {
+			value = base64.StdEncoding.EncodeToString([]byte(value))
+		}
+		if err := setValue(m, last, value); err != nil {
+			return metasrv.InvalidArgument(name, "%.100q %v", value, err)
+		}
+	}
+	return nil
+}
+
+// setValue sets or appends one value. It accepts tables, regions and enums as metactl writes them.
+func setValue(m protoreflect.Message, field protoreflect.FieldDescriptor, value string) error {
+	want := "of type " + field.Kind().String()
+	switch {
+	case !utf8.ValidString(value):
+		return errors.New("is not UTF-8")
+	case field.Message() != nil:
+		return setMessage(m, field, value)
+	case field.Name() == "region_id":
+		if id, err := metasrv.ParseRegionID(value); err == nil {
+			value = strconv.FormatUint(uint64(id), 10)
+		}
+	case field.Kind() == protoreflect.BytesKind:
+		want = "base64"
+	case field.Kind() == protoreflect.BoolKind:
+		value = cmp.Or(value, "true")
+	case field.Enum() != nil:
+		values := field.Enum().Values()
+		prefix := strings.TrimSuffix(string(values.Get(0).Name()), "UNSPECIFIED")
+		if full := prefix + strings.ToUpper(value); values.ByName(protoreflect.Name(full)) != nil {
+			value = full
+		}
+		want = "one of:"
+		for i := 1; i < values.Len(); i++ {
+			want += " " + strings.ToLower(strings.TrimPrefix(string(values.Get(i).Name()), prefix))
+		}
+	}
+	if !field.IsList() {
+		m.Clear(field)
+	}
+	if runtime.PopulateFieldFromPath(m.Interface(), string(field.Name()), value) != nil {
+		return errors.New("is not " + want)
+	}
+	return nil
+}
+
+func setMessage(m protoreflect.Message, field protoreflect.FieldDescriptor, value string) error {
+	if field.Message().Name() != "TableName" {
+		if value != "" || field.ContainingOneof() == nil {
+			return errors.New("can't be set as a whole: name its fields, or send it in the body")
+		}
+		m.Mutable(field)
+		return nil
+	}
+	name, err := metasrv.ParseTableName(value)
+	if err != nil {
+		return errors.New("is not a table: write [[CATALOG.]SCHEMA.]TABLE")
+	}
+	table := protoreflect.ValueOfMessage((&metasrvpb.TableName{CatalogName: name.Catalog, SchemaName: name.Schema, TableName: name.Table}).ProtoReflect())
+	if field.IsList() {
+		m.Mutable(field).List().Append(table)
+	} else {
+		m.Set(field, table)
+	}
+	return nil
+}

@@ -1,0 +1,138 @@
+package relay
+
+import (
+	"context"
+	"crypto/x509"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/keepalive"
+
+	"github.com/metasrv/metasrv/certs"
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm"
+	"github.com/metasrv/metasrv/server/internal/access"
+	"github.com/metasrv/metasrv/server/internal/member"
+	"github.com/metasrv/metasrv/server/internal/respond"
+)
+
+// Member is the subset of member.Member that this package uses.
+type Member interface {
+	AskMember(ctx context.Context, id string, request *peerpb.Request) (*peerpb.Response, error)
+	ID() string
+	Leader() (*storagepb.MemberRecord, bool)
+	Members() []raftfsm.Member
+	PeerReport(ctx context.Context, other raftfsm.Member) *peerpb.MemberReport
+	RemoteLeader() *metasrvpb.Member
+	Shutdown() *member.Shutdown
+}
+
+const (
+	// leaderWaitTimeout is how long forwarding waits for a metasrv leader to be known.
+	leaderWaitTimeout = 3 * time.Second
+	leaderPollPeriod  = 20 * time.Millisecond
+)
+
+// Config configures the connection on which requests are forwarded to the metasrv leader.
+type Config struct {
+	// TLS is nil if the gRPC ports use plaintext.
+	TLS *access.TLS
+	// PeerCerts holds the certificates of the raft port. It may be nil.
+	PeerCerts *certs.Store
+	// HasClientCA is true if a trusted CA is configured for the gRPC port.
+	HasClientCA bool
+	DialOptions []grpc.DialOption
+}
+
+// Leader keeps a connection to the gRPC port of the metasrv leader.
+type Leader struct {
+	member Member
+	config Config
+
+	mu   sync.Mutex
+	addr string
+	conn *grpc.ClientConn
+}
+
+// NewLeader returns a Leader that dials on first use. The caller must close it.
+func NewLeader(m Member, config Config) *Leader { return &Leader{member: m, config: config} }
+
+// Conn returns a connection to the metasrv leader. It waits up to leaderWaitTimeout for a
+// leader to be known.
+func (l *Leader) Conn(ctx context.Context) (*grpc.ClientConn, error) {
+	ctx, cancel := context.WithTimeout(ctx, leaderWaitTimeout)
+	defer cancel()
+	for {
+		record, ok := l.member.Leader()
+		if ok && record.GetId() != l.member.ID() && record.GetGrpcAddr() != "" {
+			return l.connTo(record.GetGrpcAddr())
+		}
+		select {
+		case <-time.After(leaderPollPeriod):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-l.member.Shutdown().Closing.Done():
+			return nil, context.Cause(l.member.Shutdown().Closing)
+		}
+	}
+}
+
+// trustedLeaderCerts returns the certificates to trust when dialing the leader's gRPC port, or nil
+// if a CA is configured for that port. It fetches the leader's certificate over the raft port.
+// Leaders of older releases don't send one, so the peer CAs are included as a fallback.
+func (l *Leader) trustedLeaderCerts(ctx context.Context) (trusted []*x509.Certificate) {
+	if l.config.HasClientCA {
+		return nil
+	}
+	if peers := l.config.PeerCerts; peers != nil {
+		trusted = slices.Clone(peers.CAs())
+	}
+	leader, _ := l.member.Leader()
+	if cert, err := x509.ParseCertificate(l.member.PeerReport(ctx, raftfsm.Member{Record: leader}).GetCertificate()); err == nil {
+		trusted = append(trusted, cert)
+	}
+	return trusted
+}
+
+// connTo returns the cached connection to addr. If the address has changed, it replaces and closes
+// the old connection.
+func (l *Leader) connTo(addr string) (*grpc.ClientConn, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.addr == addr {
+		if l.conn.GetState() == connectivity.TransientFailure { // the member may be back after a long time
+			l.conn.ResetConnectBackoff()
+		}
+		return l.conn, nil
+	}
+	target, options := l.config.TLS.MemberDialOptions(addr, l.trustedLeaderCerts)
+	conn, err := grpc.NewClient(target, append(append(options, l.config.DialOptions...), grpc.WithNoProxy(),
+		grpc.WithDisableServiceConfig(), // gRPC would ask DNS for a service config
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(respond.MaxMessageBytes)),
+		// Use keepalives to detect a crashed leader host. Otherwise requests could hang, because
+		// clients may set no deadline.
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}))...)
+	if err != nil {
+		return nil, err
+	}
+	if l.conn != nil {
+		_ = l.conn.Close() // this fails requests to the earlier metasrv leader
+	}
+	l.addr, l.conn = addr, conn
+	return conn, nil
+}
+
+// Close closes the connection to the metasrv leader.
+func (l *Leader) Close() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.conn == nil {
+		return nil
+	}
+	return l.conn.Close()
+}

@@ -1,0 +1,125 @@
+package web
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/server/internal/access"
+	"github.com/metasrv/metasrv/server/internal/gateway"
+	"github.com/metasrv/metasrv/server/internal/monitor"
+)
+
+// Gate protects the API and the console from foreign web pages and from unauthenticated machines.
+type Gate struct {
+	// Hosts are the names by which clients may call the member, besides localhost, IP addresses and
+	// the names in its certificate.
+	Hosts []string
+	// TLS is nil on a plaintext port.
+	TLS *access.TLS
+	// AllowRemote admits other machines without a client certificate.
+	AllowRemote bool
+}
+
+// protect passes the admitted requests to next, with their access.Origin in the context. It calls
+// refuse for the others.
+func (g Gate) protect(next http.Handler, refuse func(http.ResponseWriter, error)) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h := w.Header()
+		h.Set("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'")
+		h.Set("Cross-Origin-Resource-Policy", "same-origin")
+		h.Set("X-Content-Type-Options", "nosniff")
+		h.Set("Cache-Control", "no-store")
+		origin := access.Origin{IP: ipOf(r.RemoteAddr)}
+		if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
+			origin.Chain = r.TLS.VerifiedChains[0]
+		}
+		if err := g.check(r, origin); err != nil {
+			refuse(w, err)
+			return
+		}
+		next.ServeHTTP(w, r.WithContext(access.WithOrigin(r.Context(), origin)))
+	})
+}
+
+func (g Gate) check(r *http.Request, origin access.Origin) error {
+	site := r.Header.Get("Sec-Fetch-Site")
+	embedded := (site == "cross-site" || site == "same-site") && r.Header.Get("Sec-Fetch-Dest") != "document"
+	switch host := hostOf(r.Host); {
+	case !g.AllowRemote && len(origin.Chain) == 0 && !isLocal(r):
+		return metasrv.ErrPermissionDenied.With("without authentication, the API and the console serve only the member's own machine. " +
+			"Use an SSH tunnel, or start the member with --auth. If the network is trusted, add --http-allow-unauthenticated")
+	case !g.isKnownHost(host):
+		return metasrv.ErrPermissionDenied.With("%.255q is not a known name of this member. If it is one, add it to --http-allowed-hosts", host)
+	case embedded || new(http.CrossOriginProtection).Check(r) != nil:
+		return metasrv.ErrPermissionDenied.With("requests from other web pages are refused. A proxy must pass on the Host header with its port")
+	}
+	return nil
+}
+
+// isKnownHost guards against DNS rebinding, which needs a name that the attacker controls.
+func (g Gate) isKnownHost(host string) bool {
+	if host == "localhost" || ipOf(host).IsValid() || slices.ContainsFunc(g.Hosts, func(known string) bool { return hostOf(known) == host }) {
+		return true
+	}
+	return g.TLS != nil && g.TLS.Certs.Certificate().VerifyHostname(host) == nil
+}
+
+// isLocal reports whether r comes from this machine. A local proxy doesn't count if it names a
+// remote client.
+func isLocal(r *http.Request) bool {
+	clients := slices.Concat(r.Header.Values("X-Forwarded-For"), r.Header.Values("X-Real-Ip"))
+	for _, match := range forwardedFor.FindAllStringSubmatch(strings.Join(r.Header.Values("Forwarded"), ","), -1) {
+		clients = append(clients, match[1])
+	}
+	for _, client := range strings.FieldsFunc(strings.Join(clients, ","), func(c rune) bool { return c == ',' || c == ' ' }) {
+		if !ipOf(client).IsLoopback() {
+			return false
+		}
+	}
+	remote, own := ipOf(r.RemoteAddr), ipOf(fmt.Sprint(r.Context().Value(http.LocalAddrContextKey)))
+	// The sidecar of a service mesh dials the pod's address from a loopback address.
+	return remote.IsLoopback() && own.IsLoopback() || remote.IsValid() && remote == own
+}
+
+// forwardedFor matches a client in the Forwarded header of RFC 7239.
+var forwardedFor = regexp.MustCompile(`(?i)\bfor="?([^;,"]+)`)
+
+// hostOf returns the host of an address in its canonical form. The port is optional.
+func hostOf(addr string) string {
+	if host, _, err := net.SplitHostPort(addr); err == nil {
+		addr = host
+	}
+	return strings.ToLower(strings.TrimSuffix(strings.Trim(addr, "[]"), "."))
+}
+
+// ipOf returns the zero Addr if addr has no IP address.
+func ipOf(addr string) netip.Addr {
+	ip, _ := netip.ParseAddr(hostOf(addr))
+	return ip.Unmap()
+}
+
+// Mount returns a handler for the API and the console. It passes all other paths to next.
+func (g Gate) Mount(api, console, next http.Handler) http.Handler {
+	api = g.protect(api, gateway.WriteError)
+	console = g.protect(http.StripPrefix("/ui", console), func(w http.ResponseWriter, err error) { http.Error(w, err.Error(), http.StatusForbidden) })
+	// http.ServeMux would clean keys such as a//b, and redirect to paths outside a proxy's prefix.
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch path := r.URL.Path; {
+		case path == "/" || path == "/ui":
+			w.Header().Set("Location", "ui/")
+			w.WriteHeader(http.StatusFound)
+		case strings.HasPrefix(path, "/ui/"):
+			console.ServeHTTP(w, r)
+		case path == "/openapi.json" || strings.HasPrefix(path, "/v1/") && path != monitor.HealthPath:
+			api.ServeHTTP(w, r)
+		default:
+			next.ServeHTTP(w, r)
+		}
+	})
+}
