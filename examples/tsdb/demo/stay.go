@@ -6,7 +6,14 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
+
+// sampleRate is the mean number of sample statements per second. Three datanodes suffice for it.
+const sampleRate = 40
 
 // runUntilInterrupted keeps the cluster running and writes the machine's metrics until ctx is done.
 func (d *demo) runUntilInterrupted(ctx context.Context) error {
@@ -18,6 +25,17 @@ func (d *demo) runUntilInterrupted(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := local.CreateSampleTables(ctx, d.db); err != nil {
+		return err
+	}
+	if !d.withLoad { // peakLoad is sized for a cluster without other load
+		background.Go(func() { local.RunSampleLoad(ctx, d.db, sampleRate) })
+	}
+	background.Go(func() {
+		if err := d.moveSampleRegion(ctx); err != nil && ctx.Err() == nil {
+			d.out.Print("the sample move was refused: %v", err)
+		}
+	})
 	failed := make(chan error, 1)
 	go func() {
 		_, err := w.run(ctx)
@@ -49,16 +67,34 @@ func (d *demo) runUntilInterrupted(ctx context.Context) error {
 	}
 }
 
+// moveSampleRegion starts a procedure, so that the console's timeline has an entry from the start.
+func (d *demo) moveSampleRegion(ctx context.Context) error {
+	if err := sleep(ctx, loadWindow); err != nil {
+		return err
+	}
+	_, err := d.client.Cluster().StartProcedure(ctx, &metasrvpb.StartProcedureRequest{
+		Reason: "a sample move for the console",
+		Procedure: &metasrvpb.StartProcedureRequest_MigrateRegion{
+			MigrateRegion: &metasrvpb.MigrateRegion{RegionId: uint64(metasrv.NewRegionID(metasrv.FirstTableID, 0))},
+		},
+	})
+	return err
+}
+
 // usageHints returns a text with commands to try.
 func (d *demo) usageHints() string {
 	c := d.cluster
 	host, port, _ := strings.Cut(c.Frontends[0].MySQL, ":")
 	metactl := strings.Join(append([]string{c.Bin.Metactl, "--endpoints", strings.Join(c.Endpoints(), ",")}, c.ClientFlags("admin")...), " ")
 	url, curl, mysql, tsdb := "http://"+c.Frontends[0].HTTP, "curl -i", "mysql", ""
+	console := "http://" + c.Members[0].HTTP + "/ui/"
 	if files := c.TLS(); !files.IsZero() {
+		console = "https://" + c.Members[0].HTTP + "/ui/ (the browser needs the client certificate " + files.Cert + ")"
 		url, curl, mysql, tsdb = "https://"+c.Frontends[0].HTTP, curl+" --cacert "+files.TrustedCA, mysql+" --ssl-ca="+files.TrustedCA, " --cacert "+files.TrustedCA
 	}
 	lines := []string{
+		"",
+		"Open the console: " + console,
 		"",
 		"The cluster runs, and writes the metrics of this machine once a second. Try:",
 		"",
