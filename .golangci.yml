@@ -150,6 +150,7 @@ linters:
             - "$all"
             - "!${config-path}/server/**"
             - "!${config-path}/client/**"
+            - "!${config-path}/console/**"
             - "!${config-path}/certs/rpc/**"
             - "!${config-path}/cmd/**"
             - "!${config-path}/internal/{loadgen,bench,tracing}/**"
@@ -394,7 +395,7 @@ linters:
           deny: *server
         server-layer-4:
           list-mode: lax
-          files: ["${config-path}/server/internal/{watch,monitor,duties,pipeline}/**", "!$test"]
+          files: ["${config-path}/server/internal/{watch,monitor,duties,pipeline,relay,gateway}/**", "!$test"]
           allow:
             - github.com/metasrv/metasrv/server/internal/access
             - github.com/metasrv/metasrv/server/internal/admit
@@ -427,10 +428,19 @@ linters:
             - github.com/metasrv/metasrv/server/internal/access
             - github.com/metasrv/metasrv/server/internal/admit
             - github.com/metasrv/metasrv/server/internal/api
+            - github.com/metasrv/metasrv/server/internal/gateway
+            - github.com/metasrv/metasrv/server/internal/relay
             - github.com/metasrv/metasrv/server/internal/member
             - github.com/metasrv/metasrv/server/internal/monitor
             - github.com/metasrv/metasrv/server/internal/respond
           deny: *server
+        console:
+          list-mode: lax
+          files: ["${config-path}/console/**"]
+          allow: [github.com/metasrv/metasrv/proto/metasrv/v1, github.com/metasrv/metasrv/router/partition]
+          deny:
+            - pkg: github.com/metasrv/metasrv/
+              desc: the console uses only the public API
         server-wiring:
           list-mode: lax
           files: ["${config-path}/server/*.go", "!$test"]

@@ -52,6 +52,8 @@ type actionPage struct {
 	*page
 	Action  *action
 	Failure string
+	// Config says whether something halts the cluster, such as a quarantine.
+	Config *panel[*metasrvpb.GetConfigResponse]
 }
 
 // serveAction shows the confirmation for GET, and runs the action for POST.
@@ -78,7 +80,7 @@ func serveAction(p *page) error {
 		}
 		p.httpStatus = httpStatusOf(err)
 	}
-	return p.render("action", a.Title, actionPage{p, a, reasonOf(err)})
+	return p.render("action", a.Title, actionPage{p, a, reasonOf(err), fetch(p, p.cluster.GetConfig, &metasrvpb.GetConfigRequest{})})
 }
 
 // send returns a function that makes a call, and discards its result.
@@ -112,6 +114,9 @@ func planDrain(p *page, a *action) error {
 	a.Title, a.Command, a.Back = fmt.Sprint("Drain node ", id), fmt.Sprint("metactl node drain ", id), fmt.Sprint("nodes/", id)
 	a.Effect = fmt.Sprintf("This moves %s%s to other datanodes, including %s. The node gets no new replicas until you undrain it.",
 		plural(n.GetReplicas(), "replica"), size, plural(n.GetRegionLeaders(), "region leader"))
+	if !n.GetKeepsLeases() || n.GetInfo().GetGroup() != "" {
+		a.Effect += " metasrv refuses the drain if a region can't move, because its leader has no lease or is in a group."
+	}
 	a.startsProcedure(p, &metasrvpb.StartProcedureRequest{Procedure: &metasrvpb.StartProcedureRequest_DrainNode{DrainNode: &metasrvpb.DrainNode{NodeId: id}}})
 	return found.err
 }
@@ -182,7 +187,7 @@ func planCancel(p *page, a *action) error {
 	found := read(p, p.cluster.GetProcedure, &metasrvpb.GetProcedureRequest{ProcedureId: id})
 	a.Title, a.Command = fmt.Sprint("Cancel procedure ", id), fmt.Sprint("metactl procedure cancel ", id)
 	a.Back, a.Reason = fmt.Sprint("procedures/", id), reasonFlag
-	a.Effect = p.procedureEvent(found.Data.GetProcedure()).Title + ". Unfinished moves are rolled back, and finished moves stay."
+	a.Effect = p.procedureEvent(found.Data.GetProcedure()).Title + ". A move is rolled back unless its new leader is elected already. Finished moves stay."
 	a.run = send(p.cluster.CancelProcedure, &metasrvpb.CancelProcedureRequest{ProcedureId: id, Reason: p.Param("reason")})
 	return found.err
 }
@@ -193,7 +198,7 @@ func planPause(p *page, a *action) error {
 		return metasrv.InvalidArgument("", "%q is not a duration, such as 2h", p.Param("for"))
 	}
 	a.Title, a.Command, a.Reason, a.Timed = "Pause the scheduler", "metactl scheduler pause", reasonFlag, true
-	a.Effect = "No policy starts a change because of load or placement rules. Failover, repairs and drains go on."
+	a.Effect = "No policy starts a change because of load or placement rules, and advice that the platform has not accepted is withdrawn. Failover, repairs and drains go on."
 	a.run = send(p.scheduler.ConfigureScheduler, &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Pause{
 		Pause: &metasrvpb.SchedulerPause{DurationMs: uint64(length.Milliseconds()), Reason: p.Param("reason")},
 	}})
@@ -208,7 +213,7 @@ func planResume(p *page, a *action) error {
 
 func planMaintenanceOn(p *page, a *action) error {
 	a.Title, a.Command, a.Reason = "Begin maintenance mode", "metactl maintenance on", reasonArgument
-	a.Effect = "Automatic failover and repair stop. If a datanode fails, the regions that it leads can't be written until it returns or the mode ends."
+	a.Effect = "Automatic failover and repair stop, and so does balancing. If a datanode fails, the regions that it leads can't be written until it returns or the mode ends."
 	a.run = send(p.cluster.Configure, &metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_BeginMaintenance{
 		BeginMaintenance: &metasrvpb.MaintenanceMode{Reason: p.Param("reason")},
 	}})
@@ -217,7 +222,7 @@ func planMaintenanceOn(p *page, a *action) error {
 
 func planMaintenanceOff(p *page, a *action) error {
 	a.Title, a.Command = "End maintenance mode", "metactl maintenance off"
-	a.Effect = "Automatic failover and repair resume. The regions of datanodes that are still down get other leaders."
+	a.Effect = "Automatic failover and repair resume, unless something else halts them. The regions of datanodes that are still down then get other leaders."
 	a.run = send(p.cluster.Configure, &metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_EndMaintenance{EndMaintenance: &metasrvpb.EndMaintenance{}}})
 	return nil
 }

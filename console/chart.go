@@ -10,9 +10,10 @@ import (
 // loadCharts is a panel with the load history and the forecast of a datanode or a region.
 type loadCharts struct {
 	*panel[*metasrvpb.GetLoadResponse]
-	// Node adds the current load to the history of a datanode.
+	// Node is the datanode, whose current load is shown until it has a history.
 	Node      node
 	from, now time.Time
+	byMinute  bool
 }
 
 func fetchCharts(p *page, request *metasrvpb.GetLoadRequest) loadCharts {
@@ -22,7 +23,7 @@ func fetchCharts(p *page, request *metasrvpb.GetLoadRequest) loadCharts {
 	if p.hours() > 1 {
 		request.ResolutionMs = new(uint64(time.Hour.Milliseconds()))
 	}
-	return loadCharts{panel: fetch(p, p.cluster.GetLoad, request), from: from, now: p.Now}
+	return loadCharts{panel: fetch(p, p.cluster.GetLoad, request), from: from, now: p.Now, byMinute: p.hours() == 1}
 }
 
 // chart is the input of uPlot. Times are Unix seconds, and nil is an unknown load.
@@ -56,16 +57,17 @@ func (l loadCharts) History() string {
 	c := chart{Range: [2]int64{l.from.Unix(), l.now.Unix()}}
 	var end int64
 	for _, i := range l.Data.GetIntervals() {
+		// The mean of an hour pads the time before the first minute, which may be unknown.
+		if l.byMinute && (i.GetPeak() != nil && i.GetLengthMs() > 60_000 || i.GetStartMs() < l.Data.GetKnownSinceMs()-60_000) {
+			continue
+		}
 		if end != 0 && i.GetStartMs() > end {
 			c.add(end, nil)
 		}
 		c.add(i.GetStartMs(), i.GetMean())
 		end = i.GetStartMs() + int64(i.GetLengthMs())
 	}
-	if l.Node.IsLive() {
-		if end != 0 && l.now.Sub(time.UnixMilli(end)) > 90*time.Second {
-			c.add(end, nil)
-		}
+	if len(c.Times) == 0 && l.Node.IsLive() {
 		c.add(l.now.UnixMilli(), &metasrvpb.LoadRate{RcusPerSecond: l.Node.GetRcusPerSecond(), WcusPerSecond: l.Node.GetWcusPerSecond()})
 	}
 	if len(c.Times) > 0 { // a short history fills the chart

@@ -103,7 +103,7 @@ func (c *console) handle(show func(*page) error) http.HandlerFunc {
 			return
 		}
 		p.httpStatus = httpStatusOf(err)
-		p.Static = p.httpStatus != http.StatusServiceUnavailable || r.Method != http.MethodGet
+		p.Static = p.httpStatus < http.StatusInternalServerError || r.Method != http.MethodGet
 		if p.render("error", http.StatusText(p.httpStatus), reasonOf(err)) != nil {
 			http.Error(w, reasonOf(err), p.httpStatus)
 		}
@@ -118,6 +118,8 @@ func httpStatusOf(err error) int {
 		return http.StatusBadRequest
 	case code == codes.Unauthenticated, code == codes.PermissionDenied:
 		return http.StatusForbidden
+	case code == codes.Internal:
+		return http.StatusInternalServerError
 	case code == codes.FailedPrecondition, code == codes.Aborted:
 		return http.StatusConflict
 	}

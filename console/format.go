@@ -27,6 +27,7 @@ var templateFuncs = template.FuncMap{
 	"duration":   formatDuration,
 	"labels":     formatLabels,
 	"percent":    formatPercent,
+	"plural":     plural[uint32],
 	"rate":       formatRate,
 	"region":     func(id uint64) metasrv.RegionID { return metasrv.RegionID(id) },
 	"shortName":  shortName,
@@ -44,7 +45,7 @@ func plural[N int | uint32](n N, noun string) string {
 	return formatCount(n) + " " + noun
 }
 
-func formatPercent(share float64) string { return fmt.Sprintf("%.0f%%", 100*share) }
+func formatPercent(share float64) string { return fmt.Sprintf("%.0f\u00a0%%", 100*share) }
 
 // formatRate returns a rate such as 7.5, 120 or 1.2k.
 func formatRate(perSecond float64) string {
@@ -52,7 +53,7 @@ func formatRate(perSecond float64) string {
 	case perSecond >= 1000:
 		value, prefix := humanize.ComputeSI(perSecond)
 		return fmt.Sprintf("%.1f%s", value, prefix)
-	case perSecond == 0 || perSecond >= 10:
+	case perSecond == 0 || perSecond >= 9.95:
 		return fmt.Sprintf("%.0f", perSecond)
 	}
 	return fmt.Sprintf("%.1f", perSecond)

@@ -15,8 +15,10 @@ import (
 
 const (
 	heatRows = 32
-	// heatLevels is the number of colours. Each has half the load of the next.
+	// heatLevels is the number of colours. Their scale is logarithmic.
 	heatLevels = 9
+	// The ratio between the loads of two adjacent colours follows the data, within these bounds.
+	minHeatRatio, maxHeatRatio = 1.25, 3
 	// minHeatColumns is the width of a map with a short history.
 	minHeatColumns = 12
 )
@@ -59,24 +61,28 @@ func (h heatPanel) Map() *heatMap {
 	if len(rows) == 0 {
 		return nil
 	}
-	peak, skip := float32(1), max(0, len(rows[0].GetValues())-minHeatColumns)
+	lowest, peak, skip := float32(math.MaxFloat32), float32(1), max(0, len(rows[0].GetValues())-minHeatColumns)
 	for _, row := range rows {
 		for column, v := range row.GetValues() {
 			if v >= 0 {
 				peak, skip = max(peak, v), min(skip, column)
 			}
+			if v > 0 {
+				lowest = min(lowest, v)
+			}
 		}
 	}
+	ratio := min(max(math.Pow(float64(peak/lowest), 1.0/(heatLevels-1)), minHeatRatio), maxHeatRatio)
 	step := int64(h.Data.GetStepMs())
 	m := &heatMap{StartMs: h.Data.GetStartMs() + int64(skip)*step, StepMs: step, Columns: len(rows[0].GetValues()) - skip}
 	m.Unit = []string{"RCU/s + WCU/s", "RCU/s", "WCU/s"}[h.request.GetMetric()]
 	for _, row := range rows {
-		drawn := drawHeatRow(row.GetValues()[skip:], peak)
+		drawn := drawHeatRow(row.GetValues()[skip:], peak, ratio)
 		drawn.Label, drawn.Href = h.label(row)
 		m.Rows = append(m.Rows, drawn)
 	}
 	for level := range heatLevels {
-		m.Legend = append(m.Legend, formatRate(math.Ldexp(float64(peak), level+1-heatLevels)))
+		m.Legend = append(m.Legend, formatRate(float64(peak)*math.Pow(ratio, float64(level+1-heatLevels))))
 	}
 	layout := "15:04"
 	if h.request.GetHours() > 1 {
@@ -107,12 +113,12 @@ func (h heatPanel) label(row *metasrvpb.HeatMapRow) (text, href string) {
 	return text, href
 }
 
-func drawHeatRow(values []float32, peak float32) heatRow {
+func drawHeatRow(values []float32, peak float32, ratio float64) heatRow {
 	row := heatRow{Peak: "–"}
 	levels, texts := make([]int, len(values)), make([]string, len(values))
 	for i, v := range values {
 		if levels[i], texts[i] = -1, "?"; v >= 0 {
-			levels[i], texts[i] = int(max(0, math.Ceil(heatLevels-1+math.Log2(float64(v/peak))))), formatRate(float64(v))
+			levels[i], texts[i] = int(max(0, math.Ceil(heatLevels-1+math.Log(float64(v/peak))/math.Log(ratio)))), formatRate(float64(v))
 		}
 	}
 	for from, to := 0, 0; from < len(levels); from = to {

@@ -15,7 +15,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-const tokenCookie = "metasrv_token"
+// cookieName has the port, so that tunnels to two clusters don't replace each other's login.
+func (p *page) cookieName() string { return "metasrv_token" + (&url.URL{Host: p.r.Host}).Port() }
 
 // authenticated calls show for a known caller, and leads others to the login.
 func authenticated(show func(*page) error) func(*page) error {
@@ -43,7 +44,7 @@ func authenticated(show func(*page) error) func(*page) error {
 
 // token returns the token in the cookie, or else the bearer token that a proxy may have added.
 func (p *page) token() string {
-	if cookie, err := p.r.Cookie(tokenCookie); err == nil {
+	if cookie, err := p.r.Cookie(p.cookieName()); err == nil {
 		token, _ := url.QueryUnescape(cookie.Value)
 		return token
 	}
@@ -66,7 +67,7 @@ func (p *page) authenticate(token string) (err error) {
 }
 
 // LoggedIn reports whether the browser has a token to forget.
-func (p *page) LoggedIn() bool { return len(p.r.CookiesNamed(tokenCookie)) > 0 }
+func (p *page) LoggedIn() bool { return len(p.r.CookiesNamed(p.cookieName())) > 0 }
 
 type loginPage struct {
 	Next, Failure string
@@ -105,7 +106,7 @@ func logOut(p *page) error {
 // setToken sets the cookie. Without a path, it applies to the console below any prefix.
 func (p *page) setToken(token string, maxAge int) {
 	http.SetCookie(p.w, &http.Cookie{
-		Name: tokenCookie, Value: url.QueryEscape(token), MaxAge: maxAge, HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: p.isHTTPS(),
+		Name: p.cookieName(), Value: url.QueryEscape(token), MaxAge: maxAge, HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: p.isHTTPS(),
 	})
 }
 

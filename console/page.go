@@ -13,6 +13,9 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -48,7 +51,7 @@ func (p *page) render(name, title string, data any) error {
 	var html bytes.Buffer
 	t := templates()
 	if err := errors.Join(t.ExecuteTemplate(&html, "header", p), t.ExecuteTemplate(&html, name, data), t.ExecuteTemplate(&html, "footer", p)); err != nil {
-		return err
+		return status.Error(codes.Internal, err.Error())
 	}
 	p.w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	p.w.WriteHeader(p.httpStatus)

@@ -63,7 +63,7 @@ func read[Q proto.Message, R response](p *page, call method[Q, R], request Q) pa
 	var leaderErr error
 	if p.NoLeader == "" {
 		data, err := sharedCall(p, call, request)
-		if !slices.Contains([]codes.Code{codes.Unavailable, codes.DeadlineExceeded, codes.FailedPrecondition, codes.Unimplemented}, status.Code(err)) {
+		if !slices.Contains([]codes.Code{codes.Unavailable, codes.DeadlineExceeded, codes.FailedPrecondition, codes.Unimplemented, codes.Unauthenticated}, status.Code(err)) {
 			return panel[R]{data, reasonOf(err), err}
 		}
 		leaderErr = err

@@ -25,9 +25,10 @@ type tableList struct {
 	*panel[*metasrvpb.ListTablesResponse]
 }
 
+// fetchTables sorts by name, except in a search: a scan by id needs no lookup for each table.
 func fetchTables(p *page, nameContains string) tableList {
 	return tableList{fetch(p, skipEmptyPages(p.catalog.ListTables, (*metasrvpb.ListTablesResponse).GetTables), &metasrvpb.ListTablesRequest{
-		NameContains: nameContains, ByName: true, View: metasrvpb.TableView_TABLE_VIEW_SUMMARY, Limit: pageSize, PageToken: p.Param("after"),
+		NameContains: nameContains, ByName: nameContains == "", View: metasrvpb.TableView_TABLE_VIEW_SUMMARY, Limit: pageSize, PageToken: p.Param("after"),
 	})}
 }
 

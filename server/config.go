@@ -82,6 +82,8 @@ type Config struct {
 	HTTPAllowUnauthenticated bool
 	// HTTPAllowedHosts are further names by which clients may call the HTTP API and the console.
 	HTTPAllowedHosts []string
+	// HTTPProbesOnly turns the HTTP API and the console off.
+	HTTPProbesOnly bool
 
 	// Auth enables access control. Each caller needs a token or a certificate with a role.
 	Auth bool
@@ -152,6 +154,8 @@ type Config struct {
 	Network peernet.Network
 	// Listen creates the listeners for the client ports. The default is TCP.
 	Listen func(addr string) (net.Listener, error)
+	// DialMember opens the connections to the client ports of other members. The default is TCP.
+	DialMember func(ctx context.Context, addr string) (net.Conn, error)
 	// DialPlatform opens the connections to PlatformURL. The default is TCP.
 	DialPlatform func(ctx context.Context, addr string) (net.Conn, error)
 	// Timing configures raft's timeouts and intervals. The default is raftfsm.DefaultTiming.

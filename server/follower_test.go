@@ -67,6 +67,9 @@ var heardReads = []string{
 	metasrvpb.Scheduler_GetScheduler_FullMethodName,
 	metasrvpb.Scheduler_ExplainRegion_FullMethodName,
 	metasrvpb.Cluster_ListLoads_FullMethodName,
+	metasrvpb.Cluster_GetHealth_FullMethodName,
+	metasrvpb.Cluster_GetTopLoad_FullMethodName,
+	metasrvpb.Cluster_GetHeatMap_FullMethodName,
 }
 
 // eachMethod calls f for each RPC of metasrv.v1 that the server has.

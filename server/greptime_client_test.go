@@ -201,7 +201,7 @@ func (c *greptimeClient) insert(table, key string) {
 }
 
 // startThree starts a cluster of three members. Nodes count as silent after a short time.
-func startThree(t *testing.T) []*Server {
+func startThree(t *testing.T, change ...func(*Config)) []*Server {
 	t.Helper()
 	var initial []raftfsm.Server
 	for i := range 3 {
@@ -213,6 +213,9 @@ func startThree(t *testing.T) []*Server {
 		cfg.NodeID, cfg.RaftAddr, cfg.InitialCluster, cfg.InitialClusterState = f.ID, f.RaftAddr, initial, raftfsm.ClusterNew
 		cfg.HeartbeatInterval, cfg.SuspectAfter, cfg.DownAfter, cfg.SuspectPhi = 50*time.Millisecond, 100*time.Millisecond, 200*time.Millisecond, 0
 		cfg.Timing = cfg.Timing.WithElection(2 * time.Second) // GreptimeDB clients get no retries here, so a busy machine must depose no leader
+		for _, c := range change {
+			c(&cfg)
+		}
 		members = append(members, startNamed(t, cfg))
 	}
 	for _, m := range members {

@@ -78,7 +78,7 @@ func newServer(cfg Config) (*Server, error) {
 		Throttle: s.conns,
 	}
 	s.leader = relay.NewLeader(m, relay.Config{
-		TLS: s.tls, PeerCerts: certificates["peer"], HasClientCA: cfg.TLS.TrustedCA != "", DialOptions: cfg.clientTracingOptions(),
+		TLS: s.tls, PeerCerts: certificates["peer"], HasClientCA: cfg.TLS.TrustedCA != "", Dial: cfg.DialMember, DialOptions: cfg.clientTracingOptions(),
 	})
 	s.greptime, s.relay = greptime.New(m, s.leader, cfg.Auth), relay.NewConn(m, s.leader, s.origins)
 	s.syncDuration = newSyncHistogram()
@@ -98,11 +98,14 @@ func (s *Server) serveHTTP() {
 		return access.AuthorizeHTTP(s.authorizer, s.auditor, method, next)
 	}
 	gate := web.Gate{
-		Hosts: append([]string{s.cfg.HTTPAddr, s.cfg.GRPCAddr, s.cfg.RaftAddr, s.cfg.AdvertiseGRPCAddr, s.cfg.AdvertiseRaftAddr}, s.cfg.HTTPAllowedHosts...),
-		TLS:   s.tls, AllowRemote: s.cfg.Auth || s.cfg.HTTPAllowUnauthenticated,
+		Addrs:        []string{s.cfg.HTTPAddr, s.cfg.GRPCAddr, s.cfg.RaftAddr, s.cfg.AdvertiseGRPCAddr, s.cfg.AdvertiseRaftAddr},
+		AllowedHosts: s.cfg.HTTPAllowedHosts, TLS: s.tls, AllowRemote: s.cfg.Auth || s.cfg.HTTPAllowUnauthenticated,
 	}
-	probes := web.NewProbes(s.monitor.Liveness, s.monitor.Readiness, s.monitor.HealthHandler(), s.registry, guard)
-	s.http = web.NewServer(gate.Mount(gateway.New(s.relay, s.cpu), console.New(s.relay), probes))
+	handler := web.NewProbes(s.monitor.Liveness, s.monitor.Readiness, s.monitor.HealthHandler(), s.registry, guard)
+	if !s.cfg.HTTPProbesOnly {
+		handler = gate.Mount(gateway.New(s.relay, s.cpu), console.New(s.relay), handler)
+	}
+	s.http = web.NewServer(handler)
 	s.background.Go(func() error { return wrapServeError("HTTP", s.tls.Serve(s.http, s.listeners.http)) })
 	if s.listeners.pprof != nil {
 		s.pprof = web.NewProfiler(guard)

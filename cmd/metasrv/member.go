@@ -107,6 +107,7 @@ func addMemberFlags(flags *pflag.FlagSet, cfg *server.Config) {
 		"`FILE` file with a token for the first admin, which counts until the file is removed. Only with --auth")
 	flags.BoolVar(&cfg.Insecure, "insecure", false, "allow connections from other machines without certificates")
 	addHTTPFlags(flags, cfg)
+	flags.BoolVar(&cfg.HTTPProbesOnly, "http-probes-only", false, "turn the console and the HTTP API off; probes, /metrics and /v1/health stay")
 }
 
 // addHTTPFlags adds the flags that say who may use the console and the HTTP API.

@@ -38,6 +38,9 @@ function drawCharts() {
   const axis = { stroke: muted, font: `11px ${getComputedStyle(document.body).fontFamily}`, ticks: { show: false }, grid: { stroke: line, width: 1 } };
   plots = [...document.querySelectorAll("[data-chart]")].map((element) => {
     const chart = JSON.parse(element.dataset.chart);
+    // The history and the forecast share their scale.
+    const pair = [...element.closest(".charts").querySelectorAll("[data-chart]")].map((e) => JSON.parse(e.dataset.chart));
+    const highest = Math.max(1, ...pair.flatMap((c) => [...c.reads, ...c.writes]));
     const days = chart.range[1] - chart.range[0] > 4 * 86400;
     const series = (label, stroke) => ({
       label, stroke, width: 1.5, value: (_, value) => rate(value),
@@ -51,7 +54,7 @@ function drawCharts() {
       tzDate: (seconds) => uPlot.tzDate(new Date(seconds * 1000), "Etc/UTC"),
       cursor: { y: false, drag: { x: false } },
       legend: { markers: { width: 0, fill: (_, i) => [null, reads, writes][i] } },
-      scales: { x: { range: chart.range }, y: { range: (_, __, max) => [0, 1.15 * (max || 1)] } },
+      scales: { x: { range: chart.range }, y: { range: [0, 1.15 * highest] } },
       axes: [
         { ...axis, size: 24, space: 64, grid: { show: false }, values: (_, ticks) => ticks.map((t) => (days ? utc(t * 1000).slice(5, 10) : utc(t * 1000).slice(11))) },
         { ...axis, size: 42, values: (_, ticks) => ticks.map(rate) },

@@ -78,7 +78,8 @@ type HeatMapSubject int32
 const (
 	// Datanodes, or the regions of table_name.
 	HeatMapSubject_HEAT_MAP_SUBJECT_UNSPECIFIED HeatMapSubject = 0
-	// Tables. Only the 10,000 busiest regions of the cluster count.
+	// Tables. A value is a lower bound: the sum of those regions whose load is known. Only the 10,000
+	// busiest regions of the cluster have a known load.
 	HeatMapSubject_HEAT_MAP_SUBJECT_TABLES HeatMapSubject = 1
 	// The 10,000 busiest regions of the cluster, or all regions of table_name. Only the busiest have
 	// known values.

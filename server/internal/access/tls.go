@@ -14,7 +14,6 @@ import (
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/certs/rpc"
 	"github.com/metasrv/metasrv/certs/web"
-	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
 // TLS is the TLS setup of a member's gRPC and HTTP ports. A nil *TLS means plaintext.
@@ -61,15 +60,17 @@ func (t *TLS) ServeProfiler(server *http.Server, l net.Listener) error {
 
 // MemberDialOptions returns the gRPC target and dial options for the member at addr. The
 // extraTrusted callback returns certificates to trust in addition to the configured CAs.
-func (t *TLS) MemberDialOptions(addr string, extraTrusted func(context.Context) []*x509.Certificate) (target string, options []grpc.DialOption) {
+func (t *TLS) MemberDialOptions(
+	addr string, dial func(context.Context, string) (net.Conn, error), extraTrusted func(context.Context) []*x509.Certificate,
+) (target string, options []grpc.DialOption) {
 	options = []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
 	if t == nil {
-		return "passthrough:///" + addr, options // resolves a name at each dial
+		return "passthrough:///" + addr, append(options, grpc.WithContextDialer(dial)) // resolves a name at each dial
 	}
 	// Do TLS in the dialer, because gRPC credentials can't fall back to plaintext for members that
 	// have no TLS yet.
 	return "passthrough:///" + addr, append(options, grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
-		d := certs.Dialer{Store: t.Certs, Protocols: []string{"h2"}, AllowPlaintext: t.AllowPlaintext, Dial: peernet.TCP{}.Dial, AlsoTrusted: extraTrusted(ctx)}
+		d := certs.Dialer{Store: t.Certs, Protocols: []string{"h2"}, AllowPlaintext: t.AllowPlaintext, Dial: dial, AlsoTrusted: extraTrusted(ctx)}
 		return d.DialContext(ctx, addr)
 	}))
 }

@@ -26,6 +26,8 @@ func newBudget() *semaphore.Semaphore {
 type reservation struct {
 	budget *semaphore.Semaphore
 	bytes  int
+	// forStream lifts maxWaiting, because all watches get a large event at the same time.
+	forStream bool
 }
 
 // reserve replaces the reservation with one for converting a message of the given size.
@@ -34,8 +36,11 @@ func (r *reservation) reserve(ctx context.Context, size int) error {
 	if size <= smallBytes {
 		return nil
 	}
-	needed := min(size*expansion, budgetBytes)
-	err := r.budget.Acquire(ctx, int64(needed))
+	needed, acquire := min(size*expansion, budgetBytes*3/4), r.budget.Acquire // one message can't block all others
+	if r.forStream {
+		acquire = r.budget.AcquireIgnoringQueueLimit
+	}
+	err := acquire(ctx, int64(needed))
 	if errors.Is(err, semaphore.ErrBusy) {
 		return metasrv.ErrOverloaded.With("this member converts too many large messages from and to JSON: ask for smaller pages, or later")
 	}

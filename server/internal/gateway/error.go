@@ -13,6 +13,7 @@ import (
 	rpccode "google.golang.org/genproto/googleapis/rpc/code"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -30,9 +31,15 @@ type apiError struct {
 	retryAfter time.Duration
 }
 
+// exceedsResponseLimit reports whether gRPC has refused a response for its size. The refusals of
+// members have a reason.
+func exceedsResponseLimit(err error) bool {
+	return status.Code(err) == codes.ResourceExhausted && rpcerr.Reason(err) == ""
+}
+
 func errorOf(err error) apiError {
 	s := rpcerr.Status(err, nil)
-	if s.Code() == codes.ResourceExhausted && len(s.Details()) == 0 { // gRPC's own size limit
+	if exceedsResponseLimit(err) {
 		s = rpcerr.Status(metasrv.ErrTooLarge.With("the response has more than %d MiB: set a lower limit, or use gRPC", maxResponseBytes>>20), nil)
 	}
 	e := apiError{Code: s.Code(), Reason: rpccode.Code(s.Code()).String(), Message: s.Message()}

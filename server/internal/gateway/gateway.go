@@ -91,7 +91,7 @@ func (g *gateway) serve(w http.ResponseWriter, r *http.Request, method string, r
 	if err := g.readBody(ctx, r, request, memory); err != nil {
 		return err
 	}
-	if err := setParameters(request, route, params, r.URL.RawQuery); err != nil {
+	if err := setParameters(request, route, params, r.URL); err != nil {
 		return err
 	}
 	if rpc.IsStreamingServer() {
@@ -99,12 +99,16 @@ func (g *gateway) serve(w http.ResponseWriter, r *http.Request, method string, r
 		return g.serveStream(ctx, w, method, request)
 	}
 	var encoded emptypb.Empty // keeps the response undecoded, as unknown fields
-	if err := g.conn.Invoke(ctx, method, request, &encoded, grpc.MaxCallRecvMsgSize(maxResponseBytes)); err != nil {
+	var text []byte
+	err := g.conn.Invoke(ctx, method, request, &encoded, grpc.MaxCallRecvMsgSize(maxResponseBytes))
+	switch {
+	case err == nil:
+		text, err = g.toJSON(ctx, &encoded, rpc.Output(), memory)
+	case !exceedsResponseLimit(err):
 		return err
 	}
-	text, err := g.toJSON(ctx, &encoded, rpc.Output(), memory)
 	if err != nil && rpcspec.Of(method).Retry != metasrvpb.MethodSpec_RETRY_READ {
-		return metasrv.ErrOutcomeUnknown.With("the request was executed, but its result is lost: %v", err)
+		return metasrv.ErrOutcomeUnknown.With("the request was executed, but its result is lost: %s", errorOf(err).Message)
 	}
 	if err == nil {
 		_ = writeLine(w, "application/json", text) // fails only if the client has disconnected
@@ -123,7 +127,7 @@ func (g *gateway) serveStream(ctx context.Context, w http.ResponseWriter, method
 		return err
 	}
 	w.Header().Set("X-Accel-Buffering", "no") // nginx would hold lines back
-	memory := &reservation{budget: g.budget}
+	memory := &reservation{budget: g.budget, forStream: true}
 	defer memory.shrink(0)
 	for first := true; ; first = false {
 		var encoded emptypb.Empty

@@ -66,10 +66,10 @@ func (g *gateway) readBody(ctx context.Context, r *http.Request, request proto.M
 	return nil
 }
 
-// setParameters sets the fields that the query, the path and the route name, in this order. An
-// unknown parameter is an error, so that a typing mistake can't widen a request.
-func setParameters(request proto.Message, route rpcspec.Route, path map[string]string, rawQuery string) error {
-	query, err := url.ParseQuery(rawQuery)
+// setParameters sets the fields that the query, the path and the route name. An unknown or
+// conflicting parameter is an error, so that a typing mistake can't widen a request.
+func setParameters(request proto.Message, route rpcspec.Route, path map[string]string, u *url.URL) error {
+	query, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
 		return metasrv.InvalidArgument("", "the query is invalid: %v", err)
 	}
@@ -78,6 +78,11 @@ func setParameters(request proto.Message, route rpcspec.Route, path map[string]s
 		err = cmp.Or(err, setField(m, name, false, query[name]...))
 	}
 	for name, value := range path {
+		if prefix, isTail := strings.CutSuffix(route.Path, "{"+name+"=**}"); isTail {
+			if value = strings.TrimPrefix(u.Path, prefix); value == "" { // the router leaves %2F encoded here
+				continue
+			}
+		}
 		err = cmp.Or(err, setField(m, name, true, value))
 	}
 	if route.ConstField != "" {
@@ -108,6 +113,7 @@ func setField(m protoreflect.Message, name string, inPath bool, values ...string
 	if len(values) > 1 && !last.IsList() {
 		return metasrv.InvalidArgument(name, "is given %d times", len(values))
 	}
+	wasSet, before := m.Has(last) && !last.IsList(), m.Get(last)
 	for _, value := range values {
 		if inPath && last.Kind() == protoreflect.BytesKind {
 			value = base64.StdEncoding.EncodeToString([]byte(value))
@@ -115,6 +121,9 @@ func setField(m protoreflect.Message, name string, inPath bool, values ...string
 		if err := setValue(m, last, value); err != nil {
 			return metasrv.InvalidArgument(name, "%.100q %v", value, err)
 		}
+	}
+	if wasSet && !before.Equal(m.Get(last)) {
+		return metasrv.InvalidArgument(name, "has different values in the path, the query or the body")
 	}
 	return nil
 }

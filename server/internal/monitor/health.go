@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server/internal/member"
@@ -175,6 +176,9 @@ func (h *healthCache) statusOf(ctx context.Context, result *healthStatus, err er
 // Health returns the same status as HealthPath. It returns ErrNotLeader if another member leads.
 func (m *Monitor) Health(ctx context.Context) (*metasrvpb.GetHealthResponse, error) {
 	result, err := m.health.get()
+	if errors.Is(err, errNotServing) { // that says nothing about the cluster
+		return nil, metasrv.ErrNotReady.With("%v", err)
+	}
 	if leader, ok := m.member.Leader(); err != nil && ok && leader.GetId() != m.member.ID() {
 		return nil, m.member.NotLeaderError()
 	}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
@@ -17,6 +18,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/rpcspec"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/rpcerr"
 )
@@ -90,6 +92,8 @@ func (c *Conn) Invoke(ctx context.Context, method string, request, response any,
 	}
 	ctx, revoke := c.origins.issue(ctx)
 	defer revoke()
+	// A leader of an earlier release ignores the ticket, but audits this address.
+	ctx = metadata.AppendToOutgoingContext(ctx, access.ForwardedForKey, access.CallerAddress(ctx))
 	spec := rpcspec.Of(method)
 	call := func(conn *grpc.ClientConn, who string) error {
 		var sentTo peer.Peer
@@ -114,6 +118,10 @@ func (c *Conn) Invoke(ctx context.Context, method string, request, response any,
 			var conn *grpc.ClientConn
 			if conn, err = c.leader.connTo(leader.GetGrpcAddr()); err == nil {
 				err = call(conn, "the metasrv leader "+leader.GetId())
+			}
+			if md, _ := metadata.FromOutgoingContext(ctx); status.Code(err) == codes.Unauthenticated && md[access.AuthorizationKey] == nil {
+				return rpcerr.Status(metasrv.ErrUnauthenticated.With("the metasrv leader %s has refused the forwarded call. If it runs an earlier release, "+
+					"it needs a token and can't use your certificate. It says: %s", leader.GetId(), status.Convert(err).Message()), nil).Err()
 			}
 		}
 		if reason := rpcerr.Reason(err); reason != metasrv.ErrNotLeader.Reason && reason != metasrv.ErrNotReady.Reason || time.Now().After(deadline) {

@@ -3,6 +3,7 @@ package relay
 import (
 	"context"
 	"crypto/x509"
+	"net"
 	"slices"
 	"sync"
 	"time"
@@ -16,6 +17,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
+	"github.com/metasrv/metasrv/raftfsm/peernet"
 	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
@@ -46,6 +48,8 @@ type Config struct {
 	PeerCerts *certs.Store
 	// HasClientCA is true if a trusted CA is configured for the gRPC port.
 	HasClientCA bool
+	// Dial opens a connection. nil means TCP.
+	Dial        func(ctx context.Context, addr string) (net.Conn, error)
 	DialOptions []grpc.DialOption
 }
 
@@ -60,7 +64,12 @@ type Leader struct {
 }
 
 // NewLeader returns a Leader that dials on first use. The caller must close it.
-func NewLeader(m Member, config Config) *Leader { return &Leader{member: m, config: config} }
+func NewLeader(m Member, config Config) *Leader {
+	if config.Dial == nil {
+		config.Dial = peernet.TCP{}.Dial
+	}
+	return &Leader{member: m, config: config}
+}
 
 // Conn returns a connection to the metasrv leader. It waits up to leaderWaitTimeout for a
 // leader to be known.
@@ -110,7 +119,7 @@ func (l *Leader) connTo(addr string) (*grpc.ClientConn, error) {
 		}
 		return l.conn, nil
 	}
-	target, options := l.config.TLS.MemberDialOptions(addr, l.trustedLeaderCerts)
+	target, options := l.config.TLS.MemberDialOptions(addr, l.config.Dial, l.trustedLeaderCerts)
 	conn, err := grpc.NewClient(target, append(append(options, l.config.DialOptions...), grpc.WithNoProxy(),
 		grpc.WithDisableServiceConfig(), // gRPC would ask DNS for a service config
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(respond.MaxMessageBytes)),

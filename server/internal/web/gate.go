@@ -17,9 +17,9 @@ import (
 
 // Gate protects the API and the console from foreign web pages and from unauthenticated machines.
 type Gate struct {
-	// Hosts are the names by which clients may call the member, besides localhost, IP addresses and
-	// the names in its certificate.
-	Hosts []string
+	// Addrs are the member's own addresses, and AllowedHosts are further names from the operator.
+	// localhost, IP addresses and the names in the member's certificate are known too.
+	Addrs, AllowedHosts []string
 	// TLS is nil on a plaintext port.
 	TLS *access.TLS
 	// AllowRemote admits other machines without a client certificate.
@@ -51,11 +51,11 @@ func (g Gate) check(r *http.Request, origin access.Origin) error {
 	site := r.Header.Get("Sec-Fetch-Site")
 	embedded := (site == "cross-site" || site == "same-site") && r.Header.Get("Sec-Fetch-Dest") != "document"
 	switch host := hostOf(r.Host); {
-	case !g.AllowRemote && len(origin.Chain) == 0 && !isLocal(r):
-		return metasrv.ErrPermissionDenied.With("without authentication, the API and the console serve only the member's own machine. " +
-			"Use an SSH tunnel, or start the member with --auth. If the network is trusted, add --http-allow-unauthenticated")
 	case !g.isKnownHost(host):
 		return metasrv.ErrPermissionDenied.With("%.255q is not a known name of this member. If it is one, add it to --http-allowed-hosts", host)
+	case !g.AllowRemote && len(origin.Chain) == 0 && !g.isLocal(r):
+		return metasrv.ErrPermissionDenied.With("without authentication, the API and the console serve only localhost. " +
+			"Start the member with --auth, or with --http-allow-unauthenticated if the network is trusted")
 	case embedded || new(http.CrossOriginProtection).Check(r) != nil:
 		return metasrv.ErrPermissionDenied.With("requests from other web pages are refused. A proxy must pass on the Host header with its port")
 	}
@@ -64,15 +64,22 @@ func (g Gate) check(r *http.Request, origin access.Origin) error {
 
 // isKnownHost guards against DNS rebinding, which needs a name that the attacker controls.
 func (g Gate) isKnownHost(host string) bool {
-	if host == "localhost" || ipOf(host).IsValid() || slices.ContainsFunc(g.Hosts, func(known string) bool { return hostOf(known) == host }) {
+	if host == "localhost" || ipOf(host).IsValid() || hasHost(g.Addrs, host) || hasHost(g.AllowedHosts, host) {
 		return true
 	}
 	return g.TLS != nil && g.TLS.Certs.Certificate().VerifyHostname(host) == nil
 }
 
-// isLocal reports whether r comes from this machine. A local proxy doesn't count if it names a
-// remote client.
-func isLocal(r *http.Request) bool {
+func hasHost(addrs []string, host string) bool {
+	return slices.ContainsFunc(addrs, func(addr string) bool { return hostOf(addr) == host })
+}
+
+// isLocal reports whether r comes from this machine. Proxies and sidecars also dial from here, so
+// the Host, both ends of the connection and all forwarded addresses must be on loopback.
+func (g Gate) isLocal(r *http.Request) bool {
+	if host := hostOf(r.Host); host != "localhost" && !ipOf(host).IsLoopback() && !ipOf(host).IsUnspecified() && !hasHost(g.AllowedHosts, host) {
+		return false
+	}
 	clients := slices.Concat(r.Header.Values("X-Forwarded-For"), r.Header.Values("X-Real-Ip"))
 	for _, match := range forwardedFor.FindAllStringSubmatch(strings.Join(r.Header.Values("Forwarded"), ","), -1) {
 		clients = append(clients, match[1])
@@ -82,9 +89,7 @@ func isLocal(r *http.Request) bool {
 			return false
 		}
 	}
-	remote, own := ipOf(r.RemoteAddr), ipOf(fmt.Sprint(r.Context().Value(http.LocalAddrContextKey)))
-	// The sidecar of a service mesh dials the pod's address from a loopback address.
-	return remote.IsLoopback() && own.IsLoopback() || remote.IsValid() && remote == own
+	return ipOf(r.RemoteAddr).IsLoopback() && ipOf(fmt.Sprint(r.Context().Value(http.LocalAddrContextKey))).IsLoopback()
 }
 
 // forwardedFor matches a client in the Forwarded header of RFC 7239.

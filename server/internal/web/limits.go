@@ -8,8 +8,7 @@ import (
 	"time"
 )
 
-// Limits of the HTTP servers. They are sized for health probes and metric scrapers, which use one
-// or two connections each and poll at least every few minutes.
+// Limits of the HTTP servers.
 const (
 	// readHeaderTimeout and readTimeout limit how long a caller may take to send the header, and
 	// the whole request.
@@ -24,8 +23,8 @@ const (
 )
 
 // withLimits sets timeouts and connection limits on s. Above maxConns, the server closes its least
-// recently active connection. New connections are never rejected, because health probes must always
-// get through.
+// recently active connection, and prefers an idle one to a watch. New connections are never
+// rejected, because health probes must always get through.
 func withLimits(s *http.Server, maxConns int) *http.Server {
 	s.ReadHeaderTimeout, s.ReadTimeout, s.IdleTimeout = readHeaderTimeout, readTimeout, idleTimeout
 	open := &httpConns{maxConns: maxConns}
@@ -45,22 +44,28 @@ type httpConns struct {
 	maxConns int
 
 	mu    sync.Mutex
-	conns []net.Conn
+	conns []httpConn
+}
+
+type httpConn struct {
+	net.Conn
+	idle bool
 }
 
 func (h *httpConns) track(conn net.Conn, state http.ConnState) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	i := slices.Index(h.conns, conn)
+	i := slices.IndexFunc(h.conns, func(c httpConn) bool { return c.Conn == conn })
 	if i >= 0 {
 		h.conns = slices.Delete(h.conns, i, i+1)
 	}
 	if state == http.StateClosed || state == http.StateHijacked || i < 0 && state != http.StateNew {
 		return
 	}
-	if h.conns = append(h.conns, conn); len(h.conns) > h.maxConns {
-		_ = h.conns[0].Close()
-		h.conns = slices.Delete(h.conns, 0, 1)
+	if h.conns = append(h.conns, httpConn{conn, state == http.StateIdle}); len(h.conns) > h.maxConns {
+		i = max(0, slices.IndexFunc(h.conns, func(c httpConn) bool { return c.idle }))
+		_ = h.conns[i].Close()
+		h.conns = slices.Delete(h.conns, i, i+1)
 	}
 }
 
