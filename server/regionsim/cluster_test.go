@@ -125,8 +125,8 @@ func (c *cluster) startMember(i int) *member {
 	cfg := server.Default()
 	cfg.NodeID, cfg.DataDir = fmt.Sprintf("m%d", i+1), c.t.TempDir()
 	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = ip+":1", ip+":2", ip+":3"
-	cfg.Insecure, cfg.Logger = true, logger()
-	cfg.Network, cfg.Listen = host, host.Listen
+	cfg.Insecure, cfg.HTTPAllowUnauthenticated, cfg.Logger = true, true, logger()
+	cfg.Network, cfg.Listen, cfg.DialMember = host, host.Listen, host.Dial
 	cfg.SuspectAfter, cfg.DownAfter, cfg.RepairAfter = c.timeouts.suspectAfter, c.timeouts.downAfter, c.timeouts.repairAfter
 	cfg.LoadWindow = cmp.Or(c.loadWindow, cfg.LoadWindow)
 	if c.pki != nil {

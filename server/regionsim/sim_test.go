@@ -136,6 +136,7 @@ func run(t *testing.T, s *schedule) *outcome {
 		c.pause(5 * time.Second)
 		c.watchPlacement()
 		c.work.Go(c.watchHealth)
+		c.work.Go(c.watchConsole)
 		c.injectFaults(s)
 		c.checkWritten()
 		c.checkRebuilt()
