@@ -46,6 +46,7 @@ var measurements = []struct {
 	{"heartbeat", (*comparison).benchHeartbeat},
 	{"slow-members", (*comparison).checkSlowMembers},
 	{"overload", (*comparison).checkOverload},
+	{"console", (*comparison).checkConsole},
 }
 
 // comparison holds the state of one benchmark run of metasrv against etcd.

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
@@ -22,7 +24,9 @@ type heartbeatRun struct {
 	// kill kills the leader when the measurement begins. restart restarts all nodes at once after
 	// the measurement, and then all nodes and members.
 	kill, restart bool
-	// settle is the minimum time between the start of the nodes and the kill.
+	// viewConsole has viewers request pages of the console during the measurement.
+	viewConsole bool
+	// settle is the minimum time between the start of the nodes and the kill or the viewers.
 	settle time.Duration
 	// mustBeZero lists the prefixes of the stats that fail the run unless they are 0.
 	mustBeZero []string
@@ -80,11 +84,17 @@ func (c *comparison) measureHeartbeats(ctx context.Context, run heartbeatRun) er
 		l.warmup = max(c.duration, run.settle)
 		l.triggers["measuring"] = func() { killErr = cl.killLeader(ctx) }
 	}
+	var viewers errgroup.Group
+	if run.viewConsole {
+		l.warmup = max(l.warmup, run.settle)
+		l.triggers["measuring"] = func() { viewers.Go(func() error { return c.viewConsole(ctx, cl) }) }
+	}
 	if run.restart {
 		l.extraArgs = append(l.extraArgs, "--restarts", "2")
 		l.triggers["Restart 2"] = func() { restartErr = cl.restartAll() }
 	}
 	r, err := cl.runWorkload(ctx, cl, l)
+	viewErr := viewers.Wait()
 	if err = errors.Join(err, killErr, restartErr); err != nil {
 		return err
 	}
@@ -99,7 +109,7 @@ func (c *comparison) measureHeartbeats(ctx context.Context, run heartbeatRun) er
 			err = errors.Join(err, fmt.Errorf("%s is %.0f, but must be 0", s.Name, s.Value))
 		}
 	}
-	return err
+	return errors.Join(err, viewErr)
 }
 
 // formatStats returns the stats of a report as name=value.
