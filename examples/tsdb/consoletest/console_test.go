@@ -65,7 +65,7 @@ func browse(b *browser) {
 	b.click(".tabs a", "Week")
 	b.click(".heat a", "node 3")
 	b.see("dd", "zone="+markup)
-	b.click("dd a", "of which")
+	b.click("dd a", "including")
 	b.see("h1", "Regions on node 3")
 	b.click(".tabs a", "With problems")
 	b.see(".empty", "No region has a problem")
