@@ -59,6 +59,12 @@ func (d *demo) runUntilInterrupted(ctx context.Context) error {
 		case err := <-failed:
 			return err
 		case <-ticker.C:
+			for _, m := range d.cluster.Members {
+				if m.Process != nil && m.Process.Exited() && ctx.Err() == nil { // users stop members to watch a failover
+					d.out.Print("member %s has ended; its log is %s", m.ID, m.Process.Log)
+					m.Process = nil
+				}
+			}
 			if err := d.cluster.CheckRunning(); err != nil && ctx.Err() == nil {
 				d.out.Print("%v", err)
 				return err
