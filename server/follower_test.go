@@ -31,6 +31,7 @@ var everyMember = []string{
 	metasrvpb.Catalog_Watch_FullMethodName,
 	metasrvpb.Cluster_WatchNodes_FullMethodName,
 	metasrvpb.Cluster_Status_FullMethodName,
+	metasrvpb.Auth_WhoAmI_FullMethodName,
 }
 
 var stateReads = []string{
@@ -67,8 +68,6 @@ var heardReads = []string{
 	metasrvpb.Scheduler_GetScheduler_FullMethodName,
 	metasrvpb.Scheduler_ExplainRegion_FullMethodName,
 	metasrvpb.Cluster_ListLoads_FullMethodName,
-	metasrvpb.Cluster_GetHealth_FullMethodName,
-	metasrvpb.Cluster_GetTopLoad_FullMethodName,
 	metasrvpb.Cluster_GetHeatMap_FullMethodName,
 }
 

@@ -91,6 +91,7 @@ func TestHTTPAPI(t *testing.T) {
 	c.want("GET /v1/tables?nameContains=C.T8&view=name", 200, `"tables":[{"id":"1025"`)
 	c.want("GET /v1/tables/public.t9/route", 200, `"regionRoutes":[{`)
 	c.want("GET /v1/regions/1024%2F1", 200, `"regionId":"4398046511105"`)
+	c.want("GET /v1/regions/1024/1/explain", 200, `"replicas":[{`)
 	c.want("GET /v1/cluster/health", 200, `"tables":"3"`)
 	c.want("POST /v1/scheduler/pause", 200, `"pause":{`)
 	c.want("POST /v1/scheduler/resume", 200)
@@ -100,10 +101,12 @@ func TestHTTPAPI(t *testing.T) {
 	for _, path := range []string{"/a//b%25", "/a%2F%2Fb%25", "?key=YS8vYiU=", "/?key=YS8vYiU="} {
 		c.want("GET /v1/kv"+path, 200, `"key":"YS8vYiU=","value":"eA=="`)
 	}
+	c.want("GET /v1/kv/a/?rangeEnd=YTA=", 200, `"key":"YS8vYiU="`)
 
 	c.want("GET /v1/nodes/99", 404, `{"code":5,"reason":"NODE_NOT_FOUND","message":"`)
 	c.want("GET /v1/nothing", 404, "PATH_NOT_FOUND", "/openapi.json")
-	c.want("GET /v1/nodes/1/drain", 405, "METHOD_NOT_ALLOWED")
+	c.want("GET /v1/nodes/1/drain", 405, "METHOD_NOT_ALLOWED", "takes POST,")
+	c.want("POST /v1/kv/a/b", 405, "takes DELETE, GET, PUT,")
 	for request, cause := range map[string]string{
 		"GET /v1/nodes/x":                                         `"field":"node_id"`,
 		"GET /v1/nodes?role=king":                                 "one of: datanode frontend",

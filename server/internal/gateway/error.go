@@ -1,12 +1,17 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"math"
 	"net/http"
+	"path"
+	"regexp"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
@@ -16,6 +21,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/rpcspec"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server/internal/rpcerr"
 )
@@ -95,6 +101,29 @@ func writeRoutingError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshal
 	e := apiError{Code: codes.NotFound, Reason: "PATH_NOT_FOUND", Message: fmt.Sprintf("the API has no %s %.200q; /openapi.json lists its routes", r.Method, r.URL.Path)}
 	if httpStatus == http.StatusMethodNotAllowed {
 		e.Code, e.Reason = codes.Unimplemented, "METHOD_NOT_ALLOWED"
+		allowed := strings.Join(verbsOf(cmp.Or(r.URL.RawPath, r.URL.Path)), ", ")
+		e.Message = fmt.Sprintf("%.200q takes %s, not %s", r.URL.Path, allowed, r.Method)
+		w.Header().Set("Allow", allowed)
 	}
 	e.write(w, httpStatus)
+}
+
+var placeholder = regexp.MustCompile(`\{.*?}`)
+
+// verbsOf returns the HTTP methods of a path. The router doesn't tell them.
+func verbsOf(requested string) (verbs []string) {
+	if requested == openAPIPath {
+		return []string{http.MethodGet}
+	}
+	for _, method := range rpcspec.Methods() {
+		for _, route := range rpcspec.Of(method).Routes {
+			pattern := placeholder.ReplaceAllString(route.Path, "*")
+			matches, _ := path.Match(pattern, requested)
+			if matches || strings.HasSuffix(route.Path, "=**}") && strings.HasPrefix(requested, strings.TrimSuffix(pattern, "*")) {
+				verbs = append(verbs, route.Verb)
+			}
+		}
+	}
+	slices.Sort(verbs)
+	return slices.Compact(verbs)
 }

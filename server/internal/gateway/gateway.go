@@ -10,6 +10,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"regexp"
 	"strings"
 	"time"
 
@@ -36,6 +37,7 @@ import (
 var openAPI []byte
 
 const (
+	openAPIPath = "/openapi.json"
 	// writeTimeout limits how long a client may take to read a response, or a line of a stream.
 	writeTimeout = 30 * time.Second
 	// maxBodyBytes limits a request as JSON, and maxResponseBytes limits a response as protobuf.
@@ -59,7 +61,7 @@ func New(conn grpc.ClientConnInterface, cpu *admit.CPULimiter) http.Handler {
 			panic(err) // the routes are constant
 		}
 	}
-	handle(http.MethodGet, "/openapi.json", func(w http.ResponseWriter, _ *http.Request, _ map[string]string) {
+	handle(http.MethodGet, openAPIPath, func(w http.ResponseWriter, _ *http.Request, _ map[string]string) {
 		w.Header().Set("Content-Type", "application/json")
 		_, _ = w.Write(openAPI) // fails only if the client has disconnected
 	})
@@ -72,8 +74,17 @@ func New(conn grpc.ClientConnInterface, cpu *admit.CPULimiter) http.Handler {
 			})
 		}
 	}
-	return mux
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if m := regionPath.FindStringSubmatch(r.URL.Path); m != nil {
+			r = r.Clone(r.Context())
+			r.URL.RawPath = m[1] + "%2F" + m[2]
+		}
+		mux.ServeHTTP(w, r)
+	})
 }
+
+// regionPath matches a path with a region such as 1024/0, whose slash is part of the id.
+var regionPath = regexp.MustCompile(`^(/v1/regions/\d+)/(\d+(?:/[a-z-]+)?)$`)
 
 // serve handles one request. It returns an error only if it has written nothing.
 func (g *gateway) serve(w http.ResponseWriter, r *http.Request, method string, route rpcspec.Route, params map[string]string) error {

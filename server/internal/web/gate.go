@@ -121,7 +121,7 @@ func (g Gate) Mount(api, console, next http.Handler) http.Handler {
 			w.WriteHeader(http.StatusFound)
 		case strings.HasPrefix(path, "/ui/"):
 			console.ServeHTTP(w, r)
-		case path == "/openapi.json" || strings.HasPrefix(path, "/v1/") && path != monitor.HealthPath:
+		case path == "/openapi.json" || strings.HasPrefix(path+"/", "/v1/") && path != monitor.HealthPath:
 			api.ServeHTTP(w, r)
 		default:
 			next.ServeHTTP(w, r)
