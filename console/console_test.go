@@ -45,6 +45,7 @@ func wantPage(t *testing.T, console http.Handler, target string, parts ...string
 func TestPagesOfALargeClusterAreSmallAndEscaped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		console, absolute := New(&fakeAPI{}), regexp.MustCompile(`(href|src|action)="(/|\w+:|#Zgotmpl)`)
+		wantPage(t, console, "/decisions", "Measured: utilisation")
 		for _, target := range allPages {
 			body := wantPage(t, console, target, html.EscapeString(markup))
 			if len(body) > 300_000 || strings.Contains(body, markup) || absolute.MatchString(body) {
@@ -135,7 +136,7 @@ func TestLogin(t *testing.T) {
 		"./nodes/1?hours=24": "././nodes/1?hours=24", "./tables/a%3Fb": "././tables/a%3Fb", "//other.example/x": "././x",
 		"../../x": "././x", "javascript:alert(1)": "././", `\\other.example`: "././%5C%5Cother.example",
 	} {
-		h := serve(console, http.MethodPost, "https://m/login?token=+right%0D%0A&next="+url.QueryEscape(next)).Header()
+		h := serve(console, http.MethodPost, "https://m/login?token=%EF%BB%BFright%0D%0A&next="+url.QueryEscape(next)).Header()
 		if h.Get("Location") != want || h.Get("Set-Cookie") != "metasrv_token=right; HttpOnly; Secure; SameSite=Strict" {
 			t.Errorf("next=%s: %v, want %s", next, h, want)
 		}

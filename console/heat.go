@@ -61,7 +61,7 @@ func (h heatPanel) Map() *heatMap {
 	if len(rows) == 0 {
 		return nil
 	}
-	lowest, peak, skip := float32(math.MaxFloat32), float32(1), max(0, len(rows[0].GetValues())-minHeatColumns)
+	lowest, peak, skip := float32(math.MaxFloat32), float32(4), max(0, len(rows[0].GetValues())-minHeatColumns)
 	for _, row := range rows {
 		for column, v := range row.GetValues() {
 			if v >= 0 {

@@ -90,11 +90,12 @@ func logIn(p *page) error {
 		p.httpStatus = http.StatusForbidden
 		return p.renderLogin(nil)
 	}
-	if err := p.authenticate(p.Param("token")); err != nil {
+	token := strings.TrimPrefix(p.Param("token"), "\ufeff") // from a file that Windows has saved
+	if err := p.authenticate(token); err != nil {
 		p.httpStatus = httpStatusOf(err)
 		return p.renderLogin(err)
 	}
-	p.setToken(p.Param("token"), 0)
+	p.setToken(token, 0)
 	return p.redirect(p.nextPage())
 }
 

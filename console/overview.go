@@ -48,7 +48,7 @@ func (o overviewPage) State() string { return cmp.Or(o.Health.Data.GetState(), "
 func (o overviewPage) Tolerance() string {
 	h := o.Health.Data
 	text := "Tolerates the failure of " + plural(h.GetMemberFailures(), "member")
-	if h.DatanodeFailures != nil {
+	if h.DatanodeFailures != nil && o.Config.Data.GetFailover().GetPaused() == "" {
 		text += " and " + plural(h.GetDatanodeFailures(), "datanode")
 	}
 	return text + "."

@@ -30,14 +30,15 @@ func TestPagesAndActions(t *testing.T) {
 	for policy, mode := range map[string]string{"rules": "advise", "balance": "off", "relief": "off", "capacity": "off", "split": "off"} {
 		c.metactl("scheduler", "set", policy, mode)
 	}
-	c.avoidZone("a", nil)
 	_, followers := c.roles()
 	root := c.proxy(followers[0])
 	b.open(root)
 	b.see("h1", "The cluster is healthy")
 
+	c.avoidZone("a", nil)
 	browse(b)
 	reviewDecisions(b)
+	c.metactl("scheduler", "rule", "remove", "near-clients") // its violations degrade the cluster
 	moveRegions(b, c)
 	switchAutomation(b, c)
 	for query, title := range map[string]string{
@@ -108,7 +109,7 @@ func moveRegions(b *browser, c *cluster) {
 	b.click("td a", "requests")
 	b.see(".zone", "Zone "+markup)
 	b.await("document.querySelectorAll('.grid .leader').length == 8")
-	b.click(".grid tbody:last-child a.cell.follower", "") // in zone b, which no rule forbids
+	b.click(".grid tbody:last-child a.cell.follower", "") // on node 2
 	b.click("a[href$='to=2']", "Make leader")
 	b.confirm("Node 2 becomes the leader", "metactl region transfer-leader 1024/")
 	b.see("h1 .state", "done")
@@ -119,7 +120,7 @@ func moveRegions(b *browser, c *cluster) {
 	b.click("a[href='nodes/1']", "")
 	b.click("a", "Drain")
 	b.await(`/moves [1-9]\d* replicas, [1-9][\d.]* (Ki|Mi)?B/.test(effect.textContent)`)
-	b.confirm("to other datanodes", "metactl node drain 1")
+	b.confirm("2 other datanodes can take", "metactl node drain 1")
 	b.see("dd progress", "")
 	b.click("main > header a", "Cancel")
 	b.confirm("Drain node 1", "metactl procedure cancel ")
