@@ -66,8 +66,11 @@ func (s *Store) RegionHeat(id metasrv.RegionID, a HeatAxis) []float32 {
 		if a.Step == minute {
 			cells = b.Minutes[:]
 		}
-		for _, i := range cellsToIntervals(cells, b.LastMinute, a.Step) {
-			a.set(row, i.Start, i.Mean)
+		last, size := b.LastMinute/a.Step, int64(len(cells))
+		for i := max(0, last-size+1, a.Start/a.Step); i <= last; i++ {
+			if mean, known := cells[i%size].Mean.Load(); known {
+				a.set(row, i*a.Step, mean)
+			}
 		}
 	}
 	return row
