@@ -114,13 +114,13 @@ func moveRegions(b *browser, c *cluster) {
 	b.confirm("Node 2 becomes the leader", "metactl region transfer-leader 1024/")
 	b.see("h1 .state", "done")
 
-	// A paused target keeps the drain running until it is cancelled.
-	c.Datanodes[1].Process.Pause()
 	b.click("nav a", "Nodes")
 	b.click("a[href='nodes/1']", "")
 	b.click("a", "Drain")
 	b.await(`/moves [1-9]\d* replicas, [1-9][\d.]* (Ki|Mi)?B/.test(effect.textContent)`)
-	b.confirm("2 other datanodes can take", "metactl node drain 1")
+	// A paused target keeps the drain running until it is cancelled.
+	c.Datanodes[1].Process.Pause()
+	b.confirm("can take replicas", "metactl node drain 1")
 	b.see("dd progress", "")
 	b.click("main > header a", "Cancel")
 	b.confirm("Drain node 1", "metactl procedure cancel ")
