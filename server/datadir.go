@@ -24,7 +24,13 @@ type lockFileInfo struct {
 	pid string
 	// httpURL is the base URL of the member's HTTP server. It is empty until the server listens.
 	httpURL string
+	// hasConsole is true if the file has consoleLine.
+	hasConsole bool
 }
+
+// consoleLine marks the lock file of a folder that only releases with the console have used.
+// Earlier releases drop the line.
+const consoleLine = "console"
 
 // validateDataDir returns an error if the data directory has no member data and InitialClusterState
 // is unset. It does not modify the directory.
@@ -41,6 +47,8 @@ type dataDir struct {
 	lock *os.File
 	// created is true if this process has created the folder.
 	created bool
+	// predatesConsole is true if a release without the console has used the folder.
+	predatesConsole bool
 }
 
 // openDataDir creates the data directory if necessary and locks it. It returns an error if another
@@ -57,7 +65,7 @@ func openDataDir(path, memberID string) (*dataDir, error) {
 		if err != nil {
 			return nil, flagError("data-dir", "%s can't be written: %v", path, err)
 		}
-		if err := acquireLockFile(d.lock, path, memberID); err != nil {
+		if err := d.acquire(memberID); err != nil {
 			return nil, errors.Join(err, d.lock.Close())
 		}
 		if d.holdsLockFile() {
@@ -84,7 +92,8 @@ func (d *dataDir) holdsLockFile() bool {
 	return os.SameFile(own, current)
 }
 
-func acquireLockFile(lock *os.File, path, memberID string) error {
+func (d *dataDir) acquire(memberID string) error {
+	lock, path := d.lock, d.path
 	flockErr := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	content, err := io.ReadAll(lock)
 	if err != nil {
@@ -101,10 +110,15 @@ func acquireLockFile(lock *os.File, path, memberID string) error {
 		return flagError("data-dir", "%s is the folder of member %s, but --member-id is %s: name that member's own folder, or an empty one",
 			path, last.owner, memberID)
 	}
-	if err := lock.Truncate(0); err != nil {
-		return fmt.Errorf("mark the data folder as taken: %w", err) // err names the file
+	content = fmt.Appendf(nil, "member %s\npid %d\n", memberID, os.Getpid())
+	if d.predatesConsole = !last.hasConsole && raftfsm.HasMember(path); !d.predatesConsole {
+		content = fmt.Appendln(content, consoleLine)
 	}
-	if _, err := lock.WriteAt(fmt.Appendf(nil, "member %s\npid %d\n", memberID, os.Getpid()), 0); err != nil {
+	// Overwrite first, so that a crash or a full disk doesn't leave the file empty.
+	if _, err = lock.WriteAt(content, 0); err == nil {
+		err = errors.Join(lock.Truncate(int64(len(content))), lock.Sync())
+	}
+	if err != nil {
 		return fmt.Errorf("mark the data folder as taken: %w", err) // err names the file
 	}
 	return nil
@@ -120,19 +134,23 @@ func parseLockFile(content string) (c lockFileInfo) {
 			c.pid = value
 		case "http":
 			c.httpURL = value
+		case consoleLine:
+			c.hasConsole = true
 		}
 	}
 	return c
 }
 
 // recordHTTPURL adds the URL of the HTTP port to the lock file, where CheckAlive finds it.
-func (d *dataDir) recordHTTPURL(url string) error {
+func (d *dataDir) recordHTTPURL(url string) error { return d.appendLine("http " + url) }
+
+func (d *dataDir) appendLine(line string) error {
 	info, err := d.lock.Stat()
 	if err == nil {
-		_, err = d.lock.WriteAt(fmt.Appendf(nil, "http %s\n", url), info.Size())
+		_, err = d.lock.WriteAt(fmt.Appendln(nil, line), info.Size())
 	}
 	if err != nil {
-		return fmt.Errorf("write the address of the HTTP port: %w", err) // err names the file
+		return fmt.Errorf("record %q: %w", line, err) // err names the file
 	}
 	return nil
 }

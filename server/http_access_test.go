@@ -6,9 +6,12 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -18,6 +21,7 @@ import (
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/certs/certstest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/memnet"
 	"github.com/metasrv/metasrv/server/internal/admit"
 )
@@ -89,6 +93,45 @@ func TestAnHTTP10ProxyMustNameItsClient(t *testing.T) {
 			t.Errorf("%q: %.20q, %v", test, response, err)
 		}
 		conn.Close()
+	}
+}
+
+// The clients of a tunnel look like this test's.
+func TestAnUpgradeOpensNothingToLocalTunnels(t *testing.T) {
+	for name, create := range map[string]func(*Config) error{
+		"bootstrapped": func(*Config) error { return nil },
+		"restored": func(cfg *Config) error {
+			_, err := Restore(cfg, filepath.Join("..", "raftfsm", "testdata", "golden", "v3", "snapshot.bin"))
+			return err
+		},
+	} {
+		cfg := testConfig(t)
+		cfg.Timing = raftfsm.DefaultTiming().WithElection(50 * time.Millisecond)
+		if err := create(&cfg); err != nil {
+			t.Fatal(err)
+		}
+		start := func(step string, status int, texts ...string) {
+			t.Run(name+"/"+step, func(t *testing.T) {
+				c := httpCallerOf(t, startReal(t, cfg).Server)
+				for _, request := range []string{"GET /v1/nodes", "POST /v1/scheduler/pause", "GET /ui/"} {
+					c.want(request, status, texts...)
+				}
+				c.want("GET /metrics", 200)
+			})
+		}
+		start("new", 200)
+		start("new, restarted", 200)
+		released := "member " + cfg.NodeID + "\npid 1\n" // the lock file of e0c9e57 and 254450c
+		if err := os.WriteFile(filepath.Join(cfg.DataDir, lockFileName), []byte(released), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		start("upgraded", 403, "--http-allowed-hosts=localhost")
+		cfg.HTTPAllowedHosts = []string{"localhost"}
+		start("localhost allowed", 200)
+		cfg.HTTPAllowedHosts = []string{"meta.example"}
+		start("another name allowed", 403)
+		cfg.HTTPAllowUnauthenticated = true
+		start("all allowed", 200)
 	}
 }
 

@@ -81,13 +81,13 @@ func Rebuild(cfg *Config, clusterID uint64) (found raftfsm.StateSummary, err err
 	return found, cfg.claimDataDir()
 }
 
-// claimDataDir records this member as the owner of the data directory, in the lock file.
+// claimDataDir records this member as the owner of a new data directory, in the lock file.
 func (c *Config) claimDataDir() error {
 	dir, err := openDataDir(c.DataDir, c.NodeID)
 	if err != nil {
 		return err
 	}
-	return dir.close()
+	return errors.Join(dir.appendLine(consoleLine), dir.close())
 }
 
 // Recover converts a surviving member to a single-member cluster after quorum loss, in place. It

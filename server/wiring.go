@@ -101,6 +101,7 @@ func (s *Server) serveHTTP() {
 	gate := web.Gate{
 		Addrs:        []string{s.cfg.HTTPAddr, s.cfg.GRPCAddr, s.cfg.RaftAddr, s.cfg.AdvertiseGRPCAddr, s.cfg.AdvertiseRaftAddr},
 		AllowedHosts: s.cfg.HTTPAllowedHosts, TLS: s.tls, AllowRemote: s.cfg.Auth || s.cfg.HTTPAllowUnauthenticated,
+		Upgraded: s.dir.predatesConsole,
 	}
 	handler := web.NewProbes(s.monitor.Liveness, s.monitor.Readiness, s.monitor.HealthHandler(), s.registry, guard)
 	if !s.cfg.HTTPProbesOnly {

@@ -115,7 +115,8 @@ func addHTTPFlags(flags *pflag.FlagSet, cfg *server.Config) {
 	flags.BoolVar(&cfg.HTTPAllowUnauthenticated, "http-allow-unauthenticated", false,
 		"let other machines read and change everything through the console and the HTTP API, without --auth or a client certificate")
 	flags.Var(repeatableListFlag{(*commaListFlag)(&cfg.HTTPAllowedHosts)}, "http-allowed-hosts",
-		"`NAMES` further host names of the console and the HTTP API, with commas, such as the name of a proxy")
+		"`NAMES` further host names of the console and the HTTP API, with commas, such as the name of a proxy. "+
+			"Without authentication, the data folder of a release without the console needs localhost here")
 }
 
 // addIntervalFlags adds the heartbeat, lease and timeout flags that "metasrv server" and "metasrv

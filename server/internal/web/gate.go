@@ -24,6 +24,9 @@ type Gate struct {
 	TLS *access.TLS
 	// AllowRemote admits other machines without a client certificate.
 	AllowRemote bool
+	// Upgraded is true if a release without the API has used the data folder. A tunnel to its
+	// probes looks like a local client, so localhost must be among AllowedHosts.
+	Upgraded bool
 }
 
 // protect passes the admitted requests to next, with their access.HTTPClient in the context. It
@@ -54,6 +57,10 @@ func (g Gate) check(r *http.Request, client access.HTTPClient) error {
 	switch host := hostOf(r.Host); {
 	case !g.isKnownHost(host):
 		return metasrv.ErrPermissionDenied.With("%.255q is not a known name of this member. If it is one, add it to --http-allowed-hosts", host)
+	case onlyLocal && g.Upgraded && !hasHost(g.AllowedHosts, "localhost"):
+		return metasrv.ErrPermissionDenied.With("the API and the console are closed, because this member was upgraded from a release without them. " +
+			"Start it with --auth, or with --http-allow-unauthenticated if the network is trusted. " +
+			"--http-allowed-hosts=localhost admits only this machine, and the clients of its tunnels and proxies")
 	case onlyLocal && !g.isLocal(r):
 		return metasrv.ErrPermissionDenied.With("without authentication, the API and the console serve only localhost. " +
 			"Start the member with --auth, or with --http-allow-unauthenticated if the network is trusted")
