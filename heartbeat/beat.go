@@ -16,7 +16,8 @@ type heartbeatSummary struct {
 	// list.
 	hasAllReplicas bool
 	// digestMatches is true if the replica digest sent by the node equals the digest computed by
-	// the tracker.
+	// the tracker. It is also true for a full report without a digest from a node with region
+	// leases.
 	digestMatches bool
 	// hasDigest is true if the request carries a replica digest. nodeDigest is its value.
 	hasDigest  bool
@@ -29,6 +30,8 @@ type heartbeatSummary struct {
 	// duplicate is true if a request with this sequence number, or a higher one, has arrived
 	// before.
 	duplicate bool
+	// stopping is true if a node with region leases has announced an orderly stop.
+	stopping bool
 	// group is the node's report about its group.
 	group GroupReport
 	// droppedStat describes a stat that was discarded as implausible, or is "" if there is nothing
@@ -74,7 +77,11 @@ func (rs *reportStore) recordBeat(now time.Time, s *stream, lease leaseKind, req
 		b.digest, b.duplicate = ns.digest, true
 		return b, nil
 	}
-	ns.acknowledgeLease(req.GetLeaseSequence())
+	leased := req.GetLeaseSequence()
+	if leased >= b.sequence {
+		leased = 0 // the node can't hold that lease
+	}
+	ns.acknowledgeLease(leased)
 	b.group = ns.group.recordReport(req)
 	if req.GetNode() != nil || ns.load.computeWeight == 0 {
 		ns.load.computeWeight = computeWeightOf(req.GetNode().GetCapacity())
@@ -85,7 +92,8 @@ func (rs *reportStore) recordBeat(now time.Time, s *stream, lease leaseKind, req
 	// A stream may begin without stats, even if the list is known. A later report covers that time.
 	unlisted := b.hasDigest && b.nodeDigest != 0 && !full && len(req.GetRegionStats())+len(req.GetRemovedReplicas()) == 0
 	b.digestOnly = unlisted && len(ns.reports) == 0
-	if !unlisted || req.GetNodeStat() != nil {
+	hasStats := !unlisted || req.GetNodeStat() != nil
+	if hasStats {
 		if wrong := ns.recordStats(rs.cfg.Config(), now, req, full); wrong != "" {
 			rs.counters.Implausible.Add(1)
 			if ns.load.filter.mayLog(now) {
@@ -95,7 +103,13 @@ func (rs *reportStore) recordBeat(now time.Time, s *stream, lease leaseKind, req
 	}
 	ns.inventory.recordDescriptions(req, ns.reports)
 	b.digest = ns.digest
-	b.digestMatches = b.hasDigest && req.GetDigest() == ns.digest
+	b.digestMatches = b.hasDigest && req.GetDigest() == ns.digest || !b.hasDigest && full && lease == regionLeases
+	ns.inventory.mayWriteLeaseFree = req.GetLeaseFreeWrites() && (leased == 0 || !b.digestMatches || !hasStats)
+	if b.stopping = req.GetStopping() && lease == regionLeases; !b.stopping {
+		ns.stoppingSince = time.Time{}
+	} else if ns.stoppingSince.IsZero() {
+		ns.stoppingSince = now
+	}
 	if b.hasDigest && !b.digestMatches && !b.digestOnly {
 		rs.counters.Mismatches.Add(1)
 	}

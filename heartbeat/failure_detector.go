@@ -149,5 +149,6 @@ func (f *failureDetector) stateOf(heard bool, silence time.Duration) metasrvpb.N
 // last lease from a previous metasrv leader expired. The report must have arrived over one
 // heartbeat interval after the expiry, because its data may be that old. ns.mu is held.
 func (f *failureDetector) hasReportedSinceOldLeasesExpired(ns *nodeState, now time.Time) bool {
-	return ns.arrivals.lastValidBeat.After(ns.inventory.inheritedLeaseEnd.Add(f.cfg.get().Interval)) && now.Before(f.failureDeadline(ns, f.pauses.lastResume()))
+	return !ns.inventory.mayWriteLeaseFree &&
+		ns.arrivals.lastValidBeat.After(ns.inventory.inheritedLeaseEnd.Add(f.cfg.get().Interval)) && now.Before(f.failureDeadline(ns, f.pauses.lastResume()))
 }

@@ -3,12 +3,16 @@ package heartbeat
 import (
 	"context"
 	"log/slog"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
+
+// maxInSyncChanges is the number of changes that fit into one command (router.MaxRegionChanges).
+const maxInSyncChanges = 1000
 
 // proposeInSyncChanges proposes the in-sync set changes requested by the node's region leaders, and
 // returns the results. The node retries changes that get no result. Each change is conditional on
@@ -20,12 +24,12 @@ func (s *Session) proposeInSyncChanges(ctx context.Context, changes []*metasrvpb
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, s.interval, errDecisionTimeout)
 	defer cancel()
-	cmd := &storagepb.ChangeRegions{}
-	for _, c := range changes {
+	cmd, stopping := &storagepb.ChangeRegions{}, s.cfg.Tracker.StoppingNodes(time.Now())
+	for _, c := range changes[:min(len(changes), maxInSyncChanges)] {
 		cmd.Changes = append(cmd.Changes, &storagepb.RegionChange{
 			RegionId: c.GetRegionId(), LeaderEpoch: c.GetLeaderEpoch(), ConfVersion: c.GetConfVersion(),
 			Change: &storagepb.RegionChange_SetInSync{SetInSync: &storagepb.SetInSync{
-				ReplicaIds: c.GetInSyncReplicaIds(), Incarnation: uint64(s.stream.incarnation),
+				ReplicaIds: s.cfg.Tracker.withoutStoppingFollowers(c, stopping), Incarnation: uint64(s.stream.incarnation),
 			}},
 		})
 	}

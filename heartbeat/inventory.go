@@ -24,6 +24,9 @@ type inventory struct {
 	// inheritedLeaseEnd is the latest expiry of any lease that the node may hold from a previous
 	// metasrv leader.
 	inheritedLeaseEnd time.Time
+	// mayWriteLeaseFree is true if the node's logs may have grown since its last report, although
+	// its leases have ended. See LEASE_FREE.md.
+	mayWriteLeaseFree bool
 	// listedAt is the arrival time of the node's first complete replica list. It is zero until that
 	// list has been compared.
 	listedAt         time.Time

@@ -39,6 +39,9 @@ func (m *leaseManager) WithholdLease(node metasrv.NodeID, region metasrv.RegionI
 	w := ns.withheld[region]
 	if w.refs++; w.refs == 1 {
 		w.until = ns.leasedUntil(region)
+		if ns.stream != nil && !ns.stoppingSince.IsZero() {
+			w.stream, w.sequence = ns.stream, ns.stream.sequence
+		}
 	}
 	ns.withheld[region] = w
 	return w.until
@@ -65,6 +68,10 @@ type withheldRegion struct {
 	refs int
 	// until is the expiry of the last lease that covers the region.
 	until time.Time
+	// stream and sequence name the last request before the withholding, if the node was stopping.
+	// Such a node gives the region up when it takes a lease for a later request.
+	stream   *stream
+	sequence uint64
 }
 
 // WithheldLeaseExpiry implements [Tracker.WithheldLeaseExpiry].
@@ -154,6 +161,10 @@ func (ns *nodeState) acknowledgeLease(sequence uint64) {
 		ns.inventory.inheritedLeaseEnd = end
 	}
 	for region, w := range ns.withheld {
+		end := end
+		if w.stream == ns.stream && w.sequence < sequence && ns.arrivals.lastBeat.After(ns.grants.otherStorageEnd) {
+			end = ns.arrivals.lastBeat
+		}
 		if end.Before(w.until) {
 			w.until = end
 			ns.withheld[region] = w

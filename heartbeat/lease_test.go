@@ -3,6 +3,7 @@ package heartbeat
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -79,7 +80,7 @@ func TestNoGrant(t *testing.T) {
 		"keeps no leases":     func(req *metasrvpb.HeartbeatRequest) { req.Node.KeepsLeases = false },
 		"storage has no name": func(req *metasrvpb.HeartbeatRequest) { req.Node.StorageUuid = "" },
 		"frontend":            func(req *metasrvpb.HeartbeatRequest) { req.Node.Role = metasrvpb.NodeRole_NODE_ROLE_FRONTEND },
-		"no digest":           func(req *metasrvpb.HeartbeatRequest) { req.Digest = nil },
+		"no digest":           func(req *metasrvpb.HeartbeatRequest) { req.Digest, req.FullReport = nil, false },
 		"another digest":      func(req *metasrvpb.HeartbeatRequest) { *req.Digest++ },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -489,4 +490,33 @@ func TestUnchangedResponseIsSmall(t *testing.T) {
 	if size := proto.Size(resp); size > limit || len(c.rules.compared) > 0 {
 		t.Errorf("a response of %d bytes, at most %d are meant; %d tables were compared", size, limit, len(c.rules.compared))
 	}
+}
+
+func TestInSyncChangesFitIntoOneCommand(t *testing.T) {
+	c, s := clusterWithLease(t)
+	req := leaseBeat(1, leaderStats()...)
+	change := &metasrvpb.InSyncChange{RegionId: uint64(regionB), ReplicaId: 2, LeaderEpoch: 1, ConfVersion: 1, InSyncReplicaIds: []uint64{2}}
+	req.InSyncChanges = slices.Repeat([]*metasrvpb.InSyncChange{change}, 1500)
+	if resp := mustBeat(t, s, req); len(resp.InSyncResults) != 1000 || len(c.regions.asked) != 1000 {
+		t.Errorf("%d results for %d proposed changes", len(resp.InSyncResults), len(c.regions.asked))
+	}
+}
+
+// A restore may compare the logs of a node with lease-free writes only if the node has reported
+// them after it took a lease.
+func TestLeaseFreeLogsAreFinalAfterALease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s := clusterWithLease(t)
+		time.Sleep(time.Minute)
+		for i, final := range []bool{false, false, true} {
+			req := leaseBeat(uint64(i+1), leaderStats()...)
+			if req.LeaseFreeWrites, req.LeaseSequence = true, uint64(i); i == 1 {
+				req.FullReport, req.RegionStats, req.NodeStat = false, nil, nil
+			}
+			mustBeat(t, s, req)
+			if got, _ := c.tracker.Inventory(1, time.Now()); got.Final != final {
+				t.Errorf("report %d is final: %t", i+1, got.Final)
+			}
+		}
+	})
 }

@@ -23,6 +23,9 @@ type nodeState struct {
 	// sequential lookups.
 	reportCursor int
 	anomalies    Anomalies
+	// protocolError and stoppingSince are described in NodeStatus.
+	protocolError string
+	stoppingSince time.Time
 
 	arrivals  arrivalTimes
 	load      nodeLoad
@@ -44,6 +47,7 @@ func (ns *nodeState) clearReports() {
 	}
 	ns.resetAbsenceTimers() // give the new process time to open its replicas
 	ns.saveLogWatermarks()
+	ns.protocolError, ns.stoppingSince = "", time.Time{}
 	ns.inventory = inventory{inheritedLeaseEnd: ns.inventory.inheritedLeaseEnd}
 	ns.failures.backoff.creationFailedAt = time.Time{}
 	ns.reports, ns.digest, ns.compareAll, ns.digestOnly, ns.failures.instructions = nil, 0, true, false, nil

@@ -65,6 +65,10 @@ type NodeStatus struct {
 	// Retry is true if the node may get a replica as a last resort, even during a backoff. It is
 	// false for one minute after a failed replica creation.
 	Retry bool
+	// ProtocolError describes a mistake in the node's heartbeats, or is "".
+	ProtocolError string
+	// StoppingSince is when the node's process announced an orderly stop, or zero.
+	StoppingSince time.Time
 }
 
 // Nodes implements [Tracker.Nodes].
@@ -122,7 +126,10 @@ func (r *statusReader) fillStatus(s *NodeStatus, record *storagepb.NodeRecord, n
 	s.Group = ns.group.GroupReport
 	s.Unable = ns.failures.backoff.reasonAt(now)
 	s.Implausible = ns.load.filter.persistentFault(now)
-	s.Retry = now.Sub(ns.failures.backoff.creationFailedAt) >= creationCooldown
+	s.Retry = now.Sub(ns.failures.backoff.creationFailedAt) >= creationCooldown && ns.stoppingSince.IsZero()
+	if s.StoppingSince = ns.stoppingSince; s.Age < r.cfg.get().DownAfter {
+		s.ProtocolError = ns.protocolError
+	}
 	if now.Sub(ns.failures.unreachableAt) < unreachableTTL {
 		s.Unreached = ns.failures.unreachableAt
 	}

@@ -17,6 +17,7 @@ import (
 func (s *Session) respond(ctx context.Context, b heartbeatSummary, req *metasrvpb.HeartbeatRequest) (resp *metasrvpb.HeartbeatResponse, err error) {
 	resp = s.newResponse(b)
 	resp.Describe = s.stream.describeRequests()
+	resp.LeasePolicies = s.leasePolicies(req.GetLeasePolicyTableIds())
 	if resp.InSyncResults, err = s.proposeInSyncChanges(ctx, req.GetInSyncChanges()); err != nil {
 		return nil, err
 	}
@@ -154,6 +155,8 @@ func (s *Session) newResponse(b heartbeatSummary) *metasrvpb.HeartbeatResponse {
 		Incarnation:         s.record.Incarnation,
 		HeartbeatIntervalMs: uint64(s.interval.Milliseconds()),
 		CopyBytesPerSecond:  s.cfg.Tracker.CopyLimit(s.NodeID()),
+		HandingOver:         b.stopping && s.cfg.Tracker.stops.mustWait(s.NodeID()),
+		ProtocolError:       s.mistake,
 	}
 	if b.hasDigest {
 		resp.Digest = &b.digest

@@ -58,6 +58,8 @@ type Session struct {
 	// ready.
 	lastBeat    heartbeatSummary
 	respondedAt time.Time
+	// mistake is the protocol error of lastBeat, or "".
+	mistake string
 	// interval is the heartbeat interval that the node was last asked for on this stream.
 	interval time.Duration
 	// started is true if the node's process has had no response before this stream.
@@ -110,7 +112,11 @@ func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatReques
 	if err != nil {
 		return nil, err
 	}
+	if b.stopping || s.lastBeat.stopping || s.lastBeat.sequence == 0 {
+		s.cfg.Tracker.stops.record(s.NodeID(), b.stopping)
+	}
 	s.lastBeat = b
+	s.recordProtocolError(req, b)
 	if b.droppedStat != "" {
 		s.cfg.Tracker.warnings.warn(s.log, "node reported implausible stats, which were dropped", slog.String("example", b.droppedStat))
 	}

@@ -206,7 +206,7 @@ func TestNodeIDTaken(t *testing.T) {
 					return
 				}
 				want := "another process runs as node 1, at 127.0.0.1:4001, with other storage. " +
-					"Start this process with a --node-id of its own, or stop the other process first"
+					"Start this process with a node id of its own, or stop the other process first"
 				if !errors.Is(err, metasrv.ErrNodeIDTaken) || err.Error() != want {
 					t.Errorf("got %v", err)
 				}

@@ -127,7 +127,7 @@ func errNodeIDTaken(record *storagepb.NodeRecord, otherStorage bool) error {
 		storage = ", with other storage"
 	}
 	return metasrv.ErrNodeIDTaken.With(
-		"another process runs as node %d, at %s%s. Start this process with a --node-id of its own, or stop the other process first",
+		"another process runs as node %d, at %s%s. Start this process with a node id of its own, or stop the other process first",
 		record.GetPeer().GetId(), record.GetPeer().GetAddr(), storage)
 }
 

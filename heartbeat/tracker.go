@@ -32,6 +32,7 @@ type Tracker struct {
 	inventories inventoryCollector
 	status      statusReader
 	addresses   addressBook
+	stops       stopList
 	registrar   registrar
 	copyLimits  copyLimitStore
 	warnings    warningSummary

@@ -3,8 +3,11 @@ package router
 import (
 	"slices"
 
+	"google.golang.org/protobuf/encoding/protowire"
+
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -63,6 +66,20 @@ func (Rules) Agree(
 	v state.View, reporter heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport,
 ) (heartbeat.ComparisonResult, error) {
 	return agree(nil, v, reporter, table, report)
+}
+
+// RequiresLease implements heartbeat.LeasePolicyRules. It doesn't decode the regions.
+func (Rules) RequiresLease(v state.View, table metasrv.TableID) (required, exists bool) {
+	route := routeValue(v, table)
+	unclean := (*storagepb.RouteRecord)(nil).ProtoReflect().Descriptor().Fields().ByName("unclean_failover").Number()
+	for rest := route; len(rest) > 0; {
+		field, _, size := protowire.ConsumeField(rest)
+		if size < 0 || field == unclean { // false is not encoded
+			return true, true
+		}
+		rest = rest[size:]
+	}
+	return false, route != nil
 }
 
 func agree(

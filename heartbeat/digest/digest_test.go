@@ -1,7 +1,10 @@
 package digest_test
 
 import (
+	"fmt"
+	"os"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/metasrv/metasrv/heartbeat/digest"
@@ -43,5 +46,24 @@ func TestDigest(t *testing.T) {
 		if digest.Of(list) == sum {
 			t.Errorf("another %s, the same digest", name)
 		}
+	}
+}
+
+// The vectors were computed by a separate implementation.
+func TestDocumentedVectors(t *testing.T) {
+	page, err := os.ReadFile("../../docs/datanode-protocol.md")
+	var sum uint64
+	for line := range strings.Lines(string(page)) {
+		var r digest.Replica
+		var want uint64
+		if _, err := fmt.Sscanf(line, "| %d | %d | %d | %d | %d | %t | `0x%x`", &r.RegionID, &r.ReplicaID, &r.LeaderEpoch, &r.ConfVersion, &r.Role, &r.Demoted, &want); err != nil {
+			continue
+		}
+		if sum += want; r.Sum() != want {
+			t.Errorf("%+v has the hash %#x, want %#x", r, r.Sum(), want)
+		}
+	}
+	if !strings.Contains(string(page), fmt.Sprintf("`%#x`.", sum)) {
+		t.Errorf("the page lacks the digest %#x: %v", sum, err)
 	}
 }

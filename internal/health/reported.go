@@ -21,6 +21,7 @@ const (
 	KindLoopbackAddress    = "loopback_address"
 	KindMissingMembers     = "missing_members"
 	KindPromotionPending   = "promotion_due"
+	KindProtocolError      = "node_protocol_error"
 	KindSharedAddress      = "shared_node_address"
 	KindViolatedRule       = "violated_rule"
 	KindOverbookedNode     = "overbooked_node"
@@ -225,6 +226,16 @@ func PromotionPending(id string) Problem {
 		fmt.Sprintf("member %s doesn't vote yet, and is promoted as soon as it has caught up", id),
 		fmt.Sprintf("Wait for it: %s. If that lasts, this says why: metactl member promote %s", cmdAwaitCatchUp, id),
 	}
+}
+
+// NodeBreaksProtocol describes a mistake in the heartbeats of a node. otherNodeCount is the number
+// of other nodes with mistakes.
+func NodeBreaksProtocol(node metasrv.NodeID, mistake string, otherNodeCount int) Problem {
+	text := fmt.Sprintf("node %d breaks the heartbeat protocol: %s", node, mistake)
+	if otherNodeCount > 0 {
+		text += fmt.Sprintf(". Also affected: %s", plural(uint64(otherNodeCount), "more node"))
+	}
+	return Problem{text, "Correct its program by docs/datanode-protocol.md. To test the program: metactl check datanode --help"}
 }
 
 // NodesShareAddress describes running datanodes that advertise the same address.

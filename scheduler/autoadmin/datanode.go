@@ -161,7 +161,7 @@ func exclusionReason(s heartbeat.NodeStatus) string {
 		return "keeps no leases"
 	case s.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED:
 		return "is drained, or being drained"
-	case s.State != metasrvpb.NodeState_NODE_STATE_LIVE:
+	case s.State != metasrvpb.NodeState_NODE_STATE_LIVE || !s.StoppingSince.IsZero():
 		return reasonNotLive
 	case s.Unable != "":
 		return reasonFailing

@@ -52,13 +52,15 @@ type Loop struct {
 	// awaitingLeaseExpiry holds the regions whose leader is on a live node but must be replaced.
 	// Their leases are not renewed, and the election waits for them to expire.
 	awaitingLeaseExpiry map[metasrv.RegionID]expiringLease
+	// handovers holds the regions whose leases are withheld from stopping nodes, with these nodes.
+	handovers map[metasrv.RegionID]metasrv.NodeID
 }
 
 // New returns the failover loop for term t.
 func New(t *control.Term, m *Metrics) *Loop {
 	return &Loop{
 		Term: t, metrics: m, leaderIndex: leaderIndex{source: t.Node}, scans: make(map[metasrv.NodeID]*failedNode),
-		planningBudget: maxPlanningTime, termStart: time.Now(),
+		planningBudget: maxPlanningTime, termStart: time.Now(), handovers: map[metasrv.RegionID]metasrv.NodeID{},
 		pending: pendingLeaders{}, awaitingLeaseExpiry: make(map[metasrv.RegionID]expiringLease),
 	}
 }
@@ -89,7 +91,11 @@ func (f *Loop) runRound(ctx context.Context) (time.Duration, error) {
 	if err := f.shrinkInSyncSetsAfterElections(ctx, now); err != nil {
 		return 0, err
 	}
-	if len(f.pending) > 0 {
+	handsOver, err := f.relieveStoppingNodes(ctx, now)
+	if err != nil && ctx.Err() == nil { // failover must go on
+		f.Log.Warn("regions of a stopping datanode could not be handed over", "error", err)
+	}
+	if len(f.pending) > 0 || handsOver {
 		wait = pendingLeaderPollInterval
 	}
 	if !next.IsZero() {

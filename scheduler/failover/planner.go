@@ -42,6 +42,11 @@ func (p *planner) planElection(route *storagepb.RouteRecord, region *storagepb.R
 	if s.Unclean && len(s.Candidates) == 0 {
 		return plannedElection{}, router.StandstillSilent, false
 	}
+	return p.chooseSuccessor(region, s)
+}
+
+// chooseSuccessor is like planElection, for the candidates in s.
+func (p *planner) chooseSuccessor(region *storagepb.RegionRecord, s router.Succession) (t plannedElection, why string, ok bool) {
 	among := make([]metasrv.NodeID, len(s.Candidates))
 	for i, r := range s.Candidates {
 		among[i] = metasrv.NodeID(r.GetNodeId())

@@ -71,6 +71,9 @@ func NodeProblem(s heartbeat.NodeStatus, cfg heartbeat.Config) string {
 	if s.Unable != "" {
 		found = append(found, s.Unable+"; other nodes are preferred for now")
 	}
+	if s.ProtocolError != "" {
+		found = append(found, s.ProtocolError)
+	}
 	if s.Implausible != "" {
 		found = append(found, "it keeps reporting implausible stats, such as "+s.Implausible+": look at its counters, and at the capacity that it states")
 	}

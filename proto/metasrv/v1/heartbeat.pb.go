@@ -155,7 +155,9 @@ type HeartbeatRequest struct {
 	// Replicas from the previous request that the node no longer has. Not with full_report.
 	RemovedReplicas []*ReplicaRef `protobuf:"bytes,25,rep,name=removed_replicas,json=removedReplicas,proto3" json:"removed_replicas,omitempty"`
 	// Digest of all replicas on the node, with the facts on which a lease depends. See
-	// client.ReplicaDigest. If the metasrv leader has another digest for the node, it asks for a full
+	// docs/datanode-protocol.md. A full report needs no digest.
+	//
+	// If the metasrv leader has another digest for the node, it asks for a full
 	// report, and grants no lease. The first requests of a stream may have a digest without a list. A
 	// metasrv leader that has no list yet compares the digest with the state.
 	Digest *uint64 `protobuf:"fixed64,26,opt,name=digest,proto3,oneof" json:"digest,omitempty"`
@@ -179,8 +181,17 @@ type HeartbeatRequest struct {
 	// Datanodes at whose addresses the node has reached other nodes since the previous request. The
 	// health status names them. At most 16 count.
 	WrongAddresses []*WrongAddress `protobuf:"bytes,32,rep,name=wrong_addresses,json=wrongAddresses,proto3" json:"wrong_addresses,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The node may acknowledge writes after its lease has expired: see docs/datanode-protocol.md. It
+	// must set this field in each request, and read lease_sequence before it collects its report.
+	LeaseFreeWrites bool `protobuf:"varint,33,opt,name=lease_free_writes,json=leaseFreeWrites,proto3" json:"lease_free_writes,omitempty"`
+	// Tables whose LeasePolicy the node asks for. At most 1,024 count.
+	LeasePolicyTableIds []uint64 `protobuf:"varint,34,rep,packed,name=lease_policy_table_ids,json=leasePolicyTableIds,proto3" json:"lease_policy_table_ids,omitempty"`
+	// The process is about to end, and asks metasrv to hand its regions over. Set it in all further
+	// requests, and make the first of them on each stream a full report. From then on, each lease that
+	// the node takes ends the leases of the regions that it doesn't cover at once.
+	Stopping      bool `protobuf:"varint,35,opt,name=stopping,proto3" json:"stopping,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HeartbeatRequest) Reset() {
@@ -353,6 +364,81 @@ func (x *HeartbeatRequest) GetWrongAddresses() []*WrongAddress {
 	return nil
 }
 
+func (x *HeartbeatRequest) GetLeaseFreeWrites() bool {
+	if x != nil {
+		return x.LeaseFreeWrites
+	}
+	return false
+}
+
+func (x *HeartbeatRequest) GetLeasePolicyTableIds() []uint64 {
+	if x != nil {
+		return x.LeasePolicyTableIds
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetStopping() bool {
+	if x != nil {
+		return x.Stopping
+	}
+	return false
+}
+
+// LeasePolicy says whether the writes to a table need a lease. It never changes.
+type LeasePolicy struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	TableId uint64                 `protobuf:"varint,1,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
+	// Only in-sync replicas are elected, so a write that they all have stored needs no lease.
+	LeaseFree     bool `protobuf:"varint,2,opt,name=lease_free,json=leaseFree,proto3" json:"lease_free,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeasePolicy) Reset() {
+	*x = LeasePolicy{}
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeasePolicy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeasePolicy) ProtoMessage() {}
+
+func (x *LeasePolicy) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeasePolicy.ProtoReflect.Descriptor instead.
+func (*LeasePolicy) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *LeasePolicy) GetTableId() uint64 {
+	if x != nil {
+		return x.TableId
+	}
+	return 0
+}
+
+func (x *LeasePolicy) GetLeaseFree() bool {
+	if x != nil {
+		return x.LeaseFree
+	}
+	return false
+}
+
 // WrongAddress says that a request for a datanode was refused with WRONG_NODE.
 type WrongAddress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -366,7 +452,7 @@ type WrongAddress struct {
 
 func (x *WrongAddress) Reset() {
 	*x = WrongAddress{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[1]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -378,7 +464,7 @@ func (x *WrongAddress) String() string {
 func (*WrongAddress) ProtoMessage() {}
 
 func (x *WrongAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[1]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -391,7 +477,7 @@ func (x *WrongAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrongAddress.ProtoReflect.Descriptor instead.
 func (*WrongAddress) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{1}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *WrongAddress) GetPeer() *Peer {
@@ -420,7 +506,7 @@ type DescribeTable struct {
 
 func (x *DescribeTable) Reset() {
 	*x = DescribeTable{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[2]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -432,7 +518,7 @@ func (x *DescribeTable) String() string {
 func (*DescribeTable) ProtoMessage() {}
 
 func (x *DescribeTable) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[2]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -445,7 +531,7 @@ func (x *DescribeTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeTable.ProtoReflect.Descriptor instead.
 func (*DescribeTable) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{2}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *DescribeTable) GetTableId() uint64 {
@@ -475,7 +561,7 @@ type TableDescription struct {
 
 func (x *TableDescription) Reset() {
 	*x = TableDescription{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[3]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -487,7 +573,7 @@ func (x *TableDescription) String() string {
 func (*TableDescription) ProtoMessage() {}
 
 func (x *TableDescription) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[3]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -500,7 +586,7 @@ func (x *TableDescription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableDescription.ProtoReflect.Descriptor instead.
 func (*TableDescription) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{3}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TableDescription) GetTableId() uint64 {
@@ -542,7 +628,7 @@ type ReplicaDescription struct {
 
 func (x *ReplicaDescription) Reset() {
 	*x = ReplicaDescription{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[4]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -554,7 +640,7 @@ func (x *ReplicaDescription) String() string {
 func (*ReplicaDescription) ProtoMessage() {}
 
 func (x *ReplicaDescription) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[4]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -567,7 +653,7 @@ func (x *ReplicaDescription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaDescription.ProtoReflect.Descriptor instead.
 func (*ReplicaDescription) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReplicaDescription) GetReplicaId() uint64 {
@@ -615,7 +701,7 @@ type GroupReport struct {
 
 func (x *GroupReport) Reset() {
 	*x = GroupReport{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[5]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -627,7 +713,7 @@ func (x *GroupReport) String() string {
 func (*GroupReport) ProtoMessage() {}
 
 func (x *GroupReport) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[5]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -640,7 +726,7 @@ func (x *GroupReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupReport.ProtoReflect.Descriptor instead.
 func (*GroupReport) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GroupReport) GetEpoch() uint64 {
@@ -695,7 +781,7 @@ type GroupStatus struct {
 
 func (x *GroupStatus) Reset() {
 	*x = GroupStatus{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[6]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -707,7 +793,7 @@ func (x *GroupStatus) String() string {
 func (*GroupStatus) ProtoMessage() {}
 
 func (x *GroupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[6]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -720,7 +806,7 @@ func (x *GroupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatus.ProtoReflect.Descriptor instead.
 func (*GroupStatus) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GroupStatus) GetName() string {
@@ -785,7 +871,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[7]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -797,7 +883,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[7]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -810,7 +896,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GroupMember) GetPeer() *Peer {
@@ -838,7 +924,7 @@ type ReplicaRef struct {
 
 func (x *ReplicaRef) Reset() {
 	*x = ReplicaRef{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[8]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -850,7 +936,7 @@ func (x *ReplicaRef) String() string {
 func (*ReplicaRef) ProtoMessage() {}
 
 func (x *ReplicaRef) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[8]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -863,7 +949,7 @@ func (x *ReplicaRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaRef.ProtoReflect.Descriptor instead.
 func (*ReplicaRef) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReplicaRef) GetRegionId() uint64 {
@@ -897,7 +983,7 @@ type InSyncChange struct {
 
 func (x *InSyncChange) Reset() {
 	*x = InSyncChange{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[9]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -909,7 +995,7 @@ func (x *InSyncChange) String() string {
 func (*InSyncChange) ProtoMessage() {}
 
 func (x *InSyncChange) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[9]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -922,7 +1008,7 @@ func (x *InSyncChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InSyncChange.ProtoReflect.Descriptor instead.
 func (*InSyncChange) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *InSyncChange) GetRegionId() uint64 {
@@ -977,7 +1063,7 @@ type InSyncResult struct {
 
 func (x *InSyncResult) Reset() {
 	*x = InSyncResult{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[10]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -989,7 +1075,7 @@ func (x *InSyncResult) String() string {
 func (*InSyncResult) ProtoMessage() {}
 
 func (x *InSyncResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[10]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1002,7 +1088,7 @@ func (x *InSyncResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InSyncResult.ProtoReflect.Descriptor instead.
 func (*InSyncResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *InSyncResult) GetRegionId() uint64 {
@@ -1058,7 +1144,7 @@ type TimeInterval struct {
 
 func (x *TimeInterval) Reset() {
 	*x = TimeInterval{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[11]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1070,7 +1156,7 @@ func (x *TimeInterval) String() string {
 func (*TimeInterval) ProtoMessage() {}
 
 func (x *TimeInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[11]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1083,7 +1169,7 @@ func (x *TimeInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeInterval.ProtoReflect.Descriptor instead.
 func (*TimeInterval) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TimeInterval) GetStartTimestampMillis() uint64 {
@@ -1137,7 +1223,7 @@ type NodeStat struct {
 
 func (x *NodeStat) Reset() {
 	*x = NodeStat{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[12]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1149,7 +1235,7 @@ func (x *NodeStat) String() string {
 func (*NodeStat) ProtoMessage() {}
 
 func (x *NodeStat) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[12]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1162,7 +1248,7 @@ func (x *NodeStat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStat.ProtoReflect.Descriptor instead.
 func (*NodeStat) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *NodeStat) GetRcus() uint64 {
@@ -1300,7 +1386,7 @@ type RegionStat struct {
 
 func (x *RegionStat) Reset() {
 	*x = RegionStat{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[13]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1312,7 +1398,7 @@ func (x *RegionStat) String() string {
 func (*RegionStat) ProtoMessage() {}
 
 func (x *RegionStat) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[13]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1325,7 +1411,7 @@ func (x *RegionStat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionStat.ProtoReflect.Descriptor instead.
 func (*RegionStat) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RegionStat) GetRegionId() uint64 {
@@ -1465,7 +1551,7 @@ type ReplicaState struct {
 
 func (x *ReplicaState) Reset() {
 	*x = ReplicaState{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[14]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1477,7 +1563,7 @@ func (x *ReplicaState) String() string {
 func (*ReplicaState) ProtoMessage() {}
 
 func (x *ReplicaState) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[14]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1490,7 +1576,7 @@ func (x *ReplicaState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaState.ProtoReflect.Descriptor instead.
 func (*ReplicaState) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReplicaState) GetReplicaId() uint64 {
@@ -1543,7 +1629,7 @@ type ReplicaStat struct {
 
 func (x *ReplicaStat) Reset() {
 	*x = ReplicaStat{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[15]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1555,7 +1641,7 @@ func (x *ReplicaStat) String() string {
 func (*ReplicaStat) ProtoMessage() {}
 
 func (x *ReplicaStat) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[15]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1568,7 +1654,7 @@ func (x *ReplicaStat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStat.ProtoReflect.Descriptor instead.
 func (*ReplicaStat) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReplicaStat) GetPeer() *Peer {
@@ -1635,7 +1721,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[16]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1647,7 +1733,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[16]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1660,7 +1746,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *NodeInfo) GetRole() NodeRole {
@@ -1744,7 +1830,7 @@ type Capacity struct {
 
 func (x *Capacity) Reset() {
 	*x = Capacity{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[17]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1756,7 +1842,7 @@ func (x *Capacity) String() string {
 func (*Capacity) ProtoMessage() {}
 
 func (x *Capacity) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[17]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1769,7 +1855,7 @@ func (x *Capacity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capacity.ProtoReflect.Descriptor instead.
 func (*Capacity) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Capacity) GetRcusPerSecond() uint64 {
@@ -1827,7 +1913,7 @@ type InstructionReply struct {
 
 func (x *InstructionReply) Reset() {
 	*x = InstructionReply{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[18]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1839,7 +1925,7 @@ func (x *InstructionReply) String() string {
 func (*InstructionReply) ProtoMessage() {}
 
 func (x *InstructionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[18]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1852,7 +1938,7 @@ func (x *InstructionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstructionReply.ProtoReflect.Descriptor instead.
 func (*InstructionReply) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *InstructionReply) GetRegionId() uint64 {
@@ -1892,8 +1978,8 @@ type HeartbeatResponse struct {
 	// request `sequence`. The lease covers the replicas that the node has reported as region leaders
 	// up to that request, except those in ungranted.
 	LeaseMs uint64 `protobuf:"varint,23,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
-	// Digest of the replicas that metasrv compared with the state. The lease is valid only if the
-	// request had the same digest.
+	// Digest of the replicas that metasrv compared with the state. If the request had a digest, the
+	// lease is valid only if both are equal.
 	Digest *uint64 `protobuf:"fixed64,24,opt,name=digest,proto3,oneof" json:"digest,omitempty"`
 	// Replicas that were reported as region leaders, but have no lease.
 	Ungranted []*ReplicaRef `protobuf:"bytes,25,rep,name=ungranted,proto3" json:"ungranted,omitempty"`
@@ -1908,13 +1994,19 @@ type HeartbeatResponse struct {
 	// no limit. Each response replaces the previous limit. The limit doesn't apply to the writes of
 	// clients, to their replication, or to followers that catch up.
 	CopyBytesPerSecond uint64 `protobuf:"varint,30,opt,name=copy_bytes_per_second,json=copyBytesPerSecond,proto3" json:"copy_bytes_per_second,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Responds to lease_policy_table_ids. Ask again for tables that are left out.
+	LeasePolicies []*LeasePolicy `protobuf:"bytes,31,rep,name=lease_policies,json=leasePolicies,proto3" json:"lease_policies,omitempty"`
+	// The node is stopping, and should wait, because metasrv is still handing its regions over.
+	HandingOver bool `protobuf:"varint,32,opt,name=handing_over,json=handingOver,proto3" json:"handing_over,omitempty"`
+	// A mistake in the request (human-readable), which the health status names too.
+	ProtocolError string `protobuf:"bytes,33,opt,name=protocol_error,json=protocolError,proto3" json:"protocol_error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[19]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1926,7 +2018,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[19]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1939,7 +2031,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *HeartbeatResponse) GetHeader() *ResponseHeader {
@@ -2033,6 +2125,27 @@ func (x *HeartbeatResponse) GetCopyBytesPerSecond() uint64 {
 	return 0
 }
 
+func (x *HeartbeatResponse) GetLeasePolicies() []*LeasePolicy {
+	if x != nil {
+		return x.LeasePolicies
+	}
+	return nil
+}
+
+func (x *HeartbeatResponse) GetHandingOver() bool {
+	if x != nil {
+		return x.HandingOver
+	}
+	return false
+}
+
+func (x *HeartbeatResponse) GetProtocolError() string {
+	if x != nil {
+		return x.ProtocolError
+	}
+	return ""
+}
+
 // Instruction tells a node to change a replica. It follows from the replicated state, and is
 // repeated until the node's reports show its effect. Executing it twice does no harm. A node
 // refuses an instruction that names another replica id, or a lower leader_epoch and conf_version
@@ -2057,7 +2170,7 @@ type Instruction struct {
 
 func (x *Instruction) Reset() {
 	*x = Instruction{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[20]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2069,7 +2182,7 @@ func (x *Instruction) String() string {
 func (*Instruction) ProtoMessage() {}
 
 func (x *Instruction) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[20]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2082,7 +2195,7 @@ func (x *Instruction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Instruction.ProtoReflect.Descriptor instead.
 func (*Instruction) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{20}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Instruction) GetInstruction() isInstruction_Instruction {
@@ -2245,7 +2358,7 @@ type RegionConfig struct {
 
 func (x *RegionConfig) Reset() {
 	*x = RegionConfig{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[21]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2257,7 +2370,7 @@ func (x *RegionConfig) String() string {
 func (*RegionConfig) ProtoMessage() {}
 
 func (x *RegionConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[21]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2270,7 +2383,7 @@ func (x *RegionConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionConfig.ProtoReflect.Descriptor instead.
 func (*RegionConfig) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{21}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RegionConfig) GetRegionId() uint64 {
@@ -2324,7 +2437,7 @@ type ReplicaConfig struct {
 
 func (x *ReplicaConfig) Reset() {
 	*x = ReplicaConfig{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[22]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2336,7 +2449,7 @@ func (x *ReplicaConfig) String() string {
 func (*ReplicaConfig) ProtoMessage() {}
 
 func (x *ReplicaConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[22]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2349,7 +2462,7 @@ func (x *ReplicaConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaConfig.ProtoReflect.Descriptor instead.
 func (*ReplicaConfig) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{22}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReplicaConfig) GetReplicaId() uint64 {
@@ -2392,7 +2505,7 @@ type OpenRegion struct {
 
 func (x *OpenRegion) Reset() {
 	*x = OpenRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[23]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2404,7 +2517,7 @@ func (x *OpenRegion) String() string {
 func (*OpenRegion) ProtoMessage() {}
 
 func (x *OpenRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[23]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2417,7 +2530,7 @@ func (x *OpenRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRegion.ProtoReflect.Descriptor instead.
 func (*OpenRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{23}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *OpenRegion) GetReplicaId() uint64 {
@@ -2448,7 +2561,7 @@ type CloseRegion struct {
 
 func (x *CloseRegion) Reset() {
 	*x = CloseRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[24]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2460,7 +2573,7 @@ func (x *CloseRegion) String() string {
 func (*CloseRegion) ProtoMessage() {}
 
 func (x *CloseRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[24]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2473,7 +2586,7 @@ func (x *CloseRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseRegion.ProtoReflect.Descriptor instead.
 func (*CloseRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{24}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CloseRegion) GetRegionId() uint64 {
@@ -2517,7 +2630,7 @@ type PromoteRegion struct {
 
 func (x *PromoteRegion) Reset() {
 	*x = PromoteRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[25]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2529,7 +2642,7 @@ func (x *PromoteRegion) String() string {
 func (*PromoteRegion) ProtoMessage() {}
 
 func (x *PromoteRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[25]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2542,7 +2655,7 @@ func (x *PromoteRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteRegion.ProtoReflect.Descriptor instead.
 func (*PromoteRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{25}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PromoteRegion) GetReplicaId() uint64 {
@@ -2573,7 +2686,7 @@ type DemoteRegion struct {
 
 func (x *DemoteRegion) Reset() {
 	*x = DemoteRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[26]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2585,7 +2698,7 @@ func (x *DemoteRegion) String() string {
 func (*DemoteRegion) ProtoMessage() {}
 
 func (x *DemoteRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[26]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2598,7 +2711,7 @@ func (x *DemoteRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteRegion.ProtoReflect.Descriptor instead.
 func (*DemoteRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DemoteRegion) GetReplicaId() uint64 {
@@ -2636,7 +2749,7 @@ type FlushRegion struct {
 
 func (x *FlushRegion) Reset() {
 	*x = FlushRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[27]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2648,7 +2761,7 @@ func (x *FlushRegion) String() string {
 func (*FlushRegion) ProtoMessage() {}
 
 func (x *FlushRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[27]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2661,7 +2774,7 @@ func (x *FlushRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlushRegion.ProtoReflect.Descriptor instead.
 func (*FlushRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{27}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *FlushRegion) GetRegionId() uint64 {
@@ -2704,7 +2817,7 @@ type CatchUpRegion struct {
 
 func (x *CatchUpRegion) Reset() {
 	*x = CatchUpRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[28]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2716,7 +2829,7 @@ func (x *CatchUpRegion) String() string {
 func (*CatchUpRegion) ProtoMessage() {}
 
 func (x *CatchUpRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[28]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2729,7 +2842,7 @@ func (x *CatchUpRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatchUpRegion.ProtoReflect.Descriptor instead.
 func (*CatchUpRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{28}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CatchUpRegion) GetReplicaId() uint64 {
@@ -2759,7 +2872,7 @@ type AddLearner struct {
 
 func (x *AddLearner) Reset() {
 	*x = AddLearner{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[29]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2771,7 +2884,7 @@ func (x *AddLearner) String() string {
 func (*AddLearner) ProtoMessage() {}
 
 func (x *AddLearner) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[29]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2784,7 +2897,7 @@ func (x *AddLearner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLearner.ProtoReflect.Descriptor instead.
 func (*AddLearner) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{29}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AddLearner) GetReplicaId() uint64 {
@@ -2826,7 +2939,7 @@ type InvalidateCaches struct {
 
 func (x *InvalidateCaches) Reset() {
 	*x = InvalidateCaches{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[30]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2838,7 +2951,7 @@ func (x *InvalidateCaches) String() string {
 func (*InvalidateCaches) ProtoMessage() {}
 
 func (x *InvalidateCaches) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[30]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2851,7 +2964,7 @@ func (x *InvalidateCaches) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidateCaches.ProtoReflect.Descriptor instead.
 func (*InvalidateCaches) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{30}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *InvalidateCaches) GetTableIds() []uint64 {
@@ -2877,7 +2990,7 @@ type DropRegion struct {
 
 func (x *DropRegion) Reset() {
 	*x = DropRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[31]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2889,7 +3002,7 @@ func (x *DropRegion) String() string {
 func (*DropRegion) ProtoMessage() {}
 
 func (x *DropRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[31]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2902,7 +3015,7 @@ func (x *DropRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropRegion.ProtoReflect.Descriptor instead.
 func (*DropRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{31}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *DropRegion) GetRegionId() uint64 {
@@ -2949,7 +3062,7 @@ type AskLeaderRequest struct {
 
 func (x *AskLeaderRequest) Reset() {
 	*x = AskLeaderRequest{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[32]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2961,7 +3074,7 @@ func (x *AskLeaderRequest) String() string {
 func (*AskLeaderRequest) ProtoMessage() {}
 
 func (x *AskLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[32]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2974,7 +3087,7 @@ func (x *AskLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskLeaderRequest.ProtoReflect.Descriptor instead.
 func (*AskLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{32}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AskLeaderRequest) GetHeader() *RequestHeader {
@@ -2996,7 +3109,7 @@ type AskLeaderResponse struct {
 
 func (x *AskLeaderResponse) Reset() {
 	*x = AskLeaderResponse{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[33]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3008,7 +3121,7 @@ func (x *AskLeaderResponse) String() string {
 func (*AskLeaderResponse) ProtoMessage() {}
 
 func (x *AskLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[33]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3021,7 +3134,7 @@ func (x *AskLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskLeaderResponse.ProtoReflect.Descriptor instead.
 func (*AskLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{33}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AskLeaderResponse) GetHeader() *ResponseHeader {
@@ -3043,7 +3156,7 @@ var File_metasrv_v1_heartbeat_proto protoreflect.FileDescriptor
 const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"\x1ametasrv/v1/heartbeat.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\xf5\a\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\xf2\b\n" +
 	"\x10HeartbeatRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12$\n" +
 	"\x04peer\x18\x02 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12\x1b\n" +
@@ -3065,8 +3178,15 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x0elease_sequence\x18\x1d \x01(\x04R\rleaseSequence\x12\x1c\n" +
 	"\tdescribes\x18\x1e \x01(\bR\tdescribes\x12@\n" +
 	"\fdescriptions\x18\x1f \x03(\v2\x1c.metasrv.v1.TableDescriptionR\fdescriptions\x12A\n" +
-	"\x0fwrong_addresses\x18  \x03(\v2\x18.metasrv.v1.WrongAddressR\x0ewrongAddressesB\t\n" +
-	"\a_digest\"J\n" +
+	"\x0fwrong_addresses\x18  \x03(\v2\x18.metasrv.v1.WrongAddressR\x0ewrongAddresses\x12*\n" +
+	"\x11lease_free_writes\x18! \x01(\bR\x0fleaseFreeWrites\x123\n" +
+	"\x16lease_policy_table_ids\x18\" \x03(\x04R\x13leasePolicyTableIds\x12\x1a\n" +
+	"\bstopping\x18# \x01(\bR\bstoppingB\t\n" +
+	"\a_digest\"G\n" +
+	"\vLeasePolicy\x12\x19\n" +
+	"\btable_id\x18\x01 \x01(\x04R\atableId\x12\x1d\n" +
+	"\n" +
+	"lease_free\x18\x02 \x01(\bR\tleaseFree\"J\n" +
 	"\fWrongAddress\x12$\n" +
 	"\x04peer\x18\x01 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\"J\n" +
@@ -3215,7 +3335,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\xd5\x04\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\xdf\x05\n" +
 	"\x11HeartbeatResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x18\n" +
 	"\apayload\x18\x02 \x03(\fR\apayload\x12\x1a\n" +
@@ -3229,7 +3349,10 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x0fin_sync_results\x18\x1b \x03(\v2\x18.metasrv.v1.InSyncResultR\rinSyncResults\x12-\n" +
 	"\x05group\x18\x1c \x01(\v2\x17.metasrv.v1.GroupStatusR\x05group\x125\n" +
 	"\bdescribe\x18\x1d \x03(\v2\x19.metasrv.v1.DescribeTableR\bdescribe\x121\n" +
-	"\x15copy_bytes_per_second\x18\x1e \x01(\x04R\x12copyBytesPerSecondB\t\n" +
+	"\x15copy_bytes_per_second\x18\x1e \x01(\x04R\x12copyBytesPerSecond\x12>\n" +
+	"\x0elease_policies\x18\x1f \x03(\v2\x17.metasrv.v1.LeasePolicyR\rleasePolicies\x12!\n" +
+	"\fhanding_over\x18  \x01(\bR\vhandingOver\x12%\n" +
+	"\x0eprotocol_error\x18! \x01(\tR\rprotocolErrorB\t\n" +
 	"\a_digest\"\xe0\x04\n" +
 	"\vInstruction\x129\n" +
 	"\vdrop_region\x18\x01 \x01(\v2\x16.metasrv.v1.DropRegionH\x00R\n" +
@@ -3336,121 +3459,123 @@ func file_metasrv_v1_heartbeat_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_heartbeat_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_metasrv_v1_heartbeat_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_metasrv_v1_heartbeat_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_metasrv_v1_heartbeat_proto_goTypes = []any{
 	(ReplicaRole)(0),           // 0: metasrv.v1.ReplicaRole
 	(NodeRole)(0),              // 1: metasrv.v1.NodeRole
 	(*HeartbeatRequest)(nil),   // 2: metasrv.v1.HeartbeatRequest
-	(*WrongAddress)(nil),       // 3: metasrv.v1.WrongAddress
-	(*DescribeTable)(nil),      // 4: metasrv.v1.DescribeTable
-	(*TableDescription)(nil),   // 5: metasrv.v1.TableDescription
-	(*ReplicaDescription)(nil), // 6: metasrv.v1.ReplicaDescription
-	(*GroupReport)(nil),        // 7: metasrv.v1.GroupReport
-	(*GroupStatus)(nil),        // 8: metasrv.v1.GroupStatus
-	(*GroupMember)(nil),        // 9: metasrv.v1.GroupMember
-	(*ReplicaRef)(nil),         // 10: metasrv.v1.ReplicaRef
-	(*InSyncChange)(nil),       // 11: metasrv.v1.InSyncChange
-	(*InSyncResult)(nil),       // 12: metasrv.v1.InSyncResult
-	(*TimeInterval)(nil),       // 13: metasrv.v1.TimeInterval
-	(*NodeStat)(nil),           // 14: metasrv.v1.NodeStat
-	(*RegionStat)(nil),         // 15: metasrv.v1.RegionStat
-	(*ReplicaState)(nil),       // 16: metasrv.v1.ReplicaState
-	(*ReplicaStat)(nil),        // 17: metasrv.v1.ReplicaStat
-	(*NodeInfo)(nil),           // 18: metasrv.v1.NodeInfo
-	(*Capacity)(nil),           // 19: metasrv.v1.Capacity
-	(*InstructionReply)(nil),   // 20: metasrv.v1.InstructionReply
-	(*HeartbeatResponse)(nil),  // 21: metasrv.v1.HeartbeatResponse
-	(*Instruction)(nil),        // 22: metasrv.v1.Instruction
-	(*RegionConfig)(nil),       // 23: metasrv.v1.RegionConfig
-	(*ReplicaConfig)(nil),      // 24: metasrv.v1.ReplicaConfig
-	(*OpenRegion)(nil),         // 25: metasrv.v1.OpenRegion
-	(*CloseRegion)(nil),        // 26: metasrv.v1.CloseRegion
-	(*PromoteRegion)(nil),      // 27: metasrv.v1.PromoteRegion
-	(*DemoteRegion)(nil),       // 28: metasrv.v1.DemoteRegion
-	(*FlushRegion)(nil),        // 29: metasrv.v1.FlushRegion
-	(*CatchUpRegion)(nil),      // 30: metasrv.v1.CatchUpRegion
-	(*AddLearner)(nil),         // 31: metasrv.v1.AddLearner
-	(*InvalidateCaches)(nil),   // 32: metasrv.v1.InvalidateCaches
-	(*DropRegion)(nil),         // 33: metasrv.v1.DropRegion
-	(*AskLeaderRequest)(nil),   // 34: metasrv.v1.AskLeaderRequest
-	(*AskLeaderResponse)(nil),  // 35: metasrv.v1.AskLeaderResponse
-	nil,                        // 36: metasrv.v1.NodeStat.AttrsEntry
-	nil,                        // 37: metasrv.v1.RegionStat.AttrsEntry
-	nil,                        // 38: metasrv.v1.NodeInfo.LabelsEntry
-	nil,                        // 39: metasrv.v1.NodeInfo.AttrsEntry
-	(*RequestHeader)(nil),      // 40: metasrv.v1.RequestHeader
-	(*Peer)(nil),               // 41: metasrv.v1.Peer
-	(*Table)(nil),              // 42: metasrv.v1.Table
-	(*TableName)(nil),          // 43: metasrv.v1.TableName
-	(*ResponseHeader)(nil),     // 44: metasrv.v1.ResponseHeader
-	(*Region)(nil),             // 45: metasrv.v1.Region
+	(*LeasePolicy)(nil),        // 3: metasrv.v1.LeasePolicy
+	(*WrongAddress)(nil),       // 4: metasrv.v1.WrongAddress
+	(*DescribeTable)(nil),      // 5: metasrv.v1.DescribeTable
+	(*TableDescription)(nil),   // 6: metasrv.v1.TableDescription
+	(*ReplicaDescription)(nil), // 7: metasrv.v1.ReplicaDescription
+	(*GroupReport)(nil),        // 8: metasrv.v1.GroupReport
+	(*GroupStatus)(nil),        // 9: metasrv.v1.GroupStatus
+	(*GroupMember)(nil),        // 10: metasrv.v1.GroupMember
+	(*ReplicaRef)(nil),         // 11: metasrv.v1.ReplicaRef
+	(*InSyncChange)(nil),       // 12: metasrv.v1.InSyncChange
+	(*InSyncResult)(nil),       // 13: metasrv.v1.InSyncResult
+	(*TimeInterval)(nil),       // 14: metasrv.v1.TimeInterval
+	(*NodeStat)(nil),           // 15: metasrv.v1.NodeStat
+	(*RegionStat)(nil),         // 16: metasrv.v1.RegionStat
+	(*ReplicaState)(nil),       // 17: metasrv.v1.ReplicaState
+	(*ReplicaStat)(nil),        // 18: metasrv.v1.ReplicaStat
+	(*NodeInfo)(nil),           // 19: metasrv.v1.NodeInfo
+	(*Capacity)(nil),           // 20: metasrv.v1.Capacity
+	(*InstructionReply)(nil),   // 21: metasrv.v1.InstructionReply
+	(*HeartbeatResponse)(nil),  // 22: metasrv.v1.HeartbeatResponse
+	(*Instruction)(nil),        // 23: metasrv.v1.Instruction
+	(*RegionConfig)(nil),       // 24: metasrv.v1.RegionConfig
+	(*ReplicaConfig)(nil),      // 25: metasrv.v1.ReplicaConfig
+	(*OpenRegion)(nil),         // 26: metasrv.v1.OpenRegion
+	(*CloseRegion)(nil),        // 27: metasrv.v1.CloseRegion
+	(*PromoteRegion)(nil),      // 28: metasrv.v1.PromoteRegion
+	(*DemoteRegion)(nil),       // 29: metasrv.v1.DemoteRegion
+	(*FlushRegion)(nil),        // 30: metasrv.v1.FlushRegion
+	(*CatchUpRegion)(nil),      // 31: metasrv.v1.CatchUpRegion
+	(*AddLearner)(nil),         // 32: metasrv.v1.AddLearner
+	(*InvalidateCaches)(nil),   // 33: metasrv.v1.InvalidateCaches
+	(*DropRegion)(nil),         // 34: metasrv.v1.DropRegion
+	(*AskLeaderRequest)(nil),   // 35: metasrv.v1.AskLeaderRequest
+	(*AskLeaderResponse)(nil),  // 36: metasrv.v1.AskLeaderResponse
+	nil,                        // 37: metasrv.v1.NodeStat.AttrsEntry
+	nil,                        // 38: metasrv.v1.RegionStat.AttrsEntry
+	nil,                        // 39: metasrv.v1.NodeInfo.LabelsEntry
+	nil,                        // 40: metasrv.v1.NodeInfo.AttrsEntry
+	(*RequestHeader)(nil),      // 41: metasrv.v1.RequestHeader
+	(*Peer)(nil),               // 42: metasrv.v1.Peer
+	(*Table)(nil),              // 43: metasrv.v1.Table
+	(*TableName)(nil),          // 44: metasrv.v1.TableName
+	(*ResponseHeader)(nil),     // 45: metasrv.v1.ResponseHeader
+	(*Region)(nil),             // 46: metasrv.v1.Region
 }
 var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
-	40, // 0: metasrv.v1.HeartbeatRequest.header:type_name -> metasrv.v1.RequestHeader
-	41, // 1: metasrv.v1.HeartbeatRequest.peer:type_name -> metasrv.v1.Peer
-	13, // 2: metasrv.v1.HeartbeatRequest.report_interval:type_name -> metasrv.v1.TimeInterval
-	14, // 3: metasrv.v1.HeartbeatRequest.node_stat:type_name -> metasrv.v1.NodeStat
-	15, // 4: metasrv.v1.HeartbeatRequest.region_stats:type_name -> metasrv.v1.RegionStat
-	17, // 5: metasrv.v1.HeartbeatRequest.replica_stats:type_name -> metasrv.v1.ReplicaStat
-	18, // 6: metasrv.v1.HeartbeatRequest.node:type_name -> metasrv.v1.NodeInfo
-	20, // 7: metasrv.v1.HeartbeatRequest.instruction_replies:type_name -> metasrv.v1.InstructionReply
-	10, // 8: metasrv.v1.HeartbeatRequest.removed_replicas:type_name -> metasrv.v1.ReplicaRef
-	11, // 9: metasrv.v1.HeartbeatRequest.in_sync_changes:type_name -> metasrv.v1.InSyncChange
-	7,  // 10: metasrv.v1.HeartbeatRequest.group:type_name -> metasrv.v1.GroupReport
-	5,  // 11: metasrv.v1.HeartbeatRequest.descriptions:type_name -> metasrv.v1.TableDescription
-	3,  // 12: metasrv.v1.HeartbeatRequest.wrong_addresses:type_name -> metasrv.v1.WrongAddress
-	41, // 13: metasrv.v1.WrongAddress.peer:type_name -> metasrv.v1.Peer
-	42, // 14: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
-	6,  // 15: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
-	23, // 16: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
-	41, // 17: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
-	9,  // 18: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
-	41, // 19: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
-	36, // 20: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
-	43, // 21: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
+	41, // 0: metasrv.v1.HeartbeatRequest.header:type_name -> metasrv.v1.RequestHeader
+	42, // 1: metasrv.v1.HeartbeatRequest.peer:type_name -> metasrv.v1.Peer
+	14, // 2: metasrv.v1.HeartbeatRequest.report_interval:type_name -> metasrv.v1.TimeInterval
+	15, // 3: metasrv.v1.HeartbeatRequest.node_stat:type_name -> metasrv.v1.NodeStat
+	16, // 4: metasrv.v1.HeartbeatRequest.region_stats:type_name -> metasrv.v1.RegionStat
+	18, // 5: metasrv.v1.HeartbeatRequest.replica_stats:type_name -> metasrv.v1.ReplicaStat
+	19, // 6: metasrv.v1.HeartbeatRequest.node:type_name -> metasrv.v1.NodeInfo
+	21, // 7: metasrv.v1.HeartbeatRequest.instruction_replies:type_name -> metasrv.v1.InstructionReply
+	11, // 8: metasrv.v1.HeartbeatRequest.removed_replicas:type_name -> metasrv.v1.ReplicaRef
+	12, // 9: metasrv.v1.HeartbeatRequest.in_sync_changes:type_name -> metasrv.v1.InSyncChange
+	8,  // 10: metasrv.v1.HeartbeatRequest.group:type_name -> metasrv.v1.GroupReport
+	6,  // 11: metasrv.v1.HeartbeatRequest.descriptions:type_name -> metasrv.v1.TableDescription
+	4,  // 12: metasrv.v1.HeartbeatRequest.wrong_addresses:type_name -> metasrv.v1.WrongAddress
+	42, // 13: metasrv.v1.WrongAddress.peer:type_name -> metasrv.v1.Peer
+	43, // 14: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
+	7,  // 15: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
+	24, // 16: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
+	42, // 17: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
+	10, // 18: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
+	42, // 19: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
+	37, // 20: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
+	44, // 21: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
 	0,  // 22: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
-	16, // 23: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
-	37, // 24: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
-	41, // 25: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
+	17, // 23: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
+	38, // 24: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
+	42, // 25: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
 	1,  // 26: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
-	38, // 27: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
-	39, // 28: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
-	19, // 29: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
-	44, // 30: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
-	10, // 31: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
-	12, // 32: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
-	8,  // 33: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
-	4,  // 34: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
-	33, // 35: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
-	25, // 36: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
-	26, // 37: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
-	27, // 38: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
-	28, // 39: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
-	29, // 40: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
-	30, // 41: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
-	31, // 42: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
-	32, // 43: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
-	24, // 44: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
-	41, // 45: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
-	23, // 46: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
-	23, // 47: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	23, // 48: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	23, // 49: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
-	23, // 50: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
-	42, // 51: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
-	45, // 52: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
-	40, // 53: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
-	44, // 54: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
-	41, // 55: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
-	2,  // 56: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
-	34, // 57: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
-	21, // 58: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
-	35, // 59: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
-	58, // [58:60] is the sub-list for method output_type
-	56, // [56:58] is the sub-list for method input_type
-	56, // [56:56] is the sub-list for extension type_name
-	56, // [56:56] is the sub-list for extension extendee
-	0,  // [0:56] is the sub-list for field type_name
+	39, // 27: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
+	40, // 28: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
+	20, // 29: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
+	45, // 30: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
+	11, // 31: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
+	13, // 32: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
+	9,  // 33: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
+	5,  // 34: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
+	3,  // 35: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
+	34, // 36: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
+	26, // 37: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
+	27, // 38: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
+	28, // 39: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
+	29, // 40: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
+	30, // 41: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
+	31, // 42: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
+	32, // 43: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
+	33, // 44: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
+	25, // 45: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
+	42, // 46: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
+	24, // 47: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 48: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 49: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 50: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 51: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
+	43, // 52: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
+	46, // 53: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
+	41, // 54: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
+	45, // 55: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
+	42, // 56: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
+	2,  // 57: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
+	35, // 58: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
+	22, // 59: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
+	36, // 60: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
+	59, // [59:61] is the sub-list for method output_type
+	57, // [57:59] is the sub-list for method input_type
+	57, // [57:57] is the sub-list for extension type_name
+	57, // [57:57] is the sub-list for extension extendee
+	0,  // [0:57] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_heartbeat_proto_init() }
@@ -3462,8 +3587,8 @@ func file_metasrv_v1_heartbeat_proto_init() {
 	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_table_proto_init()
 	file_metasrv_v1_heartbeat_proto_msgTypes[0].OneofWrappers = []any{}
-	file_metasrv_v1_heartbeat_proto_msgTypes[19].OneofWrappers = []any{}
-	file_metasrv_v1_heartbeat_proto_msgTypes[20].OneofWrappers = []any{
+	file_metasrv_v1_heartbeat_proto_msgTypes[20].OneofWrappers = []any{}
+	file_metasrv_v1_heartbeat_proto_msgTypes[21].OneofWrappers = []any{
 		(*Instruction_DropRegion)(nil),
 		(*Instruction_OpenRegion)(nil),
 		(*Instruction_CloseRegion)(nil),
@@ -3480,7 +3605,7 @@ func file_metasrv_v1_heartbeat_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_heartbeat_proto_rawDesc), len(file_metasrv_v1_heartbeat_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   38,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/config"
+	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/health"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
@@ -102,6 +103,10 @@ func (m *Monitor) clusterProblems(t *member.Term, status raftfsm.Status) (proble
 	}
 	if addr, nodes := t.Tracker.SharedAddress(view, time.Now()); addr != "" {
 		problems = append(problems, health.NodesShareAddress(nodes, addr).ToProto(health.KindSharedAddress, ""))
+	}
+	nodes, _ := t.Tracker.Nodes(view, time.Now()) // the list of nodes reports the error
+	if nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.ProtocolError == "" }); len(nodes) > 0 {
+		problems = append(problems, health.NodeBreaksProtocol(nodes[0].ID, nodes[0].ProtocolError, len(nodes)-1).ToProto(health.KindProtocolError, ""))
 	}
 	if all := t.Tracker.WrongAddresses(view, time.Now()); len(all) > 0 {
 		w := all[0]

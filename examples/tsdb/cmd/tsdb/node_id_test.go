@@ -44,7 +44,7 @@ func TestNodeIDIsTaken(t *testing.T) {
 		t.Fatal(err)
 	}
 	second, copied := startFrontend("second frontend", addrs[2]), startDatanode("copied datanode", addrs[3], clone)
-	const refusal = "another process runs as node %d, at %s. Start this process with a --node-id of its own"
+	const refusal = "another process runs as node %d, at %s. Start this process with a node id of its own"
 	expectExit(t, second, fmt.Sprintf(refusal, frontendID, addrs[0]))
 	expectExit(t, copied, fmt.Sprintf(refusal, datanodeID, addrs[1]))
 	for _, p := range []*proc.Process{first, original} {

@@ -1,0 +1,83 @@
+package heartbeat
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// maxRequestsWithoutLease is the number of requests after which a node must have taken a lease.
+const maxRequestsWithoutLease = 100
+
+// protocolError describes a mistake in a heartbeat, or returns "". Earlier releases accept such
+// heartbeats, so the health status names them and the stream goes on.
+func (s *Session) protocolError(req *metasrvpb.HeartbeatRequest, b heartbeatSummary) string {
+	switch info := s.reportedInfo; {
+	case s.stream.legacy && (req.GetFullReport() || b.hasDigest):
+		return "the first request of its stream lacks the field node, so it gets no leases or instructions"
+	case info.GetKeepsLeases() && info.GetStorageUuid() == "":
+		return "it sets keeps_leases without storage_uuid, so it gets no leases, and its regions never fail over"
+	case !info.GetKeepsLeases() && (len(req.GetInSyncChanges()) > 0 || req.GetStopping() || req.GetLeaseFreeWrites()):
+		return "it sends in_sync_changes, stopping or lease_free_writes without keeps_leases, so they are ignored"
+	case !s.usesRegionLeases():
+		return ""
+	case b.sequence == 0 || b.duplicate:
+		return fmt.Sprintf("its sequence is %d, but must begin with 1 and rise with each request", b.sequence)
+	case req.GetLeaseSequence() >= b.sequence:
+		return "its lease_sequence names no earlier request of the stream"
+	case req.GetLeaseFreeWrites() && req.GetLeaseSequence() == 0 && b.sequence > maxRequestsWithoutLease && b.digestMatches:
+		return "it sets lease_free_writes, but never lease_sequence, so a restore would wait for it"
+	case req.GetFullReport() && !b.digestMatches:
+		return fmt.Sprintf("its digest is %#016x, but its full report has the digest %#016x, so it gets no leases", b.nodeDigest, b.digest)
+	case !req.GetFullReport() && !b.hasDigest && (req.NodeStat != nil || len(req.GetRegionStats()) > 0):
+		return "its report has neither full_report nor digest, so it gets no leases"
+	}
+	for _, c := range req.GetInSyncChanges() {
+		if c.GetLeaderEpoch() == 0 || c.GetConfVersion() == 0 || !slices.Contains(c.GetInSyncReplicaIds(), c.GetReplicaId()) {
+			return fmt.Sprintf("its in-sync change of region %s lacks leader_epoch, conf_version, or its own replica_id in the set", metasrv.RegionID(c.GetRegionId()))
+		}
+	}
+	for _, stat := range req.GetRegionStats() {
+		if field := missingField(stat); field != "" {
+			return fmt.Sprintf("its report of region %s lacks %s", metasrv.RegionID(stat.GetRegionId()), field)
+		}
+	}
+	return ""
+}
+
+// missingField returns a required field that stat lacks, or "". A replica that is not open yet may
+// have only its ids.
+func missingField(stat *metasrvpb.RegionStat) string {
+	hasRole := stat.GetRole() != metasrvpb.ReplicaRole_REPLICA_ROLE_UNSPECIFIED
+	switch {
+	case stat.GetRegionId() == 0:
+		return "region_id"
+	case stat.GetReplicaId() == 0:
+		return "replica_id"
+	case !hasRole && stat.GetLeaderEpoch() != 0:
+		return "role"
+	case hasRole && stat.GetLeaderEpoch() == 0:
+		return "leader_epoch"
+	case hasRole && stat.GetConfVersion() == 0:
+		return "conf_version"
+	case stat.GetLogSequence() > 0 && stat.GetLogEpoch() == 0:
+		return "log_epoch"
+	}
+	return ""
+}
+
+// recordProtocolError keeps the mistake of a heartbeat until the node sends a correct full report.
+func (s *Session) recordProtocolError(req *metasrvpb.HeartbeatRequest, b heartbeatSummary) {
+	mistake := s.protocolError(req, b)
+	if s.mistake = mistake; mistake != "" {
+		s.cfg.Tracker.warnings.warn(s.log, "node breaks the heartbeat protocol", slog.String("error", mistake))
+	} else if !req.GetFullReport() {
+		return
+	}
+	s.stream.node.mu.Lock()
+	defer s.stream.node.mu.Unlock()
+	s.stream.node.protocolError = mistake
+}

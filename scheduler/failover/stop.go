@@ -1,0 +1,199 @@
+package failover
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/control"
+	"github.com/metasrv/metasrv/scheduler/observed"
+)
+
+const (
+	// maxHandovers limits the regions of stopping nodes that are between two leaders at once. More
+	// would queue up at the disks of the successors, while their writes wait.
+	maxHandovers = 32
+	// maxDepartures limits the in-sync sets that are shrinking at once, for the same reason.
+	maxDepartures = 64
+)
+
+// stopPlan has the next steps for the datanodes that have announced an orderly stop.
+type stopPlan struct {
+	*planner
+	stopping  map[metasrv.NodeID]bool
+	elections []plannedElection
+	// promotions counts the elections of the last second whose leaders have not begun.
+	promotions int
+	// departures take followers out of in-sync sets. departing counts the earlier ones that their
+	// region leaders have not stored yet.
+	departures []*storagepb.RegionChange
+	departing  int
+	// withheld has the regions whose leases stay withheld after this round, with their nodes.
+	withheld map[metasrv.RegionID]metasrv.NodeID
+}
+
+// relieveStoppingNodes moves the region leaders off stopping datanodes, and takes their followers
+// out of the in-sync sets. It reports whether a node is waiting for that.
+//
+// Only the elections and the sets are committed. So an interrupted stop leaves nothing to undo, and
+// regions that a procedure has locked are handed over too.
+func (f *Loop) relieveStoppingNodes(ctx context.Context, now time.Time) (busy bool, err error) {
+	s := &stopPlan{stopping: f.Tracker.StoppingNodes(now), withheld: map[metasrv.RegionID]metasrv.NodeID{}}
+	defer func() {
+		for region, node := range f.handovers {
+			if s.withheld[region] != node && ctx.Err() == nil { // see allowLeasesAfterElection
+				f.Tracker.ResumeRegionLease(node, region)
+				delete(f.handovers, region)
+			}
+		}
+	}()
+	for _, node := range slices.Sorted(maps.Keys(s.stopping)) {
+		if s.stopping[node] {
+			continue
+		}
+		if s.planner == nil {
+			if s.planner, err = f.newPlanner(ctx, f.View(), now); err != nil {
+				return false, err
+			}
+			for _, l := range f.pending {
+				if l.leadingSince.IsZero() && l.deadline.Sub(now) > pendingLeaderTimeout-time.Second {
+					s.promotions++
+				}
+			}
+		}
+		waits, err := f.planStop(s, node)
+		if err != nil {
+			return false, err
+		}
+		if busy = busy || waits; !waits {
+			f.Log.Info("a stopping datanode has nothing more to hand over", "node_id", uint64(node))
+			f.Tracker.AllowStop(node)
+		}
+	}
+	return busy, f.commitStopPlan(ctx, s)
+}
+
+// planStop adds the next steps for node to s, and reports whether the node should wait.
+func (f *Loop) planStop(s *stopPlan, node metasrv.NodeID) (waits bool, err error) {
+	if control.Quarantined(s.View) {
+		return false, nil
+	}
+	for _, report := range f.Tracker.AppendRegions(nil, node) {
+		region, err := s.Region(report.Region)
+		if err != nil {
+			return false, err
+		}
+		switch own := observed.Replica(region, uint64(report.Replica)); {
+		case own == nil:
+		case own.GetReplicaId() == region.GetLeaderReplicaId():
+			waits = f.planHandover(s, region) || waits
+		default:
+			waits = s.planDeparture(region, own) || waits
+		}
+	}
+	return waits, nil
+}
+
+// stays reports whether a replica is available on a node that is not stopping.
+func (s *stopPlan) stays(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
+	_, stopping := s.stopping[metasrv.NodeID(r.GetNodeId())]
+	return r != nil && !stopping && s.ElectionCondition(region)(r) == router.Reachable
+}
+
+// isReconnecting reports whether the node of an in-sync replica is silent, but has not failed.
+// That is normal after an election of metasrv.
+func (s *stopPlan) isReconnecting(r *storagepb.ReplicaRecord) bool {
+	node := metasrv.NodeID(r.GetNodeId())
+	return r.GetInSync() && s.Condition(r) == router.Silent && !s.Tracker.HasFailed(node, s.Now)
+}
+
+// planHandover withholds the lease of region, and plans an election once the leader has given the
+// lease up. It returns false if no other replica can lead soon.
+func (f *Loop) planHandover(s *stopPlan, region *storagepb.RegionRecord) (waits bool) {
+	id, node := metasrv.RegionID(region.GetRegionId()), observed.LeaderNode(region)
+	var successors router.Succession
+	for _, r := range region.GetReplicas() {
+		if waits = waits || s.isReconnecting(r); s.stays(region, r) && !r.GetLearner() {
+			waits = true // a follower that has just restarted is about to be in sync
+			if r.GetInSync() {
+				successors.Candidates = append(successors.Candidates, r)
+			}
+		}
+	}
+	if len(successors.Candidates) == 0 {
+		return waits
+	}
+	if f.handovers[id] == 0 && len(f.handovers)+s.promotions < maxHandovers {
+		f.Tracker.WithholdLease(node, id)
+		f.handovers[id] = node
+	}
+	switch {
+	case f.handovers[id] != node:
+	case time.Now().Before(f.Tracker.WithheldLeaseExpiry(node, id)):
+		s.withheld[id] = node
+	default:
+		if t, _, ok := s.chooseSuccessor(region, successors); ok {
+			s.elections = append(s.elections, t)
+		}
+	}
+	return true
+}
+
+// planDeparture takes the follower own out of the in-sync set, if the region has a leader that
+// stays. It returns false once that leader doesn't wait for the follower.
+func (s *stopPlan) planDeparture(region *storagepb.RegionRecord, own *storagepb.ReplicaRecord) (waits bool) {
+	leader := observed.Replica(region, region.GetLeaderReplicaId())
+	var set []uint64
+	for _, r := range region.GetReplicas() {
+		if r.GetInSync() && r != own {
+			set, waits = append(set, r.GetReplicaId()), waits || s.stays(region, r)
+		}
+	}
+	if !s.stays(region, leader) {
+		allowed, stopping := s.stopping[observed.LeaderNode(region)]
+		return s.isReconnecting(leader) || waits && stopping && !allowed // its successor will take the follower out
+	}
+	if !own.GetInSync() {
+		report, listed := s.Tracker.Region(observed.LeaderNode(region), metasrv.RegionID(region.GetRegionId()), metasrv.ReplicaID(leader.GetReplicaId()))
+		if waits = listed && report.ConfVersion < region.GetConfVersion(); waits {
+			s.departing++
+		}
+		return waits
+	}
+	// A leader that has died just before the stop must leave this follower electable.
+	status, _ := s.Tracker.Node(s.View, observed.LeaderNode(region), s.Now)
+	stopping, _ := s.Tracker.Node(s.View, metasrv.NodeID(own.GetNodeId()), s.Now)
+	if s.HasActiveLeader(region) && s.Now.Add(-status.Age).After(stopping.StoppingSince) && len(s.departures) < maxDepartures {
+		s.departures = append(s.departures, newInSyncChange(region, set))
+	}
+	return true
+}
+
+// commitStopPlan proposes the elections, or else the departures. The next round plans refused
+// changes again.
+func (f *Loop) commitStopPlan(ctx context.Context, s *stopPlan) error {
+	command := &storagepb.ChangeRegions{}
+	for _, t := range s.elections {
+		command.Changes = append(command.Changes, t.change)
+	}
+	if len(f.handovers) == 0 {
+		command.Changes = s.departures[:min(len(s.departures), max(1, maxDepartures-s.departing))]
+	}
+	if len(command.Changes) == 0 {
+		return nil
+	}
+	result, err := f.changeRegions(ctx, command)
+	if err != nil {
+		return err
+	}
+	for i, t := range s.elections {
+		if result.GetResults()[i].GetRefusal() == nil {
+			f.pending.add(t)
+		}
+	}
+	return nil
+}
