@@ -1,4 +1,5 @@
 // Package client is the library with which frontends, datanodes and tools use a metasrv cluster.
+// To build a database, begin with the packages client/datanode and client/frontend.
 //
 // # Calls
 //

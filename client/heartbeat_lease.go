@@ -27,6 +27,7 @@ func (s *heartbeatStream) handleLease(response *metasrvpb.HeartbeatResponse) {
 	if keeper == nil {
 		return
 	}
+	keeper.applyPolicies(response.GetLeasePolicies())
 	t, ok := s.findLeaseRequest(response.GetSequence())
 	if !ok || response.GetLeaseMs() == 0 || response.Digest == nil || response.GetDigest() != t.digest {
 		return

@@ -49,6 +49,8 @@ type heartbeatStream struct {
 	// leaseSequence is the sequence of the request for which the current lease was granted. It is 0
 	// if that request was sent on another stream.
 	leaseSequence atomic.Uint64
+	// stopSequence is the first request of this stream that announced a stop, or 0.
+	stopSequence atomic.Uint64
 	// lastResponse is the time of the last response, or of the start of the stream, in ns since
 	// task.startedAt.
 	lastResponse atomic.Int64
@@ -182,6 +184,7 @@ func (s *heartbeatStream) intervalJitterFactor() float64 {
 func (s *heartbeatStream) sendHeartbeat(ctx context.Context) error {
 	t := s.task
 	now := t.nowMillis()
+	leased := s.leaseSequence.Load() // first, so that the report has all writes from before this lease
 	report, collectErr := t.cfg.Collect(ctx)
 	if collectErr != nil {
 		if ctx.Err() != nil {
@@ -195,9 +198,16 @@ func (s *heartbeatStream) sendHeartbeat(ctx context.Context) error {
 		Header:        &metasrvpb.RequestHeader{MemberId: t.cfg.Peer.GetId()},
 		Peer:          t.cfg.Peer,
 		Sequence:      s.sequence,
-		LeaseSequence: s.leaseSequence.Load(),
+		LeaseSequence: leased,
+		Stopping:      t.cfg.Keeper != nil && t.cfg.Keeper.stopping.Load(),
 
 		WrongAddresses: t.client.wrongAddresses.drain(2 * t.currentInterval()),
+	}
+	if request.Stopping && s.stopSequence.CompareAndSwap(0, s.sequence) {
+		s.fullReportWanted.Store(true)
+	}
+	if t.cfg.LeaseFreeWrites {
+		request.LeaseFreeWrites, request.LeasePolicyTableIds = true, t.cfg.Keeper.tablesWithoutPolicy()
 	}
 	if s.sequence == 1 {
 		request.Node, request.Describes = t.cfg.NodeInfo, t.cfg.Describe != nil
@@ -314,5 +324,6 @@ func (s *heartbeatStream) handleResponse(response *metasrvpb.HeartbeatResponse, 
 	s.queueDescribeRequests(response)
 	s.handleLease(response)
 	s.handleGroupStatus(response)
+	s.handleStopResponse(response)
 	t.handleInSyncResults(s, response)
 }

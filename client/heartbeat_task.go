@@ -83,6 +83,9 @@ type HeartbeatConfig struct {
 	//
 	// If Keeper is nil, the node leads regions without leases, and metasrv never fails them over.
 	Keeper *RegionKeeper
+	// LeaseFreeWrites announces that the node follows heartbeat/LEASE_FREE.md, as package
+	// client/datanode does. It needs Keeper, and enables LeaseStatus.Optional.
+	LeaseFreeWrites bool
 	// GroupKeeper tracks the node's lease as the writer of NodeInfo.group. It can't be combined
 	// with Keeper, because a node in a group has no per-region leases.
 	GroupKeeper *GroupKeeper
@@ -125,6 +128,8 @@ func (c HeartbeatConfig) Validate() error {
 		return metasrv.InvalidArgument("OnGroup", "is nil, but a GroupKeeper needs it")
 	case c.Keeper != nil && c.NodeInfo.GetGroup() != "":
 		return metasrv.InvalidArgument("Keeper", "must be nil, because a node of a group has no leases of regions")
+	case c.LeaseFreeWrites && c.Keeper == nil:
+		return metasrv.InvalidArgument("Keeper", "is nil, but LeaseFreeWrites needs it")
 	case c.InstructionWorkers < 0:
 		return metasrv.InvalidArgument("InstructionWorkers", "is %d, but must not be negative", c.InstructionWorkers)
 	}
@@ -137,6 +142,10 @@ type HeartbeatTask struct {
 	// learnedClusterID is the id of the first cluster that responded. It is atomic, because every
 	// request that the datanode serves reads it.
 	learnedClusterID atomic.Uint64
+	// lastResponse is the time of the last response, in ns since startedAt. mayStop is true once
+	// metasrv has finished the handover of PrepareStop.
+	lastResponse atomic.Int64
+	mayStop      atomic.Bool
 
 	client *Client
 	cfg    HeartbeatConfig

@@ -42,6 +42,8 @@ type RegionKeeper struct {
 	// firstLeaseGranted wakes AwaitFirstLease. It is closed and replaced whenever a region gets its
 	// first lease after Lead.
 	firstLeaseGranted chan struct{}
+	// stopping is true from HeartbeatTask.PrepareStop on.
+	stopping atomic.Bool
 }
 
 // regionLeadership holds the lease state of one region that this node leads in one epoch.
@@ -50,6 +52,10 @@ type regionLeadership struct {
 	// leaseExpiry is the lease expiry on the lease clock, in ns. It is 0 before the first lease and
 	// after the node stops leading.
 	leaseExpiry atomic.Int64
+	// covered is true if the node's latest lease covered the region, even if it has expired.
+	covered atomic.Bool
+	// policy is nil until metasrv has sent it.
+	policy atomic.Pointer[metasrvpb.LeasePolicy]
 	// firstReported and lastReported delimit the latest unbroken run of heartbeats that reported
 	// this leadership, by serial number. firstReported is 0 if the last heartbeat omitted it. Both
 	// are guarded by RegionKeeper.mu.
@@ -88,6 +94,7 @@ func (k *RegionKeeper) Lead(region metasrv.RegionID, replica metasrv.ReplicaID, 
 // removeLeadership revokes l's lease and removes l from k.leaderships. The caller holds k.mu.
 func (k *RegionKeeper) removeLeadership(l *regionLeadership) {
 	l.leaseExpiry.Store(0)
+	l.covered.Store(false)
 	last := len(k.leaderships) - 1
 	k.leaderships[l.index], k.leaderships[last].index = k.leaderships[last], l.index
 	k.leaderships[last], k.leaderships = nil, k.leaderships[:last]
@@ -238,17 +245,23 @@ func (k *RegionKeeper) applyLease(t leaseRequest, lease time.Duration, ungranted
 		without[replicaKey{r.GetRegionId(), r.GetReplicaId()}] = true
 	}
 	until := int64(t.sentAt + lease)
+	uncoveredUntil := until
+	if k.stopping.Load() {
+		uncoveredUntil = min(until, now)
+	}
 	first := false
 	for _, l := range k.leaderships {
 		before := l.leaseExpiry.Load()
 		if l.firstReported == 0 || l.firstReported > t.number || without[replicaKey{l.region, l.replica}] {
-			l.leaseExpiry.Store(min(before, until))
+			l.leaseExpiry.Store(min(before, uncoveredUntil))
+			l.covered.Store(false)
 			continue
 		}
 		if before != 0 && before <= now && until > before {
 			k.lapses++
 		}
 		l.leaseExpiry.Store(until)
+		l.covered.Store(true)
 		first = first || before == 0
 	}
 	if first {

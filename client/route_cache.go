@@ -40,6 +40,9 @@ type RouteCache struct {
 	watchedSince uint64
 	// addressChanges holds the node address changes that Run has seen since watchedSince.
 	addressChanges map[metasrv.NodeID]addressChange
+	// retryInBackground is set during Run. With it, only the first failed fetch of a route delays
+	// requests while metasrv is down.
+	retryInBackground func(map[metasrv.TableName]*routeFetch)
 }
 
 // routeEntry is the cache entry of one table name.
@@ -227,6 +230,10 @@ func (c *RouteCache) lookUpOrPlanFetches(
 		switch {
 		case e.route != nil && (!e.stale || !fresh && e.shouldServeStale(now)):
 			routes[name] = e.route
+		case e.route != nil && !fresh && !e.retryAt.IsZero() && c.retryInBackground != nil:
+			routes[name], e.retryAt = e.route, now.Add(fetchRetryDelay)
+			e.fetch = &routeFetch{done: make(chan struct{}), staleRoute: e.route}
+			c.retryInBackground(map[metasrv.TableName]*routeFetch{name: e.fetch})
 		case e.fetch != nil:
 			joined[name] = e.fetch
 		default:

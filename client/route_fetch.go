@@ -130,6 +130,22 @@ func (c *RouteCache) runFetches(caller context.Context, owned map[metasrv.TableN
 	}
 }
 
+// startBackgroundRetries lets failed fetches be repeated without a waiting caller, until stop.
+func (c *RouteCache) startBackgroundRetries(ctx context.Context) (stop func()) {
+	var retries sync.WaitGroup
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.retryInBackground = func(fetches map[metasrv.TableName]*routeFetch) {
+		retries.Go(func() { c.runFetches(ctx, fetches, false) })
+	}
+	return func() {
+		c.mu.Lock()
+		c.retryInBackground = nil
+		c.mu.Unlock()
+		retries.Wait()
+	}
+}
+
 // isCausedByContext reports whether err may have been caused by ctx. That is possible even before
 // the deadline, because a Client gives up when there is no time for another attempt.
 func isCausedByContext(ctx context.Context, err error) bool {
@@ -160,6 +176,11 @@ func (c *RouteCache) completeFetch(name metasrv.TableName, f *routeFetch, got fe
 	f.route, f.err, f.abandoned = got.route, got.err, abandoned && got.err != nil
 	close(f.done)
 	e := c.entries[name]
+	if e != nil && e.stale && got.err != nil && !f.abandoned { // also if requests keep invalidating it
+		e.retryAt = time.Now().Add(fetchRetryDelay)
+	} else if e != nil && got.err == nil {
+		e.retryAt = time.Time{}
+	}
 	if e == nil || e.fetch != f {
 		return
 	}
@@ -174,8 +195,6 @@ func (c *RouteCache) completeFetch(name metasrv.TableName, f *routeFetch, got fe
 		e.stale = r.Revision < c.watchedSince
 	case isNotFound(got.err) || e.route == nil:
 		c.drop(name)
-	case !f.abandoned:
-		e.retryAt = time.Now().Add(fetchRetryDelay)
 	}
 }
 

@@ -156,3 +156,26 @@ func TestJoinedFetchLeavesTimeForTheOldRoute(t *testing.T) {
 		first.Wait()
 	})
 }
+
+// With Run, an outage delays only the first request for a stale route.
+func TestRouteIsFetchedAgainInTheBackground(t *testing.T) {
+	runInBubble(t, func(t *testing.T, r running) {
+		r.script.put(routeOf("cpu", 1024, 1))
+		mustGet(t, r.RouteCache, "cpu")
+		r.script.put(routeOf("cpu", 1024, 2))
+		speak := r.script.silence()
+		for i := range 10 {
+			r.Invalidate(tableNamed("cpu"), 0)
+			began := time.Now()
+			if mustGet(t, r.RouteCache, "cpu"); i > 0 && time.Since(began) > 0 {
+				t.Errorf("request %d waited for %s", i, time.Since(began))
+			}
+			time.Sleep(time.Minute)
+		}
+		speak()
+		mustGet(t, r.RouteCache, "cpu")
+		if time.Sleep(time.Second); mustGet(t, r.RouteCache, "cpu").Version != 2 {
+			t.Error("the route is stale after metasrv is back")
+		}
+	})
+}

@@ -25,6 +25,7 @@ const (
 // Run returns context.Cause(ctx) when ctx is done. It fails immediately if the cluster does not
 // support Router.Watch.
 func (c *RouteCache) Run(ctx context.Context) error {
+	defer c.startBackgroundRetries(ctx)()
 	var next uint64 // next revision to watch, 0 if the routes must be read again
 	wait := minWatchBackoff
 	for {
