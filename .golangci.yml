@@ -138,7 +138,7 @@ linters:
           allow: [$gostd]
 
         raft:
-          files: ["$all", "!${config-path}/raftfsm/*.go", "!${config-path}/raftfsm/{logstore,boltfile,peernet,raftlog,transport,internal}/**"]
+          files: ["$all", "!${config-path}/raftfsm/*.go", "!${config-path}/raftfsm/{logstore,boltfile,peernet,raftlog,transport,internal}/**", "!${config-path}/client/datanode/replicated/log.go"]
           deny: &consensus
             - pkg: github.com/hashicorp/raft
               desc: raft is known to package raftfsm only; use state.Proposer, Viewer, Barrier or Feed
@@ -153,7 +153,7 @@ linters:
             - "!${config-path}/console/**"
             - "!${config-path}/certs/rpc/**"
             - "!${config-path}/cmd/**"
-            - "!${config-path}/internal/{loadgen,bench,tracing}/**"
+            - "!${config-path}/internal/{loadgen,bench,tracing,conformance}/**"
             - "!${config-path}/bench/**"
             - "!${config-path}/proto/**"
             - "!${config-path}/examples/**"
@@ -471,6 +471,7 @@ linters:
             - github.com/metasrv/metasrv/cmd/metactl/internal/output
             - github.com/metasrv/metasrv/internal/tokentext
             - github.com/metasrv/metasrv/internal/bench
+            - github.com/metasrv/metasrv/internal/conformance
             - github.com/metasrv/metasrv/internal/health
             - github.com/metasrv/metasrv/internal/tracing
             - github.com/metasrv/metasrv/internal/loadgen
@@ -515,6 +516,7 @@ linters:
             - github.com/metasrv/metasrv/client
             - github.com/metasrv/metasrv/certs
             - github.com/metasrv/metasrv/proto/metasrv/v1
+            - github.com/metasrv/metasrv/proto/metasrv/datanode/v1
             - github.com/metasrv/metasrv/router/partition
             - github.com/metasrv/metasrv/examples
             # Only the programs use them that start a cluster to test or to show it.

@@ -1,0 +1,148 @@
+package datanode
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"sync"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+const (
+	// minStopTimeout and stopTimePerReplica give the default of AgentConfig.StopTimeout.
+	minStopTimeout, stopTimePerReplica = 10 * time.Second, 10 * time.Millisecond
+	// instructionWorkers is high, because a failover promotes many regions, and each syncs the
+	// disk.
+	instructionWorkers = 16
+)
+
+// AgentConfig describes a datanode to metasrv. Only Addr is required.
+type AgentConfig struct {
+	// Addr is the address that frontends and other datanodes dial, as host:port.
+	Addr string
+	// Version is the version of the program. Labels locate the node, such as zone=a.
+	Version string
+	Labels  map[string]string
+	// Capacity defaults to the size of the disk and the number of cores.
+	Capacity *metasrvpb.Capacity
+	// Units counts the load of the replicas.
+	Units *client.UnitCounter
+	// FillNodeStat adds gauges of the machine to each heartbeat.
+	FillNodeStat func(context.Context, *metasrvpb.NodeStat)
+	// OnServing is called once the node has registered and serves its replicas.
+	OnServing func()
+	// StopTimeout limits the handover of an orderly stop. The default is 10 s, plus 10 ms for each
+	// replica.
+	StopTimeout time.Duration
+	// Interval is the time between heartbeats until metasrv sets it.
+	Interval time.Duration
+	// Keeper replaces the default keeper, for example by one with a simulated clock.
+	Keeper *client.RegionKeeper
+}
+
+// Agent connects a Manager with metasrv.
+type Agent struct {
+	// Heartbeats and Leases belong into the ManagerConfig.
+	Heartbeats *client.HeartbeatTask
+	Leases     *client.RegionKeeper
+
+	cfg    AgentConfig
+	folder *Folder
+	// Run sets manager, and fail, which ends it.
+	manager *Manager
+	fail    context.CancelCauseFunc
+}
+
+// NewAgent returns the Agent of the datanode that owns folder.
+func NewAgent(c *client.Client, folder *Folder, cfg AgentConfig) *Agent {
+	a := &Agent{Leases: cmp.Or(cfg.Keeper, client.NewRegionKeeper()), cfg: cfg, folder: folder}
+	a.Heartbeats = client.NewHeartbeatTask(c, client.HeartbeatConfig{
+		Peer: &metasrvpb.Peer{Id: uint64(folder.Node()), Addr: cfg.Addr}, ClusterID: folder.ClusterID(),
+		NodeInfo: &metasrvpb.NodeInfo{
+			Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, Version: cfg.Version, Labels: cfg.Labels, StorageUuid: folder.StorageUUID(),
+			Capacity: cmp.Or(cfg.Capacity, &metasrvpb.Capacity{DiskBytes: folder.DiskUsage().Total, CpuCores: uint32(runtime.GOMAXPROCS(0))}),
+		},
+		Interval: cfg.Interval, Units: cfg.Units, Keeper: a.Leases, LeaseFreeWrites: true, InstructionWorkers: instructionWorkers,
+		Collect: a.collect, OnRegistered: a.start,
+		OnInstruction:  func(ctx context.Context, i *metasrvpb.Instruction) error { return a.manager.Instruct(ctx, i) },
+		OnInSyncResult: func(result *metasrvpb.InSyncResult) { a.manager.HandleInSyncResult(result) },
+		Describe: func(ctx context.Context, region metasrv.RegionID, replica metasrv.ReplicaID) client.ReplicaDescription {
+			return a.manager.Describe(ctx, region, replica)
+		},
+	})
+	return a
+}
+
+func (a *Agent) collect(ctx context.Context) (client.HeartbeatReport, error) {
+	report := a.manager.Report()
+	report.NodeStat.DiskUsedBytes = a.folder.DiskUsage().Used
+	if a.cfg.FillNodeStat != nil {
+		a.cfg.FillNodeStat(ctx, report.NodeStat)
+	}
+	return report, nil
+}
+
+// start binds the data folder to the cluster, and starts the Manager.
+func (a *Agent) start(uint64) {
+	id := a.Heartbeats.ClusterID()
+	if id == 0 || a.manager.Ready() == nil {
+		return
+	}
+	if err := a.folder.BindCluster(id); err != nil {
+		a.fail(err)
+		return
+	}
+	a.manager.Start()
+	if a.cfg.OnServing != nil {
+		a.cfg.OnServing()
+	}
+}
+
+// Run registers the datanode, starts m, and sends heartbeats. When ctx is done, it hands the node's
+// regions over, and returns nil. Keep serving requests until then.
+//
+// Run returns the errors of client.HeartbeatTask.Run, after which the process should end.
+func (a *Agent) Run(ctx context.Context, m *Manager) error {
+	running, fail := context.WithCancelCause(context.WithoutCancel(ctx))
+	a.manager, a.fail = m, fail
+	var stopper sync.WaitGroup
+	stopper.Go(func() {
+		select {
+		case <-running.Done():
+		case <-ctx.Done():
+			limited, cancel := context.WithTimeout(running, cmp.Or(a.cfg.StopTimeout, minStopTimeout+time.Duration(len(m.cfg.Store.Regions()))*stopTimePerReplica))
+			defer cancel()
+			m.cfg.Logger.Info("datanode hands its regions over")
+			if err := a.Heartbeats.PrepareStop(limited); err != nil {
+				m.cfg.Logger.Warn("the handover is incomplete; the remaining regions fail over", "error", err)
+			}
+			fail(nil)
+		}
+	})
+	fail(a.explain(a.Heartbeats.Run(running)))
+	stopper.Wait()
+	if err := context.Cause(running); !errors.Is(err, context.Canceled) || ctx.Err() == nil {
+		return err
+	}
+	return nil
+}
+
+// explain adds advice for the operator to an error of the heartbeats.
+func (a *Agent) explain(err error) error {
+	switch cluster := a.folder.ClusterID(); {
+	case errors.Is(err, metasrv.ErrClusterMismatch):
+		return fmt.Errorf("data folder %s belongs to cluster %d, but %w: use an empty folder (or the metasrv of that cluster). "+
+			"If its members and backups are all lost: metasrv rebuild %d", a.folder.Path(), cluster, err, cluster)
+	case errors.Is(err, metasrv.ErrStaleIncarnation):
+		return fmt.Errorf("node %s lost its registration: %w", a.folder.Node(), err)
+	case err != nil:
+		return fmt.Errorf("heartbeats: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,96 @@
+package datanode
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+)
+
+const (
+	// probeBytes is the size of the probe file. A disk with less free space counts as full.
+	probeBytes = 1 << 20
+	probeFile  = "disk-check" + tempSuffix
+)
+
+// ProbeDisk writes a test file, at most once a second, and returns ErrDiskNotWritable if that
+// fails. Call it after an I/O error. metasrv moves the regions away until the disk works again.
+func (f *Folder) ProbeDisk() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	before := f.LastDiskError()
+	if time.Since(f.probedAt) < time.Second {
+		return before
+	}
+	err := f.writeProbeFile()
+	f.probedAt = time.Now()
+	f.diskErr.Store(&err)
+	switch {
+	case before == nil && err != nil:
+		f.logger.Error("the data folder takes no writes; metasrv has other datanodes serve its regions until it does", "data_dir", f.path, "error", err)
+	case before != nil && err == nil:
+		f.logger.Info("the data folder takes writes again", "data_dir", f.path)
+	}
+	return err
+}
+
+// LastDiskError returns the result of the last ProbeDisk.
+func (f *Folder) LastDiskError() error {
+	if err := f.diskErr.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+func (f *Folder) writeProbeFile() error {
+	path := filepath.Join(f.path, probeFile)
+	if err := cmp.Or(writeSynced(path, make([]byte, probeBytes)), os.Remove(path)); err != nil {
+		return fmt.Errorf("%w: %w", ErrDiskNotWritable, err)
+	}
+	return nil
+}
+
+// DiskUsage describes a file system, in bytes.
+type DiskUsage struct{ Total, Used, Free uint64 }
+
+// DiskUsage returns the usage of the folder's file system, or zeros if it is unknown.
+func (f *Folder) DiskUsage() DiskUsage {
+	var s syscall.Statfs_t
+	if syscall.Statfs(f.path, &s) != nil {
+		return DiskUsage{}
+	}
+	size := uint64(s.Bsize)
+	return DiskUsage{Total: s.Blocks * size, Used: (s.Blocks - s.Bfree) * size, Free: s.Bavail * size}
+}
+
+// WriteFile replaces a file atomically and durably. Calls for one path must not overlap.
+func WriteFile(path string, data []byte) error {
+	if err := writeSynced(path+tempSuffix, data); err != nil {
+		return err
+	}
+	if err := os.Rename(path+tempSuffix, path); err != nil {
+		return err
+	}
+	return SyncDir(filepath.Dir(path))
+}
+
+func writeSynced(path string, data []byte) error {
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = file.Write(data)
+	return errors.Join(err, file.Sync(), file.Close())
+}
+
+// SyncDir makes the creations, renames and deletions in a folder durable.
+func SyncDir(path string) error {
+	dir, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}

@@ -1,0 +1,145 @@
+package datanode
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/metasrv/metasrv"
+)
+
+const (
+	lockFile       = "LOCK"
+	identityFile   = "node.json"
+	identityFormat = 1
+	// replicaPrefix begins the names of all files and folders of replicas.
+	replicaPrefix = "region-"
+	// tempSuffix marks files that can be deleted after a crash.
+	tempSuffix = ".tmp"
+)
+
+// identity is the content of node.json.
+type identity struct {
+	Format      int            `json:"format"`
+	NodeID      metasrv.NodeID `json:"node_id"`
+	StorageUUID string         `json:"storage_uuid"`
+	// ClusterID is 0 before the first registration.
+	ClusterID uint64 `json:"cluster_id,omitempty"`
+}
+
+// Folder is a data folder that this process has locked. It knows which node and cluster it belongs
+// to, and whether its disk works. It is safe for concurrent use.
+type Folder struct {
+	path     string
+	lock     *os.File
+	logger   *slog.Logger
+	identity atomic.Pointer[identity]
+	diskErr  atomic.Pointer[error]
+	// mu serializes probes and changes of the identity.
+	mu       sync.Mutex
+	probedAt time.Time
+}
+
+// OpenFolder locks the data folder of a node, and creates it if necessary. It returns ErrLocked if
+// another process uses the folder.
+func OpenFolder(path string, node metasrv.NodeID, logger *slog.Logger) (f *Folder, err error) {
+	f = &Folder{logger: cmp.Or(logger, slog.New(slog.DiscardHandler))}
+	if f.path, err = filepath.Abs(path); err != nil {
+		return nil, err
+	}
+	if err := os.MkdirAll(f.path, 0o750); err != nil {
+		return nil, fmt.Errorf("data folder: %w", err)
+	}
+	if f.lock, err = os.OpenFile(filepath.Join(f.path, lockFile), os.O_CREATE|os.O_RDWR, 0o600); err != nil {
+		return nil, fmt.Errorf("data folder: %w", err)
+	}
+	switch err = syscall.Flock(int(f.lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); {
+	case errors.Is(err, syscall.EWOULDBLOCK):
+		err = fmt.Errorf("%w: %s", ErrLocked, f.path)
+	case err != nil:
+		err = fmt.Errorf("lock data folder %s: %w", f.path, err)
+	default:
+		err = f.loadIdentity(node)
+	}
+	if err == nil {
+		if err = f.writeProbeFile(); err == nil {
+			return f, nil
+		}
+		err = fmt.Errorf("data folder %s: %w", f.path, err)
+	}
+	return nil, errors.Join(err, f.Close())
+}
+
+func (f *Folder) loadIdentity(node metasrv.NodeID) error {
+	var id identity
+	switch data, err := os.ReadFile(filepath.Join(f.path, identityFile)); {
+	case errors.Is(err, fs.ErrNotExist):
+		if names, _ := fs.Glob(os.DirFS(f.path), replicaPrefix+"*"); len(names) > 0 {
+			return fmt.Errorf("data folder %s holds replicas but no %s: restore it from a copy, or start with an empty folder", f.path, identityFile)
+		}
+		return f.saveIdentity(identity{Format: identityFormat, NodeID: node, StorageUUID: uuid.NewString()})
+	case err != nil:
+		return fmt.Errorf("data folder: %w", err)
+	case json.Unmarshal(data, &id) != nil || id.StorageUUID == "":
+		return fmt.Errorf("data folder %s: %s is damaged: restore it from a copy, or start with an empty folder", f.path, identityFile)
+	case id.Format != identityFormat:
+		return fmt.Errorf("data folder %s has format %d, this program reads format %d", f.path, id.Format, identityFormat)
+	case id.NodeID != node:
+		return fmt.Errorf("data folder %s belongs to node %s, not to node %s: use its id, or an empty folder", f.path, id.NodeID, node)
+	}
+	f.identity.Store(&id)
+	return nil
+}
+
+func (f *Folder) saveIdentity(id identity) error {
+	data, err := json.MarshalIndent(id, "", "  ")
+	if err == nil {
+		err = WriteFile(filepath.Join(f.path, identityFile), append(data, '\n'))
+	}
+	if err != nil {
+		return fmt.Errorf("data folder: %w", err)
+	}
+	f.identity.Store(&id)
+	return nil
+}
+
+// Path returns the absolute path of the folder.
+func (f *Folder) Path() string { return f.path }
+
+// Node returns the node that owns the folder.
+func (f *Folder) Node() metasrv.NodeID { return f.identity.Load().NodeID }
+
+// StorageUUID returns the unique id of the folder. A copy of the folder has the same id.
+func (f *Folder) StorageUUID() string { return f.identity.Load().StorageUUID }
+
+// ClusterID returns the cluster that the folder belongs to, or 0 before the first BindCluster.
+func (f *Folder) ClusterID() uint64 { return f.identity.Load().ClusterID }
+
+// BindCluster records the cluster of the folder for good. It returns ErrOtherCluster if the folder
+// has another one, because the ids of regions and replicas are unique only within a cluster.
+func (f *Folder) BindCluster(cluster uint64) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	switch id := *f.identity.Load(); id.ClusterID {
+	case cluster:
+		return nil
+	case 0:
+		id.ClusterID = cluster
+		return f.saveIdentity(id)
+	}
+	return fmt.Errorf("data folder %s belongs to cluster %d, not to %d: %w", f.path, f.ClusterID(), cluster, ErrOtherCluster)
+}
+
+// Close unlocks the folder.
+func (f *Folder) Close() error { return f.lock.Close() }

@@ -1,0 +1,277 @@
+package datanode
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+const (
+	recordFile = "replica.pb"
+	// replicaDirFormat has the table, the number of the region, and the replica.
+	replicaDirFormat = replicaPrefix + "%d-%d-%d"
+	// idleSizeInterval is how often the size of a replica without new entries is measured.
+	idleSizeInterval = 30 * time.Second
+)
+
+// folderStore is the Store of a Node. Each replica has a folder, in which recordFile is written
+// last.
+type folderStore[R Replica] struct {
+	*Folder
+	open  func(ReplicaInfo) (R, error)
+	units *client.UnitCounter
+
+	mu       sync.RWMutex
+	replicas map[metasrv.RegionID]*storedReplica[R]
+}
+
+type storedReplica[R Replica] struct {
+	// state has no LogEnd. replica is valid unless state has a Damage.
+	state   atomic.Pointer[ReplicaState]
+	replica R
+	units   *client.ReplicaCounter
+	size    atomic.Uint64
+	// measureSizes owns measuredAt and measuredEnd.
+	measuredAt  time.Time
+	measuredEnd Position
+}
+
+func openFolderStore[R Replica](cfg Config, open func(ReplicaInfo) (R, error)) (*folderStore[R], error) {
+	folder, err := OpenFolder(cfg.Dir, cfg.ID, cfg.Logger)
+	if err != nil {
+		return nil, err
+	}
+	s := &folderStore[R]{Folder: folder, open: open, units: cfg.Units, replicas: map[metasrv.RegionID]*storedReplica[R]{}}
+	entries, err := os.ReadDir(s.path)
+	for _, entry := range entries {
+		err = errors.Join(err, s.load(entry.Name()))
+	}
+	if err != nil {
+		return nil, errors.Join(err, s.close())
+	}
+	return s, nil
+}
+
+func (s *folderStore[R]) dir(state ReplicaState) string {
+	return filepath.Join(s.path, fmt.Sprintf(replicaDirFormat, state.Region.Table(), state.Region.Number(), state.ID))
+}
+
+// load opens the replica in the folder name, and ignores other files.
+func (s *folderStore[R]) load(name string) error {
+	var table, number, id uint64
+	_, _ = fmt.Sscanf(name, replicaDirFormat, &table, &number, &id) // the name is compared below
+	state := ReplicaState{Region: metasrv.NewRegionID(metasrv.TableID(table), uint32(number)), ID: metasrv.ReplicaID(id)}
+	switch dir := filepath.Join(s.path, name); {
+	case dir == s.dir(state)+tempSuffix:
+		return os.RemoveAll(dir)
+	case dir != s.dir(state):
+		return nil
+	case s.get(state.Region) != nil:
+		return fmt.Errorf("data folder %s has two replicas of region %s: move away the one that metactl region get doesn't name", s.path, state.Region)
+	}
+	record := &datanodepb.ReplicaRecord{}
+	data, err := os.ReadFile(filepath.Join(s.dir(state), recordFile))
+	if err == nil && (proto.Unmarshal(data, record) != nil || record.GetLeaderEpoch() == 0) {
+		err = errors.New(recordFile + " is damaged")
+	}
+	r := &storedReplica[R]{}
+	if err == nil {
+		state.Table, state.Assignment = record.GetTable(), Assignment{
+			Role: record.GetRole(), Demoted: record.GetDemoted(), Epoch: record.GetLeaderEpoch(),
+			ConfVersion: record.GetConfig().GetConfVersion(), Config: record.GetConfig(),
+		}
+		err = s.openReplica(r, state, false)
+	}
+	if err != nil {
+		state.Damage = fmt.Errorf("region %s in %s: %w", state.Region, s.dir(state), err)
+		s.logger.Error("replica can't be opened, and is not served", "region_id", state.Region, "replica_id", state.ID, "error", state.Damage)
+	}
+	s.add(r, state)
+	return nil
+}
+
+func (s *folderStore[R]) openReplica(r *storedReplica[R], state ReplicaState, create bool) (err error) {
+	r.units = s.units.Replica(state.Region, state.ID)
+	r.replica, err = s.open(ReplicaInfo{Region: state.Region, ID: state.ID, Table: state.Table, Dir: s.dir(state), New: create, Units: r.units})
+	return err
+}
+
+func (s *folderStore[R]) add(r *storedReplica[R], state ReplicaState) {
+	r.state.Store(&state)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.replicas[state.Region] = r
+}
+
+func (s *folderStore[R]) get(region metasrv.RegionID) *storedReplica[R] {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.replicas[region]
+}
+
+// use calls fn with the local replica of the route's region.
+func (s *folderStore[R]) use(route *Route, fn func(*storedReplica[R]) error) error {
+	region := metasrv.RegionID(route.GetRegionId())
+	if r := s.get(region); r != nil && r.state.Load().Damage == nil {
+		return fn(r)
+	}
+	return ReplicaState{Region: region}.invalidRoute("the replica is not on this datanode")
+}
+
+// write calls store, and counts its load. Filling a learner is not load.
+func (s *folderStore[R]) write(route *Route, store func(R) (int, error)) error {
+	return s.use(route, func(r *storedReplica[R]) error {
+		bytes, err := store(r.replica)
+		if err == nil && bytes > 0 && r.state.Load().Role != learnerRole {
+			r.units.Wrote(bytes)
+		}
+		return s.probeAfter(err)
+	})
+}
+
+// probeAfter probes the disk if err is not nil, and returns err.
+func (s *folderStore[R]) probeAfter(err error) error {
+	if err != nil {
+		_ = s.ProbeDisk() // the Manager reads LastDiskError
+	}
+	return err
+}
+
+func (s *folderStore[R]) Regions() []metasrv.RegionID {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return slices.Sorted(maps.Keys(s.replicas))
+}
+
+func (s *folderStore[R]) State(region metasrv.RegionID) (ReplicaState, bool) {
+	r := s.get(region)
+	if r == nil {
+		return ReplicaState{}, false
+	}
+	state := *r.state.Load()
+	if state.Damage == nil {
+		state.LogEnd = r.replica.LogEnd()
+	}
+	return state, true
+}
+
+func (s *folderStore[R]) FillStat(stat *metasrvpb.RegionStat) {
+	if r := s.get(metasrv.RegionID(stat.GetRegionId())); r != nil {
+		stat.ApproximateSize = r.size.Load()
+	}
+}
+
+func (s *folderStore[R]) Create(_ context.Context, state ReplicaState) error {
+	r, err := &storedReplica[R]{}, os.Mkdir(s.dir(state), 0o750)
+	if err == nil {
+		err = s.openReplica(r, state, true)
+	}
+	if err == nil {
+		if err = errors.Join(s.save(state), SyncDir(s.path)); err == nil {
+			s.add(r, state)
+			return nil
+		}
+		err = errors.Join(err, r.replica.Drop())
+	}
+	return s.probeAfter(errors.Join(err, os.RemoveAll(s.dir(state))))
+}
+
+func (s *folderStore[R]) save(state ReplicaState) error {
+	data, err := proto.Marshal(&datanodepb.ReplicaRecord{
+		Table: state.Table, Config: state.Config, Role: state.Role, Demoted: state.Demoted, LeaderEpoch: state.Epoch,
+	})
+	if err != nil {
+		return err
+	}
+	return WriteFile(filepath.Join(s.dir(state), recordFile), data)
+}
+
+func (s *folderStore[R]) Assign(_ context.Context, region metasrv.RegionID, a Assignment) error {
+	r := s.get(region)
+	state := *r.state.Load()
+	state.Assignment = a
+	if err := s.save(state); err != nil {
+		return s.probeAfter(err)
+	}
+	r.state.Store(&state)
+	return nil
+}
+
+func (s *folderStore[R]) Drop(_ context.Context, state ReplicaState) error {
+	if state.Damage == nil {
+		if err := s.get(state.Region).replica.Drop(); err != nil {
+			return err
+		}
+	}
+	dir := s.dir(state)
+	if err := os.Rename(dir, dir+tempSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	s.mu.Lock()
+	delete(s.replicas, state.Region)
+	s.mu.Unlock()
+	return errors.Join(SyncDir(s.path), os.RemoveAll(dir+tempSuffix))
+}
+
+func (s *folderStore[R]) CatchUp(ctx context.Context, f *Follower) (ack *Ack, err error) {
+	err = s.use(&Route{RegionId: uint64(f.l.region.id)}, func(r *storedReplica[R]) error {
+		ack, err = r.replica.CatchUp(ctx, f)
+		return err
+	})
+	return ack, err
+}
+
+// measureSizes keeps the sizes of the replicas current until ctx is done. It is too slow for
+// heartbeats. metasrv follows the progress of a learner by its size.
+func (s *folderStore[R]) measureSizes(ctx context.Context) {
+	for {
+		for _, region := range s.Regions() {
+			r := s.get(region)
+			state, ok := s.State(region)
+			if ok && r != nil && (state.LogEnd != r.measuredEnd || state.Role == learnerRole || time.Since(r.measuredAt) > idleSizeInterval) {
+				r.measuredAt, r.measuredEnd = time.Now(), state.LogEnd
+				r.size.Store(sizeOf(s.dir(state)))
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(time.Second):
+		}
+	}
+}
+
+func sizeOf(dir string) (bytes uint64) {
+	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error { // files may vanish
+		if err == nil && !info.IsDir() {
+			bytes += uint64(info.Size())
+		}
+		return nil
+	})
+	return bytes
+}
+
+func (s *folderStore[R]) close() (err error) {
+	for _, r := range s.replicas {
+		if closer, ok := Replica(r.replica).(io.Closer); ok && r.state.Load().Damage == nil {
+			err = errors.Join(err, closer.Close())
+		}
+	}
+	return errors.Join(err, s.Close())
+}

@@ -1,0 +1,149 @@
+package datanode
+
+import (
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+const (
+	// stallTimeout is how long a follower may lag without progress before it leaves the in-sync
+	// set.
+	stallTimeout = 1500 * time.Millisecond
+	// rejoinDelay is how long a follower must work before it returns to the in-sync set. A learner
+	// joins only once, so it doesn't wait.
+	rejoinDelay = 500 * time.Millisecond
+)
+
+// reconcileInSyncSet asks metasrv to change the in-sync set if followers have stalled or caught up.
+// elapsed is the time since the previous call. joins counts down the followers that may join.
+func (l *leadership) reconcileInSyncSet(elapsed time.Duration, joins *int) {
+	cfg := &l.region.m.cfg
+	// A leader with a failing disk keeps its followers in the set, so that they can take over.
+	mayShrink := l.advanceTimers(elapsed) && cfg.Store.ProbeDisk() == nil
+	if change := l.planInSyncChange(mayShrink, joins); change != nil {
+		cfg.Logger.Info("region asks for another in-sync set", "region_id", l.region.id, "replica_id", l.replica,
+			"leader_epoch", l.epoch, "conf_version", change.GetConfVersion(), "in_sync", change.GetInSyncReplicaIds())
+		cfg.Heartbeats.ChangeInSync(change)
+	}
+}
+
+// advanceTimers reports whether a follower has stalled while no change is pending.
+func (l *leadership) advanceTimers(elapsed time.Duration) (stalled bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, f := range l.followers {
+		f.silentFor += elapsed
+		if f.stableFor += elapsed; !f.idle() {
+			f.stalledFor += elapsed
+		}
+		stalled = stalled || f.hasStalled()
+	}
+	return stalled && l.pendingChange == nil
+}
+
+// hasStalled reports whether an in-sync follower has lagged for too long. l.mu is held.
+func (f *Follower) hasStalled() bool {
+	return f.config.GetInSync() && (f.stalledFor > stallTimeout+f.l.gracePeriod || f.nodeSilent && f.err != nil && !f.idle())
+}
+
+// planInSyncChange returns the change to ask for, or nil. Writes wait for joining followers from
+// now on, so these have every acknowledged write when metasrv commits the change.
+func (l *leadership) planInSyncChange(mayShrink bool, joins *int) *metasrvpb.InSyncChange {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	// While metasrv is away, a joining follower could only block writes, and a request to remove a
+	// follower would be outdated when it arrives.
+	lease := l.refresh()
+	if l.pendingChange != nil || l.ctx.Err() != nil || lease.Optional && !lease.Valid {
+		return nil
+	}
+	set, changes := []uint64{uint64(l.replica)}, false
+	for _, f := range l.followers {
+		switch {
+		case mayShrink && f.hasStalled():
+			changes = true
+		case f.config.GetInSync():
+			set = append(set, f.id)
+		case *joins > 0 && f.caughtUp() && f.stalledFor < rejoinDelay && (f.stableFor > rejoinDelay || f.stableFor > 0 && f.config.GetLearner()):
+			if f.joining = f.silentFor < rejoinDelay; f.joining {
+				set, changes, *joins = append(set, f.id), true, *joins-1
+			} else {
+				f.probe() // in an idle region, it may have died unnoticed
+			}
+		}
+	}
+	if changes {
+		slices.Sort(set)
+		l.leasedAtRequest, l.pendingChange = lease.Granted, &metasrvpb.InSyncChange{
+			RegionId: uint64(l.region.id), ReplicaId: uint64(l.replica), LeaderEpoch: l.epoch,
+			ConfVersion: l.config.GetConfVersion(), InSyncReplicaIds: set,
+		}
+	}
+	return l.pendingChange
+}
+
+// configAfter returns the configuration that the pending change has made, or nil.
+//
+// metasrv may refuse the retry of a successful change, so only the numbers in result count. If they
+// are inconclusive, the change stays pending until the next instruction.
+func (l *leadership) configAfter(result *metasrvpb.InSyncResult) *metasrvpb.RegionConfig {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	asked, ids := l.pendingChange, slices.Sorted(slices.Values(result.GetInSyncReplicaIds()))
+	beingCreated := result.GetLeaderEpoch() == 0 && !l.leasedAtRequest
+	switch {
+	case asked == nil || result.GetLeaderEpoch() != l.epoch && !beingCreated || result.GetReplicaId() != uint64(l.replica):
+		return nil
+	case result.GetConfVersion() == asked.GetConfVersion(), beingCreated:
+		l.pendingChange = nil
+		for _, f := range l.followers {
+			f.configure(f.config)
+			f.stableFor = -maxBackoff // wait before the next attempt
+		}
+		l.notify()
+		return nil
+	case result.GetConfVersion() != asked.GetConfVersion()+1 || !slices.Equal(ids, asked.GetInSyncReplicaIds()):
+		return nil
+	}
+	config := proto.CloneOf(l.config)
+	config.ConfVersion = result.GetConfVersion()
+	for _, r := range config.GetReplicas() {
+		r.InSync = slices.Contains(ids, r.GetReplicaId())
+		r.Learner = r.GetLearner() && !r.GetInSync()
+	}
+	return config
+}
+
+// HandleInSyncResult implements client.HeartbeatConfig.OnInSyncResult.
+func (m *Manager) HandleInSyncResult(result *metasrvpb.InSyncResult) {
+	id := metasrv.RegionID(result.GetRegionId())
+	l := m.region(id).leading.Load()
+	if l == nil {
+		return
+	}
+	if result.GetRefused() != "" {
+		m.cfg.Logger.Warn("another in-sync set was refused", "region_id", id, "replica_id", l.replica, "reason", result.GetRefused())
+	}
+	config := l.configAfter(result)
+	if config == nil {
+		return
+	}
+	l.applyConfig(config)
+	m.spawn(func() {
+		err := m.withStorage(m.ctx, id, func(_ *region, state ReplicaState) error {
+			if !state.Leads() || state.Epoch != l.epoch || state.ConfVersion >= config.GetConfVersion() {
+				return nil
+			}
+			return m.cfg.Store.Assign(m.ctx, id, assignmentIn(config, l.replica))
+		})
+		if err != nil && m.ctx.Err() == nil {
+			m.cfg.Logger.Warn("configuration of a region was not stored, metasrv will name it again", "region_id", id, "replica_id", l.replica, "error", err)
+		}
+		m.cfg.Heartbeats.Beat()
+	})
+}

@@ -1,0 +1,115 @@
+package datanode
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/metasrv/metasrv/client"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+func TestFollowerLeavesSoonAfterASlowWrite(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.promote(configWith(2, 1, inSync()))
+		w.locked(func() { w.follower = endingAt(Position{1, 5}) })
+		w.want("write", w.write(func() { time.Sleep(5 * time.Minute) }), ErrFollowerFailed)
+		w.wantAsked(0, "[[1]]")
+		w.want("before the result", w.write(), ErrFollowerFailed)
+		w.m.HandleInSyncResult(&metasrvpb.InSyncResult{RegionId: testRegion, ReplicaId: 1, LeaderEpoch: 2, ConfVersion: 2, InSyncReplicaIds: []uint64{1}})
+		w.want("after the result", w.write(), nil)
+	})
+}
+
+// A dead follower stays electable until the next write, which hardly waits for it.
+func TestDeadFollowerOfAnIdleRegion(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.promote(configWith(2, 1, inSync()))
+		w.locked(func() { w.follower = away })
+		w.wantAsked(time.Minute, "[]")
+		go func() { _ = w.write() }()
+		w.wantAsked(monitorInterval+time.Millisecond, "[[1]]")
+	})
+}
+
+// Without the follower, nobody could take over.
+func TestFullDiskKeepsFollowersInSync(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.follower = away
+		w.promote(configWith(2, 1, inSync()))
+		w.locked(func() { w.diskErr = ErrDiskNotWritable })
+		w.wantAsked(time.Minute, "[]")
+		w.locked(func() { w.diskErr = nil })
+		w.wantAsked(time.Second, "[[1]]")
+	})
+}
+
+// A leader that isn't reported gets its configuration only with OpenRegion.
+func TestFullDiskBringsFollowersBack(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.promote(configWith(2, 1, inSync()))
+		w.locked(func() { w.diskErr = ErrDiskNotWritable })
+		w.want("open", w.m.open(&metasrvpb.OpenRegion{ReplicaId: 1, Config: configWith(2, 2, &metasrvpb.ReplicaConfig{ReplicaId: 2})}), nil)
+		w.wantAsked(time.Second, "[[1 2]]")
+	})
+}
+
+func TestReplicaIsStoredBeforeItIsFilled(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.promote(configWith(2, 1))
+		w.locked(func() { w.diskErr = ErrDiskNotWritable })
+		w.want("promotion", w.tryPromote(configWith(2, 2, &metasrvpb.ReplicaConfig{ReplicaId: 2, Learner: true})), ErrDiskNotWritable)
+		if w.wantAsked(time.Minute, "[]"); w.progress.Route != nil {
+			w.t.Error("the leader has sent data")
+		}
+	})
+}
+
+// Replica 3 is the predecessor, which may have acknowledged entry 5.
+func TestFollowerJoinsOnlyWithInheritedWrites(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.follower = endingAt(Position{1, 4})
+		w.promote(configWith(2, 1, &metasrvpb.ReplicaConfig{ReplicaId: 2, Learner: true}, &metasrvpb.ReplicaConfig{ReplicaId: 3, InSync: true}))
+		w.wantAsked(time.Minute, "[[1]]")
+	})
+}
+
+func TestJoining(t *testing.T) {
+	for _, c := range []struct {
+		learner bool
+		backlog uint64
+		atOnce  string
+	}{{true, 5, "[[1 2]]"}, {false, 0, "[]"}} {
+		simulate(t, func(w *world) {
+			w.promote(configWith(2, 1, &metasrvpb.ReplicaConfig{ReplicaId: 2, Learner: c.learner}))
+			w.want("write", w.write(), nil)
+			if synctest.Wait(); w.progress.Backlog != c.backlog {
+				w.t.Errorf("the copy limit applies up to entry %d, want %d", w.progress.Backlog, c.backlog)
+			}
+			w.wantAsked(monitorInterval+time.Millisecond, c.atOnce)
+			w.wantAsked(time.Second, "[[1 2]]")
+			w.locked(func() { w.follower = away })
+			w.want("a write before the result", w.write(), ErrFollowerFailed)
+		})
+	}
+}
+
+// A follower that is created late stalls. metasrv refuses changes until the table is committed.
+func TestRefusalDuringCreationEndsTheRequest(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.follower, w.lease = away, client.LeaseStatus{Leads: true}
+		w.promote(configWith(2, 1, inSync()))
+		w.wantAsked(time.Minute, "[[1]]")
+		w.m.HandleInSyncResult(&metasrvpb.InSyncResult{RegionId: testRegion, ReplicaId: 1, Refused: "not public"})
+		w.wantAsked(time.Minute, "[[1] [1]]")
+	})
+}
+
+func TestStoppedFollowerDoesNotRejoinAnIdleRegion(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.promote(configWith(2, 1, inSync()))
+		w.promote(configWith(2, 2, &metasrvpb.ReplicaConfig{ReplicaId: 2}))
+		w.locked(func() { w.follower = away })
+		w.wantAsked(time.Minute, "[]")
+	})
+}

@@ -1,0 +1,188 @@
+package datanode
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"math"
+	"sync"
+	"sync/atomic"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// Heartbeats is the part of client.HeartbeatTask that a Manager uses.
+type Heartbeats interface {
+	Incarnation() uint64
+	Beat()
+	ChangeInSync(change *metasrvpb.InSyncChange)
+}
+
+// Leases is the part of client.RegionKeeper that a Manager uses.
+type Leases interface {
+	Lead(region metasrv.RegionID, replica metasrv.ReplicaID, epoch uint64)
+	Stop(region metasrv.RegionID)
+	Lease(region metasrv.RegionID, epoch uint64) client.LeaseStatus
+	AwaitFirstLease(ctx context.Context, region metasrv.RegionID, epoch uint64) error
+}
+
+// ManagerConfig holds the dependencies of a Manager. An Agent supplies Heartbeats and Leases.
+type ManagerConfig struct {
+	// Self identifies this datanode.
+	Self       client.Addressee
+	Store      Store
+	Heartbeats Heartbeats
+	Leases     Leases
+	// RequireLease is described in Config.
+	RequireLease bool
+	// Logger may be nil.
+	Logger *slog.Logger
+}
+
+// Manager gives the replicas of a Store their roles, drives their replication, and decides when a
+// request may be acknowledged. It is safe for concurrent use.
+type Manager struct {
+	cfg     ManagerConfig
+	started atomic.Bool
+	ctx     context.Context
+	cancel  context.CancelFunc
+	work    sync.WaitGroup
+
+	// mu is locked last, after region.mu and leadership.mu.
+	mu      sync.Mutex
+	regions map[metasrv.RegionID]*region
+	// contacts has the slots of awaitContactSlot, by node.
+	contacts map[uint64]*semaphore.Weighted
+}
+
+// NewManager returns a Manager that refuses requests until Start. The caller must close it.
+func NewManager(cfg ManagerConfig) *Manager {
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	m := &Manager{cfg: cfg, regions: map[metasrv.RegionID]*region{}, contacts: map[uint64]*semaphore.Weighted{}}
+	m.ctx, m.cancel = context.WithCancel(context.Background())
+	return m
+}
+
+// Start begins to serve the replicas. An Agent calls it once metasrv has confirmed the cluster of
+// the data folder, because another cluster uses the same ids for other data.
+func (m *Manager) Start() {
+	if m.started.Swap(true) {
+		return
+	}
+	for _, id := range m.cfg.Store.Regions() {
+		m.Refresh(id)
+	}
+	m.spawn(m.monitor)
+}
+
+// Ready returns metasrv.ErrNotReady before Start.
+func (m *Manager) Ready() error {
+	if m.started.Load() {
+		return nil
+	}
+	return metasrv.ErrNotReady.With("node %s has not heard from metasrv yet whether its data belongs to this cluster", m.cfg.Self.Node)
+}
+
+// Refresh tells the Manager that the Store has gained or lost a replica by itself, after Start. A
+// stored leader resumes leading.
+func (m *Manager) Refresh(id metasrv.RegionID) {
+	if m.started.Load() {
+		m.region(id).lead()
+		m.cfg.Heartbeats.Beat()
+	}
+}
+
+// Close stops the replication, which fails the writes in progress.
+func (m *Manager) Close() {
+	m.mu.Lock()
+	m.cancel()
+	m.mu.Unlock()
+	m.work.Wait()
+}
+
+// spawn runs fn in a goroutine that Close waits for. It does nothing after Close.
+func (m *Manager) spawn(fn func()) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.ctx.Err() == nil {
+		m.work.Go(fn)
+	}
+}
+
+// region returns the volatile state of a region, and creates it if needed.
+func (m *Manager) region(id metasrv.RegionID) *region {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	g := m.regions[id]
+	if g == nil {
+		g = &region{m: m, id: id, storage: semaphore.NewWeighted(1)}
+		m.regions[id] = g
+	}
+	return g
+}
+
+// withStorage calls fn while nothing else changes the replica of a region. state.ID is 0 if there
+// is no replica.
+func (m *Manager) withStorage(ctx context.Context, id metasrv.RegionID, fn func(g *region, state ReplicaState) error) error {
+	g := m.region(id)
+	if err := g.storage.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer g.storage.Release(1)
+	if g.forgotten {
+		return m.withStorage(ctx, id, fn)
+	}
+	err := fn(g, m.state(id))
+	if g.forgotten = m.state(id).ID == 0; g.forgotten {
+		g.stopLeading(math.MaxUint64)
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		delete(m.regions, id)
+	}
+	return err
+}
+
+// state returns the replica of a region. Its ID is 0 if there is none.
+func (m *Manager) state(id metasrv.RegionID) ReplicaState {
+	if state, ok := m.cfg.Store.State(id); ok {
+		return state
+	}
+	return ReplicaState{Region: id}
+}
+
+// Lookup returns the replica that route names, whatever its epoch and role. It returns an
+// InvalidRouteError if the replica is not here, and metasrv.ErrWrongNode for another node's route.
+func (m *Manager) Lookup(route *Route) (ReplicaState, error) {
+	state := m.state(metasrv.RegionID(route.GetRegionId()))
+	switch err := m.checkAddressee(route); {
+	case err != nil:
+		return state, err
+	case state.ID == 0:
+		return state, state.invalidRoute("the replica is not on this datanode")
+	case uint64(state.ID) != route.GetReplicaId():
+		return state, state.invalidRoute("the replica on this datanode is another one")
+	case state.Damage == nil && m.region(state.Region).closed.Load():
+		return state, ReplicaState{Region: state.Region}.invalidRoute("the replica on this datanode is closed")
+	}
+	return state, state.Damage
+}
+
+func (m *Manager) checkAddressee(route *Route) error {
+	return cmp.Or(m.cfg.Self.Check(route.GetClusterId(), metasrv.NodeID(route.GetNodeId())), m.Ready())
+}
+
+// leaderships returns the leaderships of all regions that this node leads, in random order.
+func (m *Manager) leaderships() (all []*leadership) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, g := range m.regions {
+		if l := g.leading.Load(); l != nil {
+			all = append(all, l)
+		}
+	}
+	return all
+}

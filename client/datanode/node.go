@@ -1,0 +1,194 @@
+package datanode
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"log/slog"
+	"net"
+	"strings"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// Replica is the storage of one replica: a log of writes. Its methods must be safe for concurrent
+// use. If it is an io.Closer, Node.Close closes it.
+type Replica interface {
+	// LogEnd returns the last durable entry, or zero. It must not wait for the disk.
+	LogEnd() Position
+	// CatchUp sends durable entries that a follower lacks, or a snapshot, and returns the Ack of
+	// the follower's Node.Follow. It may send only a part, and must reach the follower even if
+	// nothing is missing. After a failure, it is called again.
+	//
+	// ctx lasts as long as f does, so give each request a timeout. Calls for one f don't overlap.
+	CatchUp(ctx context.Context, f *Follower) (*Ack, error)
+	// Drop closes the replica, and deletes any data outside its folder. The Node deletes the
+	// folder.
+	Drop() error
+}
+
+// ReplicaInfo describes the replica that Open's callback opens.
+type ReplicaInfo struct {
+	Region metasrv.RegionID
+	ID     metasrv.ReplicaID
+	Table  *metasrvpb.Table
+	// Dir is a folder for the files of this replica. Its size is reported to metasrv.
+	Dir string
+	// New is true if the replica is being created. Otherwise missing files must be an error: an
+	// empty replica could be elected.
+	New bool
+	// Units is for load that the results of Write, Read and Follow don't count, such as CPU time.
+	Units *client.ReplicaCounter
+}
+
+// Config configures a Node. ID, Dir, Addr and Metasrv.Endpoints are required.
+type Config struct {
+	// ID must be unique in the cluster, and can't change for a data folder.
+	ID metasrv.NodeID
+	// Dir is the data folder. It is created if necessary.
+	Dir     string
+	Metasrv client.Config
+	AgentConfig
+	// RequireLease stops reads and writes when the lease expires. Datanodes on shared storage must
+	// set it. heartbeat/LEASE_FREE.md has the limits without it.
+	RequireLease bool
+	// Logger defaults to slog.Default.
+	Logger *slog.Logger
+}
+
+// RegisterFlags adds the flags -id, -dir, -addr and -metasrv, which set the required fields.
+func (c *Config) RegisterFlags(flags *flag.FlagSet) {
+	c.Metasrv.Endpoints = []string{"127.0.0.1:3002"}
+	flags.Uint64Var((*uint64)(&c.ID), "id", 0, "id of the datanode, from 1")
+	flags.StringVar(&c.Dir, "dir", "", "data `folder` of the datanode")
+	flags.StringVar(&c.Addr, "addr", "", "`host:port` of the datanode")
+	flags.Func("metasrv", "`addresses` of metasrv members, with commas (default 127.0.0.1:3002)", func(list string) error {
+		c.Metasrv.Endpoints = strings.Fields(strings.ReplaceAll(list, ",", " "))
+		return nil
+	})
+}
+
+// Validate returns metasrv.ErrInvalidArgument with the name of the first missing field.
+func (c *Config) Validate() error {
+	switch _, port, err := net.SplitHostPort(c.Addr); {
+	case c.ID == 0:
+		return metasrv.InvalidArgument("id", "is missing, or 0: a datanode needs an id, a dir and an addr")
+	case c.Dir == "":
+		return metasrv.InvalidArgument("dir", "is missing")
+	case err != nil || port == "" || port == "0":
+		return metasrv.InvalidArgument("addr", "is %q, but must be the host:port that other nodes dial", c.Addr)
+	}
+	return nil
+}
+
+// Node is a datanode with replicas of type R. It keeps their roles, epochs and table definitions in
+// its data folder. It is safe for concurrent use.
+type Node[R Replica] struct {
+	client  *client.Client
+	store   *folderStore[R]
+	agent   *Agent
+	manager *Manager
+}
+
+// Open locks the data folder, and calls open for each replica, also for later ones. A replica that
+// can't be opened is not served, and metasrv replaces it. The caller must close the Node.
+func Open[R Replica](cfg Config, open func(ReplicaInfo) (R, error)) (n *Node[R], err error) {
+	if err := cfg.Validate(); err != nil {
+		return nil, err
+	}
+	logger := cmp.Or(cfg.Logger, slog.Default())
+	cfg.Metasrv.Logger, cfg.Units = cmp.Or(cfg.Metasrv.Logger, logger), cmp.Or(cfg.Units, &client.UnitCounter{})
+	cfg.Logger, n = logger.With("node_id", cfg.ID), &Node[R]{}
+	if n.client, err = client.New(cfg.Metasrv); err != nil {
+		return nil, err
+	}
+	if n.store, err = openFolderStore(cfg, open); err != nil {
+		return nil, errors.Join(err, n.client.Close())
+	}
+	n.agent = NewAgent(n.client, n.store.Folder, cfg.AgentConfig)
+	n.manager = NewManager(ManagerConfig{
+		Self: n.Self(), Store: n.store, Heartbeats: n.agent.Heartbeats, Leases: n.agent.Leases, RequireLease: cfg.RequireLease, Logger: cfg.Logger,
+	})
+	return n, nil
+}
+
+// Run connects the node with metasrv. When ctx is done, it hands the node's regions over, and
+// returns nil. Keep serving requests until then. After an error, the process should end.
+func (n *Node[R]) Run(ctx context.Context) error {
+	n.manager.spawn(func() { n.store.measureSizes(n.manager.ctx) })
+	return n.agent.Run(ctx, n.manager)
+}
+
+// Close closes the replicas, and unlocks the data folder. Call it after Run and all requests.
+func (n *Node[R]) Close() error {
+	n.manager.Close()
+	return errors.Join(n.store.close(), n.client.Close())
+}
+
+// Self identifies the node and its cluster.
+func (n *Node[R]) Self() client.Addressee {
+	return client.Addressee{Cluster: n.store.ClusterID, Node: n.store.Node()}
+}
+
+// Client returns the node's client of metasrv.
+func (n *Node[R]) Client() *client.Client { return n.client }
+
+// CopyLimiter returns the rate limit that metasrv sets for filling learners. See Progress.Backlog.
+func (n *Node[R]) CopyLimiter() *client.CopyLimiter { return n.agent.Heartbeats.CopyLimiter() }
+
+// CreateReplica creates an empty replica of a new table, at the request of frontend.CreateTable.
+func (n *Node[R]) CreateReplica(ctx context.Context, request *datanodepb.CreateReplicaRequest) (*datanodepb.CreateReplicaResponse, error) {
+	return n.manager.CreateReplica(ctx, request)
+}
+
+// Lookup returns the replica that route names, whatever its epoch and role.
+func (n *Node[R]) Lookup(route *Route) (r R, err error) {
+	if _, err := n.manager.Lookup(route); err != nil {
+		return r, err
+	}
+	err = n.store.use(route, func(s *storedReplica[R]) error {
+		r = s.replica
+		return nil
+	})
+	return r, err
+}
+
+// Write runs a write on the region leader. store durably appends entries of the given epoch, and
+// returns their size in bytes. It may append nothing. Calls of store for one region don't overlap.
+//
+// Write returns nil when the write may be acknowledged. After an error, the entries may still take
+// effect, so a retry must be harmless.
+func (n *Node[R]) Write(ctx context.Context, route *Route, store func(r R, epoch uint64) (bytes int, err error)) error {
+	return n.manager.Write(ctx, route, func(a Append) error {
+		return n.store.write(route, func(r R) (int, error) { return store(r, a.Epoch) })
+	})
+}
+
+// Read runs a linearizable read on the region leader. read returns the size of its result in bytes,
+// and may run beside writes. It may use the whole local log, because Read then waits for the
+// followers. Send the result only if Read returns nil.
+func (n *Node[R]) Read(ctx context.Context, route *Route, read func(r R) (bytes int, err error)) error {
+	return n.manager.Read(ctx, route, func() error {
+		return n.store.use(route, func(s *storedReplica[R]) error {
+			bytes, err := read(s.replica)
+			if bytes > 0 {
+				s.units.Read(bytes)
+			}
+			return err
+		})
+	})
+}
+
+// Follow runs a request of Replica.CatchUp on the follower, unless its sender has been replaced.
+// store durably stores what the leader has sent, and returns its size in bytes. Send the Ack back.
+//
+// The Ack names LogEnd, so the log must be a prefix of the leader's log when store returns nil:
+// remove entries of earlier epochs that the leader lacks. Never remove an entry of the route's
+// epoch, because requests may arrive late.
+func (n *Node[R]) Follow(ctx context.Context, route *Route, store func(r R) (bytes int, err error)) (*Ack, error) {
+	return n.manager.Follow(ctx, route, func() error { return n.store.write(route, store) })
+}

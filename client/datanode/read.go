@@ -1,0 +1,85 @@
+package datanode
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+)
+
+// confirmTimeout is how long a read waits for followers to confirm the epoch.
+const confirmTimeout = time.Second
+
+// Read is like Node.Read.
+func (m *Manager) Read(ctx context.Context, route *Route, read func() error) error {
+	l, err := m.leadershipFor(ctx, route)
+	if err != nil {
+		return err
+	}
+	if err := l.confirm(ctx); err != nil {
+		return err
+	}
+	// read may see a write that is still being stored. An error, such as "not found", may show it
+	// too.
+	readErr, last := read(), uint64(0)
+	err = m.withStorage(ctx, l.region.id, func(_ *region, state ReplicaState) error {
+		last = state.LogEnd.Seq
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return l.await(ctx, replicationTimeout, func(f *Follower) bool { return f.match.Seq >= last }, func(client.LeaseStatus) error { return readErr })
+}
+
+// ReadIndex confirms that route names the region's leader, and returns the last entry that may have
+// been acknowledged before the call. A read from a log with this entry misses no acknowledged
+// write. Unlike Read, it may also see writes that fail later.
+//
+// If follower is not 0, ReadIndex also checks that this replica is in sync.
+func (m *Manager) ReadIndex(ctx context.Context, route *Route, follower metasrv.ReplicaID) (uint64, error) {
+	l, err := m.leadershipFor(ctx, route)
+	if err != nil {
+		return 0, err
+	}
+	if err := l.confirm(ctx); err != nil {
+		return 0, err
+	}
+	state := m.state(l.region.id)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if f := l.followers[uint64(follower)]; follower != 0 && (f == nil || !f.required()) {
+		return 0, state.invalidRoute(fmt.Sprintf("replica %s is not in sync", follower))
+	}
+	return max(l.committed, l.inherited), nil
+}
+
+// confirm returns nil if no other replica had begun to lead at some moment during the call. A lease
+// shows that. Without a lease, all required followers must still accept the epoch.
+func (l *leadership) confirm(ctx context.Context) error {
+	var probes map[*Follower]uint64
+	err := l.await(ctx, confirmTimeout, func(f *Follower) bool { return f.compared }, func(lease client.LeaseStatus) error {
+		if err := l.checkLease(lease, false); err != nil || lease.Valid {
+			return err
+		}
+		probes = map[*Follower]uint64{}
+		return nil
+	})
+	if probes == nil {
+		return err
+	}
+	responded := func(f *Follower) bool {
+		if probes[f] == 0 {
+			probes[f] = f.probe()
+		}
+		return f.probesAnswered >= probes[f]
+	}
+	err = l.await(ctx, confirmTimeout, responded, func(lease client.LeaseStatus) error { return l.checkLease(lease, false) })
+	if errors.Is(err, ErrFollowerFailed) {
+		return metasrv.ErrNoLease.With("%v", err)
+	}
+	return err
+}

@@ -1,0 +1,89 @@
+package datanode
+
+import (
+	"math"
+	"sync"
+	"sync/atomic"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// region is the volatile state of one local replica.
+type region struct {
+	m  *Manager
+	id metasrv.RegionID
+	// storage is held while the log or the Assignment of the replica changes. So the check of an
+	// epoch and the write that depends on it are one step. It guards forgotten, which is true once
+	// the Manager has dropped this value.
+	storage   *semaphore.Weighted
+	forgotten bool
+	// closed is true from CloseRegion until OpenRegion.
+	closed atomic.Bool
+	// leading is nil unless the replica leads. mu is held to change it.
+	leading atomic.Pointer[leadership]
+
+	mu sync.Mutex
+	// resignedEpoch is the last epoch in which the replica must not lead, because of resignReason.
+	resignedEpoch uint64
+	resignReason  error
+}
+
+// lead makes the leadership match the stored Assignment.
+func (g *region) lead() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	state := g.m.state(g.id) // under g.mu, or an old state could replace a newer leadership
+	if !state.Leads() || state.Damage != nil || g.closed.Load() || state.Epoch <= g.resignedEpoch {
+		g.stopLeadingLocked(math.MaxUint64)
+		return
+	}
+	if g.stopLeadingLocked(state.Epoch); g.leading.Load() == nil {
+		g.leading.Store(newLeadership(g, state))
+	}
+	g.configure(state.Config) // first, or a write could find a lease and no followers
+	g.m.cfg.Leases.Lead(g.id, state.ID, state.Epoch)
+}
+
+// configure passes config to the leadership of its epoch, if there is one.
+func (g *region) configure(config *metasrvpb.RegionConfig) {
+	if l := g.leading.Load(); l != nil && l.epoch == config.GetLeaderEpoch() {
+		l.applyConfig(config)
+	}
+}
+
+// stopLeading ends a leadership in an epoch below the given one. Its writes fail.
+func (g *region) stopLeading(belowEpoch uint64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.stopLeadingLocked(belowEpoch)
+}
+
+func (g *region) stopLeadingLocked(belowEpoch uint64) {
+	if l := g.leading.Load(); l != nil && l.epoch < belowEpoch {
+		g.m.cfg.Leases.Stop(g.id)
+		g.leading.Store(nil)
+		l.cancel(g.m.state(g.id).invalidRoute("the replica on this datanode leads the region no longer"))
+	}
+}
+
+// resign stops leading for the rest of an epoch, so that metasrv elects another replica.
+func (g *region) resign(epoch uint64, reason error) {
+	g.mu.Lock()
+	g.resignedEpoch, g.resignReason = epoch, reason
+	g.stopLeadingLocked(epoch + 1)
+	g.mu.Unlock()
+	g.m.cfg.Heartbeats.Beat()
+}
+
+// checkNotResigned returns why the replica must not lead in epoch, or nil.
+func (g *region) checkNotResigned(epoch uint64) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if epoch <= g.resignedEpoch {
+		return g.resignReason
+	}
+	return nil
+}

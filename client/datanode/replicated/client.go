@@ -1,0 +1,95 @@
+package replicated
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
+
+	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/conns"
+	"github.com/metasrv/metasrv/client/frontend"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// Client is the frontend for the datanodes of Run. Its tables are in the default schema. Its calls
+// retry until their context is done, or for 30 s. It is safe for concurrent use.
+type Client struct {
+	metasrv  *client.Client
+	frontend *frontend.Frontend
+	nodes    *conns.Pool
+}
+
+// NewClient returns a Client. options apply to the connections to datanodes.
+func NewClient(cfg client.Config, options ...grpc.DialOption) (*Client, error) {
+	c, err := client.New(cfg)
+	if err != nil {
+		return nil, err
+	}
+	return &Client{metasrv: c, frontend: frontend.New(c), nodes: newPool(c, c.ClusterID, options)}, nil
+}
+
+// Close closes all connections.
+func (c *Client) Close() error {
+	c.frontend.Close()
+	return errors.Join(c.nodes.Close(), c.metasrv.Close())
+}
+
+// Metasrv returns the client of metasrv, for example to list or drop tables.
+func (c *Client) Metasrv() *client.Client { return c.metasrv }
+
+// CreateTable creates the table that frontend.KeyValueTable describes. It returns
+// metasrv.ErrTableExists if the name is taken.
+func (c *Client) CreateTable(ctx context.Context, table *metasrvpb.CreateRequest) error {
+	return c.frontend.CreateTable(ctx, table, func(ctx context.Context, to *metasrvpb.Peer, request *datanodepb.CreateReplicaRequest) (*datanodepb.CreateReplicaResponse, error) {
+		conn, err := c.nodes.Get(conns.NodeFromPeer(to))
+		if err != nil {
+			return nil, err
+		}
+		return datanodepb.NewDatanodeClient(conn).CreateReplica(ctx, request)
+	})
+}
+
+// Write returns the result of StateMachine.Apply in the region of key. It retries for at most 30 s.
+// After an error other than ErrRefused, the write may still take effect.
+func (c *Client) Write(ctx context.Context, table, key string, value []byte) (result []byte, err error) {
+	if err := checkSize(len(key) + len(value)); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, writeIDLifetime/2)
+	defer cancel()
+	id := []byte(rand.Text())
+	err = c.do(ctx, table, key, func(ctx context.Context, node datanodepb.DatanodeClient, route *datanode.Route) error {
+		resp, err := node.Write(ctx, &datanodepb.WriteRequest{Route: route, Key: []byte(key), Value: value, WriteId: id})
+		result = resp.GetResult()
+		return err
+	})
+	return result, err
+}
+
+// Read returns the result of StateMachine.Query in the region of key.
+func (c *Client) Read(ctx context.Context, table, key string, query []byte) (value []byte, err error) {
+	err = c.do(ctx, table, key, func(ctx context.Context, node datanodepb.DatanodeClient, route *datanode.Route) error {
+		resp, err := node.Read(ctx, &datanodepb.ReadRequest{Route: route, Key: []byte(key), Query: query})
+		value = resp.GetValue()
+		return err
+	})
+	return value, err
+}
+
+func (c *Client) do(ctx context.Context, table, key string, call func(context.Context, datanodepb.DatanodeClient, *datanode.Route) error) error {
+	return c.frontend.Do(ctx, frontend.TableName(table), frontend.Key(key), func(ctx context.Context, to *metasrvpb.Peer, route *datanode.Route) error {
+		conn, err := c.nodes.Get(conns.NodeFromPeer(to))
+		if err != nil {
+			return err
+		}
+		if err = call(ctx, datanodepb.NewDatanodeClient(conn), route); client.Reason(err) == ErrRefused.Reason {
+			return ErrRefused.With("%s", status.Convert(err).Message())
+		}
+		return err
+	})
+}

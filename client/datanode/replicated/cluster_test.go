@@ -1,0 +1,179 @@
+package replicated
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/goleak"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/testwait"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/memnet"
+	"github.com/metasrv/metasrv/server"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// counters adds 1 to a key with each write, so a lost or repeated write shows.
+type counters map[string]int
+
+func (c counters) Apply(key string, value []byte) ([]byte, error) {
+	if string(value) == "refuse" {
+		return nil, errors.New("as you wish")
+	}
+	c[key]++
+	return c.Query(key, nil)
+}
+
+func (c counters) Query(key string, _ []byte) ([]byte, error) { return fmt.Append(nil, c[key]), nil }
+func (c counters) Snapshot(w io.Writer) error                 { return json.NewEncoder(w).Encode(c) }
+func (c counters) Restore(r io.Reader) error                  { return json.NewDecoder(r).Decode(&c) }
+
+const memberHost, frontendHost = "10.0.0.100", "10.0.0.200"
+
+// cluster is a real member, three datanodes and a frontend, with default settings and real files.
+// The time and the network are simulated.
+type cluster struct {
+	*Client
+	t     *testing.T
+	net   memnet.Net
+	nodes []*node
+}
+
+type node struct {
+	id      metasrv.NodeID
+	ip, dir string
+	host    *memnet.Host
+	// stop ends the process like SIGTERM.
+	stop func()
+}
+
+// simulate runs a test with the table "t".
+func simulate(t *testing.T, regions uint32, test func(t *testing.T, c *cluster)) {
+	t.Helper()
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, cfg := &cluster{t: t}, server.Default()
+		cfg.NodeID, cfg.DataDir, cfg.Insecure, cfg.Logger = "m", t.TempDir(), true, c.logger()
+		cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = memberHost+":1", memberHost+":2", memberHost+":3"
+		host := c.net.Host(memberHost)
+		cfg.Network, cfg.Listen = host, host.Listen
+		member, err := server.Start(cfg)
+		c.must(err)
+		defer member.Close()
+		c.must(member.WaitReady(t.Context()))
+		for id := range metasrv.NodeID(3) {
+			n := &node{id: id + 1, ip: fmt.Sprint("10.0.0.", id+1), dir: t.TempDir()}
+			c.nodes = append(c.nodes, n)
+			c.start(n)
+		}
+		defer func() {
+			for _, n := range c.nodes {
+				c.kill(n)
+			}
+		}()
+		own := c.clientConfig(c.net.Host(frontendHost))
+		c.Client, err = NewClient(own, own.DialOptions...)
+		c.must(err)
+		defer c.Close()
+		time.Sleep(2 * time.Second) // until the new cluster has settled
+		c.must(c.CreateTable(t.Context(), frontend.KeyValueTable("t", regions, 3)))
+		test(t, c)
+	})
+}
+
+func (c *cluster) logger() *slog.Logger { return slog.New(slog.NewTextHandler(c.t.Output(), nil)) }
+
+func (c *cluster) must(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *cluster) clientConfig(host *memnet.Host) client.Config {
+	return client.Config{Endpoints: []string{memberHost + ":1"}, DialOptions: []grpc.DialOption{grpc.WithContextDialer(host.Dial), grpc.WithTransportCredentials(insecure.NewCredentials())}}
+}
+
+func (c *cluster) start(n *node) {
+	n.host = c.net.Host(n.ip)
+	listener, err := n.host.Listen(n.ip + ":1")
+	c.must(err)
+	began, cfg := time.Now(), Config{Listener: listener, SnapshotBytes: 1}
+	cfg.ID, cfg.Dir, cfg.Addr, cfg.Metasrv, cfg.Logger = n.id, n.dir, n.ip+":1", c.clientConfig(n.host), c.logger()
+	cfg.DialOptions, cfg.Keeper = cfg.Metasrv.DialOptions, client.NewRegionKeeperWithClock(func() time.Duration { return time.Since(began) })
+	ctx, cancel := context.WithCancel(c.t.Context())
+	var running sync.WaitGroup
+	running.Go(func() {
+		if err := Run(ctx, cfg, func(datanode.ReplicaInfo) StateMachine { return counters{} }); err != nil && !errors.Is(err, net.ErrClosed) {
+			c.t.Errorf("node %d: %v", n.id, err)
+		}
+	})
+	n.stop = func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+func (c *cluster) kill(n *node) {
+	c.net.Crash(n.host)
+	n.stop()
+}
+
+// awaitInSync waits until every region has three reported replicas in sync.
+func (c *cluster) awaitInSync() {
+	c.t.Helper()
+	testwait.Poller{Timeout: 15 * time.Minute, Interval: time.Second}.Until(c.t, "all replicas are in sync", func() bool {
+		resp, err := c.Metasrv().Cluster().ListRegions(c.t.Context(), &metasrvpb.ListRegionsRequest{})
+		return err == nil && !slices.ContainsFunc(resp.GetRegions(), func(r *metasrvpb.RegionInfo) bool {
+			return r.GetProblem() != "" || len(r.GetReplicas()) != 3 ||
+				slices.ContainsFunc(r.GetReplicas(), func(p *metasrvpb.Replica) bool { return !p.GetInSync() || p.GetStat() == nil })
+		})
+	})
+}
+
+// underLoad lets clients count on their own keys while do runs. Each request must succeed, with the
+// exact count. It returns the time of the slowest write.
+func (c *cluster) underLoad(pause time.Duration, do func()) time.Duration {
+	var clients sync.WaitGroup
+	var done atomic.Bool
+	slowest, prefix := make([]time.Duration, 4), time.Now().String()
+	for i := range slowest {
+		clients.Go(func() {
+			for n, last := 1, false; !last; n++ {
+				time.Sleep(pause)
+				key, began := fmt.Sprint(prefix, i), time.Now()
+				last = done.Load()
+				wrote, err := c.Write(c.t.Context(), "t", key, nil)
+				slowest[i] = max(slowest[i], time.Since(began))
+				read, failed := c.Read(c.t.Context(), "t", key, nil)
+				if want := fmt.Sprint(n); string(wrote) != want || string(read) != want {
+					c.t.Errorf("client %d wrote %q (%v) and read %q (%v), want %s", i, wrote, err, read, failed, want)
+					return
+				}
+			}
+		})
+	}
+	time.Sleep(2 * time.Second)
+	do()
+	done.Store(true)
+	clients.Wait()
+	return slices.Max(slowest)
+}

@@ -1,0 +1,128 @@
+package replicated
+
+import (
+	"cmp"
+	"errors"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/seed"
+)
+
+func TestEachWriteIsAppliedOnceUnderFaults(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, c *cluster) {
+		random := rand.New(rand.NewPCG(seed.ForSingleRun(t), 0))
+		pause := func() { time.Sleep(time.Duration(random.IntN(8000)) * time.Millisecond) }
+		hold := func(from string, to ...string) {
+			for _, host := range to {
+				c.net.Hold(from, host)
+			}
+			pause()
+			for _, host := range to {
+				c.net.Release(from, host)
+			}
+		}
+		faults := []func(n, other *node){
+			func(n, _ *node) { c.kill(n); pause(); c.start(n) },
+			func(n, _ *node) { n.stop(); pause(); c.start(n) },
+			func(n, _ *node) { c.kill(n); n.dir = t.TempDir(); c.start(n) },
+			func(n, _ *node) { c.net.Cut(n.ip); pause(); c.net.Heal(n.ip) },
+			func(n, _ *node) { hold(n.ip, frontendHost, memberHost) },
+			func(n, other *node) { hold(n.ip, other.ip, memberHost) },
+			func(n, other *node) { c.net.Cut(memberHost); hold(n.ip, other.ip); pause(); c.net.Heal(memberHost) },
+		}
+		c.underLoad(700*time.Millisecond, func() {
+			for _, i := range random.Perm(2 * len(faults)) {
+				nodes := random.Perm(3)
+				t.Logf("fault %d on node %d", i%len(faults), nodes[0]+1)
+				faults[i%len(faults)](c.nodes[nodes[0]], c.nodes[nodes[1]])
+				time.Sleep(2 * time.Second)
+				c.awaitInSync()
+			}
+		})
+	})
+}
+
+func TestRollingRestart(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, c *cluster) {
+		slowest := c.underLoad(50*time.Millisecond, func() {
+			for _, n := range c.nodes {
+				n.stop()
+				time.Sleep(time.Second)
+				c.start(n)
+				c.awaitInSync()
+			}
+		})
+		if slowest > 500*time.Millisecond {
+			t.Errorf("a write took %s", slowest)
+		}
+	})
+}
+
+func TestLongOutageOfMetasrv(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, c *cluster) {
+		c.underLoad(time.Second, func() {})
+		c.net.Cut(memberHost)
+		if slowest := c.underLoad(20*time.Second, func() { time.Sleep(15 * time.Minute) }); slowest > 0 {
+			t.Errorf("a write waited for %s", slowest)
+		}
+	})
+}
+
+// A replica with a lost or damaged file must not come back empty. It is rebuilt, and can lead.
+func TestDamagedReplicaIsRebuilt(t *testing.T) {
+	for _, file := range []string{"log.db", "snapshot", "replica.pb"} {
+		t.Run(file, func(t *testing.T) {
+			simulate(t, 1, func(t *testing.T, c *cluster) {
+				c.underLoad(20*time.Second, func() {
+					time.Sleep(time.Minute)
+					c.kill(c.nodes[0])
+					paths, err := filepath.Glob(filepath.Join(c.nodes[0].dir, "region-*", file))
+					c.must(cmp.Or(err, os.Truncate(paths[0], 0)))
+					c.start(c.nodes[0])
+					time.Sleep(time.Second)
+					c.awaitInSync()
+					c.nodes[1].stop()
+					c.nodes[2].stop()
+				})
+			})
+		})
+	}
+}
+
+func TestErrorsAreNotRetried(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, c *cluster) {
+		write := func(table string, value []byte) error {
+			_, err := c.Write(t.Context(), table, "k", value)
+			return err
+		}
+		c.must(write("t", nil))
+		began := time.Now()
+		for want, err := range map[error]error{
+			ErrRefused:                 write("t", []byte("refuse")),
+			metasrv.ErrTableNotFound:   write("other", nil),
+			metasrv.ErrInvalidArgument: write("t", make([]byte, MaxWriteBytes)),
+			metasrv.ErrTableExists:     c.CreateTable(t.Context(), frontend.KeyValueTable("t", 1, 1)),
+		} {
+			if !errors.Is(err, want) || time.Since(began) > time.Second {
+				t.Errorf("got %v after %s, want %v", err, time.Since(began), want)
+			}
+		}
+	})
+}
+
+func TestCreationAvoidsAnUnreachableNode(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, c *cluster) {
+		c.net.Refuse(frontendHost, c.nodes[0].ip)
+		c.must(c.CreateTable(t.Context(), frontend.KeyValueTable("two", 3, 2)))
+		if err := c.CreateTable(t.Context(), frontend.KeyValueTable("three", 1, 3)); err == nil || !strings.Contains(err.Error(), "node 1 at") {
+			t.Errorf("a table that needs the node: %v", err)
+		}
+	})
+}

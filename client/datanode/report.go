@@ -1,0 +1,64 @@
+package datanode
+
+import (
+	"context"
+	"strings"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// Report returns the replicas for a heartbeat. It omits damaged and closed replicas. While the disk
+// refuses writes, it omits all, because none could store a write or an epoch.
+func (m *Manager) Report() client.HeartbeatReport {
+	regions := m.cfg.Store.Regions()
+	report := client.HeartbeatReport{NodeStat: &metasrvpb.NodeStat{}}
+	if m.cfg.Store.LastDiskError() != nil {
+		report.NodeStat.UnlistedReplicas = uint64(len(regions))
+		return report
+	}
+	tables := map[metasrv.TableID]bool{}
+	for _, id := range regions {
+		s := m.state(id)
+		if s.ID == 0 || s.Damage != nil || m.region(id).closed.Load() {
+			continue
+		}
+		g := m.region(id)
+		stat := &metasrvpb.RegionStat{
+			RegionId: uint64(id), ReplicaId: uint64(s.ID), TableName: s.Table.GetTableName(),
+			Role: s.Role, LeaderEpoch: s.Epoch, ConfVersion: s.ConfVersion, LogEpoch: s.LogEnd.Epoch, LogSequence: s.LogEnd.Seq,
+			Demoted: s.Demoted || s.Leads() && g.checkNotResigned(s.Epoch) != nil,
+		}
+		if l := g.leading.Load(); l != nil {
+			stat.ReplicaStates = l.followerStates()
+		}
+		m.cfg.Store.FillStat(stat)
+		tables[id.Table()], report.RegionStats = true, append(report.RegionStats, stat)
+	}
+	report.NodeStat.TableNum, report.NodeStat.RegionNum = uint64(len(tables)), uint64(len(report.RegionStats))
+	return report
+}
+
+func (l *leadership) followerStates() (list []*metasrvpb.ReplicaState) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, r := range l.config.GetReplicas() {
+		if f := l.followers[r.GetReplicaId()]; f != nil {
+			state := &metasrvpb.ReplicaState{ReplicaId: f.id, LogEpoch: f.match.Epoch, LogSequence: f.match.Seq, CaughtUp: f.caughtUp()}
+			if f.err != nil && !f.matchKnown {
+				state.Error = strings.ToValidUTF8(f.err.Error(), "?")
+			}
+			list = append(list, state)
+		}
+	}
+	return list
+}
+
+// Describe implements client.HeartbeatConfig.Describe.
+func (m *Manager) Describe(_ context.Context, region metasrv.RegionID, replica metasrv.ReplicaID) client.ReplicaDescription {
+	if s := m.state(region); s.ID == replica && s.Damage == nil {
+		return client.ReplicaDescription{Table: s.Table, Config: s.Config}
+	}
+	return client.ReplicaDescription{}
+}

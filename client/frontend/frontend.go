@@ -1,0 +1,196 @@
+// Package frontend creates tables on datanodes, and sends requests to region leaders. The caller
+// supplies the protocol. Package client/datanode has the other side.
+package frontend
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router/partition"
+)
+
+const (
+	// defaultTimeout limits a call whose context has no deadline.
+	defaultTimeout = 30 * time.Second
+	// attemptTimeout limits the first attempt. It doubles whenever it expires.
+	attemptTimeout = 5 * time.Second
+	// refreshInterval keeps the requests to a dead datanode from overloading metasrv.
+	refreshInterval = 250 * time.Millisecond
+	// minBackoff and maxBackoff bound the pause between attempts.
+	minBackoff = 10 * time.Millisecond
+	maxBackoff = 500 * time.Millisecond
+)
+
+// Frontend caches and watches routes. It is safe for concurrent use.
+type Frontend struct {
+	client   *client.Client
+	routes   *client.RouteCache
+	stop     context.CancelFunc
+	watching sync.WaitGroup
+
+	mu sync.Mutex
+	// refreshed has the tables whose routes were invalidated since refreshedSince.
+	refreshed      map[metasrv.TableName]bool
+	refreshedSince time.Time
+}
+
+// New returns a Frontend. Close it before c.
+func New(c *client.Client) *Frontend {
+	ctx, stop := context.WithCancel(context.Background())
+	f := &Frontend{client: c, routes: client.NewRouteCache(c), stop: stop}
+	f.watching.Go(func() { _ = f.routes.Run(ctx) }) // without the watch, failed requests refresh routes
+	return f
+}
+
+// Close stops watching routes.
+func (f *Frontend) Close() {
+	f.stop()
+	f.watching.Wait()
+}
+
+// Routes returns the route cache, for requests that span regions.
+func (f *Frontend) Routes() *client.RouteCache { return f.routes }
+
+// Sender sends one attempt of a request to a datanode, together with route.
+type Sender func(ctx context.Context, to *metasrvpb.Peer, route *datanode.Route) error
+
+// Do sends a request to the leader of the region that has key, the values of the table's partition
+// columns. It retries with fresh routes until ctx is done, or for 30 s. Known routes keep working
+// while metasrv is down.
+//
+// A failed attempt may have taken effect, so the request must be safe to repeat. To end the
+// retries, send returns an error such as metasrv.ErrInvalidArgument or a gRPC NOT_FOUND.
+func (f *Frontend) Do(ctx context.Context, table metasrv.TableName, key []partition.Value, send Sender) error {
+	return retry(ctx, func(ctx context.Context) (<-chan struct{}, error) {
+		route, region, err := f.find(ctx, table, key)
+		if err != nil {
+			return nil, err
+		}
+		err = client.ErrRegionUnavailable.With("region %s has no leader: see metactl region get %s", region.ID, region.ID)
+		if region.HasLeader() {
+			err = f.sendToLeader(ctx, route, region, send)
+		}
+		if !isTransient(err) {
+			return nil, err
+		}
+		defer f.refresh(table)
+		return f.routes.Changed(route), err
+	})
+}
+
+// refresh has a route fetched again, once in each refreshInterval.
+func (f *Frontend) refresh(table metasrv.TableName) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if time.Since(f.refreshedSince) > refreshInterval {
+		f.refreshed, f.refreshedSince = map[metasrv.TableName]bool{}, time.Now()
+	}
+	if !f.refreshed[table] {
+		f.refreshed[table] = true
+		f.routes.Invalidate(table, 0)
+	}
+}
+
+func (f *Frontend) find(ctx context.Context, table metasrv.TableName, key []partition.Value) (*client.TableRoute, *client.Region, error) {
+	route, err := f.routes.Get(ctx, table)
+	if err != nil {
+		return nil, nil, err
+	}
+	rule, err := route.Partitioner()
+	if err != nil {
+		return nil, nil, err
+	}
+	i, err := rule.Find(key...)
+	if err != nil {
+		return nil, nil, err
+	}
+	return route, &route.Regions[i], nil
+}
+
+// sendToLeader calls send, and cancels it if the region gets another leader.
+func (f *Frontend) sendToLeader(ctx context.Context, route *client.TableRoute, region *client.Region, send Sender) error {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	same := func(r client.Region) bool { return r.ID == region.ID && r.LeaderEpoch == region.LeaderEpoch }
+	watching.Go(func() {
+		for err := error(nil); err == nil && ctx.Err() == nil; {
+			select {
+			case <-ctx.Done():
+			case <-f.routes.Changed(route):
+				if route, err = f.routes.Get(ctx, route.Name); err == nil && !slices.ContainsFunc(route.Regions, same) {
+					cancel()
+				}
+			}
+		}
+	})
+	if err := send(ctx, peerOf(region.Leader), f.RouteTo(region, region.Leader)); isTransient(err) {
+		return fmt.Errorf("node %s at %s: %w", region.Leader.NodeID, region.Leader.Addr, err)
+	} else if err != nil {
+		return err
+	}
+	return nil
+}
+
+// RouteTo returns the route for a request to one replica of region.
+func (f *Frontend) RouteTo(region *client.Region, replica client.Endpoint) *datanode.Route {
+	return &datanode.Route{
+		ClusterId: f.client.ClusterID(), NodeId: uint64(replica.NodeID),
+		RegionId: uint64(region.ID), ReplicaId: uint64(replica.ReplicaID), LeaderEpoch: region.LeaderEpoch,
+	}
+}
+
+func peerOf(e client.Endpoint) *metasrvpb.Peer {
+	return &metasrvpb.Peer{Id: uint64(e.NodeID), Addr: e.Addr}
+}
+
+// isTransient reports whether another attempt may succeed after err.
+func isTransient(err error) bool {
+	switch status.Code(datanode.ToGRPC(err)) {
+	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Unknown:
+		return true
+	}
+	_, outdated := datanode.AsInvalidRoute(err)
+	return outdated
+}
+
+// retry repeats attempt while its error is transient. The returned channel shortens the pause.
+func retry(ctx context.Context, attempt func(context.Context) (<-chan struct{}, error)) error {
+	if _, limited := ctx.Deadline(); !limited {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, defaultTimeout)
+		defer cancel()
+	}
+	var last error
+	for pause, timeout := minBackoff, attemptTimeout; ctx.Err() == nil || last == nil; pause = min(2*pause, maxBackoff) {
+		limited, cancel := context.WithTimeout(ctx, timeout)
+		wake, err := attempt(limited)
+		if limited.Err() != nil {
+			timeout *= 2
+		}
+		if cancel(); !isTransient(err) {
+			return err
+		}
+		if last == nil || ctx.Err() == nil { // an interrupted attempt says less
+			last = err
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(pause):
+		case <-wake:
+			time.Sleep(minBackoff)
+		}
+	}
+	return fmt.Errorf("%w: %w", ctx.Err(), last)
+}
