@@ -1,0 +1,56 @@
+// Command kv is a replicated, sharded key-value store. docs/building-a-database.md explains it.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/metasrv/metasrv/client/datanode/replicated"
+	"github.com/metasrv/metasrv/client/frontend"
+)
+
+func main() {
+	var cfg replicated.Config
+	cfg.RegisterFlags(flag.CommandLine)
+	flag.Parse()
+	if err := run(cfg, flag.Args()); err != nil {
+		fmt.Fprintln(os.Stderr, "kv:", err)
+		os.Exit(1)
+	}
+}
+
+func run(cfg replicated.Config, args []string) error {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if len(args) == 1 && args[0] == "serve" {
+		return replicated.Run(ctx, cfg, newStore)
+	}
+
+	db, err := replicated.NewClient(cfg.Metasrv)
+	if err != nil {
+		return err
+	}
+	return errors.Join(request(ctx, db, args), db.Close())
+}
+
+func request(ctx context.Context, db *replicated.Client, args []string) error {
+	switch {
+	case len(args) == 2 && args[0] == "create":
+		return db.CreateTable(ctx, frontend.KeyValueTable(args[1], 8, 3)) // 8 regions, 3 replicas
+	case len(args) == 4 && args[0] == "put":
+		_, err := db.Write(ctx, args[1], args[2], []byte(args[3]))
+		return err
+	case len(args) == 3 && args[0] == "get":
+		value, err := db.Read(ctx, args[1], args[2], nil)
+		if err == nil {
+			fmt.Fprintf(os.Stdout, "%s\n", value)
+		}
+		return err
+	}
+	return errors.New("usage: kv [flags] serve | create TABLE | put TABLE KEY VALUE | get TABLE KEY")
+}

@@ -1,0 +1,30 @@
+package main
+
+import (
+	"encoding/gob"
+	"io"
+
+	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/replicated"
+)
+
+// store has the keys of one region. The kit locks it, and keeps it on disk.
+type store map[string][]byte
+
+func newStore(datanode.ReplicaInfo) replicated.StateMachine { return store{} }
+
+// Apply sets a key. An empty value deletes it.
+func (s store) Apply(key string, value []byte) ([]byte, error) {
+	if len(value) == 0 {
+		delete(s, key)
+	} else {
+		s[key] = value
+	}
+	return nil, nil
+}
+
+func (s store) Query(key string, _ []byte) ([]byte, error) { return s[key], nil }
+
+func (s store) Snapshot(w io.Writer) error { return gob.NewEncoder(w).Encode(s) }
+
+func (s store) Restore(r io.Reader) error { return gob.NewDecoder(r).Decode(&s) }
