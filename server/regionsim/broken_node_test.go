@@ -18,7 +18,7 @@ func TestChecksDetectFaults(t *testing.T) {
 		t.Skip("skipped with -short: it runs many schedules of TestRegions")
 	}
 	for _, test := range []struct{ broken, kinds, seen string }{
-		{"lease", "pause", "acknowledged a write in epoch"},
+		{"epoch", "long-outage", "acknowledged a write in epoch"},
 		{"in-sync", "crash,severed", "acknowledged writes"},
 	} {
 		t.Run(test.broken, func(t *testing.T) {

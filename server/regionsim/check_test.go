@@ -5,36 +5,51 @@ import (
 	"time"
 )
 
-// acknowledge records an acknowledged write, and checks the leadership that has acknowledged it.
-// c.mu is held.
-func (g *region) acknowledge(l *leadership, at logPosition) {
+// leadership is the time in which a process leads a region in one epoch.
+type leadership struct {
+	p     *process
+	epoch uint64
+}
+
+// attempt is a write that its leader has stored.
+type attempt struct {
+	leadership
+	at logPosition
+	// latestEpoch is the latest epoch with an acknowledged write at that time, and lacked is the
+	// number of acknowledged writes that the leader didn't have.
+	latestEpoch uint64
+	lacked      int
+}
+
+// beginAttempt describes the last write of r. The log of a leader only grows, so it is compared
+// with all acknowledged writes only once. c.mu is held.
+func (g *region) beginAttempt(l leadership, r *replica) attempt {
+	from := 0
+	if g.checked == l {
+		from = max(0, len(g.acknowledged)-1)
+	}
+	return attempt{l, logPosition{len(r.log), g.writes}, g.epoch, r.lacks(g.acknowledged[from:])}
+}
+
+// acknowledge records an acknowledged write, and checks its leader. A replaced leader may still
+// acknowledge a write that it has stored before. c.mu is held.
+func (g *region) acknowledge(w attempt) {
 	if g.lossAccepted {
 		return
 	}
-	if l.epoch < g.epoch {
-		g.c.problem("region %d: node %d acknowledged a write in epoch %d, after one in epoch %d", g.id, l.p.n.id, l.epoch, g.epoch)
+	if w.epoch < w.latestEpoch {
+		g.c.problem("region %d: node %d began and acknowledged a write in epoch %d, after one in epoch %d", g.id, w.p.n.id, w.epoch, w.latestEpoch)
+	}
+	if w.lacked > 0 {
+		g.c.problem("region %d: node %d leads in epoch %d without %d of %d acknowledged writes", g.id, w.p.n.id, w.epoch, w.lacked, len(g.acknowledged))
 	}
 	g.checkLeases()
-	g.checkLog(l)
-	if n := len(g.acknowledged); n > 0 && at.length <= g.acknowledged[n-1].length {
-		g.c.problem("region %d: place %d was acknowledged for two writes", g.id, at.length)
+	i, taken := slices.BinarySearchFunc(g.acknowledged, w.at.length, func(p logPosition, length int) int { return p.length - length })
+	if taken {
+		g.c.problem("region %d: place %d was acknowledged for two writes", g.id, w.at.length)
 	}
-	g.acknowledged = append(g.acknowledged, at)
-	g.epoch, g.last = l.epoch, time.Now()
-}
-
-// checkLog checks that a leader has the acknowledged writes. The first call for a leadership checks
-// all of them. Later calls check only the latest one, because the log of a leader only grows.
-func (g *region) checkLog(l *leadership) {
-	from := max(0, len(g.acknowledged)-1)
-	if !l.checked {
-		from = 0
-	}
-	l.checked = true
-	if lost := l.r.lacks(g.acknowledged[from:]); lost > 0 {
-		g.c.problem("region %d: node %d leads in epoch %d without %d of %d acknowledged writes",
-			g.id, l.p.n.id, l.epoch, lost, len(g.acknowledged))
-	}
+	g.acknowledged, g.longestGap = slices.Insert(g.acknowledged, i, w.at), max(g.longestGap, time.Since(g.last))
+	g.epoch, g.last, g.checked = max(g.epoch, w.epoch), time.Now(), w.leadership
 }
 
 // lacks returns how many of the given writes a replica doesn't have.
@@ -72,11 +87,7 @@ func (g *region) isCompleteOn(n *datanode) bool {
 func (g *region) checkLeases() {
 	var holder *datanode
 	for _, n := range g.c.nodes {
-		p := n.process
-		if p == nil || p.led[g.id] == nil {
-			continue
-		}
-		if _, err := p.beginWrite(g.id); err != nil {
+		if !n.process.hasLease(g.id) {
 			continue
 		}
 		if holder != nil {

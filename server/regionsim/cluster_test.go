@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -47,6 +48,9 @@ type cluster struct {
 	work     sync.WaitGroup
 	// leading is held while the metasrv leader changes.
 	leading chan struct{}
+	// longOutages counts the faults of that kind, under leading.
+	longOutages  int
+	inLongOutage atomic.Bool
 	// latency is the duration of a write to disk, and the delay of a response in the network.
 	latency time.Duration
 	// broken is the name of the guard that the datanodes lack, or "" for none.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -11,6 +13,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	kit "github.com/metasrv/metasrv/client/datanode"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/memnet"
 )
@@ -114,23 +117,23 @@ type process struct {
 	library *client.Client
 	keeper  *client.RegionKeeper
 	// writer is nil unless the node is in a group.
-	writer *client.GroupKeeper
-	addr   string
-	task   *client.HeartbeatTask
-	ctx    context.Context
-	stop   context.CancelFunc
-	work   sync.WaitGroup
-	// opens has the time at which each replica will be open, by region. led has the regions that
-	// the process leads.
+	writer  *client.GroupKeeper
+	addr    string
+	task    *client.HeartbeatTask
+	ctx     context.Context
+	stop    context.CancelFunc
+	work    sync.WaitGroup
+	manager *kit.Manager
+	// opens has the time at which each replica will be open, by region.
 	opens map[uint64]time.Time
-	led   map[uint64]*leadership
-	// outdated has the epochs in which the process must not lead, by region. In these epochs, its
-	// disk was set back.
-	outdated map[uint64]uint64
+	// writing has the regions with a write in progress.
+	writing map[uint64]bool
 	// written counts the acknowledged writes since the last report, by region.
 	written map[uint64]uint64
 	// group is the latest status of the node's group.
 	group *metasrvpb.GroupStatus
+	// groupChange is the in-sync set that the writer has last asked for.
+	groupChange *metasrvpb.InSyncChange
 }
 
 // start starts a process, unless one is running.
@@ -143,7 +146,7 @@ func (n *datanode) start() {
 	}
 	p := &process{
 		n: n, host: c.net.Host(n.ip), disk: n.disk, addr: n.addr(),
-		opens: map[uint64]time.Time{}, led: map[uint64]*leadership{}, outdated: map[uint64]uint64{}, written: map[uint64]uint64{},
+		opens: map[uint64]time.Time{}, writing: map[uint64]bool{}, written: map[uint64]uint64{},
 	}
 	p.ctx, p.stop = context.WithCancel(c.ctx)
 	if n.group != "" && p.disk.replicas[groupLog] == nil {
@@ -249,6 +252,9 @@ func (p *process) connect() {
 	if p.library, err = client.New(dial); err != nil {
 		panic(err)
 	}
+	p.manager = kit.NewManager(kit.ManagerConfig{
+		Self: client.Addressee{Cluster: func() uint64 { return 0 }, Node: metasrv.NodeID(p.n.id)}, Store: modelStore{p}, Heartbeats: controlPlane{p}, Leases: controlPlane{p},
+	})
 	cfg := client.HeartbeatConfig{
 		Peer: &metasrvpb.Peer{Id: p.n.id, Addr: p.addr},
 		NodeInfo: &metasrvpb.NodeInfo{
@@ -256,11 +262,11 @@ func (p *process) connect() {
 			Labels: p.n.labels(),
 		},
 		Interval: time.Second, Collect: p.collect, OnInstruction: p.instruct, InstructionWorkers: 4, Keeper: p.keeper,
-		OnInSyncResult: p.inSyncResult,
+		OnInSyncResult: p.manager.HandleInSyncResult, OnRegistered: func(uint64) { p.manager.Start() },
 	}
 	p.n.c.falsifyNodeInfo(cfg.NodeInfo)
 	if !p.n.oldRelease {
-		cfg.Describe = p.describe
+		cfg.Describe = p.manager.Describe
 	}
 	switch {
 	case p.n.group != "":
@@ -268,6 +274,7 @@ func (p *process) connect() {
 	case p.n.leaseless:
 		cfg.Keeper = nil
 	}
+	cfg.LeaseFreeWrites = cfg.Keeper != nil && !p.n.oldRelease
 	p.task = client.NewHeartbeatTask(p.library, cfg)
 }
 
@@ -301,7 +308,7 @@ func (p *process) collect(context.Context) (client.HeartbeatReport, error) {
 	if err := p.awaitResume(); err != nil {
 		return client.HeartbeatReport{}, err
 	}
-	c := p.n.c
+	c, report := p.n.c, p.manager.Report()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if p.n.collectFails {
@@ -310,78 +317,68 @@ func (p *process) collect(context.Context) (client.HeartbeatReport, error) {
 	if !p.n.partitioned {
 		p.n.lastReport = time.Now()
 	}
-	report := client.HeartbeatReport{NodeStat: &metasrvpb.NodeStat{}}
 	p.reportGroup(&report)
-	if p.n.full || p.n.readOnly {
-		if !p.n.oldRelease {
-			report.NodeStat.UnlistedReplicas = uint64(len(p.disk.replicas))
-		}
-		return report, nil // the node can serve none of its replicas
+	if p.n.oldRelease {
+		report.NodeStat.UnlistedReplicas = 0
 	}
-	for _, r := range p.disk.sorted() {
-		if !p.isOpen(r.region) || r.region == groupLog {
-			if p.n.listsUnread && r.region != groupLog {
-				report.RegionStats = append(report.RegionStats, &metasrvpb.RegionStat{RegionId: r.region, ReplicaId: r.id})
-			}
-			continue
-		}
-		stat := &metasrvpb.RegionStat{
-			RegionId: r.region, ReplicaId: r.id, Role: r.role, LeaderEpoch: r.epoch, ConfVersion: r.conf,
-			Demoted:         r.demoted || r.leads() && r.epoch <= p.outdated[r.region],
-			ApproximateRows: uint64(len(r.log)), ApproximateSize: uint64(len(r.log)) * recordBytes,
-		}
+	for _, stat := range report.RegionStats {
 		if p.n.capacity != nil {
-			stat.Wcus = p.written[r.region]
+			stat.Wcus = p.written[stat.RegionId]
 			report.NodeStat.Wcus += stat.Wcus
 		}
-		stat.LogEpoch, stat.LogSequence = r.end()
-		if l := p.led[r.region]; l != nil {
-			stat.ReplicaStates = l.states()
+	}
+	for region := range p.opens {
+		if r := p.disk.replicas[region]; r != nil && p.n.listsUnread && region != groupLog && p.checkWritable() == nil {
+			report.RegionStats = append(report.RegionStats, &metasrvpb.RegionStat{RegionId: region, ReplicaId: r.id})
 		}
-		report.RegionStats = append(report.RegionStats, stat)
 	}
 	clear(p.written)
 	return report, nil
 }
 
-// describe returns what the disk has about a replica.
-func (p *process) describe(_ context.Context, region metasrv.RegionID, id metasrv.ReplicaID) client.ReplicaDescription {
-	p.n.c.mu.Lock()
-	defer p.n.c.mu.Unlock()
-	r, err := p.replica(uint64(region), uint64(id))
-	if err != nil {
-		return client.ReplicaDescription{}
+// instruct executes an instruction of metasrv, which takes some time.
+func (p *process) instruct(ctx context.Context, i *metasrvpb.Instruction) error {
+	if p.awaitResume() != nil || !sleep(ctx, 5*time.Millisecond) {
+		return errUnreachable
 	}
-	return client.ReplicaDescription{Table: r.table, Config: r.config}
+	err := p.locked(func() error { return p.n.refuses })
+	if err == nil {
+		err = p.manager.Instruct(ctx, i)
+	}
+	return p.locked(func() error {
+		p.n.hasFailed = p.n.hasFailed || err != nil
+		return err
+	})
 }
 
 // isOpen reports whether the process has opened its replica of a region. c.mu is held.
 func (p *process) isOpen(region uint64) bool { return p.opens[region].IsZero() }
 
-// watch opens the replicas of the process, and sends writes from region leaders to their followers.
+// watch opens the replicas of the process. It also plays a frontend with old routes, which writes
+// to each leader whose lease has expired.
 func (p *process) watch() {
-	const period = 100 * time.Millisecond
-	for p.awaitResume() == nil {
-		p.n.c.mu.Lock()
-		opened := false
-		for _, r := range p.disk.sorted() {
-			if at := p.opens[r.region]; !at.IsZero() && !time.Now().Before(at) {
-				delete(p.opens, r.region)
-				p.resume(r)
-				opened = true
-			}
-			if l := p.led[r.region]; l != nil {
-				l.replicateAll()
-				l.updateInSync(period)
+	defer p.manager.Close()
+	for c, ok := p.n.c, true; ok && p.awaitResume() == nil; ok = sleep(p.ctx, writePause) {
+		c.mu.Lock()
+		var opened []uint64
+		for _, region := range slices.Sorted(maps.Keys(p.opens)) {
+			if !time.Now().Before(p.opens[region]) {
+				delete(p.opens, region)
+				opened = append(opened, region)
 			}
 		}
-		p.followGroup()
-		p.n.c.mu.Unlock()
-		if opened {
+		for _, g := range c.regions {
+			if r := p.disk.replicas[g.id]; r != nil && r.leads() && g.leader != p.n.id && !p.writing[g.id] {
+				if lease := p.keeper.Lease(metasrv.RegionID(g.id), r.epoch); lease.Optional && !lease.Valid {
+					p.work.Go(func() { _ = p.write(g) })
+				}
+			}
+		}
+		c.mu.Unlock()
+		for _, region := range opened {
+			p.manager.Refresh(metasrv.RegionID(region))
 			p.task.Beat()
 		}
-		if !sleep(p.ctx, period) {
-			return
-		}
+		p.followGroup()
 	}
 }

@@ -22,9 +22,9 @@
 // The package also has the tests of failover, leases and procedures. Each of them is a scenario, in
 // which the test causes the faults itself: see runScenario.
 //
-// The server, its leader loops, the heartbeats and the client library are real. They use gRPC
-// over a network in memory. Two parts are models: the state machine has no log, and a datanode
-// keeps the logs of its replicas in memory. Computation takes no simulated time, so throttled
+// The server, its leader loops, the client library and the datanode kit are real. Heartbeats use
+// gRPC over a network in memory. Two parts are models: the state machine has no log, and a datanode
+// keeps and sends its logs in memory. Computation takes no simulated time, so throttled
 // reads are never late here; .ci/long scale tests them with real members.
 //
 // A failed schedule prints its events. These environment variables select what runs:

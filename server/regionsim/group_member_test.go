@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
@@ -29,16 +30,18 @@ func (p *process) joinGroup(cfg *client.HeartbeatConfig) {
 			return
 		}
 		p.n.c.mu.Lock()
-		defer p.n.c.mu.Unlock()
 		p.group = status
+		p.n.c.mu.Unlock()
 		p.followGroup()
 	}
 }
 
 // followGroup gives the node the role that the latest status of its group says. A node that can't
-// write to its disk stops being the writer. c.mu is held.
+// write to its disk stops being the writer.
 func (p *process) followGroup() {
-	status := p.group
+	p.n.c.mu.Lock()
+	status, unable := p.group, p.checkWritable() != nil || p.n.refuses != nil
+	p.n.c.mu.Unlock()
 	if status.GetWriter() == nil {
 		return
 	}
@@ -48,15 +51,62 @@ func (p *process) followGroup() {
 	for _, m := range status.GetMembers() {
 		config.Replicas = append(config.Replicas, &metasrvpb.ReplicaConfig{ReplicaId: m.GetPeer().GetId(), Peer: m.GetPeer(), InSync: m.GetInSync()})
 	}
-	switch {
-	case p.checkWritable() != nil || p.n.refuses != nil:
-		p.stopLeading(groupLog, status.GetEpoch()+1)
-	case config.LeaderReplicaId == p.n.id && !status.GetHandingOver():
-		_ = p.promote(&metasrvpb.PromoteRegion{ReplicaId: p.n.id, Config: config}) // the next call tries again
-	default:
-		_ = p.demote(&metasrvpb.DemoteRegion{ReplicaId: p.n.id, Config: config})
+	i := &metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_DemoteRegion{DemoteRegion: &metasrvpb.DemoteRegion{ReplicaId: p.n.id, Config: config}}}
+	if !unable && config.LeaderReplicaId == p.n.id && !status.GetHandingOver() {
+		i.Instruction = &metasrvpb.Instruction_PromoteRegion{PromoteRegion: &metasrvpb.PromoteRegion{ReplicaId: p.n.id, Config: config}}
+	}
+	_ = p.manager.Instruct(p.ctx, i) // the next call tries again
+}
+
+// controlPlane implements kit.Heartbeats and kit.Leases. It maps groupLog to the protocol of
+// groups.
+type controlPlane struct{ *process }
+
+func (p controlPlane) Incarnation() uint64 { return p.task.Incarnation() }
+func (p controlPlane) Beat()               { p.task.Beat() }
+
+func (p controlPlane) ChangeInSync(change *metasrvpb.InSyncChange) {
+	p.n.c.mu.Lock()
+	defer p.n.c.mu.Unlock()
+	if change.GetRegionId() == groupLog { // a writer asks with each report
+		p.groupChange = change
+		p.task.Beat()
+	} else if !p.n.leaseless && p.writer == nil {
+		p.task.ChangeInSync(change)
 	}
 }
+
+func (p controlPlane) Lead(region metasrv.RegionID, replica metasrv.ReplicaID, epoch uint64) {
+	p.n.c.mu.Lock()
+	defer p.n.c.mu.Unlock()
+	for _, g := range p.n.c.regions {
+		if g.id == uint64(region) {
+			g.led = max(g.led, epoch)
+		}
+	}
+	if p.keeper.Lead(region, replica, epoch); region == groupLog {
+		p.writer.Lead(epoch)
+	}
+}
+
+func (p controlPlane) Stop(region metasrv.RegionID) {
+	if p.keeper.Stop(region); region == groupLog {
+		p.writer.Stop()
+	}
+}
+
+func (p controlPlane) Lease(region metasrv.RegionID, epoch uint64) client.LeaseStatus {
+	lease := p.keeper.Lease(region, epoch)
+	if region == groupLog {
+		w, err := p.writer.BeginWrite()
+		lease.Valid = err == nil && w.Epoch() == epoch
+		lease.Granted = lease.Valid
+	}
+	return lease
+}
+
+// AwaitFirstLease doesn't wait, because the clients retry soon.
+func (controlPlane) AwaitFirstLease(context.Context, metasrv.RegionID, uint64) error { return nil }
 
 // reportGroup adds the end of the group's log to a report, and the in-sync set that a writer wants.
 // c.mu is held.
@@ -64,17 +114,17 @@ func (p *process) reportGroup(report *client.HeartbeatReport) {
 	if p.writer == nil {
 		return
 	}
-	report.LogEpoch, report.LogSequence = p.disk.replicas[groupLog].end()
-	l := p.led[groupLog]
-	if l == nil {
-		return
-	}
-	for _, id := range l.order {
-		inSync := l.followers[id].inSync
-		if l.pendingChange != nil {
-			inSync = slices.Contains(l.pendingChange.GetInSyncReplicaIds(), id)
+	report.RegionStats = slices.DeleteFunc(report.RegionStats, func(s *metasrvpb.RegionStat) bool { return s.GetRegionId() == groupLog })
+	r := p.disk.replicas[groupLog]
+	report.LogEpoch, report.LogSequence = r.end()
+	for _, m := range r.config.GetReplicas() {
+		inSync := m.GetInSync()
+		if p.groupChange.GetLeaderEpoch() == r.epoch && p.groupChange.GetConfVersion() == r.conf {
+			inSync = slices.Contains(p.groupChange.GetInSyncReplicaIds(), m.GetReplicaId())
 		}
-		report.ReplicaStats = append(report.ReplicaStats, &metasrvpb.ReplicaStat{Peer: &metasrvpb.Peer{Id: id}, InSync: inSync})
+		if m.GetReplicaId() != r.id && p.keeper.Lease(groupLog, r.epoch).Leads {
+			report.ReplicaStats = append(report.ReplicaStats, &metasrvpb.ReplicaStat{Peer: &metasrvpb.Peer{Id: m.GetReplicaId()}, InSync: inSync})
+		}
 	}
 }
 

@@ -40,6 +40,8 @@ var kinds = []faultKind{
 	{name: "rule", make: (*fault).rule},
 	{name: "metasrv-leader", make: (*fault).otherLeader},
 	{name: "metasrv-outage", make: (*fault).outage},
+	{name: "long-outage", make: (*fault).longOutage, exclusive: true},
+	{name: "stop", make: (*fault).orderlyStop},
 	{name: "drain", make: (*fault).drain},
 	{name: "remove", make: (*fault).remove},
 	{name: "add-node", make: (*fault).newNode},

@@ -273,10 +273,7 @@ func (f *fault) outage() {
 	f.leading <- struct{}{}
 	defer func() { <-f.leading }()
 	lasts := f.duration % (30 * time.Second)
-	old, _ := f.leader()
 	f.note("metasrv has no leader for %s", lasts)
-	f.quorum.resign()
-	old.depose()
+	defer f.stopMetasrv()()
 	f.pause(lasts)
-	f.lead(old)
 }

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -129,10 +130,9 @@ func TestProcedureLosesToFailover(t *testing.T) {
 	runScenario(t, 3, neverDown, func(_ *testing.T, c *scenario) {
 		m := c.migrateUntil(metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE)
 		m.from.change(func() { // the leader fails, so it acknowledges no more writes
-			r := m.from.disk.replicas[m.region]
-			r.demoted = true
-			m.from.process.stopLeading(m.region, r.epoch+1)
+			m.from.disk.replicas[m.region].demoted = true
 		})
+		m.from.process.manager.Refresh(metasrv.RegionID(m.region))
 		c.propose(m.region, &storagepb.RegionChange{Change: &storagepb.RegionChange_Elect{
 			Elect: &storagepb.ElectReplica{ReplicaId: m.follower.replicaID(m.region)},
 		}})

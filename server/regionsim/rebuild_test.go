@@ -170,9 +170,9 @@ func (c *cluster) hasOldAddress() bool {
 		if n.process == nil || n.group != "" {
 			continue
 		}
-		for _, l := range n.process.led {
-			for _, f := range l.followers {
-				if to := c.node(f.node); to.process != nil && f.addr != to.process.addr {
+		for _, r := range n.disk.replicas {
+			for _, f := range r.config.GetReplicas() {
+				if to := c.node(f.GetPeer().GetId()); r.leads() && to != n && to.process != nil && f.GetPeer().GetAddr() != to.process.addr {
 					return true
 				}
 			}

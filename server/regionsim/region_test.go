@@ -1,12 +1,18 @@
 package regionsim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+	kit "github.com/metasrv/metasrv/client/datanode"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -15,9 +21,9 @@ const (
 	// waits for a write.
 	writePause   = 100 * time.Millisecond
 	writeTimeout = 2 * time.Second
-	// groupTimeout is how long a region leader waits for its followers.
-	groupTimeout = 4 * time.Second
 )
+
+var errNoLeader = errors.New("the route names no leader")
 
 // region is the clients' record of the writes to one region. c.mu guards it.
 type region struct {
@@ -30,6 +36,12 @@ type region struct {
 	// epoch and last are the epoch and the time of the latest acknowledged write.
 	epoch uint64
 	last  time.Time
+	// longestGap is the longest time between two acknowledged writes.
+	longestGap time.Duration
+	// checked is the process and the epoch whose log was compared with all acknowledged writes.
+	checked leadership
+	// leader is the node that the client writes to, or 0.
+	leader uint64
 	// lossAccepted is set if the region has lost a disk that it needed. Then it is no longer
 	// checked.
 	lossAccepted bool
@@ -107,21 +119,28 @@ func (c *cluster) begin(g *region) {
 
 // write writes to the region until the cluster ends. It uses the region leader in the route.
 func (g *region) write() {
-	var node uint64
+	var node, cached uint64
+	var retryAt time.Time
 	for ok := true; ok; ok = g.c.pause(writePause) {
 		var err error
-		if node == 0 {
+		if time.Now().Before(retryAt) && g.c.inLongOutage.Load() {
+			node = cached
+		} else if node == 0 {
 			node, err = g.route()
 		}
-		if err == nil {
+		if code := status.Code(kit.ToGRPC(err)); cached != 0 && !errors.Is(err, errNoLeader) && (code == codes.Unavailable || code == codes.DeadlineExceeded) {
+			node, err = cached, nil // as client.RouteCache does
+			retryAt = time.Now().Add(3 * time.Second)
+		}
+		if cached = node; err == nil {
 			err = g.writeTo(node)
 		}
 		g.c.mu.Lock()
-		g.lastErr = err
-		g.c.mu.Unlock()
-		if err != nil {
+		if g.lastErr = err; err != nil {
 			node = 0
 		}
+		g.leader = node
+		g.c.mu.Unlock()
 	}
 }
 
@@ -144,7 +163,7 @@ func (g *region) route() (uint64, error) {
 			return resp.GetPeers()[i].GetId(), nil
 		}
 	}
-	return 0, errors.New("the route names no leader")
+	return 0, errNoLeader
 }
 
 // writeTo sends a write to a node, and waits for the response as a client does.
@@ -152,14 +171,12 @@ func (g *region) writeTo(node uint64) error {
 	c := g.c
 	c.mu.Lock()
 	p := c.node(node).process
-	g.writes++
-	write := g.writes
 	c.mu.Unlock()
 	if p == nil {
 		return fmt.Errorf("node %d: %w", node, errUnreachable)
 	}
 	response := make(chan error, 1)
-	c.work.Go(func() { response <- p.write(g, write) })
+	c.work.Go(func() { response <- p.write(g) })
 	select {
 	case err := <-response:
 		if err != nil {
@@ -173,141 +190,64 @@ func (g *region) writeTo(node uint64) error {
 	}
 }
 
-// write stores a write on all in-sync replicas, and acknowledges it under a lease.
-func (p *process) write(g *region, write uint64) error {
-	if err := p.awaitResume(); err != nil {
-		return err
-	}
-	c := p.n.c
-	c.mu.Lock()
-	l := p.led[g.id]
-	lease, err := p.beginWrite(g.id)
-	switch {
-	case err != nil:
-	case l == nil || lease.epoch != l.epoch:
-		err = metasrv.ErrNoLease.With("the region is being handed over")
-	case l.writing:
-		err = errors.New("another write is under way")
-	default:
-		l.writing = true
-	}
-	c.mu.Unlock()
-	if err != nil {
-		return err
-	}
-	defer func() {
-		c.mu.Lock()
-		l.writing = false
-		c.mu.Unlock()
-	}()
-	length, err := l.store(write)
-	if err != nil {
-		return err
-	}
-	if err := p.awaitResume(); err != nil {
-		return err
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if err := lease.end(l.confirmed(length)); err != nil && c.broken != "lease" {
-		return err
-	}
-	g.acknowledge(l, logPosition{length, write})
-	p.written[g.id]++
-	return nil
-}
-
-// leasedWrite is a write that has begun under a lease. end gets the nodes that have stored it.
-type leasedWrite struct {
-	epoch uint64
-	end   func(stored []uint64) error
-}
-
-// beginWrite asks the keeper of a region or of the group for a write. c.mu is held.
-func (p *process) beginWrite(region uint64) (leasedWrite, error) {
-	if region == groupLog && p.writer != nil {
-		w, err := p.writer.BeginWrite()
-		if err != nil {
-			return leasedWrite{}, err
+// write makes one write, in the epoch that the replica has.
+func (p *process) write(g *region) error {
+	route, w := &kit.Route{RegionId: g.id}, attempt{}
+	var groupWrite client.GroupWrite
+	err := cmp.Or(p.awaitResume(), p.locked(func() (err error) {
+		if r := p.disk.replicas[g.id]; r != nil {
+			route.ReplicaId, route.LeaderEpoch = r.id, r.epoch
 		}
-		return leasedWrite{w.Epoch(), w.End}, nil
-	}
-	w, err := p.keeper.BeginWrite(metasrv.RegionID(region))
+		if p.writing[g.id] {
+			return errors.New("another write is under way")
+		}
+		if g.id == groupLog && p.writer != nil {
+			groupWrite, err = p.writer.BeginWrite()
+		}
+		p.writing[g.id] = err == nil
+		return err
+	}))
 	if err != nil {
-		return leasedWrite{}, err
+		return err
 	}
-	return leasedWrite{w.Epoch(), func([]uint64) error { return w.End() }}, nil
+	err = p.manager.Write(p.ctx, route, func(a kit.Append) error {
+		return p.locked(func() error {
+			r := p.disk.replicas[g.id]
+			if err := p.checkWritable(); err != nil || r == nil {
+				return cmp.Or(err, kit.ErrNotFound)
+			}
+			g.writes++
+			r.log, r.committed = append(r.log, record{epoch: a.Epoch, write: g.writes}), max(r.committed, int(a.Committed))
+			w = g.beginAttempt(leadership{p, a.Epoch}, r)
+			return nil
+		})
+	})
+	return p.locked(func() error {
+		if delete(p.writing, g.id); err == nil && g.id == groupLog {
+			err = groupWrite.End(g.nodesWith(w.at))
+		}
+		if err == nil {
+			g.acknowledge(w)
+			p.written[g.id]++
+		}
+		return err
+	})
 }
 
-// confirmed returns the nodes of the followers that have the log up to a length.
-func (l *leadership) confirmed(length int) (nodes []uint64) {
-	for _, f := range l.followers {
-		if f.confirmed >= length {
-			nodes = append(nodes, f.node)
+// nodesWith returns the nodes that have stored a write. c.mu is held.
+func (g *region) nodesWith(at logPosition) (nodes []uint64) {
+	for _, n := range g.c.nodes {
+		if r := n.disk.replicas[g.id]; r != nil && r.lacks([]logPosition{at}) == 0 {
+			nodes = append(nodes, n.id)
 		}
 	}
 	return nodes
 }
 
-// store stores a write on the leader, and then waits until all required replicas have it.
-func (l *leadership) store(write uint64) (length int, err error) {
-	if err := l.await(-1); err != nil {
-		return 0, err
+// hasLease reports whether the process, which may be nil, has a lease for a region or the group.
+func (p *process) hasLease(region uint64) bool {
+	if p == nil || p.disk.replicas[region] == nil {
+		return false
 	}
-	c := l.p.n.c
-	c.mu.Lock()
-	if err = l.p.checkWritable(); err == nil && !l.ended {
-		l.r.log = append(l.r.log, record{epoch: l.epoch, write: write})
-		length = len(l.r.log)
-	}
-	c.mu.Unlock()
-	if err != nil {
-		return 0, err
-	}
-	if !sleep(l.p.ctx, c.latency) {
-		return 0, l.p.ctx.Err()
-	}
-	if err := l.await(length); err != nil {
-		return 0, err
-	}
-	if !sleep(l.p.ctx, c.latency) { // the responses of the followers take this time
-		return 0, l.p.ctx.Err()
-	}
-	return length, nil
-}
-
-// await waits until all required replicas have the log up to length. -1 means the whole log.
-func (l *leadership) await(length int) error {
-	c := l.p.n.c
-	for began := time.Now(); ; {
-		c.mu.Lock()
-		l.replicateAll()
-		if length < 0 {
-			length = len(l.r.log)
-		}
-		over, done, laggards := l.ended, l.allContacted() && l.committed >= length, l.laggards(length)
-		c.mu.Unlock()
-		switch {
-		case over:
-			return errors.New("the replica does not lead any more")
-		case done:
-			return nil
-		case time.Since(began) > groupTimeout:
-			return laggards
-		}
-		if !sleep(l.p.ctx, 20*time.Millisecond) {
-			return l.p.ctx.Err()
-		}
-	}
-}
-
-// laggards returns an error that names the required replicas without a write.
-func (l *leadership) laggards(length int) error {
-	var errs []error
-	for _, id := range l.order {
-		if f := l.followers[id]; f != nil && f.required() && f.confirmed < length {
-			errs = append(errs, fmt.Errorf("replica %d on node %d lacks the write: %w", id, f.node, f.err))
-		}
-	}
-	return errors.Join(errs...)
+	return controlPlane{p}.Lease(metasrv.RegionID(region), p.disk.replicas[region].epoch).Valid
 }

@@ -2,7 +2,6 @@ package regionsim
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -68,19 +67,7 @@ type replica struct {
 	committed int
 }
 
-var (
-	errStale    = errors.New("the epoch or the configuration is older than that of the replica")
-	errDiverged = errors.New("the replica would have to take back what is committed")
-)
-
-// checkNotStale returns an error if an instruction has an older epoch or configuration than the
-// replica.
-func (r *replica) checkNotStale(epoch, conf uint64) error {
-	if epoch < r.epoch || epoch == r.epoch && conf < r.conf {
-		return fmt.Errorf("%w: %d, %d; the replica is at %d, %d", errStale, epoch, conf, r.epoch, r.conf)
-	}
-	return nil
-}
+var errDiverged = errors.New("the replica would have to take back what is committed")
 
 func (r *replica) applyConfig(c *metasrvpb.RegionConfig) {
 	r.epoch, r.conf, r.config = c.GetLeaderEpoch(), c.GetConfVersion(), c
@@ -94,14 +81,6 @@ func (r *replica) end() (epoch, sequence uint64) {
 		return 0, 0
 	}
 	return r.log[len(r.log)-1].epoch, uint64(len(r.log))
-}
-
-// follow makes the replica follow the leader of an epoch.
-func (r *replica) follow(epoch uint64) {
-	if r.role == leaderRole {
-		r.role, r.demoted = followerRole, false
-	}
-	r.epoch = epoch
 }
 
 // maxRecords limits the records that a follower accepts in one call of replay.

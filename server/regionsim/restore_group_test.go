@@ -35,7 +35,10 @@ func TestRestoreAfterAnElectionInAGroup(t *testing.T) {
 			} else {
 				next.start()
 			}
-			c.eventually("the group has a writer", func() bool { return old.hasLease(groupLog) && accept || next.hasLease(groupLog) })
+			c.eventually("the group has a writer", func() bool { return old.hasLease(groupLog) || next.hasLease(groupLog) })
+			if !accept {
+				c.awaitWrites(groupLog) // this checks that the writer has all acknowledged writes
+			}
 		})
 	}
 }

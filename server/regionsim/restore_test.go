@@ -415,6 +415,7 @@ func TestSecondRestoreContinuesAboveTheFirst(t *testing.T) {
 					i, view.Revision(), seen.Revision(), c.regionModel(region).record(), epoch)
 			}
 			c.awaitWrites(regions...)
+			c.region(region) // the operator learns of the restore
 			regions = append(regions, c.table(name, 1, 2)...)
 		}
 		if c.node(1).process != process {

@@ -121,8 +121,19 @@ func (c *scenario) awaitLeases(regions ...uint64) {
 	})
 }
 
-// awaitWrites waits until each region has acknowledged another write.
+// awaitWrites waits until each region has acknowledged another write, and has a lease.
 func (c *scenario) awaitWrites(regions ...uint64) {
+	c.t.Helper()
+	for _, region := range regions {
+		c.eventually("the region has a lease", func() bool {
+			return slices.ContainsFunc(c.nodes, func(n *datanode) bool { return n.hasLease(region) })
+		})
+		c.awaitAnyWrites(region)
+	}
+}
+
+// awaitAnyWrites also counts writes without a lease.
+func (c *scenario) awaitAnyWrites(regions ...uint64) {
 	c.t.Helper()
 	for _, region := range regions {
 		before := c.writes(region)

@@ -3,6 +3,8 @@ package regionsim
 import (
 	"errors"
 	"time"
+
+	"github.com/metasrv/metasrv"
 )
 
 var errNoSpace = errors.New("no space left on device")
@@ -23,10 +25,8 @@ func (n *datanode) backup() (d *disk) {
 
 // lose deletes the node's replica of a region.
 func (n *datanode) lose(region uint64) {
-	n.change(func() {
-		n.process.stopLeading(region, n.disk.replicas[region].epoch+1)
-		delete(n.disk.replicas, region)
-	})
+	n.change(func() { delete(n.disk.replicas, region) })
+	n.process.manager.Refresh(metasrv.RegionID(region))
 }
 
 // restartClosed restarts a datanode, which opens its replicas only when open is called.
@@ -68,11 +68,7 @@ func (n *datanode) has(region uint64) bool { return n.replicaID(region) != 0 }
 func (n *datanode) hasLease(region uint64) bool {
 	n.c.mu.Lock()
 	defer n.c.mu.Unlock()
-	if n.process == nil {
-		return false
-	}
-	_, err := n.process.beginWrite(region)
-	return err == nil
+	return n.process.hasLease(region)
 }
 
 // leaseEnd returns the end of the last lease that the node got.

@@ -162,7 +162,7 @@ func (f *fault) randomNode(ok func(*datanode) bool) *datanode {
 			continue
 		}
 		all = append(all, n)
-		if n.process != nil && len(n.process.led) > 0 {
+		if n.process != nil && n.process.keeper.Stats().Led > 0 {
 			leaders = append(leaders, n)
 		}
 	}

@@ -1,0 +1,209 @@
+package regionsim
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	kit "github.com/metasrv/metasrv/client/datanode"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+const (
+	// growAfter is how long a follower must keep up before its leader adds it to the in-sync set.
+	growAfter = 500 * time.Millisecond
+	// stalledAt is the number of records that a new replica on a stalled node gets.
+	stalledAt = 5
+)
+
+var (
+	errUnreachable = errors.New("the node does not respond")
+	errDisk        = errors.New("the disk takes no writes")
+)
+
+// modelStore is the disk and the network under the real kit.Manager of a process. Its methods lock
+// c.mu, so nobody may call the Manager while holding c.mu.
+type modelStore struct{ *process }
+
+// checkWritable returns an error if the disk accepts no writes. c.mu is held.
+func (p *process) checkWritable() error {
+	switch {
+	case p.n.process != p:
+		return errUnreachable
+	case p.n.full || p.n.readOnly:
+		return errDisk
+	}
+	return nil
+}
+
+// locked calls fn under c.mu.
+func (p *process) locked(fn func() error) error {
+	p.n.c.mu.Lock()
+	defer p.n.c.mu.Unlock()
+	return fn()
+}
+
+func (s modelStore) Regions() (ids []metasrv.RegionID) {
+	s.n.c.mu.Lock()
+	defer s.n.c.mu.Unlock()
+	for _, r := range s.disk.sorted() {
+		ids = append(ids, metasrv.RegionID(r.region))
+	}
+	return ids
+}
+
+func (s modelStore) State(region metasrv.RegionID) (kit.ReplicaState, bool) {
+	s.n.c.mu.Lock()
+	defer s.n.c.mu.Unlock()
+	r := s.disk.replicas[uint64(region)]
+	if r == nil || !s.isOpen(r.region) {
+		return kit.ReplicaState{}, false
+	}
+	epoch, seq := r.end()
+	return kit.ReplicaState{
+		Region: region, ID: metasrv.ReplicaID(r.id), Table: r.table, LogEnd: kit.Position{Epoch: epoch, Seq: seq},
+		Assignment: kit.Assignment{Role: r.role, Demoted: r.demoted, Epoch: r.epoch, ConfVersion: r.conf, Config: r.config},
+	}, true
+}
+
+func (s modelStore) FillStat(stat *metasrvpb.RegionStat) {
+	stat.ApproximateRows, stat.ApproximateSize = stat.GetLogSequence(), stat.GetLogSequence()*recordBytes
+}
+
+func (s modelStore) Create(_ context.Context, state kit.ReplicaState) error {
+	return s.locked(func() error {
+		if r := s.disk.replicas[uint64(state.Region)]; r != nil && r.id != uint64(state.ID) { // it is not open yet
+			return kit.ErrExists
+		} else if err := s.checkWritable(); err != nil || r != nil {
+			return err
+		}
+		r := &replica{region: uint64(state.Region), id: uint64(state.ID), role: state.Role, table: state.Table}
+		r.applyConfig(state.Config)
+		s.disk.replicas[r.region] = r
+		return nil
+	})
+}
+
+func (s modelStore) Assign(_ context.Context, region metasrv.RegionID, a kit.Assignment) error {
+	return s.locked(func() error {
+		r := s.disk.replicas[uint64(region)]
+		if err := s.checkWritable(); err != nil || r == nil {
+			return cmp.Or(err, kit.ErrNotFound)
+		}
+		if a.Role == leaderRole && (r.role != leaderRole || a.Epoch > r.epoch) {
+			r.start = len(r.log)
+		}
+		r.role, r.demoted, r.epoch, r.conf, r.config = a.Role, a.Demoted, a.Epoch, a.ConfVersion, a.Config
+		return nil
+	})
+}
+
+func (s modelStore) Drop(_ context.Context, state kit.ReplicaState) error {
+	return s.locked(func() error {
+		r := s.disk.replicas[uint64(state.Region)]
+		if s.n.readOnly || s.n.process != s.process || r == nil {
+			return errDisk
+		}
+		delete(s.disk.replicas, r.region)
+		s.n.c.checkDrop(s.n, r)
+		return nil
+	})
+}
+
+// LastDiskError also stops the Manager's timers during a pause.
+func (s modelStore) LastDiskError() error { return cmp.Or(s.awaitResume(), s.locked(s.checkWritable)) }
+
+// ProbeDisk implements neverShrink: a leader keeps its followers while the probe fails.
+func (s modelStore) ProbeDisk() error {
+	return s.locked(func() error {
+		if s.n.c.neverShrink {
+			return errDisk
+		}
+		return s.checkWritable()
+	})
+}
+
+// CatchUp sends a part of the log. The request and the response each take c.latency.
+func (s modelStore) CatchUp(ctx context.Context, f *kit.Follower) (*kit.Ack, error) {
+	c, p := s.n.c, f.Progress()
+	own, _ := s.State(metasrv.RegionID(p.Route.GetRegionId()))
+	if s.awaitResume() != nil || !sleep(ctx, c.latency) {
+		return nil, errUnreachable
+	}
+	to, err := s.dial(p.Peer)
+	var ack *kit.Ack
+	if err == nil {
+		ack, err = s.send(ctx, to, p)
+	}
+	_, refused := kit.AsInvalidRoute(err)
+	if c.broken == "in-sync" && err != nil && !refused || c.broken == "epoch" && refused {
+		ack, err = &kit.Ack{LogEpoch: own.LogEnd.Epoch, LogSequence: own.LogEnd.Seq}, nil
+		if to != nil {
+			ack.Incarnation = to.task.Incarnation()
+		}
+	}
+	delay := c.latency
+	if err == nil && ack.GetLogSequence() < own.LogEnd.Seq {
+		delay = 100 * time.Millisecond // for maxRecords
+	}
+	sleep(ctx, delay)
+	return ack, cmp.Or(s.awaitResume(), err)
+}
+
+// dial returns the process at an address.
+func (s modelStore) dial(peer *metasrvpb.Peer) (*process, error) {
+	c := s.n.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if peer.GetId() == 0 || int(peer.GetId()) > len(c.nodes) {
+		return nil, errUnreachable
+	}
+	switch to := c.node(peer.GetId()); {
+	case to.addressTaken && peer.GetAddr() == to.addr():
+		return nil, s.refusedAt(to)
+	case to.asleep != nil || to.process == nil || to.process.addr != peer.GetAddr() || c.severed[pair(s.n.id, to.id)]:
+		return nil, errUnreachable
+	default:
+		return to.process, nil
+	}
+}
+
+func (s modelStore) send(ctx context.Context, to *process, p kit.Progress) (*kit.Ack, error) {
+	region, epoch := p.Route.GetRegionId(), p.Route.GetLeaderEpoch()
+	var matched kit.Position
+	var oldRelease bool
+	ack, err := to.manager.Follow(ctx, p.Route, func() error {
+		return s.locked(func() error {
+			own, r := s.disk.replicas[region], to.disk.replicas[region]
+			if own == nil || r == nil || own.epoch != epoch || to.n.process != to {
+				return errUnreachable
+			}
+			if err := to.checkWritable(); err != nil && len(r.log) != len(own.log) {
+				return err
+			}
+			log := own.log
+			if oldRelease = to.n.oldRelease; to.n.stalled {
+				log = log[:min(len(log), max(len(r.log), stalledAt))]
+			}
+			n, err := r.replay(log, epoch, own.start, int(p.Committed), p.Required)
+			matched.Epoch, matched.Seq = (&replica{log: log[:n]}).end()
+			return err
+		})
+	})
+	if err != nil {
+		return nil, err
+	}
+	if ack.GetLogEpoch() != epoch {
+		ack.LogEpoch, ack.LogSequence = matched.Epoch, matched.Seq
+	}
+	if oldRelease {
+		ack.Incarnation = 0
+	} else if s.n.c.broken == "incarnation" {
+		ack.Incarnation = 1
+	}
+	return ack, nil
+}
+
+func pair(a, b uint64) [2]uint64 { return [2]uint64{min(a, b), max(a, b)} }
