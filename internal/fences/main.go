@@ -9,7 +9,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -18,8 +17,9 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"strings"
 	"time"
+
+	"github.com/metasrv/metasrv/internal/mutation"
 )
 
 // safetyCheck describes a safety check in the source code, and the test that must fail when the
@@ -39,8 +39,13 @@ type safetyCheck struct {
 var safetyChecks = []safetyCheck{
 	{
 		name:   "the lease is checked before a write is acknowledged",
-		module: "examples/tsdb", file: "datanode/write_group.go", pkg: "./datanode", test: "TestNoLease",
-		original: `err := lease.End(); err != nil && !isFenceDisabled("lease")`, mutated: `err := lease.End(); err != nil && false`,
+		module: ".", file: "client/datanode/write.go", pkg: "./client/datanode", test: "TestLeaseEndsDuringAWrite",
+		original: "if l.checkLease(lease, true) != nil {", mutated: "if false {",
+	},
+	{
+		name:   "without a lease, a restarted follower doesn't count",
+		module: ".", file: "client/datanode/leadership.go", pkg: "./client/datanode", test: "TestRequestsWithoutALease",
+		original: "f.incarnation != f.trustedIncarnation || ", mutated: "",
 	},
 	{
 		name:   "a region that is being taken away is in no grant",
@@ -65,13 +70,13 @@ var safetyChecks = []safetyCheck{
 	},
 	{
 		name:   "followers refuse an older epoch",
-		module: "examples/tsdb", file: "store/replay.go", pkg: "./store", test: "TestReplay",
-		original: `epoch < s.LeaderEpoch && !isFenceDisabled("epoch")`, mutated: "false",
+		module: ".", file: "client/datanode/write.go", pkg: "./client/datanode", test: "TestFollowRefusesOldEpochs",
+		original: "case epoch < state.Epoch || ", mutated: "case ",
 	},
 	{
 		name:   "DropRegion names the replica",
-		module: "examples/tsdb", file: "datanode/instruct.go", pkg: "./datanode", test: "TestLateDrop",
-		original: "case uint64(r.ID()) != replica:", mutated: "case false:",
+		module: ".", file: "client/datanode/instruct.go", pkg: "./client/datanode", test: "TestLateDrop",
+		original: "case uint64(s.ID) != replica:", mutated: "case false:",
 	},
 }
 
@@ -138,27 +143,7 @@ func (f safetyCheck) runWithCheckRemoved(ctx context.Context, flags ...string) (
 // writeOverlay writes the mutated source file to dir, and returns the path to pass to go test
 // -overlay.
 func (f safetyCheck) writeOverlay(dir string) (overlay string, err error) {
-	path, err := filepath.Abs(filepath.Join(f.module, f.file))
-	if err != nil {
-		return "", err
-	}
-	source, err := os.ReadFile(path)
-	if err != nil {
-		return "", err
-	}
-	if n := strings.Count(string(source), f.original); n != 1 {
-		return "", fmt.Errorf("%q stands %d times in %s, want once: name it as the source has it now", f.original, n, path)
-	}
-	without := filepath.Join(dir, "without.go")
-	if err := os.WriteFile(without, []byte(strings.Replace(string(source), f.original, f.mutated, 1)), 0o600); err != nil {
-		return "", err
-	}
-	text, err := json.Marshal(map[string]any{"Replace": map[string]string{path: without}})
-	if err != nil {
-		return "", err
-	}
-	overlay = filepath.Join(dir, "overlay.json")
-	return overlay, os.WriteFile(overlay, text, 0o600)
+	return mutation.WriteOverlay(dir, filepath.Join(f.module, f.file), f.original, f.mutated)
 }
 
 // run runs the test and returns its output. The error is nil if the test passes.

@@ -2,16 +2,15 @@ package datanode
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
+	"github.com/metasrv/metasrv/examples/tsdb/store"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -19,63 +18,24 @@ import (
 // replica is up to date.
 const confirmTimeout = time.Second
 
-// confirmUpToDate is the read barrier. It returns nil if the replica had every acknowledged row at
-// some point during the call. The replica's own state is no proof, because a paused or partitioned
-// replica may unknowingly have lost its leadership or in-sync status.
-func (g *region) confirmUpToDate(ctx context.Context) error {
-	return g.readBarrier.awaitNextRun(ctx, g.service, func(ctx context.Context) error {
+// readableReplica is the read barrier. It returns the replica of route if it had every acknowledged
+// row at some point during the call. The replica's own state is no proof, because a paused or
+// partitioned replica may unknowingly have lost its leadership or in-sync status.
+func (s *Service) readableReplica(ctx context.Context, route *tsdbpb.Route) (*store.Replica, error) {
+	r, err := s.replicaForRoute(route)
+	if err != nil {
+		return nil, err
+	}
+	if r.State().Leads() {
+		_, err := s.manager.ReadIndex(ctx, kitRoute(route), 0)
+		return r, withRouteVersion(err, r)
+	}
+	g := s.region(r)
+	return r, g.readBarrier.awaitNextRun(ctx, s, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 		defer cancel()
-		if l := g.leadership(); l != nil {
-			return l.confirmLeadership(ctx)
-		}
 		return g.confirmInSyncWithLeader(ctx)
 	})
-}
-
-// confirmLeadership returns nil if this replica was the region's only leader at some point during
-// the call. A valid lease proves that.
-//
-// Without a lease, for example while metasrv is down, it checks that no other in-sync replica has a
-// newer epoch. This check suffices, because only in-sync replicas are elected. It fails if the
-// in-sync set is not known yet.
-func (l *leadership) confirmLeadership(ctx context.Context) error {
-	r := l.region.replica
-	if err := l.awaitFollowerLogPositions(ctx, confirmTimeout); err != nil {
-		return err
-	}
-	if l.hasLease() {
-		return nil
-	}
-	l.mu.Lock()
-	endErr, inSyncKnown := l.stepDownErr, l.inSyncKnown
-	peers := map[uint64]*metasrvpb.Peer{}
-	for id, f := range l.followers {
-		if f.isRequiredForAck() {
-			peers[id] = f.peer
-		}
-	}
-	l.mu.Unlock()
-	switch {
-	case endErr != nil:
-		return endErr
-	case !inSyncKnown:
-		return statusErrorWithReason(status.Newf(codes.Unavailable, "region %s: this node has had no lease of metasrv yet since it began to lead, so it can't "+
-			"know who is in sync", r.Region()), metasrv.ErrNoLease.Reason)
-	}
-	group, ctx := errgroup.WithContext(ctx)
-	for id, peer := range peers {
-		group.Go(func() error {
-			route := &tsdbpb.Route{RegionId: uint64(r.Region()), ReplicaId: id, LeaderEpoch: l.epoch}
-			_, err := l.region.service.sendConfirmRequest(ctx, peer, &tsdbpb.ConfirmRequest{Route: route})
-			return err
-		})
-	}
-	if err := group.Wait(); err != nil {
-		return statusErrorWithReason(status.Newf(codes.Unavailable, "region %s: this node has no lease of metasrv, and can't confirm its leadership without one: %v",
-			r.Region(), err), metasrv.ErrNoLease.Reason)
-	}
-	return nil
 }
 
 // confirmInSyncWithLeader asks the region leader to confirm that this replica has every
@@ -136,29 +96,11 @@ func (s *Service) Confirm(ctx context.Context, request *tsdbpb.ConfirmRequest) (
 	if request.GetReaderReplicaId() == 0 {
 		return &tsdbpb.ConfirmResponse{}, nil
 	}
-	g := s.region(r)
-	l := g.leadership()
-	if l == nil || l.epoch != request.GetRoute().GetLeaderEpoch() {
-		return nil, toStatus(errLeadershipLost(g))
+	index, err := s.manager.ReadIndex(ctx, kitRoute(request.GetRoute()), metasrv.ReplicaID(request.GetReaderReplicaId()))
+	if err != nil {
+		return nil, toStatus(withRouteVersion(err, r))
 	}
-	// Confirm the leadership before checking that the reading replica is in sync. This order is
-	// safe, because between the checks the replica can join the in-sync set but not leave it.
-	if err := g.confirmUpToDate(ctx); err != nil {
-		return nil, toStatus(err)
-	}
-	if !l.isFollowerRequiredForAck(request.GetReaderReplicaId()) {
-		return nil, toStatus(invalidRouteError(r.Region(), r, fmt.Sprintf("replica %d is not in sync", request.GetReaderReplicaId())))
-	}
-	return &tsdbpb.ConfirmResponse{CommittedSeq: l.acknowledgedSeq()}, nil
-}
-
-// isFollowerRequiredForAck reports whether replica id must store each write before the leader
-// acknowledges it.
-func (l *leadership) isFollowerRequiredForAck(id uint64) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	f := l.followers[id]
-	return l.stepDownErr == nil && f != nil && f.isRequiredForAck()
+	return &tsdbpb.ConfirmResponse{CommittedSeq: index}, nil
 }
 
 // checkBatcher lets concurrent callers share one run of a check. Unlike singleflight, a caller only

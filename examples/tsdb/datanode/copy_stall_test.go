@@ -51,14 +51,13 @@ func TestCopyToAHungDiskIsGivenUp(t *testing.T) {
 			defer server.Stop()
 			g := newLedRegion(t)
 			g.service.copyTimeout = 100 * time.Millisecond
-			g.startLeading()
 			path := filepath.Join(t.TempDir(), "copy")
 			if err := os.WriteFile(path, make([]byte, 2*copyChunkBytes), 0o600); err != nil {
 				t.Fatal(err)
 			}
 			done := make(chan error, 1)
 			go func() {
-				done <- newFollower(g.leadership(), 11).sendSnapshotFile(&metasrvpb.Peer{Addr: l.Addr().String()}, path)
+				done <- (&sender{region: g}).sendSnapshotFile(t.Context(), &metasrvpb.Peer{Addr: l.Addr().String()}, path)
 			}()
 			select {
 			case err := <-done:

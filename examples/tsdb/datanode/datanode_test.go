@@ -22,6 +22,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/examples/tsdb/batch"
 	"github.com/metasrv/metasrv/examples/tsdb/datanode"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
@@ -658,8 +659,8 @@ func testReadsNeedALease(t *testing.T) {
 	if _, err := nodes[1].Replicate(t.Context(), &tsdbpb.ReplicateRequest{Route: newer, EpochStart: 1}); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := nodes[0].query(t, &tsdbpb.QueryRequest{Route: route(0), Columns: []string{"v"}}); status.Code(err) != codes.Unavailable {
-		t.Errorf("the follower knows a newer leader: %v, %v, want UNAVAILABLE", got, err)
+	if got, err := nodes[0].query(t, &tsdbpb.QueryRequest{Route: route(0), Columns: []string{"v"}}); client.Reason(err) != "INVALID_ROUTE" {
+		t.Errorf("the follower knows a newer leader: %v, %v, want INVALID_ROUTE", got, err)
 	}
 	if got, err := nodes[1].query(t, &tsdbpb.QueryRequest{Route: newer, Columns: []string{"v"}}); status.Code(err) != codes.Unavailable {
 		t.Errorf("a follower that doesn't know its leader: %v, %v, want UNAVAILABLE", got, err)

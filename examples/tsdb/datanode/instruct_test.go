@@ -128,12 +128,5 @@ func testRestartedLeader(t *testing.T) {
 	m.grant(0)
 	n.awaitNoLease(t)
 	n.expect(t, 0, row(1, 1))
-
 	restart()
-	m.tell(1, promote(regionConfig(3, 5, 10)))
-	eventually(t, "the rows, since metasrv has said who is in sync", func() bool {
-		got, err := n.query(t, &tsdbpb.QueryRequest{Route: route(0), Columns: []string{"t"}})
-		return err == nil && len(got) == 1
-	})
-	m.tell(1, nil)
 }

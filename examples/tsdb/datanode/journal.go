@@ -22,8 +22,8 @@ import (
 //
 //   - leader_epoch is the epoch of the lease or of the sending leader. The lines of a replica are
 //     in the order of the events, so leader_epoch never decreases.
-//   - time is in nanoseconds since 1970. In an ack line, it is from before the last check of the
-//     lease.
+//   - time is in nanoseconds since 1970. In an ack line, it is from before the write was
+//     stored.
 //   - write_id is in hexadecimal.
 //
 // Readers must ignore a line without a newline at its end.
@@ -55,6 +55,11 @@ func (j *journal) recordAcks(at time.Time, r *store.Replica, epoch uint64, seqs 
 	for i, w := range writes {
 		fmt.Fprintf(&lines, "ack %d %d %d %d %d %x\n", uint64(r.Region()), uint64(r.ID()), epoch, seqs[i], at.UnixNano(), w.ID)
 	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if r.State().LeaderEpoch > epoch {
+		return store.ErrStaleEpoch // the lines would be out of order
+	}
 	return j.append(lines.String())
 }
 
@@ -64,12 +69,13 @@ func (j *journal) recordStored(at time.Time, r *store.Replica, epoch, seq uint64
 	if j == nil {
 		return nil
 	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
 	return j.append(fmt.Sprintf("store %d %d %d %d %d\n", uint64(r.Region()), uint64(r.ID()), epoch, seq, at.UnixNano()))
 }
 
+// append writes lines. The caller must hold j.mu.
 func (j *journal) append(lines string) error {
-	j.mu.Lock()
-	defer j.mu.Unlock()
 	if _, err := j.file.WriteString(lines); err != nil {
 		return fmt.Errorf("journal: %w", err)
 	}

@@ -1,6 +1,7 @@
 package datanode
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -17,6 +18,10 @@ func learn(region, epoch, conf uint64) *metasrvpb.AddLearner {
 		RegionId: region, LeaderEpoch: epoch, ConfVersion: conf, LeaderReplicaId: 11,
 		Replicas: []*metasrvpb.ReplicaConfig{{ReplicaId: 11, InSync: true}, {ReplicaId: 12, Learner: true}},
 	}}
+}
+
+func (s *Service) addLearner(ctx context.Context, i *metasrvpb.AddLearner) error {
+	return s.Instruct(ctx, &metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_AddLearner{AddLearner: i}})
 }
 
 // TestDamagedLeftover checks that a learner replaces a damaged replica that was removed from the

@@ -21,12 +21,13 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	kit "github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/spans"
 	"github.com/metasrv/metasrv/examples/tsdb/processor"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
 // stopTimeout is how long a stopping datanode waits for requests in progress.
@@ -124,8 +125,8 @@ func advertisedAddr(listen, boundAddr string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// Run serves until ctx is done. It then drains in-flight requests, closes the store and returns
-// nil.
+// Run serves until ctx is done. It then hands its regions over, drains in-flight requests, closes
+// the store and returns nil.
 //
 // Run returns an error if c is invalid, the data folder is locked (store.ErrLocked) or the port is
 // in use. It also fails if metasrv rejects the node for one of these reasons:
@@ -149,7 +150,7 @@ func Run(ctx context.Context, c Config) (err error) {
 	defer func() { _ = listener.Close() }() // the server closes it too
 	n := &node{
 		config: c, security: own, keeper: client.NewRegionKeeper(), units: &client.UnitCounter{},
-		health: health.NewServer(), bindErr: make(chan error, 1),
+		health: health.NewServer(),
 	}
 	n.health.SetServingStatus(tsdbpb.Datanode_ServiceDesc.ServiceName, healthpb.HealthCheckResponse_NOT_SERVING)
 	if c.LeaseClock != nil {
@@ -185,10 +186,10 @@ func Run(ctx context.Context, c Config) (err error) {
 	}
 	defer func() { err = errors.Join(err, cl.Close()) }()
 	n.config, n.store = c, s
-	n.heartbeatTask = client.NewHeartbeatTask(cl, n.heartbeatConfig(ctx))
+	n.agent = kit.NewAgent(cl, s.Folder(), n.agentConfig(ctx))
 	n.service, err = NewService(ServiceConfig{
-		Node: c.NodeID, Store: s, Registration: n.heartbeatTask, Keeper: n.keeper, Logger: c.Logger, Journal: c.Journal, Security: own,
-		Network: c.Network, Client: cl, CopyLimiter: n.heartbeatTask.CopyLimiter(),
+		Node: c.NodeID, Store: s, Registration: n.agent.Heartbeats, Keeper: n.keeper, Logger: c.Logger, Journal: c.Journal, Security: own,
+		Network: c.Network, Client: cl, CopyLimiter: n.agent.Heartbeats.CopyLimiter(),
 	})
 	if err != nil {
 		return err
@@ -217,77 +218,38 @@ func listenError(addr string, err error) error {
 }
 
 type node struct {
-	config        Config
-	security      *security.Node
-	store         *store.Store
-	keeper        *client.RegionKeeper
-	service       *Service
-	heartbeatTask *client.HeartbeatTask
-	units         *client.UnitCounter
+	config   Config
+	security *security.Node
+	store    *store.Store
+	keeper   *client.RegionKeeper
+	service  *Service
+	agent    *kit.Agent
+	units    *client.UnitCounter
 	// processor throttles CPU use. It is nil unless Config.Speed is set.
 	processor *processor.Processor
 	// health is the gRPC health service. The overall status is always SERVING. The Datanode service
 	// becomes SERVING once metasrv has confirmed the cluster id.
 	health *health.Server
-	// bindErr receives the error if the cluster id can't be recorded in the data folder.
-	bindErr chan error
 }
 
-func (n *node) heartbeatConfig(ctx context.Context) client.HeartbeatConfig {
-	gauges := newHostMetrics(ctx, n.store.Path(), n.processor)
+func (n *node) agentConfig(ctx context.Context) kit.AgentConfig {
 	labels := map[string]string{}
 	if n.config.Zone != "" {
 		labels["zone"] = n.config.Zone
 	}
-	return client.HeartbeatConfig{
-		Peer:      &metasrvpb.Peer{Id: uint64(n.config.NodeID), Addr: n.config.Advertise},
-		ClusterID: n.store.ClusterID(),
-		NodeInfo: &metasrvpb.NodeInfo{
-			Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, Version: Version, Labels: labels,
-			Capacity: hostCapacity(ctx, n.store.Path(), n.config.Speed), StorageUuid: n.store.StorageUUID(),
+	return kit.AgentConfig{
+		Addr: n.config.Advertise, Version: Version, Labels: labels, Capacity: hostCapacity(ctx, n.store.Path(), n.config.Speed),
+		Interval: n.config.Interval, Units: n.units, Keeper: n.keeper, FillNodeStat: newHostMetrics(ctx, n.processor).fillNodeStat,
+		OnServing: func() {
+			n.service.Open()
+			n.health.SetServingStatus(tsdbpb.Datanode_ServiceDesc.ServiceName, healthpb.HealthCheckResponse_SERVING)
 		},
-		Interval: n.config.Interval,
-		Units:    n.units,
-		Collect: func(ctx context.Context) (client.HeartbeatReport, error) {
-			report := n.service.heartbeatReport()
-			gauges.fillNodeStat(ctx, report.NodeStat)
-			return report, nil
-		},
-		Describe: func(_ context.Context, region metasrv.RegionID, replica metasrv.ReplicaID) client.ReplicaDescription {
-			return n.service.describeReplica(region, replica)
-		},
-		OnInstruction: func(ctx context.Context, i *metasrvpb.Instruction) error { return n.service.Instruct(ctx, i) },
-		// Execute instructions in parallel, because a failover promotes many regions at once and
-		// each promotion syncs the disk.
-		InstructionWorkers: 16,
-		Keeper:             n.keeper,
-		OnInSyncResult:     func(result *metasrvpb.InSyncResult) { n.service.handleInSyncResult(result) },
-		OnRegistered:       func(uint64) { n.bindToClusterID() },
 	}
-}
-
-// bindToClusterID records metasrv's cluster id in the data folder, or verifies the recorded id, and
-// starts serving the replicas.
-func (n *node) bindToClusterID() {
-	id := n.heartbeatTask.ClusterID()
-	if id == 0 {
-		n.config.Logger.Warn("metasrv did not say which cluster it is; nothing is served until it does")
-		return
-	}
-	if err := n.store.BindCluster(id); err != nil {
-		select {
-		case n.bindErr <- err:
-		default:
-		}
-		return
-	}
-	n.service.Open()
-	n.health.SetServingStatus(tsdbpb.Datanode_ServiceDesc.ServiceName, healthpb.HealthCheckResponse_SERVING)
 }
 
 // serve handles requests and sends heartbeats until ctx is done or the heartbeats fail.
 func (n *node) serve(ctx context.Context, listener net.Listener) error {
-	own := client.Addressee{Cluster: n.heartbeatTask.ClusterID, Node: n.config.NodeID}
+	own := client.Addressee{Cluster: n.store.ClusterID, Node: n.config.NodeID}
 	server := grpc.NewServer(append(slices.Concat(n.security.ServerOptions(), spans.ServerOptions(), own.ServerOptions()),
 		grpc.MaxRecvMsgSize(maxMessageBytes), grpc.MaxSendMsgSize(maxMessageBytes),
 		// Use keepalive, so that a client that hangs during a copy or query can't hold a file open
@@ -295,11 +257,10 @@ func (n *node) serve(ctx context.Context, listener net.Listener) error {
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveTime, Timeout: keepaliveTime / 2}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}))...)
 	tsdbpb.RegisterDatanodeServer(server, n.service)
+	datanodepb.RegisterDatanodeServer(server, conformanceService{s: n.service})
 	healthpb.RegisterHealthServer(server, n.health)
 	reflection.Register(server)
 
-	beats, endBeats := context.WithCancel(context.WithoutCancel(ctx))
-	defer endBeats()
 	group, serving := errgroup.WithContext(ctx)
 	group.Go(func() error {
 		if err := server.Serve(listener); !errors.Is(err, grpc.ErrServerStopped) {
@@ -308,43 +269,13 @@ func (n *node) serve(ctx context.Context, listener net.Listener) error {
 		return nil
 	})
 	group.Go(func() error {
-		return n.heartbeatError(n.heartbeatTask.Run(beats))
-	})
-	group.Go(func() error {
-		select {
-		case err := <-n.bindErr:
-			return err
-		case <-serving.Done():
-			return nil
-		}
-	})
-	group.Go(func() error {
-		// Stop heartbeats only after in-flight requests have drained, so that metasrv considers the
-		// node alive meanwhile.
-		<-serving.Done()
-		n.stop(server)
-		endBeats()
-		return nil
+		defer n.stop(server)
+		return n.agent.Run(serving, n.service.manager)
 	})
 	if n.config.OnListen != nil {
 		n.config.OnListen(listener.Addr().String())
 	}
 	return group.Wait()
-}
-
-// heartbeatError wraps a fatal error of the heartbeat task with an explanation for the operator.
-func (n *node) heartbeatError(err error) error {
-	switch {
-	case errors.Is(err, metasrv.ErrClusterMismatch):
-		return fmt.Errorf("data folder %s belongs to cluster %d, but %w: use an empty folder (or the metasrv of that cluster). "+
-			"If its members and backups are all lost: metasrv rebuild %d", n.store.Path(), n.store.ClusterID(), err, n.store.ClusterID())
-	case errors.Is(err, metasrv.ErrStaleIncarnation):
-		// err already contains metasrv's explanation.
-		return fmt.Errorf("node %s lost its registration: %w", n.config.NodeID, err)
-	case err != nil:
-		return fmt.Errorf("heartbeats: %w", err)
-	}
-	return nil
 }
 
 // stop refuses new requests and waits up to stopTimeout for the requests in progress.

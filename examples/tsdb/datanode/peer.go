@@ -6,11 +6,10 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/examples/tsdb/internal/conns"
+	"github.com/metasrv/metasrv/client/datanode/conns"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -41,7 +40,6 @@ func (s *Service) newPeerPool(c ServiceConfig) *conns.Pool {
 				MinConnectTimeout: 2 * time.Second,
 			}),
 		),
-		OnOpen: func(to conns.Node, c *grpc.ClientConn) { s.spawn(func() { s.watchConnection(to, c) }) },
 	})
 }
 
@@ -55,44 +53,4 @@ func (s *Service) peerClient(p *metasrvpb.Peer) (tsdbpb.DatanodeClient, error) {
 		return nil, err
 	}
 	return tsdbpb.NewDatanodeClient(c), nil
-}
-
-// watchConnection re-probes the logs of all followers on the remote node whenever c reconnects. The
-// node may have restarted from an older copy of its disk. Without a probe, the leader of an idle
-// region would not notice the lost writes.
-func (s *Service) watchConnection(to conns.Node, c *grpc.ClientConn) {
-	for state := c.GetState(); state != connectivity.Shutdown && c.WaitForStateChange(s.ctx, state); {
-		state = c.GetState()
-		switch state {
-		case connectivity.Idle, connectivity.Shutdown: // reconnect if followers are there
-			if !s.forEachFollowerOn(to, func(*follower) {}) {
-				continue
-			}
-			if current, err := s.peers.Get(to); err == nil {
-				current.Connect()
-			}
-		case connectivity.Ready:
-			s.forEachFollowerOn(to, (*follower).resetProgress)
-		}
-	}
-}
-
-// forEachFollowerOn visits the regions that this node leads, and calls fn for each follower on the
-// given remote node. It reports whether it found any.
-func (s *Service) forEachFollowerOn(to conns.Node, fn func(*follower)) (found bool) {
-	for _, g := range s.allRegions() {
-		l := g.leadership()
-		if l == nil {
-			continue
-		}
-		l.mu.Lock()
-		for _, f := range l.followers {
-			if conns.NodeFromPeer(f.peer) == to {
-				found = true
-				fn(f)
-			}
-		}
-		l.mu.Unlock()
-	}
-	return found
 }

@@ -36,64 +36,54 @@ var errCopyStalled = errors.New("the follower takes nothing more of it")
 // rebuildFromSnapshot replaces the follower's data with a full copy of the leader's replica. cause
 // is the error that prevents log replication. An in-sync or joining follower holds acknowledged
 // writes and must not be overwritten, so in that case the method just returns cause.
-func (f *follower) rebuildFromSnapshot(peer *metasrvpb.Peer, cause error) error {
-	l := f.l
-	l.mu.Lock()
-	required := f.isRequiredForAck()
-	if !required {
-		// Retain the log from this point, so that the follower can catch up after the copy.
-		f.retainFrom = l.committed + 1
-		l.pinLogForFollowers()
-	}
-	l.mu.Unlock()
-	if required {
+func (f *sender) rebuildFromSnapshot(ctx context.Context, cause error) error {
+	if f.Required {
 		return cause
 	}
-	s := l.region.service
+	f.retainLog(f.Committed + 1)
+	s, peer := f.region.service, f.Peer
 	slots := s.copySlots
-	if f.isRateLimited() {
+	if f.Backlog > 0 {
 		slots = s.learnerCopySlots
 	}
 	select {
 	case slots <- struct{}{}:
 		defer func() { <-slots }()
-	case <-f.ctx.Done():
-		return f.ctx.Err()
+	case <-ctx.Done():
+		return ctx.Err()
 	}
-	r := l.region.replica
-	s.logger.Info("replica is rebuilt from a copy", "region_id", r.Region(), "replica_id", f.id, "target_node_id", peer.GetId(), "reason", cause)
-	path, err := r.Snapshot(f.ctx)
+	r := f.region.replica
+	s.logger.Info("replica is rebuilt from a copy", "region_id", r.Region(), "replica_id", f.Route.GetReplicaId(), "target_node_id", peer.GetId(), "reason", cause)
+	path, err := r.Snapshot(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = os.Remove(path) }() // the next start deletes leftover files
-	if err := f.sendSnapshotFile(peer, path); err != nil {
+	if err := f.sendSnapshotFile(ctx, peer, path); err != nil {
 		return fmt.Errorf("copy: %w", err)
 	}
-	s.logger.Info("replica was rebuilt", "region_id", r.Region(), "replica_id", f.id, "target_node_id", peer.GetId())
-	l.mu.Lock()
-	f.matchKnown = false // probe the follower's log again
-	l.mu.Unlock()
+	s.logger.Info("replica was rebuilt", "region_id", r.Region(), "replica_id", f.Route.GetReplicaId(), "target_node_id", peer.GetId())
 	return nil
 }
 
-// pinLogForFollowers prevents trimming of the log records that followers need to catch up after a
-// full copy. It is a no-op after stepping down. The caller must hold l.mu.
-func (l *leadership) pinLogForFollowers() {
-	if l.stepDownErr != nil {
-		return
-	}
+// retainLog keeps the log from seq on, so that the follower can catch up after a full copy. 0 ends
+// that.
+func (f *sender) retainLog(seq uint64) {
+	g := f.region
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	f.retainFrom.Store(seq)
 	from := uint64(0)
-	for _, f := range l.followers {
-		if f.retainFrom > 0 && (from == 0 || f.retainFrom < from) {
-			from = f.retainFrom
+	for _, other := range g.senders {
+		if seq := other.retainFrom.Load(); seq > 0 && (from == 0 || seq < from) {
+			from = seq
 		}
 	}
-	l.region.replica.PinLogFrom(from)
+	g.replica.PinLogFrom(from)
 }
 
-func (f *follower) sendSnapshotFile(peer *metasrvpb.Peer, path string) (err error) {
-	c, err := f.l.region.service.peerClient(peer)
+func (f *sender) sendSnapshotFile(ctx context.Context, peer *metasrvpb.Peer, path string) (err error) {
+	c, err := f.region.service.peerClient(peer)
 	if err != nil {
 		return err
 	}
@@ -102,9 +92,9 @@ func (f *follower) sendSnapshotFile(peer *metasrvpb.Peer, path string) (err erro
 		return err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
-	ctx, cancel := context.WithCancelCause(f.ctx)
+	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	timeout := f.l.region.service.copyTimeout
+	timeout := f.region.service.copyTimeout
 	stalls := time.AfterFunc(timeout, func() { cancel(errCopyStalled) })
 	defer func() {
 		stalls.Stop()
@@ -117,11 +107,11 @@ func (f *follower) sendSnapshotFile(peer *metasrvpb.Peer, path string) (err erro
 		return err
 	}
 	var limiter *client.CopyLimiter
-	if f.isRateLimited() {
-		limiter = f.l.region.service.limiter
+	if f.Backlog > 0 {
+		limiter = f.region.service.limiter
 	}
 	sent := 0
-	err = stream.Send(&tsdbpb.InstallRequest{Route: f.route()})
+	err = stream.Send(&tsdbpb.InstallRequest{Route: tsdbRoute(f.Route)})
 	if err == nil {
 		err = forEachChunk(file, limiter, func(part []byte) error {
 			stalls.Stop()
@@ -181,12 +171,8 @@ func (s *Service) installSnapshot(
 		return end, err
 	}
 	region, epoch := metasrv.RegionID(route.GetRegionId()), route.GetLeaderEpoch()
-	state := r.State()
-	switch {
-	case epoch < state.LeaderEpoch:
-		return end, invalidRouteError(region, r, "the copy is of an older leader_epoch")
-	case state.Leads() && epoch == state.LeaderEpoch:
-		return end, invalidRouteError(region, r, "the replica on this datanode is no follower")
+	if _, err := s.manager.Follow(stream.Context(), kitRoute(route), func() error { return nil }); err != nil {
+		return end, err // refuse an outdated sender before the transfer
 	}
 	in, err := s.store.ReceiveSnapshot(r)
 	if err != nil {
@@ -211,10 +197,13 @@ func (s *Service) installSnapshot(
 	if err := in.Check(stream.Context()); err != nil {
 		return end, err
 	}
-	g.stopLeading(epoch, errLeadershipLost(g))
 	ctx, cancel := context.WithTimeout(stream.Context(), dropTimeout)
 	defer cancel()
-	fresh, err := in.Install(ctx, epoch)
+	var fresh *store.Replica
+	_, err = s.manager.Follow(ctx, kitRoute(route), func() (err error) {
+		fresh, err = in.Install(ctx, epoch)
+		return err
+	})
 	if current, e := s.store.Replica(region); e == nil && current != r {
 		s.removeRegionState(r)
 	}

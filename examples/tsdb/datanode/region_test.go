@@ -5,9 +5,11 @@ import (
 	"errors"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	kit "github.com/metasrv/metasrv/client/datanode"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -65,34 +67,6 @@ func newLedRegion(t *testing.T) *region {
 	return s.region(r)
 }
 
-// TestLeadsByTheLatestState checks a delayed call of lead. The replica must lead in the epoch that
-// its state has when lead gets the lock.
-func TestLeadsByTheLatestState(t *testing.T) {
-	t.Parallel()
-	g := newLedRegion(t)
-	g.startLeading()
-	g.mu.Lock() // blocks lead while the replica gets newer epochs
-	led := make(chan struct{})
-	go func() {
-		defer close(led)
-		g.startLeading()
-	}()
-	for range 20 { // each change waits for the disk, so that the other goroutine reaches the lock
-		err := g.replica.UpdateState(t.Context(), func(s *store.State) error {
-			s.LeaderEpoch++
-			return nil
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	g.mu.Unlock()
-	<-led
-	if l := g.leadership(); l.epoch != 23 {
-		t.Errorf("leads in epoch %d, want 23", l.epoch)
-	}
-}
-
 // TestAbandonedWrites checks that the next group doesn't include writes whose callers have given
 // up.
 func TestAbandonedWrites(t *testing.T) {
@@ -115,25 +89,18 @@ func TestAbandonedWrites(t *testing.T) {
 // TestHeldLogIsLetGo checks that the log is no longer held for a copy after the leadership has
 // ended. A copy that ends later must not hold it again.
 func TestHeldLogIsLetGo(t *testing.T) {
-	t.Parallel()
-	g := newLedRegion(t)
-	g.startLeading()
-	l := g.leadership()
-	f := newFollower(l, 11)
-	hold := func(want uint64) {
-		t.Helper()
-		l.mu.Lock()
-		l.followers[f.id], f.retainFrom = f, 5
-		l.pinLogForFollowers()
-		l.mu.Unlock()
-		if held := g.replica.FirstPinnedSeq(); held != want {
-			t.Errorf("the log is held from place %d on, want %d", held, want)
+	synctest.Test(t, func(t *testing.T) {
+		g := newLedRegion(t)
+		leading, end := context.WithCancel(t.Context())
+		f := g.senderTo(leading, &kit.Follower{})
+		for _, step := range []struct {
+			do   func()
+			want uint64
+		}{{func() { f.retainLog(5) }, 5}, {end, 0}, {func() { f.retainLog(5) }, 0}} {
+			step.do()
+			if synctest.Wait(); g.replica.FirstPinnedSeq() != step.want {
+				t.Errorf("the log is held from place %d on, want %d", g.replica.FirstPinnedSeq(), step.want)
+			}
 		}
-	}
-	hold(5)
-	g.stopLeading(l.epoch+1, errLeadershipLost(g))
-	if held := g.replica.FirstPinnedSeq(); held != 0 {
-		t.Errorf("the log is still held from place %d on", held)
-	}
-	hold(0)
+	})
 }

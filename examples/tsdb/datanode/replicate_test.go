@@ -17,7 +17,7 @@ import (
 func TestReplicateEndsWithItsCaller(t *testing.T) {
 	t.Parallel()
 	s := newTestService(t)
-	s.clusterConfirmed.Store(true)
+	s.manager.Start()
 	r, err := s.store.Create(t.Context(), &tsdbpb.CreateRegionRequest{
 		Route:       &tsdbpb.Route{RegionId: uint64(testRegion), ReplicaId: 10, LeaderEpoch: 3},
 		ConfVersion: 1, Role: followerRole, TableName: testTable.GetTableName(), Schema: testTable.GetSchema(),

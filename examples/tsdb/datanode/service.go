@@ -4,17 +4,14 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"maps"
-	"slices"
+	"math"
 	"sync"
-	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/semaphore"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
-	"github.com/metasrv/metasrv/examples/tsdb/internal/conns"
+	kit "github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/conns"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/routing"
@@ -37,7 +34,7 @@ const (
 // no response within half of that time, the connection is closed.
 const keepaliveTime = 10 * time.Second
 
-// dropTimeout is how long dropping a replica waits for in-flight requests on it.
+// dropTimeout is how long replacing a replica waits for in-flight requests on it.
 const dropTimeout = 5 * time.Second
 
 // Registration is the subset of client.HeartbeatTask that Service uses.
@@ -61,9 +58,9 @@ type Service struct {
 	registration Registration
 	keeper       *client.RegionKeeper
 	journal      *journal
-	// clusterConfirmed is true once metasrv's cluster id is known to match the data folder's.
-	clusterConfirmed atomic.Bool
-
+	manager      *kit.Manager
+	// startLoops makes Open repeatable.
+	startLoops sync.Once
 	// ctx is cancelled by Close to stop the background goroutines, which wg tracks.
 	ctx  context.Context
 	stop context.CancelFunc
@@ -121,6 +118,10 @@ func NewService(c ServiceConfig) (*Service, error) {
 		learnerCopySlots: make(chan struct{}, maxConcurrentCopies), limiter: c.CopyLimiter, regions: map[*store.Replica]*region{},
 	}
 	s.peers = s.newPeerPool(c)
+	s.manager = kit.NewManager(kit.ManagerConfig{
+		Self: client.Addressee{Cluster: c.Store.ClusterID, Node: c.Node}, Store: kitStore{c.Store.Folder(), s},
+		Heartbeats: c.Registration, Leases: c.Keeper, Logger: c.Logger,
+	})
 	return s, nil
 }
 
@@ -131,25 +132,23 @@ func NewService(c ServiceConfig) (*Service, error) {
 // Former region leaders resume leading. They accept writes once metasrv grants a lease for their
 // persisted epoch and configuration.
 func (s *Service) Open() {
-	if s.clusterConfirmed.Swap(true) {
-		return
-	}
-	for _, r := range s.store.Replicas() {
-		if r.DamageError() == nil {
-			s.region(r).resumeLeading()
-		}
-	}
-	s.spawn(s.watchFollowers)
-	s.spawn(s.watchDisk)
-	s.spawn(s.refreshRowCountsLoop)
+	s.manager.Start()
+	s.startLoops.Do(func() {
+		s.spawn(s.refreshSizesLoop)
+		s.spawn(s.refreshRowCountsLoop)
+	})
 }
 
-// checkOpen returns ErrNotReady before Open.
-func (s *Service) checkOpen() error {
-	if s.clusterConfirmed.Load() {
-		return nil
+// Instruct executes an instruction from metasrv. See kit.Manager.Instruct.
+func (s *Service) Instruct(ctx context.Context, instruction *metasrvpb.Instruction) error {
+	if err := s.manager.Instruct(ctx, instruction); err != nil || instruction.GetFlushRegion() == nil {
+		return err
 	}
-	return metasrv.ErrNotReady.With("node %s has not heard from metasrv yet whether its data belongs to this cluster", s.node)
+	r, err := s.store.Replica(metasrv.RegionID(instruction.GetFlushRegion().GetRegionId()))
+	if err != nil {
+		return err
+	}
+	return r.Flush(ctx)
 }
 
 // Close stops replication, which fails in-flight writes, and closes the connections to other
@@ -159,6 +158,7 @@ func (s *Service) Close() error {
 	s.closed = true
 	s.mu.Unlock()
 	s.stop()
+	s.manager.Close()
 	s.wg.Wait()
 	return errors.Join(s.journal.close(), s.peers.Close())
 }
@@ -173,7 +173,7 @@ func (s *Service) CreateRegion(
 	if incarnation == 0 {
 		return nil, toStatus(metasrv.ErrNotReady.With("node %s is not registered with metasrv yet", s.node))
 	}
-	if err := s.checkOpen(); err != nil {
+	if err := s.manager.Ready(); err != nil {
 		return nil, toStatus(err)
 	}
 	if request.GetRole() == learnerRole {
@@ -183,9 +183,8 @@ func (s *Service) CreateRegion(
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	s.region(r).startLeading() // writes wait for a lease, which metasrv grants after the table is committed
+	s.manager.Refresh(r.Region()) // writes wait for a lease, which metasrv grants after the table is committed
 	s.logger.Info("region created", "region_id", r.Region(), "replica_id", r.ID(), "role", request.GetRole())
-	s.registration.Beat()
 	return &tsdbpb.CreateRegionResponse{Incarnation: incarnation}, nil
 }
 
@@ -193,42 +192,19 @@ func (s *Service) CreateRegion(
 func (s *Service) DropRegion(
 	ctx context.Context, request *tsdbpb.DropRegionRequest,
 ) (*tsdbpb.DropRegionResponse, error) {
-	existed, err := s.dropReplica(ctx, metasrv.RegionID(request.GetRegionId()),
-		metasrv.ReplicaID(request.GetReplicaId()), request.GetLeaderEpoch(), "asked by a client")
+	id := metasrv.RegionID(request.GetRegionId())
+	r, _ := s.store.Replica(id) // nil if there is none
+	err := s.manager.Instruct(ctx, &metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_DropRegion{DropRegion: &metasrvpb.DropRegion{
+		RegionId: uint64(id), ReplicaId: request.GetReplicaId(), LeaderEpoch: request.GetLeaderEpoch(), ConfVersion: math.MaxUint64, Reason: "asked by a client",
+	}}})
+	if errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrStaleEpoch) {
+		err = invalidRouteError(id, r, err.Error())
+	}
 	if err != nil {
 		return nil, toStatus(err)
 	}
 	s.registration.Beat()
-	return &tsdbpb.DropRegionResponse{Existed: existed}, nil
-}
-
-func (s *Service) dropReplica(
-	ctx context.Context, id metasrv.RegionID, replica metasrv.ReplicaID, epoch uint64, reason string,
-) (existed bool, err error) {
-	if err := s.checkOpen(); err != nil {
-		return false, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, dropTimeout)
-	defer cancel()
-	r, err := s.store.Replica(id)
-	if errors.Is(err, store.ErrNotFound) {
-		return false, nil
-	}
-	if r.ID() == replica {
-		s.region(r).stopLeading(epoch+1, invalidRouteError(id, nil, "the replica on this datanode is being dropped"))
-	}
-	existed, err = s.store.Drop(ctx, id, replica, epoch)
-	switch {
-	case errors.Is(err, store.ErrNotFound), errors.Is(err, store.ErrStaleEpoch):
-		return false, invalidRouteError(id, r, err.Error())
-	case err != nil:
-		return false, err
-	}
-	s.removeRegionState(r)
-	if existed {
-		s.logger.Info("region dropped", "region_id", id, "replica_id", replica, "reason", reason)
-	}
-	return existed, nil
+	return &tsdbpb.DropRegionResponse{Existed: r != nil}, nil
 }
 
 // replicaForRoute returns the local replica addressed by route. It returns INVALID_ROUTE if the
@@ -250,24 +226,12 @@ func (s *Service) replicaForRoute(route *tsdbpb.Route) (*store.Replica, error) {
 // lookUpReplica returns the local replica addressed by route, without checking the leader epoch or
 // route version.
 func (s *Service) lookUpReplica(route *tsdbpb.Route) (*store.Replica, error) {
-	if err := s.checkOpen(); err != nil {
-		return nil, err
+	state, err := s.manager.Lookup(kitRoute(route))
+	r, _ := s.store.Replica(state.Region) // nil if there is none
+	if err == nil && (r == nil || r.ID() != state.ID) {
+		err = invalidRouteError(state.Region, nil, "the replica is not on this datanode")
 	}
-	id := metasrv.RegionID(route.GetRegionId())
-	r, err := s.store.Replica(id)
-	if err != nil {
-		return nil, invalidRouteError(id, nil, "the replica is not on this datanode")
-	}
-	if uint64(r.ID()) != route.GetReplicaId() {
-		return nil, invalidRouteError(id, r, "the replica on this datanode is another one")
-	}
-	if err := r.DamageError(); err != nil {
-		return nil, err
-	}
-	if s.isClosed(r) {
-		return nil, replicaClosedError(r)
-	}
-	return r, nil
+	return r, withRouteVersion(err, r)
 }
 
 // invalidRouteError returns an INVALID_ROUTE error. If r is not nil, the error includes r's id,
@@ -283,13 +247,6 @@ func invalidRouteError(id metasrv.RegionID, r *store.Replica, message string) er
 	return e
 }
 
-func (s *Service) isClosed(r *store.Replica) bool {
-	g := s.region(r)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.closed
-}
-
 // region returns the in-memory state of r, creating it if needed. The state is retained only while
 // r is in the store.
 func (s *Service) region(r *store.Replica) *region {
@@ -298,18 +255,11 @@ func (s *Service) region(r *store.Replica) *region {
 	if g := s.regions[r]; g != nil {
 		return g
 	}
-	g := &region{service: s, replica: r, replayLock: semaphore.NewWeighted(1)}
+	g := &region{service: s, replica: r, senders: map[*kit.Follower]*sender{}}
 	if current, err := s.store.Replica(r.Region()); err == nil && current == r {
 		s.regions[r] = g
 	}
 	return g
-}
-
-// allRegions returns the in-memory state of all replicas.
-func (s *Service) allRegions() []*region {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.Collect(maps.Values(s.regions))
 }
 
 func (s *Service) removeRegionState(r *store.Replica) {

@@ -13,8 +13,6 @@ import (
 	"github.com/shirou/gopsutil/v4/mem"
 	"github.com/shirou/gopsutil/v4/process"
 
-	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/examples/tsdb/processor"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
@@ -22,20 +20,15 @@ import (
 )
 
 const (
-	// sizeRefreshBudget is one heartbeat's time budget for reading replica sizes, because a slow
-	// heartbeat delays the lease renewal. Later heartbeats refresh the remaining sizes.
-	sizeRefreshBudget = 100 * time.Millisecond
-	// sizeCacheTTL is how long a replica's size is cached. It keeps the frequent heartbeats during
-	// role changes cheap.
+	// sizeCacheTTL is how long a replica's size is cached.
 	sizeCacheTTL = 500 * time.Millisecond
 	// idleSizeCacheTTL applies to a replica that has stored no write since its size was read.
 	idleSizeCacheTTL = 5 * time.Second
 )
 
-// cachedSize caches the size of a replica, because reading the size takes system calls.
+// cachedSize records when the size of a replica was read, which takes system calls.
 type cachedSize struct {
 	measuredAt time.Time
-	size       uint64
 	// logEnd is the replica's last write at measuredAt.
 	logEnd store.Position
 }
@@ -64,58 +57,21 @@ func (s *Service) refreshRowCountsLoop() {
 	}
 }
 
-// heartbeatReport builds the replica statistics for a heartbeat. Load is counted separately, by the
-// store.
-//
-// The report omits damaged and closed replicas, which the node can't serve. While the disk rejects
-// writes, the report omits all replicas, because none could acknowledge a write or persist a new
-// epoch.
-func (s *Service) heartbeatReport() client.HeartbeatReport {
-	tables := map[metasrv.TableID]bool{}
-	report := client.HeartbeatReport{NodeStat: &metasrvpb.NodeStat{}}
-	began, replicas := time.Now(), s.store.Replicas()
-	if s.store.LastDiskError() != nil {
-		replicas, report.NodeStat.UnlistedReplicas = nil, uint64(len(replicas))
+// refreshSizesLoop reads the sizes of the replicas. In a heartbeat, that would delay the lease.
+func (s *Service) refreshSizesLoop() {
+	for {
+		for _, r := range s.store.Replicas() {
+			if g, end := s.region(r), r.State().LastPosition(); g.size.hasExpired(time.Now(), end) {
+				g.size = cachedSize{measuredAt: time.Now(), logEnd: end}
+				g.bytes.Store(r.Size())
+			}
+		}
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-time.After(sizeCacheTTL):
+		}
 	}
-	for _, r := range replicas {
-		if r.DamageError() != nil {
-			continue
-		}
-		g := s.region(r)
-		if s.isClosed(r) {
-			continue
-		}
-		state := r.State() // one consistent copy
-		if now := time.Now(); now.Sub(began) < sizeRefreshBudget && g.size.hasExpired(now, state.LastPosition()) {
-			g.size = cachedSize{measuredAt: now, size: r.Size(), logEnd: state.LastPosition()}
-		}
-		d := r.Definition()
-		tables[r.Region().Table()] = true
-		stat := &metasrvpb.RegionStat{
-			RegionId: uint64(r.Region()), ReplicaId: uint64(r.ID()), TableName: d.GetTableName(),
-			ApproximateSize: g.size.size + g.copyBytesReceived.Load(),
-		}
-		stat.ApproximateRows = state.Rows
-		stat.Role, stat.LeaderEpoch, stat.ConfVersion, stat.Demoted = state.Role, state.LeaderEpoch, state.ConfVersion, state.Demoted
-		stat.Demoted = stat.Demoted || state.Leads() && g.checkNotResigned(state.LeaderEpoch) != nil
-		stat.LogEpoch, stat.LogSequence = state.LogEpoch, state.StoredSeq
-		if l := g.leadership(); l != nil {
-			stat.ReplicaStates = l.followerStates()
-		}
-		report.RegionStats = append(report.RegionStats, stat)
-	}
-	report.NodeStat.TableNum, report.NodeStat.RegionNum = uint64(len(tables)), uint64(len(report.RegionStats))
-	return report
-}
-
-// describeReplica returns a replica's table definition and region configuration. metasrv uses them
-// to rebuild tables and routes after a restore.
-func (s *Service) describeReplica(region metasrv.RegionID, replica metasrv.ReplicaID) client.ReplicaDescription {
-	r, err := s.replicaByID(uint64(region), uint64(replica))
-	if err != nil {
-		return client.ReplicaDescription{}
-	}
-	return client.ReplicaDescription{Table: r.Definition().GetTable(), Config: r.State().Config}
 }
 
 // Status describes the node and its replicas, including damaged replicas.
@@ -146,7 +102,6 @@ func (s *Service) Status(_ context.Context, _ *tsdbpb.StatusRequest) (*tsdbpb.St
 // hostMetrics reads metrics of the machine and of this process. Metrics that the system doesn't
 // provide stay 0.
 type hostMetrics struct {
-	folder  string
 	process *process.Process
 	// processor supplies the CPU usage of a throttled datanode. It is nil unless Config.Speed is
 	// set.
@@ -156,8 +111,8 @@ type hostMetrics struct {
 	bytesWritten uint64
 }
 
-func newHostMetrics(ctx context.Context, folder string, throttle *processor.Processor) *hostMetrics {
-	m := &hostMetrics{folder: folder, processor: throttle}
+func newHostMetrics(ctx context.Context, throttle *processor.Processor) *hostMetrics {
+	m := &hostMetrics{processor: throttle}
 	if p, err := process.NewProcessWithContext(ctx, int32(os.Getpid())); err == nil {
 		m.process = p
 	}
@@ -174,9 +129,6 @@ func (m *hostMetrics) fillNodeStat(ctx context.Context, stat *metasrvpb.NodeStat
 	}
 	if l, err := load.AvgWithContext(ctx); err == nil {
 		stat.Load = l.Load1
-	}
-	if d, err := disk.UsageWithContext(ctx, m.folder); err == nil {
-		stat.DiskUsedBytes = d.Used
 	}
 	if m.process == nil {
 		return

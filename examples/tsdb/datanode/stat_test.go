@@ -73,7 +73,7 @@ func inTime(t *testing.T, what string, do func()) {
 func TestManyRowsHoldUpNothing(t *testing.T) {
 	t.Parallel()
 	s := newTestService(t)
-	s.clusterConfirmed.Store(true)
+	s.manager.Start()
 	r := newEndlessReplica(t, s)
 	counted := make(chan error, 1)
 	go func() {
@@ -81,7 +81,7 @@ func TestManyRowsHoldUpNothing(t *testing.T) {
 		counted <- err
 	}()
 	inTime(t, "a heartbeat", func() {
-		if stats := s.heartbeatReport().RegionStats; len(stats) != 1 || stats[0].GetApproximateRows() != 1 {
+		if stats := s.manager.Report().RegionStats; len(stats) != 1 || stats[0].GetApproximateRows() != 1 {
 			t.Errorf("reported: %v", stats)
 		}
 	})
@@ -91,8 +91,8 @@ func TestManyRowsHoldUpNothing(t *testing.T) {
 		}
 	})
 	inTime(t, "a drop", func() {
-		if existed, err := s.dropReplica(t.Context(), testRegion, metasrv.ReplicaID(10), 3, "test"); !existed || err != nil {
-			t.Errorf("drop: existed %t, %v", existed, err)
+		if got, err := s.DropRegion(t.Context(), &tsdbpb.DropRegionRequest{RegionId: uint64(testRegion), ReplicaId: 10, LeaderEpoch: 3}); !got.GetExisted() || err != nil {
+			t.Errorf("drop: %v, %v", got, err)
 		}
 	})
 	if err := <-counted; !errors.Is(err, store.ErrNotFound) {
@@ -112,7 +112,7 @@ func TestSpeed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := processor.New(0.1)
 		stat := &metasrvpb.NodeStat{}
-		gauges := newHostMetrics(t.Context(), t.TempDir(), p)
+		gauges := newHostMetrics(t.Context(), p)
 		work := p.Begin()
 		for sum, i := 0, 0; i < 10_000_000; i++ {
 			sum += i

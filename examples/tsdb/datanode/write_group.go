@@ -3,7 +3,6 @@ package datanode
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -14,22 +13,12 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/client"
+	kit "github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/examples/tsdb/routing"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
 )
 
 const (
-	// replicationTimeout is how long a write group waits for the followers, not counting
-	// followerGracePeriod. It is shorter than the frontend's timeout, so that the frontend still
-	// receives the error identifying the slow follower.
-	replicationTimeout = 4 * time.Second
-	// followerSlowdownFactor is how many times slower than the leader a follower may be at storing
-	// a write group.
-	followerSlowdownFactor = 3
-	// maxFollowerGracePeriod caps the extra time that a follower gets for a slow write group. A
-	// follower that needs longer is removed from the in-sync set until it catches up.
-	maxFollowerGracePeriod = 10 * time.Second
 	// maxQueueTime is the maximum estimated delay in a region's write queue. Excess writes are
 	// rejected immediately, because their callers would only time out and retry.
 	maxQueueTime = 2 * time.Second
@@ -55,10 +44,6 @@ type writeResult struct {
 // write queues w and waits until all in-sync replicas have stored it. If ctx is done first, the
 // outcome is unknown.
 func (g *region) write(ctx context.Context, w store.Write) (repeated bool, err error) {
-	// Check the lease early, so that a node without a lease refuses writes cheaply.
-	if _, _, err := g.beginWrite(); err != nil {
-		return false, err
-	}
 	enqueuedAt := time.Now()
 	p := &pendingWrite{callerDone: ctx.Done(), write: w, size: proto.Size(w.Rows), done: make(chan writeResult, 1)}
 	if err := g.enqueue(p); err != nil {
@@ -183,85 +168,30 @@ func (g *region) dequeueWriteGroup() []*pendingWrite {
 	return group
 }
 
-// beginWrite checks that the replica may accept a write, and returns its leadership and lease.
-func (g *region) beginWrite() (*leadership, client.Write, error) {
-	l := g.leadership()
-	if l == nil {
-		return nil, client.Write{}, invalidRouteError(g.replica.Region(), g.replica, "the replica on this datanode is no region leader")
-	}
-	if err := g.service.store.LastDiskError(); err != nil {
-		return nil, client.Write{}, fmt.Errorf("region %s: %w", g.replica.Region(), err)
-	}
-	w, err := g.service.keeper.BeginWrite(g.replica.Region())
-	switch {
-	case errors.Is(err, metasrv.ErrNotRegionLeader):
-		return nil, w, errLeadershipLost(g)
-	case err != nil:
-		return nil, w, err
-	case w.Epoch() != l.epoch:
-		return nil, w, metasrv.ErrNoLease.With("region %s is being handed over", g.replica.Region())
-	}
-	return l, w, nil
-}
-
 // commitWriteGroup stores and replicates a group of writes. A nil error means that the writes may
-// be acknowledged: all in-sync replicas have stored them, and the lease is still valid.
-//
-// It first waits for earlier writes to replicate, so that at most one group is ever unreplicated.
-// The group is stored locally before it is sent. Otherwise a leader that crashed in between could
-// reuse sequence numbers that followers already store.
-func (g *region) commitWriteGroup(ctx context.Context, group []*pendingWrite) (_ *store.AppendResult, reached writeStageTimes, _ error) {
-	l, lease, err := g.beginWrite()
-	if err != nil {
-		return nil, reached, err
-	}
-	if err := l.awaitFollowerLogPositions(ctx, replicationTimeout); err != nil {
-		return nil, reached, err
-	}
-	if err := l.awaitCommitted(ctx, g.replica.State().StoredSeq, replicationTimeout); err != nil {
-		return nil, reached, err
-	}
-	writes := make([]store.Write, len(group))
+// be acknowledged.
+func (g *region) commitWriteGroup(ctx context.Context, group []*pendingWrite) (out *store.AppendResult, reached writeStageTimes, err error) {
+	route, writes := g.ownRoute(), make([]store.Write, len(group))
 	for i, p := range group {
 		writes[i] = p.write
 	}
-	reached.storeStart = time.Now()
-	out, err := g.replica.Append(ctx, lease.Epoch(), writes, l.mustRetainLog(), l.committedSeq())
-	reached.storeEnd = time.Now()
-	switch {
-	case errors.Is(err, store.ErrNotFound):
-		return nil, reached, invalidRouteError(g.replica.Region(), nil, "the replica is not on this datanode")
-	case errors.Is(err, store.ErrStaleEpoch):
-		return nil, reached, errLeadershipLost(g)
-	case err != nil:
-		return nil, reached, err
-	}
-	took := reached.storeEnd.Sub(reached.storeStart)
-	last := l.publishStoredWrites(out, took)
-	err = l.awaitCommitted(ctx, last, replicationTimeout+followerGracePeriod(took))
-	reached.replicationEnd = time.Now()
-	if err != nil {
-		return nil, reached, err
-	}
-	if err := g.endWrite(lease, out.Seqs, writes); err != nil {
-		return nil, reached, err
-	}
-	return out, reached, nil
-}
-
-// followerGracePeriod returns the extra time allowed for a follower to store a write group, given
-// how long the leader took.
-func followerGracePeriod(took time.Duration) time.Duration {
-	return min(followerSlowdownFactor*took, maxFollowerGracePeriod)
-}
-
-// endWrite verifies that the lease is still valid, and records the acknowledgements in the journal.
-func (g *region) endWrite(lease client.Write, seqs []uint64, writes []store.Write) error {
-	g.mu.Lock() // keeps the journal entries in epoch order
-	defer g.mu.Unlock()
-	at := time.Now()
-	if err := lease.End(); err != nil && !isFenceDisabled("lease") {
+	err = g.service.manager.Write(ctx, route, func(a kit.Append) (err error) {
+		reached.storeStart = time.Now()
+		out, err = g.replica.Append(ctx, a.Epoch, writes, a.Replicated, a.Committed)
+		if reached.storeEnd = time.Now(); err == nil && a.Replicated && len(out.Records) > 0 {
+			g.recentWrites.Store(out)
+		}
 		return err
+	})
+	reached.replicationEnd = time.Now()
+	if errors.Is(err, kit.ErrFollowerFailed) && out != nil && isFenceDisabled("in-sync") {
+		err = nil
 	}
-	return g.service.journal.recordAcks(at, g.replica, lease.Epoch(), seqs, writes)
+	if err == nil {
+		err = g.service.journal.recordAcks(reached.storeStart, g.replica, route.GetLeaderEpoch(), out.Seqs, writes)
+	}
+	if errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrStaleEpoch) {
+		err = invalidRouteError(g.replica.Region(), g.replica, "the replica on this datanode leads the region no longer")
+	}
+	return out, reached, err
 }

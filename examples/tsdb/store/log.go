@@ -90,7 +90,7 @@ func (r *Replica) trimLog(ctx context.Context, tx *sql.Tx, s *State) error {
 		return s.StoredSeq+1-s.LogFirst > maxRetainedWrites+slack*maxRetainedWrites/10 || s.LogBytes > maxRetainedBytes+slack*maxRetainedBytes/10
 	}
 	last := s.Committed
-	if held := r.FirstPinnedSeq(); held > 0 && (s.LogBytes < maxPinnedLogBytes || s.LogBytes < r.store.disk.freeBytes()/pinnedLogFreeSpaceDivisor) {
+	if held := r.FirstPinnedSeq(); held > 0 && (s.LogBytes < maxPinnedLogBytes || s.LogBytes < r.store.folder.DiskUsage().Free/pinnedLogFreeSpaceDivisor) {
 		last = min(last, held-1)
 	}
 	if s.LogFirst > s.StoredSeq || s.LogFirst > last || !long(1) { // 10% slack batches deletions

@@ -100,7 +100,7 @@ func (r *Replica) Size() uint64 {
 	return sum
 }
 
-func (r *Replica) path() string { return filepath.Join(r.store.folder.path, r.name) }
+func (r *Replica) path() string { return filepath.Join(r.store.folder.Path(), r.name) }
 
 // withFile calls fn with the replica's file, which stays open until fn returns. If fn returns a
 // corruption error, the replica is marked as damaged.
@@ -114,7 +114,7 @@ func (r *Replica) withFile(fn func(*sqliteFile) error) error {
 		r.markDamaged(err)
 		err = r.DamageError()
 	}
-	err = r.store.disk.annotateError(err)
+	err = r.store.folder.annotateError(err)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.activeOps--

@@ -58,7 +58,7 @@ func (a *resultBuffer) add(b *tsdbpb.RowBatch) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	if a.spool.add(a.store.disk, data) {
+	if a.spool.add(a.store.folder, data) {
 		return true, nil
 	}
 	if len(a.batches) > 0 || !a.spool.isEmpty() {
@@ -165,7 +165,7 @@ func (s *spool) isEmpty() bool { return len(s.sizes) == 0 }
 
 // add appends a record. It returns false if the spools have reached their limit or the disk accepts
 // no writes.
-func (s *spool) add(d *diskMonitor, record []byte) bool {
+func (s *spool) add(d *folder, record []byte) bool {
 	size := int64(len(record))
 	if s.file == nil && !s.open(d) {
 		return false
@@ -184,9 +184,9 @@ func (s *spool) add(d *diskMonitor, record []byte) bool {
 
 // open creates a temporary file and unlinks it immediately, so that a crash leaves nothing behind.
 // It reports success.
-func (s *spool) open(d *diskMonitor) bool {
-	s.limit = min(s.limit, int64(d.freeBytes()/spillFreeSpaceDivisor))
-	file, err := os.CreateTemp(d.folder, "region-answer-*"+tempSuffix)
+func (s *spool) open(d *folder) bool {
+	s.limit = min(s.limit, int64(d.DiskUsage().Free/spillFreeSpaceDivisor))
+	file, err := os.CreateTemp(d.Path(), "region-answer-*"+tempSuffix)
 	if err != nil {
 		return false
 	}

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -13,7 +12,11 @@ import (
 // memory together. No row may be lost.
 func TestMemoryOfManyResults(t *testing.T) {
 	t.Parallel()
-	s := &Store{disk: &diskMonitor{folder: t.TempDir(), logger: slog.New(slog.DiscardHandler)}, maxSpoolBytes: defaultSpoolBytes}
+	s, err := Open(t.Context(), Config{Folder: t.TempDir(), NodeID: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Close() })
 	body := strings.Repeat("x", 1<<20)
 	var buffers []*resultBuffer
 	for range 2 * maxTotalResultMemory >> 20 {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/examples/tsdb/processor"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -44,7 +45,6 @@ type Store struct {
 	folder    *folder
 	logger    *slog.Logger
 	openFiles *openFileLRU
-	disk      *diskMonitor
 	// units is never nil. processor may be nil.
 	units     *client.UnitCounter
 	processor *processor.Processor
@@ -71,18 +71,15 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	f, err := openFolder(c.Folder, c.NodeID)
+	f, err := datanode.OpenFolder(c.Folder, c.NodeID, c.Logger)
 	if err != nil {
 		return nil, err
 	}
 	s := &Store{
-		folder: f, logger: c.Logger, openFiles: newOpenFileLRU(cmp.Or(c.MaxOpen, defaultMaxOpen())),
+		folder: &folder{f}, logger: c.Logger, openFiles: newOpenFileLRU(cmp.Or(c.MaxOpen, defaultMaxOpen())),
 		replicas: map[metasrv.RegionID]*Replica{}, busyRegions: map[metasrv.RegionID]bool{},
 		units: cmp.Or(c.Units, &client.UnitCounter{}), processor: c.Processor,
-		disk: &diskMonitor{folder: f.path, logger: c.Logger}, maxSpoolBytes: cmp.Or(c.SpoolBytes, defaultSpoolBytes),
-	}
-	if err := probeDisk(f.path); err != nil {
-		return nil, errors.Join(fmt.Errorf("data folder %s: %w: %w", f.path, ErrDiskNotWritable, err), s.Close())
+		maxSpoolBytes: cmp.Or(c.SpoolBytes, defaultSpoolBytes),
 	}
 	if err := s.load(ctx); err != nil {
 		return nil, errors.Join(err, s.Close())
@@ -132,41 +129,28 @@ func (s *Store) Close() error {
 	for _, r := range replicas {
 		errs = append(errs, r.drainAndClose(context.Background()))
 	}
-	return errors.Join(append(errs, s.folder.close())...)
+	return errors.Join(append(errs, s.folder.Close())...)
 }
 
 // StorageUUID returns the unique id of the folder. A copy of the folder has the same id.
-func (s *Store) StorageUUID() string { return s.folder.identity.StorageUUID }
+func (s *Store) StorageUUID() string { return s.folder.StorageUUID() }
 
 // ClusterID returns the cluster that the folder belongs to, or 0 before the first BindCluster.
-func (s *Store) ClusterID() uint64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.folder.identity.ClusterID
-}
+func (s *Store) ClusterID() uint64 { return s.folder.ClusterID() }
 
 // BindCluster durably and permanently records the cluster id in the data folder. It returns
 // ErrOtherCluster if a different id is recorded, because region and replica ids are unique only
 // within a cluster.
-func (s *Store) BindCluster(id uint64) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	o := s.folder.identity
-	switch o.ClusterID {
-	case id:
-		return nil
-	case 0:
-		o.ClusterID = id
-		return s.folder.saveIdentity(o)
-	}
-	return fmt.Errorf("data folder %s belongs to cluster %d, not to %d: %w", s.folder.path, o.ClusterID, id, ErrOtherCluster)
-}
+func (s *Store) BindCluster(id uint64) error { return s.folder.BindCluster(id) }
+
+// Folder returns the locked data folder.
+func (s *Store) Folder() *datanode.Folder { return s.folder.Folder }
 
 // IsNew reports whether the data folder is freshly initialized and not yet bound to a cluster.
 func (s *Store) IsNew() bool { return s.ClusterID() == 0 }
 
 // Path returns the absolute path of the folder.
-func (s *Store) Path() string { return s.folder.path }
+func (s *Store) Path() string { return s.folder.Path() }
 
 // Replica returns the local replica of a region, or ErrNotFound. The replica may be damaged.
 func (s *Store) Replica(region metasrv.RegionID) (*Replica, error) {
@@ -218,7 +202,7 @@ func (s *Store) Create(ctx context.Context, definition *tsdbpb.CreateRegionReque
 	defer s.mu.Unlock()
 	delete(s.busyRegions, region)
 	if err != nil {
-		return nil, fmt.Errorf("create replica %s of region %s: %w", r.id, region, s.disk.annotateError(err))
+		return nil, fmt.Errorf("create replica %s of region %s: %w", r.id, region, s.folder.annotateError(err))
 	}
 	s.replicas[region] = r
 	return r, nil

@@ -11,10 +11,9 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-
-	"github.com/metasrv/metasrv/examples/tsdb/internal/conns"
+	"github.com/metasrv/metasrv/client/datanode/conns"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // These are the defaults of Config.

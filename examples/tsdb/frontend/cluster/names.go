@@ -40,7 +40,7 @@ func (c *Cluster) FindSchema(ctx context.Context, name string) (string, error) {
 // Table looks up a public table case-insensitively, using the route cache. It returns
 // metasrv.ErrTableNotFound if there is none.
 func (c *Cluster) Table(ctx context.Context, name metasrv.TableName) (*Table, error) {
-	if exact, known := c.canonicalNames.get(name); known {
+	if exact, known := c.canonicalName(ctx, name); known {
 		t, err := c.tableByExactName(ctx, exact)
 		if !errors.Is(err, metasrv.ErrTableNotFound) {
 			return t, err
@@ -62,6 +62,26 @@ func (c *Cluster) Table(ctx context.Context, name metasrv.TableName) (*Table, er
 	return t, err
 }
 
+// canonicalName returns the cached stored name of a table. An expired entry is renewed unless
+// metasrv contradicts it in time, so that the table stays usable during an outage.
+func (c *Cluster) canonicalName(ctx context.Context, name metasrv.TableName) (exact metasrv.TableName, known bool) {
+	exact, fresh := c.canonicalNames.get(name)
+	if exact.Table == "" || fresh || c.schemas.unreachable.Load() {
+		return exact, exact.Table != ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, schemaRefreshTimeout)
+	defer cancel()
+	c.canonicalNames.put(name, exact, c.cfg.SchemaAge)
+	if found, err := c.resolveTableName(ctx, name); err == nil && found != exact || errors.Is(err, metasrv.ErrInvalidArgument) {
+		c.canonicalNames.forget(name)
+		return name, false
+	}
+	return exact, true
+}
+
+// maxCanonicalNames is the size of the cache above which expired entries are evicted.
+const maxCanonicalNames = 10_000
+
 // canonicalNameCache caches case-insensitive table name lookups. Without it, every write that uses
 // a different letter case would have to list all tables.
 type canonicalNameCache struct {
@@ -75,7 +95,7 @@ type canonicalNameEntry struct {
 	expiresAt time.Time
 }
 
-func (s *canonicalNameCache) get(name metasrv.TableName) (exact metasrv.TableName, known bool) {
+func (s *canonicalNameCache) get(name metasrv.TableName) (exact metasrv.TableName, fresh bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	found, known := s.exact[name]
@@ -86,7 +106,9 @@ func (s *canonicalNameCache) put(name, exact metasrv.TableName, ttl time.Duratio
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	maps.DeleteFunc(s.exact, func(_ metasrv.TableName, old canonicalNameEntry) bool { return !now.Before(old.expiresAt) })
+	if len(s.exact) > maxCanonicalNames {
+		maps.DeleteFunc(s.exact, func(_ metasrv.TableName, old canonicalNameEntry) bool { return !now.Before(old.expiresAt) })
+	}
 	if s.exact == nil {
 		s.exact = map[metasrv.TableName]canonicalNameEntry{}
 	}

@@ -12,10 +12,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv/client"
-	"github.com/metasrv/metasrv/internal/ports"
-
-	"github.com/metasrv/metasrv/examples/tsdb/internal/conns"
+	"github.com/metasrv/metasrv/client/datanode/conns"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
+	"github.com/metasrv/metasrv/internal/ports"
 )
 
 // proxiedVar is an environment variable for the child process of the test. It has the address to

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -25,6 +26,9 @@ type schemaCache struct {
 	// refreshedAt is the start of the list's TTL. A refresh that times out resets it too, so that
 	// the stale list is used for another period.
 	refreshedAt time.Time
+	// unreachable is true from a refresh that timed out until one ends with a response. Meanwhile,
+	// no statement waits for a refresh.
+	unreachable atomic.Bool
 	// generation is incremented whenever this Cluster creates or drops a schema. A list fetched
 	// under an older generation is not cached.
 	generation int
@@ -47,7 +51,7 @@ type listSchemasCall struct {
 // must not change the list.
 func (c *Cluster) Schemas(ctx context.Context) ([]string, error) {
 	list, known, q := c.cachedSchemas()
-	if q == nil {
+	if q == nil || known && c.schemas.unreachable.Load() {
 		return list, nil
 	}
 	var late <-chan time.Time
@@ -71,6 +75,7 @@ func (c *Cluster) Schemas(ctx context.Context) ([]string, error) {
 	c.schemas.mu.Lock()
 	defer c.schemas.mu.Unlock()
 	c.schemas.refreshedAt = time.Now()
+	c.schemas.unreachable.Store(true)
 	return c.schemas.list, nil
 }
 
@@ -106,6 +111,9 @@ func (c *Cluster) fetchSchemas(q *listSchemasCall, generation int) {
 	defer s.mu.Unlock()
 	if s.pending == q {
 		s.pending = nil
+	}
+	if q.err == nil || !isTransient(q.err) {
+		s.unreachable.Store(false)
 	}
 	if q.err == nil && s.generation == generation {
 		s.list, s.loaded, s.refreshedAt = q.list, true, time.Now()

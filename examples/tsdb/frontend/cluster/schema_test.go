@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -29,12 +30,18 @@ func TestSchemasWhileMetasrvIsSilent(t *testing.T) {
 		c.schemas.list, c.schemas.loaded = []string{"public"}, true
 		began := time.Now()
 		for range 3 {
+			time.Sleep(time.Minute)
 			if list, err := c.Schemas(t.Context()); !slices.Equal(list, []string{"public"}) || err != nil {
 				t.Errorf("schemas %v, %v", list, err)
 			}
 		}
-		if took := time.Since(began); took != 500*time.Millisecond {
+		if took := time.Since(began) - 3*time.Minute; took != 500*time.Millisecond {
 			t.Errorf("the statements waited for %s", took)
+		}
+		alias, stored := metasrv.TableName{Table: "cpu"}, metasrv.TableName{Table: "CPU"}
+		c.canonicalNames.put(alias, stored, -time.Hour)
+		if got, known := c.canonicalName(t.Context(), alias); got != stored || !known {
+			t.Errorf("an expired name leads to %v, %t", got, known)
 		}
 	})
 }

@@ -14,7 +14,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"github.com/metasrv/metasrv/examples/tsdb/internal/conns"
+	"github.com/metasrv/metasrv/client/datanode/conns"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 

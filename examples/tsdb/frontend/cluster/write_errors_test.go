@@ -13,8 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv/client"
-
-	"github.com/metasrv/metasrv/examples/tsdb/internal/conns"
+	"github.com/metasrv/metasrv/client/datanode/conns"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 )
 

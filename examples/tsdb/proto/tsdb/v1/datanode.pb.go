@@ -804,7 +804,9 @@ type ReplicateResponse struct {
 	Hint *Position `protobuf:"bytes,2,opt,name=hint,proto3" json:"hint,omitempty"`
 	// End of the follower's log. It may have a record of the region leader's epoch that the region
 	// leader lacks. Then the region leader runs on an older copy of its disk.
-	End           *Position `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`
+	End *Position `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`
+	// Incarnation of the follower's process. Without it, the region leader needs a lease to write.
+	Incarnation   uint64 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -858,6 +860,13 @@ func (x *ReplicateResponse) GetEnd() *Position {
 		return x.End
 	}
 	return nil
+}
+
+func (x *ReplicateResponse) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
 }
 
 // InstallRequest is a part of a copy of the region leader's replica. The first request has the
@@ -1632,11 +1641,12 @@ const file_tsdb_v1_datanode_proto_rawDesc = "" +
 	"\bprevious\x18\x03 \x01(\v2\x11.tsdb.v1.PositionR\bprevious\x12\x1f\n" +
 	"\vepoch_start\x18\x04 \x01(\x04R\n" +
 	"epochStart\x12#\n" +
-	"\rcommitted_seq\x18\x05 \x01(\x04R\fcommittedSeq\"y\n" +
+	"\rcommitted_seq\x18\x05 \x01(\x04R\fcommittedSeq\"\x9b\x01\n" +
 	"\x11ReplicateResponse\x12\x18\n" +
 	"\amatched\x18\x01 \x01(\bR\amatched\x12%\n" +
 	"\x04hint\x18\x02 \x01(\v2\x11.tsdb.v1.PositionR\x04hint\x12#\n" +
-	"\x03end\x18\x03 \x01(\v2\x11.tsdb.v1.PositionR\x03end\"J\n" +
+	"\x03end\x18\x03 \x01(\v2\x11.tsdb.v1.PositionR\x03end\x12 \n" +
+	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\"J\n" +
 	"\x0eInstallRequest\x12$\n" +
 	"\x05route\x18\x01 \x01(\v2\x0e.tsdb.v1.RouteR\x05route\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"6\n" +
