@@ -26,7 +26,7 @@ func newIdleRun(t *testing.T, c config) (*chaosRun, context.Context) {
 
 // TestCaught checks that only wrong rows or journals count as detecting a broken datanode.
 func TestCaught(t *testing.T) {
-	c, _ := newIdleRun(t, config{disabledCheck: "lease"})
+	c, _ := newIdleRun(t, config{disabledCheck: "in-sync"})
 	if c.isExpectedFailure(c.violationError()) {
 		t.Error("a run without violations has caught the datanodes")
 	}

@@ -78,11 +78,11 @@ func TestCheckJournals(t *testing.T) {
 	after := func(seconds int) time.Time { return start.Add(time.Duration(seconds) * time.Second) }
 	history := func() *leaderHistory {
 		e := newLeaderHistory()
-		for i, r := range []*metasrvpb.RegionRoute{
+		for _, r := range []*metasrvpb.RegionRoute{
 			{Region: &metasrvpb.Region{Id: 1}, LeaderEpoch: 1, LeaderReplicaId: 11},
 			{Region: &metasrvpb.Region{Id: 1}, LeaderEpoch: 2, LeaderReplicaId: 12},
 		} {
-			if err := e.record(r, after(10*i)); err != nil {
+			if err := e.record(r); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -101,7 +101,7 @@ func TestCheckJournals(t *testing.T) {
 		want     string
 	}{
 		{"one leader after the other", [][]journalLine{{line("ack", 11, 1, 1)}, {line("store", 12, 1, 1), line("ack", 12, 2, 11)}}, ""},
-		{"after the next election", [][]journalLine{{line("ack", 11, 1, 11)}}, "metasrv had elected replica 12 in epoch 2"},
+		{"elected, but not begun", [][]journalLine{{line("ack", 11, 1, 11)}}, ""},
 		{"after the next leader", [][]journalLine{{line("ack", 11, 1, 9)}, {line("ack", 12, 2, 8)}}, "acknowledged in epoch 1 at"},
 		{"of another replica", [][]journalLine{{line("ack", 13, 1, 1)}}, "in which replica 11 leads"},
 		{"in an epoch of nobody", [][]journalLine{{line("ack", 11, 0, 1)}}, "in which metasrv elected nobody"},
@@ -116,9 +116,9 @@ func TestCheckJournals(t *testing.T) {
 		check(t, c.name, checkJournals(c.journals, history()), c.want)
 	}
 	again := &metasrvpb.RegionRoute{Region: &metasrvpb.Region{Id: 1}, LeaderEpoch: 2, LeaderReplicaId: 11}
-	check(t, "two leaders in one epoch", history().record(again, start), "two leaders in epoch 2")
+	check(t, "two leaders in one epoch", history().record(again), "two leaders in epoch 2")
 	again.LeaderEpoch = 1
-	check(t, "an epoch that goes back", history().record(again, start), "went back")
+	check(t, "an epoch that goes back", history().record(again), "went back")
 }
 
 func TestExclusionCheck(t *testing.T) {

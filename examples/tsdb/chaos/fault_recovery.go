@@ -7,10 +7,9 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 	"github.com/metasrv/metasrv/internal/loadgen"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-
-	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 )
 
 // rebuildTimeout is how long metasrv may take to rebuild the replicas of two datanodes (at most
@@ -23,6 +22,9 @@ const creationBackoff = time.Minute
 // recoveryFaults are injected one at a time between rounds, so that the recovery time can be
 // checked without interference.
 var recoveryFaults = []fault{
+	{"metasrv outage", 2, recoveryFault(func(ctx context.Context, f *faultInjector, r *rand.Rand) error {
+		return f.checkMetasrvOutage(ctx, r)
+	})},
 	{"datanode dies in the recovery phase", 1, recoveryFault(func(ctx context.Context, f *faultInjector, r *rand.Rand) error {
 		return f.killSequentially(ctx, r, 1)
 	})},

@@ -16,7 +16,7 @@ import (
 // watch.
 type leaderHistory struct {
 	mu      sync.Mutex
-	leaders map[regionEpoch]electedLeader
+	leaders map[regionEpoch]uint64
 	// epochsByRegion maps a region id to its epochs that have a known leader, in ascending order.
 	epochsByRegion map[uint64][]uint64
 	latestEpoch    map[uint64]uint64
@@ -25,14 +25,8 @@ type leaderHistory struct {
 // regionEpoch identifies one leader_epoch of one region.
 type regionEpoch struct{ region, number uint64 }
 
-// electedLeader records the replica that won an epoch, and when the route watch reported it.
-type electedLeader struct {
-	replica    uint64
-	observedAt time.Time
-}
-
 func newLeaderHistory() *leaderHistory {
-	return &leaderHistory{leaders: map[regionEpoch]electedLeader{}, epochsByRegion: map[uint64][]uint64{}, latestEpoch: map[uint64]uint64{}}
+	return &leaderHistory{leaders: map[regionEpoch]uint64{}, epochsByRegion: map[uint64][]uint64{}, latestEpoch: map[uint64]uint64{}}
 }
 
 // watch records region leaders from a route watch until ctx is done.
@@ -49,7 +43,7 @@ func (e *leaderHistory) watch(ctx context.Context, cl *client.Client, onViolatio
 			}
 			for _, event := range resp.GetEvents() {
 				for _, r := range event.GetUpdated().GetRegionRoutes() {
-					if err := e.record(r, time.Now()); err != nil {
+					if err := e.record(r); err != nil {
 						onViolation(err)
 					}
 				}
@@ -67,7 +61,7 @@ func (e *leaderHistory) watch(ctx context.Context, cl *client.Client, onViolatio
 
 // record stores the leader and epoch of r. It fails if the epoch went backwards or already has
 // another leader.
-func (e *leaderHistory) record(r *metasrvpb.RegionRoute, now time.Time) error {
+func (e *leaderHistory) record(r *metasrvpb.RegionRoute) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	region, number, replica := r.GetRegion().GetId(), r.GetLeaderEpoch(), r.GetLeaderReplicaId()
@@ -79,11 +73,11 @@ func (e *leaderHistory) record(r *metasrvpb.RegionRoute, now time.Time) error {
 		return nil // the region has no leader while a restore reconciles its replicas
 	}
 	at := regionEpoch{region, number}
-	if known, ok := e.leaders[at]; ok && known.replica != replica {
-		return fmt.Errorf("region %d has two leaders in epoch %d: replicas %d and %d", region, number, known.replica, replica)
+	if known, ok := e.leaders[at]; ok && known != replica {
+		return fmt.Errorf("region %d has two leaders in epoch %d: replicas %d and %d", region, number, known, replica)
 	}
 	if _, ok := e.leaders[at]; !ok {
-		e.leaders[at] = electedLeader{replica: replica, observedAt: now}
+		e.leaders[at] = replica
 		e.epochsByRegion[region] = append(e.epochsByRegion[region], number)
 	}
 	return nil

@@ -29,6 +29,8 @@ const (
 	// leaseDuration is metasrv's default region lease duration. failoverSlack is the extra time
 	// allowed for a failover after the lease expires.
 	leaseDuration, failoverSlack = 3 * time.Second, 500 * time.Millisecond
+	// restartWriteLimit is the longest that a write may take in a rolling restart.
+	restartWriteLimit = 500 * time.Millisecond
 	// probeAttempts is the maximum number of attempts per probe write. Few are needed, because the
 	// frontend also retries internally.
 	probeAttempts = 3
@@ -72,7 +74,7 @@ func measureFailoverAndDrain(ctx context.Context, bin local.Binaries, out *local
 	}
 	defer func() { _ = t.db.Close() }()
 	defer func() { _ = t.client.Close() }()
-	return errors.Join(t.measureFailover(ctx), t.measureDrain(ctx))
+	return errors.Join(t.measureRollingRestart(ctx), t.measureFailover(ctx), t.measureDrain(ctx))
 }
 
 // start starts two datanodes and creates a table with replicas of all regions on both. Then it
@@ -234,18 +236,9 @@ func (t *timingRun) leaderCount(ctx context.Context, node uint64) (n int, err er
 	return n, err
 }
 
-// measureDrain drains the datanode that leads all regions while clients write. No write may fail.
-func (t *timingRun) measureDrain(ctx context.Context) error {
-	if err := t.awaitInSync(ctx); err != nil {
-		return err
-	}
-	d := t.cluster.Datanodes[numKills%2]
-	led, err := t.leaderCount(ctx, d.ID)
-	if err != nil {
-		return err
-	}
-	writing, stop := context.WithCancel(ctx)
-	defer stop()
+// startWriters writes to random regions until stop is called.
+func (t *timingRun) startWriters(ctx context.Context) (stop func() (writes int, slowest time.Duration, failed error)) {
+	writing, cancel := context.WithCancel(ctx)
 	var mu sync.Mutex
 	var slowest time.Duration
 	writes, failed := 0, error(nil)
@@ -261,6 +254,47 @@ func (t *timingRun) measureDrain(ctx context.Context) error {
 			}
 		})
 	}
+	return func() (int, time.Duration, error) {
+		cancel()
+		clients.Wait()
+		return writes, slowest, failed
+	}
+}
+
+// measureRollingRestart restarts each datanode with SIGTERM while clients write.
+func (t *timingRun) measureRollingRestart(ctx context.Context) error {
+	err, worst := t.awaitInSync(ctx), time.Duration(0)
+	for _, d := range t.cluster.Datanodes {
+		led, failed := t.leaderCount(ctx, d.ID)
+		if err = errors.Join(err, failed); err != nil {
+			return err
+		}
+		stop, began := t.startWriters(ctx), time.Now()
+		err = d.Process.Stop()
+		took := time.Since(began)
+		loadgen.Sleep(ctx, time.Second)
+		err = errors.Join(err, t.cluster.StartDatanode(d), t.awaitInSync(ctx))
+		writes, slowest, failed := stop()
+		t.out.Print("restarted datanode %d, which handed %d regions over in %s: the slowest of %d writes took %s", d.ID, led, roundToMillis(took), writes, roundToMillis(slowest))
+		err, worst = errors.Join(err, failed), max(worst, slowest)
+	}
+	if err == nil && worst > restartWriteLimit {
+		return fmt.Errorf("a write in the rolling restart took %s, above %s", roundToMillis(worst), restartWriteLimit)
+	}
+	return err
+}
+
+// measureDrain drains the datanode that leads all regions while clients write. No write may fail.
+func (t *timingRun) measureDrain(ctx context.Context) error {
+	if err := t.awaitInSync(ctx); err != nil {
+		return err
+	}
+	d := t.cluster.Datanodes[numKills%2]
+	led, err := t.leaderCount(ctx, d.ID)
+	if err != nil {
+		return err
+	}
+	stop := t.startWriters(ctx)
 	began := time.Now()
 	started, err := t.client.Cluster().StartProcedure(ctx, &metasrvpb.StartProcedureRequest{Reason: "its time is taken", Procedure: &metasrvpb.StartProcedureRequest_DrainNode{
 		DrainNode: &metasrvpb.DrainNode{NodeId: d.ID},
@@ -272,8 +306,7 @@ func (t *timingRun) measureDrain(ctx context.Context) error {
 		p = resp.GetProcedure()
 	}
 	took := time.Since(began)
-	stop()
-	clients.Wait()
+	writes, slowest, failed := stop()
 	if err = errors.Join(err, failed); err != nil {
 		return fmt.Errorf("drain of datanode %d: %w", d.ID, err)
 	}

@@ -9,9 +9,8 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 const (
@@ -230,8 +229,8 @@ func (d *demo) createTable(ctx context.Context, statement, name string, wantRegi
 	return nil
 }
 
-// checkFailover kills the metasrv leader and a datanode while a client writes. It checks that no
-// acknowledged row is lost.
+// checkFailover kills the metasrv leader, all members, and a datanode while a client writes. It
+// checks that no acknowledged row is lost.
 func (d *demo) checkFailover(ctx context.Context) error {
 	writing, stopWriting := context.WithCancel(ctx)
 	defer stopWriting()
@@ -263,6 +262,9 @@ func (d *demo) checkFailover(ctx context.Context) error {
 		return err
 	}
 	if err := d.restartMember(ctx, killed); err != nil {
+		return err
+	}
+	if err := d.killAllMembers(ctx, w); err != nil {
 		return err
 	}
 	if err := d.killDatanode(ctx, w); err != nil {
