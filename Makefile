@@ -209,13 +209,13 @@ soak: ## Disturb real processes for DURATION (such as 1h) from SEED, and check w
 	DURATION=$(DURATION) $(GO) test -count=1 -v -timeout 0 -run TestSoak ./cmd/metasrv/e2e
 
 # make chaos also runs datanodes that lack these fences (build tag broken), and expects that it
-# finds lost or wrong rows. FENCES="lease epoch" tries both. Without the fence "epoch", that can
-# take several minutes, so store.TestReplay checks it. SEED repeats a run without these datanodes.
+# finds lost or wrong rows. FENCES="in-sync epoch" tries both. Without the fence "epoch", that can
+# take several minutes, so make fences checks it. SEED repeats a run without these datanodes.
 # FIRST is the seed of a run with them.
 #
 # With BALANCE=, metasrv moves no regions because of their load. EXTRA_TIME=1m gives the cluster
 # more time to recover. SLACK=3m also lengthens leases and elections, for an overloaded machine.
-FENCES ?= lease
+FENCES ?= in-sync
 BALANCE ?= 1
 CHAOS_TIME = $(if $(SLACK),-slack $(SLACK)) $(if $(EXTRA_TIME),-extra-time $(EXTRA_TIME))
 
@@ -229,12 +229,29 @@ broken-datanodes: build
 	@cd examples/tsdb && $(GO) build -tags broken -o $(BIN)/tsdb-broken ./cmd/tsdb
 	for fence in $(FENCES); do
 	  echo "datanodes without the fence $$fence must be caught"
-	  $(BIN)/chaos $(BINARIES) -tsdb $(BIN)/tsdb-broken -broken "$$fence" -only 'pause datanode' -faults 300 \
-	    -seed $(or $(FIRST),0) $(CHAOS_TIME)
+	  faults=(-only 'pause datanode' -faults 300)
+	  [ "$$fence" = epoch ] || faults=(-only 'metasrv outage' -faults 10)
+	  $(BIN)/chaos $(BINARIES) -tsdb $(BIN)/tsdb-broken -broken "$$fence" "$${faults[@]}" -seed $(or $(FIRST),0) $(CHAOS_TIME)
 	done
 
+.PHONY: conformance
+conformance: build ## Run metactl check datanode on examples/kv and examples/tsdb
+	@$(GO) build -o $(BIN)/ ./examples/kv
+	$(BIN)/metactl check datanode -- $(BIN)/kv -id {id} -addr {addr} -dir {dir} -metasrv {metasrv} serve | sed 's/^/kv    /' & kv=$$!
+	failed=0
+	$(BIN)/metactl check datanode -- $(BIN)/tsdb datanode --node-id {id} --listen {addr} --data-dir {dir} --metasrv {metasrv} | sed 's/^/tsdb  /' || failed=1
+	wait $$kv && exit $$failed
+
+.PHONY: python
+python: ## Run metactl check datanode on examples/python (needs PYTHON with grpcio and protobuf, protoc, and grpc_python_plugin)
+	@$(GO) build -o $(BIN)/ ./cmd/metactl
+	export PYTHONPATH=$(BIN)/python && mkdir -p $$PYTHONPATH
+	protoc -I proto --plugin=protoc-gen-grpc="$$(command -v grpc_python_plugin)" --python_out=$$PYTHONPATH --grpc_out=$$PYTHONPATH \
+	  proto/metasrv/v1/{heartbeat,header,table,method_spec}.proto proto/metasrv/datanode/v1/datanode.proto
+	$(BIN)/metactl check datanode -- $(or $(PYTHON),python3) examples/python/datanode.py {id} {addr} {dir} {metasrv}
+
 .PHONY: chaos-times
-chaos-times: build ## Measure how long 500 regions of a killed datanode can't be written, and what a drain costs clients
+chaos-times: build ## Measure how long 500 regions of a killed datanode can't be written, and what a restart or drain costs clients
 	@$(BIN)/chaos $(BINARIES) -times
 
 .PHONY: tsdb-load
@@ -242,7 +259,7 @@ tsdb-load: build ## Measure how many rows and queries a second the example datab
 	@$(BIN)/chaos $(BINARIES) -load
 
 .PHONY: demo
-demo: ## Show a whole cluster surviving the loss of its leader and of a datanode, then end it
+demo: ## Show a whole cluster surviving the loss of its leader, of a datanode and of all members, then end it
 	@echo 'Building metasrv (1 of 2). The first build downloads and compiles its libraries, which takes minutes.'
 	$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv $(if $(TLS),./cmd/metactl)
 	echo "Building the example database and the demonstration (2 of 2), after $$SECONDS s."

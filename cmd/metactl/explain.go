@@ -77,7 +77,7 @@ func (a *app) explainError(ctx context.Context, err error) output.SafeText {
 	if part, ok := errors.AsType[*partialBundleError](err); ok {
 		return output.Textf("%s", part)
 	}
-	if isFileError(err) {
+	if _, checked := errors.AsType[checkError](err); checked || isFileError(err) {
 		return output.EscapeLines(err.Error())
 	}
 	if isInterrupted(ctx, err) {

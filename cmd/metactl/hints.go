@@ -48,23 +48,27 @@ func foreignCommandStubs() []*cobra.Command {
 		{"move-leader", "metactl member transfer-leader ID", nil},
 		{"elect", "metactl election list", nil},
 		{"lease", "metactl lock list; only locks and elections end with their holders", nil},
-		{"check", "metactl bench", nil},
 		{"restore", "metactl backup restore FILE, on the machine of the new member", nil},
 		{"compaction", "nothing, because old revisions are removed automatically", nil},
 		{"defrag", "nothing, because the files need no defragmentation", nil},
 	} {
-		cmds = append(cmds, &cobra.Command{
-			Use: h.name, Hidden: true, DisableFlagParsing: true,
-			RunE: func(_ *cobra.Command, args []string) error {
-				name, instead := h.name, h.equivalent
-				for what, command := range h.byArgument {
-					if slices.Contains(args, what) {
-						name, instead = strings.Join([]string{h.name, what}, " "), command
-					}
-				}
-				return usagef("metactl has no %q; use: %s", name, instead)
-			},
-		})
+		cmds = append(cmds, commandStub(h))
 	}
 	return cmds
+}
+
+// commandStub returns a hidden command that only names its equivalent.
+func commandStub(h commandHint) *cobra.Command {
+	return &cobra.Command{
+		Use: h.name, Hidden: true, DisableFlagParsing: true,
+		RunE: func(_ *cobra.Command, args []string) error {
+			name, instead := h.name, h.equivalent
+			for what, command := range h.byArgument {
+				if slices.Contains(args, what) {
+					name, instead = strings.Join([]string{h.name, what}, " "), command
+				}
+			}
+			return usagef("metactl has no %q; use: %s", name, instead)
+		},
+	}
 }

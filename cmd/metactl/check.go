@@ -1,0 +1,119 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/internal/conformance"
+)
+
+// scenarioResult is an element of the JSON output of metactl check datanode.
+type scenarioResult struct {
+	Scenario string           `json:"scenario"`
+	Passed   bool             `json:"passed"`
+	Rule     conformance.Rule `json:"rule,omitempty"`
+	Message  string           `json:"message,omitempty"`
+}
+
+// checkError is the outcome of a check. It doesn't concern the cluster of --endpoints.
+type checkError struct{ error }
+
+func (a *app) checkCommand() *cobra.Command {
+	var cfg conformance.Config
+	var only []string
+	cmd := &cobra.Command{
+		Use: "datanode -- COMMAND…", Short: "Test a datanode program, in any language, under faults",
+		Long: `datanode starts its own member and three copies of COMMAND on this machine, and needs no cluster.
+It names the rule of docs/datanode-protocol.md that each failure breaks.
+
+In the arguments of COMMAND, it replaces {id} by the node's id, {dir} by its data folder, and {metasrv} by the
+member's address. At {addr}, the program must serve the gRPC service metasrv.datanode.v1.Datanode.
+
+Scenarios:`,
+		Example: `  metactl check datanode -- ./kv -id {id} -addr {addr} -dir {dir} -metasrv {metasrv} serve
+  metactl check datanode --only fencing -- python3 datanode.py {id} {addr} {dir} {metasrv}`,
+		Args: expectArgs(cobra.MinimumNArgs(1), "a COMMAND"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			cfg.Command = args
+			return a.checkDatanode(cmd.Context(), cfg, only)
+		},
+	}
+	for _, s := range conformance.Scenarios() {
+		cmd.Long += fmt.Sprintf("\n  %-11s %s", s.Name, s.Summary)
+	}
+	cmd.Flags().SetInterspersed(false)
+	cmd.Flags().StringSliceVar(&only, "only", nil, "`SCENARIO,…` run only these scenarios")
+	cmd.Flags().DurationVar(&cfg.Timeout, "step-timeout", 30*time.Second, "`DURATION` longest wait for the datanodes in each step")
+	perf := commandStub(commandHint{name: "perf", equivalent: "metactl bench"}) // as in etcdctl
+	return commandGroup("check", "Test a program that is built on metasrv", cmd, perf)
+}
+
+func (a *app) checkDatanode(ctx context.Context, cfg conformance.Config, only []string) (err error) {
+	scenarios := conformance.Scenarios()
+	for _, name := range only {
+		if !slices.ContainsFunc(scenarios, func(s conformance.Scenario) bool { return s.Name == name }) {
+			return usagef("--only names %q, which is not a scenario", name)
+		}
+	}
+	if cfg.Timeout <= 0 {
+		return usagef("--step-timeout is %v; it must be above zero", cfg.Timeout)
+	}
+	if err := cfg.Validate(); err != nil {
+		return usagef("%v", err)
+	}
+	if cfg.Dir, err = os.MkdirTemp("", "metasrv-check-"); err != nil {
+		return err
+	}
+	results, failed := []scenarioResult{}, 0
+	for i, s := range scenarios {
+		if len(only) > 0 && !slices.Contains(only, s.Name) {
+			continue
+		}
+		remark, err := s.Run(ctx, cfg)
+		if ctx.Err() != nil {
+			return checkError{errors.Join(errors.New("the check was interrupted"), os.RemoveAll(cfg.Dir))}
+		}
+		if results = append(results, a.reportScenario(s, remark, err)); err != nil {
+			if failed++; i == 0 {
+				break // all others begin with the same steps
+			}
+		}
+	}
+	if a.format == output.FormatJSON {
+		err = json.NewEncoder(a.out.Writer()).Encode(map[string][]scenarioResult{"scenarios": results})
+	}
+	if failed > 0 {
+		return checkError{fmt.Errorf("%d failed, %d passed, %d skipped. docs/datanode-protocol.md explains the rules. Logs and data are in %s",
+			failed, len(results)-failed, len(scenarios)-len(results), cfg.Dir)}
+	}
+	if a.format != output.FormatJSON {
+		a.out.Printf("%d of %d scenarios passed\n", len(results), len(results))
+	}
+	return errors.Join(err, os.RemoveAll(cfg.Dir))
+}
+
+func (a *app) reportScenario(s conformance.Scenario, remark string, err error) scenarioResult {
+	result, verdict := scenarioResult{Scenario: s.Name, Passed: err == nil, Message: remark}, "ok"
+	if err != nil {
+		result.Message, verdict = err.Error(), "FAIL"
+	}
+	if v, ok := errors.AsType[*conformance.Violation](err); ok {
+		result.Rule = v.Rule
+	}
+	if a.format != output.FormatJSON {
+		a.out.Printf("%-5s %-11s %s\n", verdict, s.Name, s.Summary)
+		for line := range strings.Lines(result.Message) {
+			a.out.Printf("      %s\n", strings.TrimRight(line, "\n"))
+		}
+	}
+	return result
+}

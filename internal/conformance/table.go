@@ -1,0 +1,213 @@
+package conformance
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/frontend"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// attemptTimeout limits one request. It is longer than a datanode usually waits for a follower.
+const attemptTimeout = 6 * time.Second
+
+// table is a table with one region. Each key is written once.
+type table struct {
+	c    *cluster
+	name *metasrvpb.TableName
+	// created is the request that created one of the replicas.
+	created *datanodepb.CreateReplicaRequest
+	// keys counts the attempted writes, and acknowledged has the numbers of the successful ones.
+	keys         int
+	acknowledged []int
+}
+
+// target is a replica, with the route that was current when it was looked up.
+type target struct {
+	*node
+	route *datanodepb.Route
+}
+
+// createTable creates a table, and writes some keys.
+func (c *cluster) createTable(request *metasrvpb.CreateRequest) *table {
+	t := &table{c: c, name: request.GetTableName()}
+	var once sync.Once
+	c.await(API, "CreateReplica succeeds", func() error {
+		once = sync.Once{}
+		return c.frontend.CreateTable(c.ctx, request, func(ctx context.Context, to *metasrvpb.Peer, r *datanodepb.CreateReplicaRequest) (*datanodepb.CreateReplicaResponse, error) {
+			once.Do(func() { t.created = r })
+			resp, err := c.nodes[to.GetId()-1].CreateReplica(ctx, r)
+			if status.Code(err) == codes.Unimplemented {
+				c.fail(API.broken("the program doesn't serve metasrv.datanode.v1.Datanode at {addr}: %v", err))
+			}
+			return resp, err
+		})
+	})
+	t.writeSome(API)
+	return t
+}
+
+func (c *cluster) createDefaultTable(name string) *table {
+	return c.createTable(frontend.KeyValueTable(name, 1, 3))
+}
+
+// replicas returns the leader, followed by the other in-sync replicas.
+func (t *table) replicas() ([]target, error) {
+	resp, err := t.c.admin.Cluster().ListRegions(t.c.ctx, &metasrvpb.ListRegionsRequest{TableName: t.name})
+	if err != nil || len(resp.GetRegions()) == 0 {
+		return nil, cmp.Or(err, error(metasrv.ErrTableNotFound))
+	}
+	region, found := resp.GetRegions()[0], make([]target, 1)
+	for _, r := range region.GetReplicas() {
+		to := target{t.c.nodes[r.GetPeer().GetId()-1], &datanodepb.Route{
+			ClusterId: t.c.admin.ClusterID(), NodeId: r.GetPeer().GetId(), RegionId: region.GetRegionId(), ReplicaId: r.GetReplicaId(), LeaderEpoch: region.GetLeaderEpoch(),
+		}}
+		if r.GetRole() == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER {
+			found[0] = to
+		} else if r.GetInSync() {
+			found = append(found, to)
+		}
+	}
+	if found[0].node == nil {
+		return nil, fmt.Errorf("the region has no leader: %s", region.GetProblem())
+	}
+	return found, nil
+}
+
+// await waits until check accepts the result of replicas, and returns it.
+func (t *table) await(rule Rule, what string, check func([]target) error) (all []target) {
+	t.c.await(rule, what, func() (err error) {
+		if all, err = t.replicas(); err != nil {
+			return err
+		}
+		return check(all)
+	})
+	return all
+}
+
+// inSync waits until n replicas are in sync. The leader comes first.
+func (t *table) inSync(n int) []target {
+	return t.await(CatchUp, fmt.Sprintf("%d replicas are in sync", n), func(all []target) error {
+		if len(all) != n {
+			return fmt.Errorf("%d are in sync", len(all))
+		}
+		return nil
+	})
+}
+
+// awaitSuccessor waits until another node than old reports that it leads.
+func (t *table) awaitSuccessor(old target) target {
+	return t.await(Instruction, "a new leader has executed PromoteRegion", func(all []target) (err error) {
+		t.c.relay.with(all[0].id, func(l *link) {
+			if r := l.replicas[all[0].route.GetReplicaId()]; all[0].node == old.node || r == nil || r.GetLeaderEpoch() != all[0].route.GetLeaderEpoch() {
+				err = fmt.Errorf("node %d reports no new epoch", all[0].id)
+			}
+		})
+		return err
+	})[0]
+}
+
+func keyOf(number int) []byte   { return fmt.Append(nil, "key-", number) }
+func valueOf(number int) []byte { return fmt.Append(nil, 1000+number) }
+
+// tryWrite makes one attempt to write a new key.
+func (t *table) tryWrite(to target, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(t.c.ctx, timeout)
+	defer cancel()
+	t.keys++
+	_, err := to.Write(ctx, &datanodepb.WriteRequest{Route: to.route, Key: keyOf(t.keys), Value: valueOf(t.keys), WriteId: keyOf(t.keys)})
+	if err == nil {
+		t.acknowledged = append(t.acknowledged, t.keys)
+	} else if client.Reason(err) == "REFUSED" {
+		t.c.fail(API.broken("Apply has refused the value %s for %s: %s", valueOf(t.keys), keyOf(t.keys), status.Convert(err).Message()))
+	}
+	return err
+}
+
+// mustRefuse breaks rule if to acknowledges a write.
+func (t *table) mustRefuse(rule Rule, to target, although string) {
+	if t.tryWrite(to, attemptTimeout) == nil {
+		t.c.must(rule.broken("node %d acknowledged a write, although %s", to.id, although))
+	}
+}
+
+// writeSome breaks rule unless the current leader acknowledges some writes.
+func (t *table) writeSome(rule Rule) {
+	for range 5 {
+		t.await(rule, "the leader acknowledges a write", func(all []target) error { return t.tryWrite(all[0], attemptTimeout) })
+	}
+}
+
+// tryRead makes one attempt to read an acknowledged key. A wrong value breaks rule.
+func (t *table) tryRead(rule Rule, from target, number int) error {
+	ctx, cancel := context.WithTimeout(t.c.ctx, attemptTimeout)
+	defer cancel()
+	resp, err := from.Read(ctx, &datanodepb.ReadRequest{Route: from.route, Key: keyOf(number)})
+	if err == nil && !bytes.Equal(resp.GetValue(), valueOf(number)) {
+		t.c.must(rule.broken("node %d returned %.40q for %s in epoch %d, but %q was acknowledged",
+			from.id, resp.GetValue(), keyOf(number), from.route.GetLeaderEpoch(), valueOf(number)))
+	}
+	return err
+}
+
+// verify breaks rule unless the current leader has all acknowledged keys.
+func (t *table) verify(rule Rule) {
+	for _, number := range t.acknowledged {
+		t.await(rule, "the leader serves reads", func(all []target) error { return t.tryRead(rule, all[0], number) })
+	}
+}
+
+// verifyOn makes n the leader, and verifies its keys.
+func (t *table) verifyOn(rule Rule, n *node) {
+	if all, err := t.replicas(); err != nil || all[0].node != n {
+		t.c.runProcedure(fmt.Sprintf("the region is handed over to node %d", n.id), &metasrvpb.StartProcedureRequest{
+			Procedure: &metasrvpb.StartProcedureRequest_TransferRegionLeader{
+				TransferRegionLeader: &metasrvpb.TransferRegionLeader{RegionId: t.created.GetConfig().GetRegionId(), ToNodeId: n.id},
+			},
+		})
+	}
+	t.verify(rule)
+}
+
+// whileWriting writes to the current leader while do runs. do must not write or verify.
+func (t *table) whileWriting(do func()) {
+	var writer sync.WaitGroup
+	var done atomic.Bool
+	defer writer.Wait()
+	defer done.Store(true)
+	writer.Go(func() {
+		for ; !done.Load(); time.Sleep(pollInterval) {
+			if all, err := t.replicas(); err == nil {
+				_ = t.tryWrite(all[0], attemptTimeout) // only acknowledged writes count
+			}
+		}
+	})
+	do()
+}
+
+// awaitDropped waits until nodes report no replica.
+func (c *cluster) awaitDropped(nodes ...*node) {
+	for _, n := range nodes {
+		c.await(Instruction, fmt.Sprintf("node %d has executed DropRegion", n.id), func() (err error) {
+			c.relay.with(n.id, func(l *link) {
+				for id, r := range l.replicas {
+					if r.missingSince.IsZero() {
+						err = fmt.Errorf("it still reports replica %d", id)
+					}
+				}
+			})
+			return err
+		})
+	}
+}
