@@ -48,7 +48,7 @@ type AgentConfig struct {
 
 // Agent connects a Manager with metasrv.
 type Agent struct {
-	// Heartbeats and Leases belong into the ManagerConfig.
+	// Heartbeats and Leases belong in the ManagerConfig.
 	Heartbeats *client.HeartbeatTask
 	Leases     *client.RegionKeeper
 
@@ -120,7 +120,7 @@ func (a *Agent) Run(ctx context.Context, m *Manager) error {
 			defer cancel()
 			m.cfg.Logger.Info("datanode hands its regions over")
 			if err := a.Heartbeats.PrepareStop(limited); err != nil {
-				m.cfg.Logger.Warn("the handover is incomplete; the remaining regions fail over", "error", err)
+				m.cfg.Logger.Warn("the handover is incomplete; the remaining regions wait for a failover or a restart", "error", err)
 			}
 			fail(nil)
 		}

@@ -42,6 +42,8 @@ type world struct {
 	// argument.
 	follower func(end Position) (*Ack, error)
 	progress Progress
+	// latency delays the responses of the follower.
+	latency time.Duration
 }
 
 func storing(incarnation uint64) func(Position) (*Ack, error) {
@@ -190,5 +192,6 @@ func (w *world) CatchUp(_ context.Context, f *Follower) (ack *Ack, err error) {
 		w.progress = p
 		ack, err = w.follower(w.state.LogEnd)
 	})
+	time.Sleep(w.latency)
 	return ack, err
 }

@@ -30,8 +30,12 @@ type Follower struct {
 
 	// l.mu guards the fields below.
 	config *metasrvpb.ReplicaConfig
-	// joining is true while the leader asks metasrv to add the replica to the in-sync set.
+	// joining is true while the leader asks metasrv to add the replica to the in-sync set, or is
+	// about to.
 	joining bool
+	// keepsUp is true if the last CatchUp reached target, the end of the log when it began.
+	keepsUp bool
+	target  uint64
 	// match is the last Ack. matchKnown is false after a failure. compared is true from the first
 	// Ack on, which would have shown that the leader runs on an old copy of its disk.
 	match                Position
@@ -132,7 +136,7 @@ func (f *Follower) run() {
 	for pause := minBackoff; f.ctx.Err() == nil; {
 		f.l.mu.Lock()
 		due := !f.idle() || f.probesSent < f.probesWanted
-		f.probesSent = f.probesWanted
+		f.probesSent, f.target = f.probesWanted, f.l.last
 		f.l.mu.Unlock()
 		var retry <-chan time.Time
 		wake := f.wake
@@ -214,6 +218,7 @@ func (f *Follower) record(ack *Ack, err error) bool {
 	}
 	f.match, f.matchKnown, f.compared, f.silentFor = match, true, true, 0
 	f.incarnation, f.ackedAt, f.probesAnswered, f.nodeSilent = ack.GetIncarnation(), time.Now(), f.probesSent, false
+	f.keepsUp = match.Seq >= f.target
 	l.notify()
 	return news
 }

@@ -51,31 +51,46 @@ func (f *Follower) hasStalled() bool {
 	return f.config.GetInSync() && (f.stalledFor > stallTimeout+f.l.gracePeriod || f.nodeSilent && f.err != nil && !f.idle())
 }
 
+// mayJoin reports whether a follower has kept up with the log for long enough. l.mu is held.
+func (f *Follower) mayJoin() bool {
+	stable := f.stableFor > rejoinDelay || f.stableFor > 0 && f.config.GetLearner()
+	return stable && f.stalledFor < rejoinDelay && (f.caughtUp() || f.matchKnown && f.keepsUp)
+}
+
 // planInSyncChange returns the change to ask for, or nil. Writes wait for joining followers from
 // now on, so these have every acknowledged write when metasrv commits the change.
 func (l *leadership) planInSyncChange(mayShrink bool, joins *int) *metasrvpb.InSyncChange {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	// While metasrv is away, a joining follower could only block writes, and a request to remove a
-	// follower would be outdated when it arrives.
 	lease := l.refresh()
-	if l.pendingChange != nil || l.ctx.Err() != nil || lease.Optional && !lease.Valid {
+	if l.pendingChange != nil || l.ctx.Err() != nil {
 		return nil
 	}
-	set, changes := []uint64{uint64(l.replica)}, false
+	// While metasrv is away, a joining follower could only block writes, and a request to remove a
+	// follower would be outdated when it arrives.
+	away := lease.Optional && !lease.Valid
+	set, changes, released := []uint64{uint64(l.replica)}, false, false
 	for _, f := range l.followers {
-		switch {
+		waited := f.joining
+		switch f.joining = false; {
+		case away:
 		case mayShrink && f.hasStalled():
 			changes = true
 		case f.config.GetInSync():
 			set = append(set, f.id)
-		case *joins > 0 && f.caughtUp() && f.stalledFor < rejoinDelay && (f.stableFor > rejoinDelay || f.stableFor > 0 && f.config.GetLearner()):
-			if f.joining = f.silentFor < rejoinDelay; f.joining {
-				set, changes, *joins = append(set, f.id), true, *joins-1
-			} else {
-				f.probe() // in an idle region, it may have died unnoticed
+		case !f.mayJoin() || *joins <= 0 && !waited:
+		case f.silentFor >= rejoinDelay:
+			f.probe() // in an idle region, it may have died unnoticed
+		default:
+			// In a busy region, it catches up only once writes wait for it.
+			if f.joining, *joins = true, *joins-1; f.caughtUp() {
+				set, changes = append(set, f.id), true
 			}
 		}
+		released = released || waited && !f.joining
+	}
+	if released {
+		l.notify()
 	}
 	if changes {
 		slices.Sort(set)

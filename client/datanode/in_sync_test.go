@@ -113,3 +113,15 @@ func TestStoppedFollowerDoesNotRejoinAnIdleRegion(t *testing.T) {
 		w.wantAsked(time.Minute, "[]")
 	})
 }
+
+// The leader alone writes faster than the follower responds.
+func TestFollowerJoinsABusyRegion(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.latency = 30 * time.Millisecond
+		w.promote(configWith(2, 1, &metasrvpb.ReplicaConfig{ReplicaId: 2}))
+		for range 300 {
+			w.want("write", w.write(func() { time.Sleep(7 * time.Millisecond) }), nil)
+		}
+		w.wantAsked(0, "[[1 2]]")
+	})
+}

@@ -65,7 +65,7 @@ func (g *region) stopLeadingLocked(belowEpoch uint64) {
 	if l := g.leading.Load(); l != nil && l.epoch < belowEpoch {
 		g.m.cfg.Leases.Stop(g.id)
 		g.leading.Store(nil)
-		l.cancel(g.m.state(g.id).invalidRoute("the replica on this datanode leads the region no longer"))
+		l.cancel(g.m.state(g.id).invalidRoute("the replica on this datanode has stopped leading the region"))
 	}
 }
 

@@ -94,7 +94,7 @@ func (m *Manager) Write(ctx context.Context, route *Route, store func(Append) er
 	var storeErr error
 	err = m.withStorage(ctx, l.region.id, func(_ *region, before ReplicaState) error {
 		if l.ctx.Err() != nil || before.Epoch != l.epoch || !before.Leads() {
-			return before.invalidRoute("the replica on this datanode leads the region no longer")
+			return before.invalidRoute("the replica on this datanode has stopped leading the region")
 		}
 		began := time.Now()
 		storeErr = store(a)

@@ -46,7 +46,9 @@ type replica struct {
 	// logBytes were applied since the last snapshot began. snapshotSize is the size of its file.
 	logBytes     int64
 	snapshotSize atomic.Int64
-	// compacting is true while compactor takes a snapshot.
+	// compacting is true while compactor takes a snapshot. It holds snapshotMu, at which requests
+	// wait, because a waiter for mu would also block storeEntries.
+	snapshotMu sync.Mutex
 	compacting atomic.Bool
 	compactor  sync.WaitGroup
 
@@ -109,6 +111,8 @@ func (r *replica) applyThrough(end datanode.Position) error {
 	if done {
 		return nil
 	}
+	r.snapshotMu.Lock()
+	defer r.snapshotMu.Unlock()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if has, err := r.log.has(end); !has && r.applied.Seq < end.Seq { // after an unclean failover

@@ -36,7 +36,7 @@ type StateMachine interface {
 	Apply(key string, value []byte) (result []byte, err error)
 	// Query executes a read.
 	Query(key string, query []byte) ([]byte, error)
-	// Snapshot writes the whole state. The writes of the region wait meanwhile.
+	// Snapshot writes the whole state. The reads and writes of the region may wait meanwhile.
 	Snapshot(w io.Writer) error
 	// Restore reads a snapshot into an empty state machine.
 	Restore(r io.Reader) error

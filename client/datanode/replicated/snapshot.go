@@ -72,6 +72,8 @@ func (r *replica) saveSnapshot(use func(path string) error) error {
 // compact saves a snapshot, and removes the entries before the previous one. A follower keeps
 // storing entries meanwhile, so that it stays in sync.
 func (r *replica) compact() error {
+	r.snapshotMu.Lock()
+	defer r.snapshotMu.Unlock()
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	if r.machine == nil {
