@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -25,7 +26,7 @@ func (t *HeartbeatTask) PrepareStop(ctx context.Context) error {
 		}
 		t.Beat()
 		if !sleepContext(ctx, 10*time.Millisecond) {
-			return ctx.Err()
+			return cmp.Or(ctx.Err(), context.DeadlineExceeded)
 		}
 	}
 	return nil

@@ -51,6 +51,8 @@ type heartbeatStream struct {
 	leaseSequence atomic.Uint64
 	// stopSequence is the first request of this stream that announced a stop, or 0.
 	stopSequence atomic.Uint64
+	// protocolError is the last one that receiveLoop has logged.
+	protocolError string
 	// lastResponse is the time of the last response, or of the start of the stream, in ns since
 	// task.startedAt.
 	lastResponse atomic.Int64
@@ -325,5 +327,9 @@ func (s *heartbeatStream) handleResponse(response *metasrvpb.HeartbeatResponse, 
 	s.handleLease(response)
 	s.handleGroupStatus(response)
 	s.handleStopResponse(response)
+	if mistake := response.GetProtocolError(); mistake != "" && mistake != s.protocolError {
+		s.protocolError = mistake
+		s.task.logger.Warn("this node breaks the heartbeat protocol", "error", mistake)
+	}
 	t.handleInSyncResults(s, response)
 }

@@ -5,7 +5,7 @@ type KeeperStats struct {
 	// Led is the number of regions that the node leads. Covered is the number of these regions that
 	// have a lease at the moment.
 	Led, Covered int
-	// Lapsed is the number of regions whose lease has expired. They reject writes until it is
+	// Lapsed is the number of regions whose lease has expired. BeginWrite fails until it is
 	// renewed.
 	Lapsed int
 	// Lapses counts how often a region's lease was renewed only after it had expired. It never

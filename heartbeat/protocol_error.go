@@ -9,8 +9,11 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// maxRequestsWithoutLease is the number of requests after which a node must have taken a lease.
+// maxRequestsWithoutLease is how many requests a node may send before it names its first lease.
 const maxRequestsWithoutLease = 100
+
+// leaseNotNamed is the only mistake that ends without a full report.
+const leaseNotNamed = "it sets lease_free_writes, but never lease_sequence, so a restore would wait for it"
 
 // protocolError describes a mistake in a heartbeat, or returns "". Earlier releases accept such
 // heartbeats, so the health status names them and the stream goes on.
@@ -28,8 +31,8 @@ func (s *Session) protocolError(req *metasrvpb.HeartbeatRequest, b heartbeatSumm
 		return fmt.Sprintf("its sequence is %d, but must begin with 1 and rise with each request", b.sequence)
 	case req.GetLeaseSequence() >= b.sequence:
 		return "its lease_sequence names no earlier request of the stream"
-	case req.GetLeaseFreeWrites() && req.GetLeaseSequence() == 0 && b.sequence > maxRequestsWithoutLease && b.digestMatches:
-		return "it sets lease_free_writes, but never lease_sequence, so a restore would wait for it"
+	case req.GetLeaseFreeWrites() && req.GetLeaseSequence() == 0 && s.firstLeased > 0 && b.sequence > s.firstLeased+maxRequestsWithoutLease:
+		return leaseNotNamed
 	case req.GetFullReport() && !b.digestMatches:
 		return fmt.Sprintf("its digest is %#016x, but its full report has the digest %#016x, so it gets no leases", b.nodeDigest, b.digest)
 	case !req.GetFullReport() && !b.hasDigest && (req.NodeStat != nil || len(req.GetRegionStats()) > 0):
@@ -71,10 +74,10 @@ func missingField(stat *metasrvpb.RegionStat) string {
 
 // recordProtocolError keeps the mistake of a heartbeat until the node sends a correct full report.
 func (s *Session) recordProtocolError(req *metasrvpb.HeartbeatRequest, b heartbeatSummary) {
-	mistake := s.protocolError(req, b)
+	previous, mistake := s.mistake, s.protocolError(req, b)
 	if s.mistake = mistake; mistake != "" {
 		s.cfg.Tracker.warnings.warn(s.log, "node breaks the heartbeat protocol", slog.String("error", mistake))
-	} else if !req.GetFullReport() {
+	} else if !req.GetFullReport() && previous != leaseNotNamed {
 		return
 	}
 	s.stream.node.mu.Lock()

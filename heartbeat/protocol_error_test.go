@@ -28,7 +28,6 @@ func TestMistakesAreNamed(t *testing.T) {
 		"without keeps_leases": func(r *request) { r.Node.KeepsLeases, r.InSyncChanges = false, []*metasrvpb.InSyncChange{{}} },
 		"its sequence is 0":    func(r *request) { r.Sequence = 0 },
 		"its lease_sequence":   func(r *request) { r.LeaseSequence = 1 },
-		"never lease_sequence": func(r *request) { r.LeaseFreeWrites, r.Sequence = true, 101 },
 		"its in-sync change":   func(r *request) { r.InSyncChanges = []*metasrvpb.InSyncChange{{}} },
 		"its digest is":        func(r *request) { r.Digest = proto.Uint64(1) },
 		"neither full_report":  func(r *request) { r.FullReport = false },
@@ -53,5 +52,19 @@ func TestMistakesAreNamed(t *testing.T) {
 				t.Errorf("after the correction of %q: %q, %q", want, got, status.ProtocolError)
 			}
 		})
+	}
+}
+
+func TestLeaseThatIsNeverNamed(t *testing.T) {
+	c, s := clusterWithLease(t)
+	for i, wrong := range []bool{false, true, false} {
+		req := leaseBeat(uint64(200*(i+1)), leaderStats()...)
+		if req.LeaseFreeWrites = true; i == 2 {
+			req.FullReport, req.LeaseSequence = false, 400
+		}
+		mustBeat(t, s, req)
+		if status, _ := c.tracker.Node(c.View(), 1, time.Now()); (status.ProtocolError != "") != wrong {
+			t.Errorf("request %d: %q", req.Sequence, status.ProtocolError)
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package heartbeat
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -173,6 +174,7 @@ func (s *Session) addLeaseToResponse(resp *metasrvpb.HeartbeatResponse, d reconc
 		resp.Digest, resp.FullReportWanted = &s.lastBeat.nodeDigest, d.wantsFullReport
 	}
 	resp.LeaseMs = uint64(d.lease / time.Millisecond)
+	s.firstLeased = cmp.Or(s.firstLeased, resp.GetSequence())
 	resp.Ungranted = d.ungranted
 }
 

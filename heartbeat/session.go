@@ -60,6 +60,8 @@ type Session struct {
 	respondedAt time.Time
 	// mistake is the protocol error of lastBeat, or "".
 	mistake string
+	// firstLeased is the first request of the stream that got a region lease, or 0.
+	firstLeased uint64
 	// interval is the heartbeat interval that the node was last asked for on this stream.
 	interval time.Duration
 	// started is true if the node's process has had no response before this stream.

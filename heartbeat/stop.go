@@ -47,6 +47,14 @@ func (t *Tracker) StoppingNodes(now time.Time) map[metasrv.NodeID]bool {
 	return maps.Clone(t.stops.allowed)
 }
 
+// IsStopping reports whether node is one of the StoppingNodes.
+func (t *Tracker) IsStopping(node metasrv.NodeID) bool {
+	t.stops.mu.Lock()
+	defer t.stops.mu.Unlock()
+	_, stopping := t.stops.allowed[node]
+	return stopping
+}
+
 // AllowStop tells a stopping datanode that it has nothing more to hand over.
 func (t *Tracker) AllowStop(node metasrv.NodeID) {
 	t.stops.mu.Lock()

@@ -152,7 +152,7 @@ var commandLines = map[string][]string{
 	"lock list": {}, "lock break": {textPlaceholder}, "election list": {}, "group list": {}, "group elect": {"g", "1"},
 	"bench put": nil, "bench txn": nil, "bench range": nil, "bench watch": nil, "bench route": nil, "bench create-table": nil, "bench heartbeat": nil,
 	"cert create-ca": nil, "cert create-member": nil, "cert create-client": nil, "cert revoke": nil,
-	"debug bundle": nil, "simulate": nil, "scenario record": nil, "version": nil, "help": nil,
+	"check datanode": nil, "debug bundle": nil, "simulate": nil, "scenario record": nil, "version": nil, "help": nil,
 	"completion bash": nil, "completion fish": nil, "completion powershell": nil, "completion zsh": nil,
 }
 

@@ -43,13 +43,13 @@ func TestCommandsOfTheGuide(t *testing.T) {
 		t.Skip("it builds programs")
 	}
 	dir := t.TempDir()
-	addrs, err := ports.ReserveAddrs(6)
+	addrs, err := ports.ReserveAddrs(5)
 	if out, failed := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w", "-o", dir, ".", "../../cmd/metasrv").CombinedOutput(); err != nil || failed != nil {
 		t.Fatalf("%v, %v: %s", err, failed, out)
 	}
 	script := strings.NewReplacer(
-		"metasrv dev", fmt.Sprintf("./metasrv dev --grpc-addr %s --raft-addr %s --http-addr %s >&2", addrs[0], addrs[1], addrs[2]),
-		"./kv", "./kv -metasrv "+addrs[0], "127.0.0.1:4001", addrs[3], "127.0.0.1:4002", addrs[4], "127.0.0.1:4003", addrs[5],
+		"metasrv dev", fmt.Sprintf("./metasrv dev --grpc-addr %s --http-addr %s >&2", addrs[0], addrs[1]),
+		"./kv", "./kv -metasrv "+addrs[0], "127.0.0.1:4001", addrs[3], "127.0.0.1:4002", addrs[4], "127.0.0.1:4003", addrs[2],
 	).Replace(blocksOfGuide(t, "sh")[1])
 	cmd := exec.CommandContext(t.Context(), "bash", "-ec", "trap 'kill -9 $(jobs -p); wait' EXIT\n"+script)
 	cmd.Dir, cmd.Stderr = dir, t.Output()

@@ -181,8 +181,9 @@ func ClusterIncarnationMismatch(cluster uint64, one, other EndpointIncarnation) 
 // NoLeader describes a cluster without a metasrv leader.
 func NoLeader() Problem {
 	return Problem{
-		"the cluster has no metasrv leader: writes and heartbeats fail until a majority of the members is up and connected",
-		"Start those that don't respond, each on its machine: " + cmdStartMember + ". If their disks are lost: metasrv recover",
+		"the cluster has no metasrv leader: metadata writes and heartbeats fail until a majority of the members is up and connected",
+		"Start those that don't respond, each on its machine: " + cmdStartMember + ". If their disks are lost: metasrv recover. " +
+			"Don't restart datanodes or frontends, which may still be serving",
 	}
 }
 

@@ -235,7 +235,7 @@ func NodeBreaksProtocol(node metasrv.NodeID, mistake string, otherNodeCount int)
 	if otherNodeCount > 0 {
 		text += fmt.Sprintf(". Also affected: %s", plural(uint64(otherNodeCount), "more node"))
 	}
-	return Problem{text, "Correct its program by docs/datanode-protocol.md. To test the program: metactl check datanode --help"}
+	return Problem{text, "Fix the datanode; see docs/datanode-protocol.md. Test it with: metactl check datanode -- COMMAND"}
 }
 
 // NodesShareAddress describes running datanodes that advertise the same address.

@@ -10,4 +10,6 @@
 //
 // Failover halts in maintenance mode, in quarantine, and while too many nodes are silent at once
 // (halt.go). heartbeat/DESIGN.md proves that a region never has two writers.
+//
+// Loop also hands over the regions of stopping nodes, even in maintenance mode (stop.go).
 package failover

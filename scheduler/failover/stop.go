@@ -70,7 +70,7 @@ func (f *Loop) relieveStoppingNodes(ctx context.Context, now time.Time) (busy bo
 			return false, err
 		}
 		if busy = busy || waits; !waits {
-			f.Log.Info("a stopping datanode has nothing more to hand over", "node_id", uint64(node))
+			f.Log.Info("a stopping datanode has handed over all that it can", "node_id", uint64(node))
 			f.Tracker.AllowStop(node)
 		}
 	}

@@ -43,7 +43,8 @@ func (s *clusterSnapshot) checkDrainHasCopySource(id metasrv.NodeID) error {
 		return err
 	}
 	return metasrv.ErrLastReplica.With("node %d has sent no heartbeats for %s, and it has the last in-sync replica of %s (%s), which can't be copied. "+
-		"Start the node again, with its data folder, and drain it then. Only if its data is lost for good: metactl node remove %d --force --accept-data-loss",
+		"Start the node again, with its data folder, and drain it then. A node that is only cut off may still accept writes. "+
+		"Only if its data is lost for good: metactl node remove %d --force --accept-data-loss",
 		id, silence.Round(time.Second), plural(total, "region"), strings.Join(last, ", "), id)
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
@@ -142,6 +143,9 @@ func (u *RegionHealthCounter) remedyFor(r *storagepb.ReplicaRecord) remedyStep {
 		return remedyStep{kind: metasrvpb.RegionStep_REGION_STEP_ADD_REPLICA}
 	case router.Reachable, router.Unleased:
 		s.kind = metasrvpb.RegionStep_REGION_STEP_MOVE_REPLICA
+		if t := u.cluster.Tracker; t != nil && t.IsStopping(metasrv.NodeID(s.node)) {
+			s.kind = metasrvpb.RegionStep_REGION_STEP_START_NODE
+		}
 	}
 	return s
 }

@@ -16,13 +16,12 @@ import (
 // that any write which only it has acknowledged is lost when the members return.
 func (f *faultInjector) checkMetasrvOutage(ctx context.Context, r *rand.Rand) error {
 	f.undoLastingFaults()
-	if f.balance { // a region waits if metasrv dies in its handover
-		if err := f.setBalancingMode(ctx, metasrvpb.PolicyMode_POLICY_MODE_OFF); err != nil {
-			return err
-		}
-		defer func() { f.reportIfError(f.setBalancingMode(ctx, metasrvpb.PolicyMode_POLICY_MODE_AUTO)) }()
+	// A region waits if metasrv dies in its handover.
+	if err := f.setBalancingMode(ctx, metasrvpb.PolicyMode_POLICY_MODE_OFF); err != nil {
+		return err
 	}
-	if err := f.awaitFullRecovery(ctx); err != nil {
+	defer func() { f.reportIfError(f.setBalancingMode(ctx, metasrvpb.PolicyMode_POLICY_MODE_AUTO)) }()
+	if err := f.awaitFullRecovery(ctx); err != nil || f.hasViolations() {
 		return err
 	}
 	loadgen.Sleep(ctx, leaseDuration)

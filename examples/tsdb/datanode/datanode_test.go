@@ -22,7 +22,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/examples/tsdb/batch"
 	"github.com/metasrv/metasrv/examples/tsdb/datanode"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
@@ -659,7 +658,7 @@ func testReadsNeedALease(t *testing.T) {
 	if _, err := nodes[1].Replicate(t.Context(), &tsdbpb.ReplicateRequest{Route: newer, EpochStart: 1}); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := nodes[0].query(t, &tsdbpb.QueryRequest{Route: route(0), Columns: []string{"v"}}); client.Reason(err) != "INVALID_ROUTE" {
+	if got, err := nodes[0].query(t, &tsdbpb.QueryRequest{Route: route(0), Columns: []string{"v"}}); !isInvalidRoute(err) {
 		t.Errorf("the follower knows a newer leader: %v, %v, want INVALID_ROUTE", got, err)
 	}
 	if got, err := nodes[1].query(t, &tsdbpb.QueryRequest{Route: newer, Columns: []string{"v"}}); status.Code(err) != codes.Unavailable {
@@ -674,4 +673,9 @@ func testReadsNeedALease(t *testing.T) {
 	alone.grant(0)
 	node.awaitNoLease(t)
 	node.expect(t, 0, row(1, 1))
+}
+
+func isInvalidRoute(err error) bool {
+	_, ok := routing.FromError(err)
+	return ok
 }

@@ -191,7 +191,7 @@ func (g *region) commitWriteGroup(ctx context.Context, group []*pendingWrite) (o
 		err = g.service.journal.recordAcks(reached.storeStart, g.replica, route.GetLeaderEpoch(), out.Seqs, writes)
 	}
 	if errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrStaleEpoch) {
-		err = invalidRouteError(g.replica.Region(), g.replica, "the replica on this datanode leads the region no longer")
+		err = invalidRouteError(g.replica.Region(), g.replica, "the replica on this datanode has stopped leading the region")
 	}
 	return out, reached, err
 }

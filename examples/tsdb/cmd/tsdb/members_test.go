@@ -2,15 +2,14 @@ package main
 
 import (
 	"errors"
-	"strings"
 	"testing"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server"
-
-	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 )
 
 // addMember starts a member and makes it a voter.
@@ -33,8 +32,8 @@ func addMember(t *testing.T, cl *client.Client, cfg server.Config) *server.Serve
 // TestMembersAreReplaced checks a datanode and a frontend that know one endpoint, m1.
 //
 //  1. m1 stops. The frontend continues with the other members.
-//  2. m1 is replaced by m4, and two of the three members stop. Writes fail, because the lease of
-//     the datanode ends. Reads continue.
+//  2. m1 is replaced by m4, and two of the three members stop. Reads and writes continue after
+//     the lease of the datanode has ended.
 //  3. All members start again. The datanode and the frontend find them, although m1 is gone.
 func TestMembersAreReplaced(t *testing.T) {
 	if testing.Short() {
@@ -102,12 +101,10 @@ func TestMembersAreReplaced(t *testing.T) {
 
 	closeMember(1)
 	closeMember(2)
-	eventually(t, "a write fails without a metasrv leader", func() bool {
-		err := exec("INSERT INTO a VALUES (2)")
-		return err != nil && strings.Contains(err.Error(), "has no lease from metasrv")
-	})
+	leaseEnd := time.Now().Add(configs[0].RegionLease)
+	eventually(t, "a write without a lease", func() bool { return time.Now().After(leaseEnd) && exec("INSERT INTO a VALUES (2)") == nil })
 	if n, err := count(); n == 0 || err != nil {
-		t.Errorf("after a failed write, a read returns %d rows, %v", n, err)
+		t.Errorf("without a lease, a read returns %d rows, %v", n, err)
 	}
 	eventually(t, "m4 responds that there is no metasrv leader", func() bool {
 		s, err := cl.ClusterOf(endpoints[3]).Status(t.Context(), &metasrvpb.StatusRequest{})
@@ -118,6 +115,6 @@ func TestMembersAreReplaced(t *testing.T) {
 	for _, cfg := range configs[1:] {
 		startMember(t, cfg)
 	}
-	eventually(t, "writes work again", func() bool { return exec("INSERT INTO a VALUES (3)") == nil })
+	eventually(t, "the datanode is live again", func() bool { return isLive(t, cl, 1, addrs[0]) })
 	check("after the restart", "CREATE TABLE c (k INT PRIMARY KEY)")
 }

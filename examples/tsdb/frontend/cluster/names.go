@@ -27,6 +27,9 @@ func (c *Cluster) FindSchema(ctx context.Context, name string) (string, error) {
 		return "", metasrv.ErrSchemaNotFound.With("schema %q", name)
 	}
 	schemas, err := c.Schemas(ctx)
+	if found, _ := findIgnoringCase(schemas, name); found == "" && err == nil { // metasrv may be back
+		schemas, err = c.awaitSchemas(ctx, true)
+	}
 	if err != nil {
 		return "", fmt.Errorf("schema %s: %w", name, err)
 	}

@@ -50,8 +50,13 @@ type listSchemasCall struct {
 // metasrv doesn't respond, the list may be older, and it is read again in the background. Callers
 // must not change the list.
 func (c *Cluster) Schemas(ctx context.Context) ([]string, error) {
+	return c.awaitSchemas(ctx, !c.schemas.unreachable.Load())
+}
+
+// awaitSchemas is like Schemas. Unless wait is set, it returns an expired list at once.
+func (c *Cluster) awaitSchemas(ctx context.Context, wait bool) ([]string, error) {
 	list, known, q := c.cachedSchemas()
-	if q == nil || known && c.schemas.unreachable.Load() {
+	if q == nil || known && !wait {
 		return list, nil
 	}
 	var late <-chan time.Time

@@ -50,7 +50,7 @@ type DatanodeClient interface {
 	// DropRegion deletes a replica and its data. It is no error if the replica doesn't exist.
 	DropRegion(ctx context.Context, in *DropRegionRequest, opts ...grpc.CallOption) (*DropRegionResponse, error)
 	// Write stores rows on every in-sync replica of the region, or fails. Only the region leader
-	// accepts writes, and it needs a lease. If a write fails with UNAVAILABLE or gets no response,
+	// accepts writes. If a write fails with UNAVAILABLE or gets no response,
 	// its rows may be stored and readable. Repeat it with the same write_id.
 	Write(ctx context.Context, in *WriteRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 	// Replicate stores writes on a follower or learner in the order of the region leader.
@@ -190,7 +190,7 @@ type DatanodeServer interface {
 	// DropRegion deletes a replica and its data. It is no error if the replica doesn't exist.
 	DropRegion(context.Context, *DropRegionRequest) (*DropRegionResponse, error)
 	// Write stores rows on every in-sync replica of the region, or fails. Only the region leader
-	// accepts writes, and it needs a lease. If a write fails with UNAVAILABLE or gets no response,
+	// accepts writes. If a write fails with UNAVAILABLE or gets no response,
 	// its rows may be stored and readable. Repeat it with the same write_id.
 	Write(context.Context, *WriteRequest) (*WriteResponse, error)
 	// Replicate stores writes on a follower or learner in the order of the region leader.
