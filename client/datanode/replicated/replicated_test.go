@@ -66,6 +66,9 @@ func TestRollingRestart(t *testing.T) {
 }
 
 func TestLongOutageOfMetasrv(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it simulates many minutes")
+	}
 	simulate(t, 2, func(t *testing.T, c *cluster) {
 		c.underLoad(time.Second, func() {})
 		c.net.Cut(memberHost)
@@ -77,6 +80,9 @@ func TestLongOutageOfMetasrv(t *testing.T) {
 
 // A replica with a lost or damaged file must not come back empty. It is rebuilt, and can lead.
 func TestDamagedReplicaIsRebuilt(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it simulates many minutes")
+	}
 	for _, file := range []string{"log.db", "snapshot", "replica.pb"} {
 		t.Run(file, func(t *testing.T) {
 			simulate(t, 1, func(t *testing.T, c *cluster) {
