@@ -24,6 +24,8 @@ func TestPublishTakesOnlyWhatItKnows(t *testing.T) {
 		c := newCluster(t, 3)
 		at, leader := c.leader()
 		other := c.servers[(at+1)%3]
+		c.stop((at + 1) % 3) // or it would publish its own record again
+		synctest.Wait()
 		publish := func(member *storagepb.MemberRecord) *peerpb.Response {
 			return leader.handlePeerRequest(within(t, 10*time.Second), &peerpb.Request{
 				Request: &peerpb.Request_Publish{Publish: &peerpb.PublishRequest{Member: member}},
@@ -42,7 +44,7 @@ func TestPublishTakesOnlyWhatItKnows(t *testing.T) {
 			}
 		}
 		for _, n := range c.nodes {
-			if n.Err() != nil {
+			if n != nil && n.Err() != nil {
 				t.Error(n.Err())
 			}
 		}
