@@ -182,8 +182,8 @@ func ClusterIncarnationMismatch(cluster uint64, one, other EndpointIncarnation) 
 func NoLeader() Problem {
 	return Problem{
 		"the cluster has no metasrv leader: metadata writes and heartbeats fail until a majority of the members is up and connected",
-		"Start those that don't respond, each on its machine: " + cmdStartMember + ". If their disks are lost: metasrv recover. " +
-			"Don't restart datanodes or frontends, which may still be serving",
+		"Don't restart datanodes or frontends, which may still be serving. " +
+			"Start the members that don't respond, each on its machine: " + cmdStartMember + ". If their disks are lost: metasrv recover",
 	}
 }
 
