@@ -59,7 +59,10 @@ func (m *Monitor) RunRiskScans(ctx context.Context, t *member.Term) {
 		} else if ctx.Err() == nil {
 			m.member.Log().Warn("the zones of regions and the dropped tables can't be read", "error", err)
 		}
-		pause = max(riskScanInterval, riskScanPauseFactor*time.Since(began))
+		if pause = riskScanInterval; m.violations.Load() == nil {
+			pause = time.Second // a datanode's liveness is still unknown in this term
+		}
+		pause = max(pause, riskScanPauseFactor*time.Since(began))
 	}
 }
 
