@@ -2,16 +2,11 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"time"
 
 	"golang.org/x/sync/errgroup"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
-	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router/partition"
@@ -19,7 +14,6 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/batch"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/column"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
-	"github.com/metasrv/metasrv/examples/tsdb/routing"
 )
 
 // Scan concurrently reads the regions of t that can match q. It reads from each region's leader, or
@@ -33,7 +27,7 @@ func (c *Cluster) Scan(ctx context.Context, t *Table, q Query) (RowIter, error) 
 	if err != nil {
 		return nil, err
 	}
-	tasks, err := client.PlanSelect(route, partitionConditions(q.Conditions), client.LeaderFirst)
+	tasks, err := c.planRead(ctx, route, partitionConditions(q.Conditions))
 	if err != nil {
 		return nil, err
 	}
@@ -65,13 +59,17 @@ type scanIter struct {
 func (s *scanIter) run(ctx context.Context, route *client.TableRoute, tasks []client.ReadTask) {
 	defer close(s.done)
 	defer close(s.batches)
+	request := &tsdbpb.QueryRequest{Filters: s.filters}
+	for _, c := range s.query.Columns {
+		request.Columns = append(request.Columns, c.GetName())
+	}
 	g, reading := errgroup.WithContext(ctx)
 	g.SetLimit(s.c.cfg.ScanConcurrency)
 	for _, task := range tasks {
 		if reading.Err() != nil {
 			break
 		}
-		g.Go(func() error { return s.readRegion(reading, route, task) })
+		g.Go(func() error { return s.c.readRegion(reading, s.table, route, task, request, s.deliver) })
 	}
 	s.err = g.Wait()
 	if s.err == nil {
@@ -105,156 +103,16 @@ func (s *scanIter) Close() {
 	<-s.done
 }
 
-// readRegion reads one region, trying its leader first.
-//
-// Before falling back to followers it refreshes the route, because a follower in the cached route
-// may have left the in-sync set. If metasrv doesn't respond, it uses the cached route anyway.
-func (s *scanIter) readRegion(ctx context.Context, route *client.TableRoute, task client.ReadTask) error {
-	begin, cancel := context.WithTimeout(ctx, s.c.cfg.Timeout)
-	defer cancel()
-	again, failed := true, error(client.ErrRegionUnavailable.With("region %s has no leader", task.Region.ID))
-	if task.Region.HasLeader() {
-		received, err := s.readReplica(ctx, route, task.Region, task.Region.Leader)
-		if again, failed = !received, err; failed == nil {
-			return nil
-		}
+// deliver hands the rows of resp to Next.
+func (s *scanIter) deliver(ctx context.Context, resp *tsdbpb.QueryResponse) error {
+	if err := s.checkBatch(resp.GetRows()); err != nil {
+		return err
 	}
-	for attempt := 1; ; attempt++ {
-		if failed == nil || !again || ctx.Err() != nil {
-			return failed
-		}
-		if attempt > 1 && s.c.sleepUnlessRouteChanges(begin, retryBackoff(attempt-1), route) != nil {
-			return failed
-		}
-		newRoute, routeErr := s.freshRoute(begin)
-		switch {
-		case routeErr == nil:
-			route = newRoute
-		case !isTransient(routeErr):
-			return errors.Join(routeErr, failed)
-		}
-		r := regionOf(route, task.Region.ID)
-		if r == nil {
-			return failed
-		}
-		task = client.ReadTask{Region: r}
-		if r.HasLeader() {
-			task.Endpoints = append(task.Endpoints, r.Leader)
-		}
-		task.Endpoints = append(task.Endpoints, r.Followers...)
-		again, failed = s.readAnyReplica(ctx, route, task)
-	}
-}
-
-// freshRoute reads the current route from metasrv.
-func (s *scanIter) freshRoute(ctx context.Context) (*client.TableRoute, error) {
-	timeout := s.c.cfg.RoutePatience
-	if time.Now().UnixNano() < s.c.metasrvSuspectUntil.Load() {
-		timeout = shortRouteTimeout
-	}
-	asking, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	route, err := s.c.routes.Fresh(asking, s.table.Name)
-	if err == nil {
-		err = checkTableUnchanged(s.table, route)
-	}
-	switch {
-	case err == nil:
-		s.c.metasrvSuspectUntil.Store(0)
-	case asking.Err() != nil && ctx.Err() == nil && timeout > shortRouteTimeout:
-		s.c.metasrvSuspectUntil.Store(time.Now().Add(metasrvSuspectPeriod).UnixNano())
-	}
-	return route, err
-}
-
-const (
-	// After a route request to metasrv times out, scans use shortRouteTimeout for the next
-	// metasrvSuspectPeriod, so that they don't all stall.
-	metasrvSuspectPeriod = 5 * time.Second
-	shortRouteTimeout    = 100 * time.Millisecond
-)
-
-func regionOf(r *client.TableRoute, id metasrv.RegionID) *client.Region {
-	for i := range r.Regions {
-		if r.Regions[i].ID == id {
-			return &r.Regions[i]
-		}
-	}
-	return nil
-}
-
-// readAnyReplica tries the task's replicas in order until one serves the query. The error is
-// retryable if no rows were delivered, and some replica rejected the route or failed transiently.
-func (s *scanIter) readAnyReplica(
-	ctx context.Context, route *client.TableRoute, task client.ReadTask,
-) (again bool, err error) {
-	var errs []error
-	for _, e := range task.Endpoints {
-		received, err := s.readReplica(ctx, route, task.Region, e)
-		if err == nil || received || ctx.Err() != nil {
-			return false, err
-		}
-		_, refused := routing.FromError(err)
-		again = again || refused || isTransient(err)
-		errs = append(errs, err)
-	}
-	if len(errs) == 0 {
-		return true, client.ErrRegionUnavailable.With("region %s has no replica", task.Region.ID)
-	}
-	return again, errors.Join(errs...)
-}
-
-// errNoResponse means that a datanode has not accepted a query in time.
-var errNoResponse = status.Error(codes.Unavailable, "no response in time")
-
-// readReplica streams the rows of replica e into s.batches. received reports whether any rows were
-// delivered.
-func (s *scanIter) readReplica(
-	ctx context.Context, route *client.TableRoute, r *client.Region, e client.Endpoint,
-) (received bool, err error) {
-	defer func() {
-		if err != nil {
-			err = fmt.Errorf("read of region %s on node %s at %s: %w", r.ID, e.NodeID, e.Addr, err)
-		}
-	}()
-	node, err := s.c.nodes.datanode(e)
-	if err != nil {
-		return false, err
-	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	request := &tsdbpb.QueryRequest{Route: routeProto(route, r, e), Filters: s.filters}
-	for _, c := range s.query.Columns {
-		request.Columns = append(request.Columns, c.GetName())
-	}
-	limit := time.AfterFunc(s.c.cfg.AnswerTimeout, func() { cancel(errNoResponse) })
-	stream, err := node.Query(ctx, request)
-	if err == nil {
-		_, err = stream.Header()
-	}
-	if !limit.Stop() {
-		return false, errNoResponse
-	}
-	if err != nil {
-		return false, err
-	}
-	for {
-		resp, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return received, nil
-		}
-		if err == nil {
-			err = s.checkBatch(resp.GetRows())
-		}
-		if err != nil {
-			return received, err
-		}
-		select {
-		case s.batches <- resp.GetRows():
-			received = received || resp.GetRows().GetRowCount() > 0
-		case <-ctx.Done():
-			return received, context.Cause(ctx)
-		}
+	select {
+	case s.batches <- resp.GetRows():
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
 }
 
