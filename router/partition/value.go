@@ -90,6 +90,26 @@ func (v Value) IsNull() bool { return v.kind == kindNull }
 // IsMaxValue reports whether the value is MAXVALUE.
 func (v Value) IsMaxValue() bool { return v.kind == kindMax }
 
+// Type returns the type of the value, or DATA_TYPE_UNSPECIFIED for NULL and MAXVALUE.
+func (v Value) Type() metasrvpb.DataType {
+	if v.IsMaxValue() {
+		return metasrvpb.DataType_DATA_TYPE_UNSPECIFIED
+	}
+	return metasrvpb.DataType(v.kind)
+}
+
+// Int64 returns the number of an INT64, the nanoseconds of a TIMESTAMP, or 0 or 1 for a BOOL.
+func (v Value) Int64() int64 { return v.int() }
+
+// Uint64 returns the number of a UINT64.
+func (v Value) Uint64() uint64 { return v.bits }
+
+// Float64 returns the number of a FLOAT64.
+func (v Value) Float64() float64 { return v.float() }
+
+// Text returns the contents of a STRING or of BYTES, and "" for other types.
+func (v Value) Text() string { return v.str }
+
 func (v Value) bool() bool     { return v.bits != 0 }
 func (v Value) int() int64     { return int64(v.bits) }
 func (v Value) float() float64 { return math.Float64frombits(v.bits) }
