@@ -5,6 +5,7 @@
 package batch
 
 import (
+	"fmt"
 	"math"
 	"slices"
 
@@ -169,6 +170,27 @@ func CheckShape(b *tsdbpb.RowBatch) error {
 		if n != rows {
 			return metasrv.InvalidArgument("rows", "column %q has %d values of type %s for %d rows",
 				c.GetName(), n, c.GetType(), rows)
+		}
+	}
+	return nil
+}
+
+// CheckColumns checks that the response b is empty, or is well-formed and has exactly the given
+// columns.
+func CheckColumns(b *tsdbpb.RowBatch, columns []*metasrvpb.Column) error {
+	if b.GetRowCount() == 0 {
+		return nil
+	}
+	if err := CheckShape(b); err != nil {
+		return err
+	}
+	if got, want := len(b.GetColumns()), len(columns); got != want {
+		return fmt.Errorf("the response has %d columns, %d were asked for", got, want)
+	}
+	for i, c := range columns {
+		if got := b.GetColumns()[i]; got.GetName() != c.GetName() || got.GetType() != c.GetType() {
+			return fmt.Errorf("the response has column %s %s in place of %s %s",
+				got.GetName(), got.GetType(), c.GetName(), c.GetType())
 		}
 	}
 	return nil

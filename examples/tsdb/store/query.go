@@ -12,7 +12,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client/query"
 	"github.com/metasrv/metasrv/examples/tsdb/batch"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/reduction"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -76,29 +78,38 @@ func (r *Replica) queryIntoBuffer(ctx context.Context, q *tsdbpb.QueryRequest, a
 func (r *Replica) executeQuery(ctx context.Context, q *tsdbpb.QueryRequest, a *resultBuffer, t *querySlot) error {
 	work := r.store.processor.Begin()
 	defer work.End(ctx)
+	yield := func(b *tsdbpb.RowBatch) error {
+		work.Wait(ctx)
+		if added, err := a.add(b); added || err != nil {
+			return err
+		}
+		// Release the slot while the buffer is full. The client may be waiting for another query
+		// that needs the slot, which would be a deadlock.
+		t.release()
+		if err := r.addBatchBlocking(ctx, a, b); err != nil {
+			return err
+		}
+		return t.acquire(ctx)
+	}
 	return r.withFile(func(f *sqliteFile) error {
-		query, args, columns, err := r.table.querySQL(q)
+		statement, args, columns, err := r.table.querySQL(q)
 		if err != nil {
 			return err
 		}
-		rows, err := f.reader.QueryContext(ctx, query, args...)
+		if q.GetReduction() != nil {
+			plan, err := query.NewPlan(r.table.schema, reduction.FromRequest(q))
+			if err != nil {
+				return err
+			}
+			scan := reducingScan{plan: plan, units: r.units, work: work, yield: yield}
+			return scan.run(ctx, f.reader, statement, args)
+		}
+		rows, err := f.reader.QueryContext(ctx, statement, args...)
 		if err != nil {
 			return fmt.Errorf("query region %s: %w", r.region, err)
 		}
 		defer func() { _ = rows.Close() }() // rows.Err reports any error
-		return streamBatches(rows, columns, func(b *tsdbpb.RowBatch) error {
-			work.Wait(ctx)
-			if added, err := a.add(b); added || err != nil {
-				return err
-			}
-			// Release the slot while the buffer is full. The client may be waiting for another
-			// query that needs the slot, which would be a deadlock.
-			t.release()
-			if err := r.addBatchBlocking(ctx, a, b); err != nil {
-				return err
-			}
-			return t.acquire(ctx)
-		})
+		return streamBatches(rows, columns, yield)
 	})
 }
 

@@ -24,9 +24,12 @@ const (
 
 // RowBatch has rows in columnar form.
 type RowBatch struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RowCount      uint32                 `protobuf:"varint,1,opt,name=row_count,json=rowCount,proto3" json:"row_count,omitempty"`
-	Columns       []*ColumnValues        `protobuf:"bytes,2,rep,name=columns,proto3" json:"columns,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	RowCount uint32                 `protobuf:"varint,1,opt,name=row_count,json=rowCount,proto3" json:"row_count,omitempty"`
+	Columns  []*ColumnValues        `protobuf:"bytes,2,rep,name=columns,proto3" json:"columns,omitempty"`
+	// Only in the result of a Reduction, with one entry for each of its aggregates. Each row then
+	// stands for a group of rows.
+	Aggregates    []*AggregateStates `protobuf:"bytes,3,rep,name=aggregates,proto3" json:"aggregates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -75,6 +78,77 @@ func (x *RowBatch) GetColumns() []*ColumnValues {
 	return nil
 }
 
+func (x *RowBatch) GetAggregates() []*AggregateStates {
+	if x != nil {
+		return x.Aggregates
+	}
+	return nil
+}
+
+// AggregateStates has the partial results of one aggregate, one for each row of a batch.
+type AggregateStates struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Number of values that are not NULL.
+	Counts []int64 `protobuf:"varint,1,rep,packed,name=counts,proto3" json:"counts,omitempty"`
+	// The minimum, maximum or sum. A sum of integers is an INT64. Not set for a count.
+	Values *ColumnValues `protobuf:"bytes,2,opt,name=values,proto3" json:"values,omitempty"`
+	// A sum of integers is value + carry * 2^64. Empty for a count.
+	Carries       []int64 `protobuf:"zigzag64,3,rep,packed,name=carries,proto3" json:"carries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AggregateStates) Reset() {
+	*x = AggregateStates{}
+	mi := &file_tsdb_v1_batch_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AggregateStates) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AggregateStates) ProtoMessage() {}
+
+func (x *AggregateStates) ProtoReflect() protoreflect.Message {
+	mi := &file_tsdb_v1_batch_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AggregateStates.ProtoReflect.Descriptor instead.
+func (*AggregateStates) Descriptor() ([]byte, []int) {
+	return file_tsdb_v1_batch_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *AggregateStates) GetCounts() []int64 {
+	if x != nil {
+		return x.Counts
+	}
+	return nil
+}
+
+func (x *AggregateStates) GetValues() *ColumnValues {
+	if x != nil {
+		return x.Values
+	}
+	return nil
+}
+
+func (x *AggregateStates) GetCarries() []int64 {
+	if x != nil {
+		return x.Carries
+	}
+	return nil
+}
+
 // ColumnValues has the values of one column of a batch. The list for the column's type has one
 // entry for each row. For NULL, the entry has any value. The other lists are empty.
 type ColumnValues struct {
@@ -98,7 +172,7 @@ type ColumnValues struct {
 
 func (x *ColumnValues) Reset() {
 	*x = ColumnValues{}
-	mi := &file_tsdb_v1_batch_proto_msgTypes[1]
+	mi := &file_tsdb_v1_batch_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -110,7 +184,7 @@ func (x *ColumnValues) String() string {
 func (*ColumnValues) ProtoMessage() {}
 
 func (x *ColumnValues) ProtoReflect() protoreflect.Message {
-	mi := &file_tsdb_v1_batch_proto_msgTypes[1]
+	mi := &file_tsdb_v1_batch_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -123,7 +197,7 @@ func (x *ColumnValues) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnValues.ProtoReflect.Descriptor instead.
 func (*ColumnValues) Descriptor() ([]byte, []int) {
-	return file_tsdb_v1_batch_proto_rawDescGZIP(), []int{1}
+	return file_tsdb_v1_batch_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ColumnValues) GetName() string {
@@ -200,10 +274,17 @@ var File_tsdb_v1_batch_proto protoreflect.FileDescriptor
 
 const file_tsdb_v1_batch_proto_rawDesc = "" +
 	"\n" +
-	"\x13tsdb/v1/batch.proto\x12\atsdb.v1\x1a\x16metasrv/v1/table.proto\"X\n" +
+	"\x13tsdb/v1/batch.proto\x12\atsdb.v1\x1a\x16metasrv/v1/table.proto\"\x92\x01\n" +
 	"\bRowBatch\x12\x1b\n" +
 	"\trow_count\x18\x01 \x01(\rR\browCount\x12/\n" +
-	"\acolumns\x18\x02 \x03(\v2\x15.tsdb.v1.ColumnValuesR\acolumns\"\xa3\x02\n" +
+	"\acolumns\x18\x02 \x03(\v2\x15.tsdb.v1.ColumnValuesR\acolumns\x128\n" +
+	"\n" +
+	"aggregates\x18\x03 \x03(\v2\x18.tsdb.v1.AggregateStatesR\n" +
+	"aggregates\"r\n" +
+	"\x0fAggregateStates\x12\x16\n" +
+	"\x06counts\x18\x01 \x03(\x03R\x06counts\x12-\n" +
+	"\x06values\x18\x02 \x01(\v2\x15.tsdb.v1.ColumnValuesR\x06values\x12\x18\n" +
+	"\acarries\x18\x03 \x03(\x12R\acarries\"\xa3\x02\n" +
 	"\fColumnValues\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x14.metasrv.v1.DataTypeR\x04type\x12\x14\n" +
@@ -231,20 +312,23 @@ func file_tsdb_v1_batch_proto_rawDescGZIP() []byte {
 	return file_tsdb_v1_batch_proto_rawDescData
 }
 
-var file_tsdb_v1_batch_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_tsdb_v1_batch_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
 var file_tsdb_v1_batch_proto_goTypes = []any{
-	(*RowBatch)(nil),     // 0: tsdb.v1.RowBatch
-	(*ColumnValues)(nil), // 1: tsdb.v1.ColumnValues
-	(v1.DataType)(0),     // 2: metasrv.v1.DataType
+	(*RowBatch)(nil),        // 0: tsdb.v1.RowBatch
+	(*AggregateStates)(nil), // 1: tsdb.v1.AggregateStates
+	(*ColumnValues)(nil),    // 2: tsdb.v1.ColumnValues
+	(v1.DataType)(0),        // 3: metasrv.v1.DataType
 }
 var file_tsdb_v1_batch_proto_depIdxs = []int32{
-	1, // 0: tsdb.v1.RowBatch.columns:type_name -> tsdb.v1.ColumnValues
-	2, // 1: tsdb.v1.ColumnValues.type:type_name -> metasrv.v1.DataType
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	2, // 0: tsdb.v1.RowBatch.columns:type_name -> tsdb.v1.ColumnValues
+	1, // 1: tsdb.v1.RowBatch.aggregates:type_name -> tsdb.v1.AggregateStates
+	2, // 2: tsdb.v1.AggregateStates.values:type_name -> tsdb.v1.ColumnValues
+	3, // 3: tsdb.v1.ColumnValues.type:type_name -> metasrv.v1.DataType
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_tsdb_v1_batch_proto_init() }
@@ -258,7 +342,7 @@ func file_tsdb_v1_batch_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_tsdb_v1_batch_proto_rawDesc), len(file_tsdb_v1_batch_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   3,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

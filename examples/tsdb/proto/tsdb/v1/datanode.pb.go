@@ -1094,7 +1094,10 @@ type QueryRequest struct {
 	Filters []*Filter `protobuf:"bytes,3,rep,name=filters,proto3" json:"filters,omitempty"`
 	Order   []*Order  `protobuf:"bytes,4,rep,name=order,proto3" json:"order,omitempty"`
 	// Maximum number of rows. 0 means no limit.
-	Limit         uint64 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit uint64 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Reduces the rows that the other fields select. A datanode may return a group in several parts,
+	// and earlier releases return the rows unreduced. So the caller must reduce the result again.
+	Reduction     *Reduction `protobuf:"bytes,6,opt,name=reduction,proto3" json:"reduction,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1162,6 +1165,13 @@ func (x *QueryRequest) GetLimit() uint64 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *QueryRequest) GetReduction() *Reduction {
+	if x != nil {
+		return x.Reduction
+	}
+	return nil
 }
 
 type QueryResponse struct {
@@ -1591,7 +1601,7 @@ var File_tsdb_v1_datanode_proto protoreflect.FileDescriptor
 
 const file_tsdb_v1_datanode_proto_rawDesc = "" +
 	"\n" +
-	"\x16tsdb/v1/datanode.proto\x12\atsdb.v1\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\x1a\x13tsdb/v1/batch.proto\"\x8b\x01\n" +
+	"\x16tsdb/v1/datanode.proto\x12\atsdb.v1\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\x1a\x13tsdb/v1/batch.proto\x1a\x17tsdb/v1/reduction.proto\"\x8b\x01\n" +
 	"\x05Route\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
@@ -1662,13 +1672,14 @@ const file_tsdb_v1_datanode_proto_rawDesc = "" +
 	"\x06column\x18\x01 \x01(\tR\x06column\x12\x1e\n" +
 	"\n" +
 	"descending\x18\x02 \x01(\bR\n" +
-	"descending\"\xb5\x01\n" +
+	"descending\"\xe7\x01\n" +
 	"\fQueryRequest\x12$\n" +
 	"\x05route\x18\x01 \x01(\v2\x0e.tsdb.v1.RouteR\x05route\x12\x18\n" +
 	"\acolumns\x18\x02 \x03(\tR\acolumns\x12)\n" +
 	"\afilters\x18\x03 \x03(\v2\x0f.tsdb.v1.FilterR\afilters\x12$\n" +
 	"\x05order\x18\x04 \x03(\v2\x0e.tsdb.v1.OrderR\x05order\x12\x14\n" +
-	"\x05limit\x18\x05 \x01(\x04R\x05limit\"6\n" +
+	"\x05limit\x18\x05 \x01(\x04R\x05limit\x120\n" +
+	"\treduction\x18\x06 \x01(\v2\x12.tsdb.v1.ReductionR\treduction\"6\n" +
 	"\rQueryResponse\x12%\n" +
 	"\x04rows\x18\x01 \x01(\v2\x11.tsdb.v1.RowBatchR\x04rows\"b\n" +
 	"\x0eConfirmRequest\x12$\n" +
@@ -1773,6 +1784,7 @@ var file_tsdb_v1_datanode_proto_goTypes = []any{
 	(*v1.Table)(nil),             // 28: metasrv.v1.Table
 	(*RowBatch)(nil),             // 29: tsdb.v1.RowBatch
 	(*v1.Value)(nil),             // 30: metasrv.v1.Value
+	(*Reduction)(nil),            // 31: tsdb.v1.Reduction
 }
 var file_tsdb_v1_datanode_proto_depIdxs = []int32{
 	24, // 0: tsdb.v1.ReplicaPeer.peer:type_name -> metasrv.v1.Peer
@@ -1797,32 +1809,33 @@ var file_tsdb_v1_datanode_proto_depIdxs = []int32{
 	1,  // 19: tsdb.v1.QueryRequest.route:type_name -> tsdb.v1.Route
 	15, // 20: tsdb.v1.QueryRequest.filters:type_name -> tsdb.v1.Filter
 	16, // 21: tsdb.v1.QueryRequest.order:type_name -> tsdb.v1.Order
-	29, // 22: tsdb.v1.QueryResponse.rows:type_name -> tsdb.v1.RowBatch
-	1,  // 23: tsdb.v1.ConfirmRequest.route:type_name -> tsdb.v1.Route
-	23, // 24: tsdb.v1.StatusResponse.replicas:type_name -> tsdb.v1.ReplicaStatus
-	25, // 25: tsdb.v1.ReplicaStatus.role:type_name -> metasrv.v1.ReplicaRole
-	26, // 26: tsdb.v1.ReplicaStatus.table_name:type_name -> metasrv.v1.TableName
-	3,  // 27: tsdb.v1.Datanode.CreateRegion:input_type -> tsdb.v1.CreateRegionRequest
-	5,  // 28: tsdb.v1.Datanode.DropRegion:input_type -> tsdb.v1.DropRegionRequest
-	7,  // 29: tsdb.v1.Datanode.Write:input_type -> tsdb.v1.WriteRequest
-	11, // 30: tsdb.v1.Datanode.Replicate:input_type -> tsdb.v1.ReplicateRequest
-	13, // 31: tsdb.v1.Datanode.Install:input_type -> tsdb.v1.InstallRequest
-	17, // 32: tsdb.v1.Datanode.Query:input_type -> tsdb.v1.QueryRequest
-	19, // 33: tsdb.v1.Datanode.Confirm:input_type -> tsdb.v1.ConfirmRequest
-	21, // 34: tsdb.v1.Datanode.Status:input_type -> tsdb.v1.StatusRequest
-	4,  // 35: tsdb.v1.Datanode.CreateRegion:output_type -> tsdb.v1.CreateRegionResponse
-	6,  // 36: tsdb.v1.Datanode.DropRegion:output_type -> tsdb.v1.DropRegionResponse
-	8,  // 37: tsdb.v1.Datanode.Write:output_type -> tsdb.v1.WriteResponse
-	12, // 38: tsdb.v1.Datanode.Replicate:output_type -> tsdb.v1.ReplicateResponse
-	14, // 39: tsdb.v1.Datanode.Install:output_type -> tsdb.v1.InstallResponse
-	18, // 40: tsdb.v1.Datanode.Query:output_type -> tsdb.v1.QueryResponse
-	20, // 41: tsdb.v1.Datanode.Confirm:output_type -> tsdb.v1.ConfirmResponse
-	22, // 42: tsdb.v1.Datanode.Status:output_type -> tsdb.v1.StatusResponse
-	35, // [35:43] is the sub-list for method output_type
-	27, // [27:35] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	31, // 22: tsdb.v1.QueryRequest.reduction:type_name -> tsdb.v1.Reduction
+	29, // 23: tsdb.v1.QueryResponse.rows:type_name -> tsdb.v1.RowBatch
+	1,  // 24: tsdb.v1.ConfirmRequest.route:type_name -> tsdb.v1.Route
+	23, // 25: tsdb.v1.StatusResponse.replicas:type_name -> tsdb.v1.ReplicaStatus
+	25, // 26: tsdb.v1.ReplicaStatus.role:type_name -> metasrv.v1.ReplicaRole
+	26, // 27: tsdb.v1.ReplicaStatus.table_name:type_name -> metasrv.v1.TableName
+	3,  // 28: tsdb.v1.Datanode.CreateRegion:input_type -> tsdb.v1.CreateRegionRequest
+	5,  // 29: tsdb.v1.Datanode.DropRegion:input_type -> tsdb.v1.DropRegionRequest
+	7,  // 30: tsdb.v1.Datanode.Write:input_type -> tsdb.v1.WriteRequest
+	11, // 31: tsdb.v1.Datanode.Replicate:input_type -> tsdb.v1.ReplicateRequest
+	13, // 32: tsdb.v1.Datanode.Install:input_type -> tsdb.v1.InstallRequest
+	17, // 33: tsdb.v1.Datanode.Query:input_type -> tsdb.v1.QueryRequest
+	19, // 34: tsdb.v1.Datanode.Confirm:input_type -> tsdb.v1.ConfirmRequest
+	21, // 35: tsdb.v1.Datanode.Status:input_type -> tsdb.v1.StatusRequest
+	4,  // 36: tsdb.v1.Datanode.CreateRegion:output_type -> tsdb.v1.CreateRegionResponse
+	6,  // 37: tsdb.v1.Datanode.DropRegion:output_type -> tsdb.v1.DropRegionResponse
+	8,  // 38: tsdb.v1.Datanode.Write:output_type -> tsdb.v1.WriteResponse
+	12, // 39: tsdb.v1.Datanode.Replicate:output_type -> tsdb.v1.ReplicateResponse
+	14, // 40: tsdb.v1.Datanode.Install:output_type -> tsdb.v1.InstallResponse
+	18, // 41: tsdb.v1.Datanode.Query:output_type -> tsdb.v1.QueryResponse
+	20, // 42: tsdb.v1.Datanode.Confirm:output_type -> tsdb.v1.ConfirmResponse
+	22, // 43: tsdb.v1.Datanode.Status:output_type -> tsdb.v1.StatusResponse
+	36, // [36:44] is the sub-list for method output_type
+	28, // [28:36] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_tsdb_v1_datanode_proto_init() }
@@ -1831,6 +1844,7 @@ func file_tsdb_v1_datanode_proto_init() {
 		return
 	}
 	file_tsdb_v1_batch_proto_init()
+	file_tsdb_v1_reduction_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
