@@ -2,12 +2,9 @@ package cluster
 
 import (
 	"context"
-	"fmt"
-	"io"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/query"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router/partition"
 
@@ -23,73 +20,53 @@ import (
 // Rows are unordered. If a region fails mid-stream, the whole scan fails, so a result is never
 // silently partial.
 func (c *Cluster) Scan(ctx context.Context, t *Table, q Query) (RowIter, error) {
-	route, err := c.route(ctx, t)
+	route, tasks, err := c.PlanScan(ctx, t, q.Conditions)
 	if err != nil {
 		return nil, err
 	}
-	tasks, err := c.planRead(ctx, route, partitionConditions(q.Conditions))
-	if err != nil {
-		return nil, err
+	request := &tsdbpb.QueryRequest{Filters: toFilterProtos(q.Conditions)}
+	for _, c := range q.Columns {
+		request.Columns = append(request.Columns, c.GetName())
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	s := &scanIter{
-		c: c, table: t, query: q, filters: toFilterProtos(q.Conditions),
-		batches: make(chan *tsdbpb.RowBatch, 1), cancel: cancel, done: make(chan struct{}),
+	read := func(ctx context.Context, task client.ReadTask, emit func(*tsdbpb.RowBatch) error) error {
+		return c.readRegion(ctx, t, route, task, request, func(_ context.Context, resp *tsdbpb.QueryResponse) error {
+			if err := batch.CheckColumns(resp.GetRows(), q.Columns); err != nil {
+				return err
+			}
+			return emit(resp.GetRows())
+		})
 	}
-	go s.run(ctx, route, tasks)
-	return s, nil
+	return &scanIter{batches: query.Gather(ctx, tasks, c.cfg.ScanConcurrency, read)}, nil
 }
 
-// scanIter is the RowIter returned by Scan. Close stops its goroutines.
+// PlanScan returns the route of t, and a task for each region that can match conditions. The
+// endpoints of a task are in the order in which a scan would ask them.
+func (c *Cluster) PlanScan(ctx context.Context, t *Table, conditions []Condition) (*client.TableRoute, []client.ReadTask, error) {
+	route, err := c.route(ctx, t)
+	if err != nil {
+		return nil, nil, err
+	}
+	tasks, err := c.planRead(ctx, route, partitionConditions(conditions))
+	return route, tasks, err
+}
+
+// scanIter is the RowIter returned by Scan.
 type scanIter struct {
-	c       *Cluster
-	table   *Table
-	query   Query
-	filters []*tsdbpb.Filter
-
-	batches chan *tsdbpb.RowBatch
-	cancel  context.CancelFunc
-	done    chan struct{}
-	err     error // the error of run; valid after batches is closed
-
+	batches *query.Stream[*tsdbpb.RowBatch]
 	current *tsdbpb.RowBatch
 	next    int
 }
 
-func (s *scanIter) run(ctx context.Context, route *client.TableRoute, tasks []client.ReadTask) {
-	defer close(s.done)
-	defer close(s.batches)
-	request := &tsdbpb.QueryRequest{Filters: s.filters}
-	for _, c := range s.query.Columns {
-		request.Columns = append(request.Columns, c.GetName())
-	}
-	g, reading := errgroup.WithContext(ctx)
-	g.SetLimit(s.c.cfg.ScanConcurrency)
-	for _, task := range tasks {
-		if reading.Err() != nil {
-			break
-		}
-		g.Go(func() error { return s.c.readRegion(reading, s.table, route, task, request, s.deliver) })
-	}
-	s.err = g.Wait()
-	if s.err == nil {
-		s.err = context.Cause(ctx) // if ctx has ended, some regions were not read
-	}
-}
-
 // Next implements RowIter.
 func (s *scanIter) Next() ([]any, error) {
-	for s.current == nil || s.next >= int(s.current.GetRowCount()) {
-		b, ok := <-s.batches
-		if !ok {
-			if s.err != nil {
-				return nil, s.err
-			}
-			return nil, io.EOF
+	for s.next >= int(s.current.GetRowCount()) {
+		b, err := s.batches.Next()
+		if err != nil {
+			return nil, err
 		}
 		s.current, s.next = b, 0
 	}
-	row := make([]any, len(s.query.Columns))
+	row := make([]any, len(s.current.GetColumns()))
 	for j, c := range s.current.GetColumns() {
 		row[j] = fromBatchValue(c.GetType(), batch.Value(c, s.next))
 	}
@@ -98,43 +75,7 @@ func (s *scanIter) Next() ([]any, error) {
 }
 
 // Close implements RowIter.
-func (s *scanIter) Close() {
-	s.cancel()
-	<-s.done
-}
-
-// deliver hands the rows of resp to Next.
-func (s *scanIter) deliver(ctx context.Context, resp *tsdbpb.QueryResponse) error {
-	if err := s.checkBatch(resp.GetRows()); err != nil {
-		return err
-	}
-	select {
-	case s.batches <- resp.GetRows():
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
-// checkBatch verifies that b is well-formed and has exactly the requested columns.
-func (s *scanIter) checkBatch(b *tsdbpb.RowBatch) error {
-	if b.GetRowCount() == 0 {
-		return nil
-	}
-	if err := batch.CheckShape(b); err != nil {
-		return err
-	}
-	if got, want := len(b.GetColumns()), len(s.query.Columns); got != want {
-		return fmt.Errorf("the response has %d columns, %d were asked for", got, want)
-	}
-	for i, c := range s.query.Columns {
-		if got := b.GetColumns()[i]; got.GetName() != c.GetName() || got.GetType() != c.GetType() {
-			return fmt.Errorf("the response has column %s %s in place of %s %s",
-				got.GetName(), got.GetType(), c.GetName(), c.GetType())
-		}
-	}
-	return nil
-}
+func (s *scanIter) Close() { s.batches.Close() }
 
 var partitionOps = map[tsdbpb.Comparison]partition.Op{
 	tsdbpb.Comparison_COMPARISON_EQ:          partition.OpEqual,

@@ -47,8 +47,7 @@ type Insert struct {
 	Rows  [][]any
 }
 
-// Condition is a filter on one column. It may have false positives, so the caller must filter again
-// for an exact result.
+// Condition is a filter on the stored values of one column.
 type Condition struct {
 	Column     string
 	Comparison tsdbpb.Comparison

@@ -25,7 +25,6 @@ var rowexecBuilder = rowexec.DefaultBuilder
 const (
 	rejectUnsupportedRuleID analyzer.RuleId = 1000 + iota
 	mysqlCompatRuleID
-	pushDownFiltersRuleID
 	showPartitionsRuleID
 	disableSingleRowRuleID
 )
@@ -55,11 +54,10 @@ func New(l net.Listener, store Store, encryption Encryption, logger *slog.Logger
 	a := analyzer.NewBuilder(&databaseProvider{store}).
 		AddPreAnalyzeRule(rejectUnsupportedRuleID, rejectUnsupportedStatements).
 		AddPreAnalyzeRule(mysqlCompatRuleID, applyMySQLCompatRewrites).
-		AddPostAnalyzeRule(pushDownFiltersRuleID, pushDownFilters).
 		AddPostAnalyzeRule(showPartitionsRuleID, addPartitionsToShowCreate).
 		AddPostAnalyzeRule(disableSingleRowRuleID, disableSingleRowOptimization).
 		Build()
-	a.ExecBuilder = rowexec.NewOverrideBuilder(groupByBuilder{})
+	a.ExecBuilder = withPushdown(rowexec.NewOverrideBuilder(groupByBuilder{}), store)
 	e := gms.New(a, &gms.Config{VersionPostfix: "tsdb"})
 	e.Parser = parser{e.Parser}
 	a.Parser = e.Parser
@@ -105,6 +103,7 @@ var globalSettingsOnce sync.Once
 func applyGlobalSettings(logger *slog.Logger) {
 	globalSettingsOnce.Do(func() {
 		redirectEngineLogs(logger)
+		registerPushdownVariable()
 		if err := sql.SystemVariables.AssignValues(map[string]any{
 			"time_zone":        "+00:00",
 			"secure_file_priv": "/dev/null",

@@ -250,6 +250,8 @@ func holdsOne(v any, c cluster.Condition) bool {
 	switch c.Comparison {
 	case tsdbpb.Comparison_COMPARISON_EQ:
 		return o == 0
+	case tsdbpb.Comparison_COMPARISON_NE:
+		return o != 0
 	case tsdbpb.Comparison_COMPARISON_LT:
 		return o < 0
 	case tsdbpb.Comparison_COMPARISON_LE:
@@ -265,10 +267,7 @@ func holdsOne(v any, c cluster.Condition) bool {
 func compareStored(a, b any) int {
 	switch a := a.(type) {
 	case bool:
-		if a == b.(bool) {
-			return 0
-		}
-		return 1
+		return cmp.Compare(column.ToPartitionValue(a).Int64(), column.ToPartitionValue(b).Int64())
 	case int64:
 		return cmp.Compare(a, b.(int64))
 	case uint64:

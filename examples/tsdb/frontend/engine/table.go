@@ -3,7 +3,6 @@ package engine
 import (
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/dolthub/go-mysql-server/sql"
 
@@ -16,17 +15,15 @@ import (
 // optionComment is the schema option that stores the table's COMMENT.
 const optionComment = "comment"
 
-// table adapts a cluster.Table to sql.Table. It carries one query's projection and pushed-down
-// conditions.
+// table adapts a cluster.Table to sql.Table. It carries one query's projection.
 type table struct {
 	store Store
 	t     *cluster.Table
 	// columns and schema both describe the projected columns, in metasrv's and go-mysql-server's
 	// types respectively.
-	columns    []*metasrvpb.Column
-	schema     sql.Schema
-	projected  bool
-	conditions []cluster.Condition
+	columns   []*metasrvpb.Column
+	schema    sql.Schema
+	projected bool
 }
 
 var (
@@ -115,13 +112,6 @@ func (t *table) Projections() []string {
 	return names
 }
 
-// withConditions returns a copy of t whose scans are filtered by conditions.
-func (t *table) withConditions(conditions []cluster.Condition) *table {
-	p := *t
-	p.conditions = conditions
-	return &p
-}
-
 // singlePartition presents the whole table as one sql.Partition, because Store.Scan already reads
 // the regions in parallel.
 type singlePartition struct{}
@@ -136,7 +126,15 @@ func (t *table) Partitions(*sql.Context) (sql.PartitionIter, error) {
 
 // PartitionRows implements sql.Table.
 func (t *table) PartitionRows(ctx *sql.Context, _ sql.Partition) (sql.RowIter, error) {
-	rows, err := t.store.Scan(ctx, t.t, cluster.Query{Columns: t.columns, Conditions: t.conditions})
+	return t.Scan(ctx, nil)
+}
+
+// Definition implements pushdown.Table.
+func (t *table) Definition() *cluster.Table { return t.t }
+
+// Scan implements pushdown.Table.
+func (t *table) Scan(ctx *sql.Context, conditions []cluster.Condition) (sql.RowIter, error) {
+	rows, err := t.store.Scan(ctx, t.t, cluster.Query{Columns: t.columns, Conditions: conditions})
 	if err != nil {
 		return nil, toMySQLError(err)
 	}
@@ -171,18 +169,4 @@ func (i *rowIter) Next(*sql.Context) (sql.Row, error) {
 func (i *rowIter) Close(*sql.Context) error {
 	i.rows.Close()
 	return nil
-}
-
-// column returns the definition and the MySQL type of the named column.
-func (t *table) column(name string) (*metasrvpb.Column, sql.Type, bool) {
-	c, i := t.t.Column(name)
-	if i < 0 {
-		return nil, nil, false
-	}
-	for _, s := range t.schema {
-		if strings.EqualFold(s.Name, name) {
-			return c, s.Type, true
-		}
-	}
-	return c, column.ToSQL(c), true
 }

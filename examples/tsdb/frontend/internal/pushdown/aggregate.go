@@ -1,0 +1,139 @@
+package pushdown
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/dolthub/go-mysql-server/sql"
+	"github.com/dolthub/go-mysql-server/sql/expression"
+	"github.com/dolthub/go-mysql-server/sql/plan"
+	"github.com/dolthub/go-mysql-server/sql/types"
+	"github.com/shopspring/decimal"
+
+	"github.com/metasrv/metasrv/client/query"
+)
+
+// aggregateFuncs has the partial aggregate for each SQL function that has one.
+var aggregateFuncs = map[string]query.Func{
+	"count": query.Count, "sum": query.Sum, "avg": query.Sum, "min": query.Min, "max": query.Max,
+}
+
+// pushGroupBy lets the table return one row for each partial group. The engine evaluates the
+// filters and keys on that row, and merges the states that come with it.
+func (p planner) pushGroupBy(n *plan.GroupBy) (sql.Node, error) {
+	r := trace(n)
+	if r == nil || r.input.projected { // a projection would drop the states
+		return nil, nil
+	}
+	var q query.Query
+	keys, selected := r.groupBy, slices.Clone(n.SelectedExprs)
+	for i, e := range r.computed {
+		original, isAggregate := selected[i].(sql.Aggregation)
+		if partial, ok := p.partialOf(e); ok && isAggregate {
+			if !slices.Contains(q.Aggregates, partial) {
+				q.Aggregates = append(q.Aggregates, partial)
+			}
+			selected[i] = &mergedAggregate{Aggregation: original, index: slices.Index(q.Aggregates, partial)}
+		} else if args, ok := distinctArguments(e); ok && isAggregate {
+			keys = append(keys, args...)
+		} else if !isPure(e) {
+			return nil, nil
+		}
+	}
+	for _, c := range columnsOf(slices.Concat(keys, r.computed, r.input.filters)...) {
+		q.Columns = append(q.Columns, c.Name())
+	}
+	return p.withReduction(plan.NewGroupBy(selected, n.GroupByExprs, n.Child), r.input, keys, q)
+}
+
+// pushDistinct lets the table return one row for each distinct result.
+func (p planner) pushDistinct(n *plan.Distinct) (sql.Node, error) {
+	r := trace(n.Child)
+	if !r.isPlain() {
+		return nil, nil
+	}
+	return p.withReduction(n, r, r.fields, query.Query{Columns: columnNames(r.table)})
+}
+
+// partialOf returns the partial aggregate for e, if e is a known aggregate of a column or COUNT(*).
+func (p planner) partialOf(e sql.Expression) (query.Aggregate, bool) {
+	name, args, _ := asCall(e)
+	f, ok := aggregateFuncs[name]
+	if !ok || len(args) != 1 || isDistinct(e) {
+		return query.Aggregate{}, false
+	}
+	if c, ok := args[0].(*columnRef); ok {
+		// The result is rounded when it is decoded, so only the terms of a sum need rounding.
+		t := query.Term{Column: c.Name(), Float32: f == query.Sum && c.term().Float32}
+		return query.Aggregate{Func: f, Term: t}, f != query.Sum || types.IsNumber(c.Type())
+	}
+	_, star := args[0].(*expression.Star)
+	return query.Aggregate{Func: f}, f == query.Count && (star || p.constant(args[0]) != nil)
+}
+
+// isDistinct reports whether e is an aggregate with DISTINCT. The engine has no interface for that.
+func isDistinct(e sql.Expression) bool {
+	name, args, _ := strings.Cut(strings.ToLower(e.String()), "(")
+	return name == "countdistinct" || strings.HasPrefix(args, "distinct ")
+}
+
+// distinctArguments returns the arguments of COUNT(DISTINCT …), which needs only one row for each
+// of their values.
+func distinctArguments(e sql.Expression) ([]sql.Expression, bool) {
+	return e.Children(), strings.HasPrefix(strings.ToLower(e.String()), "countdistinct(")
+}
+
+// mergedAggregate computes an aggregate from partial states, which are the last value of each row.
+type mergedAggregate struct {
+	sql.Aggregation
+	index int
+}
+
+// NewBuffer implements sql.Aggregation.
+func (a *mergedAggregate) NewBuffer() (sql.AggregationBuffer, error) {
+	name, args, _ := asCall(a.Aggregation)
+	return &mergeBuffer{function: aggregateFuncs[name], average: name == "avg", argument: args[0], index: a.index}, nil
+}
+
+// WithChildren implements sql.Expression.
+func (a *mergedAggregate) WithChildren(children ...sql.Expression) (sql.Expression, error) {
+	e, err := a.Aggregation.WithChildren(children...)
+	if err != nil {
+		return nil, err
+	}
+	return &mergedAggregate{Aggregation: e.(sql.Aggregation), index: a.index}, nil
+}
+
+type mergeBuffer struct {
+	function query.Func
+	average  bool
+	argument sql.Expression
+	index    int
+	state    query.State
+}
+
+// Update implements sql.AggregationBuffer.
+func (b *mergeBuffer) Update(_ *sql.Context, row sql.Row) error {
+	b.state.Merge(b.function, row[len(row)-1].([]query.State)[b.index])
+	return nil
+}
+
+// Eval implements sql.AggregationBuffer.
+func (b *mergeBuffer) Eval(*sql.Context) (any, error) {
+	switch {
+	case b.function == query.Count:
+		return b.state.Count, nil
+	case b.state.Count == 0:
+		return nil, nil
+	case b.function != query.Sum:
+		return decode(b.argument.Type(), b.state.Value)
+	case b.average:
+		return b.state.Average(), nil
+	case types.IsFloat(b.argument.Type()):
+		return b.state.Value.Float64(), nil
+	}
+	return decimal.NewFromBigInt(b.state.IntegerSum(), 0), nil
+}
+
+// Dispose implements sql.Disposable.
+func (*mergeBuffer) Dispose() {}

@@ -1,0 +1,229 @@
+package pushdown
+
+import (
+	"reflect"
+	"slices"
+
+	"github.com/dolthub/go-mysql-server/sql"
+	"github.com/dolthub/go-mysql-server/sql/expression"
+	"github.com/dolthub/go-mysql-server/sql/plan"
+	"github.com/dolthub/go-mysql-server/sql/transform"
+
+	"github.com/metasrv/metasrv/client/query"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
+)
+
+// pushLatestJoin handles the join of a table with its own "SELECT series, MAX(ts) GROUP BY series".
+func (p planner) pushLatestJoin(n *plan.JoinNode) (sql.Node, error) {
+	if p.rightOfJoin || n.Filter == nil || !n.Op.IsInner() && !n.Op.IsSemi() && n.Op != plan.JoinTypeHash {
+		return nil, nil
+	}
+	sides := []*relation{traceJoinSide(n.Left()), traceJoinSide(n.Right())}
+	if sides[0] == nil || sides[1] == nil {
+		return nil, nil
+	}
+	joined := relation{fields: slices.Concat(sides[0].fields, sides[1].fields)}
+	rows, groups := sides[0], sides[1]
+	if rows.grouped {
+		rows, groups = groups, rows
+	}
+	shared := p.planLatest(rows, groups, expression.SplitConjunction(joined.resolve(n.Filter)))
+	if shared == nil {
+		return nil, nil
+	}
+	left, err := withScan(n.Left(), shared.as(sides[0].table))
+	if err != nil {
+		return nil, err
+	}
+	right, err := withScan(n.Right(), shared.as(sides[1].table))
+	if err != nil {
+		return nil, err
+	}
+	return n.WithChildren(left, right)
+}
+
+// traceJoinSide is trace, but skips the nodes with which a join caches or deduplicates a side.
+func traceJoinSide(n sql.Node) *relation {
+	switch n.(type) {
+	case *plan.HashLookup, *plan.CachedResults, *plan.Distinct, *plan.OrderedDistinct:
+		return traceJoinSide(n.Children()[0])
+	}
+	return trace(n)
+}
+
+// pushLatestSubquery handles "(series, ts) IN (SELECT series, MAX(ts) …)", and a comparison of ts
+// with the MAX(ts) of a subquery, which may be correlated by the series.
+func (p planner) pushLatestSubquery(n *plan.Filter) (sql.Node, error) {
+	rows := trace(n)
+	if !rows.isPlain() {
+		return nil, nil
+	}
+	for _, f := range expression.SplitConjunction(n.Expression) {
+		left, subquery := asSubqueryMatch(f)
+		if subquery == nil {
+			continue
+		}
+		groups := rows.traceSubquery(subquery)
+		if groups == nil {
+			continue
+		}
+		match := expression.NewEquals(rows.resolve(left), expression.NewTuple(groups.fields...))
+		if shared := p.planLatest(rows, groups, []sql.Expression{match}); shared != nil {
+			filter, err := withSubqueryScan(n.Expression, subquery, shared.as(groups.table))
+			if err != nil {
+				return nil, err
+			}
+			return withScan(plan.NewFilter(filter, n.Child), shared.as(rows.table))
+		}
+	}
+	return nil, nil
+}
+
+// asSubqueryMatch returns the sides of "left = (SELECT …)" or "left IN (SELECT …)", or nil.
+func asSubqueryMatch(e sql.Expression) (left sql.Expression, subquery *plan.Subquery) {
+	switch e.(type) {
+	case *expression.Equals, *plan.InSubquery:
+		subquery, _ = e.Children()[1].(*plan.Subquery)
+		return e.Children()[0], subquery
+	}
+	return nil, nil
+}
+
+// withSubqueryScan returns e with s in place of the table of subquery.
+func withSubqueryScan(e sql.Expression, subquery *plan.Subquery, s *scan) (sql.Expression, error) {
+	e, _, err := transform.Expr(e, func(e sql.Expression) (sql.Expression, transform.TreeIdentity, error) {
+		if e != subquery {
+			return e, transform.SameTree, nil
+		}
+		n, err := withScan(subquery.Query, s)
+		return subquery.WithQuery(n), transform.NewTree, err
+	})
+	return e, err
+}
+
+// planLatest returns a scan of the rows with the extreme value of each series, if only such rows
+// pass the conditions in match. One read serves both rows and groups. With two reads, a write
+// between them would make its series vanish from the result.
+func (p planner) planLatest(rows, groups *relation, match []sql.Expression) *scan {
+	if !rows.isPlain() || !groups.grouped || rows.table.Definition().ID != groups.table.Definition().ID {
+		return nil
+	}
+	series, filters, ok := matchedSeries(rows, groups, match)
+	if !ok {
+		return nil
+	}
+	order, ok := matchedExtreme(rows, groups, match, series)
+	if !ok {
+		return nil
+	}
+	conditions, ok := p.sharedConditions(rows.filters, filters, series, order.Column)
+	if !ok {
+		return nil
+	}
+	columns := slices.Concat(columnNames(rows.table), columnNames(groups.table))
+	slices.Sort(columns)
+	q := &query.Query{Columns: slices.Compact(columns), GroupBy: series, OrderBy: []query.SortKey{order}, WithTies: true}
+	return &scan{builder: p.Builder, conditions: conditions, reduction: q, shared: &sharedRows{}}
+}
+
+// matchedSeries returns the columns that define the groups, by GROUP BY or by correlation, and the
+// other filters of the groups' input. It returns false unless rows are matched by all the columns.
+func matchedSeries(rows, groups *relation, match []sql.Expression) (series []query.Term, filters []sql.Expression, ok bool) {
+	for _, key := range groups.groupBy {
+		c, ok := key.(*columnRef)
+		if !ok || c.owner != groups.input || !equates(match, rows, c.Name(), c) {
+			return nil, nil, false
+		}
+		series = append(series, c.term())
+	}
+	for _, f := range groups.input.filters {
+		columns := columnsOf(f)
+		own := slices.IndexFunc(columns, func(c *columnRef) bool { return c.owner == groups.input })
+		switch {
+		case !slices.ContainsFunc(columns, func(c *columnRef) bool { return c.owner == rows }):
+			filters = append(filters, f)
+		case len(columns) == 2 && own >= 0 && equates([]sql.Expression{f}, rows, columns[own].Name(), columns[own]):
+			series = append(series, columns[own].term())
+		default:
+			return nil, nil, false
+		}
+	}
+	return series, filters, true
+}
+
+// matchedExtreme returns the order whose first rows have the MAX or MIN that rows are matched with.
+// It returns false if the groups compute anything else.
+func matchedExtreme(rows, groups *relation, match []sql.Expression, series []query.Term) (order query.SortKey, found bool) {
+	for _, e := range groups.computed {
+		if dependsOnlyOn(e, series) {
+			continue
+		}
+		name, args, _ := asCall(e)
+		if found || name != "max" && name != "min" {
+			return order, false
+		}
+		c, ok := args[0].(*columnRef)
+		// NULL sorts first, but MIN ignores it.
+		if !ok || c.owner != groups.input || name == "min" && c.IsNullable() || !equates(match, rows, c.Name(), e) {
+			return order, false
+		}
+		order, found = query.SortKey{Term: c.term(), Descending: name == "max"}, true
+	}
+	return order, found
+}
+
+// sharedConditions returns the conditions of a scan that serves two sides with these filters.
+func (p planner) sharedConditions(ofRows, ofGroups []sql.Expression, series []query.Term, extreme string) ([]cluster.Condition, bool) {
+	// A filter on the series drops whole groups, so it may come from either side, or be left out.
+	splitsSeries := func(e sql.Expression) bool { return !dependsOnlyOn(e, series) }
+	conditions, residual := p.splitFilters(slices.Concat(ofGroups, slices.DeleteFunc(slices.Clone(ofRows), splitsSeries)))
+	if slices.ContainsFunc(residual, splitsSeries) {
+		return nil, false
+	}
+	// A row that fails a condition on another column may still tie with the extreme.
+	required, _ := p.splitFilters(ofRows)
+	for _, c := range conditions {
+		same := func(other cluster.Condition) bool { return reflect.DeepEqual(c, other) }
+		if c.Column != extreme && !hasColumn(series, c.Column) && !slices.ContainsFunc(required, same) {
+			return nil, false
+		}
+	}
+	return conditions, true
+}
+
+// equates reports whether one of conditions requires the named column of rows to equal e.
+func equates(conditions []sql.Expression, rows *relation, name string, e sql.Expression) bool {
+	isPair := func(a, b sql.Expression) bool {
+		c, ok := a.(*columnRef)
+		return ok && c.owner == rows && c.Name() == name && b == e
+	}
+	for _, c := range conditions {
+		left, op, right, _ := asComparison(c)
+		if op != eq {
+			continue
+		}
+		a, b := elements(left), elements(right)
+		for i := range min(len(a), len(b)) {
+			if isPair(a[i], b[i]) || isPair(b[i], a[i]) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func elements(e sql.Expression) []sql.Expression {
+	if tuple, ok := e.(expression.Tuple); ok {
+		return tuple
+	}
+	return []sql.Expression{e}
+}
+
+func dependsOnlyOn(e sql.Expression, terms []query.Term) bool {
+	return isPure(e) && !slices.ContainsFunc(columnsOf(e), func(c *columnRef) bool { return !hasColumn(terms, c.Name()) })
+}
+
+func hasColumn(terms []query.Term, name string) bool {
+	return slices.ContainsFunc(terms, func(t query.Term) bool { return t.Column == name })
+}
