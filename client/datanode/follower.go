@@ -96,10 +96,11 @@ func startFollower(l *leadership, id uint64) *Follower {
 	return f
 }
 
-// configure applies the follower's part of a configuration. l.mu is held.
-func (f *Follower) configure(config *metasrvpb.ReplicaConfig) {
+// configure applies the follower's part of a configuration. With endJoin, writes wait for the
+// follower only if config has it in sync. l.mu is held.
+func (f *Follower) configure(config *metasrvpb.ReplicaConfig, endJoin bool) {
 	was := f.required()
-	f.config, f.joining = config, f.joining && f.l.pendingChange != nil
+	f.config, f.joining = config, f.joining && !endJoin
 	if was && !f.required() { // it must show again that it keeps up
 		f.matchKnown, f.stableFor = false, 0
 	}

@@ -117,7 +117,7 @@ func (l *leadership) configAfter(result *metasrvpb.InSyncResult) *metasrvpb.Regi
 	case result.GetConfVersion() == asked.GetConfVersion(), beingCreated:
 		l.pendingChange = nil
 		for _, f := range l.followers {
-			f.configure(f.config)
+			f.configure(f.config, true)
 			f.stableFor = -maxBackoff // wait before the next attempt
 		}
 		l.notify()

@@ -125,3 +125,40 @@ func TestFollowerJoinsABusyRegion(t *testing.T) {
 		w.wantAsked(0, "[[1 2]]")
 	})
 }
+
+// The follower is one write behind at each check, and the leader is promoted again before each
+// write.
+func TestRepeatedInstructionDoesNotCancelAJoin(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.latency = 60 * time.Millisecond
+		config := configWith(2, 1, &metasrvpb.ReplicaConfig{ReplicaId: 2})
+		time.Sleep(monitorInterval - w.latency/2)
+		for range 20 {
+			w.promote(config)
+			w.want("write", w.write(), nil)
+			time.Sleep(monitorInterval / 2)
+		}
+		w.wantAsked(0, "[[1 2]]")
+	})
+}
+
+func TestWritesDoNotWaitAfterAFailedJoin(t *testing.T) {
+	follower := &metasrvpb.ReplicaConfig{ReplicaId: 2}
+	for name, fail := range map[string]func(*world){
+		"a newer configuration": func(w *world) { w.promote(configWith(2, 2, follower)) },
+		"a refusal": func(w *world) {
+			w.m.HandleInSyncResult(&metasrvpb.InSyncResult{RegionId: testRegion, ReplicaId: 1, LeaderEpoch: 2, ConfVersion: 1})
+		},
+	} {
+		simulate(t, func(w *world) {
+			w.promote(configWith(2, 1, follower))
+			w.wantAsked(time.Second+time.Millisecond, "[[1 2]]")
+			w.locked(func() { w.follower = away })
+			fail(w)
+			began := time.Now()
+			if w.want(name, w.write(), nil); time.Since(began) > 0 {
+				w.t.Errorf("a write after %s waits for the follower", name)
+			}
+		})
+	}
+}

@@ -58,8 +58,10 @@ func (l *leadership) applyConfig(c *metasrvpb.RegionConfig) {
 	if c.GetConfVersion() < l.config.GetConfVersion() {
 		return
 	}
+	// A repeated configuration must not end a join, or a busy region might never complete one.
+	newer := c.GetConfVersion() > l.config.GetConfVersion()
 	l.config = c
-	if c.GetConfVersion() > l.pendingChange.GetConfVersion() {
+	if newer {
 		l.pendingChange = nil // metasrv has applied the change, or never will
 	}
 	for id, f := range l.followers {
@@ -73,7 +75,7 @@ func (l *leadership) applyConfig(c *metasrvpb.RegionConfig) {
 			if l.followers[id] == nil {
 				l.followers[id] = startFollower(l, id)
 			}
-			l.followers[id].configure(r)
+			l.followers[id].configure(r, newer)
 		}
 	}
 	l.notify()
