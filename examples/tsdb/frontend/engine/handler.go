@@ -68,6 +68,18 @@ func (h *handler) checkTLS(c *mysql.Conn) error {
 	return nil
 }
 
+// NewConnection implements mysql.Handler.
+func (h *handler) NewConnection(c *mysql.Conn) {
+	c.StatusFlags = initialStatusFlags()
+	h.Handler.NewConnection(c)
+}
+
+// ComResetConnection implements mysql.Handler.
+func (h *handler) ComResetConnection(c *mysql.Conn) error {
+	c.StatusFlags = initialStatusFlags()
+	return h.Handler.ComResetConnection(c)
+}
+
 // ComInitDB implements mysql.Handler.
 func (h *handler) ComInitDB(c *mysql.Conn, schema string) error {
 	if err := h.checkTLS(c); err != nil {

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/dolthub/go-mysql-server/sql"
@@ -59,8 +60,11 @@ func (in *inserter) StatementComplete(ctx *sql.Context) error {
 	if len(in.rows) == 0 {
 		return nil
 	}
-	markSessionWritten(ctx)
-	return toMySQLError(in.table.store.Write(ctx, cluster.Insert{Table: in.table.t, Rows: in.rows}))
+	err := in.table.store.Write(ctx, cluster.Insert{Table: in.table.t, Rows: in.rows})
+	if _, nothingStored := errors.AsType[*cluster.OverloadedError](err); !nothingStored {
+		markSessionWritten(ctx)
+	}
+	return toMySQLError(err)
 }
 
 func (in *inserter) reset() {

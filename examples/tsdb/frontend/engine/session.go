@@ -13,7 +13,7 @@ import (
 // if it would have to undo a write.
 type session struct {
 	*sql.BaseSession
-	// wroteSinceCommit means that statements have written rows since the last COMMIT.
+	// wroteSinceCommit means that rows were written with autocommit off since the last COMMIT.
 	wroteSinceCommit bool
 }
 
@@ -24,9 +24,21 @@ func newSession(_ context.Context, conn *mysql.Conn, addr string) (sql.Session, 
 	return &session{BaseSession: sql.NewBaseSessionWithClientServer(addr, client, conn.ConnectionID)}, nil
 }
 
+// initialStatusFlags returns the status of a new session. Clients such as PyMySQL send SET
+// autocommit only if the status differs from their own setting.
+func initialStatusFlags() uint16 {
+	if _, autocommit, _ := sql.SystemVariables.GetGlobal(sql.AutoCommitSessionVar); autocommit == int8(0) {
+		return 0
+	}
+	return mysql.ServerStatusAutocommit
+}
+
 // markSessionWritten records in the session that rows were written, so that a later ROLLBACK can
 // report that it can't undo them.
 func markSessionWritten(ctx *sql.Context) {
+	if autocommit, err := plan.IsSessionAutocommit(ctx); err == nil && autocommit {
+		return
+	}
 	if s, ok := ctx.Session.(*session); ok {
 		s.wroteSinceCommit = true
 	}
@@ -53,14 +65,13 @@ func (s *session) CommitTransaction(*sql.Context, sql.Transaction) error {
 	return nil
 }
 
-// Rollback implements sql.TransactionSession. With autocommit, there is nothing to undo.
-func (s *session) Rollback(ctx *sql.Context, _ sql.Transaction) error {
-	written := s.wroteSinceCommit
-	s.wroteSinceCommit = false
-	autocommit, err := plan.IsSessionAutocommit(ctx)
-	if err != nil || autocommit || !written {
-		return err
+// Rollback implements sql.TransactionSession. It reports each write only once, so that a pool can
+// reuse the connection.
+func (s *session) Rollback(*sql.Context, sql.Transaction) error {
+	if !s.wroteSinceCommit {
+		return nil
 	}
+	s.wroteSinceCommit = false
 	return notSupported("ROLLBACK can't take back what was written: each statement is acknowledged by itself, also with autocommit=0")
 }
 
