@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -159,9 +158,6 @@ type frontend struct {
 	heartbeatTask *client.HeartbeatTask
 }
 
-// healthPath is the HTTP path for health checks.
-const healthPath = "/health"
-
 // listen opens a TCP listener on addr. flag is the name of the command-line flag, for error
 // messages.
 func listen(ctx context.Context, flag, addr string) (net.Listener, error) {
@@ -193,9 +189,7 @@ func newHTTPHandler(tables *cluster.Cluster, c Config) http.Handler {
 	influx.New(tables, influx.Config{
 		DefaultSchema: metasrv.DefaultSchema, Partitions: c.AutoPartitions, Logger: c.Logger,
 	}).Register(mux)
-	mux.HandleFunc("GET "+healthPath, func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = io.WriteString(w, "ok\n") // if the client has gone, the error doesn't matter
-	})
+	mux.HandleFunc("GET "+healthPath, serveHealth)
 	return mux
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/dolthub/go-mysql-server/sql"
+	"github.com/dolthub/go-mysql-server/sql/types"
 	"github.com/dolthub/vitess/go/sqltypes"
 	"github.com/influxdata/line-protocol/v2/lineprotocol"
 
@@ -168,6 +169,9 @@ func convertText(
 		return nil, mismatch()
 	}
 	converted, _, err := t.Convert(ctx, text)
+	if types.ErrLengthBeyondLimit.Is(err) {
+		return nil, fmt.Errorf("the text that begins with %.40q has %d bytes, and is too long for a column of type %s", text, len(text), t)
+	}
 	if err != nil {
 		return nil, err
 	}
