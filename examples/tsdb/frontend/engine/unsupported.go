@@ -27,6 +27,12 @@ func unsupportedReason(stmt ast.Statement) string {
 	switch s := stmt.(type) {
 	case *ast.Begin, *ast.Savepoint, *ast.RollbackSavepoint, *ast.ReleaseSavepoint:
 		return "transactions are not supported: each statement is acknowledged by itself"
+	case *ast.LockTables:
+		for _, t := range s.Tables {
+			if t.Lock == ast.LockRead {
+				return lockTablesRefusal
+			}
+		}
 	case *ast.Update:
 		return "UPDATE is not supported: INSERT a row with the same primary key to replace it"
 	case *ast.Delete:
@@ -49,11 +55,14 @@ func unsupportedReason(stmt ast.Statement) string {
 }
 
 // rejectUnsupportedStatements is the analyzer rule that returns an error for unsupported
-// statements. Otherwise the engine would carry out some of them partially.
+// statements. Otherwise the engine would carry out some of them partially. It also skips hints.
 func rejectUnsupportedStatements(
 	ctx *sql.Context, _ *analyzer.Analyzer, n sql.Node, _ *plan.Scope, _ analyzer.RuleSelector, _ *sql.QueryFlags,
 ) (sql.Node, transform.TreeIdentity, error) {
-	var err error
+	skip, err := skipHint(ctx, n)
+	if skip {
+		return plan.NothingImpl, transform.NewTree, nil
+	}
 	transform.Inspect(n, func(n sql.Node) bool {
 		if err == nil {
 			err = checkNodeSupported(ctx, n)
@@ -80,13 +89,13 @@ func checkNodeSupported(ctx *sql.Context, n sql.Node) error {
 	case *plan.LoadData:
 		return notSupported("LOAD DATA is not supported")
 	case *plan.LockTables:
-		return notSupported("LOCK TABLES is not supported")
+		return notSupported(lockTablesRefusal)
 	case *plan.RenameTable, *plan.AddColumn, *plan.DropColumn, *plan.RenameColumn, *plan.ModifyColumn,
-		*plan.AlterTableCollation, *plan.AlterIndex, *plan.AlterPK, *plan.CreateCheck, *plan.DropCheck,
+		*plan.AlterTableCollation, *plan.AlterPK, *plan.CreateCheck, *plan.DropCheck,
 		*plan.DropConstraint, *plan.CreateForeignKey, *plan.DropForeignKey, *plan.AlterAutoIncrement,
 		*plan.AlterDefaultSet, *plan.AlterDefaultDrop:
 		return notSupported("ALTER TABLE is not supported")
-	case *plan.CreateIndex, *plan.DropIndex:
+	case *plan.AlterIndex, *plan.CreateIndex, *plan.DropIndex:
 		return notSupported("secondary indexes are not supported")
 	case *plan.CreateView, *plan.CreateTrigger, *plan.CreateProcedure, *plan.CreateEvent:
 		return notSupported("views, triggers, procedures and events are not supported")
