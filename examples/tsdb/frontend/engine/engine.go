@@ -58,6 +58,7 @@ func New(l net.Listener, store Store, encryption Encryption, logger *slog.Logger
 		AddPostAnalyzeRule(disableSingleRowRuleID, disableSingleRowOptimization).
 		Build()
 	a.ExecBuilder = withPushdown(rowexec.NewOverrideBuilder(groupByBuilder{}), store)
+	a.Catalog.InfoSchema = informationSchema{a.Catalog.InfoSchema, store}
 	e := gms.New(a, &gms.Config{VersionPostfix: "tsdb"})
 	e.Parser = parser{e.Parser}
 	a.Parser = e.Parser

@@ -53,6 +53,7 @@ func (p parser) ParseOneWithOptions(
 func finishParse(query string, stmt ast.Statement, err error) (ast.Statement, error) {
 	switch {
 	case err == nil:
+		stmt = rewriteShowKeys(stmt)
 		err = checkAndRewriteStatement(stmt)
 	case bareMaxvaluePattern.MatchString(query):
 		err = fmt.Errorf("%w: write VALUES LESS THAN (MAXVALUE)", err)

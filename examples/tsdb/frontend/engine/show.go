@@ -141,48 +141,69 @@ func (i *showCreateIter) Next(ctx *sql.Context) (sql.Row, error) {
 	return row, nil
 }
 
-// formatPartitionClause returns the PARTITION BY clause of a table.
-func formatPartitionClause(t *cluster.Table, rule *metasrvpb.PartitionRule) string {
-	switch r := rule.GetRule().(type) {
-	case *metasrvpb.PartitionRule_Hash:
-		kind := "HASH"
-		if len(r.Hash.GetColumns()) > 1 || t.Schema.GetOptions()[optionPartitionKind] == "key" {
-			kind = "KEY"
-		}
-		return fmt.Sprintf("PARTITION BY %s (%s)\nPARTITIONS %d", kind, quoteIdentifiers(r.Hash.GetColumns()),
-			r.Hash.GetPartitions())
-	case *metasrvpb.PartitionRule_Range:
-		return fmt.Sprintf("PARTITION BY RANGE COLUMNS(%s)\n(%s)", quoteIdentifiers(r.Range.GetColumns()),
-			strings.Join(formatRangePartitions(t, r.Range), ",\n "))
-	}
-	return "/* PARTITION BY of another kind */"
+// partitionLayout is a partition rule in the terms of SQL. It is zero for a table without a rule.
+type partitionLayout struct {
+	method         string
+	columns, names []string
+	// bounds has the comma-separated values of each upper bound of a range rule.
+	bounds []string
 }
 
-func formatRangePartitions(t *cluster.Table, r *metasrvpb.RangeRule) []string {
-	names := partitionNames(t.Schema.GetOptions())
-	texts := make([]string, len(r.GetBounds()))
-	for i, b := range r.GetBounds() {
-		name := fmt.Sprintf("p%d", i)
-		if len(names) == len(texts) {
-			name = names[i]
+func newPartitionLayout(t *cluster.Table, rule *metasrvpb.PartitionRule) partitionLayout {
+	var l partitionLayout
+	var count int
+	switch r := rule.GetRule().(type) {
+	case *metasrvpb.PartitionRule_Hash:
+		l.method, l.columns, count = "HASH", r.Hash.GetColumns(), int(r.Hash.GetPartitions())
+		if len(l.columns) > 1 || t.Schema.GetOptions()[optionPartitionKind] == "key" {
+			l.method = "KEY"
 		}
-		values := make([]string, len(b.GetValues()))
-		isMax := true
-		for k, v := range b.GetValues() {
-			c, _ := t.Column(r.GetColumns()[k])
-			values[k] = formatPartitionBound(v, c)
-			isMax = isMax && v.GetMaxValue()
+	case *metasrvpb.PartitionRule_Range:
+		l.method, l.columns, count = "RANGE COLUMNS", r.Range.GetColumns(), len(r.Range.GetBounds())
+		for _, b := range r.Range.GetBounds() {
+			l.bounds = append(l.bounds, formatRangeBound(t, l.columns, b))
 		}
-		text := strings.Join(values, ",")
-		switch {
-		case isMax:
-			text = "MAXVALUE"
-		case len(values) > 1:
-			text = "(" + text + ")"
-		}
-		texts[i] = fmt.Sprintf("PARTITION %s VALUES LESS THAN (%s)", sql.QuoteIdentifier(name), text)
 	}
-	return texts
+	if l.names = partitionNames(t.Schema.GetOptions()); len(l.names) != count {
+		l.names = make([]string, count)
+		for i := range l.names {
+			l.names[i] = fmt.Sprintf("p%d", i)
+		}
+	}
+	return l
+}
+
+// formatPartitionClause returns the PARTITION BY clause of a table.
+func formatPartitionClause(t *cluster.Table, rule *metasrvpb.PartitionRule) string {
+	l := newPartitionLayout(t, rule)
+	switch {
+	case l.method == "":
+		return "/* PARTITION BY of another kind */"
+	case l.bounds == nil:
+		return fmt.Sprintf("PARTITION BY %s (%s)\nPARTITIONS %d", l.method, quoteIdentifiers(l.columns), len(l.names))
+	}
+	texts := make([]string, len(l.bounds))
+	for i, bound := range l.bounds {
+		if len(l.columns) > 1 && bound != "MAXVALUE" {
+			bound = "(" + bound + ")"
+		}
+		texts[i] = fmt.Sprintf("PARTITION %s VALUES LESS THAN (%s)", sql.QuoteIdentifier(l.names[i]), bound)
+	}
+	return fmt.Sprintf("PARTITION BY %s(%s)\n(%s)", l.method, quoteIdentifiers(l.columns), strings.Join(texts, ",\n "))
+}
+
+func formatRangeBound(t *cluster.Table, columns []string, b *metasrvpb.RangeBound) string {
+	values := make([]string, len(b.GetValues()))
+	isMax := true
+	for i, v := range b.GetValues() {
+		c, _ := t.Column(columns[i])
+		values[i] = formatPartitionBound(v, c)
+		isMax = isMax && v.GetMaxValue()
+	}
+	if isMax {
+		return "MAXVALUE"
+	}
+	return strings.Join(values, ",")
 }
 
 func formatPartitionBound(m *metasrvpb.Value, c *metasrvpb.Column) string {
