@@ -108,7 +108,7 @@ func (d *database) GetTableInsensitive(ctx *sql.Context, name string) (sql.Table
 	case err != nil:
 		return nil, false, toMySQLError(err)
 	}
-	return newTable(d.store, t), true, nil
+	return withDumpTypes(ctx, newTable(d.store, t)), true, nil
 }
 
 // GetTableNames implements sql.Database.

@@ -97,6 +97,11 @@ func (t *table) WithProjections(names []string) sql.Table {
 		}
 	}
 	p.schema = sqlSchema(t.t, p.columns)
+	for _, c := range p.schema {
+		if i := t.schema.IndexOfColName(c.Name); i >= 0 {
+			c.Type = t.schema[i].Type // may come from withDumpTypes
+		}
+	}
 	return &p
 }
 
