@@ -258,6 +258,13 @@ chaos-times: build ## Measure how long 500 regions of a killed datanode can't be
 tsdb-load: build ## Measure how many rows and queries a second the example database does for more and more clients
 	@$(BIN)/chaos $(BINARIES) -load
 
+# OLD_DATANODE=bin/released/254450c/tsdb checks the answers with datanodes that make upgrade has built.
+.PHONY: tsdb-query
+tsdb-query: ## Measure queries over a million rows in the example database and in MariaDB (needs mariadb-server)
+	@$(GO) build -o $(BIN)/ ./cmd/metasrv
+	$(GO) build -C examples/tsdb -o $(BIN)/ ./cmd/tsdb ./querybench
+	$(BIN)/querybench -metasrv $(BIN)/metasrv -tsdb $(BIN)/tsdb -old-datanode '$(OLD_DATANODE)'
+
 .PHONY: demo
 demo: ## Show a whole cluster surviving the loss of its leader, of a datanode and of all members, then end it
 	@echo 'Building metasrv (1 of 2). The first build downloads and compiles its libraries, which takes minutes.'

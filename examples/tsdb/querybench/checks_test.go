@@ -1,0 +1,26 @@
+package main
+
+import (
+	"math"
+	"testing"
+)
+
+func TestCheckAnswer(t *testing.T) {
+	want := []point{{"a", "0", 50}}
+	if err := checkAnswer([]point{{"a", "0", math.Nextafter(50, 51)}}, want); err != nil {
+		t.Error(err)
+	}
+	for _, wrong := range [][]point{nil, {want[0], want[0]}, {{"b", "0", 50}}, {{"a", "1", 50}}, {{"a", "0", 50.000001}}, {{"a", "0", math.NaN()}}} {
+		if checkAnswer(wrong, want) == nil {
+			t.Errorf("%v passes for %v", wrong, want)
+		}
+	}
+}
+
+func TestCheckTargets(t *testing.T) {
+	for on, met := range map[usage]bool{{300, 29, 110}: true, {301, 29, 110}: false, {300, 30, 110}: false, {300, 29, 111}: false} {
+		if err := checkTargets(result{mariadb: usage{cpu: 100}, on: on}, result{on: usage{received: 100}}); (err == nil) != met {
+			t.Errorf("%+v: %v", on, err)
+		}
+	}
+}
