@@ -110,7 +110,8 @@
 // # Frontends
 //
 // A RouteCache caches the routes of tables. SplitInsert splits a batch of rows by region.
-// PlanSelect chooses the regions and the datanodes that a query needs.
+// PlanSelect chooses the regions and the datanodes that a query needs. A ReadPolicy can also prefer
+// the datanodes of a zone. Package client/query reads them, with hedging.
 //
 // An address in a route may have been reassigned to another datanode, even in another cluster. So
 // attach an Addressee to each datanode connection, and let datanodes reject misdirected requests:

@@ -1,6 +1,9 @@
 package client
 
 import (
+	"slices"
+
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/router/partition"
 )
 
@@ -13,12 +16,15 @@ const (
 	FollowersFirst Preference = iota
 	// LeaderFirst reads from the region leader and falls back to the followers.
 	LeaderFirst
+	// LeaderOnly never reads from a follower.
+	LeaderOnly
 )
 
 // ReadTask is a region that a query must read, with the replicas that can serve it.
 type ReadTask struct {
 	Region *Region
-	// Endpoints lists the replicas to try, in order, until one responds. It is never empty.
+	// Endpoints lists the replicas to try, in order, until one responds. PlanSelect never leaves
+	// it empty.
 	Endpoints []Endpoint
 }
 
@@ -29,17 +35,58 @@ type ReadTask struct {
 // To spread the load, the follower order rotates per call and per region. If a region has no
 // replica, PlanSelect returns ErrRegionUnavailable.
 func PlanSelect(r *TableRoute, conditions []partition.Condition, preference Preference) ([]ReadTask, error) {
+	tasks := ReadPolicy{Preference: preference}.Plan(r, conditions)
+	for _, task := range tasks {
+		if len(task.Endpoints) == 0 {
+			return nil, ErrRegionUnavailable.With("region %s of table %s has no replica that can be read", task.Region.ID, r.Name)
+		}
+	}
+	return tasks, nil
+}
+
+// ReadPolicy orders the replicas of a region for a read. The zero value asks followers first.
+//
+// A route can't show that a follower is up to date. The follower must check that with its leader:
+// see Manager.ReadIndex in package client/datanode.
+type ReadPolicy struct {
+	Preference Preference
+	// Near, if not nil, selects the datanodes to ask before all others, for example by Zones.
+	// Preference orders the replicas within both groups.
+	Near func(metasrv.NodeID) bool
+}
+
+// Plan is like PlanSelect. But a region without an eligible replica gets a task without endpoints,
+// so that the caller can wait for a failover.
+func (p ReadPolicy) Plan(r *TableRoute, conditions []partition.Condition) []ReadTask {
 	rotation := r.nextFollowerOffset()
 	var tasks []ReadTask
 	for _, i := range r.matchingRegions(conditions) {
-		region := &r.Regions[i]
-		endpoints := region.endpointsInReadOrder(preference, rotation+uint64(i))
-		if len(endpoints) == 0 {
-			return nil, ErrRegionUnavailable.With("region %s of table %s has no replica that can be read", region.ID, r.Name)
-		}
-		tasks = append(tasks, ReadTask{Region: region, Endpoints: endpoints})
+		tasks = append(tasks, p.Task(&r.Regions[i], rotation+uint64(i)))
 	}
-	return tasks, nil
+	return tasks
+}
+
+// Task returns the task for one region. rotation selects the first follower: a retry can pass the
+// number of its attempt.
+func (p ReadPolicy) Task(r *Region, rotation uint64) ReadTask {
+	var near, far Region
+	groupOf := func(e Endpoint) *Region {
+		if p.Near != nil && p.Near(e.NodeID) {
+			return &near
+		}
+		return &far
+	}
+	if r.HasLeader() {
+		groupOf(r.Leader).Leader = r.Leader
+	}
+	if p.Preference != LeaderOnly {
+		for _, e := range r.Followers {
+			group := groupOf(e)
+			group.Followers = append(group.Followers, e)
+		}
+	}
+	return ReadTask{Region: r, Endpoints: slices.Concat(
+		near.endpointsInReadOrder(p.Preference, rotation), far.endpointsInReadOrder(p.Preference, rotation))}
 }
 
 // matchingRegions returns the indexes of the regions that may hold matching rows.
