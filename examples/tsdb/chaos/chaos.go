@@ -371,8 +371,12 @@ func (c *chaosRun) connect() (err error) {
 	if c.client, err = client.New(client.Config{Endpoints: direct}); err != nil {
 		return err
 	}
-	for _, f := range c.cluster.Frontends {
-		db, err := sql.Open("mysql", "root@tcp("+f.MySQL+")/public?timeout=2s")
+	for i, f := range c.cluster.Frontends {
+		dsn := "root@tcp(" + f.MySQL + ")/public?timeout=2s"
+		if i > 0 && !c.isUpgrade() { // the first frontend reads from followers
+			dsn += "&tsdb_read_from='leader'"
+		}
+		db, err := sql.Open("mysql", dsn)
 		if err != nil {
 			return err
 		}

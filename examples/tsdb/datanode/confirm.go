@@ -2,6 +2,7 @@ package datanode
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -18,24 +19,34 @@ import (
 // replica is up to date.
 const confirmTimeout = time.Second
 
+// errUnverified means that the region leader counts a follower as in sync, but runs a release that
+// doesn't name its whole committed position.
+var errUnverified = errors.New("the region leader names no committed epoch")
+
 // readableReplica is the read barrier. It returns the replica of route if it had every acknowledged
 // row at some point during the call. The replica's own state is no proof, because a paused or
 // partitioned replica may unknowingly have lost its leadership or in-sync status.
-func (s *Service) readableReplica(ctx context.Context, route *tsdbpb.Route) (*store.Replica, error) {
-	r, err := s.replicaForRoute(route)
+//
+// verified is false if a follower couldn't compare its log with the leader's log.
+func (s *Service) readableReplica(ctx context.Context, route *tsdbpb.Route) (r *store.Replica, verified bool, err error) {
+	r, err = s.replicaForRoute(route)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	if r.State().Leads() {
 		_, err := s.manager.ReadIndex(ctx, kitRoute(route), 0)
-		return r, withRouteVersion(err, r)
+		return r, true, withRouteVersion(err, r)
 	}
 	g := s.region(r)
-	return r, g.readBarrier.awaitNextRun(ctx, s, func(ctx context.Context) error {
+	err = g.readBarrier.awaitNextRun(ctx, s, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 		defer cancel()
 		return g.confirmInSyncWithLeader(ctx)
 	})
+	if errors.Is(err, errUnverified) {
+		return r, false, nil
+	}
+	return r, true, err
 }
 
 // confirmInSyncWithLeader asks the region leader to confirm that this replica has every
@@ -55,7 +66,7 @@ func (g *region) confirmInSyncWithLeader(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			return g.checkHasCommittedWrites(resp.GetCommittedSeq())
+			return g.checkHasCommittedWrites(ctx, resp)
 		}
 	}
 	return statusErrorWithReason(status.Newf(codes.Unavailable, "region %s: this node does not know yet which node leads it in epoch %d",
@@ -65,12 +76,28 @@ func (g *region) confirmInSyncWithLeader(ctx context.Context) error {
 // checkHasCommittedWrites returns an error if the local log lacks committed writes. This happens if
 // the disk was restored from an older copy, or if a new region leader has not replicated a write
 // yet.
-func (g *region) checkHasCommittedWrites(committed uint64) error {
-	if stored := g.replica.State().StoredSeq; stored < committed {
-		return statusErrorWithReason(status.Newf(codes.Unavailable, "region %s: the replica on this datanode ends at write %d, and write %d may be "+
-			"acknowledged: it is being brought up to date", g.replica.Region(), stored, committed), "SET_BACK")
+func (g *region) checkHasCommittedWrites(ctx context.Context, leader *tsdbpb.ConfirmResponse) error {
+	committed := store.Position{Epoch: leader.GetCommittedEpoch(), Seq: leader.GetCommittedSeq()}
+	own, err := positionUpTo(ctx, g.replica, committed.Seq)
+	switch {
+	case err != nil:
+		return err
+	case own.Seq == committed.Seq && leader.CommittedEpoch == nil:
+		return errUnverified
+	case own != committed:
+		return statusErrorWithReason(status.Newf(codes.Unavailable, "region %s: the replica on this datanode lacks write %d, which may be "+
+			"acknowledged: it is being brought up to date", g.replica.Region(), committed.Seq), "SET_BACK")
 	}
 	return nil
+}
+
+// positionUpTo returns the position of write seq in r's log, or the end of a shorter log.
+func positionUpTo(ctx context.Context, r *store.Replica, seq uint64) (store.Position, error) {
+	end := r.State().LastPosition()
+	if end.Seq <= seq {
+		return end, nil
+	}
+	return r.LastCommonPosition(ctx, store.Position{Epoch: end.Epoch, Seq: seq})
 }
 
 func (s *Service) sendConfirmRequest(ctx context.Context, peer *metasrvpb.Peer, request *tsdbpb.ConfirmRequest) (*tsdbpb.ConfirmResponse, error) {
@@ -100,7 +127,11 @@ func (s *Service) Confirm(ctx context.Context, request *tsdbpb.ConfirmRequest) (
 	if err != nil {
 		return nil, toStatus(withRouteVersion(err, r))
 	}
-	return &tsdbpb.ConfirmResponse{CommittedSeq: index}, nil
+	committed, err := positionUpTo(ctx, r, index)
+	if err != nil {
+		return nil, toStatus(err)
+	}
+	return &tsdbpb.ConfirmResponse{CommittedSeq: index, CommittedEpoch: &committed.Epoch}, nil
 }
 
 // checkBatcher lets concurrent callers share one run of a check. Unlike singleflight, a caller only

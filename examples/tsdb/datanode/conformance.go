@@ -38,7 +38,7 @@ func (c conformanceService) Read(ctx context.Context, request *datanodepb.ReadRe
 	if _, err := c.s.manager.Lookup(request.GetRoute()); err != nil {
 		return nil, toStatus(err)
 	}
-	r, err := c.s.readableReplica(ctx, tsdbRoute(request.GetRoute()))
+	r, _, err := c.s.readableReplica(ctx, tsdbRoute(request.GetRoute()))
 	if err != nil {
 		return nil, toStatus(err)
 	}

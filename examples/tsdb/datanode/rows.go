@@ -6,11 +6,13 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/examples/tsdb/batch"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
+	"github.com/metasrv/metasrv/examples/tsdb/routing"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
 )
 
@@ -84,13 +86,17 @@ func (s *Service) Replicate(ctx context.Context, request *tsdbpb.ReplicateReques
 // Query streams the rows that match the request. Only the region leader and in-sync followers serve
 // queries, so the result reflects every acknowledged write.
 func (s *Service) Query(request *tsdbpb.QueryRequest, stream grpc.ServerStreamingServer[tsdbpb.QueryResponse]) error {
-	r, err := s.readableReplica(stream.Context(), request.GetRoute())
+	r, verified, err := s.readableReplica(stream.Context(), request.GetRoute())
 	if err != nil {
 		return toStatus(err)
 	}
+	var header metadata.MD
+	if verified {
+		header = metadata.Pairs(routing.UpToDateHeader, "1")
+	}
 	// Send the header first to signal that the query was accepted, because the first row may take
 	// long.
-	if err := stream.SendHeader(nil); err != nil {
+	if err := stream.SendHeader(header); err != nil {
 		return err
 	}
 	err = r.Query(stream.Context(), request, func(rows *tsdbpb.RowBatch) error {

@@ -39,6 +39,8 @@ type Config struct {
 	NodeID metasrv.NodeID
 	// MySQLListen and HTTPListen are the addresses to listen on, host:port.
 	MySQLListen, HTTPListen string
+	// Zone is the zone whose datanodes a connection with tsdb_read_from = 'zone' asks first.
+	Zone string
 	// Metasrv lists the gRPC addresses of metasrv members.
 	Metasrv []string
 	// Client holds the certificates and the token for metasrv. The same certificates secure
@@ -127,7 +129,7 @@ func Run(ctx context.Context, c Config) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, cl.Close()) }()
-	tables := cluster.New(cluster.Config{Client: cl, Logger: c.Logger, Timeout: c.Timeout, Security: nodeTLS})
+	tables := cluster.New(cluster.Config{Client: cl, Logger: c.Logger, Timeout: c.Timeout, Security: nodeTLS, Zone: c.Zone})
 	defer func() { err = errors.Join(err, tables.Close()) }()
 	var encryption engine.Encryption
 	encryption.TLS, encryption.Required = nodeTLS.MySQLTLSConfig()

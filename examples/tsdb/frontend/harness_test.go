@@ -66,6 +66,8 @@ type system struct {
 	anyone client.TLSFiles
 	// timeout is the timeout of the frontend for writes and reads. The default is waitLimit.
 	timeout time.Duration
+	// zone is the zone of the frontend. Datanode n is in "zone-n".
+	zone string
 	// stopFrontend stops the frontend, so that startFrontend can start another one.
 	stopFrontend func()
 }
@@ -168,7 +170,7 @@ func (s *system) startDatanode(id uint64, listen, dir string) {
 		r.done <- datanode.Run(ctx, datanode.Config{
 			NodeID: metasrv.NodeID(id), Listen: listen, DataDir: dir, Metasrv: []string{s.metasrv.GRPCAddr()},
 			Client: own, AllowPlaintext: s.allowPlaintext && s.files != nil,
-			Logger: logger(), OnListen: func(addr string) { listening <- addr },
+			Zone: fmt.Sprint("zone-", id), Logger: logger(), OnListen: func(addr string) { listening <- addr },
 		})
 	}()
 	select {
@@ -202,7 +204,7 @@ func (s *system) startFrontend() {
 	go func() {
 		r.done <- frontend.Run(ctx, frontend.Config{
 			NodeID: 101, MySQLListen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0", Timeout: cmp.Or(s.timeout, waitLimit),
-			Metasrv: []string{s.metasrv.GRPCAddr()}, Logger: logger(),
+			Metasrv: []string{s.metasrv.GRPCAddr()}, Logger: logger(), Zone: s.zone,
 			Client: own, AllowPlaintext: s.allowPlaintext && s.files != nil,
 			OnListen: func(mysqlAddr, httpAddr string) { listening <- [2]string{mysqlAddr, httpAddr} },
 		})

@@ -56,6 +56,7 @@ With --cacert, --cert and --key, all connections are encrypted. Clients need a c
 	flags.StringSliceVar(&c.Metasrv, "metasrv", []string{"127.0.0.1:3002"}, "gRPC addresses of metasrv members")
 	addMetasrvClientFlags(flags, &c.Client, &c.AllowPlaintext)
 	flags.StringVar(&c.ClientCA, "trusted-ca-file", "", "CA of the MySQL and HTTP clients; with it, they need a certificate")
+	flags.StringVar(&c.Zone, "zone", "", "zone whose datanodes a connection reads first after SET tsdb_read_from = 'zone'")
 	flags.Uint32Var(&c.AutoPartitions, "auto-partitions", 1, "regions of tables that line protocol creates, by the hash of their tags")
 	flags.DurationVar(&c.Timeout, "write-timeout", cluster.DefaultTimeout, "time after which a write that is not acknowledged fails")
 	flags.BoolVar(&debug, "debug", false, "log failed statements too")

@@ -9,9 +9,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode/conns"
+	"github.com/metasrv/metasrv/client/query"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -34,13 +37,16 @@ type Config struct {
 	Timeout time.Duration
 	// ScanConcurrency is how many regions one scan reads at the same time. The default is 8.
 	ScanConcurrency int
-	// AnswerTimeout is how long a scan waits for a replica to accept a query before trying another
+	// AnswerTimeout is how long a scan waits for a replica to accept a query before giving up on the
 	// replica. It doesn't limit the streaming of rows. The default is 2 s.
 	AnswerTimeout time.Duration
-	// RoutePatience is how long a scan waits for a current route from metasrv if the region leader
-	// doesn't respond. After that, the scan reads from a follower of the last known route. That
-	// follower may lack rows that were acknowledged since. The default is 3 s.
+	// RoutePatience is how long a scan waits for a current route from metasrv if no replica serves
+	// a query. After that, the scan retries with the last known route. The default is 3 s.
 	RoutePatience time.Duration
+	// Hedge says when a scan also asks another replica.
+	Hedge query.HedgeConfig
+	// Zone is the zone that ReadZone prefers. It needs Run.
+	Zone string
 	// SchemaAge is the cache TTL for the schema list and for case-insensitive table name lookups.
 	// The default is 5 s.
 	SchemaAge time.Duration
@@ -56,6 +62,8 @@ type Cluster struct {
 	router  metasrvpb.RouterClient
 	routes  *client.RouteCache
 	nodes   datanodePool
+	zones   client.Zones
+	hedger  *query.Hedger
 	// admission limits in-flight writes per region. memory limits the total size of buffered
 	// writes.
 	admission admissionController
@@ -97,6 +105,7 @@ func New(cfg Config) *Cluster {
 	return &Cluster{
 		backgroundCtx: background, cancelBackground: end,
 		cfg:     cfg,
+		hedger:  query.NewHedger(cfg.Hedge),
 		catalog: cfg.Client.Catalog(),
 		router:  cfg.Client.Router(),
 		routes:  client.NewRouteCache(cfg.Client, client.WithRouteLogger(cfg.Logger)),
@@ -107,9 +116,16 @@ func New(cfg Config) *Cluster {
 	}
 }
 
-// Run keeps the cached routes up to date until ctx is done. Without Run, a route is refreshed only
-// after a datanode rejects it as stale.
-func (c *Cluster) Run(ctx context.Context) error { return c.routes.Run(ctx) }
+// Run keeps the cached routes and zones up to date until ctx is done. Without Run, a route is
+// refreshed only after a request has failed.
+func (c *Cluster) Run(ctx context.Context) error {
+	watches, ctx := errgroup.WithContext(ctx)
+	watches.Go(func() error { return c.routes.Run(ctx) })
+	if c.cfg.Zone != "" {
+		watches.Go(func() error { return c.zones.Run(ctx, c.cfg.Client) })
+	}
+	return watches.Wait()
+}
 
 // Close ends the background work and closes the connections to datanodes.
 func (c *Cluster) Close() error {

@@ -17,11 +17,13 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/query"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server"
 
@@ -58,6 +60,8 @@ type fakeDatanode struct {
 	broken map[metasrv.RegionID]func(context.Context) error
 	// midway is an error that ends queries after their first batch.
 	midway error
+	// released makes queries omit routing.UpToDateHeader. stalled makes them hang after the header.
+	released, stalled bool
 	// frozen makes queries wait without a response until it is closed.
 	frozen   chan struct{}
 	writeIDs []string
@@ -130,6 +134,16 @@ func (s *fakeDatanode) Query(_ *tsdbpb.QueryRequest, stream grpc.ServerStreaming
 	if err := next(&s.queries); err != nil {
 		return err
 	}
+	var header metadata.MD
+	if !s.released {
+		header = metadata.Pairs(routing.UpToDateHeader, "1")
+	}
+	if err := stream.SendHeader(header); err != nil {
+		return err
+	}
+	if s.stalled {
+		return hangs(stream.Context())
+	}
 	for range 2 {
 		if err := stream.Send(&tsdbpb.QueryResponse{Rows: &tsdbpb.RowBatch{RowCount: 2}}); err != nil {
 			return err
@@ -171,7 +185,10 @@ func begin(t *testing.T, nodes int) *fixture {
 		t.Fatal(err)
 	}
 	b := &fixture{client: connect(t, m, waitLimit), member: m}
-	b.Cluster = b.another(t, cluster.Config{Timeout: waitLimit, AnswerTimeout: waitLimit, SchemaAge: time.Nanosecond})
+	b.Cluster = b.another(t, cluster.Config{
+		Timeout: waitLimit, AnswerTimeout: waitLimit, SchemaAge: time.Nanosecond,
+		Hedge: query.HedgeConfig{AcceptDelay: waitLimit, ResultDelay: waitLimit},
+	})
 	for i := range nodes {
 		b.nodes = append(b.nodes, startFakeDatanode(t, b.client, uint64(i+1)))
 	}
@@ -453,7 +470,11 @@ func TestTableReplaced(t *testing.T) {
 
 // scanIter counts the rows of a table.
 func scanIter(c *cluster.Cluster, table *cluster.Table) (int, error) {
-	iter, err := c.Scan(context.Background(), table, cluster.Query{})
+	return scanRows(context.Background(), c, table)
+}
+
+func scanRows(ctx context.Context, c *cluster.Cluster, table *cluster.Table) (int, error) {
+	iter, err := c.Scan(ctx, table, cluster.Query{})
 	if err != nil {
 		return 0, err
 	}

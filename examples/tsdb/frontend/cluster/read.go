@@ -3,32 +3,21 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io"
+	"slices"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
-	"github.com/metasrv/metasrv/router/partition"
+	"github.com/metasrv/metasrv/client/query"
 
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/routing"
 )
 
-// planRead returns a task for each region that can match conditions. The endpoints of a task are in
-// the order in which readRegion asks them.
-func (c *Cluster) planRead(
-	_ context.Context, route *client.TableRoute, conditions []partition.Condition,
-) ([]client.ReadTask, error) {
-	return client.PlanSelect(route, conditions, client.LeaderFirst)
-}
-
 // deliverFunc consumes one response of a datanode. An error ends the read.
-type deliverFunc func(context.Context, *tsdbpb.QueryResponse) error
+type deliverFunc func(*tsdbpb.QueryResponse) error
 
 // readRegion sends request to a replica of the task's region, and calls deliver for each response.
 // All responses come from one replica. It sets the route in a copy of request.
@@ -47,22 +36,19 @@ type regionRead struct {
 	deliver deliverFunc
 }
 
-// run reads one region, trying its leader first.
-//
-// Before falling back to followers it refreshes the route, because a follower in the cached route
-// may have left the in-sync set. If metasrv doesn't respond, it uses the cached route anyway.
+// run reads one region. If no replica serves the query, it retries with a fresh route. If metasrv
+// doesn't respond, it keeps the old route. That is safe, because outdated replicas refuse queries.
 func (s *regionRead) run(ctx context.Context, route *client.TableRoute, task client.ReadTask) error {
+	policy, err := s.c.readPolicy(ctx)
+	if err != nil {
+		return err
+	}
 	begin, cancel := context.WithTimeout(ctx, s.c.cfg.Timeout)
 	defer cancel()
-	again, failed := true, error(client.ErrRegionUnavailable.With("region %s has no leader", task.Region.ID))
-	if task.Region.HasLeader() {
-		received, err := s.readReplica(ctx, route, task.Region, task.Region.Leader)
-		if again, failed = !received, err; failed == nil {
-			return nil
-		}
-	}
 	for attempt := 1; ; attempt++ {
-		if failed == nil || !again || ctx.Err() != nil {
+		failed := s.readAnyReplica(ctx, route, task)
+		unserved, ok := errors.AsType[*query.UnservedError](failed)
+		if !ok || ctx.Err() != nil || attempt > 1 && !slices.ContainsFunc(unserved.Errors, isRetryableRead) {
 			return failed
 		}
 		if attempt > 1 && s.c.sleepUnlessRouteChanges(begin, retryBackoff(attempt-1), route) != nil {
@@ -79,13 +65,13 @@ func (s *regionRead) run(ctx context.Context, route *client.TableRoute, task cli
 		if r == nil {
 			return failed
 		}
-		task = client.ReadTask{Region: r}
-		if r.HasLeader() {
-			task.Endpoints = append(task.Endpoints, r.Leader)
-		}
-		task.Endpoints = append(task.Endpoints, r.Followers...)
-		again, failed = s.readAnyReplica(ctx, route, task)
+		task = policy.Task(r, uint64(attempt))
 	}
+}
+
+func isRetryableRead(err error) bool {
+	_, refused := routing.FromError(err)
+	return refused || isTransient(err)
 }
 
 // freshRoute reads the current route from metasrv.
@@ -125,70 +111,13 @@ func regionOf(r *client.TableRoute, id metasrv.RegionID) *client.Region {
 	return nil
 }
 
-// readAnyReplica tries the task's replicas in order until one serves the query. The error is
-// retryable if no rows were delivered, and some replica rejected the route or failed transiently.
-func (s *regionRead) readAnyReplica(
-	ctx context.Context, route *client.TableRoute, task client.ReadTask,
-) (again bool, err error) {
-	var errs []error
-	for _, e := range task.Endpoints {
-		received, err := s.readReplica(ctx, route, task.Region, e)
-		if err == nil || received || ctx.Err() != nil {
-			return false, err
-		}
-		_, refused := routing.FromError(err)
-		again = again || refused || isTransient(err)
-		errs = append(errs, err)
+// readAnyReplica delivers the responses of the first replica that serves the query.
+func (s *regionRead) readAnyReplica(ctx context.Context, route *client.TableRoute, task client.ReadTask) error {
+	open := func(ctx context.Context, e client.Endpoint) (responses, error) {
+		request := proto.CloneOf(s.request)
+		request.Route = routeProto(route, task.Region, e)
+		r := &replicaRead{region: task.Region, replica: e}
+		return r, r.annotate(r.open(ctx, s.c, request))
 	}
-	if len(errs) == 0 {
-		return true, client.ErrRegionUnavailable.With("region %s has no replica", task.Region.ID)
-	}
-	return again, errors.Join(errs...)
-}
-
-// errNoResponse means that a datanode has not accepted a query in time.
-var errNoResponse = status.Error(codes.Unavailable, "no response in time")
-
-// readReplica streams the responses of replica e to s.deliver. received reports whether any was
-// delivered.
-func (s *regionRead) readReplica(
-	ctx context.Context, route *client.TableRoute, r *client.Region, e client.Endpoint,
-) (received bool, err error) {
-	defer func() {
-		if err != nil {
-			err = fmt.Errorf("read of region %s on node %s at %s: %w", r.ID, e.NodeID, e.Addr, err)
-		}
-	}()
-	node, err := s.c.nodes.datanode(e)
-	if err != nil {
-		return false, err
-	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	request := proto.CloneOf(s.request)
-	request.Route = routeProto(route, r, e)
-	limit := time.AfterFunc(s.c.cfg.AnswerTimeout, func() { cancel(errNoResponse) })
-	stream, err := node.Query(ctx, request)
-	if err == nil {
-		_, err = stream.Header()
-	}
-	if !limit.Stop() {
-		return false, errNoResponse
-	}
-	if err != nil {
-		return false, err
-	}
-	for {
-		resp, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return received, nil
-		}
-		if err == nil {
-			err = s.deliver(ctx, resp)
-		}
-		if err != nil {
-			return received, err
-		}
-		received = true
-	}
+	return query.ReadAny(ctx, s.c.hedger, task, open, s.deliver)
 }

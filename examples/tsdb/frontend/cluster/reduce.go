@@ -28,7 +28,7 @@ func (c *Cluster) Reduce(ctx context.Context, t *Table, conditions []Condition, 
 	request := reduction.ToRequest(plan)
 	request.Filters = toFilterProtos(conditions)
 	read := func(ctx context.Context, task client.ReadTask, emit func([]query.Row) error) error {
-		return c.readRegion(ctx, t, route, task, request, func(_ context.Context, resp *tsdbpb.QueryResponse) error {
+		return c.readRegion(ctx, t, route, task, request, func(resp *tsdbpb.QueryResponse) error {
 			rows, err := reduction.FromBatch(plan, resp.GetRows())
 			if err != nil {
 				return err

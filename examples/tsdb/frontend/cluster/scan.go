@@ -13,9 +13,8 @@ import (
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 )
 
-// Scan concurrently reads the regions of t that can match q. It reads from each region's leader, or
-// else from a follower that is still in sync. The result includes every row acknowledged before the
-// scan; see Config.RoutePatience for an exception.
+// Scan concurrently reads the regions of t that can match q. WithReadFrom selects the replicas. The
+// result includes every row acknowledged before the scan.
 //
 // Rows are unordered. If a region fails mid-stream, the whole scan fails, so a result is never
 // silently partial.
@@ -29,7 +28,7 @@ func (c *Cluster) Scan(ctx context.Context, t *Table, q Query) (RowIter, error) 
 		request.Columns = append(request.Columns, c.GetName())
 	}
 	read := func(ctx context.Context, task client.ReadTask, emit func(*tsdbpb.RowBatch) error) error {
-		return c.readRegion(ctx, t, route, task, request, func(_ context.Context, resp *tsdbpb.QueryResponse) error {
+		return c.readRegion(ctx, t, route, task, request, func(resp *tsdbpb.QueryResponse) error {
 			if err := batch.CheckColumns(resp.GetRows(), q.Columns); err != nil {
 				return err
 			}
@@ -46,8 +45,11 @@ func (c *Cluster) PlanScan(ctx context.Context, t *Table, conditions []Condition
 	if err != nil {
 		return nil, nil, err
 	}
-	tasks, err := c.planRead(ctx, route, partitionConditions(conditions))
-	return route, tasks, err
+	policy, err := c.readPolicy(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	return route, policy.Plan(route, partitionConditions(conditions)), nil
 }
 
 // scanIter is the RowIter returned by Scan.

@@ -104,7 +104,7 @@ var globalSettingsOnce sync.Once
 func applyGlobalSettings(logger *slog.Logger) {
 	globalSettingsOnce.Do(func() {
 		redirectEngineLogs(logger)
-		registerPushdownVariable()
+		registerReadVariables()
 		if err := sql.SystemVariables.AssignValues(map[string]any{
 			"time_zone":        "+00:00",
 			"secure_file_priv": "/dev/null",

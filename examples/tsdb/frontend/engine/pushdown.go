@@ -15,10 +15,13 @@ var (
 // withPushdown returns a builder that moves work to store, and leaves the rest to next. A store
 // that lacks the methods Reduce and PlanScan of cluster.Cluster gets only filters.
 func withPushdown(next sql.NodeExecBuilder, store Store) sql.NodeExecBuilder {
-	c, _ := store.(pushdown.Cluster)
+	c, ok := store.(pushdown.Cluster)
+	if ok {
+		c = sessionCluster{c}
+	}
 	return &pushdown.Builder{Next: next, Cluster: c, ToSQLError: toMySQLError}
 }
 
-func registerPushdownVariable() {
-	sql.SystemVariables.AddSystemVariables([]sql.SystemVariable{pushdown.Variable()})
+func registerReadVariables() {
+	sql.SystemVariables.AddSystemVariables([]sql.SystemVariable{pushdown.Variable(), readFromVariable()})
 }

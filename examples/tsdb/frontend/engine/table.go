@@ -139,7 +139,7 @@ func (t *table) Definition() *cluster.Table { return t.t }
 
 // Scan implements pushdown.Table.
 func (t *table) Scan(ctx *sql.Context, conditions []cluster.Condition) (sql.RowIter, error) {
-	rows, err := t.store.Scan(ctx, t.t, cluster.Query{Columns: t.columns, Conditions: conditions})
+	rows, err := t.store.Scan(withReadFrom(ctx), t.t, cluster.Query{Columns: t.columns, Conditions: conditions})
 	if err != nil {
 		return nil, toMySQLError(err)
 	}

@@ -1278,9 +1278,12 @@ type ConfirmResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only if reader_replica_id is set. Writes up to this log position may have been acknowledged, so
 	// the reader must have them.
-	CommittedSeq  uint64 `protobuf:"varint,1,opt,name=committed_seq,json=committedSeq,proto3" json:"committed_seq,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	CommittedSeq uint64 `protobuf:"varint,1,opt,name=committed_seq,json=committedSeq,proto3" json:"committed_seq,omitempty"`
+	// Epoch of the write at committed_seq, or 0 if there is none. Releases e0c9e57 and 254450c omit
+	// it.
+	CommittedEpoch *uint64 `protobuf:"varint,2,opt,name=committed_epoch,json=committedEpoch,proto3,oneof" json:"committed_epoch,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ConfirmResponse) Reset() {
@@ -1316,6 +1319,13 @@ func (*ConfirmResponse) Descriptor() ([]byte, []int) {
 func (x *ConfirmResponse) GetCommittedSeq() uint64 {
 	if x != nil {
 		return x.CommittedSeq
+	}
+	return 0
+}
+
+func (x *ConfirmResponse) GetCommittedEpoch() uint64 {
+	if x != nil && x.CommittedEpoch != nil {
+		return *x.CommittedEpoch
 	}
 	return 0
 }
@@ -1684,9 +1694,11 @@ const file_tsdb_v1_datanode_proto_rawDesc = "" +
 	"\x04rows\x18\x01 \x01(\v2\x11.tsdb.v1.RowBatchR\x04rows\"b\n" +
 	"\x0eConfirmRequest\x12$\n" +
 	"\x05route\x18\x01 \x01(\v2\x0e.tsdb.v1.RouteR\x05route\x12*\n" +
-	"\x11reader_replica_id\x18\x02 \x01(\x04R\x0freaderReplicaId\"6\n" +
+	"\x11reader_replica_id\x18\x02 \x01(\x04R\x0freaderReplicaId\"x\n" +
 	"\x0fConfirmResponse\x12#\n" +
-	"\rcommitted_seq\x18\x01 \x01(\x04R\fcommittedSeq\"\x0f\n" +
+	"\rcommitted_seq\x18\x01 \x01(\x04R\fcommittedSeq\x12,\n" +
+	"\x0fcommitted_epoch\x18\x02 \x01(\x04H\x00R\x0ecommittedEpoch\x88\x01\x01B\x12\n" +
+	"\x10_committed_epoch\"\x0f\n" +
 	"\rStatusRequest\"\xbc\x01\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12 \n" +
@@ -1845,6 +1857,7 @@ func file_tsdb_v1_datanode_proto_init() {
 	}
 	file_tsdb_v1_batch_proto_init()
 	file_tsdb_v1_reduction_proto_init()
+	file_tsdb_v1_datanode_proto_msgTypes[19].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

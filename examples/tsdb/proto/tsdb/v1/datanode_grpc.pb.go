@@ -60,7 +60,8 @@ type DatanodeClient interface {
 	// changes.
 	Install(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[InstallRequest, InstallResponse], error)
 	// Query streams rows. The result has every row that was acknowledged before the request. The
-	// region leader and in-sync followers serve queries.
+	// region leader and in-sync followers serve queries. A follower sends the header
+	// tsdb-up-to-date if it has compared its log with ConfirmResponse.committed_epoch.
 	Query(ctx context.Context, in *QueryRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[QueryResponse], error)
 	// Confirm checks that the replica is still at the leader_epoch of the route. Other datanodes call
 	// it before they serve queries. The response is true for some moment after the request.
@@ -200,7 +201,8 @@ type DatanodeServer interface {
 	// changes.
 	Install(grpc.ClientStreamingServer[InstallRequest, InstallResponse]) error
 	// Query streams rows. The result has every row that was acknowledged before the request. The
-	// region leader and in-sync followers serve queries.
+	// region leader and in-sync followers serve queries. A follower sends the header
+	// tsdb-up-to-date if it has compared its log with ConfirmResponse.committed_epoch.
 	Query(*QueryRequest, grpc.ServerStreamingServer[QueryResponse]) error
 	// Confirm checks that the replica is still at the leader_epoch of the route. Other datanodes call
 	// it before they serve queries. The response is true for some moment after the request.
