@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -26,7 +27,7 @@ func TestInformationSchemaPartitions(t *testing.T) {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 	resp, err := s.client.Router().Route(t.Context(), &metasrvpb.RouteRequest{
-		TableNames: []*metasrvpb.TableName{{SchemaName: "public", TableName: "ranges"}},
+		TableNames: []*metasrvpb.TableName{{CatalogName: metasrv.DefaultCatalog, SchemaName: "public", TableName: "ranges"}},
 	})
 	if err != nil {
 		t.Fatal(err)
