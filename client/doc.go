@@ -111,7 +111,8 @@
 //
 // A RouteCache caches the routes of tables. SplitInsert splits a batch of rows by region.
 // PlanSelect chooses the regions and the datanodes that a query needs. A ReadPolicy can also prefer
-// the datanodes of a zone. Package client/query reads them, with hedging.
+// the datanodes of a zone. Package client/query reads them, with hedging. It also runs aggregates
+// and limits on the datanodes, and merges their results.
 //
 // An address in a route may have been reassigned to another datanode, even in another cluster. So
 // attach an Addressee to each datanode connection, and let datanodes reject misdirected requests:
