@@ -37,7 +37,7 @@ type Config struct {
 	Timeout time.Duration
 	// ScanConcurrency is how many regions one scan reads at the same time. The default is 8.
 	ScanConcurrency int
-	// AnswerTimeout is how long a scan waits for a replica to accept a query before giving up on the
+	// AnswerTimeout is how long a scan waits for a replica to accept a query before it abandons the
 	// replica. It doesn't limit the streaming of rows. The default is 2 s.
 	AnswerTimeout time.Duration
 	// RoutePatience is how long a scan waits for a current route from metasrv if no replica serves
