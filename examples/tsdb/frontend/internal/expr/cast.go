@@ -1,0 +1,101 @@
+package expr
+
+import (
+	"fmt"
+	"reflect"
+	"strings"
+
+	"github.com/dolthub/go-mysql-server/sql"
+	"github.com/dolthub/go-mysql-server/sql/expression"
+	"github.com/dolthub/go-mysql-server/sql/transform"
+	"github.com/dolthub/go-mysql-server/sql/types"
+	"github.com/shopspring/decimal"
+)
+
+// Cast returns CAST(e AS typeName(length, scale)). A missing length is -1.
+func Cast(e sql.Expression, typeName string, length, scale int) (sql.Expression, error) {
+	d := definition{params: "v", eval: toResult}
+	label := fmt.Sprintf("%s(%d,%d)", typeName, length, scale)
+	var to shape
+	switch typeName {
+	case "signed":
+		to, d.eval = intShape, func(c *Call) Value { return int64(c.bits(0)) }
+	case "unsigned":
+		to, d.eval = uintShape, func(c *Call) Value { return c.bits(0) }
+	case "double", "real":
+		to = floatShape
+	case "float":
+		to, d.eval = shape{kind: kindFloat, isSingle: true}, func(c *Call) Value { return float32(c.float(0)) }
+	case "decimal":
+		if length <= 0 {
+			length = 10
+		}
+		if length > maxPrecision || scale > min(length, maxScale) {
+			return nil, Refuse(strings.ToUpper(label), "use at most 65 digits, and 30 of them after the point")
+		}
+		limit := decimal.New(1, int32(length-scale)).Sub(decimal.New(1, int32(-scale)))
+		to, d.eval = shape{kind: kindDecimal, scale: int32(scale)}, func(c *Call) Value {
+			return decimal.Max(limit.Neg(), decimal.Min(limit, c.decimal(0).Round(int32(scale))))
+		}
+	case "char", "nchar":
+		if to = textShape; length >= 0 {
+			d.eval = func(c *Call) Value { return substring(arg[string](c, 0, textShape), 1, int64(length)) }
+		}
+	case "binary":
+		if to = bytesShape; length >= 0 {
+			d.eval = func(c *Call) Value {
+				s := c.bytes(0)
+				return s[:min(length, len(s))] + c.repeat("\x00", int64(length-len(s)))
+			}
+		}
+	case "date":
+		return New("date", e)
+	case "datetime", "time":
+		if to = (shape{kind: kindDatetime, scale: int32(max(0, min(length, maxTimeScale)))}); typeName == "time" {
+			to.kind = kindTime
+		}
+	case "json":
+		to, d.eval = jsonShape, func(c *Call) Value { return c.document(0) }
+	default:
+		return nil, Refuse("CAST AS "+strings.ToUpper(typeName), "use SIGNED, DECIMAL, DOUBLE, CHAR, DATE or DATETIME")
+	}
+	if d.result = returns(to); length < 0 {
+		label = typeName
+	}
+	return newCall("as "+label, d, e)
+}
+
+func toResult(c *Call) Value { return round(c.as(0, c.result), c.result.scale) }
+
+// AsColumn returns e without the digits that its type doesn't show.
+func AsColumn(e sql.Expression) (sql.Expression, error) {
+	if _, isColumn := e.(*expression.GetField); !isColumn && !types.IsTuple(e.Type()) {
+		if s := shapeOf(e); s.kind == kindDecimal && s.scale > 0 && hasQuotient(e) || s.kind != shapeOfType(e.Type()).kind {
+			return newCall("as column", definition{"v", firstArgument, toResult}, e)
+		}
+	}
+	return e, nil
+}
+
+func hasQuotient(e sql.Expression) bool {
+	return transform.InspectExpr(e, func(e sql.Expression) bool {
+		f, ok := e.(sql.FunctionExpression)
+		return ok && (f.FunctionName() == "/" || f.FunctionName() == "avg")
+	})
+}
+
+// Unify returns the type of a column of a UNION.
+func Unify(a, b sql.Type) sql.Type {
+	if reflect.DeepEqual(a, b) {
+		return a
+	}
+	return unify(shapeOfType(a), shapeOfType(b)).sqlType()
+}
+
+// ConvertTo returns e as the widest type of the kind of t, unless it has the type t.
+func ConvertTo(e sql.Expression, t sql.Type) (sql.Expression, error) {
+	if reflect.DeepEqual(e.Type(), t) {
+		return e, nil
+	}
+	return newCall("as "+t.String(), definition{"v", returns(shapeOfType(t)), toResult}, e)
+}

@@ -1,0 +1,196 @@
+package expr
+
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dolthub/go-mysql-server/sql"
+	"github.com/dolthub/go-mysql-server/sql/expression"
+	"github.com/dolthub/go-mysql-server/sql/plan"
+	"github.com/dolthub/go-mysql-server/sql/types"
+	"github.com/shopspring/decimal"
+)
+
+// order compares two values of the shape s. NULL comes first.
+func (s shape) order(a, b Value) int {
+	if a == nil || b == nil {
+		return int(truth(a != nil) - truth(b != nil))
+	}
+	switch a := a.(type) {
+	case int64:
+		return cmp.Compare(a, b.(int64))
+	case uint64:
+		return cmp.Compare(a, b.(uint64))
+	case float64:
+		return cmp.Compare(a, b.(float64))
+	case decimal.Decimal:
+		return a.Cmp(b.(decimal.Decimal))
+	case time.Time:
+		return a.Compare(b.(time.Time))
+	case types.Timespan:
+		return cmp.Compare(a, b.(types.Timespan))
+	case string:
+		return strings.Compare(s.sortKey(a), s.sortKey(b.(string)))
+	}
+	order, _ := types.CompareJSON(a, b) // fails only for values that are not JSON
+	return order
+}
+
+// isBytewise reports whether strings of the shape s are compared byte by byte.
+func (s shape) isBytewise() bool { return s.collation == 0 || s.collation == sql.Collation_Default }
+
+// weights returns the weight of each character in the collation of s.
+func (s shape) weights(text string) []rune {
+	weights := []rune(text)
+	if weight := s.collation.Sorter(); !s.isBytewise() && weight != nil {
+		for i, r := range weights {
+			weights[i] = weight(r)
+		}
+	}
+	return weights
+}
+
+func (s shape) sortKey(text string) string {
+	if s.isBytewise() {
+		return text
+	}
+	if s.collation.PadAttribute() == "PAD SPACE" {
+		text = strings.TrimRight(text, " ")
+	}
+	var key []byte
+	for _, w := range s.weights(text) {
+		key = binary.BigEndian.AppendUint32(key, uint32(w))
+	}
+	return string(key)
+}
+
+// comparedAs returns the shape in which the arguments i and j are compared.
+func (c *Call) comparedAs(i, j int) shape {
+	a, b := &c.args[i], &c.args[j]
+	if a.isConstant {
+		a, b = b, a
+	}
+	if a.isInteger() && !a.isConstant && b.kind == kindText && b.isConstant {
+		return decimalShape // an id in quotes keeps all its digits
+	}
+	return comparedAs(a.shape, b.shape)
+}
+
+// operand is like as, but fails for a value that is not a time. The result would be arbitrary.
+func (c *Call) operand(i int, s shape) Value {
+	raw := c.get(i)
+	if s.hasDate() && raw == Value(int64(0)) {
+		return time.Time{}.Add(-day)
+	}
+	if s.kind == kindTime && raw != nil && c.hasDate(i) {
+		return c.fail(Refuse("comparing a TIME with a date", "use TIME on both sides"))
+	}
+	v := c.as(i, s)
+	if v == nil && raw != nil {
+		return c.fail(notATime(raw, c.args[i].shape))
+	}
+	return v
+}
+
+// compare returns false if an argument is NULL.
+func (c *Call) compare(i, j int) (order int, known bool) {
+	if c.get(i) == nil || c.get(j) == nil {
+		return 0, false
+	}
+	s := c.comparedAs(i, j)
+	return s.order(c.operand(i, s), c.operand(j, s)), true
+}
+
+func (c *Call) equals(i, j int) bool {
+	order, known := c.compare(i, j)
+	return known && order == 0
+}
+
+// comparison defines an operator that is true for the given results of cmp.Compare.
+func comparison(orders ...int) definition {
+	return definition{"__", returns(intShape), func(c *Call) Value {
+		if order, known := c.compare(0, 1); known {
+			return slices.Contains(orders, order)
+		}
+		return nil
+	}}
+}
+
+func between(c *Call) Value {
+	low, lowKnown := c.compare(0, 1)
+	high, highKnown := c.compare(0, 2)
+	switch a, b := c.comparedAs(0, 1), c.comparedAs(0, 2); {
+	case lowKnown && highKnown && a.isString() != b.isString(), lowKnown && highKnown && a.isNumber() != b.isNumber():
+		return c.refuse("with bounds of different types", "use CAST")
+	case low < 0 || high > 0:
+		return false
+	case lowKnown && highKnown:
+		return true
+	}
+	return nil
+}
+
+// constantList has the keys of the constants of an IN list that are compared in one shape, and the
+// positions of the other arguments.
+type constantList struct {
+	shape  shape
+	keys   map[string]bool
+	others []int
+}
+
+func inList(c *Call) Value {
+	if c.list == nil {
+		c.list = &constantList{shape: c.comparedAs(0, 1), keys: map[string]bool{}}
+		for i := 1; i < len(c.args); i++ {
+			if s := c.comparedAs(0, i); s == c.list.shape && c.args[i].isConstant && c.get(i) != nil {
+				c.list.keys[string(s.appendKey(nil, c.operand(i, s)))] = true
+			} else {
+				c.list.others = append(c.list.others, i)
+			}
+		}
+	}
+	if s := c.list.shape; len(c.list.keys) > 0 && c.list.keys[string(s.appendKey(nil, c.operand(0, s)))] {
+		return true
+	}
+	var result Value = false
+	for _, i := range c.list.others {
+		if order, known := c.compare(0, i); !known {
+			result = nil
+		} else if order == 0 {
+			return true
+		}
+	}
+	return result
+}
+
+// isTrue reports whether argument i is neither 0 nor NULL.
+func (c *Call) isTrue(i int) bool {
+	if n, ok := c.get(i).(int64); ok {
+		return n != 0
+	}
+	return c.float(i) != 0
+}
+
+// isCondition reports whether e is true, false or NULL.
+func isCondition(e sql.Expression) bool {
+	switch e := e.(type) {
+	case *expression.And, *expression.Or, *expression.Not, *plan.ExistsSubquery, *InSubquery:
+		return true
+	case *expression.Literal:
+		return e.Type() == types.Boolean
+	case *Call:
+		return slices.Contains([]string{"=", "<", "<=", ">", ">=", "<=>", "between", "in", "isnull", "is true", "is false", "xor", "like", "regexp_like"}, e.name)
+	}
+	return false
+}
+
+// AsCondition returns e in a form whose truth the engine judges correctly.
+func AsCondition(e sql.Expression) (sql.Expression, error) {
+	if isCondition(e) {
+		return e, nil
+	}
+	return New("as boolean", e)
+}

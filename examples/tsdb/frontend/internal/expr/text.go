@@ -1,0 +1,162 @@
+package expr
+
+import (
+	"math"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/shopspring/decimal"
+)
+
+// maxTextLength limits the strings that REPEAT and padding make. It is MariaDB's default for
+// max_allowed_packet.
+const maxTextLength = 16 << 20
+
+func sameText(c *Call) shape { return c.texts }
+
+// firstText is sameText for functions whose first argument decides between text and bytes.
+func firstText(c *Call) shape {
+	if c.texts.kind == kindBytes && c.args[0].kind != kindBytes {
+		c.refuse("of text and a binary string", "use CAST")
+	}
+	return c.texts
+}
+
+func bytesToCharacters(s string) string {
+	characters := make([]rune, len(s))
+	for i := range len(s) {
+		characters[i] = rune(s[i])
+	}
+	return string(characters)
+}
+
+func charactersToBytes(s string) string {
+	raw := make([]byte, 0, len(s))
+	for _, r := range s {
+		raw = append(raw, byte(r))
+	}
+	return string(raw)
+}
+
+func characterCount(s string) int64 { return int64(utf8.RuneCountInString(s)) }
+
+// substring counts from 1, or from the end if start is negative.
+func substring(s string, start, length int64) string {
+	characters := []rune(s)
+	n := int64(len(characters))
+	if start < 0 {
+		start += n + 1
+	}
+	if start < 1 || start > n || length < 1 {
+		return ""
+	}
+	return string(characters[start-1:][:min(length, n-start+1)])
+}
+
+func right(c *Call) Value {
+	return substring(c.text(0), -min(c.int(1), characterCount(c.text(0))), c.int(1))
+}
+
+func substringIndex(c *Call) Value {
+	s, separator, count := c.text(0), c.text(1), c.int(2)
+	if separator == "" || count == 0 {
+		return ""
+	}
+	if count > 0 {
+		parts := strings.Split(s, separator)
+		return strings.Join(parts[:min(count, int64(len(parts)))], separator)
+	}
+	at := len(s)
+	for ; count < 0; count++ {
+		if at = strings.LastIndex(s[:at], separator); at < 0 {
+			return s
+		}
+	}
+	return s[at+len(separator):]
+}
+
+// join joins the arguments from first on that are not NULL.
+func (c *Call) join(first int, separator string) string {
+	var parts []string
+	for i := first; i < len(c.args); i++ {
+		if c.get(i) != nil {
+			parts = append(parts, c.bytes(i))
+		}
+	}
+	return strings.Join(parts, separator)
+}
+
+func (c *Call) repeat(s string, count int64) string {
+	if count > maxTextLength/int64(max(1, len(s))) {
+		c.refuse("with a result above 16 MiB", "use a smaller count")
+		return ""
+	}
+	return strings.Repeat(s, int(max(0, count)))
+}
+
+func padding(join func(s, pad string) string) definition {
+	return definition{"sis", firstText, func(c *Call) Value {
+		s, length, pad := c.text(0), c.int(1), c.text(2)
+		switch missing := length - characterCount(s); {
+		case length < 0:
+			return nil
+		case missing <= 0:
+			return substring(s, 1, length)
+		case pad == "":
+			return c.refuse("with empty padding", "use LEFT")
+		default:
+			return join(s, substring(c.repeat(pad, (missing-1)/characterCount(pad)+1), 1, missing))
+		}
+	}}
+}
+
+func trimming(cuts ...func(s, affix string) (string, bool)) definition {
+	return definition{"ss", firstText, func(c *Call) Value {
+		s, affix := c.text(0), c.text(1)
+		for _, cut := range cuts {
+			for found := affix != ""; found; {
+				s, found = cut(s, affix)
+			}
+		}
+		return s
+	}}
+}
+
+func changingCase(change func(string) string) definition {
+	return definition{"s", sameText, func(c *Call) Value {
+		if c.texts.kind == kindBytes {
+			return c.text(0)
+		}
+		return change(c.text(0))
+	}}
+}
+
+var quoteEscaper = strings.NewReplacer(`\`, `\\`, `'`, `\'`, "\x00", `\0`, "\x1a", `\Z`)
+
+func quote(c *Call) Value {
+	if c.get(0) == nil {
+		return "NULL"
+	}
+	return "'" + quoteEscaper.Replace(arg[string](c, 0, textShape)) + "'"
+}
+
+func formatNumber(c *Call) Value {
+	if len(c.args) > 2 && !strings.EqualFold(c.bytes(2), "en_US") {
+		return c.refuse("with a locale", "use REPLACE to change the separators")
+	}
+	digits, number := max(0, min(c.smallInt(1), maxScale)), c.decimal(0)
+	sign := ""
+	if c.args[0].target.kind == kindFloat {
+		rounded := roundFloat(c.float(0), int(digits), math.RoundToEven)
+		if number = decimal.NewFromFloat(rounded); math.Signbit(rounded) {
+			sign = "-"
+		}
+	} else if number.Round(int32(digits)).IsNegative() {
+		sign = "-"
+	}
+	text := number.Abs().StringFixed(int32(digits))
+	for i := strings.Index(text+".", ".") - 3; i > 0; i -= 3 {
+		text = text[:i] + "," + text[i:]
+	}
+	return sign + text
+}

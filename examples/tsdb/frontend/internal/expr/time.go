@@ -1,0 +1,167 @@
+package expr
+
+import (
+	"strings"
+	"time"
+
+	"github.com/shopspring/decimal"
+)
+
+const (
+	// maxUnixTime is the last second that MySQL converts, in the year 3001.
+	maxUnixTime = 32536771199
+	// epochDay is TO_DAYS('1970-01-01').
+	epochDay      = 719528
+	secondsPerDay = 86400
+)
+
+// temporalShape returns the shape that argument i has as a time.
+func (c *Call) temporalShape(i int) shape {
+	a := c.args[i]
+	text, isLiteral := c.literal(i)
+	switch m := matchDatetime(text); {
+	case a.isTemporal():
+		return a.shape
+	case m != nil && m[4] == "":
+		return dateShape
+	case a.kind == kindText && isLiteral:
+		_, digits, _ := strings.Cut(text, ".")
+		a.scale = int32(len(integerPrefix.FindString(digits)))
+	case a.numeric().kind == kindFloat:
+		a.scale = maxTimeScale
+	}
+	return shape{kind: kindDatetime, scale: min(a.scale, maxTimeScale)}
+}
+
+// withTimeScale returns the kind k with the finest scale of the first count arguments.
+func withTimeScale(k kind, count int) func(*Call) shape {
+	return func(c *Call) shape {
+		s := shape{kind: k}
+		for i := range min(count, len(c.args)) {
+			s.scale = max(s.scale, c.temporalShape(i).scale)
+		}
+		if s == decimalShape {
+			return intShape
+		}
+		return s
+	}
+}
+
+// secondsScale returns the scale of a time that is made from a number of seconds.
+func secondsScale(s shape) int32 {
+	if s.numeric().kind == kindFloat || s.scale >= divisionScale { // a quotient has hidden digits
+		return maxTimeScale
+	}
+	return min(s.scale, maxTimeScale)
+}
+
+func fromSeconds(k kind) func(*Call) shape {
+	return func(c *Call) shape { return shape{kind: k, scale: secondsScale(c.args[0].shape)} }
+}
+
+// current defines a function that returns the start of the statement.
+func current(params string, k kind) definition {
+	result := func(c *Call) shape {
+		text, ok := c.literal(0)
+		if !ok || len(text) > 1 || strings.Trim(text, "0123456") != "" {
+			c.refuse("with this precision", "use a number from 0 to 6")
+		}
+		return shape{kind: k, scale: int32(atoi(text))}
+	}
+	return definition{params, result, func(c *Call) Value { return c.ctx.QueryTime().UTC().Truncate(resolution(c.result.scale)) }}
+}
+
+func ofDate[T any](result shape, f func(time.Time) T) definition {
+	return definition{"d", returns(result), func(c *Call) Value { return f(c.datetime(0)) }}
+}
+
+func dayNumber(t time.Time) int64 { return t.Truncate(day).Unix()/secondsPerDay + epochDay }
+
+func lastDay(t time.Time) time.Time { return time.Date(t.Year(), t.Month()+1, 0, 0, 0, 0, 0, time.UTC) }
+
+func fromDays(c *Call) Value {
+	if n := c.int(0); n >= 366 && n <= 3652424 {
+		return time.Unix((n-epochDay)*secondsPerDay, 0).UTC()
+	}
+	return c.fail(outOfRange(kindDate))
+}
+
+// week returns the week of t in one of the eight modes of WEEK, and the year that it belongs to.
+func week(t time.Time, mode int64) (year, number int) {
+	firstWeekday, wraps, needsFourDays := mode&1, mode&2 != 0, mode&1 != mode>>2&1
+	start := func(year int) int64 {
+		inFirstWeek := time.Date(year, 1, 7-3*int(truth(needsFourDays)), 0, 0, 0, 0, time.UTC)
+		return dayNumber(inFirstWeek) - (int64(inFirstWeek.Weekday())+7-firstWeekday)%7
+	}
+	year, today := t.Year(), dayNumber(t)
+	if wraps && today < start(year) {
+		year--
+	} else if wraps && today >= start(year+1) {
+		year++
+	}
+	return year, int(today-start(year)+7) / 7
+}
+
+func weekNumber(t time.Time, mode int64) int {
+	_, number := week(t, mode)
+	return number
+}
+
+func yearWeek(t time.Time, mode int64) int {
+	year, number := week(t, mode|2)
+	return 100*year + number
+}
+
+func unixTimestamp(c *Call) Value {
+	if len(c.args) == 0 {
+		return c.ctx.QueryTime().Unix()
+	}
+	switch t := c.datetime(0); {
+	case t.Unix() < 1 || t.Unix() > maxUnixTime:
+		return 0
+	case c.result.kind == kindInt:
+		return t.Unix()
+	default:
+		return decimal.New(t.UnixMicro(), -maxTimeScale).Truncate(c.result.scale)
+	}
+}
+
+// microseconds returns argument i, a number of seconds. It clamps it far beyond all times.
+func (c *Call) microseconds(i int) int64 {
+	limit := decimal.New(1, 18)
+	return decimal.Max(limit.Neg(), decimal.Min(limit, c.decimal(i).Shift(maxTimeScale))).Round(0).IntPart()
+}
+
+func fromUnixTime(c *Call) Value {
+	if t := time.UnixMicro(c.microseconds(0)); !c.decimal(0).IsNegative() && t.Unix() <= maxUnixTime {
+		return round(t.UTC(), c.result.scale)
+	}
+	return nil
+}
+
+func secondsToTime(c *Call) Value {
+	return round(timespan(time.UnixMicro(c.microseconds(0)).Sub(time.UnixMicro(0))), c.result.scale)
+}
+
+// hasDate reports whether the value of argument i has a date, and not only a time of day.
+func (c *Call) hasDate(i int) bool { return c.args[i].hasDate() || matchDatetime(c.bytes(i)) != nil }
+
+func timeDifference(c *Call) Value {
+	_, _ = c.duration(0), c.duration(1) // refuses a date in quotes, which MySQL reads as 00:20:26
+	switch {
+	case c.as(0, timeShape) == nil || c.as(1, timeShape) == nil:
+		return nil
+	case c.hasDate(0) != c.hasDate(1) || (c.args[0].kind == kindDate) != (c.args[1].kind == kindDate):
+		return c.refuse("of different types", "cast both to DATETIME or to TIME")
+	case c.hasDate(0):
+		return timespan(c.datetime(0).Sub(c.datetime(1)))
+	}
+	return timespan(c.duration(0) - c.duration(1))
+}
+
+func timestamp(c *Call) Value {
+	if len(c.args) == 2 && c.hasDate(1) {
+		return c.refuse("of two dates", "use TIME for the second one")
+	}
+	return validTime(c.datetime(0).Add(c.duration(1)))
+}
