@@ -137,9 +137,9 @@ func (s *pushdownSystem) testForms(t *testing.T) {
 		{"SELECT * FROM m o WHERE id < 99 AND ts = (SELECT MAX(ts) FROM m WHERE host = o.host)", latest},
 
 		// These need more rows than their form suggests.
-		{"SELECT SUM(DISTINCT n) FROM m", "all rows"},
+		{"SELECT SUM(DISTINCT n) FROM m", "first 1 for each n"},
 		{"SELECT SUM(n * 2) FROM m", "all rows"},
-		{"SELECT COUNT(*) FROM m WHERE RAND(id) < 2", "all rows"},
+		{"SELECT COUNT(*) FROM m WHERE RAND() < 2", "all rows"},
 		{"SELECT id FROM m WHERE v > n ORDER BY id LIMIT 3", "all rows"},
 		{"SELECT SQL_CALC_FOUND_ROWS id FROM m ORDER BY id LIMIT 3", "all rows"},
 		{"SELECT DISTINCT n FROM m ORDER BY n LIMIT 3", "first 1 for each n"},

@@ -47,7 +47,7 @@ func TestLineProtocol(t *testing.T) {
 		{"?db=public", "metrics,host=x n=1.5 1704067200000000000", 400, "bigint"},
 		{"?db=public", "metrics,host=x n=9223372036854775808u 1704067200000000000", 400, "out of the range"},
 		{"?db=public", "metrics,host=x up=1i 1704067200000000000", 400, "tinyint(1)"},
-		{"?db=public", "metrics,host=x note=\"" + strings.Repeat("x", 21) + "\" 1704067200000000000", 400, "too large"},
+		{"?db=public", "metrics,host=x note=\"" + strings.Repeat("x", 21) + "\" 1704067200000000000", 400, "too long"},
 		{"?db=public", "metrics,host=x cpu=9007199254740993i 1704067200000000000", 400, "lose digits"},
 		{"?db=public", "metrics,host=x cpu=1 -5", 400, "outside"},
 		{"?db=public", "metrics,host=x ts=1i 1704067200000000000", 400, "time of points"},

@@ -17,6 +17,7 @@ func TestComparedTypes(t *testing.T) {
 		{"SELECT host FROM m WHERE (ts, host) IN ((20260802010000, 'b'), ('2026-08-02 01:00:00', 'c'))", "b\nc"},
 		{"SELECT host FROM m WHERE (ts, host) > (20260802010000, 'b')", "c"},
 		{"SELECT host FROM m WHERE ts IN (SELECT 20260802010000)", "b\nc"},
+		{"SELECT host FROM m WHERE (ts, host) IN (SELECT 20260802010000, 'b')", "b"},
 		{"SELECT host FROM m WHERE ts NOT IN (SELECT 20260802010000)", "a"},
 		{"SELECT host FROM m WHERE 20260802010000 IN (SELECT ts FROM m)", "a\nb\nc"},
 		{"SELECT host FROM m WHERE NULLIF(ts, 20260802010000) IS NULL", "b\nc"},
@@ -44,7 +45,6 @@ func TestComparedTypes(t *testing.T) {
 		{"SELECT host FROM m WHERE CASE WHEN n > 1 THEN ts ELSE 20260802 END BETWEEN 20260801 AND 20260803", 1235, "a time or a number"},
 		{"SELECT host FROM m WHERE ts > 'noon'", 1525, "'noon'"},
 		{"SELECT GREATEST(ts, 20260802000000) FROM m", 1235, "compares times with numbers"},
-		{"SELECT host FROM m WHERE (ts, host) IN (SELECT 20260802010000, 'b')", 1235, "use a CAST"},
 	})
 }
 
@@ -69,7 +69,7 @@ func TestUnsignedInLists(t *testing.T) {
 	exec(t, db, "CREATE TABLE m (n BIGINT PRIMARY KEY, u BIGINT UNSIGNED)")
 	exec(t, db, "INSERT INTO m VALUES (-1, 18446744073709551615), (2, 2), (9223372036854775807, 5)")
 	many := func(column string) string {
-		return strings.Repeat(" OR "+column+" = 7", minOrTermsToRewrite)
+		return strings.Repeat(" OR "+column+" = 7", 16)
 	}
 	checkResults(t, db, []queryCase{
 		{"SELECT n FROM m WHERE u IN (-1, 2)", "2"},

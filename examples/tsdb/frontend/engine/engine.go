@@ -16,6 +16,8 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/rowexec"
 	"github.com/dolthub/vitess/go/mysql"
 	"github.com/sirupsen/logrus"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/planfix"
 )
 
 // rowexecBuilder builds row iterators for go-mysql-server's built-in plan nodes.
@@ -53,14 +55,15 @@ func New(l net.Listener, store Store, encryption Encryption, logger *slog.Logger
 	applyGlobalSettings(logger)
 	a := analyzer.NewBuilder(&databaseProvider{store}).
 		AddPreAnalyzeRule(rejectUnsupportedRuleID, rejectUnsupportedStatements).
-		AddPreAnalyzeRule(mysqlCompatRuleID, applyMySQLCompatRewrites).
+		AddPreAnalyzeRule(mysqlCompatRuleID, planfix.Rule).
 		AddPostAnalyzeRule(showPartitionsRuleID, addPartitionsToShowCreate).
 		AddPostAnalyzeRule(disableSingleRowRuleID, disableSingleRowOptimization).
 		Build()
-	a.ExecBuilder = withPushdown(rowexec.NewOverrideBuilder(groupByBuilder{}), store)
+	planfix.RemoveWrongRules(a)
+	a.ExecBuilder = withPushdown(planfix.NewExecutor(), store)
 	a.Catalog.InfoSchema = informationSchema{a.Catalog.InfoSchema, store}
 	e := gms.New(a, &gms.Config{VersionPostfix: "tsdb"})
-	e.Parser = parser{e.Parser}
+	e.Parser = parser{e.Parser, a.Catalog}
 	a.Parser = e.Parser
 	s, err := server.NewServerWithHandler(
 		server.Config{

@@ -18,7 +18,6 @@ var errorCodesByMessage = []struct {
 	{"column ordinal out of range", "42S22", mysql.ERBadFieldError},
 	{"ambiguous column name", "23000", erAmbiguousColumn},
 	{"context canceled", "70100", erQueryInterrupted},
-	{"window name '", "HY000", erNoSuchWindow},
 	{"Incorrect datetime value", "HY000", erWrongValue},
 	{"no database selected", "3D000", mysql.ERNoDb},
 	{"invalid database name", "42000", mysql.ERWrongDbName},
@@ -26,7 +25,6 @@ var errorCodesByMessage = []struct {
 	{"is too large for column", "22001", erDataTooLong},
 	{"number of values does not match", "21S01", erWrongValueCount},
 	{"Unknown system variable", "HY000", erUnknownSystemVariable},
-	{"function: '", "42000", erUnknownFunction},
 	{"function '", "42000", erWrongParameterCount},
 }
 
@@ -51,9 +49,6 @@ func withMySQLCode(err error) error {
 	switch {
 	case !ok || e == nil:
 		return err
-	case isMisplacedAggregateError(e.Message):
-		return mysql.NewSQLError(erInvalidGroupFunc, "HY000",
-			"Invalid use of group function: an aggregate can't be in WHERE, or in a window function. Use a subquery, or HAVING")
 	case e.Num != mysql.ERUnknownError:
 		if state := sqlStates[e.Num]; state != "" && e.State == mysql.SSUnknownSQLState {
 			return mysql.NewSQLError(e.Num, state, "%s", e.Message)
@@ -69,11 +64,4 @@ func withMySQLCode(err error) error {
 		}
 	}
 	return err
-}
-
-// isMisplacedAggregateError reports whether message is one of the obscure internal errors that
-// go-mysql-server returns for a misplaced aggregate, as in WHERE.
-func isMisplacedAggregateError(message string) bool {
-	return strings.Contains(message, "unable to find field with index") ||
-		strings.Contains(message, "in aggregated query without GROUP BY") && strings.Contains(message, "(MISSING)")
 }

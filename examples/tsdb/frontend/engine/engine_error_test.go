@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/go-sql-driver/mysql"
-
 	"github.com/metasrv/metasrv"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
@@ -36,7 +35,7 @@ func TestErrorNumbers(t *testing.T) {
 	checkRefusals(t, db, []failure{
 		{"SELECT n FROM m a JOIN m b ON a.n = b.n", 1052, "n"},
 		{"SELECT n FROM m WHERE max(n) > 1", 1111, "HAVING"},
-		{"SELECT sum(sum(n)) OVER (ORDER BY host) FROM m GROUP BY host", 1111, "subquery"},
+		{"SELECT sum(sum(n)) FROM m GROUP BY host", 1111, "subquery"},
 		{"SELECT nothing(n) FROM m", 1305, "nothing"},
 		{"SELECT abs(n, n) FROM m", 1582, "abs"},
 		{"SELECT @@nothing", 1193, "nothing"},

@@ -10,9 +10,8 @@ import (
 	"testing"
 
 	"github.com/go-sql-driver/mysql"
-	"go.uber.org/goleak"
-
 	"github.com/metasrv/metasrv"
+	"go.uber.org/goleak"
 )
 
 func TestMain(m *testing.M) {
@@ -142,10 +141,11 @@ func TestStatements(t *testing.T) {
 		{"SELECT ts, host, v, n, b, hex(x) FROM m ORDER BY host", "2024-01-01 00:00:00.123456|a|1.5|18446744073709551615|1|00FF\n" +
 			"2024-01-01 00:00:00|b|3|NULL|NULL|NULL\n2024-01-01 00:00:00.123456|c|1.5|NULL|NULL|NULL"},
 		{"SELECT count(*) FROM m", "3"},
-		{"EXPLAIN SELECT host FROM m WHERE host = 'a'", "Filter\n ├─ (m.host = 'a')\n └─ Table\n     ├─ name: m\n     └─ columns: [host]"},
-		{"EXPLAIN FORMAT=TREE SELECT 1", "Project\n ├─ columns: [1]\n └─ Table\n     └─ name: "},
-		{"DESC SELECT 1", "Project\n ├─ columns: [1]\n └─ Table\n     └─ name: "},
-		{"EXPLAIN SELECT count(*) FROM m", "Project\n ├─ columns: [count(1)]\n └─ GroupBy\n     ├─ SelectedExprs(COUNT(1))\n" +
+		{"EXPLAIN SELECT host FROM m WHERE host = 'a'", "Project\n ├─ columns: [m.host]\n └─ Filter\n     ├─ (m.host = 'a')\n" +
+			"     └─ Table\n         ├─ name: m\n         └─ columns: [host]"},
+		{"EXPLAIN FORMAT=TREE SELECT 1", "Project\n ├─ columns: [1 as 1]\n └─ Table\n     └─ name: "},
+		{"DESC SELECT 1", "Project\n ├─ columns: [1 as 1]\n └─ Table\n     └─ name: "},
+		{"EXPLAIN SELECT count(*) FROM m", "Project\n ├─ columns: [count(1) as count(*)]\n └─ GroupBy\n     ├─ SelectedExprs(count(1))\n" +
 			"     ├─ Grouping()\n     └─ Table\n         ├─ name: m\n         └─ columns: []"},
 		{"SELECT x.host, sum(y.v) FROM m x JOIN m y ON x.ts = y.ts WHERE x.host > 'a' GROUP BY x.host ORDER BY 1", "b|3\nc|3"},
 		{"SELECT host FROM m WHERE ts = '2024-01-01 00:00:00.123456' AND host IN (SELECT host FROM m WHERE v < 2) ORDER BY host", "a\nc"},
@@ -272,9 +272,7 @@ func TestRefusals(t *testing.T) {
 					t.Errorf("%s:\n got %d %q\nwant %d …%s…", c.statement, e.Number, e.Message, c.code, c.says)
 				}
 			}
-			if got := query(t, db, "SELECT LOAD_FILE('/etc/passwd')"); got != "NULL" {
-				t.Errorf("LOAD_FILE reads the server's files: %s", got)
-			}
+			execFails(t, db, "SELECT LOAD_FILE('rows.csv')", "LOAD_FILE is not supported")
 			if got := query(t, db, "SELECT k, s FROM t"); got != "1|old" {
 				t.Errorf("refused statements stored %s", got)
 			}

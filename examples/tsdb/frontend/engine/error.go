@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/dolthub/vitess/go/mysql"
-
 	"github.com/metasrv/metasrv"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
@@ -29,12 +28,9 @@ const (
 	erQueryInterrupted        = 1317
 	erWrongValue              = 1525
 	erTooManyFields           = 1117
-	erNoSuchWindow            = 3579
 	erAmbiguousColumn         = 1052
-	erInvalidGroupFunc        = 1111
 	erWrongValueCount         = 1136
 	erUnknownSystemVariable   = 1193
-	erUnknownFunction         = 1305
 	erWrongParameterCount     = 1582
 )
 

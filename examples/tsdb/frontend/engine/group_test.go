@@ -7,15 +7,16 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/expression"
 	"github.com/dolthub/go-mysql-server/sql/expression/function/aggregation"
 	"github.com/dolthub/go-mysql-server/sql/plan"
-	"github.com/dolthub/go-mysql-server/sql/rowexec"
 	"github.com/dolthub/go-mysql-server/sql/types"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/planfix"
 )
 
 // A statement may be killed before its first row.
 func TestAggregateIsClosedUnread(t *testing.T) {
 	ctx := sql.NewEmptyContext()
 	count := plan.NewGroupBy([]sql.Expression{aggregation.NewCount(expression.NewLiteral(int64(1), types.Int64))}, nil, plan.NewResolvedDualTable())
-	iter, err := rowexec.NewOverrideBuilder(groupByBuilder{}).Build(ctx, count, nil)
+	iter, err := planfix.NewExecutor().Build(ctx, count, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

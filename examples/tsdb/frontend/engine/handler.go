@@ -95,7 +95,7 @@ func (h *handler) ComQuery(ctx context.Context, c *mysql.Conn, query string, cal
 	}
 	ctx, span := tracer.Start(ctx, statementSpanName)
 	defer func() { endSpan(span, err) }()
-	return withMySQLCode(h.Handler.ComQuery(ctx, c, query, callback))
+	return withMySQLCode(h.Handler.ComQuery(ctx, c, query, formatting(callback)))
 }
 
 // ComMultiQuery implements mysql.Handler. After an error it discards the remaining statements,
@@ -108,7 +108,7 @@ func (h *handler) ComMultiQuery(
 	}
 	ctx, span := tracer.Start(ctx, statementSpanName)
 	defer func() { endSpan(span, err) }()
-	rest, err = h.Handler.ComMultiQuery(ctx, c, query, callback)
+	rest, err = h.Handler.ComMultiQuery(ctx, c, query, formatting(callback))
 	if err != nil {
 		return "", withMySQLCode(err)
 	}

@@ -27,7 +27,7 @@ func TestManyAlternatives(t *testing.T) {
 		}
 	}
 	plan := query(t, db, "EXPLAIN SELECT host FROM m WHERE "+all)
-	if strings.Count(plan, " HASH IN ") != 2 || strings.Contains(plan, "= 'h1'") {
+	if strings.Count(plan, "in(") != 2 || strings.Contains(plan, "= 'h1'") {
 		t.Errorf("the conditions are tried one by one: %.300s", plan)
 	}
 }

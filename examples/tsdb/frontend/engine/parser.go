@@ -3,18 +3,25 @@ package engine
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
 
 	"github.com/dolthub/go-mysql-server/sql"
+	"github.com/dolthub/go-mysql-server/sql/planbuilder"
 	ast "github.com/dolthub/vitess/go/vt/sqlparser"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/syntax"
 )
 
 // parser wraps go-mysql-server's parser. go-mysql-server passes the table comment to
 // database.CreateTable, but not PARTITION BY or IF NOT EXISTS. So the wrapper encodes those clauses
 // as JSON in the comment.
-type parser struct{ sql.Parser }
+type parser struct {
+	sql.Parser
+	catalog sql.Catalog
+}
 
 // ParseSimple implements sql.Parser.
 func (p parser) ParseSimple(query string) (ast.Statement, error) {
@@ -24,27 +31,41 @@ func (p parser) ParseSimple(query string) (ast.Statement, error) {
 
 // Parse implements sql.Parser.
 func (p parser) Parse(ctx *sql.Context, query string, multi bool) (ast.Statement, string, string, error) {
-	stmt, parsed, remainder, err := p.Parser.Parse(ctx, query, multi)
+	stmt, parsed, remainder, err := p.Parser.Parse(ctx, syntax.KeepLiterals(query), multi)
 	stmt, err = finishParse(query, stmt, err)
-	return stmt, parsed, remainder, err
+	return p.translate(ctx, stmt), parsed, remainder, err
 }
 
 // ParseWithOptions implements sql.Parser.
 func (p parser) ParseWithOptions(
 	ctx context.Context, query string, delimiter rune, multi bool, options ast.ParserOptions,
 ) (ast.Statement, string, string, error) {
-	stmt, parsed, remainder, err := p.Parser.ParseWithOptions(ctx, query, delimiter, multi, options)
+	stmt, parsed, remainder, err := p.Parser.ParseWithOptions(ctx, syntax.KeepLiterals(query), delimiter, multi, options)
 	stmt, err = finishParse(query, stmt, err)
-	return stmt, parsed, remainder, err
+	return p.translate(ctx, stmt), parsed, remainder, err
 }
 
 // ParseOneWithOptions implements sql.Parser.
 func (p parser) ParseOneWithOptions(
 	ctx context.Context, query string, options ast.ParserOptions,
 ) (ast.Statement, int, error) {
-	stmt, next, err := p.Parser.ParseOneWithOptions(ctx, query, options)
+	stmt, next, err := p.Parser.ParseOneWithOptions(ctx, syntax.KeepLiterals(query), options)
 	stmt, err = finishParse(query, stmt, err)
-	return stmt, next, err
+	return p.translate(ctx, stmt), next, err
+}
+
+func (p parser) translate(ctx context.Context, stmt ast.Statement) ast.Statement {
+	return syntax.Translate(stmt, func(s ast.SelectStatement) (sql.Schema, error) {
+		session, ok := ctx.(*sql.Context)
+		if !ok {
+			return nil, errors.New("the statement has no session")
+		}
+		n, _, err := planbuilder.New(session, p.catalog, nil, p).BindOnly(s, "", nil)
+		if err != nil {
+			return nil, err
+		}
+		return n.Schema(), nil
+	})
 }
 
 // finishParse validates and rewrites the parser's result. On error it must return a nil statement.
@@ -99,14 +120,11 @@ type partitionBoundLiteral struct {
 
 const sqlCommentOptionName = "comment"
 
-// checkAndRewriteStatement rejects unsupported statements. It rewrites CREATE TABLE, SET, EXPLAIN
-// and named windows in place, to work around go-mysql-server's limitations.
+// checkAndRewriteStatement rejects unsupported statements. It rewrites CREATE TABLE, SET and
+// EXPLAIN in place, to work around go-mysql-server's limitations.
 func checkAndRewriteStatement(stmt ast.Statement) error {
 	if why := unsupportedReason(stmt); why != "" {
 		return unsupportedError(why)
-	}
-	if err := inlineNamedWindows(stmt); err != nil {
-		return err
 	}
 	switch s := stmt.(type) {
 	case *ast.DDL:

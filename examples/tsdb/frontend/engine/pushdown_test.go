@@ -61,7 +61,7 @@ func TestPushDown(t *testing.T) {
 		{"t WHERE s = 'A' COLLATE utf8mb4_0900_ai_ci", ""},
 		{"t WHERE s LIKE 'a%'", ""},
 		{"t WHERE s = NULL", ""},
-		{"t WHERE i = (SELECT 1)", "i EQ 1"},
+		{"t WHERE i = (SELECT 1)", ""},
 		{"t WHERE rand() < 2 AND i = 3", "i EQ 3"},
 		// A column with milliseconds shows the stored nanoseconds truncated to milliseconds.
 		{"t WHERE ts = '2024-01-01 00:00:01'", "ts GE 00:00:01.000000000; ts LT 00:00:01.001000000"},

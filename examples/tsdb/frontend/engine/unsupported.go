@@ -2,6 +2,7 @@ package engine
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/dolthub/go-mysql-server/sql"
@@ -10,6 +11,8 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/plan"
 	"github.com/dolthub/go-mysql-server/sql/transform"
 	ast "github.com/dolthub/vitess/go/vt/sqlparser"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
 )
 
 // unsupportedErrorPrefix marks the parser's errors for unsupported statements. A text marker is
@@ -162,8 +165,18 @@ func checkCreateSupported(n *plan.CreateTable) error {
 	return nil
 }
 
-// checkSetSupported rejects setting time_zone to anything but UTC, because the zone would not be
-// applied consistently.
+var unsupportedModePattern = regexp.MustCompile(
+	`\b(ANSI|PIPES_AS_CONCAT|NO_BACKSLASH_ESCAPES|HIGH_NOT_PRECEDENCE|NO_UNSIGNED_SUBTRACTION|TIME_TRUNCATE_FRACTIONAL)\b`)
+
+// fixedVariables has the variables that must keep their default.
+var fixedVariables = map[string]struct{ value, instead string }{
+	"default_week_format":     {"0", "pass the mode to WEEK"},
+	"div_precision_increment": {"4", "cast the dividend to DOUBLE"},
+	"lc_time_names":           {"en_US", "use ELT for other names"},
+	"timestamp":               {"0", "write the time in place of NOW()"},
+}
+
+// checkSetSupported rejects the settings that would change answers in MySQL, and not here.
 func checkSetSupported(ctx *sql.Context, n *plan.Set) error {
 	for _, e := range n.Exprs {
 		set, ok := e.(*expression.SetField)
@@ -179,7 +192,15 @@ func checkSetSupported(ctx *sql.Context, n *plan.Set) error {
 			continue // the engine reports the error
 		}
 		text := strings.ToUpper(fmt.Sprint(value))
-		switch strings.ToLower(v.Name) {
+		name := strings.ToLower(v.Name)
+		if fixed, ok := fixedVariables[name]; ok && !strings.EqualFold(text, fixed.value) {
+			return expr.Refuse(fmt.Sprint(name, " = ", value), fixed.instead)
+		}
+		switch name {
+		case "sql_mode":
+			if mode := unsupportedModePattern.FindString(text); mode != "" {
+				return expr.Refuse("the sql_mode "+mode, "write MySQL's default syntax")
+			}
 		case "time_zone":
 			if text != "UTC" && text != "+00:00" && text != "DEFAULT" {
 				return notSupported("time_zone %v is not supported: all times are UTC", value)

@@ -1,6 +1,8 @@
 package engine
 
-import "testing"
+import (
+	"testing"
+)
 
 // TestAggregatesAndWindows checks aggregates and window functions. Their values, NULLs and frames
 // must be the same as in MySQL 8.
@@ -9,9 +11,9 @@ func TestAggregatesAndWindows(t *testing.T) {
 	exec(t, db, "CREATE TABLE m (ts DATETIME NOT NULL, host VARCHAR(10) NOT NULL, v DOUBLE, n BIGINT, PRIMARY KEY (host, ts))")
 	exec(t, db, `INSERT INTO m VALUES ('2026-08-01','a',NULL,1), ('2026-08-02','b',2,2), ('2026-08-02','c',NULL,5), ('2026-08-03','b',5,7)`)
 	checkResults(t, db, []queryCase{
-		{"SELECT std(n) > 2.38, avg(n), variance(n), stddev_samp(v) > 2.12 FROM m", "1|3.75|5.6875|1"},
+		{"SELECT std(n) > 2.38, avg(n), variance(n), stddev_samp(v) > 2.12 FROM m", "1|3.7500|5.6875|1"},
 		{"SELECT host FROM m GROUP BY host HAVING sum(v) IS NULL ORDER BY host", "a\nc"},
-		{"SELECT avg(n) OVER () FROM m LIMIT 1", "3.75"},
+		{"SELECT avg(n) OVER () FROM m LIMIT 1", "3.7500"},
 		{"SELECT host, sum(v) OVER (PARTITION BY host), avg(v) OVER (PARTITION BY host ORDER BY ts) FROM m ORDER BY host, ts",
 			"a|NULL|NULL\nb|7|2\nb|7|3.5\nc|NULL|NULL"},
 		// Rows with the same sort key are in each other's frames.
@@ -30,6 +32,6 @@ func TestAggregatesAndWindows(t *testing.T) {
 	})
 	checkRefusals(t, db, []failure{
 		{"SELECT sum(n) OVER nothing FROM m", 3579, "'nothing'"},
-		{"SELECT sum(n) OVER (ORDER BY ts DESC RANGE BETWEEN INTERVAL 1 DAY PRECEDING AND CURRENT ROW) FROM m", 1235, "DESC"},
+		{"SELECT sum(n) OVER (ORDER BY ts, n RANGE BETWEEN INTERVAL 1 DAY PRECEDING AND CURRENT ROW) FROM m", 1235, "use ROWS"},
 	})
 }

@@ -2,15 +2,14 @@ package pushdown
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/dolthub/go-mysql-server/sql"
-	"github.com/dolthub/go-mysql-server/sql/expression"
 	"github.com/dolthub/go-mysql-server/sql/plan"
 	"github.com/dolthub/go-mysql-server/sql/types"
 	"github.com/shopspring/decimal"
 
 	"github.com/metasrv/metasrv/client/query"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
 )
 
 // aggregateFuncs has the partial aggregate for each SQL function that has one.
@@ -28,16 +27,16 @@ func (p planner) pushGroupBy(n *plan.GroupBy) (sql.Node, error) {
 	var q query.Query
 	keys, selected := r.groupBy, slices.Clone(n.SelectedExprs)
 	for i, e := range r.computed {
-		original, isAggregate := selected[i].(sql.Aggregation)
-		if partial, ok := p.partialOf(e); ok && isAggregate {
+		original, isAggregate := selected[i].(*expr.Aggregate)
+		if partial, ok := p.partialOf(e); ok && isAggregate && !original.Distinct {
 			if !slices.Contains(q.Aggregates, partial) {
 				q.Aggregates = append(q.Aggregates, partial)
 			}
-			selected[i] = &mergedAggregate{Aggregation: original, index: slices.Index(q.Aggregates, partial)}
-		} else if args, ok := distinctArguments(e); ok && isAggregate {
-			keys = append(keys, args...)
-		} else if !isPure(e) {
-			return nil, nil
+			selected[i] = &mergedAggregate{Aggregate: original, index: slices.Index(q.Aggregates, partial)}
+		} else if isAggregate && original.Distinct { // it needs one row for each value
+			keys = append(keys, e.Children()...)
+		} else {
+			keys = append(keys, e)
 		}
 	}
 	for _, c := range columnsOf(slices.Concat(keys, r.computed, r.input.filters)...) {
@@ -57,9 +56,9 @@ func (p planner) pushDistinct(n *plan.Distinct) (sql.Node, error) {
 
 // partialOf returns the partial aggregate for e, if e is a known aggregate of a column or COUNT(*).
 func (p planner) partialOf(e sql.Expression) (query.Aggregate, bool) {
-	name, args, _ := asCall(e)
+	name, args := asCall(e)
 	f, ok := aggregateFuncs[name]
-	if !ok || len(args) != 1 || isDistinct(e) {
+	if !ok || len(args) != 1 {
 		return query.Aggregate{}, false
 	}
 	if c, ok := args[0].(*columnRef); ok {
@@ -67,54 +66,38 @@ func (p planner) partialOf(e sql.Expression) (query.Aggregate, bool) {
 		t := query.Term{Column: c.Name(), Float32: f == query.Sum && c.term().Float32}
 		return query.Aggregate{Func: f, Term: t}, f != query.Sum || types.IsNumber(c.Type())
 	}
-	_, star := args[0].(*expression.Star)
-	return query.Aggregate{Func: f}, f == query.Count && (star || p.constant(args[0]) != nil)
-}
-
-// isDistinct reports whether e is an aggregate with DISTINCT. The engine has no interface for that.
-func isDistinct(e sql.Expression) bool {
-	name, args, _ := strings.Cut(strings.ToLower(e.String()), "(")
-	return name == "countdistinct" || strings.HasPrefix(args, "distinct ")
-}
-
-// distinctArguments returns the arguments of COUNT(DISTINCT …), which needs only one row for each
-// of their values.
-func distinctArguments(e sql.Expression) ([]sql.Expression, bool) {
-	return e.Children(), strings.HasPrefix(strings.ToLower(e.String()), "countdistinct(")
+	return query.Aggregate{Func: f}, f == query.Count && p.constant(args[0]) != nil
 }
 
 // mergedAggregate computes an aggregate from partial states, which are the last value of each row.
 type mergedAggregate struct {
-	sql.Aggregation
+	*expr.Aggregate
 	index int
 }
 
 // NewBuffer implements sql.Aggregation.
 func (a *mergedAggregate) NewBuffer() (sql.AggregationBuffer, error) {
-	name, args, _ := asCall(a.Aggregation)
-	return &mergeBuffer{function: aggregateFuncs[name], average: name == "avg", argument: args[0], index: a.index}, nil
+	return &mergeBuffer{of: a, function: aggregateFuncs[a.Name]}, nil
 }
 
 // WithChildren implements sql.Expression.
 func (a *mergedAggregate) WithChildren(children ...sql.Expression) (sql.Expression, error) {
-	e, err := a.Aggregation.WithChildren(children...)
+	e, err := a.Aggregate.WithChildren(children...)
 	if err != nil {
 		return nil, err
 	}
-	return &mergedAggregate{Aggregation: e.(sql.Aggregation), index: a.index}, nil
+	return &mergedAggregate{Aggregate: e.(*expr.Aggregate), index: a.index}, nil
 }
 
 type mergeBuffer struct {
 	function query.Func
-	average  bool
-	argument sql.Expression
-	index    int
+	of       *mergedAggregate
 	state    query.State
 }
 
 // Update implements sql.AggregationBuffer.
 func (b *mergeBuffer) Update(_ *sql.Context, row sql.Row) error {
-	b.state.Merge(b.function, row[len(row)-1].([]query.State)[b.index])
+	b.state.Merge(b.function, row[len(row)-1].([]query.State)[b.of.index])
 	return nil
 }
 
@@ -126,13 +109,11 @@ func (b *mergeBuffer) Eval(*sql.Context) (any, error) {
 	case b.state.Count == 0:
 		return nil, nil
 	case b.function != query.Sum:
-		return decode(b.argument.Type(), b.state.Value)
-	case b.average:
-		return b.state.Average(), nil
-	case types.IsFloat(b.argument.Type()):
-		return b.state.Value.Float64(), nil
+		return decode(b.of.Children()[0].Type(), b.state.Value)
+	case types.IsFloat(b.of.Type()):
+		return b.of.FromSum(b.state.Count, decimal.Zero, b.state.Value.Float64())
 	}
-	return decimal.NewFromBigInt(b.state.IntegerSum(), 0), nil
+	return b.of.FromSum(b.state.Count, decimal.NewFromBigInt(b.state.IntegerSum(), 0), 0)
 }
 
 // Dispose implements sql.Disposable.

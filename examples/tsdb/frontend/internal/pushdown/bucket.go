@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/dolthub/go-mysql-server/sql"
-	"github.com/dolthub/vitess/go/sqltypes"
 
 	"github.com/metasrv/metasrv/client/query"
 )
@@ -73,19 +72,19 @@ func (p planner) bucketOf(e sql.Expression) (*columnRef, time.Duration) {
 	if c := dateOf(e); c != nil {
 		return c, day
 	}
-	name, args, _ := asCall(e)
+	name, args := asCall(e)
 	switch {
 	case len(args) == 0:
 	case name == "div":
 		return p.quotientBucket(args[0], args[1])
 	case name == "floor":
-		if inner, operands, _ := asCall(args[0]); inner == "/" {
+		if inner, operands := asCall(args[0]); inner == "/" {
 			return p.quotientBucket(operands[0], operands[1])
 		}
 		return unixTimeOf(args[0]), time.Second
 	case name == "-" && len(args) == 2: // t - t % n
-		inner, operands, _ := asCall(args[1])
-		if c := unixTimeOf(args[0]); c != nil && (inner == "%" || inner == "mod") && c == unixTimeOf(operands[0]) {
+		inner, operands := asCall(args[1])
+		if c := unixTimeOf(args[0]); c != nil && inner == "%" && c == unixTimeOf(operands[0]) {
 			return p.quotientBucket(operands[0], operands[1])
 		}
 	case timeColumn(args[0]) != nil && len(columnsOf(args[1:]...)) == 0:
@@ -98,7 +97,7 @@ func (p planner) bucketOf(e sql.Expression) (*columnRef, time.Duration) {
 func (p planner) quotientBucket(dividend, divisor sql.Expression) (*columnRef, time.Duration) {
 	seconds, ok := p.wholeNumber(divisor, maxSeconds)
 	var offset int64
-	if name, args, _ := asCall(dividend); ok && name == "+" && len(args) == 2 {
+	if name, args := asCall(dividend); ok && name == "+" && len(args) == 2 {
 		dividend = args[0]
 		offset, ok = p.wholeNumber(args[1], maxSeconds)
 	}
@@ -171,7 +170,7 @@ func timeColumn(e sql.Expression) *columnRef {
 
 // unixTimeOf returns the column of UNIX_TIMESTAMP(column), or nil.
 func unixTimeOf(e sql.Expression) *columnRef {
-	if name, args, _ := asCall(e); name == "unix_timestamp" && len(args) == 1 {
+	if name, args := asCall(e); name == "unix_timestamp" && len(args) == 1 {
 		return timeColumn(args[0])
 	}
 	return nil
@@ -179,7 +178,7 @@ func unixTimeOf(e sql.Expression) *columnRef {
 
 // dateOf returns the column of DATE(column) or CAST(column AS DATE), or nil.
 func dateOf(e sql.Expression) *columnRef {
-	if name, args, _ := asCall(e); len(args) == 1 && (name == "date" || name == "cast" && e.Type().Type() == sqltypes.Date) {
+	if name, args := asCall(e); len(args) == 1 && name == "date" {
 		return timeColumn(args[0])
 	}
 	return nil

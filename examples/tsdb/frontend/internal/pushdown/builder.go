@@ -18,7 +18,6 @@ import (
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/query"
-
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 )
 

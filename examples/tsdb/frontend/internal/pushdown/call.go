@@ -9,19 +9,16 @@ import (
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/expression"
 	"github.com/shopspring/decimal"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
 )
 
-// asCall returns the lower-case name and the arguments of a function or an arithmetic operator.
-func asCall(e sql.Expression) (name string, args []sql.Expression, ok bool) {
-	switch e := e.(type) {
-	case expression.ArithmeticOp:
-		return strings.ToLower(e.Operator()), e.Children(), true
-	case sql.FunctionExpression:
-		return strings.ToLower(e.FunctionName()), e.Children(), true
-	case *expression.Convert:
-		return "cast", e.Children(), true
+// asCall returns the lower-case name and the arguments of a function or an operator.
+func asCall(e sql.Expression) (name string, args []sql.Expression) {
+	if e, ok := e.(sql.FunctionExpression); ok {
+		return strings.ToLower(e.FunctionName()), e.Children()
 	}
-	return "", nil, false
+	return "", nil
 }
 
 // isConstant reports whether e has the same value for all rows.
@@ -33,22 +30,10 @@ func isPure(e sql.Expression) bool {
 	switch e.(type) {
 	case *expression.Literal, *expression.UserVar, *columnRef:
 		return true
-	case sql.WindowAdaptableExpression:
-		return false
+	case *expr.Call, *expression.And, *expression.Or, *expression.Not, *expression.CollatedExpression:
+		return !slices.ContainsFunc(e.Children(), func(arg sql.Expression) bool { return !isPure(arg) })
 	}
-	switch name, _, _ := asCall(e); name {
-	case "now", "current_timestamp", "localtime", "localtimestamp", "utc_timestamp", "unix_timestamp",
-		"curdate", "current_date", "utc_date", "pi":
-	case "rand", "random_bytes", "sleep", "sysdate", "last_insert_id", "get_lock", "release_lock":
-		return false
-	default:
-		// Other leaves are subqueries, unknown columns, and functions such as UUID.
-		volatile, ok := e.(sql.NonDeterministicExpression)
-		if len(e.Children()) == 0 || ok && volatile.IsNonDeterministic() {
-			return false
-		}
-	}
-	return !slices.ContainsFunc(e.Children(), func(arg sql.Expression) bool { return arg != nil && !isPure(arg) })
+	return false
 }
 
 // constant returns the value of e, or nil if e is NULL, is not constant, or fails. The engine

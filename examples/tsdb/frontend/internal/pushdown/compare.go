@@ -2,6 +2,7 @@ package pushdown
 
 import (
 	"math"
+	"strconv"
 	"time"
 	"unicode/utf8"
 
@@ -11,11 +12,11 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/types"
 	"github.com/shopspring/decimal"
 
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/column"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // compare returns the conditions on stored values for "left op right", or nil if there are no exact
@@ -61,6 +62,11 @@ func hasCollate(e sql.Expression) bool {
 func compareInteger(c *columnRef, op tsdbpb.Comparison, v any) []cluster.Condition {
 	if f, ok := v.(float64); ok && math.Abs(f) < 1<<53 { // a larger float equals several integers
 		v = decimal.NewFromFloat(f)
+	}
+	if text, ok := v.(string); ok {
+		if n, err := strconv.ParseInt(text, 10, 53); err == nil {
+			v = n
+		}
 	}
 	d, ok := asDecimal(v)
 	if !ok || !d.IsInteger() {
@@ -110,8 +116,7 @@ func leastRoundingTo(f float64) float64 {
 // compareTime compares the stored nanoseconds of c, rounded down to unit, with v.
 func (p planner) compareTime(c *columnRef, unit time.Duration, op tsdbpb.Comparison, v any) []cluster.Condition {
 	if text, ok := v.(string); ok {
-		var err error
-		if v, _, err = types.DatetimeMaxPrecision.Convert(p.ctx, text); err != nil {
+		if v, ok = expr.ParseDatetime(text); !ok {
 			return nil
 		}
 	}

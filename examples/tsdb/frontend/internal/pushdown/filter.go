@@ -29,8 +29,9 @@ const (
 )
 
 var (
-	mirrored = map[tsdbpb.Comparison]tsdbpb.Comparison{eq: eq, lt: gt, le: ge, gt: lt, ge: le}
-	negated  = map[tsdbpb.Comparison]tsdbpb.Comparison{eq: ne, ne: eq, lt: ge, le: gt, gt: le, ge: lt}
+	comparisons = map[string]tsdbpb.Comparison{"=": eq, "<": lt, "<=": le, ">": gt, ">=": ge}
+	mirrored    = map[tsdbpb.Comparison]tsdbpb.Comparison{eq: eq, lt: gt, le: ge, gt: lt, ge: le}
+	negated     = map[tsdbpb.Comparison]tsdbpb.Comparison{eq: ne, ne: eq, lt: ge, le: gt, gt: le, ge: lt}
 )
 
 // splitFilters converts filters to conditions, and returns the filters that have none.
@@ -55,26 +56,21 @@ func (p planner) convert(e sql.Expression) []cluster.Condition {
 	if left, op, right, ok := asComparison(e); ok {
 		return p.compare(left, op, right)
 	}
-	switch e := e.(type) {
-	case *expression.Between:
-		if low, high := p.compare(e.Val, ge, e.Lower), p.compare(e.Val, le, e.Upper); low != nil && high != nil {
+	switch name, args := asCall(e); name {
+	case "between":
+		if low, high := p.compare(args[0], ge, args[1]), p.compare(args[0], le, args[2]); low != nil && high != nil {
 			return append(low, high...)
 		}
-	case *expression.IsNull:
-		if c, ok := e.Child.(*columnRef); ok {
+	case "isnull":
+		if c, ok := args[0].(*columnRef); ok {
 			return condition(c, isNull)
 		}
+	case "in":
+		return p.convertIn(args[0], args[1:])
+	}
+	switch e := e.(type) {
 	case *expression.Not:
-		if null, ok := e.Child.(*expression.IsNull); ok {
-			if c, ok := null.Child.(*columnRef); ok {
-				return condition(c, isNotNull)
-			}
-		}
 		return negate(p.convert(e.Child))
-	case *expression.InTuple:
-		return p.convertIn(e.Left(), e.Right())
-	case *expression.HashInTuple:
-		return p.convertIn(e.Left(), e.Right())
 	case *expression.Or:
 		return union(p.convert(e.LeftChild), p.convert(e.RightChild))
 	}
@@ -83,29 +79,17 @@ func (p planner) convert(e sql.Expression) []cluster.Condition {
 
 // asComparison returns the parts of =, <, <=, > or >=. It moves a constant to the right side.
 func asComparison(e sql.Expression) (left sql.Expression, op tsdbpb.Comparison, right sql.Expression, ok bool) {
-	switch e.(type) {
-	case *expression.Equals:
-		op = eq
-	case *expression.LessThan:
-		op = lt
-	case *expression.LessThanOrEqual:
-		op = le
-	case *expression.GreaterThan:
-		op = gt
-	case *expression.GreaterThanOrEqual:
-		op = ge
-	default:
+	name, sides := asCall(e)
+	if op, ok = comparisons[name]; !ok {
 		return nil, op, nil, false
 	}
-	sides := e.Children()
 	if isConstant(sides[0]) {
 		return sides[1], mirrored[op], sides[0], true
 	}
 	return sides[0], op, sides[1], true
 }
 
-func (p planner) convertIn(left, right sql.Expression) []cluster.Condition {
-	list, _ := right.(expression.Tuple)
+func (p planner) convertIn(left sql.Expression, list []sql.Expression) []cluster.Condition {
 	var alternatives [][]cluster.Condition
 	for _, e := range list {
 		alternatives = append(alternatives, p.compare(left, eq, e))
@@ -134,6 +118,9 @@ func negate(conditions []cluster.Condition) []cluster.Condition {
 		return nil
 	}
 	c := conditions[0]
+	if c.Comparison == isNull {
+		return []cluster.Condition{{Column: c.Column, Comparison: isNotNull}}
+	}
 	if c.Comparison == in {
 		c.Comparison = eq
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/transform"
 
 	"github.com/metasrv/metasrv/client/query"
-
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
 )
 
 // pushLatestJoin handles the join of a table with its own "SELECT series, MAX(ts) GROUP BY series".
@@ -82,8 +82,8 @@ func (p planner) pushLatestSubquery(n *plan.Filter) (sql.Node, error) {
 
 // asSubqueryMatch returns the sides of "left = (SELECT …)" or "left IN (SELECT …)", or nil.
 func asSubqueryMatch(e sql.Expression) (left sql.Expression, subquery *plan.Subquery) {
-	switch e.(type) {
-	case *expression.Equals, *plan.InSubquery:
+	_, isIn := e.(*expr.InSubquery)
+	if name, _ := asCall(e); isIn || name == "=" {
 		subquery, _ = e.Children()[1].(*plan.Subquery)
 		return e.Children()[0], subquery
 	}
@@ -159,7 +159,7 @@ func matchedExtreme(rows, groups *relation, match []sql.Expression, series []que
 		if dependsOnlyOn(e, series) {
 			continue
 		}
-		name, args, _ := asCall(e)
+		name, args := asCall(e)
 		if found || name != "max" && name != "min" {
 			return order, false
 		}
@@ -199,11 +199,11 @@ func equates(conditions []sql.Expression, rows *relation, name string, e sql.Exp
 		return ok && c.owner == rows && c.Name() == name && b == e
 	}
 	for _, c := range conditions {
-		left, op, right, _ := asComparison(c)
-		if op != eq {
+		_, ofTuples := c.(*expression.Equals)
+		if name, _ := asCall(c); name != "=" && !ofTuples {
 			continue
 		}
-		a, b := elements(left), elements(right)
+		a, b := elements(c.Children()[0]), elements(c.Children()[1])
 		for i := range min(len(a), len(b)) {
 			if isPair(a[i], b[i]) || isPair(b[i], a[i]) {
 				return true

@@ -11,9 +11,9 @@ import (
 	"github.com/dolthub/vitess/go/sqltypes"
 
 	"github.com/metasrv/metasrv/client/query"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/column"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // relation describes the rows of a plan node by the columns of the one table below it. Its
@@ -101,6 +101,13 @@ func (r *relation) resolve(e sql.Expression) sql.Expression {
 		switch e := e.(type) {
 		case *expression.Alias:
 			return e.Child, transform.NewTree, nil
+		case *expr.Call:
+			if e.FunctionName() == expr.JoinKey {
+				return e.Children()[0], transform.NewTree, nil
+			}
+		case *expression.Equals:
+			equals, err := expr.New("=", e.Children()...)
+			return equals, transform.NewTree, err
 		case *expression.GetField:
 			if e.Index() < 0 || e.Index() >= len(r.fields) {
 				break

@@ -11,12 +11,11 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/plan"
 
 	"github.com/metasrv/metasrv/client/query"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/router/partition"
-
 	"github.com/metasrv/metasrv/examples/tsdb/batch"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/column"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router/partition"
 )
 
 // scan takes the place of a table in a rewritten plan. It is not a Table, so no second rule applies

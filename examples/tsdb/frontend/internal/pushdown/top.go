@@ -86,7 +86,7 @@ func (p planner) pushRank(n *plan.Filter) (sql.Node, error) {
 			return nil, nil // another window function needs all rows
 		}
 	}
-	name, _, _ := asCall(rank)
+	name, _ := asCall(rank)
 	if name != "row_number" && name != "rank" || rank.Window() == nil {
 		return nil, nil
 	}

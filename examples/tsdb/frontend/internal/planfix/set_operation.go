@@ -1,0 +1,73 @@
+package planfix
+
+import (
+	"slices"
+
+	"github.com/dolthub/go-mysql-server/sql"
+	"github.com/dolthub/go-mysql-server/sql/expression"
+	"github.com/dolthub/go-mysql-server/sql/plan"
+	"github.com/dolthub/go-mysql-server/sql/planbuilder"
+	"github.com/dolthub/go-mysql-server/sql/types"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
+)
+
+// setOperation gives both sides of UNION, INTERSECT or EXCEPT the same types.
+func (r *rewriter) setOperation(n *plan.SetOp) sql.Node {
+	left, right := r.node(withoutConversion(n.Left())), r.node(withoutConversion(n.Right()))
+	schema := left.Schema().Copy()
+	for i, c := range right.Schema() {
+		schema[i].Type = expr.Unify(schema[i].Type, c.Type)
+	}
+	first := r.converted(left, schema)
+	var ids sql.ColSet
+	for _, e := range first.Projections {
+		ids.Add(e.(sql.IdExpression).Id())
+	}
+	var all sql.Node = plan.NewSetOp(n.SetOpType, first, r.converted(right, schema), n.Distinct, nil, nil, nil).WithId(n.Id()).WithColumns(ids)
+	if n.Limit != nil {
+		all = plan.NewLimit(n.Limit, all)
+	}
+	return all
+}
+
+// recursion gives a recursive common table expression the types of its first SELECT.
+func (r *rewriter) recursion(n *plan.RecursiveCte) sql.Node {
+	first, schema := r.node(n.Left()), n.Schema()
+	if len(n.Right().Schema()) != len(schema) {
+		r.ok(planbuilder.ErrUnionSchemasDifferentLength.New(len(schema), len(n.Right().Schema())))
+		return n
+	}
+	for i, c := range first.Schema() {
+		schema[i].Type, schema[i].Nullable = expr.Unify(c.Type, types.Null), true // shared with the working table
+	}
+	return r.withChildren(n, r.converted(first, schema), r.converted(r.node(n.Right()), schema))
+}
+
+// withoutConversion removes the engine's conversion of a side. Only its aliases have no id.
+func withoutConversion(side sql.Node) sql.Node {
+	p, ok := side.(*plan.Project)
+	if ok && slices.ContainsFunc(p.Projections, func(e sql.Expression) bool { return is[*expression.Alias](e) && e.(sql.IdExpression).Id() == 0 }) {
+		return p.Child
+	}
+	return side
+}
+
+func (r *rewriter) converted(side sql.Node, schema sql.Schema) *plan.Project {
+	var columns []sql.Expression
+	for i, item := range selectList(side) {
+		e := referenceTo(item)
+		if converted, err := expr.ConvertTo(e, schema[i].Type); r.ok(err) {
+			e = converted
+		}
+		columns = append(columns, r.named(schema[i].Name, e))
+	}
+	return plan.NewProject(columns, side)
+}
+
+func selectList(n sql.Node) []sql.Expression {
+	if p, ok := n.(*plan.Project); ok {
+		return p.Projections
+	}
+	return selectList(n.Children()[0])
+}

@@ -1,0 +1,57 @@
+package syntax
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/dolthub/go-mysql-server/sql"
+	ast "github.com/dolthub/vitess/go/vt/sqlparser"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
+)
+
+// injection builds an expression when the engine has built its operands.
+type injection struct {
+	label    string
+	build    func(...sql.Expression) (sql.Expression, error)
+	operands ast.Exprs
+}
+
+// inject takes translated operands. Injections with equal labels must build equal expressions.
+func inject(label string, build func(...sql.Expression) (sql.Expression, error), operands ...ast.Expr) ast.Expr {
+	return ast.InjectedExpr{Expression: &injection{label, build, operands}, Children: operands}
+}
+
+// WithResolvedChildren implements ast.Injectable.
+func (i *injection) WithResolvedChildren(children []any) (any, error) {
+	operands := make([]sql.Expression, len(children))
+	for j, child := range children {
+		operands[j] = child.(sql.Expression)
+	}
+	return i.build(operands...)
+}
+
+func (i *injection) String() string { return i.label + "(" + ast.String(i.operands) + ")" }
+
+func call(name string, args ...ast.Expr) ast.Expr {
+	return inject(name, func(args ...sql.Expression) (sql.Expression, error) { return expr.New(name, args...) }, args...)
+}
+
+func wrap(label string, e ast.Expr, build func(sql.Expression) (sql.Expression, error)) ast.Expr {
+	return inject(label, func(args ...sql.Expression) (sql.Expression, error) { return build(args[0]) }, e)
+}
+
+func asColumn(e ast.Expr) ast.Expr { return wrap("column", e, expr.AsColumn) }
+
+func cast(e ast.Expr, typeName string, length, scale int) ast.Expr {
+	return wrap(fmt.Sprint(typeName, length, scale), e, func(e sql.Expression) (sql.Expression, error) {
+		return expr.Cast(e, typeName, length, scale)
+	})
+}
+
+func failing(err error) ast.Expr {
+	return inject("error", func(...sql.Expression) (sql.Expression, error) { return nil, err })
+}
+
+// keyword passes a word such as a unit as an argument.
+func keyword(word string) ast.Expr { return ast.NewStrVal([]byte(strings.ToLower(word))) }

@@ -1,0 +1,125 @@
+package syntax
+
+import (
+	"strings"
+
+	ast "github.com/dolthub/vitess/go/vt/sqlparser"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
+)
+
+func not(e ast.Expr) ast.Expr { return &ast.NotExpr{Expr: e} }
+
+func (t translator) condition(e ast.Expr) ast.Expr {
+	return wrap("condition", t.expr(e), expr.AsCondition)
+}
+
+// predicate translates a logical operator or a comparison. It returns nil for other expressions.
+func (t translator) predicate(e ast.Expr) ast.Expr {
+	switch e := e.(type) {
+	case *ast.AndExpr:
+		return &ast.AndExpr{Left: t.condition(e.Left), Right: t.condition(e.Right)}
+	case *ast.OrExpr:
+		return t.anyOf(mergeEqualities(appendAlternatives(nil, e)))
+	case *ast.XorExpr:
+		return t.call("xor", e.Left, e.Right)
+	case *ast.NotExpr:
+		return not(t.condition(e.Expr))
+	case *ast.ExistsExpr:
+		return &ast.ExistsExpr{Subquery: t.subquery(e.Subquery)}
+	case *ast.IsExpr:
+		return t.compare(e.Operator, e.Expr)
+	case *ast.RangeCond:
+		return t.compare(e.Operator, e.Left, e.From, e.To)
+	case *ast.ComparisonExpr:
+		if e.Escape != nil {
+			return t.compare(e.Operator, e.Left, e.Right, e.Escape)
+		}
+		return t.compare(e.Operator, e.Left, e.Right)
+	}
+	return nil
+}
+
+func (t translator) compare(operator string, args ...ast.Expr) ast.Expr {
+	if positive := strings.TrimPrefix(strings.Replace(operator, "not ", "", 1), "!"); positive != operator {
+		return not(t.compare(positive, args...))
+	}
+	row, isRow := withoutParentheses(args[0]).(ast.ValTuple)
+	list, isList := args[len(args)-1].(ast.ValTuple)
+	switch {
+	case operator == ast.IsNullStr:
+		operator = "isnull"
+	case operator == ast.RegexpStr:
+		operator = "regexp_like"
+	case operator == ast.LikeStr:
+		args = append(args, keyword(`\`))[:3]
+	case operator == ast.InStr:
+		return t.in(args[0], args[1])
+	case isRow && operator == ast.BetweenStr:
+		return &ast.AndExpr{Left: t.compare(">=", row, args[1]), Right: t.compare("<=", row, args[2])}
+	case isRow && isList && len(args) == 2 && len(row) == len(list):
+		return t.compareRows(operator, row, list)
+	}
+	return t.call(operator, args...)
+}
+
+func (t translator) in(left, right ast.Expr) ast.Expr {
+	list, isList := right.(ast.ValTuple)
+	if !isList {
+		return inject("in", expr.NewInSubquery, t.exprs(left, right)...)
+	}
+	if _, isRow := withoutParentheses(left).(ast.ValTuple); !isRow {
+		return t.call("in", append(ast.Exprs{left}, list...)...)
+	}
+	var alternatives ast.Exprs
+	for _, row := range list {
+		alternatives = append(alternatives, &ast.ComparisonExpr{Left: left, Operator: "=", Right: row})
+	}
+	return t.anyOf(alternatives)
+}
+
+func (t translator) compareRows(operator string, a, b ast.ValTuple) ast.Expr {
+	if len(a) == 1 {
+		return t.compare(operator, a[0], b[0])
+	}
+	rest := t.compareRows(operator, a[1:], b[1:])
+	if operator == "=" || operator == "<=>" {
+		return &ast.AndExpr{Left: t.compare(operator, a[0], b[0]), Right: rest}
+	}
+	return &ast.OrExpr{Left: t.compare(operator[:1], a[0], b[0]), Right: &ast.AndExpr{Left: t.compare("=", a[0], b[0]), Right: rest}}
+}
+
+// anyOf makes a balanced tree, because generated queries can have thousands of alternatives.
+func (t translator) anyOf(alternatives ast.Exprs) ast.Expr {
+	if half := len(alternatives) / 2; half > 0 {
+		return &ast.OrExpr{Left: t.anyOf(alternatives[:half]), Right: t.anyOf(alternatives[half:])}
+	}
+	return t.condition(alternatives[0])
+}
+
+func appendAlternatives(list ast.Exprs, e ast.Expr) ast.Exprs {
+	e = withoutParentheses(e)
+	if or, ok := e.(*ast.OrExpr); ok {
+		return appendAlternatives(appendAlternatives(list, or.Left), or.Right)
+	}
+	return append(list, e)
+}
+
+// mergeEqualities turns the alternatives "column = literal" into one IN for each column.
+func mergeEqualities(alternatives ast.Exprs) (merged ast.Exprs) {
+	lists := map[string]*ast.ComparisonExpr{}
+	for _, e := range alternatives {
+		c, ok := e.(*ast.ComparisonExpr)
+		if !ok || c.Operator != "=" || !is[*ast.ColName](c.Left) || !is[*ast.SQLVal](c.Right) {
+			merged = append(merged, e)
+			continue
+		}
+		name := ast.String(c.Left)
+		if lists[name] == nil {
+			lists[name] = &ast.ComparisonExpr{Left: c.Left, Operator: ast.InStr, Right: ast.ValTuple{}}
+			merged = append(merged, lists[name])
+		}
+		lists[name].Right = append(lists[name].Right.(ast.ValTuple), c.Right)
+	}
+	return merged
+}

@@ -1,0 +1,160 @@
+package syntax
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/dolthub/go-mysql-server/sql"
+	ast "github.com/dolthub/vitess/go/vt/sqlparser"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/planfix"
+)
+
+// selection translates one SELECT. The engine sees only its select list, FROM, WHERE and LIMIT. The
+// other clauses are hidden in WHERE, with aliases replaced by what they stand for.
+func (t translator) selection(s *ast.Select) {
+	t.windows = s.Window
+	if err := t.tables(s.From...); err != nil {
+		s.From, s.Where = nil, ast.NewWhere(ast.WhereStr, failing(err))
+		return
+	}
+	for _, item := range s.SelectExprs {
+		if item, ok := item.(*ast.AliasedExpr); ok {
+			t.item(item)
+		}
+	}
+	names := selectNames{t, s}
+	layout := planfix.Layout{Distinct: s.QueryOpts.Distinct, GroupKeys: len(s.GroupBy)}
+	operands := ast.Exprs{t.filter(s.Where), names.using(names.inHaving).filter(s.Having)}
+	for _, key := range s.GroupBy {
+		operands = append(operands, names.key(key, names.columnFirst))
+	}
+	for _, key := range s.OrderBy {
+		operands = append(operands, names.key(key.Expr, names.selectedFirst))
+		layout.Descending = append(layout.Descending, key.Direction == ast.DescScr)
+	}
+	s.Where = ast.NewWhere(ast.WhereStr, inject(fmt.Sprint(layout), layout.New, operands...))
+	s.QueryOpts.Distinct, s.GroupBy, s.Having, s.Window, s.OrderBy = false, nil, nil, nil, nil
+}
+
+func (t translator) filter(w *ast.Where) ast.Expr {
+	if w == nil {
+		return ast.BoolVal(true)
+	}
+	return t.condition(w.Expr)
+}
+
+// item translates an item of a select list. It names all but columns, so that each gets an id.
+func (t translator) item(item *ast.AliasedExpr) {
+	item.Expr = withoutParentheses(item.Expr)
+	column, isColumn := item.Expr.(*ast.ColName)
+	if item.As.IsEmpty() && (!isColumn || strings.Contains(ast.String(column), "@")) {
+		item.As = ast.NewColIdent(cmp.Or(item.InputExpression, ast.String(item.Expr)))
+	}
+	if item.InputExpression = ""; !isColumn {
+		item.Expr = asColumn(t.expr(item.Expr))
+	}
+}
+
+// selectNames resolves the names in GROUP BY, HAVING and ORDER BY. Its select list is translated.
+type selectNames struct {
+	translator
+	*ast.Select
+}
+
+type aliasRule = func(name *ast.ColName, inAggregate bool) ast.Expr
+
+func (n selectNames) using(rule aliasRule) translator {
+	n.alias = rule
+	return n.translator
+}
+
+// key translates a key of GROUP BY or ORDER BY. The rule applies if the key is only a name.
+func (n selectNames) key(e ast.Expr, rule aliasRule) ast.Expr {
+	switch e := withoutParentheses(e).(type) {
+	case *ast.ColName:
+		return n.using(rule).expr(e)
+	case *ast.SQLVal:
+		if e.Type == ast.IntVal || e.Type == ast.ValArg {
+			return inject("position", planfix.NewPosition, e)
+		}
+	}
+	return asColumn(n.using(n.columnFirst).expr(e))
+}
+
+// selected returns the item with the given name, or nil.
+func (n selectNames) selected(name *ast.ColName) (found ast.Expr) {
+	for _, item := range n.SelectExprs {
+		item, ok := item.(*ast.AliasedExpr)
+		if !ok || !item.As.Equal(name.Name) && (!item.As.IsEmpty() || !isNamed(item.Expr, name)) {
+			continue
+		}
+		if found != nil && ast.String(found) != ast.String(item.Expr) {
+			return failing(fmt.Errorf("ambiguous column name %q", name.Name.String()))
+		}
+		found = item.Expr
+	}
+	return found
+}
+
+func isNamed(e ast.Expr, name *ast.ColName) bool {
+	column, ok := e.(*ast.ColName)
+	return ok && column.Name.Equal(name.Name)
+}
+
+func (n selectNames) selectedFirst(name *ast.ColName, _ bool) ast.Expr {
+	if e := n.selected(name); e != nil {
+		return e
+	}
+	for _, item := range n.SelectExprs {
+		if star, ok := item.(*ast.StarExpr); ok && !star.TableName.IsEmpty() {
+			if has, _ := n.hasColumn(star, name); has { // after an error, the engine resolves the name
+				return &ast.ColName{Qualifier: star.TableName, Name: name.Name}
+			}
+		}
+	}
+	return nil
+}
+
+func (n selectNames) columnFirst(name *ast.ColName, _ bool) ast.Expr {
+	e := n.selected(name)
+	if e == nil || isNamed(e, name) {
+		return e
+	}
+	switch has, err := n.hasColumn(&ast.StarExpr{}, name); {
+	case err != nil: // FROM has outer columns. If it is wrong, the engine reports that first.
+		return failing(expr.Refuse("the alias "+name.Name.String()+" in this subquery", "repeat its expression"))
+	case has:
+		return nil
+	}
+	return e
+}
+
+// inHaving prefers a key of GROUP BY, then a selected item.
+func (n selectNames) inHaving(name *ast.ColName, inAggregate bool) ast.Expr {
+	if inAggregate {
+		return n.columnFirst(name, true)
+	}
+	for _, key := range n.GroupBy {
+		if v, ok := key.(*ast.SQLVal); ok && size(v) >= 1 && size(v) <= len(n.SelectExprs) {
+			key = arguments(n.SelectExprs)[size(v)-1]
+		} else if is[*ast.ColName](key) {
+			key = n.key(key, n.columnFirst)
+		}
+		if isNamed(key, name) {
+			return key
+		}
+	}
+	return n.selectedFirst(name, false)
+}
+
+// hasColumn reports whether star includes a column with the given name.
+func (n selectNames) hasColumn(star *ast.StarExpr, name *ast.ColName) (bool, error) {
+	schema, err := n.bind(&ast.Select{With: &n.with, SelectExprs: ast.SelectExprs{star}, From: n.From})
+	if sql.ErrNoTablesUsed.Is(err) {
+		return false, nil
+	}
+	return schema.IndexOfColName(name.Name.String()) >= 0, err
+}

@@ -1,0 +1,158 @@
+// Package syntax translates a parsed statement, so that go-mysql-server builds its expressions
+// with package expr, and leaves the clauses of each SELECT to package planfix.
+package syntax
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/dolthub/go-mysql-server/sql"
+	ast "github.com/dolthub/vitess/go/vt/sqlparser"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
+)
+
+// Binder resolves a translated statement, and returns its columns.
+type Binder func(ast.SelectStatement) (sql.Schema, error)
+
+// translator is copied for each scope. It changes statements in place, and copies expressions.
+type translator struct {
+	bind Binder
+	// with has the common table expressions that are in scope.
+	with ast.With
+	// windows has the named windows of the current SELECT.
+	windows ast.Window
+	// alias returns the selected expression that a name stands for, or nil. alias may be nil.
+	alias       func(name *ast.ColName, inAggregate bool) ast.Expr
+	inAggregate bool
+	// subqueries has those that are translated. A named window may be read several times.
+	subqueries map[*ast.Subquery]bool
+}
+
+// Translate returns the statement to run in place of stmt. An error is reported when the engine
+// builds the statement, because it would report an error of the parser as a syntax error.
+func Translate(stmt ast.Statement, bind Binder) ast.Statement {
+	t := translator{bind: bind, subqueries: map[*ast.Subquery]bool{}}
+	switch s := stmt.(type) {
+	case ast.SelectStatement:
+		return t.query(s)
+	case *ast.Explain:
+		s.Statement = Translate(s.Statement, bind)
+	case *ast.Insert:
+		t = t.enterWith(s.With)
+		switch rows := s.Rows.(type) {
+		case *ast.AliasedValues:
+			t.rows(rows.Values)
+		case ast.SelectStatement:
+			s.Rows = t.query(rows)
+		}
+	case *ast.Set:
+		for _, v := range s.Exprs {
+			v.Expr = t.value(v.Expr)
+		}
+	}
+	return stmt
+}
+
+func (t translator) rows(rows ast.Values) {
+	for _, row := range rows {
+		for i, e := range row {
+			row[i] = t.value(e)
+		}
+	}
+}
+
+// value translates an expression whose value is stored.
+func (t translator) value(e ast.Expr) ast.Expr {
+	switch e.(type) {
+	case *ast.SQLVal, *ast.NullVal, ast.BoolVal, *ast.ColName, *ast.Default:
+		return e // the engine has a fast path for rows of literals
+	}
+	return asColumn(t.expr(e))
+}
+
+func (t translator) enterWith(with *ast.With) translator {
+	if with == nil {
+		return t
+	}
+	t.with.Recursive = t.with.Recursive || with.Recursive
+	for _, cte := range with.Ctes {
+		if s, ok := cte.Expr.(*ast.Subquery); ok {
+			if union, ok := s.Select.(*ast.SetOp); ok && with.Recursive && union.OrderBy == nil && (union.Limit == nil || union.Limit.Offset == nil) {
+				t.operands(union) // its LIMIT ends the recursion
+			} else {
+				s.Select = t.query(s.Select)
+			}
+		}
+		t.with.Ctes = append(slices.Clip(t.with.Ctes), cte)
+	}
+	return t
+}
+
+func (t translator) query(s ast.SelectStatement) ast.SelectStatement {
+	t.alias, t.inAggregate = nil, false
+	switch s := s.(type) {
+	case *ast.Select:
+		t.enterWith(s.With).selection(s)
+	case *ast.ParenSelect:
+		s.Select = t.query(s.Select)
+	case *ast.SetOp:
+		if s.OrderBy == nil && s.Limit == nil {
+			t.operands(s)
+			break
+		}
+		// The engine would skip the OFFSET before it sorts.
+		rows := &ast.Subquery{Select: &ast.SetOp{Type: s.Type, Left: s.Left, Right: s.Right}}
+		return t.query(&ast.Select{
+			With: s.With, SelectExprs: ast.SelectExprs{&ast.StarExpr{}}, OrderBy: s.OrderBy, Limit: s.Limit, Into: s.Into,
+			From: ast.TableExprs{&ast.AliasedTableExpr{Expr: rows, As: ast.NewTableIdent("union")}},
+		})
+	}
+	return s
+}
+
+func (t translator) operands(s *ast.SetOp) {
+	t = t.enterWith(s.With)
+	s.Left, s.Right = t.query(s.Left), t.query(s.Right)
+}
+
+func (t translator) subquery(s *ast.Subquery) *ast.Subquery {
+	if !t.subqueries[s] {
+		t.subqueries[s], s.Select = true, t.query(s.Select)
+	}
+	return s
+}
+
+func (t translator) tables(tables ...ast.TableExpr) (err error) {
+	for _, table := range tables {
+		err = cmp.Or(err, t.table(table))
+	}
+	return err
+}
+
+func (t translator) table(table ast.TableExpr) error {
+	switch table := table.(type) {
+	case *ast.ParenTableExpr:
+		return t.tables(table.Exprs...)
+	case *ast.JoinTableExpr:
+		if table.Join == ast.FullOuterJoinStr {
+			return expr.Refuse("FULL OUTER JOIN", "use the UNION of a LEFT JOIN and a RIGHT JOIN")
+		}
+		if on := table.Condition.On; on != nil {
+			table.Condition.On = t.condition(on)
+		}
+		return t.tables(table.LeftExpr, table.RightExpr)
+	case *ast.AliasedTableExpr:
+		switch source := table.Expr.(type) {
+		case *ast.Subquery:
+			t.subquery(source)
+		case *ast.ValuesStatement:
+			t.rows(source.Rows)
+		}
+		if len(table.Partitions) > 0 {
+			return expr.Refuse("FROM … PARTITION", "use WHERE on the partition columns")
+		}
+		return nil
+	}
+	return expr.Refuse("a table function", "use JSON_EXTRACT or a subquery")
+}
