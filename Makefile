@@ -258,6 +258,15 @@ chaos-times: build ## Measure how long 500 regions of a killed datanode can't be
 tsdb-load: build ## Measure how many rows and queries a second the example database does for more and more clients
 	@$(BIN)/chaos $(BINARIES) -load
 
+.PHONY: sql-compare
+sql-compare: ## Compare the example database's SQL answers with MariaDB's (needs mariadb-server)
+	@$(NEW_SEED)
+	$(GO) test -C examples/tsdb ./frontend -count=1 -v -timeout 1h -run '^TestAgainstMariaDB' -mariadb
+
+.PHONY: sql-record
+sql-record: ## Record the answers that make test compares with (needs mariadb-server, and MYSQLD=path of MySQL 8.4)
+	$(GO) test -C examples/tsdb ./frontend -count=1 -run '^TestRecordAnswers' -record "$${MYSQLD:?name the mysqld of MySQL 8.4}"
+
 # OLD_DATANODE=bin/released/254450c/tsdb checks the answers with datanodes that make upgrade has built.
 .PHONY: tsdb-query
 tsdb-query: ## Measure queries over a million rows in the example database and in MariaDB (needs mariadb-server)

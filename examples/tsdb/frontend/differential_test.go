@@ -1,0 +1,182 @@
+package frontend_test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"flag"
+	"hash/crc32"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/go-sql-driver/mysql"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/sqltest"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/mariadb"
+	"github.com/metasrv/metasrv/internal/seed"
+)
+
+var (
+	live   = flag.Bool("mariadb", false, "compare all forms and new random queries with a MariaDB server")
+	mysqld = flag.String("record", "", "the `path` of MySQL's mysqld, to write the recorded answers again")
+)
+
+const (
+	// sampleFile has the answers for sample. overridesFile has MySQL's answers for the forms in
+	// which MariaDB differs from it.
+	sampleFile    = "testdata/sample.json.gz"
+	overridesFile = "testdata/mysql.json.gz"
+)
+
+// sample returns all typical calls, a part of the edge cases, and some random queries.
+func sample() []sqltest.Case {
+	cases := slices.DeleteFunc(sqltest.Forms(), func(c sqltest.Case) bool {
+		return c.MayRefuse && crc32.ChecksumIEEE([]byte(c.Query))%16 != 0
+	})
+	return append(cases, sqltest.Random(0, 200)...)
+}
+
+// comparison has connections with and without the pushdown.
+type comparison map[string]*sql.DB
+
+func startComparison(t *testing.T) comparison {
+	s := start(t, 2)
+	for _, statement := range sqltest.Setup(true) {
+		s.exec(statement)
+	}
+	off, err := sql.Open("mysql", "root@tcp("+s.sqlAddr+")/public?tsdb_pushdown=OFF")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = off.Close() })
+	return comparison{"ON": s.db, "OFF": off}
+}
+
+func (c comparison) check(t *testing.T, cases []sqltest.Case, reference func(query string) sqltest.Answer) {
+	refused := map[string]bool{}
+	for _, q := range cases {
+		want := reference(q.Query)
+		for pushdown, db := range c {
+			if pushdown == "OFF" && !strings.Contains(q.Query, " FROM ") {
+				continue
+			}
+			got, err := sqltest.Ask(t.Context(), db, q.Query)
+			if q.MayRefuse && want != sqltest.Failed && isRefusal(err) {
+				refused[q.Query] = true
+			} else if !got.Equal(want) || err != nil && (!q.MayRefuse || errors.Is(err, mysql.ErrInvalidConn)) {
+				t.Errorf("%s\npushdown %s, error %v\n got %.300q\nwant %.300q", q.Query, pushdown, err, got, want)
+				break
+			}
+		}
+	}
+	t.Logf("%d queries, %d refused", len(cases), len(refused))
+}
+
+// isRefusal reports whether err says "not supported", "incorrect time" or "out of range".
+func isRefusal(err error) bool {
+	e, ok := errors.AsType[*mysql.MySQLError](err)
+	return ok && slices.Contains([]uint16{1235, 1525, 1690}, e.Number)
+}
+
+func loadRecording(t *testing.T, path string) sqltest.Recording {
+	r, err := sqltest.Load(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+// startReference starts MySQL, or MariaDB if program is empty.
+func startReference(t *testing.T, program string) func(query string) sqltest.Answer {
+	start := mariadb.Start
+	if program != "" {
+		start = func(ctx context.Context, dir string) (*mariadb.Server, error) {
+			return mariadb.StartMySQL(ctx, dir, program)
+		}
+	}
+	server, err := start(t.Context(), t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = server.Close() })
+	for _, statement := range sqltest.Setup(false) {
+		if _, err := server.DB.Exec(statement); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return func(query string) sqltest.Answer {
+		answer, err := sqltest.Ask(t.Context(), server.DB, query)
+		if err != nil && server.DB.Ping() != nil {
+			t.Fatalf("%s: %v", query, err)
+		}
+		return answer
+	}
+}
+
+func TestRecordAnswers(t *testing.T) {
+	if *mysqld == "" {
+		t.Skip("make sql-record runs this")
+	}
+	askMariaDB, askMySQL := startReference(t, ""), startReference(t, *mysqld)
+	overrides, answers := sqltest.Recording{}, sqltest.Recording{}
+	for _, c := range sqltest.Forms() {
+		if answer := askMySQL(c.Query); answer != sqltest.Failed && !sqltest.WrongInMySQL.MatchString(c.Query) &&
+			!answer.Equal(askMariaDB(c.Query)) {
+			overrides[c.Query] = answer
+		}
+	}
+	for _, c := range sample() {
+		answers[c.Query] = withOverrides(askMariaDB, overrides)(c.Query)
+	}
+	if err := errors.Join(overrides.Save(overridesFile), answers.Save(sampleFile)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func withOverrides(ask func(string) sqltest.Answer, overrides sqltest.Recording) func(string) sqltest.Answer {
+	return func(query string) sqltest.Answer {
+		if answer, ok := overrides[query]; ok {
+			return answer
+		}
+		return ask(query)
+	}
+}
+
+func TestAgainstMariaDB(t *testing.T) {
+	if !*live {
+		t.Skip("make sql-compare runs this")
+	}
+	c, reference := startComparison(t), withOverrides(startReference(t, ""), loadRecording(t, overridesFile))
+	t.Run("forms", func(t *testing.T) { c.check(t, sqltest.Forms(), reference) })
+	t.Run("random", func(t *testing.T) { c.check(t, sqltest.Random(seed.ForSingleRun(t), 3000), reference) })
+}
+
+func TestAgainstRecordedAnswers(t *testing.T) {
+	startComparison(t).check(t, sample(), withOverrides(func(query string) sqltest.Answer {
+		t.Fatalf("%s has no recorded answer: run make sql-record", query)
+		return sqltest.Failed
+	}, loadRecording(t, sampleFile)))
+}
+
+func TestEachFunctionIsComparedOrRefused(t *testing.T) {
+	compared, callPattern := map[string]bool{}, regexp.MustCompile(`(\w+)\(|\b(BETWEEN|CASE|DIV|IN|LIKE|XOR) `)
+	for _, c := range sqltest.Forms() {
+		if !c.MayRefuse {
+			for _, m := range callPattern.FindAllStringSubmatch(c.Query, -1) {
+				compared[strings.ToLower(m[1]+m[2])] = true
+			}
+		}
+	}
+	s := start(t, 0)
+	for _, name := range expr.Names() {
+		if !compared[name] {
+			_, err := tryQuery(s.db, "SELECT `"+name+"`(1)")
+			if !isRefusal(err) || !strings.Contains(err.Error(), "the function "+strings.ToUpper(name)) {
+				t.Errorf("%s is neither in forms.txt nor refused: %v", name, err)
+			}
+		}
+	}
+}
