@@ -26,6 +26,9 @@ func TestInformationSchemaPartitions(t *testing.T) {
 	if got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
+	if got := s.query("SELECT table_rows FROM information_schema.tables WHERE table_name = 'ranges' AND data_length > 0"); got != "3" {
+		t.Errorf("the table has %q rows, want 3", got)
+	}
 	resp, err := s.client.Router().Route(t.Context(), &metasrvpb.RouteRequest{
 		TableNames: []*metasrvpb.TableName{{CatalogName: metasrv.DefaultCatalog, SchemaName: "public", TableName: "ranges"}},
 	})

@@ -59,7 +59,7 @@ func New(l net.Listener, store Store, encryption Encryption, logger *slog.Logger
 		AddPostAnalyzeRule(showPartitionsRuleID, addPartitionsToShowCreate).
 		AddPostAnalyzeRule(disableSingleRowRuleID, disableSingleRowOptimization).
 		Build()
-	planfix.RemoveWrongRules(a)
+	planfix.ReplaceWrongRules(a)
 	a.ExecBuilder = withPushdown(planfix.NewExecutor(), store)
 	a.Catalog.InfoSchema = informationSchema{a.Catalog.InfoSchema, store}
 	e := gms.New(a, &gms.Config{VersionPostfix: "tsdb"})

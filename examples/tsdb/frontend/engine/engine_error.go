@@ -4,6 +4,8 @@ import (
 	"strings"
 
 	"github.com/dolthub/vitess/go/mysql"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
 )
 
 // errorCodesByMessage assigns a MySQL error code and SQLSTATE to go-mysql-server errors that lack
@@ -57,6 +59,9 @@ func withMySQLCode(err error) error {
 	}
 	if _, why, ok := strings.Cut(e.Message, unsupportedErrorPrefix); ok {
 		return notSupported("%s", why)
+	}
+	if strings.Contains(e.Message, "RECURSIVE iteration limit") {
+		return expr.Refuse("WITH RECURSIVE with more than 10,000 steps", "join two shorter series, such as hours and minutes")
 	}
 	for _, m := range errorCodesByMessage {
 		if strings.Contains(e.Message, m.substring) {

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/go-sql-driver/mysql"
-	"github.com/metasrv/metasrv"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 )
 

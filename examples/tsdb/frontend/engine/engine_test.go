@@ -10,8 +10,9 @@ import (
 	"testing"
 
 	"github.com/go-sql-driver/mysql"
-	"github.com/metasrv/metasrv"
 	"go.uber.org/goleak"
+
+	"github.com/metasrv/metasrv"
 )
 
 func TestMain(m *testing.M) {

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/dolthub/vitess/go/mysql"
-	"github.com/metasrv/metasrv"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 )
 

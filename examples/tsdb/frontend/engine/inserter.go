@@ -103,7 +103,7 @@ func (in *inserter) add(row []any) error {
 	switch {
 	case twice && !in.replace:
 		return sqlError(mysql.ERDupEntry, "23000",
-			"two rows of the statement have the same primary key, the second is row %d", len(in.rows)+1)
+			"two rows of the statement have the same primary key, the second is row %d: use REPLACE to keep the last", len(in.rows)+1)
 	case twice:
 		in.rows[at] = row
 	default:

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/dolthub/go-mysql-server/sql"
@@ -72,12 +73,11 @@ func (p parser) translate(ctx context.Context, stmt ast.Statement) ast.Statement
 // In multi-statement mode, go-mysql-server ignores the error and runs any non-nil statement. A nil
 // statement makes it parse again and report the error.
 func finishParse(query string, stmt ast.Statement, err error) (ast.Statement, error) {
-	switch {
-	case err == nil:
+	if err == nil {
 		stmt = rewriteShowKeys(stmt)
 		err = checkAndRewriteStatement(stmt)
-	case bareMaxvaluePattern.MatchString(query):
-		err = fmt.Errorf("%w: write VALUES LESS THAN (MAXVALUE)", err)
+	} else if i := slices.IndexFunc(syntaxHints, func(h syntaxHint) bool { return h.pattern.MatchString(query) }); i >= 0 {
+		err = fmt.Errorf("%s: %s", err.Error(), syntaxHints[i].instead)
 	}
 	if err != nil {
 		return nil, err
@@ -85,9 +85,20 @@ func finishParse(query string, stmt ast.Statement, err error) (ast.Statement, er
 	return stmt, nil
 }
 
-// bareMaxvaluePattern matches LESS THAN MAXVALUE without parentheses, which MySQL accepts but
-// go-mysql-server does not.
-var bareMaxvaluePattern = regexp.MustCompile(`(?i)\bLESS\s+THAN\s+MAXVALUE\b`)
+// syntaxHint says what to write for syntax that MySQL accepts and go-mysql-server does not.
+type syntaxHint struct {
+	pattern *regexp.Regexp
+	instead string
+}
+
+var syntaxHints = []syntaxHint{
+	{regexp.MustCompile(`(?i)\bLESS\s+THAN\s+MAXVALUE\b`), "write VALUES LESS THAN (MAXVALUE)"},
+	{regexp.MustCompile(`(?i)\bLESS\s+THAN\s*\([^)]*\)\s*ENGINE\b`), "remove ENGINE from the partitions"},
+	{regexp.MustCompile(`(?i)\bWITH\s+ROLLUP\b`), "add the totals with UNION ALL"},
+	{regexp.MustCompile(`(?i)[<=>]\s*(ANY|SOME|ALL)\s*\(`), "compare with the subquery's MIN or MAX, or use IN"},
+	{regexp.MustCompile(`(?i)\bINTERVAL\s+'[^']*'\s*[a-z]+_[a-z]+`), "add one INTERVAL for each part of the unit"},
+	{regexp.MustCompile(`@\w+\s*:=`), "use a window function, such as ROW_NUMBER or LAG"},
+}
 
 // createTableOptions holds the parts of CREATE TABLE that go-mysql-server doesn't pass to
 // CreateTable.

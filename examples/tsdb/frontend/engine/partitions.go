@@ -7,9 +7,8 @@ import (
 	infoschema "github.com/dolthub/go-mysql-server/sql/information_schema"
 	"github.com/dolthub/go-mysql-server/sql/types"
 
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // regionLister is a Store that knows the regions of its tables. With any other Store,
@@ -82,4 +81,37 @@ func partitionRow(t *cluster.Table, layout partitionLayout, region *metasrvpb.Re
 		rows, rowBytes, bytes, nil, uint64(0), uint64(0), nil, nil, nil, nil, "", "default", nil,
 		region.GetRegionId(), node, address,
 	}
+}
+
+var _ sql.StatisticsTable = (*table)(nil)
+
+// RowCount implements sql.StatisticsTable, for information_schema.tables. It is an estimate.
+func (t *table) RowCount(ctx *sql.Context) (rows uint64, exact bool, err error) {
+	rows, _, err = t.size(ctx)
+	return rows, false, err
+}
+
+// DataLength implements sql.StatisticsTable.
+func (t *table) DataLength(ctx *sql.Context) (uint64, error) {
+	_, bytes, err := t.size(ctx)
+	return bytes, err
+}
+
+func (t *table) size(ctx *sql.Context) (rows, bytes uint64, err error) {
+	lister, ok := t.store.(regionLister)
+	if !ok {
+		return 0, 0, nil
+	}
+	regions, err := lister.Regions(ctx, t.t)
+	if err != nil && !isDropped(err) {
+		return 0, 0, toMySQLError(err)
+	}
+	for _, region := range regions {
+		for _, replica := range region.GetReplicas() {
+			if stat := replica.GetStat(); replica.GetRole() == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER {
+				rows, bytes = rows+stat.GetApproximateRows(), bytes+stat.GetApproximateSize()
+			}
+		}
+	}
+	return rows, bytes, nil
 }

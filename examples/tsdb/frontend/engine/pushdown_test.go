@@ -71,7 +71,7 @@ func TestPushDown(t *testing.T) {
 		{"t WHERE ts < '2024-01-01 00:00:01.0005'", "ts LT 00:00:01.001000000"},
 		{"t WHERE ts >= DATE_SUB('2024-01-01 00:00:05', INTERVAL 2 SECOND)", "ts GE 00:00:03.000000000"},
 		{"t WHERE day = '2024-01-01'", "day GE 00:00:00.000000000; day LT 00:00:00.000000000"},
-		{"other JOIN t ON other.i = t.i AND t.s = 'x' WHERE other.s = 'a' AND t.u > 4", "s EQ x; u GT 4; s EQ x"},
+		{"other JOIN t ON other.i = t.i AND t.s = 'x' WHERE other.s = 'a' AND t.u > 4", "s EQ x; u GT 4"},
 		{"other WHERE i IN (SELECT i FROM t WHERE s = 'x')", "s EQ x"},
 		{"(SELECT * FROM t) q WHERE q.i = 4", "i EQ 4"},
 	} {

@@ -198,6 +198,11 @@ func checkSetSupported(ctx *sql.Context, n *plan.Set) error {
 		}
 		switch name {
 		case "sql_mode":
+			if bits, ok := value.(uint64); ok {
+				if modes, ok := v.Type().(sql.SetType); ok {
+					text, _ = modes.BitsToString(bits) // the engine has checked the bits
+				}
+			}
 			if mode := unsupportedModePattern.FindString(text); mode != "" {
 				return expr.Refuse("the sql_mode "+mode, "write MySQL's default syntax")
 			}

@@ -48,6 +48,7 @@ var aggregates = byName(map[string]aggregateDefinition{
 	"percent_rank, cume_dist":      {0, 0, always(floatShape), nil},
 	"ntile":                        {1, 1, always(intShape), nil},
 	"first_value, last_value":      {1, 1, valueResult, nil},
+	"nth_value":                    {2, 2, valueResult, nil},
 	"lag, lead":                    {1, 3, valueResult, nil},
 })
 
@@ -158,10 +159,10 @@ func (*Aggregate) NewWindowFunction() (sql.WindowFunction, error) { return nil, 
 func (*Aggregate) Eval(*sql.Context, sql.Row) (Value, error) { return nil, ErrMisplacedAggregate }
 
 // Id implements sql.IdExpression.
-func (a *Aggregate) Id() sql.ColumnId { return a.id } //nolint:revive // the engine's name
+func (a *Aggregate) Id() sql.ColumnId { return a.id }
 
 // WithId implements sql.IdExpression.
-func (a *Aggregate) WithId(id sql.ColumnId) sql.IdExpression { //nolint:revive // the engine's name
+func (a *Aggregate) WithId(id sql.ColumnId) sql.IdExpression {
 	with := *a
 	with.id = id
 	return &with

@@ -68,6 +68,10 @@ func Names() []string {
 func unknownFunction(name string) error {
 	instead := "select its arguments, and compute it in the client"
 	switch {
+	case slices.Contains([]string{"addtime", "subtime", "makedate", "period_add"}, name):
+		instead = "add an INTERVAL"
+	case name == "date_trunc" || name == "time_bucket":
+		instead = "use DATE_FORMAT, or UNIX_TIMESTAMP(ts) DIV seconds * seconds"
 	case builtins[name] == nil:
 		return mysql.NewSQLError(erUnknownFunction, "42000", "function: '%s' not found", name)
 	case name == "first" || name == "last":

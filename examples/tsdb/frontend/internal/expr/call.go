@@ -45,8 +45,8 @@ type Call struct {
 	result     shape
 	// texts is the common shape of the parameters "s". If that is binary, the function sees each
 	// byte as one character.
-	texts      shape
-	isConstant bool
+	texts                shape
+	isConstant, isStrict bool
 	// eager is the number of arguments up to the last one that is not "_".
 	eager int
 
@@ -179,6 +179,9 @@ func (c *Call) as(i int, s shape) Value {
 	raw, a := c.get(i), &c.args[i]
 	if a.convertedTo != s.kind {
 		a.converted, a.convertedTo = c.check(convert(raw, a.shape, s)), s.kind
+		if c.isStrict {
+			c.checkStrictly(a)
+		}
 	}
 	return a.converted
 }
@@ -260,7 +263,12 @@ func (c *Call) Children() []sql.Expression {
 
 // WithChildren implements sql.Expression. The type of the result follows the new children.
 func (c *Call) WithChildren(children ...sql.Expression) (sql.Expression, error) {
-	return newCall(c.name, c.definition, children...)
+	with, err := newCall(c.name, c.definition, children...)
+	if err != nil {
+		return nil, err
+	}
+	with.isStrict = c.isStrict
+	return with, nil
 }
 
 // String implements sql.Expression.

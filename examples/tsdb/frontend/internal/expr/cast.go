@@ -8,7 +8,6 @@ import (
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/expression"
 	"github.com/dolthub/go-mysql-server/sql/transform"
-	"github.com/dolthub/go-mysql-server/sql/types"
 	"github.com/shopspring/decimal"
 )
 
@@ -69,16 +68,27 @@ func toResult(c *Call) Value { return round(c.as(0, c.result), c.result.scale) }
 
 // AsColumn returns e without the digits that its type doesn't show.
 func AsColumn(e sql.Expression) (sql.Expression, error) {
-	if _, isColumn := e.(*expression.GetField); !isColumn && !types.IsTuple(e.Type()) {
-		if s := shapeOf(e); s.kind == kindDecimal && s.scale > 0 && hasQuotient(e) || s.kind != shapeOfType(e.Type()).kind {
-			return newCall("as column", definition{"v", firstArgument, toResult}, e)
-		}
+	if s := shapeOf(e); s.kind == kindDecimal && hasQuotient(e) || s.kind != shapeOfType(e.Type()).kind {
+		return newCall(asColumn, definition{"v", firstArgument, toResult}, e)
 	}
 	return e, nil
 }
 
+const asColumn = "as column"
+
+// WithAllDigits undoes AsColumn.
+func WithAllDigits(e sql.Expression) sql.Expression {
+	if c, ok := e.(*Call); ok && c.name == asColumn && c.result.kind == kindDecimal {
+		return c.args[0].source
+	}
+	return e
+}
+
 func hasQuotient(e sql.Expression) bool {
 	return transform.InspectExpr(e, func(e sql.Expression) bool {
+		if _, ok := e.(*expression.GetField); ok { // of a derived table
+			return shapeOf(e).kind == kindDecimal && shapeOf(e).scale >= divisionScale
+		}
 		f, ok := e.(sql.FunctionExpression)
 		return ok && (f.FunctionName() == "/" || f.FunctionName() == "avg")
 	})

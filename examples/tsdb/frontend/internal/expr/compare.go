@@ -3,6 +3,7 @@ package expr
 import (
 	"cmp"
 	"encoding/binary"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -79,6 +80,9 @@ func (c *Call) comparedAs(i, j int) shape {
 	return comparedAs(a.shape, b.shape)
 }
 
+// expandingPattern matches the characters that a Unicode collation counts as two, or as none.
+var expandingPattern = regexp.MustCompile(`[ßẞæÆœŒĳĲﬀ-ﬆ\p{Mn}]`)
+
 // operand is like as, but fails for a value that is not a time. The result would be arbitrary.
 func (c *Call) operand(i int, s shape) Value {
 	raw := c.get(i)
@@ -89,6 +93,10 @@ func (c *Call) operand(i int, s shape) Value {
 		return c.fail(Refuse("comparing a TIME with a date", "use TIME on both sides"))
 	}
 	v := c.as(i, s)
+	if text, ok := v.(string); ok && !s.isBytewise() && !strings.Contains(s.collation.Name(), "general") &&
+		!strings.HasSuffix(s.collation.Name(), "_bin") && expandingPattern.MatchString(text) {
+		return c.fail(Refuse("comparing ligatures or combining marks in "+s.collation.Name(), "use COLLATE utf8mb4_general_ci"))
+	}
 	if v == nil && raw != nil {
 		return c.fail(notATime(raw, c.args[i].shape))
 	}

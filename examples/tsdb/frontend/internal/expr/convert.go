@@ -70,6 +70,8 @@ func convert(v Value, from, to shape) (Value, error) {
 		return v, nil
 	case from.isMixed && !to.isString():
 		return nil, Refuse("computing with a value that is either a time or a number", "give all its results one type")
+	case from.isEnum && to.isNumber():
+		return nil, Refuse("using an ENUM as a number", "compare it with text")
 	case to.isNumber():
 		return toNumber(v, from, to.kind)
 	case to.isString():

@@ -72,7 +72,7 @@ func toDatetime(v Value, from shape) (Value, error) {
 
 func notATime(v Value, from shape) error {
 	if from.isNumber() {
-		return Refuse(fmt.Sprintf("using the number %v as a time", v), "use FROM_UNIXTIME or SEC_TO_TIME, or write the time in quotes")
+		return Refuse(fmt.Sprintf("using the number %v as a time", v), "use FROM_UNIXTIME, SEC_TO_TIME or INTERVAL, or write the time in quotes")
 	}
 	return wrongTime(v)
 }

@@ -197,7 +197,7 @@ var functions = byName(map[string]definition{
 	"date_format":    {"du", aText, func(c *Call) Value { return formatTime(c.datetime(0), c.datetime(0).Hour(), c.bytes(1)) }},
 	"time_format":    {"tu", aText, timeFormat},
 	"get_format":     {"uu", aText, builtin},
-	"str_to_date":    {"bb", parseResult, parseTime},
+	"str_to_date":    {"bb", parseResult, textToTime},
 
 	// JSON
 	"json_array":   {"?_*", aJSON, jsonArray},

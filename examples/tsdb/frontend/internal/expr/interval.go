@@ -48,9 +48,10 @@ func shiftResult(c *Call) shape {
 	case s.kind == kindDate && !u.isWholeDays():
 		s.kind = kindDatetime
 	}
-	if u.name == "microsecond" {
+	switch u.name {
+	case "microsecond":
 		s.scale = maxTimeScale
-	} else if u.name == "second" {
+	case "second":
 		s.scale = max(s.scale, secondsScale(c.args[1].shape))
 	}
 	return s

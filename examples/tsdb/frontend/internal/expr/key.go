@@ -78,7 +78,7 @@ func (l List) eval(ctx *sql.Context, row sql.Row) (values []Value, err error) {
 // JoinKey is the name of the calls that HashableEquals puts around both sides.
 const JoinKey = "join key"
 
-// HashableEquals returns a = b as the engine's operator, from which it can plan a hash join.
+// HashableEquals returns a = b with sides whose values are equal bytes exactly if it is true.
 func HashableEquals(a, b sql.Expression) (sql.Expression, error) {
 	s := comparedAs(shapeOf(a), shapeOf(b))
 	key := definition{"v", returns(bytesShape), func(c *Call) Value { return s.appendKey(nil, c.operand(0, s)) }}

@@ -60,6 +60,8 @@ type shape struct {
 	isCondition bool
 	// isMixed marks text that is a time in some rows and a number in others.
 	isMixed bool
+	// isEnum marks text that would count as its position in arithmetic.
+	isEnum bool
 	// Of two texts, the one with the greater strength decides the collation.
 	collation sql.CollationID
 	strength  uint8
@@ -140,7 +142,7 @@ func shapeOfType(t sql.Type) shape {
 	case sqltypes.IsBinary(q):
 		return bytesShape
 	}
-	s := shape{kind: kindText, strength: columnStrength}
+	s := shape{kind: kindText, strength: columnStrength, isEnum: types.IsEnum(t)}
 	if t, ok := t.(sql.TypeWithCollation); ok {
 		s.collation = t.Collation()
 	}

@@ -68,6 +68,14 @@ func (c *Call) scanFields() map[byte]string {
 	}
 }
 
+func textToTime(c *Call) Value {
+	t := parseTime(c)
+	if t == nil && c.isStrict {
+		c.fail(incorrectValue(c.result.kind, c.bytes(0)))
+	}
+	return t
+}
+
 func parseTime(c *Call) Value {
 	f := c.scanFields()
 	hour := atoi(f['H'])

@@ -30,7 +30,7 @@ func (a *Aggregate) EvalWindow(ctx *sql.Context, rows []sql.Row) (results []Valu
 	slices.SortFunc(order, func(i, j int) int { return cmp.Or(a.compareRows(operands[i], operands[j], len(a.Descending)), i-j) })
 	results = make([]Value, len(rows))
 	for len(order) > 0 {
-		p := partition{Aggregate: a}
+		p := partition{Aggregate: a, blocks: map[[2]int]accumulator{}}
 		for len(p.rows) < len(order) && a.compareRows(operands[order[0]], operands[order[len(p.rows)]], 0) == 0 {
 			p.rows = append(p.rows, operands[order[len(p.rows)]])
 		}
@@ -38,6 +38,9 @@ func (a *Aggregate) EvalWindow(ctx *sql.Context, rows []sql.Row) (results []Valu
 			p.advance(i)
 			if results[order[i]], err = p.value(ctx, i); err != nil || ctx.Err() != nil {
 				return nil, cmp.Or(err, ctx.Err())
+			}
+			if a.result.kind == kindDecimal {
+				results[order[i]] = round(results[order[i]], a.result.scale) // as MySQL does
 			}
 		}
 		order = order[len(p.rows):]
@@ -55,6 +58,8 @@ type partition struct {
 	// buffer holds the range of rows in buffered.
 	buffer   *buffer
 	buffered [2]int
+	// blocks has the aggregates of ranges of rows.
+	blocks map[[2]int]accumulator
 }
 
 func (p *partition) advance(i int) {
@@ -94,6 +99,12 @@ func (p *partition) value(ctx *sql.Context, i int) (Value, error) {
 		return p.aggregate(ctx, start, end)
 	case start >= end:
 		return nil, nil
+	case p.Name == "nth_value":
+		n, err := p.count(p.rows[i][1], 1)
+		if err != nil || start+n > end {
+			return nil, err
+		}
+		return p.argument(start+n-1, 0)
 	case p.Name == "first_value":
 		return p.argument(start, 0)
 	}
@@ -111,7 +122,7 @@ func (p *partition) count(v Value, least int64) (int, error) {
 	if !ok || n < least {
 		return 0, Refuse(fmt.Sprintf("%v as a number of rows", v), fmt.Sprint("use an integer from ", least))
 	}
-	return int(min(n, int64(len(p.rows)))), nil
+	return int(min(n, int64(len(p.rows)+1))), nil
 }
 
 func (p *partition) tile(i int) (Value, error) {
@@ -119,6 +130,7 @@ func (p *partition) tile(i int) (Value, error) {
 	if err != nil {
 		return nil, err
 	}
+	tiles = min(tiles, len(p.rows))
 	size, larger := len(p.rows)/tiles, len(p.rows)%tiles
 	return int64(1 + max(i/(size+1), (i-larger)/size)), nil
 }
@@ -179,9 +191,17 @@ func (p *partition) search(limit Value, s shape, side int) (int, error) {
 	}), nil
 }
 
-// aggregate reuses the buffer while the frame only grows. It never subtracts a row, because that
-// loses the digits of floats.
+// aggregate reuses the buffer while the frame only grows.
 func (p *partition) aggregate(ctx *sql.Context, start, end int) (Value, error) {
+	if start > 0 && !p.Distinct {
+		b := p.newBuffer()
+		if _, ok := b.accumulator.(merger); ok {
+			if err := p.mergeRows(b, start, end); err != nil {
+				return nil, err
+			}
+			return b.Eval(ctx)
+		}
+	}
 	if p.buffer == nil || start != p.buffered[0] || end < p.buffered[1] {
 		p.buffer, p.buffered = p.newBuffer(), [2]int{start, start}
 	}

@@ -71,12 +71,10 @@ func hasClauses(n sql.Node) bool {
 		return hasClauses(n.Source)
 	case *plan.DescribeQuery:
 		return hasClauses(n.Query())
-	case *plan.Filter:
-		return is[*clauses](n.Expression)
-	case *plan.Set, *plan.Values:
+	case *plan.Filter, *plan.Set, *plan.Values:
 		return anyHas(n.(sql.Expressioner).Expressions(), func(e sql.Expression) bool {
 			s, ok := e.(*plan.Subquery)
-			return ok && hasClauses(s.Query)
+			return is[*clauses](e) || ok && hasClauses(s.Query)
 		})
 	}
 	return n != nil && slices.ContainsFunc(n.Children(), hasClauses)

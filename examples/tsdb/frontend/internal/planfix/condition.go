@@ -11,7 +11,7 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
 )
 
-// condition prepares the condition of WHERE or of a join for the engine's join planner.
+// condition prepares the condition of WHERE or of a join for hash joins.
 func (r *rewriter) condition(e sql.Expression) sql.Expression {
 	r.rejectAggregates(e)
 	return expression.JoinAnd(each(expression.SplitConjunction(e), r.hashable)...)
@@ -27,7 +27,7 @@ func (r *rewriter) rejectAggregates(list ...sql.Expression) {
 func (r *rewriter) hashable(e sql.Expression) sql.Expression {
 	sides := e.Children()
 	if !is[*expression.Equals](e) {
-		if c, ok := e.(*expr.Call); !ok || c.FunctionName() != "=" || anyHas(sides, is[*plan.Subquery]) {
+		if c, ok := e.(*expr.Call); !ok || c.FunctionName() != "=" || anyHas(sides, staysAbove) {
 			return e
 		}
 		if a, b := tablesOf(sides[0]), tablesOf(sides[1]); a.Empty() || b.Empty() || a.Intersects(b) {
@@ -57,12 +57,13 @@ func (r *rewriter) exists(e *plan.ExistsSubquery) sql.Expression {
 	if !ok {
 		return e
 	}
+	outer := e.Query.Correlated()
 	filter, ok := items.Child.(*plan.Filter)
-	if !ok || !isTable(filter.Child) || transform.InspectExpr(filter.Expression, is[*plan.Subquery]) {
+	if !ok || !isIndependent(filter.Child, outer) {
 		return e
 	}
-	outerKeys, innerKeys, rest := splitCorrelation(filter.Expression, e.Query.Correlated())
-	if len(outerKeys) == 0 {
+	outerKeys, innerKeys, rest := splitEqualities(filter.Expression, func(f *expression.GetField) bool { return outer.Contains(f.Id()) })
+	if len(outerKeys) == 0 || anyHas(rest, correlates(outer)) {
 		return e
 	}
 	rows := filter.Child
@@ -80,28 +81,46 @@ func (r *rewriter) exists(e *plan.ExistsSubquery) sql.Expression {
 	return in
 }
 
-// splitCorrelation returns the sides of the equalities between outer and inner columns, and the
-// other conditions. It returns nothing if one of those has an outer column.
-func splitCorrelation(condition sql.Expression, outer sql.ColSet) (outerKeys, innerKeys, rest []sql.Expression) {
-	uses := func(e sql.Expression, isOuter bool) bool {
-		return transform.InspectExpr(e, func(e sql.Expression) bool {
-			field, ok := e.(*expression.GetField)
-			return ok && outer.Contains(field.Id()) == isOuter
-		})
-	}
+// splitEqualities returns the sides of the equalities between columns that match and columns that
+// don't, and the other conditions.
+func splitEqualities(condition sql.Expression, matches func(*expression.GetField) bool) (matching, others, rest []sql.Expression) {
 	for _, c := range expression.SplitConjunction(condition) {
-		if !uses(c, true) {
-			rest = append(rest, c)
-			continue
-		}
 		sides := c.Children()
-		inner := slices.IndexFunc(sides, func(side sql.Expression) bool { return !uses(side, true) })
-		if !is[*expression.Equals](c) || inner < 0 || uses(sides[1-inner], false) {
-			return nil, nil, nil
+		other := slices.IndexFunc(sides, func(side sql.Expression) bool { return !hasField(side, matches) })
+		if !is[*expression.Equals](c) || other < 0 || hasField(sides[1-other], func(f *expression.GetField) bool { return !matches(f) }) {
+			rest = append(rest, c)
+		} else {
+			matching, others = append(matching, sides[1-other]), append(others, sides[other])
 		}
-		outerKeys, innerKeys = append(outerKeys, sides[1-inner]), append(innerKeys, sides[inner])
 	}
-	return outerKeys, innerKeys, rest
+	return matching, others, rest
+}
+
+func hasField(e sql.Expression, matches func(*expression.GetField) bool) bool {
+	return transform.InspectExpr(e, func(e sql.Expression) bool {
+		f, ok := e.(*expression.GetField)
+		return ok && matches(f)
+	})
+}
+
+// correlates matches the given outer columns, and the subqueries that use them.
+func correlates(outer sql.ColSet) func(sql.Expression) bool {
+	return func(e sql.Expression) bool {
+		f, isField := e.(*expression.GetField)
+		s, isSubquery := e.(*plan.Subquery)
+		return isField && outer.Contains(f.Id()) || isSubquery && s.Correlated().Intersects(outer)
+	}
+}
+
+// isIndependent reports whether a FROM clause needs none of the outer columns.
+func isIndependent(from sql.Node, outer sql.ColSet) bool {
+	switch n := from.(type) {
+	case *plan.JoinNode:
+		return isIndependent(n.Left(), outer) && isIndependent(n.Right(), outer) && !anyHas(n.Expressions(), correlates(outer))
+	case *plan.SubqueryAlias:
+		return n.Correlated.Empty()
+	}
+	return isTable(from)
 }
 
 func isTable(n sql.Node) bool {

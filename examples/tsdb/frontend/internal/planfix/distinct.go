@@ -2,7 +2,6 @@ package planfix
 
 import (
 	"github.com/dolthub/go-mysql-server/sql"
-	"github.com/dolthub/go-mysql-server/sql/expression"
 	"github.com/dolthub/go-mysql-server/sql/plan"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
@@ -12,10 +11,7 @@ import (
 type rowKey func(*sql.Context, sql.Row) (string, error)
 
 func newRowKey(schema sql.Schema) rowKey {
-	fields := make([]sql.Expression, len(schema))
-	for i, c := range schema {
-		fields[i] = expression.NewGetField(i, c.Type, c.Name, true)
-	}
+	fields := fieldsOf(schema)
 	list := expr.NewList(fields...)
 	return func(ctx *sql.Context, row sql.Row) (string, error) {
 		key, err := list.AppendKey(ctx, nil, row[len(row)-len(fields):]) // the outer row comes first

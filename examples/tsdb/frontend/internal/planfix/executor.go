@@ -16,7 +16,7 @@ import (
 func NewExecutor() sql.NodeExecBuilder {
 	x := &executor{}
 	x.all = rowexec.NewOverrideBuilder(x)
-	return x.all
+	return storing{x.all}
 }
 
 type executor struct{ all sql.NodeExecBuilder }
@@ -31,6 +31,10 @@ func (x *executor) Build(ctx *sql.Context, n sql.Node, outer sql.Row) (sql.RowIt
 		return &blockingIter{compute: func(ctx *sql.Context) ([]sql.Row, error) { return groupRows(ctx, n, x.read(ctx, n.Child, outer)) }}, nil
 	case *plan.Window:
 		return &blockingIter{compute: func(ctx *sql.Context) ([]sql.Row, error) { return windowRows(ctx, n, x.read(ctx, n.Child, outer)) }}, nil
+	case *Join:
+		sides := n.Children()
+		left, err := x.all.Build(ctx, sides[0], outer)
+		return &joinIter{RowIter: left, join: n, right: x.read(ctx, sides[1], outer), rightWidth: len(sides[1].Schema())}, err
 	case *plan.Limit:
 		if top := withTopN(n.Child, n.Limit); top != nil && !n.CalcFoundRows {
 			return x.all.Build(ctx, plan.NewLimit(n.Limit, top), outer)

@@ -1,7 +1,6 @@
-// Package planfix replaces the parts of go-mysql-server's plans that give wrong answers: GROUP BY,
-// HAVING, windows, DISTINCT, ORDER BY and set operations. The engine matches their expressions by
-// name. Here they are matched by structure. Names, joins, sorting and subqueries stay with the
-// engine.
+// Package planfix replaces the parts of go-mysql-server's plans that give wrong answers: joins,
+// GROUP BY, HAVING, windows, DISTINCT, ORDER BY and set operations. The engine matches their
+// expressions by name. Here they are matched by structure.
 package planfix
 
 import (
@@ -16,7 +15,6 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/plan"
 	"github.com/dolthub/go-mysql-server/sql/transform"
 	"github.com/dolthub/go-mysql-server/sql/types"
-	"github.com/dolthub/vitess/go/mysql"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
 )
@@ -25,47 +23,67 @@ import (
 // engine's expressions.
 var wrongRules = []string{
 	"eraseProjection", "flattenDistinct", "hoistOutOfScopeFilters", "inlineSubqueryAliasRefs",
+	"moveJoinCondsToFilter", "pushFilters", "pushdownSubqueryAliasFilters", "replaceCrossJoins",
 	"simplifyFilters", "unnestExistsSubqueries", "validateOperands", "validateAggregations",
 }
 
-// RemoveWrongRules removes the rules that must not run together with Rule.
-func RemoveWrongRules(a *analyzer.Analyzer) {
+// ReplaceWrongRules removes or replaces the rules that must not run together with Rule.
+func ReplaceWrongRules(a *analyzer.Analyzer) {
 	for _, batch := range a.Batches {
 		batch.Rules = slices.DeleteFunc(slices.Clone(batch.Rules), func(r analyzer.Rule) bool {
 			return slices.ContainsFunc(wrongRules, func(name string) bool { return strings.EqualFold(name, r.Id.String()) })
 		})
+		for i, r := range batch.Rules {
+			if r.Id.String() == "optimizeJoins" {
+				batch.Rules[i].Apply = planJoins
+			}
+		}
 	}
 }
 
 // Rule is the analyzer rule that completes the plan of a statement from package syntax.
 func Rule(
-	_ *sql.Context, _ *analyzer.Analyzer, n sql.Node, _ *plan.Scope, _ analyzer.RuleSelector, _ *sql.QueryFlags,
+	ctx *sql.Context, _ *analyzer.Analyzer, n sql.Node, _ *plan.Scope, _ analyzer.RuleSelector, _ *sql.QueryFlags,
 ) (sql.Node, transform.TreeIdentity, error) {
-	if !hasClauses(n) { // the engine analyzes parts of a plan again
+	_, isInsert := n.(*plan.InsertInto)
+	if !isInsert && !hasClauses(n) { // the engine analyzes parts of a plan again
 		return n, transform.SameTree, nil
 	}
 	r := &rewriter{lastID: math.MaxUint16 / 2, types: map[sql.ColumnId]sql.Type{}, columns: map[sql.ColumnId]sql.Expression{}}
+	r.isStrict = isInsert && strings.Contains(strings.ToUpper(sql.LoadSqlMode(ctx).String()), "STRICT")
 	rewritten := r.node(n)
 	return rewritten, transform.NewTree, r.err
 }
 
 // rewriter rewrites one statement. After an error, its methods return their input.
 type rewriter struct {
-	err error
+	failure
+	// isStrict is true for an INSERT in the strict sql_mode.
+	isStrict bool
 	// lastID is far above the ids that the engine has given to columns.
 	lastID sql.ColumnId
 	// types has the columns of derived tables. The engine types a UNION by its first SELECT.
 	types map[sql.ColumnId]sql.Type
 	// columns has a reference to each column that the statement has used so far.
 	columns map[sql.ColumnId]sql.Expression
+	// working is the table that the current recursion reads, under workingName.
+	working     sql.Schema
+	workingName string
+	// volatileTables has the derived tables with random values.
+	volatileTables []sql.Node
+	// depth counts the enclosing subqueries in expressions.
+	depth int
 	// outer has the columns of enclosing queries that the current subquery uses.
 	outer sql.ColSet
 	// volatiles counts the calls such as RAND() so far.
 	volatiles int
 }
 
+// failure keeps the first error.
+type failure struct{ err error }
+
 // ok records err, and reports whether there has been no error.
-func (r *rewriter) ok(err error) bool {
+func (r *failure) ok(err error) bool {
 	r.err = cmp.Or(r.err, err)
 	return r.err == nil
 }
@@ -83,7 +101,9 @@ const maxLimit = int64(1) << 62
 func (r *rewriter) node(n sql.Node) sql.Node {
 	switch n := n.(type) {
 	case *plan.InsertInto:
-		return n.WithSource(r.node(n.Source))
+		source := r.node(n.Source)
+		keepAllDigits(source)
+		return n.WithSource(source)
 	case *plan.DescribeQuery:
 		return n.WithQuery(r.node(n.Query()))
 	case *plan.Project:
@@ -96,11 +116,14 @@ func (r *rewriter) node(n sql.Node) sql.Node {
 		return r.recursion(n)
 	case *plan.SubqueryAlias:
 		return r.derivedTable(n)
-	case *plan.RecursiveTable:
-		r.noteTypes(n.Columns(), n.Schema())
+	case *plan.RecursiveTable, *plan.TableAlias:
+		if working := workingTable(n); working != nil {
+			r.working, r.workingName = working.Schema(), n.(sql.Nameable).Name()
+			return n
+		}
 	case *plan.JoinNode:
-		join := *n
-		rewritten := r.withChildren(&join, r.node(n.Left()), r.node(n.Right())).(*plan.JoinNode)
+		r.checkLateral(n)
+		rewritten := r.withChildren(n, r.node(n.Left()), r.node(n.Right())).(*plan.JoinNode)
 		if n.Filter != nil {
 			rewritten.Filter = r.condition(r.expr(n.Filter))
 		}
@@ -113,7 +136,7 @@ func (r *rewriter) node(n sql.Node) sql.Node {
 	}
 	n = r.withChildren(n, each(n.Children(), r.node)...)
 	switch n.(type) {
-	case *plan.Set, *plan.Values, *plan.ValueDerivedTable:
+	case *plan.Set, *plan.Values:
 		with := n.(sql.Expressioner)
 		if rewritten, err := with.WithExpressions(each(with.Expressions(), r.expr)...); r.ok(err) {
 			return rewritten
@@ -130,7 +153,7 @@ func each[T any](list []T, f func(T) T) []T {
 	return results
 }
 
-func (r *rewriter) withChildren(n sql.Node, children ...sql.Node) sql.Node {
+func (r *failure) withChildren(n sql.Node, children ...sql.Node) sql.Node {
 	if len(children) > 0 {
 		if rewritten, err := n.WithChildren(children...); r.ok(err) {
 			return rewritten
@@ -139,52 +162,25 @@ func (r *rewriter) withChildren(n sql.Node, children ...sql.Node) sql.Node {
 	return n
 }
 
-// nested rewrites a subquery that uses the given outer columns.
-func (r *rewriter) nested(n sql.Node, correlated sql.ColSet) sql.Node {
-	defer func(outer sql.ColSet) { r.outer = outer }(r.outer)
-	r.outer = r.outer.Union(correlated)
-	return r.node(n)
-}
-
-func (r *rewriter) derivedTable(n *plan.SubqueryAlias) sql.Node {
-	rewritten := r.withChildren(n, r.nested(n.Child, n.Correlated))
-	r.noteTypes(n.Columns(), rewritten.Schema())
-	if _, recurses := n.Child.(*plan.RecursiveCte); recurses || r.err != nil {
-		return rewritten
-	}
-	// The engine moves filters into the table by this mapping.
-	items, mapping := selectList(rewritten), map[sql.ColumnId]sql.Expression{}
-	n.Columns().ForEach(func(id sql.ColumnId) { mapping[id] = referenceTo(items[len(mapping)]) })
-	return rewritten.(*plan.SubqueryAlias).WithScopeMapping(mapping)
-}
-
-func (r *rewriter) noteTypes(ids sql.ColSet, schema sql.Schema) {
-	var id sql.ColumnId
-	for i, c := range schema {
-		if schema.IndexOfColName(c.Name) != i {
-			r.ok(mysql.NewSQLError(mysql.ERDupFieldName, "42S21", "Duplicate column name '%s': give one of them another name with AS", c.Name))
-		}
-		id, _ = ids.Next(id + 1)
-		r.types[id] = c.Type
-	}
-}
-
 // expr rewrites the subqueries in e, and corrects the types of its columns.
 func (r *rewriter) expr(e sql.Expression) sql.Expression {
 	rewritten, _, err := transform.Expr(e, func(e sql.Expression) (sql.Expression, transform.TreeIdentity, error) {
 		switch e := e.(type) {
 		case *expression.GetField:
+			if i := r.working.IndexOfColName(e.Name()); i >= 0 && strings.EqualFold(e.Table(), r.workingName) {
+				r.types[e.Id()] = r.working[i].Type
+			}
 			if t, ok := r.types[e.Id()]; ok {
 				e = expression.NewGetFieldWithTable(int(e.Id()), int(e.TableId()), t, e.Database(), e.Table(), e.Name(), true)
 			}
 			r.columns[e.Id()] = e
 			return e, transform.NewTree, nil
 		case *plan.Subquery:
-			before := r.volatiles
-			if e = e.WithQuery(r.nested(e.Query, e.Correlated())); r.volatiles > before {
-				e = e.WithVolatile()
+			return r.subquery(e), transform.NewTree, nil
+		case *expr.Call:
+			if r.isStrict {
+				e.SetStrict()
 			}
-			return e, transform.NewTree, nil
 		case *plan.ExistsSubquery:
 			return r.exists(e), transform.NewTree, nil
 		}

@@ -7,6 +7,8 @@ import (
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/expression"
 	"github.com/dolthub/go-mysql-server/sql/plan"
+	"github.com/dolthub/go-mysql-server/sql/transform"
+	"github.com/dolthub/go-mysql-server/sql/types"
 	"github.com/dolthub/vitess/go/mysql"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
@@ -15,21 +17,24 @@ import (
 // selection returns the plan of one SELECT, up to its LIMIT.
 func (r *rewriter) selection(items []sql.Expression, c *clauses, from sql.Node) sql.Node {
 	n, operands := r.node(from), each(c.Tuple, r.expr)
+	r.rejectAliasesInSubqueries(items)
 	items = each(items, r.expr)
 	where, having := operands[0], operands[1]
-	keys := each(operands[2:], func(key sql.Expression) sql.Expression { return r.resolvePosition(key, items) })
+	keys := each(operands[2:], func(key sql.Expression) sql.Expression { return r.asColumn(r.resolvePosition(key, items)) })
 	groupKeys := keys[:c.GroupKeys]
 	r.rejectAggregates(groupKeys...)
-	r.rejectAliasesInSubqueries(items)
 	if !isTrue(where) {
 		n = plan.NewFilter(r.condition(where), n)
 	}
 	// results has the values of the items, and then the sort keys.
-	results := append(each(items, withoutAlias), keys[c.GroupKeys:]...)
+	results := append(each(each(items, withoutAlias), r.asColumn), keys[c.GroupKeys:]...)
 	if anyHas(append([]sql.Expression{having}, groupKeys...), isVolatile) && anyHas(items, isVolatile) {
 		r.ok(expr.Refuse("a random value both in the select list and in GROUP BY or HAVING", "compute it in a subquery"))
 	}
 	if len(groupKeys) > 0 || anyHas(append([]sql.Expression{having}, results...), isGroupFunction) {
+		if len(groupKeys) == 0 {
+			results = results[:len(items)] // one row needs no order
+		}
 		s := &stage{rewriter: r, computes: isGroupFunction, keys: groupKeys}
 		results, having = each(results, s.lift), s.lift(having)
 		n = plan.NewGroupBy(s.selected(), groupKeys, n)
@@ -50,8 +55,8 @@ func (r *rewriter) output(n sql.Node, items, results []sql.Expression, layout La
 	values, keys := results[:len(items)], results[len(items):]
 	project := func(n sql.Node) sql.Node {
 		for i, item := range items {
-			if items[i] = values[i]; item != values[i] {
-				items[i] = r.named(item.(sql.Nameable).Name(), values[i])
+			if items[i] = values[i]; !is[*expression.GetField](item) || item != values[i] {
+				items[i] = r.named(transform.ExpressionToColumn(item, item.String()).Name, values[i])
 			}
 		}
 		return plan.NewProject(items, n)
@@ -100,13 +105,50 @@ func (r *rewriter) rejectAliasesInSubqueries(items []sql.Expression) {
 	}
 }
 
+func (r *rewriter) asColumn(e sql.Expression) sql.Expression {
+	if types.IsTuple(e.Type()) {
+		r.ok(sql.ErrInvalidOperandColumns.New(1, types.NumColumns(e.Type())))
+	}
+	if column, err := expr.AsColumn(e); r.ok(err) {
+		return column
+	}
+	return e
+}
+
+// keepAllDigits undoes asColumn in the select list of n. MySQL rounds a quotient only for the
+// client, or when it has to keep rows for grouping or DISTINCT.
+func keepAllDigits(n sql.Node) {
+	switch n := n.(type) {
+	case *plan.Limit, *plan.Offset, *plan.Sort:
+		keepAllDigits(n.Children()[0])
+	case *plan.Project:
+		for _, item := range n.Projections {
+			if named, ok := item.(expr.Named); ok {
+				named.Child = expr.WithAllDigits(named.Child)
+			}
+		}
+		keepAllDigits(n.Child)
+	}
+}
+
+// isMerged reports whether MySQL merges the derived table n into the query around it.
+func isMerged(n sql.Node) bool {
+	switch n.(type) {
+	case *plan.Project, *plan.Sort, *plan.Filter:
+		return isMerged(n.Children()[0])
+	case *plan.JoinNode, *plan.SubqueryAlias, *plan.TableAlias:
+		return true
+	}
+	return isTable(n)
+}
+
 func (r *rewriter) named(name string, e sql.Expression) sql.Expression {
-	return expression.NewAlias(name, e).WithId(r.newID())
+	return expr.NewNamed(name, r.newID(), e)
 }
 
 func withoutAlias(e sql.Expression) sql.Expression {
-	if alias, ok := e.(*expression.Alias); ok {
-		return alias.Child
+	if is[*expression.Alias](e) || is[expr.Named](e) {
+		return e.Children()[0]
 	}
 	return e
 }

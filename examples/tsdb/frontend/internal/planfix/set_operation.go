@@ -7,6 +7,7 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/expression"
 	"github.com/dolthub/go-mysql-server/sql/plan"
 	"github.com/dolthub/go-mysql-server/sql/planbuilder"
+	"github.com/dolthub/go-mysql-server/sql/transform"
 	"github.com/dolthub/go-mysql-server/sql/types"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
@@ -33,6 +34,7 @@ func (r *rewriter) setOperation(n *plan.SetOp) sql.Node {
 
 // recursion gives a recursive common table expression the types of its first SELECT.
 func (r *rewriter) recursion(n *plan.RecursiveCte) sql.Node {
+	defer func() { r.working = nil }()
 	first, schema := r.node(n.Left()), n.Schema()
 	if len(n.Right().Schema()) != len(schema) {
 		r.ok(planbuilder.ErrUnionSchemasDifferentLength.New(len(schema), len(n.Right().Schema())))
@@ -44,10 +46,22 @@ func (r *rewriter) recursion(n *plan.RecursiveCte) sql.Node {
 	return r.withChildren(n, r.converted(first, schema), r.converted(r.node(n.Right()), schema))
 }
 
-// withoutConversion removes the engine's conversion of a side. Only its aliases have no id.
+// workingTable returns the table that a recursion reads, if n is that table or an alias of it.
+func workingTable(n sql.Node) *plan.RecursiveTable {
+	if alias, ok := n.(*plan.TableAlias); ok {
+		n = alias.Child
+	}
+	t, _ := n.(*plan.RecursiveTable)
+	return t
+}
+
+// withoutConversion removes the engine's conversion of a side. Only its aliases of columns have
+// no id.
 func withoutConversion(side sql.Node) sql.Node {
 	p, ok := side.(*plan.Project)
-	if ok && slices.ContainsFunc(p.Projections, func(e sql.Expression) bool { return is[*expression.Alias](e) && e.(sql.IdExpression).Id() == 0 }) {
+	if ok && slices.ContainsFunc(p.Projections, func(e sql.Expression) bool {
+		return is[*expression.Alias](e) && e.(sql.IdExpression).Id() == 0 && transform.InspectExpr(e, is[*expression.GetField])
+	}) {
 		return p.Child
 	}
 	return side

@@ -7,7 +7,6 @@ import (
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/expression"
 	"github.com/dolthub/go-mysql-server/sql/plan"
-	"github.com/dolthub/go-mysql-server/sql/types"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
 )
@@ -88,7 +87,7 @@ func (s *stage) add(e sql.Expression) sql.Expression {
 // selected returns the outputs. The engine needs at least one.
 func (s *stage) selected() []sql.Expression {
 	if len(s.outputs) == 0 {
-		s.add(expression.NewLiteral(true, types.Boolean))
+		s.add(alwaysTrue())
 	}
 	return s.outputs
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/query"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/planfix"
 )
 
 // Table is a table whose rows are on datanodes.
@@ -80,9 +81,6 @@ type planner struct {
 	*Builder
 	ctx      *sql.Context
 	disabled bool
-	// rightOfJoin is true within the right side of a join. There, the condition of another join
-	// also sees the columns of the left side.
-	rightOfJoin bool
 }
 
 // rewrite applies the rules from the root down, so that the rule that covers most of the plan wins.
@@ -118,7 +116,7 @@ func (p planner) pushReduction(n sql.Node) (sql.Node, error) {
 		return p.pushDistinct(n)
 	case *plan.Limit:
 		return p.pushLimit(n)
-	case *plan.JoinNode:
+	case *planfix.Join:
 		return p.pushLatestJoin(n)
 	case *plan.Filter:
 		if ranked, err := p.pushRank(n); ranked != nil || err != nil {
@@ -132,11 +130,8 @@ func (p planner) pushReduction(n sql.Node) (sql.Node, error) {
 func (p planner) rewriteChildren(n sql.Node) (sql.Node, error) {
 	children, changed := slices.Clone(n.Children()), false
 	for i, child := range children {
-		if join, ok := n.(*plan.JoinNode); ok && i > 0 {
-			if join.Op.IsLateral() {
-				break // the layout of these rows is known only while the join runs
-			}
-			p.rightOfJoin = true
+		if _, isLateral := n.(*plan.JoinNode); isLateral && i > 0 {
+			break // the layout of these rows is known only while the join runs
 		}
 		if !readsTable(child) {
 			continue

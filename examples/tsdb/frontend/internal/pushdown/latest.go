@@ -12,18 +12,20 @@ import (
 	"github.com/metasrv/metasrv/client/query"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/planfix"
 )
 
 // pushLatestJoin handles the join of a table with its own "SELECT series, MAX(ts) GROUP BY series".
-func (p planner) pushLatestJoin(n *plan.JoinNode) (sql.Node, error) {
-	if p.rightOfJoin || n.Filter == nil || !n.Op.IsInner() && !n.Op.IsSemi() && n.Op != plan.JoinTypeHash {
+func (p planner) pushLatestJoin(n *planfix.Join) (sql.Node, error) {
+	if n.IsOuter {
 		return nil, nil
 	}
-	sides := []*relation{traceJoinSide(n.Left()), traceJoinSide(n.Right())}
+	sides := []*relation{trace(n.Children()[0]), trace(n.Children()[1])}
 	if sides[0] == nil || sides[1] == nil {
 		return nil, nil
 	}
-	joined := relation{fields: slices.Concat(sides[0].fields, sides[1].fields)}
+	outer := len(sides[1].fields) - len(n.Children()[1].Schema())
+	joined := relation{fields: slices.Concat(sides[0].fields, sides[1].fields[outer:])}
 	rows, groups := sides[0], sides[1]
 	if rows.grouped {
 		rows, groups = groups, rows
@@ -32,24 +34,15 @@ func (p planner) pushLatestJoin(n *plan.JoinNode) (sql.Node, error) {
 	if shared == nil {
 		return nil, nil
 	}
-	left, err := withScan(n.Left(), shared.as(sides[0].table))
+	left, err := withScan(n.Children()[0], shared.as(sides[0].table))
 	if err != nil {
 		return nil, err
 	}
-	right, err := withScan(n.Right(), shared.as(sides[1].table))
+	right, err := withScan(n.Children()[1], shared.as(sides[1].table))
 	if err != nil {
 		return nil, err
 	}
 	return n.WithChildren(left, right)
-}
-
-// traceJoinSide is trace, but skips the nodes with which a join caches or deduplicates a side.
-func traceJoinSide(n sql.Node) *relation {
-	switch n.(type) {
-	case *plan.HashLookup, *plan.CachedResults, *plan.Distinct, *plan.OrderedDistinct:
-		return traceJoinSide(n.Children()[0])
-	}
-	return trace(n)
 }
 
 // pushLatestSubquery handles "(series, ts) IN (SELECT series, MAX(ts) …)", and a comparison of ts

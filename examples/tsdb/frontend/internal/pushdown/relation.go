@@ -99,7 +99,7 @@ func (r *relation) compute(selected []sql.Expression) *relation {
 func (r *relation) resolve(e sql.Expression) sql.Expression {
 	resolved, _, err := transform.Expr(e, func(e sql.Expression) (sql.Expression, transform.TreeIdentity, error) {
 		switch e := e.(type) {
-		case *expression.Alias:
+		case expr.Named:
 			return e.Child, transform.NewTree, nil
 		case *expr.Call:
 			if e.FunctionName() == expr.JoinKey {

@@ -24,8 +24,14 @@ var (
 	jsonNumberPattern = regexp.MustCompile(`"[^"]*"|\d+\.0\b|[\d.]+e-?\d+`)
 )
 
-// Ask runs a query.
+// Ask runs a query. It may start with a write, followed by "; ".
 func Ask(ctx context.Context, db *sql.DB, query string) (Answer, error) {
+	if write, read, ok := strings.Cut(query, "; "); ok {
+		if _, err := db.ExecContext(ctx, write); err != nil {
+			return Failed, err
+		}
+		query = read
+	}
 	rows, err := db.QueryContext(ctx, query)
 	if err != nil {
 		return Failed, err

@@ -14,6 +14,7 @@ var WrongInMySQL = anyOf(
 	`(18446744073709551615|u) (NOT )?IN \(0.5`,                                                      // it finds 2^64-1 equal to -1
 	`STRCMP\(([iu],|.*, [iu]\))`,                                                                    // it compares numbers, not strings
 	`d >?= 20240229123456|20240229123456 IN \(SELECT d`,                                             // it drops the time
+	`\(id, [iu]\) SELECT 1, d `,                                                                     // it adds a time to the date
 	`DAY_SECOND FROM '2023-02-29'`,                                                                  // it reads the year as a time
 )
 

@@ -29,8 +29,9 @@ var edgeValues = []string{
 }
 
 var (
-	choicePattern   = regexp.MustCompile(`<([^<>]*\|[^<>]*)>`)
-	argumentPattern = regexp.MustCompile(`\{([^{}]*)\}`)
+	choicePattern    = regexp.MustCompile(`<([^<>]*\|[^<>]*)>`)
+	statementPattern = regexp.MustCompile(`^(SELECT|WITH|REPLACE|SHOW) `)
+	argumentPattern  = regexp.MustCompile(`\{([^{}]*)\}`)
 )
 
 // Forms returns the typical calls of all functions, and each with every edge value and column.
@@ -52,7 +53,7 @@ func appendForm(cases []Case, form string) []Case {
 	}
 	typical := func(text string) string { return argumentPattern.ReplaceAllString(text, "$1") }
 	sources := []string{""}
-	if !strings.HasPrefix(form, "SELECT") && !strings.HasPrefix(form, "WITH") {
+	if !statementPattern.MatchString(form) {
 		// A refusal of an extreme value must not hide the answers for the ordinary ones.
 		form, sources = "SELECT "+form, []string{" FROM edge WHERE id <= 4 ORDER BY id LIMIT 4", " FROM edge WHERE id = 5", " FROM edge WHERE id = 6"}
 	}

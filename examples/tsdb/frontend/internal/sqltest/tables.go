@@ -46,7 +46,7 @@ func Setup(partitioned bool) []string {
 		rows[id] = g.expand(fmt.Sprintf("(%d, $host, <'eu'|'us'|'EU'|NULL>, $instant, <NULL|0|0.25|-1.5|3|70|99.75|5e9>, "+
 			"<NULL|-7|-1|0|1|2|5|12>, <NULL|0|7|4294967296|9007199254740993>, <NULL|TRUE|FALSE>)", id))
 	}
-	statements := []string{createEdge, fillEdge}
+	statements := []string{createEdge, fillEdge, strings.Replace(createEdge, "edge (", "written (tu TINYINT UNSIGNED, mi MEDIUMINT, iu INT UNSIGNED, ", 1)}
 	for _, t := range seriesTables {
 		if !partitioned {
 			t.key, t.partitions = "id", ""

@@ -46,7 +46,7 @@ func (t translator) function(e ast.Expr) ast.Expr {
 		}
 		return t.call(e.Name, e.Expr1, e.Expr2, keyword(e.Unit))
 	}
-	return failing(expr.Refuse(ast.String(e)+" in this place", "use the functions and operators of the manual"))
+	return failing(expr.Refuse(ast.String(e)+" in this place", "use OVER and DISTINCT only with aggregates, INTERVAL only with + and -, and LIKE for MATCH"))
 }
 
 // size returns the length or the scale of a type, or -1.

@@ -41,8 +41,6 @@ func wrap(label string, e ast.Expr, build func(sql.Expression) (sql.Expression, 
 	return inject(label, func(args ...sql.Expression) (sql.Expression, error) { return build(args[0]) }, e)
 }
 
-func asColumn(e ast.Expr) ast.Expr { return wrap("column", e, expr.AsColumn) }
-
 func cast(e ast.Expr, typeName string, length, scale int) ast.Expr {
 	return wrap(fmt.Sprint(typeName, length, scale), e, func(e sql.Expression) (sql.Expression, error) {
 		return expr.Cast(e, typeName, length, scale)

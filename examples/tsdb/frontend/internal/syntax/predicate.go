@@ -3,6 +3,7 @@ package syntax
 import (
 	"strings"
 
+	"github.com/dolthub/go-mysql-server/sql"
 	ast "github.com/dolthub/vitess/go/vt/sqlparser"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
@@ -68,14 +69,20 @@ func (t translator) in(left, right ast.Expr) ast.Expr {
 	if !isList {
 		return inject("in", expr.NewInSubquery, t.exprs(left, right)...)
 	}
-	if _, isRow := withoutParentheses(left).(ast.ValTuple); !isRow {
+	columns, isRow := withoutParentheses(left).(ast.ValTuple)
+	if !isRow {
 		return t.call("in", append(ast.Exprs{left}, list...)...)
 	}
-	var alternatives ast.Exprs
-	for _, row := range list {
-		alternatives = append(alternatives, &ast.ComparisonExpr{Left: left, Operator: "=", Right: row})
+	// A list for the first column rules out most rows, also on the datanodes.
+	alternatives, firsts := ast.Exprs{}, ast.Exprs{columns[0]}
+	for _, e := range list {
+		row, _ := e.(ast.ValTuple)
+		if len(row) != len(columns) {
+			return failing(sql.ErrInvalidOperandColumns.New(len(columns), max(1, len(row))))
+		}
+		alternatives, firsts = append(alternatives, &ast.ComparisonExpr{Left: left, Operator: "=", Right: row}), append(firsts, row[0])
 	}
-	return t.anyOf(alternatives)
+	return &ast.AndExpr{Left: t.call("in", firsts...), Right: t.anyOf(alternatives)}
 }
 
 func (t translator) compareRows(operator string, a, b ast.ValTuple) ast.Expr {

@@ -49,13 +49,20 @@ func (t translator) filter(w *ast.Where) ast.Expr {
 // item translates an item of a select list. It names all but columns, so that each gets an id.
 func (t translator) item(item *ast.AliasedExpr) {
 	item.Expr = withoutParentheses(item.Expr)
-	column, isColumn := item.Expr.(*ast.ColName)
-	if item.As.IsEmpty() && (!isColumn || strings.Contains(ast.String(column), "@")) {
-		item.As = ast.NewColIdent(cmp.Or(item.InputExpression, ast.String(item.Expr)))
+	switch {
+	case !is[*ast.ColName](item.Expr):
+		item.As = nameOf(item)
+	case strings.Contains(ast.String(item.Expr), "@"):
+		return // as an alias, the name of a variable would hide the variable
 	}
-	if item.InputExpression = ""; !isColumn {
-		item.Expr = asColumn(t.expr(item.Expr))
+	item.Expr, item.InputExpression = t.expr(item.Expr), ""
+}
+
+func nameOf(item *ast.AliasedExpr) ast.ColIdent {
+	if column, ok := item.Expr.(*ast.ColName); ok && item.As.IsEmpty() {
+		return column.Name
 	}
+	return ast.NewColIdent(cmp.Or(item.As.String(), item.InputExpression, ast.String(item.Expr)))
 }
 
 // selectNames resolves the names in GROUP BY, HAVING and ORDER BY. Its select list is translated.
@@ -81,7 +88,7 @@ func (n selectNames) key(e ast.Expr, rule aliasRule) ast.Expr {
 			return inject("position", planfix.NewPosition, e)
 		}
 	}
-	return asColumn(n.using(n.columnFirst).expr(e))
+	return n.using(n.columnFirst).expr(e)
 }
 
 // selected returns the item with the given name, or nil.
@@ -91,12 +98,19 @@ func (n selectNames) selected(name *ast.ColName) (found ast.Expr) {
 		if !ok || !item.As.Equal(name.Name) && (!item.As.IsEmpty() || !isNamed(item.Expr, name)) {
 			continue
 		}
-		if found != nil && ast.String(found) != ast.String(item.Expr) {
+		if found != nil && !isSame(found, item.Expr) {
 			return failing(fmt.Errorf("ambiguous column name %q", name.Name.String()))
 		}
 		found = item.Expr
 	}
 	return found
+}
+
+func isSame(a, b ast.Expr) bool {
+	if x, ok := a.(*ast.ColName); ok && isNamed(b, x) && (x.Qualifier.IsEmpty() || b.(*ast.ColName).Qualifier.IsEmpty()) {
+		return true
+	}
+	return ast.String(a) == ast.String(b)
 }
 
 func isNamed(e ast.Expr, name *ast.ColName) bool {

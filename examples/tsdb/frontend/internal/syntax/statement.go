@@ -47,11 +47,33 @@ func Translate(stmt ast.Statement, bind Binder) ast.Statement {
 			s.Rows = t.query(rows)
 		}
 	case *ast.Set:
-		for _, v := range s.Exprs {
-			v.Expr = t.value(v.Expr)
+		t.assignments(s.Exprs)
+	case *ast.Show:
+		for _, f := range []*ast.ShowFilter{s.Filter, cmp.Or(s.ShowTablesOpt, &ast.ShowTablesOpt{}).Filter} {
+			if f != nil && f.Filter != nil {
+				if f.Filter = t.condition(f.Filter); len(t.subqueries) > 0 {
+					f.Filter = failing(expr.Refuse("a subquery in SHOW", "select from information_schema"))
+				}
+			}
 		}
 	}
 	return stmt
+}
+
+// assignments refuses to read a variable that the statement has set. MySQL reads the old value.
+func (t translator) assignments(list ast.SetVarExprs) {
+	assigned := map[string]bool{}
+	t.alias = func(name *ast.ColName, _ bool) ast.Expr {
+		if assigned[name.Name.Lowered()] {
+			return failing(expr.Refuse("setting and then reading "+name.Name.String()+" in one SET", "use two statements"))
+		}
+		return nil
+	}
+	for _, v := range list {
+		if v.Expr = t.value(v.Expr); v.Scope == ast.SetScope_User {
+			assigned["@"+v.Name.Name.Lowered()] = true
+		}
+	}
 }
 
 func (t translator) rows(rows ast.Values) {
@@ -64,11 +86,10 @@ func (t translator) rows(rows ast.Values) {
 
 // value translates an expression whose value is stored.
 func (t translator) value(e ast.Expr) ast.Expr {
-	switch e.(type) {
-	case *ast.SQLVal, *ast.NullVal, ast.BoolVal, *ast.ColName, *ast.Default:
-		return e // the engine has a fast path for rows of literals
+	if is[*ast.Default](e) {
+		return e
 	}
-	return asColumn(t.expr(e))
+	return t.expr(e)
 }
 
 func (t translator) enterWith(with *ast.With) translator {
@@ -104,7 +125,7 @@ func (t translator) query(s ast.SelectStatement) ast.SelectStatement {
 		// The engine would skip the OFFSET before it sorts.
 		rows := &ast.Subquery{Select: &ast.SetOp{Type: s.Type, Left: s.Left, Right: s.Right}}
 		return t.query(&ast.Select{
-			With: s.With, SelectExprs: ast.SelectExprs{&ast.StarExpr{}}, OrderBy: s.OrderBy, Limit: s.Limit, Into: s.Into,
+			With: s.With, SelectExprs: allColumns(rows, s), OrderBy: s.OrderBy, Limit: s.Limit, Into: s.Into,
 			From: ast.TableExprs{&ast.AliasedTableExpr{Expr: rows, As: ast.NewTableIdent("union")}},
 		})
 	}
@@ -147,7 +168,8 @@ func (t translator) table(table ast.TableExpr) error {
 		case *ast.Subquery:
 			t.subquery(source)
 		case *ast.ValuesStatement:
-			t.rows(source.Rows)
+			table.As = ast.NewTableIdent(cmp.Or(table.As.String(), "values"))
+			table.Expr = t.subquery(&ast.Subquery{Select: unionOf(source.Rows), Columns: source.Columns})
 		}
 		if len(table.Partitions) > 0 {
 			return expr.Refuse("FROM … PARTITION", "use WHERE on the partition columns")

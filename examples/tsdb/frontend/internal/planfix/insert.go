@@ -1,0 +1,57 @@
+package planfix
+
+import (
+	"github.com/dolthub/go-mysql-server/sql"
+	"github.com/dolthub/go-mysql-server/sql/expression"
+	"github.com/dolthub/go-mysql-server/sql/plan"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
+)
+
+// storing converts the values of an INSERT to the types of their columns. This is no analyzer rule,
+// because the engine skips those for rows of literals.
+type storing struct{ sql.NodeExecBuilder }
+
+// Build implements sql.NodeExecBuilder.
+func (s storing) Build(ctx *sql.Context, n sql.Node, outer sql.Row) (sql.RowIter, error) {
+	if insert, ok := n.(*plan.InsertInto); ok {
+		// The engine has added a projection that puts the values into the order of the table.
+		source, err := forStorage(insert.Source.Children()[0], insert)
+		if err == nil {
+			source, err = insert.Source.WithChildren(source)
+		}
+		if err != nil {
+			return nil, err
+		}
+		n = insert.WithSource(source)
+	}
+	return s.NodeExecBuilder.Build(ctx, n, outer)
+}
+
+func forStorage(source sql.Node, insert *plan.InsertInto) (_ sql.Node, err error) {
+	var rows [][]sql.Expression
+	if values, ok := source.(*plan.Values); ok {
+		rows = values.ExpressionTuples
+	} else {
+		rows = append(rows, fieldsOf(source.Schema()))
+		source = plan.NewProject(rows[0], source)
+	}
+	schema := insert.Destination.Schema()
+	for i, name := range insert.ColumnNames {
+		t := schema[schema.IndexOfColName(name)].Type
+		for _, row := range rows {
+			if row[i], err = expr.ForStorage(row[i], t); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return source, nil
+}
+
+func fieldsOf(schema sql.Schema) []sql.Expression {
+	fields := make([]sql.Expression, len(schema))
+	for i, c := range schema {
+		fields[i] = expression.NewGetField(i, c.Type, c.Name, true)
+	}
+	return fields
+}
