@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,7 +27,7 @@ func eachRow(rows *sql.Rows, columns int, f func([]*string) error) error {
 		values := make([]*string, columns)
 		into := make([]any, columns)
 		for i := range values {
-			into[i] = &values[i]
+			into[i] = textScanner{&values[i]}
 		}
 		if err := rows.Scan(into...); err != nil {
 			return err
@@ -36,6 +37,22 @@ func eachRow(rows *sql.Rows, columns int, f func([]*string) error) error {
 		}
 	}
 	return rows.Err()
+}
+
+// textScanner scans a value as text, and leaves nil for NULL.
+type textScanner struct{ into **string }
+
+// Scan implements sql.Scanner. Package sql would write the DOUBLE 5000000 as 5e+06.
+func (s textScanner) Scan(v any) error {
+	if f, ok := v.(float64); ok && math.Abs(f) >= 1 && math.Abs(f) < 1e15 {
+		v = strconv.FormatFloat(f, 'f', -1, 64)
+	}
+	var text sql.NullString
+	err := text.Scan(v)
+	if text.Valid {
+		*s.into = &text.String
+	}
+	return err
 }
 
 // printTable prints rows as an ASCII table. It buffers all rows to compute the column widths.

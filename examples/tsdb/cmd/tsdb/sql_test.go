@@ -46,6 +46,15 @@ func TestFirstWord(t *testing.T) {
 	}
 }
 
+func TestLargeDoublesHaveNoExponent(t *testing.T) {
+	for f, want := range map[float64]string{5e9: "5000000000", -1767225600.5: "-1767225600.5", 1e300: "1e+300"} {
+		got := new(string)
+		if err := (textScanner{&got}).Scan(f); err != nil || *got != want {
+			t.Errorf("%v is printed as %s, %v; want %s", f, *got, err, want)
+		}
+	}
+}
+
 func TestDrawTable(t *testing.T) {
 	want := `+---+------+
 | a | bü   |
