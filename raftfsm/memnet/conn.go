@@ -25,7 +25,7 @@ type conn struct {
 }
 
 func (c *conn) Read(p []byte) (int, error)  { return c.in.read(p) }
-func (c *conn) Write(p []byte) (int, error) { return c.out.write(p) }
+func (c *conn) Write(p []byte) (int, error) { return c.out.write(p, c.in) }
 
 // Close closes both directions. The peer still receives the data sent so far, followed by EOF.
 func (c *conn) Close() error {
@@ -164,15 +164,18 @@ func (p *pipe) readChunk(head *chunk, b []byte) (int, error) {
 	return count, nil
 }
 
-func (p *pipe) write(b []byte) (int, error) {
+// write fails for a closed reader only when its EOF has arrived through back, as in TCP. After a
+// failed write, gRPC retries without a pause until a read fails too, which stops simulated time.
+func (p *pipe) write(b []byte, back *pipe) (int, error) {
 	p.net.mu.Lock()
 	defer p.net.mu.Unlock()
 	for {
 		now := time.Now()
+		closing := p.readerClosed && !back.link.held
 		switch {
 		case p.closed:
 			return 0, net.ErrClosed
-		case p.broken, p.readerClosed:
+		case p.broken, closing && isExpired(back.lastArrival, now):
 			return 0, errReset
 		case isExpired(p.writeDeadline, now):
 			return 0, os.ErrDeadlineExceeded
@@ -182,7 +185,11 @@ func (p *pipe) write(b []byte) (int, error) {
 			p.send(append([]byte(nil), b...))
 			return len(b), nil
 		}
-		p.wait(p.writeDeadline, now)
+		next := p.writeDeadline
+		if closing && (next.IsZero() || back.lastArrival.Before(next)) {
+			next = back.lastArrival
+		}
+		p.wait(next, now)
 	}
 }
 

@@ -149,6 +149,7 @@ func (n *Net) resetConn(c *conn) {
 func (n *Net) notify() {
 	for c := range n.conns {
 		c.in.wake()
+		c.out.wake()
 	}
 	if n.changed != nil {
 		close(n.changed)

@@ -173,3 +173,25 @@ func TestWindow(t *testing.T) {
 		_ = a.Close()
 	})
 }
+
+func TestWriteFailsOnlyAfterTheCloseHasArrived(t *testing.T) {
+	for _, held := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			var n Net
+			a, b := pair(t, &n)
+			if held {
+				n.Hold("b", "a")
+				time.AfterFunc(time.Second, func() { n.Release("b", "a") })
+			} else {
+				n.Delay("b", "a", time.Second)
+			}
+			start := time.Now()
+			_ = b.Close()
+			send(t, a, strings.Repeat("x", windowBytes))
+			if _, err := a.Write([]byte("x")); !errors.Is(err, syscall.ECONNRESET) || time.Since(start) != time.Second {
+				t.Errorf("held %t: the write ends after %s with %v", held, time.Since(start), err)
+			}
+			want(t, a, time.Nanosecond, "", io.EOF)
+		})
+	}
+}
