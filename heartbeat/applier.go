@@ -19,6 +19,8 @@ const (
 	leasesMinVersion = 2
 	// computeUnitsMinVersion is the command version that introduced Capacity.ccus_per_second.
 	computeUnitsMinVersion = 3
+	// AbilitiesMinVersion is the command version that introduced NodeInfo.abilities.
+	AbilitiesMinVersion = 4
 )
 
 // NewApplier returns the state machine handlers for the node and group commands. CHANGE_GROUP
@@ -29,7 +31,7 @@ func NewApplier() state.Applier {
 		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, registerNode),
 			func(cmd *storagepb.RegisterNode) uint32 {
 				if cmd.GetUnleasedGroupVersion() != 0 {
-					return detachedStorageMinVersion
+					return max(detachedStorageMinVersion, minVersionFor(cmd.GetInfo()))
 				}
 				return minVersionFor(cmd.GetInfo())
 			}),
@@ -44,6 +46,8 @@ func NewApplier() state.Applier {
 // every version does.
 func minVersionFor(info *metasrvpb.NodeInfo) uint32 {
 	switch {
+	case len(info.GetAbilities()) > 0:
+		return AbilitiesMinVersion
 	case info.GetCapacity().GetCcusPerSecond() != 0:
 		return computeUnitsMinVersion
 	case info.GetKeepsLeases() || info.GetGroup() != "":
@@ -60,6 +64,9 @@ func infoForVersion(info *metasrvpb.NodeInfo, version uint32) *metasrvpb.NodeInf
 		return info
 	}
 	info = proto.CloneOf(info)
+	if version < AbilitiesMinVersion {
+		info.Abilities = nil
+	}
 	if version < computeUnitsMinVersion && info.Capacity != nil {
 		info.Capacity.CcusPerSecond = 0
 	}

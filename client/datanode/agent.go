@@ -111,6 +111,7 @@ func (a *Agent) start(uint64) {
 func (a *Agent) Run(ctx context.Context, m *Manager) error {
 	running, fail := context.WithCancelCause(context.WithoutCancel(ctx))
 	a.manager, a.fail = m, fail
+	a.Heartbeats.AddAbilities(m.Abilities()...)
 	var stopper sync.WaitGroup
 	stopper.Go(func() {
 		select {

@@ -1042,8 +1042,10 @@ type Node struct {
 	ReservedWcusPerSecond uint64 `protobuf:"varint,34,opt,name=reserved_wcus_per_second,json=reservedWcusPerSecond,proto3" json:"reserved_wcus_per_second,omitempty"`
 	// Compute capacity units per second, over the last report interval.
 	CcusPerSecond float64 `protobuf:"fixed64,35,opt,name=ccus_per_second,json=ccusPerSecond,proto3" json:"ccus_per_second,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Abilities that the node lacks, although tables with replicas on it require them.
+	MissingAbilities []Ability `protobuf:"varint,36,rep,packed,name=missing_abilities,json=missingAbilities,proto3,enum=metasrv.v1.Ability" json:"missing_abilities,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
@@ -1249,6 +1251,13 @@ func (x *Node) GetCcusPerSecond() float64 {
 		return x.CcusPerSecond
 	}
 	return 0
+}
+
+func (x *Node) GetMissingAbilities() []Ability {
+	if x != nil {
+		return x.MissingAbilities
+	}
+	return nil
 }
 
 type ListNodesRequest struct {
@@ -4315,7 +4324,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x13ListMembersResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12,\n" +
 	"\amembers\x18\x02 \x03(\v2\x12.metasrv.v1.MemberR\amembers\x12/\n" +
-	"\x13configuration_index\x18\x14 \x01(\x04R\x12configurationIndex\"\x8f\b\n" +
+	"\x13configuration_index\x18\x14 \x01(\x04R\x12configurationIndex\"\xd1\b\n" +
 	"\x04Node\x12$\n" +
 	"\x04peer\x18\x01 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12(\n" +
 	"\x04info\x18\x02 \x01(\v2\x14.metasrv.v1.NodeInfoR\x04info\x12 \n" +
@@ -4341,7 +4350,8 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x15earlier_storage_uuids\x18  \x03(\tR\x13earlierStorageUuids\x127\n" +
 	"\x18reserved_rcus_per_second\x18! \x01(\x04R\x15reservedRcusPerSecond\x127\n" +
 	"\x18reserved_wcus_per_second\x18\" \x01(\x04R\x15reservedWcusPerSecond\x12&\n" +
-	"\x0fccus_per_second\x18# \x01(\x01R\rccusPerSecond\"\xa4\x01\n" +
+	"\x0fccus_per_second\x18# \x01(\x01R\rccusPerSecond\x12@\n" +
+	"\x11missing_abilities\x18$ \x03(\x0e2\x13.metasrv.v1.AbilityR\x10missingAbilities\"\xa4\x01\n" +
 	"\x10ListNodesRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12(\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x14.metasrv.v1.NodeRoleR\x04role\x12\x14\n" +
@@ -4693,27 +4703,28 @@ var file_metasrv_v1_cluster_proto_goTypes = []any{
 	(*NodeInfo)(nil),                 // 57: metasrv.v1.NodeInfo
 	(*NodeStat)(nil),                 // 58: metasrv.v1.NodeStat
 	(*ReplicaStat)(nil),              // 59: metasrv.v1.ReplicaStat
-	(NodeRole)(0),                    // 60: metasrv.v1.NodeRole
-	(ReplicaRole)(0),                 // 61: metasrv.v1.ReplicaRole
-	(*RegionStat)(nil),               // 62: metasrv.v1.RegionStat
-	(*TableName)(nil),                // 63: metasrv.v1.TableName
-	(TableState)(0),                  // 64: metasrv.v1.TableState
-	(*Procedure)(nil),                // 65: metasrv.v1.Procedure
-	(*GroupStatus)(nil),              // 66: metasrv.v1.GroupStatus
-	(*StartProcedureRequest)(nil),    // 67: metasrv.v1.StartProcedureRequest
-	(*ListProceduresRequest)(nil),    // 68: metasrv.v1.ListProceduresRequest
-	(*GetProcedureRequest)(nil),      // 69: metasrv.v1.GetProcedureRequest
-	(*CancelProcedureRequest)(nil),   // 70: metasrv.v1.CancelProcedureRequest
-	(*UndrainNodeRequest)(nil),       // 71: metasrv.v1.UndrainNodeRequest
-	(*GetTopLoadRequest)(nil),        // 72: metasrv.v1.GetTopLoadRequest
-	(*GetHeatMapRequest)(nil),        // 73: metasrv.v1.GetHeatMapRequest
-	(*StartProcedureResponse)(nil),   // 74: metasrv.v1.StartProcedureResponse
-	(*ListProceduresResponse)(nil),   // 75: metasrv.v1.ListProceduresResponse
-	(*GetProcedureResponse)(nil),     // 76: metasrv.v1.GetProcedureResponse
-	(*CancelProcedureResponse)(nil),  // 77: metasrv.v1.CancelProcedureResponse
-	(*UndrainNodeResponse)(nil),      // 78: metasrv.v1.UndrainNodeResponse
-	(*GetTopLoadResponse)(nil),       // 79: metasrv.v1.GetTopLoadResponse
-	(*GetHeatMapResponse)(nil),       // 80: metasrv.v1.GetHeatMapResponse
+	(Ability)(0),                     // 60: metasrv.v1.Ability
+	(NodeRole)(0),                    // 61: metasrv.v1.NodeRole
+	(ReplicaRole)(0),                 // 62: metasrv.v1.ReplicaRole
+	(*RegionStat)(nil),               // 63: metasrv.v1.RegionStat
+	(*TableName)(nil),                // 64: metasrv.v1.TableName
+	(TableState)(0),                  // 65: metasrv.v1.TableState
+	(*Procedure)(nil),                // 66: metasrv.v1.Procedure
+	(*GroupStatus)(nil),              // 67: metasrv.v1.GroupStatus
+	(*StartProcedureRequest)(nil),    // 68: metasrv.v1.StartProcedureRequest
+	(*ListProceduresRequest)(nil),    // 69: metasrv.v1.ListProceduresRequest
+	(*GetProcedureRequest)(nil),      // 70: metasrv.v1.GetProcedureRequest
+	(*CancelProcedureRequest)(nil),   // 71: metasrv.v1.CancelProcedureRequest
+	(*UndrainNodeRequest)(nil),       // 72: metasrv.v1.UndrainNodeRequest
+	(*GetTopLoadRequest)(nil),        // 73: metasrv.v1.GetTopLoadRequest
+	(*GetHeatMapRequest)(nil),        // 74: metasrv.v1.GetHeatMapRequest
+	(*StartProcedureResponse)(nil),   // 75: metasrv.v1.StartProcedureResponse
+	(*ListProceduresResponse)(nil),   // 76: metasrv.v1.ListProceduresResponse
+	(*GetProcedureResponse)(nil),     // 77: metasrv.v1.GetProcedureResponse
+	(*CancelProcedureResponse)(nil),  // 78: metasrv.v1.CancelProcedureResponse
+	(*UndrainNodeResponse)(nil),      // 79: metasrv.v1.UndrainNodeResponse
+	(*GetTopLoadResponse)(nil),       // 80: metasrv.v1.GetTopLoadResponse
+	(*GetHeatMapResponse)(nil),       // 81: metasrv.v1.GetHeatMapResponse
 }
 var file_metasrv_v1_cluster_proto_depIdxs = []int32{
 	53,  // 0: metasrv.v1.StatusRequest.header:type_name -> metasrv.v1.RequestHeader
@@ -4734,129 +4745,130 @@ var file_metasrv_v1_cluster_proto_depIdxs = []int32{
 	58,  // 15: metasrv.v1.Node.stat:type_name -> metasrv.v1.NodeStat
 	1,   // 16: metasrv.v1.Node.drain:type_name -> metasrv.v1.NodeDrain
 	59,  // 17: metasrv.v1.Node.replica_stats:type_name -> metasrv.v1.ReplicaStat
-	53,  // 18: metasrv.v1.ListNodesRequest.header:type_name -> metasrv.v1.RequestHeader
-	60,  // 19: metasrv.v1.ListNodesRequest.role:type_name -> metasrv.v1.NodeRole
-	54,  // 20: metasrv.v1.ListNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
-	11,  // 21: metasrv.v1.ListNodesResponse.nodes:type_name -> metasrv.v1.Node
-	53,  // 22: metasrv.v1.GetNodeRequest.header:type_name -> metasrv.v1.RequestHeader
-	54,  // 23: metasrv.v1.GetNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
-	11,  // 24: metasrv.v1.GetNodeResponse.node:type_name -> metasrv.v1.Node
-	56,  // 25: metasrv.v1.Replica.peer:type_name -> metasrv.v1.Peer
-	61,  // 26: metasrv.v1.Replica.role:type_name -> metasrv.v1.ReplicaRole
-	62,  // 27: metasrv.v1.Replica.stat:type_name -> metasrv.v1.RegionStat
-	63,  // 28: metasrv.v1.RegionInfo.table_name:type_name -> metasrv.v1.TableName
-	64,  // 29: metasrv.v1.RegionInfo.table_state:type_name -> metasrv.v1.TableState
-	16,  // 30: metasrv.v1.RegionInfo.replicas:type_name -> metasrv.v1.Replica
-	53,  // 31: metasrv.v1.ListRegionsRequest.header:type_name -> metasrv.v1.RequestHeader
-	63,  // 32: metasrv.v1.ListRegionsRequest.table_name:type_name -> metasrv.v1.TableName
-	54,  // 33: metasrv.v1.ListRegionsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	17,  // 34: metasrv.v1.ListRegionsResponse.regions:type_name -> metasrv.v1.RegionInfo
-	53,  // 35: metasrv.v1.GetRegionRequest.header:type_name -> metasrv.v1.RequestHeader
-	54,  // 36: metasrv.v1.GetRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	17,  // 37: metasrv.v1.GetRegionResponse.region:type_name -> metasrv.v1.RegionInfo
-	65,  // 38: metasrv.v1.GetRegionResponse.procedure:type_name -> metasrv.v1.Procedure
-	53,  // 39: metasrv.v1.StatsRequest.header:type_name -> metasrv.v1.RequestHeader
-	54,  // 40: metasrv.v1.StatsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	24,  // 41: metasrv.v1.StatsResponse.lost_remedy:type_name -> metasrv.v1.RegionRemedy
-	24,  // 42: metasrv.v1.StatsResponse.unserved_remedy:type_name -> metasrv.v1.RegionRemedy
-	24,  // 43: metasrv.v1.StatsResponse.short_remedy:type_name -> metasrv.v1.RegionRemedy
-	2,   // 44: metasrv.v1.RegionRemedy.step:type_name -> metasrv.v1.RegionStep
-	53,  // 45: metasrv.v1.OpenSessionRequest.header:type_name -> metasrv.v1.RequestHeader
-	54,  // 46: metasrv.v1.OpenSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	53,  // 47: metasrv.v1.CloseSessionRequest.header:type_name -> metasrv.v1.RequestHeader
-	54,  // 48: metasrv.v1.CloseSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	53,  // 49: metasrv.v1.WatchNodesRequest.header:type_name -> metasrv.v1.RequestHeader
-	60,  // 50: metasrv.v1.WatchNodesRequest.role:type_name -> metasrv.v1.NodeRole
-	54,  // 51: metasrv.v1.WatchNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
-	31,  // 52: metasrv.v1.WatchNodesResponse.events:type_name -> metasrv.v1.NodeEvent
-	11,  // 53: metasrv.v1.NodeEvent.registered:type_name -> metasrv.v1.Node
-	11,  // 54: metasrv.v1.NodeEvent.removed:type_name -> metasrv.v1.Node
-	33,  // 55: metasrv.v1.ClusterConfig.maintenance:type_name -> metasrv.v1.MaintenanceMode
-	53,  // 56: metasrv.v1.GetConfigRequest.header:type_name -> metasrv.v1.RequestHeader
-	54,  // 57: metasrv.v1.GetConfigResponse.header:type_name -> metasrv.v1.ResponseHeader
-	32,  // 58: metasrv.v1.GetConfigResponse.config:type_name -> metasrv.v1.ClusterConfig
-	36,  // 59: metasrv.v1.GetConfigResponse.failover:type_name -> metasrv.v1.FailoverStatus
-	53,  // 60: metasrv.v1.ConfigureRequest.header:type_name -> metasrv.v1.RequestHeader
-	33,  // 61: metasrv.v1.ConfigureRequest.begin_maintenance:type_name -> metasrv.v1.MaintenanceMode
-	38,  // 62: metasrv.v1.ConfigureRequest.end_maintenance:type_name -> metasrv.v1.EndMaintenance
-	54,  // 63: metasrv.v1.ConfigureResponse.header:type_name -> metasrv.v1.ResponseHeader
-	32,  // 64: metasrv.v1.ConfigureResponse.config:type_name -> metasrv.v1.ClusterConfig
-	53,  // 65: metasrv.v1.ListGroupsRequest.header:type_name -> metasrv.v1.RequestHeader
-	54,  // 66: metasrv.v1.ListGroupsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	42,  // 67: metasrv.v1.ListGroupsResponse.groups:type_name -> metasrv.v1.GroupInfo
-	66,  // 68: metasrv.v1.GroupInfo.status:type_name -> metasrv.v1.GroupStatus
-	56,  // 69: metasrv.v1.GroupInfo.successor:type_name -> metasrv.v1.Peer
-	53,  // 70: metasrv.v1.ElectGroupWriterRequest.header:type_name -> metasrv.v1.RequestHeader
-	54,  // 71: metasrv.v1.ElectGroupWriterResponse.header:type_name -> metasrv.v1.ResponseHeader
-	42,  // 72: metasrv.v1.ElectGroupWriterResponse.group:type_name -> metasrv.v1.GroupInfo
-	53,  // 73: metasrv.v1.GetLoadRequest.header:type_name -> metasrv.v1.RequestHeader
-	63,  // 74: metasrv.v1.GetLoadRequest.table_name:type_name -> metasrv.v1.TableName
-	54,  // 75: metasrv.v1.GetLoadResponse.header:type_name -> metasrv.v1.ResponseHeader
-	48,  // 76: metasrv.v1.GetLoadResponse.minutes:type_name -> metasrv.v1.LoadInterval
-	48,  // 77: metasrv.v1.GetLoadResponse.hours:type_name -> metasrv.v1.LoadInterval
-	48,  // 78: metasrv.v1.GetLoadResponse.samples:type_name -> metasrv.v1.LoadInterval
-	47,  // 79: metasrv.v1.GetLoadResponse.present:type_name -> metasrv.v1.LoadRate
-	49,  // 80: metasrv.v1.GetLoadResponse.forecasts:type_name -> metasrv.v1.LoadForecast
-	48,  // 81: metasrv.v1.GetLoadResponse.intervals:type_name -> metasrv.v1.LoadInterval
-	47,  // 82: metasrv.v1.LoadInterval.mean:type_name -> metasrv.v1.LoadRate
-	47,  // 83: metasrv.v1.LoadInterval.peak:type_name -> metasrv.v1.LoadRate
-	47,  // 84: metasrv.v1.LoadForecast.load:type_name -> metasrv.v1.LoadRate
-	53,  // 85: metasrv.v1.ListLoadsRequest.header:type_name -> metasrv.v1.RequestHeader
-	54,  // 86: metasrv.v1.ListLoadsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	52,  // 87: metasrv.v1.ListLoadsResponse.regions:type_name -> metasrv.v1.RegionLoads
-	3,   // 88: metasrv.v1.Cluster.Status:input_type -> metasrv.v1.StatusRequest
-	9,   // 89: metasrv.v1.Cluster.ListMembers:input_type -> metasrv.v1.ListMembersRequest
-	12,  // 90: metasrv.v1.Cluster.ListNodes:input_type -> metasrv.v1.ListNodesRequest
-	14,  // 91: metasrv.v1.Cluster.GetNode:input_type -> metasrv.v1.GetNodeRequest
-	18,  // 92: metasrv.v1.Cluster.ListRegions:input_type -> metasrv.v1.ListRegionsRequest
-	22,  // 93: metasrv.v1.Cluster.Stats:input_type -> metasrv.v1.StatsRequest
-	25,  // 94: metasrv.v1.Cluster.OpenSession:input_type -> metasrv.v1.OpenSessionRequest
-	27,  // 95: metasrv.v1.Cluster.CloseSession:input_type -> metasrv.v1.CloseSessionRequest
-	29,  // 96: metasrv.v1.Cluster.WatchNodes:input_type -> metasrv.v1.WatchNodesRequest
-	20,  // 97: metasrv.v1.Cluster.GetRegion:input_type -> metasrv.v1.GetRegionRequest
-	67,  // 98: metasrv.v1.Cluster.StartProcedure:input_type -> metasrv.v1.StartProcedureRequest
-	68,  // 99: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
-	69,  // 100: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
-	70,  // 101: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
-	71,  // 102: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
-	34,  // 103: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
-	37,  // 104: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
-	40,  // 105: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
-	43,  // 106: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
-	45,  // 107: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
-	50,  // 108: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
-	7,   // 109: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
-	72,  // 110: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
-	73,  // 111: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
-	4,   // 112: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
-	10,  // 113: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
-	13,  // 114: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
-	15,  // 115: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
-	19,  // 116: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
-	23,  // 117: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
-	26,  // 118: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
-	28,  // 119: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
-	30,  // 120: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
-	21,  // 121: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
-	74,  // 122: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
-	75,  // 123: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
-	76,  // 124: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
-	77,  // 125: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
-	78,  // 126: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
-	35,  // 127: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
-	39,  // 128: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
-	41,  // 129: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
-	44,  // 130: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
-	46,  // 131: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
-	51,  // 132: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
-	8,   // 133: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
-	79,  // 134: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
-	80,  // 135: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
-	112, // [112:136] is the sub-list for method output_type
-	88,  // [88:112] is the sub-list for method input_type
-	88,  // [88:88] is the sub-list for extension type_name
-	88,  // [88:88] is the sub-list for extension extendee
-	0,   // [0:88] is the sub-list for field type_name
+	60,  // 18: metasrv.v1.Node.missing_abilities:type_name -> metasrv.v1.Ability
+	53,  // 19: metasrv.v1.ListNodesRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 20: metasrv.v1.ListNodesRequest.role:type_name -> metasrv.v1.NodeRole
+	54,  // 21: metasrv.v1.ListNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	11,  // 22: metasrv.v1.ListNodesResponse.nodes:type_name -> metasrv.v1.Node
+	53,  // 23: metasrv.v1.GetNodeRequest.header:type_name -> metasrv.v1.RequestHeader
+	54,  // 24: metasrv.v1.GetNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
+	11,  // 25: metasrv.v1.GetNodeResponse.node:type_name -> metasrv.v1.Node
+	56,  // 26: metasrv.v1.Replica.peer:type_name -> metasrv.v1.Peer
+	62,  // 27: metasrv.v1.Replica.role:type_name -> metasrv.v1.ReplicaRole
+	63,  // 28: metasrv.v1.Replica.stat:type_name -> metasrv.v1.RegionStat
+	64,  // 29: metasrv.v1.RegionInfo.table_name:type_name -> metasrv.v1.TableName
+	65,  // 30: metasrv.v1.RegionInfo.table_state:type_name -> metasrv.v1.TableState
+	16,  // 31: metasrv.v1.RegionInfo.replicas:type_name -> metasrv.v1.Replica
+	53,  // 32: metasrv.v1.ListRegionsRequest.header:type_name -> metasrv.v1.RequestHeader
+	64,  // 33: metasrv.v1.ListRegionsRequest.table_name:type_name -> metasrv.v1.TableName
+	54,  // 34: metasrv.v1.ListRegionsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	17,  // 35: metasrv.v1.ListRegionsResponse.regions:type_name -> metasrv.v1.RegionInfo
+	53,  // 36: metasrv.v1.GetRegionRequest.header:type_name -> metasrv.v1.RequestHeader
+	54,  // 37: metasrv.v1.GetRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	17,  // 38: metasrv.v1.GetRegionResponse.region:type_name -> metasrv.v1.RegionInfo
+	66,  // 39: metasrv.v1.GetRegionResponse.procedure:type_name -> metasrv.v1.Procedure
+	53,  // 40: metasrv.v1.StatsRequest.header:type_name -> metasrv.v1.RequestHeader
+	54,  // 41: metasrv.v1.StatsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	24,  // 42: metasrv.v1.StatsResponse.lost_remedy:type_name -> metasrv.v1.RegionRemedy
+	24,  // 43: metasrv.v1.StatsResponse.unserved_remedy:type_name -> metasrv.v1.RegionRemedy
+	24,  // 44: metasrv.v1.StatsResponse.short_remedy:type_name -> metasrv.v1.RegionRemedy
+	2,   // 45: metasrv.v1.RegionRemedy.step:type_name -> metasrv.v1.RegionStep
+	53,  // 46: metasrv.v1.OpenSessionRequest.header:type_name -> metasrv.v1.RequestHeader
+	54,  // 47: metasrv.v1.OpenSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	53,  // 48: metasrv.v1.CloseSessionRequest.header:type_name -> metasrv.v1.RequestHeader
+	54,  // 49: metasrv.v1.CloseSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	53,  // 50: metasrv.v1.WatchNodesRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 51: metasrv.v1.WatchNodesRequest.role:type_name -> metasrv.v1.NodeRole
+	54,  // 52: metasrv.v1.WatchNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	31,  // 53: metasrv.v1.WatchNodesResponse.events:type_name -> metasrv.v1.NodeEvent
+	11,  // 54: metasrv.v1.NodeEvent.registered:type_name -> metasrv.v1.Node
+	11,  // 55: metasrv.v1.NodeEvent.removed:type_name -> metasrv.v1.Node
+	33,  // 56: metasrv.v1.ClusterConfig.maintenance:type_name -> metasrv.v1.MaintenanceMode
+	53,  // 57: metasrv.v1.GetConfigRequest.header:type_name -> metasrv.v1.RequestHeader
+	54,  // 58: metasrv.v1.GetConfigResponse.header:type_name -> metasrv.v1.ResponseHeader
+	32,  // 59: metasrv.v1.GetConfigResponse.config:type_name -> metasrv.v1.ClusterConfig
+	36,  // 60: metasrv.v1.GetConfigResponse.failover:type_name -> metasrv.v1.FailoverStatus
+	53,  // 61: metasrv.v1.ConfigureRequest.header:type_name -> metasrv.v1.RequestHeader
+	33,  // 62: metasrv.v1.ConfigureRequest.begin_maintenance:type_name -> metasrv.v1.MaintenanceMode
+	38,  // 63: metasrv.v1.ConfigureRequest.end_maintenance:type_name -> metasrv.v1.EndMaintenance
+	54,  // 64: metasrv.v1.ConfigureResponse.header:type_name -> metasrv.v1.ResponseHeader
+	32,  // 65: metasrv.v1.ConfigureResponse.config:type_name -> metasrv.v1.ClusterConfig
+	53,  // 66: metasrv.v1.ListGroupsRequest.header:type_name -> metasrv.v1.RequestHeader
+	54,  // 67: metasrv.v1.ListGroupsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	42,  // 68: metasrv.v1.ListGroupsResponse.groups:type_name -> metasrv.v1.GroupInfo
+	67,  // 69: metasrv.v1.GroupInfo.status:type_name -> metasrv.v1.GroupStatus
+	56,  // 70: metasrv.v1.GroupInfo.successor:type_name -> metasrv.v1.Peer
+	53,  // 71: metasrv.v1.ElectGroupWriterRequest.header:type_name -> metasrv.v1.RequestHeader
+	54,  // 72: metasrv.v1.ElectGroupWriterResponse.header:type_name -> metasrv.v1.ResponseHeader
+	42,  // 73: metasrv.v1.ElectGroupWriterResponse.group:type_name -> metasrv.v1.GroupInfo
+	53,  // 74: metasrv.v1.GetLoadRequest.header:type_name -> metasrv.v1.RequestHeader
+	64,  // 75: metasrv.v1.GetLoadRequest.table_name:type_name -> metasrv.v1.TableName
+	54,  // 76: metasrv.v1.GetLoadResponse.header:type_name -> metasrv.v1.ResponseHeader
+	48,  // 77: metasrv.v1.GetLoadResponse.minutes:type_name -> metasrv.v1.LoadInterval
+	48,  // 78: metasrv.v1.GetLoadResponse.hours:type_name -> metasrv.v1.LoadInterval
+	48,  // 79: metasrv.v1.GetLoadResponse.samples:type_name -> metasrv.v1.LoadInterval
+	47,  // 80: metasrv.v1.GetLoadResponse.present:type_name -> metasrv.v1.LoadRate
+	49,  // 81: metasrv.v1.GetLoadResponse.forecasts:type_name -> metasrv.v1.LoadForecast
+	48,  // 82: metasrv.v1.GetLoadResponse.intervals:type_name -> metasrv.v1.LoadInterval
+	47,  // 83: metasrv.v1.LoadInterval.mean:type_name -> metasrv.v1.LoadRate
+	47,  // 84: metasrv.v1.LoadInterval.peak:type_name -> metasrv.v1.LoadRate
+	47,  // 85: metasrv.v1.LoadForecast.load:type_name -> metasrv.v1.LoadRate
+	53,  // 86: metasrv.v1.ListLoadsRequest.header:type_name -> metasrv.v1.RequestHeader
+	54,  // 87: metasrv.v1.ListLoadsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	52,  // 88: metasrv.v1.ListLoadsResponse.regions:type_name -> metasrv.v1.RegionLoads
+	3,   // 89: metasrv.v1.Cluster.Status:input_type -> metasrv.v1.StatusRequest
+	9,   // 90: metasrv.v1.Cluster.ListMembers:input_type -> metasrv.v1.ListMembersRequest
+	12,  // 91: metasrv.v1.Cluster.ListNodes:input_type -> metasrv.v1.ListNodesRequest
+	14,  // 92: metasrv.v1.Cluster.GetNode:input_type -> metasrv.v1.GetNodeRequest
+	18,  // 93: metasrv.v1.Cluster.ListRegions:input_type -> metasrv.v1.ListRegionsRequest
+	22,  // 94: metasrv.v1.Cluster.Stats:input_type -> metasrv.v1.StatsRequest
+	25,  // 95: metasrv.v1.Cluster.OpenSession:input_type -> metasrv.v1.OpenSessionRequest
+	27,  // 96: metasrv.v1.Cluster.CloseSession:input_type -> metasrv.v1.CloseSessionRequest
+	29,  // 97: metasrv.v1.Cluster.WatchNodes:input_type -> metasrv.v1.WatchNodesRequest
+	20,  // 98: metasrv.v1.Cluster.GetRegion:input_type -> metasrv.v1.GetRegionRequest
+	68,  // 99: metasrv.v1.Cluster.StartProcedure:input_type -> metasrv.v1.StartProcedureRequest
+	69,  // 100: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
+	70,  // 101: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
+	71,  // 102: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
+	72,  // 103: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
+	34,  // 104: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
+	37,  // 105: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
+	40,  // 106: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
+	43,  // 107: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
+	45,  // 108: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
+	50,  // 109: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
+	7,   // 110: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
+	73,  // 111: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
+	74,  // 112: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
+	4,   // 113: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
+	10,  // 114: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
+	13,  // 115: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
+	15,  // 116: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
+	19,  // 117: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
+	23,  // 118: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
+	26,  // 119: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
+	28,  // 120: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
+	30,  // 121: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
+	21,  // 122: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
+	75,  // 123: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
+	76,  // 124: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
+	77,  // 125: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
+	78,  // 126: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
+	79,  // 127: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
+	35,  // 128: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
+	39,  // 129: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
+	41,  // 130: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
+	44,  // 131: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
+	46,  // 132: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
+	51,  // 133: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
+	8,   // 134: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
+	80,  // 135: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
+	81,  // 136: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
+	113, // [113:137] is the sub-list for method output_type
+	89,  // [89:113] is the sub-list for method input_type
+	89,  // [89:89] is the sub-list for extension type_name
+	89,  // [89:89] is the sub-list for extension extendee
+	0,   // [0:89] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_cluster_proto_init() }

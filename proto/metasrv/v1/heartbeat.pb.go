@@ -1714,7 +1714,9 @@ type NodeInfo struct {
 	// Name of the node's group. The nodes of a group replicate on their own, and one of them is the
 	// writer. If the nodes set keeps_leases, metasrv elects the writer, which gets one lease for the
 	// whole group. Only for datanodes.
-	Group         string `protobuf:"bytes,21,opt,name=group,proto3" json:"group,omitempty"`
+	Group string `protobuf:"bytes,21,opt,name=group,proto3" json:"group,omitempty"`
+	// Optional features of the node. Recorded from cluster version 4 on.
+	Abilities     []Ability `protobuf:"varint,22,rep,packed,name=abilities,proto3,enum=metasrv.v1.Ability" json:"abilities,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1810,6 +1812,13 @@ func (x *NodeInfo) GetGroup() string {
 		return x.Group
 	}
 	return ""
+}
+
+func (x *NodeInfo) GetAbilities() []Ability {
+	if x != nil {
+		return x.Abilities
+	}
+	return nil
 }
 
 // Capacity is what a node can serve. 0: unknown.
@@ -3305,7 +3314,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"is_learner\x18\x03 \x01(\bR\tisLearner\x12\x1b\n" +
 	"\tlog_epoch\x18\x14 \x01(\x04R\blogEpoch\x12!\n" +
-	"\flog_sequence\x18\x15 \x01(\x04R\vlogSequence\"\xf1\x03\n" +
+	"\flog_sequence\x18\x15 \x01(\x04R\vlogSequence\"\xa4\x04\n" +
 	"\bNodeInfo\x12(\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x14.metasrv.v1.NodeRoleR\x04role\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x128\n" +
@@ -3315,7 +3324,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\fstorage_uuid\x18\x06 \x01(\tR\vstorageUuid\x12-\n" +
 	"\x12registration_nonce\x18\a \x01(\x04R\x11registrationNonce\x12!\n" +
 	"\fkeeps_leases\x18\x14 \x01(\bR\vkeepsLeases\x12\x14\n" +
-	"\x05group\x18\x15 \x01(\tR\x05group\x1a9\n" +
+	"\x05group\x18\x15 \x01(\tR\x05group\x121\n" +
+	"\tabilities\x18\x16 \x03(\x0e2\x13.metasrv.v1.AbilityR\tabilities\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a8\n" +
@@ -3506,8 +3516,9 @@ var file_metasrv_v1_heartbeat_proto_goTypes = []any{
 	(*Peer)(nil),               // 42: metasrv.v1.Peer
 	(*Table)(nil),              // 43: metasrv.v1.Table
 	(*TableName)(nil),          // 44: metasrv.v1.TableName
-	(*ResponseHeader)(nil),     // 45: metasrv.v1.ResponseHeader
-	(*Region)(nil),             // 46: metasrv.v1.Region
+	(Ability)(0),               // 45: metasrv.v1.Ability
+	(*ResponseHeader)(nil),     // 46: metasrv.v1.ResponseHeader
+	(*Region)(nil),             // 47: metasrv.v1.Region
 }
 var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	41, // 0: metasrv.v1.HeartbeatRequest.header:type_name -> metasrv.v1.RequestHeader
@@ -3540,42 +3551,43 @@ var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	39, // 27: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
 	40, // 28: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
 	20, // 29: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
-	45, // 30: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
-	11, // 31: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
-	13, // 32: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
-	9,  // 33: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
-	5,  // 34: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
-	3,  // 35: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
-	34, // 36: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
-	26, // 37: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
-	27, // 38: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
-	28, // 39: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
-	29, // 40: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
-	30, // 41: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
-	31, // 42: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
-	32, // 43: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
-	33, // 44: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
-	25, // 45: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
-	42, // 46: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
-	24, // 47: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 48: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 49: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 50: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 51: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
-	43, // 52: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
-	46, // 53: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
-	41, // 54: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
-	45, // 55: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
-	42, // 56: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
-	2,  // 57: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
-	35, // 58: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
-	22, // 59: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
-	36, // 60: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
-	59, // [59:61] is the sub-list for method output_type
-	57, // [57:59] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	45, // 30: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
+	46, // 31: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
+	11, // 32: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
+	13, // 33: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
+	9,  // 34: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
+	5,  // 35: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
+	3,  // 36: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
+	34, // 37: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
+	26, // 38: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
+	27, // 39: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
+	28, // 40: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
+	29, // 41: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
+	30, // 42: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
+	31, // 43: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
+	32, // 44: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
+	33, // 45: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
+	25, // 46: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
+	42, // 47: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
+	24, // 48: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 49: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 50: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 51: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 52: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
+	43, // 53: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
+	47, // 54: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
+	41, // 55: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
+	46, // 56: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
+	42, // 57: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
+	2,  // 58: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
+	35, // 59: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
+	22, // 60: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
+	36, // 61: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
+	60, // [60:62] is the sub-list for method output_type
+	58, // [58:60] is the sub-list for method input_type
+	58, // [58:58] is the sub-list for extension type_name
+	58, // [58:58] is the sub-list for extension extendee
+	0,  // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_heartbeat_proto_init() }

@@ -87,6 +87,134 @@ func (DataType) EnumDescriptor() ([]byte, []int) {
 	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{0}
 }
 
+// PartitionOperator is the operator of a PartitionComparison. The column is on its left.
+type PartitionOperator int32
+
+const (
+	PartitionOperator_PARTITION_OPERATOR_UNSPECIFIED      PartitionOperator = 0
+	PartitionOperator_PARTITION_OPERATOR_EQUAL            PartitionOperator = 1
+	PartitionOperator_PARTITION_OPERATOR_NOT_EQUAL        PartitionOperator = 2
+	PartitionOperator_PARTITION_OPERATOR_LESS             PartitionOperator = 3
+	PartitionOperator_PARTITION_OPERATOR_LESS_OR_EQUAL    PartitionOperator = 4
+	PartitionOperator_PARTITION_OPERATOR_GREATER          PartitionOperator = 5
+	PartitionOperator_PARTITION_OPERATOR_GREATER_OR_EQUAL PartitionOperator = 6
+)
+
+// Enum value maps for PartitionOperator.
+var (
+	PartitionOperator_name = map[int32]string{
+		0: "PARTITION_OPERATOR_UNSPECIFIED",
+		1: "PARTITION_OPERATOR_EQUAL",
+		2: "PARTITION_OPERATOR_NOT_EQUAL",
+		3: "PARTITION_OPERATOR_LESS",
+		4: "PARTITION_OPERATOR_LESS_OR_EQUAL",
+		5: "PARTITION_OPERATOR_GREATER",
+		6: "PARTITION_OPERATOR_GREATER_OR_EQUAL",
+	}
+	PartitionOperator_value = map[string]int32{
+		"PARTITION_OPERATOR_UNSPECIFIED":      0,
+		"PARTITION_OPERATOR_EQUAL":            1,
+		"PARTITION_OPERATOR_NOT_EQUAL":        2,
+		"PARTITION_OPERATOR_LESS":             3,
+		"PARTITION_OPERATOR_LESS_OR_EQUAL":    4,
+		"PARTITION_OPERATOR_GREATER":          5,
+		"PARTITION_OPERATOR_GREATER_OR_EQUAL": 6,
+	}
+)
+
+func (x PartitionOperator) Enum() *PartitionOperator {
+	p := new(PartitionOperator)
+	*p = x
+	return p
+}
+
+func (x PartitionOperator) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (PartitionOperator) Descriptor() protoreflect.EnumDescriptor {
+	return file_metasrv_v1_table_proto_enumTypes[1].Descriptor()
+}
+
+func (PartitionOperator) Type() protoreflect.EnumType {
+	return &file_metasrv_v1_table_proto_enumTypes[1]
+}
+
+func (x PartitionOperator) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use PartitionOperator.Descriptor instead.
+func (PartitionOperator) EnumDescriptor() ([]byte, []int) {
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{1}
+}
+
+// Ability is an optional feature of a node. Once a table has used a feature, it requires the
+// ability of all datanodes with its replicas. Numbers are below 64.
+type Ability int32
+
+const (
+	Ability_ABILITY_UNSPECIFIED Ability = 0
+	// The datanode applies new versions of a table's schema.
+	Ability_ABILITY_ALTER Ability = 1
+	// The datanode removes rows after their table's time to live.
+	Ability_ABILITY_TTL Ability = 2
+	// A datanode can be the source and the target of splits and merges. A frontend keeps the write
+	// ids of its retries when rows move to other regions.
+	Ability_ABILITY_REPARTITION Ability = 3
+	// The datanode can take part in truncating a table.
+	Ability_ABILITY_TRUNCATE Ability = 4
+	// The frontend can route rows by an ExpressionRule.
+	Ability_ABILITY_EXPRESSION_RULE Ability = 5
+)
+
+// Enum value maps for Ability.
+var (
+	Ability_name = map[int32]string{
+		0: "ABILITY_UNSPECIFIED",
+		1: "ABILITY_ALTER",
+		2: "ABILITY_TTL",
+		3: "ABILITY_REPARTITION",
+		4: "ABILITY_TRUNCATE",
+		5: "ABILITY_EXPRESSION_RULE",
+	}
+	Ability_value = map[string]int32{
+		"ABILITY_UNSPECIFIED":     0,
+		"ABILITY_ALTER":           1,
+		"ABILITY_TTL":             2,
+		"ABILITY_REPARTITION":     3,
+		"ABILITY_TRUNCATE":        4,
+		"ABILITY_EXPRESSION_RULE": 5,
+	}
+)
+
+func (x Ability) Enum() *Ability {
+	p := new(Ability)
+	*p = x
+	return p
+}
+
+func (x Ability) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Ability) Descriptor() protoreflect.EnumDescriptor {
+	return file_metasrv_v1_table_proto_enumTypes[2].Descriptor()
+}
+
+func (Ability) Type() protoreflect.EnumType {
+	return &file_metasrv_v1_table_proto_enumTypes[2]
+}
+
+func (x Ability) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Ability.Descriptor instead.
+func (Ability) EnumDescriptor() ([]byte, []int) {
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{2}
+}
+
 // TableState is the state of a table in its life cycle.
 type TableState int32
 
@@ -131,11 +259,11 @@ func (x TableState) String() string {
 }
 
 func (TableState) Descriptor() protoreflect.EnumDescriptor {
-	return file_metasrv_v1_table_proto_enumTypes[1].Descriptor()
+	return file_metasrv_v1_table_proto_enumTypes[3].Descriptor()
 }
 
 func (TableState) Type() protoreflect.EnumType {
-	return &file_metasrv_v1_table_proto_enumTypes[1]
+	return &file_metasrv_v1_table_proto_enumTypes[3]
 }
 
 func (x TableState) Number() protoreflect.EnumNumber {
@@ -144,7 +272,7 @@ func (x TableState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TableState.Descriptor instead.
 func (TableState) EnumDescriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{1}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{3}
 }
 
 // StorageKind says where the datanodes store the data of a table.
@@ -185,11 +313,11 @@ func (x StorageKind) String() string {
 }
 
 func (StorageKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_metasrv_v1_table_proto_enumTypes[2].Descriptor()
+	return file_metasrv_v1_table_proto_enumTypes[4].Descriptor()
 }
 
 func (StorageKind) Type() protoreflect.EnumType {
-	return &file_metasrv_v1_table_proto_enumTypes[2]
+	return &file_metasrv_v1_table_proto_enumTypes[4]
 }
 
 func (x StorageKind) Number() protoreflect.EnumNumber {
@@ -198,7 +326,7 @@ func (x StorageKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use StorageKind.Descriptor instead.
 func (StorageKind) EnumDescriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{2}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{4}
 }
 
 // TableName is the full name of a table.
@@ -603,6 +731,7 @@ type PartitionRule struct {
 	//
 	//	*PartitionRule_Range
 	//	*PartitionRule_Hash
+	//	*PartitionRule_Expression
 	Rule          isPartitionRule_Rule `protobuf_oneof:"rule"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -663,6 +792,15 @@ func (x *PartitionRule) GetHash() *HashRule {
 	return nil
 }
 
+func (x *PartitionRule) GetExpression() *ExpressionRule {
+	if x != nil {
+		if x, ok := x.Rule.(*PartitionRule_Expression); ok {
+			return x.Expression
+		}
+	}
+	return nil
+}
+
 type isPartitionRule_Rule interface {
 	isPartitionRule_Rule()
 }
@@ -675,9 +813,16 @@ type PartitionRule_Hash struct {
 	Hash *HashRule `protobuf:"bytes,2,opt,name=hash,proto3,oneof"`
 }
 
+type PartitionRule_Expression struct {
+	// Needs cluster version 4. A client that doesn't know this kind must not guess partitions.
+	Expression *ExpressionRule `protobuf:"bytes,3,opt,name=expression,proto3,oneof"`
+}
+
 func (*PartitionRule_Range) isPartitionRule_Rule() {}
 
 func (*PartitionRule_Hash) isPartitionRule_Rule() {}
+
+func (*PartitionRule_Expression) isPartitionRule_Rule() {}
 
 // RangeRule puts the rows from bound i-1 (inclusive) to bound i (exclusive) into partition i.
 type RangeRule struct {
@@ -833,6 +978,212 @@ func (x *HashRule) GetPartitions() uint32 {
 	return 0
 }
 
+// ExpressionRule puts a row into the partition whose expression it matches. Each possible row must
+// match exactly one expression. NULL is less than every other value. Use a RangeRule if one says
+// the same, because all clients know that kind.
+type ExpressionRule struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Columns       []string               `protobuf:"bytes,1,rep,name=columns,proto3" json:"columns,omitempty"`
+	Partitions    []*PartitionExpression `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExpressionRule) Reset() {
+	*x = ExpressionRule{}
+	mi := &file_metasrv_v1_table_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExpressionRule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExpressionRule) ProtoMessage() {}
+
+func (x *ExpressionRule) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_table_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExpressionRule.ProtoReflect.Descriptor instead.
+func (*ExpressionRule) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ExpressionRule) GetColumns() []string {
+	if x != nil {
+		return x.Columns
+	}
+	return nil
+}
+
+func (x *ExpressionRule) GetPartitions() []*PartitionExpression {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+// PartitionExpression matches the rows that match any of its terms.
+type PartitionExpression struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	AnyOf         []*PartitionTerm       `protobuf:"bytes,1,rep,name=any_of,json=anyOf,proto3" json:"any_of,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PartitionExpression) Reset() {
+	*x = PartitionExpression{}
+	mi := &file_metasrv_v1_table_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PartitionExpression) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PartitionExpression) ProtoMessage() {}
+
+func (x *PartitionExpression) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_table_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PartitionExpression.ProtoReflect.Descriptor instead.
+func (*PartitionExpression) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *PartitionExpression) GetAnyOf() []*PartitionTerm {
+	if x != nil {
+		return x.AnyOf
+	}
+	return nil
+}
+
+// PartitionTerm matches the rows that match all of its comparisons.
+type PartitionTerm struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	AllOf         []*PartitionComparison `protobuf:"bytes,1,rep,name=all_of,json=allOf,proto3" json:"all_of,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PartitionTerm) Reset() {
+	*x = PartitionTerm{}
+	mi := &file_metasrv_v1_table_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PartitionTerm) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PartitionTerm) ProtoMessage() {}
+
+func (x *PartitionTerm) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_table_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PartitionTerm.ProtoReflect.Descriptor instead.
+func (*PartitionTerm) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *PartitionTerm) GetAllOf() []*PartitionComparison {
+	if x != nil {
+		return x.AllOf
+	}
+	return nil
+}
+
+// PartitionComparison compares a partition column with a value of its type, or with NULL.
+type PartitionComparison struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Column        string                 `protobuf:"bytes,1,opt,name=column,proto3" json:"column,omitempty"`
+	Op            PartitionOperator      `protobuf:"varint,2,opt,name=op,proto3,enum=metasrv.v1.PartitionOperator" json:"op,omitempty"`
+	Value         *Value                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PartitionComparison) Reset() {
+	*x = PartitionComparison{}
+	mi := &file_metasrv_v1_table_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PartitionComparison) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PartitionComparison) ProtoMessage() {}
+
+func (x *PartitionComparison) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_table_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PartitionComparison.ProtoReflect.Descriptor instead.
+func (*PartitionComparison) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *PartitionComparison) GetColumn() string {
+	if x != nil {
+		return x.Column
+	}
+	return ""
+}
+
+func (x *PartitionComparison) GetOp() PartitionOperator {
+	if x != nil {
+		return x.Op
+	}
+	return PartitionOperator_PARTITION_OPERATOR_UNSPECIFIED
+}
+
+func (x *PartitionComparison) GetValue() *Value {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
 // Table is a table of a catalog.
 type Table struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -853,7 +1204,7 @@ type Table struct {
 
 func (x *Table) Reset() {
 	*x = Table{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[8]
+	mi := &file_metasrv_v1_table_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -865,7 +1216,7 @@ func (x *Table) String() string {
 func (*Table) ProtoMessage() {}
 
 func (x *Table) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[8]
+	mi := &file_metasrv_v1_table_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -878,7 +1229,7 @@ func (x *Table) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Table.ProtoReflect.Descriptor instead.
 func (*Table) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Table) GetId() uint64 {
@@ -951,7 +1302,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[9]
+	mi := &file_metasrv_v1_table_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -963,7 +1314,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[9]
+	mi := &file_metasrv_v1_table_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -976,7 +1327,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Partition) GetColumnList() [][]byte {
@@ -1009,7 +1360,7 @@ type Region struct {
 
 func (x *Region) Reset() {
 	*x = Region{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[10]
+	mi := &file_metasrv_v1_table_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1021,7 +1372,7 @@ func (x *Region) String() string {
 func (*Region) ProtoMessage() {}
 
 func (x *Region) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[10]
+	mi := &file_metasrv_v1_table_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1034,7 +1385,7 @@ func (x *Region) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Region.ProtoReflect.Descriptor instead.
 func (*Region) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Region) GetId() uint64 {
@@ -1094,7 +1445,7 @@ type RegionRoute struct {
 
 func (x *RegionRoute) Reset() {
 	*x = RegionRoute{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[11]
+	mi := &file_metasrv_v1_table_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1106,7 +1457,7 @@ func (x *RegionRoute) String() string {
 func (*RegionRoute) ProtoMessage() {}
 
 func (x *RegionRoute) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[11]
+	mi := &file_metasrv_v1_table_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1119,7 +1470,7 @@ func (x *RegionRoute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionRoute.ProtoReflect.Descriptor instead.
 func (*RegionRoute) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RegionRoute) GetRegion() *Region {
@@ -1191,7 +1542,7 @@ type TableRoute struct {
 
 func (x *TableRoute) Reset() {
 	*x = TableRoute{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[12]
+	mi := &file_metasrv_v1_table_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1203,7 +1554,7 @@ func (x *TableRoute) String() string {
 func (*TableRoute) ProtoMessage() {}
 
 func (x *TableRoute) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[12]
+	mi := &file_metasrv_v1_table_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1216,7 +1567,7 @@ func (x *TableRoute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableRoute.ProtoReflect.Descriptor instead.
 func (*TableRoute) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TableRoute) GetTable() *Table {
@@ -1295,10 +1646,13 @@ const file_metasrv_v1_table_proto_rawDesc = "" +
 	"\vbytes_value\x18\a \x01(\fH\x00R\n" +
 	"bytesValue\x12)\n" +
 	"\x0ftimestamp_value\x18\b \x01(\x03H\x00R\x0etimestampValueB\x06\n" +
-	"\x04kind\"r\n" +
+	"\x04kind\"\xb0\x01\n" +
 	"\rPartitionRule\x12-\n" +
 	"\x05range\x18\x01 \x01(\v2\x15.metasrv.v1.RangeRuleH\x00R\x05range\x12*\n" +
-	"\x04hash\x18\x02 \x01(\v2\x14.metasrv.v1.HashRuleH\x00R\x04hashB\x06\n" +
+	"\x04hash\x18\x02 \x01(\v2\x14.metasrv.v1.HashRuleH\x00R\x04hash\x12<\n" +
+	"\n" +
+	"expression\x18\x03 \x01(\v2\x1a.metasrv.v1.ExpressionRuleH\x00R\n" +
+	"expressionB\x06\n" +
 	"\x04rule\"U\n" +
 	"\tRangeRule\x12\x18\n" +
 	"\acolumns\x18\x01 \x03(\tR\acolumns\x12.\n" +
@@ -1310,7 +1664,20 @@ const file_metasrv_v1_table_proto_rawDesc = "" +
 	"\acolumns\x18\x01 \x03(\tR\acolumns\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x02 \x01(\rR\n" +
-	"partitions\"\xdc\x02\n" +
+	"partitions\"k\n" +
+	"\x0eExpressionRule\x12\x18\n" +
+	"\acolumns\x18\x01 \x03(\tR\acolumns\x12?\n" +
+	"\n" +
+	"partitions\x18\x02 \x03(\v2\x1f.metasrv.v1.PartitionExpressionR\n" +
+	"partitions\"G\n" +
+	"\x13PartitionExpression\x120\n" +
+	"\x06any_of\x18\x01 \x03(\v2\x19.metasrv.v1.PartitionTermR\x05anyOf\"G\n" +
+	"\rPartitionTerm\x126\n" +
+	"\x06all_of\x18\x01 \x03(\v2\x1f.metasrv.v1.PartitionComparisonR\x05allOf\"\x85\x01\n" +
+	"\x13PartitionComparison\x12\x16\n" +
+	"\x06column\x18\x01 \x01(\tR\x06column\x12-\n" +
+	"\x02op\x18\x02 \x01(\x0e2\x1d.metasrv.v1.PartitionOperatorR\x02op\x12'\n" +
+	"\x05value\x18\x03 \x01(\v2\x11.metasrv.v1.ValueR\x05value\"\xdc\x02\n" +
 	"\x05Table\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x124\n" +
 	"\n" +
@@ -1359,7 +1726,22 @@ const file_metasrv_v1_table_proto_rawDesc = "" +
 	"\x11DATA_TYPE_FLOAT64\x10\x04\x12\x14\n" +
 	"\x10DATA_TYPE_STRING\x10\x05\x12\x13\n" +
 	"\x0fDATA_TYPE_BYTES\x10\x06\x12\x17\n" +
-	"\x13DATA_TYPE_TIMESTAMP\x10\a*\x8f\x01\n" +
+	"\x13DATA_TYPE_TIMESTAMP\x10\a*\x83\x02\n" +
+	"\x11PartitionOperator\x12\"\n" +
+	"\x1ePARTITION_OPERATOR_UNSPECIFIED\x10\x00\x12\x1c\n" +
+	"\x18PARTITION_OPERATOR_EQUAL\x10\x01\x12 \n" +
+	"\x1cPARTITION_OPERATOR_NOT_EQUAL\x10\x02\x12\x1b\n" +
+	"\x17PARTITION_OPERATOR_LESS\x10\x03\x12$\n" +
+	" PARTITION_OPERATOR_LESS_OR_EQUAL\x10\x04\x12\x1e\n" +
+	"\x1aPARTITION_OPERATOR_GREATER\x10\x05\x12'\n" +
+	"#PARTITION_OPERATOR_GREATER_OR_EQUAL\x10\x06*\x92\x01\n" +
+	"\aAbility\x12\x17\n" +
+	"\x13ABILITY_UNSPECIFIED\x10\x00\x12\x11\n" +
+	"\rABILITY_ALTER\x10\x01\x12\x0f\n" +
+	"\vABILITY_TTL\x10\x02\x12\x17\n" +
+	"\x13ABILITY_REPARTITION\x10\x03\x12\x14\n" +
+	"\x10ABILITY_TRUNCATE\x10\x04\x12\x1b\n" +
+	"\x17ABILITY_EXPRESSION_RULE\x10\x05*\x8f\x01\n" +
 	"\n" +
 	"TableState\x12\x1b\n" +
 	"\x17TABLE_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
@@ -1384,50 +1766,62 @@ func file_metasrv_v1_table_proto_rawDescGZIP() []byte {
 	return file_metasrv_v1_table_proto_rawDescData
 }
 
-var file_metasrv_v1_table_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_metasrv_v1_table_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_metasrv_v1_table_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_metasrv_v1_table_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_metasrv_v1_table_proto_goTypes = []any{
-	(DataType)(0),         // 0: metasrv.v1.DataType
-	(TableState)(0),       // 1: metasrv.v1.TableState
-	(StorageKind)(0),      // 2: metasrv.v1.StorageKind
-	(*TableName)(nil),     // 3: metasrv.v1.TableName
-	(*Column)(nil),        // 4: metasrv.v1.Column
-	(*TableSchema)(nil),   // 5: metasrv.v1.TableSchema
-	(*Value)(nil),         // 6: metasrv.v1.Value
-	(*PartitionRule)(nil), // 7: metasrv.v1.PartitionRule
-	(*RangeRule)(nil),     // 8: metasrv.v1.RangeRule
-	(*RangeBound)(nil),    // 9: metasrv.v1.RangeBound
-	(*HashRule)(nil),      // 10: metasrv.v1.HashRule
-	(*Table)(nil),         // 11: metasrv.v1.Table
-	(*Partition)(nil),     // 12: metasrv.v1.Partition
-	(*Region)(nil),        // 13: metasrv.v1.Region
-	(*RegionRoute)(nil),   // 14: metasrv.v1.RegionRoute
-	(*TableRoute)(nil),    // 15: metasrv.v1.TableRoute
-	nil,                   // 16: metasrv.v1.TableSchema.OptionsEntry
-	nil,                   // 17: metasrv.v1.Region.AttrsEntry
+	(DataType)(0),               // 0: metasrv.v1.DataType
+	(PartitionOperator)(0),      // 1: metasrv.v1.PartitionOperator
+	(Ability)(0),                // 2: metasrv.v1.Ability
+	(TableState)(0),             // 3: metasrv.v1.TableState
+	(StorageKind)(0),            // 4: metasrv.v1.StorageKind
+	(*TableName)(nil),           // 5: metasrv.v1.TableName
+	(*Column)(nil),              // 6: metasrv.v1.Column
+	(*TableSchema)(nil),         // 7: metasrv.v1.TableSchema
+	(*Value)(nil),               // 8: metasrv.v1.Value
+	(*PartitionRule)(nil),       // 9: metasrv.v1.PartitionRule
+	(*RangeRule)(nil),           // 10: metasrv.v1.RangeRule
+	(*RangeBound)(nil),          // 11: metasrv.v1.RangeBound
+	(*HashRule)(nil),            // 12: metasrv.v1.HashRule
+	(*ExpressionRule)(nil),      // 13: metasrv.v1.ExpressionRule
+	(*PartitionExpression)(nil), // 14: metasrv.v1.PartitionExpression
+	(*PartitionTerm)(nil),       // 15: metasrv.v1.PartitionTerm
+	(*PartitionComparison)(nil), // 16: metasrv.v1.PartitionComparison
+	(*Table)(nil),               // 17: metasrv.v1.Table
+	(*Partition)(nil),           // 18: metasrv.v1.Partition
+	(*Region)(nil),              // 19: metasrv.v1.Region
+	(*RegionRoute)(nil),         // 20: metasrv.v1.RegionRoute
+	(*TableRoute)(nil),          // 21: metasrv.v1.TableRoute
+	nil,                         // 22: metasrv.v1.TableSchema.OptionsEntry
+	nil,                         // 23: metasrv.v1.Region.AttrsEntry
 }
 var file_metasrv_v1_table_proto_depIdxs = []int32{
 	0,  // 0: metasrv.v1.Column.type:type_name -> metasrv.v1.DataType
-	4,  // 1: metasrv.v1.TableSchema.columns:type_name -> metasrv.v1.Column
-	16, // 2: metasrv.v1.TableSchema.options:type_name -> metasrv.v1.TableSchema.OptionsEntry
-	8,  // 3: metasrv.v1.PartitionRule.range:type_name -> metasrv.v1.RangeRule
-	10, // 4: metasrv.v1.PartitionRule.hash:type_name -> metasrv.v1.HashRule
-	9,  // 5: metasrv.v1.RangeRule.bounds:type_name -> metasrv.v1.RangeBound
-	6,  // 6: metasrv.v1.RangeBound.values:type_name -> metasrv.v1.Value
-	3,  // 7: metasrv.v1.Table.table_name:type_name -> metasrv.v1.TableName
-	5,  // 8: metasrv.v1.Table.schema:type_name -> metasrv.v1.TableSchema
-	7,  // 9: metasrv.v1.Table.partition_rule:type_name -> metasrv.v1.PartitionRule
-	1,  // 10: metasrv.v1.Table.state:type_name -> metasrv.v1.TableState
-	12, // 11: metasrv.v1.Region.partition:type_name -> metasrv.v1.Partition
-	17, // 12: metasrv.v1.Region.attrs:type_name -> metasrv.v1.Region.AttrsEntry
-	13, // 13: metasrv.v1.RegionRoute.region:type_name -> metasrv.v1.Region
-	11, // 14: metasrv.v1.TableRoute.table:type_name -> metasrv.v1.Table
-	14, // 15: metasrv.v1.TableRoute.region_routes:type_name -> metasrv.v1.RegionRoute
-	16, // [16:16] is the sub-list for method output_type
-	16, // [16:16] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	6,  // 1: metasrv.v1.TableSchema.columns:type_name -> metasrv.v1.Column
+	22, // 2: metasrv.v1.TableSchema.options:type_name -> metasrv.v1.TableSchema.OptionsEntry
+	10, // 3: metasrv.v1.PartitionRule.range:type_name -> metasrv.v1.RangeRule
+	12, // 4: metasrv.v1.PartitionRule.hash:type_name -> metasrv.v1.HashRule
+	13, // 5: metasrv.v1.PartitionRule.expression:type_name -> metasrv.v1.ExpressionRule
+	11, // 6: metasrv.v1.RangeRule.bounds:type_name -> metasrv.v1.RangeBound
+	8,  // 7: metasrv.v1.RangeBound.values:type_name -> metasrv.v1.Value
+	14, // 8: metasrv.v1.ExpressionRule.partitions:type_name -> metasrv.v1.PartitionExpression
+	15, // 9: metasrv.v1.PartitionExpression.any_of:type_name -> metasrv.v1.PartitionTerm
+	16, // 10: metasrv.v1.PartitionTerm.all_of:type_name -> metasrv.v1.PartitionComparison
+	1,  // 11: metasrv.v1.PartitionComparison.op:type_name -> metasrv.v1.PartitionOperator
+	8,  // 12: metasrv.v1.PartitionComparison.value:type_name -> metasrv.v1.Value
+	5,  // 13: metasrv.v1.Table.table_name:type_name -> metasrv.v1.TableName
+	7,  // 14: metasrv.v1.Table.schema:type_name -> metasrv.v1.TableSchema
+	9,  // 15: metasrv.v1.Table.partition_rule:type_name -> metasrv.v1.PartitionRule
+	3,  // 16: metasrv.v1.Table.state:type_name -> metasrv.v1.TableState
+	18, // 17: metasrv.v1.Region.partition:type_name -> metasrv.v1.Partition
+	23, // 18: metasrv.v1.Region.attrs:type_name -> metasrv.v1.Region.AttrsEntry
+	19, // 19: metasrv.v1.RegionRoute.region:type_name -> metasrv.v1.Region
+	17, // 20: metasrv.v1.TableRoute.table:type_name -> metasrv.v1.Table
+	20, // 21: metasrv.v1.TableRoute.region_routes:type_name -> metasrv.v1.RegionRoute
+	22, // [22:22] is the sub-list for method output_type
+	22, // [22:22] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_table_proto_init() }
@@ -1448,14 +1842,15 @@ func file_metasrv_v1_table_proto_init() {
 	file_metasrv_v1_table_proto_msgTypes[4].OneofWrappers = []any{
 		(*PartitionRule_Range)(nil),
 		(*PartitionRule_Hash)(nil),
+		(*PartitionRule_Expression)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_table_proto_rawDesc), len(file_metasrv_v1_table_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   15,
+			NumEnums:      5,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -35,8 +35,10 @@ type RouteRecord struct {
 	// If a region has no replica in sync left, another replica may be elected, and rows may be lost.
 	UncleanFailover bool           `protobuf:"varint,5,opt,name=unclean_failover,json=uncleanFailover,proto3" json:"unclean_failover,omitempty"`
 	Storage         v1.StorageKind `protobuf:"varint,6,opt,name=storage,proto3,enum=metasrv.v1.StorageKind" json:"storage,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Abilities that a datanode needs to get a replica, in ascending order. Needs cluster version 4.
+	RequiredAbilities []v1.Ability `protobuf:"varint,7,rep,packed,name=required_abilities,json=requiredAbilities,proto3,enum=metasrv.v1.Ability" json:"required_abilities,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *RouteRecord) Reset() {
@@ -109,6 +111,13 @@ func (x *RouteRecord) GetStorage() v1.StorageKind {
 		return x.Storage
 	}
 	return v1.StorageKind(0)
+}
+
+func (x *RouteRecord) GetRequiredAbilities() []v1.Ability {
+	if x != nil {
+		return x.RequiredAbilities
+	}
+	return nil
 }
 
 // RegionRecord is a region with its replicas.
@@ -1663,14 +1672,15 @@ var File_metasrv_storage_v1_router_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\n" +
-	"\x1fmetasrv/storage/v1/router.proto\x12\x12metasrv.storage.v1\x1a metasrv/storage/v1/catalog.proto\x1a\x1emetasrv/storage/v1/entry.proto\x1a\x16metasrv/v1/table.proto\"\x83\x02\n" +
+	"\x1fmetasrv/storage/v1/router.proto\x12\x12metasrv.storage.v1\x1a metasrv/storage/v1/catalog.proto\x1a\x1emetasrv/storage/v1/entry.proto\x1a\x16metasrv/v1/table.proto\"\xc7\x02\n" +
 	"\vRouteRecord\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x12#\n" +
 	"\rroute_version\x18\x02 \x01(\x04R\frouteVersion\x12:\n" +
 	"\aregions\x18\x03 \x03(\v2 .metasrv.storage.v1.RegionRecordR\aregions\x12\x1a\n" +
 	"\breplicas\x18\x04 \x01(\rR\breplicas\x12)\n" +
 	"\x10unclean_failover\x18\x05 \x01(\bR\x0funcleanFailover\x121\n" +
-	"\astorage\x18\x06 \x01(\x0e2\x17.metasrv.v1.StorageKindR\astorage\"\xd8\x02\n" +
+	"\astorage\x18\x06 \x01(\x0e2\x17.metasrv.v1.StorageKindR\astorage\x12B\n" +
+	"\x12required_abilities\x18\a \x03(\x0e2\x13.metasrv.v1.AbilityR\x11requiredAbilities\"\xd8\x02\n" +
 	"\fRegionRecord\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12)\n" +
 	"\x10partition_number\x18\x02 \x01(\rR\x0fpartitionNumber\x123\n" +
@@ -1823,47 +1833,49 @@ var file_metasrv_storage_v1_router_proto_goTypes = []any{
 	(*DroppedReplica)(nil),      // 22: metasrv.storage.v1.DroppedReplica
 	(*TableResult)(nil),         // 23: metasrv.storage.v1.TableResult
 	(v1.StorageKind)(0),         // 24: metasrv.v1.StorageKind
-	(*v1.Partition)(nil),        // 25: metasrv.v1.Partition
-	(*v1.TableName)(nil),        // 26: metasrv.v1.TableName
-	(*v1.TableSchema)(nil),      // 27: metasrv.v1.TableSchema
-	(*v1.PartitionRule)(nil),    // 28: metasrv.v1.PartitionRule
-	(*Refusal)(nil),             // 29: metasrv.storage.v1.Refusal
-	(*TableRecord)(nil),         // 30: metasrv.storage.v1.TableRecord
+	(v1.Ability)(0),             // 25: metasrv.v1.Ability
+	(*v1.Partition)(nil),        // 26: metasrv.v1.Partition
+	(*v1.TableName)(nil),        // 27: metasrv.v1.TableName
+	(*v1.TableSchema)(nil),      // 28: metasrv.v1.TableSchema
+	(*v1.PartitionRule)(nil),    // 29: metasrv.v1.PartitionRule
+	(*Refusal)(nil),             // 30: metasrv.storage.v1.Refusal
+	(*TableRecord)(nil),         // 31: metasrv.storage.v1.TableRecord
 }
 var file_metasrv_storage_v1_router_proto_depIdxs = []int32{
 	1,  // 0: metasrv.storage.v1.RouteRecord.regions:type_name -> metasrv.storage.v1.RegionRecord
 	24, // 1: metasrv.storage.v1.RouteRecord.storage:type_name -> metasrv.v1.StorageKind
-	25, // 2: metasrv.storage.v1.RegionRecord.partition:type_name -> metasrv.v1.Partition
-	2,  // 3: metasrv.storage.v1.RegionRecord.replicas:type_name -> metasrv.storage.v1.ReplicaRecord
-	26, // 4: metasrv.storage.v1.CreateTable.name:type_name -> metasrv.v1.TableName
-	27, // 5: metasrv.storage.v1.CreateTable.schema:type_name -> metasrv.v1.TableSchema
-	28, // 6: metasrv.storage.v1.CreateTable.partition_rule:type_name -> metasrv.v1.PartitionRule
-	4,  // 7: metasrv.storage.v1.CreateTable.regions:type_name -> metasrv.storage.v1.PlannedRegion
-	25, // 8: metasrv.storage.v1.PlannedRegion.partition:type_name -> metasrv.v1.Partition
-	5,  // 9: metasrv.storage.v1.PlannedRegion.replicas:type_name -> metasrv.storage.v1.PlannedReplica
-	27, // 10: metasrv.storage.v1.CommitTable.schema:type_name -> metasrv.v1.TableSchema
-	7,  // 11: metasrv.storage.v1.CommitTable.replicas:type_name -> metasrv.storage.v1.CommittedReplica
-	26, // 12: metasrv.storage.v1.DropTable.name:type_name -> metasrv.v1.TableName
-	22, // 13: metasrv.storage.v1.ConfirmDropped.replicas:type_name -> metasrv.storage.v1.DroppedReplica
-	11, // 14: metasrv.storage.v1.ConfirmDropped.nodes:type_name -> metasrv.storage.v1.NodeDrops
-	22, // 15: metasrv.storage.v1.NodeDrops.replicas:type_name -> metasrv.storage.v1.DroppedReplica
-	13, // 16: metasrv.storage.v1.ChangeRegions.changes:type_name -> metasrv.storage.v1.RegionChange
-	15, // 17: metasrv.storage.v1.RegionChange.elect:type_name -> metasrv.storage.v1.ElectReplica
-	16, // 18: metasrv.storage.v1.RegionChange.begin_demotion:type_name -> metasrv.storage.v1.BeginDemotion
-	17, // 19: metasrv.storage.v1.RegionChange.set_in_sync:type_name -> metasrv.storage.v1.SetInSync
-	18, // 20: metasrv.storage.v1.RegionChange.add_replica:type_name -> metasrv.storage.v1.AddReplica
-	19, // 21: metasrv.storage.v1.RegionChange.remove_replica:type_name -> metasrv.storage.v1.RemoveReplica
-	14, // 22: metasrv.storage.v1.RegionChange.announce_addresses:type_name -> metasrv.storage.v1.AnnounceAddresses
-	29, // 23: metasrv.storage.v1.RegionChangeResult.refusal:type_name -> metasrv.storage.v1.Refusal
-	1,  // 24: metasrv.storage.v1.RegionChangeResult.region:type_name -> metasrv.storage.v1.RegionRecord
-	20, // 25: metasrv.storage.v1.ChangeRegionsResult.results:type_name -> metasrv.storage.v1.RegionChangeResult
-	30, // 26: metasrv.storage.v1.TableResult.table:type_name -> metasrv.storage.v1.TableRecord
-	0,  // 27: metasrv.storage.v1.TableResult.route:type_name -> metasrv.storage.v1.RouteRecord
-	28, // [28:28] is the sub-list for method output_type
-	28, // [28:28] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	25, // 2: metasrv.storage.v1.RouteRecord.required_abilities:type_name -> metasrv.v1.Ability
+	26, // 3: metasrv.storage.v1.RegionRecord.partition:type_name -> metasrv.v1.Partition
+	2,  // 4: metasrv.storage.v1.RegionRecord.replicas:type_name -> metasrv.storage.v1.ReplicaRecord
+	27, // 5: metasrv.storage.v1.CreateTable.name:type_name -> metasrv.v1.TableName
+	28, // 6: metasrv.storage.v1.CreateTable.schema:type_name -> metasrv.v1.TableSchema
+	29, // 7: metasrv.storage.v1.CreateTable.partition_rule:type_name -> metasrv.v1.PartitionRule
+	4,  // 8: metasrv.storage.v1.CreateTable.regions:type_name -> metasrv.storage.v1.PlannedRegion
+	26, // 9: metasrv.storage.v1.PlannedRegion.partition:type_name -> metasrv.v1.Partition
+	5,  // 10: metasrv.storage.v1.PlannedRegion.replicas:type_name -> metasrv.storage.v1.PlannedReplica
+	28, // 11: metasrv.storage.v1.CommitTable.schema:type_name -> metasrv.v1.TableSchema
+	7,  // 12: metasrv.storage.v1.CommitTable.replicas:type_name -> metasrv.storage.v1.CommittedReplica
+	27, // 13: metasrv.storage.v1.DropTable.name:type_name -> metasrv.v1.TableName
+	22, // 14: metasrv.storage.v1.ConfirmDropped.replicas:type_name -> metasrv.storage.v1.DroppedReplica
+	11, // 15: metasrv.storage.v1.ConfirmDropped.nodes:type_name -> metasrv.storage.v1.NodeDrops
+	22, // 16: metasrv.storage.v1.NodeDrops.replicas:type_name -> metasrv.storage.v1.DroppedReplica
+	13, // 17: metasrv.storage.v1.ChangeRegions.changes:type_name -> metasrv.storage.v1.RegionChange
+	15, // 18: metasrv.storage.v1.RegionChange.elect:type_name -> metasrv.storage.v1.ElectReplica
+	16, // 19: metasrv.storage.v1.RegionChange.begin_demotion:type_name -> metasrv.storage.v1.BeginDemotion
+	17, // 20: metasrv.storage.v1.RegionChange.set_in_sync:type_name -> metasrv.storage.v1.SetInSync
+	18, // 21: metasrv.storage.v1.RegionChange.add_replica:type_name -> metasrv.storage.v1.AddReplica
+	19, // 22: metasrv.storage.v1.RegionChange.remove_replica:type_name -> metasrv.storage.v1.RemoveReplica
+	14, // 23: metasrv.storage.v1.RegionChange.announce_addresses:type_name -> metasrv.storage.v1.AnnounceAddresses
+	30, // 24: metasrv.storage.v1.RegionChangeResult.refusal:type_name -> metasrv.storage.v1.Refusal
+	1,  // 25: metasrv.storage.v1.RegionChangeResult.region:type_name -> metasrv.storage.v1.RegionRecord
+	20, // 26: metasrv.storage.v1.ChangeRegionsResult.results:type_name -> metasrv.storage.v1.RegionChangeResult
+	31, // 27: metasrv.storage.v1.TableResult.table:type_name -> metasrv.storage.v1.TableRecord
+	0,  // 28: metasrv.storage.v1.TableResult.route:type_name -> metasrv.storage.v1.RouteRecord
+	29, // [29:29] is the sub-list for method output_type
+	29, // [29:29] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_storage_v1_router_proto_init() }

@@ -22,6 +22,7 @@ func (m *RouteRecord) WireSize() (int, bool) {
 	s.Varint(uint64(m.Replicas))
 	s.Add(wire.SizeBool(m.UncleanFailover))
 	s.Varint(uint64(m.Storage))
+	s.Add(wire.SizeEnums(m.RequiredAbilities))
 	return s.Size()
 }
 
@@ -63,7 +64,8 @@ func (m *RouteRecord) AppendWire(b []byte) []byte {
 	}
 	b = wire.AppendVarint(b, 4, uint64(m.Replicas))
 	b = wire.AppendBool(b, 5, m.UncleanFailover)
-	return wire.AppendVarint(b, 6, uint64(m.Storage))
+	b = wire.AppendVarint(b, 6, uint64(m.Storage))
+	return wire.AppendEnums(b, 7, m.RequiredAbilities)
 }
 
 func (m *RegionRecord) appendWire(b []byte) []byte {
@@ -102,6 +104,7 @@ func (m *RouteRecord) DecodeWire(b []byte) bool {
 	m.Replicas = uint32(r.Varint(4))
 	m.UncleanFailover = r.Bool(5)
 	m.Storage = metasrvpb.StorageKind(r.Varint(6))
+	m.RequiredAbilities = wire.Enums[metasrvpb.Ability](&r, 7)
 	return r.Done()
 }
 
