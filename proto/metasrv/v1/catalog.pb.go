@@ -1236,7 +1236,10 @@ type ListTablesRequest struct {
 	ByName bool `protobuf:"varint,23,opt,name=by_name,json=byName,proto3" json:"by_name,omitempty"`
 	// Only tables whose full name, catalog.schema.table, contains this text in any case. Members of
 	// earlier releases ignore it.
-	NameContains  string `protobuf:"bytes,24,opt,name=name_contains,json=nameContains,proto3" json:"name_contains,omitempty"`
+	NameContains string `protobuf:"bytes,24,opt,name=name_contains,json=nameContains,proto3" json:"name_contains,omitempty"`
+	// Only tables in state RETAINED, also if their schema was dropped. Members of earlier releases
+	// ignore it.
+	Retained      bool `protobuf:"varint,25,opt,name=retained,proto3" json:"retained,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1332,6 +1335,13 @@ func (x *ListTablesRequest) GetNameContains() string {
 		return x.NameContains
 	}
 	return ""
+}
+
+func (x *ListTablesRequest) GetRetained() bool {
+	if x != nil {
+		return x.Retained
+	}
+	return false
 }
 
 type ListTablesResponse struct {
@@ -2324,7 +2334,7 @@ const file_metasrv_v1_catalog_proto_rawDesc = "" +
 	"\btable_id\x18\x03 \x01(\x04R\atableId\"o\n" +
 	"\x10GetTableResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12'\n" +
-	"\x05table\x18\x02 \x01(\v2\x11.metasrv.v1.TableR\x05table\"\xc7\x02\n" +
+	"\x05table\x18\x02 \x01(\v2\x11.metasrv.v1.TableR\x05table\"\xe3\x02\n" +
 	"\x11ListTablesRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12!\n" +
 	"\fcatalog_name\x18\x02 \x01(\tR\vcatalogName\x12\x1f\n" +
@@ -2337,7 +2347,8 @@ const file_metasrv_v1_catalog_proto_rawDesc = "" +
 	"page_token\x18\x15 \x01(\tR\tpageToken\x12)\n" +
 	"\x04view\x18\x16 \x01(\x0e2\x15.metasrv.v1.TableViewR\x04view\x12\x17\n" +
 	"\aby_name\x18\x17 \x01(\bR\x06byName\x12#\n" +
-	"\rname_contains\x18\x18 \x01(\tR\fnameContains\"\xc5\x01\n" +
+	"\rname_contains\x18\x18 \x01(\tR\fnameContains\x12\x1a\n" +
+	"\bretained\x18\x19 \x01(\bR\bretained\"\xc5\x01\n" +
 	"\x12ListTablesResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12)\n" +
 	"\x06tables\x18\x02 \x03(\v2\x11.metasrv.v1.TableR\x06tables\x12&\n" +

@@ -2722,6 +2722,8 @@ type ClusterConfig struct {
 	// Length of new leases while the metasrv leader has extended them, in ms. 0: lease_ms
 	// applies.
 	ExtendedLeaseMs uint64 `protobuf:"varint,6,opt,name=extended_lease_ms,json=extendedLeaseMs,proto3" json:"extended_lease_ms,omitempty"`
+	// How long a dropped table can be undropped, in ms. Absent: its replicas are dropped at once.
+	DropRetentionMs *uint64 `protobuf:"varint,7,opt,name=drop_retention_ms,json=dropRetentionMs,proto3,oneof" json:"drop_retention_ms,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2794,6 +2796,13 @@ func (x *ClusterConfig) GetRepairAfterMs() uint64 {
 func (x *ClusterConfig) GetExtendedLeaseMs() uint64 {
 	if x != nil {
 		return x.ExtendedLeaseMs
+	}
+	return 0
+}
+
+func (x *ClusterConfig) GetDropRetentionMs() uint64 {
+	if x != nil && x.DropRetentionMs != nil {
+		return *x.DropRetentionMs
 	}
 	return 0
 }
@@ -3031,6 +3040,7 @@ type ConfigureRequest struct {
 	//	*ConfigureRequest_MaxFailedPercent
 	//	*ConfigureRequest_LeaseMs
 	//	*ConfigureRequest_RepairAfterMs
+	//	*ConfigureRequest_DropRetentionMs
 	Change        isConfigureRequest_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3125,6 +3135,15 @@ func (x *ConfigureRequest) GetRepairAfterMs() uint64 {
 	return 0
 }
 
+func (x *ConfigureRequest) GetDropRetentionMs() uint64 {
+	if x != nil {
+		if x, ok := x.Change.(*ConfigureRequest_DropRetentionMs); ok {
+			return x.DropRetentionMs
+		}
+	}
+	return 0
+}
+
 type isConfigureRequest_Change interface {
 	isConfigureRequest_Change()
 }
@@ -3154,6 +3173,11 @@ type ConfigureRequest_RepairAfterMs struct {
 	RepairAfterMs uint64 `protobuf:"varint,6,opt,name=repair_after_ms,json=repairAfterMs,proto3,oneof"`
 }
 
+type ConfigureRequest_DropRetentionMs struct {
+	// At most a year, or 0 for none. It applies to later drops.
+	DropRetentionMs uint64 `protobuf:"varint,7,opt,name=drop_retention_ms,json=dropRetentionMs,proto3,oneof"`
+}
+
 func (*ConfigureRequest_BeginMaintenance) isConfigureRequest_Change() {}
 
 func (*ConfigureRequest_EndMaintenance) isConfigureRequest_Change() {}
@@ -3163,6 +3187,8 @@ func (*ConfigureRequest_MaxFailedPercent) isConfigureRequest_Change() {}
 func (*ConfigureRequest_LeaseMs) isConfigureRequest_Change() {}
 
 func (*ConfigureRequest_RepairAfterMs) isConfigureRequest_Change() {}
+
+func (*ConfigureRequest_DropRetentionMs) isConfigureRequest_Change() {}
 
 // EndMaintenance ends maintenance mode.
 type EndMaintenance struct {
@@ -4466,14 +4492,16 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"registered\x18\x02 \x01(\v2\x10.metasrv.v1.NodeH\x00R\n" +
 	"registered\x12,\n" +
 	"\aremoved\x18\x03 \x01(\v2\x10.metasrv.v1.NodeH\x00R\aremovedB\b\n" +
-	"\x06change\"\x95\x02\n" +
+	"\x06change\"\xdc\x02\n" +
 	"\rClusterConfig\x12=\n" +
 	"\vmaintenance\x18\x01 \x01(\v2\x1b.metasrv.v1.MaintenanceModeR\vmaintenance\x12,\n" +
 	"\x12max_failed_percent\x18\x02 \x01(\rR\x10maxFailedPercent\x12\x19\n" +
 	"\blease_ms\x18\x03 \x01(\x04R\aleaseMs\x12(\n" +
 	"\x10longest_lease_ms\x18\x04 \x01(\x04R\x0elongestLeaseMs\x12&\n" +
 	"\x0frepair_after_ms\x18\x05 \x01(\x04R\rrepairAfterMs\x12*\n" +
-	"\x11extended_lease_ms\x18\x06 \x01(\x04R\x0fextendedLeaseMs\"D\n" +
+	"\x11extended_lease_ms\x18\x06 \x01(\x04R\x0fextendedLeaseMs\x12/\n" +
+	"\x11drop_retention_ms\x18\a \x01(\x04H\x00R\x0fdropRetentionMs\x88\x01\x01B\x14\n" +
+	"\x12_drop_retention_ms\"D\n" +
 	"\x0fMaintenanceMode\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x19\n" +
 	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"E\n" +
@@ -4486,14 +4514,15 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x0eFailoverStatus\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\tR\x06paused\x12&\n" +
 	"\x0ffailed_node_ids\x18\x02 \x03(\x04R\rfailedNodeIds\x124\n" +
-	"\x16regions_without_leader\x18\x03 \x01(\x04R\x14regionsWithoutLeader\"\xd9\x02\n" +
+	"\x16regions_without_leader\x18\x03 \x01(\x04R\x14regionsWithoutLeader\"\x87\x03\n" +
 	"\x10ConfigureRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12J\n" +
 	"\x11begin_maintenance\x18\x02 \x01(\v2\x1b.metasrv.v1.MaintenanceModeH\x00R\x10beginMaintenance\x12E\n" +
 	"\x0fend_maintenance\x18\x03 \x01(\v2\x1a.metasrv.v1.EndMaintenanceH\x00R\x0eendMaintenance\x12.\n" +
 	"\x12max_failed_percent\x18\x04 \x01(\rH\x00R\x10maxFailedPercent\x12\x1b\n" +
 	"\blease_ms\x18\x05 \x01(\x04H\x00R\aleaseMs\x12(\n" +
-	"\x0frepair_after_ms\x18\x06 \x01(\x04H\x00R\rrepairAfterMsB\b\n" +
+	"\x0frepair_after_ms\x18\x06 \x01(\x04H\x00R\rrepairAfterMs\x12,\n" +
+	"\x11drop_retention_ms\x18\a \x01(\x04H\x00R\x0fdropRetentionMsB\b\n" +
 	"\x06change\"\x10\n" +
 	"\x0eEndMaintenance\"z\n" +
 	"\x11ConfigureResponse\x122\n" +
@@ -4890,12 +4919,14 @@ func file_metasrv_v1_cluster_proto_init() {
 		(*NodeEvent_Registered)(nil),
 		(*NodeEvent_Removed)(nil),
 	}
+	file_metasrv_v1_cluster_proto_msgTypes[29].OneofWrappers = []any{}
 	file_metasrv_v1_cluster_proto_msgTypes[34].OneofWrappers = []any{
 		(*ConfigureRequest_BeginMaintenance)(nil),
 		(*ConfigureRequest_EndMaintenance)(nil),
 		(*ConfigureRequest_MaxFailedPercent)(nil),
 		(*ConfigureRequest_LeaseMs)(nil),
 		(*ConfigureRequest_RepairAfterMs)(nil),
+		(*ConfigureRequest_DropRetentionMs)(nil),
 	}
 	file_metasrv_v1_cluster_proto_msgTypes[42].OneofWrappers = []any{
 		(*GetLoadRequest_NodeId)(nil),

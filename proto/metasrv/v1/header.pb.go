@@ -511,7 +511,9 @@ type KeyValue struct {
 	// Revision of the last write.
 	ModRevision uint64 `protobuf:"varint,21,opt,name=mod_revision,json=modRevision,proto3" json:"mod_revision,omitempty"`
 	// Number of writes since the creation, including the creation.
-	Version       uint64 `protobuf:"varint,22,opt,name=version,proto3" json:"version,omitempty"`
+	Version uint64 `protobuf:"varint,22,opt,name=version,proto3" json:"version,omitempty"`
+	// The holder with which the key expires. Absent if there is none. Ignored in requests.
+	Holder        *uint64 `protobuf:"varint,23,opt,name=holder,proto3,oneof" json:"holder,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -577,6 +579,13 @@ func (x *KeyValue) GetModRevision() uint64 {
 func (x *KeyValue) GetVersion() uint64 {
 	if x != nil {
 		return x.Version
+	}
+	return 0
+}
+
+func (x *KeyValue) GetHolder() uint64 {
+	if x != nil && x.Holder != nil {
+		return *x.Holder
 	}
 	return 0
 }
@@ -825,13 +834,15 @@ const file_metasrv_v1_header_proto_rawDesc = "" +
 	"\aerr_msg\x18\x02 \x01(\tR\x06errMsg\"*\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
-	"\x04addr\x18\x02 \x01(\tR\x04addr\"\x98\x01\n" +
+	"\x04addr\x18\x02 \x01(\tR\x04addr\"\xc0\x01\n" +
 	"\bKeyValue\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12'\n" +
 	"\x0fcreate_revision\x18\x14 \x01(\x04R\x0ecreateRevision\x12!\n" +
 	"\fmod_revision\x18\x15 \x01(\x04R\vmodRevision\x12\x18\n" +
-	"\aversion\x18\x16 \x01(\x04R\aversion\"*\n" +
+	"\aversion\x18\x16 \x01(\x04R\aversion\x12\x1b\n" +
+	"\x06holder\x18\x17 \x01(\x04H\x00R\x06holder\x88\x01\x01B\t\n" +
+	"\a_holder\"*\n" +
 	"\fRevisionInfo\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"7\n" +
 	"\tNotLeader\x12*\n" +
@@ -894,6 +905,7 @@ func file_metasrv_v1_header_proto_init() {
 		return
 	}
 	file_metasrv_v1_header_proto_msgTypes[2].OneofWrappers = []any{}
+	file_metasrv_v1_header_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

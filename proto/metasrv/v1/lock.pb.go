@@ -350,9 +350,11 @@ func (x *OpenHolderRequest) GetName() string {
 }
 
 type OpenHolderResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Header        *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	Holder        uint64                 `protobuf:"varint,2,opt,name=holder,proto3" json:"holder,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	Holder uint64                 `protobuf:"varint,2,opt,name=holder,proto3" json:"holder,omitempty"`
+	// True if all members know PutRequest.holder.
+	CanHoldKeys   bool `protobuf:"varint,3,opt,name=can_hold_keys,json=canHoldKeys,proto3" json:"can_hold_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -399,6 +401,13 @@ func (x *OpenHolderResponse) GetHolder() uint64 {
 		return x.Holder
 	}
 	return 0
+}
+
+func (x *OpenHolderResponse) GetCanHoldKeys() bool {
+	if x != nil {
+		return x.CanHoldKeys
+	}
+	return false
 }
 
 type KeepHolderRequest struct {
@@ -457,7 +466,9 @@ type KeepHolderResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	// The holder lives for at least this time, counted from the sending of the request.
-	TtlMs         uint64 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	TtlMs uint64 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	// See OpenHolderResponse.
+	CanHoldKeys   bool `protobuf:"varint,3,opt,name=can_hold_keys,json=canHoldKeys,proto3" json:"can_hold_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -504,6 +515,13 @@ func (x *KeepHolderResponse) GetTtlMs() uint64 {
 		return x.TtlMs
 	}
 	return 0
+}
+
+func (x *KeepHolderResponse) GetCanHoldKeys() bool {
+	if x != nil {
+		return x.CanHoldKeys
+	}
+	return false
 }
 
 type CloseHolderRequest struct {
@@ -935,16 +953,18 @@ const file_metasrv_v1_lock_proto_rawDesc = "" +
 	"\x11OpenHolderRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12\x12\n" +
-	"\x04name\x18\x03 \x01(\tR\x04name\"`\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\"\x84\x01\n" +
 	"\x12OpenHolderResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x16\n" +
-	"\x06holder\x18\x02 \x01(\x04R\x06holder\"^\n" +
+	"\x06holder\x18\x02 \x01(\x04R\x06holder\x12\"\n" +
+	"\rcan_hold_keys\x18\x03 \x01(\bR\vcanHoldKeys\"^\n" +
 	"\x11KeepHolderRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x16\n" +
-	"\x06holder\x18\x02 \x01(\x04R\x06holder\"_\n" +
+	"\x06holder\x18\x02 \x01(\x04R\x06holder\"\x83\x01\n" +
 	"\x12KeepHolderResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x15\n" +
-	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\"_\n" +
+	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12\"\n" +
+	"\rcan_hold_keys\x18\x03 \x01(\bR\vcanHoldKeys\"_\n" +
 	"\x12CloseHolderRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x16\n" +
 	"\x06holder\x18\x02 \x01(\x04R\x06holder\"I\n" +

@@ -57,7 +57,7 @@ type LockClient interface {
 	OpenHolder(ctx context.Context, in *OpenHolderRequest, opts ...grpc.CallOption) (*OpenHolderResponse, error)
 	// KeepHolder renews a holder. The error is HOLDER_NOT_FOUND if the holder has expired.
 	KeepHolder(ctx context.Context, in *KeepHolderRequest, opts ...grpc.CallOption) (*KeepHolderResponse, error)
-	// CloseHolder removes a holder with its claims. It does nothing if there is no such holder.
+	// CloseHolder removes a holder with its claims and keys. It does nothing if there is none.
 	CloseHolder(ctx context.Context, in *CloseHolderRequest, opts ...grpc.CallOption) (*CloseHolderResponse, error)
 	// ListLocks returns the locks with their holders and the waiting claims.
 	ListLocks(ctx context.Context, in *ListLocksRequest, opts ...grpc.CallOption) (*ListLocksResponse, error)
@@ -161,7 +161,7 @@ type LockServer interface {
 	OpenHolder(context.Context, *OpenHolderRequest) (*OpenHolderResponse, error)
 	// KeepHolder renews a holder. The error is HOLDER_NOT_FOUND if the holder has expired.
 	KeepHolder(context.Context, *KeepHolderRequest) (*KeepHolderResponse, error)
-	// CloseHolder removes a holder with its claims. It does nothing if there is no such holder.
+	// CloseHolder removes a holder with its claims and keys. It does nothing if there is none.
 	CloseHolder(context.Context, *CloseHolderRequest) (*CloseHolderResponse, error)
 	// ListLocks returns the locks with their holders and the waiting claims.
 	ListLocks(context.Context, *ListLocksRequest) (*ListLocksResponse, error)

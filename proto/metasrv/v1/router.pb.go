@@ -236,9 +236,11 @@ func (x *RouteRequest) GetTableIds() []uint64 {
 
 // DeleteRequest drops a table.
 type DeleteRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Header        *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	TableName     *TableName             `protobuf:"bytes,2,opt,name=table_name,json=tableName,proto3" json:"table_name,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Header    *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	TableName *TableName             `protobuf:"bytes,2,opt,name=table_name,json=tableName,proto3" json:"table_name,omitempty"`
+	// Don't retain the table.
+	Purge         bool `protobuf:"varint,20,opt,name=purge,proto3" json:"purge,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -287,6 +289,249 @@ func (x *DeleteRequest) GetTableName() *TableName {
 	return nil
 }
 
+func (x *DeleteRequest) GetPurge() bool {
+	if x != nil {
+		return x.Purge
+	}
+	return false
+}
+
+type UndropRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// If several retained tables had this name, the error is INVALID_ARGUMENT. Then use table_id.
+	TableName *TableName `protobuf:"bytes,2,opt,name=table_name,json=tableName,proto3" json:"table_name,omitempty"`
+	// Used if table_name is absent.
+	TableId uint64 `protobuf:"varint,3,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
+	// New name in the same schema. Empty: the former name.
+	NewTableName  string `protobuf:"bytes,4,opt,name=new_table_name,json=newTableName,proto3" json:"new_table_name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UndropRequest) Reset() {
+	*x = UndropRequest{}
+	mi := &file_metasrv_v1_router_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UndropRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UndropRequest) ProtoMessage() {}
+
+func (x *UndropRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_router_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UndropRequest.ProtoReflect.Descriptor instead.
+func (*UndropRequest) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_router_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *UndropRequest) GetHeader() *RequestHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *UndropRequest) GetTableName() *TableName {
+	if x != nil {
+		return x.TableName
+	}
+	return nil
+}
+
+func (x *UndropRequest) GetTableId() uint64 {
+	if x != nil {
+		return x.TableId
+	}
+	return 0
+}
+
+func (x *UndropRequest) GetNewTableName() string {
+	if x != nil {
+		return x.NewTableName
+	}
+	return ""
+}
+
+type UndropResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Header        *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	Table         *Table                 `protobuf:"bytes,2,opt,name=table,proto3" json:"table,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UndropResponse) Reset() {
+	*x = UndropResponse{}
+	mi := &file_metasrv_v1_router_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UndropResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UndropResponse) ProtoMessage() {}
+
+func (x *UndropResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_router_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UndropResponse.ProtoReflect.Descriptor instead.
+func (*UndropResponse) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_router_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *UndropResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *UndropResponse) GetTable() *Table {
+	if x != nil {
+		return x.Table
+	}
+	return nil
+}
+
+// PurgeRequest names a table in the same way as UndropRequest.
+type PurgeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Header        *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	TableName     *TableName             `protobuf:"bytes,2,opt,name=table_name,json=tableName,proto3" json:"table_name,omitempty"`
+	TableId       uint64                 `protobuf:"varint,3,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PurgeRequest) Reset() {
+	*x = PurgeRequest{}
+	mi := &file_metasrv_v1_router_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PurgeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PurgeRequest) ProtoMessage() {}
+
+func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_router_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PurgeRequest.ProtoReflect.Descriptor instead.
+func (*PurgeRequest) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_router_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *PurgeRequest) GetHeader() *RequestHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *PurgeRequest) GetTableName() *TableName {
+	if x != nil {
+		return x.TableName
+	}
+	return nil
+}
+
+func (x *PurgeRequest) GetTableId() uint64 {
+	if x != nil {
+		return x.TableId
+	}
+	return 0
+}
+
+type PurgeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Header        *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	Table         *Table                 `protobuf:"bytes,2,opt,name=table,proto3" json:"table,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PurgeResponse) Reset() {
+	*x = PurgeResponse{}
+	mi := &file_metasrv_v1_router_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PurgeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PurgeResponse) ProtoMessage() {}
+
+func (x *PurgeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_router_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PurgeResponse.ProtoReflect.Descriptor instead.
+func (*PurgeResponse) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_router_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *PurgeResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *PurgeResponse) GetTable() *Table {
+	if x != nil {
+		return x.Table
+	}
+	return nil
+}
+
 // RouteResponse has the routes of tables.
 type RouteResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -300,7 +545,7 @@ type RouteResponse struct {
 
 func (x *RouteResponse) Reset() {
 	*x = RouteResponse{}
-	mi := &file_metasrv_v1_router_proto_msgTypes[3]
+	mi := &file_metasrv_v1_router_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -312,7 +557,7 @@ func (x *RouteResponse) String() string {
 func (*RouteResponse) ProtoMessage() {}
 
 func (x *RouteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_router_proto_msgTypes[3]
+	mi := &file_metasrv_v1_router_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -325,7 +570,7 @@ func (x *RouteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteResponse.ProtoReflect.Descriptor instead.
 func (*RouteResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_router_proto_rawDescGZIP(), []int{3}
+	return file_metasrv_v1_router_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RouteResponse) GetHeader() *ResponseHeader {
@@ -369,7 +614,7 @@ type WatchRoutesRequest struct {
 
 func (x *WatchRoutesRequest) Reset() {
 	*x = WatchRoutesRequest{}
-	mi := &file_metasrv_v1_router_proto_msgTypes[4]
+	mi := &file_metasrv_v1_router_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -381,7 +626,7 @@ func (x *WatchRoutesRequest) String() string {
 func (*WatchRoutesRequest) ProtoMessage() {}
 
 func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_router_proto_msgTypes[4]
+	mi := &file_metasrv_v1_router_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -394,7 +639,7 @@ func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesRequest.ProtoReflect.Descriptor instead.
 func (*WatchRoutesRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_router_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_v1_router_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WatchRoutesRequest) GetHeader() *RequestHeader {
@@ -441,7 +686,7 @@ type WatchRoutesResponse struct {
 
 func (x *WatchRoutesResponse) Reset() {
 	*x = WatchRoutesResponse{}
-	mi := &file_metasrv_v1_router_proto_msgTypes[5]
+	mi := &file_metasrv_v1_router_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -453,7 +698,7 @@ func (x *WatchRoutesResponse) String() string {
 func (*WatchRoutesResponse) ProtoMessage() {}
 
 func (x *WatchRoutesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_router_proto_msgTypes[5]
+	mi := &file_metasrv_v1_router_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -466,7 +711,7 @@ func (x *WatchRoutesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesResponse.ProtoReflect.Descriptor instead.
 func (*WatchRoutesResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_router_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_v1_router_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WatchRoutesResponse) GetHeader() *ResponseHeader {
@@ -513,7 +758,7 @@ type RouteEvent struct {
 
 func (x *RouteEvent) Reset() {
 	*x = RouteEvent{}
-	mi := &file_metasrv_v1_router_proto_msgTypes[6]
+	mi := &file_metasrv_v1_router_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -525,7 +770,7 @@ func (x *RouteEvent) String() string {
 func (*RouteEvent) ProtoMessage() {}
 
 func (x *RouteEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_router_proto_msgTypes[6]
+	mi := &file_metasrv_v1_router_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -538,7 +783,7 @@ func (x *RouteEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteEvent.ProtoReflect.Descriptor instead.
 func (*RouteEvent) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_router_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_v1_router_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RouteEvent) GetRevision() uint64 {
@@ -634,11 +879,29 @@ const file_metasrv_v1_router_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x126\n" +
 	"\vtable_names\x18\x02 \x03(\v2\x15.metasrv.v1.TableNameR\n" +
 	"tableNames\x12\x1b\n" +
-	"\ttable_ids\x18\x14 \x03(\x04R\btableIds\"x\n" +
+	"\ttable_ids\x18\x14 \x03(\x04R\btableIds\"\x8e\x01\n" +
 	"\rDeleteRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x124\n" +
 	"\n" +
-	"table_name\x18\x02 \x01(\v2\x15.metasrv.v1.TableNameR\ttableName\"\xa6\x01\n" +
+	"table_name\x18\x02 \x01(\v2\x15.metasrv.v1.TableNameR\ttableName\x12\x14\n" +
+	"\x05purge\x18\x14 \x01(\bR\x05purge\"\xb9\x01\n" +
+	"\rUndropRequest\x121\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x124\n" +
+	"\n" +
+	"table_name\x18\x02 \x01(\v2\x15.metasrv.v1.TableNameR\ttableName\x12\x19\n" +
+	"\btable_id\x18\x03 \x01(\x04R\atableId\x12$\n" +
+	"\x0enew_table_name\x18\x04 \x01(\tR\fnewTableName\"m\n" +
+	"\x0eUndropResponse\x122\n" +
+	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12'\n" +
+	"\x05table\x18\x02 \x01(\v2\x11.metasrv.v1.TableR\x05table\"\x92\x01\n" +
+	"\fPurgeRequest\x121\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x124\n" +
+	"\n" +
+	"table_name\x18\x02 \x01(\v2\x15.metasrv.v1.TableNameR\ttableName\x12\x19\n" +
+	"\btable_id\x18\x03 \x01(\x04R\atableId\"l\n" +
+	"\rPurgeResponse\x122\n" +
+	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12'\n" +
+	"\x05table\x18\x02 \x01(\v2\x11.metasrv.v1.TableR\x05table\"\xa6\x01\n" +
 	"\rRouteResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12&\n" +
 	"\x05peers\x18\x02 \x03(\v2\x10.metasrv.v1.PeerR\x05peers\x129\n" +
@@ -659,11 +922,13 @@ const file_metasrv_v1_router_proto_rawDesc = "" +
 	"\aupdated\x18\x02 \x01(\v2\x16.metasrv.v1.TableRouteH\x00R\aupdated\x12-\n" +
 	"\aremoved\x18\x03 \x01(\v2\x11.metasrv.v1.TableH\x00R\aremoved\x12(\n" +
 	"\x05moved\x18\x14 \x01(\v2\x10.metasrv.v1.PeerH\x00R\x05movedB\b\n" +
-	"\x06change2\xee\x03\n" +
+	"\x06change2\x9f\x06\n" +
 	"\x06Router\x12q\n" +
 	"\x06Create\x12\x19.metasrv.v1.CreateRequest\x1a\x19.metasrv.v1.RouteResponse\"1\x92\x87$-\b\x01\x10\x03\x18\x03 \x022\x12table {table_name}J\x0fPOST /v1/tables\x12~\n" +
 	"\x05Route\x12\x18.metasrv.v1.RouteRequest\x1a\x19.metasrv.v1.RouteResponse\"@\x92\x87$<\b\x02\x10\x05\x18\x01 \x01J\x0eGET /v1/routesJ\"GET /v1/tables/{table_names}/route\x12\x80\x01\n" +
-	"\x06Delete\x12\x19.metasrv.v1.DeleteRequest\x1a\x19.metasrv.v1.RouteResponse\"@\x92\x87$<\b\x01\x10\x03\x18\x03 \x022\x12table {table_name}J\x1eDELETE /v1/tables/{table_name}\x12n\n" +
+	"\x06Delete\x12\x19.metasrv.v1.DeleteRequest\x1a\x19.metasrv.v1.RouteResponse\"@\x92\x87$<\b\x01\x10\x03\x18\x03 \x022\x12table {table_name}J\x1eDELETE /v1/tables/{table_name}\x12\x98\x01\n" +
+	"\x06Undrop\x12\x19.metasrv.v1.UndropRequest\x1a\x1a.metasrv.v1.UndropResponse\"W\x92\x87$S\b\x01\x10\x03\x18\x03 \x02J#POST /v1/tables/{table_name}/undropJ$POST /v1/table-ids/{table_id}/undrop\x12\x93\x01\n" +
+	"\x05Purge\x12\x18.metasrv.v1.PurgeRequest\x1a\x19.metasrv.v1.PurgeResponse\"U\x92\x87$Q\b\x01\x10\x03\x18\x03 \x02J\"POST /v1/tables/{table_name}/purgeJ#POST /v1/table-ids/{table_id}/purge\x12n\n" +
 	"\x05Watch\x12\x1e.metasrv.v1.WatchRoutesRequest\x1a\x1f.metasrv.v1.WatchRoutesResponse\"\"\x92\x87$\x1e\b\x04\x10\x05\x18\x01 \x04J\x14GET /v1/watch/routes0\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
@@ -678,60 +943,76 @@ func file_metasrv_v1_router_proto_rawDescGZIP() []byte {
 	return file_metasrv_v1_router_proto_rawDescData
 }
 
-var file_metasrv_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_metasrv_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_metasrv_v1_router_proto_goTypes = []any{
 	(*CreateRequest)(nil),       // 0: metasrv.v1.CreateRequest
 	(*RouteRequest)(nil),        // 1: metasrv.v1.RouteRequest
 	(*DeleteRequest)(nil),       // 2: metasrv.v1.DeleteRequest
-	(*RouteResponse)(nil),       // 3: metasrv.v1.RouteResponse
-	(*WatchRoutesRequest)(nil),  // 4: metasrv.v1.WatchRoutesRequest
-	(*WatchRoutesResponse)(nil), // 5: metasrv.v1.WatchRoutesResponse
-	(*RouteEvent)(nil),          // 6: metasrv.v1.RouteEvent
-	(*RequestHeader)(nil),       // 7: metasrv.v1.RequestHeader
-	(*TableName)(nil),           // 8: metasrv.v1.TableName
-	(*Partition)(nil),           // 9: metasrv.v1.Partition
-	(*PartitionRule)(nil),       // 10: metasrv.v1.PartitionRule
-	(*TableSchema)(nil),         // 11: metasrv.v1.TableSchema
-	(StorageKind)(0),            // 12: metasrv.v1.StorageKind
-	(*ResponseHeader)(nil),      // 13: metasrv.v1.ResponseHeader
-	(*Peer)(nil),                // 14: metasrv.v1.Peer
-	(*TableRoute)(nil),          // 15: metasrv.v1.TableRoute
-	(*Table)(nil),               // 16: metasrv.v1.Table
+	(*UndropRequest)(nil),       // 3: metasrv.v1.UndropRequest
+	(*UndropResponse)(nil),      // 4: metasrv.v1.UndropResponse
+	(*PurgeRequest)(nil),        // 5: metasrv.v1.PurgeRequest
+	(*PurgeResponse)(nil),       // 6: metasrv.v1.PurgeResponse
+	(*RouteResponse)(nil),       // 7: metasrv.v1.RouteResponse
+	(*WatchRoutesRequest)(nil),  // 8: metasrv.v1.WatchRoutesRequest
+	(*WatchRoutesResponse)(nil), // 9: metasrv.v1.WatchRoutesResponse
+	(*RouteEvent)(nil),          // 10: metasrv.v1.RouteEvent
+	(*RequestHeader)(nil),       // 11: metasrv.v1.RequestHeader
+	(*TableName)(nil),           // 12: metasrv.v1.TableName
+	(*Partition)(nil),           // 13: metasrv.v1.Partition
+	(*PartitionRule)(nil),       // 14: metasrv.v1.PartitionRule
+	(*TableSchema)(nil),         // 15: metasrv.v1.TableSchema
+	(StorageKind)(0),            // 16: metasrv.v1.StorageKind
+	(*ResponseHeader)(nil),      // 17: metasrv.v1.ResponseHeader
+	(*Table)(nil),               // 18: metasrv.v1.Table
+	(*Peer)(nil),                // 19: metasrv.v1.Peer
+	(*TableRoute)(nil),          // 20: metasrv.v1.TableRoute
 }
 var file_metasrv_v1_router_proto_depIdxs = []int32{
-	7,  // 0: metasrv.v1.CreateRequest.header:type_name -> metasrv.v1.RequestHeader
-	8,  // 1: metasrv.v1.CreateRequest.table_name:type_name -> metasrv.v1.TableName
-	9,  // 2: metasrv.v1.CreateRequest.partitions:type_name -> metasrv.v1.Partition
-	10, // 3: metasrv.v1.CreateRequest.partition_rule:type_name -> metasrv.v1.PartitionRule
-	11, // 4: metasrv.v1.CreateRequest.schema:type_name -> metasrv.v1.TableSchema
-	12, // 5: metasrv.v1.CreateRequest.storage:type_name -> metasrv.v1.StorageKind
-	7,  // 6: metasrv.v1.RouteRequest.header:type_name -> metasrv.v1.RequestHeader
-	8,  // 7: metasrv.v1.RouteRequest.table_names:type_name -> metasrv.v1.TableName
-	7,  // 8: metasrv.v1.DeleteRequest.header:type_name -> metasrv.v1.RequestHeader
-	8,  // 9: metasrv.v1.DeleteRequest.table_name:type_name -> metasrv.v1.TableName
-	13, // 10: metasrv.v1.RouteResponse.header:type_name -> metasrv.v1.ResponseHeader
-	14, // 11: metasrv.v1.RouteResponse.peers:type_name -> metasrv.v1.Peer
-	15, // 12: metasrv.v1.RouteResponse.table_routes:type_name -> metasrv.v1.TableRoute
-	7,  // 13: metasrv.v1.WatchRoutesRequest.header:type_name -> metasrv.v1.RequestHeader
-	13, // 14: metasrv.v1.WatchRoutesResponse.header:type_name -> metasrv.v1.ResponseHeader
-	6,  // 15: metasrv.v1.WatchRoutesResponse.events:type_name -> metasrv.v1.RouteEvent
-	14, // 16: metasrv.v1.WatchRoutesResponse.peers:type_name -> metasrv.v1.Peer
-	15, // 17: metasrv.v1.RouteEvent.updated:type_name -> metasrv.v1.TableRoute
-	16, // 18: metasrv.v1.RouteEvent.removed:type_name -> metasrv.v1.Table
-	14, // 19: metasrv.v1.RouteEvent.moved:type_name -> metasrv.v1.Peer
-	0,  // 20: metasrv.v1.Router.Create:input_type -> metasrv.v1.CreateRequest
-	1,  // 21: metasrv.v1.Router.Route:input_type -> metasrv.v1.RouteRequest
-	2,  // 22: metasrv.v1.Router.Delete:input_type -> metasrv.v1.DeleteRequest
-	4,  // 23: metasrv.v1.Router.Watch:input_type -> metasrv.v1.WatchRoutesRequest
-	3,  // 24: metasrv.v1.Router.Create:output_type -> metasrv.v1.RouteResponse
-	3,  // 25: metasrv.v1.Router.Route:output_type -> metasrv.v1.RouteResponse
-	3,  // 26: metasrv.v1.Router.Delete:output_type -> metasrv.v1.RouteResponse
-	5,  // 27: metasrv.v1.Router.Watch:output_type -> metasrv.v1.WatchRoutesResponse
-	24, // [24:28] is the sub-list for method output_type
-	20, // [20:24] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	11, // 0: metasrv.v1.CreateRequest.header:type_name -> metasrv.v1.RequestHeader
+	12, // 1: metasrv.v1.CreateRequest.table_name:type_name -> metasrv.v1.TableName
+	13, // 2: metasrv.v1.CreateRequest.partitions:type_name -> metasrv.v1.Partition
+	14, // 3: metasrv.v1.CreateRequest.partition_rule:type_name -> metasrv.v1.PartitionRule
+	15, // 4: metasrv.v1.CreateRequest.schema:type_name -> metasrv.v1.TableSchema
+	16, // 5: metasrv.v1.CreateRequest.storage:type_name -> metasrv.v1.StorageKind
+	11, // 6: metasrv.v1.RouteRequest.header:type_name -> metasrv.v1.RequestHeader
+	12, // 7: metasrv.v1.RouteRequest.table_names:type_name -> metasrv.v1.TableName
+	11, // 8: metasrv.v1.DeleteRequest.header:type_name -> metasrv.v1.RequestHeader
+	12, // 9: metasrv.v1.DeleteRequest.table_name:type_name -> metasrv.v1.TableName
+	11, // 10: metasrv.v1.UndropRequest.header:type_name -> metasrv.v1.RequestHeader
+	12, // 11: metasrv.v1.UndropRequest.table_name:type_name -> metasrv.v1.TableName
+	17, // 12: metasrv.v1.UndropResponse.header:type_name -> metasrv.v1.ResponseHeader
+	18, // 13: metasrv.v1.UndropResponse.table:type_name -> metasrv.v1.Table
+	11, // 14: metasrv.v1.PurgeRequest.header:type_name -> metasrv.v1.RequestHeader
+	12, // 15: metasrv.v1.PurgeRequest.table_name:type_name -> metasrv.v1.TableName
+	17, // 16: metasrv.v1.PurgeResponse.header:type_name -> metasrv.v1.ResponseHeader
+	18, // 17: metasrv.v1.PurgeResponse.table:type_name -> metasrv.v1.Table
+	17, // 18: metasrv.v1.RouteResponse.header:type_name -> metasrv.v1.ResponseHeader
+	19, // 19: metasrv.v1.RouteResponse.peers:type_name -> metasrv.v1.Peer
+	20, // 20: metasrv.v1.RouteResponse.table_routes:type_name -> metasrv.v1.TableRoute
+	11, // 21: metasrv.v1.WatchRoutesRequest.header:type_name -> metasrv.v1.RequestHeader
+	17, // 22: metasrv.v1.WatchRoutesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	10, // 23: metasrv.v1.WatchRoutesResponse.events:type_name -> metasrv.v1.RouteEvent
+	19, // 24: metasrv.v1.WatchRoutesResponse.peers:type_name -> metasrv.v1.Peer
+	20, // 25: metasrv.v1.RouteEvent.updated:type_name -> metasrv.v1.TableRoute
+	18, // 26: metasrv.v1.RouteEvent.removed:type_name -> metasrv.v1.Table
+	19, // 27: metasrv.v1.RouteEvent.moved:type_name -> metasrv.v1.Peer
+	0,  // 28: metasrv.v1.Router.Create:input_type -> metasrv.v1.CreateRequest
+	1,  // 29: metasrv.v1.Router.Route:input_type -> metasrv.v1.RouteRequest
+	2,  // 30: metasrv.v1.Router.Delete:input_type -> metasrv.v1.DeleteRequest
+	3,  // 31: metasrv.v1.Router.Undrop:input_type -> metasrv.v1.UndropRequest
+	5,  // 32: metasrv.v1.Router.Purge:input_type -> metasrv.v1.PurgeRequest
+	8,  // 33: metasrv.v1.Router.Watch:input_type -> metasrv.v1.WatchRoutesRequest
+	7,  // 34: metasrv.v1.Router.Create:output_type -> metasrv.v1.RouteResponse
+	7,  // 35: metasrv.v1.Router.Route:output_type -> metasrv.v1.RouteResponse
+	7,  // 36: metasrv.v1.Router.Delete:output_type -> metasrv.v1.RouteResponse
+	4,  // 37: metasrv.v1.Router.Undrop:output_type -> metasrv.v1.UndropResponse
+	6,  // 38: metasrv.v1.Router.Purge:output_type -> metasrv.v1.PurgeResponse
+	9,  // 39: metasrv.v1.Router.Watch:output_type -> metasrv.v1.WatchRoutesResponse
+	34, // [34:40] is the sub-list for method output_type
+	28, // [28:34] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_router_proto_init() }
@@ -742,7 +1023,7 @@ func file_metasrv_v1_router_proto_init() {
 	file_metasrv_v1_header_proto_init()
 	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_table_proto_init()
-	file_metasrv_v1_router_proto_msgTypes[6].OneofWrappers = []any{
+	file_metasrv_v1_router_proto_msgTypes[10].OneofWrappers = []any{
 		(*RouteEvent_Updated)(nil),
 		(*RouteEvent_Removed)(nil),
 		(*RouteEvent_Moved)(nil),
@@ -753,7 +1034,7 @@ func file_metasrv_v1_router_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_router_proto_rawDesc), len(file_metasrv_v1_router_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -22,6 +22,8 @@ const (
 	Router_Create_FullMethodName = "/metasrv.v1.Router/Create"
 	Router_Route_FullMethodName  = "/metasrv.v1.Router/Route"
 	Router_Delete_FullMethodName = "/metasrv.v1.Router/Delete"
+	Router_Undrop_FullMethodName = "/metasrv.v1.Router/Undrop"
+	Router_Purge_FullMethodName  = "/metasrv.v1.Router/Purge"
 	Router_Watch_FullMethodName  = "/metasrv.v1.Router/Watch"
 )
 
@@ -41,8 +43,14 @@ type RouterClient interface {
 	// tables in each call.
 	Route(ctx context.Context, in *RouteRequest, opts ...grpc.CallOption) (*RouteResponse, error)
 	// Delete drops a table. When the call returns, the table has no route any more, and its name is
-	// free. Datanodes are told to drop its replicas. The response has the last route.
+	// free. Datanodes are told to drop its replicas after ClusterConfig.drop_retention_ms. The
+	// response has the last route.
 	Delete(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*RouteResponse, error)
+	// Undrop makes a table in state RETAINED public again, with its id and its rows. It creates the
+	// catalog and the schema if they were dropped. If the name is taken, the error is ALREADY_EXISTS.
+	Undrop(ctx context.Context, in *UndropRequest, opts ...grpc.CallOption) (*UndropResponse, error)
+	// Purge ends the retention of a dropped table. Datanodes are told to drop its replicas.
+	Purge(ctx context.Context, in *PurgeRequest, opts ...grpc.CallOption) (*PurgeResponse, error)
 	// Watch streams the changes of routes from a revision on.
 	Watch(ctx context.Context, in *WatchRoutesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchRoutesResponse], error)
 }
@@ -85,6 +93,26 @@ func (c *routerClient) Delete(ctx context.Context, in *DeleteRequest, opts ...gr
 	return out, nil
 }
 
+func (c *routerClient) Undrop(ctx context.Context, in *UndropRequest, opts ...grpc.CallOption) (*UndropResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UndropResponse)
+	err := c.cc.Invoke(ctx, Router_Undrop_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *routerClient) Purge(ctx context.Context, in *PurgeRequest, opts ...grpc.CallOption) (*PurgeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PurgeResponse)
+	err := c.cc.Invoke(ctx, Router_Purge_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *routerClient) Watch(ctx context.Context, in *WatchRoutesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchRoutesResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Router_ServiceDesc.Streams[0], Router_Watch_FullMethodName, cOpts...)
@@ -120,8 +148,14 @@ type RouterServer interface {
 	// tables in each call.
 	Route(context.Context, *RouteRequest) (*RouteResponse, error)
 	// Delete drops a table. When the call returns, the table has no route any more, and its name is
-	// free. Datanodes are told to drop its replicas. The response has the last route.
+	// free. Datanodes are told to drop its replicas after ClusterConfig.drop_retention_ms. The
+	// response has the last route.
 	Delete(context.Context, *DeleteRequest) (*RouteResponse, error)
+	// Undrop makes a table in state RETAINED public again, with its id and its rows. It creates the
+	// catalog and the schema if they were dropped. If the name is taken, the error is ALREADY_EXISTS.
+	Undrop(context.Context, *UndropRequest) (*UndropResponse, error)
+	// Purge ends the retention of a dropped table. Datanodes are told to drop its replicas.
+	Purge(context.Context, *PurgeRequest) (*PurgeResponse, error)
 	// Watch streams the changes of routes from a revision on.
 	Watch(*WatchRoutesRequest, grpc.ServerStreamingServer[WatchRoutesResponse]) error
 	mustEmbedUnimplementedRouterServer()
@@ -142,6 +176,12 @@ func (UnimplementedRouterServer) Route(context.Context, *RouteRequest) (*RouteRe
 }
 func (UnimplementedRouterServer) Delete(context.Context, *DeleteRequest) (*RouteResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Delete not implemented")
+}
+func (UnimplementedRouterServer) Undrop(context.Context, *UndropRequest) (*UndropResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Undrop not implemented")
+}
+func (UnimplementedRouterServer) Purge(context.Context, *PurgeRequest) (*PurgeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Purge not implemented")
 }
 func (UnimplementedRouterServer) Watch(*WatchRoutesRequest, grpc.ServerStreamingServer[WatchRoutesResponse]) error {
 	return status.Error(codes.Unimplemented, "method Watch not implemented")
@@ -221,6 +261,42 @@ func _Router_Delete_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Router_Undrop_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UndropRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RouterServer).Undrop(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Router_Undrop_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RouterServer).Undrop(ctx, req.(*UndropRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Router_Purge_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PurgeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RouterServer).Purge(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Router_Purge_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RouterServer).Purge(ctx, req.(*PurgeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Router_Watch_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(WatchRoutesRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -250,6 +326,14 @@ var Router_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Delete",
 			Handler:    _Router_Delete_Handler,
+		},
+		{
+			MethodName: "Undrop",
+			Handler:    _Router_Undrop_Handler,
+		},
+		{
+			MethodName: "Purge",
+			Handler:    _Router_Purge_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -309,7 +309,11 @@ type PutRequest struct {
 	Key    []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Value  []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
 	// Return the previous value.
-	PrevKv        bool `protobuf:"varint,4,opt,name=prev_kv,json=prevKv,proto3" json:"prev_kv,omitempty"`
+	PrevKv bool `protobuf:"varint,4,opt,name=prev_kv,json=prevKv,proto3" json:"prev_kv,omitempty"`
+	// A holder of the service Lock. The key is deleted when the holder is closed or expires. 0: the key
+	// is permanent, also if it had a holder. The error is HOLDER_NOT_FOUND if the holder has ended.
+	// Members of earlier releases ignore the field: check OpenHolderResponse.can_hold_keys first.
+	Holder        uint64 `protobuf:"varint,20,opt,name=holder,proto3" json:"holder,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -370,6 +374,13 @@ func (x *PutRequest) GetPrevKv() bool {
 		return x.PrevKv
 	}
 	return false
+}
+
+func (x *PutRequest) GetHolder() uint64 {
+	if x != nil {
+		return x.Holder
+	}
+	return 0
 }
 
 type PutResponse struct {
@@ -529,10 +540,12 @@ func (x *BatchGetResponse) GetKvs() []*KeyValue {
 }
 
 type BatchPutRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Header        *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	Kvs           []*KeyValue            `protobuf:"bytes,2,rep,name=kvs,proto3" json:"kvs,omitempty"`
-	PrevKv        bool                   `protobuf:"varint,3,opt,name=prev_kv,json=prevKv,proto3" json:"prev_kv,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	Kvs    []*KeyValue            `protobuf:"bytes,2,rep,name=kvs,proto3" json:"kvs,omitempty"`
+	PrevKv bool                   `protobuf:"varint,3,opt,name=prev_kv,json=prevKv,proto3" json:"prev_kv,omitempty"`
+	// See PutRequest.holder.
+	Holder        uint64 `protobuf:"varint,20,opt,name=holder,proto3" json:"holder,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -586,6 +599,13 @@ func (x *BatchPutRequest) GetPrevKv() bool {
 		return x.PrevKv
 	}
 	return false
+}
+
+func (x *BatchPutRequest) GetHolder() uint64 {
+	if x != nil {
+		return x.Holder
+	}
+	return 0
 }
 
 type BatchPutResponse struct {
@@ -643,11 +663,13 @@ func (x *BatchPutResponse) GetPrevKvs() []*KeyValue {
 // CompareAndPutRequest writes value if the key has the value expect. An empty expect means that the
 // key must be absent.
 type CompareAndPutRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Header        *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	Expect        []byte                 `protobuf:"bytes,3,opt,name=expect,proto3" json:"expect,omitempty"`
-	Value         []byte                 `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	Key    []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Expect []byte                 `protobuf:"bytes,3,opt,name=expect,proto3" json:"expect,omitempty"`
+	Value  []byte                 `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
+	// See PutRequest.holder.
+	Holder        uint64 `protobuf:"varint,20,opt,name=holder,proto3" json:"holder,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -708,6 +730,13 @@ func (x *CompareAndPutRequest) GetValue() []byte {
 		return x.Value
 	}
 	return nil
+}
+
+func (x *CompareAndPutRequest) GetHolder() uint64 {
+	if x != nil {
+		return x.Holder
+	}
+	return 0
 }
 
 type CompareAndPutResponse struct {
@@ -1215,6 +1244,7 @@ type Compare struct {
 	//	*Compare_ModRevision
 	//	*Compare_Value
 	//	*Compare_Exists
+	//	*Compare_Holder
 	Target        isCompare_Target `protobuf_oneof:"target"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1323,6 +1353,15 @@ func (x *Compare) GetExists() bool {
 	return false
 }
 
+func (x *Compare) GetHolder() uint64 {
+	if x != nil {
+		if x, ok := x.Target.(*Compare_Holder); ok {
+			return x.Holder
+		}
+	}
+	return 0
+}
+
 type isCompare_Target interface {
 	isCompare_Target()
 }
@@ -1348,6 +1387,11 @@ type Compare_Exists struct {
 	Exists bool `protobuf:"varint,8,opt,name=exists,proto3,oneof"`
 }
 
+type Compare_Holder struct {
+	// 0 for a key that is permanent or absent.
+	Holder uint64 `protobuf:"varint,9,opt,name=holder,proto3,oneof"`
+}
+
 func (*Compare_Version) isCompare_Target() {}
 
 func (*Compare_CreateRevision) isCompare_Target() {}
@@ -1357,6 +1401,8 @@ func (*Compare_ModRevision) isCompare_Target() {}
 func (*Compare_Value) isCompare_Target() {}
 
 func (*Compare_Exists) isCompare_Target() {}
+
+func (*Compare_Holder) isCompare_Target() {}
 
 // TxnOp is one operation. Its request has no header, and range has no page_bytes.
 type TxnOp struct {
@@ -1875,13 +1921,14 @@ const file_metasrv_v1_store_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12&\n" +
 	"\x03kvs\x18\x02 \x03(\v2\x14.metasrv.v1.KeyValueR\x03kvs\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x14\n" +
-	"\x05count\x18\x14 \x01(\x03R\x05count\"\x80\x01\n" +
+	"\x05count\x18\x14 \x01(\x03R\x05count\"\x98\x01\n" +
 	"\n" +
 	"PutRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x03 \x01(\fR\x05value\x12\x17\n" +
-	"\aprev_kv\x18\x04 \x01(\bR\x06prevKv\"p\n" +
+	"\aprev_kv\x18\x04 \x01(\bR\x06prevKv\x12\x16\n" +
+	"\x06holder\x18\x14 \x01(\x04R\x06holder\"p\n" +
 	"\vPutResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12-\n" +
 	"\aprev_kv\x18\x02 \x01(\v2\x14.metasrv.v1.KeyValueR\x06prevKv\"X\n" +
@@ -1890,19 +1937,21 @@ const file_metasrv_v1_store_proto_rawDesc = "" +
 	"\x04keys\x18\x02 \x03(\fR\x04keys\"n\n" +
 	"\x10BatchGetResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12&\n" +
-	"\x03kvs\x18\x02 \x03(\v2\x14.metasrv.v1.KeyValueR\x03kvs\"\x85\x01\n" +
+	"\x03kvs\x18\x02 \x03(\v2\x14.metasrv.v1.KeyValueR\x03kvs\"\x9d\x01\n" +
 	"\x0fBatchPutRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12&\n" +
 	"\x03kvs\x18\x02 \x03(\v2\x14.metasrv.v1.KeyValueR\x03kvs\x12\x17\n" +
-	"\aprev_kv\x18\x03 \x01(\bR\x06prevKv\"w\n" +
+	"\aprev_kv\x18\x03 \x01(\bR\x06prevKv\x12\x16\n" +
+	"\x06holder\x18\x14 \x01(\x04R\x06holder\"w\n" +
 	"\x10BatchPutResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12/\n" +
-	"\bprev_kvs\x18\x02 \x03(\v2\x14.metasrv.v1.KeyValueR\aprevKvs\"\x89\x01\n" +
+	"\bprev_kvs\x18\x02 \x03(\v2\x14.metasrv.v1.KeyValueR\aprevKvs\"\xa1\x01\n" +
 	"\x14CompareAndPutRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x16\n" +
 	"\x06expect\x18\x03 \x01(\fR\x06expect\x12\x14\n" +
-	"\x05value\x18\x04 \x01(\fR\x05value\"\x94\x01\n" +
+	"\x05value\x18\x04 \x01(\fR\x05value\x12\x16\n" +
+	"\x06holder\x18\x14 \x01(\x04R\x06holder\"\x94\x01\n" +
 	"\x15CompareAndPutResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x18\n" +
 	"\asuccess\x18\x02 \x01(\bR\asuccess\x12-\n" +
@@ -1935,7 +1984,7 @@ const file_metasrv_v1_store_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12-\n" +
 	"\acompare\x18\x02 \x03(\v2\x13.metasrv.v1.CompareR\acompare\x12+\n" +
 	"\asuccess\x18\x03 \x03(\v2\x11.metasrv.v1.TxnOpR\asuccess\x12+\n" +
-	"\afailure\x18\x04 \x03(\v2\x11.metasrv.v1.TxnOpR\afailure\"\x99\x02\n" +
+	"\afailure\x18\x04 \x03(\v2\x11.metasrv.v1.TxnOpR\afailure\"\xb3\x02\n" +
 	"\aCompare\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1b\n" +
 	"\trange_end\x18\x02 \x01(\fR\brangeEnd\x127\n" +
@@ -1944,7 +1993,8 @@ const file_metasrv_v1_store_proto_rawDesc = "" +
 	"\x0fcreate_revision\x18\x05 \x01(\x04H\x00R\x0ecreateRevision\x12#\n" +
 	"\fmod_revision\x18\x06 \x01(\x04H\x00R\vmodRevision\x12\x16\n" +
 	"\x05value\x18\a \x01(\fH\x00R\x05value\x12\x18\n" +
-	"\x06exists\x18\b \x01(\bH\x00R\x06existsB\b\n" +
+	"\x06exists\x18\b \x01(\bH\x00R\x06exists\x12\x18\n" +
+	"\x06holder\x18\t \x01(\x04H\x00R\x06holderB\b\n" +
 	"\x06target\"\xb0\x01\n" +
 	"\x05TxnOp\x120\n" +
 	"\x05range\x18\x01 \x01(\v2\x18.metasrv.v1.RangeRequestH\x00R\x05range\x12*\n" +
@@ -2135,6 +2185,7 @@ func file_metasrv_v1_store_proto_init() {
 		(*Compare_ModRevision)(nil),
 		(*Compare_Value)(nil),
 		(*Compare_Exists)(nil),
+		(*Compare_Holder)(nil),
 	}
 	file_metasrv_v1_store_proto_msgTypes[18].OneofWrappers = []any{
 		(*TxnOp_Range)(nil),

@@ -55,7 +55,7 @@ type StoreClient interface {
 	// BatchDelete deletes all keys at once.
 	BatchDelete(ctx context.Context, in *BatchDeleteRequest, opts ...grpc.CallOption) (*BatchDeleteResponse, error)
 	// MoveValue renames a key and returns its pair. If from_key doesn't exist, nothing changes, and
-	// the response has the pair of to_key, if there is one.
+	// the response has the pair of to_key, if there is one. The key keeps its holder.
 	MoveValue(ctx context.Context, in *MoveValueRequest, opts ...grpc.CallOption) (*MoveValueResponse, error)
 	// Txn evaluates comparisons. If all of them hold, it executes one list of operations, and
 	// otherwise another one. All this is atomic.
@@ -207,7 +207,7 @@ type StoreServer interface {
 	// BatchDelete deletes all keys at once.
 	BatchDelete(context.Context, *BatchDeleteRequest) (*BatchDeleteResponse, error)
 	// MoveValue renames a key and returns its pair. If from_key doesn't exist, nothing changes, and
-	// the response has the pair of to_key, if there is one.
+	// the response has the pair of to_key, if there is one. The key keeps its holder.
 	MoveValue(context.Context, *MoveValueRequest) (*MoveValueResponse, error)
 	// Txn evaluates comparisons. If all of them hold, it executes one list of operations, and
 	// otherwise another one. All this is atomic.

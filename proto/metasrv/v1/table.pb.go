@@ -228,6 +228,9 @@ const (
 	TableState_TABLE_STATE_ABORTING TableState = 3
 	// Dropped. Its replicas are being dropped, and its name is free.
 	TableState_TABLE_STATE_DROPPING TableState = 4
+	// Dropped, but Router.Undrop can bring it back. Its replicas are kept, it has no route, and its
+	// name is free.
+	TableState_TABLE_STATE_RETAINED TableState = 5
 )
 
 // Enum value maps for TableState.
@@ -238,6 +241,7 @@ var (
 		2: "TABLE_STATE_PUBLIC",
 		3: "TABLE_STATE_ABORTING",
 		4: "TABLE_STATE_DROPPING",
+		5: "TABLE_STATE_RETAINED",
 	}
 	TableState_value = map[string]int32{
 		"TABLE_STATE_UNSPECIFIED": 0,
@@ -245,6 +249,7 @@ var (
 		"TABLE_STATE_PUBLIC":      2,
 		"TABLE_STATE_ABORTING":    3,
 		"TABLE_STATE_DROPPING":    4,
+		"TABLE_STATE_RETAINED":    5,
 	}
 )
 
@@ -1197,7 +1202,9 @@ type Table struct {
 	PartitionRule *PartitionRule `protobuf:"bytes,22,opt,name=partition_rule,json=partitionRule,proto3" json:"partition_rule,omitempty"`
 	State         TableState     `protobuf:"varint,23,opt,name=state,proto3,enum=metasrv.v1.TableState" json:"state,omitempty"`
 	// Creation time in milliseconds since 1970-01-01 UTC, by the metasrv leader's clock. For display.
-	CreatedAtMs   int64 `protobuf:"varint,24,opt,name=created_at_ms,json=createdAtMs,proto3" json:"created_at_ms,omitempty"`
+	CreatedAtMs int64 `protobuf:"varint,24,opt,name=created_at_ms,json=createdAtMs,proto3" json:"created_at_ms,omitempty"`
+	// Only in state RETAINED.
+	Retention     *Retention `protobuf:"bytes,30,opt,name=retention,proto3,oneof" json:"retention,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1288,6 +1295,69 @@ func (x *Table) GetCreatedAtMs() int64 {
 	return 0
 }
 
+func (x *Table) GetRetention() *Retention {
+	if x != nil {
+		return x.Retention
+	}
+	return nil
+}
+
+// Retention says how long a dropped table is kept. Times are in milliseconds since 1970-01-01 UTC,
+// for display.
+type Retention struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	DroppedAtMs int64                  `protobuf:"varint,1,opt,name=dropped_at_ms,json=droppedAtMs,proto3" json:"dropped_at_ms,omitempty"`
+	// Earliest time at which metasrv purges the table. 0: never, because the table was restored from a
+	// backup, and may have been undropped after that backup.
+	PurgeAtMs     int64 `protobuf:"varint,2,opt,name=purge_at_ms,json=purgeAtMs,proto3" json:"purge_at_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Retention) Reset() {
+	*x = Retention{}
+	mi := &file_metasrv_v1_table_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Retention) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Retention) ProtoMessage() {}
+
+func (x *Retention) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_table_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Retention.ProtoReflect.Descriptor instead.
+func (*Retention) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *Retention) GetDroppedAtMs() int64 {
+	if x != nil {
+		return x.DroppedAtMs
+	}
+	return 0
+}
+
+func (x *Retention) GetPurgeAtMs() int64 {
+	if x != nil {
+		return x.PurgeAtMs
+	}
+	return 0
+}
+
 // Partition is a partition in the GreptimeDB protocol. It has the names of the partition columns
 // and their exclusive upper bounds, one entry for each column. metasrv returns exactly the bytes
 // that it got. For tables with a RangeRule, it writes the JSON form {"Value":{"String":"hz"}} or
@@ -1302,7 +1372,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[13]
+	mi := &file_metasrv_v1_table_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1314,7 +1384,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[13]
+	mi := &file_metasrv_v1_table_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1327,7 +1397,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Partition) GetColumnList() [][]byte {
@@ -1360,7 +1430,7 @@ type Region struct {
 
 func (x *Region) Reset() {
 	*x = Region{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[14]
+	mi := &file_metasrv_v1_table_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1372,7 +1442,7 @@ func (x *Region) String() string {
 func (*Region) ProtoMessage() {}
 
 func (x *Region) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[14]
+	mi := &file_metasrv_v1_table_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1385,7 +1455,7 @@ func (x *Region) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Region.ProtoReflect.Descriptor instead.
 func (*Region) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Region) GetId() uint64 {
@@ -1445,7 +1515,7 @@ type RegionRoute struct {
 
 func (x *RegionRoute) Reset() {
 	*x = RegionRoute{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[15]
+	mi := &file_metasrv_v1_table_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1457,7 +1527,7 @@ func (x *RegionRoute) String() string {
 func (*RegionRoute) ProtoMessage() {}
 
 func (x *RegionRoute) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[15]
+	mi := &file_metasrv_v1_table_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1470,7 +1540,7 @@ func (x *RegionRoute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionRoute.ProtoReflect.Descriptor instead.
 func (*RegionRoute) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RegionRoute) GetRegion() *Region {
@@ -1542,7 +1612,7 @@ type TableRoute struct {
 
 func (x *TableRoute) Reset() {
 	*x = TableRoute{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[16]
+	mi := &file_metasrv_v1_table_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1554,7 +1624,7 @@ func (x *TableRoute) String() string {
 func (*TableRoute) ProtoMessage() {}
 
 func (x *TableRoute) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[16]
+	mi := &file_metasrv_v1_table_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1567,7 +1637,7 @@ func (x *TableRoute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableRoute.ProtoReflect.Descriptor instead.
 func (*TableRoute) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TableRoute) GetTable() *Table {
@@ -1677,7 +1747,7 @@ const file_metasrv_v1_table_proto_rawDesc = "" +
 	"\x13PartitionComparison\x12\x16\n" +
 	"\x06column\x18\x01 \x01(\tR\x06column\x12-\n" +
 	"\x02op\x18\x02 \x01(\x0e2\x1d.metasrv.v1.PartitionOperatorR\x02op\x12'\n" +
-	"\x05value\x18\x03 \x01(\v2\x11.metasrv.v1.ValueR\x05value\"\xdc\x02\n" +
+	"\x05value\x18\x03 \x01(\v2\x11.metasrv.v1.ValueR\x05value\"\xa4\x03\n" +
 	"\x05Table\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x124\n" +
 	"\n" +
@@ -1687,7 +1757,13 @@ const file_metasrv_v1_table_proto_rawDesc = "" +
 	"\x0eschema_version\x18\x15 \x01(\x04R\rschemaVersion\x12@\n" +
 	"\x0epartition_rule\x18\x16 \x01(\v2\x19.metasrv.v1.PartitionRuleR\rpartitionRule\x12,\n" +
 	"\x05state\x18\x17 \x01(\x0e2\x16.metasrv.v1.TableStateR\x05state\x12\"\n" +
-	"\rcreated_at_ms\x18\x18 \x01(\x03R\vcreatedAtMs\"K\n" +
+	"\rcreated_at_ms\x18\x18 \x01(\x03R\vcreatedAtMs\x128\n" +
+	"\tretention\x18\x1e \x01(\v2\x15.metasrv.v1.RetentionH\x00R\tretention\x88\x01\x01B\f\n" +
+	"\n" +
+	"_retention\"O\n" +
+	"\tRetention\x12\"\n" +
+	"\rdropped_at_ms\x18\x01 \x01(\x03R\vdroppedAtMs\x12\x1e\n" +
+	"\vpurge_at_ms\x18\x02 \x01(\x03R\tpurgeAtMs\"K\n" +
 	"\tPartition\x12\x1f\n" +
 	"\vcolumn_list\x18\x01 \x03(\fR\n" +
 	"columnList\x12\x1d\n" +
@@ -1741,14 +1817,15 @@ const file_metasrv_v1_table_proto_rawDesc = "" +
 	"\vABILITY_TTL\x10\x02\x12\x17\n" +
 	"\x13ABILITY_REPARTITION\x10\x03\x12\x14\n" +
 	"\x10ABILITY_TRUNCATE\x10\x04\x12\x1b\n" +
-	"\x17ABILITY_EXPRESSION_RULE\x10\x05*\x8f\x01\n" +
+	"\x17ABILITY_EXPRESSION_RULE\x10\x05*\xa9\x01\n" +
 	"\n" +
 	"TableState\x12\x1b\n" +
 	"\x17TABLE_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14TABLE_STATE_CREATING\x10\x01\x12\x16\n" +
 	"\x12TABLE_STATE_PUBLIC\x10\x02\x12\x18\n" +
 	"\x14TABLE_STATE_ABORTING\x10\x03\x12\x18\n" +
-	"\x14TABLE_STATE_DROPPING\x10\x04*\\\n" +
+	"\x14TABLE_STATE_DROPPING\x10\x04\x12\x18\n" +
+	"\x14TABLE_STATE_RETAINED\x10\x05*\\\n" +
 	"\vStorageKind\x12\x1c\n" +
 	"\x18STORAGE_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12STORAGE_KIND_LOCAL\x10\x01\x12\x17\n" +
@@ -1767,7 +1844,7 @@ func file_metasrv_v1_table_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_table_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_metasrv_v1_table_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_metasrv_v1_table_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_metasrv_v1_table_proto_goTypes = []any{
 	(DataType)(0),               // 0: metasrv.v1.DataType
 	(PartitionOperator)(0),      // 1: metasrv.v1.PartitionOperator
@@ -1787,17 +1864,18 @@ var file_metasrv_v1_table_proto_goTypes = []any{
 	(*PartitionTerm)(nil),       // 15: metasrv.v1.PartitionTerm
 	(*PartitionComparison)(nil), // 16: metasrv.v1.PartitionComparison
 	(*Table)(nil),               // 17: metasrv.v1.Table
-	(*Partition)(nil),           // 18: metasrv.v1.Partition
-	(*Region)(nil),              // 19: metasrv.v1.Region
-	(*RegionRoute)(nil),         // 20: metasrv.v1.RegionRoute
-	(*TableRoute)(nil),          // 21: metasrv.v1.TableRoute
-	nil,                         // 22: metasrv.v1.TableSchema.OptionsEntry
-	nil,                         // 23: metasrv.v1.Region.AttrsEntry
+	(*Retention)(nil),           // 18: metasrv.v1.Retention
+	(*Partition)(nil),           // 19: metasrv.v1.Partition
+	(*Region)(nil),              // 20: metasrv.v1.Region
+	(*RegionRoute)(nil),         // 21: metasrv.v1.RegionRoute
+	(*TableRoute)(nil),          // 22: metasrv.v1.TableRoute
+	nil,                         // 23: metasrv.v1.TableSchema.OptionsEntry
+	nil,                         // 24: metasrv.v1.Region.AttrsEntry
 }
 var file_metasrv_v1_table_proto_depIdxs = []int32{
 	0,  // 0: metasrv.v1.Column.type:type_name -> metasrv.v1.DataType
 	6,  // 1: metasrv.v1.TableSchema.columns:type_name -> metasrv.v1.Column
-	22, // 2: metasrv.v1.TableSchema.options:type_name -> metasrv.v1.TableSchema.OptionsEntry
+	23, // 2: metasrv.v1.TableSchema.options:type_name -> metasrv.v1.TableSchema.OptionsEntry
 	10, // 3: metasrv.v1.PartitionRule.range:type_name -> metasrv.v1.RangeRule
 	12, // 4: metasrv.v1.PartitionRule.hash:type_name -> metasrv.v1.HashRule
 	13, // 5: metasrv.v1.PartitionRule.expression:type_name -> metasrv.v1.ExpressionRule
@@ -1812,16 +1890,17 @@ var file_metasrv_v1_table_proto_depIdxs = []int32{
 	7,  // 14: metasrv.v1.Table.schema:type_name -> metasrv.v1.TableSchema
 	9,  // 15: metasrv.v1.Table.partition_rule:type_name -> metasrv.v1.PartitionRule
 	3,  // 16: metasrv.v1.Table.state:type_name -> metasrv.v1.TableState
-	18, // 17: metasrv.v1.Region.partition:type_name -> metasrv.v1.Partition
-	23, // 18: metasrv.v1.Region.attrs:type_name -> metasrv.v1.Region.AttrsEntry
-	19, // 19: metasrv.v1.RegionRoute.region:type_name -> metasrv.v1.Region
-	17, // 20: metasrv.v1.TableRoute.table:type_name -> metasrv.v1.Table
-	20, // 21: metasrv.v1.TableRoute.region_routes:type_name -> metasrv.v1.RegionRoute
-	22, // [22:22] is the sub-list for method output_type
-	22, // [22:22] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	18, // 17: metasrv.v1.Table.retention:type_name -> metasrv.v1.Retention
+	19, // 18: metasrv.v1.Region.partition:type_name -> metasrv.v1.Partition
+	24, // 19: metasrv.v1.Region.attrs:type_name -> metasrv.v1.Region.AttrsEntry
+	20, // 20: metasrv.v1.RegionRoute.region:type_name -> metasrv.v1.Region
+	17, // 21: metasrv.v1.TableRoute.table:type_name -> metasrv.v1.Table
+	21, // 22: metasrv.v1.TableRoute.region_routes:type_name -> metasrv.v1.RegionRoute
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_table_proto_init() }
@@ -1844,13 +1923,14 @@ func file_metasrv_v1_table_proto_init() {
 		(*PartitionRule_Hash)(nil),
 		(*PartitionRule_Expression)(nil),
 	}
+	file_metasrv_v1_table_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_table_proto_rawDesc), len(file_metasrv_v1_table_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -153,9 +153,13 @@ type TableRecord struct {
 	// Leader time at which the creation of a table in state CREATING is aborted.
 	CreationDeadlineMs uint64 `protobuf:"varint,10,opt,name=creation_deadline_ms,json=creationDeadlineMs,proto3" json:"creation_deadline_ms,omitempty"`
 	// Reason for the abort or the drop (human-readable).
-	Reason        string `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Reason string `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Only in state RETAINED. Since version 4.
+	Retention *v1.Retention `protobuf:"bytes,30,opt,name=retention,proto3" json:"retention,omitempty"`
+	// Leader time at which a table in state RETAINED is purged. UINT64_MAX: never.
+	RetentionDeadlineMs uint64 `protobuf:"varint,31,opt,name=retention_deadline_ms,json=retentionDeadlineMs,proto3" json:"retention_deadline_ms,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *TableRecord) Reset() {
@@ -263,6 +267,20 @@ func (x *TableRecord) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *TableRecord) GetRetention() *v1.Retention {
+	if x != nil {
+		return x.Retention
+	}
+	return nil
+}
+
+func (x *TableRecord) GetRetentionDeadlineMs() uint64 {
+	if x != nil {
+		return x.RetentionDeadlineMs
+	}
+	return 0
 }
 
 // CreateCatalog adds a catalog.
@@ -621,7 +639,7 @@ const file_metasrv_storage_v1_catalog_proto_rawDesc = "" +
 	"\fcatalog_name\x18\x01 \x01(\tR\vcatalogName\x12\x1f\n" +
 	"\vschema_name\x18\x02 \x01(\tR\n" +
 	"schemaName\x12\"\n" +
-	"\rcreated_at_ms\x18\x03 \x01(\x03R\vcreatedAtMs\"\xc4\x03\n" +
+	"\rcreated_at_ms\x18\x03 \x01(\x03R\vcreatedAtMs\"\xad\x04\n" +
 	"\vTableRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12)\n" +
 	"\x04name\x18\x02 \x01(\v2\x15.metasrv.v1.TableNameR\x04name\x12,\n" +
@@ -635,7 +653,9 @@ const file_metasrv_storage_v1_catalog_proto_rawDesc = "" +
 	"\x0ecreation_token\x18\t \x01(\x04R\rcreationToken\x120\n" +
 	"\x14creation_deadline_ms\x18\n" +
 	" \x01(\x04R\x12creationDeadlineMs\x12\x16\n" +
-	"\x06reason\x18\v \x01(\tR\x06reason\"i\n" +
+	"\x06reason\x18\v \x01(\tR\x06reason\x123\n" +
+	"\tretention\x18\x1e \x01(\v2\x15.metasrv.v1.RetentionR\tretention\x122\n" +
+	"\x15retention_deadline_ms\x18\x1f \x01(\x04R\x13retentionDeadlineMs\"i\n" +
 	"\rCreateCatalog\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\rif_not_exists\x18\x02 \x01(\bR\vifNotExists\x12 \n" +
@@ -691,19 +711,21 @@ var file_metasrv_storage_v1_catalog_proto_goTypes = []any{
 	(v1.TableState)(0),       // 10: metasrv.v1.TableState
 	(*v1.TableSchema)(nil),   // 11: metasrv.v1.TableSchema
 	(*v1.PartitionRule)(nil), // 12: metasrv.v1.PartitionRule
+	(*v1.Retention)(nil),     // 13: metasrv.v1.Retention
 }
 var file_metasrv_storage_v1_catalog_proto_depIdxs = []int32{
 	9,  // 0: metasrv.storage.v1.TableRecord.name:type_name -> metasrv.v1.TableName
 	10, // 1: metasrv.storage.v1.TableRecord.state:type_name -> metasrv.v1.TableState
 	11, // 2: metasrv.storage.v1.TableRecord.schema:type_name -> metasrv.v1.TableSchema
 	12, // 3: metasrv.storage.v1.TableRecord.partition_rule:type_name -> metasrv.v1.PartitionRule
-	11, // 4: metasrv.storage.v1.AlterTable.schema:type_name -> metasrv.v1.TableSchema
-	9,  // 5: metasrv.storage.v1.RenameTable.name:type_name -> metasrv.v1.TableName
-	6,  // [6:6] is the sub-list for method output_type
-	6,  // [6:6] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	13, // 4: metasrv.storage.v1.TableRecord.retention:type_name -> metasrv.v1.Retention
+	11, // 5: metasrv.storage.v1.AlterTable.schema:type_name -> metasrv.v1.TableSchema
+	9,  // 6: metasrv.storage.v1.RenameTable.name:type_name -> metasrv.v1.TableName
+	7,  // [7:7] is the sub-list for method output_type
+	7,  // [7:7] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_storage_v1_catalog_proto_init() }

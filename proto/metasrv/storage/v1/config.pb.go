@@ -42,6 +42,8 @@ type ClusterConfig struct {
 	// Length of new leases that the metasrv leader has chosen, if it is above lease_ms. 0: leases
 	// are not extended. Since version 4.
 	ExtendedLeaseMs uint64 `protobuf:"varint,7,opt,name=extended_lease_ms,json=extendedLeaseMs,proto3" json:"extended_lease_ms,omitempty"`
+	// How long dropped tables are retained. Since version 4.
+	DropRetentionMs uint64 `protobuf:"varint,8,opt,name=drop_retention_ms,json=dropRetentionMs,proto3" json:"drop_retention_ms,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -125,6 +127,13 @@ func (x *ClusterConfig) GetExtendedLeaseMs() uint64 {
 	return 0
 }
 
+func (x *ClusterConfig) GetDropRetentionMs() uint64 {
+	if x != nil {
+		return x.DropRetentionMs
+	}
+	return 0
+}
+
 // MaintenanceMode is set while metasrv must not move anything on its own.
 type MaintenanceMode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -193,6 +202,7 @@ type ConfigureCluster struct {
 	//	*ConfigureCluster_RepairAfterMs
 	//	*ConfigureCluster_Found
 	//	*ConfigureCluster_ExtendedLeaseMs
+	//	*ConfigureCluster_DropRetentionMs
 	Change        isConfigureCluster_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -307,6 +317,15 @@ func (x *ConfigureCluster) GetExtendedLeaseMs() uint64 {
 	return 0
 }
 
+func (x *ConfigureCluster) GetDropRetentionMs() uint64 {
+	if x != nil {
+		if x, ok := x.Change.(*ConfigureCluster_DropRetentionMs); ok {
+			return x.DropRetentionMs
+		}
+	}
+	return 0
+}
+
 type isConfigureCluster_Change interface {
 	isConfigureCluster_Change()
 }
@@ -346,6 +365,11 @@ type ConfigureCluster_ExtendedLeaseMs struct {
 	ExtendedLeaseMs uint64 `protobuf:"varint,8,opt,name=extended_lease_ms,json=extendedLeaseMs,proto3,oneof"`
 }
 
+type ConfigureCluster_DropRetentionMs struct {
+	// Since version 4.
+	DropRetentionMs uint64 `protobuf:"varint,9,opt,name=drop_retention_ms,json=dropRetentionMs,proto3,oneof"`
+}
+
 func (*ConfigureCluster_BeginMaintenance) isConfigureCluster_Change() {}
 
 func (*ConfigureCluster_EndMaintenance) isConfigureCluster_Change() {}
@@ -361,6 +385,8 @@ func (*ConfigureCluster_RepairAfterMs) isConfigureCluster_Change() {}
 func (*ConfigureCluster_Found) isConfigureCluster_Change() {}
 
 func (*ConfigureCluster_ExtendedLeaseMs) isConfigureCluster_Change() {}
+
+func (*ConfigureCluster_DropRetentionMs) isConfigureCluster_Change() {}
 
 // SettleLease records that all leases from before the lease was shortened have expired.
 type SettleLease struct {
@@ -504,7 +530,7 @@ var File_metasrv_storage_v1_config_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_config_proto_rawDesc = "" +
 	"\n" +
-	"\x1fmetasrv/storage/v1/config.proto\x12\x12metasrv.storage.v1\"\xdb\x02\n" +
+	"\x1fmetasrv/storage/v1/config.proto\x12\x12metasrv.storage.v1\"\x87\x03\n" +
 	"\rClusterConfig\x12E\n" +
 	"\vmaintenance\x18\x01 \x01(\v2#.metasrv.storage.v1.MaintenanceModeR\vmaintenance\x12,\n" +
 	"\x12max_failed_percent\x18\x02 \x01(\rR\x10maxFailedPercent\x12\x19\n" +
@@ -512,11 +538,12 @@ const file_metasrv_storage_v1_config_proto_rawDesc = "" +
 	"\x10longest_lease_ms\x18\x04 \x01(\x04R\x0elongestLeaseMs\x12#\n" +
 	"\rlease_changes\x18\x05 \x01(\x04R\fleaseChanges\x12+\n" +
 	"\x0frepair_after_ms\x18\x06 \x01(\x04H\x00R\rrepairAfterMs\x88\x01\x01\x12*\n" +
-	"\x11extended_lease_ms\x18\a \x01(\x04R\x0fextendedLeaseMsB\x12\n" +
+	"\x11extended_lease_ms\x18\a \x01(\x04R\x0fextendedLeaseMs\x12*\n" +
+	"\x11drop_retention_ms\x18\b \x01(\x04R\x0fdropRetentionMsB\x12\n" +
 	"\x10_repair_after_ms\"D\n" +
 	"\x0fMaintenanceMode\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x19\n" +
-	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"\xe3\x03\n" +
+	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"\x91\x04\n" +
 	"\x10ConfigureCluster\x12R\n" +
 	"\x11begin_maintenance\x18\x01 \x01(\v2#.metasrv.storage.v1.MaintenanceModeH\x00R\x10beginMaintenance\x12M\n" +
 	"\x0fend_maintenance\x18\x02 \x01(\v2\".metasrv.storage.v1.EndMaintenanceH\x00R\x0eendMaintenance\x12.\n" +
@@ -525,7 +552,8 @@ const file_metasrv_storage_v1_config_proto_rawDesc = "" +
 	"\fsettle_lease\x18\x05 \x01(\v2\x1f.metasrv.storage.v1.SettleLeaseH\x00R\vsettleLease\x12(\n" +
 	"\x0frepair_after_ms\x18\x06 \x01(\x04H\x00R\rrepairAfterMs\x127\n" +
 	"\x05found\x18\a \x01(\v2\x1f.metasrv.storage.v1.FoundConfigH\x00R\x05found\x12,\n" +
-	"\x11extended_lease_ms\x18\b \x01(\x04H\x00R\x0fextendedLeaseMsB\b\n" +
+	"\x11extended_lease_ms\x18\b \x01(\x04H\x00R\x0fextendedLeaseMs\x12,\n" +
+	"\x11drop_retention_ms\x18\t \x01(\x04H\x00R\x0fdropRetentionMsB\b\n" +
 	"\x06change\"2\n" +
 	"\vSettleLease\x12#\n" +
 	"\rlease_changes\x18\x01 \x01(\x04R\fleaseChanges\"P\n" +
@@ -583,6 +611,7 @@ func file_metasrv_storage_v1_config_proto_init() {
 		(*ConfigureCluster_RepairAfterMs)(nil),
 		(*ConfigureCluster_Found)(nil),
 		(*ConfigureCluster_ExtendedLeaseMs)(nil),
+		(*ConfigureCluster_DropRetentionMs)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -62,6 +62,8 @@ const (
 	CommandKind_COMMAND_KIND_CONFIRM_DROPPED CommandKind = 52
 	CommandKind_COMMAND_KIND_CHANGE_REGIONS  CommandKind = 53
 	CommandKind_COMMAND_KIND_RESTORE_TABLES  CommandKind = 54
+	CommandKind_COMMAND_KIND_UNDROP_TABLE    CommandKind = 60
+	CommandKind_COMMAND_KIND_PURGE_TABLE     CommandKind = 61
 	// heartbeat
 	CommandKind_COMMAND_KIND_REGISTER_NODE     CommandKind = 64
 	CommandKind_COMMAND_KIND_SET_NODE_STATE    CommandKind = 65
@@ -128,6 +130,8 @@ var (
 		52:  "COMMAND_KIND_CONFIRM_DROPPED",
 		53:  "COMMAND_KIND_CHANGE_REGIONS",
 		54:  "COMMAND_KIND_RESTORE_TABLES",
+		60:  "COMMAND_KIND_UNDROP_TABLE",
+		61:  "COMMAND_KIND_PURGE_TABLE",
 		64:  "COMMAND_KIND_REGISTER_NODE",
 		65:  "COMMAND_KIND_SET_NODE_STATE",
 		68:  "COMMAND_KIND_CHANGE_GROUP",
@@ -185,6 +189,8 @@ var (
 		"COMMAND_KIND_CONFIRM_DROPPED":     52,
 		"COMMAND_KIND_CHANGE_REGIONS":      53,
 		"COMMAND_KIND_RESTORE_TABLES":      54,
+		"COMMAND_KIND_UNDROP_TABLE":        60,
+		"COMMAND_KIND_PURGE_TABLE":         61,
 		"COMMAND_KIND_REGISTER_NODE":       64,
 		"COMMAND_KIND_SET_NODE_STATE":      65,
 		"COMMAND_KIND_CHANGE_GROUP":        68,
@@ -609,7 +615,7 @@ const file_metasrv_storage_v1_entry_proto_rawDesc = "" +
 	"\aRefusal\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
-	"\x05field\x18\x03 \x01(\tR\x05field*\xdf\r\n" +
+	"\x05field\x18\x03 \x01(\tR\x05field*\x9c\x0e\n" +
 	"\vCommandKind\x12\x1c\n" +
 	"\x18COMMAND_KIND_UNSPECIFIED\x10\x00\x12#\n" +
 	"\x1fCOMMAND_KIND_LEADER_ESTABLISHED\x10\x01\x12\x1f\n" +
@@ -643,7 +649,9 @@ const file_metasrv_storage_v1_entry_proto_rawDesc = "" +
 	"\x17COMMAND_KIND_DROP_TABLE\x103\x12 \n" +
 	"\x1cCOMMAND_KIND_CONFIRM_DROPPED\x104\x12\x1f\n" +
 	"\x1bCOMMAND_KIND_CHANGE_REGIONS\x105\x12\x1f\n" +
-	"\x1bCOMMAND_KIND_RESTORE_TABLES\x106\x12\x1e\n" +
+	"\x1bCOMMAND_KIND_RESTORE_TABLES\x106\x12\x1d\n" +
+	"\x19COMMAND_KIND_UNDROP_TABLE\x10<\x12\x1c\n" +
+	"\x18COMMAND_KIND_PURGE_TABLE\x10=\x12\x1e\n" +
 	"\x1aCOMMAND_KIND_REGISTER_NODE\x10@\x12\x1f\n" +
 	"\x1bCOMMAND_KIND_SET_NODE_STATE\x10A\x12\x1d\n" +
 	"\x19COMMAND_KIND_CHANGE_GROUP\x10D\x12\x1d\n" +

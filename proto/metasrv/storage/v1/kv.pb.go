@@ -28,7 +28,9 @@ type Put struct {
 	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	Value []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	// Return the previous value.
-	PrevKv        bool `protobuf:"varint,3,opt,name=prev_kv,json=prevKv,proto3" json:"prev_kv,omitempty"`
+	PrevKv bool `protobuf:"varint,3,opt,name=prev_kv,json=prevKv,proto3" json:"prev_kv,omitempty"`
+	// See metasrv.v1.PutRequest.holder. Since version 4.
+	Holder        uint64 `protobuf:"varint,4,opt,name=holder,proto3" json:"holder,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -84,13 +86,22 @@ func (x *Put) GetPrevKv() bool {
 	return false
 }
 
+func (x *Put) GetHolder() uint64 {
+	if x != nil {
+		return x.Holder
+	}
+	return 0
+}
+
 // CompareAndPut writes a key if it has the expected value. An empty expect means that the key must
 // be absent.
 type CompareAndPut struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Expect        []byte                 `protobuf:"bytes,2,opt,name=expect,proto3" json:"expect,omitempty"`
-	Value         []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Key    []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Expect []byte                 `protobuf:"bytes,2,opt,name=expect,proto3" json:"expect,omitempty"`
+	Value  []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
+	// See metasrv.v1.PutRequest.holder. Since version 4.
+	Holder        uint64 `protobuf:"varint,4,opt,name=holder,proto3" json:"holder,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -144,6 +155,13 @@ func (x *CompareAndPut) GetValue() []byte {
 		return x.Value
 	}
 	return nil
+}
+
+func (x *CompareAndPut) GetHolder() uint64 {
+	if x != nil {
+		return x.Holder
+	}
+	return 0
 }
 
 // DeleteRange deletes keys. range_end is as in metasrv.v1.RangeRequest.
@@ -212,7 +230,9 @@ type BatchPut struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Pairs []*KvPair              `protobuf:"bytes,1,rep,name=pairs,proto3" json:"pairs,omitempty"`
 	// Return the previous pairs.
-	PrevKv        bool `protobuf:"varint,2,opt,name=prev_kv,json=prevKv,proto3" json:"prev_kv,omitempty"`
+	PrevKv bool `protobuf:"varint,2,opt,name=prev_kv,json=prevKv,proto3" json:"prev_kv,omitempty"`
+	// See metasrv.v1.PutRequest.holder. Since version 4.
+	Holder        uint64 `protobuf:"varint,3,opt,name=holder,proto3" json:"holder,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -259,6 +279,13 @@ func (x *BatchPut) GetPrevKv() bool {
 		return x.PrevKv
 	}
 	return false
+}
+
+func (x *BatchPut) GetHolder() uint64 {
+	if x != nil {
+		return x.Holder
+	}
+	return 0
 }
 
 // BatchDelete deletes keys.
@@ -735,8 +762,10 @@ type KvRecord struct {
 	// Revision of the last change.
 	ModRevision uint64 `protobuf:"varint,2,opt,name=mod_revision,json=modRevision,proto3" json:"mod_revision,omitempty"`
 	// Number of writes since the creation, including the creation.
-	Version       uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
-	Value         []byte `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
+	Version uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	Value   []byte `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
+	// See metasrv.v1.PutRequest.holder. Since version 4.
+	Holder        uint64 `protobuf:"varint,5,opt,name=holder,proto3" json:"holder,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -799,6 +828,13 @@ func (x *KvRecord) GetValue() []byte {
 	return nil
 }
 
+func (x *KvRecord) GetHolder() uint64 {
+	if x != nil {
+		return x.Holder
+	}
+	return 0
+}
+
 // KvPair is a key with its value. Commands set only these two fields.
 type KvPair struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -807,8 +843,10 @@ type KvPair struct {
 	CreateRevision uint64                 `protobuf:"varint,3,opt,name=create_revision,json=createRevision,proto3" json:"create_revision,omitempty"`
 	ModRevision    uint64                 `protobuf:"varint,4,opt,name=mod_revision,json=modRevision,proto3" json:"mod_revision,omitempty"`
 	Version        uint64                 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// See metasrv.v1.PutRequest.holder. Since version 4.
+	Holder        uint64 `protobuf:"varint,6,opt,name=holder,proto3" json:"holder,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *KvPair) Reset() {
@@ -872,6 +910,13 @@ func (x *KvPair) GetModRevision() uint64 {
 func (x *KvPair) GetVersion() uint64 {
 	if x != nil {
 		return x.Version
+	}
+	return 0
+}
+
+func (x *KvPair) GetHolder() uint64 {
+	if x != nil {
+		return x.Holder
 	}
 	return 0
 }
@@ -944,22 +989,25 @@ var File_metasrv_storage_v1_kv_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_kv_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmetasrv/storage/v1/kv.proto\x12\x12metasrv.storage.v1\x1a\x16metasrv/v1/store.proto\"F\n" +
+	"\x1bmetasrv/storage/v1/kv.proto\x12\x12metasrv.storage.v1\x1a\x16metasrv/v1/store.proto\"^\n" +
 	"\x03Put\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x17\n" +
-	"\aprev_kv\x18\x03 \x01(\bR\x06prevKv\"O\n" +
+	"\aprev_kv\x18\x03 \x01(\bR\x06prevKv\x12\x16\n" +
+	"\x06holder\x18\x04 \x01(\x04R\x06holder\"g\n" +
 	"\rCompareAndPut\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\fR\x06expect\x12\x14\n" +
-	"\x05value\x18\x03 \x01(\fR\x05value\"U\n" +
+	"\x05value\x18\x03 \x01(\fR\x05value\x12\x16\n" +
+	"\x06holder\x18\x04 \x01(\x04R\x06holder\"U\n" +
 	"\vDeleteRange\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1b\n" +
 	"\trange_end\x18\x02 \x01(\fR\brangeEnd\x12\x17\n" +
-	"\aprev_kv\x18\x03 \x01(\bR\x06prevKv\"U\n" +
+	"\aprev_kv\x18\x03 \x01(\bR\x06prevKv\"m\n" +
 	"\bBatchPut\x120\n" +
 	"\x05pairs\x18\x01 \x03(\v2\x1a.metasrv.storage.v1.KvPairR\x05pairs\x12\x17\n" +
-	"\aprev_kv\x18\x02 \x01(\bR\x06prevKv\":\n" +
+	"\aprev_kv\x18\x02 \x01(\bR\x06prevKv\x12\x16\n" +
+	"\x06holder\x18\x03 \x01(\x04R\x06holder\":\n" +
 	"\vBatchDelete\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\fR\x04keys\x12\x17\n" +
 	"\aprev_kv\x18\x02 \x01(\bR\x06prevKv\"=\n" +
@@ -988,18 +1036,20 @@ const file_metasrv_storage_v1_kv_proto_rawDesc = "" +
 	"\vTxnOpResult\x120\n" +
 	"\x05pairs\x18\x01 \x03(\v2\x1a.metasrv.storage.v1.KvPairR\x05pairs\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x03R\x05count\x12\x12\n" +
-	"\x04more\x18\x03 \x01(\bR\x04more\"\x86\x01\n" +
+	"\x04more\x18\x03 \x01(\bR\x04more\"\x9e\x01\n" +
 	"\bKvRecord\x12'\n" +
 	"\x0fcreate_revision\x18\x01 \x01(\x04R\x0ecreateRevision\x12!\n" +
 	"\fmod_revision\x18\x02 \x01(\x04R\vmodRevision\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x14\n" +
-	"\x05value\x18\x04 \x01(\fR\x05value\"\x96\x01\n" +
+	"\x05value\x18\x04 \x01(\fR\x05value\x12\x16\n" +
+	"\x06holder\x18\x05 \x01(\x04R\x06holder\"\xae\x01\n" +
 	"\x06KvPair\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12'\n" +
 	"\x0fcreate_revision\x18\x03 \x01(\x04R\x0ecreateRevision\x12!\n" +
 	"\fmod_revision\x18\x04 \x01(\x04R\vmodRevision\x12\x18\n" +
-	"\aversion\x18\x05 \x01(\x04R\aversion\"n\n" +
+	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x16\n" +
+	"\x06holder\x18\x06 \x01(\x04R\x06holder\"n\n" +
 	"\bKvResult\x12\x18\n" +
 	"\asuccess\x18\x01 \x01(\bR\asuccess\x12\x18\n" +
 	"\adeleted\x18\x02 \x01(\x03R\adeleted\x12.\n" +

@@ -763,8 +763,12 @@ func (x *AbortTable) GetReason() string {
 
 // DropTable drops a public table.
 type DropTable struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          *v1.TableName          `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  *v1.TableName          `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Retain the table for ClusterConfig.drop_retention_ms, if that is set. Since version 4.
+	Retain bool `protobuf:"varint,2,opt,name=retain,proto3" json:"retain,omitempty"`
+	// Wall time of the proposer, for display. Since version 4.
+	WallTimeMs    int64 `protobuf:"varint,3,opt,name=wall_time_ms,json=wallTimeMs,proto3" json:"wall_time_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -806,6 +810,153 @@ func (x *DropTable) GetName() *v1.TableName {
 	return nil
 }
 
+func (x *DropTable) GetRetain() bool {
+	if x != nil {
+		return x.Retain
+	}
+	return false
+}
+
+func (x *DropTable) GetWallTimeMs() int64 {
+	if x != nil {
+		return x.WallTimeMs
+	}
+	return 0
+}
+
+// UndropTable makes a table in state RETAINED public. See metasrv.v1.UndropRequest.
+type UndropTable struct {
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Name         *v1.TableName          `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	TableId      uint64                 `protobuf:"varint,2,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
+	NewTableName string                 `protobuf:"bytes,3,opt,name=new_table_name,json=newTableName,proto3" json:"new_table_name,omitempty"`
+	// Wall time of the proposer, for display.
+	WallTimeMs    int64 `protobuf:"varint,4,opt,name=wall_time_ms,json=wallTimeMs,proto3" json:"wall_time_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UndropTable) Reset() {
+	*x = UndropTable{}
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UndropTable) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UndropTable) ProtoMessage() {}
+
+func (x *UndropTable) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UndropTable.ProtoReflect.Descriptor instead.
+func (*UndropTable) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *UndropTable) GetName() *v1.TableName {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *UndropTable) GetTableId() uint64 {
+	if x != nil {
+		return x.TableId
+	}
+	return 0
+}
+
+func (x *UndropTable) GetNewTableName() string {
+	if x != nil {
+		return x.NewTableName
+	}
+	return ""
+}
+
+func (x *UndropTable) GetWallTimeMs() int64 {
+	if x != nil {
+		return x.WallTimeMs
+	}
+	return 0
+}
+
+// PurgeTable moves a table from state RETAINED to DROPPING.
+type PurgeTable struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  *v1.TableName          `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Used if name is absent.
+	TableId uint64 `protobuf:"varint,2,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
+	// Refuse the command if the retention has not ended.
+	IfExpired     bool `protobuf:"varint,3,opt,name=if_expired,json=ifExpired,proto3" json:"if_expired,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PurgeTable) Reset() {
+	*x = PurgeTable{}
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PurgeTable) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PurgeTable) ProtoMessage() {}
+
+func (x *PurgeTable) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PurgeTable.ProtoReflect.Descriptor instead.
+func (*PurgeTable) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *PurgeTable) GetName() *v1.TableName {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *PurgeTable) GetTableId() uint64 {
+	if x != nil {
+		return x.TableId
+	}
+	return 0
+}
+
+func (x *PurgeTable) GetIfExpired() bool {
+	if x != nil {
+		return x.IfExpired
+	}
+	return false
+}
+
 // ConfirmDropped records that a node no longer has replicas of tables that are ABORTING or
 // DROPPING. After the last replica of a table is confirmed, the table's records are removed.
 type ConfirmDropped struct {
@@ -823,7 +974,7 @@ type ConfirmDropped struct {
 
 func (x *ConfirmDropped) Reset() {
 	*x = ConfirmDropped{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[10]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -835,7 +986,7 @@ func (x *ConfirmDropped) String() string {
 func (*ConfirmDropped) ProtoMessage() {}
 
 func (x *ConfirmDropped) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[10]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -848,7 +999,7 @@ func (x *ConfirmDropped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmDropped.ProtoReflect.Descriptor instead.
 func (*ConfirmDropped) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ConfirmDropped) GetNodeId() uint64 {
@@ -891,7 +1042,7 @@ type NodeDrops struct {
 
 func (x *NodeDrops) Reset() {
 	*x = NodeDrops{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[11]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -903,7 +1054,7 @@ func (x *NodeDrops) String() string {
 func (*NodeDrops) ProtoMessage() {}
 
 func (x *NodeDrops) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[11]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -916,7 +1067,7 @@ func (x *NodeDrops) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeDrops.ProtoReflect.Descriptor instead.
 func (*NodeDrops) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *NodeDrops) GetNodeId() uint64 {
@@ -950,7 +1101,7 @@ type ChangeRegions struct {
 
 func (x *ChangeRegions) Reset() {
 	*x = ChangeRegions{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[12]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -962,7 +1113,7 @@ func (x *ChangeRegions) String() string {
 func (*ChangeRegions) ProtoMessage() {}
 
 func (x *ChangeRegions) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[12]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -975,7 +1126,7 @@ func (x *ChangeRegions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRegions.ProtoReflect.Descriptor instead.
 func (*ChangeRegions) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ChangeRegions) GetChanges() []*RegionChange {
@@ -1007,7 +1158,7 @@ type RegionChange struct {
 
 func (x *RegionChange) Reset() {
 	*x = RegionChange{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[13]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1019,7 +1170,7 @@ func (x *RegionChange) String() string {
 func (*RegionChange) ProtoMessage() {}
 
 func (x *RegionChange) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[13]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1032,7 +1183,7 @@ func (x *RegionChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionChange.ProtoReflect.Descriptor instead.
 func (*RegionChange) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RegionChange) GetRegionId() uint64 {
@@ -1168,7 +1319,7 @@ type AnnounceAddresses struct {
 
 func (x *AnnounceAddresses) Reset() {
 	*x = AnnounceAddresses{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[14]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1180,7 +1331,7 @@ func (x *AnnounceAddresses) String() string {
 func (*AnnounceAddresses) ProtoMessage() {}
 
 func (x *AnnounceAddresses) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[14]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1193,7 +1344,7 @@ func (x *AnnounceAddresses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnounceAddresses.ProtoReflect.Descriptor instead.
 func (*AnnounceAddresses) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{16}
 }
 
 // ElectReplica makes a replica the region leader with a new leader_epoch, and ends a demotion. The
@@ -1212,7 +1363,7 @@ type ElectReplica struct {
 
 func (x *ElectReplica) Reset() {
 	*x = ElectReplica{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[15]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1224,7 +1375,7 @@ func (x *ElectReplica) String() string {
 func (*ElectReplica) ProtoMessage() {}
 
 func (x *ElectReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[15]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1237,7 +1388,7 @@ func (x *ElectReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectReplica.ProtoReflect.Descriptor instead.
 func (*ElectReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ElectReplica) GetReplicaId() uint64 {
@@ -1270,7 +1421,7 @@ type BeginDemotion struct {
 
 func (x *BeginDemotion) Reset() {
 	*x = BeginDemotion{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[16]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1282,7 +1433,7 @@ func (x *BeginDemotion) String() string {
 func (*BeginDemotion) ProtoMessage() {}
 
 func (x *BeginDemotion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[16]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1295,7 +1446,7 @@ func (x *BeginDemotion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginDemotion.ProtoReflect.Descriptor instead.
 func (*BeginDemotion) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{18}
 }
 
 // SetInSync replaces the in-sync set. The region leader must stay in it. A learner that enters it
@@ -1311,7 +1462,7 @@ type SetInSync struct {
 
 func (x *SetInSync) Reset() {
 	*x = SetInSync{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[17]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1323,7 +1474,7 @@ func (x *SetInSync) String() string {
 func (*SetInSync) ProtoMessage() {}
 
 func (x *SetInSync) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[17]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1336,7 +1487,7 @@ func (x *SetInSync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetInSync.ProtoReflect.Descriptor instead.
 func (*SetInSync) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SetInSync) GetReplicaIds() []uint64 {
@@ -1365,7 +1516,7 @@ type AddReplica struct {
 
 func (x *AddReplica) Reset() {
 	*x = AddReplica{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[18]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1377,7 +1528,7 @@ func (x *AddReplica) String() string {
 func (*AddReplica) ProtoMessage() {}
 
 func (x *AddReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[18]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1390,7 +1541,7 @@ func (x *AddReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReplica.ProtoReflect.Descriptor instead.
 func (*AddReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AddReplica) GetNodeId() uint64 {
@@ -1418,7 +1569,7 @@ type RemoveReplica struct {
 
 func (x *RemoveReplica) Reset() {
 	*x = RemoveReplica{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[19]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1430,7 +1581,7 @@ func (x *RemoveReplica) String() string {
 func (*RemoveReplica) ProtoMessage() {}
 
 func (x *RemoveReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[19]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1443,7 +1594,7 @@ func (x *RemoveReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveReplica.ProtoReflect.Descriptor instead.
 func (*RemoveReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RemoveReplica) GetReplicaId() uint64 {
@@ -1468,7 +1619,7 @@ type RegionChangeResult struct {
 
 func (x *RegionChangeResult) Reset() {
 	*x = RegionChangeResult{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[20]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1480,7 +1631,7 @@ func (x *RegionChangeResult) String() string {
 func (*RegionChangeResult) ProtoMessage() {}
 
 func (x *RegionChangeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[20]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1493,7 +1644,7 @@ func (x *RegionChangeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionChangeResult.ProtoReflect.Descriptor instead.
 func (*RegionChangeResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{20}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RegionChangeResult) GetRefusal() *Refusal {
@@ -1527,7 +1678,7 @@ type ChangeRegionsResult struct {
 
 func (x *ChangeRegionsResult) Reset() {
 	*x = ChangeRegionsResult{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[21]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1539,7 +1690,7 @@ func (x *ChangeRegionsResult) String() string {
 func (*ChangeRegionsResult) ProtoMessage() {}
 
 func (x *ChangeRegionsResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[21]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1552,7 +1703,7 @@ func (x *ChangeRegionsResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRegionsResult.ProtoReflect.Descriptor instead.
 func (*ChangeRegionsResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{21}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ChangeRegionsResult) GetResults() []*RegionChangeResult {
@@ -1573,7 +1724,7 @@ type DroppedReplica struct {
 
 func (x *DroppedReplica) Reset() {
 	*x = DroppedReplica{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[22]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1585,7 +1736,7 @@ func (x *DroppedReplica) String() string {
 func (*DroppedReplica) ProtoMessage() {}
 
 func (x *DroppedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[22]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1598,7 +1749,7 @@ func (x *DroppedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DroppedReplica.ProtoReflect.Descriptor instead.
 func (*DroppedReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{22}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DroppedReplica) GetRegionId() uint64 {
@@ -1626,7 +1777,7 @@ type TableResult struct {
 
 func (x *TableResult) Reset() {
 	*x = TableResult{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[23]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1638,7 +1789,7 @@ func (x *TableResult) String() string {
 func (*TableResult) ProtoMessage() {}
 
 func (x *TableResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[23]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1651,7 +1802,7 @@ func (x *TableResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableResult.ProtoReflect.Descriptor instead.
 func (*TableResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{23}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TableResult) GetTable() *TableRecord {
@@ -1735,9 +1886,24 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"AbortTable\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x12%\n" +
 	"\x0ecreation_token\x18\x02 \x01(\x04R\rcreationToken\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"6\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"p\n" +
 	"\tDropTable\x12)\n" +
-	"\x04name\x18\x01 \x01(\v2\x15.metasrv.v1.TableNameR\x04name\"\xc0\x01\n" +
+	"\x04name\x18\x01 \x01(\v2\x15.metasrv.v1.TableNameR\x04name\x12\x16\n" +
+	"\x06retain\x18\x02 \x01(\bR\x06retain\x12 \n" +
+	"\fwall_time_ms\x18\x03 \x01(\x03R\n" +
+	"wallTimeMs\"\x9b\x01\n" +
+	"\vUndropTable\x12)\n" +
+	"\x04name\x18\x01 \x01(\v2\x15.metasrv.v1.TableNameR\x04name\x12\x19\n" +
+	"\btable_id\x18\x02 \x01(\x04R\atableId\x12$\n" +
+	"\x0enew_table_name\x18\x03 \x01(\tR\fnewTableName\x12 \n" +
+	"\fwall_time_ms\x18\x04 \x01(\x03R\n" +
+	"wallTimeMs\"q\n" +
+	"\n" +
+	"PurgeTable\x12)\n" +
+	"\x04name\x18\x01 \x01(\v2\x15.metasrv.v1.TableNameR\x04name\x12\x19\n" +
+	"\btable_id\x18\x02 \x01(\x04R\atableId\x12\x1d\n" +
+	"\n" +
+	"if_expired\x18\x03 \x01(\bR\tifExpired\"\xc0\x01\n" +
 	"\x0eConfirmDropped\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12>\n" +
@@ -1806,7 +1972,7 @@ func file_metasrv_storage_v1_router_proto_rawDescGZIP() []byte {
 	return file_metasrv_storage_v1_router_proto_rawDescData
 }
 
-var file_metasrv_storage_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_metasrv_storage_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_metasrv_storage_v1_router_proto_goTypes = []any{
 	(*RouteRecord)(nil),         // 0: metasrv.storage.v1.RouteRecord
 	(*RegionRecord)(nil),        // 1: metasrv.storage.v1.RegionRecord
@@ -1818,64 +1984,68 @@ var file_metasrv_storage_v1_router_proto_goTypes = []any{
 	(*CommittedReplica)(nil),    // 7: metasrv.storage.v1.CommittedReplica
 	(*AbortTable)(nil),          // 8: metasrv.storage.v1.AbortTable
 	(*DropTable)(nil),           // 9: metasrv.storage.v1.DropTable
-	(*ConfirmDropped)(nil),      // 10: metasrv.storage.v1.ConfirmDropped
-	(*NodeDrops)(nil),           // 11: metasrv.storage.v1.NodeDrops
-	(*ChangeRegions)(nil),       // 12: metasrv.storage.v1.ChangeRegions
-	(*RegionChange)(nil),        // 13: metasrv.storage.v1.RegionChange
-	(*AnnounceAddresses)(nil),   // 14: metasrv.storage.v1.AnnounceAddresses
-	(*ElectReplica)(nil),        // 15: metasrv.storage.v1.ElectReplica
-	(*BeginDemotion)(nil),       // 16: metasrv.storage.v1.BeginDemotion
-	(*SetInSync)(nil),           // 17: metasrv.storage.v1.SetInSync
-	(*AddReplica)(nil),          // 18: metasrv.storage.v1.AddReplica
-	(*RemoveReplica)(nil),       // 19: metasrv.storage.v1.RemoveReplica
-	(*RegionChangeResult)(nil),  // 20: metasrv.storage.v1.RegionChangeResult
-	(*ChangeRegionsResult)(nil), // 21: metasrv.storage.v1.ChangeRegionsResult
-	(*DroppedReplica)(nil),      // 22: metasrv.storage.v1.DroppedReplica
-	(*TableResult)(nil),         // 23: metasrv.storage.v1.TableResult
-	(v1.StorageKind)(0),         // 24: metasrv.v1.StorageKind
-	(v1.Ability)(0),             // 25: metasrv.v1.Ability
-	(*v1.Partition)(nil),        // 26: metasrv.v1.Partition
-	(*v1.TableName)(nil),        // 27: metasrv.v1.TableName
-	(*v1.TableSchema)(nil),      // 28: metasrv.v1.TableSchema
-	(*v1.PartitionRule)(nil),    // 29: metasrv.v1.PartitionRule
-	(*Refusal)(nil),             // 30: metasrv.storage.v1.Refusal
-	(*TableRecord)(nil),         // 31: metasrv.storage.v1.TableRecord
+	(*UndropTable)(nil),         // 10: metasrv.storage.v1.UndropTable
+	(*PurgeTable)(nil),          // 11: metasrv.storage.v1.PurgeTable
+	(*ConfirmDropped)(nil),      // 12: metasrv.storage.v1.ConfirmDropped
+	(*NodeDrops)(nil),           // 13: metasrv.storage.v1.NodeDrops
+	(*ChangeRegions)(nil),       // 14: metasrv.storage.v1.ChangeRegions
+	(*RegionChange)(nil),        // 15: metasrv.storage.v1.RegionChange
+	(*AnnounceAddresses)(nil),   // 16: metasrv.storage.v1.AnnounceAddresses
+	(*ElectReplica)(nil),        // 17: metasrv.storage.v1.ElectReplica
+	(*BeginDemotion)(nil),       // 18: metasrv.storage.v1.BeginDemotion
+	(*SetInSync)(nil),           // 19: metasrv.storage.v1.SetInSync
+	(*AddReplica)(nil),          // 20: metasrv.storage.v1.AddReplica
+	(*RemoveReplica)(nil),       // 21: metasrv.storage.v1.RemoveReplica
+	(*RegionChangeResult)(nil),  // 22: metasrv.storage.v1.RegionChangeResult
+	(*ChangeRegionsResult)(nil), // 23: metasrv.storage.v1.ChangeRegionsResult
+	(*DroppedReplica)(nil),      // 24: metasrv.storage.v1.DroppedReplica
+	(*TableResult)(nil),         // 25: metasrv.storage.v1.TableResult
+	(v1.StorageKind)(0),         // 26: metasrv.v1.StorageKind
+	(v1.Ability)(0),             // 27: metasrv.v1.Ability
+	(*v1.Partition)(nil),        // 28: metasrv.v1.Partition
+	(*v1.TableName)(nil),        // 29: metasrv.v1.TableName
+	(*v1.TableSchema)(nil),      // 30: metasrv.v1.TableSchema
+	(*v1.PartitionRule)(nil),    // 31: metasrv.v1.PartitionRule
+	(*Refusal)(nil),             // 32: metasrv.storage.v1.Refusal
+	(*TableRecord)(nil),         // 33: metasrv.storage.v1.TableRecord
 }
 var file_metasrv_storage_v1_router_proto_depIdxs = []int32{
 	1,  // 0: metasrv.storage.v1.RouteRecord.regions:type_name -> metasrv.storage.v1.RegionRecord
-	24, // 1: metasrv.storage.v1.RouteRecord.storage:type_name -> metasrv.v1.StorageKind
-	25, // 2: metasrv.storage.v1.RouteRecord.required_abilities:type_name -> metasrv.v1.Ability
-	26, // 3: metasrv.storage.v1.RegionRecord.partition:type_name -> metasrv.v1.Partition
+	26, // 1: metasrv.storage.v1.RouteRecord.storage:type_name -> metasrv.v1.StorageKind
+	27, // 2: metasrv.storage.v1.RouteRecord.required_abilities:type_name -> metasrv.v1.Ability
+	28, // 3: metasrv.storage.v1.RegionRecord.partition:type_name -> metasrv.v1.Partition
 	2,  // 4: metasrv.storage.v1.RegionRecord.replicas:type_name -> metasrv.storage.v1.ReplicaRecord
-	27, // 5: metasrv.storage.v1.CreateTable.name:type_name -> metasrv.v1.TableName
-	28, // 6: metasrv.storage.v1.CreateTable.schema:type_name -> metasrv.v1.TableSchema
-	29, // 7: metasrv.storage.v1.CreateTable.partition_rule:type_name -> metasrv.v1.PartitionRule
+	29, // 5: metasrv.storage.v1.CreateTable.name:type_name -> metasrv.v1.TableName
+	30, // 6: metasrv.storage.v1.CreateTable.schema:type_name -> metasrv.v1.TableSchema
+	31, // 7: metasrv.storage.v1.CreateTable.partition_rule:type_name -> metasrv.v1.PartitionRule
 	4,  // 8: metasrv.storage.v1.CreateTable.regions:type_name -> metasrv.storage.v1.PlannedRegion
-	26, // 9: metasrv.storage.v1.PlannedRegion.partition:type_name -> metasrv.v1.Partition
+	28, // 9: metasrv.storage.v1.PlannedRegion.partition:type_name -> metasrv.v1.Partition
 	5,  // 10: metasrv.storage.v1.PlannedRegion.replicas:type_name -> metasrv.storage.v1.PlannedReplica
-	28, // 11: metasrv.storage.v1.CommitTable.schema:type_name -> metasrv.v1.TableSchema
+	30, // 11: metasrv.storage.v1.CommitTable.schema:type_name -> metasrv.v1.TableSchema
 	7,  // 12: metasrv.storage.v1.CommitTable.replicas:type_name -> metasrv.storage.v1.CommittedReplica
-	27, // 13: metasrv.storage.v1.DropTable.name:type_name -> metasrv.v1.TableName
-	22, // 14: metasrv.storage.v1.ConfirmDropped.replicas:type_name -> metasrv.storage.v1.DroppedReplica
-	11, // 15: metasrv.storage.v1.ConfirmDropped.nodes:type_name -> metasrv.storage.v1.NodeDrops
-	22, // 16: metasrv.storage.v1.NodeDrops.replicas:type_name -> metasrv.storage.v1.DroppedReplica
-	13, // 17: metasrv.storage.v1.ChangeRegions.changes:type_name -> metasrv.storage.v1.RegionChange
-	15, // 18: metasrv.storage.v1.RegionChange.elect:type_name -> metasrv.storage.v1.ElectReplica
-	16, // 19: metasrv.storage.v1.RegionChange.begin_demotion:type_name -> metasrv.storage.v1.BeginDemotion
-	17, // 20: metasrv.storage.v1.RegionChange.set_in_sync:type_name -> metasrv.storage.v1.SetInSync
-	18, // 21: metasrv.storage.v1.RegionChange.add_replica:type_name -> metasrv.storage.v1.AddReplica
-	19, // 22: metasrv.storage.v1.RegionChange.remove_replica:type_name -> metasrv.storage.v1.RemoveReplica
-	14, // 23: metasrv.storage.v1.RegionChange.announce_addresses:type_name -> metasrv.storage.v1.AnnounceAddresses
-	30, // 24: metasrv.storage.v1.RegionChangeResult.refusal:type_name -> metasrv.storage.v1.Refusal
-	1,  // 25: metasrv.storage.v1.RegionChangeResult.region:type_name -> metasrv.storage.v1.RegionRecord
-	20, // 26: metasrv.storage.v1.ChangeRegionsResult.results:type_name -> metasrv.storage.v1.RegionChangeResult
-	31, // 27: metasrv.storage.v1.TableResult.table:type_name -> metasrv.storage.v1.TableRecord
-	0,  // 28: metasrv.storage.v1.TableResult.route:type_name -> metasrv.storage.v1.RouteRecord
-	29, // [29:29] is the sub-list for method output_type
-	29, // [29:29] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	29, // 13: metasrv.storage.v1.DropTable.name:type_name -> metasrv.v1.TableName
+	29, // 14: metasrv.storage.v1.UndropTable.name:type_name -> metasrv.v1.TableName
+	29, // 15: metasrv.storage.v1.PurgeTable.name:type_name -> metasrv.v1.TableName
+	24, // 16: metasrv.storage.v1.ConfirmDropped.replicas:type_name -> metasrv.storage.v1.DroppedReplica
+	13, // 17: metasrv.storage.v1.ConfirmDropped.nodes:type_name -> metasrv.storage.v1.NodeDrops
+	24, // 18: metasrv.storage.v1.NodeDrops.replicas:type_name -> metasrv.storage.v1.DroppedReplica
+	15, // 19: metasrv.storage.v1.ChangeRegions.changes:type_name -> metasrv.storage.v1.RegionChange
+	17, // 20: metasrv.storage.v1.RegionChange.elect:type_name -> metasrv.storage.v1.ElectReplica
+	18, // 21: metasrv.storage.v1.RegionChange.begin_demotion:type_name -> metasrv.storage.v1.BeginDemotion
+	19, // 22: metasrv.storage.v1.RegionChange.set_in_sync:type_name -> metasrv.storage.v1.SetInSync
+	20, // 23: metasrv.storage.v1.RegionChange.add_replica:type_name -> metasrv.storage.v1.AddReplica
+	21, // 24: metasrv.storage.v1.RegionChange.remove_replica:type_name -> metasrv.storage.v1.RemoveReplica
+	16, // 25: metasrv.storage.v1.RegionChange.announce_addresses:type_name -> metasrv.storage.v1.AnnounceAddresses
+	32, // 26: metasrv.storage.v1.RegionChangeResult.refusal:type_name -> metasrv.storage.v1.Refusal
+	1,  // 27: metasrv.storage.v1.RegionChangeResult.region:type_name -> metasrv.storage.v1.RegionRecord
+	22, // 28: metasrv.storage.v1.ChangeRegionsResult.results:type_name -> metasrv.storage.v1.RegionChangeResult
+	33, // 29: metasrv.storage.v1.TableResult.table:type_name -> metasrv.storage.v1.TableRecord
+	0,  // 30: metasrv.storage.v1.TableResult.route:type_name -> metasrv.storage.v1.RouteRecord
+	31, // [31:31] is the sub-list for method output_type
+	31, // [31:31] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_storage_v1_router_proto_init() }
@@ -1885,7 +2055,7 @@ func file_metasrv_storage_v1_router_proto_init() {
 	}
 	file_metasrv_storage_v1_catalog_proto_init()
 	file_metasrv_storage_v1_entry_proto_init()
-	file_metasrv_storage_v1_router_proto_msgTypes[13].OneofWrappers = []any{
+	file_metasrv_storage_v1_router_proto_msgTypes[15].OneofWrappers = []any{
 		(*RegionChange_Elect)(nil),
 		(*RegionChange_BeginDemotion)(nil),
 		(*RegionChange_SetInSync)(nil),
@@ -1899,7 +2069,7 @@ func file_metasrv_storage_v1_router_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_storage_v1_router_proto_rawDesc), len(file_metasrv_storage_v1_router_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

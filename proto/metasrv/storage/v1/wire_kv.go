@@ -11,14 +11,15 @@ func (m *Put) WireSize() (int, bool) {
 	if m == nil || len(m.ProtoReflect().GetUnknown()) > 0 {
 		return 0, false
 	}
-	return wire.SizeBytes(m.Key) + wire.SizeBytes(m.Value) + wire.SizeBool(m.PrevKv), true
+	return wire.SizeBytes(m.Key) + wire.SizeBytes(m.Value) + wire.SizeBool(m.PrevKv) + wire.SizeVarint(m.Holder), true
 }
 
 // AppendWire implements state.CodedByHand.
 func (m *Put) AppendWire(b []byte) []byte {
 	b = wire.AppendBytes(b, 1, m.Key)
 	b = wire.AppendBytes(b, 2, m.Value)
-	return wire.AppendBool(b, 3, m.PrevKv)
+	b = wire.AppendBool(b, 3, m.PrevKv)
+	return wire.AppendVarint(b, 4, m.Holder)
 }
 
 // DecodeWire implements state.CodedByHand.
@@ -27,6 +28,7 @@ func (m *Put) DecodeWire(b []byte) bool {
 	m.Key = r.Bytes(1)
 	m.Value = r.Bytes(2)
 	m.PrevKv = r.Bool(3)
+	m.Holder = r.Varint(4)
 	return r.Done()
 }
 
