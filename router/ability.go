@@ -13,6 +13,24 @@ func RequiredAbilities(route *storagepb.RouteRecord) metasrvpb.AbilitySet {
 	return metasrvpb.AbilitiesOf(route.GetRequiredAbilities()...)
 }
 
+// requiredAbilitiesField is the number of RouteRecord.required_abilities.
+const requiredAbilitiesField = 7
+
+// RequiredAbilities is like the function RequiredAbilities, but doesn't decode the route.
+func (r StoredRoute) RequiredAbilities() (s metasrvpb.AbilitySet) {
+	_, packed := state.Field(r.Value, requiredAbilitiesField)
+	for _, number := range packed { // numbers below 64 take one byte
+		s |= metasrvpb.AbilitiesOf(metasrvpb.Ability(number))
+	}
+	return s
+}
+
+// AddAbilities adds to the requirements in route without checking any node. It is for a restore,
+// which learns that a table has already used the abilities.
+func AddAbilities(route *storagepb.RouteRecord, abilities metasrvpb.AbilitySet) {
+	route.RequiredAbilities = (RequiredAbilities(route) | abilities).List()
+}
+
 // RequireAbility adds ability to the requirements in route, which the caller must then store. It
 // returns ErrNodeLacksAbility if a replica is on a node without the ability, or ErrClusterVersion.
 // Replicas on removed nodes don't count. After an error, route is unchanged.
@@ -36,7 +54,7 @@ func RequireAbility(v state.View, route *storagepb.RouteRecord, ability metasrvp
 				id, node.Peer.GetAddr(), route.TableId, wanted.Phrase(), id)
 		}
 	}
-	route.RequiredAbilities = (RequiredAbilities(route) | wanted).List()
+	AddAbilities(route, wanted)
 	return nil
 }
 
@@ -47,6 +65,18 @@ func CheckAbilities(node *storagepb.NodeRecord, route *storagepb.RouteRecord) er
 			node.GetPeer().GetId(), node.GetPeer().GetAddr(), missing.Phrase(), route.TableId)
 	}
 	return nil
+}
+
+// CheckNodeAbilities is like CheckAbilities, but reads the node's record if route requires any.
+func CheckNodeAbilities(v state.View, id metasrv.NodeID, route *storagepb.RouteRecord) error {
+	if RequiredAbilities(route) == 0 {
+		return nil
+	}
+	node, err := heartbeat.Node(v, id)
+	if err != nil {
+		return err
+	}
+	return CheckAbilities(node, route)
 }
 
 // CheckFrontends returns ErrNodeLacksAbility if a registered frontend lacks ability, or

@@ -23,6 +23,9 @@ func (r regionChange) addReplica(cmd *storagepb.AddReplica) error {
 	case len(r.region.Replicas) >= MaxReplicas:
 		return metasrv.InvalidArgument("add_replica", "region %s has %d replicas, which is the maximum", r.id(), len(r.region.Replicas))
 	}
+	if err := CheckNodeAbilities(r.tx, metasrv.NodeID(cmd.NodeId), r.route); err != nil {
+		return err
+	}
 	if err := r.checkLeaderUsesLeases(); err != nil {
 		return err // a leader without leases can't fill the learner
 	}

@@ -32,7 +32,6 @@ func (a *applier) createTable(tx state.Tx, cmd *storagepb.CreateTable) (proto.Me
 	route := a.scratchRoute()
 	fillInitialRoute(tx, route, metasrv.TableID(table.Id), cmd.Regions)
 	route.Replicas, route.UncleanFailover = cmd.Replicas, cmd.UncleanFailover
-	route.RequiredAbilities = nil
 	if storageReplaced {
 		for _, replica := range allReplicas(route) {
 			current, _ := registered(metasrv.NodeID(replica.NodeId))

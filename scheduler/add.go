@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
@@ -30,6 +31,8 @@ type AddReplicaRequest struct {
 	ReservedRCUs, ReservedWCUs uint64
 	// Rules are the placement rules of the table.
 	Rules []placement.Rule
+	// Abilities are the abilities that the chosen node must have, even if LastCopy is set.
+	Abilities metasrvpb.AbilitySet
 	// Bytes is the size of the replica, or 0 if it is unknown.
 	Bytes uint64
 	// LastCopy reports that the region has only one replica left. If it is set, Add may violate the
@@ -50,6 +53,7 @@ var ErrBusy = errors.New("the best datanodes are busy")
 // metasrv.ErrNodesNotHeard if a new metasrv leader is still waiting for heartbeats.
 func (p Policy) Add(nodes []NodeLoad, a AddReplicaRequest) (Assignment, error) {
 	s := newCandidateSearch(nodes, a.Rules)
+	s.region.Abilities = a.Abilities
 	chosen, err := s.bestCandidates(a)
 	if err != nil {
 		return Assignment{}, err

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
@@ -24,7 +25,7 @@ func (n *NodeLoad) ToPlacementNode() placement.Node {
 		used.WCUs = n.expectedWrites()
 	}
 	return placement.Node{
-		Labels: labels, Draining: n.Draining,
+		Labels: labels, Draining: n.Draining, Abilities: metasrvpb.AbilitiesOf(n.Info.GetAbilities()...),
 		Available: n.State == metasrvpb.NodeState_NODE_STATE_LIVE && n.Role != metasrvpb.NodeRole_NODE_ROLE_FRONTEND && !n.Grouped && !n.Draining,
 		Disk:      float64(n.DiskBytes), DiskUsed: float64(n.DiskUsed),
 		Capacity: placement.Throughput{RCUs: float64(n.RCUsPerSecond), WCUs: float64(n.WCUsPerSecond)}, Reserved: reserved, Used: used,
@@ -95,6 +96,8 @@ func (s *candidateSearch) candidates(hard placement.Constraints, allowLegacy boo
 			c.draining++
 		case barred.HasAny(placement.DiskSpace):
 			c.full++
+		case barred.HasAny(placement.Abilities):
+			c.lacking, c.missing = append(c.lacking, n.ID), c.missing|s.region.Abilities.MissingIn(n.Info)
 		case barred != 0:
 			c.forbidden++
 		default:
@@ -111,6 +114,9 @@ type nodeCounts struct {
 	registered, live, suspect, down, unknown, legacy, full, draining, unable, forbidden int
 	// rules are the table's placement rules, which the message cites.
 	rules []placement.Rule
+	// lacking lists the live nodes that lack some of the abilities in missing.
+	lacking []metasrv.NodeID
+	missing metasrvpb.AbilitySet
 }
 
 // addAndCheckLive adds n to the counter for its liveness state, and reports whether n is live.
@@ -148,6 +154,7 @@ func (c *nodeCounts) String() string {
 		{c.unable, "of the live avoided, because they failed to execute instructions"},
 		{c.draining, "of the live drained, or being drained"},
 		{c.legacy, "of the live speak only the GreptimeDB protocol"},
+		{len(c.lacking), c.describeLacking()},
 		{c.forbidden, "of the live forbidden by " + FormatLabelRules(c.rules)},
 	} {
 		if part.count > 0 {
@@ -155,6 +162,13 @@ func (c *nodeCounts) String() string {
 		}
 	}
 	return fmt.Sprintf("%d registered: %s", c.registered, strings.Join(parts, ", "))
+}
+
+// describeLacking names the missing abilities, and the first nodes that lack them.
+func (c *nodeCounts) describeLacking() string {
+	const maxNamed = 5
+	named := slices.Sorted(slices.Values(c.lacking))[:min(len(c.lacking), maxNamed)]
+	return fmt.Sprintf("of the live without %s (upgrade %s)", c.missing.Phrase(), formatNodes(named))
 }
 
 // FormatLabelRules formats the rules that restrict replicas by node label, for use in error

@@ -54,6 +54,12 @@ func (e *Elector) Choose(previousLeader metasrv.NodeID, candidates []metasrv.Nod
 //   - failure domain: the node should share neither host, rack nor zone with previousLeader
 //   - cost: the node should lead few regions for its capacity, and have a low load
 func (e *Elector) ChooseWithRules(rules []placement.Rule, previousLeader metasrv.NodeID, candidates []metasrv.NodeID) int {
+	return e.ChooseWithAbilities(0, rules, previousLeader, candidates)
+}
+
+// ChooseWithAbilities is like ChooseWithRules, but first prefers nodes with the required abilities.
+// A replica is on a node without them only if that node was downgraded.
+func (e *Elector) ChooseWithAbilities(required metasrvpb.AbilitySet, rules []placement.Rule, previousLeader metasrv.NodeID, candidates []metasrv.NodeID) int {
 	best, from := -1, e.nodes[previousLeader]
 	var found leaderRank
 	for i, id := range candidates {
@@ -61,7 +67,11 @@ func (e *Elector) ChooseWithRules(rules []placement.Rule, previousLeader metasrv
 		if n == nil || !canLead(n.load.State) {
 			continue
 		}
-		if r := e.rank(n, from, rules); best < 0 || r.compare(found) < 0 {
+		r := e.rank(n, from, rules)
+		if required.MissingIn(n.load.Info) != 0 {
+			r.penalty += missingAbilityPenalty
+		}
+		if best < 0 || r.compare(found) < 0 {
 			best, found = i, r
 		}
 	}
@@ -70,6 +80,9 @@ func (e *Elector) ChooseWithRules(rules []placement.Rule, previousLeader metasrv
 	}
 	return best
 }
+
+// missingAbilityPenalty is greater than every healthPenalty.
+const missingAbilityPenalty = 100
 
 // canLead reports whether a node in state s is eligible as a region leader. Suspect nodes qualify,
 // because they usually recover soon.

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
@@ -27,6 +28,8 @@ type Request struct {
 	// replica reserves. Place chooses only nodes with that much free capacity, falling back to
 	// nodes of unknown capacity.
 	ReservedRCUs, ReservedWCUs uint64
+	// Abilities are the abilities that each chosen node must have.
+	Abilities metasrvpb.AbilitySet
 	// rules holds the table's placement rules. It is a pointer to keep Request comparable with ==.
 	rules *[]placement.Rule
 }
@@ -75,6 +78,7 @@ func (p Policy) Place(nodes []NodeLoad, req Request) ([][]Assignment, error) {
 		return nil, metasrv.InvalidArgument("replicas", "%d is negative", req.Replicas)
 	}
 	s := newCandidateSearch(nodes, req.Rules())
+	s.region.Abilities = req.Abilities
 	chosen, replicas, err := eligibleNodes(s, req)
 	if err != nil {
 		return nil, err

@@ -105,7 +105,7 @@ func (b *balancer) inferCapacityFromSpeed(nodes []balance.Node) {
 func (b *balancer) toBalanceNode(m *roundState, s heartbeat.NodeStatus, d usage.Datanode, capacity float64) balance.Node {
 	info, p := s.Record.GetInfo(), b.availability[s.ID]
 	n := balance.Node{
-		ID: uint64(s.ID), Live: !d.Absent && s.Heard, Capacity: capacity, Labels: info.GetLabels(),
+		ID: uint64(s.ID), Live: !d.Absent && s.Heard, Capacity: capacity, Labels: info.GetLabels(), Abilities: metasrvpb.AbilitiesOf(info.GetAbilities()...),
 		DiskMB: float64(info.GetCapacity().GetDiskBytes()) / 1e6, DiskUsedMB: float64(s.Stat.GetDiskUsedBytes()) / 1e6,
 		Throughput: placement.Throughput{RCUs: d.MaxReads, WCUs: d.MaxWrites},
 		Returned:   unixSeconds(p.rejoinedAt), OnProbation: m.now.Sub(p.rejoinedAt) < b.window*3/10,
@@ -179,6 +179,7 @@ func (m *roundState) fingerprint() uint64 {
 		returned          int64
 		onProbation, full bool
 		throughput        placement.Throughput
+		abilities         metasrvpb.AbilitySet
 		label, value      string
 	}
 	sum := m.Version
@@ -186,7 +187,7 @@ func (m *roundState) fingerprint() uint64 {
 		if !n.Live {
 			continue
 		}
-		sum += maphash.Comparable(fingerprintSeed, node{id: n.ID, returned: n.Returned, onProbation: n.OnProbation, full: n.Full(), throughput: n.Throughput})
+		sum += maphash.Comparable(fingerprintSeed, node{id: n.ID, returned: n.Returned, onProbation: n.OnProbation, full: n.Full(), throughput: n.Throughput, abilities: n.Abilities})
 		for label, value := range n.Labels {
 			sum += maphash.Comparable(fingerprintSeed, node{id: n.ID, label: label, value: value})
 		}

@@ -3,6 +3,7 @@ package balance
 import (
 	"cmp"
 
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/load"
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
@@ -83,6 +84,8 @@ type Node struct {
 	// Labels are the node's labels, which placement rules match against. The labels zone, rack and
 	// host define failure domains.
 	Labels map[string]string
+	// Abilities are the optional features that the node supports.
+	Abilities metasrvpb.AbilitySet
 	// DiskMB is the size of the node's disk, and DiskUsedMB the used part. A DiskMB of 0 means that
 	// both are unknown.
 	DiskMB, DiskUsedMB float64
@@ -117,6 +120,8 @@ type Region struct {
 	// Rules lists the region's placement rules, as indexes into Cluster.Rules. The regions of a
 	// table may share the slice.
 	Rules []int
+	// Abilities are the abilities that the region's table requires of its nodes.
+	Abilities metasrvpb.AbilitySet
 }
 
 // Rule is a placement rule: it restricts replicas or region leaders to nodes with matching labels.

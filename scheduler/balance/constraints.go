@@ -11,7 +11,7 @@ import (
 func (c *Cluster) toPlacementCluster() *placement.Cluster {
 	nodes := make([]placement.Node, len(c.Nodes))
 	for i, n := range c.Nodes {
-		nodes[i] = placement.Node{Labels: n.Labels, Available: n.Live, Disk: n.DiskMB, DiskUsed: n.DiskUsedMB, Capacity: n.Throughput}
+		nodes[i] = placement.Node{Labels: n.Labels, Abilities: n.Abilities, Available: n.Live, Disk: n.DiskMB, DiskUsed: n.DiskUsedMB, Capacity: n.Throughput}
 	}
 	return placement.New(nodes, c.Rules)
 }
@@ -20,7 +20,7 @@ func (c *Cluster) toPlacementCluster() *placement.Cluster {
 func (r *Region) toPlacementRegion(replica int) placement.Region {
 	now := r.History.Current()
 	return placement.Region{
-		Rules: r.Rules, Replicas: r.Replicas, Size: r.MB, Reserved: r.Reserved,
+		Rules: r.Rules, Abilities: r.Abilities, Replicas: r.Replicas, Size: r.MB, Reserved: r.Reserved,
 		Load: placement.Throughput{RCUs: float64(now.Read) * r.ReadShare(replica), WCUs: float64(now.Write)},
 	}
 }
@@ -40,7 +40,7 @@ func (p *plan) checkMove(r *Region, from, to int) placement.ChangeEffect {
 
 // checkLeaderTransfer returns the constraints that a leader transfer would violate or fix.
 func (p *plan) checkLeaderTransfer(r *Region, to int) placement.ChangeEffect {
-	return p.constraints.Check(&placement.Region{Rules: r.Rules, Replicas: r.Replicas}, placement.TransferLeader(to))
+	return p.constraints.Check(&placement.Region{Rules: r.Rules, Abilities: r.Abilities, Replicas: r.Replicas}, placement.TransferLeader(to))
 }
 
 // isOpenOn reports whether the given node has opened its replica of r.

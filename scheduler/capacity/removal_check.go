@@ -7,6 +7,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/decision"
@@ -26,6 +27,7 @@ func (l *Loop) whyNotRemovable(ctx context.Context, settings decision.Settings, 
 	for i, s := range o.statuses {
 		info, reserved := s.Record.GetInfo(), throughputOf(placed[uint64(s.ID)].Reserved)
 		n := placement.Node{Labels: info.GetLabels(), Available: isLive(s) && !isLeaving(s.Record), Draining: isLeaving(s.Record)}
+		n.Abilities = metasrvpb.AbilitiesOf(info.GetAbilities()...)
 		t.nodeIndexByID[s.ID], bare = i, append(bare, n)
 		n.Disk, n.DiskUsed = float64(info.GetCapacity().GetDiskBytes()), float64(s.Stat.GetDiskUsedBytes())
 		n.Capacity, n.Reserved, n.Used = capacityOf(s), reserved, reserved.Max(placement.Throughput{RCUs: s.ReadLoad, WCUs: s.Rates.WCUs})
@@ -65,7 +67,7 @@ type removalSimulation struct {
 	labelsOnly, cluster *placement.Cluster
 	// sizes holds the size in bytes of each replica on the datanode to remove.
 	sizes map[metasrv.RegionID]float64
-	// checked contains the (rules, replica count) combinations already checked by unmetConstraint.
+	// checked contains the arguments that unmetConstraint has already checked.
 	checked map[string]bool
 	// nextTarget is the node index at which the round-robin search for a move target resumes.
 	nextTarget int
@@ -83,13 +85,14 @@ func (t *removalSimulation) simulateTable(route router.StoredRoute) (string, err
 		return "", err
 	}
 	rules := placement.Rules(t.settings.Rules).IndexesForTable(table.Name)
-	why := t.unmetConstraint(rules, wanted)
+	abilities := route.RequiredAbilities()
+	why := t.unmetConstraint(rules, abilities, wanted)
 	if why == "" && len(moving) > 0 && t.settings.Excludes(table.Name) {
 		why = "the table is excluded from moves"
 	}
 	reserved := throughputOf(catalog.ThroughputIn(catalog.TableValue(t.view, route.Table)).PerRegion(regions))
 	for i := 0; i < len(moving) && why == ""; i++ {
-		moving[i].Rules, moving[i].Reserved = rules, reserved
+		moving[i].Rules, moving[i].Abilities, moving[i].Reserved = rules, abilities, reserved
 		why = t.moveReplica(&moving[i])
 	}
 	if why == "" {
@@ -130,13 +133,13 @@ func (t *removalSimulation) readRoute(route router.StoredRoute) (wanted int, mov
 // unmetConstraint describes a placement constraint that the removal would make unsatisfiable, given
 // the rules and the replica count. It returns "" if there is none. It ignores the current
 // placement, which may still change.
-func (t *removalSimulation) unmetConstraint(rules []int, wanted int) string {
-	key := fmt.Sprint(rules, wanted)
+func (t *removalSimulation) unmetConstraint(rules []int, abilities metasrvpb.AbilitySet, wanted int) string {
+	key := fmt.Sprint(rules, abilities, wanted)
 	if t.checked[key] {
 		return ""
 	}
 	t.checked[key] = true
-	with, without := t.placeRegion(rules, wanted, -1), t.placeRegion(rules, wanted, t.leavingIndex)
+	with, without := t.placeRegion(rules, abilities, wanted, -1), t.placeRegion(rules, abilities, wanted, t.leavingIndex)
 	if len(without.Replicas) < len(with.Replicas) {
 		return fmt.Sprintf("it wants %d replicas, and only %d other datanodes may have one", wanted, len(without.Replicas))
 	}
@@ -150,8 +153,8 @@ func (t *removalSimulation) unmetConstraint(rules []int, wanted int) string {
 
 // placeRegion greedily places a hypothetical region, skipping the node at index except. The result
 // has fewer than wanted replicas if too few datanodes are eligible.
-func (t *removalSimulation) placeRegion(rules []int, wanted, except int) *placement.Region {
-	r := &placement.Region{Rules: rules}
+func (t *removalSimulation) placeRegion(rules []int, abilities metasrvpb.AbilitySet, wanted, except int) *placement.Region {
+	r := &placement.Region{Rules: rules, Abilities: abilities}
 	for range wanted {
 		best, minViolated := -1, placement.Constraints(0)
 		for i, n := range t.labelsOnly.Nodes {

@@ -61,6 +61,11 @@ func placeInGroups(
 			forbidden = fmt.Sprintf(". A node of group %q is forbidden by %s", g.Name, scheduler.FormatLabelRules(req.Rules()))
 			continue
 		}
+		if k := slices.IndexFunc(live, func(i int) bool { return req.Abilities.MissingIn(loads[i].Info) != 0 }); k >= 0 {
+			n := loads[live[k]]
+			forbidden = fmt.Sprintf(". Node %d of group %q lacks %s", n.ID, g.Name, req.Abilities.MissingIn(n.Info).Phrase())
+			continue
+		}
 		load := loads[live[writer]]
 		load.Grouped = false
 		writers = append(writers, load)

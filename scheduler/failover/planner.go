@@ -52,7 +52,7 @@ func (p *planner) chooseSuccessor(region *storagepb.RegionRecord, s router.Succe
 		among[i] = metasrv.NodeID(r.GetNodeId())
 	}
 	rules, _ := p.Rules(metasrv.RegionID(region.GetRegionId()).Table()) // unreadable rules must not leave a region without a leader
-	i := p.elector.ChooseWithRules(rules, observed.LeaderNode(region), among)
+	i := p.elector.ChooseWithAbilities(p.RequiredAbilities(region), rules, observed.LeaderNode(region), among)
 	if i < 0 {
 		return plannedElection{}, router.FailoverBlockReason(region, p.ElectionCondition(region)), false
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler"
 	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/scheduler/placement"
@@ -33,6 +34,7 @@ func (s *clusterSnapshot) newPlacementChecker(region *storagepb.RegionRecord) (c
 		return c, err
 	}
 	c.Cluster, c.region = scheduler.NewPlacementCluster(c.nodes, c.rules)
+	c.region.Abilities = s.RequiredAbilities(region)
 	for i := range c.Nodes {
 		c.Nodes[i].Used = c.Nodes[i].Reserved
 	}
@@ -81,6 +83,8 @@ func (s *clusterSnapshot) checkRequestedNode(region *storagepb.RegionRecord, rep
 	switch {
 	case err != nil:
 		return err
+	case effect.Violates.HasAny(placement.Abilities):
+		return s.checkAbilities(region, node)
 	case effect.Violates.HasAny(placement.DiskSpace):
 		return metasrv.ErrTooFewDatanodes.With("node %d can't take a replica of region %s: %s", node, metasrv.RegionID(region.RegionId), placement.DiskSpace)
 	case effect.Violates.HasAny(placement.LabelRules):
@@ -88,4 +92,13 @@ func (s *clusterSnapshot) checkRequestedNode(region *storagepb.RegionRecord, rep
 			node, metasrv.RegionID(region.RegionId), scheduler.FormatLabelRules(c.rules))
 	}
 	return nil
+}
+
+// checkAbilities returns ErrNodeLacksAbility if node lacks an ability that region requires.
+func (s *clusterSnapshot) checkAbilities(region *storagepb.RegionRecord, node uint64) error {
+	route, err := s.Route(metasrv.RegionID(region.RegionId).Table())
+	if err != nil {
+		return err
+	}
+	return router.CheckNodeAbilities(s.View, metasrv.NodeID(node), route)
 }

@@ -74,6 +74,7 @@ func (s *clusterSnapshot) chooseTarget(region *storagepb.RegionRecord, request s
 		return 0, err
 	}
 	request.ReservedRCUs, request.ReservedWCUs = each.RCUs, each.WCUs
+	request.Abilities = s.RequiredAbilities(region)
 	for _, other := range route.GetRegions() {
 		for _, r := range other.Replicas {
 			request.Table[metasrv.NodeID(r.NodeId)]++
@@ -121,7 +122,7 @@ func (s *clusterSnapshot) bestLeader(region *storagepb.RegionRecord, eligible []
 		among[i] = metasrv.NodeID(r.NodeId)
 	}
 	rules, _ := s.Rules(metasrv.RegionID(region.RegionId).Table()) // after an error, choose without rules
-	// ChooseWithRules returns -1 if all candidates have just become unresponsive. Falling back to
+	// The elector returns -1 if all candidates have just become unresponsive. Falling back to
 	// the first replica is safe, because the procedure's next step rechecks liveness.
-	return eligible[max(0, s.elector.ChooseWithRules(rules, observed.LeaderNode(region), among))]
+	return eligible[max(0, s.elector.ChooseWithAbilities(s.RequiredAbilities(region), rules, observed.LeaderNode(region), among))]
 }

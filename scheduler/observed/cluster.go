@@ -48,6 +48,9 @@ type Cluster struct {
 	procedureNodes map[metasrv.NodeID]procedure.Node
 	// schedulerSettings caches the result of SchedulerSettings.
 	schedulerSettings decision.Settings
+	// abilities caches the last result of RequiredAbilities, which was for abilitiesTable.
+	abilities      metasrvpb.AbilitySet
+	abilitiesTable metasrv.TableID
 }
 
 // cachedNode holds a node's address, registration and liveness.

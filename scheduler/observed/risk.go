@@ -44,7 +44,7 @@ func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risk
 			open = append(open, n)
 		}
 	}
-	if err := r.addBlockedDrops(x.View, down); err != nil || len(firstAllowedNodeByZone(open, nil)) < 2 {
+	if err := r.addBlockedDrops(x.View, down); err != nil || len(firstAllowedNodeByZone(open, 0, nil)) < 2 {
 		return r, err
 	}
 	settings, err := decision.SettingsOf(x.View)
@@ -67,7 +67,7 @@ func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risk
 		if err != nil {
 			return r, err
 		}
-		targets := firstAllowedNodeByZone(open, placement.Rules(settings.Rules).ForTable(table.Name))
+		targets := firstAllowedNodeByZone(open, router.RequiredAbilities(route), placement.Rules(settings.Rules).ForTable(table.Name))
 		for _, region := range regions {
 			r.addSingleZoneRegion(table.Name, region, commonZone(region, zones), targets)
 		}
@@ -75,13 +75,13 @@ func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risk
 	return r, nil
 }
 
-// firstAllowedNodeByZone maps each zone to its first node on which rules allow replicas.
-func firstAllowedNodeByZone(nodes []heartbeat.NodeStatus, rules []placement.Rule) map[string]metasrv.NodeID {
+// firstAllowedNodeByZone maps each zone to its first node that may get a replica.
+func firstAllowedNodeByZone(nodes []heartbeat.NodeStatus, required metasrvpb.AbilitySet, rules []placement.Rule) map[string]metasrv.NodeID {
 	first := map[string]metasrv.NodeID{}
 	for _, n := range nodes {
 		labels := n.Record.GetInfo().GetLabels()
 		_, found := first[labels["zone"]]
-		if !found && !slices.ContainsFunc(rules, func(r placement.Rule) bool { return !r.Leaders && !r.MatchesLabels(labels) }) {
+		if !found && required.MissingIn(n.Record.GetInfo()) == 0 && !slices.ContainsFunc(rules, func(r placement.Rule) bool { return !r.Leaders && !r.MatchesLabels(labels) }) {
 			first[labels["zone"]] = n.ID
 		}
 	}

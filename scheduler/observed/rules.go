@@ -3,6 +3,9 @@ package observed
 import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/decision"
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
@@ -26,4 +29,13 @@ func (c *Cluster) Rules(id metasrv.TableID) ([]placement.Rule, error) {
 		return nil, err
 	}
 	return placement.Rules(settings.Rules).ForTable(table.Name), nil
+}
+
+// RequiredAbilities returns the abilities that the table of region requires of its datanodes.
+func (c *Cluster) RequiredAbilities(region *storagepb.RegionRecord) metasrvpb.AbilitySet {
+	table := metasrv.RegionID(region.GetRegionId()).Table()
+	if table != c.abilitiesTable { // callers go through the regions of one table after the other
+		c.abilitiesTable, c.abilities = table, router.Stored(c.View, table).RequiredAbilities()
+	}
+	return c.abilities
 }

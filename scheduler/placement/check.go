@@ -75,6 +75,9 @@ func (c *Cluster) Check(r *Region, ch Change) (v ChangeEffect) {
 	if to.Draining {
 		v.Violates |= NotDraining
 	}
+	if !to.supports(r) {
+		v.Violates |= Abilities
+	}
 	for _, i := range r.Rules {
 		rule := &c.rules[i]
 		if rule.Leaders {
@@ -164,5 +167,5 @@ func (c *Cluster) spreadViolations(r *Region, rule int, replicas []int) int {
 	if distinct == len(replicas) {
 		return 0
 	}
-	return max(0, min(len(replicas), c.usableDomainsFor(r.Rules).spreadValues[rule])-distinct)
+	return max(0, min(len(replicas), c.usableDomainsFor(r).spreadValues[rule])-distinct)
 }

@@ -3,6 +3,8 @@ package placement
 import (
 	"encoding/binary"
 	"sync"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // Throughput is a rate of reads and writes, in capacity units per second.
@@ -28,6 +30,8 @@ type Node struct {
 	Available bool
 	// Draining reports whether the node is draining or drained.
 	Draining bool
+	// Abilities are the optional features that the node supports.
+	Abilities metasrvpb.AbilitySet
 	// Disk is the size of the node's disk, or 0 if it is unknown. DiskUsed has the same unit.
 	Disk, DiskUsed float64
 	// Capacity is the node's maximum throughput, or 0 if unknown. Reserved is the throughput that
@@ -35,6 +39,9 @@ type Node struct {
 	// even when idle.
 	Capacity, Reserved, Used Throughput
 }
+
+// supports reports whether n has the abilities that r requires.
+func (n *Node) supports(r *Region) bool { return r.Abilities&^n.Abilities == 0 }
 
 // IsOverbooked reports whether the node's reserved throughput exceeds its capacity.
 func (n *Node) IsOverbooked() bool { return n.isOverbookedFor(n.Reserved) }
@@ -57,6 +64,8 @@ func (n *Node) hasKnownCapacityFor(r Throughput) bool {
 type Region struct {
 	// Rules lists the indexes of the placement rules that apply to the region.
 	Rules []int
+	// Abilities are the abilities that the region's table requires of its nodes.
+	Abilities metasrvpb.AbilitySet
 	// Replicas lists the indexes of the nodes that host a replica, leader first.
 	Replicas []int
 	// Size is the size of a replica, in the unit of Node.Disk.
@@ -79,7 +88,7 @@ type Cluster struct {
 	domains []domainLevel
 
 	mu sync.Mutex
-	// domainCountCache caches the results of usableDomainsFor, keyed by the encoded rule indexes.
+	// domainCountCache caches the results of usableDomainsFor, keyed by abilities and rule indexes.
 	domainCountCache map[string]*usableDomains
 }
 
@@ -187,7 +196,7 @@ func (c *Cluster) DomainLevels(rules []int) (levels [][]int) {
 }
 
 // usableDomains counts the failure domains that a region could use, considering only available
-// nodes that its rules allow.
+// nodes that its rules and required abilities allow.
 type usableDomains struct {
 	// domains holds the number of usable zones, racks and hosts. Unlabelled nodes are not counted,
 	// so that a missing label doesn't attract replicas.
@@ -196,10 +205,10 @@ type usableDomains struct {
 	spreadValues []int
 }
 
-func (c *Cluster) usableDomainsFor(rules []int) *usableDomains {
+func (c *Cluster) usableDomainsFor(r *Region) *usableDomains {
 	var buf [32]byte
-	key := buf[:0]
-	for _, i := range rules {
+	key := binary.AppendUvarint(buf[:0], uint64(r.Abilities))
+	for _, i := range r.Rules {
 		key = binary.AppendVarint(key, int64(i))
 	}
 	c.mu.Lock()
@@ -209,11 +218,11 @@ func (c *Cluster) usableDomainsFor(rules []int) *usableDomains {
 	}
 	found := &usableDomains{spreadValues: make([]int, len(c.rules))}
 	for k, l := range c.domains {
-		found.domains[k] = c.countDomains(l, rules, domainLabels[k])
+		found.domains[k] = c.countDomains(l, r, domainLabels[k])
 	}
-	for _, i := range rules {
+	for _, i := range r.Rules {
 		if spread := c.rules[i].spread; spread != nil {
-			found.spreadValues[i] = c.countDomains(spread, rules, "")
+			found.spreadValues[i] = c.countDomains(spread, r, "")
 		}
 	}
 	if c.domainCountCache == nil {
@@ -223,12 +232,12 @@ func (c *Cluster) usableDomainsFor(rules []int) *usableDomains {
 	return found
 }
 
-// countDomains counts the failure domains in l that contain an available node allowed by rules. If
+// countDomains counts the failure domains in l that contain an available node allowed for r. If
 // label is not "", only nodes with that label count.
-func (c *Cluster) countDomains(l domainLevel, rules []int, label string) int {
+func (c *Cluster) countDomains(l domainLevel, r *Region, label string) int {
 	seen := map[int]bool{}
 	for i := range c.Nodes {
-		if n := &c.Nodes[i]; n.Available && c.forbiddingRule(rules, i) < 0 && (label == "" || n.Labels[label] != "") {
+		if n := &c.Nodes[i]; n.Available && n.supports(r) && c.forbiddingRule(r.Rules, i) < 0 && (label == "" || n.Labels[label] != "") {
 			seen[l[i]] = true
 		}
 	}

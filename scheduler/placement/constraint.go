@@ -30,6 +30,8 @@ const (
 	DiskSpace
 	// NotDraining requires a node to be neither draining nor drained.
 	NotDraining
+	// Abilities requires a node to have the abilities that the region's table requires.
+	Abilities
 )
 
 const (
@@ -39,7 +41,7 @@ const (
 	AllRules = LeaderRules | SpreadRules | LabelRules
 	// HardConstraints is the set of constraints that a new replica must not violate. As an
 	// exception, LabelRules may be violated to repair a region that has only one replica left.
-	HardConstraints = LabelRules | DiskSpace | NotDraining
+	HardConstraints = LabelRules | DiskSpace | NotDraining | Abilities
 )
 
 // The used fractions of a disk at which a node violates DiskHeadroom and DiskSpace, respectively.
@@ -56,6 +58,7 @@ var violationTexts = [...]string{
 	"a placement rule doesn't let it lead", "a placement rule spreads the replicas wider",
 	"it reports no capacity for the reservation", "its capacity is reserved or used", "its disk would be above 85 %",
 	"a placement rule forbids it", "its disk would be full", "it is drained, or being drained",
+	"it lacks an ability that the table requires",
 }
 
 // String describes each constraint in c as a violation, most important first.

@@ -9,7 +9,7 @@ func (c *Cluster) Violations(r *Region) (violated Constraints) {
 		violated |= c.RuleViolations(r, i)
 	}
 	for k, l := range c.domains {
-		if distinct := l.countDistinct(r.Replicas); distinct < len(r.Replicas) && distinct < c.usableDomainsFor(r.Rules).domains[k] {
+		if distinct := l.countDistinct(r.Replicas); distinct < len(r.Replicas) && distinct < c.usableDomainsFor(r).domains[k] {
 			violated |= domainConstraints[k]
 		}
 	}
@@ -52,17 +52,19 @@ func (c *Cluster) UnsatisfiableReason(r *Region, rule int) string {
 		needed = 1
 	}
 	for i := 0; i < len(c.Nodes) && fitting < needed; i++ {
-		if compiled.nodeMatches[i] && c.Nodes[i].Available {
+		if compiled.nodeMatches[i] && c.Nodes[i].Available && c.Nodes[i].supports(r) {
 			fitting++
 		}
 	}
 	switch {
+	case fitting < needed && r.Abilities != 0 && compiled.FormatConditions() != "":
+		return fmt.Sprintf("too few live datanodes have %s and %s", compiled.FormatConditions(), r.Abilities.Phrase())
 	case fitting == 0 && compiled.FormatConditions() != "":
 		return "no live datanode has " + compiled.FormatConditions()
 	case fitting < needed && compiled.FormatConditions() != "":
 		return fmt.Sprintf("%d replicas need as many live datanodes with %s, but there are only %d", needed, compiled.FormatConditions(), fitting)
-	case compiled.spread != nil && c.usableDomainsFor(r.Rules).spreadValues[rule] < len(r.Replicas):
-		return fmt.Sprintf("too few values of the label %s (the live datanodes that it allows have %d)", compiled.Spread, c.usableDomainsFor(r.Rules).spreadValues[rule])
+	case compiled.spread != nil && c.usableDomainsFor(r).spreadValues[rule] < len(r.Replicas):
+		return fmt.Sprintf("too few values of the label %s (the live datanodes that it allows have %d)", compiled.Spread, c.usableDomainsFor(r).spreadValues[rule])
 	}
 	return ""
 }
