@@ -485,9 +485,13 @@ type WriteRequest struct {
 	// minutes, but at least the last 1,000 and at most 500,000.
 	WriteId []byte `protobuf:"bytes,2,opt,name=write_id,json=writeId,proto3" json:"write_id,omitempty"`
 	// A row replaces a stored row with the same primary key. Missing columns are NULL.
-	Rows          *RowBatch `protobuf:"bytes,3,opt,name=rows,proto3" json:"rows,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Rows *RowBatch `protobuf:"bytes,3,opt,name=rows,proto3" json:"rows,omitempty"`
+	// The ids of earlier requests that had all of these rows, at most 64. If a retry divides a request
+	// after a split, each part gets a new write_id, and names the earlier ids here. A node that knows
+	// any of them stores nothing, and sets repeated_write.
+	EarlierWriteIds [][]byte `protobuf:"bytes,8,rep,name=earlier_write_ids,json=earlierWriteIds,proto3" json:"earlier_write_ids,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *WriteRequest) Reset() {
@@ -537,6 +541,13 @@ func (x *WriteRequest) GetWriteId() []byte {
 func (x *WriteRequest) GetRows() *RowBatch {
 	if x != nil {
 		return x.Rows
+	}
+	return nil
+}
+
+func (x *WriteRequest) GetEarlierWriteIds() [][]byte {
+	if x != nil {
+		return x.EarlierWriteIds
 	}
 	return nil
 }
@@ -1640,11 +1651,12 @@ const file_tsdb_v1_datanode_proto_rawDesc = "" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12!\n" +
 	"\fleader_epoch\x18\x03 \x01(\x04R\vleaderEpoch\".\n" +
 	"\x12DropRegionResponse\x12\x18\n" +
-	"\aexisted\x18\x01 \x01(\bR\aexisted\"v\n" +
+	"\aexisted\x18\x01 \x01(\bR\aexisted\"\xa2\x01\n" +
 	"\fWriteRequest\x12$\n" +
 	"\x05route\x18\x01 \x01(\v2\x0e.tsdb.v1.RouteR\x05route\x12\x19\n" +
 	"\bwrite_id\x18\x02 \x01(\fR\awriteId\x12%\n" +
-	"\x04rows\x18\x03 \x01(\v2\x11.tsdb.v1.RowBatchR\x04rows\"6\n" +
+	"\x04rows\x18\x03 \x01(\v2\x11.tsdb.v1.RowBatchR\x04rows\x12*\n" +
+	"\x11earlier_write_ids\x18\b \x03(\fR\x0fearlierWriteIds\"6\n" +
 	"\rWriteResponse\x12%\n" +
 	"\x0erepeated_write\x18\x01 \x01(\bR\rrepeatedWrite\"2\n" +
 	"\bPosition\x12\x14\n" +
