@@ -115,6 +115,8 @@ var (
 	// ErrNodeKeepsNoLease: the node acknowledges writes without a lease, so no other node can take
 	// over its regions.
 	ErrNodeKeepsNoLease = defineError(KindFailedPrecondition, "NODE_KEEPS_NO_LEASE")
+	// ErrCannotRepartition: regions can't be split, merged or truncated as they are.
+	ErrCannotRepartition = defineError(KindFailedPrecondition, "CANNOT_REPARTITION")
 	// ErrNodeLacksAbility: a node doesn't support a feature that a table or its change requires.
 	ErrNodeLacksAbility = defineError(KindFailedPrecondition, "NODE_LACKS_ABILITY")
 

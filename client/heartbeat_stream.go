@@ -222,7 +222,7 @@ func (s *heartbeatStream) sendHeartbeat(ctx context.Context) error {
 	request.Incarnation = t.incarnation
 	if collectErr == nil {
 		request.IsLeader = report.IsLeader
-		request.ReplicaStats = report.ReplicaStats
+		request.ReplicaStats, request.Fills = report.ReplicaStats, report.Fills
 		s.addReplicas(request, report, now)
 		s.addGroupReport(request, report)
 	}

@@ -39,6 +39,8 @@ type HeartbeatReport struct {
 	// LogEpoch and LogSequence identify the last entry in the node's log, for nodes in a group.
 	// metasrv elects the in-sync node with the longest log.
 	LogEpoch, LogSequence uint64
+	// Fills lists the replicas that the node is filling. Collect them after RegionStats.
+	Fills []*metasrvpb.FillReport
 }
 
 // HeartbeatConfig configures a HeartbeatTask. Only Peer is required.

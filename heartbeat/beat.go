@@ -101,6 +101,7 @@ func (rs *reportStore) recordBeat(now time.Time, s *stream, lease leaseKind, req
 			}
 		}
 	}
+	ns.recordFills(req.GetFills(), hasStats)
 	ns.inventory.recordDescriptions(req, ns.reports)
 	b.digest = ns.digest
 	b.digestMatches = b.hasDigest && req.GetDigest() == ns.digest || !b.hasDigest && full && lease == regionLeases

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // nodeState is the metasrv leader's in-memory state for one node in this term. One mutex guards all
@@ -26,6 +27,8 @@ type nodeState struct {
 	// protocolError and stoppingSince are described in NodeStatus.
 	protocolError string
 	stoppingSince time.Time
+	// fills has the FillReports of the latest heartbeat, by replica.
+	fills map[metasrv.ReplicaID]*metasrvpb.FillReport
 
 	arrivals  arrivalTimes
 	load      nodeLoad
@@ -47,7 +50,7 @@ func (ns *nodeState) clearReports() {
 	}
 	ns.resetAbsenceTimers() // give the new process time to open its replicas
 	ns.saveLogWatermarks()
-	ns.protocolError, ns.stoppingSince = "", time.Time{}
+	ns.protocolError, ns.stoppingSince, ns.fills = "", time.Time{}, nil
 	ns.inventory = inventory{inheritedLeaseEnd: ns.inventory.inheritedLeaseEnd}
 	ns.failures.backoff.creationFailedAt = time.Time{}
 	ns.reports, ns.digest, ns.compareAll, ns.digestOnly, ns.failures.instructions = nil, 0, true, false, nil

@@ -17,6 +17,8 @@ const (
 	// announceAddressesMinVersion is the command version that introduced the AnnounceAddresses
 	// region change.
 	announceAddressesMinVersion = 4
+	// repartitionMinVersion is the command version that introduced splits, merges and truncations.
+	repartitionMinVersion = 4
 	// MaxRunning is the maximum number of unfinished procedures.
 	MaxRunning = 1000
 	// MaxRetainedRecords is the number of finished procedures whose records are retained.
@@ -61,6 +63,9 @@ func NewApplier(e Effects) state.Applier {
 
 // minVersionForCreate returns the minimum command version that supports all fields set in cmd.
 func minVersionForCreate(cmd *storagepb.CreateProcedure) uint32 {
+	if cmd.Spec.GetRepartition() != nil {
+		return repartitionMinVersion
+	}
 	if cmd.Spec.GetDecisionId() != 0 {
 		return decisionMinVersion
 	}
@@ -69,6 +74,9 @@ func minVersionForCreate(cmd *storagepb.CreateProcedure) uint32 {
 
 // minVersionForStep returns the minimum command version that supports all fields set in cmd.
 func minVersionForStep(cmd *storagepb.StepProcedure) uint32 {
+	if cmd.GetRepartition() != nil {
+		return repartitionMinVersion
+	}
 	if cmd.GetChange().GetAnnounceAddresses() != nil {
 		return announceAddressesMinVersion
 	}

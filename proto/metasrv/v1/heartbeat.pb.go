@@ -189,7 +189,10 @@ type HeartbeatRequest struct {
 	// The process is about to end, and asks metasrv to hand its regions over. Set it in all further
 	// requests, and make the first of them on each stream a full report. From then on, each lease that
 	// the node takes ends the leases of the regions that it doesn't cover at once.
-	Stopping      bool `protobuf:"varint,35,opt,name=stopping,proto3" json:"stopping,omitempty"`
+	Stopping bool `protobuf:"varint,35,opt,name=stopping,proto3" json:"stopping,omitempty"`
+	// All replicas that the node is filling for a split, a merge or a truncation. They are also in
+	// region_stats, as learners.
+	Fills         []*FillReport `protobuf:"bytes,40,rep,name=fills,proto3" json:"fills,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -383,6 +386,13 @@ func (x *HeartbeatRequest) GetStopping() bool {
 		return x.Stopping
 	}
 	return false
+}
+
+func (x *HeartbeatRequest) GetFills() []*FillReport {
+	if x != nil {
+		return x.Fills
+	}
+	return nil
 }
 
 // LeasePolicy says whether the writes to a table need a lease. It never changes.
@@ -2361,8 +2371,10 @@ type RegionConfig struct {
 	ConfVersion     uint64                 `protobuf:"varint,3,opt,name=conf_version,json=confVersion,proto3" json:"conf_version,omitempty"`
 	LeaderReplicaId uint64                 `protobuf:"varint,4,opt,name=leader_replica_id,json=leaderReplicaId,proto3" json:"leader_replica_id,omitempty"`
 	Replicas        []*ReplicaConfig       `protobuf:"bytes,5,rep,name=replicas,proto3" json:"replicas,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Only for datanodes with ABILITY_REPARTITION or ABILITY_TRUNCATE, which must store it.
+	Lineage       *Lineage `protobuf:"bytes,6,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RegionConfig) Reset() {
@@ -2426,6 +2438,13 @@ func (x *RegionConfig) GetLeaderReplicaId() uint64 {
 func (x *RegionConfig) GetReplicas() []*ReplicaConfig {
 	if x != nil {
 		return x.Replicas
+	}
+	return nil
+}
+
+func (x *RegionConfig) GetLineage() *Lineage {
+	if x != nil {
+		return x.Lineage
 	}
 	return nil
 }
@@ -3165,7 +3184,7 @@ var File_metasrv_v1_heartbeat_proto protoreflect.FileDescriptor
 const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"\x1ametasrv/v1/heartbeat.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\xf2\b\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\xa0\t\n" +
 	"\x10HeartbeatRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12$\n" +
 	"\x04peer\x18\x02 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12\x1b\n" +
@@ -3190,7 +3209,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x0fwrong_addresses\x18  \x03(\v2\x18.metasrv.v1.WrongAddressR\x0ewrongAddresses\x12*\n" +
 	"\x11lease_free_writes\x18! \x01(\bR\x0fleaseFreeWrites\x123\n" +
 	"\x16lease_policy_table_ids\x18\" \x03(\x04R\x13leasePolicyTableIds\x12\x1a\n" +
-	"\bstopping\x18# \x01(\bR\bstoppingB\t\n" +
+	"\bstopping\x18# \x01(\bR\bstopping\x12,\n" +
+	"\x05fills\x18( \x03(\v2\x16.metasrv.v1.FillReportR\x05fillsB\t\n" +
 	"\a_digest\"G\n" +
 	"\vLeasePolicy\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x12\x1d\n" +
@@ -3377,13 +3397,14 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\vadd_learner\x18\b \x01(\v2\x16.metasrv.v1.AddLearnerH\x00R\n" +
 	"addLearner\x12K\n" +
 	"\x11invalidate_caches\x18\t \x01(\v2\x1c.metasrv.v1.InvalidateCachesH\x00R\x10invalidateCachesB\r\n" +
-	"\vinstruction\"\xd4\x01\n" +
+	"\vinstruction\"\x83\x02\n" +
 	"\fRegionConfig\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12!\n" +
 	"\fleader_epoch\x18\x02 \x01(\x04R\vleaderEpoch\x12!\n" +
 	"\fconf_version\x18\x03 \x01(\x04R\vconfVersion\x12*\n" +
 	"\x11leader_replica_id\x18\x04 \x01(\x04R\x0fleaderReplicaId\x125\n" +
-	"\breplicas\x18\x05 \x03(\v2\x19.metasrv.v1.ReplicaConfigR\breplicas\"\x87\x01\n" +
+	"\breplicas\x18\x05 \x03(\v2\x19.metasrv.v1.ReplicaConfigR\breplicas\x12-\n" +
+	"\alineage\x18\x06 \x01(\v2\x13.metasrv.v1.LineageR\alineage\"\x87\x01\n" +
 	"\rReplicaConfig\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12$\n" +
@@ -3514,11 +3535,13 @@ var file_metasrv_v1_heartbeat_proto_goTypes = []any{
 	nil,                        // 40: metasrv.v1.NodeInfo.AttrsEntry
 	(*RequestHeader)(nil),      // 41: metasrv.v1.RequestHeader
 	(*Peer)(nil),               // 42: metasrv.v1.Peer
-	(*Table)(nil),              // 43: metasrv.v1.Table
-	(*TableName)(nil),          // 44: metasrv.v1.TableName
-	(Ability)(0),               // 45: metasrv.v1.Ability
-	(*ResponseHeader)(nil),     // 46: metasrv.v1.ResponseHeader
-	(*Region)(nil),             // 47: metasrv.v1.Region
+	(*FillReport)(nil),         // 43: metasrv.v1.FillReport
+	(*Table)(nil),              // 44: metasrv.v1.Table
+	(*TableName)(nil),          // 45: metasrv.v1.TableName
+	(Ability)(0),               // 46: metasrv.v1.Ability
+	(*ResponseHeader)(nil),     // 47: metasrv.v1.ResponseHeader
+	(*Lineage)(nil),            // 48: metasrv.v1.Lineage
+	(*Region)(nil),             // 49: metasrv.v1.Region
 }
 var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	41, // 0: metasrv.v1.HeartbeatRequest.header:type_name -> metasrv.v1.RequestHeader
@@ -3534,60 +3557,62 @@ var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	8,  // 10: metasrv.v1.HeartbeatRequest.group:type_name -> metasrv.v1.GroupReport
 	6,  // 11: metasrv.v1.HeartbeatRequest.descriptions:type_name -> metasrv.v1.TableDescription
 	4,  // 12: metasrv.v1.HeartbeatRequest.wrong_addresses:type_name -> metasrv.v1.WrongAddress
-	42, // 13: metasrv.v1.WrongAddress.peer:type_name -> metasrv.v1.Peer
-	43, // 14: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
-	7,  // 15: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
-	24, // 16: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
-	42, // 17: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
-	10, // 18: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
-	42, // 19: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
-	37, // 20: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
-	44, // 21: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
-	0,  // 22: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
-	17, // 23: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
-	38, // 24: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
-	42, // 25: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
-	1,  // 26: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
-	39, // 27: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
-	40, // 28: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
-	20, // 29: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
-	45, // 30: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
-	46, // 31: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
-	11, // 32: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
-	13, // 33: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
-	9,  // 34: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
-	5,  // 35: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
-	3,  // 36: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
-	34, // 37: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
-	26, // 38: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
-	27, // 39: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
-	28, // 40: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
-	29, // 41: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
-	30, // 42: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
-	31, // 43: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
-	32, // 44: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
-	33, // 45: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
-	25, // 46: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
-	42, // 47: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
-	24, // 48: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 49: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 50: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 51: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 52: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
-	43, // 53: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
-	47, // 54: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
-	41, // 55: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
-	46, // 56: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
-	42, // 57: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
-	2,  // 58: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
-	35, // 59: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
-	22, // 60: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
-	36, // 61: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
-	60, // [60:62] is the sub-list for method output_type
-	58, // [58:60] is the sub-list for method input_type
-	58, // [58:58] is the sub-list for extension type_name
-	58, // [58:58] is the sub-list for extension extendee
-	0,  // [0:58] is the sub-list for field type_name
+	43, // 13: metasrv.v1.HeartbeatRequest.fills:type_name -> metasrv.v1.FillReport
+	42, // 14: metasrv.v1.WrongAddress.peer:type_name -> metasrv.v1.Peer
+	44, // 15: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
+	7,  // 16: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
+	24, // 17: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
+	42, // 18: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
+	10, // 19: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
+	42, // 20: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
+	37, // 21: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
+	45, // 22: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
+	0,  // 23: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
+	17, // 24: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
+	38, // 25: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
+	42, // 26: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
+	1,  // 27: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
+	39, // 28: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
+	40, // 29: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
+	20, // 30: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
+	46, // 31: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
+	47, // 32: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
+	11, // 33: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
+	13, // 34: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
+	9,  // 35: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
+	5,  // 36: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
+	3,  // 37: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
+	34, // 38: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
+	26, // 39: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
+	27, // 40: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
+	28, // 41: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
+	29, // 42: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
+	30, // 43: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
+	31, // 44: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
+	32, // 45: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
+	33, // 46: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
+	25, // 47: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
+	48, // 48: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
+	42, // 49: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
+	24, // 50: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 51: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 52: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 53: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 54: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
+	44, // 55: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
+	49, // 56: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
+	41, // 57: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
+	47, // 58: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
+	42, // 59: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
+	2,  // 60: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
+	35, // 61: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
+	22, // 62: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
+	36, // 63: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
+	62, // [62:64] is the sub-list for method output_type
+	60, // [60:62] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_heartbeat_proto_init() }
@@ -3596,6 +3621,7 @@ func file_metasrv_v1_heartbeat_proto_init() {
 		return
 	}
 	file_metasrv_v1_header_proto_init()
+	file_metasrv_v1_lineage_proto_init()
 	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_table_proto_init()
 	file_metasrv_v1_heartbeat_proto_msgTypes[0].OneofWrappers = []any{}

@@ -41,19 +41,28 @@ const (
 	ProcedureKind_PROCEDURE_KIND_REMOVE_NODE ProcedureKind = 6
 	// Change the number of replicas of a table's regions.
 	ProcedureKind_PROCEDURE_KIND_SET_REPLICAS ProcedureKind = 7
+	// Replace a region by two, or double the regions of a table with a hash rule.
+	ProcedureKind_PROCEDURE_KIND_SPLIT_REGION ProcedureKind = 8
+	// Replace two adjacent regions by one, or halve the regions of a table with a hash rule.
+	ProcedureKind_PROCEDURE_KIND_MERGE_REGIONS ProcedureKind = 9
+	// Replace all regions of a table by empty ones.
+	ProcedureKind_PROCEDURE_KIND_TRUNCATE_TABLE ProcedureKind = 10
 )
 
 // Enum value maps for ProcedureKind.
 var (
 	ProcedureKind_name = map[int32]string{
-		0: "PROCEDURE_KIND_UNSPECIFIED",
-		1: "PROCEDURE_KIND_MIGRATE_REGION",
-		2: "PROCEDURE_KIND_TRANSFER_LEADER",
-		3: "PROCEDURE_KIND_ADD_REPLICA",
-		4: "PROCEDURE_KIND_REMOVE_REPLICA",
-		5: "PROCEDURE_KIND_DRAIN_NODE",
-		6: "PROCEDURE_KIND_REMOVE_NODE",
-		7: "PROCEDURE_KIND_SET_REPLICAS",
+		0:  "PROCEDURE_KIND_UNSPECIFIED",
+		1:  "PROCEDURE_KIND_MIGRATE_REGION",
+		2:  "PROCEDURE_KIND_TRANSFER_LEADER",
+		3:  "PROCEDURE_KIND_ADD_REPLICA",
+		4:  "PROCEDURE_KIND_REMOVE_REPLICA",
+		5:  "PROCEDURE_KIND_DRAIN_NODE",
+		6:  "PROCEDURE_KIND_REMOVE_NODE",
+		7:  "PROCEDURE_KIND_SET_REPLICAS",
+		8:  "PROCEDURE_KIND_SPLIT_REGION",
+		9:  "PROCEDURE_KIND_MERGE_REGIONS",
+		10: "PROCEDURE_KIND_TRUNCATE_TABLE",
 	}
 	ProcedureKind_value = map[string]int32{
 		"PROCEDURE_KIND_UNSPECIFIED":     0,
@@ -64,6 +73,9 @@ var (
 		"PROCEDURE_KIND_DRAIN_NODE":      5,
 		"PROCEDURE_KIND_REMOVE_NODE":     6,
 		"PROCEDURE_KIND_SET_REPLICAS":    7,
+		"PROCEDURE_KIND_SPLIT_REGION":    8,
+		"PROCEDURE_KIND_MERGE_REGIONS":   9,
+		"PROCEDURE_KIND_TRUNCATE_TABLE":  10,
 	}
 )
 
@@ -177,20 +189,34 @@ const (
 	ProcedureStep_PROCEDURE_STEP_UNDO ProcedureStep = 7
 	// Move replicas, each with a procedure of its own.
 	ProcedureStep_PROCEDURE_STEP_MOVE ProcedureStep = 8
+	// Bring regions that merge onto the same nodes. Then record the new regions.
+	ProcedureStep_PROCEDURE_STEP_PREPARE ProcedureStep = 9
+	// Wait until the datanodes have filled the new regions, and lag little.
+	ProcedureStep_PROCEDURE_STEP_COPY ProcedureStep = 10
+	// The old regions refuse requests. Wait until the new regions have their last writes, and then
+	// switch the route.
+	ProcedureStep_PROCEDURE_STEP_SEAL ProcedureStep = 11
+	// Wait until the new regions have leaders. Then drop the old regions. The procedure can't be
+	// rolled back any more.
+	ProcedureStep_PROCEDURE_STEP_RETIRE ProcedureStep = 12
 )
 
 // Enum value maps for ProcedureStep.
 var (
 	ProcedureStep_name = map[int32]string{
-		0: "PROCEDURE_STEP_UNSPECIFIED",
-		1: "PROCEDURE_STEP_ADD",
-		2: "PROCEDURE_STEP_CATCH_UP",
-		3: "PROCEDURE_STEP_DEMOTE",
-		4: "PROCEDURE_STEP_AWAIT_DEMOTION",
-		5: "PROCEDURE_STEP_AWAIT_PROMOTION",
-		6: "PROCEDURE_STEP_REMOVE",
-		7: "PROCEDURE_STEP_UNDO",
-		8: "PROCEDURE_STEP_MOVE",
+		0:  "PROCEDURE_STEP_UNSPECIFIED",
+		1:  "PROCEDURE_STEP_ADD",
+		2:  "PROCEDURE_STEP_CATCH_UP",
+		3:  "PROCEDURE_STEP_DEMOTE",
+		4:  "PROCEDURE_STEP_AWAIT_DEMOTION",
+		5:  "PROCEDURE_STEP_AWAIT_PROMOTION",
+		6:  "PROCEDURE_STEP_REMOVE",
+		7:  "PROCEDURE_STEP_UNDO",
+		8:  "PROCEDURE_STEP_MOVE",
+		9:  "PROCEDURE_STEP_PREPARE",
+		10: "PROCEDURE_STEP_COPY",
+		11: "PROCEDURE_STEP_SEAL",
+		12: "PROCEDURE_STEP_RETIRE",
 	}
 	ProcedureStep_value = map[string]int32{
 		"PROCEDURE_STEP_UNSPECIFIED":     0,
@@ -202,6 +228,10 @@ var (
 		"PROCEDURE_STEP_REMOVE":          6,
 		"PROCEDURE_STEP_UNDO":            7,
 		"PROCEDURE_STEP_MOVE":            8,
+		"PROCEDURE_STEP_PREPARE":         9,
+		"PROCEDURE_STEP_COPY":            10,
+		"PROCEDURE_STEP_SEAL":            11,
+		"PROCEDURE_STEP_RETIRE":          12,
 	}
 )
 
@@ -275,8 +305,14 @@ type Procedure struct {
 	// Expected time until the end. 0: unknown.
 	ExpectedEndMs uint64 `protobuf:"varint,21,opt,name=expected_end_ms,json=expectedEndMs,proto3" json:"expected_end_ms,omitempty"`
 	// Wall times of the start and the end, for display.
-	StartedAtMs   int64 `protobuf:"varint,22,opt,name=started_at_ms,json=startedAtMs,proto3" json:"started_at_ms,omitempty"`
-	EndedAtMs     int64 `protobuf:"varint,23,opt,name=ended_at_ms,json=endedAtMs,proto3" json:"ended_at_ms,omitempty"`
+	StartedAtMs int64 `protobuf:"varint,22,opt,name=started_at_ms,json=startedAtMs,proto3" json:"started_at_ms,omitempty"`
+	EndedAtMs   int64 `protobuf:"varint,23,opt,name=ended_at_ms,json=endedAtMs,proto3" json:"ended_at_ms,omitempty"`
+	// The regions that a split, a merge or a truncation replaces, and the new regions once they are
+	// planned. An ended procedure keeps the first 16 of each.
+	SourceRegionIds []uint64 `protobuf:"varint,24,rep,packed,name=source_region_ids,json=sourceRegionIds,proto3" json:"source_region_ids,omitempty"`
+	TargetRegionIds []uint64 `protobuf:"varint,25,rep,packed,name=target_region_ids,json=targetRegionIds,proto3" json:"target_region_ids,omitempty"`
+	// The first key of the upper half of a split (human-readable).
+	SplitAt       string `protobuf:"bytes,26,opt,name=split_at,json=splitAt,proto3" json:"split_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -472,6 +508,27 @@ func (x *Procedure) GetEndedAtMs() int64 {
 	return 0
 }
 
+func (x *Procedure) GetSourceRegionIds() []uint64 {
+	if x != nil {
+		return x.SourceRegionIds
+	}
+	return nil
+}
+
+func (x *Procedure) GetTargetRegionIds() []uint64 {
+	if x != nil {
+		return x.TargetRegionIds
+	}
+	return nil
+}
+
+func (x *Procedure) GetSplitAt() string {
+	if x != nil {
+		return x.SplitAt
+	}
+	return ""
+}
+
 // StartProcedureRequest starts a procedure. It is refused if another procedure works on the same
 // region, node or table.
 type StartProcedureRequest struct {
@@ -488,6 +545,9 @@ type StartProcedureRequest struct {
 	//	*StartProcedureRequest_DrainNode
 	//	*StartProcedureRequest_RemoveNode
 	//	*StartProcedureRequest_SetTableReplicas
+	//	*StartProcedureRequest_SplitRegion
+	//	*StartProcedureRequest_MergeRegions
+	//	*StartProcedureRequest_TruncateTable
 	Procedure     isStartProcedureRequest_Procedure `protobuf_oneof:"procedure"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -607,6 +667,33 @@ func (x *StartProcedureRequest) GetSetTableReplicas() *SetTableReplicas {
 	return nil
 }
 
+func (x *StartProcedureRequest) GetSplitRegion() *SplitRegion {
+	if x != nil {
+		if x, ok := x.Procedure.(*StartProcedureRequest_SplitRegion); ok {
+			return x.SplitRegion
+		}
+	}
+	return nil
+}
+
+func (x *StartProcedureRequest) GetMergeRegions() *MergeRegions {
+	if x != nil {
+		if x, ok := x.Procedure.(*StartProcedureRequest_MergeRegions); ok {
+			return x.MergeRegions
+		}
+	}
+	return nil
+}
+
+func (x *StartProcedureRequest) GetTruncateTable() *TruncateTable {
+	if x != nil {
+		if x, ok := x.Procedure.(*StartProcedureRequest_TruncateTable); ok {
+			return x.TruncateTable
+		}
+	}
+	return nil
+}
+
 type isStartProcedureRequest_Procedure interface {
 	isStartProcedureRequest_Procedure()
 }
@@ -639,6 +726,18 @@ type StartProcedureRequest_SetTableReplicas struct {
 	SetTableReplicas *SetTableReplicas `protobuf:"bytes,9,opt,name=set_table_replicas,json=setTableReplicas,proto3,oneof"`
 }
 
+type StartProcedureRequest_SplitRegion struct {
+	SplitRegion *SplitRegion `protobuf:"bytes,10,opt,name=split_region,json=splitRegion,proto3,oneof"`
+}
+
+type StartProcedureRequest_MergeRegions struct {
+	MergeRegions *MergeRegions `protobuf:"bytes,11,opt,name=merge_regions,json=mergeRegions,proto3,oneof"`
+}
+
+type StartProcedureRequest_TruncateTable struct {
+	TruncateTable *TruncateTable `protobuf:"bytes,12,opt,name=truncate_table,json=truncateTable,proto3,oneof"`
+}
+
 func (*StartProcedureRequest_MigrateRegion) isStartProcedureRequest_Procedure() {}
 
 func (*StartProcedureRequest_TransferRegionLeader) isStartProcedureRequest_Procedure() {}
@@ -652,6 +751,12 @@ func (*StartProcedureRequest_DrainNode) isStartProcedureRequest_Procedure() {}
 func (*StartProcedureRequest_RemoveNode) isStartProcedureRequest_Procedure() {}
 
 func (*StartProcedureRequest_SetTableReplicas) isStartProcedureRequest_Procedure() {}
+
+func (*StartProcedureRequest_SplitRegion) isStartProcedureRequest_Procedure() {}
+
+func (*StartProcedureRequest_MergeRegions) isStartProcedureRequest_Procedure() {}
+
+func (*StartProcedureRequest_TruncateTable) isStartProcedureRequest_Procedure() {}
 
 type StartProcedureResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1091,6 +1196,164 @@ func (x *SetTableReplicas) GetReplicas() uint32 {
 	return 0
 }
 
+// SplitRegion replaces a region by two. If its table has a hash rule, all regions are split.
+type SplitRegion struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	RegionId uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
+	// The first key of the upper half, with one value for each partition column. A string is converted
+	// to the type of its column. Empty: the key that divides the load, or else the rows.
+	//
+	// A table without a rule gets a range rule, on as many columns of its primary key as there are
+	// values. Without a primary key, the rule is on the time index.
+	At            []*Value `protobuf:"bytes,2,rep,name=at,proto3" json:"at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SplitRegion) Reset() {
+	*x = SplitRegion{}
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SplitRegion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SplitRegion) ProtoMessage() {}
+
+func (x *SplitRegion) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SplitRegion.ProtoReflect.Descriptor instead.
+func (*SplitRegion) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *SplitRegion) GetRegionId() uint64 {
+	if x != nil {
+		return x.RegionId
+	}
+	return 0
+}
+
+func (x *SplitRegion) GetAt() []*Value {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+// MergeRegions replaces two adjacent regions by one. If their table has a hash rule, all regions are
+// merged in pairs.
+type MergeRegions struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	RegionId uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
+	// 0: the next region, or the previous one for the last region.
+	OtherRegionId uint64 `protobuf:"varint,2,opt,name=other_region_id,json=otherRegionId,proto3" json:"other_region_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MergeRegions) Reset() {
+	*x = MergeRegions{}
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MergeRegions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MergeRegions) ProtoMessage() {}
+
+func (x *MergeRegions) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MergeRegions.ProtoReflect.Descriptor instead.
+func (*MergeRegions) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *MergeRegions) GetRegionId() uint64 {
+	if x != nil {
+		return x.RegionId
+	}
+	return 0
+}
+
+func (x *MergeRegions) GetOtherRegionId() uint64 {
+	if x != nil {
+		return x.OtherRegionId
+	}
+	return 0
+}
+
+// TruncateTable deletes all rows of a table at one moment. The table keeps its id.
+type TruncateTable struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TableName     *TableName             `protobuf:"bytes,1,opt,name=table_name,json=tableName,proto3" json:"table_name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TruncateTable) Reset() {
+	*x = TruncateTable{}
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TruncateTable) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TruncateTable) ProtoMessage() {}
+
+func (x *TruncateTable) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TruncateTable.ProtoReflect.Descriptor instead.
+func (*TruncateTable) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *TruncateTable) GetTableName() *TableName {
+	if x != nil {
+		return x.TableName
+	}
+	return nil
+}
+
 type ListProceduresRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
@@ -1110,7 +1373,7 @@ type ListProceduresRequest struct {
 
 func (x *ListProceduresRequest) Reset() {
 	*x = ListProceduresRequest{}
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[10]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1122,7 +1385,7 @@ func (x *ListProceduresRequest) String() string {
 func (*ListProceduresRequest) ProtoMessage() {}
 
 func (x *ListProceduresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[10]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1135,7 +1398,7 @@ func (x *ListProceduresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProceduresRequest.ProtoReflect.Descriptor instead.
 func (*ListProceduresRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListProceduresRequest) GetHeader() *RequestHeader {
@@ -1201,7 +1464,7 @@ type ListProceduresResponse struct {
 
 func (x *ListProceduresResponse) Reset() {
 	*x = ListProceduresResponse{}
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[11]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1213,7 +1476,7 @@ func (x *ListProceduresResponse) String() string {
 func (*ListProceduresResponse) ProtoMessage() {}
 
 func (x *ListProceduresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[11]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1226,7 +1489,7 @@ func (x *ListProceduresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProceduresResponse.ProtoReflect.Descriptor instead.
 func (*ListProceduresResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListProceduresResponse) GetHeader() *ResponseHeader {
@@ -1260,7 +1523,7 @@ type GetProcedureRequest struct {
 
 func (x *GetProcedureRequest) Reset() {
 	*x = GetProcedureRequest{}
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[12]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1272,7 +1535,7 @@ func (x *GetProcedureRequest) String() string {
 func (*GetProcedureRequest) ProtoMessage() {}
 
 func (x *GetProcedureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[12]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1285,7 +1548,7 @@ func (x *GetProcedureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProcedureRequest.ProtoReflect.Descriptor instead.
 func (*GetProcedureRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GetProcedureRequest) GetHeader() *RequestHeader {
@@ -1312,7 +1575,7 @@ type GetProcedureResponse struct {
 
 func (x *GetProcedureResponse) Reset() {
 	*x = GetProcedureResponse{}
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[13]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1324,7 +1587,7 @@ func (x *GetProcedureResponse) String() string {
 func (*GetProcedureResponse) ProtoMessage() {}
 
 func (x *GetProcedureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[13]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1337,7 +1600,7 @@ func (x *GetProcedureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProcedureResponse.ProtoReflect.Descriptor instead.
 func (*GetProcedureResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GetProcedureResponse) GetHeader() *ResponseHeader {
@@ -1367,7 +1630,7 @@ type CancelProcedureRequest struct {
 
 func (x *CancelProcedureRequest) Reset() {
 	*x = CancelProcedureRequest{}
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[14]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1379,7 +1642,7 @@ func (x *CancelProcedureRequest) String() string {
 func (*CancelProcedureRequest) ProtoMessage() {}
 
 func (x *CancelProcedureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[14]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1392,7 +1655,7 @@ func (x *CancelProcedureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelProcedureRequest.ProtoReflect.Descriptor instead.
 func (*CancelProcedureRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CancelProcedureRequest) GetHeader() *RequestHeader {
@@ -1426,7 +1689,7 @@ type CancelProcedureResponse struct {
 
 func (x *CancelProcedureResponse) Reset() {
 	*x = CancelProcedureResponse{}
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[15]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1438,7 +1701,7 @@ func (x *CancelProcedureResponse) String() string {
 func (*CancelProcedureResponse) ProtoMessage() {}
 
 func (x *CancelProcedureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[15]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1451,7 +1714,7 @@ func (x *CancelProcedureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelProcedureResponse.ProtoReflect.Descriptor instead.
 func (*CancelProcedureResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CancelProcedureResponse) GetHeader() *ResponseHeader {
@@ -1479,7 +1742,7 @@ type UndrainNodeRequest struct {
 
 func (x *UndrainNodeRequest) Reset() {
 	*x = UndrainNodeRequest{}
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[16]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1491,7 +1754,7 @@ func (x *UndrainNodeRequest) String() string {
 func (*UndrainNodeRequest) ProtoMessage() {}
 
 func (x *UndrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[16]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1504,7 +1767,7 @@ func (x *UndrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*UndrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *UndrainNodeRequest) GetHeader() *RequestHeader {
@@ -1530,7 +1793,7 @@ type UndrainNodeResponse struct {
 
 func (x *UndrainNodeResponse) Reset() {
 	*x = UndrainNodeResponse{}
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[17]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1542,7 +1805,7 @@ func (x *UndrainNodeResponse) String() string {
 func (*UndrainNodeResponse) ProtoMessage() {}
 
 func (x *UndrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[17]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1555,7 +1818,7 @@ func (x *UndrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*UndrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *UndrainNodeResponse) GetHeader() *ResponseHeader {
@@ -1570,7 +1833,7 @@ var File_metasrv_v1_procedure_proto protoreflect.FileDescriptor
 const file_metasrv_v1_procedure_proto_rawDesc = "" +
 	"\n" +
 	"\x1ametasrv/v1/procedure.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x16metasrv/v1/table.proto\"\xb7\x06\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x16metasrv/v1/table.proto\"\xaa\a\n" +
 	"\tProcedure\x12!\n" +
 	"\fprocedure_id\x18\x01 \x01(\x04R\vprocedureId\x12-\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x19.metasrv.v1.ProcedureKindR\x04kind\x120\n" +
@@ -1598,7 +1861,10 @@ const file_metasrv_v1_procedure_proto_rawDesc = "" +
 	"\x11progress_permille\x18\x14 \x01(\rR\x10progressPermille\x12&\n" +
 	"\x0fexpected_end_ms\x18\x15 \x01(\x04R\rexpectedEndMs\x12\"\n" +
 	"\rstarted_at_ms\x18\x16 \x01(\x03R\vstartedAtMs\x12\x1e\n" +
-	"\vended_at_ms\x18\x17 \x01(\x03R\tendedAtMs\"\xf3\x04\n" +
+	"\vended_at_ms\x18\x17 \x01(\x03R\tendedAtMs\x12*\n" +
+	"\x11source_region_ids\x18\x18 \x03(\x04R\x0fsourceRegionIds\x12*\n" +
+	"\x11target_region_ids\x18\x19 \x03(\x04R\x0ftargetRegionIds\x12\x19\n" +
+	"\bsplit_at\x18\x1a \x01(\tR\asplitAt\"\xb6\x06\n" +
 	"\x15StartProcedureRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12B\n" +
@@ -1610,7 +1876,11 @@ const file_metasrv_v1_procedure_proto_rawDesc = "" +
 	"drain_node\x18\a \x01(\v2\x15.metasrv.v1.DrainNodeH\x00R\tdrainNode\x129\n" +
 	"\vremove_node\x18\b \x01(\v2\x16.metasrv.v1.RemoveNodeH\x00R\n" +
 	"removeNode\x12L\n" +
-	"\x12set_table_replicas\x18\t \x01(\v2\x1c.metasrv.v1.SetTableReplicasH\x00R\x10setTableReplicasB\v\n" +
+	"\x12set_table_replicas\x18\t \x01(\v2\x1c.metasrv.v1.SetTableReplicasH\x00R\x10setTableReplicas\x12<\n" +
+	"\fsplit_region\x18\n" +
+	" \x01(\v2\x17.metasrv.v1.SplitRegionH\x00R\vsplitRegion\x12?\n" +
+	"\rmerge_regions\x18\v \x01(\v2\x18.metasrv.v1.MergeRegionsH\x00R\fmergeRegions\x12B\n" +
+	"\x0etruncate_table\x18\f \x01(\v2\x19.metasrv.v1.TruncateTableH\x00R\rtruncateTableB\v\n" +
 	"\tprocedure\"\x81\x01\n" +
 	"\x16StartProcedureResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x123\n" +
@@ -1641,7 +1911,16 @@ const file_metasrv_v1_procedure_proto_rawDesc = "" +
 	"\x10SetTableReplicas\x124\n" +
 	"\n" +
 	"table_name\x18\x01 \x01(\v2\x15.metasrv.v1.TableNameR\ttableName\x12\x1a\n" +
-	"\breplicas\x18\x02 \x01(\rR\breplicas\"\xe8\x01\n" +
+	"\breplicas\x18\x02 \x01(\rR\breplicas\"M\n" +
+	"\vSplitRegion\x12\x1b\n" +
+	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12!\n" +
+	"\x02at\x18\x02 \x03(\v2\x11.metasrv.v1.ValueR\x02at\"S\n" +
+	"\fMergeRegions\x12\x1b\n" +
+	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12&\n" +
+	"\x0fother_region_id\x18\x02 \x01(\x04R\rotherRegionId\"E\n" +
+	"\rTruncateTable\x124\n" +
+	"\n" +
+	"table_name\x18\x01 \x01(\v2\x15.metasrv.v1.TableNameR\ttableName\"\xe8\x01\n" +
 	"\x15ListProceduresRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x14\n" +
 	"\x05ended\x18\x02 \x01(\bR\x05ended\x12\x1b\n" +
@@ -1674,7 +1953,7 @@ const file_metasrv_v1_procedure_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\"I\n" +
 	"\x13UndrainNodeResponse\x122\n" +
-	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header*\x99\x02\n" +
+	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header*\xff\x02\n" +
 	"\rProcedureKind\x12\x1e\n" +
 	"\x1aPROCEDURE_KIND_UNSPECIFIED\x10\x00\x12!\n" +
 	"\x1dPROCEDURE_KIND_MIGRATE_REGION\x10\x01\x12\"\n" +
@@ -1683,14 +1962,18 @@ const file_metasrv_v1_procedure_proto_rawDesc = "" +
 	"\x1dPROCEDURE_KIND_REMOVE_REPLICA\x10\x04\x12\x1d\n" +
 	"\x19PROCEDURE_KIND_DRAIN_NODE\x10\x05\x12\x1e\n" +
 	"\x1aPROCEDURE_KIND_REMOVE_NODE\x10\x06\x12\x1f\n" +
-	"\x1bPROCEDURE_KIND_SET_REPLICAS\x10\a*\xc5\x01\n" +
+	"\x1bPROCEDURE_KIND_SET_REPLICAS\x10\a\x12\x1f\n" +
+	"\x1bPROCEDURE_KIND_SPLIT_REGION\x10\b\x12 \n" +
+	"\x1cPROCEDURE_KIND_MERGE_REGIONS\x10\t\x12!\n" +
+	"\x1dPROCEDURE_KIND_TRUNCATE_TABLE\x10\n" +
+	"*\xc5\x01\n" +
 	"\x0eProcedureState\x12\x1f\n" +
 	"\x1bPROCEDURE_STATE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17PROCEDURE_STATE_RUNNING\x10\x01\x12 \n" +
 	"\x1cPROCEDURE_STATE_ROLLING_BACK\x10\x02\x12\x18\n" +
 	"\x14PROCEDURE_STATE_DONE\x10\x03\x12\x1a\n" +
 	"\x16PROCEDURE_STATE_FAILED\x10\x04\x12\x1d\n" +
-	"\x19PROCEDURE_STATE_CANCELLED\x10\x05*\x93\x02\n" +
+	"\x19PROCEDURE_STATE_CANCELLED\x10\x05*\xfc\x02\n" +
 	"\rProcedureStep\x12\x1e\n" +
 	"\x1aPROCEDURE_STEP_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12PROCEDURE_STEP_ADD\x10\x01\x12\x1b\n" +
@@ -1700,7 +1983,12 @@ const file_metasrv_v1_procedure_proto_rawDesc = "" +
 	"\x1ePROCEDURE_STEP_AWAIT_PROMOTION\x10\x05\x12\x19\n" +
 	"\x15PROCEDURE_STEP_REMOVE\x10\x06\x12\x17\n" +
 	"\x13PROCEDURE_STEP_UNDO\x10\a\x12\x17\n" +
-	"\x13PROCEDURE_STEP_MOVE\x10\bB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\x13PROCEDURE_STEP_MOVE\x10\b\x12\x1a\n" +
+	"\x16PROCEDURE_STEP_PREPARE\x10\t\x12\x17\n" +
+	"\x13PROCEDURE_STEP_COPY\x10\n" +
+	"\x12\x17\n" +
+	"\x13PROCEDURE_STEP_SEAL\x10\v\x12\x19\n" +
+	"\x15PROCEDURE_STEP_RETIRE\x10\fB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_procedure_proto_rawDescOnce sync.Once
@@ -1715,7 +2003,7 @@ func file_metasrv_v1_procedure_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_procedure_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_metasrv_v1_procedure_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_metasrv_v1_procedure_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_metasrv_v1_procedure_proto_goTypes = []any{
 	(ProcedureKind)(0),              // 0: metasrv.v1.ProcedureKind
 	(ProcedureState)(0),             // 1: metasrv.v1.ProcedureState
@@ -1730,24 +2018,28 @@ var file_metasrv_v1_procedure_proto_goTypes = []any{
 	(*DrainNode)(nil),               // 10: metasrv.v1.DrainNode
 	(*RemoveNode)(nil),              // 11: metasrv.v1.RemoveNode
 	(*SetTableReplicas)(nil),        // 12: metasrv.v1.SetTableReplicas
-	(*ListProceduresRequest)(nil),   // 13: metasrv.v1.ListProceduresRequest
-	(*ListProceduresResponse)(nil),  // 14: metasrv.v1.ListProceduresResponse
-	(*GetProcedureRequest)(nil),     // 15: metasrv.v1.GetProcedureRequest
-	(*GetProcedureResponse)(nil),    // 16: metasrv.v1.GetProcedureResponse
-	(*CancelProcedureRequest)(nil),  // 17: metasrv.v1.CancelProcedureRequest
-	(*CancelProcedureResponse)(nil), // 18: metasrv.v1.CancelProcedureResponse
-	(*UndrainNodeRequest)(nil),      // 19: metasrv.v1.UndrainNodeRequest
-	(*UndrainNodeResponse)(nil),     // 20: metasrv.v1.UndrainNodeResponse
-	(*TableName)(nil),               // 21: metasrv.v1.TableName
-	(*RequestHeader)(nil),           // 22: metasrv.v1.RequestHeader
-	(*ResponseHeader)(nil),          // 23: metasrv.v1.ResponseHeader
+	(*SplitRegion)(nil),             // 13: metasrv.v1.SplitRegion
+	(*MergeRegions)(nil),            // 14: metasrv.v1.MergeRegions
+	(*TruncateTable)(nil),           // 15: metasrv.v1.TruncateTable
+	(*ListProceduresRequest)(nil),   // 16: metasrv.v1.ListProceduresRequest
+	(*ListProceduresResponse)(nil),  // 17: metasrv.v1.ListProceduresResponse
+	(*GetProcedureRequest)(nil),     // 18: metasrv.v1.GetProcedureRequest
+	(*GetProcedureResponse)(nil),    // 19: metasrv.v1.GetProcedureResponse
+	(*CancelProcedureRequest)(nil),  // 20: metasrv.v1.CancelProcedureRequest
+	(*CancelProcedureResponse)(nil), // 21: metasrv.v1.CancelProcedureResponse
+	(*UndrainNodeRequest)(nil),      // 22: metasrv.v1.UndrainNodeRequest
+	(*UndrainNodeResponse)(nil),     // 23: metasrv.v1.UndrainNodeResponse
+	(*TableName)(nil),               // 24: metasrv.v1.TableName
+	(*RequestHeader)(nil),           // 25: metasrv.v1.RequestHeader
+	(*ResponseHeader)(nil),          // 26: metasrv.v1.ResponseHeader
+	(*Value)(nil),                   // 27: metasrv.v1.Value
 }
 var file_metasrv_v1_procedure_proto_depIdxs = []int32{
 	0,  // 0: metasrv.v1.Procedure.kind:type_name -> metasrv.v1.ProcedureKind
 	1,  // 1: metasrv.v1.Procedure.state:type_name -> metasrv.v1.ProcedureState
 	2,  // 2: metasrv.v1.Procedure.step:type_name -> metasrv.v1.ProcedureStep
-	21, // 3: metasrv.v1.Procedure.table_name:type_name -> metasrv.v1.TableName
-	22, // 4: metasrv.v1.StartProcedureRequest.header:type_name -> metasrv.v1.RequestHeader
+	24, // 3: metasrv.v1.Procedure.table_name:type_name -> metasrv.v1.TableName
+	25, // 4: metasrv.v1.StartProcedureRequest.header:type_name -> metasrv.v1.RequestHeader
 	6,  // 5: metasrv.v1.StartProcedureRequest.migrate_region:type_name -> metasrv.v1.MigrateRegion
 	7,  // 6: metasrv.v1.StartProcedureRequest.transfer_region_leader:type_name -> metasrv.v1.TransferRegionLeader
 	8,  // 7: metasrv.v1.StartProcedureRequest.add_region_replica:type_name -> metasrv.v1.AddRegionReplica
@@ -1755,25 +2047,30 @@ var file_metasrv_v1_procedure_proto_depIdxs = []int32{
 	10, // 9: metasrv.v1.StartProcedureRequest.drain_node:type_name -> metasrv.v1.DrainNode
 	11, // 10: metasrv.v1.StartProcedureRequest.remove_node:type_name -> metasrv.v1.RemoveNode
 	12, // 11: metasrv.v1.StartProcedureRequest.set_table_replicas:type_name -> metasrv.v1.SetTableReplicas
-	23, // 12: metasrv.v1.StartProcedureResponse.header:type_name -> metasrv.v1.ResponseHeader
-	3,  // 13: metasrv.v1.StartProcedureResponse.procedure:type_name -> metasrv.v1.Procedure
-	21, // 14: metasrv.v1.SetTableReplicas.table_name:type_name -> metasrv.v1.TableName
-	22, // 15: metasrv.v1.ListProceduresRequest.header:type_name -> metasrv.v1.RequestHeader
-	23, // 16: metasrv.v1.ListProceduresResponse.header:type_name -> metasrv.v1.ResponseHeader
-	3,  // 17: metasrv.v1.ListProceduresResponse.procedures:type_name -> metasrv.v1.Procedure
-	22, // 18: metasrv.v1.GetProcedureRequest.header:type_name -> metasrv.v1.RequestHeader
-	23, // 19: metasrv.v1.GetProcedureResponse.header:type_name -> metasrv.v1.ResponseHeader
-	3,  // 20: metasrv.v1.GetProcedureResponse.procedure:type_name -> metasrv.v1.Procedure
-	22, // 21: metasrv.v1.CancelProcedureRequest.header:type_name -> metasrv.v1.RequestHeader
-	23, // 22: metasrv.v1.CancelProcedureResponse.header:type_name -> metasrv.v1.ResponseHeader
-	3,  // 23: metasrv.v1.CancelProcedureResponse.procedure:type_name -> metasrv.v1.Procedure
-	22, // 24: metasrv.v1.UndrainNodeRequest.header:type_name -> metasrv.v1.RequestHeader
-	23, // 25: metasrv.v1.UndrainNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
-	26, // [26:26] is the sub-list for method output_type
-	26, // [26:26] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	13, // 12: metasrv.v1.StartProcedureRequest.split_region:type_name -> metasrv.v1.SplitRegion
+	14, // 13: metasrv.v1.StartProcedureRequest.merge_regions:type_name -> metasrv.v1.MergeRegions
+	15, // 14: metasrv.v1.StartProcedureRequest.truncate_table:type_name -> metasrv.v1.TruncateTable
+	26, // 15: metasrv.v1.StartProcedureResponse.header:type_name -> metasrv.v1.ResponseHeader
+	3,  // 16: metasrv.v1.StartProcedureResponse.procedure:type_name -> metasrv.v1.Procedure
+	24, // 17: metasrv.v1.SetTableReplicas.table_name:type_name -> metasrv.v1.TableName
+	27, // 18: metasrv.v1.SplitRegion.at:type_name -> metasrv.v1.Value
+	24, // 19: metasrv.v1.TruncateTable.table_name:type_name -> metasrv.v1.TableName
+	25, // 20: metasrv.v1.ListProceduresRequest.header:type_name -> metasrv.v1.RequestHeader
+	26, // 21: metasrv.v1.ListProceduresResponse.header:type_name -> metasrv.v1.ResponseHeader
+	3,  // 22: metasrv.v1.ListProceduresResponse.procedures:type_name -> metasrv.v1.Procedure
+	25, // 23: metasrv.v1.GetProcedureRequest.header:type_name -> metasrv.v1.RequestHeader
+	26, // 24: metasrv.v1.GetProcedureResponse.header:type_name -> metasrv.v1.ResponseHeader
+	3,  // 25: metasrv.v1.GetProcedureResponse.procedure:type_name -> metasrv.v1.Procedure
+	25, // 26: metasrv.v1.CancelProcedureRequest.header:type_name -> metasrv.v1.RequestHeader
+	26, // 27: metasrv.v1.CancelProcedureResponse.header:type_name -> metasrv.v1.ResponseHeader
+	3,  // 28: metasrv.v1.CancelProcedureResponse.procedure:type_name -> metasrv.v1.Procedure
+	25, // 29: metasrv.v1.UndrainNodeRequest.header:type_name -> metasrv.v1.RequestHeader
+	26, // 30: metasrv.v1.UndrainNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
+	31, // [31:31] is the sub-list for method output_type
+	31, // [31:31] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_procedure_proto_init() }
@@ -1791,6 +2088,9 @@ func file_metasrv_v1_procedure_proto_init() {
 		(*StartProcedureRequest_DrainNode)(nil),
 		(*StartProcedureRequest_RemoveNode)(nil),
 		(*StartProcedureRequest_SetTableReplicas)(nil),
+		(*StartProcedureRequest_SplitRegion)(nil),
+		(*StartProcedureRequest_MergeRegions)(nil),
+		(*StartProcedureRequest_TruncateTable)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1798,7 +2098,7 @@ func file_metasrv_v1_procedure_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_procedure_proto_rawDesc), len(file_metasrv_v1_procedure_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   18,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1421,7 +1421,8 @@ type Region struct {
 	Id        uint64     `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Name      string     `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Partition *Partition `protobuf:"bytes,3,opt,name=partition,proto3" json:"partition,omitempty"`
-	// Index of the region's partition in the table's partition rule, from 0.
+	// Index of the region's partition in the table's partition rule, from 0. After a split, a merge or
+	// a truncation, it differs from the region number. It may change while the region stays.
 	PartitionNumber uint32            `protobuf:"varint,20,opt,name=partition_number,json=partitionNumber,proto3" json:"partition_number,omitempty"`
 	Attrs           map[string]string `protobuf:"bytes,100,rep,name=attrs,proto3" json:"attrs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields   protoimpl.UnknownFields

@@ -44,7 +44,9 @@ type ProcedureSpec struct {
 	// Reason (human-readable).
 	Reason string `protobuf:"bytes,12,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The decision of the scheduler that the procedure executes, or 0. Since command version 3.
-	DecisionId    uint64 `protobuf:"varint,13,opt,name=decision_id,json=decisionId,proto3" json:"decision_id,omitempty"`
+	DecisionId uint64 `protobuf:"varint,13,opt,name=decision_id,json=decisionId,proto3" json:"decision_id,omitempty"`
+	// For a split, a merge or a truncation. Since command version 4.
+	Repartition   *Repartition `protobuf:"bytes,14,opt,name=repartition,proto3" json:"repartition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -170,6 +172,13 @@ func (x *ProcedureSpec) GetDecisionId() uint64 {
 	return 0
 }
 
+func (x *ProcedureSpec) GetRepartition() *Repartition {
+	if x != nil {
+		return x.Repartition
+	}
+	return nil
+}
+
 // ProcedureRecord is a procedure, running or ended.
 type ProcedureRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -200,8 +209,10 @@ type ProcedureRecord struct {
 	PreviousReplicas uint32 `protobuf:"varint,16,opt,name=previous_replicas,json=previousReplicas,proto3" json:"previous_replicas,omitempty"`
 	// DRAINED if the node was drained before. It is drained again if the procedure is rolled back.
 	PreviousDrain v1.NodeDrain `protobuf:"varint,17,opt,name=previous_drain,json=previousDrain,proto3,enum=metasrv.v1.NodeDrain" json:"previous_drain,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The new regions of a split, a merge or a truncation.
+	TargetRegionIds []uint64 `protobuf:"varint,18,rep,packed,name=target_region_ids,json=targetRegionIds,proto3" json:"target_region_ids,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ProcedureRecord) Reset() {
@@ -353,6 +364,13 @@ func (x *ProcedureRecord) GetPreviousDrain() v1.NodeDrain {
 	return v1.NodeDrain(0)
 }
 
+func (x *ProcedureRecord) GetTargetRegionIds() []uint64 {
+	if x != nil {
+		return x.TargetRegionIds
+	}
+	return nil
+}
+
 // CreateProcedure starts a procedure, and takes all its locks.
 type CreateProcedure struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -455,8 +473,10 @@ type StepProcedure struct {
 	TargetReplicaId uint64        `protobuf:"varint,7,opt,name=target_replica_id,json=targetReplicaId,proto3" json:"target_replica_id,omitempty"`
 	Change          *RegionChange `protobuf:"bytes,8,opt,name=change,proto3" json:"change,omitempty"`
 	WallTimeMs      int64         `protobuf:"varint,9,opt,name=wall_time_ms,json=wallTimeMs,proto3" json:"wall_time_ms,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Since command version 4.
+	Repartition   *RepartitionChange `protobuf:"bytes,10,opt,name=repartition,proto3" json:"repartition,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StepProcedure) Reset() {
@@ -550,6 +570,13 @@ func (x *StepProcedure) GetWallTimeMs() int64 {
 		return x.WallTimeMs
 	}
 	return 0
+}
+
+func (x *StepProcedure) GetRepartition() *RepartitionChange {
+	if x != nil {
+		return x.Repartition
+	}
+	return nil
 }
 
 // CancelProcedure rolls back a procedure and its parts.
@@ -671,7 +698,7 @@ var File_metasrv_storage_v1_procedure_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_procedure_proto_rawDesc = "" +
 	"\n" +
-	"\"metasrv/storage/v1/procedure.proto\x12\x12metasrv.storage.v1\x1a\x1fmetasrv/storage/v1/router.proto\x1a\x18metasrv/v1/cluster.proto\x1a\x1ametasrv/v1/procedure.proto\"\xa4\x03\n" +
+	"\"metasrv/storage/v1/procedure.proto\x12\x12metasrv.storage.v1\x1a\x1fmetasrv/storage/v1/router.proto\x1a\x18metasrv/v1/cluster.proto\x1a\x1ametasrv/v1/procedure.proto\"\xe7\x03\n" +
 	"\rProcedureSpec\x12-\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x19.metasrv.v1.ProcedureKindR\x04kind\x12\x1b\n" +
 	"\tregion_id\x18\x02 \x01(\x04R\bregionId\x12\x19\n" +
@@ -688,7 +715,8 @@ const file_metasrv_storage_v1_procedure_proto_rawDesc = "" +
 	"\tautomatic\x18\v \x01(\bR\tautomatic\x12\x16\n" +
 	"\x06reason\x18\f \x01(\tR\x06reason\x12\x1f\n" +
 	"\vdecision_id\x18\r \x01(\x04R\n" +
-	"decisionId\"\x8c\x05\n" +
+	"decisionId\x12A\n" +
+	"\vrepartition\x18\x0e \x01(\v2\x1f.metasrv.storage.v1.RepartitionR\vrepartition\"\xb8\x05\n" +
 	"\x0fProcedureRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\x04spec\x18\x02 \x01(\v2!.metasrv.storage.v1.ProcedureSpecR\x04spec\x120\n" +
@@ -707,7 +735,8 @@ const file_metasrv_storage_v1_procedure_proto_rawDesc = "" +
 	"\x0fstarted_wall_ms\x18\x0e \x01(\x03R\rstartedWallMs\x12\"\n" +
 	"\rended_wall_ms\x18\x0f \x01(\x03R\vendedWallMs\x12+\n" +
 	"\x11previous_replicas\x18\x10 \x01(\rR\x10previousReplicas\x12<\n" +
-	"\x0eprevious_drain\x18\x11 \x01(\x0e2\x15.metasrv.v1.NodeDrainR\rpreviousDrain\"\x83\x02\n" +
+	"\x0eprevious_drain\x18\x11 \x01(\x0e2\x15.metasrv.v1.NodeDrainR\rpreviousDrain\x12*\n" +
+	"\x11target_region_ids\x18\x12 \x03(\x04R\x0ftargetRegionIds\"\x83\x02\n" +
 	"\x0fCreateProcedure\x125\n" +
 	"\x04spec\x18\x01 \x01(\v2!.metasrv.storage.v1.ProcedureSpecR\x04spec\x12-\n" +
 	"\x04step\x18\x02 \x01(\x0e2\x19.metasrv.v1.ProcedureStepR\x04step\x12&\n" +
@@ -715,7 +744,7 @@ const file_metasrv_storage_v1_procedure_proto_rawDesc = "" +
 	"\x11target_replica_id\x18\x04 \x01(\x04R\x0ftargetReplicaId\x12\x14\n" +
 	"\x05total\x18\x05 \x01(\rR\x05total\x12 \n" +
 	"\fwall_time_ms\x18\x06 \x01(\x03R\n" +
-	"wallTimeMs\"\xe0\x02\n" +
+	"wallTimeMs\"\xa9\x03\n" +
 	"\rStepProcedure\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x120\n" +
@@ -726,7 +755,9 @@ const file_metasrv_storage_v1_procedure_proto_rawDesc = "" +
 	"\x11target_replica_id\x18\a \x01(\x04R\x0ftargetReplicaId\x128\n" +
 	"\x06change\x18\b \x01(\v2 .metasrv.storage.v1.RegionChangeR\x06change\x12 \n" +
 	"\fwall_time_ms\x18\t \x01(\x03R\n" +
-	"wallTimeMs\"u\n" +
+	"wallTimeMs\x12G\n" +
+	"\vrepartition\x18\n" +
+	" \x01(\v2%.metasrv.storage.v1.RepartitionChangeR\vrepartition\"u\n" +
 	"\x0fCancelProcedure\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12 \n" +
@@ -750,35 +781,39 @@ func file_metasrv_storage_v1_procedure_proto_rawDescGZIP() []byte {
 
 var file_metasrv_storage_v1_procedure_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_metasrv_storage_v1_procedure_proto_goTypes = []any{
-	(*ProcedureSpec)(nil),   // 0: metasrv.storage.v1.ProcedureSpec
-	(*ProcedureRecord)(nil), // 1: metasrv.storage.v1.ProcedureRecord
-	(*CreateProcedure)(nil), // 2: metasrv.storage.v1.CreateProcedure
-	(*StepProcedure)(nil),   // 3: metasrv.storage.v1.StepProcedure
-	(*CancelProcedure)(nil), // 4: metasrv.storage.v1.CancelProcedure
-	(*ProcedureResult)(nil), // 5: metasrv.storage.v1.ProcedureResult
-	(v1.ProcedureKind)(0),   // 6: metasrv.v1.ProcedureKind
-	(v1.ProcedureState)(0),  // 7: metasrv.v1.ProcedureState
-	(v1.ProcedureStep)(0),   // 8: metasrv.v1.ProcedureStep
-	(v1.NodeDrain)(0),       // 9: metasrv.v1.NodeDrain
-	(*RegionChange)(nil),    // 10: metasrv.storage.v1.RegionChange
+	(*ProcedureSpec)(nil),     // 0: metasrv.storage.v1.ProcedureSpec
+	(*ProcedureRecord)(nil),   // 1: metasrv.storage.v1.ProcedureRecord
+	(*CreateProcedure)(nil),   // 2: metasrv.storage.v1.CreateProcedure
+	(*StepProcedure)(nil),     // 3: metasrv.storage.v1.StepProcedure
+	(*CancelProcedure)(nil),   // 4: metasrv.storage.v1.CancelProcedure
+	(*ProcedureResult)(nil),   // 5: metasrv.storage.v1.ProcedureResult
+	(v1.ProcedureKind)(0),     // 6: metasrv.v1.ProcedureKind
+	(*Repartition)(nil),       // 7: metasrv.storage.v1.Repartition
+	(v1.ProcedureState)(0),    // 8: metasrv.v1.ProcedureState
+	(v1.ProcedureStep)(0),     // 9: metasrv.v1.ProcedureStep
+	(v1.NodeDrain)(0),         // 10: metasrv.v1.NodeDrain
+	(*RegionChange)(nil),      // 11: metasrv.storage.v1.RegionChange
+	(*RepartitionChange)(nil), // 12: metasrv.storage.v1.RepartitionChange
 }
 var file_metasrv_storage_v1_procedure_proto_depIdxs = []int32{
 	6,  // 0: metasrv.storage.v1.ProcedureSpec.kind:type_name -> metasrv.v1.ProcedureKind
-	0,  // 1: metasrv.storage.v1.ProcedureRecord.spec:type_name -> metasrv.storage.v1.ProcedureSpec
-	7,  // 2: metasrv.storage.v1.ProcedureRecord.state:type_name -> metasrv.v1.ProcedureState
-	8,  // 3: metasrv.storage.v1.ProcedureRecord.step:type_name -> metasrv.v1.ProcedureStep
-	9,  // 4: metasrv.storage.v1.ProcedureRecord.previous_drain:type_name -> metasrv.v1.NodeDrain
-	0,  // 5: metasrv.storage.v1.CreateProcedure.spec:type_name -> metasrv.storage.v1.ProcedureSpec
-	8,  // 6: metasrv.storage.v1.CreateProcedure.step:type_name -> metasrv.v1.ProcedureStep
-	7,  // 7: metasrv.storage.v1.StepProcedure.state:type_name -> metasrv.v1.ProcedureState
-	8,  // 8: metasrv.storage.v1.StepProcedure.step:type_name -> metasrv.v1.ProcedureStep
-	10, // 9: metasrv.storage.v1.StepProcedure.change:type_name -> metasrv.storage.v1.RegionChange
-	1,  // 10: metasrv.storage.v1.ProcedureResult.procedure:type_name -> metasrv.storage.v1.ProcedureRecord
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	7,  // 1: metasrv.storage.v1.ProcedureSpec.repartition:type_name -> metasrv.storage.v1.Repartition
+	0,  // 2: metasrv.storage.v1.ProcedureRecord.spec:type_name -> metasrv.storage.v1.ProcedureSpec
+	8,  // 3: metasrv.storage.v1.ProcedureRecord.state:type_name -> metasrv.v1.ProcedureState
+	9,  // 4: metasrv.storage.v1.ProcedureRecord.step:type_name -> metasrv.v1.ProcedureStep
+	10, // 5: metasrv.storage.v1.ProcedureRecord.previous_drain:type_name -> metasrv.v1.NodeDrain
+	0,  // 6: metasrv.storage.v1.CreateProcedure.spec:type_name -> metasrv.storage.v1.ProcedureSpec
+	9,  // 7: metasrv.storage.v1.CreateProcedure.step:type_name -> metasrv.v1.ProcedureStep
+	8,  // 8: metasrv.storage.v1.StepProcedure.state:type_name -> metasrv.v1.ProcedureState
+	9,  // 9: metasrv.storage.v1.StepProcedure.step:type_name -> metasrv.v1.ProcedureStep
+	11, // 10: metasrv.storage.v1.StepProcedure.change:type_name -> metasrv.storage.v1.RegionChange
+	12, // 11: metasrv.storage.v1.StepProcedure.repartition:type_name -> metasrv.storage.v1.RepartitionChange
+	1,  // 12: metasrv.storage.v1.ProcedureResult.procedure:type_name -> metasrv.storage.v1.ProcedureRecord
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_storage_v1_procedure_proto_init() }

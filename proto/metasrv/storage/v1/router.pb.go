@@ -22,6 +22,121 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// RepartitionKind says how the targets of a Repartition follow from its sources.
+type RepartitionKind int32
+
+const (
+	RepartitionKind_REPARTITION_KIND_UNSPECIFIED RepartitionKind = 0
+	RepartitionKind_REPARTITION_KIND_SPLIT       RepartitionKind = 1
+	RepartitionKind_REPARTITION_KIND_MERGE       RepartitionKind = 2
+	RepartitionKind_REPARTITION_KIND_TRUNCATE    RepartitionKind = 3
+)
+
+// Enum value maps for RepartitionKind.
+var (
+	RepartitionKind_name = map[int32]string{
+		0: "REPARTITION_KIND_UNSPECIFIED",
+		1: "REPARTITION_KIND_SPLIT",
+		2: "REPARTITION_KIND_MERGE",
+		3: "REPARTITION_KIND_TRUNCATE",
+	}
+	RepartitionKind_value = map[string]int32{
+		"REPARTITION_KIND_UNSPECIFIED": 0,
+		"REPARTITION_KIND_SPLIT":       1,
+		"REPARTITION_KIND_MERGE":       2,
+		"REPARTITION_KIND_TRUNCATE":    3,
+	}
+)
+
+func (x RepartitionKind) Enum() *RepartitionKind {
+	p := new(RepartitionKind)
+	*p = x
+	return p
+}
+
+func (x RepartitionKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RepartitionKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_metasrv_storage_v1_router_proto_enumTypes[0].Descriptor()
+}
+
+func (RepartitionKind) Type() protoreflect.EnumType {
+	return &file_metasrv_storage_v1_router_proto_enumTypes[0]
+}
+
+func (x RepartitionKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RepartitionKind.Descriptor instead.
+func (RepartitionKind) EnumDescriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{0}
+}
+
+// RepartitionAction is the kind of a RepartitionChange.
+type RepartitionAction int32
+
+const (
+	RepartitionAction_REPARTITION_ACTION_UNSPECIFIED RepartitionAction = 0
+	// Record the targets in their sources.
+	RepartitionAction_REPARTITION_ACTION_PREPARE RepartitionAction = 1
+	RepartitionAction_REPARTITION_ACTION_SEAL    RepartitionAction = 2
+	RepartitionAction_REPARTITION_ACTION_UNSEAL  RepartitionAction = 3
+	// Replace the sources by the targets, and change the partition rule.
+	RepartitionAction_REPARTITION_ACTION_SWITCH RepartitionAction = 4
+	// Give up the targets before a switch, or the sources after it.
+	RepartitionAction_REPARTITION_ACTION_RELEASE RepartitionAction = 5
+)
+
+// Enum value maps for RepartitionAction.
+var (
+	RepartitionAction_name = map[int32]string{
+		0: "REPARTITION_ACTION_UNSPECIFIED",
+		1: "REPARTITION_ACTION_PREPARE",
+		2: "REPARTITION_ACTION_SEAL",
+		3: "REPARTITION_ACTION_UNSEAL",
+		4: "REPARTITION_ACTION_SWITCH",
+		5: "REPARTITION_ACTION_RELEASE",
+	}
+	RepartitionAction_value = map[string]int32{
+		"REPARTITION_ACTION_UNSPECIFIED": 0,
+		"REPARTITION_ACTION_PREPARE":     1,
+		"REPARTITION_ACTION_SEAL":        2,
+		"REPARTITION_ACTION_UNSEAL":      3,
+		"REPARTITION_ACTION_SWITCH":      4,
+		"REPARTITION_ACTION_RELEASE":     5,
+	}
+)
+
+func (x RepartitionAction) Enum() *RepartitionAction {
+	p := new(RepartitionAction)
+	*p = x
+	return p
+}
+
+func (x RepartitionAction) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RepartitionAction) Descriptor() protoreflect.EnumDescriptor {
+	return file_metasrv_storage_v1_router_proto_enumTypes[1].Descriptor()
+}
+
+func (RepartitionAction) Type() protoreflect.EnumType {
+	return &file_metasrv_storage_v1_router_proto_enumTypes[1]
+}
+
+func (x RepartitionAction) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RepartitionAction.Descriptor instead.
+func (RepartitionAction) EnumDescriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{1}
+}
+
 // RouteRecord has all regions of a table in one record, because they change together.
 type RouteRecord struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -37,8 +152,11 @@ type RouteRecord struct {
 	Storage         v1.StorageKind `protobuf:"varint,6,opt,name=storage,proto3,enum=metasrv.v1.StorageKind" json:"storage,omitempty"`
 	// Abilities that a datanode needs to get a replica, in ascending order. Needs cluster version 4.
 	RequiredAbilities []v1.Ability `protobuf:"varint,7,rep,packed,name=required_abilities,json=requiredAbilities,proto3,enum=metasrv.v1.Ability" json:"required_abilities,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// No region has had this number or a higher one. 0: the regions of the route have the highest
+	// numbers. Since cluster version 4.
+	NextRegionNumber uint32 `protobuf:"varint,10,opt,name=next_region_number,json=nextRegionNumber,proto3" json:"next_region_number,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *RouteRecord) Reset() {
@@ -120,6 +238,13 @@ func (x *RouteRecord) GetRequiredAbilities() []v1.Ability {
 	return nil
 }
 
+func (x *RouteRecord) GetNextRegionNumber() uint32 {
+	if x != nil {
+		return x.NextRegionNumber
+	}
+	return 0
+}
+
 // RegionRecord is a region with its replicas.
 type RegionRecord struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
@@ -134,7 +259,9 @@ type RegionRecord struct {
 	Replicas        []*ReplicaRecord `protobuf:"bytes,7,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	// The leadership is being handed over. Nobody gets a lease for the region until a replica is
 	// elected.
-	Demoting      bool `protobuf:"varint,8,opt,name=demoting,proto3" json:"demoting,omitempty"`
+	Demoting bool `protobuf:"varint,8,opt,name=demoting,proto3" json:"demoting,omitempty"`
+	// Since cluster version 4.
+	Lineage       *v1.Lineage `protobuf:"bytes,9,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -223,6 +350,13 @@ func (x *RegionRecord) GetDemoting() bool {
 		return x.Demoting
 	}
 	return false
+}
+
+func (x *RegionRecord) GetLineage() *v1.Lineage {
+	if x != nil {
+		return x.Lineage
+	}
+	return nil
 }
 
 // ReplicaRecord is a copy of a region on a datanode.
@@ -1713,6 +1847,227 @@ func (x *ChangeRegionsResult) GetResults() []*RegionChangeResult {
 	return nil
 }
 
+// Repartition describes a split, a merge or a truncation.
+type Repartition struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	TableId uint64                 `protobuf:"varint,1,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
+	// In partition order.
+	SourceRegionIds []uint64        `protobuf:"varint,2,rep,packed,name=source_region_ids,json=sourceRegionIds,proto3" json:"source_region_ids,omitempty"`
+	Kind            RepartitionKind `protobuf:"varint,3,opt,name=kind,proto3,enum=metasrv.storage.v1.RepartitionKind" json:"kind,omitempty"`
+	// For the split of a range: the partition columns, and the new bound.
+	Columns       []string       `protobuf:"bytes,4,rep,name=columns,proto3" json:"columns,omitempty"`
+	At            *v1.RangeBound `protobuf:"bytes,5,opt,name=at,proto3" json:"at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Repartition) Reset() {
+	*x = Repartition{}
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Repartition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Repartition) ProtoMessage() {}
+
+func (x *Repartition) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Repartition.ProtoReflect.Descriptor instead.
+func (*Repartition) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *Repartition) GetTableId() uint64 {
+	if x != nil {
+		return x.TableId
+	}
+	return 0
+}
+
+func (x *Repartition) GetSourceRegionIds() []uint64 {
+	if x != nil {
+		return x.SourceRegionIds
+	}
+	return nil
+}
+
+func (x *Repartition) GetKind() RepartitionKind {
+	if x != nil {
+		return x.Kind
+	}
+	return RepartitionKind_REPARTITION_KIND_UNSPECIFIED
+}
+
+func (x *Repartition) GetColumns() []string {
+	if x != nil {
+		return x.Columns
+	}
+	return nil
+}
+
+func (x *Repartition) GetAt() *v1.RangeBound {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+// RepartitionChange is the change of a route in one step of a Repartition.
+type RepartitionChange struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Action RepartitionAction      `protobuf:"varint,1,opt,name=action,proto3,enum=metasrv.storage.v1.RepartitionAction" json:"action,omitempty"`
+	// For SWITCH: each source, in order, as the metasrv leader has seen it.
+	Sources       []*SealedRegion `protobuf:"bytes,2,rep,name=sources,proto3" json:"sources,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RepartitionChange) Reset() {
+	*x = RepartitionChange{}
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RepartitionChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RepartitionChange) ProtoMessage() {}
+
+func (x *RepartitionChange) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RepartitionChange.ProtoReflect.Descriptor instead.
+func (*RepartitionChange) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *RepartitionChange) GetAction() RepartitionAction {
+	if x != nil {
+		return x.Action
+	}
+	return RepartitionAction_REPARTITION_ACTION_UNSPECIFIED
+}
+
+func (x *RepartitionChange) GetSources() []*SealedRegion {
+	if x != nil {
+		return x.Sources
+	}
+	return nil
+}
+
+// SealedRegion is a source whose leader has reported the seal. The switch is refused unless the
+// region still has this leader_epoch and conf_version.
+type SealedRegion struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	RegionId    uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
+	LeaderEpoch uint64                 `protobuf:"varint,2,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
+	ConfVersion uint64                 `protobuf:"varint,3,opt,name=conf_version,json=confVersion,proto3" json:"conf_version,omitempty"`
+	// The end of its log.
+	LogEpoch    uint64 `protobuf:"varint,4,opt,name=log_epoch,json=logEpoch,proto3" json:"log_epoch,omitempty"`
+	LogSequence uint64 `protobuf:"varint,5,opt,name=log_sequence,json=logSequence,proto3" json:"log_sequence,omitempty"`
+	// Nodes that a truncation doesn't wait for. They get learners.
+	AbsentNodeIds []uint64 `protobuf:"varint,6,rep,packed,name=absent_node_ids,json=absentNodeIds,proto3" json:"absent_node_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SealedRegion) Reset() {
+	*x = SealedRegion{}
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SealedRegion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SealedRegion) ProtoMessage() {}
+
+func (x *SealedRegion) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SealedRegion.ProtoReflect.Descriptor instead.
+func (*SealedRegion) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *SealedRegion) GetRegionId() uint64 {
+	if x != nil {
+		return x.RegionId
+	}
+	return 0
+}
+
+func (x *SealedRegion) GetLeaderEpoch() uint64 {
+	if x != nil {
+		return x.LeaderEpoch
+	}
+	return 0
+}
+
+func (x *SealedRegion) GetConfVersion() uint64 {
+	if x != nil {
+		return x.ConfVersion
+	}
+	return 0
+}
+
+func (x *SealedRegion) GetLogEpoch() uint64 {
+	if x != nil {
+		return x.LogEpoch
+	}
+	return 0
+}
+
+func (x *SealedRegion) GetLogSequence() uint64 {
+	if x != nil {
+		return x.LogSequence
+	}
+	return 0
+}
+
+func (x *SealedRegion) GetAbsentNodeIds() []uint64 {
+	if x != nil {
+		return x.AbsentNodeIds
+	}
+	return nil
+}
+
 // DroppedReplica names a dropped replica.
 type DroppedReplica struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1724,7 +2079,7 @@ type DroppedReplica struct {
 
 func (x *DroppedReplica) Reset() {
 	*x = DroppedReplica{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[24]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1736,7 +2091,7 @@ func (x *DroppedReplica) String() string {
 func (*DroppedReplica) ProtoMessage() {}
 
 func (x *DroppedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[24]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1749,7 +2104,7 @@ func (x *DroppedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DroppedReplica.ProtoReflect.Descriptor instead.
 func (*DroppedReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{24}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DroppedReplica) GetRegionId() uint64 {
@@ -1777,7 +2132,7 @@ type TableResult struct {
 
 func (x *TableResult) Reset() {
 	*x = TableResult{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[25]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1789,7 +2144,7 @@ func (x *TableResult) String() string {
 func (*TableResult) ProtoMessage() {}
 
 func (x *TableResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[25]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1802,7 +2157,7 @@ func (x *TableResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableResult.ProtoReflect.Descriptor instead.
 func (*TableResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{25}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TableResult) GetTable() *TableRecord {
@@ -1823,7 +2178,7 @@ var File_metasrv_storage_v1_router_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\n" +
-	"\x1fmetasrv/storage/v1/router.proto\x12\x12metasrv.storage.v1\x1a metasrv/storage/v1/catalog.proto\x1a\x1emetasrv/storage/v1/entry.proto\x1a\x16metasrv/v1/table.proto\"\xc7\x02\n" +
+	"\x1fmetasrv/storage/v1/router.proto\x12\x12metasrv.storage.v1\x1a metasrv/storage/v1/catalog.proto\x1a\x1emetasrv/storage/v1/entry.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x16metasrv/v1/table.proto\"\xf5\x02\n" +
 	"\vRouteRecord\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x12#\n" +
 	"\rroute_version\x18\x02 \x01(\x04R\frouteVersion\x12:\n" +
@@ -1831,7 +2186,9 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\breplicas\x18\x04 \x01(\rR\breplicas\x12)\n" +
 	"\x10unclean_failover\x18\x05 \x01(\bR\x0funcleanFailover\x121\n" +
 	"\astorage\x18\x06 \x01(\x0e2\x17.metasrv.v1.StorageKindR\astorage\x12B\n" +
-	"\x12required_abilities\x18\a \x03(\x0e2\x13.metasrv.v1.AbilityR\x11requiredAbilities\"\xd8\x02\n" +
+	"\x12required_abilities\x18\a \x03(\x0e2\x13.metasrv.v1.AbilityR\x11requiredAbilities\x12,\n" +
+	"\x12next_region_number\x18\n" +
+	" \x01(\rR\x10nextRegionNumber\"\x87\x03\n" +
 	"\fRegionRecord\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12)\n" +
 	"\x10partition_number\x18\x02 \x01(\rR\x0fpartitionNumber\x123\n" +
@@ -1840,7 +2197,8 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\fconf_version\x18\x05 \x01(\x04R\vconfVersion\x12*\n" +
 	"\x11leader_replica_id\x18\x06 \x01(\x04R\x0fleaderReplicaId\x12=\n" +
 	"\breplicas\x18\a \x03(\v2!.metasrv.storage.v1.ReplicaRecordR\breplicas\x12\x1a\n" +
-	"\bdemoting\x18\b \x01(\bR\bdemoting\"\xf4\x01\n" +
+	"\bdemoting\x18\b \x01(\bR\bdemoting\x12-\n" +
+	"\alineage\x18\t \x01(\v2\x13.metasrv.v1.LineageR\alineage\"\xf4\x01\n" +
 	"\rReplicaRecord\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x17\n" +
@@ -1951,14 +2309,42 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\n" +
 	"replica_id\x18\x03 \x01(\x04R\treplicaId\"W\n" +
 	"\x13ChangeRegionsResult\x12@\n" +
-	"\aresults\x18\x01 \x03(\v2&.metasrv.storage.v1.RegionChangeResultR\aresults\"L\n" +
+	"\aresults\x18\x01 \x03(\v2&.metasrv.storage.v1.RegionChangeResultR\aresults\"\xcf\x01\n" +
+	"\vRepartition\x12\x19\n" +
+	"\btable_id\x18\x01 \x01(\x04R\atableId\x12*\n" +
+	"\x11source_region_ids\x18\x02 \x03(\x04R\x0fsourceRegionIds\x127\n" +
+	"\x04kind\x18\x03 \x01(\x0e2#.metasrv.storage.v1.RepartitionKindR\x04kind\x12\x18\n" +
+	"\acolumns\x18\x04 \x03(\tR\acolumns\x12&\n" +
+	"\x02at\x18\x05 \x01(\v2\x16.metasrv.v1.RangeBoundR\x02at\"\x8e\x01\n" +
+	"\x11RepartitionChange\x12=\n" +
+	"\x06action\x18\x01 \x01(\x0e2%.metasrv.storage.v1.RepartitionActionR\x06action\x12:\n" +
+	"\asources\x18\x02 \x03(\v2 .metasrv.storage.v1.SealedRegionR\asources\"\xd9\x01\n" +
+	"\fSealedRegion\x12\x1b\n" +
+	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12!\n" +
+	"\fleader_epoch\x18\x02 \x01(\x04R\vleaderEpoch\x12!\n" +
+	"\fconf_version\x18\x03 \x01(\x04R\vconfVersion\x12\x1b\n" +
+	"\tlog_epoch\x18\x04 \x01(\x04R\blogEpoch\x12!\n" +
+	"\flog_sequence\x18\x05 \x01(\x04R\vlogSequence\x12&\n" +
+	"\x0fabsent_node_ids\x18\x06 \x03(\x04R\rabsentNodeIds\"L\n" +
 	"\x0eDroppedReplica\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\"{\n" +
 	"\vTableResult\x125\n" +
 	"\x05table\x18\x01 \x01(\v2\x1f.metasrv.storage.v1.TableRecordR\x05table\x125\n" +
-	"\x05route\x18\x02 \x01(\v2\x1f.metasrv.storage.v1.RouteRecordR\x05routeB?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
+	"\x05route\x18\x02 \x01(\v2\x1f.metasrv.storage.v1.RouteRecordR\x05route*\x8a\x01\n" +
+	"\x0fRepartitionKind\x12 \n" +
+	"\x1cREPARTITION_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
+	"\x16REPARTITION_KIND_SPLIT\x10\x01\x12\x1a\n" +
+	"\x16REPARTITION_KIND_MERGE\x10\x02\x12\x1d\n" +
+	"\x19REPARTITION_KIND_TRUNCATE\x10\x03*\xd2\x01\n" +
+	"\x11RepartitionAction\x12\"\n" +
+	"\x1eREPARTITION_ACTION_UNSPECIFIED\x10\x00\x12\x1e\n" +
+	"\x1aREPARTITION_ACTION_PREPARE\x10\x01\x12\x1b\n" +
+	"\x17REPARTITION_ACTION_SEAL\x10\x02\x12\x1d\n" +
+	"\x19REPARTITION_ACTION_UNSEAL\x10\x03\x12\x1d\n" +
+	"\x19REPARTITION_ACTION_SWITCH\x10\x04\x12\x1e\n" +
+	"\x1aREPARTITION_ACTION_RELEASE\x10\x05B?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
 
 var (
 	file_metasrv_storage_v1_router_proto_rawDescOnce sync.Once
@@ -1972,80 +2358,93 @@ func file_metasrv_storage_v1_router_proto_rawDescGZIP() []byte {
 	return file_metasrv_storage_v1_router_proto_rawDescData
 }
 
-var file_metasrv_storage_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_metasrv_storage_v1_router_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_metasrv_storage_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_metasrv_storage_v1_router_proto_goTypes = []any{
-	(*RouteRecord)(nil),         // 0: metasrv.storage.v1.RouteRecord
-	(*RegionRecord)(nil),        // 1: metasrv.storage.v1.RegionRecord
-	(*ReplicaRecord)(nil),       // 2: metasrv.storage.v1.ReplicaRecord
-	(*CreateTable)(nil),         // 3: metasrv.storage.v1.CreateTable
-	(*PlannedRegion)(nil),       // 4: metasrv.storage.v1.PlannedRegion
-	(*PlannedReplica)(nil),      // 5: metasrv.storage.v1.PlannedReplica
-	(*CommitTable)(nil),         // 6: metasrv.storage.v1.CommitTable
-	(*CommittedReplica)(nil),    // 7: metasrv.storage.v1.CommittedReplica
-	(*AbortTable)(nil),          // 8: metasrv.storage.v1.AbortTable
-	(*DropTable)(nil),           // 9: metasrv.storage.v1.DropTable
-	(*UndropTable)(nil),         // 10: metasrv.storage.v1.UndropTable
-	(*PurgeTable)(nil),          // 11: metasrv.storage.v1.PurgeTable
-	(*ConfirmDropped)(nil),      // 12: metasrv.storage.v1.ConfirmDropped
-	(*NodeDrops)(nil),           // 13: metasrv.storage.v1.NodeDrops
-	(*ChangeRegions)(nil),       // 14: metasrv.storage.v1.ChangeRegions
-	(*RegionChange)(nil),        // 15: metasrv.storage.v1.RegionChange
-	(*AnnounceAddresses)(nil),   // 16: metasrv.storage.v1.AnnounceAddresses
-	(*ElectReplica)(nil),        // 17: metasrv.storage.v1.ElectReplica
-	(*BeginDemotion)(nil),       // 18: metasrv.storage.v1.BeginDemotion
-	(*SetInSync)(nil),           // 19: metasrv.storage.v1.SetInSync
-	(*AddReplica)(nil),          // 20: metasrv.storage.v1.AddReplica
-	(*RemoveReplica)(nil),       // 21: metasrv.storage.v1.RemoveReplica
-	(*RegionChangeResult)(nil),  // 22: metasrv.storage.v1.RegionChangeResult
-	(*ChangeRegionsResult)(nil), // 23: metasrv.storage.v1.ChangeRegionsResult
-	(*DroppedReplica)(nil),      // 24: metasrv.storage.v1.DroppedReplica
-	(*TableResult)(nil),         // 25: metasrv.storage.v1.TableResult
-	(v1.StorageKind)(0),         // 26: metasrv.v1.StorageKind
-	(v1.Ability)(0),             // 27: metasrv.v1.Ability
-	(*v1.Partition)(nil),        // 28: metasrv.v1.Partition
-	(*v1.TableName)(nil),        // 29: metasrv.v1.TableName
-	(*v1.TableSchema)(nil),      // 30: metasrv.v1.TableSchema
-	(*v1.PartitionRule)(nil),    // 31: metasrv.v1.PartitionRule
-	(*Refusal)(nil),             // 32: metasrv.storage.v1.Refusal
-	(*TableRecord)(nil),         // 33: metasrv.storage.v1.TableRecord
+	(RepartitionKind)(0),        // 0: metasrv.storage.v1.RepartitionKind
+	(RepartitionAction)(0),      // 1: metasrv.storage.v1.RepartitionAction
+	(*RouteRecord)(nil),         // 2: metasrv.storage.v1.RouteRecord
+	(*RegionRecord)(nil),        // 3: metasrv.storage.v1.RegionRecord
+	(*ReplicaRecord)(nil),       // 4: metasrv.storage.v1.ReplicaRecord
+	(*CreateTable)(nil),         // 5: metasrv.storage.v1.CreateTable
+	(*PlannedRegion)(nil),       // 6: metasrv.storage.v1.PlannedRegion
+	(*PlannedReplica)(nil),      // 7: metasrv.storage.v1.PlannedReplica
+	(*CommitTable)(nil),         // 8: metasrv.storage.v1.CommitTable
+	(*CommittedReplica)(nil),    // 9: metasrv.storage.v1.CommittedReplica
+	(*AbortTable)(nil),          // 10: metasrv.storage.v1.AbortTable
+	(*DropTable)(nil),           // 11: metasrv.storage.v1.DropTable
+	(*UndropTable)(nil),         // 12: metasrv.storage.v1.UndropTable
+	(*PurgeTable)(nil),          // 13: metasrv.storage.v1.PurgeTable
+	(*ConfirmDropped)(nil),      // 14: metasrv.storage.v1.ConfirmDropped
+	(*NodeDrops)(nil),           // 15: metasrv.storage.v1.NodeDrops
+	(*ChangeRegions)(nil),       // 16: metasrv.storage.v1.ChangeRegions
+	(*RegionChange)(nil),        // 17: metasrv.storage.v1.RegionChange
+	(*AnnounceAddresses)(nil),   // 18: metasrv.storage.v1.AnnounceAddresses
+	(*ElectReplica)(nil),        // 19: metasrv.storage.v1.ElectReplica
+	(*BeginDemotion)(nil),       // 20: metasrv.storage.v1.BeginDemotion
+	(*SetInSync)(nil),           // 21: metasrv.storage.v1.SetInSync
+	(*AddReplica)(nil),          // 22: metasrv.storage.v1.AddReplica
+	(*RemoveReplica)(nil),       // 23: metasrv.storage.v1.RemoveReplica
+	(*RegionChangeResult)(nil),  // 24: metasrv.storage.v1.RegionChangeResult
+	(*ChangeRegionsResult)(nil), // 25: metasrv.storage.v1.ChangeRegionsResult
+	(*Repartition)(nil),         // 26: metasrv.storage.v1.Repartition
+	(*RepartitionChange)(nil),   // 27: metasrv.storage.v1.RepartitionChange
+	(*SealedRegion)(nil),        // 28: metasrv.storage.v1.SealedRegion
+	(*DroppedReplica)(nil),      // 29: metasrv.storage.v1.DroppedReplica
+	(*TableResult)(nil),         // 30: metasrv.storage.v1.TableResult
+	(v1.StorageKind)(0),         // 31: metasrv.v1.StorageKind
+	(v1.Ability)(0),             // 32: metasrv.v1.Ability
+	(*v1.Partition)(nil),        // 33: metasrv.v1.Partition
+	(*v1.Lineage)(nil),          // 34: metasrv.v1.Lineage
+	(*v1.TableName)(nil),        // 35: metasrv.v1.TableName
+	(*v1.TableSchema)(nil),      // 36: metasrv.v1.TableSchema
+	(*v1.PartitionRule)(nil),    // 37: metasrv.v1.PartitionRule
+	(*Refusal)(nil),             // 38: metasrv.storage.v1.Refusal
+	(*v1.RangeBound)(nil),       // 39: metasrv.v1.RangeBound
+	(*TableRecord)(nil),         // 40: metasrv.storage.v1.TableRecord
 }
 var file_metasrv_storage_v1_router_proto_depIdxs = []int32{
-	1,  // 0: metasrv.storage.v1.RouteRecord.regions:type_name -> metasrv.storage.v1.RegionRecord
-	26, // 1: metasrv.storage.v1.RouteRecord.storage:type_name -> metasrv.v1.StorageKind
-	27, // 2: metasrv.storage.v1.RouteRecord.required_abilities:type_name -> metasrv.v1.Ability
-	28, // 3: metasrv.storage.v1.RegionRecord.partition:type_name -> metasrv.v1.Partition
-	2,  // 4: metasrv.storage.v1.RegionRecord.replicas:type_name -> metasrv.storage.v1.ReplicaRecord
-	29, // 5: metasrv.storage.v1.CreateTable.name:type_name -> metasrv.v1.TableName
-	30, // 6: metasrv.storage.v1.CreateTable.schema:type_name -> metasrv.v1.TableSchema
-	31, // 7: metasrv.storage.v1.CreateTable.partition_rule:type_name -> metasrv.v1.PartitionRule
-	4,  // 8: metasrv.storage.v1.CreateTable.regions:type_name -> metasrv.storage.v1.PlannedRegion
-	28, // 9: metasrv.storage.v1.PlannedRegion.partition:type_name -> metasrv.v1.Partition
-	5,  // 10: metasrv.storage.v1.PlannedRegion.replicas:type_name -> metasrv.storage.v1.PlannedReplica
-	30, // 11: metasrv.storage.v1.CommitTable.schema:type_name -> metasrv.v1.TableSchema
-	7,  // 12: metasrv.storage.v1.CommitTable.replicas:type_name -> metasrv.storage.v1.CommittedReplica
-	29, // 13: metasrv.storage.v1.DropTable.name:type_name -> metasrv.v1.TableName
-	29, // 14: metasrv.storage.v1.UndropTable.name:type_name -> metasrv.v1.TableName
-	29, // 15: metasrv.storage.v1.PurgeTable.name:type_name -> metasrv.v1.TableName
-	24, // 16: metasrv.storage.v1.ConfirmDropped.replicas:type_name -> metasrv.storage.v1.DroppedReplica
-	13, // 17: metasrv.storage.v1.ConfirmDropped.nodes:type_name -> metasrv.storage.v1.NodeDrops
-	24, // 18: metasrv.storage.v1.NodeDrops.replicas:type_name -> metasrv.storage.v1.DroppedReplica
-	15, // 19: metasrv.storage.v1.ChangeRegions.changes:type_name -> metasrv.storage.v1.RegionChange
-	17, // 20: metasrv.storage.v1.RegionChange.elect:type_name -> metasrv.storage.v1.ElectReplica
-	18, // 21: metasrv.storage.v1.RegionChange.begin_demotion:type_name -> metasrv.storage.v1.BeginDemotion
-	19, // 22: metasrv.storage.v1.RegionChange.set_in_sync:type_name -> metasrv.storage.v1.SetInSync
-	20, // 23: metasrv.storage.v1.RegionChange.add_replica:type_name -> metasrv.storage.v1.AddReplica
-	21, // 24: metasrv.storage.v1.RegionChange.remove_replica:type_name -> metasrv.storage.v1.RemoveReplica
-	16, // 25: metasrv.storage.v1.RegionChange.announce_addresses:type_name -> metasrv.storage.v1.AnnounceAddresses
-	32, // 26: metasrv.storage.v1.RegionChangeResult.refusal:type_name -> metasrv.storage.v1.Refusal
-	1,  // 27: metasrv.storage.v1.RegionChangeResult.region:type_name -> metasrv.storage.v1.RegionRecord
-	22, // 28: metasrv.storage.v1.ChangeRegionsResult.results:type_name -> metasrv.storage.v1.RegionChangeResult
-	33, // 29: metasrv.storage.v1.TableResult.table:type_name -> metasrv.storage.v1.TableRecord
-	0,  // 30: metasrv.storage.v1.TableResult.route:type_name -> metasrv.storage.v1.RouteRecord
-	31, // [31:31] is the sub-list for method output_type
-	31, // [31:31] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	3,  // 0: metasrv.storage.v1.RouteRecord.regions:type_name -> metasrv.storage.v1.RegionRecord
+	31, // 1: metasrv.storage.v1.RouteRecord.storage:type_name -> metasrv.v1.StorageKind
+	32, // 2: metasrv.storage.v1.RouteRecord.required_abilities:type_name -> metasrv.v1.Ability
+	33, // 3: metasrv.storage.v1.RegionRecord.partition:type_name -> metasrv.v1.Partition
+	4,  // 4: metasrv.storage.v1.RegionRecord.replicas:type_name -> metasrv.storage.v1.ReplicaRecord
+	34, // 5: metasrv.storage.v1.RegionRecord.lineage:type_name -> metasrv.v1.Lineage
+	35, // 6: metasrv.storage.v1.CreateTable.name:type_name -> metasrv.v1.TableName
+	36, // 7: metasrv.storage.v1.CreateTable.schema:type_name -> metasrv.v1.TableSchema
+	37, // 8: metasrv.storage.v1.CreateTable.partition_rule:type_name -> metasrv.v1.PartitionRule
+	6,  // 9: metasrv.storage.v1.CreateTable.regions:type_name -> metasrv.storage.v1.PlannedRegion
+	33, // 10: metasrv.storage.v1.PlannedRegion.partition:type_name -> metasrv.v1.Partition
+	7,  // 11: metasrv.storage.v1.PlannedRegion.replicas:type_name -> metasrv.storage.v1.PlannedReplica
+	36, // 12: metasrv.storage.v1.CommitTable.schema:type_name -> metasrv.v1.TableSchema
+	9,  // 13: metasrv.storage.v1.CommitTable.replicas:type_name -> metasrv.storage.v1.CommittedReplica
+	35, // 14: metasrv.storage.v1.DropTable.name:type_name -> metasrv.v1.TableName
+	35, // 15: metasrv.storage.v1.UndropTable.name:type_name -> metasrv.v1.TableName
+	35, // 16: metasrv.storage.v1.PurgeTable.name:type_name -> metasrv.v1.TableName
+	29, // 17: metasrv.storage.v1.ConfirmDropped.replicas:type_name -> metasrv.storage.v1.DroppedReplica
+	15, // 18: metasrv.storage.v1.ConfirmDropped.nodes:type_name -> metasrv.storage.v1.NodeDrops
+	29, // 19: metasrv.storage.v1.NodeDrops.replicas:type_name -> metasrv.storage.v1.DroppedReplica
+	17, // 20: metasrv.storage.v1.ChangeRegions.changes:type_name -> metasrv.storage.v1.RegionChange
+	19, // 21: metasrv.storage.v1.RegionChange.elect:type_name -> metasrv.storage.v1.ElectReplica
+	20, // 22: metasrv.storage.v1.RegionChange.begin_demotion:type_name -> metasrv.storage.v1.BeginDemotion
+	21, // 23: metasrv.storage.v1.RegionChange.set_in_sync:type_name -> metasrv.storage.v1.SetInSync
+	22, // 24: metasrv.storage.v1.RegionChange.add_replica:type_name -> metasrv.storage.v1.AddReplica
+	23, // 25: metasrv.storage.v1.RegionChange.remove_replica:type_name -> metasrv.storage.v1.RemoveReplica
+	18, // 26: metasrv.storage.v1.RegionChange.announce_addresses:type_name -> metasrv.storage.v1.AnnounceAddresses
+	38, // 27: metasrv.storage.v1.RegionChangeResult.refusal:type_name -> metasrv.storage.v1.Refusal
+	3,  // 28: metasrv.storage.v1.RegionChangeResult.region:type_name -> metasrv.storage.v1.RegionRecord
+	24, // 29: metasrv.storage.v1.ChangeRegionsResult.results:type_name -> metasrv.storage.v1.RegionChangeResult
+	0,  // 30: metasrv.storage.v1.Repartition.kind:type_name -> metasrv.storage.v1.RepartitionKind
+	39, // 31: metasrv.storage.v1.Repartition.at:type_name -> metasrv.v1.RangeBound
+	1,  // 32: metasrv.storage.v1.RepartitionChange.action:type_name -> metasrv.storage.v1.RepartitionAction
+	28, // 33: metasrv.storage.v1.RepartitionChange.sources:type_name -> metasrv.storage.v1.SealedRegion
+	40, // 34: metasrv.storage.v1.TableResult.table:type_name -> metasrv.storage.v1.TableRecord
+	2,  // 35: metasrv.storage.v1.TableResult.route:type_name -> metasrv.storage.v1.RouteRecord
+	36, // [36:36] is the sub-list for method output_type
+	36, // [36:36] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_storage_v1_router_proto_init() }
@@ -2068,13 +2467,14 @@ func file_metasrv_storage_v1_router_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_storage_v1_router_proto_rawDesc), len(file_metasrv_storage_v1_router_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   26,
+			NumEnums:      2,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_metasrv_storage_v1_router_proto_goTypes,
 		DependencyIndexes: file_metasrv_storage_v1_router_proto_depIdxs,
+		EnumInfos:         file_metasrv_storage_v1_router_proto_enumTypes,
 		MessageInfos:      file_metasrv_storage_v1_router_proto_msgTypes,
 	}.Build()
 	File_metasrv_storage_v1_router_proto = out.File

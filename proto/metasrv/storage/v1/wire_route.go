@@ -23,6 +23,7 @@ func (m *RouteRecord) WireSize() (int, bool) {
 	s.Add(wire.SizeBool(m.UncleanFailover))
 	s.Varint(uint64(m.Storage))
 	s.Add(wire.SizeEnums(m.RequiredAbilities))
+	s.Varint(uint64(m.NextRegionNumber))
 	return s.Size()
 }
 
@@ -44,6 +45,7 @@ func (m *RegionRecord) size() (s wire.Sizer) {
 		}
 	}
 	s.Add(wire.SizeBool(m.Demoting))
+	s.Message(m.Lineage)
 	return s
 }
 
@@ -65,7 +67,8 @@ func (m *RouteRecord) AppendWire(b []byte) []byte {
 	b = wire.AppendVarint(b, 4, uint64(m.Replicas))
 	b = wire.AppendBool(b, 5, m.UncleanFailover)
 	b = wire.AppendVarint(b, 6, uint64(m.Storage))
-	return wire.AppendEnums(b, 7, m.RequiredAbilities)
+	b = wire.AppendEnums(b, 7, m.RequiredAbilities)
+	return wire.AppendVarint(b, 10, uint64(m.NextRegionNumber))
 }
 
 func (m *RegionRecord) appendWire(b []byte) []byte {
@@ -85,7 +88,8 @@ func (m *RegionRecord) appendWire(b []byte) []byte {
 		b = wire.AppendBool(b, 6, replica.Learner)
 		b = wire.AppendVarint(b, 7, replica.StorageGeneration)
 	}
-	return wire.AppendBool(b, 8, m.Demoting)
+	b = wire.AppendBool(b, 8, m.Demoting)
+	return wire.AppendMessage(b, 9, m.Lineage)
 }
 
 // DecodeWire implements state.CodedByHand.
@@ -105,6 +109,7 @@ func (m *RouteRecord) DecodeWire(b []byte) bool {
 	m.UncleanFailover = r.Bool(5)
 	m.Storage = metasrvpb.StorageKind(r.Varint(6))
 	m.RequiredAbilities = wire.Enums[metasrvpb.Ability](&r, 7)
+	m.NextRegionNumber = uint32(r.Varint(10))
 	return r.Done()
 }
 
@@ -131,6 +136,7 @@ func (m *RegionRecord) decode(b []byte, replicas *wire.Slab[ReplicaRecord], list
 		}
 	}
 	m.Demoting = r.Bool(8)
+	m.Lineage = wire.Message(&r, 9, m.Lineage)
 	return r.Done()
 }
 
@@ -140,6 +146,9 @@ func (m *RouteRecord) LeftToProtobuf() []proto.Message {
 	for _, region := range m.GetRegions() {
 		if region.Partition != nil {
 			list = append(list, region.Partition)
+		}
+		if region.Lineage != nil {
+			list = append(list, region.Lineage)
 		}
 	}
 	return list
