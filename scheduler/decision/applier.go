@@ -50,7 +50,7 @@ func NewApplier() state.Applier {
 // minVersionForRecord returns the minimum command version that supports all fields set in cmd.
 func minVersionForRecord(cmd *storagepb.RecordDecisions) uint32 {
 	for _, d := range cmd.GetDecisions() {
-		if d.GetAwaitsAcceptance() || d.GetRetryAtMs() != 0 || d.GetDatanodes() != 0 || d.GetCause() != 0 {
+		if d.GetAwaitsAcceptance() || d.GetRetryAtMs() != 0 || d.GetDatanodes() != 0 || d.GetCause() != 0 || d.GetOtherRegionId() != 0 {
 			return OperatorControlsVersion
 		}
 	}
@@ -117,7 +117,8 @@ func validate(field string, d *metasrvpb.Decision) error {
 	if !isValidPolicy(d.GetPolicy()) {
 		return metasrv.InvalidArgument(field+".policy", "is %d, which is no policy", d.GetPolicy())
 	}
-	if d.GetKind() <= 0 || d.GetKind() > metasrvpb.DecisionKind_DECISION_KIND_REPLACE_NODE {
+	isMerge := d.GetKind() == metasrvpb.DecisionKind_DECISION_KIND_MERGE_REGIONS && d.GetOtherRegionId() != 0
+	if d.GetKind() <= 0 || d.GetKind() > metasrvpb.DecisionKind_DECISION_KIND_REPLACE_NODE && !isMerge {
 		return metasrv.InvalidArgument(field+".kind", "is %d, which is no kind of decision", d.GetKind())
 	}
 	if d.GetState() <= 0 || d.GetState() > metasrvpb.DecisionState_DECISION_STATE_EXPIRED {

@@ -43,7 +43,7 @@ func minVersionForConfigure(cmd *storagepb.ConfigureScheduler) uint32 {
 			return OperatorControlsVersion
 		}
 	case *storagepb.ConfigureScheduler_Limits:
-		if l := change.Limits; l != nil && (l.MinDatanodes != nil || l.MaxDatanodes != nil) {
+		if l := change.Limits; l != nil && (l.MinDatanodes != nil || l.MaxDatanodes != nil || l.SplitBytes != nil) {
 			return OperatorControlsVersion
 		}
 	}

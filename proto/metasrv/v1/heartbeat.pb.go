@@ -178,6 +178,8 @@ type HeartbeatRequest struct {
 	Describes bool `protobuf:"varint,30,opt,name=describes,proto3" json:"describes,omitempty"`
 	// Responses to HeartbeatResponse.describe. Tables that are left out are asked for again.
 	Descriptions []*TableDescription `protobuf:"bytes,31,rep,name=descriptions,proto3" json:"descriptions,omitempty"`
+	// Responses to HeartbeatResponse.sample_keys.
+	KeySamples []*KeySample `protobuf:"bytes,41,rep,name=key_samples,json=keySamples,proto3" json:"key_samples,omitempty"`
 	// Datanodes at whose addresses the node has reached other nodes since the previous request. The
 	// health status names them. At most 16 count.
 	WrongAddresses []*WrongAddress `protobuf:"bytes,32,rep,name=wrong_addresses,json=wrongAddresses,proto3" json:"wrong_addresses,omitempty"`
@@ -356,6 +358,13 @@ func (x *HeartbeatRequest) GetDescribes() bool {
 func (x *HeartbeatRequest) GetDescriptions() []*TableDescription {
 	if x != nil {
 		return x.Descriptions
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetKeySamples() []*KeySample {
+	if x != nil {
+		return x.KeySamples
 	}
 	return nil
 }
@@ -2009,6 +2018,8 @@ type HeartbeatResponse struct {
 	Group *GroupStatus `protobuf:"bytes,28,opt,name=group,proto3" json:"group,omitempty"`
 	// Tables that the node should describe in its next request.
 	Describe []*DescribeTable `protobuf:"bytes,29,rep,name=describe,proto3" json:"describe,omitempty"`
+	// Regions whose keys the node should sample. Only for nodes with ABILITY_REPARTITION.
+	SampleKeys []*SampleKeys `protobuf:"bytes,40,rep,name=sample_keys,json=sampleKeys,proto3" json:"sample_keys,omitempty"`
 	// Bytes per second that the node may send to fill new replicas, for all its regions together. 0:
 	// no limit. Each response replaces the previous limit. The limit doesn't apply to the writes of
 	// clients, to their replication, or to followers that catch up.
@@ -2133,6 +2144,13 @@ func (x *HeartbeatResponse) GetGroup() *GroupStatus {
 func (x *HeartbeatResponse) GetDescribe() []*DescribeTable {
 	if x != nil {
 		return x.Describe
+	}
+	return nil
+}
+
+func (x *HeartbeatResponse) GetSampleKeys() []*SampleKeys {
+	if x != nil {
+		return x.SampleKeys
 	}
 	return nil
 }
@@ -3184,7 +3202,7 @@ var File_metasrv_v1_heartbeat_proto protoreflect.FileDescriptor
 const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"\x1ametasrv/v1/heartbeat.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\xa0\t\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\xd8\t\n" +
 	"\x10HeartbeatRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12$\n" +
 	"\x04peer\x18\x02 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12\x1b\n" +
@@ -3205,7 +3223,9 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x05group\x18\x1c \x01(\v2\x17.metasrv.v1.GroupReportR\x05group\x12%\n" +
 	"\x0elease_sequence\x18\x1d \x01(\x04R\rleaseSequence\x12\x1c\n" +
 	"\tdescribes\x18\x1e \x01(\bR\tdescribes\x12@\n" +
-	"\fdescriptions\x18\x1f \x03(\v2\x1c.metasrv.v1.TableDescriptionR\fdescriptions\x12A\n" +
+	"\fdescriptions\x18\x1f \x03(\v2\x1c.metasrv.v1.TableDescriptionR\fdescriptions\x126\n" +
+	"\vkey_samples\x18) \x03(\v2\x15.metasrv.v1.KeySampleR\n" +
+	"keySamples\x12A\n" +
 	"\x0fwrong_addresses\x18  \x03(\v2\x18.metasrv.v1.WrongAddressR\x0ewrongAddresses\x12*\n" +
 	"\x11lease_free_writes\x18! \x01(\bR\x0fleaseFreeWrites\x123\n" +
 	"\x16lease_policy_table_ids\x18\" \x03(\x04R\x13leasePolicyTableIds\x12\x1a\n" +
@@ -3365,7 +3385,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\xdf\x05\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\x98\x06\n" +
 	"\x11HeartbeatResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x18\n" +
 	"\apayload\x18\x02 \x03(\fR\apayload\x12\x1a\n" +
@@ -3378,7 +3398,9 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x12full_report_wanted\x18\x1a \x01(\bR\x10fullReportWanted\x12@\n" +
 	"\x0fin_sync_results\x18\x1b \x03(\v2\x18.metasrv.v1.InSyncResultR\rinSyncResults\x12-\n" +
 	"\x05group\x18\x1c \x01(\v2\x17.metasrv.v1.GroupStatusR\x05group\x125\n" +
-	"\bdescribe\x18\x1d \x03(\v2\x19.metasrv.v1.DescribeTableR\bdescribe\x121\n" +
+	"\bdescribe\x18\x1d \x03(\v2\x19.metasrv.v1.DescribeTableR\bdescribe\x127\n" +
+	"\vsample_keys\x18( \x03(\v2\x16.metasrv.v1.SampleKeysR\n" +
+	"sampleKeys\x121\n" +
 	"\x15copy_bytes_per_second\x18\x1e \x01(\x04R\x12copyBytesPerSecond\x12>\n" +
 	"\x0elease_policies\x18\x1f \x03(\v2\x17.metasrv.v1.LeasePolicyR\rleasePolicies\x12!\n" +
 	"\fhanding_over\x18  \x01(\bR\vhandingOver\x12%\n" +
@@ -3535,13 +3557,15 @@ var file_metasrv_v1_heartbeat_proto_goTypes = []any{
 	nil,                        // 40: metasrv.v1.NodeInfo.AttrsEntry
 	(*RequestHeader)(nil),      // 41: metasrv.v1.RequestHeader
 	(*Peer)(nil),               // 42: metasrv.v1.Peer
-	(*FillReport)(nil),         // 43: metasrv.v1.FillReport
-	(*Table)(nil),              // 44: metasrv.v1.Table
-	(*TableName)(nil),          // 45: metasrv.v1.TableName
-	(Ability)(0),               // 46: metasrv.v1.Ability
-	(*ResponseHeader)(nil),     // 47: metasrv.v1.ResponseHeader
-	(*Lineage)(nil),            // 48: metasrv.v1.Lineage
-	(*Region)(nil),             // 49: metasrv.v1.Region
+	(*KeySample)(nil),          // 43: metasrv.v1.KeySample
+	(*FillReport)(nil),         // 44: metasrv.v1.FillReport
+	(*Table)(nil),              // 45: metasrv.v1.Table
+	(*TableName)(nil),          // 46: metasrv.v1.TableName
+	(Ability)(0),               // 47: metasrv.v1.Ability
+	(*ResponseHeader)(nil),     // 48: metasrv.v1.ResponseHeader
+	(*SampleKeys)(nil),         // 49: metasrv.v1.SampleKeys
+	(*Lineage)(nil),            // 50: metasrv.v1.Lineage
+	(*Region)(nil),             // 51: metasrv.v1.Region
 }
 var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	41, // 0: metasrv.v1.HeartbeatRequest.header:type_name -> metasrv.v1.RequestHeader
@@ -3556,63 +3580,65 @@ var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	12, // 9: metasrv.v1.HeartbeatRequest.in_sync_changes:type_name -> metasrv.v1.InSyncChange
 	8,  // 10: metasrv.v1.HeartbeatRequest.group:type_name -> metasrv.v1.GroupReport
 	6,  // 11: metasrv.v1.HeartbeatRequest.descriptions:type_name -> metasrv.v1.TableDescription
-	4,  // 12: metasrv.v1.HeartbeatRequest.wrong_addresses:type_name -> metasrv.v1.WrongAddress
-	43, // 13: metasrv.v1.HeartbeatRequest.fills:type_name -> metasrv.v1.FillReport
-	42, // 14: metasrv.v1.WrongAddress.peer:type_name -> metasrv.v1.Peer
-	44, // 15: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
-	7,  // 16: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
-	24, // 17: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
-	42, // 18: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
-	10, // 19: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
-	42, // 20: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
-	37, // 21: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
-	45, // 22: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
-	0,  // 23: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
-	17, // 24: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
-	38, // 25: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
-	42, // 26: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
-	1,  // 27: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
-	39, // 28: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
-	40, // 29: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
-	20, // 30: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
-	46, // 31: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
-	47, // 32: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
-	11, // 33: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
-	13, // 34: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
-	9,  // 35: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
-	5,  // 36: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
-	3,  // 37: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
-	34, // 38: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
-	26, // 39: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
-	27, // 40: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
-	28, // 41: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
-	29, // 42: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
-	30, // 43: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
-	31, // 44: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
-	32, // 45: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
-	33, // 46: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
-	25, // 47: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
-	48, // 48: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
-	42, // 49: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
-	24, // 50: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 51: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 52: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 53: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 54: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
-	44, // 55: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
-	49, // 56: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
-	41, // 57: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
-	47, // 58: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
-	42, // 59: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
-	2,  // 60: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
-	35, // 61: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
-	22, // 62: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
-	36, // 63: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
-	62, // [62:64] is the sub-list for method output_type
-	60, // [60:62] is the sub-list for method input_type
-	60, // [60:60] is the sub-list for extension type_name
-	60, // [60:60] is the sub-list for extension extendee
-	0,  // [0:60] is the sub-list for field type_name
+	43, // 12: metasrv.v1.HeartbeatRequest.key_samples:type_name -> metasrv.v1.KeySample
+	4,  // 13: metasrv.v1.HeartbeatRequest.wrong_addresses:type_name -> metasrv.v1.WrongAddress
+	44, // 14: metasrv.v1.HeartbeatRequest.fills:type_name -> metasrv.v1.FillReport
+	42, // 15: metasrv.v1.WrongAddress.peer:type_name -> metasrv.v1.Peer
+	45, // 16: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
+	7,  // 17: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
+	24, // 18: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
+	42, // 19: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
+	10, // 20: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
+	42, // 21: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
+	37, // 22: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
+	46, // 23: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
+	0,  // 24: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
+	17, // 25: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
+	38, // 26: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
+	42, // 27: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
+	1,  // 28: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
+	39, // 29: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
+	40, // 30: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
+	20, // 31: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
+	47, // 32: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
+	48, // 33: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
+	11, // 34: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
+	13, // 35: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
+	9,  // 36: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
+	5,  // 37: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
+	49, // 38: metasrv.v1.HeartbeatResponse.sample_keys:type_name -> metasrv.v1.SampleKeys
+	3,  // 39: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
+	34, // 40: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
+	26, // 41: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
+	27, // 42: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
+	28, // 43: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
+	29, // 44: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
+	30, // 45: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
+	31, // 46: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
+	32, // 47: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
+	33, // 48: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
+	25, // 49: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
+	50, // 50: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
+	42, // 51: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
+	24, // 52: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 53: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 54: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 55: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 56: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
+	45, // 57: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
+	51, // 58: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
+	41, // 59: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
+	48, // 60: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
+	42, // 61: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
+	2,  // 62: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
+	35, // 63: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
+	22, // 64: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
+	36, // 65: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
+	64, // [64:66] is the sub-list for method output_type
+	62, // [62:64] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_heartbeat_proto_init() }
@@ -3621,6 +3647,7 @@ func file_metasrv_v1_heartbeat_proto_init() {
 		return
 	}
 	file_metasrv_v1_header_proto_init()
+	file_metasrv_v1_key_sample_proto_init()
 	file_metasrv_v1_lineage_proto_init()
 	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_table_proto_init()

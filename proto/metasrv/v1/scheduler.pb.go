@@ -32,7 +32,7 @@ const (
 	SchedulerPolicy_SCHEDULER_POLICY_RELIEF SchedulerPolicy = 2
 	// Follow the placement rules.
 	SchedulerPolicy_SCHEDULER_POLICY_RULES SchedulerPolicy = 3
-	// Report regions whose load exceeds the capacity of a datanode.
+	// Split regions that are too busy or too large, and advise merging small, idle ones.
 	SchedulerPolicy_SCHEDULER_POLICY_SPLIT SchedulerPolicy = 4
 	// Ask the platform to add, remove or replace datanodes.
 	SchedulerPolicy_SCHEDULER_POLICY_CAPACITY SchedulerPolicy = 5
@@ -151,12 +151,14 @@ const (
 	DecisionKind_DECISION_KIND_MOVE_REPLICA DecisionKind = 1
 	// Make another replica the region leader.
 	DecisionKind_DECISION_KIND_TRANSFER_LEADER DecisionKind = 2
-	// Split a region. Only advice for now.
+	// Split a region, or all regions of a table with a hash rule.
 	DecisionKind_DECISION_KIND_SPLIT_REGION DecisionKind = 3
 	// The platform adds, removes or replaces a datanode.
 	DecisionKind_DECISION_KIND_ADD_NODE     DecisionKind = 4
 	DecisionKind_DECISION_KIND_REMOVE_NODE  DecisionKind = 5
 	DecisionKind_DECISION_KIND_REPLACE_NODE DecisionKind = 6
+	// Merge two regions, or halve a table with a hash rule. It always waits for an operator.
+	DecisionKind_DECISION_KIND_MERGE_REGIONS DecisionKind = 7
 )
 
 // Enum value maps for DecisionKind.
@@ -169,6 +171,7 @@ var (
 		4: "DECISION_KIND_ADD_NODE",
 		5: "DECISION_KIND_REMOVE_NODE",
 		6: "DECISION_KIND_REPLACE_NODE",
+		7: "DECISION_KIND_MERGE_REGIONS",
 	}
 	DecisionKind_value = map[string]int32{
 		"DECISION_KIND_UNSPECIFIED":     0,
@@ -178,6 +181,7 @@ var (
 		"DECISION_KIND_ADD_NODE":        4,
 		"DECISION_KIND_REMOVE_NODE":     5,
 		"DECISION_KIND_REPLACE_NODE":    6,
+		"DECISION_KIND_MERGE_REGIONS":   7,
 	}
 )
 
@@ -277,7 +281,7 @@ func (DecisionState) EnumDescriptor() ([]byte, []int) {
 	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{3}
 }
 
-// AdviceCause is why metasrv asks for more, fewer or other datanodes.
+// AdviceCause is why metasrv asks for more, fewer or other datanodes, or for a split.
 type AdviceCause int32
 
 const (
@@ -292,6 +296,8 @@ const (
 	AdviceCause_ADVICE_CAUSE_FAULTY_NODE AdviceCause = 4
 	// A datanode has been silent for long.
 	AdviceCause_ADVICE_CAUSE_DEAD_NODE AdviceCause = 5
+	// A region has more than split_bytes. A split without a cause is for the load.
+	AdviceCause_ADVICE_CAUSE_REGION_SIZE AdviceCause = 6
 )
 
 // Enum value maps for AdviceCause.
@@ -303,6 +309,7 @@ var (
 		3: "ADVICE_CAUSE_NUMBER",
 		4: "ADVICE_CAUSE_FAULTY_NODE",
 		5: "ADVICE_CAUSE_DEAD_NODE",
+		6: "ADVICE_CAUSE_REGION_SIZE",
 	}
 	AdviceCause_value = map[string]int32{
 		"ADVICE_CAUSE_UNSPECIFIED": 0,
@@ -311,6 +318,7 @@ var (
 		"ADVICE_CAUSE_NUMBER":      3,
 		"ADVICE_CAUSE_FAULTY_NODE": 4,
 		"ADVICE_CAUSE_DEAD_NODE":   5,
+		"ADVICE_CAUSE_REGION_SIZE": 6,
 	}
 )
 
@@ -435,8 +443,10 @@ type SchedulerSettings struct {
 	Pause *SchedulerPause `protobuf:"bytes,15,opt,name=pause,proto3" json:"pause,omitempty"`
 	// Tables whose replicas and region leaders no policy moves.
 	ExcludedTables []*TableName `protobuf:"bytes,16,rep,name=excluded_tables,json=excludedTables,proto3" json:"excluded_tables,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The policy split divides regions of more bytes than this.
+	SplitBytes    uint64 `protobuf:"varint,17,opt,name=split_bytes,json=splitBytes,proto3" json:"split_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SchedulerSettings) Reset() {
@@ -579,6 +589,13 @@ func (x *SchedulerSettings) GetExcludedTables() []*TableName {
 		return x.ExcludedTables
 	}
 	return nil
+}
+
+func (x *SchedulerSettings) GetSplitBytes() uint64 {
+	if x != nil {
+		return x.SplitBytes
+	}
+	return 0
 }
 
 // SchedulerPause stops all policies. Failover, repairs and drains go on.
@@ -919,8 +936,10 @@ type Decision struct {
 	// Wall time before which the platform wants no further event, by its Retry-After header. 0: none.
 	RetryAtMs int64 `protobuf:"varint,25,opt,name=retry_at_ms,json=retryAtMs,proto3" json:"retry_at_ms,omitempty"`
 	// Number of datanodes when the advice was given.
-	Datanodes     uint32      `protobuf:"varint,26,opt,name=datanodes,proto3" json:"datanodes,omitempty"`
-	Cause         AdviceCause `protobuf:"varint,27,opt,name=cause,proto3,enum=metasrv.v1.AdviceCause" json:"cause,omitempty"`
+	Datanodes uint32      `protobuf:"varint,26,opt,name=datanodes,proto3" json:"datanodes,omitempty"`
+	Cause     AdviceCause `protobuf:"varint,27,opt,name=cause,proto3,enum=metasrv.v1.AdviceCause" json:"cause,omitempty"`
+	// The second region of a merge. From cluster version 4 on.
+	OtherRegionId uint64 `protobuf:"varint,28,opt,name=other_region_id,json=otherRegionId,proto3" json:"other_region_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1142,6 +1161,13 @@ func (x *Decision) GetCause() AdviceCause {
 		return x.Cause
 	}
 	return AdviceCause_ADVICE_CAUSE_UNSPECIFIED
+}
+
+func (x *Decision) GetOtherRegionId() uint64 {
+	if x != nil {
+		return x.OtherRegionId
+	}
+	return 0
 }
 
 // Alternative is a change that was compared with a decision.
@@ -1767,6 +1793,7 @@ type SchedulerLimits struct {
 	RemoveNodeRestMs   *uint64                `protobuf:"varint,9,opt,name=remove_node_rest_ms,json=removeNodeRestMs,proto3,oneof" json:"remove_node_rest_ms,omitempty"`
 	MinDatanodes       *uint32                `protobuf:"varint,10,opt,name=min_datanodes,json=minDatanodes,proto3,oneof" json:"min_datanodes,omitempty"`
 	MaxDatanodes       *uint32                `protobuf:"varint,11,opt,name=max_datanodes,json=maxDatanodes,proto3,oneof" json:"max_datanodes,omitempty"`
+	SplitBytes         *uint64                `protobuf:"varint,12,opt,name=split_bytes,json=splitBytes,proto3,oneof" json:"split_bytes,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1874,6 +1901,13 @@ func (x *SchedulerLimits) GetMinDatanodes() uint32 {
 func (x *SchedulerLimits) GetMaxDatanodes() uint32 {
 	if x != nil && x.MaxDatanodes != nil {
 		return *x.MaxDatanodes
+	}
+	return 0
+}
+
+func (x *SchedulerLimits) GetSplitBytes() uint64 {
+	if x != nil && x.SplitBytes != nil {
+		return *x.SplitBytes
 	}
 	return 0
 }
@@ -2721,7 +2755,7 @@ var File_metasrv_v1_scheduler_proto protoreflect.FileDescriptor
 const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\n" +
 	"\x1ametasrv/v1/scheduler.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\xd6\x05\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\xf7\x05\n" +
 	"\x11SchedulerSettings\x125\n" +
 	"\bpolicies\x18\x01 \x03(\v2\x19.metasrv.v1.PolicySettingR\bpolicies\x12&\n" +
 	"\x0fcopies_per_node\x18\x02 \x01(\rR\rcopiesPerNode\x12\x16\n" +
@@ -2740,7 +2774,9 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\rmin_datanodes\x18\r \x01(\rR\fminDatanodes\x12#\n" +
 	"\rmax_datanodes\x18\x0e \x01(\rR\fmaxDatanodes\x120\n" +
 	"\x05pause\x18\x0f \x01(\v2\x1a.metasrv.v1.SchedulerPauseR\x05pause\x12>\n" +
-	"\x0fexcluded_tables\x18\x10 \x03(\v2\x15.metasrv.v1.TableNameR\x0eexcludedTables\"d\n" +
+	"\x0fexcluded_tables\x18\x10 \x03(\v2\x15.metasrv.v1.TableNameR\x0eexcludedTables\x12\x1f\n" +
+	"\vsplit_bytes\x18\x11 \x01(\x04R\n" +
+	"splitBytes\"d\n" +
 	"\x0eSchedulerPause\x12\x19\n" +
 	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x1f\n" +
 	"\vduration_ms\x18\x02 \x01(\x04R\n" +
@@ -2770,7 +2806,7 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
 	"\vForbidEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x87\b\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xaf\b\n" +
 	"\bDecision\x12\x1f\n" +
 	"\vdecision_id\x18\x01 \x01(\x04R\n" +
 	"decisionId\x123\n" +
@@ -2804,7 +2840,8 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\x11awaits_acceptance\x18\x18 \x01(\bR\x10awaitsAcceptance\x12\x1e\n" +
 	"\vretry_at_ms\x18\x19 \x01(\x03R\tretryAtMs\x12\x1c\n" +
 	"\tdatanodes\x18\x1a \x01(\rR\tdatanodes\x12-\n" +
-	"\x05cause\x18\x1b \x01(\x0e2\x17.metasrv.v1.AdviceCauseR\x05cause\"\xac\x01\n" +
+	"\x05cause\x18\x1b \x01(\x0e2\x17.metasrv.v1.AdviceCauseR\x05cause\x12&\n" +
+	"\x0fother_region_id\x18\x1c \x01(\x04R\rotherRegionId\"\xac\x01\n" +
 	"\vAlternative\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.metasrv.v1.DecisionKindR\x04kind\x12\x1b\n" +
 	"\tregion_id\x18\x02 \x01(\x04R\bregionId\x12 \n" +
@@ -2852,7 +2889,7 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\rexclude_table\x18\t \x01(\v2\x15.metasrv.v1.TableNameH\x00R\fexcludeTable\x12<\n" +
 	"\rinclude_table\x18\n" +
 	" \x01(\v2\x15.metasrv.v1.TableNameH\x00R\fincludeTableB\b\n" +
-	"\x06change\"\xdb\x05\n" +
+	"\x06change\"\x91\x06\n" +
 	"\x0fSchedulerLimits\x12+\n" +
 	"\x0fcopies_per_node\x18\x01 \x01(\rH\x00R\rcopiesPerNode\x88\x01\x01\x12\x1b\n" +
 	"\x06copies\x18\x02 \x01(\rH\x01R\x06copies\x88\x01\x01\x126\n" +
@@ -2867,7 +2904,9 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\rmin_datanodes\x18\n" +
 	" \x01(\rH\tR\fminDatanodes\x88\x01\x01\x12(\n" +
 	"\rmax_datanodes\x18\v \x01(\rH\n" +
-	"R\fmaxDatanodes\x88\x01\x01B\x12\n" +
+	"R\fmaxDatanodes\x88\x01\x01\x12$\n" +
+	"\vsplit_bytes\x18\f \x01(\x04H\vR\n" +
+	"splitBytes\x88\x01\x01B\x12\n" +
 	"\x10_copies_per_nodeB\t\n" +
 	"\a_copiesB\x18\n" +
 	"\x16_copy_bytes_per_secondB\x0f\n" +
@@ -2878,7 +2917,8 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\x11_add_node_rest_msB\x16\n" +
 	"\x14_remove_node_rest_msB\x10\n" +
 	"\x0e_min_datanodesB\x10\n" +
-	"\x0e_max_datanodes\"Q\n" +
+	"\x0e_max_datanodesB\x0e\n" +
+	"\f_split_bytes\"Q\n" +
 	"\vTimeWindows\x120\n" +
 	"\awindows\x18\x01 \x03(\v2\x16.metasrv.v1.TimeWindowR\awindows\x12\x10\n" +
 	"\x03add\x18\x02 \x01(\bR\x03add\"\x8b\x01\n" +
@@ -2953,7 +2993,7 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\x17POLICY_MODE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fPOLICY_MODE_OFF\x10\x01\x12\x16\n" +
 	"\x12POLICY_MODE_ADVISE\x10\x02\x12\x14\n" +
-	"\x10POLICY_MODE_AUTO\x10\x03*\xeb\x01\n" +
+	"\x10POLICY_MODE_AUTO\x10\x03*\x8c\x02\n" +
 	"\fDecisionKind\x12\x1d\n" +
 	"\x19DECISION_KIND_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aDECISION_KIND_MOVE_REPLICA\x10\x01\x12!\n" +
@@ -2961,7 +3001,8 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\x1aDECISION_KIND_SPLIT_REGION\x10\x03\x12\x1a\n" +
 	"\x16DECISION_KIND_ADD_NODE\x10\x04\x12\x1d\n" +
 	"\x19DECISION_KIND_REMOVE_NODE\x10\x05\x12\x1e\n" +
-	"\x1aDECISION_KIND_REPLACE_NODE\x10\x06*\xf2\x01\n" +
+	"\x1aDECISION_KIND_REPLACE_NODE\x10\x06\x12\x1f\n" +
+	"\x1bDECISION_KIND_MERGE_REGIONS\x10\a*\xf2\x01\n" +
 	"\rDecisionState\x12\x1e\n" +
 	"\x1aDECISION_STATE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17DECISION_STATE_PROPOSED\x10\x01\x12\x1b\n" +
@@ -2970,14 +3011,15 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\x13DECISION_STATE_DONE\x10\x04\x12\x19\n" +
 	"\x15DECISION_STATE_FAILED\x10\x05\x12\x1b\n" +
 	"\x17DECISION_STATE_REJECTED\x10\x06\x12\x1a\n" +
-	"\x16DECISION_STATE_EXPIRED\x10\a*\xad\x01\n" +
+	"\x16DECISION_STATE_EXPIRED\x10\a*\xcb\x01\n" +
 	"\vAdviceCause\x12\x1c\n" +
 	"\x18ADVICE_CAUSE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11ADVICE_CAUSE_LOAD\x10\x01\x12\x16\n" +
 	"\x12ADVICE_CAUSE_DISKS\x10\x02\x12\x17\n" +
 	"\x13ADVICE_CAUSE_NUMBER\x10\x03\x12\x1c\n" +
 	"\x18ADVICE_CAUSE_FAULTY_NODE\x10\x04\x12\x1a\n" +
-	"\x16ADVICE_CAUSE_DEAD_NODE\x10\x05*\x8b\x01\n" +
+	"\x16ADVICE_CAUSE_DEAD_NODE\x10\x05\x12\x1c\n" +
+	"\x18ADVICE_CAUSE_REGION_SIZE\x10\x06*\x8b\x01\n" +
 	"\x0fDecisionOutcome\x12 \n" +
 	"\x1cDECISION_OUTCOME_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19DECISION_OUTCOME_ACCEPTED\x10\x01\x12\x19\n" +
