@@ -30,6 +30,7 @@ const (
 	Cluster_WatchNodes_FullMethodName       = "/metasrv.v1.Cluster/WatchNodes"
 	Cluster_GetRegion_FullMethodName        = "/metasrv.v1.Cluster/GetRegion"
 	Cluster_StartProcedure_FullMethodName   = "/metasrv.v1.Cluster/StartProcedure"
+	Cluster_TruncateTable_FullMethodName    = "/metasrv.v1.Cluster/TruncateTable"
 	Cluster_ListProcedures_FullMethodName   = "/metasrv.v1.Cluster/ListProcedures"
 	Cluster_GetProcedure_FullMethodName     = "/metasrv.v1.Cluster/GetProcedure"
 	Cluster_CancelProcedure_FullMethodName  = "/metasrv.v1.Cluster/CancelProcedure"
@@ -76,6 +77,8 @@ type ClusterClient interface {
 	GetRegion(ctx context.Context, in *GetRegionRequest, opts ...grpc.CallOption) (*GetRegionResponse, error)
 	// StartProcedure starts a change in several steps. It runs until it is done or rolled back.
 	StartProcedure(ctx context.Context, in *StartProcedureRequest, opts ...grpc.CallOption) (*StartProcedureResponse, error)
+	// TruncateTable is StartProcedure for a truncation. Frontends may call it too.
+	TruncateTable(ctx context.Context, in *TruncateTableRequest, opts ...grpc.CallOption) (*TruncateTableResponse, error)
 	// ListProcedures returns the running procedures, or all known ones.
 	ListProcedures(ctx context.Context, in *ListProceduresRequest, opts ...grpc.CallOption) (*ListProceduresResponse, error)
 	GetProcedure(ctx context.Context, in *GetProcedureRequest, opts ...grpc.CallOption) (*GetProcedureResponse, error)
@@ -228,6 +231,16 @@ func (c *clusterClient) StartProcedure(ctx context.Context, in *StartProcedureRe
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(StartProcedureResponse)
 	err := c.cc.Invoke(ctx, Cluster_StartProcedure_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) TruncateTable(ctx context.Context, in *TruncateTableRequest, opts ...grpc.CallOption) (*TruncateTableResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TruncateTableResponse)
+	err := c.cc.Invoke(ctx, Cluster_TruncateTable_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -395,6 +408,8 @@ type ClusterServer interface {
 	GetRegion(context.Context, *GetRegionRequest) (*GetRegionResponse, error)
 	// StartProcedure starts a change in several steps. It runs until it is done or rolled back.
 	StartProcedure(context.Context, *StartProcedureRequest) (*StartProcedureResponse, error)
+	// TruncateTable is StartProcedure for a truncation. Frontends may call it too.
+	TruncateTable(context.Context, *TruncateTableRequest) (*TruncateTableResponse, error)
 	// ListProcedures returns the running procedures, or all known ones.
 	ListProcedures(context.Context, *ListProceduresRequest) (*ListProceduresResponse, error)
 	GetProcedure(context.Context, *GetProcedureRequest) (*GetProcedureResponse, error)
@@ -466,6 +481,9 @@ func (UnimplementedClusterServer) GetRegion(context.Context, *GetRegionRequest) 
 }
 func (UnimplementedClusterServer) StartProcedure(context.Context, *StartProcedureRequest) (*StartProcedureResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method StartProcedure not implemented")
+}
+func (UnimplementedClusterServer) TruncateTable(context.Context, *TruncateTableRequest) (*TruncateTableResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method TruncateTable not implemented")
 }
 func (UnimplementedClusterServer) ListProcedures(context.Context, *ListProceduresRequest) (*ListProceduresResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListProcedures not implemented")
@@ -714,6 +732,24 @@ func _Cluster_StartProcedure_Handler(srv interface{}, ctx context.Context, dec f
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServer).StartProcedure(ctx, req.(*StartProcedureRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_TruncateTable_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TruncateTableRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).TruncateTable(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_TruncateTable_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).TruncateTable(ctx, req.(*TruncateTableRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -998,6 +1034,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "StartProcedure",
 			Handler:    _Cluster_StartProcedure_Handler,
+		},
+		{
+			MethodName: "TruncateTable",
+			Handler:    _Cluster_TruncateTable_Handler,
 		},
 		{
 			MethodName: "ListProcedures",

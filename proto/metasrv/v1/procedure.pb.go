@@ -1354,6 +1354,119 @@ func (x *TruncateTable) GetTableName() *TableName {
 	return nil
 }
 
+type TruncateTableRequest struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Header    *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	TableName *TableName             `protobuf:"bytes,2,opt,name=table_name,json=tableName,proto3" json:"table_name,omitempty"`
+	// Reason (human-readable). It is shown with the procedure.
+	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TruncateTableRequest) Reset() {
+	*x = TruncateTableRequest{}
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TruncateTableRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TruncateTableRequest) ProtoMessage() {}
+
+func (x *TruncateTableRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TruncateTableRequest.ProtoReflect.Descriptor instead.
+func (*TruncateTableRequest) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *TruncateTableRequest) GetHeader() *RequestHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *TruncateTableRequest) GetTableName() *TableName {
+	if x != nil {
+		return x.TableName
+	}
+	return nil
+}
+
+func (x *TruncateTableRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+type TruncateTableResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Header        *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	Procedure     *Procedure             `protobuf:"bytes,2,opt,name=procedure,proto3" json:"procedure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TruncateTableResponse) Reset() {
+	*x = TruncateTableResponse{}
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TruncateTableResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TruncateTableResponse) ProtoMessage() {}
+
+func (x *TruncateTableResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TruncateTableResponse.ProtoReflect.Descriptor instead.
+func (*TruncateTableResponse) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *TruncateTableResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *TruncateTableResponse) GetProcedure() *Procedure {
+	if x != nil {
+		return x.Procedure
+	}
+	return nil
+}
+
 type ListProceduresRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
@@ -1373,7 +1486,7 @@ type ListProceduresRequest struct {
 
 func (x *ListProceduresRequest) Reset() {
 	*x = ListProceduresRequest{}
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[13]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1385,7 +1498,7 @@ func (x *ListProceduresRequest) String() string {
 func (*ListProceduresRequest) ProtoMessage() {}
 
 func (x *ListProceduresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[13]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1398,7 +1511,7 @@ func (x *ListProceduresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProceduresRequest.ProtoReflect.Descriptor instead.
 func (*ListProceduresRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListProceduresRequest) GetHeader() *RequestHeader {
@@ -1464,7 +1577,7 @@ type ListProceduresResponse struct {
 
 func (x *ListProceduresResponse) Reset() {
 	*x = ListProceduresResponse{}
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[14]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1476,7 +1589,7 @@ func (x *ListProceduresResponse) String() string {
 func (*ListProceduresResponse) ProtoMessage() {}
 
 func (x *ListProceduresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[14]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1489,7 +1602,7 @@ func (x *ListProceduresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProceduresResponse.ProtoReflect.Descriptor instead.
 func (*ListProceduresResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListProceduresResponse) GetHeader() *ResponseHeader {
@@ -1523,7 +1636,7 @@ type GetProcedureRequest struct {
 
 func (x *GetProcedureRequest) Reset() {
 	*x = GetProcedureRequest{}
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[15]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1535,7 +1648,7 @@ func (x *GetProcedureRequest) String() string {
 func (*GetProcedureRequest) ProtoMessage() {}
 
 func (x *GetProcedureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[15]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1548,7 +1661,7 @@ func (x *GetProcedureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProcedureRequest.ProtoReflect.Descriptor instead.
 func (*GetProcedureRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GetProcedureRequest) GetHeader() *RequestHeader {
@@ -1575,7 +1688,7 @@ type GetProcedureResponse struct {
 
 func (x *GetProcedureResponse) Reset() {
 	*x = GetProcedureResponse{}
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[16]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1587,7 +1700,7 @@ func (x *GetProcedureResponse) String() string {
 func (*GetProcedureResponse) ProtoMessage() {}
 
 func (x *GetProcedureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[16]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1600,7 +1713,7 @@ func (x *GetProcedureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProcedureResponse.ProtoReflect.Descriptor instead.
 func (*GetProcedureResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GetProcedureResponse) GetHeader() *ResponseHeader {
@@ -1630,7 +1743,7 @@ type CancelProcedureRequest struct {
 
 func (x *CancelProcedureRequest) Reset() {
 	*x = CancelProcedureRequest{}
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[17]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1642,7 +1755,7 @@ func (x *CancelProcedureRequest) String() string {
 func (*CancelProcedureRequest) ProtoMessage() {}
 
 func (x *CancelProcedureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[17]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1655,7 +1768,7 @@ func (x *CancelProcedureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelProcedureRequest.ProtoReflect.Descriptor instead.
 func (*CancelProcedureRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CancelProcedureRequest) GetHeader() *RequestHeader {
@@ -1689,7 +1802,7 @@ type CancelProcedureResponse struct {
 
 func (x *CancelProcedureResponse) Reset() {
 	*x = CancelProcedureResponse{}
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[18]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1701,7 +1814,7 @@ func (x *CancelProcedureResponse) String() string {
 func (*CancelProcedureResponse) ProtoMessage() {}
 
 func (x *CancelProcedureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[18]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1714,7 +1827,7 @@ func (x *CancelProcedureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelProcedureResponse.ProtoReflect.Descriptor instead.
 func (*CancelProcedureResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CancelProcedureResponse) GetHeader() *ResponseHeader {
@@ -1742,7 +1855,7 @@ type UndrainNodeRequest struct {
 
 func (x *UndrainNodeRequest) Reset() {
 	*x = UndrainNodeRequest{}
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[19]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1754,7 +1867,7 @@ func (x *UndrainNodeRequest) String() string {
 func (*UndrainNodeRequest) ProtoMessage() {}
 
 func (x *UndrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[19]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1767,7 +1880,7 @@ func (x *UndrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*UndrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *UndrainNodeRequest) GetHeader() *RequestHeader {
@@ -1793,7 +1906,7 @@ type UndrainNodeResponse struct {
 
 func (x *UndrainNodeResponse) Reset() {
 	*x = UndrainNodeResponse{}
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[20]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1805,7 +1918,7 @@ func (x *UndrainNodeResponse) String() string {
 func (*UndrainNodeResponse) ProtoMessage() {}
 
 func (x *UndrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_procedure_proto_msgTypes[20]
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1818,7 +1931,7 @@ func (x *UndrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*UndrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{20}
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *UndrainNodeResponse) GetHeader() *ResponseHeader {
@@ -1920,7 +2033,15 @@ const file_metasrv_v1_procedure_proto_rawDesc = "" +
 	"\x0fother_region_id\x18\x02 \x01(\x04R\rotherRegionId\"E\n" +
 	"\rTruncateTable\x124\n" +
 	"\n" +
-	"table_name\x18\x01 \x01(\v2\x15.metasrv.v1.TableNameR\ttableName\"\xe8\x01\n" +
+	"table_name\x18\x01 \x01(\v2\x15.metasrv.v1.TableNameR\ttableName\"\x97\x01\n" +
+	"\x14TruncateTableRequest\x121\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x124\n" +
+	"\n" +
+	"table_name\x18\x02 \x01(\v2\x15.metasrv.v1.TableNameR\ttableName\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x80\x01\n" +
+	"\x15TruncateTableResponse\x122\n" +
+	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x123\n" +
+	"\tprocedure\x18\x02 \x01(\v2\x15.metasrv.v1.ProcedureR\tprocedure\"\xe8\x01\n" +
 	"\x15ListProceduresRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x14\n" +
 	"\x05ended\x18\x02 \x01(\bR\x05ended\x12\x1b\n" +
@@ -2003,7 +2124,7 @@ func file_metasrv_v1_procedure_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_procedure_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_metasrv_v1_procedure_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_metasrv_v1_procedure_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_metasrv_v1_procedure_proto_goTypes = []any{
 	(ProcedureKind)(0),              // 0: metasrv.v1.ProcedureKind
 	(ProcedureState)(0),             // 1: metasrv.v1.ProcedureState
@@ -2021,25 +2142,27 @@ var file_metasrv_v1_procedure_proto_goTypes = []any{
 	(*SplitRegion)(nil),             // 13: metasrv.v1.SplitRegion
 	(*MergeRegions)(nil),            // 14: metasrv.v1.MergeRegions
 	(*TruncateTable)(nil),           // 15: metasrv.v1.TruncateTable
-	(*ListProceduresRequest)(nil),   // 16: metasrv.v1.ListProceduresRequest
-	(*ListProceduresResponse)(nil),  // 17: metasrv.v1.ListProceduresResponse
-	(*GetProcedureRequest)(nil),     // 18: metasrv.v1.GetProcedureRequest
-	(*GetProcedureResponse)(nil),    // 19: metasrv.v1.GetProcedureResponse
-	(*CancelProcedureRequest)(nil),  // 20: metasrv.v1.CancelProcedureRequest
-	(*CancelProcedureResponse)(nil), // 21: metasrv.v1.CancelProcedureResponse
-	(*UndrainNodeRequest)(nil),      // 22: metasrv.v1.UndrainNodeRequest
-	(*UndrainNodeResponse)(nil),     // 23: metasrv.v1.UndrainNodeResponse
-	(*TableName)(nil),               // 24: metasrv.v1.TableName
-	(*RequestHeader)(nil),           // 25: metasrv.v1.RequestHeader
-	(*ResponseHeader)(nil),          // 26: metasrv.v1.ResponseHeader
-	(*Value)(nil),                   // 27: metasrv.v1.Value
+	(*TruncateTableRequest)(nil),    // 16: metasrv.v1.TruncateTableRequest
+	(*TruncateTableResponse)(nil),   // 17: metasrv.v1.TruncateTableResponse
+	(*ListProceduresRequest)(nil),   // 18: metasrv.v1.ListProceduresRequest
+	(*ListProceduresResponse)(nil),  // 19: metasrv.v1.ListProceduresResponse
+	(*GetProcedureRequest)(nil),     // 20: metasrv.v1.GetProcedureRequest
+	(*GetProcedureResponse)(nil),    // 21: metasrv.v1.GetProcedureResponse
+	(*CancelProcedureRequest)(nil),  // 22: metasrv.v1.CancelProcedureRequest
+	(*CancelProcedureResponse)(nil), // 23: metasrv.v1.CancelProcedureResponse
+	(*UndrainNodeRequest)(nil),      // 24: metasrv.v1.UndrainNodeRequest
+	(*UndrainNodeResponse)(nil),     // 25: metasrv.v1.UndrainNodeResponse
+	(*TableName)(nil),               // 26: metasrv.v1.TableName
+	(*RequestHeader)(nil),           // 27: metasrv.v1.RequestHeader
+	(*ResponseHeader)(nil),          // 28: metasrv.v1.ResponseHeader
+	(*Value)(nil),                   // 29: metasrv.v1.Value
 }
 var file_metasrv_v1_procedure_proto_depIdxs = []int32{
 	0,  // 0: metasrv.v1.Procedure.kind:type_name -> metasrv.v1.ProcedureKind
 	1,  // 1: metasrv.v1.Procedure.state:type_name -> metasrv.v1.ProcedureState
 	2,  // 2: metasrv.v1.Procedure.step:type_name -> metasrv.v1.ProcedureStep
-	24, // 3: metasrv.v1.Procedure.table_name:type_name -> metasrv.v1.TableName
-	25, // 4: metasrv.v1.StartProcedureRequest.header:type_name -> metasrv.v1.RequestHeader
+	26, // 3: metasrv.v1.Procedure.table_name:type_name -> metasrv.v1.TableName
+	27, // 4: metasrv.v1.StartProcedureRequest.header:type_name -> metasrv.v1.RequestHeader
 	6,  // 5: metasrv.v1.StartProcedureRequest.migrate_region:type_name -> metasrv.v1.MigrateRegion
 	7,  // 6: metasrv.v1.StartProcedureRequest.transfer_region_leader:type_name -> metasrv.v1.TransferRegionLeader
 	8,  // 7: metasrv.v1.StartProcedureRequest.add_region_replica:type_name -> metasrv.v1.AddRegionReplica
@@ -2050,27 +2173,31 @@ var file_metasrv_v1_procedure_proto_depIdxs = []int32{
 	13, // 12: metasrv.v1.StartProcedureRequest.split_region:type_name -> metasrv.v1.SplitRegion
 	14, // 13: metasrv.v1.StartProcedureRequest.merge_regions:type_name -> metasrv.v1.MergeRegions
 	15, // 14: metasrv.v1.StartProcedureRequest.truncate_table:type_name -> metasrv.v1.TruncateTable
-	26, // 15: metasrv.v1.StartProcedureResponse.header:type_name -> metasrv.v1.ResponseHeader
+	28, // 15: metasrv.v1.StartProcedureResponse.header:type_name -> metasrv.v1.ResponseHeader
 	3,  // 16: metasrv.v1.StartProcedureResponse.procedure:type_name -> metasrv.v1.Procedure
-	24, // 17: metasrv.v1.SetTableReplicas.table_name:type_name -> metasrv.v1.TableName
-	27, // 18: metasrv.v1.SplitRegion.at:type_name -> metasrv.v1.Value
-	24, // 19: metasrv.v1.TruncateTable.table_name:type_name -> metasrv.v1.TableName
-	25, // 20: metasrv.v1.ListProceduresRequest.header:type_name -> metasrv.v1.RequestHeader
-	26, // 21: metasrv.v1.ListProceduresResponse.header:type_name -> metasrv.v1.ResponseHeader
-	3,  // 22: metasrv.v1.ListProceduresResponse.procedures:type_name -> metasrv.v1.Procedure
-	25, // 23: metasrv.v1.GetProcedureRequest.header:type_name -> metasrv.v1.RequestHeader
-	26, // 24: metasrv.v1.GetProcedureResponse.header:type_name -> metasrv.v1.ResponseHeader
-	3,  // 25: metasrv.v1.GetProcedureResponse.procedure:type_name -> metasrv.v1.Procedure
-	25, // 26: metasrv.v1.CancelProcedureRequest.header:type_name -> metasrv.v1.RequestHeader
-	26, // 27: metasrv.v1.CancelProcedureResponse.header:type_name -> metasrv.v1.ResponseHeader
-	3,  // 28: metasrv.v1.CancelProcedureResponse.procedure:type_name -> metasrv.v1.Procedure
-	25, // 29: metasrv.v1.UndrainNodeRequest.header:type_name -> metasrv.v1.RequestHeader
-	26, // 30: metasrv.v1.UndrainNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
-	31, // [31:31] is the sub-list for method output_type
-	31, // [31:31] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	26, // 17: metasrv.v1.SetTableReplicas.table_name:type_name -> metasrv.v1.TableName
+	29, // 18: metasrv.v1.SplitRegion.at:type_name -> metasrv.v1.Value
+	26, // 19: metasrv.v1.TruncateTable.table_name:type_name -> metasrv.v1.TableName
+	27, // 20: metasrv.v1.TruncateTableRequest.header:type_name -> metasrv.v1.RequestHeader
+	26, // 21: metasrv.v1.TruncateTableRequest.table_name:type_name -> metasrv.v1.TableName
+	28, // 22: metasrv.v1.TruncateTableResponse.header:type_name -> metasrv.v1.ResponseHeader
+	3,  // 23: metasrv.v1.TruncateTableResponse.procedure:type_name -> metasrv.v1.Procedure
+	27, // 24: metasrv.v1.ListProceduresRequest.header:type_name -> metasrv.v1.RequestHeader
+	28, // 25: metasrv.v1.ListProceduresResponse.header:type_name -> metasrv.v1.ResponseHeader
+	3,  // 26: metasrv.v1.ListProceduresResponse.procedures:type_name -> metasrv.v1.Procedure
+	27, // 27: metasrv.v1.GetProcedureRequest.header:type_name -> metasrv.v1.RequestHeader
+	28, // 28: metasrv.v1.GetProcedureResponse.header:type_name -> metasrv.v1.ResponseHeader
+	3,  // 29: metasrv.v1.GetProcedureResponse.procedure:type_name -> metasrv.v1.Procedure
+	27, // 30: metasrv.v1.CancelProcedureRequest.header:type_name -> metasrv.v1.RequestHeader
+	28, // 31: metasrv.v1.CancelProcedureResponse.header:type_name -> metasrv.v1.ResponseHeader
+	3,  // 32: metasrv.v1.CancelProcedureResponse.procedure:type_name -> metasrv.v1.Procedure
+	27, // 33: metasrv.v1.UndrainNodeRequest.header:type_name -> metasrv.v1.RequestHeader
+	28, // 34: metasrv.v1.UndrainNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
+	35, // [35:35] is the sub-list for method output_type
+	35, // [35:35] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_procedure_proto_init() }
@@ -2098,7 +2225,7 @@ func file_metasrv_v1_procedure_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_procedure_proto_rawDesc), len(file_metasrv_v1_procedure_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   21,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

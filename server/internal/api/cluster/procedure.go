@@ -48,6 +48,14 @@ func (s *Service) StartProcedure(ctx context.Context, req *metasrvpb.StartProced
 	return &metasrvpb.StartProcedureResponse{Header: h, Procedure: out}, err
 }
 
+func (s *Service) TruncateTable(ctx context.Context, req *metasrvpb.TruncateTableRequest) (*metasrvpb.TruncateTableResponse, error) {
+	resp, err := s.StartProcedure(ctx, &metasrvpb.StartProcedureRequest{
+		Header: req.GetHeader(), Reason: req.GetReason(),
+		Procedure: &metasrvpb.StartProcedureRequest_TruncateTable{TruncateTable: &metasrvpb.TruncateTable{TableName: req.GetTableName()}},
+	})
+	return &metasrvpb.TruncateTableResponse{Header: resp.GetHeader(), Procedure: resp.GetProcedure()}, err
+}
+
 func (s *Service) ListProcedures(ctx context.Context, req *metasrvpb.ListProceduresRequest) (*metasrvpb.ListProceduresResponse, error) {
 	after, err := respond.ParseIDPageToken(req)
 	if err != nil {
