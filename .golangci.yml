@@ -283,6 +283,7 @@ linters:
             - github.com/metasrv/metasrv/raftfsm/machine
             - github.com/metasrv/metasrv/proto/metasrv
             - github.com/metasrv/metasrv/catalog
+            - github.com/metasrv/metasrv/config
             # What nodes report is declared there.
             - github.com/metasrv/metasrv/heartbeat
             - github.com/metasrv/metasrv/router
@@ -321,9 +322,14 @@ linters:
             - github.com/metasrv/metasrv/proto/metasrv
             - github.com/metasrv/metasrv/heartbeat
           deny: *own
-        kv:
+        store:
           list-mode: lax
-          files: ["${config-path}/kv/**", "${config-path}/lock/**", "${config-path}/procedure/**", "${config-path}/config/**", "${config-path}/auth/**", "${config-path}/audit/*.go", "!$test"]
+          files: ["${config-path}/kv/**", "!$test"]
+          allow: [github.com/metasrv/metasrv/raftfsm/state, github.com/metasrv/metasrv/proto/metasrv, github.com/metasrv/metasrv/lock]
+          deny: *own
+        domains:
+          list-mode: lax
+          files: ["${config-path}/lock/**", "${config-path}/procedure/**", "${config-path}/config/**", "${config-path}/auth/**", "${config-path}/audit/*.go", "!$test"]
           allow: [github.com/metasrv/metasrv/raftfsm/state, github.com/metasrv/metasrv/proto/metasrv, github.com/metasrv/metasrv/internal/rpcspec]
           deny: *own
         rpcspec:

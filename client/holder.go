@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -28,7 +29,7 @@ type HolderConfig struct {
 	Name string
 }
 
-// Holder is a session that owns locks and election candidacies, like an etcd lease. It renews
+// Holder is a session that owns locks, candidacies and keys, like an etcd lease. It renews
 // itself in the background until it is closed. It is safe for concurrent use.
 type Holder struct {
 	client *Client
@@ -46,6 +47,8 @@ type Holder struct {
 	keepAliveDone chan struct{}
 	// claims tracks the locks and elections that this Holder holds or is waiting for.
 	claims claimTracker
+	// canHoldKeys is true once all members support keys that expire.
+	canHoldKeys atomic.Bool
 
 	mu sync.Mutex
 	// validUntil is the earliest time, on leaseClock, at which the Holder may expire.
@@ -72,6 +75,7 @@ func (c *Client) OpenHolder(ctx context.Context, cfg HolderConfig) (*Holder, err
 	}
 	runCtx, end := context.WithCancel(runCtx)
 	h := &Holder{client: c, id: r.GetHolder(), ttl: cfg.TTL, restoreCountAtOpen: c.restoreCount(), runCtx: runCtx, cancelRun: end, keepAliveDone: make(chan struct{})}
+	h.canHoldKeys.Store(r.GetCanHoldKeys())
 	h.aliveCtx, h.cancelAlive = context.WithCancel(context.Background())
 	h.expiryTimer = time.AfterFunc(cfg.TTL, h.expire)
 	h.extendValidity(sent)
@@ -109,8 +113,8 @@ func (h *Holder) Valid() error {
 	return h.err
 }
 
-// Close stops renewing h and releases its locks. If it fails, the locks may stay held until the TTL
-// expires.
+// Close stops renewing h, releases its locks and deletes its keys. If it fails, they may stay until
+// the TTL expires.
 func (h *Holder) Close(ctx context.Context) error {
 	h.cancelRun()
 	<-h.keepAliveDone
@@ -130,10 +134,11 @@ func (h *Holder) keepAlive(ctx context.Context) {
 	for sleepContext(ctx, wait) && h.Valid() == nil {
 		sent := newRenewalTime()
 		attempt, cancel := context.WithTimeout(ctx, interval)
-		_, err := h.client.Locks().KeepHolder(attempt, &metasrvpb.KeepHolderRequest{Holder: h.id})
+		r, err := h.client.Locks().KeepHolder(attempt, &metasrvpb.KeepHolderRequest{Holder: h.id})
 		cancel()
 		switch {
 		case err == nil:
+			h.canHoldKeys.Store(r.GetCanHoldKeys())
 			h.extendValidity(sent)
 			wait = interval
 			continue

@@ -13,13 +13,13 @@ import (
 // result contains the current pair.
 func NewApplier() state.Applier {
 	return state.NewApplier(
-		state.OnReusingMessage(storagepb.CommandKind_COMMAND_KIND_PUT, put),
-		state.On(storagepb.CommandKind_COMMAND_KIND_COMPARE_AND_PUT, compareAndPut),
+		state.WithRequiredVersion(state.OnReusingMessage(storagepb.CommandKind_COMMAND_KIND_PUT, put), minVersionForHolder[*storagepb.Put]),
+		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_COMPARE_AND_PUT, compareAndPut), minVersionForHolder[*storagepb.CompareAndPut]),
 		state.On(storagepb.CommandKind_COMMAND_KIND_DELETE_RANGE, deleteRange),
-		state.On(storagepb.CommandKind_COMMAND_KIND_BATCH_PUT, batchPut),
+		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_BATCH_PUT, batchPut), minVersionForBatch),
 		state.On(storagepb.CommandKind_COMMAND_KIND_BATCH_DELETE, batchDelete),
 		state.On(storagepb.CommandKind_COMMAND_KIND_MOVE_VALUE, moveValue),
-		state.On(storagepb.CommandKind_COMMAND_KIND_TXN, applyTxn),
+		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_TXN, applyTxn), minVersionForTxn),
 	)
 }
 
@@ -27,7 +27,7 @@ func put(tx state.Tx, cmd *storagepb.Put) (*storagepb.KvResult, error) {
 	if err := ValidatePair(cmd.Key, cmd.Value); err != nil {
 		return nil, err
 	}
-	prev, err := writePair(tx, cmd.Key, cmd.Value, cmd.PrevKv)
+	prev, err := writePair(tx, cmd.Key, cmd.Value, cmd.Holder, cmd.PrevKv)
 	if err != nil {
 		return nil, err
 	}
@@ -39,17 +39,20 @@ func put(tx state.Tx, cmd *storagepb.Put) (*storagepb.KvResult, error) {
 }
 
 // writePair sets key to value. It returns the previous pair if wantPrev is set and the key existed,
-// and nil otherwise.
-func writePair(tx state.Tx, key, value []byte, wantPrev bool) (*Pair, error) {
+// and nil otherwise. The key expires with holder, unless that is 0.
+func writePair(tx state.Tx, key, value []byte, holder uint64, wantPrev bool) (*Pair, error) {
 	stateKey := prefix + string(key)
 	before := Pair{Key: key}
 	existed, err := readRecord(tx, stateKey, &before)
 	if err != nil {
 		return nil, err
 	}
+	if err := changeHolder(tx, stateKey, before.Holder, holder); err != nil {
+		return nil, err
+	}
 	// Stamp the pair with the revision that the state will have after this command.
 	revision := tx.Revision() + 1
-	next := Pair{Value: value, CreateRevision: revision, ModRevision: revision, Version: 1}
+	next := Pair{Value: value, CreateRevision: revision, ModRevision: revision, Version: 1, Holder: holder}
 	if existed {
 		next.CreateRevision, next.Version = before.CreateRevision, before.Version+1
 	}
@@ -80,7 +83,7 @@ func compareAndPut(tx state.Tx, cmd *storagepb.CompareAndPut) (*storagepb.KvResu
 		}
 		return result, nil
 	}
-	if _, err := writePair(tx, cmd.Key, cmd.Value, false); err != nil {
+	if _, err := writePair(tx, cmd.Key, cmd.Value, cmd.Holder, false); err != nil {
 		return nil, err
 	}
 	return &storagepb.KvResult{Success: true}, nil
@@ -103,8 +106,9 @@ func deleteRange(tx state.Tx, cmd *storagepb.DeleteRange) (*storagepb.KvResult, 
 func removeRange(tx state.Tx, r Range, wantPrev bool, limit int) (deleted int64, prev []*storagepb.KvPair, err error) {
 	from, to := r.Bounds()
 	if !wantPrev {
-		for key := range tx.Ascend(from, to) {
-			tx.Delete(key)
+		for key, record := range tx.Ascend(from, to) {
+			holder, _ := state.Field(record, holderField)
+			deleteKey(tx, key, holder)
 			deleted++
 		}
 		return deleted, nil, nil
@@ -118,7 +122,7 @@ func removeRange(tx state.Tx, r Range, wantPrev bool, limit int) (deleted int64,
 			return 0, nil, metasrv.InvalidArgument("prev_kv", "the range holds more than the %d bytes that can be returned; "+
 				"read it by Range and delete it without prev_kv", limit)
 		}
-		tx.Delete(prefix + string(pair.Key))
+		deleteKey(tx, prefix+string(pair.Key), pair.Holder)
 		prev = append(prev, pair.toProto())
 	}
 	return int64(len(prev)), prev, nil

@@ -76,7 +76,7 @@ func batchPut(tx state.Tx, cmd *storagepb.BatchPut) (*storagepb.KvResult, error)
 	}
 	prev := prevPairs{wantPrev: cmd.PrevKv}
 	for _, pair := range cmd.Pairs {
-		before, err := writePair(tx, pair.Key, pair.Value, cmd.PrevKv)
+		before, err := writePair(tx, pair.Key, pair.Value, cmd.Holder, cmd.PrevKv)
 		if err != nil {
 			return nil, err
 		}
@@ -104,7 +104,7 @@ func batchDelete(tx state.Tx, cmd *storagepb.BatchDelete) (*storagepb.KvResult, 
 		if err := prev.add(before); err != nil {
 			return nil, err
 		}
-		tx.Delete(prefix + string(key))
+		deleteKey(tx, prefix+string(key), before.Holder)
 		deleted++
 	}
 	return &storagepb.KvResult{Deleted: deleted, Prev: prev.pairs}, nil
@@ -125,10 +125,10 @@ func moveValue(tx state.Tx, cmd *storagepb.MoveValue) (*storagepb.KvResult, erro
 			return nil, err
 		}
 	case !bytes.Equal(cmd.FromKey, cmd.ToKey):
-		if _, err := writePair(tx, cmd.ToKey, from.Value, false); err != nil {
+		if _, err := writePair(tx, cmd.ToKey, from.Value, from.Holder, false); err != nil {
 			return nil, err
 		}
-		tx.Delete(prefix + string(cmd.FromKey))
+		deleteKey(tx, prefix+string(cmd.FromKey), from.Holder)
 	}
 	if result == nil {
 		return &storagepb.KvResult{}, nil

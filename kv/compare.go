@@ -73,6 +73,8 @@ func comparePair(pair *Pair, c *metasrvpb.Compare) bool {
 		order = cmp.Compare(pair.CreateRevision, target.CreateRevision)
 	case *metasrvpb.Compare_ModRevision:
 		order = cmp.Compare(pair.ModRevision, target.ModRevision)
+	case *metasrvpb.Compare_Holder:
+		order = cmp.Compare(pair.Holder, target.Holder)
 	case *metasrvpb.Compare_Value:
 		if absent {
 			return false

@@ -4,6 +4,8 @@
 // The record of a key has its value, the revisions of its creation and of its last write, and the
 // number of writes since the creation. With these, a client can detect whether a key has changed
 // since it was read, or was deleted and created again.
+//
+// A key may be attached to a holder of package lock, which deletes the key when the holder ends.
 package kv
 
 import (

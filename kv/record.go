@@ -18,13 +18,15 @@ type Pair struct {
 	ModRevision uint64
 	// Version is 1 when the key is created, and increases with each later write.
 	Version uint64
+	// Holder is the holder of package lock with which the key expires, or 0.
+	Holder uint64
 }
 
 func (p *Pair) size() int { return len(p.Key) + len(p.Value) }
 
 func (p *Pair) toProto() *storagepb.KvPair {
 	return &storagepb.KvPair{
-		Key: p.Key, Value: p.Value, CreateRevision: p.CreateRevision, ModRevision: p.ModRevision, Version: p.Version,
+		Key: p.Key, Value: p.Value, CreateRevision: p.CreateRevision, ModRevision: p.ModRevision, Version: p.Version, Holder: p.Holder,
 	}
 }
 
@@ -35,17 +37,19 @@ const (
 	modField     = 2
 	versionField = 3
 	valueField   = 4
+	holderField  = 5
 )
 
 // encodeRecord encodes p as a KvRecord. It copies the value, so that the record doesn't pin the
 // whole raft log entry in memory.
 func encodeRecord(p *Pair) []byte {
-	size := wire.SizeVarint(p.CreateRevision) + wire.SizeVarint(p.ModRevision) + wire.SizeVarint(p.Version) + wire.SizeBytes(p.Value)
+	size := wire.SizeVarint(p.CreateRevision) + wire.SizeVarint(p.ModRevision) + wire.SizeVarint(p.Version) + wire.SizeBytes(p.Value) + wire.SizeVarint(p.Holder)
 	b := make([]byte, 0, size)
 	b = wire.AppendVarint(b, createField, p.CreateRevision)
 	b = wire.AppendVarint(b, modField, p.ModRevision)
 	b = wire.AppendVarint(b, versionField, p.Version)
-	return wire.AppendBytes(b, valueField, p.Value)
+	b = wire.AppendBytes(b, valueField, p.Value)
+	return wire.AppendVarint(b, holderField, p.Holder)
 }
 
 // decodeRecord decodes the KvRecord b into p, leaving p.Key unchanged. p.Value aliases b. Like
@@ -66,6 +70,8 @@ func decodeRecord(b []byte, p *Pair) error {
 			p.ModRevision, n = protowire.ConsumeVarint(b)
 		case field == versionField && kind == protowire.VarintType:
 			p.Version, n = protowire.ConsumeVarint(b)
+		case field == holderField && kind == protowire.VarintType:
+			p.Holder, n = protowire.ConsumeVarint(b)
 		default:
 			return fmt.Errorf("decode record: field %d is unknown to this version of metasrv", field)
 		}

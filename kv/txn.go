@@ -176,9 +176,9 @@ func executeTxn(tx state.Tx, cmd *storagepb.Txn) (*storagepb.TxnResult, error) {
 }
 
 // wrapOpError adds path, which identifies the failed operation, to err. Errors other than
-// *metasrv.Error are fatal to the member and are returned unchanged.
+// *metasrv.Error are fatal to the member and are returned unchanged. So is ErrHolderNotFound.
 func wrapOpError(path string, err error) error {
-	if e, ok := errors.AsType[*metasrv.Error](err); ok {
+	if e, ok := errors.AsType[*metasrv.Error](err); ok && !errors.Is(err, metasrv.ErrHolderNotFound) {
 		return metasrv.InvalidArgument(path, "%s; the operations of a transaction can return %d bytes together", e.Message, MaxResultBytes)
 	}
 	return err
@@ -190,7 +190,7 @@ func executeOp(tx state.Tx, op *storagepb.TxnOp, limit int) (*storagepb.TxnOpRes
 	case *storagepb.TxnOp_Range:
 		return readInTxn(tx, op.Range, limit)
 	case *storagepb.TxnOp_Put:
-		prev, err := writePair(tx, op.Put.Key, op.Put.Value, op.Put.PrevKv)
+		prev, err := writePair(tx, op.Put.Key, op.Put.Value, op.Put.Holder, op.Put.PrevKv)
 		if err != nil || prev == nil {
 			return &storagepb.TxnOpResult{}, err
 		}

@@ -59,7 +59,7 @@ func closeHolder(tx state.Tx, cmd *storagepb.CloseHolder) (*storagepb.HolderResu
 	return result, removeHolders(tx, map[uint64]bool{cmd.Holder: true}, []uint64{cmd.Holder})
 }
 
-// removeHolders deletes the given holders (lock sessions) and their claims. idSet and ids must
+// removeHolders deletes the given holders with their claims and keys. idSet and ids must
 // contain the same ids. All their claims leave a queue in one write, so the lock never passes to
 // another of the deleted holders.
 func removeHolders(tx state.Tx, idSet map[uint64]bool, ids []uint64) error {
@@ -72,6 +72,7 @@ func removeHolders(tx state.Tx, idSet map[uint64]bool, ids []uint64) error {
 				return err
 			}
 		}
+		deleteAttachedKeys(tx, attachedPrefixOf(holder))
 		tx.Delete(holderKey(holder))
 	}
 	left := state.PeekSequence(tx, holderCountKey, 0) - uint64(len(ids))

@@ -2,7 +2,7 @@ package lock
 
 import "github.com/metasrv/metasrv/raftfsm/state"
 
-// RestoreHook removes all holders and claims after a restore, because they may have changed since
+// RestoreHook removes all holders with their claims and keys, because they may have changed since
 // the backup. It also raises the next holder id, so that no id is reused. Fencing tokens stay
 // monotonic, because the restore raises the revision.
 func RestoreHook(tx state.Tx) error {
@@ -11,6 +11,7 @@ func RestoreHook(tx state.Tx) error {
 			tx.Delete(key)
 		}
 	}
+	deleteAttachedKeys(tx, attachedPrefix)
 	putHolderCount(tx, 0)
 	state.IDRate.AdvanceAfterRestore(tx, holderSequenceKey, 1)
 	return nil

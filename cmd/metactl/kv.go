@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -106,10 +107,11 @@ func printKeyValue(w *output.Printer, pair *metasrvpb.KeyValue, keysOnly, values
 
 func (a *app) kvPutCommand() *cobra.Command {
 	req := &metasrvpb.PutRequest{}
+	var ttl time.Duration
 	cmd := &cobra.Command{
 		Use: "put KEY [VALUE]", Args: expectArgs(cobra.RangeArgs(1, 2), "a key and a value"),
 		Short:   "Write a key; without VALUE, read the value from standard input",
-		Example: "  metactl kv put config/retention 30d",
+		Example: "  metactl kv put config/retention 30d\n  metactl kv put deploy/frozen yes --ttl 1h",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Key = []byte(args[0])
 			if len(args) == 2 {
@@ -121,7 +123,12 @@ func (a *app) kvPutCommand() *cobra.Command {
 				}
 				req.Value = value
 			}
-			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) (err error) {
+				if cmd.Flags().Changed("ttl") {
+					if req.Holder, err = openKeyHolder(ctx, c, ttl); err != nil {
+						return err
+					}
+				}
 				resp, err := c.Store().Put(ctx, req, client.Once())
 				if err != nil {
 					return err
@@ -131,6 +138,7 @@ func (a *app) kvPutCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&req.PrevKv, "prev-kv", false, "also print the replaced pair")
+	cmd.Flags().DurationVar(&ttl, "ttl", 0, "`DURATION` after which the key is deleted, from 500ms to 24h")
 	return cmd
 }
 
@@ -247,7 +255,7 @@ the commands to execute if all comparisons hold, and the commands to execute oth
 
 A comparison is mod("KEY"), create("KEY"), version("KEY") or value("KEY"), then an operator (=, !=, <, >), and a "NUMBER" or
 "VALUE". A key that doesn't exist has the revisions and the version 0. A command is get, put or del, with the same flags as
-"metactl kv get", "put" and "del".`,
+"metactl kv get", "put" and "del", except --ttl.`,
 		Example: `  printf '%s\n' 'version("lock") = "0"' '' 'put lock mine' '' 'get lock' | metactl kv txn`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			text, err := a.readInput("the transaction")

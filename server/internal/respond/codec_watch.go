@@ -66,7 +66,7 @@ func encodePairPrefix(p *metasrvpb.KeyValue) []byte {
 	if p == nil {
 		return nil
 	}
-	b, err := proto.Marshal(&metasrvpb.KeyValue{Key: p.GetKey(), CreateRevision: p.GetCreateRevision(), ModRevision: p.GetModRevision(), Version: p.GetVersion()})
+	b, err := proto.Marshal(&metasrvpb.KeyValue{Key: p.GetKey(), CreateRevision: p.GetCreateRevision(), ModRevision: p.GetModRevision(), Version: p.GetVersion(), Holder: p.Holder})
 	if err != nil {
 		return nil // unreachable: only invalid strings make Marshal fail
 	}

@@ -115,7 +115,7 @@ func (s *LockService) OpenHolder(ctx context.Context, req *metasrvpb.OpenHolderR
 	if err != nil {
 		return nil, err
 	}
-	return &metasrvpb.OpenHolderResponse{Header: h, Holder: result.GetHolder()}, nil
+	return &metasrvpb.OpenHolderResponse{Header: h, Holder: result.GetHolder(), CanHoldKeys: s.canHoldKeys()}, nil
 }
 
 func (s *LockService) KeepHolder(ctx context.Context, req *metasrvpb.KeepHolderRequest) (*metasrvpb.KeepHolderResponse, error) {
@@ -126,8 +126,10 @@ func (s *LockService) KeepHolder(ctx context.Context, req *metasrvpb.KeepHolderR
 	if err != nil {
 		return nil, err
 	}
-	return &metasrvpb.KeepHolderResponse{Header: h, TtlMs: record.GetTtlMs()}, nil
+	return &metasrvpb.KeepHolderResponse{Header: h, TtlMs: record.GetTtlMs(), CanHoldKeys: s.canHoldKeys()}, nil
 }
+
+func (s *LockService) canHoldKeys() bool { return s.member.View().ClusterVersion() >= lock.AttachSince }
 
 func (s *LockService) CloseHolder(ctx context.Context, req *metasrvpb.CloseHolderRequest) (*metasrvpb.CloseHolderResponse, error) {
 	if err := s.checkHolderPermission(ctx, req.GetHolder(), holderActionClose); err != nil {

@@ -42,7 +42,7 @@ func (s *Service) BatchGet(ctx context.Context, req *metasrvpb.BatchGetRequest) 
 }
 
 func (s *Service) BatchPut(ctx context.Context, req *metasrvpb.BatchPutRequest) (*metasrvpb.BatchPutResponse, error) {
-	command := &storagepb.BatchPut{PrevKv: req.GetPrevKv(), Pairs: seq.Map(req.GetKvs(), func(p *metasrvpb.KeyValue) *storagepb.KvPair {
+	command := &storagepb.BatchPut{PrevKv: req.GetPrevKv(), Holder: req.GetHolder(), Pairs: seq.Map(req.GetKvs(), func(p *metasrvpb.KeyValue) *storagepb.KvPair {
 		return &storagepb.KvPair{Key: p.GetKey(), Value: p.GetValue()}
 	})}
 	if err := kv.ValidateBatchPut(command); err != nil {

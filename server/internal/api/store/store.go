@@ -93,6 +93,7 @@ func (s *Service) rangeResponse(ctx context.Context, view member.ReadView, r kv.
 			return err
 		}
 		pair.Key, pair.Value, pair.CreateRevision, pair.ModRevision, pair.Version = p.Key, p.Value, p.CreateRevision, p.ModRevision, p.Version
+		pair.Holder = optionalHolder(p.Holder)
 		return page.Add(pair)
 	})
 	if err != nil {
@@ -107,7 +108,7 @@ func (s *Service) Put(ctx context.Context, req *metasrvpb.PutRequest) (*metasrvp
 	if err := kv.ValidatePair(req.GetKey(), req.GetValue()); err != nil {
 		return nil, err
 	}
-	command := &storagepb.Put{Key: req.GetKey(), Value: req.GetValue(), PrevKv: req.GetPrevKv()}
+	command := &storagepb.Put{Key: req.GetKey(), Value: req.GetValue(), PrevKv: req.GetPrevKv(), Holder: req.GetHolder()}
 	r, err := s.member.Submit(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_PUT, command)
 	if err != nil {
 		return nil, err
@@ -130,7 +131,7 @@ func (s *Service) CompareAndPut(ctx context.Context, req *metasrvpb.CompareAndPu
 	}
 	var result storagepb.KvResult
 	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_COMPARE_AND_PUT,
-		&storagepb.CompareAndPut{Key: req.GetKey(), Expect: req.GetExpect(), Value: req.GetValue()}, &result)
+		&storagepb.CompareAndPut{Key: req.GetKey(), Expect: req.GetExpect(), Value: req.GetValue(), Holder: req.GetHolder()}, &result)
 	if err != nil {
 		return nil, err
 	}
@@ -157,7 +158,7 @@ func toKeyValue(p *kv.Pair) *metasrvpb.KeyValue {
 		return nil
 	}
 	return &metasrvpb.KeyValue{
-		Key: p.Key, Value: p.Value, CreateRevision: p.CreateRevision, ModRevision: p.ModRevision, Version: p.Version,
+		Key: p.Key, Value: p.Value, CreateRevision: p.CreateRevision, ModRevision: p.ModRevision, Version: p.Version, Holder: optionalHolder(p.Holder),
 	}
 }
 
@@ -172,7 +173,7 @@ func toKeyValues(pairs []kv.Pair) []*metasrvpb.KeyValue {
 func storedToKeyValue(p *storagepb.KvPair) *metasrvpb.KeyValue {
 	return &metasrvpb.KeyValue{
 		Key: p.GetKey(), Value: p.GetValue(),
-		CreateRevision: p.GetCreateRevision(), ModRevision: p.GetModRevision(), Version: p.GetVersion(),
+		CreateRevision: p.GetCreateRevision(), ModRevision: p.GetModRevision(), Version: p.GetVersion(), Holder: optionalHolder(p.GetHolder()),
 	}
 }
 
@@ -186,4 +187,12 @@ func firstPair(pairs []*storagepb.KvPair) *metasrvpb.KeyValue {
 		return nil
 	}
 	return storedToKeyValue(pairs[0])
+}
+
+// optionalHolder returns the value of KeyValue.Holder.
+func optionalHolder(holder uint64) *uint64 {
+	if holder == 0 {
+		return nil
+	}
+	return proto.Uint64(holder)
 }

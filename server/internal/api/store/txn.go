@@ -114,7 +114,7 @@ func toStorageOps(list string, ops []*metasrvpb.TxnOp) ([]*storagepb.TxnOp, erro
 				return nil, nestedHeaderError(path("put.header"))
 			}
 			out[i].Op = &storagepb.TxnOp_Put{Put: &storagepb.Put{
-				Key: op.Put.GetKey(), Value: op.Put.GetValue(), PrevKv: op.Put.GetPrevKv(),
+				Key: op.Put.GetKey(), Value: op.Put.GetValue(), PrevKv: op.Put.GetPrevKv(), Holder: op.Put.GetHolder(),
 			}}
 		case *metasrvpb.TxnOp_DeleteRange:
 			d := op.DeleteRange
