@@ -73,7 +73,7 @@ func createSchema(tx state.Tx, cmd *storagepb.CreateSchema) (*storagepb.SchemaRe
 	return record, nil
 }
 
-// dropSchema deletes a schema that has no CREATING or PUBLIC tables. ABORTING and DROPPING tables
+// dropSchema deletes a schema that has no CREATING or PUBLIC tables. Aborted and dropped tables
 // don't block the drop, so they may outlive their schema.
 func dropSchema(tx state.Tx, cmd *storagepb.DropSchema) (*storagepb.SchemaRecord, error) {
 	record, err := GetSchema(tx, cmd.CatalogName, cmd.SchemaName)

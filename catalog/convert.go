@@ -8,7 +8,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Name returns the table's name. For an ABORTING or DROPPING table, it returns the former name.
+// Name returns the table's name. For an aborted or dropped table, it returns the former name.
 func Name(table *storagepb.TableRecord) metasrv.TableName { return NameOf(table.Name) }
 
 // NameOf converts a protobuf table name to a metasrv.TableName. It returns the zero value for nil.
@@ -36,6 +36,7 @@ func ToTable(r *storagepb.TableRecord) *metasrvpb.Table {
 		SchemaVersion: r.SchemaVersion,
 		PartitionRule: r.PartitionRule,
 		State:         r.State,
+		Retention:     r.Retention,
 		CreatedAtMs:   r.CreatedAtMs,
 	}
 }

@@ -17,10 +17,12 @@ const (
 	// namePrefix is the key prefix of the name index, which maps the names of CREATING and PUBLIC
 	// tables to their ids.
 	namePrefix = "table_name/"
-	// pendingTablePrefix is the key prefix of the index of non-PUBLIC tables. The index saves the
-	// leader's background loops from scanning all tables.
+	// pendingTablePrefix is the key prefix of the index of CREATING, ABORTING and DROPPING tables.
+	// The index saves the leader's background loops from scanning all tables.
 	pendingTablePrefix = "table_pending/"
-	sequenceKey        = "seq/table"
+	// retainedTablePrefix is the key prefix of the index of RETAINED tables, by deadline and id.
+	retainedTablePrefix = "table_retained/"
+	sequenceKey         = "seq/table"
 )
 
 func catalogKey(name string) string { return catalogPrefix + name }

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"cmp"
+	"errors"
 	"strings"
 
 	"github.com/metasrv/metasrv"
@@ -17,6 +18,8 @@ type Filter struct {
 	Catalog, Schema string
 	// AllStates includes tables that are not PUBLIC.
 	AllStates bool
+	// Retained selects only RETAINED tables. Their catalog and schema need not exist.
+	Retained bool
 }
 
 // MaxScanned is the maximum number of tables that are read for one page.
@@ -26,18 +29,32 @@ const MaxScanned = 10_000
 // does not exist. It returns ErrInvalidArgument if the filter has a schema without a catalog.
 func (f Filter) Check(v state.View) error {
 	_, err := f.nameIndexPrefix(v)
+	if f.Retained && (errors.Is(err, metasrv.ErrCatalogNotFound) || errors.Is(err, metasrv.ErrSchemaNotFound)) {
+		return nil
+	}
 	return err
 }
 
 // Matches reports whether the filter selects t.
 func (f Filter) Matches(t StoredTable) bool {
-	return (f.AllStates || t.State == metasrvpb.TableState_TABLE_STATE_PUBLIC) &&
-		(f.Catalog == "" || t.Name.Catalog == f.Catalog) && (f.Schema == "" || t.Name.Schema == f.Schema)
+	inState := f.AllStates || t.State == metasrvpb.TableState_TABLE_STATE_PUBLIC
+	if f.Retained {
+		inState = t.State == metasrvpb.TableState_TABLE_STATE_RETAINED
+	}
+	return inState && (f.Catalog == "" || t.Name.Catalog == f.Catalog) && (f.Schema == "" || t.Name.Schema == f.Schema)
 }
 
-// forEachRetiredTable calls add with the id of each ABORTING or DROPPING table. These tables are
+// forEachRetiredTable calls add with the id of each aborted or dropped table. These tables are
 // not in the name index.
 func forEachRetiredTable(v state.View, add func(metasrv.TableID) error) error {
+	for id, err := range RetainedIDs(v, 0, NoDeadline) {
+		if err == nil {
+			err = add(id)
+		}
+		if err != nil {
+			return err
+		}
+	}
 	for id, err := range PendingIDs(v) {
 		if err == nil && !keepsNameReserved(StateIn(TableValue(v, id))) {
 			err = add(id)

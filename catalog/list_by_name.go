@@ -42,7 +42,7 @@ func comparePositions(a, b Position) int {
 }
 
 // After yields the tables after position, sorted by name and then by id. Callers must still filter
-// them with Matches. Tables are read lazily, except for ABORTING and DROPPING tables. Iteration
+// them with Matches. Tables are read lazily, except for aborted and dropped tables. Iteration
 // stops after the first error, which may come from Check.
 func (f Filter) After(v state.View, position Position) iter.Seq2[StoredTable, error] {
 	return func(yield func(StoredTable, error) bool) {
@@ -76,10 +76,10 @@ func (f Filter) After(v state.View, position Position) iter.Seq2[StoredTable, er
 	}
 }
 
-// retiredTablesAfter returns the selected ABORTING and DROPPING tables after position, sorted. Such
+// retiredTablesAfter returns the selected aborted and dropped tables after position, sorted. Such
 // tables are rare, so it loads them all.
 func (f Filter) retiredTablesAfter(v state.View, position Position) ([]StoredTable, error) {
-	if err := f.Check(v); err != nil || !f.AllStates {
+	if err := f.Check(v); err != nil || !f.AllStates && !f.Retained {
 		return nil, err
 	}
 	var tables []StoredTable
@@ -111,6 +111,9 @@ func (f Filter) scanByName(v state.View, from metasrv.TableName) iter.Seq2[Store
 				}
 			}
 			return true
+		}
+		if f.Retained {
+			return
 		}
 		if f.Schema != "" {
 			in(f.Catalog, f.Schema, from.Table)

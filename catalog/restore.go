@@ -13,7 +13,7 @@ import (
 )
 
 // RestoreHook raises the next table id and all schema versions after a restore, so that no number
-// assigned since the backup is reused.
+// assigned since the backup is reused. It also removes the deadlines of RETAINED tables.
 func RestoreHook(tx state.Tx) error {
 	state.TableIDRate.AdvanceAfterRestore(tx, sequenceKey, uint64(metasrv.FirstTableID))
 	for key, value := range tx.Ascend(TablePrefix, prefixEnd(TablePrefix)) {
@@ -23,6 +23,9 @@ func RestoreHook(tx state.Tx) error {
 		}
 		table.SchemaVersion = state.VersionRate.ValueAfterRestore(tx, table.SchemaVersion)
 		tx.Put(key, state.Encode(table))
+		if table.State == metasrvpb.TableState_TABLE_STATE_RETAINED {
+			retainIndefinitely(tx, table)
+		}
 	}
 	return nil
 }
@@ -42,15 +45,14 @@ func FromTable(t *metasrvpb.Table) *storagepb.TableRecord {
 
 // Reinstate re-adds a table that is missing after a restore, as PUBLIC and with its original id. It
 // creates the catalog and the schema if necessary. If the name is in use, it appends the id to the
-// name and returns true.
+// name and returns true. A RETAINED table from the backup stays RETAINED.
 func Reinstate(tx state.Tx, table *storagepb.TableRecord) (renamed bool, err error) {
-	name := Name(table)
-	_, err = createCatalog(tx, &storagepb.CreateCatalog{Name: name.Catalog, IfNotExists: true, WallTimeMs: table.CreatedAtMs})
-	if err != nil {
-		return false, err
+	if table.Retention != nil {
+		retainIndefinitely(tx, proto.CloneOf(table))
+		return false, nil
 	}
-	_, err = createSchema(tx, &storagepb.CreateSchema{CatalogName: name.Catalog, SchemaName: name.Schema, IfNotExists: true, WallTimeMs: table.CreatedAtMs})
-	if err != nil {
+	name := Name(table)
+	if err := ensureSchema(tx, name, table.CreatedAtMs); err != nil {
 		return false, err
 	}
 	for suffix := ""; NameValue(tx, name) != nil; renamed = true {
@@ -65,4 +67,13 @@ func Reinstate(tx state.Tx, table *storagepb.TableRecord) (renamed bool, err err
 	putTable(tx, table)
 	SkipTableIDs(tx, metasrv.TableID(table.Id))
 	return renamed, nil
+}
+
+// ensureSchema creates the catalog and the schema of a table, unless they exist.
+func ensureSchema(tx state.Tx, name metasrv.TableName, wallTimeMs int64) error {
+	if _, err := createCatalog(tx, &storagepb.CreateCatalog{Name: name.Catalog, IfNotExists: true, WallTimeMs: wallTimeMs}); err != nil {
+		return err
+	}
+	_, err := createSchema(tx, &storagepb.CreateSchema{CatalogName: name.Catalog, SchemaName: name.Schema, IfNotExists: true, WallTimeMs: wallTimeMs})
+	return err
 }

@@ -33,6 +33,7 @@ const (
 	recordRuleField        = 6
 	recordTableInfoField   = 7
 	recordCreatedAtMsField = 8
+	recordRetentionField   = 30
 
 	rangeRuleField = 1 // of PartitionRule
 )
@@ -120,6 +121,7 @@ var apiFields = [...]struct{ stored, api protowire.Number }{
 	{recordRuleField, 22},
 	{recordStateField, 23},
 	{recordCreatedAtMsField, 24},
+	{recordRetentionField, 30},
 }
 
 // viewIncludes reports whether view includes the TableRecord field with the given number.
@@ -136,8 +138,8 @@ func viewIncludes(view metasrvpb.TableView, number protowire.Number) bool {
 // AppendTo appends t to b as an encoded metasrvpb.Table, restricted to view. It copies the stored
 // fields without decoding them. For the full view, the output equals the encoded result of ToTable.
 func (t StoredTable) AppendTo(b []byte, view metasrvpb.TableView) ([]byte, error) {
-	var varints [recordCreatedAtMsField + 1]uint64
-	var parts [recordCreatedAtMsField + 1][]byte
+	var varints [recordRetentionField + 1]uint64
+	var parts [recordRetentionField + 1][]byte
 	err := state.EachField(t.Value, func(number protowire.Number, n uint64, part []byte) error {
 		if int(number) < len(parts) {
 			varints[number], parts[number] = n, part

@@ -67,9 +67,13 @@ func Publish(tx state.Tx, table *storagepb.TableRecord, schema *metasrvpb.TableS
 	return nil
 }
 
-// Retire moves a table to ABORTING or DROPPING and frees its name.
+// Retire moves a table to ABORTING, RETAINED or DROPPING and frees its name.
 func Retire(tx state.Tx, table *storagepb.TableRecord, to metasrvpb.TableState, reason string) {
-	tx.Delete(nameKey(Name(table)))
+	if table.State == metasrvpb.TableState_TABLE_STATE_RETAINED {
+		endRetention(tx, table) // the name may belong to another table
+	} else {
+		tx.Delete(nameKey(Name(table)))
+	}
 	table.State = to
 	table.Reason = reason
 	putTable(tx, table)
@@ -81,10 +85,14 @@ func Remove(tx state.Tx, id metasrv.TableID) {
 	tx.Delete(pendingTableKey(id))
 }
 
-// putTable stores a table and updates the index of pending tables.
+// putTable stores a table and updates the indexes of pending and retained tables.
 func putTable(tx state.Tx, table *storagepb.TableRecord) {
 	id := metasrv.TableID(table.Id)
 	tx.Put(tableKey(id), state.Encode(table))
+	if table.State == metasrvpb.TableState_TABLE_STATE_RETAINED {
+		tx.Put(retainedKey(table), encodeID(id))
+		return
+	}
 	if table.State == metasrvpb.TableState_TABLE_STATE_PUBLIC {
 		tx.Delete(pendingTableKey(id))
 		return

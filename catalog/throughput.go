@@ -119,7 +119,7 @@ const (
 )
 
 // ThroughputIn returns the throughput reserved by the encoded table record in value. It returns
-// zero for an ABORTING or DROPPING table.
+// zero for an aborted or dropped table.
 func ThroughputIn(value []byte) Throughput {
 	options := decodeOptions(value)
 	t, _ := parseThroughput("", options, options) // can't fail: stored values are exempt

@@ -152,8 +152,8 @@ func NamedTable(v state.View, name metasrv.TableName) (id metasrv.TableID, value
 	return id, value, err == nil
 }
 
-// PendingIDs yields the ids of non-PUBLIC tables in ascending order, without scanning the PUBLIC
-// tables. Iteration stops after the first error.
+// PendingIDs yields the ids of CREATING, ABORTING and DROPPING tables in ascending order, without
+// scanning the other tables. Iteration stops after the first error.
 func PendingIDs(v state.View) iter.Seq2[metasrv.TableID, error] {
 	return func(yield func(metasrv.TableID, error) bool) {
 		for key := range v.Ascend(pendingTablePrefix, prefixEnd(pendingTablePrefix)) {
@@ -169,7 +169,7 @@ func PendingIDs(v state.View) iter.Seq2[metasrv.TableID, error] {
 	}
 }
 
-// Pending yields the non-PUBLIC tables in id order. Iteration stops after the first error.
+// Pending yields the tables of PendingIDs. Iteration stops after the first error.
 func Pending(v state.View) iter.Seq2[*storagepb.TableRecord, error] {
 	return func(yield func(*storagepb.TableRecord, error) bool) {
 		for id, err := range PendingIDs(v) {
@@ -184,7 +184,7 @@ func Pending(v state.View) iter.Seq2[*storagepb.TableRecord, error] {
 	}
 }
 
-// AnyPending reports whether there is a table that is not PUBLIC.
+// AnyPending reports whether a table is CREATING, ABORTING or DROPPING.
 func AnyPending(v state.View) bool {
 	for range v.Ascend(pendingTablePrefix, prefixEnd(pendingTablePrefix)) {
 		return true
@@ -213,7 +213,7 @@ func Count(v state.View) Counts {
 	return Counts{
 		Catalogs:     count(catalogPrefix),
 		Schemas:      count(schemaPrefix),
-		PublicTables: count(TablePrefix) - count(pendingTablePrefix),
+		PublicTables: count(TablePrefix) - count(pendingTablePrefix) - count(retainedTablePrefix),
 	}
 }
 

@@ -27,19 +27,26 @@ const (
 	// MaxRepairAfter is the maximum of the setting repair_after: how long a datanode must be down
 	// before its replicas are rebuilt.
 	MaxRepairAfter = 365 * 24 * time.Hour
+	// MaxDropRetention is the longest time for which dropped tables can be retained.
+	MaxDropRetention = 365 * 24 * time.Hour
 
 	// commandVersion is the command version that introduced the commands of this package.
 	commandVersion = 2
 	// ExtendedLeaseMinVersion is the command version that introduced extended leases.
 	ExtendedLeaseMinVersion = 4
+	// DropRetentionMinVersion is the command version that introduced retained tables.
+	DropRetentionMinVersion = 4
 )
 
 // NewApplier returns the applier for commands that change cluster settings.
 func NewApplier() state.Applier {
 	return state.NewApplier(state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_CLUSTER, configure).Since(commandVersion),
 		func(cmd *storagepb.ConfigureCluster) uint32 {
-			if _, extends := cmd.Change.(*storagepb.ConfigureCluster_ExtendedLeaseMs); extends {
+			switch cmd.Change.(type) {
+			case *storagepb.ConfigureCluster_ExtendedLeaseMs:
 				return ExtendedLeaseMinVersion
+			case *storagepb.ConfigureCluster_DropRetentionMs:
+				return DropRetentionMinVersion
 			}
 			return commandVersion
 		}))
@@ -116,6 +123,10 @@ func configure(tx state.Tx, cmd *storagepb.ConfigureCluster) (*storagepb.Cluster
 		}
 	case *storagepb.ConfigureCluster_RepairAfterMs:
 		err = setRepairAfter(c, change.RepairAfterMs)
+	case *storagepb.ConfigureCluster_DropRetentionMs:
+		if c.DropRetentionMs = change.DropRetentionMs; c.DropRetentionMs > uint64(MaxDropRetention.Milliseconds()) {
+			err = metasrv.InvalidArgument("drop_retention_ms", "is %d ms, but must be at most a year, or 0 for none", c.DropRetentionMs)
+		}
 	case *storagepb.ConfigureCluster_Found:
 		err = initUnsetSettings(c, change.Found)
 	default:

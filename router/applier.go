@@ -6,6 +6,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -79,14 +80,17 @@ func (a *applier) plannedRoute(v state.View, table *storagepb.TableRecord) (*sto
 }
 
 // NewApplier returns the applier of the router. Each command returns a TableResult with the table
-// and its route after the command. The result of ConfirmDropped is empty.
+// and its route after the command. The result of ConfirmDropped is empty, and the results of
+// UndropTable and PurgeTable have no route.
 func NewApplier(registered NodeLookupFunc) state.Applier {
 	a := &applier{registered: registered}
 	return state.NewApplier(
 		state.WithRequiredVersion(state.OnReusingMessage(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, a.createTable), minVersionForCreate),
 		state.OnReusingMessage(storagepb.CommandKind_COMMAND_KIND_COMMIT_TABLE, a.commitTable),
 		state.On(storagepb.CommandKind_COMMAND_KIND_ABORT_TABLE, a.abortTable),
-		state.On(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, a.dropTable),
+		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, a.dropTable), minVersionForDrop),
+		state.On(storagepb.CommandKind_COMMAND_KIND_UNDROP_TABLE, a.undropTable).Since(config.DropRetentionMinVersion),
+		state.On(storagepb.CommandKind_COMMAND_KIND_PURGE_TABLE, a.purgeTable).Since(config.DropRetentionMinVersion),
 		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_CONFIRM_DROPPED, a.confirmDropped), minVersionForConfirm),
 		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, a.changeRegions).Since(ChangeRegionsMinVersion), minVersionForChanges),
 		state.On(storagepb.CommandKind_COMMAND_KIND_RESTORE_TABLES, a.restoreTables).Since(RestoreTablesMinVersion),
@@ -146,7 +150,7 @@ func creationEndedError(table *storagepb.TableRecord) error {
 	switch table.State {
 	case metasrvpb.TableState_TABLE_STATE_PUBLIC:
 		return metasrv.ErrCreationEnded.With("table %q (id %d) was already committed", name, table.Id)
-	case metasrvpb.TableState_TABLE_STATE_DROPPING:
+	case metasrvpb.TableState_TABLE_STATE_DROPPING, metasrvpb.TableState_TABLE_STATE_RETAINED:
 		return metasrv.ErrCreationEnded.With("table %q (id %d) was dropped", name, table.Id)
 	}
 	return metasrv.ErrCreationEnded.With("creation of table %q (id %d) was aborted: %s", name, table.Id, table.Reason)

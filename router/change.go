@@ -56,7 +56,7 @@ type regionChanger struct {
 }
 
 // changedRoute is a cached route with a flag for whether it must be written back. route is nil if
-// the table is not PUBLIC.
+// the table is neither PUBLIC nor RETAINED.
 type changedRoute struct {
 	route   *storagepb.RouteRecord
 	changed bool
@@ -129,7 +129,7 @@ func (c *regionChanger) loadRoute(id metasrv.TableID) (*changedRoute, error) {
 		return t, nil
 	}
 	t := &changedRoute{}
-	if tableState(c.tx, id) == metasrvpb.TableState_TABLE_STATE_PUBLIC {
+	if catalog.IsMaintained(tableState(c.tx, id)) {
 		route, err := Route(c.tx, id)
 		if err != nil {
 			return nil, err

@@ -17,8 +17,8 @@ import (
 // which replicas may lead, and the instructions that fix any differences. It drops replicas by the
 // same rules as ReplicasToDrop. address resolves a node id to its address.
 //
-// Only regions of PUBLIC tables may have leaders. Missing replicas of a CREATING table are ignored,
-// because the frontend creates them.
+// Only regions of PUBLIC and RETAINED tables may have leaders. Missing replicas of a CREATING table
+// are ignored, because the frontend creates them.
 func CompareReport(
 	v state.View, reporter heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport, address func(metasrv.NodeID) string,
 ) (heartbeat.ComparisonResult, error) {
@@ -41,12 +41,12 @@ func (c *tableComparison) run(cache *nodeRegionsCache) (heartbeat.ComparisonResu
 			return heartbeat.ComparisonResult{}, err
 		}
 		retired = []Record{record}
-	case len(c.report) > 0 || current == metasrvpb.TableState_TABLE_STATE_PUBLIC && c.reporter.KeepsLeases:
+	case len(c.report) > 0 || catalog.IsMaintained(current) && c.reporter.KeepsLeases:
 		regions, err := cache.regionsOn(v, c.table, c.reporter.Node)
 		if err != nil {
 			return heartbeat.ComparisonResult{}, err
 		}
-		if c.public = current == metasrvpb.TableState_TABLE_STATE_PUBLIC; c.public && c.reporter.KeepsLeases {
+		if c.public = catalog.IsMaintained(current); c.public && c.reporter.KeepsLeases {
 			if statuses, ok := matchesState(regions, c.reporter, c.report); ok {
 				return heartbeat.ComparisonResult{Standings: statuses}, nil
 			}
@@ -128,7 +128,7 @@ type tableComparison struct {
 	view     state.View
 	reporter heartbeat.Reporter
 	table    metasrv.TableID
-	public   bool
+	public   bool // PUBLIC or RETAINED
 	// own has the regions with a replica on the reporting node. It is nil for a table that is being
 	// dropped.
 	own     *storagepb.RouteRecord
@@ -193,7 +193,7 @@ func (c *tableComparison) addInstruction(i *metasrvpb.Instruction) {
 }
 
 // compareRegion checks the node's replica of region against its report, and adds any needed
-// instructions. The table must be PUBLIC.
+// instructions. The table must be PUBLIC or RETAINED.
 func (c *tableComparison) compareRegion(region *storagepb.RegionRecord) {
 	if AwaitsRestore(region) {
 		return // send no instruction: it would overwrite the reported epoch
@@ -264,7 +264,7 @@ func (c *tableComparison) describeLearners() error {
 	if len(c.learners) == 0 {
 		return nil
 	}
-	table, err := catalog.GetPublicTable(c.view, c.table)
+	table, err := catalog.GetTable(c.view, c.table)
 	if err != nil {
 		return err
 	}

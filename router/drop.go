@@ -3,21 +3,38 @@ package router
 import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/config"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// dropTable moves a PUBLIC table to DROPPING and frees its name. Replicas on removed nodes are
-// marked as dropped immediately.
+// dropTable moves a PUBLIC table to RETAINED or DROPPING, and frees its name. The result has the
+// route from before the command.
 func (a *applier) dropTable(tx state.Tx, cmd *storagepb.DropTable) (*storagepb.TableResult, error) {
 	record, err := Find(tx, catalog.NameOf(cmd.Name))
 	if err != nil {
 		return nil, err
 	}
-	catalog.Retire(tx, record.Table, metasrvpb.TableState_TABLE_STATE_DROPPING, "dropped")
-	deleteBackupRoute(tx, metasrv.TableID(record.Table.Id))
-	return newTableResult(record), a.markDroppedOnRemovedNodes(tx, metasrv.TableID(record.Table.Id))
+	settings, err := config.Of(tx)
+	if err != nil {
+		return nil, err
+	}
+	if cmd.Retain && settings.DropRetentionMs > 0 {
+		catalog.Retain(tx, record.Table, cmd.WallTimeMs, settings.DropRetentionMs)
+		err = a.fenceClients(tx, metasrv.TableID(record.Table.Id))
+	} else {
+		err = a.dropReplicas(tx, record.Table)
+	}
+	return newTableResult(record), err
+}
+
+// dropReplicas moves a table to DROPPING. Replicas on removed nodes are marked as dropped
+// immediately.
+func (a *applier) dropReplicas(tx state.Tx, table *storagepb.TableRecord) error {
+	catalog.Retire(tx, table, metasrvpb.TableState_TABLE_STATE_DROPPING, "dropped")
+	deleteBackupRoute(tx, metasrv.TableID(table.Id))
+	return a.markDroppedOnRemovedNodes(tx, metasrv.TableID(table.Id))
 }
 
 // markDroppedOnRemovedNodes marks the table's replicas on unregistered nodes as dropped, because

@@ -2,8 +2,8 @@ package router
 
 import (
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
@@ -11,7 +11,7 @@ import (
 // Each election moves a region's leadership to the group's current writer. Regions without a
 // replica on the writer are skipped.
 func PlanLeaderMovesToWriter(v state.View, registered NodeLookupFunc, table metasrv.TableID) ([]*storagepb.RegionChange, error) {
-	if tableState(v, table) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
+	if !catalog.IsMaintained(tableState(v, table)) {
 		return nil, nil
 	}
 	route, err := Route(v, table)

@@ -10,7 +10,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// EachRegionOnNode calls f for each region of a PUBLIC table with a replica on node, until f
+// EachRegionOnNode calls f for each region of a maintained table with a replica on node, until f
 // returns false. The result creating reports whether the scan also found a CREATING table with a
 // replica on node. Only the matching routes are decoded.
 func EachRegionOnNode(v state.View, node metasrv.NodeID, f func(*storagepb.RouteRecord, *storagepb.RegionRecord) bool) (creating bool, err error) {
@@ -27,7 +27,7 @@ func EachRegionOnNode(v state.View, node metasrv.NodeID, f func(*storagepb.Route
 		case metasrvpb.TableState_TABLE_STATE_CREATING:
 			creating = true
 			continue
-		case metasrvpb.TableState_TABLE_STATE_PUBLIC:
+		case metasrvpb.TableState_TABLE_STATE_PUBLIC, metasrvpb.TableState_TABLE_STATE_RETAINED:
 		default:
 			continue
 		}

@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
@@ -31,7 +31,7 @@ func PlacementsOf(v state.View, table metasrv.TableID, f func(heartbeat.Placemen
 }
 
 func forEachPlacement(v state.View, table metasrv.TableID, route []byte, f func(heartbeat.Placement)) error {
-	public := tableState(v, table) == metasrvpb.TableState_TABLE_STATE_PUBLIC
+	public := catalog.IsMaintained(tableState(v, table))
 	it := regionIterator{rest: route}
 	for it.next() {
 		region := &it.region

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // Lost reports whether replica was created in a different data folder than its node currently uses.
@@ -99,7 +99,7 @@ func (h Health) instructionErrorSuffix(r *storagepb.ReplicaRecord) string {
 // Problem describes for operators what is wrong with a region. It returns "" if no problem is
 // known.
 func (h Health) Problem(r Record, region *storagepb.RegionRecord) string {
-	if r.Table.GetState() != metasrvpb.TableState_TABLE_STATE_PUBLIC {
+	if !catalog.IsMaintained(r.Table.GetState()) {
 		return ""
 	}
 	if h.isHealthy(r.Route, region) {

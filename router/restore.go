@@ -67,7 +67,7 @@ func (a *applier) restoreTable(tx state.Tx, cmd *storagepb.RestoreTable) (change
 	if err := validateRestoredRegions(r.id, cmd.Regions); err != nil {
 		return false, err
 	}
-	public := r.waiting != nil && r.Table.GetState() == metasrvpb.TableState_TABLE_STATE_PUBLIC
+	public := r.waiting != nil && catalog.IsMaintained(r.Table.GetState())
 	creating := r.waiting != nil && r.Table.GetState() == metasrvpb.TableState_TABLE_STATE_CREATING
 	switch action := cmd.Action; {
 	case action == storagepb.RestoreAction_RESTORE_ACTION_ELECT && public:

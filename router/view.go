@@ -56,10 +56,10 @@ func Get(v state.View, id metasrv.TableID) (Record, error) {
 }
 
 // GetWithoutColumns is like Get, but the table has only its id, name and state. It does not read
-// the columns, because a table may have hundreds of them.
+// the columns, because a table may have hundreds of them. It also returns a RETAINED table.
 func GetWithoutColumns(v state.View, id metasrv.TableID) (Record, error) {
 	table, err := catalog.GetStoredTable(v, id)
-	if err == nil && table.State != metasrvpb.TableState_TABLE_STATE_PUBLIC {
+	if err == nil && !catalog.IsMaintained(table.State) {
 		_, err = catalog.GetPublicTable(v, id) // returns the specific error
 	}
 	if err != nil {

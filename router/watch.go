@@ -99,6 +99,9 @@ func (c *tableChange) toChange(v state.View, id metasrv.TableID) (Change, bool, 
 		}
 		return Change{Removed: after}, true, nil
 	}
+	if c.route == nil && tableState(v, id) == metasrvpb.TableState_TABLE_STATE_RETAINED {
+		return Change{}, false, nil // the route in v has epochs that no client may learn
+	}
 	route, err := c.routeAfter(v, id)
 	if isNotFound(err) {
 		return Change{}, false, nil

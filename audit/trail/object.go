@@ -54,6 +54,12 @@ func ObjectOf(method string, req any) string {
 			return "keys from " + keyText(r.GetKey()) + " to " + keyText(r.GetRangeEnd())
 		}
 		return "key " + keyText(r.GetKey())
+	case *metasrvpb.DeleteRequest:
+		return "table " + tableText(r.GetTableName()) + suffixIf(r.GetPurge(), "purge")
+	case *metasrvpb.UndropRequest:
+		return droppedTableText(r.GetTableName(), r.GetTableId()) + suffixIf(r.GetNewTableName() != "", "as "+r.GetNewTableName())
+	case *metasrvpb.PurgeRequest:
+		return droppedTableText(r.GetTableName(), r.GetTableId())
 	case *metasrvpb.UnlockRequest:
 		holder, name, _ := lock.ClaimToUnlock(r)
 		return fmt.Sprintf("%s, holder %d", keyText(name), holder)
@@ -106,6 +112,8 @@ func describeConfigChange(r *metasrvpb.ConfigureRequest) string {
 		return "lease " + durationText(c.LeaseMs)
 	case *metasrvpb.ConfigureRequest_RepairAfterMs:
 		return "repair_after " + durationText(c.RepairAfterMs)
+	case *metasrvpb.ConfigureRequest_DropRetentionMs:
+		return "drop_retention " + durationText(c.DropRetentionMs)
 	}
 	return ""
 }
@@ -163,6 +171,13 @@ func messageText(m proto.Message) string { return strings.Join(strings.Fields(fm
 
 func tableText(t *metasrvpb.TableName) string {
 	return t.GetCatalogName() + "." + t.GetSchemaName() + "." + t.GetTableName()
+}
+
+func droppedTableText(name *metasrvpb.TableName, id uint64) string {
+	if name == nil {
+		return fmt.Sprintf("table %d", id)
+	}
+	return "table " + tableText(name)
 }
 
 func nodeText(before string, id uint64) string {

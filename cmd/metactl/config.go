@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/internal/cli"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -47,6 +48,10 @@ var clusterSettings = []clusterSetting{
 		after, err := parseMillis(value)
 		return &metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_RepairAfterMs{RepairAfterMs: inMilliseconds(after)}}, after.String(), err
 	}},
+	{"drop-retention", func(value string) (*metasrvpb.ConfigureRequest, string, error) {
+		kept, err := parseMillis(value)
+		return &metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_DropRetentionMs{DropRetentionMs: inMilliseconds(kept)}}, kept.String(), err
+	}},
 }
 
 // leaseWarningThreshold is the lease length at which metactl starts to warn of slow failovers.
@@ -54,7 +59,7 @@ const leaseWarningThreshold = 10 * time.Second
 
 // parseMillis parses a non-negative duration that is a whole number of milliseconds.
 func parseMillis(value string) (time.Duration, error) {
-	d, err := time.ParseDuration(value)
+	d, err := cli.ParseDuration(value)
 	if err != nil || d < 0 || d != d.Truncate(time.Millisecond) {
 		return 0, usagef("%q is not a duration in whole milliseconds, such as 3s, 500ms or 10m", value)
 	}
@@ -82,7 +87,10 @@ at most an hour. If a datanode fails, nobody can write to its regions until its 
 longer one with the next heartbeat of the datanode. A silent datanode keeps the longer lease to its end. "metactl region list
 --problem" shows the regions that wait for that, and until when.
 
-repair-after: how long a datanode may be silent before its replicas are rebuilt on other datanodes. 0 means never.`,
+repair-after: how long a datanode may be silent before its replicas are rebuilt on other datanodes. 0 means never.
+
+drop-retention: how long "metactl table undrop" can bring a dropped table back, such as 24h or 7d. Its data uses disk space
+until then. With 0, the default, the data is deleted at once. A change applies to later drops.`,
 		Example: "  metactl config set lease 2s\n  metactl config set repair-after 30m",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var names []string
@@ -122,8 +130,11 @@ func (a *app) showConfig(ctx context.Context, c *client.Client) error {
 		w.Printf("\n")
 		if set.GetRepairAfterMs() == 0 {
 			w.Printf("repair-after        never\n")
-			return
+		} else {
+			w.Printf("repair-after        %s\n", span(set.GetRepairAfterMs()))
 		}
-		w.Printf("repair-after        %s\n", span(set.GetRepairAfterMs()))
+		if kept := set.GetDropRetentionMs(); kept > 0 {
+			w.Printf("drop-retention      %s\n", span(kept))
+		}
 	})
 }

@@ -148,6 +148,7 @@ var commandLines = map[string][]string{
 	"scheduler rule set": {"r", "--spread", "zone"}, "scheduler rule remove": {"r"}, "scheduler rule list": {},
 	"catalog list": {}, "catalog get": {"c"}, "schema list": {}, "schema get": {"s"},
 	"table list": {}, "table get": {"t"}, "table route": {"t"}, "table load": {"t"}, "table drop": {"t", "--yes"}, "table set-replicas": {"t", "3"},
+	"table undrop": {"t"}, "table purge": {"t", "--yes"},
 	"kv get": {"k"}, "kv put": {"k", "v"}, "kv del": {"k", "--prev-kv"}, "kv txn": {}, "kv watch": nil,
 	"lock list": {}, "lock break": {textPlaceholder}, "election list": {}, "group list": {}, "group elect": {"g", "1"},
 	"bench put": nil, "bench txn": nil, "bench range": nil, "bench watch": nil, "bench route": nil, "bench create-table": nil, "bench heartbeat": nil,

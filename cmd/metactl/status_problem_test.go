@@ -82,6 +82,7 @@ func exampleProblems() map[string][]health.Problem {
 		"PolicyDowngraded":             {health.PolicyDowngraded("capacity", "the platform responded 410 Gone")},
 		"LeaseTooShortForLeaderChange": {health.LeaseTooShortForLeaderChange(2*time.Second, 3*time.Second, 10*time.Second, 2*time.Second)},
 		"NodesFlapping":                {health.NodesFlapping(3, 0), health.NodesFlapping(3, 2)},
+		"RetainedTablesRestored":       {health.RetainedTablesRestored(2, 1024)},
 		"TableDropsBlocked":            {health.TableDropsBlocked(2, 7)},
 		"BootstrapPending":             {health.BootstrapPending("m1", founders), health.BootstrapPending("m4", add)},
 		"MemberStarting":               {health.MemberStarting()},

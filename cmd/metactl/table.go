@@ -20,7 +20,7 @@ func (a *app) tableCommand() *cobra.Command {
 		a.tableListCommand(),
 		a.tableGetCommand(),
 		a.tableRouteCommand(), a.tableLoadCommand(),
-		a.tableDropCommand(), a.tableSetReplicasCommand())
+		a.tableDropCommand(), a.tableUndropCommand(), a.tablePurgeCommand(), a.tableSetReplicasCommand())
 	cmd.Aliases = []string{"tables"}
 	return cmd
 }
@@ -44,6 +44,7 @@ func (a *app) tableListCommand() *cobra.Command {
 	list.Flags().StringVar(&req.CatalogName, "catalog", "", "`NAME` only tables of this catalog")
 	list.Flags().StringVar(&req.SchemaName, "schema", "", "`NAME` only tables of this schema")
 	list.Flags().BoolVar(&req.AllStates, "all", false, "also list tables that are being created or dropped")
+	list.Flags().BoolVar(&req.Retained, "dropped", false, "list only the dropped tables that can be undropped")
 	return list
 }
 
@@ -83,6 +84,9 @@ func (a *app) tableRouteCommand() *cobra.Command {
 func (a *app) listTables(ctx context.Context, c *client.Client, req *metasrvpb.ListTablesRequest) error {
 	if a.format != output.FormatJSON {
 		req.View = metasrvpb.TableView_TABLE_VIEW_SUMMARY
+	}
+	if req.Retained {
+		return a.listDroppedTables(ctx, c, req)
 	}
 	return printPagedList(ctx, a, output.PagedList[*metasrvpb.ListTablesResponse]{
 		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListTablesResponse, error) {
@@ -240,8 +244,8 @@ func (a *app) tableDropCommand() *cobra.Command {
 		}
 		return run(cmd, args)
 	}
-	cmd.Long = "Drops a table with its data. That can't be undone. When the command returns, the name of the table is free. The\n" +
-		"datanodes delete the data afterwards."
+	cmd.Long = "Drops a table with its data. When the command returns, the name of the table is free. The datanodes delete the data\n" +
+		"afterwards. That can't be undone, unless the cluster has a drop-retention: see \"metactl table undrop --help\"."
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask")
 	cmd.Example = "  metactl table drop cpu"
 	return cmd
@@ -283,6 +287,10 @@ func (a *app) dropTable(ctx context.Context, c *client.Client, name metasrv.Tabl
 		var id, regions uint64
 		for _, r := range resp.TableRoutes {
 			id, regions = r.GetTable().GetId(), uint64(len(r.RegionRoutes))
+			if kept := r.GetTable().GetRetention(); kept != nil {
+				w.Printf("dropped table %s, id %d; to bring it back until %s: metactl table undrop --id %d\n", name, id, output.Date(kept.PurgeAtMs), id)
+				return
+			}
 		}
 		w.Printf("dropped table %s, id %d; the datanodes delete its %s now\n", name, id, output.Plural(regions, "region"))
 	})

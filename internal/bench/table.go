@@ -178,7 +178,7 @@ func (t *CreateTableBenchmark) dropTables(ctx context.Context, c *client.Client,
 			continue
 		}
 		g.Go(func() error {
-			_, err := c.Router().Delete(dropping, &metasrvpb.DeleteRequest{TableName: table.GetTableName()})
+			_, err := c.Router().Delete(dropping, &metasrvpb.DeleteRequest{TableName: table.GetTableName(), Purge: true})
 			if errors.Is(err, metasrv.ErrTableNotFound) {
 				return nil
 			}

@@ -41,7 +41,7 @@ func checkCreation(c *cluster) {
 		return err
 	})
 	t.verify(KeepData)
-	_, err := c.admin.Router().Delete(c.ctx, &metasrvpb.DeleteRequest{TableName: t.name})
+	_, err := c.admin.Router().Delete(c.ctx, &metasrvpb.DeleteRequest{TableName: t.name, Purge: true})
 	c.must(err)
 	c.awaitDropped(c.nodes...)
 }

@@ -120,7 +120,7 @@ func remedyStepText(r *metasrvpb.RegionRemedy) string {
 		return fmt.Sprintf("Wait until node %d has caught up. If that lasts, move the replica: metactl region migrate %s --from %d", node, region, node)
 	case metasrvpb.RegionStep_REGION_STEP_RESTORE_TABLE:
 		return fmt.Sprintf("Restore the tables from a backup of the database. One region is %s: metactl region get %s. "+
-			"To give its table up: metactl table drop NAME", region, region)
+			"To give its table up: metactl table drop NAME. If the table is retained: metactl table purge NAME", region, region)
 	case metasrvpb.RegionStep_REGION_STEP_RESUME_FAILOVER:
 		return "Another datanode can take over as soon as failover works again. What stops it: metactl maintenance status. " + awaitRegionsAdvice
 	case metasrvpb.RegionStep_REGION_STEP_AWAIT_NODE:

@@ -8,7 +8,6 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/balance"
@@ -136,7 +135,7 @@ func (c *clusterModel) loadRegions(ctx context.Context, view state.View, t *hear
 		if err = cmp.Or(err, ctx.Err()); err != nil {
 			return err
 		}
-		if catalog.StateIn(catalog.TableValue(view, route.Table)) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
+		if !catalog.IsMaintained(catalog.StateIn(catalog.TableValue(view, route.Table))) {
 			continue
 		}
 		if err := c.addRoute(view, route, loadHistory); err != nil {

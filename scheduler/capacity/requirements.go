@@ -87,7 +87,7 @@ func activeRoutes(ctx context.Context, view state.View, all iter.Seq2[router.Sto
 				return
 			}
 			s := catalog.StateIn(catalog.TableValue(view, route.Table))
-			if (s == metasrvpb.TableState_TABLE_STATE_PUBLIC || s == metasrvpb.TableState_TABLE_STATE_CREATING) && !yield(route, nil) {
+			if (catalog.IsMaintained(s) || s == metasrvpb.TableState_TABLE_STATE_CREATING) && !yield(route, nil) {
 				return
 			}
 		}

@@ -98,7 +98,7 @@ func (l *leaderIndex) advance(ctx context.Context, v state.View) error {
 		current = l.source.View()
 	}
 	for table := range touched {
-		if err := l.setRoute(table, router.PublicRoute(current, table)); err != nil {
+		if err := l.setRoute(table, router.MaintainedRoute(current, table)); err != nil {
 			l.nodes = nil // force a rebuild after the partial update
 			return err
 		}
@@ -140,7 +140,7 @@ func (l *leaderIndex) rebuild(ctx context.Context, v state.View) error {
 	for key := range v.Ascend(router.RoutePrefix, router.RouteStop) {
 		table, err := router.TableOfRoute(key)
 		if err = cmp.Or(err, ctx.Err()); err == nil {
-			err = l.setRoute(table, router.PublicRoute(v, table))
+			err = l.setRoute(table, router.MaintainedRoute(v, table))
 		}
 		if err != nil {
 			l.nodes = nil

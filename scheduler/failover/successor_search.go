@@ -88,7 +88,7 @@ func (s *successorSearch) hasSuccessor(node metasrv.NodeID, tables []metasrv.Tab
 
 // readTable adds to s.replaceable the leader node of each region in table that could fail over.
 func (s *successorSearch) readTable(table metasrv.TableID) error {
-	stored := router.StoredRoute{Table: table, Value: router.PublicRoute(s.cluster.View, table)}
+	stored := router.StoredRoute{Table: table, Value: router.MaintainedRoute(s.cluster.View, table)}
 	if stored.Value == nil {
 		return nil
 	}

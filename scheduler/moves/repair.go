@@ -76,7 +76,7 @@ func (d *Loop) scanForRepairs(obs *clusterSnapshot, limit int) (work []proposal,
 	visit := func(table metasrv.TableID) error {
 		// Decode only the table's state field, because the full record may have hundreds of
 		// columns.
-		if catalog.StateIn(catalog.TableValue(obs.View, table)) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
+		if !catalog.IsMaintained(catalog.StateIn(catalog.TableValue(obs.View, table))) {
 			return nil
 		}
 		route, err := obs.Route(table)

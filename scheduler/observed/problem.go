@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
 )
 
@@ -35,7 +35,7 @@ func (c *Cluster) Problems(paused string) Problems {
 // waiting for a lease to expire, the text includes the expiry time.
 func (p Problems) Of(r router.Record, region *storagepb.RegionRecord) string {
 	problem := p.health.Problem(r, region)
-	if r.Table.GetState() != metasrvpb.TableState_TABLE_STATE_PUBLIC {
+	if !catalog.IsMaintained(r.Table.GetState()) {
 		return problem
 	}
 	w, waits := p.cluster.LeaseWait(region)

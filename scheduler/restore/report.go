@@ -97,7 +97,7 @@ func (s *inventoryScan) tableStates(findings map[metasrv.TableID]*tableInspectio
 			if err != nil {
 				return nil, err
 			}
-			if router.PublicRoute(s.view, route.Table) != nil {
+			if router.MaintainedRoute(s.view, route.Table) != nil {
 				states[route.Table] = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_UNCHANGED
 			}
 		}
@@ -111,7 +111,7 @@ func (s *inventoryScan) tableStates(findings map[metasrv.TableID]*tableInspectio
 			states[id] = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_DISCARDED
 		case outcome.DroppedTable != nil:
 			states[id] = stateDropped
-		case router.PublicRoute(s.view, id) != nil:
+		case router.MaintainedRoute(s.view, id) != nil:
 			states[id] = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_ADOPTED
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 )
@@ -36,6 +37,9 @@ type durationValue struct{ pflag.Value }
 
 // Set parses a duration.
 func (d durationValue) Set(s string) error { return d.Value.Set(normalizeDuration(s)) }
+
+// ParseDuration is like time.ParseDuration, but also accepts spelled-out units and days.
+func ParseDuration(s string) (time.Duration, error) { return time.ParseDuration(normalizeDuration(s)) }
 
 // normalizeDuration converts s to the syntax of time.ParseDuration. It returns unrecognized input
 // unchanged.

@@ -25,6 +25,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/pause"
 	"github.com/metasrv/metasrv/scheduler/registrations"
 	"github.com/metasrv/metasrv/scheduler/restore"
+	"github.com/metasrv/metasrv/scheduler/retention"
 	"github.com/metasrv/metasrv/server/internal/loadhistory"
 	"github.com/metasrv/metasrv/server/internal/member"
 )
@@ -111,6 +112,7 @@ func (r *LeaderLoopRunner) Run(ctx context.Context, l raftfsm.Leadership) error 
 		func(ctx context.Context) { r.Checks.RunRiskScans(ctx, t) },
 		func(ctx context.Context) { r.Member.Reachability().Run(ctx, r.Member, isFrontend, t.Log) },
 		func(ctx context.Context) { pause.Run(ctx, term) },
+		func(ctx context.Context) { retention.Run(ctx, term) },
 		func(ctx context.Context) { groups.Elect(ctx, term) },
 		func(ctx context.Context) { groups.SyncRegionLeaders(ctx, term) },
 		func(ctx context.Context) { registrations.AnnounceAddressChanges(ctx, term) },

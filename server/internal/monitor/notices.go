@@ -59,7 +59,7 @@ func (m *Monitor) Notices(now time.Time) (notices []string) {
 	if lost, missing := missingMemberIDs(plan, m.member.Members()), m.member.Status().MissingVoters; missing > 0 && len(lost) > 0 && !plan.GetRecovered() {
 		notices = append(notices, health.MembersMissing(missing, lost, "restore").String())
 	}
-	notices = slices.Concat(notices, m.memberSecuritySettings().Notices(), RestoredTokenNotices(m.member.View()), m.expiryNotices(now))
+	notices = slices.Concat(notices, m.memberSecuritySettings().Notices(), RestoredTokenNotices(m.member.View()), retentionNotices(m.member.View()), m.expiryNotices(now))
 	reported := m.LocalNotices(now)
 	for _, other := range m.member.Members() {
 		reported = append(reported, other.Notices...)

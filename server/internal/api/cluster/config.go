@@ -59,6 +59,8 @@ func (s *Service) Configure(ctx context.Context, req *metasrvpb.ConfigureRequest
 			return nil, err
 		}
 		command.Change = &storagepb.ConfigureCluster_RepairAfterMs{RepairAfterMs: change.RepairAfterMs}
+	case *metasrvpb.ConfigureRequest_DropRetentionMs:
+		command.Change = &storagepb.ConfigureCluster_DropRetentionMs{DropRetentionMs: change.DropRetentionMs}
 	default:
 		return nil, metasrv.InvalidArgument("change", "is missing")
 	}
@@ -82,6 +84,9 @@ func (s *Service) toClusterConfig(c *storagepb.ClusterConfig) *metasrvpb.Cluster
 	}
 	if set.ExtendedLease > set.Lease {
 		out.ExtendedLeaseMs = c.GetExtendedLeaseMs()
+	}
+	if ms := c.GetDropRetentionMs(); ms > 0 {
+		out.DropRetentionMs = &ms
 	}
 	if m := c.GetMaintenance(); m != nil {
 		out.Maintenance = &metasrvpb.MaintenanceMode{Reason: m.GetReason(), SinceMs: m.GetSinceMs()}

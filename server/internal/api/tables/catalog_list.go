@@ -21,7 +21,7 @@ func (s *CatalogService) ListTables(ctx context.Context, req *metasrvpb.ListTabl
 	if err != nil {
 		return nil, err
 	}
-	filter := catalog.Filter{Catalog: req.GetCatalogName(), Schema: req.GetSchemaName(), AllStates: req.GetAllStates()}
+	filter := catalog.Filter{Catalog: req.GetCatalogName(), Schema: req.GetSchemaName(), AllStates: req.GetAllStates(), Retained: req.GetRetained()}
 	if err := filter.Check(view); err != nil {
 		return nil, err
 	}

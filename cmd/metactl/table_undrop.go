@@ -1,0 +1,124 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// droppedTableCommand returns a command that calls f with the name or the id of a dropped table.
+func droppedTableCommand(verb, short string, f func(context.Context, *metasrvpb.TableName, uint64) error) *cobra.Command {
+	var id uint64
+	cmd := &cobra.Command{
+		Use: verb + " [NAME]", Short: short, Args: expectArgs(cobra.MaximumNArgs(1), "the name of a dropped table"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if (len(args) == 0) == (id == 0) {
+				return usagef("give either the name of a dropped table or --id; see: metactl table list --dropped")
+			}
+			var name *metasrvpb.TableName
+			if id == 0 {
+				parsed, err := parseTableName(args[0])
+				if err != nil {
+					return err
+				}
+				name = tableNameToProto(parsed)
+			}
+			return f(cmd.Context(), name, id)
+		},
+	}
+	cmd.Flags().Uint64Var(&id, "id", 0, "`ID` of the table, if several dropped tables had the same name")
+	return cmd
+}
+
+// withDroppedTableHint adds the next command to an error of Router.Undrop or Router.Purge.
+func withDroppedTableHint(err error) error {
+	switch {
+	case errors.Is(err, metasrv.ErrTableExists):
+		return fmt.Errorf("%w; choose another name with --as", err)
+	case errors.Is(err, metasrv.ErrTableNotFound), errors.Is(err, metasrv.ErrInvalidArgument):
+		return fmt.Errorf("%w; see: metactl table list --dropped", err)
+	}
+	return err
+}
+
+func (a *app) tableUndropCommand() *cobra.Command {
+	var newName string
+	cmd := droppedTableCommand("undrop", "Bring a dropped table back, with its data", func(ctx context.Context, name *metasrvpb.TableName, id uint64) error {
+		return a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
+			resp, err := c.Router().Undrop(ctx, &metasrvpb.UndropRequest{TableName: name, TableId: id, NewTableName: newName})
+			if err != nil {
+				return withDroppedTableHint(err)
+			}
+			return a.printResponse(resp, func(w *output.Printer) {
+				w.Printf("undropped table %s, id %d\n", tableName(resp.GetTable().GetTableName()), resp.GetTable().GetId())
+			})
+		})
+	})
+	cmd.Long = "Brings a dropped table back, with its data. If its schema was dropped too, the schema is created again.\n\n" +
+		"Tables are retained only if this was set before the drop: metactl config set drop-retention 24h"
+	cmd.Flags().StringVar(&newName, "as", "", "`NAME` new name in the same schema, if the former name is taken")
+	cmd.Example = "  metactl table undrop cpu\n  metactl table undrop --id 1024 --as cpu_old"
+	return cmd
+}
+
+func (a *app) tablePurgeCommand() *cobra.Command {
+	var yes bool
+	cmd := droppedTableCommand("purge", "Delete the data of a dropped table now", func(ctx context.Context, name *metasrvpb.TableName, id uint64) error {
+		if !yes {
+			if err := a.confirmPurge(); err != nil {
+				return err
+			}
+		}
+		return a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
+			resp, err := c.Router().Purge(ctx, &metasrvpb.PurgeRequest{TableName: name, TableId: id})
+			if err != nil {
+				return withDroppedTableHint(err)
+			}
+			return a.printResponse(resp, func(w *output.Printer) {
+				w.Printf("purged table %s, id %d; the datanodes delete its regions now\n", tableName(resp.GetTable().GetTableName()), resp.GetTable().GetId())
+			})
+		})
+	})
+	cmd.Long = "Ends the retention of a dropped table, so that the datanodes delete its data. That can't be undone."
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask")
+	cmd.Example = "  metactl table purge cpu"
+	return cmd
+}
+
+func (a *app) confirmPurge() error {
+	if !a.interactive {
+		return usagef("a table is purged only after a confirmation, and the input is not a terminal. Add --yes")
+	}
+	a.err.Printf("All data of the dropped table will be deleted. That can't be undone.\nType purge to go on: ")
+	return a.confirm("purge", "nothing was purged")
+}
+
+func (a *app) listDroppedTables(ctx context.Context, c *client.Client, req *metasrvpb.ListTablesRequest) error {
+	return printPagedList(ctx, a, output.PagedList[*metasrvpb.ListTablesResponse]{
+		Fetch: func(ctx context.Context, _ string) (*metasrvpb.ListTablesResponse, error) {
+			resp, err := c.ListDroppedTables(ctx, req)
+			slices.SortStableFunc(resp.GetTables(), func(x, y *metasrvpb.Table) int { return compareNames(x.GetTableName(), y.GetTableName()) })
+			return resp, err
+		},
+		Columns: func(*metasrvpb.ListTablesResponse) []string {
+			return []string{"TABLE", "ID", "REGIONS", "DROPPED", "KEPT UNTIL"}
+		},
+		Rows: func(g *output.Grid, page *metasrvpb.ListTablesResponse) {
+			for _, t := range page.Tables {
+				until := "it is purged"
+				if at := t.GetRetention().GetPurgeAtMs(); at != 0 {
+					until = output.Date(at)
+				}
+				g.Row(tableName(t.GetTableName()), output.Number(t.Id), output.Number(regionCount(t.PartitionRule)), output.Date(t.GetRetention().GetDroppedAtMs()), until)
+			}
+		},
+	})
+}
