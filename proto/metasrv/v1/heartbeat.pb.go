@@ -641,8 +641,11 @@ type ReplicaDescription struct {
 	// The replicas of each InSyncChange that the process has sent with the conf_version of config or
 	// a later one.
 	RequestedReplicaIds []uint64 `protobuf:"varint,4,rep,packed,name=requested_replica_ids,json=requestedReplicaIds,proto3" json:"requested_replica_ids,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Only if config has no lineage: the partition with the region's number, under the rule that the
+	// replica was created with.
+	Keys          *RegionKeys `protobuf:"bytes,5,opt,name=keys,proto3" json:"keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReplicaDescription) Reset() {
@@ -699,6 +702,13 @@ func (x *ReplicaDescription) GetInSyncFinal() bool {
 func (x *ReplicaDescription) GetRequestedReplicaIds() []uint64 {
 	if x != nil {
 		return x.RequestedReplicaIds
+	}
+	return nil
+}
+
+func (x *ReplicaDescription) GetKeys() *RegionKeys {
+	if x != nil {
+		return x.Keys
 	}
 	return nil
 }
@@ -3249,13 +3259,14 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"definition\x18\x02 \x01(\v2\x11.metasrv.v1.TableR\n" +
 	"definition\x12:\n" +
-	"\breplicas\x18\x03 \x03(\v2\x1e.metasrv.v1.ReplicaDescriptionR\breplicas\"\xbd\x01\n" +
+	"\breplicas\x18\x03 \x03(\v2\x1e.metasrv.v1.ReplicaDescriptionR\breplicas\"\xe9\x01\n" +
 	"\x12ReplicaDescription\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x120\n" +
 	"\x06config\x18\x02 \x01(\v2\x18.metasrv.v1.RegionConfigR\x06config\x12\"\n" +
 	"\rin_sync_final\x18\x03 \x01(\bR\vinSyncFinal\x122\n" +
-	"\x15requested_replica_ids\x18\x04 \x03(\x04R\x13requestedReplicaIds\"}\n" +
+	"\x15requested_replica_ids\x18\x04 \x03(\x04R\x13requestedReplicaIds\x12*\n" +
+	"\x04keys\x18\x05 \x01(\v2\x16.metasrv.v1.RegionKeysR\x04keys\"}\n" +
 	"\vGroupReport\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1b\n" +
@@ -3560,12 +3571,13 @@ var file_metasrv_v1_heartbeat_proto_goTypes = []any{
 	(*KeySample)(nil),          // 43: metasrv.v1.KeySample
 	(*FillReport)(nil),         // 44: metasrv.v1.FillReport
 	(*Table)(nil),              // 45: metasrv.v1.Table
-	(*TableName)(nil),          // 46: metasrv.v1.TableName
-	(Ability)(0),               // 47: metasrv.v1.Ability
-	(*ResponseHeader)(nil),     // 48: metasrv.v1.ResponseHeader
-	(*SampleKeys)(nil),         // 49: metasrv.v1.SampleKeys
-	(*Lineage)(nil),            // 50: metasrv.v1.Lineage
-	(*Region)(nil),             // 51: metasrv.v1.Region
+	(*RegionKeys)(nil),         // 46: metasrv.v1.RegionKeys
+	(*TableName)(nil),          // 47: metasrv.v1.TableName
+	(Ability)(0),               // 48: metasrv.v1.Ability
+	(*ResponseHeader)(nil),     // 49: metasrv.v1.ResponseHeader
+	(*SampleKeys)(nil),         // 50: metasrv.v1.SampleKeys
+	(*Lineage)(nil),            // 51: metasrv.v1.Lineage
+	(*Region)(nil),             // 52: metasrv.v1.Region
 }
 var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	41, // 0: metasrv.v1.HeartbeatRequest.header:type_name -> metasrv.v1.RequestHeader
@@ -3587,58 +3599,59 @@ var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	45, // 16: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
 	7,  // 17: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
 	24, // 18: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
-	42, // 19: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
-	10, // 20: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
-	42, // 21: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
-	37, // 22: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
-	46, // 23: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
-	0,  // 24: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
-	17, // 25: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
-	38, // 26: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
-	42, // 27: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
-	1,  // 28: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
-	39, // 29: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
-	40, // 30: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
-	20, // 31: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
-	47, // 32: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
-	48, // 33: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
-	11, // 34: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
-	13, // 35: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
-	9,  // 36: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
-	5,  // 37: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
-	49, // 38: metasrv.v1.HeartbeatResponse.sample_keys:type_name -> metasrv.v1.SampleKeys
-	3,  // 39: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
-	34, // 40: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
-	26, // 41: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
-	27, // 42: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
-	28, // 43: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
-	29, // 44: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
-	30, // 45: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
-	31, // 46: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
-	32, // 47: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
-	33, // 48: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
-	25, // 49: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
-	50, // 50: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
-	42, // 51: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
-	24, // 52: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 53: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 54: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 55: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 56: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
-	45, // 57: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
-	51, // 58: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
-	41, // 59: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
-	48, // 60: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
-	42, // 61: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
-	2,  // 62: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
-	35, // 63: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
-	22, // 64: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
-	36, // 65: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
-	64, // [64:66] is the sub-list for method output_type
-	62, // [62:64] is the sub-list for method input_type
-	62, // [62:62] is the sub-list for extension type_name
-	62, // [62:62] is the sub-list for extension extendee
-	0,  // [0:62] is the sub-list for field type_name
+	46, // 19: metasrv.v1.ReplicaDescription.keys:type_name -> metasrv.v1.RegionKeys
+	42, // 20: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
+	10, // 21: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
+	42, // 22: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
+	37, // 23: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
+	47, // 24: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
+	0,  // 25: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
+	17, // 26: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
+	38, // 27: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
+	42, // 28: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
+	1,  // 29: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
+	39, // 30: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
+	40, // 31: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
+	20, // 32: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
+	48, // 33: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
+	49, // 34: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
+	11, // 35: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
+	13, // 36: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
+	9,  // 37: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
+	5,  // 38: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
+	50, // 39: metasrv.v1.HeartbeatResponse.sample_keys:type_name -> metasrv.v1.SampleKeys
+	3,  // 40: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
+	34, // 41: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
+	26, // 42: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
+	27, // 43: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
+	28, // 44: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
+	29, // 45: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
+	30, // 46: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
+	31, // 47: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
+	32, // 48: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
+	33, // 49: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
+	25, // 50: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
+	51, // 51: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
+	42, // 52: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
+	24, // 53: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 54: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 55: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 56: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 57: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
+	45, // 58: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
+	52, // 59: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
+	41, // 60: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
+	49, // 61: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
+	42, // 62: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
+	2,  // 63: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
+	35, // 64: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
+	22, // 65: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
+	36, // 66: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
+	65, // [65:67] is the sub-list for method output_type
+	63, // [63:65] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_heartbeat_proto_init() }

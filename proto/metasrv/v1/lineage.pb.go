@@ -39,7 +39,10 @@ type Lineage struct {
 	// fills them from its own replicas of their sources.
 	Targets []*TargetRegion `protobuf:"bytes,5,rep,name=targets,proto3" json:"targets,omitempty"`
 	// The region leader refuses writes and reads, but still sends its log to the followers.
-	Sealed        bool `protobuf:"varint,6,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	Sealed bool `protobuf:"varint,6,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	// The same for all regions of a route. A truncation, and a split or merge of a hash table, replace
+	// all regions at once, and give their targets a new value. Other targets inherit the value.
+	Generation    uint64 `protobuf:"varint,7,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -114,6 +117,13 @@ func (x *Lineage) GetSealed() bool {
 		return x.Sealed
 	}
 	return false
+}
+
+func (x *Lineage) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
 }
 
 // RegionKeys is the set of rows that belongs to a region.
@@ -479,14 +489,17 @@ var File_metasrv_v1_lineage_proto protoreflect.FileDescriptor
 const file_metasrv_v1_lineage_proto_rawDesc = "" +
 	"\n" +
 	"\x18metasrv/v1/lineage.proto\x12\n" +
-	"metasrv.v1\x1a\x16metasrv/v1/table.proto\"\xed\x01\n" +
+	"metasrv.v1\x1a\x16metasrv/v1/table.proto\"\x8d\x02\n" +
 	"\aLineage\x12*\n" +
 	"\x04keys\x18\x01 \x01(\v2\x16.metasrv.v1.RegionKeysR\x04keys\x122\n" +
 	"\asources\x18\x02 \x03(\v2\x18.metasrv.v1.SourceRegionR\asources\x12\x1c\n" +
 	"\ttruncated\x18\x03 \x01(\bR\ttruncated\x12\x18\n" +
 	"\afilling\x18\x04 \x01(\bR\afilling\x122\n" +
 	"\atargets\x18\x05 \x03(\v2\x18.metasrv.v1.TargetRegionR\atargets\x12\x16\n" +
-	"\x06sealed\x18\x06 \x01(\bR\x06sealed\"\xba\x01\n" +
+	"\x06sealed\x18\x06 \x01(\bR\x06sealed\x12\x1e\n" +
+	"\n" +
+	"generation\x18\a \x01(\x04R\n" +
+	"generation\"\xba\x01\n" +
 	"\n" +
 	"RegionKeys\x12\x18\n" +
 	"\acolumns\x18\x01 \x03(\tR\acolumns\x12,\n" +

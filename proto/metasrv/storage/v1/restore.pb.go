@@ -43,6 +43,9 @@ const (
 	RestoreAction_RESTORE_ACTION_VERIFY RestoreAction = 7
 	// Make the regions of an unverified table wait, because a datanode has begun to keep leases.
 	RestoreAction_RESTORE_ACTION_SUSPEND RestoreAction = 8
+	// Replace waiting regions by the results of later splits, merges and truncations. The command
+	// lists all regions with their lineage, in partition order. New regions without a leader wait.
+	RestoreAction_RESTORE_ACTION_REPLACE_REGIONS RestoreAction = 9
 )
 
 // Enum value maps for RestoreAction.
@@ -57,17 +60,19 @@ var (
 		6: "RESTORE_ACTION_RELEASE",
 		7: "RESTORE_ACTION_VERIFY",
 		8: "RESTORE_ACTION_SUSPEND",
+		9: "RESTORE_ACTION_REPLACE_REGIONS",
 	}
 	RestoreAction_value = map[string]int32{
-		"RESTORE_ACTION_UNSPECIFIED": 0,
-		"RESTORE_ACTION_ELECT":       1,
-		"RESTORE_ACTION_ADOPT":       2,
-		"RESTORE_ACTION_SET_ASIDE":   3,
-		"RESTORE_ACTION_DISCARD":     4,
-		"RESTORE_ACTION_PUBLISH":     5,
-		"RESTORE_ACTION_RELEASE":     6,
-		"RESTORE_ACTION_VERIFY":      7,
-		"RESTORE_ACTION_SUSPEND":     8,
+		"RESTORE_ACTION_UNSPECIFIED":     0,
+		"RESTORE_ACTION_ELECT":           1,
+		"RESTORE_ACTION_ADOPT":           2,
+		"RESTORE_ACTION_SET_ASIDE":       3,
+		"RESTORE_ACTION_DISCARD":         4,
+		"RESTORE_ACTION_PUBLISH":         5,
+		"RESTORE_ACTION_RELEASE":         6,
+		"RESTORE_ACTION_VERIFY":          7,
+		"RESTORE_ACTION_SUSPEND":         8,
+		"RESTORE_ACTION_REPLACE_REGIONS": 9,
 	}
 )
 
@@ -489,9 +494,15 @@ type RestoreTable struct {
 	// For ADOPT. Without a definition, the records that SET_ASIDE has kept come back.
 	Definition *v1.Table `protobuf:"bytes,5,opt,name=definition,proto3" json:"definition,omitempty"`
 	// For ADOPT with a definition, the number of replicas that each region should have.
-	Replicas      uint32 `protobuf:"varint,6,opt,name=replicas,proto3" json:"replicas,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Replicas uint32 `protobuf:"varint,6,opt,name=replicas,proto3" json:"replicas,omitempty"`
+	// For REPLACE_REGIONS: the rule whose partitions are the regions.
+	PartitionRule *v1.PartitionRule `protobuf:"bytes,7,opt,name=partition_rule,json=partitionRule,proto3" json:"partition_rule,omitempty"`
+	// For REPLACE_REGIONS, and for ADOPT with a definition: lower bounds for these fields of the
+	// RouteRecord.
+	NextRegionNumber  uint32       `protobuf:"varint,8,opt,name=next_region_number,json=nextRegionNumber,proto3" json:"next_region_number,omitempty"`
+	RequiredAbilities []v1.Ability `protobuf:"varint,9,rep,packed,name=required_abilities,json=requiredAbilities,proto3,enum=metasrv.v1.Ability" json:"required_abilities,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *RestoreTable) Reset() {
@@ -564,6 +575,27 @@ func (x *RestoreTable) GetReplicas() uint32 {
 		return x.Replicas
 	}
 	return 0
+}
+
+func (x *RestoreTable) GetPartitionRule() *v1.PartitionRule {
+	if x != nil {
+		return x.PartitionRule
+	}
+	return nil
+}
+
+func (x *RestoreTable) GetNextRegionNumber() uint32 {
+	if x != nil {
+		return x.NextRegionNumber
+	}
+	return 0
+}
+
+func (x *RestoreTable) GetRequiredAbilities() []v1.Ability {
+	if x != nil {
+		return x.RequiredAbilities
+	}
+	return nil
 }
 
 // RestoreTablesResult is the result of RestoreTables.
@@ -649,7 +681,7 @@ const file_metasrv_storage_v1_restore_proto_rawDesc = "" +
 	"maxTableId\x12\x1f\n" +
 	"\vknown_nodes\x18\x03 \x03(\x04R\n" +
 	"knownNodes\x12!\n" +
-	"\forphan_nodes\x18\x04 \x03(\x04R\vorphanNodes\"\x96\x02\n" +
+	"\forphan_nodes\x18\x04 \x03(\x04R\vorphanNodes\"\xca\x03\n" +
 	"\fRestoreTable\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x129\n" +
 	"\x06action\x18\x02 \x01(\x0e2!.metasrv.storage.v1.RestoreActionR\x06action\x12:\n" +
@@ -658,9 +690,12 @@ const file_metasrv_storage_v1_restore_proto_rawDesc = "" +
 	"\n" +
 	"definition\x18\x05 \x01(\v2\x11.metasrv.v1.TableR\n" +
 	"definition\x12\x1a\n" +
-	"\breplicas\x18\x06 \x01(\rR\breplicas\"/\n" +
+	"\breplicas\x18\x06 \x01(\rR\breplicas\x12@\n" +
+	"\x0epartition_rule\x18\a \x01(\v2\x19.metasrv.v1.PartitionRuleR\rpartitionRule\x12,\n" +
+	"\x12next_region_number\x18\b \x01(\rR\x10nextRegionNumber\x12B\n" +
+	"\x12required_abilities\x18\t \x03(\x0e2\x13.metasrv.v1.AbilityR\x11requiredAbilities\"/\n" +
 	"\x13RestoreTablesResult\x12\x18\n" +
-	"\achanged\x18\x01 \x01(\rR\achanged*\x8c\x02\n" +
+	"\achanged\x18\x01 \x01(\rR\achanged*\xb0\x02\n" +
 	"\rRestoreAction\x12\x1e\n" +
 	"\x1aRESTORE_ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14RESTORE_ACTION_ELECT\x10\x01\x12\x18\n" +
@@ -670,7 +705,8 @@ const file_metasrv_storage_v1_restore_proto_rawDesc = "" +
 	"\x16RESTORE_ACTION_PUBLISH\x10\x05\x12\x1a\n" +
 	"\x16RESTORE_ACTION_RELEASE\x10\x06\x12\x19\n" +
 	"\x15RESTORE_ACTION_VERIFY\x10\a\x12\x1a\n" +
-	"\x16RESTORE_ACTION_SUSPEND\x10\bB?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
+	"\x16RESTORE_ACTION_SUSPEND\x10\b\x12\"\n" +
+	"\x1eRESTORE_ACTION_REPLACE_REGIONS\x10\tB?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
 
 var (
 	file_metasrv_storage_v1_restore_proto_rawDescOnce sync.Once
@@ -700,6 +736,8 @@ var file_metasrv_storage_v1_restore_proto_goTypes = []any{
 	(*RouteRecord)(nil),         // 10: metasrv.storage.v1.RouteRecord
 	(*RegionRecord)(nil),        // 11: metasrv.storage.v1.RegionRecord
 	(*v1.Table)(nil),            // 12: metasrv.v1.Table
+	(*v1.PartitionRule)(nil),    // 13: metasrv.v1.PartitionRule
+	(v1.Ability)(0),             // 14: metasrv.v1.Ability
 }
 var file_metasrv_storage_v1_restore_proto_depIdxs = []int32{
 	2,  // 0: metasrv.storage.v1.RestoreGaps.gaps:type_name -> metasrv.storage.v1.RestoreGap
@@ -710,11 +748,13 @@ var file_metasrv_storage_v1_restore_proto_depIdxs = []int32{
 	0,  // 5: metasrv.storage.v1.RestoreTable.action:type_name -> metasrv.storage.v1.RestoreAction
 	11, // 6: metasrv.storage.v1.RestoreTable.regions:type_name -> metasrv.storage.v1.RegionRecord
 	12, // 7: metasrv.storage.v1.RestoreTable.definition:type_name -> metasrv.v1.Table
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	13, // 8: metasrv.storage.v1.RestoreTable.partition_rule:type_name -> metasrv.v1.PartitionRule
+	14, // 9: metasrv.storage.v1.RestoreTable.required_abilities:type_name -> metasrv.v1.Ability
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_storage_v1_restore_proto_init() }
