@@ -273,7 +273,7 @@ linters:
         catalog:
           list-mode: lax
           files: ["${config-path}/catalog/**", "!$test"]
-          allow: [github.com/metasrv/metasrv/raftfsm/state, github.com/metasrv/metasrv/proto/metasrv]
+          allow: [github.com/metasrv/metasrv/raftfsm/state, github.com/metasrv/metasrv/proto/metasrv, github.com/metasrv/metasrv/catalog/schema]
           deny: *own
         router:
           list-mode: lax
@@ -362,6 +362,7 @@ linters:
           files: ["${config-path}/client/**", "!$test"]
           allow:
             - github.com/metasrv/metasrv/proto/metasrv
+            - github.com/metasrv/metasrv/catalog/schema
             - github.com/metasrv/metasrv/router/partition
             - github.com/metasrv/metasrv/heartbeat/digest
             - github.com/metasrv/metasrv/internal/rpcspec
@@ -486,6 +487,7 @@ linters:
             - github.com/metasrv/metasrv/auth
             - github.com/metasrv/metasrv/backup
             - github.com/metasrv/metasrv/raftfsm/snapshot
+            - github.com/metasrv/metasrv/catalog/schema
             - github.com/metasrv/metasrv/router/partition
             # "metactl simulate" runs the policies of the metasrv leader.
             - github.com/metasrv/metasrv/scheduler/balance
@@ -523,6 +525,7 @@ linters:
             - github.com/metasrv/metasrv/certs
             - github.com/metasrv/metasrv/proto/metasrv/v1
             - github.com/metasrv/metasrv/proto/metasrv/datanode/v1
+            - github.com/metasrv/metasrv/catalog/schema
             - github.com/metasrv/metasrv/router/partition
             - github.com/metasrv/metasrv/examples
             # Only the programs use them that start a cluster to test or to show it.

@@ -86,6 +86,10 @@ var (
 	ErrSchemaNotEmpty  = defineError(KindFailedPrecondition, "SCHEMA_NOT_EMPTY")
 	ErrTableNotFound   = defineError(KindNotFound, "TABLE_NOT_FOUND")
 	ErrTableExists     = defineError(KindAlreadyExists, "TABLE_ALREADY_EXISTS")
+	ErrColumnNotFound  = defineError(KindNotFound, "COLUMN_NOT_FOUND")
+	ErrColumnExists    = defineError(KindAlreadyExists, "COLUMN_ALREADY_EXISTS")
+	// ErrSchemaNotRestored: datanodes may have a newer schema than the restored table.
+	ErrSchemaNotRestored = defineError(KindFailedPrecondition, "SCHEMA_NOT_RESTORED")
 	// ErrSchemaVersionChanged: the schema has changed since it was read.
 	ErrSchemaVersionChanged = defineError(KindAborted, "SCHEMA_VERSION_CHANGED")
 	// ErrCreationEnded: the table is not in the CREATING state, or a newer Create request has

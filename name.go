@@ -38,7 +38,12 @@ func (n TableName) Validate() error {
 
 // ValidateName returns ErrInvalidArgument for the given request field unless the name is valid. A
 // valid name has 1 to MaxNameLength bytes of printable UTF-8, without '.' and '/'.
-func ValidateName(field, name string) error {
+func ValidateName(field, name string) error { return validateName(field, name, "./") }
+
+// ValidateColumnName is like ValidateName, but allows dots and slashes, as in p99.9.
+func ValidateColumnName(field, name string) error { return validateName(field, name, "") }
+
+func validateName(field, name, separators string) error {
 	switch {
 	case name == "":
 		return InvalidArgument(field, "is empty")
@@ -48,7 +53,7 @@ func ValidateName(field, name string) error {
 		return InvalidArgument(field, "%q is not UTF-8", name)
 	}
 	for _, r := range name {
-		if r == '.' || r == '/' || !unicode.IsPrint(r) {
+		if strings.ContainsRune(separators, r) || !unicode.IsPrint(r) {
 			return InvalidArgument(field, "%q contains %q", name, r)
 		}
 	}

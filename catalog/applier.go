@@ -1,6 +1,8 @@
 package catalog
 
 import (
+	"cmp"
+
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -15,7 +17,7 @@ func NewApplier() state.Applier {
 		state.On(storagepb.CommandKind_COMMAND_KIND_DROP_CATALOG, dropCatalog),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CREATE_SCHEMA, createSchema),
 		state.On(storagepb.CommandKind_COMMAND_KIND_DROP_SCHEMA, dropSchema),
-		state.On(storagepb.CommandKind_COMMAND_KIND_ALTER_TABLE, alterTable),
+		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_ALTER_TABLE, alterTable), MinVersionForSchema[*storagepb.AlterTable]),
 		state.On(storagepb.CommandKind_COMMAND_KIND_RENAME_TABLE, renameTable),
 	)
 }
@@ -98,10 +100,10 @@ func alterTable(tx state.Tx, cmd *storagepb.AlterTable) (*storagepb.TableResult,
 		return nil, metasrv.ErrSchemaVersionChanged.With("the schema of table %q has version %d, not %d",
 			Name(table), table.SchemaVersion, cmd.ExpectedSchemaVersion)
 	}
-	if err := checkPartitionColumns(table, cmd.Schema); err != nil {
+	if err := cmp.Or(checkUnversioned(table), checkPartitionColumns(table, cmd.Schema)); err != nil {
 		return nil, err
 	}
-	table.Schema = cmd.Schema
+	table.Schema = unversioned(cmd.Schema)
 	table.SchemaVersion++
 	putTable(tx, table)
 	return &storagepb.TableResult{Table: table}, nil
@@ -117,9 +119,9 @@ func renameTable(tx state.Tx, cmd *storagepb.RenameTable) (*storagepb.TableResul
 	if err := checkNameFree(tx, name); err != nil {
 		return nil, err
 	}
-	tx.Delete(nameKey(Name(table)))
-	table.Name.TableName = name.Table
-	tx.Put(nameKey(name), encodeID(metasrv.TableID(table.Id)))
-	putTable(tx, table)
+	if table.Schema.GetVersion() != 0 {
+		raiseVersion(table)
+	}
+	PutUnderName(tx, table, name.Table)
 	return &storagepb.TableResult{Table: table}, nil
 }

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"math"
 
 	"google.golang.org/protobuf/proto"
@@ -22,6 +23,10 @@ func Reserve(tx state.Tx, cmd *storagepb.CreateTable) (*storagepb.TableRecord, e
 	if err := checkNameFree(tx, name); err != nil {
 		return nil, err
 	}
+	schema, err := InitialSchema(cmd.Schema)
+	if err != nil {
+		return nil, err
+	}
 	id := metasrv.TableID(state.NextSequence(tx, sequenceKey, uint64(metasrv.FirstTableID)))
 	if id > math.MaxUint32 {
 		return nil, metasrv.ErrOverloaded.With("all table ids are used")
@@ -30,7 +35,7 @@ func Reserve(tx state.Tx, cmd *storagepb.CreateTable) (*storagepb.TableRecord, e
 		Id:                 uint64(id),
 		Name:               cmd.Name,
 		State:              metasrvpb.TableState_TABLE_STATE_CREATING,
-		Schema:             cmd.Schema,
+		Schema:             schema,
 		SchemaVersion:      1,
 		PartitionRule:      cmd.PartitionRule,
 		TableInfo:          cmd.TableInfo,
@@ -55,8 +60,8 @@ func saturatingDeadline(now state.LeaderTime, timeoutMs uint64) uint64 {
 // creation. Publish returns ErrInvalidArgument if schema removes a partition column or changes its
 // type.
 func Publish(tx state.Tx, table *storagepb.TableRecord, schema *metasrvpb.TableSchema) error {
-	if schema != nil && !proto.Equal(schema, table.Schema) {
-		if err := checkPartitionColumns(table, schema); err != nil {
+	if schema = unversioned(schema); schema != nil && !proto.Equal(schema, unversioned(table.Schema)) {
+		if err := cmp.Or(checkUnversioned(table), checkPartitionColumns(table, schema)); err != nil {
 			return err
 		}
 		table.Schema = schema
@@ -88,6 +93,7 @@ func Remove(tx state.Tx, id metasrv.TableID) {
 // putTable stores a table and updates the indexes of pending and retained tables.
 func putTable(tx state.Tx, table *storagepb.TableRecord) {
 	id := metasrv.TableID(table.Id)
+	table.ReplicaSchemaVersion = table.Schema.GetVersion()
 	tx.Put(tableKey(id), state.Encode(table))
 	if table.State == metasrvpb.TableState_TABLE_STATE_RETAINED {
 		tx.Put(retainedKey(table), encodeID(id))

@@ -53,8 +53,8 @@ func validateColumns(field string, columns []*metasrvpb.Column) (map[string]meta
 	types := make(map[string]metasrvpb.DataType, len(columns))
 	for i, column := range columns {
 		at := func() string { return fmt.Sprintf("%s[%d]", field, i) } // lazy: only errors need the path
-		if metasrv.ValidateName("", column.GetName()) != nil {
-			return nil, metasrv.ValidateName(at()+".name", column.GetName())
+		if metasrv.ValidateColumnName("", column.GetName()) != nil {
+			return nil, metasrv.ValidateColumnName(at()+".name", column.GetName())
 		}
 		if _, ok := types[column.Name]; ok {
 			return nil, metasrv.InvalidArgument(at()+".name", "%q is already the name of another column", column.Name)

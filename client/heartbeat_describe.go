@@ -18,7 +18,7 @@ const maxDescriptionBytes = 1 << 20
 type ReplicaDescription struct {
 	// Table is the table definition that the replica was created with: TableRoute.table from
 	// Router.Create, or AddLearner.table. Without it, a restore can't recover a table created after
-	// the backup.
+	// the backup. It must have the name and the schema of the last SetSchema.
 	Table *metasrvpb.Table
 	// Config is the region configuration from the replica's last executed instruction. Without it,
 	// a region that changed after the backup is restored only once all datanodes have reported. A
@@ -67,7 +67,7 @@ func (t *HeartbeatTask) describeTable(ctx context.Context, q *metasrvpb.Describe
 	for _, stat := range replicas {
 		region := metasrv.RegionID(stat.GetRegionId())
 		stored := t.cfg.Describe(ctx, region, metasrv.ReplicaID(stat.GetReplicaId()))
-		if q.GetDefinition() && table.Definition == nil {
+		if q.GetDefinition() && (table.Definition == nil || stored.Table.GetSchema().GetVersion() > table.Definition.GetSchema().GetVersion()) {
 			table.Definition = stored.Table
 		}
 		if stored.Config != nil {

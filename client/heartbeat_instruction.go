@@ -66,6 +66,9 @@ func (w *instructionWorker) enqueue(payload []byte) {
 		return
 	}
 	region, _ := instructionTarget(instruction)
+	if set := instruction.GetSetSchema(); set != nil {
+		region = set.GetTableId() // a queue for each table: no region has so low an id
+	}
 	before, busy := w.waiting[region]
 	w.pending[key], w.waiting[region] = struct{}{}, append(before, queuedInstruction{key, instruction})
 	if !busy {

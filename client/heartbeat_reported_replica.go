@@ -16,6 +16,7 @@ import (
 type reportedReplica struct {
 	leaseFields                       digest.Replica
 	size, rows, logEpoch, logSequence uint64
+	schemaVersion                     uint64
 	table                             metasrv.TableName
 	queries                           uint32
 	// hash is this replica's contribution to the heartbeat digest.
@@ -32,6 +33,8 @@ type reportedReplica struct {
 type optionalReplicaFields struct {
 	attrs  map[string]string
 	states []*metasrvpb.ReplicaState
+
+	schemaError string
 }
 
 func (r *reportedReplica) key() replicaKey {
@@ -48,12 +51,14 @@ func (r *reportedReplica) update(s *metasrvpb.RegionStat, units capacityUnits) {
 		Catalog: s.GetTableName().GetCatalogName(), Schema: s.GetTableName().GetSchemaName(), Table: s.GetTableName().GetTableName(),
 	}
 	r.queries = s.GetQueries()
+	r.schemaVersion = s.GetSchemaVersion()
 	r.hadUsage = units != (capacityUnits{})
 	r.extra = nil
-	if len(s.GetAttrs())+len(s.GetReplicaStates()) == 0 {
+	if len(s.GetAttrs())+len(s.GetReplicaStates())+len(s.GetSchemaError()) == 0 {
 		return
 	}
 	r.extra = &optionalReplicaFields{attrs: maps.Clone(s.GetAttrs()), states: make([]*metasrvpb.ReplicaState, len(s.GetReplicaStates()))}
+	r.extra.schemaError = s.GetSchemaError()
 	for i, state := range s.GetReplicaStates() {
 		r.extra.states[i] = proto.CloneOf(state)
 	}
@@ -67,13 +72,13 @@ func (r *reportedReplica) isUnchanged(s *metasrvpb.RegionStat) bool {
 		r.logEpoch == s.GetLogEpoch() && r.logSequence == s.GetLogSequence() && r.queries == s.GetQueries() &&
 		r.table.Table == s.GetTableName().GetTableName() && r.table.Schema == s.GetTableName().GetSchemaName() &&
 		r.table.Catalog == s.GetTableName().GetCatalogName() &&
-		r.extra.matches(s)
+		r.schemaVersion == s.GetSchemaVersion() && r.extra.matches(s)
 }
 
 func (r *optionalReplicaFields) matches(s *metasrvpb.RegionStat) bool {
 	if r == nil {
-		return len(s.GetAttrs())+len(s.GetReplicaStates()) == 0
+		return len(s.GetAttrs())+len(s.GetReplicaStates())+len(s.GetSchemaError()) == 0
 	}
-	return maps.Equal(r.attrs, s.GetAttrs()) &&
+	return r.schemaError == s.GetSchemaError() && maps.Equal(r.attrs, s.GetAttrs()) &&
 		slices.EqualFunc(r.states, s.GetReplicaStates(), func(a, b *metasrvpb.ReplicaState) bool { return proto.Equal(a, b) })
 }

@@ -21,6 +21,7 @@ type RouterSource interface {
 // Invalidate. Concurrent callers share one fetch. Run keeps the cached routes up to date. A
 // RouteCache starts no goroutine that outlives a call, and is safe for concurrent use.
 type RouteCache struct {
+	source RouterSource
 	router metasrvpb.RouterClient
 	logger *slog.Logger
 	// catchUpTimeout is how long to retry a fetch while metasrv returns an older route version than
@@ -89,6 +90,7 @@ func WithCatchUp(d time.Duration) RouteCacheOption {
 // NewRouteCache returns an empty cache.
 func NewRouteCache(source RouterSource, options ...RouteCacheOption) *RouteCache {
 	c := &RouteCache{
+		source:         source,
 		router:         source.Router(),
 		logger:         slog.New(slog.DiscardHandler),
 		catchUpTimeout: time.Second,

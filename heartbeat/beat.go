@@ -142,6 +142,7 @@ func (ns *nodeState) recordStats(cfg Config, now time.Time, req *metasrvpb.Heart
 			ns.load.served.add(reads, stat.Wcus, Rates{RCUs: ns.load.readLoad, WCUs: ns.load.rates.WCUs})
 		}
 	}
+	ns.recordSchemaErrors(req.GetRegionStats(), full)
 	var d reportDelta
 	if full {
 		ns.reports, d = ns.reports.applyFull(req.GetRegionStats(), ns.load.computeWeight)

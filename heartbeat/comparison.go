@@ -36,6 +36,9 @@ type comparisonState struct {
 	watermarks map[metasrv.ReplicaID]succession.Watermark
 	// lastPromotion is when the node last completed a promotion to region leader.
 	lastPromotion time.Time
+	// schemaErrors says why replicas can't store a schema. schemaFailure is the first such replica.
+	schemaErrors  map[metasrv.RegionID]string
+	schemaFailure SchemaFailure
 }
 
 // maxCompareTime is the time slice for comparing one node's tables. The comparison then yields its
@@ -46,6 +49,7 @@ const maxCompareTime = 10 * time.Millisecond
 // maxCompareTime. The remaining tables stay dirty.
 func (ns *nodeState) compareTables(rules Rules, view state.View, reporter Reporter, arrived time.Time, out *reconcileResult) error {
 	if ns.compareAll {
+		ns.markOtherSchemasDirty()
 		if !ns.compareByDigest(reporter, out) {
 			ns.markAllTablesDirty()
 		}
@@ -68,6 +72,7 @@ func (ns *nodeState) compareTables(rules Rules, view state.View, reporter Report
 		delete(ns.dirty, table)
 	}
 	ns.dirty = nil // free the memory, because maps never shrink
+	ns.updateSchemaFailure(arrived)
 	ns.markRecheckTablesDirty()
 	out.newInstructions = out.newInstructions[:min(len(out.newInstructions), maxInstructions)]
 	return nil

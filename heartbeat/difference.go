@@ -25,6 +25,7 @@ type tableDiff struct {
 	// hasOrphans is true if the node reports replicas that the state doesn't list after a restore.
 	// They are not dropped, because they may have been created after the backup.
 	hasOrphans bool
+	schema     schemaDiff
 }
 
 // absentReplica is a missing or non-leading replica, with the times at which it was noticed.
@@ -54,6 +55,7 @@ func (d *tableDiff) inheritAbsenceTimes(prev *tableDiff) {
 	if d == nil || prev == nil {
 		return
 	}
+	d.schema.inherit(prev.schema)
 	known := make(map[Absence]absentReplica, len(prev.absent))
 	for _, before := range prev.absent {
 		known[before.Absence] = before
@@ -116,7 +118,7 @@ func (ns *nodeState) recordComparison(table metasrv.TableID, replicas regionRepo
 // lease, even with an outdated configuration. A restarted process may not know about earlier
 // requests, so it must match again.
 func newTableDiff(replicas regionReports, a *ComparisonResult, arrived time.Time) *tableDiff {
-	d := &tableDiff{demoting: a.Demoting, hasOrphans: a.Kept}
+	d := &tableDiff{demoting: a.Demoting, hasOrphans: a.Kept, schema: newSchemaDiff(replicas, a, arrived)}
 	for i, standing := range a.Standings {
 		switch {
 		case standing == Leading:
@@ -136,7 +138,7 @@ func newTableDiff(replicas regionReports, a *ComparisonResult, arrived time.Time
 	for _, absent := range a.Absent {
 		d.absent = append(d.absent, absentReplica{Absence: absent, since: arrived, firstNoticed: arrived})
 	}
-	if len(d.instructions) == 0 && len(d.deniedLeaders) == 0 && len(d.absent) == 0 && len(d.demoting) == 0 && !d.hasOrphans {
+	if len(d.instructions) == 0 && len(d.deniedLeaders) == 0 && len(d.absent) == 0 && len(d.demoting) == 0 && !d.hasOrphans && !d.schema.ahead {
 		return nil
 	}
 	return d

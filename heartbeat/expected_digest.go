@@ -43,14 +43,14 @@ type expectedDigest struct {
 }
 
 type tableDigest struct {
-	id  metasrv.TableID
-	sum uint64
+	id                 metasrv.TableID
+	sum, schemaVersion uint64
 }
 
 // add includes p in the expected digest. Tables must be added in id order.
 func (e *expectedDigest) add(p *Placement, exact bool) {
 	if n := len(e.tables); n == 0 || e.tables[n-1].id != p.Table {
-		e.tables = append(e.tables, tableDigest{id: p.Table})
+		e.tables = append(e.tables, tableDigest{id: p.Table, schemaVersion: p.Report.SchemaVersion})
 	}
 	hash := p.Report.hash()
 	e.tables[len(e.tables)-1].sum += hash

@@ -38,10 +38,11 @@ type inventory struct {
 }
 
 // tableDescription is a TableDescription received from a node. replicas is the table's open replica
-// count at that time, and is used to detect a stale description.
+// count at that time, and schema their newest schema version. Both detect a stale description.
 type tableDescription struct {
 	table    *metasrvpb.TableDescription
 	replicas int
+	schema   uint64
 }
 
 // countOpenReplicas returns the number of open replicas, which are the ones with a non-zero leader
@@ -55,10 +56,11 @@ func countOpenReplicas(replicas regionReports) (n int) {
 	return n
 }
 
-// descriptionOf returns the node's description of table, or nil if there is none or the number of
-// open replicas has changed. ns.mu is held.
+// descriptionOf returns the node's description of table, or nil if there is none or the
+// replicas have changed. ns.mu is held.
 func (ns *nodeState) descriptionOf(table metasrv.TableID) *metasrvpb.TableDescription {
-	if d, ok := ns.inventory.descriptions[table]; ok && d.replicas == countOpenReplicas(ns.reports.forTable(table)) {
+	replicas := ns.reports.forTable(table)
+	if d, ok := ns.inventory.descriptions[table]; ok && d.replicas == countOpenReplicas(replicas) && d.schema == replicas.newestSchema() {
 		return d.table
 	}
 	return nil
@@ -76,7 +78,7 @@ func (s *inventory) recordDescriptions(req *metasrvpb.HeartbeatRequest, replicas
 		if s.descriptions == nil {
 			s.descriptions = map[metasrv.TableID]tableDescription{}
 		}
-		s.descriptions[table] = tableDescription{d, countOpenReplicas(replicas.forTable(table))}
+		s.descriptions[table] = tableDescription{d, countOpenReplicas(replicas.forTable(table)), replicas.forTable(table).newestSchema()}
 		delete(s.requested, table)
 	}
 }
@@ -87,6 +89,7 @@ func (s *stream) describeRequests() (list []*metasrvpb.DescribeTable) {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
 	for table, definition := range s.node.inventory.requested {
+		definition = definition || s.node.reports.forTable(table).newestSchema() != 0
 		if list = append(list, &metasrvpb.DescribeTable{TableId: uint64(table), Definition: definition}); len(list) == maxDescribeRequests {
 			break
 		}
@@ -106,6 +109,8 @@ type Inventory struct {
 	// Tables lists the tables for which the node reports replicas. Kept is the subset with unknown
 	// replicas that may be newer than the restored backup.
 	Tables, Kept []metasrv.TableID
+	// NewerSchemas lists the tables of which the node has a newer schema than the state.
+	NewerSchemas []metasrv.TableID
 }
 
 // Inventory implements [Tracker.Inventory].
@@ -117,6 +122,7 @@ func (c *inventoryCollector) Inventory(node metasrv.NodeID, now time.Time) (Inve
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
 	found := Inventory{Incarnation: ns.incarnation, Since: ns.inventory.listedAt, Final: c.liveness.hasReportedSinceOldLeasesExpired(ns, now), Kept: ns.tablesWithOrphans()}
+	found.NewerSchemas = ns.tablesWithNewerSchemas()
 	for _, r := range ns.reports {
 		if n := len(found.Tables); n == 0 || found.Tables[n-1] != r.Region.Table() {
 			found.Tables = append(found.Tables, r.Region.Table())
@@ -141,6 +147,8 @@ type InventorySummary struct {
 	// Empty is true if the node reports no replicas. Kept is true if it has unknown replicas that
 	// may be newer than the restored backup.
 	Empty, Kept bool
+	// NewerSchema is true if the node has a newer schema of a table than the state.
+	NewerSchema bool
 }
 
 // InventorySummaries implements [Tracker.InventorySummaries].
@@ -149,7 +157,7 @@ func (c *inventoryCollector) InventorySummaries() map[metasrv.NodeID]InventorySu
 	for id, ns := range c.nodes.all {
 		ns.mu.Lock()
 		if !ns.inventory.listedAt.IsZero() && ns.load.stat.GetUnlistedReplicas() == 0 {
-			listed[id] = InventorySummary{Empty: len(ns.reports) == 0, Kept: len(ns.tablesWithOrphans()) > 0}
+			listed[id] = InventorySummary{Empty: len(ns.reports) == 0, Kept: len(ns.tablesWithOrphans()) > 0, NewerSchema: len(ns.tablesWithNewerSchemas()) > 0}
 		}
 		ns.mu.Unlock()
 	}

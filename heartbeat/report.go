@@ -13,12 +13,14 @@ import (
 )
 
 // RegionReport is a node's latest report about one replica. It omits the table name and attrs to
-// fit in 96 bytes, because the metasrv leader may hold a million reports.
+// stay small, because the metasrv leader may hold a million reports.
 type RegionReport struct {
 	Region      metasrv.RegionID
 	Replica     metasrv.ReplicaID
 	LeaderEpoch uint64
 	ConfVersion uint64
+	// SchemaVersion is the TableSchema.version that the replica has stored.
+	SchemaVersion uint64
 	// LogEpoch and LogSequence are the position of the last entry in the replica's log, or 0 if not
 	// reported.
 	LogEpoch, LogSequence uint64
@@ -64,6 +66,7 @@ func (r RegionReport) SetStat(stat *metasrvpb.RegionStat) {
 	stat.Role = r.Role
 	stat.LeaderEpoch = r.LeaderEpoch
 	stat.ConfVersion = r.ConfVersion
+	stat.SchemaVersion = r.SchemaVersion
 	stat.Demoted = r.Demoted
 }
 
@@ -106,6 +109,8 @@ func reportOf(s *metasrvpb.RegionStat) RegionReport {
 		Queries:     uint16(min(s.GetQueries(), math.MaxUint16)),
 		Demoted:     s.GetDemoted(),
 		Peers:       peersChecksum(s),
+
+		SchemaVersion: s.GetSchemaVersion(),
 	}
 }
 
@@ -136,7 +141,7 @@ func (d *reportDelta) recordRemove(r RegionReport) {
 // recordUpdate records the update of an existing replica's report. It returns the new report, with
 // the served and matchedState fields carried over.
 func (d *reportDelta) recordUpdate(prev, now RegionReport) RegionReport {
-	if !prev.sameLeaseFields(now) {
+	if !prev.sameLeaseFields(now) || prev.SchemaVersion != now.SchemaVersion {
 		d.recordRemove(prev)
 		d.recordAdd(now)
 	}

@@ -74,6 +74,10 @@ type ComparisonResult struct {
 	// Kept is true if the node reports replicas that the state doesn't list after a restore. They
 	// are not dropped, because they may have been created after the backup.
 	Kept bool
+	// SchemaBehind is the first region whose replica lacks the table's schema, or 0. SchemaAhead is
+	// true if a replica has a newer schema than the state, which happens after a restore.
+	SchemaBehind metasrv.RegionID
+	SchemaAhead  bool
 }
 
 // Absence describes a replica that is missing from its node, or that was elected leader but isn't

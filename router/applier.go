@@ -86,7 +86,8 @@ func NewApplier(registered NodeLookupFunc) state.Applier {
 	a := &applier{registered: registered}
 	return state.NewApplier(
 		state.WithRequiredVersion(state.OnReusingMessage(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, a.createTable), minVersionForCreate),
-		state.OnReusingMessage(storagepb.CommandKind_COMMAND_KIND_COMMIT_TABLE, a.commitTable),
+		state.WithRequiredVersion(state.OnReusingMessage(storagepb.CommandKind_COMMAND_KIND_COMMIT_TABLE, a.commitTable), catalog.MinVersionForSchema[*storagepb.CommitTable]),
+		state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_TABLE, a.changeTable).Since(catalog.ChangeTableMinVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_ABORT_TABLE, a.abortTable),
 		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, a.dropTable), minVersionForDrop),
 		state.On(storagepb.CommandKind_COMMAND_KIND_UNDROP_TABLE, a.undropTable).Since(config.DropRetentionMinVersion),
@@ -113,6 +114,9 @@ func minVersionForChanges(cmd *storagepb.ChangeRegions) uint32 {
 // minVersionForCreate returns the minimum command version that cmd requires, or 0 if any version
 // works.
 func minVersionForCreate(cmd *storagepb.CreateTable) uint32 {
+	if version := catalog.MinVersionForSchema(cmd); version != 0 {
+		return version
+	}
 	if cmd.GetReplicas() > 0 || cmd.GetUncleanFailover() {
 		return ChangeRegionsMinVersion
 	}

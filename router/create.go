@@ -32,6 +32,9 @@ func (a *applier) createTable(tx state.Tx, cmd *storagepb.CreateTable) (proto.Me
 	route := a.scratchRoute()
 	fillInitialRoute(tx, route, metasrv.TableID(table.Id), cmd.Regions)
 	route.Replicas, route.UncleanFailover = cmd.Replicas, cmd.UncleanFailover
+	if err := a.requireSchemaAbilities(tx, route, table.Schema); err != nil {
+		return nil, err
+	}
 	if storageReplaced {
 		for _, replica := range allReplicas(route) {
 			current, _ := registered(metasrv.NodeID(replica.NodeId))

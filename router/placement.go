@@ -31,7 +31,9 @@ func PlacementsOf(v state.View, table metasrv.TableID, f func(heartbeat.Placemen
 }
 
 func forEachPlacement(v state.View, table metasrv.TableID, route []byte, f func(heartbeat.Placement)) error {
-	public := catalog.IsMaintained(tableState(v, table))
+	record := catalog.TableValue(v, table)
+	schemaVersion := catalog.ReplicaSchemaVersionIn(record)
+	public := catalog.IsMaintained(catalog.StateIn(record))
 	it := regionIterator{rest: route}
 	for it.next() {
 		region := &it.region
@@ -43,6 +45,7 @@ func forEachPlacement(v state.View, table metasrv.TableID, route []byte, f func(
 				Table: table, Node: r.node, StorageGeneration: r.storageGeneration, Exact: public && !region.demoting, OutOfSync: !r.inSync,
 				Report: heartbeat.RegionReport{
 					Region: region.id, Replica: r.id, LeaderEpoch: region.leaderEpoch, ConfVersion: region.confVersion, Role: region.role(r),
+					SchemaVersion: schemaVersion,
 				},
 			})
 		}

@@ -87,6 +87,9 @@ func agree(
 ) (heartbeat.ComparisonResult, error) {
 	address := func(id metasrv.NodeID) string { return heartbeat.Address(heartbeat.EncodedNode(v, id)) }
 	found, err := (&tableComparison{view: v, reporter: reporter, table: table, report: report, address: address}).run(cache)
+	if err == nil && reporter.KeepsLeases {
+		err = compareSchemas(v, table, report, &found)
+	}
 	if err != nil || len(found.Instructions) == 0 || machine.QuarantineRecord(v) == nil {
 		return found, err
 	}

@@ -11,6 +11,9 @@ type Expirer interface {
 // Abilities returns the abilities that an Agent announces to metasrv. They follow from the optional
 // interfaces of the Store or, in a Node, of the replica type, which must not be an interface.
 func (m *Manager) Abilities() (list []metasrvpb.Ability) {
+	if supports[SchemaStore, SchemaReplica](m.cfg.Store) {
+		list = append(list, metasrvpb.Ability_ABILITY_ALTER)
+	}
 	if supports[Expirer, Expirer](m.cfg.Store) {
 		list = append(list, metasrvpb.Ability_ABILITY_TTL)
 	}

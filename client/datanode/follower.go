@@ -40,6 +40,8 @@ type Follower struct {
 	// Ack on, which would have shown that the leader runs on an old copy of its disk.
 	match                Position
 	matchKnown, compared bool
+	// schemaVersion is from the last Ack.
+	schemaVersion uint64
 	// incarnation is the process that has sent the last Ack, at ackedAt. trustedIncarnation is its
 	// value at the last moment at which the leader had a lease.
 	incarnation, trustedIncarnation uint64
@@ -57,7 +59,8 @@ type Follower struct {
 
 // Progress is what a region leader knows about a Follower.
 type Progress struct {
-	// Route must go with each request to the follower, which passes it to Follow.
+	// Route must go with each request to the follower, which passes it to Follow. It has the leader's
+	// schema, so call Progress after reading the entries to send.
 	Route *Route
 	// Peer has the follower's node and address.
 	Peer *metasrvpb.Peer
@@ -82,6 +85,7 @@ func (f *Follower) Progress() Progress {
 	defer l.mu.Unlock()
 	p := Progress{Peer: f.config.GetPeer(), Match: f.match, Known: f.matchKnown, Committed: l.committed, Required: f.required()}
 	p.Route = &Route{ClusterId: cluster, NodeId: p.Peer.GetId(), RegionId: uint64(l.region.id), ReplicaId: f.id, LeaderEpoch: l.epoch}
+	f.addSchema(p.Route)
 	if f.config.GetLearner() && !f.required() {
 		p.Backlog = f.backlog
 	}
@@ -112,11 +116,11 @@ func (f *Follower) required() bool { return f.config.GetInSync() || f.joining }
 
 // caughtUp reports whether the follower has all writes that may be acknowledged. l.mu is held.
 func (f *Follower) caughtUp() bool {
-	return f.matchKnown && f.match.Seq >= max(f.l.committed, f.l.inherited)
+	return f.matchKnown && f.hasSchema() && f.match.Seq >= max(f.l.committed, f.l.inherited)
 }
 
-// idle reports whether the follower has the whole log. l.mu is held.
-func (f *Follower) idle() bool { return f.matchKnown && f.match.Seq >= f.l.last }
+// idle reports whether the follower has the whole log and the schema. l.mu is held.
+func (f *Follower) idle() bool { return f.matchKnown && f.hasSchema() && f.match.Seq >= f.l.last }
 
 func (f *Follower) signal() {
 	select {
@@ -169,6 +173,9 @@ func (f *Follower) catchUp() (*Ack, error) {
 	if p := f.Progress(); !p.Known && !p.Required {
 		defer g.m.awaitContactSlot(f.ctx, p.Peer.GetId())()
 	}
+	l.mu.Lock()
+	schemaVersion := l.table.GetSchema().GetVersion()
+	l.mu.Unlock()
 	ack, err := g.m.cfg.Store.CatchUp(f.ctx, f)
 	switch e, invalid := AsInvalidRoute(err); {
 	case invalid && e.LeaderEpoch > l.epoch:
@@ -179,6 +186,8 @@ func (f *Follower) catchUp() (*Ack, error) {
 	case err != nil:
 	case ack == nil:
 		err = errors.New("CatchUp has returned no Ack")
+	case ack.GetSchemaVersion() < schemaVersion:
+		err = fmt.Errorf("it has not stored schema version %d", schemaVersion)
 	case ack.GetLogSequence() > l.inherited && ack.GetLogEpoch() != l.epoch:
 		err = fmt.Errorf("it has kept entry %d of epoch %d, which the region leader lacks", ack.GetLogSequence(), ack.GetLogEpoch())
 	case ack.GetLogSequence() > g.m.state(g.id).LogEnd.Seq:
@@ -213,7 +222,8 @@ func (f *Follower) record(ack *Ack, err error) bool {
 		return false
 	}
 	match := Position{ack.GetLogEpoch(), ack.GetLogSequence()}
-	news := !f.matchKnown || match != f.match || f.probesAnswered < f.probesSent
+	news := !f.matchKnown || match != f.match || f.probesAnswered < f.probesSent || ack.GetSchemaVersion() > f.schemaVersion
+	f.schemaVersion = ack.GetSchemaVersion()
 	if match.Seq > f.match.Seq || match.Seq >= l.last {
 		f.stalledFor = 0
 	}

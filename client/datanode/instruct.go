@@ -35,6 +35,8 @@ func (m *Manager) Instruct(ctx context.Context, instruction *metasrvpb.Instructi
 		return m.assign(ctx, i.CatchUpRegion.GetReplicaId(), i.CatchUpRegion.GetConfig(), false)
 	case *metasrvpb.Instruction_AddLearner:
 		return m.addLearner(ctx, i.AddLearner)
+	case *metasrvpb.Instruction_SetSchema:
+		return m.setSchema(ctx, i.SetSchema)
 	case *metasrvpb.Instruction_OpenRegion:
 		return m.open(i.OpenRegion)
 	case *metasrvpb.Instruction_CloseRegion:

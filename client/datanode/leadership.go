@@ -31,6 +31,7 @@ type leadership struct {
 	// changed is closed and replaced when requests may be able to continue.
 	changed   chan struct{}
 	config    *metasrvpb.RegionConfig
+	table     *metasrvpb.Table
 	followers map[uint64]*Follower
 	// last is the end of the local log. All required followers have it up to committed.
 	last, committed uint64
@@ -45,7 +46,7 @@ type leadership struct {
 func newLeadership(g *region, s ReplicaState) *leadership {
 	l := &leadership{
 		region: g, replica: s.ID, epoch: s.Epoch, inherited: s.LogEnd.Seq, last: s.LogEnd.Seq,
-		changed: make(chan struct{}), followers: map[uint64]*Follower{},
+		changed: make(chan struct{}), followers: map[uint64]*Follower{}, table: s.Table,
 	}
 	l.ctx, l.cancel = context.WithCancelCause(g.m.ctx)
 	return l

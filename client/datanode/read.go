@@ -27,7 +27,7 @@ func (m *Manager) Read(ctx context.Context, route *Route, read func() error) err
 	readErr, last := read(), uint64(0)
 	err = m.withStorage(ctx, l.region.id, func(_ *region, state ReplicaState) error {
 		last = state.LogEnd.Seq
-		return nil
+		return state.checkSchema(route.GetSchemaVersion())
 	})
 	if err != nil {
 		return err

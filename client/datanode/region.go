@@ -29,6 +29,9 @@ type region struct {
 	// resignedEpoch is the last epoch in which the replica must not lead, because of resignReason.
 	resignedEpoch uint64
 	resignReason  error
+	// schemaChanged belongs to nextSchema. schemaError is why the last schema was not stored.
+	schemaChanged chan struct{}
+	schemaError   string
 }
 
 // lead makes the leadership match the stored Assignment.

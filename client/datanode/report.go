@@ -30,6 +30,7 @@ func (m *Manager) Report() client.HeartbeatReport {
 			Role: s.Role, LeaderEpoch: s.Epoch, ConfVersion: s.ConfVersion, LogEpoch: s.LogEnd.Epoch, LogSequence: s.LogEnd.Seq,
 			Demoted: s.Demoted || s.Leads() && g.checkNotResigned(s.Epoch) != nil,
 		}
+		stat.SchemaVersion, stat.SchemaError = s.schemaVersion(), g.lastSchemaError()
 		if l := g.leading.Load(); l != nil {
 			stat.ReplicaStates = l.followerStates()
 		}

@@ -80,7 +80,8 @@ func (a Assignment) checkNotStale(epoch, conf uint64) error {
 type ReplicaState struct {
 	Region metasrv.RegionID
 	ID     metasrv.ReplicaID
-	// Table is the definition that the replica was created with. A restore of metasrv needs it.
+	// Table is the definition that the replica was created with, or got by SchemaStore.SetTable. A
+	// restore of metasrv needs it.
 	Table *metasrvpb.Table
 	Assignment
 	// LogEnd is the last durable entry, or zero.

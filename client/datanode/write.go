@@ -34,6 +34,9 @@ type Append struct {
 // leadershipFor returns the leadership that route names.
 func (m *Manager) leadershipFor(ctx context.Context, route *Route) (*leadership, error) {
 	state, err := m.Lookup(route)
+	if err == nil {
+		err = m.awaitSchema(ctx, state, route.GetSchemaVersion())
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +84,7 @@ func (m *Manager) Write(ctx context.Context, route *Route, store func(Append) er
 	if err != nil {
 		return err
 	}
-	hasLast, a := func(f *Follower) bool { return f.compared && f.match.Seq >= last }, Append{Epoch: l.epoch}
+	hasLast, a := func(f *Follower) bool { return f.compared && f.hasSchema() && f.match.Seq >= last }, Append{Epoch: l.epoch}
 	err = l.await(ctx, replicationTimeout, hasLast, func(lease client.LeaseStatus) error {
 		a.Committed, a.Replicated = l.committed, len(l.followers) > 0
 		return l.checkLease(lease, true)
@@ -95,6 +98,9 @@ func (m *Manager) Write(ctx context.Context, route *Route, store func(Append) er
 	err = m.withStorage(ctx, l.region.id, func(_ *region, before ReplicaState) error {
 		if l.ctx.Err() != nil || before.Epoch != l.epoch || !before.Leads() {
 			return before.invalidRoute("the replica on this datanode has stopped leading the region")
+		}
+		if err := before.checkSchema(route.GetSchemaVersion()); err != nil {
+			return err
 		}
 		began := time.Now()
 		storeErr = store(a)
@@ -150,11 +156,14 @@ func (m *Manager) Follow(ctx context.Context, route *Route, store func() error) 
 				return err
 			}
 		}
+		if err := g.followSchema(ctx, route); err != nil {
+			return err
+		}
 		if err := store(); err != nil {
 			return err
 		}
-		end := m.state(g.id).LogEnd
-		ack = &Ack{LogEpoch: end.Epoch, LogSequence: end.Seq, Incarnation: m.cfg.Heartbeats.Incarnation()}
+		stored := m.state(g.id)
+		ack = &Ack{LogEpoch: stored.LogEnd.Epoch, LogSequence: stored.LogEnd.Seq, SchemaVersion: stored.schemaVersion(), Incarnation: m.cfg.Heartbeats.Incarnation()}
 		return nil
 	})
 	return ack, err

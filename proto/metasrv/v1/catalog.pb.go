@@ -1415,6 +1415,146 @@ func (x *ListTablesResponse) GetByName() bool {
 	return false
 }
 
+type ChangeTableRequest struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Header    *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	TableName *TableName             `protobuf:"bytes,2,opt,name=table_name,json=tableName,proto3" json:"table_name,omitempty"`
+	// If not 0, the table with that name must have this id. Otherwise the error is NOT_FOUND.
+	TableId uint64 `protobuf:"varint,3,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
+	// If not 0, the table must have this schema_version. Otherwise the error is ABORTED.
+	ExpectedSchemaVersion uint64 `protobuf:"varint,4,opt,name=expected_schema_version,json=expectedSchemaVersion,proto3" json:"expected_schema_version,omitempty"`
+	// Applied in order. If they change nothing, no version rises.
+	Changes       []*TableChange `protobuf:"bytes,5,rep,name=changes,proto3" json:"changes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeTableRequest) Reset() {
+	*x = ChangeTableRequest{}
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeTableRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeTableRequest) ProtoMessage() {}
+
+func (x *ChangeTableRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeTableRequest.ProtoReflect.Descriptor instead.
+func (*ChangeTableRequest) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *ChangeTableRequest) GetHeader() *RequestHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *ChangeTableRequest) GetTableName() *TableName {
+	if x != nil {
+		return x.TableName
+	}
+	return nil
+}
+
+func (x *ChangeTableRequest) GetTableId() uint64 {
+	if x != nil {
+		return x.TableId
+	}
+	return 0
+}
+
+func (x *ChangeTableRequest) GetExpectedSchemaVersion() uint64 {
+	if x != nil {
+		return x.ExpectedSchemaVersion
+	}
+	return 0
+}
+
+func (x *ChangeTableRequest) GetChanges() []*TableChange {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+type ChangeTableResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	Table  *Table                 `protobuf:"bytes,2,opt,name=table,proto3" json:"table,omitempty"`
+	// Routes from this version on have the changes.
+	RouteVersion  uint64 `protobuf:"varint,3,opt,name=route_version,json=routeVersion,proto3" json:"route_version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeTableResponse) Reset() {
+	*x = ChangeTableResponse{}
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeTableResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeTableResponse) ProtoMessage() {}
+
+func (x *ChangeTableResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeTableResponse.ProtoReflect.Descriptor instead.
+func (*ChangeTableResponse) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *ChangeTableResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *ChangeTableResponse) GetTable() *Table {
+	if x != nil {
+		return x.Table
+	}
+	return nil
+}
+
+func (x *ChangeTableResponse) GetRouteVersion() uint64 {
+	if x != nil {
+		return x.RouteVersion
+	}
+	return 0
+}
+
 type AlterTableRequest struct {
 	state                 protoimpl.MessageState `protogen:"open.v1"`
 	Header                *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
@@ -1428,7 +1568,7 @@ type AlterTableRequest struct {
 
 func (x *AlterTableRequest) Reset() {
 	*x = AlterTableRequest{}
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[22]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1440,7 +1580,7 @@ func (x *AlterTableRequest) String() string {
 func (*AlterTableRequest) ProtoMessage() {}
 
 func (x *AlterTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[22]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1453,7 +1593,7 @@ func (x *AlterTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTableRequest.ProtoReflect.Descriptor instead.
 func (*AlterTableRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{22}
+	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AlterTableRequest) GetHeader() *RequestHeader {
@@ -1494,7 +1634,7 @@ type AlterTableResponse struct {
 
 func (x *AlterTableResponse) Reset() {
 	*x = AlterTableResponse{}
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[23]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1506,7 +1646,7 @@ func (x *AlterTableResponse) String() string {
 func (*AlterTableResponse) ProtoMessage() {}
 
 func (x *AlterTableResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[23]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1519,7 +1659,7 @@ func (x *AlterTableResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTableResponse.ProtoReflect.Descriptor instead.
 func (*AlterTableResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{23}
+	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AlterTableResponse) GetHeader() *ResponseHeader {
@@ -1548,7 +1688,7 @@ type RenameTableRequest struct {
 
 func (x *RenameTableRequest) Reset() {
 	*x = RenameTableRequest{}
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[24]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1560,7 +1700,7 @@ func (x *RenameTableRequest) String() string {
 func (*RenameTableRequest) ProtoMessage() {}
 
 func (x *RenameTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[24]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1573,7 +1713,7 @@ func (x *RenameTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameTableRequest.ProtoReflect.Descriptor instead.
 func (*RenameTableRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{24}
+	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RenameTableRequest) GetHeader() *RequestHeader {
@@ -1607,7 +1747,7 @@ type RenameTableResponse struct {
 
 func (x *RenameTableResponse) Reset() {
 	*x = RenameTableResponse{}
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[25]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1619,7 +1759,7 @@ func (x *RenameTableResponse) String() string {
 func (*RenameTableResponse) ProtoMessage() {}
 
 func (x *RenameTableResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[25]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1632,7 +1772,7 @@ func (x *RenameTableResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameTableResponse.ProtoReflect.Descriptor instead.
 func (*RenameTableResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{25}
+	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RenameTableResponse) GetHeader() *ResponseHeader {
@@ -1663,7 +1803,7 @@ type CreatedReplica struct {
 
 func (x *CreatedReplica) Reset() {
 	*x = CreatedReplica{}
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[26]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1675,7 +1815,7 @@ func (x *CreatedReplica) String() string {
 func (*CreatedReplica) ProtoMessage() {}
 
 func (x *CreatedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[26]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1688,7 +1828,7 @@ func (x *CreatedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatedReplica.ProtoReflect.Descriptor instead.
 func (*CreatedReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CreatedReplica) GetRegionId() uint64 {
@@ -1735,7 +1875,7 @@ type CommitTableRequest struct {
 
 func (x *CommitTableRequest) Reset() {
 	*x = CommitTableRequest{}
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[27]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1747,7 +1887,7 @@ func (x *CommitTableRequest) String() string {
 func (*CommitTableRequest) ProtoMessage() {}
 
 func (x *CommitTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[27]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1760,7 +1900,7 @@ func (x *CommitTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitTableRequest.ProtoReflect.Descriptor instead.
 func (*CommitTableRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{27}
+	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CommitTableRequest) GetHeader() *RequestHeader {
@@ -1808,7 +1948,7 @@ type CommitTableResponse struct {
 
 func (x *CommitTableResponse) Reset() {
 	*x = CommitTableResponse{}
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[28]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1820,7 +1960,7 @@ func (x *CommitTableResponse) String() string {
 func (*CommitTableResponse) ProtoMessage() {}
 
 func (x *CommitTableResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[28]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1833,7 +1973,7 @@ func (x *CommitTableResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitTableResponse.ProtoReflect.Descriptor instead.
 func (*CommitTableResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{28}
+	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CommitTableResponse) GetHeader() *ResponseHeader {
@@ -1863,7 +2003,7 @@ type AbortTableRequest struct {
 
 func (x *AbortTableRequest) Reset() {
 	*x = AbortTableRequest{}
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[29]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1875,7 +2015,7 @@ func (x *AbortTableRequest) String() string {
 func (*AbortTableRequest) ProtoMessage() {}
 
 func (x *AbortTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[29]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1888,7 +2028,7 @@ func (x *AbortTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortTableRequest.ProtoReflect.Descriptor instead.
 func (*AbortTableRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{29}
+	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AbortTableRequest) GetHeader() *RequestHeader {
@@ -1928,7 +2068,7 @@ type AbortTableResponse struct {
 
 func (x *AbortTableResponse) Reset() {
 	*x = AbortTableResponse{}
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[30]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1940,7 +2080,7 @@ func (x *AbortTableResponse) String() string {
 func (*AbortTableResponse) ProtoMessage() {}
 
 func (x *AbortTableResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[30]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1953,7 +2093,7 @@ func (x *AbortTableResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortTableResponse.ProtoReflect.Descriptor instead.
 func (*AbortTableResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{30}
+	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AbortTableResponse) GetHeader() *ResponseHeader {
@@ -1980,7 +2120,7 @@ type WatchCatalogRequest struct {
 
 func (x *WatchCatalogRequest) Reset() {
 	*x = WatchCatalogRequest{}
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[31]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1992,7 +2132,7 @@ func (x *WatchCatalogRequest) String() string {
 func (*WatchCatalogRequest) ProtoMessage() {}
 
 func (x *WatchCatalogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[31]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2005,7 +2145,7 @@ func (x *WatchCatalogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchCatalogRequest.ProtoReflect.Descriptor instead.
 func (*WatchCatalogRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{31}
+	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *WatchCatalogRequest) GetHeader() *RequestHeader {
@@ -2044,7 +2184,7 @@ type WatchCatalogResponse struct {
 
 func (x *WatchCatalogResponse) Reset() {
 	*x = WatchCatalogResponse{}
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[32]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2056,7 +2196,7 @@ func (x *WatchCatalogResponse) String() string {
 func (*WatchCatalogResponse) ProtoMessage() {}
 
 func (x *WatchCatalogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[32]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2069,7 +2209,7 @@ func (x *WatchCatalogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchCatalogResponse.ProtoReflect.Descriptor instead.
 func (*WatchCatalogResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{32}
+	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *WatchCatalogResponse) GetHeader() *ResponseHeader {
@@ -2112,7 +2252,7 @@ type CatalogEvent struct {
 
 func (x *CatalogEvent) Reset() {
 	*x = CatalogEvent{}
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[33]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2124,7 +2264,7 @@ func (x *CatalogEvent) String() string {
 func (*CatalogEvent) ProtoMessage() {}
 
 func (x *CatalogEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_catalog_proto_msgTypes[33]
+	mi := &file_metasrv_v1_catalog_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2137,7 +2277,7 @@ func (x *CatalogEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogEvent.ProtoReflect.Descriptor instead.
 func (*CatalogEvent) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{33}
+	return file_metasrv_v1_catalog_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CatalogEvent) GetRevision() uint64 {
@@ -2355,7 +2495,18 @@ const file_metasrv_v1_catalog_proto_rawDesc = "" +
 	"\x0fnext_page_token\x18\x14 \x01(\tR\rnextPageToken\x12\x1c\n" +
 	"\aby_name\x18\x15 \x01(\bH\x00R\x06byName\x88\x01\x01B\n" +
 	"\n" +
-	"\b_by_name\"\xca\x01\n" +
+	"\b_by_name\"\x83\x02\n" +
+	"\x12ChangeTableRequest\x121\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x124\n" +
+	"\n" +
+	"table_name\x18\x02 \x01(\v2\x15.metasrv.v1.TableNameR\ttableName\x12\x19\n" +
+	"\btable_id\x18\x03 \x01(\x04R\atableId\x126\n" +
+	"\x17expected_schema_version\x18\x04 \x01(\x04R\x15expectedSchemaVersion\x121\n" +
+	"\achanges\x18\x05 \x03(\v2\x17.metasrv.v1.TableChangeR\achanges\"\x97\x01\n" +
+	"\x13ChangeTableResponse\x122\n" +
+	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12'\n" +
+	"\x05table\x18\x02 \x01(\v2\x11.metasrv.v1.TableR\x05table\x12#\n" +
+	"\rroute_version\x18\x03 \x01(\x04R\frouteVersion\"\xca\x01\n" +
 	"\x11AlterTableRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x19\n" +
 	"\btable_id\x18\x02 \x01(\x04R\atableId\x126\n" +
@@ -2414,7 +2565,7 @@ const file_metasrv_v1_catalog_proto_rawDesc = "" +
 	"\tTableView\x12\x1a\n" +
 	"\x16TABLE_VIEW_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12TABLE_VIEW_SUMMARY\x10\x01\x12\x13\n" +
-	"\x0fTABLE_VIEW_NAME\x10\x022\x90\x11\n" +
+	"\x0fTABLE_VIEW_NAME\x10\x022\xa8\x12\n" +
 	"\aCatalog\x12\x8d\x01\n" +
 	"\rCreateCatalog\x12 .metasrv.v1.CreateCatalogRequest\x1a!.metasrv.v1.CreateCatalogResponse\"7\x92\x87$3\b\x01\x10\x03\x18\x03 \x022\x16catalog {catalog_name}J\x11POST /v1/catalogs\x12z\n" +
 	"\n" +
@@ -2428,7 +2579,8 @@ const file_metasrv_v1_catalog_proto_rawDesc = "" +
 	"DropSchema\x12\x1d.metasrv.v1.DropSchemaRequest\x1a\x1e.metasrv.v1.DropSchemaResponse\"k\x92\x87$g\b\x01\x10\x03\x18\x03 \x022#schema {catalog_name}.{schema_name}J8DELETE /v1/catalogs/{catalog_name}/schemas/{schema_name}\x12\x8e\x01\n" +
 	"\bGetTable\x12\x1b.metasrv.v1.GetTableRequest\x1a\x1c.metasrv.v1.GetTableResponse\"G\x92\x87$C\b\x02\x10\x05\x18\x01 \x01J\x1bGET /v1/tables/{table_name}J\x1cGET /v1/table-ids/{table_id}\x12i\n" +
 	"\n" +
-	"ListTables\x12\x1d.metasrv.v1.ListTablesRequest\x1a\x1e.metasrv.v1.ListTablesResponse\"\x1c\x92\x87$\x18\b\x02\x10\x05\x18\x01 \x01J\x0eGET /v1/tables\x12\x90\x01\n" +
+	"ListTables\x12\x1d.metasrv.v1.ListTablesRequest\x1a\x1e.metasrv.v1.ListTablesResponse\"\x1c\x92\x87$\x18\b\x02\x10\x05\x18\x01 \x01J\x0eGET /v1/tables\x12\x95\x01\n" +
+	"\vChangeTable\x12\x1e.metasrv.v1.ChangeTableRequest\x1a\x1f.metasrv.v1.ChangeTableResponse\"E\x92\x87$A\b\x01\x10\x03\x18\x03 \x022\x12table {table_name}J#POST /v1/tables/{table_name}/change\x12\x90\x01\n" +
 	"\n" +
 	"AlterTable\x12\x1d.metasrv.v1.AlterTableRequest\x1a\x1e.metasrv.v1.AlterTableResponse\"C\x92\x87$?\b\x01\x10\x03\x18\x03 \x022\x10table {table_id}J#POST /v1/table-ids/{table_id}/alter\x12\xa9\x01\n" +
 	"\vRenameTable\x12\x1e.metasrv.v1.RenameTableRequest\x1a\x1f.metasrv.v1.RenameTableResponse\"Y\x92\x87$U\b\x01\x10\x03\x18\x03 \x022&table {table_name} to {new_table_name}J#POST /v1/tables/{table_name}/rename\x12\x94\x01\n" +
@@ -2450,7 +2602,7 @@ func file_metasrv_v1_catalog_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_catalog_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_metasrv_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_metasrv_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_metasrv_v1_catalog_proto_goTypes = []any{
 	(TableView)(0),                // 0: metasrv.v1.TableView
 	(*CatalogInfo)(nil),           // 1: metasrv.v1.CatalogInfo
@@ -2475,114 +2627,124 @@ var file_metasrv_v1_catalog_proto_goTypes = []any{
 	(*GetTableResponse)(nil),      // 20: metasrv.v1.GetTableResponse
 	(*ListTablesRequest)(nil),     // 21: metasrv.v1.ListTablesRequest
 	(*ListTablesResponse)(nil),    // 22: metasrv.v1.ListTablesResponse
-	(*AlterTableRequest)(nil),     // 23: metasrv.v1.AlterTableRequest
-	(*AlterTableResponse)(nil),    // 24: metasrv.v1.AlterTableResponse
-	(*RenameTableRequest)(nil),    // 25: metasrv.v1.RenameTableRequest
-	(*RenameTableResponse)(nil),   // 26: metasrv.v1.RenameTableResponse
-	(*CreatedReplica)(nil),        // 27: metasrv.v1.CreatedReplica
-	(*CommitTableRequest)(nil),    // 28: metasrv.v1.CommitTableRequest
-	(*CommitTableResponse)(nil),   // 29: metasrv.v1.CommitTableResponse
-	(*AbortTableRequest)(nil),     // 30: metasrv.v1.AbortTableRequest
-	(*AbortTableResponse)(nil),    // 31: metasrv.v1.AbortTableResponse
-	(*WatchCatalogRequest)(nil),   // 32: metasrv.v1.WatchCatalogRequest
-	(*WatchCatalogResponse)(nil),  // 33: metasrv.v1.WatchCatalogResponse
-	(*CatalogEvent)(nil),          // 34: metasrv.v1.CatalogEvent
-	(*RequestHeader)(nil),         // 35: metasrv.v1.RequestHeader
-	(*ResponseHeader)(nil),        // 36: metasrv.v1.ResponseHeader
-	(*TableName)(nil),             // 37: metasrv.v1.TableName
-	(*Table)(nil),                 // 38: metasrv.v1.Table
-	(*TableSchema)(nil),           // 39: metasrv.v1.TableSchema
+	(*ChangeTableRequest)(nil),    // 23: metasrv.v1.ChangeTableRequest
+	(*ChangeTableResponse)(nil),   // 24: metasrv.v1.ChangeTableResponse
+	(*AlterTableRequest)(nil),     // 25: metasrv.v1.AlterTableRequest
+	(*AlterTableResponse)(nil),    // 26: metasrv.v1.AlterTableResponse
+	(*RenameTableRequest)(nil),    // 27: metasrv.v1.RenameTableRequest
+	(*RenameTableResponse)(nil),   // 28: metasrv.v1.RenameTableResponse
+	(*CreatedReplica)(nil),        // 29: metasrv.v1.CreatedReplica
+	(*CommitTableRequest)(nil),    // 30: metasrv.v1.CommitTableRequest
+	(*CommitTableResponse)(nil),   // 31: metasrv.v1.CommitTableResponse
+	(*AbortTableRequest)(nil),     // 32: metasrv.v1.AbortTableRequest
+	(*AbortTableResponse)(nil),    // 33: metasrv.v1.AbortTableResponse
+	(*WatchCatalogRequest)(nil),   // 34: metasrv.v1.WatchCatalogRequest
+	(*WatchCatalogResponse)(nil),  // 35: metasrv.v1.WatchCatalogResponse
+	(*CatalogEvent)(nil),          // 36: metasrv.v1.CatalogEvent
+	(*RequestHeader)(nil),         // 37: metasrv.v1.RequestHeader
+	(*ResponseHeader)(nil),        // 38: metasrv.v1.ResponseHeader
+	(*TableName)(nil),             // 39: metasrv.v1.TableName
+	(*Table)(nil),                 // 40: metasrv.v1.Table
+	(*TableChange)(nil),           // 41: metasrv.v1.TableChange
+	(*TableSchema)(nil),           // 42: metasrv.v1.TableSchema
 }
 var file_metasrv_v1_catalog_proto_depIdxs = []int32{
-	35, // 0: metasrv.v1.CreateCatalogRequest.header:type_name -> metasrv.v1.RequestHeader
-	36, // 1: metasrv.v1.CreateCatalogResponse.header:type_name -> metasrv.v1.ResponseHeader
+	37, // 0: metasrv.v1.CreateCatalogRequest.header:type_name -> metasrv.v1.RequestHeader
+	38, // 1: metasrv.v1.CreateCatalogResponse.header:type_name -> metasrv.v1.ResponseHeader
 	1,  // 2: metasrv.v1.CreateCatalogResponse.catalog:type_name -> metasrv.v1.CatalogInfo
-	35, // 3: metasrv.v1.GetCatalogRequest.header:type_name -> metasrv.v1.RequestHeader
-	36, // 4: metasrv.v1.GetCatalogResponse.header:type_name -> metasrv.v1.ResponseHeader
+	37, // 3: metasrv.v1.GetCatalogRequest.header:type_name -> metasrv.v1.RequestHeader
+	38, // 4: metasrv.v1.GetCatalogResponse.header:type_name -> metasrv.v1.ResponseHeader
 	1,  // 5: metasrv.v1.GetCatalogResponse.catalog:type_name -> metasrv.v1.CatalogInfo
-	35, // 6: metasrv.v1.ListCatalogsRequest.header:type_name -> metasrv.v1.RequestHeader
-	36, // 7: metasrv.v1.ListCatalogsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	37, // 6: metasrv.v1.ListCatalogsRequest.header:type_name -> metasrv.v1.RequestHeader
+	38, // 7: metasrv.v1.ListCatalogsResponse.header:type_name -> metasrv.v1.ResponseHeader
 	1,  // 8: metasrv.v1.ListCatalogsResponse.catalogs:type_name -> metasrv.v1.CatalogInfo
-	35, // 9: metasrv.v1.DropCatalogRequest.header:type_name -> metasrv.v1.RequestHeader
-	36, // 10: metasrv.v1.DropCatalogResponse.header:type_name -> metasrv.v1.ResponseHeader
-	35, // 11: metasrv.v1.CreateSchemaRequest.header:type_name -> metasrv.v1.RequestHeader
-	36, // 12: metasrv.v1.CreateSchemaResponse.header:type_name -> metasrv.v1.ResponseHeader
+	37, // 9: metasrv.v1.DropCatalogRequest.header:type_name -> metasrv.v1.RequestHeader
+	38, // 10: metasrv.v1.DropCatalogResponse.header:type_name -> metasrv.v1.ResponseHeader
+	37, // 11: metasrv.v1.CreateSchemaRequest.header:type_name -> metasrv.v1.RequestHeader
+	38, // 12: metasrv.v1.CreateSchemaResponse.header:type_name -> metasrv.v1.ResponseHeader
 	2,  // 13: metasrv.v1.CreateSchemaResponse.schema:type_name -> metasrv.v1.SchemaInfo
-	35, // 14: metasrv.v1.GetSchemaRequest.header:type_name -> metasrv.v1.RequestHeader
-	36, // 15: metasrv.v1.GetSchemaResponse.header:type_name -> metasrv.v1.ResponseHeader
+	37, // 14: metasrv.v1.GetSchemaRequest.header:type_name -> metasrv.v1.RequestHeader
+	38, // 15: metasrv.v1.GetSchemaResponse.header:type_name -> metasrv.v1.ResponseHeader
 	2,  // 16: metasrv.v1.GetSchemaResponse.schema:type_name -> metasrv.v1.SchemaInfo
-	35, // 17: metasrv.v1.ListSchemasRequest.header:type_name -> metasrv.v1.RequestHeader
-	36, // 18: metasrv.v1.ListSchemasResponse.header:type_name -> metasrv.v1.ResponseHeader
+	37, // 17: metasrv.v1.ListSchemasRequest.header:type_name -> metasrv.v1.RequestHeader
+	38, // 18: metasrv.v1.ListSchemasResponse.header:type_name -> metasrv.v1.ResponseHeader
 	2,  // 19: metasrv.v1.ListSchemasResponse.schemas:type_name -> metasrv.v1.SchemaInfo
-	35, // 20: metasrv.v1.DropSchemaRequest.header:type_name -> metasrv.v1.RequestHeader
-	36, // 21: metasrv.v1.DropSchemaResponse.header:type_name -> metasrv.v1.ResponseHeader
-	35, // 22: metasrv.v1.GetTableRequest.header:type_name -> metasrv.v1.RequestHeader
-	37, // 23: metasrv.v1.GetTableRequest.table_name:type_name -> metasrv.v1.TableName
-	36, // 24: metasrv.v1.GetTableResponse.header:type_name -> metasrv.v1.ResponseHeader
-	38, // 25: metasrv.v1.GetTableResponse.table:type_name -> metasrv.v1.Table
-	35, // 26: metasrv.v1.ListTablesRequest.header:type_name -> metasrv.v1.RequestHeader
+	37, // 20: metasrv.v1.DropSchemaRequest.header:type_name -> metasrv.v1.RequestHeader
+	38, // 21: metasrv.v1.DropSchemaResponse.header:type_name -> metasrv.v1.ResponseHeader
+	37, // 22: metasrv.v1.GetTableRequest.header:type_name -> metasrv.v1.RequestHeader
+	39, // 23: metasrv.v1.GetTableRequest.table_name:type_name -> metasrv.v1.TableName
+	38, // 24: metasrv.v1.GetTableResponse.header:type_name -> metasrv.v1.ResponseHeader
+	40, // 25: metasrv.v1.GetTableResponse.table:type_name -> metasrv.v1.Table
+	37, // 26: metasrv.v1.ListTablesRequest.header:type_name -> metasrv.v1.RequestHeader
 	0,  // 27: metasrv.v1.ListTablesRequest.view:type_name -> metasrv.v1.TableView
-	36, // 28: metasrv.v1.ListTablesResponse.header:type_name -> metasrv.v1.ResponseHeader
-	38, // 29: metasrv.v1.ListTablesResponse.tables:type_name -> metasrv.v1.Table
-	35, // 30: metasrv.v1.AlterTableRequest.header:type_name -> metasrv.v1.RequestHeader
-	39, // 31: metasrv.v1.AlterTableRequest.schema:type_name -> metasrv.v1.TableSchema
-	36, // 32: metasrv.v1.AlterTableResponse.header:type_name -> metasrv.v1.ResponseHeader
-	38, // 33: metasrv.v1.AlterTableResponse.table:type_name -> metasrv.v1.Table
-	35, // 34: metasrv.v1.RenameTableRequest.header:type_name -> metasrv.v1.RequestHeader
-	37, // 35: metasrv.v1.RenameTableRequest.table_name:type_name -> metasrv.v1.TableName
-	36, // 36: metasrv.v1.RenameTableResponse.header:type_name -> metasrv.v1.ResponseHeader
-	38, // 37: metasrv.v1.RenameTableResponse.table:type_name -> metasrv.v1.Table
-	35, // 38: metasrv.v1.CommitTableRequest.header:type_name -> metasrv.v1.RequestHeader
-	39, // 39: metasrv.v1.CommitTableRequest.schema:type_name -> metasrv.v1.TableSchema
-	27, // 40: metasrv.v1.CommitTableRequest.replicas:type_name -> metasrv.v1.CreatedReplica
-	36, // 41: metasrv.v1.CommitTableResponse.header:type_name -> metasrv.v1.ResponseHeader
-	38, // 42: metasrv.v1.CommitTableResponse.table:type_name -> metasrv.v1.Table
-	35, // 43: metasrv.v1.AbortTableRequest.header:type_name -> metasrv.v1.RequestHeader
-	36, // 44: metasrv.v1.AbortTableResponse.header:type_name -> metasrv.v1.ResponseHeader
-	35, // 45: metasrv.v1.WatchCatalogRequest.header:type_name -> metasrv.v1.RequestHeader
-	36, // 46: metasrv.v1.WatchCatalogResponse.header:type_name -> metasrv.v1.ResponseHeader
-	34, // 47: metasrv.v1.WatchCatalogResponse.events:type_name -> metasrv.v1.CatalogEvent
-	1,  // 48: metasrv.v1.CatalogEvent.catalog:type_name -> metasrv.v1.CatalogInfo
-	2,  // 49: metasrv.v1.CatalogEvent.schema:type_name -> metasrv.v1.SchemaInfo
-	38, // 50: metasrv.v1.CatalogEvent.table:type_name -> metasrv.v1.Table
-	1,  // 51: metasrv.v1.CatalogEvent.catalog_dropped:type_name -> metasrv.v1.CatalogInfo
-	2,  // 52: metasrv.v1.CatalogEvent.schema_dropped:type_name -> metasrv.v1.SchemaInfo
-	38, // 53: metasrv.v1.CatalogEvent.table_dropped:type_name -> metasrv.v1.Table
-	3,  // 54: metasrv.v1.Catalog.CreateCatalog:input_type -> metasrv.v1.CreateCatalogRequest
-	5,  // 55: metasrv.v1.Catalog.GetCatalog:input_type -> metasrv.v1.GetCatalogRequest
-	7,  // 56: metasrv.v1.Catalog.ListCatalogs:input_type -> metasrv.v1.ListCatalogsRequest
-	9,  // 57: metasrv.v1.Catalog.DropCatalog:input_type -> metasrv.v1.DropCatalogRequest
-	11, // 58: metasrv.v1.Catalog.CreateSchema:input_type -> metasrv.v1.CreateSchemaRequest
-	13, // 59: metasrv.v1.Catalog.GetSchema:input_type -> metasrv.v1.GetSchemaRequest
-	15, // 60: metasrv.v1.Catalog.ListSchemas:input_type -> metasrv.v1.ListSchemasRequest
-	17, // 61: metasrv.v1.Catalog.DropSchema:input_type -> metasrv.v1.DropSchemaRequest
-	19, // 62: metasrv.v1.Catalog.GetTable:input_type -> metasrv.v1.GetTableRequest
-	21, // 63: metasrv.v1.Catalog.ListTables:input_type -> metasrv.v1.ListTablesRequest
-	23, // 64: metasrv.v1.Catalog.AlterTable:input_type -> metasrv.v1.AlterTableRequest
-	25, // 65: metasrv.v1.Catalog.RenameTable:input_type -> metasrv.v1.RenameTableRequest
-	28, // 66: metasrv.v1.Catalog.CommitTable:input_type -> metasrv.v1.CommitTableRequest
-	30, // 67: metasrv.v1.Catalog.AbortTable:input_type -> metasrv.v1.AbortTableRequest
-	32, // 68: metasrv.v1.Catalog.Watch:input_type -> metasrv.v1.WatchCatalogRequest
-	4,  // 69: metasrv.v1.Catalog.CreateCatalog:output_type -> metasrv.v1.CreateCatalogResponse
-	6,  // 70: metasrv.v1.Catalog.GetCatalog:output_type -> metasrv.v1.GetCatalogResponse
-	8,  // 71: metasrv.v1.Catalog.ListCatalogs:output_type -> metasrv.v1.ListCatalogsResponse
-	10, // 72: metasrv.v1.Catalog.DropCatalog:output_type -> metasrv.v1.DropCatalogResponse
-	12, // 73: metasrv.v1.Catalog.CreateSchema:output_type -> metasrv.v1.CreateSchemaResponse
-	14, // 74: metasrv.v1.Catalog.GetSchema:output_type -> metasrv.v1.GetSchemaResponse
-	16, // 75: metasrv.v1.Catalog.ListSchemas:output_type -> metasrv.v1.ListSchemasResponse
-	18, // 76: metasrv.v1.Catalog.DropSchema:output_type -> metasrv.v1.DropSchemaResponse
-	20, // 77: metasrv.v1.Catalog.GetTable:output_type -> metasrv.v1.GetTableResponse
-	22, // 78: metasrv.v1.Catalog.ListTables:output_type -> metasrv.v1.ListTablesResponse
-	24, // 79: metasrv.v1.Catalog.AlterTable:output_type -> metasrv.v1.AlterTableResponse
-	26, // 80: metasrv.v1.Catalog.RenameTable:output_type -> metasrv.v1.RenameTableResponse
-	29, // 81: metasrv.v1.Catalog.CommitTable:output_type -> metasrv.v1.CommitTableResponse
-	31, // 82: metasrv.v1.Catalog.AbortTable:output_type -> metasrv.v1.AbortTableResponse
-	33, // 83: metasrv.v1.Catalog.Watch:output_type -> metasrv.v1.WatchCatalogResponse
-	69, // [69:84] is the sub-list for method output_type
-	54, // [54:69] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	38, // 28: metasrv.v1.ListTablesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	40, // 29: metasrv.v1.ListTablesResponse.tables:type_name -> metasrv.v1.Table
+	37, // 30: metasrv.v1.ChangeTableRequest.header:type_name -> metasrv.v1.RequestHeader
+	39, // 31: metasrv.v1.ChangeTableRequest.table_name:type_name -> metasrv.v1.TableName
+	41, // 32: metasrv.v1.ChangeTableRequest.changes:type_name -> metasrv.v1.TableChange
+	38, // 33: metasrv.v1.ChangeTableResponse.header:type_name -> metasrv.v1.ResponseHeader
+	40, // 34: metasrv.v1.ChangeTableResponse.table:type_name -> metasrv.v1.Table
+	37, // 35: metasrv.v1.AlterTableRequest.header:type_name -> metasrv.v1.RequestHeader
+	42, // 36: metasrv.v1.AlterTableRequest.schema:type_name -> metasrv.v1.TableSchema
+	38, // 37: metasrv.v1.AlterTableResponse.header:type_name -> metasrv.v1.ResponseHeader
+	40, // 38: metasrv.v1.AlterTableResponse.table:type_name -> metasrv.v1.Table
+	37, // 39: metasrv.v1.RenameTableRequest.header:type_name -> metasrv.v1.RequestHeader
+	39, // 40: metasrv.v1.RenameTableRequest.table_name:type_name -> metasrv.v1.TableName
+	38, // 41: metasrv.v1.RenameTableResponse.header:type_name -> metasrv.v1.ResponseHeader
+	40, // 42: metasrv.v1.RenameTableResponse.table:type_name -> metasrv.v1.Table
+	37, // 43: metasrv.v1.CommitTableRequest.header:type_name -> metasrv.v1.RequestHeader
+	42, // 44: metasrv.v1.CommitTableRequest.schema:type_name -> metasrv.v1.TableSchema
+	29, // 45: metasrv.v1.CommitTableRequest.replicas:type_name -> metasrv.v1.CreatedReplica
+	38, // 46: metasrv.v1.CommitTableResponse.header:type_name -> metasrv.v1.ResponseHeader
+	40, // 47: metasrv.v1.CommitTableResponse.table:type_name -> metasrv.v1.Table
+	37, // 48: metasrv.v1.AbortTableRequest.header:type_name -> metasrv.v1.RequestHeader
+	38, // 49: metasrv.v1.AbortTableResponse.header:type_name -> metasrv.v1.ResponseHeader
+	37, // 50: metasrv.v1.WatchCatalogRequest.header:type_name -> metasrv.v1.RequestHeader
+	38, // 51: metasrv.v1.WatchCatalogResponse.header:type_name -> metasrv.v1.ResponseHeader
+	36, // 52: metasrv.v1.WatchCatalogResponse.events:type_name -> metasrv.v1.CatalogEvent
+	1,  // 53: metasrv.v1.CatalogEvent.catalog:type_name -> metasrv.v1.CatalogInfo
+	2,  // 54: metasrv.v1.CatalogEvent.schema:type_name -> metasrv.v1.SchemaInfo
+	40, // 55: metasrv.v1.CatalogEvent.table:type_name -> metasrv.v1.Table
+	1,  // 56: metasrv.v1.CatalogEvent.catalog_dropped:type_name -> metasrv.v1.CatalogInfo
+	2,  // 57: metasrv.v1.CatalogEvent.schema_dropped:type_name -> metasrv.v1.SchemaInfo
+	40, // 58: metasrv.v1.CatalogEvent.table_dropped:type_name -> metasrv.v1.Table
+	3,  // 59: metasrv.v1.Catalog.CreateCatalog:input_type -> metasrv.v1.CreateCatalogRequest
+	5,  // 60: metasrv.v1.Catalog.GetCatalog:input_type -> metasrv.v1.GetCatalogRequest
+	7,  // 61: metasrv.v1.Catalog.ListCatalogs:input_type -> metasrv.v1.ListCatalogsRequest
+	9,  // 62: metasrv.v1.Catalog.DropCatalog:input_type -> metasrv.v1.DropCatalogRequest
+	11, // 63: metasrv.v1.Catalog.CreateSchema:input_type -> metasrv.v1.CreateSchemaRequest
+	13, // 64: metasrv.v1.Catalog.GetSchema:input_type -> metasrv.v1.GetSchemaRequest
+	15, // 65: metasrv.v1.Catalog.ListSchemas:input_type -> metasrv.v1.ListSchemasRequest
+	17, // 66: metasrv.v1.Catalog.DropSchema:input_type -> metasrv.v1.DropSchemaRequest
+	19, // 67: metasrv.v1.Catalog.GetTable:input_type -> metasrv.v1.GetTableRequest
+	21, // 68: metasrv.v1.Catalog.ListTables:input_type -> metasrv.v1.ListTablesRequest
+	23, // 69: metasrv.v1.Catalog.ChangeTable:input_type -> metasrv.v1.ChangeTableRequest
+	25, // 70: metasrv.v1.Catalog.AlterTable:input_type -> metasrv.v1.AlterTableRequest
+	27, // 71: metasrv.v1.Catalog.RenameTable:input_type -> metasrv.v1.RenameTableRequest
+	30, // 72: metasrv.v1.Catalog.CommitTable:input_type -> metasrv.v1.CommitTableRequest
+	32, // 73: metasrv.v1.Catalog.AbortTable:input_type -> metasrv.v1.AbortTableRequest
+	34, // 74: metasrv.v1.Catalog.Watch:input_type -> metasrv.v1.WatchCatalogRequest
+	4,  // 75: metasrv.v1.Catalog.CreateCatalog:output_type -> metasrv.v1.CreateCatalogResponse
+	6,  // 76: metasrv.v1.Catalog.GetCatalog:output_type -> metasrv.v1.GetCatalogResponse
+	8,  // 77: metasrv.v1.Catalog.ListCatalogs:output_type -> metasrv.v1.ListCatalogsResponse
+	10, // 78: metasrv.v1.Catalog.DropCatalog:output_type -> metasrv.v1.DropCatalogResponse
+	12, // 79: metasrv.v1.Catalog.CreateSchema:output_type -> metasrv.v1.CreateSchemaResponse
+	14, // 80: metasrv.v1.Catalog.GetSchema:output_type -> metasrv.v1.GetSchemaResponse
+	16, // 81: metasrv.v1.Catalog.ListSchemas:output_type -> metasrv.v1.ListSchemasResponse
+	18, // 82: metasrv.v1.Catalog.DropSchema:output_type -> metasrv.v1.DropSchemaResponse
+	20, // 83: metasrv.v1.Catalog.GetTable:output_type -> metasrv.v1.GetTableResponse
+	22, // 84: metasrv.v1.Catalog.ListTables:output_type -> metasrv.v1.ListTablesResponse
+	24, // 85: metasrv.v1.Catalog.ChangeTable:output_type -> metasrv.v1.ChangeTableResponse
+	26, // 86: metasrv.v1.Catalog.AlterTable:output_type -> metasrv.v1.AlterTableResponse
+	28, // 87: metasrv.v1.Catalog.RenameTable:output_type -> metasrv.v1.RenameTableResponse
+	31, // 88: metasrv.v1.Catalog.CommitTable:output_type -> metasrv.v1.CommitTableResponse
+	33, // 89: metasrv.v1.Catalog.AbortTable:output_type -> metasrv.v1.AbortTableResponse
+	35, // 90: metasrv.v1.Catalog.Watch:output_type -> metasrv.v1.WatchCatalogResponse
+	75, // [75:91] is the sub-list for method output_type
+	59, // [59:75] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_catalog_proto_init() }
@@ -2594,7 +2756,7 @@ func file_metasrv_v1_catalog_proto_init() {
 	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_table_proto_init()
 	file_metasrv_v1_catalog_proto_msgTypes[21].OneofWrappers = []any{}
-	file_metasrv_v1_catalog_proto_msgTypes[33].OneofWrappers = []any{
+	file_metasrv_v1_catalog_proto_msgTypes[35].OneofWrappers = []any{
 		(*CatalogEvent_Catalog)(nil),
 		(*CatalogEvent_Schema)(nil),
 		(*CatalogEvent_Table)(nil),
@@ -2608,7 +2770,7 @@ func file_metasrv_v1_catalog_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_catalog_proto_rawDesc), len(file_metasrv_v1_catalog_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   34,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -29,6 +29,7 @@ const (
 	Catalog_DropSchema_FullMethodName    = "/metasrv.v1.Catalog/DropSchema"
 	Catalog_GetTable_FullMethodName      = "/metasrv.v1.Catalog/GetTable"
 	Catalog_ListTables_FullMethodName    = "/metasrv.v1.Catalog/ListTables"
+	Catalog_ChangeTable_FullMethodName   = "/metasrv.v1.Catalog/ChangeTable"
 	Catalog_AlterTable_FullMethodName    = "/metasrv.v1.Catalog/AlterTable"
 	Catalog_RenameTable_FullMethodName   = "/metasrv.v1.Catalog/RenameTable"
 	Catalog_CommitTable_FullMethodName   = "/metasrv.v1.Catalog/CommitTable"
@@ -57,8 +58,12 @@ type CatalogClient interface {
 	// ListTables returns the public tables, sorted by name. All of them may exceed 4 MiB. Then set
 	// limit, and repeat the request with next_page_token.
 	ListTables(ctx context.Context, in *ListTablesRequest, opts ...grpc.CallOption) (*ListTablesResponse, error)
+	// ChangeTable adds, drops and renames columns, renames a table and sets options: all changes or
+	// none. Datanodes get the result with their heartbeats, and need ABILITY_ALTER.
+	ChangeTable(ctx context.Context, in *ChangeTableRequest, opts ...grpc.CallOption) (*ChangeTableResponse, error)
 	// AlterTable replaces the schema of a table if its schema_version is the expected one. Otherwise
-	// the error is ABORTED.
+	// the error is ABORTED. It tells no datanode, unless the schema has a version. Then it acts as
+	// ChangeTable, and can only append columns, and change comments, native types and options.
 	AlterTable(ctx context.Context, in *AlterTableRequest, opts ...grpc.CallOption) (*AlterTableResponse, error)
 	// RenameTable renames a table within its schema.
 	RenameTable(ctx context.Context, in *RenameTableRequest, opts ...grpc.CallOption) (*RenameTableResponse, error)
@@ -180,6 +185,16 @@ func (c *catalogClient) ListTables(ctx context.Context, in *ListTablesRequest, o
 	return out, nil
 }
 
+func (c *catalogClient) ChangeTable(ctx context.Context, in *ChangeTableRequest, opts ...grpc.CallOption) (*ChangeTableResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeTableResponse)
+	err := c.cc.Invoke(ctx, Catalog_ChangeTable_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *catalogClient) AlterTable(ctx context.Context, in *AlterTableRequest, opts ...grpc.CallOption) (*AlterTableResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(AlterTableResponse)
@@ -260,8 +275,12 @@ type CatalogServer interface {
 	// ListTables returns the public tables, sorted by name. All of them may exceed 4 MiB. Then set
 	// limit, and repeat the request with next_page_token.
 	ListTables(context.Context, *ListTablesRequest) (*ListTablesResponse, error)
+	// ChangeTable adds, drops and renames columns, renames a table and sets options: all changes or
+	// none. Datanodes get the result with their heartbeats, and need ABILITY_ALTER.
+	ChangeTable(context.Context, *ChangeTableRequest) (*ChangeTableResponse, error)
 	// AlterTable replaces the schema of a table if its schema_version is the expected one. Otherwise
-	// the error is ABORTED.
+	// the error is ABORTED. It tells no datanode, unless the schema has a version. Then it acts as
+	// ChangeTable, and can only append columns, and change comments, native types and options.
 	AlterTable(context.Context, *AlterTableRequest) (*AlterTableResponse, error)
 	// RenameTable renames a table within its schema.
 	RenameTable(context.Context, *RenameTableRequest) (*RenameTableResponse, error)
@@ -312,6 +331,9 @@ func (UnimplementedCatalogServer) GetTable(context.Context, *GetTableRequest) (*
 }
 func (UnimplementedCatalogServer) ListTables(context.Context, *ListTablesRequest) (*ListTablesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListTables not implemented")
+}
+func (UnimplementedCatalogServer) ChangeTable(context.Context, *ChangeTableRequest) (*ChangeTableResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ChangeTable not implemented")
 }
 func (UnimplementedCatalogServer) AlterTable(context.Context, *AlterTableRequest) (*AlterTableResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AlterTable not implemented")
@@ -529,6 +551,24 @@ func _Catalog_ListTables_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Catalog_ChangeTable_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeTableRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CatalogServer).ChangeTable(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Catalog_ChangeTable_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CatalogServer).ChangeTable(ctx, req.(*ChangeTableRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Catalog_AlterTable_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(AlterTableRequest)
 	if err := dec(in); err != nil {
@@ -658,6 +698,10 @@ var Catalog_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListTables",
 			Handler:    _Catalog_ListTables_Handler,
+		},
+		{
+			MethodName: "ChangeTable",
+			Handler:    _Catalog_ChangeTable_Handler,
 		},
 		{
 			MethodName: "AlterTable",

@@ -517,7 +517,7 @@ func (x *WrongAddress) GetError() string {
 type DescribeTable struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	TableId uint64                 `protobuf:"varint,1,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
-	// The state lacks the table, so the response should have its definition.
+	// The state lacks the table or its newest schema, so the response should have its definition.
 	Definition    bool `protobuf:"varint,2,opt,name=definition,proto3" json:"definition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -571,7 +571,8 @@ func (x *DescribeTable) GetDefinition() bool {
 type TableDescription struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	TableId uint64                 `protobuf:"varint,1,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
-	// The table as the node got it with its replicas, from Router.Create or AddLearner.
+	// The table as the node got it with its replicas, from Router.Create or AddLearner, with the
+	// newest SetSchema that one of them has stored.
 	Definition    *Table                `protobuf:"bytes,2,opt,name=definition,proto3" json:"definition,omitempty"`
 	Replicas      []*ReplicaDescription `protobuf:"bytes,3,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1407,7 +1408,11 @@ type RegionStat struct {
 	// Compute capacity units in the interval.
 	Ccus uint64 `protobuf:"varint,28,opt,name=ccus,proto3" json:"ccus,omitempty"`
 	// Number of queries in progress.
-	Queries       uint32            `protobuf:"varint,29,opt,name=queries,proto3" json:"queries,omitempty"`
+	Queries uint32 `protobuf:"varint,29,opt,name=queries,proto3" json:"queries,omitempty"`
+	// The TableSchema.version that the replica has stored. It is no part of the digest.
+	SchemaVersion uint64 `protobuf:"varint,30,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
+	// Why the replica could not store a newer schema (human-readable). Empty once it has.
+	SchemaError   string            `protobuf:"bytes,31,opt,name=schema_error,json=schemaError,proto3" json:"schema_error,omitempty"`
 	Attrs         map[string]string `protobuf:"bytes,100,rep,name=attrs,proto3" json:"attrs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1553,6 +1558,20 @@ func (x *RegionStat) GetQueries() uint32 {
 		return x.Queries
 	}
 	return 0
+}
+
+func (x *RegionStat) GetSchemaVersion() uint64 {
+	if x != nil {
+		return x.SchemaVersion
+	}
+	return 0
+}
+
+func (x *RegionStat) GetSchemaError() string {
+	if x != nil {
+		return x.SchemaError
+	}
+	return ""
 }
 
 func (x *RegionStat) GetAttrs() map[string]string {
@@ -2210,6 +2229,7 @@ type Instruction struct {
 	//	*Instruction_CatchUpRegion
 	//	*Instruction_AddLearner
 	//	*Instruction_InvalidateCaches
+	//	*Instruction_SetSchema
 	Instruction   isInstruction_Instruction `protobuf_oneof:"instruction"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2333,6 +2353,15 @@ func (x *Instruction) GetInvalidateCaches() *InvalidateCaches {
 	return nil
 }
 
+func (x *Instruction) GetSetSchema() *SetSchema {
+	if x != nil {
+		if x, ok := x.Instruction.(*Instruction_SetSchema); ok {
+			return x.SetSchema
+		}
+	}
+	return nil
+}
+
 type isInstruction_Instruction interface {
 	isInstruction_Instruction()
 }
@@ -2373,6 +2402,10 @@ type Instruction_InvalidateCaches struct {
 	InvalidateCaches *InvalidateCaches `protobuf:"bytes,9,opt,name=invalidate_caches,json=invalidateCaches,proto3,oneof"`
 }
 
+type Instruction_SetSchema struct {
+	SetSchema *SetSchema `protobuf:"bytes,10,opt,name=set_schema,json=setSchema,proto3,oneof"`
+}
+
 func (*Instruction_DropRegion) isInstruction_Instruction() {}
 
 func (*Instruction_OpenRegion) isInstruction_Instruction() {}
@@ -2390,6 +2423,8 @@ func (*Instruction_CatchUpRegion) isInstruction_Instruction() {}
 func (*Instruction_AddLearner) isInstruction_Instruction() {}
 
 func (*Instruction_InvalidateCaches) isInstruction_Instruction() {}
+
+func (*Instruction_SetSchema) isInstruction_Instruction() {}
 
 // RegionConfig is the configuration of a region in the state: its leader and its replicas.
 type RegionConfig struct {
@@ -3326,7 +3361,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"AttrsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xab\x05\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf5\x05\n" +
 	"\n" +
 	"RegionStat\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x124\n" +
@@ -3346,7 +3381,9 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\ademoted\x18\x1a \x01(\bR\ademoted\x12?\n" +
 	"\x0ereplica_states\x18\x1b \x03(\v2\x18.metasrv.v1.ReplicaStateR\rreplicaStates\x12\x12\n" +
 	"\x04ccus\x18\x1c \x01(\x04R\x04ccus\x12\x18\n" +
-	"\aqueries\x18\x1d \x01(\rR\aqueries\x127\n" +
+	"\aqueries\x18\x1d \x01(\rR\aqueries\x12%\n" +
+	"\x0eschema_version\x18\x1e \x01(\x04R\rschemaVersion\x12!\n" +
+	"\fschema_error\x18\x1f \x01(\tR\vschemaError\x127\n" +
 	"\x05attrs\x18d \x03(\v2!.metasrv.v1.RegionStat.AttrsEntryR\x05attrs\x1a8\n" +
 	"\n" +
 	"AttrsEntry\x12\x10\n" +
@@ -3416,7 +3453,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x0elease_policies\x18\x1f \x03(\v2\x17.metasrv.v1.LeasePolicyR\rleasePolicies\x12!\n" +
 	"\fhanding_over\x18  \x01(\bR\vhandingOver\x12%\n" +
 	"\x0eprotocol_error\x18! \x01(\tR\rprotocolErrorB\t\n" +
-	"\a_digest\"\xe0\x04\n" +
+	"\a_digest\"\x98\x05\n" +
 	"\vInstruction\x129\n" +
 	"\vdrop_region\x18\x01 \x01(\v2\x16.metasrv.v1.DropRegionH\x00R\n" +
 	"dropRegion\x129\n" +
@@ -3429,7 +3466,10 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x0fcatch_up_region\x18\a \x01(\v2\x19.metasrv.v1.CatchUpRegionH\x00R\rcatchUpRegion\x129\n" +
 	"\vadd_learner\x18\b \x01(\v2\x16.metasrv.v1.AddLearnerH\x00R\n" +
 	"addLearner\x12K\n" +
-	"\x11invalidate_caches\x18\t \x01(\v2\x1c.metasrv.v1.InvalidateCachesH\x00R\x10invalidateCachesB\r\n" +
+	"\x11invalidate_caches\x18\t \x01(\v2\x1c.metasrv.v1.InvalidateCachesH\x00R\x10invalidateCaches\x126\n" +
+	"\n" +
+	"set_schema\x18\n" +
+	" \x01(\v2\x15.metasrv.v1.SetSchemaH\x00R\tsetSchemaB\r\n" +
 	"\vinstruction\"\x83\x02\n" +
 	"\fRegionConfig\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12!\n" +
@@ -3576,8 +3616,9 @@ var file_metasrv_v1_heartbeat_proto_goTypes = []any{
 	(Ability)(0),               // 48: metasrv.v1.Ability
 	(*ResponseHeader)(nil),     // 49: metasrv.v1.ResponseHeader
 	(*SampleKeys)(nil),         // 50: metasrv.v1.SampleKeys
-	(*Lineage)(nil),            // 51: metasrv.v1.Lineage
-	(*Region)(nil),             // 52: metasrv.v1.Region
+	(*SetSchema)(nil),          // 51: metasrv.v1.SetSchema
+	(*Lineage)(nil),            // 52: metasrv.v1.Lineage
+	(*Region)(nil),             // 53: metasrv.v1.Region
 }
 var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	41, // 0: metasrv.v1.HeartbeatRequest.header:type_name -> metasrv.v1.RequestHeader
@@ -3630,28 +3671,29 @@ var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	31, // 47: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
 	32, // 48: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
 	33, // 49: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
-	25, // 50: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
-	51, // 51: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
-	42, // 52: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
-	24, // 53: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 54: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 55: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 56: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 57: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
-	45, // 58: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
-	52, // 59: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
-	41, // 60: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
-	49, // 61: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
-	42, // 62: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
-	2,  // 63: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
-	35, // 64: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
-	22, // 65: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
-	36, // 66: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
-	65, // [65:67] is the sub-list for method output_type
-	63, // [63:65] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	51, // 50: metasrv.v1.Instruction.set_schema:type_name -> metasrv.v1.SetSchema
+	25, // 51: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
+	52, // 52: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
+	42, // 53: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
+	24, // 54: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 55: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 56: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 57: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 58: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
+	45, // 59: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
+	53, // 60: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
+	41, // 61: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
+	49, // 62: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
+	42, // 63: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
+	2,  // 64: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
+	35, // 65: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
+	22, // 66: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
+	36, // 67: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
+	66, // [66:68] is the sub-list for method output_type
+	64, // [64:66] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	64, // [64:64] is the sub-list for extension extendee
+	0,  // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_heartbeat_proto_init() }
@@ -3676,6 +3718,7 @@ func file_metasrv_v1_heartbeat_proto_init() {
 		(*Instruction_CatchUpRegion)(nil),
 		(*Instruction_AddLearner)(nil),
 		(*Instruction_InvalidateCaches)(nil),
+		(*Instruction_SetSchema)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

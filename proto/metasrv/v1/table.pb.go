@@ -404,7 +404,13 @@ type Column struct {
 	Comment  string                 `protobuf:"bytes,4,opt,name=comment,proto3" json:"comment,omitempty"`
 	// Type in the database's own notation, such as VARCHAR(20). metasrv stores and returns it, but
 	// doesn't interpret it.
-	NativeType    string `protobuf:"bytes,5,opt,name=native_type,json=nativeType,proto3" json:"native_type,omitempty"`
+	NativeType string `protobuf:"bytes,5,opt,name=native_type,json=nativeType,proto3" json:"native_type,omitempty"`
+	// Identifies the column across renames, and is never used again in its table. It is 0 until the
+	// table's first Catalog.ChangeTable, which numbers the columns from 1. Set by metasrv.
+	Id uint64 `protobuf:"varint,6,opt,name=id,proto3" json:"id,omitempty"`
+	// The column's name before the table's first Catalog.ChangeTable. Empty for a later column. Set
+	// by metasrv.
+	OriginalName  string `protobuf:"bytes,7,opt,name=original_name,json=originalName,proto3" json:"original_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -474,6 +480,20 @@ func (x *Column) GetNativeType() string {
 	return ""
 }
 
+func (x *Column) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Column) GetOriginalName() string {
+	if x != nil {
+		return x.OriginalName
+	}
+	return ""
+}
+
 // TableSchema has what a frontend needs for its physical plan.
 type TableSchema struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -484,7 +504,22 @@ type TableSchema struct {
 	TimeIndex string `protobuf:"bytes,3,opt,name=time_index,json=timeIndex,proto3" json:"time_index,omitempty"`
 	// metasrv acts on two options, which reserve throughput for the whole table: rcu_per_second and
 	// wcu_per_second. Their values are whole numbers. It stores and returns the others.
-	Options       map[string]string `protobuf:"bytes,4,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Options map[string]string `protobuf:"bytes,4,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Datanodes delete rows whose time index is older than this. 0: never. metasrv sets it from the
+	// option ttl, in Catalog.ChangeTable and for a table that is created with a version.
+	TtlMs uint64 `protobuf:"varint,5,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	// The version that datanodes and their callers compare: Table.schema_version at the last
+	// Catalog.ChangeTable, or 0. A restore doesn't raise it. metasrv sets the fields below.
+	//
+	// Set it to 1 in Router.Create for a table that has column ids and a checked option ttl from the
+	// start, and gets only datanodes with ABILITY_ALTER.
+	Version uint64 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"`
+	// The version at which a column was last dropped or renamed. Datanodes refuse older requests.
+	MinVersion uint64 `protobuf:"varint,7,opt,name=min_version,json=minVersion,proto3" json:"min_version,omitempty"`
+	// The route_version at that moment, for requests that name no version of the schema.
+	MinRouteVersion uint64 `protobuf:"varint,8,opt,name=min_route_version,json=minRouteVersion,proto3" json:"min_route_version,omitempty"`
+	// The highest id that a column has had.
+	LastColumnId  uint64 `protobuf:"varint,9,opt,name=last_column_id,json=lastColumnId,proto3" json:"last_column_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -547,6 +582,250 @@ func (x *TableSchema) GetOptions() map[string]string {
 	return nil
 }
 
+func (x *TableSchema) GetTtlMs() uint64 {
+	if x != nil {
+		return x.TtlMs
+	}
+	return 0
+}
+
+func (x *TableSchema) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *TableSchema) GetMinVersion() uint64 {
+	if x != nil {
+		return x.MinVersion
+	}
+	return 0
+}
+
+func (x *TableSchema) GetMinRouteVersion() uint64 {
+	if x != nil {
+		return x.MinRouteVersion
+	}
+	return 0
+}
+
+func (x *TableSchema) GetLastColumnId() uint64 {
+	if x != nil {
+		return x.LastColumnId
+	}
+	return 0
+}
+
+// TableChange is one step of Catalog.ChangeTable.
+type TableChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Change:
+	//
+	//	*TableChange_AddColumn_
+	//	*TableChange_DropColumn_
+	//	*TableChange_RenameColumn_
+	//	*TableChange_RenameTable_
+	//	*TableChange_SetOption_
+	//	*TableChange_UnsetOption_
+	Change        isTableChange_Change `protobuf_oneof:"change"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TableChange) Reset() {
+	*x = TableChange{}
+	mi := &file_metasrv_v1_table_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TableChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TableChange) ProtoMessage() {}
+
+func (x *TableChange) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_table_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TableChange.ProtoReflect.Descriptor instead.
+func (*TableChange) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *TableChange) GetChange() isTableChange_Change {
+	if x != nil {
+		return x.Change
+	}
+	return nil
+}
+
+func (x *TableChange) GetAddColumn() *TableChange_AddColumn {
+	if x != nil {
+		if x, ok := x.Change.(*TableChange_AddColumn_); ok {
+			return x.AddColumn
+		}
+	}
+	return nil
+}
+
+func (x *TableChange) GetDropColumn() *TableChange_DropColumn {
+	if x != nil {
+		if x, ok := x.Change.(*TableChange_DropColumn_); ok {
+			return x.DropColumn
+		}
+	}
+	return nil
+}
+
+func (x *TableChange) GetRenameColumn() *TableChange_RenameColumn {
+	if x != nil {
+		if x, ok := x.Change.(*TableChange_RenameColumn_); ok {
+			return x.RenameColumn
+		}
+	}
+	return nil
+}
+
+func (x *TableChange) GetRenameTable() *TableChange_RenameTable {
+	if x != nil {
+		if x, ok := x.Change.(*TableChange_RenameTable_); ok {
+			return x.RenameTable
+		}
+	}
+	return nil
+}
+
+func (x *TableChange) GetSetOption() *TableChange_SetOption {
+	if x != nil {
+		if x, ok := x.Change.(*TableChange_SetOption_); ok {
+			return x.SetOption
+		}
+	}
+	return nil
+}
+
+func (x *TableChange) GetUnsetOption() *TableChange_UnsetOption {
+	if x != nil {
+		if x, ok := x.Change.(*TableChange_UnsetOption_); ok {
+			return x.UnsetOption
+		}
+	}
+	return nil
+}
+
+type isTableChange_Change interface {
+	isTableChange_Change()
+}
+
+type TableChange_AddColumn_ struct {
+	AddColumn *TableChange_AddColumn `protobuf:"bytes,1,opt,name=add_column,json=addColumn,proto3,oneof"`
+}
+
+type TableChange_DropColumn_ struct {
+	DropColumn *TableChange_DropColumn `protobuf:"bytes,2,opt,name=drop_column,json=dropColumn,proto3,oneof"`
+}
+
+type TableChange_RenameColumn_ struct {
+	RenameColumn *TableChange_RenameColumn `protobuf:"bytes,3,opt,name=rename_column,json=renameColumn,proto3,oneof"`
+}
+
+type TableChange_RenameTable_ struct {
+	RenameTable *TableChange_RenameTable `protobuf:"bytes,4,opt,name=rename_table,json=renameTable,proto3,oneof"`
+}
+
+type TableChange_SetOption_ struct {
+	SetOption *TableChange_SetOption `protobuf:"bytes,5,opt,name=set_option,json=setOption,proto3,oneof"`
+}
+
+type TableChange_UnsetOption_ struct {
+	UnsetOption *TableChange_UnsetOption `protobuf:"bytes,6,opt,name=unset_option,json=unsetOption,proto3,oneof"`
+}
+
+func (*TableChange_AddColumn_) isTableChange_Change() {}
+
+func (*TableChange_DropColumn_) isTableChange_Change() {}
+
+func (*TableChange_RenameColumn_) isTableChange_Change() {}
+
+func (*TableChange_RenameTable_) isTableChange_Change() {}
+
+func (*TableChange_SetOption_) isTableChange_Change() {}
+
+func (*TableChange_UnsetOption_) isTableChange_Change() {}
+
+// SetSchema gives a datanode the name and the schema of a table. Each replica of the table stores
+// them, unless it has the same or a higher TableSchema.version.
+type SetSchema struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TableId       uint64                 `protobuf:"varint,1,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
+	TableName     *TableName             `protobuf:"bytes,2,opt,name=table_name,json=tableName,proto3" json:"table_name,omitempty"`
+	Schema        *TableSchema           `protobuf:"bytes,3,opt,name=schema,proto3" json:"schema,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetSchema) Reset() {
+	*x = SetSchema{}
+	mi := &file_metasrv_v1_table_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetSchema) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetSchema) ProtoMessage() {}
+
+func (x *SetSchema) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_table_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetSchema.ProtoReflect.Descriptor instead.
+func (*SetSchema) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *SetSchema) GetTableId() uint64 {
+	if x != nil {
+		return x.TableId
+	}
+	return 0
+}
+
+func (x *SetSchema) GetTableName() *TableName {
+	if x != nil {
+		return x.TableName
+	}
+	return nil
+}
+
+func (x *SetSchema) GetSchema() *TableSchema {
+	if x != nil {
+		return x.Schema
+	}
+	return nil
+}
+
 // Value is a typed value of a partition column.
 type Value struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -567,7 +846,7 @@ type Value struct {
 
 func (x *Value) Reset() {
 	*x = Value{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[3]
+	mi := &file_metasrv_v1_table_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -579,7 +858,7 @@ func (x *Value) String() string {
 func (*Value) ProtoMessage() {}
 
 func (x *Value) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[3]
+	mi := &file_metasrv_v1_table_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -592,7 +871,7 @@ func (x *Value) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Value.ProtoReflect.Descriptor instead.
 func (*Value) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{3}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Value) GetKind() isValue_Kind {
@@ -744,7 +1023,7 @@ type PartitionRule struct {
 
 func (x *PartitionRule) Reset() {
 	*x = PartitionRule{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[4]
+	mi := &file_metasrv_v1_table_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -756,7 +1035,7 @@ func (x *PartitionRule) String() string {
 func (*PartitionRule) ProtoMessage() {}
 
 func (x *PartitionRule) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[4]
+	mi := &file_metasrv_v1_table_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -769,7 +1048,7 @@ func (x *PartitionRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionRule.ProtoReflect.Descriptor instead.
 func (*PartitionRule) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PartitionRule) GetRule() isPartitionRule_Rule {
@@ -842,7 +1121,7 @@ type RangeRule struct {
 
 func (x *RangeRule) Reset() {
 	*x = RangeRule{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[5]
+	mi := &file_metasrv_v1_table_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -854,7 +1133,7 @@ func (x *RangeRule) String() string {
 func (*RangeRule) ProtoMessage() {}
 
 func (x *RangeRule) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[5]
+	mi := &file_metasrv_v1_table_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -867,7 +1146,7 @@ func (x *RangeRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeRule.ProtoReflect.Descriptor instead.
 func (*RangeRule) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RangeRule) GetColumns() []string {
@@ -894,7 +1173,7 @@ type RangeBound struct {
 
 func (x *RangeBound) Reset() {
 	*x = RangeBound{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[6]
+	mi := &file_metasrv_v1_table_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -906,7 +1185,7 @@ func (x *RangeBound) String() string {
 func (*RangeBound) ProtoMessage() {}
 
 func (x *RangeBound) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[6]
+	mi := &file_metasrv_v1_table_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -919,7 +1198,7 @@ func (x *RangeBound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeBound.ProtoReflect.Descriptor instead.
 func (*RangeBound) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RangeBound) GetValues() []*Value {
@@ -941,7 +1220,7 @@ type HashRule struct {
 
 func (x *HashRule) Reset() {
 	*x = HashRule{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[7]
+	mi := &file_metasrv_v1_table_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -953,7 +1232,7 @@ func (x *HashRule) String() string {
 func (*HashRule) ProtoMessage() {}
 
 func (x *HashRule) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[7]
+	mi := &file_metasrv_v1_table_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -966,7 +1245,7 @@ func (x *HashRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRule.ProtoReflect.Descriptor instead.
 func (*HashRule) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *HashRule) GetColumns() []string {
@@ -996,7 +1275,7 @@ type ExpressionRule struct {
 
 func (x *ExpressionRule) Reset() {
 	*x = ExpressionRule{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[8]
+	mi := &file_metasrv_v1_table_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1008,7 +1287,7 @@ func (x *ExpressionRule) String() string {
 func (*ExpressionRule) ProtoMessage() {}
 
 func (x *ExpressionRule) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[8]
+	mi := &file_metasrv_v1_table_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1021,7 +1300,7 @@ func (x *ExpressionRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpressionRule.ProtoReflect.Descriptor instead.
 func (*ExpressionRule) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ExpressionRule) GetColumns() []string {
@@ -1048,7 +1327,7 @@ type PartitionExpression struct {
 
 func (x *PartitionExpression) Reset() {
 	*x = PartitionExpression{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[9]
+	mi := &file_metasrv_v1_table_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1060,7 +1339,7 @@ func (x *PartitionExpression) String() string {
 func (*PartitionExpression) ProtoMessage() {}
 
 func (x *PartitionExpression) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[9]
+	mi := &file_metasrv_v1_table_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1073,7 +1352,7 @@ func (x *PartitionExpression) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionExpression.ProtoReflect.Descriptor instead.
 func (*PartitionExpression) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PartitionExpression) GetAnyOf() []*PartitionTerm {
@@ -1093,7 +1372,7 @@ type PartitionTerm struct {
 
 func (x *PartitionTerm) Reset() {
 	*x = PartitionTerm{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[10]
+	mi := &file_metasrv_v1_table_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1105,7 +1384,7 @@ func (x *PartitionTerm) String() string {
 func (*PartitionTerm) ProtoMessage() {}
 
 func (x *PartitionTerm) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[10]
+	mi := &file_metasrv_v1_table_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1118,7 +1397,7 @@ func (x *PartitionTerm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionTerm.ProtoReflect.Descriptor instead.
 func (*PartitionTerm) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PartitionTerm) GetAllOf() []*PartitionComparison {
@@ -1140,7 +1419,7 @@ type PartitionComparison struct {
 
 func (x *PartitionComparison) Reset() {
 	*x = PartitionComparison{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[11]
+	mi := &file_metasrv_v1_table_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1152,7 +1431,7 @@ func (x *PartitionComparison) String() string {
 func (*PartitionComparison) ProtoMessage() {}
 
 func (x *PartitionComparison) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[11]
+	mi := &file_metasrv_v1_table_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1165,7 +1444,7 @@ func (x *PartitionComparison) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionComparison.ProtoReflect.Descriptor instead.
 func (*PartitionComparison) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PartitionComparison) GetColumn() string {
@@ -1211,7 +1490,7 @@ type Table struct {
 
 func (x *Table) Reset() {
 	*x = Table{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[12]
+	mi := &file_metasrv_v1_table_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1223,7 +1502,7 @@ func (x *Table) String() string {
 func (*Table) ProtoMessage() {}
 
 func (x *Table) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[12]
+	mi := &file_metasrv_v1_table_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1236,7 +1515,7 @@ func (x *Table) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Table.ProtoReflect.Descriptor instead.
 func (*Table) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Table) GetId() uint64 {
@@ -1316,7 +1595,7 @@ type Retention struct {
 
 func (x *Retention) Reset() {
 	*x = Retention{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[13]
+	mi := &file_metasrv_v1_table_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1328,7 +1607,7 @@ func (x *Retention) String() string {
 func (*Retention) ProtoMessage() {}
 
 func (x *Retention) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[13]
+	mi := &file_metasrv_v1_table_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1341,7 +1620,7 @@ func (x *Retention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retention.ProtoReflect.Descriptor instead.
 func (*Retention) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Retention) GetDroppedAtMs() int64 {
@@ -1372,7 +1651,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[14]
+	mi := &file_metasrv_v1_table_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1384,7 +1663,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[14]
+	mi := &file_metasrv_v1_table_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1397,7 +1676,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Partition) GetColumnList() [][]byte {
@@ -1431,7 +1710,7 @@ type Region struct {
 
 func (x *Region) Reset() {
 	*x = Region{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[15]
+	mi := &file_metasrv_v1_table_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1443,7 +1722,7 @@ func (x *Region) String() string {
 func (*Region) ProtoMessage() {}
 
 func (x *Region) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[15]
+	mi := &file_metasrv_v1_table_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1456,7 +1735,7 @@ func (x *Region) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Region.ProtoReflect.Descriptor instead.
 func (*Region) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Region) GetId() uint64 {
@@ -1516,7 +1795,7 @@ type RegionRoute struct {
 
 func (x *RegionRoute) Reset() {
 	*x = RegionRoute{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[16]
+	mi := &file_metasrv_v1_table_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1528,7 +1807,7 @@ func (x *RegionRoute) String() string {
 func (*RegionRoute) ProtoMessage() {}
 
 func (x *RegionRoute) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[16]
+	mi := &file_metasrv_v1_table_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1541,7 +1820,7 @@ func (x *RegionRoute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionRoute.ProtoReflect.Descriptor instead.
 func (*RegionRoute) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RegionRoute) GetRegion() *Region {
@@ -1613,7 +1892,7 @@ type TableRoute struct {
 
 func (x *TableRoute) Reset() {
 	*x = TableRoute{}
-	mi := &file_metasrv_v1_table_proto_msgTypes[17]
+	mi := &file_metasrv_v1_table_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1625,7 +1904,7 @@ func (x *TableRoute) String() string {
 func (*TableRoute) ProtoMessage() {}
 
 func (x *TableRoute) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_table_proto_msgTypes[17]
+	mi := &file_metasrv_v1_table_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1638,7 +1917,7 @@ func (x *TableRoute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableRoute.ProtoReflect.Descriptor instead.
 func (*TableRoute) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TableRoute) GetTable() *Table {
@@ -1676,6 +1955,319 @@ func (x *TableRoute) GetCreationDeadlineMs() uint64 {
 	return 0
 }
 
+// AddColumn appends a column. It must be nullable, unless it extends the primary key.
+type TableChange_AddColumn struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Column *Column                `protobuf:"bytes,1,opt,name=column,proto3" json:"column,omitempty"`
+	// Do nothing if the table has the column, with the same type and the same primary_key.
+	IfNotExists bool `protobuf:"varint,2,opt,name=if_not_exists,json=ifNotExists,proto3" json:"if_not_exists,omitempty"`
+	// Append the column to the primary key. It must be a STRING and not nullable. Rows that were
+	// written without it have the empty string.
+	PrimaryKey    bool `protobuf:"varint,3,opt,name=primary_key,json=primaryKey,proto3" json:"primary_key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TableChange_AddColumn) Reset() {
+	*x = TableChange_AddColumn{}
+	mi := &file_metasrv_v1_table_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TableChange_AddColumn) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TableChange_AddColumn) ProtoMessage() {}
+
+func (x *TableChange_AddColumn) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_table_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TableChange_AddColumn.ProtoReflect.Descriptor instead.
+func (*TableChange_AddColumn) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{3, 0}
+}
+
+func (x *TableChange_AddColumn) GetColumn() *Column {
+	if x != nil {
+		return x.Column
+	}
+	return nil
+}
+
+func (x *TableChange_AddColumn) GetIfNotExists() bool {
+	if x != nil {
+		return x.IfNotExists
+	}
+	return false
+}
+
+func (x *TableChange_AddColumn) GetPrimaryKey() bool {
+	if x != nil {
+		return x.PrimaryKey
+	}
+	return false
+}
+
+// DropColumn drops a column outside the primary key, the time index and the partition rule.
+type TableChange_DropColumn struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	IfExists      bool                   `protobuf:"varint,2,opt,name=if_exists,json=ifExists,proto3" json:"if_exists,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TableChange_DropColumn) Reset() {
+	*x = TableChange_DropColumn{}
+	mi := &file_metasrv_v1_table_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TableChange_DropColumn) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TableChange_DropColumn) ProtoMessage() {}
+
+func (x *TableChange_DropColumn) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_table_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TableChange_DropColumn.ProtoReflect.Descriptor instead.
+func (*TableChange_DropColumn) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{3, 1}
+}
+
+func (x *TableChange_DropColumn) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *TableChange_DropColumn) GetIfExists() bool {
+	if x != nil {
+		return x.IfExists
+	}
+	return false
+}
+
+// RenameColumn renames a column outside the primary key, the time index and the partition rule.
+type TableChange_RenameColumn struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	NewName       string                 `protobuf:"bytes,2,opt,name=new_name,json=newName,proto3" json:"new_name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TableChange_RenameColumn) Reset() {
+	*x = TableChange_RenameColumn{}
+	mi := &file_metasrv_v1_table_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TableChange_RenameColumn) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TableChange_RenameColumn) ProtoMessage() {}
+
+func (x *TableChange_RenameColumn) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_table_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TableChange_RenameColumn.ProtoReflect.Descriptor instead.
+func (*TableChange_RenameColumn) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{3, 2}
+}
+
+func (x *TableChange_RenameColumn) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *TableChange_RenameColumn) GetNewName() string {
+	if x != nil {
+		return x.NewName
+	}
+	return ""
+}
+
+// RenameTable renames the table within its schema.
+type TableChange_RenameTable struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NewName       string                 `protobuf:"bytes,1,opt,name=new_name,json=newName,proto3" json:"new_name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TableChange_RenameTable) Reset() {
+	*x = TableChange_RenameTable{}
+	mi := &file_metasrv_v1_table_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TableChange_RenameTable) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TableChange_RenameTable) ProtoMessage() {}
+
+func (x *TableChange_RenameTable) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_table_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TableChange_RenameTable.ProtoReflect.Descriptor instead.
+func (*TableChange_RenameTable) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{3, 3}
+}
+
+func (x *TableChange_RenameTable) GetNewName() string {
+	if x != nil {
+		return x.NewName
+	}
+	return ""
+}
+
+// SetOption sets an option. The value of ttl is a duration such as 90m, 7d or 1w12h, or forever.
+type TableChange_SetOption struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Value         string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TableChange_SetOption) Reset() {
+	*x = TableChange_SetOption{}
+	mi := &file_metasrv_v1_table_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TableChange_SetOption) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TableChange_SetOption) ProtoMessage() {}
+
+func (x *TableChange_SetOption) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_table_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TableChange_SetOption.ProtoReflect.Descriptor instead.
+func (*TableChange_SetOption) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{3, 4}
+}
+
+func (x *TableChange_SetOption) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *TableChange_SetOption) GetValue() string {
+	if x != nil {
+		return x.Value
+	}
+	return ""
+}
+
+// UnsetOption removes an option, if it is set.
+type TableChange_UnsetOption struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TableChange_UnsetOption) Reset() {
+	*x = TableChange_UnsetOption{}
+	mi := &file_metasrv_v1_table_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TableChange_UnsetOption) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TableChange_UnsetOption) ProtoMessage() {}
+
+func (x *TableChange_UnsetOption) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_table_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TableChange_UnsetOption.ProtoReflect.Descriptor instead.
+func (*TableChange_UnsetOption) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_table_proto_rawDescGZIP(), []int{3, 5}
+}
+
+func (x *TableChange_UnsetOption) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
 var File_metasrv_v1_table_proto protoreflect.FileDescriptor
 
 const file_metasrv_v1_table_proto_rawDesc = "" +
@@ -1687,24 +2279,67 @@ const file_metasrv_v1_table_proto_rawDesc = "" +
 	"\vschema_name\x18\x02 \x01(\tR\n" +
 	"schemaName\x12\x1d\n" +
 	"\n" +
-	"table_name\x18\x03 \x01(\tR\ttableName\"\x9d\x01\n" +
+	"table_name\x18\x03 \x01(\tR\ttableName\"\xd2\x01\n" +
 	"\x06Column\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x14.metasrv.v1.DataTypeR\x04type\x12\x1a\n" +
 	"\bnullable\x18\x03 \x01(\bR\bnullable\x12\x18\n" +
 	"\acomment\x18\x04 \x01(\tR\acomment\x12\x1f\n" +
 	"\vnative_type\x18\x05 \x01(\tR\n" +
-	"nativeType\"\xf7\x01\n" +
+	"nativeType\x12\x0e\n" +
+	"\x02id\x18\x06 \x01(\x04R\x02id\x12#\n" +
+	"\roriginal_name\x18\a \x01(\tR\foriginalName\"\x9b\x03\n" +
 	"\vTableSchema\x12,\n" +
 	"\acolumns\x18\x01 \x03(\v2\x12.metasrv.v1.ColumnR\acolumns\x12\x1f\n" +
 	"\vprimary_key\x18\x02 \x03(\tR\n" +
 	"primaryKey\x12\x1d\n" +
 	"\n" +
 	"time_index\x18\x03 \x01(\tR\ttimeIndex\x12>\n" +
-	"\aoptions\x18\x04 \x03(\v2$.metasrv.v1.TableSchema.OptionsEntryR\aoptions\x1a:\n" +
+	"\aoptions\x18\x04 \x03(\v2$.metasrv.v1.TableSchema.OptionsEntryR\aoptions\x12\x15\n" +
+	"\x06ttl_ms\x18\x05 \x01(\x04R\x05ttlMs\x12\x18\n" +
+	"\aversion\x18\x06 \x01(\x04R\aversion\x12\x1f\n" +
+	"\vmin_version\x18\a \x01(\x04R\n" +
+	"minVersion\x12*\n" +
+	"\x11min_route_version\x18\b \x01(\x04R\x0fminRouteVersion\x12$\n" +
+	"\x0elast_column_id\x18\t \x01(\x04R\flastColumnId\x1a:\n" +
 	"\fOptionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb1\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc3\x06\n" +
+	"\vTableChange\x12B\n" +
+	"\n" +
+	"add_column\x18\x01 \x01(\v2!.metasrv.v1.TableChange.AddColumnH\x00R\taddColumn\x12E\n" +
+	"\vdrop_column\x18\x02 \x01(\v2\".metasrv.v1.TableChange.DropColumnH\x00R\n" +
+	"dropColumn\x12K\n" +
+	"\rrename_column\x18\x03 \x01(\v2$.metasrv.v1.TableChange.RenameColumnH\x00R\frenameColumn\x12H\n" +
+	"\frename_table\x18\x04 \x01(\v2#.metasrv.v1.TableChange.RenameTableH\x00R\vrenameTable\x12B\n" +
+	"\n" +
+	"set_option\x18\x05 \x01(\v2!.metasrv.v1.TableChange.SetOptionH\x00R\tsetOption\x12H\n" +
+	"\funset_option\x18\x06 \x01(\v2#.metasrv.v1.TableChange.UnsetOptionH\x00R\vunsetOption\x1a|\n" +
+	"\tAddColumn\x12*\n" +
+	"\x06column\x18\x01 \x01(\v2\x12.metasrv.v1.ColumnR\x06column\x12\"\n" +
+	"\rif_not_exists\x18\x02 \x01(\bR\vifNotExists\x12\x1f\n" +
+	"\vprimary_key\x18\x03 \x01(\bR\n" +
+	"primaryKey\x1a=\n" +
+	"\n" +
+	"DropColumn\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
+	"\tif_exists\x18\x02 \x01(\bR\bifExists\x1a=\n" +
+	"\fRenameColumn\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
+	"\bnew_name\x18\x02 \x01(\tR\anewName\x1a(\n" +
+	"\vRenameTable\x12\x19\n" +
+	"\bnew_name\x18\x01 \x01(\tR\anewName\x1a3\n" +
+	"\tSetOption\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\x1a\x1f\n" +
+	"\vUnsetOption\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03keyB\b\n" +
+	"\x06change\"\x8d\x01\n" +
+	"\tSetSchema\x12\x19\n" +
+	"\btable_id\x18\x01 \x01(\x04R\atableId\x124\n" +
+	"\n" +
+	"table_name\x18\x02 \x01(\v2\x15.metasrv.v1.TableNameR\ttableName\x12/\n" +
+	"\x06schema\x18\x03 \x01(\v2\x17.metasrv.v1.TableSchemaR\x06schema\"\xb1\x02\n" +
 	"\x05Value\x12\x1d\n" +
 	"\tmax_value\x18\x01 \x01(\bH\x00R\bmaxValue\x12\x1f\n" +
 	"\n" +
@@ -1845,63 +2480,80 @@ func file_metasrv_v1_table_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_table_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_metasrv_v1_table_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_metasrv_v1_table_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_metasrv_v1_table_proto_goTypes = []any{
-	(DataType)(0),               // 0: metasrv.v1.DataType
-	(PartitionOperator)(0),      // 1: metasrv.v1.PartitionOperator
-	(Ability)(0),                // 2: metasrv.v1.Ability
-	(TableState)(0),             // 3: metasrv.v1.TableState
-	(StorageKind)(0),            // 4: metasrv.v1.StorageKind
-	(*TableName)(nil),           // 5: metasrv.v1.TableName
-	(*Column)(nil),              // 6: metasrv.v1.Column
-	(*TableSchema)(nil),         // 7: metasrv.v1.TableSchema
-	(*Value)(nil),               // 8: metasrv.v1.Value
-	(*PartitionRule)(nil),       // 9: metasrv.v1.PartitionRule
-	(*RangeRule)(nil),           // 10: metasrv.v1.RangeRule
-	(*RangeBound)(nil),          // 11: metasrv.v1.RangeBound
-	(*HashRule)(nil),            // 12: metasrv.v1.HashRule
-	(*ExpressionRule)(nil),      // 13: metasrv.v1.ExpressionRule
-	(*PartitionExpression)(nil), // 14: metasrv.v1.PartitionExpression
-	(*PartitionTerm)(nil),       // 15: metasrv.v1.PartitionTerm
-	(*PartitionComparison)(nil), // 16: metasrv.v1.PartitionComparison
-	(*Table)(nil),               // 17: metasrv.v1.Table
-	(*Retention)(nil),           // 18: metasrv.v1.Retention
-	(*Partition)(nil),           // 19: metasrv.v1.Partition
-	(*Region)(nil),              // 20: metasrv.v1.Region
-	(*RegionRoute)(nil),         // 21: metasrv.v1.RegionRoute
-	(*TableRoute)(nil),          // 22: metasrv.v1.TableRoute
-	nil,                         // 23: metasrv.v1.TableSchema.OptionsEntry
-	nil,                         // 24: metasrv.v1.Region.AttrsEntry
+	(DataType)(0),                    // 0: metasrv.v1.DataType
+	(PartitionOperator)(0),           // 1: metasrv.v1.PartitionOperator
+	(Ability)(0),                     // 2: metasrv.v1.Ability
+	(TableState)(0),                  // 3: metasrv.v1.TableState
+	(StorageKind)(0),                 // 4: metasrv.v1.StorageKind
+	(*TableName)(nil),                // 5: metasrv.v1.TableName
+	(*Column)(nil),                   // 6: metasrv.v1.Column
+	(*TableSchema)(nil),              // 7: metasrv.v1.TableSchema
+	(*TableChange)(nil),              // 8: metasrv.v1.TableChange
+	(*SetSchema)(nil),                // 9: metasrv.v1.SetSchema
+	(*Value)(nil),                    // 10: metasrv.v1.Value
+	(*PartitionRule)(nil),            // 11: metasrv.v1.PartitionRule
+	(*RangeRule)(nil),                // 12: metasrv.v1.RangeRule
+	(*RangeBound)(nil),               // 13: metasrv.v1.RangeBound
+	(*HashRule)(nil),                 // 14: metasrv.v1.HashRule
+	(*ExpressionRule)(nil),           // 15: metasrv.v1.ExpressionRule
+	(*PartitionExpression)(nil),      // 16: metasrv.v1.PartitionExpression
+	(*PartitionTerm)(nil),            // 17: metasrv.v1.PartitionTerm
+	(*PartitionComparison)(nil),      // 18: metasrv.v1.PartitionComparison
+	(*Table)(nil),                    // 19: metasrv.v1.Table
+	(*Retention)(nil),                // 20: metasrv.v1.Retention
+	(*Partition)(nil),                // 21: metasrv.v1.Partition
+	(*Region)(nil),                   // 22: metasrv.v1.Region
+	(*RegionRoute)(nil),              // 23: metasrv.v1.RegionRoute
+	(*TableRoute)(nil),               // 24: metasrv.v1.TableRoute
+	nil,                              // 25: metasrv.v1.TableSchema.OptionsEntry
+	(*TableChange_AddColumn)(nil),    // 26: metasrv.v1.TableChange.AddColumn
+	(*TableChange_DropColumn)(nil),   // 27: metasrv.v1.TableChange.DropColumn
+	(*TableChange_RenameColumn)(nil), // 28: metasrv.v1.TableChange.RenameColumn
+	(*TableChange_RenameTable)(nil),  // 29: metasrv.v1.TableChange.RenameTable
+	(*TableChange_SetOption)(nil),    // 30: metasrv.v1.TableChange.SetOption
+	(*TableChange_UnsetOption)(nil),  // 31: metasrv.v1.TableChange.UnsetOption
+	nil,                              // 32: metasrv.v1.Region.AttrsEntry
 }
 var file_metasrv_v1_table_proto_depIdxs = []int32{
 	0,  // 0: metasrv.v1.Column.type:type_name -> metasrv.v1.DataType
 	6,  // 1: metasrv.v1.TableSchema.columns:type_name -> metasrv.v1.Column
-	23, // 2: metasrv.v1.TableSchema.options:type_name -> metasrv.v1.TableSchema.OptionsEntry
-	10, // 3: metasrv.v1.PartitionRule.range:type_name -> metasrv.v1.RangeRule
-	12, // 4: metasrv.v1.PartitionRule.hash:type_name -> metasrv.v1.HashRule
-	13, // 5: metasrv.v1.PartitionRule.expression:type_name -> metasrv.v1.ExpressionRule
-	11, // 6: metasrv.v1.RangeRule.bounds:type_name -> metasrv.v1.RangeBound
-	8,  // 7: metasrv.v1.RangeBound.values:type_name -> metasrv.v1.Value
-	14, // 8: metasrv.v1.ExpressionRule.partitions:type_name -> metasrv.v1.PartitionExpression
-	15, // 9: metasrv.v1.PartitionExpression.any_of:type_name -> metasrv.v1.PartitionTerm
-	16, // 10: metasrv.v1.PartitionTerm.all_of:type_name -> metasrv.v1.PartitionComparison
-	1,  // 11: metasrv.v1.PartitionComparison.op:type_name -> metasrv.v1.PartitionOperator
-	8,  // 12: metasrv.v1.PartitionComparison.value:type_name -> metasrv.v1.Value
-	5,  // 13: metasrv.v1.Table.table_name:type_name -> metasrv.v1.TableName
-	7,  // 14: metasrv.v1.Table.schema:type_name -> metasrv.v1.TableSchema
-	9,  // 15: metasrv.v1.Table.partition_rule:type_name -> metasrv.v1.PartitionRule
-	3,  // 16: metasrv.v1.Table.state:type_name -> metasrv.v1.TableState
-	18, // 17: metasrv.v1.Table.retention:type_name -> metasrv.v1.Retention
-	19, // 18: metasrv.v1.Region.partition:type_name -> metasrv.v1.Partition
-	24, // 19: metasrv.v1.Region.attrs:type_name -> metasrv.v1.Region.AttrsEntry
-	20, // 20: metasrv.v1.RegionRoute.region:type_name -> metasrv.v1.Region
-	17, // 21: metasrv.v1.TableRoute.table:type_name -> metasrv.v1.Table
-	21, // 22: metasrv.v1.TableRoute.region_routes:type_name -> metasrv.v1.RegionRoute
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	25, // 2: metasrv.v1.TableSchema.options:type_name -> metasrv.v1.TableSchema.OptionsEntry
+	26, // 3: metasrv.v1.TableChange.add_column:type_name -> metasrv.v1.TableChange.AddColumn
+	27, // 4: metasrv.v1.TableChange.drop_column:type_name -> metasrv.v1.TableChange.DropColumn
+	28, // 5: metasrv.v1.TableChange.rename_column:type_name -> metasrv.v1.TableChange.RenameColumn
+	29, // 6: metasrv.v1.TableChange.rename_table:type_name -> metasrv.v1.TableChange.RenameTable
+	30, // 7: metasrv.v1.TableChange.set_option:type_name -> metasrv.v1.TableChange.SetOption
+	31, // 8: metasrv.v1.TableChange.unset_option:type_name -> metasrv.v1.TableChange.UnsetOption
+	5,  // 9: metasrv.v1.SetSchema.table_name:type_name -> metasrv.v1.TableName
+	7,  // 10: metasrv.v1.SetSchema.schema:type_name -> metasrv.v1.TableSchema
+	12, // 11: metasrv.v1.PartitionRule.range:type_name -> metasrv.v1.RangeRule
+	14, // 12: metasrv.v1.PartitionRule.hash:type_name -> metasrv.v1.HashRule
+	15, // 13: metasrv.v1.PartitionRule.expression:type_name -> metasrv.v1.ExpressionRule
+	13, // 14: metasrv.v1.RangeRule.bounds:type_name -> metasrv.v1.RangeBound
+	10, // 15: metasrv.v1.RangeBound.values:type_name -> metasrv.v1.Value
+	16, // 16: metasrv.v1.ExpressionRule.partitions:type_name -> metasrv.v1.PartitionExpression
+	17, // 17: metasrv.v1.PartitionExpression.any_of:type_name -> metasrv.v1.PartitionTerm
+	18, // 18: metasrv.v1.PartitionTerm.all_of:type_name -> metasrv.v1.PartitionComparison
+	1,  // 19: metasrv.v1.PartitionComparison.op:type_name -> metasrv.v1.PartitionOperator
+	10, // 20: metasrv.v1.PartitionComparison.value:type_name -> metasrv.v1.Value
+	5,  // 21: metasrv.v1.Table.table_name:type_name -> metasrv.v1.TableName
+	7,  // 22: metasrv.v1.Table.schema:type_name -> metasrv.v1.TableSchema
+	11, // 23: metasrv.v1.Table.partition_rule:type_name -> metasrv.v1.PartitionRule
+	3,  // 24: metasrv.v1.Table.state:type_name -> metasrv.v1.TableState
+	20, // 25: metasrv.v1.Table.retention:type_name -> metasrv.v1.Retention
+	21, // 26: metasrv.v1.Region.partition:type_name -> metasrv.v1.Partition
+	32, // 27: metasrv.v1.Region.attrs:type_name -> metasrv.v1.Region.AttrsEntry
+	22, // 28: metasrv.v1.RegionRoute.region:type_name -> metasrv.v1.Region
+	19, // 29: metasrv.v1.TableRoute.table:type_name -> metasrv.v1.Table
+	23, // 30: metasrv.v1.TableRoute.region_routes:type_name -> metasrv.v1.RegionRoute
+	6,  // 31: metasrv.v1.TableChange.AddColumn.column:type_name -> metasrv.v1.Column
+	32, // [32:32] is the sub-list for method output_type
+	32, // [32:32] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_table_proto_init() }
@@ -1910,6 +2562,14 @@ func file_metasrv_v1_table_proto_init() {
 		return
 	}
 	file_metasrv_v1_table_proto_msgTypes[3].OneofWrappers = []any{
+		(*TableChange_AddColumn_)(nil),
+		(*TableChange_DropColumn_)(nil),
+		(*TableChange_RenameColumn_)(nil),
+		(*TableChange_RenameTable_)(nil),
+		(*TableChange_SetOption_)(nil),
+		(*TableChange_UnsetOption_)(nil),
+	}
+	file_metasrv_v1_table_proto_msgTypes[5].OneofWrappers = []any{
 		(*Value_MaxValue)(nil),
 		(*Value_BoolValue)(nil),
 		(*Value_Int64Value)(nil),
@@ -1919,19 +2579,19 @@ func file_metasrv_v1_table_proto_init() {
 		(*Value_BytesValue)(nil),
 		(*Value_TimestampValue)(nil),
 	}
-	file_metasrv_v1_table_proto_msgTypes[4].OneofWrappers = []any{
+	file_metasrv_v1_table_proto_msgTypes[6].OneofWrappers = []any{
 		(*PartitionRule_Range)(nil),
 		(*PartitionRule_Hash)(nil),
 		(*PartitionRule_Expression)(nil),
 	}
-	file_metasrv_v1_table_proto_msgTypes[12].OneofWrappers = []any{}
+	file_metasrv_v1_table_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_table_proto_rawDesc), len(file_metasrv_v1_table_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   20,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -32,7 +32,11 @@ type Route struct {
 	RegionId  uint64 `protobuf:"varint,3,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
 	ReplicaId uint64 `protobuf:"varint,4,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
 	// The epoch that the sender knows.
-	LeaderEpoch   uint64 `protobuf:"varint,5,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
+	LeaderEpoch uint64 `protobuf:"varint,5,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
+	// The TableSchema.version that the request was made with, or 1 if that is 0. 0: any schema.
+	SchemaVersion uint64 `protobuf:"varint,6,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
+	// From a region leader: its schema, while the follower may lack it.
+	Schema        *v1.SetSchema `protobuf:"bytes,7,opt,name=schema,proto3" json:"schema,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -102,6 +106,20 @@ func (x *Route) GetLeaderEpoch() uint64 {
 	return 0
 }
 
+func (x *Route) GetSchemaVersion() uint64 {
+	if x != nil {
+		return x.SchemaVersion
+	}
+	return 0
+}
+
+func (x *Route) GetSchema() *v1.SetSchema {
+	if x != nil {
+		return x.Schema
+	}
+	return nil
+}
+
 // Ack is a follower's response to its region leader.
 type Ack struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -109,7 +127,9 @@ type Ack struct {
 	LogEpoch    uint64 `protobuf:"varint,1,opt,name=log_epoch,json=logEpoch,proto3" json:"log_epoch,omitempty"`
 	LogSequence uint64 `protobuf:"varint,2,opt,name=log_sequence,json=logSequence,proto3" json:"log_sequence,omitempty"`
 	// The incarnation of the follower's process. 0: unknown, so the leader needs a lease.
-	Incarnation   uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Incarnation uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// The TableSchema.version that the follower has stored.
+	SchemaVersion uint64 `protobuf:"varint,4,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -161,6 +181,13 @@ func (x *Ack) GetLogSequence() uint64 {
 func (x *Ack) GetIncarnation() uint64 {
 	if x != nil {
 		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *Ack) GetSchemaVersion() uint64 {
+	if x != nil {
+		return x.SchemaVersion
 	}
 	return 0
 }
@@ -494,7 +521,7 @@ var File_metasrv_datanode_v1_datanode_proto protoreflect.FileDescriptor
 
 const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
 	"\n" +
-	"\"metasrv/datanode/v1/datanode.proto\x12\x13metasrv.datanode.v1\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\"\x9e\x01\n" +
+	"\"metasrv/datanode/v1/datanode.proto\x12\x13metasrv.datanode.v1\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\"\xf4\x01\n" +
 	"\x05Route\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -502,11 +529,14 @@ const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
 	"\tregion_id\x18\x03 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x04 \x01(\x04R\treplicaId\x12!\n" +
-	"\fleader_epoch\x18\x05 \x01(\x04R\vleaderEpoch\"g\n" +
+	"\fleader_epoch\x18\x05 \x01(\x04R\vleaderEpoch\x12%\n" +
+	"\x0eschema_version\x18\x06 \x01(\x04R\rschemaVersion\x12-\n" +
+	"\x06schema\x18\a \x01(\v2\x15.metasrv.v1.SetSchemaR\x06schema\"\x8e\x01\n" +
 	"\x03Ack\x12\x1b\n" +
 	"\tlog_epoch\x18\x01 \x01(\x04R\blogEpoch\x12!\n" +
 	"\flog_sequence\x18\x02 \x01(\x04R\vlogSequence\x12 \n" +
-	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\"\xa3\x01\n" +
+	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12%\n" +
+	"\x0eschema_version\x18\x04 \x01(\x04R\rschemaVersion\"\xa3\x01\n" +
 	"\x14CreateReplicaRequest\x120\n" +
 	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x120\n" +
 	"\x06config\x18\x02 \x01(\v2\x18.metasrv.v1.RegionConfigR\x06config\x12'\n" +
@@ -553,26 +583,28 @@ var file_metasrv_datanode_v1_datanode_proto_goTypes = []any{
 	(*WriteResponse)(nil),         // 5: metasrv.datanode.v1.WriteResponse
 	(*ReadRequest)(nil),           // 6: metasrv.datanode.v1.ReadRequest
 	(*ReadResponse)(nil),          // 7: metasrv.datanode.v1.ReadResponse
-	(*v1.RegionConfig)(nil),       // 8: metasrv.v1.RegionConfig
-	(*v1.Table)(nil),              // 9: metasrv.v1.Table
+	(*v1.SetSchema)(nil),          // 8: metasrv.v1.SetSchema
+	(*v1.RegionConfig)(nil),       // 9: metasrv.v1.RegionConfig
+	(*v1.Table)(nil),              // 10: metasrv.v1.Table
 }
 var file_metasrv_datanode_v1_datanode_proto_depIdxs = []int32{
-	0, // 0: metasrv.datanode.v1.CreateReplicaRequest.route:type_name -> metasrv.datanode.v1.Route
-	8, // 1: metasrv.datanode.v1.CreateReplicaRequest.config:type_name -> metasrv.v1.RegionConfig
-	9, // 2: metasrv.datanode.v1.CreateReplicaRequest.table:type_name -> metasrv.v1.Table
-	0, // 3: metasrv.datanode.v1.WriteRequest.route:type_name -> metasrv.datanode.v1.Route
-	0, // 4: metasrv.datanode.v1.ReadRequest.route:type_name -> metasrv.datanode.v1.Route
-	2, // 5: metasrv.datanode.v1.Datanode.CreateReplica:input_type -> metasrv.datanode.v1.CreateReplicaRequest
-	4, // 6: metasrv.datanode.v1.Datanode.Write:input_type -> metasrv.datanode.v1.WriteRequest
-	6, // 7: metasrv.datanode.v1.Datanode.Read:input_type -> metasrv.datanode.v1.ReadRequest
-	3, // 8: metasrv.datanode.v1.Datanode.CreateReplica:output_type -> metasrv.datanode.v1.CreateReplicaResponse
-	5, // 9: metasrv.datanode.v1.Datanode.Write:output_type -> metasrv.datanode.v1.WriteResponse
-	7, // 10: metasrv.datanode.v1.Datanode.Read:output_type -> metasrv.datanode.v1.ReadResponse
-	8, // [8:11] is the sub-list for method output_type
-	5, // [5:8] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	8,  // 0: metasrv.datanode.v1.Route.schema:type_name -> metasrv.v1.SetSchema
+	0,  // 1: metasrv.datanode.v1.CreateReplicaRequest.route:type_name -> metasrv.datanode.v1.Route
+	9,  // 2: metasrv.datanode.v1.CreateReplicaRequest.config:type_name -> metasrv.v1.RegionConfig
+	10, // 3: metasrv.datanode.v1.CreateReplicaRequest.table:type_name -> metasrv.v1.Table
+	0,  // 4: metasrv.datanode.v1.WriteRequest.route:type_name -> metasrv.datanode.v1.Route
+	0,  // 5: metasrv.datanode.v1.ReadRequest.route:type_name -> metasrv.datanode.v1.Route
+	2,  // 6: metasrv.datanode.v1.Datanode.CreateReplica:input_type -> metasrv.datanode.v1.CreateReplicaRequest
+	4,  // 7: metasrv.datanode.v1.Datanode.Write:input_type -> metasrv.datanode.v1.WriteRequest
+	6,  // 8: metasrv.datanode.v1.Datanode.Read:input_type -> metasrv.datanode.v1.ReadRequest
+	3,  // 9: metasrv.datanode.v1.Datanode.CreateReplica:output_type -> metasrv.datanode.v1.CreateReplicaResponse
+	5,  // 10: metasrv.datanode.v1.Datanode.Write:output_type -> metasrv.datanode.v1.WriteResponse
+	7,  // 11: metasrv.datanode.v1.Datanode.Read:output_type -> metasrv.datanode.v1.ReadResponse
+	9,  // [9:12] is the sub-list for method output_type
+	6,  // [6:9] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_datanode_v1_datanode_proto_init() }

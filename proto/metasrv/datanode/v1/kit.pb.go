@@ -30,7 +30,11 @@ type Entry struct {
 	Value   []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
 	WriteId []byte                 `protobuf:"bytes,4,opt,name=write_id,json=writeId,proto3" json:"write_id,omitempty"`
 	// Unix time on the region leader, by which write ids expire.
-	TimeMs        int64 `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	TimeMs int64 `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// The Route.schema_version of the write.
+	SchemaVersion uint64 `protobuf:"varint,6,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
+	// If set, the entry is no write, and gives the state machine this schema.
+	Schema        *v1.TableSchema `protobuf:"bytes,7,opt,name=schema,proto3" json:"schema,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -98,6 +102,20 @@ func (x *Entry) GetTimeMs() int64 {
 		return x.TimeMs
 	}
 	return 0
+}
+
+func (x *Entry) GetSchemaVersion() uint64 {
+	if x != nil {
+		return x.SchemaVersion
+	}
+	return 0
+}
+
+func (x *Entry) GetSchema() *v1.TableSchema {
+	if x != nil {
+		return x.Schema
+	}
+	return nil
 }
 
 type AppendRequest struct {
@@ -347,7 +365,9 @@ type SnapshotHeader struct {
 	Epoch    uint64 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Sequence uint64 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	// Recent writes, oldest first.
-	Writes        []*AppliedWrite `protobuf:"bytes,3,rep,name=writes,proto3" json:"writes,omitempty"`
+	Writes []*AppliedWrite `protobuf:"bytes,3,rep,name=writes,proto3" json:"writes,omitempty"`
+	// The last schema that the state machine got.
+	Schema        *v1.TableSchema `protobuf:"bytes,4,opt,name=schema,proto3" json:"schema,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -399,6 +419,13 @@ func (x *SnapshotHeader) GetSequence() uint64 {
 func (x *SnapshotHeader) GetWrites() []*AppliedWrite {
 	if x != nil {
 		return x.Writes
+	}
+	return nil
+}
+
+func (x *SnapshotHeader) GetSchema() *v1.TableSchema {
+	if x != nil {
+		return x.Schema
 	}
 	return nil
 }
@@ -554,13 +581,15 @@ var File_metasrv_datanode_v1_kit_proto protoreflect.FileDescriptor
 
 const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\n" +
-	"\x1dmetasrv/datanode/v1/kit.proto\x12\x13metasrv.datanode.v1\x1a\"metasrv/datanode/v1/datanode.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\"y\n" +
+	"\x1dmetasrv/datanode/v1/kit.proto\x12\x13metasrv.datanode.v1\x1a\"metasrv/datanode/v1/datanode.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\"\xd1\x01\n" +
 	"\x05Entry\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x03 \x01(\fR\x05value\x12\x19\n" +
 	"\bwrite_id\x18\x04 \x01(\fR\awriteId\x12\x17\n" +
-	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\"\x96\x02\n" +
+	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\x12%\n" +
+	"\x0eschema_version\x18\x06 \x01(\x04R\rschemaVersion\x12/\n" +
+	"\x06schema\x18\a \x01(\v2\x17.metasrv.v1.TableSchemaR\x06schema\"\x96\x02\n" +
 	"\rAppendRequest\x120\n" +
 	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x12%\n" +
 	"\x0eprevious_epoch\x18\x02 \x01(\x04R\rpreviousEpoch\x12+\n" +
@@ -575,11 +604,12 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\x0eInstallRequest\x120\n" +
 	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"\x11\n" +
-	"\x0fInstallResponse\"}\n" +
+	"\x0fInstallResponse\"\xae\x01\n" +
 	"\x0eSnapshotHeader\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x129\n" +
-	"\x06writes\x18\x03 \x03(\v2!.metasrv.datanode.v1.AppliedWriteR\x06writes\"\x85\x01\n" +
+	"\x06writes\x18\x03 \x03(\v2!.metasrv.datanode.v1.AppliedWriteR\x06writes\x12/\n" +
+	"\x06schema\x18\x04 \x01(\v2\x17.metasrv.v1.TableSchemaR\x06schema\"\x85\x01\n" +
 	"\fAppliedWrite\x12\x19\n" +
 	"\bwrite_id\x18\x01 \x01(\fR\awriteId\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x12\x16\n" +
@@ -619,30 +649,33 @@ var file_metasrv_datanode_v1_kit_proto_goTypes = []any{
 	(*SnapshotHeader)(nil),  // 5: metasrv.datanode.v1.SnapshotHeader
 	(*AppliedWrite)(nil),    // 6: metasrv.datanode.v1.AppliedWrite
 	(*ReplicaRecord)(nil),   // 7: metasrv.datanode.v1.ReplicaRecord
-	(*Route)(nil),           // 8: metasrv.datanode.v1.Route
-	(*Ack)(nil),             // 9: metasrv.datanode.v1.Ack
-	(*v1.Table)(nil),        // 10: metasrv.v1.Table
-	(*v1.RegionConfig)(nil), // 11: metasrv.v1.RegionConfig
-	(v1.ReplicaRole)(0),     // 12: metasrv.v1.ReplicaRole
+	(*v1.TableSchema)(nil),  // 8: metasrv.v1.TableSchema
+	(*Route)(nil),           // 9: metasrv.datanode.v1.Route
+	(*Ack)(nil),             // 10: metasrv.datanode.v1.Ack
+	(*v1.Table)(nil),        // 11: metasrv.v1.Table
+	(*v1.RegionConfig)(nil), // 12: metasrv.v1.RegionConfig
+	(v1.ReplicaRole)(0),     // 13: metasrv.v1.ReplicaRole
 }
 var file_metasrv_datanode_v1_kit_proto_depIdxs = []int32{
-	8,  // 0: metasrv.datanode.v1.AppendRequest.route:type_name -> metasrv.datanode.v1.Route
-	0,  // 1: metasrv.datanode.v1.AppendRequest.entries:type_name -> metasrv.datanode.v1.Entry
-	9,  // 2: metasrv.datanode.v1.AppendResponse.ack:type_name -> metasrv.datanode.v1.Ack
-	8,  // 3: metasrv.datanode.v1.InstallRequest.route:type_name -> metasrv.datanode.v1.Route
-	6,  // 4: metasrv.datanode.v1.SnapshotHeader.writes:type_name -> metasrv.datanode.v1.AppliedWrite
-	10, // 5: metasrv.datanode.v1.ReplicaRecord.table:type_name -> metasrv.v1.Table
-	11, // 6: metasrv.datanode.v1.ReplicaRecord.config:type_name -> metasrv.v1.RegionConfig
-	12, // 7: metasrv.datanode.v1.ReplicaRecord.role:type_name -> metasrv.v1.ReplicaRole
-	1,  // 8: metasrv.datanode.v1.Replication.Append:input_type -> metasrv.datanode.v1.AppendRequest
-	3,  // 9: metasrv.datanode.v1.Replication.Install:input_type -> metasrv.datanode.v1.InstallRequest
-	2,  // 10: metasrv.datanode.v1.Replication.Append:output_type -> metasrv.datanode.v1.AppendResponse
-	4,  // 11: metasrv.datanode.v1.Replication.Install:output_type -> metasrv.datanode.v1.InstallResponse
-	10, // [10:12] is the sub-list for method output_type
-	8,  // [8:10] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	8,  // 0: metasrv.datanode.v1.Entry.schema:type_name -> metasrv.v1.TableSchema
+	9,  // 1: metasrv.datanode.v1.AppendRequest.route:type_name -> metasrv.datanode.v1.Route
+	0,  // 2: metasrv.datanode.v1.AppendRequest.entries:type_name -> metasrv.datanode.v1.Entry
+	10, // 3: metasrv.datanode.v1.AppendResponse.ack:type_name -> metasrv.datanode.v1.Ack
+	9,  // 4: metasrv.datanode.v1.InstallRequest.route:type_name -> metasrv.datanode.v1.Route
+	6,  // 5: metasrv.datanode.v1.SnapshotHeader.writes:type_name -> metasrv.datanode.v1.AppliedWrite
+	8,  // 6: metasrv.datanode.v1.SnapshotHeader.schema:type_name -> metasrv.v1.TableSchema
+	11, // 7: metasrv.datanode.v1.ReplicaRecord.table:type_name -> metasrv.v1.Table
+	12, // 8: metasrv.datanode.v1.ReplicaRecord.config:type_name -> metasrv.v1.RegionConfig
+	13, // 9: metasrv.datanode.v1.ReplicaRecord.role:type_name -> metasrv.v1.ReplicaRole
+	1,  // 10: metasrv.datanode.v1.Replication.Append:input_type -> metasrv.datanode.v1.AppendRequest
+	3,  // 11: metasrv.datanode.v1.Replication.Install:input_type -> metasrv.datanode.v1.InstallRequest
+	2,  // 12: metasrv.datanode.v1.Replication.Append:output_type -> metasrv.datanode.v1.AppendResponse
+	4,  // 13: metasrv.datanode.v1.Replication.Install:output_type -> metasrv.datanode.v1.InstallResponse
+	12, // [12:14] is the sub-list for method output_type
+	10, // [10:12] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_datanode_v1_kit_proto_init() }

@@ -158,8 +158,10 @@ type TableRecord struct {
 	Retention *v1.Retention `protobuf:"bytes,30,opt,name=retention,proto3" json:"retention,omitempty"`
 	// Leader time at which a table in state RETAINED is purged. UINT64_MAX: never.
 	RetentionDeadlineMs uint64 `protobuf:"varint,31,opt,name=retention_deadline_ms,json=retentionDeadlineMs,proto3" json:"retention_deadline_ms,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// A copy of schema.version, which heartbeats read without passing over the columns.
+	ReplicaSchemaVersion uint64 `protobuf:"varint,20,opt,name=replica_schema_version,json=replicaSchemaVersion,proto3" json:"replica_schema_version,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *TableRecord) Reset() {
@@ -279,6 +281,13 @@ func (x *TableRecord) GetRetention() *v1.Retention {
 func (x *TableRecord) GetRetentionDeadlineMs() uint64 {
 	if x != nil {
 		return x.RetentionDeadlineMs
+	}
+	return 0
+}
+
+func (x *TableRecord) GetReplicaSchemaVersion() uint64 {
+	if x != nil {
+		return x.ReplicaSchemaVersion
 	}
 	return 0
 }
@@ -627,6 +636,87 @@ func (x *RenameTable) GetNewTableName() string {
 	return ""
 }
 
+// ChangeTable changes a table in ways that its datanodes follow. Its TableResult has a route without
+// regions.
+type ChangeTable struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One of name and table_id may be absent.
+	Name    *v1.TableName `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	TableId uint64        `protobuf:"varint,2,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
+	// 0: any version, except with replacement.
+	ExpectedSchemaVersion uint64            `protobuf:"varint,3,opt,name=expected_schema_version,json=expectedSchemaVersion,proto3" json:"expected_schema_version,omitempty"`
+	Changes               []*v1.TableChange `protobuf:"bytes,4,rep,name=changes,proto3" json:"changes,omitempty"`
+	// The schema of a Catalog.AlterTable, from which the changes are derived.
+	Replacement   *v1.TableSchema `protobuf:"bytes,5,opt,name=replacement,proto3" json:"replacement,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeTable) Reset() {
+	*x = ChangeTable{}
+	mi := &file_metasrv_storage_v1_catalog_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeTable) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeTable) ProtoMessage() {}
+
+func (x *ChangeTable) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_catalog_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeTable.ProtoReflect.Descriptor instead.
+func (*ChangeTable) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_catalog_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ChangeTable) GetName() *v1.TableName {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *ChangeTable) GetTableId() uint64 {
+	if x != nil {
+		return x.TableId
+	}
+	return 0
+}
+
+func (x *ChangeTable) GetExpectedSchemaVersion() uint64 {
+	if x != nil {
+		return x.ExpectedSchemaVersion
+	}
+	return 0
+}
+
+func (x *ChangeTable) GetChanges() []*v1.TableChange {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *ChangeTable) GetReplacement() *v1.TableSchema {
+	if x != nil {
+		return x.Replacement
+	}
+	return nil
+}
+
 var File_metasrv_storage_v1_catalog_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_catalog_proto_rawDesc = "" +
@@ -639,7 +729,7 @@ const file_metasrv_storage_v1_catalog_proto_rawDesc = "" +
 	"\fcatalog_name\x18\x01 \x01(\tR\vcatalogName\x12\x1f\n" +
 	"\vschema_name\x18\x02 \x01(\tR\n" +
 	"schemaName\x12\"\n" +
-	"\rcreated_at_ms\x18\x03 \x01(\x03R\vcreatedAtMs\"\xad\x04\n" +
+	"\rcreated_at_ms\x18\x03 \x01(\x03R\vcreatedAtMs\"\xe3\x04\n" +
 	"\vTableRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12)\n" +
 	"\x04name\x18\x02 \x01(\v2\x15.metasrv.v1.TableNameR\x04name\x12,\n" +
@@ -655,7 +745,8 @@ const file_metasrv_storage_v1_catalog_proto_rawDesc = "" +
 	" \x01(\x04R\x12creationDeadlineMs\x12\x16\n" +
 	"\x06reason\x18\v \x01(\tR\x06reason\x123\n" +
 	"\tretention\x18\x1e \x01(\v2\x15.metasrv.v1.RetentionR\tretention\x122\n" +
-	"\x15retention_deadline_ms\x18\x1f \x01(\x04R\x13retentionDeadlineMs\"i\n" +
+	"\x15retention_deadline_ms\x18\x1f \x01(\x04R\x13retentionDeadlineMs\x124\n" +
+	"\x16replica_schema_version\x18\x14 \x01(\x04R\x14replicaSchemaVersion\"i\n" +
 	"\rCreateCatalog\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\rif_not_exists\x18\x02 \x01(\bR\vifNotExists\x12 \n" +
@@ -682,7 +773,13 @@ const file_metasrv_storage_v1_catalog_proto_rawDesc = "" +
 	"\x06schema\x18\x03 \x01(\v2\x17.metasrv.v1.TableSchemaR\x06schema\"^\n" +
 	"\vRenameTable\x12)\n" +
 	"\x04name\x18\x01 \x01(\v2\x15.metasrv.v1.TableNameR\x04name\x12$\n" +
-	"\x0enew_table_name\x18\x02 \x01(\tR\fnewTableNameB?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
+	"\x0enew_table_name\x18\x02 \x01(\tR\fnewTableName\"\xf9\x01\n" +
+	"\vChangeTable\x12)\n" +
+	"\x04name\x18\x01 \x01(\v2\x15.metasrv.v1.TableNameR\x04name\x12\x19\n" +
+	"\btable_id\x18\x02 \x01(\x04R\atableId\x126\n" +
+	"\x17expected_schema_version\x18\x03 \x01(\x04R\x15expectedSchemaVersion\x121\n" +
+	"\achanges\x18\x04 \x03(\v2\x17.metasrv.v1.TableChangeR\achanges\x129\n" +
+	"\vreplacement\x18\x05 \x01(\v2\x17.metasrv.v1.TableSchemaR\vreplacementB?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
 
 var (
 	file_metasrv_storage_v1_catalog_proto_rawDescOnce sync.Once
@@ -696,7 +793,7 @@ func file_metasrv_storage_v1_catalog_proto_rawDescGZIP() []byte {
 	return file_metasrv_storage_v1_catalog_proto_rawDescData
 }
 
-var file_metasrv_storage_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_metasrv_storage_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_metasrv_storage_v1_catalog_proto_goTypes = []any{
 	(*CatalogRecord)(nil),    // 0: metasrv.storage.v1.CatalogRecord
 	(*SchemaRecord)(nil),     // 1: metasrv.storage.v1.SchemaRecord
@@ -707,25 +804,30 @@ var file_metasrv_storage_v1_catalog_proto_goTypes = []any{
 	(*DropSchema)(nil),       // 6: metasrv.storage.v1.DropSchema
 	(*AlterTable)(nil),       // 7: metasrv.storage.v1.AlterTable
 	(*RenameTable)(nil),      // 8: metasrv.storage.v1.RenameTable
-	(*v1.TableName)(nil),     // 9: metasrv.v1.TableName
-	(v1.TableState)(0),       // 10: metasrv.v1.TableState
-	(*v1.TableSchema)(nil),   // 11: metasrv.v1.TableSchema
-	(*v1.PartitionRule)(nil), // 12: metasrv.v1.PartitionRule
-	(*v1.Retention)(nil),     // 13: metasrv.v1.Retention
+	(*ChangeTable)(nil),      // 9: metasrv.storage.v1.ChangeTable
+	(*v1.TableName)(nil),     // 10: metasrv.v1.TableName
+	(v1.TableState)(0),       // 11: metasrv.v1.TableState
+	(*v1.TableSchema)(nil),   // 12: metasrv.v1.TableSchema
+	(*v1.PartitionRule)(nil), // 13: metasrv.v1.PartitionRule
+	(*v1.Retention)(nil),     // 14: metasrv.v1.Retention
+	(*v1.TableChange)(nil),   // 15: metasrv.v1.TableChange
 }
 var file_metasrv_storage_v1_catalog_proto_depIdxs = []int32{
-	9,  // 0: metasrv.storage.v1.TableRecord.name:type_name -> metasrv.v1.TableName
-	10, // 1: metasrv.storage.v1.TableRecord.state:type_name -> metasrv.v1.TableState
-	11, // 2: metasrv.storage.v1.TableRecord.schema:type_name -> metasrv.v1.TableSchema
-	12, // 3: metasrv.storage.v1.TableRecord.partition_rule:type_name -> metasrv.v1.PartitionRule
-	13, // 4: metasrv.storage.v1.TableRecord.retention:type_name -> metasrv.v1.Retention
-	11, // 5: metasrv.storage.v1.AlterTable.schema:type_name -> metasrv.v1.TableSchema
-	9,  // 6: metasrv.storage.v1.RenameTable.name:type_name -> metasrv.v1.TableName
-	7,  // [7:7] is the sub-list for method output_type
-	7,  // [7:7] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	10, // 0: metasrv.storage.v1.TableRecord.name:type_name -> metasrv.v1.TableName
+	11, // 1: metasrv.storage.v1.TableRecord.state:type_name -> metasrv.v1.TableState
+	12, // 2: metasrv.storage.v1.TableRecord.schema:type_name -> metasrv.v1.TableSchema
+	13, // 3: metasrv.storage.v1.TableRecord.partition_rule:type_name -> metasrv.v1.PartitionRule
+	14, // 4: metasrv.storage.v1.TableRecord.retention:type_name -> metasrv.v1.Retention
+	12, // 5: metasrv.storage.v1.AlterTable.schema:type_name -> metasrv.v1.TableSchema
+	10, // 6: metasrv.storage.v1.RenameTable.name:type_name -> metasrv.v1.TableName
+	10, // 7: metasrv.storage.v1.ChangeTable.name:type_name -> metasrv.v1.TableName
+	15, // 8: metasrv.storage.v1.ChangeTable.changes:type_name -> metasrv.v1.TableChange
+	12, // 9: metasrv.storage.v1.ChangeTable.replacement:type_name -> metasrv.v1.TableSchema
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_storage_v1_catalog_proto_init() }
@@ -739,7 +841,7 @@ func file_metasrv_storage_v1_catalog_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_storage_v1_catalog_proto_rawDesc), len(file_metasrv_storage_v1_catalog_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -54,6 +54,7 @@ const (
 	CommandKind_COMMAND_KIND_DROP_SCHEMA    CommandKind = 35
 	CommandKind_COMMAND_KIND_ALTER_TABLE    CommandKind = 36
 	CommandKind_COMMAND_KIND_RENAME_TABLE   CommandKind = 37
+	CommandKind_COMMAND_KIND_CHANGE_TABLE   CommandKind = 38
 	// router
 	CommandKind_COMMAND_KIND_CREATE_TABLE    CommandKind = 48
 	CommandKind_COMMAND_KIND_COMMIT_TABLE    CommandKind = 49
@@ -123,6 +124,7 @@ var (
 		35:  "COMMAND_KIND_DROP_SCHEMA",
 		36:  "COMMAND_KIND_ALTER_TABLE",
 		37:  "COMMAND_KIND_RENAME_TABLE",
+		38:  "COMMAND_KIND_CHANGE_TABLE",
 		48:  "COMMAND_KIND_CREATE_TABLE",
 		49:  "COMMAND_KIND_COMMIT_TABLE",
 		50:  "COMMAND_KIND_ABORT_TABLE",
@@ -182,6 +184,7 @@ var (
 		"COMMAND_KIND_DROP_SCHEMA":         35,
 		"COMMAND_KIND_ALTER_TABLE":         36,
 		"COMMAND_KIND_RENAME_TABLE":        37,
+		"COMMAND_KIND_CHANGE_TABLE":        38,
 		"COMMAND_KIND_CREATE_TABLE":        48,
 		"COMMAND_KIND_COMMIT_TABLE":        49,
 		"COMMAND_KIND_ABORT_TABLE":         50,
@@ -615,7 +618,7 @@ const file_metasrv_storage_v1_entry_proto_rawDesc = "" +
 	"\aRefusal\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
-	"\x05field\x18\x03 \x01(\tR\x05field*\x9c\x0e\n" +
+	"\x05field\x18\x03 \x01(\tR\x05field*\xbb\x0e\n" +
 	"\vCommandKind\x12\x1c\n" +
 	"\x18COMMAND_KIND_UNSPECIFIED\x10\x00\x12#\n" +
 	"\x1fCOMMAND_KIND_LEADER_ESTABLISHED\x10\x01\x12\x1f\n" +
@@ -643,6 +646,7 @@ const file_metasrv_storage_v1_entry_proto_rawDesc = "" +
 	"\x18COMMAND_KIND_DROP_SCHEMA\x10#\x12\x1c\n" +
 	"\x18COMMAND_KIND_ALTER_TABLE\x10$\x12\x1d\n" +
 	"\x19COMMAND_KIND_RENAME_TABLE\x10%\x12\x1d\n" +
+	"\x19COMMAND_KIND_CHANGE_TABLE\x10&\x12\x1d\n" +
 	"\x19COMMAND_KIND_CREATE_TABLE\x100\x12\x1d\n" +
 	"\x19COMMAND_KIND_COMMIT_TABLE\x101\x12\x1c\n" +
 	"\x18COMMAND_KIND_ABORT_TABLE\x102\x12\x1b\n" +

@@ -46,21 +46,24 @@ const (
 	// Replace waiting regions by the results of later splits, merges and truncations. The command
 	// lists all regions with their lineage, in partition order. New regions without a leader wait.
 	RestoreAction_RESTORE_ACTION_REPLACE_REGIONS RestoreAction = 9
+	// Take the name and the schema from the definition, if its schema has a higher version.
+	RestoreAction_RESTORE_ACTION_ADOPT_SCHEMA RestoreAction = 20
 )
 
 // Enum value maps for RestoreAction.
 var (
 	RestoreAction_name = map[int32]string{
-		0: "RESTORE_ACTION_UNSPECIFIED",
-		1: "RESTORE_ACTION_ELECT",
-		2: "RESTORE_ACTION_ADOPT",
-		3: "RESTORE_ACTION_SET_ASIDE",
-		4: "RESTORE_ACTION_DISCARD",
-		5: "RESTORE_ACTION_PUBLISH",
-		6: "RESTORE_ACTION_RELEASE",
-		7: "RESTORE_ACTION_VERIFY",
-		8: "RESTORE_ACTION_SUSPEND",
-		9: "RESTORE_ACTION_REPLACE_REGIONS",
+		0:  "RESTORE_ACTION_UNSPECIFIED",
+		1:  "RESTORE_ACTION_ELECT",
+		2:  "RESTORE_ACTION_ADOPT",
+		3:  "RESTORE_ACTION_SET_ASIDE",
+		4:  "RESTORE_ACTION_DISCARD",
+		5:  "RESTORE_ACTION_PUBLISH",
+		6:  "RESTORE_ACTION_RELEASE",
+		7:  "RESTORE_ACTION_VERIFY",
+		8:  "RESTORE_ACTION_SUSPEND",
+		9:  "RESTORE_ACTION_REPLACE_REGIONS",
+		20: "RESTORE_ACTION_ADOPT_SCHEMA",
 	}
 	RestoreAction_value = map[string]int32{
 		"RESTORE_ACTION_UNSPECIFIED":     0,
@@ -73,6 +76,7 @@ var (
 		"RESTORE_ACTION_VERIFY":          7,
 		"RESTORE_ACTION_SUSPEND":         8,
 		"RESTORE_ACTION_REPLACE_REGIONS": 9,
+		"RESTORE_ACTION_ADOPT_SCHEMA":    20,
 	}
 )
 
@@ -695,7 +699,7 @@ const file_metasrv_storage_v1_restore_proto_rawDesc = "" +
 	"\x12next_region_number\x18\b \x01(\rR\x10nextRegionNumber\x12B\n" +
 	"\x12required_abilities\x18\t \x03(\x0e2\x13.metasrv.v1.AbilityR\x11requiredAbilities\"/\n" +
 	"\x13RestoreTablesResult\x12\x18\n" +
-	"\achanged\x18\x01 \x01(\rR\achanged*\xb0\x02\n" +
+	"\achanged\x18\x01 \x01(\rR\achanged*\xd1\x02\n" +
 	"\rRestoreAction\x12\x1e\n" +
 	"\x1aRESTORE_ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14RESTORE_ACTION_ELECT\x10\x01\x12\x18\n" +
@@ -706,7 +710,8 @@ const file_metasrv_storage_v1_restore_proto_rawDesc = "" +
 	"\x16RESTORE_ACTION_RELEASE\x10\x06\x12\x19\n" +
 	"\x15RESTORE_ACTION_VERIFY\x10\a\x12\x1a\n" +
 	"\x16RESTORE_ACTION_SUSPEND\x10\b\x12\"\n" +
-	"\x1eRESTORE_ACTION_REPLACE_REGIONS\x10\tB?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
+	"\x1eRESTORE_ACTION_REPLACE_REGIONS\x10\t\x12\x1f\n" +
+	"\x1bRESTORE_ACTION_ADOPT_SCHEMA\x10\x14B?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
 
 var (
 	file_metasrv_storage_v1_restore_proto_rawDescOnce sync.Once

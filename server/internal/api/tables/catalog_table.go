@@ -67,6 +67,15 @@ func (s *CatalogService) AlterTable(ctx context.Context, req *metasrvpb.AlterTab
 	if err := catalog.ValidateAlteredSchema("schema", req.GetSchema()); err != nil {
 		return nil, err
 	}
+	if s.isVersioned(metasrv.TableID(req.GetTableId())) {
+		resp, err := s.changeTable(ctx, req.GetHeader(), &storagepb.ChangeTable{
+			TableId: req.GetTableId(), ExpectedSchemaVersion: req.GetExpectedSchemaVersion(), Replacement: req.GetSchema(),
+		})
+		if err != nil {
+			return nil, err
+		}
+		return &metasrvpb.AlterTableResponse{Header: resp.Header, Table: resp.Table}, nil
+	}
 	var result storagepb.TableResult
 	done, err := s.reserveThroughput(ctx, req.GetTableId(), req.GetSchema())
 	if err != nil {
@@ -103,6 +112,12 @@ func (s *CatalogService) RenameTable(ctx context.Context, req *metasrvpb.RenameT
 	}
 	if err := metasrv.ValidateName("new_table_name", req.GetNewTableName()); err != nil {
 		return nil, err
+	}
+	view := s.member.View()
+	if id, _, _ := catalog.NamedTable(view, catalog.NameOf(req.GetTableName())); s.isVersioned(id) {
+		if err := router.CheckSchemaIsNewest(view, id); err != nil {
+			return nil, err
+		}
 	}
 	var result storagepb.TableResult
 	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_RENAME_TABLE,

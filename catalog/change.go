@@ -1,0 +1,110 @@
+package catalog
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog/schema"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+// MaxSchemaBytes limits the growth of a schema by changes, because heartbeats carry it.
+const MaxSchemaBytes = 1 << 20
+
+// Change is the checked outcome of a ChangeTable command, before it is stored.
+type Change struct {
+	// Table is the record as it is stored.
+	Table *storagepb.TableRecord
+	// Schema is the table's next schema.
+	Schema *metasrvpb.TableSchema
+	// Empty is true if the table already is as the command wants it.
+	Empty bool
+
+	name metasrv.TableName
+	// idFloor is above the column ids that were given out before the last restore.
+	idFloor uint64
+	// retiresNames is true if a column was dropped or renamed.
+	retiresNames bool
+}
+
+// PlanChange checks cmd against the state, and returns its outcome.
+func PlanChange(v state.View, cmd *storagepb.ChangeTable) (*Change, error) {
+	table, err := tableToChange(v, cmd)
+	if err != nil {
+		return nil, err
+	}
+	before := versioned(table.Schema)
+	c := &Change{Table: table, Schema: proto.CloneOf(before), name: Name(table), idFloor: state.VersionRate.MinAfterRestore(v)}
+	if cmd.Replacement != nil {
+		if err := c.replace(cmd.Replacement); err != nil {
+			return nil, err
+		}
+	}
+	for _, step := range cmd.Changes {
+		if err := c.apply(step); err != nil {
+			return nil, err
+		}
+	}
+	c.Empty = cmd.Replacement == nil && c.name == Name(table) && proto.Equal(before, c.Schema)
+	return c, c.check(v, before)
+}
+
+func tableToChange(v state.View, cmd *storagepb.ChangeTable) (table *storagepb.TableRecord, err error) {
+	if cmd.Name != nil {
+		table, err = FindTable(v, NameOf(cmd.Name))
+	} else {
+		table, err = GetPublicTable(v, metasrv.TableID(cmd.TableId))
+	}
+	switch expected := cmd.ExpectedSchemaVersion; {
+	case err != nil:
+		return nil, err
+	case cmd.TableId != 0 && cmd.TableId != table.Id:
+		return nil, metasrv.ErrTableNotFound.With("table %q has id %d, not %d", Name(table), table.Id, cmd.TableId)
+	case (expected != 0 || cmd.Replacement != nil) && expected != table.SchemaVersion:
+		return nil, metasrv.ErrSchemaVersionChanged.With("the schema of table %q has version %d, not %d", Name(table), table.SchemaVersion, expected)
+	case table.Schema == nil:
+		return nil, metasrv.InvalidArgument("table_name", "table %q was created without columns that metasrv knows", Name(table))
+	}
+	return table, nil
+}
+
+func (c *Change) check(v state.View, before *metasrvpb.TableSchema) error {
+	if err := ValidateAlteredSchema("schema", c.Schema); err != nil {
+		return err
+	}
+	if _, err := parseThroughput("schema.options", c.Schema.Options, before.Options); err != nil {
+		return err
+	}
+	if err := schema.CheckSuccessor(before, c.Schema); err != nil {
+		return metasrv.InvalidArgument("schema", "%v", err)
+	}
+	if size := proto.Size(c.Schema); size > max(MaxSchemaBytes, proto.Size(before)) {
+		return metasrv.InvalidArgument("schema", "would have %d bytes, at most %d are allowed", size, MaxSchemaBytes)
+	}
+	if c.name != Name(c.Table) {
+		return checkNameFree(v, c.name)
+	}
+	return nil
+}
+
+// Store updates c.Table and stores it. routeVersion is the first route version with the change.
+func (c *Change) Store(tx state.Tx, routeVersion uint64) {
+	c.Table.Schema = c.Schema
+	raiseVersion(c.Table)
+	if c.retiresNames {
+		c.Schema.MinVersion, c.Schema.MinRouteVersion = c.Schema.Version, routeVersion
+	}
+	PutUnderName(tx, c.Table, c.name.Table)
+}
+
+// PutUnderName stores a PUBLIC table under its own name, or under a free name in its schema.
+func PutUnderName(tx state.Tx, table *storagepb.TableRecord, name string) {
+	if name != table.Name.TableName {
+		tx.Delete(nameKey(Name(table)))
+		table.Name.TableName = name
+		tx.Put(nameKey(Name(table)), encodeID(metasrv.TableID(table.Id)))
+	}
+	putTable(tx, table)
+}

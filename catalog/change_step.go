@@ -1,0 +1,137 @@
+package catalog
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog/schema"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+func (c *Change) apply(step *metasrvpb.TableChange) error {
+	switch {
+	case step.GetAddColumn() != nil:
+		return c.addColumn(step.GetAddColumn())
+	case step.GetDropColumn() != nil:
+		return c.dropColumn(step.GetDropColumn())
+	case step.GetRenameColumn() != nil:
+		return c.renameColumn(step.GetRenameColumn())
+	case step.GetRenameTable() != nil:
+		c.name.Table = step.GetRenameTable().NewName
+		return metasrv.ValidateName("rename_table.new_name", c.name.Table)
+	case step.GetSetOption() != nil:
+		if c.Schema.Options == nil {
+			c.Schema.Options = map[string]string{}
+		}
+		c.Schema.Options[step.GetSetOption().Key] = step.GetSetOption().Value
+	case step.GetUnsetOption() != nil:
+		delete(c.Schema.Options, step.GetUnsetOption().Key)
+	default:
+		return metasrv.InvalidArgument("changes", "has an empty change")
+	}
+	if step.GetSetOption().GetKey() == schema.OptionTTL || step.GetUnsetOption().GetKey() == schema.OptionTTL {
+		return applyTTLOption(c.Schema)
+	}
+	return nil
+}
+
+func (c *Change) addColumn(add *metasrvpb.TableChange_AddColumn) error {
+	s, name := c.Schema, add.Column.GetName()
+	if err := metasrv.ValidateColumnName("add_column.column.name", name); err != nil {
+		return err
+	}
+	switch old := findColumn(s, name); {
+	case old != nil && add.IfNotExists && old.Type == add.Column.Type && slices.Contains(s.PrimaryKey, name) == add.PrimaryKey:
+		return nil
+	case old != nil:
+		return c.existsError(old)
+	case add.PrimaryKey && len(s.PrimaryKey) == 0:
+		return metasrv.InvalidArgument("add_column", "table %q has no primary key that column %q could extend", Name(c.Table), name)
+	case add.PrimaryKey && (add.Column.Nullable || add.Column.Type != metasrvpb.DataType_DATA_TYPE_STRING):
+		return metasrv.InvalidArgument("add_column", "column %q extends the primary key, so it must be a STRING and not nullable", name)
+	case add.PrimaryKey:
+		s.PrimaryKey = append(s.PrimaryKey, name)
+	case !add.Column.Nullable:
+		return metasrv.InvalidArgument("add_column", "column %q must be nullable, because the stored rows lack it", name)
+	}
+	column := proto.CloneOf(add.Column)
+	s.LastColumnId = max(s.LastColumnId, c.idFloor) + 1
+	column.Id, column.OriginalName = s.LastColumnId, ""
+	s.Columns = append(s.Columns, column)
+	return nil
+}
+
+func (c *Change) existsError(column *metasrvpb.Column) error {
+	where := "outside"
+	if slices.Contains(c.Schema.PrimaryKey, column.Name) {
+		where = "in"
+	}
+	return metasrv.ErrColumnExists.With("table %q already has a column %q, of type %s and %s the primary key", Name(c.Table), column.Name, TypeName(column.Type), where)
+}
+
+func (c *Change) dropColumn(drop *metasrvpb.TableChange_DropColumn) error {
+	if drop.IfExists && findColumn(c.Schema, drop.Name) == nil {
+		return nil
+	}
+	column, err := c.retireName("drop_column", drop.Name)
+	c.Schema.Columns = slices.DeleteFunc(c.Schema.Columns, func(other *metasrvpb.Column) bool { return other == column })
+	return err
+}
+
+func (c *Change) renameColumn(rename *metasrvpb.TableChange_RenameColumn) error {
+	column, err := c.retireName("rename_column", rename.Name)
+	if err != nil {
+		return err
+	}
+	if other := findColumn(c.Schema, rename.NewName); other != nil && other != column {
+		return c.existsError(other)
+	}
+	column.Name = rename.NewName
+	return metasrv.ValidateColumnName("rename_column.new_name", rename.NewName)
+}
+
+// retireName returns the column that is to lose its name, or why it must keep the name.
+func (c *Change) retireName(field, name string) (*metasrvpb.Column, error) {
+	var role string
+	switch column := findColumn(c.Schema, name); {
+	case column == nil:
+		return nil, metasrv.ErrColumnNotFound.With("table %q has no column %q", Name(c.Table), name)
+	case name == c.Schema.TimeIndex:
+		role = "the time index"
+	case slices.Contains(c.Schema.PrimaryKey, name):
+		role = "in the primary key"
+	case slices.Contains(PartitionColumns(c.Table.PartitionRule), name):
+		role = "in the partition rule"
+	default:
+		c.retiresNames = true
+		return column, nil
+	}
+	return nil, metasrv.InvalidArgument(field, "column %q is %s, so it can't be dropped or renamed", name, role)
+}
+
+// replace applies the schema of an AlterTable. It drops no column, because a rename looks the same.
+func (c *Change) replace(wanted *metasrvpb.TableSchema) error {
+	s := c.Schema
+	for i, column := range s.Columns {
+		if i >= len(wanted.Columns) || wanted.Columns[i].Name != column.Name || wanted.Columns[i].Type != column.Type || wanted.Columns[i].Nullable != column.Nullable {
+			return metasrv.InvalidArgument("schema.columns", "datanodes follow the schema of table %q, so column %q must keep its name, type and position. "+
+				"To drop or rename it, use ChangeTable", Name(c.Table), column.Name)
+		}
+		column.Comment, column.NativeType = wanted.Columns[i].Comment, wanted.Columns[i].NativeType
+	}
+	for _, column := range wanted.Columns[len(s.Columns):] {
+		if err := c.addColumn(&metasrvpb.TableChange_AddColumn{Column: column, PrimaryKey: slices.Contains(wanted.PrimaryKey, column.Name)}); err != nil {
+			return err
+		}
+	}
+	if !slices.Equal(s.PrimaryKey, wanted.PrimaryKey) || s.TimeIndex != wanted.TimeIndex {
+		return metasrv.InvalidArgument("schema", "datanodes follow the schema of table %q, so its primary key and time index must stay", Name(c.Table))
+	}
+	ttl := s.Options[schema.OptionTTL]
+	if s.Options = proto.CloneOf(wanted).Options; s.Options[schema.OptionTTL] != ttl {
+		return applyTTLOption(s)
+	}
+	return nil
+}

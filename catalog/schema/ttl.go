@@ -1,0 +1,59 @@
+package schema
+
+import (
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// OptionTTL is the option with the time to live of rows.
+const OptionTTL = "ttl"
+
+const (
+	day    = 24 * time.Hour
+	maxTTL = 100 * 365 * day
+)
+
+// TTL returns the age at which datanodes delete a row, or 0 if they keep all rows. It ignores an
+// option that metasrv has stored without a check.
+func TTL(s *metasrvpb.TableSchema) time.Duration {
+	return time.Duration(min(s.GetTtlMs(), uint64(maxTTL.Milliseconds()))) * time.Millisecond
+}
+
+// SetTTL gives the schema of a new table a time to live, such as 90m, 7d, 1w12h or forever. It
+// returns metasrv.ErrInvalidArgument for another text. The table needs a TIMESTAMP time index.
+func SetTTL(s *metasrvpb.TableSchema, text string) error {
+	ttl, ok := parseTTL(text)
+	if !ok {
+		return metasrv.InvalidArgument(OptionTTL, "is %.40q, but must be forever, or from 1s to 100y in the units s, m, h, d, w and y, such as 7d or 1h30m", text)
+	}
+	if s.Options == nil {
+		s.Options = map[string]string{}
+	}
+	s.Options[OptionTTL], s.TtlMs, s.Version = text, uint64(ttl.Milliseconds()), Version(s)
+	return nil
+}
+
+func parseTTL(text string) (ttl time.Duration, ok bool) {
+	if text == "forever" {
+		return 0, true
+	}
+	const letters = "smhdwy"
+	units := [...]time.Duration{time.Second, time.Minute, time.Hour, day, 7 * day, 365 * day}
+	for text != "" {
+		end := strings.IndexAny(text, letters)
+		if end < 0 {
+			return 0, false
+		}
+		unit := units[strings.IndexByte(letters, text[end])]
+		n, err := strconv.ParseUint(text[:end], 10, 64)
+		if err != nil || n > uint64((maxTTL-ttl)/unit) {
+			return 0, false
+		}
+		ttl, text = ttl+time.Duration(n)*unit, text[end+1:]
+	}
+	return ttl, ttl > 0
+}

@@ -1,0 +1,95 @@
+package router
+
+import (
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/catalog/schema"
+	"github.com/metasrv/metasrv/heartbeat"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+// changeTable applies the CHANGE_TABLE command. Package catalog has the rules for the schema.
+func (a *applier) changeTable(tx state.Tx, cmd *storagepb.ChangeTable) (*storagepb.TableResult, error) {
+	change, err := catalog.PlanChange(tx, cmd)
+	if err != nil {
+		return nil, err
+	}
+	id := metasrv.TableID(change.Table.Id)
+	route, err := Route(tx, id)
+	if err != nil {
+		return nil, err
+	}
+	if !change.Empty {
+		if err := a.requireSchemaAbilities(tx, route, change.Schema); err != nil {
+			return nil, err
+		}
+		if err := CheckSchemaIsNewest(tx, id); err != nil {
+			return nil, err
+		}
+		route.RouteVersion++
+		change.Store(tx, route.RouteVersion)
+		putRoute(tx, route)
+	}
+	return &storagepb.TableResult{Table: change.Table, Route: &storagepb.RouteRecord{TableId: route.TableId, RouteVersion: route.RouteVersion}}, nil
+}
+
+// CheckSchemaIsNewest returns ErrSchemaNotRestored while datanodes may have a newer schema than a
+// restored table. A change would replace that schema, and drop the columns that it has added.
+func CheckSchemaIsNewest(v state.View, id metasrv.TableID) error {
+	if IsTableUnreconciled(v, id) || isRouteUnverified(v, id) {
+		return metasrv.ErrSchemaNotRestored.With("table %d waits for datanodes after a restore, and they may have a newer schema: see metactl quarantine show", id)
+	}
+	return nil
+}
+
+// requireSchemaAbilities is RequireAbility for all that s needs. It also refuses datanodes without
+// region leases, because they get no instructions.
+func (a *applier) requireSchemaAbilities(v state.View, route *storagepb.RouteRecord, s *metasrvpb.TableSchema) error {
+	if s.GetVersion() == 0 {
+		return nil
+	}
+	for _, ability := range schema.Abilities(s).List() {
+		if err := RequireAbility(v, route, ability); err != nil {
+			return err
+		}
+	}
+	checked := map[uint64]bool{}
+	for _, replica := range allReplicas(route) {
+		if checked[replica.NodeId] {
+			continue
+		}
+		checked[replica.NodeId] = true
+		if node, ok := a.registered(v, metasrv.NodeID(replica.NodeId)); ok && (!node.KeepsLeases || node.Group != "") {
+			return metasrv.ErrNodeLacksAbility.With("datanode %d has a replica of table %d, but gets no schemas, because it is in a group or keeps no leases",
+				replica.NodeId, route.TableId)
+		}
+	}
+	return nil
+}
+
+// compareSchemas adds one SetSchema to result if any reported replica of a table is behind.
+// It doesn't read the route, so it includes regions under construction.
+func compareSchemas(v state.View, id metasrv.TableID, report []heartbeat.RegionReport, result *heartbeat.ComparisonResult) error {
+	value := catalog.TableValue(v, id)
+	if !catalog.IsMaintained(catalog.StateIn(value)) {
+		return nil
+	}
+	version := catalog.ReplicaSchemaVersionIn(value)
+	for i := range report {
+		if r := &report[i]; r.SchemaVersion > version {
+			result.SchemaAhead = true
+		} else if r.SchemaVersion < version && r.LeaderEpoch != 0 && result.SchemaBehind == 0 {
+			result.SchemaBehind = r.Region
+		}
+	}
+	if result.SchemaBehind == 0 {
+		return nil
+	}
+	table, err := decodeWithoutRule(value)
+	result.Instructions = append(result.Instructions, &metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_SetSchema{
+		SetSchema: &metasrvpb.SetSchema{TableId: table.Id, TableName: table.Name, Schema: table.Schema},
+	}})
+	return err
+}

@@ -1,0 +1,54 @@
+package tables
+
+import (
+	"context"
+	"slices"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+func (s *CatalogService) ChangeTable(ctx context.Context, req *metasrvpb.ChangeTableRequest) (*metasrvpb.ChangeTableResponse, error) {
+	if err := catalog.NameOf(req.GetTableName()).Validate(); err != nil {
+		return nil, err
+	}
+	if n := len(req.GetChanges()); n == 0 || n > catalog.MaxColumns {
+		return nil, metasrv.InvalidArgument("changes", "has %d entries, 1 to %d are allowed", n, catalog.MaxColumns)
+	}
+	return s.changeTable(ctx, req.GetHeader(), &storagepb.ChangeTable{
+		Name: req.GetTableName(), TableId: req.GetTableId(), ExpectedSchemaVersion: req.GetExpectedSchemaVersion(), Changes: req.GetChanges(),
+	})
+}
+
+func (s *CatalogService) changeTable(ctx context.Context, header *metasrvpb.RequestHeader, cmd *storagepb.ChangeTable) (*metasrvpb.ChangeTableResponse, error) {
+	var h *metasrvpb.ResponseHeader
+	var result storagepb.TableResult
+	done, err := s.reserveForChange(ctx, cmd)
+	if err != nil {
+		h, err = s.member.ResultOfEarlierAttempt(ctx, header, err, &result)
+	} else {
+		h, err = s.member.Execute(ctx, header, storagepb.CommandKind_COMMAND_KIND_CHANGE_TABLE, cmd, &result)
+		done(h.GetRevision())
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &metasrvpb.ChangeTableResponse{Header: h, Table: catalog.ToTable(result.GetTable()), RouteVersion: result.GetRoute().GetRouteVersion()}, nil
+}
+
+// reserveForChange is reserveThroughput for the options that cmd sets.
+func (s *CatalogService) reserveForChange(ctx context.Context, cmd *storagepb.ChangeTable) (done func(uint64), err error) {
+	if cmd.Replacement != nil || slices.ContainsFunc(cmd.Changes, func(c *metasrvpb.TableChange) bool { return c.GetSetOption() != nil }) {
+		if change, err := catalog.PlanChange(s.member.View(), cmd); err == nil { // else the command fails too
+			return s.reserveThroughput(ctx, change.Table.Id, change.Schema)
+		}
+	}
+	return func(uint64) {}, nil
+}
+
+// isVersioned reports whether datanodes follow the schema and the name of a table.
+func (s *CatalogService) isVersioned(id metasrv.TableID) bool {
+	return catalog.ReplicaSchemaVersionIn(catalog.TableValue(s.member.View(), id)) != 0
+}
