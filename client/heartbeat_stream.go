@@ -46,6 +46,7 @@ type heartbeatStream struct {
 	// toDescribe lists the tables whose definitions and replicas the next heartbeat must report,
 	// after a restore. It is nil if there are none.
 	toDescribe atomic.Pointer[[]*metasrvpb.DescribeTable]
+	keySamples keySampleQueue
 	// leaseSequence is the sequence of the request for which the current lease was granted. It is 0
 	// if that request was sent on another stream.
 	leaseSequence atomic.Uint64
@@ -214,6 +215,7 @@ func (s *heartbeatStream) sendHeartbeat(ctx context.Context) error {
 	if s.sequence == 1 {
 		request.Node, request.Describes = t.cfg.NodeInfo, t.cfg.Describe != nil
 	}
+	s.addKeySample(request)
 	if collectErr == nil {
 		s.addTableDescriptions(ctx, request, report.RegionStats)
 	}
@@ -324,6 +326,7 @@ func (s *heartbeatStream) handleResponse(response *metasrvpb.HeartbeatResponse, 
 	}
 	t.copyLimiter.SetLimit(response.GetCopyBytesPerSecond())
 	s.queueDescribeRequests(response)
+	s.startKeySamples(response)
 	s.handleLease(response)
 	s.handleGroupStatus(response)
 	s.handleStopResponse(response)

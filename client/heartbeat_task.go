@@ -66,6 +66,9 @@ type HeartbeatConfig struct {
 	// If Describe is nil, tables created after the backup are not recovered. Regions changed after
 	// the backup are recovered only once all datanodes have reported.
 	Describe func(ctx context.Context, region metasrv.RegionID, replica metasrv.ReplicaID) ReplicaDescription
+	// SampleKeys returns the keys from which metasrv chooses a split point. Each call has its own
+	// goroutine. If it is nil, an operator must name the split points.
+	SampleKeys func(ctx context.Context, request *metasrvpb.SampleKeys) (*metasrvpb.KeySample, error)
 	// Units optionally counts the capacity units that the node serves. Heartbeats add its counts to
 	// the counters returned by Collect.
 	Units *UnitCounter
@@ -163,6 +166,8 @@ type HeartbeatTask struct {
 	// streams.
 	outage      outageLog
 	copyLimiter CopyLimiter
+	// sampling tracks the calls of SampleKeys. A new stream doesn't wait for them.
+	sampling sync.WaitGroup
 
 	mu          sync.Mutex
 	incarnation uint64
@@ -241,6 +246,7 @@ func (t *HeartbeatTask) Run(ctx context.Context) error {
 	runCtx, cancel := context.WithCancel(runCtx)
 	var work sync.WaitGroup
 	defer work.Wait()
+	defer t.sampling.Wait()
 	defer cancel()
 	worker := newInstructionWorker(t)
 	for range t.workerCount() {

@@ -36,6 +36,9 @@ func (s *Session) Push(ctx context.Context) (*metasrvpb.HeartbeatResponse, error
 	if s.inGroup() {
 		return s.pushGroupStatus(ctx)
 	}
+	if resp := s.pushSampleRequests(); resp != nil {
+		return resp, nil
+	}
 	if s.interrupted && s.usesRegionLeases() {
 		return s.resume(ctx)
 	}

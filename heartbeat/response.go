@@ -18,6 +18,7 @@ import (
 func (s *Session) respond(ctx context.Context, b heartbeatSummary, req *metasrvpb.HeartbeatRequest) (resp *metasrvpb.HeartbeatResponse, err error) {
 	resp = s.newResponse(b)
 	resp.Describe = s.stream.describeRequests()
+	resp.SampleKeys = s.cfg.Tracker.keySamples.takeRequests(s.stream)
 	resp.LeasePolicies = s.leasePolicies(req.GetLeasePolicyTableIds())
 	if resp.InSyncResults, err = s.proposeInSyncChanges(ctx, req.GetInSyncChanges()); err != nil {
 		return nil, err

@@ -122,6 +122,7 @@ func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatReques
 	if b.droppedStat != "" {
 		s.cfg.Tracker.warnings.warn(s.log, "node reported implausible stats, which were dropped", slog.String("example", b.droppedStat))
 	}
+	s.cfg.Tracker.keySamples.record(s.stream, req.GetKeySamples())
 	s.stream.recordFailedInstructions(req.GetInstructionReplies())
 	s.logFailedInstructions(req.GetInstructionReplies())
 	if reports := req.GetWrongAddresses(); len(reports) > 0 {

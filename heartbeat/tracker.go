@@ -35,6 +35,7 @@ type Tracker struct {
 	stops       stopList
 	registrar   registrar
 	copyLimits  copyLimitStore
+	keySamples  keySamples
 	warnings    warningSummary
 }
 

@@ -72,6 +72,9 @@ func NewAgent(c *client.Client, folder *Folder, cfg AgentConfig) *Agent {
 		Collect: a.collect, OnRegistered: a.start,
 		OnInstruction:  func(ctx context.Context, i *metasrvpb.Instruction) error { return a.manager.Instruct(ctx, i) },
 		OnInSyncResult: func(result *metasrvpb.InSyncResult) { a.manager.HandleInSyncResult(result) },
+		SampleKeys: func(ctx context.Context, request *metasrvpb.SampleKeys) (*metasrvpb.KeySample, error) {
+			return a.manager.SampleKeys(ctx, request)
+		},
 		Describe: func(ctx context.Context, region metasrv.RegionID, replica metasrv.ReplicaID) client.ReplicaDescription {
 			return a.manager.Describe(ctx, region, replica)
 		},

@@ -52,6 +52,8 @@ type Manager struct {
 	cancel  context.CancelFunc
 	work    sync.WaitGroup
 
+	keyWatches keyWatches
+
 	// mu is locked last, after region.mu and leadership.mu.
 	mu      sync.Mutex
 	regions map[metasrv.RegionID]*region

@@ -36,6 +36,7 @@ func (s *service) CreateReplica(ctx context.Context, request *datanodepb.CreateR
 }
 
 func (s *service) Write(ctx context.Context, request *datanodepb.WriteRequest) (*datanodepb.WriteResponse, error) {
+	s.recordKey(request.GetRoute(), request.GetKey())
 	result, err := s.write(ctx, request)
 	return &datanodepb.WriteResponse{Result: result}, datanode.ToGRPC(err)
 }
@@ -91,6 +92,7 @@ func (s *service) Read(ctx context.Context, request *datanodepb.ReadRequest) (*d
 	if err != nil {
 		return nil, datanode.ToGRPC(err)
 	}
+	s.recordKey(request.GetRoute(), request.GetKey())
 	value, err := r.query(end, request)
 	return &datanodepb.ReadResponse{Value: value}, datanode.ToGRPC(err)
 }

@@ -42,6 +42,7 @@ func (s *Service) Write(ctx context.Context, request *tsdbpb.WriteRequest) (*tsd
 	if err != nil {
 		return nil, toStatus(withRouteVersion(err, r))
 	}
+	s.recordWrittenKeys(r.Region(), request.GetRows())
 	return &tsdbpb.WriteResponse{RepeatedWrite: repeated}, nil
 }
 
@@ -99,9 +100,14 @@ func (s *Service) Query(request *tsdbpb.QueryRequest, stream grpc.ServerStreamin
 	if err := stream.SendHeader(header); err != nil {
 		return err
 	}
+	returned := 0
 	err = r.Query(stream.Context(), request, func(rows *tsdbpb.RowBatch) error {
+		returned += int(rows.GetRowCount())
 		return stream.Send(&tsdbpb.QueryResponse{Rows: rows})
 	})
+	if err == nil {
+		s.recordQueriedKeys(r.Region(), request, returned)
+	}
 	if errors.Is(err, store.ErrNotFound) {
 		err = invalidRouteError(r.Region(), nil, "the replica is not on this datanode")
 	}

@@ -28,7 +28,7 @@ type SampleKeys struct {
 	SampleId uint64                 `protobuf:"varint,1,opt,name=sample_id,json=sampleId,proto3" json:"sample_id,omitempty"`
 	RegionId uint64                 `protobuf:"varint,2,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
 	Columns  []string               `protobuf:"bytes,3,rep,name=columns,proto3" json:"columns,omitempty"`
-	// How long to watch the region's requests. 0: sample only the stored rows.
+	// How long to watch the region's requests, for KeySample.requested. 0 asks for KeySample.stored.
 	DurationMs uint64 `protobuf:"varint,4,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
 	// Maximum number of keys in each list of the sample.
 	Limit         uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`

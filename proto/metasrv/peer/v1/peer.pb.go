@@ -2318,7 +2318,9 @@ type SparseTableLoads struct {
 	TableId       uint64                 `protobuf:"varint,1,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
 	RegionNumbers []uint32               `protobuf:"varint,2,rep,packed,name=region_numbers,json=regionNumbers,proto3" json:"region_numbers,omitempty"`
 	// Four bytes for each of region_numbers.
-	Loads         []byte `protobuf:"bytes,3,opt,name=loads,proto3" json:"loads,omitempty"`
+	Loads []byte `protobuf:"bytes,3,opt,name=loads,proto3" json:"loads,omitempty"`
+	// The regions that have replaced others in this window, and inherit their history.
+	Origins       []*RegionOrigin `protobuf:"bytes,4,rep,name=origins,proto3" json:"origins,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2374,6 +2376,66 @@ func (x *SparseTableLoads) GetLoads() []byte {
 	return nil
 }
 
+func (x *SparseTableLoads) GetOrigins() []*RegionOrigin {
+	if x != nil {
+		return x.Origins
+	}
+	return nil
+}
+
+// RegionOrigin names the regions of the same table that a region has replaced.
+type RegionOrigin struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RegionNumber  uint32                 `protobuf:"varint,1,opt,name=region_number,json=regionNumber,proto3" json:"region_number,omitempty"`
+	SourceNumbers []uint32               `protobuf:"varint,2,rep,packed,name=source_numbers,json=sourceNumbers,proto3" json:"source_numbers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RegionOrigin) Reset() {
+	*x = RegionOrigin{}
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RegionOrigin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RegionOrigin) ProtoMessage() {}
+
+func (x *RegionOrigin) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RegionOrigin.ProtoReflect.Descriptor instead.
+func (*RegionOrigin) Descriptor() ([]byte, []int) {
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *RegionOrigin) GetRegionNumber() uint32 {
+	if x != nil {
+		return x.RegionNumber
+	}
+	return 0
+}
+
+func (x *RegionOrigin) GetSourceNumbers() []uint32 {
+	if x != nil {
+		return x.SourceNumbers
+	}
+	return nil
+}
+
 // WindowEnd follows the last TableLoads of a ten-minute window. The receiver drops the history of
 // tables without a TableLoads in the window, and the per-minute history of regions without a
 // MinuteLoads.
@@ -2393,7 +2455,7 @@ type WindowEnd struct {
 
 func (x *WindowEnd) Reset() {
 	*x = WindowEnd{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2405,7 +2467,7 @@ func (x *WindowEnd) String() string {
 func (*WindowEnd) ProtoMessage() {}
 
 func (x *WindowEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2418,7 +2480,7 @@ func (x *WindowEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowEnd.ProtoReflect.Descriptor instead.
 func (*WindowEnd) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{29}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *WindowEnd) GetNodeIds() []uint64 {
@@ -2453,7 +2515,7 @@ type LoadKey struct {
 
 func (x *LoadKey) Reset() {
 	*x = LoadKey{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2465,7 +2527,7 @@ func (x *LoadKey) String() string {
 func (*LoadKey) ProtoMessage() {}
 
 func (x *LoadKey) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2478,7 +2540,7 @@ func (x *LoadKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadKey.ProtoReflect.Descriptor instead.
 func (*LoadKey) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{30}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LoadKey) GetKind() LoadKind {
@@ -2513,7 +2575,7 @@ type LoadHistory struct {
 
 func (x *LoadHistory) Reset() {
 	*x = LoadHistory{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2525,7 +2587,7 @@ func (x *LoadHistory) String() string {
 func (*LoadHistory) ProtoMessage() {}
 
 func (x *LoadHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2538,7 +2600,7 @@ func (x *LoadHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadHistory.ProtoReflect.Descriptor instead.
 func (*LoadHistory) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{31}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LoadHistory) GetKey() *LoadKey {
@@ -2587,7 +2649,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2599,7 +2661,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2612,7 +2674,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{32}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AuditRequest) GetRecord() *v11.RecordCalls {
@@ -2786,11 +2848,15 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\ttable_ids\x18\x01 \x03(\x04R\btableIds\x12\x18\n" +
 	"\aregions\x18\x02 \x03(\rR\aregions\x12\x14\n" +
 	"\x05loads\x18\x03 \x01(\fR\x05loads\x12F\n" +
-	"\rsparse_tables\x18\x04 \x03(\v2!.metasrv.peer.v1.SparseTableLoadsR\fsparseTables\"j\n" +
+	"\rsparse_tables\x18\x04 \x03(\v2!.metasrv.peer.v1.SparseTableLoadsR\fsparseTables\"\xa3\x01\n" +
 	"\x10SparseTableLoads\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x12%\n" +
 	"\x0eregion_numbers\x18\x02 \x03(\rR\rregionNumbers\x12\x14\n" +
-	"\x05loads\x18\x03 \x01(\fR\x05loads\"o\n" +
+	"\x05loads\x18\x03 \x01(\fR\x05loads\x127\n" +
+	"\aorigins\x18\x04 \x03(\v2\x1d.metasrv.peer.v1.RegionOriginR\aorigins\"Z\n" +
+	"\fRegionOrigin\x12#\n" +
+	"\rregion_number\x18\x01 \x01(\rR\fregionNumber\x12%\n" +
+	"\x0esource_numbers\x18\x02 \x03(\rR\rsourceNumbers\"o\n" +
 	"\tWindowEnd\x12\x19\n" +
 	"\bnode_ids\x18\x01 \x03(\x04R\anodeIds\x12(\n" +
 	"\x10emptied_node_ids\x18\x02 \x03(\x04R\x0eemptiedNodeIds\x12\x1d\n" +
@@ -2833,7 +2899,7 @@ func file_metasrv_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_metasrv_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_metasrv_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_metasrv_peer_v1_peer_proto_goTypes = []any{
 	(Standing)(0),               // 0: metasrv.peer.v1.Standing
 	(LoadKind)(0),               // 1: metasrv.peer.v1.LoadKind
@@ -2866,15 +2932,16 @@ var file_metasrv_peer_v1_peer_proto_goTypes = []any{
 	(*MinuteLoads)(nil),         // 28: metasrv.peer.v1.MinuteLoads
 	(*TableLoads)(nil),          // 29: metasrv.peer.v1.TableLoads
 	(*SparseTableLoads)(nil),    // 30: metasrv.peer.v1.SparseTableLoads
-	(*WindowEnd)(nil),           // 31: metasrv.peer.v1.WindowEnd
-	(*LoadKey)(nil),             // 32: metasrv.peer.v1.LoadKey
-	(*LoadHistory)(nil),         // 33: metasrv.peer.v1.LoadHistory
-	(*AuditRequest)(nil),        // 34: metasrv.peer.v1.AuditRequest
-	(*v1.Problem)(nil),          // 35: metasrv.v1.Problem
-	(*v1.SecuritySettings)(nil), // 36: metasrv.v1.SecuritySettings
-	(v1.Role)(0),                // 37: metasrv.v1.Role
-	(*v11.MemberRecord)(nil),    // 38: metasrv.storage.v1.MemberRecord
-	(*v11.RecordCalls)(nil),     // 39: metasrv.storage.v1.RecordCalls
+	(*RegionOrigin)(nil),        // 31: metasrv.peer.v1.RegionOrigin
+	(*WindowEnd)(nil),           // 32: metasrv.peer.v1.WindowEnd
+	(*LoadKey)(nil),             // 33: metasrv.peer.v1.LoadKey
+	(*LoadHistory)(nil),         // 34: metasrv.peer.v1.LoadHistory
+	(*AuditRequest)(nil),        // 35: metasrv.peer.v1.AuditRequest
+	(*v1.Problem)(nil),          // 36: metasrv.v1.Problem
+	(*v1.SecuritySettings)(nil), // 37: metasrv.v1.SecuritySettings
+	(v1.Role)(0),                // 38: metasrv.v1.Role
+	(*v11.MemberRecord)(nil),    // 39: metasrv.storage.v1.MemberRecord
+	(*v11.RecordCalls)(nil),     // 40: metasrv.storage.v1.RecordCalls
 }
 var file_metasrv_peer_v1_peer_proto_depIdxs = []int32{
 	6,  // 0: metasrv.peer.v1.Request.term:type_name -> metasrv.peer.v1.TermRequest
@@ -2884,7 +2951,7 @@ var file_metasrv_peer_v1_peer_proto_depIdxs = []int32{
 	22, // 4: metasrv.peer.v1.Request.hashes:type_name -> metasrv.peer.v1.HashesRequest
 	18, // 5: metasrv.peer.v1.Request.join:type_name -> metasrv.peer.v1.JoinRequest
 	25, // 6: metasrv.peer.v1.Request.loads:type_name -> metasrv.peer.v1.LoadsRequest
-	34, // 7: metasrv.peer.v1.Request.audit:type_name -> metasrv.peer.v1.AuditRequest
+	35, // 7: metasrv.peer.v1.Request.audit:type_name -> metasrv.peer.v1.AuditRequest
 	10, // 8: metasrv.peer.v1.Request.transfer:type_name -> metasrv.peer.v1.TransferRequest
 	4,  // 9: metasrv.peer.v1.Request.caller:type_name -> metasrv.peer.v1.CallerRequest
 	7,  // 10: metasrv.peer.v1.Response.term:type_name -> metasrv.peer.v1.TermResponse
@@ -2896,31 +2963,32 @@ var file_metasrv_peer_v1_peer_proto_depIdxs = []int32{
 	11, // 16: metasrv.peer.v1.Response.transfer:type_name -> metasrv.peer.v1.TransferResponse
 	5,  // 17: metasrv.peer.v1.Response.caller:type_name -> metasrv.peer.v1.CallerResponse
 	8,  // 18: metasrv.peer.v1.TermResponse.report:type_name -> metasrv.peer.v1.MemberReport
-	35, // 19: metasrv.peer.v1.MemberReport.problems:type_name -> metasrv.v1.Problem
-	36, // 20: metasrv.peer.v1.MemberReport.security:type_name -> metasrv.v1.SecuritySettings
+	36, // 19: metasrv.peer.v1.MemberReport.problems:type_name -> metasrv.v1.Problem
+	37, // 20: metasrv.peer.v1.MemberReport.security:type_name -> metasrv.v1.SecuritySettings
 	9,  // 21: metasrv.peer.v1.MemberReport.expiries:type_name -> metasrv.peer.v1.Expiry
-	37, // 22: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
-	38, // 23: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
+	38, // 22: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
+	39, // 23: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
 	14, // 24: metasrv.peer.v1.HistoryRequest.process:type_name -> metasrv.peer.v1.Process
 	17, // 25: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
 	16, // 26: metasrv.peer.v1.HistoryResponse.committed:type_name -> metasrv.peer.v1.LogPosition
 	0,  // 27: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
 	24, // 28: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
-	32, // 29: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
+	33, // 29: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
 	27, // 30: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
-	33, // 31: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
+	34, // 31: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
 	28, // 32: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
 	29, // 33: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
-	31, // 34: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
+	32, // 34: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
 	30, // 35: metasrv.peer.v1.TableLoads.sparse_tables:type_name -> metasrv.peer.v1.SparseTableLoads
-	1,  // 36: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
-	32, // 37: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
-	39, // 38: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
-	39, // [39:39] is the sub-list for method output_type
-	39, // [39:39] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	31, // 36: metasrv.peer.v1.SparseTableLoads.origins:type_name -> metasrv.peer.v1.RegionOrigin
+	1,  // 37: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
+	33, // 38: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
+	40, // 39: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
+	40, // [40:40] is the sub-list for method output_type
+	40, // [40:40] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_peer_v1_peer_proto_init() }
@@ -2951,7 +3019,7 @@ func file_metasrv_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_peer_v1_peer_proto_rawDesc), len(file_metasrv_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   33,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
