@@ -28,7 +28,7 @@ const (
 	refreshInterval = 250 * time.Millisecond
 	// minBackoff and maxBackoff bound the pause between attempts.
 	minBackoff = 10 * time.Millisecond
-	maxBackoff = 500 * time.Millisecond
+	maxBackoff = 250 * time.Millisecond
 )
 
 // Frontend caches and watches routes. It is safe for concurrent use.
@@ -67,6 +67,9 @@ type Sender func(ctx context.Context, to *metasrvpb.Peer, route *datanode.Route)
 // Do sends a request to the leader of the region that has key, the values of the table's partition
 // columns. It retries with fresh routes until ctx is done, or for 30 s. Known routes keep working
 // while metasrv is down.
+//
+// For a table that was created without a rule, key is the primary key, or else the time index. A
+// split gives such a table a rule on the first of these columns.
 //
 // A failed attempt may have taken effect, so the request must be safe to repeat. To end the
 // retries, send returns an error such as metasrv.ErrInvalidArgument or a gRPC NOT_FOUND.
@@ -110,7 +113,7 @@ func (f *Frontend) find(ctx context.Context, table metasrv.TableName, key []part
 	if err != nil {
 		return nil, nil, err
 	}
-	i, err := rule.Find(key...)
+	i, err := rule.Find(key[:min(len(key), len(rule.Columns()))]...)
 	if err != nil {
 		return nil, nil, err
 	}

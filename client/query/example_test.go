@@ -38,19 +38,15 @@ func Example() {
 	if err != nil {
 		panic(err)
 	}
-	tasks, err := client.PlanSelect(route, nil, client.FollowersFirst)
-	if err != nil {
-		panic(err)
-	}
-	// A database sends plan.Query() to the endpoint, and runs this code there.
-	read := func(_ context.Context, task client.ReadTask, emit func([]query.Row) error) error {
-		reducer := plan.NewReducer()
+	// A database sends task.Plan.Query() to the endpoint, and runs this code there.
+	read := func(_ context.Context, task query.Task, emit func([]query.Row) error) error {
+		reducer := task.Plan.NewReducer()
 		for _, r := range stored[task.Endpoints[0].Addr] {
 			reducer.Add(r)
 		}
 		return emit(reducer.Take())
 	}
-	result := plan.Run(context.Background(), tasks, query.Options{}, read)
+	result := plan.Run(context.Background(), query.Regions{Route: route}, query.Options{}, read)
 	defer result.Close()
 	for {
 		group, err := result.Next()

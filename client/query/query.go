@@ -1,8 +1,8 @@
 // Package query runs a query where the rows are. It plans a sub-query for the regions of a table,
 // and merges their results. It knows neither SQL nor the protocol of the datanodes.
 //
-// A frontend prunes regions with client.PlanSelect, and calls [Plan.Run]. Each datanode filters its
-// rows, and passes them through a [Reducer] for the same [Query].
+// A frontend calls [Plan.Run]. Each datanode filters its rows, and passes them through a [Reducer]
+// for the same [Query].
 package query
 
 import (

@@ -50,6 +50,14 @@ func newPlan(t *testing.T, q query.Query) *query.Plan {
 	return p
 }
 
+func regionsOf(count int) query.Regions {
+	route := &client.TableRoute{}
+	for i := range count {
+		route.Regions = append(route.Regions, client.Region{Partition: i})
+	}
+	return query.Regions{Route: route}
+}
+
 func reduce(p *query.Plan, rows []query.Row) []query.Row {
 	r := p.NewReducer()
 	for _, row := range rows {
@@ -76,7 +84,7 @@ func collect(r *query.Result) (rows []query.Row, err error) {
 func runOnRandomRows(t *testing.T, r *rand.Rand, q query.Query) ([]query.Row, map[int64][]int64) {
 	t.Helper()
 	p, buckets := newPlan(t, q), map[int64][]int64{}
-	regions, tasks := make([][]query.Row, r.IntN(6)), []client.ReadTask{}
+	regions := make([][]query.Row, r.IntN(6))
 	for i := range regions {
 		for range r.IntN(60) {
 			v := []int64{math.MinInt64, math.MaxInt64 - 5, -2}[r.IntN(3)] + r.Int64N(6)
@@ -86,10 +94,9 @@ func runOnRandomRows(t *testing.T, r *rand.Rand, q query.Query) ([]query.Row, ma
 		if r.IntN(2) == 0 {
 			regions[i] = reduce(p, regions[i])
 		}
-		tasks = append(tasks, client.ReadTask{Region: &client.Region{Partition: i}})
 	}
 	o := query.Options{FlushBytes: r.IntN(2) * 500}
-	rows, err := collect(p.Run(t.Context(), tasks, o, func(_ context.Context, task client.ReadTask, emit func([]query.Row) error) error {
+	rows, err := collect(p.Run(t.Context(), regionsOf(len(regions)), o, func(_ context.Context, task query.Task, emit func([]query.Row) error) error {
 		return emit(regions[task.Region.Partition])
 	}))
 	if err != nil {
@@ -193,24 +200,24 @@ func TestInvalidQueries(t *testing.T) {
 func TestFailedRegionYieldsNoRows(t *testing.T) {
 	p := newPlan(t, query.Query{Aggregates: []query.Aggregate{{Func: query.Count}}})
 	for failure, want := range map[error]error{io.ErrClosedPipe: io.ErrClosedPipe, io.EOF: io.ErrUnexpectedEOF} {
-		read := func(_ context.Context, _ client.ReadTask, emit func([]query.Row) error) error {
+		read := func(_ context.Context, _ query.Task, emit func([]query.Row) error) error {
 			return cmp.Or(emit(make([]query.Row, 2)), failure)
 		}
-		if rows, err := collect(p.Run(t.Context(), make([]client.ReadTask, 3), query.Options{}, read)); len(rows) > 0 || !errors.Is(err, want) {
+		if rows, err := collect(p.Run(t.Context(), regionsOf(3), query.Options{}, read)); len(rows) > 0 || !errors.Is(err, want) {
 			t.Errorf("got %v, %v, want %v", rows, err, want)
 		}
 	}
 }
 
 func TestLimitWithoutOrderEndsEarly(t *testing.T) {
-	endless := func(_ context.Context, _ client.ReadTask, emit func([]query.Row) error) (err error) {
+	endless := func(_ context.Context, _ query.Task, emit func([]query.Row) error) (err error) {
 		for err == nil {
 			err = emit(make([]query.Row, 2))
 		}
 		return err
 	}
 	p := newPlan(t, query.Query{RowsPerGroup: 5})
-	if rows, err := collect(p.Run(t.Context(), make([]client.ReadTask, 20), query.Options{}, endless)); len(rows) != 5 || err != nil {
+	if rows, err := collect(p.Run(t.Context(), regionsOf(20), query.Options{}, endless)); len(rows) != 5 || err != nil {
 		t.Errorf("got %d rows, %v", len(rows), err)
 	}
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-
-	"github.com/metasrv/metasrv/client"
 )
 
 // Options limits the resources of Plan.Run.
@@ -17,10 +15,18 @@ type Options struct {
 	FlushBytes int
 }
 
-// Run calls read for each task, and merges the results. read may emit reduced or unreduced rows, so
-// datanodes that lack a Reducer can take part. The caller must close the result.
-func (p *Plan) Run(ctx context.Context, tasks []client.ReadTask, o Options, read ReadFunc[[]Row]) *Result {
-	return &Result{stream: Gather(ctx, tasks, o.Concurrency, read), reducer: p.NewReducer(), flushBytes: o.FlushBytes}
+// Run calls read for each region, and merges the results. read runs Task.Plan. It may emit reduced
+// or unreduced rows, so datanodes that lack a Reducer can take part. The caller must close the
+// result.
+func (p *Plan) Run(ctx context.Context, regions Regions, o Options, read ReadFunc[[]Row]) *Result {
+	stream := Gather(ctx, regions, o.Concurrency, func(ctx context.Context, task Task, emit func([]Row) error) error {
+		if task.Filter != nil {
+			return p.readFiltered(ctx, task, read, emit)
+		}
+		task.Plan = p
+		return read(ctx, task, emit)
+	})
+	return &Result{stream: stream, reducer: p.NewReducer(), flushBytes: o.FlushBytes}
 }
 
 // Result has the merged rows of all regions. It is not safe for concurrent use.

@@ -69,6 +69,11 @@ var safetyChecks = []safetyCheck{
 		original: " || cmd.ConfVersion != region.ConfVersion", mutated: "",
 	},
 	{
+		name:   "a query leaves out the rows of a merged region that it has read",
+		module: ".", file: "client/query/replan.go", pkg: "./client/query", test: "TestRegionsAreReplacedDuringAQuery",
+		original: "if has(wasRead) {", mutated: "if false {",
+	},
+	{
 		name:   "followers refuse an older epoch",
 		module: ".", file: "client/datanode/write.go", pkg: "./client/datanode", test: "TestFollowRefusesOldEpochs",
 		original: "case epoch < state.Epoch || ", mutated: "case ",

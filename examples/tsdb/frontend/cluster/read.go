@@ -21,11 +21,8 @@ type deliverFunc func(*tsdbpb.QueryResponse) error
 
 // readRegion sends request to a replica of the task's region, and calls deliver for each response.
 // All responses come from one replica. It sets the route in a copy of request.
-func (c *Cluster) readRegion(
-	ctx context.Context, t *Table, route *client.TableRoute, task client.ReadTask,
-	request *tsdbpb.QueryRequest, deliver deliverFunc,
-) error {
-	return (&regionRead{c: c, table: t, request: request, deliver: deliver}).run(ctx, route, task)
+func (c *Cluster) readRegion(ctx context.Context, t *Table, task query.Task, request *tsdbpb.QueryRequest, deliver deliverFunc) error {
+	return (&regionRead{c: c, table: t, request: request, deliver: deliver}).run(ctx, task.Route, task.ReadTask)
 }
 
 // regionRead is one call of readRegion.
@@ -63,7 +60,7 @@ func (s *regionRead) run(ctx context.Context, route *client.TableRoute, task cli
 		}
 		r := regionOf(route, task.Region.ID)
 		if r == nil {
-			return failed
+			return &query.ReplacedError{Route: route}
 		}
 		task = policy.Task(r, uint64(attempt))
 	}

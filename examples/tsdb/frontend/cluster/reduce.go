@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 
-	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/query"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/reduction"
@@ -21,20 +20,21 @@ func (c *Cluster) Reduce(ctx context.Context, t *Table, conditions []Condition, 
 	if err != nil {
 		return nil, err
 	}
-	route, tasks, err := c.PlanScan(ctx, t, conditions)
+	regions, err := c.regionsToRead(ctx, t, conditions)
 	if err != nil {
 		return nil, err
 	}
-	request := reduction.ToRequest(plan)
-	request.Filters = toFilterProtos(conditions)
-	read := func(ctx context.Context, task client.ReadTask, emit func([]query.Row) error) error {
-		return c.readRegion(ctx, t, route, task, request, func(resp *tsdbpb.QueryResponse) error {
-			rows, err := reduction.FromBatch(plan, resp.GetRows())
+	filters := toFilterProtos(conditions)
+	read := func(ctx context.Context, task query.Task, emit func([]query.Row) error) error {
+		request := reduction.ToRequest(task.Plan)
+		request.Filters = filters
+		return c.readRegion(ctx, t, task, request, func(resp *tsdbpb.QueryResponse) error {
+			rows, err := reduction.FromBatch(task.Plan, resp.GetRows())
 			if err != nil {
 				return err
 			}
 			return emit(rows)
 		})
 	}
-	return plan.Run(ctx, tasks, query.Options{Concurrency: c.cfg.ScanConcurrency, FlushBytes: maxMergeBytes}, read), nil
+	return plan.Run(ctx, regions, query.Options{Concurrency: c.cfg.ScanConcurrency, FlushBytes: maxMergeBytes}, read), nil
 }

@@ -19,37 +19,44 @@ import (
 // Rows are unordered. If a region fails mid-stream, the whole scan fails, so a result is never
 // silently partial.
 func (c *Cluster) Scan(ctx context.Context, t *Table, q Query) (RowIter, error) {
-	route, tasks, err := c.PlanScan(ctx, t, q.Conditions)
+	regions, err := c.regionsToRead(ctx, t, q.Conditions)
 	if err != nil {
 		return nil, err
 	}
-	request := &tsdbpb.QueryRequest{Filters: toFilterProtos(q.Conditions)}
-	for _, c := range q.Columns {
-		request.Columns = append(request.Columns, c.GetName())
-	}
-	read := func(ctx context.Context, task client.ReadTask, emit func(*tsdbpb.RowBatch) error) error {
-		return c.readRegion(ctx, t, route, task, request, func(resp *tsdbpb.QueryResponse) error {
-			if err := batch.CheckColumns(resp.GetRows(), q.Columns); err != nil {
+	filters := toFilterProtos(q.Conditions)
+	read := func(ctx context.Context, task query.Task, emit func(*tsdbpb.RowBatch) error) error {
+		columns := q.Columns
+		if task.Filter != nil {
+			columns, emit = withFilter(task, columns, emit)
+		}
+		request := &tsdbpb.QueryRequest{Columns: columnNames(columns), Filters: filters}
+		return c.readRegion(ctx, t, task, request, func(resp *tsdbpb.QueryResponse) error {
+			if err := batch.CheckColumns(resp.GetRows(), columns); err != nil {
 				return err
 			}
 			return emit(resp.GetRows())
 		})
 	}
-	return &scanIter{batches: query.Gather(ctx, tasks, c.cfg.ScanConcurrency, read)}, nil
+	return &scanIter{batches: query.Gather(ctx, regions, c.cfg.ScanConcurrency, read)}, nil
 }
 
 // PlanScan returns the route of t, and a task for each region that can match conditions. The
 // endpoints of a task are in the order in which a scan would ask them.
 func (c *Cluster) PlanScan(ctx context.Context, t *Table, conditions []Condition) (*client.TableRoute, []client.ReadTask, error) {
+	r, err := c.regionsToRead(ctx, t, conditions)
+	if err != nil {
+		return nil, nil, err
+	}
+	return r.Route, r.Policy.Plan(r.Route, r.Conditions), nil
+}
+
+func (c *Cluster) regionsToRead(ctx context.Context, t *Table, conditions []Condition) (query.Regions, error) {
 	route, err := c.route(ctx, t)
 	if err != nil {
-		return nil, nil, err
+		return query.Regions{}, err
 	}
 	policy, err := c.readPolicy(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
-	return route, policy.Plan(route, partitionConditions(conditions)), nil
+	return query.Regions{Route: route, Conditions: partitionConditions(conditions), Policy: policy}, err
 }
 
 // scanIter is the RowIter returned by Scan.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -76,6 +77,11 @@ type tableWrite struct {
 	// keys holds each row converted to partition values, for routing it to a region.
 	keys    [][]partition.Value
 	columns []string
+	// earlierIDs has the write ids under which the rows were sent to regions that were replaced.
+	// The new regions inherit write ids, so they recognize rows that they have already.
+	earlierIDs [][]byte
+	// mayBeStored means that one of these requests may have been stored.
+	mayBeStored bool
 }
 
 func newTableWrite(c *Cluster, in Insert) *tableWrite {
@@ -149,7 +155,7 @@ func (w *tableWrite) writeChunk(ctx context.Context, g *client.WriteGroup, p *ad
 	parent := ctx
 	ctx, cancel := context.WithTimeout(ctx, w.c.cfg.Timeout)
 	defer cancel()
-	attempts := writeErrors{began: time.Now(), table: w.in.Table.Name, region: g.Region.ID}
+	attempts := writeErrors{began: time.Now(), table: w.in.Table.Name, region: g.Region.ID, mayBeStored: w.mayBeStored}
 	if err := p.beginRequest(ctx); err != nil {
 		if parent.Err() != nil {
 			return err
@@ -194,9 +200,11 @@ func (w *tableWrite) writeChunk(ctx context.Context, g *client.WriteGroup, p *ad
 			return attempts.finalError(nil)
 		case splitErr != nil:
 			return attempts.finalError(splitErr)
-		case len(groups) != 1:
+		case len(groups) != 1 || groups[0].Region.ID != g.Region.ID:
 			p.endRequest(0) // free the slot, because the rows move to other regions' queues
-			return w.writeReroutedRows(parent, g, groups)
+			rerouted := *w
+			rerouted.earlierIDs, rerouted.mayBeStored = append(slices.Clip(w.earlierIDs), id), attempts.mayBeStored
+			return rerouted.writeReroutedRows(parent, g, groups)
 		case !overloaded:
 			p.recordUnavailable()
 		}
@@ -231,7 +239,7 @@ func newerRouteVersion(invalid *routing.InvalidRouteError, r *client.TableRoute)
 	return 0
 }
 
-// writeReroutedRows writes rows that a route change has spread over several regions. The row
+// writeReroutedRows writes the rows of a replaced region, each part with a new id. The row
 // indexes in groups refer to original.Rows.
 func (w *tableWrite) writeReroutedRows(ctx context.Context, original *client.WriteGroup, groups []client.WriteGroup) error {
 	for _, g := range groups {
@@ -256,7 +264,7 @@ func (w *tableWrite) send(ctx context.Context, g *client.WriteGroup, rows *tsdbp
 	ctx, done := w.c.cancelOnLeaderChange(ctx, g.Route, g.Region)
 	defer done()
 	_, err = node.Write(ctx, &tsdbpb.WriteRequest{
-		Route: routeProto(g.Route, g.Region, g.Endpoint), WriteId: id, Rows: rows,
+		Route: routeProto(g.Route, g.Region, g.Endpoint), WriteId: id, EarlierWriteIds: w.earlierIDs, Rows: rows,
 	})
 	if err != nil && errors.Is(context.Cause(ctx), errLeaderChanged) {
 		return errLeaderChanged

@@ -37,16 +37,21 @@ func (s informationSchema) partitionsRows(ctx *sql.Context, t *cluster.Table) ([
 	if !ok {
 		return nil, nil
 	}
-	regions, err := lister.Regions(ctx, t)
-	if err != nil {
-		return nil, err
+	var regions []*metasrvpb.RegionInfo
+	var layout partitionLayout
+	// A split or a merge between the two reads changes the number of partitions.
+	for attempt := 0; attempt < 3 && len(regions) != max(1, len(layout.names)); attempt++ {
+		var err error
+		if regions, err = lister.Regions(ctx, t); err != nil {
+			return nil, err
+		}
+		// The rule is read last, and by id. So this fails if the regions belong to a newer table.
+		rule, err := s.store.PartitionRule(ctx, t)
+		if err != nil {
+			return nil, err
+		}
+		layout = newPartitionLayout(t, rule)
 	}
-	// The rule is read last, and by id. So this fails if the regions belong to a newer table.
-	rule, err := s.store.PartitionRule(ctx, t)
-	if err != nil {
-		return nil, err
-	}
-	layout := newPartitionLayout(t, rule)
 	rows := make([]sql.Row, len(regions))
 	for i, region := range regions {
 		rows[i] = partitionRow(t, layout, region)

@@ -62,6 +62,10 @@ func unsupportedReason(stmt ast.Statement) string {
 func rejectUnsupportedStatements(
 	ctx *sql.Context, _ *analyzer.Analyzer, n sql.Node, _ *plan.Scope, _ analyzer.RuleSelector, _ *sql.QueryFlags,
 ) (sql.Node, transform.TreeIdentity, error) {
+	if truncate, ok := n.(*plan.Truncate); ok {
+		n, err := newTruncateNode(truncate)
+		return n, transform.NewTree, err
+	}
 	skip, err := skipHint(ctx, n)
 	if skip {
 		return plan.NothingImpl, transform.NewTree, nil
@@ -88,7 +92,7 @@ func checkNodeSupported(ctx *sql.Context, n sql.Node) error {
 			return notSupported("SELECT … INTO OUTFILE is not supported")
 		}
 	case *plan.Truncate:
-		return notSupported("TRUNCATE is not supported: drop the table and create it again")
+		return notSupported("TRUNCATE is not supported inside another statement")
 	case *plan.LoadData:
 		return notSupported("LOAD DATA is not supported")
 	case *plan.LockTables:
