@@ -9,8 +9,13 @@ import (
 )
 
 // lockKeys returns the lock keys for the region, table or node that spec changes.
-func lockKeys(spec *storagepb.ProcedureSpec) []string {
+func lockKeys(spec *storagepb.ProcedureSpec) (keys []string) {
 	switch {
+	case spec.Repartition != nil:
+		for _, id := range spec.Repartition.SourceRegionIds {
+			keys = append(keys, regionLockKey(metasrv.RegionID(id)))
+		}
+		return keys
 	case spec.RegionId != 0:
 		return []string{regionLockKey(metasrv.RegionID(spec.RegionId))}
 	case spec.TableId != 0:
@@ -21,12 +26,25 @@ func lockKeys(spec *storagepb.ProcedureSpec) []string {
 
 func acquireLocks(tx state.Tx, r *storagepb.ProcedureRecord) error {
 	for _, key := range lockKeys(r.Spec) {
-		if holderID := lockHolder(tx, key); holderID != 0 {
+		switch holderID := lockHolder(tx, key); {
+		case holderID == 0:
+			tx.Put(key, encodeID(r.Id))
+		case holderID != r.Spec.ParentId || !mayUseParentLock(tx, r.Spec):
 			return lockConflictError(tx, r.Spec, holderID)
 		}
-		tx.Put(key, encodeID(r.Id))
 	}
 	return nil
+}
+
+// mayUseParentLock reports whether spec may change a region that its parent has locked. A merge
+// lends its lock to one migration at a time, until it has planned its targets.
+func mayUseParentLock(v state.View, spec *storagepb.ProcedureSpec) bool {
+	for r, err := range Running(v) {
+		if err != nil || r.Id == spec.ParentId && r.Step != stepPrepare || r.Spec.ParentId == spec.ParentId && r.Spec.RegionId == spec.RegionId {
+			return false
+		}
+	}
+	return true
 }
 
 // lockConflictError returns the error reporting that spec needs a lock held by procedure holderID.

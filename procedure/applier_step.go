@@ -26,6 +26,11 @@ func (a *applier) applyStep(tx state.Tx, cmd *storagepb.StepProcedure) (*storage
 			return nil, err
 		}
 	}
+	if cmd.Repartition != nil {
+		if err := a.applyRepartitionChange(tx, r, cmd.Repartition); err != nil {
+			return nil, err
+		}
+	}
 	if cmd.State != r.State || cmd.Step != r.Step {
 		r.StepSinceMs, r.StepTimeoutMs = uint64(tx.Now()), cmd.StepTimeoutMs
 	}
@@ -61,10 +66,10 @@ func (a *applier) saveRecord(tx state.Tx, r *storagepb.ProcedureRecord, wallTime
 		tx.Put(runningRecordKey(r.Id), state.Encode(r))
 		return &storagepb.ProcedureResult{Procedure: r}, nil
 	}
+	releaseLocks(tx, r)
 	if err := plannerOf(r.Spec.Kind).onEnd(a.Effects, tx, r); err != nil {
 		return nil, err
 	}
-	releaseLocks(tx, r)
 	r.EndedWallMs = wallTime
 	if r.Spec.DecisionId != 0 {
 		if err := a.EndDecision(tx, r); err != nil {
@@ -157,7 +162,7 @@ func (a *applier) cancel(tx state.Tx, cmd *storagepb.CancelProcedure) (*storagep
 
 // CanCancel reports whether the running procedure r can still be rolled back.
 func CanCancel(r *storagepb.ProcedureRecord) bool {
-	return r.Step != stepAwaitPromotion && r.Step != stepRemove
+	return r.Step != stepAwaitPromotion && r.Step != stepRemove && r.Step != stepRetire
 }
 
 // rollBack begins the rollback of a cancelled procedure.

@@ -35,6 +35,9 @@ var planners = map[metasrvpb.ProcedureKind]planner{
 	metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE:      drainNodePlanner{},
 	metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_NODE:     removeNodePlanner{},
 	metasrvpb.ProcedureKind_PROCEDURE_KIND_SET_REPLICAS:    setReplicasPlanner{},
+	metasrvpb.ProcedureKind_PROCEDURE_KIND_SPLIT_REGION:    repartitionPlanner{label: "split region"},
+	metasrvpb.ProcedureKind_PROCEDURE_KIND_MERGE_REGIONS:   repartitionPlanner{label: "merge regions"},
+	metasrvpb.ProcedureKind_PROCEDURE_KIND_TRUNCATE_TABLE:  repartitionPlanner{label: "truncate table"},
 }
 
 // plannerOf returns the planner for kind. For an unknown kind, it returns a planner that rejects
@@ -56,6 +59,10 @@ const (
 	stepRemove         = metasrvpb.ProcedureStep_PROCEDURE_STEP_REMOVE
 	stepMove           = metasrvpb.ProcedureStep_PROCEDURE_STEP_MOVE
 	stepUndo           = metasrvpb.ProcedureStep_PROCEDURE_STEP_UNDO
+	stepPrepare        = metasrvpb.ProcedureStep_PROCEDURE_STEP_PREPARE
+	stepCopy           = metasrvpb.ProcedureStep_PROCEDURE_STEP_COPY
+	stepSeal           = metasrvpb.ProcedureStep_PROCEDURE_STEP_SEAL
+	stepRetire         = metasrvpb.ProcedureStep_PROCEDURE_STEP_RETIRE
 )
 
 // noopHooks provides no-op onStart and onEnd methods for planners to embed.

@@ -59,6 +59,9 @@ type Report struct {
 	Reported    bool
 	Role        metasrvpb.ReplicaRole
 	LeaderEpoch uint64
+	ConfVersion uint64
+	// LogEpoch and LogSequence are the end of the replica's log.
+	LogEpoch, LogSequence uint64
 	// Demoted is true if the replica led in LeaderEpoch and has stopped acknowledging writes.
 	Demoted bool
 	// Missing is true if the node is live but the replica is absent, incomplete or not yet open.
@@ -267,6 +270,9 @@ func IsCopyingReplica(r *storagepb.ProcedureRecord) bool {
 // retried indefinitely.
 func PlanAfterRejection(r *storagepb.ProcedureRecord, v View, refusal error) Decision {
 	p := planContext{record: r, view: v, region: v.Region}
+	if r.Step == stepPrepare || r.Step == stepCopy || r.Step == stepSeal {
+		return p.rollBack("%v", refusal) // a sealed region must not wait for retries
+	}
 	if r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_RUNNING && r.Attempts >= maxAttempts {
 		return p.rollBack("given up after %d attempts: %v", r.Attempts, refusal)
 	}

@@ -90,6 +90,9 @@ func decode(key string, value []byte) (*storagepb.ProcedureRecord, error) {
 // 2".
 func Describe(spec *storagepb.ProcedureSpec) string {
 	s := plannerOf(spec.Kind).name()
+	if spec.Repartition != nil {
+		return s + " " + describeRepartition(spec.Repartition)
+	}
 	if spec.RegionId != 0 {
 		s += " " + metasrv.RegionID(spec.RegionId).String()
 	}

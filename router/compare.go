@@ -324,7 +324,7 @@ func (c *tableComparison) compareFollower(region *storagepb.RegionRecord, replic
 func (c *tableComparison) regionConfig(region *storagepb.RegionRecord) *metasrvpb.RegionConfig {
 	config := &metasrvpb.RegionConfig{
 		RegionId: region.RegionId, LeaderEpoch: region.LeaderEpoch, ConfVersion: region.ConfVersion,
-		LeaderReplicaId: region.LeaderReplicaId,
+		LeaderReplicaId: region.LeaderReplicaId, Lineage: region.Lineage,
 	}
 	for _, r := range region.Replicas {
 		config.Replicas = append(config.Replicas, &metasrvpb.ReplicaConfig{

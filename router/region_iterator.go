@@ -19,6 +19,7 @@ const (
 	regionLeaderField      = 6 // of RegionRecord
 	regionReplicasField    = 7 // of RegionRecord
 	regionDemotingField    = 8 // of RegionRecord
+	regionLineageField     = 9 // of RegionRecord
 	replicaIDField         = 1 // of ReplicaRecord
 	replicaNodeField       = 2 // of ReplicaRecord
 	replicaInSyncField     = 4 // of ReplicaRecord

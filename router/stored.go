@@ -74,14 +74,16 @@ func ReplicasIn(route []byte, f func(node uint64, leads bool)) error {
 	return it.err
 }
 
-// replicaIDsIn returns the ids of all replicas in a stored route. The result is never nil.
+// replicaIDsIn returns the ids of all replicas that a stored route has or keeps. The result is never
+// nil.
 func replicaIDsIn(route []byte) ([]uint64, error) {
 	ids := []uint64{}
 	it := regionIterator{rest: route}
-	for it.next() {
+	for record, ok := it.nextRecord(); ok && it.decode(record); record, ok = it.nextRecord() {
 		for _, r := range it.replicas() {
 			ids = append(ids, uint64(r.id))
 		}
+		ids, it.err = appendKeptReplicas(ids, record)
 	}
 	return ids, it.err
 }

@@ -98,7 +98,7 @@ func Appliers() []state.Applier {
 	return []state.Applier{
 		kv.NewApplier(), catalog.NewApplier(), router.NewApplier(new(heartbeat.Registrations).Of), heartbeat.NewApplier(), lock.NewApplier(),
 		procedure.NewApplier(procedure.Effects{
-			ChangeRegions: router.Changer(heartbeat.Registration), SetReplicas: router.SetReplicas,
+			ChangeRegions: router.Changer(heartbeat.Registration), SetReplicas: router.SetReplicas, Repartition: router.Repartition,
 			SetDrain: heartbeat.SetDrain, RemoveNode: heartbeat.Remove, NodeRemoved: router.ConfirmDropsOnNode,
 			BeginDecision: decision.MarkRunning, EndDecision: decision.RecordOutcome,
 		}),

@@ -17,7 +17,10 @@ func (m *Manager) Abilities() (list []metasrvpb.Ability) {
 	if supports[Expirer, Expirer](m.cfg.Store) {
 		list = append(list, metasrvpb.Ability_ABILITY_TTL)
 	}
-	return list
+	if supports[FillStore, Filler](m.cfg.Store) {
+		list = append(list, metasrvpb.Ability_ABILITY_REPARTITION)
+	}
+	return append(list, metasrvpb.Ability_ABILITY_TRUNCATE)
 }
 
 // supports reports whether store implements S. The store of a Node only passes calls on, so its

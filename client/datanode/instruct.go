@@ -85,6 +85,9 @@ func (m *Manager) assign(ctx context.Context, replica uint64, config *metasrvpb.
 		if err := state.checkInstruction(replica, a.Epoch, a.ConfVersion); err != nil {
 			return err
 		}
+		if err := m.finishFill(ctx, state, config); err != nil {
+			return err
+		}
 		if !a.equal(state.Assignment) {
 			if err := m.cfg.Store.Assign(ctx, id, a); err != nil {
 				return err
@@ -145,6 +148,9 @@ func (m *Manager) drop(ctx context.Context, i *metasrvpb.DropRegion) error {
 // drop deletes the replica. g.storage is held.
 func (g *region) drop(ctx context.Context, state ReplicaState, reason string) error {
 	g.stopLeading(math.MaxUint64)
+	if err := g.m.stopFillers(ctx, state); err != nil {
+		return err
+	}
 	if err := g.m.cfg.Store.Drop(ctx, state); err != nil {
 		return err
 	}

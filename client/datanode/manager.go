@@ -59,12 +59,16 @@ type Manager struct {
 	regions map[metasrv.RegionID]*region
 	// contacts has the slots of awaitContactSlot, by node.
 	contacts map[uint64]*semaphore.Weighted
+	// fillers has the targets that local replicas name. firstCopies limits their work.
+	fillers     map[metasrv.RegionID]*filler
+	firstCopies *semaphore.Weighted
 }
 
 // NewManager returns a Manager that refuses requests until Start. The caller must close it.
 func NewManager(cfg ManagerConfig) *Manager {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	m := &Manager{cfg: cfg, regions: map[metasrv.RegionID]*region{}, contacts: map[uint64]*semaphore.Weighted{}}
+	m.fillers, m.firstCopies = map[metasrv.RegionID]*filler{}, semaphore.NewWeighted(maxFirstCopies)
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	return m
 }
@@ -94,6 +98,7 @@ func (m *Manager) Ready() error {
 func (m *Manager) Refresh(id metasrv.RegionID) {
 	if m.started.Load() {
 		m.region(id).lead()
+		m.fillTargets(m.state(id))
 		m.cfg.Heartbeats.Beat()
 	}
 }
@@ -139,7 +144,9 @@ func (m *Manager) withStorage(ctx context.Context, id metasrv.RegionID, fn func(
 		return m.withStorage(ctx, id, fn)
 	}
 	err := fn(g, m.state(id))
-	if g.forgotten = m.state(id).ID == 0; g.forgotten {
+	after := m.state(id)
+	m.fillTargets(after)
+	if g.forgotten = after.ID == 0; g.forgotten {
 		g.stopLeading(math.MaxUint64)
 		m.mu.Lock()
 		defer m.mu.Unlock()

@@ -37,6 +37,7 @@ func (m *Manager) Report() client.HeartbeatReport {
 		m.cfg.Store.FillStat(stat)
 		tables[id.Table()], report.RegionStats = true, append(report.RegionStats, stat)
 	}
+	report.Fills = m.fillReports()
 	report.NodeStat.TableNum, report.NodeStat.RegionNum = uint64(len(tables)), uint64(len(report.RegionStats))
 	return report
 }

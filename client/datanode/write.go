@@ -54,7 +54,7 @@ func (m *Manager) leadershipFor(ctx context.Context, route *Route) (*leadership,
 	if l == nil || l.epoch != epoch || !m.cfg.Leases.Lease(state.Region, epoch).Leads {
 		return nil, state.invalidRoute("the replica on this datanode is no region leader")
 	}
-	return l, nil
+	return l, l.checkNotSealed()
 }
 
 // CheckWrite returns the error with which Write would refuse route at once. Use it before queueing
@@ -102,6 +102,9 @@ func (m *Manager) Write(ctx context.Context, route *Route, store func(Append) er
 		if err := before.checkSchema(route.GetSchemaVersion()); err != nil {
 			return err
 		}
+		if err := l.checkNotSealed(); err != nil { // the reported end of the log must be final
+			return err
+		}
 		began := time.Now()
 		storeErr = store(a)
 		end := m.state(l.region.id).LogEnd
@@ -145,6 +148,8 @@ func (m *Manager) Follow(ctx context.Context, route *Route, store func() error) 
 		switch state, err := m.Lookup(route); {
 		case err != nil:
 			return err
+		case state.isFilling():
+			return metasrv.ErrNotReady.With("region %s: the replica has not heard from metasrv yet that the region is in use", g.id)
 		case epoch < state.Epoch || epoch == state.Epoch && state.Role == leaderRole:
 			return state.invalidRoute(fmt.Sprintf("the replica doesn't follow a leader of epoch %d", epoch))
 		case epoch > state.Epoch:

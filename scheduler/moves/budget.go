@@ -142,12 +142,17 @@ func (d *Loop) reserveTargetNode(obs *clusterSnapshot, region *storagepb.RegionR
 	}
 	reserved, err := obs.reservedThroughputPerReplica(region)
 	d.plannedReplicas.Add(observed.Counts{to: {Replicas: 1, Reserved: reserved}})
-	size := regionBytes(obs.Cluster, region)
+	d.chargeCopy(obs, region, metasrv.NodeID(to))
+	return to, err
+}
+
+// chargeCopy charges a copy of region to this round's budget.
+func (d *Loop) chargeCopy(obs *clusterSnapshot, region *storagepb.RegionRecord, to metasrv.NodeID) {
+	source, size := observed.LeaderNode(region), regionBytes(obs.Cluster, region)
 	if copies.IsSmall(size) {
-		d.budget.AddSmallCopy(source, metasrv.NodeID(to), size)
+		d.budget.AddSmallCopy(source, to, size)
 	} else {
-		d.budget.AddCopy(source, metasrv.NodeID(to), size)
+		d.budget.AddCopy(source, to, size)
 	}
 	d.copyLimiter.spendBandwidth(size)
-	return to, err
 }

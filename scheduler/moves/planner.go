@@ -20,9 +20,12 @@ type planner interface {
 
 // multiRegionPlanners maps each kind of multi-region procedure to its planner.
 var multiRegionPlanners = map[metasrvpb.ProcedureKind]planner{
-	metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE:   drainPlanner{},
-	metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_NODE:  removeNodePlanner{},
-	metasrvpb.ProcedureKind_PROCEDURE_KIND_SET_REPLICAS: setReplicasPlanner{},
+	metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE:     drainPlanner{},
+	metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_NODE:    removeNodePlanner{},
+	metasrvpb.ProcedureKind_PROCEDURE_KIND_SET_REPLICAS:   setReplicasPlanner{},
+	metasrvpb.ProcedureKind_PROCEDURE_KIND_SPLIT_REGION:   repartitionPlanner{},
+	metasrvpb.ProcedureKind_PROCEDURE_KIND_MERGE_REGIONS:  repartitionPlanner{},
+	metasrvpb.ProcedureKind_PROCEDURE_KIND_TRUNCATE_TABLE: repartitionPlanner{},
 }
 
 func plannerOf(spec *storagepb.ProcedureSpec) planner {

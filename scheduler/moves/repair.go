@@ -223,7 +223,8 @@ func (d *Loop) countHealthyReplicas(obs *clusterSnapshot, region *storagepb.Regi
 // begun, because pausing it would leave the region without a leader.
 func runsInMaintenance(r *storagepb.ProcedureRecord) bool {
 	switch r.Step {
-	case metasrvpb.ProcedureStep_PROCEDURE_STEP_ADD, metasrvpb.ProcedureStep_PROCEDURE_STEP_CATCH_UP, metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE:
+	case metasrvpb.ProcedureStep_PROCEDURE_STEP_ADD, metasrvpb.ProcedureStep_PROCEDURE_STEP_CATCH_UP, metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE,
+		metasrvpb.ProcedureStep_PROCEDURE_STEP_PREPARE, metasrvpb.ProcedureStep_PROCEDURE_STEP_COPY:
 		return !r.Spec.Automatic
 	}
 	return true

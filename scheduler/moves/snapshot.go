@@ -48,7 +48,10 @@ func (s *clusterSnapshot) procedureView(region *storagepb.RegionRecord, leaseOve
 		Report: func(r *storagepb.ReplicaRecord) procedure.Report {
 			report, ok := s.Tracker.Region(metasrv.NodeID(r.NodeId), metasrv.RegionID(region.RegionId), metasrv.ReplicaID(r.ReplicaId))
 			unfit := s.Tracker.InElectionBackoff(metasrv.NodeID(r.NodeId), metasrv.ReplicaID(r.ReplicaId), s.Now)
-			return procedure.Report{Missing: observed.IsMissing(s.ElectionCondition(region)(r)), Unfit: unfit, Reported: ok, Role: report.Role, LeaderEpoch: report.LeaderEpoch, Demoted: report.Demoted}
+			return procedure.Report{
+				Missing: observed.IsMissing(s.ElectionCondition(region)(r)), Unfit: unfit, Reported: ok, Role: report.Role, Demoted: report.Demoted,
+				LeaderEpoch: report.LeaderEpoch, ConfVersion: report.ConfVersion, LogEpoch: report.LogEpoch, LogSequence: report.LogSequence,
+			}
 		},
 	}
 }

@@ -61,6 +61,12 @@ func (s *clusterSnapshot) specForRequest(req *metasrvpb.StartProcedureRequest) (
 		spec, err = s.removeNodeSpec(r.RemoveNode)
 	case *metasrvpb.StartProcedureRequest_SetTableReplicas:
 		spec, err = s.setReplicasSpec(r.SetTableReplicas)
+	case *metasrvpb.StartProcedureRequest_SplitRegion:
+		spec, err = s.splitSpec(r.SplitRegion)
+	case *metasrvpb.StartProcedureRequest_MergeRegions:
+		spec, err = s.mergeSpec(r.MergeRegions)
+	case *metasrvpb.StartProcedureRequest_TruncateTable:
+		spec, err = s.truncateSpec(r.TruncateTable)
 	default:
 		return nil, 0, metasrv.InvalidArgument("procedure", "is missing")
 	}

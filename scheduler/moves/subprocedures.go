@@ -243,12 +243,17 @@ func (d *Loop) startSubprocedures(
 		usedSlots += obs.slotsFor(spec, region)
 		work = append(work, proposal{record: r, kind: storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, command: command})
 	}
-	if refused == "" {
-		d.waitReasons.Delete(r.Id)
-	} else {
-		d.waitReasons.Store(r.Id, refused)
-	}
+	d.setWaitReason(r.Id, refused)
 	return work, nil
+}
+
+// setWaitReason records why a procedure can't start its next part, or "" if it can.
+func (d *Loop) setWaitReason(id uint64, reason string) {
+	if reason == "" {
+		d.waitReasons.Delete(id)
+	} else {
+		d.waitReasons.Store(id, reason)
+	}
 }
 
 // describeWait returns the operator-facing description of what the multi-region procedure r is

@@ -68,7 +68,7 @@ func New(t testing.TB) *Cluster {
 	c := &Cluster{t: t, Node: memory.New(
 		catalog.NewApplier(), router.NewApplier(new(heartbeat.Registrations).Of), heartbeat.NewApplier(), config.NewApplier(), lock.NewApplier(),
 		procedure.NewApplier(procedure.Effects{
-			ChangeRegions: router.Changer(heartbeat.Registration), SetReplicas: router.SetReplicas,
+			ChangeRegions: router.Changer(heartbeat.Registration), SetReplicas: router.SetReplicas, Repartition: router.Repartition,
 			SetDrain: heartbeat.SetDrain, RemoveNode: heartbeat.Remove, NodeRemoved: router.ConfirmDropsOnNode,
 			BeginDecision: decision.MarkRunning, EndDecision: decision.RecordOutcome,
 		}),

@@ -13,6 +13,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/router/partition"
 	"github.com/metasrv/metasrv/scheduler/moves"
 	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/member"
@@ -108,7 +109,8 @@ func proceduresAfter(view member.ReadView, req *metasrvpb.ListProceduresRequest,
 }
 
 func matchesProcedureFilter(req *metasrvpb.ListProceduresRequest, r *storagepb.ProcedureRecord) bool {
-	return (req.GetRegionId() == 0 || req.GetRegionId() == r.Spec.RegionId) &&
+	regions := slices.Concat([]uint64{r.Spec.RegionId}, r.Spec.Repartition.GetSourceRegionIds(), r.TargetRegionIds)
+	return (req.GetRegionId() == 0 || slices.Contains(regions, req.GetRegionId())) &&
 		(req.GetNodeId() == 0 || req.GetNodeId() == r.Spec.NodeId || req.GetNodeId() == r.Spec.TargetNodeId) &&
 		(req.GetParentId() == 0 || req.GetParentId() == r.Spec.ParentId)
 }
@@ -185,6 +187,12 @@ func procedureInfo(view state.View, r *storagepb.ProcedureRecord) *metasrvpb.Pro
 	table := metasrv.RegionID(p.RegionId).Table()
 	if r.Spec.GetTableId() != 0 {
 		table = metasrv.TableID(r.Spec.GetTableId())
+	}
+	if rep := r.Spec.GetRepartition(); rep != nil {
+		table, p.SourceRegionIds, p.TargetRegionIds = metasrv.TableID(rep.TableId), rep.SourceRegionIds, r.TargetRegionIds
+		if rep.At != nil {
+			p.SplitAt = partition.FormatBound(rep.At)
+		}
 	}
 	if stored, err := catalog.GetStoredTable(view, table); err == nil && table != 0 {
 		p.TableName = stored.Outline().Name

@@ -1,0 +1,218 @@
+package datanode
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router/partition"
+)
+
+const (
+	// fillInterval is the pause between two rounds of a fill, unless its sources are sealed.
+	fillInterval = 50 * time.Millisecond
+	// A target has caught up if its last round was shorter than shortRound. Each round adds
+	// fillInterval to this limit, up to longRound, so that a slow machine catches up too.
+	shortRound, longRound = 200 * time.Millisecond, 5 * time.Second
+	// maxFirstCopies limits the targets that copy whole replicas at the same time.
+	maxFirstCopies = 2
+)
+
+// filler creates the local replica of a target, and keeps it up to date with its sources. It stays
+// in Manager.fillers while a source names the target, so a dropped target is not created again.
+type filler struct {
+	m       *Manager
+	target  *metasrvpb.TargetRegion
+	replica metasrv.ReplicaID
+	cancel  context.CancelFunc
+	wake    chan struct{}
+	done    chan struct{}
+	report  atomic.Pointer[metasrvpb.FillReport]
+}
+
+// fillTargets starts the fillers that the configuration of source asks for. If source is sealed, it
+// wakes them.
+func (m *Manager) fillTargets(source ReplicaState) {
+	lineage := source.Config.GetLineage()
+	if len(lineage.GetTargets()) == 0 || source.Damage != nil {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, target := range lineage.Targets {
+		id := metasrv.RegionID(target.GetRegionId())
+		local := slices.IndexFunc(target.GetReplicas(), func(r *metasrvpb.TargetReplica) bool { return r.GetNodeId() == uint64(m.cfg.Self.Node) })
+		switch f := m.fillers[id]; {
+		case f == nil && local >= 0 && len(target.GetLineage().GetSources()) > 0 && m.ctx.Err() == nil:
+			ctx, cancel := context.WithCancel(m.ctx)
+			f = &filler{
+				m: m, target: target, replica: metasrv.ReplicaID(target.Replicas[local].GetReplicaId()),
+				cancel: cancel, wake: make(chan struct{}, 1), done: make(chan struct{}),
+			}
+			m.fillers[id] = f
+			m.work.Go(func() { f.run(ctx) })
+		case f != nil && lineage.Sealed:
+			select {
+			case f.wake <- struct{}{}:
+			default:
+			}
+		}
+	}
+	if lineage.Sealed {
+		m.cfg.Heartbeats.Beat() // metasrv waits for the end of the log
+	}
+}
+
+// stopFillers stops the fillers that write or read a replica, and waits for them.
+func (m *Manager) stopFillers(ctx context.Context, state ReplicaState) error {
+	ids := []metasrv.RegionID{state.Region}
+	for _, target := range state.Config.GetLineage().GetTargets() {
+		ids = append(ids, metasrv.RegionID(target.GetRegionId()))
+	}
+	for _, id := range ids {
+		m.mu.Lock()
+		f := m.fillers[id]
+		m.mu.Unlock()
+		if f == nil {
+			continue
+		}
+		f.cancel()
+		select {
+		case <-f.done:
+		case <-ctx.Done():
+			return fmt.Errorf("region %s is still being filled: %w", id, ctx.Err())
+		}
+	}
+	return nil
+}
+
+// fillReports returns the progress of the fillers, and forgets those that no source names.
+func (m *Manager) fillReports() (reports []*metasrvpb.FillReport) {
+	m.mu.Lock()
+	fillers := maps.Clone(m.fillers)
+	m.mu.Unlock()
+	for id, f := range fillers {
+		if slices.ContainsFunc(f.sources(), f.isNamedBy) {
+			if report := f.report.Load(); report != nil {
+				reports = append(reports, report)
+			}
+			continue
+		}
+		f.cancel()
+		select {
+		case <-f.done:
+			m.mu.Lock()
+			delete(m.fillers, id)
+			m.mu.Unlock()
+			for _, source := range f.sources() { // after a restore, the number may be in use again
+				m.fillTargets(source)
+			}
+		default:
+		}
+	}
+	return reports
+}
+
+func (f *filler) id() metasrv.RegionID { return metasrv.RegionID(f.target.GetRegionId()) }
+
+func (f *filler) sources() (states []ReplicaState) {
+	for _, s := range f.target.Lineage.Sources {
+		states = append(states, f.m.state(metasrv.RegionID(s.GetRegionId())))
+	}
+	return states
+}
+
+func (f *filler) isNamedBy(source ReplicaState) bool {
+	return slices.ContainsFunc(source.Config.GetLineage().GetTargets(), func(t *metasrvpb.TargetRegion) bool { return proto.Equal(t, f.target) })
+}
+
+func (f *filler) run(ctx context.Context) {
+	defer close(f.done)
+	defer f.report.Store(nil)
+	for limit := shortRound; ; limit = min(limit+fillInterval, longRound) {
+		last, began := f.report.Load(), time.Now()
+		filled, err := f.round(ctx)
+		if ctx.Err() != nil || errors.Is(err, errNotFilling) {
+			return
+		}
+		pause, wake := fillInterval, f.wake
+		report := &metasrvpb.FillReport{RegionId: uint64(f.id()), ReplicaId: uint64(f.replica), Sources: filled, CaughtUp: err == nil && time.Since(began) < limit}
+		if err != nil && !errors.Is(err, errSourceNotReady) {
+			f.m.cfg.Logger.Warn("a new region could not be filled", "region_id", f.id(), "replica_id", f.replica, "error", err)
+			report.Error, report.Failures, pause, wake = strings.ToValidUTF8(err.Error(), "?"), last.GetFailures()+1, maxBackoff, nil
+		}
+		f.report.Store(report)
+		if report.CaughtUp != last.GetCaughtUp() || !proto.Equal(report, last) && slices.ContainsFunc(f.sources(), ReplicaState.isSealed) {
+			f.m.cfg.Heartbeats.Beat()
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-wake:
+		case <-time.After(pause):
+		}
+	}
+}
+
+// round brings the target up to date, and returns what it has of its sources.
+func (f *filler) round(ctx context.Context) ([]*metasrvpb.SourceRegion, error) {
+	sources, fill := f.sources(), Fill{Target: f.id()}
+	var ends []Position
+	for _, source := range sources {
+		if !f.isNamedBy(source) || source.Damage != nil {
+			return nil, cmp.Or(source.Damage, errSourceNotReady)
+		}
+		fill.Sources, ends = append(fill.Sources, source.Region), append(ends, source.LogEnd)
+	}
+	newest := slices.MaxFunc(sources, func(a, b ReplicaState) int { return cmp.Compare(a.schemaVersion(), b.schemaVersion()) }).Table
+	if err := f.createTarget(ctx, newest); err != nil || f.target.Lineage.Truncated {
+		return nil, err
+	}
+	last := f.report.Load()
+	if slices.Equal(positionsOf(last.GetSources()), ends) {
+		return last.GetSources(), nil
+	}
+	store, err := f.m.fillStore()
+	if err != nil {
+		return nil, err
+	}
+	if fill.Keys, err = partition.NewKeys(f.target.Lineage.Keys, newest.GetSchema()); err != nil {
+		return nil, err
+	}
+	if len(last.GetSources()) == 0 {
+		if err := f.m.firstCopies.Acquire(ctx, 1); err != nil {
+			return nil, err
+		}
+		defer f.m.firstCopies.Release(1)
+	} else {
+		// The reported entries won't hold any more. A long round must not invite a seal either.
+		running := &metasrvpb.FillReport{RegionId: last.RegionId, ReplicaId: last.ReplicaId, CaughtUp: last.CaughtUp}
+		f.report.Store(running)
+		defer time.AfterFunc(longRound, func() { f.report.CompareAndSwap(running, nil) }).Stop()
+	}
+	return fillOnce(ctx, store, fill)
+}
+
+func fillOnce(ctx context.Context, store FillStore, fill Fill) (filled []*metasrvpb.SourceRegion, err error) {
+	if err := store.Fill(ctx, fill); err != nil {
+		return nil, err
+	}
+	ends, err := store.Filled(ctx, fill.Target)
+	if err != nil || len(ends) != len(fill.Sources) {
+		return nil, cmp.Or(err, errors.New("the store has filled the replica, but names no entry for a source"))
+	}
+	for i, end := range ends {
+		filled = append(filled, &metasrvpb.SourceRegion{RegionId: uint64(fill.Sources[i]), LogEpoch: end.Epoch, LogSequence: end.Seq})
+	}
+	return filled, nil
+}

@@ -1,0 +1,98 @@
+package datanode
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+var (
+	// errNotFilling means that a filler has nothing to do any more.
+	errNotFilling = errors.New("the replica is not being filled")
+	// errSourceNotReady means that one source of a merge has not got its configuration yet.
+	errSourceNotReady = errors.New("a source doesn't name the target")
+)
+
+func (s ReplicaState) isFilling() bool { return s.Config.GetLineage().GetFilling() }
+
+func (s ReplicaState) isSealed() bool { return s.Config.GetLineage().GetSealed() }
+
+func (m *Manager) fillStore() (FillStore, error) {
+	if store, ok := m.cfg.Store.(FillStore); ok {
+		return store, nil
+	}
+	return nil, metasrv.ErrNodeLacksAbility.With("this datanode can't split or merge regions")
+}
+
+// createTarget creates the local replica of the target as a learner without a leader, unless it
+// exists. It returns errNotFilling if the region is in use.
+func (f *filler) createTarget(ctx context.Context, table *metasrvpb.Table) error {
+	return f.m.withStorage(ctx, f.id(), func(g *region, state ReplicaState) error {
+		switch {
+		case state.ID != 0 && state.ID != f.replica:
+			return fmt.Errorf("region %s: replica %s is here: %w", g.id, state.ID, ErrExists)
+		case state.Damage != nil:
+			return state.Damage
+		case state.LogEnd.Seq > 0 || state.Epoch > 1:
+			return errNotFilling
+		case state.isFilling():
+			return g.setSchema(ctx, &metasrvpb.SetSchema{TableId: uint64(g.id.Table()), TableName: table.GetTableName(), Schema: table.GetSchema()})
+		}
+		config := &metasrvpb.RegionConfig{RegionId: uint64(g.id), LeaderEpoch: 1, ConfVersion: 1, Lineage: proto.CloneOf(f.target.Lineage)}
+		config.Lineage.Filling = true
+		for _, r := range f.target.Replicas {
+			config.Replicas = append(config.Replicas, &metasrvpb.ReplicaConfig{ReplicaId: r.GetReplicaId(), Peer: &metasrvpb.Peer{Id: r.GetNodeId()}, Learner: true})
+		}
+		if state.ID != 0 { // Create was interrupted before it stored the configuration
+			return f.m.cfg.Store.Assign(ctx, g.id, assignmentIn(config, f.replica))
+		}
+		return g.create(ctx, f.replica, config, table)
+	})
+}
+
+// finishFill prepares a target's replica for its first role, in config. It fails unless the replica
+// has exactly the entries that the switch has recorded. The replica's storage lock is held.
+func (m *Manager) finishFill(ctx context.Context, state ReplicaState, config *metasrvpb.RegionConfig) error {
+	if !state.isFilling() {
+		return nil
+	}
+	if err := m.stopFillers(ctx, state); err != nil || state.Config.Lineage.Truncated || state.LogEnd.Seq > 0 {
+		return err
+	}
+	store, err := m.fillStore()
+	if err != nil {
+		return err
+	}
+	filled, err := store.Filled(ctx, state.Region)
+	if err != nil {
+		return err
+	}
+	if ends := positionsOf(config.GetLineage().GetSources()); len(ends) == 0 || !slices.Equal(filled, ends) {
+		return fmt.Errorf("region %s: the data folder is an older copy: the replica has its sources up to %v, not %v", state.Region, filled, ends)
+	}
+	return store.FinishFill(ctx, state.Region)
+}
+
+func positionsOf(sources []*metasrvpb.SourceRegion) (ends []Position) {
+	for _, s := range sources {
+		ends = append(ends, Position{s.GetLogEpoch(), s.GetLogSequence()})
+	}
+	return ends
+}
+
+// checkNotSealed returns an InvalidRouteError while the region is being replaced.
+func (l *leadership) checkNotSealed() error {
+	l.mu.Lock()
+	sealed := l.config.GetLineage().GetSealed()
+	l.mu.Unlock()
+	if sealed {
+		return l.region.m.state(l.region.id).invalidRoute("the region is being split, merged or truncated")
+	}
+	return nil
+}
