@@ -38,6 +38,12 @@ func nodeRows(n *metasrvpb.Node) [][2]string {
 		rows = append(rows, [2]string{"Reserved", reservedThroughputText(r, capacity.GetRcusPerSecond(), "RCU") + ", " +
 			reservedThroughputText(w, capacity.GetWcusPerSecond(), "WCU")})
 	}
+	if has := metasrvpb.AbilitiesOf(info.GetAbilities()...); has != 0 {
+		rows = append(rows, [2]string{"Abilities", has.String()})
+	}
+	if missing := metasrvpb.AbilitiesOf(n.GetMissingAbilities()...); missing != 0 {
+		rows = append(rows, [2]string{"Lacks", missing.Phrase() + ", which its replicas require"})
+	}
 	if n.GetProblem() != "" {
 		rows = append(rows, [2]string{"Problem", n.GetProblem()})
 	}

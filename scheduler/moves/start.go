@@ -173,6 +173,9 @@ func (s *clusterSnapshot) transferSpec(r *metasrvpb.TransferRegionLeader) (*stor
 	case s.Node(metasrv.NodeID(target.NodeId)).Down:
 		return nil, 0, metasrv.ErrNoLiveDatanode.With("node %d is down: it has sent no heartbeats for long", target.NodeId)
 	}
+	if err := s.checkAbilities(region, target.NodeId); err != nil {
+		return nil, 0, err
+	}
 	return &storagepb.ProcedureSpec{
 		Kind:     metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER,
 		RegionId: region.RegionId, NodeId: uint64(observed.LeaderNode(region)), ReplicaId: region.LeaderReplicaId, TargetNodeId: target.NodeId,

@@ -7,6 +7,7 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
 )
 
@@ -64,8 +65,9 @@ func (x *routeSummaries) add(route router.StoredRoute) error {
 	}
 	s, minReplicas := routeSummary{settled: true}, math.MaxInt16
 	x.hashes = x.hashes[:0]
+	required := route.RequiredAbilities()
 	err := route.Layouts(func(l router.Layout) {
-		x.adjustNodeCounts(&l, 1)
+		x.adjustNodeCounts(&l, required, 1)
 		s.regions++
 		s.settled, minReplicas = s.settled && l.Settled, min(minReplicas, len(l.Nodes))
 		for _, node := range l.Nodes {
@@ -87,17 +89,21 @@ func (x *routeSummaries) add(route router.StoredRoute) error {
 // remove undoes add.
 func (x *routeSummaries) remove(route router.StoredRoute) error {
 	x.tables.Delete(route.Table)
-	return route.Layouts(func(l router.Layout) { x.adjustNodeCounts(&l, -1) })
+	required := route.RequiredAbilities()
+	return route.Layouts(func(l router.Layout) { x.adjustNodeCounts(&l, required, -1) })
 }
 
 // adjustNodeCounts adds a region's replicas to the per-node counts if sign is 1, and subtracts them
 // if sign is -1.
-func (x *routeSummaries) adjustNodeCounts(l *router.Layout, sign int) {
+func (x *routeSummaries) adjustNodeCounts(l *router.Layout, required metasrvpb.AbilitySet, sign int) {
 	for i, id := range l.Nodes {
 		n := x.nodes[id]
 		if n == nil {
-			n = &nodeReplicas{}
+			n = &nodeReplicas{required: map[metasrvpb.AbilitySet]int{}}
 			x.nodes[id] = n
+		}
+		if required != 0 {
+			n.required[required] += sign
 		}
 		if i == 0 && l.Led {
 			n.leaders += sign
@@ -137,6 +143,8 @@ func (x *routeSummaries) counts() Counts {
 type nodeReplicas struct {
 	leaders  int
 	storages []storageReplicas
+	// required counts the replicas by the abilities that their tables require, if any.
+	required map[metasrvpb.AbilitySet]int
 }
 
 type storageReplicas struct {

@@ -19,6 +19,8 @@ import (
 type placementViolations struct {
 	rules      []observed.RuleViolation
 	overbooked []metasrv.NodeID
+	// missingAbility is nil if all datanodes have the abilities that their replicas require.
+	missingAbility *metasrvpb.Problem
 }
 
 // refreshViolations updates m.violations. It does nothing while any datanode's liveness is unknown,
@@ -37,7 +39,7 @@ func (m *Monitor) refreshViolations(ctx context.Context, index *observed.Index, 
 	if err != nil {
 		return err
 	}
-	result, loads := &placementViolations{}, counts.Loads(nodes)
+	result, loads := &placementViolations{missingAbility: m.missingAbilityProblem(nodes)}, counts.Loads(nodes)
 	for i := range loads {
 		if n := loads[i].ToPlacementNode(); n.Available && n.IsOverbooked() {
 			result.overbooked = append(result.overbooked, loads[i].ID)
@@ -56,6 +58,9 @@ func (v *placementViolations) problems(view state.View, now time.Time) (problems
 	set, err := decision.SettingsOf(view)
 	if v == nil || err != nil { // the scheduler loops log the error
 		return nil
+	}
+	if v.missingAbility != nil {
+		problems = append(problems, v.missingAbility)
 	}
 	// Report all violated rules as one problem. List first a rule that the scheduler can't fix by
 	// itself, if there is one.

@@ -79,6 +79,8 @@ func (s *Service) nodeInfo(counts observed.Counts, status heartbeat.NodeStatus) 
 		return node
 	}
 	node.Problem = observed.NodeProblem(status, t.Tracker.Config())
+	missing, _ := s.member.ReplicaCounter().MissingAbilities(status)
+	node.MissingAbilities = missing.List()
 	if node.KeepsLeases {
 		node.LeaseLeftMs = monitor.MillisUntil(t.Tracker.LeaseEnd(status.ID), time.Now())
 	}
