@@ -133,6 +133,8 @@ func checkPartitionColumns(table *storagepb.TableRecord, schema *metasrvpb.Table
 		case final.Type != planned.GetType():
 			return metasrv.InvalidArgument("schema.columns", "partition column %q of table %q has type %s, but must keep type %s",
 				name, Name(table), TypeName(final.Type), TypeName(planned.GetType()))
+		case table.PartitionRule.GetExpression() != nil && final.Nullable != planned.GetNullable():
+			return metasrv.InvalidArgument("schema.columns", "partition column %q of table %q can't change whether it is nullable", name, Name(table))
 		}
 	}
 	return nil
@@ -143,6 +145,8 @@ func PartitionColumns(rule *metasrvpb.PartitionRule) []string {
 	switch {
 	case rule.GetRange() != nil:
 		return rule.GetRange().Columns
+	case rule.GetExpression() != nil:
+		return rule.GetExpression().Columns
 	case rule.GetHash() != nil:
 		return rule.GetHash().Columns
 	}

@@ -45,6 +45,8 @@ func (t table) Partitioning() string {
 	switch rule := t.GetPartitionRule(); {
 	case rule.GetRange() != nil:
 		return clip(200, plural(len(rule.GetRange().GetBounds()), "range")+" of "+strings.Join(rule.GetRange().GetColumns(), ", "))
+	case rule.GetExpression() != nil:
+		return clip(200, plural(len(rule.GetExpression().GetPartitions()), "expression")+" of "+strings.Join(rule.GetExpression().GetColumns(), ", "))
 	case rule.GetHash() != nil:
 		return clip(200, plural(rule.GetHash().GetPartitions(), "hash partition")+" of "+strings.Join(rule.GetHash().GetColumns(), ", "))
 	}
@@ -53,6 +55,9 @@ func (t table) Partitioning() string {
 
 // Keys describes the rows of a partition.
 func (t table) Keys(number uint32) string {
+	if all := t.GetPartitionRule().GetExpression().GetPartitions(); int(number) < len(all) {
+		return clip(160, partition.FormatExpression(all[number], nil))
+	}
 	bounds := t.GetPartitionRule().GetRange().GetBounds()
 	if int(number) >= len(bounds) {
 		return fmt.Sprint("partition ", number)

@@ -98,6 +98,14 @@ func CheckFrontends(v state.View, ability metasrvpb.Ability) error {
 	return nil
 }
 
+// checkCreationAbilities returns ErrNodeLacksAbility if a node couldn't serve the table of cmd.
+func checkCreationAbilities(v state.View, cmd *storagepb.CreateTable) error {
+	if cmd.PartitionRule.GetExpression() != nil {
+		return CheckFrontends(v, metasrvpb.Ability_ABILITY_EXPRESSION_RULE)
+	}
+	return nil
+}
+
 func checkAbilitiesAreRecorded(v state.View) error {
 	if version := v.ClusterVersion(); version < heartbeat.AbilitiesMinVersion {
 		return metasrv.ErrClusterVersion.With("this change needs cluster version %d, but the cluster has version %d. Upgrade all members",

@@ -117,6 +117,9 @@ func minVersionForCreate(cmd *storagepb.CreateTable) uint32 {
 	if version := catalog.MinVersionForSchema(cmd); version != 0 {
 		return version
 	}
+	if cmd.GetPartitionRule().GetExpression() != nil {
+		return heartbeat.AbilitiesMinVersion
+	}
 	if cmd.GetReplicas() > 0 || cmd.GetUncleanFailover() {
 		return ChangeRegionsMinVersion
 	}

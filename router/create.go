@@ -20,6 +20,9 @@ func (a *applier) createTable(tx state.Tx, cmd *storagepb.CreateTable) (proto.Me
 	if err := checkPlan(cmd); err != nil {
 		return nil, err
 	}
+	if err := checkCreationAbilities(tx, cmd); err != nil {
+		return nil, err
+	}
 	table, err := catalog.Reserve(tx, cmd)
 	if err != nil {
 		return nil, err
@@ -84,6 +87,8 @@ func partitionCount(rule *metasrvpb.PartitionRule) int {
 	switch {
 	case rule.GetRange() != nil:
 		return len(rule.GetRange().Bounds)
+	case rule.GetExpression() != nil:
+		return len(rule.GetExpression().Partitions)
 	case rule.GetHash() != nil:
 		return int(rule.GetHash().Partitions)
 	}

@@ -40,10 +40,7 @@ func (b *Builder) Add(r Record) *metasrvpb.TableRoute {
 	}
 	// If this build can't parse the partition rule, omit the per-region bounds. Clients still get
 	// the rule as part of the table.
-	rule, err := partition.New(r.Table.PartitionRule, r.Table.Schema)
-	if err != nil {
-		rule = nil
-	}
+	rule := greptimeRule(r.Table)
 	for _, region := range r.Route.Regions {
 		route.RegionRoutes = append(route.RegionRoutes, b.regionRoute(region, rule, r.Table.State == metasrvpb.TableState_TABLE_STATE_PUBLIC))
 	}

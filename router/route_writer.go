@@ -81,7 +81,7 @@ func greptimeRule(table *storagepb.TableRecord) *partition.Partitioner {
 	}
 	rule, err := partition.New(table.PartitionRule, table.Schema)
 	if err != nil {
-		return nil // same as Builder.Add
+		return nil
 	}
 	return rule
 }

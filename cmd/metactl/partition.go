@@ -8,6 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router/partition"
 )
 
 // describePartitionRule returns the partition rule of a table as text.
@@ -19,6 +20,8 @@ func describePartitionRule(rule *metasrvpb.PartitionRule) string {
 	case *metasrvpb.PartitionRule_Hash:
 		return fmt.Sprintf("HASH (%s), %s", strings.Join(r.Hash.GetColumns(), ", "),
 			output.Plural(uint64(r.Hash.GetPartitions()), "partition"))
+	case *metasrvpb.PartitionRule_Expression:
+		return fmt.Sprintf("EXPRESSIONS (%s), %s", strings.Join(r.Expression.GetColumns(), ", "), output.Plural(regionCount(rule), "partition"))
 	}
 	return output.EmptyCell
 }
@@ -30,6 +33,8 @@ func regionCount(rule *metasrvpb.PartitionRule) uint64 {
 		return uint64(len(r.Range.GetBounds()))
 	case *metasrvpb.PartitionRule_Hash:
 		return uint64(r.Hash.GetPartitions())
+	case *metasrvpb.PartitionRule_Expression:
+		return uint64(len(r.Expression.GetPartitions()))
 	}
 	return 1
 }
@@ -44,6 +49,10 @@ func describePartition(rule *metasrvpb.PartitionRule, region *metasrvpb.Region) 
 	case *metasrvpb.PartitionRule_Hash:
 		return fmt.Sprintf("hash(%s) mod %d = %d",
 			strings.Join(r.Hash.GetColumns(), ", "), r.Hash.GetPartitions(), region.GetPartitionNumber())
+	case *metasrvpb.PartitionRule_Expression:
+		if all, i := r.Expression.GetPartitions(), int(region.GetPartitionNumber()); i < len(all) {
+			return partition.FormatExpression(all[i], nil)
+		}
 	}
 	if p := region.GetPartition(); len(p.GetColumnList()) > 0 {
 		return fmt.Sprintf("%s < %s", formatBytesTuple(p.GetColumnList()), formatBytesTuple(p.GetValueList()))

@@ -21,6 +21,13 @@
 // every column. So each row belongs to exactly one partition. NULL belongs to the first partition
 // that the other columns allow.
 //
+// # Expression rules
+//
+// Each partition has an expression: comparisons of columns with values, joined by AND and OR. NULL
+// is compared like any value, so it matches a < 5 and a != 5. New proves that each possible row
+// matches exactly one expression, or names a row that doesn't. The proof is exact: a <= 1 and
+// a >= 2 cover all integers, but not all floats. Create such rules with FromExpressions.
+//
 // # Hash rules
 //
 // A row belongs to partition

@@ -13,6 +13,8 @@ func (p *Partitioner) Name(partition int) string {
 	switch {
 	case p.partitions > 0:
 		return fmt.Sprintf("hash(%s) %% %d = %d", strings.Join(p.columns, ", "), p.partitions, partition)
+	case len(p.expressions) > 0:
+		return FormatExpression(p.expressions[partition], nil)
 	case len(p.bounds) > 1:
 		return p.rangeName(partition)
 	}

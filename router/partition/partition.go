@@ -10,13 +10,17 @@ import (
 // Partitioner maps rows to partitions according to a validated rule. It is immutable and safe for
 // concurrent use.
 type Partitioner struct {
-	columns []string
-	types   []metasrvpb.DataType
+	columns  []string
+	types    []metasrvpb.DataType
+	nullable []bool
 	// bounds holds each partition's exclusive upper bound for a range rule, with one value per
 	// column.
 	bounds [][]Value
 	// partitions is the number of partitions of a hash rule, 0 for other rules.
 	partitions int
+	// expressions and tree are set for an expression rule.
+	expressions []*metasrvpb.PartitionExpression
+	tree        tree
 }
 
 // Len returns the number of partitions, at least 1.
@@ -27,7 +31,7 @@ func (p *Partitioner) Len() int {
 	case len(p.bounds) > 0:
 		return len(p.bounds)
 	}
-	return 1
+	return max(1, len(p.expressions))
 }
 
 // Columns returns the names of the partition columns in the order of the rule. It returns none if
@@ -73,7 +77,7 @@ func (p *Partitioner) find(row []Value) int {
 	case len(p.bounds) > 0:
 		return sort.Search(len(p.bounds), func(i int) bool { return compareRows(row, p.bounds[i]) < 0 })
 	}
-	return 0
+	return p.tree.find(row)
 }
 
 func compareRows(a, b []Value) int {

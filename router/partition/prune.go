@@ -1,5 +1,7 @@
 package partition
 
+import "slices"
+
 // Op is the operator of a Condition. As in SQL, a comparison with NULL matches no rows.
 type Op int
 
@@ -61,6 +63,11 @@ func (p *Partitioner) Prune(conditions []Condition) []int {
 	}
 	if p.partitions > 0 {
 		return p.pruneHash(sets)
+	}
+	if len(p.expressions) > 0 {
+		found := p.tree.appendMatches(nil, sets)
+		slices.Sort(found)
+		return slices.Compact(found)
 	}
 	return p.pruneRange(sets)
 }

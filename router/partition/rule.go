@@ -27,6 +27,8 @@ func New(rule *metasrvpb.PartitionRule, schema *metasrvpb.TableSchema) (*Partiti
 		return newRange(field+".range", r.Range, schema)
 	case *metasrvpb.PartitionRule_Hash:
 		return newHash(field+".hash", r.Hash, schema)
+	case *metasrvpb.PartitionRule_Expression:
+		return newExpression(r.Expression, schema)
 	}
 	return nil, metasrv.InvalidArgument(field, "has a kind that this version doesn't know")
 }
@@ -89,7 +91,7 @@ func newWithColumns(field string, columns []string, schema *metasrvpb.TableSchem
 			return nil, metasrv.InvalidArgument(field, "column %q has type %s, by which rows can't be partitioned",
 				name, typeName(t))
 		}
-		p.types = append(p.types, t)
+		p.types, p.nullable = append(p.types, t), append(p.nullable, schema.GetColumns()[at].GetNullable())
 	}
 	return p, nil
 }

@@ -180,7 +180,7 @@ func heartbeatConfig(c Config, logger *slog.Logger, mysqlAddr, httpAddr net.Addr
 		Peer: &metasrvpb.Peer{Id: uint64(c.NodeID), Addr: mysqlAddr.String()},
 		NodeInfo: &metasrvpb.NodeInfo{
 			Role: metasrvpb.NodeRole_NODE_ROLE_FRONTEND, Version: Version,
-			Abilities: []metasrvpb.Ability{metasrvpb.Ability_ABILITY_REPARTITION},
+			Abilities: []metasrvpb.Ability{metasrvpb.Ability_ABILITY_REPARTITION, metasrvpb.Ability_ABILITY_EXPRESSION_RULE},
 			Attrs:     map[string]string{"mysql": mysqlAddr.String(), "http": httpAddr.String()},
 		},
 		Logger: logger,

@@ -2,6 +2,7 @@ package frontend_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/metasrv/metasrv"
@@ -40,6 +41,29 @@ func TestInformationSchemaPartitions(t *testing.T) {
 		got := s.query(fmt.Sprint("SELECT leader_node_id, leader_address"+from+"WHERE region_id = ", id))
 		if want := fmt.Sprintf("%d|%s", leader.GetId(), leader.GetAddr()); got != want {
 			t.Errorf("region %d has the leader %s, want %s", id, got, want)
+		}
+	}
+}
+
+func TestRulesOverTwoColumns(t *testing.T) {
+	s := start(t, 2)
+	for name, clause := range map[string]string{
+		"grid": "ON COLUMNS (id, area) (id < 100 AND area < 'South', id < 100 AND area >= 'South', id >= 100 AND area <= 'East', id >= 100 AND area > 'East')",
+		"ranges": `BY RANGE COLUMNS (id, area) (PARTITION a VALUES LESS THAN (1, 'South'), PARTITION b VALUES LESS THAN (99, MAXVALUE),
+			PARTITION c VALUES LESS THAN (100, 'F'), PARTITION d VALUES LESS THAN (MAXVALUE, MAXVALUE))`,
+	} {
+		s.exec("CREATE TABLE " + name + " (id INT, area TEXT) PARTITION " + clause)
+		s.exec("INSERT INTO " + name + " VALUES (NULL, NULL), (1, 'North'), (1, 'South'), (100, 'East'), (100, 'West')")
+		s.eventually("each region reports its rows", func() bool {
+			return s.query("SELECT table_rows FROM information_schema.partitions WHERE table_name = '"+name+"' ORDER BY partition_name") == "2\n1\n1\n1"
+		})
+		for _, test := range []struct{ where, rows, regions string }{
+			{"id = 1", "2", "2"}, {"id = 100 AND area = 'East'", "1", "1"}, {"id IS NULL AND area IS NULL", "1", "1"},
+		} {
+			query := "SELECT COUNT(*) FROM " + name + " WHERE " + test.where
+			if rows, plan := s.query(query), s.query("EXPLAIN "+query); rows != test.rows || !strings.Contains(plan, "regions: "+test.regions+" of 4") {
+				t.Errorf("%s returns %s, by the plan\n%s", query, rows, plan)
+			}
 		}
 	}
 }

@@ -155,6 +155,9 @@ func partitionRule(
 				"A PRIMARY KEY must include all columns in the table's partitioning function: '%s' is missing", n)
 		}
 	}
+	if c.Kind == kindExpressions {
+		return buildExpressionRule(c, s, names, columns)
+	}
 	rule, err := buildPartitionRule(c, names, columns)
 	if err != nil {
 		return nil, err
@@ -166,7 +169,7 @@ func partitionRule(
 }
 
 func buildPartitionRule(c *partitionClause, names []string, columns []*sql.Column) (*metasrvpb.PartitionRule, error) {
-	if c.Kind == "range" {
+	if c.Kind == "range" || c.Kind == kindRangeLists {
 		return buildRangeRule(c, names, columns)
 	}
 	n := uint64(1)

@@ -96,6 +96,8 @@ func sqlTermForField(field string) string {
 	switch {
 	case strings.HasSuffix(field, ".partitions"):
 		return "PARTITIONS"
+	case strings.HasPrefix(field, "partition_rule.expression"):
+		return "PARTITION ON COLUMNS"
 	case strings.HasPrefix(field, "partition_rule"):
 		return "PARTITION BY"
 	case strings.HasSuffix(field, "table_name"):
@@ -109,7 +111,7 @@ func sqlTermForField(field string) string {
 // errorCodeForField returns the error code and the SQL state for an invalid request field.
 func errorCodeForField(field string) (int, string) {
 	switch {
-	case strings.HasPrefix(field, "partition_rule.range.bounds"):
+	case strings.HasPrefix(field, "partition_rule.range.bounds"), field == "partition_rule.expression":
 		return erRangeNotIncreasing, "HY000"
 	case strings.HasSuffix(field, ".partitions"):
 		return erTooManyPartitions, "HY000"

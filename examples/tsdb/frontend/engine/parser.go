@@ -26,13 +26,13 @@ type parser struct {
 
 // ParseSimple implements sql.Parser.
 func (p parser) ParseSimple(query string) (ast.Statement, error) {
-	stmt, err := p.Parser.ParseSimple(query)
+	stmt, err := p.Parser.ParseSimple(syntax.RewritePartitions(query))
 	return finishParse(query, stmt, err)
 }
 
 // Parse implements sql.Parser.
 func (p parser) Parse(ctx *sql.Context, query string, multi bool) (ast.Statement, string, string, error) {
-	stmt, parsed, remainder, err := p.Parser.Parse(ctx, syntax.KeepLiterals(query), multi)
+	stmt, parsed, remainder, err := p.Parser.Parse(ctx, syntax.RewritePartitions(syntax.KeepLiterals(query)), multi)
 	stmt, err = finishParse(query, stmt, err)
 	return p.translate(ctx, stmt), parsed, remainder, err
 }
@@ -41,7 +41,7 @@ func (p parser) Parse(ctx *sql.Context, query string, multi bool) (ast.Statement
 func (p parser) ParseWithOptions(
 	ctx context.Context, query string, delimiter rune, multi bool, options ast.ParserOptions,
 ) (ast.Statement, string, string, error) {
-	stmt, parsed, remainder, err := p.Parser.ParseWithOptions(ctx, syntax.KeepLiterals(query), delimiter, multi, options)
+	stmt, parsed, remainder, err := p.Parser.ParseWithOptions(ctx, syntax.RewritePartitions(syntax.KeepLiterals(query)), delimiter, multi, options)
 	stmt, err = finishParse(query, stmt, err)
 	return p.translate(ctx, stmt), parsed, remainder, err
 }
@@ -50,7 +50,7 @@ func (p parser) ParseWithOptions(
 func (p parser) ParseOneWithOptions(
 	ctx context.Context, query string, options ast.ParserOptions,
 ) (ast.Statement, int, error) {
-	stmt, next, err := p.Parser.ParseOneWithOptions(ctx, syntax.KeepLiterals(query), options)
+	stmt, next, err := p.Parser.ParseOneWithOptions(ctx, syntax.RewritePartitions(syntax.KeepLiterals(query)), options)
 	stmt, err = finishParse(query, stmt, err)
 	return p.translate(ctx, stmt), next, err
 }
@@ -92,6 +92,8 @@ type syntaxHint struct {
 }
 
 var syntaxHints = []syntaxHint{
+	{regexp.MustCompile(`(?i)\bTIME\s+INDEX\b`), "use MySQL's column types, and replace TIME INDEX by adding the time to the PRIMARY KEY"},
+	{regexp.MustCompile(`(?is)\bPARTITION\s+ON\b`), "PARTITION ON COLUMNS (a) (a < 10, a >= 10) must be the last clause of CREATE TABLE"},
 	{regexp.MustCompile(`(?i)\bLESS\s+THAN\s+MAXVALUE\b`), "write VALUES LESS THAN (MAXVALUE)"},
 	{regexp.MustCompile(`(?i)\bLESS\s+THAN\s*\([^)]*\)\s*ENGINE\b`), "remove ENGINE from the partitions"},
 	{regexp.MustCompile(`(?i)\bWITH\s+ROLLUP\b`), "add the totals with UNION ALL"},
@@ -115,6 +117,8 @@ type partitionClause struct {
 	Partitions string
 	Names      []string
 	Bounds     [][]partitionBoundLiteral
+	// Expressions are those of PARTITION ON COLUMNS.
+	Expressions []disjunction
 	// Refused is the reason why the clause is not supported. It is empty if the clause is
 	// supported.
 	Refused string
@@ -227,6 +231,22 @@ func parsePartitionClause(o *ast.PartitionOption) *partitionClause {
 }
 
 func (c *partitionClause) addBound(d *ast.PartitionDefinition) {
+	values := ast.ValTuple{d.Limit}
+	switch limit := d.Limit.(type) { // see syntax.RewritePartitions
+	case ast.ValTuple:
+		values = limit
+	case *ast.ParenExpr:
+		if tuple, ok := limit.Expr.(ast.ValTuple); ok {
+			values = tuple
+			if c.Kind == "range" {
+				c.Kind = kindRangeLists
+			}
+		}
+	}
+	if d.Name.String() == syntax.ExpressionsPartition && !d.Maxvalue {
+		c.addExpressions(values)
+		return
+	}
 	c.Names = append(c.Names, d.Name.String())
 	if d.Maxvalue {
 		bound := make([]partitionBoundLiteral, max(1, len(c.Columns)))
@@ -236,13 +256,12 @@ func (c *partitionClause) addBound(d *ast.PartitionDefinition) {
 		c.Bounds = append(c.Bounds, bound)
 		return
 	}
-	values := ast.ValTuple{d.Limit}
-	if tuple, ok := d.Limit.(ast.ValTuple); ok {
-		values = tuple
-	}
 	bound := make([]partitionBoundLiteral, len(values))
 	for i, v := range values {
 		l, ok := toPartitionBoundLiteral(v)
+		if name, is := v.(*ast.ColName); is && name.Name.EqualString("MAXVALUE") {
+			l.Max, ok = true, true
+		}
 		if !ok && c.Refused == "" {
 			c.Refused = fmt.Sprintf("partition %s: the bound %s is no literal", d.Name, ast.String(v))
 		}

@@ -145,7 +145,8 @@ func (i *showCreateIter) Next(ctx *sql.Context) (sql.Row, error) {
 type partitionLayout struct {
 	method         string
 	columns, names []string
-	// bounds has the comma-separated values of each upper bound of a range rule.
+	// bounds has the comma-separated values of each upper bound of a range rule, or the expressions
+	// of PARTITION ON COLUMNS.
 	bounds []string
 }
 
@@ -163,6 +164,11 @@ func newPartitionLayout(t *cluster.Table, rule *metasrvpb.PartitionRule) partiti
 		for _, b := range r.Range.GetBounds() {
 			l.bounds = append(l.bounds, formatRangeBound(t, l.columns, b))
 		}
+	case *metasrvpb.PartitionRule_Expression:
+		l.columns, count = r.Expression.GetColumns(), len(r.Expression.GetPartitions())
+	}
+	if texts := formatExpressions(t, rule); texts != nil {
+		l.method, l.bounds = "ON COLUMNS", texts
 	}
 	if l.names = partitionNames(t.Schema.GetOptions()); len(l.names) != count {
 		l.names = make([]string, count)
@@ -179,12 +185,17 @@ func formatPartitionClause(t *cluster.Table, rule *metasrvpb.PartitionRule) stri
 	switch {
 	case l.method == "":
 		return "/* PARTITION BY of another kind */"
+	case l.method == "ON COLUMNS":
+		return fmt.Sprintf("PARTITION ON COLUMNS (%s)\n(%s)", quoteIdentifiers(l.columns), strings.Join(l.bounds, ",\n "))
 	case l.bounds == nil:
 		return fmt.Sprintf("PARTITION BY %s (%s)\nPARTITIONS %d", l.method, quoteIdentifiers(l.columns), len(l.names))
 	}
 	texts := make([]string, len(l.bounds))
 	for i, bound := range l.bounds {
-		if len(l.columns) > 1 && bound != "MAXVALUE" {
+		switch asMySQL := t.Schema.GetOptions()[optionPartitionKind] == kindRangeLists; {
+		case asMySQL && bound == "MAXVALUE":
+			bound += strings.Repeat(",MAXVALUE", len(l.columns)-1)
+		case !asMySQL && len(l.columns) > 1 && bound != "MAXVALUE":
 			bound = "(" + bound + ")"
 		}
 		texts[i] = fmt.Sprintf("PARTITION %s VALUES LESS THAN (%s)", sql.QuoteIdentifier(l.names[i]), bound)
