@@ -229,6 +229,8 @@ func checkColumn(c *tsdbpb.ColumnValues, column *metasrvpb.Column, schema *metas
 	name := column.GetName()
 	needed := IsRequiredColumn(schema, column)
 	switch {
+	case c == nil && column.GetId() != 0 && column.GetOriginalName() == "":
+		return nil // the caller's schema is older than the column
 	case c == nil && needed:
 		return metasrv.InvalidArgument("rows", "column %q is missing and can't be NULL", name)
 	case c == nil:

@@ -30,7 +30,7 @@ func toStatus(err error) error {
 func withRouteVersion(err error, r *store.Replica) error {
 	if e, ok := errors.AsType[*kit.InvalidRouteError](err); ok && r != nil && e.Replica == r.ID() {
 		with := *e
-		with.RouteVersion = r.Definition().GetRoute().GetRouteVersion()
+		with.RouteVersion = minRouteVersion(r)
 		return &with
 	}
 	return err

@@ -95,9 +95,15 @@ func (s kitStore) CatchUp(ctx context.Context, f *kit.Follower) (*kit.Ack, error
 }
 
 func kitRoute(route *tsdbpb.Route) *kit.Route {
-	return &kit.Route{RegionId: route.GetRegionId(), ReplicaId: route.GetReplicaId(), LeaderEpoch: route.GetLeaderEpoch()}
+	return &kit.Route{
+		RegionId: route.GetRegionId(), ReplicaId: route.GetReplicaId(), LeaderEpoch: route.GetLeaderEpoch(),
+		SchemaVersion: route.GetSchemaVersion(), Schema: route.GetSchema(),
+	}
 }
 
 func tsdbRoute(route *kit.Route) *tsdbpb.Route {
-	return &tsdbpb.Route{RegionId: route.GetRegionId(), ReplicaId: route.GetReplicaId(), LeaderEpoch: route.GetLeaderEpoch()}
+	return &tsdbpb.Route{
+		RegionId: route.GetRegionId(), ReplicaId: route.GetReplicaId(), LeaderEpoch: route.GetLeaderEpoch(),
+		SchemaVersion: route.GetSchemaVersion(), Schema: route.GetSchema(),
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	kit "github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
@@ -19,6 +20,8 @@ type region struct {
 	// copyBytesReceived counts the bytes received of an incoming replica copy. Heartbeats add it to
 	// the replica's size, so that metasrv sees progress.
 	copyBytesReceived atomic.Uint64
+	// sweptAt is when the time to live was last applied. sweepLoop owns it.
+	sweptAt time.Time
 	// readBarrier lets concurrent queries on a follower share one request to the region leader.
 	readBarrier checkBatcher
 	// recentWrites is the latest write group, which followers get without a read of the log.
@@ -45,7 +48,7 @@ func (g *region) senderTo(ctx context.Context, f *kit.Follower) *sender {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.senders[f] == nil {
-		s := &sender{region: g}
+		s := &sender{region: g, follower: f}
 		g.senders[f] = s
 		context.AfterFunc(ctx, func() {
 			g.mu.Lock()

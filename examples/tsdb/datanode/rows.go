@@ -32,7 +32,11 @@ func (s *Service) Write(ctx context.Context, request *tsdbpb.WriteRequest) (*tsd
 	if n := proto.Size(request); n > maxWriteBytes {
 		return nil, toStatus(metasrv.InvalidArgument("rows", "have %d bytes, at most %d are allowed", n, maxWriteBytes))
 	}
-	if err := batch.Check(request.GetRows(), r.Definition().GetSchema()); err != nil {
+	if refusal != nil && request.GetRoute().GetSchemaVersion() > 0 { // the rows may be of a newer schema
+		return nil, toStatus(withRouteVersion(refusal, r))
+	}
+	s.awaitColumns(ctx, r, request.GetRoute(), batch.ColumnNames(request.GetRows()))
+	if err := r.BindColumns(request.GetRoute(), request.GetRows()); err != nil {
 		return nil, toStatus(err)
 	}
 	if refusal != nil {
@@ -52,11 +56,6 @@ func (s *Service) Replicate(ctx context.Context, request *tsdbpb.ReplicateReques
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	for _, record := range request.GetRecords() {
-		if err := batch.Check(record.GetRows(), r.Definition().GetSchema()); err != nil {
-			return nil, toStatus(err)
-		}
-	}
 	route, t := kitRoute(request.GetRoute()), store.LogBatch{
 		Epoch: request.GetRoute().GetLeaderEpoch(), EpochStart: request.GetEpochStart(),
 		Previous: store.Position{Epoch: request.GetPrevious().GetEpoch(), Seq: request.GetPrevious().GetSeq()},
@@ -68,6 +67,11 @@ func (s *Service) Replicate(ctx context.Context, request *tsdbpb.ReplicateReques
 	var matched bool
 	var hint store.Position
 	ack, err := s.manager.Follow(ctx, route, func() (err error) {
+		for _, record := range t.Records { // Follow has stored the leader's schema
+			if err := r.CheckRecord(record.GetRows()); err != nil {
+				return err
+			}
+		}
 		if matched, hint, err = r.Replay(ctx, t); !matched || err != nil || len(t.Records) == 0 {
 			return err
 		}
@@ -81,7 +85,10 @@ func (s *Service) Replicate(ctx context.Context, request *tsdbpb.ReplicateReques
 	case !matched:
 		return &tsdbpb.ReplicateResponse{Hint: &tsdbpb.Position{Epoch: hint.Epoch, Seq: hint.Seq}}, nil
 	}
-	return &tsdbpb.ReplicateResponse{Matched: true, End: &tsdbpb.Position{Epoch: ack.GetLogEpoch(), Seq: ack.GetLogSequence()}, Incarnation: ack.GetIncarnation()}, nil
+	return &tsdbpb.ReplicateResponse{
+		Matched: true, End: &tsdbpb.Position{Epoch: ack.GetLogEpoch(), Seq: ack.GetLogSequence()},
+		Incarnation: ack.GetIncarnation(), SchemaVersion: ack.GetSchemaVersion(),
+	}, nil
 }
 
 // Query streams the rows that match the request. Only the region leader and in-sync followers serve
@@ -91,6 +98,10 @@ func (s *Service) Query(request *tsdbpb.QueryRequest, stream grpc.ServerStreamin
 	if err != nil {
 		return toStatus(err)
 	}
+	if err := s.manager.CheckSchema(stream.Context(), kitRoute(request.GetRoute())); err != nil {
+		return toStatus(err)
+	}
+	s.awaitColumns(stream.Context(), r, request.GetRoute(), batch.QueriedColumns(request))
 	var header metadata.MD
 	if verified {
 		header = metadata.Pairs(routing.UpToDateHeader, "1")

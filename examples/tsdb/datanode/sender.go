@@ -33,7 +33,8 @@ var errTooFarBehind = errors.New("it lacks writes that are no longer kept")
 
 // sender sends the log of a region leader to one follower.
 type sender struct {
-	region *region
+	region   *region
+	follower *kit.Follower
 	// Progress is the follower's state at the start of the current catchUp.
 	kit.Progress
 	// retainFrom is the first log record that the follower needs after a full copy, or 0.
@@ -130,7 +131,8 @@ func (f *sender) sendRecords(ctx context.Context, previous store.Position, recor
 	defer cancel()
 	began := time.Now()
 	response, err := c.Replicate(ctx, &tsdbpb.ReplicateRequest{
-		Route: tsdbRoute(f.Route), Records: records, Previous: &tsdbpb.Position{Epoch: previous.Epoch, Seq: previous.Seq},
+		Route:   tsdbRoute(f.follower.Progress().Route), // its schema is at least as new as the records
+		Records: records, Previous: &tsdbpb.Position{Epoch: previous.Epoch, Seq: previous.Seq},
 		EpochStart: state.EpochStart, CommittedSeq: f.Committed,
 	})
 	if len(records) > 0 && (err == nil || ctx.Err() != nil) {
@@ -139,7 +141,7 @@ func (f *sender) sendRecords(ctx context.Context, previous store.Position, recor
 	if !response.GetMatched() {
 		return nil, store.Position{Epoch: response.GetHint().GetEpoch(), Seq: response.GetHint().GetSeq()}, err
 	}
-	ack = &kit.Ack{LogEpoch: previous.Epoch, LogSequence: previous.Seq, Incarnation: response.GetIncarnation()}
+	ack = &kit.Ack{LogEpoch: previous.Epoch, LogSequence: previous.Seq, Incarnation: response.GetIncarnation(), SchemaVersion: response.GetSchemaVersion()}
 	if end := response.GetEnd(); end.GetEpoch() == state.LeaderEpoch { // only this leader writes such records
 		ack.LogEpoch, ack.LogSequence = end.GetEpoch(), end.GetSeq()
 	} else if n := len(records); n > 0 {

@@ -136,6 +136,7 @@ func (s *Service) Open() {
 	s.startLoops.Do(func() {
 		s.spawn(s.refreshSizesLoop)
 		s.spawn(s.refreshRowCountsLoop)
+		s.spawn(s.sweepLoop)
 	})
 }
 

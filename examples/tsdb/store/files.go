@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"sync"
 	"syscall"
 )
@@ -81,7 +82,11 @@ func openFile(path string, create bool) (*sqliteFile, error) {
 		q := url.Values{"mode": {mode}, "_pragma": append(pragmas, "busy_timeout(10000)"), "_txlock": {"immediate"}}
 		return (&url.URL{Scheme: "file", Path: path, RawQuery: q.Encode()}).String()
 	}
-	writer, err := sql.Open("sqlite", dsn("journal_mode(WAL)", "temp_store(MEMORY)", "synchronous(FULL)", "cache_size(-4096)", fmt.Sprintf("journal_size_limit(%d)", walSizeLimit)))
+	pragmas := []string{"journal_mode(WAL)", "temp_store(MEMORY)", "synchronous(FULL)", "cache_size(-4096)", fmt.Sprintf("journal_size_limit(%d)", walSizeLimit)}
+	if create {
+		pragmas = slices.Insert(pragmas, 0, "auto_vacuum(INCREMENTAL)") // lets the file shrink
+	}
+	writer, err := sql.Open("sqlite", dsn(pragmas...))
 	if err != nil {
 		return nil, err
 	}

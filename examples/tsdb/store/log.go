@@ -65,8 +65,8 @@ func addRecord(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogReco
 // compactLog deletes the undo rows of committed writes, expired write ids, and committed log
 // records beyond the retention limits.
 func (r *Replica) compactLog(ctx context.Context, tx *sql.Tx, before State, s *State) error {
-	if s.Committed > before.Committed && r.table.hasPrimaryKey() {
-		if _, err := tx.ExecContext(ctx, "DELETE FROM undo WHERE seq <= ?", int64(s.Committed)); err != nil {
+	if t := r.table.Load(); s.Committed > before.Committed && t.hasUndo() {
+		if err := t.deleteUndoRows(ctx, tx, 0, int64(s.Committed)); err != nil {
 			return err
 		}
 	}

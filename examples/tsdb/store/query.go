@@ -92,12 +92,16 @@ func (r *Replica) executeQuery(ctx context.Context, q *tsdbpb.QueryRequest, a *r
 		return t.acquire(ctx)
 	}
 	return r.withFile(func(f *sqliteFile) error {
-		statement, args, columns, err := r.table.querySQL(q)
+		table := r.table.Load()
+		if err := table.checkNamesAreCurrent(q.GetRoute()); err != nil {
+			return err
+		}
+		statement, args, columns, err := table.querySQL(q)
 		if err != nil {
 			return err
 		}
 		if q.GetReduction() != nil {
-			plan, err := query.NewPlan(r.table.schema, reduction.FromRequest(q))
+			plan, err := query.NewPlan(table.schema, reduction.FromRequest(q))
 			if err != nil {
 				return err
 			}
@@ -227,7 +231,7 @@ func (r *Replica) ApproxRowCount(ctx context.Context) (uint64, error) {
 	const cheap = 10_000
 	r.mu.Lock()
 	rows, uncounted := r.state.Rows, r.rowsSinceCount
-	count := uncounted > 0 && r.damage == nil && len(r.table.schema.GetPrimaryKey()) > 0 &&
+	count := uncounted > 0 && r.damage == nil && r.table.Load().hasPrimaryKey() &&
 		(rows < cheap || uncounted > rows/4) && time.Since(r.rowsCountedAt) > time.Second
 	r.mu.Unlock()
 	if !count {
@@ -240,7 +244,7 @@ func (r *Replica) ApproxRowCount(ctx context.Context) (uint64, error) {
 	defer context.AfterFunc(life, cancel)()
 	err := r.withFile(func(f *sqliteFile) error {
 		var n int64
-		if err := f.reader.QueryRowContext(ctx, "SELECT count(*) FROM data").Scan(&n); err != nil {
+		if err := f.reader.QueryRowContext(ctx, "SELECT count(*) FROM "+r.table.Load().source()).Scan(&n); err != nil {
 			return fmt.Errorf("count rows of region %s: %w", r.region, err)
 		}
 		r.mu.Lock()

@@ -33,13 +33,13 @@ func (t *table) querySQL(q *tsdbpb.QueryRequest) (string, []any, []*metasrvpb.Co
 		if !ok {
 			return "", nil, nil, unknownColumnError("columns", name)
 		}
-		columns, names = append(columns, t.schema.GetColumns()[i]), append(names, sqliteColumnName(i))
+		columns, names = append(columns, t.schema.GetColumns()[i]), append(names, t.names[i])
 	}
 	if len(names) == 0 {
 		names = []string{"1"}
 	}
 	var sql strings.Builder
-	sql.WriteString("SELECT " + strings.Join(names, ", ") + " FROM data")
+	sql.WriteString("SELECT " + strings.Join(names, ", ") + " FROM " + t.source())
 	where, args, err := t.whereSQL(q.GetFilters())
 	if err != nil {
 		return "", nil, nil, err
@@ -55,7 +55,7 @@ func (t *table) querySQL(q *tsdbpb.QueryRequest) (string, []any, []*metasrvpb.Co
 		} else {
 			sql.WriteString(", ")
 		}
-		sql.WriteString(sqliteColumnName(column))
+		sql.WriteString(t.names[column])
 		if o.GetDescending() {
 			sql.WriteString(" DESC")
 		}
@@ -87,7 +87,7 @@ func (t *table) whereSQL(filters []*tsdbpb.Filter) (string, []any, error) {
 			}
 			values = append(values, toSQL(literal))
 		}
-		condition, err := conditionSQL(sqliteColumnName(i), f, len(values))
+		condition, err := conditionSQL(t.names[i], f, len(values))
 		if err != nil {
 			return "", nil, err
 		}

@@ -24,10 +24,8 @@ type Replica struct {
 	region metasrv.RegionID
 	id     metasrv.ReplicaID
 	name   string
-	// definition and table are set before the replica is shared. They are nil if its file could not
-	// be loaded.
-	definition *tsdbpb.CreateRegionRequest
-	table      *table
+	// table is nil if the replica's file could not be loaded. It changes only under writeLock.
+	table atomic.Pointer[table]
 	// writeLock serializes write transactions. It also guards ages.
 	writeLock *semaphore.Weighted
 	ages      writeAgeTracker
@@ -71,9 +69,14 @@ func (r *Replica) ID() metasrv.ReplicaID { return r.id }
 // File returns the name of the file in the store's folder.
 func (r *Replica) File() string { return r.name }
 
-// Definition returns the request that created the replica, or nil if the replica is damaged.
-// Callers must not change it.
-func (r *Replica) Definition() *tsdbpb.CreateRegionRequest { return r.definition }
+// Definition returns the request that created the replica, with the table's current name and
+// schema. It returns nil if the replica is damaged. Callers must not change the result.
+func (r *Replica) Definition() *tsdbpb.CreateRegionRequest {
+	if t := r.table.Load(); t != nil {
+		return t.definition
+	}
+	return nil
+}
 
 // State returns a copy of the replica's state.
 func (r *Replica) State() State {
@@ -232,7 +235,7 @@ func (r *Replica) checkSameDefinition(d *tsdbpb.CreateRegionRequest) error {
 	if id := d.GetRoute().GetReplicaId(); uint64(r.id) != id {
 		return fmt.Errorf("%w: region %s has replica %s here, not %d", ErrExists, r.region, r.id, id)
 	}
-	if !proto.Equal(withoutTableField(r.definition), withoutTableField(d)) {
+	if !proto.Equal(withoutTableField(r.table.Load().storedDefinition()), withoutTableField(d)) {
 		return fmt.Errorf("%w: replica %s of region %s was created with another definition", ErrExists, r.id, r.region)
 	}
 	return nil

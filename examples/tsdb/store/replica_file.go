@@ -20,6 +20,10 @@ import (
 // fileFormat is the format version of replica files. Version 1 lacks the replication log.
 const fileFormat = 2
 
+// changedFileFormat is the format of a replica whose schema has a version.
+// Releases e0c9e57 and 254450c would misread it.
+const changedFileFormat = 3
+
 // bookkeepingTablesDDL lists the statements that create a replica's bookkeeping tables. "writes"
 // stores write ids for deduplication, "log" stores records for lagging replicas, and "epochs"
 // stores each epoch's first sequence number.
@@ -33,7 +37,7 @@ var bookkeepingTablesDDL = []string{
 
 // create creates the replica's file atomically, by writing a temporary file and renaming it.
 func (r *Replica) create(ctx context.Context, d *tsdbpb.CreateRegionRequest) error {
-	t, err := newTable(d.GetSchema())
+	t, err := newTable(d)
 	if err != nil {
 		return err
 	}
@@ -58,7 +62,7 @@ func (r *Replica) create(ctx context.Context, d *tsdbpb.CreateRegionRequest) err
 	if err := r.store.folder.sync(); err != nil {
 		return err
 	}
-	r.definition, r.table = d, t
+	r.table.Store(t)
 	r.state = initialState(d)
 	return nil
 }
@@ -74,19 +78,13 @@ func writeNewFile(ctx context.Context, path string, d *tsdbpb.CreateRegionReques
 		return err
 	}
 	defer func() { _ = tx.Rollback() }() // =
-	for _, statement := range append(append([]string{}, bookkeepingTablesDDL...), t.createSQL()...) {
-		if _, err := tx.ExecContext(ctx, statement); err != nil {
-			return err
-		}
+	if err := execAll(ctx, tx, bookkeepingTablesDDL...); err != nil {
+		return err
 	}
-	for key, value := range map[string]any{
-		"format": fileFormat, "region_id": int64(d.GetRoute().GetRegionId()),
-	} {
-		if _, err := tx.ExecContext(ctx, "INSERT INTO meta VALUES (?, ?)", key, value); err != nil {
-			return err
-		}
+	if _, err := tx.ExecContext(ctx, "INSERT INTO meta VALUES ('region_id', ?)", int64(d.GetRoute().GetRegionId())); err != nil {
+		return err
 	}
-	if err := writeIdentity(ctx, tx, d); err != nil {
+	if err := t.save(ctx, tx); err != nil {
 		return err
 	}
 	if err := writeState(ctx, tx, initialState(d)); err != nil {
@@ -120,6 +118,7 @@ func writeIdentity(ctx context.Context, tx *sql.Tx, d *tsdbpb.CreateRegionReques
 func withoutTableField(d *tsdbpb.CreateRegionRequest) *tsdbpb.CreateRegionRequest {
 	d = proto.CloneOf(d)
 	d.Table = nil
+	d.Route.SchemaVersion = 0 // earlier releases reject the field
 	return d
 }
 
@@ -158,9 +157,9 @@ func checkFormat(meta map[string]any) error {
 	switch {
 	case !ok || format < 1:
 		return fmt.Errorf("%w: it doesn't say of which version it is", ErrDamaged)
-	case format != fileFormat:
-		return fmt.Errorf("%w: it is of version %d, this program reads version %d; start the version of tsdb that reads it, or, where other "+
-			"replicas of the region are in sync, delete it: metasrv has the replica rebuilt from them", ErrFormat, format, fileFormat)
+	case format != fileFormat && format != changedFileFormat:
+		return fmt.Errorf("%w: it is of version %d, this program reads version %d or %d; start the version of tsdb that reads it, or, where other "+
+			"replicas of the region are in sync, delete it: metasrv has the replica rebuilt from them", ErrFormat, format, fileFormat, changedFileFormat)
 	}
 	return nil
 }
@@ -178,16 +177,9 @@ func (r *Replica) load(ctx context.Context) error {
 		if err := checkFormat(meta); err != nil {
 			return err
 		}
-		text, _ := meta["definition"].(string)
-		d := &tsdbpb.CreateRegionRequest{}
-		if err := protojson.Unmarshal([]byte(text), d); err != nil {
-			return fmt.Errorf("%w: its definition can't be read: %w", ErrDamaged, err)
-		}
-		if table, stored := meta["table"].([]byte); stored {
-			d.Table = &metasrvpb.Table{}
-			if err := proto.Unmarshal(table, d.Table); err != nil {
-				return fmt.Errorf("%w: its table can't be read: %w", ErrDamaged, err)
-			}
+		d, err := parseDefinition(meta)
+		if err != nil {
+			return err
 		}
 		region, _ := meta["region_id"].(int64)
 		id, _ := meta["replica_id"].(int64)
@@ -198,7 +190,7 @@ func (r *Replica) load(ctx context.Context) error {
 			d.GetRoute().GetRegionId() != uint64(r.region) || d.GetRoute().GetReplicaId() != uint64(r.id) {
 			return fmt.Errorf("%w: it holds replica %d of region %s", ErrDamaged, id, metasrv.RegionID(region))
 		}
-		t, err := newTable(d.GetSchema())
+		t, err := newTable(d)
 		if err != nil {
 			return err
 		}
@@ -206,7 +198,7 @@ func (r *Replica) load(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		r.definition, r.table = d, t
+		r.table.Store(t)
 		r.ages.addSample(time.Now(), state.StoredSeq)
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -214,4 +206,20 @@ func (r *Replica) load(ctx context.Context) error {
 		r.rowsSinceCount = 1 // count once, because the stored number is only an upper bound
 		return nil
 	})
+}
+
+// parseDefinition returns the definition that writeIdentity has stored.
+func parseDefinition(meta map[string]any) (*tsdbpb.CreateRegionRequest, error) {
+	text, _ := meta["definition"].(string)
+	d := &tsdbpb.CreateRegionRequest{}
+	if err := protojson.Unmarshal([]byte(text), d); err != nil {
+		return nil, fmt.Errorf("%w: its definition can't be read: %w", ErrDamaged, err)
+	}
+	if table, stored := meta["table"].([]byte); stored {
+		d.Table = &metasrvpb.Table{}
+		if err := proto.Unmarshal(table, d.Table); err != nil {
+			return nil, fmt.Errorf("%w: its table can't be read: %w", ErrDamaged, err)
+		}
+	}
+	return d, nil
 }

@@ -4,7 +4,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/examples/tsdb/batch"
@@ -15,16 +16,34 @@ import (
 // maxColumns keeps a row within SQLite's limits.
 const maxColumns = 1000
 
-// table maps a table schema to SQLite. Columns are named c0, c1 and so on. This keeps user-supplied
-// names out of SQL, and keeps names that differ only in case distinct.
+// table maps one version of a table's schema to SQLite. It is immutable. Columns have generated
+// names, which keeps user-supplied names out of SQL, and makes a rename free.
 type table struct {
-	schema *metasrvpb.TableSchema
-	index  map[string]int
+	// definition describes the replica, with the current name and schema of its table.
+	definition *tsdbpb.CreateRegionRequest
+	// schema is the current schema, and base is the schema that the file was created with.
+	schema, base *metasrvpb.TableSchema
+	// These maps lead to indexes of schema's columns.
+	index, byOriginalName map[string]int
+	byID                  map[uint64]int
+	// names has the SQLite name of each column of schema.
+	names []string
+	// addedKey has the indexes of the key columns that base lacks.
+	addedKey []int
+	// fillers has a value for each NOT NULL column of the file. A log record lacks such a column if
+	// the column was dropped, or is newer than the record.
+	fillers map[string]any
 }
 
-// newTable validates schema and returns its SQLite mapping, or INVALID_ARGUMENT.
-func newTable(schema *metasrvpb.TableSchema) (*table, error) {
-	t := &table{schema: schema, index: map[string]int{}}
+// newTable validates the schemas in d and returns their SQLite mapping, or INVALID_ARGUMENT.
+// d.Schema is the base schema, and d.Table may have a newer one.
+func newTable(d *tsdbpb.CreateRegionRequest) (*table, error) {
+	t := &table{definition: d, schema: d.GetSchema(), base: d.GetSchema(), index: map[string]int{}}
+	if newer := d.GetTable().GetSchema(); newer.GetVersion() > t.base.GetVersion() {
+		t.definition, t.schema = proto.CloneOf(d), newer
+		t.definition.Schema, t.definition.TableName = newer, d.GetTable().GetTableName()
+	}
+	schema := t.schema
 	if n := len(schema.GetColumns()); n == 0 || n > maxColumns {
 		return nil, metasrv.InvalidArgument("schema", "has %d columns, 1 to %d are allowed", n, maxColumns)
 	}
@@ -50,8 +69,29 @@ func newTable(schema *metasrvpb.TableSchema) (*table, error) {
 	if _, ok := t.index[schema.GetTimeIndex()]; !ok && schema.GetTimeIndex() != "" {
 		return nil, metasrv.InvalidArgument("schema", "time index column %q is unknown", schema.GetTimeIndex())
 	}
-	return t, nil
+	return t, t.mapColumns()
 }
+
+// storedDefinition returns a copy of the definition with the base schema, as newTable takes it.
+func (t *table) storedDefinition() *tsdbpb.CreateRegionRequest {
+	d := proto.CloneOf(t.definition)
+	d.Schema = t.base
+	return d
+}
+
+// format returns the lowest file format that can hold t.
+func (t *table) format() int {
+	if t.schema.GetVersion() > 0 {
+		return changedFileFormat
+	}
+	return fileFormat
+}
+
+// hasPrimaryKey reports whether the table has a primary key, in which case writes are upserts.
+func (t *table) hasPrimaryKey() bool { return len(t.schema.GetPrimaryKey()) > 0 }
+
+// hasUndo reports whether log records can overwrite or delete rows, which needs undo tables.
+func (t *table) hasUndo() bool { return t.hasPrimaryKey() || t.format() == changedFileFormat }
 
 var sqlTypes = map[metasrvpb.DataType]string{
 	metasrvpb.DataType_DATA_TYPE_BOOL:      "INTEGER",
@@ -63,56 +103,36 @@ var sqlTypes = map[metasrvpb.DataType]string{
 	metasrvpb.DataType_DATA_TYPE_TIMESTAMP: "INTEGER",
 }
 
-func sqliteColumnName(column int) string { return fmt.Sprintf("c%d", column) }
+func baseColumnName(position int) string { return fmt.Sprintf("c%d", position) }
 
-// createSQL returns the statements that create the data table, clustered by its primary key if it
-// has one. The time column gets a secondary index, unless it leads the primary key.
-func (t *table) createSQL() []string {
+// createSQL returns the statements that create a segment with the base columns, unless it exists.
+// Rows are clustered by the primary key. The time column gets an index, unless it leads that key.
+func (t *table) createSQL(g segment) []string {
 	var columns []string
-	for i, c := range t.schema.GetColumns() {
-		definition := sqliteColumnName(i) + " " + sqlTypes[c.GetType()]
-		if batch.IsRequiredColumn(t.schema, c) {
+	for i, c := range t.base.GetColumns() {
+		definition := baseColumnName(i) + " " + sqlTypes[c.GetType()]
+		if batch.IsRequiredColumn(t.base, c) {
 			definition += " NOT NULL"
 		}
 		columns = append(columns, definition)
 	}
-	options := "STRICT"
-	key := t.keyColumnNames()
-	if len(key) > 0 {
-		columns = append(columns, "PRIMARY KEY ("+strings.Join(key, ", ")+")")
-		options += ", WITHOUT ROWID"
+	if g.extended {
+		columns = append(columns, addedKeyColumn+" BLOB NOT NULL")
 	}
-	statements := []string{fmt.Sprintf("CREATE TABLE data (%s) %s", strings.Join(columns, ", "), options)}
-	if t.hasPrimaryKey() {
-		statements = append(statements, t.createUndoTableSQL())
+	const clustered = "CREATE TABLE IF NOT EXISTS %s (%s, PRIMARY KEY (%s)) STRICT, WITHOUT ROWID"
+	key := t.key(g)
+	statements := []string{fmt.Sprintf(clustered, g.data, commaList(columns), commaList(key))}
+	if !t.hasPrimaryKey() {
+		statements[0] = fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (%s) STRICT", g.data, commaList(columns))
+		columns = append(columns, "rowid INTEGER")
 	}
-	if name := t.schema.GetTimeIndex(); name != "" && !slices.Equal(key[:min(1, len(key))], []string{sqliteColumnName(t.index[name])}) {
-		statements = append(statements, "CREATE INDEX data_time ON data ("+sqliteColumnName(t.index[name])+")")
+	if t.hasUndo() {
+		statements = append(statements, fmt.Sprintf(clustered, g.undo, "seq INTEGER NOT NULL, "+commaList(columns), "seq, "+commaList(key)))
+	}
+	if column := t.timeColumn(); column != "" && column != key[0] {
+		statements = append(statements, fmt.Sprintf("CREATE INDEX IF NOT EXISTS %[1]s_time ON %[1]s (%s)", g.data, column))
 	}
 	return statements
-}
-
-// insertOrReplace and insertOrIgnore are the INSERT variants that, on a primary key conflict,
-// overwrite or keep the existing row.
-const (
-	insertOrReplace = "INSERT OR REPLACE"
-	insertOrIgnore  = "INSERT OR IGNORE"
-)
-
-// insertSQL returns the statement that inserts the given number of rows with all columns.
-func (t *table) insertSQL(verb string, rows int) string {
-	row := "(" + strings.TrimSuffix(strings.Repeat("?,", len(t.schema.GetColumns())), ",") + ")"
-	return verb + " INTO data VALUES " + strings.TrimSuffix(strings.Repeat(row+",", rows), ",")
-}
-
-// columnsInSchemaOrder returns the columns of a batch in the order of the schema. Missing columns
-// are nil.
-func (t *table) columnsInSchemaOrder(rows *tsdbpb.RowBatch) []*tsdbpb.ColumnValues {
-	columns := make([]*tsdbpb.ColumnValues, len(t.schema.GetColumns()))
-	for _, c := range rows.GetColumns() {
-		columns[t.index[c.GetName()]] = c
-	}
-	return columns
 }
 
 // toSQL converts v to its SQLite representation. A uint64 is offset into the int64 range, which

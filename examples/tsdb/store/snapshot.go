@@ -2,12 +2,15 @@ package store
 
 import (
 	"context"
+	"database/sql"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"sync/atomic"
+
+	"google.golang.org/protobuf/proto"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -204,10 +207,33 @@ func (c *IncomingSnapshot) writeLocalReplicaMetadata(ctx context.Context, epoch 
 	if err := writeState(ctx, tx, state); err != nil {
 		return err
 	}
-	if err := writeIdentity(ctx, tx, c.replica.definition); err != nil {
+	if err := c.writeDefinition(ctx, tx); err != nil {
 		return err
 	}
 	return tx.Commit()
+}
+
+// writeDefinition gives the received file the local replica's definition. The file keeps its base
+// schema, and gets the newer of the two current schemas.
+func (c *IncomingSnapshot) writeDefinition(ctx context.Context, tx *sql.Tx) error {
+	meta, err := readMeta(ctx, tx)
+	if err != nil {
+		return err
+	}
+	received, err := parseDefinition(meta)
+	if err != nil {
+		return err
+	}
+	d := proto.CloneOf(c.replica.Definition())
+	d.Schema = received.GetSchema()
+	if received.GetTable().GetSchema().GetVersion() > d.GetTable().GetSchema().GetVersion() {
+		d.Table = received.GetTable()
+	}
+	t, err := newTable(d)
+	if err != nil {
+		return err
+	}
+	return t.save(ctx, tx)
 }
 
 // checkSQLiteFileSize returns ErrDamaged if the file's size doesn't match its header. SQLite itself

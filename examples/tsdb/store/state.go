@@ -204,7 +204,7 @@ func writeState(ctx context.Context, tx *sql.Tx, s State) error {
 	return err
 }
 
-// readMeta returns the contents of the "meta" table, which holds the replica's immutable identity.
+// readMeta returns the contents of the "meta" table, which holds the replica's definition.
 func readMeta(ctx context.Context, q querier) (_ map[string]any, err error) {
 	rows, err := q.QueryContext(ctx, "SELECT key, value FROM meta")
 	if err != nil {

@@ -269,6 +269,6 @@ func checkDefinition(d *tsdbpb.CreateRegionRequest) error {
 			return metasrv.InvalidArgument("peers", "%v is no other replica with an address", p)
 		}
 	}
-	_, err := newTable(d.GetSchema())
+	_, err := newTable(d)
 	return err
 }

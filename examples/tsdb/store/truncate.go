@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/metasrv/metasrv/examples/tsdb/batch"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 )
 
@@ -56,107 +55,70 @@ func (r *Replica) undoLastWrite(ctx context.Context, tx *sql.Tx, s *State) error
 	if err := proto.Unmarshal(data, rows); err != nil {
 		return fmt.Errorf("%w: record %d: %w", ErrDamaged, seq, err)
 	}
-	if r.table.hasPrimaryKey() {
-		err = r.undoUpsert(ctx, tx, seq, rows)
-	} else {
-		_, err = tx.ExecContext(ctx, "DELETE FROM data WHERE rowid IN (SELECT rowid FROM data ORDER BY rowid DESC LIMIT ?)", int64(rows.GetRowCount()))
-	}
-	if err != nil {
+	t := r.table.Load()
+	if err := t.deleteWrittenRows(ctx, tx, rows); err != nil {
 		return err
+	}
+	restored, err := t.restoreUndoRows(ctx, tx, seq)
+	if rows.ExpireBefore != nil {
+		s.Rows += restored
 	}
 	s.StoredSeq--
 	s.LogBytes -= min(s.LogBytes, uint64(len(data)))
 	s.Rows -= min(s.Rows, uint64(rows.GetRowCount()))
-	return nil
-}
-
-func (r *Replica) undoUpsert(ctx context.Context, tx *sql.Tx, seq int64, rows *tsdbpb.RowBatch) error {
-	err := r.table.forEachKeyChunk(rows, func(values string, keys []any) error {
-		_, err := tx.ExecContext(ctx, "DELETE FROM data WHERE ("+r.table.keyColumnList("")+") IN (VALUES "+values+")", keys...)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	if _, err := tx.ExecContext(ctx, "INSERT INTO data SELECT "+r.table.columnList("")+" FROM undo WHERE seq = ?", seq); err != nil {
-		return err
-	}
-	_, err = tx.ExecContext(ctx, "DELETE FROM undo WHERE seq = ?", seq)
 	return err
 }
 
-// saveUndoRows copies the rows that write seq will overwrite into the undo table, so that the write
-// can be rolled back.
-func (r *Replica) saveUndoRows(ctx context.Context, tx *sql.Tx, seq uint64, rows *tsdbpb.RowBatch) error {
-	return r.table.forEachKeyChunk(rows, func(values string, keys []any) error {
-		var on []string
-		for i, name := range r.table.keyColumnNames() {
-			on = append(on, fmt.Sprintf("d.%s = v.column%d", name, i+1))
-		}
-		_, err := tx.ExecContext(ctx, "INSERT OR IGNORE INTO undo SELECT ?, "+r.table.columnList("d.")+
-			" FROM (VALUES "+values+") AS v CROSS JOIN data AS d ON "+strings.Join(on, " AND "),
-			append([]any{int64(seq)}, keys...)...)
+// deleteWrittenRows deletes the rows of the last stored write.
+func (t *table) deleteWrittenRows(ctx context.Context, tx *sql.Tx, rows *tsdbpb.RowBatch) error {
+	if !t.hasPrimaryKey() {
+		_, err := tx.ExecContext(ctx, "DELETE FROM data WHERE rowid IN (SELECT rowid FROM data ORDER BY rowid DESC LIMIT ?)", int64(rows.GetRowCount()))
 		return err
-	})
-}
-
-// hasPrimaryKey reports whether the table has a primary key, in which case writes are upserts.
-func (t *table) hasPrimaryKey() bool { return len(t.schema.GetPrimaryKey()) > 0 }
-
-// keyColumnNames returns the SQL names of the primary key columns.
-func (t *table) keyColumnNames() []string {
-	var key []string
-	for _, name := range t.schema.GetPrimaryKey() {
-		key = append(key, sqliteColumnName(t.index[name]))
 	}
-	return key
-}
-
-func (t *table) keyColumnList(prefix string) string {
-	return prefix + strings.Join(t.keyColumnNames(), ", "+prefix)
-}
-
-// columnList returns a comma-separated list of all SQLite column names, each preceded by prefix.
-func (t *table) columnList(prefix string) string {
-	var names []string
-	for i := range t.schema.GetColumns() {
-		names = append(names, prefix+sqliteColumnName(i))
-	}
-	return strings.Join(names, ", ")
-}
-
-// createUndoTableSQL returns the statement that creates the undo table, which holds the rows
-// overwritten by uncommitted writes.
-func (t *table) createUndoTableSQL() string {
-	columns := []string{"seq INTEGER NOT NULL"}
-	for i, c := range t.schema.GetColumns() {
-		columns = append(columns, sqliteColumnName(i)+" "+sqlTypes[c.GetType()])
-	}
-	return "CREATE TABLE undo (" + strings.Join(columns, ", ") + ", PRIMARY KEY (seq, " + t.keyColumnList("") + ")) STRICT, WITHOUT ROWID"
-}
-
-// forEachKeyChunk calls fn with the primary keys of the rows, in chunks. values is an SQL list of
-// placeholders for VALUES, and keys are its arguments.
-func (t *table) forEachKeyChunk(rows *tsdbpb.RowBatch, fn func(values string, keys []any) error) error {
-	all := t.columnsInSchemaOrder(rows)
-	var columns []*tsdbpb.ColumnValues
-	for _, name := range t.schema.GetPrimaryKey() {
-		columns = append(columns, all[t.index[name]])
-	}
-	one := "(" + strings.TrimSuffix(strings.Repeat("?,", len(columns)), ",") + ")"
-	total := int(rows.GetRowCount())
-	chunk := max(1, valuesPerInsert/len(columns))
-	for from := 0; from < total; from += chunk {
-		to := min(from+chunk, total)
-		keys := make([]any, 0, (to-from)*len(columns))
-		for row := from; row < to; row++ {
-			for _, c := range columns {
-				keys = append(keys, toSQL(batch.Value(c, row)))
-			}
-		}
-		if err := fn(strings.TrimSuffix(strings.Repeat(one+",", to-from), ","), keys); err != nil {
+	for _, p := range t.divide(rows) {
+		key := t.key(p.segment)
+		if _, err := p.exec(ctx, tx, fmt.Sprintf("DELETE FROM %s WHERE (%s) IN (", p.data, commaList(key)), key, ")"); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// restoreUndoRows brings back the rows that write seq overwrote or deleted, and counts them.
+func (t *table) restoreUndoRows(ctx context.Context, tx *sql.Tx, seq int64) (restored uint64, err error) {
+	if !t.hasUndo() {
+		return 0, nil
+	}
+	for _, g := range t.segments() {
+		statement := fmt.Sprintf("INSERT INTO %s (%s) SELECT %[2]s FROM %s WHERE seq = ?", g.data, commaList(t.undoColumns(g)), g.undo)
+		n, err := rowsAffected(tx.ExecContext(ctx, statement, seq))
+		if err != nil {
+			return 0, err
+		}
+		restored += n
+	}
+	return restored, t.deleteUndoRows(ctx, tx, seq, seq)
+}
+
+// deleteUndoRows deletes the undo rows of the writes from first to last.
+func (t *table) deleteUndoRows(ctx context.Context, tx *sql.Tx, first, last int64) error {
+	for _, g := range t.segments() {
+		if _, err := tx.ExecContext(ctx, "DELETE FROM "+g.undo+" WHERE seq BETWEEN ? AND ?", first, last); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// saveUndoRows copies the rows that p will overwrite into the undo table, so that write seq can be
+// rolled back.
+func (p segmentRows) saveUndoRows(ctx context.Context, tx *sql.Tx, seq uint64) error {
+	key, columns := p.table.key(p.segment), commaList(p.table.undoColumns(p.segment))
+	var on []string
+	for i, name := range key {
+		on = append(on, fmt.Sprintf("d.%s = v.column%d", name, i+1))
+	}
+	_, err := p.exec(ctx, tx, fmt.Sprintf("INSERT OR IGNORE INTO %s (seq, %s) SELECT %d, %s FROM (", p.undo, columns, seq, columns),
+		key, fmt.Sprintf(") AS v CROSS JOIN %s AS d ON %s", p.data, strings.Join(on, " AND ")))
+	return err
 }

@@ -5,17 +5,18 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/metasrv/metasrv/examples/tsdb/batch"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 )
 
 // valuesPerInsert limits the bound parameters per INSERT. SQLite's own limit is 32,766.
 const valuesPerInsert = 1_000
 
-// Write is a batch of rows with an ID that deduplicates retries. Rows must have passed batch.Check.
+// Write is a batch of rows with an ID that deduplicates retries. Rows come from BindColumns or
+// NextExpiry.
 type Write struct {
 	ID   []byte
 	Rows *tsdbpb.RowBatch
@@ -96,86 +97,70 @@ func (r *Replica) storeRecord(ctx context.Context, tx *sql.Tx, s *State, record 
 	if record.GetSeq() != s.StoredSeq+1 || record.GetEpoch() < s.LogEpoch {
 		return fmt.Errorf("write %d of epoch %d follows write %d of epoch %d", record.GetSeq(), record.GetEpoch(), s.StoredSeq, s.LogEpoch)
 	}
-	if err := r.storeRows(ctx, tx, record, undoable); err != nil {
+	if err := r.table.Load().apply(ctx, tx, s, record, undoable); err != nil {
 		return err
 	}
 	return addRecord(ctx, tx, s, record, keepInLog)
 }
 
-// storeRows stores record's rows. If undoable is set, it also saves the rows that they overwrite.
-// Time series rarely overwrite rows, so it first tries a plain insert and saves rows only on
-// conflict.
-func (r *Replica) storeRows(ctx context.Context, tx *sql.Tx, record *tsdbpb.LogRecord, undoable bool) error {
-	if !undoable || !r.table.hasPrimaryKey() {
-		_, err := r.insertRows(ctx, tx, record.GetRows(), insertOrReplace)
-		return err
+// apply makes the changes of record to the rows.
+func (t *table) apply(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogRecord, undoable bool) error {
+	if record.GetRows().ExpireBefore != nil {
+		return t.expireRows(ctx, tx, s, record, undoable)
 	}
-	if _, err := tx.ExecContext(ctx, "SAVEPOINT rows"); err != nil {
-		return err
-	}
-	n, err := r.insertRows(ctx, tx, record.GetRows(), insertOrIgnore)
-	if err != nil {
-		return err
-	}
-	if n != uint64(record.GetRows().GetRowCount()) {
-		if _, err := tx.ExecContext(ctx, "ROLLBACK TO rows"); err != nil {
-			return err
-		}
-		if err := r.saveUndoRows(ctx, tx, record.GetSeq(), record.GetRows()); err != nil {
-			return err
-		}
-		if _, err := r.insertRows(ctx, tx, record.GetRows(), insertOrReplace); err != nil {
+	for _, p := range t.divide(record.GetRows()) {
+		if err := p.store(ctx, tx, record, undoable); err != nil {
 			return err
 		}
 	}
-	_, err = tx.ExecContext(ctx, "RELEASE rows")
+	return nil
+}
+
+// store stores the rows of p. If undoable is set, it also saves the rows that they overwrite. Time
+// series rarely overwrite rows, so it first tries a plain insert and saves rows only on conflict.
+func (p segmentRows) store(ctx context.Context, tx *sql.Tx, record *tsdbpb.LogRecord, undoable bool) error {
+	columns := p.insertColumns()
+	if len(columns) == 0 {
+		columns = p.table.names[:1] // the rows have only NULLs
+	}
+	into := fmt.Sprintf("INTO %s (%s)", p.data, commaList(columns))
+	if undoable && p.table.hasPrimaryKey() {
+		if err := execAll(ctx, tx, "SAVEPOINT rows"); err != nil {
+			return err
+		}
+		n, err := p.exec(ctx, tx, "INSERT OR IGNORE "+into, columns, "")
+		if err != nil {
+			return err
+		}
+		if n == len(p.rows) {
+			return execAll(ctx, tx, "RELEASE rows")
+		}
+		if err := execAll(ctx, tx, "ROLLBACK TO rows", "RELEASE rows"); err != nil {
+			return err
+		}
+		if err := p.saveUndoRows(ctx, tx, record.GetSeq()); err != nil {
+			return err
+		}
+	}
+	onConflict := ""
+	if record.GetRows().GetMerge() {
+		onConflict = p.mergeClause(columns)
+	}
+	_, err := p.exec(ctx, tx, "INSERT OR REPLACE "+into, columns, onConflict)
 	return err
 }
 
-// insertRows inserts rows with verb (insertOrReplace or insertOrIgnore), and returns the number
-// inserted.
-func (r *Replica) insertRows(ctx context.Context, tx *sql.Tx, rows *tsdbpb.RowBatch, verb string) (stored uint64, err error) {
-	columns := r.table.columnsInSchemaOrder(rows)
-	total := int(rows.GetRowCount())
-	chunk := max(1, min(total, valuesPerInsert/len(columns)))
-	var many *sql.Stmt
-	for from := 0; from < total; from += chunk {
-		to := min(from+chunk, total)
-		args := rowArgs(columns, from, to)
-		var result sql.Result
-		if to-from < chunk {
-			result, err = tx.ExecContext(ctx, r.table.insertSQL(verb, to-from), args...)
-		} else {
-			if many == nil {
-				if many, err = tx.PrepareContext(ctx, r.table.insertSQL(verb, chunk)); err != nil {
-					return 0, err
-				}
-				defer func() { _ = many.Close() }() // only the commit's error matters
-			}
-			result, err = many.ExecContext(ctx, args...)
-		}
-		if err != nil {
-			return 0, err
-		}
-		n, err := result.RowsAffected()
-		if err != nil {
-			return 0, err
-		}
-		stored += uint64(max(0, n))
-	}
-	return stored, nil
-}
-
-func rowArgs(columns []*tsdbpb.ColumnValues, from, to int) []any {
-	args := make([]any, 0, (to-from)*len(columns))
-	for row := from; row < to; row++ {
-		for _, c := range columns {
-			var v any
-			if c != nil {
-				v = toSQL(batch.Value(c, row))
-			}
-			args = append(args, v)
+// mergeClause returns the clause with which an insert of columns keeps stored values for its NULLs.
+func (p segmentRows) mergeClause(columns []string) string {
+	var assignments []string
+	key := p.table.key(p.segment)
+	for _, name := range columns {
+		if !slices.Contains(key, name) {
+			assignments = append(assignments, fmt.Sprintf("%[1]s = coalesce(excluded.%[1]s, %[1]s)", name))
 		}
 	}
-	return args
+	if len(assignments) == 0 {
+		return " ON CONFLICT DO NOTHING"
+	}
+	return " ON CONFLICT DO UPDATE SET " + commaList(assignments)
 }

@@ -29,7 +29,12 @@ type RowBatch struct {
 	Columns  []*ColumnValues        `protobuf:"bytes,2,rep,name=columns,proto3" json:"columns,omitempty"`
 	// Only in the result of a Reduction, with one entry for each of its aggregates. Each row then
 	// stands for a group of rows.
-	Aggregates    []*AggregateStates `protobuf:"bytes,3,rep,name=aggregates,proto3" json:"aggregates,omitempty"`
+	Aggregates []*AggregateStates `protobuf:"bytes,3,rep,name=aggregates,proto3" json:"aggregates,omitempty"`
+	// In a write: a NULL or a missing column keeps the value of the stored row with the same primary
+	// key. The table's schema must have a version.
+	Merge bool `protobuf:"varint,4,opt,name=merge,proto3" json:"merge,omitempty"`
+	// Only in a log record without rows: it deletes the rows whose time index is earlier than this.
+	ExpireBefore  *int64 `protobuf:"fixed64,5,opt,name=expire_before,json=expireBefore,proto3,oneof" json:"expire_before,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -83,6 +88,20 @@ func (x *RowBatch) GetAggregates() []*AggregateStates {
 		return x.Aggregates
 	}
 	return nil
+}
+
+func (x *RowBatch) GetMerge() bool {
+	if x != nil {
+		return x.Merge
+	}
+	return false
+}
+
+func (x *RowBatch) GetExpireBefore() int64 {
+	if x != nil && x.ExpireBefore != nil {
+		return *x.ExpireBefore
+	}
+	return 0
 }
 
 // AggregateStates has the partial results of one aggregate, one for each row of a batch.
@@ -165,7 +184,9 @@ type ColumnValues struct {
 	Strings     []string  `protobuf:"bytes,8,rep,name=strings,proto3" json:"strings,omitempty"`
 	ByteStrings [][]byte  `protobuf:"bytes,9,rep,name=byte_strings,json=byteStrings,proto3" json:"byte_strings,omitempty"`
 	// Nanoseconds since 1970-01-01 UTC.
-	Timestamps    []int64 `protobuf:"fixed64,10,rep,packed,name=timestamps,proto3" json:"timestamps,omitempty"`
+	Timestamps []int64 `protobuf:"fixed64,10,rep,packed,name=timestamps,proto3" json:"timestamps,omitempty"`
+	// Only in a log record: the Column.id. If it is 0, name is the Column.original_name.
+	Id            uint64 `protobuf:"varint,11,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -270,21 +291,31 @@ func (x *ColumnValues) GetTimestamps() []int64 {
 	return nil
 }
 
+func (x *ColumnValues) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
 var File_tsdb_v1_batch_proto protoreflect.FileDescriptor
 
 const file_tsdb_v1_batch_proto_rawDesc = "" +
 	"\n" +
-	"\x13tsdb/v1/batch.proto\x12\atsdb.v1\x1a\x16metasrv/v1/table.proto\"\x92\x01\n" +
+	"\x13tsdb/v1/batch.proto\x12\atsdb.v1\x1a\x16metasrv/v1/table.proto\"\xe4\x01\n" +
 	"\bRowBatch\x12\x1b\n" +
 	"\trow_count\x18\x01 \x01(\rR\browCount\x12/\n" +
 	"\acolumns\x18\x02 \x03(\v2\x15.tsdb.v1.ColumnValuesR\acolumns\x128\n" +
 	"\n" +
 	"aggregates\x18\x03 \x03(\v2\x18.tsdb.v1.AggregateStatesR\n" +
-	"aggregates\"r\n" +
+	"aggregates\x12\x14\n" +
+	"\x05merge\x18\x04 \x01(\bR\x05merge\x12(\n" +
+	"\rexpire_before\x18\x05 \x01(\x10H\x00R\fexpireBefore\x88\x01\x01B\x10\n" +
+	"\x0e_expire_before\"r\n" +
 	"\x0fAggregateStates\x12\x16\n" +
 	"\x06counts\x18\x01 \x03(\x03R\x06counts\x12-\n" +
 	"\x06values\x18\x02 \x01(\v2\x15.tsdb.v1.ColumnValuesR\x06values\x12\x18\n" +
-	"\acarries\x18\x03 \x03(\x12R\acarries\"\xa3\x02\n" +
+	"\acarries\x18\x03 \x03(\x12R\acarries\"\xb3\x02\n" +
 	"\fColumnValues\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x14.metasrv.v1.DataTypeR\x04type\x12\x14\n" +
@@ -298,7 +329,8 @@ const file_tsdb_v1_batch_proto_rawDesc = "" +
 	"\n" +
 	"timestamps\x18\n" +
 	" \x03(\x10R\n" +
-	"timestampsB?Z=github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1;tsdbpbb\x06proto3"
+	"timestamps\x12\x0e\n" +
+	"\x02id\x18\v \x01(\x04R\x02idB?Z=github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1;tsdbpbb\x06proto3"
 
 var (
 	file_tsdb_v1_batch_proto_rawDescOnce sync.Once
@@ -336,6 +368,7 @@ func file_tsdb_v1_batch_proto_init() {
 	if File_tsdb_v1_batch_proto != nil {
 		return
 	}
+	file_tsdb_v1_batch_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -103,7 +103,10 @@ type Route struct {
 	LeaderEpoch uint64                 `protobuf:"varint,3,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
 	// Version of the table's routes that the caller has read, or 0. A newer version than the
 	// replica's is accepted, because changes of other regions also raise the version.
-	RouteVersion  uint64 `protobuf:"varint,4,opt,name=route_version,json=routeVersion,proto3" json:"route_version,omitempty"`
+	RouteVersion uint64 `protobuf:"varint,4,opt,name=route_version,json=routeVersion,proto3" json:"route_version,omitempty"`
+	// As in metasrv.datanode.v1.Route. Releases e0c9e57 and 254450c omit both fields.
+	SchemaVersion uint64        `protobuf:"varint,5,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
+	Schema        *v1.SetSchema `protobuf:"bytes,6,opt,name=schema,proto3" json:"schema,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -164,6 +167,20 @@ func (x *Route) GetRouteVersion() uint64 {
 		return x.RouteVersion
 	}
 	return 0
+}
+
+func (x *Route) GetSchemaVersion() uint64 {
+	if x != nil {
+		return x.SchemaVersion
+	}
+	return 0
+}
+
+func (x *Route) GetSchema() *v1.SetSchema {
+	if x != nil {
+		return x.Schema
+	}
+	return nil
 }
 
 // ReplicaPeer is another replica of a region.
@@ -817,7 +834,9 @@ type ReplicateResponse struct {
 	// leader lacks. Then the region leader runs on an older copy of its disk.
 	End *Position `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`
 	// Incarnation of the follower's process. Without it, the region leader needs a lease to write.
-	Incarnation   uint64 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Incarnation uint64 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// The TableSchema.version that the follower has stored.
+	SchemaVersion uint64 `protobuf:"varint,5,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -876,6 +895,13 @@ func (x *ReplicateResponse) GetEnd() *Position {
 func (x *ReplicateResponse) GetIncarnation() uint64 {
 	if x != nil {
 		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *ReplicateResponse) GetSchemaVersion() uint64 {
+	if x != nil {
+		return x.SchemaVersion
 	}
 	return 0
 }
@@ -1622,13 +1648,15 @@ var File_tsdb_v1_datanode_proto protoreflect.FileDescriptor
 
 const file_tsdb_v1_datanode_proto_rawDesc = "" +
 	"\n" +
-	"\x16tsdb/v1/datanode.proto\x12\atsdb.v1\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\x1a\x13tsdb/v1/batch.proto\x1a\x17tsdb/v1/reduction.proto\"\x8b\x01\n" +
+	"\x16tsdb/v1/datanode.proto\x12\atsdb.v1\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\x1a\x13tsdb/v1/batch.proto\x1a\x17tsdb/v1/reduction.proto\"\xe1\x01\n" +
 	"\x05Route\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12!\n" +
 	"\fleader_epoch\x18\x03 \x01(\x04R\vleaderEpoch\x12#\n" +
-	"\rroute_version\x18\x04 \x01(\x04R\frouteVersion\"R\n" +
+	"\rroute_version\x18\x04 \x01(\x04R\frouteVersion\x12%\n" +
+	"\x0eschema_version\x18\x05 \x01(\x04R\rschemaVersion\x12-\n" +
+	"\x06schema\x18\x06 \x01(\v2\x15.metasrv.v1.SetSchemaR\x06schema\"R\n" +
 	"\vReplicaPeer\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12$\n" +
@@ -1673,12 +1701,13 @@ const file_tsdb_v1_datanode_proto_rawDesc = "" +
 	"\bprevious\x18\x03 \x01(\v2\x11.tsdb.v1.PositionR\bprevious\x12\x1f\n" +
 	"\vepoch_start\x18\x04 \x01(\x04R\n" +
 	"epochStart\x12#\n" +
-	"\rcommitted_seq\x18\x05 \x01(\x04R\fcommittedSeq\"\x9b\x01\n" +
+	"\rcommitted_seq\x18\x05 \x01(\x04R\fcommittedSeq\"\xc2\x01\n" +
 	"\x11ReplicateResponse\x12\x18\n" +
 	"\amatched\x18\x01 \x01(\bR\amatched\x12%\n" +
 	"\x04hint\x18\x02 \x01(\v2\x11.tsdb.v1.PositionR\x04hint\x12#\n" +
 	"\x03end\x18\x03 \x01(\v2\x11.tsdb.v1.PositionR\x03end\x12 \n" +
-	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\"J\n" +
+	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12%\n" +
+	"\x0eschema_version\x18\x05 \x01(\x04R\rschemaVersion\"J\n" +
 	"\x0eInstallRequest\x12$\n" +
 	"\x05route\x18\x01 \x01(\v2\x0e.tsdb.v1.RouteR\x05route\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"6\n" +
@@ -1801,65 +1830,67 @@ var file_tsdb_v1_datanode_proto_goTypes = []any{
 	(*StatusRequest)(nil),        // 21: tsdb.v1.StatusRequest
 	(*StatusResponse)(nil),       // 22: tsdb.v1.StatusResponse
 	(*ReplicaStatus)(nil),        // 23: tsdb.v1.ReplicaStatus
-	(*v1.Peer)(nil),              // 24: metasrv.v1.Peer
-	(v1.ReplicaRole)(0),          // 25: metasrv.v1.ReplicaRole
-	(*v1.TableName)(nil),         // 26: metasrv.v1.TableName
-	(*v1.TableSchema)(nil),       // 27: metasrv.v1.TableSchema
-	(*v1.Table)(nil),             // 28: metasrv.v1.Table
-	(*RowBatch)(nil),             // 29: tsdb.v1.RowBatch
-	(*v1.Value)(nil),             // 30: metasrv.v1.Value
-	(*Reduction)(nil),            // 31: tsdb.v1.Reduction
+	(*v1.SetSchema)(nil),         // 24: metasrv.v1.SetSchema
+	(*v1.Peer)(nil),              // 25: metasrv.v1.Peer
+	(v1.ReplicaRole)(0),          // 26: metasrv.v1.ReplicaRole
+	(*v1.TableName)(nil),         // 27: metasrv.v1.TableName
+	(*v1.TableSchema)(nil),       // 28: metasrv.v1.TableSchema
+	(*v1.Table)(nil),             // 29: metasrv.v1.Table
+	(*RowBatch)(nil),             // 30: tsdb.v1.RowBatch
+	(*v1.Value)(nil),             // 31: metasrv.v1.Value
+	(*Reduction)(nil),            // 32: tsdb.v1.Reduction
 }
 var file_tsdb_v1_datanode_proto_depIdxs = []int32{
-	24, // 0: tsdb.v1.ReplicaPeer.peer:type_name -> metasrv.v1.Peer
-	1,  // 1: tsdb.v1.CreateRegionRequest.route:type_name -> tsdb.v1.Route
-	25, // 2: tsdb.v1.CreateRegionRequest.role:type_name -> metasrv.v1.ReplicaRole
-	26, // 3: tsdb.v1.CreateRegionRequest.table_name:type_name -> metasrv.v1.TableName
-	27, // 4: tsdb.v1.CreateRegionRequest.schema:type_name -> metasrv.v1.TableSchema
-	2,  // 5: tsdb.v1.CreateRegionRequest.peers:type_name -> tsdb.v1.ReplicaPeer
-	28, // 6: tsdb.v1.CreateRegionRequest.table:type_name -> metasrv.v1.Table
-	1,  // 7: tsdb.v1.WriteRequest.route:type_name -> tsdb.v1.Route
-	29, // 8: tsdb.v1.WriteRequest.rows:type_name -> tsdb.v1.RowBatch
-	29, // 9: tsdb.v1.LogRecord.rows:type_name -> tsdb.v1.RowBatch
-	1,  // 10: tsdb.v1.ReplicateRequest.route:type_name -> tsdb.v1.Route
-	10, // 11: tsdb.v1.ReplicateRequest.records:type_name -> tsdb.v1.LogRecord
-	9,  // 12: tsdb.v1.ReplicateRequest.previous:type_name -> tsdb.v1.Position
-	9,  // 13: tsdb.v1.ReplicateResponse.hint:type_name -> tsdb.v1.Position
-	9,  // 14: tsdb.v1.ReplicateResponse.end:type_name -> tsdb.v1.Position
-	1,  // 15: tsdb.v1.InstallRequest.route:type_name -> tsdb.v1.Route
-	9,  // 16: tsdb.v1.InstallResponse.end:type_name -> tsdb.v1.Position
-	0,  // 17: tsdb.v1.Filter.comparison:type_name -> tsdb.v1.Comparison
-	30, // 18: tsdb.v1.Filter.values:type_name -> metasrv.v1.Value
-	1,  // 19: tsdb.v1.QueryRequest.route:type_name -> tsdb.v1.Route
-	15, // 20: tsdb.v1.QueryRequest.filters:type_name -> tsdb.v1.Filter
-	16, // 21: tsdb.v1.QueryRequest.order:type_name -> tsdb.v1.Order
-	31, // 22: tsdb.v1.QueryRequest.reduction:type_name -> tsdb.v1.Reduction
-	29, // 23: tsdb.v1.QueryResponse.rows:type_name -> tsdb.v1.RowBatch
-	1,  // 24: tsdb.v1.ConfirmRequest.route:type_name -> tsdb.v1.Route
-	23, // 25: tsdb.v1.StatusResponse.replicas:type_name -> tsdb.v1.ReplicaStatus
-	25, // 26: tsdb.v1.ReplicaStatus.role:type_name -> metasrv.v1.ReplicaRole
-	26, // 27: tsdb.v1.ReplicaStatus.table_name:type_name -> metasrv.v1.TableName
-	3,  // 28: tsdb.v1.Datanode.CreateRegion:input_type -> tsdb.v1.CreateRegionRequest
-	5,  // 29: tsdb.v1.Datanode.DropRegion:input_type -> tsdb.v1.DropRegionRequest
-	7,  // 30: tsdb.v1.Datanode.Write:input_type -> tsdb.v1.WriteRequest
-	11, // 31: tsdb.v1.Datanode.Replicate:input_type -> tsdb.v1.ReplicateRequest
-	13, // 32: tsdb.v1.Datanode.Install:input_type -> tsdb.v1.InstallRequest
-	17, // 33: tsdb.v1.Datanode.Query:input_type -> tsdb.v1.QueryRequest
-	19, // 34: tsdb.v1.Datanode.Confirm:input_type -> tsdb.v1.ConfirmRequest
-	21, // 35: tsdb.v1.Datanode.Status:input_type -> tsdb.v1.StatusRequest
-	4,  // 36: tsdb.v1.Datanode.CreateRegion:output_type -> tsdb.v1.CreateRegionResponse
-	6,  // 37: tsdb.v1.Datanode.DropRegion:output_type -> tsdb.v1.DropRegionResponse
-	8,  // 38: tsdb.v1.Datanode.Write:output_type -> tsdb.v1.WriteResponse
-	12, // 39: tsdb.v1.Datanode.Replicate:output_type -> tsdb.v1.ReplicateResponse
-	14, // 40: tsdb.v1.Datanode.Install:output_type -> tsdb.v1.InstallResponse
-	18, // 41: tsdb.v1.Datanode.Query:output_type -> tsdb.v1.QueryResponse
-	20, // 42: tsdb.v1.Datanode.Confirm:output_type -> tsdb.v1.ConfirmResponse
-	22, // 43: tsdb.v1.Datanode.Status:output_type -> tsdb.v1.StatusResponse
-	36, // [36:44] is the sub-list for method output_type
-	28, // [28:36] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	24, // 0: tsdb.v1.Route.schema:type_name -> metasrv.v1.SetSchema
+	25, // 1: tsdb.v1.ReplicaPeer.peer:type_name -> metasrv.v1.Peer
+	1,  // 2: tsdb.v1.CreateRegionRequest.route:type_name -> tsdb.v1.Route
+	26, // 3: tsdb.v1.CreateRegionRequest.role:type_name -> metasrv.v1.ReplicaRole
+	27, // 4: tsdb.v1.CreateRegionRequest.table_name:type_name -> metasrv.v1.TableName
+	28, // 5: tsdb.v1.CreateRegionRequest.schema:type_name -> metasrv.v1.TableSchema
+	2,  // 6: tsdb.v1.CreateRegionRequest.peers:type_name -> tsdb.v1.ReplicaPeer
+	29, // 7: tsdb.v1.CreateRegionRequest.table:type_name -> metasrv.v1.Table
+	1,  // 8: tsdb.v1.WriteRequest.route:type_name -> tsdb.v1.Route
+	30, // 9: tsdb.v1.WriteRequest.rows:type_name -> tsdb.v1.RowBatch
+	30, // 10: tsdb.v1.LogRecord.rows:type_name -> tsdb.v1.RowBatch
+	1,  // 11: tsdb.v1.ReplicateRequest.route:type_name -> tsdb.v1.Route
+	10, // 12: tsdb.v1.ReplicateRequest.records:type_name -> tsdb.v1.LogRecord
+	9,  // 13: tsdb.v1.ReplicateRequest.previous:type_name -> tsdb.v1.Position
+	9,  // 14: tsdb.v1.ReplicateResponse.hint:type_name -> tsdb.v1.Position
+	9,  // 15: tsdb.v1.ReplicateResponse.end:type_name -> tsdb.v1.Position
+	1,  // 16: tsdb.v1.InstallRequest.route:type_name -> tsdb.v1.Route
+	9,  // 17: tsdb.v1.InstallResponse.end:type_name -> tsdb.v1.Position
+	0,  // 18: tsdb.v1.Filter.comparison:type_name -> tsdb.v1.Comparison
+	31, // 19: tsdb.v1.Filter.values:type_name -> metasrv.v1.Value
+	1,  // 20: tsdb.v1.QueryRequest.route:type_name -> tsdb.v1.Route
+	15, // 21: tsdb.v1.QueryRequest.filters:type_name -> tsdb.v1.Filter
+	16, // 22: tsdb.v1.QueryRequest.order:type_name -> tsdb.v1.Order
+	32, // 23: tsdb.v1.QueryRequest.reduction:type_name -> tsdb.v1.Reduction
+	30, // 24: tsdb.v1.QueryResponse.rows:type_name -> tsdb.v1.RowBatch
+	1,  // 25: tsdb.v1.ConfirmRequest.route:type_name -> tsdb.v1.Route
+	23, // 26: tsdb.v1.StatusResponse.replicas:type_name -> tsdb.v1.ReplicaStatus
+	26, // 27: tsdb.v1.ReplicaStatus.role:type_name -> metasrv.v1.ReplicaRole
+	27, // 28: tsdb.v1.ReplicaStatus.table_name:type_name -> metasrv.v1.TableName
+	3,  // 29: tsdb.v1.Datanode.CreateRegion:input_type -> tsdb.v1.CreateRegionRequest
+	5,  // 30: tsdb.v1.Datanode.DropRegion:input_type -> tsdb.v1.DropRegionRequest
+	7,  // 31: tsdb.v1.Datanode.Write:input_type -> tsdb.v1.WriteRequest
+	11, // 32: tsdb.v1.Datanode.Replicate:input_type -> tsdb.v1.ReplicateRequest
+	13, // 33: tsdb.v1.Datanode.Install:input_type -> tsdb.v1.InstallRequest
+	17, // 34: tsdb.v1.Datanode.Query:input_type -> tsdb.v1.QueryRequest
+	19, // 35: tsdb.v1.Datanode.Confirm:input_type -> tsdb.v1.ConfirmRequest
+	21, // 36: tsdb.v1.Datanode.Status:input_type -> tsdb.v1.StatusRequest
+	4,  // 37: tsdb.v1.Datanode.CreateRegion:output_type -> tsdb.v1.CreateRegionResponse
+	6,  // 38: tsdb.v1.Datanode.DropRegion:output_type -> tsdb.v1.DropRegionResponse
+	8,  // 39: tsdb.v1.Datanode.Write:output_type -> tsdb.v1.WriteResponse
+	12, // 40: tsdb.v1.Datanode.Replicate:output_type -> tsdb.v1.ReplicateResponse
+	14, // 41: tsdb.v1.Datanode.Install:output_type -> tsdb.v1.InstallResponse
+	18, // 42: tsdb.v1.Datanode.Query:output_type -> tsdb.v1.QueryResponse
+	20, // 43: tsdb.v1.Datanode.Confirm:output_type -> tsdb.v1.ConfirmResponse
+	22, // 44: tsdb.v1.Datanode.Status:output_type -> tsdb.v1.StatusResponse
+	37, // [37:45] is the sub-list for method output_type
+	29, // [29:37] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_tsdb_v1_datanode_proto_init() }

@@ -1,0 +1,84 @@
+package datanode
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/google/uuid"
+	"golang.org/x/sync/errgroup"
+
+	tableschema "github.com/metasrv/metasrv/catalog/schema"
+	"github.com/metasrv/metasrv/examples/tsdb/store"
+)
+
+const (
+	// A replica is swept sweepsPerTTL times in its table's time to live, within these intervals.
+	sweepsPerTTL     = 10
+	minSweepInterval = time.Second
+	maxSweepInterval = time.Minute
+	// sweepTimeout limits one sweep, so that a large or stalled region holds up no others.
+	sweepTimeout = 10 * time.Second
+	// maxConcurrentSweeps is how many replicas are swept at the same time.
+	maxConcurrentSweeps = 4
+)
+
+// ExpiresRows implements kit.Expirer.
+func (kitStore) ExpiresRows() {}
+
+// sweepLoop applies the time to live of all replicas.
+func (s *Service) sweepLoop() {
+	for {
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-time.After(minSweepInterval):
+		}
+		var sweeps errgroup.Group
+		sweeps.SetLimit(maxConcurrentSweeps)
+		for _, r := range s.store.Replicas() {
+			if ttl := tableschema.TTL(r.Definition().GetSchema()); ttl > 0 && r.DamageError() == nil {
+				if g := s.region(r); time.Since(g.sweptAt) >= min(ttl/sweepsPerTTL, maxSweepInterval) {
+					sweeps.Go(g.sweep)
+				}
+			}
+		}
+		if err := sweeps.Wait(); err != nil {
+			s.logger.Warn("expired rows not deleted", "error", err)
+		}
+	}
+}
+
+// sweep deletes the expired rows of a region that the replica leads, and frees disk space.
+func (g *region) sweep() error {
+	ctx, cancel := context.WithTimeout(g.service.ctx, sweepTimeout)
+	defer cancel()
+	now := time.Now()
+	err := errors.Join(g.deleteExpiredRows(ctx, now), g.replica.FreeExpiredSpace(ctx, now))
+	if ctx.Err() != nil || errors.Is(err, store.ErrNotFound) {
+		return nil // the next round continues
+	}
+	g.sweptAt = now
+	return err
+}
+
+func (g *region) deleteExpiredRows(ctx context.Context, now time.Time) error {
+	for g.mayExpireRows() {
+		rows, err := g.replica.NextExpiry(ctx, now)
+		if rows == nil {
+			return err
+		}
+		id := uuid.New()
+		if _, err := g.write(ctx, store.Write{ID: id[:], Rows: rows}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// mayExpireRows reports whether the replica leads with a lease. A node without a lease may have
+// missed that the time to live was raised.
+func (g *region) mayExpireRows() bool {
+	_, noLease := g.service.keeper.BeginWrite(g.replica.Region())
+	return noLease == nil && g.replica.State().Leads()
+}

@@ -1,0 +1,143 @@
+package store
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	tableschema "github.com/metasrv/metasrv/catalog/schema"
+	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
+)
+
+const (
+	// rowsPerExpiry is about how many rows one log record deletes, so that writes wait only briefly.
+	// Rows with equal times are deleted together.
+	rowsPerExpiry = maxInMemorySavepointRows
+	// pagesPerVacuum is how many pages one transaction returns to the file system.
+	pagesPerVacuum = 1024
+	// A file keeps 1/sparePagesDivisor of its pages free, because new rows soon need them.
+	sparePagesDivisor = 10
+)
+
+// timeColumn returns the SQLite name of the time index, or "".
+func (t *table) timeColumn() string {
+	if i, ok := t.index[t.schema.GetTimeIndex()]; ok {
+		return t.names[i]
+	}
+	return ""
+}
+
+// cutoff returns the time in nanoseconds before which rows have expired, if rows expire.
+func (t *table) cutoff(now time.Time) (int64, bool) {
+	ttl := tableschema.TTL(t.schema)
+	return now.UnixNano() - int64(ttl), ttl > 0 && t.timeColumn() != ""
+}
+
+// NextExpiry returns the rows of a Write that deletes the oldest expired rows, or nil if no row has
+// expired. The write is replicated like any other, so no other replica consults its clock.
+func (r *Replica) NextExpiry(ctx context.Context, now time.Time) (rows *tsdbpb.RowBatch, err error) {
+	err = r.withFile(func(f *sqliteFile) error {
+		t := r.table.Load()
+		cutoff, expires := t.cutoff(now)
+		if !expires {
+			return nil
+		}
+		var last sql.NullInt64
+		err := f.reader.QueryRowContext(ctx, fmt.Sprintf("SELECT max(t) FROM (SELECT %s AS t FROM %s WHERE t < ? ORDER BY t LIMIT ?)",
+			t.timeColumn(), t.source()), cutoff, rowsPerExpiry).Scan(&last)
+		if last.Valid {
+			rows = &tsdbpb.RowBatch{ExpireBefore: proto.Int64(last.Int64 + 1)}
+		}
+		return err
+	})
+	return rows, err
+}
+
+// expireRows applies a record with expire_before. If undoable is set, it saves the deleted rows.
+func (t *table) expireRows(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogRecord, undoable bool) error {
+	for _, g := range t.segments() {
+		expired := fmt.Sprintf("FROM %s WHERE %s < %d", g.data, t.timeColumn(), record.GetRows().GetExpireBefore())
+		if undoable {
+			columns := commaList(t.undoColumns(g))
+			if err := execAll(ctx, tx, fmt.Sprintf("INSERT INTO %s (seq, %s) SELECT %d, %s %s", g.undo, columns, record.GetSeq(), columns, expired)); err != nil {
+				return err
+			}
+		}
+		n, err := rowsAffected(tx.ExecContext(ctx, "DELETE "+expired))
+		if err != nil {
+			return err
+		}
+		s.Rows -= min(s.Rows, n)
+	}
+	return nil
+}
+
+// FreeExpiredSpace deletes log records whose rows have all expired, and shrinks the file. A file
+// that an earlier release created can't shrink, and reuses its free pages.
+func (r *Replica) FreeExpiredSpace(ctx context.Context, now time.Time) error {
+	if err := r.trimExpiredLog(ctx, now); err != nil {
+		return err
+	}
+	for shrunk := false; ; shrunk = true {
+		var spare bool
+		err := r.withFile(func(f *sqliteFile) error {
+			return f.reader.QueryRowContext(ctx, "SELECT auto_vacuum > 0 AND freelist_count > page_count / ? "+
+				"FROM pragma_auto_vacuum, pragma_freelist_count, pragma_page_count", sparePagesDivisor).Scan(&spare)
+		})
+		if err != nil || !spare && !shrunk {
+			return err
+		}
+		if !spare {
+			return r.closeFileIfIdle() // checkpoints; otherwise later writes do
+		}
+		err = r.update(ctx, 0, func(tx *sql.Tx, _ *State) error {
+			return execAll(ctx, tx, fmt.Sprintf("PRAGMA incremental_vacuum(%d)", pagesPerVacuum))
+		})
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// trimExpiredLog deletes the oldest records, as far as they are committed, not pinned, and expired.
+func (r *Replica) trimExpiredLog(ctx context.Context, now time.Time) error {
+	const readBytes = 1 << 20
+	for {
+		state := r.State()
+		records, _, err := r.ReadLog(ctx, state.LogFirst, readBytes)
+		first, bytes := state.LogFirst, uint64(0)
+		for _, record := range records {
+			if pinned := r.FirstPinnedSeq(); first > state.Committed || pinned > 0 && first >= pinned || !r.table.Load().hasExpired(record.GetRows(), now) {
+				break
+			}
+			first, bytes = first+1, bytes+uint64(proto.Size(record.GetRows()))
+		}
+		if first == state.LogFirst {
+			return err
+		}
+		err = r.update(ctx, 0, func(_ *sql.Tx, s *State) error {
+			if s.LogFirst == state.LogFirst {
+				s.LogFirst, s.LogBytes = first, s.LogBytes-min(s.LogBytes, bytes) // compactLog deletes them
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// hasExpired reports whether all rows of a log record have expired.
+func (t *table) hasExpired(rows *tsdbpb.RowBatch, now time.Time) bool {
+	cutoff, expires := t.cutoff(now)
+	for _, c := range rows.GetColumns() {
+		if expires && c.GetName() == t.schema.GetTimeIndex() {
+			return len(c.GetNulls()) == 0 && !slices.ContainsFunc(c.GetTimestamps(), func(at int64) bool { return at >= cutoff })
+		}
+	}
+	return rows.GetRowCount() == 0
+}
