@@ -41,9 +41,9 @@ func TestLineProtocol(t *testing.T) {
 		// Invalid lines are skipped and named. The other lines are stored.
 		{"?db=public", "metrics,host=part cpu=1 1704067300000000000\nmetrics,host=part cpu 2", 400, `"line":2`},
 		{"?db=public", "cpu,host=c msg=\"two\nlines\" 7\ncpu,host=c usage=\"x\" 8", 400, `"line":3`},
-		{"?db=public", "metrics,host=part n=1i 1704067301000000000\nmetrics,host=part new=1 1704067302000000000", 400, "partial write: line 2:"},
+		{"?db=public", "metrics,host=part n=1i 1704067301000000000\nmetrics,host=part new=1,n=1.5 1704067302000000000", 400, "partial write: line 2:"},
 		{"?db=public", "twice v=1,w=2,v=3 5", 204, ""},
-		{"?db=public", "metrics,host=x new=1 1704067200000000000", 400, `no column \"new\"`},
+		{"?db=public", "metrics,host=x new=1 1704067200000000000", 204, ""},
 		{"?db=public", "metrics,host=x n=1.5 1704067200000000000", 400, "bigint"},
 		{"?db=public", "metrics,host=x n=9223372036854775808u 1704067200000000000", 400, "out of the range"},
 		{"?db=public", "metrics,host=x up=1i 1704067200000000000", 400, "tinyint(1)"},

@@ -191,7 +191,7 @@ func (c *Cluster) DropTable(ctx context.Context, name metasrv.TableName) error {
 }
 
 // route returns the current route of t. It returns metasrv.ErrSchemaVersionChanged if t has been
-// recreated or altered.
+// recreated, or its schema has been replaced.
 func (c *Cluster) route(ctx context.Context, t *Table) (*client.TableRoute, error) {
 	r, err := c.routes.Get(ctx, t.Name)
 	if err != nil {
@@ -201,8 +201,9 @@ func (c *Cluster) route(ctx context.Context, t *Table) (*client.TableRoute, erro
 }
 
 func checkTableUnchanged(t *Table, r *client.TableRoute) error {
-	if r.ID != t.ID || r.SchemaVersion != t.SchemaVersion {
-		return metasrv.ErrSchemaVersionChanged.With("table %s was changed since the statement began: repeat it", t.Name)
+	replaced := r.Schema.GetVersion() == 0 && r.SchemaVersion != t.SchemaVersion // by AlterTable
+	if r.ID != t.ID || replaced {
+		return tableChangedError(t)
 	}
 	return nil
 }

@@ -12,10 +12,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/metasrv/metasrv"
+	tableschema "github.com/metasrv/metasrv/catalog/schema"
 	"github.com/metasrv/metasrv/client"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 const (
@@ -222,6 +222,7 @@ func (c *Cluster) abortCreation(ctx context.Context, t *NewTable, plan *metasrvp
 func routeProto(t *client.TableRoute, r *client.Region, e client.Endpoint) *tsdbpb.Route {
 	return &tsdbpb.Route{
 		RegionId: uint64(r.ID), ReplicaId: uint64(e.ReplicaID), LeaderEpoch: r.LeaderEpoch, RouteVersion: t.Version,
+		SchemaVersion: tableschema.Version(t.Schema),
 	}
 }
 

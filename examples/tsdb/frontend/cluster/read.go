@@ -110,6 +110,9 @@ func regionOf(r *client.TableRoute, id metasrv.RegionID) *client.Region {
 
 // readAnyReplica delivers the responses of the first replica that serves the query.
 func (s *regionRead) readAnyReplica(ctx context.Context, route *client.TableRoute, task client.ReadTask) error {
+	if err := checkQueryFits(s.table, route, s.request); err != nil {
+		return err
+	}
 	open := func(ctx context.Context, e client.Endpoint) (responses, error) {
 		request := proto.CloneOf(s.request)
 		request.Route = routeProto(route, task.Region, e)

@@ -45,6 +45,8 @@ type NewTable struct {
 type Insert struct {
 	Table *Table
 	Rows  [][]any
+	// Merge makes a NULL keep the value of the stored row. It needs Table.MergesPoints.
+	Merge bool
 }
 
 // Condition is a filter on the stored values of one column.

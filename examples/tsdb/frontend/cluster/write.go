@@ -169,7 +169,11 @@ func (w *tableWrite) writeChunk(ctx context.Context, g *client.WriteGroup, p *ad
 		if err := checkTableUnchanged(w.in.Table, g.Route); err != nil {
 			return err
 		}
-		err := w.send(ctx, g, rows, id)
+		fitted, err := fitRows(w.in, g.Route, rows)
+		if err != nil {
+			return err
+		}
+		err = w.send(ctx, g, fitted, id)
 		if err == nil {
 			stored = w.sizeForRegion(g).bytes
 			return nil

@@ -7,6 +7,7 @@ import (
 
 	"github.com/dolthub/vitess/go/mysql"
 
+	tableschema "github.com/metasrv/metasrv/catalog/schema"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -20,7 +21,7 @@ var (
 var commentOptionPattern = regexp.MustCompile(`(?:^|[\s,;])(([A-Za-z_-]+)\s*[=:]\s*[^\s,;]*)`)
 
 // maxTypoEditDistance is the maximum edit distance at which a word is treated as a misspelt option
-// name.
+// name. A short name allows one edit for every four letters.
 const maxTypoEditDistance = 2
 
 // checkOptionSpelling returns an error if the table comment contains a misspelt option, such as
@@ -34,8 +35,10 @@ func checkOptionSpelling(comment string) error {
 		}{
 			{"replicas", "replicas=N", replicasOptionPattern},
 			{"timeindex", "time_index=column", timeIndexOptionPattern},
+			{"mergemode", "merge_mode=last_row or merge_mode=last_non_null", mergeOptionPattern},
+			{tableschema.OptionTTL, "ttl=7d", ttlOptionPattern},
 		} {
-			if editDistance(key, option.key) <= maxTypoEditDistance && !option.valid.MatchString(written) {
+			if editDistance(key, option.key) <= min(maxTypoEditDistance, len(option.key)/4) && !option.valid.MatchString(written) {
 				return sqlError(mysql.ERWrongArguments, "HY000", "COMMENT: %q is no option: write %s", written, option.form)
 			}
 		}

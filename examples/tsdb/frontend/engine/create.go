@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -15,11 +16,10 @@ import (
 	"github.com/dolthub/vitess/go/mysql"
 
 	"github.com/metasrv/metasrv"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/router/partition"
-
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/column"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router/partition"
 )
 
 // optionPartitionKind is the schema option that records the PARTITION BY keyword, so that SHOW
@@ -129,7 +129,7 @@ func tableSchema(schema sql.PrimaryKeySchema, clause createTableOptions) (*metas
 	}
 	var err error
 	s.TimeIndex, err = timeIndexColumnName(s, clause.Comment)
-	return s, err
+	return s, cmp.Or(err, setChangeableOptions(s, clause.Comment))
 }
 
 // partitionRule returns the partition rule for a PARTITION BY clause, or nil if there is none.

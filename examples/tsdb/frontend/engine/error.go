@@ -74,6 +74,8 @@ func toMySQLError(err error) error {
 		{metasrv.ErrSchemaNotEmpty, erDBNotEmpty, "HY000"},
 		{metasrv.ErrTableNotFound, mysql.ERNoSuchTable, "42S02"},
 		{metasrv.ErrTableExists, mysql.ERTableExists, "42S01"},
+		{metasrv.ErrColumnExists, mysql.ERDupFieldName, "42S21"},
+		{metasrv.ErrColumnNotFound, mysql.ERBadFieldError, "42S22"},
 		{metasrv.ErrNoLiveDatanode, erCantCreateTable, "HY000"},
 		{metasrv.ErrTooFewDatanodes, erCantCreateTable, "HY000"},
 		{metasrv.ErrNodesNotHeard, erCantCreateTable, "HY000"},

@@ -68,6 +68,7 @@ func (t *table) withEscapedComments() *table {
 	}
 	for _, c := range p.t.Schema.GetColumns() {
 		c.Comment = escapeText(c.GetComment())
+		c.Id = 0 // hides the default of an added tag, which CREATE TABLE would refuse
 	}
 	return newTable(p.store, p.t)
 }

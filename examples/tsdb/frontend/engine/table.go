@@ -52,6 +52,9 @@ func sqlSchema(t *cluster.Table, columns []*metasrvpb.Column) sql.Schema {
 			PrimaryKey:     slices.Contains(t.Schema.GetPrimaryKey(), c.GetName()),
 			Comment:        c.GetComment(),
 		}
+		if schema[i].PrimaryKey && c.GetId() != 0 && c.GetOriginalName() == "" { // older INSERTs lack an added tag
+			schema[i].Default = sql.NewUnresolvedColumnDefaultValue("''")
+		}
 	}
 	return schema
 }
@@ -72,7 +75,7 @@ func (t *table) Schema() sql.Schema { return t.schema }
 func (t *table) Collation() sql.CollationID { return column.Collation }
 
 // Comment implements sql.CommentedTable.
-func (t *table) Comment() string { return t.t.Schema.GetOptions()[optionComment] }
+func (t *table) Comment() string { return currentComment(t.t) }
 
 // PrimaryKeySchema implements sql.PrimaryKeyTable.
 func (t *table) PrimaryKeySchema() sql.PrimaryKeySchema {

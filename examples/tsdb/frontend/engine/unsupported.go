@@ -97,11 +97,8 @@ func checkNodeSupported(ctx *sql.Context, n sql.Node) error {
 		return notSupported("LOAD DATA is not supported")
 	case *plan.LockTables:
 		return notSupported(lockTablesRefusal)
-	case *plan.RenameTable, *plan.AddColumn, *plan.DropColumn, *plan.RenameColumn, *plan.ModifyColumn,
-		*plan.AlterTableCollation, *plan.AlterPK, *plan.CreateCheck, *plan.DropCheck,
-		*plan.DropConstraint, *plan.CreateForeignKey, *plan.DropForeignKey, *plan.AlterAutoIncrement,
-		*plan.AlterDefaultSet, *plan.AlterDefaultDrop:
-		return notSupported("ALTER TABLE is not supported")
+	case *plan.AlterPK:
+		return notSupported(alterRefusal)
 	case *plan.AlterIndex, *plan.CreateIndex, *plan.DropIndex:
 		return notSupported("secondary indexes are not supported")
 	case *plan.CreateView, *plan.CreateTrigger, *plan.CreateProcedure, *plan.CreateEvent:

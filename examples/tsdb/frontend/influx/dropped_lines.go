@@ -1,12 +1,10 @@
 package influx
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 )
 
 // maxReportedLines is the maximum number of skipped lines listed in an error response.
@@ -24,30 +22,15 @@ func (e *lineError) Error() string { return fmt.Sprintf("line %d: %s", e.line, e
 // Unwrap returns the error without the line number.
 func (e *lineError) Unwrap() error { return e.err }
 
-func lineErrorf(line int, format string, args ...any) error {
-	return &lineError{line, fmt.Errorf(format, args...)}
-}
-
 // droppedLines collects the errors of the request's lines that can't be stored.
 type droppedLines struct {
-	mu    sync.Mutex
 	lines []*lineError
 	// validRows is the number of rows produced by the valid lines.
 	validRows int
 }
 
-// add records that the points can't be stored because of err.
-func (d *droppedLines) add(points []point, err error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, p := range points {
-		if at, ok := errors.AsType[*lineError](err); ok && at.line == p.line {
-			d.lines = append(d.lines, at)
-			continue
-		}
-		d.lines = append(d.lines, &lineError{p.line, err})
-	}
-}
+// add records that a line can't be stored because of err.
+func (d *droppedLines) add(line int, err error) { d.lines = append(d.lines, &lineError{line, err}) }
 
 // err returns the error for the client, or nil if no line was dropped. The message mimics
 // InfluxDB's, because Telegraf matches on it to avoid resending the valid lines.

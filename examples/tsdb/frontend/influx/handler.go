@@ -10,6 +10,7 @@ import (
 	"github.com/metasrv/metasrv"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/points"
 )
 
 // DefaultMaxBody is the default for Config.MaxBody, in bytes.
@@ -61,8 +62,9 @@ type Config struct {
 // Handler serves InfluxDB write requests, and the ping and setup queries that clients send before
 // writing.
 type Handler struct {
-	store Store
-	cfg   Config
+	store  Store
+	cfg    Config
+	writer points.Writer
 	// parseSlots is a semaphore that limits how many large bodies are parsed concurrently.
 	parseSlots chan struct{}
 }
@@ -78,7 +80,8 @@ func New(store Store, cfg Config) *Handler {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Handler{store: store, cfg: cfg, parseSlots: make(chan struct{}, runtime.GOMAXPROCS(0))}
+	writer := points.Writer{Store: store, CreatedBy: "line protocol", Partitions: cfg.Partitions}
+	return &Handler{store: store, writer: writer, cfg: cfg, parseSlots: make(chan struct{}, runtime.GOMAXPROCS(0))}
 }
 
 // Register adds the InfluxDB HTTP endpoints to mux.

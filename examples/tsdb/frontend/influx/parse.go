@@ -10,23 +10,12 @@ import (
 	"time"
 
 	"github.com/influxdata/line-protocol/v2/lineprotocol"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/points"
 )
 
-// point is one line of line protocol.
-type point struct {
-	line        int
-	measurement string
-	values      []tagOrField
-	time        time.Time
-}
-
-// tagOrField is one tag or field of a point. For tags and string fields, text holds the value.
-type tagOrField struct {
-	key   string
-	isTag bool
-	field lineprotocol.Value
-	text  string
-}
+// point is one line of line protocol. Its Number is the number of the line.
+type point = points.Point
 
 // parse parses body as line protocol. It returns the valid points and the errors of the invalid
 // lines.
@@ -35,12 +24,12 @@ func parse(body []byte, unit precision, now time.Time) ([]point, *droppedLines) 
 	dropped := &droppedLines{}
 	for line, text := range logicalLines(body) {
 		p, err := parseLine(escapeLiteralBackslashes(text), unit, now)
-		p.line = line
+		p.Number = line
 		if err != nil {
 			if d, ok := errors.AsType[*lineprotocol.DecodeError](err); ok {
 				err = fmt.Errorf("at column %d: %w", d.Column, d.Err)
 			}
-			dropped.add([]point{p}, fmt.Errorf("%s: %w", quoteLine(text), err))
+			dropped.add(line, fmt.Errorf("%s: %w", quoteLine(text), err))
 			continue
 		}
 		points = append(points, p)
@@ -162,7 +151,7 @@ func parseLine(text []byte, unit precision, now time.Time) (point, error) {
 	if err != nil {
 		return point{}, err
 	}
-	p := point{measurement: string(m)}
+	p := point{Table: string(m)}
 	for {
 		key, text, err := d.NextTag()
 		if err != nil {
@@ -171,7 +160,7 @@ func parseLine(text []byte, unit precision, now time.Time) (point, error) {
 		if key == nil {
 			break
 		}
-		p.values = append(p.values, tagOrField{key: string(key), isTag: true, text: string(text)})
+		p.Values = append(p.Values, points.Value{Name: string(key), IsTag: true, Value: string(text)})
 	}
 	for {
 		key, field, err := d.NextField()
@@ -181,19 +170,16 @@ func parseLine(text []byte, unit precision, now time.Time) (point, error) {
 		if key == nil {
 			break
 		}
-		v := tagOrField{key: string(key), field: field}
-		if field.Kind() == lineprotocol.String {
-			v.text = field.StringV() // copy the value, because the decoder reuses its memory
-		}
-		p.values = append(p.values, v)
+		p.Values = append(p.Values, points.Value{Name: string(key), Value: field.Interface()})
 	}
-	if p.time, err = unit.decodeTime(d, now); err != nil {
+	if p.Time, err = unit.decodeTime(d, now); err != nil {
 		return point{}, err
 	}
 	if d.Next() {
 		return point{}, errors.New("more than one point")
 	}
-	return p, p.dedupeFields()
+	err = dedupeFields(&p)
+	return p, err
 }
 
 // decodeTime decodes the timestamp of d's current point. A missing timestamp defaults to now.
@@ -214,22 +200,22 @@ func (u precision) decodeTime(d *lineprotocol.Decoder, now time.Time) (time.Time
 
 // dedupeFields removes duplicate fields and keeps the last value, like InfluxDB. It returns an
 // error for a duplicate tag, also like InfluxDB.
-func (p *point) dedupeFields() error {
-	at := make(map[string]int, len(p.values))
-	kept := p.values[:0]
-	for _, v := range p.values {
-		key := strings.ToLower(v.key)
+func dedupeFields(p *point) error {
+	at := make(map[string]int, len(p.Values))
+	kept := p.Values[:0]
+	for _, v := range p.Values {
+		key := strings.ToLower(v.Name)
 		before, twice := at[key]
 		switch {
 		case !twice:
 			at[key] = len(kept)
 			kept = append(kept, v)
-		case v.isTag || kept[before].isTag:
-			return fmt.Errorf("%q is given twice", v.key)
+		case v.IsTag || kept[before].IsTag:
+			return fmt.Errorf("%q is given twice", v.Name)
 		default:
 			kept[before] = v
 		}
 	}
-	p.values = kept
+	p.Values = kept
 	return nil
 }

@@ -32,12 +32,12 @@ func FuzzParse(f *testing.F) {
 			if err != nil {
 				t.Fatalf("point %d of %q is accepted: %v", n, body, err)
 			}
-			if n >= len(points) || points[n].measurement != string(m) {
+			if n >= len(points) || points[n].Table != string(m) {
 				t.Fatalf("%q: point %d is of %q", body, n, m)
 			}
 			at, err := d.Time(lineprotocol.Nanosecond, time.Unix(0, 7))
-			if err != nil || !at.Equal(points[n].time) {
-				t.Fatalf("%q: point %d at %s, not %s: %v", body, n, points[n].time, at, err)
+			if err != nil || !at.Equal(points[n].Time) {
+				t.Fatalf("%q: point %d at %s, not %s: %v", body, n, points[n].Time, at, err)
 			}
 		}
 		if n != len(points) {
@@ -61,8 +61,8 @@ func TestBackslashesInStrings(t *testing.T) {
 			t.Errorf("%s: %v", line, err)
 			continue
 		}
-		if values := points[0].values; values[len(values)-1].text != want {
-			t.Errorf("%s is %q, want %q", line, values[len(values)-1].text, want)
+		if values := points[0].Values; values[len(values)-1].Value != want {
+			t.Errorf("%s is %q, want %q", line, values[len(values)-1].Value, want)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/metasrv/metasrv"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/points"
 )
 
 // slowStore delays the creation of tables until many creations are in progress.
@@ -21,7 +22,7 @@ type slowStore struct {
 	tables      map[metasrv.TableName]*cluster.Table
 	underway    int
 	maxUnderway int
-	many        chan struct{} // closed when maxConcurrentTableLookups creations are in progress
+	many        chan struct{} // closed when points.MaxConcurrentTables creations are in progress
 	written     int
 	memory      cluster.Cluster // used only for its reservations
 }
@@ -49,7 +50,7 @@ func (s *slowStore) CreateTable(ctx context.Context, t *cluster.NewTable) error 
 	s.mu.Lock()
 	s.underway++
 	s.maxUnderway = max(s.maxUnderway, s.underway)
-	if s.underway == maxConcurrentTableLookups && s.maxUnderway == maxConcurrentTableLookups && len(s.tables) == 0 {
+	if s.underway == points.MaxConcurrentTables && s.maxUnderway == points.MaxConcurrentTables && len(s.tables) == 0 {
 		close(s.many)
 	}
 	s.mu.Unlock()
@@ -109,9 +110,9 @@ func TestManyNewTables(t *testing.T) {
 	if code, text := post(t, store, body.String()); code != http.StatusNoContent {
 		t.Fatalf("%d %s", code, text)
 	}
-	if len(store.tables) != 500 || store.written != 500 || store.maxUnderway != maxConcurrentTableLookups {
+	if len(store.tables) != 500 || store.written != 500 || store.maxUnderway != points.MaxConcurrentTables {
 		t.Errorf("%d tables, %d rows; %d tables were created at a time, want 500, 500, %d",
-			len(store.tables), store.written, store.maxUnderway, maxConcurrentTableLookups)
+			len(store.tables), store.written, store.maxUnderway, points.MaxConcurrentTables)
 	}
 }
 

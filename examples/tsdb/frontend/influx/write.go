@@ -4,23 +4,15 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/influxdata/line-protocol/v2/lineprotocol"
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/propagation"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/metasrv/metasrv"
-
-	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 )
-
-// maxConcurrentTableLookups is how many tables of one request are looked up or created at the same
-// time.
-const maxConcurrentTableLookups = 32
 
 // tracer creates a span for each write, if the process has a tracer provider.
 var tracer = otel.Tracer("github.com/metasrv/metasrv/examples/tsdb/frontend/influx")
@@ -69,14 +61,12 @@ func (h *Handler) write(w http.ResponseWriter, r *http.Request, schema string) (
 	if err != nil {
 		return nil, err
 	}
-	inserts, err := h.buildInserts(r.Context(), schema, points, dropped)
-	if err != nil || len(inserts) == 0 {
-		return dropped, err
+	result, err := h.writer.Write(r.Context(), schema, points)
+	dropped.validRows = result.Rows
+	for _, refusal := range result.Refused {
+		dropped.add(refusal.Number, refusal.Err)
 	}
-	for _, in := range inserts {
-		dropped.validRows += len(in.Rows)
-	}
-	return dropped, h.store.Write(r.Context(), inserts...)
+	return dropped, err
 }
 
 // smallBodyBytes is the largest body that is exempt from the limit on concurrent parsing.
@@ -119,21 +109,8 @@ func (h *Handler) checkOverload(ctx context.Context, schema string, body []byte,
 	}
 	ctx, cancel := context.WithTimeout(ctx, sampleLookupTimeout)
 	defer cancel()
-	var sample []*rowBuilder
-	known := 0 // points for tables that exist
-	for _, p := range parseSample(body, unit, now, overloadSampleSize) {
-		// Skip points with errors, because the actual write reports them.
-		t, err := h.store.Table(ctx, h.store.Name(schema, p.measurement))
-		if err != nil {
-			continue
-		}
-		if rows, err := getOrAddRowBuilder(t, &sample); err == nil {
-			if rows.add(ctx, p) == nil {
-				known++
-			}
-		}
-	}
-	return h.store.Overloaded(ctx, len(body)*known/overloadSampleSize, collectInserts(sample)...)
+	sample, known := h.writer.Preview(ctx, schema, parseSample(body, unit, now, overloadSampleSize))
+	return h.store.Overloaded(ctx, len(body)*known/overloadSampleSize, sample...)
 }
 
 // databaseFromBucket extracts the database from a bucket name of the form
@@ -181,94 +158,4 @@ func (h *Handler) resolveSchema(ctx context.Context, schema string) (string, err
 		return "", requestErrorf(http.StatusNotFound, "database not found: %q", schema)
 	}
 	return exact, err
-}
-
-// buildInserts converts the points to rows and returns one Insert per table. It drops points that
-// can't be converted.
-func (h *Handler) buildInserts(
-	ctx context.Context, schema string, points []point, dropped *droppedLines,
-) ([]cluster.Insert, error) {
-	of := map[string][]point{}
-	var order []string
-	for _, p := range points {
-		name := strings.ToLower(p.measurement)
-		if of[name] == nil {
-			order = append(order, name)
-		}
-		of[name] = append(of[name], p)
-	}
-	found := make([][]*rowBuilder, len(order))
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(maxConcurrentTableLookups)
-	for i, name := range order {
-		g.Go(func() error {
-			var err error
-			found[i], err = h.buildRows(ctx, schema, of[name], dropped)
-			return err
-		})
-	}
-	if err := g.Wait(); err != nil {
-		return nil, err
-	}
-	return collectInserts(slices.Concat(found...)), nil
-}
-
-func collectInserts(tables []*rowBuilder) []cluster.Insert {
-	var inserts []cluster.Insert
-	for _, r := range tables {
-		if len(r.rows) > 0 {
-			inserts = append(inserts, cluster.Insert{Table: r.table, Rows: r.rows})
-		}
-	}
-	return inserts
-}
-
-// buildRows converts points to rows, and returns one builder per target table. All points have the
-// same measurement name, ignoring case. So there is normally one table, unless existing table names
-// differ only in case.
-func (h *Handler) buildRows(ctx context.Context, schema string, points []point, dropped *droppedLines) ([]*rowBuilder, error) {
-	type target struct {
-		rows *rowBuilder
-		err  error // the error that applies to all points of the measurement
-	}
-	targets := map[string]target{}
-	var tables []*rowBuilder
-	for _, p := range points {
-		to, known := targets[p.measurement]
-		if !known {
-			t, err := h.getOrCreateTable(ctx, h.store.Name(schema, p.measurement), points)
-			_, refused := errors.AsType[*tableInferenceError](err)
-			switch {
-			case err == nil:
-				to.rows, to.err = getOrAddRowBuilder(t, &tables)
-			case refused || errors.Is(err, metasrv.ErrInvalidArgument):
-				to.err = err
-			default:
-				return nil, err
-			}
-			targets[p.measurement] = to
-		}
-		err := to.err
-		if err == nil {
-			err = to.rows.add(ctx, p)
-		}
-		if err != nil {
-			dropped.add([]point{p}, err)
-		}
-	}
-	return tables, nil
-}
-
-// getOrAddRowBuilder returns the builder for t from *builders, appending a new one if necessary.
-func getOrAddRowBuilder(t *cluster.Table, builders *[]*rowBuilder) (*rowBuilder, error) {
-	for _, r := range *builders {
-		if r.table.ID == t.ID {
-			return r, nil
-		}
-	}
-	r, err := newRowBuilder(t)
-	if err == nil {
-		*builders = append(*builders, r)
-	}
-	return r, err
 }

@@ -1,4 +1,4 @@
-package influx
+package points
 
 import (
 	"context"
@@ -11,12 +11,10 @@ import (
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/types"
 	"github.com/dolthub/vitess/go/sqltypes"
-	"github.com/influxdata/line-protocol/v2/lineprotocol"
-
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/column"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // rowBuilder converts points to rows of one table. It merges points with the same primary key into
@@ -28,51 +26,85 @@ type rowBuilder struct {
 	keyColumns      []int
 	rows            [][]any
 	rowByKey        map[string]int
+	// indexByName caches indexOf.
+	indexByName map[string]int
+	refused     []Refusal
+	// unfit has the points that are valid, but for columns that the table lacks.
+	unfit []Point
 }
 
-func newRowBuilder(t *cluster.Table) (*rowBuilder, error) {
+// convert converts points to rows of t.
+func convert(ctx context.Context, t *cluster.Table, points []Point) *rowBuilder {
 	at, err := findTimeColumn(t)
+	r := &rowBuilder{table: t, timeColumnIndex: at, rowByKey: map[string]int{}, indexByName: map[string]int{}}
 	if err != nil {
-		return nil, err
+		r.refuse(err, points...)
+		return r
 	}
-	r := &rowBuilder{table: t, timeColumnIndex: at, rowByKey: map[string]int{}}
 	for i, c := range t.Schema.GetColumns() {
 		r.types = append(r.types, column.ToSQL(c))
 		if slices.Contains(t.Schema.GetPrimaryKey(), c.GetName()) {
 			r.keyColumns = append(r.keyColumns, i)
 		}
 	}
-	return r, nil
+	for _, p := range points {
+		if err := r.add(ctx, p); err != nil {
+			r.refuse(err, p)
+		}
+	}
+	return r
 }
 
-func (r *rowBuilder) add(ctx context.Context, p point) error {
+func (r *rowBuilder) refuse(err error, points ...Point) {
+	for _, p := range points {
+		r.refused = append(r.refused, Refusal{p.Number, err})
+	}
+}
+
+// indexOf returns the index of the named column, or -1.
+func (r *rowBuilder) indexOf(name string) int {
+	i, known := r.indexByName[name]
+	if !known {
+		_, i = r.table.Column(name)
+		r.indexByName[name] = i
+	}
+	return i
+}
+
+func (r *rowBuilder) add(ctx context.Context, p Point) error {
 	row := make([]any, len(r.types))
 	isSet := make([]bool, len(r.types))
-	for _, v := range p.values {
-		c, i := r.table.Column(v.key)
+	fits := true
+	for _, v := range p.Values {
+		i := r.indexOf(v.Name)
 		switch {
 		case i < 0:
-			return lineErrorf(p.line, "table %s has no column %q, and columns can't be added", r.table.Name.Table, v.key)
+			fits = false
+			continue
 		case i == r.timeColumnIndex:
-			return lineErrorf(p.line, "%q is the column for the time of points", v.key)
+			return fmt.Errorf("%q is the column for the time of points", v.Name)
 		}
-		stored, err := convertValue(ctx, v, c, r.types[i])
+		stored, err := convertValue(ctx, v, r.table.Schema.GetColumns()[i], r.types[i])
 		if err != nil {
-			return lineErrorf(p.line, "%q: %w", v.key, err)
+			return fmt.Errorf("%q: %w", v.Name, err)
 		}
 		row[i], isSet[i] = stored, true
 	}
-	ts, err := encodeTimestamp(ctx, p.time, r.types[r.timeColumnIndex])
+	ts, err := encodeTimestamp(ctx, p.Time, r.types[r.timeColumnIndex])
 	if err != nil {
-		return lineErrorf(p.line, "%w", err)
+		return err
 	}
 	row[r.timeColumnIndex], isSet[r.timeColumnIndex] = ts, true
 	for i, c := range r.table.Schema.GetColumns() {
 		if err := r.fillMissingColumn(row, isSet, i, c); err != nil {
-			return &lineError{p.line, err}
+			return err
 		}
 	}
-	r.mergeRow(row, isSet)
+	if fits {
+		r.mergeRow(row, isSet)
+	} else {
+		r.unfit = append(r.unfit, p)
+	}
 	return nil
 }
 
@@ -119,30 +151,23 @@ func encodeTimestamp(ctx context.Context, at time.Time, t sql.Type) (any, error)
 
 // convertValue converts a tag or field value to the storage type of column c. It returns an error
 // if the conversion would be lossy.
-func convertValue(ctx context.Context, v tagOrField, c *metasrvpb.Column, t sql.Type) (any, error) {
+func convertValue(ctx context.Context, v Value, c *metasrvpb.Column, t sql.Type) (any, error) {
 	mismatch := func() error {
-		kind := "string"
-		if !v.isTag {
-			kind = v.field.Kind().String()
-		}
-		return fmt.Errorf("a %s can't be stored in a column of type %s", kind, t)
-	}
-	if v.isTag || v.field.Kind() == lineprotocol.String {
-		return convertText(ctx, v.text, c, t, mismatch)
+		return fmt.Errorf("a %s can't be stored in a column of type %s", v.kind(), t)
 	}
 	var number any
-	switch v.field.Kind() {
-	case lineprotocol.Bool:
+	switch value := v.Value.(type) {
+	case string:
+		return convertText(ctx, value, c, t, mismatch)
+	case bool:
 		if c.GetType() != metasrvpb.DataType_DATA_TYPE_BOOL {
 			return nil, mismatch()
 		}
-		return v.field.BoolV(), nil
-	case lineprotocol.Float:
-		return convertFloat(v.field.FloatV(), c, t, mismatch)
-	case lineprotocol.Int:
-		number = v.field.IntV()
-	case lineprotocol.Uint:
-		number = v.field.UintV()
+		return value, nil
+	case float64:
+		return convertFloat(value, c, t, mismatch)
+	case int64, uint64:
+		number = value
 	default:
 		return nil, mismatch()
 	}

@@ -1,0 +1,135 @@
+package points
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// These constants define the columns and options of automatically created tables.
+const (
+	timeColumn      = "ts"
+	timeType        = "datetime(6)"
+	tagType         = "varchar(255)"
+	optionCreatedBy = "created_by"
+)
+
+// When another frontend is creating the same table, a write polls for that table every
+// creationPollInterval, for up to creationTimeout.
+const (
+	creationTimeout      = 10 * time.Second
+	creationPollInterval = 20 * time.Millisecond
+)
+
+// tableInferenceError means that no valid table definition can be derived from a measurement's
+// points.
+type tableInferenceError struct{ error }
+
+// Unwrap returns the reason.
+func (e *tableInferenceError) Unwrap() error { return e.error }
+
+// getOrCreateTable returns the named table, creating it from the tags and fields of points if
+// needed. Creation has no timeout, because it can be slow when one request creates hundreds of
+// tables on the same disks.
+func (w Writer) getOrCreateTable(ctx context.Context, name metasrv.TableName, points []Point) (*cluster.Table, error) {
+	var waitExpired <-chan time.Time // timeout for another frontend's creation of the table
+	for {
+		t, err := w.Store.Table(ctx, name)
+		if !errors.Is(err, metasrv.ErrTableNotFound) {
+			return t, err
+		}
+		n, err := w.inferTable(name, points)
+		if err != nil {
+			return nil, &tableInferenceError{err}
+		}
+		switch err := w.createTable(ctx, n); {
+		case err == nil:
+			continue
+		case !errors.Is(err, metasrv.ErrTableExists):
+			return nil, err
+		}
+		if waitExpired == nil {
+			waitExpired = time.After(creationTimeout)
+		}
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-waitExpired:
+			return nil, metasrv.ErrNotReady.With("table %s is being created: try again", name)
+		case <-time.After(creationPollInterval):
+		}
+	}
+}
+
+// createTable creates a table that merges points. During an upgrade, it may create a plain table.
+func (w Writer) createTable(ctx context.Context, plain *cluster.NewTable) error {
+	merging := *plain
+	merging.Schema = proto.CloneOf(plain.Schema)
+	cluster.SetMergeMode(merging.Schema, cluster.MergeLastNonNull)
+	if err := w.Store.CreateTable(ctx, &merging); !cluster.NeedsUpgrade(err) {
+		return err
+	}
+	return w.Store.CreateTable(ctx, plain)
+}
+
+// inferTable derives a table definition from points, with a ts column and one column per tag and
+// field. The primary key is the tags plus ts. A point that conflicts with earlier points adds no
+// columns.
+func (w Writer) inferTable(name metasrv.TableName, points []Point) (*cluster.NewTable, error) {
+	s := &metasrvpb.TableSchema{
+		Columns:   []*metasrvpb.Column{{Name: timeColumn, Type: metasrvpb.DataType_DATA_TYPE_TIMESTAMP, NativeType: timeType}},
+		TimeIndex: timeColumn,
+		Options:   map[string]string{optionCreatedBy: w.CreatedBy},
+	}
+	c := newColumnCollector(s.GetColumns())
+	var first error
+	for _, p := range points {
+		if slices.ContainsFunc(p.Values, func(v Value) bool { return strings.EqualFold(v.Name, timeColumn) }) {
+			first = cmp.Or(first, fmt.Errorf("%q is the column for the time of points", timeColumn))
+		} else {
+			first = cmp.Or(first, c.add(p))
+		}
+	}
+	tagColumns, fields := c.columns()
+	if len(fields) == 0 {
+		return nil, cmp.Or(first, errors.New("the point has no field"))
+	}
+	var tags []string
+	for _, tag := range tagColumns {
+		tags = append(tags, tag.GetName())
+	}
+	s.Columns, s.PrimaryKey = slices.Concat(s.GetColumns(), tagColumns, fields), append(slices.Clone(tags), timeColumn)
+	n := &cluster.NewTable{Name: name, Schema: s}
+	if w.Partitions > 1 {
+		columns := tags
+		if len(columns) == 0 {
+			columns = []string{timeColumn}
+		}
+		n.Rule = &metasrvpb.PartitionRule{Rule: &metasrvpb.PartitionRule_Hash{
+			Hash: &metasrvpb.HashRule{Columns: columns, Partitions: w.Partitions},
+		}}
+	}
+	return n, nil
+}
+
+// findTimeColumn returns the index of t's column that stores the points' timestamps.
+func findTimeColumn(t *cluster.Table) (int, error) {
+	names := []string{t.Schema.GetTimeIndex(), timeColumn, "time"}
+	for _, n := range names {
+		if c, i := t.Column(n); i >= 0 && c.GetType() == metasrvpb.DataType_DATA_TYPE_TIMESTAMP {
+			return i, nil
+		}
+	}
+	return 0, fmt.Errorf("table %s has no column for the time of points: create it with COMMENT 'time_index=…'",
+		t.Name.Table)
+}
