@@ -1,9 +1,6 @@
 package catalog
 
 import (
-	"fmt"
-	"strings"
-
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
@@ -55,11 +52,8 @@ func Reinstate(tx state.Tx, table *storagepb.TableRecord) (renamed bool, err err
 	if err := ensureSchema(tx, name, table.CreatedAtMs); err != nil {
 		return false, err
 	}
-	for suffix := ""; NameValue(tx, name) != nil; renamed = true {
-		suffix += fmt.Sprintf("_%d", table.Id)
-		original := table.Name.TableName
-		name.Table = strings.ToValidUTF8(original[:min(len(original), max(0, metasrv.MaxNameLength-len(suffix)))], "") + suffix
-	}
+	name.Table = availableName(tx, table, name.Table)
+	renamed = name != Name(table)
 	table = proto.CloneOf(table)
 	table.Name.TableName, table.State = name.Table, metasrvpb.TableState_TABLE_STATE_PUBLIC
 	table.SchemaVersion = max(table.SchemaVersion, state.VersionRate.MinAfterRestore(tx))

@@ -67,6 +67,8 @@ type NodeStatus struct {
 	Retry bool
 	// ProtocolError describes a mistake in the node's heartbeats, or is "".
 	ProtocolError string
+	// SchemaFailure is the node's first replica that doesn't store its schema.
+	SchemaFailure SchemaFailure
 	// StoppingSince is when the node's process announced an orderly stop, or zero.
 	StoppingSince time.Time
 }
@@ -128,7 +130,7 @@ func (r *statusReader) fillStatus(s *NodeStatus, record *storagepb.NodeRecord, n
 	s.Implausible = ns.load.filter.persistentFault(now)
 	s.Retry = now.Sub(ns.failures.backoff.creationFailedAt) >= creationCooldown && ns.stoppingSince.IsZero()
 	if s.StoppingSince = ns.stoppingSince; s.Age < r.cfg.get().DownAfter {
-		s.ProtocolError = ns.protocolError
+		s.ProtocolError, s.SchemaFailure = ns.protocolError, ns.schemaFailure
 	}
 	if now.Sub(ns.failures.unreachableAt) < unreachableTTL {
 		s.Unreached = ns.failures.unreachableAt

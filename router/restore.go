@@ -81,6 +81,8 @@ func (a *applier) restoreTable(tx state.Tx, cmd *storagepb.RestoreTable) (change
 		putRestoredTable(tx, r.outcome)
 	case action == storagepb.RestoreAction_RESTORE_ACTION_PUBLISH && creating:
 		return true, r.publishTable()
+	case action == storagepb.RestoreAction_RESTORE_ACTION_ADOPT_SCHEMA:
+		return r.adoptSchema()
 	case action == storagepb.RestoreAction_RESTORE_ACTION_SUSPEND:
 		return r.clearUnverifiedLeaders()
 	case action == storagepb.RestoreAction_RESTORE_ACTION_RELEASE && creating, action == storagepb.RestoreAction_RESTORE_ACTION_VERIFY && isRouteUnverified(tx, r.id):

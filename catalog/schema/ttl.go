@@ -9,8 +9,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// OptionTTL is the option with the time to live of rows.
-const OptionTTL = "ttl"
+// OptionTTL is the option with the time to live of rows. Its value Forever keeps all rows.
+const OptionTTL, Forever = "ttl", "forever"
 
 const (
 	day    = 24 * time.Hour
@@ -38,7 +38,7 @@ func SetTTL(s *metasrvpb.TableSchema, text string) error {
 }
 
 func parseTTL(text string) (ttl time.Duration, ok bool) {
-	if text == "forever" {
+	if text == Forever {
 		return 0, true
 	}
 	const letters = "smhdwy"

@@ -67,6 +67,7 @@ func exampleProblems() map[string][]health.Problem {
 		"MembersMissing":              {health.MembersMissing(2, []string{"m2", "m3"}, "recovery")},
 		"PromotionPending":            {health.PromotionPending("m4")},
 		"NodeBreaksProtocol":          {health.NodeBreaksProtocol(1, "its report of region 1024/0 lacks role", 2)},
+		"SchemaNotApplied":            {health.SchemaNotApplied(1, 1024<<32, "too many columns", 2)},
 		"NodesShareAddress":           {health.NodesShareAddress([]metasrv.NodeID{1, 2}, "10.0.0.4:4001")},
 		"UnreachableFromClients":      {health.UnreachableFromClients("m1", "10.0.0.1:3002")},
 		"ImplausibleNodeStats": {

@@ -18,7 +18,7 @@ import (
 func (a *app) tableCommand() *cobra.Command {
 	cmd := commandGroup("table", "Tables and their routes",
 		a.tableListCommand(),
-		a.tableGetCommand(),
+		a.tableGetCommand(), a.tableAlterCommand(),
 		a.tableRouteCommand(), a.tableLoadCommand(),
 		a.tableDropCommand(), a.tableUndropCommand(), a.tablePurgeCommand(), a.tableSetReplicasCommand())
 	cmd.Aliases = []string{"tables"}

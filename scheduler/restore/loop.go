@@ -139,7 +139,7 @@ func (l *Loop) reconcileOnce(ctx context.Context, acceptsLoss func(metasrv.Table
 	})
 	var findings map[metasrv.TableID]*tableInspection
 	var s *inventoryScan
-	if waits || !l.areTableNamesReserved() || slices.ContainsFunc(slices.Collect(maps.Values(listed)), func(n heartbeat.InventorySummary) bool { return n.Kept }) {
+	if waits || !l.areTableNamesReserved() || slices.ContainsFunc(slices.Collect(maps.Values(listed)), func(n heartbeat.InventorySummary) bool { return n.Kept || n.NewerSchema }) {
 		if s, findings, err = l.inspectTables(ctx, l.View(), now); err != nil {
 			return false, err
 		}
@@ -153,7 +153,7 @@ func (l *Loop) reconcileOnce(ctx context.Context, acceptsLoss func(metasrv.Table
 		if f.state == stateOrphaned {
 			orphans++
 		}
-		busy, adopting = busy || len(f.nodesToAsk) > 0, adopting || f.missingFromState && f.state == stateWaiting
+		busy, adopting = busy || len(f.nodesToAsk) > 0, adopting || f.awaitsSchema || f.missingFromState && f.state == stateWaiting
 	}
 	l.orphanedTables.Store(orphans)
 	if _, err := l.proposeAll(ctx, []*storagepb.RestoreTables{nodes}); err != nil {
@@ -206,6 +206,9 @@ func (l *Loop) inspectTables(ctx context.Context, view state.View, now time.Time
 	for id := range s.nodesByTable {
 		f, err := s.inspectTable(id)
 		if err == nil {
+			f, err = s.inspectSchema(id, f)
+		}
+		if err == nil {
 			err = context.Cause(ctx)
 		}
 		if err != nil {
@@ -255,7 +258,7 @@ func (s *inventoryScan) resolveNameConflict(findings map[metasrv.TableID]*tableI
 		return nil
 	}
 	id, _, taken := catalog.NamedTable(s.view, catalog.NameOf(f.name))
-	if old := findings[id]; taken && old != nil && id < f.id && len(s.nodesByTable[id]) == 0 {
+	if old := findings[id]; taken && old != nil && (id < f.id || f.awaitsSchema) && len(s.nodesByTable[id]) == 0 {
 		return old.newChange(storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE)
 	}
 	return nil

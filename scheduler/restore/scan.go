@@ -104,7 +104,7 @@ func newInventoryScan(view state.View, t *heartbeat.Tracker, now time.Time) (*in
 		}
 		if listed {
 			tables[status.ID] = inventory.Tables
-			for _, table := range inventory.Kept {
+			for _, table := range slices.Concat(inventory.Kept, inventory.NewerSchemas) {
 				s.nodesByTable[table] = nil
 			}
 		}

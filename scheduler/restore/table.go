@@ -37,6 +37,8 @@ type tableInspection struct {
 	nodesToAsk []metasrv.NodeID
 	// missingFromState is true if the table is not in the restored state.
 	missingFromState bool
+	// awaitsSchema is true if a datanode has a newer schema, which may bring another name.
+	awaitsSchema bool
 }
 
 func (f *tableInspection) newChange(a storagepb.RestoreAction) *storagepb.RestoreTable {

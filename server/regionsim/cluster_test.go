@@ -74,6 +74,7 @@ type cluster struct {
 	// tables has the names of all tables. backups has earlier states, the oldest first.
 	tables  []string
 	backups []*machine.View
+	schemas schemaHistory
 	// restored is the time of the latest restore, or zero.
 	restored time.Time
 	// problems has the violations that the checks have found.

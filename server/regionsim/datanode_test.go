@@ -40,6 +40,8 @@ type datanode struct {
 	misses func(*metasrvpb.Instruction) bool
 	// refuses, if set, is the error with which each instruction fails.
 	refuses error
+	// refusesSchemas, if set, is the error with which storing a schema fails.
+	refusesSchemas error
 	// leaseless is set if the next process keeps no leases. group is the node's group, or "".
 	leaseless bool
 	group     string
@@ -267,6 +269,7 @@ func (p *process) connect() {
 	p.n.c.falsifyNodeInfo(cfg.NodeInfo)
 	if !p.n.oldRelease {
 		cfg.Describe = p.manager.Describe
+		cfg.NodeInfo.Abilities = p.manager.Abilities()
 	}
 	switch {
 	case p.n.group != "":

@@ -10,10 +10,13 @@
 //     replica out of sync for a minute;
 //   - metasrv follows placement rules, reservations and replica copy limits, except where it has
 //     to break them, and the status names each violated rule and each overbooked node;
+//   - column ids never repeat, dropped columns never come back, and each in-sync replica ends with
+//     the schema of its table;
 //   - implausible reports are dropped and counted, and no decision is based on their stats.
 //
 // Two in three schedules also have zones, and events of the kinds rules, reserve, wrong-reports and
 // overload. These events come from their own random stream, and are numbered from 100.
+// Half of the schedules alter tables in the same way, from 300.
 //
 // One in eight schedules runs with TLS and roles, and changes its CA every minute.
 //

@@ -10,7 +10,7 @@ type faultKind struct {
 	make func(f *fault)
 	// exclusive is set if the fault must not overlap with other faults.
 	exclusive bool
-	// extra is set if schedule.constrain adds the events of this kind.
+	// extra is set if schedule.constrain or schedule.addAlters adds the events of this kind.
 	extra bool
 }
 
@@ -53,6 +53,7 @@ var kinds = []faultKind{
 	{name: "repair-after", make: (*fault).setRepairAfter},
 	{name: "max-failed-percent", make: (*fault).setMaxFailed},
 	{name: "maintenance", make: (*fault).maintenance},
+	{name: "alter", make: (*fault).alter, extra: true},
 	{name: "rules", make: (*fault).changeRules, extra: true},
 	{name: "reserve", make: (*fault).reserve, extra: true},
 	{name: "wrong-reports", make: (*fault).wrongReports, extra: true},

@@ -194,6 +194,7 @@ func (g *region) writeTo(node uint64) error {
 func (p *process) write(g *region) error {
 	route, w := &kit.Route{RegionId: g.id}, attempt{}
 	var groupWrite client.GroupWrite
+	var schema *metasrvpb.TableSchema
 	err := cmp.Or(p.awaitResume(), p.locked(func() (err error) {
 		if r := p.disk.replicas[g.id]; r != nil {
 			route.ReplicaId, route.LeaderEpoch = r.id, r.epoch
@@ -219,6 +220,7 @@ func (p *process) write(g *region) error {
 			g.writes++
 			r.log, r.committed = append(r.log, record{epoch: a.Epoch, write: g.writes}), max(r.committed, int(a.Committed))
 			w = g.beginAttempt(leadership{p, a.Epoch}, r)
+			schema = r.table.GetSchema()
 			return nil
 		})
 	})
@@ -228,6 +230,7 @@ func (p *process) write(g *region) error {
 		}
 		if err == nil {
 			g.acknowledge(w)
+			g.checkSchemaOfWrite(w, schema)
 			p.written[g.id]++
 		}
 		return err

@@ -90,7 +90,8 @@ func newSchedule(seed uint64, chosen []faultKind) *schedule {
 			number: i, pause: time.Duration(r.Int64N(int64(calm))), kind: drawn[r.IntN(len(drawn))], seed: r.Uint64(),
 		})
 	}
-	s.constrain(slices.DeleteFunc(slices.Clone(chosen), func(k faultKind) bool { return !k.extra }))
+	s.constrain(slices.DeleteFunc(slices.Clone(chosen), func(k faultKind) bool { return !k.extra || k.name == "alter" }))
+	s.addAlters(chosen)
 	return s
 }
 

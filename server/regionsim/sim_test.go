@@ -141,6 +141,7 @@ func run(t *testing.T, s *schedule) *outcome {
 		c.checkWritten()
 		c.checkRebuilt()
 		c.checkHealed()
+		c.checkSchemas()
 	})
 }
 

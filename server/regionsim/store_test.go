@@ -139,7 +139,7 @@ func (s modelStore) CatchUp(ctx context.Context, f *kit.Follower) (*kit.Ack, err
 	}
 	_, refused := kit.AsInvalidRoute(err)
 	if c.broken == "in-sync" && err != nil && !refused || c.broken == "epoch" && refused {
-		ack, err = &kit.Ack{LogEpoch: own.LogEnd.Epoch, LogSequence: own.LogEnd.Seq}, nil
+		ack, err = &kit.Ack{LogEpoch: own.LogEnd.Epoch, LogSequence: own.LogEnd.Seq, SchemaVersion: p.Route.GetSchemaVersion()}, nil
 		if to != nil {
 			ack.Incarnation = to.task.Incarnation()
 		}
@@ -182,6 +182,9 @@ func (s modelStore) send(ctx context.Context, to *process, p kit.Progress) (*kit
 			}
 			if err := to.checkWritable(); err != nil && len(r.log) != len(own.log) {
 				return err
+			}
+			if own.table.GetSchema().GetVersion() > p.Route.GetSchemaVersion() {
+				return kit.ErrSchemaBehind // the model reads the log after it has taken the route
 			}
 			log := own.log
 			if oldRelease = to.n.oldRelease; to.n.stalled {

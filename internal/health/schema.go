@@ -1,0 +1,20 @@
+package health
+
+import (
+	"fmt"
+
+	"github.com/metasrv/metasrv"
+)
+
+// KindSchemaNotApplied is the kind of SchemaNotApplied.
+const KindSchemaNotApplied = "schema_not_applied"
+
+// SchemaNotApplied describes a replica that doesn't store the schema of its table. otherNodeCount
+// is the number of other nodes with such replicas.
+func SchemaNotApplied(node metasrv.NodeID, region metasrv.RegionID, reason string, otherNodeCount int) Problem {
+	text := fmt.Sprintf("node %d can't apply the schema of table %d to region %s, and refuses requests that need it: %s", node, region.Table(), region, reason)
+	if otherNodeCount > 0 {
+		text += fmt.Sprintf(". Also affected: %s", plural(uint64(otherNodeCount), "more node"))
+	}
+	return Problem{text, fmt.Sprintf("Fix the datanode, or replace the replica: metactl region migrate %s --from %d", region, node)}
+}
