@@ -62,7 +62,7 @@ func (c *scenario) awaitSchemas() {
 }
 
 func (c *scenario) statusSays(parts ...string) bool {
-	return contains(fmt.Sprint(c.healthStatus()), parts...)
+	return contains(fmt.Sprint(c.healthStatus().Problems), parts...)
 }
 
 func TestAlterFromManyFrontends(t *testing.T) {

@@ -1,6 +1,8 @@
 package respond
 
 import (
+	"strings"
+
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
@@ -10,6 +12,7 @@ import (
 const (
 	regionStatsField   = 6  // of HeartbeatRequest
 	replicaStatesField = 27 // of RegionStat
+	schemaErrorField   = 31
 )
 
 // decodeHeartbeat is like proto.Unmarshal, but skips the table names, attrs and unknown fields of
@@ -51,7 +54,7 @@ func decodeHeartbeat(b []byte, req *metasrvpb.HeartbeatRequest) error {
 }
 
 func decodeRegionStat(b []byte, s *metasrvpb.RegionStat) error {
-	var v [30]uint64 // the varint fields, by number
+	var v [31]uint64 // the varint fields, by number
 	for len(b) > 0 {
 		field, kind, n := protowire.ConsumeTag(b)
 		if n < 0 {
@@ -68,6 +71,9 @@ func decodeRegionStat(b []byte, s *metasrvpb.RegionStat) error {
 				return err
 			}
 			s.ReplicaStates = append(s.ReplicaStates, state)
+		case kind == protowire.BytesType && field == schemaErrorField:
+			s.SchemaError, n = protowire.ConsumeString(b)
+			s.SchemaError = strings.ToValidUTF8(s.SchemaError, "?")
 		default:
 			n = protowire.ConsumeFieldValue(field, kind, b)
 		}
@@ -79,5 +85,6 @@ func decodeRegionStat(b []byte, s *metasrvpb.RegionStat) error {
 	s.RegionId, s.Rcus, s.Wcus, s.ApproximateSize, s.ApproximateRows = v[1], v[3], v[4], v[5], v[6]
 	s.ReplicaId, s.Role, s.LeaderEpoch, s.ConfVersion = v[20], metasrvpb.ReplicaRole(v[21]), v[22], v[23]
 	s.LogEpoch, s.LogSequence, s.Demoted, s.Ccus, s.Queries = v[24], v[25], v[26] != 0, v[28], uint32(v[29])
+	s.SchemaVersion = v[30]
 	return nil
 }
