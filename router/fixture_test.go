@@ -56,7 +56,7 @@ func (nodes) Apply(tx state.Tx, _ storagepb.CommandKind, payload []byte) (proto.
 		incarnation = state.NextSequence(tx, "seq/incarnation", 1)
 	}
 	tx.Put(nodeKey(cmd.Peer.Id), state.Encode(&storagepb.NodeRecord{
-		Incarnation: incarnation, StorageGeneration: uint64(cmd.WallTimeMs), Legacy: cmd.Legacy, Drain: drainOf(cmd),
+		Incarnation: incarnation, StorageGeneration: uint64(cmd.WallTimeMs), Legacy: cmd.Legacy, Drain: drainOf(cmd), Peer: cmd.Peer, Info: cmd.Info,
 	}))
 	return nil, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/catalog/schema"
 	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -181,6 +182,7 @@ func (r *tableRestore) addReportedTable() (changed bool, err error) {
 		}
 		r.outcome.CreatedLater, r.outcome.NewlyAdopted = true, true
 	}
+	AddAbilities(route, schema.Abilities(table.Schema))
 	renamed, err := catalog.Reinstate(r.tx, table)
 	if err != nil {
 		return false, err

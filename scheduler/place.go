@@ -69,7 +69,7 @@ type Assignment struct {
 // Place returns ErrNoLiveDatanode or ErrTooFewDatanodes if there are too few live datanodes, or if
 // they lack the capacity for the table's reservation. It returns ErrNodesNotHeard if there may be
 // enough, but a new metasrv leader has not received their heartbeats yet. The caller should retry
-// after that error.
+// after that error. It returns ErrNodeLacksAbility if too few nodes have req.Abilities.
 func (p Policy) Place(nodes []NodeLoad, req Request) ([][]Assignment, error) {
 	if req.Regions < 1 {
 		return nil, metasrv.InvalidArgument("regions", "%d: a table has at least one", req.Regions)
@@ -110,9 +110,9 @@ func eligibleNodes(s *candidateSearch, req Request) ([]candidate, int, error) {
 	replicas := req.Replicas
 	if replicas == 0 {
 		replicas = min(2, max(1, usable))
-		if usable == 1 && found.unknown > 0 {
+		if usable == 1 && found.unknown+len(found.lacking) > 0 {
 			// Don't fall back to one replica yet, because more datanodes may be live and still
-			// reconnecting to the new metasrv leader.
+			// reconnecting to the new metasrv leader, or be about to be upgraded.
 			replicas = 2
 		}
 	}
@@ -120,6 +120,8 @@ func eligibleNodes(s *candidateSearch, req Request) ([]candidate, int, error) {
 	case usable >= replicas:
 	case usable+found.unknown >= replicas:
 		return nil, 0, metasrv.ErrNodesNotHeard.With("%s, and the metasrv leader is new: %s", describeRequiredNodes(replicas), &found)
+	case usable+len(found.lacking) >= replicas:
+		return nil, 0, metasrv.ErrNodeLacksAbility.With("%s, %d can be chosen: %s", describeRequiredNodes(replicas), usable, &found)
 	case found.live == 0:
 		return nil, 0, metasrv.ErrNoLiveDatanode.With("no live datanode: %s", &found)
 	default:

@@ -64,6 +64,16 @@ var safetyChecks = []safetyCheck{
 		env: []string{"KINDS=metasrv-leader,pause,deaf,transfer", "FIRST=1", "SEED=", "SCHEDULES=10"},
 	},
 	{
+		name:   "a new replica needs the abilities that its table requires",
+		module: ".", file: "router/ability.go", pkg: "./router", test: "TestReplicasNeedRequiredAbilities",
+		original: "; missing != 0 {", mutated: "; false {",
+	},
+	{
+		name:   "a change of a table needs the ability of each datanode",
+		module: ".", file: "router/ability.go", pkg: "./router", test: "TestReplicasNeedRequiredAbilities",
+		original: "if wanted.MissingIn(node.Info) != 0 {", mutated: "if false {",
+	},
+	{
 		name:   "a change of a region compares conf_version",
 		module: ".", file: "router/change.go", pkg: "./router", test: "TestStaleChange",
 		original: " || cmd.ConfVersion != region.ConfVersion", mutated: "",

@@ -47,7 +47,7 @@ func placeInGroups(
 	isForbidden := func(i int) bool {
 		return constraints.Check(&region, placement.AddReplica(i)).Violates.HasAny(placement.LabelRules)
 	}
-	forbidden := ""
+	refusal, forbidden := metasrv.ErrTooFewDatanodes, ""
 	for g, err := range heartbeat.Groups(view) {
 		if err != nil {
 			return nil, err
@@ -63,7 +63,7 @@ func placeInGroups(
 		}
 		if k := slices.IndexFunc(live, func(i int) bool { return req.Abilities.MissingIn(loads[i].Info) != 0 }); k >= 0 {
 			n := loads[live[k]]
-			forbidden = fmt.Sprintf(". Node %d of group %q lacks %s", n.ID, g.Name, req.Abilities.MissingIn(n.Info).Phrase())
+			refusal, forbidden = metasrv.ErrNodeLacksAbility, fmt.Sprintf(". Node %d of group %q lacks %s", n.ID, g.Name, req.Abilities.MissingIn(n.Info).Phrase())
 			continue
 		}
 		load := loads[live[writer]]
@@ -74,7 +74,7 @@ func placeInGroups(
 		}
 	}
 	if len(writers) == 0 {
-		return nil, metasrv.ErrTooFewDatanodes.With(
+		return nil, refusal.With(
 			"no group of nodes that may be chosen has a live writer and %d live nodes: see metactl group list%s", max(1, req.Replicas), forbidden)
 	}
 	req.Replicas = 1

@@ -14,6 +14,8 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/catalog/schema"
+	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/proto/metasrv/storage/wire"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -59,7 +61,7 @@ func (l *Loop) Plan(
 		statuses, loads := c.excludeNodes(unreachable)
 		placed, err = placeTable(view, req.GetGroup(), statuses, loads, scheduler.Request{
 			Regions: len(regions), Replicas: int(req.GetReplicas()), Rotation: l.placer.rotation.Add(1), AllowLegacy: legacy,
-			ReservedRCUs: perReplica.RCUs, ReservedWCUs: perReplica.WCUs,
+			ReservedRCUs: perReplica.RCUs, ReservedWCUs: perReplica.WCUs, Abilities: requiredAbilities(view, req),
 		}.WithRules(rules))
 		return countByNode(placed, perReplica), err
 	})
@@ -81,6 +83,16 @@ func (l *Loop) Plan(
 		}
 	}
 	return command, done, nil
+}
+
+// requiredAbilities returns the abilities that the datanodes of a new table need. It returns none
+// if the command will be refused for its schema or for the cluster version.
+func requiredAbilities(view state.View, req *metasrvpb.CreateRequest) metasrvpb.AbilitySet {
+	initial, err := catalog.InitialSchema(req.GetSchema())
+	if err != nil || view.ClusterVersion() < heartbeat.AbilitiesMinVersion {
+		return 0
+	}
+	return schema.Abilities(initial)
 }
 
 // newCreateTableCommand returns the command that creates a table with the placed regions.

@@ -3,6 +3,7 @@ package clustertest
 import (
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 )
@@ -33,5 +34,16 @@ func (c *Cluster) renumberRegions(route *storagepb.RouteRecord) {
 	for i, region := range route.Regions {
 		region.RegionId = uint64(RegionID(metasrv.TableID(route.TableId), uint32(i)))
 	}
+	c.MustPropose(putRouteKind, route)
+}
+
+// RequireAbilities makes a table require abilities, whether or not its nodes have them.
+func (c *Cluster) RequireAbilities(table metasrv.TableID, abilities ...metasrvpb.Ability) {
+	c.t.Helper()
+	route, err := router.Route(c.View(), table)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	route.RequiredAbilities = abilities
 	c.MustPropose(putRouteKind, route)
 }
