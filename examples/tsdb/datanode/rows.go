@@ -19,6 +19,9 @@ import (
 // maxWriteIDBytes is the longest write id, in bytes.
 const maxWriteIDBytes = 64
 
+// maxEarlierWriteIDs limits the lookups for one write.
+const maxEarlierWriteIDs = 64
+
 // Write stores rows on all in-sync replicas of a region that this node leads.
 func (s *Service) Write(ctx context.Context, request *tsdbpb.WriteRequest) (*tsdbpb.WriteResponse, error) {
 	refusal := s.manager.CheckWrite(ctx, kitRoute(request.GetRoute())) // waits for a promotion
@@ -28,6 +31,9 @@ func (s *Service) Write(ctx context.Context, request *tsdbpb.WriteRequest) (*tsd
 	}
 	if n := len(request.GetWriteId()); n == 0 || n > maxWriteIDBytes {
 		return nil, toStatus(metasrv.InvalidArgument("write_id", "has %d bytes, 1 to %d are allowed", n, maxWriteIDBytes))
+	}
+	if n := len(request.GetEarlierWriteIds()); n > maxEarlierWriteIDs {
+		return nil, toStatus(metasrv.InvalidArgument("earlier_write_ids", "has %d ids, at most %d are allowed", n, maxEarlierWriteIDs))
 	}
 	if n := proto.Size(request); n > maxWriteBytes {
 		return nil, toStatus(metasrv.InvalidArgument("rows", "have %d bytes, at most %d are allowed", n, maxWriteBytes))
@@ -42,7 +48,7 @@ func (s *Service) Write(ctx context.Context, request *tsdbpb.WriteRequest) (*tsd
 	if refusal != nil {
 		return nil, toStatus(withRouteVersion(refusal, r))
 	}
-	repeated, err := s.region(r).write(ctx, store.Write{ID: request.GetWriteId(), Rows: request.GetRows()})
+	repeated, err := s.region(r).write(ctx, store.Write{ID: request.GetWriteId(), EarlierIDs: request.GetEarlierWriteIds(), Rows: request.GetRows()})
 	if err != nil {
 		return nil, toStatus(withRouteVersion(err, r))
 	}

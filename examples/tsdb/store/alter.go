@@ -63,6 +63,9 @@ func (t *table) save(ctx context.Context, tx *sql.Tx) error {
 			}
 		}
 	}
+	if err := t.ensureTriggers(ctx, tx); err != nil {
+		return err
+	}
 	if _, err := tx.ExecContext(ctx, "INSERT OR REPLACE INTO meta VALUES ('format', ?)", t.format()); err != nil {
 		return err
 	}

@@ -1,5 +1,11 @@
 package store
 
+import (
+	"context"
+
+	"github.com/metasrv/metasrv/router/partition"
+)
+
 // ErrOutdatedCopy means that a copy lacks writes that the replica has.
 var ErrOutdatedCopy = errOutdatedSnapshot
 
@@ -31,4 +37,9 @@ func (r *Replica) OccupySlots() (free func()) {
 			<-r.querySlots
 		}
 	}
+}
+
+// FillStep runs one step of Fill with a limit of rows, and reports whether it was the last.
+func (r *Replica) FillStep(ctx context.Context, sources []*Replica, keys *partition.Keys, rows int) (bool, error) {
+	return fill{target: r, sources: sources, keys: keys, stepRows: rows}.step(ctx)
 }

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/protobuf/proto"
+	"modernc.org/sqlite"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
@@ -113,6 +114,9 @@ func (r *Replica) withFile(fn func(*sqliteFile) error) error {
 		return err
 	}
 	err = errors.Join(r.store.openFiles.touch(r), fn(f))
+	if _, ok := errors.AsType[*sqlite.Error](err); ok && r.isClosing() { // see retire
+		err = fmt.Errorf("region %s: %w: %s", r.region, ErrNotFound, err.Error())
+	}
 	if isCorruptionError(err) {
 		r.markDamaged(err)
 		err = r.DamageError()
@@ -169,12 +173,8 @@ func (r *Replica) closeFileIfIdle() error {
 // drainAndClose rejects new operations, cancels running queries, and closes the file once in-flight
 // operations finish. It returns an error if ctx is done first.
 func (r *Replica) drainAndClose(ctx context.Context) error {
+	unused := r.rejectNewOperations()
 	r.mu.Lock()
-	if !r.closing && r.activeOps == 0 {
-		close(r.drained)
-	}
-	r.closing = true
-	unused := r.drained
 	r.cancelLifetime()
 	r.mu.Unlock()
 	select {
@@ -183,6 +183,17 @@ func (r *Replica) drainAndClose(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("%s is still in use: %w", r.name, ctx.Err())
 	}
+}
+
+// rejectNewOperations returns a channel that is closed when the last operation has finished.
+func (r *Replica) rejectNewOperations() <-chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.closing && r.activeOps == 0 {
+		close(r.drained)
+	}
+	r.closing = true
+	return r.drained
 }
 
 // cancelClose undoes a failed drainAndClose, so that the replica accepts operations again.

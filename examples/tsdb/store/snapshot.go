@@ -195,6 +195,9 @@ func (c *IncomingSnapshot) writeLocalReplicaMetadata(ctx context.Context, epoch 
 	if own.LogEpoch == epoch && own.StoredSeq > state.StoredSeq {
 		return fmt.Errorf("%w: it ends at write %d, the replica has %d writes of the same epoch", errOutdatedSnapshot, state.StoredSeq, own.StoredSeq)
 	}
+	if err := stopCapture(ctx, tx); err != nil { // its changes are for the sender's targets
+		return err
+	}
 	common, err := lastPositionAtMost(ctx, tx, own.LastPosition())
 	if err != nil {
 		return err

@@ -92,7 +92,13 @@ func initialState(d *tsdbpb.CreateRegionRequest) State {
 
 // UpdateState calls fn to modify the replica's State, and persists the result before returning.
 func (r *Replica) UpdateState(ctx context.Context, fn func(s *State) error) error {
-	err := r.update(ctx, 0, func(_ *sql.Tx, s *State) error { return fn(s) })
+	err := r.update(ctx, 0, func(tx *sql.Tx, s *State) error {
+		hadTargets := s.hasTargets()
+		if err := fn(s); err != nil || !hadTargets || s.hasTargets() {
+			return err
+		}
+		return stopCapture(ctx, tx)
+	})
 	if err != nil {
 		return fmt.Errorf("change region %s: %w", r.region, err)
 	}

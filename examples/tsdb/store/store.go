@@ -54,6 +54,10 @@ type Store struct {
 	maxSpoolBytes               int64
 	// blockedQueries counts the queries that are blocked on slow clients.
 	blockedQueries atomic.Int64
+	// retiring tracks the dropped replicas whose queries go on, until closed is done.
+	retiring   sync.WaitGroup
+	closed     context.Context
+	markClosed context.CancelFunc
 
 	mu       sync.Mutex
 	replicas map[metasrv.RegionID]*Replica
@@ -81,6 +85,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		units: cmp.Or(c.Units, &client.UnitCounter{}), processor: c.Processor,
 		maxSpoolBytes: cmp.Or(c.SpoolBytes, defaultSpoolBytes),
 	}
+	s.closed, s.markClosed = context.WithCancel(context.Background())
 	if err := s.load(ctx); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
@@ -121,6 +126,8 @@ func (s *Store) load(ctx context.Context) error {
 
 // Close waits for in-flight operations, closes all replicas and unlocks the data folder.
 func (s *Store) Close() error {
+	s.markClosed()
+	s.retiring.Wait()
 	s.mu.Lock()
 	replicas := s.replicas
 	s.replicas = map[metasrv.RegionID]*Replica{}
@@ -213,7 +220,8 @@ func (s *Store) Create(ctx context.Context, definition *tsdbpb.CreateRegionReque
 // newer than leaderEpoch.
 //
 // Drop cancels the replica's queries, and waits for its other operations until ctx is done. After a
-// timeout, the replica stays out of service and Drop can be retried.
+// timeout, the replica stays out of service and Drop can be retried. The queries of a sealed
+// replica go on.
 func (s *Store) Drop(
 	ctx context.Context, region metasrv.RegionID, id metasrv.ReplicaID, leaderEpoch uint64,
 ) (existed bool, err error) {
@@ -237,7 +245,9 @@ func (s *Store) Drop(
 	s.busyRegions[region] = true
 	s.mu.Unlock()
 
-	if err = r.drainAndClose(ctx); err == nil {
+	if r.State().Config.GetLineage().GetSealed() {
+		err = s.retire(r)
+	} else if err = r.drainAndClose(ctx); err == nil {
 		err = s.folder.remove(r.name)
 	}
 	s.mu.Lock()

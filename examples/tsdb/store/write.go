@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -20,12 +19,14 @@ const valuesPerInsert = 1_000
 type Write struct {
 	ID   []byte
 	Rows *tsdbpb.RowBatch
+	// EarlierIDs are the ids of earlier requests that had all of these rows.
+	EarlierIDs [][]byte
 }
 
 // AppendResult is the result of Append.
 type AppendResult struct {
 	// Seqs holds the sequence number of each input write. A duplicate of a write stored earlier has
-	// its original number, which is at most Previous.Seq.
+	// its original number, which is at most Previous.Seq, or 0 if another region has stored it.
 	Seqs []uint64
 	// Previous is the position before the new writes.
 	Previous Position
@@ -79,13 +80,8 @@ func (r *Replica) recordWriteLoad(records []*tsdbpb.LogRecord) {
 }
 
 func (r *Replica) appendWrite(ctx context.Context, tx *sql.Tx, s *State, w Write, keepInLog bool) (uint64, error) {
-	var stored int64
-	err := tx.QueryRowContext(ctx, "SELECT seq FROM writes WHERE write_id = ?", w.ID).Scan(&stored)
-	if err == nil {
-		return uint64(stored), nil
-	}
-	if !errors.Is(err, sql.ErrNoRows) {
-		return 0, err
+	if seq, found, err := findWrite(ctx, tx, w); found || err != nil {
+		return seq, err
 	}
 	record := &tsdbpb.LogRecord{Seq: s.StoredSeq + 1, Epoch: s.LeaderEpoch, WriteId: w.ID, Rows: w.Rows}
 	return record.GetSeq(), r.storeRecord(ctx, tx, s, record, keepInLog, keepInLog)

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"time"
 )
 
@@ -58,6 +59,23 @@ func (a *writeAgeTracker) lastExpiredSeq(now time.Time, stored uint64) uint64 {
 	return min(old, stored-min(stored, minWriteIDs))
 }
 
+// findWrite reports whether w has been stored before. seq is 0 if w is not an entry of this log: its
+// id is inherited from another region, or only one of its earlier ids is known.
+func findWrite(ctx context.Context, tx *sql.Tx, w Write) (seq uint64, found bool, err error) {
+	for i, id := range append([][]byte{w.ID}, w.EarlierIDs...) {
+		var stored int64
+		err := tx.QueryRowContext(ctx, "SELECT seq FROM writes WHERE write_id = ?", id).Scan(&stored)
+		if errors.Is(err, sql.ErrNoRows) {
+			continue
+		}
+		if i == 0 && stored > 0 {
+			seq = uint64(stored)
+		}
+		return seq, err == nil, err
+	}
+	return 0, false, nil
+}
+
 // expireWriteIDs deletes expired write ids. It deletes at most about two ids per newly added write,
 // so that a large deletion never delays a write.
 func (r *Replica) expireWriteIDs(ctx context.Context, tx *sql.Tx, stored, added uint64) error {
@@ -71,7 +89,7 @@ func (r *Replica) expireWriteIDs(ctx context.Context, tx *sql.Tx, stored, added 
 	if err := tx.QueryRowContext(ctx, "SELECT min(seq) FROM writes").Scan(&first); err != nil || !first.Valid {
 		return err
 	}
-	upTo := min(old, uint64(first.Int64)+2*added+100)
-	_, err := tx.ExecContext(ctx, "DELETE FROM writes WHERE seq <= ?", int64(upTo))
+	upTo := min(int64(old), first.Int64+2*int64(added)+100) // inherited ids have negative numbers
+	_, err := tx.ExecContext(ctx, "DELETE FROM writes WHERE seq <= ?", upTo)
 	return err
 }
