@@ -17,6 +17,7 @@ const (
 	// sealTimeout, plus sealTimePerSource for each source, is how long the first seal may last. Each
 	// further attempt gets sealTimeout more, so that a slow machine succeeds too.
 	sealTimeout, sealTimePerSource = time.Second, 20 * time.Millisecond
+	maxSeals                       = 6
 	// resealDelay is how long the sources serve between two seals.
 	resealDelay = 5 * time.Second
 	// maxFillFailures is how often in a row a datanode may fail to fill a target.
@@ -54,7 +55,7 @@ func PlanRepartition(r *storagepb.ProcedureRecord, v RepartitionView) Decision {
 	switch {
 	case d.Step != nil || limit == 0 || p.age <= limit:
 		return d
-	case r.Step != stepSeal || r.Attempts >= maxAttempts:
+	case r.Step != stepSeal || r.Attempts+1 >= maxSeals:
 		return p.rollBack("given up after waiting %s for %s", limit, d.Waiting)
 	}
 	back := p.change(stepCopy, storagepb.RepartitionAction_REPARTITION_ACTION_UNSEAL)

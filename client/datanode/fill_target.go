@@ -56,16 +56,17 @@ func (f *filler) createTarget(ctx context.Context, table *metasrvpb.Table) error
 	})
 }
 
-// finishFill prepares a target's replica for its first role, in config. It fails unless the replica
-// has exactly the entries that the switch has recorded. The replica's storage lock is held.
-func (m *Manager) finishFill(ctx context.Context, state ReplicaState, config *metasrvpb.RegionConfig) error {
+// finishFill prepares a target's replica for its first role, in config. The replica must have
+// exactly the entries that the switch has recorded. Otherwise it takes no role until it has left the
+// in-sync set, and then starts empty. g.storage is held.
+func (g *region) finishFill(ctx context.Context, state ReplicaState, config *metasrvpb.RegionConfig) error {
 	if !state.isFilling() {
 		return nil
 	}
-	if err := m.stopFillers(ctx, state); err != nil || state.Config.Lineage.Truncated || state.LogEnd.Seq > 0 {
+	if err := g.m.stopFillers(ctx, state); err != nil || state.Config.Lineage.Truncated || state.LogEnd.Seq > 0 {
 		return err
 	}
-	store, err := m.fillStore()
+	store, err := g.m.fillStore()
 	if err != nil {
 		return err
 	}
@@ -73,10 +74,16 @@ func (m *Manager) finishFill(ctx context.Context, state ReplicaState, config *me
 	if err != nil {
 		return err
 	}
-	if ends := positionsOf(config.GetLineage().GetSources()); len(ends) == 0 || !slices.Equal(filled, ends) {
+	switch ends := positionsOf(config.GetLineage().GetSources()); {
+	case len(ends) > 0 && slices.Equal(filled, ends):
+		return store.FinishFill(ctx, state.Region)
+	case replicaIn(config, uint64(state.ID)).GetInSync():
 		return fmt.Errorf("region %s: the data folder is an older copy: the replica has its sources up to %v, not %v", state.Region, filled, ends)
 	}
-	return store.FinishFill(ctx, state.Region)
+	if err := g.drop(ctx, state, "it lacks rows of its sources, so the region leader sends it a copy"); err != nil {
+		return err
+	}
+	return g.create(ctx, state.ID, config, state.Table)
 }
 
 func positionsOf(sources []*metasrvpb.SourceRegion) (ends []Position) {

@@ -85,7 +85,7 @@ func (m *Manager) assign(ctx context.Context, replica uint64, config *metasrvpb.
 		if err := state.checkInstruction(replica, a.Epoch, a.ConfVersion); err != nil {
 			return err
 		}
-		if err := m.finishFill(ctx, state, config); err != nil {
+		if err := g.finishFill(ctx, state, config); err != nil {
 			return err
 		}
 		if !a.equal(state.Assignment) {

@@ -34,7 +34,7 @@ func (g *region) beginAttempt(l leadership, r *replica) attempt {
 // acknowledge records an acknowledged write, and checks its leader. A replaced leader may still
 // acknowledge a write that it has stored before. c.mu is held.
 func (g *region) acknowledge(w attempt) {
-	if g.lossAccepted {
+	if g.checkNotReplaced(w.at); g.lossAccepted {
 		return
 	}
 	if w.epoch < w.latestEpoch {

@@ -2,6 +2,7 @@ package regionsim
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/metasrv/metasrv/config"
@@ -40,7 +41,8 @@ func (c *cluster) checkNewReplica(spec *storagepb.ProcedureSpec, ch choice, earl
 	if !isAutomatic(spec) {
 		return
 	}
-	if reserved := p.promised[to.id].Plus(t.perReplica); to.isOverbooked(reserved, t.perReplica) {
+	merges := strings.HasPrefix(spec.GetReason(), "merge regions") // it has no choice of nodes
+	if reserved := p.promised[to.id].Plus(t.perReplica); !merges && to.isOverbooked(reserved, t.perReplica) {
 		// The load of a node also uses its capacity, but clients only write.
 		roomy := slices.DeleteFunc(others, func(node uint64) bool {
 			return t.perReplica.WCUs > 0 || slices.ContainsFunc([]*plan{p, readPlan(earlier), readPlan(ch.round)}, func(p *plan) bool {

@@ -66,6 +66,8 @@ type datanode struct {
 	leased time.Time
 	// openDelay is how long a process takes to open a replica after its start.
 	openDelay time.Duration
+	// fillDelay slows each round of a fill.
+	fillDelay time.Duration
 	// listsUnread is set if reports have the ids of replicas that are not open yet.
 	listsUnread bool
 	// removed is set after metasrv has refused the node for good.
@@ -371,7 +373,10 @@ func (p *process) watch() {
 			}
 		}
 		for _, g := range c.regions {
-			if r := p.disk.replicas[g.id]; r != nil && r.leads() && g.leader != p.n.id && !p.writing[g.id] {
+			if r := p.disk.replicas[g.id]; r != nil && r.leads() && g.wasChecked {
+				route := &kit.Route{RegionId: g.id, ReplicaId: r.id, LeaderEpoch: r.epoch}
+				p.work.Go(func() { p.useReplaced(g, route) })
+			} else if r != nil && r.leads() && g.leader != p.n.id && !p.writing[g.id] {
 				if lease := p.keeper.Lease(metasrv.RegionID(g.id), r.epoch); lease.Optional && !lease.Valid {
 					p.work.Go(func() { _ = p.write(g) })
 				}

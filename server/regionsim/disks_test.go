@@ -15,7 +15,7 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// record returns the region's record in the state of metasrv, or nil if the state lacks its table.
+// record returns the region's record in the state of metasrv, or nil if the state lacks it.
 func (g *region) record() *storagepb.RegionRecord {
 	if g.id == groupLog {
 		return g.c.groupRecord()
@@ -32,7 +32,7 @@ func (g *region) record() *storagepb.RegionRecord {
 			return r
 		}
 	}
-	panic(fmt.Sprintf("table %d has no region %d", g.table, g.id))
+	return nil
 }
 
 // isComplete reports whether the disk of a node has a replica with all acknowledged writes. c.mu is
@@ -80,7 +80,7 @@ func (c *cluster) isNeeded(n *datanode) bool {
 			return true
 		}
 	}
-	return false
+	return n.awaitsRole()
 }
 
 // swapDisk restarts a node with another disk. It returns false if a region depends on the current

@@ -95,7 +95,7 @@ func (c *cluster) checkWritten() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, g := range c.regions {
-		if why, is := wanted[g]; is && time.Since(g.last) > 2*time.Second {
+		if why, is := wanted[g]; is && !g.lossAccepted && time.Since(g.last) > 2*time.Second {
 			c.problem("region %d is not written %s after the last fault, for %s, although %s: %v; metasrv says %q, and has %s",
 				g.id, time.Since(ended), time.Since(g.last).Round(time.Millisecond), why, g.lastErr, said[g.id], c.describe(g))
 		}

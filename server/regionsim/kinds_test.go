@@ -54,6 +54,7 @@ var kinds = []faultKind{
 	{name: "max-failed-percent", make: (*fault).setMaxFailed},
 	{name: "maintenance", make: (*fault).maintenance},
 	{name: "alter", make: (*fault).alter, extra: true},
+	{name: "repartition", make: (*fault).repartition},
 	{name: "rules", make: (*fault).changeRules, extra: true},
 	{name: "reserve", make: (*fault).reserve, extra: true},
 	{name: "wrong-reports", make: (*fault).wrongReports, extra: true},

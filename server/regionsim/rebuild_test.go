@@ -226,5 +226,5 @@ func (c *cluster) regionProblem(g *region) string {
 	if id := procedure.OfRegion(view, metasrv.RegionID(g.id)); id != 0 {
 		return fmt.Sprintf("procedure %d is still at work", id)
 	}
-	return ""
+	return g.leftover()
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	kit "github.com/metasrv/metasrv/client/datanode"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router/partition"
 )
 
 const (
@@ -29,6 +30,7 @@ var errNoLeader = errors.New("the route names no leader")
 type region struct {
 	c         *cluster
 	id, table uint64
+	ancestry
 	// writes is the number of attempted writes.
 	writes uint64
 	// acknowledged has the acknowledged writes, oldest first.
@@ -95,7 +97,8 @@ func (c *cluster) createTable(request *metasrvpb.CreateRequest) ([]*region, erro
 		for i, peer := range r.GetFollowerPeerIndexes() {
 			place(peer, r.GetFollowerReplicaIds()[i], followerRole)
 		}
-		created = append(created, &region{c: c, id: config.RegionId, table: route.GetTable().GetId()})
+		hosts := hostsIn(partition.KeysOf(route.GetTable().GetPartitionRule(), r.GetRegion().GetPartitionNumber()), route.GetTable())
+		created = append(created, &region{c: c, ancestry: ancestry{hosts: hosts}, id: config.RegionId, table: route.GetTable().GetId()})
 	}
 	c.mu.Unlock()
 	if _, err := c.operator.Catalog().CommitTable(ctx, commit); err != nil {
@@ -140,7 +143,11 @@ func (g *region) write() {
 			node = 0
 		}
 		g.leader = node
+		replaced := len(g.targets) > 0
 		g.c.mu.Unlock()
+		if replaced {
+			return
+		}
 	}
 }
 
@@ -218,7 +225,7 @@ func (p *process) write(g *region) error {
 				return cmp.Or(err, kit.ErrNotFound)
 			}
 			g.writes++
-			r.log, r.committed = append(r.log, record{epoch: a.Epoch, write: g.writes}), max(r.committed, int(a.Committed))
+			r.log, r.committed = append(r.log, record{epoch: a.Epoch, write: g.writes, host: g.hostOf(g.writes)}), max(r.committed, int(a.Committed))
 			w = g.beginAttempt(leadership{p, a.Epoch}, r)
 			schema = r.table.GetSchema()
 			return nil

@@ -16,7 +16,12 @@ const (
 
 // record is a write in the log of a replica. Replicas compare only its epoch and its index in the
 // log. Only the checks use the field write.
-type record struct{ epoch, write uint64 }
+type record struct {
+	epoch, write uint64
+	// host is the key of the write. inherited is set instead in a kit.InheritedEntry.
+	host      string
+	inherited *filled
+}
 
 // recordBytes is the size of a record: one write capacity unit.
 const recordBytes = 1024
@@ -65,6 +70,8 @@ type replica struct {
 	log   []record
 	// committed is the length of the part of the log that can never be removed.
 	committed int
+	// filled is nil until the first copy of a target is complete.
+	filled *filled
 }
 
 var errDiverged = errors.New("the replica would have to take back what is committed")

@@ -149,7 +149,7 @@ func (c *scenario) unleasedTable(nodes ...*datanode) (region uint64) {
 	for _, n := range nodes {
 		n.change(func() {
 			r := n.disk.replicas[region]
-			r.log, r.config = []record{{1, 1}}, nil
+			r.log, r.config = []record{{epoch: 1, write: 1}}, nil
 		})
 	}
 	return region

@@ -84,6 +84,9 @@ func newSchedule(seed uint64, chosen []faultKind) *schedule {
 	if i := slices.IndexFunc(kinds, func(k faultKind) bool { return k.name == "restore" }); i >= 0 && r.IntN(3) == 0 {
 		drawn = append(drawn, kinds[i]) // it interacts with every other feature
 	}
+	if i := slices.IndexFunc(kinds, func(k faultKind) bool { return k.name == "repartition" }); i >= 0 && seed%3 != 0 && s.version == 0 && !s.releasedNodes {
+		drawn = append(drawn, kinds[i], kinds[i]) // so does this kind
+	}
 	calm := []time.Duration{2 * time.Second, 10 * time.Second, 40 * time.Second}[r.IntN(3)]
 	for i := range 8 + r.IntN(25) {
 		s.events = append(s.events, event{
@@ -180,7 +183,8 @@ func (f *fault) randomNode(ok func(*datanode) bool) *datanode {
 func (f *fault) region() *region {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.regions[f.random.IntN(len(f.regions))]
+	current := slices.DeleteFunc(slices.Clone(f.regions), func(g *region) bool { return len(g.targets) > 0 })
+	return current[f.random.IntN(len(current))]
 }
 
 // kindsNamed returns the kinds of faults with the given names, separated by commas. "" means all

@@ -126,7 +126,11 @@ func run(t *testing.T, s *schedule) *outcome {
 			if replicas == 2 && s.seed%2 == 0 {
 				replicas = 0 // the default, which is stored differently
 			}
-			if _, err := c.createTable(clienttest.HashTable(fmt.Sprintf("t%d", i), 2, replicas)); err != nil {
+			request := clienttest.HashTable(fmt.Sprintf("t%d", i), 2, replicas)
+			if (s.seed+uint64(i))%2 == 0 {
+				ranged(request)
+			}
+			if _, err := c.createTable(request); err != nil {
 				c.t.Fatal(err)
 			}
 		}

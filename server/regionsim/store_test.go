@@ -92,6 +92,9 @@ func (s modelStore) Assign(_ context.Context, region metasrv.RegionID, a kit.Ass
 		if err := s.checkWritable(); err != nil || r == nil {
 			return cmp.Or(err, kit.ErrNotFound)
 		}
+		if r.config.GetLineage().GetFilling() && !a.Config.GetLineage().GetFilling() {
+			s.n.c.activate(r, a.Config)
+		}
 		if a.Role == leaderRole && (r.role != leaderRole || a.Epoch > r.epoch) {
 			r.start = len(r.log)
 		}
