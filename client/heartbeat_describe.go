@@ -8,6 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router/partition"
 )
 
 // maxDescriptionBytes is the size at which a heartbeat stops adding table descriptions.
@@ -73,6 +74,9 @@ func (t *HeartbeatTask) describeTable(ctx context.Context, q *metasrvpb.Describe
 		if stored.Config != nil {
 			replica := &metasrvpb.ReplicaDescription{ReplicaId: stat.GetReplicaId(), Config: stored.Config}
 			replica.RequestedReplicaIds, replica.InSyncFinal = t.cfg.Keeper.inSyncAdditionsSince(region, stored.Config)
+			if stored.Config.Lineage == nil && stored.Table != nil {
+				replica.Keys = partition.KeysOf(stored.Table.PartitionRule, region.Number())
+			}
 			table.Replicas = append(table.Replicas, replica)
 		}
 	}

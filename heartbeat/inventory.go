@@ -37,30 +37,30 @@ type inventory struct {
 	descriptions map[metasrv.TableID]tableDescription
 }
 
-// tableDescription is a TableDescription received from a node. replicas is the table's open replica
-// count at that time, and schema their newest schema version. Both detect a stale description.
+// tableDescription is a TableDescription received from a node. replicas is the fingerprint of the
+// table's replicas at that time, and schema their newest schema version. Both detect a stale
+// description.
 type tableDescription struct {
-	table    *metasrvpb.TableDescription
-	replicas int
-	schema   uint64
+	table            *metasrvpb.TableDescription
+	replicas, schema uint64
 }
 
-// countOpenReplicas returns the number of open replicas, which are the ones with a non-zero leader
-// epoch.
-func countOpenReplicas(replicas regionReports) (n int) {
+// configFingerprint changes when a replica is opened or dropped, or stores another configuration.
+func configFingerprint(replicas regionReports) (sum uint64) {
+	const odd = 0x9e3779b97f4a7c15
 	for _, line := range replicas {
 		if line.LeaderEpoch != 0 {
-			n++
+			sum += uint64(line.Replica)*odd + line.ConfVersion + 1
 		}
 	}
-	return n
+	return sum
 }
 
 // descriptionOf returns the node's description of table, or nil if there is none or the
 // replicas have changed. ns.mu is held.
 func (ns *nodeState) descriptionOf(table metasrv.TableID) *metasrvpb.TableDescription {
 	replicas := ns.reports.forTable(table)
-	if d, ok := ns.inventory.descriptions[table]; ok && d.replicas == countOpenReplicas(replicas) && d.schema == replicas.newestSchema() {
+	if d, ok := ns.inventory.descriptions[table]; ok && d.replicas == configFingerprint(replicas) && d.schema == replicas.newestSchema() {
 		return d.table
 	}
 	return nil
@@ -78,7 +78,7 @@ func (s *inventory) recordDescriptions(req *metasrvpb.HeartbeatRequest, replicas
 		if s.descriptions == nil {
 			s.descriptions = map[metasrv.TableID]tableDescription{}
 		}
-		s.descriptions[table] = tableDescription{d, countOpenReplicas(replicas.forTable(table)), replicas.forTable(table).newestSchema()}
+		s.descriptions[table] = tableDescription{d, configFingerprint(replicas.forTable(table)), replicas.forTable(table).newestSchema()}
 		delete(s.requested, table)
 	}
 }

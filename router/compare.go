@@ -162,7 +162,7 @@ func (c *tableComparison) dropObsoleteReplicas(retired []Record) error {
 	if !slices.Contains(assigned, false) {
 		return nil
 	}
-	checker := newDropChecker(c.view, retired)
+	checker, behind := newDropChecker(c.view, retired), c.public && c.lacksLineage()
 	for _, r := range c.report {
 		reason, kept, err := checker.dropReason(r)
 		if err != nil {
@@ -171,7 +171,9 @@ func (c *tableComparison) dropObsoleteReplicas(retired []Record) error {
 		if kept {
 			c.Kept, c.Waits = true, true // compare again with the next heartbeat
 		}
-		if reason != "" {
+		if reason != "" && behind && hasLeftRoute(c.view, r.Region) {
+			c.Waits = true
+		} else if reason != "" {
 			c.addInstruction(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_DropRegion{DropRegion: dropInstruction(r, reason)}})
 		}
 	}

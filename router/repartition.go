@@ -1,7 +1,6 @@
 package router
 
 import (
-	"math"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -89,10 +88,15 @@ func (r repartition) prepare() (ids []uint64, err error) {
 		}
 		r.Route.NextRegionNumber = max(r.Route.NextRegionNumber, metasrv.RegionID(region.RegionId).Number()+1)
 	}
-	if uint64(r.Route.NextRegionNumber)+uint64(len(lineages)) >= math.MaxUint32 {
+	if uint64(r.Route.NextRegionNumber)+uint64(len(lineages)) >= FirstPlaceholderNumber {
 		return nil, metasrv.ErrCannotRepartition.With("table %q has used all region numbers", catalog.Name(r.Table))
 	}
+	generation := r.sources[0].Lineage.Generation
+	if lineages[0].Truncated || lineages[0].Keys.Modulus > 0 {
+		generation = uint64(NextReplicaID(r.tx)) // never repeats, not even after a restore
+	}
 	for _, lineage := range lineages {
+		lineage.Generation = generation
 		id, err := r.addTarget(lineage)
 		if err != nil {
 			return nil, err

@@ -13,8 +13,8 @@ import (
 	"github.com/metasrv/metasrv/router/partition"
 )
 
-// switchedVersion is the first leader_epoch and conf_version of a target in the route. Its replicas
-// have version 1 while they are being filled.
+// switchedVersion is the first conf_version of a target in the route. Its replicas have version 1
+// while they are being filled.
 const switchedVersion = 2
 
 // switchRegions replaces the sources by their targets, and changes the partition rule.
@@ -23,6 +23,7 @@ func (r repartition) switchRegions(seen []*storagepb.SealedRegion) error {
 		return metasrv.InvalidArgument("sources", "has %d entries, not %d", len(seen), len(r.sources))
 	}
 	ends := make(map[uint64]*metasrvpb.SourceRegion, len(seen))
+	var epoch uint64
 	for i, source := range r.sources {
 		s := seen[i]
 		unchanged := s.LeaderEpoch == source.LeaderEpoch && s.ConfVersion == source.ConfVersion
@@ -33,7 +34,7 @@ func (r repartition) switchRegions(seen []*storagepb.SealedRegion) error {
 		for _, replica := range source.Replicas {
 			end.KeptReplicaIds = append(end.KeptReplicaIds, replica.ReplicaId)
 		}
-		ends[s.RegionId] = end
+		ends[s.RegionId], epoch = end, max(epoch, source.LeaderEpoch)
 	}
 	if err := RequireRepartition(r.tx, r.Record, r.rep); err != nil { // a node may have been downgraded
 		return err
@@ -51,6 +52,7 @@ func (r repartition) switchRegions(seen []*storagepb.SealedRegion) error {
 			if err != nil {
 				return err
 			}
+			region.LeaderEpoch = epoch + 1 // a restore finds the newest region of a key by its epoch
 			targets = append(targets, region)
 		}
 	}
@@ -60,7 +62,7 @@ func (r repartition) switchRegions(seen []*storagepb.SealedRegion) error {
 // regionOf returns the record of a target. The node that leads its first source leads it.
 func (r repartition) regionOf(target *metasrvpb.TargetRegion, source *storagepb.RegionRecord, absentNodes []uint64) (*storagepb.RegionRecord, error) {
 	region := &storagepb.RegionRecord{
-		RegionId: target.RegionId, Partition: source.Partition, LeaderEpoch: switchedVersion, ConfVersion: switchedVersion, Lineage: target.Lineage,
+		RegionId: target.RegionId, Partition: source.Partition, ConfVersion: switchedVersion, Lineage: target.Lineage,
 	}
 	for _, old := range source.Replicas {
 		node, registered := heartbeat.Registration(r.tx, metasrv.NodeID(old.NodeId))

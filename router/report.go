@@ -170,7 +170,7 @@ func (c *dropChecker) dropReason(r heartbeat.RegionReport) (reason string, kept 
 	}
 	if kept = c.orphans[id](r.Replica) || isRouteUnverified(c.view, id); !kept && IsTableUnreconciled(c.view, id) {
 		it := regionIterator{rest: routeValue(c.view, id)}
-		kept = it.seek(r.Region) && it.region.leader == 0
+		kept = !it.seek(r.Region) || it.region.leader == 0 // an unknown region may replace a waiting one
 		err = routeError(id, it.err)
 	}
 	if kept || err != nil {

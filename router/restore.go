@@ -73,6 +73,8 @@ func (a *applier) restoreTable(tx state.Tx, cmd *storagepb.RestoreTable) (change
 	switch action := cmd.Action; {
 	case action == storagepb.RestoreAction_RESTORE_ACTION_ELECT && public:
 		return r.assignLeaders(), nil
+	case action == storagepb.RestoreAction_RESTORE_ACTION_REPLACE_REGIONS && public:
+		return r.replaceRegions()
 	case action == storagepb.RestoreAction_RESTORE_ACTION_ADOPT && r.Table == nil:
 		return r.addReportedTable()
 	case action == storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE && (public || creating) && len(r.waiting.Regions) == len(r.Route.Regions):
@@ -118,10 +120,7 @@ func validateRestoredRegions(table metasrv.TableID, regions []*storagepb.RegionR
 // assignLeaders assigns the command's leaders and replicas to regions that are leaderless after a
 // restore. Each new epoch is higher than any that datanodes have seen.
 func (r *tableRestore) assignLeaders() (changed bool) {
-	elected := make(map[uint64]*storagepb.RegionRecord, len(r.cmd.Regions))
-	for _, region := range r.cmd.Regions {
-		elected[region.RegionId] = region
-	}
+	elected := RegionMap(r.cmd.Regions)
 	before := proto.CloneOf(r.outcome)
 	r.waiting.Regions = slices.DeleteFunc(r.waiting.Regions, func(backup *storagepb.RegionRecord) bool {
 		next, region := elected[backup.RegionId], FindRegion(r.Route, metasrv.RegionID(backup.RegionId))
@@ -136,6 +135,9 @@ func (r *tableRestore) assignLeaders() (changed bool) {
 	})
 	if !changed {
 		return false
+	}
+	if r.cmd.ForcedRegions > 0 {
+		r.skipUnknownRegionNumbers()
 	}
 	r.Route.RouteVersion++
 	putRoute(r.tx, r.Route)
@@ -178,7 +180,9 @@ func (r *tableRestore) addReportedTable() (changed bool, err error) {
 			return false, err
 		}
 		for _, region := range route.Regions {
-			waiting.Regions = append(waiting.Regions, &storagepb.RegionRecord{RegionId: region.RegionId, PartitionNumber: region.PartitionNumber})
+			waiting.Regions = append(waiting.Regions, &storagepb.RegionRecord{
+				RegionId: region.RegionId, PartitionNumber: region.PartitionNumber, LeaderEpoch: region.LeaderEpoch, Lineage: region.Lineage,
+			})
 		}
 		r.outcome.CreatedLater, r.outcome.NewlyAdopted = true, true
 	}
@@ -249,7 +253,12 @@ func (r *tableRestore) routeFromDefinition() (*storagepb.RouteRecord, error) {
 			return nil, metasrv.InvalidArgument("regions", "region %s is listed twice", metasrv.RegionID(region.RegionId))
 		}
 		listed[region.RegionId] = true
-		route.Regions = append(route.Regions, &storagepb.RegionRecord{RegionId: region.RegionId, PartitionNumber: uint32(i), Replicas: region.Replicas})
+		route.Regions = append(route.Regions, &storagepb.RegionRecord{
+			RegionId: region.RegionId, PartitionNumber: uint32(i), LeaderEpoch: region.LeaderEpoch, Replicas: region.Replicas, Lineage: region.Lineage,
+		})
+	}
+	if r.adoptRequirements(route); route.Regions[0].Lineage != nil {
+		return route, CheckRestoredRule(r.cmd.Definition.PartitionRule, r.cmd.Definition.Schema, route.Regions)
 	}
 	return route, nil
 }

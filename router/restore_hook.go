@@ -110,9 +110,9 @@ func clearLeaders(tx state.Tx, route, backup *storagepb.RouteRecord) {
 	putUnreconciledRoute(tx, backup)
 }
 
-// clearLeader unsets region's leader and empties its in-sync set.
+// clearLeader unsets region's leader, empties its in-sync set, and ends its repartition.
 func clearLeader(region *storagepb.RegionRecord) {
-	region.LeaderReplicaId, region.Demoting = 0, false
+	region.LeaderReplicaId, region.Demoting, region.Lineage = 0, false, SettledLineage(region.Lineage)
 	for _, replica := range region.Replicas {
 		replica.InSync = false
 	}

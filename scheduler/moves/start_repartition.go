@@ -128,6 +128,9 @@ func (s *clusterSnapshot) setSources(rep *storagepb.Repartition, record router.R
 	if control.Quarantined(s.View) { // a truncation that runs much later would be a surprise
 		return metasrv.ErrCannotRepartition.With("the cluster is in quarantine after a restore; see: metactl quarantine show")
 	}
+	if router.IsTableUnreconciled(s.View, metasrv.TableID(record.Table.Id)) {
+		return metasrv.ErrCannotRepartition.With("regions of table %q still wait after a restore; see: metactl quarantine show", catalog.Name(record.Table))
+	}
 	rep.TableId = record.Table.Id
 	for _, region := range sources {
 		if err := s.checkMovable(region); err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/router"
 )
 
 // electionBlockers collects the reasons why a restored table's regions can't elect leaders yet.
@@ -26,6 +27,10 @@ type electionBlockers struct {
 	// group is the name of the table's datanode group, if the table is waiting for that group's
 	// reports.
 	group string
+	// interrupted is true if a region is sealed, so that its targets may have replaced it.
+	interrupted bool
+	// placeholders is true if the regions for some keys are unknown.
+	placeholders bool
 }
 
 func (d *electionBlockers) add(s *inventoryScan, c replicaComparison) {
@@ -40,17 +45,34 @@ func (d *electionBlockers) add(s *inventoryScan, c replicaComparison) {
 	if len(c.reported) == 0 {
 		d.unreportedRegions++
 	}
+	d.interrupted = d.interrupted || len(c.sealedTargets()) > 0
+	d.placeholders = d.placeholders || router.IsPlaceholder(metasrv.RegionID(c.backup.GetRegionId()))
 	for _, m := range c.missing {
-		switch id := metasrv.NodeID(m.GetPeer().GetId()); {
-		case id == 0:
-			d.replicaNodeUnknown = true
-		case heartbeat.Removed(s.view, id):
-			d.removedNodes = append(d.removedNodes, id)
-		case s.nodes[id].final:
-			d.nodesMissingReplicas, d.mayBeOnAnyNode = append(d.nodesMissingReplicas, id), true // the region may have moved
-		default:
-			d.silentNodes = append(d.silentNodes, id)
-		}
+		d.addMissingReplica(s, metasrv.NodeID(m.GetPeer().GetId()))
+	}
+}
+
+// addDoubt adds the nodes of doubt, which may be nil.
+func (d *electionBlockers) addDoubt(s *inventoryScan, doubt *switchDoubt) {
+	if doubt == nil {
+		return
+	}
+	d.interrupted = true
+	for _, id := range doubt.nodes {
+		d.addMissingReplica(s, id)
+	}
+}
+
+func (d *electionBlockers) addMissingReplica(s *inventoryScan, node metasrv.NodeID) {
+	switch {
+	case node == 0:
+		d.replicaNodeUnknown = true
+	case heartbeat.Removed(s.view, node):
+		d.removedNodes = append(d.removedNodes, node)
+	case s.nodes[node].final:
+		d.nodesMissingReplicas, d.mayBeOnAnyNode = append(d.nodesMissingReplicas, node), true // the region may have moved
+	default:
+		d.silentNodes = append(d.silentNodes, node)
 	}
 }
 
@@ -83,6 +105,12 @@ func (d *electionBlockers) describe(s *inventoryScan) string {
 	text := strings.Join(parts, "; and ")
 	if d.tableUnreported {
 		text += ". No datanode reports the table, so it may have been dropped"
+	}
+	if d.interrupted {
+		text += ". A split, merge or truncation was interrupted, and its new regions may have taken writes"
+	}
+	if d.placeholders {
+		text += ". The table was split, merged or truncated, and some of its regions are still unknown"
 	}
 	if d.unreportedRegions > 0 {
 		text += ". No datanode has reported rows of " + plural(d.unreportedRegions, "region")

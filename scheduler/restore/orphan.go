@@ -17,9 +17,11 @@ import (
 // corrupt report from exhausting the id space.
 const maxTableIDGap = 1 << 24
 
-// reasonCreationUnfinished is the reason shown for not adopting a table whose creation was never
-// committed.
-const reasonCreationUnfinished = "its creation was not finished"
+// Reasons for not adopting a table.
+const (
+	reasonCreationUnfinished = "its creation was not finished"
+	reasonDefinitionMismatch = "its definition doesn't fit its replicas"
+)
 
 func (s *inventoryScan) isPlausibleTableID(id metasrv.TableID) bool {
 	return id < catalog.NextTableID(s.view)+maxTableIDGap
@@ -57,8 +59,10 @@ func (s *inventoryScan) inspectOrphanedTable(id metasrv.TableID, idInUse bool) (
 	case r.definition == nil:
 		why = "no datanode has its definition"
 	default:
-		if why = fillAdoptCommand(adopt, r.definition, all); why == "" {
+		if why = s.newTableLayout(&storagepb.RouteRecord{}, nil, r).fillAdoptCommand(adopt); why == "" {
 			f.change = adopt
+		} else if len(r.nodesToAsk) > 0 { // other replicas may have a lineage
+			why, f.waitsFor, f.nodesToAsk = "", "the keys of its regions", r.nodesToAsk
 		}
 	}
 	if why != "" {
@@ -71,21 +75,18 @@ func (s *inventoryScan) inspectOrphanedTable(id metasrv.TableID, idInUse bool) (
 // fillAdoptCommand fills in the table definition and regions of the command adopt. It returns the
 // reason why the table can't be adopted, or "".
 func fillAdoptCommand(adopt *storagepb.RestoreTable, definition *metasrvpb.Table, replicas []reportedReplica) string {
-	count, err := router.CountRegions(definition)
-	// Datanodes don't report partition bounds, so they must be derived from the table definition.
-	// That works only for the table's original regions, so reject any other region number.
+	count, why := checkDefinition(adopt.TableId, definition)
+	if why != "" {
+		return why
+	}
+	// Without a lineage, the keys of a region follow from the table definition. That works only for
+	// the table's original regions, so reject any other region number.
 	index := router.SequentialIndex(count)
-	unexpected := func(r reportedReplica) bool {
+	if slices.ContainsFunc(replicas, func(r reportedReplica) bool {
 		_, ok := index.Position(r.Region.Number())
 		return !ok || r.Replica == 0
-	}
-	switch {
-	case err != nil:
-		return fmt.Sprintf("its definition is invalid: %v", err)
-	case state.CheckNoUnknownFields(definition) != nil:
-		return "its definition is from a later release of metasrv"
-	case definition.Id != adopt.TableId, slices.ContainsFunc(replicas, unexpected):
-		return "its definition doesn't fit its replicas"
+	}) {
+		return reasonDefinitionMismatch
 	}
 	adopt.Definition = definition
 	for _, number := range index.Numbers() {
@@ -95,7 +96,7 @@ func fillAdoptCommand(adopt *storagepb.RestoreTable, definition *metasrvpb.Table
 	for _, r := range replicas {
 		i, _ := index.Position(r.Region.Number())
 		byRegion[i] = append(byRegion[i], r)
-		addReplica(adopt.Regions[i], &storagepb.ReplicaRecord{ReplicaId: r.id(), NodeId: uint64(r.node), StorageGeneration: r.storageGeneration})
+		addReplica(adopt.Regions[i], r.record())
 	}
 	incomplete := slices.ContainsFunc(byRegion, func(list []reportedReplica) bool { return len(list) == 0 })
 	if incomplete && !slices.ContainsFunc(replicas, func(r reportedReplica) bool { return r.hasBeenUsed(configVersion{1, 1}) }) {
@@ -103,6 +104,21 @@ func fillAdoptCommand(adopt *storagepb.RestoreTable, definition *metasrvpb.Table
 	}
 	adopt.Replicas = inferReplicationFactor(byRegion)
 	return ""
+}
+
+// checkDefinition returns the number of regions in the definition of a table, or the reason why
+// the definition can't be adopted.
+func checkDefinition(table uint64, definition *metasrvpb.Table) (count int, why string) {
+	count, err := router.CountRegions(definition)
+	switch {
+	case err != nil:
+		return 0, fmt.Sprintf("its definition is invalid: %v", err)
+	case state.CheckNoUnknownFields(definition) != nil:
+		return 0, "its definition is from a later release of metasrv"
+	case definition.Id != table:
+		return 0, reasonDefinitionMismatch
+	}
+	return count, ""
 }
 
 // inferReplicationFactor infers a table's replication factor, which its definition omits. It uses

@@ -24,7 +24,7 @@ func threePartitions() *metasrvpb.Table {
 	}
 }
 
-// Datanodes don't report the partition of a region. So a table is adopted only with the region
+// Without a lineage, the keys of a region are unknown. So a table is adopted only with the region
 // numbers of its creation. A guess could route rows to the wrong region.
 func TestRenumberedOrphansAreNotAdopted(t *testing.T) {
 	for want, numbers := range map[string][]uint32{"": {2, 0, 1}, "its definition doesn't fit its replicas": {3, 0, 9}} {

@@ -26,6 +26,10 @@ type reportedReplica struct {
 
 func (r reportedReplica) id() uint64 { return uint64(r.Replica) }
 
+func (r reportedReplica) record() *storagepb.ReplicaRecord {
+	return &storagepb.ReplicaRecord{ReplicaId: r.id(), NodeId: uint64(r.node), StorageGeneration: r.storageGeneration}
+}
+
 func (r reportedReplica) version() configVersion { return configVersion{r.LeaderEpoch, r.ConfVersion} }
 
 // configVersion identifies a region configuration by leader epoch and conf_version, compared in
@@ -112,7 +116,8 @@ func compareReplicas(e regionEvidence) replicaComparison {
 		return r.description.GetInSyncFinal() && r.id() == c.config.LeaderReplicaId && versionOf(r.description.GetConfig()) == versionOf(c.config)
 	})
 	for _, m := range c.config.Replicas {
-		electable := m.InSync || e.uncleanFailover || leader < 0 || slices.Contains(e.reported[leader].description.GetRequestedReplicaIds(), m.ReplicaId)
+		electable := m.InSync || e.uncleanFailover || leader < 0 && !c.hasNeverLed() ||
+			leader >= 0 && slices.Contains(e.reported[leader].description.GetRequestedReplicaIds(), m.ReplicaId)
 		if electable && !c.isReported(m.ReplicaId) {
 			c.missing = append(c.missing, m)
 		}
@@ -141,7 +146,7 @@ func configOf(region *storagepb.RegionRecord) *metasrvpb.RegionConfig {
 	if len(region.GetReplicas()) == 0 {
 		return nil
 	}
-	config := &metasrvpb.RegionConfig{LeaderEpoch: region.LeaderEpoch, ConfVersion: region.ConfVersion, LeaderReplicaId: region.LeaderReplicaId}
+	config := &metasrvpb.RegionConfig{LeaderEpoch: region.LeaderEpoch, ConfVersion: region.ConfVersion, LeaderReplicaId: region.LeaderReplicaId, Lineage: region.Lineage}
 	for _, r := range region.Replicas {
 		config.Replicas = append(config.Replicas, &metasrvpb.ReplicaConfig{
 			ReplicaId: r.ReplicaId, Peer: &metasrvpb.Peer{Id: r.NodeId}, InSync: r.InSync, Learner: r.Learner,

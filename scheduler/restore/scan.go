@@ -17,7 +17,7 @@ import (
 // for concurrent use.
 type inventoryScan struct {
 	view    state.View
-	tracker *heartbeat.Tracker
+	tracker tableReporter
 	// reportDeadlinePassed is true once all running datanodes have had time to report. No table is
 	// changed earlier.
 	reportDeadlinePassed bool
@@ -35,6 +35,11 @@ type inventoryScan struct {
 	awaitsInventory bool
 	// nodesByTable maps each table that needs inspection to the datanodes that report it.
 	nodesByTable map[metasrv.TableID][]metasrv.NodeID
+}
+
+// tableReporter is the part of heartbeat.Tracker that has the reports about a table.
+type tableReporter interface {
+	Table(metasrv.NodeID, metasrv.Incarnation, metasrv.TableID) (heartbeat.TableReport, bool)
 }
 
 // datanode is the reporting status of a registered datanode during a scan.
@@ -163,7 +168,7 @@ func (s *inventoryScan) reportsOf(table metasrv.TableID, filter func(heartbeat.R
 		}
 		reported.Replicas = slices.DeleteFunc(reported.Replicas, func(r heartbeat.RegionReport) bool { return !filter(r) })
 		for _, report := range reported.Replicas {
-			r := reportedReplica{RegionReport: report, node: id, storageGeneration: node.storageGeneration, description: described[uint64(report.Replica)]}
+			r := reportedReplica{RegionReport: report, node: id, storageGeneration: node.storageGeneration, description: described[uint64(report.Replica)]}.withoutFill()
 			// Treat a report without a leader epoch as provisional, because the datanode has not
 			// loaded that replica yet.
 			if node.final && r.Replica != 0 && (r.LeaderEpoch != 0 || !node.usesLeases) {

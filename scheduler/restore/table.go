@@ -83,7 +83,7 @@ func (s *inventoryScan) inspectTable(id metasrv.TableID) (*tableInspection, erro
 	case len(r.allReplicas()) == 0 && len(backup.Regions) == len(route.Regions):
 		s.inspectUnreportedTable(f, route)
 	default:
-		s.inspectRegions(f, route, backup, r)
+		s.newTableLayout(route, backup, r).inspect(f, table)
 	}
 	return f, nil
 }
@@ -207,21 +207,26 @@ func anyReplicaUsed(replicas []reportedReplica, created *storagepb.RouteRecord) 
 
 // inspectRegions compares the reported replicas of each unreconciled region, and records the
 // resulting elections or blockers in f.
-func (s *inventoryScan) inspectRegions(f *tableInspection, route, backup *storagepb.RouteRecord, r *tableReports) {
+func (l *tableLayout) inspectRegions(f *tableInspection) {
+	s := l.scan
 	elect, force := f.newChange(storagepb.RestoreAction_RESTORE_ACTION_ELECT), f.newChange(storagepb.RestoreAction_RESTORE_ACTION_ELECT)
 	f.blockers = &electionBlockers{}
-	for _, region := range backup.Regions {
-		e := regionEvidence{backup: region, reported: r.regions[metasrv.RegionID(region.RegionId)], uncleanFailover: route.UncleanFailover, anySilent: len(s.silentNodes) > 0}
-		if len(e.reported) > 0 && s.nodes[e.reported[0].node].group != "" {
-			e.group = s.nodes[e.reported[0].node].group
-			e.anySilent = s.waitingGroups[e.group]
+	for _, region := range l.route.Regions {
+		if l.waiting[region.RegionId] == nil {
+			continue
 		}
-		c := compareReplicas(e)
+		c := l.compare(region.RegionId)
 		if !c.hasAllWrites || !c.configIsLatest {
-			f.nodesToAsk = r.nodesToAsk
+			f.nodesToAsk = l.reports.nodesToAsk
+		}
+		ready := c.hasAllWrites && (c.configIsLatest || len(f.nodesToAsk) == 0)
+		if ready {
+			doubt := l.mayBeReplaced(c)
+			ready = doubt == nil
+			f.blockers.addDoubt(s, doubt)
 		}
 		switch {
-		case c.hasAllWrites && (c.configIsLatest || len(f.nodesToAsk) == 0):
+		case ready:
 			elect.Regions = append(elect.Regions, c.electLeader(s.storageGenerationIfSilent))
 		case len(c.reported) > 0:
 			force.Regions = append(force.Regions, c.electLeader(s.storageGenerationIfSilent))
@@ -235,8 +240,14 @@ func (s *inventoryScan) inspectRegions(f *tableInspection, route, backup *storag
 		f.change = elect
 	}
 	if len(force.Regions) > 0 {
-		f.wouldLose = fmt.Sprintf("rows of %s that only the missing replicas have", plural(len(force.Regions), "region"))
+		if f.wouldLose = describeForcedRegions(force.ForcedRegions); f.blockers.interrupted {
+			f.wouldLose += ", and the interrupted change: truncated rows would come back"
+		}
 		force.Regions = append(force.Regions, elect.Regions...)
 		f.forcedChange = force
 	}
+}
+
+func describeForcedRegions(n uint32) string {
+	return fmt.Sprintf("rows of %s that only the missing replicas have", plural(int(n), "region"))
 }
