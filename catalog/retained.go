@@ -58,6 +58,9 @@ func Undrop(tx state.Tx, table *storagepb.TableRecord, newName string, wallTimeM
 	if err := ensureSchema(tx, name, wallTimeMs); err != nil {
 		return err
 	}
+	if name != Name(table) && table.Schema.GetVersion() != 0 {
+		raiseVersion(table) // so that the datanodes get the name, as in renameTable
+	}
 	endRetention(tx, table)
 	table.Name.TableName, table.State, table.Reason = name.Table, metasrvpb.TableState_TABLE_STATE_PUBLIC, ""
 	tx.Put(nameKey(name), encodeID(metasrv.TableID(table.Id)))

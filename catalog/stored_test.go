@@ -25,6 +25,7 @@ func wholeRecord(t *testing.T) *storagepb.TableRecord {
 			Columns:    []*metasrvpb.Column{{Name: "host", Type: metasrvpb.DataType_DATA_TYPE_STRING, Comment: "who"}, {Name: "ts", Nullable: true}},
 			PrimaryKey: []string{"host"}, TimeIndex: "ts", Options: map[string]string{"ttl": "1d"},
 		},
+		Retention: &metasrvpb.Retention{DroppedAtMs: 3, PurgeAtMs: 4}, RetentionDeadlineMs: 5,
 		SchemaVersion: 300,
 		PartitionRule: &metasrvpb.PartitionRule{Rule: &metasrvpb.PartitionRule_Hash{Hash: &metasrvpb.HashRule{Columns: []string{"host"}, Partitions: 7}}},
 		TableInfo:     []byte("opaque"), CreatedAtMs: 1_700_000_000_000,

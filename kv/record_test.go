@@ -9,7 +9,7 @@ import (
 )
 
 func message(p *Pair) *storagepb.KvRecord {
-	return &storagepb.KvRecord{CreateRevision: p.CreateRevision, ModRevision: p.ModRevision, Version: p.Version, Value: p.Value}
+	return &storagepb.KvRecord{CreateRevision: p.CreateRevision, ModRevision: p.ModRevision, Version: p.Version, Holder: p.Holder, Value: p.Value}
 }
 
 // An encoded record has the same bytes as the message.
@@ -17,7 +17,7 @@ func FuzzEncodeRecord(f *testing.F) {
 	f.Add(uint64(1), uint64(2), uint64(3), []byte("value"))
 	f.Add(uint64(0), uint64(1<<63), uint64(0), []byte{})
 	f.Fuzz(func(t *testing.T, create, mod, version uint64, value []byte) {
-		p := &Pair{CreateRevision: create, ModRevision: mod, Version: version, Value: value}
+		p := &Pair{CreateRevision: create, ModRevision: mod, Version: version, Holder: mod, Value: value}
 		b := encodeRecord(p)
 		if want := state.Encode(message(p)); !bytes.Equal(b, want) {
 			t.Fatalf("encoded %x, want %x", b, want)
@@ -37,6 +37,7 @@ func FuzzDecodeRecord(f *testing.F) {
 	f.Add(state.Encode(&storagepb.KvRecord{CreateRevision: 1, ModRevision: 300, Version: 3, Value: []byte("v")}))
 	f.Add([]byte{0x08})
 	f.Add([]byte{0x28, 1})
+	f.Add([]byte{0x30, 1})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var got Pair
 		err := decodeRecord(b, &got)

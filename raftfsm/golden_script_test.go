@@ -77,6 +77,8 @@ func goldenScript() []goldenEntry {
 	goldenIdentities(g)
 	goldenExtendedLease(g)
 	goldenBatchedDrops(g)
+	goldenRetention(g)
+	goldenExpiringKeys(g)
 	return g.entries
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/config"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/memory"
@@ -102,7 +103,7 @@ type cluster struct {
 func newCluster(t testing.TB) *cluster { return clusterFor(t) }
 
 func clusterFor(t fataler) *cluster {
-	c := &cluster{memory.New(catalog.NewApplier(), router.NewApplier(registered), nodes{}, state.NewApplier(state.On(overwriteRoute, putRoute))), t}
+	c := &cluster{memory.New(catalog.NewApplier(), config.NewApplier(), router.NewApplier(registered), nodes{}, state.NewApplier(state.On(overwriteRoute, putRoute))), t}
 	c.must(storagepb.CommandKind_COMMAND_KIND_CREATE_CATALOG, &storagepb.CreateCatalog{Name: "c"})
 	c.must(storagepb.CommandKind_COMMAND_KIND_CREATE_SCHEMA, &storagepb.CreateSchema{CatalogName: "c", SchemaName: "s"})
 	for id := range uint64(4) {

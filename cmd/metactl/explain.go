@@ -87,6 +87,9 @@ func (a *app) explainError(ctx context.Context, err error) output.SafeText {
 		return output.Textf("%s\nThe member runs an earlier release. Upgrade all members first.", s.Message())
 	}
 	domain, isDomain := errors.AsType[*metasrv.Error](err)
+	if hinted, ok := errors.AsType[hintedError](err); ok && isDomain {
+		return output.Textf("%s\n%s", errorText(domain), hinted.hint)
+	}
 	inTime := !errors.Is(err, context.DeadlineExceeded)
 	if isDomain && domain.Reason == metasrv.ErrTableNotFound.Reason {
 		if near := a.closestTable(ctx); near != "" {
@@ -118,6 +121,14 @@ func (a *app) explainError(ctx context.Context, err error) output.SafeText {
 	}
 	return output.Textf("%v", err)
 }
+
+// hintedError is an error of metasrv with a hint that replaces the entry of errorHints.
+type hintedError struct {
+	error
+	hint string
+}
+
+func (e hintedError) Unwrap() error { return e.error }
 
 // These patterns match the boilerplate that gRPC adds to error messages.
 var (

@@ -56,6 +56,9 @@ func TestTranscripts(t *testing.T) {
 			"terminal": scriptCommand((*scriptEnv).typed),
 			"metactl":  scriptCommand((*scriptEnv).metactl),
 			"dropped":  scriptCommand((*scriptEnv).dropped),
+
+			"real-member": scriptCommand((*scriptEnv).startRealMember),
+			"create":      scriptCommand((*scriptEnv).create),
 		},
 	})
 }
@@ -67,6 +70,8 @@ type scriptEnv struct {
 	t       *testing.T
 	cluster *fakeCluster
 	input   *string
+	// createTable is set if the transcript has a real member.
+	createTable func(name string) error
 }
 
 func scriptCommand(f func(*scriptEnv, *testscript.TestScript, bool, []string)) func(*testscript.TestScript, bool, []string) {

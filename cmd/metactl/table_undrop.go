@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -42,9 +41,9 @@ func droppedTableCommand(verb, short string, f func(context.Context, *metasrvpb.
 func withDroppedTableHint(err error) error {
 	switch {
 	case errors.Is(err, metasrv.ErrTableExists):
-		return fmt.Errorf("%w; choose another name with --as", err)
+		return hintedError{err, "Choose another name with --as NAME"}
 	case errors.Is(err, metasrv.ErrTableNotFound), errors.Is(err, metasrv.ErrInvalidArgument):
-		return fmt.Errorf("%w; see: metactl table list --dropped", err)
+		return hintedError{err, "List them with: metactl table list --dropped"}
 	}
 	return err
 }

@@ -74,6 +74,26 @@ var safetyChecks = []safetyCheck{
 		original: "if wanted.MissingIn(node.Info) != 0 {", mutated: "if false {",
 	},
 	{
+		name:   "a retained table takes no writes",
+		module: ".", file: "router/retain.go", pkg: "./server/regionsim", test: "TestRetainedTableTakesNoWrites",
+		original: "region.LeaderEpoch++", mutated: "",
+	},
+	{
+		name:   "a retained table is not purged early",
+		module: ".", file: "router/retain.go", pkg: "./router", test: "TestLatePurgeSparesAnUndroppedTable",
+		original: "if cmd.IfExpired && ", mutated: "if false && ",
+	},
+	{
+		name:   "the removal of a node counts the replicas of retained tables",
+		module: ".", file: "router/on_node.go", pkg: "./server/regionsim", test: "TestLastCopyOfARetainedTableBlocksARemoval",
+		original: ", metasrvpb.TableState_TABLE_STATE_RETAINED:", mutated: ":",
+	},
+	{
+		name:   "a retained table from a backup is not purged",
+		module: ".", file: "catalog/restore.go", pkg: "./server/regionsim", test: "TestRestoreKeepsATableThatWasUndroppedLater",
+		original: "retainIndefinitely(tx, table)", mutated: "",
+	},
+	{
 		name:   "a change of a region compares conf_version",
 		module: ".", file: "router/change.go", pkg: "./router", test: "TestStaleChange",
 		original: " || cmd.ConfVersion != region.ConfVersion", mutated: "",

@@ -35,6 +35,9 @@ func (c *cluster) watchSets() {
 		}
 		for _, g := range c.regions {
 			g.followSet()
+			if c.isRetained(g.table) {
+				g.retained = time.Now()
+			}
 		}
 		c.mu.Unlock()
 	}
@@ -64,7 +67,7 @@ func (g *region) followSet() {
 
 // expectedProblem returns why the health status must name a region, or "". c.mu is held.
 func (g *region) expectedProblem(lease time.Duration) string {
-	if idle := time.Since(g.last); idle > 2*lease {
+	if idle := min(time.Since(g.last), time.Since(g.retained)); idle > 2*lease {
 		return fmt.Sprintf("it has not been written for %s (%v)", idle.Round(time.Second), g.lastErr)
 	}
 	for id, since := range g.outOfSyncSince {

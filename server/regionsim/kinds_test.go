@@ -37,6 +37,7 @@ var kinds = []faultKind{
 	{name: "upgrade", make: (*fault).upgrade},
 	{name: "create", make: (*fault).newTable},
 	{name: "drop", make: (*fault).dropTable},
+	{name: "undrop", make: (*fault).dropAndUndrop},
 	{name: "rule", make: (*fault).rule},
 	{name: "metasrv-leader", make: (*fault).otherLeader},
 	{name: "metasrv-outage", make: (*fault).outage},

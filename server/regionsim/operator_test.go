@@ -151,7 +151,7 @@ func (f *fault) dropTable() {
 			g.lossAccepted = g.lossAccepted || g.table == routes.GetTableRoutes()[0].GetTable().GetId()
 		}
 		f.mu.Unlock()
-		_, err = f.operator.Router().Delete(ctx, &metasrvpb.DeleteRequest{TableName: clienttest.TableName(name)})
+		_, err = f.operator.Router().Delete(ctx, &metasrvpb.DeleteRequest{TableName: clienttest.TableName(name), Purge: true})
 		return err
 	})
 	if f.random.IntN(4) > 0 {

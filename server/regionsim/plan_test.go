@@ -43,6 +43,9 @@ func readPlan(v state.View) *plan {
 		}
 		regions := record.Route.GetRegions()
 		part := func(option string) uint64 {
+			if record.Table.GetRetention() != nil {
+				return 0
+			}
 			units, _ := strconv.ParseUint(record.Table.GetSchema().GetOptions()[option], 10, 64) // 0 without the option
 			return units / uint64(max(1, len(regions)))
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -38,6 +39,10 @@ type region struct {
 	// epoch and last are the epoch and the time of the latest acknowledged write.
 	epoch uint64
 	last  time.Time
+	// retained is the last time at which the table was seen in state RETAINED.
+	retained time.Time
+	// routeEpoch is the epoch in the last route that the client has got.
+	routeEpoch atomic.Uint64
 	// longestGap is the longest time between two acknowledged writes.
 	longestGap time.Duration
 	// checked is the process and the epoch whose log was compared with all acknowledged writes.
@@ -167,6 +172,7 @@ func (g *region) route() (uint64, error) {
 	}
 	for _, r := range resp.GetTableRoutes()[0].GetRegionRoutes() {
 		if i := r.GetLeaderPeerIndex(); r.GetRegion().GetId() == g.id && i < uint64(len(resp.GetPeers())) {
+			g.routeEpoch.Store(r.GetLeaderEpoch())
 			return resp.GetPeers()[i].GetId(), nil
 		}
 	}
@@ -205,6 +211,9 @@ func (p *process) write(g *region) error {
 	err := cmp.Or(p.awaitResume(), p.locked(func() (err error) {
 		if r := p.disk.replicas[g.id]; r != nil {
 			route.ReplicaId, route.LeaderEpoch = r.id, r.epoch
+		}
+		if g.c.isRetained(g.table) { // no client can learn a later epoch
+			route.LeaderEpoch = g.routeEpoch.Load()
 		}
 		if p.writing[g.id] {
 			return errors.New("another write is under way")

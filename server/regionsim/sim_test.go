@@ -142,6 +142,7 @@ func run(t *testing.T, s *schedule) *outcome {
 		c.work.Go(c.watchHealth)
 		c.work.Go(c.watchConsole)
 		c.injectFaults(s)
+		c.work.Go(c.undropAll)
 		c.checkWritten()
 		c.checkRebuilt()
 		c.checkHealed()

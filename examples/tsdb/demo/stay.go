@@ -15,6 +15,9 @@ import (
 // sampleRate is the mean number of sample statements per second. Three datanodes suffice for it.
 const sampleRate = 40
 
+// dropRetention is how long a dropped table can be undropped.
+const dropRetention = 24 * time.Hour
+
 // runUntilInterrupted keeps the cluster running and writes the machine's metrics until ctx is done.
 func (d *demo) runUntilInterrupted(ctx context.Context) error {
 	var background sync.WaitGroup
@@ -24,6 +27,10 @@ func (d *demo) runUntilInterrupted(ctx context.Context) error {
 	w, err := d.newWriter(time.Second)
 	if err != nil {
 		return err
+	}
+	retain := &metasrvpb.ConfigureRequest_DropRetentionMs{DropRetentionMs: uint64(dropRetention.Milliseconds())}
+	if _, err := d.client.Cluster().Configure(ctx, &metasrvpb.ConfigureRequest{Change: retain}); err != nil {
+		return fmt.Errorf("set drop-retention: %w", err)
 	}
 	if err := local.CreateSampleTables(ctx, d.db); err != nil {
 		return err
