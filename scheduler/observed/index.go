@@ -23,7 +23,7 @@ type Index struct {
 	tables *btree.Map[metasrv.TableID, routeSummary]
 	// storages lists the datanode storages (data folders) that hold at least one replica.
 	storages []nodeStorage
-	// nonPublic is the set of tables that are not PUBLIC.
+	// nonPublic is the set of tables that are neither PUBLIC nor RETAINED.
 	nonPublic map[metasrv.TableID]bool
 }
 

@@ -77,7 +77,7 @@ func (s routerService) Route(ctx context.Context, req *metasrvpb.RouteRequest) (
 
 // Delete implements metasrvpb.RouterServer.
 func (s routerService) Delete(ctx context.Context, req *metasrvpb.DeleteRequest) (*metasrvpb.RouteResponse, error) {
-	req.Purge = true // these frontends delete the regions themselves
+	req.Purge = true // metasrv can't keep these frontends from deleting the regions
 	resp, err := s.Router.Delete(ctx, req)
 	return s.convertResponse(ctx, resp, err)
 }
