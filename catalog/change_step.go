@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -45,8 +46,8 @@ func (c *Change) addColumn(add *metasrvpb.TableChange_AddColumn) error {
 	switch old := findColumn(s, name); {
 	case old != nil && add.IfNotExists && old.Type == add.Column.Type && slices.Contains(s.PrimaryKey, name) == add.PrimaryKey:
 		return nil
-	case old != nil:
-		return c.existsError(old)
+	case c.namesake(name, nil) != nil:
+		return c.existsError(c.namesake(name, nil))
 	case add.PrimaryKey && len(s.PrimaryKey) == 0:
 		return metasrv.InvalidArgument("add_column", "table %q has no primary key that column %q could extend", Name(c.Table), name)
 	case add.PrimaryKey && (add.Column.Nullable || add.Column.Type != metasrvpb.DataType_DATA_TYPE_STRING):
@@ -60,6 +61,17 @@ func (c *Change) addColumn(add *metasrvpb.TableChange_AddColumn) error {
 	s.LastColumnId = max(s.LastColumnId, c.idFloor) + 1
 	column.Id, column.OriginalName = s.LastColumnId, ""
 	s.Columns = append(s.Columns, column)
+	return nil
+}
+
+// namesake returns another column than except with the name in any letter case, or nil. SQL
+// couldn't tell the two apart.
+func (c *Change) namesake(name string, except *metasrvpb.Column) *metasrvpb.Column {
+	for _, column := range c.Schema.Columns {
+		if column != except && strings.EqualFold(column.Name, name) {
+			return column
+		}
+	}
 	return nil
 }
 
@@ -85,7 +97,7 @@ func (c *Change) renameColumn(rename *metasrvpb.TableChange_RenameColumn) error 
 	if err != nil {
 		return err
 	}
-	if other := findColumn(c.Schema, rename.NewName); other != nil && other != column {
+	if other := c.namesake(rename.NewName, column); other != nil {
 		return c.existsError(other)
 	}
 	column.Name = rename.NewName

@@ -80,7 +80,7 @@ type cluster struct {
 
 func newCluster(t *testing.T) cluster {
 	t.Helper()
-	c := cluster{memory.New(catalog.NewApplier(), lifecycle{}), t}
+	c := cluster{memory.New(catalog.NewApplier(), lifecycle{}, state.NewApplier(state.On(changeTable, applyChange))), t}
 	c.must(createCatalog, &storagepb.CreateCatalog{Name: "c", WallTimeMs: 7})
 	c.must(createSchema, &storagepb.CreateSchema{CatalogName: "c", SchemaName: "s", WallTimeMs: 8})
 	return c

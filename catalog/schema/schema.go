@@ -57,6 +57,9 @@ func Positions(old, next *metasrvpb.TableSchema) []int {
 // CheckSuccessor returns an error if rows that are stored under old can't be read under next. That
 // happens if a restore has missed old, or after an unchecked Catalog.AlterTable.
 func CheckSuccessor(old, next *metasrvpb.TableSchema) error {
+	if old == nil {
+		return nil
+	}
 	for i, at := range Positions(old, next) {
 		switch c := next.GetColumns()[i]; {
 		case at < 0 && c.GetId() <= old.GetLastColumnId():

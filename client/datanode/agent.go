@@ -42,6 +42,8 @@ type AgentConfig struct {
 	StopTimeout time.Duration
 	// Interval is the time between heartbeats until metasrv sets it.
 	Interval time.Duration
+	// WithoutAbilities are not announced, although the Manager has them.
+	WithoutAbilities metasrvpb.AbilitySet
 	// Keeper replaces the default keeper, for example by one with a simulated clock.
 	Keeper *client.RegionKeeper
 }
@@ -114,7 +116,7 @@ func (a *Agent) start(uint64) {
 func (a *Agent) Run(ctx context.Context, m *Manager) error {
 	running, fail := context.WithCancelCause(context.WithoutCancel(ctx))
 	a.manager, a.fail = m, fail
-	a.Heartbeats.AddAbilities(m.Abilities()...)
+	a.Heartbeats.AddAbilities((metasrvpb.AbilitiesOf(m.Abilities()...) &^ a.cfg.WithoutAbilities).List()...)
 	var stopper sync.WaitGroup
 	stopper.Go(func() {
 		select {

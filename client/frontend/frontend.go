@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog/schema"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -74,6 +75,18 @@ type Sender func(ctx context.Context, to *metasrvpb.Peer, route *datanode.Route)
 // A failed attempt may have taken effect, so the request must be safe to repeat. To end the
 // retries, send returns an error such as metasrv.ErrInvalidArgument or a gRPC NOT_FOUND.
 func (f *Frontend) Do(ctx context.Context, table metasrv.TableName, key []partition.Value, send Sender) error {
+	return f.DoWithSchema(ctx, table, key, func(ctx context.Context, to *metasrvpb.Peer, route *datanode.Route, _ *metasrvpb.TableSchema) error {
+		route.SchemaVersion = 0
+		return send(ctx, to, route)
+	})
+}
+
+// SchemaSender is a Sender whose request depends on the table's schema s.
+type SchemaSender func(ctx context.Context, to *metasrvpb.Peer, route *datanode.Route, s *metasrvpb.TableSchema) error
+
+// DoWithSchema is like Do for a request that names columns. If a column was dropped or renamed
+// meanwhile, the datanode refuses the request, and send is called with the new schema.
+func (f *Frontend) DoWithSchema(ctx context.Context, table metasrv.TableName, key []partition.Value, send SchemaSender) error {
 	return retry(ctx, func(ctx context.Context) (<-chan struct{}, error) {
 		route, region, err := f.find(ctx, table, key)
 		if err != nil {
@@ -81,7 +94,10 @@ func (f *Frontend) Do(ctx context.Context, table metasrv.TableName, key []partit
 		}
 		err = client.ErrRegionUnavailable.With("region %s has no leader: see metactl region get %s", region.ID, region.ID)
 		if region.HasLeader() {
-			err = f.sendToLeader(ctx, route, region, send)
+			err = f.sendToLeader(ctx, route, region, func(ctx context.Context, to *metasrvpb.Peer, r *datanode.Route) error {
+				r.SchemaVersion = schema.Version(route.Schema)
+				return send(ctx, to, r, route.Schema)
+			})
 		}
 		if !isTransient(err) {
 			return nil, err

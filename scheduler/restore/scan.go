@@ -180,7 +180,7 @@ func (s *inventoryScan) reportsOf(table metasrv.TableID, filter func(heartbeat.R
 		if len(reported.Replicas) == 0 {
 			continue
 		}
-		if d := reported.Description.GetDefinition(); d != nil && (found.definition == nil || d.SchemaVersion > found.definition.SchemaVersion) {
+		if d := reported.Description.GetDefinition(); isWholeDefinition(d) && (found.definition == nil || d.SchemaVersion > found.definition.SchemaVersion) {
 			found.definition = d
 		}
 		if reported.Describes && reported.Description == nil && (node.final || !s.reportDeadlinePassed) {

@@ -75,3 +75,9 @@ func (s *inventoryScan) inspectSchema(id metasrv.TableID, f *tableInspection) (*
 	}
 	return f, nil
 }
+
+// isWholeDefinition is false for nil, and for a table that a replica knows only from a SetSchema.
+// Such a table has no state, and lacks its partition rule.
+func isWholeDefinition(d *metasrvpb.Table) bool {
+	return d != nil && (d.Schema.GetVersion() == 0 || d.State != metasrvpb.TableState_TABLE_STATE_UNSPECIFIED)
+}

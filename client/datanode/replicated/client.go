@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/conns"
@@ -54,16 +55,39 @@ func (c *Client) CreateTable(ctx context.Context, table *metasrvpb.CreateRequest
 	})
 }
 
+// ChangeTable is like client.RouteCache.ChangeTable. The datanodes need a SchemaMachine.
+func (c *Client) ChangeTable(ctx context.Context, table string, changes ...*metasrvpb.TableChange) error {
+	route, err := c.frontend.Routes().Fresh(ctx, frontend.TableName(table))
+	if err == nil {
+		_, err = c.frontend.Routes().ChangeTable(ctx, route, changes...)
+	}
+	return err
+}
+
 // Write returns the result of StateMachine.Apply in the region of key. It retries for at most 30 s.
 // After an error other than ErrRefused, the write may still take effect.
 func (c *Client) Write(ctx context.Context, table, key string, value []byte) (result []byte, err error) {
-	if err := checkSize(len(key) + len(value)); err != nil {
-		return nil, err
-	}
+	return c.WriteWithSchema(ctx, table, key, fixed(value))
+}
+
+// Encoder returns a value or a query for the table's schema s. It is called again if a column is
+// dropped or renamed meanwhile. Its error ends the request as metasrv.ErrInvalidArgument.
+type Encoder func(s *metasrvpb.TableSchema) ([]byte, error)
+
+func fixed(data []byte) Encoder {
+	return func(*metasrvpb.TableSchema) ([]byte, error) { return data, nil }
+}
+
+// WriteWithSchema is like Write. A SchemaMachine applies the value under the schema that encode
+// got, or under a later one that has only added columns or changed options.
+func (c *Client) WriteWithSchema(ctx context.Context, table, key string, encode Encoder) (result []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, writeIDLifetime/2)
 	defer cancel()
 	id := []byte(rand.Text())
-	err = c.do(ctx, table, key, func(ctx context.Context, node datanodepb.DatanodeClient, route *datanode.Route) error {
+	err = c.do(ctx, table, key, encode, func(ctx context.Context, node datanodepb.DatanodeClient, route *datanode.Route, value []byte) error {
+		if err := checkSize(len(key) + len(value)); err != nil {
+			return err
+		}
 		resp, err := node.Write(ctx, &datanodepb.WriteRequest{Route: route, Key: []byte(key), Value: value, WriteId: id})
 		result = resp.GetResult()
 		return err
@@ -73,7 +97,12 @@ func (c *Client) Write(ctx context.Context, table, key string, value []byte) (re
 
 // Read returns the result of StateMachine.Query in the region of key.
 func (c *Client) Read(ctx context.Context, table, key string, query []byte) (value []byte, err error) {
-	err = c.do(ctx, table, key, func(ctx context.Context, node datanodepb.DatanodeClient, route *datanode.Route) error {
+	return c.ReadWithSchema(ctx, table, key, fixed(query))
+}
+
+// ReadWithSchema is like Read, with the guarantee of WriteWithSchema.
+func (c *Client) ReadWithSchema(ctx context.Context, table, key string, encode Encoder) (value []byte, err error) {
+	err = c.do(ctx, table, key, encode, func(ctx context.Context, node datanodepb.DatanodeClient, route *datanode.Route, query []byte) error {
 		resp, err := node.Read(ctx, &datanodepb.ReadRequest{Route: route, Key: []byte(key), Query: query})
 		value = resp.GetValue()
 		return err
@@ -81,13 +110,17 @@ func (c *Client) Read(ctx context.Context, table, key string, query []byte) (val
 	return value, err
 }
 
-func (c *Client) do(ctx context.Context, table, key string, call func(context.Context, datanodepb.DatanodeClient, *datanode.Route) error) error {
-	return c.frontend.Do(ctx, frontend.TableName(table), frontend.Key(key), func(ctx context.Context, to *metasrvpb.Peer, route *datanode.Route) error {
+func (c *Client) do(ctx context.Context, table, key string, encode Encoder, call func(context.Context, datanodepb.DatanodeClient, *datanode.Route, []byte) error) error {
+	return c.frontend.DoWithSchema(ctx, frontend.TableName(table), frontend.Key(key), func(ctx context.Context, to *metasrvpb.Peer, route *datanode.Route, s *metasrvpb.TableSchema) error {
+		data, err := encode(s)
+		if err != nil {
+			return metasrv.ErrInvalidArgument.With("%v", err)
+		}
 		conn, err := c.nodes.Get(conns.NodeFromPeer(to))
 		if err != nil {
 			return err
 		}
-		if err = call(ctx, datanodepb.NewDatanodeClient(conn), route); client.Reason(err) == ErrRefused.Reason {
+		if err = call(ctx, datanodepb.NewDatanodeClient(conn), route, data); client.Reason(err) == ErrRefused.Reason {
 			return ErrRefused.With("%s", status.Convert(err).Message())
 		}
 		return err

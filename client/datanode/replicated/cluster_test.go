@@ -55,6 +55,8 @@ type cluster struct {
 	t     *testing.T
 	net   memnet.Net
 	nodes []*node
+	// run runs the next datanode that starts.
+	run func(context.Context, Config) error
 }
 
 type node struct {
@@ -71,6 +73,7 @@ func simulate(t *testing.T, regions uint32, test func(t *testing.T, c *cluster))
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, cfg := &cluster{t: t}, server.Default()
+		c.run = runnerOf(func(datanode.ReplicaInfo) counters { return counters{} })
 		cfg.NodeID, cfg.DataDir, cfg.Insecure, cfg.Logger = "m", t.TempDir(), true, c.logger()
 		cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = memberHost+":1", memberHost+":2", memberHost+":3"
 		host := c.net.Host(memberHost)
@@ -99,6 +102,10 @@ func simulate(t *testing.T, regions uint32, test func(t *testing.T, c *cluster))
 	})
 }
 
+func runnerOf[M StateMachine](newMachine func(datanode.ReplicaInfo) M) func(context.Context, Config) error {
+	return func(ctx context.Context, cfg Config) error { return Run(ctx, cfg, newMachine) }
+}
+
 func (c *cluster) logger() *slog.Logger { return slog.New(slog.NewTextHandler(c.t.Output(), nil)) }
 
 func (c *cluster) must(err error) {
@@ -121,8 +128,9 @@ func (c *cluster) start(n *node) {
 	cfg.DialOptions, cfg.Keeper = cfg.Metasrv.DialOptions, client.NewRegionKeeperWithClock(func() time.Duration { return time.Since(began) })
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var running sync.WaitGroup
+	run := c.run
 	running.Go(func() {
-		if err := Run(ctx, cfg, func(datanode.ReplicaInfo) StateMachine { return counters{} }); err != nil && !errors.Is(err, net.ErrClosed) {
+		if err := run(ctx, cfg); err != nil && !errors.Is(err, net.ErrClosed) {
 			c.t.Errorf("node %d: %v", n.id, err)
 		}
 	})

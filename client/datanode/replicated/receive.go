@@ -21,7 +21,7 @@ func (s *service) Append(ctx context.Context, request *datanodepb.AppendRequest)
 		return bytes, err
 	})
 	if err == nil && resp.Ack != nil {
-		resp.Ack.Incarnation = ack.GetIncarnation()
+		resp.Ack.Incarnation, resp.Ack.SchemaVersion = ack.GetIncarnation(), ack.GetSchemaVersion()
 	}
 	return resp, datanode.ToGRPC(err)
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // writeIDLifetime is how long the result of a write is kept for its retries.
@@ -35,6 +36,11 @@ type replica struct {
 	queue writeQueue
 	// pinnedUntil is the Unix time until which a lagging follower needs the log.
 	pinnedUntil atomic.Int64
+	// table is the newest definition. schema is the last one that the state machine got, or nil.
+	table  atomic.Pointer[metasrvpb.Table]
+	schema atomic.Pointer[metasrvpb.TableSchema]
+	// schemaEntry is the last entry that logSchema has appended.
+	schemaEntry *datanodepb.Entry
 
 	mu sync.RWMutex
 	// machine is nil if the replica is closed.
@@ -64,6 +70,7 @@ type replica struct {
 
 func (s *service) openReplica(info datanode.ReplicaInfo) (r *replica, err error) {
 	r = &replica{s: s, info: info}
+	r.table.Store(info.Table)
 	if r.log, err = openLog(filepath.Join(info.Dir, "log.db"), info.New); err != nil {
 		return nil, err
 	}
@@ -157,7 +164,8 @@ func (r *replica) apply(entry *datanodepb.Entry) {
 	}
 	r.applied = datanode.Position{Epoch: entry.GetEpoch(), Seq: r.applied.Seq + 1}
 	r.logBytes += int64(proto.Size(entry))
-	if r.writesByID[string(entry.GetWriteId())] != nil {
+	r.applySchema(entry.GetSchema())
+	if entry.GetSchema() != nil || !r.serves(entry.GetSchemaVersion()) || r.writesByID[string(entry.GetWriteId())] != nil {
 		return
 	}
 	// A clock that was far ahead must not keep all later writes either.
@@ -198,6 +206,9 @@ func (r *replica) query(end datanode.Position, request *datanodepb.ReadRequest) 
 	defer r.mu.RUnlock()
 	if r.machine == nil || r.applied.Seq < end.Seq {
 		return nil, errClosed
+	}
+	if !r.serves(request.GetRoute().GetSchemaVersion()) {
+		return nil, &datanode.InvalidRouteError{Region: r.info.Region, Message: "the schema has changed during the read"}
 	}
 	value, err := r.machine.Query(string(request.GetKey()), request.GetQuery())
 	if r.info.Units.Read(max(1, len(value))); err != nil {

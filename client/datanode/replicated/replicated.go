@@ -70,7 +70,9 @@ type Config struct {
 
 // Run runs a datanode. newMachine returns an empty state machine for a replica. When ctx is done,
 // Run hands the node's regions over, and returns nil.
-func Run(ctx context.Context, cfg Config, newMachine func(datanode.ReplicaInfo) StateMachine) (err error) {
+//
+// The abilities of the node follow from M. For a SchemaMachine, M must not be an interface.
+func Run[M StateMachine](ctx context.Context, cfg Config, newMachine func(datanode.ReplicaInfo) M) (err error) {
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
@@ -82,7 +84,10 @@ func Run(ctx context.Context, cfg Config, newMachine func(datanode.ReplicaInfo) 
 	defer cfg.Listener.Close()
 	running, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	s := &service{newMachine: newMachine, snapshotBytes: cmp.Or(cfg.SnapshotBytes, 4<<20), logger: cmp.Or(cfg.Logger, slog.Default()), fail: fail}
+	s := &service{snapshotBytes: cmp.Or(cfg.SnapshotBytes, 4<<20), logger: cmp.Or(cfg.Logger, slog.Default()), fail: fail}
+	s.newMachine = func(info datanode.ReplicaInfo) StateMachine { return newMachine(info) }
+	s.takesSchemas = implements[M, SchemaMachine]()
+	cfg.WithoutAbilities |= missingAbilities[M]()
 	if s.node, err = datanode.Open(cfg.Config, s.openReplica); err != nil {
 		return err
 	}

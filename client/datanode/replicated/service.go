@@ -25,6 +25,7 @@ type service struct {
 	peers         *conns.Pool
 	newMachine    func(datanode.ReplicaInfo) StateMachine
 	snapshotBytes int64
+	takesSchemas  bool
 	logger        *slog.Logger
 	// fail stops the datanode.
 	fail context.CancelCauseFunc
@@ -48,12 +49,16 @@ func (s *service) write(ctx context.Context, request *datanodepb.WriteRequest) (
 	if err := checkSize(len(request.GetKey()) + len(request.GetValue())); err != nil {
 		return nil, err
 	}
+	if err := s.logSchema(ctx, request.GetRoute()); err != nil {
+		return nil, err
+	}
 	r, err := s.node.Lookup(request.GetRoute())
 	if err != nil {
 		return nil, err
 	}
 	entry := &datanodepb.Entry{
 		Epoch: request.GetRoute().GetLeaderEpoch(), Key: request.GetKey(), Value: request.GetValue(), WriteId: request.GetWriteId(), TimeMs: time.Now().UnixMilli(),
+		SchemaVersion: request.GetRoute().GetSchemaVersion(),
 	}
 	r.queue.add(entry)
 	defer r.queue.remove(entry)
@@ -80,6 +85,9 @@ func checkSize(bytes int) error {
 }
 
 func (s *service) Read(ctx context.Context, request *datanodepb.ReadRequest) (*datanodepb.ReadResponse, error) {
+	if err := s.logSchema(ctx, request.GetRoute()); err != nil {
+		return nil, datanode.ToGRPC(err)
+	}
 	var r *replica
 	var end datanode.Position
 	err := s.node.Read(ctx, request.GetRoute(), func(found *replica) (int, error) {

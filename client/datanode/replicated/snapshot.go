@@ -58,7 +58,7 @@ func (r *replica) saveSnapshot(use func(path string) error) error {
 	return r.withTempSnapshot(func(file io.Writer) error {
 		sum := newChecksum()
 		w := io.MultiWriter(file, sum)
-		if _, err := protodelim.MarshalTo(w, &datanodepb.SnapshotHeader{Epoch: r.applied.Epoch, Sequence: r.applied.Seq, Writes: r.writes}); err != nil {
+		if _, err := protodelim.MarshalTo(w, &datanodepb.SnapshotHeader{Epoch: r.applied.Epoch, Sequence: r.applied.Seq, Writes: r.writes, Schema: r.schema.Load()}); err != nil {
 			return err
 		}
 		if err := r.machine.Snapshot(w); err != nil {
@@ -136,6 +136,8 @@ func (r *replica) loadSnapshot() error {
 			return err
 		}
 		r.machine, r.applied = r.s.newMachine(r.info), datanode.Position{Epoch: header.GetEpoch(), Seq: header.GetSequence()}
+		r.schema.Store(nil)
+		r.applySchema(header.GetSchema())
 		if err := r.machine.Restore(data); err != nil {
 			return fmt.Errorf("StateMachine.Restore: %w", err)
 		}

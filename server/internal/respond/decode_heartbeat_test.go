@@ -15,7 +15,7 @@ func TestDecodeHeartbeatAgreesWithPackageProto(t *testing.T) {
 	stat := &metasrvpb.RegionStat{
 		TableName: &metasrvpb.TableName{TableName: "t"}, Attrs: map[string]string{"a": "b"},
 		ReplicaStates: []*metasrvpb.ReplicaState{{ReplicaId: 1, Error: "full"}, {}},
-		Role:          metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER, Demoted: true, Queries: 7,
+		Role:          metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER, Demoted: true, Queries: 7, SchemaError: "refused",
 	}
 	m := stat.ProtoReflect()
 	for i := range m.Descriptor().Fields().Len() {
