@@ -4,7 +4,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/catalog/schema"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -71,14 +70,14 @@ func tableToChange(v state.View, cmd *storagepb.ChangeTable) (table *storagepb.T
 }
 
 func (c *Change) check(v state.View, before *metasrvpb.TableSchema) error {
-	if err := ValidateAlteredSchema("schema", c.Schema); err != nil {
+	if n := len(c.Schema.Columns); n == 0 || n > MaxColumns {
+		return metasrv.InvalidArgument("schema.columns", "would have %d columns, 1 to %d are allowed", n, MaxColumns)
+	}
+	if err := validateOptions("schema.options", c.Schema.Options); err != nil {
 		return err
 	}
 	if _, err := parseThroughput("schema.options", c.Schema.Options, before.Options); err != nil {
 		return err
-	}
-	if err := schema.CheckSuccessor(before, c.Schema); err != nil {
-		return metasrv.InvalidArgument("schema", "%v", err)
 	}
 	if size := proto.Size(c.Schema); size > max(MaxSchemaBytes, proto.Size(before)) {
 		return metasrv.InvalidArgument("schema", "would have %d bytes, at most %d are allowed", size, MaxSchemaBytes)

@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -10,6 +9,28 @@ import (
 	"github.com/metasrv/metasrv/catalog/schema"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
+
+// ValidateChanges returns ErrInvalidArgument for an invalid name or type. The applier can't check
+// these, because members may know different types and versions of Unicode.
+func ValidateChanges(changes []*metasrvpb.TableChange) (err error) {
+	if n := len(changes); n == 0 || n > MaxColumns {
+		return metasrv.InvalidArgument("changes", "has %d entries, 1 to %d are allowed", n, MaxColumns)
+	}
+	for _, step := range changes {
+		switch {
+		case step.GetAddColumn() != nil:
+			_, err = validateColumns("add_column.column", []*metasrvpb.Column{step.GetAddColumn().Column})
+		case step.GetRenameColumn() != nil:
+			err = metasrv.ValidateColumnName("rename_column.new_name", step.GetRenameColumn().NewName)
+		case step.GetRenameTable() != nil:
+			err = metasrv.ValidateName("rename_table.new_name", step.GetRenameTable().NewName)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 func (c *Change) apply(step *metasrvpb.TableChange) error {
 	switch {
@@ -21,7 +42,6 @@ func (c *Change) apply(step *metasrvpb.TableChange) error {
 		return c.renameColumn(step.GetRenameColumn())
 	case step.GetRenameTable() != nil:
 		c.name.Table = step.GetRenameTable().NewName
-		return metasrv.ValidateName("rename_table.new_name", c.name.Table)
 	case step.GetSetOption() != nil:
 		if c.Schema.Options == nil {
 			c.Schema.Options = map[string]string{}
@@ -40,10 +60,9 @@ func (c *Change) apply(step *metasrvpb.TableChange) error {
 
 func (c *Change) addColumn(add *metasrvpb.TableChange_AddColumn) error {
 	s, name := c.Schema, add.Column.GetName()
-	if err := metasrv.ValidateColumnName("add_column.column.name", name); err != nil {
-		return err
-	}
 	switch old := findColumn(s, name); {
+	case add.Column == nil:
+		return metasrv.InvalidArgument("add_column.column", "is missing")
 	case old != nil && add.IfNotExists && old.Type == add.Column.Type && slices.Contains(s.PrimaryKey, name) == add.PrimaryKey:
 		return nil
 	case c.namesake(name, nil) != nil:
@@ -68,11 +87,23 @@ func (c *Change) addColumn(add *metasrvpb.TableChange_AddColumn) error {
 // couldn't tell the two apart.
 func (c *Change) namesake(name string, except *metasrvpb.Column) *metasrvpb.Column {
 	for _, column := range c.Schema.Columns {
-		if column != except && strings.EqualFold(column.Name, name) {
+		if column != except && equalFoldASCII(column.Name, name) {
 			return column
 		}
 	}
 	return nil
+}
+
+func equalFoldASCII(a, b string) bool {
+	if len(a) != len(b) {
+		return false
+	}
+	for i := range len(a) {
+		if lower := a[i] | 0x20; a[i] != b[i] && (lower != b[i]|0x20 || lower < 'a' || lower > 'z') {
+			return false
+		}
+	}
+	return true
 }
 
 func (c *Change) existsError(column *metasrvpb.Column) error {
@@ -101,7 +132,7 @@ func (c *Change) renameColumn(rename *metasrvpb.TableChange_RenameColumn) error 
 		return c.existsError(other)
 	}
 	column.Name = rename.NewName
-	return metasrv.ValidateColumnName("rename_column.new_name", rename.NewName)
+	return nil
 }
 
 // retireName returns the column that is to lose its name, or why it must keep the name.

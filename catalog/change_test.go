@@ -1,6 +1,7 @@
 package catalog_test
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"testing"
@@ -18,7 +19,7 @@ const changeTable = storagepb.CommandKind_COMMAND_KIND_CHANGE_TABLE
 // applyChange replaces the command of package router, with the route version 7.
 func applyChange(tx state.Tx, cmd *storagepb.ChangeTable) (*storagepb.TableResult, error) {
 	change, err := catalog.PlanChange(tx, cmd)
-	if err != nil {
+	if err := cmp.Or(err, catalog.ValidateChanges(cmd.Changes)); err != nil {
 		return nil, err
 	}
 	if !change.Empty {

@@ -79,6 +79,7 @@ func goldenScript() []goldenEntry {
 	goldenBatchedDrops(g)
 	goldenRetention(g)
 	goldenExpiringKeys(g)
+	goldenSchemaChanges(g)
 	return g.entries
 }
 

@@ -17,6 +17,9 @@ type SchemaMachine interface {
 	// SetSchema converts the state from old to next, at the same place in the log on each replica.
 	// schema.Positions maps the columns. In the first call old is nil. That call comes before the
 	// first request, or before the Restore of a snapshot that was taken under next.
+	//
+	// If a program gains this method, the first call may find restored data. Column.OriginalName
+	// has the names of its columns.
 	SetSchema(old, next *metasrvpb.TableSchema)
 }
 

@@ -14,8 +14,8 @@ func (s *CatalogService) ChangeTable(ctx context.Context, req *metasrvpb.ChangeT
 	if err := catalog.NameOf(req.GetTableName()).Validate(); err != nil {
 		return nil, err
 	}
-	if n := len(req.GetChanges()); n == 0 || n > catalog.MaxColumns {
-		return nil, metasrv.InvalidArgument("changes", "has %d entries, 1 to %d are allowed", n, catalog.MaxColumns)
+	if err := catalog.ValidateChanges(req.GetChanges()); err != nil {
+		return nil, err
 	}
 	return s.changeTable(ctx, req.GetHeader(), &storagepb.ChangeTable{
 		Name: req.GetTableName(), TableId: req.GetTableId(), ExpectedSchemaVersion: req.GetExpectedSchemaVersion(), Changes: req.GetChanges(),
