@@ -36,7 +36,7 @@ type safetyCheck struct {
 	env []string
 }
 
-var safetyChecks = []safetyCheck{
+var safetyChecks = append([]safetyCheck{
 	{
 		name:   "the lease is checked before a write is acknowledged",
 		module: ".", file: "client/datanode/write.go", pkg: "./client/datanode", test: "TestLeaseEndsDuringAWrite",
@@ -113,7 +113,7 @@ var safetyChecks = []safetyCheck{
 		module: ".", file: "client/datanode/instruct.go", pkg: "./client/datanode", test: "TestLateDrop",
 		original: "case uint64(s.ID) != replica:", mutated: "case false:",
 	},
-}
+}, schemaChecks...)
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
