@@ -192,7 +192,7 @@ func planCancel(p *page, a *action) error {
 	found := read(p, p.cluster.GetProcedure, &metasrvpb.GetProcedureRequest{ProcedureId: id})
 	a.Title, a.Command = fmt.Sprint("Cancel procedure ", id), fmt.Sprint("metactl procedure cancel ", id)
 	a.Back, a.Reason = fmt.Sprint("procedures/", id), reasonFlag
-	a.Effect = p.procedureEvent(found.Data.GetProcedure()).Title + ". A move is rolled back unless its new leader is elected already. Finished moves stay."
+	a.Effect = p.procedureEvent(found.Data.GetProcedure()).Title + ". It is rolled back unless its new leader or its new regions are in use already. Finished moves stay."
 	a.run = send(p.cluster.CancelProcedure, &metasrvpb.CancelProcedureRequest{ProcedureId: id, Reason: p.Param("reason")})
 	return found.err
 }

@@ -52,16 +52,33 @@ func (p *page) procedureEvent(r *metasrvpb.Procedure) event {
 		Title: describeChange(r.GetKind(), r.GetRegionId(), r.GetNodeId(), r.GetTargetNodeId()), Reason: r.GetReason(), Detail: r.GetError(),
 		Open: isOpen(r),
 	}
+	if len(r.GetSourceRegionIds()) > 0 {
+		e.Title = describeRepartition(r)
+	}
 	if e.Open {
 		e.Running = r
 	}
 	if r.GetWaitingFor() != "" {
 		e.Detail = strings.TrimSuffix("Waits for: "+r.GetWaitingFor()+". "+capitalize(r.GetError()), ". ")
 	}
-	if running && p.CanAct() {
+	if running && r.GetStep() != metasrvpb.ProcedureStep_PROCEDURE_STEP_RETIRE && p.CanAct() {
 		e.Actions = []link{{Text: "Cancel", Href: fmt.Sprint("actions/cancel?id=", e.ID)}}
 	}
 	return e
+}
+
+// describeRepartition returns the title of a split, a merge or a truncation.
+func describeRepartition(r *metasrvpb.Procedure) string {
+	list := func(ids []uint64) string {
+		return strings.Join(mapSlice(ids, func(id uint64) string { return "region " + metasrv.RegionID(id).String() }), " and ")
+	}
+	verb, _, _ := strings.Cut(capitalize(word(r.GetKind())), " ")
+	sources, targets := r.GetSourceRegionIds(), r.GetTargetRegionIds()
+	if r.GetKind() == metasrvpb.ProcedureKind_PROCEDURE_KIND_TRUNCATE_TABLE || len(sources) > 2 || len(targets) > 2 {
+		return verb + " all regions"
+	}
+	title := strings.TrimSuffix(verb+" "+list(sources)+" at "+r.GetSplitAt(), " at ")
+	return strings.TrimSuffix(title+" into "+list(targets), " into ")
 }
 
 func isOpen(r *metasrvpb.Procedure) bool {

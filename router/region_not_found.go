@@ -2,10 +2,13 @@ package router
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
@@ -22,6 +25,13 @@ func MissingRegion(v state.View, id metasrv.RegionID) error {
 	record, err := Get(v, id.Table())
 	if err != nil {
 		return metasrv.ErrRegionNotFound.With("region %s does not exist: %v", id, err)
+	}
+	replaced := slices.ContainsFunc(record.Route.Regions, func(r *storagepb.RegionRecord) bool {
+		return slices.ContainsFunc(r.Lineage.GetSources(), func(s *metasrvpb.SourceRegion) bool { return s.RegionId == uint64(id) })
+	})
+	if replaced {
+		return metasrv.ErrRegionNotFound.With("region %s was replaced by a split, a merge or a truncation. The regions of table %q are %s",
+			id, catalog.Name(record.Table), formatRegions(record))
 	}
 	return metasrv.ErrRegionNotFound.With("region %s does not exist: the regions of table %q are %s", id, catalog.Name(record.Table), formatRegions(record))
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router/partition"
 )
 
 func fakeProcedures() []*metasrvpb.Procedure {
@@ -90,6 +91,14 @@ func (m *fakeMember) StartProcedure(_ context.Context, r *metasrvpb.StartProcedu
 			return nil, err
 		}
 		resp.Procedure = list[3]
+	case *metasrvpb.StartProcedureRequest_SplitRegion:
+		resp.Procedure.Kind, resp.Procedure.SourceRegionIds = metasrvpb.ProcedureKind_PROCEDURE_KIND_SPLIT_REGION, []uint64{p.SplitRegion.RegionId}
+		resp.Procedure.SplitAt = partition.FormatBound(&metasrvpb.RangeBound{Values: p.SplitRegion.At})
+	case *metasrvpb.StartProcedureRequest_MergeRegions:
+		resp.Procedure.Kind = metasrvpb.ProcedureKind_PROCEDURE_KIND_MERGE_REGIONS
+		resp.Procedure.SourceRegionIds = []uint64{p.MergeRegions.RegionId, p.MergeRegions.OtherRegionId}
+	case *metasrvpb.StartProcedureRequest_TruncateTable:
+		resp.Procedure.Kind, resp.Procedure.TableName = metasrvpb.ProcedureKind_PROCEDURE_KIND_TRUNCATE_TABLE, p.TruncateTable.TableName
 	case *metasrvpb.StartProcedureRequest_MigrateRegion:
 		resp.Procedure.RegionId, resp.Procedure.NodeId = p.MigrateRegion.RegionId, p.MigrateRegion.FromNodeId
 		resp.Procedure.TargetNodeId = p.MigrateRegion.ToNodeId

@@ -138,7 +138,7 @@ var commandLines = map[string][]string{
 	"node list": {}, "node get": {"1"}, "node load": {"1"}, "node drain": {"1"}, "node undrain": {"1"}, "node remove": {"1"},
 	"region list": {}, "region get": {"1/1"}, "region load": {"1/1"}, "region migrate": {"1/1"}, "region transfer-leader": {"1/1"},
 	"region add-replica": {"1/1"}, "region remove-replica": {"1/1", "--node", "1"},
-	"region explain": {"1/1"},
+	"region explain": {"1/1"}, "region split": {"1/1"}, "region merge": {"1/1"}, "table truncate": {"t", "--yes"},
 	"procedure list": {}, "procedure get": {"1"}, "procedure cancel": {"1"},
 	"decision list": {}, "decision get": {"1"}, "decision approve": {"1", "--by", "ann"}, "decision reject": {"1", "--by", "ann"},
 	"decision report": {"1", "accepted"}, "decision follow": {},

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -95,6 +96,10 @@ func procedureStep(p *metasrvpb.Procedure) string {
 func procedureSubject(p *metasrvpb.Procedure) string {
 	var s string
 	switch {
+	case p.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_TRUNCATE_TABLE && p.TableName != nil:
+		return "table " + tableName(p.TableName)
+	case len(p.SourceRegionIds) > 0:
+		return strings.TrimSuffix(regionsText(p.SourceRegionIds)+" at "+p.SplitAt, " at ")
 	case p.RegionId != 0:
 		s = "region " + metasrv.RegionID(p.RegionId).String()
 	case p.Replicas != 0 && p.TableName != nil:
@@ -173,6 +178,9 @@ func printProcedure(w *output.Printer, p *metasrvpb.Procedure) {
 	if p.TableName != nil {
 		g.Row("Table", tableName(p.TableName))
 	}
+	if len(p.TargetRegionIds) > 0 {
+		g.Row("Into", regionsText(p.TargetRegionIds))
+	}
 	g.Row("State", procedureState(p))
 	g.Row("Step", procedureStep(p))
 	if !hasEnded(p) {
@@ -215,7 +223,7 @@ func (a *app) procedureCancelCommand() *cobra.Command {
 		Long: `Has a procedure undo its changes: it removes the replicas that it has added, and the former region leader leads again. Running
 parts of the procedure are cancelled too. Parts that have ended are not undone.
 
-As soon as a region has its new leader, the procedure can't be undone. It then ends within seconds.`,
+As soon as a region has its new leader, or has been replaced, the procedure can't be undone. It then ends within seconds.`,
 		Example: "  metactl procedure cancel 5",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := parseProcedureID(args[0])
@@ -364,6 +372,9 @@ func (a *app) pollProcedure(ctx context.Context, id uint64) (p *metasrvpb.Proced
 
 // procedureProgressLine describes the progress of a procedure in one line.
 func procedureProgressLine(p *metasrvpb.Procedure) string {
+	if p.State == metasrvpb.ProcedureState_PROCEDURE_STATE_DONE && len(p.TargetRegionIds) > 0 {
+		return fmt.Sprintf("procedure %d: done, with the new %s", p.ProcedureId, regionsText(p.TargetRegionIds))
+	}
 	if hasEnded(p) {
 		return fmt.Sprintf("procedure %d: %s", p.ProcedureId, procedureState(p))
 	}

@@ -53,7 +53,7 @@ func (a *app) regionCommand() *cobra.Command {
 	list.Flags().Uint64Var(&req.NodeId, "node", 0, "`ID` only regions with a replica on this node")
 	list.Flags().BoolVar(&req.OnlyProblems, "problem", false, "only regions with a problem, and what it is")
 	cmd := commandGroup("region", "Regions, the parts of tables", list, a.regionGetCommand(), a.regionLoadCommand(), a.regionExplainCommand(), a.regionMigrateCommand(), a.regionTransferLeaderCommand(),
-		a.regionAddReplicaCommand(), a.regionRemoveReplicaCommand())
+		a.regionAddReplicaCommand(), a.regionRemoveReplicaCommand(), a.regionSplitCommand(), a.regionMergeCommand())
 	cmd.Aliases = []string{"regions"}
 	a.completeNodeFlags(cmd)
 	return cmd

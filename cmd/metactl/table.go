@@ -20,7 +20,7 @@ func (a *app) tableCommand() *cobra.Command {
 		a.tableListCommand(),
 		a.tableGetCommand(), a.tableAlterCommand(),
 		a.tableRouteCommand(), a.tableLoadCommand(),
-		a.tableDropCommand(), a.tableUndropCommand(), a.tablePurgeCommand(), a.tableSetReplicasCommand())
+		a.tableTruncateCommand(), a.tableDropCommand(), a.tableUndropCommand(), a.tablePurgeCommand(), a.tableSetReplicasCommand())
 	cmd.Aliases = []string{"tables"}
 	return cmd
 }

@@ -48,6 +48,36 @@ var safetyChecks = append([]safetyCheck{
 		original: "f.incarnation != f.trustedIncarnation || ", mutated: "",
 	},
 	{
+		name:   "a switch compares the versions of its sources",
+		module: ".", file: "router/repartition_switch.go", pkg: "./server/regionsim", test: "TestSwitchIsRefusedAfterAChangeOfItsSource",
+		original: "s.LeaderEpoch == source.LeaderEpoch && s.ConfVersion == source.ConfVersion", mutated: "true",
+	},
+	{
+		name:   "a switch waits for the report of the seal",
+		module: ".", file: "procedure/plan_repartition.go", pkg: "./server/regionsim", test: "TestNoSwitchUntilTheLeaderHasTheSeal",
+		original: " || report.ConfVersion != end.ConfVersion", mutated: "",
+	},
+	{
+		name:   "a switch waits until the targets have the last writes",
+		module: ".", file: "procedure/plan_repartition.go", pkg: "./server/regionsim", test: "TestSlowDatanodeSplitsInALaterAttempt",
+		original: "!p.truncates && !slices", mutated: "false && !slices",
+	},
+	{
+		name:   "a sealed leader refuses reads",
+		module: ".", file: "client/datanode/write.go", pkg: "./server/regionsim", test: "TestSealedRegionServesNobodyWithoutMetasrv",
+		original: "return l, l.checkNotSealed()", mutated: "return l, nil",
+	},
+	{
+		name:   "a sealed leader stores no write that it had admitted",
+		module: ".", file: "client/datanode/write.go", pkg: "./client/datanode", test: "TestSealStopsAWriteThatWaits",
+		original: "l.checkNotSealed(); err != nil", mutated: "l.checkNotSealed(); false",
+	},
+	{
+		name:   "a half-filled replica takes no role",
+		module: ".", file: "client/datanode/fill_target.go", pkg: "./server/regionsim", test: "TestHalfFilledReplicaOnAnOlderDiskTakesNoRole",
+		original: "len(ends) > 0 && slices.Equal", mutated: "len(ends) > 0 || slices.Equal",
+	},
+	{
 		name:   "a region that is being taken away is in no grant",
 		module: ".", file: "heartbeat/lease.go", pkg: "./heartbeat", test: "TestWithhold",
 		original: "range ns.withheld {\n\t\tfor _, r", mutated: "range map[metasrv.RegionID]withheldRegion(nil) {\n\t\tfor _, r",

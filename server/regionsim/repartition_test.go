@@ -1,13 +1,17 @@
 package regionsim
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/procedure"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 )
 
@@ -248,5 +252,33 @@ func TestRepartitionIsRefused(t *testing.T) {
 				t.Errorf("%v: %q lacks %q", tc.request, got, tc.text)
 			}
 		}
+	})
+}
+
+func TestSwitchIsRefusedAfterAChangeOfItsSource(t *testing.T) {
+	runScenario(t, 2, neverDown, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 2)[0]
+		_, followers, _ := c.roles(region)
+		id, resume := c.stopAfter(stepSeal, split(region))
+		time.Sleep(interval / 2)
+		seen, record := c.region(region), must(procedure.Get(c.quorum.View(), id))(c)
+		c.leaderOf(region).kill()
+		c.propose(region, &storagepb.RegionChange{Change: &storagepb.RegionChange_Elect{Elect: &storagepb.ElectReplica{ReplicaId: followers[0].replicaID(region)}}})
+		leader, _ := c.leader()
+		_, err := leader.Propose(c.ctx, state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_STEP_PROCEDURE, Payload: &storagepb.StepProcedure{
+			Id: id, Version: record.Version, State: record.State, Step: stepRetire, Repartition: &storagepb.RepartitionChange{
+				Action:  storagepb.RepartitionAction_REPARTITION_ACTION_SWITCH,
+				Sources: []*storagepb.SealedRegion{{RegionId: region, LeaderEpoch: seen.GetLeaderEpoch(), ConfVersion: seen.GetConfVersion()}},
+			},
+		}})
+		if !errors.Is(err, metasrv.ErrRegionChanged) {
+			t.Fatalf("the outdated switch: %v", err)
+		}
+		for _, n := range c.nodes {
+			n.start()
+		}
+		resume()
+		c.wantEndState(id, metasrvpb.ProcedureState_PROCEDURE_STATE_DONE)
+		c.awaitTidy(region)
 	})
 }

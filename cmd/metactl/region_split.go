@@ -1,0 +1,98 @@
+package main
+
+import (
+	"errors"
+	"regexp"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router/partition"
+)
+
+func (a *app) regionSplitCommand() *cobra.Command {
+	var at splitKeyFlag
+	cmd := a.newRegionCommand("split", "Split a region in two, while it is in use",
+		`Replaces a region by two new ones, on the same datanodes. The rows are copied, so they need their disk space twice for a while.
+Clients wait only for the switch at the end. Until then, "metactl procedure cancel" can undo the split.
+
+If the table has a hash rule, all its regions are split. A table without a rule gets a range rule on its primary key.`,
+		func(region uint64, req *metasrvpb.StartProcedureRequest) {
+			req.Procedure = &metasrvpb.StartProcedureRequest_SplitRegion{SplitRegion: &metasrvpb.SplitRegion{RegionId: region, At: at}}
+		})
+	cmd.Flags().Var(&at, "at", "`VALUES` first key of the upper half, with commas between its columns; default: the key that divides the load, or else the rows")
+	cmd.Example = "  metactl region split 1024/0 --wait\n  metactl region split 1024/0 --at eu,2026-07-01"
+	return cmd
+}
+
+// splitKeyFlag is a key as in SQL, such as ('a', 5). Parentheses and quotes are optional. metasrv
+// converts the values to the types of their columns.
+type splitKeyFlag []*metasrvpb.Value
+
+// keyValue matches a quoted or a bare value, and the comma after it.
+var keyValue = regexp.MustCompile(`^\s*('(?:[^']|'')*'|"(?:[^"]|"")*"|[^,'"‘“\s][^,]*?)\s*,`)
+
+func (*splitKeyFlag) String() string { return "" }
+
+func (*splitKeyFlag) Type() string { return "values" }
+
+func (f *splitKeyFlag) Set(text string) error {
+	if len(*f) > 0 {
+		return errors.New("a split has one key. Separate the values of its columns with commas")
+	}
+	if text = strings.TrimSpace(text); strings.HasPrefix(text, "(") && strings.HasSuffix(text, ")") {
+		text = text[1 : len(text)-1]
+	}
+	for rest := text + ","; rest != ""; {
+		match := keyValue.FindStringSubmatch(rest)
+		if match == nil || !utf8.ValidString(rest) {
+			return errors.New("a value is missing, has unmatched or curly quotes, or is not UTF-8. Write a key like this: 'eu', 5")
+		}
+		word, value := match[1], partition.String(match[1])
+		if quote := word[:1]; quote == "'" || quote == `"` {
+			value = partition.String(strings.ReplaceAll(word[1:len(word)-1], quote+quote, quote))
+		} else if strings.EqualFold(word, "MAXVALUE") {
+			value = partition.MaxValue()
+		}
+		*f, rest = append(*f, value.Proto()), rest[len(match[0]):]
+	}
+	return nil
+}
+
+func (a *app) regionMergeCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "merge REGION [OTHER]", Args: expectArgs(cobra.RangeArgs(1, 2), "the ids of one or two adjacent regions, such as 1024/0"),
+		Short: "Merge two adjacent regions, while they are in use",
+		Long: `Replaces two regions with adjacent ranges by a new one. OTHER defaults to the next region, or to the previous one for the last
+region. The smaller region first moves to the datanodes of the other.
+
+If the table has a hash rule, all its regions are merged in pairs.`,
+		Example: "  metactl region merge 1024/0 1024/1 --wait", ValidArgsFunction: a.completeRegions,
+	}
+	return a.newProcedureCommand(cmd, func(args []string) (_ *metasrvpb.StartProcedureRequest, err error) {
+		m := &metasrvpb.MergeRegions{}
+		if m.RegionId, err = parseRegionID(args[0]); err == nil && len(args) > 1 {
+			m.OtherRegionId, err = parseRegionID(args[1])
+		}
+		return &metasrvpb.StartProcedureRequest{Procedure: &metasrvpb.StartProcedureRequest_MergeRegions{MergeRegions: m}}, err
+	})
+}
+
+// regionsText names some regions, such as "regions 1024/2, 1024/3".
+func regionsText(ids []uint64) string {
+	const most = 4
+	var names []string
+	for _, id := range ids[:min(len(ids), most)] {
+		names = append(names, metasrv.RegionID(id).String())
+	}
+	switch {
+	case len(ids) == 1:
+		return "region " + names[0]
+	case len(ids) > most:
+		names[most-1] += " and more"
+	}
+	return "regions " + strings.Join(names, ", ")
+}
