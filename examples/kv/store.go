@@ -11,7 +11,7 @@ import (
 // store has the keys of one region. The kit locks it, and keeps it on disk.
 type store map[string][]byte
 
-func newStore(datanode.ReplicaInfo) replicated.StateMachine { return store{} }
+func newStore(datanode.ReplicaInfo) store { return store{} }
 
 // Apply sets a key. An empty value deletes it.
 func (s store) Apply(key string, value []byte) ([]byte, error) {
@@ -28,3 +28,13 @@ func (s store) Query(key string, _ []byte) ([]byte, error) { return s[key], nil 
 func (s store) Snapshot(w io.Writer) error { return gob.NewEncoder(w).Encode(s) }
 
 func (s store) Restore(r io.Reader) error { return gob.NewDecoder(r).Decode(&s) }
+
+// CopyKeys is optional. With it, regions can be split and merged.
+func (s store) CopyKeys(from replicated.StateMachine, keep func(key string) bool) error {
+	for key, value := range from.(store) {
+		if keep(key) {
+			s[key] = value
+		}
+	}
+	return nil
+}

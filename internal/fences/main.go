@@ -83,6 +83,31 @@ var safetyChecks = append([]safetyCheck{
 		original: "range ns.withheld {\n\t\tfor _, r", mutated: "range map[metasrv.RegionID]withheldRegion(nil) {\n\t\tfor _, r",
 	},
 	{
+		name:   "a target in tsdb inherits the write ids",
+		module: "examples/tsdb", file: "store/fill_step.go", pkg: "./store", test: "TestInheritedWriteIDs",
+		original: `if row.values == nil {`, mutated: "if true {",
+	},
+	{
+		name:   "a write with a known earlier id is a duplicate",
+		module: "examples/tsdb", file: "store/write_ids.go", pkg: "./store", test: "TestInheritedWriteIDs",
+		original: `w.EarlierIDs...`, mutated: "w.ID",
+	},
+	{
+		name:   "a target starts again if it has missed changes of its source",
+		module: "examples/tsdb", file: "store/fill_step.go", pkg: "./store", test: "TestFillAfterAnInterruptedCapture",
+		original: ` || p.CaptureID != "" && p.CaptureID != id`, mutated: "",
+	},
+	{
+		name:   "a target in package replicated inherits the write ids",
+		module: ".", file: "client/datanode/replicated/fill_finish.go", pkg: "./client/datanode/replicated", test: "TestFillAgainstAModel",
+		original: `r.inheritWrites(source.writes)`, mutated: "",
+	},
+	{
+		name:   "a target in package replicated notices a rollback of its source",
+		module: ".", file: "client/datanode/replicated/fill.go", pkg: "./client/datanode/replicated", test: "TestFillAgainstAModel",
+		original: `previous != *log.end.Load()`, mutated: "false",
+	},
+	{
 		name:   "a lease is waited for until its node has replaced it",
 		module: ".", file: "heartbeat/grants.go", pkg: "./heartbeat", test: "TestLeaseIsReplacedByAShorterOne",
 		original: "g.leases[0].sequence < sequence", mutated: "true",

@@ -71,7 +71,7 @@ type replica struct {
 func (s *service) openReplica(info datanode.ReplicaInfo) (r *replica, err error) {
 	r = &replica{s: s, info: info}
 	r.table.Store(info.Table)
-	if r.log, err = openLog(filepath.Join(info.Dir, "log.db"), info.New); err != nil {
+	if r.log, err = openLog(filepath.Join(info.Dir, logFile), info.New); err != nil {
 		return nil, err
 	}
 	leftovers, err := fs.Glob(os.DirFS(info.Dir), tempSnapshotPattern)
@@ -84,6 +84,9 @@ func (s *service) openReplica(info datanode.ReplicaInfo) (r *replica, err error)
 	}
 	if err == nil {
 		err = r.loadSnapshot()
+	}
+	if err == nil && r.LogEnd().Seq > 0 { // FinishFill may have been interrupted
+		err = os.RemoveAll(r.sourcesDir())
 	}
 	if err != nil {
 		return nil, errors.Join(err, r.Close())
@@ -132,7 +135,7 @@ func (r *replica) applyLocked(last uint64) error {
 	if r.machine == nil {
 		return errClosed
 	}
-	first := r.applied.Seq < firstSnapshotSeq && last >= firstSnapshotSeq
+	first := r.snapshotSeq == 0 && r.applied.Seq < firstSnapshotSeq && last >= firstSnapshotSeq
 	for r.applied.Seq < last {
 		_, entries, err := r.log.read(r.applied.Seq, last, batchBytes)
 		if err != nil {

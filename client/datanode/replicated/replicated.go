@@ -71,7 +71,8 @@ type Config struct {
 // Run runs a datanode. newMachine returns an empty state machine for a replica. When ctx is done,
 // Run hands the node's regions over, and returns nil.
 //
-// The abilities of the node follow from M. For a SchemaMachine, M must not be an interface.
+// The abilities of the node follow from M. For a SchemaMachine or a Splitter, M must not be an
+// interface.
 func Run[M StateMachine](ctx context.Context, cfg Config, newMachine func(datanode.ReplicaInfo) M) (err error) {
 	if err := cfg.Validate(); err != nil {
 		return err

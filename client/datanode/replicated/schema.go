@@ -28,6 +28,9 @@ func missingAbilities[M StateMachine]() (missing metasrvpb.AbilitySet) {
 	if !implements[M, SchemaMachine]() {
 		missing |= metasrvpb.AbilitiesOf(metasrvpb.Ability_ABILITY_ALTER)
 	}
+	if !implements[M, Splitter]() {
+		missing |= metasrvpb.AbilitiesOf(metasrvpb.Ability_ABILITY_REPARTITION)
+	}
 	return missing
 }
 

@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	tempSnapshotPattern = "snapshot-*.tmp"
+	logFile, snapshotFile = "log.db", "snapshot"
+	tempSnapshotPattern   = "snapshot-*.tmp"
 	// firstSnapshotSeq is low, so that even a small test shows a faulty Snapshot or Restore.
 	firstSnapshotSeq = 2
 	// maxPinnedSnapshots bounds the log that is kept for a follower which never catches up.
@@ -29,7 +30,7 @@ const (
 
 func newChecksum() hash.Hash32 { return crc32.New(crc32.MakeTable(crc32.Castagnoli)) }
 
-func (r *replica) snapshotPath() string { return filepath.Join(r.info.Dir, "snapshot") }
+func (r *replica) snapshotPath() string { return filepath.Join(r.info.Dir, snapshotFile) }
 
 // withTempSnapshot fills and syncs a temporary file, and calls use, which may rename it.
 func (r *replica) withTempSnapshot(fill func(io.Writer) error, use func(path string) error) error {
