@@ -293,8 +293,8 @@ fleet: build ## Check in some minutes that a cluster grows with its load from th
 
 # Without DURATION it takes five and a half minutes.
 .PHONY: balance
-balance: build ## Show for DURATION (such as 5m) how regions move by load between datanodes of unequal speed
-	@$(BIN)/balance $(BINARIES) $(if $(filter-out file,$(origin DURATION)),-duration $(DURATION))
+balance: build ## Show for DURATION (such as 5m) how regions move by load, and how a hot one is split; SCENE=moves or split
+	@$(BIN)/balance $(BINARIES) $(if $(SCENE),-scene $(SCENE)) $(if $(filter-out file,$(origin DURATION)),-duration $(DURATION))
 
 # remove_all_sd leaves out most of service discovery, which takes long to build.
 .PHONY: alerts

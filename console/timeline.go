@@ -96,10 +96,10 @@ func (p *page) decisionEvent(d *metasrvpb.Decision) event {
 	switch {
 	case d.GetMeasured() != nil:
 		e.Effect = "Measured: " + describeEffect(d, d.GetMeasured())
-	case d.GetExpected() != nil:
+	case d.GetExpected() != nil && d.GetKind() != metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION:
 		e.Effect = "Expected: " + describeEffect(d, d.GetExpected())
 	}
-	if proposed && p.CanAct() && d.GetKind() != metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION {
+	if proposed && p.CanAct() {
 		e.Actions = append(e.Actions, link{Text: "Approve", Href: fmt.Sprint("actions/approve?id=", e.ID)})
 	}
 	if waiting && p.CanAct() {

@@ -531,7 +531,7 @@ func goldenDecisions(g *goldenLog) {
 	}
 	g.add(
 		mode(0, balance, metasrvpb.PolicyMode_POLICY_MODE_ADVISE), mode(9, balance, metasrvpb.PolicyMode_POLICY_MODE_OFF), // the second is refused: another version
-		mode(1, split, metasrvpb.PolicyMode_POLICY_MODE_OFF), mode(0, split, metasrvpb.PolicyMode_POLICY_MODE_AUTO), // the second is refused
+		mode(1, split, metasrvpb.PolicyMode_POLICY_MODE_OFF), mode(0, split, metasrvpb.PolicyMode_POLICY_MODE_AUTO),
 		configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Limits{
 			Limits: &metasrvpb.SchedulerLimits{Copies: proto.Uint32(7), MoveRestMs: proto.Uint64(9000)},
 		}}),

@@ -119,6 +119,8 @@ func decisionText(kind metasrvpb.DecisionKind, region, from, to uint64) string {
 		return fmt.Sprintf("make node %d the leader of region %s, in place of node %d", to, id, from)
 	case metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION:
 		return fmt.Sprintf("split region %s", id)
+	case metasrvpb.DecisionKind_DECISION_KIND_MERGE_REGIONS:
+		return fmt.Sprintf("merge region %s", id)
 	case metasrvpb.DecisionKind_DECISION_KIND_ADD_NODE:
 		return "add a datanode"
 	case metasrvpb.DecisionKind_DECISION_KIND_REMOVE_NODE:

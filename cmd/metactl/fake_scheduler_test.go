@@ -110,7 +110,7 @@ func (m fakeScheduler) ConfigureScheduler(_ context.Context, r *metasrvpb.Config
 			}
 		}
 		for _, set := range []struct{ to, value *uint64 }{
-			{&s.CopyBytesPerSecond, change.Limits.CopyBytesPerSecond}, {&s.MoveRestMs, change.Limits.MoveRestMs}, {&s.LeaderRestMs, change.Limits.LeaderRestMs},
+			{&s.CopyBytesPerSecond, change.Limits.CopyBytesPerSecond}, {&s.SplitBytes, change.Limits.SplitBytes}, {&s.MoveRestMs, change.Limits.MoveRestMs}, {&s.LeaderRestMs, change.Limits.LeaderRestMs},
 			{&s.AddNodeAheadMs, change.Limits.AddNodeAheadMs}, {&s.RemoveNodePastMs, change.Limits.RemoveNodePastMs},
 			{&s.AddNodeRestMs, change.Limits.AddNodeRestMs}, {&s.RemoveNodeRestMs, change.Limits.RemoveNodeRestMs},
 		} {

@@ -20,7 +20,7 @@ var policyDescriptions = map[metasrvpb.SchedulerPolicy]string{
 	metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE:  "use all datanodes evenly",
 	metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF:   "relieve datanodes that are nearly fully used",
 	metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES:    "follow the placement rules",
-	metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_SPLIT:    "name regions that are too much for one datanode",
+	metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_SPLIT:    "split regions that are too busy or too large",
 	metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY: "ask the platform for more, fewer or other datanodes",
 }
 
@@ -133,6 +133,9 @@ func printSchedulerLimits(w *output.Printer, s *metasrvpb.SchedulerSettings) {
 	g.Row("Copied data", speed)
 	g.Row("Rest of a region after a move", output.Duration(millisToDuration(s.GetMoveRestMs())))
 	g.Row("Rest after a change of its leader", output.Duration(millisToDuration(s.GetLeaderRestMs())))
+	if s.GetSplitBytes() > 0 { // earlier releases have no limit
+		g.Row("Regions are split above", fmt.Sprintf("%.0f MB", float64(s.GetSplitBytes())/megabyte))
+	}
 	g.Row("Minimum of datanodes", fewest)
 	g.Row("Maximum of datanodes", most)
 	g.Row("Datanodes are added for the next", output.Duration(millisToDuration(s.GetAddNodeAheadMs())))
@@ -194,7 +197,7 @@ func (a *app) schedulerSetCommand() *cobra.Command {
 const megabyte = 1_000_000
 
 func (a *app) schedulerLimitsCommand() *cobra.Command {
-	var perNode, copies, minNodes, maxNodes uint32
+	var perNode, copies, minNodes, maxNodes, splitMB uint32
 	var speed float64
 	var moveRest, leaderRest, addAhead, removePast, addRest, removeRest time.Duration
 	cmd := &cobra.Command{
@@ -225,6 +228,9 @@ Drains, repairs and balancing share one budget of copies and bandwidth. The data
 				}
 				l.CopyBytesPerSecond = proto.Uint64(uint64(speed * megabyte))
 			}
+			if given("split-mb") {
+				l.SplitBytes = proto.Uint64(uint64(splitMB) * megabyte)
+			}
 			for _, limit := range []struct {
 				flag  string
 				value time.Duration
@@ -253,6 +259,7 @@ Drains, repairs and balancing share one budget of copies and bandwidth. The data
 	cmd.Flags().Float64Var(&speed, "copy-mbps", 0, "`MB/S` data that all copies together transfer, in MB per second (default no limit)")
 	cmd.Flags().DurationVar(&moveRest, "move-rest", 0, "`DURATION` rest of a region after one of its replicas has moved (default 4h)")
 	cmd.Flags().DurationVar(&leaderRest, "leader-rest", 0, "`DURATION` rest of a region leader after it has changed (default 1h)")
+	cmd.Flags().Uint32Var(&splitMB, "split-mb", 0, "`MB` size above which the policy split divides a region (default 10000)")
 	cmd.Flags().Uint32Var(&minNodes, "min-datanodes", 0, "`N` minimum number of datanodes that the policy capacity asks for (default: it leaves 3)")
 	cmd.Flags().Uint32Var(&maxNodes, "max-datanodes", 0, "`N` maximum number of datanodes that the policy capacity asks for (default: twice as many as a day before)")
 	cmd.Flags().DurationVar(&addAhead, "add-node-ahead", 0, "`DURATION` a datanode is added for the load that is expected in this time (default 6h)")

@@ -167,6 +167,9 @@ func (a *app) showSimulationStats(scenario string, policies []string, results []
 				minutesText(r.Settle), minutesText(r.AfterEvent))
 		}
 		g.Flush()
+		if splits := results[0].Splits; splits > 0 {
+			w.Printf("\n%s has made %s. To see why: --decisions -\n", policies[0], output.Plural(uint64(splits), "split"))
+		}
 	})
 }
 

@@ -41,6 +41,8 @@ type balancer struct {
 	// lastChanges records when each region last moved or changed its leader. It is kept in memory
 	// because old procedure records are evicted from the state.
 	lastChanges changeTimesByRegion
+	// repartitionedAt records when the regions of a table were last split, merged or truncated.
+	repartitionedAt map[metasrv.TableID]time.Time
 
 	// fingerprint is a hash that detects changes of the nodes and the settings. Placement is
 	// checked in every round until fastRecheckUntil, and after that at nextPlacementCheck.
@@ -59,7 +61,7 @@ func newBalancer(window time.Duration, now time.Time) balancer {
 	return balancer{
 		window: window, termStart: now, usage: usage.NewSamples(window), speeds: usage.NewSpeedEstimator(),
 		availability: map[metasrv.NodeID]*nodeAvailability{}, planner: balance.Planner{Period: int64(window / time.Second)},
-		lastChanges: changeTimesByRegion{}, autoSince: map[metasrvpb.SchedulerPolicy]time.Time{},
+		lastChanges: changeTimesByRegion{}, repartitionedAt: map[metasrv.TableID]time.Time{}, autoSince: map[metasrvpb.SchedulerPolicy]time.Time{},
 	}
 }
 
@@ -114,7 +116,7 @@ func (b *balancer) duePlanScope(m *roundState, loadKnown bool) planScope {
 // planChanges plans the changes for c, which must include all regions, and filters them through the
 // policy modes and the limits.
 func (b *balancer) planChanges(m *roundState, what planScope, c *clusterModel, lim *admissionLimits, loadHistory history.Snapshot) (wanted []proposal, a admissionResult) {
-	b.addPlanningInputs(m, c, lim)
+	b.addPlanningInputs(m, c)
 	b.raiseSpikeForecasts(m, c, loadHistory)
 	for id, s := range lim.backoffs {
 		if i := c.regionIndex(id); i >= 0 { // during a cooldown, only urgent changes are planned
@@ -129,10 +131,18 @@ func (b *balancer) planChanges(m *roundState, what planScope, c *clusterModel, l
 	} else {
 		decisions, held = b.planner.PlanCorrections(m.now.Unix(), &c.Cluster)
 	}
+	var splits []proposal
 	for _, d := range decisions {
-		wanted = append(wanted, c.toProposal(m, d))
+		if d.Op == balance.Split {
+			splits = append(splits, c.toProposal(m, d))
+		} else {
+			wanted = append(wanted, c.toProposal(m, d))
+		}
 	}
 	a = admitProposals(wanted, lim, m.open)
+	if what == scopeAll && c.Splits {
+		wanted = append(wanted, b.planSplits(m, c, lim, splits, &a)...)
+	}
 	b.nextPlacementCheck = m.now.Add(b.window + b.window/10) // just after the next load plan is due
 	switch {
 	case what == scopeAll && a.hasDeferred:
@@ -151,7 +161,7 @@ func (b *balancer) planChanges(m *roundState, what planScope, c *clusterModel, l
 
 // addPlanningInputs copies the settings, the cooldowns and the in-flight changes into c before
 // planning.
-func (b *balancer) addPlanningInputs(m *roundState, c *clusterModel, lim *admissionLimits) {
+func (b *balancer) addPlanningInputs(m *roundState, c *clusterModel) {
 	c.IgnoreViolations = !m.isPolicyEnabled(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES)
 	c.Splits = m.isPolicyEnabled(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_SPLIT)
 	c.IgnoreFullDisks = !m.isPolicyEnabled(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF)
@@ -162,11 +172,6 @@ func (b *balancer) addPlanningInputs(m *roundState, c *clusterModel, lim *admiss
 		} else if i := c.regionIndex(id); i >= 0 {
 			r := &c.Regions[i]
 			r.Moved, r.Led, r.Manual = max(r.Moved, unixSeconds(last.movedAt)), unixSeconds(last.leaderChangedAt), unixSeconds(last.manuallyMovedAt)
-		}
-	}
-	for _, id := range lim.rejectedSplits {
-		if i := c.regionIndex(id); i >= 0 {
-			c.Pending = append(c.Pending, balance.Decision{Op: balance.Split, Region: i}) // so the advice isn't repeated
 		}
 	}
 	c.addPendingChanges(m)

@@ -77,6 +77,9 @@ func (l *Loop) recordChangeTimes(m *roundState) error {
 		if err != nil {
 			return err
 		}
+		if rep := r.Spec.Repartition; rep != nil && r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_DONE {
+			l.recordRepartition(m.now, metasrv.TableID(rep.TableId), r.EndedWallMs)
+		}
 		if r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_DONE && r.Spec.RegionId != 0 {
 			l.lastChanges.add(m.now, r.Spec.RegionId, procedureChangeKind(r.Spec), r.EndedWallMs)
 		}

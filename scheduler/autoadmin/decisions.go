@@ -79,12 +79,9 @@ func (l *Loop) advanceDecisions(ctx context.Context, m *roundState) (changed boo
 			return changed, err
 		}
 	}
-	for _, d := range m.splitAdvice {
-		if why := expiryReason(d, m.now); why != "" {
-			if err := l.expireDecision(ctx, d, why); err != nil {
-				return true, err
-			}
-			changed = true
+	if !changed { // or else m lacks the new procedures
+		if changed, err = l.advanceRepartitions(ctx, m); err != nil {
+			return changed, err
 		}
 	}
 	for id := range l.unstartedDecisions {
@@ -99,10 +96,8 @@ func (l *Loop) advanceDecisions(ctx context.Context, m *roundState) (changed boo
 func expiryReason(d *metasrvpb.Decision, now time.Time) string {
 	age := now.Sub(time.UnixMilli(d.DecidedAtMs)).Abs() // Abs tolerates clock skew
 	switch {
-	case d.Kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION && age > splitAdviceTTL:
-		return "the advice is renewed if it still holds"
-	case d.Kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION:
-		return ""
+	case isRepartition(d) && d.Reviewer == "":
+		return repartitionExpiryReason(d, age)
 	case d.State == metasrvpb.DecisionState_DECISION_STATE_PROPOSED && age > adviceTTL:
 		return fmt.Sprintf("nobody has approved it within %s, and the load has changed since", adviceTTL)
 	case d.State != metasrvpb.DecisionState_DECISION_STATE_ADMITTED:
@@ -160,8 +155,8 @@ func (m *roundState) obsoleteReason(region *storagepb.RegionRecord, d *metasrvpb
 	if region == nil {
 		return "the region is gone"
 	}
-	if table, err := catalog.GetStoredTable(m.view, metasrv.RegionID(d.RegionId).Table()); err == nil && m.Excludes(table.Name) {
-		return "its table is excluded from moves"
+	if m.excludesTable(metasrv.RegionID(d.RegionId).Table()) {
+		return reasonExcluded
 	}
 	if d.Kind == metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER && observed.LeaderNode(region) != metasrv.NodeID(d.FromNodeId) {
 		return fmt.Sprintf("node %d doesn't lead the region any more", d.FromNodeId)
@@ -180,6 +175,13 @@ func (m *roundState) obsoleteReason(region *storagepb.RegionRecord, d *metasrvpb
 		return fmt.Sprintf("node %d is used less than node %d now: %.0f %% and %.0f %%", d.FromNodeId, d.ToNodeId, 100*from, 100*to)
 	}
 	return ""
+}
+
+const reasonExcluded = "its table is excluded from moves"
+
+func (m *roundState) excludesTable(id metasrv.TableID) bool {
+	table, err := catalog.GetStoredTable(m.view, id)
+	return err == nil && m.Excludes(table.Name)
 }
 
 func (m *roundState) utilisation(node uint64) float64 {

@@ -72,8 +72,8 @@ func newClusterModel(nodes []balance.Node, r placement.Rules) *clusterModel {
 
 // addTable appends the table's regions to c and returns them. They start out immovable (Fixed) and
 // without replicas.
-func (c *clusterModel) addTable(id metasrv.TableID, index router.RegionIndex, rules []int, loadHistory history.Snapshot) []balance.Region {
-	first, histories := len(c.Regions), loadHistory.Histories(id, index)
+func (c *clusterModel) addTable(id metasrv.TableID, index router.RegionIndex, origins history.Origins, rules []int, loadHistory history.Snapshot) []balance.Region {
+	first, histories := len(c.Regions), loadHistory.InheritedHistories(id, index, origins)
 	c.tables = append(c.tables, tableRange{id: id, first: first, index: index})
 	for i := range index.Len() {
 		r := balance.Region{Table: int(id), Fixed: true, History: &noHistory, Rules: rules}
@@ -161,7 +161,12 @@ func (c *clusterModel) addRoute(view state.View, route router.StoredRoute, loadH
 		current, _ := heartbeat.Registration(view, metasrv.NodeID(n.ID))
 		c.storageGenerations = append(c.storageGenerations, current.StorageGeneration)
 	}
-	regions, wanted := c.addTable(route.Table, route.Index(), apply, loadHistory), route.ReplicationFactor()
+	index := route.Index()
+	origins, err := loadHistory.Origins(route, index)
+	if err != nil {
+		return err
+	}
+	regions, wanted := c.addTable(route.Table, index, origins, apply, loadHistory), route.ReplicationFactor()
 	each := catalog.ThroughputIn(catalog.TableValue(view, route.Table)).PerRegion(max(1, len(regions)))
 	abilities := route.RequiredAbilities()
 	return route.Layouts(func(l router.Layout) {

@@ -29,9 +29,8 @@ type admissionLimits struct {
 	lastChanges changeTimesByRegion
 	// backoffs contains the regions whose last decision failed or was rejected.
 	backoffs map[metasrv.RegionID]regionBackoff
-	// rejectedSplits lists the regions whose split recommendation an operator has recently
-	// rejected.
-	rejectedSplits []metasrv.RegionID
+	// splitBackoffs contains the splits and merges that have recently failed or were rejected.
+	splitBackoffs map[splitAttempt]splitBackoff
 }
 
 // regionBackoff temporarily blocks changes to a region after a failed or rejected decision.
@@ -110,7 +109,7 @@ type decisionSeq = iter.Seq2[*metasrvpb.Decision, error]
 // decisions.
 func (b *balancer) buildLimits(m *roundState, budget *copies.Budget, latest decisionSeq) (*admissionLimits, error) {
 	lim := &admissionLimits{
-		Settings: m.Settings, now: m.now, haltReason: m.haltReason, budget: budget, lastChanges: b.lastChanges,
+		Settings: m.Settings, now: m.now, haltReason: m.haltReason, budget: budget, lastChanges: b.lastChanges, splitBackoffs: map[splitAttempt]splitBackoff{},
 		rejoinedAt: map[metasrv.NodeID]time.Time{}, procedureByRegion: map[metasrv.RegionID]uint64{}, backoffs: map[metasrv.RegionID]regionBackoff{},
 	}
 	for id, p := range b.availability {
@@ -118,6 +117,9 @@ func (b *balancer) buildLimits(m *roundState, budget *copies.Budget, latest deci
 	}
 	for _, r := range m.procedures {
 		lim.procedureByRegion[metasrv.RegionID(r.Spec.RegionId)] = r.Id
+		for _, id := range replacedAndNewRegions(r) {
+			lim.procedureByRegion[metasrv.RegionID(id)] = r.Id
+		}
 	}
 	// A failure is a region's most recent failed decision and the resulting backoff.
 	type failure struct {
@@ -135,10 +137,10 @@ func (b *balancer) buildLimits(m *roundState, budget *copies.Budget, latest deci
 		}
 		switch {
 		case isFutureTimestamp(d.EndedAtMs, m.now):
-		case d.Kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION:
-			if d.State == metasrvpb.DecisionState_DECISION_STATE_REJECTED && m.now.Sub(time.UnixMilli(d.EndedAtMs)) < rejectionBackoff {
-				lim.rejectedSplits = append(lim.rejectedSplits, metasrv.RegionID(d.RegionId))
-			}
+		case isRepartition(d) && d.State == metasrvpb.DecisionState_DECISION_STATE_DONE:
+			b.recordRepartition(m.now, metasrv.RegionID(d.RegionId).Table(), d.EndedAtMs)
+		case isRepartition(d):
+			lim.addSplitOutcome(d)
 		case !isMoveOrTransfer(d):
 		case d.State == metasrvpb.DecisionState_DECISION_STATE_DONE:
 			lim.lastChanges.add(m.now, d.RegionId, decisionChangeKind(d), d.EndedAtMs)
@@ -155,6 +157,7 @@ func (b *balancer) buildLimits(m *roundState, budget *copies.Budget, latest deci
 			lim.backOff(d, rejectionBackoff)
 		}
 	}
+	lim.dropExpiredSplitBackoffs()
 	return lim, nil
 }
 

@@ -45,7 +45,12 @@ func (l *Loop) planIfDue(ctx context.Context, m *roundState, status *roundStatus
 		return err
 	}
 	for _, d := range a.accepted {
-		if earlier := m.open[metasrv.RegionID(d.RegionId)]; earlier != nil {
+		if merge := m.splitAdvice[metasrv.RegionID(d.RegionId)]; merge != nil && isRepartition(d) {
+			if err := l.expireDecision(ctx, merge, "the region needs a split now"); err != nil {
+				return err
+			}
+		}
+		if earlier := m.open[metasrv.RegionID(d.RegionId)]; earlier != nil && !isRepartition(d) {
 			if err := l.expireDecision(ctx, earlier, "a later decision moves the region at once"); err != nil {
 				return err
 			}
@@ -65,6 +70,9 @@ func (l *Loop) planIfDue(ctx context.Context, m *roundState, status *roundStatus
 		if d.State == metasrvpb.DecisionState_DECISION_STATE_PROPOSED {
 			l.metrics.countDecision(d.Policy, outcomeProposed)
 			continue
+		}
+		if isRepartition(d) {
+			continue // advanceRepartitions starts it
 		}
 		l.unstartedDecisions[d.DecisionId] = true
 		if err := l.startDecision(ctx, d); !errors.Is(err, moves.ErrCopyLimitReached) {
@@ -105,6 +113,13 @@ func (l *Loop) loadRegionsAndPlan(ctx context.Context, m *roundState, what planS
 		return admissionResult{}, cmp.Or(context.Cause(ctx), err)
 	}
 	wanted, a := l.planChanges(m, what, c, lim, loadHistory)
+	if what == scopeAll && c.Splits {
+		merges, err := l.adviseMerges(m, c, lim, loadHistory)
+		if err != nil {
+			return admissionResult{}, err
+		}
+		a.accepted = append(a.accepted, merges...)
+	}
 	for _, d := range a.accepted {
 		if table, err := catalog.GetStoredTable(m.view, metasrv.RegionID(d.RegionId).Table()); err == nil {
 			d.TableName = &metasrvpb.TableName{CatalogName: table.Name.Catalog, SchemaName: table.Name.Schema, TableName: table.Name.Table}

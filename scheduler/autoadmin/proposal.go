@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/metasrv/metasrv"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/balance"
 )
@@ -38,8 +39,16 @@ func (c *clusterModel) addPendingChanges(m *roundState) {
 	for _, r := range m.procedures {
 		add(opByProcedureKind[r.Spec.Kind], r.Spec.RegionId, r.Spec.NodeId, r.Spec.TargetNodeId)
 	}
-	for id := range m.splitAdvice {
-		if i := c.regionIndex(id); i >= 0 {
+	for _, r := range m.procedures { // after the moves, which may be parts of a merge
+		for _, id := range replacedAndNewRegions(r) {
+			add("", id, 0, 0)
+		}
+	}
+	for id, d := range m.splitAdvice {
+		if d.State == metasrvpb.DecisionState_DECISION_STATE_ADMITTED && d.Reviewer == "" {
+			add("", d.RegionId, 0, 0) // its keys are being sampled
+		}
+		if i := c.regionIndex(id); i >= 0 && d.Kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION {
 			c.Pending = append(c.Pending, balance.Decision{Op: balance.Split, Region: i})
 		}
 	}
@@ -53,6 +62,11 @@ func (c *clusterModel) addPendingChanges(m *roundState) {
 		}
 		add(op, d.RegionId, d.FromNodeId, d.ToNodeId)
 	}
+}
+
+// replacedAndNewRegions returns the sources and targets of a split, a merge or a truncation.
+func replacedAndNewRegions(r *storagepb.ProcedureRecord) []uint64 {
+	return slices.Concat(r.Spec.GetRepartition().GetSourceRegionIds(), r.TargetRegionIds)
 }
 
 // opByProcedureKind maps procedure kinds to the equivalent operations of package balance.

@@ -25,7 +25,7 @@ type roundState struct {
 	// outgoingCopies counts the outgoing replica copies of each node.
 	outgoingCopies map[metasrv.NodeID]int
 	// open holds the unfinished moves and leader transfers by region. splitAdvice holds the open
-	// split recommendations.
+	// splits and merges.
 	open, splitAdvice map[metasrv.RegionID]*metasrvpb.Decision
 	// nodes lists all datanodes, sorted by id.
 	nodes            []balance.Node
@@ -47,7 +47,7 @@ func (m *roundState) addOpenDecision(d *metasrvpb.Decision) {
 	switch {
 	case isMoveOrTransfer(d):
 		m.open[metasrv.RegionID(d.RegionId)] = d
-	case d.Kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION:
+	case isRepartition(d):
 		m.splitAdvice[metasrv.RegionID(d.RegionId)] = d
 	}
 }

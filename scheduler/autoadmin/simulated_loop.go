@@ -44,12 +44,28 @@ type Table struct {
 	ID      metasrv.TableID
 	Name    metasrv.TableName
 	Regions []balance.Region
+	// Index and Origins describe other region numbers, after a split.
+	Index   router.RegionIndex
+	Origins history.Origins
 }
 
 // NewSimulatedLoop returns a SimulatedLoop whose simulated leader term starts at now.
 func NewSimulatedLoop(loadHistory *history.Store, rules []*metasrvpb.PlacementRule, now time.Time) *SimulatedLoop {
 	settings := decision.WithDefaults(&storagepb.SchedulerRecord{Settings: &metasrvpb.SchedulerSettings{Rules: rules}})
 	return &SimulatedLoop{balancer: newBalancer(load.Window*time.Second, now), loadHistory: loadHistory, settings: settings}
+}
+
+// SplitAutomatically sets the policy split to auto. A size limit of 0 selects the default.
+func (o *SimulatedLoop) SplitAutomatically(splitBytes uint64) {
+	o.settings = decision.WithDefaults(&storagepb.SchedulerRecord{Settings: &metasrvpb.SchedulerSettings{
+		Rules: o.settings.Rules, SplitBytes: splitBytes, Policies: []*metasrvpb.PolicySetting{{Policy: splitPolicy, Mode: metasrvpb.PolicyMode_POLICY_MODE_AUTO}},
+	}})
+}
+
+// Refuse fails a decision that Round has just returned.
+func (o *SimulatedLoop) Refuse(d *metasrvpb.Decision, why string) {
+	d.State, d.Note, d.EndedAtMs = metasrvpb.DecisionState_DECISION_STATE_FAILED, why, d.DecidedAtMs
+	o.open = slices.DeleteFunc(o.open, func(open *metasrvpb.Decision) bool { return open == d })
 }
 
 // Observe samples the nodes' load without planning. nodes must be sorted by id.
@@ -84,7 +100,10 @@ func (o *SimulatedLoop) Round(now time.Time, nodes []heartbeat.NodeStatus, runni
 	lim, _ := o.buildLimits(m, budget, o.decisionsNewestFirst) // the in-memory iterator never fails
 	c := newClusterModel(m.nodes, m.Rules)
 	for t := range tables {
-		regions := c.addTable(t.ID, router.SequentialIndex(len(t.Regions)), c.rules.IndexesForTable(t.Name), loadHistory)
+		if t.Index.IsSequential() {
+			t.Index = router.SequentialIndex(len(t.Regions))
+		}
+		regions := c.addTable(t.ID, t.Index, t.Origins, c.rules.IndexesForTable(t.Name), loadHistory)
 		for i, r := range t.Regions {
 			regions[i].Replicas, regions[i].FollowerReads, regions[i].Fixed, regions[i].MB = r.Replicas, r.FollowerReads, r.Fixed, r.MB
 		}

@@ -22,6 +22,8 @@ const (
 	// pauses, excluded tables and datanode count limits. It also added PolicySetting.SetBack and
 	// the Decision fields that minVersionForRecord checks.
 	OperatorControlsVersion = 4
+	// SplitsVersion is the command version from which splits can be approved or automatic.
+	SplitsVersion = 4
 	// MaxOpen is the maximum number of unfinished decisions. New decisions beyond it are dropped.
 	MaxOpen = 1000
 	// MaxProposed is the number of open decisions at which new proposals are dropped. The remaining

@@ -37,7 +37,7 @@ func reviewDecision(tx state.Tx, cmd *storagepb.ReviewDecision) (*storagepb.Reco
 		return nil, metasrv.ErrDecisionEnded.With("decision %d can't be reviewed any more, because it %s", d.DecisionId, outcomeTexts[before])
 	case before == after:
 		return nil, metasrv.ErrDecisionEnded.With("decision %d needs no approval: it is executed as soon as the limits allow it", d.DecisionId)
-	case cmd.Approve && d.Kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION:
+	case cmd.Approve && d.Kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION && tx.ClusterVersion() < SplitsVersion:
 		return nil, metasrv.InvalidArgument("approve", "is true, but metasrv can't split regions itself. "+
 			"Spread the rows over more tables or partitions, then reject decision %d", d.DecisionId)
 	}

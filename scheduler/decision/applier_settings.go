@@ -28,6 +28,8 @@ const (
 	MaxLabels    = 20
 	// MaxLabelBytes is the maximum length of a label name or value, in bytes.
 	MaxLabelBytes = 255
+	// MinSplitBytes is well above the size of an empty region with its logs, which no split reduces.
+	MinSplitBytes = 64_000_000
 
 	minutesPerDay = 24 * 60
 )
@@ -64,7 +66,7 @@ func configure(tx state.Tx, cmd *storagepb.ConfigureScheduler) (*storagepb.Sched
 	before := state.Encode(r)
 	switch change := cmd.Change.(type) {
 	case *storagepb.ConfigureScheduler_Policy:
-		err = setMode(r.Settings, change.Policy)
+		err = setMode(r.Settings, change.Policy, tx.ClusterVersion())
 	case *storagepb.ConfigureScheduler_Limits:
 		err = setLimits(r.Settings, change.Limits)
 	case *storagepb.ConfigureScheduler_Windows:
@@ -96,14 +98,14 @@ func configure(tx state.Tx, cmd *storagepb.ConfigureScheduler) (*storagepb.Sched
 	return r, nil
 }
 
-func setMode(s *metasrvpb.SchedulerSettings, p *metasrvpb.PolicySetting) error {
+func setMode(s *metasrvpb.SchedulerSettings, p *metasrvpb.PolicySetting, clusterVersion uint32) error {
 	split := p.GetPolicy() == metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_SPLIT
 	switch {
 	case !isValidPolicy(p.GetPolicy()):
 		return metasrv.InvalidArgument("policy.policy", "is %d; it can be balance (1), relief (2), rules (3), split (4) or capacity (5)", p.GetPolicy())
 	case p.Mode < 0 || p.Mode > metasrvpb.PolicyMode_POLICY_MODE_AUTO:
 		return metasrv.InvalidArgument("policy.mode", "is %d; it can be off (1), advise (2), auto (3), or 0 for the default", p.Mode)
-	case split && p.Mode == metasrvpb.PolicyMode_POLICY_MODE_AUTO:
+	case split && p.Mode == metasrvpb.PolicyMode_POLICY_MODE_AUTO && clusterVersion < SplitsVersion:
 		return metasrv.InvalidArgument("policy.mode", "is auto; policy split can be off or advise, because metasrv can't split regions itself")
 	case len(p.Reason) > MaxTextBytes:
 		return metasrv.InvalidArgument("policy.reason", "has %d bytes, but can have at most %d", len(p.Reason), MaxTextBytes)
@@ -120,6 +122,8 @@ func setLimits(s *metasrvpb.SchedulerSettings, l *metasrvpb.SchedulerLimits) err
 	case l.GetCopiesPerNode() > MaxCopiesPerNode:
 		return metasrv.InvalidArgument("limits.copies_per_node", "is %d; it can be 1 to %d, or 0 for the default, %d",
 			l.GetCopiesPerNode(), MaxCopiesPerNode, DefaultCopiesPerNode)
+	case l.GetSplitBytes() != 0 && l.GetSplitBytes() < MinSplitBytes:
+		return metasrv.InvalidArgument("limits.split_bytes", "is %d; it must be at least %d (64 MB), or 0 for the default", l.GetSplitBytes(), MinSplitBytes)
 	case l.GetCopies() > MaxCopies:
 		return metasrv.InvalidArgument("limits.copies", "is %d; it can be 1 to %d, or 0 for no limit", l.GetCopies(), MaxCopies)
 	}
@@ -146,6 +150,7 @@ func setLimits(s *metasrvpb.SchedulerSettings, l *metasrvpb.SchedulerLimits) err
 	setIfNotNil(&s.CopiesPerNode, l.CopiesPerNode)
 	setIfNotNil(&s.Copies, l.Copies)
 	setIfNotNil(&s.CopyBytesPerSecond, l.CopyBytesPerSecond)
+	setIfNotNil(&s.SplitBytes, l.SplitBytes)
 	setIfNotNil(&s.MoveRestMs, l.MoveRestMs)
 	setIfNotNil(&s.LeaderRestMs, l.LeaderRestMs)
 	setIfNotNil(&s.AddNodeAheadMs, l.AddNodeAheadMs)

@@ -99,6 +99,17 @@ func TestRejectBeforeAcceptance(t *testing.T) {
 	}
 }
 
+// Members of version 3 refuse to execute splits, so all members must do that.
+func TestSplitsNeedVersion4(t *testing.T) {
+	c := cluster{memory.NewAt(decision.Since, decision.NewApplier()), t}
+	advice := newDecision(proposed)
+	advice.Kind = metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION
+	c.record(advice)
+	c.want(c.review(1, true), metasrv.ErrInvalidArgument)
+	c.want(c.configure(mode(split, auto)), metasrv.ErrInvalidArgument)
+	c.want(c.configure(limits(&metasrvpb.SchedulerLimits{SplitBytes: proto.Uint64(1e9)})), metasrv.ErrClusterVersion)
+}
+
 // Members of version 3 get none of the later fields. A policy can be demoted all the same.
 func TestControlsNeedVersion4(t *testing.T) {
 	c := cluster{memory.NewAt(decision.Since, decision.NewApplier()), t}

@@ -324,7 +324,7 @@ func TestReview(t *testing.T) {
 		{3, false, nil, rejected},
 		{4, false, metasrv.ErrDecisionEnded, running},
 		{5, false, metasrv.ErrDecisionEnded, done},
-		{6, true, metasrv.ErrInvalidArgument, proposed}, // nobody can execute it
+		{6, true, nil, admitted},
 		{6, false, nil, rejected},
 	} {
 		c.want(c.review(tt.id, tt.approve), tt.err)

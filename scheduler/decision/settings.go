@@ -16,6 +16,7 @@ const (
 	DefaultCopiesPerNode  = 2
 	DefaultMoveCooldown   = 4 * time.Hour
 	DefaultLeaderCooldown = time.Hour
+	DefaultSplitBytes     = 10_000_000_000
 
 	DefaultAddNodeAhead       = 6 * time.Hour
 	DefaultRemoveNodePast     = 7 * 24 * time.Hour
@@ -75,6 +76,9 @@ func WithDefaults(r *storagepb.SchedulerRecord) Settings {
 	s.Policies = all
 	if s.CopiesPerNode == 0 {
 		s.CopiesPerNode = DefaultCopiesPerNode
+	}
+	if s.SplitBytes == 0 {
+		s.SplitBytes = DefaultSplitBytes
 	}
 	for _, t := range []struct {
 		field        *uint64

@@ -136,7 +136,7 @@ func TestInvalidSettings(t *testing.T) {
 		{&storagepb.ConfigureScheduler{}, "change", "windows, rule or remove_rule"},
 		{mode(9, auto), "policy.policy", "balance (1)"},
 		{mode(balance, 9), "policy.mode", "off (1), advise (2), auto (3)"},
-		{mode(split, auto), "policy.mode", "off or advise"},
+		{limits(&metasrvpb.SchedulerLimits{SplitBytes: proto.Uint64(1000)}), "limits.split_bytes", "64 MB"},
 		{limits(&metasrvpb.SchedulerLimits{CopiesPerNode: proto.Uint32(101)}), "limits.copies_per_node", "1 to 100"},
 		{limits(&metasrvpb.SchedulerLimits{Copies: proto.Uint32(10_001)}), "limits.copies", "1 to 10000"},
 		{limits(&metasrvpb.SchedulerLimits{MoveRestMs: proto.Uint64(1 << 40)}), "limits.move_rest_ms", "720h0m0s"},

@@ -34,6 +34,8 @@ type Region struct {
 type regionHistory struct {
 	settings  decision.Settings
 	decisions []*metasrvpb.Decision
+	// sources are the regions that the region has replaced.
+	sources []*metasrvpb.SourceRegion
 	// moveByReplica maps a replica id to the procedure that created the replica. lastTransfer is
 	// the last completed leader transfer.
 	moveByReplica map[uint64]*storagepb.ProcedureRecord
@@ -55,6 +57,7 @@ func Of(v state.View, id metasrv.RegionID, now time.Time) (*Region, error) {
 	if err != nil {
 		return nil, err
 	}
+	h.sources = region.GetLineage().GetSources()
 	explained := &Region{Decisions: h.decisions, Running: procedure.OfRegion(v, id)}
 	for _, r := range region.GetReplicas() {
 		e := h.explainReplica(r, r.GetReplicaId() == region.GetLeaderReplicaId())
@@ -110,6 +113,8 @@ func (h *regionHistory) explainReplica(r *storagepb.ReplicaRecord, leads bool) *
 		e.Reason, e.SinceMs = "came here by "+h.describeProcedure(p), p.EndedWallMs
 	} else if d := h.lastCompletedDecision(metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA, r.GetNodeId()); d != nil {
 		e.Reason, e.SinceMs = "came here by "+describeDecision(d), d.EndedAtMs
+	} else if len(h.sources) > 0 {
+		e.Reason = fmt.Sprintf("no move is known since the region replaced region %s on its nodes", metasrv.RegionID(h.sources[0].GetRegionId()))
 	} else {
 		e.Reason = "no move is known: it is here since the table was created, or for longer than metasrv remembers"
 	}

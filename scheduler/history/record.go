@@ -63,9 +63,9 @@ func (l *Loop) recordRegions(ctx context.Context, at int64, tables map[metasrv.T
 			part.Loads = t.appendLoads(part.Loads, elapsed)
 		} else {
 			part.SparseTables = append(part.SparseTables, &peerpb.SparseTableLoads{
-				TableId: uint64(id), RegionNumbers: t.index.Numbers(), Loads: t.appendLoads(nil, elapsed),
+				TableId: uint64(id), RegionNumbers: t.index.Numbers(), Loads: t.appendLoads(nil, elapsed), Origins: t.origins,
 			})
-			size += binary.MaxVarintLen32 * len(t.regions)
+			size += binary.MaxVarintLen32 * (len(t.regions) + 4*len(t.origins))
 		}
 		if size >= maxRecordBytes {
 			l.writeRecord(&peerpb.LoadRecord{End: at, Part: &peerpb.LoadRecord_Tables{Tables: part}})

@@ -86,10 +86,11 @@ func (t *tableHistory) reindex(index router.RegionIndex) {
 type tableLoadCounters struct {
 	index   router.RegionIndex
 	regions []regionLoadCounter
+	origins Origins
 }
 
 func newTableLoadCounters(index router.RegionIndex) tableLoadCounters {
-	return tableLoadCounters{index, make([]regionLoadCounter, index.Len())}
+	return tableLoadCounters{index: index, regions: make([]regionLoadCounter, index.Len())}
 }
 
 // regionLoadCounter counts the capacity units that a region has served since the last
@@ -120,7 +121,11 @@ func (l *Loop) collectRegionLoads(ctx context.Context, view state.View) (tables 
 			return nil, nil, err
 		}
 		if catalog.StateIn(catalog.TableValue(view, route.Table)) == metasrvpb.TableState_TABLE_STATE_PUBLIC {
-			tables[route.Table] = newTableLoadCounters(route.Index())
+			t := newTableLoadCounters(route.Index())
+			if t.origins, err = l.origins(route, t.index); err != nil {
+				return nil, nil, err
+			}
+			tables[route.Table] = t
 		}
 	}
 	nodes, err := heartbeat.Nodes(view)

@@ -2,10 +2,12 @@ package history
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/load"
 )
@@ -57,9 +59,33 @@ func (o *SimulatedLoop) Add(begin, end int64, rates func(metasrv.RegionID) heart
 		l.recordRegions(context.Background(), at, o.tables, o.elapsed)
 		l.endWindow(at, nil, o.elapsed)
 	}
-	for _, t := range o.tables {
+	for id, t := range o.tables {
 		clear(t.regions)
+		t.origins = nil
+		o.tables[id] = t
 	}
 	o.elapsed, l.sampler = 0, newRegionSampler(l.busiestRegions(maxBusyRegions))
 	return true
+}
+
+// Split replaces a region by two new regions, and returns their ids.
+func (o *SimulatedLoop) Split(id metasrv.RegionID) (lower, upper metasrv.RegionID) {
+	t := o.tables[id.Table()]
+	numbers := make([]uint32, t.index.Len())
+	for i := range numbers {
+		numbers[i] = t.index.Number(i)
+	}
+	i, next := slices.Index(numbers, id.Number()), slices.Max(numbers)+1
+	t.index = router.NewRegionIndex(slices.Replace(numbers, i, i+1, next, next+1))
+	t.regions = slices.Replace(t.regions, i, i+1, regionLoadCounter{}, regionLoadCounter{})
+	for _, number := range []uint32{next, next + 1} {
+		t.origins = append(t.origins, &peerpb.RegionOrigin{RegionNumber: number, SourceNumbers: []uint32{id.Number()}})
+	}
+	o.tables[id.Table()] = t
+	return metasrv.NewRegionID(id.Table(), next), metasrv.NewRegionID(id.Table(), next+1)
+}
+
+// Regions returns the numbers of a table's regions, and the origins of the new ones.
+func (o *SimulatedLoop) Regions(id metasrv.TableID) (router.RegionIndex, Origins) {
+	return o.tables[id].index, o.tables[id].origins
 }

@@ -35,17 +35,7 @@ func (s Snapshot) Table(id metasrv.TableID) []*load.History {
 // Histories is like Table, but orders the result by index. Use it if the route may have changed
 // since loads were last recorded.
 func (s Snapshot) Histories(id metasrv.TableID, index router.RegionIndex) []*load.History {
-	s.store.mu.Lock()
-	defer s.store.mu.Unlock()
-	stored := s.store.tables[id]
-	if stored == nil {
-		return nil
-	}
-	t := *stored
-	if !t.index.Equal(index) {
-		t.reindex(index)
-	}
-	return t.histories
+	return s.InheritedHistories(id, index, nil)
 }
 
 // HasHistorySince reports whether the load history of the regions is up to date, and begins at or

@@ -16,7 +16,7 @@ func TestSnapshotsDoNotChange(t *testing.T) {
 	l := New(termtest.Begin(t, clustertest.New(t), 1), NewStore())
 	at := int64(load.Window)
 	record := func(wcus uint64) {
-		l.recordRegions(t.Context(), at, map[metasrv.TableID]tableLoadCounters{7: {router.SequentialIndex(1), []regionLoadCounter{{wcus: float64(wcus), reported: true}}}}, time.Second)
+		l.recordRegions(t.Context(), at, map[metasrv.TableID]tableLoadCounters{7: {index: router.SequentialIndex(1), regions: []regionLoadCounter{{wcus: float64(wcus), reported: true}}}}, time.Second)
 		l.endWindow(at, nil, load.Window*time.Second)
 		at += load.Window
 	}

@@ -173,12 +173,12 @@ func (s *Store) applyTables(r *peerpb.LoadRecord, t *peerpb.TableLoads) {
 	}
 	for _, sparse := range t.GetSparseTables() {
 		if numbers := sparse.GetRegionNumbers(); len(sparse.GetLoads()) == len(numbers)*packedLoadBytes {
-			s.applyTable(r, metasrv.TableID(sparse.GetTableId()), router.NewRegionIndex(numbers), sparse.GetLoads())
+			s.applyTable(r, metasrv.TableID(sparse.GetTableId()), router.NewRegionIndex(numbers), sparse.GetLoads(), sparse.GetOrigins()...)
 		}
 	}
 }
 
-func (s *Store) applyTable(r *peerpb.LoadRecord, id metasrv.TableID, index router.RegionIndex, loads []byte) {
+func (s *Store) applyTable(r *peerpb.LoadRecord, id metasrv.TableID, index router.RegionIndex, loads []byte, origins ...*peerpb.RegionOrigin) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t := s.tables[id]
@@ -191,8 +191,9 @@ func (s *Store) applyTable(r *peerpb.LoadRecord, id metasrv.TableID, index route
 	}
 	t.lastRecord, t.lastWindowEnd = r.GetNumber(), r.GetEnd()
 	t.since = historyStartTime(t.since, r.GetEnd()-load.Window, r.GetEnd())
+	var heirs map[int]bool // they have served only a part of this window
 	if !t.index.Equal(index) || s.openSnapshots > 0 {
-		t.reindex(index) // copy on write, if a snapshot is open
+		heirs = t.replaceRegions(index, origins, loads) // copy on write, if a snapshot is open
 	}
 	for i, own := range t.histories {
 		h := *own
@@ -201,6 +202,8 @@ func (s *Store) applyTable(r *peerpb.LoadRecord, id metasrv.TableID, index route
 			// No node reported the region, so it is probably unavailable. Repeat its current load
 			// instead of recording zero, because the traffic will return after the outage.
 			l = h.Current()
+		} else if heirs[i] {
+			l = maxLoad(l, h.Current())
 		}
 		if known || h.HasObservations() {
 			addWindowLoad(&h, &t.samples[i], r.GetEnd(), l)

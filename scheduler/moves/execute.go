@@ -19,7 +19,13 @@ var ErrCopyLimitReached = errors.New("the limits of copies are reached")
 // Execute starts the procedure that carries out an ADMITTED decision to move a replica or a region
 // leader. It first rechecks the placement constraints and the copy budget. The command atomically
 // changes the decision from ADMITTED to RUNNING, so a decision is executed at most once.
+//
+// Execute also starts splits and merges. Call it again after ErrSampling. It returns
+// ErrCannotRepartition if the keys show that a split can't help.
 func (d *Loop) Execute(ctx context.Context, decision *metasrvpb.Decision) error {
+	if decision.Kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION || decision.Kind == metasrvpb.DecisionKind_DECISION_KIND_MERGE_REGIONS {
+		return d.executeRepartition(ctx, decision)
+	}
 	isTransfer := decision.Kind == metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER
 	req := &metasrvpb.StartProcedureRequest{Reason: decision.Reason, Procedure: &metasrvpb.StartProcedureRequest_TransferRegionLeader{
 		TransferRegionLeader: &metasrvpb.TransferRegionLeader{RegionId: decision.RegionId, ToNodeId: decision.ToNodeId},

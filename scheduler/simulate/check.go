@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
 // maxSteps limits the number of steps in a scenario's duration and in its history, because
@@ -28,6 +30,8 @@ func (s *Scenario) validate() error {
 		return fmt.Errorf("copy_cost is %g; it can't be negative", s.CopyCost)
 	case s.LeadCost < 0:
 		return fmt.Errorf("lead_cost is %g; it can't be negative", s.LeadCost)
+	case s.SplitMB != 0 && (!s.Split || s.SplitMB < decision.MinSplitBytes/1e6 || s.SplitMB > 1e12):
+		return fmt.Errorf(`split_mb is %g; it must be from 64 to 1e12, and needs "split": true`, s.SplitMB)
 	case s.Noise < 0 || s.Noise > 1:
 		return fmt.Errorf("noise is %g; it must be from 0 to 1, such as 0.1 for 10 %%", s.Noise)
 	}

@@ -26,6 +26,8 @@ type cluster struct {
 	backAt        map[int]int64
 	// copies lists the replica copies in progress.
 	copies []replicaCopy
+	// filledSplits lists the regions that are split at the end of this step.
+	filledSplits []int
 	// pendingTransfers lists the leader transfers that take effect after this step.
 	pendingTransfers []balance.Decision
 	// busy[i] is true while region i is being copied or is changing its leader.

@@ -50,7 +50,11 @@ func (c *cluster) advanceCopiesAndTransfers() {
 			continue
 		}
 		c.endCopy(p)
-		c.replaceReplica(p.Decision)
+		if p.Op == balance.Split {
+			c.filledSplits = append(c.filledSplits, p.Region)
+		} else {
+			c.replaceReplica(p.Decision)
+		}
 	}
 	c.copies = unfinished
 	for _, d := range c.pendingTransfers {

@@ -1,6 +1,10 @@
 package simulate
 
-import "github.com/metasrv/metasrv/scheduler/balance"
+import (
+	"slices"
+
+	"github.com/metasrv/metasrv/scheduler/balance"
+)
 
 // Policy is a balancing algorithm under test. It returns the changes to start at the given scenario
 // time, and must not modify c.
@@ -29,7 +33,9 @@ func Play(s *Scenario, policy Policy) *Result {
 // PlayProduction simulates s with the real scheduler and its default settings. The scheduler
 // estimates capacities and speeds from simulated heartbeats.
 func PlayProduction(s *Scenario) *Result {
-	p := newSimulation(s)
+	own := *s
+	own.Regions = slices.Clip(s.Regions) // splits append to it
+	p := newSimulation(&own)
 	p.histories.unitsPerLoad = capacityUnitsPerLoad(s)
 	live := newProductionPolicy(p)
 	r := p.run(live.decide, live.observe)
@@ -91,6 +97,7 @@ func (p *simulation) step(at int64) {
 	}
 	p.growRegions()
 	p.advanceCopiesAndTransfers()
+	p.finishSplits()
 }
 
 // execute starts the move or leader transfer d. An invalid d is only counted in Stats.Refused.

@@ -42,13 +42,18 @@ func newProductionPolicy(p *simulation) *productionPolicy {
 	}
 	live := &productionPolicy{simulation: p, scheduler: autoadmin.NewSimulatedLoop(p.histories.store, rules, p.histories.wallTime(-p.scenario.History))}
 	live.noise = rand.New(rand.NewPCG(1, 1))
+	var abilities []metasrvpb.Ability
+	if p.scenario.Split {
+		abilities = []metasrvpb.Ability{metasrvpb.Ability_ABILITY_REPARTITION}
+		live.scheduler.SplitAutomatically(uint64(p.scenario.SplitMB * 1e6))
+	}
 	for _, n := range p.scenario.Nodes {
 		capacity := &metasrvpb.Capacity{DiskBytes: uint64(n.DiskMB * 1e6)}
 		if !n.Unstated {
 			capacity.RcusPerSecond = uint64(math.Round(n.Capacity * p.histories.unitsPerLoad))
 			capacity.WcusPerSecond = capacity.RcusPerSecond
 		}
-		live.records = append(live.records, &storagepb.NodeRecord{Info: &metasrvpb.NodeInfo{KeepsLeases: true, Labels: n.labels(), Capacity: capacity}})
+		live.records = append(live.records, &storagepb.NodeRecord{Info: &metasrvpb.NodeInfo{KeepsLeases: true, Labels: n.labels(), Capacity: capacity, Abilities: abilities}})
 	}
 	return live
 }
@@ -86,7 +91,10 @@ func (p *productionPolicy) decide(at int64, _ *balance.Cluster) (decided []balan
 			Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION, Automatic: true,
 			RegionId: uint64(p.histories.ids[c.Region]), NodeId: p.visible.Nodes[c.source].ID, TargetNodeId: p.visible.Nodes[c.To].ID,
 		}
-		if c.Op == balance.Add {
+		switch c.Op {
+		case balance.Split:
+			spec.Kind = metasrvpb.ProcedureKind_PROCEDURE_KIND_SPLIT_REGION
+		case balance.Add:
 			spec.Kind = metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA
 		}
 		running = append(running, autoadmin.Procedure{
@@ -94,6 +102,10 @@ func (p *productionPolicy) decide(at int64, _ *balance.Cluster) (decided []balan
 		})
 	}
 	for _, d := range p.scheduler.Round(p.histories.wallTime(at+p.scenario.Step), p.heartbeats(), running, p.tables) {
+		if d.Kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION {
+			p.split(at, d)
+			continue
+		}
 		op := balance.Move
 		if d.Kind == metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER {
 			op = balance.Lead
@@ -114,7 +126,8 @@ func (p *productionPolicy) tables(yield func(autoadmin.Table) bool) {
 			r.Fixed = len(r.Replicas) == 0 || slices.ContainsFunc(p.lostReplicas, func(l lostReplica) bool { return l.region == i })
 			regions = append(regions, r)
 		}
-		if !yield(autoadmin.Table{ID: tableID(k), Name: metasrv.TableName{Table: strconv.Itoa(p.histories.tableNumbers[k])}, Regions: regions}) {
+		index, origins := p.histories.recorder.Regions(tableID(k))
+		if !yield(autoadmin.Table{ID: tableID(k), Name: metasrv.TableName{Table: strconv.Itoa(p.histories.tableNumbers[k])}, Regions: regions, Index: index, Origins: origins}) {
 			return
 		}
 	}

@@ -25,6 +25,9 @@ type Scenario struct {
 	Regions []Region          `json:"regions"`
 	Events  []Event           `json:"events"`
 	Series  map[string]Series `json:"series"`
+	// Split sets the policy split to auto. SplitMB is its size limit, or 0 for the default.
+	Split   bool    `json:"split,omitempty"`
+	SplitMB float64 `json:"split_mb,omitempty"`
 }
 
 // Node is a datanode of a scenario.
@@ -86,6 +89,8 @@ type Region struct {
 	Replicas []int  `json:"replicas"`
 	Write    []Part `json:"write"`
 	Read     []Part `json:"read"`
+	// HotKey means that one key has all of the load, so that no split divides it.
+	HotKey bool `json:"hot_key,omitempty"`
 }
 
 // Part is one additive term of a region's load: a named Series, shifted in time and scaled.

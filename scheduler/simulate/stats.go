@@ -39,6 +39,8 @@ type Stats struct {
 	// is the same, measured from the first node addition or loss, or 0 without such an event.
 	Settle     int `json:"settle"`
 	AfterEvent int `json:"after_event"`
+	// Splits counts the completed splits.
+	Splits int `json:"splits,omitempty"`
 }
 
 // stats returns the stats of the whole scenario.

@@ -34,14 +34,32 @@ const (
 	reportWindow = 30 * time.Second
 )
 
-// demo holds the state of one run of the load balancing demo.
-type demo struct {
+// tableColumns is the definition of all tables.
+const tableColumns = "(host VARCHAR(64) NOT NULL, ts DATETIME(6) NOT NULL, busy DOUBLE, PRIMARY KEY (host, ts))"
+
+// scene is a part of the demo with a cluster of its own.
+type scene struct {
+	speeds []float64
+	play   func(*demo, context.Context, *sql.DB) error
+}
+
+// movesScene has many small regions on unequal datanodes.
+var movesScene = scene{speeds: datanodeSpeeds, play: (*demo).runPhases}
+
+// options are the settings that all scenes share.
+type options struct {
 	out      *local.StepPrinter
 	bin      local.Binaries
 	duration time.Duration
 	// writesPerSecond is the number of writes per second.
 	writesPerSecond float64
 	keepData        bool
+}
+
+// demo holds the state of one scene.
+type demo struct {
+	options
+	scene
 
 	cluster   *local.Cluster
 	client    *client.Client
@@ -59,7 +77,7 @@ func (d *demo) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if d.cluster, err = local.New(dir, d.bin, local.ClusterSize{Members: 1, Datanodes: len(datanodeSpeeds), Frontends: 1}); err != nil {
+	if d.cluster, err = local.New(dir, d.bin, local.ClusterSize{Members: 1, Datanodes: len(d.speeds), Frontends: 1}); err != nil {
 		return err
 	}
 	d.replay = scenarioReplay{metactl: commandRunner(d.bin.Metactl), dir: dir}
@@ -78,17 +96,21 @@ func (d *demo) run(ctx context.Context) (err error) {
 	if err := d.start(ctx); err != nil {
 		return err
 	}
-	return d.runPhases(ctx)
+	db, err := sql.Open("mysql", "root@tcp("+d.cluster.Frontends[0].MySQL+")/public")
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.play(d, ctx, db), db.Close())
 }
 
-// start starts all processes and creates the tables.
+// start starts all processes, with balancing off.
 func (d *demo) start(ctx context.Context) (err error) {
 	c := d.cluster
 	if err := c.StartMember(c.Members[0], "--load-window", loadWindow.String()); err != nil {
 		return err
 	}
 	for i, n := range c.Datanodes {
-		n.Speed = datanodeSpeeds[i]
+		n.Speed = d.speeds[i]
 		if err := c.StartDatanode(n); err != nil {
 			return err
 		}
@@ -100,7 +122,7 @@ func (d *demo) start(ctx context.Context) (err error) {
 		return err
 	}
 	if err := c.Wait(ctx, "all datanodes and the frontend are live", func() bool {
-		return local.CountLiveDatanodes(ctx, d.client) == len(datanodeSpeeds) && c.Frontends[0].Healthy(ctx)
+		return local.CountLiveDatanodes(ctx, d.client) == len(d.speeds) && c.Frontends[0].Healthy(ctx)
 	}); err != nil {
 		return err
 	}
@@ -109,21 +131,12 @@ func (d *demo) start(ctx context.Context) (err error) {
 	}}}); err != nil {
 		return err
 	}
-	if err := d.setBalancingMode(ctx, metasrvpb.PolicyMode_POLICY_MODE_OFF); err != nil {
-		return err
-	}
-	return d.createTables(ctx)
+	return d.setBalancingMode(ctx, metasrvpb.PolicyMode_POLICY_MODE_OFF)
 }
 
-func (d *demo) createTables(ctx context.Context) (err error) {
-	db, err := sql.Open("mysql", "root@tcp("+d.cluster.Frontends[0].MySQL+")/public")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, db.Close()) }()
+func (d *demo) createTables(ctx context.Context, db *sql.DB) error {
 	for table := range numTables {
-		if _, err := db.ExecContext(ctx, fmt.Sprintf("CREATE TABLE t%d (host VARCHAR(64) NOT NULL, ts DATETIME(6) NOT NULL, busy DOUBLE, "+
-			"PRIMARY KEY (host, ts)) COMMENT 'replicas=2' PARTITION BY HASH (host) PARTITIONS %d", table, regionsPerTable)); err != nil {
+		if _, err := db.ExecContext(ctx, fmt.Sprintf("CREATE TABLE t%d "+tableColumns+" COMMENT 'replicas=2' PARTITION BY HASH (host) PARTITIONS %d", table, regionsPerTable)); err != nil {
 			return fmt.Errorf("create table t%d: %w", table, err)
 		}
 	}
@@ -138,21 +151,21 @@ func (d *demo) configureScheduler(ctx context.Context, change *metasrvpb.Configu
 
 // setBalancingMode turns balancing by load on or off.
 func (d *demo) setBalancingMode(ctx context.Context, mode metasrvpb.PolicyMode) error {
-	for _, policy := range []metasrvpb.SchedulerPolicy{
-		metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF,
-	} {
-		if err := d.configureScheduler(ctx, &metasrvpb.ConfigureSchedulerRequest{
-			Change: &metasrvpb.ConfigureSchedulerRequest_Policy{Policy: &metasrvpb.PolicySetting{Policy: policy, Mode: mode}},
-		}); err != nil {
-			return err
-		}
-	}
-	return nil
+	return errors.Join(d.setMode(ctx, metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, mode), d.setMode(ctx, metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF, mode))
+}
+
+func (d *demo) setMode(ctx context.Context, policy metasrvpb.SchedulerPolicy, mode metasrvpb.PolicyMode) error {
+	return d.configureScheduler(ctx, &metasrvpb.ConfigureSchedulerRequest{
+		Change: &metasrvpb.ConfigureSchedulerRequest_Policy{Policy: &metasrvpb.PolicySetting{Policy: policy, Mode: mode}},
+	})
 }
 
 // runPhases runs the workload through the demo's phases: unbalanced, balancing, and with a new hot
 // table. It then prints the report.
-func (d *demo) runPhases(ctx context.Context) error {
+func (d *demo) runPhases(ctx context.Context, db *sql.DB) error {
+	if err := d.createTables(ctx, db); err != nil {
+		return err
+	}
 	d.load = newWorkload(d.cluster.Frontends[0].HTTP, d.writesPerSecond)
 	var background sync.WaitGroup
 	defer background.Wait()

@@ -30,6 +30,8 @@ type workload struct {
 	writer          local.Writer
 	writesPerSecond float64
 	written         writeLog
+	// tables is the number of tables that get writes.
+	tables int
 
 	mu sync.Mutex
 	// hottestTable is the table that gets the most writes.
@@ -39,7 +41,7 @@ type workload struct {
 func newWorkload(addr string, perSecond float64) *workload {
 	writer := local.NewWriter(addr, 256)
 	writer.Client.Timeout = writeTimeout
-	return &workload{writer: writer, writesPerSecond: perSecond}
+	return &workload{writer: writer, writesPerSecond: perSecond, tables: numTables}
 }
 
 // setHottestTable directs the largest share of the writes to table.
@@ -55,7 +57,7 @@ func (l *workload) run(ctx context.Context) {
 	var writing sync.WaitGroup
 	defer writing.Wait()
 	random := rand.New(rand.NewPCG(1, 2))
-	writers, next := newWriteTargetPicker(), time.Now()
+	writers, next, stamp := newWriteTargetPicker(), time.Now(), time.Now()
 	for {
 		next = next.Add(time.Duration(random.ExpFloat64() / l.writesPerSecond * float64(time.Second)))
 		if !loadgen.Sleep(ctx, time.Until(next)) {
@@ -63,9 +65,10 @@ func (l *workload) run(ctx context.Context) {
 		}
 		rank, host := writers.next()
 		l.mu.Lock()
-		table := (l.hottestTable + rank) % numTables
+		table := (l.hottestTable + rank) % l.tables
 		l.mu.Unlock()
-		due, rows := next, formatRows(table, host, time.Now())
+		stamp = stamp.Add(rowsPerWrite * time.Microsecond) // so that no row replaces another
+		due, rows := next, formatRows(table, host, stamp)
 		writing.Go(func() {
 			err := l.writer.Write(context.WithoutCancel(ctx), rows)
 			l.written.add(due, time.Since(due), err)

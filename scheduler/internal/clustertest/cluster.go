@@ -33,6 +33,8 @@ type Cluster struct {
 	// SequentialNumbers makes new tables number their regions 0 to n-1. By default the numbers are
 	// shuffled; see the RegionID function.
 	SequentialNumbers bool
+	// Schema, if set, is the schema of new tables. It needs a column named host.
+	Schema *metasrvpb.TableSchema
 	// OnPropose, if set, is called before each command. If it returns an error, the command is
 	// refused. It must be set before the loops start.
 	OnPropose func(state.Proposal) error
@@ -125,6 +127,9 @@ func (c *Cluster) createTable(name string, placed [][]metasrv.NodeID) metasrv.Ta
 	command := &storagepb.CreateTable{
 		Name: TableName(name), CreationToken: 1, CreationTimeoutMs: 60_000, Commit: true, Replicas: uint32(len(placed[0])),
 		Schema: &metasrvpb.TableSchema{Columns: []*metasrvpb.Column{{Name: "host"}}},
+	}
+	if c.Schema != nil {
+		command.Schema = c.Schema
 	}
 	if regions > 1 {
 		command.PartitionRule = &metasrvpb.PartitionRule{Rule: &metasrvpb.PartitionRule_Hash{

@@ -28,6 +28,9 @@ type Datanode struct {
 	sequence uint64
 	// group is the latest status of the node's group, if the node is in one.
 	group *metasrvpb.GroupStatus
+	// sample responds to sampleRequests, which are from the last response. See EnableSplits.
+	sample         func(*metasrvpb.SampleKeys) *metasrvpb.KeySample
+	sampleRequests []*metasrvpb.SampleKeys
 }
 
 // Connect opens the heartbeat stream of a datanode and sends the first heartbeat, which registers
@@ -114,12 +117,16 @@ func (d *Datanode) TrySendHeartbeat() (*metasrvpb.HeartbeatResponse, error) {
 			LeaderEpoch: p.Report.LeaderEpoch, ConfVersion: p.Report.ConfVersion,
 		})
 	}
+	if err := d.addRepartitionReports(req); err != nil {
+		return nil, err
+	}
 	req.Digest = proto.Uint64(digest.Of(req.RegionStats))
 	d.addGroupReport(req)
 	if d.OnReport != nil {
 		d.OnReport(req)
 	}
 	resp, err := d.session.HandleBeat(d.c.t.Context(), req)
+	d.sampleRequests = resp.GetSampleKeys()
 	if resp.GetGroup().GetVersion() >= d.group.GetVersion() {
 		d.group = resp.GetGroup()
 	}
