@@ -68,12 +68,17 @@ func drawRoute(t *rapid.T) *storagepb.RouteRecord {
 	m := &storagepb.RouteRecord{
 		TableId: number.Draw(t, "table"), RouteVersion: number.Draw(t, "version"), Replicas: uint32(number.Draw(t, "wanted")),
 		UncleanFailover: rapid.Bool().Draw(t, "unclean"), Storage: metasrvpb.StorageKind(rapid.Int32Range(-1, 3).Draw(t, "storage")),
+		NextRegionNumber:  uint32(number.Draw(t, "next region")),
+		RequiredAbilities: rapid.SliceOfN(rapid.SampledFrom([]metasrvpb.Ability{-1, 0, 1, 5, 300}), 0, 3).Draw(t, "abilities"),
 	}
 	for range rapid.IntRange(0, 5).Draw(t, "regions") {
 		region := &storagepb.RegionRecord{
 			RegionId: number.Draw(t, "region"), PartitionNumber: uint32(number.Draw(t, "partition")), Partition: drawPartition(t),
 			LeaderEpoch: number.Draw(t, "epoch"), ConfVersion: number.Draw(t, "conf"), LeaderReplicaId: number.Draw(t, "leader"),
 			Demoting: rapid.Bool().Draw(t, "demoting"),
+		}
+		if rapid.Bool().Draw(t, "lineage") {
+			region.Lineage = &metasrvpb.Lineage{Keys: &metasrvpb.RegionKeys{Modulus: 2}}
 		}
 		for range rapid.IntRange(0, 4).Draw(t, "replicas") {
 			region.Replicas = append(region.Replicas, &storagepb.ReplicaRecord{
