@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -180,7 +181,7 @@ func (s *inventoryScan) reportsOf(table metasrv.TableID, filter func(heartbeat.R
 		if len(reported.Replicas) == 0 {
 			continue
 		}
-		if d := reported.Description.GetDefinition(); isWholeDefinition(d) && (found.definition == nil || d.SchemaVersion > found.definition.SchemaVersion) {
+		if d := reported.Description.GetDefinition(); isWholeDefinition(d) && (found.definition == nil || isNewerDefinition(d, found.definition)) {
 			found.definition = d
 		}
 		if reported.Describes && reported.Description == nil && (node.final || !s.reportDeadlinePassed) {
@@ -188,4 +189,9 @@ func (s *inventoryScan) reportsOf(table metasrv.TableID, filter func(heartbeat.R
 		}
 	}
 	return found
+}
+
+// isNewerDefinition reports whether a has later columns than b. The keys of a region may name them.
+func isNewerDefinition(a, b *metasrvpb.Table) bool {
+	return cmp.Or(cmp.Compare(a.Schema.GetVersion(), b.Schema.GetVersion()), cmp.Compare(a.SchemaVersion, b.SchemaVersion)) > 0
 }
