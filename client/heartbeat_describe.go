@@ -74,7 +74,8 @@ func (t *HeartbeatTask) describeTable(ctx context.Context, q *metasrvpb.Describe
 		if stored.Config != nil {
 			replica := &metasrvpb.ReplicaDescription{ReplicaId: stat.GetReplicaId(), Config: stored.Config}
 			replica.RequestedReplicaIds, replica.InSyncFinal = t.cfg.Keeper.inSyncAdditionsSince(region, stored.Config)
-			if stored.Config.Lineage == nil && stored.Table != nil {
+			// A table without a state is known only from a SetSchema, and lacks its rule.
+			if stored.Config.Lineage == nil && stored.Table.GetState() != metasrvpb.TableState_TABLE_STATE_UNSPECIFIED {
 				replica.Keys = partition.KeysOf(stored.Table.PartitionRule, region.Number())
 			}
 			table.Replicas = append(table.Replicas, replica)

@@ -30,12 +30,17 @@ func goldenRestore(g *goldenLog) {
 	g.add(restore(do(2000, adopt, 0), define(2001), do(2002, storagepb.RestoreAction_RESTORE_ACTION_DISCARD, 0), define(2002)))
 	g.add(
 		changes(&storagepb.RegionChange{ // refused: the region waits
-			RegionId: 2001 << 32, LeaderEpoch: 1, ConfVersion: 1,
+			RegionId: 2001 << 32, LeaderEpoch: 6, ConfVersion: 1,
 			Change: &storagepb.RegionChange_RemoveReplica{RemoveReplica: &storagepb.RemoveReplica{ReplicaId: 2011}},
 		}),
 		restore(do(2000, elect, 2010)), // refused: the leader is not in sync
 		restore(do(2000, elect, 2000), do(2000, elect, 2000)),
 	)
+	replace := do(2001, storagepb.RestoreAction_RESTORE_ACTION_REPLACE_REGIONS, 0)
+	g.add(restore(replace)) // refused: the region has no keys
+	replace.NextRegionNumber, replace.Regions[0].RegionId = 2, 2001<<32+1
+	replace.Regions[0].Lineage = &metasrvpb.Lineage{Keys: &metasrvpb.RegionKeys{}, Truncated: true, Generation: 7}
+	g.add(restore(replace))
 }
 
 // goldenCompleteStorages has the field of registrations that version 4 added. Node 32 is a follower

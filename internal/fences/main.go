@@ -17,6 +17,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv/internal/mutation"
@@ -36,7 +37,7 @@ type safetyCheck struct {
 	env []string
 }
 
-var safetyChecks = append([]safetyCheck{
+var safetyChecks = slices.Concat([]safetyCheck{
 	{
 		name:   "the lease is checked before a write is acknowledged",
 		module: ".", file: "client/datanode/write.go", pkg: "./client/datanode", test: "TestLeaseEndsDuringAWrite",
@@ -168,7 +169,7 @@ var safetyChecks = append([]safetyCheck{
 		module: ".", file: "client/datanode/instruct.go", pkg: "./client/datanode", test: "TestLateDrop",
 		original: "case uint64(s.ID) != replica:", mutated: "case false:",
 	},
-}, schemaChecks...)
+}, schemaChecks, restoreChecks)
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
