@@ -58,6 +58,9 @@ func RequireRepartition(v state.View, record Record, rep *storagepb.Repartition)
 	if err := RequireAbility(v, record.Route, metasrvpb.Ability_ABILITY_REPARTITION); err != nil || len(record.Table.Schema.GetPrimaryKey()) > 0 {
 		return err
 	}
+	if rep.Kind == storagepb.RepartitionKind_REPARTITION_KIND_MERGE { // a retry keeps its write id
+		return nil
+	}
 	// The retry of an older frontend would store its rows twice.
 	return CheckFrontends(v, metasrvpb.Ability_ABILITY_REPARTITION)
 }

@@ -160,6 +160,11 @@ var safetyChecks = slices.Concat([]safetyCheck{
 		original: "if has(wasRead) {", mutated: "if false {",
 	},
 	{
+		name:   "the parts of a divided write name its earlier id",
+		module: "examples/tsdb", file: "frontend/cluster/write.go", pkg: "./frontend", test: "TestResponseIsLostBeforeASplit",
+		original: "EarlierWriteIds: w.earlierIDs,", mutated: "",
+	},
+	{
 		name:   "followers refuse an older epoch",
 		module: ".", file: "client/datanode/write.go", pkg: "./client/datanode", test: "TestFollowRefusesOldEpochs",
 		original: "case epoch < state.Epoch || ", mutated: "case ",

@@ -26,6 +26,7 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/datanode"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
+	"github.com/metasrv/metasrv/internal/links"
 	"github.com/metasrv/metasrv/internal/ports"
 )
 
@@ -49,7 +50,7 @@ func logger() *slog.Logger {
 // and files. Tests with a system are not parallel, because the SQL engine keeps state in package
 // variables.
 type system struct {
-	t       *testing.T
+	t       testing.TB
 	metasrv *server.Server
 	client  *client.Client
 	nodes   map[uint64]*runner
@@ -68,6 +69,10 @@ type system struct {
 	timeout time.Duration
 	// zone is the zone of the frontend. Datanode n is in "zone-n".
 	zone string
+	// network, if set, has the proxy "dN" in front of datanode N.
+	network *links.ProxyNetwork
+	// defaultTimes keeps metasrv's default heartbeat interval and lease.
+	defaultTimes bool
 	// stopFrontend stops the frontend, so that startFrontend can start another one.
 	stopFrontend func()
 }
@@ -80,7 +85,7 @@ type runner struct {
 	dir  string
 }
 
-func (r *runner) end(t *testing.T) {
+func (r *runner) end(t testing.TB) {
 	t.Helper()
 	r.stop()
 	if err := <-r.done; err != nil {
@@ -127,8 +132,10 @@ func (s *system) startMetasrv() {
 	cfg := server.Default()
 	cfg.NodeID, cfg.DataDir, cfg.Logger = "m1", s.t.TempDir(), logger()
 	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	cfg.HeartbeatInterval, cfg.RegionLease = 100*time.Millisecond, shortTimeout
-	cfg.SuspectAfter, cfg.DownAfter = shortTimeout, 2*shortTimeout
+	if !s.defaultTimes {
+		cfg.HeartbeatInterval, cfg.RegionLease = 100*time.Millisecond, shortTimeout
+		cfg.SuspectAfter, cfg.DownAfter = shortTimeout, 2*shortTimeout
+	}
 	var admin client.TLSFiles
 	if s.ca != nil {
 		cfg.TLS, admin = s.ca.Member("m1"), s.ca.Client("alice", "admin")
@@ -166,9 +173,16 @@ func (s *system) startDatanode(id uint64, listen, dir string) {
 	r := &runner{stop: stop, done: make(chan error, 1), dir: dir}
 	listening := make(chan string, 1)
 	own := s.clientConfig(fmt.Sprintf("dn%d", id), "datanode")
+	var advertise string
+	if s.network != nil {
+		var err error
+		if advertise, err = s.network.StartProxy(fmt.Sprint("d", id), listen); err != nil {
+			s.t.Fatal(err)
+		}
+	}
 	go func() {
 		r.done <- datanode.Run(ctx, datanode.Config{
-			NodeID: metasrv.NodeID(id), Listen: listen, DataDir: dir, Metasrv: []string{s.metasrv.GRPCAddr()},
+			NodeID: metasrv.NodeID(id), Listen: listen, Advertise: advertise, DataDir: dir, Metasrv: []string{s.metasrv.GRPCAddr()},
 			Client: own, AllowPlaintext: s.allowPlaintext && s.files != nil,
 			Zone: fmt.Sprint("zone-", id), Logger: logger(), OnListen: func(addr string) { listening <- addr },
 		})

@@ -58,6 +58,7 @@ func TestEncryptedDatabase(t *testing.T) {
 	if got := s.query("SELECT host, v FROM m"); got != "a|1" {
 		t.Errorf("written over HTTPS: %s", got)
 	}
+	s.exec("TRUNCATE TABLE t") // the role frontend may start this procedure
 
 	plain := s.openSQL(client.TLSFiles{})
 	defer plain.Close()
