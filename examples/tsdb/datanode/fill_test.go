@@ -15,7 +15,7 @@ import (
 	"github.com/metasrv/metasrv/router/partition"
 )
 
-// TestSplitOfASingleReplica splits a region without a log, and moves its first half to another node.
+// TestSplitOfASingleReplica splits a region without a log, and moves one half to another node.
 // The half must keep its row and the write id, and the journal must have the write once.
 func TestSplitOfASingleReplica(t *testing.T) { simulated(t, testSplitOfASingleReplica) }
 

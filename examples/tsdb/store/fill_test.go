@@ -95,7 +95,7 @@ func (f *filling) append(r *store.Replica, prefix string, n int) {
 	f.must(err)
 }
 
-// isDuplicate writes to the target, and reports whether it has taken the write for an inherited one.
+// isDuplicate writes to the target, and reports whether the target has inherited the write.
 func (f *filling) isDuplicate(id string, earlier ...[]byte) bool {
 	w := store.Write{ID: []byte(id), EarlierIDs: earlier, Rows: rowsOf(f.t, keyed(), []any{id, int64(0), 1.0})}
 	out, err := f.target().Append(f.t.Context(), 2, []store.Write{w}, true, 0)

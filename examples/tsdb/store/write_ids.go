@@ -59,7 +59,7 @@ func (a *writeAgeTracker) lastExpiredSeq(now time.Time, stored uint64) uint64 {
 	return min(old, stored-min(stored, minWriteIDs))
 }
 
-// findWrite reports whether w has been stored before. seq is 0 if w is not an entry of this log: its
+// findWrite reports whether w was stored before. seq is 0 if w is not an entry of this log: its
 // id is inherited from another region, or only one of its earlier ids is known.
 func findWrite(ctx context.Context, tx *sql.Tx, w Write) (seq uint64, found bool, err error) {
 	for i, id := range append([][]byte{w.ID}, w.EarlierIDs...) {
