@@ -66,7 +66,7 @@ func NewApplier(e Effects) state.Applier {
 
 // minVersionForCreate returns the minimum command version that supports all fields set in cmd.
 func minVersionForCreate(cmd *storagepb.CreateProcedure) uint32 {
-	if cmd.Spec.GetRepartition() != nil {
+	if cmd.Spec.GetRepartition() != nil || cmd.Spec.GetKind() >= metasrvpb.ProcedureKind_PROCEDURE_KIND_SPLIT_REGION || cmd.Step >= stepPrepare {
 		return repartitionMinVersion
 	}
 	if cmd.Spec.GetDecisionId() != 0 {
@@ -77,7 +77,7 @@ func minVersionForCreate(cmd *storagepb.CreateProcedure) uint32 {
 
 // minVersionForStep returns the minimum command version that supports all fields set in cmd.
 func minVersionForStep(cmd *storagepb.StepProcedure) uint32 {
-	if cmd.GetRepartition() != nil {
+	if cmd.GetRepartition() != nil || cmd.Step >= stepPrepare {
 		return repartitionMinVersion
 	}
 	if cmd.GetChange().GetAnnounceAddresses() != nil {

@@ -80,6 +80,7 @@ func goldenScript() []goldenEntry {
 	goldenRetention(g)
 	goldenExpiringKeys(g)
 	goldenSchemaChanges(g)
+	goldenRepartitions(g)
 	return g.entries
 }
 

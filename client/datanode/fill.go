@@ -20,7 +20,8 @@ import (
 
 const (
 	// fillInterval is the pause between two rounds of a fill, unless its sources are sealed.
-	fillInterval = 50 * time.Millisecond
+	// idleFillInterval follows a round without news, because a wide table has thousands of targets.
+	fillInterval, idleFillInterval = 50 * time.Millisecond, 250 * time.Millisecond
 	// A target has caught up if its last round was shorter than shortRound. Each round adds
 	// fillInterval to this limit, up to longRound, so that a slow machine catches up too.
 	shortRound, longRound = 200 * time.Millisecond, 5 * time.Second
@@ -152,7 +153,9 @@ func (f *filler) run(ctx context.Context) {
 			report.Error, report.Failures, pause, wake = strings.ToValidUTF8(err.Error(), "?"), last.GetFailures()+1, maxBackoff, nil
 		}
 		f.report.Store(report)
-		if report.CaughtUp != last.GetCaughtUp() || !proto.Equal(report, last) && slices.ContainsFunc(f.sources(), ReplicaState.isSealed) {
+		if proto.Equal(report, last) {
+			pause = idleFillInterval
+		} else if report.CaughtUp != last.GetCaughtUp() || slices.ContainsFunc(f.sources(), ReplicaState.isSealed) {
 			f.m.cfg.Heartbeats.Beat()
 		}
 		select {
