@@ -59,8 +59,8 @@ type Follower struct {
 
 // Progress is what a region leader knows about a Follower.
 type Progress struct {
-	// Route must go with each request to the follower, which passes it to Follow. It has the leader's
-	// schema, so call Progress after reading the entries to send.
+	// Route must go with each request to the follower, which passes it to Follow. It has the
+	// leader's schema, so call Progress after reading the entries to send.
 	Route *Route
 	// Peer has the follower's node and address.
 	Peer *metasrvpb.Peer
