@@ -270,7 +270,7 @@ func (p *process) connect() {
 	}
 	p.n.c.falsifyNodeInfo(cfg.NodeInfo)
 	if !p.n.oldRelease {
-		cfg.Describe = p.manager.Describe
+		cfg.Describe, cfg.SampleKeys = p.manager.Describe, p.manager.SampleKeys
 		cfg.NodeInfo.Abilities = p.manager.Abilities()
 	}
 	switch {

@@ -235,6 +235,7 @@ func (p *process) write(g *region) error {
 			}
 			g.writes++
 			r.log, r.committed = append(r.log, record{epoch: a.Epoch, write: g.writes, host: g.hostOf(g.writes)}), max(r.committed, int(a.Committed))
+			p.recordKey(g.id, g.hostOf(g.writes))
 			w = g.beginAttempt(leadership{p, a.Epoch}, r)
 			schema = r.table.GetSchema()
 			return nil
