@@ -88,9 +88,15 @@ var recordKinds = []recordKind{
 	{prefix: "sys/restored", replaced: "it is the time of the restore"},
 	{prefix: "sys/seq/", replaced: "no number may be assigned twice"},
 	{prefix: "sys/session", replaced: "clients may have done more in their sessions since"},
-	{prefix: "table/", constant: without(func(r *storagepb.TableRecord) { r.SchemaVersion = 0 })},
+	{prefix: "table/", constant: without(func(r *storagepb.TableRecord) {
+		r.SchemaVersion = 0
+		if r.Retention != nil {
+			r.Retention.PurgeAtMs, r.RetentionDeadlineMs = 0, 0
+		}
+	})},
 	{prefix: "table_name/"},
 	{prefix: "table_pending/"},
+	{prefix: "table_retained/", replaced: "the table may have been undropped since, so it loses its deadline"},
 	{prefix: "token/"},
 }
 

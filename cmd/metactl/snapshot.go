@@ -218,7 +218,7 @@ var recordKinds = []struct{ prefix, name string }{
 	{"table_name/", "names of tables"}, {"table_pending/", "tables being created or dropped"}, {"route/", "routes"}, {"node/", "nodes"},
 	{"removed-node/", "removed nodes"}, {"group/", "groups of nodes"}, {"config/", "settings"}, {"procedure/", "procedures"}, {"decision/", "decisions because of load"},
 	{"lock/", "locks"}, {"election/", "elections"}, {"holder/", "holders of locks"}, {"audit/", "audited calls"}, {"restore/", "results of restores"},
-	{"token/", "hashes of tokens"}, {"auth/", "required authentication"},
+	{"token/", "hashes of tokens"}, {"auth/", "required authentication"}, {"table_retained/", "retained tables"}, {"holder_key/", "keys that expire"},
 	{"seq/", "sequences"}, {"sys/member/", "members"}, {"sys/removed/", "removed members"}, {"sys/session/", "sessions"}, {"sys/", "system"},
 }
 

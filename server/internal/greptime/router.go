@@ -77,8 +77,8 @@ func (s routerService) Route(ctx context.Context, req *metasrvpb.RouteRequest) (
 
 // Delete implements metasrvpb.RouterServer.
 func (s routerService) Delete(ctx context.Context, req *metasrvpb.DeleteRequest) (*metasrvpb.RouteResponse, error) {
-	req.Purge = true // metasrv can't keep these frontends from deleting the regions
-	resp, err := s.Router.Delete(ctx, req)
+	// The drop is final: metasrv can't keep these frontends from deleting the regions
+	resp, err := s.Router.Delete(ctx, &metasrvpb.DeleteRequest{Header: req.GetHeader(), TableName: req.GetTableName(), Purge: true})
 	return s.convertResponse(ctx, resp, err)
 }
 
