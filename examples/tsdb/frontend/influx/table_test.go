@@ -11,9 +11,9 @@ import (
 	"testing"
 
 	"github.com/metasrv/metasrv"
-
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/points"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // slowStore delays the creation of tables until many creations are in progress.
@@ -127,6 +127,35 @@ func TestErrorsNameTheLine(t *testing.T) {
 		code, text := post(t, store, line)
 		if code != http.StatusBadRequest || !strings.Contains(text, want) {
 			t.Errorf("%.30s: %d %.300s, want %s", line, code, text, want)
+		}
+	}
+}
+
+// upgradingStore refuses schemas with a version, like a cluster with an earlier release.
+type upgradingStore struct {
+	slowStore
+	refusal error
+}
+
+func (s *upgradingStore) CreateTable(ctx context.Context, t *cluster.NewTable) error {
+	if t.Schema.GetVersion() > 0 {
+		return s.refusal
+	}
+	return s.slowStore.CreateTable(ctx, t)
+}
+
+func (s *upgradingStore) ChangeTable(context.Context, *cluster.Table, ...*metasrvpb.TableChange) (*cluster.Table, error) {
+	return nil, s.refusal
+}
+
+// TestWritesDuringAnUpgrade checks that only points with new columns are refused.
+func TestWritesDuringAnUpgrade(t *testing.T) {
+	for _, refusal := range []error{metasrv.ErrInvalidArgument, metasrv.ErrClusterVersion, metasrv.ErrNodeLacksAbility} {
+		store := &upgradingStore{slowStore{tables: map[metasrv.TableName]*cluster.Table{}, many: make(chan struct{})}, refusal}
+		close(store.many)
+		post(t, store, "m a=1 1")
+		if _, text := post(t, store, "m a=1 2\nm b=1 3"); store.written != 2 || !strings.Contains(text, "partial write: line 2") {
+			t.Errorf("%v: %d rows, %s", refusal, store.written, text)
 		}
 	}
 }

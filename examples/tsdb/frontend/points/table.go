@@ -76,7 +76,8 @@ func (w Writer) createTable(ctx context.Context, plain *cluster.NewTable) error 
 	merging := *plain
 	merging.Schema = proto.CloneOf(plain.Schema)
 	cluster.SetMergeMode(merging.Schema, cluster.MergeLastNonNull)
-	if err := w.Store.CreateTable(ctx, &merging); !cluster.NeedsUpgrade(err) {
+	// A metasrv leader of an earlier release refuses the version as an invalid argument.
+	if err := w.Store.CreateTable(ctx, &merging); !isRefusal(err) {
 		return err
 	}
 	return w.Store.CreateTable(ctx, plain)
