@@ -150,6 +150,31 @@ var safetyChecks = slices.Concat([]safetyCheck{
 		original: "retainIndefinitely(tx, table)", mutated: "",
 	},
 	{
+		name:   "tsdb refuses column names from before a drop or rename",
+		module: "examples/tsdb", file: "store/columns.go", pkg: "./store", test: "TestOldNamesAreRefused",
+		original: "known == 0 || known >= needed", mutated: "true || known >= needed",
+	},
+	{
+		name:   "tsdb's log records name columns by id",
+		module: "examples/tsdb", file: "store/columns.go", pkg: "./store", test: "TestSchemasCommuteWithTheLog",
+		original: "t.byID[c.GetId()]\n", mutated: "t.index[c.GetName()]\n",
+	},
+	{
+		name:   "tsdb can undo an expiry",
+		module: "examples/tsdb", file: "store/expiry.go", pkg: "./store", test: "TestSchemasCommuteWithTheLog",
+		original: "if undoable {", mutated: "if false {",
+	},
+	{
+		name:   "tsdb expires rows only with a lease",
+		module: "examples/tsdb", file: "datanode/expiry.go", pkg: "./datanode", test: "TestExpiryNeedsALease",
+		original: "noLease == nil &&", mutated: "(noLease == nil || true) &&",
+	},
+	{
+		name:   "a statement in tsdb doesn't use a name that has changed its column",
+		module: "examples/tsdb", file: "frontend/cluster/change.go", pkg: "./frontend", test: "TestStatementsSurviveChanges",
+		original: "lost[c.GetName()] = true", mutated: "lost[c.GetName()] = false",
+	},
+	{
 		name:   "a change of a region compares conf_version",
 		module: ".", file: "router/change.go", pkg: "./router", test: "TestStaleChange",
 		original: " || cmd.ConfVersion != region.ConfVersion", mutated: "",

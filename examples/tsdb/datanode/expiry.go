@@ -38,7 +38,7 @@ func (s *Service) sweepLoop() {
 		sweeps.SetLimit(maxConcurrentSweeps)
 		for _, r := range s.store.Replicas() {
 			if ttl := tableschema.TTL(r.Definition().GetSchema()); ttl > 0 && r.DamageError() == nil {
-				if g := s.region(r); time.Since(g.sweptAt) >= min(ttl/sweepsPerTTL, maxSweepInterval) {
+				if g := s.region(r); g.isSweepDue(ttl) {
 					sweeps.Go(g.sweep)
 				}
 			}
@@ -49,12 +49,21 @@ func (s *Service) sweepLoop() {
 	}
 }
 
+// isSweepDue is called once in each round. It skips the first round with a lease, because the
+// heartbeat response with the lease may have a schema that is not stored yet.
+func (g *region) isSweepDue(ttl time.Duration) bool {
+	before := g.leasedInRound
+	g.leasedInRound = g.mayExpireRows()
+	return before == g.leasedInRound && time.Since(g.sweptAt) >= min(ttl/sweepsPerTTL, maxSweepInterval)
+}
+
 // sweep deletes the expired rows of a region that the replica leads, and frees disk space.
 func (g *region) sweep() error {
 	ctx, cancel := context.WithTimeout(g.service.ctx, sweepTimeout)
 	defer cancel()
 	now := time.Now()
-	err := errors.Join(g.deleteExpiredRows(ctx, now), g.replica.FreeExpiredSpace(ctx, now))
+	// Free the space of the last sweep first, because a backlog of rows takes all the time.
+	err := errors.Join(g.replica.FreeExpiredSpace(ctx, now), g.deleteExpiredRows(ctx, now))
 	if ctx.Err() != nil || errors.Is(err, store.ErrNotFound) {
 		return nil // the next round continues
 	}
@@ -63,7 +72,7 @@ func (g *region) sweep() error {
 }
 
 func (g *region) deleteExpiredRows(ctx context.Context, now time.Time) error {
-	for g.mayExpireRows() {
+	for g.leasedInRound && g.mayExpireRows() {
 		rows, err := g.replica.NextExpiry(ctx, now)
 		if rows == nil {
 			return err

@@ -20,8 +20,9 @@ type region struct {
 	// copyBytesReceived counts the bytes received of an incoming replica copy. Heartbeats add it to
 	// the replica's size, so that metasrv sees progress.
 	copyBytesReceived atomic.Uint64
-	// sweptAt is when the time to live was last applied. sweepLoop owns it.
-	sweptAt time.Time
+	// sweptAt is when the time to live was last applied. sweepLoop owns it and leasedInRound.
+	sweptAt       time.Time
+	leasedInRound bool
 	// readBarrier lets concurrent queries on a follower share one request to the region leader.
 	readBarrier checkBatcher
 	// recentWrites is the latest write group, which followers get without a read of the log.

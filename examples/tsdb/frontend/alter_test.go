@@ -146,7 +146,7 @@ func TestPointsAddColumns(t *testing.T) {
 	var stored atomic.Int32
 	for i := range 8 {
 		clients.Go(func() {
-			s.writeLines(fmt.Sprintf("m,zone=z,t%d=x shared=1,f%[1]d=1 6", i))
+			s.writeLines(fmt.Sprintf("m,zone=z,t%d=x common=1,f%[1]d=1 6", i))
 			switch status, text := s.post("", "m clash="+[]string{"true", `"text"`}[i%2]+" 7"); status {
 			case http.StatusNoContent:
 				stored.Add(1)
@@ -157,7 +157,7 @@ func TestPointsAddColumns(t *testing.T) {
 		})
 	}
 	clients.Wait()
-	s.expect("SELECT count(*), sum(shared), sum(f7) FROM m WHERE zone = 'z'", "8|8|1")
+	s.expect("SELECT count(*), sum(common), sum(f7) FROM m WHERE zone = 'z'", "8|8|1")
 	if stored.Load() != 4 {
 		t.Errorf("%d points are stored, want the 4 of one type", stored.Load())
 	}

@@ -259,7 +259,8 @@ func (s *system) live() int {
 	}
 	n := 0
 	for _, node := range resp.GetNodes() {
-		if node.GetState() == metasrvpb.NodeState_NODE_STATE_LIVE {
+		// A new cluster records abilities only after it has raised its version.
+		if node.GetState() == metasrvpb.NodeState_NODE_STATE_LIVE && len(node.GetInfo().GetAbilities()) > 0 {
 			n++
 		}
 	}
