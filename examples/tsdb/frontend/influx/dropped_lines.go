@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/ingest"
 )
 
 // maxReportedLines is the maximum number of skipped lines listed in an error response.
@@ -50,5 +52,5 @@ func (d *droppedLines) err() error {
 	if d.validRows == 0 {
 		text = "unable to parse: " + strings.Join(named, "; ")
 	}
-	return &requestError{status: http.StatusBadRequest, text: text, line: d.lines[0].line}
+	return &ingest.RequestError{Status: http.StatusBadRequest, Text: text, Line: d.lines[0].line}
 }

@@ -4,20 +4,17 @@ import (
 	"context"
 	"log/slog"
 	"net/http"
-	"runtime"
 	"time"
 
 	"github.com/metasrv/metasrv"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/ingest"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/points"
 )
 
 // DefaultMaxBody is the default for Config.MaxBody, in bytes.
-const DefaultMaxBody = 32 << 20
-
-// defaultBodyTimeout is the default for Config.BodyTimeout.
-const defaultBodyTimeout = 30 * time.Second
+const DefaultMaxBody = ingest.DefaultMaxBody
 
 // Store is the subset of cluster.Cluster that the Handler uses.
 type Store interface {
@@ -62,26 +59,19 @@ type Config struct {
 // Handler serves InfluxDB write requests, and the ping and setup queries that clients send before
 // writing.
 type Handler struct {
-	store  Store
-	cfg    Config
-	writer points.Writer
-	// parseSlots is a semaphore that limits how many large bodies are parsed concurrently.
-	parseSlots chan struct{}
+	store    Store
+	receiver *ingest.Receiver
+	writer   points.Writer
 }
 
 // New returns a Handler that writes to the store.
 func New(store Store, cfg Config) *Handler {
-	if cfg.MaxBody == 0 {
-		cfg.MaxBody = DefaultMaxBody
-	}
-	if cfg.BodyTimeout == 0 {
-		cfg.BodyTimeout = defaultBodyTimeout
-	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	receiver := ingest.New(ingest.Config{
+		SpanName: "line protocol write", TooLargeAdvice: "send its lines in several requests",
+		MaxBody: cfg.MaxBody, BodyTimeout: cfg.BodyTimeout, DefaultSchema: cfg.DefaultSchema, Logger: cfg.Logger,
+	})
 	writer := points.Writer{Store: store, CreatedBy: "line protocol", Partitions: cfg.Partitions}
-	return &Handler{store: store, writer: writer, cfg: cfg, parseSlots: make(chan struct{}, runtime.GOMAXPROCS(0))}
+	return &Handler{store: store, writer: writer, receiver: receiver}
 }
 
 // Register adds the InfluxDB HTTP endpoints to mux.

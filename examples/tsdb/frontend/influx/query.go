@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/ingest"
 )
 
 // These patterns match the only supported InfluxQL statements, which clients send during setup.
@@ -33,10 +34,10 @@ type statementResult struct {
 func (h *Handler) serveQuery(w http.ResponseWriter, r *http.Request) {
 	// Set a read deadline, because FormValue may read the query from the body. net/http clears the
 	// deadline after the response.
-	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(h.cfg.BodyTimeout))
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(h.receiver.Config().BodyTimeout))
 	res, err := h.query(r.Context(), r.FormValue("q"))
 	if err != nil {
-		h.writeError(w, r, err, errorBodyV1)
+		h.receiver.Fail(w, r, err, errorBodyFunc(errorBodyV1).respond)
 		return
 	}
 	writeJSON(w, http.StatusOK, map[string]any{"results": []statementResult{res}})
@@ -49,12 +50,12 @@ func (h *Handler) query(ctx context.Context, q string) (statementResult, error) 
 			err = nil // like InfluxDB, because clients create the database at each start
 		}
 		if errors.Is(err, metasrv.ErrInvalidArgument) {
-			err = requestErrorf(http.StatusBadRequest, "%s", err)
+			err = ingest.Errorf(http.StatusBadRequest, "%s", err)
 		}
 		return statementResult{}, err
 	}
 	if !showDatabasesPattern.MatchString(q) {
-		return statementResult{}, requestErrorf(http.StatusBadRequest, "only CREATE DATABASE and SHOW DATABASES are understood here: read rows with SQL, "+
+		return statementResult{}, ingest.Errorf(http.StatusBadRequest, "only CREATE DATABASE and SHOW DATABASES are understood here: read rows with SQL, "+
 			"on the MySQL port")
 	}
 	schemas, err := h.store.Schemas(ctx)

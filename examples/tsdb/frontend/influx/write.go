@@ -2,58 +2,43 @@ package influx
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"strings"
 	"time"
 
 	"github.com/influxdata/line-protocol/v2/lineprotocol"
-	"go.opentelemetry.io/otel"
-	"go.opentelemetry.io/otel/propagation"
 
-	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/ingest"
 )
-
-// tracer creates a span for each write, if the process has a tracer provider.
-var tracer = otel.Tracer("github.com/metasrv/metasrv/examples/tsdb/frontend/influx")
 
 // serveWrite handles a line protocol write. It responds with status 204 once every row is
 // acknowledged.
 func (h *Handler) serveWrite(w http.ResponseWriter, r *http.Request, schema string, fail errorBodyFunc) {
-	ctx, span := tracer.Start(propagation.TraceContext{}.Extract(r.Context(), propagation.HeaderCarrier(r.Header)), "line protocol write")
-	defer span.End()
-	r = r.WithContext(ctx)
-	// Enable full duplex, so that an error can be sent while the client is still uploading the
-	// body.
-	_ = http.NewResponseController(w).EnableFullDuplex() // only HTTP/1 needs it
-	dropped, err := h.write(w, r, schema)
-	if err == nil {
-		err = dropped.err()
-	}
-	if err != nil {
-		h.writeError(w, r, err, fail)
-		h.drainBody(w, r)
-		return
-	}
-	w.WriteHeader(http.StatusNoContent)
+	h.receiver.Serve(w, r, fail.respond, func(r *http.Request) error {
+		dropped, err := h.write(w, r, schema)
+		if err != nil {
+			return err
+		}
+		return dropped.err()
+	})
 }
 
 func (h *Handler) write(w http.ResponseWriter, r *http.Request, schema string) (*droppedLines, error) {
-	if r.Method != http.MethodPost {
-		w.Header().Set("Allow", http.MethodPost)
-		return nil, requestErrorf(http.StatusMethodNotAllowed, "use POST")
-	}
 	precision, err := parsePrecision(r.URL.Query().Get("precision"))
 	if err != nil {
 		return nil, err
 	}
-	schema, err = h.resolveSchema(r.Context(), schema)
+	schema, err = h.receiver.ResolveSchema(r.Context(), h.store, schema)
 	if err != nil {
 		return nil, err
 	}
+	encoding := strings.ToLower(r.Header.Get("Content-Encoding"))
+	if encoding != "" && encoding != "identity" && encoding != "gzip" {
+		return nil, ingest.Errorf(http.StatusUnsupportedMediaType, "Content-Encoding %q is not supported, use gzip", encoding)
+	}
 	reservation := h.store.Reserve()
 	defer reservation.Release()
-	body, err := h.readBody(w, r, reservation)
+	body, err := h.receiver.ReadBody(w, r, encoding == "gzip", reservation)
 	if err != nil {
 		return nil, err
 	}
@@ -69,23 +54,17 @@ func (h *Handler) write(w http.ResponseWriter, r *http.Request, schema string) (
 	return dropped, err
 }
 
-// smallBodyBytes is the largest body that is exempt from the limit on concurrent parsing.
-const smallBodyBytes = 64 << 10
-
 // parseUnlessOverloaded parses body into points. Parsing is expensive, so it first checks for
 // overload and may return cluster.OverloadedError.
 //
 // At most GOMAXPROCS large bodies are parsed concurrently. In a burst, the first bodies fill the
 // region queues, so later ones are rejected without being parsed.
 func (h *Handler) parseUnlessOverloaded(ctx context.Context, schema string, body []byte, unit precision) ([]point, *droppedLines, error) {
-	if len(body) > smallBodyBytes {
-		select {
-		case h.parseSlots <- struct{}{}:
-			defer func() { <-h.parseSlots }()
-		case <-ctx.Done():
-			return nil, nil, ctx.Err()
-		}
+	release, err := h.receiver.AcquireParseSlot(ctx, len(body))
+	if err != nil {
+		return nil, nil, err
 	}
+	defer release()
 	now := time.Now().UTC()
 	if err := h.checkOverload(ctx, schema, body, unit, now); err != nil {
 		return nil, nil, err
@@ -143,19 +122,5 @@ func parsePrecision(s string) (precision, error) {
 	case "h":
 		return precision{lineprotocol.Second, 3600}, nil
 	}
-	return precision{}, requestErrorf(http.StatusBadRequest, "precision %q is none of ns, us, ms, s, m, h", s)
-}
-
-func (h *Handler) resolveSchema(ctx context.Context, schema string) (string, error) {
-	if schema == "" {
-		schema = h.cfg.DefaultSchema
-	}
-	if schema == "" {
-		return "", requestErrorf(http.StatusBadRequest, "db is missing: /write?db=public")
-	}
-	exact, err := h.store.FindSchema(ctx, schema)
-	if errors.Is(err, metasrv.ErrSchemaNotFound) {
-		return "", requestErrorf(http.StatusNotFound, "database not found: %q", schema)
-	}
-	return exact, err
+	return precision{}, ingest.Errorf(http.StatusBadRequest, "precision %q is none of ns, us, ms, s, m, h", s)
 }

@@ -1,4 +1,4 @@
-package influx
+package ingest
 
 import (
 	"compress/gzip"
@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
@@ -44,40 +43,41 @@ func (r *memoryAccountingReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// readBody reads and decompresses the request body, and charges its size to the memory reservation.
-func (h *Handler) readBody(w http.ResponseWriter, r *http.Request, reservation *cluster.Reservation) ([]byte, error) {
-	encoding := strings.ToLower(r.Header.Get("Content-Encoding"))
-	if encoding != "" && encoding != "identity" && encoding != "gzip" {
-		return nil, requestErrorf(http.StatusUnsupportedMediaType, "Content-Encoding %q is not supported, use gzip", encoding)
-	}
-	tooLarge := requestErrorf(http.StatusRequestEntityTooLarge, "the body has more than %d bytes: send its lines in several requests", h.cfg.MaxBody)
-	if r.ContentLength > h.cfg.MaxBody {
-		return nil, tooLarge
+// TooLarge returns the error for a body above Config.MaxBody.
+func (rc *Receiver) TooLarge() error {
+	return Errorf(http.StatusRequestEntityTooLarge, "the body has more than %d bytes: %s", rc.cfg.MaxBody, rc.cfg.TooLargeAdvice)
+}
+
+// ReadBody reads the request body, decompresses it if it is gzipped, and charges its size to the
+// memory reservation.
+func (rc *Receiver) ReadBody(w http.ResponseWriter, r *http.Request, gzipped bool, reservation *cluster.Reservation) ([]byte, error) {
+	if r.ContentLength > rc.cfg.MaxBody {
+		return nil, rc.TooLarge()
 	}
 	conn := http.NewResponseController(w)
 	// Clear the read deadline afterwards. An expired deadline would break the background read with
 	// which net/http detects a client disconnect.
 	defer func() { _ = conn.SetReadDeadline(time.Time{}) }()
-	sent := &idleTimeoutReader{src: http.MaxBytesReader(w, r.Body, h.cfg.MaxBody), conn: conn, timeout: h.cfg.BodyTimeout}
-	body, err := h.readAll(sent, encoding == "gzip", reservation)
-	if _, large := errors.AsType[*http.MaxBytesError](err); large || int64(len(body)) > h.cfg.MaxBody {
-		return nil, tooLarge
+	sent := &idleTimeoutReader{src: http.MaxBytesReader(w, r.Body, rc.cfg.MaxBody), conn: conn, timeout: rc.cfg.BodyTimeout}
+	body, err := rc.readAll(sent, gzipped, reservation)
+	if _, large := errors.AsType[*http.MaxBytesError](err); large || int64(len(body)) > rc.cfg.MaxBody {
+		return nil, rc.TooLarge()
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return nil, requestErrorf(http.StatusRequestTimeout, "no part of the body arrived for %s", h.cfg.BodyTimeout)
+		return nil, Errorf(http.StatusRequestTimeout, "no part of the body arrived for %s", rc.cfg.BodyTimeout)
 	}
 	if overloaded, ok := errors.AsType[*cluster.OverloadedError](err); ok {
 		return nil, overloaded
 	}
 	if err != nil {
-		return nil, requestErrorf(http.StatusBadRequest, "the body can't be read: %s", err)
+		return nil, Errorf(http.StatusBadRequest, "the body can't be read: %s", err)
 	}
 	return body, nil
 }
 
 // readAll reads the body, decompressing it if needed. It stops after Config.MaxBody+1 bytes, so
 // that the caller can detect an oversized body.
-func (h *Handler) readAll(src io.Reader, gzipped bool, reservation *cluster.Reservation) ([]byte, error) {
+func (rc *Receiver) readAll(src io.Reader, gzipped bool, reservation *cluster.Reservation) ([]byte, error) {
 	if gzipped {
 		z, err := gzip.NewReader(src)
 		if err != nil {
@@ -86,15 +86,15 @@ func (h *Handler) readAll(src io.Reader, gzipped bool, reservation *cluster.Rese
 		defer z.Close() //nolint:errcheck // it only reads
 		src = z
 	}
-	return io.ReadAll(io.LimitReader(&memoryAccountingReader{src, reservation}, h.cfg.MaxBody+1))
+	return io.ReadAll(io.LimitReader(&memoryAccountingReader{src, reservation}, rc.cfg.MaxBody+1))
 }
 
 // drainBody flushes the response and then drains the request body, because many clients read the
 // response only after sending everything. If draining times out, it closes the connection by
 // panicking with http.ErrAbortHandler.
-func (h *Handler) drainBody(w http.ResponseWriter, r *http.Request) {
+func (rc *Receiver) drainBody(w http.ResponseWriter, r *http.Request) {
 	conn := http.NewResponseController(w)
-	if conn.Flush() != nil || conn.SetReadDeadline(time.Now().Add(min(drainTimeout, h.cfg.BodyTimeout))) != nil {
+	if conn.Flush() != nil || conn.SetReadDeadline(time.Now().Add(min(drainTimeout, rc.cfg.BodyTimeout))) != nil {
 		return
 	}
 	if _, err := io.Copy(io.Discard, r.Body); err != nil {
