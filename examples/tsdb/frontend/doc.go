@@ -1,4 +1,4 @@
 // Package frontend is the part of tsdb that users connect to. It has a MySQL server (package
-// engine) and InfluxDB line protocol over HTTP (package influx). Both use the tables of a cluster
-// (package cluster).
+// engine), and an HTTP server for InfluxDB line protocol (package influx) and Prometheus remote
+// write (package remotewrite). All use the tables of a cluster (package cluster).
 package frontend

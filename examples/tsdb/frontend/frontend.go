@@ -20,6 +20,7 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/engine"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/influx"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/remotewrite"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
 )
 
@@ -192,6 +193,7 @@ func newHTTPHandler(tables *cluster.Cluster, c Config) http.Handler {
 	influx.New(tables, influx.Config{
 		DefaultSchema: metasrv.DefaultSchema, Partitions: c.AutoPartitions, Logger: c.Logger,
 	}).Register(mux)
+	mux.Handle("/api/v1/write", remotewrite.New(tables, remotewrite.Config{Partitions: c.AutoPartitions, Logger: c.Logger}))
 	mux.HandleFunc("GET "+healthPath, serveHealth)
 	return mux
 }

@@ -24,12 +24,15 @@ type Value struct {
 	IsTag bool
 	// Value is a string. In a field, it may also be a bool, int64, uint64 or float64.
 	Value any
+	// IsNull stores NULL in a field. Value then only gives the type of the column.
+	IsNull bool
 }
 
 // kind names the type of v in errors.
 func (v Value) kind() string { return strings.TrimSuffix(fmt.Sprintf("%T", v.Value), "64") }
 
-// Refusal says why a point can't be stored. Sending the point again doesn't help.
+// Refusal says why a point can't be stored. Sending the point again doesn't help, unless
+// cluster.NeedsUpgrade holds for Err.
 type Refusal struct {
 	Number int
 	Err    error

@@ -2,6 +2,7 @@ package points
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -154,6 +155,12 @@ func encodeTimestamp(ctx context.Context, at time.Time, t sql.Type) (any, error)
 func convertValue(ctx context.Context, v Value, c *metasrvpb.Column, t sql.Type) (any, error) {
 	mismatch := func() error {
 		return fmt.Errorf("a %s can't be stored in a column of type %s", v.kind(), t)
+	}
+	if v.IsNull {
+		if !c.GetNullable() {
+			return nil, errors.New("the column can't be NULL")
+		}
+		return nil, nil
 	}
 	var number any
 	switch value := v.Value.(type) {

@@ -31,6 +31,8 @@ type Writer struct {
 	CreatedBy string
 	// Partitions is the number of regions of a new table. The default is 1.
 	Partitions uint32
+	// Replace makes a point replace the whole stored row, whatever the merge mode of the table.
+	Replace bool
 }
 
 // Write stores all points that it doesn't refuse. After an error, some may be stored.
@@ -53,7 +55,7 @@ func (w Writer) Write(ctx context.Context, schema string, points []Point) (Resul
 	for _, r := range slices.Concat(built...) {
 		result.Rows, result.Refused = result.Rows+len(r.rows), append(result.Refused, r.refused...)
 		if len(r.rows) > 0 {
-			inserts = append(inserts, cluster.Insert{Table: r.table, Rows: r.rows, Merge: r.table.MergesPoints()})
+			inserts = append(inserts, cluster.Insert{Table: r.table, Rows: r.rows, Merge: !w.Replace && r.table.MergesPoints()})
 		}
 	}
 	if len(inserts) == 0 {
