@@ -263,6 +263,13 @@ sql-compare: ## Compare the example database's SQL answers with MariaDB's (needs
 	@$(NEW_SEED)
 	$(GO) test -C examples/tsdb ./frontend -count=1 -v -timeout 1h -run '^TestAgainstMariaDB' -mariadb
 
+.PHONY: prometheus
+prometheus: ## Let Prometheus write to the example database for DURATION (5m) under faults, and compare all samples (needs prometheus, or PROMETHEUS=/path)
+	@$(GO) build -o $(BIN)/ ./cmd/metasrv
+	$(GO) build -C examples/tsdb -o $(BIN)/ ./cmd/tsdb
+	$(GO) test -C examples/tsdb ./prometheustest -count=1 -v -vet=off -timeout 0 -bin $(BIN) -prometheus '$(or $(PROMETHEUS),prometheus)' \
+	  $(if $(filter-out file,$(origin DURATION)),-duration $(DURATION))
+
 .PHONY: sql-record
 sql-record: ## Record the answers that make test compares with (needs mariadb-server, and MYSQLD=path of MySQL 8.4)
 	$(GO) test -C examples/tsdb ./frontend -count=1 -run '^TestRecordAnswers' -record "$${MYSQLD:?name the mysqld of MySQL 8.4}"
