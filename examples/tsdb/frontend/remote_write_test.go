@@ -55,6 +55,8 @@ func TestRemoteWriteValues(t *testing.T) {
 	s.remoteWrite("", 204, "", metadata, exemplar)
 	s.expect("SELECT value, special FROM prometheus ORDER BY ts", "NULL|NaN\nNULL|stale\nNULL|+Inf\nNULL|-Inf\n0|-0\n0.1|NULL")
 	s.expect("SELECT metric, series, job, MICROSECOND(ts) FROM prometheus WHERE value > 0", "up|b72f9e7b999e0f4f0ba115ae0d28feb6|a|5000")
+	s.expect("SELECT job, DATE_FORMAT(ts, '%H:%i') AS minute, AVG(value) FROM prometheus WHERE metric = 'up' GROUP BY job, minute", "a|00:00|0.05")
+	s.exec("ALTER TABLE prometheus COMMENT 'ttl=30d'")
 }
 
 func TestRemoteWriteLabels(t *testing.T) {
