@@ -6,6 +6,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog/schema"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/memory"
 )
@@ -106,5 +107,22 @@ func TestAlterAfterAMissedOne(t *testing.T) {
 		}
 		c.run(migrate(region, n.id, 0))
 		c.eventually("the problem ends", func() bool { return !c.statusSays("schema") })
+	})
+}
+
+func TestAlterDuringASplit(t *testing.T) {
+	runScenario(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 2)[0]
+		backup := c.backUp()
+		id, resume := c.stopAfter(stepCopy, split(region))
+		time.Sleep(interval) // the targets exist
+		c.alter("t", addField("a"), schema.EnsureKeyColumn("zone"), schema.RenameTable("u"))
+		resume()
+		c.wantEndState(id, metasrvpb.ProcedureState_PROCEDURE_STATE_DONE)
+		targets := c.awaitTidy(region)
+		c.checkSchemas()
+		c.restoreFrom(backup)
+		c.awaitWrites(targets...)
+		c.wantFields("u", "a#3 zone#4")
 	})
 }

@@ -156,7 +156,7 @@ func TestAlterNeedsAbleNodes(t *testing.T) {
 		c.wantAlterRefused("t", schema.SetOption(catalog.OptionRCUs, "1000000"), metasrv.ErrTooFewDatanodes)
 		request := clienttest.HashTable("u", 1, 1)
 		must(0, schema.SetTTL(request.Schema, "7d"))(c)
-		if _, err := c.createTable(request); err == nil || !contains(strings.ToLower(err.Error()), "lack", "ttl") {
+		if _, err := c.createTable(request); !errors.Is(err, metasrv.ErrNodeLacksAbility) || !contains(err.Error(), "ttl", "node 1") {
 			t.Errorf("a table with a ttl: %v", err)
 		}
 	})

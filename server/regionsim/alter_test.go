@@ -34,11 +34,12 @@ func field(name string) *metasrvpb.Column {
 	return &metasrvpb.Column{Name: name, Type: metasrvpb.DataType_DATA_TYPE_INT64, Nullable: true}
 }
 
-// addAlters adds events of the kind alter to half of the schedules, from their own random stream.
+// addAlters adds events of the kind alter, from their own random stream. It skips half of the
+// schedules with earlier releases, which refuse them.
 func (s *schedule) addAlters(chosen []faultKind) {
 	r := rand.New(rand.NewPCG(s.seed, firstAlter))
 	at := slices.IndexFunc(chosen, func(k faultKind) bool { return k.name == "alter" })
-	if at < 0 || r.IntN(2) == 0 {
+	if at < 0 || (s.version != 0 || s.releasedNodes) && r.IntN(2) == 0 {
 		return
 	}
 	for i := range 4 + r.IntN(10) {

@@ -18,7 +18,7 @@
 //
 // Two in three schedules also have zones, and events of the kinds rules, reserve, wrong-reports and
 // overload. These events come from their own random stream, and are numbered from 100.
-// Half of the schedules alter tables in the same way, from 300.
+// Most schedules alter tables in the same way, from 300.
 //
 // One in eight schedules runs with TLS and roles, and changes its CA every minute.
 //
