@@ -22,9 +22,6 @@ const (
 	// fillInterval is the pause between two rounds of a fill, unless its sources are sealed.
 	// idleFillInterval follows a round without news, because a wide table has thousands of targets.
 	fillInterval, idleFillInterval = 50 * time.Millisecond, 250 * time.Millisecond
-	// A target has caught up if its last round was shorter than shortRound. Each round adds
-	// fillInterval to this limit, up to longRound, so that a slow machine catches up too.
-	shortRound, longRound = 200 * time.Millisecond, 5 * time.Second
 	// maxFirstCopies limits the targets that copy whole replicas at the same time.
 	maxFirstCopies = 2
 )
@@ -140,14 +137,17 @@ func (f *filler) isNamedBy(source ReplicaState) bool {
 func (f *filler) run(ctx context.Context) {
 	defer close(f.done)
 	defer f.report.Store(nil)
-	for limit := shortRound; ; limit = min(limit+fillInterval, longRound) {
+	var pace fillPace
+	for {
 		last, began := f.report.Load(), time.Now()
+		release := f.throttleSources(ctx, pace.throttle)
 		filled, err := f.round(ctx)
+		release()
 		if ctx.Err() != nil || errors.Is(err, errNotFilling) {
 			return
 		}
 		pause, wake := fillInterval, f.wake
-		report := &metasrvpb.FillReport{RegionId: uint64(f.id()), ReplicaId: uint64(f.replica), Sources: filled, CaughtUp: err == nil && time.Since(began) < limit}
+		report := &metasrvpb.FillReport{RegionId: uint64(f.id()), ReplicaId: uint64(f.replica), Sources: filled, CaughtUp: err == nil && pace.record(time.Since(began))}
 		if err != nil && !errors.Is(err, errSourceNotReady) {
 			f.m.cfg.Logger.Warn("a new region could not be filled", "region_id", f.id(), "replica_id", f.replica, "error", err)
 			report.Error, report.Failures, pause, wake = strings.ToValidUTF8(err.Error(), "?"), last.GetFailures()+1, maxBackoff, nil

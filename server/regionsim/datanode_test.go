@@ -66,8 +66,8 @@ type datanode struct {
 	leased time.Time
 	// openDelay is how long a process takes to open a replica after its start.
 	openDelay time.Duration
-	// fillDelay slows each round of a fill.
-	fillDelay time.Duration
+	// fillDelay slows each round of a fill, and fillDelayPerWrite each write that it catches up on.
+	fillDelay, fillDelayPerWrite time.Duration
 	// listsUnread is set if reports have the ids of replicas that are not open yet.
 	listsUnread bool
 	// removed is set after metasrv has refused the node for good.

@@ -58,6 +58,8 @@ func (s modelStore) Fill(ctx context.Context, f kit.Fill) error {
 		}
 		if took += s.n.fillDelay; target.filled == nil {
 			took += fillTime
+		} else {
+			took += (time.Duration(next.ends[0].Seq) - time.Duration(target.filled.ends[0].Seq)) * s.n.fillDelayPerWrite
 		}
 		return nil
 	}))

@@ -189,6 +189,18 @@ func TestSlowDatanodeSplitsInALaterAttempt(t *testing.T) {
 	})
 }
 
+func TestRegionSplitsThatIsWrittenFasterThanCopied(t *testing.T) {
+	runScenario(t, 2, neverDown, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 2)[0]
+		_, followers, _ := c.roles(region)
+		followers[0].change(func() { followers[0].fillDelayPerWrite = 2 * writePause })
+		id := c.start(split(region))
+		c.within(4*waitLimit, "the procedure ends", func() bool { return c.procedure(id).GetEndedAtMs() != 0 })
+		c.wantEndState(id, metasrvpb.ProcedureState_PROCEDURE_STATE_DONE)
+		c.awaitTidy(region)
+	})
+}
+
 func TestHalfFilledReplicaOnAnOlderDiskTakesNoRole(t *testing.T) {
 	runScenario(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
 		c.nodes[0].change(func() { c.neverShrink = false })
