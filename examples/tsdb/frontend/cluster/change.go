@@ -40,7 +40,7 @@ func (t *Table) MergesPoints() bool {
 
 // NeedsUpgrade reports whether a request was refused because of a process of an earlier release.
 func NeedsUpgrade(err error) bool {
-	return errors.Is(err, metasrv.ErrNodeLacksAbility) || errors.Is(err, metasrv.ErrClusterVersion) || status.Code(err) == codes.Unimplemented
+	return errors.Is(err, metasrv.ErrNodeLacksAbility) || errors.Is(err, metasrv.ErrClusterVersion)
 }
 
 // TableChanger is a store that can change tables, as Cluster can.
@@ -60,6 +60,9 @@ func (c *Cluster) ChangeTable(ctx context.Context, t *Table, changes ...*metasrv
 	r, err := c.route(ctx, t)
 	if err == nil {
 		r, err = c.routes.ChangeTable(ctx, r, changes...)
+	}
+	if status.Code(err) == codes.Unimplemented {
+		err = metasrv.ErrClusterVersion.With("the metasrv leader runs an earlier release: upgrade all members")
 	}
 	if errors.Is(err, metasrv.ErrColumnExists) || errors.Is(err, metasrv.ErrColumnNotFound) {
 		c.routes.Invalidate(t.Name, 0)
