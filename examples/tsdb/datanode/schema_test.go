@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc/status"
 
+	tableschema "github.com/metasrv/metasrv/catalog/schema"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -68,20 +69,43 @@ func testSchemaArrivesLate(t *testing.T) {
 func TestExpiryNeedsALease(t *testing.T) { simulated(t, testExpiryNeedsALease) }
 
 func testExpiryNeedsALease(t *testing.T) {
-	m := startMetasrv(t)
-	m.grant(2 * time.Second)
-	nodes := startAll(t, m, 2)
-	createAll(t, schema("host", "t"), nodes...)
-	nodes[0].mustWrite(t, "w", row(int(time.Now().UnixNano()), 1))
-	time.Sleep(time.Second) // a later lease permits writes without one
-	s := changedSchema()
-	s.TtlMs = 10_000
-	m.setSchema(1, s)
-	m.grant(0)
-	time.Sleep(20 * time.Second)
-	if got := nodes[0].readW(t, 0); got != "[[1]]" {
-		t.Errorf("without a lease: %s", got)
+	must := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
 	}
-	m.grant(2 * time.Second)
-	eventually(t, "the row expires on the follower", func() bool { return nodes[1].readW(t, 1) == "[]" })
+	addr := freeAddr()
+	_, stopMetasrv := startMember(t, addr)
+	c, n := startClient(t, addr), start(t, config(t, &metasrvScript{addr: addr}, 1))
+	s := schema("host", "t")
+	must(nil, tableschema.SetTTL(s, "1s"))
+	var plan *metasrvpb.RouteResponse
+	eventually(t, "a datanode with the ability", func() bool {
+		plan, _ = c.Router().Create(t.Context(), &metasrvpb.CreateRequest{TableName: tableName("cpu"), Schema: s})
+		return plan != nil
+	})
+	n.awaitServing(t)
+	planned := plan.GetTableRoutes()[0]
+	_, all := definitions(planned, plan.GetPeers())
+	all[0].Table = planned.GetTable()
+	r := all[0].GetRoute()
+	created, err := n.CreateRegion(t.Context(), all[0])
+	must(nil, err)
+	must(c.Catalog().CommitTable(t.Context(), &metasrvpb.CommitTableRequest{
+		TableId: planned.GetTable().GetId(), CreationToken: planned.GetCreationToken(),
+		Replicas: []*metasrvpb.CreatedReplica{{RegionId: r.GetRegionId(), ReplicaId: r.GetReplicaId(), NodeId: 1, Incarnation: created.GetIncarnation()}},
+	}))
+	writeOldRow := func(when string, want int) {
+		must(n.Write(t.Context(), &tsdbpb.WriteRequest{Route: r, WriteId: []byte(when), Rows: rows(t, row(1, 1))}))
+		time.Sleep(4 * time.Second)
+		if left, err := n.query(t, &tsdbpb.QueryRequest{Route: r}); err != nil || len(left) != want {
+			t.Errorf("%s: %d rows are left, want %d: %v", when, len(left), want, err)
+		}
+	}
+	n.awaitLease(t, r.GetRegionId())
+	writeOldRow("with a lease", 0)
+	stopMetasrv()
+	n.awaitNoLease(t)
+	writeOldRow("without a lease", 1)
 }
