@@ -164,6 +164,7 @@ func (b *balancer) planChanges(m *roundState, what planScope, c *clusterModel, l
 func (b *balancer) addPlanningInputs(m *roundState, c *clusterModel) {
 	c.IgnoreViolations = !m.isPolicyEnabled(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES)
 	c.Splits = m.isPolicyEnabled(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_SPLIT)
+	c.PromptSplits = m.Mode(splitPolicy) == metasrvpb.PolicyMode_POLICY_MODE_AUTO
 	c.IgnoreFullDisks = !m.isPolicyEnabled(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF)
 	c.WriteWeight, c.LeadWeight, c.Limits = m.WriteWeight, leaderWriteOverhead, balanceLimits(m.Settings)
 	for id, last := range b.lastChanges {

@@ -104,6 +104,9 @@ func (l *Loop) collectRoundState(now time.Time) (*roundState, error) {
 		return nil, err
 	}
 	for _, r := range m.procedures {
+		if err := observed.CountFills(m.view, r, m.outgoingCopies); err != nil {
+			return nil, err
+		}
 		if !procedure.IsCopyingReplica(r) {
 			continue
 		}

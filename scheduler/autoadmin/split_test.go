@@ -136,6 +136,19 @@ func TestBusyRegionIsSplitAndMovedApart(t *testing.T) {
 	})
 }
 
+// The forecast of a region that was idle stays below the threshold for days.
+func TestNewLoadCausesASplit(t *testing.T) {
+	simulateSplits(t, 1, func(w *splitWorld) {
+		w.wcus = 0
+		w.pass(time.Minute)
+		w.wcus = 900
+		w.pass(time.Minute)
+		w.wantSplits("")
+		w.pass(3 * time.Minute)
+		w.wantSplits("DONE")
+	})
+}
+
 func TestSplitThatCannotHelp(t *testing.T) {
 	for reason, key := range map[string]func(int) int{
 		"one value of (host) has 100 % of its load": func(int) int { return 7 },

@@ -18,6 +18,9 @@ type Cluster struct {
 	// Splits enables advice to split regions whose load is too high for any node. Load balancing
 	// doesn't move such regions.
 	Splits bool
+	// PromptSplits also advises a split if the current load is too high. A forecast assumes that a
+	// new load fades, and a saturated node hides how high it is.
+	PromptSplits bool
 	// IgnoreFullDisks disables moving replicas off nearly full disks.
 	IgnoreFullDisks bool
 	// IgnoreViolations disables fixing existing violations of placement rules, failure domains and

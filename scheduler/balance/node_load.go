@@ -58,7 +58,7 @@ func (p *plan) addRegionLoad(r *Region) {
 		for k, l := range &v {
 			to[k] += l
 		}
-		p.recordHeavyReplica(r, n, &v)
+		p.recordHeavyReplica(r, i, &v)
 		p.addThroughput(r, i, n, 1)
 	}
 	p.countLeaders(r)

@@ -9,19 +9,28 @@ import (
 // heavyReplica is a replica whose load is too high for any node.
 type heavyReplica struct {
 	node int
-	// load is the expected load of the replica in the next two hours.
-	load float32
+	// load is the expected load of the replica in the next two hours, or its current load.
+	load    float32
+	current bool
 }
 
 // recordHeavyReplica adds r to p.heavyRegions if the replica load l is too high for any node. Only
 // the busiest replica of each region is recorded.
-func (p *plan) recordHeavyReplica(r *Region, node int, l *loadVector) {
-	if !p.cluster.Splits || p.cluster.IgnoreLoad || forecastMean(l) <= splitThreshold*p.maxCapacity {
+func (p *plan) recordHeavyReplica(r *Region, replica int, l *loadVector) {
+	if !p.cluster.Splits || p.cluster.IgnoreLoad {
 		return
 	}
-	p.nodes[node].heavyReplicas++
-	if forecastMean(l) > p.heavyRegions[r].load {
-		p.heavyRegions[r] = heavyReplica{node: node, load: forecastMean(l)}
+	h, limit := heavyReplica{node: r.Replicas[replica], load: forecastMean(l)}, splitThreshold*p.maxCapacity
+	if h.load <= limit && p.cluster.PromptSplits {
+		now := r.History.Current()
+		h.load, h.current = now.Write*p.cluster.writeWeight()+now.Read*float32(r.ReadShare(replica)), true
+	}
+	if h.load <= limit {
+		return
+	}
+	p.nodes[h.node].heavyReplicas++
+	if h.load > p.heavyRegions[r].load {
+		p.heavyRegions[r] = h
 	}
 }
 
@@ -51,9 +60,13 @@ func (p *plan) adviseSplits(skipColocated bool) {
 
 func (h *heavyReplica) splitAdvice(region int, largest float32) Decision {
 	parts := max(2, math.Ceil(float64(h.load/(splitThreshold*largest))))
+	subject := "in the next 2 hours the region alone is expected"
+	if h.current {
+		subject = "the region alone is"
+	}
 	return Decision{
 		Policy: PolicySplit, Op: Split, Region: region, From: h.node, To: h.node,
-		Why: fmt.Sprintf("in the next 2 hours the region alone is expected at %.0f capacity units per second, which is %.0f %% of the largest node. "+
-			"Moving it doesn't help: split it into %.0f regions or more", h.load, 100*h.load/largest, parts),
+		Why: fmt.Sprintf("%s at %.0f capacity units per second, which is %.0f %% of the largest node. "+
+			"Moving it doesn't help: split it into %.0f regions or more", subject, h.load, 100*h.load/largest, parts),
 	}
 }

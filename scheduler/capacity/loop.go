@@ -19,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/decision"
 	"github.com/metasrv/metasrv/scheduler/history"
+	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/scheduler/usage"
 )
 
@@ -161,6 +162,9 @@ func countCopiesByNode(view state.View) (map[metasrv.NodeID]int, error) {
 	copies := map[metasrv.NodeID]int{}
 	for r, err := range procedure.Running(view) {
 		if err != nil {
+			return nil, err
+		}
+		if err := observed.CountFills(view, r, copies); err != nil {
 			return nil, err
 		}
 		if procedure.IsCopyingReplica(r) {

@@ -16,7 +16,7 @@ type decisionLog struct {
 	byID map[uint64]*metasrvpb.Decision
 }
 
-// add records decisions, and returns a description of each one not seen before.
+// add records decisions, and returns a description of each new decision and failure.
 func (c *decisionLog) add(decisions []*metasrvpb.Decision) (descriptions []string) {
 	if c.byID == nil {
 		c.byID = map[uint64]*metasrvpb.Decision{}
@@ -28,6 +28,9 @@ func (c *decisionLog) add(decisions []*metasrvpb.Decision) (descriptions []strin
 		}
 		if c.byID[d.GetDecisionId()] == nil {
 			descriptions = append(descriptions, describeDecision(d))
+		}
+		if d.GetState() == metasrvpb.DecisionState_DECISION_STATE_FAILED && c.byID[d.GetDecisionId()].GetState() != d.GetState() {
+			descriptions = append(descriptions, fmt.Sprintf("decision %d has failed: %s", d.GetDecisionId(), d.GetNote()))
 		}
 		c.byID[d.GetDecisionId()] = d
 	}

@@ -14,7 +14,7 @@ import (
 
 const (
 	// hotRegionShare is the load of the hot region, relative to the capacity of a datanode.
-	hotRegionShare = 0.9
+	hotRegionShare = 1.0
 	// splitTimeout is how long the split and the move may take together.
 	splitTimeout = 4 * time.Minute
 )
