@@ -59,7 +59,7 @@ func (c *Cluster) ChangeTable(ctx context.Context, t *Table, changes ...*metasrv
 	}
 	r, err := c.route(ctx, t)
 	if err == nil {
-		r, err = c.routes.ChangeTable(ctx, r, changes...)
+		r, err = c.changeWithinLimit(ctx, r, changes)
 	}
 	if status.Code(err) == codes.Unimplemented {
 		err = metasrv.ErrClusterVersion.With("the metasrv leader runs an earlier release: upgrade all members")
