@@ -62,6 +62,7 @@ func (w *instructionWorker) enqueue(payload []byte) {
 	if demote := instruction.GetDemoteRegion(); demote != nil && w.task.cfg.Keeper != nil {
 		w.task.cfg.Keeper.demote(demote)
 	}
+	w.task.cfg.Keeper.schemaArrived(instruction.GetSetSchema())
 	if len(w.pending) == cap(w.readyRegions) {
 		return
 	}
@@ -122,6 +123,7 @@ func (w *instructionWorker) execute(ctx context.Context, instruction *metasrvpb.
 	region, replica := instructionTarget(instruction)
 	err := t.cfg.OnInstruction(ctx, instruction)
 	if err == nil {
+		t.cfg.Keeper.schemaStored(instruction.GetSetSchema())
 		// Send a heartbeat right away, because metasrv resends the instruction until it sees the
 		// effect.
 		t.Beat()

@@ -23,6 +23,9 @@ import (
 // reported this node as the leader in that epoch. Second, metasrv has granted a lease for that
 // heartbeat or a later one.
 type RegionKeeper struct {
+	// pendingSchemas maps a table id to the version of its last SetSchema, until that succeeds.
+	pendingSchemas sync.Map
+
 	// now returns the current time on the lease clock, which has an arbitrary origin.
 	now func() time.Duration
 

@@ -43,6 +43,16 @@ var schemaChecks = []safetyCheck{
 		original: "IsTableUnreconciled(v, id) || ", mutated: "",
 	},
 	{
+		name:   "tsdb expires no rows while it lacks a newer schema",
+		module: "examples/tsdb", file: "datanode/expiry.go", pkg: "./datanode", test: "TestExpiryWaitsForANewerSchema",
+		original: "!outdated &&", mutated: "(!outdated || true) &&",
+	},
+	{
+		name:   "tsdb's frontends together add no more columns than datanodes can store",
+		module: "examples/tsdb", file: "frontend/cluster/column_limit.go", pkg: "./frontend", test: "TestFrontendsShareTheColumnLimit",
+		original: "ExpectedSchemaVersion: r.SchemaVersion,", mutated: "",
+	},
+	{
 		name:   "a restore adopts the newest schema",
 		module: ".", file: "scheduler/restore/schema.go", pkg: "./server/regionsim", test: "TestAlterSurvivesARestore",
 		original: "newest.version <= catalog.ReplicaSchemaVersionIn(value)", mutated: "true",

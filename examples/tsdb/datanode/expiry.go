@@ -50,7 +50,7 @@ func (s *Service) sweepLoop() {
 }
 
 // isSweepDue is called once in each round. It skips the first round with a lease, because the
-// heartbeat response with the lease may have a schema that is not stored yet.
+// heartbeat response with the lease may have had no room for a newer schema.
 func (g *region) isSweepDue(ttl time.Duration) bool {
 	before := g.leasedInRound
 	g.leasedInRound = g.mayExpireRows()
@@ -85,9 +85,10 @@ func (g *region) deleteExpiredRows(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// mayExpireRows reports whether the replica leads with a lease. A node without a lease may have
-// missed that the time to live was raised.
+// mayExpireRows reports whether the replica leads with a lease, and has the newest schema.
+// Otherwise it may have missed that the time to live was raised.
 func (g *region) mayExpireRows() bool {
 	_, noLease := g.service.keeper.BeginWrite(g.replica.Region())
-	return noLease == nil && g.replica.State().Leads()
+	outdated := g.service.keeper.HasNewerSchema(g.replica.Region().Table(), g.replica.Definition().GetSchema().GetVersion())
+	return noLease == nil && !outdated && g.replica.State().Leads()
 }

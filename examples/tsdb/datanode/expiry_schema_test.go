@@ -1,0 +1,34 @@
+package datanode_test
+
+import (
+	"testing"
+	"time"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// TestExpiryWaitsForANewerSchema ends the time to live by a schema that the node can't store.
+func TestExpiryWaitsForANewerSchema(t *testing.T) { simulated(t, testExpiryWaitsForANewerSchema) }
+
+func testExpiryWaitsForANewerSchema(t *testing.T) {
+	m := startMetasrv(t)
+	m.grant(2 * time.Second)
+	nodes := startAll(t, m, 2)
+	createAll(t, schema("host", "t"), nodes...)
+	nodes[0].mustWrite(t, "w", row(int(time.Now().UnixNano()), 1))
+	short, forever, shortAgain := changedSchema(), changedSchema(), changedSchema()
+	short.TtlMs = 10_000
+	forever.Version, forever.LastColumnId = 3, 4
+	forever.Columns = append(forever.Columns, &metasrvpb.Column{Id: 4, Name: "of_unknown_type", Nullable: true})
+	shortAgain.Version, shortAgain.TtlMs = 4, short.TtlMs
+
+	m.setSchema(1, short)
+	time.Sleep(3 * time.Second)
+	m.setSchema(1, forever)
+	time.Sleep(20 * time.Second)
+	if got := nodes[0].readW(t, 0); got != "[[1]]" {
+		t.Errorf("after the time to live was removed: %s", got)
+	}
+	m.setSchema(1, shortAgain)
+	eventually(t, "the row expires", func() bool { return nodes[0].readW(t, 0) == "[]" })
+}
