@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -52,8 +53,12 @@ func NewApplier() state.Applier {
 // minVersionForRecord returns the minimum command version that supports all fields set in cmd.
 func minVersionForRecord(cmd *storagepb.RecordDecisions) uint32 {
 	for _, d := range cmd.GetDecisions() {
-		if d.GetAwaitsAcceptance() || d.GetRetryAtMs() != 0 || d.GetDatanodes() != 0 || d.GetCause() != 0 || d.GetOtherRegionId() != 0 {
+		if d.GetAwaitsAcceptance() || d.GetRetryAtMs() != 0 || d.GetDatanodes() != 0 || d.GetCause() != 0 {
 			return OperatorControlsVersion
+		}
+		const merge = metasrvpb.DecisionKind_DECISION_KIND_MERGE_REGIONS
+		if d.GetKind() == merge || d.GetOtherRegionId() != 0 || slices.ContainsFunc(d.GetAlternatives(), func(a *metasrvpb.Alternative) bool { return a.GetKind() == merge }) {
+			return SplitsVersion
 		}
 	}
 	return 0

@@ -20,10 +20,14 @@ const (
 )
 
 // splitScene has one table with one region, and two equal datanodes.
-var splitScene = scene{speeds: []float64{0.1, 0.1}, play: (*demo).splitHotRegion}
+var splitScene = scene{speeds: []float64{0.03, 0.03}, play: (*demo).splitHotRegion}
 
 // splitHotRegion loads one region until metasrv has split it and moved the halves apart.
 func (d *demo) splitHotRegion(ctx context.Context, db *sql.DB) error {
+	// Begin with a load window, because the region's history begins with its first mean load.
+	if _, err := d.wait(ctx, time.Until(time.Now().Truncate(loadWindow).Add(loadWindow))); err != nil {
+		return err
+	}
 	if _, err := db.ExecContext(ctx, "CREATE TABLE t0 "+tableColumns+" COMMENT 'replicas=1'"); err != nil {
 		return err
 	}
