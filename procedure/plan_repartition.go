@@ -52,8 +52,17 @@ func PlanRepartition(r *storagepb.ProcedureRecord, v RepartitionView) Decision {
 		return p.rollBack("%s", why)
 	}
 	d, limit := p.next(), time.Duration(r.StepTimeoutMs)*time.Millisecond
+	if r.Step == stepPrepare && r.Spec.Kind != metasrvpb.ProcedureKind_PROCEDURE_KIND_MERGE_REGIONS {
+		limit = v.Limits.Add // a truncation that runs much later would delete newer rows
+	}
+	overdue := limit > 0 && p.age > limit
+	if r.Step == stepSeal && d.Step == nil && !overdue {
+		if what := p.firstReason(awaitedHeartbeat); what != "" {
+			d.Waiting, limit, overdue = what, p.age, true
+		}
+	}
 	switch {
-	case d.Step != nil || limit == 0 || p.age <= limit:
+	case d.Step != nil || !overdue:
 		return d
 	case r.Step != stepSeal || r.Attempts+1 >= maxSeals:
 		return p.rollBack("given up after waiting %s for %s", limit, d.Waiting)
@@ -146,6 +155,14 @@ func (p repartitionPlan) whyHopeless(source View, r *storagepb.ReplicaRecord) st
 		return fmt.Sprintf("node %d, which has a replica of region %s, is down", r.NodeId, id)
 	case source.Lost(r) || report.Missing:
 		return fmt.Sprintf("node %d doesn't have its replica of region %s", r.NodeId, id)
+	}
+	return ""
+}
+
+// awaitedHeartbeat names the node of r if it is silent, or returns "".
+func awaitedHeartbeat(source View, r *storagepb.ReplicaRecord) string {
+	if node := source.Node(metasrv.NodeID(r.NodeId)); !node.Live && !node.Unheard {
+		return fmt.Sprintf("a heartbeat of node %d", r.NodeId)
 	}
 	return ""
 }

@@ -36,6 +36,8 @@ type filler struct {
 	wake    chan struct{}
 	done    chan struct{}
 	report  atomic.Pointer[metasrvpb.FillReport]
+	// diskErr is why the target was given up, or nil. Only run uses it.
+	diskErr error
 }
 
 // fillTargets starts the fillers that the configuration of source asks for. If source is sealed, it
@@ -169,6 +171,9 @@ func (f *filler) run(ctx context.Context) {
 
 // round brings the target up to date, and returns what it has of its sources.
 func (f *filler) round(ctx context.Context) ([]*metasrvpb.SourceRegion, error) {
+	if err := f.giveUpIfDiskIsFull(ctx); err != nil {
+		return nil, err
+	}
 	sources, fill := f.sources(), Fill{Target: f.id()}
 	var ends []Position
 	for _, source := range sources {

@@ -1,6 +1,7 @@
 package datanode
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,6 +55,26 @@ func (f *filler) createTarget(ctx context.Context, table *metasrvpb.Table) error
 		}
 		return g.create(ctx, f.replica, config, table)
 	})
+}
+
+// giveUpIfDiskIsFull deletes the target if the disk refuses writes, and returns an error from then
+// on. metasrv can't free this space, because such a node reports no replicas.
+func (f *filler) giveUpIfDiskIsFull(ctx context.Context) error {
+	diskErr := cmp.Or(f.diskErr, f.m.cfg.Store.LastDiskError())
+	if diskErr == nil || f.target.Lineage.Truncated {
+		return nil
+	}
+	f.report.Store(nil) // first, so that no heartbeat has both a later seal and the deleted rows
+	if !slices.ContainsFunc(f.sources(), func(s ReplicaState) bool { return f.isNamedBy(s) && !s.isSealed() }) {
+		return diskErr // the switch may have happened
+	}
+	f.diskErr = diskErr
+	return errors.Join(diskErr, f.m.withStorage(ctx, f.id(), func(_ *region, state ReplicaState) error {
+		if state.ID != f.replica || !state.isFilling() || state.LogEnd.Seq > 0 {
+			return nil
+		}
+		return f.m.cfg.Store.Drop(ctx, state)
+	}))
 }
 
 // finishFill prepares a target's replica for its first role, in config. The replica must have

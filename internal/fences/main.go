@@ -74,6 +74,11 @@ var safetyChecks = slices.Concat([]safetyCheck{
 		original: "l.checkNotSealed(); err != nil", mutated: "l.checkNotSealed(); false",
 	},
 	{
+		name:   "a full disk keeps the targets of a sealed region",
+		module: ".", file: "client/datanode/fill_target.go", pkg: "./server/regionsim", test: "TestFullDiskKeepsTheTargetsOfASealedRegion",
+		original: " && !s.isSealed()", mutated: "",
+	},
+	{
 		name:   "a half-filled replica takes no role",
 		module: ".", file: "client/datanode/fill_target.go", pkg: "./server/regionsim", test: "TestHalfFilledReplicaOnAnOlderDiskTakesNoRole",
 		original: "len(ends) > 0 && slices.Equal", mutated: "len(ends) > 0 || slices.Equal",

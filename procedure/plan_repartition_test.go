@@ -1,0 +1,43 @@
+package procedure_test
+
+import (
+	"testing"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/procedure"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// The seal of a wide table may last over a minute.
+func TestSealDoesNotWaitForASilentNode(t *testing.T) {
+	const split, truncate = metasrvpb.ProcedureKind_PROCEDURE_KIND_SPLIT_REGION, metasrvpb.ProcedureKind_PROCEDURE_KIND_TRUNCATE_TABLE
+	live, silent := procedure.Node{Registered: true, Live: true}, procedure.Node{Registered: true}
+	for name, tc := range map[string]struct {
+		kind metasrvpb.ProcedureKind
+		// nodes has the leader's node and the follower's.
+		nodes   [2]procedure.Node
+		unseals bool
+	}{
+		"slow nodes":                  {split, [2]procedure.Node{live, live}, false},
+		"new metasrv leader":          {split, [2]procedure.Node{live, {Registered: true, Unheard: true}}, false},
+		"silent follower":             {split, [2]procedure.Node{live, silent}, true},
+		"truncation, silent follower": {truncate, [2]procedure.Node{live, silent}, false},
+		"truncation, silent leader":   {truncate, [2]procedure.Node{silent, live}, true},
+	} {
+		source := procedure.View{
+			Region: &storagepb.RegionRecord{LeaderEpoch: 1, LeaderReplicaId: 1, Replicas: []*storagepb.ReplicaRecord{
+				{ReplicaId: 1, NodeId: 1, InSync: true}, {ReplicaId: 2, NodeId: 2, InSync: true},
+			}},
+			Node:   func(id metasrv.NodeID) procedure.Node { return tc.nodes[id-1] },
+			Report: func(*storagepb.ReplicaRecord) procedure.Report { return procedure.Report{} },
+			Lost:   func(*storagepb.ReplicaRecord) bool { return false },
+			Serves: func(*storagepb.ReplicaRecord) bool { return true },
+		}
+		r := &storagepb.ProcedureRecord{Spec: &storagepb.ProcedureSpec{Kind: tc.kind}, Step: metasrvpb.ProcedureStep_PROCEDURE_STEP_SEAL, StepTimeoutMs: 80_000}
+		step := procedure.PlanRepartition(r, procedure.RepartitionView{Now: 3000, Regions: []procedure.View{source}}).Step
+		if got := step.GetRepartition().GetAction() == storagepb.RepartitionAction_REPARTITION_ACTION_UNSEAL; got != tc.unseals {
+			t.Errorf("%s: the step is %v", name, step)
+		}
+	}
+}
