@@ -119,8 +119,8 @@ func (r *tableRestore) adoptRequirements(route *storagepb.RouteRecord) {
 	route.RequiredAbilities = (RequiredAbilities(route) | metasrvpb.AbilitiesOf(r.cmd.RequiredAbilities...)).List()
 }
 
-// skipUnknownRegionNumbers advances the table's region numbers by the clock. After an accepted loss,
-// a silent datanode may have regions that nobody has reported.
+// skipUnknownRegionNumbers advances the table's region numbers by the clock. After an accepted
+// loss, a silent datanode may have regions that nobody has reported.
 func (r *tableRestore) skipUnknownRegionNumbers() {
 	floor := min(state.TableIDRate.MinAfterRestore(r.tx), FirstPlaceholderNumber)
 	r.Route.NextRegionNumber = max(r.Route.NextRegionNumber, uint32(floor))

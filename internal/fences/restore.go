@@ -29,5 +29,6 @@ var restoreChecks = []safetyCheck{
 	},
 }
 
-// withoutShrinking makes a property test end at its first failure, without writing a file.
-var withoutShrinking = []string{"RAPID_SHRINKTIME=0s", "RAPID_NOFAILFILE=true"}
+// withoutShrinking makes a property test with a fixed seed end at its first failure, without
+// writing a file.
+var withoutShrinking = []string{"FIRST=1", "SEED=", "RAPID_SHRINKTIME=0s", "RAPID_NOFAILFILE=true"}

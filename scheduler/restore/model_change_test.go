@@ -31,6 +31,8 @@ func (m *model) repartition(record router.Record) {
 		return
 	case m.step == switchRegions, dice == 0:
 		change.Action = release
+	case m.step != seal && m.running.Kind != truncation && slices.ContainsFunc(regions, m.isCatchingUp):
+		return
 	case m.step != seal:
 		change.Action = seal
 	case dice == 1:
@@ -51,6 +53,11 @@ func (m *model) repartition(record router.Record) {
 	} else if change.Action != prepare { // a drawn change may not fit the table
 		m.check(err)
 	}
+}
+
+// isCatchingUp reports whether region is a source with a replica that is not in sync.
+func (m *model) isCatchingUp(region *storagepb.RegionRecord) bool {
+	return slices.Contains(m.running.SourceRegionIds, region.RegionId) && slices.ContainsFunc(region.Replicas, func(r *storagepb.ReplicaRecord) bool { return !r.InSync })
 }
 
 func (m *model) drawRepartition(record router.Record) *storagepb.Repartition {

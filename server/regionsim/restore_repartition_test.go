@@ -123,8 +123,8 @@ func TestRestoreDuringASwitch(t *testing.T) {
 	}
 }
 
-// Only a silent node has heard of a truncation. The region on the other node is sealed and complete,
-// but must not bring its rows back.
+// Only a silent node has heard of a truncation. The region on the other node is sealed and
+// complete, but must not bring its rows back.
 func TestRestoreWaitsForTheWitnessOfATruncation(t *testing.T) {
 	runScenario(t, 2, neverDown, func(t *testing.T, c *scenario) {
 		sources, backup := c.table("t", 2, 1), c.backUp()
@@ -177,8 +177,8 @@ func TestRestoreWaitsForAnUnknownRegion(t *testing.T) {
 	}
 }
 
-// The operator gives up the only node that has heard of a split. Its regions have higher numbers, but
-// must not replace the source in a later restore.
+// The operator gives up the only node that has heard of a split. Its regions have higher numbers,
+// but must not replace the source in a later restore.
 func TestRestoreGivesUpASplit(t *testing.T) {
 	runScenario(t, 2, neverDown, func(t *testing.T, c *scenario) {
 		sources, backup := c.table("t", 1, 2, ranged), c.backUp()
