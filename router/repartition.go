@@ -91,6 +91,9 @@ func (r repartition) prepare() (ids []uint64, err error) {
 		}
 		r.Route.NextRegionNumber = max(r.Route.NextRegionNumber, metasrv.RegionID(region.RegionId).Number()+1)
 	}
+	if err := skipLostRegionNumbers(r.tx, r.Route); err != nil {
+		return nil, err
+	}
 	if uint64(r.Route.NextRegionNumber)+uint64(len(lineages)) >= FirstPlaceholderNumber {
 		return nil, metasrv.ErrCannotRepartition.With("table %q has used all region numbers", catalog.Name(r.Table))
 	}

@@ -136,9 +136,6 @@ func (r *tableRestore) assignLeaders() (changed bool) {
 	if !changed {
 		return false
 	}
-	if r.cmd.ForcedRegions > 0 {
-		r.skipUnknownRegionNumbers()
-	}
 	r.Route.RouteVersion++
 	putRoute(r.tx, r.Route)
 	putUnreconciledRoute(r.tx, r.waiting)

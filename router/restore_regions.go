@@ -119,11 +119,15 @@ func (r *tableRestore) adoptRequirements(route *storagepb.RouteRecord) {
 	route.RequiredAbilities = (RequiredAbilities(route) | metasrvpb.AbilitiesOf(r.cmd.RequiredAbilities...)).List()
 }
 
-// skipUnknownRegionNumbers advances the table's region numbers by the clock. After an accepted
-// loss, a silent datanode may have regions that nobody has reported.
-func (r *tableRestore) skipUnknownRegionNumbers() {
-	floor := min(state.TableIDRate.MinAfterRestore(r.tx), FirstPlaceholderNumber)
-	r.Route.NextRegionNumber = max(r.Route.NextRegionNumber, uint32(floor))
+// skipLostRegionNumbers advances the region numbers of a table from before the latest restore by
+// the clock. A silent datanode or another backup may have regions that nobody has reported.
+func skipLostRegionNumbers(v state.View, route *storagepb.RouteRecord) error {
+	gaps, err := readRestoreGaps(v)
+	if slices.ContainsFunc(gaps.Gaps, func(g *storagepb.RestoreGap) bool { return route.TableId < g.EndTableId }) {
+		floor := min(state.TableIDRate.MinAfterRestore(v), FirstPlaceholderNumber)
+		route.NextRegionNumber = max(route.NextRegionNumber, uint32(floor))
+	}
+	return err
 }
 
 // lacksLineage reports whether the node has yet to store the configuration of a region with a

@@ -23,6 +23,11 @@ var restoreChecks = []safetyCheck{
 		original: "region.LeaderEpoch = epoch + 1", mutated: "region.LeaderEpoch = 2", env: withoutShrinking,
 	},
 	{
+		name:   "region numbers don't repeat after a restore",
+		module: ".", file: "router/restore_regions.go", pkg: "./scheduler/restore", test: "TestRestoreAtAnyStepOfRepartitions",
+		original: "route.TableId < g.EndTableId", mutated: "false", env: withoutShrinking,
+	},
+	{
 		name:   "a restore adopts a truncation for all regions or for none",
 		module: ".", file: "scheduler/restore/keys.go", pkg: "./scheduler/restore", test: "TestNewestRegionGetsEachKey",
 		original: "first.Generation != region.Lineage.Generation || ", mutated: "",

@@ -67,6 +67,8 @@ type model struct {
 	// rows are acknowledged. truncations has the generations that have taken effect.
 	rows        []int64
 	truncations map[uint64]bool
+	// lastTarget is the highest region id that a repartition has given out.
+	lastTarget uint64
 	// partial has the targets that began with a learner, with the value of now at their switch.
 	partial map[uint64]time.Time
 }
@@ -125,7 +127,13 @@ func (m *model) createTable() {
 
 func (m *model) appliers() []state.Applier {
 	step := func(tx state.Tx, change *storagepb.RepartitionChange) (*storagepb.RepartitionChange, error) {
-		_, err := router.Repartition(tx, m.running, change)
+		targets, err := router.Repartition(tx, m.running, change)
+		for _, id := range targets {
+			if id <= m.lastTarget {
+				m.t.Errorf("region %s comes after %s", metasrv.RegionID(id), metasrv.RegionID(m.lastTarget))
+			}
+			m.lastTarget = id
+		}
 		return change, err
 	}
 	return []state.Applier{catalog.NewApplier(), router.NewApplier(heartbeat.Registration), heartbeat.NewApplier(), state.NewApplier(state.On(repartitionKind, step))}

@@ -180,7 +180,7 @@ func TestRestoreWaitsForAnUnknownRegion(t *testing.T) {
 // The operator gives up the only node that has heard of a split. Its regions have higher numbers,
 // but must not replace the source in a later restore.
 func TestRestoreGivesUpASplit(t *testing.T) {
-	runScenario(t, 2, neverDown, func(t *testing.T, c *scenario) {
+	runScenario(t, 2, neverDown, func(_ *testing.T, c *scenario) {
 		sources, backup := c.table("t", 1, 2, ranged), c.backUp()
 		witness, followers, _ := c.roles(sources[0])
 		setMisses(rolesAbove(sources[0]), followers...)
@@ -194,9 +194,6 @@ func TestRestoreGivesUpASplit(t *testing.T) {
 		}
 		c.confirm(true)
 		c.awaitLeases(sources...)
-		if next := c.recordOfTable(sources[0]).Route.NextRegionNumber; next < 1<<20 {
-			t.Errorf("the silent node may have a region with the next number, %d", next)
-		}
 		followers[0].kill()
 		c.restore(backup, time.Second)
 		witness.start()
@@ -206,5 +203,28 @@ func TestRestoreGivesUpASplit(t *testing.T) {
 		c.confirm(true) // the source lacks its replica on the witness
 		c.awaitLeases(sources...)
 		c.eventually("the halves are dropped", func() bool { return witness.backup().replicas[targets[0]] == nil })
+	})
+}
+
+// A later backup may name the regions of a cancelled split, which no datanode remembers.
+func TestRegionNumbersDoNotRepeatAfterARestore(t *testing.T) {
+	runScenario(t, 1, neverDown, func(t *testing.T, c *scenario) {
+		region, backup := c.table("t", 1, 1)[0], c.backUp()
+		id, resume := c.stopAfter(stepCopy, split(region))
+		lost := c.procedure(id).GetTargetRegionIds()
+		c.cancel(id)
+		resume()
+		c.wantEndState(id, cancelled)
+		time.Sleep(lease)
+		c.restoreFrom(backup)
+		c.confirm(false)
+		c.awaitWrites(region)
+		if got := c.run(split(region)).GetTargetRegionIds(); slices.Min(got) <= slices.Max(lost) {
+			t.Errorf("regions %v came after %v", got, lost)
+		}
+		later := c.table("later", 1, 1)[0]
+		if got := c.run(split(later)).GetTargetRegionIds(); got[0] != later+1 {
+			t.Errorf("region %d of a new table was split into %v", later, got)
+		}
 	})
 }
