@@ -93,6 +93,8 @@ func TestSameSeesEveryField(t *testing.T) {
 			changed.ReplicaStates = []*metasrvpb.ReplicaState{{}}
 		case field.Kind() == protoreflect.MessageKind:
 			changed.TableName = &metasrvpb.TableName{TableName: "t"}
+		case field.Kind() == protoreflect.StringKind:
+			m.Set(field, protoreflect.ValueOfString("a"))
 		case field.Kind() == protoreflect.BoolKind:
 			m.Set(field, protoreflect.ValueOfBool(true))
 		case field.Kind() == protoreflect.EnumKind:

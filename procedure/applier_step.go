@@ -140,6 +140,9 @@ func (a *applier) cancel(tx state.Tx, cmd *storagepb.CancelProcedure) (*storagep
 		return a.saveRecord(tx, r, cmd.WallTimeMs)
 	case r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK:
 		return &storagepb.ProcedureResult{Procedure: r}, nil
+	case r.Step == stepRetire:
+		return nil, metasrv.ErrProcedureEnded.With(
+			"procedure %d (%s) can't be cancelled any more, because the new regions are in use. It ends when they all have leaders", r.Id, Describe(r.Spec))
 	case !CanCancel(r):
 		return nil, metasrv.ErrProcedureEnded.With(
 			"procedure %d (%s) can't be cancelled any more, because the region has its new leader. It ends within seconds", r.Id, Describe(r.Spec))

@@ -129,6 +129,13 @@ func describeProcedure(r *metasrvpb.StartProcedureRequest) string {
 		return "add a replica of " + region(p.AddRegionReplica.GetRegionId()) + nodeText(" on", p.AddRegionReplica.GetNodeId())
 	case *metasrvpb.StartProcedureRequest_RemoveRegionReplica:
 		return "remove the replica of " + region(p.RemoveRegionReplica.GetRegionId()) + nodeText(" on", p.RemoveRegionReplica.GetNodeId())
+	case *metasrvpb.StartProcedureRequest_SplitRegion:
+		return "split " + region(p.SplitRegion.GetRegionId())
+	case *metasrvpb.StartProcedureRequest_MergeRegions:
+		other := p.MergeRegions.GetOtherRegionId()
+		return "merge " + region(p.MergeRegions.GetRegionId()) + suffixIf(other != 0, "with "+region(other))
+	case *metasrvpb.StartProcedureRequest_TruncateTable:
+		return "truncate table " + tableText(p.TruncateTable.GetTableName())
 	case *metasrvpb.StartProcedureRequest_DrainNode:
 		return nodeText("drain", p.DrainNode.GetNodeId())
 	case *metasrvpb.StartProcedureRequest_RemoveNode:

@@ -39,6 +39,7 @@ func exampleProblems() map[string][]health.Problem {
 		"StatsUnavailable":      {health.StatsUnavailable(errors.New("deadline exceeded"))},
 		"StatesDiverged":        {health.StatesDiverged("m1, m2 and m3 have different states at index 7")},
 		"BackupOverdue":         {health.BackupOverdue("/backups", time.Time{}), health.BackupOverdue("s3://backups/a", time.Unix(1, 0).UTC())},
+		"SwitchRetried":         {health.SwitchRetried(5, "split region 1024/0", "node 2 is slow")},
 		"ProcedureStalled":      {health.ProcedureStalled(5, time.Hour)},
 		"CertificateExpires":    {health.CertificateExpires("m1", []string{"client", "peer"}, time.Time{})},
 		"CAExpires":             {health.CAExpires([]string{"peer"}, time.Time{})},

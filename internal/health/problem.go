@@ -310,6 +310,14 @@ func ProcedureStalled(id uint64, stalledFor time.Duration) Problem {
 	}
 }
 
+// SwitchRetried describes a split, a merge or a truncation that has stopped its regions in vain.
+func SwitchRetried(id uint64, what, reason string) Problem {
+	return Problem{
+		fmt.Sprintf("procedure %d (%s) makes clients wait repeatedly: %s", id, what, reason),
+		fmt.Sprintf("It tries again by itself. To give it up: metactl procedure cancel %d", id),
+	}
+}
+
 // CertificateExpires describes a member's certificate that expires soon.
 func CertificateExpires(member string, ports []string, end time.Time) Problem {
 	return Problem{

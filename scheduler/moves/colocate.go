@@ -96,9 +96,14 @@ func (s *clusterSnapshot) colocationSpec(a, b *storagepb.RegionRecord) (*storage
 func (s *clusterSnapshot) moveTowards(region, other *storagepb.RegionRecord) (spec *storagepb.ProcedureSpec, err error) {
 	to := replicasApart(other, region)[0].NodeId
 	for _, from := range replicasApart(region, other) {
-		spec, err = s.migrateSpec(&metasrvpb.MigrateRegion{RegionId: region.RegionId, FromNodeId: from.NodeId, ToNodeId: to})
-		if err == nil && s.checkPlacement(region, &metasrvpb.Decision{FromNodeId: from.NodeId, ToNodeId: to}, false) == nil {
-			break
+		candidate, refusal := s.migrateSpec(&metasrvpb.MigrateRegion{RegionId: region.RegionId, FromNodeId: from.NodeId, ToNodeId: to})
+		switch {
+		case refusal == nil && s.checkPlacement(region, &metasrvpb.Decision{FromNodeId: from.NodeId, ToNodeId: to}, false) == nil:
+			return candidate, nil
+		case refusal == nil:
+			spec, err = candidate, nil
+		case spec == nil:
+			err = refusal
 		}
 	}
 	return spec, err

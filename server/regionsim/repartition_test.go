@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -168,6 +169,10 @@ func TestNoSwitchUntilTheLeaderHasTheSeal(t *testing.T) {
 			n.misses = func(i *metasrvpb.Instruction) bool { return i.GetPromoteRegion().GetConfig().GetLineage().GetSealed() }
 		})
 		id := c.start(truncate("t"))
+		c.eventually("the status names the procedure", func() bool {
+			status := must(c.api().Status(c.ctx, &metasrvpb.StatusRequest{}))(c)
+			return contains(strings.Join(status.GetNotices(), "\n"), "node 1 to confirm the seal", fmt.Sprint("metactl procedure cancel ", id))
+		})
 		c.within(3*waitLimit, "the procedure ends", func() bool { return c.procedure(id).GetEndedAtMs() != 0 })
 		if p := c.wantEndState(id, metasrvpb.ProcedureState_PROCEDURE_STATE_FAILED); !contains(p.GetError(), "node 1 to confirm the seal") {
 			t.Errorf("the error is %q", p.GetError())
@@ -292,5 +297,18 @@ func TestSwitchIsRefusedAfterAChangeOfItsSource(t *testing.T) {
 		resume()
 		c.wantEndState(id, metasrvpb.ProcedureState_PROCEDURE_STATE_DONE)
 		c.awaitTidy(region)
+	})
+}
+
+func TestWideTableSplitsAndMerges(t *testing.T) {
+	skipIfShort(t)
+	runScenario(t, 8, neverDown, func(t *testing.T, c *scenario) {
+		region := c.table("t", 32, 2)[0]
+		c.run(split(region))
+		halves := c.awaitTidy(region)
+		c.run(merge(halves[0]))
+		if merged := c.awaitTidy(region); len(halves) != 64 || len(merged) != 32 {
+			t.Errorf("the table has had %d and then %d regions", len(halves), len(merged))
+		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/health"
+	"github.com/metasrv/metasrv/procedure"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
@@ -52,7 +53,7 @@ func (m *Monitor) Notices(now time.Time) (notices []string) {
 			notices = append(notices, health.ProcedureStalled(p.LongestStall.ProcedureID, p.LongestStall.For).String())
 		}
 	}
-	notices = append(notices, schedulerNotices(m.member.View(), now)...)
+	notices = slices.Concat(notices, schedulerNotices(m.member.View(), now), switchNotices(m.member.View()))
 	// After a restore, missing members are only a warning, because the backup may have been
 	// restored just for inspection.
 	plan := machine.MemberPlan(m.member.View())
@@ -67,6 +68,16 @@ func (m *Monitor) Notices(now time.Time) (notices []string) {
 	for _, notice := range reported {
 		if !slices.Contains(notices, notice) { // members share a CA, so they report duplicates
 			notices = append(notices, notice)
+		}
+	}
+	return notices
+}
+
+// switchNotices names the running repartitions with a seal that has ended without a switch.
+func switchNotices(v state.View) (notices []string) {
+	for r := range procedure.Running(v) { // ListProcedures reports errors
+		if r.GetAttempts() > 0 && (r.Step == metasrvpb.ProcedureStep_PROCEDURE_STEP_COPY || r.Step == metasrvpb.ProcedureStep_PROCEDURE_STEP_SEAL) {
+			notices = append(notices, health.SwitchRetried(r.Id, procedure.Describe(r.Spec), r.Error).String())
 		}
 	}
 	return notices
