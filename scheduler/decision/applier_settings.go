@@ -28,7 +28,7 @@ const (
 	MaxLabels    = 20
 	// MaxLabelBytes is the maximum length of a label name or value, in bytes.
 	MaxLabelBytes = 255
-	// MinSplitBytes is well above the size of an empty region with its logs, which no split reduces.
+	// MinSplitBytes is well above the size of an empty region, which no split reduces.
 	MinSplitBytes = 64_000_000
 
 	minutesPerDay = 24 * 60

@@ -37,7 +37,7 @@ func (s *clusterSnapshot) chooseSplitKey(table *storagepb.TableRecord, region *s
 		}
 		s.Tracker.ForgetKeySamples(id)
 		if err != nil {
-			return nil, metasrv.InvalidArgument("at", "is needed for region %s, because %s. Name the split point: metactl region split %s --at VALUES", id, err, id)
+			return nil, metasrv.ErrCannotRepartition.With("no split point was found for region %s, because %s. Name one: metactl region split %s --at VALUES", id, err, id)
 		}
 		return at, nil
 	}
