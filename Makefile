@@ -215,13 +215,17 @@ soak: ## Disturb real processes for DURATION (such as 1h) from SEED, and check w
 #
 # With BALANCE=, metasrv moves no regions because of their load. EXTRA_TIME=1m gives the cluster
 # more time to recover. SLACK=3m also lengthens leases and elections, for an overloaded machine.
+#
+# With OLD="datanodes frontends", or one of the two, these nodes run the latest release.
+OLD_TSDB = $(BIN)/released/$(lastword $(RELEASED))/tsdb
 FENCES ?= in-sync
 BALANCE ?= 1
 CHAOS_TIME = $(if $(SLACK),-slack $(SLACK)) $(if $(EXTRA_TIME),-extra-time $(EXTRA_TIME))
 
 .PHONY: chaos
 chaos: build ## Disturb a whole database for DURATION (such as 1h) from SEED, and check that nothing acknowledged is lost
-	@$(BIN)/chaos $(BINARIES) -duration $(DURATION) -seed $(or $(SEED),$(FIRST),0) $(if $(BALANCE),-balance) $(CHAOS_TIME)
+	@$(if $(OLD),$(MAKE) -s $(OLD_TSDB))
+	$(BIN)/chaos $(BINARIES) $(OLD:%=-old-% $(OLD_TSDB)) -duration $(DURATION) -seed $(or $(SEED),$(FIRST),0) $(if $(BALANCE),-balance) $(CHAOS_TIME)
 	$(if $(SEED),,$(if $(FENCES),$(MAKE) broken-datanodes))
 
 .PHONY: broken-datanodes
@@ -384,6 +388,13 @@ RELEASED := e0c9e57 254450c
 
 FROM ?= $(lastword $(RELEASED))
 
+$(BIN)/released/%/tsdb:
+	@echo "building the release $*"
+	tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT
+	git archive $* | tar -x -C "$$tmp"
+	$(GO) build -C "$$tmp" -o $(@D)/ ./cmd/...
+	$(GO) build -C "$$tmp/examples/tsdb" -o $(@D)/ ./cmd/tsdb
+
 .PHONY: upgrade
 upgrade: build ## Upgrade a whole database under writes from the latest release, or from those in FROM (such as all)
 	@for commit in $(patsubst all,$(RELEASED),$(FROM)); do
@@ -392,14 +403,7 @@ upgrade: build ## Upgrade a whole database under writes from the latest release,
 	    continue
 	  fi
 	  old=$(BIN)/released/$$(git rev-parse --short=7 "$$commit^{commit}")
-	  if [ ! -x "$$old/tsdb" ]; then
-	    echo "building the release $$commit"
-	    tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT
-	    git archive "$$commit" | tar -x -C "$$tmp"
-	    $(GO) build -C "$$tmp" -o "$$old/" ./cmd/...
-	    $(GO) build -C "$$tmp/examples/tsdb" -o "$$old/" ./cmd/tsdb
-	    rm -rf "$$tmp"
-	  fi
+	  $(MAKE) -s "$$old/tsdb"
 	  $(BIN)/chaos $(BINARIES) -upgrade "$$old" -seed $(or $(SEED),$(FIRST),0) $(CHAOS_TIME)
 	done
 

@@ -53,11 +53,11 @@ type chaosRun struct {
 	load          *workload
 	leaderHistory *leaderHistory
 	journalIndex  *journalIndex
-	// regionIDs lists the region ids of the workload's tables.
-	regionIDs []uint64
-	lock      mutualExclusionChecker
-	election  mutualExclusionChecker
-	faults    *faultInjector
+	routes        *routeHistory
+	columns       columnHistory
+	lock          mutualExclusionChecker
+	election      mutualExclusionChecker
+	faults        *faultInjector
 	// backups lists the paths of the saved backups.
 	backups []string
 	// moves maps the id of each region move decision to its last seen state.
@@ -134,6 +134,8 @@ func (c *chaosRun) run(ctx context.Context) (err error) {
 	}
 	if c.isUpgrade() {
 		c.useOldRelease()
+	} else {
+		c.useOldNodes()
 	}
 	err = c.runAndVerify(ctx)
 	c.close()
@@ -222,11 +224,17 @@ func (c *chaosRun) runWithFaults(ctx, faultCtx context.Context) error {
 	for r := range numReaders {
 		working.Go(func() { c.load.runReader(clients, r) })
 	}
+	for w := range numSpreadWriters {
+		working.Go(func() { c.load.writeSpreadTable(clients, w) })
+	}
+	for frontend := range c.dbs {
+		working.Go(func() { c.load.readSpreadTable(clients, frontend) })
+	}
 	for range numContenders {
 		working.Go(func() { c.lock.runContender(clients, c.client, acquireLock, c.reportViolation) })
 		working.Go(func() { c.election.runContender(clients, c.client, winElection, c.reportViolation) })
 	}
-	working.Go(func() { c.leaderHistory.watch(clients, c.client, c.reportViolation) })
+	working.Go(func() { c.leaderHistory.watch(clients, c.client, c.routes, c.reportViolation) })
 	working.Go(func() { c.reportProgress(faultCtx) })
 	c.faults = newFaultInjector(c)
 	disturb := c.faults.runRounds
@@ -333,27 +341,42 @@ func (c *chaosRun) start(ctx context.Context) (err error) {
 // setUpCluster creates the tables, configures the scheduler, and saves the first backup.
 func (c *chaosRun) setUpCluster(ctx context.Context) error {
 	c.leaderHistory, c.journalIndex, c.moves = newLeaderHistory(), newJournalIndex(), map[uint64]metasrvpb.DecisionState{}
-	for _, statement := range []string{createEventsTableSQL, createLatestTableSQL} {
+	c.routes, c.columns.marks = newRouteHistory(), map[uint64]string{}
+	for _, statement := range []string{createEventsTableSQL, createLatestTableSQL, createSpreadTableSQL} {
 		if _, err := c.dbs[0].ExecContext(ctx, statement); err != nil {
 			return fmt.Errorf("%s: %w", statement, err)
 		}
 	}
-	regions, err := c.listRegions(ctx)
-	for _, r := range regions {
-		c.regionIDs = append(c.regionIDs, r.GetRegionId())
-	}
-	if err != nil {
+	if err := c.recordFirstRoutes(ctx); err != nil {
 		return err
 	}
-	if len(regions) != totalRegions {
-		return fmt.Errorf("metasrv lists %d regions, want %d", len(regions), totalRegions)
+	if !c.isUpgrade() {
+		retention := &metasrvpb.ConfigureRequest_DropRetentionMs{DropRetentionMs: uint64(time.Hour.Milliseconds())}
+		if _, err := c.client.Cluster().Configure(ctx, &metasrvpb.ConfigureRequest{Change: retention}); err != nil {
+			return err
+		}
 	}
 	if c.balance {
 		if err := c.setBalancingMode(ctx, metasrvpb.PolicyMode_POLICY_MODE_AUTO); err != nil {
 			return err
 		}
 	}
-	_, err = c.saveBackup(ctx, cmp.Or(c.oldRelease.Metactl, c.bin.Metactl))
+	_, err := c.saveBackup(ctx, cmp.Or(c.oldRelease.Metactl, c.bin.Metactl))
+	return err
+}
+
+func (c *chaosRun) recordFirstRoutes(ctx context.Context) error {
+	request := &metasrvpb.RouteRequest{}
+	for _, table := range workloadTables {
+		request.TableNames = append(request.TableNames, tableName(table))
+	}
+	resp, err := c.client.Router().Route(ctx, request)
+	for _, route := range resp.GetTableRoutes() {
+		err = errors.Join(err, c.routes.record(route, resp.GetPeers()))
+	}
+	if n := len(c.routes.regionIDs()); err == nil && n != totalRegions {
+		return fmt.Errorf("the routes have %d regions, want %d", n, totalRegions)
+	}
 	return err
 }
 
@@ -373,7 +396,7 @@ func (c *chaosRun) connect() (err error) {
 	}
 	for i, f := range c.cluster.Frontends {
 		dsn := "root@tcp(" + f.MySQL + ")/public?timeout=2s"
-		if i > 0 && !c.isUpgrade() { // the first frontend reads from followers
+		if i > 0 && f.ReleaseBinary == "" { // the first frontend reads from followers
 			dsn += "&tsdb_read_from='leader'"
 		}
 		db, err := sql.Open("mysql", dsn)

@@ -19,7 +19,7 @@ func newIdleRun(t *testing.T, c config) (*chaosRun, context.Context) {
 	t.Helper()
 	ctx, end := context.WithCancel(t.Context())
 	t.Cleanup(end)
-	run := &chaosRun{config: c, out: local.NewStepPrinter(io.Discard), stopFaults: end, cluster: &local.Cluster{}, journalIndex: newJournalIndex()}
+	run := &chaosRun{config: c, out: local.NewStepPrinter(io.Discard), stopFaults: end, cluster: &local.Cluster{}, journalIndex: newJournalIndex(), routes: newRouteHistory()}
 	run.load, run.faults = newWorkload(nil, run.reportWrongData), newFaultInjector(run)
 	return run, ctx
 }

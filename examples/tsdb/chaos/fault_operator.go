@@ -58,28 +58,48 @@ func (f *faultInjector) randomRegion(ctx context.Context, r *rand.Rand) uint64 {
 func (f *faultInjector) runProcedure(
 	ctx context.Context, on string, timeout time.Duration, request *metasrvpb.StartProcedureRequest, watch ...func(*metasrvpb.Procedure),
 ) string {
-	request.Reason = "chaos"
-	call, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
-	started, err := f.client.Cluster().StartProcedure(call, request)
+	p, err := f.startProcedure(ctx, request)
 	if err != nil {
 		return ""
 	}
-	began := time.Now()
-	p := started.GetProcedure()
-	for !isFinished(p) && time.Since(began) < timeout && loadgen.Sleep(ctx, 200*time.Millisecond) {
+	_, what := f.followProcedure(ctx, on, timeout, p, watch...)
+	return what
+}
+
+func (f *faultInjector) startProcedure(ctx context.Context, request *metasrvpb.StartProcedureRequest) (*metasrvpb.Procedure, error) {
+	request.Reason = "chaos"
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	started, err := f.client.Cluster().StartProcedure(ctx, request)
+	return started.GetProcedure(), err
+}
+
+// followProcedure is runProcedure after the start. It also returns the last state.
+func (f *faultInjector) followProcedure(
+	ctx context.Context, on string, timeout time.Duration, p *metasrvpb.Procedure, watch ...func(*metasrvpb.Procedure),
+) (*metasrvpb.Procedure, string) {
+	began, pause := time.Now(), 200*time.Millisecond
+	if len(watch) > 0 && len(p.GetSourceRegionIds()) > 0 {
+		pause = 10 * time.Millisecond // a seal is short
+	}
+	for !isFinished(p) && time.Since(began) < timeout && loadgen.Sleep(ctx, pause) {
 		p = f.refreshProcedure(ctx, p)
 		for _, w := range watch {
 			w(p)
 		}
 	}
+	took := time.Since(began).Round(time.Millisecond)
 	if !isFinished(p) {
-		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
-		defer cancel()
-		_, err := f.client.Cluster().CancelProcedure(call, &metasrvpb.CancelProcedureRequest{ProcedureId: p.GetProcedureId(), Reason: "chaos"})
-		return fmt.Sprintf("%s, cancelled after %s, when it waited for %s (%v)", on, time.Since(began).Round(time.Millisecond), p.GetWaitingFor(), err)
+		return p, fmt.Sprintf("%s, cancelled after %s, when it waited for %s (%v)", on, took, p.GetWaitingFor(), f.cancelProcedure(ctx, p))
 	}
-	return fmt.Sprintf("%s, %s after %s %s", on, p.GetState(), time.Since(began).Round(time.Millisecond), p.GetError())
+	return p, fmt.Sprintf("%s, %s after %s %s", on, p.GetState(), took, p.GetError())
+}
+
+func (f *faultInjector) cancelProcedure(ctx context.Context, p *metasrvpb.Procedure) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
+	defer cancel()
+	_, err := f.client.Cluster().CancelProcedure(ctx, &metasrvpb.CancelProcedureRequest{ProcedureId: p.GetProcedureId(), Reason: "chaos"})
+	return err
 }
 
 // refreshProcedure returns the current state of a procedure. If metasrv doesn't respond, it returns

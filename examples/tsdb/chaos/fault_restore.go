@@ -97,6 +97,9 @@ func (f *faultInjector) restoreBackup(ctx context.Context, file string, late tim
 	loadgen.Sleep(ctx, late)
 	f.undoLastingFaults()
 	f.endQuarantine(false)
+	for _, table := range workloadTables {
+		f.undrop(table) // the backup may have been taken while it was dropped
+	}
 	err := f.awaitWritesToAllRegions(ctx, time.Now())
 	if emptied := f.diskEmptied.Swap(false); err != nil && emptied && f.isBlockedOnMissingReplicas(ctx) {
 		// The restore is blocked on a replica whose disk was wiped, so override it with

@@ -66,8 +66,14 @@ func newFaultInjector(c *chaosRun) *faultInjector {
 		f.recoveries,
 		{name: "backup", meanPause: 15 * time.Second, faults: backupFaults},
 		f.restores,
+		{name: "range", meanPause: time.Second / 2, faults: rangeFaults, changesTables: true},
+		{name: "hash", meanPause: 2 * time.Second, faults: hashFaults, changesTables: true},
+		{name: "catalog", meanPause: 2 * time.Second, faults: catalogFaults, changesTables: true},
 	} {
 		l.faults = filterFaults(l.faults, c.faultFilter)
+		if c.hasOldDatanodes() { // they have no lease-free writes
+			l.faults = slices.DeleteFunc(l.faults, func(f fault) bool { return f.name == "metasrv outage" })
+		}
 		l.random = rand.New(rand.NewPCG(c.seed, uint64(i)))
 		if len(l.faults) > 0 && l != f.recoveries && l != f.restores {
 			f.lanes = append(f.lanes, l)

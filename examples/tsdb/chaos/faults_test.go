@@ -103,7 +103,7 @@ func TestMembersAreSpared(t *testing.T) {
 		for round := range 6 {
 			for _, l := range f.lanes {
 				for _, fault := range l.faults {
-					takesLeader := l.name == "member" || fault.name == "metasrv leader dies with a datanode"
+					takesLeader := l.name == "member" || fault.name == "metasrv leader dies with a datanode" || fault.name == "metasrv leader dies in a change of a table"
 					if got, want := f.shouldSkipMemberFault(round, l, fault), balance && takesLeader && round%3 > 0; got != want {
 						t.Errorf("balance %t, round %d: %q is left out: %t, want %t", balance, round, fault.name, got, want)
 					}

@@ -30,16 +30,16 @@ func checkJournals(journals [][]journalLine, e *leaderHistory) error {
 	slices.SortStableFunc(acks, func(a, b journalLine) int { return cmp.Compare(a.at.UnixNano(), b.at.UnixNano()) })
 	last := map[uint64]journalLine{} // by region
 	placed := map[logPosition]string{}
-	places := map[string]uint64{} // log positions by write id
+	places := map[string]logPosition{} // by write id; a retry after a truncation has another region
 	for _, l := range acks {
 		at := logPosition{l.region, l.position}
 		if other, ok := placed[at]; ok && other != l.writeID {
 			return fmt.Errorf("region %d acknowledged writes %s and %s for the same place %d", l.region, other, l.writeID, l.position)
 		}
-		if other, ok := places[l.writeID]; ok && other != l.position {
-			return fmt.Errorf("region %d acknowledged write %s at place %d and at place %d", l.region, l.writeID, other, l.position)
+		if other, ok := places[l.writeID]; ok && other.region == l.region && other != at {
+			return fmt.Errorf("region %d acknowledged write %s at place %d and at place %d", l.region, l.writeID, other.seq, l.position)
 		}
-		placed[at], places[l.writeID] = l.writeID, l.position
+		placed[at], places[l.writeID] = l.writeID, at
 		if err := e.checkAck(l, last[l.region]); err != nil {
 			return err
 		}

@@ -17,6 +17,8 @@ type faultLane struct {
 	meanPause time.Duration
 	faults    []fault
 	random    *rand.Rand
+	// changesTables gives the lane a head start in each round.
+	changesTables bool
 	// exclusive, if not nil, is locked during each fault of this lane.
 	exclusive sync.Locker
 	// queue holds the upcoming faults in random order. When it is refilled, each fault appears as

@@ -29,8 +29,8 @@ func newLeaderHistory() *leaderHistory {
 	return &leaderHistory{leaders: map[regionEpoch]uint64{}, epochsByRegion: map[uint64][]uint64{}, latestEpoch: map[uint64]uint64{}}
 }
 
-// watch records region leaders from a route watch until ctx is done.
-func (e *leaderHistory) watch(ctx context.Context, cl *client.Client, onViolation func(error)) {
+// watch records region leaders and routes until ctx is done.
+func (e *leaderHistory) watch(ctx context.Context, cl *client.Client, routes *routeHistory, onViolation func(error)) {
 	next, seen := uint64(0), uint64(0)
 	for ctx.Err() == nil {
 		stream, err := cl.Router().Watch(ctx, &metasrvpb.WatchRoutesRequest{
@@ -42,6 +42,9 @@ func (e *leaderHistory) watch(ctx context.Context, cl *client.Client, onViolatio
 				break
 			}
 			for _, event := range resp.GetEvents() {
+				if err := routes.record(event.GetUpdated(), resp.GetPeers()); err != nil {
+					onViolation(err)
+				}
 				for _, r := range event.GetUpdated().GetRegionRoutes() {
 					if err := e.record(r); err != nil {
 						onViolation(err)

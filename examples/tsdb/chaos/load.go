@@ -32,8 +32,13 @@ const createEventsTableSQL = `CREATE TABLE events (writer BIGINT NOT NULL, seq B
 const createLatestTableSQL = `CREATE TABLE latest (writer BIGINT NOT NULL, k BIGINT NOT NULL, v BIGINT, PRIMARY KEY (writer, k))
   COMMENT 'replicas=2' PARTITION BY KEY (writer) PARTITIONS 4`
 
-// totalRegions is the number of regions of both tables.
-const totalRegions = 8 + 4
+// totalRegions is the number of regions with which the tables are created.
+const totalRegions = 8 + 4 + 2
+
+var (
+	workloadTables = []string{"events", "latest", "spread"}
+	hashTables     = workloadTables[:2]
+)
 
 // replicaCount returns the number of replicas of a table's regions.
 func replicaCount(table string) int {
@@ -48,6 +53,7 @@ type workload struct {
 	frontends          []*sql.DB
 	appendHistories    []*appendHistory
 	overwriteHistories []*overwriteHistory
+	spreadHistories    []*truncatedHistory
 	// writePause is the average pause of a writer between two statements.
 	writePause time.Duration
 	// onViolation is called for each violation that a reader detects.
@@ -65,6 +71,9 @@ func newWorkload(frontends []*sql.DB, onViolation func(error)) *workload {
 	for w := range numWriters {
 		l.appendHistories = append(l.appendHistories, &appendHistory{writer: w})
 		l.overwriteHistories = append(l.overwriteHistories, newOverwriteHistory(w))
+	}
+	for w := range numSpreadWriters {
+		l.spreadHistories = append(l.spreadHistories, &truncatedHistory{appendHistory: &appendHistory{writer: w}})
 	}
 	return l
 }
@@ -88,7 +97,7 @@ func (l *workload) writeEventsTable(ctx context.Context, w int) {
 func (l *workload) writeLatestTable(ctx context.Context, w int) {
 	l.runWriter(ctx, w, func(_ *rand.Rand, frontend int) error {
 		key, value := l.overwriteHistories[w].nextWrite()
-		err := l.exec(frontend, fmt.Sprintf("INSERT INTO latest VALUES (%d, %d, %d)", w, key, value))
+		err := l.exec(frontend, fmt.Sprintf("INSERT INTO latest (writer, k, v) VALUES (%d, %d, %d)", w, key, value))
 		l.overwriteHistories[w].recordOutcome(key, value, err == nil)
 		return err
 	})
@@ -189,7 +198,11 @@ func (l *workload) queryLatestTable(frontend, w int) (found map[int]int, err err
 func (l *workload) query(frontend int, statement string, row func(*sql.Rows) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), statementTimeout)
 	defer cancel()
-	rows, err := l.frontends[frontend].QueryContext(ctx, statement)
+	return queryRows(ctx, l.frontends[frontend], statement, row)
+}
+
+func queryRows(ctx context.Context, db *sql.DB, statement string, row func(*sql.Rows) error) error {
+	rows, err := db.QueryContext(ctx, statement)
 	if err != nil {
 		return err
 	}

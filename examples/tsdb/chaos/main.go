@@ -36,8 +36,10 @@ type config struct {
 	// oldRelease holds the binaries of an earlier release. If set, the run tests an upgrade from
 	// them and injects no random faults.
 	oldRelease local.Binaries
-	seed       uint64
-	duration   time.Duration
+	// oldDatanodes and oldFrontends are the paths of a released tsdb for these nodes, or "".
+	oldDatanodes, oldFrontends string
+	seed                       uint64
+	duration                   time.Duration
 	// maxFaults is the number of faults after which the run ends. 0 means no limit.
 	maxFaults int
 	// faultFilter is a comma-separated list of name prefixes that selects the faults to inject.
@@ -87,7 +89,7 @@ func (c config) validate() error {
 		return fmt.Errorf("-faults: %d is negative", c.maxFaults)
 	}
 	all := slices.Concat(datanodeFaults, datanodeAddressFaults, memberFaults, memberAddressFaults,
-		frontendFaults, operatorFaults, combinedFaults, diskFaults, recoveryFaults, backupFaults, restoreFaults)
+		frontendFaults, operatorFaults, combinedFaults, diskFaults, recoveryFaults, backupFaults, restoreFaults, rangeFaults, hashFaults, catalogFaults)
 	for name := range strings.SplitSeq(c.faultFilter, ",") {
 		if name != "" && !slices.ContainsFunc(all, func(f fault) bool { return matchesPrefix(f, name) }) {
 			return fmt.Errorf("-only: no fault has a name that begins with %q", name)
@@ -117,6 +119,8 @@ func run(args []string, stdout, stderr io.Writer) int {
 		c.oldRelease = releaseBinaries(dir)
 		return nil
 	})
+	flags.StringVar(&c.oldDatanodes, "old-datanodes", "", "path of a released tsdb binary that the datanodes run")
+	flags.StringVar(&c.oldFrontends, "old-frontends", "", "path of a released tsdb binary that the frontends run")
 	flags.BoolVar(&c.keepData, "keep", false, "keep the folder with data and logs")
 	if err := flags.Parse(args); err != nil {
 		return 2

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -15,6 +16,9 @@ const (
 	// roundDuration is the length of a round of overlapping faults. A recovery phase follows each
 	// round, and checks that all regions accept writes again.
 	roundDuration = 45 * time.Second
+	// headStart is the time before a round in which only tables change. A split needs all of its
+	// datanodes, so few splits get beyond the copy during the round.
+	headStart = 10 * time.Second
 	// fullCoverageDuration is how long a run must last to inject every kind of fault.
 	fullCoverageDuration = 5 * time.Minute
 	// minRoundDuration is the minimum remaining run time for starting another round.
@@ -37,11 +41,19 @@ const (
 // round, every region must accept writes again, even with some datanodes still down. A backup is
 // restored after every third round and after the last.
 func (f *faultInjector) runRounds(ctx context.Context) error {
+	var delay time.Duration
+	if slices.ContainsFunc(f.lanes, func(l *faultLane) bool { return l.changesTables }) {
+		delay = headStart
+	}
 	for n := 0; ; n++ {
-		round, end := context.WithTimeout(ctx, roundDuration)
+		round, end := context.WithTimeout(ctx, delay+roundDuration)
 		var disturbing sync.WaitGroup
 		for _, lane := range f.lanes {
-			disturbing.Go(func() { f.runLane(round, n, lane) })
+			disturbing.Go(func() {
+				if lane.changesTables || loadgen.Sleep(round, delay) {
+					f.runLane(round, n, lane)
+				}
+			})
 		}
 		disturbing.Wait()
 		end()
@@ -132,7 +144,7 @@ func (f *faultInjector) awaitWritesToAllRegions(ctx context.Context, since time.
 
 // regionsWithoutWrites returns the regions that have acknowledged no write after since.
 func (f *faultInjector) regionsWithoutWrites(since time.Time) (waiting []uint64) {
-	for _, region := range f.regionIDs {
+	for _, region := range f.routes.regionIDs() {
 		if !f.journalIndex.lastAck(region).After(since) {
 			waiting = append(waiting, region)
 		}

@@ -41,6 +41,7 @@ var upgradeSteps = []fault{
 			f.restartDatanodeWith(d, "")
 		}
 	}, restartFrontendAction(0, false), restartFrontendAction(1, false)),
+	upgradeStep("change the tables of the release", (*faultInjector).exerciseTableChanges),
 }
 
 // upgradeStep combines the given actions into one step of the upgrade. The step has the type fault,
@@ -166,7 +167,8 @@ func (f *faultInjector) exerciseRegionChanges() {
 			})
 		}
 	}
-	region := f.regionIDs[r.IntN(len(f.regionIDs))]
+	regions := f.routes.regionIDs()
+	region := regions[r.IntN(len(regions))]
 	moved := f.runProcedure(ctx, fmt.Sprintf("region %d", region), 30*time.Second+f.slack, &metasrvpb.StartProcedureRequest{
 		Procedure: &metasrvpb.StartProcedureRequest_MigrateRegion{MigrateRegion: &metasrvpb.MigrateRegion{RegionId: region}},
 	})
@@ -175,4 +177,17 @@ func (f *faultInjector) exerciseRegionChanges() {
 	}
 	f.reportIfError(f.killSequentially(ctx, r, 1))
 	f.undoLastingFaults()
+}
+
+// exerciseTableChanges alters, splits and merges tables.
+func (f *faultInjector) exerciseTableChanges() {
+	ctx, r := context.Background(), f.recoveries.random
+	for _, change := range []func(context.Context, *faultInjector, *rand.Rand) string{alterLatest, undisturbed(doubleRegions), undisturbed(mergeRanges)} {
+		f.retry("a table changes", func(context.Context) error {
+			if change(ctx, f, r) == "" {
+				return errors.New("the change has failed")
+			}
+			return nil
+		})
+	}
 }

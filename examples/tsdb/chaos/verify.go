@@ -136,12 +136,18 @@ func (c *chaosRun) verify(ctx context.Context) error {
 			}
 		}
 	}
+	if err := c.verifyTables(ctx); err != nil {
+		return err
+	}
 	if err := c.compareReplicas(ctx); err != nil {
 		return err
 	}
 	acks, err := c.verifyJournals()
 	c.out.Print("%d acknowledgements of datanodes under %d elections were looked at", acks, c.leaderHistory.electionCount())
-	return err
+	if err != nil || c.hasViolations() || c.hasOldDatanodes() || c.keepData {
+		return err
+	}
+	return c.truncateAll(ctx)
 }
 
 // verifyJournals checks the datanodes' write journals, and returns the number of acknowledged
@@ -158,7 +164,7 @@ func (c *chaosRun) verifyJournals() (acks int, err error) {
 			}
 		}
 	}
-	if err := checkJournals(journals, c.leaderHistory); err != nil {
+	if err := errors.Join(checkJournals(journals, c.leaderHistory), c.routes.checkSuccession(journals)); err != nil {
 		c.reportWrongData(err)
 	}
 	return acks, nil
@@ -219,6 +225,9 @@ func (c *chaosRun) dumpReplica(ctx context.Context, r *metasrvpb.RegionInfo, p *
 	columns := []string{"writer", "seq"}
 	if r.GetTableName().GetTableName() == "latest" {
 		columns = []string{"writer", "k", "v"}
+		if extra := c.columns.current; extra != nil {
+			columns = append(columns, extra.GetName())
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
