@@ -13,21 +13,32 @@ import (
 // socket in /proc, because all processes dial from 127.0.0.1.
 func (l *ProxyNetwork) dialerName(conn net.Conn) string {
 	inode := socketInode(conn.RemoteAddr(), conn.LocalAddr())
-	if inode == "" {
+	if inode == "" || inode == "0" { // 0: the dialer has given up
 		return ""
 	}
-	owner := ""
-	l.pids.Range(func(name, pid any) bool {
-		files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid)) // the pattern is valid
-		for _, file := range files {
-			if target, _ := os.Readlink(file); target == "socket:["+inode+"]" {
-				owner = name.(string)
-				return false
-			}
+	// This process comes last, because it has a file for each connection that waits for a lookup.
+	self := ""
+	for name, pid := range l.pids.Range {
+		if pid == os.Getpid() {
+			self = name.(string)
+		} else if hasSocket(pid.(int), inode) {
+			return name.(string)
 		}
-		return true
-	})
-	return owner
+	}
+	if self == "" || !hasSocket(os.Getpid(), inode) {
+		return ""
+	}
+	return self
+}
+
+func hasSocket(pid int, inode string) bool {
+	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid)) // the pattern is valid
+	for _, file := range files {
+		if target, _ := os.Readlink(file); target == "socket:["+inode+"]" {
+			return true
+		}
+	}
+	return false
 }
 
 // socketInode looks up a socket's inode in /proc/net/tcp. It matches both addresses, because
