@@ -36,7 +36,7 @@ func testSplitOfASingleReplica(t *testing.T) {
 	must(err)
 	plan := created.GetTableRoutes()[0]
 	nodes, all := definitions(plan, created.GetPeers())
-	all[0].Table = plan.GetTable()
+	all[0].Table = nil // released frontends send only the name and the schema
 	route, home := all[0].GetRoute(), nodes[0]
 	replica, err := c.nodes[home].CreateRegion(ctx, all[0])
 	must(err)

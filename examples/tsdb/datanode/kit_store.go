@@ -36,9 +36,19 @@ func (s kitStore) State(region metasrv.RegionID) (kit.ReplicaState, bool) {
 	}
 	state := r.State()
 	return kit.ReplicaState{
-		Region: region, ID: r.ID(), Table: r.Definition().GetTable(), LogEnd: kit.Position(state.LastPosition()), Damage: r.DamageError(),
+		Region: region, ID: r.ID(), Table: tableOf(r), LogEnd: kit.Position(state.LastPosition()), Damage: r.DamageError(),
 		Assignment: kit.Assignment{Role: state.Role, Demoted: state.Demoted, Epoch: state.LeaderEpoch, ConfVersion: state.ConfVersion, Config: state.Config},
 	}, true
+}
+
+// tableOf returns the definition of r's table. For a replica that a release has created, only the
+// name and the schema are known.
+func tableOf(r *store.Replica) *metasrvpb.Table {
+	d := r.Definition()
+	if d == nil || d.GetTable() != nil {
+		return d.GetTable()
+	}
+	return &metasrvpb.Table{Id: uint64(r.Region().Table()), TableName: d.GetTableName(), Schema: d.GetSchema()}
 }
 
 func (s kitStore) FillStat(stat *metasrvpb.RegionStat) {
