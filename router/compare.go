@@ -171,7 +171,7 @@ func (c *tableComparison) dropObsoleteReplicas(retired []Record) error {
 		if kept {
 			c.Kept, c.Waits = true, true // compare again with the next heartbeat
 		}
-		if reason != "" && behind && hasLeftRoute(c.view, r.Region) {
+		if reason != "" && behind && checker.hasLeftRoute(r.Region) {
 			c.Waits = true
 		} else if reason != "" {
 			c.addInstruction(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_DropRegion{DropRegion: dropInstruction(r, reason)}})

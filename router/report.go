@@ -134,11 +134,14 @@ type dropChecker struct {
 	replicaIDs map[metasrv.TableID][]uint64
 	// orphans caches the result of OrphanPredicate for each table.
 	orphans map[metasrv.TableID]func(metasrv.ReplicaID) bool
+	// indexes caches the region numbers of each table.
+	indexes map[metasrv.TableID]RegionIndex
 }
 
 func newDropChecker(v state.View, retired []Record) *dropChecker {
 	c := &dropChecker{
 		view:        v,
+		indexes:     map[metasrv.TableID]RegionIndex{},
 		orphans:     map[metasrv.TableID]func(metasrv.ReplicaID) bool{},
 		nextTable:   catalog.NextTableID(v),
 		nextReplica: NextReplicaID(v),
@@ -170,7 +173,8 @@ func (c *dropChecker) dropReason(r heartbeat.RegionReport) (reason string, kept 
 	}
 	if kept = c.orphans[id](r.Replica) || isRouteUnverified(c.view, id); !kept && IsTableUnreconciled(c.view, id) {
 		it := regionIterator{rest: routeValue(c.view, id)}
-		kept = !it.seek(r.Region) || it.region.leader == 0 // an unknown region may replace a waiting one
+		// An unknown region may replace a waiting one.
+		kept = c.hasLeftRoute(r.Region) || it.seek(r.Region) && it.region.leader == 0
 		err = routeError(id, it.err)
 	}
 	if kept || err != nil {

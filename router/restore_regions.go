@@ -146,7 +146,12 @@ func (c *tableComparison) lacksLineage() bool {
 }
 
 // hasLeftRoute reports whether the route of a region's table lacks the region.
-func hasLeftRoute(v state.View, id metasrv.RegionID) bool {
-	it := regionIterator{rest: routeValue(v, id.Table())}
-	return !it.seek(id)
+func (c *dropChecker) hasLeftRoute(id metasrv.RegionID) bool {
+	index, cached := c.indexes[id.Table()]
+	if !cached {
+		index = Stored(c.view, id.Table()).Index()
+		c.indexes[id.Table()] = index
+	}
+	_, found := index.Position(id.Number())
+	return !found
 }

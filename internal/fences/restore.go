@@ -10,7 +10,7 @@ var restoreChecks = []safetyCheck{
 	{
 		name:   "unknown regions are kept while their table waits after a restore",
 		module: ".", file: "router/report.go", pkg: "./scheduler/restore", test: "TestRestoreAtAnyStepOfRepartitions",
-		original: "!it.seek(r.Region) || ", mutated: "it.seek(r.Region) && ", env: withoutShrinking,
+		original: "kept = c.hasLeftRoute(r.Region) || ", mutated: "kept = ", env: withoutShrinking,
 	},
 	{
 		name:   "a datanode keeps a source until it has stored the roles of the targets",
@@ -26,6 +26,11 @@ var restoreChecks = []safetyCheck{
 		name:   "region numbers don't repeat after a restore",
 		module: ".", file: "router/restore_regions.go", pkg: "./scheduler/restore", test: "TestRestoreAtAnyStepOfRepartitions",
 		original: "route.TableId < g.EndTableId", mutated: "false", env: withoutShrinking,
+	},
+	{
+		name:   "a switch that only the backup knows waits for all regions",
+		module: ".", file: "scheduler/restore/sealed.go", pkg: "./scheduler/restore", test: "TestUnseenTruncationWaitsForAllRegions",
+		original: "return *l.undone", mutated: "return false",
 	},
 	{
 		name:   "a restore adopts a truncation for all regions or for none",

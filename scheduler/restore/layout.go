@@ -28,8 +28,9 @@ type tableLayout struct {
 	routed, waiting map[uint64]*storagepb.RegionRecord
 	// replicas has the final and the provisional reports.
 	replicas []reportedReplica
-	// undecided caches undecidedGeneration.
+	// undecided caches undecidedGeneration, and undone caches switchMayBeUndone.
 	undecided map[uint64]*switchDoubt
+	undone    *bool
 }
 
 func (s *inventoryScan) newTableLayout(route, backup *storagepb.RouteRecord, r *tableReports) *tableLayout {

@@ -83,3 +83,23 @@ func TestUndescribedSuccessorStopsAnElection(t *testing.T) {
 		}
 	}
 }
+
+// Only the backup knows of a truncation. On a silent node, an earlier restore may have undone it.
+func TestUnseenTruncationWaitsForAllRegions(t *testing.T) {
+	route, reports := &storagepb.RouteRecord{}, &tableReports{regions: map[metasrv.RegionID][]reportedReplica{}}
+	for id := uint64(1); id <= 2; id++ {
+		route.Regions = append(route.Regions, &storagepb.RegionRecord{
+			RegionId: id, LeaderEpoch: 2, ConfVersion: 2, LeaderReplicaId: id, Lineage: &metasrvpb.Lineage{Truncated: true},
+			Replicas: []*storagepb.ReplicaRecord{{ReplicaId: id, NodeId: id, InSync: true}},
+		})
+	}
+	for id := uint64(1); id <= 2; id++ {
+		filling := at(id, 1, 0)
+		filling.Region, filling.Role = metasrv.RegionID(id), metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
+		reports.regions[filling.Region] = []reportedReplica{filling}
+		l := new(inventoryScan).newTableLayout(route, route, reports)
+		if waits := l.mayBeReplaced(l.compare(1)) != nil; waits != (id == 1) {
+			t.Errorf("with %d of 2 regions reported, the first one waits: %t", id, waits)
+		}
+	}
+}

@@ -44,6 +44,9 @@ func (l *tableLayout) mayBeReplaced(c replicaComparison) *switchDoubt {
 	}) {
 		return &switchDoubt{}
 	}
+	if lineage := c.config.GetLineage(); (lineage.GetTruncated() || lineage.GetKeys().GetModulus() > 0) && c.hasNeverLed() && l.switchMayBeUndone() {
+		return &switchDoubt{}
+	}
 	targets := c.sealedTargets()
 	if len(targets) == 0 {
 		return nil
@@ -58,6 +61,20 @@ func (l *tableLayout) mayBeReplaced(c replicaComparison) *switchDoubt {
 		return &switchDoubt{nodes}
 	}
 	return nil
+}
+
+// switchMayBeUndone reports whether an earlier restore may have undone the switch that has made all
+// regions of the route. Then a source on a silent node may have taken writes since.
+func (l *tableLayout) switchMayBeUndone() bool {
+	if l.undone == nil {
+		hadRole := slices.ContainsFunc(l.replicas, func(r reportedReplica) bool {
+			return r.Role != metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER && r.LeaderEpoch > 1 && !l.isUnrouted(r)
+		})
+		undone := !hadRole && len(l.waiting) == len(l.routed) &&
+			slices.ContainsFunc(l.route.Regions, func(r *storagepb.RegionRecord) bool { return !l.compare(r.RegionId).hasAllWrites })
+		l.undone = &undone
+	}
+	return *l.undone
 }
 
 // undecidedGeneration returns nil if no target of a switch of all regions can have served clients.
@@ -144,5 +161,5 @@ func (l *tableLayout) electFilledTarget(target *metasrvpb.TargetRegion, acceptLo
 // hasNeverLed reports whether the leader of the newest configuration is still filling. Then it has
 // added no replica to the in-sync set.
 func (c replicaComparison) hasNeverLed() bool {
-	return slices.ContainsFunc(c.reported, func(r reportedReplica) bool { return r.id() == c.config.LeaderReplicaId && r.isFilling() })
+	return slices.ContainsFunc(c.reported, func(r reportedReplica) bool { return r.id() == c.config.GetLeaderReplicaId() && r.isFilling() })
 }
