@@ -1,8 +1,6 @@
 package catalog
 
 import (
-	"cmp"
-
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -17,7 +15,7 @@ func NewApplier() state.Applier {
 		state.On(storagepb.CommandKind_COMMAND_KIND_DROP_CATALOG, dropCatalog),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CREATE_SCHEMA, createSchema),
 		state.On(storagepb.CommandKind_COMMAND_KIND_DROP_SCHEMA, dropSchema),
-		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_ALTER_TABLE, alterTable), MinVersionForSchema[*storagepb.AlterTable]),
+		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_ALTER_TABLE, AlterTable), MinVersionForSchema[*storagepb.AlterTable]),
 		state.On(storagepb.CommandKind_COMMAND_KIND_RENAME_TABLE, renameTable),
 	)
 }
@@ -89,24 +87,6 @@ func dropSchema(tx state.Tx, cmd *storagepb.DropSchema) (*storagepb.SchemaRecord
 	}
 	tx.Delete(schemaKey(cmd.CatalogName, cmd.SchemaName))
 	return record, nil
-}
-
-func alterTable(tx state.Tx, cmd *storagepb.AlterTable) (*storagepb.TableResult, error) {
-	table, err := GetPublicTable(tx, metasrv.TableID(cmd.TableId))
-	if err != nil {
-		return nil, err
-	}
-	if table.SchemaVersion != cmd.ExpectedSchemaVersion {
-		return nil, metasrv.ErrSchemaVersionChanged.With("the schema of table %q has version %d, not %d",
-			Name(table), table.SchemaVersion, cmd.ExpectedSchemaVersion)
-	}
-	if err := cmp.Or(checkUnversioned(table), checkPartitionColumns(table, cmd.Schema)); err != nil {
-		return nil, err
-	}
-	table.Schema = unversioned(cmd.Schema)
-	table.SchemaVersion++
-	putTable(tx, table)
-	return &storagepb.TableResult{Table: table}, nil
 }
 
 func renameTable(tx state.Tx, cmd *storagepb.RenameTable) (*storagepb.TableResult, error) {

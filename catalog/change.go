@@ -1,6 +1,8 @@
 package catalog
 
 import (
+	"cmp"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
@@ -34,10 +36,10 @@ func PlanChange(v state.View, cmd *storagepb.ChangeTable) (*Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	before := versioned(table.Schema)
+	before := versioned(ReplicaSchema(table))
 	c := &Change{Table: table, Schema: proto.CloneOf(before), name: Name(table), idFloor: state.VersionRate.MinAfterRestore(v)}
-	if cmd.Replacement != nil {
-		if err := c.replace(cmd.Replacement); err != nil {
+	if cmd.Replacement != nil || table.ReplicaSchema != nil {
+		if err := c.follow(cmp.Or(cmd.Replacement, table.Schema)); err != nil {
 			return nil, err
 		}
 	}
@@ -46,7 +48,7 @@ func PlanChange(v state.View, cmd *storagepb.ChangeTable) (*Change, error) {
 			return nil, err
 		}
 	}
-	c.Empty = cmd.Replacement == nil && c.name == Name(table) && proto.Equal(before, c.Schema)
+	c.Empty = cmd.Replacement == nil && table.ReplicaSchema == nil && c.name == Name(table) && proto.Equal(before, c.Schema)
 	return c, c.check(v, before)
 }
 
@@ -90,7 +92,7 @@ func (c *Change) check(v state.View, before *metasrvpb.TableSchema) error {
 
 // Store updates c.Table and stores it. routeVersion is the first route version with the change.
 func (c *Change) Store(tx state.Tx, routeVersion uint64) {
-	c.Table.Schema = c.Schema
+	c.Table.Schema, c.Table.ReplicaSchema = c.Schema, nil
 	raiseVersion(c.Table)
 	if c.retiresNames {
 		c.Schema.MinVersion, c.Schema.MinRouteVersion = c.Schema.Version, routeVersion

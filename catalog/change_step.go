@@ -153,28 +153,3 @@ func (c *Change) retireName(field, name string) (*metasrvpb.Column, error) {
 	}
 	return nil, metasrv.InvalidArgument(field, "column %q is %s, so it can't be dropped or renamed", name, role)
 }
-
-// replace applies the schema of an AlterTable. It drops no column, because a rename looks the same.
-func (c *Change) replace(wanted *metasrvpb.TableSchema) error {
-	s := c.Schema
-	for i, column := range s.Columns {
-		if i >= len(wanted.Columns) || wanted.Columns[i].Name != column.Name || wanted.Columns[i].Type != column.Type || wanted.Columns[i].Nullable != column.Nullable {
-			return metasrv.InvalidArgument("schema.columns", "datanodes follow the schema of table %q, so column %q must keep its name, type and position. "+
-				"To drop or rename it, use ChangeTable", Name(c.Table), column.Name)
-		}
-		column.Comment, column.NativeType = wanted.Columns[i].Comment, wanted.Columns[i].NativeType
-	}
-	for _, column := range wanted.Columns[len(s.Columns):] {
-		if err := c.addColumn(&metasrvpb.TableChange_AddColumn{Column: column, PrimaryKey: slices.Contains(wanted.PrimaryKey, column.Name)}); err != nil {
-			return err
-		}
-	}
-	if !slices.Equal(s.PrimaryKey, wanted.PrimaryKey) || s.TimeIndex != wanted.TimeIndex {
-		return metasrv.InvalidArgument("schema", "datanodes follow the schema of table %q, so its primary key and time index must stay", Name(c.Table))
-	}
-	ttl := s.Options[schema.OptionTTL]
-	if s.Options = proto.CloneOf(wanted).Options; s.Options[schema.OptionTTL] != ttl {
-		return applyTTLOption(s)
-	}
-	return nil
-}

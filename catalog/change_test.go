@@ -95,7 +95,9 @@ func TestChangeTableRefusals(t *testing.T) {
 	}
 	c.refuse(metasrv.ErrTableNotFound, changeTable, &storagepb.ChangeTable{Name: tableName("t"), TableId: id + 1})
 	c.refuse(metasrv.ErrSchemaVersionChanged, changeTable, &storagepb.ChangeTable{TableId: id, ExpectedSchemaVersion: 2})
-	c.must(alterTable, &storagepb.AlterTable{TableId: id, ExpectedSchemaVersion: 1, Schema: &metasrvpb.TableSchema{Columns: schema().Columns}})
+	c, create := newCluster(t), createTable("t")
+	create.Schema = &metasrvpb.TableSchema{Columns: schema().Columns}
+	c.must(publish, &storagepb.CommitTable{TableId: c.table(c.must(reserve, create)).Id})
 	for _, change := range []*metasrvpb.TableChange{step.DropColumn("host"), step.EnsureKeyColumn("x"), step.SetOption("ttl", "1d")} {
 		c.refuse(metasrv.ErrInvalidArgument, changeTable, changeOf(change))
 	}
@@ -111,6 +113,5 @@ func TestCreateWithAVersion(t *testing.T) {
 	id := c.table(c.must(reserve, create)).Id
 	c.refuse(metasrv.ErrInvalidArgument, publish, &storagepb.CommitTable{TableId: id, Schema: schema()})
 	c.wantSchema(c.table(c.must(publish, &storagepb.CommitTable{TableId: id, Schema: s})), "0..1 route 0 ttl 2s [host ts] v#3v")
-	c.refuse(metasrv.ErrInvalidArgument, alterTable, &storagepb.AlterTable{TableId: id, ExpectedSchemaVersion: 1, Schema: schema()})
 	c.wantSchema(c.table(c.must(alterTable, &storagepb.AlterTable{TableId: c.public("u").Id, ExpectedSchemaVersion: 1, Schema: s})), "0..0 route 0 ttl 0s [host ts] v#0")
 }

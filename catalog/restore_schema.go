@@ -34,6 +34,7 @@ func CheckReportedSchema(table *storagepb.TableRecord, definition *metasrvpb.Tab
 // is in use, it appends the id to the name, as Reinstate does.
 func AdoptSchema(tx state.Tx, table *storagepb.TableRecord, definition *metasrvpb.Table) {
 	table.Schema, table.SchemaVersion = definition.Schema, max(table.SchemaVersion+1, definition.Schema.Version)
+	table.ReplicaSchema = nil
 	if keepsNameReserved(table.State) {
 		PutUnderName(tx, table, availableName(tx, table, definition.TableName.TableName))
 		return

@@ -87,7 +87,7 @@ func applyTTLOption(s *metasrvpb.TableSchema) error {
 // raiseVersion gives a table a schema version that its datanodes must store.
 func raiseVersion(table *storagepb.TableRecord) {
 	table.SchemaVersion = max(table.SchemaVersion, table.Schema.Version) + 1
-	table.Schema.Version = table.SchemaVersion
+	table.Schema.Version, ReplicaSchema(table).Version = table.SchemaVersion, table.SchemaVersion
 }
 
 // checkUnversioned refuses to replace a schema that datanodes follow.

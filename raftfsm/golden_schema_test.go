@@ -17,6 +17,12 @@ func goldenSchemaChanges(g *goldenLog) {
 		return cmd(storagepb.CommandKind_COMMAND_KIND_RESTORE_TABLES, &storagepb.RestoreTables{Tables: []*storagepb.RestoreTable{change}})
 	}
 	column := &metasrvpb.Column{Name: "a", Type: metasrvpb.DataType_DATA_TYPE_INT64, Nullable: true, Id: 5}
+	alter := func(version uint64, columns ...*metasrvpb.Column) *storagepb.Command {
+		return cmd(storagepb.CommandKind_COMMAND_KIND_CHANGE_TABLE, &storagepb.ChangeTable{
+			TableId: table, ExpectedSchemaVersion: version, Replacement: &metasrvpb.TableSchema{Columns: columns, Options: map[string]string{"ttl": "1s"}},
+		})
+	}
+	other := &metasrvpb.Column{Name: "b", Type: column.Type, Nullable: true}
 	regions := []*storagepb.RegionRecord{{RegionId: table << 32, LeaderReplicaId: 900, Replicas: []*storagepb.ReplicaRecord{{ReplicaId: 900, NodeId: node, InSync: true}}}}
 	g.add(
 		cmd(storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, &storagepb.RegisterNode{
@@ -34,6 +40,10 @@ func goldenSchemaChanges(g *goldenLog) {
 		change(schema.RenameColumn("a", "b"), schema.AddColumn(column), schema.SetOption("k", "v")),
 		change(schema.EnsureColumn(column)), // changes nothing
 		change(schema.AddColumn(column)),    // refused
+		alter(5, column),                    // datanodes can't follow
+		change(schema.DropColumn("a")),      // refused
+		alter(6, other, column),
 		change(schema.DropColumn("b"), schema.RenameTable("renamed")),
+		alter(8, other),
 	)
 }

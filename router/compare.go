@@ -273,6 +273,7 @@ func (c *tableComparison) describeLearners() error {
 	route := NewBuilder(c.address).Add(Record{Table: table, Route: &storagepb.RouteRecord{Regions: c.learnerRegions}})
 	for i, add := range c.learners {
 		add.Table, add.Region = catalog.ToTable(table), route.RegionRoutes[i].Region
+		add.Table.Schema = schemaForNewReplica(c.view, c.reporter.Node, table)
 	}
 	return nil
 }

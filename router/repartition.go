@@ -55,6 +55,9 @@ func RequireRepartition(v state.View, record Record, rep *storagepb.Repartition)
 	if rep.Kind == storagepb.RepartitionKind_REPARTITION_KIND_TRUNCATE {
 		return RequireAbility(v, record.Route, metasrvpb.Ability_ABILITY_TRUNCATE)
 	}
+	if err := catalog.CheckFollowable(record.Table); err != nil { // the keys may differ
+		return err
+	}
 	if err := RequireAbility(v, record.Route, metasrvpb.Ability_ABILITY_REPARTITION); err != nil || len(record.Table.Schema.GetPrimaryKey()) > 0 {
 		return err
 	}

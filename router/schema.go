@@ -1,6 +1,8 @@
 package router
 
 import (
+	"errors"
+
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/catalog/schema"
@@ -12,6 +14,15 @@ import (
 
 // changeTable applies the CHANGE_TABLE command. Package catalog has the rules for the schema.
 func (a *applier) changeTable(tx state.Tx, cmd *storagepb.ChangeTable) (*storagepb.TableResult, error) {
+	result, err := a.changeWithDatanodes(tx, cmd)
+	if _, refused := errors.AsType[*metasrv.Error](err); refused && cmd.Replacement != nil {
+		return catalog.AlterTable(tx, &storagepb.AlterTable{TableId: cmd.TableId, ExpectedSchemaVersion: cmd.ExpectedSchemaVersion, Schema: cmd.Replacement})
+	}
+	return result, err
+}
+
+// changeWithDatanodes makes a change that datanodes follow. It writes nothing if it fails.
+func (a *applier) changeWithDatanodes(tx state.Tx, cmd *storagepb.ChangeTable) (*storagepb.TableResult, error) {
 	change, err := catalog.PlanChange(tx, cmd)
 	if err != nil {
 		return nil, err
@@ -69,6 +80,17 @@ func (a *applier) requireSchemaAbilities(v state.View, route *storagepb.RouteRec
 	return nil
 }
 
+// schemaForNewReplica returns the schema of the table's other replicas. A datanode that follows no
+// schemas gets that of the last AlterTable, which its database may have applied by itself.
+func schemaForNewReplica(v state.View, id metasrv.NodeID, table *storagepb.TableRecord) *metasrvpb.TableSchema {
+	if table.ReplicaSchema != nil && table.ReplicaSchema.Version == 0 {
+		if node, err := heartbeat.Node(v, id); err == nil && metasrvpb.AbilitiesOf(metasrvpb.Ability_ABILITY_ALTER).MissingIn(node.Info) != 0 {
+			return table.Schema
+		}
+	}
+	return catalog.ReplicaSchema(table)
+}
+
 // compareSchemas adds one SetSchema to result if any reported replica of a table is behind.
 // It doesn't read the route, so it includes regions under construction.
 func compareSchemas(v state.View, id metasrv.TableID, report []heartbeat.RegionReport, result *heartbeat.ComparisonResult) error {
@@ -89,7 +111,7 @@ func compareSchemas(v state.View, id metasrv.TableID, report []heartbeat.RegionR
 	}
 	table, err := decodeWithoutRule(value)
 	result.Instructions = append(result.Instructions, &metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_SetSchema{
-		SetSchema: &metasrvpb.SetSchema{TableId: table.Id, TableName: table.Name, Schema: table.Schema},
+		SetSchema: &metasrvpb.SetSchema{TableId: table.Id, TableName: table.Name, Schema: catalog.ReplicaSchema(table)},
 	}})
 	return err
 }

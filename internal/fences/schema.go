@@ -53,6 +53,11 @@ var schemaChecks = []safetyCheck{
 		original: "ExpectedSchemaVersion: r.SchemaVersion,", mutated: "",
 	},
 	{
+		name:   "datanodes keep a column that AlterTable has removed",
+		module: ".", file: "router/schema.go", pkg: "./server/regionsim", test: "TestAlterByReleasedCalls",
+		original: "Schema: catalog.ReplicaSchema(table)", mutated: "Schema: table.Schema",
+	},
+	{
 		name:   "a restore adopts the newest schema",
 		module: ".", file: "scheduler/restore/schema.go", pkg: "./server/regionsim", test: "TestAlterSurvivesARestore",
 		original: "newest.version <= catalog.ReplicaSchemaVersionIn(value)", mutated: "true",

@@ -167,15 +167,34 @@ func TestAlterByReleasedCalls(t *testing.T) {
 		c.table("t", 1, 1)
 		backup, table := c.backUp(), c.alter("t", addField("a"))
 		request := &metasrvpb.AlterTableRequest{TableId: table.Id, ExpectedSchemaVersion: table.SchemaVersion, Schema: clienttest.HashTable("t", 1, 1).Schema}
-		if _, err := c.operator.Catalog().AlterTable(c.ctx, request); !errors.Is(err, metasrv.ErrInvalidArgument) {
-			t.Errorf("without the added column: %v", err)
-		}
+		request.Schema.Options = map[string]string{"ttl": "1s"}
+		must(c.operator.Catalog().AlterTable(c.ctx, request))(c)
+		c.wantFields("t", "")
+		c.wantAlterRefused("t", addField("b"), metasrv.ErrInvalidArgument, "AlterTable", `column 3 must be "a"`)
+		renamed := must(c.operator.Catalog().RenameTable(c.ctx, &metasrvpb.RenameTableRequest{TableName: table.TableName, NewTableName: "s"}))(c).GetTable()
+		c.awaitSchemas() // with column a
+		request.ExpectedSchemaVersion = renamed.SchemaVersion
 		request.Schema.Columns = append(request.Schema.Columns, field("a"), field("b"))
 		must(c.operator.Catalog().AlterTable(c.ctx, request))(c)
 		c.awaitSchemas()
-		must(c.operator.Catalog().RenameTable(c.ctx, &metasrvpb.RenameTableRequest{TableName: table.TableName, NewTableName: "u"}))(c)
+		must(c.operator.Catalog().RenameTable(c.ctx, &metasrvpb.RenameTableRequest{TableName: renamed.TableName, NewTableName: "u"}))(c)
 		c.awaitSchemas()
 		c.restoreFrom(backup)
 		c.wantFields("u", "a#3 b#4")
+		if s := c.tableNamed("u").Schema; s.TtlMs != 0 || s.Options["ttl"] != "1s" {
+			t.Errorf("got %v, want an option ttl without effect", s)
+		}
+	})
+}
+
+func TestAlterIsHiddenFromNewReplicas(t *testing.T) {
+	runScenario(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 1)[0]
+		table, s := c.tableNamed("t"), c.tableNamed("t").Schema
+		s.Columns[0], s.Columns[1] = s.Columns[1], s.Columns[0]
+		must(c.operator.Catalog().AlterTable(c.ctx, &metasrvpb.AlterTableRequest{TableId: table.Id, ExpectedSchemaVersion: table.SchemaVersion, Schema: s}))(c)
+		from, _, free := c.roles(region)
+		c.wantEndState(c.start(migrate(region, from.id, free[0].id)), done)
+		c.awaitSchemas()
 	})
 }

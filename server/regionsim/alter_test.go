@@ -166,8 +166,8 @@ func (c *cluster) schemaMismatches() (found []string) {
 			complete = complete && region.LeaderReplicaId != 0
 			for _, planned := range region.Replicas {
 				n := c.node(planned.NodeId)
-				if r := n.disk.replicas[region.RegionId]; r != nil && planned.InSync && n.canLead(r.region) && !proto.Equal(r.table.GetSchema(), t.Table.Schema) {
-					found = append(found, fmt.Sprintf("region %d: node %d has the schema %v, metasrv has %v", r.region, n.id, r.table.GetSchema(), t.Table.Schema))
+				if r := n.disk.replicas[region.RegionId]; r != nil && planned.InSync && n.canLead(r.region) && !proto.Equal(r.table.GetSchema(), catalog.ReplicaSchema(t.Table)) {
+					found = append(found, fmt.Sprintf("region %d: node %d has the schema %v, metasrv has %v", r.region, n.id, r.table.GetSchema(), catalog.ReplicaSchema(t.Table)))
 				}
 			}
 		}

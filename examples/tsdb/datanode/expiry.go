@@ -3,6 +3,7 @@ package datanode
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/google/uuid"
@@ -64,8 +65,11 @@ func (g *region) sweep() error {
 	now := time.Now()
 	// Free the space of the last sweep first, because a backlog of rows takes all the time.
 	err := errors.Join(g.replica.FreeExpiredSpace(ctx, now), g.deleteExpiredRows(ctx, now))
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return fmt.Errorf("the sweep of region %s timed out after %s, and continues in the next round", g.replica.Region(), sweepTimeout)
+	}
 	if ctx.Err() != nil || errors.Is(err, store.ErrNotFound) {
-		return nil // the next round continues
+		return nil
 	}
 	g.sweptAt = now
 	return err

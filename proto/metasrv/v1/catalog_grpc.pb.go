@@ -62,8 +62,8 @@ type CatalogClient interface {
 	// none. Datanodes get the result with their heartbeats, and need ABILITY_ALTER.
 	ChangeTable(ctx context.Context, in *ChangeTableRequest, opts ...grpc.CallOption) (*ChangeTableResponse, error)
 	// AlterTable replaces the schema of a table if its schema_version is the expected one. Otherwise
-	// the error is ABORTED. It tells no datanode, unless the schema has a version. Then it acts as
-	// ChangeTable, and can only append columns, and change comments, native types and options.
+	// the error is ABORTED. It deletes no data. Datanodes learn only of appended columns, comments, native
+	// types and options, and only if the schema has a version. Other changes block ChangeTable until undone.
 	AlterTable(ctx context.Context, in *AlterTableRequest, opts ...grpc.CallOption) (*AlterTableResponse, error)
 	// RenameTable renames a table within its schema.
 	RenameTable(ctx context.Context, in *RenameTableRequest, opts ...grpc.CallOption) (*RenameTableResponse, error)
@@ -279,8 +279,8 @@ type CatalogServer interface {
 	// none. Datanodes get the result with their heartbeats, and need ABILITY_ALTER.
 	ChangeTable(context.Context, *ChangeTableRequest) (*ChangeTableResponse, error)
 	// AlterTable replaces the schema of a table if its schema_version is the expected one. Otherwise
-	// the error is ABORTED. It tells no datanode, unless the schema has a version. Then it acts as
-	// ChangeTable, and can only append columns, and change comments, native types and options.
+	// the error is ABORTED. It deletes no data. Datanodes learn only of appended columns, comments, native
+	// types and options, and only if the schema has a version. Other changes block ChangeTable until undone.
 	AlterTable(context.Context, *AlterTableRequest) (*AlterTableResponse, error)
 	// RenameTable renames a table within its schema.
 	RenameTable(context.Context, *RenameTableRequest) (*RenameTableResponse, error)

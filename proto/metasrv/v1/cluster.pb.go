@@ -2016,7 +2016,7 @@ type StatsResponse struct {
 	Schemas  uint64                 `protobuf:"varint,3,opt,name=schemas,proto3" json:"schemas,omitempty"`
 	// Number of public tables.
 	Tables uint64 `protobuf:"varint,4,opt,name=tables,proto3" json:"tables,omitempty"`
-	// Number of regions of public tables.
+	// Number of regions of public and retained tables. The counts of regions below cover both too.
 	Regions      uint64 `protobuf:"varint,5,opt,name=regions,proto3" json:"regions,omitempty"`
 	LiveNodes    uint64 `protobuf:"varint,6,opt,name=live_nodes,json=liveNodes,proto3" json:"live_nodes,omitempty"`
 	SuspectNodes uint64 `protobuf:"varint,7,opt,name=suspect_nodes,json=suspectNodes,proto3" json:"suspect_nodes,omitempty"`
@@ -2026,12 +2026,12 @@ type StatsResponse struct {
 	WcusPerSecond float64 `protobuf:"fixed64,10,opt,name=wcus_per_second,json=wcusPerSecond,proto3" json:"wcus_per_second,omitempty"`
 	// Nodes for whose heartbeats the current metasrv leader has not waited long enough.
 	UnknownNodes uint64 `protobuf:"varint,20,opt,name=unknown_nodes,json=unknownNodes,proto3" json:"unknown_nodes,omitempty"`
-	// Regions of public tables that nobody can write, and that no other datanode is about to lead.
+	// Regions that nobody can write, and that no other datanode is about to lead.
 	UnservedRegions uint64 `protobuf:"varint,21,opt,name=unserved_regions,json=unservedRegions,proto3" json:"unserved_regions,omitempty"`
 	// Unserved regions that no datanode can serve with all acknowledged rows, unless earlier storage
 	// comes back.
 	LostRegions uint64 `protobuf:"varint,22,opt,name=lost_regions,json=lostRegions,proto3" json:"lost_regions,omitempty"`
-	// Regions of public tables with fewer complete replicas on working nodes than their table wants.
+	// Regions with fewer complete replicas on working nodes than their table wants.
 	// Unserved regions are not counted.
 	ShortRegions uint64 `protobuf:"varint,23,opt,name=short_regions,json=shortRegions,proto3" json:"short_regions,omitempty"`
 	// How many more datanodes may fail before a region has no complete replica. Absent if there are no

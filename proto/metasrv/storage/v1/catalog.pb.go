@@ -160,8 +160,10 @@ type TableRecord struct {
 	RetentionDeadlineMs uint64 `protobuf:"varint,31,opt,name=retention_deadline_ms,json=retentionDeadlineMs,proto3" json:"retention_deadline_ms,omitempty"`
 	// A copy of schema.version, which heartbeats read without passing over the columns.
 	ReplicaSchemaVersion uint64 `protobuf:"varint,20,opt,name=replica_schema_version,json=replicaSchemaVersion,proto3" json:"replica_schema_version,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// The schema that the datanodes have, while they don't follow an AlterTable. Since version 4.
+	ReplicaSchema *v1.TableSchema `protobuf:"bytes,21,opt,name=replica_schema,json=replicaSchema,proto3" json:"replica_schema,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TableRecord) Reset() {
@@ -290,6 +292,13 @@ func (x *TableRecord) GetReplicaSchemaVersion() uint64 {
 		return x.ReplicaSchemaVersion
 	}
 	return 0
+}
+
+func (x *TableRecord) GetReplicaSchema() *v1.TableSchema {
+	if x != nil {
+		return x.ReplicaSchema
+	}
+	return nil
 }
 
 // CreateCatalog adds a catalog.
@@ -646,7 +655,7 @@ type ChangeTable struct {
 	// 0: any version, except with replacement.
 	ExpectedSchemaVersion uint64            `protobuf:"varint,3,opt,name=expected_schema_version,json=expectedSchemaVersion,proto3" json:"expected_schema_version,omitempty"`
 	Changes               []*v1.TableChange `protobuf:"bytes,4,rep,name=changes,proto3" json:"changes,omitempty"`
-	// The schema of a Catalog.AlterTable, from which the changes are derived.
+	// The schema of a Catalog.AlterTable. If datanodes can't follow it, the command acts as AlterTable.
 	Replacement   *v1.TableSchema `protobuf:"bytes,5,opt,name=replacement,proto3" json:"replacement,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -729,7 +738,7 @@ const file_metasrv_storage_v1_catalog_proto_rawDesc = "" +
 	"\fcatalog_name\x18\x01 \x01(\tR\vcatalogName\x12\x1f\n" +
 	"\vschema_name\x18\x02 \x01(\tR\n" +
 	"schemaName\x12\"\n" +
-	"\rcreated_at_ms\x18\x03 \x01(\x03R\vcreatedAtMs\"\xe3\x04\n" +
+	"\rcreated_at_ms\x18\x03 \x01(\x03R\vcreatedAtMs\"\xa3\x05\n" +
 	"\vTableRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12)\n" +
 	"\x04name\x18\x02 \x01(\v2\x15.metasrv.v1.TableNameR\x04name\x12,\n" +
@@ -746,7 +755,8 @@ const file_metasrv_storage_v1_catalog_proto_rawDesc = "" +
 	"\x06reason\x18\v \x01(\tR\x06reason\x123\n" +
 	"\tretention\x18\x1e \x01(\v2\x15.metasrv.v1.RetentionR\tretention\x122\n" +
 	"\x15retention_deadline_ms\x18\x1f \x01(\x04R\x13retentionDeadlineMs\x124\n" +
-	"\x16replica_schema_version\x18\x14 \x01(\x04R\x14replicaSchemaVersion\"i\n" +
+	"\x16replica_schema_version\x18\x14 \x01(\x04R\x14replicaSchemaVersion\x12>\n" +
+	"\x0ereplica_schema\x18\x15 \x01(\v2\x17.metasrv.v1.TableSchemaR\rreplicaSchema\"i\n" +
 	"\rCreateCatalog\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\rif_not_exists\x18\x02 \x01(\bR\vifNotExists\x12 \n" +
@@ -818,16 +828,17 @@ var file_metasrv_storage_v1_catalog_proto_depIdxs = []int32{
 	12, // 2: metasrv.storage.v1.TableRecord.schema:type_name -> metasrv.v1.TableSchema
 	13, // 3: metasrv.storage.v1.TableRecord.partition_rule:type_name -> metasrv.v1.PartitionRule
 	14, // 4: metasrv.storage.v1.TableRecord.retention:type_name -> metasrv.v1.Retention
-	12, // 5: metasrv.storage.v1.AlterTable.schema:type_name -> metasrv.v1.TableSchema
-	10, // 6: metasrv.storage.v1.RenameTable.name:type_name -> metasrv.v1.TableName
-	10, // 7: metasrv.storage.v1.ChangeTable.name:type_name -> metasrv.v1.TableName
-	15, // 8: metasrv.storage.v1.ChangeTable.changes:type_name -> metasrv.v1.TableChange
-	12, // 9: metasrv.storage.v1.ChangeTable.replacement:type_name -> metasrv.v1.TableSchema
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	12, // 5: metasrv.storage.v1.TableRecord.replica_schema:type_name -> metasrv.v1.TableSchema
+	12, // 6: metasrv.storage.v1.AlterTable.schema:type_name -> metasrv.v1.TableSchema
+	10, // 7: metasrv.storage.v1.RenameTable.name:type_name -> metasrv.v1.TableName
+	10, // 8: metasrv.storage.v1.ChangeTable.name:type_name -> metasrv.v1.TableName
+	15, // 9: metasrv.storage.v1.ChangeTable.changes:type_name -> metasrv.v1.TableChange
+	12, // 10: metasrv.storage.v1.ChangeTable.replacement:type_name -> metasrv.v1.TableSchema
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_storage_v1_catalog_proto_init() }

@@ -40,7 +40,10 @@ func (s *CatalogService) changeTable(ctx context.Context, header *metasrvpb.Requ
 
 // reserveForChange is reserveThroughput for the options that cmd sets.
 func (s *CatalogService) reserveForChange(ctx context.Context, cmd *storagepb.ChangeTable) (done func(uint64), err error) {
-	if cmd.Replacement != nil || slices.ContainsFunc(cmd.Changes, func(c *metasrvpb.TableChange) bool { return c.GetSetOption() != nil }) {
+	if cmd.Replacement != nil {
+		return s.reserveThroughput(ctx, cmd.TableId, cmd.Replacement)
+	}
+	if slices.ContainsFunc(cmd.Changes, func(c *metasrvpb.TableChange) bool { return c.GetSetOption() != nil }) {
 		if change, err := catalog.PlanChange(s.member.View(), cmd); err == nil { // else the command fails too
 			return s.reserveThroughput(ctx, change.Table.Id, change.Schema)
 		}

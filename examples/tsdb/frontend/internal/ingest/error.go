@@ -81,5 +81,5 @@ func isTemporary(err error) bool {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.ResourceExhausted, codes.Aborted:
 		return true
 	}
-	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, metasrv.ErrNoLiveDatanode)
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, metasrv.ErrNoLiveDatanode) || errors.Is(err, metasrv.ErrSchemaNotRestored)
 }
