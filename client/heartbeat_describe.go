@@ -68,13 +68,13 @@ func (t *HeartbeatTask) describeTable(ctx context.Context, q *metasrvpb.Describe
 	for _, stat := range replicas {
 		region := metasrv.RegionID(stat.GetRegionId())
 		stored := t.cfg.Describe(ctx, region, metasrv.ReplicaID(stat.GetReplicaId()))
-		if q.GetDefinition() && isBetterDefinition(stored.Table, table.Definition) {
+		if q.GetDefinition() && (table.Definition == nil || stored.Table.GetSchema().GetVersion() > table.Definition.GetSchema().GetVersion()) {
 			table.Definition = stored.Table
 		}
 		if stored.Config != nil {
 			replica := &metasrvpb.ReplicaDescription{ReplicaId: stat.GetReplicaId(), Config: stored.Config}
 			replica.RequestedReplicaIds, replica.InSyncFinal = t.cfg.Keeper.inSyncAdditionsSince(region, stored.Config)
-			// A table without a state lacks its rule.
+			// A table without a state is known only from a SetSchema, and lacks its rule.
 			if stored.Config.Lineage == nil && stored.Table.GetState() != metasrvpb.TableState_TABLE_STATE_UNSPECIFIED {
 				replica.Keys = partition.KeysOf(stored.Table.PartitionRule, region.Number())
 			}
@@ -82,15 +82,6 @@ func (t *HeartbeatTask) describeTable(ctx context.Context, q *metasrvpb.Describe
 		}
 	}
 	return table
-}
-
-// isBetterDefinition reports whether a has a newer schema than b, or the same schema while b lacks
-// its state and rule.
-func isBetterDefinition(a, b *metasrvpb.Table) bool {
-	if x, y := a.GetSchema().GetVersion(), b.GetSchema().GetVersion(); x != y {
-		return x > y
-	}
-	return a != nil && b.GetState() == metasrvpb.TableState_TABLE_STATE_UNSPECIFIED
 }
 
 // recordInSyncRequest remembers the replicas in a requested in-sync set, for inSyncAdditionsSince.

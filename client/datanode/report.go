@@ -60,6 +60,9 @@ func (l *leadership) followerStates() (list []*metasrvpb.ReplicaState) {
 // Describe implements client.HeartbeatConfig.Describe.
 func (m *Manager) Describe(_ context.Context, region metasrv.RegionID, replica metasrv.ReplicaID) client.ReplicaDescription {
 	if s := m.state(region); s.ID == replica && s.Damage == nil {
+		if s.Table.GetState() == metasrvpb.TableState_TABLE_STATE_UNSPECIFIED && s.Table.GetSchemaVersion() == 0 && s.schemaVersion() == 0 {
+			s.Table = nil // it is not from metasrv, and a restore would adopt it without its rule
+		}
 		return client.ReplicaDescription{Table: s.Table, Config: s.Config}
 	}
 	return client.ReplicaDescription{}

@@ -81,7 +81,7 @@ type ReplicaState struct {
 	Region metasrv.RegionID
 	ID     metasrv.ReplicaID
 	// Table is the definition that the replica was created with, or got by SchemaStore.SetTable. A
-	// restore of metasrv needs it.
+	// restore of metasrv needs it. If it wasn't stored, splits need at least id, name and schema.
 	Table *metasrvpb.Table
 	Assignment
 	// LogEnd is the last durable entry, or zero.
