@@ -89,7 +89,7 @@ func (h *columnHistory) check(values []string) error {
 
 // alterLatest changes the extra column. Then it checks and writes the column's values.
 func alterLatest(ctx context.Context, f *faultInjector, r *rand.Rand) string {
-	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 6*time.Second)
 	defer cancel()
 	table, err := f.observeSchema(ctx)
 	if err != nil {
@@ -106,16 +106,27 @@ func alterLatest(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		return refusal
 	}
 	f.reportIfError(f.columns.observe(resp.GetTable().GetSchema()))
-	db, c := f.dbs[r.IntN(len(f.dbs))], f.columns.current
-	if c != nil && loadgen.Sleep(ctx, 100*time.Millisecond) && f.checkColumn(ctx, db) == nil && !f.columns.written {
-		rows := make([]string, markedRows)
-		for i := range rows {
-			rows[i] = fmt.Sprintf("(%d, %d, '%s')", numWriters+i, c.GetId(), c.GetComment())
-		}
-		_, err := db.ExecContext(ctx, fmt.Sprintf("INSERT INTO latest (writer, k, %s) VALUES %s", c.GetName(), strings.Join(rows, ", ")))
-		f.columns.written = err == nil
+	if f.columns.current == nil || !loadgen.Sleep(ctx, 100*time.Millisecond) {
+		return change.String()
 	}
-	return fmt.Sprintf("%v, has values: %t", change, f.columns.written)
+	if err := f.checkAndMarkColumn(ctx, f.dbs[r.IntN(len(f.dbs))]); err != nil {
+		return fmt.Sprintf("%v, then %v", change, err)
+	}
+	return fmt.Sprintf("%v, with its values", change)
+}
+
+// checkAndMarkColumn checks the extra column, and gives it values if it has none.
+func (f *faultInjector) checkAndMarkColumn(ctx context.Context, db *sql.DB) error {
+	if err := f.checkColumn(ctx, db); err != nil || f.columns.written {
+		return err
+	}
+	c, rows := f.columns.current, make([]string, markedRows)
+	for i := range rows {
+		rows[i] = fmt.Sprintf("(%d, %d, '%s')", numWriters+i, c.GetId(), c.GetComment())
+	}
+	_, err := db.ExecContext(ctx, fmt.Sprintf("INSERT INTO latest (writer, k, %s) VALUES %s", c.GetName(), strings.Join(rows, ", ")))
+	f.columns.written = err == nil
+	return err
 }
 
 // observeSchema reads the table "latest", and checks its columns.
