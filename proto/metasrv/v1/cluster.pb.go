@@ -4626,7 +4626,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x19REGION_STEP_RESTORE_TABLE\x10\x06\x12\x1f\n" +
 	"\x1bREGION_STEP_RESUME_FAILOVER\x10\a\x12\x1a\n" +
 	"\x16REGION_STEP_AWAIT_NODE\x10\b\x12 \n" +
-	"\x1cREGION_STEP_COMPARE_REPLICAS\x10\t2\x89\x1b\n" +
+	"\x1cREGION_STEP_COMPARE_REPLICAS\x10\t2\x80\x1c\n" +
 	"\aCluster\x12_\n" +
 	"\x06Status\x12\x19.metasrv.v1.StatusRequest\x1a\x1a.metasrv.v1.StatusResponse\"\x1e\x92\x87$\x1a\b\x04\x10\x05\x18\x01 \x01(\x02J\x0eGET /v1/status\x12o\n" +
 	"\vListMembers\x12\x1e.metasrv.v1.ListMembersRequest\x1a\x1f.metasrv.v1.ListMembersResponse\"\x1f\x92\x87$\x1b\b\x03\x10\x05\x18\x01 \x01(\x02J\x0fGET /v1/members\x12e\n" +
@@ -4638,9 +4638,9 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\fCloseSession\x12\x1f.metasrv.v1.CloseSessionRequest\x1a .metasrv.v1.CloseSessionResponse\"+\x92\x87$'\b\x01\x10\x04\x18\x01 \x03J\x1dDELETE /v1/sessions/{session}\x12p\n" +
 	"\n" +
 	"WatchNodes\x12\x1d.metasrv.v1.WatchNodesRequest\x1a\x1e.metasrv.v1.WatchNodesResponse\"!\x92\x87$\x1d\b\x04\x10\x05\x18\x01 \x04J\x13GET /v1/watch/nodes0\x01\x12s\n" +
-	"\tGetRegion\x12\x1c.metasrv.v1.GetRegionRequest\x1a\x1d.metasrv.v1.GetRegionResponse\")\x92\x87$%\b\x03\x10\x05\x18\x01 \x01J\x1bGET /v1/regions/{region_id}\x12\xc9\x02\n" +
-	"\x0eStartProcedure\x12!.metasrv.v1.StartProcedureRequest\x1a\".metasrv.v1.StartProcedureResponse\"\xef\x01\x92\x87$\xea\x01\b\x01\x10\x02\x18\x03 \x02J\x13POST /v1/proceduresJ)POST /v1/nodes/{drain_node.node_id}/drainJ&DELETE /v1/nodes/{remove_node.node_id}J3POST /v1/regions/{migrate_region.region_id}/migrateJCPOST /v1/regions/{transfer_region_leader.region_id}/transfer-leader\x12\x89\x01\n" +
-	"\rTruncateTable\x12 .metasrv.v1.TruncateTableRequest\x1a!.metasrv.v1.TruncateTableResponse\"3\x92\x87$/\b\x01\x10\x03\x18\x03 \x02J%POST /v1/tables/{table_name}/truncate\x12y\n" +
+	"\tGetRegion\x12\x1c.metasrv.v1.GetRegionRequest\x1a\x1d.metasrv.v1.GetRegionResponse\")\x92\x87$%\b\x03\x10\x05\x18\x01 \x01J\x1bGET /v1/regions/{region_id}\x12\xac\x03\n" +
+	"\x0eStartProcedure\x12!.metasrv.v1.StartProcedureRequest\x1a\".metasrv.v1.StartProcedureResponse\"\xd2\x02\x92\x87$\xcd\x02\b\x01\x10\x02\x18\x03 \x02J\x13POST /v1/proceduresJ)POST /v1/nodes/{drain_node.node_id}/drainJ&DELETE /v1/nodes/{remove_node.node_id}J3POST /v1/regions/{migrate_region.region_id}/migrateJCPOST /v1/regions/{transfer_region_leader.region_id}/transfer-leaderJ/POST /v1/regions/{split_region.region_id}/splitJ0POST /v1/regions/{merge_regions.region_id}/merge\x12\x9d\x01\n" +
+	"\rTruncateTable\x12 .metasrv.v1.TruncateTableRequest\x1a!.metasrv.v1.TruncateTableResponse\"G\x92\x87$C\b\x01\x10\x03\x18\x03 \x022\x12table {table_name}J%POST /v1/tables/{table_name}/truncate\x12y\n" +
 	"\x0eListProcedures\x12!.metasrv.v1.ListProceduresRequest\x1a\".metasrv.v1.ListProceduresResponse\" \x92\x87$\x1c\b\x03\x10\x05\x18\x01 \x01J\x12GET /v1/procedures\x12\x82\x01\n" +
 	"\fGetProcedure\x12\x1f.metasrv.v1.GetProcedureRequest\x1a .metasrv.v1.GetProcedureResponse\"/\x92\x87$+\b\x03\x10\x05\x18\x01 \x01J!GET /v1/procedures/{procedure_id}\x12\xad\x01\n" +
 	"\x0fCancelProcedure\x12\".metasrv.v1.CancelProcedureRequest\x1a#.metasrv.v1.CancelProcedureResponse\"Q\x92\x87$M\b\x01\x10\x02\x18\x03 \x022\x18procedure {procedure_id}J)POST /v1/procedures/{procedure_id}/cancel\x12\x8e\x01\n" +
