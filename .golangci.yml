@@ -606,6 +606,9 @@ linters:
         linters: [revive]
         text: "^exported: exported method"
         source: \*metasrvpb\.\w+Request\b
+      # unparam doesn't see that a type parameter requires these methods.
+      - path: ^examples/kv/store\.go$
+        linters: [unparam]
       # Nobody imports commands and examples.
       - path: ^(cmd|examples|bench)/
         linters: [revive]

@@ -43,8 +43,8 @@ type Effects struct {
 	// SetReplicas sets how many replicas each region of a table should have. It returns the
 	// previous number.
 	SetReplicas func(state.Tx, metasrv.TableID, uint32) (uint32, error)
-	// Repartition applies a step of a split, a merge or a truncation to the route. It returns the ids
-	// of the regions that the step has planned.
+	// Repartition applies a step of a split, a merge or a truncation to the route. It returns the
+	// ids of the regions that the step has planned.
 	Repartition func(state.Tx, *storagepb.Repartition, *storagepb.RepartitionChange) ([]uint64, error)
 	// BeginDecision links a new procedure to the scheduler decision that it executes. If it fails,
 	// the procedure isn't created. EndDecision records the procedure's outcome in the decision.

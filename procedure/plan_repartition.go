@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// sealTimeout, plus sealTimePerSource for each source, is how long the first seal may last. Each
-	// further attempt gets sealTimeout more, so that a slow machine succeeds too.
+	// sealTimeout, plus sealTimePerSource for each source, is how long the first seal may last.
+	// Each further attempt gets sealTimeout more, so that a slow machine succeeds too.
 	sealTimeout, sealTimePerSource = time.Second, 20 * time.Millisecond
 	maxSeals                       = 6
 	// resealDelay is how long the sources serve between two seals.
@@ -38,8 +38,8 @@ type RepartitionView struct {
 	Unprepared string
 }
 
-// PlanRepartition is like Plan, for a running split, merge or truncation. router/DESIGN.md describes
-// the steps.
+// PlanRepartition is like Plan, for a running split, merge or truncation. router/DESIGN.md
+// describes the steps.
 func PlanRepartition(r *storagepb.ProcedureRecord, v RepartitionView) Decision {
 	p := repartitionPlan{
 		planContext: planContext{record: r}, RepartitionView: v, truncates: r.Spec.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_TRUNCATE_TABLE,
@@ -227,8 +227,8 @@ func (p repartitionPlan) awaitedEnd(source View, r *storagepb.ReplicaRecord, end
 	return ""
 }
 
-// retire ends the procedure once each target's leader has stored its role. Until then, a restore may
-// need the sources.
+// retire ends the procedure once each target's leader has stored its role. Until then, a restore
+// may need the sources.
 func (p repartitionPlan) retire() Decision {
 	for _, target := range p.Regions {
 		leader := planContext{region: target.Region}.leader()

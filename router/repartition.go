@@ -49,8 +49,8 @@ func Repartition(tx state.Tx, rep *storagepb.Repartition, change *storagepb.Repa
 	return targets, nil
 }
 
-// RequireRepartition adds the ability that rep needs to record.Route, which the caller may store. It
-// returns ErrNodeLacksAbility if a node could not follow rep.
+// RequireRepartition adds the ability that rep needs to record.Route, which the caller may store.
+// It returns ErrNodeLacksAbility if a node could not follow rep.
 func RequireRepartition(v state.View, record Record, rep *storagepb.Repartition) error {
 	if rep.Kind == storagepb.RepartitionKind_REPARTITION_KIND_TRUNCATE {
 		return RequireAbility(v, record.Route, metasrvpb.Ability_ABILITY_TRUNCATE)

@@ -11,8 +11,8 @@ import (
 )
 
 // PlanTargets returns the lineages of the regions that replace the sources of rep, in partition
-// order. It returns ErrCannotRepartition, ErrInvalidArgument or ErrRegionNotFound if rep doesn't fit
-// the table.
+// order. It returns ErrCannotRepartition, ErrInvalidArgument or ErrRegionNotFound if rep doesn't
+// fit the table.
 func PlanTargets(record Record, rep *storagepb.Repartition) ([]*metasrvpb.Lineage, error) {
 	sources, err := FindRegions(record.Route, rep.SourceRegionIds)
 	if err != nil {

@@ -74,8 +74,8 @@ func ReplicasIn(route []byte, f func(node uint64, leads bool)) error {
 	return it.err
 }
 
-// replicaIDsIn returns the ids of all replicas that a stored route has or keeps. The result is never
-// nil.
+// replicaIDsIn returns the ids of all replicas that a stored route has or keeps. The result is
+// never nil.
 func replicaIDsIn(route []byte) ([]uint64, error) {
 	ids := []uint64{}
 	it := regionIterator{rest: route}

@@ -9,8 +9,11 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// OptionTTL is the option with the time to live of rows. Its value Forever keeps all rows.
-const OptionTTL, Forever = "ttl", "forever"
+// OptionTTL is the option with the time to live of rows.
+const OptionTTL = "ttl"
+
+// Forever is the value of OptionTTL that keeps all rows.
+const Forever = "forever"
 
 const (
 	day    = 24 * time.Hour

@@ -24,14 +24,14 @@ type Fill struct {
 // but its sources go on with writes, rollbacks and snapshots.
 type FillStore interface {
 	// Fill brings the target at least up to the log ends that its sources had at the call. The
-	// target gets the rows of f.Keys, and all write ids. The first call copies a snapshot, and later
-	// calls should take only the new entries, because clients wait for the last call. If a source
-	// has lost an entry that the target has, Fill must take that back, or start again.
+	// target gets the rows of f.Keys, and all write ids. The first call copies a snapshot, and
+	// later calls should take only the new entries, because clients wait for the last call. If a
+	// source has lost an entry that the target has, Fill must take that back, or start again.
 	//
 	// ctx lasts until the target is finished or dropped. Keep the sources' logs that long.
 	Fill(ctx context.Context, f Fill) error
-	// Filled returns, for each source in order, the entry up to which the target durably has exactly
-	// its rows. It returns nil while a first copy is incomplete.
+	// Filled returns, for each source in order, the entry up to which the target durably has
+	// exactly its rows. It returns nil while a first copy is incomplete.
 	Filled(ctx context.Context, target metasrv.RegionID) ([]Position, error)
 	// FinishFill durably sets the target's LogEnd to InheritedEntry. The sources may be gone.
 	FinishFill(ctx context.Context, target metasrv.RegionID) error

@@ -78,8 +78,8 @@ func (f *filler) giveUpIfDiskIsFull(ctx context.Context) error {
 }
 
 // finishFill prepares a target's replica for its first role, in config. The replica must have
-// exactly the entries that the switch has recorded. Otherwise it takes no role until it has left the
-// in-sync set, and then starts empty. g.storage is held.
+// exactly the entries that the switch has recorded. Otherwise it takes no role until it has left
+// the in-sync set, and then starts empty. g.storage is held.
 func (g *region) finishFill(ctx context.Context, state ReplicaState, config *metasrvpb.RegionConfig) error {
 	if !state.isFilling() {
 		return nil

@@ -58,9 +58,9 @@ func KeysOf(rule *metasrvpb.PartitionRule, partition uint32) *metasrvpb.RegionKe
 	return &metasrvpb.RegionKeys{Columns: rule.GetHash().GetColumns(), Modulus: rule.GetHash().GetPartitions(), Partition: partition}
 }
 
-// RuleOf is the inverse of KeysOf. It returns the range or hash rule whose partitions have the given
-// keys, in order, or nil if the keys name no columns. It returns ErrInvalidArgument unless each row
-// belongs to exactly one of them.
+// RuleOf is the inverse of KeysOf. It returns the range or hash rule whose partitions have the
+// given keys, in order, or nil if the keys name no columns. It returns ErrInvalidArgument unless
+// each row belongs to exactly one of them.
 func RuleOf(keys []*metasrvpb.RegionKeys, schema *metasrvpb.TableSchema) (rule *metasrvpb.PartitionRule, err error) {
 	switch {
 	case len(keys) == 0:

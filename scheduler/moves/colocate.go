@@ -20,8 +20,8 @@ func isColocating(r *storagepb.ProcedureRecord) bool {
 	return r.Spec.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_MERGE_REGIONS && r.Step == metasrvpb.ProcedureStep_PROCEDURE_STEP_PREPARE
 }
 
-// colocate returns the next migrations of the merge r, and notes in v what the merge waits for. Of n
-// sources, number i merges with number i + n/2.
+// colocate returns the next migrations of the merge r, and notes in v what the merge waits for. Of
+// n sources, number i merges with number i + n/2.
 func (d *Loop) colocate(obs *clusterSnapshot, r *storagepb.ProcedureRecord, v *procedure.RepartitionView, running []*storagepb.ProcedureRecord) (work []proposal, err error) {
 	moving := map[uint64]bool{}
 	for _, part := range running {

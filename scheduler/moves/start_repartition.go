@@ -147,8 +147,8 @@ func (s *clusterSnapshot) setSources(rep *storagepb.Repartition, record router.R
 	return s.checkNodesCanFill(sources)
 }
 
-// checkNodesCanFill returns ErrCannotRepartition if a node of the sources is down, or lacks the disk
-// space for a second copy of its replicas.
+// checkNodesCanFill returns ErrCannotRepartition if a node of the sources is down, or lacks the
+// disk space for a second copy of its replicas.
 func (s *clusterSnapshot) checkNodesCanFill(sources []*storagepb.RegionRecord) error {
 	needed := map[metasrv.NodeID]float64{}
 	for _, region := range sources {

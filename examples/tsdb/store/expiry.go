@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// rowsPerExpiry is about how many rows one log record deletes, so that writes wait only briefly.
-	// Rows with equal times are deleted together.
+	// rowsPerExpiry is about how many rows one log record deletes, so that writes wait only
+	// briefly. Rows with equal times are deleted together.
 	rowsPerExpiry = maxInMemorySavepointRows
 	// pagesPerVacuum is how many pages one transaction returns to the file system.
 	pagesPerVacuum = 1024

@@ -1,3 +1,4 @@
+// Package metasrvpb has the messages and services of the public protocol.
 package metasrvpb
 
 import "strings"

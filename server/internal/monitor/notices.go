@@ -75,8 +75,8 @@ func (m *Monitor) Notices(now time.Time) (notices []string) {
 
 // switchNotices names the running repartitions with a seal that has ended without a switch.
 func switchNotices(v state.View) (notices []string) {
-	for r := range procedure.Running(v) { // ListProcedures reports errors
-		if r.GetAttempts() > 0 && (r.Step == metasrvpb.ProcedureStep_PROCEDURE_STEP_COPY || r.Step == metasrvpb.ProcedureStep_PROCEDURE_STEP_SEAL) {
+	for r, err := range procedure.Running(v) { // ListProcedures reports errors
+		if err == nil && r.GetAttempts() > 0 && (r.Step == metasrvpb.ProcedureStep_PROCEDURE_STEP_COPY || r.Step == metasrvpb.ProcedureStep_PROCEDURE_STEP_SEAL) {
 			notices = append(notices, health.SwitchRetried(r.Id, procedure.Describe(r.Spec), r.Error).String())
 		}
 	}

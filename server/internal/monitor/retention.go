@@ -10,7 +10,10 @@ import (
 // retentionNotices returns a warning if v has dropped tables that wait for an operator.
 func retentionNotices(v state.View) []string {
 	count, example := uint64(0), metasrv.TableID(0)
-	for id := range catalog.RetainedIDs(v, catalog.NoDeadline, catalog.NoDeadline) { // ListTables reports an error
+	for id, err := range catalog.RetainedIDs(v, catalog.NoDeadline, catalog.NoDeadline) {
+		if err != nil {
+			break // ListTables reports it
+		}
 		count, example = count+1, id
 	}
 	if count == 0 {
