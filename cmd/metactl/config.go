@@ -135,6 +135,8 @@ func (a *app) showConfig(ctx context.Context, c *client.Client) error {
 		}
 		if kept := set.GetDropRetentionMs(); kept > 0 {
 			w.Printf("drop-retention      %s\n", span(kept))
+		} else {
+			w.Printf("drop-retention      0s (drops are final)\n")
 		}
 	})
 }

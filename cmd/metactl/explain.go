@@ -92,6 +92,9 @@ func (a *app) explainError(ctx context.Context, err error) output.SafeText {
 	}
 	inTime := !errors.Is(err, context.DeadlineExceeded)
 	if isDomain && domain.Reason == metasrv.ErrTableNotFound.Reason {
+		if a.isTableRetained(ctx) {
+			return output.Textf("%s\nIt was dropped. To bring it back: metactl table undrop %s", errorText(domain), a.table.String())
+		}
 		if near := a.closestTable(ctx); near != "" {
 			return output.Textf("%s; did you mean %s?", errorText(domain), near)
 		}
@@ -154,6 +157,8 @@ func errorText(e *metasrv.Error) string {
 	switch {
 	case e.Field == "" || e.Message == "":
 		return e.Error()
+	case e.Field == "at" && leadingVerbPattern.MatchString(e.Message):
+		return "--at " + e.Message
 	case leadingVerbPattern.MatchString(e.Message):
 		return strings.ReplaceAll(e.Field, "_", " ") + " " + e.Message
 	}

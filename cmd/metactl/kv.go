@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/internal/cli"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -139,6 +140,7 @@ func (a *app) kvPutCommand() *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&req.PrevKv, "prev-kv", false, "also print the replaced pair")
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "`DURATION` after which the key is deleted, from 500ms to 24h")
+	cli.AcceptReadableDurations(cmd.Flags())
 	return cmd
 }
 

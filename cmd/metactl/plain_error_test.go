@@ -52,6 +52,7 @@ func TestErrorsHideProtocolFieldNames(t *testing.T) {
 		want string
 	}{
 		{metasrv.InvalidArgument("raft_addr", "%q is not host:port", "x"), `"x" is not host:port`},
+		{metasrv.InvalidArgument("at", "is needed"), "--at is needed"},
 		{metasrv.InvalidArgument("cluster_id", "is 5, this is cluster 7"), "cluster id is 5, this is cluster 7"},
 		{metasrv.ErrNodeNotFound.With("node 9 is not registered"), "node 9 is not registered"},
 	} {

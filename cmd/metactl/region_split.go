@@ -56,6 +56,8 @@ func (f *splitKeyFlag) Set(text string) error {
 			value = partition.String(strings.ReplaceAll(word[1:len(word)-1], quote+quote, quote))
 		} else if strings.EqualFold(word, "MAXVALUE") {
 			value = partition.MaxValue()
+		} else if strings.ContainsAny(word, "=<>") {
+			return errors.New(`write only the value, such as --at h40. If =, < or > is part of the value, quote it: --at "'a=b'"`)
 		}
 		*f, rest = append(*f, value.Proto()), rest[len(match[0]):]
 	}

@@ -14,8 +14,6 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-const columnTypes = "bool, int64, uint64, float64, string, bytes or timestamp"
-
 func (a *app) tableAlterCommand() *cobra.Command {
 	req, yes := &metasrvpb.ChangeTableRequest{Header: &metasrvpb.RequestHeader{}}, false
 	cmd := a.newTableCommand("alter NAME", "Change the columns, the name or the options of a table",
@@ -26,6 +24,9 @@ func (a *app) tableAlterCommand() *cobra.Command {
 				return err
 			}
 			return a.printResponse(resp, func(w *output.Printer) {
+				for _, change := range req.Changes {
+					w.Printf("%s.\n", describeTableChange(change))
+				}
 				t := resp.GetTable()
 				w.Printf("Table %s has %s, and schema version %d.\n",
 					tableName(t.GetTableName()), output.Plural(uint64(len(t.GetSchema().GetColumns())), "column"), t.GetSchemaVersion())
@@ -35,6 +36,13 @@ func (a *app) tableAlterCommand() *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(req.Changes) == 0 {
 			return usagef("name a change, such as --add-column NAME=TYPE or --set ttl=30d")
+		}
+		for _, change := range req.Changes {
+			if rename := change.GetRenameTable(); rename != nil {
+				if err := a.checkNewTableName(cmd.Context(), args[0], rename.NewName); err != nil {
+					return err
+				}
+			}
 		}
 		if !yes && slices.ContainsFunc(req.Changes, deletesData) {
 			if err := a.confirmAlter(args[0]); err != nil {
@@ -53,37 +61,45 @@ func (a *app) tableAlterCommand() *cobra.Command {
 	return cmd
 }
 
-// addChangeFlags adds flags that append to req.Changes, in the order of the command line.
-func addChangeFlags(cmd *cobra.Command, req *metasrvpb.ChangeTableRequest) {
-	single := func(flag, usage string, change func(string) *metasrvpb.TableChange) {
-		cmd.Flags().Func(flag, usage, func(value string) error {
-			req.Changes = append(req.Changes, change(value))
-			return nil
-		})
+// checkNewTableName refuses a name that SQL can't tell from that of another table. If the tables
+// can't be listed in time, it only warns.
+func (a *app) checkNewTableName(ctx context.Context, arg, newName string) error {
+	name, err := a.parseTableArg(arg)
+	if err != nil {
+		return err
 	}
-	pair := func(flag, form, usage string, change func(left, right string) *metasrvpb.TableChange) {
-		cmd.Flags().Func(flag, "`"+form+"` "+usage, func(value string) error {
-			left, right, ok := strings.Cut(value, "=")
-			if !ok {
-				return usagef("write %s", form)
-			}
-			c := change(left, right)
-			if column := c.GetAddColumn().GetColumn(); column != nil && column.Type == metasrvpb.DataType_DATA_TYPE_UNSPECIFIED {
-				return usagef("the type must be %s", columnTypes)
-			}
-			req.Changes = append(req.Changes, c)
-			return nil
-		})
-	}
-	pair("add-column", "NAME=TYPE", "add a nullable column: "+columnTypes, func(name, kind string) *metasrvpb.TableChange {
-		return schema.AddColumn(&metasrvpb.Column{Name: name, Type: metasrvpb.DataType(metasrvpb.DataType_value["DATA_TYPE_"+strings.ToUpper(kind)]), Nullable: true})
+	var list *metasrvpb.ListTablesResponse
+	err = a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) (err error) {
+		list, err = c.ListTables(ctx, &metasrvpb.ListTablesRequest{CatalogName: name.Catalog, SchemaName: name.Schema, View: metasrvpb.TableView_TABLE_VIEW_SUMMARY})
+		return err
 	})
-	single("add-key-column", "`NAME` extend the primary key by a string, which is empty in the stored rows", schema.EnsureKeyColumn)
-	single("drop-column", "`NAME` drop a column with its values", schema.DropColumn)
-	pair("rename-column", "OLD=NEW", "rename a column", schema.RenameColumn)
-	single("rename", "`NAME` rename the table within its schema", schema.RenameTable)
-	pair("set", "KEY=VALUE", "set an option", schema.SetOption)
-	single("unset", "`KEY` remove an option", schema.UnsetOption)
+	if err != nil {
+		a.err.Printf("warning: can't check whether another table's name differs from %q only in case\n", newName)
+	}
+	for _, t := range list.GetTables() {
+		if other := t.GetTableName().GetTableName(); other != name.Table && other != newName && strings.EqualFold(other, newName) {
+			return usagef("%q differs from table %q only in case. Choose another name", newName, other)
+		}
+	}
+	return nil
+}
+
+func describeTableChange(c *metasrvpb.TableChange) output.SafeText {
+	switch column := c.GetAddColumn().GetColumn(); {
+	case c.GetAddColumn().GetPrimaryKey(): // it may have existed before
+		return output.Textf("The primary key includes column %s", column.GetName())
+	case column != nil:
+		return output.Textf("Added column %s of type %s", column.Name, columnType(column))
+	case c.GetDropColumn() != nil:
+		return output.Textf("Dropped column %s", c.GetDropColumn().Name)
+	case c.GetRenameColumn() != nil:
+		return output.Textf("Renamed column %s to %s", c.GetRenameColumn().Name, c.GetRenameColumn().NewName)
+	case c.GetRenameTable() != nil:
+		return output.Textf("Renamed the table to %s", c.GetRenameTable().NewName)
+	case c.GetSetOption() != nil:
+		return output.Textf("Set option %s to %s", c.GetSetOption().Key, c.GetSetOption().Value)
+	}
+	return output.Textf("Unset option %s", c.GetUnsetOption().GetKey())
 }
 
 func deletesData(c *metasrvpb.TableChange) bool {

@@ -121,3 +121,13 @@ func (a *app) listDroppedTables(ctx context.Context, c *client.Client, req *meta
 		},
 	})
 }
+
+// isTableRetained reports whether a.table is known to be a dropped table that can be undropped.
+func (a *app) isTableRetained(ctx context.Context) bool {
+	var list *metasrvpb.ListTablesResponse
+	err := a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) (err error) {
+		list, err = c.ListDroppedTables(ctx, &metasrvpb.ListTablesRequest{CatalogName: a.table.Catalog, SchemaName: a.table.Schema, View: metasrvpb.TableView_TABLE_VIEW_SUMMARY})
+		return err
+	})
+	return err == nil && slices.ContainsFunc(list.GetTables(), func(t *metasrvpb.Table) bool { return t.GetTableName().GetTableName() == a.table.Table })
+}

@@ -39,7 +39,11 @@ func ParseBound(field string, values []*metasrvpb.Value, columns []string, schem
 			parsed, err = p.coerce(i, parsed)
 		}
 		if err != nil {
-			return nil, metasrv.InvalidArgument(field, "%s is no value of column %q, which has type %s", v, columns[i], typeName(p.types[i]))
+			hint := ""
+			if kind(p.types[i]) == kindTimestamp {
+				hint = ". Write a time like this: '2026-12-25 10:00:00'"
+			}
+			return nil, metasrv.InvalidArgument(field, "%s is no value of column %q, which has type %s%s", v, columns[i], typeName(p.types[i]), hint)
 		}
 		bound.Values = append(bound.Values, parsed.Proto())
 	}
@@ -61,7 +65,7 @@ func parseText(text string, k kind) (Value, error) {
 		f, err := strconv.ParseFloat(text, 64)
 		return Float64(f), err
 	case kindTimestamp:
-		for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02T15:04:05", time.DateOnly} {
+		for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02T15:04:05", "2006-01-02 15:04", "2006-01-02T15:04", time.DateOnly} {
 			if t, err := time.Parse(layout, text); err == nil && time.Unix(0, t.UnixNano()).Equal(t) {
 				return Timestamp(t.UnixNano()), nil
 			}

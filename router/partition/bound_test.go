@@ -3,6 +3,7 @@ package partition_test
 import (
 	"errors"
 	"math"
+	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -21,6 +22,7 @@ func TestParseBound(t *testing.T) {
 		{"-7", "7.5", partition.Int64(-7)},
 		{"18446744073709551615", "-1", partition.Uint64(math.MaxUint64)},
 		{"1e3", "NaN", partition.Float64(1000)},
+		{"1970-01-01 00:01", "1970-01-01 00", partition.Timestamp(60e9)},
 		{"1970-01-02", "9999-01-01", partition.Timestamp(86400e9)},
 		{"1970-01-01 00:00:01.5", "1700000000", partition.Timestamp(15e8)},
 		{"1970-01-01T01:00:01+01:00", "noon", partition.Timestamp(1e9)},
@@ -34,6 +36,8 @@ func TestParseBound(t *testing.T) {
 		}
 		if got, err := parse(tc.wrong); !errors.Is(err, metasrv.ErrInvalidArgument) {
 			t.Errorf("%q gives %v, %v", tc.wrong, got, err)
+		} else if strings.Contains(err.Error(), "Write a time") != (tc.want.Type() == metasrvpb.DataType_DATA_TYPE_TIMESTAMP) {
+			t.Errorf("%q gives the wrong hint: %v", tc.wrong, err)
 		}
 	}
 }
