@@ -37,6 +37,8 @@ type clusterModel struct {
 	latestUnsyncedRejoin int64
 	// replicaArena is the shared backing array for the regions' Replicas slices.
 	replicaArena []int
+	// awaitsReview has the indexes of the regions that are Fixed only because a move is proposed.
+	awaitsReview map[int]bool
 }
 
 // replicaChunkSize is the number of elements allocated at a time for clusterModel.replicaArena.

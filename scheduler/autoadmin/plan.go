@@ -45,15 +45,8 @@ func (l *Loop) planIfDue(ctx context.Context, m *roundState, status *roundStatus
 		return err
 	}
 	for _, d := range a.accepted {
-		if merge := m.splitAdvice[metasrv.RegionID(d.RegionId)]; merge != nil && isRepartition(d) {
-			if err := l.expireDecision(ctx, merge, "the region needs a split now"); err != nil {
-				return err
-			}
-		}
-		if earlier := m.open[metasrv.RegionID(d.RegionId)]; earlier != nil && !isRepartition(d) {
-			if err := l.expireDecision(ctx, earlier, "a later decision moves the region at once"); err != nil {
-				return err
-			}
+		if err := l.expireSuperseded(ctx, m, d); err != nil {
+			return err
 		}
 	}
 	recorded, err := l.recordDecisions(ctx, a.accepted...)
@@ -80,6 +73,23 @@ func (l *Loop) planIfDue(ctx context.Context, m *roundState, status *roundStatus
 		}
 	}
 	return first
+}
+
+// expireSuperseded expires the open decisions that the new decision d replaces.
+func (l *Loop) expireSuperseded(ctx context.Context, m *roundState, d *metasrvpb.Decision) error {
+	const needsSplit = "the region needs a split now"
+	if merge := m.splitAdvice[metasrv.RegionID(d.RegionId)]; merge != nil && isRepartition(d) {
+		if err := l.expireDecision(ctx, merge, needsSplit); err != nil {
+			return err
+		}
+	}
+	switch move := m.open[metasrv.RegionID(d.RegionId)]; {
+	case move != nil && !isRepartition(d):
+		return l.expireDecision(ctx, move, "a later decision moves the region at once")
+	case move.GetState() == metasrvpb.DecisionState_DECISION_STATE_PROPOSED && d.State == metasrvpb.DecisionState_DECISION_STATE_ADMITTED:
+		return l.expireDecision(ctx, move, needsSplit)
+	}
+	return nil
 }
 
 // reportDroppedDecision reports a decision that was not recorded, because too many decisions are

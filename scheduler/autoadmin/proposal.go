@@ -52,9 +52,13 @@ func (c *clusterModel) addPendingChanges(m *roundState) {
 			c.Pending = append(c.Pending, balance.Decision{Op: balance.Split, Region: i})
 		}
 	}
-	for _, d := range m.open {
+	c.awaitsReview = map[int]bool{}
+	for id, d := range m.open {
 		if relief && d.State == metasrvpb.DecisionState_DECISION_STATE_PROPOSED {
 			continue
+		}
+		if i := c.regionIndex(id); i >= 0 && !c.Regions[i].Fixed {
+			c.awaitsReview[i] = d.State == metasrvpb.DecisionState_DECISION_STATE_PROPOSED
 		}
 		op := balance.Move
 		if d.Kind == metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER {

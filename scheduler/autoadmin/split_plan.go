@@ -107,7 +107,7 @@ func (s *splitPlanner) largeRegions() (splits []proposal) {
 		best, large := candidate{}, 0
 		for i := t.first; i < t.first+t.index.Len(); i++ {
 			r := &s.c.Regions[i]
-			if r.MB <= limit || r.Fixed {
+			if r.MB <= limit || r.Fixed && !s.c.awaitsReview[i] {
 				continue
 			}
 			large++

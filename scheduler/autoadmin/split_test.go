@@ -259,3 +259,24 @@ func TestMergeAdvice(t *testing.T) {
 		}
 	})
 }
+
+func TestProposedMoveDoesNotDelayASplit(t *testing.T) {
+	simulateSplits(t, 1, func(w *splitWorld) {
+		w.wcus = 0
+		w.set(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, metasrvpb.PolicyMode_POLICY_MODE_ADVISE)
+		w.pass(time.Minute)
+		if _, err := w.loop.recordDecisions(w.t.Context(), &metasrvpb.Decision{
+			Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, Kind: metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER,
+			State: metasrvpb.DecisionState_DECISION_STATE_PROPOSED, RegionId: uint64(metasrv.NewRegionID(metasrv.FirstTableID, 0)),
+			FromNodeId: 1, ToNodeId: 2, Reason: "node 1 is busier", DecidedAtMs: time.Now().UnixMilli(),
+		}); err != nil {
+			w.t.Fatal(err)
+		}
+		w.bytes = 15e9
+		w.pass(2 * time.Minute)
+		w.wantSplits("DONE")
+		if !slices.ContainsFunc(w.decisions(), func(d *metasrvpb.Decision) bool { return d.Note == "the region needs a split now" }) {
+			w.t.Errorf("the proposal has not expired: %v", w.decisions())
+		}
+	})
+}
