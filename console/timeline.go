@@ -33,7 +33,7 @@ func describeChange(kind protoreflect.Enum, region, from, to uint64) string {
 	if region != 0 {
 		objects = append(objects, "region "+metasrv.RegionID(region).String())
 	}
-	for _, id := range []uint64{from, to} {
+	for _, id := range slices.Compact([]uint64{from, to}) {
 		if id != 0 {
 			nodes = append(nodes, fmt.Sprint("node ", id))
 		}

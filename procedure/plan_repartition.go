@@ -170,7 +170,11 @@ func awaitedHeartbeat(source View, r *storagepb.ReplicaRecord) string {
 // awaitedCopy returns what the node of r must do before the sources are sealed, or "".
 func (p repartitionPlan) awaitedCopy(source View, r *storagepb.ReplicaRecord) string {
 	if !r.InSync || !source.Serves(r) {
-		return fmt.Sprintf("region %s to have a leader, and node %d to be in sync with it", metasrv.RegionID(source.Region.RegionId), r.NodeId)
+		id, leader := metasrv.RegionID(source.Region.RegionId), planContext{region: source.Region}.leader()
+		if leader == nil || !source.Serves(leader) {
+			return fmt.Sprintf("region %s to have a leader", id)
+		}
+		return cmp.Or(awaitedHeartbeat(source, r), fmt.Sprintf("node %d to be in sync with region %s", r.NodeId, id))
 	}
 	for _, target := range source.Region.Lineage.GetTargets() {
 		if fill := p.Fill(target, r.NodeId); !fill.GetCaughtUp() {

@@ -41,3 +41,23 @@ func TestSealDoesNotWaitForASilentNode(t *testing.T) {
 		}
 	}
 }
+
+func TestSplitNamesOnlyWhatIsMissing(t *testing.T) {
+	for silent, want := range []string{"node 2 to be in sync with region 0/1", "region 0/1 to have a leader", "a heartbeat of node 2"} {
+		source := procedure.View{
+			Region: &storagepb.RegionRecord{RegionId: 1, LeaderReplicaId: 1, Replicas: []*storagepb.ReplicaRecord{
+				{ReplicaId: 2, NodeId: 2}, {ReplicaId: 1, NodeId: 1, InSync: true},
+			}},
+			Node: func(id metasrv.NodeID) procedure.Node {
+				return procedure.Node{Registered: true, Live: int(id) != silent}
+			},
+			Report: func(*storagepb.ReplicaRecord) procedure.Report { return procedure.Report{} },
+			Lost:   func(*storagepb.ReplicaRecord) bool { return false },
+			Serves: func(r *storagepb.ReplicaRecord) bool { return int(r.NodeId) != silent },
+		}
+		r := &storagepb.ProcedureRecord{Spec: &storagepb.ProcedureSpec{}, Step: metasrvpb.ProcedureStep_PROCEDURE_STEP_COPY}
+		if got := procedure.PlanRepartition(r, procedure.RepartitionView{Regions: []procedure.View{source}}).Waiting; got != want {
+			t.Errorf("it waits for %q, want %q", got, want)
+		}
+	}
+}

@@ -24,3 +24,10 @@ func TestForecast(t *testing.T) {
 		t.Errorf("the next step ends in %d ms, want 1500", got)
 	}
 }
+
+func TestSplitHasNoExpectedEndAtFirst(t *testing.T) {
+	f := etaEstimator{}
+	if early, later := f.fillTimeLeft(1, 1, 99, 1000), f.fillTimeLeft(1, 1, 100, 1000); early != 0 || later != 9000 {
+		t.Errorf("%d ms and %d ms are left, want 0 and 9000", early, later)
+	}
+}

@@ -113,7 +113,16 @@ func (planner repartitionPlanner) fillProgress(s *clusterSnapshot, r *storagepb.
 	done, err := planner.progress(s, r)
 	p.WaitingFor, p.ProgressPermille = procedure.PlanRepartition(r, v).Waiting, uint32(max(0, done))
 	if r.Step == metasrvpb.ProcedureStep_PROCEDURE_STEP_COPY {
-		p.ExpectedEndMs = s.loop.etaEstimator.timeLeft(r.Id, uint64(r.Step), uint64(done), uint64(1000-done), p.StepAgeMs, 0)
+		p.ExpectedEndMs = s.loop.etaEstimator.fillTimeLeft(r.Id, uint64(r.Step), done, p.StepAgeMs)
 	}
 	return err
+}
+
+// fillTimeLeft is timeLeft for the copy of a split or a merge. It returns 0 below 10 %, where the
+// delay of the first reports outweighs the speed of the copy.
+func (f *etaEstimator) fillTimeLeft(id, step uint64, permille int, ageMs uint64) uint64 {
+	if permille < 100 {
+		return 0
+	}
+	return f.timeLeft(id, step, uint64(permille), uint64(1000-permille), ageMs, 0)
 }
