@@ -3,6 +3,7 @@ package moves
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/procedure"
@@ -59,6 +60,18 @@ func (d *Loop) colocate(obs *clusterSnapshot, r *storagepb.ProcedureRecord, v *p
 		v.Obstacle, err = failedMigration(obs.View, r)
 	}
 	return work, err
+}
+
+// cancelMigrations returns the commands that cancel the parts of a failed merge. A part may wait
+// for a dead node for hours, and the merge would keep its locks that long.
+func cancelMigrations(r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) (work []proposal) {
+	for _, part := range running {
+		if part.Spec.ParentId == r.Id && !isRollingBack(part) && procedure.CanCancel(part) {
+			cancel := &storagepb.CancelProcedure{Id: part.Id, Reason: r.Error, WallTimeMs: time.Now().UnixMilli()}
+			work = append(work, proposal{record: r, kind: storagepb.CommandKind_COMMAND_KIND_CANCEL_PROCEDURE, command: cancel})
+		}
+	}
+	return work
 }
 
 // failedMigration describes a part of r that has not succeeded, or returns "". A merge has no other

@@ -16,7 +16,7 @@ type repartitionPlanner struct{ regionPlanner }
 
 func (repartitionPlanner) plan(d *Loop, obs *clusterSnapshot, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error) {
 	if isRollingBack(r) {
-		return finishAfterSubprocedures(r, running), nil
+		return append(cancelMigrations(r, running), finishAfterSubprocedures(r, running)...), nil
 	}
 	v, err := obs.repartitionView(r)
 	if err != nil {

@@ -152,7 +152,7 @@ func (g *region) checkSchemaOfWrite(w attempt, s *metasrvpb.TableSchema) {
 
 // hasAcceptedLoss reports whether any region of a table was given up. c.mu is held.
 func (c *cluster) hasAcceptedLoss(table uint64) bool {
-	return slices.ContainsFunc(c.regions, func(g *region) bool { return g.table == table && g.lossAccepted })
+	return slices.ContainsFunc(c.regions, func(g *region) bool { return g.table == table && g.lossAccepted && !g.wasChecked })
 }
 
 // schemaMismatches lists the in-sync replicas of running nodes that lack their table's schema, and
@@ -181,6 +181,10 @@ func (c *cluster) schemaMismatches() (found []string) {
 // checkSchemas records the schemaMismatches of a healed cluster.
 func (c *cluster) checkSchemas() {
 	found := c.schemaMismatches()
+	// A node that has served without metasrv may have been reconnected only this moment.
+	for began := time.Now(); len(found) > 0 && time.Since(began) < waitLimit && c.pause(time.Second); {
+		found = c.schemaMismatches()
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, text := range found {

@@ -312,3 +312,18 @@ func TestWideTableSplitsAndMerges(t *testing.T) {
 		}
 	})
 }
+
+func TestFailedMergeCancelsItsMigrations(t *testing.T) {
+	runScenario(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
+		regions := c.table("t", 2, 1)
+		for _, n := range c.nodes {
+			n.change(func() { n.stalled = true })
+		}
+		id, resume := c.stopAfter(metasrvpb.ProcedureStep_PROCEDURE_STEP_CATCH_UP, merge(regions[0]))
+		part := c.parts(id)[0]
+		resume()
+		c.bringDown(c.leaderOf(part.GetRegionId()))
+		c.wantEndState(id, metasrvpb.ProcedureState_PROCEDURE_STATE_FAILED)
+		c.wantEndState(part.GetProcedureId(), metasrvpb.ProcedureState_PROCEDURE_STATE_CANCELLED)
+	})
+}
