@@ -121,7 +121,7 @@ func validateRestoredRegions(table metasrv.TableID, regions []*storagepb.RegionR
 // restore. Each new epoch is higher than any that datanodes have seen.
 func (r *tableRestore) assignLeaders() (changed bool) {
 	elected := RegionMap(r.cmd.Regions)
-	before := proto.CloneOf(r.outcome)
+	before, factor := proto.CloneOf(r.outcome), ReplicationFactor(r.Route)
 	r.waiting.Regions = slices.DeleteFunc(r.waiting.Regions, func(backup *storagepb.RegionRecord) bool {
 		next, region := elected[backup.RegionId], FindRegion(r.Route, metasrv.RegionID(backup.RegionId))
 		if AwaitsRestore(next) {
@@ -129,6 +129,9 @@ func (r *tableRestore) assignLeaders() (changed bool) {
 		}
 		region.LeaderEpoch, region.ConfVersion = max(region.LeaderEpoch, next.LeaderEpoch+1), max(region.ConfVersion, next.ConfVersion)+1
 		region.LeaderReplicaId, region.Replicas = next.LeaderReplicaId, next.Replicas
+		if len(region.Replicas) < int(factor) {
+			r.Route.Replicas = factor // repair ignores a factor that is only implied
+		}
 		r.countDifferences(backup, region)
 		changed = true
 		return true

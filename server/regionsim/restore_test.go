@@ -566,3 +566,18 @@ func TestRestoreOfARebuiltCluster(t *testing.T) {
 		}
 	})
 }
+
+func TestRestoreKeepsTheDefaultNumberOfReplicas(t *testing.T) {
+	runScenario(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 0)[0]
+		_, followers, _ := c.roles(region)
+		backup := c.backUp()
+		c.run(remove(region, followers[0].id))
+		c.awaitWrites(region)
+		c.restore(backup, 2*lease)
+		c.awaitWrites(region)
+		c.confirm(false)
+		(&fault{cluster: c.cluster}).repairAfter(repairAfter)
+		c.awaitReplicated([]uint64{region}, 2, 0)
+	})
+}
