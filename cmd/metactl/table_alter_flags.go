@@ -6,7 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/catalog/schema"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -78,7 +77,7 @@ func parseTableOption(key, value string) (*metasrvpb.TableChange, error) {
 	switch known := strings.ToLower(strings.TrimSpace(key)); known {
 	case "replicas":
 		return nil, usagef("replicas is not an option. Use: metactl table set-replicas NAME %s", value)
-	case schema.OptionTTL, catalog.OptionRCUs, catalog.OptionWCUs:
+	case schema.OptionTTL, "rcu_per_second", "wcu_per_second":
 		if key != known {
 			return nil, usagef("option %q would have no effect. Write --set %s=%s", key, known, value)
 		}
