@@ -17,6 +17,8 @@ type api struct {
 	merged *types.Package
 	// grpcTypes is the set of qualified type names that protoc-gen-go-grpc generates.
 	grpcTypes map[string]bool
+	// restricted is the set of public packages outside of extensibleDirs, by import path.
+	restricted map[string]bool
 }
 
 // exportPrefix is prepended to each qualified name, because apidiff compares only capitalized

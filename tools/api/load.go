@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -21,24 +22,40 @@ type listedPackage struct {
 	GoFiles               []string
 	ImportMap             map[string]string
 	DepOnly               bool
+	Module                struct{ Path string }
 }
+
+// isPublic reports whether another module can import p.
+func (p listedPackage) isPublic() bool {
+	return p.Name != "main" && len(p.GoFiles) > 0 && !strings.Contains(p.ImportPath+"/", "/internal/")
+}
+
+// topDir returns the first element of p's path in its module, or "" for the module's root.
+func (p listedPackage) topDir() string {
+	dir, _, _ := strings.Cut(strings.TrimPrefix(p.ImportPath+"/", p.Module.Path+"/"), "/")
+	return dir
+}
+
+// dependencyCache has the checked packages from outside the repository, by folder. The versions of
+// the repository share most of them.
+type dependencyCache map[string]*types.Package
 
 // loader type-checks the declarations of packages. Unlike go/packages, it neither compiles the
 // dependencies nor checks function bodies, so it is fast without a build cache.
 type loader struct {
 	files *token.FileSet
+	cache dependencyCache
 	// The keys of the maps are import paths.
 	listed  map[string]listedPackage
 	checked map[string]*types.Package
-	// public has an entry for each package of the repository. The value is false for main and
-	// internal packages.
+	// public has an entry for each package of the repository. The value is its isPublic.
 	public map[string]bool
 }
 
 // load returns the API of the repository in dir.
-func load(dir string) (*api, error) {
+func load(dir string, cache dependencyCache) (*api, error) {
 	l := &loader{
-		files: token.NewFileSet(), listed: map[string]listedPackage{}, public: map[string]bool{},
+		files: token.NewFileSet(), cache: cache, listed: map[string]listedPackage{}, public: map[string]bool{},
 		checked: map[string]*types.Package{"unsafe": types.Unsafe},
 	}
 	for _, module := range modules {
@@ -54,8 +71,11 @@ func load(dir string) (*api, error) {
 			return nil, err
 		}
 	}
-	a := &api{merged: types.NewPackage("", "merged"), grpcTypes: map[string]bool{}}
+	a := &api{merged: types.NewPackage("", "merged"), grpcTypes: map[string]bool{}, restricted: map[string]bool{}}
 	for path, public := range l.public {
+		if public && !slices.Contains(extensibleDirs, l.listed[path].topDir()) {
+			a.restricted[path] = true
+		}
 		if pkg := l.checked[path]; pkg != nil {
 			a.add(l.files, pkg, public)
 		}
@@ -65,7 +85,7 @@ func load(dir string) (*api, error) {
 
 // list finds the packages of the module in dir, and their dependencies.
 func (l *loader) list(dir string) error {
-	cmd := exec.Command("go", "list", "-C", dir, "-deps", "-json=ImportPath,Name,Dir,GoFiles,ImportMap,DepOnly", "./...")
+	cmd := exec.Command("go", "list", "-C", dir, "-deps", "-json=ImportPath,Name,Dir,GoFiles,ImportMap,DepOnly,Module", "./...")
 	cmd.Env, cmd.Stderr = append(os.Environ(), "CGO_ENABLED=0"), os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
@@ -78,7 +98,7 @@ func (l *loader) list(dir string) error {
 		}
 		l.listed[p.ImportPath] = p
 		if !p.DepOnly {
-			l.public[p.ImportPath] = p.Name != "main" && !strings.Contains(p.ImportPath+"/", "/internal/")
+			l.public[p.ImportPath] = p.isPublic()
 		}
 	}
 	return nil
@@ -90,6 +110,10 @@ func (l *loader) check(path string) (*types.Package, error) {
 		return pkg, nil
 	}
 	listed := l.listed[path]
+	if pkg := l.cache[listed.Dir]; pkg != nil && l.hasSameImports(pkg) {
+		l.checked[path] = pkg
+		return pkg, nil
+	}
 	var files []*ast.File
 	for _, name := range listed.GoFiles {
 		file, err := parser.ParseFile(l.files, filepath.Join(listed.Dir, name), nil, parser.SkipObjectResolution)
@@ -102,10 +126,24 @@ func (l *loader) check(path string) (*types.Package, error) {
 		return l.check(cmp.Or(listed.ImportMap[path], path))
 	})}
 	pkg, err := config.Check(path, l.files, files, nil)
-	if err == nil {
-		l.checked[path] = pkg
+	if err != nil {
+		return nil, err
 	}
-	return pkg, err
+	l.checked[path] = pkg
+	if _, inRepository := l.public[path]; !inRepository {
+		l.cache[listed.Dir] = pkg
+	}
+	return pkg, nil
+}
+
+// hasSameImports reports whether a cached package imports the versions of packages that l uses.
+func (l *loader) hasSameImports(pkg *types.Package) bool {
+	for _, imported := range pkg.Imports() {
+		if own, err := l.check(imported.Path()); err != nil || own != imported {
+			return false
+		}
+	}
+	return true
 }
 
 type importerFunc func(path string) (*types.Package, error)

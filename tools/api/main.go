@@ -5,6 +5,8 @@
 // Each argument is a folder with a copy of the repository. The rules are those of
 // golang.org/x/exp/apidiff, with two differences. A type may move or be renamed if an alias
 // remains. Generated gRPC interfaces may gain methods. exceptions.txt lists the accepted changes.
+//
+// A public package that no release has must be in the folder client or proto of its module.
 package main
 
 import (
@@ -12,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,6 +23,9 @@ import (
 
 // modules lists the folders of the modules with a public API.
 var modules = []string{".", "examples/tsdb"}
+
+// extensibleDirs lists the folders of a module that may gain public packages.
+var extensibleDirs = []string{"client", "proto"}
 
 //go:embed exceptions.txt
 var exceptions string
@@ -31,21 +37,27 @@ func main() {
 	}
 }
 
-var errIncompatible = errors.New(`the API has incompatible changes: see "The Go API" in CONTRIBUTING.md`)
+var (
+	errIncompatible = errors.New(`the API has incompatible changes: see "The Go API" in CONTRIBUTING.md`)
+	errNewPackage   = errors.New(`only client and proto may gain public packages: see "The Go API" in CONTRIBUTING.md`)
+)
 
 func run(dirs []string, exceptions string, out io.Writer) (result error) {
 	if len(dirs) < 2 {
 		return errors.New("usage: api CURRENT RELEASE [RELEASE...]")
 	}
-	current, err := load(dirs[0])
+	cache := dependencyCache{}
+	current, err := load(dirs[0], cache)
 	if err != nil {
 		return err
 	}
+	unreleased := maps.Clone(current.restricted)
 	for _, dir := range dirs[1:] {
-		released, err := load(dir)
+		released, err := load(dir, cache)
 		if err != nil {
 			return err
 		}
+		maps.DeleteFunc(unreleased, func(path string, _ bool) bool { return released.restricted[path] })
 		name, accepted := filepath.Base(dir), 0
 		for _, change := range incompatibleChanges(released, current) {
 			line := name + " " + change
@@ -57,6 +69,12 @@ func run(dirs []string, exceptions string, out io.Writer) (result error) {
 			result = errIncompatible
 		}
 		fmt.Fprintf(out, "compared %d exported names of %s; %d changes are in exceptions.txt\n", released.merged.Scope().Len(), name, accepted)
+	}
+	for _, path := range slices.Sorted(maps.Keys(unreleased)) {
+		fmt.Fprintf(out, "%s is a new public package: move it below a folder named internal, or below client if other programs need it\n", path)
+	}
+	if len(unreleased) > 0 {
+		return errors.Join(result, errNewPackage)
 	}
 	return result
 }

@@ -84,4 +84,34 @@ func TestExceptionAppliesToOneRelease(t *testing.T) {
 			t.Errorf("got %v, want %v", err, want)
 		}
 	}
+	for _, dirs := range [][]string{{current, first, second}, {current, second, first}} {
+		if err := run(dirs, exception, t.Output()); !errors.Is(err, errIncompatible) {
+			t.Errorf("with both releases: got %v, want %v", err, errIncompatible)
+		}
+	}
+}
+
+func TestNewPackages(t *testing.T) {
+	added := sources{
+		"later/p.go": ``, "client/p.go": ``, "client/p/p.go": ``, "proto/p/p.go": ``, "examples/tsdb/proto/p/p.go": ``,
+		"a/internal/p.go": ``, "examples/tsdb/internal/p/p.go": ``, "cmd/main/p.go": ``, "tests/p_test.go": ``,
+	}
+	first, second := repository(t, nil), repository(t, sources{"later/p.go": ``})
+	if err := run([]string{repository(t, added), second, first}, "", t.Output()); err != nil {
+		t.Error(err)
+	}
+
+	refused := map[string]string{"a/client/p.go": "m/a/client", "clients/p.go": "m/clients", "examples/tsdb/p/p.go": "tsdb/p", "examples/tsdb/p.go": "tsdb"}
+	for file := range refused {
+		added[file] = ``
+	}
+	var out strings.Builder
+	if err := run([]string{repository(t, added), second}, "", &out); !errors.Is(err, errNewPackage) {
+		t.Errorf("got %v, want %v", err, errNewPackage)
+	}
+	for _, pkg := range refused {
+		if !strings.Contains(out.String(), "\n"+pkg+" is a new public package") {
+			t.Errorf("%s is not named in\n%s", pkg, &out)
+		}
+	}
 }
