@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
@@ -27,7 +29,8 @@ type Change struct {
 // v must be at least as new as revision. If the revision changed only the table record or only the
 // route, the other record is read from v. That record may be newer, in which case a later revision
 // repeats the change. If it is already deleted, the change is omitted, because a later revision
-// reports the removal.
+// reports the removal. The change is also omitted if a later split or merge has made the two
+// records disagree. That later revision reports both records.
 func Changes(v state.View, revision state.Revision) ([]Change, error) {
 	var order []metasrv.TableID
 	changes := make(map[metasrv.TableID]*tableChange)
@@ -106,7 +109,26 @@ func (c *tableChange) toChange(v state.View, id metasrv.TableID) (Change, bool, 
 	if isNotFound(err) {
 		return Change{}, false, nil
 	}
-	return Change{Updated: &Record{Table: after, Route: route}}, err == nil, err
+	if err != nil {
+		return Change{}, false, err
+	}
+	record := &Record{Table: after, Route: route}
+	fits, err := c.ruleFitsRegions(v, record)
+	return Change{Updated: record}, fits, err
+}
+
+// ruleFitsRegions reports whether r's partition rule is known to describe r's regions. One of r's
+// records may be from v, and so from after a split or merge.
+func (c *tableChange) ruleFitsRegions(v state.View, r *Record) (bool, error) {
+	switch id := metasrv.TableID(r.Table.Id); {
+	case c.route == nil:
+		current, err := catalog.GetTable(v, id)
+		return err == nil && proto.Equal(current.PartitionRule, r.Table.PartitionRule), err
+	case c.table == nil:
+		sameRegions := StoredRoute{Table: id, Value: c.route.Value}.Index().Equal(Stored(v, id).Index())
+		return sameRegions || CheckRestoredRule(r.Table.PartitionRule, r.Table.Schema, r.Route.Regions) == nil, nil
+	}
+	return true, nil
 }
 
 // tableRecords returns the table's record before and after the revision. A record is nil if the

@@ -5,10 +5,15 @@ import (
 	"slices"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/router/partition"
 )
 
 // since returns the events after a revision in short form, as a watcher with the current view gets
@@ -110,6 +115,44 @@ func TestChangeOfARouteAlone(t *testing.T) {
 		}
 		if tt.want > 0 && changes[0].Updated.Route.RouteVersion != 9 {
 			t.Errorf("change = %v", changes[0])
+		}
+	}
+}
+
+// A watcher that lags behind a split or merge must not get regions with another rule than their
+// own: it would send rows to the wrong regions.
+func TestChangesKeepRuleAndRegionsTogether(t *testing.T) {
+	c := newCluster(t)
+	now := c.numbered("t", []uint32{7, 8}, 1)
+	other := &metasrvpb.PartitionRule{Rule: &metasrvpb.PartitionRule_Hash{Hash: &metasrvpb.HashRule{Columns: []string{"host"}, Partitions: 4}}}
+	route := func(rule *metasrvpb.PartitionRule, numbers ...uint32) state.Change {
+		r := &storagepb.RouteRecord{TableId: now.Table.Id}
+		for i, n := range numbers {
+			r.Regions = append(r.Regions, &storagepb.RegionRecord{
+				RegionId: uint64(metasrv.NewRegionID(metasrv.TableID(r.TableId), n)), Lineage: &metasrvpb.Lineage{Keys: partition.KeysOf(rule, uint32(i))},
+			})
+		}
+		return state.Change{Key: state.IDKey(router.RoutePrefix, r.TableId), Value: state.Encode(r)}
+	}
+	table := func(rule *metasrvpb.PartitionRule) state.Change {
+		r := proto.CloneOf(now.Table)
+		r.PartitionRule = rule
+		return state.Change{Key: state.IDKey(catalog.TablePrefix, r.Id), Value: state.Encode(r)}
+	}
+	for name, tt := range map[string]struct {
+		changes []state.Change
+		want    int
+	}{
+		"route with the current regions":  {[]state.Change{route(now.Table.PartitionRule, 7, 8)}, 1},
+		"route before a truncation":       {[]state.Change{route(now.Table.PartitionRule, 0, 1)}, 1},
+		"route before a merge":            {[]state.Change{route(other, 0, 1, 2, 3)}, 0},
+		"as many regions with other keys": {[]state.Change{route(other, 0, 1)}, 0},
+		"table with the current rule":     {[]state.Change{table(now.Table.PartitionRule)}, 1},
+		"table before a merge":            {[]state.Change{table(other)}, 0},
+		"both before a merge":             {[]state.Change{table(other), route(other, 0, 1, 2, 3)}, 1},
+	} {
+		if got, err := router.Changes(c.View(), state.Revision{Number: 1, Changes: tt.changes}); err != nil || len(got) != tt.want {
+			t.Errorf("%s: %d changes, %v; want %d", name, len(got), err, tt.want)
 		}
 	}
 }
