@@ -62,5 +62,11 @@ func (p *pauseDetector) lag() time.Duration { return time.Duration(p.pacer.lag.L
 // elapsed returns now.Sub(since), less the lag. If this process was paused in between, it counts
 // only the time after the pause.
 func (p *pauseDetector) elapsed(since, now time.Time) time.Duration {
-	return max(0, min(now.Sub(since), now.Sub(p.lastResume()))-p.lag())
+	return max(0, p.elapsedWithLag(since, now)-p.lag())
+}
+
+// elapsedWithLag is like elapsed, but includes the lag. The lag postpones failover, but must not
+// hide a problem from the health status.
+func (p *pauseDetector) elapsedWithLag(since, now time.Time) time.Duration {
+	return max(0, min(now.Sub(since), now.Sub(p.lastResume())))
 }

@@ -42,7 +42,7 @@ func (m *replicaMonitor) listAbsent(unopened bool) []NodeAbsence {
 					continue // the node has the replica, or its current process has not reported yet
 				}
 				lasts := m.absenceDuration(a, ns.arrivals.lastBeat)
-				if a.Lost || a.SetBack || lasts >= lease || unopened && !a.since.After(ns.inventory.listedAt) {
+				if a.Lost || a.SetBack || lasts >= lease || unopened && m.isUnopened(ns, a) {
 					found = append(found, NodeAbsence{Node: id, Absence: a.Absence, Since: a.since, For: lasts})
 				}
 			}
@@ -50,6 +50,13 @@ func (m *replicaMonitor) listAbsent(unopened bool) []NodeAbsence {
 		ns.mu.Unlock()
 	}
 	return found
+}
+
+// isUnopened reports whether the node can't serve an absent replica. Otherwise the replica may just
+// be newer than the node's report. ns.mu is held.
+func (m *replicaMonitor) isUnopened(ns *nodeState, a absentReplica) bool {
+	_, failed := ns.failures.instructions[a.Replica]
+	return failed || !a.since.After(ns.inventory.listedAt) || m.pauses.elapsedWithLag(a.since, ns.arrivals.lastBeat) >= m.cfg.lease()
 }
 
 // PendingHandovers implements [Tracker.PendingHandovers].
@@ -90,6 +97,9 @@ type PendingPromotion struct {
 	For time.Duration
 	// Refusal is the error message if the promotion has failed repeatedly, or "".
 	Refusal string
+	// Overdue is true if the promotion has been pending for a lease. Unlike For, it includes the
+	// time by which the metasrv leader is behind.
+	Overdue bool
 }
 
 // PendingPromotions implements [Tracker.PendingPromotions].
@@ -108,7 +118,11 @@ func (m *replicaMonitor) PendingPromotions() []PendingPromotion {
 					continue
 				}
 				lasts := min(m.absenceDuration(a, ns.arrivals.lastBeat), m.pauses.elapsed(ns.lastPromotion, ns.arrivals.lastBeat))
-				found = append(found, PendingPromotion{id, a.Region, a.Replica, lasts, ns.persistentFailure(a.Region, a.Replica)})
+				withLag := min(m.pauses.elapsedWithLag(a.since, ns.arrivals.lastBeat), ns.arrivals.lastBeat.Sub(ns.lastPromotion))
+				found = append(found, PendingPromotion{
+					Node: id, Region: a.Region, Replica: a.Replica, For: lasts,
+					Refusal: ns.persistentFailure(a.Region, a.Replica), Overdue: max(lasts, withLag) >= m.cfg.lease(),
+				})
 			}
 		}
 		ns.mu.Unlock()

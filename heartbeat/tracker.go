@@ -232,8 +232,8 @@ func (t *Tracker) Anomalies() Anomalies { return t.reports.Anomalies() }
 func (t *Tracker) MissingReplicas() []NodeAbsence { return t.replicas.MissingReplicas() }
 
 // MissingOrUnopenedReplicas is like Tracker.MissingReplicas, but also includes replicas that a node
-// has not opened since its first report. These are listed immediately, without waiting for one
-// lease duration.
+// has not opened since its first report, or has failed to open. These are listed immediately. Other
+// replicas are listed after one lease duration, even while the metasrv leader is behind.
 func (t *Tracker) MissingOrUnopenedReplicas() []NodeAbsence {
 	return t.replicas.MissingOrUnopenedReplicas()
 }

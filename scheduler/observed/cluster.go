@@ -36,6 +36,9 @@ type Cluster struct {
 	// whose promotion has failed or timed out, keyed by the leader's replica id.
 	Unled  []heartbeat.PendingPromotion
 	Unable map[metasrv.ReplicaID]heartbeat.PendingPromotion
+	// expiredLeases is the set of nodes whose region lease has expired. Only IgnoreFailoverTimeouts
+	// fills it.
+	expiredLeases map[metasrv.NodeID]bool
 
 	// nodeCache is the node cache that CacheNodes fills. It speeds up list requests, which may do a
 	// million lookups. Elections and moves leave it nil, because they need the latest heartbeat.
@@ -148,6 +151,7 @@ func (c *Cluster) With(view state.View) *Cluster {
 	own := New(view, c.Tracker, nil, c.Now)
 	own.nodesLoaded, own.statuses, own.nodes = c.nodesLoaded, c.statuses, c.nodes
 	own.Absent, own.Unled, own.Unable, own.nodeCache = c.Absent, c.Unled, c.Unable, c.nodeCache
+	own.expiredLeases = c.expiredLeases
 	return own
 }
 

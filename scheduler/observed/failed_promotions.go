@@ -22,15 +22,22 @@ func failedPromotions(t *heartbeat.Tracker, unled []heartbeat.PendingPromotion, 
 }
 
 // IgnoreFailoverTimeouts adds replicas to c.Absent and c.Unable without waiting for the failover
-// timeouts, so that the health status shows problems early. Nodes must be called first, and Tracker
-// must be set.
+// timeouts, so that the health status shows problems early. It also notes the expired leases,
+// because a metasrv leader that is behind declares nodes failed late. Nodes must be called first,
+// and Tracker must be set.
 func (c *Cluster) IgnoreFailoverTimeouts() {
 	for _, a := range c.Tracker.MissingOrUnopenedReplicas() {
 		c.Absent[a.Replica] = a
 	}
 	for _, u := range c.Unled {
-		if u.For >= c.Tracker.Config().Lease {
+		if u.Overdue {
 			c.Unable[u.Replica] = u
+		}
+	}
+	c.expiredLeases = map[metasrv.NodeID]bool{}
+	for id := range c.nodes {
+		if r, _ := c.Registration(id); r.KeepsLeases && !c.Now.Before(c.Tracker.LeaseEnd(id)) {
+			c.expiredLeases[id] = true
 		}
 	}
 }

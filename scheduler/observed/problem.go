@@ -39,7 +39,9 @@ func (p Problems) Of(r router.Record, region *storagepb.RegionRecord) string {
 		return problem
 	}
 	w, waits := p.cluster.LeaseWait(region)
-	switch {
+	switch leader := LeaderNode(region); {
+	case !waits && problem == "" && p.cluster.expiredLeases[leader]:
+		return fmt.Sprintf("node %d leads it, but its lease has expired; see: metactl node get %d", leader, leader)
 	case !waits:
 		return problem
 	case problem == "" && w.Silent:

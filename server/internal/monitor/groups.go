@@ -72,6 +72,8 @@ func (m *Monitor) groupProblems(view state.View) (problems []string) {
 		case g.Epoch == 0:
 		case !info.Writing:
 			problems = append(problems, fmt.Sprintf("group %s can't be written: its writer, node %d, has not begun to write", g.Name, g.WriterNodeId))
+		case info.LeaseLeftMs == 0:
+			problems = append(problems, fmt.Sprintf("group %s can't be written: the lease of its writer, node %d, has expired", g.Name, g.WriterNodeId))
 		case len(behind) > 0:
 			problems = append(problems, fmt.Sprintf("nodes %v of group %s are not in sync", behind, g.Name))
 		}
