@@ -43,4 +43,17 @@
 //	FIRST=n SCHEDULES=n SECONDS_LIMIT=n  the first seed, the number of schedules, a time limit
 //
 // The seed doesn't determine the order of goroutines, so a rare failure may need several attempts.
+//
+// # Keeping a failed schedule
+//
+// A new kind of fault changes what each seed means, so no test names a seed. A failed schedule
+// prints itself as a file: a line for each setting of the cluster, and a line "event NUMBER PAUSE
+// KIND SEED" for each event. Shrink the schedule, and save it as testdata/NAME.schedule. Say what
+// it tests in lines that begin with #. TestStoredSchedules replays all files, and obeys SHRINK and
+// QUIET:
+//
+//	go test ./server/regionsim -run TestStoredSchedules/NAME
+//
+// An event draws its details, such as its node and its duration, from its own seed. So if a kind of
+// fault needs another random number, draw that number last.
 package regionsim

@@ -65,13 +65,10 @@ func TestRegions(t *testing.T) {
 		if testing.Short() { // the checks would wait for the end of a long lease
 			s = s.only(slices.DeleteFunc(s.events, func(e event) bool { return e.kind.name == "lease-mistyped" }))
 		}
-		o := run(t, s)
+		o := runAndReport(t, s)
 		simulated += o.lasted
 		if len(o.problems) > 0 {
-			if os.Getenv("SHRINK") != "" {
-				s, o = shrink(t, s, o)
-			}
-			o.report(t, s)
+			t.Logf("repeat it: SEED=%d SHRINK=1 make regions", s.seed)
 			if os.Getenv("GO_ON") == "" {
 				break
 			}
@@ -86,13 +83,22 @@ type outcome struct {
 	lasted           time.Duration
 }
 
-func (o *outcome) report(t *testing.T, s *schedule) {
+// runAndReport runs a schedule. If it has problems, the test fails and prints the schedule's file.
+func runAndReport(t *testing.T, s *schedule) *outcome {
 	t.Helper()
+	o := run(t, s)
+	if len(o.problems) == 0 {
+		return o
+	}
+	if os.Getenv("SHRINK") != "" {
+		s, o = shrink(t, s, o)
+	}
 	t.Errorf("seed %d: %s", s.seed, strings.Join(o.problems, "\n"))
 	if os.Getenv("QUIET") == "" {
 		t.Logf("seed %d, events %s:\n%s", s.seed, s.numbers(), strings.Join(o.events, "\n"))
 	}
-	t.Logf("repeat it: SEED=%d SHRINK=1 make regions", s.seed)
+	t.Logf("keep it as server/regionsim/testdata/NAME.schedule:\n%s", s.file())
+	return o
 }
 
 const (
