@@ -234,7 +234,12 @@ func TestStartIsAdvisedOnlyWhereNothingListens(t *testing.T) {
 	}
 }
 
-// If the time is up, reach must say so. It must not say that the endpoints refused the connection.
+// overdueContext has passed its deadline, but is not done yet, as on a busy machine.
+type overdueContext struct{ context.Context }
+
+func (overdueContext) Deadline() (time.Time, bool) { return time.Unix(1, 0), true }
+
+// If the time is up, dialAny must say so, and not that the endpoints are unreachable.
 func TestTimeoutIsNotReportedAsRefusal(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -245,6 +250,9 @@ func TestTimeoutIsNotReportedAsRefusal(t *testing.T) {
 	defer cancel()
 	if err := dialAny(ended, []string{l.Addr().String()}); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("without time: %v", err)
+	}
+	if err := dialAny(overdueContext{t.Context()}, []string{l.Addr().String()}); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("before the timer of the context has fired: %v", err)
 	}
 	if err := dialAny(t.Context(), []string{"127.0.0.1:1", l.Addr().String()}); err != nil {
 		t.Errorf("one of two listens: %v", err)

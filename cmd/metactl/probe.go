@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -124,11 +125,15 @@ func dialAny(ctx context.Context, endpoints []string) error {
 		})
 	}
 	wg.Wait()
+	deadline, limited := ctx.Deadline()
 	switch {
 	case accepted.Load():
 		return nil
 	case ctx.Err() != nil:
 		return ctx.Err()
+	case limited && !time.Now().Before(deadline):
+		// The dialer has its own timer, which may fire before the timer of ctx.
+		return context.DeadlineExceeded
 	}
 	un := &unreachableError{}
 	for i, e := range endpoints {
