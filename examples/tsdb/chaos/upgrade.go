@@ -132,24 +132,21 @@ func (f *faultInjector) transferLeadership(m *local.Member) {
 	})
 }
 
-// upgradeMembers upgrades all members, and waits until the cluster version has increased.
+// upgradeMembers upgrades all members, and waits until the cluster uses their command version. The
+// release may have the same version.
 func (f *faultInjector) upgradeMembers() {
-	version := func(ctx context.Context) (uint32, error) {
-		s, err := f.client.Cluster().Status(ctx, &metasrvpb.StatusRequest{})
-		return s.GetClusterVersion(), err
-	}
-	var before uint32
-	f.retry("metasrv tells its version", func(ctx context.Context) (err error) {
-		before, err = version(ctx)
-		return err
-	})
 	for _, m := range f.cluster.Members {
 		f.restartMemberWith(m, "")
 	}
-	f.retry("the cluster uses a later command version", func(ctx context.Context) error {
-		now, err := version(ctx)
-		if err == nil && now <= before {
-			return fmt.Errorf("it uses version %d", now)
+	f.retry("the cluster uses the command version of this build", func(ctx context.Context) error {
+		hash, err := f.client.Maintenance().Hash(ctx, &metasrvpb.HashRequest{})
+		if err != nil {
+			return err
+		}
+		status, err := f.client.Cluster().Status(ctx, &metasrvpb.StatusRequest{})
+		// A build has the form RELEASE/COMMAND_VERSION.
+		if err == nil && !strings.HasSuffix(hash.GetBuild(), fmt.Sprintf("/%d", status.GetClusterVersion())) {
+			return fmt.Errorf("it uses version %d with the build %s", status.GetClusterVersion(), hash.GetBuild())
 		}
 		return err
 	})
