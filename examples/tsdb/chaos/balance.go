@@ -60,7 +60,7 @@ func (c *chaosRun) stopBalancing() error {
 	done := states[metasrvpb.DecisionState_DECISION_STATE_DONE]
 	c.out.Print("metasrv has executed %d changes because of load, and %d have failed", done, states[metasrvpb.DecisionState_DECISION_STATE_FAILED])
 	if done == 0 && c.duration >= fullCoverageDuration {
-		return fmt.Errorf("seed %d: metasrv has moved nothing because of load in %s", c.seed, c.duration)
+		return fmt.Errorf("%s: metasrv has moved nothing because of load in %s", c.origin(), c.duration)
 	}
 	return nil
 }

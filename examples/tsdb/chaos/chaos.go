@@ -83,7 +83,7 @@ func (c *chaosRun) reportViolation(err error) {
 	n := c.violations
 	c.mu.Unlock()
 	if n <= 10 {
-		c.out.Print("VIOLATION (seed %d): %v", c.seed, err)
+		c.out.Print("VIOLATION (%s): %v", c.origin(), err)
 	}
 	c.stopFaults()
 }
@@ -123,11 +123,7 @@ func (c *chaosRun) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	target := "chaos"
-	if c.isUpgrade() {
-		target = "upgrade"
-	}
-	c.out.Print("seed %d, for %s; SEED=%d make %s makes the same faults again; data and logs in %s", c.seed, c.describeRunLength(), c.seed, target, dir)
+	c.out.Print("%s, for %s; %s makes the same faults again; data and logs in %s", c.origin(), c.describeRunLength(), c.repeatCommand(), dir)
 	c.links = links.New()
 	if c.cluster, err = local.New(dir, c.bin, local.ClusterSize{Members: numMembers, Datanodes: numDatanodes, Frontends: numFrontends}); err != nil {
 		return err
@@ -143,12 +139,12 @@ func (c *chaosRun) run(ctx context.Context) (err error) {
 		err = c.checkNotVacuous()
 	}
 	if err == nil {
-		c.out.Print("nothing acknowledged was lost, missed or there twice (seed %d)", c.seed)
+		c.out.Print("nothing acknowledged was lost, missed or there twice (%s)", c.origin())
 		err = c.faults.checkAllInjected()
 	}
 	if c.keepData || err != nil && !c.isExpectedFailure(err) {
 		c.out.Print("data and logs stay in %s", dir)
-		return err
+		return errors.Join(err, c.saveSchedule(dir))
 	}
 	return errors.Join(err, os.RemoveAll(dir))
 }
@@ -183,7 +179,7 @@ func (c *chaosRun) checkNotVacuous() error {
 		{c.election.acquisitions(), "no client won the election"},
 	} {
 		if n.count == 0 {
-			return fmt.Errorf("seed %d: %s in %s, so the run proves nothing", c.seed, n.none, c.describeRunLength())
+			return fmt.Errorf("%s: %s in %s, so the run proves nothing", c.origin(), n.none, c.describeRunLength())
 		}
 	}
 	return nil
@@ -240,6 +236,8 @@ func (c *chaosRun) runWithFaults(ctx, faultCtx context.Context) error {
 	disturb := c.faults.runRounds
 	if c.isUpgrade() {
 		disturb = c.faults.runUpgrade
+	} else if c.replay != nil {
+		disturb = c.faults.runReplay
 	}
 	err := disturb(faultCtx)
 	c.stopFaults()

@@ -95,6 +95,8 @@ func TestCheckCoverage(t *testing.T) {
 func TestInvalidFlags(t *testing.T) {
 	for want, args := range map[string][]string{
 		`-only: no fault has a name that begins with "paus d"`: {"-only", "drain,paus d"},
+		"-replay can't be combined with -only":                 {"-replay", "run.faults", "-only", "drain"},
+		"-replay: open missing.faults":                         {"-replay", "missing.faults"},
 		"-faults: -1 is negative":                              {"-faults", "-1"},
 	} {
 		var stderr strings.Builder

@@ -96,7 +96,7 @@ func (f *faultInjector) checkRebuildAvoidsFullDisk(ctx context.Context, r *rand.
 			return nil
 		}
 		if within := paused + rebuildTimeout + f.slack; time.Since(died) > within {
-			return fmt.Errorf("seed %d: not rebuilt within %s%s: %s\n%s", f.seed, within, f.describeLastingFaults(), reason, f.describeNodes(ctx))
+			return fmt.Errorf("%s: not rebuilt within %s%s: %s\n%s", f.origin(), within, f.describeLastingFaults(), reason, f.describeNodes(ctx))
 		}
 		if !loadgen.Sleep(ctx, 200*time.Millisecond) || f.hasViolations() {
 			return nil

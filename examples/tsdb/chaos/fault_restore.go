@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -108,10 +107,24 @@ func (f *faultInjector) restoreBackup(ctx context.Context, file string, late tim
 		f.endQuarantine(true)
 		err = f.awaitWritesToAllRegions(ctx, time.Now())
 	}
+	if err != nil {
+		return fmt.Errorf("%w%s", err, f.describeWaitingTables(ctx))
+	}
 	for _, d := range f.cluster.Datanodes {
 		f.undrain(d) // the backup may have been taken during a drain
 	}
-	return errors.Join(err, f.awaitFullRecovery(ctx))
+	return f.awaitFullRecovery(ctx)
+}
+
+// describeWaitingTables formats what restored tables wait for, as a suffix for an error message.
+func (f *faultInjector) describeWaitingTables(ctx context.Context) (text string) {
+	shown, _ := f.client.Maintenance().Quarantine(ctx, &metasrvpb.QuarantineRequest{})
+	for _, t := range shown.GetReport().GetTables() {
+		if t.GetWaitsFor() != "" {
+			text += fmt.Sprintf("\n  table %s waits for %s", t.GetTableName().GetTableName(), t.GetWaitsFor())
+		}
+	}
+	return text
 }
 
 // isBlockedOnMissingReplicas reports whether restored tables are blocked only by replicas that the

@@ -31,6 +31,7 @@ type faultInjector struct {
 	recoveries *faultLane
 	// restores supplies the backup restores, which follow a recovery phase.
 	restores *faultLane
+	recorder scheduleRecorder
 	// memberFaultMu serializes faults that affect metasrv members.
 	memberFaultMu sync.Mutex
 	// replacedMembers counts the replaced members, to generate unique member ids.

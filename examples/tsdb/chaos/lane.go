@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"slices"
@@ -65,8 +66,15 @@ func (f *faultInjector) runLane(ctx context.Context, round int, l *faultLane) {
 // tryInject injects, logs and counts fault. It returns false if the fault was not possible.
 func (f *faultInjector) tryInject(ctx context.Context, l *faultLane, fault fault) bool {
 	// Give each fault its own generator, so that its random draws don't affect later faults.
-	r := rand.New(rand.NewPCG(l.random.Uint64(), 0))
-	what := f.injectOne(ctx, l, fault, r)
+	return f.injectSeeded(ctx, l, fault, l.random.Uint64())
+}
+
+// injectSeeded is like tryInject, with the seed of the fault's generator. It records the attempt.
+func (f *faultInjector) injectSeeded(ctx context.Context, l *faultLane, fault fault, seed uint64) bool {
+	e := &faultEvent{lane: l.name, fault: fault.name, seed: seed}
+	f.recorder.add(e)
+	what := f.injectOne(ctx, l, fault, rand.New(rand.NewPCG(seed, 0)))
+	e.outcome = cmp.Or(what, "not completed")
 	if what == "" {
 		return false
 	}

@@ -9,7 +9,8 @@
 //   - No process crashes.
 //
 // DESIGN.md of the example describes the faults and the checks. The faults depend on a seed. The
-// same seed injects the same faults at about the same times.
+// same seed injects the same faults at about the same times. A failed run writes a list of its
+// faults, which -replay repeats.
 package main
 
 import (
@@ -55,18 +56,66 @@ type config struct {
 	balance bool
 	// keepData preserves the data and log directory after the run.
 	keepData bool
+	// replay, if not nil, replaces the random faults. It was read from replayFile.
+	replay     *schedule
+	replayFile string
+}
+
+// origin names the seed or the file that the faults come from.
+func (c config) origin() string {
+	if c.replay != nil {
+		return c.replayFile
+	}
+	return fmt.Sprintf("seed %d", c.seed)
+}
+
+// repeatCommand returns the command that makes the same faults.
+func (c config) repeatCommand() string {
+	switch {
+	case c.replay != nil:
+		return "chaos -replay " + c.replayFile
+	case c.isUpgrade():
+		return fmt.Sprintf("SEED=%d make upgrade", c.seed)
+	}
+	return fmt.Sprintf("SEED=%d make chaos", c.seed)
+}
+
+// loadReplay reads replayFile, if it is set. It refuses the flags that choose other faults.
+func (c *config) loadReplay(flags *flag.FlagSet) (err error) {
+	if c.replayFile == "" {
+		return nil
+	}
+	flags.Visit(func(f *flag.Flag) {
+		if slices.Contains([]string{"seed", "duration", "faults", "only", "balance", "upgrade", "times", "load"}, f.Name) {
+			err = fmt.Errorf("-replay can't be combined with -%s", f.Name)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	text, err := os.ReadFile(c.replayFile)
+	if err != nil {
+		return fmt.Errorf("-replay: %w", err)
+	}
+	if c.replay, err = parseSchedule(string(text)); err != nil {
+		return fmt.Errorf("-replay: %s: %w", c.replayFile, err)
+	}
+	c.balance = c.replay.balance
+	return nil
 }
 
 func (c config) isUpgrade() bool { return c.oldRelease != local.Binaries{} }
 
 // hasDuration reports whether the run has a time limit. With -faults, the limit is optional.
-func (c config) hasDuration() bool { return c.duration > 0 || c.maxFaults == 0 }
+func (c config) hasDuration() bool { return c.replay == nil && (c.duration > 0 || c.maxFaults == 0) }
 
 // describeRunLength describes how long the run lasts.
 func (c config) describeRunLength() string {
 	switch {
 	case c.isUpgrade():
 		return "an upgrade"
+	case c.replay != nil:
+		return "a replay"
 	case c.maxFaults == 0:
 		return c.duration.String()
 	case c.hasDuration():
@@ -121,6 +170,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	})
 	flags.StringVar(&c.oldDatanodes, "old-datanodes", "", "path of a released tsdb binary that the datanodes run")
 	flags.StringVar(&c.oldFrontends, "old-frontends", "", "path of a released tsdb binary that the frontends run")
+	flags.StringVar(&c.replayFile, "replay", "", "instead of random faults, make the faults that this `file` lists")
 	flags.BoolVar(&c.keepData, "keep", false, "keep the folder with data and logs")
 	if err := flags.Parse(args); err != nil {
 		return 2
@@ -131,7 +181,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	if c.maxFaults > 0 && !timed {
 		c.duration = 0
 	}
-	if err := c.validate(); err != nil {
+	if err := errors.Join(c.loadReplay(flags), c.validate()); err != nil {
 		fmt.Fprintln(stderr, "chaos:", err)
 		return 2
 	}
@@ -161,7 +211,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		out.Print("caught: datanodes without the fence %q", c.disabledCheck)
 		return 0
 	case errors.Is(err, errViolation):
-		out.Print("FAILED with seed %d", c.seed)
+		out.Print("FAILED with %s", c.origin())
 		return 1
 	case err != nil:
 		out.PrintFailure(err)

@@ -47,6 +47,8 @@ func (f *faultInjector) runRounds(ctx context.Context) error {
 	}
 	for n := 0; ; n++ {
 		round, end := context.WithTimeout(ctx, delay+roundDuration)
+		roundEnd, _ := round.Deadline()
+		f.recorder.beginRound(time.Until(roundEnd))
 		var disturbing sync.WaitGroup
 		for _, lane := range f.lanes {
 			disturbing.Go(func() {
@@ -74,7 +76,7 @@ func (f *faultInjector) runRounds(ctx context.Context) error {
 			return f.injectRemainingFaults(context.WithoutCancel(ctx))
 		}
 		if !timed && n+1 >= maxEmptyRounds && f.totalInjected() == 0 {
-			return fmt.Errorf("seed %d: no fault was possible in %d rounds", f.seed, maxEmptyRounds)
+			return fmt.Errorf("%s: no fault was possible in %d rounds", f.origin(), maxEmptyRounds)
 		}
 	}
 }
@@ -88,6 +90,7 @@ func (f *faultInjector) injectRemainingFaults(ctx context.Context) error {
 	for _, l := range f.allLanes() {
 		for _, fault := range l.faults {
 			for tries := 0; tries < 10 && !f.wasInjected(fault.name) && !f.hasViolations(); tries++ {
+				f.recorder.beginRound(roundDuration)
 				if f.tryInject(ctx, l, fault) {
 					err := f.awaitWritesToAllRegions(ctx, time.Now())
 					f.undoLastingFaults()
@@ -105,7 +108,7 @@ func (f *faultInjector) injectRemainingFaults(ctx context.Context) error {
 // checkAllInjected returns an error if a long run has not injected every kind of fault.
 func (f *faultInjector) checkAllInjected() error {
 	if missing := f.uninjectedFaultNames(); f.duration >= fullCoverageDuration && len(missing) > 0 {
-		return fmt.Errorf("seed %d: faults that were never made in %s: %s", f.seed, f.duration, strings.Join(missing, ", "))
+		return fmt.Errorf("%s: faults that were never made in %s: %s", f.origin(), f.duration, strings.Join(missing, ", "))
 	}
 	return nil
 }
@@ -116,9 +119,7 @@ func (f *faultInjector) runRecoveryPhase(ctx context.Context, timeLeft bool) err
 	if err := f.awaitWritesToAllRegions(ctx, time.Now()); err != nil || !timeLeft || f.hasViolations() || len(f.recoveries.faults) == 0 {
 		return err
 	}
-	if next := f.recoveries.next(); next.inject(ctx, f, f.recoveries.random) != "" {
-		f.countFault(next.name)
-	}
+	f.tryInject(ctx, f.recoveries, f.recoveries.next())
 	return nil
 }
 
@@ -134,7 +135,7 @@ func (f *faultInjector) awaitWritesToAllRegions(ctx context.Context, since time.
 			return nil
 		}
 		if within := recoveryTimeout + f.slack; time.Since(since) > within {
-			return fmt.Errorf("seed %d: not written again %s after a round%s: %s", f.seed, within, f.describeLastingFaults(), f.describeRegions(ctx, waiting))
+			return fmt.Errorf("%s: not written again %s after a round%s: %s", f.origin(), within, f.describeLastingFaults(), f.describeRegions(ctx, waiting))
 		}
 		if !loadgen.Sleep(ctx, 100*time.Millisecond) || f.hasViolations() {
 			return nil

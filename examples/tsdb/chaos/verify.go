@@ -53,7 +53,7 @@ func (c *chaosRun) awaitFullRecovery(ctx context.Context) error {
 			return err
 		}
 		if within := settleTimeout + c.slack; time.Since(began) > within {
-			return fmt.Errorf("seed %d: not whole again %s after the last fault: %s", c.seed, within, reason)
+			return fmt.Errorf("%s: not whole again %s after the last fault: %s", c.origin(), within, reason)
 		}
 		if !loadgen.Sleep(ctx, 200*time.Millisecond) {
 			return ctx.Err()
