@@ -131,7 +131,7 @@ func (g *region) write() {
 	var retryAt time.Time
 	for ok := true; ok; ok = g.c.pause(writePause) {
 		var err error
-		if time.Now().Before(retryAt) && g.c.inLongOutage.Load() {
+		if cached != 0 && time.Now().Before(retryAt) && g.c.inLongOutage.Load() {
 			node = cached
 		} else if node == 0 {
 			node, err = g.route()
