@@ -46,9 +46,9 @@ func planned(term uint64, c *storagepb.Command) *storagepb.Command {
 	return c
 }
 
-// goldenScript returns the log of the version that is being developed. The log has every kind of
-// command, executed and refused, and some commands twice under one id. Add a new kind at the end of
-// a part, so that the rest stays the same.
+// goldenScript returns the log of goldenVersion. The log has every kind of command, executed and
+// refused, and some commands twice under one id. Add a new kind at the end of a part, so that the
+// rest stays the same.
 //
 // The text of a refusal may change. So the state must contain no refusal after three quarters of
 // the log, where the checkpoint is written, nor at its end.

@@ -25,6 +25,7 @@ import (
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/released"
 	"github.com/metasrv/metasrv/kv"
 	"github.com/metasrv/metasrv/lock"
 	"github.com/metasrv/metasrv/procedure"
@@ -41,18 +42,17 @@ import (
 // also has the results and the state that the log produced.
 const (
 	goldenRoot = "testdata/golden"
-	// goldenVersion is the folder of the version that is being developed. -update writes only this
-	// folder.
+	// goldenVersion is the folder of goldenScript. -update writes only this folder, and only until
+	// it is released.
 	goldenVersion = "v4"
 	// goldenCommandVersion is the command version of the entries in goldenVersion.
 	goldenCommandVersion = 4
-	// releasedCommandVersion is the highest command version that a released build writes.
-	releasedCommandVersion = 3
 	// releasedFile is a file in the folders of released versions. These folders never change.
 	releasedFile = "RELEASED"
+	frozenAdvice = "is released and never changes: for a new command or field, raise machine.EntryVersion, goldenVersion and goldenCommandVersion"
 )
 
-var update = flag.Bool("update", false, "write the golden files of the version that is being developed")
+var update = flag.Bool("update", false, "write the golden files of goldenVersion, unless it is released")
 
 func goldenAppliers() []state.Applier {
 	return []state.Applier{
@@ -98,7 +98,8 @@ func TestGolden(t *testing.T) {
 // build refuses a kind that it does not know. So a new kind needs a command version that no
 // released build has.
 func TestEveryCommandIsInAGoldenLog(t *testing.T) {
-	seen, released := map[storagepb.CommandKind]bool{}, map[storagepb.CommandKind]bool{}
+	releasedCommandVersion := released.Latest().Version
+	seen, inRelease := map[storagepb.CommandKind]bool{}, map[storagepb.CommandKind]bool{}
 	dirs, err := filepath.Glob(goldenRoot + "/*")
 	if err != nil {
 		t.Fatal(err)
@@ -108,7 +109,7 @@ func TestEveryCommandIsInAGoldenLog(t *testing.T) {
 		for _, e := range readGoldenLog(t, dir) {
 			for _, c := range e.entry.Commands {
 				seen[c.Kind] = true
-				released[c.Kind] = released[c.Kind] || isReleased
+				inRelease[c.Kind] = inRelease[c.Kind] || isReleased
 			}
 		}
 	}
@@ -119,20 +120,28 @@ func TestEveryCommandIsInAGoldenLog(t *testing.T) {
 			t.Errorf("%s is in no golden log: add it to goldenScript in golden_script_test.go, then run go test ./raftfsm -run TestGolden -update "+
 				"(CONTRIBUTING.md, adding a command)", kind)
 		}
-		if since := m.IntroducedInVersion(kind); since > 0 && since <= releasedCommandVersion && !released[kind] {
+		if since := m.IntroducedInVersion(kind); since > 0 && since <= releasedCommandVersion && !inRelease[kind] {
 			t.Errorf("%s comes with command version %d, but released builds of that version don't know it: give it version %d by state.On(…).Since",
 				kind, since, releasedCommandVersion+1)
 		}
 	}
 }
 
-// Unless the version was released, its golden files must match goldenScript.
+// The newest golden log must match goldenScript.
 func TestGoldenLogIsThatOfTheScript(t *testing.T) {
 	dir := filepath.Join(goldenRoot, goldenVersion)
-	if isReleased(t, dir) {
-		t.Skip("the version was released: the next change of goldenScript gets a new folder")
-	}
 	sameAsFile(t, filepath.Join(dir, "log.txt"), formatLog(goldenScript()))
+	if t.Failed() && isReleased(t, dir) {
+		t.Log(dir, frozenAdvice)
+	}
+}
+
+func TestGoldenFilesOfReleasesAreFrozen(t *testing.T) {
+	for _, r := range released.All() {
+		if dir := fmt.Sprintf("%s/v%d", goldenRoot, r.Version); !isReleased(t, dir) {
+			t.Errorf("%s has released command version %d: add the empty file %s to %s", r.Commit, r.Version, releasedFile, dir)
+		}
+	}
 }
 
 func isReleased(t *testing.T, dir string) bool {
@@ -318,7 +327,7 @@ func loadCheckpoint(t *testing.T, path string) *machine.View {
 func writeGolden(t *testing.T, dir string, entries []goldenEntry) {
 	t.Helper()
 	if isReleased(t, dir) {
-		t.Fatalf("%s was released, its files never change: make goldenVersion a new folder", dir)
+		t.Fatal(dir, frozenAdvice)
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)

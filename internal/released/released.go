@@ -33,7 +33,12 @@ type Release struct {
 // All returns the releases, oldest first.
 func All() []Release { return all() }
 
-var all = sync.OnceValue(func() []Release { return []Release{load("e0c9e57", 2), load("254450c", 3)} })
+// Latest returns the newest release.
+func Latest() Release { return all()[len(all())-1] }
+
+var all = sync.OnceValue(func() []Release {
+	return []Release{load("e0c9e57", 2), load("254450c", 3), load("04c172bf", 4)}
+})
 
 func load(commit string, version uint32) Release {
 	set := &descriptorpb.FileDescriptorSet{}
