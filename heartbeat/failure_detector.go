@@ -145,10 +145,10 @@ func (f *failureDetector) stateOf(heard bool, silence time.Duration) metasrvpb.N
 	return metasrvpb.NodeState_NODE_STATE_LIVE
 }
 
-// hasReportedSinceOldLeasesExpired reports whether the node is live, and has reported since the
-// last lease from a previous metasrv leader expired. The report must have arrived over one
-// heartbeat interval after the expiry, because its data may be that old. ns.mu is held.
-func (f *failureDetector) hasReportedSinceOldLeasesExpired(ns *nodeState, now time.Time) bool {
+// hasReportedSinceExpiry reports whether the node is live, and has reported since the expiry of a
+// lease. The report must have arrived over one heartbeat interval after the expiry, because its
+// data may be that old. ns.mu is held.
+func (f *failureDetector) hasReportedSinceExpiry(ns *nodeState, expiry, now time.Time) bool {
 	return !ns.inventory.mayWriteLeaseFree &&
-		ns.arrivals.lastValidBeat.After(ns.inventory.inheritedLeaseEnd.Add(f.cfg.get().Interval)) && now.Before(f.failureDeadline(ns, f.pauses.lastResume()))
+		ns.arrivals.lastValidBeat.After(expiry.Add(f.cfg.get().Interval)) && now.Before(f.failureDeadline(ns, f.pauses.lastResume()))
 }

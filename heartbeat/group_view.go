@@ -48,7 +48,7 @@ func (r *statusReader) GroupView(v state.View, g *storagepb.GroupRecord, now tim
 func (r *statusReader) fillMemberHealth(m *GroupMember, now time.Time) {
 	timeout := r.failures.InstructionTimeout(m.ID, succession.PromotionTimeoutLeases*r.cfg.lease(), now)
 	r.nodes.update(m.ID, func(ns *nodeState) {
-		m.SetBack, m.Final = ns.group.rolledBack, ns.group.reported && r.liveness.hasReportedSinceOldLeasesExpired(ns, now)
+		m.SetBack, m.Final = ns.group.rolledBack, ns.group.reported && r.liveness.hasReportedSinceExpiry(ns, ns.inventory.inheritedLeaseEnd, now)
 		m.Unable = !ns.group.notWritingSince.IsZero() && r.pauses.elapsed(ns.group.notWritingSince, ns.arrivals.lastBeat) >= timeout
 	})
 }

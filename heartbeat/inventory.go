@@ -24,6 +24,9 @@ type inventory struct {
 	// inheritedLeaseEnd is the latest expiry of any lease that the node may hold from a previous
 	// metasrv leader.
 	inheritedLeaseEnd time.Time
+	// firstLeaseEnd is the expiry of the first lease that the current process has acknowledged to
+	// this metasrv leader, or zero. That lease has replaced all earlier leases on its data folder.
+	firstLeaseEnd time.Time
 	// mayWriteLeaseFree is true if the node's logs may have grown since its last report, although
 	// its leases have ended. See LEASE_FREE.md.
 	mayWriteLeaseFree bool
@@ -35,6 +38,15 @@ type inventory struct {
 	// table definition is needed too.
 	requested    map[metasrv.TableID]bool
 	descriptions map[metasrv.TableID]tableDescription
+}
+
+// folderLeaseEnd is like inheritedLeaseEnd, but only for the node's current data folder. A process
+// on another folder may hold a longer lease, but only for replicas that the node's report lacks.
+func (s *inventory) folderLeaseEnd() time.Time {
+	if !s.firstLeaseEnd.IsZero() && s.firstLeaseEnd.Before(s.inheritedLeaseEnd) {
+		return s.firstLeaseEnd
+	}
+	return s.inheritedLeaseEnd
 }
 
 // tableDescription is a TableDescription received from a node. replicas is the fingerprint of the
@@ -104,7 +116,7 @@ type Inventory struct {
 	// Since is when this metasrv leader first received the process's complete replica list.
 	Since time.Time
 	// Final is true if the node is live, and has reported since the last lease from a previous
-	// metasrv leader expired.
+	// metasrv leader expired on its current data folder.
 	Final bool
 	// Tables lists the tables for which the node reports replicas. Kept is the subset with unknown
 	// replicas that may be newer than the restored backup.
@@ -121,7 +133,8 @@ func (c *inventoryCollector) Inventory(node metasrv.NodeID, now time.Time) (Inve
 	}
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	found := Inventory{Incarnation: ns.incarnation, Since: ns.inventory.listedAt, Final: c.liveness.hasReportedSinceOldLeasesExpired(ns, now), Kept: ns.tablesWithOrphans()}
+	found := Inventory{Incarnation: ns.incarnation, Since: ns.inventory.listedAt, Kept: ns.tablesWithOrphans()}
+	found.Final = c.liveness.hasReportedSinceExpiry(ns, ns.inventory.folderLeaseEnd(), now)
 	found.NewerSchemas = ns.tablesWithNewerSchemas()
 	for _, r := range ns.reports {
 		if n := len(found.Tables); n == 0 || found.Tables[n-1] != r.Region.Table() {

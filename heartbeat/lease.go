@@ -156,6 +156,9 @@ func (ns *nodeState) acknowledgeLease(sequence uint64) {
 		return
 	}
 	ns.grants.dropBefore(sequence)
+	if ns.inventory.firstLeaseEnd.IsZero() {
+		ns.inventory.firstLeaseEnd = ns.grants.leases[0].until
+	}
 	end := ns.grants.expiry()
 	if end.Before(ns.inventory.inheritedLeaseEnd) {
 		ns.inventory.inheritedLeaseEnd = end

@@ -61,6 +61,8 @@ type model struct {
 	// described their replicas.
 	silent, asked map[metasrv.NodeID]bool
 	replicas      int
+	// acceptsLoss is true if the operator accepts data loss once all nodes have reported.
+	acceptsLoss bool
 	// running is the latest repartition, and step its latest step.
 	running *storagepb.Repartition
 	step    storagepb.RepartitionAction
@@ -273,7 +275,7 @@ func (m *model) reconcile() {
 		for _, node := range f.nodesToAsk {
 			m.asked[node] = true
 		}
-		if f.change == nil && len(f.nodesToAsk)+len(m.silent) == 0 && m.lacksLearner() {
+		if f.change == nil && len(f.nodesToAsk)+len(m.silent) == 0 && (m.acceptsLoss || m.lacksLearner()) {
 			f.change = f.forcedChange // must lose nothing, because all nodes have reported
 		}
 		switch {
