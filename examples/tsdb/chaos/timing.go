@@ -29,6 +29,8 @@ const (
 	// leaseDuration is metasrv's default region lease duration. failoverSlack is the extra time
 	// allowed for a failover after the lease expires.
 	leaseDuration, failoverSlack = 3 * time.Second, 500 * time.Millisecond
+	// heartbeatInterval is metasrv's default time between two heartbeats.
+	heartbeatInterval = time.Second
 	// restartWriteLimit is the longest that a write may take in a rolling restart.
 	restartWriteLimit = 500 * time.Millisecond
 	// probeAttempts is the maximum number of attempts per probe write. Few are needed, because the
@@ -43,8 +45,8 @@ const (
 )
 
 // timingRun measures the effects of a killed and of a drained datanode, with the default settings
-// of all programs. After a kill, it measures how long the regions accept no writes. During a drain,
-// it measures what clients notice.
+// of all programs, but without the balancer. After a kill, it measures how long the regions accept
+// no writes. During a drain, it measures what clients notice.
 type timingRun struct {
 	out     *local.StepPrinter
 	cluster *local.Cluster
@@ -99,6 +101,7 @@ func (t *timingRun) start(ctx context.Context) (err error) {
 	if t.db, err = sql.Open("mysql", "root@tcp("+c.Frontends[0].MySQL+")/public"); err != nil {
 		return err
 	}
+	t.db.SetMaxIdleConns(numTimingRegions) // or each probe would open and close its connection
 	if err := c.Wait(ctx, "two live datanodes and a frontend", func() bool {
 		return local.CountLiveDatanodes(ctx, t.client) == 2 && c.Frontends[0].Healthy(ctx)
 	}); err != nil {
@@ -155,6 +158,12 @@ func (t *timingRun) probeRegions(ctx context.Context, v int) ([]time.Duration, e
 // measureFailover measures the failover time by repeatedly killing the datanode that leads all
 // regions.
 func (t *timingRun) measureFailover(ctx context.Context) error {
+	// The balancer would move leaders back to the restarted datanode. Its transfers also trigger
+	// heartbeats, which renew the lease just before the kill.
+	off := &metasrvpb.PolicySetting{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, Mode: metasrvpb.PolicyMode_POLICY_MODE_OFF}
+	if _, err := t.client.Scheduler().ConfigureScheduler(ctx, &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Policy{Policy: off}}); err != nil {
+		return fmt.Errorf("turn the balancer off: %w", err)
+	}
 	var elections, writes []time.Duration
 	for n := range numKills {
 		victim := t.cluster.Datanodes[n%2]
@@ -170,8 +179,11 @@ func (t *timingRun) measureFailover(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		// Kill the datanode at a random point in its heartbeat interval.
-		loadgen.Sleep(ctx, time.Duration(rand.Int64N(int64(time.Second))))
+		// The lease counts from the last heartbeat, so the kills are spread evenly over the
+		// interval. The median of five random points would vary by more than half a second.
+		if err := t.awaitHeartbeatAge(ctx, victim.ID, heartbeatInterval*time.Duration(max(0, 2*n-1))/(2*(numKills-1))); err != nil {
+			return err
+		}
 		victim.Process.Kill()
 		elected := t.timeLeaderFailover(ctx, victim.ID)
 		afterKill, err := t.probeRegions(ctx, n+1)
@@ -196,6 +208,17 @@ func (t *timingRun) measureFailover(ctx context.Context) error {
 		return fmt.Errorf("the median until the last region is written elsewhere is %s, above %s", roundToMillis(written), leaseDuration+failoverSlack)
 	}
 	return nil
+}
+
+// awaitHeartbeatAge waits until the given time has passed since a node's next regular heartbeat.
+func (t *timingRun) awaitHeartbeatAge(ctx context.Context, node uint64, age time.Duration) error {
+	resp, err := t.client.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{})
+	for _, n := range resp.GetNodes() {
+		if n.GetPeer().GetId() == node {
+			loadgen.Sleep(ctx, heartbeatInterval-time.Duration(n.GetLastHeartbeatAgeMs())*time.Millisecond+age)
+		}
+	}
+	return err
 }
 
 func roundToMillis(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
