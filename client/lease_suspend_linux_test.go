@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -20,13 +21,11 @@ const suspended = "METASRV_TEST_SUSPENDED"
 // Rule 16 of docs/correctness.md: a process checks its lease before a write and is then stopped for
 // longer than the lease. When it continues, it does not acknowledge the write.
 func TestSuspendedProcess(t *testing.T) {
+	suite.E2E(t)
 	const shortLease = time.Second
 	if os.Getenv(suspended) != "" {
 		writeAroundAPause(shortLease)
 		return
-	}
-	if testing.Short() {
-		t.Skip("skipped with -short: it starts a process")
 	}
 	child := exec.Command(os.Args[0], "-test.run", "^TestSuspendedProcess$")
 	child.Env = append(os.Environ(), suspended+"=1")

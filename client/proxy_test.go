@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/metasrv/metasrv/internal/ports"
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // proxiedVar is set in the environment of a process that also has a proxy there. It has the address
@@ -15,14 +16,12 @@ const proxiedVar = "METASRV_TEST_PROXIED"
 
 // The client ignores the proxy of the environment.
 func TestConnectionsTakeNoProxy(t *testing.T) {
+	suite.E2E(t)
 	if addr := os.Getenv(proxiedVar); addr != "" {
 		if err := rangeAll(t.Context(), dial(t, nil, addr)); err != nil {
 			t.Error(err)
 		}
 		return
-	}
-	if testing.Short() {
-		t.Skip("skipped with -short: it starts a process")
 	}
 	m := startMember(t)
 	newFakeCluster().lead(m)

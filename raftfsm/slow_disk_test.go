@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/suite"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/disk"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
@@ -36,9 +37,7 @@ func (s *slowLog) StoreLogs(logs []*raft.Log) error {
 // A member whose disk writes only disk.SlowestRate bytes per second still catches up with large
 // entries. Its disk counts as slow, not as hanging.
 func TestSlowDiskCatchesUpWithLargeEntries(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: it replicates 116 MiB")
-	}
+	suite.Simulation(t)
 	synctest.Test(t, func(t *testing.T) {
 		const slow = 2
 		c := newCluster(t, 3, func(c *cluster) {
@@ -146,9 +145,7 @@ func TestSlowWriteIsSentOnce(t *testing.T) {
 // leadership, stores several writes with each sync, and stores no entry twice. Small writes go on
 // in between. Excess writes are refused long before their callers give up.
 func TestLargeWritesOnSlowDisks(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: 100 clients write 1 MB each, again and again")
-	}
+	suite.Simulation(t)
 	synctest.Test(t, func(t *testing.T) {
 		const (
 			writeTime = 2 * time.Second

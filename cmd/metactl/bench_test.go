@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/metasrv/metasrv/internal/loadgen"
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // runBench runs one measurement against a fake cluster.
@@ -118,8 +119,9 @@ func TestBenchFollowsTheLeader(t *testing.T) {
 // A member that hangs delays the measurement only for --timeout. The call hangs until the test
 // ends.
 func TestBenchGivesUpOnAMemberThatHangs(t *testing.T) {
+	suite.E2E(t)
 	t.Parallel()
-	timeout := shortTimeout(t)
+	timeout := shortTimeout
 	c := fakeForBench(t)
 	resume := make(chan struct{})
 	var held atomic.Bool

@@ -61,15 +61,9 @@ func newTestApp(s stdStreams) *app {
 	return a
 }
 
-// shortTimeout returns --timeout for a test in which one call hangs, and other calls must be served
-// in time. The test takes that long, so it is skipped with -short.
-func shortTimeout(t *testing.T) time.Duration {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("waits for a timeout")
-	}
-	return 20 * time.Second
-}
+// shortTimeout is --timeout for a test in which one call hangs, and other calls must be served in
+// time. The test takes that long.
+const shortTimeout = 20 * time.Second
 
 type fakeMember struct {
 	metasrvpb.UnimplementedClusterServer

@@ -8,6 +8,8 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // listenOnly returns a listener that accepts connections and never responds, such as a stopped
@@ -25,8 +27,9 @@ func listenOnly(t *testing.T) net.Listener {
 // An endpoint that never responds leaves the others enough time: the members are known, and all of
 // them are asked.
 func TestOneMemberHangs(t *testing.T) {
+	suite.E2E(t)
 	t.Parallel()
-	timeout := shortTimeout(t)
+	timeout := shortTimeout
 	c := startCluster(t, "healthy")
 	t.Cleanup(c.stop)
 	hanging := listenOnly(t)

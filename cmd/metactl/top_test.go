@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -96,8 +97,9 @@ func (s *screenText) String() string {
 // Ctrl-C ends the command with success and restores the terminal. Errors in between are shown on
 // the screen.
 func TestTopOnATerminal(t *testing.T) {
+	suite.E2E(t)
 	t.Parallel()
-	timeout := shortTimeout(t).String()
+	timeout := shortTimeout.String()
 	c := startCluster(t, "healthy")
 	defer c.stop()
 	seen := make(chan struct{})

@@ -5,12 +5,14 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // The health check of the image succeeds while the process runs, also without a majority. It finds
 // the member by the variable that the image sets.
 func TestHealthcheck(t *testing.T) {
-	needProcesses(t)
+	suite.E2E(t)
 	dir := t.TempDir()
 	t.Setenv("METASRV_DATA_DIR", dir)
 	check := func() (string, error) {

@@ -18,6 +18,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"go.uber.org/goleak"
 
+	"github.com/metasrv/metasrv/internal/suite"
 	"github.com/metasrv/metasrv/raftfsm/memnet"
 	"github.com/metasrv/metasrv/server"
 )
@@ -38,16 +39,8 @@ func (l leakChecked) Run() int {
 	return code
 }
 
-// needProcesses skips a test that starts processes, if -short is set.
-func needProcesses(t *testing.T) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
-}
-
 func TestCommandLine(t *testing.T) {
-	needProcesses(t)
+	suite.E2E(t)
 	t.Parallel()
 	testscript.Run(t, testscript.Params{Dir: filepath.Join("testdata", "script")})
 }

@@ -12,11 +12,13 @@ import (
 
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/certs/certstest"
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // SIGHUP changes the log level, limits and certificates. The command line wins over the file, and a
 // faulty file changes nothing.
 func TestReload(t *testing.T) {
+	suite.E2E(t)
 	t.Parallel()
 	dir := t.TempDir()
 	ca := certstest.New(t)

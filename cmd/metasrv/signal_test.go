@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // process is a metasrv command that runs as a process of its own.
@@ -32,7 +34,6 @@ func startProcess(t *testing.T, args ...string) *process {
 
 func startProgram(t *testing.T, program string, args ...string) *process {
 	t.Helper()
-	needProcesses(t)
 	read, write, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -100,6 +101,7 @@ func startMember(t *testing.T) *process {
 // Most signals do nothing to a member. SIGINT and SIGTERM stop it in an orderly way, also if they
 // are repeated. The end of the program that reads the log doesn't stop it, either.
 func TestSignalsDoNotKillMembers(t *testing.T) {
+	suite.E2E(t)
 	t.Parallel()
 	p := startMember(t)
 	for _, sig := range ignoredSignals() {
@@ -130,6 +132,7 @@ func TestSignalsDoNotKillMembers(t *testing.T) {
 
 // The end of a terminal sends SIGHUP. It ends "metasrv dev" in an orderly way.
 func TestTerminalOfDevEnds(t *testing.T) {
+	suite.E2E(t)
 	t.Setenv("TMPDIR", t.TempDir())
 	// Other tests run commands that ignore SIGHUP, and a new process would inherit that.
 	caught := make(chan os.Signal, 1)
@@ -148,6 +151,7 @@ func TestTerminalOfDevEnds(t *testing.T) {
 // SIGABRT, which the watchdog of systemd sends, also stops a member in an orderly way. The exit
 // code signals a failure, so systemd starts the member again.
 func TestAbortedMemberStopsInOrder(t *testing.T) {
+	suite.E2E(t)
 	t.Parallel()
 	p := startMember(t)
 	p.signal(syscall.SIGABRT)
@@ -162,6 +166,7 @@ func TestAbortedMemberStopsInOrder(t *testing.T) {
 // If nobody reads the log, its pipe is full, and an orderly stop would wait forever. SIGABRT then
 // stops the member without one.
 func TestMemberWithAHangingLogCanBeAborted(t *testing.T) {
+	suite.E2E(t)
 	t.Parallel()
 	p := startMember(t)
 	ended := make(chan struct{})
@@ -197,6 +202,7 @@ func hang() {
 
 // A second signal of the same kind ends a member that can't stop.
 func TestHangingMemberCanBeAborted(t *testing.T) {
+	suite.E2E(t)
 	t.Parallel()
 	for _, sig := range abortSignals() {
 		t.Run(signalName(sig), func(t *testing.T) {
@@ -222,6 +228,7 @@ func TestHangingMemberCanBeAborted(t *testing.T) {
 
 // A fault of the process itself is no orderly stop.
 func TestFaultEndsAMember(t *testing.T) {
+	suite.E2E(t)
 	t.Parallel()
 	p := startProgram(t, hangingMember, "fault")
 	p.until("started")

@@ -9,10 +9,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // systemd learns that a member has started, that it is alive, and that it stops.
 func TestSystemdIsTold(t *testing.T) {
+	suite.E2E(t)
 	path := filepath.Join(t.TempDir(), "notify")
 	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/metasrv/metasrv/internal/ports"
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // blocksOfGuide returns the code blocks of the guide in one language.
@@ -39,20 +40,22 @@ func TestGuideHasTheWholeProgram(t *testing.T) {
 
 // The commands run as they are pasted, without pauses, but on free ports.
 func TestCommandsOfTheGuide(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it builds programs")
+	suite.E2E(t)
+	bin, err := suite.Programs("metasrv", "kv")
+	if err != nil {
+		t.Fatal(err)
 	}
-	dir := t.TempDir()
 	addrs, err := ports.ReserveAddrs(5)
-	if out, failed := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w", "-o", dir, ".", "../../cmd/metasrv").CombinedOutput(); err != nil || failed != nil {
-		t.Fatalf("%v, %v: %s", err, failed, out)
+	if err != nil {
+		t.Fatal(err)
 	}
 	script := strings.NewReplacer(
-		"metasrv dev", fmt.Sprintf("./metasrv dev --grpc-addr %s --http-addr %s >&2", addrs[0], addrs[1]),
-		"./kv", "./kv -metasrv "+addrs[0], "127.0.0.1:4001", addrs[3], "127.0.0.1:4002", addrs[4], "127.0.0.1:4003", addrs[2],
+		"metasrv dev", fmt.Sprintf("%q/metasrv dev --grpc-addr %s --http-addr %s >&2", bin, addrs[0], addrs[1]),
+		"./kv", fmt.Sprintf("%q/kv -metasrv %s", bin, addrs[0]),
+		"127.0.0.1:4001", addrs[3], "127.0.0.1:4002", addrs[4], "127.0.0.1:4003", addrs[2],
 	).Replace(blocksOfGuide(t, "sh")[1])
 	cmd := exec.CommandContext(t.Context(), "bash", "-ec", "trap 'kill -9 $(jobs -p); wait' EXIT\n"+script)
-	cmd.Dir, cmd.Stderr = dir, t.Output()
+	cmd.Dir, cmd.Stderr = t.TempDir(), t.Output()
 	if out, err := cmd.Output(); string(out) != "red\n" || err != nil {
 		t.Errorf("got %q, %v", out, err)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/internal/mutation"
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 func scenarioNamed(name string) Scenario {
@@ -34,9 +35,7 @@ func buildFaultyKV(t *testing.T, file, original, faulty string) (program string)
 
 // make conformance shows that the examples pass without these faults.
 func TestPlantedFaultsBreakTheirRules(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it builds programs")
-	}
+	suite.E2E(t)
 	for name, c := range map[string]struct {
 		rule                             Rule
 		scenario, file, original, faulty string
@@ -60,6 +59,7 @@ func TestPlantedFaultsBreakTheirRules(t *testing.T) {
 }
 
 func TestProgramsThatAreNoDatanodes(t *testing.T) {
+	suite.E2E(t)
 	for script, c := range map[string]struct {
 		timeout time.Duration
 		want    string

@@ -15,6 +15,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // limitedEnv is the variable for the process that TestLimitOfMemoryIsKept starts. It names the file
@@ -24,12 +26,10 @@ const limitedEnv = "HEAP_TEST_CGROUP"
 // A process with a limit of 128 MB survives if it makes garbage in addition to 60 MB of state. (The
 // race detector needs more memory.)
 func TestLimitOfMemoryIsKept(t *testing.T) {
+	suite.E2E(t)
 	if procs := os.Getenv(limitedEnv); procs != "" {
 		makeGarbageIn(t, procs)
 		return
-	}
-	if testing.Short() {
-		t.Skip("skipped with -short: it starts a process")
 	}
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
 	cmd.Env = append(os.Environ(), limitedEnv+"="+newCgroup(t, 128<<20))

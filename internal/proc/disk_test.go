@@ -6,15 +6,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/suite"
 	"github.com/metasrv/metasrv/internal/testwait"
 )
 
 // TestFillDisk checks that a process can't write to files while its disk is full. Its output must
 // still reach the log.
 func TestFillDisk(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a process")
-	}
+	suite.E2E(t)
 	if !CanSimulateFullDisk {
 		t.Skip("this system can't limit another process")
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/internal/clustertest"
 	"github.com/metasrv/metasrv/scheduler/internal/termtest"
@@ -14,6 +15,7 @@ import (
 // Equal datanodes with a constant load come to rest, also if their processors are busier than
 // their reported capacity explains.
 func TestLiveSteadyLoadComesToRest(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
 	for name, cpu := range map[string]func(metasrv.NodeID, float64) float64{
 		"exact capacity":        func(_ metasrv.NodeID, served float64) float64 { return served },
@@ -36,6 +38,7 @@ func TestLiveSteadyLoadComesToRest(t *testing.T) {
 
 // A cluster that is used to 0.001 % copies nothing.
 func TestLiveNearlyIdleClusterStays(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
 	live(t, 4, func(t *testing.T, s *site) {
 		chance := rand.New(rand.NewPCG(1, 1))
@@ -57,6 +60,7 @@ func TestLiveNearlyIdleClusterStays(t *testing.T) {
 
 // Two regions that each need 85 % of a datanode don't stay on the same one while others are empty.
 func TestLiveTwoHeavyRegionsPart(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
 	t.Run("reported capacity", func(t *testing.T) {
 		live(t, 4, func(t *testing.T, s *site) {
@@ -85,6 +89,7 @@ func TestLiveTwoHeavyRegionsPart(t *testing.T) {
 
 // "How do I stop it? metactl scheduler set balance off"
 func TestLiveBalanceOffStopsMoves(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
 	live(t, 2, func(t *testing.T, s *site) {
 		s.set(balancePolicy, metasrvpb.PolicyMode_POLICY_MODE_OFF)
@@ -147,6 +152,7 @@ func TestLiveReliefWithinMinutes(t *testing.T) {
 
 // A new datanode gets its part, also if all datanodes use 22 % of their processors for other work.
 func TestLiveNewDatanodeIsFilled(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
 	live(t, 3, func(t *testing.T, s *site) {
 		s.writes, s.cpu = each(30), func(_ metasrv.NodeID, served float64) float64 { return 0.22 + served }
@@ -163,6 +169,7 @@ func TestLiveNewDatanodeIsFilled(t *testing.T) {
 
 // Data without any load reaches a new datanode, one replica in each plan. Then nothing moves.
 func TestLiveColdDataReachesANewDatanode(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
 	for name, cpu := range map[string]float64{"1 % CPU": 0.01, "no CPU usage": 0} {
 		t.Run(name, func(t *testing.T) {
@@ -187,6 +194,7 @@ func TestLiveColdDataReachesANewDatanode(t *testing.T) {
 // A datanode that needs three times the CPU time for the same load gives up its leaders, also if
 // it is so large that the load is even. It keeps them if other work uses its processors.
 func TestLiveSlowDatanodeGivesUpItsLeaders(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
 	for name, test := range map[string]struct {
 		// Node 3 has size times the capacity. It uses base + slope × load ÷ capacity of its CPU.

@@ -9,6 +9,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/heartbeat/digest"
+	"github.com/metasrv/metasrv/internal/suite"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
@@ -101,6 +102,7 @@ func reading(_ metasrv.NodeID, req *metasrvpb.HeartbeatRequest) {
 
 // Within 20 s after a rolling restart of the datanodes, the region leaders are even again.
 func TestLiveLeadersAreEvenAfterARollingRestart(t *testing.T) {
+	suite.Simulation(t)
 	for name, test := range map[string]struct {
 		// age is the age of the cluster, and pause the time before each restart.
 		age, pause time.Duration
@@ -141,6 +143,7 @@ func TestLiveLeadersAreEvenAfterARollingRestart(t *testing.T) {
 
 // A restarted datanode gets its part of the leaders from the replicas that it has opened.
 func TestLiveUnopenedReplicasDelayNoOthers(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
 	liveWithRecovery(t, 2, func(_ *testing.T, s *site) {
 		s.writes = each(20)
@@ -162,6 +165,7 @@ func TestLiveUnopenedReplicasDelayNoOthers(t *testing.T) {
 
 // A datanode that restarts again and again gets leaders back twice, and then not until it stays.
 func TestLiveFlappingDatanodeGetsNoLeaders(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
 	liveWithRecovery(t, 3, func(t *testing.T, s *site) {
 		s.writes = each(20)

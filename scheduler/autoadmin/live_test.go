@@ -11,6 +11,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/suite"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -137,6 +138,7 @@ func (s *site) mode(p metasrvpb.SchedulerPolicy) metasrvpb.PolicyMode {
 
 // An approved move is checked again when it begins.
 func TestLiveApprovedMoveIsCheckedAgain(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
 	for name, meanwhile := range map[string]func(*site){
 		"the disk of the target is 99 % full": func(s *site) {
@@ -232,6 +234,7 @@ func (s *site) reserving(name string, node metasrv.NodeID, wcus string) {
 
 // What is reserved counts as used, even if the table is idle.
 func TestLiveReservedIsNotGivenTwice(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
 	live(t, 2, func(t *testing.T, s *site) {
 		s.reserving("idle", 2, "900")
@@ -258,6 +261,7 @@ func TestLiveReservedIsNotGivenTwice(t *testing.T) {
 
 // One heartbeat with a counter that has wrapped around moves nothing.
 func TestLiveOneWrongCounter(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
 	live(t, 4, func(t *testing.T, s *site) {
 		s.writes = each(40)
@@ -279,6 +283,7 @@ func TestLiveOneWrongCounter(t *testing.T) {
 
 // Nothing moves while the scheduler is paused or the table is excluded. Afterwards replicas move.
 func TestLivePauseAndExclusion(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
 	table := clustertest.TableName("t")
 	for name, change := range map[string][2]*storagepb.ConfigureScheduler{

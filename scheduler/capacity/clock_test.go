@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/suite"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/decision"
@@ -21,6 +22,7 @@ func (p *evenCluster) recordAhead(state metasrvpb.DecisionState, edit func(d *me
 
 // Cooldowns and timeouts keep their length if they began while the clock was a day ahead.
 func TestClockWasAhead(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
 	t.Run("rest", func(t *testing.T) {
 		withEvenCluster(t, modeAuto, 3, 2700, func(_ *testing.T, p *evenCluster) {

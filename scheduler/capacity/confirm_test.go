@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/internal/termtest"
 )
@@ -17,6 +18,7 @@ const accepted = metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED
 // An event may wait in a queue of the platform. Until the platform accepts it, the loop withdraws
 // obsolete advice.
 func TestSafeAdviceCanBeWithdrawn(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
 	for says, change := range map[string]func(*evenCluster){
 		"turned off":            func(p *evenCluster) { p.setMode(modeOff) },

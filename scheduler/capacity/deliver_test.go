@@ -5,11 +5,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/suite"
 	"github.com/metasrv/metasrv/scheduler/internal/termtest"
 )
 
 // The sender of a CloudEvents webhook must observe Retry-After. So does the next metasrv leader.
 func TestSafeAdviceObservesRetryAfter(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
 	withEvenCluster(t, modeAuto, 3, 2700, func(_ *testing.T, p *evenCluster) {
 		p.status, p.retryAfter = http.StatusTooManyRequests, "3600"
@@ -25,6 +27,7 @@ func TestSafeAdviceObservesRetryAfter(t *testing.T) {
 
 // After 410 Gone, nothing is sent until a person asks for it.
 func TestGonePlatformGetsNoMoreEvents(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
 	withEvenCluster(t, modeAuto, 3, 2700, func(_ *testing.T, p *evenCluster) {
 		p.status = http.StatusGone

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/suite"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -194,9 +195,7 @@ func (f *fleet) beat() {
 // With load, a cluster grows from three datanodes to five. It shrinks again when the load is gone.
 // With -v, the test tells what happened when, and why.
 func TestFleetFollowsTheLoad(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: it simulates 18 days")
-	}
+	suite.Simulation(t)
 	synctest.Test(t, func(t *testing.T) {
 		defer debug.SetGCPercent(debug.SetGCPercent(400)) // much garbage, and a small live heap
 		f := newFleet(t)

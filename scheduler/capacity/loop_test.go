@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/suite"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/decision"
@@ -248,10 +249,8 @@ func (f *fake) propose(kind metasrvpb.DecisionKind, node uint64) {
 // A new metasrv leader knows little about the datanodes. So it looks at them first, and only then
 // withdraws advice or gives some.
 func TestNewLeaderWatchesFirst(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
-	if testing.Short() {
-		t.Skip("skipped with -short: it simulates a long time")
-	}
 	for _, test := range []struct {
 		kind metasrvpb.DecisionKind
 		node uint64
@@ -303,6 +302,7 @@ func TestAdviceWithADeadDatanode(t *testing.T) {
 
 // Pending advice keeps a current forecast, for the reviewer and for the platform.
 func TestAdviceIsKeptUpToDate(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, metasrvpb.PolicyMode_POLICY_MODE_UNSPECIFIED)

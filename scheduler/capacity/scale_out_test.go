@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/internal/termtest"
 )
@@ -14,6 +15,7 @@ import (
 // The datanodes report no capacity, and the CPU usage of a machine that others keep busy. So no new
 // datanode helps, and the policy falls back to advise long before the maximum.
 func TestSafeAdviceEnds(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
 	withEvenCluster(t, modeAuto, 3, 600, func(_ *testing.T, p *evenCluster) {
 		p.change = func(_ metasrv.NodeID, r *metasrvpb.HeartbeatRequest) {
@@ -31,6 +33,7 @@ func TestSafeAdviceEnds(t *testing.T) {
 
 // Each datanode helps, but the load needs many of them.
 func TestMaximumOfDatanodes(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
 	withEvenCluster(t, modeAuto, 3, 9000, func(_ *testing.T, p *evenCluster) {
 		p.followAdvice(3 * time.Hour)
@@ -44,6 +47,7 @@ func TestMaximumOfDatanodes(t *testing.T) {
 }
 
 func TestMinimumOfDatanodes(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
 	withEvenCluster(t, modeAuto, 3, 300, func(_ *testing.T, p *evenCluster) {
 		p.limit(&metasrvpb.SchedulerLimits{MinDatanodes: proto.Uint32(5)})

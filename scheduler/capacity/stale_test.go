@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/history"
 	"github.com/metasrv/metasrv/scheduler/internal/termtest"
@@ -12,6 +13,7 @@ import (
 // After a long stop of all members, advice waits until half an hour of loads is recorded. A short
 // stop delays nothing.
 func TestNoAdviceFromAStaleHistory(t *testing.T) {
+	suite.Simulation(t)
 	termtest.SkipUnderRace(t)
 	for _, test := range []struct {
 		stopped time.Duration

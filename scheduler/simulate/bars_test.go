@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 func balanced(s *Scenario) *Result { return PlayProduction(s) }
@@ -80,6 +81,7 @@ func playAndCheck(t *testing.T, s *Scenario) *Result {
 // The thresholds must hold for any seed, so most apply to means of several scenarios. They are
 // about five standard deviations above the balancer's results.
 func TestBarsOfGeneratedScenarios(t *testing.T) {
+	suite.Simulation(t)
 	skipUnderRace(t)
 	const samples = 3
 	first := seed.ForSingleRun(t) * samples
@@ -114,9 +116,7 @@ func TestBarsOfGeneratedScenarios(t *testing.T) {
 
 // With 100 nodes, a plan looks only at the fullest and the emptiest nodes.
 func TestBarsOfManyNodes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: large clusters take some seconds")
-	}
+	suite.Simulation(t)
 	skipUnderRace(t)
 	for _, nodes := range []int{30, 100} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {

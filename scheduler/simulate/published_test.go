@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // published returns a scenario with real loads from the folder that SCENARIOS names. These files
@@ -31,6 +33,7 @@ func published(t *testing.T, name string) *Scenario {
 // The published stats of scenarios in which nothing moves. 07-lose is not here, because they depend
 // on where its replicas were rebuilt.
 func TestPublishedStats(t *testing.T) {
+	suite.Simulation(t)
 	for name, want := range map[string]string{
 		"01-steady":    "0.241 0.351 0.71 0.97 3.03 1 -1 0",
 		"02-daily":     "0.340 0.416 0.98 1.17 70.58 155 -1 0",
@@ -60,6 +63,7 @@ var firstNine = []string{"01-steady", "02-daily", "03-burst", "04-hot-table", "0
 
 // The thresholds are 1.1 times the CV and 1.5 times the moves that exact node measurements allow.
 func TestBarsOfPublishedScenariosWithRealNodes(t *testing.T) {
+	suite.Simulation(t)
 	var results []*Result
 	for _, name := range firstNine {
 		r := balanced(realistic(published(t, name)))
@@ -73,6 +77,7 @@ func TestBarsOfPublishedScenariosWithRealNodes(t *testing.T) {
 
 // The thresholds are fractions of the results of TiKV's PD in the same scenarios.
 func TestBarsOfPublishedScenarios(t *testing.T) {
+	suite.Simulation(t)
 	var results []*Result
 	for _, name := range firstNine {
 		r := balanced(published(t, name))
@@ -102,9 +107,7 @@ func TestBarsOfPublishedScenarios(t *testing.T) {
 
 // In the scenario with 100 nodes, the cluster is nearly always too small for its load.
 func TestBarsOfPublishedHundredNodes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: 100 nodes take some seconds")
-	}
+	suite.Simulation(t)
 	r := balanced(published(t, "11-nodes100"))
 	t.Logf("CV %.4f, %d moves, %d returns", r.CV, r.Moves, r.Returns)
 	if r.CV > 0.111*1.07 || float64(r.Moves) > 5257*0.6 || r.Returns > 0 {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client/clienttest"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -50,7 +51,7 @@ func TestAbilitiesBindCreationDrainAndRepair(t *testing.T) {
 }
 
 func TestAbilitiesBindTheBalancer(t *testing.T) {
-	skipIfShort(t)
+	suite.Simulation(t)
 	runScenario(t, 0, defaults, func(t *testing.T, c *scenario) {
 		c.join(withLoadReports)
 		regions := c.table("busy", 4, 1, requiresAlter)

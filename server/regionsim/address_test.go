@@ -10,6 +10,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/health"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -109,9 +110,7 @@ func TestOtherDatanodeAtTheAddressOfALiveOneIsNamed(t *testing.T) {
 
 // The moves for a placement rule begin and end at datanodes with new addresses.
 func TestRuleIsFollowedAfterAddressesWereSwapped(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: it simulates more than 10 minutes")
-	}
+	suite.Simulation(t)
 	runScenario(t, 0, defaults, func(_ *testing.T, c *scenario) {
 		first, a := c.join(withLoadReports), c.join(withLoadReports)
 		region := c.table("t", 1, 2)[0]

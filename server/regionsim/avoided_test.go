@@ -4,13 +4,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // The disk of the only spare datanode is read-only for a long time. Meanwhile the datanode fails to
 // take a replica again and again, so metasrv avoids it. The replica must be rebuilt there soon
 // after the disk is repaired.
 func TestOnlySpareNodeIsNotAvoidedForLong(t *testing.T) {
-	skipIfShort(t)
+	suite.Simulation(t)
 	readOnly := faultKind{name: "read-only", make: func(f *fault) {
 		set := func(on bool) {
 			f.mu.Lock()

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -17,9 +18,7 @@ func withLoadReports(n *datanode) {
 // Regions of a busy datanode move to an empty one. A new cluster needs up to 20 minutes to learn
 // the load of the regions.
 func TestLoadMovesToAnEmptyDatanode(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: it simulates more than 10 minutes")
-	}
+	suite.Simulation(t)
 	runScenario(t, 0, defaults, func(t *testing.T, c *scenario) {
 		c.join(withLoadReports)
 		regions := c.table("busy", 4, 1)

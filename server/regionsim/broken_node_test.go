@@ -1,6 +1,7 @@
 package regionsim
 
 import (
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -14,8 +15,8 @@ const detectionSchedules = 100
 // These tests show that the checks work. Each kind of datanode lacks one guard, and a check must
 // detect that.
 func TestChecksDetectFaults(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: it runs many schedules of TestRegions")
+	if os.Getenv("BROKEN") == "" {
+		t.Skip("searches for minutes; set BROKEN=1, or run make broken")
 	}
 	for _, test := range []struct{ broken, kinds, seen string }{
 		{"epoch", "long-outage", "acknowledged a write in epoch"},

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -53,9 +54,7 @@ func TestConsoleAfterARestoreAndAFailure(t *testing.T) {
 }
 
 func TestRankingsAndHeatMapsShowTheWrites(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: it simulates more than 10 minutes")
-	}
+	suite.Simulation(t)
 	runScenario(t, 0, noRepairs, func(t *testing.T, c *scenario) {
 		for range 3 {
 			c.join(withLoadReports)

@@ -11,7 +11,6 @@ import (
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/router"
 )
 
@@ -127,7 +126,7 @@ func (f *fault) emptyOnce() {
 // startUnmounted starts a stopped datanode on an empty folder, and after a pause on its own disk.
 // Before cluster version 4, that can lock a replica out. So the node then starts on its own disk.
 func (f *fault) startUnmounted(n *datanode, pause time.Duration) {
-	if f.quorum.View().ClusterVersion() < machine.EntryVersion {
+	if f.quorum.View().ClusterVersion() < 4 {
 		n.start()
 		return
 	}

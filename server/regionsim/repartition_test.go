@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/suite"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -106,6 +107,7 @@ func TestRegionsOfOneTableSplitTogether(t *testing.T) {
 
 // Whatever happens after any step, the procedure ends, and the table is written again.
 func TestRepartitionIsDisturbedAtEachStep(t *testing.T) {
+	suite.Simulation(t)
 	restart := func(n *datanode) { n.kill(); n.start() }
 	faults := map[string]func(c *scenario, id uint64, leader, follower *datanode){
 		"metasrv leader": func(c *scenario, _ uint64, _, _ *datanode) { c.changeLeader() },
@@ -124,9 +126,6 @@ func TestRepartitionIsDisturbedAtEachStep(t *testing.T) {
 		for _, step := range []metasrvpb.ProcedureStep{stepCopy, stepSeal, stepRetire} {
 			for name, disturb := range faults {
 				t.Run(fmt.Sprintf("%s/%s/%s", kind, step, name), func(t *testing.T) {
-					if kind != "merge" || step != stepSeal {
-						skipIfShort(t)
-					}
 					runScenario(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
 						c.nodes[0].change(func() { c.neverShrink = false })
 						region := c.table("t", 2, 3)[0]
@@ -301,7 +300,7 @@ func TestSwitchIsRefusedAfterAChangeOfItsSource(t *testing.T) {
 }
 
 func TestWideTableSplitsAndMerges(t *testing.T) {
-	skipIfShort(t)
+	suite.Simulation(t)
 	runScenario(t, 8, neverDown, func(t *testing.T, c *scenario) {
 		region := c.table("t", 32, 2)[0]
 		c.run(split(region))

@@ -11,6 +11,7 @@ import (
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/client/clienttest"
 	"github.com/metasrv/metasrv/internal/health"
+	"github.com/metasrv/metasrv/internal/suite"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
@@ -365,7 +366,7 @@ func TestRestoreKeepsTablesWithoutADefinition(t *testing.T) {
 
 // The backup is made between the creation of a table and its commit.
 func TestRestoreKeepsATableThatWasBeingCreated(t *testing.T) {
-	skipIfShort(t)
+	suite.Simulation(t)
 	withOldAndNewNodes(t, 2, func(t *testing.T, c *scenario, _ func(*datanode)) {
 		abandoned := must(c.operator.Router().Create(c.ctx, clienttest.HashTable("abandoned", 1, 2)))(c).GetTableRoutes()[0].GetTable().GetId()
 		backup := c.backUpAtCreation()
@@ -445,7 +446,7 @@ func TestSecondRestoreAdoptsATableThatTheFirstHasLost(t *testing.T) {
 // The datanodes return long after the confirmation, and need time to open their replicas. One table
 // was being created at the time of the backup.
 func TestRestoreLosesNoTableOfDatanodesThatOpenLate(t *testing.T) {
-	skipIfShort(t)
+	suite.Simulation(t)
 	for _, opening := range []time.Duration{lease, time.Hour} {
 		runScenario(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 			old, first := c.table("old", 2, 2), c.table("first", 1, 2)[0]

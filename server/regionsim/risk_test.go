@@ -6,12 +6,14 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/internal/health"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // Regions in a single zone cause only a notice, so the cluster stays healthy. The policy "rules"
 // spreads the region.
 func TestRegionsInOneZoneAreANotice(t *testing.T) {
+	suite.Simulation(t)
 	runScenario(t, 0, noRepairs, func(t *testing.T, c *scenario) {
 		in := func(zone string) func(*datanode) { return func(n *datanode) { n.zone = zone } }
 		rules := func(mode metasrvpb.PolicyMode) {

@@ -24,32 +24,18 @@ func TestMain(m *testing.M) {
 	// With one processor, the order of goroutines varies less. So a seed repeats its outcome more
 	// often.
 	runtime.GOMAXPROCS(1)
+	// Schedules make much garbage and keep little.
+	debug.SetGCPercent(400)
 	goleak.VerifyTestMain(m)
 }
 
 // repairAfter is how long a datanode may be silent before its replicas are rebuilt on other nodes.
 const repairAfter = time.Minute
 
-// fewSchedules returns the number of schedules in a normal test run.
-func fewSchedules() uint64 {
-	if testing.Short() {
-		return 1
-	}
-	return 6
-}
-
-// skipIfShort skips a test that simulates a long time, and whose code shorter tests run too.
-func skipIfShort(t *testing.T) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("it simulates a long time")
-	}
-}
-
 // Regions must stay writable and lose no writes under faults of datanodes, of metasrv and of
 // operators.
 func TestRegions(t *testing.T) {
-	first, count := seed.Base(t), number(t, "SCHEDULES", fewSchedules())
+	first, count := seed.Base(t), number(t, "SCHEDULES", 1)
 	if one, replay := seed.ToReplay(t); replay {
 		first, count = one, 1
 	}

@@ -5,12 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // A datanode sends heartbeats while it opens its replicas. A handover to such a replica would fail,
 // and its region would then stay for an hour.
 func TestLeadersReturnWhenTheReplicasAreOpen(t *testing.T) {
+	suite.Simulation(t)
 	for _, opening := range []time.Duration{20 * time.Second, 100 * time.Second, 4 * time.Minute} {
 		t.Run(opening.String(), func(t *testing.T) {
 			runScenario(t, 3, noRepairs, func(t *testing.T, c *scenario) {

@@ -13,6 +13,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/frontend"
 	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 func TestEachWriteIsAppliedOnceUnderFaults(t *testing.T) {
@@ -66,9 +67,7 @@ func TestRollingRestart(t *testing.T) {
 }
 
 func TestLongOutageOfMetasrv(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it simulates many minutes")
-	}
+	suite.Simulation(t)
 	simulate(t, 2, func(t *testing.T, c *cluster) {
 		c.underLoad(time.Second, func() {})
 		c.net.Cut(memberHost)

@@ -4,9 +4,10 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // binary is the metasrv program that all tests start. metactl is the operator's tool.
@@ -28,21 +29,11 @@ func TestMain(m *testing.M) {
 		fmt.Println("skipped with -short: these tests build the programs and run them as processes")
 		return
 	}
-	os.Exit(buildAndRun(m))
-}
-
-func buildAndRun(m *testing.M) int {
-	dir, err := os.MkdirTemp("", "metasrv-e2e-")
+	dir, err := suite.Programs("metasrv", "metactl")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
-		return 1
+		os.Exit(1)
 	}
-	defer func() { _ = os.RemoveAll(dir) }()
 	binary, metactl = filepath.Join(dir, "metasrv"), filepath.Join(dir, "metactl")
-	build := exec.Command("go", "build", "-o", dir+"/", "..", "../../metactl")
-	if out, err := build.CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "build metasrv and metactl: %v\n%s", err, out)
-		return 1
-	}
-	return m.Run()
+	m.Run()
 }

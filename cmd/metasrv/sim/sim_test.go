@@ -42,13 +42,8 @@ func TestMain(m *testing.M) {
 // verbose prints the faults while they happen.
 var verbose = os.Getenv("SEED") != ""
 
-// fewSchedules returns the number of schedules in a normal test run. `make linear` runs thousands.
-func fewSchedules() uint64 {
-	if testing.Short() {
-		return 4
-	}
-	return 12
-}
+// fewSchedules is the number of schedules in make test. make linear runs thousands.
+const fewSchedules = 4
 
 // Under faults, everything that clients see of the members is linearizable: the store, tables, ids
 // and revisions.
@@ -56,7 +51,7 @@ func fewSchedules() uint64 {
 // SCHEDULES is the number of schedules. If SECONDS_LIMIT is set, no schedule begins after that
 // time.
 func TestSchedules(t *testing.T) {
-	first, count := seed.Base(t), number(t, "SCHEDULES", fewSchedules())
+	first, count := seed.Base(t), number(t, "SCHEDULES", fewSchedules)
 	if one, ok := seed.ToReplay(t); ok {
 		first, count = one, 1
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/metasrv/metasrv/internal/links"
 	"github.com/metasrv/metasrv/internal/proc"
+	"github.com/metasrv/metasrv/internal/suite"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
@@ -22,6 +23,7 @@ import (
 // TestFreeDisk checks that freeDisk restarts a datanode that has not finished its start. Such a
 // datanode may have seen the full disk, and may end only after a slow sync.
 func TestFreeDisk(t *testing.T) {
+	suite.E2E(t)
 	if !proc.CanSimulateFullDisk {
 		t.Skip("this system can't limit another process")
 	}
@@ -64,6 +66,7 @@ func TestFreeDisk(t *testing.T) {
 // TestDatanodeEndsByItself checks that a datanode that ends by itself fails the run, even if a
 // fault restarts it. The only exception is its refusal to start on a disk that the run has filled.
 func TestDatanodeEndsByItself(t *testing.T) {
+	suite.E2E(t)
 	if !proc.CanSimulateFullDisk {
 		t.Skip("this system can't limit another process")
 	}
@@ -115,9 +118,6 @@ func TestDatanodeEndsByItself(t *testing.T) {
 // returns the output of the run.
 func scriptedDatanode(t *testing.T, script string) (*faultInjector, *local.Datanode, *strings.Builder) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	dir := t.TempDir()
 	program := filepath.Join(dir, "tsdb")
 	if err := os.WriteFile(program, []byte("#!/bin/sh\n"+script+"\n"), 0o700); err != nil {

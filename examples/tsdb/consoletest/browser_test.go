@@ -29,9 +29,6 @@ type browser struct {
 
 func startBrowser(t *testing.T) *browser {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	found, err := exec.Command("../../../.ci/chromium").Output()
 	if err != nil {
 		t.Skip("Chromium is not installed")

@@ -3,14 +3,12 @@ package consoletest
 import (
 	"database/sql"
 	"errors"
-	"fmt"
 	"io"
 	"log"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -19,28 +17,9 @@ import (
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
-
-// binDir holds the programs of all tests.
-var binDir string
-
-func TestMain(m *testing.M) {
-	m.Run()
-	_ = os.RemoveAll(binDir)
-}
-
-var build = sync.OnceValue(func() (err error) {
-	if binDir, err = os.MkdirTemp("", "metasrv-console-"); err != nil {
-		return err
-	}
-	for _, module := range []string{"../../..", ".."} {
-		if out, err := exec.Command("go", "build", "-C", module, "-ldflags=-s -w", "-o", binDir+"/", "./cmd/...").CombinedOutput(); err != nil {
-			return fmt.Errorf("%w: %s", err, out)
-		}
-	}
-	return nil
-})
 
 // memberFlags speed up decisions, and keep a busy machine from causing failovers.
 var memberFlags = []string{
@@ -64,7 +43,8 @@ func check(t *testing.T, err error) {
 // startMembers starts the members of a cluster, and waits until they are ready.
 func startMembers(t *testing.T, size local.ClusterSize, flags ...string) *cluster {
 	t.Helper()
-	check(t, build())
+	binDir, err := suite.Programs("metasrv", "metactl", "tsdb")
+	check(t, err)
 	processes, err := local.New(t.TempDir(), local.Binaries{Metasrv: binDir + "/metasrv", Metactl: binDir + "/metactl", TSDB: binDir + "/tsdb"}, size)
 	check(t, err)
 	t.Cleanup(processes.Kill)

@@ -9,6 +9,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // markup causes an error in the browser's log unless it stays text.
@@ -21,6 +22,7 @@ var pages = []string{
 }
 
 func TestPagesAndActions(t *testing.T) {
+	suite.E2E(t)
 	t.Parallel()
 	b := startBrowser(t)
 	c := startDatabase(t, 10, "a", "b", markup)
@@ -158,6 +160,7 @@ func switchAutomation(b *browser, c *cluster) {
 }
 
 func TestOverviewDuringAnOutage(t *testing.T) {
+	suite.E2E(t)
 	t.Parallel()
 	b := startBrowser(t)
 	c := startMembers(t, local.ClusterSize{Members: 3})
@@ -184,6 +187,7 @@ func TestOverviewDuringAnOutage(t *testing.T) {
 }
 
 func TestLogin(t *testing.T) {
+	suite.E2E(t)
 	t.Parallel()
 	b := startBrowser(t)
 	admin, file := strings.Repeat("secret", 5), filepath.Join(t.TempDir(), "bootstrap")

@@ -12,6 +12,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/metasrv/metasrv/client/clienttest"
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 var (
@@ -21,6 +22,7 @@ var (
 
 // TestScreenshots is run by "make screenshots".
 func TestScreenshots(t *testing.T) {
+	suite.E2E(t)
 	if *screenshotDir == "" {
 		t.Skip("needs -screenshots")
 	}

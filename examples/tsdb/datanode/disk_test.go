@@ -6,12 +6,16 @@ import (
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/fulldisk"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // TestFullDiskIsNotReported checks that a datanode with a full disk reports no replicas. Otherwise
 // metasrv would leave regions on it, or elect it as a region leader.
-func TestFullDiskIsNotReported(t *testing.T) { fulldisk.Run(t, testFullDiskIsNotReported) }
+func TestFullDiskIsNotReported(t *testing.T) {
+	suite.E2E(t)
+	fulldisk.Run(t, testFullDiskIsNotReported)
+}
 
 func testFullDiskIsNotReported(t *testing.T) {
 	g := newLedRegion(t)
@@ -40,7 +44,10 @@ func testFullDiskIsNotReported(t *testing.T) {
 // TestFullDiskRefusesInstructions checks that a datanode with a full disk doesn't accept a learner
 // or a region again that it already has. The replica is not reported, so metasrv would wait for it
 // until a time limit.
-func TestFullDiskRefusesInstructions(t *testing.T) { fulldisk.Run(t, testFullDiskRefusesInstructions) }
+func TestFullDiskRefusesInstructions(t *testing.T) {
+	suite.E2E(t)
+	fulldisk.Run(t, testFullDiskRefusesInstructions)
+}
 
 func testFullDiskRefusesInstructions(t *testing.T) {
 	s := newTestService(t)

@@ -84,8 +84,7 @@ func TestClientsDump(t *testing.T) {
 		name := filepath.Base(c.dump)
 		t.Run(name, func(t *testing.T) {
 			if *clientMode != "replay" && c.dump == "mysqldump" {
-				fmt.Println("skipped: MySQL's mysqldump. MYSQL_BIN=FOLDER names its folder")
-				t.SkipNow()
+				t.Skip("needs MySQL's mysqldump; MYSQL_BIN=FOLDER names its folder")
 			}
 			s := start(t, 1)
 			if _, err := s.openConnection().Exec(s.readClientFile("tables.sql")); err != nil {

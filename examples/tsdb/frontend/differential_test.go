@@ -17,6 +17,7 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/sqltest"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/mariadb"
 	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 var (
@@ -155,6 +156,7 @@ func TestAgainstMariaDB(t *testing.T) {
 }
 
 func TestAgainstRecordedAnswers(t *testing.T) {
+	suite.Simulation(t)
 	startComparison(t).check(t, sample(), withOverrides(func(query string) sqltest.Answer {
 		t.Fatalf("%s has no recorded answer: run make sql-record", query)
 		return sqltest.Failed

@@ -10,6 +10,7 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -71,9 +72,7 @@ func TestCreateErrors(t *testing.T) {
 // the other datanode, without missing rows. When the first datanode is back, all replicas must
 // become in sync again.
 func TestDatanodeStops(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for the ends of leases")
-	}
+	suite.E2E(t)
 	s := start(t, 2)
 	s.exec(createMetrics)
 	insert := func(second int) error {
@@ -140,9 +139,7 @@ func (s *system) allInSync() bool {
 // TestRegionLeaderAway checks the error of a write while the region leader is away. One line must
 // name the region, the node and the cause.
 func TestRegionLeaderAway(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for a timeout")
-	}
+	suite.E2E(t)
 	s := startSystem(&system{t: t, timeout: shortTimeout}, 1)
 	s.exec("CREATE TABLE t (k INT PRIMARY KEY)")
 	addr := s.stopDatanode(1).addr

@@ -14,6 +14,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -83,9 +84,6 @@ func folders(dir string, id uint64) []string {
 // makes its folder, and then sleeps.
 func newFleet(t *testing.T, f *fakeMetasrv) *fleet {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	bin := filepath.Join(f.dir, "tsdb")
 	script := "#!/bin/sh\nwhile [ \"$1\" != --data-dir ]; do shift; done\nmkdir -p \"$2\"\nexec sleep 600\n"
 	if err := os.WriteFile(bin, []byte(script), 0o700); err != nil {
@@ -118,6 +116,7 @@ func resumed(t *testing.T, f *fakeMetasrv, want ...uint64) *fleet {
 
 // The platform can restart at any point of a removal, and then completes the removal.
 func TestRestartAroundARemoval(t *testing.T) {
+	suite.E2E(t)
 	f := &fakeMetasrv{dir: t.TempDir(), draining: 2, broken: metasrv.ErrNodeNotDrained}
 	nodes := resumed(t, f, 1, 2)
 	if err := nodes.remove(t.Context(), 2, "a test"); !errors.Is(err, metasrv.ErrNodeNotDrained) {
@@ -147,6 +146,7 @@ func TestRestartAroundARemoval(t *testing.T) {
 
 // An operator may remove a datanode without the platform. Its folder stays.
 func TestDatanodeRemovedByAnOperator(t *testing.T) {
+	suite.E2E(t)
 	f := &fakeMetasrv{dir: t.TempDir()}
 	resumed(t, f, 1, 2).cluster.Kill()
 	f.removed = []uint64{2}
@@ -159,6 +159,7 @@ func TestDatanodeRemovedByAnOperator(t *testing.T) {
 // If a datanode exits before it is live, its start fails at once with the reason. It is not
 // restarted.
 func TestDatanodeThatFailsToStart(t *testing.T) {
+	suite.E2E(t)
 	nodes := newFleet(t, &fakeMetasrv{dir: t.TempDir()})
 	if err := os.WriteFile(nodes.cluster.Bin.TSDB, []byte("#!/bin/sh\necho the disk is broken\nexit 1\n"), 0o700); err != nil {
 		t.Fatal(err)

@@ -24,6 +24,7 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 	"github.com/metasrv/metasrv/internal/ports"
+	"github.com/metasrv/metasrv/internal/suite"
 	"github.com/metasrv/metasrv/internal/testwait"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -161,9 +162,7 @@ func replicasOn(ctx context.Context, t *testing.T, c *client.Client, node uint64
 // TestDatanodeProcessIsRemoved removes one of three datanodes on the advice of metasrv. Its regions
 // move to the others with all rows. Then its process ends, and its folder is deleted.
 func TestDatanodeProcessIsRemoved(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
+	suite.E2E(t)
 	t.Parallel()
 	const removed, rows = 2, 1000
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)

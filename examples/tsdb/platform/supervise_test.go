@@ -7,11 +7,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // An exited datanode is restarted, with retries. A datanode that an operator has removed is not
 // restarted.
 func TestEndedDatanodesAreStartedAgain(t *testing.T) {
+	suite.E2E(t)
 	f, log := &fakeMetasrv{dir: t.TempDir()}, slog.New(slog.DiscardHandler)
 	nodes := resumed(t, f, 1, 2)
 	bin := nodes.cluster.Bin.TSDB
@@ -37,6 +40,7 @@ func TestEndedDatanodesAreStartedAgain(t *testing.T) {
 // A datanode that can't run any more doesn't keep the others from running when the platform starts.
 // It is started again until it runs.
 func TestBrokenDatanodeDoesNotStopTheOthers(t *testing.T) {
+	suite.E2E(t)
 	f, log := &fakeMetasrv{dir: t.TempDir()}, slog.New(slog.DiscardHandler)
 	resumed(t, f, 1, 2).cluster.Kill()
 	broken := filepath.Join(f.dir, "broken")

@@ -8,9 +8,13 @@ import (
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/fulldisk"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
-func TestFullDisk(t *testing.T) { fulldisk.Run(t, testFullDisk) }
+func TestFullDisk(t *testing.T) {
+	suite.E2E(t)
+	fulldisk.Run(t, testFullDisk)
+}
 
 func testFullDisk(t *testing.T) {
 	folder := t.TempDir()
@@ -48,7 +52,10 @@ func testFullDisk(t *testing.T) {
 	}
 }
 
-func TestDiskTakesWritesAgain(t *testing.T) { fulldisk.Run(t, testDiskTakesWritesAgain) }
+func TestDiskTakesWritesAgain(t *testing.T) {
+	suite.E2E(t)
+	fulldisk.Run(t, testDiskTakesWritesAgain)
+}
 
 func testDiskTakesWritesAgain(t *testing.T) {
 	s := open(t, t.TempDir())

@@ -9,11 +9,13 @@ import (
 	"testing"
 
 	"github.com/metasrv/metasrv/examples/tsdb/store"
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // TestCreateOnASmallDisk checks that Create makes a complete replica or none if the disk is almost
 // full. The test runs itself again in a user namespace, where it may mount a small file system.
 func TestCreateOnASmallDisk(t *testing.T) {
+	suite.E2E(t)
 	const variable = "TSDB_SMALL_DISK"
 	if disk := os.Getenv(variable); disk != "" {
 		if err := syscall.Mount("none", disk, "tmpfs", 0, "size=2m"); err != nil {
@@ -23,9 +25,6 @@ func TestCreateOnASmallDisk(t *testing.T) {
 			createWithSpace(t, disk, free)
 		}
 		return
-	}
-	if testing.Short() {
-		t.Skip("starts a process")
 	}
 	cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
 	cmd.Env = append(os.Environ(), variable+"="+t.TempDir())

@@ -8,6 +8,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server"
 )
@@ -36,9 +37,7 @@ func addMember(t *testing.T, cl *client.Client, cfg server.Config) *server.Serve
 //     the lease of the datanode has ended.
 //  3. All members start again. The datanode and the frontend find them, although m1 is gone.
 func TestMembersAreReplaced(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
+	suite.E2E(t)
 	t.Parallel()
 	var configs []server.Config
 	var endpoints []string

@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend"
 	"github.com/metasrv/metasrv/internal/proc"
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // TestNodeIDIsTaken starts second processes with the id of a node: a frontend with the default id,
@@ -16,9 +17,7 @@ import (
 // one must end and name the flag for the id. After the first process was killed or has stopped, the
 // next one must get the id, even if it starts at once.
 func TestNodeIDIsTaken(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
+	suite.E2E(t)
 	t.Parallel()
 	m := startMember(t, memberConfig(t, "m1"))
 	cl := connect(t, m.GRPCAddr())

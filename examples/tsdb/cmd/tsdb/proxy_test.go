@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/metasrv/metasrv/internal/ports"
+	"github.com/metasrv/metasrv/internal/suite"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 )
@@ -12,9 +13,7 @@ import (
 // TestProcessesTakeNoProxy checks that datanodes and frontends don't use the proxy of the
 // environment, which is for external servers. With two replicas, the datanodes call each other.
 func TestProcessesTakeNoProxy(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
+	suite.E2E(t)
 	proxy, err := ports.NewConnCounter()
 	if err != nil {
 		t.Fatal(err)

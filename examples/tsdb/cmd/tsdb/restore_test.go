@@ -12,6 +12,7 @@ import (
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/proc"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server"
 
@@ -153,9 +154,7 @@ func (d *database) moveTo(table string, node uint64) {
 // Rule 14: after the backup come a move to a new datanode, a new table and a failover. The backup
 // is restored. Then the member is lost with all backups. No node is restarted for that.
 func TestRowsSurviveRestores(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
+	suite.E2E(t)
 	t.Parallel()
 	d := startDatabase(t)
 	failing := d.startDatanode(1)

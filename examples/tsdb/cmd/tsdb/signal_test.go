@@ -4,6 +4,8 @@ import (
 	"errors"
 	"syscall"
 	"testing"
+
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // runAsTSDB is an environment variable that makes the test binary run as tsdb.
@@ -12,9 +14,7 @@ const runAsTSDB = "RUN_AS_TSDB"
 // TestHangupEndsNoProcess checks that SIGHUP doesn't end a datanode. Some people send SIGHUP to
 // make a daemon read its configuration again.
 func TestHangupEndsNoProcess(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a process")
-	}
+	suite.E2E(t)
 	t.Parallel()
 	p := startTSDB(t, "datanode", "datanode", "--node-id", "7", "--listen", "127.0.0.1:0", "--metasrv", freeAddrs(t, 1)[0], "--data-dir", t.TempDir())
 	eventually(t, "the datanode runs", func() bool { return p.Output() != "" })

@@ -3,63 +3,22 @@ package main
 import (
 	"fmt"
 	"net/http"
-	"os"
-	"os/exec"
 	"strings"
 	"testing"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/suite"
 	"github.com/metasrv/metasrv/internal/tracing/tracingtest"
 )
-
-// startProcesses builds metasrv, and starts a member, a datanode and a frontend. The datanode
-// and the frontend run this test binary.
-func startProcesses(t *testing.T) (c *local.Cluster, leader *local.Member) {
-	t.Helper()
-	dir := t.TempDir()
-	build := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w", "-o", dir+"/", "./cmd/metasrv")
-	build.Dir = "../../../.."
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build metasrv: %v\n%s", err, out)
-	}
-	t.Setenv(runAsTSDB, "1")
-	c, err := local.New(dir, local.Binaries{Metasrv: dir + "/metasrv", TSDB: os.Args[0]}, local.ClusterSize{Members: 1, Datanodes: 1, Frontends: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := c.Stop(); err != nil {
-			t.Error(err)
-		}
-	})
-	leader = c.Members[0] // the only member leads until the end, also on a busy machine
-	if err := c.StartMember(leader); err != nil {
-		t.Fatal(err)
-	}
-	if err := c.StartDatanode(c.Datanodes[0]); err != nil {
-		t.Fatal(err)
-	}
-	if err := c.StartFrontend(c.Frontends[0]); err != nil {
-		t.Fatal(err)
-	}
-	cl := connect(t, leader.GRPC)
-	if err := c.Wait(t.Context(), "the cluster responds", func() bool {
-		return c.Leader(t.Context()) == leader && local.CountLiveDatanodes(t.Context(), cl) == 1 && c.Frontends[0].Healthy(t.Context())
-	}); err != nil {
-		t.Fatal(err)
-	}
-	return c, leader
-}
 
 // TestTraceFromFrontendToDisks checks that one trace has a statement or a write of a client, its
 // requests to metasrv down to the write of the log, and its requests to the datanode down to the
 // stored rows.
 func TestTraceFromFrontendToDisks(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
+	suite.E2E(t)
 	received := tracingtest.Start(t, "http/protobuf")
-	c, leader := startProcesses(t)
+	c := startCluster(t, local.ClusterSize{Members: 1, Datanodes: 1, Frontends: 1})
+	leader := c.Members[0] // the only member leads until the end, also on a busy machine
 	db, err := c.Frontends[0].OpenDB("public")
 	if err != nil {
 		t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 	"github.com/metasrv/metasrv/client/datanode/conns"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/internal/ports"
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // proxiedVar is an environment variable for the child process of the test. It has the address to
@@ -24,6 +25,7 @@ const proxiedVar = "TSDB_TEST_PROXIED"
 // TestConnectionsTakeNoProxy checks that connections to datanodes ignore a proxy in the
 // environment.
 func TestConnectionsTakeNoProxy(t *testing.T) {
+	suite.E2E(t)
 	if addr := os.Getenv(proxiedVar); addr != "" {
 		n := newDatanodePool(nil, conns.Config{Cluster: func() uint64 { return 0 }})
 		defer func() { _ = n.Close() }()
@@ -35,9 +37,6 @@ func TestConnectionsTakeNoProxy(t *testing.T) {
 			t.Errorf("the datanode was not reached: %v", err)
 		}
 		return
-	}
-	if testing.Short() {
-		t.Skip("starts a process")
 	}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -75,9 +76,7 @@ func registerUnreachable(t *testing.T, b *fixture, id uint64, addr string) strin
 // reached, each for another reason. Tables must be created on the other datanodes. metasrv gives an
 // id to each plan, so the ids of the tables tell how many plans the frontend has tried.
 func TestTableIsCreatedWithoutUnreachableNodes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for the timeouts of connections")
-	}
+	suite.E2E(t)
 	// Not parallel: the other datanodes must accept a connection within the frontend's 1 s.
 	b := begin(t, 2)
 	why := []string{

@@ -14,7 +14,7 @@ import (
 const childEnv = "FULLDISK_TEST"
 
 // Run runs test in a subprocess, because Fill breaks all file writes of a process, including go
-// test's own log. With -short, it skips the test.
+// test's own log.
 //
 // The test must not be parallel. A forked child briefly inherits its parent's file locks, which
 // would keep other tests from reopening their data folders.
@@ -23,9 +23,6 @@ func Run(t *testing.T, test func(*testing.T)) {
 	if os.Getenv(childEnv) != "" {
 		test(t)
 		return
-	}
-	if testing.Short() {
-		t.Skip("starts a process")
 	}
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 	cmd.Env = append(os.Environ(), childEnv+"=1")

@@ -1,0 +1,26 @@
+// Package suite marks the tests that are too slow for make test, and gives tests the programs that
+// they start.
+//
+// A marker is a statement of the test function itself, because internal/ci finds it in the source.
+// Plain go test runs the tests of all suites, and -short skips the marked tests.
+package suite
+
+import "testing"
+
+// E2E marks a test that starts processes, or waits for timeouts in real time. make e2e runs it. The
+// tests in a folder named e2e need no marker.
+func E2E(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("-short leaves out the tests of make e2e")
+	}
+}
+
+// Simulation marks a test that computes for seconds, such as a simulation of days. make simulations
+// runs it.
+func Simulation(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("-short leaves out the tests of make simulations")
+	}
+}
