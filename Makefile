@@ -1,6 +1,5 @@
-# All targets need only Go and GNU make. Tools are built from pinned versions, in tools/go.mod
-# (protocol), tools/api/go.mod (apidiff), tools/lint/go.mod (linter), tools/packages/go.mod (nfpm) and
-# tools/prometheus/go.mod (promtool). Nothing is installed.
+# Most targets need only Go and GNU make. Tools are built from the versions that the go.mod files
+# below tools pin. Nothing is installed.
 
 SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
@@ -15,8 +14,14 @@ GO ?= go
 TEST_TIMEOUT ?= 15m
 TESTFLAGS ?=
 PACKAGES ?= ./...
-# Many tests wait for timers and disks, so more of them run at a time than there are processors.
-GO_TEST = $(GO) test -timeout $(TEST_TIMEOUT) -p $$((2 * $$(getconf _NPROCESSORS_ONLN))) -parallel 8 $(TESTFLAGS)
+# $(call go-test,flags of internal/ci,flags of go test) runs tests of all modules, and names those
+# that were skipped. Many tests wait for timers and disks, so more of them run at a time than there
+# are processors. make lint runs go vet.
+go-test = $(GO) run ./internal/ci test -modules '$(MODULES)' -packages '$(PACKAGES)' $(1) -- \
+  -timeout $(TEST_TIMEOUT) -p $$((2 * $$(getconf _NPROCESSORS_ONLN))) -parallel 8 -vet=off $(2) $(TESTFLAGS)
+# $(list-changes) writes the files of the current change to $(CHANGES).
+CHANGES = $(BIN)/changed.txt
+list-changes = mkdir -p $(BIN); .ci/changed > $(CHANGES)
 
 MODULES := . examples/tsdb bench
 BIN := $(CURDIR)/bin
@@ -34,9 +39,13 @@ LINT_CONFIG := $(CURDIR)/.golangci.yml
 # has failed.
 each-module = failed=; for module in $(MODULES); do (cd $$module && $(1)) || failed=1; done; [ -z "$$failed" ]
 
+# With less garbage collection, the compiler, the linters and simulations need less CPU time. Tests
+# that measure the memory of processes keep the default.
+build quick test simulations race-sample fences fences-sample lint api: export GOGC ?= 400
+
 .PHONY: help
 help: ## Print this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
 # The commit and its date, for the version command. Without git, they are unknown.
 CLI := github.com/metasrv/metasrv/cmd/internal/cli
@@ -117,15 +126,35 @@ man: ## Write manual pages, and completion for bash, zsh and fish, to bin/share
 quick: check-fmt ## Vet and test with -short the packages that the current change affects (BASE=commit)
 	@base=$$(.ci/changed --base)
 	echo "checking the changes since $$base"
-	$(call each-module,packages=$$($(CURDIR)/.ci/changed | GO=$(GO) $(CURDIR)/.ci/affected) && \
-	  if [ -z "$$packages" ]; then echo "$$module: no package is affected"; \
-	  else echo "$$module: vetting and testing" $$(wc -w <<< "$$packages") packages && \
-	  $(GO) vet $$packages && $(GO_TEST) -short -vet=off $$packages; fi)
+	$(list-changes)
+	$(call go-test,-changed $(CHANGES),-short -vet=all)
 
 .PHONY: test
-test: ## Run every test of all modules (FIRST=n sets the base seed)
-	@$(call each-module,$(GO_TEST) $(PACKAGES))
-	.ci/chromium > /dev/null || echo 'skipped: the browser tests of the console, because Chromium is not installed. CHROMIUM=PATH names it'
+test: ## Run the tests of all modules, except those of e2e and simulations (FIRST=n sets the base seed)
+	@$(call go-test,-suite test,-count=1)
+
+.PHONY: e2e
+e2e: programs ## Run the tests that start processes or wait for real timeouts (the console's need Chromium)
+	@E2E_BIN=$(BIN) $(call go-test,-suite e2e,-count=1)
+
+.PHONY: simulations
+simulations: ## Run the tests that compute for long, such as simulated weeks of the scheduler
+	@$(call go-test,-suite simulations,-count=1)
+
+.PHONY: programs
+programs: build
+	$(GO) build -o $(BIN)/ ./examples/kv
+
+FUZZ_TIME ?= 10s
+
+.PHONY: fuzz
+fuzz: ## Fuzz each fuzz target for FUZZ_TIME (10s)
+	@failed=
+	for found in $$(git grep --untracked -o '^func Fuzz[[:alnum:]_]*' -- '*_test.go' | sed 's/func //'); do
+	  echo "fuzzing $$found"
+	  $(GO) test -C "$${found%/*}" -vet=off -run '^$$' -fuzz "^$${found#*:}$$" -fuzztime $(FUZZ_TIME) -fuzzminimizetime 100x || failed=1
+	done
+	[ -z "$$failed" ]
 
 .PHONY: screenshots
 screenshots: ## Take pictures of the console after HISTORY (13m) of load: docs/console.png, and all pages in bin/screenshots
@@ -137,8 +166,13 @@ screenshots: ## Take pictures of the console after HISTORY (13m) of load: docs/c
 # In simulated time, timers that fire on two processors at once crash the race detector of Go 1.26
 # (golang/go#78156). It finds races on one processor, too.
 .PHONY: race
-race: ## Run every test of all modules under the race detector (needs a C compiler)
-	@$(call each-module,CGO_ENABLED=1 $(GO_TEST) -race -cpu 1 $(PACKAGES))
+race: programs ## Run every test of all modules under the race detector (needs a C compiler)
+	@E2E_BIN=$(BIN) CGO_ENABLED=1 $(call go-test,-suite all,-count=1 -race -cpu 1)
+
+.PHONY: race-sample
+race-sample: ## Run the short tests that are nearest to the current change under the race detector
+	@$(list-changes)
+	CGO_ENABLED=1 $(call go-test,-changed $(CHANGES) -sample,-count=1 -race -cpu 1 -short)
 
 # The targets that search for faults draw a new base seed, unless FIRST is set. SEED repeats one
 # schedule. A search runs a number of schedules in each of two processes. LINEAR_SECONDS ends it
@@ -197,11 +231,17 @@ broken-members:
 .PHONY: broken-regions
 broken-regions:
 	@$(NEW_SEED)
+	BROKEN=1 $(GO) test -count=1 -v -vet=off -timeout 0 -run '^TestChecksDetectFaults$$' ./server/regionsim
 	$(GO) run ./internal/fences -random
 
 .PHONY: fences
 fences: ## Remove each guard that keeps a region to one writer, and check that its test fails
 	$(GO) run ./internal/fences
+
+.PHONY: fences-sample
+fences-sample: ## Do the same for the guards that are nearest to the current change
+	@$(list-changes)
+	$(GO) run ./internal/fences -changed $(CHANGES)
 
 .PHONY: soak
 soak: ## Disturb real processes for DURATION (such as 1h) from SEED, and check what their clients saw
@@ -216,8 +256,8 @@ soak: ## Disturb real processes for DURATION (such as 1h) from SEED, and check w
 # With BALANCE=, metasrv moves no regions because of their load. EXTRA_TIME=1m gives the cluster
 # more time to recover. SLACK=3m also lengthens leases and elections, for an overloaded machine.
 #
-# With OLD="datanodes frontends", or one of the two, these nodes run the latest release.
-OLD_TSDB = $(BIN)/released/$(lastword $(RELEASED))/tsdb
+# With OLD="datanodes frontends", or one of the two, these nodes run the latest release, or FROM.
+OLD_TSDB = $(BIN)/released/$(FROM)/tsdb
 FENCES ?= in-sync
 BALANCE ?= 1
 CHAOS_TIME = $(if $(SLACK),-slack $(SLACK)) $(if $(EXTRA_TIME),-extra-time $(EXTRA_TIME))
@@ -227,6 +267,10 @@ chaos: build ## Disturb a whole database for DURATION (such as 1h) from SEED, an
 	@$(if $(OLD),$(MAKE) -s $(OLD_TSDB))
 	$(BIN)/chaos $(BINARIES) $(OLD:%=-old-% $(OLD_TSDB)) -duration $(DURATION) -seed $(or $(SEED),$(FIRST),0) $(if $(BALANCE),-balance) $(CHAOS_TIME)
 	$(if $(SEED),,$(if $(FENCES),$(MAKE) broken-datanodes))
+
+.PHONY: chaos-replay
+chaos-replay: build ## Repeat the chaos runs that once failed
+	@for list in examples/tsdb/chaos/testdata/*.faults; do $(BIN)/chaos $(BINARIES) -replay "$$list"; done
 
 .PHONY: broken-datanodes
 broken-datanodes: build
@@ -239,19 +283,18 @@ broken-datanodes: build
 	done
 
 .PHONY: conformance
-conformance: build ## Run metactl check datanode on examples/kv and examples/tsdb
-	@$(GO) build -o $(BIN)/ ./examples/kv
-	$(BIN)/metactl check datanode -- $(BIN)/kv -id {id} -addr {addr} -dir {dir} -metasrv {metasrv} serve | sed 's/^/kv    /' & kv=$$!
+conformance: programs ## Run metactl check datanode on examples/kv and examples/tsdb
+	@$(BIN)/metactl check datanode -- $(BIN)/kv -id {id} -addr {addr} -dir {dir} -metasrv {metasrv} serve | sed 's/^/kv    /' & kv=$$!
 	failed=0
 	$(BIN)/metactl check datanode -- $(BIN)/tsdb datanode --node-id {id} --listen {addr} --data-dir {dir} --metasrv {metasrv} | sed 's/^/tsdb  /' || failed=1
 	wait $$kv && exit $$failed
 
+# The .proto files are those that the manual names.
 .PHONY: python
-python: ## Run metactl check datanode on examples/python (needs PYTHON with grpcio and protobuf, protoc, and grpc_python_plugin)
-	@$(GO) build -o $(BIN)/ ./cmd/metactl
-	export PYTHONPATH=$(BIN)/python && mkdir -p $$PYTHONPATH
+python: build ## Run metactl check datanode on examples/python (needs PYTHON with grpcio and protobuf, protoc, and grpc_python_plugin)
+	@export PYTHONPATH=$(BIN)/python && rm -rf $(BIN)/python && mkdir -p $$PYTHONPATH
 	protoc -I proto --plugin=protoc-gen-grpc="$$(command -v grpc_python_plugin)" --python_out=$$PYTHONPATH --grpc_out=$$PYTHONPATH \
-	  proto/metasrv/v1/{heartbeat,header,table,method_spec}.proto proto/metasrv/datanode/v1/datanode.proto
+	  $$(sed -n '/grpc_tools.protoc/{n;p;}' docs/datanode-protocol.md)
 	$(BIN)/metactl check datanode -- $(or $(PYTHON),python3) examples/python/datanode.py {id} {addr} {dir} {metasrv}
 
 .PHONY: chaos-times
@@ -275,7 +318,7 @@ prometheus: ## Let Prometheus write to the example database for DURATION (5m) un
 	  $(if $(filter-out file,$(origin DURATION)),-duration $(DURATION))
 
 .PHONY: sql-record
-sql-record: ## Record the answers that make test compares with (needs mariadb-server, and MYSQLD=path of MySQL 8.4)
+sql-record: ## Record the answers that make simulations compares with (needs mariadb-server, and MYSQLD=path of MySQL 8.4)
 	$(GO) test -C examples/tsdb ./frontend -count=1 -run '^TestRecordAnswers' -record "$${MYSQLD:?name the mysqld of MySQL 8.4}"
 
 # OLD_DATANODE=bin/released/254450c/tsdb checks the answers with datanodes that make upgrade has built.
@@ -384,7 +427,7 @@ proto-lint: ## Check the style of the protocol
 	cd $(CURDIR)/examples/tsdb/proto && $(BUF) lint $(FROM_ROOT)
 
 # The commits that are released, besides those with a tag.
-RELEASED := e0c9e57 254450c
+RELEASED := e0c9e57 254450c 04c172bf
 
 FROM ?= $(lastword $(RELEASED))
 
@@ -402,7 +445,8 @@ upgrade: build ## Upgrade a whole database under writes from the latest release,
 	    echo "skipped: this shallow clone lacks the release $$commit: git fetch --unshallow"
 	    continue
 	  fi
-	  old=$(BIN)/released/$$(git rev-parse --short=7 "$$commit^{commit}")
+	  [[ ' $(RELEASED) ' == *" $$commit "* ]] || commit=$$(git rev-parse --short=7 "$$commit^{commit}")
+	  old=$(BIN)/released/$$commit
 	  $(MAKE) -s "$$old/tsdb"
 	  $(BIN)/chaos $(BINARIES) -upgrade "$$old" -seed $(or $(SEED),$(FIRST),0) $(CHAOS_TIME)
 	done
@@ -442,12 +486,11 @@ api: ## Compare the exported Go API with the releases: no change may be incompat
 	  fi
 	  git archive --prefix "$$commit/" "$$commit" | tar -x -C "$$tmp"
 	done
-	[ -z "$$(ls "$$tmp")" ] || GOGC=400 $(GO) run -C tools/api . $(CURDIR) "$$tmp"/*
+	[ -z "$$(ls "$$tmp")" ] || $(GO) run -C tools/api . $(CURDIR) "$$tmp"/*
 
 .PHONY: check-workflows
-check-workflows: ## Check the workflows of GitHub Actions, if actionlint is installed
-	@command -v actionlint > /dev/null || { echo 'skipped: the workflows were not checked, because actionlint is not installed'; exit; }
-	actionlint -verbose
+check-workflows: ## Check the workflows of GitHub Actions
+	$(GO) tool -modfile=$(CURDIR)/tools/workflows/go.mod actionlint
 
 .PHONY: fmt
 fmt: ## Format the Go code

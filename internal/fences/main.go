@@ -209,12 +209,17 @@ var safetyChecks = slices.Concat([]safetyCheck{
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	random := flag.Bool("random", false, "instead, let random schedules find the absence of other guards")
+	changed := flag.String("changed", "", "remove only a sample of the guards that the files in this `list` can affect")
 	flag.Parse()
-	do := run
-	if *random {
-		do = runRandomSchedules
+	var err error
+	switch {
+	case *random:
+		err = runRandomSchedules(ctx, os.Stdout)
+	case *changed != "":
+		err = runSample(ctx, *changed, os.Stdout)
+	default:
+		err = run(ctx, safetyChecks, os.Stdout)
 	}
-	err := do(ctx, os.Stdout)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "fences:", err)
@@ -222,26 +227,25 @@ func main() {
 	}
 }
 
-func run(ctx context.Context, out io.Writer) error {
+// run removes each of the checks. The suites show that the tests pass with the checks, so only a
+// test with an environment of its own gets a control run.
+func run(ctx context.Context, checks []safetyCheck, out io.Writer) error {
 	var errs []error
-	for _, f := range safetyChecks {
+	for _, f := range checks {
 		began := time.Now()
-		if err := f.verify(ctx); err != nil {
+		if len(f.env) > 0 {
+			if output, err := f.run(ctx); err != nil {
+				errs = append(errs, fmt.Errorf("%s: %s fails with it, too: %w\n%s", f.name, f.test, err, output))
+				continue
+			}
+		}
+		if _, err := f.runWithCheckRemoved(ctx); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", f.name, err))
 			continue
 		}
 		fmt.Fprintf(out, "%s: %s fails without it (%s)\n", f.name, f.test, time.Since(began).Round(time.Second))
 	}
 	return errors.Join(errs...)
-}
-
-// verify returns nil if the test passes with the safety check, and fails without it.
-func (f safetyCheck) verify(ctx context.Context) error {
-	if output, err := f.run(ctx); err != nil {
-		return fmt.Errorf("%s fails with it, too: %w\n%s", f.test, err, output)
-	}
-	_, err := f.runWithCheckRemoved(ctx)
-	return err
 }
 
 // runWithCheckRemoved runs the test with the safety check removed, and returns its output. The test
@@ -274,7 +278,7 @@ func (f safetyCheck) writeOverlay(dir string) (overlay string, err error) {
 
 // run runs the test and returns its output. The error is nil if the test passes.
 func (f safetyCheck) run(ctx context.Context, flags ...string) ([]byte, error) {
-	args := append([]string{"test", "-timeout", "3m", "-run", "^" + f.test + "$"}, flags...)
+	args := append([]string{"test", "-vet=off", "-failfast", "-timeout", "3m", "-run", "^" + f.test + "$"}, flags...)
 	command := exec.CommandContext(ctx, "go", append(args, f.pkg)...)
 	command.Dir = f.module
 	command.Env = append(os.Environ(), f.env...)

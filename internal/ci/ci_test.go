@@ -1,0 +1,144 @@
+package main
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"github.com/metasrv/metasrv/internal/ci/source"
+	"github.com/metasrv/metasrv/internal/suite"
+)
+
+var modules = []string{".", "examples/tsdb", "bench"}
+
+// readRepository changes to the root of the repository, and reads its packages and stages.
+func readRepository(t *testing.T) (source.Tree, []stage) {
+	t.Helper()
+	t.Chdir("../..")
+	tree, err := source.Read(os.DirFS("."))
+	if err != nil {
+		t.Fatal(err)
+	}
+	stages, err := readStages(tree)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return tree, stages
+}
+
+func TestPlansKeepTheBudget(t *testing.T) {
+	tree, stages := readRepository(t)
+	for file, want := range map[string]string{
+		"README.md":                            "",
+		"proto/metasrv/v1/heartbeat.proto":     "python",
+		"docs/datanode-protocol.md":            "python",
+		"scheduler/capacity/loop.go":           "simulations",
+		"scheduler/failover/loop.go":           "schedules",
+		"deploy/kubernetes/base/members.yaml":  "kubernetes",
+		"deploy/grafana/metasrv.json":          "alerts",
+		"deploy/systemd/metasrv.service":       "packages",
+		"examples/kv/store.go":                 "conformance",
+		"examples/tsdb/frontend/engine/new.go": "sql-compare",
+	} {
+		planned, deferred := plan(stages, tree.Change([]string{file}))
+		if want != "" && !slices.Contains(planned, want) {
+			t.Errorf("%s: runs %v and defers %v, but needs %s", file, planned, deferred, want)
+		}
+		budget := 0
+		for _, s := range stages {
+			runs := slices.Contains(planned, s.name)
+			if runs {
+				budget += s.budget
+			}
+			if s.trigger == always && !runs || s.trigger != always && want == "" && runs {
+				t.Errorf("%s: runs %s: %t", file, s.name, runs)
+			}
+		}
+		if budget > totalBudget {
+			t.Errorf("%s: %v have a budget of %d s. A slow test must displace another", file, planned, budget)
+		}
+	}
+}
+
+func TestInputsExist(t *testing.T) {
+	_, stages := readRepository(t)
+	for _, s := range stages {
+		for _, input := range slices.Concat(s.inputs, s.programs) {
+			if _, err := os.Stat(strings.TrimSuffix(input, source.TestsSuffix)); err != nil {
+				t.Errorf("stage %s: %v", s.name, err)
+			}
+		}
+	}
+}
+
+func TestMarkedTestsStayOutOfMakeTest(t *testing.T) {
+	tree, _ := readRepository(t)
+	for _, module := range modules {
+		selected := selectSuite(tree, source.Unit, []string{module}, []string{"./..."})
+		skipped := selected.skippedNames()
+		for _, p := range selected {
+			for _, test := range p.Tests {
+				if test.Suite != source.Unit && !slices.Contains(skipped, test.Name) {
+					t.Errorf("%s: rename %s, because an unmarked test of another package has that name", test.File, test.Name)
+				}
+			}
+		}
+	}
+}
+
+func TestSampleIsNearTheChange(t *testing.T) {
+	tree, _ := readRepository(t)
+	sampleFor := func(file string) selection {
+		change := tree.Change([]string{file})
+		return selectSuite(tree, source.Unit, modules, []string{"./..."}).affectedBy(change).sample(change)
+	}
+	got := sampleFor("heartbeat/lease.go")
+	if got[0].selected[0].File != "heartbeat/lease_test.go" || got.count() > samplePackages*sampleTests {
+		t.Errorf("the sample has %d tests, and begins with %v", got.count(), got[0].selected[0])
+	}
+	var dirs []string
+	for _, p := range sampleFor("go.mod") {
+		dirs = append(dirs, p.Dir)
+	}
+	if slices.Sort(dirs); !slices.Equal(dirs, fixedSample) {
+		t.Errorf("the sample for a new library is %v", dirs)
+	}
+}
+
+func TestEachOutcomeIsReported(t *testing.T) {
+	suite.E2E(t)
+	for name, c := range map[string]struct {
+		body, want string
+		fails      bool
+	}{
+		"pass":    {``, "1 passed, 0 failed, 0 skipped", false},
+		"skip":    {`t.Log("x"); t.Skip("no\ndisk")`, "SKIP p TestA: a_test.go:1: no disk\n", false},
+		"subtest": {`t.Run("b", func(t *testing.T) { t.SkipNow() })`, "SKIP p TestA/b: no reason was given", false},
+		"failure": {`t.Error("wrong row")`, "wrong row", true},
+		"timeout": {`select {}`, "test timed out", true},
+		"build":   {`unknown()`, "undefined: unknown", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Chdir(t.TempDir())
+			if err := os.CopyFS(".", fstest.MapFS{
+				"go.mod": {Data: []byte("module " + source.ImportPrefix)},
+				"p/a_test.go": {Data: []byte(`package p; import "testing"; func TestA(t *testing.T) {` + c.body + `}
+					var suite struct{ E2E func(*testing.T) }
+					func TestOfAnotherSuite(t *testing.T) { suite.E2E(t) }`)},
+			}); err != nil {
+				t.Fatal(err)
+			}
+			args := []string{"test", "--", "-vet=off"}
+			if name == "timeout" {
+				args = append(args, "-timeout=1s")
+			}
+			var out strings.Builder
+			err := run(t.Context(), args, &out)
+			if (err != nil) != c.fails || !strings.Contains(out.String(), c.want) || strings.Contains(out.String(), " 1 failed") != c.fails {
+				t.Errorf("error %v, output:\n%s", err, &out)
+			}
+		})
+	}
+}

@@ -1,0 +1,82 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/metasrv/metasrv/internal/ci/source"
+)
+
+// runTests runs go test in all modules at once, so that no module waits for the last test of
+// another.
+func runTests(ctx context.Context, tree source.Tree, args []string, out io.Writer) (err error) {
+	flags := flag.NewFlagSet("ci test", flag.ContinueOnError)
+	suite := flags.String("suite", string(source.Unit), "the `suite` to run: test, e2e, simulations or all")
+	modules := flags.String("modules", ".", "the `folders` of the modules")
+	packages := flags.String("packages", "./...", "the `patterns` of the packages, from the folder of each module")
+	changed := flags.String("changed", "", "run only the tests that the files in this `list` can affect")
+	limited := flags.Bool("sample", false, "with -changed, run a sample of the tests that are nearest to the change")
+	if err := flags.Parse(args); err != nil {
+		return err
+	}
+	selected := selectSuite(tree, source.Suite(*suite), strings.Fields(*modules), strings.Fields(*packages))
+	if len(selected) == 0 {
+		return fmt.Errorf("the suite %s has no tests in %s", *suite, *packages)
+	}
+	if *changed != "" {
+		change, err := tree.ReadChange(*changed)
+		if err != nil {
+			return err
+		}
+		selected = selected.affectedBy(change)
+		total := selected.count()
+		if *limited {
+			selected = selected.sample(change)
+		}
+		fmt.Fprintf(out, "running %d of the %d tests that the change can affect\n", selected.count(), total)
+	}
+
+	r := &report{out: out, verbose: slices.Contains(flags.Args(), "-v"), running: map[string][]string{}}
+	dirs := strings.Fields(*modules)
+	errs := make([]error, len(dirs))
+	var wg sync.WaitGroup
+	for i, dir := range dirs {
+		if own := selected.ofModule(path.Clean(dir)); len(own) > 0 {
+			wg.Go(func() { errs[i] = goTest(ctx, dir, append(own.arguments(), flags.Args()...), r) })
+		}
+	}
+	wg.Wait()
+	r.printSummary()
+	return errors.Join(errs...)
+}
+
+func goTest(ctx context.Context, module string, args []string, r *report) error {
+	cmd := exec.CommandContext(ctx, "go", append([]string{"test", "-json"}, args...)...)
+	cmd.Dir, cmd.Stderr = module, os.Stderr
+	stdout, err := cmd.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	for lines := bufio.NewReader(stdout); err == nil; {
+		var line []byte
+		line, err = lines.ReadBytes('\n')
+		r.add(line)
+	}
+	if err := cmd.Wait(); err != nil {
+		return fmt.Errorf("go test in the module %q: %w", module, err)
+	}
+	return nil
+}

@@ -1,0 +1,123 @@
+package source
+
+import (
+	"os"
+	"path"
+	"slices"
+	"strings"
+)
+
+// Unaffected is the distance of what a change can't affect.
+const Unaffected = 1000
+
+// TestsSuffix turns the folder of a package into the name of its tests, as in go list -test.
+const TestsSuffix = ".test"
+
+// Change is a set of changed files in a tree.
+type Change struct {
+	files []string
+	// distances has the affected packages, and their tests.
+	distances map[string]int
+}
+
+// ReadChange reads a file with the name of one changed file in each line.
+func (t Tree) ReadChange(list string) (*Change, error) {
+	text, err := os.ReadFile(list)
+	if err != nil {
+		return nil, err
+	}
+	return t.Change(strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' || r == '\r' })), nil
+}
+
+// Change finds the packages that the given files affect. The files may have been deleted.
+func (t Tree) Change(files []string) *Change {
+	c := &Change{files: files, distances: map[string]int{}}
+	var queue []string
+	reach := func(name string, distance int) {
+		if _, seen := c.distances[name]; !seen {
+			c.distances[name] = distance
+			queue = append(queue, name)
+		}
+	}
+	for _, file := range files {
+		reach(t.ownerOf(file), 0)
+	}
+	importers := map[string][]string{}
+	for dir, p := range t {
+		if slices.ContainsFunc(p.inputs, c.Touches) {
+			reach(dir+TestsSuffix, 0)
+		}
+		for _, imported := range p.imports {
+			importers[imported] = append(importers[imported], dir)
+		}
+		for _, imported := range p.testImports {
+			importers[imported] = append(importers[imported], dir+TestsSuffix)
+		}
+	}
+	for ; len(queue) > 0; queue = queue[1:] {
+		for _, importer := range importers[queue[0]] {
+			reach(importer, c.distances[queue[0]]+1)
+		}
+	}
+	for dir := range t {
+		for _, name := range []string{dir, dir + TestsSuffix} {
+			if _, seen := c.distances[name]; !seen {
+				c.distances[name] = Unaffected
+			}
+		}
+		c.distances[dir+TestsSuffix] = min(c.distances[dir+TestsSuffix], c.distances[dir])
+	}
+	return c
+}
+
+// ownerOf returns the package or the tests that a file belongs to. The tests of the root package
+// read all documents. Other files belong to the nearest package, which may embed them.
+func (t Tree) ownerOf(file string) string {
+	if dir, _, ok := strings.Cut(file, "/testdata/"); ok {
+		return dir + TestsSuffix
+	}
+	dir := path.Dir(file)
+	switch {
+	case strings.HasSuffix(file, "_test.go"):
+		return dir + TestsSuffix
+	case path.Ext(file) == ".go":
+		return dir
+	}
+	for dir != "." && t[dir] == nil {
+		dir = path.Dir(dir)
+	}
+	if dir == "." || path.Ext(file) == ".md" {
+		return "." + TestsSuffix
+	}
+	return dir
+}
+
+// Distance returns the smallest number of imports between the change and an input: a package, its
+// tests, or another file or folder. It is 0 if the input itself has changed.
+func (c *Change) Distance(input string) int {
+	if distance, ok := c.distances[input]; ok {
+		return distance
+	}
+	if c.Touches(input) {
+		return 0
+	}
+	return Unaffected
+}
+
+// Touches reports whether a pattern of path.Match matches a changed file, or a folder above it.
+func (c *Change) Touches(pattern string) bool {
+	for _, file := range c.files {
+		for ; file != "." && file != "/"; file = path.Dir(file) {
+			if matches, _ := path.Match(pattern, file); matches {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// AffectsEverything reports whether the protocol, a library or the commands of the build have
+// changed.
+func (c *Change) AffectsEverything() bool {
+	return slices.ContainsFunc([]string{"proto", "go.*", "examples/*/go.*", "Makefile", ".ci"}, c.Touches)
+}

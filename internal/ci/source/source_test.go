@@ -1,0 +1,76 @@
+package source
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"testing/fstest"
+)
+
+// read parses files whose text lacks the package clause, and has ~ for the import prefix.
+func read(files map[string]string) (Tree, error) {
+	root := fstest.MapFS{}
+	for name, text := range files {
+		root[name] = &fstest.MapFile{Data: []byte("package p\n" + strings.ReplaceAll(text, "~", ImportPrefix))}
+	}
+	return Read(root)
+}
+
+func TestDistance(t *testing.T) {
+	tree, err := read(map[string]string{
+		"error.go":          "",
+		"kv/kv.go":          `import ("~"; "~/deleted")`,
+		"kv/kv_test.go":     `import "~/fake"; var _, _ = "../docs/*.md", filepath.Join("..", "golden", v, "log")`,
+		"fake/fake.go":      "",
+		"fake/fake_test.go": `var _ = filepath.Join("..", name)`,
+		"server/server.go":  `import "~/kv"`,
+		"example/go.mod":    "",
+		"example/main.go":   `import "~/server"`,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		file, input string
+		want        int
+	}{
+		{"kv/kv.go", "kv.test", 0},
+		{"error.go", "example", 3},
+		{"deleted/file.go", "server", 2},
+		{"server/server.go", "kv.test", Unaffected},
+		{"fake/fake.go", "kv.test", 1},
+		{"fake/fake.go", "server.test", Unaffected},
+		{"kv/kv_test.go", "kv", Unaffected},
+		{"kv/testdata/a/b.go", "kv.test", 0},
+		{"kv/static/page.html", "server", 1},
+		{"kv/DESIGN.md", "kv", Unaffected},
+		{"kv/DESIGN.md", "..test", 0},
+		{"docs/kv.md", "kv.test", 0},
+		{"docs/kv.md", "fake.test", Unaffected},
+		{"golden/v1/log", "kv.test", 0},
+		{"python/node.py", "python", 0},
+		{"python/node.py", "kv", Unaffected},
+	} {
+		if got := tree.Change([]string{c.file}).Distance(c.input); got != c.want {
+			t.Errorf("from %s to %s: %d, want %d", c.file, c.input, got, c.want)
+		}
+	}
+}
+
+func TestSuites(t *testing.T) {
+	tree, err := read(map[string]string{
+		"a_test.go":     "func TestMain(){}; func Testify(){}; func FuzzA(){}; func TestB(){suite.E2E(t)}; func TestC(){suite.Simulation(t)}",
+		"e2e/a_test.go": "func TestD(){}",
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := []Test{{"FuzzA", "a_test.go", Unit}, {"TestB", "a_test.go", E2E}, {"TestC", "a_test.go", Simulations}, {"TestD", "e2e/a_test.go", E2E}}
+	if got := slices.Concat(tree["."].Tests, tree["e2e"].Tests); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+	_, err = read(map[string]string{"a_test.go": "func start(){suite.E2E(t)}"})
+	if err == nil || !strings.Contains(err.Error(), "a_test.go: start is not a test") {
+		t.Errorf("a marker in a helper: %v", err)
+	}
+}

@@ -1,0 +1,62 @@
+package source
+
+import (
+	"fmt"
+	"go/ast"
+	"go/types"
+	"path"
+	"regexp"
+)
+
+// Suite is a set of tests, named like the make target that runs it. Each test is in one suite.
+type Suite string
+
+// The suites. Package suite has the markers that take a test out of Unit.
+const (
+	Unit        Suite = "test"
+	E2E         Suite = "e2e"
+	Simulations Suite = "simulations"
+)
+
+var markers = map[string]Suite{"suite.E2E": E2E, "suite.Simulation": Simulations}
+
+// Test is a test, a fuzz target or an example.
+type Test struct {
+	Name, File string
+	Suite      Suite
+}
+
+var testName = regexp.MustCompile(`^(Test|Fuzz|Example)(\P{Ll}|$)`)
+
+func testsOf(file string, parsed *ast.File) (tests []Test, err error) {
+	for _, decl := range parsed.Decls {
+		f, ok := decl.(*ast.FuncDecl)
+		if !ok {
+			continue
+		}
+		test := Test{Name: f.Name.Name, File: file, Suite: markerOf(f)}
+		if f.Recv != nil || test.Name == "TestMain" || !testName.MatchString(test.Name) {
+			if test.Suite != Unit {
+				return nil, fmt.Errorf("%s is not a test: move its marker of package suite to the tests that call it", test.Name)
+			}
+			continue
+		}
+		if path.Base(path.Dir(file)) == string(E2E) && test.Suite == Unit {
+			test.Suite = E2E
+		}
+		tests = append(tests, test)
+	}
+	return tests, nil
+}
+
+// markerOf returns the suite whose marker a function calls, or Unit.
+func markerOf(f *ast.FuncDecl) Suite {
+	for node := range ast.Preorder(f) {
+		if call, ok := node.(*ast.CallExpr); ok && markers[calledName(call)] != "" {
+			return markers[calledName(call)]
+		}
+	}
+	return Unit
+}
+
+func calledName(call *ast.CallExpr) string { return types.ExprString(call.Fun) }

@@ -1,0 +1,51 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"slices"
+
+	"github.com/metasrv/metasrv/internal/ci/source"
+)
+
+// sampleSize is the number of checks that fit into the budget of the stage fences.
+const sampleSize = 5
+
+// runSample removes the checks that are nearest to the files that the list names.
+func runSample(ctx context.Context, list string, out io.Writer) error {
+	tree, err := source.Read(os.DirFS("."))
+	if err != nil {
+		return err
+	}
+	change, err := tree.ReadChange(list)
+	if err != nil {
+		return err
+	}
+	affected := affectedChecks(tree, change)
+	sample := affected[:min(sampleSize, len(affected))]
+	fmt.Fprintf(out, "removing %d of the %d guards that the change can affect\n", len(sample), len(affected))
+	return run(ctx, sample, out)
+}
+
+// affectedChecks returns the checks whose tests a change can affect. Those in a changed file, or
+// with a test in one, come first. The others follow by their distance from the change.
+func affectedChecks(tree source.Tree, change *source.Change) []safetyCheck {
+	everything := change.AffectsEverything() || change.Distance("internal/fences") < source.Unaffected
+	distance := func(f safetyCheck) int {
+		dir := path.Join(f.module, f.pkg)
+		testChanged := slices.ContainsFunc(tree[dir].Tests, func(t source.Test) bool { return t.Name == f.test && change.Touches(t.File) })
+		switch {
+		case testChanged || change.Touches(path.Join(f.module, f.file)):
+			return -1
+		case everything:
+			return 0
+		}
+		return change.Distance(dir + source.TestsSuffix)
+	}
+	checks := slices.DeleteFunc(slices.Clone(safetyChecks), func(f safetyCheck) bool { return distance(f) == source.Unaffected })
+	slices.SortStableFunc(checks, func(a, b safetyCheck) int { return distance(a) - distance(b) })
+	return checks
+}
