@@ -123,11 +123,12 @@ man: ## Write manual pages, and completion for bash, zsh and fish, to bin/share
 	done
 
 .PHONY: quick
-quick: check-fmt ## Vet and test with -short the packages that the current change affects (BASE=commit)
+quick: check-fmt ## Vet, and test with -short the packages that the current change affects (BASE=commit)
 	@base=$$(.ci/changed --base)
 	echo "checking the changes since $$base"
 	$(list-changes)
-	$(call go-test,-changed $(CHANGES),-short -vet=all)
+	$(call each-module,$(GO) vet ./...)
+	$(call go-test,-changed $(CHANGES),-short)
 
 .PHONY: test
 test: ## Run the tests of all modules, except those of e2e and simulations (FIRST=n sets the base seed)
@@ -239,7 +240,7 @@ fences: ## Remove each guard that keeps a region to one writer, and check that i
 	$(GO) run ./internal/fences
 
 .PHONY: fences-sample
-fences-sample: ## Do the same for the guards that are nearest to the current change
+fences-sample: ## Run make fences for the guards that are nearest to the current change
 	@$(list-changes)
 	$(GO) run ./internal/fences -changed $(CHANGES)
 
@@ -289,13 +290,13 @@ conformance: programs ## Run metactl check datanode on examples/kv and examples/
 	$(BIN)/metactl check datanode -- $(BIN)/tsdb datanode --node-id {id} --listen {addr} --data-dir {dir} --metasrv {metasrv} | sed 's/^/tsdb  /' || failed=1
 	wait $$kv && exit $$failed
 
-# The .proto files are those that the manual names.
+# The .proto files are those that the manual names. ONLY=creation,failover selects scenarios.
 .PHONY: python
 python: build ## Run metactl check datanode on examples/python (needs PYTHON with grpcio and protobuf, protoc, and grpc_python_plugin)
 	@export PYTHONPATH=$(BIN)/python && rm -rf $(BIN)/python && mkdir -p $$PYTHONPATH
 	protoc -I proto --plugin=protoc-gen-grpc="$$(command -v grpc_python_plugin)" --python_out=$$PYTHONPATH --grpc_out=$$PYTHONPATH \
 	  $$(sed -n '/grpc_tools.protoc/{n;p;}' docs/datanode-protocol.md)
-	$(BIN)/metactl check datanode -- $(or $(PYTHON),python3) examples/python/datanode.py {id} {addr} {dir} {metasrv}
+	$(BIN)/metactl check datanode $(if $(ONLY),--only $(ONLY)) -- $(or $(PYTHON),python3) examples/python/datanode.py {id} {addr} {dir} {metasrv}
 
 .PHONY: chaos-times
 chaos-times: build ## Measure how long 500 regions of a killed datanode can't be written, and what a restart or drain costs clients
@@ -512,6 +513,8 @@ check-nolint: ## Fail if a nolint comment names a linter that is not enabled
 .PHONY: lint
 lint: check-nolint ## Lint all modules: bugs, dependency directions, purity of apply code
 	$(call each-module,$(GO) vet ./...)
+	$(GO) vet -tags broken ./cmd/metasrv/sim
+	$(GO) vet -C examples/tsdb -tags broken ./datanode ./store
 	$(call each-module,$(GOLANGCI) run --config $(LINT_CONFIG) ./...)
 	$(GO) test -C tools/lint ./purity
 	$(GO) build -C tools/lint -o $(BIN)/purity ./purity

@@ -11,7 +11,7 @@ permissions:
 jobs:
   check:
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v5
         with:
@@ -21,7 +21,7 @@ jobs:
           go-version-file: go.mod
           cache-dependency-path: '**/go.sum'
       - run: .ci/run
-      - run: .ci/run install packages
+      - run: .ci/run simulations schedules conformance chaos upgrade-all all-fences race-all install packages
       - name: Install and use the packages, which needs root
         shell: bash
         run: |

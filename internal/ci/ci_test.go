@@ -32,7 +32,7 @@ func TestPlansKeepTheBudget(t *testing.T) {
 	tree, stages := readRepository(t)
 	for file, want := range map[string]string{
 		"README.md":                            "",
-		"proto/metasrv/v1/heartbeat.proto":     "python",
+		"proto/metasrv/v1/heartbeat.proto":     "python-quick",
 		"docs/datanode-protocol.md":            "python",
 		"scheduler/capacity/loop.go":           "simulations",
 		"scheduler/failover/loop.go":           "schedules",
@@ -107,6 +107,16 @@ func TestSampleIsNearTheChange(t *testing.T) {
 	}
 }
 
+func TestRunningNothingFails(t *testing.T) {
+	t.Chdir("../..")
+	for packages, want := range map[string]string{"./kv ./kw": "./kw matches no package", "./cmd/metasrv/e2e": "make e2e"} {
+		err := run(t.Context(), []string{"test", "-packages", packages}, t.Output())
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", packages, err)
+		}
+	}
+}
+
 func TestEachOutcomeIsReported(t *testing.T) {
 	suite.E2E(t)
 	for name, c := range map[string]struct {
@@ -130,7 +140,7 @@ func TestEachOutcomeIsReported(t *testing.T) {
 			}); err != nil {
 				t.Fatal(err)
 			}
-			args := []string{"test", "--", "-vet=off"}
+			args := []string{"test", "--", "-vet=off", "-skip", "TestB"}
 			if name == "timeout" {
 				args = append(args, "-timeout=1s")
 			}

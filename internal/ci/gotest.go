@@ -19,7 +19,7 @@ import (
 
 // runTests runs go test in all modules at once, so that no module waits for the last test of
 // another.
-func runTests(ctx context.Context, tree source.Tree, args []string, out io.Writer) (err error) {
+func runTests(ctx context.Context, tree source.Tree, args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("ci test", flag.ContinueOnError)
 	suite := flags.String("suite", string(source.Unit), "the `suite` to run: test, e2e, simulations or all")
 	modules := flags.String("modules", ".", "the `folders` of the modules")
@@ -29,10 +29,13 @@ func runTests(ctx context.Context, tree source.Tree, args []string, out io.Write
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	selected := selectSuite(tree, source.Suite(*suite), strings.Fields(*modules), strings.Fields(*packages))
-	if len(selected) == 0 {
-		return fmt.Errorf("the suite %s has no tests in %s", *suite, *packages)
+	dirs, patterns := strings.Fields(*modules), strings.Fields(*packages)
+	for _, pattern := range patterns {
+		if len(selectSuite(tree, allSuites, dirs, []string{pattern})) == 0 {
+			return fmt.Errorf("%s matches no package with tests: name it from the folder of its module (%s)", pattern, *modules)
+		}
 	}
+	selected := selectSuite(tree, source.Suite(*suite), dirs, patterns)
 	if *changed != "" {
 		change, err := tree.ReadChange(*changed)
 		if err != nil {
@@ -47,16 +50,18 @@ func runTests(ctx context.Context, tree source.Tree, args []string, out io.Write
 	}
 
 	r := &report{out: out, verbose: slices.Contains(flags.Args(), "-v"), running: map[string][]string{}}
-	dirs := strings.Fields(*modules)
 	errs := make([]error, len(dirs))
 	var wg sync.WaitGroup
 	for i, dir := range dirs {
 		if own := selected.ofModule(path.Clean(dir)); len(own) > 0 {
-			wg.Go(func() { errs[i] = goTest(ctx, dir, append(own.arguments(), flags.Args()...), r) })
+			wg.Go(func() { errs[i] = goTest(ctx, dir, own.arguments(flags.Args()), r) })
 		}
 	}
 	wg.Wait()
 	r.printSummary()
+	if *changed == "" && len(r.passed)+len(r.failed)+len(r.skipped) == 0 {
+		errs = append(errs, fmt.Errorf("no test of the suite %q has run: each test is in one of make test, make e2e and make simulations", *suite))
+	}
 	return errors.Join(errs...)
 }
 

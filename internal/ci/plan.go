@@ -33,7 +33,7 @@ type stage struct {
 	trigger trigger
 	// budget is in seconds.
 	budget int
-	// inputs has what the stage consists of, and programs the programs that it starts.
+	// inputs has the stage's own packages and files, and programs the programs that it starts.
 	inputs, programs []string
 }
 

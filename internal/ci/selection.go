@@ -22,7 +22,7 @@ const (
 )
 
 // fixedSample has the packages of the sample for a change that affects everything. Their goroutines
-// share the most state.
+// share the most state. Packages with changed files displace them.
 var fixedSample = []string{"client", "client/datanode", "heartbeat", "raftfsm", "server", "server/regionsim"}
 
 // selection is a list of packages with the tests to run.
@@ -87,7 +87,9 @@ func (s selection) affectedBy(change *source.Change) selection {
 // files, and in the test files of changed files, come first.
 func (s selection) sample(change *source.Change) selection {
 	everything := change.AffectsEverything()
-	s = s.filter(func(p selectedPackage) bool { return !everything || slices.Contains(fixedSample, p.Dir) })
+	s = s.filter(func(p selectedPackage) bool {
+		return !everything || change.Touches(path.Join(p.Dir, "*.go")) || slices.Contains(fixedSample, p.Dir)
+	})
 	slices.SortStableFunc(s, func(a, b selectedPackage) int { return a.distance(change) - b.distance(change) })
 	s = s[:min(samplePackages, len(s))]
 	// The checksum spreads the sample over the files, and changes it little when tests are added.
@@ -123,13 +125,23 @@ func (s selection) skippedNames() []string {
 }
 
 // arguments returns the arguments of go test for the packages of one module. They leave -run to the
-// caller.
-func (s selection) arguments() (args []string) {
+// caller, and extend a -skip among the caller's flags.
+func (s selection) arguments(flags []string) (args []string) {
 	for _, p := range s {
 		args = append(args, path.Join(source.ImportPrefix, p.Dir))
 	}
-	if names := s.skippedNames(); len(names) > 0 {
-		args = append(args, "-skip=^("+strings.Join(names, "|")+")$")
+	skip := "-skip=^(" + strings.Join(s.skippedNames(), "|") + ")$"
+	var others []string
+	for i := 0; i < len(flags); i++ {
+		switch pattern, joined := strings.CutPrefix(flags[i], "-skip="); {
+		case joined:
+			skip += "|" + pattern
+		case flags[i] == "-skip" && i+1 < len(flags):
+			i++
+			skip += "|" + flags[i]
+		default:
+			others = append(others, flags[i])
+		}
 	}
-	return args
+	return slices.Concat(args, []string{skip}, others)
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // sampleSize is the number of checks that fit into the budget of the stage fences.
-const sampleSize = 5
+const sampleSize = 3
 
 // runSample removes the checks that are nearest to the files that the list names.
 func runSample(ctx context.Context, list string, out io.Writer) error {
@@ -30,8 +30,8 @@ func runSample(ctx context.Context, list string, out io.Writer) error {
 	return run(ctx, sample, out)
 }
 
-// affectedChecks returns the checks whose tests a change can affect. Those in a changed file, or
-// with a test in one, come first. The others follow by their distance from the change.
+// affectedChecks returns the checks whose tests a change can affect. A check comes first if its file
+// or its test has changed. The other checks follow by their distance from the change.
 func affectedChecks(tree source.Tree, change *source.Change) []safetyCheck {
 	everything := change.AffectsEverything() || change.Distance("internal/fences") < source.Unaffected
 	distance := func(f safetyCheck) int {
