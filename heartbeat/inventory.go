@@ -40,8 +40,8 @@ type inventory struct {
 	descriptions map[metasrv.TableID]tableDescription
 }
 
-// folderLeaseEnd is like inheritedLeaseEnd, but only for the node's current data folder. A process
-// on another folder may hold a longer lease, but only for replicas that the node's report lacks.
+// folderLeaseEnd returns when the inherited leases on the node's current data folder expire. A
+// process on another folder may hold a longer lease, but only for replicas that the report lacks.
 func (s *inventory) folderLeaseEnd() time.Time {
 	if !s.firstLeaseEnd.IsZero() && s.firstLeaseEnd.Before(s.inheritedLeaseEnd) {
 		return s.firstLeaseEnd
