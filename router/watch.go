@@ -29,8 +29,8 @@ type Change struct {
 // v must be at least as new as revision. If the revision changed only the table record or only the
 // route, the other record is read from v. That record may be newer, in which case a later revision
 // repeats the change. If it is already deleted, the change is omitted, because a later revision
-// reports the removal. The change is also omitted if a later split or merge has made the two
-// records disagree. That later revision reports both records.
+// reports the removal. The change is also omitted if a later split, merge or truncation may have
+// made the two records disagree. That later revision reports both records.
 func Changes(v state.View, revision state.Revision) ([]Change, error) {
 	var order []metasrv.TableID
 	changes := make(map[metasrv.TableID]*tableChange)

@@ -671,6 +671,8 @@ func (x *WatchRoutesRequest) GetSkipSuperseded() bool {
 }
 
 // WatchRoutesResponse has all changes of one or more whole revisions.
+//
+// A watch that lags may omit the routes from before a drop, split, merge or truncation of a table.
 type WatchRoutesResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
