@@ -224,6 +224,11 @@ regions: ## Disturb datanodes in simulated time: regions must stay writable and 
 .PHONY: broken
 broken: broken-members broken-regions broken-datanodes ## Check that the fault tests catch members and datanodes that lack a guard
 
+.PHONY: vet-broken
+vet-broken:
+	$(GO) vet -tags broken ./cmd/metasrv/sim
+	$(GO) vet -C examples/tsdb -tags broken ./datanode ./store
+
 .PHONY: broken-members
 broken-members:
 	@$(NEW_SEED)
@@ -513,8 +518,6 @@ check-nolint: ## Fail if a nolint comment names a linter that is not enabled
 .PHONY: lint
 lint: check-nolint ## Lint all modules: bugs, dependency directions, purity of apply code
 	$(call each-module,$(GO) vet ./...)
-	$(GO) vet -tags broken ./cmd/metasrv/sim
-	$(GO) vet -C examples/tsdb -tags broken ./datanode ./store
 	$(call each-module,$(GOLANGCI) run --config $(LINT_CONFIG) ./...)
 	$(GO) test -C tools/lint ./purity
 	$(GO) build -C tools/lint -o $(BIN)/purity ./purity

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/metasrv/metasrv/internal/suite"
 	"github.com/metasrv/metasrv/kv"
 	"github.com/metasrv/metasrv/raftfsm/disk"
 	"github.com/metasrv/metasrv/raftfsm/internal/disktest"
@@ -78,6 +79,7 @@ func reopen(dir string, kind logstore.Kind) (_ state.View, err error) {
 // If any byte in the files of a member changes, the damage is found or changes nothing. It never
 // causes a panic or another state.
 func TestDamageIsFoundOrHarmless(t *testing.T) {
+	suite.Simulation(t)
 	for _, kind := range []logstore.Kind{logstore.Bolt, logstore.WAL} {
 		t.Run(string(kind), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { damageIsFoundOrHarmless(t, kind) })

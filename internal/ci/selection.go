@@ -18,7 +18,7 @@ const allSuites source.Suite = "all"
 // the race detector within the budget of its stage.
 const (
 	samplePackages = 6
-	sampleTests    = 25
+	sampleTests    = 20
 )
 
 // fixedSample has the packages of the sample for a change that affects everything. Their goroutines

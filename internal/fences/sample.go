@@ -30,8 +30,8 @@ func runSample(ctx context.Context, list string, out io.Writer) error {
 	return run(ctx, sample, out)
 }
 
-// affectedChecks returns the checks whose tests a change can affect. A check comes first if its file
-// or its test has changed. The other checks follow by their distance from the change.
+// affectedChecks returns the checks whose tests a change can affect. A check comes first if its
+// file or its test has changed. The other checks follow by their distance from the change.
 func affectedChecks(tree source.Tree, change *source.Change) []safetyCheck {
 	everything := change.AffectsEverything() || change.Distance("internal/fences") < source.Unaffected
 	distance := func(f safetyCheck) int {

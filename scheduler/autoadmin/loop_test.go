@@ -11,6 +11,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/suite"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -203,7 +204,8 @@ func TestBalanceWithShortWindows(t *testing.T) {
 // Whenever the metasrv leader changes, each decision is executed once at most, and the cluster
 // becomes even.
 func TestLeaderChangesBetweenAnyTwoSteps(t *testing.T) {
-	if testing.Short() || termtest.RaceEnabled {
+	suite.Simulation(t)
+	if termtest.RaceEnabled {
 		synctest.Test(t, func(t *testing.T) {
 			if !changeAfter(t, 3) {
 				t.Error("a move took only 3 steps")

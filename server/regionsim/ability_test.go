@@ -24,6 +24,7 @@ func (c *scenario) restartAs(n *datanode, oldRelease bool) {
 }
 
 func TestAbilitiesBindCreationDrainAndRepair(t *testing.T) {
+	suite.Simulation(t)
 	runScenario(t, 1, defaults, func(t *testing.T, c *scenario) {
 		old, request := c.join(asOldRelease), clienttest.HashTable("t", 1, 0)
 		requiresAlter(request)

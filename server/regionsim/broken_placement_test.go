@@ -7,12 +7,14 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // These scenarios show that the checks of placement and of wrong reports work. Each one hides
 // something from metasrv, which then chooses like a build that ignores it.
 func TestPlacementChecksDetectFaults(t *testing.T) {
+	suite.Simulation(t)
 	notB := map[string]string{"zone": "b"}
 	for _, test := range []struct {
 		name, broken string

@@ -12,6 +12,7 @@ import (
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/health"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -164,6 +165,7 @@ func TestLeaderThatNoClientReachesHandsOver(t *testing.T) {
 
 // A client that has a path only to a follower must not move the leadership away from others.
 func TestOneStrandedClientChangesNothing(t *testing.T) {
+	suite.Simulation(t)
 	const host = "10.0.2.2"
 	for name, test := range map[string]struct {
 		nodes       int

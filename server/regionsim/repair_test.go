@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/moves"
 )
@@ -107,6 +108,7 @@ func TestNodesThatHaveNothingStopNoRepairs(t *testing.T) {
 // Node 1 dies. Node 5 is new and empty, so repairs choose it first, but it can't take replicas.
 // Nodes 2 to 4 must take them.
 func TestNodeThatTakesNoReplicasStopsNoRepairs(t *testing.T) {
+	suite.Simulation(t)
 	for name, bad := range map[string]func(*datanode){
 		"it makes none":       func(n *datanode) { n.misses = newReplicas },
 		"they don't catch up": func(n *datanode) { n.stalled = true },

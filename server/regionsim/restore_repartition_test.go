@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/memory"
@@ -52,6 +53,7 @@ func (c *scenario) runToSwitch(region uint64, request *metasrvpb.StartProcedureR
 
 // Backups of each generation are restored in turn. The first one is the empty state of a rebuild.
 func TestRestoreAfterSeveralRepartitions(t *testing.T) {
+	suite.Simulation(t)
 	for name, tc := range map[string]struct {
 		rule func(*metasrvpb.CreateRequest)
 		at   []string
@@ -94,6 +96,7 @@ func TestRestoreAfterSeveralRepartitions(t *testing.T) {
 
 // A switch is completed if the backup or any replica knows of it. Otherwise it is undone.
 func TestRestoreDuringASwitch(t *testing.T) {
+	suite.Simulation(t)
 	for kind, request := range map[string]func(uint64) *metasrvpb.StartProcedureRequest{
 		"split": func(id uint64) *metasrvpb.StartProcedureRequest { return split(id) }, "merge": merge,
 		"truncate": func(uint64) *metasrvpb.StartProcedureRequest { return truncate("t") },

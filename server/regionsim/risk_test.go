@@ -48,6 +48,7 @@ func TestRegionsInOneZoneAreANotice(t *testing.T) {
 }
 
 func TestDropThatWaitsForADeadNodeIsANotice(t *testing.T) {
+	suite.Simulation(t)
 	runScenario(t, 1, noRepairs, func(t *testing.T, c *scenario) {
 		c.table("t", 1, 1)
 		c.bringDown(c.node(1))

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -14,6 +15,7 @@ func (c *scenario) setRule(leaders bool, side string) {
 }
 
 func TestViolatedRuleIsAProblem(t *testing.T) {
+	suite.Simulation(t)
 	runScenario(t, 1, noRepairs, func(_ *testing.T, c *scenario) {
 		says := func(parts ...string) {
 			c.eventually(parts[0], func() bool { p := c.healthStatus().Problems; return len(p) == 1 && contains(p[0], parts...) })

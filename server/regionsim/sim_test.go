@@ -18,6 +18,7 @@ import (
 
 	"github.com/metasrv/metasrv/client/clienttest"
 	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 func TestMain(m *testing.M) {
@@ -35,6 +36,7 @@ const repairAfter = time.Minute
 // Regions must stay writable and lose no writes under faults of datanodes, of metasrv and of
 // operators.
 func TestRegions(t *testing.T) {
+	suite.Simulation(t)
 	first, count := seed.Base(t), number(t, "SCHEDULES", 1)
 	if one, replay := seed.ToReplay(t); replay {
 		first, count = one, 1
@@ -47,9 +49,6 @@ func TestRegions(t *testing.T) {
 		s := newSchedule(first+done, chosen)
 		if only := os.Getenv("EVENTS"); only != "" {
 			s = s.only(slices.DeleteFunc(s.events, func(e event) bool { return !slices.Contains(strings.Split(only, ","), fmt.Sprint(e.number)) }))
-		}
-		if testing.Short() { // the checks would wait for the end of a long lease
-			s = s.only(slices.DeleteFunc(s.events, func(e event) bool { return e.kind.name == "lease-mistyped" }))
 		}
 		o := runAndReport(t, s)
 		simulated += o.lasted

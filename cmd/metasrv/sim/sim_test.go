@@ -18,6 +18,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metasrv/internal/linear"
 	"github.com/metasrv/metasrv/cmd/metasrv/internal/workload"
 	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 func TestMain(m *testing.M) {
@@ -42,7 +43,7 @@ func TestMain(m *testing.M) {
 // verbose prints the faults while they happen.
 var verbose = os.Getenv("SEED") != ""
 
-// fewSchedules is the number of schedules in make test. make linear runs thousands.
+// fewSchedules is the number of schedules in make simulations. make linear runs thousands.
 const fewSchedules = 4
 
 // Under faults, everything that clients see of the members is linearizable: the store, tables, ids
@@ -51,6 +52,7 @@ const fewSchedules = 4
 // SCHEDULES is the number of schedules. If SECONDS_LIMIT is set, no schedule begins after that
 // time.
 func TestSchedules(t *testing.T) {
+	suite.Simulation(t)
 	first, count := seed.Base(t), number(t, "SCHEDULES", fewSchedules)
 	if one, ok := seed.ToReplay(t); ok {
 		first, count = one, 1

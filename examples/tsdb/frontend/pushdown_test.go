@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // pushdownSystem has the table m, and connections with and without the pushdown.
@@ -22,6 +23,7 @@ type pushdownSystem struct {
 }
 
 func TestPushdown(t *testing.T) {
+	suite.Simulation(t)
 	s := &pushdownSystem{system: start(t, 2), rand: rand.New(rand.NewPCG(seed.ForSingleRun(t), 0))}
 	var err error
 	if s.off, err = sql.Open("mysql", "root@tcp("+s.sqlAddr+")/public?tsdb_pushdown=OFF"); err != nil {

@@ -15,6 +15,7 @@ import (
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
 	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router/partition"
 )
@@ -30,6 +31,7 @@ type fillModel struct {
 }
 
 func TestFillAgainstAModel(t *testing.T) {
+	suite.Simulation(t)
 	t.Parallel()
 	first, runs := seed.Base(t), uint64(6)
 	if n, ok := seed.ToReplay(t); ok {
