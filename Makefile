@@ -128,14 +128,14 @@ quick: check-fmt ## Vet, and test with -short the packages that the current chan
 	echo "checking the changes since $$base"
 	$(list-changes)
 	$(call each-module,$(GO) vet ./...)
-	$(call go-test,-changed $(CHANGES),-short)
+	$(call go-test,-suite unmarked -changed $(CHANGES),-short)
 
 .PHONY: test
 test: ## Run the tests of all modules, except those of e2e and simulations (FIRST=n sets the base seed)
 	@$(call go-test,-suite test,-count=1)
 
 .PHONY: e2e
-e2e: programs ## Run the tests that start processes or wait for real timeouts (the console's need Chromium)
+e2e: programs ## Run the tests of whole clusters, and those that start processes (the console's need Chromium)
 	@E2E_BIN=$(BIN) $(call go-test,-suite e2e,-count=1)
 
 .PHONY: simulations
@@ -173,7 +173,7 @@ race: programs ## Run every test of all modules under the race detector (needs a
 .PHONY: race-sample
 race-sample: ## Run the short tests that are nearest to the current change under the race detector
 	@$(list-changes)
-	CGO_ENABLED=1 $(call go-test,-changed $(CHANGES) -sample,-count=1 -race -cpu 1 -short)
+	CGO_ENABLED=1 $(call go-test,-suite unmarked -changed $(CHANGES) -sample,-count=1 -race -cpu 1 -short)
 
 # The targets that search for faults draw a new base seed, unless FIRST is set. SEED repeats one
 # schedule. A search runs a number of schedules in each of two processes. LINEAR_SECONDS ends it
@@ -437,9 +437,12 @@ RELEASED := e0c9e57 254450c 04c172bf
 
 FROM ?= $(lastword $(RELEASED))
 
+# The build cache knows sources by their path, so each build of a release tries the same folder.
 $(BIN)/released/%/tsdb:
 	@echo "building the release $*"
-	tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT
+	tmp=$${TMPDIR:-/tmp}/metasrv-release-$*
+	mkdir -m 700 "$$tmp" 2> /dev/null || tmp=$$(mktemp -d)
+	trap 'rm -rf "$$tmp"' EXIT
 	git archive $* | tar -x -C "$$tmp"
 	$(GO) build -C "$$tmp" -o $(@D)/ ./cmd/...
 	$(GO) build -C "$$tmp/examples/tsdb" -o $(@D)/ ./cmd/tsdb

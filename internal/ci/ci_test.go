@@ -35,7 +35,7 @@ func TestPlansKeepTheBudget(t *testing.T) {
 		"proto/metasrv/v1/heartbeat.proto":     "python-quick",
 		"docs/datanode-protocol.md":            "python",
 		"scheduler/capacity/loop.go":           "simulations",
-		"scheduler/failover/loop.go":           "schedules",
+		"server/regionsim/kinds_test.go":       "schedules",
 		"deploy/kubernetes/base/members.yaml":  "kubernetes",
 		"deploy/grafana/metasrv.json":          "alerts",
 		"deploy/systemd/metasrv.service":       "packages",
@@ -92,7 +92,7 @@ func TestSampleIsNearTheChange(t *testing.T) {
 	tree, _ := readRepository(t)
 	sampleFor := func(file string) selection {
 		change := tree.Change([]string{file})
-		return selectSuite(tree, source.Unit, modules, []string{"./..."}).affectedBy(change).sample(change)
+		return selectSuite(tree, unmarked, modules, []string{"./..."}).affectedBy(change).sample(change)
 	}
 	got := sampleFor("heartbeat/lease.go")
 	if got[0].selected[0].File != "heartbeat/lease_test.go" || got.count() > samplePackages*sampleTests {

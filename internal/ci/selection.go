@@ -11,8 +11,12 @@ import (
 	"github.com/metasrv/metasrv/internal/ci/source"
 )
 
-// allSuites selects every test.
-const allSuites source.Suite = "all"
+const (
+	// allSuites selects every test.
+	allSuites source.Suite = "all"
+	// unmarked selects the tests without a marker, for runs with -short.
+	unmarked source.Suite = "unmarked"
+)
 
 // A sample has at most samplePackages packages, and sampleTests tests of each. These limits keep
 // the race detector within the budget of its stage.
@@ -39,7 +43,7 @@ func selectSuite(tree source.Tree, suite source.Suite, modules, patterns []strin
 	for _, p := range tree {
 		inModules := slices.ContainsFunc(modules, func(module string) bool { return path.Clean(module) == p.Module })
 		named := slices.ContainsFunc(patterns, func(pattern string) bool { return matches(p, pattern) })
-		tests := slices.DeleteFunc(slices.Clone(p.Tests), func(t source.Test) bool { return suite != allSuites && t.Suite != suite })
+		tests := slices.DeleteFunc(slices.Clone(p.Tests), func(t source.Test) bool { return !isIn(t, suite) })
 		if inModules && named && len(tests) > 0 {
 			s = append(s, selectedPackage{p, tests})
 		}
@@ -48,6 +52,10 @@ func selectSuite(tree source.Tree, suite source.Suite, modules, patterns []strin
 		return cmp.Or(len(b.selected)-len(a.selected), cmp.Compare(a.Dir, b.Dir))
 	})
 	return s
+}
+
+func isIn(t source.Test, suite source.Suite) bool {
+	return suite == t.Suite || suite == allSuites || suite == unmarked && !t.Marked
 }
 
 // matches reports whether a pattern such as ./client/... names the package in its module.

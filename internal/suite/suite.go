@@ -8,7 +8,7 @@ package suite
 import "testing"
 
 // E2E marks a test that starts processes, or waits for timeouts in real time. make e2e runs it. The
-// tests in a folder named e2e need no marker.
+// packages that only test whole clusters need no markers: internal/ci/source lists them.
 func E2E(t *testing.T) {
 	t.Helper()
 	if testing.Short() {

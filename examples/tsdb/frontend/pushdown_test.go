@@ -192,10 +192,7 @@ func (s *pushdownSystem) testRandom(t *testing.T) {
 			"SUM("+s.pick("v", "f", "i", "u", "n", "b")+")", "AVG("+s.pick("v", "f", "n", "b")+")")
 	}
 	reduced := regexp.MustCompile(`first \d|(count|sum|min|max)\(`)
-	rounds := 300
-	if testing.Short() {
-		rounds = 30
-	}
+	const rounds = 300
 	for range rounds {
 		where := s.where()
 		statement := s.pick(

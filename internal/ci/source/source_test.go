@@ -59,14 +59,19 @@ func TestDistance(t *testing.T) {
 
 func TestSuites(t *testing.T) {
 	tree, err := read(map[string]string{
-		"a_test.go":     "func TestMain(){}; func Testify(){}; func FuzzA(){}; func TestB(){suite.E2E(t)}; func TestC(){suite.Simulation(t)}",
-		"e2e/a_test.go": "func TestD(){}",
+		"a_test.go":                 "func TestMain(){}; func Testify(){}; func FuzzA(){}; func TestB(){suite.E2E(t)}; func TestC(){suite.Simulation(t)}",
+		"cmd/metasrv/e2e/a_test.go": "func TestD(){}",
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []Test{{"FuzzA", "a_test.go", Unit}, {"TestB", "a_test.go", E2E}, {"TestC", "a_test.go", Simulations}, {"TestD", "e2e/a_test.go", E2E}}
-	if got := slices.Concat(tree["."].Tests, tree["e2e"].Tests); !slices.Equal(got, want) {
+	want := []Test{
+		{"FuzzA", "a_test.go", Unit, false},
+		{"TestB", "a_test.go", E2E, true},
+		{"TestC", "a_test.go", Simulations, true},
+		{"TestD", "cmd/metasrv/e2e/a_test.go", E2E, false},
+	}
+	if got := slices.Concat(tree["."].Tests, tree["cmd/metasrv/e2e"].Tests); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 	_, err = read(map[string]string{"a_test.go": "func start(){suite.E2E(t)}"})

@@ -6,6 +6,7 @@ import (
 	"go/types"
 	"path"
 	"regexp"
+	"slices"
 )
 
 // Suite is a set of tests, named like the make target that runs it. Each test is in one suite.
@@ -20,10 +21,16 @@ const (
 
 var markers = map[string]Suite{"suite.E2E": E2E, "suite.Simulation": Simulations}
 
+// wholeSystem has the packages in which each test runs a whole cluster. Their tests are in the
+// suite E2E unless they have another marker.
+var wholeSystem = []string{"cmd/metasrv/e2e", "cmd/metasrv/sim", "examples/tsdb/frontend", "server/regionsim"}
+
 // Test is a test, a fuzz target or an example.
 type Test struct {
 	Name, File string
 	Suite      Suite
+	// Marked is true if the test has a marker, which skips it with -short.
+	Marked bool
 }
 
 var testName = regexp.MustCompile(`^(Test|Fuzz|Example)(\P{Ll}|$)`)
@@ -35,13 +42,14 @@ func testsOf(file string, parsed *ast.File) (tests []Test, err error) {
 			continue
 		}
 		test := Test{Name: f.Name.Name, File: file, Suite: markerOf(f)}
+		test.Marked = test.Suite != Unit
 		if f.Recv != nil || test.Name == "TestMain" || !testName.MatchString(test.Name) {
-			if test.Suite != Unit {
+			if test.Marked {
 				return nil, fmt.Errorf("%s is not a test: move its marker of package suite to the tests that call it", test.Name)
 			}
 			continue
 		}
-		if path.Base(path.Dir(file)) == string(E2E) && test.Suite == Unit {
+		if !test.Marked && slices.Contains(wholeSystem, path.Dir(file)) {
 			test.Suite = E2E
 		}
 		tests = append(tests, test)
