@@ -276,7 +276,9 @@ chaos: build ## Disturb a whole database for DURATION (such as 1h) from SEED, an
 
 .PHONY: chaos-replay
 chaos-replay: build ## Repeat the chaos runs that once failed
-	@for list in examples/tsdb/chaos/testdata/*.faults; do $(BIN)/chaos $(BINARIES) -replay "$$list"; done
+	@failed=
+	for list in examples/tsdb/chaos/testdata/*.faults; do $(BIN)/chaos $(BINARIES) -replay "$$list" $(CHAOS_TIME) || failed=1; done
+	[ -z "$$failed" ]
 
 .PHONY: broken-datanodes
 broken-datanodes: build

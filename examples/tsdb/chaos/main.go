@@ -59,6 +59,8 @@ type config struct {
 	// replay, if not nil, replaces the random faults. It was read from replayFile.
 	replay     *schedule
 	replayFile string
+	// replayPrefix is the command line without faultFlags.
+	replayPrefix []string
 }
 
 // origin names the seed or the file that the faults come from.
@@ -73,24 +75,34 @@ func (c config) origin() string {
 func (c config) repeatCommand() string {
 	switch {
 	case c.replay != nil:
-		return "chaos -replay " + c.replayFile
+		return c.replayCommand(c.replayFile)
 	case c.isUpgrade():
 		return fmt.Sprintf("SEED=%d make upgrade", c.seed)
 	}
 	return fmt.Sprintf("SEED=%d make chaos", c.seed)
 }
 
-// loadReplay reads replayFile, if it is set. It refuses the flags that choose other faults.
+// replayCommand returns the command that makes the faults of a file, with the same programs.
+func (c config) replayCommand(file string) string {
+	return strings.Join(c.replayPrefix, " ") + " -replay " + file
+}
+
+// faultFlags choose the faults, so they can't be combined with -replay.
+var faultFlags = []string{"seed", "duration", "faults", "only", "balance", "upgrade", "times", "load"}
+
+// loadReplay sets replayPrefix, and reads replayFile if it is set.
 func (c *config) loadReplay(flags *flag.FlagSet) (err error) {
-	if c.replayFile == "" {
-		return nil
-	}
+	c.replayPrefix = []string{os.Args[0]}
 	flags.Visit(func(f *flag.Flag) {
-		if slices.Contains([]string{"seed", "duration", "faults", "only", "balance", "upgrade", "times", "load"}, f.Name) {
+		switch {
+		case f.Name == "replay":
+		case !slices.Contains(faultFlags, f.Name):
+			c.replayPrefix = append(c.replayPrefix, fmt.Sprintf("-%s=%q", f.Name, f.Value))
+		case c.replayFile != "":
 			err = fmt.Errorf("-replay can't be combined with -%s", f.Name)
 		}
 	})
-	if err != nil {
+	if err != nil || c.replayFile == "" {
 		return err
 	}
 	text, err := os.ReadFile(c.replayFile)

@@ -20,7 +20,22 @@ func (f *faultInjector) runReplay(ctx context.Context) error {
 			return err
 		}
 	}
+	f.reportMissingFaults()
 	return nil
+}
+
+// reportMissingFaults names each kind of fault of f.replay that never took effect. The run may then
+// pass without testing what the list exists for. .ci/long looks for the start of the line.
+func (f *faultInjector) reportMissingFaults() {
+	reported := map[string]bool{}
+	for _, round := range f.replay.rounds {
+		for _, e := range round.events {
+			if !f.wasInjected(e.fault) && !reported[e.fault] {
+				reported[e.fault] = true
+				f.out.PrintRaw(fmt.Sprintf("skipped: the fault %q was never possible at its time\n", e.fault))
+			}
+		}
+	}
 }
 
 func (f *faultInjector) replayRound(ctx context.Context, round scheduledRound) error {
@@ -76,6 +91,6 @@ func (c *chaosRun) saveSchedule(dir string) error {
 	if err := os.WriteFile(file, []byte(made.String()), 0o600); err != nil {
 		return fmt.Errorf("save the faults: %w", err)
 	}
-	c.out.Print("chaos -replay %s makes the same faults again", file)
+	c.out.Print("this makes the same faults again: %s", c.replayCommand(file))
 	return nil
 }

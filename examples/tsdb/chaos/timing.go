@@ -161,7 +161,8 @@ func (t *timingRun) measureFailover(ctx context.Context) error {
 	// The balancer would move leaders back to the restarted datanode. Its transfers also trigger
 	// heartbeats, which renew the lease just before the kill.
 	off := &metasrvpb.PolicySetting{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, Mode: metasrvpb.PolicyMode_POLICY_MODE_OFF}
-	if _, err := t.client.Scheduler().ConfigureScheduler(ctx, &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Policy{Policy: off}}); err != nil {
+	request := &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Policy{Policy: off}}
+	if _, err := t.client.Scheduler().ConfigureScheduler(ctx, request); err != nil {
 		return fmt.Errorf("turn the balancer off: %w", err)
 	}
 	var elections, writes []time.Duration
