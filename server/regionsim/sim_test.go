@@ -71,8 +71,14 @@ type outcome struct {
 // runAndReport runs a schedule. If it has problems, the test fails and prints the schedule's file.
 func runAndReport(t *testing.T, s *schedule) *outcome {
 	t.Helper()
-	o := run(t, s)
-	if len(o.problems) == 0 {
+	t.Logf("starting seed %d", s.seed) // a panic prints nothing else about the schedule
+	var o *outcome
+	defer func() { // also after t.Fatal
+		if o == nil || len(o.problems) > 0 {
+			t.Logf("keep it as server/regionsim/testdata/NAME.schedule:\n%s", s.file())
+		}
+	}()
+	if o = run(t, s); len(o.problems) == 0 {
 		return o
 	}
 	if os.Getenv("SHRINK") != "" {
@@ -82,7 +88,6 @@ func runAndReport(t *testing.T, s *schedule) *outcome {
 	if os.Getenv("QUIET") == "" {
 		t.Logf("seed %d, events %s:\n%s", s.seed, s.numbers(), strings.Join(o.events, "\n"))
 	}
-	t.Logf("keep it as server/regionsim/testdata/NAME.schedule:\n%s", s.file())
 	return o
 }
 
