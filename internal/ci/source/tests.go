@@ -21,15 +21,18 @@ const (
 
 var markers = map[string]Suite{"suite.E2E": E2E, "suite.Simulation": Simulations}
 
+// processTests is the package whose TestMain skips all tests with -short.
+const processTests = "cmd/metasrv/e2e"
+
 // wholeSystem has the packages in which each test runs a whole cluster. Their tests are in the
 // suite E2E unless they have another marker.
-var wholeSystem = []string{"cmd/metasrv/e2e", "cmd/metasrv/sim", "examples/tsdb/frontend", "server/regionsim"}
+var wholeSystem = []string{processTests, "cmd/metasrv/sim", "examples/tsdb/frontend", "server/regionsim"}
 
 // Test is a test, a fuzz target or an example.
 type Test struct {
 	Name, File string
 	Suite      Suite
-	// Marked is true if the test has a marker, which skips it with -short.
+	// Marked is true if the test has a marker or is in processTests. -short skips it then.
 	Marked bool
 }
 
@@ -50,7 +53,7 @@ func testsOf(file string, parsed *ast.File) (tests []Test, err error) {
 			continue
 		}
 		if !test.Marked && slices.Contains(wholeSystem, path.Dir(file)) {
-			test.Suite = E2E
+			test.Suite, test.Marked = E2E, path.Dir(file) == processTests
 		}
 		tests = append(tests, test)
 	}
