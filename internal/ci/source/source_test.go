@@ -69,7 +69,7 @@ func TestSuites(t *testing.T) {
 		{"FuzzA", "a_test.go", Unit, false},
 		{"TestB", "a_test.go", E2E, true},
 		{"TestC", "a_test.go", Simulations, true},
-		{"TestD", "cmd/metasrv/e2e/a_test.go", E2E, false},
+		{"TestD", "cmd/metasrv/e2e/a_test.go", E2E, true},
 	}
 	if got := slices.Concat(tree["."].Tests, tree["cmd/metasrv/e2e"].Tests); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
