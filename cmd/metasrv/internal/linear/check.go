@@ -3,6 +3,7 @@ package linear
 import (
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"os"
 	"path/filepath"
 	"slices"
@@ -80,9 +81,15 @@ func (r *Report) String() string {
 	return b.String()
 }
 
-// maxCheckerSteps limits the model steps for checking one partition, which amounts to a few CPU
+// maxCheckerSteps limits the model steps for checking one partition, which takes up to 30 CPU
 // seconds. A wall-clock timeout would make the result depend on machine load.
 const maxCheckerSteps = 20_000_000
+
+var stateHashSeed = maphash.MakeSeed()
+
+// hashState implements porcupine.Model.Hash. Without it, each step compares its state with all
+// states that the same operations have led to, and maxCheckerSteps can take minutes.
+func hashState[S comparable](state any) uint64 { return maphash.Comparable(stateHashSeed, state.(S)) }
 
 // Check verifies that the history ops is linearizable. On failure, it writes HTML visualizations of
 // the non-linearizable partitions to dir, creating dir if needed. An empty dir disables this.

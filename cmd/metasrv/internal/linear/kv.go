@@ -179,6 +179,7 @@ func didModifyStore(c *KVCall, response *KVResponse) bool {
 var kvModel = porcupine.Model{
 	Partition: partitionBy(func(in any) string { return in.(KVCall).Group }),
 	Init:      func() any { return KVState{} },
+	Hash:      hashState[KVState],
 	Step: func(s, in, out any) (bool, any) {
 		call := in.(KVCall)
 		after, response := call.apply(s.(KVState))

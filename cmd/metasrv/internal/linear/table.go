@@ -57,6 +57,7 @@ const (
 var tableModel = porcupine.Model{
 	Partition:         partitionBy(func(in any) string { return in.(TableCall).Name }),
 	Init:              func() any { return tableState{phase: tableAbsent} },
+	Hash:              hashState[tableState],
 	Step:              func(s, in, out any) (bool, any) { return stepTableModel(s.(tableState), in.(TableCall), out) },
 	DescribeOperation: describeTableOp,
 	DescribeState:     func(s any) string { return fmt.Sprintf("%s %d", s.(tableState).phase, s.(tableState).id) },
