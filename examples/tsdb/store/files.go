@@ -41,6 +41,8 @@ func defaultMaxOpen() int {
 // for concurrent reads.
 type sqliteFile struct {
 	writer, reader *sql.DB
+	// selectState and replaceState are nil until the first update. They are closed with writer.
+	selectState, replaceState *sql.Stmt
 	// tempStoreOnDisk is true while the writer connection keeps savepoint data on disk (temp_store
 	// = FILE).
 	tempStoreOnDisk bool

@@ -119,12 +119,15 @@ func (r *Replica) update(ctx context.Context, rows int, fn func(tx *sql.Tx, s *S
 		if err := f.setTempStore(ctx, rows); err != nil {
 			return err
 		}
+		if err := f.prepareStateStatements(ctx); err != nil {
+			return err
+		}
 		tx, err := f.writer.BeginTx(ctx, nil)
 		if err != nil {
 			return err
 		}
 		defer func() { _ = tx.Rollback() }() // =
-		s, err := readState(ctx, tx)
+		s, err := scanState(tx.StmtContext(ctx, f.selectState).QueryRowContext(ctx))
 		if err != nil {
 			return err
 		}
@@ -136,7 +139,7 @@ func (r *Replica) update(ctx context.Context, rows int, fn func(tx *sql.Tx, s *S
 		if err := r.compactLog(ctx, tx, before, &s); err != nil {
 			return err
 		}
-		if err := writeState(ctx, tx, s); err != nil {
+		if err := execState(ctx, tx.StmtContext(ctx, f.replaceState), s); err != nil {
 			return err
 		}
 		if err := tx.Commit(); err != nil {
@@ -165,14 +168,35 @@ const stateTableDDL = `CREATE TABLE state (id INTEGER PRIMARY KEY CHECK (id = 1)
 	stored_seq INTEGER NOT NULL, committed_seq INTEGER NOT NULL, log_first INTEGER NOT NULL, log_bytes INTEGER NOT NULL,
 	rows INTEGER NOT NULL, config BLOB NOT NULL) STRICT`
 
+const (
+	selectStateSQL = `SELECT leader_epoch, conf_version, role, epoch_start, log_epoch, stored_seq, committed_seq,
+		log_first, log_bytes, rows, demoted, config FROM state`
+	replaceStateSQL = `INSERT OR REPLACE INTO state (id, leader_epoch, conf_version, role, demoted, epoch_start, log_epoch,
+		stored_seq, committed_seq, log_first, log_bytes, rows, config) VALUES (1, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`
+)
+
+// prepareStateStatements prepares the statements that each update runs, unless f has them. Parsing
+// them takes longer than running them. The caller holds the replica's writeLock.
+func (f *sqliteFile) prepareStateStatements(ctx context.Context) (err error) {
+	if f.selectState == nil {
+		f.selectState, err = f.writer.PrepareContext(ctx, selectStateSQL)
+	}
+	if err == nil && f.replaceState == nil {
+		f.replaceState, err = f.writer.PrepareContext(ctx, replaceStateSQL)
+	}
+	return err
+}
+
 // readState reads the state from a file. It returns ErrDamaged if the state is missing or invalid.
 func readState(ctx context.Context, q querier) (State, error) {
+	return scanState(q.QueryRowContext(ctx, selectStateSQL))
+}
+
+func scanState(row *sql.Row) (State, error) {
 	var n [10]int64
 	var demoted bool
 	var config []byte
-	err := q.QueryRowContext(ctx, `SELECT leader_epoch, conf_version, role, epoch_start, log_epoch, stored_seq, committed_seq,
-		log_first, log_bytes, rows, demoted, config FROM state`).Scan(
-		&n[0], &n[1], &n[2], &n[3], &n[4], &n[5], &n[6], &n[7], &n[8], &n[9], &demoted, &config)
+	err := row.Scan(&n[0], &n[1], &n[2], &n[3], &n[4], &n[5], &n[6], &n[7], &n[8], &n[9], &demoted, &config)
 	if errors.Is(err, sql.ErrNoRows) {
 		return State{}, fmt.Errorf("%w: it has no state", ErrDamaged)
 	}
@@ -196,6 +220,16 @@ func readState(ctx context.Context, q querier) (State, error) {
 }
 
 func writeState(ctx context.Context, tx *sql.Tx, s State) error {
+	replace, err := tx.PrepareContext(ctx, replaceStateSQL)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = replace.Close() }()
+	return execState(ctx, replace, s)
+}
+
+// execState stores s with a statement of replaceStateSQL.
+func execState(ctx context.Context, replace *sql.Stmt, s State) error {
 	config, err := proto.Marshal(s.Config)
 	if err != nil {
 		return err
@@ -203,8 +237,7 @@ func writeState(ctx context.Context, tx *sql.Tx, s State) error {
 	if config == nil {
 		config = []byte{}
 	}
-	_, err = tx.ExecContext(ctx, `INSERT OR REPLACE INTO state (id, leader_epoch, conf_version, role, demoted, epoch_start, log_epoch,
-		stored_seq, committed_seq, log_first, log_bytes, rows, config) VALUES (1, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`,
+	_, err = replace.ExecContext(ctx,
 		int64(s.LeaderEpoch), int64(s.ConfVersion), int64(s.Role), s.Demoted, int64(s.EpochStart), int64(s.LogEpoch),
 		int64(s.StoredSeq), int64(s.Committed), int64(s.LogFirst), int64(s.LogBytes), int64(s.Rows), config)
 	return err
