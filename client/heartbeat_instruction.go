@@ -66,6 +66,9 @@ func (w *instructionWorker) enqueue(payload []byte) {
 	if len(w.pending) == cap(w.readyRegions) {
 		return
 	}
+	if queued := w.task.cfg.OnInstructionQueued; queued != nil {
+		queued(instruction)
+	}
 	region, _ := instructionTarget(instruction)
 	if set := instruction.GetSetSchema(); set != nil {
 		region = set.GetTableId() // a queue for each table: no region has so low an id

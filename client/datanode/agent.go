@@ -72,8 +72,9 @@ func NewAgent(c *client.Client, folder *Folder, cfg AgentConfig) *Agent {
 		},
 		Interval: cfg.Interval, Units: cfg.Units, Keeper: a.Leases, LeaseFreeWrites: true, InstructionWorkers: instructionWorkers,
 		Collect: a.collect, OnRegistered: a.start,
-		OnInstruction:  func(ctx context.Context, i *metasrvpb.Instruction) error { return a.manager.Instruct(ctx, i) },
-		OnInSyncResult: func(result *metasrvpb.InSyncResult) { a.manager.HandleInSyncResult(result) },
+		OnInstruction:       func(ctx context.Context, i *metasrvpb.Instruction) error { return a.manager.Instruct(ctx, i) },
+		OnInstructionQueued: func(i *metasrvpb.Instruction) { a.manager.HandleQueuedInstruction(i) },
+		OnInSyncResult:      func(result *metasrvpb.InSyncResult) { a.manager.HandleInSyncResult(result) },
 		SampleKeys: func(ctx context.Context, request *metasrvpb.SampleKeys) (*metasrvpb.KeySample, error) {
 			return a.manager.SampleKeys(ctx, request)
 		},

@@ -21,6 +21,28 @@ func TestFollowerLeavesSoonAfterASlowWrite(t *testing.T) {
 	})
 }
 
+func TestWritesDoNotWaitForTheQueueOfInstructions(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.follower = away
+		w.promote(configWith(2, 2, inSync()))
+		queue := func(replica, epoch, conf uint64) {
+			config := configWith(epoch, conf)
+			config.LeaderReplicaId = replica
+			w.m.HandleQueuedInstruction(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_PromoteRegion{
+				PromoteRegion: &metasrvpb.PromoteRegion{ReplicaId: replica, Config: config},
+			}})
+		}
+		queue(1, 2, 1)
+		w.want("after an older configuration", w.write(), ErrFollowerFailed)
+		queue(1, 3, 3)
+		w.want("after one of another epoch", w.write(), ErrFollowerFailed)
+		queue(9, 2, 3)
+		w.want("after one for another replica", w.write(), ErrFollowerFailed)
+		queue(1, 2, 3)
+		w.want("after the next configuration", w.write(), nil)
+	})
+}
+
 // A dead follower stays electable until the next write, which hardly waits for it.
 func TestDeadFollowerOfAnIdleRegion(t *testing.T) {
 	simulate(t, func(w *world) {

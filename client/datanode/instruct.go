@@ -50,6 +50,26 @@ func (m *Manager) Instruct(ctx context.Context, instruction *metasrvpb.Instructi
 	return metasrv.InvalidArgument("instruction", "is none that this datanode knows")
 }
 
+// HandleQueuedInstruction implements client.HeartbeatConfig.OnInstructionQueued. It gives a running
+// region leader its new configuration at once. After a failover, writes wait for a smaller in-sync
+// set, and must not also wait until all other regions have stored theirs.
+func (m *Manager) HandleQueuedInstruction(instruction *metasrvpb.Instruction) {
+	promote := instruction.GetPromoteRegion()
+	config := promote.GetConfig()
+	if config == nil || config.GetLeaderReplicaId() != promote.GetReplicaId() {
+		return
+	}
+	m.mu.Lock()
+	g := m.regions[metasrv.RegionID(config.GetRegionId())]
+	m.mu.Unlock()
+	if g == nil {
+		return
+	}
+	if l := g.leading.Load(); l != nil && uint64(l.replica) == promote.GetReplicaId() && l.epoch == config.GetLeaderEpoch() {
+		l.applyConfig(config)
+	}
+}
+
 func (s ReplicaState) checkID(replica uint64) error {
 	switch {
 	case s.ID == 0:

@@ -271,7 +271,7 @@ func (p *process) connect() {
 	p.n.c.falsifyNodeInfo(cfg.NodeInfo)
 	if !p.n.oldRelease {
 		cfg.Describe, cfg.SampleKeys = p.manager.Describe, p.manager.SampleKeys
-		cfg.NodeInfo.Abilities = p.manager.Abilities()
+		cfg.NodeInfo.Abilities, cfg.OnInstructionQueued = p.manager.Abilities(), p.handleQueuedInstruction
 	}
 	switch {
 	case p.n.group != "":
@@ -354,6 +354,12 @@ func (p *process) instruct(ctx context.Context, i *metasrvpb.Instruction) error 
 		p.n.hasFailed = p.n.hasFailed || err != nil
 		return err
 	})
+}
+
+func (p *process) handleQueuedInstruction(i *metasrvpb.Instruction) {
+	if p.locked(func() error { return p.n.refuses }) == nil {
+		p.manager.HandleQueuedInstruction(i)
+	}
 }
 
 // isOpen reports whether the process has opened its replica of a region. c.mu is held.
