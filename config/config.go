@@ -36,6 +36,8 @@ const (
 	ExtendedLeaseMinVersion = 4
 	// DropRetentionMinVersion is the command version that introduced retained tables.
 	DropRetentionMinVersion = 4
+	// LeaseCountdownMinVersion is the command version that introduced SettleLease.remaining_ms.
+	LeaseCountdownMinVersion = 5
 )
 
 // NewApplier returns the applier for commands that change cluster settings.
@@ -47,6 +49,10 @@ func NewApplier() state.Applier {
 				return ExtendedLeaseMinVersion
 			case *storagepb.ConfigureCluster_DropRetentionMs:
 				return DropRetentionMinVersion
+			case *storagepb.ConfigureCluster_SettleLease:
+				if cmd.GetSettleLease().GetRemainingMs() > 0 {
+					return LeaseCountdownMinVersion
+				}
 			}
 			return commandVersion
 		}))
@@ -118,9 +124,7 @@ func configure(tx state.Tx, cmd *storagepb.ConfigureCluster) (*storagepb.Cluster
 	case *storagepb.ConfigureCluster_ExtendedLeaseMs:
 		setLeaseLengths(c, c.LeaseMs, change.ExtendedLeaseMs)
 	case *storagepb.ConfigureCluster_SettleLease:
-		if change.SettleLease.GetLeaseChanges() == c.LeaseChanges {
-			c.LongestLeaseMs = 0
-		}
+		settleLease(c, change.SettleLease)
 	case *storagepb.ConfigureCluster_RepairAfterMs:
 		err = setRepairAfter(c, change.RepairAfterMs)
 	case *storagepb.ConfigureCluster_DropRetentionMs:
@@ -164,6 +168,17 @@ func setLeaseLengths(c *storagepb.ClusterConfig, lease, extended uint64) {
 	}
 	c.LeaseMs, c.ExtendedLeaseMs, c.LongestLeaseMs = lease, extended, longest
 	c.LeaseChanges++
+}
+
+// settleLease lowers LongestLeaseMs, unless the lease has changed since cmd was planned.
+func settleLease(c *storagepb.ClusterConfig, cmd *storagepb.SettleLease) {
+	if cmd.GetLeaseChanges() != c.LeaseChanges {
+		return
+	}
+	c.LongestLeaseMs = min(c.LongestLeaseMs, cmd.GetRemainingMs())
+	if c.LongestLeaseMs <= max(c.LeaseMs, c.ExtendedLeaseMs) {
+		c.LongestLeaseMs = 0
+	}
 }
 
 func setRepairAfter(c *storagepb.ClusterConfig, ms uint64) error {

@@ -74,8 +74,10 @@ func TestLease(t *testing.T) {
 	lease := func(ms uint64) *storagepb.ConfigureCluster {
 		return &storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_LeaseMs{LeaseMs: ms}}
 	}
-	settle := func(changes uint64) *storagepb.ConfigureCluster {
-		return &storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_SettleLease{SettleLease: &storagepb.SettleLease{LeaseChanges: changes}}}
+	settle := func(changes, remaining uint64) *storagepb.ConfigureCluster {
+		return &storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_SettleLease{
+			SettleLease: &storagepb.SettleLease{LeaseChanges: changes, RemainingMs: remaining},
+		}}
 	}
 	found := func(lease, repair uint64) *storagepb.ConfigureCluster {
 		return &storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_Found{
@@ -90,12 +92,16 @@ func TestLease(t *testing.T) {
 		{found(9000, 5), 3000, 0}, // already set, so nothing changes
 		{lease(1000), 1000, 3000},
 		{lease(2000), 2000, 3000},
-		{settle(2), 2000, 3000}, // ignored, because of a later change
-		{settle(3), 2000, 0},
+		{settle(2, 0), 2000, 3000}, // ignored, because of a later change
+		{settle(3, 0), 2000, 0},
 		{lease(2000), 2000, 0},
 		{lease(1000), 1000, 2000},
 		{lease(4000), 4000, 0},
 		{lease(500), 500, 4000},
+		{settle(5, 1000), 500, 4000},
+		{settle(6, 3000), 500, 3000},
+		{settle(6, 3500), 500, 3000}, // a late command
+		{settle(6, 500), 500, 0},
 	} {
 		if err := do(step.does); err != nil {
 			t.Fatal(err)

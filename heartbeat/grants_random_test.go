@@ -168,12 +168,13 @@ func (m *leaseModel) setLease(lease time.Duration) {
 	m.c.tracker.SetLease(m.lease, m.longest)
 }
 
-// settle removes the record of longer leases from the state if metasrv finds that none are left.
+// settle lowers the record of longer leases in the state to what metasrv finds to be left.
 func (m *leaseModel) settle() {
-	if m.c.tracker.AllLeasesFitCurrentDuration() {
+	m.longest = min(m.longest, m.c.tracker.LongestRemainingLease())
+	if m.longest <= m.lease {
 		m.longest = 0
-		m.c.tracker.SetLease(m.lease, 0)
 	}
+	m.c.tracker.SetLease(m.lease, m.longest)
 }
 
 func (m *leaseModel) takeOver() {

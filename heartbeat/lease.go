@@ -125,10 +125,12 @@ func (m *leaseManager) LeaseEnd(node metasrv.NodeID) time.Time {
 
 // AllLeasesFitCurrentDuration implements [Tracker.AllLeasesFitCurrentDuration].
 func (m *leaseManager) AllLeasesFitCurrentDuration() bool {
-	if time.Now().Before(m.cfg.InheritedLeaseExpiry()) {
-		return false // an unheard or removed node may have a longer lease
-	}
-	last := time.Time{}
+	return !time.Now().Before(m.cfg.InheritedLeaseExpiry()) && m.LongestRemainingLease() <= m.cfg.lease()
+}
+
+// LongestRemainingLease implements [Tracker.LongestRemainingLease].
+func (m *leaseManager) LongestRemainingLease() time.Duration {
+	last := m.cfg.InheritedLeaseExpiry() // an unheard or removed node may have such a lease
 	for _, ns := range m.nodes.all {
 		ns.mu.Lock()
 		if end := ns.grants.expiry(); end.After(last) {
@@ -136,7 +138,8 @@ func (m *leaseManager) AllLeasesFitCurrentDuration() bool {
 		}
 		ns.mu.Unlock()
 	}
-	return !last.After(time.Now().Add(LeaseWithMargin(m.cfg.lease())))
+	withMargin := max(0, time.Until(last))
+	return withMargin - withMargin/(leaseMarginDivisor+1)
 }
 
 // setStorage records the storage generation of the process that opened s. It does nothing if s has

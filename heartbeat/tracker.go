@@ -187,6 +187,10 @@ func (t *Tracker) LeaseEnd(node metasrv.NodeID) time.Time { return t.leases.Leas
 // wait for the old duration.
 func (t *Tracker) AllLeasesFitCurrentDuration() bool { return t.leases.AllLeasesFitCurrentDuration() }
 
+// LongestRemainingLease returns how long a lease that began now would have to be, to end no earlier
+// than all outstanding leases. The result lacks the margin that LeaseWithMargin adds.
+func (t *Tracker) LongestRemainingLease() time.Duration { return t.leases.LongestRemainingLease() }
+
 // BlockingLease returns the lease that must expire before region can get a new leader. It returns
 // false if the lease has expired, or if no leader change is pending. A change is pending if the
 // node is silent, or if lease renewal for region is blocked.

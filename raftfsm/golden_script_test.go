@@ -399,8 +399,10 @@ func goldenConfig(g *goldenLog) {
 	lease := func(ms uint64) *storagepb.Command {
 		return configure(&storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_LeaseMs{LeaseMs: ms}})
 	}
-	settle := func(changes uint64) *storagepb.Command {
-		return configure(&storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_SettleLease{SettleLease: &storagepb.SettleLease{LeaseChanges: changes}}})
+	settle := func(changes, remainingMs uint64) *storagepb.Command {
+		return planned(2, configure(&storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_SettleLease{
+			SettleLease: &storagepb.SettleLease{LeaseChanges: changes, RemainingMs: remainingMs},
+		}}))
 	}
 	found := func(leaseMs, repairAfterMs uint64) *storagepb.Command {
 		return configure(&storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_Found{
@@ -408,7 +410,7 @@ func goldenConfig(g *goldenLog) {
 		}})
 	}
 	g.add(planned(2, found(0, 1)), planned(2, found(3000, 600_000)), planned(2, found(4000, 5)), lease(1000), lease(1000), lease(2000), lease(1))
-	g.add(planned(2, settle(2)), planned(2, settle(3)), lease(5000), lease(3_600_001))
+	g.add(settle(2, 0), settle(3, 2500), settle(3, 2800), settle(3, 0), lease(5000), lease(3_600_001))
 	g.add(configure(&storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_RepairAfterMs{RepairAfterMs: 0}}))
 }
 

@@ -44,9 +44,9 @@ const (
 	goldenRoot = "testdata/golden"
 	// goldenVersion is the folder of goldenScript. -update writes only this folder, and only until
 	// it is released.
-	goldenVersion = "v4"
+	goldenVersion = "v5"
 	// goldenCommandVersion is the command version of the entries in goldenVersion.
-	goldenCommandVersion = 4
+	goldenCommandVersion = 5
 	// releasedFile is a file in the folders of released versions. These folders never change.
 	releasedFile = "RELEASED"
 	frozenAdvice = "is released and never changes: for a new command or field, raise machine.EntryVersion, goldenVersion and goldenCommandVersion"

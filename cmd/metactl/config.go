@@ -125,7 +125,7 @@ func (a *app) showConfig(ctx context.Context, c *client.Client) error {
 			w.Printf(" (extended to %s because of the cluster's load or size)", span(extended))
 		}
 		if longest := set.GetLongestLeaseMs(); longest > 0 {
-			w.Printf(" (leases of %s were granted before, and may not have ended)", span(longest))
+			w.Printf(" (earlier leases may last for up to %s)", span(longest))
 		}
 		w.Printf("\n")
 		if set.GetRepairAfterMs() == 0 {

@@ -19,6 +19,9 @@ const settingsPollInterval = 100 * time.Millisecond
 // state.
 const minVersionForSettings = 2
 
+// leaseCountdownStep is by how much the longest lease must have run down before that is committed.
+const leaseCountdownStep = time.Second
+
 // Flags holds this member's command line flags for heartbeats, repairs and load balancing.
 type Flags struct {
 	Beats       heartbeat.Config
@@ -156,8 +159,32 @@ func (t *Term) setExtendedLease(ctx context.Context, pace heartbeat.Pace) error 
 	return err
 }
 
-// pollSettings polls the cluster settings and applies changes until ctx is cancelled. After a
-// reduction of the lease duration, it proposes SettleLease once all the longer leases have expired.
+// settleLease commits how much is left of the leases from before the lease was shortened. Otherwise
+// each new metasrv leader would wait for their whole length again.
+func (t *Term) settleLease(ctx context.Context, now Settings, version uint32) error {
+	settle := &storagepb.SettleLease{LeaseChanges: now.leaseChanges}
+	if !t.Tracker.AllLeasesFitCurrentDuration() {
+		remaining := t.Tracker.LongestRemainingLease()
+		if version < config.LeaseCountdownMinVersion || remaining > now.longestLease-leaseCountdownStep {
+			return nil
+		}
+		settle.RemainingMs = InMilliseconds(remaining) + 1 // rounded up
+	}
+	return t.proposeConfigChange(ctx, &storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_SettleLease{SettleLease: settle}})
+}
+
+// applySettings puts changed settings into force. It logs them, except for a step of settleLease.
+func (t *Term) applySettings(now Settings) {
+	before := t.Settings()
+	t.Tracker.SetLeases(t.flags.trackerConfig(now))
+	t.settings.Store(&now)
+	if before.longestLease = now.longestLease; before != now || now.longestLease == 0 {
+		t.Log.Info("settings of the cluster count now", "lease", now.Lease, "extended_lease", now.ExtendedLease,
+			"longest_lease", now.longestLease, "repair_after", now.RepairAfter)
+	}
+}
+
+// pollSettings polls the cluster settings and applies changes until ctx is cancelled.
 func (t *Term) pollSettings(ctx context.Context) {
 	ticker := time.NewTicker(settingsPollInterval)
 	defer ticker.Stop()
@@ -177,18 +204,13 @@ func (t *Term) pollSettings(ctx context.Context) {
 		switch pace := t.Tracker.Pace(); {
 		case err != nil:
 		case now != t.Settings():
-			t.Tracker.SetLeases(t.flags.trackerConfig(now))
-			t.settings.Store(&now)
-			t.Log.Info("settings of the cluster count now", "lease", now.Lease, "extended_lease", now.ExtendedLease,
-				"longest_lease", now.longestLease, "repair_after", now.RepairAfter)
+			t.applySettings(now)
 		case !now.Recorded && version >= minVersionForSettings:
 			err = t.storeInitialSettings(ctx)
 		case pace.WantedLease != now.ExtendedLease && version >= config.ExtendedLeaseMinVersion:
 			err = t.setExtendedLease(ctx, pace)
-		case now.longestLease > 0 && t.Tracker.AllLeasesFitCurrentDuration():
-			err = t.proposeConfigChange(ctx, &storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_SettleLease{
-				SettleLease: &storagepb.SettleLease{LeaseChanges: now.leaseChanges},
-			}})
+		case now.longestLease > 0:
+			err = t.settleLease(ctx, now, version)
 		}
 		if err != nil && ctx.Err() == nil {
 			t.Log.Warn("settings of the cluster could not be followed yet", "error", err)

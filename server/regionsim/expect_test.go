@@ -61,7 +61,8 @@ func (c *cluster) longestSetLease() time.Duration {
 	}
 	longest := time.Duration(0)
 	named := heartbeat.LeaseWithMargin(time.Duration(settings.GetLongestLeaseMs()) * time.Millisecond)
-	if time.Since(c.quorum.heardFrom()) < named {
+	countsDown := c.quorum.View().ClusterVersion() >= config.LeaseCountdownMinVersion
+	if countsDown || time.Since(c.quorum.heardFrom()) < named {
 		longest = named
 	}
 	for i, l := range c.leases {

@@ -38,6 +38,29 @@ func TestLongLeaseIsTakenBack(t *testing.T) {
 	})
 }
 
+// The wait for a long lease must not begin again with each metasrv leader, nor end too early.
+func TestLongLeaseRunsOutAcrossLeaderChanges(t *testing.T) {
+	runScenario(t, 3, neverDown, func(t *testing.T, c *scenario) {
+		const long, term = 30 * time.Second, 5 * time.Second
+		region := c.table("t", 1, 3)[0]
+		leader := c.leaderOf(region)
+		c.configure(setLease(long))
+		c.eventually("a long lease", func() bool { return time.Until(leader.leaseEnd()) > lease })
+		leader.change(func() { leader.partitioned = true })
+		leader.setPartitioned()
+		c.configure(setLease(lease))
+		for began := time.Now(); c.leaderOf(region) == leader; time.Sleep(term) {
+			if time.Since(began) > 2*long {
+				t.Fatalf("the region has no other leader after %s", time.Since(began))
+			}
+			c.changeLeader()
+		}
+		if left := time.Until(leader.leaseEnd()); left > 0 {
+			t.Errorf("the region has another leader %s before the end of the lease", left)
+		}
+	})
+}
+
 // A region leader misses the instruction to stop, so it may serve until its lease ends. The
 // handover must wait for the current lease only, even if the node had a longer lease when the
 // handover began.

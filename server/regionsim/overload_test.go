@@ -103,9 +103,11 @@ func TestFailoverWaitsForExtendedLease(t *testing.T) {
 				case "next leader":
 					c.changeLeader()
 				case "restore":
+					began := time.Now()
 					c.restoreFrom(backup)
-					if longest := c.config().GetConfig().GetLongestLeaseMs(); longest < 24_000 {
-						c.t.Errorf("the restored state allows for leases of %d ms", longest)
+					left := time.Duration(c.config().GetConfig().GetLongestLeaseMs()) * time.Millisecond
+					if longest := time.Since(began) + left; longest < 24*time.Second {
+						c.t.Errorf("the restored state allows for leases of %s", longest)
 					}
 					return
 				}

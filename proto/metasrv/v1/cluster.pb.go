@@ -2715,7 +2715,7 @@ type ClusterConfig struct {
 	// How long a node may serve its regions after a heartbeat that got a response, in ms.
 	LeaseMs uint64 `protobuf:"varint,3,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
 	// Length of the longest lease that may still run, from before lease_ms became shorter, in ms. 0:
-	// there is none.
+	// there is none. From cluster version 5 on, it counts down to what is left of that lease.
 	LongestLeaseMs uint64 `protobuf:"varint,4,opt,name=longest_lease_ms,json=longestLeaseMs,proto3" json:"longest_lease_ms,omitempty"`
 	// Silence after which the replicas of a datanode are rebuilt on other nodes, in ms. 0: never.
 	RepairAfterMs uint64 `protobuf:"varint,5,opt,name=repair_after_ms,json=repairAfterMs,proto3" json:"repair_after_ms,omitempty"`

@@ -32,7 +32,7 @@ type ClusterConfig struct {
 	// Members then use a flag.
 	LeaseMs uint64 `protobuf:"varint,3,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
 	// Length of the longest lease that may still run, from before lease_ms became shorter. 0: there
-	// is none.
+	// is none. From cluster version 5 on, it counts down to what is left of that lease.
 	LongestLeaseMs uint64 `protobuf:"varint,4,opt,name=longest_lease_ms,json=longestLeaseMs,proto3" json:"longest_lease_ms,omitempty"`
 	// Number of changes to lease_ms or extended_lease_ms.
 	LeaseChanges uint64 `protobuf:"varint,5,opt,name=lease_changes,json=leaseChanges,proto3" json:"lease_changes,omitempty"`
@@ -388,12 +388,15 @@ func (*ConfigureCluster_ExtendedLeaseMs) isConfigureCluster_Change() {}
 
 func (*ConfigureCluster_DropRetentionMs) isConfigureCluster_Change() {}
 
-// SettleLease records that all leases from before the lease was shortened have expired.
+// SettleLease records how much is left of the leases from before the lease was shortened.
 type SettleLease struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Value of ClusterConfig.lease_changes when the command was planned. If it has changed since, the
 	// command does nothing.
-	LeaseChanges  uint64 `protobuf:"varint,1,opt,name=lease_changes,json=leaseChanges,proto3" json:"lease_changes,omitempty"`
+	LeaseChanges uint64 `protobuf:"varint,1,opt,name=lease_changes,json=leaseChanges,proto3" json:"lease_changes,omitempty"`
+	// These leases end no later than a new lease of this length would. 0: they end no later than a new
+	// lease of the current length. Since command version 5.
+	RemainingMs   uint64 `protobuf:"varint,2,opt,name=remaining_ms,json=remainingMs,proto3" json:"remaining_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -431,6 +434,13 @@ func (*SettleLease) Descriptor() ([]byte, []int) {
 func (x *SettleLease) GetLeaseChanges() uint64 {
 	if x != nil {
 		return x.LeaseChanges
+	}
+	return 0
+}
+
+func (x *SettleLease) GetRemainingMs() uint64 {
+	if x != nil {
+		return x.RemainingMs
 	}
 	return 0
 }
@@ -554,9 +564,10 @@ const file_metasrv_storage_v1_config_proto_rawDesc = "" +
 	"\x05found\x18\a \x01(\v2\x1f.metasrv.storage.v1.FoundConfigH\x00R\x05found\x12,\n" +
 	"\x11extended_lease_ms\x18\b \x01(\x04H\x00R\x0fextendedLeaseMs\x12,\n" +
 	"\x11drop_retention_ms\x18\t \x01(\x04H\x00R\x0fdropRetentionMsB\b\n" +
-	"\x06change\"2\n" +
+	"\x06change\"U\n" +
 	"\vSettleLease\x12#\n" +
-	"\rlease_changes\x18\x01 \x01(\x04R\fleaseChanges\"P\n" +
+	"\rlease_changes\x18\x01 \x01(\x04R\fleaseChanges\x12!\n" +
+	"\fremaining_ms\x18\x02 \x01(\x04R\vremainingMs\"P\n" +
 	"\vFoundConfig\x12\x19\n" +
 	"\blease_ms\x18\x01 \x01(\x04R\aleaseMs\x12&\n" +
 	"\x0frepair_after_ms\x18\x02 \x01(\x04R\rrepairAfterMs\"\x10\n" +
