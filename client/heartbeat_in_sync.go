@@ -50,6 +50,7 @@ func (t *HeartbeatTask) handleInSyncResults(s *heartbeatStream, response *metasr
 		key := replicaKey{result.GetRegionId(), result.GetReplicaId()}
 		if r := t.pendingInSync[key]; r != nil && r.stream == s && r.sequence == response.GetSequence() {
 			delete(t.pendingInSync, key)
+			result.Change = r.change // older members leave it out
 			results = append(results, result)
 		}
 	}

@@ -63,11 +63,11 @@ func (w *instructionWorker) enqueue(payload []byte) {
 		w.task.cfg.Keeper.demote(demote)
 	}
 	w.task.cfg.Keeper.schemaArrived(instruction.GetSetSchema())
-	if len(w.pending) == cap(w.readyRegions) {
-		return
-	}
 	if queued := w.task.cfg.OnInstructionQueued; queued != nil {
 		queued(instruction)
+	}
+	if len(w.pending) == cap(w.readyRegions) {
+		return
 	}
 	region, _ := instructionTarget(instruction)
 	if set := instruction.GetSetSchema(); set != nil {

@@ -89,11 +89,12 @@ func TestInstructionsRunOneAtATime(t *testing.T) {
 		m, f := leaderMember(t)
 		f.payload = [][]byte{dropRegion(t, 1), dropRegion(t, 2)}
 		c := dial(t, nil, m.addr)
-		var running, peak atomic.Int32
+		var running, peak, queued atomic.Int32
 		var mu sync.Mutex
 		started := map[uint64]int{}
 		release := make(chan struct{})
 		beatFrom(t, c, func(cfg *HeartbeatConfig) {
+			cfg.OnInstructionQueued = func(*metasrvpb.Instruction) { queued.Add(1) }
 			cfg.OnInstruction = func(ctx context.Context, i *metasrvpb.Instruction) error {
 				peak.Store(max(peak.Load(), running.Add(1)))
 				defer running.Add(-1)
@@ -111,8 +112,8 @@ func TestInstructionsRunOneAtATime(t *testing.T) {
 		eventually(t, "the first instruction runs", func() bool { return count(1) == 1 })
 		// Each of these responses repeats the instruction, and the stream goes on meanwhile.
 		f.await(t, len(f.all())+5)
-		if count(1) != 1 || count(2) != 0 {
-			t.Errorf("started %v while the first one runs", started)
+		if count(1) != 1 || count(2) != 0 || queued.Load() != 2 {
+			t.Errorf("started %v and queued %d while the first one runs", started, queued.Load())
 		}
 		f.set(func() { f.payload = nil })
 		f.await(t, len(f.all())+3)

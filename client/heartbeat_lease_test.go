@@ -164,7 +164,7 @@ func TestTaskChangesInSync(t *testing.T) {
 				}
 			}
 		})
-		if r := <-outcomes; r.GetConfVersion() != 5 {
+		if r := <-outcomes; r.GetConfVersion() != 5 || r.GetChange().GetConfVersion() != 4 {
 			t.Errorf("outcome is %v", r)
 		}
 		f.await(t, len(f.all())+3)

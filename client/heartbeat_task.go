@@ -79,8 +79,8 @@ type HeartbeatConfig struct {
 	// its effect. Errors are reported with the next heartbeat. Default: every instruction is
 	// refused.
 	OnInstruction func(ctx context.Context, instruction *metasrvpb.Instruction) error
-	// OnInstructionQueued is called when an instruction begins to wait for OnInstruction. It can do
-	// the part that needs no disk. No responses are processed while it runs.
+	// OnInstructionQueued is called when an instruction reaches the queue for OnInstruction, even a
+	// full one. It can do the part that needs no disk. No responses are processed while it runs.
 	OnInstructionQueued func(instruction *metasrvpb.Instruction)
 	// InstructionWorkers is the maximum number of instructions that run at the same time.
 	// Instructions for the same region always run one after the other. Default 1.

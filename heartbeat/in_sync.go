@@ -57,7 +57,7 @@ func inSyncResults(changes []*metasrvpb.InSyncChange, results []*storagepb.Regio
 	for i, r := range results[:min(len(results), len(changes))] {
 		result := &metasrvpb.InSyncResult{
 			RegionId: changes[i].GetRegionId(), ReplicaId: changes[i].GetReplicaId(), Refused: r.GetRefusal().GetMessage(),
-			LeaderEpoch: r.GetRegion().GetLeaderEpoch(), ConfVersion: r.GetRegion().GetConfVersion(),
+			LeaderEpoch: r.GetRegion().GetLeaderEpoch(), ConfVersion: r.GetRegion().GetConfVersion(), Change: changes[i],
 		}
 		for _, replica := range r.GetRegion().GetReplicas() {
 			if replica.GetInSync() {

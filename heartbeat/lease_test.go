@@ -461,6 +461,7 @@ func TestInSyncChange(t *testing.T) {
 		req.InSyncChanges = []*metasrvpb.InSyncChange{{RegionId: uint64(regionB), ReplicaId: 2, LeaderEpoch: 1, ConfVersion: 1, InSyncReplicaIds: []uint64{2, 3}}}
 		resp := mustBeat(t, s, req)
 		want := &metasrvpb.InSyncResult{RegionId: uint64(regionB), ReplicaId: 2, LeaderEpoch: 1, ConfVersion: 2, InSyncReplicaIds: []uint64{2, 3}}
+		want.Change = req.InSyncChanges[0]
 		if len(resp.InSyncResults) != 1 || !proto.Equal(resp.InSyncResults[0], want) {
 			t.Errorf("got %v, want %v", resp.InSyncResults, want)
 		}

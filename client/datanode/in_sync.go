@@ -114,6 +114,9 @@ func (l *leadership) configAfter(result *metasrvpb.InSyncResult) *metasrvpb.Regi
 	switch {
 	case asked == nil || result.GetLeaderEpoch() != l.epoch && !beingCreated || result.GetReplicaId() != uint64(l.replica):
 		return nil
+	case result.GetChange() != nil && !proto.Equal(result.GetChange(), asked):
+		// An instruction has overtaken this result. Its numbers would read as a refusal of asked.
+		return nil
 	case result.GetConfVersion() == asked.GetConfVersion(), beingCreated:
 		l.pendingChange = nil
 		for _, f := range l.followers {

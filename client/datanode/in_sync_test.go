@@ -116,6 +116,24 @@ func TestJoining(t *testing.T) {
 	}
 }
 
+// metasrv may commit the join, so writes must go on waiting for the follower.
+func TestLateResultDoesNotCancelTheNextJoin(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.follower = away
+		w.promote(configWith(2, 1, inSync()))
+		w.wantAsked(time.Minute, "[[1]]")
+		w.promote(configWith(2, 2, &metasrvpb.ReplicaConfig{ReplicaId: 2}))
+		w.locked(func() { w.follower = storing(1) })
+		w.wantAsked(time.Minute, "[[1] [1 2]]")
+		w.m.HandleInSyncResult(&metasrvpb.InSyncResult{
+			RegionId: testRegion, ReplicaId: 1, LeaderEpoch: 2, ConfVersion: 2, InSyncReplicaIds: []uint64{1},
+			Change: &metasrvpb.InSyncChange{RegionId: testRegion, ReplicaId: 1, LeaderEpoch: 2, ConfVersion: 1, InSyncReplicaIds: []uint64{1}},
+		})
+		w.locked(func() { w.follower = away })
+		w.want("a write without the joining follower", w.write(), ErrFollowerFailed)
+	})
+}
+
 // A follower that is created late stalls. metasrv refuses changes until the table is committed.
 func TestRefusalDuringCreationEndsTheRequest(t *testing.T) {
 	simulate(t, func(w *world) {

@@ -49,6 +49,16 @@ var safetyChecks = slices.Concat([]safetyCheck{
 		original: "f.incarnation != f.trustedIncarnation || ", mutated: "",
 	},
 	{
+		name:   "the result of an earlier change doesn't end a join",
+		module: ".", file: "client/datanode/in_sync.go", pkg: "./client/datanode", test: "TestLateResultDoesNotCancelTheNextJoin",
+		original: "!proto.Equal(result.GetChange(), asked)", mutated: "false",
+	},
+	{
+		name:   "the state keeps what is left of a long lease",
+		module: ".", file: "scheduler/control/settings.go", pkg: "./server/regionsim", test: "TestLongLeaseRunsOutAcrossLeaderChanges",
+		original: "InMilliseconds(remaining) + 1", mutated: "InMilliseconds(remaining) / 2",
+	},
+	{
 		name:   "a switch compares the versions of its sources",
 		module: ".", file: "router/repartition_switch.go", pkg: "./server/regionsim", test: "TestSwitchIsRefusedAfterAChangeOfItsSource",
 		original: "s.LeaderEpoch == source.LeaderEpoch && s.ConfVersion == source.ConfVersion", mutated: "true",

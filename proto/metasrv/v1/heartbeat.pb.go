@@ -1087,8 +1087,10 @@ type InSyncResult struct {
 	LeaderEpoch      uint64   `protobuf:"varint,4,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
 	ConfVersion      uint64   `protobuf:"varint,5,opt,name=conf_version,json=confVersion,proto3" json:"conf_version,omitempty"`
 	InSyncReplicaIds []uint64 `protobuf:"varint,6,rep,packed,name=in_sync_replica_ids,json=inSyncReplicaIds,proto3" json:"in_sync_replica_ids,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The change that this is the result of. Releases up to 04c172bf leave it out.
+	Change        *InSyncChange `protobuf:"bytes,7,opt,name=change,proto3" json:"change,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *InSyncResult) Reset() {
@@ -1159,6 +1161,13 @@ func (x *InSyncResult) GetConfVersion() uint64 {
 func (x *InSyncResult) GetInSyncReplicaIds() []uint64 {
 	if x != nil {
 		return x.InSyncReplicaIds
+	}
+	return nil
+}
+
+func (x *InSyncResult) GetChange() *InSyncChange {
+	if x != nil {
+		return x.Change
 	}
 	return nil
 }
@@ -3329,7 +3338,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12!\n" +
 	"\fleader_epoch\x18\x03 \x01(\x04R\vleaderEpoch\x12!\n" +
 	"\fconf_version\x18\x04 \x01(\x04R\vconfVersion\x12-\n" +
-	"\x13in_sync_replica_ids\x18\x05 \x03(\x04R\x10inSyncReplicaIds\"\xd9\x01\n" +
+	"\x13in_sync_replica_ids\x18\x05 \x03(\x04R\x10inSyncReplicaIds\"\x8b\x02\n" +
 	"\fInSyncResult\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
@@ -3337,7 +3346,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\arefused\x18\x03 \x01(\tR\arefused\x12!\n" +
 	"\fleader_epoch\x18\x04 \x01(\x04R\vleaderEpoch\x12!\n" +
 	"\fconf_version\x18\x05 \x01(\x04R\vconfVersion\x12-\n" +
-	"\x13in_sync_replica_ids\x18\x06 \x03(\x04R\x10inSyncReplicaIds\"v\n" +
+	"\x13in_sync_replica_ids\x18\x06 \x03(\x04R\x10inSyncReplicaIds\x120\n" +
+	"\x06change\x18\a \x01(\v2\x18.metasrv.v1.InSyncChangeR\x06change\"v\n" +
 	"\fTimeInterval\x124\n" +
 	"\x16start_timestamp_millis\x18\x01 \x01(\x04R\x14startTimestampMillis\x120\n" +
 	"\x14end_timestamp_millis\x18\x02 \x01(\x04R\x12endTimestampMillis\"\x85\x04\n" +
@@ -3644,56 +3654,57 @@ var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	42, // 20: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
 	10, // 21: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
 	42, // 22: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
-	37, // 23: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
-	47, // 24: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
-	0,  // 25: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
-	17, // 26: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
-	38, // 27: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
-	42, // 28: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
-	1,  // 29: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
-	39, // 30: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
-	40, // 31: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
-	20, // 32: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
-	48, // 33: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
-	49, // 34: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
-	11, // 35: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
-	13, // 36: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
-	9,  // 37: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
-	5,  // 38: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
-	50, // 39: metasrv.v1.HeartbeatResponse.sample_keys:type_name -> metasrv.v1.SampleKeys
-	3,  // 40: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
-	34, // 41: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
-	26, // 42: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
-	27, // 43: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
-	28, // 44: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
-	29, // 45: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
-	30, // 46: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
-	31, // 47: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
-	32, // 48: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
-	33, // 49: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
-	51, // 50: metasrv.v1.Instruction.set_schema:type_name -> metasrv.v1.SetSchema
-	25, // 51: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
-	52, // 52: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
-	42, // 53: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
-	24, // 54: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 55: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 56: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 57: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 58: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
-	45, // 59: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
-	53, // 60: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
-	41, // 61: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
-	49, // 62: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
-	42, // 63: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
-	2,  // 64: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
-	35, // 65: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
-	22, // 66: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
-	36, // 67: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
-	66, // [66:68] is the sub-list for method output_type
-	64, // [64:66] is the sub-list for method input_type
-	64, // [64:64] is the sub-list for extension type_name
-	64, // [64:64] is the sub-list for extension extendee
-	0,  // [0:64] is the sub-list for field type_name
+	12, // 23: metasrv.v1.InSyncResult.change:type_name -> metasrv.v1.InSyncChange
+	37, // 24: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
+	47, // 25: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
+	0,  // 26: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
+	17, // 27: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
+	38, // 28: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
+	42, // 29: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
+	1,  // 30: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
+	39, // 31: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
+	40, // 32: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
+	20, // 33: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
+	48, // 34: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
+	49, // 35: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
+	11, // 36: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
+	13, // 37: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
+	9,  // 38: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
+	5,  // 39: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
+	50, // 40: metasrv.v1.HeartbeatResponse.sample_keys:type_name -> metasrv.v1.SampleKeys
+	3,  // 41: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
+	34, // 42: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
+	26, // 43: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
+	27, // 44: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
+	28, // 45: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
+	29, // 46: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
+	30, // 47: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
+	31, // 48: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
+	32, // 49: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
+	33, // 50: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
+	51, // 51: metasrv.v1.Instruction.set_schema:type_name -> metasrv.v1.SetSchema
+	25, // 52: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
+	52, // 53: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
+	42, // 54: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
+	24, // 55: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 56: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 57: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 58: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 59: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
+	45, // 60: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
+	53, // 61: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
+	41, // 62: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
+	49, // 63: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
+	42, // 64: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
+	2,  // 65: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
+	35, // 66: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
+	22, // 67: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
+	36, // 68: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
+	67, // [67:69] is the sub-list for method output_type
+	65, // [65:67] is the sub-list for method input_type
+	65, // [65:65] is the sub-list for extension type_name
+	65, // [65:65] is the sub-list for extension extendee
+	0,  // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_heartbeat_proto_init() }
