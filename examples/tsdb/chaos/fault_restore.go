@@ -90,6 +90,7 @@ func (f *faultInjector) restoreBackup(ctx context.Context, file string, late tim
 		return err
 	}
 	f.restartMember(first)
+	restored := time.Now()
 	for _, m := range f.cluster.Members[1:] {
 		f.joinAsVoter(m)
 	}
@@ -98,6 +99,9 @@ func (f *faultInjector) restoreBackup(ctx context.Context, file string, late tim
 	f.endQuarantine(false)
 	for _, table := range workloadTables {
 		f.undrop(table) // the backup may have been taken while it was dropped
+	}
+	if slices.ContainsFunc(f.cluster.Datanodes, keepsLongLeases) {
+		loadgen.Sleep(ctx, longestExtendedLease-time.Since(restored))
 	}
 	err := f.awaitWritesToAllRegions(ctx, time.Now())
 	if emptied := f.diskEmptied.Swap(false); err != nil && emptied && f.isBlockedOnMissingReplicas(ctx) {

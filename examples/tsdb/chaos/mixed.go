@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 )
 
 // hasOldDatanodes reports whether the datanodes can neither follow changes of tables nor write
@@ -18,11 +19,21 @@ func (c config) hasOldDatanodes() bool { return predatesAbilities(c.oldDatanodes
 func (c config) hasOldFrontends() bool { return predatesAbilities(c.oldFrontends) }
 
 // predatesAbilities reports whether a tsdb binary is of a release whose nodes have no abilities.
-// The name of the binary's folder is the commit of the release. Nodes of later releases must pass
-// the same checks as the current build.
+// Nodes of later releases must pass the same checks as the current build.
 func predatesAbilities(binary string) bool {
-	commit := filepath.Base(filepath.Dir(binary))
-	return strings.HasPrefix(commit, "e0c9e57") || strings.HasPrefix(commit, "254450c")
+	return isOfRelease(binary, "e0c9e57") || isOfRelease(binary, "254450c")
+}
+
+// longestExtendedLease is the lease that a restore allows for, with the default settings.
+const longestExtendedLease = 8 * leaseDuration
+
+// keepsLongLeases reports whether a datanode can't replace its lease by a shorter one. After a
+// restore, metasrv must then wait for longestExtendedLease before it trusts the node's report.
+func keepsLongLeases(d *local.Datanode) bool { return isOfRelease(d.ReleaseBinary, "e0c9e57") }
+
+// isOfRelease reports whether a binary is in the folder of a release, as the Makefile names it.
+func isOfRelease(binary, commit string) bool {
+	return strings.HasPrefix(filepath.Base(filepath.Dir(binary)), commit)
 }
 
 // useOldNodes configures the datanodes and frontends that run a release for the whole run.
