@@ -54,6 +54,7 @@ func (c *cluster) longestLease() time.Duration {
 }
 
 // longestSetLease is like longestLease, but ignores an extended lease, as an operator would.
+// Both need c.mu.
 func (c *cluster) longestSetLease() time.Duration {
 	settings, err := config.Of(c.quorum.View())
 	if err != nil {
@@ -61,8 +62,10 @@ func (c *cluster) longestSetLease() time.Duration {
 	}
 	longest := time.Duration(0)
 	named := heartbeat.LeaseWithMargin(time.Duration(settings.GetLongestLeaseMs()) * time.Millisecond)
-	countsDown := c.quorum.View().ClusterVersion() >= config.LeaseCountdownMinVersion
-	if countsDown || time.Since(c.quorum.heardFrom()) < named {
+	if named == 0 || named > c.countdownFrom {
+		c.countdownFrom = named
+	}
+	if time.Since(c.quorum.heardFrom()) < c.countdownFrom {
 		longest = named
 	}
 	for i, l := range c.leases {

@@ -185,7 +185,10 @@ func (c *cluster) hasOldAddress() bool {
 // live nodes can take, and no procedure is running.
 func (c *cluster) checkHealed() {
 	c.heal()
-	c.await(c.longestLease()+healLimit, "not well", c.regionProblem)
+	c.mu.Lock()
+	limit := c.longestLease() + healLimit
+	c.mu.Unlock()
+	c.await(limit, "not well", c.regionProblem)
 }
 
 // regionProblem returns the problem of a region, or "" if it has none. c.mu is held.

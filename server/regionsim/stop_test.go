@@ -28,6 +28,7 @@ func (f *fault) orderlyStop() {
 	}
 	defer done()
 	f.note("node %d gets SIGTERM", n.id)
+	n.change(func() { n.hasFailed = true }) // metasrv avoids it during the handover
 	f.note("node %d has stopped: %v", n.id, n.stop())
 	f.pause(f.upTo(10 * time.Second))
 	n.start()
