@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 	"github.com/metasrv/metasrv/internal/loadgen"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -104,10 +105,9 @@ func (f *faultInjector) restoreBackup(ctx context.Context, file string, late tim
 		loadgen.Sleep(ctx, longestExtendedLease-time.Since(restored))
 	}
 	err := f.awaitWritesToAllRegions(ctx, time.Now())
-	if emptied := f.diskEmptied.Swap(false); err != nil && emptied && f.isBlockedOnMissingReplicas(ctx) {
-		// The restore is blocked on a replica whose disk was wiped, so override it with
-		// AcceptDataLoss. No rows are actually lost, because the other replicas are complete.
-		f.out.Print("  a region waits for a replica on an emptied disk, so the operator accepts the loss")
+	if expected := f.expectedRestoreBlockers(); err != nil && f.isBlockedOnlyBy(ctx, expected) {
+		// No rows are actually lost, and the run still expects all of them.
+		f.out.Print("  metasrv can't tell that all replicas have reported, so the operator accepts a loss%s", f.describeWaitingTables(ctx))
 		f.endQuarantine(true)
 		err = f.awaitWritesToAllRegions(ctx, time.Now())
 	}
@@ -131,12 +131,25 @@ func (f *faultInjector) describeWaitingTables(ctx context.Context) (text string)
 	return text
 }
 
-// isBlockedOnMissingReplicas reports whether restored tables are blocked only by replicas that the
-// running datanodes lack.
-func (f *faultInjector) isBlockedOnMissingReplicas(ctx context.Context) bool {
+// expectedRestoreBlockers returns how the reasons begin for which this restore may need
+// AcceptDataLoss. It resets f.diskEmptied.
+func (f *faultInjector) expectedRestoreBlockers() (reasons []string) {
+	if f.diskEmptied.Swap(false) {
+		reasons = append(reasons, "replicas that are missing on")
+	}
+	// These releases name the other replicas only while they lead, and so not during a handover.
+	if slices.ContainsFunc(f.cluster.Datanodes, func(d *local.Datanode) bool { return predatesAbilities(d.ReleaseBinary) }) {
+		reasons = append(reasons, "replicas that may be on a datanode that has not registered")
+	}
+	return reasons
+}
+
+// isBlockedOnlyBy reports whether restored tables wait, each for one of the given reasons.
+func (f *faultInjector) isBlockedOnlyBy(ctx context.Context, reasons []string) bool {
 	shown, _ := f.client.Maintenance().Quarantine(ctx, &metasrvpb.QuarantineRequest{})
 	return shown.GetReport().GetWaitingRegions() > 0 && !slices.ContainsFunc(shown.GetReport().GetTables(), func(t *metasrvpb.RestoredTable) bool {
-		return t.GetWaitingRegions() > 0 && !strings.HasPrefix(t.GetWaitsFor(), "replicas that are missing on")
+		expected := slices.ContainsFunc(reasons, func(reason string) bool { return strings.HasPrefix(t.GetWaitsFor(), reason) })
+		return t.GetWaitingRegions() > 0 && !expected
 	})
 }
 
