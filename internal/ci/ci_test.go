@@ -40,7 +40,7 @@ func TestPlansKeepTheBudget(t *testing.T) {
 		"deploy/grafana/metasrv.json":          "alerts",
 		"deploy/systemd/metasrv.service":       "packages",
 		"examples/kv/store.go":                 "conformance",
-		"examples/tsdb/frontend/engine/new.go": "sql-compare",
+		"examples/tsdb/frontend/engine/new.go": "sql-clients",
 	} {
 		planned, deferred := plan(stages, tree.Change([]string{file}))
 		if want != "" && !slices.Contains(planned, want) {

@@ -81,7 +81,7 @@ type cluster struct {
 	problems []string
 	// leases has the settings of the lease length, oldest first.
 	leases []leaseSetting
-	// countdownFrom is the highest value that was seen of the current longest_lease_ms, with margin.
+	// countdownFrom is the highest longest_lease_ms of the current countdown, with margin.
 	countdownFrom time.Duration
 	// disks is the number of replaced disks.
 	disks int
