@@ -82,6 +82,9 @@ func (f *Loop) planStop(s *stopPlan, node metasrv.NodeID) (waits bool, err error
 	if control.Quarantined(s.View) {
 		return false, nil
 	}
+	if _, listed := f.Tracker.Inventory(node, s.Now); !listed {
+		return true, nil
+	}
 	for _, report := range f.Tracker.AppendRegions(nil, node) {
 		region, err := s.Region(report.Region)
 		if err != nil {
@@ -104,11 +107,12 @@ func (s *stopPlan) stays(region *storagepb.RegionRecord, r *storagepb.ReplicaRec
 	return r != nil && !stopping && s.ElectionCondition(region)(r) == router.Reachable
 }
 
-// isReconnecting reports whether the node of an in-sync replica is silent, but has not failed.
-// That is normal after an election of metasrv.
-func (s *stopPlan) isReconnecting(r *storagepb.ReplicaRecord) bool {
+// isReconnecting reports whether the node of an in-sync replica has neither confirmed the replica
+// nor failed. That is normal after an election of metasrv. Call it before stays: in the other
+// order, both are false if the confirmation arrives between them.
+func (s *stopPlan) isReconnecting(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
 	node := metasrv.NodeID(r.GetNodeId())
-	return r.GetInSync() && s.Condition(r) == router.Silent && !s.Tracker.HasFailed(node, s.Now)
+	return r.GetInSync() && s.ElectionCondition(region)(r) == router.Silent && !s.Tracker.HasFailed(node, s.Now)
 }
 
 // planHandover withholds the lease of region, and plans an election once the leader has given the
@@ -117,7 +121,7 @@ func (f *Loop) planHandover(s *stopPlan, region *storagepb.RegionRecord) (waits 
 	id, node := metasrv.RegionID(region.GetRegionId()), observed.LeaderNode(region)
 	var successors router.Succession
 	for _, r := range region.GetReplicas() {
-		if waits = waits || s.isReconnecting(r); s.stays(region, r) && !r.GetLearner() {
+		if waits = waits || s.isReconnecting(region, r); s.stays(region, r) && !r.GetLearner() {
 			waits = true // a follower that has just restarted is about to be in sync
 			if r.GetInSync() {
 				successors.Candidates = append(successors.Candidates, r)
@@ -147,6 +151,9 @@ func (f *Loop) planHandover(s *stopPlan, region *storagepb.RegionRecord) (waits 
 // stays. It returns false once that leader doesn't wait for the follower.
 func (s *stopPlan) planDeparture(region *storagepb.RegionRecord, own *storagepb.ReplicaRecord) (waits bool) {
 	leader := observed.Replica(region, region.GetLeaderReplicaId())
+	if s.isReconnecting(region, leader) {
+		return true
+	}
 	var set []uint64
 	for _, r := range region.GetReplicas() {
 		if r.GetInSync() && r != own {
@@ -155,7 +162,7 @@ func (s *stopPlan) planDeparture(region *storagepb.RegionRecord, own *storagepb.
 	}
 	if !s.stays(region, leader) {
 		allowed, stopping := s.stopping[observed.LeaderNode(region)]
-		return s.isReconnecting(leader) || waits && stopping && !allowed // its successor will take the follower out
+		return waits && stopping && !allowed // its successor will take the follower out
 	}
 	if !own.GetInSync() {
 		report, listed := s.Tracker.Region(observed.LeaderNode(region), metasrv.RegionID(region.GetRegionId()), metasrv.ReplicaID(leader.GetReplicaId()))
