@@ -187,8 +187,8 @@ func (t *Tracker) LeaseEnd(node metasrv.NodeID) time.Time { return t.leases.Leas
 // wait for the old duration.
 func (t *Tracker) AllLeasesFitCurrentDuration() bool { return t.leases.AllLeasesFitCurrentDuration() }
 
-// LongestRemainingLease returns how long a lease that began now would have to be, to end no earlier
-// than all outstanding leases. The result lacks the margin that LeaseWithMargin adds.
+// LongestRemainingLease returns the shortest lease duration that covers all outstanding leases from
+// now on. LeaseWithMargin of the result is the time until the last of them expires.
 func (t *Tracker) LongestRemainingLease() time.Duration { return t.leases.LongestRemainingLease() }
 
 // BlockingLease returns the lease that must expire before region can get a new leader. It returns
