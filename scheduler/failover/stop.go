@@ -101,18 +101,15 @@ func (f *Loop) planStop(s *stopPlan, node metasrv.NodeID) (waits bool, err error
 	return waits, nil
 }
 
-// stays reports whether a replica is available on a node that is not stopping.
+// stays reports whether a replica is available on a node that is not stopping, or may soon be.
+// After an election of metasrv, nodes need time to reconnect and to confirm their replicas.
 func (s *stopPlan) stays(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
-	_, stopping := s.stopping[metasrv.NodeID(r.GetNodeId())]
-	return r != nil && !stopping && s.ElectionCondition(region)(r) == router.Reachable
-}
-
-// isReconnecting reports whether the node of an in-sync replica has neither confirmed the replica
-// nor failed. That is normal after an election of metasrv. Call it before stays: in the other
-// order, both are false if the confirmation arrives between them.
-func (s *stopPlan) isReconnecting(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
 	node := metasrv.NodeID(r.GetNodeId())
-	return r.GetInSync() && s.ElectionCondition(region)(r) == router.Silent && !s.Tracker.HasFailed(node, s.Now)
+	if _, stopping := s.stopping[node]; r == nil || stopping {
+		return false
+	}
+	condition := s.ElectionCondition(region)(r)
+	return condition == router.Reachable || condition == router.Silent && !s.Tracker.HasFailed(node, s.Now)
 }
 
 // planHandover withholds the lease of region, and plans an election once the leader has given the
@@ -121,9 +118,9 @@ func (f *Loop) planHandover(s *stopPlan, region *storagepb.RegionRecord) (waits 
 	id, node := metasrv.RegionID(region.GetRegionId()), observed.LeaderNode(region)
 	var successors router.Succession
 	for _, r := range region.GetReplicas() {
-		if waits = waits || s.isReconnecting(region, r); s.stays(region, r) && !r.GetLearner() {
+		if s.stays(region, r) && !r.GetLearner() {
 			waits = true // a follower that has just restarted is about to be in sync
-			if r.GetInSync() {
+			if r.GetInSync() && s.ElectionCondition(region)(r) == router.Reachable {
 				successors.Candidates = append(successors.Candidates, r)
 			}
 		}
@@ -151,9 +148,6 @@ func (f *Loop) planHandover(s *stopPlan, region *storagepb.RegionRecord) (waits 
 // stays. It returns false once that leader doesn't wait for the follower.
 func (s *stopPlan) planDeparture(region *storagepb.RegionRecord, own *storagepb.ReplicaRecord) (waits bool) {
 	leader := observed.Replica(region, region.GetLeaderReplicaId())
-	if s.isReconnecting(region, leader) {
-		return true
-	}
 	var set []uint64
 	for _, r := range region.GetReplicas() {
 		if r.GetInSync() && r != own {
@@ -166,7 +160,7 @@ func (s *stopPlan) planDeparture(region *storagepb.RegionRecord, own *storagepb.
 	}
 	if !own.GetInSync() {
 		report, listed := s.Tracker.Region(observed.LeaderNode(region), metasrv.RegionID(region.GetRegionId()), metasrv.ReplicaID(leader.GetReplicaId()))
-		if waits = listed && report.ConfVersion < region.GetConfVersion(); waits {
+		if waits = !listed || report.ConfVersion < region.GetConfVersion(); waits {
 			s.departing++
 		}
 		return waits
