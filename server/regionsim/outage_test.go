@@ -59,7 +59,12 @@ func (f *fault) longOutage() {
 	defer f.stopMetasrv()()
 	sever(0)
 	var lease time.Duration
-	n.change(func() { lease = f.longestLease() })
+	n.change(func() {
+		lease = f.longestLease()
+		for _, holder := range f.nodes { // an extended lease may just have been shortened
+			lease = max(lease, time.Until(holder.leased))
+		}
+	})
 	f.pause(min(lease, 30*time.Second) + 5*time.Second)
 	served := f.writtenLately()
 	for range 1 + f.random.IntN(4) {

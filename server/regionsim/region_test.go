@@ -8,9 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	kit "github.com/metasrv/metasrv/client/datanode"
@@ -136,7 +133,7 @@ func (g *region) write() {
 		} else if node == 0 {
 			node, err = g.route()
 		}
-		if code := status.Code(kit.ToGRPC(err)); cached != 0 && !errors.Is(err, errNoLeader) && (code == codes.Unavailable || code == codes.DeadlineExceeded) {
+		if err != nil && cached != 0 && !errors.Is(err, errNoLeader) && !errors.Is(err, metasrv.ErrTableNotFound) {
 			node, err = cached, nil // as client.RouteCache does
 			retryAt = time.Now().Add(3 * time.Second)
 		}
