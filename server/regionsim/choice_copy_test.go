@@ -83,7 +83,9 @@ func (c *cluster) checkBudget(p *plan, spec *storagepb.ProcedureSpec, before sta
 	}
 	all, of := uint32(1), map[uint64]uint32{}
 	for _, other := range p.copies {
-		if e := ends(other); isAutomatic(other) && e[0] != 0 && c.node(e[0]).isSteady() && c.node(e[1]).isSteady() {
+		e := ends(other)
+		hasSource := e[0] != 0 && c.node(e[0]).disk.replicas[other.GetRegionId()] != nil
+		if isAutomatic(other) && hasSource && c.node(e[0]).isSteady() && c.node(e[1]).isSteady() {
 			all++
 			of[e[0]]++
 			of[e[1]]++

@@ -176,6 +176,7 @@ func (n *datanode) kill() {
 	c.mu.Lock()
 	p := n.process
 	n.process, n.hasFailed = nil, true
+	n.disturbed = time.Now() // watchSets would miss a quick restart
 	c.mu.Unlock()
 	if p == nil {
 		return
