@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -44,8 +45,9 @@ type commitGuard struct {
 	peers   *peerClient
 
 	// positions is the in-memory copy of the file "committed": the index and term of recent
-	// committed entries.
+	// committed entries. recording serializes its changes.
 	positions atomic.Pointer[committedList]
+	recording sync.Mutex
 	// snapshotIndex is the index of the last loaded snapshot or checkpoint. Log entries up to this
 	// index are ignored, because they may be uncommitted leftovers that the snapshot has
 	// superseded.

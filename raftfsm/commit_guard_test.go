@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"errors"
 	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -22,11 +23,14 @@ func TestMemberKeepsEntriesThatTheOthersHaveLost(t *testing.T) {
 	for name, later := range map[string]int{"the same term, fewer entries": 1, "the same term, more entries": 20} {
 		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { keepsEntries(t, later, true) }) })
 	}
+	t.Run("they send a snapshot, and can't write the file of committed entries", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) { keepsEntries(t, 200, false, 1, 2) })
+	})
 }
 
 // keepsEntries lets the others write later keys. election says that there is one after the disk
-// image.
-func keepsEntries(t *testing.T, later int, election bool) {
+// image. The members in withoutFile can't open the file "committed" afterwards.
+func keepsEntries(t *testing.T, later int, election bool, withoutFile ...int) {
 	c := newCluster(t, 3, withPriorities(2, 1, 1), func(c *cluster) {
 		c.timing.Flush = time.Second
 		c.log = logstore.Retention{Trailing: 50, Threshold: 50, Interval: 100 * time.Millisecond}
@@ -52,6 +56,12 @@ func keepsEntries(t *testing.T, later int, election bool) {
 	if err := errors.Join(os.RemoveAll(c.folder(1)), os.CopyFS(c.folder(1), os.DirFS(image))); err != nil {
 		t.Fatal(err)
 	}
+	for _, member := range withoutFile {
+		path := filepath.Join(c.folder(member), committedFileName)
+		if err := errors.Join(os.RemoveAll(path), os.Symlink("missing/file", path)); err != nil {
+			t.Fatal(err)
+		}
+	}
 	c.start(1)
 	c.start(2)
 	_, leader := c.leader()
@@ -73,6 +83,23 @@ func keepsEntries(t *testing.T, later int, election bool) {
 		_, leader = c.leader()
 		mustPut(t, leader, "the others go on")
 		c.stop(0)
+	}
+}
+
+// A follower that catches up applies the entries of several terms at once.
+func TestCommittedListHasEachTermBoundary(t *testing.T) {
+	for name, test := range map[string]struct {
+		terms []uint64 // of the entries 1 to 8
+		want  committedList
+	}{
+		"whole log":     {[]uint64{1, 1, 2, 2, 2, 4, 5, 5}, committedList{{1, 1}, {2, 1}, {3, 2}, {5, 2}, {6, 4}, {7, 5}}},
+		"compacted log": {[]uint64{0, 0, 0, 2, 2, 2, 2, 5}, committedList{{1, 1}, {4, 2}, {7, 2}, {8, 5}}},
+		"no log":        {make([]uint64, 8), committedList{{1, 1}}},
+	} {
+		got := committedList{{1, 1}}.withTermBoundaries(logPosition{8, 5}, func(index uint64) uint64 { return test.terms[index-1] })
+		if !slices.Equal(got, test.want) {
+			t.Errorf("%s: got %v, want %v", name, got, test.want)
+		}
 	}
 }
 

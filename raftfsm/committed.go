@@ -106,39 +106,54 @@ func (cg *commitGuard) committedAndAppliedPositions() (committedList, logPositio
 // run updates the file "committed" as entries are applied, until ctx is done.
 func (cg *commitGuard) run(ctx context.Context) {
 	file, err := os.OpenFile(cg.committedFilePath(), os.O_CREATE|os.O_WRONLY, 0o600)
-	if err != nil {
+	if err != nil { // the list in memory is still needed, and the methods of a nil file only fail
 		cg.log.Warn("after a restart, this member won't know which of its latest entries are committed", "error", err)
-		return
 	}
 	defer func() { _ = file.Close() }() // the file is best effort
+	written := *cg.positions.Load()
 	for ended := false; !ended; sleep(ctx, committedFileWriteInterval) {
-		list := *cg.positions.Load()
-		ended = cg.applied.AwaitPosition(ctx, func(p *machine.Position) bool { return p.Index > list.last().index }) != nil || ctx.Err() != nil
-		_, now := cg.committedAndAppliedPositions()
-		if now.term != list.last().term && !ended {
-			list = cg.appendTermBoundary(list, now)
+		ended = cg.applied.AwaitPosition(ctx, func(p *machine.Position) bool { return p.Index > written.last().index }) != nil || ctx.Err() != nil
+		if !ended { // a member that stops doesn't wait for its log
+			cg.recordApplied()
 		}
-		list = list.withPosition(now)
-		cg.positions.Store(&list)
-		_, _ = file.WriteAt(list.encode(cg.file.Nonce), 0) // a full disk is reported elsewhere
+		list, applied := cg.committedAndAppliedPositions()
+		if written = list; ended {
+			written = list.withPosition(applied)
+		}
+		_, _ = file.WriteAt(written.encode(cg.file.Nonce), 0) // a full disk is reported elsewhere
 	}
 }
 
-// appendTermBoundary appends the boundary at which p's term begins to a copy of l: the last entry
-// of the previous term, and the first entry of p's term. It only considers entries that are still
-// in the log.
-func (cg *commitGuard) appendTermBoundary(l committedList, p logPosition) committedList {
-	termAt := func(index uint64) uint64 {
-		var entry raft.Log
-		if index <= cg.snapshotIndex.Load() || cg.store.GetLog(index, &entry) != nil {
-			return 0 // the entry is unknown
+// recordApplied extends cg.positions up to the last applied entry. It must run before the log is
+// compacted, because only the log knows where a term begins.
+func (cg *commitGuard) recordApplied() {
+	cg.recording.Lock()
+	defer cg.recording.Unlock()
+	list, applied := cg.committedAndAppliedPositions()
+	list = list.withTermBoundaries(applied, cg.termAt).withPosition(applied)
+	cg.positions.Store(&list)
+}
+
+// termAt returns the term of an applied entry, or 0 if the log no longer has it.
+func (cg *commitGuard) termAt(index uint64) uint64 {
+	var entry raft.Log
+	if index <= cg.snapshotIndex.Load() || cg.store.GetLog(index, &entry) != nil {
+		return 0
+	}
+	return entry.Term
+}
+
+// withTermBoundaries returns a copy of l with the entries on both sides of each change of the term,
+// up to p. It leaves out the entries for which termAt returns 0.
+func (l committedList) withTermBoundaries(p logPosition, termAt func(index uint64) uint64) committedList {
+	for from := l.last().index + 1; from <= p.index && l.last().term < p.term; {
+		first := from + uint64(sort.Search(int(p.index-from), func(i int) bool { return termAt(from+uint64(i)) > l.last().term }))
+		for _, index := range []uint64{first - 1, first} {
+			if term := termAt(index); term != 0 {
+				l = l.withPosition(logPosition{index, term})
+			}
 		}
-		return entry.Term
+		from = first + 1
 	}
-	from := min(l.last().index, p.index)
-	first := from + uint64(sort.Search(int(p.index-from), func(i int) bool { return termAt(from+uint64(i)) == p.term }))
-	if term := termAt(first - 1); term != 0 {
-		l = l.withPosition(logPosition{first - 1, term})
-	}
-	return l.withPosition(logPosition{first, p.term})
+	return l
 }

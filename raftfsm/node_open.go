@@ -104,7 +104,10 @@ func (n *Node) raftConfig(logger *raftlog.Logger, notify chan bool) *raft.Config
 // with data checks its address.
 func (n *Node) startRaft(c *raft.Config) error {
 	n.storage.store.SetStateIndexesFunc(func() (uint64, uint64) { return n.fsm.Checkpoints.Index(), n.fsm.Applied.Index() })
-	n.fsm.SetRaftHooks(fsm.RaftHooks{AwaitDurable: n.storage.store.AwaitDurable, CheckSender: n.commitGuard.checkSnapshotSender, OnInstall: n.storage.store.ExpectReset})
+	n.fsm.SetRaftHooks(fsm.RaftHooks{
+		AwaitDurable: n.storage.store.AwaitDurable, OnInstall: n.storage.store.ExpectReset,
+		CheckSender: n.commitGuard.checkSnapshotSender, BeforeCompaction: n.commitGuard.recordApplied,
+	})
 	snapshots := n.fsm.Snapshots()
 	exists, err := raft.HasExistingState(n.storage.store, n.storage.store, snapshots)
 	if err != nil {

@@ -67,11 +67,14 @@ type RaftHooks struct {
 	CheckSender func(index uint64) error
 	// OnInstall is called when a snapshot has replaced the state.
 	OnInstall func()
+	// BeforeCompaction is called before raft drops applied entries from the log.
+	BeforeCompaction func()
 }
 
 // SetRaftHooks sets the hooks. It must be called before raft starts.
 func (f *FSM) SetRaftHooks(h RaftHooks) {
 	f.awaitDurable, f.onInstall, f.snapshots.checkSender = h.AwaitDurable, h.OnInstall, h.CheckSender
+	f.beforeCompaction = h.BeforeCompaction
 }
 
 // Snapshots returns the snapshot store for raft.

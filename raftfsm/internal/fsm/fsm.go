@@ -49,6 +49,8 @@ type FSM struct {
 	installCount atomic.Uint64
 	// onInstall is called when a snapshot has replaced the state.
 	onInstall func()
+	// beforeCompaction is RaftHooks.BeforeCompaction, or nil.
+	beforeCompaction func()
 	fail      func(error)
 }
 
@@ -242,6 +244,9 @@ var errStateReplaced = errors.New("a snapshot has replaced the state")
 // snapshots forever. This race is common, because raft waits for a running install before it calls
 // Persist.
 func (s *localSnapshot) Persist(raft.SnapshotSink) error {
+	if s.fsm.beforeCompaction != nil {
+		s.fsm.beforeCompaction()
+	}
 	if err := s.fsm.Checkpoints.FlushTo(s.index); err != nil {
 		return err
 	}
