@@ -2,6 +2,7 @@ package links
 
 import (
 	"bufio"
+	"bytes"
 	"fmt"
 	"net"
 	"os"
@@ -45,14 +46,17 @@ func hasSocket(pid int, inode string) bool {
 // several sockets can share a local address.
 func socketInode(local, remote net.Addr) string {
 	listed := func(addr net.Addr) string { return fmt.Sprintf("0100007F:%04X", addr.(*net.TCPAddr).Port) }
-	from, to := listed(local), listed(remote)
+	addresses := []byte(listed(local) + " " + listed(remote))
 	list, err := os.Open("/proc/net/tcp")
 	if err != nil {
 		return ""
 	}
 	defer func() { _ = list.Close() }()
 	for lines := bufio.NewScanner(list); lines.Scan(); {
-		if fields := strings.Fields(lines.Text()); len(fields) > 9 && fields[1] == from && fields[2] == to {
+		if !bytes.Contains(lines.Bytes(), addresses) {
+			continue // splitting thousands of lines would stall the proxies under the race detector
+		}
+		if fields := strings.Fields(lines.Text()); len(fields) > 9 {
 			return fields[9]
 		}
 	}
