@@ -165,6 +165,12 @@ func (s *system) startMetasrv() {
 			s.t.Error(err)
 		}
 	})
+	// On a slow machine, a move by the balancer would lock a region that a test wants to change.
+	off := &metasrvpb.PolicySetting{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, Mode: metasrvpb.PolicyMode_POLICY_MODE_OFF}
+	request := &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Policy{Policy: off}}
+	if _, err := s.client.Scheduler().ConfigureScheduler(ctx, request); err != nil {
+		s.t.Fatal(err)
+	}
 }
 
 func (s *system) startDatanode(id uint64, listen, dir string) {
