@@ -154,6 +154,7 @@ func (cg *commitGuard) refuseLeader(leader string, term uint64, entry logPositio
 // lose committed entries. A snapshot doesn't list its entries, so checkSnapshotSender fetches the
 // leader's committedList.
 func (cg *commitGuard) checkSnapshotSender(index uint64) error {
+	cg.recordApplied() // while termAt still reads the entries up to index
 	cg.snapshotIndex.Store(max(index, cg.snapshotIndex.Load()))
 	if list, applied := cg.committedAndAppliedPositions(); len(list) == 0 && applied.index == 0 {
 		return nil

@@ -40,6 +40,7 @@ type fullDiskHandler struct {
 	group              *raftGroup
 	peers              *peerClient
 	leader             *leaderState
+	commitGuard        *commitGuard
 
 	// entryRejected is signalled when a full disk has rejected the in-flight log entry, so that the
 	// proposer stops waiting for it.
@@ -137,6 +138,7 @@ func (dw *fullDiskHandler) compactUntilEntryWritten(ctx context.Context) {
 		last, err2 := dw.store.LastIndex()
 		last = min(flushed, last-min(last, dw.group.raft.ReloadableConfig().TrailingLogs))
 		if err == nil && err2 == nil && 0 < first && first <= last {
+			dw.commitGuard.recordApplied()
 			_ = dw.store.DeleteRange(first, last)
 		}
 		sleep(ctx, 3*disk.MeasureInterval) // a failed compaction blocks the entry's retries, so pause

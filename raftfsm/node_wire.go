@@ -94,6 +94,7 @@ func (n *Node) wireLeadership(opened time.Time) {
 		store: n.storage.store, disk: n.storage.disk, transferWatchdog: n.transferWatchdog,
 		transferLeadership: n.TransferLeadership, life: n.life, group: n.group, peers: n.peers, leader: n.leader,
 		entryRejected: make(chan struct{}, 1),
+		commitGuard:   n.commitGuard,
 	}
 }
 

@@ -51,7 +51,7 @@ type FSM struct {
 	onInstall func()
 	// beforeCompaction is RaftHooks.BeforeCompaction, or nil.
 	beforeCompaction func()
-	fail      func(error)
+	fail             func(error)
 }
 
 // newFSM returns an FSM that starts from the given state. It calls fail on a fatal error.
