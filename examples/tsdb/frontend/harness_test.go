@@ -75,6 +75,8 @@ type system struct {
 	defaultTimes bool
 	// stopFrontend stops the frontend, so that startFrontend can start another one.
 	stopFrontend func()
+	// heartbeatInterval replaces the short interval of the tests, unless it is 0.
+	heartbeatInterval time.Duration
 }
 
 // runner is a server that runs until it is stopped.
@@ -133,7 +135,7 @@ func (s *system) startMetasrv() {
 	cfg.NodeID, cfg.DataDir, cfg.Logger = "m1", s.t.TempDir(), logger()
 	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
 	if !s.defaultTimes {
-		cfg.HeartbeatInterval, cfg.RegionLease = 100*time.Millisecond, shortTimeout
+		cfg.HeartbeatInterval, cfg.RegionLease = cmp.Or(s.heartbeatInterval, 100*time.Millisecond), shortTimeout
 		cfg.SuspectAfter, cfg.DownAfter = shortTimeout, 2*shortTimeout
 	}
 	var admin client.TLSFiles

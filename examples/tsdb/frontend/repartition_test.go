@@ -123,7 +123,9 @@ func (s *system) checkInserts(first, end int64) error {
 }
 
 func TestRepartitionUnderLoad(t *testing.T) {
-	s := start(t, 3)
+	// Under the race detector, this load delays responses by more than three short intervals. The
+	// nodes would then do nothing but reconnect.
+	s := startSystem(&system{t: t, heartbeatInterval: time.Second}, 3)
 	for _, test := range []struct {
 		table, clause, bounds string
 		at                    []partition.Value
