@@ -158,6 +158,7 @@ func (c *chaosRun) runAndVerify(ctx context.Context) error {
 	if err := c.start(ctx); err != nil {
 		return err
 	}
+	defer c.watchLeaders(ctx)() // a leader can also change while the rows are verified
 	if err := c.runWithFaults(ctx, faultCtx); err != nil || c.hasViolations() {
 		return err
 	}
@@ -196,6 +197,17 @@ func (c *chaosRun) close() {
 	c.links.Close()
 }
 
+// watchLeaders records the region leaders and the routes until stop is called.
+func (c *chaosRun) watchLeaders(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() { c.leaderHistory.watch(ctx, c.client, c.routes, c.reportViolation) })
+	return func() {
+		cancel()
+		watching.Wait()
+	}
+}
+
 // runWithFaults runs the workload and injects faults until c.duration has passed or faultCtx is
 // done. It then waits for the cluster to recover.
 func (c *chaosRun) runWithFaults(ctx, faultCtx context.Context) error {
@@ -230,7 +242,6 @@ func (c *chaosRun) runWithFaults(ctx, faultCtx context.Context) error {
 		working.Go(func() { c.lock.runContender(clients, c.client, acquireLock, c.reportViolation) })
 		working.Go(func() { c.election.runContender(clients, c.client, winElection, c.reportViolation) })
 	}
-	working.Go(func() { c.leaderHistory.watch(clients, c.client, c.routes, c.reportViolation) })
 	working.Go(func() { c.reportProgress(faultCtx) })
 	c.faults = newFaultInjector(c)
 	disturb := c.faults.runRounds
