@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -59,14 +60,16 @@ func TestWatchesAcrossASnapshotInstall(t *testing.T) {
 		t.Fatal(err)
 	}
 	// On a busy machine, another member may lead meanwhile.
-	eventually(t, "the others have dropped what the follower lacks", func() bool {
-		for _, m := range c.members {
-			if m != behind && droppedUpTo(m.log(t)) <= status.AppliedIndex+256 { // the follower may have received more entries
-				return false
-			}
+	keepsEntries := func(m *member) bool {
+		return m != behind && droppedUpTo(m.log(t)) <= status.AppliedIndex+256 // the follower may have received more entries
+	}
+	for step := 0; slices.ContainsFunc(c.members, keepsEntries); step++ { // the timeout is for each step
+		if step == 1000 {
+			t.Fatal("the others keep what the follower lacks")
 		}
-		return true
-	})
+		_, upTo := whole.reached()
+		reach("the load goes on", whole, 1, upTo+100)
+	}
 	l.ResetConnections(behind.id) // otherwise the follower could get all entries that it lacks from the delayed messages
 	cut(c, behind, l.ResumeTraffic)
 	reach("the watches have begun again", lagging, 2, 0)
