@@ -95,7 +95,7 @@ func checkMethod(t *testing.T, name string, m protoreflect.MethodDescriptor) {
 		return // whether they can be repeated depends on the holder, not on their names
 	}
 	mutating := true
-	for _, prefix := range []string{"Get", "List", "Explain", "Route", "Range", "BatchGet", "Stat", "AskLeader", "WhoAmI", "Watch", "Heartbeat", "OpenSession", "CloseSession"} {
+	for _, prefix := range []string{"Get", "List", "Explain", "Route", "Range", "BatchGet", "Stat", "AskLeader", "WhoAmI", "Watch", "Heartbeat", "OpenSession", "CloseSession", "ConfirmTruncation"} {
 		mutating = mutating && !strings.HasPrefix(string(m.Name()), prefix)
 	}
 	if mutating != (kind == retryWithRequestID) {

@@ -16,11 +16,12 @@ import (
 // unaudited has the RPCs that only the metasrv leader serves, but that make no change worth
 // auditing.
 var unaudited = map[string]bool{
-	metasrvpb.Lock_KeepHolder_FullMethodName:        true,
-	metasrvpb.Cluster_OpenSession_FullMethodName:    true,
-	metasrvpb.Cluster_CloseSession_FullMethodName:   true,
-	metasrvpb.Maintenance_Sessions_FullMethodName:   true,
-	metasrvpb.Maintenance_Quarantine_FullMethodName: true,
+	metasrvpb.Cluster_ConfirmTruncation_FullMethodName: true,
+	metasrvpb.Lock_KeepHolder_FullMethodName:           true,
+	metasrvpb.Cluster_OpenSession_FullMethodName:       true,
+	metasrvpb.Cluster_CloseSession_FullMethodName:      true,
+	metasrvpb.Maintenance_Sessions_FullMethodName:      true,
+	metasrvpb.Maintenance_Quarantine_FullMethodName:    true,
 }
 
 // Each RPC by which an admin changes something is audited. The record says what the call was about,

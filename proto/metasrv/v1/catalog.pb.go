@@ -1499,7 +1499,9 @@ type ChangeTableResponse struct {
 	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	Table  *Table                 `protobuf:"bytes,2,opt,name=table,proto3" json:"table,omitempty"`
 	// Routes from this version on have the changes.
-	RouteVersion  uint64 `protobuf:"varint,3,opt,name=route_version,json=routeVersion,proto3" json:"route_version,omitempty"`
+	RouteVersion uint64 `protobuf:"varint,3,opt,name=route_version,json=routeVersion,proto3" json:"route_version,omitempty"`
+	// The placement rules and the exclusion that match only a former name of the table (human-readable).
+	Warnings      []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1553,6 +1555,13 @@ func (x *ChangeTableResponse) GetRouteVersion() uint64 {
 		return x.RouteVersion
 	}
 	return 0
+}
+
+func (x *ChangeTableResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type AlterTableRequest struct {
@@ -1738,9 +1747,11 @@ func (x *RenameTableRequest) GetNewTableName() string {
 }
 
 type RenameTableResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Header        *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	Table         *Table                 `protobuf:"bytes,2,opt,name=table,proto3" json:"table,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	Table  *Table                 `protobuf:"bytes,2,opt,name=table,proto3" json:"table,omitempty"`
+	// The placement rules and the exclusion that match only a former name of the table (human-readable).
+	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1785,6 +1796,13 @@ func (x *RenameTableResponse) GetHeader() *ResponseHeader {
 func (x *RenameTableResponse) GetTable() *Table {
 	if x != nil {
 		return x.Table
+	}
+	return nil
+}
+
+func (x *RenameTableResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -2502,11 +2520,12 @@ const file_metasrv_v1_catalog_proto_rawDesc = "" +
 	"table_name\x18\x02 \x01(\v2\x15.metasrv.v1.TableNameR\ttableName\x12\x19\n" +
 	"\btable_id\x18\x03 \x01(\x04R\atableId\x126\n" +
 	"\x17expected_schema_version\x18\x04 \x01(\x04R\x15expectedSchemaVersion\x121\n" +
-	"\achanges\x18\x05 \x03(\v2\x17.metasrv.v1.TableChangeR\achanges\"\x97\x01\n" +
+	"\achanges\x18\x05 \x03(\v2\x17.metasrv.v1.TableChangeR\achanges\"\xb3\x01\n" +
 	"\x13ChangeTableResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12'\n" +
 	"\x05table\x18\x02 \x01(\v2\x11.metasrv.v1.TableR\x05table\x12#\n" +
-	"\rroute_version\x18\x03 \x01(\x04R\frouteVersion\"\xca\x01\n" +
+	"\rroute_version\x18\x03 \x01(\x04R\frouteVersion\x12\x1a\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\xca\x01\n" +
 	"\x11AlterTableRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x19\n" +
 	"\btable_id\x18\x02 \x01(\x04R\atableId\x126\n" +
@@ -2519,10 +2538,11 @@ const file_metasrv_v1_catalog_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x124\n" +
 	"\n" +
 	"table_name\x18\x02 \x01(\v2\x15.metasrv.v1.TableNameR\ttableName\x12$\n" +
-	"\x0enew_table_name\x18\x03 \x01(\tR\fnewTableName\"r\n" +
+	"\x0enew_table_name\x18\x03 \x01(\tR\fnewTableName\"\x8e\x01\n" +
 	"\x13RenameTableResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12'\n" +
-	"\x05table\x18\x02 \x01(\v2\x11.metasrv.v1.TableR\x05table\"\x87\x01\n" +
+	"\x05table\x18\x02 \x01(\v2\x11.metasrv.v1.TableR\x05table\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\x87\x01\n" +
 	"\x0eCreatedReplica\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
@@ -2565,7 +2585,7 @@ const file_metasrv_v1_catalog_proto_rawDesc = "" +
 	"\tTableView\x12\x1a\n" +
 	"\x16TABLE_VIEW_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12TABLE_VIEW_SUMMARY\x10\x01\x12\x13\n" +
-	"\x0fTABLE_VIEW_NAME\x10\x022\xa8\x12\n" +
+	"\x0fTABLE_VIEW_NAME\x10\x022\x81\x12\n" +
 	"\aCatalog\x12\x8d\x01\n" +
 	"\rCreateCatalog\x12 .metasrv.v1.CreateCatalogRequest\x1a!.metasrv.v1.CreateCatalogResponse\"7\x92\x87$3\b\x01\x10\x03\x18\x03 \x022\x16catalog {catalog_name}J\x11POST /v1/catalogs\x12z\n" +
 	"\n" +
@@ -2579,10 +2599,10 @@ const file_metasrv_v1_catalog_proto_rawDesc = "" +
 	"DropSchema\x12\x1d.metasrv.v1.DropSchemaRequest\x1a\x1e.metasrv.v1.DropSchemaResponse\"k\x92\x87$g\b\x01\x10\x03\x18\x03 \x022#schema {catalog_name}.{schema_name}J8DELETE /v1/catalogs/{catalog_name}/schemas/{schema_name}\x12\x8e\x01\n" +
 	"\bGetTable\x12\x1b.metasrv.v1.GetTableRequest\x1a\x1c.metasrv.v1.GetTableResponse\"G\x92\x87$C\b\x02\x10\x05\x18\x01 \x01J\x1bGET /v1/tables/{table_name}J\x1cGET /v1/table-ids/{table_id}\x12i\n" +
 	"\n" +
-	"ListTables\x12\x1d.metasrv.v1.ListTablesRequest\x1a\x1e.metasrv.v1.ListTablesResponse\"\x1c\x92\x87$\x18\b\x02\x10\x05\x18\x01 \x01J\x0eGET /v1/tables\x12\x95\x01\n" +
-	"\vChangeTable\x12\x1e.metasrv.v1.ChangeTableRequest\x1a\x1f.metasrv.v1.ChangeTableResponse\"E\x92\x87$A\b\x01\x10\x03\x18\x03 \x022\x12table {table_name}J#POST /v1/tables/{table_name}/change\x12\x90\x01\n" +
+	"ListTables\x12\x1d.metasrv.v1.ListTablesRequest\x1a\x1e.metasrv.v1.ListTablesResponse\"\x1c\x92\x87$\x18\b\x02\x10\x05\x18\x01 \x01J\x0eGET /v1/tables\x12\x81\x01\n" +
+	"\vChangeTable\x12\x1e.metasrv.v1.ChangeTableRequest\x1a\x1f.metasrv.v1.ChangeTableResponse\"1\x92\x87$-\b\x01\x10\x03\x18\x03 \x02J#POST /v1/tables/{table_name}/change\x12~\n" +
 	"\n" +
-	"AlterTable\x12\x1d.metasrv.v1.AlterTableRequest\x1a\x1e.metasrv.v1.AlterTableResponse\"C\x92\x87$?\b\x01\x10\x03\x18\x03 \x022\x10table {table_id}J#POST /v1/table-ids/{table_id}/alter\x12\xa9\x01\n" +
+	"AlterTable\x12\x1d.metasrv.v1.AlterTableRequest\x1a\x1e.metasrv.v1.AlterTableResponse\"1\x92\x87$-\b\x01\x10\x03\x18\x03 \x02J#POST /v1/table-ids/{table_id}/alter\x12\xa9\x01\n" +
 	"\vRenameTable\x12\x1e.metasrv.v1.RenameTableRequest\x1a\x1f.metasrv.v1.RenameTableResponse\"Y\x92\x87$U\b\x01\x10\x03\x18\x03 \x022&table {table_name} to {new_table_name}J#POST /v1/tables/{table_name}/rename\x12\x94\x01\n" +
 	"\vCommitTable\x12\x1e.metasrv.v1.CommitTableRequest\x1a\x1f.metasrv.v1.CommitTableResponse\"D\x92\x87$@\b\x01\x10\x03\x18\x02 \x022\x10table {table_id}J$POST /v1/table-ids/{table_id}/commit\x12\x90\x01\n" +
 	"\n" +

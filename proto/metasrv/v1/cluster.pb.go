@@ -4626,7 +4626,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x19REGION_STEP_RESTORE_TABLE\x10\x06\x12\x1f\n" +
 	"\x1bREGION_STEP_RESUME_FAILOVER\x10\a\x12\x1a\n" +
 	"\x16REGION_STEP_AWAIT_NODE\x10\b\x12 \n" +
-	"\x1cREGION_STEP_COMPARE_REPLICAS\x10\t2\x80\x1c\n" +
+	"\x1cREGION_STEP_COMPARE_REPLICAS\x10\t2\xa3\x1d\n" +
 	"\aCluster\x12_\n" +
 	"\x06Status\x12\x19.metasrv.v1.StatusRequest\x1a\x1a.metasrv.v1.StatusResponse\"\x1e\x92\x87$\x1a\b\x04\x10\x05\x18\x01 \x01(\x02J\x0eGET /v1/status\x12o\n" +
 	"\vListMembers\x12\x1e.metasrv.v1.ListMembersRequest\x1a\x1f.metasrv.v1.ListMembersResponse\"\x1f\x92\x87$\x1b\b\x03\x10\x05\x18\x01 \x01(\x02J\x0fGET /v1/members\x12e\n" +
@@ -4639,8 +4639,9 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"WatchNodes\x12\x1d.metasrv.v1.WatchNodesRequest\x1a\x1e.metasrv.v1.WatchNodesResponse\"!\x92\x87$\x1d\b\x04\x10\x05\x18\x01 \x04J\x13GET /v1/watch/nodes0\x01\x12s\n" +
 	"\tGetRegion\x12\x1c.metasrv.v1.GetRegionRequest\x1a\x1d.metasrv.v1.GetRegionResponse\")\x92\x87$%\b\x03\x10\x05\x18\x01 \x01J\x1bGET /v1/regions/{region_id}\x12\xac\x03\n" +
-	"\x0eStartProcedure\x12!.metasrv.v1.StartProcedureRequest\x1a\".metasrv.v1.StartProcedureResponse\"\xd2\x02\x92\x87$\xcd\x02\b\x01\x10\x02\x18\x03 \x02J\x13POST /v1/proceduresJ)POST /v1/nodes/{drain_node.node_id}/drainJ&DELETE /v1/nodes/{remove_node.node_id}J3POST /v1/regions/{migrate_region.region_id}/migrateJCPOST /v1/regions/{transfer_region_leader.region_id}/transfer-leaderJ/POST /v1/regions/{split_region.region_id}/splitJ0POST /v1/regions/{merge_regions.region_id}/merge\x12\x9d\x01\n" +
-	"\rTruncateTable\x12 .metasrv.v1.TruncateTableRequest\x1a!.metasrv.v1.TruncateTableResponse\"G\x92\x87$C\b\x01\x10\x03\x18\x03 \x022\x12table {table_name}J%POST /v1/tables/{table_name}/truncate\x12y\n" +
+	"\x0eStartProcedure\x12!.metasrv.v1.StartProcedureRequest\x1a\".metasrv.v1.StartProcedureResponse\"\xd2\x02\x92\x87$\xcd\x02\b\x01\x10\x02\x18\x03 \x02J\x13POST /v1/proceduresJ)POST /v1/nodes/{drain_node.node_id}/drainJ&DELETE /v1/nodes/{remove_node.node_id}J3POST /v1/regions/{migrate_region.region_id}/migrateJCPOST /v1/regions/{transfer_region_leader.region_id}/transfer-leaderJ/POST /v1/regions/{split_region.region_id}/splitJ0POST /v1/regions/{merge_regions.region_id}/merge\x12\x89\x01\n" +
+	"\rTruncateTable\x12 .metasrv.v1.TruncateTableRequest\x1a!.metasrv.v1.TruncateTableResponse\"3\x92\x87$/\b\x01\x10\x03\x18\x03 \x02J%POST /v1/tables/{table_name}/truncate\x12\xb4\x01\n" +
+	"\x11ConfirmTruncation\x12$.metasrv.v1.ConfirmTruncationRequest\x1a%.metasrv.v1.ConfirmTruncationResponse\"R\x92\x87$N\b\x01\x10\x03\x18\x01 \x032\x18procedure {procedure_id}J*POST /v1/procedures/{procedure_id}/confirm\x12y\n" +
 	"\x0eListProcedures\x12!.metasrv.v1.ListProceduresRequest\x1a\".metasrv.v1.ListProceduresResponse\" \x92\x87$\x1c\b\x03\x10\x05\x18\x01 \x01J\x12GET /v1/procedures\x12\x82\x01\n" +
 	"\fGetProcedure\x12\x1f.metasrv.v1.GetProcedureRequest\x1a .metasrv.v1.GetProcedureResponse\"/\x92\x87$+\b\x03\x10\x05\x18\x01 \x01J!GET /v1/procedures/{procedure_id}\x12\xad\x01\n" +
 	"\x0fCancelProcedure\x12\".metasrv.v1.CancelProcedureRequest\x1a#.metasrv.v1.CancelProcedureResponse\"Q\x92\x87$M\b\x01\x10\x02\x18\x03 \x022\x18procedure {procedure_id}J)POST /v1/procedures/{procedure_id}/cancel\x12\x8e\x01\n" +
@@ -4673,90 +4674,92 @@ func file_metasrv_v1_cluster_proto_rawDescGZIP() []byte {
 var file_metasrv_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_metasrv_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_metasrv_v1_cluster_proto_goTypes = []any{
-	(NodeState)(0),                   // 0: metasrv.v1.NodeState
-	(NodeDrain)(0),                   // 1: metasrv.v1.NodeDrain
-	(RegionStep)(0),                  // 2: metasrv.v1.RegionStep
-	(*StatusRequest)(nil),            // 3: metasrv.v1.StatusRequest
-	(*StatusResponse)(nil),           // 4: metasrv.v1.StatusResponse
-	(*SecuritySettings)(nil),         // 5: metasrv.v1.SecuritySettings
-	(*Problem)(nil),                  // 6: metasrv.v1.Problem
-	(*GetHealthRequest)(nil),         // 7: metasrv.v1.GetHealthRequest
-	(*GetHealthResponse)(nil),        // 8: metasrv.v1.GetHealthResponse
-	(*ListMembersRequest)(nil),       // 9: metasrv.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),      // 10: metasrv.v1.ListMembersResponse
-	(*Node)(nil),                     // 11: metasrv.v1.Node
-	(*ListNodesRequest)(nil),         // 12: metasrv.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 13: metasrv.v1.ListNodesResponse
-	(*GetNodeRequest)(nil),           // 14: metasrv.v1.GetNodeRequest
-	(*GetNodeResponse)(nil),          // 15: metasrv.v1.GetNodeResponse
-	(*Replica)(nil),                  // 16: metasrv.v1.Replica
-	(*RegionInfo)(nil),               // 17: metasrv.v1.RegionInfo
-	(*ListRegionsRequest)(nil),       // 18: metasrv.v1.ListRegionsRequest
-	(*ListRegionsResponse)(nil),      // 19: metasrv.v1.ListRegionsResponse
-	(*GetRegionRequest)(nil),         // 20: metasrv.v1.GetRegionRequest
-	(*GetRegionResponse)(nil),        // 21: metasrv.v1.GetRegionResponse
-	(*StatsRequest)(nil),             // 22: metasrv.v1.StatsRequest
-	(*StatsResponse)(nil),            // 23: metasrv.v1.StatsResponse
-	(*RegionRemedy)(nil),             // 24: metasrv.v1.RegionRemedy
-	(*OpenSessionRequest)(nil),       // 25: metasrv.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),      // 26: metasrv.v1.OpenSessionResponse
-	(*CloseSessionRequest)(nil),      // 27: metasrv.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),     // 28: metasrv.v1.CloseSessionResponse
-	(*WatchNodesRequest)(nil),        // 29: metasrv.v1.WatchNodesRequest
-	(*WatchNodesResponse)(nil),       // 30: metasrv.v1.WatchNodesResponse
-	(*NodeEvent)(nil),                // 31: metasrv.v1.NodeEvent
-	(*ClusterConfig)(nil),            // 32: metasrv.v1.ClusterConfig
-	(*MaintenanceMode)(nil),          // 33: metasrv.v1.MaintenanceMode
-	(*GetConfigRequest)(nil),         // 34: metasrv.v1.GetConfigRequest
-	(*GetConfigResponse)(nil),        // 35: metasrv.v1.GetConfigResponse
-	(*FailoverStatus)(nil),           // 36: metasrv.v1.FailoverStatus
-	(*ConfigureRequest)(nil),         // 37: metasrv.v1.ConfigureRequest
-	(*EndMaintenance)(nil),           // 38: metasrv.v1.EndMaintenance
-	(*ConfigureResponse)(nil),        // 39: metasrv.v1.ConfigureResponse
-	(*ListGroupsRequest)(nil),        // 40: metasrv.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),       // 41: metasrv.v1.ListGroupsResponse
-	(*GroupInfo)(nil),                // 42: metasrv.v1.GroupInfo
-	(*ElectGroupWriterRequest)(nil),  // 43: metasrv.v1.ElectGroupWriterRequest
-	(*ElectGroupWriterResponse)(nil), // 44: metasrv.v1.ElectGroupWriterResponse
-	(*GetLoadRequest)(nil),           // 45: metasrv.v1.GetLoadRequest
-	(*GetLoadResponse)(nil),          // 46: metasrv.v1.GetLoadResponse
-	(*LoadRate)(nil),                 // 47: metasrv.v1.LoadRate
-	(*LoadInterval)(nil),             // 48: metasrv.v1.LoadInterval
-	(*LoadForecast)(nil),             // 49: metasrv.v1.LoadForecast
-	(*ListLoadsRequest)(nil),         // 50: metasrv.v1.ListLoadsRequest
-	(*ListLoadsResponse)(nil),        // 51: metasrv.v1.ListLoadsResponse
-	(*RegionLoads)(nil),              // 52: metasrv.v1.RegionLoads
-	(*RequestHeader)(nil),            // 53: metasrv.v1.RequestHeader
-	(*ResponseHeader)(nil),           // 54: metasrv.v1.ResponseHeader
-	(*Member)(nil),                   // 55: metasrv.v1.Member
-	(*Peer)(nil),                     // 56: metasrv.v1.Peer
-	(*NodeInfo)(nil),                 // 57: metasrv.v1.NodeInfo
-	(*NodeStat)(nil),                 // 58: metasrv.v1.NodeStat
-	(*ReplicaStat)(nil),              // 59: metasrv.v1.ReplicaStat
-	(Ability)(0),                     // 60: metasrv.v1.Ability
-	(NodeRole)(0),                    // 61: metasrv.v1.NodeRole
-	(ReplicaRole)(0),                 // 62: metasrv.v1.ReplicaRole
-	(*RegionStat)(nil),               // 63: metasrv.v1.RegionStat
-	(*TableName)(nil),                // 64: metasrv.v1.TableName
-	(TableState)(0),                  // 65: metasrv.v1.TableState
-	(*Procedure)(nil),                // 66: metasrv.v1.Procedure
-	(*GroupStatus)(nil),              // 67: metasrv.v1.GroupStatus
-	(*StartProcedureRequest)(nil),    // 68: metasrv.v1.StartProcedureRequest
-	(*TruncateTableRequest)(nil),     // 69: metasrv.v1.TruncateTableRequest
-	(*ListProceduresRequest)(nil),    // 70: metasrv.v1.ListProceduresRequest
-	(*GetProcedureRequest)(nil),      // 71: metasrv.v1.GetProcedureRequest
-	(*CancelProcedureRequest)(nil),   // 72: metasrv.v1.CancelProcedureRequest
-	(*UndrainNodeRequest)(nil),       // 73: metasrv.v1.UndrainNodeRequest
-	(*GetTopLoadRequest)(nil),        // 74: metasrv.v1.GetTopLoadRequest
-	(*GetHeatMapRequest)(nil),        // 75: metasrv.v1.GetHeatMapRequest
-	(*StartProcedureResponse)(nil),   // 76: metasrv.v1.StartProcedureResponse
-	(*TruncateTableResponse)(nil),    // 77: metasrv.v1.TruncateTableResponse
-	(*ListProceduresResponse)(nil),   // 78: metasrv.v1.ListProceduresResponse
-	(*GetProcedureResponse)(nil),     // 79: metasrv.v1.GetProcedureResponse
-	(*CancelProcedureResponse)(nil),  // 80: metasrv.v1.CancelProcedureResponse
-	(*UndrainNodeResponse)(nil),      // 81: metasrv.v1.UndrainNodeResponse
-	(*GetTopLoadResponse)(nil),       // 82: metasrv.v1.GetTopLoadResponse
-	(*GetHeatMapResponse)(nil),       // 83: metasrv.v1.GetHeatMapResponse
+	(NodeState)(0),                    // 0: metasrv.v1.NodeState
+	(NodeDrain)(0),                    // 1: metasrv.v1.NodeDrain
+	(RegionStep)(0),                   // 2: metasrv.v1.RegionStep
+	(*StatusRequest)(nil),             // 3: metasrv.v1.StatusRequest
+	(*StatusResponse)(nil),            // 4: metasrv.v1.StatusResponse
+	(*SecuritySettings)(nil),          // 5: metasrv.v1.SecuritySettings
+	(*Problem)(nil),                   // 6: metasrv.v1.Problem
+	(*GetHealthRequest)(nil),          // 7: metasrv.v1.GetHealthRequest
+	(*GetHealthResponse)(nil),         // 8: metasrv.v1.GetHealthResponse
+	(*ListMembersRequest)(nil),        // 9: metasrv.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),       // 10: metasrv.v1.ListMembersResponse
+	(*Node)(nil),                      // 11: metasrv.v1.Node
+	(*ListNodesRequest)(nil),          // 12: metasrv.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),         // 13: metasrv.v1.ListNodesResponse
+	(*GetNodeRequest)(nil),            // 14: metasrv.v1.GetNodeRequest
+	(*GetNodeResponse)(nil),           // 15: metasrv.v1.GetNodeResponse
+	(*Replica)(nil),                   // 16: metasrv.v1.Replica
+	(*RegionInfo)(nil),                // 17: metasrv.v1.RegionInfo
+	(*ListRegionsRequest)(nil),        // 18: metasrv.v1.ListRegionsRequest
+	(*ListRegionsResponse)(nil),       // 19: metasrv.v1.ListRegionsResponse
+	(*GetRegionRequest)(nil),          // 20: metasrv.v1.GetRegionRequest
+	(*GetRegionResponse)(nil),         // 21: metasrv.v1.GetRegionResponse
+	(*StatsRequest)(nil),              // 22: metasrv.v1.StatsRequest
+	(*StatsResponse)(nil),             // 23: metasrv.v1.StatsResponse
+	(*RegionRemedy)(nil),              // 24: metasrv.v1.RegionRemedy
+	(*OpenSessionRequest)(nil),        // 25: metasrv.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),       // 26: metasrv.v1.OpenSessionResponse
+	(*CloseSessionRequest)(nil),       // 27: metasrv.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),      // 28: metasrv.v1.CloseSessionResponse
+	(*WatchNodesRequest)(nil),         // 29: metasrv.v1.WatchNodesRequest
+	(*WatchNodesResponse)(nil),        // 30: metasrv.v1.WatchNodesResponse
+	(*NodeEvent)(nil),                 // 31: metasrv.v1.NodeEvent
+	(*ClusterConfig)(nil),             // 32: metasrv.v1.ClusterConfig
+	(*MaintenanceMode)(nil),           // 33: metasrv.v1.MaintenanceMode
+	(*GetConfigRequest)(nil),          // 34: metasrv.v1.GetConfigRequest
+	(*GetConfigResponse)(nil),         // 35: metasrv.v1.GetConfigResponse
+	(*FailoverStatus)(nil),            // 36: metasrv.v1.FailoverStatus
+	(*ConfigureRequest)(nil),          // 37: metasrv.v1.ConfigureRequest
+	(*EndMaintenance)(nil),            // 38: metasrv.v1.EndMaintenance
+	(*ConfigureResponse)(nil),         // 39: metasrv.v1.ConfigureResponse
+	(*ListGroupsRequest)(nil),         // 40: metasrv.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),        // 41: metasrv.v1.ListGroupsResponse
+	(*GroupInfo)(nil),                 // 42: metasrv.v1.GroupInfo
+	(*ElectGroupWriterRequest)(nil),   // 43: metasrv.v1.ElectGroupWriterRequest
+	(*ElectGroupWriterResponse)(nil),  // 44: metasrv.v1.ElectGroupWriterResponse
+	(*GetLoadRequest)(nil),            // 45: metasrv.v1.GetLoadRequest
+	(*GetLoadResponse)(nil),           // 46: metasrv.v1.GetLoadResponse
+	(*LoadRate)(nil),                  // 47: metasrv.v1.LoadRate
+	(*LoadInterval)(nil),              // 48: metasrv.v1.LoadInterval
+	(*LoadForecast)(nil),              // 49: metasrv.v1.LoadForecast
+	(*ListLoadsRequest)(nil),          // 50: metasrv.v1.ListLoadsRequest
+	(*ListLoadsResponse)(nil),         // 51: metasrv.v1.ListLoadsResponse
+	(*RegionLoads)(nil),               // 52: metasrv.v1.RegionLoads
+	(*RequestHeader)(nil),             // 53: metasrv.v1.RequestHeader
+	(*ResponseHeader)(nil),            // 54: metasrv.v1.ResponseHeader
+	(*Member)(nil),                    // 55: metasrv.v1.Member
+	(*Peer)(nil),                      // 56: metasrv.v1.Peer
+	(*NodeInfo)(nil),                  // 57: metasrv.v1.NodeInfo
+	(*NodeStat)(nil),                  // 58: metasrv.v1.NodeStat
+	(*ReplicaStat)(nil),               // 59: metasrv.v1.ReplicaStat
+	(Ability)(0),                      // 60: metasrv.v1.Ability
+	(NodeRole)(0),                     // 61: metasrv.v1.NodeRole
+	(ReplicaRole)(0),                  // 62: metasrv.v1.ReplicaRole
+	(*RegionStat)(nil),                // 63: metasrv.v1.RegionStat
+	(*TableName)(nil),                 // 64: metasrv.v1.TableName
+	(TableState)(0),                   // 65: metasrv.v1.TableState
+	(*Procedure)(nil),                 // 66: metasrv.v1.Procedure
+	(*GroupStatus)(nil),               // 67: metasrv.v1.GroupStatus
+	(*StartProcedureRequest)(nil),     // 68: metasrv.v1.StartProcedureRequest
+	(*TruncateTableRequest)(nil),      // 69: metasrv.v1.TruncateTableRequest
+	(*ConfirmTruncationRequest)(nil),  // 70: metasrv.v1.ConfirmTruncationRequest
+	(*ListProceduresRequest)(nil),     // 71: metasrv.v1.ListProceduresRequest
+	(*GetProcedureRequest)(nil),       // 72: metasrv.v1.GetProcedureRequest
+	(*CancelProcedureRequest)(nil),    // 73: metasrv.v1.CancelProcedureRequest
+	(*UndrainNodeRequest)(nil),        // 74: metasrv.v1.UndrainNodeRequest
+	(*GetTopLoadRequest)(nil),         // 75: metasrv.v1.GetTopLoadRequest
+	(*GetHeatMapRequest)(nil),         // 76: metasrv.v1.GetHeatMapRequest
+	(*StartProcedureResponse)(nil),    // 77: metasrv.v1.StartProcedureResponse
+	(*TruncateTableResponse)(nil),     // 78: metasrv.v1.TruncateTableResponse
+	(*ConfirmTruncationResponse)(nil), // 79: metasrv.v1.ConfirmTruncationResponse
+	(*ListProceduresResponse)(nil),    // 80: metasrv.v1.ListProceduresResponse
+	(*GetProcedureResponse)(nil),      // 81: metasrv.v1.GetProcedureResponse
+	(*CancelProcedureResponse)(nil),   // 82: metasrv.v1.CancelProcedureResponse
+	(*UndrainNodeResponse)(nil),       // 83: metasrv.v1.UndrainNodeResponse
+	(*GetTopLoadResponse)(nil),        // 84: metasrv.v1.GetTopLoadResponse
+	(*GetHeatMapResponse)(nil),        // 85: metasrv.v1.GetHeatMapResponse
 }
 var file_metasrv_v1_cluster_proto_depIdxs = []int32{
 	53,  // 0: metasrv.v1.StatusRequest.header:type_name -> metasrv.v1.RequestHeader
@@ -4860,46 +4863,48 @@ var file_metasrv_v1_cluster_proto_depIdxs = []int32{
 	20,  // 98: metasrv.v1.Cluster.GetRegion:input_type -> metasrv.v1.GetRegionRequest
 	68,  // 99: metasrv.v1.Cluster.StartProcedure:input_type -> metasrv.v1.StartProcedureRequest
 	69,  // 100: metasrv.v1.Cluster.TruncateTable:input_type -> metasrv.v1.TruncateTableRequest
-	70,  // 101: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
-	71,  // 102: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
-	72,  // 103: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
-	73,  // 104: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
-	34,  // 105: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
-	37,  // 106: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
-	40,  // 107: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
-	43,  // 108: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
-	45,  // 109: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
-	50,  // 110: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
-	7,   // 111: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
-	74,  // 112: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
-	75,  // 113: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
-	4,   // 114: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
-	10,  // 115: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
-	13,  // 116: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
-	15,  // 117: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
-	19,  // 118: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
-	23,  // 119: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
-	26,  // 120: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
-	28,  // 121: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
-	30,  // 122: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
-	21,  // 123: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
-	76,  // 124: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
-	77,  // 125: metasrv.v1.Cluster.TruncateTable:output_type -> metasrv.v1.TruncateTableResponse
-	78,  // 126: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
-	79,  // 127: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
-	80,  // 128: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
-	81,  // 129: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
-	35,  // 130: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
-	39,  // 131: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
-	41,  // 132: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
-	44,  // 133: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
-	46,  // 134: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
-	51,  // 135: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
-	8,   // 136: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
-	82,  // 137: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
-	83,  // 138: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
-	114, // [114:139] is the sub-list for method output_type
-	89,  // [89:114] is the sub-list for method input_type
+	70,  // 101: metasrv.v1.Cluster.ConfirmTruncation:input_type -> metasrv.v1.ConfirmTruncationRequest
+	71,  // 102: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
+	72,  // 103: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
+	73,  // 104: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
+	74,  // 105: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
+	34,  // 106: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
+	37,  // 107: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
+	40,  // 108: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
+	43,  // 109: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
+	45,  // 110: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
+	50,  // 111: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
+	7,   // 112: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
+	75,  // 113: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
+	76,  // 114: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
+	4,   // 115: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
+	10,  // 116: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
+	13,  // 117: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
+	15,  // 118: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
+	19,  // 119: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
+	23,  // 120: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
+	26,  // 121: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
+	28,  // 122: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
+	30,  // 123: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
+	21,  // 124: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
+	77,  // 125: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
+	78,  // 126: metasrv.v1.Cluster.TruncateTable:output_type -> metasrv.v1.TruncateTableResponse
+	79,  // 127: metasrv.v1.Cluster.ConfirmTruncation:output_type -> metasrv.v1.ConfirmTruncationResponse
+	80,  // 128: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
+	81,  // 129: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
+	82,  // 130: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
+	83,  // 131: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
+	35,  // 132: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
+	39,  // 133: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
+	41,  // 134: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
+	44,  // 135: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
+	46,  // 136: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
+	51,  // 137: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
+	8,   // 138: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
+	84,  // 139: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
+	85,  // 140: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
+	115, // [115:141] is the sub-list for method output_type
+	89,  // [89:115] is the sub-list for method input_type
 	89,  // [89:89] is the sub-list for extension type_name
 	89,  // [89:89] is the sub-list for extension extendee
 	0,   // [0:89] is the sub-list for field type_name

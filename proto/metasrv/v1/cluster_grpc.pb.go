@@ -19,31 +19,32 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Cluster_Status_FullMethodName           = "/metasrv.v1.Cluster/Status"
-	Cluster_ListMembers_FullMethodName      = "/metasrv.v1.Cluster/ListMembers"
-	Cluster_ListNodes_FullMethodName        = "/metasrv.v1.Cluster/ListNodes"
-	Cluster_GetNode_FullMethodName          = "/metasrv.v1.Cluster/GetNode"
-	Cluster_ListRegions_FullMethodName      = "/metasrv.v1.Cluster/ListRegions"
-	Cluster_Stats_FullMethodName            = "/metasrv.v1.Cluster/Stats"
-	Cluster_OpenSession_FullMethodName      = "/metasrv.v1.Cluster/OpenSession"
-	Cluster_CloseSession_FullMethodName     = "/metasrv.v1.Cluster/CloseSession"
-	Cluster_WatchNodes_FullMethodName       = "/metasrv.v1.Cluster/WatchNodes"
-	Cluster_GetRegion_FullMethodName        = "/metasrv.v1.Cluster/GetRegion"
-	Cluster_StartProcedure_FullMethodName   = "/metasrv.v1.Cluster/StartProcedure"
-	Cluster_TruncateTable_FullMethodName    = "/metasrv.v1.Cluster/TruncateTable"
-	Cluster_ListProcedures_FullMethodName   = "/metasrv.v1.Cluster/ListProcedures"
-	Cluster_GetProcedure_FullMethodName     = "/metasrv.v1.Cluster/GetProcedure"
-	Cluster_CancelProcedure_FullMethodName  = "/metasrv.v1.Cluster/CancelProcedure"
-	Cluster_UndrainNode_FullMethodName      = "/metasrv.v1.Cluster/UndrainNode"
-	Cluster_GetConfig_FullMethodName        = "/metasrv.v1.Cluster/GetConfig"
-	Cluster_Configure_FullMethodName        = "/metasrv.v1.Cluster/Configure"
-	Cluster_ListGroups_FullMethodName       = "/metasrv.v1.Cluster/ListGroups"
-	Cluster_ElectGroupWriter_FullMethodName = "/metasrv.v1.Cluster/ElectGroupWriter"
-	Cluster_GetLoad_FullMethodName          = "/metasrv.v1.Cluster/GetLoad"
-	Cluster_ListLoads_FullMethodName        = "/metasrv.v1.Cluster/ListLoads"
-	Cluster_GetHealth_FullMethodName        = "/metasrv.v1.Cluster/GetHealth"
-	Cluster_GetTopLoad_FullMethodName       = "/metasrv.v1.Cluster/GetTopLoad"
-	Cluster_GetHeatMap_FullMethodName       = "/metasrv.v1.Cluster/GetHeatMap"
+	Cluster_Status_FullMethodName            = "/metasrv.v1.Cluster/Status"
+	Cluster_ListMembers_FullMethodName       = "/metasrv.v1.Cluster/ListMembers"
+	Cluster_ListNodes_FullMethodName         = "/metasrv.v1.Cluster/ListNodes"
+	Cluster_GetNode_FullMethodName           = "/metasrv.v1.Cluster/GetNode"
+	Cluster_ListRegions_FullMethodName       = "/metasrv.v1.Cluster/ListRegions"
+	Cluster_Stats_FullMethodName             = "/metasrv.v1.Cluster/Stats"
+	Cluster_OpenSession_FullMethodName       = "/metasrv.v1.Cluster/OpenSession"
+	Cluster_CloseSession_FullMethodName      = "/metasrv.v1.Cluster/CloseSession"
+	Cluster_WatchNodes_FullMethodName        = "/metasrv.v1.Cluster/WatchNodes"
+	Cluster_GetRegion_FullMethodName         = "/metasrv.v1.Cluster/GetRegion"
+	Cluster_StartProcedure_FullMethodName    = "/metasrv.v1.Cluster/StartProcedure"
+	Cluster_TruncateTable_FullMethodName     = "/metasrv.v1.Cluster/TruncateTable"
+	Cluster_ConfirmTruncation_FullMethodName = "/metasrv.v1.Cluster/ConfirmTruncation"
+	Cluster_ListProcedures_FullMethodName    = "/metasrv.v1.Cluster/ListProcedures"
+	Cluster_GetProcedure_FullMethodName      = "/metasrv.v1.Cluster/GetProcedure"
+	Cluster_CancelProcedure_FullMethodName   = "/metasrv.v1.Cluster/CancelProcedure"
+	Cluster_UndrainNode_FullMethodName       = "/metasrv.v1.Cluster/UndrainNode"
+	Cluster_GetConfig_FullMethodName         = "/metasrv.v1.Cluster/GetConfig"
+	Cluster_Configure_FullMethodName         = "/metasrv.v1.Cluster/Configure"
+	Cluster_ListGroups_FullMethodName        = "/metasrv.v1.Cluster/ListGroups"
+	Cluster_ElectGroupWriter_FullMethodName  = "/metasrv.v1.Cluster/ElectGroupWriter"
+	Cluster_GetLoad_FullMethodName           = "/metasrv.v1.Cluster/GetLoad"
+	Cluster_ListLoads_FullMethodName         = "/metasrv.v1.Cluster/ListLoads"
+	Cluster_GetHealth_FullMethodName         = "/metasrv.v1.Cluster/GetHealth"
+	Cluster_GetTopLoad_FullMethodName        = "/metasrv.v1.Cluster/GetTopLoad"
+	Cluster_GetHeatMap_FullMethodName        = "/metasrv.v1.Cluster/GetHeatMap"
 )
 
 // ClusterClient is the client API for Cluster service.
@@ -79,6 +80,9 @@ type ClusterClient interface {
 	StartProcedure(ctx context.Context, in *StartProcedureRequest, opts ...grpc.CallOption) (*StartProcedureResponse, error)
 	// TruncateTable is StartProcedure for a truncation. Frontends may call it too.
 	TruncateTable(ctx context.Context, in *TruncateTableRequest, opts ...grpc.CallOption) (*TruncateTableResponse, error)
+	// ConfirmTruncation tells metasrv that the caller still waits for a truncation. Call it several
+	// times a second, until the procedure has ended. Rows that are written after the last call stay.
+	ConfirmTruncation(ctx context.Context, in *ConfirmTruncationRequest, opts ...grpc.CallOption) (*ConfirmTruncationResponse, error)
 	// ListProcedures returns the running procedures, or all known ones.
 	ListProcedures(ctx context.Context, in *ListProceduresRequest, opts ...grpc.CallOption) (*ListProceduresResponse, error)
 	GetProcedure(ctx context.Context, in *GetProcedureRequest, opts ...grpc.CallOption) (*GetProcedureResponse, error)
@@ -241,6 +245,16 @@ func (c *clusterClient) TruncateTable(ctx context.Context, in *TruncateTableRequ
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(TruncateTableResponse)
 	err := c.cc.Invoke(ctx, Cluster_TruncateTable_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) ConfirmTruncation(ctx context.Context, in *ConfirmTruncationRequest, opts ...grpc.CallOption) (*ConfirmTruncationResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ConfirmTruncationResponse)
+	err := c.cc.Invoke(ctx, Cluster_ConfirmTruncation_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -410,6 +424,9 @@ type ClusterServer interface {
 	StartProcedure(context.Context, *StartProcedureRequest) (*StartProcedureResponse, error)
 	// TruncateTable is StartProcedure for a truncation. Frontends may call it too.
 	TruncateTable(context.Context, *TruncateTableRequest) (*TruncateTableResponse, error)
+	// ConfirmTruncation tells metasrv that the caller still waits for a truncation. Call it several
+	// times a second, until the procedure has ended. Rows that are written after the last call stay.
+	ConfirmTruncation(context.Context, *ConfirmTruncationRequest) (*ConfirmTruncationResponse, error)
 	// ListProcedures returns the running procedures, or all known ones.
 	ListProcedures(context.Context, *ListProceduresRequest) (*ListProceduresResponse, error)
 	GetProcedure(context.Context, *GetProcedureRequest) (*GetProcedureResponse, error)
@@ -484,6 +501,9 @@ func (UnimplementedClusterServer) StartProcedure(context.Context, *StartProcedur
 }
 func (UnimplementedClusterServer) TruncateTable(context.Context, *TruncateTableRequest) (*TruncateTableResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method TruncateTable not implemented")
+}
+func (UnimplementedClusterServer) ConfirmTruncation(context.Context, *ConfirmTruncationRequest) (*ConfirmTruncationResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ConfirmTruncation not implemented")
 }
 func (UnimplementedClusterServer) ListProcedures(context.Context, *ListProceduresRequest) (*ListProceduresResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListProcedures not implemented")
@@ -750,6 +770,24 @@ func _Cluster_TruncateTable_Handler(srv interface{}, ctx context.Context, dec fu
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServer).TruncateTable(ctx, req.(*TruncateTableRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_ConfirmTruncation_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ConfirmTruncationRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).ConfirmTruncation(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_ConfirmTruncation_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).ConfirmTruncation(ctx, req.(*ConfirmTruncationRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1038,6 +1076,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "TruncateTable",
 			Handler:    _Cluster_TruncateTable_Handler,
+		},
+		{
+			MethodName: "ConfirmTruncation",
+			Handler:    _Cluster_ConfirmTruncation_Handler,
 		},
 		{
 			MethodName: "ListProcedures",

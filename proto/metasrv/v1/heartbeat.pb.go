@@ -194,7 +194,12 @@ type HeartbeatRequest struct {
 	Stopping bool `protobuf:"varint,35,opt,name=stopping,proto3" json:"stopping,omitempty"`
 	// All replicas that the node is filling for a split, a merge or a truncation. They are also in
 	// region_stats, as learners.
-	Fills         []*FillReport `protobuf:"bytes,40,rep,name=fills,proto3" json:"fills,omitempty"`
+	Fills []*FillReport `protobuf:"bytes,40,rep,name=fills,proto3" json:"fills,omitempty"`
+	// All replicas on the node's disk that region_stats leaves out, because they are damaged or closed,
+	// or the disk refuses writes. metasrv only has them dropped when they are obsolete.
+	UnlistedStats []*RegionStat `protobuf:"bytes,42,rep,name=unlisted_stats,json=unlistedStats,proto3" json:"unlisted_stats,omitempty"`
+	// The node's clock, in milliseconds since 1970-01-01 UTC. 0: the end of report_interval.
+	WallTimeMs    int64 `protobuf:"varint,43,opt,name=wall_time_ms,json=wallTimeMs,proto3" json:"wall_time_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -402,6 +407,20 @@ func (x *HeartbeatRequest) GetFills() []*FillReport {
 		return x.Fills
 	}
 	return nil
+}
+
+func (x *HeartbeatRequest) GetUnlistedStats() []*RegionStat {
+	if x != nil {
+		return x.UnlistedStats
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetWallTimeMs() int64 {
+	if x != nil {
+		return x.WallTimeMs
+	}
+	return 0
 }
 
 // LeasePolicy says whether the writes to a table need a lease. It never changes.
@@ -1254,10 +1273,16 @@ type NodeStat struct {
 	Queries uint32 `protobuf:"varint,23,opt,name=queries,proto3" json:"queries,omitempty"`
 	// Number of replicas that the node has, but doesn't list because their disk refuses writes.
 	// Without it, metasrv can't tell such a node from an empty one after a restore.
-	UnlistedReplicas uint64            `protobuf:"varint,24,opt,name=unlisted_replicas,json=unlistedReplicas,proto3" json:"unlisted_replicas,omitempty"`
-	Attrs            map[string]string `protobuf:"bytes,100,rep,name=attrs,proto3" json:"attrs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	UnlistedReplicas uint64 `protobuf:"varint,24,opt,name=unlisted_replicas,json=unlistedReplicas,proto3" json:"unlisted_replicas,omitempty"`
+	// The node refuses rows, but has reserved enough space to execute instructions, so it lists its
+	// replicas. metasrv gives its regions to other in-sync replicas. Set it only if the responses have
+	// wall_time_ms, because releases up to 04c172bf ignore it.
+	DiskFull bool `protobuf:"varint,25,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
+	// Why the node keeps failing to delete expired rows (human-readable).
+	ExpiryError   string            `protobuf:"bytes,26,opt,name=expiry_error,json=expiryError,proto3" json:"expiry_error,omitempty"`
+	Attrs         map[string]string `protobuf:"bytes,100,rep,name=attrs,proto3" json:"attrs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeStat) Reset() {
@@ -1379,6 +1404,20 @@ func (x *NodeStat) GetUnlistedReplicas() uint64 {
 		return x.UnlistedReplicas
 	}
 	return 0
+}
+
+func (x *NodeStat) GetDiskFull() bool {
+	if x != nil {
+		return x.DiskFull
+	}
+	return false
+}
+
+func (x *NodeStat) GetExpiryError() string {
+	if x != nil {
+		return x.ExpiryError
+	}
+	return ""
 }
 
 func (x *NodeStat) GetAttrs() map[string]string {
@@ -2068,8 +2107,14 @@ type HeartbeatResponse struct {
 	HandingOver bool `protobuf:"varint,32,opt,name=handing_over,json=handingOver,proto3" json:"handing_over,omitempty"`
 	// A mistake in the request (human-readable), which the health status names too.
 	ProtocolError string `protobuf:"bytes,33,opt,name=protocol_error,json=protocolError,proto3" json:"protocol_error,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The metasrv leader's clock, in milliseconds since 1970-01-01 UTC. A row has expired only if it has
+	// by this clock too. 0 from releases up to 04c172bf.
+	WallTimeMs int64 `protobuf:"varint,34,opt,name=wall_time_ms,json=wallTimeMs,proto3" json:"wall_time_ms,omitempty"`
+	// Tables wait after a restore, so metasrv may not know their newest time to live. Only region
+	// leaders with a lease may expire rows.
+	SchemasUnsettled bool `protobuf:"varint,35,opt,name=schemas_unsettled,json=schemasUnsettled,proto3" json:"schemas_unsettled,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *HeartbeatResponse) Reset() {
@@ -2219,6 +2264,20 @@ func (x *HeartbeatResponse) GetProtocolError() string {
 		return x.ProtocolError
 	}
 	return ""
+}
+
+func (x *HeartbeatResponse) GetWallTimeMs() int64 {
+	if x != nil {
+		return x.WallTimeMs
+	}
+	return 0
+}
+
+func (x *HeartbeatResponse) GetSchemasUnsettled() bool {
+	if x != nil {
+		return x.SchemasUnsettled
+	}
+	return false
 }
 
 // Instruction tells a node to change a replica. It follows from the replicated state, and is
@@ -2444,7 +2503,10 @@ type RegionConfig struct {
 	LeaderReplicaId uint64                 `protobuf:"varint,4,opt,name=leader_replica_id,json=leaderReplicaId,proto3" json:"leader_replica_id,omitempty"`
 	Replicas        []*ReplicaConfig       `protobuf:"bytes,5,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	// Only for datanodes with ABILITY_REPARTITION or ABILITY_TRUNCATE, which must store it.
-	Lineage       *Lineage `protobuf:"bytes,6,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	Lineage *Lineage `protobuf:"bytes,6,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	// The table was dropped, and is retained. A restore reads it from the stored configurations. Set from
+	// cluster version 5 on.
+	TableRetained bool `protobuf:"varint,7,opt,name=table_retained,json=tableRetained,proto3" json:"table_retained,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2519,6 +2581,13 @@ func (x *RegionConfig) GetLineage() *Lineage {
 		return x.Lineage
 	}
 	return nil
+}
+
+func (x *RegionConfig) GetTableRetained() bool {
+	if x != nil {
+		return x.TableRetained
+	}
+	return false
 }
 
 // ReplicaConfig is a replica of a RegionConfig.
@@ -3256,7 +3325,8 @@ var File_metasrv_v1_heartbeat_proto protoreflect.FileDescriptor
 const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"\x1ametasrv/v1/heartbeat.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\xd8\t\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\xb9\n" +
+	"\n" +
 	"\x10HeartbeatRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12$\n" +
 	"\x04peer\x18\x02 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12\x1b\n" +
@@ -3284,7 +3354,10 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x11lease_free_writes\x18! \x01(\bR\x0fleaseFreeWrites\x123\n" +
 	"\x16lease_policy_table_ids\x18\" \x03(\x04R\x13leasePolicyTableIds\x12\x1a\n" +
 	"\bstopping\x18# \x01(\bR\bstopping\x12,\n" +
-	"\x05fills\x18( \x03(\v2\x16.metasrv.v1.FillReportR\x05fillsB\t\n" +
+	"\x05fills\x18( \x03(\v2\x16.metasrv.v1.FillReportR\x05fills\x12=\n" +
+	"\x0eunlisted_stats\x18* \x03(\v2\x16.metasrv.v1.RegionStatR\runlistedStats\x12 \n" +
+	"\fwall_time_ms\x18+ \x01(\x03R\n" +
+	"wallTimeMsB\t\n" +
 	"\a_digest\"G\n" +
 	"\vLeasePolicy\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x12\x1d\n" +
@@ -3350,7 +3423,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x06change\x18\a \x01(\v2\x18.metasrv.v1.InSyncChangeR\x06change\"v\n" +
 	"\fTimeInterval\x124\n" +
 	"\x16start_timestamp_millis\x18\x01 \x01(\x04R\x14startTimestampMillis\x120\n" +
-	"\x14end_timestamp_millis\x18\x02 \x01(\x04R\x12endTimestampMillis\"\x85\x04\n" +
+	"\x14end_timestamp_millis\x18\x02 \x01(\x04R\x12endTimestampMillis\"\xc5\x04\n" +
 	"\bNodeStat\x12\x12\n" +
 	"\x04rcus\x18\x01 \x01(\x04R\x04rcus\x12\x12\n" +
 	"\x04wcus\x18\x02 \x01(\x04R\x04wcus\x12\x1b\n" +
@@ -3366,7 +3439,9 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x0fdisk_used_bytes\x18\x15 \x01(\x04R\rdiskUsedBytes\x12\x12\n" +
 	"\x04ccus\x18\x16 \x01(\x04R\x04ccus\x12\x18\n" +
 	"\aqueries\x18\x17 \x01(\rR\aqueries\x12+\n" +
-	"\x11unlisted_replicas\x18\x18 \x01(\x04R\x10unlistedReplicas\x125\n" +
+	"\x11unlisted_replicas\x18\x18 \x01(\x04R\x10unlistedReplicas\x12\x1b\n" +
+	"\tdisk_full\x18\x19 \x01(\bR\bdiskFull\x12!\n" +
+	"\fexpiry_error\x18\x1a \x01(\tR\vexpiryError\x125\n" +
 	"\x05attrs\x18d \x03(\v2\x1f.metasrv.v1.NodeStat.AttrsEntryR\x05attrs\x1a8\n" +
 	"\n" +
 	"AttrsEntry\x12\x10\n" +
@@ -3443,7 +3518,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\x98\x06\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\xe7\x06\n" +
 	"\x11HeartbeatResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x18\n" +
 	"\apayload\x18\x02 \x03(\fR\apayload\x12\x1a\n" +
@@ -3462,7 +3537,10 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x15copy_bytes_per_second\x18\x1e \x01(\x04R\x12copyBytesPerSecond\x12>\n" +
 	"\x0elease_policies\x18\x1f \x03(\v2\x17.metasrv.v1.LeasePolicyR\rleasePolicies\x12!\n" +
 	"\fhanding_over\x18  \x01(\bR\vhandingOver\x12%\n" +
-	"\x0eprotocol_error\x18! \x01(\tR\rprotocolErrorB\t\n" +
+	"\x0eprotocol_error\x18! \x01(\tR\rprotocolError\x12 \n" +
+	"\fwall_time_ms\x18\" \x01(\x03R\n" +
+	"wallTimeMs\x12+\n" +
+	"\x11schemas_unsettled\x18# \x01(\bR\x10schemasUnsettledB\t\n" +
 	"\a_digest\"\x98\x05\n" +
 	"\vInstruction\x129\n" +
 	"\vdrop_region\x18\x01 \x01(\v2\x16.metasrv.v1.DropRegionH\x00R\n" +
@@ -3480,14 +3558,15 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"set_schema\x18\n" +
 	" \x01(\v2\x15.metasrv.v1.SetSchemaH\x00R\tsetSchemaB\r\n" +
-	"\vinstruction\"\x83\x02\n" +
+	"\vinstruction\"\xaa\x02\n" +
 	"\fRegionConfig\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12!\n" +
 	"\fleader_epoch\x18\x02 \x01(\x04R\vleaderEpoch\x12!\n" +
 	"\fconf_version\x18\x03 \x01(\x04R\vconfVersion\x12*\n" +
 	"\x11leader_replica_id\x18\x04 \x01(\x04R\x0fleaderReplicaId\x125\n" +
 	"\breplicas\x18\x05 \x03(\v2\x19.metasrv.v1.ReplicaConfigR\breplicas\x12-\n" +
-	"\alineage\x18\x06 \x01(\v2\x13.metasrv.v1.LineageR\alineage\"\x87\x01\n" +
+	"\alineage\x18\x06 \x01(\v2\x13.metasrv.v1.LineageR\alineage\x12%\n" +
+	"\x0etable_retained\x18\a \x01(\bR\rtableRetained\"\x87\x01\n" +
 	"\rReplicaConfig\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12$\n" +
@@ -3646,65 +3725,66 @@ var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	43, // 12: metasrv.v1.HeartbeatRequest.key_samples:type_name -> metasrv.v1.KeySample
 	4,  // 13: metasrv.v1.HeartbeatRequest.wrong_addresses:type_name -> metasrv.v1.WrongAddress
 	44, // 14: metasrv.v1.HeartbeatRequest.fills:type_name -> metasrv.v1.FillReport
-	42, // 15: metasrv.v1.WrongAddress.peer:type_name -> metasrv.v1.Peer
-	45, // 16: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
-	7,  // 17: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
-	24, // 18: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
-	46, // 19: metasrv.v1.ReplicaDescription.keys:type_name -> metasrv.v1.RegionKeys
-	42, // 20: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
-	10, // 21: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
-	42, // 22: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
-	12, // 23: metasrv.v1.InSyncResult.change:type_name -> metasrv.v1.InSyncChange
-	37, // 24: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
-	47, // 25: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
-	0,  // 26: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
-	17, // 27: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
-	38, // 28: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
-	42, // 29: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
-	1,  // 30: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
-	39, // 31: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
-	40, // 32: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
-	20, // 33: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
-	48, // 34: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
-	49, // 35: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
-	11, // 36: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
-	13, // 37: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
-	9,  // 38: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
-	5,  // 39: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
-	50, // 40: metasrv.v1.HeartbeatResponse.sample_keys:type_name -> metasrv.v1.SampleKeys
-	3,  // 41: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
-	34, // 42: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
-	26, // 43: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
-	27, // 44: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
-	28, // 45: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
-	29, // 46: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
-	30, // 47: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
-	31, // 48: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
-	32, // 49: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
-	33, // 50: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
-	51, // 51: metasrv.v1.Instruction.set_schema:type_name -> metasrv.v1.SetSchema
-	25, // 52: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
-	52, // 53: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
-	42, // 54: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
-	24, // 55: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 56: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 57: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 58: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 59: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
-	45, // 60: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
-	53, // 61: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
-	41, // 62: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
-	49, // 63: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
-	42, // 64: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
-	2,  // 65: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
-	35, // 66: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
-	22, // 67: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
-	36, // 68: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
-	67, // [67:69] is the sub-list for method output_type
-	65, // [65:67] is the sub-list for method input_type
-	65, // [65:65] is the sub-list for extension type_name
-	65, // [65:65] is the sub-list for extension extendee
-	0,  // [0:65] is the sub-list for field type_name
+	16, // 15: metasrv.v1.HeartbeatRequest.unlisted_stats:type_name -> metasrv.v1.RegionStat
+	42, // 16: metasrv.v1.WrongAddress.peer:type_name -> metasrv.v1.Peer
+	45, // 17: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
+	7,  // 18: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
+	24, // 19: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
+	46, // 20: metasrv.v1.ReplicaDescription.keys:type_name -> metasrv.v1.RegionKeys
+	42, // 21: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
+	10, // 22: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
+	42, // 23: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
+	12, // 24: metasrv.v1.InSyncResult.change:type_name -> metasrv.v1.InSyncChange
+	37, // 25: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
+	47, // 26: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
+	0,  // 27: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
+	17, // 28: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
+	38, // 29: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
+	42, // 30: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
+	1,  // 31: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
+	39, // 32: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
+	40, // 33: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
+	20, // 34: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
+	48, // 35: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
+	49, // 36: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
+	11, // 37: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
+	13, // 38: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
+	9,  // 39: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
+	5,  // 40: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
+	50, // 41: metasrv.v1.HeartbeatResponse.sample_keys:type_name -> metasrv.v1.SampleKeys
+	3,  // 42: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
+	34, // 43: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
+	26, // 44: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
+	27, // 45: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
+	28, // 46: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
+	29, // 47: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
+	30, // 48: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
+	31, // 49: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
+	32, // 50: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
+	33, // 51: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
+	51, // 52: metasrv.v1.Instruction.set_schema:type_name -> metasrv.v1.SetSchema
+	25, // 53: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
+	52, // 54: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
+	42, // 55: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
+	24, // 56: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 57: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 58: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 59: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 60: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
+	45, // 61: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
+	53, // 62: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
+	41, // 63: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
+	49, // 64: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
+	42, // 65: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
+	2,  // 66: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
+	35, // 67: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
+	22, // 68: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
+	36, // 69: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
+	68, // [68:70] is the sub-list for method output_type
+	66, // [66:68] is the sub-list for method input_type
+	66, // [66:66] is the sub-list for extension type_name
+	66, // [66:66] is the sub-list for extension extendee
+	0,  // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_heartbeat_proto_init() }

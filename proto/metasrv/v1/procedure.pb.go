@@ -1311,10 +1311,16 @@ func (x *MergeRegions) GetOtherRegionId() uint64 {
 
 // TruncateTable deletes all rows of a table at one moment. The table keeps its id.
 type TruncateTable struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TableName     *TableName             `protobuf:"bytes,1,opt,name=table_name,json=tableName,proto3" json:"table_name,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	TableName *TableName             `protobuf:"bytes,1,opt,name=table_name,json=tableName,proto3" json:"table_name,omitempty"`
+	// If not 0, the table with this id is truncated, whatever its name is by now. Set it in retries.
+	// Releases up to 04c172bf ignore it, so also set table_name.
+	TableId uint64 `protobuf:"varint,2,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
+	// The caller waits with Cluster.ConfirmTruncation, and the procedure is rolled back if it stops.
+	// Otherwise the procedure is rolled back after a minute, or if the metasrv leader changes.
+	NeedsConfirmation bool `protobuf:"varint,3,opt,name=needs_confirmation,json=needsConfirmation,proto3" json:"needs_confirmation,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *TruncateTable) Reset() {
@@ -1354,14 +1360,31 @@ func (x *TruncateTable) GetTableName() *TableName {
 	return nil
 }
 
+func (x *TruncateTable) GetTableId() uint64 {
+	if x != nil {
+		return x.TableId
+	}
+	return 0
+}
+
+func (x *TruncateTable) GetNeedsConfirmation() bool {
+	if x != nil {
+		return x.NeedsConfirmation
+	}
+	return false
+}
+
 type TruncateTableRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Header    *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	TableName *TableName             `protobuf:"bytes,2,opt,name=table_name,json=tableName,proto3" json:"table_name,omitempty"`
 	// Reason (human-readable). It is shown with the procedure.
-	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// As in TruncateTable.
+	TableId           uint64 `protobuf:"varint,4,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
+	NeedsConfirmation bool   `protobuf:"varint,5,opt,name=needs_confirmation,json=needsConfirmation,proto3" json:"needs_confirmation,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *TruncateTableRequest) Reset() {
@@ -1413,6 +1436,20 @@ func (x *TruncateTableRequest) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *TruncateTableRequest) GetTableId() uint64 {
+	if x != nil {
+		return x.TableId
+	}
+	return 0
+}
+
+func (x *TruncateTableRequest) GetNeedsConfirmation() bool {
+	if x != nil {
+		return x.NeedsConfirmation
+	}
+	return false
 }
 
 type TruncateTableResponse struct {
@@ -1941,6 +1978,129 @@ func (x *UndrainNodeResponse) GetHeader() *ResponseHeader {
 	return nil
 }
 
+type ConfirmTruncationRequest struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Header      *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	ProcedureId uint64                 `protobuf:"varint,2,opt,name=procedure_id,json=procedureId,proto3" json:"procedure_id,omitempty"`
+	// The seal of the previous response, or 0.
+	Seal          uint64 `protobuf:"varint,3,opt,name=seal,proto3" json:"seal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmTruncationRequest) Reset() {
+	*x = ConfirmTruncationRequest{}
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmTruncationRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmTruncationRequest) ProtoMessage() {}
+
+func (x *ConfirmTruncationRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmTruncationRequest.ProtoReflect.Descriptor instead.
+func (*ConfirmTruncationRequest) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *ConfirmTruncationRequest) GetHeader() *RequestHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *ConfirmTruncationRequest) GetProcedureId() uint64 {
+	if x != nil {
+		return x.ProcedureId
+	}
+	return 0
+}
+
+func (x *ConfirmTruncationRequest) GetSeal() uint64 {
+	if x != nil {
+		return x.Seal
+	}
+	return 0
+}
+
+type ConfirmTruncationResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// Without its progress.
+	Procedure *Procedure `protobuf:"bytes,2,opt,name=procedure,proto3" json:"procedure,omitempty"`
+	// Not 0 once all regions refuse writes. The rows are deleted when the caller sends it back.
+	Seal          uint64 `protobuf:"varint,3,opt,name=seal,proto3" json:"seal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmTruncationResponse) Reset() {
+	*x = ConfirmTruncationResponse{}
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmTruncationResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmTruncationResponse) ProtoMessage() {}
+
+func (x *ConfirmTruncationResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_procedure_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmTruncationResponse.ProtoReflect.Descriptor instead.
+func (*ConfirmTruncationResponse) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ConfirmTruncationResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *ConfirmTruncationResponse) GetProcedure() *Procedure {
+	if x != nil {
+		return x.Procedure
+	}
+	return nil
+}
+
+func (x *ConfirmTruncationResponse) GetSeal() uint64 {
+	if x != nil {
+		return x.Seal
+	}
+	return 0
+}
+
 var File_metasrv_v1_procedure_proto protoreflect.FileDescriptor
 
 const file_metasrv_v1_procedure_proto_rawDesc = "" +
@@ -2030,15 +2190,19 @@ const file_metasrv_v1_procedure_proto_rawDesc = "" +
 	"\x02at\x18\x02 \x03(\v2\x11.metasrv.v1.ValueR\x02at\"S\n" +
 	"\fMergeRegions\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12&\n" +
-	"\x0fother_region_id\x18\x02 \x01(\x04R\rotherRegionId\"E\n" +
+	"\x0fother_region_id\x18\x02 \x01(\x04R\rotherRegionId\"\x8f\x01\n" +
 	"\rTruncateTable\x124\n" +
 	"\n" +
-	"table_name\x18\x01 \x01(\v2\x15.metasrv.v1.TableNameR\ttableName\"\x97\x01\n" +
+	"table_name\x18\x01 \x01(\v2\x15.metasrv.v1.TableNameR\ttableName\x12\x19\n" +
+	"\btable_id\x18\x02 \x01(\x04R\atableId\x12-\n" +
+	"\x12needs_confirmation\x18\x03 \x01(\bR\x11needsConfirmation\"\xe1\x01\n" +
 	"\x14TruncateTableRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x124\n" +
 	"\n" +
 	"table_name\x18\x02 \x01(\v2\x15.metasrv.v1.TableNameR\ttableName\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x80\x01\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x19\n" +
+	"\btable_id\x18\x04 \x01(\x04R\atableId\x12-\n" +
+	"\x12needs_confirmation\x18\x05 \x01(\bR\x11needsConfirmation\"\x80\x01\n" +
 	"\x15TruncateTableResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x123\n" +
 	"\tprocedure\x18\x02 \x01(\v2\x15.metasrv.v1.ProcedureR\tprocedure\"\xe8\x01\n" +
@@ -2074,7 +2238,15 @@ const file_metasrv_v1_procedure_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\"I\n" +
 	"\x13UndrainNodeResponse\x122\n" +
-	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header*\xff\x02\n" +
+	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\"\x84\x01\n" +
+	"\x18ConfirmTruncationRequest\x121\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12!\n" +
+	"\fprocedure_id\x18\x02 \x01(\x04R\vprocedureId\x12\x12\n" +
+	"\x04seal\x18\x03 \x01(\x04R\x04seal\"\x98\x01\n" +
+	"\x19ConfirmTruncationResponse\x122\n" +
+	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x123\n" +
+	"\tprocedure\x18\x02 \x01(\v2\x15.metasrv.v1.ProcedureR\tprocedure\x12\x12\n" +
+	"\x04seal\x18\x03 \x01(\x04R\x04seal*\xff\x02\n" +
 	"\rProcedureKind\x12\x1e\n" +
 	"\x1aPROCEDURE_KIND_UNSPECIFIED\x10\x00\x12!\n" +
 	"\x1dPROCEDURE_KIND_MIGRATE_REGION\x10\x01\x12\"\n" +
@@ -2124,45 +2296,47 @@ func file_metasrv_v1_procedure_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_procedure_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_metasrv_v1_procedure_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_metasrv_v1_procedure_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_metasrv_v1_procedure_proto_goTypes = []any{
-	(ProcedureKind)(0),              // 0: metasrv.v1.ProcedureKind
-	(ProcedureState)(0),             // 1: metasrv.v1.ProcedureState
-	(ProcedureStep)(0),              // 2: metasrv.v1.ProcedureStep
-	(*Procedure)(nil),               // 3: metasrv.v1.Procedure
-	(*StartProcedureRequest)(nil),   // 4: metasrv.v1.StartProcedureRequest
-	(*StartProcedureResponse)(nil),  // 5: metasrv.v1.StartProcedureResponse
-	(*MigrateRegion)(nil),           // 6: metasrv.v1.MigrateRegion
-	(*TransferRegionLeader)(nil),    // 7: metasrv.v1.TransferRegionLeader
-	(*AddRegionReplica)(nil),        // 8: metasrv.v1.AddRegionReplica
-	(*RemoveRegionReplica)(nil),     // 9: metasrv.v1.RemoveRegionReplica
-	(*DrainNode)(nil),               // 10: metasrv.v1.DrainNode
-	(*RemoveNode)(nil),              // 11: metasrv.v1.RemoveNode
-	(*SetTableReplicas)(nil),        // 12: metasrv.v1.SetTableReplicas
-	(*SplitRegion)(nil),             // 13: metasrv.v1.SplitRegion
-	(*MergeRegions)(nil),            // 14: metasrv.v1.MergeRegions
-	(*TruncateTable)(nil),           // 15: metasrv.v1.TruncateTable
-	(*TruncateTableRequest)(nil),    // 16: metasrv.v1.TruncateTableRequest
-	(*TruncateTableResponse)(nil),   // 17: metasrv.v1.TruncateTableResponse
-	(*ListProceduresRequest)(nil),   // 18: metasrv.v1.ListProceduresRequest
-	(*ListProceduresResponse)(nil),  // 19: metasrv.v1.ListProceduresResponse
-	(*GetProcedureRequest)(nil),     // 20: metasrv.v1.GetProcedureRequest
-	(*GetProcedureResponse)(nil),    // 21: metasrv.v1.GetProcedureResponse
-	(*CancelProcedureRequest)(nil),  // 22: metasrv.v1.CancelProcedureRequest
-	(*CancelProcedureResponse)(nil), // 23: metasrv.v1.CancelProcedureResponse
-	(*UndrainNodeRequest)(nil),      // 24: metasrv.v1.UndrainNodeRequest
-	(*UndrainNodeResponse)(nil),     // 25: metasrv.v1.UndrainNodeResponse
-	(*TableName)(nil),               // 26: metasrv.v1.TableName
-	(*RequestHeader)(nil),           // 27: metasrv.v1.RequestHeader
-	(*ResponseHeader)(nil),          // 28: metasrv.v1.ResponseHeader
-	(*Value)(nil),                   // 29: metasrv.v1.Value
+	(ProcedureKind)(0),                // 0: metasrv.v1.ProcedureKind
+	(ProcedureState)(0),               // 1: metasrv.v1.ProcedureState
+	(ProcedureStep)(0),                // 2: metasrv.v1.ProcedureStep
+	(*Procedure)(nil),                 // 3: metasrv.v1.Procedure
+	(*StartProcedureRequest)(nil),     // 4: metasrv.v1.StartProcedureRequest
+	(*StartProcedureResponse)(nil),    // 5: metasrv.v1.StartProcedureResponse
+	(*MigrateRegion)(nil),             // 6: metasrv.v1.MigrateRegion
+	(*TransferRegionLeader)(nil),      // 7: metasrv.v1.TransferRegionLeader
+	(*AddRegionReplica)(nil),          // 8: metasrv.v1.AddRegionReplica
+	(*RemoveRegionReplica)(nil),       // 9: metasrv.v1.RemoveRegionReplica
+	(*DrainNode)(nil),                 // 10: metasrv.v1.DrainNode
+	(*RemoveNode)(nil),                // 11: metasrv.v1.RemoveNode
+	(*SetTableReplicas)(nil),          // 12: metasrv.v1.SetTableReplicas
+	(*SplitRegion)(nil),               // 13: metasrv.v1.SplitRegion
+	(*MergeRegions)(nil),              // 14: metasrv.v1.MergeRegions
+	(*TruncateTable)(nil),             // 15: metasrv.v1.TruncateTable
+	(*TruncateTableRequest)(nil),      // 16: metasrv.v1.TruncateTableRequest
+	(*TruncateTableResponse)(nil),     // 17: metasrv.v1.TruncateTableResponse
+	(*ListProceduresRequest)(nil),     // 18: metasrv.v1.ListProceduresRequest
+	(*ListProceduresResponse)(nil),    // 19: metasrv.v1.ListProceduresResponse
+	(*GetProcedureRequest)(nil),       // 20: metasrv.v1.GetProcedureRequest
+	(*GetProcedureResponse)(nil),      // 21: metasrv.v1.GetProcedureResponse
+	(*CancelProcedureRequest)(nil),    // 22: metasrv.v1.CancelProcedureRequest
+	(*CancelProcedureResponse)(nil),   // 23: metasrv.v1.CancelProcedureResponse
+	(*UndrainNodeRequest)(nil),        // 24: metasrv.v1.UndrainNodeRequest
+	(*UndrainNodeResponse)(nil),       // 25: metasrv.v1.UndrainNodeResponse
+	(*ConfirmTruncationRequest)(nil),  // 26: metasrv.v1.ConfirmTruncationRequest
+	(*ConfirmTruncationResponse)(nil), // 27: metasrv.v1.ConfirmTruncationResponse
+	(*TableName)(nil),                 // 28: metasrv.v1.TableName
+	(*RequestHeader)(nil),             // 29: metasrv.v1.RequestHeader
+	(*ResponseHeader)(nil),            // 30: metasrv.v1.ResponseHeader
+	(*Value)(nil),                     // 31: metasrv.v1.Value
 }
 var file_metasrv_v1_procedure_proto_depIdxs = []int32{
 	0,  // 0: metasrv.v1.Procedure.kind:type_name -> metasrv.v1.ProcedureKind
 	1,  // 1: metasrv.v1.Procedure.state:type_name -> metasrv.v1.ProcedureState
 	2,  // 2: metasrv.v1.Procedure.step:type_name -> metasrv.v1.ProcedureStep
-	26, // 3: metasrv.v1.Procedure.table_name:type_name -> metasrv.v1.TableName
-	27, // 4: metasrv.v1.StartProcedureRequest.header:type_name -> metasrv.v1.RequestHeader
+	28, // 3: metasrv.v1.Procedure.table_name:type_name -> metasrv.v1.TableName
+	29, // 4: metasrv.v1.StartProcedureRequest.header:type_name -> metasrv.v1.RequestHeader
 	6,  // 5: metasrv.v1.StartProcedureRequest.migrate_region:type_name -> metasrv.v1.MigrateRegion
 	7,  // 6: metasrv.v1.StartProcedureRequest.transfer_region_leader:type_name -> metasrv.v1.TransferRegionLeader
 	8,  // 7: metasrv.v1.StartProcedureRequest.add_region_replica:type_name -> metasrv.v1.AddRegionReplica
@@ -2173,31 +2347,34 @@ var file_metasrv_v1_procedure_proto_depIdxs = []int32{
 	13, // 12: metasrv.v1.StartProcedureRequest.split_region:type_name -> metasrv.v1.SplitRegion
 	14, // 13: metasrv.v1.StartProcedureRequest.merge_regions:type_name -> metasrv.v1.MergeRegions
 	15, // 14: metasrv.v1.StartProcedureRequest.truncate_table:type_name -> metasrv.v1.TruncateTable
-	28, // 15: metasrv.v1.StartProcedureResponse.header:type_name -> metasrv.v1.ResponseHeader
+	30, // 15: metasrv.v1.StartProcedureResponse.header:type_name -> metasrv.v1.ResponseHeader
 	3,  // 16: metasrv.v1.StartProcedureResponse.procedure:type_name -> metasrv.v1.Procedure
-	26, // 17: metasrv.v1.SetTableReplicas.table_name:type_name -> metasrv.v1.TableName
-	29, // 18: metasrv.v1.SplitRegion.at:type_name -> metasrv.v1.Value
-	26, // 19: metasrv.v1.TruncateTable.table_name:type_name -> metasrv.v1.TableName
-	27, // 20: metasrv.v1.TruncateTableRequest.header:type_name -> metasrv.v1.RequestHeader
-	26, // 21: metasrv.v1.TruncateTableRequest.table_name:type_name -> metasrv.v1.TableName
-	28, // 22: metasrv.v1.TruncateTableResponse.header:type_name -> metasrv.v1.ResponseHeader
+	28, // 17: metasrv.v1.SetTableReplicas.table_name:type_name -> metasrv.v1.TableName
+	31, // 18: metasrv.v1.SplitRegion.at:type_name -> metasrv.v1.Value
+	28, // 19: metasrv.v1.TruncateTable.table_name:type_name -> metasrv.v1.TableName
+	29, // 20: metasrv.v1.TruncateTableRequest.header:type_name -> metasrv.v1.RequestHeader
+	28, // 21: metasrv.v1.TruncateTableRequest.table_name:type_name -> metasrv.v1.TableName
+	30, // 22: metasrv.v1.TruncateTableResponse.header:type_name -> metasrv.v1.ResponseHeader
 	3,  // 23: metasrv.v1.TruncateTableResponse.procedure:type_name -> metasrv.v1.Procedure
-	27, // 24: metasrv.v1.ListProceduresRequest.header:type_name -> metasrv.v1.RequestHeader
-	28, // 25: metasrv.v1.ListProceduresResponse.header:type_name -> metasrv.v1.ResponseHeader
+	29, // 24: metasrv.v1.ListProceduresRequest.header:type_name -> metasrv.v1.RequestHeader
+	30, // 25: metasrv.v1.ListProceduresResponse.header:type_name -> metasrv.v1.ResponseHeader
 	3,  // 26: metasrv.v1.ListProceduresResponse.procedures:type_name -> metasrv.v1.Procedure
-	27, // 27: metasrv.v1.GetProcedureRequest.header:type_name -> metasrv.v1.RequestHeader
-	28, // 28: metasrv.v1.GetProcedureResponse.header:type_name -> metasrv.v1.ResponseHeader
+	29, // 27: metasrv.v1.GetProcedureRequest.header:type_name -> metasrv.v1.RequestHeader
+	30, // 28: metasrv.v1.GetProcedureResponse.header:type_name -> metasrv.v1.ResponseHeader
 	3,  // 29: metasrv.v1.GetProcedureResponse.procedure:type_name -> metasrv.v1.Procedure
-	27, // 30: metasrv.v1.CancelProcedureRequest.header:type_name -> metasrv.v1.RequestHeader
-	28, // 31: metasrv.v1.CancelProcedureResponse.header:type_name -> metasrv.v1.ResponseHeader
+	29, // 30: metasrv.v1.CancelProcedureRequest.header:type_name -> metasrv.v1.RequestHeader
+	30, // 31: metasrv.v1.CancelProcedureResponse.header:type_name -> metasrv.v1.ResponseHeader
 	3,  // 32: metasrv.v1.CancelProcedureResponse.procedure:type_name -> metasrv.v1.Procedure
-	27, // 33: metasrv.v1.UndrainNodeRequest.header:type_name -> metasrv.v1.RequestHeader
-	28, // 34: metasrv.v1.UndrainNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
-	35, // [35:35] is the sub-list for method output_type
-	35, // [35:35] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	29, // 33: metasrv.v1.UndrainNodeRequest.header:type_name -> metasrv.v1.RequestHeader
+	30, // 34: metasrv.v1.UndrainNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
+	29, // 35: metasrv.v1.ConfirmTruncationRequest.header:type_name -> metasrv.v1.RequestHeader
+	30, // 36: metasrv.v1.ConfirmTruncationResponse.header:type_name -> metasrv.v1.ResponseHeader
+	3,  // 37: metasrv.v1.ConfirmTruncationResponse.procedure:type_name -> metasrv.v1.Procedure
+	38, // [38:38] is the sub-list for method output_type
+	38, // [38:38] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_procedure_proto_init() }
@@ -2225,7 +2402,7 @@ func file_metasrv_v1_procedure_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_procedure_proto_rawDesc), len(file_metasrv_v1_procedure_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   23,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

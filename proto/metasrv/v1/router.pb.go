@@ -240,7 +240,9 @@ type DeleteRequest struct {
 	Header    *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	TableName *TableName             `protobuf:"bytes,2,opt,name=table_name,json=tableName,proto3" json:"table_name,omitempty"`
 	// Don't retain the table.
-	Purge         bool `protobuf:"varint,20,opt,name=purge,proto3" json:"purge,omitempty"`
+	Purge bool `protobuf:"varint,20,opt,name=purge,proto3" json:"purge,omitempty"`
+	// If not 0, the table with that name must have this id. Otherwise the error is NOT_FOUND.
+	TableId       uint64 `protobuf:"varint,21,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -294,6 +296,13 @@ func (x *DeleteRequest) GetPurge() bool {
 		return x.Purge
 	}
 	return false
+}
+
+func (x *DeleteRequest) GetTableId() uint64 {
+	if x != nil {
+		return x.TableId
+	}
+	return 0
 }
 
 type UndropRequest struct {
@@ -368,9 +377,11 @@ func (x *UndropRequest) GetNewTableName() string {
 }
 
 type UndropResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Header        *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	Table         *Table                 `protobuf:"bytes,2,opt,name=table,proto3" json:"table,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	Table  *Table                 `protobuf:"bytes,2,opt,name=table,proto3" json:"table,omitempty"`
+	// The placement rules and the exclusion that match only a former name of the table (human-readable).
+	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -415,6 +426,13 @@ func (x *UndropResponse) GetHeader() *ResponseHeader {
 func (x *UndropResponse) GetTable() *Table {
 	if x != nil {
 		return x.Table
+	}
+	return nil
+}
+
+func (x *UndropResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -881,21 +899,23 @@ const file_metasrv_v1_router_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x126\n" +
 	"\vtable_names\x18\x02 \x03(\v2\x15.metasrv.v1.TableNameR\n" +
 	"tableNames\x12\x1b\n" +
-	"\ttable_ids\x18\x14 \x03(\x04R\btableIds\"\x8e\x01\n" +
+	"\ttable_ids\x18\x14 \x03(\x04R\btableIds\"\xa9\x01\n" +
 	"\rDeleteRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x124\n" +
 	"\n" +
 	"table_name\x18\x02 \x01(\v2\x15.metasrv.v1.TableNameR\ttableName\x12\x14\n" +
-	"\x05purge\x18\x14 \x01(\bR\x05purge\"\xb9\x01\n" +
+	"\x05purge\x18\x14 \x01(\bR\x05purge\x12\x19\n" +
+	"\btable_id\x18\x15 \x01(\x04R\atableId\"\xb9\x01\n" +
 	"\rUndropRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x124\n" +
 	"\n" +
 	"table_name\x18\x02 \x01(\v2\x15.metasrv.v1.TableNameR\ttableName\x12\x19\n" +
 	"\btable_id\x18\x03 \x01(\x04R\atableId\x12$\n" +
-	"\x0enew_table_name\x18\x04 \x01(\tR\fnewTableName\"m\n" +
+	"\x0enew_table_name\x18\x04 \x01(\tR\fnewTableName\"\x89\x01\n" +
 	"\x0eUndropResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12'\n" +
-	"\x05table\x18\x02 \x01(\v2\x11.metasrv.v1.TableR\x05table\"\x92\x01\n" +
+	"\x05table\x18\x02 \x01(\v2\x11.metasrv.v1.TableR\x05table\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\x92\x01\n" +
 	"\fPurgeRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x124\n" +
 	"\n" +

@@ -812,7 +812,10 @@ type PlacementRule struct {
 	// Labels that the datanodes must not have.
 	Forbid map[string]string `protobuf:"bytes,5,rep,name=forbid,proto3" json:"forbid,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Spread the replicas of each region over different values of this label.
-	Spread        string `protobuf:"bytes,6,opt,name=spread,proto3" json:"spread,omitempty"`
+	Spread string `protobuf:"bytes,6,opt,name=spread,proto3" json:"spread,omitempty"`
+	// If not 0, the rule applies to the table with this id, and table_name follows its renames. Needs
+	// cluster version 5.
+	TableId       uint64 `protobuf:"varint,7,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -887,6 +890,13 @@ func (x *PlacementRule) GetSpread() string {
 		return x.Spread
 	}
 	return ""
+}
+
+func (x *PlacementRule) GetTableId() uint64 {
+	if x != nil {
+		return x.TableId
+	}
+	return 0
 }
 
 // Decision is a change that metasrv has decided on because of load, with its reasons.
@@ -2792,7 +2802,7 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\fbegin_minute\x18\x01 \x01(\rR\vbeginMinute\x12\x1d\n" +
 	"\n" +
 	"end_minute\x18\x02 \x01(\rR\tendMinute\x12\x1a\n" +
-	"\bweekdays\x18\x03 \x03(\rR\bweekdays\"\x83\x03\n" +
+	"\bweekdays\x18\x03 \x03(\rR\bweekdays\"\x9e\x03\n" +
 	"\rPlacementRule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
 	"\n" +
@@ -2800,7 +2810,8 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\aleaders\x18\x03 \x01(\bR\aleaders\x12@\n" +
 	"\arequire\x18\x04 \x03(\v2&.metasrv.v1.PlacementRule.RequireEntryR\arequire\x12=\n" +
 	"\x06forbid\x18\x05 \x03(\v2%.metasrv.v1.PlacementRule.ForbidEntryR\x06forbid\x12\x16\n" +
-	"\x06spread\x18\x06 \x01(\tR\x06spread\x1a:\n" +
+	"\x06spread\x18\x06 \x01(\tR\x06spread\x12\x19\n" +
+	"\btable_id\x18\a \x01(\x04R\atableId\x1a:\n" +
 	"\fRequireEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +

@@ -402,8 +402,8 @@ type Column struct {
 	Type     DataType               `protobuf:"varint,2,opt,name=type,proto3,enum=metasrv.v1.DataType" json:"type,omitempty"`
 	Nullable bool                   `protobuf:"varint,3,opt,name=nullable,proto3" json:"nullable,omitempty"`
 	Comment  string                 `protobuf:"bytes,4,opt,name=comment,proto3" json:"comment,omitempty"`
-	// Type in the database's own notation, such as VARCHAR(20). metasrv stores and returns it, but
-	// doesn't interpret it.
+	// Type in the database's own notation, such as VARCHAR(20). metasrv stores and returns it, and
+	// refuses split keys that exceed a type of MySQL with this name.
 	NativeType string `protobuf:"bytes,5,opt,name=native_type,json=nativeType,proto3" json:"native_type,omitempty"`
 	// Identifies the column across renames, and is never used again in its table. It is 0 until the
 	// table's first Catalog.ChangeTable, which numbers the columns from 1. Set by metasrv.
@@ -514,7 +514,8 @@ type TableSchema struct {
 	// Set it to 1 in Router.Create for a table that has column ids and a checked option ttl from the
 	// start, and gets only datanodes with ABILITY_ALTER.
 	Version uint64 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"`
-	// The version at which a column was last dropped or renamed. Datanodes refuse older requests.
+	// The version at which a column was last dropped or renamed, or the table was renamed. Datanodes
+	// refuse older requests.
 	MinVersion uint64 `protobuf:"varint,7,opt,name=min_version,json=minVersion,proto3" json:"min_version,omitempty"`
 	// The route_version at that moment, for requests that name no version of the schema.
 	MinRouteVersion uint64 `protobuf:"varint,8,opt,name=min_route_version,json=minRouteVersion,proto3" json:"min_route_version,omitempty"`

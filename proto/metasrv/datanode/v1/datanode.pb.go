@@ -36,7 +36,9 @@ type Route struct {
 	// The TableSchema.version that the request was made with, or 1 if that is 0. 0: any schema.
 	SchemaVersion uint64 `protobuf:"varint,6,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
 	// From a region leader: its schema, while the follower may lack it.
-	Schema        *v1.SetSchema `protobuf:"bytes,7,opt,name=schema,proto3" json:"schema,omitempty"`
+	Schema *v1.SetSchema `protobuf:"bytes,7,opt,name=schema,proto3" json:"schema,omitempty"`
+	// From a region leader: the end of its log. A follower with a full disk responds only if it has that.
+	LogSequence   *uint64 `protobuf:"varint,8,opt,name=log_sequence,json=logSequence,proto3,oneof" json:"log_sequence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -118,6 +120,13 @@ func (x *Route) GetSchema() *v1.SetSchema {
 		return x.Schema
 	}
 	return nil
+}
+
+func (x *Route) GetLogSequence() uint64 {
+	if x != nil && x.LogSequence != nil {
+		return *x.LogSequence
+	}
+	return 0
 }
 
 // Ack is a follower's response to its region leader.
@@ -521,7 +530,7 @@ var File_metasrv_datanode_v1_datanode_proto protoreflect.FileDescriptor
 
 const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
 	"\n" +
-	"\"metasrv/datanode/v1/datanode.proto\x12\x13metasrv.datanode.v1\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\"\xf4\x01\n" +
+	"\"metasrv/datanode/v1/datanode.proto\x12\x13metasrv.datanode.v1\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\"\xad\x02\n" +
 	"\x05Route\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -531,7 +540,9 @@ const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
 	"replica_id\x18\x04 \x01(\x04R\treplicaId\x12!\n" +
 	"\fleader_epoch\x18\x05 \x01(\x04R\vleaderEpoch\x12%\n" +
 	"\x0eschema_version\x18\x06 \x01(\x04R\rschemaVersion\x12-\n" +
-	"\x06schema\x18\a \x01(\v2\x15.metasrv.v1.SetSchemaR\x06schema\"\x8e\x01\n" +
+	"\x06schema\x18\a \x01(\v2\x15.metasrv.v1.SetSchemaR\x06schema\x12&\n" +
+	"\flog_sequence\x18\b \x01(\x04H\x00R\vlogSequence\x88\x01\x01B\x0f\n" +
+	"\r_log_sequence\"\x8e\x01\n" +
 	"\x03Ack\x12\x1b\n" +
 	"\tlog_epoch\x18\x01 \x01(\x04R\blogEpoch\x12!\n" +
 	"\flog_sequence\x18\x02 \x01(\x04R\vlogSequence\x12 \n" +
@@ -612,6 +623,7 @@ func file_metasrv_datanode_v1_datanode_proto_init() {
 	if File_metasrv_datanode_v1_datanode_proto != nil {
 		return
 	}
+	file_metasrv_datanode_v1_datanode_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

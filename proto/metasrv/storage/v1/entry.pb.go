@@ -65,6 +65,8 @@ const (
 	CommandKind_COMMAND_KIND_RESTORE_TABLES  CommandKind = 54
 	CommandKind_COMMAND_KIND_UNDROP_TABLE    CommandKind = 60
 	CommandKind_COMMAND_KIND_PURGE_TABLE     CommandKind = 61
+	// RenameTable, after which replicas refuse routes with the former name. Since version 5.
+	CommandKind_COMMAND_KIND_RENAME_AND_FENCE CommandKind = 62
 	// heartbeat
 	CommandKind_COMMAND_KIND_REGISTER_NODE     CommandKind = 64
 	CommandKind_COMMAND_KIND_SET_NODE_STATE    CommandKind = 65
@@ -134,6 +136,7 @@ var (
 		54:  "COMMAND_KIND_RESTORE_TABLES",
 		60:  "COMMAND_KIND_UNDROP_TABLE",
 		61:  "COMMAND_KIND_PURGE_TABLE",
+		62:  "COMMAND_KIND_RENAME_AND_FENCE",
 		64:  "COMMAND_KIND_REGISTER_NODE",
 		65:  "COMMAND_KIND_SET_NODE_STATE",
 		68:  "COMMAND_KIND_CHANGE_GROUP",
@@ -194,6 +197,7 @@ var (
 		"COMMAND_KIND_RESTORE_TABLES":      54,
 		"COMMAND_KIND_UNDROP_TABLE":        60,
 		"COMMAND_KIND_PURGE_TABLE":         61,
+		"COMMAND_KIND_RENAME_AND_FENCE":    62,
 		"COMMAND_KIND_REGISTER_NODE":       64,
 		"COMMAND_KIND_SET_NODE_STATE":      65,
 		"COMMAND_KIND_CHANGE_GROUP":        68,
@@ -618,7 +622,7 @@ const file_metasrv_storage_v1_entry_proto_rawDesc = "" +
 	"\aRefusal\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
-	"\x05field\x18\x03 \x01(\tR\x05field*\xbb\x0e\n" +
+	"\x05field\x18\x03 \x01(\tR\x05field*\xde\x0e\n" +
 	"\vCommandKind\x12\x1c\n" +
 	"\x18COMMAND_KIND_UNSPECIFIED\x10\x00\x12#\n" +
 	"\x1fCOMMAND_KIND_LEADER_ESTABLISHED\x10\x01\x12\x1f\n" +
@@ -655,7 +659,8 @@ const file_metasrv_storage_v1_entry_proto_rawDesc = "" +
 	"\x1bCOMMAND_KIND_CHANGE_REGIONS\x105\x12\x1f\n" +
 	"\x1bCOMMAND_KIND_RESTORE_TABLES\x106\x12\x1d\n" +
 	"\x19COMMAND_KIND_UNDROP_TABLE\x10<\x12\x1c\n" +
-	"\x18COMMAND_KIND_PURGE_TABLE\x10=\x12\x1e\n" +
+	"\x18COMMAND_KIND_PURGE_TABLE\x10=\x12!\n" +
+	"\x1dCOMMAND_KIND_RENAME_AND_FENCE\x10>\x12\x1e\n" +
 	"\x1aCOMMAND_KIND_REGISTER_NODE\x10@\x12\x1f\n" +
 	"\x1bCOMMAND_KIND_SET_NODE_STATE\x10A\x12\x1d\n" +
 	"\x19COMMAND_KIND_CHANGE_GROUP\x10D\x12\x1d\n" +

@@ -902,7 +902,9 @@ type DropTable struct {
 	// Retain the table for ClusterConfig.drop_retention_ms, if that is set. Since version 4.
 	Retain bool `protobuf:"varint,2,opt,name=retain,proto3" json:"retain,omitempty"`
 	// Wall time of the proposer, for display. Since version 4.
-	WallTimeMs    int64 `protobuf:"varint,3,opt,name=wall_time_ms,json=wallTimeMs,proto3" json:"wall_time_ms,omitempty"`
+	WallTimeMs int64 `protobuf:"varint,3,opt,name=wall_time_ms,json=wallTimeMs,proto3" json:"wall_time_ms,omitempty"`
+	// If not 0, the table must have this id. Since version 5.
+	TableId       uint64 `protobuf:"varint,4,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -954,6 +956,13 @@ func (x *DropTable) GetRetain() bool {
 func (x *DropTable) GetWallTimeMs() int64 {
 	if x != nil {
 		return x.WallTimeMs
+	}
+	return 0
+}
+
+func (x *DropTable) GetTableId() uint64 {
+	if x != nil {
+		return x.TableId
 	}
 	return 0
 }
@@ -2244,12 +2253,13 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"AbortTable\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x12%\n" +
 	"\x0ecreation_token\x18\x02 \x01(\x04R\rcreationToken\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"p\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x8b\x01\n" +
 	"\tDropTable\x12)\n" +
 	"\x04name\x18\x01 \x01(\v2\x15.metasrv.v1.TableNameR\x04name\x12\x16\n" +
 	"\x06retain\x18\x02 \x01(\bR\x06retain\x12 \n" +
 	"\fwall_time_ms\x18\x03 \x01(\x03R\n" +
-	"wallTimeMs\"\x9b\x01\n" +
+	"wallTimeMs\x12\x19\n" +
+	"\btable_id\x18\x04 \x01(\x04R\atableId\"\x9b\x01\n" +
 	"\vUndropTable\x12)\n" +
 	"\x04name\x18\x01 \x01(\v2\x15.metasrv.v1.TableNameR\x04name\x12\x19\n" +
 	"\btable_id\x18\x02 \x01(\x04R\atableId\x12$\n" +

@@ -409,7 +409,9 @@ type SchedulerRecord struct {
 	// Rises with each change.
 	Version uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	// Leader time at which the pause began, in milliseconds. Since command version 4.
-	PausedAtMs    uint64 `protobuf:"varint,3,opt,name=paused_at_ms,json=pausedAtMs,proto3" json:"paused_at_ms,omitempty"`
+	PausedAtMs uint64 `protobuf:"varint,3,opt,name=paused_at_ms,json=pausedAtMs,proto3" json:"paused_at_ms,omitempty"`
+	// Oldest first. Since command version 5.
+	LeftBehind    []*RuleLeftBehind `protobuf:"bytes,4,rep,name=left_behind,json=leftBehind,proto3" json:"left_behind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -465,6 +467,75 @@ func (x *SchedulerRecord) GetPausedAtMs() uint64 {
 	return 0
 }
 
+func (x *SchedulerRecord) GetLeftBehind() []*RuleLeftBehind {
+	if x != nil {
+		return x.LeftBehind
+	}
+	return nil
+}
+
+// RuleLeftBehind is a placement rule or an exclusion that matched a table until it was renamed.
+type RuleLeftBehind struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	TableId    uint64                 `protobuf:"varint,1,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
+	FormerName *v1.TableName          `protobuf:"bytes,2,opt,name=former_name,json=formerName,proto3" json:"former_name,omitempty"`
+	// Name of the rule. Empty for an exclusion.
+	Rule          string `protobuf:"bytes,3,opt,name=rule,proto3" json:"rule,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RuleLeftBehind) Reset() {
+	*x = RuleLeftBehind{}
+	mi := &file_metasrv_storage_v1_scheduler_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RuleLeftBehind) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RuleLeftBehind) ProtoMessage() {}
+
+func (x *RuleLeftBehind) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_scheduler_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RuleLeftBehind.ProtoReflect.Descriptor instead.
+func (*RuleLeftBehind) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_scheduler_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *RuleLeftBehind) GetTableId() uint64 {
+	if x != nil {
+		return x.TableId
+	}
+	return 0
+}
+
+func (x *RuleLeftBehind) GetFormerName() *v1.TableName {
+	if x != nil {
+		return x.FormerName
+	}
+	return nil
+}
+
+func (x *RuleLeftBehind) GetRule() string {
+	if x != nil {
+		return x.Rule
+	}
+	return ""
+}
+
 var File_metasrv_storage_v1_scheduler_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_scheduler_proto_rawDesc = "" +
@@ -495,12 +566,19 @@ const file_metasrv_storage_v1_scheduler_proto_rawDesc = "" +
 	"\rexclude_table\x18\t \x01(\v2\x15.metasrv.v1.TableNameH\x00R\fexcludeTable\x12<\n" +
 	"\rinclude_table\x18\n" +
 	" \x01(\v2\x15.metasrv.v1.TableNameH\x00R\fincludeTableB\b\n" +
-	"\x06change\"\x88\x01\n" +
+	"\x06change\"\xcd\x01\n" +
 	"\x0fSchedulerRecord\x129\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1d.metasrv.v1.SchedulerSettingsR\bsettings\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12 \n" +
 	"\fpaused_at_ms\x18\x03 \x01(\x04R\n" +
-	"pausedAtMsB?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
+	"pausedAtMs\x12C\n" +
+	"\vleft_behind\x18\x04 \x03(\v2\".metasrv.storage.v1.RuleLeftBehindR\n" +
+	"leftBehind\"w\n" +
+	"\x0eRuleLeftBehind\x12\x19\n" +
+	"\btable_id\x18\x01 \x01(\x04R\atableId\x126\n" +
+	"\vformer_name\x18\x02 \x01(\v2\x15.metasrv.v1.TableNameR\n" +
+	"formerName\x12\x12\n" +
+	"\x04rule\x18\x03 \x01(\tR\x04ruleB?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
 
 var (
 	file_metasrv_storage_v1_scheduler_proto_rawDescOnce sync.Once
@@ -514,38 +592,41 @@ func file_metasrv_storage_v1_scheduler_proto_rawDescGZIP() []byte {
 	return file_metasrv_storage_v1_scheduler_proto_rawDescData
 }
 
-var file_metasrv_storage_v1_scheduler_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_metasrv_storage_v1_scheduler_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_metasrv_storage_v1_scheduler_proto_goTypes = []any{
 	(*RecordDecisions)(nil),       // 0: metasrv.storage.v1.RecordDecisions
 	(*RecordDecisionsResult)(nil), // 1: metasrv.storage.v1.RecordDecisionsResult
 	(*ReviewDecision)(nil),        // 2: metasrv.storage.v1.ReviewDecision
 	(*ConfigureScheduler)(nil),    // 3: metasrv.storage.v1.ConfigureScheduler
 	(*SchedulerRecord)(nil),       // 4: metasrv.storage.v1.SchedulerRecord
-	(*v1.Decision)(nil),           // 5: metasrv.v1.Decision
-	(*v1.PolicySetting)(nil),      // 6: metasrv.v1.PolicySetting
-	(*v1.SchedulerLimits)(nil),    // 7: metasrv.v1.SchedulerLimits
-	(*v1.TimeWindows)(nil),        // 8: metasrv.v1.TimeWindows
-	(*v1.PlacementRule)(nil),      // 9: metasrv.v1.PlacementRule
-	(*v1.SchedulerPause)(nil),     // 10: metasrv.v1.SchedulerPause
-	(*v1.TableName)(nil),          // 11: metasrv.v1.TableName
-	(*v1.SchedulerSettings)(nil),  // 12: metasrv.v1.SchedulerSettings
+	(*RuleLeftBehind)(nil),        // 5: metasrv.storage.v1.RuleLeftBehind
+	(*v1.Decision)(nil),           // 6: metasrv.v1.Decision
+	(*v1.PolicySetting)(nil),      // 7: metasrv.v1.PolicySetting
+	(*v1.SchedulerLimits)(nil),    // 8: metasrv.v1.SchedulerLimits
+	(*v1.TimeWindows)(nil),        // 9: metasrv.v1.TimeWindows
+	(*v1.PlacementRule)(nil),      // 10: metasrv.v1.PlacementRule
+	(*v1.SchedulerPause)(nil),     // 11: metasrv.v1.SchedulerPause
+	(*v1.TableName)(nil),          // 12: metasrv.v1.TableName
+	(*v1.SchedulerSettings)(nil),  // 13: metasrv.v1.SchedulerSettings
 }
 var file_metasrv_storage_v1_scheduler_proto_depIdxs = []int32{
-	5,  // 0: metasrv.storage.v1.RecordDecisions.decisions:type_name -> metasrv.v1.Decision
-	5,  // 1: metasrv.storage.v1.RecordDecisionsResult.decisions:type_name -> metasrv.v1.Decision
-	6,  // 2: metasrv.storage.v1.ConfigureScheduler.policy:type_name -> metasrv.v1.PolicySetting
-	7,  // 3: metasrv.storage.v1.ConfigureScheduler.limits:type_name -> metasrv.v1.SchedulerLimits
-	8,  // 4: metasrv.storage.v1.ConfigureScheduler.windows:type_name -> metasrv.v1.TimeWindows
-	9,  // 5: metasrv.storage.v1.ConfigureScheduler.rule:type_name -> metasrv.v1.PlacementRule
-	10, // 6: metasrv.storage.v1.ConfigureScheduler.pause:type_name -> metasrv.v1.SchedulerPause
-	11, // 7: metasrv.storage.v1.ConfigureScheduler.exclude_table:type_name -> metasrv.v1.TableName
-	11, // 8: metasrv.storage.v1.ConfigureScheduler.include_table:type_name -> metasrv.v1.TableName
-	12, // 9: metasrv.storage.v1.SchedulerRecord.settings:type_name -> metasrv.v1.SchedulerSettings
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	6,  // 0: metasrv.storage.v1.RecordDecisions.decisions:type_name -> metasrv.v1.Decision
+	6,  // 1: metasrv.storage.v1.RecordDecisionsResult.decisions:type_name -> metasrv.v1.Decision
+	7,  // 2: metasrv.storage.v1.ConfigureScheduler.policy:type_name -> metasrv.v1.PolicySetting
+	8,  // 3: metasrv.storage.v1.ConfigureScheduler.limits:type_name -> metasrv.v1.SchedulerLimits
+	9,  // 4: metasrv.storage.v1.ConfigureScheduler.windows:type_name -> metasrv.v1.TimeWindows
+	10, // 5: metasrv.storage.v1.ConfigureScheduler.rule:type_name -> metasrv.v1.PlacementRule
+	11, // 6: metasrv.storage.v1.ConfigureScheduler.pause:type_name -> metasrv.v1.SchedulerPause
+	12, // 7: metasrv.storage.v1.ConfigureScheduler.exclude_table:type_name -> metasrv.v1.TableName
+	12, // 8: metasrv.storage.v1.ConfigureScheduler.include_table:type_name -> metasrv.v1.TableName
+	13, // 9: metasrv.storage.v1.SchedulerRecord.settings:type_name -> metasrv.v1.SchedulerSettings
+	5,  // 10: metasrv.storage.v1.SchedulerRecord.left_behind:type_name -> metasrv.storage.v1.RuleLeftBehind
+	12, // 11: metasrv.storage.v1.RuleLeftBehind.former_name:type_name -> metasrv.v1.TableName
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_storage_v1_scheduler_proto_init() }
@@ -570,7 +651,7 @@ func file_metasrv_storage_v1_scheduler_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_storage_v1_scheduler_proto_rawDesc), len(file_metasrv_storage_v1_scheduler_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

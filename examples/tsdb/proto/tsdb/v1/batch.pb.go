@@ -34,7 +34,10 @@ type RowBatch struct {
 	// key. The table's schema must have a version.
 	Merge bool `protobuf:"varint,4,opt,name=merge,proto3" json:"merge,omitempty"`
 	// Only in a log record without rows: it deletes the rows whose time index is earlier than this.
-	ExpireBefore  *int64 `protobuf:"fixed64,5,opt,name=expire_before,json=expireBefore,proto3,oneof" json:"expire_before,omitempty"`
+	ExpireBefore *int64 `protobuf:"fixed64,5,opt,name=expire_before,json=expireBefore,proto3,oneof" json:"expire_before,omitempty"`
+	// With expire_before: delete only this many rows of each segment, by time and key. 0: all of them.
+	// Release 04c172bf ignores it, and so deletes the rows of the following records early.
+	ExpireLimit   uint32 `protobuf:"varint,6,opt,name=expire_limit,json=expireLimit,proto3" json:"expire_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -100,6 +103,13 @@ func (x *RowBatch) GetMerge() bool {
 func (x *RowBatch) GetExpireBefore() int64 {
 	if x != nil && x.ExpireBefore != nil {
 		return *x.ExpireBefore
+	}
+	return 0
+}
+
+func (x *RowBatch) GetExpireLimit() uint32 {
+	if x != nil {
+		return x.ExpireLimit
 	}
 	return 0
 }
@@ -302,7 +312,7 @@ var File_tsdb_v1_batch_proto protoreflect.FileDescriptor
 
 const file_tsdb_v1_batch_proto_rawDesc = "" +
 	"\n" +
-	"\x13tsdb/v1/batch.proto\x12\atsdb.v1\x1a\x16metasrv/v1/table.proto\"\xe4\x01\n" +
+	"\x13tsdb/v1/batch.proto\x12\atsdb.v1\x1a\x16metasrv/v1/table.proto\"\x87\x02\n" +
 	"\bRowBatch\x12\x1b\n" +
 	"\trow_count\x18\x01 \x01(\rR\browCount\x12/\n" +
 	"\acolumns\x18\x02 \x03(\v2\x15.tsdb.v1.ColumnValuesR\acolumns\x128\n" +
@@ -310,7 +320,8 @@ const file_tsdb_v1_batch_proto_rawDesc = "" +
 	"aggregates\x18\x03 \x03(\v2\x18.tsdb.v1.AggregateStatesR\n" +
 	"aggregates\x12\x14\n" +
 	"\x05merge\x18\x04 \x01(\bR\x05merge\x12(\n" +
-	"\rexpire_before\x18\x05 \x01(\x10H\x00R\fexpireBefore\x88\x01\x01B\x10\n" +
+	"\rexpire_before\x18\x05 \x01(\x10H\x00R\fexpireBefore\x88\x01\x01\x12!\n" +
+	"\fexpire_limit\x18\x06 \x01(\rR\vexpireLimitB\x10\n" +
 	"\x0e_expire_before\"r\n" +
 	"\x0fAggregateStates\x12\x16\n" +
 	"\x06counts\x18\x01 \x03(\x03R\x06counts\x12-\n" +
