@@ -55,11 +55,17 @@ func ObjectOf(method string, req any) string {
 		}
 		return "key " + keyText(r.GetKey())
 	case *metasrvpb.DeleteRequest:
-		return "table " + tableText(r.GetTableName()) + suffixIf(r.GetPurge(), "purge")
+		return tableWithID(r.GetTableName(), r.GetTableId()) + suffixIf(r.GetPurge(), "purge")
+	case *metasrvpb.TruncateTableRequest:
+		return tableWithID(r.GetTableName(), r.GetTableId())
+	case *metasrvpb.ChangeTableRequest:
+		return tableWithID(r.GetTableName(), r.GetTableId()) + describeTableChanges(r.GetChanges())
+	case *metasrvpb.AlterTableRequest:
+		return fmt.Sprintf("table %d", r.GetTableId()) + describeSchema(r.GetSchema())
 	case *metasrvpb.UndropRequest:
-		return droppedTableText(r.GetTableName(), r.GetTableId()) + suffixIf(r.GetNewTableName() != "", "as "+r.GetNewTableName())
+		return tableWithID(r.GetTableName(), r.GetTableId()) + suffixIf(r.GetNewTableName() != "", "as "+r.GetNewTableName())
 	case *metasrvpb.PurgeRequest:
-		return droppedTableText(r.GetTableName(), r.GetTableId())
+		return tableWithID(r.GetTableName(), r.GetTableId())
 	case *metasrvpb.UnlockRequest:
 		holder, name, _ := lock.ClaimToUnlock(r)
 		return fmt.Sprintf("%s, holder %d", keyText(name), holder)
@@ -135,7 +141,7 @@ func describeProcedure(r *metasrvpb.StartProcedureRequest) string {
 		other := p.MergeRegions.GetOtherRegionId()
 		return "merge " + region(p.MergeRegions.GetRegionId()) + suffixIf(other != 0, "with "+region(other))
 	case *metasrvpb.StartProcedureRequest_TruncateTable:
-		return "truncate table " + tableText(p.TruncateTable.GetTableName())
+		return "truncate " + tableWithID(p.TruncateTable.GetTableName(), p.TruncateTable.GetTableId())
 	case *metasrvpb.StartProcedureRequest_DrainNode:
 		return nodeText("drain", p.DrainNode.GetNodeId())
 	case *metasrvpb.StartProcedureRequest_RemoveNode:
@@ -180,11 +186,11 @@ func tableText(t *metasrvpb.TableName) string {
 	return t.GetCatalogName() + "." + t.GetSchemaName() + "." + t.GetTableName()
 }
 
-func droppedTableText(name *metasrvpb.TableName, id uint64) string {
+func tableWithID(name *metasrvpb.TableName, id uint64) string {
 	if name == nil {
 		return fmt.Sprintf("table %d", id)
 	}
-	return "table " + tableText(name)
+	return "table " + tableText(name) + suffixIf(id != 0, fmt.Sprint("id ", id))
 }
 
 func nodeText(before string, id uint64) string {
