@@ -115,6 +115,11 @@ func describe(all schemas, method protoreflect.MethodDescriptor, route rpcspec.R
 	} else {
 		op.Parameters = append(op.Parameters, queryParameters(all, method.Input(), "", bound)...)
 	}
+	if method.Input().Fields().ByName("range_end") != nil {
+		op.Parameters = append(op.Parameters,
+			parameter{Name: "prefix", In: "query", Description: "All keys that begin with the key.", Schema: schema{Type: "boolean"}},
+			parameter{Name: "rangeEndText", In: "query", Description: "rangeEnd as text.", Schema: schema{Type: "string"}})
+	}
 	return path, op, nil
 }
 

@@ -74,6 +74,7 @@ func setParameters(request proto.Message, route rpcspec.Route, path map[string]s
 		return metasrv.InvalidArgument("", "the query is invalid: %v", err)
 	}
 	m := request.ProtoReflect()
+	keys := takeRangeOptions(m, query)
 	for _, name := range slices.Sorted(maps.Keys(query)) {
 		err = cmp.Or(err, setField(m, name, false, query[name]...))
 	}
@@ -88,6 +89,7 @@ func setParameters(request proto.Message, route rpcspec.Route, path map[string]s
 	if route.ConstField != "" {
 		err = cmp.Or(err, setField(m, route.ConstField, false, route.ConstValue))
 	}
+	err = cmp.Or(err, keys.apply(m))
 	fields := m.Descriptor().Fields()
 	if limit := fields.ByName("limit"); fields.ByName("page_token") != nil && !m.Has(limit) {
 		m.Set(limit, protoreflect.ValueOfUint32(defaultLimit))
