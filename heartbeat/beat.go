@@ -101,6 +101,10 @@ func (rs *reportStore) recordBeat(now time.Time, s *stream, lease leaseKind, req
 			}
 		}
 	}
+	if hasReport(req) {
+		ns.recordUnlisted(req.GetUnlistedStats())
+	}
+	ns.clock.record(req, now)
 	ns.recordFills(req.GetFills(), hasStats)
 	ns.inventory.recordDescriptions(req, ns.reports)
 	b.digest = ns.digest

@@ -87,10 +87,11 @@ func (d *Dispatcher) ConfirmDrops(ctx context.Context, proposer state.Proposer, 
 // rulesFor returns the rules for comparing the reports of s. If possible, they pass finished drops
 // to the queue instead of returning them.
 func (q *dropQueue) rulesFor(s *stream, v state.View) Rules {
+	rules := dropGuard{q.rules, s.node}
 	if !q.running.Load() || v.ClusterVersion() < BatchedDropsMinVersion {
-		return q.rules
+		return rules
 	}
-	return queueingRules{q.rules, q, s}
+	return queueingRules{rules, q, s}
 }
 
 // queueingRules moves ComparisonResult.Gone to a dropQueue. The table then counts as compared, so

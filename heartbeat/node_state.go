@@ -29,6 +29,11 @@ type nodeState struct {
 	stoppingSince time.Time
 	// fills has the FillReports of the latest heartbeat, by replica.
 	fills map[metasrv.ReplicaID]*metasrvpb.FillReport
+	// unlisted has the replicas that the node can't serve. heldDrops has the drops that need
+	// evidence.
+	unlisted  regionReports
+	heldDrops map[metasrv.TableID]*heldDrops
+	clock     clockOffset
 
 	arrivals  arrivalTimes
 	load      nodeLoad
@@ -50,6 +55,8 @@ func (ns *nodeState) clearReports() {
 	}
 	ns.resetAbsenceTimers() // give the new process time to open its replicas
 	ns.saveLogWatermarks()
+	ns.recordUnlisted(nil)
+	ns.heldDrops, ns.clock = nil, clockOffset{}
 	ns.protocolError, ns.stoppingSince, ns.fills = "", time.Time{}, nil
 	ns.inventory = inventory{inheritedLeaseEnd: ns.inventory.inheritedLeaseEnd}
 	ns.failures.backoff.creationFailedAt = time.Time{}

@@ -1,6 +1,7 @@
 package heartbeat
 
 import (
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -71,6 +72,8 @@ type NodeStatus struct {
 	SchemaFailure SchemaFailure
 	// StoppingSince is when the node's process announced an orderly stop, or zero.
 	StoppingSince time.Time
+	// ClockOffset is how far the node's wall clock is ahead of this member's clock.
+	ClockOffset time.Duration
 }
 
 // Nodes implements [Tracker.Nodes].
@@ -125,10 +128,11 @@ func (r *statusReader) fillStatus(s *NodeStatus, record *storagepb.NodeRecord, n
 	s.Period = ns.load.period
 	s.Replicas = len(ns.reports)
 	s.Anomalies = ns.anomalies
+	s.ClockOffset = ns.clock.estimate()
 	s.Group = ns.group.GroupReport
 	s.Unable = ns.failures.backoff.reasonAt(now)
 	s.Implausible = ns.load.filter.persistentFault(now)
-	s.Retry = now.Sub(ns.failures.backoff.creationFailedAt) >= creationCooldown && ns.stoppingSince.IsZero()
+	s.Retry = now.Sub(ns.failures.backoff.creationFailedAt) >= creationCooldown && ns.stoppingSince.IsZero() && !s.Stat.GetDiskFull()
 	if s.StoppingSince = ns.stoppingSince; s.Age < r.cfg.get().DownAfter {
 		s.ProtocolError, s.SchemaFailure = ns.protocolError, ns.schemaFailure
 	}
@@ -146,4 +150,17 @@ func extraLivenessTimeout(record *storagepb.NodeRecord) time.Duration {
 		return greptimeExtraLivenessTimeout
 	}
 	return 0
+}
+
+// FullNodes returns the nodes whose latest report has NodeStat.disk_full, in ascending order.
+func (t *Tracker) FullNodes() (full []metasrv.NodeID) {
+	for id, ns := range t.reports.nodes.all {
+		ns.mu.Lock()
+		if ns.load.stat.GetDiskFull() {
+			full = append(full, id)
+		}
+		ns.mu.Unlock()
+	}
+	slices.Sort(full)
+	return full
 }

@@ -241,7 +241,7 @@ func (r regionReports) sorted() regionReports {
 func (r regionReports) forTable(id metasrv.TableID) regionReports {
 	from, _ := r.search(metasrv.NewRegionID(id, 0), 0)
 	to, _ := r.search(metasrv.NewRegionID(id+1, 0), 0)
-	return r[from:to]
+	return r[from:max(from, to)] // id+1 may overflow
 }
 
 func (r regionReports) search(region metasrv.RegionID, replica metasrv.ReplicaID) (int, bool) {

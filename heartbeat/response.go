@@ -49,7 +49,8 @@ func (s *Session) respond(ctx context.Context, b heartbeatSummary, req *metasrvp
 // safe. Dropping replicas (docs/correctness.md, rule 25) is safe for these reasons:
 //
 //   - A node creates a replica only after its assignment is committed, and the barrier's view has
-//     all committed assignments. So a reported replica that the view lacks was removed.
+//     all committed assignments. So a reported replica that the view lacks was removed. It
+//     is dropped when its rows are reported elsewhere: see EvidenceRules.
 //   - Replicas of a CREATING table are neither dropped nor confirmed. After an abort, a stale
 //     report may confirm the drop of a replica that is still being created. The next report then
 //     shows a replica without a record, and the node is told to drop it. The same happens if a
@@ -115,6 +116,9 @@ func (s *Session) decideAfterBarrier(ctx context.Context, b heartbeatSummary) (r
 		}
 		s.compared = s.compared || !b.digestOnly
 		d, err = s.cfg.Tracker.reconciler.decide(s.stream, s.cfg.Dispatcher.drops.rulesFor(s.stream, view), s.cfg.Viewer, view, b, d)
+		if rules, ok := s.cfg.Dispatcher.drops.rules.(EvidenceRules); ok && err == nil && !d.unfinished {
+			err = s.cfg.Tracker.releaseDrops(s.stream.node, rules, s.cfg.Viewer, &d)
+		}
 		s.cfg.Turns.Release()
 		if err != nil || !d.unfinished {
 			return d, err

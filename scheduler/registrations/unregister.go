@@ -9,6 +9,7 @@ import (
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
@@ -78,6 +79,13 @@ func findStaleNodes(ctx context.Context, t *control.Term, view state.View, now t
 	used, err := nodesInUse(ctx, t, view)
 	if err != nil {
 		return nil, err
+	}
+	nodes, err := t.Tracker.Nodes(view, now)
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range nodes {
+		used[uint64(n.ID)] = used[uint64(n.ID)] || t.Tracker.LastCopy(view, router.Rules{}, n.ID).Region != 0
 	}
 	return t.Tracker.ExpiredRegistrations(view, now, silence, func(id metasrv.NodeID) bool { return used[uint64(id)] })
 }
