@@ -16,7 +16,7 @@ func NewApplier() state.Applier {
 		state.On(storagepb.CommandKind_COMMAND_KIND_CREATE_SCHEMA, createSchema),
 		state.On(storagepb.CommandKind_COMMAND_KIND_DROP_SCHEMA, dropSchema),
 		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_ALTER_TABLE, AlterTable), MinVersionForSchema[*storagepb.AlterTable]),
-		state.On(storagepb.CommandKind_COMMAND_KIND_RENAME_TABLE, renameTable),
+		state.On(storagepb.CommandKind_COMMAND_KIND_RENAME_TABLE, Rename),
 	)
 }
 
@@ -89,7 +89,8 @@ func dropSchema(tx state.Tx, cmd *storagepb.DropSchema) (*storagepb.SchemaRecord
 	return record, nil
 }
 
-func renameTable(tx state.Tx, cmd *storagepb.RenameTable) (*storagepb.TableResult, error) {
+// Rename gives a PUBLIC table a free name in its schema. It doesn't change the route.
+func Rename(tx state.Tx, cmd *storagepb.RenameTable) (*storagepb.TableResult, error) {
 	table, err := FindTable(tx, NameOf(cmd.Name))
 	if err != nil {
 		return nil, err

@@ -61,14 +61,23 @@ func tableToChange(v state.View, cmd *storagepb.ChangeTable) (table *storagepb.T
 	switch expected := cmd.ExpectedSchemaVersion; {
 	case err != nil:
 		return nil, err
-	case cmd.TableId != 0 && cmd.TableId != table.Id:
-		return nil, metasrv.ErrTableNotFound.With("table %q has id %d, not %d", Name(table), table.Id, cmd.TableId)
+	case CheckID(table, cmd.TableId) != nil:
+		return nil, CheckID(table, cmd.TableId)
 	case (expected != 0 || cmd.Replacement != nil) && expected != table.SchemaVersion:
 		return nil, metasrv.ErrSchemaVersionChanged.With("the schema of table %q has version %d, not %d", Name(table), table.SchemaVersion, expected)
 	case table.Schema == nil:
 		return nil, metasrv.InvalidArgument("table_name", "table %q was created without columns that metasrv knows", Name(table))
 	}
 	return table, nil
+}
+
+// CheckID returns ErrTableNotFound if a table that was found by its name has another id than the
+// caller means. The id 0 matches any table.
+func CheckID(table *storagepb.TableRecord, id uint64) error {
+	if id != 0 && id != table.Id {
+		return metasrv.ErrTableNotFound.With("table %q has id %d, not %d", Name(table), table.Id, id)
+	}
+	return nil
 }
 
 func (c *Change) check(v state.View, before *metasrvpb.TableSchema) error {
@@ -106,6 +115,15 @@ func PutUnderName(tx state.Tx, table *storagepb.TableRecord, name string) {
 		tx.Delete(nameKey(Name(table)))
 		table.Name.TableName = name
 		tx.Put(nameKey(Name(table)), encodeID(metasrv.TableID(table.Id)))
+	}
+	putTable(tx, table)
+}
+
+// RefuseOlderRoutes makes datanodes refuse requests from before the schema version that the same
+// command has given to table. routeVersion is the first route version with that schema.
+func RefuseOlderRoutes(tx state.Tx, table *storagepb.TableRecord, routeVersion uint64) {
+	for _, s := range []*metasrvpb.TableSchema{table.Schema, ReplicaSchema(table)} {
+		s.MinVersion, s.MinRouteVersion = s.Version, routeVersion
 	}
 	putTable(tx, table)
 }

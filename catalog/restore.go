@@ -21,7 +21,7 @@ func RestoreHook(tx state.Tx) error {
 		table.SchemaVersion = state.VersionRate.ValueAfterRestore(tx, table.SchemaVersion)
 		tx.Put(key, state.Encode(table))
 		if table.State == metasrvpb.TableState_TABLE_STATE_RETAINED {
-			retainIndefinitely(tx, table)
+			RetainIndefinitely(tx, table)
 		}
 	}
 	return nil
@@ -42,10 +42,10 @@ func FromTable(t *metasrvpb.Table) *storagepb.TableRecord {
 
 // Reinstate re-adds a table that is missing after a restore, as PUBLIC and with its original id. It
 // creates the catalog and the schema if necessary. If the name is in use, it appends the id to the
-// name and returns true. A RETAINED table from the backup stays RETAINED.
+// name and returns true. A RETAINED table stays RETAINED.
 func Reinstate(tx state.Tx, table *storagepb.TableRecord) (renamed bool, err error) {
 	if table.Retention != nil {
-		retainIndefinitely(tx, proto.CloneOf(table))
+		RetainIndefinitely(tx, proto.CloneOf(table))
 		return false, nil
 	}
 	name := Name(table)

@@ -32,9 +32,9 @@ func Retain(tx state.Tx, table *storagepb.TableRecord, wallTimeMs int64, retenti
 	Retire(tx, table, metasrvpb.TableState_TABLE_STATE_RETAINED, "dropped")
 }
 
-// retainIndefinitely removes the deadline of a RETAINED table from a backup. The table may have
+// RetainIndefinitely removes the deadline of a RETAINED table from a backup. The table may have
 // been undropped and written after that backup.
-func retainIndefinitely(tx state.Tx, table *storagepb.TableRecord) {
+func RetainIndefinitely(tx state.Tx, table *storagepb.TableRecord) {
 	tx.Delete(retainedKey(table))
 	table.Retention = &metasrvpb.Retention{DroppedAtMs: table.Retention.GetDroppedAtMs()}
 	table.RetentionDeadlineMs = uint64(NoDeadline)
@@ -59,7 +59,7 @@ func Undrop(tx state.Tx, table *storagepb.TableRecord, newName string, wallTimeM
 		return err
 	}
 	if name != Name(table) && table.Schema.GetVersion() != 0 {
-		raiseVersion(table) // so that the datanodes get the name, as in renameTable
+		raiseVersion(table) // so that the datanodes get the name, as in Rename
 	}
 	endRetention(tx, table)
 	table.Name.TableName, table.State, table.Reason = name.Table, metasrvpb.TableState_TABLE_STATE_PUBLIC, ""

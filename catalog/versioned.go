@@ -15,6 +15,10 @@ import (
 // ChangeTableMinVersion is the command version that introduced CHANGE_TABLE and versioned schemas.
 const ChangeTableMinVersion = 4
 
+// TableIdentityMinVersion is the command version from which renames invalidate routes, and drops
+// and placement rules can name the id of a table.
+const TableIdentityMinVersion = 5
+
 const recordReplicaSchemaVersionField = 20
 
 // ReplicaSchemaVersionIn returns the TableSchema.version of the encoded table record in value.

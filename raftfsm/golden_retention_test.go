@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // goldenRetention has the commands for retained tables, which version 4 added.
@@ -35,4 +36,17 @@ func goldenExpiringKeys(g *goldenLog) {
 		put("held"), put("held"), put("detached"), goldenPut("detached", "1"),
 	)
 	g.add(cmd(storagepb.CommandKind_COMMAND_KIND_CLOSE_HOLDER, &storagepb.CloseHolder{Holder: holder}), put("held")) // the put is refused
+}
+
+// goldenTableIdentity has the renames, rules and drops of version 5, for the table "back".
+func goldenTableIdentity(g *goldenLog) {
+	rule := func(name string, id uint64) *storagepb.Command {
+		r := &metasrvpb.PlacementRule{Name: name, TableName: goldenName("back"), TableId: id, Spread: "zone"}
+		return cmd(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, &storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Rule{Rule: r}})
+	}
+	g.add(
+		rule("named", 0), rule("bound", 1024),
+		cmd(storagepb.CommandKind_COMMAND_KIND_RENAME_AND_FENCE, &storagepb.RenameTable{Name: goldenName("back"), NewTableName: "fenced"}),
+		cmd(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: goldenName("fenced"), TableId: 1}), // refused
+	)
 }

@@ -78,6 +78,7 @@ func goldenScript() []goldenEntry {
 	goldenExtendedLease(g)
 	goldenBatchedDrops(g)
 	goldenRetention(g)
+	goldenTableIdentity(g)
 	goldenExpiringKeys(g)
 	goldenSchemaChanges(g)
 	goldenRepartitions(g)

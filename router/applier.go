@@ -46,6 +46,7 @@ const maxCachedNodes = 64
 
 // applier executes the router's commands.
 type applier struct {
+	onRename   RenameHook
 	registered NodeLookupFunc
 	// scratch is reused across commands to avoid allocations.
 	scratch *storagepb.RouteRecord
@@ -83,11 +84,17 @@ func (a *applier) plannedRoute(v state.View, table *storagepb.TableRecord) (*sto
 // and its route after the command. The result of ConfirmDropped is empty, and the results of
 // UndropTable and PurgeTable have no route.
 func NewApplier(registered NodeLookupFunc) state.Applier {
-	a := &applier{registered: registered}
+	return NewApplierWithHook(registered, func(state.Tx, *storagepb.TableRecord, metasrv.TableName) error { return nil })
+}
+
+// NewApplierWithHook is like NewApplier. From cluster version 5 on, each rename calls onRename.
+func NewApplierWithHook(registered NodeLookupFunc, onRename RenameHook) state.Applier {
+	a := &applier{registered: registered, onRename: onRename}
 	return state.NewApplier(
 		state.WithRequiredVersion(state.OnReusingMessage(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, a.createTable), minVersionForCreate),
 		state.WithRequiredVersion(state.OnReusingMessage(storagepb.CommandKind_COMMAND_KIND_COMMIT_TABLE, a.commitTable), catalog.MinVersionForSchema[*storagepb.CommitTable]),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_TABLE, a.changeTable).Since(catalog.ChangeTableMinVersion),
+		state.On(storagepb.CommandKind_COMMAND_KIND_RENAME_AND_FENCE, a.renameTable).Since(catalog.TableIdentityMinVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_ABORT_TABLE, a.abortTable),
 		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, a.dropTable), minVersionForDrop),
 		state.On(storagepb.CommandKind_COMMAND_KIND_UNDROP_TABLE, a.undropTable).Since(config.DropRetentionMinVersion),

@@ -31,6 +31,7 @@ func (c *tableComparison) run(cache *nodeRegionsCache) (heartbeat.ComparisonResu
 	v := c.view
 	var retired []Record
 	current := tableState(v, c.table)
+	c.retained = current == metasrvpb.TableState_TABLE_STATE_RETAINED && v.ClusterVersion() >= catalog.TableIdentityMinVersion
 	if current == metasrvpb.TableState_TABLE_STATE_UNSPECIFIED && cache != nil {
 		cache.evict(c.table) // a comparison with an older view may have indexed it after its removal
 	}
@@ -129,6 +130,8 @@ type tableComparison struct {
 	reporter heartbeat.Reporter
 	table    metasrv.TableID
 	public   bool // PUBLIC or RETAINED
+	// retained is the value of RegionConfig.table_retained.
+	retained bool
 	// own has the regions with a replica on the reporting node. It is nil for a table that is being
 	// dropped.
 	own     *storagepb.RouteRecord
@@ -327,7 +330,7 @@ func (c *tableComparison) compareFollower(region *storagepb.RegionRecord, replic
 func (c *tableComparison) regionConfig(region *storagepb.RegionRecord) *metasrvpb.RegionConfig {
 	config := &metasrvpb.RegionConfig{
 		RegionId: region.RegionId, LeaderEpoch: region.LeaderEpoch, ConfVersion: region.ConfVersion,
-		LeaderReplicaId: region.LeaderReplicaId, Lineage: region.Lineage,
+		LeaderReplicaId: region.LeaderReplicaId, Lineage: region.Lineage, TableRetained: c.retained,
 	}
 	for _, r := range region.Replicas {
 		config.Replicas = append(config.Replicas, &metasrvpb.ReplicaConfig{

@@ -6,6 +6,7 @@ import (
 	"github.com/metasrv/metasrv/config"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
@@ -16,17 +17,31 @@ func (a *applier) dropTable(tx state.Tx, cmd *storagepb.DropTable) (*storagepb.T
 	if err != nil {
 		return nil, err
 	}
+	if err := catalog.CheckID(record.Table, cmd.TableId); err != nil {
+		return nil, err
+	}
 	settings, err := config.Of(tx)
 	if err != nil {
 		return nil, err
 	}
-	if cmd.Retain && settings.DropRetentionMs > 0 {
+	switch id := metasrv.TableID(record.Table.Id); {
+	case cmd.Retain && mayHaveAnotherName(tx, id):
+		catalog.Retain(tx, record.Table, cmd.WallTimeMs, 0)
+		catalog.RetainIndefinitely(tx, record.Table)
+		err = a.fenceClients(tx, id)
+	case cmd.Retain && settings.DropRetentionMs > 0:
 		catalog.Retain(tx, record.Table, cmd.WallTimeMs, settings.DropRetentionMs)
-		err = a.fenceClients(tx, metasrv.TableID(record.Table.Id))
-	} else {
+		err = a.fenceClients(tx, id)
+	default:
 		err = a.dropReplicas(tx, record.Table)
 	}
 	return newTableResult(record), err
+}
+
+// mayHaveAnotherName reports whether only an unconfirmed backup says which name a table has. It may
+// have been renamed since, and the caller may mean a later table.
+func mayHaveAnotherName(v state.View, id metasrv.TableID) bool {
+	return v.ClusterVersion() >= catalog.TableIdentityMinVersion && machine.QuarantineRecord(v) != nil && IsTableUnreconciled(v, id)
 }
 
 // dropReplicas moves a table to DROPPING. Replicas on removed nodes are marked as dropped

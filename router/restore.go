@@ -85,7 +85,7 @@ func (a *applier) restoreTable(tx state.Tx, cmd *storagepb.RestoreTable) (change
 	case action == storagepb.RestoreAction_RESTORE_ACTION_PUBLISH && creating:
 		return true, r.publishTable()
 	case action == storagepb.RestoreAction_RESTORE_ACTION_ADOPT_SCHEMA:
-		return r.adoptSchema()
+		return r.adoptSchema(a.onRename)
 	case action == storagepb.RestoreAction_RESTORE_ACTION_SUSPEND:
 		return r.clearUnverifiedLeaders()
 	case action == storagepb.RestoreAction_RESTORE_ACTION_RELEASE && creating, action == storagepb.RestoreAction_RESTORE_ACTION_VERIFY && isRouteUnverified(tx, r.id):
@@ -176,6 +176,10 @@ func (r *tableRestore) addReportedTable() (changed bool, err error) {
 		return false, nil
 	default:
 		table = catalog.FromTable(r.cmd.Definition)
+		if table.State == metasrvpb.TableState_TABLE_STATE_RETAINED && r.tx.ClusterVersion() >= catalog.TableIdentityMinVersion {
+			table.Retention, table.SchemaVersion = &metasrvpb.Retention{}, max(table.SchemaVersion, state.VersionRate.MinAfterRestore(r.tx))
+			catalog.SkipTableIDs(r.tx, r.id)
+		}
 		if route, err = r.routeFromDefinition(); err != nil {
 			return false, err
 		}

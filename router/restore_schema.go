@@ -8,7 +8,7 @@ import (
 )
 
 // adoptSchema gives a table the name and the schema that a datanode has stored after the backup.
-func (r *tableRestore) adoptSchema() (changed bool, err error) {
+func (r *tableRestore) adoptSchema(onRename RenameHook) (changed bool, err error) {
 	definition := r.cmd.Definition
 	if !catalog.IsMaintained(r.Table.GetState()) || definition.GetSchema().GetVersion() <= r.Table.Schema.GetVersion() {
 		return false, nil
@@ -25,6 +25,11 @@ func (r *tableRestore) adoptSchema() (changed bool, err error) {
 	r.Route.RouteVersion = max(r.Route.RouteVersion+1, definition.Schema.MinRouteVersion)
 	AddAbilities(r.Route, schema.Abilities(definition.Schema))
 	putRoute(r.tx, r.Route)
+	if catalog.Name(r.Table) != oldName && r.tx.ClusterVersion() >= catalog.TableIdentityMinVersion {
+		if err := onRename(r.tx, r.Table, oldName); err != nil {
+			return false, err
+		}
+	}
 	return true, passNameOn(r.tx, oldName)
 }
 

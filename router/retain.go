@@ -11,14 +11,17 @@ import (
 // minVersionForDrop returns the minimum command version that cmd requires, or 0 if any version
 // works.
 func minVersionForDrop(cmd *storagepb.DropTable) uint32 {
+	if cmd.GetTableId() != 0 {
+		return catalog.TableIdentityMinVersion
+	}
 	if cmd.GetRetain() || cmd.GetWallTimeMs() != 0 {
 		return config.DropRetentionMinVersion
 	}
 	return 0
 }
 
-// fenceClients elects the leader of each region again. A RETAINED table has no route, so no client
-// learns the new epochs, and the replicas refuse all requests.
+// fenceClients elects the leader of each region again. The replicas then store a new configuration,
+// and refuse all earlier routes.
 func (a *applier) fenceClients(tx state.Tx, id metasrv.TableID) error {
 	route, err := Route(tx, id)
 	if err != nil {
@@ -44,7 +47,15 @@ func (a *applier) undropTable(tx state.Tx, cmd *storagepb.UndropTable) (*storage
 	if err != nil {
 		return nil, err
 	}
-	return &storagepb.TableResult{Table: table}, catalog.Undrop(tx, table, cmd.NewTableName, cmd.WallTimeMs)
+	id := metasrv.TableID(table.Id)
+	if tx.ClusterVersion() >= catalog.TableIdentityMinVersion { // clears RegionConfig.table_retained
+		if err := a.fenceClients(tx, id); err != nil {
+			return nil, err
+		}
+	}
+	return a.redefine(tx, id, func() (*storagepb.TableResult, error) {
+		return &storagepb.TableResult{Table: table}, catalog.Undrop(tx, table, cmd.NewTableName, cmd.WallTimeMs)
+	})
 }
 
 // purgeTable moves a table from RETAINED to DROPPING.

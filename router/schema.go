@@ -27,6 +27,10 @@ func (a *applier) changeWithDatanodes(tx state.Tx, cmd *storagepb.ChangeTable) (
 	if err != nil {
 		return nil, err
 	}
+	return a.redefine(tx, metasrv.TableID(change.Table.Id), func() (*storagepb.TableResult, error) { return a.storeChange(tx, change) })
+}
+
+func (a *applier) storeChange(tx state.Tx, change *catalog.Change) (*storagepb.TableResult, error) {
 	id := metasrv.TableID(change.Table.Id)
 	route, err := Route(tx, id)
 	if err != nil {

@@ -96,7 +96,8 @@ func singleMemberBootstrapDelay(raftAddr string) time.Duration {
 // Appliers returns the command handlers of the replicated state machine, one per domain package.
 func Appliers() []state.Applier {
 	return []state.Applier{
-		kv.NewApplier(), catalog.NewApplier(), router.NewApplier(new(heartbeat.Registrations).Of), heartbeat.NewApplier(), lock.NewApplier(),
+		kv.NewApplier(), catalog.NewApplier(), router.NewApplierWithHook(new(heartbeat.Registrations).Of, decision.FollowRename),
+		heartbeat.NewApplier(), lock.NewApplier(),
 		procedure.NewApplier(procedure.Effects{
 			ChangeRegions: router.Changer(heartbeat.Registration), SetReplicas: router.SetReplicas, Repartition: router.Repartition,
 			SetDrain: heartbeat.SetDrain, RemoveNode: heartbeat.Remove, NodeRemoved: router.ConfirmDropsOnNode,

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -40,6 +41,10 @@ func minVersionForConfigure(cmd *storagepb.ConfigureScheduler) uint32 {
 	case *storagepb.ConfigureScheduler_Pause, *storagepb.ConfigureScheduler_Resume,
 		*storagepb.ConfigureScheduler_ExcludeTable, *storagepb.ConfigureScheduler_IncludeTable:
 		return OperatorControlsVersion
+	case *storagepb.ConfigureScheduler_Rule:
+		if change.Rule.GetTableId() != 0 {
+			return catalog.TableIdentityMinVersion
+		}
 	case *storagepb.ConfigureScheduler_Policy:
 		if change.Policy.GetSetBack() {
 			return OperatorControlsVersion
@@ -72,7 +77,9 @@ func configure(tx state.Tx, cmd *storagepb.ConfigureScheduler) (*storagepb.Sched
 	case *storagepb.ConfigureScheduler_Windows:
 		err = setWindows(r.Settings, change.Windows)
 	case *storagepb.ConfigureScheduler_Rule:
-		err = setRule(r.Settings, change.Rule)
+		if err = bindRule(tx, change.Rule); err == nil {
+			err = setRule(r.Settings, change.Rule)
+		}
 	case *storagepb.ConfigureScheduler_RemoveRule:
 		err = removeRule(r.Settings, change.RemoveRule)
 	case *storagepb.ConfigureScheduler_Pause:
@@ -91,6 +98,7 @@ func configure(tx state.Tx, cmd *storagepb.ConfigureScheduler) (*storagepb.Sched
 	if err != nil {
 		return nil, err
 	}
+	forgetLeftBehind(r, cmd)
 	if string(state.Encode(r)) != string(before) {
 		r.Version++
 		tx.Put(SettingsKey, state.Encode(r))

@@ -61,20 +61,31 @@ func (r Rules) All() (all []Rule) {
 	return all
 }
 
-// ForTable returns the rules that apply to the regions of a table.
-func (r Rules) ForTable(table metasrv.TableName) (matching []Rule) {
-	for _, i := range r.IndexesForTable(table) {
+// ForTable is For, for a table that has no id yet.
+func (r Rules) ForTable(table metasrv.TableName) (matching []Rule) { return r.For(0, table) }
+
+// IndexesForTable is IndexesFor, for a table that has no id yet.
+func (r Rules) IndexesForTable(table metasrv.TableName) (positions []int) {
+	return r.IndexesFor(0, table)
+}
+
+// For returns the rules that apply to the regions of a table.
+func (r Rules) For(id metasrv.TableID, name metasrv.TableName) (matching []Rule) {
+	for _, i := range r.IndexesFor(id, name) {
 		matching = append(matching, ruleFromProto(r[i]))
 	}
 	return matching
 }
 
-// IndexesForTable returns the indexes of the rules that apply to the given table.
-func (r Rules) IndexesForTable(table metasrv.TableName) (positions []int) {
+// IndexesFor returns the indexes of the rules that apply to a table.
+func (r Rules) IndexesFor(id metasrv.TableID, name metasrv.TableName) (positions []int) {
 	covers := func(wanted, name string) bool { return wanted == "" || wanted == name }
 	for i, rule := range r {
-		if n := rule.TableName; covers(n.GetCatalogName(), table.Catalog) && covers(n.GetSchemaName(), table.Schema) &&
-			covers(n.GetTableName(), table.Table) {
+		matches := rule.TableId == uint64(id)
+		if n := rule.TableName; rule.TableId == 0 {
+			matches = covers(n.GetCatalogName(), name.Catalog) && covers(n.GetSchemaName(), name.Schema) && covers(n.GetTableName(), name.Table)
+		}
+		if matches {
 			positions = append(positions, i)
 		}
 	}

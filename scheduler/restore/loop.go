@@ -105,7 +105,7 @@ func (l *Loop) AwaitTableAdoption(ctx context.Context) error {
 	case <-l.Context().Done():
 		return context.Cause(l.Context())
 	case <-ctx.Done():
-		return metasrv.ErrNotReady.With("tables can be created when the datanodes have reported to the restored cluster, and their old leases have ended: "+
+		return metasrv.ErrNotReady.With("tables can be created or dropped when the datanodes have reported to the restored cluster, and their old leases have ended: "+
 			"try again in %s", max(time.Second, time.Until(l.shortLeasesEnd()).Round(time.Second)))
 	}
 }
@@ -254,7 +254,7 @@ func (s *inventoryScan) buildCommands(findings map[metasrv.TableID]*tableInspect
 // no datanode reports the older table, it was dropped after the backup, and the returned change
 // sets it aside. Otherwise the result is nil.
 func (s *inventoryScan) resolveNameConflict(findings map[metasrv.TableID]*tableInspection, f *tableInspection) *storagepb.RestoreTable {
-	if f.change.GetDefinition() == nil {
+	if d := f.change.GetDefinition(); d == nil || d.State == metasrvpb.TableState_TABLE_STATE_RETAINED {
 		return nil
 	}
 	id, _, taken := catalog.NamedTable(s.view, catalog.NameOf(f.name))

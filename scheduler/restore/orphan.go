@@ -2,7 +2,10 @@ package restore
 
 import (
 	"fmt"
+	"maps"
 	"slices"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
@@ -58,7 +61,10 @@ func (s *inventoryScan) inspectOrphanedTable(id metasrv.TableID, idInUse bool) (
 		f.waitsFor, f.nodesToAsk = "its definition", r.nodesToAsk
 	case r.definition == nil:
 		why = "no datanode has its definition"
+	case isRetained(all) && len(r.nodesToAsk) > 0: // they may know of an undrop
+		f.waitsFor, f.nodesToAsk = "the configurations of its regions", r.nodesToAsk
 	default:
+		r.definition = withReportedState(r.definition, all)
 		if why = s.newTableLayout(&storagepb.RouteRecord{}, nil, r).fillAdoptCommand(adopt); why == "" {
 			f.change = adopt
 		} else if len(r.nodesToAsk) > 0 { // other replicas may have a lineage
@@ -70,6 +76,43 @@ func (s *inventoryScan) inspectOrphanedTable(id metasrv.TableID, idInUse bool) (
 		f.wouldLose = describeRowsAtRisk(all)
 	}
 	return f, nil
+}
+
+// isRetained reports whether the newest known configuration of each region says that its table was
+// dropped.
+func isRetained(replicas []reportedReplica) bool {
+	newest := map[metasrv.RegionID]*metasrvpb.RegionConfig{}
+	for _, r := range replicas {
+		if config := r.description.GetConfig(); config.GetConfVersion() > newest[r.Region].GetConfVersion() {
+			newest[r.Region] = config
+		}
+	}
+	for _, r := range replicas { // regions outside of the route get no configurations
+		lineage := r.description.GetConfig().GetLineage()
+		for _, source := range lineage.GetSources() {
+			if !lineage.Filling {
+				delete(newest, metasrv.RegionID(source.GetRegionId()))
+			}
+		}
+	}
+	maps.DeleteFunc(newest, func(_ metasrv.RegionID, config *metasrvpb.RegionConfig) bool { return config.GetLineage().GetFilling() })
+	for _, config := range newest {
+		if !config.GetTableRetained() {
+			return false
+		}
+	}
+	return len(newest) > 0
+}
+
+// withReportedState returns a copy of definition that is RETAINED or PUBLIC, as replicas say. A
+// stored definition has the state from the time when its replica was created.
+func withReportedState(definition *metasrvpb.Table, replicas []reportedReplica) *metasrvpb.Table {
+	definition = proto.CloneOf(definition)
+	definition.State, definition.Retention = metasrvpb.TableState_TABLE_STATE_PUBLIC, nil
+	if isRetained(replicas) {
+		definition.State = metasrvpb.TableState_TABLE_STATE_RETAINED
+	}
+	return definition
 }
 
 // fillAdoptCommand fills in the table definition and regions of the command adopt. It returns the

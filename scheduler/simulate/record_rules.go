@@ -21,7 +21,7 @@ func RecordRules(rules []*metasrvpb.PlacementRule) *RecordedRules {
 // Add registers table with each rule that matches name. Repeated calls for the same table must be
 // consecutive.
 func (r *RecordedRules) Add(table int, name *metasrvpb.TableName) {
-	for _, i := range r.rules.IndexesForTable(metasrv.TableName{Catalog: name.GetCatalogName(), Schema: name.GetSchemaName(), Table: name.GetTableName()}) {
+	for _, i := range r.rules.IndexesFor(metasrv.TableID(table), metasrv.TableName{Catalog: name.GetCatalogName(), Schema: name.GetSchemaName(), Table: name.GetTableName()}) {
 		if known := r.tables[i]; len(known) == 0 || known[len(known)-1] != table {
 			r.tables[i] = append(known, table)
 		}
