@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router/partition"
@@ -18,6 +21,8 @@ var ErrProcedureRolledBack = &metasrv.Error{Kind: metasrv.KindAborted, Reason: "
 const (
 	minProcedurePoll = 10 * time.Millisecond
 	maxProcedurePoll = 500 * time.Millisecond
+	// maxTruncationPoll is shorter, because writes wait for the confirmation.
+	maxTruncationPoll = 50 * time.Millisecond
 )
 
 // SplitRegion starts the procedure that replaces a region by two. at is the first key of the upper
@@ -40,14 +45,33 @@ func (c *Client) MergeRegions(ctx context.Context, region, other metasrv.RegionI
 	return resp.GetProcedure(), err
 }
 
-// TruncateTable deletes all rows of a table, and returns when the procedure is done. It first
-// waits for other procedures on the table. After ErrProcedureRolledBack or
-// metasrv.ErrProcedureConflict, the table keeps its rows. After a timeout, it may still lose them.
+// TruncateTable deletes all rows of the table that has the name now, even if it is renamed
+// meanwhile. It first waits for other procedures on the table. After ErrProcedureRolledBack or
+// metasrv.ErrProcedureConflict, the table keeps its rows. After a timeout, it may still lose them,
+// but not the rows that are written after the call has returned.
 func (c *Client) TruncateTable(ctx context.Context, name metasrv.TableName) error {
+	return c.truncate(ctx, &metasrvpb.GetTableRequest{TableName: tableNameToProto(name)})
+}
+
+// TruncateTableByID is TruncateTable for a caller that has looked the table up.
+func (c *Client) TruncateTableByID(ctx context.Context, id metasrv.TableID) error {
+	return c.truncate(ctx, &metasrvpb.GetTableRequest{TableId: uint64(id)})
+}
+
+func (c *Client) truncate(ctx context.Context, lookup *metasrvpb.GetTableRequest) error {
 	for pause := minProcedurePoll; ; pause = min(2*pause, maxProcedurePoll) {
-		resp, err := c.Cluster().TruncateTable(ctx, &metasrvpb.TruncateTableRequest{TableName: tableNameToProto(name)})
+		found, err := c.Catalog().GetTable(ctx, lookup) // earlier releases need the current name
+		if err != nil {
+			return err
+		}
+		table := found.GetTable()
+		if table.GetState() != metasrvpb.TableState_TABLE_STATE_PUBLIC {
+			return metasrv.ErrTableNotFound.With("table %d was dropped", table.GetId())
+		}
+		lookup = &metasrvpb.GetTableRequest{TableId: table.GetId()}
+		resp, err := c.Cluster().TruncateTable(ctx, &metasrvpb.TruncateTableRequest{TableName: table.GetTableName(), TableId: table.GetId(), NeedsConfirmation: true})
 		if err == nil {
-			return c.AwaitProcedure(ctx, resp.GetProcedure())
+			return c.AwaitTruncation(ctx, resp.GetProcedure())
 		}
 		busy := errors.Is(err, metasrv.ErrProcedureConflict) || errors.Is(err, metasrv.ErrTooManyProcedures)
 		if !busy || !sleepContext(ctx, pause) {
@@ -56,11 +80,33 @@ func (c *Client) TruncateTable(ctx context.Context, name metasrv.TableName) erro
 	}
 }
 
+// AwaitTruncation is AwaitProcedure for a truncation with needs_confirmation, which it confirms.
+func (c *Client) AwaitTruncation(ctx context.Context, p *metasrvpb.Procedure) error {
+	var seal uint64
+	return pollProcedure(ctx, p, maxTruncationPoll, func(ctx context.Context, id uint64) (*metasrvpb.Procedure, error) {
+		resp, err := c.Cluster().ConfirmTruncation(ctx, &metasrvpb.ConfirmTruncationRequest{ProcedureId: id, Seal: seal})
+		if status.Code(err) == codes.Unimplemented { // an earlier release needs no confirmation
+			return c.getProcedure(ctx, id)
+		}
+		seal = resp.GetSeal()
+		return resp.GetProcedure(), err
+	})
+}
+
 // AwaitProcedure waits until a procedure is done, or returns ErrProcedureRolledBack. After any
 // other error, the procedure may go on.
 func (c *Client) AwaitProcedure(ctx context.Context, p *metasrvpb.Procedure) error {
+	return pollProcedure(ctx, p, maxProcedurePoll, c.getProcedure)
+}
+
+func (c *Client) getProcedure(ctx context.Context, id uint64) (*metasrvpb.Procedure, error) {
+	resp, err := c.Cluster().GetProcedure(ctx, &metasrvpb.GetProcedureRequest{ProcedureId: id})
+	return resp.GetProcedure(), err
+}
+
+func pollProcedure(ctx context.Context, p *metasrvpb.Procedure, maxPause time.Duration, get func(context.Context, uint64) (*metasrvpb.Procedure, error)) (err error) {
 	id := p.GetProcedureId()
-	for pause := minProcedurePoll; ; pause = min(pause*3/2, maxProcedurePoll) {
+	for pause := minProcedurePoll; ; pause = min(pause*3/2, maxPause) {
 		switch p.GetState() {
 		case metasrvpb.ProcedureState_PROCEDURE_STATE_DONE:
 			return nil
@@ -71,10 +117,8 @@ func (c *Client) AwaitProcedure(ctx context.Context, p *metasrvpb.Procedure) err
 		case <-ctx.Done():
 		case <-time.After(pause):
 		}
-		resp, err := c.Cluster().GetProcedure(ctx, &metasrvpb.GetProcedureRequest{ProcedureId: id})
-		if err != nil {
+		if p, err = get(ctx, id); err != nil {
 			return fmt.Errorf("the procedure may go on, see metactl procedure get %d: %w", id, err)
 		}
-		p = resp.GetProcedure()
 	}
 }

@@ -36,6 +36,8 @@ type RepartitionView struct {
 	Obstacle string
 	// Unprepared is what step PREPARE waits for, or "".
 	Unprepared string
+	// CallerSilent delays the seal of a truncation, and Unconfirmed delays its switch.
+	CallerSilent, Unconfirmed bool
 }
 
 // PlanRepartition is like Plan, for a running split, merge or truncation. router/DESIGN.md
@@ -90,6 +92,9 @@ func (p repartitionPlan) next() Decision {
 	case stepCopy:
 		if what := p.firstReason(p.awaitedCopy); what != "" {
 			return Decision{Waiting: what}
+		}
+		if p.CallerSilent {
+			return waitFor("its caller")
 		}
 		if p.record.Attempts > 0 && p.age < resealDelay {
 			return waitFor("the next attempt to switch")
@@ -205,6 +210,9 @@ func (p repartitionPlan) switchRegions() Decision {
 			}
 		}
 		d.Step.Repartition.Sources = append(d.Step.Repartition.Sources, sealed)
+	}
+	if p.Unconfirmed {
+		return waitFor("the confirmation of its caller")
 	}
 	return d
 }

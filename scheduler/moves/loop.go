@@ -32,6 +32,7 @@ type Loop struct {
 	// etaEstimator estimates when procedures will end.
 	etaEstimator etaEstimator
 	stalls       stallTracker
+	truncations  truncations
 
 	withheldLeases map[uint64]withheldLease
 	backoffs       map[uint64]backoff
@@ -63,7 +64,7 @@ type backoff struct {
 func New(t *control.Term) *Loop {
 	return &Loop{
 		Term: t, withheldLeases: map[uint64]withheldLease{}, backoffs: map[uint64]backoff{}, moveQueues: map[uint64]*moveQueue{}, catchUps: catchUpTracker{},
-		copyLimiter: copyLimiter{budgetLock: make(chan struct{}, 1)},
+		copyLimiter: copyLimiter{budgetLock: make(chan struct{}, 1)}, truncations: truncations{callers: map[uint64]*truncationCaller{}},
 	}
 }
 
@@ -119,6 +120,7 @@ func (d *Loop) runRound(ctx context.Context) (moved bool, err error) {
 		records, running[r.Id] = append(records, r), true
 	}
 	d.pruneEndedProcedures(running)
+	d.truncations.prune(running)
 	obs := d.observe(ctx, view, &d.tableCache)
 	defer d.tableCache.Keep(obs.IsRouteCached)
 	d.plannedReplicas = observed.Counts{}

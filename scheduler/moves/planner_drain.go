@@ -73,3 +73,12 @@ func (drainPlanner) nextSubprocedure(d *Loop, obs *clusterSnapshot, spec *storag
 		RegionId: region.RegionId, NodeId: spec.NodeId, ReplicaId: source.ReplicaId, TargetNodeId: to,
 	}, 0, err
 }
+
+// keptOnDrainedNode returns a region whose last copy may be on the node of a drain, or 0. The drain
+// waits for it, because operators wipe a drained disk.
+func (s *clusterSnapshot) keptOnDrainedNode(spec *storagepb.ProcedureSpec) metasrv.RegionID {
+	if spec.Kind != metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE {
+		return 0
+	}
+	return s.Tracker.LastCopy(s.View, router.Rules{}, metasrv.NodeID(spec.NodeId)).Region
+}

@@ -35,7 +35,7 @@ func (repartitionPlanner) plan(d *Loop, obs *clusterSnapshot, r *storagepb.Proce
 			return nil, err
 		}
 	}
-	if step := procedure.PlanRepartition(r, v).Step; step != nil {
+	if step := d.planRepartition(r, v).Step; step != nil {
 		return []proposal{stepProposal(r, step, procedure.View{})}, nil
 	}
 	return moves, nil
@@ -111,7 +111,7 @@ func (planner repartitionPlanner) fillProgress(s *clusterSnapshot, r *storagepb.
 		v.Unprepared = "the regions to be on the same nodes: " + s.describeWait(r, apart)
 	}
 	done, err := planner.progress(s, r)
-	p.WaitingFor, p.ProgressPermille = procedure.PlanRepartition(r, v).Waiting, uint32(max(0, done))
+	p.WaitingFor, p.ProgressPermille = s.loop.planRepartition(r, v).Waiting, uint32(max(0, done))
 	if r.Step == metasrvpb.ProcedureStep_PROCEDURE_STEP_COPY {
 		p.ExpectedEndMs = s.loop.etaEstimator.fillTimeLeft(r.Id, uint64(r.Step), done, p.StepAgeMs)
 	}

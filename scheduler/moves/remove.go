@@ -63,12 +63,15 @@ func (s *clusterSnapshot) removeNodeSpec(r *metasrvpb.RemoveNode) (*storagepb.Pr
 	if err != nil {
 		return nil, err
 	}
-	node := s.Node(id)
+	node, kept := s.Node(id), s.Tracker.LastCopy(s.View, router.Rules{}, id).Region
 	switch {
 	case s.mayHaveOrphanedReplicas(record) && !r.GetAcceptDataLoss():
 		return nil, metasrv.ErrLastReplica.With("node %d may have the only copy of rows that the restored state doesn't know. "+
 			"If it doesn't run, start it. If its disk is full, make space. Then see: metactl quarantine show. "+
 			"If it is empty, or to give up what only it has: --accept-data-loss", id)
+	case kept != 0 && !r.GetAcceptDataLoss():
+		return nil, metasrv.ErrLastReplica.With("node %d keeps a replaced replica of region %s, which may be the last copy of its rows; see: metactl status. "+
+			"To give up what only it has: --accept-data-loss", id, kept)
 	case placed == 0 && (node.Down || record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED):
 		return spec, nil
 	case !node.Down && s.timeSinceHeartbeat(id) >= missedHeartbeatLimit*s.Tracker.Config().Interval:

@@ -19,7 +19,12 @@ import (
 // target node if req specifies none. The procedure's steps recheck any conditions that can change
 // later.
 func (d *Loop) Start(ctx context.Context, req *metasrvpb.StartProcedureRequest) (*storagepb.CreateProcedure, error) {
-	return d.observe(ctx, d.View(), nil).commandForRequest(req)
+	view := d.View()
+	command, err := d.observe(ctx, view, nil).commandForRequest(req)
+	if err == nil && len(req.GetSplitRegion().GetAt()) > 0 {
+		err = checkNativeRanges(view, command.Spec.Repartition)
+	}
+	return command, err
 }
 
 func (s *clusterSnapshot) commandForRequest(req *metasrvpb.StartProcedureRequest) (*storagepb.CreateProcedure, error) {

@@ -115,12 +115,23 @@ func adjacentPair(regions []*storagepb.RegionRecord, i int, other uint64) ([]*st
 }
 
 func (s *clusterSnapshot) truncateSpec(r *metasrvpb.TruncateTable) (*storagepb.ProcedureSpec, error) {
-	record, err := router.Find(s.View, catalog.NameOf(r.GetTableName()))
+	record, err := s.tableToTruncate(r)
 	if err != nil {
 		return nil, err
 	}
 	rep := &storagepb.Repartition{Kind: storagepb.RepartitionKind_REPARTITION_KIND_TRUNCATE}
 	return &storagepb.ProcedureSpec{Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_TRUNCATE_TABLE, Repartition: rep}, s.setSources(rep, record, record.Route.Regions)
+}
+
+func (s *clusterSnapshot) tableToTruncate(r *metasrvpb.TruncateTable) (router.Record, error) {
+	switch id := metasrv.TableID(r.GetTableId()); {
+	case r.GetTableId() == 0:
+		return router.Find(s.View, catalog.NameOf(r.GetTableName()))
+	case uint64(id) != r.GetTableId() || router.PublicRoute(s.View, id) == nil:
+		return router.Record{}, metasrv.ErrTableNotFound.With("table %d does not exist, or was dropped", r.GetTableId())
+	default:
+		return router.Get(s.View, id)
+	}
 }
 
 // setSources completes rep, and checks that it can succeed. It changes record.

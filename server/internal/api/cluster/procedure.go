@@ -45,6 +45,9 @@ func (s *Service) StartProcedure(ctx context.Context, req *metasrvpb.StartProced
 	if err != nil {
 		return nil, err
 	}
+	if truncate := req.GetTruncateTable(); truncate != nil && !truncate.NeedsConfirmation && ctx.Err() == nil {
+		t.Moves.DetachTruncation(result.GetProcedure())
+	}
 	out, err := procedureWithProgress(ctx, t, s.member.View(), result.GetProcedure())
 	return &metasrvpb.StartProcedureResponse{Header: h, Procedure: out}, err
 }
@@ -52,9 +55,29 @@ func (s *Service) StartProcedure(ctx context.Context, req *metasrvpb.StartProced
 func (s *Service) TruncateTable(ctx context.Context, req *metasrvpb.TruncateTableRequest) (*metasrvpb.TruncateTableResponse, error) {
 	resp, err := s.StartProcedure(ctx, &metasrvpb.StartProcedureRequest{
 		Header: req.GetHeader(), Reason: req.GetReason(),
-		Procedure: &metasrvpb.StartProcedureRequest_TruncateTable{TruncateTable: &metasrvpb.TruncateTable{TableName: req.GetTableName()}},
+		Procedure: &metasrvpb.StartProcedureRequest_TruncateTable{TruncateTable: &metasrvpb.TruncateTable{
+			TableName: req.GetTableName(), TableId: req.GetTableId(), NeedsConfirmation: req.GetNeedsConfirmation(),
+		}},
 	})
 	return &metasrvpb.TruncateTableResponse{Header: resp.GetHeader(), Procedure: resp.GetProcedure()}, err
+}
+
+func (s *Service) ConfirmTruncation(_ context.Context, req *metasrvpb.ConfirmTruncationRequest) (*metasrvpb.ConfirmTruncationResponse, error) {
+	t := s.member.Term()
+	if t == nil {
+		return nil, s.member.NotLeaderError()
+	}
+	view := s.member.View()
+	r, err := procedure.Get(view, req.GetProcedureId())
+	if err != nil {
+		return nil, err
+	}
+	if r.Spec.GetKind() != metasrvpb.ProcedureKind_PROCEDURE_KIND_TRUNCATE_TABLE {
+		return nil, metasrv.InvalidArgument("procedure_id", "is %d, which is no truncation", r.Id)
+	}
+	return &metasrvpb.ConfirmTruncationResponse{
+		Header: &metasrvpb.ResponseHeader{Revision: view.Revision()}, Procedure: procedureInfo(view, r), Seal: t.Moves.ConfirmTruncation(r.Id, req.GetSeal()),
+	}, nil
 }
 
 func (s *Service) ListProcedures(ctx context.Context, req *metasrvpb.ListProceduresRequest) (*metasrvpb.ListProceduresResponse, error) {
