@@ -19,6 +19,7 @@ import (
 
 // exampleProblems has problems of each kind, by the function that makes them.
 func exampleProblems() map[string][]health.Problem {
+	former, current := metasrv.TableName{Catalog: "c", Schema: "s", Table: "t"}, metasrv.TableName{Catalog: "c", Schema: "s", Table: "u"}
 	const (
 		silent   = "10.0.0.3:3002 does not respond: connection refused"
 		founders = "all initial members of the new cluster: m3 at 10.0.0.3:3003 does not respond"
@@ -68,6 +69,13 @@ func exampleProblems() map[string][]health.Problem {
 		"MembersMissing":              {health.MembersMissing(2, []string{"m2", "m3"}, "recovery")},
 		"PromotionPending":            {health.PromotionPending("m4")},
 		"NodeBreaksProtocol":          {health.NodeBreaksProtocol(1, "its report of region 1024/0 lacks role", 2)},
+		"LastCopyKept":                {health.LastCopyKept(1, 1024<<32, 1024<<32+1).OnMoreNodes(1)},
+		"NodeDiskFull":                {health.NodeDiskFull(1)},
+		"TableDropsAwaitDisk":         {health.TableDropsAwaitDisk(2, 1)},
+		"ClockOffset":                 {health.ClockOffset(1, -time.Hour)},
+		"ExpiryFails":                 {health.ExpiryFails(1, "disk I/O error")},
+		"RuleLeftBehind":              {health.RuleLeftBehind("eu", "--require zone=eu", former, current)},
+		"ExclusionLeftBehind":         {health.ExclusionLeftBehind(former, current)},
 		"SchemaNotApplied":            {health.SchemaNotApplied(1, 1024<<32, "too many columns", 2)},
 		"NodesShareAddress":           {health.NodesShareAddress([]metasrv.NodeID{1, 2}, "10.0.0.4:4001")},
 		"UnreachableFromClients":      {health.UnreachableFromClients("m1", "10.0.0.1:3002")},

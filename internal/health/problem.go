@@ -268,7 +268,8 @@ func TablesOrphaned(cluster, n uint64) Problem {
 func TablesRenamed(names []string) Problem {
 	return Problem{
 		fmt.Sprintf("%s came back under another name after the restore, such as %s", plural(uint64(len(names)), "table"), names[0]),
-		"All of them: metactl quarantine show. Copy their rows to the tables that have their names now. Then drop each: metactl table drop TABLE",
+		"All of them: metactl quarantine show. Either table may be the one that was in use, so compare their rows. " +
+			"Then give each the name that it should have: metactl table alter TABLE --rename NAME",
 	}
 }
 

@@ -163,7 +163,7 @@ func exclusionReason(s heartbeat.NodeStatus) string {
 		return "is drained, or being drained"
 	case s.State != metasrvpb.NodeState_NODE_STATE_LIVE || !s.StoppingSince.IsZero():
 		return reasonNotLive
-	case s.Unable != "":
+	case s.Unable != "" || s.Stat.GetDiskFull():
 		return reasonFailing
 	}
 	return ""

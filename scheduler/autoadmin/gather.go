@@ -157,7 +157,7 @@ func (c *clusterModel) addRoute(view state.View, route router.StoredRoute, loadH
 		if err != nil {
 			return err
 		}
-		apply, excluded = c.rules.IndexesForTable(table.Name), len(c.settings.GetExcludedTables()) > 0 && c.settings.Excludes(table.Name)
+		apply, excluded = c.rules.IndexesFor(table.ID, table.Name), len(c.settings.GetExcludedTables()) > 0 && c.settings.Excludes(table.Name)
 	}
 	for _, n := range c.Nodes[len(c.storageGenerations):] {
 		current, _ := heartbeat.Registration(view, metasrv.NodeID(n.ID))

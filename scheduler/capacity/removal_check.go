@@ -17,6 +17,9 @@ import (
 // whyNotRemovable returns why replica placement prevents removing datanode id, or "" if it can be
 // removed. It reads each route once.
 func (l *Loop) whyNotRemovable(ctx context.Context, settings decision.Settings, o clusterObservation, id metasrv.NodeID) (string, error) {
+	if kept := l.Tracker.LastCopy(l.View(), router.Rules{}, id).Region; kept != 0 {
+		return fmt.Sprintf("node %d keeps a replaced replica of region %s, which may be the last copy of its rows", id, kept), nil
+	}
 	view := l.View()
 	placed, err := l.Placed.At(ctx, view)
 	if err != nil {
@@ -84,7 +87,7 @@ func (t *removalSimulation) simulateTable(route router.StoredRoute) (string, err
 	if err != nil {
 		return "", err
 	}
-	rules := placement.Rules(t.settings.Rules).IndexesForTable(table.Name)
+	rules := placement.Rules(t.settings.Rules).IndexesFor(table.ID, table.Name)
 	abilities := route.RequiredAbilities()
 	why := t.unmetConstraint(rules, abilities, wanted)
 	if why == "" && len(moving) > 0 && t.settings.Excludes(table.Name) {

@@ -52,8 +52,10 @@ type Loop struct {
 	// awaitingLeaseExpiry holds the regions whose leader is on a live node but must be replaced.
 	// Their leases are not renewed, and the election waits for them to expire.
 	awaitingLeaseExpiry map[metasrv.RegionID]expiringLease
-	// handovers holds the regions whose leases are withheld from stopping nodes, with these nodes.
-	handovers map[metasrv.RegionID]metasrv.NodeID
+	// handovers holds the regions whose leases are withheld from stopping or full nodes, with these
+	// nodes. nextFullDiskScan is when the regions of full nodes are checked next.
+	handovers        map[metasrv.RegionID]metasrv.NodeID
+	nextFullDiskScan time.Time
 }
 
 // New returns the failover loop for term t.

@@ -37,7 +37,8 @@ type stopPlan struct {
 }
 
 // relieveStoppingNodes moves the region leaders off stopping datanodes, and takes their followers
-// out of the in-sync sets. It reports whether a node is waiting for that.
+// out of the in-sync sets. It reports whether a node is waiting for that. It also moves the region
+// leaders off full disks.
 //
 // Only the elections and the sets are committed. So an interrupted stop leaves nothing to undo, and
 // regions that a procedure has locked are handed over too.
@@ -55,15 +56,8 @@ func (f *Loop) relieveStoppingNodes(ctx context.Context, now time.Time) (busy bo
 		if s.stopping[node] {
 			continue
 		}
-		if s.planner == nil {
-			if s.planner, err = f.newPlanner(ctx, f.View(), now); err != nil {
-				return false, err
-			}
-			for _, l := range f.pending {
-				if l.leadingSince.IsZero() && l.deadline.Sub(now) > pendingLeaderTimeout-time.Second {
-					s.promotions++
-				}
-			}
+		if err := f.loadPlanner(ctx, s, now); err != nil {
+			return false, err
 		}
 		waits, err := f.planStop(s, node)
 		if err != nil {
@@ -74,7 +68,24 @@ func (f *Loop) relieveStoppingNodes(ctx context.Context, now time.Time) (busy bo
 			f.Tracker.AllowStop(node)
 		}
 	}
+	if err := f.planFullNodes(ctx, s, now); err != nil {
+		return false, err
+	}
 	return busy, f.commitStopPlan(ctx, s)
+}
+
+// loadPlanner observes the cluster for s, unless it has done so.
+func (f *Loop) loadPlanner(ctx context.Context, s *stopPlan, now time.Time) (err error) {
+	if s.planner != nil {
+		return nil
+	}
+	for _, l := range f.pending {
+		if l.leadingSince.IsZero() && l.deadline.Sub(now) > pendingLeaderTimeout-time.Second {
+			s.promotions++
+		}
+	}
+	s.planner, err = f.newPlanner(ctx, f.View(), now)
+	return err
 }
 
 // planStop adds the next steps for node to s, and reports whether the node should wait.
@@ -93,7 +104,7 @@ func (f *Loop) planStop(s *stopPlan, node metasrv.NodeID) (waits bool, err error
 		switch own := observed.Replica(region, uint64(report.Replica)); {
 		case own == nil:
 		case own.GetReplicaId() == region.GetLeaderReplicaId():
-			waits = f.planHandover(s, region) || waits
+			waits = f.planHandover(s, region, maxHandovers) || waits
 		default:
 			waits = s.planDeparture(region, own) || waits
 		}
@@ -113,12 +124,12 @@ func (s *stopPlan) stays(region *storagepb.RegionRecord, r *storagepb.ReplicaRec
 }
 
 // planHandover withholds the lease of region, and plans an election once the leader has given the
-// lease up. It returns false if no other replica can lead soon.
-func (f *Loop) planHandover(s *stopPlan, region *storagepb.RegionRecord) (waits bool) {
+// lease up. It returns false if no other replica can lead soon. It waits while limit handovers run.
+func (f *Loop) planHandover(s *stopPlan, region *storagepb.RegionRecord, limit int) (waits bool) {
 	id, node := metasrv.RegionID(region.GetRegionId()), observed.LeaderNode(region)
 	var successors router.Succession
 	for _, r := range region.GetReplicas() {
-		if s.stays(region, r) && !r.GetLearner() {
+		if s.stays(region, r) && !r.GetLearner() && !s.HasFullDisk(r.GetNodeId()) {
 			waits = true // a follower that has just restarted is about to be in sync
 			if r.GetInSync() && s.ElectionCondition(region)(r) == router.Reachable {
 				successors.Candidates = append(successors.Candidates, r)
@@ -128,7 +139,7 @@ func (f *Loop) planHandover(s *stopPlan, region *storagepb.RegionRecord) (waits 
 	if len(successors.Candidates) == 0 {
 		return waits
 	}
-	if f.handovers[id] == 0 && len(f.handovers)+s.promotions < maxHandovers {
+	if f.handovers[id] == 0 && len(f.handovers)+s.promotions < limit {
 		f.Tracker.WithholdLease(node, id)
 		f.handovers[id] = node
 	}

@@ -30,6 +30,8 @@ type Cluster struct {
 	// statuses lists the registered nodes, and nodes indexes them by id.
 	statuses []heartbeat.NodeStatus
 	nodes    map[metasrv.NodeID]heartbeat.NodeStatus
+	// fullDisks is the set of nodes that report NodeStat.disk_full.
+	fullDisks map[metasrv.NodeID]bool
 	// Absent holds the replicas that are in the routes but missing on their nodes.
 	Absent map[metasrv.ReplicaID]heartbeat.NodeAbsence
 	// Unled lists the regions whose designated leader has not started leading. Unable is the subset
@@ -88,8 +90,11 @@ func (c *Cluster) Nodes() ([]heartbeat.NodeStatus, error) {
 		return nil, err
 	}
 	c.statuses, c.nodes, c.nodesLoaded = statuses, make(map[metasrv.NodeID]heartbeat.NodeStatus, len(statuses)), true
+	c.fullDisks = map[metasrv.NodeID]bool{}
 	for _, s := range statuses {
-		c.nodes[s.ID] = s
+		if c.nodes[s.ID] = s; s.Stat.GetDiskFull() {
+			c.fullDisks[s.ID] = true
+		}
 	}
 	if c.Tracker != nil {
 		c.Absent = map[metasrv.ReplicaID]heartbeat.NodeAbsence{}
@@ -151,7 +156,7 @@ func (c *Cluster) With(view state.View) *Cluster {
 	own := New(view, c.Tracker, nil, c.Now)
 	own.nodesLoaded, own.statuses, own.nodes = c.nodesLoaded, c.statuses, c.nodes
 	own.Absent, own.Unled, own.Unable, own.nodeCache = c.Absent, c.Unled, c.Unable, c.nodeCache
-	own.expiredLeases = c.expiredLeases
+	own.expiredLeases, own.fullDisks = c.expiredLeases, c.fullDisks
 	return own
 }
 
@@ -381,3 +386,7 @@ func (c *Cluster) IsPermanentlyLost(r *storagepb.ReplicaRecord) bool {
 func IsMissing(c router.Condition) bool {
 	return c == router.Opening || c == router.Absent || c == router.SetBack || c == router.OtherStorage
 }
+
+// HasFullDisk reports whether a node lists its replicas, but refuses rows. Nodes must be called
+// first.
+func (c *Cluster) HasFullDisk(node uint64) bool { return c.fullDisks[metasrv.NodeID(node)] }

@@ -261,7 +261,7 @@ func (p Counts) Load(status heartbeat.NodeStatus) scheduler.NodeLoad {
 		State:         status.State,
 		Legacy:        status.Record.GetLegacy(),
 		Grouped:       info.GetGroup() != "",
-		Unable:        status.Unable != "" || !status.StoppingSince.IsZero(),
+		Unable:        status.Unable != "" || !status.StoppingSince.IsZero() || status.Stat.GetDiskFull(),
 		Retry:         status.Retry,
 		Draining:      status.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED,
 		Zone:          info.GetLabels()["zone"],

@@ -40,6 +40,8 @@ func (p Problems) Of(r router.Record, region *storagepb.RegionRecord) string {
 	}
 	w, waits := p.cluster.LeaseWait(region)
 	switch leader := LeaderNode(region); {
+	case !waits && p.cluster.fullDisks[leader]:
+		return strings.TrimSuffix(fmt.Sprintf("node %d leads it, but its disk is full; %s", leader, problem), "; ")
 	case !waits && problem == "" && p.cluster.expiredLeases[leader]:
 		return fmt.Sprintf("node %d leads it, but its lease has expired; see: metactl node get %d", leader, leader)
 	case !waits:
@@ -69,6 +71,9 @@ func NodeProblem(s heartbeat.NodeStatus, cfg heartbeat.Config) string {
 	if OmitsReplicaReport(s, cfg) {
 		found = append(found, fmt.Sprintf(
 			"for %s its heartbeats have had no report of its replicas, so it gets no leases: look at its disk and log", s.Unreported.Round(time.Second)))
+	}
+	if s.Stat.GetDiskFull() {
+		found = append(found, "its disk is full, so it refuses rows")
 	}
 	if s.Unable != "" {
 		found = append(found, s.Unable+"; other nodes are preferred for now")

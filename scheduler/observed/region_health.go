@@ -105,7 +105,8 @@ func (u *RegionHealthCounter) hasSuccessor(route *storagepb.RouteRecord, region 
 	return !u.failoverPaused && !router.AwaitsRestore(region) && slices.ContainsFunc(region.GetReplicas(), reachable) && len(u.cluster.Succession(route, region).Candidates) > 0
 }
 
-// condition is like Cluster.Condition, but caches the result by node and storage generation.
+// condition is like Cluster.Condition, but caches the result by node and storage generation. A
+// replica on a full disk counts as Unable.
 func (u *RegionHealthCounter) condition(replica *storagepb.ReplicaRecord) router.Condition {
 	if u.isMissingOrFailedPromotion(replica) {
 		return u.cluster.Condition(replica)
@@ -113,7 +114,9 @@ func (u *RegionHealthCounter) condition(replica *storagepb.ReplicaRecord) router
 	key := nodeStorage{replica.GetNodeId(), replica.GetStorageGeneration()}
 	c, known := u.conditions[key]
 	if !known {
-		c = u.cluster.Condition(replica)
+		if c = u.cluster.Condition(replica); c == router.Reachable && u.cluster.HasFullDisk(key.node) {
+			c = router.Unable
+		}
 		u.conditions[key] = c
 	}
 	return c

@@ -26,10 +26,16 @@ type Risks struct {
 	Table    metasrv.TableName
 	Zone     string
 	From, To metasrv.NodeID
-	// Undropped counts the dropped tables whose cleanup is blocked by a down datanode. Node is one
+	// Undropped counts the dropped tables whose cleanup is blocked by a datanode. Node is one
 	// such datanode.
 	Undropped uint64
 	Node      metasrv.NodeID
+	// DiskFails is true if Node runs, but its disk refuses writes.
+	DiskFails bool
+}
+
+func hasFailingDisk(n heartbeat.NodeStatus) bool {
+	return n.State != metasrvpb.NodeState_NODE_STATE_DOWN && n.Stat.GetUnlistedReplicas() > 0
 }
 
 // Risks finds single-zone regions and blocked table drops. nodes must list all registered nodes. In
@@ -38,13 +44,15 @@ func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risk
 	zones, down, open := map[uint64]string{}, map[uint64]bool{}, []heartbeat.NodeStatus{}
 	for _, n := range nodes {
 		zone := n.Record.GetInfo().GetLabels()["zone"]
-		zones[uint64(n.ID)], down[uint64(n.ID)] = zone, n.State == metasrvpb.NodeState_NODE_STATE_DOWN
+		zones[uint64(n.ID)], down[uint64(n.ID)] = zone, n.State == metasrvpb.NodeState_NODE_STATE_DOWN || hasFailingDisk(n)
 		if zone != "" && n.Role == metasrvpb.NodeRole_NODE_ROLE_DATANODE && n.State == metasrvpb.NodeState_NODE_STATE_LIVE &&
 			n.Record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED && n.Record.GetInfo().GetGroup() == "" {
 			open = append(open, n)
 		}
 	}
-	if err := r.addBlockedDrops(x.View, down); err != nil || len(firstAllowedNodeByZone(open, 0, nil)) < 2 {
+	err = r.addBlockedDrops(x.View, down)
+	r.DiskFails = slices.ContainsFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.ID == r.Node && hasFailingDisk(n) })
+	if err != nil || len(firstAllowedNodeByZone(open, 0, nil)) < 2 {
 		return r, err
 	}
 	settings, err := decision.SettingsOf(x.View)
@@ -67,7 +75,7 @@ func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risk
 		if err != nil {
 			return r, err
 		}
-		targets := firstAllowedNodeByZone(open, router.RequiredAbilities(route), placement.Rules(settings.Rules).ForTable(table.Name))
+		targets := firstAllowedNodeByZone(open, router.RequiredAbilities(route), placement.Rules(settings.Rules).For(table.ID, table.Name))
 		for _, region := range regions {
 			r.addSingleZoneRegion(table.Name, region, commonZone(region, zones), targets)
 		}

@@ -28,7 +28,7 @@ func (c *Cluster) Rules(id metasrv.TableID) ([]placement.Rule, error) {
 	if err != nil {
 		return nil, err
 	}
-	return placement.Rules(settings.Rules).ForTable(table.Name), nil
+	return placement.Rules(settings.Rules).For(table.ID, table.Name), nil
 }
 
 // RequiredAbilities returns the abilities that the table of region requires of its datanodes.

@@ -47,7 +47,7 @@ func (x *Index) Violations(ctx context.Context, nodes []scheduler.NodeLoad, rule
 		if err != nil {
 			return nil, err
 		}
-		if s.region.Rules = rules.IndexesForTable(table.Name); len(s.region.Rules) == 0 {
+		if s.region.Rules = rules.IndexesFor(table.ID, table.Name); len(s.region.Rules) == 0 {
 			continue
 		}
 		if err := s.addTable(table.Name, stored); err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/server/internal/access"
+	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
@@ -53,7 +54,7 @@ func (m *Monitor) Notices(now time.Time) (notices []string) {
 			notices = append(notices, health.ProcedureStalled(p.LongestStall.ProcedureID, p.LongestStall.For).String())
 		}
 	}
-	notices = slices.Concat(notices, schedulerNotices(m.member.View(), now), switchNotices(m.member.View()))
+	notices = slices.Concat(notices, schedulerNotices(m.member.View(), now), switchNotices(m.member.View()), member.RenameWarnings(m.member.View(), 0))
 	// After a restore, missing members are only a warning, because the backup may have been
 	// restored just for inspection.
 	plan := machine.MemberPlan(m.member.View())
@@ -123,7 +124,9 @@ func riskNotices(r *observed.Risks, view state.View, now time.Time) (notices []s
 		c := tablePlacementFixMode(r.Table, set, now)
 		notices = append(notices, health.RegionsInOneZone(r.OneZone, r.Region, r.Zone, r.From, r.To, c).String())
 	}
-	if r.Undropped > 0 {
+	if r.DiskFails {
+		notices = append(notices, health.TableDropsAwaitDisk(r.Undropped, r.Node).String())
+	} else if r.Undropped > 0 {
 		notices = append(notices, health.TableDropsBlocked(r.Undropped, r.Node).String())
 	}
 	return notices

@@ -16,6 +16,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/reach"
 )
@@ -194,7 +195,8 @@ func (n *nodeStream) respond(build func() (*metasrvpb.HeartbeatResponse, error))
 	if resp.GetFullReportWanted() {
 		n.metrics.FullAsked.Add(1)
 	}
-	resp.Header = member.NewResponseHeader(n.member.View())
+	view := n.member.View()
+	resp.Header, resp.WallTimeMs, resp.SchemasUnsettled = member.NewResponseHeader(view), time.Now().UnixMilli(), router.HasUnreconciledTables(view)
 	return n.stream.Send(resp)
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/metasrv/metasrv/catalog"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/member"
 )
 
 func (s *CatalogService) ChangeTable(ctx context.Context, req *metasrvpb.ChangeTableRequest) (*metasrvpb.ChangeTableResponse, error) {
@@ -35,7 +36,10 @@ func (s *CatalogService) changeTable(ctx context.Context, header *metasrvpb.Requ
 	if err != nil {
 		return nil, err
 	}
-	return &metasrvpb.ChangeTableResponse{Header: h, Table: catalog.ToTable(result.GetTable()), RouteVersion: result.GetRoute().GetRouteVersion()}, nil
+	return &metasrvpb.ChangeTableResponse{
+		Header: h, Table: catalog.ToTable(result.GetTable()), RouteVersion: result.GetRoute().GetRouteVersion(),
+		Warnings: member.RenameWarnings(s.member.View(), result.GetTable().GetId()),
+	}, nil
 }
 
 // reserveForChange is reserveThroughput for the options that cmd sets.

@@ -10,6 +10,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/server/internal/member"
 )
 
 func (s *CatalogService) GetTable(ctx context.Context, req *metasrvpb.GetTableRequest) (*metasrvpb.GetTableResponse, error) {
@@ -113,19 +114,23 @@ func (s *CatalogService) RenameTable(ctx context.Context, req *metasrvpb.RenameT
 	if err := metasrv.ValidateName("new_table_name", req.GetNewTableName()); err != nil {
 		return nil, err
 	}
-	view := s.member.View()
-	if id, _, _ := catalog.NamedTable(view, catalog.NameOf(req.GetTableName())); s.isVersioned(id) {
+	view, kind := s.member.View(), storagepb.CommandKind_COMMAND_KIND_RENAME_TABLE
+	if view.ClusterVersion() >= catalog.TableIdentityMinVersion {
+		kind = storagepb.CommandKind_COMMAND_KIND_RENAME_AND_FENCE
+	} else if id, _, _ := catalog.NamedTable(view, catalog.NameOf(req.GetTableName())); s.isVersioned(id) {
 		if err := router.CheckSchemaIsNewest(view, id); err != nil {
 			return nil, err
 		}
 	}
 	var result storagepb.TableResult
-	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_RENAME_TABLE,
+	h, err := s.member.Execute(ctx, req.GetHeader(), kind,
 		&storagepb.RenameTable{Name: req.GetTableName(), NewTableName: req.GetNewTableName()}, &result)
 	if err != nil {
 		return nil, err
 	}
-	return &metasrvpb.RenameTableResponse{Header: h, Table: catalog.ToTable(result.GetTable())}, nil
+	return &metasrvpb.RenameTableResponse{
+		Header: h, Table: catalog.ToTable(result.GetTable()), Warnings: member.RenameWarnings(s.member.View(), result.GetTable().GetId()),
+	}, nil
 }
 
 func (s *CatalogService) CommitTable(ctx context.Context, req *metasrvpb.CommitTableRequest) (*metasrvpb.CommitTableResponse, error) {

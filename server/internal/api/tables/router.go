@@ -128,7 +128,7 @@ func (s *RouterService) Delete(ctx context.Context, req *metasrvpb.DeleteRequest
 		return nil, withFieldPrefix("table_name", err)
 	}
 	var result storagepb.TableResult
-	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, s.dropCommand(req), &result)
+	h, err := s.drop(ctx, req, &result)
 	if err != nil {
 		return nil, err
 	}

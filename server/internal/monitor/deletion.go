@@ -1,0 +1,43 @@
+package monitor
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/health"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/router"
+)
+
+// maxClockOffset is how far the clock of a datanode that expires rows may differ unreported.
+const maxClockOffset = 5 * time.Minute
+
+// deletionProblems returns one problem for each kind of trouble that datanodes have with deleting.
+func deletionProblems(v state.View, t *heartbeat.Tracker, nodes []heartbeat.NodeStatus) (problems []*metasrvpb.Problem) {
+	byKind := map[string][]health.Problem{}
+	add := func(kind string, p health.Problem) { byKind[kind] = append(byKind[kind], p) }
+	for _, n := range nodes {
+		if c := t.LastCopy(v, router.Rules{}, n.ID); c.Region != 0 {
+			add(health.KindLastCopy, health.LastCopyKept(n.ID, c.Region, c.Successor))
+		}
+		if n.State == metasrvpb.NodeState_NODE_STATE_DOWN {
+			continue
+		}
+		if n.Stat.GetDiskFull() {
+			add(health.KindNodeDiskFull, health.NodeDiskFull(n.ID))
+		}
+		if n.ClockOffset.Abs() > maxClockOffset && slices.Contains(n.Record.GetInfo().GetAbilities(), metasrvpb.Ability_ABILITY_TTL) {
+			add(health.KindClockOffset, health.ClockOffset(n.ID, n.ClockOffset))
+		}
+		if reason := n.Stat.GetExpiryError(); reason != "" {
+			add(health.KindExpiryFails, health.ExpiryFails(n.ID, reason))
+		}
+	}
+	for _, kind := range slices.Sorted(maps.Keys(byKind)) {
+		problems = append(problems, byKind[kind][0].OnMoreNodes(len(byKind[kind])-1).ToProto(kind, ""))
+	}
+	return problems
+}
