@@ -14,7 +14,7 @@ func (s *heartbeatStream) recordLeaseRequest(request *metasrvpb.HeartbeatRequest
 		return
 	}
 	t := keeper.newLeaseRequest(stats)
-	t.sequence, t.digest = request.GetSequence(), request.GetDigest()
+	t.sequence, t.digest, t.unlisted = request.GetSequence(), request.GetDigest(), request.GetUnlistedStats()
 	s.leaseRequestsMu.Lock()
 	defer s.leaseRequestsMu.Unlock()
 	s.leaseRequests = append(s.leaseRequests, t)
@@ -34,6 +34,7 @@ func (s *heartbeatStream) handleLease(response *metasrvpb.HeartbeatResponse) {
 	}
 	if keeper.applyLease(t, clampedDurationFromMillis(response.GetLeaseMs()), response.GetUngranted()) {
 		s.leaseSequence.Store(t.sequence)
+		keeper.recordLeaderClock(t, response)
 	}
 }
 

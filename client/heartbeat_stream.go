@@ -222,9 +222,12 @@ func (s *heartbeatStream) sendHeartbeat(ctx context.Context) error {
 	t.mu.Lock()
 	request.Header.ClusterId = t.ClusterID()
 	request.Incarnation = t.incarnation
+	if t.serverSendsTime.Load() {
+		request.WallTimeMs = time.Now().UnixMilli()
+	}
 	if collectErr == nil {
 		request.IsLeader = report.IsLeader
-		request.ReplicaStats, request.Fills = report.ReplicaStats, report.Fills
+		request.ReplicaStats, request.Fills, request.UnlistedStats = report.ReplicaStats, report.Fills, report.UnlistedStats
 		s.addReplicas(request, report, now)
 		s.addGroupReport(request, report)
 	}
@@ -291,6 +294,7 @@ func (s *heartbeatStream) handleResponse(response *metasrvpb.HeartbeatResponse, 
 	t.mu.Lock()
 	t.ledger.recordDelivered(response.GetSequence())
 	t.serverSendsDigests = response.Digest != nil
+	t.serverSendsTime.Store(response.GetWallTimeMs() != 0)
 	registered := response.GetIncarnation() != 0 && (learned || response.GetIncarnation() != t.incarnation)
 	if registered {
 		t.incarnation = response.GetIncarnation()

@@ -41,6 +41,9 @@ type HeartbeatReport struct {
 	LogEpoch, LogSequence uint64
 	// Fills lists the replicas that the node is filling. Collect them after RegionStats.
 	Fills []*metasrvpb.FillReport
+	// UnlistedStats has the ids and the epochs of all replicas on the disk that RegionStats omits.
+	// Without them, metasrv can't have these replicas dropped.
+	UnlistedStats []*metasrvpb.RegionStat
 }
 
 // HeartbeatConfig configures a HeartbeatTask. Only Peer is required.
@@ -178,7 +181,9 @@ type HeartbeatTask struct {
 	// serverSendsDigests is true if the last response contained a digest, so a new stream may start
 	// with digest-only heartbeats.
 	serverSendsDigests bool
-	ledger             reportAckTracker
+	// serverSendsTime is true if the last response had the time of the metasrv leader.
+	serverSendsTime atomic.Bool
+	ledger          reportAckTracker
 	// pendingInSync holds the ChangeInSync requests that are waiting for a result.
 	pendingInSync map[replicaKey]*inSyncRequest
 	// unreachable lists the members that heartbeats failed to reach. See probeUnreachable.
@@ -346,6 +351,10 @@ func (t *HeartbeatTask) currentInterval() time.Duration {
 	defer t.mu.Unlock()
 	return t.interval
 }
+
+// MayReportFullDisk reports whether the metasrv leader acts on NodeStat.DiskFull. Otherwise a node
+// with a full disk must omit its replicas.
+func (t *HeartbeatTask) MayReportFullDisk() bool { return t.serverSendsTime.Load() }
 
 // nowMillis returns the Unix time in ms for report intervals. It is monotonic.
 func (t *HeartbeatTask) nowMillis() uint64 {

@@ -25,6 +25,8 @@ import (
 type RegionKeeper struct {
 	// pendingSchemas maps a table id to the version of its last SetSchema, until that succeeds.
 	pendingSchemas sync.Map
+	// leaderClock is nil before the first lease.
+	leaderClock atomic.Pointer[leaderClock]
 
 	// now returns the current time on the lease clock, which has an arbitrary origin.
 	now func() time.Duration
@@ -196,6 +198,7 @@ type leaseRequest struct {
 	sequence, number uint64
 	sentAt           time.Duration
 	digest           uint64
+	unlisted         []*metasrvpb.RegionStat
 }
 
 // newLeaseRequest assigns a serial number and a send time to an outgoing heartbeat. It also records

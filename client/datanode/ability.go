@@ -3,7 +3,8 @@ package datanode
 import metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 
 // Expirer is a Store or a Replica that removes rows after their table's time to live. It must
-// pause without a lease, and while client.RegionKeeper.HasNewerSchema is true.
+// take the time from Node.ExpiryTime or client.RegionKeeper.ExpiryTime, and pause without one.
+// AgentConfig.FillNodeStat should report repeated failures as ExpiryError.
 type Expirer interface {
 	// ExpiresRows only marks the type. It is never called.
 	ExpiresRows()

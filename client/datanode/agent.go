@@ -87,7 +87,10 @@ func NewAgent(c *client.Client, folder *Folder, cfg AgentConfig) *Agent {
 
 func (a *Agent) collect(ctx context.Context) (client.HeartbeatReport, error) {
 	report := a.manager.Report()
-	report.NodeStat.DiskUsedBytes = a.folder.DiskUsage().Used
+	disk := a.folder.DiskUsage()
+	if report.NodeStat.DiskUsedBytes = disk.Used; isOutOfSpace(a.folder.LastDiskError()) {
+		report.NodeStat.DiskUsedBytes = disk.Total // the reserve is not for new replicas
+	}
 	if a.cfg.FillNodeStat != nil {
 		a.cfg.FillNodeStat(ctx, report.NodeStat)
 	}
@@ -117,6 +120,7 @@ func (a *Agent) start(uint64) {
 func (a *Agent) Run(ctx context.Context, m *Manager) error {
 	running, fail := context.WithCancelCause(context.WithoutCancel(ctx))
 	a.manager, a.fail = m, fail
+	a.folder.keepReserve()
 	a.Heartbeats.AddAbilities((metasrvpb.AbilitiesOf(m.Abilities()...) &^ a.cfg.WithoutAbilities).List()...)
 	var stopper sync.WaitGroup
 	stopper.Go(func() {

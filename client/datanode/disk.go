@@ -13,7 +13,9 @@ import (
 const (
 	// probeBytes is the size of the probe file. A disk with less free space counts as full.
 	probeBytes = 1 << 20
-	probeFile  = "disk-check" + tempSuffix
+	// reserveProbeBytes is its size on a full disk.
+	reserveProbeBytes = 64 << 10
+	probeFile         = "disk-check" + tempSuffix
 )
 
 // ProbeDisk writes a test file, at most once a second, and returns ErrDiskNotWritable if that
@@ -21,12 +23,16 @@ const (
 func (f *Folder) ProbeDisk() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	before := f.LastDiskError()
 	if time.Since(f.probedAt) < time.Second {
-		return before
+		return f.LastDiskError()
 	}
-	err := f.writeProbeFile()
-	f.probedAt = time.Now()
+	defer func() { f.probedAt = time.Now() }()
+	return f.recordProbe(f.checkSpace())
+}
+
+// recordProbe makes err the LastDiskError, and returns it.
+func (f *Folder) recordProbe(err error) error {
+	before := f.LastDiskError()
 	f.diskErr.Store(&err)
 	switch {
 	case before == nil && err != nil:
@@ -45,9 +51,9 @@ func (f *Folder) LastDiskError() error {
 	return nil
 }
 
-func (f *Folder) writeProbeFile() error {
+func (f *Folder) writeProbeFile(size int) error {
 	path := filepath.Join(f.path, probeFile)
-	if err := cmp.Or(writeSynced(path, make([]byte, probeBytes)), os.Remove(path)); err != nil {
+	if err := cmp.Or(writeSynced(path, make([]byte, size)), os.Remove(path)); err != nil {
 		return fmt.Errorf("%w: %w", ErrDiskNotWritable, err)
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"syscall"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
@@ -28,6 +29,9 @@ var (
 	ErrOtherCluster = errors.New("data folder of another cluster")
 	// ErrDiskNotWritable means that the disk of the data folder is full, read-only or broken.
 	ErrDiskNotWritable = errors.New("the disk takes no writes")
+	// ErrDiskFull is an ErrDiskNotWritable. The disk has only the space of the folder's reserve
+	// left, which is for instructions and deletions.
+	ErrDiskFull = fmt.Errorf("%w: %w", ErrDiskNotWritable, syscall.ENOSPC)
 	// ErrFollowerFailed means that an in-sync follower has not stored a write in time.
 	ErrFollowerFailed = &metasrv.Error{Kind: metasrv.KindUnavailable, Reason: "FOLLOWER_FAILED"}
 )

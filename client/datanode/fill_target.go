@@ -58,7 +58,7 @@ func (f *filler) createTarget(ctx context.Context, table *metasrvpb.Table) error
 }
 
 // giveUpIfDiskIsFull deletes the target if the disk refuses writes, and returns an error from then
-// on. metasrv can't free this space, because such a node reports no replicas.
+// on. That frees the space before metasrv has rolled the procedure back.
 func (f *filler) giveUpIfDiskIsFull(ctx context.Context) error {
 	diskErr := cmp.Or(f.diskErr, f.m.cfg.Store.LastDiskError())
 	if diskErr == nil || f.target.Lineage.Truncated {

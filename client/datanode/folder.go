@@ -49,10 +49,12 @@ type Folder struct {
 	// mu serializes probes and changes of the identity.
 	mu       sync.Mutex
 	probedAt time.Time
+	// keepsReserve is true once an Agent runs.
+	keepsReserve bool
 }
 
 // OpenFolder locks the data folder of a node, and creates it if necessary. It returns ErrLocked if
-// another process uses the folder.
+// another process uses the folder. A full disk is no error, but shows in LastDiskError.
 func OpenFolder(path string, node metasrv.NodeID, logger *slog.Logger) (f *Folder, err error) {
 	f = &Folder{logger: cmp.Or(logger, slog.New(slog.DiscardHandler))}
 	if f.path, err = filepath.Abs(path); err != nil {
@@ -73,7 +75,8 @@ func OpenFolder(path string, node metasrv.NodeID, logger *slog.Logger) (f *Folde
 		err = f.loadIdentity(node)
 	}
 	if err == nil {
-		if err = f.writeProbeFile(); err == nil {
+		if err = f.checkSpace(); err == nil || isOutOfSpace(err) {
+			_ = f.recordProbe(err) // only a running node can free the disk
 			return f, nil
 		}
 		err = fmt.Errorf("data folder %s: %w", f.path, err)

@@ -85,6 +85,19 @@ func (s *folderStore[R]) load(name string) error {
 	case s.get(state.Region) != nil:
 		return fmt.Errorf("data folder %s has two replicas of region %s: move away the one that metactl region get doesn't name", s.path, state.Region)
 	}
+	s.loadReplica(state)
+	return nil
+}
+
+// Reopen implements Reopener.
+func (s *folderStore[R]) Reopen(_ context.Context, region metasrv.RegionID) {
+	if state := s.get(region).state.Load(); errors.Is(state.Damage, ErrDiskNotWritable) {
+		s.loadReplica(ReplicaState{Region: region, ID: state.ID})
+	}
+}
+
+// loadReplica adds the replica with the ids in state, with a Damage if it can't be opened.
+func (s *folderStore[R]) loadReplica(state ReplicaState) {
 	record := &datanodepb.ReplicaRecord{}
 	data, err := os.ReadFile(filepath.Join(s.dir(state), recordFile))
 	if err == nil && (proto.Unmarshal(data, record) != nil || record.GetLeaderEpoch() == 0) {
@@ -99,11 +112,10 @@ func (s *folderStore[R]) load(name string) error {
 		err = s.openReplica(r, state, false)
 	}
 	if err != nil {
-		state.Damage = fmt.Errorf("region %s in %s: %w", state.Region, s.dir(state), err)
+		state.Damage = fmt.Errorf("region %s in %s: %w", state.Region, s.dir(state), errors.Join(err, s.LastDiskError()))
 		s.logger.Error("replica can't be opened, and is not served", "region_id", state.Region, "replica_id", state.ID, "error", state.Damage)
 	}
 	s.add(r, state)
-	return nil
 }
 
 func (s *folderStore[R]) openReplica(r *storedReplica[R], state ReplicaState, create bool) (err error) {

@@ -86,6 +86,7 @@ func (f *Follower) Progress() Progress {
 	p := Progress{Peer: f.config.GetPeer(), Match: f.match, Known: f.matchKnown, Committed: l.committed, Required: f.required()}
 	p.Route = &Route{ClusterId: cluster, NodeId: p.Peer.GetId(), RegionId: uint64(l.region.id), ReplicaId: f.id, LeaderEpoch: l.epoch}
 	f.addSchema(p.Route)
+	p.Route.LogSequence = new(f.l.last)
 	if f.config.GetLearner() && !f.required() {
 		p.Backlog = f.backlog
 	}

@@ -24,7 +24,7 @@ const (
 func (l *leadership) reconcileInSyncSet(elapsed time.Duration, joins *int) {
 	cfg := &l.region.m.cfg
 	// A leader with a failing disk keeps its followers in the set, so that they can take over.
-	mayShrink := l.advanceTimers(elapsed) && cfg.Store.ProbeDisk() == nil
+	mayShrink := l.advanceTimers(elapsed) && l.region.m.conditionOf(cfg.Store.ProbeDisk()) != diskFails
 	if change := l.planInSyncChange(mayShrink, joins); change != nil {
 		cfg.Logger.Info("region asks for another in-sync set", "region_id", l.region.id, "replica_id", l.replica,
 			"leader_epoch", l.epoch, "conf_version", change.GetConfVersion(), "in_sync", change.GetInSyncReplicaIds())

@@ -3,6 +3,7 @@ package datanode
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -27,15 +28,18 @@ const (
 func (m *Manager) monitor() {
 	ticker := time.NewTicker(monitorInterval)
 	defer ticker.Stop()
-	last, probed, diskFailed := time.Now(), time.Now(), false
+	last, probed, disk := time.Now(), time.Now(), diskWorks
+	m.reopenReplicas()
 	for {
 		select {
 		case <-m.ctx.Done():
 			return
 		case <-ticker.C:
 		}
-		if failed := m.cfg.Store.LastDiskError() != nil && m.cfg.Store.ProbeDisk() != nil; failed != diskFailed {
-			diskFailed = failed
+		if now := m.checkDisk(); now != disk {
+			if disk = now; disk != diskFails {
+				m.reopenReplicas()
+			}
 			m.cfg.Heartbeats.Beat()
 		}
 		// A pause of this process must not make the followers look stalled.
@@ -50,6 +54,34 @@ func (m *Manager) monitor() {
 			probeNodes(all, last)
 		}
 	}
+}
+
+type diskCondition int
+
+const (
+	diskWorks diskCondition = iota
+	diskFull
+	diskFails
+)
+
+// checkDisk probes the disk if its last probe has failed.
+func (m *Manager) checkDisk() diskCondition {
+	if m.cfg.Store.LastDiskError() == nil {
+		return diskWorks
+	}
+	return m.conditionOf(m.cfg.Store.ProbeDisk())
+}
+
+// conditionOf classifies the result of a probe. A node with diskFull executes instructions and
+// lists its replicas, so metasrv must know how to move its region leaders.
+func (m *Manager) conditionOf(diskErr error) diskCondition {
+	switch heartbeats, ok := m.cfg.Heartbeats.(interface{ MayReportFullDisk() bool }); {
+	case diskErr == nil:
+		return diskWorks
+	case ok && errors.Is(diskErr, ErrDiskFull) && heartbeats.MayReportFullDisk():
+		return diskFull
+	}
+	return diskFails
 }
 
 // awaitContactSlot keeps a restarted node from getting requests for all its replicas at once.

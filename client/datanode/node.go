@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"strings"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
@@ -139,6 +140,11 @@ func (n *Node[R]) Client() *client.Client { return n.client }
 
 // CopyLimiter returns the rate limit that metasrv sets for filling learners. See Progress.Backlog.
 func (n *Node[R]) CopyLimiter() *client.CopyLimiter { return n.agent.Heartbeats.CopyLimiter() }
+
+// ExpiryTime is client.RegionKeeper.ExpiryTime for a replica whose schema has the given version.
+func (n *Node[R]) ExpiryTime(region metasrv.RegionID, schemaVersion uint64) (time.Time, bool) {
+	return n.agent.Leases.ExpiryTime(region, schemaVersion, time.Now())
+}
 
 // CreateReplica creates an empty replica of a new table, at the request of frontend.CreateTable.
 func (n *Node[R]) CreateReplica(ctx context.Context, request *datanodepb.CreateReplicaRequest) (*datanodepb.CreateReplicaResponse, error) {

@@ -9,19 +9,15 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Report returns the replicas for a heartbeat. It omits damaged and closed replicas. While the disk
-// refuses writes, it omits all, because none could store a write or an epoch.
+// Report returns the replicas for a heartbeat. Damaged and closed replicas are unlisted. So are all
+// replicas while the disk can't even store an epoch.
 func (m *Manager) Report() client.HeartbeatReport {
-	regions := m.cfg.Store.Regions()
-	report := client.HeartbeatReport{NodeStat: &metasrvpb.NodeStat{}}
-	if m.cfg.Store.LastDiskError() != nil {
-		report.NodeStat.UnlistedReplicas = uint64(len(regions))
-		return report
-	}
+	regions, disk := m.cfg.Store.Regions(), m.conditionOf(m.cfg.Store.LastDiskError())
+	report := client.HeartbeatReport{NodeStat: &metasrvpb.NodeStat{DiskFull: disk == diskFull}}
 	tables := map[metasrv.TableID]bool{}
 	for _, id := range regions {
 		s := m.state(id)
-		if s.ID == 0 || s.Damage != nil || m.region(id).closed.Load() {
+		if s.ID == 0 {
 			continue
 		}
 		g := m.region(id)
@@ -30,12 +26,20 @@ func (m *Manager) Report() client.HeartbeatReport {
 			Role: s.Role, LeaderEpoch: s.Epoch, ConfVersion: s.ConfVersion, LogEpoch: s.LogEnd.Epoch, LogSequence: s.LogEnd.Seq,
 			Demoted: s.Demoted || s.Leads() && g.checkNotResigned(s.Epoch) != nil,
 		}
+		if disk == diskFails || s.Damage != nil || g.closed.Load() {
+			stat.TableName, report.UnlistedStats = nil, append(report.UnlistedStats, stat)
+			continue
+		}
 		stat.SchemaVersion, stat.SchemaError = s.schemaVersion(), g.lastSchemaError()
 		if l := g.leading.Load(); l != nil {
 			stat.ReplicaStates = l.followerStates()
 		}
 		m.cfg.Store.FillStat(stat)
 		tables[id.Table()], report.RegionStats = true, append(report.RegionStats, stat)
+	}
+	if disk == diskFails {
+		report.NodeStat.UnlistedReplicas = uint64(len(regions))
+		return report
 	}
 	report.Fills = m.fillReports()
 	report.NodeStat.TableNum, report.NodeStat.RegionNum = uint64(len(tables)), uint64(len(report.RegionStats))

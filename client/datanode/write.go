@@ -164,6 +164,9 @@ func (m *Manager) Follow(ctx context.Context, route *Route, store func() error) 
 		if err := g.followSchema(ctx, route); err != nil {
 			return err
 		}
+		if err := g.checkSpaceToFollow(route); err != nil {
+			return err
+		}
 		if err := store(); err != nil {
 			return err
 		}
