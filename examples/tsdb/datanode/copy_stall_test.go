@@ -1,10 +1,9 @@
 package datanode
 
 import (
+	"bytes"
 	"errors"
 	"net"
-	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -51,13 +50,9 @@ func TestCopyToAHungDiskIsGivenUp(t *testing.T) {
 			defer server.Stop()
 			g := newLedRegion(t)
 			g.service.copyTimeout = 100 * time.Millisecond
-			path := filepath.Join(t.TempDir(), "copy")
-			if err := os.WriteFile(path, make([]byte, 2*copyChunkBytes), 0o600); err != nil {
-				t.Fatal(err)
-			}
 			done := make(chan error, 1)
 			go func() {
-				done <- (&sender{region: g}).sendSnapshotFile(t.Context(), &metasrvpb.Peer{Addr: l.Addr().String()}, path)
+				done <- (&sender{region: g}).sendSnapshotFile(t.Context(), &metasrvpb.Peer{Addr: l.Addr().String()}, bytes.NewReader(make([]byte, 2*copyChunkBytes)))
 			}()
 			select {
 			case err := <-done:

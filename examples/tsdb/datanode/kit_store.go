@@ -95,6 +95,9 @@ func (s kitStore) Drop(ctx context.Context, state kit.ReplicaState) error {
 	return err
 }
 
+// Reopen implements kit.Reopener.
+func (s kitStore) Reopen(ctx context.Context, region metasrv.RegionID) { s.store.Reopen(ctx, region) }
+
 func (s kitStore) CatchUp(ctx context.Context, f *kit.Follower) (*kit.Ack, error) {
 	p := f.Progress()
 	r, err := s.store.Replica(metasrv.RegionID(p.Route.GetRegionId()))

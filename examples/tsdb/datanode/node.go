@@ -28,6 +28,7 @@ import (
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // stopTimeout is how long a stopping datanode waits for requests in progress.
@@ -237,9 +238,16 @@ func (n *node) agentConfig(ctx context.Context) kit.AgentConfig {
 	if n.config.Zone != "" {
 		labels["zone"] = n.config.Zone
 	}
+	host := newHostMetrics(ctx, n.processor)
 	return kit.AgentConfig{
 		Addr: n.config.Advertise, Version: Version, Labels: labels, Capacity: hostCapacity(ctx, n.store.Path(), n.config.Speed),
-		Interval: n.config.Interval, Units: n.units, Keeper: n.keeper, FillNodeStat: newHostMetrics(ctx, n.processor).fillNodeStat,
+		Interval: n.config.Interval, Units: n.units, Keeper: n.keeper,
+		FillNodeStat: func(ctx context.Context, stat *metasrvpb.NodeStat) {
+			host.fillNodeStat(ctx, stat)
+			if reason := n.service.expiryError.Load(); reason != nil {
+				stat.ExpiryError = *reason
+			}
+		},
 		OnServing: func() {
 			n.service.Open()
 			n.health.SetServingStatus(tsdbpb.Datanode_ServiceDesc.ServiceName, healthpb.HealthCheckResponse_SERVING)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
 	"google.golang.org/grpc"
@@ -54,12 +53,7 @@ func (f *sender) rebuildFromSnapshot(ctx context.Context, cause error) error {
 	}
 	r := f.region.replica
 	s.logger.Info("replica is rebuilt from a copy", "region_id", r.Region(), "replica_id", f.Route.GetReplicaId(), "target_node_id", peer.GetId(), "reason", cause)
-	path, err := r.Snapshot(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = os.Remove(path) }() // the next start deletes leftover files
-	if err := f.sendSnapshotFile(ctx, peer, path); err != nil {
+	if err := r.ReadSnapshot(ctx, func(file io.Reader) error { return f.sendSnapshotFile(ctx, peer, file) }); err != nil {
 		return fmt.Errorf("copy: %w", err)
 	}
 	s.logger.Info("replica was rebuilt", "region_id", r.Region(), "replica_id", f.Route.GetReplicaId(), "target_node_id", peer.GetId())
@@ -82,16 +76,11 @@ func (f *sender) retainLog(seq uint64) {
 	g.replica.PinLogFrom(from)
 }
 
-func (f *sender) sendSnapshotFile(ctx context.Context, peer *metasrvpb.Peer, path string) (err error) {
+func (f *sender) sendSnapshotFile(ctx context.Context, peer *metasrvpb.Peer, file io.Reader) (err error) {
 	c, err := f.region.service.peerClient(peer)
 	if err != nil {
 		return err
 	}
-	file, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, file.Close()) }()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	timeout := f.region.service.copyTimeout

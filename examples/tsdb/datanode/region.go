@@ -20,9 +20,14 @@ type region struct {
 	// copyBytesReceived counts the bytes received of an incoming replica copy. Heartbeats add it to
 	// the replica's size, so that metasrv sees progress.
 	copyBytesReceived atomic.Uint64
-	// sweptAt is when the time to live was last applied. sweepLoop owns it and leasedInRound.
+	// sweptAt is when the time to live was last applied. sweepLoop owns it and the next fields.
 	sweptAt       time.Time
 	leasedInRound bool
+	// expiresLocally is true from a full disk on, until no expired row is left.
+	expiresLocally bool
+	// sweepFailures counts the sweeps that have failed in a row, the last one with sweepErr.
+	sweepFailures int
+	sweepErr      error
 	// readBarrier lets concurrent queries on a follower share one request to the region leader.
 	readBarrier checkBatcher
 	// recentWrites is the latest write group, which followers get without a read of the log.

@@ -67,6 +67,7 @@ func (s *Service) Replicate(ctx context.Context, request *tsdbpb.ReplicateReques
 		Previous: store.Position{Epoch: request.GetPrevious().GetEpoch(), Seq: request.GetPrevious().GetSeq()},
 		Records:  request.GetRecords(), Committed: request.GetCommittedSeq(),
 	}
+	route.LogSequence = new(t.Previous.Seq + uint64(len(t.Records)))
 	if own := r.State().LeaderEpoch; t.Epoch < own && isFenceDisabled("epoch") {
 		route.LeaderEpoch = own + 1
 	}

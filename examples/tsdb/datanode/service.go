@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -59,6 +60,8 @@ type Service struct {
 	keeper       *client.RegionKeeper
 	journal      *journal
 	manager      *kit.Manager
+	// expiryError is the value of NodeStat.expiry_error, or nil.
+	expiryError atomic.Pointer[string]
 	// startLoops makes Open repeatable.
 	startLoops sync.Once
 	// ctx is cancelled by Close to stop the background goroutines, which wg tracks.

@@ -62,6 +62,8 @@ func TestAlterTable(t *testing.T) {
 		"ALTER TABLE v ADD z INT PARTITION BY HASH (k) PARTITIONS 4": "1235",
 		"ALTER TABLE v COMMENT 'replicas=1'":                         "can't change replicas",
 		"ALTER TABLE v COMMENT 'ttl=1d'":                             "time index",
+		"ALTER TABLE v COMMENT 'ttl=1d, ttl=30d'":                    "ambiguous",
+		"ALTER TABLE v COMMENT 'ttl=1d 12h'":                         "ambiguous",
 		"ALTER TABLE v COMMENT 'ttl=soon'":                           "7d",
 		"ALTER TABLE v COMMENT 'TTL: 1d'":                            "no option",
 		"RENAME TABLE v TO OTHER":                                    "1050",

@@ -73,6 +73,8 @@ type system struct {
 	network *links.ProxyNetwork
 	// defaultTimes keeps metasrv's default heartbeat interval and lease.
 	defaultTimes bool
+	// dirs, if set, has the data folders of the first datanodes.
+	dirs []string
 	// stopFrontend stops the frontend, so that startFrontend can start another one.
 	stopFrontend func()
 	// heartbeatInterval replaces the short interval of the tests, unless it is 0.
@@ -110,7 +112,10 @@ func startSystem(s *system, datanodes int) *system {
 		t.Fatal(err)
 	}
 	for i, addr := range addrs {
-		s.startDatanode(uint64(i+1), addr, t.TempDir())
+		if i == len(s.dirs) {
+			s.dirs = append(s.dirs, t.TempDir())
+		}
+		s.startDatanode(uint64(i+1), addr, s.dirs[i])
 	}
 	s.startFrontend()
 	s.eventually("all nodes are live", func() bool { return s.live() == datanodes+1 })

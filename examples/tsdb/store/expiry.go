@@ -14,12 +14,15 @@ import (
 )
 
 const (
-	// rowsPerExpiry is about how many rows one log record deletes, so that writes wait only
-	// briefly. Rows with equal times are deleted together.
+	// rowsPerExpiry is how many rows one step deletes at most, so that writes wait only briefly.
 	rowsPerExpiry = maxInMemorySavepointRows
-	// pagesPerVacuum is how many pages one transaction returns to the file system.
+	// One step writes about 1/stepSpaceDivisor of the free disk space, within these limits.
+	minStepBytes, maxStepBytes, stepSpaceDivisor = 512 << 10, 32 << 20, 4
+	pageBytes                                    = 4096
+	// pagesPerVacuum is how many pages one transaction returns to the file system, at most.
 	pagesPerVacuum = 1024
-	// A file keeps 1/sparePagesDivisor of its pages free, because new rows soon need them.
+	// A file keeps 1/sparePagesDivisor of its pages free, because new rows soon need them. On a
+	// full disk, it keeps none.
 	sparePagesDivisor = 10
 )
 
@@ -46,21 +49,51 @@ func (r *Replica) NextExpiry(ctx context.Context, now time.Time) (rows *tsdbpb.R
 		if !expires {
 			return nil
 		}
+		limit, err := r.rowsPerStep(ctx, f)
+		if err != nil {
+			return err
+		}
 		var last sql.NullInt64
-		err := f.reader.QueryRowContext(ctx, fmt.Sprintf("SELECT max(t) FROM (SELECT %s AS t FROM %s WHERE t < ? ORDER BY t LIMIT ?)",
-			t.timeColumn(), t.source()), cutoff, rowsPerExpiry).Scan(&last)
+		err = f.reader.QueryRowContext(ctx, fmt.Sprintf("SELECT max(t) FROM (SELECT %s AS t FROM %s WHERE t < ? ORDER BY t LIMIT ?)",
+			t.timeColumn(), t.source()), cutoff, limit).Scan(&last)
 		if last.Valid {
-			rows = &tsdbpb.RowBatch{ExpireBefore: proto.Int64(last.Int64 + 1)}
+			rows = &tsdbpb.RowBatch{ExpireBefore: proto.Int64(last.Int64 + 1), ExpireLimit: limit}
 		}
 		return err
 	})
 	return rows, err
 }
 
+// stepBytes returns how much one transaction of an expiry may write.
+func (r *Replica) stepBytes() uint64 {
+	return max(minStepBytes, min(maxStepBytes, r.store.folder.DiskUsage().Free/stepSpaceDivisor))
+}
+
+// rowsPerStep returns how many rows fit into stepBytes. Each may change a page of the table and a
+// page of the index, and is copied for a rollback.
+func (r *Replica) rowsPerStep(ctx context.Context, f *sqliteFile) (uint32, error) {
+	var used uint64
+	err := f.reader.QueryRowContext(ctx, "SELECT (page_count - freelist_count) * ? FROM pragma_page_count, pragma_freelist_count", pageBytes).Scan(&used)
+	s := r.State()
+	rowBytes := (used - min(used, s.LogBytes)) / max(1, s.Rows)
+	return uint32(max(1, min(rowsPerExpiry, r.stepBytes()/(2*pageBytes+2*rowBytes)))), err
+}
+
+// expiredRows returns the clauses FROM and WHERE for the rows of g that step deletes. The order
+// makes all replicas choose the same rows. condition restricts them further.
+func (t *table) expiredRows(g segment, step *tsdbpb.RowBatch, condition string) string {
+	all := fmt.Sprintf("FROM %s WHERE %s < %d AND %s", g.data, t.timeColumn(), step.GetExpireBefore(), condition)
+	if step.GetExpireLimit() == 0 {
+		return all
+	}
+	order := slices.Insert(slices.DeleteFunc(t.key(g), func(name string) bool { return name == t.timeColumn() }), 0, t.timeColumn())
+	return fmt.Sprintf("FROM %s WHERE (%s) IN (SELECT %[2]s %s ORDER BY %s LIMIT %d)", g.data, commaList(t.key(g)), all, commaList(order), step.GetExpireLimit())
+}
+
 // expireRows applies a record with expire_before. If undoable is set, it saves the deleted rows.
 func (t *table) expireRows(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogRecord, undoable bool) error {
 	for _, g := range t.segments() {
-		expired := fmt.Sprintf("FROM %s WHERE %s < %d", g.data, t.timeColumn(), record.GetRows().GetExpireBefore())
+		expired := t.expiredRows(g, record.GetRows(), "true")
 		if undoable {
 			columns := commaList(t.undoColumns(g))
 			if err := execAll(ctx, tx, fmt.Sprintf("INSERT INTO %s (seq, %s) SELECT %d, %s %s", g.undo, columns, record.GetSeq(), columns, expired)); err != nil {
@@ -85,8 +118,8 @@ func (r *Replica) FreeExpiredSpace(ctx context.Context, now time.Time) error {
 	for shrunk := false; ; shrunk = true {
 		var spare bool
 		err := r.withFile(func(f *sqliteFile) error {
-			return f.reader.QueryRowContext(ctx, "SELECT auto_vacuum > 0 AND freelist_count > page_count / ? "+
-				"FROM pragma_auto_vacuum, pragma_freelist_count, pragma_page_count", sparePagesDivisor).Scan(&spare)
+			return f.reader.QueryRowContext(ctx, "SELECT auto_vacuum > 0 AND freelist_count > iif(?, 0, page_count / ?) "+
+				"FROM pragma_auto_vacuum, pragma_freelist_count, pragma_page_count", r.store.LastDiskError() != nil, sparePagesDivisor).Scan(&spare)
 		})
 		if err != nil || !spare && !shrunk {
 			return err
@@ -94,8 +127,8 @@ func (r *Replica) FreeExpiredSpace(ctx context.Context, now time.Time) error {
 		if !spare {
 			return r.closeFileIfIdle() // checkpoints; otherwise later writes do
 		}
-		err = r.update(ctx, 0, func(tx *sql.Tx, _ *State) error {
-			return execAll(ctx, tx, fmt.Sprintf("PRAGMA incremental_vacuum(%d)", pagesPerVacuum))
+		err = r.updateInLittleSpace(ctx, func(tx *sql.Tx, _ *State) error {
+			return execAll(ctx, tx, fmt.Sprintf("PRAGMA incremental_vacuum(%d)", min(pagesPerVacuum, r.stepBytes()/(2*pageBytes))))
 		})
 		if err != nil {
 			return err
@@ -119,7 +152,7 @@ func (r *Replica) trimExpiredLog(ctx context.Context, now time.Time) error {
 		if first == state.LogFirst {
 			return err
 		}
-		err = r.update(ctx, 0, func(_ *sql.Tx, s *State) error {
+		err = r.updateInLittleSpace(ctx, func(_ *sql.Tx, s *State) error {
 			if s.LogFirst == state.LogFirst {
 				s.LogFirst, s.LogBytes = first, s.LogBytes-min(s.LogBytes, bytes) // compactLog deletes them
 			}

@@ -15,6 +15,8 @@ import (
 const (
 	// walSizeLimit is the size to which SQLite truncates a longer write-ahead log, in bytes.
 	walSizeLimit = 64 << 20
+	// busyTimeoutPragma is how long a connection waits for a lock, in milliseconds.
+	busyTimeoutPragma = "busy_timeout(10000)"
 	// maxRunningQueries is how many queries a replica runs at the same time. Further queries wait.
 	maxRunningQueries = 4
 	// maxOpenReplicas caps the default of Config.MaxOpen, because each open replica uses about 100
@@ -81,7 +83,7 @@ func openFile(path string, create bool) (*sqliteFile, error) {
 		mode = "rwc"
 	}
 	dsn := func(pragmas ...string) string {
-		q := url.Values{"mode": {mode}, "_pragma": append(pragmas, "busy_timeout(10000)"), "_txlock": {"immediate"}}
+		q := url.Values{"mode": {mode}, "_pragma": append(pragmas, busyTimeoutPragma), "_txlock": {"immediate"}}
 		return (&url.URL{Scheme: "file", Path: path, RawQuery: q.Encode()}).String()
 	}
 	pragmas := []string{"journal_mode(WAL)", "temp_store(MEMORY)", "synchronous(FULL)", "cache_size(-4096)", fmt.Sprintf("journal_size_limit(%d)", walSizeLimit)}

@@ -230,6 +230,8 @@ func (r *Replica) markDamaged(err error) {
 	switch {
 	case errors.Is(err, ErrFormat):
 		message = "replica is not served: its file is of another version"
+	case errors.Is(err, ErrDiskNotWritable):
+		message, err = "replica is not served until the disk has space", fmt.Errorf("%w: %w", ErrDamaged, err)
 	case !errors.Is(err, ErrDamaged):
 		err = fmt.Errorf("%w: %w", ErrDamaged, err)
 	}

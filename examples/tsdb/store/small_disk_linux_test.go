@@ -2,44 +2,25 @@ package store_test
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/metasrv/metasrv/examples/tsdb/internal/fulldisk"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
 	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // TestCreateOnASmallDisk checks that Create makes a complete replica or none if the disk is almost
-// full. The test runs itself again in a user namespace, where it may mount a small file system.
+// full.
 func TestCreateOnASmallDisk(t *testing.T) {
 	suite.E2E(t)
-	const variable = "TSDB_SMALL_DISK"
-	if disk := os.Getenv(variable); disk != "" {
-		if err := syscall.Mount("none", disk, "tmpfs", 0, "size=2m"); err != nil {
-			t.Fatal(err)
-		}
+	fulldisk.RunWithMounts(t, func(t *testing.T) {
+		disk := fulldisk.Mount(t, 2)
 		for free := 8 << 10; free <= 400<<10; free += 8 << 10 {
 			createWithSpace(t, disk, free)
 		}
-		return
-	}
-	cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
-	cmd.Env = append(os.Environ(), variable+"="+t.TempDir())
-	cmd.SysProcAttr = &syscall.SysProcAttr{
-		Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,
-		UidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getuid(), Size: 1}},
-		GidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getgid(), Size: 1}},
-	}
-	out, err := cmd.CombinedOutput()
-	if cmd.Process == nil || strings.Contains(string(out), "operation not permitted") || strings.Contains(string(out), "permission denied") {
-		t.Skipf("this machine gives no user namespace that may mount: %v", err)
-	}
-	if err != nil {
-		t.Errorf("%v\n%s", err, out)
-	}
+	})
 }
 
 // createWithSpace creates a replica while the disk has only free bytes left. Then it frees the disk

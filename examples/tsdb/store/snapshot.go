@@ -40,6 +40,76 @@ func (r *Replica) Snapshot(ctx context.Context) (path string, err error) {
 	return path, nil
 }
 
+// ReadSnapshot calls read with a consistent copy of the replica's file. It works on a full disk.
+func (r *Replica) ReadSnapshot(ctx context.Context, read func(io.Reader) error) error {
+	if r.store.LastDiskError() != nil || r.store.folder.DiskUsage().Free < r.Size()+maxStepBytes {
+		return r.readInPlace(ctx, read)
+	}
+	path, err := r.Snapshot(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.Remove(path) }() // the next start deletes leftover files
+	return readFile(path, read)
+}
+
+// readInPlace reads the replica's own file. Meanwhile writes stay in the write-ahead log, because
+// SQLite checkpoints nothing that is newer than an open read transaction.
+func (r *Replica) readInPlace(ctx context.Context, read func(io.Reader) error) error {
+	return r.withFile(func(f *sqliteFile) error {
+		tx, err := f.reader.BeginTx(context.WithoutCancel(ctx), &sql.TxOptions{ReadOnly: true})
+		if err != nil {
+			return err
+		}
+		defer func() { _ = tx.Rollback() }() // it has changed nothing
+		if err := r.pinCheckpoint(ctx, f, tx); err != nil {
+			return fmt.Errorf("copy region %s: %w", r.region, err)
+		}
+		return readFile(r.path(), func(file io.Reader) error { return read(inPlaceReader{file, r}) })
+	})
+}
+
+// inPlaceReader fails before the write-ahead log is too large to be checkpointed.
+type inPlaceReader struct {
+	file    io.Reader
+	replica *Replica
+}
+
+func (r inPlaceReader) Read(p []byte) (int, error) {
+	if wal, err := os.Stat(r.replica.path() + "-wal"); err == nil && uint64(wal.Size()) > r.replica.store.folder.DiskUsage().Free/2 {
+		return 0, errors.New("the writes during the copy would fill the disk")
+	}
+	return r.file.Read(p)
+}
+
+// tryCheckpoint empties the write-ahead log, unless queries keep using it. writeLock is held.
+func (f *sqliteFile) tryCheckpoint(ctx context.Context) error {
+	_, err := f.writer.ExecContext(ctx, "PRAGMA busy_timeout = 100; PRAGMA wal_checkpoint(TRUNCATE)")
+	_, reset := f.writer.ExecContext(context.WithoutCancel(ctx), "PRAGMA "+busyTimeoutPragma)
+	return errors.Join(err, reset)
+}
+
+// pinCheckpoint empties the write-ahead log, and makes the first read of tx before the next write.
+func (r *Replica) pinCheckpoint(ctx context.Context, f *sqliteFile, tx *sql.Tx) error {
+	if err := r.writeLock.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer r.writeLock.Release(1)
+	if err := f.tryCheckpoint(ctx); err != nil {
+		return err
+	}
+	_, err := readState(ctx, tx)
+	return errors.Join(err, checkWALCheckpointed(r.path()))
+}
+
+func readFile(path string, read func(io.Reader) error) error {
+	file, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(read(file), file.Close())
+}
+
 // Flush checkpoints SQLite's write-ahead log into the database file.
 func (r *Replica) Flush(ctx context.Context) error {
 	if err := r.writeLock.Acquire(ctx, 1); err != nil {

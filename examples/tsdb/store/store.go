@@ -66,8 +66,8 @@ type Store struct {
 }
 
 // Open locks the data folder and loads its replicas. It returns ErrLocked if another process uses
-// the folder. It returns ErrDiskNotWritable if the disk is not writable, because opening a replica
-// requires writing. Damaged replicas don't fail Open; they are logged and still listed by Replicas.
+// the folder. It returns ErrDiskNotWritable if the disk refuses writes, unless it is just full.
+// Damaged replicas don't fail Open; they are logged and still listed by Replicas.
 func Open(ctx context.Context, c Config) (*Store, error) {
 	if c.NodeID == 0 {
 		return nil, errors.New("store: node id is 0")
@@ -122,6 +122,23 @@ func (s *Store) load(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// Reopen tries again to load a replica that Open could not load because of the disk.
+func (s *Store) Reopen(ctx context.Context, region metasrv.RegionID) {
+	old, err := s.Replica(region)
+	if err != nil || old.table.Load() != nil || !mayBeDiskError(old.DamageError()) || old.closeFileIfIdle() != nil {
+		return
+	}
+	r := newReplica(s, region, old.id)
+	if err := r.load(ctx); err != nil {
+		r.markDamaged(err)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.replicas[region] == old {
+		s.replicas[region] = r
+	}
 }
 
 // Close waits for in-flight operations, closes all replicas and unlocks the data folder.

@@ -48,6 +48,13 @@ type TableChanger interface {
 	ChangeTable(ctx context.Context, t *Table, changes ...*metasrvpb.TableChange) (*Table, error)
 }
 
+type warnKey struct{}
+
+// WithWarnings returns a context with which ChangeTable passes the warnings of metasrv to warn.
+func WithWarnings(ctx context.Context, warn func(text string)) context.Context {
+	return context.WithValue(ctx, warnKey{}, warn)
+}
+
 // ChangeTable makes all changes to t or none, and returns the result.
 func (c *Cluster) ChangeTable(ctx context.Context, t *Table, changes ...*metasrvpb.TableChange) (*Table, error) {
 	for _, change := range changes {
@@ -59,7 +66,7 @@ func (c *Cluster) ChangeTable(ctx context.Context, t *Table, changes ...*metasrv
 	}
 	r, err := c.route(ctx, t)
 	if err == nil {
-		r, err = c.changeWithinLimit(ctx, r, changes)
+		r, err = c.changeWithinLimit(ctx, t, r, changes)
 	}
 	if status.Code(err) == codes.Unimplemented {
 		err = metasrv.ErrClusterVersion.With("the metasrv leader runs an earlier release: upgrade all members")

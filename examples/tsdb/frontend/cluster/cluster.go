@@ -182,7 +182,10 @@ func (c *Cluster) PartitionRule(ctx context.Context, t *Table) (*metasrvpb.Parti
 
 // DropTable drops a table. It returns metasrv.ErrTableNotFound if the table doesn't exist.
 func (c *Cluster) DropTable(ctx context.Context, name metasrv.TableName) error {
-	_, err := c.router.Delete(ctx, &metasrvpb.DeleteRequest{TableName: tableNameProto(name)})
+	r, err := c.routes.Get(ctx, name)
+	if err == nil { // a retry must not drop a table that has got the name meanwhile
+		_, err = c.router.Delete(ctx, &metasrvpb.DeleteRequest{TableName: tableNameProto(name), TableId: uint64(r.ID)})
+	}
 	c.routes.Invalidate(name, 0)
 	if err != nil {
 		return fmt.Errorf("drop table %s: %w", name, toReadableError(err))

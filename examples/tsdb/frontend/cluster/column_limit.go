@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
@@ -12,11 +13,17 @@ import (
 // changeWithinLimit changes the table of r, and returns its new route. metasrv allows more columns
 // than MaxColumns, with which the table would be unavailable. So a change applies only to the
 // schema whose columns were counted, and is repeated if another one came first.
-func (c *Cluster) changeWithinLimit(ctx context.Context, r *client.TableRoute, changes []*metasrvpb.TableChange) (*client.TableRoute, error) {
+func (c *Cluster) changeWithinLimit(ctx context.Context, t *Table, r *client.TableRoute, changes []*metasrvpb.TableChange) (*client.TableRoute, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
 	name, id := r.Name, uint64(r.ID)
 	for attempt := 1; ; attempt++ {
+		lost := lostColumns(t, r) // their names may mean other columns by now
+		if slices.ContainsFunc(changes, func(c *metasrvpb.TableChange) bool {
+			return lost[c.GetDropColumn().GetName()] || lost[c.GetRenameColumn().GetName()]
+		}) {
+			return nil, tableChangedError(t)
+		}
 		if n := columnCountAfter(r.Schema, changes); n > max(MaxColumns, len(r.Schema.GetColumns())) {
 			return nil, metasrv.InvalidArgument("table", "would have %d columns, at most %d are allowed", n, MaxColumns)
 		}
@@ -24,6 +31,11 @@ func (c *Cluster) changeWithinLimit(ctx context.Context, r *client.TableRoute, c
 			TableName: tableNameProto(name), TableId: id, ExpectedSchemaVersion: r.SchemaVersion, Changes: changes,
 		})
 		c.routes.Invalidate(name, 0) // a refusal may also show that the route is outdated
+		if warn, ok := ctx.Value(warnKey{}).(func(string)); ok {
+			for _, text := range resp.GetWarnings() {
+				warn(text)
+			}
+		}
 		if err == nil {
 			name.Table = resp.GetTable().GetTableName().GetTableName()
 			return c.routes.Fresh(ctx, name)

@@ -48,7 +48,9 @@ func (n *alterNode) run(ctx *sql.Context) error {
 		}
 	}
 	if len(a.changes) > 0 {
-		_, err = changer.ChangeTable(ctx, t.t, a.changes...)
+		connected, cancel := whileConnected(ctx)
+		defer cancel()
+		_, err = changer.ChangeTable(cluster.WithWarnings(connected, func(text string) { ctx.Warn(mysql.ERUnknownError, "%s", text) }), t.t, a.changes...)
 	}
 	return toMySQLError(err)
 }

@@ -27,6 +27,9 @@ const maxTypoEditDistance = 2
 // checkOptionSpelling returns an error if the table comment contains a misspelt option, such as
 // 'replica=3'. Otherwise the option would be silently ignored as free text.
 func checkOptionSpelling(comment string) error {
+	if len(ttlOptionPattern.FindAllString(comment, 2)) > 1 || dividedTTLPattern.MatchString(comment) {
+		return sqlError(mysql.ERWrongArguments, "HY000", "COMMENT: the time to live is ambiguous: write it once and without spaces, as in ttl=1d12h")
+	}
 	for _, m := range commentOptionPattern.FindAllStringSubmatch(comment, -1) {
 		written, key := m[1], strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(m[2]))
 		for _, option := range []struct {

@@ -93,7 +93,7 @@ func (h *handler) ComQuery(ctx context.Context, c *mysql.Conn, query string, cal
 	if err := h.checkTLS(c); err != nil {
 		return err
 	}
-	ctx, span := tracer.Start(ctx, statementSpanName)
+	ctx, span := tracer.Start(context.WithValue(ctx, connKey{}, c.Conn), statementSpanName)
 	defer func() { endSpan(span, err) }()
 	return withMySQLCode(h.Handler.ComQuery(ctx, c, query, formatting(callback)))
 }
@@ -106,7 +106,7 @@ func (h *handler) ComMultiQuery(
 	if err := h.checkTLS(c); err != nil {
 		return "", err
 	}
-	ctx, span := tracer.Start(ctx, statementSpanName)
+	ctx, span := tracer.Start(context.WithValue(ctx, connKey{}, c.Conn), statementSpanName)
 	defer func() { endSpan(span, err) }()
 	rest, err = h.Handler.ComMultiQuery(ctx, c, query, formatting(callback))
 	if err != nil {
@@ -130,7 +130,7 @@ func (h *handler) ComPrepare(
 func (h *handler) ComStmtExecute(
 	ctx context.Context, c *mysql.Conn, prepare *mysql.PrepareData, callback func(*sqltypes.Result) error,
 ) (err error) {
-	ctx, span := tracer.Start(ctx, statementSpanName)
+	ctx, span := tracer.Start(context.WithValue(ctx, connKey{}, c.Conn), statementSpanName)
 	defer func() { endSpan(span, err) }()
 	return withMySQLCode(h.Handler.ComStmtExecute(ctx, c, prepare, callback))
 }

@@ -17,6 +17,9 @@ var (
 	mergeOptionPattern = regexp.MustCompile(`(?:^|[\s,;])merge_mode=(last_row|last_non_null)(?:$|[\s,;])`)
 )
 
+// dividedTTLPattern matches a time to live such as "1d 12h", whose second part would be ignored.
+var dividedTTLPattern = regexp.MustCompile(`(?:^|[\s,;])ttl=\w+ +(?:\d+[smhdwy])+(?:$|[,;]| +\d)`)
+
 // setChangeableOptions copies the options ttl and merge_mode from comment into a new schema.
 func setChangeableOptions(s *metasrvpb.TableSchema, comment string) error {
 	if m := mergeOptionPattern.FindStringSubmatch(comment); m != nil {

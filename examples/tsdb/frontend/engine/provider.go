@@ -119,7 +119,9 @@ func (d *database) GetTableNames(ctx *sql.Context) ([]string, error) {
 
 // DropTable implements sql.TableDropper.
 func (d *database) DropTable(ctx *sql.Context, name string) error {
-	return toMySQLError(d.store.DropTable(ctx, d.store.Name(d.name, name)))
+	connected, cancel := whileConnected(ctx)
+	defer cancel()
+	return toMySQLError(d.store.DropTable(connected, d.store.Name(d.name, name)))
 }
 
 // GetCollation implements sql.CollatedDatabase.

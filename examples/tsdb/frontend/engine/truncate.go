@@ -40,7 +40,9 @@ func newTruncateNode(n *plan.Truncate) (sql.Node, error) {
 
 // RowIter implements sql.ExecSourceRel.
 func (n *truncateNode) RowIter(ctx *sql.Context, _ sql.Row) (sql.RowIter, error) {
-	if err := n.store.Truncate(ctx, n.table); err != nil {
+	connected, cancel := whileConnected(ctx)
+	defer cancel()
+	if err := n.store.Truncate(connected, n.table); err != nil {
 		return nil, toMySQLError(err)
 	}
 	return sql.RowsToRowIter(sql.NewRow(types.NewOkResult(0))), nil
