@@ -63,6 +63,8 @@ func usagef(format string, args ...any) error { return &usageError{fmt.Sprintf(f
 // app holds the streams, global flags and credentials of one metactl invocation.
 type app struct {
 	in io.Reader
+	// confirmedTable is true once a question has shown a table, so its name was typed correctly.
+	confirmedTable bool
 	// interactive and terminalSize are copied from streams.
 	interactive  bool
 	terminalSize func() (width, height int, terminal bool)

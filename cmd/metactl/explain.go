@@ -91,7 +91,7 @@ func (a *app) explainError(ctx context.Context, err error) output.SafeText {
 		return output.Textf("%s\n%s", errorText(domain), hinted.hint)
 	}
 	inTime := !errors.Is(err, context.DeadlineExceeded)
-	if isDomain && domain.Reason == metasrv.ErrTableNotFound.Reason {
+	if isDomain && domain.Reason == metasrv.ErrTableNotFound.Reason && !a.confirmedTable {
 		if a.isTableRetained(ctx) {
 			return output.Textf("%s\nIt was dropped. To bring it back: metactl table undrop %s", errorText(domain), a.table.String())
 		}

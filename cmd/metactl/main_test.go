@@ -32,6 +32,7 @@ func TestMain(m *testing.M) {
 //	cluster STATE   starts three members, and sets METACTL_ENDPOINTS to their addresses
 //	lose m2         ends a member, whose port then refuses connections
 //	terminal TEXT   runs the next metactl on a terminal, and types TEXT
+//	meanwhile ARGS… runs another metactl before TEXT is typed
 //	metactl ARGS…   runs the command, and writes the exit code of a failure to stderr
 //	dropped NAME…   fails unless exactly these things were dropped
 //
@@ -51,11 +52,12 @@ func TestTranscripts(t *testing.T) {
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"cluster":  scriptCommand((*scriptEnv).start),
-			"lose":     scriptCommand((*scriptEnv).stopMember),
-			"terminal": scriptCommand((*scriptEnv).typed),
-			"metactl":  scriptCommand((*scriptEnv).metactl),
-			"dropped":  scriptCommand((*scriptEnv).dropped),
+			"cluster":   scriptCommand((*scriptEnv).start),
+			"lose":      scriptCommand((*scriptEnv).stopMember),
+			"terminal":  scriptCommand((*scriptEnv).typed),
+			"meanwhile": scriptCommand((*scriptEnv).addMeanwhile),
+			"metactl":   scriptCommand((*scriptEnv).metactl),
+			"dropped":   scriptCommand((*scriptEnv).dropped),
 
 			"real-member": scriptCommand((*scriptEnv).startRealMember),
 			"create":      scriptCommand((*scriptEnv).create),
@@ -67,9 +69,10 @@ type scriptEnvKey struct{}
 
 // scriptEnv is the state of one transcript, with its cluster.
 type scriptEnv struct {
-	t       *testing.T
-	cluster *fakeCluster
-	input   *string
+	t         *testing.T
+	cluster   *fakeCluster
+	input     *string
+	meanwhile []io.Reader
 	// createTable is set if the transcript has a real member.
 	createTable func(name string) error
 }
@@ -104,6 +107,18 @@ func (s *scriptEnv) typed(_ *testscript.TestScript, _ bool, args []string) {
 	s.input = &args[0]
 }
 
+// onRead is an empty reader with a side effect.
+type onRead func()
+
+func (f onRead) Read([]byte) (int, error) {
+	f()
+	return 0, io.EOF
+}
+
+func (s *scriptEnv) addMeanwhile(ts *testscript.TestScript, _ bool, args []string) {
+	s.meanwhile = append(s.meanwhile, onRead(func() { s.metactl(ts, false, args) }))
+}
+
 func (s *scriptEnv) dropped(ts *testscript.TestScript, neg bool, args []string) {
 	got := strings.Join(s.cluster.dropped, " ")
 	if want := strings.Join(args, " "); got != want {
@@ -122,7 +137,8 @@ func (s *scriptEnv) metactl(ts *testscript.TestScript, neg bool, args []string) 
 	var out, errOut bytes.Buffer
 	st := stdStreams{in: strings.NewReader(""), out: &out, err: &errOut}
 	if s.input != nil {
-		st.in, st.interactive, s.input = strings.NewReader(*s.input+"\n"), true, nil
+		st.in, st.interactive = io.MultiReader(append(s.meanwhile, strings.NewReader(*s.input+"\n"))...), true
+		s.input, s.meanwhile = nil, nil
 	}
 	a := newTestApp(st)
 	if s.cluster == nil {

@@ -284,6 +284,9 @@ func addWaitFlag(cmd *cobra.Command, wait *bool) {
 func (a *app) startProcedure(ctx context.Context, req *metasrvpb.StartProcedureRequest, wait bool) error {
 	var id uint64
 	err := a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
+		if t := req.GetTruncateTable(); t != nil {
+			t.TableId, t.NeedsConfirmation = pinTable(ctx, c, t.TableName, t.TableId), wait
+		}
 		resp, err := c.Cluster().StartProcedure(ctx, req)
 		if err != nil {
 			return err
@@ -308,6 +311,9 @@ func (a *app) startProcedure(ctx context.Context, req *metasrvpb.StartProcedureR
 	}
 	if !wait {
 		return nil
+	}
+	if req.GetTruncateTable() != nil {
+		return a.awaitTruncation(ctx, id)
 	}
 	return a.awaitProcedure(ctx, id, true)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -48,6 +49,7 @@ func (a *app) listRules(ctx context.Context) error {
 func (a *app) ruleSetCommand() *cobra.Command {
 	rule := &metasrvpb.PlacementRule{}
 	var table, schema, catalog string
+	var bind bool
 	cmd := &cobra.Command{
 		Use: "set NAME", Args: expectArgs(cobra.ExactArgs(1), "a name for the rule"),
 		Short: "Add a placement rule, or replace the one with the same name",
@@ -63,6 +65,11 @@ or a catalog. Policy "rules" moves replicas and region leaders to follow it.
 			if rule.TableName, err = a.parseRuleScope(table, schema, catalog); err != nil {
 				return err
 			}
+			if bind {
+				if err := a.bindRule(cmd.Context(), rule); err != nil {
+					return err
+				}
+			}
 			req := &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Rule{Rule: rule}}
 			if err := a.configureScheduler(cmd.Context(), req, printPlacementRules); err != nil {
 				return err
@@ -72,6 +79,7 @@ or a catalog. Policy "rules" moves replicas and region leaders to follow it.
 		},
 	}
 	cmd.Flags().StringVar(&table, "table", "", "`NAME` only regions of this table")
+	cmd.Flags().BoolVar(&bind, "bind", false, "follow the table of --table when it is renamed, and ignore later tables with its name")
 	cmd.Flags().StringVar(&schema, "schema", "", "`NAME` only regions of this schema")
 	cmd.Flags().StringVar(&catalog, "catalog", "", "`NAME` only regions of this catalog")
 	cmd.MarkFlagsMutuallyExclusive("table", "schema", "catalog")
@@ -80,6 +88,18 @@ or a catalog. Policy "rules" moves replicas and region leaders to follow it.
 	addLabelsFlag(cmd.Flags(), &rule.Forbid, "forbid", "`LABEL=VALUE,…` labels that the datanodes must not have")
 	cmd.Flags().StringVar(&rule.Spread, "spread", "", "`LABEL` put the replicas of a region on datanodes with different values of this label")
 	return cmd
+}
+
+// bindRule gives rule the id of the table that it names.
+func (a *app) bindRule(ctx context.Context, rule *metasrvpb.PlacementRule) error {
+	if rule.GetTableName().GetTableName() == "" {
+		return usagef("--bind needs --table")
+	}
+	return a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
+		resp, err := c.Catalog().GetTable(ctx, &metasrvpb.GetTableRequest{TableName: rule.TableName})
+		rule.TableId = resp.GetTable().GetId()
+		return err
+	})
 }
 
 // warnUnknownRuleTargets warns if rule references a table or label that doesn't exist. This is not
@@ -151,7 +171,11 @@ func printPlacementRules(w *output.Printer, s *metasrvpb.SchedulerSettings) {
 		if r.Leaders {
 			replicas = "leaders"
 		}
-		g.Row(r.Name, ruleScopeText(r.TableName), replicas, formatKeyValues(r.Require), formatKeyValues(r.Forbid), r.Spread)
+		scope := ruleScopeText(r.TableName)
+		if r.TableId != 0 {
+			scope += fmt.Sprintf(" (bound to id %d)", r.TableId)
+		}
+		g.Row(r.Name, scope, replicas, formatKeyValues(r.Require), formatKeyValues(r.Forbid), r.Spread)
 	}
 	g.Flush()
 }

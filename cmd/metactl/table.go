@@ -230,15 +230,15 @@ func peerText(peers []*metasrvpb.Peer, index uint64) string {
 func nodeText(p *metasrvpb.Peer) string { return output.Number(p.GetId()) + " (" + p.GetAddr() + ")" }
 
 func (a *app) tableDropCommand() *cobra.Command {
-	yes := false
+	yes, id := false, uint64(0)
 	cmd := a.newTableCommand("drop NAME", "Drop a table with its data",
 		func(ctx context.Context, c *client.Client, name metasrv.TableName) error {
-			return a.dropTable(ctx, c, name)
+			return a.dropTable(ctx, c, name, id)
 		})
 	run := cmd.RunE
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if !yes {
-			if err := a.confirmDrop(cmd.Context(), args[0]); err != nil {
+			if id, err = a.confirmDrop(cmd.Context(), args[0]); err != nil {
 				return err
 			}
 		}
@@ -251,34 +251,25 @@ func (a *app) tableDropCommand() *cobra.Command {
 	return cmd
 }
 
-// confirmDrop shows which table will be dropped, and asks the user to type its name.
-func (a *app) confirmDrop(ctx context.Context, arg string) error {
+// confirmDrop is confirmTable for a drop.
+func (a *app) confirmDrop(ctx context.Context, arg string) (id uint64, err error) {
 	name, err := a.parseTableArg(arg)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	if !a.interactive {
-		return usagef("a table is dropped only after a confirmation, and the input is not a terminal. To drop %s, add --yes", name)
+		return 0, usagef("a table is dropped only after a confirmation, and the input is not a terminal. To drop %s, add --yes", name)
 	}
-	err = a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
-		_, route, err := a.fetchTableRoute(ctx, c, name)
-		if err != nil {
-			return err
-		}
-		a.err.Printf("Table %s (id %d, %s) and all its data will be deleted.\nType %s to drop it: ",
-			name, route.GetTable().GetId(), output.Plural(uint64(len(route.RegionRoutes)), "region"), name.Table)
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	return a.confirm(name.Table, "nothing was dropped")
+	return a.confirmTable(ctx, name, func(table string) {
+		a.err.Printf("Table %s and all its data will be deleted.\nType %s to drop it: ", table, name.Table)
+	}, "nothing was dropped")
 }
 
-func (a *app) dropTable(ctx context.Context, c *client.Client, name metasrv.TableName) error {
+// dropTable drops the table with the given name, which must have confirmedID unless that is 0.
+func (a *app) dropTable(ctx context.Context, c *client.Client, name metasrv.TableName, confirmedID uint64) error {
 	// Send an empty header: writes have no read level, and the client library adds the request id.
 	resp, err := c.Router().Delete(ctx, &metasrvpb.DeleteRequest{
-		Header: &metasrvpb.RequestHeader{}, TableName: tableNameToProto(name),
+		Header: &metasrvpb.RequestHeader{}, TableName: tableNameToProto(name), TableId: pinTable(ctx, c, tableNameToProto(name), confirmedID),
 	})
 	if err != nil {
 		return err
@@ -288,7 +279,7 @@ func (a *app) dropTable(ctx context.Context, c *client.Client, name metasrv.Tabl
 		for _, r := range resp.TableRoutes {
 			id, regions = r.GetTable().GetId(), uint64(len(r.RegionRoutes))
 			if kept := r.GetTable().GetRetention(); kept != nil {
-				w.Printf("dropped table %s, id %d; to bring it back until %s: metactl table undrop --id %d\n", name, id, output.Date(kept.PurgeAtMs), id)
+				w.Printf("dropped table %s, id %d; to bring it back until %s: metactl table undrop --id %d\n", name, id, keptUntil(kept), id)
 				return
 			}
 		}

@@ -19,10 +19,12 @@ func (a *app) tableAlterCommand() *cobra.Command {
 	cmd := a.newTableCommand("alter NAME", "Change the columns, the name or the options of a table",
 		func(ctx context.Context, c *client.Client, name metasrv.TableName) error {
 			req.TableName = tableNameToProto(name)
+			req.TableId = pinTable(ctx, c, req.TableName, req.TableId)
 			resp, err := c.Catalog().ChangeTable(ctx, req)
 			if err != nil {
 				return err
 			}
+			a.printWarnings(resp.GetWarnings())
 			return a.printResponse(resp, func(w *output.Printer) {
 				for _, change := range req.Changes {
 					w.Printf("%s.\n", describeTableChange(change))
@@ -33,7 +35,7 @@ func (a *app) tableAlterCommand() *cobra.Command {
 			})
 		})
 	run := cmd.RunE
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if len(req.Changes) == 0 {
 			return usagef("name a change, such as --add-column NAME=TYPE or --set ttl=30d")
 		}
@@ -45,7 +47,7 @@ func (a *app) tableAlterCommand() *cobra.Command {
 			}
 		}
 		if !yes && slices.ContainsFunc(req.Changes, deletesData) {
-			if err := a.confirmAlter(args[0]); err != nil {
+			if req.TableId, err = a.confirmAlter(cmd.Context(), args[0]); err != nil {
 				return err
 			}
 		}
@@ -106,14 +108,21 @@ func deletesData(c *metasrvpb.TableChange) bool {
 	return c.GetDropColumn() != nil || c.GetSetOption().GetKey() == schema.OptionTTL && c.GetSetOption().GetValue() != schema.Forever
 }
 
-func (a *app) confirmAlter(arg string) error {
+func (a *app) confirmAlter(ctx context.Context, arg string) (id uint64, err error) {
 	name, err := a.parseTableArg(arg)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	if !a.interactive {
-		return usagef("dropping a column or setting a ttl deletes data, and the input is not a terminal. To change %s, add --yes", name)
+		return 0, usagef("dropping a column or setting a ttl deletes data, and the input is not a terminal. To change %s, add --yes", name)
 	}
-	a.err.Printf("Dropped columns and expired rows of table %s can't be brought back.\nType %s to change it: ", name, name.Table)
-	return a.confirm(name.Table, "nothing was changed")
+	return a.confirmTable(ctx, name, func(table string) {
+		a.err.Printf("Dropped columns and expired rows of table %s can't be brought back.\nType %s to change it: ", table, name.Table)
+	}, "nothing was changed")
+}
+
+func (a *app) printWarnings(warnings []string) {
+	for _, text := range warnings {
+		a.err.Printf("metactl: warning: %s\n", text)
+	}
 }

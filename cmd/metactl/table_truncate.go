@@ -1,6 +1,10 @@
 package main
 
 import (
+	"context"
+	"errors"
+	"sync"
+
 	"github.com/spf13/cobra"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -12,21 +16,44 @@ func (a *app) tableTruncateCommand() *cobra.Command {
 		Use: "truncate NAME", Args: expectArgs(cobra.ExactArgs(1), "the name of a table"),
 		Short: "Delete all rows of a table",
 		Long: `Deletes all rows of a table, in all regions at one moment. The table keeps its id, columns and partition rule, and its regions get
-new numbers. Neither "metactl table undrop" nor a restore brings the rows back.`,
+new numbers. Neither "metactl table undrop" nor a restore brings the rows back.
+
+With --wait, the truncation is rolled back if the command ends first. Without it, that happens after a minute, or if the metasrv
+leader changes.`,
 		Example: "  metactl table truncate cpu --wait", ValidArgsFunction: a.completeTables,
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask")
 	return a.newProcedureCommand(cmd, func(args []string) (*metasrvpb.StartProcedureRequest, error) {
 		name, err := a.parseTableArg(args[0])
+		truncate := &metasrvpb.TruncateTable{TableName: tableNameToProto(name)}
 		switch {
 		case err != nil || yes:
 		case !a.interactive:
 			err = usagef("a table is truncated only after a confirmation, and the input is not a terminal. To delete all rows of %s, add --yes", name)
 		default:
-			a.err.Printf("All rows of table %s will be deleted.\nType %s to truncate it: ", name, name.Table)
-			err = a.confirm(name.Table, "nothing was deleted")
+			truncate.TableId, err = a.confirmTable(cmd.Context(), name, func(table string) {
+				a.err.Printf("All rows of table %s will be deleted.\nType %s to truncate it: ", table, name.Table)
+			}, "nothing was deleted")
 		}
-		truncate := &metasrvpb.TruncateTable{TableName: tableNameToProto(name)}
 		return &metasrvpb.StartProcedureRequest{Procedure: &metasrvpb.StartProcedureRequest_TruncateTable{TruncateTable: truncate}}, err
 	})
+}
+
+// awaitTruncation is awaitProcedure for a truncation that needs the confirmation of its caller.
+func (a *app) awaitTruncation(ctx context.Context, id uint64) error {
+	c, err := a.newClient()
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	var confirmer sync.WaitGroup
+	defer confirmer.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	confirmer.Go(func() { _ = c.AwaitTruncation(ctx, &metasrvpb.Procedure{ProcedureId: id}) }) // awaitProcedure reports the outcome
+	err = a.awaitProcedure(ctx, id, true)
+	if _, aborted := errors.AsType[*waitAbortedError](err); aborted {
+		a.err.Printf("metactl: warning: the truncation is rolled back, unless it was confirmed already\n")
+	}
+	return err
 }

@@ -56,6 +56,7 @@ func (a *app) tableUndropCommand() *cobra.Command {
 			if err != nil {
 				return withDroppedTableHint(err)
 			}
+			a.printWarnings(resp.GetWarnings())
 			return a.printResponse(resp, func(w *output.Printer) {
 				w.Printf("undropped table %s, id %d\n", tableName(resp.GetTable().GetTableName()), resp.GetTable().GetId())
 			})
@@ -70,11 +71,12 @@ func (a *app) tableUndropCommand() *cobra.Command {
 
 func (a *app) tablePurgeCommand() *cobra.Command {
 	var yes bool
-	cmd := droppedTableCommand("purge", "Delete the data of a dropped table now", func(ctx context.Context, name *metasrvpb.TableName, id uint64) error {
+	cmd := droppedTableCommand("purge", "Delete the data of a dropped table now", func(ctx context.Context, name *metasrvpb.TableName, id uint64) (err error) {
 		if !yes {
-			if err := a.confirmPurge(); err != nil {
+			if id, err = a.confirmPurge(ctx, name, id); err != nil {
 				return err
 			}
+			name = nil
 		}
 		return a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
 			resp, err := c.Router().Purge(ctx, &metasrvpb.PurgeRequest{TableName: name, TableId: id})
@@ -92,12 +94,25 @@ func (a *app) tablePurgeCommand() *cobra.Command {
 	return cmd
 }
 
-func (a *app) confirmPurge() error {
+// confirmPurge asks about the dropped table with the given name or id, and returns its id.
+func (a *app) confirmPurge(ctx context.Context, name *metasrvpb.TableName, id uint64) (uint64, error) {
 	if !a.interactive {
-		return usagef("a table is purged only after a confirmation, and the input is not a terminal. Add --yes")
+		return 0, usagef("a table is purged only after a confirmation, and the input is not a terminal. Add --yes")
 	}
-	a.err.Printf("All data of the dropped table will be deleted. That can't be undone.\nType purge to go on: ")
-	return a.confirm("purge", "nothing was purged")
+	if name != nil {
+		switch ids, err := a.droppedTableIDs(ctx, name); {
+		case err != nil:
+			return 0, err
+		case len(ids) == 0:
+			return 0, withDroppedTableHint(metasrv.ErrTableNotFound.With("no dropped table %q is retained", tableName(name)))
+		case len(ids) > 1:
+			return 0, withDroppedTableHint(metasrv.InvalidArgument("table_name", "several dropped tables had the name %q: choose one by its id", tableName(name)))
+		default:
+			id = ids[0]
+		}
+	}
+	a.err.Printf("All data of the dropped table with id %d will be deleted. That can't be undone.\nType purge to go on: ", id)
+	return id, a.confirm("purge", "nothing was purged")
 }
 
 func (a *app) listDroppedTables(ctx context.Context, c *client.Client, req *metasrvpb.ListTablesRequest) error {
@@ -112,22 +127,35 @@ func (a *app) listDroppedTables(ctx context.Context, c *client.Client, req *meta
 		},
 		Rows: func(g *output.Grid, page *metasrvpb.ListTablesResponse) {
 			for _, t := range page.Tables {
-				until := "it is purged"
-				if at := t.GetRetention().GetPurgeAtMs(); at != 0 {
-					until = output.Date(at)
-				}
-				g.Row(tableName(t.GetTableName()), output.Number(t.Id), output.Number(regionCount(t.PartitionRule)), output.Date(t.GetRetention().GetDroppedAtMs()), until)
+				g.Row(tableName(t.GetTableName()), output.Number(t.Id), output.Number(regionCount(t.PartitionRule)), output.Date(t.GetRetention().GetDroppedAtMs()), keptUntil(t.GetRetention()))
 			}
 		},
 	})
 }
 
+func keptUntil(r *metasrvpb.Retention) string {
+	if r.GetPurgeAtMs() == 0 {
+		return "it is purged"
+	}
+	return output.Date(r.GetPurgeAtMs())
+}
+
 // isTableRetained reports whether a.table is known to be a dropped table that can be undropped.
 func (a *app) isTableRetained(ctx context.Context) bool {
-	var list *metasrvpb.ListTablesResponse
-	err := a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) (err error) {
-		list, err = c.ListDroppedTables(ctx, &metasrvpb.ListTablesRequest{CatalogName: a.table.Catalog, SchemaName: a.table.Schema, View: metasrvpb.TableView_TABLE_VIEW_SUMMARY})
+	ids, _ := a.droppedTableIDs(ctx, tableNameToProto(a.table)) // none after an error
+	return len(ids) > 0
+}
+
+// droppedTableIDs returns the retained tables that had the given name.
+func (a *app) droppedTableIDs(ctx context.Context, name *metasrvpb.TableName) (ids []uint64, err error) {
+	err = a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
+		list, err := c.ListDroppedTables(ctx, &metasrvpb.ListTablesRequest{CatalogName: name.CatalogName, SchemaName: name.SchemaName, View: metasrvpb.TableView_TABLE_VIEW_SUMMARY})
+		for _, t := range list.GetTables() {
+			if t.GetTableName().GetTableName() == name.TableName {
+				ids = append(ids, t.GetId())
+			}
+		}
 		return err
 	})
-	return err == nil && slices.ContainsFunc(list.GetTables(), func(t *metasrvpb.Table) bool { return t.GetTableName().GetTableName() == a.table.Table })
+	return ids, err
 }
