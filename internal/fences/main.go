@@ -162,7 +162,7 @@ var safetyChecks = slices.Concat([]safetyCheck{
 	{
 		name:   "a retained table from a backup is not purged",
 		module: ".", file: "catalog/restore.go", pkg: "./server/regionsim", test: "TestRestoreKeepsATableThatWasUndroppedLater",
-		original: "retainIndefinitely(tx, table)", mutated: "",
+		original: "RetainIndefinitely(tx, table)", mutated: "",
 	},
 	{
 		name:   "tsdb refuses column names from before a drop or rename",
@@ -214,7 +214,7 @@ var safetyChecks = slices.Concat([]safetyCheck{
 		module: ".", file: "client/datanode/instruct.go", pkg: "./client/datanode", test: "TestLateDrop",
 		original: "case uint64(s.ID) != replica:", mutated: "case false:",
 	},
-}, schemaChecks, restoreChecks)
+}, schemaChecks, restoreChecks, deletionChecks)
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)

@@ -45,7 +45,7 @@ var schemaChecks = []safetyCheck{
 	{
 		name:   "tsdb expires no rows while it lacks a newer schema",
 		module: "examples/tsdb", file: "datanode/expiry.go", pkg: "./datanode", test: "TestExpiryWaitsForANewerSchema",
-		original: "!outdated &&", mutated: "(!outdated || true) &&",
+		original: "g.replica.Definition().GetSchema().GetVersion()", mutated: "1 << 62",
 	},
 	{
 		name:   "tsdb's frontends together add no more columns than datanodes can store",

@@ -14,7 +14,8 @@ type leadership struct {
 // attempt is a write that its leader has stored.
 type attempt struct {
 	leadership
-	at logPosition
+	at       logPosition
+	storedAt time.Time
 	// latestEpoch is the latest epoch with an acknowledged write at that time, and lacked is the
 	// number of acknowledged writes that the leader didn't have.
 	latestEpoch uint64
@@ -28,12 +29,13 @@ func (g *region) beginAttempt(l leadership, r *replica) attempt {
 	if g.checked == l {
 		from = max(0, len(g.acknowledged)-1)
 	}
-	return attempt{l, logPosition{len(r.log), g.writes}, g.epoch, r.lacks(g.acknowledged[from:])}
+	return attempt{l, logPosition{len(r.log), g.writes}, time.Now(), g.epoch, r.lacks(g.acknowledged[from:])}
 }
 
 // acknowledge records an acknowledged write, and checks its leader. A replaced leader may still
 // acknowledge a write that it has stored before. c.mu is held.
 func (g *region) acknowledge(w attempt) {
+	g.c.deletionsOf(g.table).storedAt[row{g.id, w.at.write, g.hostOf(w.at.write)}] = w.storedAt
 	if g.checkNotReplaced(w.at); g.lossAccepted {
 		return
 	}

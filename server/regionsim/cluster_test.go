@@ -72,9 +72,10 @@ type cluster struct {
 	neverShrink bool
 	regions     []*region
 	// tables has the names of all tables. backups has earlier states, the oldest first.
-	tables  []string
-	backups []*machine.View
-	schemas schemaHistory
+	tables    []string
+	backups   []*machine.View
+	schemas   schemaHistory
+	deletions map[uint64]*deletions // by table
 	// restored is the time of the latest restore, or zero.
 	restored time.Time
 	// problems has the violations that the checks have found.

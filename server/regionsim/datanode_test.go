@@ -34,6 +34,13 @@ type datanode struct {
 	// full and readOnly are faults of the disk. partitioned is set if the node can't reach metasrv.
 	// collectFails is set if the process can't collect reports.
 	full, readOnly, partitioned, collectFails bool
+	// onReserve is set if the disk is full, except for the space that the kit has reserved.
+	onReserve bool
+	// clockOffset is added to the node's wall clock, and leaderClockOffset to the time from
+	// metasrv.
+	clockOffset, leaderClockOffset time.Duration
+	// expiresRows is set if the next process has the ability ttl.
+	expiresRows bool
 	// stalled is set if the replicas of the node stop catching up after their first records.
 	stalled bool
 	// misses, if set, reports whether an instruction is lost on its way to the node.
@@ -70,6 +77,8 @@ type datanode struct {
 	fillDelay, fillDelayPerWrite time.Duration
 	// listsUnread is set if reports have the ids of replicas that are not open yet.
 	listsUnread bool
+	// countsUnlisted is set if reports have only the number of unlisted replicas, as in 04c172bf.
+	countsUnlisted bool
 	// removed is set after metasrv has refused the node for good.
 	removed bool
 	// lastReport is the time of the latest heartbeat with a report.
@@ -128,6 +137,8 @@ type process struct {
 	stop    context.CancelFunc
 	work    sync.WaitGroup
 	manager *kit.Manager
+	// announcesFullDisk is false in earlier releases, and without region leases.
+	announcesFullDisk bool
 	// opens has the time at which each replica will be open, by region.
 	opens map[uint64]time.Time
 	// writing has the regions with a write in progress.
@@ -274,6 +285,9 @@ func (p *process) connect() {
 		cfg.Describe, cfg.SampleKeys = p.manager.Describe, p.manager.SampleKeys
 		cfg.NodeInfo.Abilities, cfg.OnInstructionQueued = p.manager.Abilities(), p.handleQueuedInstruction
 	}
+	if p.n.expiresRows {
+		cfg.NodeInfo.Abilities = append(cfg.NodeInfo.Abilities, metasrvpb.Ability_ABILITY_TTL)
+	}
 	switch {
 	case p.n.group != "":
 		p.joinGroup(&cfg)
@@ -281,6 +295,7 @@ func (p *process) connect() {
 		cfg.Keeper = nil
 	}
 	cfg.LeaseFreeWrites = cfg.Keeper != nil && !p.n.oldRelease
+	p.announcesFullDisk = cfg.LeaseFreeWrites
 	p.task = client.NewHeartbeatTask(p.library, cfg)
 }
 
@@ -327,6 +342,9 @@ func (p *process) collect(context.Context) (client.HeartbeatReport, error) {
 	if p.n.oldRelease {
 		report.NodeStat.UnlistedReplicas = 0
 	}
+	if p.n.oldRelease || p.n.countsUnlisted {
+		report.UnlistedStats = nil
+	}
 	for _, stat := range report.RegionStats {
 		if p.n.capacity != nil {
 			stat.Wcus = p.written[stat.RegionId]
@@ -372,6 +390,7 @@ func (p *process) watch() {
 	defer p.manager.Close()
 	for c, ok := p.n.c, true; ok && p.awaitResume() == nil; ok = sleep(p.ctx, writePause) {
 		c.mu.Lock()
+		p.checkExpiry()
 		var opened []uint64
 		for _, region := range slices.Sorted(maps.Keys(p.opens)) {
 			if !time.Now().Before(p.opens[region]) {

@@ -4,6 +4,8 @@
 // too. Each schedule is generated from a seed, and checks that
 //
 //   - no acknowledged write is lost, unless an operator has accepted that;
+//   - an acknowledged row is deleted from its last disk only by a request or the time to live of
+//     its table id, or after an accepted loss;
 //   - a region that a split or a merge has made has each of its rows once, and a replaced region
 //     serves nobody;
 //   - each region with a complete replica on a healthy node becomes writable, even if others stay

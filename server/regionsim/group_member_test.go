@@ -40,7 +40,7 @@ func (p *process) joinGroup(cfg *client.HeartbeatConfig) {
 // write to its disk stops being the writer.
 func (p *process) followGroup() {
 	p.n.c.mu.Lock()
-	status, unable := p.group, p.checkWritable() != nil || p.n.refuses != nil
+	status, unable := p.group, p.checkSpace() != nil || p.n.refuses != nil
 	p.n.c.mu.Unlock()
 	if status.GetWriter() == nil {
 		return

@@ -56,6 +56,11 @@ var kinds = []faultKind{
 	{name: "maintenance", make: (*fault).maintenance},
 	{name: "alter", make: (*fault).alter, extra: true},
 	{name: "repartition", make: (*fault).repartition},
+	{name: "on-reserve", make: (*fault).diskOnReserve},
+	{name: "swap-names", make: (*fault).swapNames},
+	{name: "abandon-truncation", make: (*fault).abandonTruncation},
+	{name: "wrong-clock", make: (*fault).wrongClock},
+	{name: "old-disks-after-split", make: (*fault).oldDisksAfterSplit, exclusive: true},
 	{name: "rules", make: (*fault).changeRules, extra: true},
 	{name: "reserve", make: (*fault).reserve, extra: true},
 	{name: "wrong-reports", make: (*fault).wrongReports, extra: true},
@@ -189,6 +194,9 @@ func (f *fault) partitionedNode() {
 	f.change("cut off from metasrv", func(n *datanode) *bool { return &n.partitioned })
 }
 func (f *fault) fullDisk() { f.change("full disk", func(n *datanode) *bool { return &n.full }) }
+func (f *fault) diskOnReserve() {
+	f.change("full disk with a reserve", func(n *datanode) *bool { return &n.onReserve })
+}
 func (f *fault) readOnlyDisk() {
 	f.change("read-only disk", func(n *datanode) *bool { return &n.readOnly })
 }

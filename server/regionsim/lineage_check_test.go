@@ -183,6 +183,8 @@ func (f *fault) repartition() {
 	switch draw := f.random.IntN(6); {
 	case draw == 0:
 		request = truncate(t.Table.GetName().GetTableName())
+		request.GetTruncateTable().TableId = t.Table.GetId()
+		f.requestDeletion(t.Table.GetId(), detachedTruncationTime)
 	case draw <= len(regions) && len(regions) > 1 || len(regions) >= 4:
 	case t.Table.GetPartitionRule().GetHash() != nil:
 		request = split(id)

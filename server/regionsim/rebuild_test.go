@@ -133,7 +133,7 @@ func (c *cluster) heal() {
 	c.event("all faults are healed")
 	clear(c.severed)
 	for _, n := range c.nodes {
-		n.full, n.readOnly, n.partitioned, n.collectFails, n.openDelay = false, false, false, false, 0
+		n.full, n.onReserve, n.readOnly, n.partitioned, n.collectFails, n.openDelay = false, false, false, false, false, 0
 	}
 	nodes := c.nodes
 	c.mu.Unlock()

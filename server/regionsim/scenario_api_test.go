@@ -200,6 +200,9 @@ const (
 // start starts a procedure, and returns its id.
 func (c *scenario) start(request *metasrvpb.StartProcedureRequest) uint64 {
 	c.t.Helper()
+	if name := request.GetTruncateTable().GetTableName(); name != nil {
+		c.requestDeletion(c.idOf(name.TableName), detachedTruncationTime)
+	}
 	return must(c.api().StartProcedure(c.ctx, request))(c).GetProcedure().GetProcedureId()
 }
 

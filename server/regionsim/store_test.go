@@ -38,6 +38,18 @@ func (p *process) checkWritable() error {
 	return nil
 }
 
+// checkSpace is checkWritable for rows, which a node on its reserve refuses. c.mu is held.
+func (p *process) checkSpace() error {
+	if err := p.checkWritable(); err != nil || !p.n.onReserve {
+		return err
+	}
+	return kit.ErrDiskFull
+}
+
+func (p controlPlane) MayReportFullDisk() bool {
+	return p.announcesFullDisk && p.task.MayReportFullDisk()
+}
+
 // locked calls fn under c.mu.
 func (p *process) locked(fn func() error) error {
 	p.n.c.mu.Lock()
@@ -111,20 +123,21 @@ func (s modelStore) Drop(_ context.Context, state kit.ReplicaState) error {
 		}
 		delete(s.disk.replicas, r.region)
 		s.n.c.checkDrop(s.n, r)
+		s.n.c.checkDeletedRows(s.n, r)
 		return nil
 	})
 }
 
 // LastDiskError also stops the Manager's timers during a pause.
-func (s modelStore) LastDiskError() error { return cmp.Or(s.awaitResume(), s.locked(s.checkWritable)) }
+func (s modelStore) LastDiskError() error { return cmp.Or(s.awaitResume(), s.locked(s.checkSpace)) }
 
 // ProbeDisk implements neverShrink: a leader keeps its followers while the probe fails.
 func (s modelStore) ProbeDisk() error {
 	return s.locked(func() error {
-		if s.n.c.neverShrink {
+		if s.n.c.neverShrink && !s.n.onReserve {
 			return errDisk
 		}
-		return s.checkWritable()
+		return s.checkSpace()
 	})
 }
 

@@ -41,6 +41,9 @@ func (s *tappedStream) SendMsg(m any) error {
 	req := m.(*metasrvpb.HeartbeatRequest)
 	s.n.c.mu.Lock()
 	s.sent[req.GetSequence()] = time.Now()
+	if req.WallTimeMs != 0 {
+		req.WallTimeMs += s.n.clockOffset.Milliseconds()
+	}
 	if s.n.corrupt != nil && req.GetNodeStat() != nil {
 		req = proto.CloneOf(req)
 		s.n.corrupt(req)
@@ -57,7 +60,7 @@ func (s *tappedStream) RecvMsg(m any) error {
 	resp := m.(*metasrvpb.HeartbeatResponse)
 	s.n.c.mu.Lock()
 	defer s.n.c.mu.Unlock()
-	if resp.GetLeaseMs() > 0 {
+	if resp.WallTimeMs += s.n.leaderClockOffset.Milliseconds(); resp.GetLeaseMs() > 0 {
 		s.n.leased = s.sent[resp.GetSequence()].Add(time.Duration(resp.GetLeaseMs()) * time.Millisecond)
 	}
 	if s.corrupted[resp.GetSequence()] {

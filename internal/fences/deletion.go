@@ -1,0 +1,35 @@
+package main
+
+// deletionChecks guard rows that nobody has asked to delete.
+var deletionChecks = []safetyCheck{
+	{
+		name:   "a truncation is retried by the id of its table",
+		module: ".", file: "client/procedure.go", pkg: "./server/regionsim", test: "TestWaitingTruncationFollowsItsTable",
+		original: "lookup = &metasrvpb.GetTableRequest{TableId: table.GetId()}", mutated: "",
+	},
+	{
+		name:   "a replaced replica is dropped only on evidence",
+		module: ".", file: "router/evidence.go", pkg: "./server/regionsim", test: "TestReplacedReplicaOnOldDisksIsKept",
+		original: "missing[i] = successors[at].id", mutated: "missing[i] = 0",
+	},
+	{
+		name:   "reports from before a node's return are no evidence",
+		module: ".", file: "heartbeat/evidence.go", pkg: "./server/regionsim", test: "TestReplacedReplicaOnOldDisksIsKept",
+		original: " || ns.arrivals.lastValidBeat.Before(since)", mutated: "",
+	},
+	{
+		name:   "no command overwrites a schema that only datanodes know",
+		module: ".", file: "router/definition.go", pkg: "./server/regionsim", test: "TestUndropUnderAnotherNameWaitsForTheNewestSchema",
+		original: "CheckSchemaIsNewest(tx, id)", mutated: "error(nil)",
+	},
+	{
+		name:   "a truncation needs the confirmation of its caller",
+		module: ".", file: "scheduler/moves/truncation.go", pkg: "./server/regionsim", test: "TestAbandonedTruncationIsRolledBack",
+		original: "c.confirmed != r.Version", mutated: "false",
+	},
+	{
+		name:   "rows expire by two clocks",
+		module: ".", file: "client/expiry.go", pkg: "./server/regionsim", test: "TestOneWrongClockExpiresNothing",
+		original: "return leader, true", mutated: "return now, true",
+	},
+}

@@ -1,0 +1,168 @@
+package regionsim
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/client/clienttest"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router"
+)
+
+// wrongClock sets the clock of a datanode, or of metasrv as that node hears it, 40 days off.
+func (f *fault) wrongClock() {
+	n := f.randomNode(func(n *datanode) bool { return n.clockOffset == 0 && n.leaderClockOffset == 0 })
+	if n == nil {
+		return
+	}
+	clock, offset := []*time.Duration{&n.clockOffset, &n.leaderClockOffset}[n.id%2], []time.Duration{40, 40, -40}[f.random.IntN(3)]*24*time.Hour
+	f.note("the clocks of node %d and of metasrv differ by %s", n.id, offset)
+	n.change(func() { *clock = offset })
+	f.pause(f.duration)
+	n.change(func() { *clock = 0 })
+}
+
+// truncateFor truncates a table as a frontend does, but gives up after timeout.
+func (c *cluster) truncateFor(name string, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(c.ctx, timeout)
+	defer cancel()
+	c.requestDeletion(c.idOf(name), timeout)
+	err := c.operator.TruncateTable(ctx, catalog.NameOf(clienttest.TableName(name)))
+	c.note("a frontend has truncated table %s: %v", name, err)
+	return err
+}
+
+func (c *cluster) rename(from, to string) (*metasrvpb.RenameTableResponse, error) {
+	ctx, cancel := context.WithTimeout(c.ctx, 5*time.Second)
+	defer cancel()
+	resp, err := c.operator.Catalog().RenameTable(ctx, &metasrvpb.RenameTableRequest{TableName: clienttest.TableName(from), NewTableName: to})
+	c.note("table %s is renamed to %s: %v", from, to, err)
+	return resp, err
+}
+
+func (f *fault) tableName() string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.tables[f.random.IntN(len(f.tables))]
+}
+
+// swapNames swaps the names of two tables, while a truncation of the first waits for a move.
+func (f *fault) swapNames() {
+	var truncation sync.WaitGroup
+	defer truncation.Wait()
+	f.leading <- struct{}{} // the truncation must find the table that has the name now
+	defer func() { <-f.leading }()
+	a, b := f.tableName(), f.tableName()
+	regions := readPlan(f.quorum.View()).table(f.idOf(a)).Route.GetRegions()
+	if len(regions) == 0 || !f.isAnswering() {
+		return
+	}
+	f.ask("move a region of table "+a, func(ctx context.Context, c metasrvpb.ClusterClient) error {
+		_, err := c.StartProcedure(ctx, migrate(regions[0].RegionId, 0, 0))
+		return err
+	})
+	truncation.Go(func() { _ = f.truncateFor(a, 20*time.Second) })
+	f.pause(200 * time.Millisecond)
+	for _, names := range [][2]string{{a, "swapped"}, {b, a}, {"swapped", b}} {
+		_, _ = f.rename(names[0], names[1])
+	}
+}
+
+// isAnswering reports whether the operator reaches a metasrv leader that renames no restored
+// tables.
+func (f *fault) isAnswering() bool {
+	return !router.HasUnreconciledTables(f.quorum.View()) && f.ask("read the settings", func(ctx context.Context, c metasrvpb.ClusterClient) error {
+		_, err := c.GetConfig(ctx, &metasrvpb.GetConfigRequest{})
+		return err
+	})
+}
+
+// abandonTruncation gives a truncation up at any step. Sometimes metasrv fails before that.
+func (f *fault) abandonTruncation() {
+	f.leading <- struct{}{}
+	defer func() { <-f.leading }()
+	if !f.isAnswering() {
+		return
+	}
+	_ = f.truncateFor(f.tableName(), f.upTo(400*time.Millisecond))
+	if f.random.IntN(2) == 0 {
+		f.note("metasrv has no leader for some time")
+		defer f.stopMetasrv()()
+		f.pause(f.duration % (30 * time.Second))
+	}
+}
+
+// images returns a copy of each node's disk.
+func (c *cluster) images() map[*datanode]*disk {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	images := map[*datanode]*disk{}
+	for _, n := range c.nodes {
+		images[n] = n.disk.clone()
+	}
+	return images
+}
+
+// rollBack stops the running nodes, and starts them one by one, with the replicas of a table as
+// they are in images. From then on, only the deletions of the table are checked.
+func (c *cluster) rollBack(table uint64, images map[*datanode]*disk, gap time.Duration) {
+	c.mu.Lock()
+	nodes := slices.DeleteFunc(slices.Clone(c.nodes), func(n *datanode) bool { return !running(n) || images[n] == nil })
+	c.event("the disks of table %d are rolled back", table)
+	c.mu.Unlock()
+	for _, n := range nodes {
+		n.kill()
+	}
+	c.mu.Lock()
+	c.deletionsOf(table).rolledBack = !c.hasAcceptedLoss(table)
+	for _, g := range c.regions {
+		g.lossAccepted = g.lossAccepted || g.table == table
+	}
+	for _, n := range nodes {
+		maps.DeleteFunc(n.disk.replicas, func(id uint64, _ *replica) bool { return tableOf(id) == table })
+		maps.DeleteFunc(images[n].replicas, func(id uint64, _ *replica) bool { return tableOf(id) != table })
+		maps.Copy(n.disk.replicas, images[n].replicas)
+	}
+	c.mu.Unlock()
+	for _, n := range nodes {
+		n.start()
+		c.pause(gap)
+	}
+}
+
+// oldDisksAfterSplit splits a new table, and sets all its replicas back to before the switch.
+func (f *fault) oldDisksAfterSplit() {
+	name := fmt.Sprint("old", f.random.Uint32())
+	regions, err := f.createTable(clienttest.HashTable(name, 1, 1+f.random.Uint32N(2)))
+	if err != nil {
+		return
+	}
+	table := regions[0].table
+	f.pause(2 * time.Second)
+	images := f.images()
+	if !f.ask("split table "+name, func(ctx context.Context, _ metasrvpb.ClusterClient) error {
+		p, err := f.operator.SplitRegion(ctx, metasrv.RegionID(regions[0].id))
+		if err != nil {
+			return err
+		}
+		if f.stays && f.pause(f.upTo(fillTime)) {
+			images = f.images()
+		}
+		return f.operator.AwaitProcedure(ctx, p)
+	}) {
+		return
+	}
+	f.rollBack(table, images, f.upTo(300*time.Millisecond))
+	f.pause(quietPeriod)
+	f.requestDeletion(table, maxSimulatedTime)
+	f.ask("drop table "+name, func(ctx context.Context, _ metasrvpb.ClusterClient) error {
+		_, err := f.operator.Router().Delete(ctx, &metasrvpb.DeleteRequest{TableName: clienttest.TableName(name), TableId: table, Purge: true})
+		return err
+	})
+}
