@@ -86,5 +86,5 @@ func TestDocumentedNginxBlockKeepsKeys(t *testing.T) {
 		direct.want("GET /v1/kv/"+url.PathEscape(key), 200, base64.StdEncoding.EncodeToString([]byte(key)))
 	}
 	proxied.want("GET /v1/kv/%2Freg?prefix=true", 200, `"eA=="`)
-	proxied.want("GET /", 200, "<html")
+	proxied.want("GET /ui/", 200, "<html")
 }

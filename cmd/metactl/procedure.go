@@ -322,6 +322,8 @@ func (a *app) startProcedure(ctx context.Context, req *metasrvpb.StartProcedureR
 type waitAbortedError struct {
 	id  uint64
 	err error
+	// needsCaller is true if the procedure is rolled back without metactl.
+	needsCaller bool
 }
 
 func (e *waitAbortedError) Error() string {
@@ -338,7 +340,7 @@ func (a *app) awaitProcedure(ctx context.Context, id uint64, started bool) error
 	case errors.Is(err, metasrv.ErrProcedureNotFound), err != nil && p == nil && !started:
 		return err
 	case err != nil:
-		return &waitAbortedError{id, err}
+		return &waitAbortedError{id: id, err: err}
 	}
 	return procedureResultError(p)
 }

@@ -168,7 +168,7 @@ func checkRemedy(line string) error {
 	if args, is := strings.CutPrefix(line, "metactl "); is {
 		return checkCommand(args)
 	}
-	others := regexp.MustCompile(`^(metasrv (recover|restore)|systemctl (start|stop|restart|reload|disable --now) metasrv|mv \S+ \S+)$`)
+	others := regexp.MustCompile(`^(metasrv (recover|restore|rebuild)|systemctl (start|stop|restart|reload|disable --now) metasrv|mv \S+ \S+)$`)
 	if !others.MatchString(line) {
 		return errors.New("the test doesn't know this command")
 	}

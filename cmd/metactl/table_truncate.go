@@ -18,8 +18,8 @@ func (a *app) tableTruncateCommand() *cobra.Command {
 		Long: `Deletes all rows of a table, in all regions at one moment. The table keeps its id, columns and partition rule, and its regions get
 new numbers. Neither "metactl table undrop" nor a restore brings the rows back.
 
-With --wait, the truncation is rolled back if the command ends first. Without it, that happens after a minute, or if the metasrv
-leader changes.`,
+A truncation usually takes less than a second. One that has not deleted the rows yet is given up if --wait is interrupted. Without
+--wait, it is given up after a minute, or if the metasrv leader changes.`,
 		Example: "  metactl table truncate cpu --wait", ValidArgsFunction: a.completeTables,
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask")
@@ -52,8 +52,8 @@ func (a *app) awaitTruncation(ctx context.Context, id uint64) error {
 	defer cancel()
 	confirmer.Go(func() { _ = c.AwaitTruncation(ctx, &metasrvpb.Procedure{ProcedureId: id}) }) // awaitProcedure reports the outcome
 	err = a.awaitProcedure(ctx, id, true)
-	if _, aborted := errors.AsType[*waitAbortedError](err); aborted {
-		a.err.Printf("metactl: warning: the truncation is rolled back, unless it was confirmed already\n")
+	if aborted, ok := errors.AsType[*waitAbortedError](err); ok {
+		aborted.needsCaller = true
 	}
 	return err
 }

@@ -27,8 +27,8 @@ func (p Problem) OnMoreNodes(count int) Problem {
 func LastCopyKept(node metasrv.NodeID, region, successor metasrv.RegionID) Problem {
 	return Problem{
 		fmt.Sprintf("node %d keeps a replaced replica of region %s, because no in-sync replica of region %s is reported with its rows", node, region, successor),
-		fmt.Sprintf("Start the datanodes of that region on their newest disks: metactl region get %s. If these are lost, don't drop the table. "+
-			"To serve the kept rows, restore a backup of metasrv that is older than the datanodes' disks: metasrv restore. Without one: metasrv rebuild", successor),
+		fmt.Sprintf("Start the datanodes of that region on their newest disks: metactl region get %s. If these are lost, the kept replicas have the last rows. "+
+			"To serve them, restore a backup of metasrv that is older than the datanodes' disks: metasrv restore. Without one: metasrv rebuild", successor),
 	}
 }
 

@@ -41,7 +41,7 @@ func ParseBound(field string, values []*metasrvpb.Value, columns []string, schem
 		if err != nil {
 			hint := ""
 			if kind(p.types[i]) == kindTimestamp {
-				hint = ". Write a time like this: '2026-12-25 10:00:00'"
+				hint = ". Write a time like this: '2026-12-25 10:00:00', in the years 1678 to 2261"
 			}
 			return nil, metasrv.InvalidArgument(field, "%s is no value of column %q, which has type %s%s", v, columns[i], typeName(p.types[i]), hint)
 		}

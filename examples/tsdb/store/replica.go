@@ -86,7 +86,8 @@ func (r *Replica) State() State {
 	return r.state
 }
 
-// DamageError returns ErrDamaged or ErrFormat with the reason, or nil if the replica is fine.
+// DamageError returns ErrDamaged, ErrFormat or ErrDiskNotWritable with the reason, or nil if the
+// replica is fine.
 func (r *Replica) DamageError() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -231,7 +232,7 @@ func (r *Replica) markDamaged(err error) {
 	case errors.Is(err, ErrFormat):
 		message = "replica is not served: its file is of another version"
 	case errors.Is(err, ErrDiskNotWritable):
-		message, err = "replica is not served until the disk has space", fmt.Errorf("%w: %w", ErrDamaged, err)
+		message = "replica is not served until the disk has space"
 	case !errors.Is(err, ErrDamaged):
 		err = fmt.Errorf("%w: %w", ErrDamaged, err)
 	}

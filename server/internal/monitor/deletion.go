@@ -26,7 +26,7 @@ func deletionProblems(v state.View, t *heartbeat.Tracker, nodes []heartbeat.Node
 		if n.State == metasrvpb.NodeState_NODE_STATE_DOWN {
 			continue
 		}
-		if n.Stat.GetDiskFull() {
+		if n.Stat.GetDiskFull() && n.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_DRAINED {
 			add(health.KindNodeDiskFull, health.NodeDiskFull(n.ID))
 		}
 		if n.ClockOffset.Abs() > maxClockOffset && slices.Contains(n.Record.GetInfo().GetAbilities(), metasrvpb.Ability_ABILITY_TTL) {
