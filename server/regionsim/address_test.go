@@ -3,7 +3,6 @@ package regionsim
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -57,7 +56,9 @@ func (f *fault) takenAddress() {
 	healthStatus, _, ok := f.health()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	named := slices.ContainsFunc(healthStatus.Problems, func(p string) bool { return strings.Contains(p, "another node responds at "+n.addr()) })
+	named := slices.ContainsFunc(healthStatus.Problems, func(p string) bool { // of several nodes, it names the first
+		return contains(p, "another node responds at "+n.addr()) || contains(p, "another node responds at ", "The same holds for")
+	})
 	if ok && !named && !n.removed && !n.reported.IsZero() && time.Since(n.reported) > simultaneousWindow {
 		f.problem("the address of node %d was reported %s ago, but the problems are %q", n.id, time.Since(n.reported), healthStatus.Problems)
 	}
