@@ -181,8 +181,8 @@ var safetyChecks = slices.Concat([]safetyCheck{
 	},
 	{
 		name:   "tsdb expires rows only with a lease",
-		module: "examples/tsdb", file: "datanode/expiry.go", pkg: "./datanode", test: "TestExpiryNeedsALease",
-		original: "noLease == nil &&", mutated: "(noLease == nil || true) &&",
+		module: "examples/tsdb", file: "../../client/expiry.go", pkg: "./datanode", test: "TestExpiryNeedsALease",
+		original: "elapsed >= clock.leaseEnd || ", mutated: "",
 	},
 	{
 		name:   "a statement in tsdb doesn't use a name that has changed its column",

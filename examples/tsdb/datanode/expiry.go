@@ -120,9 +120,9 @@ func (g *region) deleteExpiredRows(ctx context.Context, now time.Time) (err erro
 	return err
 }
 
-// replicateExpiry deletes some expired rows on all replicas, if this one leads with a lease.
+// replicateExpiry deletes some expired rows on all replicas, if this one leads.
 func (g *region) replicateExpiry(ctx context.Context, now time.Time) (deleted bool, err error) {
-	if !g.leadsWithLease() {
+	if !g.replica.State().Leads() {
 		return false, nil
 	}
 	rows, err := g.replica.NextExpiry(ctx, now)
@@ -132,11 +132,6 @@ func (g *region) replicateExpiry(ctx context.Context, now time.Time) (deleted bo
 	id := uuid.New()
 	_, err = g.write(ctx, store.Write{ID: id[:], Rows: rows})
 	return true, err
-}
-
-func (g *region) leadsWithLease() bool {
-	_, noLease := g.service.keeper.BeginWrite(g.replica.Region())
-	return noLease == nil && g.replica.State().Leads()
 }
 
 // expiryTime is client.RegionKeeper.ExpiryTime for the replica.
