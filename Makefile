@@ -166,9 +166,10 @@ screenshots: ## Take pictures of the console after HISTORY (13m) of load: docs/c
 
 # In simulated time, timers that fire on two processors at once crash the race detector of Go 1.26
 # (golang/go#78156). It finds races on one processor, too.
+# Under the race detector, tests compute more than they wait. Too many at once miss their timeouts.
 .PHONY: race
 race: programs ## Run every test of all modules under the race detector (needs a C compiler)
-	@E2E_BIN=$(BIN) CGO_ENABLED=1 $(call go-test,-suite all,-count=1 -race -cpu 1)
+	@E2E_BIN=$(BIN) CGO_ENABLED=1 $(call go-test,-suite all,-count=1 -race -cpu 1 -p $$(getconf _NPROCESSORS_ONLN) -parallel 4)
 
 .PHONY: race-sample
 race-sample: ## Run the short tests that are nearest to the current change under the race detector

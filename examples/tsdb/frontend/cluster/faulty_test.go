@@ -456,7 +456,8 @@ func TestTableReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := b.nodes[0]
-	n.set(func() { n.writes, n.queries = []error{invalidRoute(0)}, []error{invalidRoute(0)} })
+	refusals := slices.Repeat([]error{invalidRoute(0)}, 1000) // a datanode also refuses the retries
+	n.set(func() { n.writes, n.queries = refusals, refusals })
 	err := b.Write(t.Context(), cluster.Insert{Table: old, Rows: rows(10)})
 	n.set(func() {
 		if !errors.Is(err, metasrv.ErrSchemaVersionChanged) || n.rows != 0 {
