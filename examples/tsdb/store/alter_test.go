@@ -237,18 +237,22 @@ func TestOldNamesAreRefused(t *testing.T) {
 func TestPlacesOfDroppedColumnsAreReused(t *testing.T) {
 	t.Parallel()
 	r, s := create(t, open(t, t.TempDir()), definition(keyed())), keyed()
-	write(t, r, "w", rowsOf(t, s, []any{"a", int64(1), 0.5}))
-	for _, n := range []int{997, 997, 5} {
+	s = nextVersion(s, column("kept", typeInt))
+	setSchema(t, r, s)
+	rows := rowsOf(t, s, []any{"a", int64(1), 0.5, int64(7)})
+	must(t, r.BindColumns(nil, rows))
+	write(t, r, "w", rows)
+	for _, n := range []int{996, 996, 6} {
 		var added []*metasrvpb.Column
 		for i := range n {
 			added = append(added, column(fmt.Sprint("f", i), typeInt))
 		}
 		s = proto.CloneOf(s)
-		s.Columns = s.Columns[:3]
+		s.Columns = s.Columns[:4]
 		s = nextVersion(s, added...)
 		setSchema(t, r, s)
 	}
-	if got := fmt.Sprint(query(t, r, &tsdbpb.QueryRequest{Columns: []string{"v", "f4"}})); got != "[[0.5 <nil>]]" {
+	if got := fmt.Sprint(query(t, r, &tsdbpb.QueryRequest{Columns: []string{"v", "kept", "f4"}})); got != "[[0.5 7 <nil>]]" {
 		t.Error(got)
 	}
 }

@@ -1,6 +1,9 @@
 package datanode_test
 
 import (
+	"database/sql"
+	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -31,4 +34,34 @@ func testExpiryWaitsForANewerSchema(t *testing.T) {
 	}
 	m.setSchema(1, shortAgain)
 	eventually(t, "the row expires", func() bool { return nodes[0].readW(t, 0) == "[]" })
+}
+
+func TestFailingExpiryIsReported(t *testing.T) { simulated(t, testFailingExpiryIsReported) }
+
+func testFailingExpiryIsReported(t *testing.T) {
+	m := startMetasrv(t)
+	m.grant(2 * time.Second)
+	n := startAll(t, m, 1)[0]
+	createAll(t, schema("host", "t"), n)
+	n.mustWrite(t, "w", row(1, 1))
+	db, err := sql.Open("sqlite", filepath.Join(n.config.DataDir, n.replica(t).GetFile()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = db.Close() }()
+	exec := func(statement string) {
+		if _, err := db.ExecContext(t.Context(), statement); err != nil {
+			t.Fatal(err)
+		}
+	}
+	exec("CREATE TRIGGER obstacle BEFORE DELETE ON data BEGIN SELECT RAISE(ABORT, 'no deletions'); END")
+	short := changedSchema()
+	short.TtlMs = 10_000
+	m.setSchema(1, short)
+	m.await(t, "the failure is reported", func() bool { return strings.Contains(m.last[1].GetNodeStat().GetExpiryError(), "no deletions") })
+	exec("DROP TRIGGER obstacle")
+	m.await(t, "the report ends", func() bool { return m.last[1].GetNodeStat().GetExpiryError() == "" })
+	if got := n.readW(t, 0); got != "[]" {
+		t.Errorf("rows after the expiry: %s", got)
+	}
 }
