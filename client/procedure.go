@@ -104,7 +104,9 @@ func (c *Client) getProcedure(ctx context.Context, id uint64) (*metasrvpb.Proced
 	return resp.GetProcedure(), err
 }
 
-func pollProcedure(ctx context.Context, p *metasrvpb.Procedure, maxPause time.Duration, get func(context.Context, uint64) (*metasrvpb.Procedure, error)) (err error) {
+func pollProcedure(
+	ctx context.Context, p *metasrvpb.Procedure, maxPause time.Duration, get func(context.Context, uint64) (*metasrvpb.Procedure, error),
+) (err error) {
 	id := p.GetProcedureId()
 	for pause := minProcedurePoll; ; pause = min(pause*3/2, maxPause) {
 		switch p.GetState() {

@@ -44,12 +44,16 @@ type heldDrops struct {
 	isNew bool
 }
 
-// evidenceBackoffDivisor spaces the checks of a kept replica by a share of its wait, up to
-// maxEvidenceBackoff.
-const evidenceBackoffDivisor, maxEvidenceBackoff = 10, 5 * time.Second
+// A kept replica is checked again after a tenth of the time that it has waited, and at least every
+// five seconds.
+const (
+	evidenceBackoffDivisor = 10
+	maxEvidenceBackoff     = 5 * time.Second
+)
 
 func (h *heldDrops) isDue(now time.Time) bool {
-	return h.isNew || h.lastCopy.Region == 0 || now.Sub(h.checkedAt) >= min(now.Sub(h.lastCopy.Since)/evidenceBackoffDivisor, maxEvidenceBackoff)
+	backoff := min(now.Sub(h.lastCopy.Since)/evidenceBackoffDivisor, maxEvidenceBackoff)
+	return h.isNew || h.lastCopy.Region == 0 || now.Sub(h.checkedAt) >= backoff
 }
 
 // holdDrops moves the drops among instructions to ns.heldDrops, and returns the other

@@ -53,7 +53,8 @@ func (a *app) explainError(ctx context.Context, err error) output.SafeText {
 			why = a.explainError(ctx, left.err)
 		}
 		if left.needsCaller {
-			return output.Textf("%s\nThe truncation is given up within ten seconds, unless the rows are deleted already. See which: metactl procedure get %d --wait", why, left.id)
+			return output.Textf("%s\nThe truncation is given up within ten seconds, unless the rows are deleted already. "+
+				"See which: metactl procedure get %d --wait", why, left.id)
 		}
 		return output.Textf("%s\nProcedure %d goes on. Wait for it: metactl procedure get %d --wait\n"+
 			"Undo it: metactl procedure cancel %d", why, left.id, left.id, left.id)

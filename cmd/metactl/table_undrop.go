@@ -127,7 +127,8 @@ func (a *app) listDroppedTables(ctx context.Context, c *client.Client, req *meta
 		},
 		Rows: func(g *output.Grid, page *metasrvpb.ListTablesResponse) {
 			for _, t := range page.Tables {
-				g.Row(tableName(t.GetTableName()), output.Number(t.Id), output.Number(regionCount(t.PartitionRule)), output.Date(t.GetRetention().GetDroppedAtMs()), keptUntil(t.GetRetention()))
+				g.Row(tableName(t.GetTableName()), output.Number(t.Id), output.Number(regionCount(t.PartitionRule)),
+					output.Date(t.GetRetention().GetDroppedAtMs()), keptUntil(t.GetRetention()))
 			}
 		},
 	})
@@ -149,7 +150,9 @@ func (a *app) isTableRetained(ctx context.Context) bool {
 // droppedTableIDs returns the retained tables that had the given name.
 func (a *app) droppedTableIDs(ctx context.Context, name *metasrvpb.TableName) (ids []uint64, err error) {
 	err = a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
-		list, err := c.ListDroppedTables(ctx, &metasrvpb.ListTablesRequest{CatalogName: name.CatalogName, SchemaName: name.SchemaName, View: metasrvpb.TableView_TABLE_VIEW_SUMMARY})
+		list, err := c.ListDroppedTables(ctx, &metasrvpb.ListTablesRequest{
+			CatalogName: name.CatalogName, SchemaName: name.SchemaName, View: metasrvpb.TableView_TABLE_VIEW_SUMMARY,
+		})
 		for _, t := range list.GetTables() {
 			if t.GetTableName().GetTableName() == name.TableName {
 				ids = append(ids, t.GetId())

@@ -27,13 +27,14 @@ type truncations struct {
 	callers map[uint64]*truncationCaller // by procedure
 }
 
+// truncationCaller is what this term has heard from the client that asked for a truncation.
 type truncationCaller struct {
 	// deadline is when the truncation is rolled back. heardAt is the time of the last call.
 	deadline, heardAt time.Time
 	// detached is true if the caller doesn't wait.
 	detached bool
-	// sealed is the version of the procedure's record at which all regions have refused writes.
-	// confirmed is the version of which the caller has known that.
+	// A seal is numbered by the version of the procedure's record. sealed is the latest seal that
+	// all regions have applied, and confirmed is the latest seal that the caller has confirmed.
 	sealed, confirmed uint64
 }
 

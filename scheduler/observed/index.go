@@ -148,7 +148,8 @@ func (c *Cluster) findSuspectTablesAndNodes(storages []nodeStorage) *suspectSet 
 				d.tables[region.Table()] = true
 			}
 		}
-		if silent || c.expiredLeases[node] || c.fullDisks[node] || !c.Condition(&storagepb.ReplicaRecord{NodeId: storage.node, StorageGeneration: storage.generation}).MayLead() {
+		replica := &storagepb.ReplicaRecord{NodeId: storage.node, StorageGeneration: storage.generation}
+		if silent || c.expiredLeases[node] || c.fullDisks[node] || !c.Condition(replica).MayLead() {
 			d.nodes.add(hashNodeID(node))
 			d.hasNodes = true
 		}
