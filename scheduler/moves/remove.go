@@ -1,6 +1,7 @@
 package moves
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -163,7 +164,7 @@ func (s *clusterSnapshot) isLastCompleteReplica(region *storagepb.RegionRecord, 
 func (s *clusterSnapshot) countOtherInSyncReplicas(region *storagepb.RegionRecord, except *storagepb.ReplicaRecord) (available, expected int) {
 	for _, r := range region.Replicas {
 		switch {
-		case r == except || !r.InSync:
+		case r == except || !r.InSync || s.isBehindItsGroup(r.NodeId):
 		case s.IsReplicaAvailable(region, r):
 			available++
 		case s.ElectionCondition(region)(r).MayReturnSoon():
@@ -171,4 +172,15 @@ func (s *clusterSnapshot) countOtherInSyncReplicas(region *storagepb.RegionRecor
 		}
 	}
 	return available, expected
+}
+
+// isBehindItsGroup reports whether a node is in a group, and may lack writes of that group. Routes
+// don't show that.
+func (s *clusterSnapshot) isBehindItsGroup(node uint64) bool {
+	current, _ := heartbeat.Registration(s.View, metasrv.NodeID(node))
+	if current.Group == "" {
+		return false
+	}
+	group, err := heartbeat.Group(s.View, current.Group)
+	return err != nil || group.Epoch > 0 && !slices.ContainsFunc(group.Members, func(m *storagepb.GroupMemberRecord) bool { return m.NodeId == node && m.InSync })
 }

@@ -163,3 +163,16 @@ func TestNodeOfAGroupOnAnOldDiskDoesNotWrite(t *testing.T) {
 		})
 	}
 }
+
+// Routes have all nodes of a group as in sync. Only the group's record knows better.
+func TestLastInSyncNodeOfAGroupIsNotRemoved(t *testing.T) {
+	runScenario(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
+		writer, follower := c.group()
+		c.table("g", 1, 0, func(r *metasrvpb.CreateRequest) { r.Group = groupName })
+		c.bringDown(writer, follower)
+		writer.mount(newDisk("new"))
+		c.awaitGroupProblem("other storage")
+		c.wantRefused(removeNode(follower.id, true, false), lastReplica)
+		c.run(removeNode(follower.id, true, true))
+	})
+}
