@@ -37,7 +37,7 @@ func (g dropGuard) Agree(v state.View, reporter Reporter, table metasrv.TableID,
 	if len(result.Gone) > 0 && len(ns.unlisted) == 0 && ns.load.stat.GetUnlistedReplicas() > 0 {
 		return g.dropUnnamed(v, reporter, table, report, result)
 	}
-	if rules, ok := g.Rules.(EvidenceRules); ok && reporter.KeepsLeases && slices.ContainsFunc(result.Instructions, isDrop) && rules.NeedsEvidence(v, table) {
+	if rules, ok := g.Rules.(EvidenceRules); ok && slices.ContainsFunc(result.Instructions, isDrop) && rules.NeedsEvidence(v, table) {
 		result.Instructions = ns.holdDrops(table, report, result.Instructions)
 	} else {
 		delete(ns.heldDrops, table)
@@ -47,7 +47,9 @@ func (g dropGuard) Agree(v state.View, reporter Reporter, table metasrv.TableID,
 
 // dropUnnamed is for a node that only counts its unlisted replicas. It assumes that the node still
 // has the replicas in result.Gone, in any epoch.
-func (g dropGuard) dropUnnamed(v state.View, reporter Reporter, table metasrv.TableID, report []RegionReport, result ComparisonResult) (ComparisonResult, error) {
+func (g dropGuard) dropUnnamed(
+	v state.View, reporter Reporter, table metasrv.TableID, report []RegionReport, result ComparisonResult,
+) (ComparisonResult, error) {
 	report = slices.Clone(report)
 	for _, r := range result.Gone {
 		report = append(report, RegionReport{Region: metasrv.RegionID(r.RegionId), Replica: metasrv.ReplicaID(r.ReplicaId), LeaderEpoch: math.MaxInt64})

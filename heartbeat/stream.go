@@ -61,9 +61,9 @@ func (s *stream) hasDirtyTables() bool {
 	return len(s.node.dirty) > 0
 }
 
-// needsReconcile reports whether the node has a pending comparison or an unresolved difference.
+// needsReconcile reports whether the node has a pending comparison, difference or drop.
 func (s *stream) needsReconcile() bool {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
-	return s.node.compareAll || len(s.node.dirty) > 0 || len(s.node.differences) > 0
+	return s.node.compareAll || len(s.node.dirty) > 0 || len(s.node.differences) > 0 || len(s.node.heldDrops) > 0
 }

@@ -44,7 +44,7 @@ func (Rules) MissingEvidence(v state.View, replaced []heartbeat.RegionReport, re
 		if unclean || outcome.ForcedRegions > 0 {
 			old.LogSequence = 0 // the loss of its last entries was accepted
 		}
-		if at := slices.IndexFunc(successors, func(r *regionOutline) bool { return !r.hasRowsOf(old, reported) }); at >= 0 {
+		if at := slices.IndexFunc(successors, func(r *regionOutline) bool { return !r.hasRowsOf(v, old, reported) }); at >= 0 {
 			missing[i] = successors[at].id
 		}
 	}
@@ -120,14 +120,18 @@ func (route *routeOutline) successorsOf(old heartbeat.RegionReport) ([]*regionOu
 
 // hasRowsOf reports whether an in-sync replica of r is reported, and is not behind old. A higher
 // epoch proves nothing, because a replica on an old disk gets it from metasrv.
-func (r *regionOutline) hasRowsOf(old heartbeat.RegionReport, reported heartbeat.ReportLookup) bool {
+func (r *regionOutline) hasRowsOf(v state.View, old heartbeat.RegionReport, reported heartbeat.ReportLookup) bool {
 	if r.confirmed && r.id != old.Region {
 		return true
 	}
 	var it regionIterator
 	r.confirmed = it.decode(r.record) && slices.ContainsFunc(it.replicas(), func(replica storedReplica) bool {
 		w, ok := reported(replica.node, r.id, replica.id)
-		serves := ok && replica.inSync && w.Role != metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER && w.LeaderEpoch != 0
+		serves := ok && replica.inSync && w.Role != metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
+		if serves && w.LeaderEpoch == 0 { // a node with leases has not read the replica yet
+			node, _ := heartbeat.Registration(v, replica.node)
+			return !node.KeepsLeases
+		}
 		return serves && (r.id != old.Region || w.LogSequence >= old.LogSequence)
 	})
 	return r.confirmed
