@@ -286,6 +286,7 @@ linters:
             - github.com/metasrv/metasrv/config
             # What nodes report is declared there.
             - github.com/metasrv/metasrv/heartbeat
+            - github.com/metasrv/metasrv/internal/watermark
             - github.com/metasrv/metasrv/router
           deny: *own
         partition:
@@ -309,6 +310,7 @@ linters:
             - github.com/metasrv/metasrv/catalog
             - github.com/metasrv/metasrv/config
             - github.com/metasrv/metasrv/heartbeat
+            - github.com/metasrv/metasrv/internal/watermark
             - github.com/metasrv/metasrv/lock
             - github.com/metasrv/metasrv/procedure
             - github.com/metasrv/metasrv/router
@@ -330,7 +332,12 @@ linters:
         domains:
           list-mode: lax
           files: ["${config-path}/lock/**", "${config-path}/procedure/**", "${config-path}/config/**", "${config-path}/auth/**", "${config-path}/audit/*.go", "!$test"]
-          allow: [github.com/metasrv/metasrv/raftfsm/state, github.com/metasrv/metasrv/proto/metasrv, github.com/metasrv/metasrv/internal/rpcspec]
+          allow:
+            - github.com/metasrv/metasrv/raftfsm/state
+            - github.com/metasrv/metasrv/proto/metasrv
+            - github.com/metasrv/metasrv/heartbeat/succession
+            - github.com/metasrv/metasrv/internal/rpcspec
+            - github.com/metasrv/metasrv/internal/watermark
           deny: *own
         rpcspec:
           list-mode: lax
@@ -542,7 +549,7 @@ linters:
         # The scope of these two is that of the forbidigo rule on time below and of tools/lint/purity.
         pure:
           files: &pure
-            - "${config-path}/{catalog,router,kv,lock,config,auth,raftfsm/machine,scheduler/decision}/**"
+            - "${config-path}/{catalog,router,kv,lock,config,auth,internal/watermark,raftfsm/machine,scheduler/decision}/**"
             - "${config-path}/{heartbeat,scheduler,procedure,audit}/{apply,applier,record,keys,kind}*.go"
             - "!$test"
           deny:
@@ -577,7 +584,7 @@ linters:
       - linters: [lll]
         source: ^\s*([^/\s]|/[^/]|//(go:|nolint))
       # What is pure is listed once more because forbidigo has no files of its own.
-      - path-except: ^(catalog|router|kv|lock|config|auth|raftfsm/machine|scheduler/decision)/|^(heartbeat|procedure|audit)/(apply|applier|record|keys|kind)[^/]*\.go$
+      - path-except: ^(catalog|router|kv|lock|config|auth|internal/watermark|raftfsm/machine|scheduler/decision)/|^(heartbeat|procedure|audit)/(apply|applier|record|keys|kind)[^/]*\.go$
         linters: [forbidigo]
         text: apply code is pure
       - path-except: ^cmd/metactl/

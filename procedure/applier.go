@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/watermark"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -77,6 +78,9 @@ func minVersionForCreate(cmd *storagepb.CreateProcedure) uint32 {
 
 // minVersionForStep returns the minimum command version that supports all fields set in cmd.
 func minVersionForStep(cmd *storagepb.StepProcedure) uint32 {
+	if watermark.IsSet(cmd.GetChange().GetRemoveReplica()) {
+		return watermark.MinVersion
+	}
 	if cmd.GetRepartition() != nil || cmd.Step >= stepPrepare {
 		return repartitionMinVersion
 	}

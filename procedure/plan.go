@@ -35,6 +35,8 @@ type View struct {
 	Prefer func(eligible []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord
 	// LeaseOver is true if the region leader's lease has expired and will not be renewed.
 	LeaseOver bool
+	// ClusterVersion is the newest command version that all members know.
+	ClusterVersion uint32
 	// Limits holds the step timeouts.
 	Limits Limits
 }
@@ -66,6 +68,9 @@ type Report struct {
 	Demoted bool
 	// Missing is true if the node is live but the replica is absent, incomplete or not yet open.
 	Missing bool
+	// BelowWatermark is true if the log ends before the low watermark of the region. Either the
+	// report is from before the replica caught up, or its disk was rolled back.
+	BelowWatermark bool
 	// Unfit is true if the replica was recently elected region leader but failed to take over.
 	Unfit bool
 	// Stuck explains why a new replica can't catch up. It is "" if the replica may still catch up.

@@ -83,6 +83,9 @@ func (p planContext) demote(targetCannotLead ineligibleTargetFunc) Decision {
 	if p.region.Demoting {
 		return p.advanceTo(stepAwaitDemotion, nil)
 	}
+	if p.view.Report(target).BelowWatermark {
+		return waitFor("node %d to report that it has caught up", target.NodeId)
+	}
 	return p.advanceTo(stepAwaitDemotion, &storagepb.RegionChange{
 		Change: &storagepb.RegionChange_BeginDemotion{BeginDemotion: &storagepb.BeginDemotion{}},
 	})
@@ -144,6 +147,8 @@ func (p planContext) removeSource() Decision {
 		return p.finishSuccessfully()
 	case p.mayBeLastCopy(source):
 		return p.waitForLeader()
+	case p.awaitsReportsWithout(source):
+		return waitFor("the other replicas to report their logs")
 	}
 	d := p.finishSuccessfully()
 	d.Step.Change = p.removeReplicaChange(source)
@@ -193,9 +198,11 @@ func (p planContext) pickNextLeader() (found, unheard *storagepb.ReplicaRecord) 
 }
 
 func (p planContext) removeReplicaChange(r *storagepb.ReplicaRecord) *storagepb.RegionChange {
+	low := p.watermarkWithout(r)
+	remove := &storagepb.RemoveReplica{ReplicaId: r.ReplicaId, WatermarkEpoch: low.Epoch, WatermarkSequence: low.Sequence}
 	return &storagepb.RegionChange{
 		RegionId: p.region.RegionId, LeaderEpoch: p.region.LeaderEpoch, ConfVersion: p.region.ConfVersion,
-		Change: &storagepb.RegionChange_RemoveReplica{RemoveReplica: &storagepb.RemoveReplica{ReplicaId: r.ReplicaId}},
+		Change: &storagepb.RegionChange_RemoveReplica{RemoveReplica: remove},
 	}
 }
 

@@ -267,6 +267,7 @@ func goldenRegions(g *goldenLog) {
 		c.RegionId, c.ConfVersion, c.LeaderEpoch = 1027<<32, conf, epoch
 		return c
 	}
+	remove := &storagepb.RemoveReplica{ReplicaId: 13, WatermarkEpoch: 3, WatermarkSequence: 40}
 	demote := &storagepb.RegionChange_BeginDemotion{BeginDemotion: &storagepb.BeginDemotion{}}
 	elect := func(id uint64, unclean bool, failed ...uint64) *storagepb.RegionChange_Elect {
 		return &storagepb.RegionChange_Elect{Elect: &storagepb.ElectReplica{ReplicaId: id, FailedReplicaIds: failed, Unclean: unclean}}
@@ -279,7 +280,7 @@ func goldenRegions(g *goldenLog) {
 		changes(change(2, 1, &storagepb.RegionChange{Change: elect(14, false, 13)})),
 		changes(change(3, 2, &storagepb.RegionChange{Change: inSync(5, 13, 14, 15)}), change(4, 2, &storagepb.RegionChange{Change: inSync(0, 14)})),
 		changes(change(5, 2, &storagepb.RegionChange{Change: elect(15, false)}), change(5, 2, &storagepb.RegionChange{Change: elect(15, true, 14)})), // the first is refused
-		changes(change(6, 3, &storagepb.RegionChange{Change: &storagepb.RegionChange_RemoveReplica{RemoveReplica: &storagepb.RemoveReplica{ReplicaId: 13}}})),
+		changes(change(6, 3, &storagepb.RegionChange{Change: &storagepb.RegionChange_RemoveReplica{RemoveReplica: remove}})),
 		changes(change(7, 3, &storagepb.RegionChange{Change: &storagepb.RegionChange_AddReplica{AddReplica: &storagepb.AddReplica{NodeId: 11, Incarnation: 3}}})),
 		changes(&storagepb.RegionChange{RegionId: 1026 << 32, LeaderEpoch: 1, ConfVersion: 1, Change: demote}), // refused: not PUBLIC
 	)

@@ -8,6 +8,7 @@ import (
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/watermark"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -101,7 +102,7 @@ func NewApplierWithHook(registered NodeLookupFunc, onRename RenameHook) state.Ap
 		state.On(storagepb.CommandKind_COMMAND_KIND_PURGE_TABLE, a.purgeTable).Since(config.DropRetentionMinVersion),
 		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_CONFIRM_DROPPED, a.confirmDropped), minVersionForConfirm),
 		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, a.changeRegions).Since(ChangeRegionsMinVersion), minVersionForChanges),
-		state.On(storagepb.CommandKind_COMMAND_KIND_RESTORE_TABLES, a.restoreTables).Since(RestoreTablesMinVersion),
+		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_RESTORE_TABLES, a.restoreTables).Since(RestoreTablesMinVersion), minVersionForRestore),
 	)
 }
 
@@ -112,6 +113,9 @@ const ChangeRegionsMinVersion = 2
 
 // minVersionForChanges returns the minimum command version that cmd requires.
 func minVersionForChanges(cmd *storagepb.ChangeRegions) uint32 {
+	if slices.ContainsFunc(cmd.GetChanges(), func(c *storagepb.RegionChange) bool { return watermark.IsSet(c.GetRemoveReplica()) }) {
+		return watermark.MinVersion
+	}
 	if slices.ContainsFunc(cmd.GetChanges(), func(c *storagepb.RegionChange) bool { return c.GetAnnounceAddresses() != nil }) {
 		return heartbeat.AddressStateMinVersion
 	}

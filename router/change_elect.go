@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/watermark"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
@@ -36,6 +37,9 @@ func (r regionChange) elect(cmd *storagepb.ElectReplica) error {
 		if slices.Contains(cmd.FailedReplicaIds, replica.ReplicaId) || lostLeave && r.isLost(replica) {
 			replica.InSync = false
 		}
+	}
+	if !elected.InSync {
+		watermark.Clear(r.region)
 	}
 	elected.InSync = true
 	r.region.LeaderReplicaId = elected.ReplicaId

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/watermark"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -60,6 +61,7 @@ func (r regionChange) removeReplica(cmd *storagepb.RemoveReplica) error {
 		return metasrv.ErrLastReplica.With("replica %d on node %d is the only replica of region %s that is in sync and not lost", replica.ReplicaId, replica.NodeId, r.id())
 	}
 	r.pinReplicaCount()
+	watermark.Raise(r.region, watermark.Of(cmd))
 	r.region.Replicas = slices.DeleteFunc(r.region.Replicas, func(have *storagepb.ReplicaRecord) bool { return have == replica })
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/watermark"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -295,6 +296,11 @@ func (c *tableComparison) demote(region *storagepb.RegionRecord, r heartbeat.Reg
 // lease. That happens only if metasrv has lost writes.
 func (c *tableComparison) compareLeader(region *storagepb.RegionRecord, at int) {
 	r := c.report[at]
+	if watermark.IsAbove(region, r) {
+		c.Absent = append(c.Absent, heartbeat.Absence{Region: r.Region, Replica: r.Replica, SetBack: true})
+		c.Waits = true // a growing log causes no new comparison
+		return
+	}
 	if r.Leads() && r.LeaderEpoch == region.LeaderEpoch {
 		switch {
 		case r.ConfVersion == region.ConfVersion:

@@ -11,6 +11,7 @@ import (
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/catalog/schema"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/watermark"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -18,6 +19,16 @@ import (
 
 // RestoreTablesMinVersion is the command version that introduced RESTORE_TABLES.
 const RestoreTablesMinVersion = 4
+
+// minVersionForRestore returns the minimum command version that cmd requires.
+func minVersionForRestore(cmd *storagepb.RestoreTables) uint32 {
+	for _, table := range cmd.GetTables() {
+		if slices.ContainsFunc(table.GetRegions(), func(r *storagepb.RegionRecord) bool { return watermark.IsSet(r) }) {
+			return watermark.MinVersion
+		}
+	}
+	return RestoreTablesMinVersion
+}
 
 // restoreTables applies the RESTORE_TABLES command, which reconciles restored tables with the
 // datanodes' reports. It returns ErrInvalidArgument for a change that could corrupt the state.
@@ -129,6 +140,7 @@ func (r *tableRestore) assignLeaders() (changed bool) {
 		}
 		region.LeaderEpoch, region.ConfVersion = max(region.LeaderEpoch, next.LeaderEpoch+1), max(region.ConfVersion, next.ConfVersion)+1
 		region.LeaderReplicaId, region.Replicas = next.LeaderReplicaId, next.Replicas
+		watermark.Raise(region, watermark.Of(next))
 		if len(region.Replicas) < int(factor) {
 			r.Route.Replicas = factor // repair ignores a factor that is only implied
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/watermark"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -110,9 +111,10 @@ func clearLeaders(tx state.Tx, route, backup *storagepb.RouteRecord) {
 	putUnreconciledRoute(tx, backup)
 }
 
-// clearLeader unsets region's leader, empties its in-sync set, and ends its repartition.
+// clearLeader unsets region's leader, in-sync set and low watermark, and ends its repartition.
 func clearLeader(region *storagepb.RegionRecord) {
 	region.LeaderReplicaId, region.Demoting, region.Lineage = 0, false, SettledLineage(region.Lineage)
+	watermark.Clear(region)
 	for _, replica := range region.Replicas {
 		replica.InSync = false
 	}

@@ -13,6 +13,11 @@ var deletionChecks = []safetyCheck{
 		original: "missing[i] = successors[at].id", mutated: "missing[i] = 0",
 	},
 	{
+		name:   "a replica below the low watermark is not promoted",
+		module: ".", file: "router/compare.go", pkg: "./server/regionsim", test: "TestTargetOfAMoveOnAnOldDiskDoesNotLead",
+		original: "if watermark.IsAbove(region, r) {", mutated: "if false && watermark.IsAbove(region, r) {",
+	},
+	{
 		name:   "reports from before a node's return are no evidence",
 		module: ".", file: "heartbeat/evidence.go", pkg: "./server/regionsim", test: "TestReplacedReplicaOnOldDisksIsKept",
 		original: " || ns.arrivals.lastValidBeat.Before(since)", mutated: "",

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/watermark"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -44,13 +45,14 @@ func (s *clusterSnapshot) procedureView(region *storagepb.RegionRecord, leaseOve
 			return s.bestLeader(region, eligible)
 		},
 		Serves: func(r *storagepb.ReplicaRecord) bool { return s.IsReplicaAvailable(region, r) },
-		Limits: s.stepTimeouts(),
+		Limits: s.stepTimeouts(), ClusterVersion: s.View.ClusterVersion(),
 		Report: func(r *storagepb.ReplicaRecord) procedure.Report {
 			report, ok := s.Tracker.Region(metasrv.NodeID(r.NodeId), metasrv.RegionID(region.RegionId), metasrv.ReplicaID(r.ReplicaId))
 			unfit := s.Tracker.InElectionBackoff(metasrv.NodeID(r.NodeId), metasrv.ReplicaID(r.ReplicaId), s.Now)
 			return procedure.Report{
 				Missing: observed.IsMissing(s.ElectionCondition(region)(r)), Unfit: unfit, Reported: ok, Role: report.Role, Demoted: report.Demoted,
 				LeaderEpoch: report.LeaderEpoch, ConfVersion: report.ConfVersion, LogEpoch: report.LogEpoch, LogSequence: report.LogSequence,
+				BelowWatermark: watermark.IsAbove(region, report),
 			}
 		},
 	}

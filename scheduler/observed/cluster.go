@@ -7,6 +7,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/watermark"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -268,16 +269,22 @@ func (c *Cluster) HasActiveLeader(region *storagepb.RegionRecord) bool {
 }
 
 // ElectionCondition returns a stricter variant of Condition for electing region's leader. Until a
-// node has reported its replica, the replica counts as router.Silent: not electable, but still in
-// sync.
+// node has reported its replica with a log up to the region's low watermark, the replica counts as
+// router.Silent: not electable, but still in sync.
 func (c *Cluster) ElectionCondition(region *storagepb.RegionRecord) func(*storagepb.ReplicaRecord) router.Condition {
 	return func(r *storagepb.ReplicaRecord) router.Condition {
 		found := c.Condition(r)
 		if found != router.Reachable {
 			return found
 		}
-		if !c.Tracker.HasReplica(metasrv.NodeID(r.GetNodeId()), metasrv.RegionID(region.GetRegionId()), metasrv.ReplicaID(r.GetReplicaId())) {
+		node, id, replica := metasrv.NodeID(r.GetNodeId()), metasrv.RegionID(region.GetRegionId()), metasrv.ReplicaID(r.GetReplicaId())
+		if !c.Tracker.HasReplica(node, id, replica) {
 			return router.Silent
+		}
+		if r.GetInSync() && watermark.IsSet(region) {
+			if report, _ := c.Tracker.Region(node, id, replica); watermark.IsAbove(region, report) {
+				return router.Silent
+			}
 		}
 		return found
 	}

@@ -31,6 +31,8 @@ type electionBlockers struct {
 	interrupted bool
 	// placeholders is true if the regions for some keys are unknown.
 	placeholders bool
+	// rolledBackNodes lists the nodes of regions whose replicas are all older than the backup.
+	rolledBackNodes []metasrv.NodeID
 }
 
 func (d *electionBlockers) add(s *inventoryScan, c replicaComparison) {
@@ -47,6 +49,11 @@ func (d *electionBlockers) add(s *inventoryScan, c replicaComparison) {
 	}
 	d.interrupted = d.interrupted || len(c.sealedTargets()) > 0
 	d.placeholders = d.placeholders || router.IsPlaceholder(metasrv.RegionID(c.backup.GetRegionId()))
+	if c.isRolledBack() {
+		for _, r := range c.reported {
+			d.rolledBackNodes = append(d.rolledBackNodes, r.node)
+		}
+	}
 	for _, m := range c.missing {
 		d.addMissingReplica(s, metasrv.NodeID(m.GetPeer().GetId()))
 	}
@@ -92,6 +99,9 @@ func (d *electionBlockers) describe(s *inventoryScan) string {
 	}
 	if len(d.removedNodes) > 0 {
 		parts = append(parts, "replicas that may have moved from the removed "+formatNodes(d.removedNodes)+" to a datanode that doesn't run")
+	}
+	if len(d.rolledBackNodes) > 0 {
+		parts = append(parts, "the newest disks of "+formatNodes(d.rolledBackNodes)+": the replicas there lack rows from before the backup")
 	}
 	if d.replicaNodeUnknown {
 		parts = append(parts, "replicas that may be on a datanode that has not registered since the restore. If all datanodes run, there are none")

@@ -8,6 +8,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/heartbeat/succession"
+	"github.com/metasrv/metasrv/internal/watermark"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
@@ -122,8 +123,15 @@ func compareReplicas(e regionEvidence) replicaComparison {
 			c.missing = append(c.missing, m)
 		}
 	}
-	c.hasAllWrites = len(c.missing) == 0 && len(e.reported) > 0
+	c.hasAllWrites = len(c.missing) == 0 && len(e.reported) > 0 && !c.isRolledBack()
 	return c
+}
+
+// isRolledBack reports whether the reported replicas all lack writes that the backup knows of. A
+// later election may have accepted that loss, so it returns false after one.
+func (c replicaComparison) isRolledBack() bool {
+	return len(c.reported) > 0 && c.latestVersion.epoch <= c.backup.GetLeaderEpoch() &&
+		!slices.ContainsFunc(c.reported, func(r reportedReplica) bool { return !watermark.IsAbove(c.backup, r.RegionReport) })
 }
 
 // allPeersReported reports whether all peers of leader are among the reported replicas. If leader
@@ -210,6 +218,9 @@ func (c replicaComparison) electLeader(storage func(metasrv.NodeID) (uint64, boo
 	leader := ranked[0]
 	region := &storagepb.RegionRecord{
 		RegionId: c.backup.RegionId, LeaderEpoch: c.latestVersion.epoch, ConfVersion: c.latestVersion.conf, LeaderReplicaId: leader.id(),
+	}
+	if low := watermark.Of(c.backup); leader.Log().Compare(low) >= 0 {
+		watermark.Raise(region, low)
 	}
 	for i, r := range ranked {
 		m := c.replicaConfig(r)

@@ -136,8 +136,39 @@ func (c *cluster) rollBack(table uint64, images map[*datanode]*disk, gap time.Du
 	}
 }
 
+// rollBackUnseen is rollBack during an outage of metasrv, so that no metasrv leader remembers how
+// long the logs were.
+func (c *cluster) rollBackUnseen(table uint64, images map[*datanode]*disk) {
+	defer c.stopMetasrv()()
+	c.rollBack(table, images, 0)
+}
+
 // oldDisksAfterSplit splits a new table, and sets all its replicas back to before the switch.
 func (f *fault) oldDisksAfterSplit() {
+	f.oldDisksAfter("split", func(ctx context.Context, region uint64) (*metasrvpb.Procedure, error) {
+		return f.operator.SplitRegion(ctx, metasrv.RegionID(region))
+	}, func(table uint64, images map[*datanode]*disk) {
+		f.rollBack(table, images, f.upTo(300*time.Millisecond))
+	})
+}
+
+// oldDisksAfterMove moves a replica of a new table, and sets all its replicas back to before the
+// end of the move.
+func (f *fault) oldDisksAfterMove() {
+	f.oldDisksAfter("move", func(ctx context.Context, region uint64) (*metasrvpb.Procedure, error) {
+		resp, err := f.operator.Cluster().StartProcedure(ctx, migrate(region, 0, 0))
+		return resp.GetProcedure(), err
+	}, func(table uint64, images map[*datanode]*disk) {
+		f.leading <- struct{}{}
+		defer func() { <-f.leading }()
+		f.rollBackUnseen(table, images)
+	})
+}
+
+// oldDisksAfter runs a procedure on a new table, and then passes earlier images to rollBack.
+func (f *fault) oldDisksAfter(
+	verb string, start func(ctx context.Context, region uint64) (*metasrvpb.Procedure, error), rollBack func(table uint64, images map[*datanode]*disk),
+) {
 	name := fmt.Sprint("old", f.random.Uint32())
 	regions, err := f.createTable(clienttest.HashTable(name, 1, 1+f.random.Uint32N(2)))
 	if err != nil {
@@ -146,8 +177,8 @@ func (f *fault) oldDisksAfterSplit() {
 	table := regions[0].table
 	f.pause(2 * time.Second)
 	images := f.images()
-	if !f.ask("split table "+name, func(ctx context.Context, _ metasrvpb.ClusterClient) error {
-		p, err := f.operator.SplitRegion(ctx, metasrv.RegionID(regions[0].id))
+	if !f.ask(verb+" table "+name, func(ctx context.Context, _ metasrvpb.ClusterClient) error {
+		p, err := start(ctx, regions[0].id)
 		if err != nil {
 			return err
 		}
@@ -158,7 +189,7 @@ func (f *fault) oldDisksAfterSplit() {
 	}) {
 		return
 	}
-	f.rollBack(table, images, f.upTo(300*time.Millisecond))
+	rollBack(table, images)
 	f.pause(quietPeriod)
 	f.requestDeletion(table, maxSimulatedTime)
 	f.ask("drop table "+name, func(ctx context.Context, _ metasrvpb.ClusterClient) error {

@@ -169,23 +169,6 @@ func TestReplacedReplicaOnOldDisksIsKept(t *testing.T) {
 	}
 }
 
-// The learner on the image is promoted, because the next metasrv leader knows no longer log of it.
-func TestEmptyReplicaIsNoEvidence(t *testing.T) {
-	runScenario(t, 1, noRepairs, func(_ *testing.T, c *scenario) {
-		region, target := c.table("t", 1, 1)[0], c.join(func(n *datanode) { n.stalled = true })
-		move := c.start(migrate(region, 1, target.id))
-		time.Sleep(waitLimit)
-		images := c.images()
-		target.change(func() { target.stalled = false })
-		c.wantEndState(move, done)
-		resume := c.stopMetasrv()
-		c.rollBack(tableOf(region), images, 0)
-		resume()
-		c.awaitStatus("node 1 keeps a replaced replica")
-		c.awaitBlocked(c.start(drain(1)), "last copy")
-	})
-}
-
 func TestDropInQuarantineKeepsAWaitingTable(t *testing.T) {
 	runScenario(t, 1, noRepairs, func(_ *testing.T, c *scenario) {
 		archive := c.table("t", 1, 1)[0]

@@ -261,9 +261,13 @@ type RegionRecord struct {
 	// elected.
 	Demoting bool `protobuf:"varint,8,opt,name=demoting,proto3" json:"demoting,omitempty"`
 	// Since cluster version 4.
-	Lineage       *v1.Lineage `protobuf:"bytes,9,opt,name=lineage,proto3" json:"lineage,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Lineage *v1.Lineage `protobuf:"bytes,9,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	// The low watermark: a log position that all in-sync replicas had when a replica was last removed.
+	// A replica with a shorter log doesn't lead. Since cluster version 5.
+	WatermarkEpoch    uint64 `protobuf:"varint,10,opt,name=watermark_epoch,json=watermarkEpoch,proto3" json:"watermark_epoch,omitempty"`
+	WatermarkSequence uint64 `protobuf:"varint,11,opt,name=watermark_sequence,json=watermarkSequence,proto3" json:"watermark_sequence,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *RegionRecord) Reset() {
@@ -357,6 +361,20 @@ func (x *RegionRecord) GetLineage() *v1.Lineage {
 		return x.Lineage
 	}
 	return nil
+}
+
+func (x *RegionRecord) GetWatermarkEpoch() uint64 {
+	if x != nil {
+		return x.WatermarkEpoch
+	}
+	return 0
+}
+
+func (x *RegionRecord) GetWatermarkSequence() uint64 {
+	if x != nil {
+		return x.WatermarkSequence
+	}
+	return 0
 }
 
 // ReplicaRecord is a copy of a region on a datanode.
@@ -1704,10 +1722,13 @@ func (x *AddReplica) GetIncarnation() uint64 {
 // RemoveReplica removes a replica from the region and its in-sync set. The region leader can't be
 // removed.
 type RemoveReplica struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ReplicaId     uint64                 `protobuf:"varint,1,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ReplicaId uint64                 `protobuf:"varint,1,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	// Raises the low watermark of RegionRecord. Needs cluster version 5.
+	WatermarkEpoch    uint64 `protobuf:"varint,2,opt,name=watermark_epoch,json=watermarkEpoch,proto3" json:"watermark_epoch,omitempty"`
+	WatermarkSequence uint64 `protobuf:"varint,3,opt,name=watermark_sequence,json=watermarkSequence,proto3" json:"watermark_sequence,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *RemoveReplica) Reset() {
@@ -1743,6 +1764,20 @@ func (*RemoveReplica) Descriptor() ([]byte, []int) {
 func (x *RemoveReplica) GetReplicaId() uint64 {
 	if x != nil {
 		return x.ReplicaId
+	}
+	return 0
+}
+
+func (x *RemoveReplica) GetWatermarkEpoch() uint64 {
+	if x != nil {
+		return x.WatermarkEpoch
+	}
+	return 0
+}
+
+func (x *RemoveReplica) GetWatermarkSequence() uint64 {
+	if x != nil {
+		return x.WatermarkSequence
 	}
 	return 0
 }
@@ -2197,7 +2232,7 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\astorage\x18\x06 \x01(\x0e2\x17.metasrv.v1.StorageKindR\astorage\x12B\n" +
 	"\x12required_abilities\x18\a \x03(\x0e2\x13.metasrv.v1.AbilityR\x11requiredAbilities\x12,\n" +
 	"\x12next_region_number\x18\n" +
-	" \x01(\rR\x10nextRegionNumber\"\x87\x03\n" +
+	" \x01(\rR\x10nextRegionNumber\"\xdf\x03\n" +
 	"\fRegionRecord\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12)\n" +
 	"\x10partition_number\x18\x02 \x01(\rR\x0fpartitionNumber\x123\n" +
@@ -2207,7 +2242,10 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\x11leader_replica_id\x18\x06 \x01(\x04R\x0fleaderReplicaId\x12=\n" +
 	"\breplicas\x18\a \x03(\v2!.metasrv.storage.v1.ReplicaRecordR\breplicas\x12\x1a\n" +
 	"\bdemoting\x18\b \x01(\bR\bdemoting\x12-\n" +
-	"\alineage\x18\t \x01(\v2\x13.metasrv.v1.LineageR\alineage\"\xf4\x01\n" +
+	"\alineage\x18\t \x01(\v2\x13.metasrv.v1.LineageR\alineage\x12'\n" +
+	"\x0fwatermark_epoch\x18\n" +
+	" \x01(\x04R\x0ewatermarkEpoch\x12-\n" +
+	"\x12watermark_sequence\x18\v \x01(\x04R\x11watermarkSequence\"\xf4\x01\n" +
 	"\rReplicaRecord\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x17\n" +
@@ -2309,10 +2347,12 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\n" +
 	"AddReplica\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\".\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\x86\x01\n" +
 	"\rRemoveReplica\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x01 \x01(\x04R\treplicaId\"\xa4\x01\n" +
+	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12'\n" +
+	"\x0fwatermark_epoch\x18\x02 \x01(\x04R\x0ewatermarkEpoch\x12-\n" +
+	"\x12watermark_sequence\x18\x03 \x01(\x04R\x11watermarkSequence\"\xa4\x01\n" +
 	"\x12RegionChangeResult\x125\n" +
 	"\arefusal\x18\x01 \x01(\v2\x1b.metasrv.storage.v1.RefusalR\arefusal\x128\n" +
 	"\x06region\x18\x02 \x01(\v2 .metasrv.storage.v1.RegionRecordR\x06region\x12\x1d\n" +

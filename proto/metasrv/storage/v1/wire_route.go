@@ -46,6 +46,8 @@ func (m *RegionRecord) size() (s wire.Sizer) {
 	}
 	s.Add(wire.SizeBool(m.Demoting))
 	s.Message(m.Lineage)
+	s.Varint(m.WatermarkEpoch)
+	s.Varint(m.WatermarkSequence)
 	return s
 }
 
@@ -89,7 +91,9 @@ func (m *RegionRecord) appendWire(b []byte) []byte {
 		b = wire.AppendVarint(b, 7, replica.StorageGeneration)
 	}
 	b = wire.AppendBool(b, 8, m.Demoting)
-	return wire.AppendMessage(b, 9, m.Lineage)
+	b = wire.AppendMessage(b, 9, m.Lineage)
+	b = wire.AppendVarint(b, 10, m.WatermarkEpoch)
+	return wire.AppendVarint(b, 11, m.WatermarkSequence)
 }
 
 // DecodeWire implements state.CodedByHand.
@@ -137,6 +141,8 @@ func (m *RegionRecord) decode(b []byte, replicas *wire.Slab[ReplicaRecord], list
 	}
 	m.Demoting = r.Bool(8)
 	m.Lineage = wire.Message(&r, 9, m.Lineage)
+	m.WatermarkEpoch = r.Varint(10)
+	m.WatermarkSequence = r.Varint(11)
 	return r.Done()
 }
 
