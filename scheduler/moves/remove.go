@@ -182,5 +182,9 @@ func (s *clusterSnapshot) isBehindItsGroup(node uint64) bool {
 		return false
 	}
 	group, err := heartbeat.Group(s.View, current.Group)
-	return err != nil || group.Epoch > 0 && !slices.ContainsFunc(group.Members, func(m *storagepb.GroupMemberRecord) bool { return m.NodeId == node && m.InSync })
+	if err != nil || group.Epoch == 0 { // before the first election, a group has no in-sync set
+		return err != nil
+	}
+	view, err := s.Tracker.GroupView(s.View, group, s.Now)
+	return err != nil || !slices.ContainsFunc(view.Members, func(m heartbeat.GroupMember) bool { return uint64(m.ID) == node && m.InSync && !m.SetBack })
 }

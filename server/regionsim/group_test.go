@@ -166,13 +166,22 @@ func TestNodeOfAGroupOnAnOldDiskDoesNotWrite(t *testing.T) {
 
 // Routes have all nodes of a group as in sync. Only the group's record knows better.
 func TestLastInSyncNodeOfAGroupIsNotRemoved(t *testing.T) {
-	runScenario(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
-		writer, follower := c.group()
-		c.table("g", 1, 0, func(r *metasrvpb.CreateRequest) { r.Group = groupName })
-		c.bringDown(writer, follower)
-		writer.mount(newDisk("new"))
-		c.awaitGroupProblem("other storage")
-		c.wantRefused(removeNode(follower.id, true, false), lastReplica)
-		c.run(removeNode(follower.id, true, true))
-	})
+	for name, otherDisk := range map[string]func(*datanode) *disk{
+		"other storage": func(*datanode) *disk { return newDisk("new") },
+		"set back":      (*datanode).backup,
+	} {
+		t.Run(name, func(t *testing.T) {
+			runScenario(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
+				writer, follower := c.group()
+				c.table("g", 1, 0, func(r *metasrvpb.CreateRequest) { r.Group = groupName })
+				other := otherDisk(writer)
+				time.Sleep(lease)
+				c.bringDown(writer, follower)
+				writer.mount(other)
+				time.Sleep(lease)
+				c.wantRefused(removeNode(follower.id, true, false), lastReplica)
+				c.run(removeNode(follower.id, true, true))
+			})
+		})
+	}
 }
