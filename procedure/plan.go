@@ -35,8 +35,8 @@ type View struct {
 	Prefer func(eligible []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord
 	// LeaseOver is true if the region leader's lease has expired and will not be renewed.
 	LeaseOver bool
-	// ClusterVersion is the newest command version that all members know.
-	ClusterVersion uint32
+	// RaisesWatermark is true if the removal of a replica raises the low watermark of the region.
+	RaisesWatermark bool
 	// Limits holds the step timeouts.
 	Limits Limits
 }

@@ -147,8 +147,11 @@ func (p planContext) removeSource() Decision {
 		return p.finishSuccessfully()
 	case p.mayBeLastCopy(source):
 		return p.waitForLeader()
-	case p.awaitsReportsWithout(source):
-		return waitFor("the other replicas to report their logs")
+	}
+	for _, r := range p.watermarkReplicas(source) {
+		if p.awaitsNewerReport(r) {
+			return waitFor("node %d to report its log", r.NodeId)
+		}
 	}
 	d := p.finishSuccessfully()
 	d.Step.Change = p.removeReplicaChange(source)

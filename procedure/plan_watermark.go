@@ -1,41 +1,54 @@
 package procedure
 
 import (
-	"slices"
-
 	"github.com/metasrv/metasrv/heartbeat/succession"
-	"github.com/metasrv/metasrv/internal/watermark"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// reportTimeout is how long a removal waits for current reports, in milliseconds. An older report
-// only gives a lower watermark.
-const reportTimeout state.LeaderTime = 15_000
+// A removal waits this many milliseconds for the first report of a complete replica, and for a
+// newer one. An older report only gives a lower watermark.
+const (
+	firstReportTimeout state.LeaderTime = 15_000
+	newerReportTimeout state.LeaderTime = 2_000
+)
 
-// awaitsReportsWithout reports whether the removal of a replica should wait for another in-sync
-// replica to report the current configuration. Its last report may be from the middle of its copy.
-func (p planContext) awaitsReportsWithout(removed *storagepb.ReplicaRecord) bool {
-	if p.view.ClusterVersion < watermark.MinVersion || p.view.Now >= state.LeaderTime(p.record.StepSinceMs)+reportTimeout {
-		return false
+// watermarkReplicas returns the replicas whose logs set the low watermark when another one is
+// removed. It leaves out replicas from which no report can be expected.
+func (p planContext) watermarkReplicas(removed *storagepb.ReplicaRecord) (found []*storagepb.ReplicaRecord) {
+	if !p.view.RaisesWatermark {
+		return nil
 	}
-	return slices.ContainsFunc(p.region.Replicas, func(r *storagepb.ReplicaRecord) bool {
-		mayReport := p.awaitsHeartbeat(r) || p.whyCannotLead(r) == ""
-		return r != removed && mayReport && p.view.Report(r).ConfVersion < p.region.ConfVersion
-	})
-}
-
-// watermarkWithout returns the end of the shortest log that the other in-sync replicas report.
-func (p planContext) watermarkWithout(removed *storagepb.ReplicaRecord) succession.LogPosition {
-	var ends []succession.LogPosition
 	for _, r := range p.region.Replicas {
-		// An unreported replica counts as empty, because a write may be waiting for it.
-		if report := p.view.Report(r); r != removed && r.InSync {
-			ends = append(ends, succession.LogPosition{Epoch: report.LogEpoch, Sequence: report.LogSequence})
+		if report := p.view.Report(r); r != removed && r.InSync && !report.Missing && (report.Reported || p.mayReportSoon(r)) {
+			found = append(found, r)
 		}
 	}
-	if p.view.ClusterVersion < watermark.MinVersion || len(ends) == 0 {
-		return succession.LogPosition{}
+	return found
+}
+
+func (p planContext) mayReportSoon(r *storagepb.ReplicaRecord) bool {
+	return p.node(r).Live || p.node(r).Unheard
+}
+
+// awaitsNewerReport reports whether a removal should wait until r reports the current
+// configuration. An earlier report may be from the middle of a copy.
+func (p planContext) awaitsNewerReport(r *storagepb.ReplicaRecord) bool {
+	report, timeout := p.view.Report(r), newerReportTimeout
+	if !report.Reported || report.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER {
+		timeout = firstReportTimeout
 	}
-	return slices.MinFunc(ends, succession.LogPosition.Compare)
+	return p.mayReportSoon(r) && report.ConfVersion < p.region.ConfVersion && p.view.Now < state.LeaderTime(p.record.StepSinceMs)+timeout
+}
+
+// watermarkWithout returns the end of the shortest log among the watermarkReplicas.
+func (p planContext) watermarkWithout(removed *storagepb.ReplicaRecord) (low succession.LogPosition) {
+	for i, r := range p.watermarkReplicas(removed) {
+		report := p.view.Report(r)
+		if end := (succession.LogPosition{Epoch: report.LogEpoch, Sequence: report.LogSequence}); i == 0 || end.Compare(low) < 0 {
+			low = end
+		}
+	}
+	return low
 }

@@ -56,7 +56,7 @@ func matchReplica(region *storedRegion, replica storedReplica, r *heartbeat.Regi
 	}
 	matches := r.Role == region.role(replica) && !r.Demoted && r.LeaderEpoch == region.leaderEpoch && r.ConfVersion == region.confVersion
 	if replica.id == region.leader {
-		return heartbeat.Leading, matches
+		return heartbeat.Leading, matches && r.Log().Compare(region.watermark) >= 0
 	}
 	return heartbeat.Idle, matches
 }

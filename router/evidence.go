@@ -118,8 +118,8 @@ func (route *routeOutline) successorsOf(old heartbeat.RegionReport) ([]*regionOu
 	return route.regions[at:], nil // targets have higher numbers than their sources
 }
 
-// hasRowsOf reports whether an in-sync replica of r is reported, and is not behind old. A higher
-// epoch proves nothing, because a replica on an old disk gets it from metasrv.
+// hasRowsOf reports whether an in-sync replica of r is reported, and is behind neither old nor the
+// low watermark. A higher epoch proves nothing, because an old disk gets it from metasrv.
 func (r *regionOutline) hasRowsOf(v state.View, old heartbeat.RegionReport, reported heartbeat.ReportLookup) bool {
 	if r.confirmed && r.id != old.Region {
 		return true
@@ -132,7 +132,7 @@ func (r *regionOutline) hasRowsOf(v state.View, old heartbeat.RegionReport, repo
 			node, _ := heartbeat.Registration(v, replica.node)
 			return !node.KeepsLeases
 		}
-		return serves && (r.id != old.Region || w.LogSequence >= old.LogSequence)
+		return serves && (r.id != old.Region || w.LogSequence >= old.LogSequence && w.Log().Compare(it.region.watermark) >= 0)
 	})
 	return r.confirmed
 }

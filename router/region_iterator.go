@@ -6,26 +6,29 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/succession"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // Field numbers of the stored records that regionIterator reads.
 const (
-	regionsField           = 3 // of RouteRecord
-	replicationFactorField = 4 // of RouteRecord
-	storedRegionIDField    = 1 // of RegionRecord
-	regionEpochField       = 4 // of RegionRecord
-	regionConfField        = 5 // of RegionRecord
-	regionLeaderField      = 6 // of RegionRecord
-	regionReplicasField    = 7 // of RegionRecord
-	regionDemotingField    = 8 // of RegionRecord
-	regionLineageField     = 9 // of RegionRecord
-	replicaIDField         = 1 // of ReplicaRecord
-	replicaNodeField       = 2 // of ReplicaRecord
-	replicaInSyncField     = 4 // of ReplicaRecord
-	replicaDroppedField    = 5 // of ReplicaRecord
-	replicaLearnerField    = 6 // of ReplicaRecord
-	replicaGenerationField = 7 // of ReplicaRecord
+	regionsField           = 3  // of RouteRecord
+	replicationFactorField = 4  // of RouteRecord
+	storedRegionIDField    = 1  // of RegionRecord
+	regionEpochField       = 4  // of RegionRecord
+	regionConfField        = 5  // of RegionRecord
+	regionLeaderField      = 6  // of RegionRecord
+	regionReplicasField    = 7  // of RegionRecord
+	regionDemotingField    = 8  // of RegionRecord
+	regionLineageField     = 9  // of RegionRecord
+	watermarkEpochField    = 10 // of RegionRecord
+	watermarkSequenceField = 11 // of RegionRecord
+	replicaIDField         = 1  // of ReplicaRecord
+	replicaNodeField       = 2  // of ReplicaRecord
+	replicaInSyncField     = 4  // of ReplicaRecord
+	replicaDroppedField    = 5  // of ReplicaRecord
+	replicaLearnerField    = 6  // of ReplicaRecord
+	replicaGenerationField = 7  // of ReplicaRecord
 )
 
 var errCorruptRoute = errors.New("a stored record can't be read")
@@ -36,6 +39,7 @@ type storedRegion struct {
 	leaderEpoch, confVersion uint64
 	leader                   metasrv.ReplicaID
 	demoting                 bool
+	watermark                succession.LogPosition
 }
 
 // storedReplica has the fields of a ReplicaRecord that regionIterator reads.
@@ -126,11 +130,12 @@ func (it *regionIterator) decode(record []byte) bool {
 	r := &it.region
 	r.id, r.leader = metasrv.RegionID(region[storedRegionIDField]), metasrv.ReplicaID(region[regionLeaderField])
 	r.leaderEpoch, r.confVersion, r.demoting = region[regionEpochField], region[regionConfField], region[regionDemotingField] != 0
+	r.watermark = succession.LogPosition{Epoch: region[watermarkEpochField], Sequence: region[watermarkSequenceField]}
 	return it.err == nil
 }
 
 // varintFields has the varint fields of a message, by field number.
-type varintFields [regionDemotingField + 1]uint64
+type varintFields [watermarkSequenceField + 1]uint64
 
 // scan parses the protobuf fields in b, and stores the varint fields in varints. It stops at the
 // first nested message whose field number equals stop, and returns that message and the remaining

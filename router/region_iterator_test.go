@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/watermark"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -48,7 +49,7 @@ func FuzzRegionIterator(f *testing.F) {
 				}
 				return
 			}
-			want := storedRegion{metasrv.RegionID(r.RegionId), r.LeaderEpoch, r.ConfVersion, metasrv.ReplicaID(r.LeaderReplicaId), r.Demoting}
+			want := storedRegion{metasrv.RegionID(r.RegionId), r.LeaderEpoch, r.ConfVersion, metasrv.ReplicaID(r.LeaderReplicaId), r.Demoting, watermark.Of(r)}
 			equal := func(got storedReplica, r *storagepb.ReplicaRecord) bool {
 				return got == storedReplica{metasrv.ReplicaID(r.ReplicaId), metasrv.NodeID(r.NodeId), r.StorageGeneration, r.InSync, r.Dropped, r.Learner}
 			}

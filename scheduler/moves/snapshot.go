@@ -39,13 +39,14 @@ func (d *Loop) observe(ctx context.Context, view state.View, decoded *router.Tab
 
 // procedureView returns the data about a region that procedure.Plan needs.
 func (s *clusterSnapshot) procedureView(region *storagepb.RegionRecord, leaseOver bool) procedure.View {
+	unclean, _ := router.Rules{}.RequiresLease(s.View, metasrv.RegionID(region.GetRegionId()).Table())
 	return procedure.View{
 		Region: region, Now: s.loop.Now(), Node: s.Node, Lost: s.HasStorageChanged, Gone: s.IsPermanentlyLost, LeaseOver: leaseOver,
 		Prefer: func(eligible []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord {
 			return s.bestLeader(region, eligible)
 		},
 		Serves: func(r *storagepb.ReplicaRecord) bool { return s.IsReplicaAvailable(region, r) },
-		Limits: s.stepTimeouts(), ClusterVersion: s.View.ClusterVersion(),
+		Limits: s.stepTimeouts(), RaisesWatermark: !unclean && s.View.ClusterVersion() >= watermark.MinVersion,
 		Report: func(r *storagepb.ReplicaRecord) procedure.Report {
 			report, ok := s.Tracker.Region(metasrv.NodeID(r.NodeId), metasrv.RegionID(region.RegionId), metasrv.ReplicaID(r.ReplicaId))
 			unfit := s.Tracker.InElectionBackoff(metasrv.NodeID(r.NodeId), metasrv.ReplicaID(r.ReplicaId), s.Now)

@@ -269,8 +269,8 @@ func (c *Cluster) HasActiveLeader(region *storagepb.RegionRecord) bool {
 }
 
 // ElectionCondition returns a stricter variant of Condition for electing region's leader. Until a
-// node has reported its replica with a log up to the region's low watermark, the replica counts as
-// router.Silent: not electable, but still in sync.
+// node has reported its replica, the replica counts as router.Silent: not electable, but still in
+// sync. A follower below the region's low watermark counts as router.SetBack.
 func (c *Cluster) ElectionCondition(region *storagepb.RegionRecord) func(*storagepb.ReplicaRecord) router.Condition {
 	return func(r *storagepb.ReplicaRecord) router.Condition {
 		found := c.Condition(r)
@@ -281,12 +281,16 @@ func (c *Cluster) ElectionCondition(region *storagepb.RegionRecord) func(*storag
 		if !c.Tracker.HasReplica(node, id, replica) {
 			return router.Silent
 		}
-		if r.GetInSync() && watermark.IsSet(region) {
-			if report, _ := c.Tracker.Region(node, id, replica); watermark.IsAbove(region, report) {
-				return router.Silent
-			}
+		if !r.GetInSync() || !watermark.IsSet(region) {
+			return found
 		}
-		return found
+		switch report, _ := c.Tracker.Region(node, id, replica); {
+		case !watermark.IsAbove(region, report):
+			return found
+		case report.ConfVersion < region.GetConfVersion(): // it may have caught up since
+			return router.Silent
+		}
+		return router.SetBack
 	}
 }
 

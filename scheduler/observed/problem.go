@@ -8,6 +8,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/watermark"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/router"
 )
@@ -34,7 +35,11 @@ func (c *Cluster) Problems(paused string) Problems {
 // Of describes what is wrong with region, or returns "" if no problem is known. If the region is
 // waiting for a lease to expire, the text includes the expiry time.
 func (p Problems) Of(r router.Record, region *storagepb.RegionRecord) string {
-	problem := p.health.Problem(r, region)
+	health := p.health
+	if watermark.IsSet(region) && p.cluster.Tracker != nil {
+		health.Condition = p.cluster.watermarkCondition(region)
+	}
+	problem := health.Problem(r, region)
 	if !catalog.IsMaintained(r.Table.GetState()) {
 		return problem
 	}
@@ -53,6 +58,16 @@ func (p Problems) Of(r router.Record, region *storagepb.RegionRecord) string {
 		problem = fmt.Sprintf("it is taken from node %d, which leads it", w.Node)
 	}
 	return fmt.Sprintf("%s; it waits until %s for the last lease of node %d", problem, ClockTime(w.Until, p.cluster.Now), w.Node)
+}
+
+// watermarkCondition is Condition, but also knows the followers below the low watermark of region.
+func (c *Cluster) watermarkCondition(region *storagepb.RegionRecord) func(*storagepb.ReplicaRecord) router.Condition {
+	return func(r *storagepb.ReplicaRecord) router.Condition {
+		if found := c.ElectionCondition(region)(r); found != router.Silent {
+			return found
+		}
+		return c.Condition(r)
+	}
 }
 
 // instructionError returns the error that r's node reported for an instruction about r, or "" if

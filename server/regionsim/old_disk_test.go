@@ -1,6 +1,7 @@
 package regionsim
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -34,10 +35,8 @@ func TestTargetOfAMoveOnAnOldDiskDoesNotLead(t *testing.T) {
 				c.rollBackUnseen(tableOf(region), images)
 				time.Sleep(time.Minute)
 				c.awaitProblem("its disk was set back")
-				if move.replicas == 1 {
-					c.awaitStatus("node 1 keeps a replaced replica")
-					c.awaitBlocked(c.start(drain(1)), "last copy")
-				}
+				c.awaitStatus(fmt.Sprintf("node %d keeps a replaced replica", source.id))
+				c.awaitBlocked(c.start(drain(source.id)), "last copy")
 				c.rollBack(tableOf(region), newest, 0)
 				c.awaitLeases(region)
 			})
@@ -58,10 +57,22 @@ func TestTargetOfAMoveOnAnOldDiskIsNotElected(t *testing.T) {
 		resume := c.stopMetasrv()
 		target.mount(images[target])
 		resume()
-		time.Sleep(5 * lease)
+		time.Sleep(time.Minute)
+		c.awaitProblem("its disk was set back", fmt.Sprintf("start node %d again", followers[0].id))
+		c.wantRefused(removeNode(followers[0].id, true, false), lastReplica)
 		followers[0].start()
 		c.awaitWrites(region)
 		c.eventually("the target has caught up", func() bool { return c.regionProblems() == "" })
+	})
+}
+
+func TestTableWithUncleanFailoverGoesOnWithAnOldDisk(t *testing.T) {
+	runScenario(t, 1, noRepairs, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 1, unclean)[0]
+		_, images := c.moveWithImages(region, c.node(1))
+		c.acceptLoss(region)
+		c.rollBackUnseen(tableOf(region), images)
+		c.awaitLeases(region)
 	})
 }
 

@@ -24,7 +24,8 @@ import (
 var (
 	// purePackages matches the packages in which every file must be deterministic. .golangci.yml
 	// has the same list.
-	purePackages = regexp.MustCompile(`^github\.com/metasrv/metasrv/(catalog|router|kv|lock|config|auth|internal/watermark|raftfsm/machine|scheduler/decision)(/|$)`)
+	purePackages = regexp.MustCompile(`^github\.com/metasrv/metasrv/` +
+		`(catalog|router|kv|lock|config|auth|internal/watermark|raftfsm/machine|scheduler/decision)(/|$)`)
 	// mixedPackages matches the packages in which only the files that match pureFiles must be
 	// deterministic.
 	mixedPackages = regexp.MustCompile(`^github\.com/metasrv/metasrv/(heartbeat|procedure|audit)(/|$)`)
