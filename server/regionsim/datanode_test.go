@@ -85,6 +85,8 @@ type datanode struct {
 	lastReport time.Time
 	// disturbed is the last time at which the node was seen unable to report its replicas.
 	disturbed time.Time
+	// undisturbed is the last time at which the node was not disturbed.
+	undisturbed time.Time
 	// busy is set while a fault restarts the node or keeps it down.
 	busy bool
 	// hasFailed is set once the node was disturbed or has failed. metasrv may then avoid it for

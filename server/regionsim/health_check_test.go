@@ -10,6 +10,7 @@ import (
 	"github.com/metasrv/metasrv/internal/health"
 	"github.com/metasrv/metasrv/procedure"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
 const (
@@ -31,6 +32,8 @@ func (c *cluster) watchSets() {
 		for _, n := range c.nodes {
 			if !n.canLead(0) || len(n.process.opens) > 0 {
 				n.disturbed = time.Now()
+			} else {
+				n.undisturbed = time.Now()
 			}
 		}
 		for _, g := range c.regions {
@@ -67,7 +70,7 @@ func (g *region) followSet() {
 
 // expectedProblem returns why the health status must name a region, or "". c.mu is held.
 func (g *region) expectedProblem(lease time.Duration) string {
-	if idle := min(time.Since(g.last), time.Since(g.retained)); idle > 2*lease {
+	if idle := min(time.Since(g.last), time.Since(g.retained)); idle > 2*lease && !g.leaderFailedWithin(lease) {
 		return fmt.Sprintf("it has not been written for %s (%v)", idle.Round(time.Second), g.lastErr)
 	}
 	for id, since := range g.outOfSyncSince {
@@ -76,6 +79,16 @@ func (g *region) expectedProblem(lease time.Duration) string {
 		}
 	}
 	return ""
+}
+
+// leaderFailedWithin reports whether the region leader's node has a fault that began in the given
+// time. metasrv needs that time to notice, even if the previous leader has failed too. c.mu is
+// held.
+func (g *region) leaderFailedWithin(d time.Duration) bool {
+	leader := uint64(observed.LeaderNode(g.record()))
+	return slices.ContainsFunc(g.c.nodes, func(n *datanode) bool {
+		return n.id == leader && n.disturbed.After(n.undisturbed) && time.Since(n.undisturbed) < d
+	})
 }
 
 // isReported reports whether a node has listed a replica of the region for some time. c.mu is held.
