@@ -93,9 +93,10 @@ type datanode struct {
 	// long.
 	hasFailed bool
 	// corrupt, if set, puts a wrong value into each heartbeat. corrupted counts these heartbeats
-	// when they get a response.
-	corrupt   func(*metasrvpb.HeartbeatRequest)
-	corrupted int
+	// when they get a response, if they were sent after corruptSince.
+	corrupt      func(*metasrvpb.HeartbeatRequest)
+	corrupted    int
+	corruptSince time.Time
 }
 
 // addNode adds a machine with an empty disk.

@@ -19,8 +19,8 @@ type tappedStream struct {
 	n *datanode
 	// sent has the time of each request, by its sequence number. c.mu guards it.
 	sent map[uint64]time.Time
-	// corrupted has the sequence numbers of the pending requests with a wrong value.
-	corrupted map[uint64]bool
+	// corrupted is like sent, for the pending requests with a wrong value.
+	corrupted map[uint64]time.Time
 }
 
 // tap is a grpc.StreamClientInterceptor.
@@ -34,7 +34,7 @@ func (n *datanode) tap(
 	// Context ends the transparent retries of gRPC. Such a retry holds a mutex while it waits for a
 	// connection, and simulated time stands still while a sender waits for that mutex.
 	_ = stream.Context()
-	return &tappedStream{stream, n, map[uint64]time.Time{}, map[uint64]bool{}}, nil
+	return &tappedStream{stream, n, map[uint64]time.Time{}, map[uint64]time.Time{}}, nil
 }
 
 func (s *tappedStream) SendMsg(m any) error {
@@ -47,7 +47,7 @@ func (s *tappedStream) SendMsg(m any) error {
 	if s.n.corrupt != nil && req.GetNodeStat() != nil {
 		req = proto.CloneOf(req)
 		s.n.corrupt(req)
-		s.corrupted[req.GetSequence()] = true
+		s.corrupted[req.GetSequence()] = time.Now()
 	}
 	s.n.c.mu.Unlock()
 	return s.ClientStream.SendMsg(req)
@@ -63,7 +63,7 @@ func (s *tappedStream) RecvMsg(m any) error {
 	if resp.WallTimeMs += s.n.leaderClockOffset.Milliseconds(); resp.GetLeaseMs() > 0 {
 		s.n.leased = s.sent[resp.GetSequence()].Add(time.Duration(resp.GetLeaseMs()) * time.Millisecond)
 	}
-	if s.corrupted[resp.GetSequence()] {
+	if at, is := s.corrupted[resp.GetSequence()]; is && at.After(s.n.corruptSince) {
 		delete(s.corrupted, resp.GetSequence())
 		s.n.corrupted++
 	}

@@ -61,7 +61,7 @@ func (c *cluster) misreport(n *datanode, wrong statCorruption, lasts time.Durati
 	c.mu.Lock()
 	c.event("node %d reports %s for %s", n.id, wrong.name, lasts)
 	sent := -n.corrupted
-	n.corrupt = wrong.spoil
+	n.corrupt, n.corruptSince = wrong.spoil, time.Now()
 	c.mu.Unlock()
 	for began := time.Now(); time.Since(began) < lasts && c.pause(time.Second) && c.checkDropped(n); {
 	}
