@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/metasrv/metasrv/internal/watermark"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
@@ -73,6 +74,7 @@ var recordKinds = []recordKind{
 		r.RouteVersion = 0
 		for _, region := range r.Regions {
 			region.LeaderEpoch, region.ConfVersion, region.LeaderReplicaId, region.Demoting = 0, 0, 0, false
+			watermark.Clear(region) // the election after the restore sets it again
 			for _, replica := range region.Replicas {
 				replica.InSync = false
 			}
