@@ -141,7 +141,7 @@ func (s *scriptEnv) metactl(ts *testscript.TestScript, neg bool, args []string) 
 		s.input, s.meanwhile = nil, nil
 	}
 	a := newTestApp(st)
-	if s.cluster == nil {
+	if s.cluster == nil && s.createTable == nil {
 		a.timeout = defaultTimeout // the help shows it
 	}
 	code := a.run(context.Background(), args, ts.Getenv)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/clienttest"
-	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/server"
 )
 
@@ -17,7 +16,7 @@ func (s *scriptEnv) startRealMember(ts *testscript.TestScript, _ bool, _ []strin
 	cfg := server.Default()
 	cfg.NodeID, cfg.DataDir = "m1", ts.MkAbs("data")
 	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	cfg.Logger, cfg.Timing, cfg.MinFreeDisk = slog.New(slog.DiscardHandler), raftfsm.DefaultTiming().WithElection(50*time.Millisecond), 0
+	cfg.Logger, cfg.MinFreeDisk = slog.New(slog.DiscardHandler), 0
 	cfg.SuspectAfter, cfg.DownAfter = time.Minute, 2*time.Minute
 	member, err := server.Start(cfg)
 	ts.Check(err)

@@ -7,7 +7,9 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"runtime"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/metasrv/metasrv"
@@ -25,7 +27,10 @@ func TestFullDisksCanBeFreed(t *testing.T) {
 	}{
 		"expiry": {2, func(s *system) {
 			s.exec("ALTER TABLE big COMMENT 'ttl=10s'")
-			s.eventually("the rows expire", func() bool { return s.query("SELECT COUNT(*) FROM big") == "0" })
+			const count = "SELECT COUNT(*) FROM big"
+			for left := s.query(count); left != "0"; left = s.query(count) {
+				s.eventually("some of "+left+" rows expire", func() bool { return s.query(count) != left })
+			}
 		}},
 		"truncate": {2, func(s *system) { s.exec("TRUNCATE TABLE big") }},
 		"move":     {1, moveBigTable},
@@ -39,7 +44,10 @@ func TestFullDisksCanBeFreed(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel() // each has its own process
+			// Each case has its own process, which -cpu 1 of the race detector would not limit.
+			if runtime.GOMAXPROCS(0) > 1 {
+				t.Parallel()
+			}
 			fulldisk.RunWithMounts(t, func(t *testing.T) {
 				s := startOnFullDisks(t, c.nodes)
 				c.free(s)
@@ -80,6 +88,7 @@ func startOnFullDisks(t *testing.T, nodes int) *system {
 	s.exec("INSERT INTO small VALUES (1)")
 	ctx, stop := context.WithCancel(t.Context())
 	var writer sync.WaitGroup
+	var stored atomic.Int64
 	defer writer.Wait()
 	defer stop()
 	writer.Go(func() {
@@ -91,10 +100,16 @@ func startOnFullDisks(t *testing.T, nodes int) *system {
 			request, _ := http.NewRequestWithContext(ctx, http.MethodPost, s.http+"/write?db=public", &body)
 			if resp, err := http.DefaultClient.Do(request); err == nil {
 				resp.Body.Close()
+				if resp.StatusCode == http.StatusNoContent {
+					stored.Add(1)
+				}
 			}
 		}
 	})
-	s.eventually("all disks are full", func() bool { return s.fullDisks() == nodes })
+	for s.fullDisks() < nodes { // a slow machine needs minutes
+		before := stored.Load()
+		s.eventually("the disks take rows, or are full", func() bool { return stored.Load() > before || s.fullDisks() == nodes })
+	}
 	return s
 }
 
