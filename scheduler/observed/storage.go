@@ -18,10 +18,10 @@ func (c *Cluster) EarlierStorage(r *storagepb.ReplicaRecord) string {
 	return heartbeat.EarlierStorage(c.nodes[metasrv.NodeID(r.GetNodeId())].Record, r.GetStorageGeneration())
 }
 
-// isAwaitingOriginalStorage reports whether a lost in-sync replica of region may soon reappear. A
+// IsAwaitingOriginalStorage reports whether a lost in-sync replica of region may soon reappear. A
 // node that restarts with a different storage (data folder) gets a grace period of DownAfter to
 // return with the original storage.
-func (c *Cluster) isAwaitingOriginalStorage(region *storagepb.RegionRecord) bool {
+func (c *Cluster) IsAwaitingOriginalStorage(region *storagepb.RegionRecord) bool {
 	for _, r := range region.GetReplicas() {
 		if !r.GetInSync() || c.Condition(r) != router.OtherStorage || c.EarlierStorage(r) == "" {
 			continue
