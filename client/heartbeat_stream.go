@@ -215,6 +215,9 @@ func (s *heartbeatStream) sendHeartbeat(ctx context.Context) error {
 	if s.sequence == 1 {
 		request.Node, request.Describes = t.cfg.NodeInfo, t.cfg.Describe != nil
 	}
+	if t.cfg.StorageIncarnation != nil {
+		request.StorageIncarnation = new(t.cfg.StorageIncarnation())
+	}
 	s.addKeySample(request)
 	if collectErr == nil {
 		s.addTableDescriptions(ctx, request, report.RegionStats)

@@ -69,6 +69,9 @@ type HeartbeatConfig struct {
 	// If Describe is nil, tables created after the backup are not recovered. Regions changed after
 	// the backup are recovered only once all datanodes have reported.
 	Describe func(ctx context.Context, region metasrv.RegionID, replica metasrv.ReplicaID) ReplicaDescription
+	// StorageIncarnation returns the last incarnation that OnRegistered has stored in the data
+	// folder, or 0. If it is nil, a restored metasrv can't tell two copies of the folder apart.
+	StorageIncarnation func() uint64
 	// SampleKeys returns the keys from which metasrv chooses a split point. Each call has its own
 	// goroutine. If it is nil, an operator must name the split points.
 	SampleKeys func(ctx context.Context, request *metasrvpb.SampleKeys) (*metasrvpb.KeySample, error)
@@ -237,7 +240,8 @@ func NewHeartbeatTask(c *Client, cfg HeartbeatConfig) *HeartbeatTask {
 // heartbeats, or if they can't be sent:
 //
 //   - metasrv.ErrInvalidArgument: HeartbeatConfig.Validate or metasrv refused the configuration
-//   - metasrv.ErrStaleIncarnation: another process has taken the node's id
+//   - metasrv.ErrStaleIncarnation: another process has taken the node's id, or has run on another
+//     copy of its data folder since a restore
 //   - metasrv.ErrNodeIDTaken: another process has the node's id and sends heartbeats
 //   - metasrv.ErrNodeRemoved: an operator has removed the node
 //   - metasrv.ErrClusterMismatch: the node belongs to another cluster

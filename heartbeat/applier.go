@@ -24,8 +24,8 @@ const (
 )
 
 // NewApplier returns the state machine handlers for the node and group commands. CHANGE_GROUP
-// returns a ChangeGroupResult, and FORGET_NODES a ForgetNodesResult. CONFIRM_ADDRESSES returns
-// nothing. The other commands return a RegisterNodeResult.
+// returns a ChangeGroupResult, and FORGET_NODES a ForgetNodesResult. CONFIRM_ADDRESSES and
+// STORE_WATERMARKS return nothing. The other commands return a RegisterNodeResult.
 func NewApplier() state.Applier {
 	return state.NewApplier(
 		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, registerNode),
@@ -39,6 +39,7 @@ func NewApplier() state.Applier {
 		state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_GROUP, changeGroup).Since(leasesMinVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_FORGET_NODES, forgetNodes).Since(ForgetNodesMinVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CONFIRM_ADDRESSES, confirmAddresses).Since(AddressStateMinVersion),
+		state.On(storagepb.CommandKind_COMMAND_KIND_STORE_WATERMARKS, storeWatermarks).Since(watermarksMinVersion),
 	)
 }
 

@@ -45,6 +45,7 @@ func Remove(tx state.Tx, id metasrv.NodeID) error {
 		}
 	}
 	tx.Delete(nodeKey(id))
+	tx.Delete(watermarksKey(id))
 	tx.Put(removedNodeKey(id), state.Encode(record))
 	return nil
 }

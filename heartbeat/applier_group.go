@@ -52,13 +52,13 @@ func electWriter(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.ElectWrit
 	if err != nil {
 		return err
 	}
-	before := memberOf(g, g.WriterNodeId)
+	before, recovers := memberOf(g, g.WriterNodeId), cmd.Unclean && tx.ClusterVersion() >= watermarksMinVersion
 	switch {
 	case g.Epoch > 0 && !member.InSync && !cmd.Unclean:
 		return metasrv.ErrNodeNotInSync.With("node %d is not in sync in group %q, so it may lack acknowledged writes", cmd.NodeId, g.Name)
 	case cmd.Failed && cmd.NodeId == g.WriterNodeId:
 		return metasrv.InvalidArgument("failed", "must be false, because the present writer is to be elected")
-	case !member.InSync:
+	case !member.InSync || recovers:
 		for _, m := range g.Members {
 			m.InSync, m.CompleteStorageGeneration = false, nil
 		}
@@ -70,6 +70,9 @@ func electWriter(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.ElectWrit
 	member.InSync = true
 	g.WriterNodeId, g.SuccessorNodeId, g.WriterStorageGeneration = cmd.NodeId, 0, nil
 	g.Epoch, g.Restored = max(g.Epoch+1, state.VersionRate.MinAfterRestore(tx)), false
+	if recovers {
+		g.RecoveredEpoch = g.Epoch
+	}
 	return nil
 }
 

@@ -15,6 +15,7 @@ import (
 // member's writes at backup time.
 func RestoreHook(tx state.Tx) error {
 	state.IDRate.AdvanceAfterRestore(tx, incarnationKey, firstIncarnation)
+	deleteWatermarks(tx) // the restore elects the newest replicas that exist
 	for g, err := range Groups(tx) {
 		if err != nil {
 			return err

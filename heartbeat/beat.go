@@ -105,6 +105,7 @@ func (rs *reportStore) recordBeat(now time.Time, s *stream, lease leaseKind, req
 		ns.recordUnlisted(req.GetUnlistedStats())
 	}
 	ns.clock.record(req, now)
+	ns.recordDisk(req)
 	ns.recordFills(req.GetFills(), hasStats)
 	ns.inventory.recordDescriptions(req, ns.reports)
 	b.digest = ns.digest

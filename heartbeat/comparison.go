@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/heartbeat/succession"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
@@ -33,7 +32,7 @@ type comparisonState struct {
 	differences map[metasrv.TableID]*tableDiff
 	// watermarks holds each replica's log position from before the node restarted, to detect a
 	// rolled-back disk.
-	watermarks map[metasrv.ReplicaID]succession.Watermark
+	watermarks replicaWatermarks
 	// lastPromotion is when the node last completed a promotion to region leader.
 	lastPromotion time.Time
 	// schemaErrors says why replicas can't store a schema. schemaFailure is the first such replica.

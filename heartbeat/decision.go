@@ -97,7 +97,7 @@ func (rc *reconciler) decide(s *stream, rules Rules, viewer state.Viewer, barrie
 	}
 	out.instructions = ns.pendingInstructions()
 	if b.hasAllReplicas && ns.inventory.listedAt.IsZero() {
-		ns.inventory.listedAt = b.arrived
+		ns.inventory.listedAt, ns.disk.checkedAt = b.arrived, time.Time{}
 	}
 	if reporter.KeepsLeases && b.digestMatches {
 		out.granted = true

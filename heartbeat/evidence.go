@@ -31,6 +31,8 @@ type LastCopy struct {
 	Successor metasrv.RegionID
 	// Since is when the drop began to wait.
 	Since time.Time
+	// Report is the report of the replica.
+	Report RegionReport
 }
 
 // heldDrops are the drops of one table on one node that need evidence. The slices are immutable.
@@ -121,7 +123,7 @@ func (h *heldDrops) release(missing []metasrv.RegionID, now time.Time, out *reco
 	h.lastCopy, h.checkedAt, h.isNew = LastCopy{}, now, false
 	for i, successor := range missing {
 		if successor != 0 {
-			h.lastCopy = LastCopy{Region: h.replicas[i].Region, Successor: successor, Since: since}
+			h.lastCopy = LastCopy{Region: h.replicas[i].Region, Successor: successor, Since: since, Report: h.replicas[i]}
 		} else if len(out.instructions) < maxInstructions {
 			if out.instructions = append(out.instructions, h.instructions[i]); isNew {
 				out.newInstructions, out.changed = append(out.newInstructions, h.instructions[i]), true

@@ -24,6 +24,8 @@ type Placement struct {
 	StorageGeneration uint64
 	// OutOfSync is true if the replica is not in the committed in-sync set.
 	OutOfSync bool
+	// RecoveredEpoch is RegionRecord.recovered_epoch.
+	RecoveredEpoch uint64
 }
 
 // expectedDigest is the replica digest that a node should report, computed from the replicated
@@ -129,10 +131,10 @@ func (ns *nodeState) compareByDigest(reporter Reporter, out *reconcileResult) bo
 }
 
 // matchesDigest reports whether b is a digest-only heartbeat that matches the expected digest, with
-// no dirty tables or withheld leases. ns.mu is held.
+// no dirty tables, withheld leases or watermarks to compare. ns.mu is held.
 func (ns *nodeState) matchesDigest(reporter Reporter, b heartbeatSummary) bool {
 	return b.digestOnly && reporter.KeepsLeases && ns.compareAll && ns.expected != nil && len(ns.reports) == 0 &&
-		len(ns.dirty) == 0 && len(ns.withheld) == 0 && ns.expected.sum == b.nodeDigest
+		len(ns.dirty) == 0 && len(ns.withheld) == 0 && len(ns.watermarks) == 0 && ns.expected.sum == b.nodeDigest
 }
 
 // fullReportRate limits the full reports that the metasrv leader requests, in replicas per second.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat/digest"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -170,6 +171,10 @@ func TestDigestIsNotEnough(t *testing.T) {
 			mustCatchUp(t, c)
 			c.tracker.WithholdLease(1, regionA)
 			c.tracker.ResumeRegionLease(1, regionA)
+		},
+		"restarted since the stored watermarks": func(t *testing.T, c *cluster, _ []*metasrvpb.RegionStat) {
+			record := &storagepb.WatermarksRecord{NodeId: 1, Replicas: []*storagepb.Watermark{{ReplicaId: 1, LeaderEpoch: 1, LogEpoch: 1, LogSequence: 9}}}
+			c.storeWatermarks(t, &storagepb.StoreWatermarks{Nodes: []*storagepb.WatermarksRecord{record}})
 		},
 		"inexact": func(_ *testing.T, c *cluster, _ []*metasrvpb.RegionStat) { c.rules.exact = false },
 	} {

@@ -81,11 +81,18 @@ func (g *groupState) recordReport(req *metasrvpb.HeartbeatRequest) GroupReport {
 // clearReport clears the report after the node has restarted, and saves its log position as a
 // watermark. The counters of withheld leases and proposals are kept.
 func (g *groupState) clearReport() {
-	if g.Log() != (succession.LogPosition{}) {
-		g.watermark = cmp.Or(g.watermark, &succession.Watermark{})
-		g.watermark.Raise(g.progress())
-	}
+	g.watermark = g.reachedWatermark()
 	g.GroupReport, g.reported, g.agreedEpoch = GroupReport{}, false, 0
+}
+
+// reachedWatermark returns the watermark, raised to the latest report, or nil.
+func (g *groupState) reachedWatermark() *succession.Watermark {
+	if g.Log() == (succession.LogPosition{}) {
+		return g.watermark
+	}
+	w := *cmp.Or(g.watermark, &succession.Watermark{})
+	w.Raise(g.progress())
+	return &w
 }
 
 // updateFromRecord updates the watermark and notWritingSince from the group's stored record.
@@ -94,6 +101,9 @@ func (g *groupState) updateFromRecord(record *storagepb.GroupRecord, node uint64
 	mayReturn := m != nil && m.CompleteStorageGeneration != nil || record.WriterNodeId == node && record.WriterStorageGeneration != nil
 	if !m.GetInSync() && !mayReturn {
 		g.watermark, g.rolledBack = nil, false // an out-of-sync node must catch up from the writer anyway
+	}
+	if g.watermark != nil && isGivenUp(*g.watermark, record.RecoveredEpoch) {
+		g.watermark, g.rolledBack = nil, false
 	}
 	switch {
 	case !isWriter(record, node) || g.Leads && g.Epoch == record.Epoch:

@@ -249,6 +249,9 @@ func (p groupPlanner) reattachStorageHint() string {
 			return fmt.Sprintf(": start node %d with storage %s again", m.ID, m.Storage)
 		}
 	}
+	if slices.ContainsFunc(p.members, func(m GroupMember) bool { return m.SetBack }) {
+		return fmt.Sprintf(": start its nodes on their newest disks. If these are lost: metactl group elect %s NODE --lose-writes", p.group.Name)
+	}
 	return ""
 }
 

@@ -13,6 +13,9 @@ const (
 	incarnationKey  = "seq/incarnation"
 	// removedNodePrefix is the prefix of the keys of removed nodes. A node id follows.
 	removedNodePrefix = "removed-node/"
+	// watermarksPrefix is the prefix of the keys of stored watermarks. A node id follows.
+	watermarksPrefix      = "watermarks/"
+	watermarksKeyRangeEnd = "watermarks0"
 	// GroupPrefix is the prefix of the keys of group records. A group name follows.
 	GroupPrefix      = "group/"
 	groupKeyRangeEnd = "group0"
@@ -21,4 +24,5 @@ const (
 func nodeKey(id metasrv.NodeID) string { return state.IDKey(NodePrefix, uint64(id)) }
 
 func removedNodeKey(id metasrv.NodeID) string { return state.IDKey(removedNodePrefix, uint64(id)) }
+func watermarksKey(id metasrv.NodeID) string  { return state.IDKey(watermarksPrefix, uint64(id)) }
 func groupKey(name string) string             { return GroupPrefix + name }

@@ -48,13 +48,14 @@ func (m *leaseManager) WithholdLease(node metasrv.NodeID, region metasrv.RegionI
 }
 
 // leasedUntil returns the expiry of the node's last lease that may cover region. Leases granted
-// after the replica went missing don't cover it, so its failover needn't wait for them. ns.mu is
-// held.
+// after the replica went missing or was found rolled back don't cover it, so its failover needn't
+// wait for them. ns.mu is held.
 func (ns *nodeState) leasedUntil(region metasrv.RegionID) time.Time {
 	end := ns.grants.expiry()
-	if d := ns.differences[region.Table()]; d != nil && len(ns.reports.forRegion(region)) == 0 {
+	if d := ns.differences[region.Table()]; d != nil {
+		unreported := len(ns.reports.forRegion(region)) == 0
 		for _, a := range d.absent {
-			if a.Region == region && a.Unled == 0 && !a.since.IsZero() && a.leaseEnd.Before(end) {
+			if a.Region == region && (unreported || a.SetBack) && a.Unled == 0 && !a.since.IsZero() && a.leaseEnd.Before(end) {
 				return a.leaseEnd
 			}
 		}

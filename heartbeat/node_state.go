@@ -34,6 +34,7 @@ type nodeState struct {
 	unlisted  regionReports
 	heldDrops map[metasrv.TableID]*heldDrops
 	clock     clockOffset
+	disk      diskHistory
 
 	arrivals  arrivalTimes
 	load      nodeLoad
@@ -54,7 +55,7 @@ func (ns *nodeState) clearReports() {
 		ns.addDirtyTables(r.Region.Table())
 	}
 	ns.resetAbsenceTimers() // give the new process time to open its replicas
-	ns.saveLogWatermarks()
+	ns.watermarks = ns.reachedWatermarks()
 	ns.recordUnlisted(nil)
 	ns.heldDrops, ns.clock = nil, clockOffset{}
 	ns.protocolError, ns.stoppingSince, ns.fills = "", time.Time{}, nil

@@ -42,6 +42,7 @@ func forgetNodes(tx state.Tx, cmd *storagepb.ForgetNodes) (*storagepb.ForgetNode
 		}
 		if record != nil && record.Incarnation == n.Incarnation && canGarbageCollect(record) {
 			tx.Delete(nodeKey(id))
+			tx.Delete(watermarksKey(id))
 			result.Forgotten++
 		}
 	}

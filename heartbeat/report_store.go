@@ -80,5 +80,6 @@ func (rs *reportStore) HasReplica(node metasrv.NodeID, region metasrv.RegionID, 
 		return !changed
 	}
 	_, reported := ns.reports.search(region, replica)
-	return reported
+	_, mayBeRolledBack := ns.watermarks[replica]
+	return reported && !mayBeRolledBack
 }

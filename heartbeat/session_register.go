@@ -28,6 +28,11 @@ func (s *Session) register(ctx context.Context, arrived time.Time, req *metasrvp
 	if s.stream != nil && bytes.Equal(value, s.encodedRecord) && s.isRegistrationUnchanged(cmd) {
 		return nil
 	}
+	if s.stream == nil && s.started {
+		if err := s.cfg.Tracker.checkRestoredStorage(view, req); err != nil {
+			return err
+		}
+	}
 	record, err := s.proposeRegistration(ctx, arrived, value, cmd)
 	if err != nil {
 		return err
@@ -227,5 +232,5 @@ func (s *Session) connect(id metasrv.NodeID, record *storagepb.NodeRecord) error
 	if previous == nil {
 		s.log.Info("node connected", "role", roleName(RoleOf(record)), "addr", record.GetPeer().GetAddr(), "legacy", record.Legacy)
 	}
-	return nil
+	return connected.loadWatermarks(s.cfg.Viewer)
 }

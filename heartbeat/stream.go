@@ -1,6 +1,8 @@
 package heartbeat
 
 import (
+	"time"
+
 	"github.com/metasrv/metasrv"
 )
 
@@ -28,7 +30,7 @@ func (s *stream) disconnect() {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
 	if s.node.stream == s {
-		s.node.stream = nil
+		s.node.stream, s.node.disk.checkedAt = nil, time.Time{}
 	}
 }
 

@@ -222,7 +222,7 @@ func (t *Tracker) AppendRegions(dst []RegionReport, node metasrv.NodeID) []Regio
 }
 
 // HasReplica reports whether the node's current process has confirmed the given replica in this
-// term, either by reporting it or by a matching digest.
+// term, either by reporting it or by a matching digest. Its log must not have shrunk.
 func (t *Tracker) HasReplica(node metasrv.NodeID, region metasrv.RegionID, replica metasrv.ReplicaID) bool {
 	return t.reports.HasReplica(node, region, replica)
 }

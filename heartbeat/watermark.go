@@ -1,7 +1,9 @@
 package heartbeat
 
 import (
+	"maps"
 	"slices"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat/succession"
@@ -18,36 +20,53 @@ func (r RegionReport) progress() succession.Progress {
 	return succession.Progress{Epoch: r.LeaderEpoch, Leads: r.Leads(), Log: r.Log(), HasRows: r.Rows > 0}
 }
 
-// saveLogWatermarks records each replica's log position, to detect a disk rollback after the node
-// restarts (docs/correctness.md, rule 21). ns.mu is held.
-func (ns *nodeState) saveLogWatermarks() {
-	for _, r := range ns.reports {
-		if r.Log() == (succession.LogPosition{}) {
-			continue
+// replicaWatermarks has the watermarks of one node's replicas.
+type replicaWatermarks map[metasrv.ReplicaID]succession.Watermark
+
+// reachedWatermarks returns ns.watermarks, raised to the latest reports. A process that starts next
+// must reach them (docs/correctness.md, rule 21). ns.mu is held.
+func (ns *nodeState) reachedWatermarks() replicaWatermarks {
+	reached := replicaWatermarks{}
+	maps.Copy(reached, ns.watermarks)
+	for _, reports := range []regionReports{ns.reports, ns.unlisted} {
+		for _, r := range reports {
+			if r.Log() == (succession.LogPosition{}) {
+				continue
+			}
+			w := reached[r.Replica]
+			w.Raise(r.progress())
+			reached[r.Replica] = w
 		}
-		if ns.watermarks == nil {
-			ns.watermarks = make(map[metasrv.ReplicaID]succession.Watermark)
-		}
-		w := ns.watermarks[r.Replica]
-		w.Raise(r.progress())
-		ns.watermarks[r.Replica] = w
 	}
+	return reached
+}
+
+// isGivenUp reports whether w is from before an election that has accepted the loss of writes. A
+// follower learns of that election before it discards them.
+func isGivenUp(w succession.Watermark, recoveredEpoch uint64) bool {
+	reached, _ := w.State()
+	return reached.Log.Epoch < recoveredEpoch && (reached.Epoch < recoveredEpoch || !reached.Leads)
 }
 
 // detectLogRollbacks flags the table's in-sync replicas whose logs are shorter than before the node
 // restarted. They get no promotion or lease, and failover removes them from the in-sync set. ns.mu
 // is held.
 func (ns *nodeState) detectLogRollbacks(rules Rules, view state.View, table metasrv.TableID, replicas regionReports, a *ComparisonResult) error {
-	var shorter map[metasrv.ReplicaID]succession.Watermark
+	var shorter replicaWatermarks
 	for _, line := range replicas {
 		w, known := ns.watermarks[line.Replica]
 		if !known || line.LeaderEpoch == 0 { // without an epoch, the process has not read the replica yet
 			continue
 		}
 		delete(ns.watermarks, line.Replica)
-		if w.DetectRollback(line.progress()) {
+		_, wasRolledBack := w.State()
+		now := line.progress()
+		if now.ReportsLog = ns.disk.reportsLogs; w.DetectRollback(now) {
+			if !wasRolledBack {
+				ns.disk.checkedAt = time.Time{}
+			}
 			if shorter == nil {
-				shorter = map[metasrv.ReplicaID]succession.Watermark{}
+				shorter = replicaWatermarks{}
 			}
 			shorter[line.Replica] = w
 		}
@@ -57,21 +76,22 @@ func (ns *nodeState) detectLogRollbacks(rules Rules, view state.View, table meta
 	}
 	// Flag only in-sync replicas. An out-of-sync replica must catch up from its leader anyway.
 	return rules.PlacementsOf(view, table, func(p Placement) {
-		if w, is := shorter[p.Report.Replica]; is && !p.OutOfSync {
+		if w, is := shorter[p.Report.Replica]; is && !p.OutOfSync && !isGivenUp(w, p.RecoveredEpoch) {
 			ns.watermarks[p.Report.Replica] = w
 			a.markRolledBack(replicas, p.Report.Region, p.Report.Replica)
 		}
 	})
 }
 
-// markRolledBack marks a replica as rolled back: it denies the lease, cancels any promotion, and
-// lists the replica as absent.
+// markRolledBack marks a replica as rolled back: it denies the lease, and lists the replica as
+// absent. It cancels all instructions with a newer epoch but a demotion, because that epoch could
+// excuse the short log to the next metasrv leader.
 func (a *ComparisonResult) markRolledBack(replicas regionReports, region metasrv.RegionID, replica metasrv.ReplicaID) {
 	if i, _ := replicas.search(region, replica); replicas[i].Leads() {
 		a.Standings[i] = Refused
 	}
 	a.Instructions = slices.DeleteFunc(a.Instructions, func(i *metasrvpb.Instruction) bool {
-		return i.GetPromoteRegion().GetReplicaId() == uint64(replica)
+		return i.GetPromoteRegion().GetReplicaId() == uint64(replica) || i.GetCatchUpRegion().GetReplicaId() == uint64(replica)
 	})
 	a.Absent = slices.DeleteFunc(a.Absent, func(absent Absence) bool { return absent.Replica == replica })
 	a.Absent = append(a.Absent, Absence{Region: region, Replica: replica, SetBack: true})

@@ -79,6 +79,7 @@ func goldenScript() []goldenEntry {
 	goldenBatchedDrops(g)
 	goldenRetention(g)
 	goldenTableIdentity(g)
+	goldenWatermarks(g)
 	goldenExpiringKeys(g)
 	goldenSchemaChanges(g)
 	goldenRepartitions(g)
@@ -285,6 +286,24 @@ func goldenRegions(g *goldenLog) {
 		changes(&storagepb.RegionChange{RegionId: 1026 << 32, LeaderEpoch: 1, ConfVersion: 1, Change: demote}), // refused: not PUBLIC
 	)
 	g.add(node(12, "other"), changes(change(8, 3, &storagepb.RegionChange{Change: elect(14, true, 15)}))) // refused: lost
+}
+
+// goldenWatermarks has the stored watermarks and the recoveries of version 5.
+func goldenWatermarks(g *goldenLog) {
+	reached := []*storagepb.Watermark{{ReplicaId: 16, LeaderEpoch: 2, LogEpoch: 1, LogSequence: 40, Leads: true, HasRows: true, RolledBack: true}}
+	g.add(cmd(storagepb.CommandKind_COMMAND_KIND_STORE_WATERMARKS, &storagepb.StoreWatermarks{Nodes: []*storagepb.WatermarksRecord{
+		{NodeId: 11, Incarnation: 3, Replicas: reached, RestoredStorage: &storagepb.RestoredStorage{StorageUuid: "disk", Incarnation: 3}},
+		{NodeId: 12, Replicas: reached}, // skipped: it was removed
+		{NodeId: 13},
+	}}))
+	recovery := func(replica uint64) *storagepb.RegionChange {
+		elect := &storagepb.ElectReplica{ReplicaId: replica, AcceptDataLoss: true}
+		return &storagepb.RegionChange{RegionId: 1027<<32 + 1, LeaderEpoch: 4, ConfVersion: 5, Change: &storagepb.RegionChange_Elect{Elect: elect}}
+	}
+	g.add(cmd(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{
+		recovery(17), // refused: its node was removed
+		recovery(16),
+	}}))
 }
 
 func goldenProcedures(g *goldenLog) {

@@ -14,7 +14,8 @@ const keepDetachedInSyncMinVersion = 4
 
 // elect makes a replica the region leader in the next epoch, and removes failed replicas from the
 // in-sync set. The replica must be in sync, so that it has every acknowledged row. A table with
-// unclean_failover may elect an out-of-sync replica if no in-sync replica is left.
+// unclean_failover may elect an out-of-sync replica if no in-sync replica is left, and so may a
+// recovery.
 func (r regionChange) elect(cmd *storagepb.ElectReplica) error {
 	elected, err := r.replica(cmd.ReplicaId)
 	if err != nil {
@@ -34,12 +35,13 @@ func (r regionChange) elect(cmd *storagepb.ElectReplica) error {
 	// because its rows would differ from the new leader's.
 	lostLeave := r.tx.ClusterVersion() < keepDetachedInSyncMinVersion || !elected.InSync
 	for _, replica := range r.region.Replicas {
-		if slices.Contains(cmd.FailedReplicaIds, replica.ReplicaId) || lostLeave && r.isLost(replica) {
+		if cmd.AcceptDataLoss || slices.Contains(cmd.FailedReplicaIds, replica.ReplicaId) || lostLeave && r.isLost(replica) {
 			replica.InSync = false
 		}
 	}
-	if !elected.InSync {
+	if cmd.AcceptDataLoss {
 		watermark.Clear(r.region)
+		r.region.RecoveredEpoch = r.region.LeaderEpoch + 1
 	}
 	elected.InSync = true
 	r.region.LeaderReplicaId = elected.ReplicaId
@@ -71,6 +73,8 @@ func (r regionChange) checkElectable(elected *storagepb.ReplicaRecord, cmd *stor
 		return nil // the group decides who is in sync
 	case elected.Learner:
 		return metasrv.ErrReplicaNotInSync.With("replica %d of region %s is a learner, so it may lack most rows", elected.ReplicaId, r.id())
+	case cmd.AcceptDataLoss:
+		return nil
 	case !cmd.Unclean:
 		return metasrv.ErrReplicaNotInSync.With("replica %d of region %s is not in sync, so it may lack acknowledged rows", elected.ReplicaId, r.id())
 	case !r.route.UncleanFailover:

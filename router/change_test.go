@@ -105,6 +105,9 @@ func TestChangeRegions(t *testing.T) {
 	desperate := func(id uint64, failed ...uint64) *storagepb.ElectReplica {
 		return &storagepb.ElectReplica{ReplicaId: id, FailedReplicaIds: failed, Unclean: true}
 	}
+	recovery := func(id uint64) *storagepb.ElectReplica {
+		return &storagepb.ElectReplica{ReplicaId: id, AcceptDataLoss: true}
+	}
 	set := func(incarnation uint64, ids ...uint64) *storagepb.SetInSync {
 		return &storagepb.SetInSync{ReplicaIds: ids, Incarnation: incarnation}
 	}
@@ -132,6 +135,10 @@ func TestChangeRegions(t *testing.T) {
 		{name: "elect unclean beside an in-sync one", unsafe: true, before: []any{set(0, 1, 3)}, change: desperate(2, 1), want: metasrv.ErrReplicaNotInSync},
 		{name: "elect unclean beside a lost one", unsafe: true, before: []any{set(0, 1, 3)}, nodes: loses(3), change: desperate(2, 1), leader: 2, epoch: 2, inSync: []uint64{2}},
 		{name: "elect unclean though it is in sync", unsafe: true, change: desperate(2, 1), leader: 2, epoch: 2, inSync: []uint64{2, 3}},
+		{name: "recover the leader", change: recovery(1), leader: 1, epoch: 2, inSync: []uint64{1}},
+		{name: "recover out of sync", before: []any{set(0, 1, 3)}, change: recovery(2), leader: 2, epoch: 2, inSync: []uint64{2}},
+		{name: "recover a learner", before: []any{learner}, change: recovery(4), want: metasrv.ErrReplicaNotInSync},
+		{name: "recover a lost one", nodes: loses(2), change: recovery(2), want: metasrv.ErrReplicaLost},
 		{name: "elect a learner", unsafe: true, before: []any{learner}, change: desperate(4, 1, 2, 3), want: metasrv.ErrReplicaNotInSync},
 		{name: "elect a lost one", nodes: loses(2), change: elect(2, 1), want: metasrv.ErrReplicaLost},
 		{name: "elect one whose storage is back", nodes: finds(2), change: elect(2, 1), leader: 2, epoch: 2, inSync: []uint64{2, 3}},

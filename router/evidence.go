@@ -43,6 +43,9 @@ func (Rules) MissingEvidence(v state.View, replaced []heartbeat.RegionReport, re
 		}
 		if unclean || outcome.ForcedRegions > 0 {
 			old.LogSequence = 0 // the loss of its last entries was accepted
+		} else if len(successors) > 0 && IsNewerThanRestore(v, old) {
+			missing[i] = successors[0].id
+			continue
 		}
 		if at := slices.IndexFunc(successors, func(r *regionOutline) bool { return !r.hasRowsOf(v, old, reported) }); at >= 0 {
 			missing[i] = successors[at].id
@@ -132,7 +135,8 @@ func (r *regionOutline) hasRowsOf(v state.View, old heartbeat.RegionReport, repo
 			node, _ := heartbeat.Registration(v, replica.node)
 			return !node.KeepsLeases
 		}
-		return serves && (r.id != old.Region || w.LogSequence >= old.LogSequence && w.Log().Compare(it.region.watermark) >= 0)
+		longEnough := w.LogSequence >= old.LogSequence || old.LeaderEpoch < it.region.recoveredEpoch
+		return serves && (r.id != old.Region || longEnough && w.Log().Compare(it.region.watermark) >= 0)
 	})
 	return r.confirmed
 }

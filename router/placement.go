@@ -43,6 +43,7 @@ func forEachPlacement(v state.View, table metasrv.TableID, route []byte, f func(
 			}
 			f(heartbeat.Placement{
 				Table: table, Node: r.node, StorageGeneration: r.storageGeneration, Exact: public && !region.demoting, OutOfSync: !r.inSync,
+				RecoveredEpoch: region.recoveredEpoch,
 				Report: heartbeat.RegionReport{
 					Region: region.id, Replica: r.id, LeaderEpoch: region.leaderEpoch, ConfVersion: region.confVersion, Role: region.role(r),
 					SchemaVersion: schemaVersion,

@@ -269,6 +269,7 @@ func (p *problemList) recoveryAdvice() string {
 		copies = append([]string{"node " + strings.Join(nodes, " or ")}, disks...)
 	}
 	start := "no other replica is in sync and can be reached: start " + strings.Join(copies, ", or ") + " again"
+	hasSurvivor, recovery := slices.ContainsFunc(p.region.Replicas, p.isSurvivor), "metactl region recover "+metasrv.RegionID(p.region.RegionId).String()
 	switch {
 	case len(failing) > 0:
 		return diskAdvice(failing)
@@ -276,14 +277,24 @@ func (p *problemList) recoveryAdvice() string {
 		return fmt.Sprintf("it gets a leader when node %s has opened its replica: look at the log there", strings.Join(opening, " or "))
 	case len(nodes) > 0 && p.route.GetUncleanFailover():
 		return start + ". If they count as down, a replica that may lack rows is elected"
+	case len(copies) > 0 && hasSurvivor:
+		return start + ". If that is impossible, go on with fewer rows: " + recovery
 	case len(copies) > 0:
 		return start
 	case len(lacking) > 0: // a node with a full disk reports no replicas, although it has them
 		return diskAdvice(lacking) + ". Only if the rows are gone there, restore the table from a backup"
 	case p.route.GetUncleanFailover():
 		return "no replica that was in sync is left, and none of the others can be reached"
+	case hasSurvivor:
+		return "no replica that was in sync is left with all rows. To go on with fewer rows: " + recovery
 	}
 	return "no replica that was in sync is left, and the table was not created with unclean_failover: restore the table from a backup"
+}
+
+// isSurvivor reports whether a recovery may find rows on r.
+func (p *problemList) isSurvivor(r *storagepb.ReplicaRecord) bool {
+	c := p.Condition(r)
+	return !r.Learner && (c == Reachable || c == SetBack)
 }
 
 // diskAdvice returns the advice for nodes that run, but can't serve their in-sync replicas.

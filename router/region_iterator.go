@@ -23,6 +23,7 @@ const (
 	regionLineageField     = 9  // of RegionRecord
 	watermarkEpochField    = 10 // of RegionRecord
 	watermarkSequenceField = 11 // of RegionRecord
+	recoveredEpochField    = 12 // of RegionRecord
 	replicaIDField         = 1  // of ReplicaRecord
 	replicaNodeField       = 2  // of ReplicaRecord
 	replicaInSyncField     = 4  // of ReplicaRecord
@@ -40,6 +41,7 @@ type storedRegion struct {
 	leader                   metasrv.ReplicaID
 	demoting                 bool
 	watermark                succession.LogPosition
+	recoveredEpoch           uint64
 }
 
 // storedReplica has the fields of a ReplicaRecord that regionIterator reads.
@@ -131,11 +133,12 @@ func (it *regionIterator) decode(record []byte) bool {
 	r.id, r.leader = metasrv.RegionID(region[storedRegionIDField]), metasrv.ReplicaID(region[regionLeaderField])
 	r.leaderEpoch, r.confVersion, r.demoting = region[regionEpochField], region[regionConfField], region[regionDemotingField] != 0
 	r.watermark = succession.LogPosition{Epoch: region[watermarkEpochField], Sequence: region[watermarkSequenceField]}
+	r.recoveredEpoch = region[recoveredEpochField]
 	return it.err == nil
 }
 
 // varintFields has the varint fields of a message, by field number.
-type varintFields [watermarkSequenceField + 1]uint64
+type varintFields [recoveredEpochField + 1]uint64
 
 // scan parses the protobuf fields in b, and stores the varint fields in varints. It stops at the
 // first nested message whose field number equals stop, and returns that message and the remaining

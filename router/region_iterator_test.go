@@ -49,7 +49,9 @@ func FuzzRegionIterator(f *testing.F) {
 				}
 				return
 			}
-			want := storedRegion{metasrv.RegionID(r.RegionId), r.LeaderEpoch, r.ConfVersion, metasrv.ReplicaID(r.LeaderReplicaId), r.Demoting, watermark.Of(r)}
+			want := storedRegion{
+				metasrv.RegionID(r.RegionId), r.LeaderEpoch, r.ConfVersion, metasrv.ReplicaID(r.LeaderReplicaId), r.Demoting, watermark.Of(r), r.RecoveredEpoch,
+			}
 			equal := func(got storedReplica, r *storagepb.ReplicaRecord) bool {
 				return got == storedReplica{metasrv.ReplicaID(r.ReplicaId), metasrv.NodeID(r.NodeId), r.StorageGeneration, r.InSync, r.Dropped, r.Learner}
 			}

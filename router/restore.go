@@ -131,6 +131,7 @@ func validateRestoredRegions(table metasrv.TableID, regions []*storagepb.RegionR
 // assignLeaders assigns the command's leaders and replicas to regions that are leaderless after a
 // restore. Each new epoch is higher than any that datanodes have seen.
 func (r *tableRestore) assignLeaders() (changed bool) {
+	var compared []*storagepb.RegionRecord
 	elected := RegionMap(r.cmd.Regions)
 	before, factor := proto.CloneOf(r.outcome), ReplicationFactor(r.Route)
 	r.waiting.Regions = slices.DeleteFunc(r.waiting.Regions, func(backup *storagepb.RegionRecord) bool {
@@ -141,6 +142,7 @@ func (r *tableRestore) assignLeaders() (changed bool) {
 		region.LeaderEpoch, region.ConfVersion = max(region.LeaderEpoch, next.LeaderEpoch+1), max(region.ConfVersion, next.ConfVersion)+1
 		region.LeaderReplicaId, region.Replicas = next.LeaderReplicaId, next.Replicas
 		watermark.Raise(region, watermark.Of(next))
+		compared = append(compared, &storagepb.RegionRecord{RegionId: next.RegionId, ConfVersion: next.ConfVersion})
 		if len(region.Replicas) < int(factor) {
 			r.Route.Replicas = factor // repair ignores a factor that is only implied
 		}
@@ -154,6 +156,7 @@ func (r *tableRestore) assignLeaders() (changed bool) {
 	r.Route.RouteVersion++
 	putRoute(r.tx, r.Route)
 	putUnreconciledRoute(r.tx, r.waiting)
+	addComparedRegions(r.tx, r.id, compared)
 	if r.outcome.ForcedRegions += r.cmd.ForcedRegions; !proto.Equal(before, r.outcome) {
 		putRestoredTable(r.tx, r.outcome)
 	}

@@ -19,6 +19,7 @@ const (
 	unreconciledRangeEnd = "restore/waiting0"
 	unverifiedPrefix     = "restore/unverified/"
 	unverifiedRangeEnd   = "restore/unverified0"
+	comparedPrefix       = "restore/compared/"
 	restoredNodePrefix   = "restore/node/"
 	restoredPrefix       = "restore/table/"
 	restoredRangeEnd     = "restore/table0"
@@ -103,10 +104,11 @@ func isRouteUnverified(v state.View, id metasrv.TableID) bool {
 	return is
 }
 
-// deleteBackupRoute deletes the copy of the table's route that a restore saved for reconciliation.
+// deleteBackupRoute deletes the copies of the table's route that a restore has saved.
 func deleteBackupRoute(tx state.Tx, id metasrv.TableID) {
 	tx.Delete(unreconciledKey(id))
 	tx.Delete(unverifiedKey(id))
+	tx.Delete(comparedKey(id))
 }
 
 func unverifiedKey(id metasrv.TableID) string { return state.IDKey(unverifiedPrefix, uint64(id)) }

@@ -100,6 +100,7 @@ var recordKinds = []recordKind{
 	{prefix: "table_pending/"},
 	{prefix: "table_retained/", replaced: "the table may have been undropped since, so it loses its deadline"},
 	{prefix: "token/"},
+	{prefix: "watermarks/", replaced: "the restore elects the newest replicas that exist"},
 }
 
 // counts are the records beside the sequences that count other records, and assign no ids.

@@ -28,6 +28,8 @@ func ObjectOf(method string, req any) string {
 		return describeConfigChange(r)
 	case *metasrvpb.StartProcedureRequest:
 		return describeProcedure(r)
+	case *metasrvpb.RecoverRegionsRequest:
+		return describeRecovery(r)
 	case *metasrvpb.ConfigureSchedulerRequest:
 		return describeSchedulerChange(r)
 	case *metasrvpb.ReviewDecisionRequest:
@@ -235,4 +237,18 @@ func ReasonOf(req any) string {
 		return r.GetReason()
 	}
 	return ""
+}
+
+// describeRecovery names the first regions of a request, and says whether it is a preview.
+func describeRecovery(r *metasrvpb.RecoverRegionsRequest) string {
+	const maxNamed = 8
+	var named []string
+	for i, id := range r.GetRegionIds() {
+		if i == maxNamed {
+			named = append(named, fmt.Sprintf("%d more", len(r.GetRegionIds())-i))
+			break
+		}
+		named = append(named, metasrv.RegionID(id).String())
+	}
+	return "regions " + strings.Join(named, ", ") + suffixIf(r.GetAcceptDataLoss(), "accepts data loss") + suffixIf(!r.GetAcceptDataLoss(), "preview")
 }

@@ -71,7 +71,7 @@ func NewAgent(c *client.Client, folder *Folder, cfg AgentConfig) *Agent {
 			Capacity: cmp.Or(cfg.Capacity, &metasrvpb.Capacity{DiskBytes: folder.DiskUsage().Total, CpuCores: uint32(runtime.GOMAXPROCS(0))}),
 		},
 		Interval: cfg.Interval, Units: cfg.Units, Keeper: a.Leases, LeaseFreeWrites: true, InstructionWorkers: instructionWorkers,
-		Collect: a.collect, OnRegistered: a.start,
+		Collect: a.collect, OnRegistered: a.start, StorageIncarnation: folder.incarnation,
 		OnInstruction:       func(ctx context.Context, i *metasrvpb.Instruction) error { return a.manager.Instruct(ctx, i) },
 		OnInstructionQueued: func(i *metasrvpb.Instruction) { a.manager.HandleQueuedInstruction(i) },
 		OnInSyncResult:      func(result *metasrvpb.InSyncResult) { a.manager.HandleInSyncResult(result) },
@@ -98,7 +98,8 @@ func (a *Agent) collect(ctx context.Context) (client.HeartbeatReport, error) {
 }
 
 // start binds the data folder to the cluster, and starts the Manager.
-func (a *Agent) start(uint64) {
+func (a *Agent) start(incarnation uint64) {
+	a.folder.storeIncarnation(incarnation)
 	id := a.Heartbeats.ClusterID()
 	if id == 0 || a.manager.Ready() == nil {
 		return

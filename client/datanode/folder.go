@@ -36,6 +36,8 @@ type identity struct {
 	StorageUUID string         `json:"storage_uuid"`
 	// ClusterID is 0 before the first registration.
 	ClusterID uint64 `json:"cluster_id,omitempty"`
+	// Incarnation is the last process that has registered with this folder, or 0.
+	Incarnation uint64 `json:"incarnation,omitempty"`
 }
 
 // Folder is a data folder that this process has locked. It knows which node and cluster it belongs
@@ -142,6 +144,20 @@ func (f *Folder) BindCluster(cluster uint64) error {
 		return f.saveIdentity(id)
 	}
 	return fmt.Errorf("data folder %s belongs to cluster %d, not to %d: %w", f.path, f.ClusterID(), cluster, ErrOtherCluster)
+}
+
+func (f *Folder) incarnation() uint64 { return f.identity.Load().Incarnation }
+
+// storeIncarnation records the incarnation, which distinguishes the folder from its copies. A
+// failure is only logged, because a node must start on a full disk.
+func (f *Folder) storeIncarnation(incarnation uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	id := *f.identity.Load()
+	id.Incarnation = incarnation
+	if err := f.saveIdentity(id); err != nil {
+		f.logger.Warn("the incarnation of this process was not stored", "error", err)
+	}
 }
 
 // Close unlocks the folder.

@@ -69,6 +69,7 @@ func exampleProblems() map[string][]health.Problem {
 		"MembersMissing":              {health.MembersMissing(2, []string{"m2", "m3"}, "recovery")},
 		"PromotionPending":            {health.PromotionPending("m4")},
 		"NodeBreaksProtocol":          {health.NodeBreaksProtocol(1, "its report of region 1024/0 lacks role", 2)},
+		"NewerThanRestore":            {health.NewerThanRestore(1, 1024<<32)},
 		"LastCopyKept":                {health.LastCopyKept(1, 1024<<32, 1024<<32+1).OnMoreNodes(1)},
 		"NodeDiskFull":                {health.NodeDiskFull(1)},
 		"TableDropsAwaitDisk":         {health.TableDropsAwaitDisk(2, 1)},

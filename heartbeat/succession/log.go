@@ -23,6 +23,8 @@ type Progress struct {
 	// HasRows is true if the replica has data. A zero Log means "not reported" if HasRows is true,
 	// and "empty" otherwise.
 	HasRows bool
+	// ReportsLog is true if a zero Log is known to mean "empty".
+	ReportsLog bool
 }
 
 // Watermark is the progress that a replica had reached before its node restarted. A lower report
@@ -31,6 +33,14 @@ type Watermark struct {
 	reached    Progress
 	rolledBack bool
 }
+
+// NewWatermark returns the watermark with the given State.
+func NewWatermark(reached Progress, rolledBack bool) Watermark {
+	return Watermark{reached: reached, rolledBack: rolledBack}
+}
+
+// State returns the progress that was reached, and the last result of DetectRollback.
+func (w *Watermark) State() (reached Progress, rolledBack bool) { return w.reached, w.rolledBack }
 
 // Raise advances the watermark to the replica's last report before a restart, unless the watermark
 // is already ahead.
@@ -47,7 +57,7 @@ func (w *Watermark) Raise(last Progress) {
 // leader lacks. But a detected rollback stays flagged until the log catches up, because a replica
 // can learn a new epoch without receiving its writes.
 func (w *Watermark) DetectRollback(now Progress) bool {
-	unreported := now.Log == LogPosition{} && (now.HasRows || !w.reached.HasRows)
+	unreported := now.Log == LogPosition{} && !now.ReportsLog && (now.HasRows || !w.reached.HasRows)
 	switch {
 	case unreported, now.Log.Compare(w.reached.Log) >= 0:
 		w.rolledBack = false

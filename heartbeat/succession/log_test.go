@@ -17,6 +17,7 @@ func TestWatermark(t *testing.T) {
 		"shorter in the same epoch":         {at(2, 2, 9), []Progress{at(2, 2, 8)}, true},
 		"longer, but of an earlier epoch":   {at(2, 2, 9), []Progress{at(1, 1, 20)}, true},
 		"empty":                             {at(2, 2, 9), []Progress{at(2, 0, 0)}, true},
+		"empty, and rows are not counted":   {Progress{Epoch: 2, Log: LogPosition{2, 9}}, []Progress{{Epoch: 2, ReportsLog: true}}, true},
 		"rows without a log":                {at(2, 2, 9), []Progress{{Epoch: 2, HasRows: true}}, false},
 		"cut by the leader of a new epoch":  {at(2, 2, 9), []Progress{at(3, 2, 8)}, false},
 		"it only learns a new epoch":        {at(2, 2, 9), []Progress{at(2, 2, 5), at(3, 2, 5)}, true},

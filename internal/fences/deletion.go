@@ -18,6 +18,21 @@ var deletionChecks = []safetyCheck{
 		original: "if watermark.IsAbove(region, r) {", mutated: "if false && watermark.IsAbove(region, r) {",
 	},
 	{
+		name:   "a new metasrv leader loads the watermarks",
+		module: ".", file: "heartbeat/watermark_store.go", pkg: "./server/regionsim", test: "TestOldDiskIsRecognizedByLaterMetasrvLeaders",
+		original: "if ns.watermarks.addMissing(stored); ", mutated: "if ",
+	},
+	{
+		name:   "a restored cluster refuses another copy of a data folder",
+		module: ".", file: "heartbeat/session_register.go", pkg: "./server/regionsim", test: "TestNewerDiskIsRefusedAfterARestoreOnImages",
+		original: "s.cfg.Tracker.checkRestoredStorage(view, req)", mutated: "error(nil)",
+	},
+	{
+		name:   "a replica that is newer than a restore is kept",
+		module: ".", file: "router/evidence.go", pkg: "./server/regionsim", test: "TestLaterReplicaIsKeptAfterARestoreOnImages",
+		original: "} else if len(successors) > 0 &&", mutated: "} else if false &&",
+	},
+	{
 		name:   "reports from before a node's return are no evidence",
 		module: ".", file: "heartbeat/evidence.go", pkg: "./server/regionsim", test: "TestReplacedReplicaOnOldDisksIsKept",
 		original: " || ns.arrivals.lastValidBeat.Before(since)", mutated: "",

@@ -32,6 +32,15 @@ func LastCopyKept(node metasrv.NodeID, region, successor metasrv.RegionID) Probl
 	}
 }
 
+// NewerThanRestore describes a replaced replica with rows that the last restore didn't find.
+func NewerThanRestore(node metasrv.NodeID, region metasrv.RegionID) Problem {
+	return Problem{
+		fmt.Sprintf("node %d keeps a replaced replica of region %s, because it is newer than the disks from which metasrv was restored", node, region),
+		fmt.Sprintf("To serve its rows, stop all datanodes, put the newest disks from before the restore on all of them, and restore again: metasrv restore. "+
+			"To give the rows up, stop the node, and then: metactl node remove %d --force --accept-data-loss", node),
+	}
+}
+
 // NodeDiskFull describes a datanode that refuses rows for lack of space.
 func NodeDiskFull(node metasrv.NodeID) Problem {
 	return Problem{

@@ -16,9 +16,23 @@ func RegionsLost(n uint64, r *metasrvpb.RegionRemedy) Problem {
 	}
 	fix := remedyText(r, n)
 	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE {
-		fix += ". If that disk is lost for good, restore the tables from a backup of the database, or drop them"
+		fix += lostDiskAdvice(r)
+	} else if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_RESTORE_TABLE {
+		fix += survivorAdvice + metasrv.RegionID(r.GetRegionId()).String()
 	}
 	return Problem{fmt.Sprintf("%s %s lost, because no datanode has all rows", plural(n, "region"), isOrAre(n)), fix}
+}
+
+// survivorAdvice is followed by the regions. The command only shows what would be lost.
+const survivorAdvice = ". Another replica may have a part of the rows: metactl region recover "
+
+// lostDiskAdvice says what to do if the disk that r asks for doesn't exist.
+func lostDiskAdvice(r *metasrvpb.RegionRemedy) string {
+	if r.GetStorageUuid() == "" {
+		return fmt.Sprintf(". If that state is lost for good, see which writes the older disk lacks: metactl region recover --node %d", r.GetNodeId())
+	}
+	return ". If that disk is lost for good, restore the tables from a backup of the database, or drop them" +
+		survivorAdvice + fmt.Sprintf("--node %d", r.GetNodeId())
 }
 
 // RegionsUnwritable describes n regions that can't accept writes and can't fail over.

@@ -119,7 +119,8 @@ func (t *Term) FillLoadForecasts(loads []scheduler.NodeLoad) {
 // of them to return.
 func (t *Term) Run(ctx context.Context, loops ...func(context.Context)) {
 	var all sync.WaitGroup
-	for _, loop := range append([]func(context.Context){t.detectProcessStalls, t.runDispatcher, t.confirmDrops, t.pollSettings, t.estimateLeaderChangeTime}, loops...) {
+	builtIn := []func(context.Context){t.detectProcessStalls, t.runDispatcher, t.confirmDrops, t.pollSettings, t.estimateLeaderChangeTime, t.storeWatermarks}
+	for _, loop := range append(builtIn, loops...) {
 		all.Go(func() { loop(ctx) })
 	}
 	all.Wait()

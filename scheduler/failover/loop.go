@@ -23,8 +23,8 @@ const (
 	fullScanPeriod = time.Second
 )
 
-// Loop runs region failover during one leader term. Only its Status method is safe for concurrent
-// use.
+// Loop runs region failover during one leader term. Only Status and Recover are safe for
+// concurrent use.
 type Loop struct {
 	*control.Term
 	metrics *Metrics

@@ -6,6 +6,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/watermark"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
@@ -41,6 +42,11 @@ func (p *planner) planElection(route *storagepb.RouteRecord, region *storagepb.R
 	s := p.Succession(route, region)
 	if s.Unclean && len(s.Candidates) == 0 {
 		return plannedElection{}, router.StandstillSilent, false
+	}
+	if len(s.Candidates) == 0 && route.GetUncleanFailover() && p.View.ClusterVersion() >= watermark.MinVersion && !p.IsAwaitingOriginalStorage(region) {
+		if t := planRecovery(p.Cluster, region).election; t.change != nil { // only old disks are left
+			return t, "", true
+		}
 	}
 	return p.chooseSuccessor(region, s)
 }

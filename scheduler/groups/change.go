@@ -3,10 +3,12 @@ package groups
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/watermark"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -26,7 +28,19 @@ func ChangeWriter(
 	ctx context.Context, t *control.Term, view state.View, req *metasrvpb.ElectGroupWriterRequest, propose Propose,
 ) (*storagepb.GroupRecord, error) {
 	g, err := heartbeat.Group(view, req.GetGroup())
-	if err != nil || g.WriterNodeId == req.GetNodeId() && g.SuccessorNodeId == 0 && !g.Restored {
+	if err != nil {
+		return nil, err
+	}
+	seen, err := t.Tracker.GroupView(view, g, time.Now())
+	var target heartbeat.GroupMember
+	if i := slices.IndexFunc(seen.Members, func(m heartbeat.GroupMember) bool { return uint64(m.ID) == req.GetNodeId() }); i >= 0 {
+		target = seen.Members[i]
+	}
+	recovers := req.GetLoseWrites() && target.SetBack
+	if recovers && view.ClusterVersion() < watermark.MinVersion {
+		return nil, metasrv.ErrClusterVersion.With("a node on an old disk can be elected only when all members are upgraded")
+	}
+	if err != nil || g.WriterNodeId == req.GetNodeId() && g.SuccessorNodeId == 0 && !g.Restored && !recovers {
 		return g, err
 	}
 	status, err := t.Tracker.Node(view, metasrv.NodeID(req.GetNodeId()), time.Now())
@@ -49,7 +63,7 @@ func ChangeWriter(
 		change.Change = &storagepb.ChangeGroup_HandOver{HandOver: &storagepb.HandOverGroup{NodeId: req.GetNodeId()}}
 		return propose(ctx, change)
 	}
-	elect.Unclean, elect.Failed = true, req.GetNodeId() != g.WriterNodeId
+	elect.Unclean, elect.Failed = recovers || !target.InSync, req.GetNodeId() != g.WriterNodeId
 	return replaceWriter(t, g, change, propose)
 }
 

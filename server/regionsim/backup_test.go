@@ -31,7 +31,7 @@ func (c *cluster) restore(backup *machine.View, outage time.Duration) {
 	c.stopMembers()
 	time.Sleep(outage)
 	c.mu.Lock()
-	c.forgetSetBacks()
+	c.forgetSetBacks(false)
 	longest := c.longestSetLease().Truncate(time.Second)
 	c.restored = time.Now()
 	for _, g := range c.regions {

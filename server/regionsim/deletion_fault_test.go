@@ -11,7 +11,9 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/client/clienttest"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 )
 
@@ -136,9 +138,20 @@ func (c *cluster) rollBack(table uint64, images map[*datanode]*disk, gap time.Du
 	}
 }
 
-// rollBackUnseen is rollBack during an outage of metasrv, so that no metasrv leader remembers how
-// long the logs were.
+// deleteWatermarks removes the stored watermarks of nodes, if there is a metasrv leader.
+func (c *cluster) deleteWatermarks(nodes ...*datanode) {
+	cmd := &storagepb.StoreWatermarks{}
+	for _, n := range nodes {
+		cmd.Nodes = append(cmd.Nodes, &storagepb.WatermarksRecord{NodeId: n.id})
+	}
+	leader, _ := c.leader()
+	_, _ = c.quorum.propose(c.ctx, leader, state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_STORE_WATERMARKS, Payload: cmd})
+}
+
+// rollBackUnseen is rollBack during an outage of metasrv, in a cluster so large that the
+// watermarks were not stored yet. So no metasrv leader knows how long the logs were.
 func (c *cluster) rollBackUnseen(table uint64, images map[*datanode]*disk) {
+	c.deleteWatermarks(slices.Collect(maps.Keys(images))...)
 	defer c.stopMetasrv()()
 	c.rollBack(table, images, 0)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 )
 
@@ -197,6 +198,7 @@ func (f *fault) oldDisk() {
 // recordProgress records in an old copy of a disk how long the logs on the current disk are. c.mu
 // is held.
 func (d *disk) recordProgress(current *disk) {
+	d.incarnation = current.incarnation // or a restore in between would keep the node from starting
 	for region, r := range d.replicas {
 		if later := current.replicas[region]; later != nil {
 			r.reached = max(len(later.log), later.reached)
@@ -317,12 +319,31 @@ func (f *fault) setBack(n *datanode, old *disk) {
 	n.disk = old
 }
 
+// storedLogLength returns the watermark of a replica in the state, or 0.
+func (c *cluster) storedLogLength(r *storagepb.ReplicaRecord) int {
+	value, _ := c.quorum.View().Get(state.IDKey("watermarks/", r.GetNodeId()))
+	record := &storagepb.WatermarksRecord{}
+	if err := state.Decode(value, record); err != nil {
+		panic(err)
+	}
+	for _, w := range record.Replicas {
+		if w.ReplicaId == r.GetReplicaId() {
+			return int(w.LogSequence)
+		}
+	}
+	return 0
+}
+
 // forgetSetBacks stops checking the regions with an in-sync replica that was set back and has not
-// caught up. Only the current metasrv leader knows that the replica lacks writes. c.mu is held.
-func (c *cluster) forgetSetBacks() {
+// caught up, unless the state shows that to the next metasrv leader. c.mu is held.
+func (c *cluster) forgetSetBacks(keepsState bool) {
 	for _, g := range c.regions {
 		for _, r := range g.record().GetReplicas() {
-			if have := c.node(r.GetNodeId()).disk.replicas[g.id]; r.GetInSync() && have != nil && len(have.log) < have.reached && !g.lossAccepted {
+			have := c.node(r.GetNodeId()).disk.replicas[g.id]
+			if !r.GetInSync() || have == nil || len(have.log) >= have.reached || g.lossAccepted {
+				continue
+			}
+			if !keepsState || len(have.log) >= c.storedLogLength(r) {
 				c.event("region %d is given up, because the next metasrv leader can't know of the old disk", g.id)
 				g.lossAccepted = true
 			}

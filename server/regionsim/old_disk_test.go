@@ -54,6 +54,7 @@ func TestTargetOfAMoveOnAnOldDiskIsNotElected(t *testing.T) {
 		c.run(transfer(region, followers[0].id))
 		followers[0].kill()
 		target.kill()
+		c.deleteWatermarks(target)
 		resume := c.stopMetasrv()
 		target.mount(images[target])
 		resume()

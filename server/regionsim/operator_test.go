@@ -262,7 +262,7 @@ func (f *fault) otherLeader() {
 func (c *cluster) lead(m *member) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.forgetSetBacks()
+	c.forgetSetBacks(true)
 	if err := c.quorum.lead(m); err != nil {
 		panic(err)
 	}

@@ -30,6 +30,8 @@ const recordBytes = 1024
 type disk struct {
 	storage  string
 	replicas map[uint64]*replica // by region id
+	// incarnation is the last process that has registered with this disk.
+	incarnation uint64
 }
 
 func newDisk(storage string) *disk { return &disk{storage: storage, replicas: map[uint64]*replica{}} }
@@ -37,6 +39,7 @@ func newDisk(storage string) *disk { return &disk{storage: storage, replicas: ma
 // clone returns a copy of the disk. Later a datanode can be set back to it.
 func (d *disk) clone() *disk {
 	old := newDisk(d.storage)
+	old.incarnation = d.incarnation
 	for region, r := range d.replicas {
 		c := *r
 		c.log = slices.Clone(r.log)

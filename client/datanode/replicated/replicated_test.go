@@ -3,6 +3,7 @@ package replicated
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -14,6 +15,7 @@ import (
 	"github.com/metasrv/metasrv/client/frontend"
 	"github.com/metasrv/metasrv/internal/seed"
 	"github.com/metasrv/metasrv/internal/suite"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 func TestEachWriteIsAppliedOnceUnderFaults(t *testing.T) {
@@ -130,4 +132,49 @@ func TestCreationAvoidsAnUnreachableNode(t *testing.T) {
 			t.Errorf("a table that needs the node: %v", err)
 		}
 	})
+}
+
+// One node starts on a copy of its folder while the others are down. After the recovery, the others
+// must give their later writes up.
+func TestRecoveryOnAnOldFolder(t *testing.T) {
+	for _, kept := range []int{0, 3} {
+		t.Run(fmt.Sprint(kept, " writes"), func(t *testing.T) {
+			simulate(t, 1, func(t *testing.T, c *cluster) {
+				count := func(writes int) (last string) {
+					for range writes {
+						result, err := c.Write(t.Context(), "t", "k", nil)
+						c.must(err)
+						last = string(result)
+					}
+					time.Sleep(2 * time.Second)
+					return last
+				}
+				survivor, image := c.nodes[0], t.TempDir()
+				count(kept)
+				c.must(os.CopyFS(image, os.DirFS(survivor.dir)))
+				count(5)
+				for _, n := range c.nodes {
+					c.kill(n)
+				}
+				survivor.dir = image
+				c.start(survivor)
+				time.Sleep(15 * time.Second)
+				list, err := c.Metasrv().Cluster().ListRegions(t.Context(), &metasrvpb.ListRegionsRequest{})
+				c.must(err)
+				request := &metasrvpb.RecoverRegionsRequest{RegionIds: []uint64{list.Regions[0].RegionId}, AcceptDataLoss: true}
+				resp, err := c.Metasrv().Cluster().RecoverRegions(t.Context(), request)
+				if c.must(err); !resp.Regions[0].Recovered || resp.Regions[0].LostWrites != 5 {
+					t.Fatal(resp)
+				}
+				count(1)
+				c.start(c.nodes[1])
+				c.start(c.nodes[2])
+				c.awaitInSync()
+				survivor.stop()
+				if got := count(1); got != fmt.Sprint(kept+2) {
+					t.Errorf("the next leader counts %s, want %d", got, kept+2)
+				}
+			})
+		})
+	}
 }

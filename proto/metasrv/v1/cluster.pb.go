@@ -4281,7 +4281,7 @@ var File_metasrv_v1_cluster_proto protoreflect.FileDescriptor
 const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x18metasrv/v1/cluster.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x15metasrv/v1/load.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x1ametasrv/v1/procedure.proto\x1a\x16metasrv/v1/table.proto\"B\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x15metasrv/v1/load.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x1ametasrv/v1/procedure.proto\x1a\x19metasrv/v1/recovery.proto\x1a\x16metasrv/v1/table.proto\"B\n" +
 	"\rStatusRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xd5\a\n" +
 	"\x0eStatusResponse\x122\n" +
@@ -4626,7 +4626,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x19REGION_STEP_RESTORE_TABLE\x10\x06\x12\x1f\n" +
 	"\x1bREGION_STEP_RESUME_FAILOVER\x10\a\x12\x1a\n" +
 	"\x16REGION_STEP_AWAIT_NODE\x10\b\x12 \n" +
-	"\x1cREGION_STEP_COMPARE_REPLICAS\x10\t2\xa3\x1d\n" +
+	"\x1cREGION_STEP_COMPARE_REPLICAS\x10\t2\xa4\x1e\n" +
 	"\aCluster\x12_\n" +
 	"\x06Status\x12\x19.metasrv.v1.StatusRequest\x1a\x1a.metasrv.v1.StatusResponse\"\x1e\x92\x87$\x1a\b\x04\x10\x05\x18\x01 \x01(\x02J\x0eGET /v1/status\x12o\n" +
 	"\vListMembers\x12\x1e.metasrv.v1.ListMembersRequest\x1a\x1f.metasrv.v1.ListMembersResponse\"\x1f\x92\x87$\x1b\b\x03\x10\x05\x18\x01 \x01(\x02J\x0fGET /v1/members\x12e\n" +
@@ -4644,7 +4644,8 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x11ConfirmTruncation\x12$.metasrv.v1.ConfirmTruncationRequest\x1a%.metasrv.v1.ConfirmTruncationResponse\"R\x92\x87$N\b\x01\x10\x03\x18\x01 \x032\x18procedure {procedure_id}J*POST /v1/procedures/{procedure_id}/confirm\x12y\n" +
 	"\x0eListProcedures\x12!.metasrv.v1.ListProceduresRequest\x1a\".metasrv.v1.ListProceduresResponse\" \x92\x87$\x1c\b\x03\x10\x05\x18\x01 \x01J\x12GET /v1/procedures\x12\x82\x01\n" +
 	"\fGetProcedure\x12\x1f.metasrv.v1.GetProcedureRequest\x1a .metasrv.v1.GetProcedureResponse\"/\x92\x87$+\b\x03\x10\x05\x18\x01 \x01J!GET /v1/procedures/{procedure_id}\x12\xad\x01\n" +
-	"\x0fCancelProcedure\x12\".metasrv.v1.CancelProcedureRequest\x1a#.metasrv.v1.CancelProcedureResponse\"Q\x92\x87$M\b\x01\x10\x02\x18\x03 \x022\x18procedure {procedure_id}J)POST /v1/procedures/{procedure_id}/cancel\x12\x8e\x01\n" +
+	"\x0fCancelProcedure\x12\".metasrv.v1.CancelProcedureRequest\x1a#.metasrv.v1.CancelProcedureResponse\"Q\x92\x87$M\b\x01\x10\x02\x18\x03 \x022\x18procedure {procedure_id}J)POST /v1/procedures/{procedure_id}/cancel\x12\x7f\n" +
+	"\x0eRecoverRegions\x12!.metasrv.v1.RecoverRegionsRequest\x1a\".metasrv.v1.RecoverRegionsResponse\"&\x92\x87$\"\b\x01\x10\x02\x18\x03 \x03J\x18POST /v1/regions/recover\x12\x8e\x01\n" +
 	"\vUndrainNode\x12\x1e.metasrv.v1.UndrainNodeRequest\x1a\x1f.metasrv.v1.UndrainNodeResponse\">\x92\x87$:\b\x01\x10\x02\x18\x03 \x022\x0enode {node_id}J POST /v1/nodes/{node_id}/undrain\x12f\n" +
 	"\tGetConfig\x12\x1c.metasrv.v1.GetConfigRequest\x1a\x1d.metasrv.v1.GetConfigResponse\"\x1c\x92\x87$\x18\b\x02\x10\x05\x18\x01 \x01J\x0eGET /v1/config\x12\xb7\x01\n" +
 	"\tConfigure\x12\x1c.metasrv.v1.ConfigureRequest\x1a\x1d.metasrv.v1.ConfigureResponse\"m\x92\x87$i\b\x01\x10\x02\x18\x03 \x02J\x0fPOST /v1/configJ&POST /v1/maintenance?begin_maintenanceJ&DELETE /v1/maintenance?end_maintenance\x12i\n" +
@@ -4748,18 +4749,20 @@ var file_metasrv_v1_cluster_proto_goTypes = []any{
 	(*ListProceduresRequest)(nil),     // 71: metasrv.v1.ListProceduresRequest
 	(*GetProcedureRequest)(nil),       // 72: metasrv.v1.GetProcedureRequest
 	(*CancelProcedureRequest)(nil),    // 73: metasrv.v1.CancelProcedureRequest
-	(*UndrainNodeRequest)(nil),        // 74: metasrv.v1.UndrainNodeRequest
-	(*GetTopLoadRequest)(nil),         // 75: metasrv.v1.GetTopLoadRequest
-	(*GetHeatMapRequest)(nil),         // 76: metasrv.v1.GetHeatMapRequest
-	(*StartProcedureResponse)(nil),    // 77: metasrv.v1.StartProcedureResponse
-	(*TruncateTableResponse)(nil),     // 78: metasrv.v1.TruncateTableResponse
-	(*ConfirmTruncationResponse)(nil), // 79: metasrv.v1.ConfirmTruncationResponse
-	(*ListProceduresResponse)(nil),    // 80: metasrv.v1.ListProceduresResponse
-	(*GetProcedureResponse)(nil),      // 81: metasrv.v1.GetProcedureResponse
-	(*CancelProcedureResponse)(nil),   // 82: metasrv.v1.CancelProcedureResponse
-	(*UndrainNodeResponse)(nil),       // 83: metasrv.v1.UndrainNodeResponse
-	(*GetTopLoadResponse)(nil),        // 84: metasrv.v1.GetTopLoadResponse
-	(*GetHeatMapResponse)(nil),        // 85: metasrv.v1.GetHeatMapResponse
+	(*RecoverRegionsRequest)(nil),     // 74: metasrv.v1.RecoverRegionsRequest
+	(*UndrainNodeRequest)(nil),        // 75: metasrv.v1.UndrainNodeRequest
+	(*GetTopLoadRequest)(nil),         // 76: metasrv.v1.GetTopLoadRequest
+	(*GetHeatMapRequest)(nil),         // 77: metasrv.v1.GetHeatMapRequest
+	(*StartProcedureResponse)(nil),    // 78: metasrv.v1.StartProcedureResponse
+	(*TruncateTableResponse)(nil),     // 79: metasrv.v1.TruncateTableResponse
+	(*ConfirmTruncationResponse)(nil), // 80: metasrv.v1.ConfirmTruncationResponse
+	(*ListProceduresResponse)(nil),    // 81: metasrv.v1.ListProceduresResponse
+	(*GetProcedureResponse)(nil),      // 82: metasrv.v1.GetProcedureResponse
+	(*CancelProcedureResponse)(nil),   // 83: metasrv.v1.CancelProcedureResponse
+	(*RecoverRegionsResponse)(nil),    // 84: metasrv.v1.RecoverRegionsResponse
+	(*UndrainNodeResponse)(nil),       // 85: metasrv.v1.UndrainNodeResponse
+	(*GetTopLoadResponse)(nil),        // 86: metasrv.v1.GetTopLoadResponse
+	(*GetHeatMapResponse)(nil),        // 87: metasrv.v1.GetHeatMapResponse
 }
 var file_metasrv_v1_cluster_proto_depIdxs = []int32{
 	53,  // 0: metasrv.v1.StatusRequest.header:type_name -> metasrv.v1.RequestHeader
@@ -4867,44 +4870,46 @@ var file_metasrv_v1_cluster_proto_depIdxs = []int32{
 	71,  // 102: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
 	72,  // 103: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
 	73,  // 104: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
-	74,  // 105: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
-	34,  // 106: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
-	37,  // 107: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
-	40,  // 108: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
-	43,  // 109: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
-	45,  // 110: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
-	50,  // 111: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
-	7,   // 112: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
-	75,  // 113: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
-	76,  // 114: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
-	4,   // 115: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
-	10,  // 116: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
-	13,  // 117: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
-	15,  // 118: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
-	19,  // 119: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
-	23,  // 120: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
-	26,  // 121: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
-	28,  // 122: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
-	30,  // 123: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
-	21,  // 124: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
-	77,  // 125: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
-	78,  // 126: metasrv.v1.Cluster.TruncateTable:output_type -> metasrv.v1.TruncateTableResponse
-	79,  // 127: metasrv.v1.Cluster.ConfirmTruncation:output_type -> metasrv.v1.ConfirmTruncationResponse
-	80,  // 128: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
-	81,  // 129: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
-	82,  // 130: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
-	83,  // 131: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
-	35,  // 132: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
-	39,  // 133: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
-	41,  // 134: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
-	44,  // 135: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
-	46,  // 136: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
-	51,  // 137: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
-	8,   // 138: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
-	84,  // 139: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
-	85,  // 140: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
-	115, // [115:141] is the sub-list for method output_type
-	89,  // [89:115] is the sub-list for method input_type
+	74,  // 105: metasrv.v1.Cluster.RecoverRegions:input_type -> metasrv.v1.RecoverRegionsRequest
+	75,  // 106: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
+	34,  // 107: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
+	37,  // 108: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
+	40,  // 109: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
+	43,  // 110: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
+	45,  // 111: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
+	50,  // 112: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
+	7,   // 113: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
+	76,  // 114: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
+	77,  // 115: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
+	4,   // 116: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
+	10,  // 117: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
+	13,  // 118: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
+	15,  // 119: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
+	19,  // 120: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
+	23,  // 121: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
+	26,  // 122: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
+	28,  // 123: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
+	30,  // 124: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
+	21,  // 125: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
+	78,  // 126: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
+	79,  // 127: metasrv.v1.Cluster.TruncateTable:output_type -> metasrv.v1.TruncateTableResponse
+	80,  // 128: metasrv.v1.Cluster.ConfirmTruncation:output_type -> metasrv.v1.ConfirmTruncationResponse
+	81,  // 129: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
+	82,  // 130: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
+	83,  // 131: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
+	84,  // 132: metasrv.v1.Cluster.RecoverRegions:output_type -> metasrv.v1.RecoverRegionsResponse
+	85,  // 133: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
+	35,  // 134: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
+	39,  // 135: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
+	41,  // 136: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
+	44,  // 137: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
+	46,  // 138: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
+	51,  // 139: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
+	8,   // 140: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
+	86,  // 141: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
+	87,  // 142: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
+	116, // [116:143] is the sub-list for method output_type
+	89,  // [89:116] is the sub-list for method input_type
 	89,  // [89:89] is the sub-list for extension type_name
 	89,  // [89:89] is the sub-list for extension extendee
 	0,   // [0:89] is the sub-list for field type_name
@@ -4920,6 +4925,7 @@ func file_metasrv_v1_cluster_proto_init() {
 	file_metasrv_v1_load_proto_init()
 	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_procedure_proto_init()
+	file_metasrv_v1_recovery_proto_init()
 	file_metasrv_v1_table_proto_init()
 	file_metasrv_v1_cluster_proto_msgTypes[1].OneofWrappers = []any{}
 	file_metasrv_v1_cluster_proto_msgTypes[2].OneofWrappers = []any{}

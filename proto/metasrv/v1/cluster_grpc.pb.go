@@ -35,6 +35,7 @@ const (
 	Cluster_ListProcedures_FullMethodName    = "/metasrv.v1.Cluster/ListProcedures"
 	Cluster_GetProcedure_FullMethodName      = "/metasrv.v1.Cluster/GetProcedure"
 	Cluster_CancelProcedure_FullMethodName   = "/metasrv.v1.Cluster/CancelProcedure"
+	Cluster_RecoverRegions_FullMethodName    = "/metasrv.v1.Cluster/RecoverRegions"
 	Cluster_UndrainNode_FullMethodName       = "/metasrv.v1.Cluster/UndrainNode"
 	Cluster_GetConfig_FullMethodName         = "/metasrv.v1.Cluster/GetConfig"
 	Cluster_Configure_FullMethodName         = "/metasrv.v1.Cluster/Configure"
@@ -88,6 +89,9 @@ type ClusterClient interface {
 	GetProcedure(ctx context.Context, in *GetProcedureRequest, opts ...grpc.CallOption) (*GetProcedureResponse, error)
 	// CancelProcedure rolls back a procedure.
 	CancelProcedure(ctx context.Context, in *CancelProcedureRequest, opts ...grpc.CallOption) (*CancelProcedureResponse, error)
+	// RecoverRegions elects the newest surviving replica of regions that have no complete one. It
+	// waits for the leases of their leaders. The writes that the replica lacks are lost.
+	RecoverRegions(ctx context.Context, in *RecoverRegionsRequest, opts ...grpc.CallOption) (*RecoverRegionsResponse, error)
 	// UndrainNode lets a node get replicas again.
 	UndrainNode(ctx context.Context, in *UndrainNodeRequest, opts ...grpc.CallOption) (*UndrainNodeResponse, error)
 	// GetConfig returns the settings for the whole cluster, and the state of failover.
@@ -291,6 +295,16 @@ func (c *clusterClient) CancelProcedure(ctx context.Context, in *CancelProcedure
 	return out, nil
 }
 
+func (c *clusterClient) RecoverRegions(ctx context.Context, in *RecoverRegionsRequest, opts ...grpc.CallOption) (*RecoverRegionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RecoverRegionsResponse)
+	err := c.cc.Invoke(ctx, Cluster_RecoverRegions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterClient) UndrainNode(ctx context.Context, in *UndrainNodeRequest, opts ...grpc.CallOption) (*UndrainNodeResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(UndrainNodeResponse)
@@ -432,6 +446,9 @@ type ClusterServer interface {
 	GetProcedure(context.Context, *GetProcedureRequest) (*GetProcedureResponse, error)
 	// CancelProcedure rolls back a procedure.
 	CancelProcedure(context.Context, *CancelProcedureRequest) (*CancelProcedureResponse, error)
+	// RecoverRegions elects the newest surviving replica of regions that have no complete one. It
+	// waits for the leases of their leaders. The writes that the replica lacks are lost.
+	RecoverRegions(context.Context, *RecoverRegionsRequest) (*RecoverRegionsResponse, error)
 	// UndrainNode lets a node get replicas again.
 	UndrainNode(context.Context, *UndrainNodeRequest) (*UndrainNodeResponse, error)
 	// GetConfig returns the settings for the whole cluster, and the state of failover.
@@ -513,6 +530,9 @@ func (UnimplementedClusterServer) GetProcedure(context.Context, *GetProcedureReq
 }
 func (UnimplementedClusterServer) CancelProcedure(context.Context, *CancelProcedureRequest) (*CancelProcedureResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CancelProcedure not implemented")
+}
+func (UnimplementedClusterServer) RecoverRegions(context.Context, *RecoverRegionsRequest) (*RecoverRegionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RecoverRegions not implemented")
 }
 func (UnimplementedClusterServer) UndrainNode(context.Context, *UndrainNodeRequest) (*UndrainNodeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UndrainNode not implemented")
@@ -846,6 +866,24 @@ func _Cluster_CancelProcedure_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_RecoverRegions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RecoverRegionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).RecoverRegions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_RecoverRegions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).RecoverRegions(ctx, req.(*RecoverRegionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Cluster_UndrainNode_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(UndrainNodeRequest)
 	if err := dec(in); err != nil {
@@ -1092,6 +1130,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CancelProcedure",
 			Handler:    _Cluster_CancelProcedure_Handler,
+		},
+		{
+			MethodName: "RecoverRegions",
+			Handler:    _Cluster_RecoverRegions_Handler,
 		},
 		{
 			MethodName: "UndrainNode",

@@ -199,9 +199,12 @@ type HeartbeatRequest struct {
 	// or the disk refuses writes. metasrv only has them dropped when they are obsolete.
 	UnlistedStats []*RegionStat `protobuf:"bytes,42,rep,name=unlisted_stats,json=unlistedStats,proto3" json:"unlisted_stats,omitempty"`
 	// The node's clock, in milliseconds since 1970-01-01 UTC. 0: the end of report_interval.
-	WallTimeMs    int64 `protobuf:"varint,43,opt,name=wall_time_ms,json=wallTimeMs,proto3" json:"wall_time_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	WallTimeMs int64 `protobuf:"varint,43,opt,name=wall_time_ms,json=wallTimeMs,proto3" json:"wall_time_ms,omitempty"`
+	// The last incarnation that the node has stored in its data folder, or 0. Absent if it stores none.
+	// metasrv refuses a new process if a restore has compared a different copy of its folder.
+	StorageIncarnation *uint64 `protobuf:"varint,44,opt,name=storage_incarnation,json=storageIncarnation,proto3,oneof" json:"storage_incarnation,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *HeartbeatRequest) Reset() {
@@ -419,6 +422,13 @@ func (x *HeartbeatRequest) GetUnlistedStats() []*RegionStat {
 func (x *HeartbeatRequest) GetWallTimeMs() int64 {
 	if x != nil {
 		return x.WallTimeMs
+	}
+	return 0
+}
+
+func (x *HeartbeatRequest) GetStorageIncarnation() uint64 {
+	if x != nil && x.StorageIncarnation != nil {
+		return *x.StorageIncarnation
 	}
 	return 0
 }
@@ -3325,8 +3335,7 @@ var File_metasrv_v1_heartbeat_proto protoreflect.FileDescriptor
 const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"\x1ametasrv/v1/heartbeat.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\xb9\n" +
-	"\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\x87\v\n" +
 	"\x10HeartbeatRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12$\n" +
 	"\x04peer\x18\x02 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12\x1b\n" +
@@ -3357,8 +3366,10 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x05fills\x18( \x03(\v2\x16.metasrv.v1.FillReportR\x05fills\x12=\n" +
 	"\x0eunlisted_stats\x18* \x03(\v2\x16.metasrv.v1.RegionStatR\runlistedStats\x12 \n" +
 	"\fwall_time_ms\x18+ \x01(\x03R\n" +
-	"wallTimeMsB\t\n" +
-	"\a_digest\"G\n" +
+	"wallTimeMs\x124\n" +
+	"\x13storage_incarnation\x18, \x01(\x04H\x01R\x12storageIncarnation\x88\x01\x01B\t\n" +
+	"\a_digestB\x16\n" +
+	"\x14_storage_incarnation\"G\n" +
 	"\vLeasePolicy\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x12\x1d\n" +
 	"\n" +

@@ -20,7 +20,9 @@ func deletionProblems(v state.View, t *heartbeat.Tracker, nodes []heartbeat.Node
 	byKind := map[string][]health.Problem{}
 	add := func(kind string, p health.Problem) { byKind[kind] = append(byKind[kind], p) }
 	for _, n := range nodes {
-		if c := t.LastCopy(v, router.Rules{}, n.ID); c.Region != 0 {
+		if c := t.LastCopy(v, router.Rules{}, n.ID); c.Region != 0 && router.IsNewerThanRestore(v, c.Report) {
+			add(health.KindLastCopy, health.NewerThanRestore(n.ID, c.Region))
+		} else if c.Region != 0 {
 			add(health.KindLastCopy, health.LastCopyKept(n.ID, c.Region, c.Successor))
 		}
 		if n.State == metasrvpb.NodeState_NODE_STATE_DOWN {

@@ -76,6 +76,7 @@ func drawRoute(t *rapid.T) *storagepb.RouteRecord {
 			RegionId: number.Draw(t, "region"), PartitionNumber: uint32(number.Draw(t, "partition")), Partition: drawPartition(t),
 			LeaderEpoch: number.Draw(t, "epoch"), ConfVersion: number.Draw(t, "conf"), LeaderReplicaId: number.Draw(t, "leader"),
 			Demoting: rapid.Bool().Draw(t, "demoting"), WatermarkEpoch: number.Draw(t, "log epoch"), WatermarkSequence: number.Draw(t, "log sequence"),
+			RecoveredEpoch: number.Draw(t, "recovered epoch"),
 		}
 		if rapid.Bool().Draw(t, "lineage") {
 			region.Lineage = &metasrvpb.Lineage{Keys: &metasrvpb.RegionKeys{Modulus: 2}}

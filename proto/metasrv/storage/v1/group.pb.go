@@ -44,9 +44,12 @@ type GroupRecord struct {
 	// Set after a restore, until the logs of the members have been compared. Meanwhile no member is
 	// in sync. It is also set in each new group, which the restore may have lost. Recorded from
 	// cluster version 4 on.
-	Restored      bool `protobuf:"varint,8,opt,name=restored,proto3" json:"restored,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Restored bool `protobuf:"varint,8,opt,name=restored,proto3" json:"restored,omitempty"`
+	// The epoch of the last unclean election. The watermark that its writer reached in an earlier epoch
+	// doesn't count. Recorded from cluster version 5 on.
+	RecoveredEpoch uint64 `protobuf:"varint,9,opt,name=recovered_epoch,json=recoveredEpoch,proto3" json:"recovered_epoch,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GroupRecord) Reset() {
@@ -133,6 +136,13 @@ func (x *GroupRecord) GetRestored() bool {
 		return x.Restored
 	}
 	return false
+}
+
+func (x *GroupRecord) GetRecoveredEpoch() uint64 {
+	if x != nil {
+		return x.RecoveredEpoch
+	}
+	return 0
 }
 
 // GroupMemberRecord is a node in the group.
@@ -546,7 +556,7 @@ var File_metasrv_storage_v1_group_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_group_proto_rawDesc = "" +
 	"\n" +
-	"\x1emetasrv/storage/v1/group.proto\x12\x12metasrv.storage.v1\"\xdf\x02\n" +
+	"\x1emetasrv/storage/v1/group.proto\x12\x12metasrv.storage.v1\"\x88\x03\n" +
 	"\vGroupRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
@@ -555,7 +565,8 @@ const file_metasrv_storage_v1_group_proto_rawDesc = "" +
 	"\x11successor_node_id\x18\x05 \x01(\x04R\x0fsuccessorNodeId\x12?\n" +
 	"\amembers\x18\x06 \x03(\v2%.metasrv.storage.v1.GroupMemberRecordR\amembers\x12?\n" +
 	"\x19writer_storage_generation\x18\a \x01(\x04H\x00R\x17writerStorageGeneration\x88\x01\x01\x12\x1a\n" +
-	"\brestored\x18\b \x01(\bR\brestoredB\x1c\n" +
+	"\brestored\x18\b \x01(\bR\brestored\x12'\n" +
+	"\x0frecovered_epoch\x18\t \x01(\x04R\x0erecoveredEpochB\x1c\n" +
 	"\x1a_writer_storage_generation\"\xd9\x01\n" +
 	"\x11GroupMemberRecord\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x17\n" +

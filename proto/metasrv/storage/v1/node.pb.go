@@ -687,6 +687,282 @@ func (x *SetNodeState) GetDrain() v1.NodeDrain {
 	return v1.NodeDrain(0)
 }
 
+// StoreWatermarks replaces the watermarks of datanodes. It skips nodes that are not registered.
+// Since version 5.
+type StoreWatermarks struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Nodes         []*WatermarksRecord    `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoreWatermarks) Reset() {
+	*x = StoreWatermarks{}
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoreWatermarks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoreWatermarks) ProtoMessage() {}
+
+func (x *StoreWatermarks) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoreWatermarks.ProtoReflect.Descriptor instead.
+func (*StoreWatermarks) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *StoreWatermarks) GetNodes() []*WatermarksRecord {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+// WatermarksRecord has the log positions of a datanode, so that an older image of its disk
+// is recognized. Key: watermarks/<node id>. A restore deletes it.
+type WatermarksRecord struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// A process that has reached all these watermarks, or 0.
+	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// Sorted by replica id.
+	Replicas []*Watermark `protobuf:"bytes,3,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	// For a node of a group.
+	Group *Watermark `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"`
+	// Absent unless the cluster was restored.
+	RestoredStorage *RestoredStorage `protobuf:"bytes,5,opt,name=restored_storage,json=restoredStorage,proto3" json:"restored_storage,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *WatermarksRecord) Reset() {
+	*x = WatermarksRecord{}
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatermarksRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatermarksRecord) ProtoMessage() {}
+
+func (x *WatermarksRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatermarksRecord.ProtoReflect.Descriptor instead.
+func (*WatermarksRecord) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *WatermarksRecord) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *WatermarksRecord) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *WatermarksRecord) GetReplicas() []*Watermark {
+	if x != nil {
+		return x.Replicas
+	}
+	return nil
+}
+
+func (x *WatermarksRecord) GetGroup() *Watermark {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+func (x *WatermarksRecord) GetRestoredStorage() *RestoredStorage {
+	if x != nil {
+		return x.RestoredStorage
+	}
+	return nil
+}
+
+// Watermark is a log position that a replica has reported.
+type Watermark struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	ReplicaId   uint64                 `protobuf:"varint,1,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	LeaderEpoch uint64                 `protobuf:"varint,2,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
+	LogEpoch    uint64                 `protobuf:"varint,3,opt,name=log_epoch,json=logEpoch,proto3" json:"log_epoch,omitempty"`
+	LogSequence uint64                 `protobuf:"varint,4,opt,name=log_sequence,json=logSequence,proto3" json:"log_sequence,omitempty"`
+	Leads       bool                   `protobuf:"varint,5,opt,name=leads,proto3" json:"leads,omitempty"`
+	HasRows     bool                   `protobuf:"varint,6,opt,name=has_rows,json=hasRows,proto3" json:"has_rows,omitempty"`
+	// A later process has reported a shorter log.
+	RolledBack    bool `protobuf:"varint,7,opt,name=rolled_back,json=rolledBack,proto3" json:"rolled_back,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Watermark) Reset() {
+	*x = Watermark{}
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Watermark) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Watermark) ProtoMessage() {}
+
+func (x *Watermark) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Watermark.ProtoReflect.Descriptor instead.
+func (*Watermark) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *Watermark) GetReplicaId() uint64 {
+	if x != nil {
+		return x.ReplicaId
+	}
+	return 0
+}
+
+func (x *Watermark) GetLeaderEpoch() uint64 {
+	if x != nil {
+		return x.LeaderEpoch
+	}
+	return 0
+}
+
+func (x *Watermark) GetLogEpoch() uint64 {
+	if x != nil {
+		return x.LogEpoch
+	}
+	return 0
+}
+
+func (x *Watermark) GetLogSequence() uint64 {
+	if x != nil {
+		return x.LogSequence
+	}
+	return 0
+}
+
+func (x *Watermark) GetLeads() bool {
+	if x != nil {
+		return x.Leads
+	}
+	return false
+}
+
+func (x *Watermark) GetHasRows() bool {
+	if x != nil {
+		return x.HasRows
+	}
+	return false
+}
+
+func (x *Watermark) GetRolledBack() bool {
+	if x != nil {
+		return x.RolledBack
+	}
+	return false
+}
+
+// RestoredStorage is the data folder whose replicas a datanode has first listed after a restore.
+type RestoredStorage struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	StorageUuid string                 `protobuf:"bytes,1,opt,name=storage_uuid,json=storageUuid,proto3" json:"storage_uuid,omitempty"`
+	// Its HeartbeatRequest.storage_incarnation. A folder with a lower one is another copy.
+	Incarnation   uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoredStorage) Reset() {
+	*x = RestoredStorage{}
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoredStorage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoredStorage) ProtoMessage() {}
+
+func (x *RestoredStorage) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoredStorage.ProtoReflect.Descriptor instead.
+func (*RestoredStorage) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *RestoredStorage) GetStorageUuid() string {
+	if x != nil {
+		return x.StorageUuid
+	}
+	return ""
+}
+
+func (x *RestoredStorage) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
 var File_metasrv_storage_v1_node_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_node_proto_rawDesc = "" +
@@ -735,7 +1011,28 @@ const file_metasrv_storage_v1_node_proto_rawDesc = "" +
 	"\tforgotten\x18\x01 \x01(\x04R\tforgotten\"T\n" +
 	"\fSetNodeState\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12+\n" +
-	"\x05drain\x18\x02 \x01(\x0e2\x15.metasrv.v1.NodeDrainR\x05drain*e\n" +
+	"\x05drain\x18\x02 \x01(\x0e2\x15.metasrv.v1.NodeDrainR\x05drain\"M\n" +
+	"\x0fStoreWatermarks\x12:\n" +
+	"\x05nodes\x18\x01 \x03(\v2$.metasrv.storage.v1.WatermarksRecordR\x05nodes\"\x8d\x02\n" +
+	"\x10WatermarksRecord\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x129\n" +
+	"\breplicas\x18\x03 \x03(\v2\x1d.metasrv.storage.v1.WatermarkR\breplicas\x123\n" +
+	"\x05group\x18\x04 \x01(\v2\x1d.metasrv.storage.v1.WatermarkR\x05group\x12N\n" +
+	"\x10restored_storage\x18\x05 \x01(\v2#.metasrv.storage.v1.RestoredStorageR\x0frestoredStorage\"\xdf\x01\n" +
+	"\tWatermark\x12\x1d\n" +
+	"\n" +
+	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12!\n" +
+	"\fleader_epoch\x18\x02 \x01(\x04R\vleaderEpoch\x12\x1b\n" +
+	"\tlog_epoch\x18\x03 \x01(\x04R\blogEpoch\x12!\n" +
+	"\flog_sequence\x18\x04 \x01(\x04R\vlogSequence\x12\x14\n" +
+	"\x05leads\x18\x05 \x01(\bR\x05leads\x12\x19\n" +
+	"\bhas_rows\x18\x06 \x01(\bR\ahasRows\x12\x1f\n" +
+	"\vrolled_back\x18\a \x01(\bR\n" +
+	"rolledBack\"V\n" +
+	"\x0fRestoredStorage\x12!\n" +
+	"\fstorage_uuid\x18\x01 \x01(\tR\vstorageUuid\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation*e\n" +
 	"\fAddressState\x12\x1d\n" +
 	"\x19ADDRESS_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15ADDRESS_STATE_CHANGED\x10\x01\x12\x1b\n" +
@@ -754,7 +1051,7 @@ func file_metasrv_storage_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_storage_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_metasrv_storage_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_metasrv_storage_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_metasrv_storage_v1_node_proto_goTypes = []any{
 	(AddressState)(0),          // 0: metasrv.storage.v1.AddressState
 	(*NodeRecord)(nil),         // 1: metasrv.storage.v1.NodeRecord
@@ -767,28 +1064,36 @@ var file_metasrv_storage_v1_node_proto_goTypes = []any{
 	(*SilentNode)(nil),         // 8: metasrv.storage.v1.SilentNode
 	(*ForgetNodesResult)(nil),  // 9: metasrv.storage.v1.ForgetNodesResult
 	(*SetNodeState)(nil),       // 10: metasrv.storage.v1.SetNodeState
-	(*v1.Peer)(nil),            // 11: metasrv.v1.Peer
-	(*v1.NodeInfo)(nil),        // 12: metasrv.v1.NodeInfo
-	(v1.NodeDrain)(0),          // 13: metasrv.v1.NodeDrain
+	(*StoreWatermarks)(nil),    // 11: metasrv.storage.v1.StoreWatermarks
+	(*WatermarksRecord)(nil),   // 12: metasrv.storage.v1.WatermarksRecord
+	(*Watermark)(nil),          // 13: metasrv.storage.v1.Watermark
+	(*RestoredStorage)(nil),    // 14: metasrv.storage.v1.RestoredStorage
+	(*v1.Peer)(nil),            // 15: metasrv.v1.Peer
+	(*v1.NodeInfo)(nil),        // 16: metasrv.v1.NodeInfo
+	(v1.NodeDrain)(0),          // 17: metasrv.v1.NodeDrain
 }
 var file_metasrv_storage_v1_node_proto_depIdxs = []int32{
-	11, // 0: metasrv.storage.v1.NodeRecord.peer:type_name -> metasrv.v1.Peer
-	12, // 1: metasrv.storage.v1.NodeRecord.info:type_name -> metasrv.v1.NodeInfo
-	13, // 2: metasrv.storage.v1.NodeRecord.drain:type_name -> metasrv.v1.NodeDrain
+	15, // 0: metasrv.storage.v1.NodeRecord.peer:type_name -> metasrv.v1.Peer
+	16, // 1: metasrv.storage.v1.NodeRecord.info:type_name -> metasrv.v1.NodeInfo
+	17, // 2: metasrv.storage.v1.NodeRecord.drain:type_name -> metasrv.v1.NodeDrain
 	4,  // 3: metasrv.storage.v1.NodeRecord.earlier_storages:type_name -> metasrv.storage.v1.StorageRecord
 	0,  // 4: metasrv.storage.v1.NodeRecord.address_state:type_name -> metasrv.storage.v1.AddressState
 	3,  // 5: metasrv.storage.v1.ConfirmAddresses.addresses:type_name -> metasrv.storage.v1.ConfirmedAddress
-	11, // 6: metasrv.storage.v1.ConfirmedAddress.peer:type_name -> metasrv.v1.Peer
-	11, // 7: metasrv.storage.v1.RegisterNode.peer:type_name -> metasrv.v1.Peer
-	12, // 8: metasrv.storage.v1.RegisterNode.info:type_name -> metasrv.v1.NodeInfo
+	15, // 6: metasrv.storage.v1.ConfirmedAddress.peer:type_name -> metasrv.v1.Peer
+	15, // 7: metasrv.storage.v1.RegisterNode.peer:type_name -> metasrv.v1.Peer
+	16, // 8: metasrv.storage.v1.RegisterNode.info:type_name -> metasrv.v1.NodeInfo
 	1,  // 9: metasrv.storage.v1.RegisterNodeResult.node:type_name -> metasrv.storage.v1.NodeRecord
 	8,  // 10: metasrv.storage.v1.ForgetNodes.nodes:type_name -> metasrv.storage.v1.SilentNode
-	13, // 11: metasrv.storage.v1.SetNodeState.drain:type_name -> metasrv.v1.NodeDrain
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	17, // 11: metasrv.storage.v1.SetNodeState.drain:type_name -> metasrv.v1.NodeDrain
+	12, // 12: metasrv.storage.v1.StoreWatermarks.nodes:type_name -> metasrv.storage.v1.WatermarksRecord
+	13, // 13: metasrv.storage.v1.WatermarksRecord.replicas:type_name -> metasrv.storage.v1.Watermark
+	13, // 14: metasrv.storage.v1.WatermarksRecord.group:type_name -> metasrv.storage.v1.Watermark
+	14, // 15: metasrv.storage.v1.WatermarksRecord.restored_storage:type_name -> metasrv.storage.v1.RestoredStorage
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_storage_v1_node_proto_init() }
@@ -802,7 +1107,7 @@ func file_metasrv_storage_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_storage_v1_node_proto_rawDesc), len(file_metasrv_storage_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   10,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -266,8 +266,11 @@ type RegionRecord struct {
 	// A replica with a shorter log doesn't lead. Since cluster version 5.
 	WatermarkEpoch    uint64 `protobuf:"varint,10,opt,name=watermark_epoch,json=watermarkEpoch,proto3" json:"watermark_epoch,omitempty"`
 	WatermarkSequence uint64 `protobuf:"varint,11,opt,name=watermark_sequence,json=watermarkSequence,proto3" json:"watermark_sequence,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The last epoch whose election has given up acknowledged writes. The watermarks that replicas
+	// reached in earlier epochs don't count. Since cluster version 5.
+	RecoveredEpoch uint64 `protobuf:"varint,12,opt,name=recovered_epoch,json=recoveredEpoch,proto3" json:"recovered_epoch,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RegionRecord) Reset() {
@@ -373,6 +376,13 @@ func (x *RegionRecord) GetWatermarkEpoch() uint64 {
 func (x *RegionRecord) GetWatermarkSequence() uint64 {
 	if x != nil {
 		return x.WatermarkSequence
+	}
+	return 0
+}
+
+func (x *RegionRecord) GetRecoveredEpoch() uint64 {
+	if x != nil {
+		return x.RecoveredEpoch
 	}
 	return 0
 }
@@ -1517,9 +1527,12 @@ type ElectReplica struct {
 	// replicas.
 	FailedReplicaIds []uint64 `protobuf:"varint,2,rep,packed,name=failed_replica_ids,json=failedReplicaIds,proto3" json:"failed_replica_ids,omitempty"`
 	// The replica needn't be in sync. Only allowed if the table allows it.
-	Unclean       bool `protobuf:"varint,3,opt,name=unclean,proto3" json:"unclean,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Unclean bool `protobuf:"varint,3,opt,name=unclean,proto3" json:"unclean,omitempty"`
+	// The replica may lack acknowledged writes, whatever the table allows. All other replicas leave the
+	// in-sync set. Since version 5.
+	AcceptDataLoss bool `protobuf:"varint,4,opt,name=accept_data_loss,json=acceptDataLoss,proto3" json:"accept_data_loss,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ElectReplica) Reset() {
@@ -1569,6 +1582,13 @@ func (x *ElectReplica) GetFailedReplicaIds() []uint64 {
 func (x *ElectReplica) GetUnclean() bool {
 	if x != nil {
 		return x.Unclean
+	}
+	return false
+}
+
+func (x *ElectReplica) GetAcceptDataLoss() bool {
+	if x != nil {
+		return x.AcceptDataLoss
 	}
 	return false
 }
@@ -2232,7 +2252,7 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\astorage\x18\x06 \x01(\x0e2\x17.metasrv.v1.StorageKindR\astorage\x12B\n" +
 	"\x12required_abilities\x18\a \x03(\x0e2\x13.metasrv.v1.AbilityR\x11requiredAbilities\x12,\n" +
 	"\x12next_region_number\x18\n" +
-	" \x01(\rR\x10nextRegionNumber\"\xdf\x03\n" +
+	" \x01(\rR\x10nextRegionNumber\"\x88\x04\n" +
 	"\fRegionRecord\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12)\n" +
 	"\x10partition_number\x18\x02 \x01(\rR\x0fpartitionNumber\x123\n" +
@@ -2245,7 +2265,8 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\alineage\x18\t \x01(\v2\x13.metasrv.v1.LineageR\alineage\x12'\n" +
 	"\x0fwatermark_epoch\x18\n" +
 	" \x01(\x04R\x0ewatermarkEpoch\x12-\n" +
-	"\x12watermark_sequence\x18\v \x01(\x04R\x11watermarkSequence\"\xf4\x01\n" +
+	"\x12watermark_sequence\x18\v \x01(\x04R\x11watermarkSequence\x12'\n" +
+	"\x0frecovered_epoch\x18\f \x01(\x04R\x0erecoveredEpoch\"\xf4\x01\n" +
 	"\rReplicaRecord\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x17\n" +
@@ -2333,12 +2354,13 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\x0eremove_replica\x18\b \x01(\v2!.metasrv.storage.v1.RemoveReplicaH\x00R\rremoveReplica\x12V\n" +
 	"\x12announce_addresses\x18\t \x01(\v2%.metasrv.storage.v1.AnnounceAddressesH\x00R\x11announceAddressesB\b\n" +
 	"\x06change\"\x13\n" +
-	"\x11AnnounceAddresses\"u\n" +
+	"\x11AnnounceAddresses\"\x9f\x01\n" +
 	"\fElectReplica\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12,\n" +
 	"\x12failed_replica_ids\x18\x02 \x03(\x04R\x10failedReplicaIds\x12\x18\n" +
-	"\aunclean\x18\x03 \x01(\bR\aunclean\"\x0f\n" +
+	"\aunclean\x18\x03 \x01(\bR\aunclean\x12(\n" +
+	"\x10accept_data_loss\x18\x04 \x01(\bR\x0eacceptDataLoss\"\x0f\n" +
 	"\rBeginDemotion\"N\n" +
 	"\tSetInSync\x12\x1f\n" +
 	"\vreplica_ids\x18\x01 \x03(\x04R\n" +

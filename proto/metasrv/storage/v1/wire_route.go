@@ -48,6 +48,7 @@ func (m *RegionRecord) size() (s wire.Sizer) {
 	s.Message(m.Lineage)
 	s.Varint(m.WatermarkEpoch)
 	s.Varint(m.WatermarkSequence)
+	s.Varint(m.RecoveredEpoch)
 	return s
 }
 
@@ -93,7 +94,8 @@ func (m *RegionRecord) appendWire(b []byte) []byte {
 	b = wire.AppendBool(b, 8, m.Demoting)
 	b = wire.AppendMessage(b, 9, m.Lineage)
 	b = wire.AppendVarint(b, 10, m.WatermarkEpoch)
-	return wire.AppendVarint(b, 11, m.WatermarkSequence)
+	b = wire.AppendVarint(b, 11, m.WatermarkSequence)
+	return wire.AppendVarint(b, 12, m.RecoveredEpoch)
 }
 
 // DecodeWire implements state.CodedByHand.
@@ -143,6 +145,7 @@ func (m *RegionRecord) decode(b []byte, replicas *wire.Slab[ReplicaRecord], list
 	m.Lineage = wire.Message(&r, 9, m.Lineage)
 	m.WatermarkEpoch = r.Varint(10)
 	m.WatermarkSequence = r.Varint(11)
+	m.RecoveredEpoch = r.Varint(12)
 	return r.Done()
 }
 

@@ -1,0 +1,67 @@
+package heartbeat
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/metasrv/metasrv"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+// restoredStorage finds the copy of a node's data folder that the last restore has compared. The
+// node's mutex guards it.
+type restoredStorage struct {
+	// compared is nil until a folder from before the restore has stored an incarnation.
+	compared *storagepb.RestoredStorage
+	// A replica below both numbers is unchanged since before the restore. They are 0 without one.
+	firstReplicaID, firstConfVersion uint64
+	// uuid is the folder of the current process. isEarlier is true if it has had such a replica.
+	uuid      string
+	isEarlier bool
+}
+
+func (s *restoredStorage) beginProcess(v state.View) {
+	s.firstReplicaID, s.firstConfVersion, s.isEarlier = state.IDRate.MinAfterRestore(v), state.VersionRate.MinAfterRestore(v), false
+}
+
+// record reads a heartbeat of the given process, and reports whether it has set s.compared.
+func (s *restoredStorage) record(req *metasrvpb.HeartbeatRequest, process metasrv.Incarnation) bool {
+	if s.compared != nil || s.firstReplicaID == 0 {
+		return false
+	}
+	s.uuid = cmp.Or(req.GetNode().GetStorageUuid(), s.uuid)
+	s.isEarlier = s.isEarlier || slices.ContainsFunc(req.GetRegionStats(), func(r *metasrvpb.RegionStat) bool {
+		return r.GetReplicaId() < s.firstReplicaID && r.GetConfVersion() < s.firstConfVersion && r.GetLeaderEpoch() != 0
+	})
+	if s.isEarlier && req.GetStorageIncarnation() == uint64(process) {
+		s.compared = &storagepb.RestoredStorage{StorageUuid: s.uuid, Incarnation: uint64(process)}
+	}
+	return s.compared != nil
+}
+
+// checkRestoredStorage refuses a new process if the restore has compared a different copy of its
+// data folder. Region leaders would overwrite any rows that only this copy has (rule 30).
+func (t *Tracker) checkRestoredStorage(v state.View, req *metasrvpb.HeartbeatRequest) error {
+	if req.StorageIncarnation == nil || state.RestoredAt(v) == 0 {
+		return nil
+	}
+	id := metasrv.NodeID(req.GetPeer().GetId())
+	stored, err := readWatermarks(v, id)
+	if err != nil {
+		return err
+	}
+	compared := stored.RestoredStorage
+	if ns := t.nodes.get(id); ns != nil && compared == nil {
+		ns.mu.Lock()
+		compared = ns.disk.restored.compared
+		ns.mu.Unlock()
+	}
+	if compared.GetStorageUuid() != req.GetNode().GetStorageUuid() || req.GetStorageIncarnation() >= compared.GetIncarnation() {
+		return nil
+	}
+	return metasrv.ErrStaleIncarnation.With("node %d has run on another copy of this data folder since metasrv was restored, "+
+		"so rows that only this copy has would be deleted. Start the node on the other copy, or on an empty folder. "+
+		"To go on with this copy, stop all datanodes, put the wanted disks on all of them, and restore metasrv again", id)
+}

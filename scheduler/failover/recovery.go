@@ -1,0 +1,174 @@
+package failover
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/watermark"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/control"
+	"github.com/metasrv/metasrv/scheduler/observed"
+)
+
+// recovery is the plan to elect the newest surviving replica of a region without a complete one.
+type recovery struct {
+	outcome *metasrvpb.RegionRecovery
+	// election has no change if the region can't or needn't be recovered.
+	election plannedElection
+}
+
+func refuseRecovery(region uint64, format string, args ...any) recovery {
+	return recovery{outcome: &metasrvpb.RegionRecovery{RegionId: region, Refusal: fmt.Sprintf(format, args...)}}
+}
+
+// planRecovery plans the recovery of a region whose in-sync replicas are all down, missing or
+// rolled back.
+func planRecovery(c *observed.Cluster, region *storagepb.RegionRecord) recovery {
+	id, condition := region.GetRegionId(), c.ElectionCondition(region)
+	if router.AwaitsRestore(region) {
+		return refuseRecovery(id, "its replicas are still compared after a restore; see: metactl quarantine show")
+	}
+	if leader, ok := c.Registration(observed.LeaderNode(region)); ok && leader.Group != "" {
+		return refuseRecovery(id, "the writer of group %s leads it; see: metactl group elect --help", leader.Group)
+	} else if ok && !leader.KeepsLeases {
+		return refuseRecovery(id, "node %d leads it and keeps no leases, so no other node can take over", observed.LeaderNode(region))
+	}
+	outcome := &metasrvpb.RegionRecovery{RegionId: id}
+	var newest heartbeat.RegionReport
+	var awaited, failing uint64
+	for _, r := range region.GetReplicas() {
+		report, reported := c.Tracker.Region(metasrv.NodeID(r.GetNodeId()), metasrv.RegionID(id), metasrv.ReplicaID(r.GetReplicaId()))
+		switch found := condition(r); {
+		case r.GetInSync() && found == router.Reachable:
+			return recovery{outcome: &metasrvpb.RegionRecovery{RegionId: id, NotNeeded: true}}
+		case r.GetLearner():
+		case r.GetInSync() && found.MayReturnSoon(), found == router.Reachable && report.LeaderEpoch == 0:
+			awaited = r.GetNodeId()
+		case r.GetInSync() && found == router.Absent && hasFailingDisk(c, r.GetNodeId()):
+			failing = r.GetNodeId()
+		case !reported || found != router.Reachable && found != router.SetBack:
+			outcome.MissingNodeIds = append(outcome.MissingNodeIds, r.GetNodeId())
+		case report.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER: // an image from the middle of a copy
+		case newest.Replica == 0 || report.Log().Compare(newest.Log()) > 0:
+			newest, outcome.NodeId, outcome.KeptWrites = report, r.GetNodeId(), report.LogSequence
+		}
+	}
+	switch {
+	case awaited != 0:
+		return refuseRecovery(id, "node %d may still serve it with more rows. Try again when that node is down, and its lease has ended", awaited)
+	case failing != 0:
+		return refuseRecovery(id, "node %d has all rows, but its disk takes no writes. Repair that disk, or stop the node to give them up", failing)
+	case newest.Replica == 0:
+		return refuseRecovery(id, "no running datanode has a usable replica; see: metactl region get %s", metasrv.RegionID(id))
+	}
+	return recovery{outcome, plannedElection{node: observed.LeaderNode(region), newLeaderNode: metasrv.NodeID(outcome.NodeId), change: &storagepb.RegionChange{
+		RegionId: id, LeaderEpoch: region.GetLeaderEpoch(), ConfVersion: region.GetConfVersion(),
+		Change: &storagepb.RegionChange_Elect{Elect: &storagepb.ElectReplica{ReplicaId: uint64(newest.Replica), Unclean: true, AcceptDataLoss: true}},
+	}}}
+}
+
+func hasFailingDisk(c *observed.Cluster, node uint64) bool {
+	status, _ := c.Tracker.Node(c.View, metasrv.NodeID(node), c.Now)
+	return status.Stat.GetUnlistedReplicas() > 0
+}
+
+// Recover serves the RPC RecoverRegions. It returns ErrRegionNotFound, and changes nothing, if one
+// of the regions doesn't exist.
+func (f *Loop) Recover(ctx context.Context, req *metasrvpb.RecoverRegionsRequest) ([]*metasrvpb.RegionRecovery, error) {
+	ids := slices.Compact(slices.Sorted(slices.Values(req.GetRegionIds())))
+	if len(ids) == 0 || len(ids) > router.MaxRegionChanges {
+		return nil, metasrv.InvalidArgument("region_ids", "has %d regions, but must have 1 to %d", len(ids), router.MaxRegionChanges)
+	}
+	if f.View().ClusterVersion() < watermark.MinVersion {
+		return nil, metasrv.ErrClusterVersion.With("regions can be recovered only when all members are upgraded")
+	}
+	plans, err := f.planRecoveries(ids)
+	if err == nil && req.GetAcceptDataLoss() {
+		plans, err = f.electSurvivors(ctx, ids, plans)
+	}
+	if err != nil {
+		return nil, err
+	}
+	outcomes := make([]*metasrvpb.RegionRecovery, len(plans))
+	for i, plan := range plans {
+		outcomes[i] = plan.outcome
+	}
+	return outcomes, nil
+}
+
+// planRecoveries returns a plan for each region, with the number of writes that it loses.
+func (f *Loop) planRecoveries(ids []uint64) ([]recovery, error) {
+	c, plans := observed.New(f.View(), f.Tracker, nil, time.Now()), make([]recovery, len(ids))
+	longestLogs := map[uint64]map[metasrv.ReplicaID]uint64{} // by node
+	for i, id := range ids {
+		region, err := c.Region(metasrv.RegionID(id))
+		if region == nil {
+			return nil, cmp.Or(err, router.MissingRegion(c.View, metasrv.RegionID(id)))
+		}
+		if plans[i] = planRecovery(c, region); plans[i].election.change == nil {
+			continue
+		}
+		outcome := plans[i].outcome
+		longest := max(outcome.KeptWrites, region.GetWatermarkSequence())
+		for _, r := range region.GetReplicas() {
+			if longestLogs[r.NodeId] == nil {
+				if longestLogs[r.NodeId], err = f.Tracker.LongestLogs(c.View, metasrv.NodeID(r.NodeId)); err != nil {
+					return nil, err
+				}
+			}
+			longest = max(longest, longestLogs[r.NodeId][metasrv.ReplicaID(r.ReplicaId)])
+		}
+		outcome.LostWrites = longest - outcome.KeptWrites
+	}
+	return plans, nil
+}
+
+// electSurvivors waits for the leases of the old leaders (rule 17). It then plans again, because a
+// complete replica may have returned, and commits the elections that are the same as before.
+func (f *Loop) electSurvivors(ctx context.Context, ids []uint64, before []recovery) ([]recovery, error) {
+	var wait time.Duration
+	for _, plan := range before {
+		if t := plan.election; t.change != nil {
+			wait = max(wait, time.Until(f.Tracker.WithholdLease(t.node, t.region())))
+			defer f.allowLeasesAfterElection(f.Context(), t)
+		}
+	}
+	if !control.Pause(ctx, wait) {
+		return nil, ctx.Err()
+	}
+	plans, err := f.planRecoveries(ids)
+	command, proposed := &storagepb.ChangeRegions{}, []*recovery(nil)
+	for i, plan := range plans {
+		switch {
+		case plan.election.change == nil:
+		case proto.Equal(plan.election.change, before[i].election.change):
+			command.Changes, proposed = append(command.Changes, plan.election.change), append(proposed, &plans[i])
+		default:
+			plans[i] = refuseRecovery(ids[i], "its replicas have just changed. Try again")
+		}
+	}
+	if len(proposed) == 0 {
+		return plans, err
+	}
+	result, err := f.changeRegions(f.Context(), command) // the leases wait for the outcome, even if the caller doesn't
+	for i, r := range result.GetResults() {
+		outcome := proposed[i].outcome
+		if r.GetRegion().GetRecoveredEpoch() != command.Changes[i].LeaderEpoch+1 { // a retry is refused too
+			*proposed[i] = refuseRecovery(outcome.RegionId, "%s", r.GetRefusal().GetMessage())
+			continue
+		}
+		outcome.Recovered = true
+		f.Log.Warn("an operator has recovered a region, and accepted the loss of rows",
+			"region_id", metasrv.RegionID(outcome.RegionId), "node_id", outcome.NodeId, "lost_writes", outcome.LostWrites)
+	}
+	return plans, err
+}
