@@ -351,6 +351,20 @@ func (m *fakeMember) ElectGroupWriter(
 	return &metasrvpb.ElectGroupWriterResponse{Header: m.header(), Group: info}, nil
 }
 
+// RecoverRegions can recover region 0 of a table. Region 1 is healthy, and all others are refused.
+func (m *fakeMember) RecoverRegions(_ context.Context, r *metasrvpb.RecoverRegionsRequest) (*metasrvpb.RecoverRegionsResponse, error) {
+	resp := &metasrvpb.RecoverRegionsResponse{Header: m.header()}
+	for _, id := range r.RegionIds {
+		outcomes := []*metasrvpb.RegionRecovery{
+			{RegionId: id, Recovered: r.AcceptDataLoss, NodeId: 2, KeptWrites: 40, LostWrites: 7, MissingNodeIds: []uint64{1, 3}},
+			{RegionId: id, NotNeeded: true},
+			{RegionId: id, Refusal: "no running datanode has a usable replica"},
+		}
+		resp.Regions = append(resp.Regions, outcomes[min(metasrv.RegionID(id).Number(), 2)])
+	}
+	return resp, m.refuse(r.Header)
+}
+
 // fakeGroups returns one group that can be written, and one that can't.
 func fakeGroups() []*metasrvpb.GroupInfo {
 	member := func(id uint64, inSync bool) *metasrvpb.GroupMember {

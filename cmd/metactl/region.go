@@ -37,12 +37,7 @@ func (a *app) regionCommand() *cobra.Command {
 			ofNode := cmd.Flags().Changed("node")
 			return a.withClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				if ofNode {
-					// Check that the node exists, so that a mistyped id yields an error rather than
-					// an empty list.
-					_, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.GetNodeResponse, error) {
-						return c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{Header: a.readHeader(), NodeId: req.NodeId})
-					})
-					if err != nil {
+					if err := a.checkNodeExists(ctx, c, req.NodeId); err != nil {
 						return err
 					}
 				}
@@ -53,10 +48,18 @@ func (a *app) regionCommand() *cobra.Command {
 	list.Flags().Uint64Var(&req.NodeId, "node", 0, "`ID` only regions with a replica on this node")
 	list.Flags().BoolVar(&req.OnlyProblems, "problem", false, "only regions with a problem, and what it is")
 	cmd := commandGroup("region", "Regions, the parts of tables", list, a.regionGetCommand(), a.regionLoadCommand(), a.regionExplainCommand(), a.regionMigrateCommand(), a.regionTransferLeaderCommand(),
-		a.regionAddReplicaCommand(), a.regionRemoveReplicaCommand(), a.regionSplitCommand(), a.regionMergeCommand())
+		a.regionAddReplicaCommand(), a.regionRemoveReplicaCommand(), a.regionSplitCommand(), a.regionMergeCommand(), a.regionRecoverCommand())
 	cmd.Aliases = []string{"regions"}
 	a.completeNodeFlags(cmd)
 	return cmd
+}
+
+// checkNodeExists lets a mistyped id yield an error rather than an empty list.
+func (a *app) checkNodeExists(ctx context.Context, c *client.Client, id uint64) error {
+	_, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.GetNodeResponse, error) {
+		return c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{Header: a.readHeader(), NodeId: id})
+	})
+	return err
 }
 
 func (a *app) listRegions(ctx context.Context, c *client.Client, req *metasrvpb.ListRegionsRequest) error {

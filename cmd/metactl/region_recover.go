@@ -1,0 +1,160 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+const (
+	// recoveryBatch is the number of regions that RecoverRegions accepts.
+	recoveryBatch = 1000
+	// recoveryTimeout replaces the default of --timeout, because a recovery waits for leases.
+	recoveryTimeout = time.Minute
+)
+
+func (a *app) regionRecoverCommand() *cobra.Command {
+	table, filter, req := "", &metasrvpb.ListRegionsRequest{OnlyProblems: true}, &metasrvpb.RecoverRegionsRequest{}
+	cmd := &cobra.Command{
+		Use:   "recover [REGION...]",
+		Short: "Let regions without a complete replica go on with their newest one",
+		Long: `Elects the newest surviving replica of regions whose in-sync replicas are all down, missing, or on old disk images. The writes
+that it lacks are lost for good: a replica that returns with them is overwritten. Other regions are left alone.
+
+Name the regions, or select them with --table and --node. Without --accept-data-loss, the command only shows what would be lost.
+First make sure that the missing datanodes have stopped: a node that is only cut off may still accept writes, which are lost too.`,
+		Example: "  metactl region recover --node 3\n  metactl region recover 1024/0 --accept-data-loss", ValidArgsFunction: a.completeRegions,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if selects := table != "" || filter.NodeId != 0; selects == (len(args) > 0) {
+				return usagef("either name regions, or select them with --table or --node")
+			}
+			for _, arg := range args {
+				id, err := parseRegionID(arg)
+				if err != nil {
+					return err
+				}
+				req.RegionIds = append(req.RegionIds, id)
+			}
+			if cmd.Flags().Changed("table") {
+				name, err := a.parseTableArg(table)
+				if err != nil {
+					return err
+				}
+				filter.TableName = tableNameToProto(name)
+			}
+			if req.AcceptDataLoss && !cmd.Flags().Changed("timeout") {
+				a.timeout = max(a.timeout, recoveryTimeout)
+			}
+			all := &metasrvpb.RecoverRegionsResponse{}
+			err := a.withClient(cmd.Context(), func(ctx context.Context, c *client.Client) (err error) {
+				if cmd.Flags().Changed("node") {
+					err = a.checkNodeExists(ctx, c, filter.NodeId)
+				}
+				if err == nil && len(args) == 0 {
+					req.RegionIds, err = a.regionIDs(ctx, c, filter)
+				}
+				if err == nil {
+					all, err = a.recoverRegions(ctx, c, req)
+				}
+				return err
+			})
+			return a.showRecoveries(all, err)
+		},
+	}
+	cmd.Flags().StringVar(&table, "table", "", "`NAME` the regions of this table")
+	cmd.Flags().Uint64Var(&filter.NodeId, "node", 0, "`ID` the regions with a replica on this node")
+	cmd.Flags().BoolVar(&req.AcceptDataLoss, "accept-data-loss", false, "elect the replicas, and give up the writes that they lack")
+	return cmd
+}
+
+// regionIDs returns the regions of all pages of a list.
+func (a *app) regionIDs(ctx context.Context, c *client.Client, req *metasrvpb.ListRegionsRequest) (ids []uint64, err error) {
+	for {
+		req.Limit = pageLimit(req.PageToken)
+		page, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.ListRegionsResponse, error) {
+			return c.Cluster().ListRegions(ctx, req)
+		})
+		for _, r := range page.GetRegions() {
+			ids = append(ids, r.GetRegionId())
+		}
+		if req.PageToken = page.GetNextPageToken(); req.PageToken == "" {
+			return ids, err
+		}
+	}
+}
+
+// recoverRegions sends req in batches. It returns the finished batches even if a later one fails.
+func (a *app) recoverRegions(ctx context.Context, c *client.Client, req *metasrvpb.RecoverRegionsRequest) (*metasrvpb.RecoverRegionsResponse, error) {
+	all := &metasrvpb.RecoverRegionsResponse{}
+	for ids := range slices.Chunk(req.RegionIds, recoveryBatch) {
+		resp, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.RecoverRegionsResponse, error) {
+			return c.Cluster().RecoverRegions(ctx, &metasrvpb.RecoverRegionsRequest{RegionIds: ids, AcceptDataLoss: req.AcceptDataLoss})
+		})
+		if err != nil {
+			return all, err
+		}
+		all.Header, all.Regions = resp.Header, append(all.Regions, resp.Regions...)
+	}
+	return all, nil
+}
+
+// showRecoveries prints the result of recoverRegions, and returns an error if it is incomplete.
+func (a *app) showRecoveries(all *metasrvpb.RecoverRegionsResponse, failed error) error {
+	if failed != nil && len(all.Regions) == 0 {
+		return failed
+	}
+	if failed == nil && slices.ContainsFunc(all.Regions, func(r *metasrvpb.RegionRecovery) bool { return r.Refusal != "" }) {
+		failed = errors.New("not all regions can be recovered")
+	}
+	return cmp.Or(a.printResponse(all, func(w *output.Printer) { printRecoveries(w, all.Regions) }), failed)
+}
+
+func printRecoveries(w *output.Printer, regions []*metasrvpb.RegionRecovery) {
+	var elected, refused []*metasrvpb.RegionRecovery
+	for _, r := range regions {
+		if r.Refusal != "" {
+			refused = append(refused, r)
+		} else if !r.NotNeeded {
+			elected = append(elected, r)
+		}
+	}
+	if len(elected) > 0 {
+		printSurvivors(w, elected)
+	} else if len(refused) == 0 {
+		w.Printf("no region needs a recovery\n")
+	}
+	for _, r := range refused {
+		w.Printf("Region %s can't be recovered: %s\n", metasrv.RegionID(r.RegionId), r.Refusal)
+	}
+}
+
+func printSurvivors(w *output.Printer, regions []*metasrvpb.RegionRecovery) {
+	g := output.NewGrid(w, "REGION", "SURVIVOR", "KEPT WRITES", "LOST WRITES", "MISSING NODES")
+	for _, r := range regions {
+		var missing []string
+		for _, node := range r.MissingNodeIds {
+			missing = append(missing, strconv.FormatUint(node, 10))
+		}
+		g.Row(metasrv.RegionID(r.RegionId).String(), fmt.Sprintf("node %d", r.NodeId), strconv.FormatUint(r.KeptWrites, 10),
+			fmt.Sprintf("%d or more", r.LostWrites), cmp.Or(strings.Join(missing, ","), "-"))
+	}
+	g.Flush()
+	if regions[0].Recovered {
+		w.Printf("\nThe survivors are elected. The other replicas follow them.\n")
+	} else {
+		w.Printf("\nNothing was changed. A write may have many rows, and missing nodes may have all writes.\n" +
+			"If these nodes and all newer disks are gone for good, add --accept-data-loss.\n")
+	}
+}
