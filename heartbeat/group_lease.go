@@ -137,6 +137,12 @@ func (ns *nodeState) markGroupChanged() {
 	ns.wakeStream()
 }
 
+func (s *stream) isGroupLogRolledBack(g *storagepb.GroupRecord) bool {
+	s.node.mu.Lock()
+	defer s.node.mu.Unlock()
+	return s.node.group.rolledBack && !isGivenUp(*s.node.group.watermark, g.RecoveredEpoch)
+}
+
 // groupChanged reports whether the node's group has changed since its status was last sent to the
 // node.
 func (s *stream) groupChanged() bool {

@@ -72,6 +72,9 @@ func (s *Session) changeGroupInSync(ctx context.Context, b heartbeatSummary) err
 	if err != nil {
 		return err
 	}
+	if s.stream.isGroupLogRolledBack(g) && isWriter(g, uint64(s.stream.id)) {
+		return nil // it could remove the complete nodes from the set
+	}
 	unsettled := s.stream.hasPendingChange()
 	wanted, differs := reportedInSyncSet(g, uint64(s.stream.id), b.group)
 	if !unsettled && (!differs || b.group.Version != g.Version || b.group.Epoch != g.Epoch || !isWriter(g, uint64(s.stream.id))) {

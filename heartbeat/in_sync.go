@@ -3,6 +3,7 @@ package heartbeat
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -19,7 +20,7 @@ const maxInSyncChanges = 1000
 // leader_epoch and conf_version, so it applies at most once. It also fails if the node's
 // incarnation has changed.
 func (s *Session) proposeInSyncChanges(ctx context.Context, changes []*metasrvpb.InSyncChange) ([]*metasrvpb.InSyncResult, error) {
-	if len(changes) == 0 || !s.usesRegionLeases() {
+	if changes = slices.DeleteFunc(slices.Clone(changes), s.stream.node.mayBeRolledBack); len(changes) == 0 || !s.usesRegionLeases() {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, s.interval, errDecisionTimeout)

@@ -16,8 +16,8 @@ func (r RegionReport) Log() succession.LogPosition {
 	return succession.LogPosition{Epoch: r.LogEpoch, Sequence: r.LogSequence}
 }
 
-func (r RegionReport) progress() succession.Progress {
-	return succession.Progress{Epoch: r.LeaderEpoch, Leads: r.Leads(), Log: r.Log(), HasRows: r.Rows > 0}
+func (ns *nodeState) progressOf(r RegionReport) succession.Progress {
+	return succession.Progress{Epoch: r.LeaderEpoch, Leads: r.Leads(), Log: r.Log(), HasRows: r.Rows > 0, ReportsLog: ns.disk.reportsLogs}
 }
 
 // replicaWatermarks has the watermarks of one node's replicas.
@@ -34,7 +34,7 @@ func (ns *nodeState) reachedWatermarks() replicaWatermarks {
 				continue
 			}
 			w := reached[r.Replica]
-			w.Raise(r.progress())
+			w.Raise(ns.progressOf(r))
 			reached[r.Replica] = w
 		}
 	}
@@ -60,8 +60,7 @@ func (ns *nodeState) detectLogRollbacks(rules Rules, view state.View, table meta
 		}
 		delete(ns.watermarks, line.Replica)
 		_, wasRolledBack := w.State()
-		now := line.progress()
-		if now.ReportsLog = ns.disk.reportsLogs; w.DetectRollback(now) {
+		if w.DetectRollback(ns.progressOf(line)) {
 			if !wasRolledBack {
 				ns.disk.checkedAt = time.Time{}
 			}
@@ -96,4 +95,18 @@ func (a *ComparisonResult) markRolledBack(replicas regionReports, region metasrv
 	a.Absent = slices.DeleteFunc(a.Absent, func(absent Absence) bool { return absent.Replica == replica })
 	a.Absent = append(a.Absent, Absence{Region: region, Replica: replica, SetBack: true})
 	a.Waits = true // the table is not marked dirty when the log grows, so poll it
+}
+
+// mayBeRolledBack reports whether the region leader that asks for c has not reached its watermark.
+// It could remove the complete replicas from the in-sync set, or add one with its own short log.
+func (ns *nodeState) mayBeRolledBack(c *metasrvpb.InSyncChange) bool {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	w, pending := ns.watermarks[metasrv.ReplicaID(c.GetReplicaId())]
+	if !pending || ns.load.stat.GetUnlistedReplicas() == 0 {
+		return pending
+	}
+	// A leader with a failing disk is never compared, but must be able to add its successor.
+	i, named := ns.unlisted.search(metasrv.RegionID(c.GetRegionId()), metasrv.ReplicaID(c.GetReplicaId()))
+	return named && w.DetectRollback(ns.progressOf(ns.unlisted[i]))
 }

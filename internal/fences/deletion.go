@@ -23,6 +23,11 @@ var deletionChecks = []safetyCheck{
 		original: "if ns.watermarks.addMissing(stored); ", mutated: "if ",
 	},
 	{
+		name:   "a leader on an old disk can't change the in-sync set",
+		module: ".", file: "heartbeat/watermark.go", pkg: "./server/regionsim", test: "TestOldDiskIsRecognizedByLaterMetasrvLeaders",
+		original: "return pending\n", mutated: "return false\n",
+	},
+	{
 		name:   "a restored cluster refuses another copy of a data folder",
 		module: ".", file: "heartbeat/session_register.go", pkg: "./server/regionsim", test: "TestNewerDiskIsRefusedAfterARestoreOnImages",
 		original: "s.cfg.Tracker.checkRestoredStorage(view, req)", mutated: "error(nil)",

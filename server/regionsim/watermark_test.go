@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
@@ -21,6 +22,7 @@ func (c *scenario) cutPower() {
 	for _, n := range c.nodes {
 		n.kill()
 	}
+	c.nodes[0].change(func() { c.neverShrink = false }) // a leader on an image tries to go on alone
 }
 
 // After a power cut, one node starts on an image. The region must wait for the other node.
@@ -232,5 +234,26 @@ func TestImageFromAfterARestoreIsAccepted(t *testing.T) {
 		time.Sleep(5 * lease)
 		c.awaitRegistered(n)
 		c.awaitReplicated([]uint64{region}, 2, 0)
+	})
+}
+
+// The writer of a group returns on an image, and asks to go on without its complete follower.
+func TestWriterOnAnOldDiskKeepsItsFollowerInSync(t *testing.T) {
+	runScenario(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
+		writer, follower := c.group()
+		time.Sleep(interval)
+		old := writer.backup()
+		time.Sleep(imageAge)
+		c.cutPower()
+		g := must(heartbeat.Group(c.quorum.View(), groupName))(c)
+		writer.change(func() {
+			writer.corrupt = func(r *metasrvpb.HeartbeatRequest) {
+				r.IsLeader, r.ReplicaStats, r.Group.Epoch, r.Group.Version = true, nil, g.Epoch, g.Version
+			}
+		})
+		writer.mount(old)
+		c.wantNoWrites(groupLog)
+		follower.start()
+		c.awaitWrites(groupLog)
 	})
 }
