@@ -63,5 +63,6 @@ func (t *Tracker) checkRestoredStorage(v state.View, req *metasrvpb.HeartbeatReq
 	}
 	return metasrv.ErrStaleIncarnation.With("node %d has run on another copy of this data folder since metasrv was restored, "+
 		"so rows that only this copy has would be deleted. Start the node on the other copy, or on an empty folder. "+
-		"To go on with this copy, stop all datanodes, put the wanted disks on all of them, and restore metasrv again", id)
+		"To go on with this copy, stop all datanodes, put the wanted disks on all of them, and restore metasrv again. "+
+		"The rows that were written since the last restore then stay on the other copies", id)
 }

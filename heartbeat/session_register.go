@@ -3,6 +3,7 @@ package heartbeat
 import (
 	"bytes"
 	"context"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -30,6 +31,7 @@ func (s *Session) register(ctx context.Context, arrived time.Time, req *metasrvp
 	}
 	if s.stream == nil && s.started {
 		if err := s.cfg.Tracker.checkRestoredStorage(view, req); err != nil {
+			s.cfg.Tracker.warnings.warn(s.log, "a datanode was refused", slog.String("error", err.Error()))
 			return err
 		}
 	}

@@ -151,6 +151,8 @@ func (a *Agent) explain(err error) error {
 	case errors.Is(err, metasrv.ErrClusterMismatch):
 		return fmt.Errorf("data folder %s belongs to cluster %d, but %w: use an empty folder (or the metasrv of that cluster). "+
 			"If its members and backups are all lost: metasrv rebuild %d", a.folder.Path(), cluster, err, cluster)
+	case errors.Is(err, metasrv.ErrStaleIncarnation) && a.Heartbeats.Incarnation() == 0:
+		return fmt.Errorf("node %s can't register with data folder %s: %w", a.folder.Node(), a.folder.Path(), err)
 	case errors.Is(err, metasrv.ErrStaleIncarnation):
 		return fmt.Errorf("node %s lost its registration: %w", a.folder.Node(), err)
 	case err != nil:

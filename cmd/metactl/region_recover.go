@@ -133,7 +133,7 @@ func printRecoveries(w *output.Printer, regions []*metasrvpb.RegionRecovery) {
 	if len(elected) > 0 {
 		printSurvivors(w, elected)
 	} else if len(refused) == 0 {
-		w.Printf("no region needs a recovery\n")
+		w.Printf("no region needs a recovery. One with a complete replica may still wait for its failover: metactl region list --problem\n")
 	}
 	for _, r := range refused {
 		w.Printf("Region %s can't be recovered: %s\n", metasrv.RegionID(r.RegionId), r.Refusal)
@@ -154,7 +154,7 @@ func printSurvivors(w *output.Printer, regions []*metasrvpb.RegionRecovery) {
 	if regions[0].Recovered {
 		w.Printf("\nThe survivors are elected. The other replicas follow them.\n")
 	} else {
-		w.Printf("\nNothing was changed. A write may have many rows, and missing nodes may have all writes.\n" +
-			"If these nodes and all newer disks are gone for good, add --accept-data-loss.\n")
+		w.Printf("\nNothing was changed. One write may have many rows.\n" +
+			"If all newer disks and all missing nodes are gone for good, add --accept-data-loss.\n")
 	}
 }

@@ -62,6 +62,7 @@ func planRecovery(c *observed.Cluster, region *storagepb.RegionRecord) recovery 
 			newest, outcome.NodeId, outcome.KeptWrites = report, r.GetNodeId(), report.LogSequence
 		}
 	}
+	slices.Sort(outcome.MissingNodeIds)
 	switch {
 	case awaited != 0:
 		return refuseRecovery(id, "node %d may still serve it with more rows. Try again when that node is down, and its lease has ended", awaited)

@@ -1,6 +1,7 @@
 package moves
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -71,7 +72,7 @@ func (s *clusterSnapshot) appendLeaseExpiry(r *storagepb.ProcedureRecord, waitin
 	if !waits {
 		return waitingFor
 	}
-	return fmt.Sprintf("%s; the last lease of node %d ends at %s", waitingFor, w.Node, observed.ClockTime(w.Until, s.Now))
+	return fmt.Sprintf("%s; the last lease of node %d ends at %s", cmp.Or(waitingFor, "the end of a lease"), w.Node, observed.ClockTime(w.Until, s.Now))
 }
 
 // plural returns a number with its noun, in the plural unless the number is 1.
