@@ -20,7 +20,7 @@ func (t *Term) storeWatermarks(ctx context.Context) {
 	for pause := watermarkPeriod; Pause(ctx, pause); {
 		cmd, examined, err := t.Tracker.ChangedWatermarks(t.View(), watermarksPerPeriod)
 		if cmd != nil {
-			// Without a term, it is refused like a client's write, and spares a full disk's reserve.
+			// Without a term, it is refused like a client's write, and spares a full disk.
 			// In a later term it is harmless, because the logs have been that long.
 			_, err = t.Node.Propose(ctx, state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_STORE_WATERMARKS, Payload: cmd})
 		}

@@ -101,7 +101,8 @@ func (d *electionBlockers) describe(s *inventoryScan) string {
 		parts = append(parts, "replicas that may have moved from the removed "+formatNodes(d.removedNodes)+" to a datanode that doesn't run")
 	}
 	if len(d.rolledBackNodes) > 0 {
-		parts = append(parts, "the newest disks of "+formatNodes(d.rolledBackNodes)+": the replicas there lack rows from before the backup. Put these disks back, and restore again")
+		parts = append(parts, "the newest disks of "+formatNodes(d.rolledBackNodes)+
+			": the replicas there lack rows from before the backup. Put these disks back, and restore again")
 	}
 	if d.replicaNodeUnknown {
 		parts = append(parts, "replicas that may be on a datanode that has not registered since the restore. If all datanodes run, there are none")

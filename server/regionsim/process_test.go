@@ -72,7 +72,8 @@ func (p *process) connect() {
 		panic(err)
 	}
 	p.manager = kit.NewManager(kit.ManagerConfig{
-		Self: client.Addressee{Cluster: func() uint64 { return 0 }, Node: metasrv.NodeID(p.n.id)}, Store: modelStore{p}, Heartbeats: controlPlane{p}, Leases: controlPlane{p},
+		Self:  client.Addressee{Cluster: func() uint64 { return 0 }, Node: metasrv.NodeID(p.n.id)},
+		Store: modelStore{p}, Heartbeats: controlPlane{p}, Leases: controlPlane{p},
 	})
 	cfg := client.HeartbeatConfig{
 		Peer: &metasrvpb.Peer{Id: p.n.id, Addr: p.addr},

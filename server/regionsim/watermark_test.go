@@ -215,7 +215,7 @@ func TestRestoreOnOneImageWaitsForTheOtherReplica(t *testing.T) {
 	}
 }
 
-// Long after a restore, a datanode is upgraded. An image from before the upgrade is an ordinary one.
+// After a restore, a datanode is upgraded. An image from before the upgrade must be accepted.
 func TestImageFromAfterARestoreIsAccepted(t *testing.T) {
 	runScenario(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
 		n := c.join(func(n *datanode) { n.oldRelease = true })

@@ -200,7 +200,7 @@ type HeartbeatRequest struct {
 	UnlistedStats []*RegionStat `protobuf:"bytes,42,rep,name=unlisted_stats,json=unlistedStats,proto3" json:"unlisted_stats,omitempty"`
 	// The node's clock, in milliseconds since 1970-01-01 UTC. 0: the end of report_interval.
 	WallTimeMs int64 `protobuf:"varint,43,opt,name=wall_time_ms,json=wallTimeMs,proto3" json:"wall_time_ms,omitempty"`
-	// The last incarnation that the node has stored in its data folder, or 0. Absent if it stores none.
+	// The last incarnation in the data folder, or 0. Absent if the node stores none.
 	// metasrv refuses a new process if a restore has compared a different copy of its folder.
 	StorageIncarnation *uint64 `protobuf:"varint,44,opt,name=storage_incarnation,json=storageIncarnation,proto3,oneof" json:"storage_incarnation,omitempty"`
 	unknownFields      protoimpl.UnknownFields

@@ -45,8 +45,8 @@ type GroupRecord struct {
 	// in sync. It is also set in each new group, which the restore may have lost. Recorded from
 	// cluster version 4 on.
 	Restored bool `protobuf:"varint,8,opt,name=restored,proto3" json:"restored,omitempty"`
-	// The epoch of the last unclean election. The watermark that its writer reached in an earlier epoch
-	// doesn't count. Recorded from cluster version 5 on.
+	// The epoch of the last unclean election. The watermarks of earlier epochs
+	// don't count. Recorded from cluster version 5 on.
 	RecoveredEpoch uint64 `protobuf:"varint,9,opt,name=recovered_epoch,json=recoveredEpoch,proto3" json:"recovered_epoch,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

@@ -1528,8 +1528,8 @@ type ElectReplica struct {
 	FailedReplicaIds []uint64 `protobuf:"varint,2,rep,packed,name=failed_replica_ids,json=failedReplicaIds,proto3" json:"failed_replica_ids,omitempty"`
 	// The replica needn't be in sync. Only allowed if the table allows it.
 	Unclean bool `protobuf:"varint,3,opt,name=unclean,proto3" json:"unclean,omitempty"`
-	// The replica may lack acknowledged writes, whatever the table allows. All other replicas leave the
-	// in-sync set. Since version 5.
+	// The replica may lack acknowledged writes, whatever the table allows. All other replicas leave
+	// the in-sync set. Since version 5.
 	AcceptDataLoss bool `protobuf:"varint,4,opt,name=accept_data_loss,json=acceptDataLoss,proto3" json:"accept_data_loss,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
