@@ -144,6 +144,7 @@ func (f *Loop) planLeaderReplacement(p *planner, route *storagepb.RouteRecord, r
 	condition := p.Condition(leader)
 	gone := observed.IsMissing(condition) || condition == router.Unable
 	if !gone && (condition != router.Reachable || !region.GetDemoting() || procedure.OfRegion(p.View, id) != 0) {
+		f.allowLeases(id) // the leader may have recovered while a follower is still missing
 		return plannedElection{}, false
 	}
 	t := plannedElection{node: node, newLeaderNode: node, change: reelectLeader(region)}

@@ -183,3 +183,23 @@ func TestHolderIsToldBeforeAnotherGetsItsLock(t *testing.T) {
 		})
 	}
 }
+
+// The leader is about to be replaced, but returns in time. It must get leases again, although a
+// dead node has last reported that it lacks its replica of the region.
+func TestLeaderThatReturnsInTimeGetsLeasesAgain(t *testing.T) {
+	runScenario(t, 5, noRepairs, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		leader, followers, _ := c.roles(region)
+		c.configure(&metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_LeaseMs{LeaseMs: 20_000}})
+		time.Sleep(lease)
+		own := leader.mount(newDisk("empty"))
+		followers[0].mount(newDisk("new"))
+		time.Sleep(2 * lease)
+		followers[0].kill()
+		leader.mount(own)
+		time.Sleep(time.Minute)
+		if !leader.hasLease(region) {
+			t.Errorf("node %d leads, and node %d has no lease", c.leaderOf(region).id, leader.id)
+		}
+	})
+}
