@@ -82,8 +82,9 @@ func (f *fault) endQuarantine(accept bool) bool {
 	if accept {
 		var ctx context.Context
 		ctx, watching = context.WithCancel(f.ctx)
+		f.acceptLosses() // the call may elect replicas before the goroutine runs
 		f.work.Go(func() {
-			for f.acceptLosses(); sleep(ctx, 10*time.Millisecond); {
+			for sleep(ctx, 10*time.Millisecond) {
 				f.acceptLosses()
 			}
 		})
