@@ -23,7 +23,7 @@ const RestoreTablesMinVersion = 4
 // minVersionForRestore returns the minimum command version that cmd requires.
 func minVersionForRestore(cmd *storagepb.RestoreTables) uint32 {
 	for _, table := range cmd.GetTables() {
-		if slices.ContainsFunc(table.GetRegions(), func(r *storagepb.RegionRecord) bool { return watermark.IsSet(r) }) {
+		if slices.ContainsFunc(table.GetRegions(), func(r *storagepb.RegionRecord) bool { return watermark.IsSet(r) || r.GetRecoveredEpoch() != 0 }) {
 			return watermark.MinVersion
 		}
 	}

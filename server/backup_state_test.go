@@ -258,7 +258,7 @@ func restoreMember(t *testing.T, file string, change ...func(*Config)) *testMemb
 }
 
 // addOpenWork adds records that end with a restore: a session, a lock, an election, a procedure, a
-// decision, and a removed member.
+// decision, a removed member, and watermarks.
 func addOpenWork(t *testing.T, n Node) {
 	t.Helper()
 	ctx := timeout(t)
@@ -273,6 +273,9 @@ func addOpenWork(t *testing.T, n Node) {
 			t.Fatalf("%s: %v", kind, err)
 		}
 	}
+	propose(storagepb.CommandKind_COMMAND_KIND_STORE_WATERMARKS, &storagepb.StoreWatermarks{Nodes: []*storagepb.WatermarksRecord{
+		{NodeId: 11, Replicas: []*storagepb.Watermark{{ReplicaId: 16, LeaderEpoch: 1, LogEpoch: 1, LogSequence: 1}}},
+	}}, nil)
 	propose(storagepb.CommandKind_COMMAND_KIND_REMOVE_MEMBER, &storagepb.RemoveMember{Id: "gone", RaftAddr: "127.0.0.1:1"}, nil)
 	propose(storagepb.CommandKind_COMMAND_KIND_OPEN_SESSION, &storagepb.OpenSession{}, nil)
 	holder := &storagepb.HolderResult{}
