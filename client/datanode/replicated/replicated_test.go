@@ -2,6 +2,7 @@ package replicated
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -177,4 +178,26 @@ func TestRecoveryOnAnOldFolder(t *testing.T) {
 			})
 		})
 	}
+}
+
+// After a restore, metasrv distinguishes the copies of a data folder by this number.
+func TestFolderRecordsEachIncarnation(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, c *cluster) {
+		n := c.nodes[0]
+		stored := func() uint64 {
+			var identity struct {
+				Incarnation uint64 `json:"incarnation"`
+			}
+			data, err := os.ReadFile(filepath.Join(n.dir, "node.json"))
+			c.must(cmp.Or(err, json.Unmarshal(data, &identity)))
+			return identity.Incarnation
+		}
+		first := stored()
+		c.kill(n)
+		c.start(n)
+		time.Sleep(5 * time.Second)
+		if second := stored(); first == 0 || second <= first {
+			t.Errorf("the folder had incarnation %d, and has %d after a restart", first, second)
+		}
+	})
 }
