@@ -15,7 +15,7 @@ import (
 type restoredStorage struct {
 	// compared is nil until a folder from before the restore has stored an incarnation.
 	compared *storagepb.RestoredStorage
-	// A replica below both numbers is unchanged since before the restore. They are 0 without one.
+	// A replica below both numbers predates the restore. Both are 0 if there was no restore.
 	firstReplicaID, firstConfVersion uint64
 	// uuid is the folder of the current process. isEarlier is true if it has had such a replica.
 	uuid      string

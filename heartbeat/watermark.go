@@ -83,8 +83,8 @@ func (ns *nodeState) detectLogRollbacks(rules Rules, view state.View, table meta
 }
 
 // markRolledBack marks a replica as rolled back: it denies the lease, and lists the replica as
-// absent. It cancels all instructions with a newer epoch but a demotion, because that epoch could
-// excuse the short log to the next metasrv leader.
+// absent. It cancels PromoteRegion and CatchUpRegion: in a newer epoch, the next metasrv leader
+// would take the short log for a normal truncation.
 func (a *ComparisonResult) markRolledBack(replicas regionReports, region metasrv.RegionID, replica metasrv.ReplicaID) {
 	if i, _ := replicas.search(region, replica); replicas[i].Leads() {
 		a.Standings[i] = Refused
