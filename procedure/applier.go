@@ -78,7 +78,7 @@ func minVersionForCreate(cmd *storagepb.CreateProcedure) uint32 {
 
 // minVersionForStep returns the minimum command version that supports all fields set in cmd.
 func minVersionForStep(cmd *storagepb.StepProcedure) uint32 {
-	if watermark.IsSet(cmd.GetChange().GetRemoveReplica()) || cmd.GetChange().GetElect().GetAcceptDataLoss() {
+	if watermark.NeedsMinVersion(cmd.GetChange()) {
 		return watermark.MinVersion
 	}
 	if cmd.GetRepartition() != nil || cmd.Step >= stepPrepare {

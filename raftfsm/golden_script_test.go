@@ -288,7 +288,7 @@ func goldenRegions(g *goldenLog) {
 	g.add(node(12, "other"), changes(change(8, 3, &storagepb.RegionChange{Change: elect(14, true, 15)}))) // refused: lost
 }
 
-// goldenWatermarks has the stored watermarks and the recoveries of version 5.
+// goldenWatermarks has the stored watermarks, the recoveries and the forks of version 5.
 func goldenWatermarks(g *goldenLog) {
 	reached := []*storagepb.Watermark{{ReplicaId: 16, LeaderEpoch: 2, LogEpoch: 1, LogSequence: 40, Leads: true, HasRows: true, RolledBack: true}}
 	g.add(cmd(storagepb.CommandKind_COMMAND_KIND_STORE_WATERMARKS, &storagepb.StoreWatermarks{Nodes: []*storagepb.WatermarksRecord{
@@ -303,6 +303,14 @@ func goldenWatermarks(g *goldenLog) {
 	g.add(cmd(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{
 		recovery(17), // refused: its node was removed
 		recovery(16),
+	}}))
+	fork := func(epoch uint64) *storagepb.RegionChange {
+		set := &storagepb.SetInSync{ReplicaIds: []uint64{16}, Fork: &metasrvpb.Fork{LeaderEpoch: epoch, LogEpoch: 1, LogSequence: 40}}
+		return &storagepb.RegionChange{RegionId: 1027<<32 + 1, LeaderEpoch: 5, ConfVersion: 6, Change: &storagepb.RegionChange_SetInSync{SetInSync: set}}
+	}
+	g.add(cmd(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{
+		fork(7), // refused: it is not the next epoch
+		fork(6),
 	}}))
 }
 

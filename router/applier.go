@@ -113,9 +113,7 @@ const ChangeRegionsMinVersion = 2
 
 // minVersionForChanges returns the minimum command version that cmd requires.
 func minVersionForChanges(cmd *storagepb.ChangeRegions) uint32 {
-	if slices.ContainsFunc(cmd.GetChanges(), func(c *storagepb.RegionChange) bool {
-		return watermark.IsSet(c.GetRemoveReplica()) || c.GetElect().GetAcceptDataLoss()
-	}) {
+	if slices.ContainsFunc(cmd.GetChanges(), watermark.NeedsMinVersion) {
 		return watermark.MinVersion
 	}
 	if slices.ContainsFunc(cmd.GetChanges(), func(c *storagepb.RegionChange) bool { return c.GetAnnounceAddresses() != nil }) {

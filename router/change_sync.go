@@ -24,6 +24,11 @@ func (r regionChange) setInSync(cmd *storagepb.SetInSync) (changed bool, err err
 	if err := r.checkInSyncSet(cmd); err != nil {
 		return false, err
 	}
+	if changed = cmd.Fork != nil; changed {
+		if err := r.fork(cmd.Fork); err != nil {
+			return false, err
+		}
+	}
 	for _, replica := range r.region.Replicas {
 		if in := slices.Contains(cmd.ReplicaIds, replica.ReplicaId); in != replica.InSync {
 			replica.InSync, changed = in, true

@@ -178,7 +178,7 @@ func (c *tableComparison) dropObsoleteReplicas(retired []Record) error {
 		if reason != "" && behind && checker.hasLeftRoute(r.Region) {
 			c.Waits = true
 		} else if reason != "" {
-			c.addInstruction(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_DropRegion{DropRegion: dropInstruction(r, reason)}})
+			c.addInstruction(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_DropRegion{DropRegion: checker.dropInstruction(r, reason)}})
 		}
 	}
 	return nil
@@ -337,6 +337,7 @@ func (c *tableComparison) regionConfig(region *storagepb.RegionRecord) *metasrvp
 	config := &metasrvpb.RegionConfig{
 		RegionId: region.RegionId, LeaderEpoch: region.LeaderEpoch, ConfVersion: region.ConfVersion,
 		LeaderReplicaId: region.LeaderReplicaId, Lineage: region.Lineage, TableRetained: c.retained,
+		Forks: forksOf(c.view, metasrv.RegionID(region.RegionId)),
 	}
 	for _, r := range region.Replicas {
 		config.Replicas = append(config.Replicas, &metasrvpb.ReplicaConfig{

@@ -150,6 +150,7 @@ func markDropped(tx state.Tx, id metasrv.TableID, gone map[replicaOnNode]bool) e
 	switch {
 	case !left:
 		tx.Delete(routeKey(id))
+		deleteForks(tx, id)
 		catalog.Remove(tx, id)
 	case changed:
 		putRoute(tx, route)

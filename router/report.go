@@ -35,7 +35,7 @@ func ReplicasToDrop(v state.View, node metasrv.NodeID, report []heartbeat.Region
 			return nil, nil, err
 		}
 		if reason != "" {
-			drop = append(drop, dropInstruction(r, reason))
+			drop = append(drop, c.dropInstruction(r, reason))
 		}
 	}
 	return drop, completedDrops(retired, node, report), nil
@@ -70,10 +70,14 @@ func (c *dropChecker) unknownReplicas(node metasrv.NodeID, report []heartbeat.Re
 	return unknown, nil
 }
 
-func dropInstruction(r heartbeat.RegionReport, reason string) *metasrvpb.DropRegion {
-	return &metasrvpb.DropRegion{
+func (c *dropChecker) dropInstruction(r heartbeat.RegionReport, reason string) *metasrvpb.DropRegion {
+	drop := &metasrvpb.DropRegion{
 		RegionId: uint64(r.Region), ReplicaId: uint64(r.Replica), LeaderEpoch: r.LeaderEpoch, ConfVersion: r.ConfVersion, Reason: reason,
 	}
+	if c.retired[r.Region.Table()] == nil {
+		drop.Forks = forksOf(c.view, r.Region)
+	}
+	return drop
 }
 
 // abortingOrDroppingTables returns the tables that are ABORTING or DROPPING, in the order of their

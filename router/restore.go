@@ -23,7 +23,8 @@ const RestoreTablesMinVersion = 4
 // minVersionForRestore returns the minimum command version that cmd requires.
 func minVersionForRestore(cmd *storagepb.RestoreTables) uint32 {
 	for _, table := range cmd.GetTables() {
-		if slices.ContainsFunc(table.GetRegions(), func(r *storagepb.RegionRecord) bool { return watermark.IsSet(r) || r.GetRecoveredEpoch() != 0 }) {
+		hasWatermark := func(r *storagepb.RegionRecord) bool { return watermark.IsSet(r) || r.GetRecoveredEpoch() != 0 }
+		if len(table.GetForks()) > 0 || slices.ContainsFunc(table.GetRegions(), hasWatermark) {
 			return watermark.MinVersion
 		}
 	}
@@ -47,6 +48,7 @@ func (a *applier) restoreTables(tx state.Tx, cmd *storagepb.RestoreTables) (*sto
 			return nil, err
 		}
 		if changed {
+			restoreForks(tx, change.Forks)
 			result.Changed++
 		}
 	}
@@ -303,6 +305,7 @@ func (r *tableRestore) softDeleteTable() {
 	catalog.Retire(r.tx, r.Table, metasrvpb.TableState_TABLE_STATE_DROPPING, "")
 	catalog.Remove(r.tx, r.id)
 	r.tx.Delete(routeKey(r.id))
+	deleteForks(r.tx, r.id)
 	deleteBackupRoute(r.tx, r.id)
 }
 

@@ -58,6 +58,7 @@ var recordKinds = []recordKind{
 		}
 	})},
 	{prefix: "holder/", replaced: "it may have ended since"},
+	{prefix: "forks/"},
 	{prefix: "kv/"},
 	{prefix: "lock/", replaced: "its holder may have lost it since"},
 	{prefix: "node/"},

@@ -219,6 +219,7 @@ var recordKinds = []struct{ prefix, name string }{
 	{"removed-node/", "removed nodes"}, {"group/", "groups of nodes"}, {"config/", "settings"}, {"procedure/", "procedures"}, {"decision/", "decisions because of load"},
 	{"lock/", "locks"}, {"election/", "elections"}, {"holder/", "holders of locks"}, {"audit/", "audited calls"}, {"restore/", "results of restores"},
 	{"token/", "hashes of tokens"}, {"auth/", "required authentication"}, {"table_retained/", "retained tables"}, {"holder_key/", "keys that expire"},
+	{"forks/", "forks of region logs"},
 	{"watermarks/", "log positions of datanodes"},
 	{"seq/", "sequences"}, {"sys/member/", "members"}, {"sys/removed/", "removed members"}, {"sys/session/", "sessions"}, {"sys/", "system"},
 }

@@ -12,6 +12,11 @@ import (
 // MinVersion is the command version that introduced low watermarks.
 const MinVersion = 5
 
+// NeedsMinVersion reports whether c has a low watermark, a recovery or a fork.
+func NeedsMinVersion(c *storagepb.RegionChange) bool {
+	return IsSet(c.GetRemoveReplica()) || c.GetElect().GetAcceptDataLoss() || c.GetSetInSync().GetFork() != nil
+}
+
 // Message is a record or a command with a low watermark.
 type Message interface {
 	GetWatermarkEpoch() uint64

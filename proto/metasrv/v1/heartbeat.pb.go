@@ -1036,8 +1036,11 @@ type InSyncChange struct {
 	ConfVersion uint64 `protobuf:"varint,4,opt,name=conf_version,json=confVersion,proto3" json:"conf_version,omitempty"`
 	// The new in-sync set, including the region leader. A learner in it becomes a follower.
 	InSyncReplicaIds []uint64 `protobuf:"varint,5,rep,packed,name=in_sync_replica_ids,json=inSyncReplicaIds,proto3" json:"in_sync_replica_ids,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// If set, metasrv also records this fork, and elects the same replica in the next epoch, which must be
+	// the leader_epoch of the fork. Below cluster version 5, metasrv ignores it.
+	Fork          *Fork `protobuf:"bytes,6,opt,name=fork,proto3" json:"fork,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *InSyncChange) Reset() {
@@ -1101,6 +1104,13 @@ func (x *InSyncChange) GetConfVersion() uint64 {
 func (x *InSyncChange) GetInSyncReplicaIds() []uint64 {
 	if x != nil {
 		return x.InSyncReplicaIds
+	}
+	return nil
+}
+
+func (x *InSyncChange) GetFork() *Fork {
+	if x != nil {
+		return x.Fork
 	}
 	return nil
 }
@@ -1289,7 +1299,10 @@ type NodeStat struct {
 	// wall_time_ms, because releases up to 04c172bf ignore it.
 	DiskFull bool `protobuf:"varint,25,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
 	// Why the node keeps failing to delete expired rows (human-readable).
-	ExpiryError   string            `protobuf:"bytes,26,opt,name=expiry_error,json=expiryError,proto3" json:"expiry_error,omitempty"`
+	ExpiryError string `protobuf:"bytes,26,opt,name=expiry_error,json=expiryError,proto3" json:"expiry_error,omitempty"`
+	// Number of folders in rollback_path. Each has writes that a replica has saved because of a Fork.
+	Rollbacks     uint32            `protobuf:"varint,27,opt,name=rollbacks,proto3" json:"rollbacks,omitempty"`
+	RollbackPath  string            `protobuf:"bytes,28,opt,name=rollback_path,json=rollbackPath,proto3" json:"rollback_path,omitempty"`
 	Attrs         map[string]string `protobuf:"bytes,100,rep,name=attrs,proto3" json:"attrs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1426,6 +1439,20 @@ func (x *NodeStat) GetDiskFull() bool {
 func (x *NodeStat) GetExpiryError() string {
 	if x != nil {
 		return x.ExpiryError
+	}
+	return ""
+}
+
+func (x *NodeStat) GetRollbacks() uint32 {
+	if x != nil {
+		return x.Rollbacks
+	}
+	return 0
+}
+
+func (x *NodeStat) GetRollbackPath() string {
+	if x != nil {
+		return x.RollbackPath
 	}
 	return ""
 }
@@ -2517,6 +2544,8 @@ type RegionConfig struct {
 	// The table was dropped, and is retained. A restore reads it from the stored configurations. Set from
 	// cluster version 5 on.
 	TableRetained bool `protobuf:"varint,7,opt,name=table_retained,json=tableRetained,proto3" json:"table_retained,omitempty"`
+	// Oldest first.
+	Forks         []*Fork `protobuf:"bytes,8,rep,name=forks,proto3" json:"forks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2598,6 +2627,13 @@ func (x *RegionConfig) GetTableRetained() bool {
 		return x.TableRetained
 	}
 	return false
+}
+
+func (x *RegionConfig) GetForks() []*Fork {
+	if x != nil {
+		return x.Forks
+	}
+	return nil
 }
 
 // ReplicaConfig is a replica of a RegionConfig.
@@ -3162,7 +3198,9 @@ type DropRegion struct {
 	LeaderEpoch uint64                 `protobuf:"varint,3,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
 	ConfVersion uint64                 `protobuf:"varint,4,opt,name=conf_version,json=confVersion,proto3" json:"conf_version,omitempty"`
 	// Reason (human-readable).
-	Reason        string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The forks of the region, unless its table was dropped.
+	Forks         []*Fork `protobuf:"bytes,6,rep,name=forks,proto3" json:"forks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3230,6 +3268,13 @@ func (x *DropRegion) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *DropRegion) GetForks() []*Fork {
+	if x != nil {
+		return x.Forks
+	}
+	return nil
 }
 
 type AskLeaderRequest struct {
@@ -3335,7 +3380,7 @@ var File_metasrv_v1_heartbeat_proto protoreflect.FileDescriptor
 const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"\x1ametasrv/v1/heartbeat.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\x87\v\n" +
+	"metasrv.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\x87\v\n" +
 	"\x10HeartbeatRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12$\n" +
 	"\x04peer\x18\x02 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12\x1b\n" +
@@ -3415,14 +3460,15 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"ReplicaRef\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\xbf\x01\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\xe5\x01\n" +
 	"\fInSyncChange\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12!\n" +
 	"\fleader_epoch\x18\x03 \x01(\x04R\vleaderEpoch\x12!\n" +
 	"\fconf_version\x18\x04 \x01(\x04R\vconfVersion\x12-\n" +
-	"\x13in_sync_replica_ids\x18\x05 \x03(\x04R\x10inSyncReplicaIds\"\x8b\x02\n" +
+	"\x13in_sync_replica_ids\x18\x05 \x03(\x04R\x10inSyncReplicaIds\x12$\n" +
+	"\x04fork\x18\x06 \x01(\v2\x10.metasrv.v1.ForkR\x04fork\"\x8b\x02\n" +
 	"\fInSyncResult\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
@@ -3434,7 +3480,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x06change\x18\a \x01(\v2\x18.metasrv.v1.InSyncChangeR\x06change\"v\n" +
 	"\fTimeInterval\x124\n" +
 	"\x16start_timestamp_millis\x18\x01 \x01(\x04R\x14startTimestampMillis\x120\n" +
-	"\x14end_timestamp_millis\x18\x02 \x01(\x04R\x12endTimestampMillis\"\xc5\x04\n" +
+	"\x14end_timestamp_millis\x18\x02 \x01(\x04R\x12endTimestampMillis\"\x88\x05\n" +
 	"\bNodeStat\x12\x12\n" +
 	"\x04rcus\x18\x01 \x01(\x04R\x04rcus\x12\x12\n" +
 	"\x04wcus\x18\x02 \x01(\x04R\x04wcus\x12\x1b\n" +
@@ -3452,7 +3498,9 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\aqueries\x18\x17 \x01(\rR\aqueries\x12+\n" +
 	"\x11unlisted_replicas\x18\x18 \x01(\x04R\x10unlistedReplicas\x12\x1b\n" +
 	"\tdisk_full\x18\x19 \x01(\bR\bdiskFull\x12!\n" +
-	"\fexpiry_error\x18\x1a \x01(\tR\vexpiryError\x125\n" +
+	"\fexpiry_error\x18\x1a \x01(\tR\vexpiryError\x12\x1c\n" +
+	"\trollbacks\x18\x1b \x01(\rR\trollbacks\x12#\n" +
+	"\rrollback_path\x18\x1c \x01(\tR\frollbackPath\x125\n" +
 	"\x05attrs\x18d \x03(\v2\x1f.metasrv.v1.NodeStat.AttrsEntryR\x05attrs\x1a8\n" +
 	"\n" +
 	"AttrsEntry\x12\x10\n" +
@@ -3569,7 +3617,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"set_schema\x18\n" +
 	" \x01(\v2\x15.metasrv.v1.SetSchemaH\x00R\tsetSchemaB\r\n" +
-	"\vinstruction\"\xaa\x02\n" +
+	"\vinstruction\"\xd2\x02\n" +
 	"\fRegionConfig\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12!\n" +
 	"\fleader_epoch\x18\x02 \x01(\x04R\vleaderEpoch\x12!\n" +
@@ -3577,7 +3625,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x11leader_replica_id\x18\x04 \x01(\x04R\x0fleaderReplicaId\x125\n" +
 	"\breplicas\x18\x05 \x03(\v2\x19.metasrv.v1.ReplicaConfigR\breplicas\x12-\n" +
 	"\alineage\x18\x06 \x01(\v2\x13.metasrv.v1.LineageR\alineage\x12%\n" +
-	"\x0etable_retained\x18\a \x01(\bR\rtableRetained\"\x87\x01\n" +
+	"\x0etable_retained\x18\a \x01(\bR\rtableRetained\x12&\n" +
+	"\x05forks\x18\b \x03(\v2\x10.metasrv.v1.ForkR\x05forks\"\x87\x01\n" +
 	"\rReplicaConfig\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12$\n" +
@@ -3622,7 +3671,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x05table\x18\x03 \x01(\v2\x11.metasrv.v1.TableR\x05table\x12*\n" +
 	"\x06region\x18\x04 \x01(\v2\x12.metasrv.v1.RegionR\x06region\"/\n" +
 	"\x10InvalidateCaches\x12\x1b\n" +
-	"\ttable_ids\x18\x01 \x03(\x04R\btableIds\"\xa6\x01\n" +
+	"\ttable_ids\x18\x01 \x03(\x04R\btableIds\"\xce\x01\n" +
 	"\n" +
 	"DropRegion\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
@@ -3630,7 +3679,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12!\n" +
 	"\fleader_epoch\x18\x03 \x01(\x04R\vleaderEpoch\x12!\n" +
 	"\fconf_version\x18\x04 \x01(\x04R\vconfVersion\x12\x16\n" +
-	"\x06reason\x18\x05 \x01(\tR\x06reason\"E\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\x12&\n" +
+	"\x05forks\x18\x06 \x03(\v2\x10.metasrv.v1.ForkR\x05forks\"E\n" +
 	"\x10AskLeaderRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"q\n" +
 	"\x11AskLeaderResponse\x122\n" +
@@ -3712,13 +3762,14 @@ var file_metasrv_v1_heartbeat_proto_goTypes = []any{
 	(*FillReport)(nil),         // 44: metasrv.v1.FillReport
 	(*Table)(nil),              // 45: metasrv.v1.Table
 	(*RegionKeys)(nil),         // 46: metasrv.v1.RegionKeys
-	(*TableName)(nil),          // 47: metasrv.v1.TableName
-	(Ability)(0),               // 48: metasrv.v1.Ability
-	(*ResponseHeader)(nil),     // 49: metasrv.v1.ResponseHeader
-	(*SampleKeys)(nil),         // 50: metasrv.v1.SampleKeys
-	(*SetSchema)(nil),          // 51: metasrv.v1.SetSchema
-	(*Lineage)(nil),            // 52: metasrv.v1.Lineage
-	(*Region)(nil),             // 53: metasrv.v1.Region
+	(*Fork)(nil),               // 47: metasrv.v1.Fork
+	(*TableName)(nil),          // 48: metasrv.v1.TableName
+	(Ability)(0),               // 49: metasrv.v1.Ability
+	(*ResponseHeader)(nil),     // 50: metasrv.v1.ResponseHeader
+	(*SampleKeys)(nil),         // 51: metasrv.v1.SampleKeys
+	(*SetSchema)(nil),          // 52: metasrv.v1.SetSchema
+	(*Lineage)(nil),            // 53: metasrv.v1.Lineage
+	(*Region)(nil),             // 54: metasrv.v1.Region
 }
 var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	41, // 0: metasrv.v1.HeartbeatRequest.header:type_name -> metasrv.v1.RequestHeader
@@ -3745,57 +3796,60 @@ var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	42, // 21: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
 	10, // 22: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
 	42, // 23: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
-	12, // 24: metasrv.v1.InSyncResult.change:type_name -> metasrv.v1.InSyncChange
-	37, // 25: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
-	47, // 26: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
-	0,  // 27: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
-	17, // 28: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
-	38, // 29: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
-	42, // 30: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
-	1,  // 31: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
-	39, // 32: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
-	40, // 33: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
-	20, // 34: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
-	48, // 35: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
-	49, // 36: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
-	11, // 37: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
-	13, // 38: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
-	9,  // 39: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
-	5,  // 40: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
-	50, // 41: metasrv.v1.HeartbeatResponse.sample_keys:type_name -> metasrv.v1.SampleKeys
-	3,  // 42: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
-	34, // 43: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
-	26, // 44: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
-	27, // 45: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
-	28, // 46: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
-	29, // 47: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
-	30, // 48: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
-	31, // 49: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
-	32, // 50: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
-	33, // 51: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
-	51, // 52: metasrv.v1.Instruction.set_schema:type_name -> metasrv.v1.SetSchema
-	25, // 53: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
-	52, // 54: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
-	42, // 55: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
-	24, // 56: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 57: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 58: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 59: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 60: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
-	45, // 61: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
-	53, // 62: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
-	41, // 63: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
-	49, // 64: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
-	42, // 65: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
-	2,  // 66: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
-	35, // 67: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
-	22, // 68: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
-	36, // 69: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
-	68, // [68:70] is the sub-list for method output_type
-	66, // [66:68] is the sub-list for method input_type
-	66, // [66:66] is the sub-list for extension type_name
-	66, // [66:66] is the sub-list for extension extendee
-	0,  // [0:66] is the sub-list for field type_name
+	47, // 24: metasrv.v1.InSyncChange.fork:type_name -> metasrv.v1.Fork
+	12, // 25: metasrv.v1.InSyncResult.change:type_name -> metasrv.v1.InSyncChange
+	37, // 26: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
+	48, // 27: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
+	0,  // 28: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
+	17, // 29: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
+	38, // 30: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
+	42, // 31: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
+	1,  // 32: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
+	39, // 33: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
+	40, // 34: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
+	20, // 35: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
+	49, // 36: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
+	50, // 37: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
+	11, // 38: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
+	13, // 39: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
+	9,  // 40: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
+	5,  // 41: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
+	51, // 42: metasrv.v1.HeartbeatResponse.sample_keys:type_name -> metasrv.v1.SampleKeys
+	3,  // 43: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
+	34, // 44: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
+	26, // 45: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
+	27, // 46: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
+	28, // 47: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
+	29, // 48: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
+	30, // 49: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
+	31, // 50: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
+	32, // 51: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
+	33, // 52: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
+	52, // 53: metasrv.v1.Instruction.set_schema:type_name -> metasrv.v1.SetSchema
+	25, // 54: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
+	53, // 55: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
+	47, // 56: metasrv.v1.RegionConfig.forks:type_name -> metasrv.v1.Fork
+	42, // 57: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
+	24, // 58: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 59: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 60: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 61: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 62: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
+	45, // 63: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
+	54, // 64: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
+	47, // 65: metasrv.v1.DropRegion.forks:type_name -> metasrv.v1.Fork
+	41, // 66: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
+	50, // 67: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
+	42, // 68: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
+	2,  // 69: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
+	35, // 70: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
+	22, // 71: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
+	36, // 72: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
+	71, // [71:73] is the sub-list for method output_type
+	69, // [69:71] is the sub-list for method input_type
+	69, // [69:69] is the sub-list for extension type_name
+	69, // [69:69] is the sub-list for extension extendee
+	0,  // [0:69] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_heartbeat_proto_init() }
@@ -3803,6 +3857,7 @@ func file_metasrv_v1_heartbeat_proto_init() {
 	if File_metasrv_v1_heartbeat_proto != nil {
 		return
 	}
+	file_metasrv_v1_fork_proto_init()
 	file_metasrv_v1_header_proto_init()
 	file_metasrv_v1_key_sample_proto_init()
 	file_metasrv_v1_lineage_proto_init()

@@ -38,9 +38,13 @@ type Route struct {
 	// From a region leader: its schema, while the follower may lack it.
 	Schema *v1.SetSchema `protobuf:"bytes,7,opt,name=schema,proto3" json:"schema,omitempty"`
 	// From a region leader: the end of its log. A follower with a full disk responds only if it has that.
-	LogSequence   *uint64 `protobuf:"varint,8,opt,name=log_sequence,json=logSequence,proto3,oneof" json:"log_sequence,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LogSequence *uint64 `protobuf:"varint,8,opt,name=log_sequence,json=logSequence,proto3,oneof" json:"log_sequence,omitempty"`
+	// From a region leader: the forks of the region, and the one that it may still ask for.
+	Forks []*v1.Fork `protobuf:"bytes,9,rep,name=forks,proto3" json:"forks,omitempty"`
+	// From a region leader whose log is verified: a follower with this entry has all acknowledged writes.
+	VerifiedSequence *uint64 `protobuf:"varint,10,opt,name=verified_sequence,json=verifiedSequence,proto3,oneof" json:"verified_sequence,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Route) Reset() {
@@ -125,6 +129,20 @@ func (x *Route) GetSchema() *v1.SetSchema {
 func (x *Route) GetLogSequence() uint64 {
 	if x != nil && x.LogSequence != nil {
 		return *x.LogSequence
+	}
+	return 0
+}
+
+func (x *Route) GetForks() []*v1.Fork {
+	if x != nil {
+		return x.Forks
+	}
+	return nil
+}
+
+func (x *Route) GetVerifiedSequence() uint64 {
+	if x != nil && x.VerifiedSequence != nil {
+		return *x.VerifiedSequence
 	}
 	return 0
 }
@@ -530,7 +548,7 @@ var File_metasrv_datanode_v1_datanode_proto protoreflect.FileDescriptor
 
 const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
 	"\n" +
-	"\"metasrv/datanode/v1/datanode.proto\x12\x13metasrv.datanode.v1\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\"\xad\x02\n" +
+	"\"metasrv/datanode/v1/datanode.proto\x12\x13metasrv.datanode.v1\x1a\x15metasrv/v1/fork.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\"\x9d\x03\n" +
 	"\x05Route\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -541,8 +559,12 @@ const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
 	"\fleader_epoch\x18\x05 \x01(\x04R\vleaderEpoch\x12%\n" +
 	"\x0eschema_version\x18\x06 \x01(\x04R\rschemaVersion\x12-\n" +
 	"\x06schema\x18\a \x01(\v2\x15.metasrv.v1.SetSchemaR\x06schema\x12&\n" +
-	"\flog_sequence\x18\b \x01(\x04H\x00R\vlogSequence\x88\x01\x01B\x0f\n" +
-	"\r_log_sequence\"\x8e\x01\n" +
+	"\flog_sequence\x18\b \x01(\x04H\x00R\vlogSequence\x88\x01\x01\x12&\n" +
+	"\x05forks\x18\t \x03(\v2\x10.metasrv.v1.ForkR\x05forks\x120\n" +
+	"\x11verified_sequence\x18\n" +
+	" \x01(\x04H\x01R\x10verifiedSequence\x88\x01\x01B\x0f\n" +
+	"\r_log_sequenceB\x14\n" +
+	"\x12_verified_sequence\"\x8e\x01\n" +
 	"\x03Ack\x12\x1b\n" +
 	"\tlog_epoch\x18\x01 \x01(\x04R\blogEpoch\x12!\n" +
 	"\flog_sequence\x18\x02 \x01(\x04R\vlogSequence\x12 \n" +
@@ -595,27 +617,29 @@ var file_metasrv_datanode_v1_datanode_proto_goTypes = []any{
 	(*ReadRequest)(nil),           // 6: metasrv.datanode.v1.ReadRequest
 	(*ReadResponse)(nil),          // 7: metasrv.datanode.v1.ReadResponse
 	(*v1.SetSchema)(nil),          // 8: metasrv.v1.SetSchema
-	(*v1.RegionConfig)(nil),       // 9: metasrv.v1.RegionConfig
-	(*v1.Table)(nil),              // 10: metasrv.v1.Table
+	(*v1.Fork)(nil),               // 9: metasrv.v1.Fork
+	(*v1.RegionConfig)(nil),       // 10: metasrv.v1.RegionConfig
+	(*v1.Table)(nil),              // 11: metasrv.v1.Table
 }
 var file_metasrv_datanode_v1_datanode_proto_depIdxs = []int32{
 	8,  // 0: metasrv.datanode.v1.Route.schema:type_name -> metasrv.v1.SetSchema
-	0,  // 1: metasrv.datanode.v1.CreateReplicaRequest.route:type_name -> metasrv.datanode.v1.Route
-	9,  // 2: metasrv.datanode.v1.CreateReplicaRequest.config:type_name -> metasrv.v1.RegionConfig
-	10, // 3: metasrv.datanode.v1.CreateReplicaRequest.table:type_name -> metasrv.v1.Table
-	0,  // 4: metasrv.datanode.v1.WriteRequest.route:type_name -> metasrv.datanode.v1.Route
-	0,  // 5: metasrv.datanode.v1.ReadRequest.route:type_name -> metasrv.datanode.v1.Route
-	2,  // 6: metasrv.datanode.v1.Datanode.CreateReplica:input_type -> metasrv.datanode.v1.CreateReplicaRequest
-	4,  // 7: metasrv.datanode.v1.Datanode.Write:input_type -> metasrv.datanode.v1.WriteRequest
-	6,  // 8: metasrv.datanode.v1.Datanode.Read:input_type -> metasrv.datanode.v1.ReadRequest
-	3,  // 9: metasrv.datanode.v1.Datanode.CreateReplica:output_type -> metasrv.datanode.v1.CreateReplicaResponse
-	5,  // 10: metasrv.datanode.v1.Datanode.Write:output_type -> metasrv.datanode.v1.WriteResponse
-	7,  // 11: metasrv.datanode.v1.Datanode.Read:output_type -> metasrv.datanode.v1.ReadResponse
-	9,  // [9:12] is the sub-list for method output_type
-	6,  // [6:9] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	9,  // 1: metasrv.datanode.v1.Route.forks:type_name -> metasrv.v1.Fork
+	0,  // 2: metasrv.datanode.v1.CreateReplicaRequest.route:type_name -> metasrv.datanode.v1.Route
+	10, // 3: metasrv.datanode.v1.CreateReplicaRequest.config:type_name -> metasrv.v1.RegionConfig
+	11, // 4: metasrv.datanode.v1.CreateReplicaRequest.table:type_name -> metasrv.v1.Table
+	0,  // 5: metasrv.datanode.v1.WriteRequest.route:type_name -> metasrv.datanode.v1.Route
+	0,  // 6: metasrv.datanode.v1.ReadRequest.route:type_name -> metasrv.datanode.v1.Route
+	2,  // 7: metasrv.datanode.v1.Datanode.CreateReplica:input_type -> metasrv.datanode.v1.CreateReplicaRequest
+	4,  // 8: metasrv.datanode.v1.Datanode.Write:input_type -> metasrv.datanode.v1.WriteRequest
+	6,  // 9: metasrv.datanode.v1.Datanode.Read:input_type -> metasrv.datanode.v1.ReadRequest
+	3,  // 10: metasrv.datanode.v1.Datanode.CreateReplica:output_type -> metasrv.datanode.v1.CreateReplicaResponse
+	5,  // 11: metasrv.datanode.v1.Datanode.Write:output_type -> metasrv.datanode.v1.WriteResponse
+	7,  // 12: metasrv.datanode.v1.Datanode.Read:output_type -> metasrv.datanode.v1.ReadResponse
+	10, // [10:13] is the sub-list for method output_type
+	7,  // [7:10] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_datanode_v1_datanode_proto_init() }

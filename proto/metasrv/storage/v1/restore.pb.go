@@ -505,8 +505,10 @@ type RestoreTable struct {
 	// RouteRecord.
 	NextRegionNumber  uint32       `protobuf:"varint,8,opt,name=next_region_number,json=nextRegionNumber,proto3" json:"next_region_number,omitempty"`
 	RequiredAbilities []v1.Ability `protobuf:"varint,9,rep,packed,name=required_abilities,json=requiredAbilities,proto3,enum=metasrv.v1.Ability" json:"required_abilities,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The forks in the configurations that datanodes have stored. Since version 5.
+	Forks         []*ForksRecord `protobuf:"bytes,10,rep,name=forks,proto3" json:"forks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreTable) Reset() {
@@ -602,6 +604,13 @@ func (x *RestoreTable) GetRequiredAbilities() []v1.Ability {
 	return nil
 }
 
+func (x *RestoreTable) GetForks() []*ForksRecord {
+	if x != nil {
+		return x.Forks
+	}
+	return nil
+}
+
 // RestoreTablesResult is the result of RestoreTables.
 type RestoreTablesResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -685,7 +694,7 @@ const file_metasrv_storage_v1_restore_proto_rawDesc = "" +
 	"maxTableId\x12\x1f\n" +
 	"\vknown_nodes\x18\x03 \x03(\x04R\n" +
 	"knownNodes\x12!\n" +
-	"\forphan_nodes\x18\x04 \x03(\x04R\vorphanNodes\"\xca\x03\n" +
+	"\forphan_nodes\x18\x04 \x03(\x04R\vorphanNodes\"\x81\x04\n" +
 	"\fRestoreTable\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x129\n" +
 	"\x06action\x18\x02 \x01(\x0e2!.metasrv.storage.v1.RestoreActionR\x06action\x12:\n" +
@@ -697,7 +706,9 @@ const file_metasrv_storage_v1_restore_proto_rawDesc = "" +
 	"\breplicas\x18\x06 \x01(\rR\breplicas\x12@\n" +
 	"\x0epartition_rule\x18\a \x01(\v2\x19.metasrv.v1.PartitionRuleR\rpartitionRule\x12,\n" +
 	"\x12next_region_number\x18\b \x01(\rR\x10nextRegionNumber\x12B\n" +
-	"\x12required_abilities\x18\t \x03(\x0e2\x13.metasrv.v1.AbilityR\x11requiredAbilities\"/\n" +
+	"\x12required_abilities\x18\t \x03(\x0e2\x13.metasrv.v1.AbilityR\x11requiredAbilities\x125\n" +
+	"\x05forks\x18\n" +
+	" \x03(\v2\x1f.metasrv.storage.v1.ForksRecordR\x05forks\"/\n" +
 	"\x13RestoreTablesResult\x12\x18\n" +
 	"\achanged\x18\x01 \x01(\rR\achanged*\xd1\x02\n" +
 	"\rRestoreAction\x12\x1e\n" +
@@ -743,6 +754,7 @@ var file_metasrv_storage_v1_restore_proto_goTypes = []any{
 	(*v1.Table)(nil),            // 12: metasrv.v1.Table
 	(*v1.PartitionRule)(nil),    // 13: metasrv.v1.PartitionRule
 	(v1.Ability)(0),             // 14: metasrv.v1.Ability
+	(*ForksRecord)(nil),         // 15: metasrv.storage.v1.ForksRecord
 }
 var file_metasrv_storage_v1_restore_proto_depIdxs = []int32{
 	2,  // 0: metasrv.storage.v1.RestoreGaps.gaps:type_name -> metasrv.storage.v1.RestoreGap
@@ -755,11 +767,12 @@ var file_metasrv_storage_v1_restore_proto_depIdxs = []int32{
 	12, // 7: metasrv.storage.v1.RestoreTable.definition:type_name -> metasrv.v1.Table
 	13, // 8: metasrv.storage.v1.RestoreTable.partition_rule:type_name -> metasrv.v1.PartitionRule
 	14, // 9: metasrv.storage.v1.RestoreTable.required_abilities:type_name -> metasrv.v1.Ability
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	15, // 10: metasrv.storage.v1.RestoreTable.forks:type_name -> metasrv.storage.v1.ForksRecord
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_storage_v1_restore_proto_init() }

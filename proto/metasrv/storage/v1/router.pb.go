@@ -1636,7 +1636,9 @@ type SetInSync struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	ReplicaIds []uint64               `protobuf:"varint,1,rep,packed,name=replica_ids,json=replicaIds,proto3" json:"replica_ids,omitempty"`
 	// Incarnation of the region leader's node if that node asks for the change, or 0 if metasrv does.
-	Incarnation   uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// InSyncChange.fork. Since version 5.
+	Fork          *v1.Fork `protobuf:"bytes,3,opt,name=fork,proto3" json:"fork,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1683,6 +1685,13 @@ func (x *SetInSync) GetIncarnation() uint64 {
 		return x.Incarnation
 	}
 	return 0
+}
+
+func (x *SetInSync) GetFork() *v1.Fork {
+	if x != nil {
+		return x.Fork
+	}
+	return nil
 }
 
 // AddReplica adds a learner on a node that has no replica of the region.
@@ -2238,11 +2247,64 @@ func (x *TableResult) GetRoute() *RouteRecord {
 	return nil
 }
 
+// ForksRecord has the forks of a region, oldest first. Since cluster version 5.
+type ForksRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RegionId      uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
+	Forks         []*v1.Fork             `protobuf:"bytes,2,rep,name=forks,proto3" json:"forks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForksRecord) Reset() {
+	*x = ForksRecord{}
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForksRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForksRecord) ProtoMessage() {}
+
+func (x *ForksRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForksRecord.ProtoReflect.Descriptor instead.
+func (*ForksRecord) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *ForksRecord) GetRegionId() uint64 {
+	if x != nil {
+		return x.RegionId
+	}
+	return 0
+}
+
+func (x *ForksRecord) GetForks() []*v1.Fork {
+	if x != nil {
+		return x.Forks
+	}
+	return nil
+}
+
 var File_metasrv_storage_v1_router_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\n" +
-	"\x1fmetasrv/storage/v1/router.proto\x12\x12metasrv.storage.v1\x1a metasrv/storage/v1/catalog.proto\x1a\x1emetasrv/storage/v1/entry.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x16metasrv/v1/table.proto\"\xf5\x02\n" +
+	"\x1fmetasrv/storage/v1/router.proto\x12\x12metasrv.storage.v1\x1a metasrv/storage/v1/catalog.proto\x1a\x1emetasrv/storage/v1/entry.proto\x1a\x15metasrv/v1/fork.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x16metasrv/v1/table.proto\"\xf5\x02\n" +
 	"\vRouteRecord\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x12#\n" +
 	"\rroute_version\x18\x02 \x01(\x04R\frouteVersion\x12:\n" +
@@ -2361,11 +2423,12 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\x12failed_replica_ids\x18\x02 \x03(\x04R\x10failedReplicaIds\x12\x18\n" +
 	"\aunclean\x18\x03 \x01(\bR\aunclean\x12(\n" +
 	"\x10accept_data_loss\x18\x04 \x01(\bR\x0eacceptDataLoss\"\x0f\n" +
-	"\rBeginDemotion\"N\n" +
+	"\rBeginDemotion\"t\n" +
 	"\tSetInSync\x12\x1f\n" +
 	"\vreplica_ids\x18\x01 \x03(\x04R\n" +
 	"replicaIds\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"G\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12$\n" +
+	"\x04fork\x18\x03 \x01(\v2\x10.metasrv.v1.ForkR\x04fork\"G\n" +
 	"\n" +
 	"AddReplica\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12 \n" +
@@ -2404,7 +2467,10 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\"{\n" +
 	"\vTableResult\x125\n" +
 	"\x05table\x18\x01 \x01(\v2\x1f.metasrv.storage.v1.TableRecordR\x05table\x125\n" +
-	"\x05route\x18\x02 \x01(\v2\x1f.metasrv.storage.v1.RouteRecordR\x05route*\x8a\x01\n" +
+	"\x05route\x18\x02 \x01(\v2\x1f.metasrv.storage.v1.RouteRecordR\x05route\"R\n" +
+	"\vForksRecord\x12\x1b\n" +
+	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12&\n" +
+	"\x05forks\x18\x02 \x03(\v2\x10.metasrv.v1.ForkR\x05forks*\x8a\x01\n" +
 	"\x0fRepartitionKind\x12 \n" +
 	"\x1cREPARTITION_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16REPARTITION_KIND_SPLIT\x10\x01\x12\x1a\n" +
@@ -2431,7 +2497,7 @@ func file_metasrv_storage_v1_router_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_storage_v1_router_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_metasrv_storage_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_metasrv_storage_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_metasrv_storage_v1_router_proto_goTypes = []any{
 	(RepartitionKind)(0),        // 0: metasrv.storage.v1.RepartitionKind
 	(RepartitionAction)(0),      // 1: metasrv.storage.v1.RepartitionAction
@@ -2464,35 +2530,37 @@ var file_metasrv_storage_v1_router_proto_goTypes = []any{
 	(*SealedRegion)(nil),        // 28: metasrv.storage.v1.SealedRegion
 	(*DroppedReplica)(nil),      // 29: metasrv.storage.v1.DroppedReplica
 	(*TableResult)(nil),         // 30: metasrv.storage.v1.TableResult
-	(v1.StorageKind)(0),         // 31: metasrv.v1.StorageKind
-	(v1.Ability)(0),             // 32: metasrv.v1.Ability
-	(*v1.Partition)(nil),        // 33: metasrv.v1.Partition
-	(*v1.Lineage)(nil),          // 34: metasrv.v1.Lineage
-	(*v1.TableName)(nil),        // 35: metasrv.v1.TableName
-	(*v1.TableSchema)(nil),      // 36: metasrv.v1.TableSchema
-	(*v1.PartitionRule)(nil),    // 37: metasrv.v1.PartitionRule
-	(*Refusal)(nil),             // 38: metasrv.storage.v1.Refusal
-	(*v1.RangeBound)(nil),       // 39: metasrv.v1.RangeBound
-	(*TableRecord)(nil),         // 40: metasrv.storage.v1.TableRecord
+	(*ForksRecord)(nil),         // 31: metasrv.storage.v1.ForksRecord
+	(v1.StorageKind)(0),         // 32: metasrv.v1.StorageKind
+	(v1.Ability)(0),             // 33: metasrv.v1.Ability
+	(*v1.Partition)(nil),        // 34: metasrv.v1.Partition
+	(*v1.Lineage)(nil),          // 35: metasrv.v1.Lineage
+	(*v1.TableName)(nil),        // 36: metasrv.v1.TableName
+	(*v1.TableSchema)(nil),      // 37: metasrv.v1.TableSchema
+	(*v1.PartitionRule)(nil),    // 38: metasrv.v1.PartitionRule
+	(*v1.Fork)(nil),             // 39: metasrv.v1.Fork
+	(*Refusal)(nil),             // 40: metasrv.storage.v1.Refusal
+	(*v1.RangeBound)(nil),       // 41: metasrv.v1.RangeBound
+	(*TableRecord)(nil),         // 42: metasrv.storage.v1.TableRecord
 }
 var file_metasrv_storage_v1_router_proto_depIdxs = []int32{
 	3,  // 0: metasrv.storage.v1.RouteRecord.regions:type_name -> metasrv.storage.v1.RegionRecord
-	31, // 1: metasrv.storage.v1.RouteRecord.storage:type_name -> metasrv.v1.StorageKind
-	32, // 2: metasrv.storage.v1.RouteRecord.required_abilities:type_name -> metasrv.v1.Ability
-	33, // 3: metasrv.storage.v1.RegionRecord.partition:type_name -> metasrv.v1.Partition
+	32, // 1: metasrv.storage.v1.RouteRecord.storage:type_name -> metasrv.v1.StorageKind
+	33, // 2: metasrv.storage.v1.RouteRecord.required_abilities:type_name -> metasrv.v1.Ability
+	34, // 3: metasrv.storage.v1.RegionRecord.partition:type_name -> metasrv.v1.Partition
 	4,  // 4: metasrv.storage.v1.RegionRecord.replicas:type_name -> metasrv.storage.v1.ReplicaRecord
-	34, // 5: metasrv.storage.v1.RegionRecord.lineage:type_name -> metasrv.v1.Lineage
-	35, // 6: metasrv.storage.v1.CreateTable.name:type_name -> metasrv.v1.TableName
-	36, // 7: metasrv.storage.v1.CreateTable.schema:type_name -> metasrv.v1.TableSchema
-	37, // 8: metasrv.storage.v1.CreateTable.partition_rule:type_name -> metasrv.v1.PartitionRule
+	35, // 5: metasrv.storage.v1.RegionRecord.lineage:type_name -> metasrv.v1.Lineage
+	36, // 6: metasrv.storage.v1.CreateTable.name:type_name -> metasrv.v1.TableName
+	37, // 7: metasrv.storage.v1.CreateTable.schema:type_name -> metasrv.v1.TableSchema
+	38, // 8: metasrv.storage.v1.CreateTable.partition_rule:type_name -> metasrv.v1.PartitionRule
 	6,  // 9: metasrv.storage.v1.CreateTable.regions:type_name -> metasrv.storage.v1.PlannedRegion
-	33, // 10: metasrv.storage.v1.PlannedRegion.partition:type_name -> metasrv.v1.Partition
+	34, // 10: metasrv.storage.v1.PlannedRegion.partition:type_name -> metasrv.v1.Partition
 	7,  // 11: metasrv.storage.v1.PlannedRegion.replicas:type_name -> metasrv.storage.v1.PlannedReplica
-	36, // 12: metasrv.storage.v1.CommitTable.schema:type_name -> metasrv.v1.TableSchema
+	37, // 12: metasrv.storage.v1.CommitTable.schema:type_name -> metasrv.v1.TableSchema
 	9,  // 13: metasrv.storage.v1.CommitTable.replicas:type_name -> metasrv.storage.v1.CommittedReplica
-	35, // 14: metasrv.storage.v1.DropTable.name:type_name -> metasrv.v1.TableName
-	35, // 15: metasrv.storage.v1.UndropTable.name:type_name -> metasrv.v1.TableName
-	35, // 16: metasrv.storage.v1.PurgeTable.name:type_name -> metasrv.v1.TableName
+	36, // 14: metasrv.storage.v1.DropTable.name:type_name -> metasrv.v1.TableName
+	36, // 15: metasrv.storage.v1.UndropTable.name:type_name -> metasrv.v1.TableName
+	36, // 16: metasrv.storage.v1.PurgeTable.name:type_name -> metasrv.v1.TableName
 	29, // 17: metasrv.storage.v1.ConfirmDropped.replicas:type_name -> metasrv.storage.v1.DroppedReplica
 	15, // 18: metasrv.storage.v1.ConfirmDropped.nodes:type_name -> metasrv.storage.v1.NodeDrops
 	29, // 19: metasrv.storage.v1.NodeDrops.replicas:type_name -> metasrv.storage.v1.DroppedReplica
@@ -2503,20 +2571,22 @@ var file_metasrv_storage_v1_router_proto_depIdxs = []int32{
 	22, // 24: metasrv.storage.v1.RegionChange.add_replica:type_name -> metasrv.storage.v1.AddReplica
 	23, // 25: metasrv.storage.v1.RegionChange.remove_replica:type_name -> metasrv.storage.v1.RemoveReplica
 	18, // 26: metasrv.storage.v1.RegionChange.announce_addresses:type_name -> metasrv.storage.v1.AnnounceAddresses
-	38, // 27: metasrv.storage.v1.RegionChangeResult.refusal:type_name -> metasrv.storage.v1.Refusal
-	3,  // 28: metasrv.storage.v1.RegionChangeResult.region:type_name -> metasrv.storage.v1.RegionRecord
-	24, // 29: metasrv.storage.v1.ChangeRegionsResult.results:type_name -> metasrv.storage.v1.RegionChangeResult
-	0,  // 30: metasrv.storage.v1.Repartition.kind:type_name -> metasrv.storage.v1.RepartitionKind
-	39, // 31: metasrv.storage.v1.Repartition.at:type_name -> metasrv.v1.RangeBound
-	1,  // 32: metasrv.storage.v1.RepartitionChange.action:type_name -> metasrv.storage.v1.RepartitionAction
-	28, // 33: metasrv.storage.v1.RepartitionChange.sources:type_name -> metasrv.storage.v1.SealedRegion
-	40, // 34: metasrv.storage.v1.TableResult.table:type_name -> metasrv.storage.v1.TableRecord
-	2,  // 35: metasrv.storage.v1.TableResult.route:type_name -> metasrv.storage.v1.RouteRecord
-	36, // [36:36] is the sub-list for method output_type
-	36, // [36:36] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	39, // 27: metasrv.storage.v1.SetInSync.fork:type_name -> metasrv.v1.Fork
+	40, // 28: metasrv.storage.v1.RegionChangeResult.refusal:type_name -> metasrv.storage.v1.Refusal
+	3,  // 29: metasrv.storage.v1.RegionChangeResult.region:type_name -> metasrv.storage.v1.RegionRecord
+	24, // 30: metasrv.storage.v1.ChangeRegionsResult.results:type_name -> metasrv.storage.v1.RegionChangeResult
+	0,  // 31: metasrv.storage.v1.Repartition.kind:type_name -> metasrv.storage.v1.RepartitionKind
+	41, // 32: metasrv.storage.v1.Repartition.at:type_name -> metasrv.v1.RangeBound
+	1,  // 33: metasrv.storage.v1.RepartitionChange.action:type_name -> metasrv.storage.v1.RepartitionAction
+	28, // 34: metasrv.storage.v1.RepartitionChange.sources:type_name -> metasrv.storage.v1.SealedRegion
+	42, // 35: metasrv.storage.v1.TableResult.table:type_name -> metasrv.storage.v1.TableRecord
+	2,  // 36: metasrv.storage.v1.TableResult.route:type_name -> metasrv.storage.v1.RouteRecord
+	39, // 37: metasrv.storage.v1.ForksRecord.forks:type_name -> metasrv.v1.Fork
+	38, // [38:38] is the sub-list for method output_type
+	38, // [38:38] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_storage_v1_router_proto_init() }
@@ -2540,7 +2610,7 @@ func file_metasrv_storage_v1_router_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_storage_v1_router_proto_rawDesc), len(file_metasrv_storage_v1_router_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   29,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
