@@ -91,6 +91,7 @@ func (a *Agent) collect(ctx context.Context) (client.HeartbeatReport, error) {
 	if report.NodeStat.DiskUsedBytes = disk.Used; isOutOfSpace(a.folder.LastDiskError()) {
 		report.NodeStat.DiskUsedBytes = disk.Total // the reserve is not for new replicas
 	}
+	a.folder.reportRollbacks(report.NodeStat)
 	if a.cfg.FillNodeStat != nil {
 		a.cfg.FillNodeStat(ctx, report.NodeStat)
 	}

@@ -48,6 +48,7 @@ func (g *region) create(ctx context.Context, id metasrv.ReplicaID, config *metas
 	if err := g.m.cfg.Store.Create(ctx, state); err != nil {
 		return err
 	}
+	g.verified.Store(true)
 	g.lead()
 	g.m.cfg.Logger.Info("region created", "region_id", g.id, "replica_id", id, "role", state.Role)
 	return nil

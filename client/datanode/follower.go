@@ -86,6 +86,7 @@ func (f *Follower) Progress() Progress {
 	p := Progress{Peer: f.config.GetPeer(), Match: f.match, Known: f.matchKnown, Committed: l.committed, Required: f.required()}
 	p.Route = &Route{ClusterId: cluster, NodeId: p.Peer.GetId(), RegionId: uint64(l.region.id), ReplicaId: f.id, LeaderEpoch: l.epoch}
 	f.addSchema(p.Route)
+	l.addForks(p.Route)
 	p.Route.LogSequence = new(f.l.last)
 	if f.config.GetLearner() && !f.required() {
 		p.Backlog = f.backlog
@@ -117,7 +118,7 @@ func (f *Follower) required() bool { return f.config.GetInSync() || f.joining }
 
 // caughtUp reports whether the follower has all writes that may be acknowledged. l.mu is held.
 func (f *Follower) caughtUp() bool {
-	return f.matchKnown && f.hasSchema() && f.match.Seq >= max(f.l.committed, f.l.inherited)
+	return f.matchKnown && f.hasSchema() && f.match.Seq >= max(f.l.committed, f.l.inherited.Seq)
 }
 
 // idle reports whether the follower has the whole log and the schema. l.mu is held.
@@ -189,7 +190,7 @@ func (f *Follower) catchUp() (*Ack, error) {
 		err = errors.New("CatchUp has returned no Ack")
 	case ack.GetSchemaVersion() < schemaVersion:
 		err = fmt.Errorf("it has not stored schema version %d", schemaVersion)
-	case ack.GetLogSequence() > l.inherited && ack.GetLogEpoch() != l.epoch:
+	case ack.GetLogSequence() > l.inherited.Seq && ack.GetLogEpoch() != l.epoch:
 		err = fmt.Errorf("it has kept entry %d of epoch %d, which the region leader lacks", ack.GetLogSequence(), ack.GetLogEpoch())
 	case ack.GetLogSequence() > g.m.state(g.id).LogEnd.Seq:
 		err = f.checkNotRolledBack(ack.GetLogSequence())

@@ -27,7 +27,7 @@ func (l *leadership) reconcileInSyncSet(elapsed time.Duration, joins *int) {
 	mayShrink := l.advanceTimers(elapsed) && l.region.m.conditionOf(cfg.Store.ProbeDisk()) != diskFails
 	if change := l.planInSyncChange(mayShrink, joins); change != nil {
 		cfg.Logger.Info("region asks for another in-sync set", "region_id", l.region.id, "replica_id", l.replica,
-			"leader_epoch", l.epoch, "conf_version", change.GetConfVersion(), "in_sync", change.GetInSyncReplicaIds())
+			"leader_epoch", l.epoch, "conf_version", change.GetConfVersion(), "in_sync", change.GetInSyncReplicaIds(), "fork", change.GetFork() != nil)
 		cfg.Heartbeats.ChangeInSync(change)
 	}
 }
@@ -92,11 +92,15 @@ func (l *leadership) planInSyncChange(mayShrink bool, joins *int) *metasrvpb.InS
 	if released {
 		l.notify()
 	}
-	if changes {
+	var fork *metasrvpb.Fork
+	if lease.Granted && !away {
+		fork = l.planFork(set)
+	}
+	if changes || fork != nil {
 		slices.Sort(set)
 		l.leasedAtRequest, l.pendingChange = lease.Granted, &metasrvpb.InSyncChange{
 			RegionId: uint64(l.region.id), ReplicaId: uint64(l.replica), LeaderEpoch: l.epoch,
-			ConfVersion: l.config.GetConfVersion(), InSyncReplicaIds: set,
+			ConfVersion: l.config.GetConfVersion(), InSyncReplicaIds: set, Fork: fork,
 		}
 	}
 	return l.pendingChange
@@ -117,6 +121,11 @@ func (l *leadership) configAfter(result *metasrvpb.InSyncResult) *metasrvpb.Regi
 	case result.GetChange() != nil && !proto.Equal(result.GetChange(), asked):
 		// An instruction has overtaken this result. Its numbers would read as a refusal of asked.
 		return nil
+	}
+	if asked.GetFork() != nil && result.GetRefused() == "" { // this metasrv records no forks
+		l.markVerified()
+	}
+	switch {
 	case result.GetConfVersion() == asked.GetConfVersion(), beingCreated:
 		l.pendingChange = nil
 		for _, f := range l.followers {

@@ -161,6 +161,9 @@ func (m *Manager) drop(ctx context.Context, i *metasrvpb.DropRegion) error {
 		if err := cmp.Or(state.checkID(i.GetReplicaId()), state.checkNotStale(i.GetLeaderEpoch(), i.GetConfVersion())); err != nil {
 			return err
 		}
+		if err := g.saveRollback(state, i.GetForks()); err != nil {
+			return err
+		}
 		return g.drop(ctx, state, i.GetReason())
 	})
 }

@@ -22,7 +22,9 @@ type leadership struct {
 	epoch   uint64
 	// inherited is the end of the log when the leadership began. An earlier leader may have
 	// acknowledged all of it.
-	inherited uint64
+	inherited Position
+	// verified is closed once the leader may store writes.
+	verified chan struct{}
 	// ctx ends with the leadership.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
@@ -45,10 +47,13 @@ type leadership struct {
 
 func newLeadership(g *region, s ReplicaState) *leadership {
 	l := &leadership{
-		region: g, replica: s.ID, epoch: s.Epoch, inherited: s.LogEnd.Seq, last: s.LogEnd.Seq,
+		region: g, replica: s.ID, epoch: s.Epoch, inherited: s.LogEnd, last: s.LogEnd.Seq, verified: make(chan struct{}),
 		changed: make(chan struct{}), followers: map[uint64]*Follower{}, table: s.Table,
 	}
 	l.ctx, l.cancel = context.WithCancelCause(g.m.ctx)
+	if g.mayLeadAtOnce(s.Config) {
+		l.markVerified()
+	}
 	return l
 }
 
@@ -105,6 +110,7 @@ func (l *leadership) refresh() client.LeaseStatus {
 	}
 	if lease.Granted { // before that, the stored in-sync set may be too small
 		l.committed = max(l.committed, stored)
+		l.verifyByComparison()
 	}
 	return lease
 }

@@ -54,7 +54,7 @@ func (m *Manager) ReadIndex(ctx context.Context, route *Route, follower metasrv.
 	if f := l.followers[uint64(follower)]; follower != 0 && (f == nil || !f.required()) {
 		return 0, state.invalidRoute(fmt.Sprintf("replica %s is not in sync", follower))
 	}
-	return max(l.committed, l.inherited), nil
+	return max(l.committed, l.inherited.Seq), nil
 }
 
 // confirm returns nil if no other replica had begun to lead at some moment during the call. A lease

@@ -20,6 +20,12 @@ type region struct {
 	// the Manager has dropped this value.
 	storage   *semaphore.Weighted
 	forgotten bool
+	// followedEpoch is the epoch of the last leader that this process has followed. storage guards it.
+	followedEpoch uint64
+	// verified is false while the log may be from an old disk image. requestedFork is the epoch of the
+	// last fork that this process has asked for.
+	verified      atomic.Bool
+	requestedFork atomic.Uint64
 	// closed is true from CloseRegion until OpenRegion.
 	closed atomic.Bool
 	// leading is nil unless the replica leads. mu is held to change it.

@@ -92,6 +92,9 @@ func (m *Manager) Write(ctx context.Context, route *Route, store func(Append) er
 	if err != nil {
 		return err
 	}
+	if err := l.awaitVerified(ctx); err != nil {
+		return err
+	}
 	var grace time.Duration
 	var grown bool
 	var storeErr error
@@ -144,7 +147,7 @@ func (l *leadership) publish(last uint64, grace time.Duration) {
 // Follow is like Node.Follow.
 func (m *Manager) Follow(ctx context.Context, route *Route, store func() error) (ack *Ack, err error) {
 	epoch := route.GetLeaderEpoch()
-	err = m.withStorage(ctx, metasrv.RegionID(route.GetRegionId()), func(g *region, _ ReplicaState) error {
+	err = m.withStorage(ctx, metasrv.RegionID(route.GetRegionId()), func(g *region, before ReplicaState) error {
 		switch state, err := m.Lookup(route); {
 		case err != nil:
 			return err
@@ -167,10 +170,15 @@ func (m *Manager) Follow(ctx context.Context, route *Route, store func() error) 
 		if err := g.checkSpaceToFollow(route); err != nil {
 			return err
 		}
+		if err := g.saveRollback(before, route.GetForks()); err != nil {
+			return err
+		}
+		g.followedEpoch = epoch
 		if err := store(); err != nil {
 			return err
 		}
 		stored := m.state(g.id)
+		g.noteFollowed(route, before.LogEnd, stored.LogEnd)
 		ack = &Ack{LogEpoch: stored.LogEnd.Epoch, LogSequence: stored.LogEnd.Seq, SchemaVersion: stored.schemaVersion(), Incarnation: m.cfg.Heartbeats.Incarnation()}
 		return nil
 	})

@@ -41,6 +41,16 @@ func NewerThanRestore(node metasrv.NodeID, region metasrv.RegionID) Problem {
 	}
 }
 
+// WritesRolledBack describes a datanode that has saved writes which their regions lack. It is only a
+// notice, because a power failure also leaves such writes, which nobody has acknowledged.
+func WritesRolledBack(node metasrv.NodeID, folders uint32, path string) Problem {
+	return Problem{
+		fmt.Sprintf("node %d has saved writes that their regions lack, in %s below %.300s. If a datanode was started on an old disk image, "+
+			"they may have been acknowledged", node, plural(uint64(folders), "folder"), path),
+		fmt.Sprintf("Write again what you need (see \"Rollback folders\" in docs/datanodes.md), and delete the folders. To find the machine: metactl node get %d", node),
+	}
+}
+
 // NodeDiskFull describes a datanode that refuses rows for lack of space.
 func NodeDiskFull(node metasrv.NodeID) Problem {
 	return Problem{

@@ -185,3 +185,14 @@ func (c *cluster) underLoad(pause time.Duration, do func()) time.Duration {
 	clients.Wait()
 	return slices.Max(slowest)
 }
+
+// count writes the key "k" several times, waits for heartbeats, and returns the last result.
+func (c *cluster) count(writes int, value []byte) (last string) {
+	for range writes {
+		result, err := c.Write(c.t.Context(), "t", "k", value)
+		c.must(err)
+		last = string(result)
+	}
+	time.Sleep(2 * time.Second)
+	return last
+}

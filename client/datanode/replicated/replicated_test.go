@@ -141,19 +141,10 @@ func TestRecoveryOnAnOldFolder(t *testing.T) {
 	for _, kept := range []int{0, 3} {
 		t.Run(fmt.Sprint(kept, " writes"), func(t *testing.T) {
 			simulate(t, 1, func(t *testing.T, c *cluster) {
-				count := func(writes int) (last string) {
-					for range writes {
-						result, err := c.Write(t.Context(), "t", "k", nil)
-						c.must(err)
-						last = string(result)
-					}
-					time.Sleep(2 * time.Second)
-					return last
-				}
 				survivor, image := c.nodes[0], t.TempDir()
-				count(kept)
+				c.count(kept, nil)
 				c.must(os.CopyFS(image, os.DirFS(survivor.dir)))
-				count(5)
+				c.count(5, nil)
 				for _, n := range c.nodes {
 					c.kill(n)
 				}
@@ -167,12 +158,12 @@ func TestRecoveryOnAnOldFolder(t *testing.T) {
 				if c.must(err); !resp.Regions[0].Recovered || resp.Regions[0].LostWrites != 5 {
 					t.Fatal(resp)
 				}
-				count(1)
+				c.count(1, nil)
 				c.start(c.nodes[1])
 				c.start(c.nodes[2])
 				c.awaitInSync()
 				survivor.stop()
-				if got := count(1); got != fmt.Sprint(kept+2) {
+				if got := c.count(1, nil); got != fmt.Sprint(kept+2) {
 					t.Errorf("the next leader counts %s, want %d", got, kept+2)
 				}
 			})

@@ -1,6 +1,7 @@
 package datanode
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/metasrv/metasrv"
@@ -95,6 +96,15 @@ func (s kitStore) Drop(ctx context.Context, state kit.ReplicaState) error {
 	return err
 }
 
+// SaveRollback implements kit.RollbackStore.
+func (s kitStore) SaveRollback(ctx context.Context, state kit.ReplicaState, after kit.Position) error {
+	r, err := s.store.Replica(state.Region)
+	if err != nil {
+		return err
+	}
+	return s.WriteRollback(state, after, func(dir string) error { return r.SaveRollback(ctx, store.Position(after), dir) })
+}
+
 // Reopen implements kit.Reopener.
 func (s kitStore) Reopen(ctx context.Context, region metasrv.RegionID) { s.store.Reopen(ctx, region) }
 
@@ -108,15 +118,17 @@ func (s kitStore) CatchUp(ctx context.Context, f *kit.Follower) (*kit.Ack, error
 }
 
 func kitRoute(route *tsdbpb.Route) *kit.Route {
+	route = cmp.Or(route, &tsdbpb.Route{})
 	return &kit.Route{
 		RegionId: route.GetRegionId(), ReplicaId: route.GetReplicaId(), LeaderEpoch: route.GetLeaderEpoch(),
-		SchemaVersion: route.GetSchemaVersion(), Schema: route.GetSchema(),
+		SchemaVersion: route.GetSchemaVersion(), Schema: route.GetSchema(), Forks: route.GetForks(), VerifiedSequence: route.VerifiedSequence,
 	}
 }
 
 func tsdbRoute(route *kit.Route) *tsdbpb.Route {
+	route = cmp.Or(route, &kit.Route{})
 	return &tsdbpb.Route{
 		RegionId: route.GetRegionId(), ReplicaId: route.GetReplicaId(), LeaderEpoch: route.GetLeaderEpoch(),
-		SchemaVersion: route.GetSchemaVersion(), Schema: route.GetSchema(),
+		SchemaVersion: route.GetSchemaVersion(), Schema: route.GetSchema(), Forks: route.GetForks(), VerifiedSequence: route.VerifiedSequence,
 	}
 }

@@ -43,3 +43,17 @@ func deletionProblems(v state.View, t *heartbeat.Tracker, nodes []heartbeat.Node
 	}
 	return problems
 }
+
+// rollbackNotices returns a notice if datanodes have rollback folders.
+func rollbackNotices(nodes []heartbeat.NodeStatus) []string {
+	var found []health.Problem
+	for _, n := range nodes {
+		if folders := n.Stat.GetRollbacks(); folders > 0 {
+			found = append(found, health.WritesRolledBack(n.ID, folders, n.Stat.GetRollbackPath()))
+		}
+	}
+	if len(found) == 0 {
+		return nil
+	}
+	return []string{found[0].OnMoreNodes(len(found) - 1).String()}
+}

@@ -41,6 +41,7 @@ func (m *Monitor) Notices(now time.Time) (notices []string) {
 				notices = append(notices, health.NodeTLSFailures(m.member.ID(), refusal).String())
 			}
 		}
+		notices = append(notices, rollbackNotices(nodes)...)
 		if nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.Implausible == "" }); len(nodes) > 0 {
 			notices = append(notices, health.ImplausibleNodeStats(nodes[0].ID, nodes[0].Implausible, len(nodes)-1).String())
 		}

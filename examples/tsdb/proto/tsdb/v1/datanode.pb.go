@@ -107,8 +107,11 @@ type Route struct {
 	// As in metasrv.datanode.v1.Route. Releases e0c9e57 and 254450c omit both fields.
 	SchemaVersion uint64        `protobuf:"varint,5,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
 	Schema        *v1.SetSchema `protobuf:"bytes,6,opt,name=schema,proto3" json:"schema,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// As in metasrv.datanode.v1.Route. Releases up to 04c172bf omit both fields.
+	Forks            []*v1.Fork `protobuf:"bytes,7,rep,name=forks,proto3" json:"forks,omitempty"`
+	VerifiedSequence *uint64    `protobuf:"varint,8,opt,name=verified_sequence,json=verifiedSequence,proto3,oneof" json:"verified_sequence,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Route) Reset() {
@@ -181,6 +184,20 @@ func (x *Route) GetSchema() *v1.SetSchema {
 		return x.Schema
 	}
 	return nil
+}
+
+func (x *Route) GetForks() []*v1.Fork {
+	if x != nil {
+		return x.Forks
+	}
+	return nil
+}
+
+func (x *Route) GetVerifiedSequence() uint64 {
+	if x != nil && x.VerifiedSequence != nil {
+		return *x.VerifiedSequence
+	}
+	return 0
 }
 
 // ReplicaPeer is another replica of a region.
@@ -1648,7 +1665,7 @@ var File_tsdb_v1_datanode_proto protoreflect.FileDescriptor
 
 const file_tsdb_v1_datanode_proto_rawDesc = "" +
 	"\n" +
-	"\x16tsdb/v1/datanode.proto\x12\atsdb.v1\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\x1a\x13tsdb/v1/batch.proto\x1a\x17tsdb/v1/reduction.proto\"\xe1\x01\n" +
+	"\x16tsdb/v1/datanode.proto\x12\atsdb.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\x1a\x13tsdb/v1/batch.proto\x1a\x17tsdb/v1/reduction.proto\"\xd1\x02\n" +
 	"\x05Route\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
@@ -1656,7 +1673,10 @@ const file_tsdb_v1_datanode_proto_rawDesc = "" +
 	"\fleader_epoch\x18\x03 \x01(\x04R\vleaderEpoch\x12#\n" +
 	"\rroute_version\x18\x04 \x01(\x04R\frouteVersion\x12%\n" +
 	"\x0eschema_version\x18\x05 \x01(\x04R\rschemaVersion\x12-\n" +
-	"\x06schema\x18\x06 \x01(\v2\x15.metasrv.v1.SetSchemaR\x06schema\"R\n" +
+	"\x06schema\x18\x06 \x01(\v2\x15.metasrv.v1.SetSchemaR\x06schema\x12&\n" +
+	"\x05forks\x18\a \x03(\v2\x10.metasrv.v1.ForkR\x05forks\x120\n" +
+	"\x11verified_sequence\x18\b \x01(\x04H\x00R\x10verifiedSequence\x88\x01\x01B\x14\n" +
+	"\x12_verified_sequence\"R\n" +
 	"\vReplicaPeer\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12$\n" +
@@ -1831,66 +1851,68 @@ var file_tsdb_v1_datanode_proto_goTypes = []any{
 	(*StatusResponse)(nil),       // 22: tsdb.v1.StatusResponse
 	(*ReplicaStatus)(nil),        // 23: tsdb.v1.ReplicaStatus
 	(*v1.SetSchema)(nil),         // 24: metasrv.v1.SetSchema
-	(*v1.Peer)(nil),              // 25: metasrv.v1.Peer
-	(v1.ReplicaRole)(0),          // 26: metasrv.v1.ReplicaRole
-	(*v1.TableName)(nil),         // 27: metasrv.v1.TableName
-	(*v1.TableSchema)(nil),       // 28: metasrv.v1.TableSchema
-	(*v1.Table)(nil),             // 29: metasrv.v1.Table
-	(*RowBatch)(nil),             // 30: tsdb.v1.RowBatch
-	(*v1.Value)(nil),             // 31: metasrv.v1.Value
-	(*Reduction)(nil),            // 32: tsdb.v1.Reduction
+	(*v1.Fork)(nil),              // 25: metasrv.v1.Fork
+	(*v1.Peer)(nil),              // 26: metasrv.v1.Peer
+	(v1.ReplicaRole)(0),          // 27: metasrv.v1.ReplicaRole
+	(*v1.TableName)(nil),         // 28: metasrv.v1.TableName
+	(*v1.TableSchema)(nil),       // 29: metasrv.v1.TableSchema
+	(*v1.Table)(nil),             // 30: metasrv.v1.Table
+	(*RowBatch)(nil),             // 31: tsdb.v1.RowBatch
+	(*v1.Value)(nil),             // 32: metasrv.v1.Value
+	(*Reduction)(nil),            // 33: tsdb.v1.Reduction
 }
 var file_tsdb_v1_datanode_proto_depIdxs = []int32{
 	24, // 0: tsdb.v1.Route.schema:type_name -> metasrv.v1.SetSchema
-	25, // 1: tsdb.v1.ReplicaPeer.peer:type_name -> metasrv.v1.Peer
-	1,  // 2: tsdb.v1.CreateRegionRequest.route:type_name -> tsdb.v1.Route
-	26, // 3: tsdb.v1.CreateRegionRequest.role:type_name -> metasrv.v1.ReplicaRole
-	27, // 4: tsdb.v1.CreateRegionRequest.table_name:type_name -> metasrv.v1.TableName
-	28, // 5: tsdb.v1.CreateRegionRequest.schema:type_name -> metasrv.v1.TableSchema
-	2,  // 6: tsdb.v1.CreateRegionRequest.peers:type_name -> tsdb.v1.ReplicaPeer
-	29, // 7: tsdb.v1.CreateRegionRequest.table:type_name -> metasrv.v1.Table
-	1,  // 8: tsdb.v1.WriteRequest.route:type_name -> tsdb.v1.Route
-	30, // 9: tsdb.v1.WriteRequest.rows:type_name -> tsdb.v1.RowBatch
-	30, // 10: tsdb.v1.LogRecord.rows:type_name -> tsdb.v1.RowBatch
-	1,  // 11: tsdb.v1.ReplicateRequest.route:type_name -> tsdb.v1.Route
-	10, // 12: tsdb.v1.ReplicateRequest.records:type_name -> tsdb.v1.LogRecord
-	9,  // 13: tsdb.v1.ReplicateRequest.previous:type_name -> tsdb.v1.Position
-	9,  // 14: tsdb.v1.ReplicateResponse.hint:type_name -> tsdb.v1.Position
-	9,  // 15: tsdb.v1.ReplicateResponse.end:type_name -> tsdb.v1.Position
-	1,  // 16: tsdb.v1.InstallRequest.route:type_name -> tsdb.v1.Route
-	9,  // 17: tsdb.v1.InstallResponse.end:type_name -> tsdb.v1.Position
-	0,  // 18: tsdb.v1.Filter.comparison:type_name -> tsdb.v1.Comparison
-	31, // 19: tsdb.v1.Filter.values:type_name -> metasrv.v1.Value
-	1,  // 20: tsdb.v1.QueryRequest.route:type_name -> tsdb.v1.Route
-	15, // 21: tsdb.v1.QueryRequest.filters:type_name -> tsdb.v1.Filter
-	16, // 22: tsdb.v1.QueryRequest.order:type_name -> tsdb.v1.Order
-	32, // 23: tsdb.v1.QueryRequest.reduction:type_name -> tsdb.v1.Reduction
-	30, // 24: tsdb.v1.QueryResponse.rows:type_name -> tsdb.v1.RowBatch
-	1,  // 25: tsdb.v1.ConfirmRequest.route:type_name -> tsdb.v1.Route
-	23, // 26: tsdb.v1.StatusResponse.replicas:type_name -> tsdb.v1.ReplicaStatus
-	26, // 27: tsdb.v1.ReplicaStatus.role:type_name -> metasrv.v1.ReplicaRole
-	27, // 28: tsdb.v1.ReplicaStatus.table_name:type_name -> metasrv.v1.TableName
-	3,  // 29: tsdb.v1.Datanode.CreateRegion:input_type -> tsdb.v1.CreateRegionRequest
-	5,  // 30: tsdb.v1.Datanode.DropRegion:input_type -> tsdb.v1.DropRegionRequest
-	7,  // 31: tsdb.v1.Datanode.Write:input_type -> tsdb.v1.WriteRequest
-	11, // 32: tsdb.v1.Datanode.Replicate:input_type -> tsdb.v1.ReplicateRequest
-	13, // 33: tsdb.v1.Datanode.Install:input_type -> tsdb.v1.InstallRequest
-	17, // 34: tsdb.v1.Datanode.Query:input_type -> tsdb.v1.QueryRequest
-	19, // 35: tsdb.v1.Datanode.Confirm:input_type -> tsdb.v1.ConfirmRequest
-	21, // 36: tsdb.v1.Datanode.Status:input_type -> tsdb.v1.StatusRequest
-	4,  // 37: tsdb.v1.Datanode.CreateRegion:output_type -> tsdb.v1.CreateRegionResponse
-	6,  // 38: tsdb.v1.Datanode.DropRegion:output_type -> tsdb.v1.DropRegionResponse
-	8,  // 39: tsdb.v1.Datanode.Write:output_type -> tsdb.v1.WriteResponse
-	12, // 40: tsdb.v1.Datanode.Replicate:output_type -> tsdb.v1.ReplicateResponse
-	14, // 41: tsdb.v1.Datanode.Install:output_type -> tsdb.v1.InstallResponse
-	18, // 42: tsdb.v1.Datanode.Query:output_type -> tsdb.v1.QueryResponse
-	20, // 43: tsdb.v1.Datanode.Confirm:output_type -> tsdb.v1.ConfirmResponse
-	22, // 44: tsdb.v1.Datanode.Status:output_type -> tsdb.v1.StatusResponse
-	37, // [37:45] is the sub-list for method output_type
-	29, // [29:37] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	25, // 1: tsdb.v1.Route.forks:type_name -> metasrv.v1.Fork
+	26, // 2: tsdb.v1.ReplicaPeer.peer:type_name -> metasrv.v1.Peer
+	1,  // 3: tsdb.v1.CreateRegionRequest.route:type_name -> tsdb.v1.Route
+	27, // 4: tsdb.v1.CreateRegionRequest.role:type_name -> metasrv.v1.ReplicaRole
+	28, // 5: tsdb.v1.CreateRegionRequest.table_name:type_name -> metasrv.v1.TableName
+	29, // 6: tsdb.v1.CreateRegionRequest.schema:type_name -> metasrv.v1.TableSchema
+	2,  // 7: tsdb.v1.CreateRegionRequest.peers:type_name -> tsdb.v1.ReplicaPeer
+	30, // 8: tsdb.v1.CreateRegionRequest.table:type_name -> metasrv.v1.Table
+	1,  // 9: tsdb.v1.WriteRequest.route:type_name -> tsdb.v1.Route
+	31, // 10: tsdb.v1.WriteRequest.rows:type_name -> tsdb.v1.RowBatch
+	31, // 11: tsdb.v1.LogRecord.rows:type_name -> tsdb.v1.RowBatch
+	1,  // 12: tsdb.v1.ReplicateRequest.route:type_name -> tsdb.v1.Route
+	10, // 13: tsdb.v1.ReplicateRequest.records:type_name -> tsdb.v1.LogRecord
+	9,  // 14: tsdb.v1.ReplicateRequest.previous:type_name -> tsdb.v1.Position
+	9,  // 15: tsdb.v1.ReplicateResponse.hint:type_name -> tsdb.v1.Position
+	9,  // 16: tsdb.v1.ReplicateResponse.end:type_name -> tsdb.v1.Position
+	1,  // 17: tsdb.v1.InstallRequest.route:type_name -> tsdb.v1.Route
+	9,  // 18: tsdb.v1.InstallResponse.end:type_name -> tsdb.v1.Position
+	0,  // 19: tsdb.v1.Filter.comparison:type_name -> tsdb.v1.Comparison
+	32, // 20: tsdb.v1.Filter.values:type_name -> metasrv.v1.Value
+	1,  // 21: tsdb.v1.QueryRequest.route:type_name -> tsdb.v1.Route
+	15, // 22: tsdb.v1.QueryRequest.filters:type_name -> tsdb.v1.Filter
+	16, // 23: tsdb.v1.QueryRequest.order:type_name -> tsdb.v1.Order
+	33, // 24: tsdb.v1.QueryRequest.reduction:type_name -> tsdb.v1.Reduction
+	31, // 25: tsdb.v1.QueryResponse.rows:type_name -> tsdb.v1.RowBatch
+	1,  // 26: tsdb.v1.ConfirmRequest.route:type_name -> tsdb.v1.Route
+	23, // 27: tsdb.v1.StatusResponse.replicas:type_name -> tsdb.v1.ReplicaStatus
+	27, // 28: tsdb.v1.ReplicaStatus.role:type_name -> metasrv.v1.ReplicaRole
+	28, // 29: tsdb.v1.ReplicaStatus.table_name:type_name -> metasrv.v1.TableName
+	3,  // 30: tsdb.v1.Datanode.CreateRegion:input_type -> tsdb.v1.CreateRegionRequest
+	5,  // 31: tsdb.v1.Datanode.DropRegion:input_type -> tsdb.v1.DropRegionRequest
+	7,  // 32: tsdb.v1.Datanode.Write:input_type -> tsdb.v1.WriteRequest
+	11, // 33: tsdb.v1.Datanode.Replicate:input_type -> tsdb.v1.ReplicateRequest
+	13, // 34: tsdb.v1.Datanode.Install:input_type -> tsdb.v1.InstallRequest
+	17, // 35: tsdb.v1.Datanode.Query:input_type -> tsdb.v1.QueryRequest
+	19, // 36: tsdb.v1.Datanode.Confirm:input_type -> tsdb.v1.ConfirmRequest
+	21, // 37: tsdb.v1.Datanode.Status:input_type -> tsdb.v1.StatusRequest
+	4,  // 38: tsdb.v1.Datanode.CreateRegion:output_type -> tsdb.v1.CreateRegionResponse
+	6,  // 39: tsdb.v1.Datanode.DropRegion:output_type -> tsdb.v1.DropRegionResponse
+	8,  // 40: tsdb.v1.Datanode.Write:output_type -> tsdb.v1.WriteResponse
+	12, // 41: tsdb.v1.Datanode.Replicate:output_type -> tsdb.v1.ReplicateResponse
+	14, // 42: tsdb.v1.Datanode.Install:output_type -> tsdb.v1.InstallResponse
+	18, // 43: tsdb.v1.Datanode.Query:output_type -> tsdb.v1.QueryResponse
+	20, // 44: tsdb.v1.Datanode.Confirm:output_type -> tsdb.v1.ConfirmResponse
+	22, // 45: tsdb.v1.Datanode.Status:output_type -> tsdb.v1.StatusResponse
+	38, // [38:46] is the sub-list for method output_type
+	30, // [30:38] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_tsdb_v1_datanode_proto_init() }
@@ -1900,6 +1922,7 @@ func file_tsdb_v1_datanode_proto_init() {
 	}
 	file_tsdb_v1_batch_proto_init()
 	file_tsdb_v1_reduction_proto_init()
+	file_tsdb_v1_datanode_proto_msgTypes[0].OneofWrappers = []any{}
 	file_tsdb_v1_datanode_proto_msgTypes[19].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -1,0 +1,99 @@
+package datanode
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protojson"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+const (
+	rollbackDir      = "rollback"
+	rollbackInfoFile = "rollback.json"
+)
+
+// rollbackInfo is the content of rollbackInfoFile.
+type rollbackInfo struct {
+	Region        string          `json:"region"`
+	SavedAt       time.Time       `json:"saved_at"`
+	AfterEpoch    uint64          `json:"after_epoch"`
+	AfterSequence uint64          `json:"after_sequence"`
+	Table         json.RawMessage `json:"table"`
+}
+
+func (f *Folder) rollbackPath() string { return filepath.Join(f.path, rollbackDir) }
+
+// WriteRollback atomically creates a folder below "rollback" for the writes of a replica after the
+// given position, unless it exists. fill writes the files. Only an operator deletes such a folder,
+// and until then an Agent reports it to metasrv.
+func (f *Folder) WriteRollback(state ReplicaState, after Position, fill func(dir string) error) error {
+	name := fmt.Sprintf(replicaDirFormat+"-epoch-%d-writes-%d-%d",
+		state.Region.Table(), state.Region.Number(), state.ID, state.LogEnd.Epoch, after.Seq+1, state.LogEnd.Seq)
+	dir := filepath.Join(f.rollbackPath(), name)
+	if _, err := os.Stat(dir); err != nil {
+		err := createDir(dir, func(temp string) error { return errors.Join(fill(temp), writeRollbackInfo(temp, state, after)) })
+		if err != nil {
+			return err
+		}
+		f.logger.Warn("the region went on without writes of this replica, which may have been acknowledged; they are saved", "region_id", state.Region, "folder", dir)
+	}
+	return errors.Join(SyncDir(f.rollbackPath()), SyncDir(f.path))
+}
+
+// CheckRoomForCopy returns an error if a copy of the given size would take over half of the free
+// space.
+func (f *Folder) CheckRoomForCopy(bytes uint64) error {
+	if usage := f.DiskUsage(); usage.Total > 0 && usage.Free/2 < bytes {
+		return fmt.Errorf("a copy of the replica needs %d free bytes, but the disk has %d", 2*bytes, usage.Free)
+	}
+	return nil
+}
+
+// createDir fills a temporary folder, syncs all in it, and renames it to dir.
+func createDir(dir string, fill func(temp string) error) error {
+	temp := dir + tempSuffix
+	defer func() { _ = os.RemoveAll(temp) }() // the next attempt removes it too
+	if err := errors.Join(os.RemoveAll(temp), os.MkdirAll(temp, 0o750)); err != nil {
+		return err
+	}
+	if err := fill(temp); err != nil {
+		return err
+	}
+	if err := filepath.WalkDir(temp, func(path string, _ fs.DirEntry, err error) error { return cmp.Or(err, SyncDir(path)) }); err != nil {
+		return err
+	}
+	return os.Rename(temp, dir)
+}
+
+func writeRollbackInfo(dir string, state ReplicaState, after Position) error {
+	table, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(state.Table)
+	if err != nil {
+		return err
+	}
+	info := rollbackInfo{Region: state.Region.String(), SavedAt: time.Now().UTC(), AfterEpoch: after.Epoch, AfterSequence: after.Seq, Table: table}
+	data, err := json.MarshalIndent(info, "", "  ")
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, rollbackInfoFile), append(data, '\n'), 0o600)
+}
+
+// reportRollbacks adds the folders of WriteRollback to stat.
+func (f *Folder) reportRollbacks(stat *metasrvpb.NodeStat) {
+	entries, _ := os.ReadDir(f.rollbackPath()) // it rarely exists
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), replicaPrefix) && !strings.HasSuffix(e.Name(), tempSuffix) {
+			stat.Rollbacks++
+			stat.RollbackPath = strings.ToValidUTF8(f.rollbackPath(), "?")
+		}
+	}
+}

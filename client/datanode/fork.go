@@ -1,0 +1,107 @@
+package datanode
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// A process can't tell its disk from an old image of it. So the log of a replica is unverified after
+// each start, and a leader stores no write until it is verified. See "Forks" in DESIGN.md.
+
+// newFork returns a fork at the start of the leadership, with the given first epoch.
+func (l *leadership) newFork(epoch uint64) *metasrvpb.Fork {
+	return &metasrvpb.Fork{LeaderEpoch: epoch, LogEpoch: l.inherited.Epoch, LogSequence: l.inherited.Seq}
+}
+
+func (l *leadership) isVerified() bool {
+	select {
+	case <-l.verified:
+		return true
+	default:
+		return false
+	}
+}
+
+// markVerified lets writes begin, and tells the followers. l.mu is held.
+func (l *leadership) markVerified() {
+	if l.isVerified() {
+		return
+	}
+	l.region.verified.Store(true)
+	close(l.verified)
+	for _, f := range l.followers {
+		f.probe()
+	}
+}
+
+// verifyByComparison marks the log as verified if no follower has more. l.mu is held, and the
+// configuration is current.
+func (l *leadership) verifyByComparison() {
+	if l.isVerified() || l.pendingChange.GetFork() != nil { // a write would pass the requested fork
+		return
+	}
+	for _, f := range l.followers {
+		if !f.compared {
+			return
+		}
+	}
+	l.markVerified()
+}
+
+// planFork returns the fork to ask for with the given in-sync set, or nil. It waits for the
+// followers in the set, because a longer log there would make this leader resign. l.mu is held.
+func (l *leadership) planFork(set []uint64) *metasrvpb.Fork {
+	if l.isVerified() || slices.ContainsFunc(set, func(id uint64) bool { return l.followers[id] != nil && !l.followers[id].compared }) {
+		return nil
+	}
+	l.region.requestedFork.Store(l.epoch + 1)
+	return l.newFork(l.epoch + 1)
+}
+
+// mayLeadAtOnce reports whether a leadership with config needs no comparison.
+func (g *region) mayLeadAtOnce(config *metasrvpb.RegionConfig) bool {
+	_, savesRollbacks := g.m.cfg.Store.(RollbackStore)
+	forked := slices.ContainsFunc(config.GetForks(), func(f *metasrvpb.Fork) bool { return f.GetLeaderEpoch() == g.requestedFork.Load() })
+	return !savesRollbacks || g.verified.Load() || forked && g.requestedFork.Load() == config.GetLeaderEpoch()
+}
+
+// awaitVerified waits until the leader may store writes.
+func (l *leadership) awaitVerified(ctx context.Context) error {
+	if l.isVerified() {
+		return nil
+	}
+	select {
+	case <-l.verified:
+		return nil
+	case <-l.ctx.Done():
+		if l.region.m.ctx.Err() == nil {
+			return context.Cause(l.ctx)
+		}
+	case <-ctx.Done():
+	case <-time.After(replicationTimeout):
+	}
+	return metasrv.ErrNotReady.With("region %s: the restarted leader waits for its other replicas, or for a new epoch from metasrv", l.region.id)
+}
+
+// addForks completes the route of a request to a follower. l.mu is held.
+func (l *leadership) addForks(route *Route) {
+	if route.Forks = l.config.GetForks(); l.isVerified() {
+		route.VerifiedSequence = new(max(l.committed, l.inherited.Seq))
+	} else { // the comparison itself removes the entries of earlier epochs
+		route.Forks = append(slices.Clip(route.Forks), l.newFork(l.epoch))
+	}
+}
+
+// noteFollowed records that a request of a region leader has moved the end of the log.
+func (g *region) noteFollowed(route *Route, from, to Position) {
+	switch {
+	case route.VerifiedSequence != nil && to.Seq >= route.GetVerifiedSequence():
+		g.verified.Store(true)
+	case route.VerifiedSequence == nil && len(route.GetForks()) > 0 && from != to:
+		g.verified.Store(false)
+	}
+}

@@ -1,0 +1,87 @@
+package replicated
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// savedCount returns the counter that the only rollback folder of n has, given the writes before it.
+func (c *cluster) savedCount(n *node, before int) int {
+	dirs, err := filepath.Glob(filepath.Join(n.dir, "rollback", "*"))
+	if len(dirs) != 1 {
+		c.t.Fatalf("node %d has the rollback folders %v, %v", n.id, dirs, err)
+	}
+	saved := counters{"k": before}
+	err = readSnapshot(filepath.Join(dirs[0], snapshotFile), func(_ *datanodepb.SnapshotHeader, data io.Reader) error { return saved.Restore(data) })
+	if !errors.Is(err, fs.ErrNotExist) {
+		c.must(err)
+	}
+	lines, err := os.ReadFile(filepath.Join(dirs[0], rollbackFile))
+	c.must(err)
+	for line := range bytes.Lines(lines) {
+		var w savedWrite
+		c.must(json.Unmarshal(line, &w))
+		saved[string(w.Key)]++
+	}
+	return saved["k"]
+}
+
+// The image is from an outage of metasrv, so nobody can recognize it. The large writes outlast the
+// log, and are saved in a snapshot.
+func TestWritesAfterAnUnseenImageAreSaved(t *testing.T) {
+	for survivor, size := range []int{0, 0, 0, 1 << 20} {
+		t.Run(fmt.Sprintf("node %d, %d bytes", survivor%3+1, size), func(t *testing.T) {
+			simulate(t, 1, func(t *testing.T, c *cluster) {
+				n, image := c.nodes[survivor%3], t.TempDir()
+				others := slices.DeleteFunc(slices.Clone(c.nodes), func(o *node) bool { return o == n })
+				c.count(3, nil)
+				c.net.Cut(memberHost)
+				c.must(os.CopyFS(image, os.DirFS(n.dir)))
+				c.count(5, make([]byte, size))
+				for _, n := range c.nodes {
+					c.kill(n)
+				}
+				c.net.Heal(memberHost)
+				n.dir = image
+				c.start(n)
+				c.count(7, nil)
+				c.start(others[0])
+				c.start(others[1])
+				c.awaitInSync()
+				n.stop()
+				if got := c.count(1, nil); got != "11" {
+					t.Errorf("the next leader counts %s, want 11", got)
+				}
+				for _, o := range others {
+					c.wantRollbackNotice(true)
+					if got := c.savedCount(o, 3); got != 8 {
+						t.Errorf("node %d has saved the count %d, want 8", o.id, got)
+					}
+					c.must(os.RemoveAll(filepath.Join(o.dir, "rollback")))
+				}
+				c.wantRollbackNotice(false)
+			})
+		})
+	}
+}
+
+func (c *cluster) wantRollbackNotice(want bool) {
+	time.Sleep(5 * time.Second)
+	status, err := c.Metasrv().Cluster().Status(c.t.Context(), &metasrvpb.StatusRequest{})
+	if c.must(err); strings.Contains(fmt.Sprint(status.Notices), "has saved writes") != want {
+		c.t.Errorf("the notices are %q", status.Notices)
+	}
+}

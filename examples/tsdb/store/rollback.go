@@ -1,0 +1,67 @@
+package store
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"google.golang.org/protobuf/encoding/protojson"
+)
+
+// rollbackReadBytes is how much of the log SaveRollback reads at a time.
+const rollbackReadBytes = 1 << 20
+
+// SaveRollback writes the log records after a position into the folder dir, as writes.jsonl. If the
+// log doesn't reach back that far, it saves a copy of the replica's file instead.
+func (r *Replica) SaveRollback(ctx context.Context, after Position, dir string) error {
+	common, err := r.LastCommonPosition(ctx, after)
+	if err != nil {
+		return err
+	}
+	if common.Seq+1 < r.State().LogFirst {
+		return r.copyInto(ctx, dir)
+	}
+	file, err := os.OpenFile(filepath.Join(dir, "writes.jsonl"), os.O_CREATE|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	w := bufio.NewWriter(file)
+	return cmp.Or(r.encodeLog(ctx, common.Seq+1, w), w.Flush(), file.Close())
+}
+
+func (r *Replica) copyInto(ctx context.Context, dir string) error {
+	if err := r.store.folder.CheckRoomForCopy(r.Size()); err != nil {
+		return err
+	}
+	path, err := r.Snapshot(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.Remove(path) }() // it is left only after a failure
+	return os.Rename(path, filepath.Join(dir, fileName(r.region, r.id)))
+}
+
+// encodeLog writes a line of JSON for each record from next on.
+func (r *Replica) encodeLog(ctx context.Context, next uint64, w io.Writer) error {
+	for next <= r.State().StoredSeq {
+		records, _, err := r.ReadLog(ctx, next, rollbackReadBytes)
+		if len(records) == 0 {
+			return cmp.Or(err, fmt.Errorf("the log lacks record %d", next))
+		}
+		for _, record := range records {
+			line, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(record)
+			if err != nil {
+				return err
+			}
+			if _, err := w.Write(append(line, '\n')); err != nil {
+				return err
+			}
+		}
+		next += uint64(len(records))
+	}
+	return nil
+}
