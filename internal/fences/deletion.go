@@ -28,6 +28,11 @@ var deletionChecks = []safetyCheck{
 		original: "return pending\n", mutated: "return false\n",
 	},
 	{
+		name:   "a replica saves the writes that a fork has left behind",
+		module: ".", file: "client/datanode/rollback.go", pkg: "./server/regionsim", test: "TestWritesOfAnOutOfSyncReplicaAreSaved",
+		original: "if !ok || after == state.LogEnd", mutated: "if true || !ok || after == state.LogEnd",
+	},
+	{
 		name:   "a restored cluster refuses another copy of a data folder",
 		module: ".", file: "heartbeat/session_register.go", pkg: "./server/regionsim", test: "TestNewerDiskIsRefusedAfterARestoreOnImages",
 		original: "s.cfg.Tracker.checkRestoredStorage(view, req)", mutated: "error(nil)",

@@ -51,8 +51,9 @@ func (c *cluster) idOf(name string) uint64 {
 	return uint64(id)
 }
 
-// checkDeletedRows checks that the drop of a replica has deleted no acknowledged row from its last
-// disk, unless a request named its table id, or an operator has accepted a loss. c.mu is held.
+// checkDeletedRows checks that dropping a replica, or the end of its log, has deleted no
+// acknowledged row from its last disk, unless a request named its table id, or an operator has
+// accepted a loss. c.mu is held.
 func (c *cluster) checkDeletedRows(n *datanode, dropped *replica) {
 	table := tableOf(dropped.region)
 	d := c.deletionsOf(table)
@@ -75,10 +76,12 @@ func (c *cluster) checkDeletedRows(n *datanode, dropped *replica) {
 	}
 }
 
-// replicasOf returns the replicas of a table on all disks. c.mu is held.
+// replicasOf returns the replicas and rollbacks of a table on all disks. c.mu is held.
 func (c *cluster) replicasOf(table uint64) (all []*replica) {
 	for _, n := range c.nodes {
-		all = slices.Concat(all, n.disk.sorted(), cmp.Or(n.unmounted, &disk{}).sorted())
+		for _, d := range []*disk{n.disk, cmp.Or(n.unmounted, &disk{})} {
+			all = slices.Concat(all, d.sorted(), d.rollbacks)
+		}
 	}
 	return slices.DeleteFunc(all, func(r *replica) bool { return tableOf(r.region) != table })
 }

@@ -1,6 +1,7 @@
 package regionsim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -111,9 +112,17 @@ func (c *cluster) images() map[*datanode]*disk {
 	return images
 }
 
-// rollBack stops the running nodes, and starts them one by one, with the replicas of a table as
-// they are in images. From then on, only the deletions of the table are checked.
+// rollBack calls stopOnImages, and starts the nodes one by one.
 func (c *cluster) rollBack(table uint64, images map[*datanode]*disk, gap time.Duration) {
+	for _, n := range c.stopOnImages(table, images) {
+		n.start()
+		c.pause(gap)
+	}
+}
+
+// stopOnImages stops and returns the running nodes, and sets their replicas of a table back to
+// images. From then on, only the deletions of the table are checked.
+func (c *cluster) stopOnImages(table uint64, images map[*datanode]*disk) []*datanode {
 	c.mu.Lock()
 	nodes := slices.DeleteFunc(slices.Clone(c.nodes), func(n *datanode) bool { return !running(n) || images[n] == nil })
 	c.event("the disks of table %d are rolled back", table)
@@ -132,10 +141,7 @@ func (c *cluster) rollBack(table uint64, images map[*datanode]*disk, gap time.Du
 		maps.Copy(n.disk.replicas, images[n].replicas)
 	}
 	c.mu.Unlock()
-	for _, n := range nodes {
-		n.start()
-		c.pause(gap)
-	}
+	return nodes
 }
 
 // deleteWatermarks removes the stored watermarks of nodes, if there is a metasrv leader.
@@ -203,6 +209,46 @@ func (f *fault) oldDisksAfter(
 		return
 	}
 	rollBack(table, images)
+	f.purgeLater(name, table)
+}
+
+// unseenOldDisk starts one replica of a new table on an image that nobody can recognize. The other
+// replicas return later.
+func (f *fault) unseenOldDisk() {
+	name := fmt.Sprint("old", f.random.Uint32())
+	regions, err := f.createTable(clienttest.HashTable(name, 1, 2+f.random.Uint32N(2)))
+	if err != nil {
+		return
+	}
+	defer f.purgeLater(name, regions[0].table)
+	f.pause(f.upTo(2 * time.Second))
+	old := f.images()
+	f.pause(f.upTo(5 * time.Second))
+	f.leading <- struct{}{}
+	images := f.images()
+	maps.DeleteFunc(images, func(n *datanode, d *disk) bool { return old[n] == nil || d.replicas[regions[0].id] == nil })
+	nodes := slices.SortedFunc(maps.Keys(images), func(a, b *datanode) int { return cmp.Compare(a.id, b.id) })
+	var first *datanode
+	if len(nodes) > 0 {
+		first = nodes[f.random.IntN(len(nodes))]
+		images[first] = old[first]
+	}
+	f.deleteWatermarks(nodes...)
+	resume := f.stopMetasrv()
+	stopped := f.stopOnImages(regions[0].table, images)
+	resume()
+	<-f.leading
+	if slices.Contains(stopped, first) {
+		first.start()
+		f.pause(f.upTo(30 * time.Second))
+	}
+	for _, n := range stopped {
+		n.start()
+	}
+}
+
+// purgeLater gives a table the time to delete wrong rows, and then drops it.
+func (f *fault) purgeLater(name string, table uint64) {
 	f.pause(quietPeriod)
 	f.requestDeletion(table, maxSimulatedTime)
 	f.ask("drop table "+name, func(ctx context.Context, _ metasrvpb.ClusterClient) error {

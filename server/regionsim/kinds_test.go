@@ -62,6 +62,7 @@ var kinds = []faultKind{
 	{name: "wrong-clock", make: (*fault).wrongClock},
 	{name: "old-disks-after-split", make: (*fault).oldDisksAfterSplit, exclusive: true},
 	{name: "old-disks-after-move", make: (*fault).oldDisksAfterMove, exclusive: true},
+	{name: "unseen-old-disk", make: (*fault).unseenOldDisk, exclusive: true},
 	{name: "rules", make: (*fault).changeRules, extra: true},
 	{name: "reserve", make: (*fault).reserve, extra: true},
 	{name: "wrong-reports", make: (*fault).wrongReports, extra: true},

@@ -71,9 +71,13 @@ func (p *process) connect() {
 	if p.library, err = client.New(dial); err != nil {
 		panic(err)
 	}
+	var store kit.Store = rollbackStore{modelStore{p}}
+	if p.n.oldRelease || p.n.leaseless || p.n.group != "" {
+		store = modelStore{p}
+	}
 	p.manager = kit.NewManager(kit.ManagerConfig{
 		Self:  client.Addressee{Cluster: func() uint64 { return 0 }, Node: metasrv.NodeID(p.n.id)},
-		Store: modelStore{p}, Heartbeats: controlPlane{p}, Leases: controlPlane{p},
+		Store: store, Heartbeats: controlPlane{p}, Leases: controlPlane{p},
 	})
 	cfg := client.HeartbeatConfig{
 		Peer: &metasrvpb.Peer{Id: p.n.id, Addr: p.addr},
@@ -159,6 +163,7 @@ func (p *process) collect(context.Context) (client.HeartbeatReport, error) {
 		p.n.lastReport = time.Now()
 	}
 	p.reportGroup(&report)
+	report.NodeStat.Rollbacks = uint32(len(p.disk.rollbacks))
 	if p.n.oldRelease {
 		report.NodeStat.UnlistedReplicas = 0
 	}

@@ -32,6 +32,8 @@ type disk struct {
 	replicas map[uint64]*replica // by region id
 	// incarnation is the last process that has registered with this disk.
 	incarnation uint64
+	// rollbacks has the saved ends of logs.
+	rollbacks []*replica
 }
 
 func newDisk(storage string) *disk { return &disk{storage: storage, replicas: map[uint64]*replica{}} }
@@ -39,7 +41,7 @@ func newDisk(storage string) *disk { return &disk{storage: storage, replicas: ma
 // clone returns a copy of the disk. Later a datanode can be set back to it.
 func (d *disk) clone() *disk {
 	old := newDisk(d.storage)
-	old.incarnation = d.incarnation
+	old.incarnation, old.rollbacks = d.incarnation, slices.Clone(d.rollbacks)
 	for region, r := range d.replicas {
 		c := *r
 		c.log = slices.Clone(r.log)
@@ -98,11 +100,11 @@ const maxRecords = 200
 
 // replay copies a part of the leader's log to the replica. start is the length of the leader's log
 // at the beginning of its epoch. replay returns the length of the leader's log that the replica
-// then has.
+// then has, and the records that it has lost.
 //
 // The replica may have more records of the same epoch than the given log. They stay, because a late
 // message must not remove writes.
-func (r *replica) replay(log []record, epoch uint64, start, committed int, required bool) (int, error) {
+func (r *replica) replay(log []record, epoch uint64, start, committed int, required bool) (end int, removed []record, err error) {
 	keep := len(r.log)
 	if keep > start && r.log[start].epoch != epoch {
 		keep = start
@@ -116,12 +118,12 @@ func (r *replica) replay(log []record, epoch uint64, start, committed int, requi
 	}
 	if keep < r.committed {
 		if required {
-			return 0, errDiverged
+			return 0, nil, errDiverged
 		}
 		keep, common, r.committed = 0, 0, 0 // the replica is replaced by a new copy
 	}
-	end := min(common+maxRecords, len(log))
+	end, removed = min(common+maxRecords, len(log)), slices.Clone(r.log[keep:])
 	r.log = append(r.log[:keep], log[common:end]...)
 	r.committed = max(r.committed, min(committed, end))
-	return end, nil
+	return end, removed, nil
 }

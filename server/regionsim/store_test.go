@@ -128,6 +128,26 @@ func (s modelStore) Drop(_ context.Context, state kit.ReplicaState) error {
 	})
 }
 
+// rollbackStore is the store of a datanode of this release.
+type rollbackStore struct{ modelStore }
+
+func (s rollbackStore) SaveRollback(_ context.Context, state kit.ReplicaState, after kit.Position) error {
+	return s.locked(func() error {
+		r := s.disk.replicas[uint64(state.Region)]
+		if err := s.checkWritable(); err != nil || r == nil {
+			return cmp.Or(err, kit.ErrNotFound)
+		}
+		saved := &replica{region: r.region}
+		for i, entry := range r.log {
+			if entry.epoch > after.Epoch || uint64(i) >= after.Seq {
+				saved.log = append(saved.log, entry)
+			}
+		}
+		s.disk.rollbacks = append(s.disk.rollbacks, saved)
+		return nil
+	})
+}
+
 // LastDiskError also stops the Manager's timers during a pause.
 func (s modelStore) LastDiskError() error { return cmp.Or(s.awaitResume(), s.locked(s.checkSpace)) }
 
@@ -206,7 +226,10 @@ func (s modelStore) send(ctx context.Context, to *process, p kit.Progress) (*kit
 			if oldRelease = to.n.oldRelease; to.n.stalled {
 				log = log[:min(len(log), max(len(r.log), stalledAt))]
 			}
-			n, err := r.replay(log, epoch, own.start, int(p.Committed), p.Required)
+			n, removed, err := r.replay(log, epoch, own.start, int(p.Committed), p.Required)
+			if len(removed) > 0 && region != groupLog {
+				s.n.c.checkDeletedRows(to.n, &replica{region: region, log: removed})
+			}
 			matched.Epoch, matched.Seq = (&replica{log: log[:n]}).end()
 			return err
 		})
