@@ -68,7 +68,7 @@ func (ns *nodeState) holdDrops(table metasrv.TableID, replicas regionReports, in
 	for _, i := range instructions {
 		drop := i.GetDropRegion()
 		if at, found := replicas.search(metasrv.RegionID(drop.GetRegionId()), metasrv.ReplicaID(drop.GetReplicaId())); found {
-			held.replicas, held.instructions = append(held.replicas, replicas[at]), append(held.instructions, state.Encode(i))
+			held.replicas, held.instructions = append(held.replicas, ns.unsavedPart(replicas[at], drop)), append(held.instructions, state.Encode(i))
 		}
 	}
 	if ns.heldDrops == nil {
@@ -79,6 +79,20 @@ func (ns *nodeState) holdDrops(table metasrv.TableID, replicas regionReports, in
 		replaces := metasrv.RegionID(i.GetAddLearner().GetConfig().GetRegionId()) // it would delete a damaged replica
 		return isDrop(i) || len(regionReports(held.replicas).forRegion(replaces)) > 0
 	})
+}
+
+// unsavedPart returns r without the entries that the node saves before it executes drop. They need
+// no evidence. ns.mu is held.
+func (ns *nodeState) unsavedPart(r RegionReport, drop *metasrvpb.DropRegion) RegionReport {
+	if _, unreadable := ns.unlisted.search(r.Region, r.Replica); unreadable || !ns.load.stat.GetSavesRollbacks() {
+		return r
+	}
+	for _, fork := range drop.GetForks() {
+		if fork.LogEpoch <= r.LogEpoch && r.LogEpoch < fork.LeaderEpoch {
+			r.LogSequence = min(r.LogSequence, fork.LogSequence)
+		}
+	}
+	return r
 }
 
 func isDrop(i *metasrvpb.Instruction) bool { return i.GetDropRegion() != nil }

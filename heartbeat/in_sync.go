@@ -15,9 +15,6 @@ import (
 // maxInSyncChanges is the number of changes that fit into one command (router.MaxRegionChanges).
 const maxInSyncChanges = 1000
 
-// forksMinVersion is the command version that introduced forks.
-const forksMinVersion = 5
-
 // proposeInSyncChanges proposes the in-sync set changes requested by the node's region leaders, and
 // returns the results. The node retries changes that get no result. Each change is conditional on
 // leader_epoch and conf_version, so it applies at most once. It also fails if the node's
@@ -31,7 +28,7 @@ func (s *Session) proposeInSyncChanges(ctx context.Context, changes []*metasrvpb
 	cmd, stopping := &storagepb.ChangeRegions{}, s.cfg.Tracker.StoppingNodes(time.Now())
 	for _, c := range changes[:min(len(changes), maxInSyncChanges)] {
 		set := &storagepb.SetInSync{ReplicaIds: s.cfg.Tracker.withoutStoppingFollowers(c, stopping), Incarnation: uint64(s.stream.incarnation)}
-		if f := c.GetFork(); f != nil && s.cfg.Viewer.View().ClusterVersion() >= forksMinVersion {
+		if f := c.GetFork(); f != nil && s.cfg.Viewer.View().ClusterVersion() >= watermarksMinVersion {
 			set.Fork = &metasrvpb.Fork{LeaderEpoch: f.LeaderEpoch, LogEpoch: f.LogEpoch, LogSequence: f.LogSequence} // without unknown fields
 		}
 		cmd.Changes = append(cmd.Changes, &storagepb.RegionChange{

@@ -1,7 +1,10 @@
 package router
 
 import (
+	"slices"
+
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/heartbeat/succession"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -36,13 +39,29 @@ func addFork(tx state.Tx, id metasrv.RegionID, fork *metasrvpb.Fork) {
 		return
 	}
 	forks = append(forks, fork)
-	if len(forks) > maxForks { // the earlier position with the later epoch covers both forks
-		if positionOf(forks[0]).Compare(positionOf(forks[1])) < 0 {
-			forks[1].LogEpoch, forks[1].LogSequence = forks[0].LogEpoch, forks[0].LogSequence
-		}
-		forks = forks[1:]
+	if len(forks) > maxForks {
+		forks = mergeClosestForks(forks)
 	}
 	tx.Put(forksKey(id), state.Encode(&storagepb.ForksRecord{RegionId: uint64(id), Forks: forks}))
+}
+
+// mergeClosestForks replaces two adjacent forks by the earlier position with the later epoch. A
+// replica whose log ends between them then saves too much, so it takes the smallest gap.
+func mergeClosestForks(forks []*metasrvpb.Fork) []*metasrvpb.Fork {
+	gap := func(i int) uint64 {
+		a, b := forks[i].LogSequence, forks[i+1].LogSequence
+		return max(a, b) - min(a, b)
+	}
+	at := 0
+	for i := range len(forks) - 1 {
+		if gap(i) <= gap(at) {
+			at = i
+		}
+	}
+	if earlier, later := forks[at], forks[at+1]; positionOf(earlier).Compare(positionOf(later)) < 0 {
+		later.LogEpoch, later.LogSequence = earlier.LogEpoch, earlier.LogSequence
+	}
+	return slices.Delete(forks, at, at+1)
 }
 
 // restoreForks adds the forks that were recorded after a backup.
@@ -80,4 +99,42 @@ func (r regionChange) fork(fork *metasrvpb.Fork) error {
 	addFork(r.tx, r.id(), fork)
 	r.region.LeaderEpoch++
 	return nil
+}
+
+// forksFor returns the forks for the drop of a replica, or none if a request has deleted its rows.
+func (c *dropChecker) forksFor(r heartbeat.RegionReport) []*metasrvpb.Fork {
+	table, forks := r.Region.Table(), forksOf(c.view, r.Region)
+	switch mayLackForks := mayHaveLostForks(c.view, r); {
+	case len(forks) == 0 && !mayLackForks, !(Rules{}).NeedsEvidence(c.view, table):
+		return nil
+	case !c.hasLeftRoute(r.Region):
+		return forks
+	case r.Replica < c.outlineOf(table).truncatedBelow:
+		return nil
+	case mayLackForks:
+		return append(forks, c.outlineOf(table).earliestFork(r))
+	}
+	return forks
+}
+
+func (c *dropChecker) outlineOf(table metasrv.TableID) *routeOutline {
+	if c.outlines[table] == nil {
+		c.outlines[table], _ = readRouteOutline(routeValue(c.view, table)) // dropReason has read it
+		_ = c.outlines[table].readLineages()                               // without lineages, the replica saves more
+	}
+	return c.outlines[table]
+}
+
+// earliestFork returns a fork that covers any unknown fork of the replaced region of r. Unless
+// the region's log has ended in r's epoch, that is the start of the log.
+func (route *routeOutline) earliestFork(r heartbeat.RegionReport) *metasrvpb.Fork {
+	fork := &metasrvpb.Fork{LeaderEpoch: r.LeaderEpoch + 1}
+	for _, target := range route.targets[r.Region] {
+		for _, s := range target.sources {
+			if s.RegionId == uint64(r.Region) && s.LogEpoch <= r.LogEpoch {
+				fork.LogEpoch, fork.LogSequence = s.LogEpoch, s.LogSequence
+			}
+		}
+	}
+	return fork
 }

@@ -71,13 +71,10 @@ func (c *dropChecker) unknownReplicas(node metasrv.NodeID, report []heartbeat.Re
 }
 
 func (c *dropChecker) dropInstruction(r heartbeat.RegionReport, reason string) *metasrvpb.DropRegion {
-	drop := &metasrvpb.DropRegion{
+	return &metasrvpb.DropRegion{
 		RegionId: uint64(r.Region), ReplicaId: uint64(r.Replica), LeaderEpoch: r.LeaderEpoch, ConfVersion: r.ConfVersion, Reason: reason,
+		Forks: c.forksFor(r),
 	}
-	if c.retired[r.Region.Table()] == nil {
-		drop.Forks = forksOf(c.view, r.Region)
-	}
-	return drop
 }
 
 // abortingOrDroppingTables returns the tables that are ABORTING or DROPPING, in the order of their
@@ -140,12 +137,15 @@ type dropChecker struct {
 	orphans map[metasrv.TableID]func(metasrv.ReplicaID) bool
 	// indexes caches the region numbers of each table.
 	indexes map[metasrv.TableID]RegionIndex
+	// outlines caches routes with their lineages.
+	outlines map[metasrv.TableID]*routeOutline
 }
 
 func newDropChecker(v state.View, retired []Record) *dropChecker {
 	c := &dropChecker{
 		view:        v,
 		indexes:     map[metasrv.TableID]RegionIndex{},
+		outlines:    map[metasrv.TableID]*routeOutline{},
 		orphans:     map[metasrv.TableID]func(metasrv.ReplicaID) bool{},
 		nextTable:   catalog.NextTableID(v),
 		nextReplica: NextReplicaID(v),

@@ -25,8 +25,7 @@ func addComparedRegions(tx state.Tx, id metasrv.TableID, regions []*storagepb.Re
 // IsNewerThanRestore reports whether a replica from before the last restore shows that the restore
 // has compared old disks. Then no region gets its rows, however long their logs grow.
 func IsNewerThanRestore(v state.View, r heartbeat.RegionReport) bool {
-	isEarlier := uint64(r.Replica) < state.IDRate.MinAfterRestore(v) && r.ConfVersion < state.VersionRate.MinAfterRestore(v)
-	if !isEarlier || r.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER || r.LogSequence == 0 {
+	if !hasRowsFromBeforeRestore(v, r) {
 		return false
 	}
 	compared, isLaterRegion := v.Get(comparedKey(r.Region.Table()))
@@ -37,4 +36,20 @@ func IsNewerThanRestore(v state.View, r heartbeat.RegionReport) bool {
 		isLaterRegion = isLaterRegion && it.region.id < r.Region
 	}
 	return isLaterRegion
+}
+
+func hasRowsFromBeforeRestore(v state.View, r heartbeat.RegionReport) bool {
+	isEarlier := uint64(r.Replica) < state.IDRate.MinAfterRestore(v) && r.ConfVersion < state.VersionRate.MinAfterRestore(v)
+	return isEarlier && r.Role != metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER && r.LogSequence > 0
+}
+
+// mayHaveLostForks reports whether the region of r was replaced before the last restore. No
+// datanode could tell that restore of its forks.
+func mayHaveLostForks(v state.View, r heartbeat.RegionReport) bool {
+	if !hasRowsFromBeforeRestore(v, r) || IsNewerThanRestore(v, r) {
+		return false
+	}
+	compared, _ := v.Get(comparedKey(r.Region.Table()))
+	it := regionIterator{rest: compared}
+	return !it.seek(r.Region)
 }

@@ -63,9 +63,11 @@ func (f *Folder) writeProbeFile(size int) error {
 type DiskUsage struct{ Total, Used, Free uint64 }
 
 // DiskUsage returns the usage of the folder's file system, or zeros if it is unknown.
-func (f *Folder) DiskUsage() DiskUsage {
+func (f *Folder) DiskUsage() DiskUsage { return diskUsageOf(f.path) }
+
+func diskUsageOf(path string) DiskUsage {
 	var s syscall.Statfs_t
-	if syscall.Statfs(f.path, &s) != nil {
+	if syscall.Statfs(path, &s) != nil {
 		return DiskUsage{}
 	}
 	size := uint64(s.Bsize)

@@ -48,6 +48,8 @@ type Folder struct {
 	logger   *slog.Logger
 	identity atomic.Pointer[identity]
 	diskErr  atomic.Pointer[error]
+	// rollbackMu keeps two rollbacks from counting on the same free space.
+	rollbackMu sync.Mutex
 	// mu serializes probes and changes of the identity.
 	mu       sync.Mutex
 	probedAt time.Time

@@ -1,10 +1,12 @@
 package datanode
 
 import (
+	"bufio"
 	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -36,8 +38,10 @@ func (f *Folder) rollbackPath() string { return filepath.Join(f.path, rollbackDi
 // given position, unless it exists. fill writes the files. Only an operator deletes such a folder,
 // and until then an Agent reports it to metasrv.
 func (f *Folder) WriteRollback(state ReplicaState, after Position, fill func(dir string) error) error {
-	name := fmt.Sprintf(replicaDirFormat+"-epoch-%d-writes-%d-%d",
-		state.Region.Table(), state.Region.Number(), state.ID, state.LogEnd.Epoch, after.Seq+1, state.LogEnd.Seq)
+	f.rollbackMu.Lock()
+	defer f.rollbackMu.Unlock()
+	name := fmt.Sprintf(replicaDirFormat+"-after-%d.%d-to-%d.%d",
+		state.Region.Table(), state.Region.Number(), state.ID, after.Epoch, after.Seq, state.LogEnd.Epoch, state.LogEnd.Seq)
 	dir := filepath.Join(f.rollbackPath(), name)
 	if _, err := os.Stat(dir); err != nil {
 		err := createDir(dir, func(temp string) error { return errors.Join(fill(temp), writeRollbackInfo(temp, state, after)) })
@@ -51,14 +55,41 @@ func (f *Folder) WriteRollback(state ReplicaState, after Position, fill func(dir
 
 // CheckRoomForCopy returns an error if a copy of the given size would take over half of the free
 // space.
-func (f *Folder) CheckRoomForCopy(bytes uint64) error {
-	if usage := f.DiskUsage(); usage.Total > 0 && usage.Free/2 < bytes {
-		return fmt.Errorf("a copy of the replica needs %d free bytes, but the disk has %d", 2*bytes, usage.Free)
+func (f *Folder) CheckRoomForCopy(bytes uint64) error { return f.DiskUsage().checkRoom(bytes) }
+
+func (u DiskUsage) checkRoom(bytes uint64) error {
+	if u.Total > 0 && u.Free/2 < bytes {
+		return fmt.Errorf("that needs over half of the %d free bytes on the disk", u.Free)
 	}
 	return nil
 }
 
-// createDir fills a temporary folder, syncs all in it, and renames it to dir.
+// WriteRollbackLog creates the file writes.jsonl in the rollback folder dir. The writer that encode
+// gets fails before the file takes half of the free space.
+func WriteRollbackLog(dir string, encode func(io.Writer) error) error {
+	file, err := os.OpenFile(filepath.Join(dir, "writes.jsonl"), os.O_CREATE|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	w := bufio.NewWriter(&limitedWriter{file: file, disk: diskUsageOf(dir)})
+	return cmp.Or(encode(w), w.Flush(), file.Close())
+}
+
+type limitedWriter struct {
+	file    io.Writer
+	disk    DiskUsage
+	written uint64
+}
+
+func (w *limitedWriter) Write(p []byte) (int, error) {
+	w.written += uint64(len(p))
+	if err := w.disk.checkRoom(w.written); err != nil {
+		return 0, err
+	}
+	return w.file.Write(p)
+}
+
+// createDir fills a temporary folder, syncs its files, and renames it to dir.
 func createDir(dir string, fill func(temp string) error) error {
 	temp := dir + tempSuffix
 	defer func() { _ = os.RemoveAll(temp) }() // the next attempt removes it too
@@ -75,7 +106,7 @@ func createDir(dir string, fill func(temp string) error) error {
 }
 
 func writeRollbackInfo(dir string, state ReplicaState, after Position) error {
-	table, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(state.Table)
+	table, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(&metasrvpb.Table{TableName: state.Table.GetTableName(), Schema: state.Table.GetSchema()})
 	if err != nil {
 		return err
 	}

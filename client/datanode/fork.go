@@ -9,8 +9,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// A process can't tell its disk from an old image of it. So the log of a replica is unverified after
-// each start, and a leader stores no write until it is verified. See "Forks" in DESIGN.md.
+// A process can't tell its disk from an old image of it. So the log of a replica is unverified
+// after each start, and a leader stores no write until it is verified. See "Forks" in DESIGN.md.
 
 // newFork returns a fork at the start of the leadership, with the given first epoch.
 func (l *leadership) newFork(epoch uint64) *metasrvpb.Fork {
@@ -64,9 +64,8 @@ func (l *leadership) planFork(set []uint64) *metasrvpb.Fork {
 
 // mayLeadAtOnce reports whether a leadership with config needs no comparison.
 func (g *region) mayLeadAtOnce(config *metasrvpb.RegionConfig) bool {
-	_, savesRollbacks := g.m.cfg.Store.(RollbackStore)
 	forked := slices.ContainsFunc(config.GetForks(), func(f *metasrvpb.Fork) bool { return f.GetLeaderEpoch() == g.requestedFork.Load() })
-	return !savesRollbacks || g.verified.Load() || forked && g.requestedFork.Load() == config.GetLeaderEpoch()
+	return !g.m.savesRollbacks() || g.verified.Load() || forked && g.requestedFork.Load() == config.GetLeaderEpoch()
 }
 
 // awaitVerified waits until the leader may store writes.
@@ -96,12 +95,13 @@ func (l *leadership) addForks(route *Route) {
 	}
 }
 
-// noteFollowed records that a request of a region leader has moved the end of the log.
-func (g *region) noteFollowed(route *Route, from, to Position) {
+// noteFollowed updates g.verified after a request of a region leader. An unverified leader may add
+// the replica to the in-sync set although both lack writes.
+func (g *region) noteFollowed(route *Route, end Position) {
 	switch {
-	case route.VerifiedSequence != nil && to.Seq >= route.GetVerifiedSequence():
+	case route.VerifiedSequence != nil && end.Seq >= route.GetVerifiedSequence():
 		g.verified.Store(true)
-	case route.VerifiedSequence == nil && len(route.GetForks()) > 0 && from != to:
+	case route.VerifiedSequence == nil && len(route.GetForks()) > 0:
 		g.verified.Store(false)
 	}
 }

@@ -20,10 +20,10 @@ type region struct {
 	// the Manager has dropped this value.
 	storage   *semaphore.Weighted
 	forgotten bool
-	// followedEpoch is the epoch of the last leader that this process has followed. storage guards it.
+	// followedEpoch is the last epoch in which this process has followed. storage guards it.
 	followedEpoch uint64
-	// verified is false while the log may be from an old disk image. requestedFork is the epoch of the
-	// last fork that this process has asked for.
+	// verified is false while the log may be from an old disk image. requestedFork is the epoch of
+	// the last fork that this process has asked for.
 	verified      atomic.Bool
 	requestedFork atomic.Uint64
 	// closed is true from CloseRegion until OpenRegion.

@@ -13,7 +13,7 @@ import (
 // replicas while the disk can't even store an epoch.
 func (m *Manager) Report() client.HeartbeatReport {
 	regions, disk := m.cfg.Store.Regions(), m.conditionOf(m.cfg.Store.LastDiskError())
-	report := client.HeartbeatReport{NodeStat: &metasrvpb.NodeStat{DiskFull: disk == diskFull}}
+	report := client.HeartbeatReport{NodeStat: &metasrvpb.NodeStat{DiskFull: disk == diskFull, SavesRollbacks: m.savesRollbacks()}}
 	tables := map[metasrv.TableID]bool{}
 	for _, id := range regions {
 		s := m.state(id)

@@ -21,9 +21,14 @@ type RollbackStore interface {
 // RollbackReplica is a Replica that saves writes by itself, for the reason that RollbackStore
 // gives. For other replicas, the Node copies the whole folder.
 type RollbackReplica interface {
-	// SaveRollback writes at least the entries after the given position into the folder dir. The log
-	// may lack that position. The Node syncs the files.
+	// SaveRollback writes at least the entries after the given position into the folder dir. The
+	// log may lack that position. The Node syncs the files.
 	SaveRollback(ctx context.Context, after Position, dir string) error
+}
+
+func (m *Manager) savesRollbacks() bool {
+	_, ok := m.cfg.Store.(RollbackStore)
+	return ok
 }
 
 func (p Position) isAfter(o Position) bool {

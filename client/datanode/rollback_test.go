@@ -1,10 +1,13 @@
 package datanode
 
 import (
+	"bytes"
+	"io"
 	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
+	"testing/iotest"
 
 	"github.com/metasrv/metasrv/client"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -32,8 +35,16 @@ func TestReplicaIsDroppedOnlyAfterItsFolderIsCopied(t *testing.T) {
 	w.want("drop without a copy", m.drop(t.Context(), drop), syscall.ENOTDIR)
 	w.want("unblock the folder", os.Remove(store.rollbackPath()), nil)
 	w.want("drop", m.drop(t.Context(), drop), nil)
-	rows, err := os.ReadFile(filepath.Join(dir, "rollback", "region-1024-0-1-epoch-1-writes-4-5", "rows"))
+	rows, err := os.ReadFile(filepath.Join(dir, "rollback", "region-1024-0-1-after-1.3-to-1.5", "rows"))
 	if string(rows) != "five" || len(store.Regions()) != 0 {
 		t.Errorf("the copy has %q, %v, and the store has the regions %v", rows, err, store.Regions())
+	}
+}
+
+func TestRollbackLogLeavesHalfOfTheFreeSpace(t *testing.T) {
+	var file bytes.Buffer
+	w := &limitedWriter{file: &file, disk: DiskUsage{Total: 1000, Free: 100}}
+	if _, err := io.Copy(w, iotest.OneByteReader(bytes.NewReader(make([]byte, 51)))); err == nil || file.Len() != 50 {
+		t.Errorf("%d bytes were written: %v", file.Len(), err)
 	}
 }

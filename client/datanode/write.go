@@ -3,6 +3,7 @@ package datanode
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -170,7 +171,8 @@ func (m *Manager) Follow(ctx context.Context, route *Route, store func() error) 
 		if err := g.checkSpaceToFollow(route); err != nil {
 			return err
 		}
-		if err := g.saveRollback(before, route.GetForks()); err != nil {
+		// A leader of an earlier release sends no forks.
+		if err := g.saveRollback(before, slices.Concat(route.GetForks(), before.Config.GetForks())); err != nil {
 			return err
 		}
 		g.followedEpoch = epoch
@@ -178,7 +180,7 @@ func (m *Manager) Follow(ctx context.Context, route *Route, store func() error) 
 			return err
 		}
 		stored := m.state(g.id)
-		g.noteFollowed(route, before.LogEnd, stored.LogEnd)
+		g.noteFollowed(route, stored.LogEnd)
 		ack = &Ack{LogEpoch: stored.LogEnd.Epoch, LogSequence: stored.LogEnd.Seq, SchemaVersion: stored.schemaVersion(), Incarnation: m.cfg.Heartbeats.Incarnation()}
 		return nil
 	})

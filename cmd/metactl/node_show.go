@@ -34,6 +34,9 @@ func nodeRows(n *metasrvpb.Node) [][2]string {
 		{"Memory used", formatBytesWithCapacity(stat.GetMemoryUsedBytes(), capacity.GetMemoryBytes())},
 		{"Disk used", formatBytesWithCapacity(stat.GetDiskUsedBytes(), capacity.GetDiskBytes())},
 	}
+	if folders := stat.GetRollbacks(); folders > 0 {
+		rows = append(rows, [2]string{"Rollback folders", fmt.Sprintf("%d in %s", folders, stat.GetRollbackPath())})
+	}
 	if r, w := n.GetReservedRcusPerSecond(), n.GetReservedWcusPerSecond(); r+w > 0 {
 		rows = append(rows, [2]string{"Reserved", reservedThroughputText(r, capacity.GetRcusPerSecond(), "RCU") + ", " +
 			reservedThroughputText(w, capacity.GetWcusPerSecond(), "WCU")})

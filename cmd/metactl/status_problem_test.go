@@ -74,7 +74,7 @@ func exampleProblems() map[string][]health.Problem {
 		"NodeDiskFull":                {health.NodeDiskFull(1)},
 		"TableDropsAwaitDisk":         {health.TableDropsAwaitDisk(2, 1)},
 		"ClockOffset":                 {health.ClockOffset(1, -time.Hour)},
-		"WritesRolledBack":            {health.WritesRolledBack(1, 2, "/data/rollback")},
+		"RollbackFoldersExist":        {health.RollbackFoldersExist([]string{"1", "2"}, 3)},
 		"ExpiryFails":                 {health.ExpiryFails(1, "disk I/O error")},
 		"RuleLeftBehind":              {health.RuleLeftBehind("eu", "--require zone=eu", former, current)},
 		"ExclusionLeftBehind":         {health.ExclusionLeftBehind(former, current)},

@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -41,13 +42,13 @@ func NewerThanRestore(node metasrv.NodeID, region metasrv.RegionID) Problem {
 	}
 }
 
-// WritesRolledBack describes a datanode that has saved writes which their regions lack. It is only a
-// notice, because a power failure also leaves such writes, which nobody has acknowledged.
-func WritesRolledBack(node metasrv.NodeID, folders uint32, path string) Problem {
+// RollbackFoldersExist describes datanodes that have saved writes which their regions lack. It is
+// only a notice, because a power failure also leaves unacknowledged writes.
+func RollbackFoldersExist(nodes []string, folders uint64) Problem {
 	return Problem{
-		fmt.Sprintf("node %d has saved writes that their regions lack, in %s below %.300s. If a datanode was started on an old disk image, "+
-			"they may have been acknowledged", node, plural(uint64(folders), "folder"), path),
-		fmt.Sprintf("Write again what you need (see \"Rollback folders\" in docs/datanodes.md), and delete the folders. To find the machine: metactl node get %d", node),
+		fmt.Sprintf("writes that are missing from their tables are saved in %s, on %s. If a datanode was started on an old disk image, "+
+			"these writes may have been acknowledged", plural(folders, "rollback folder"), "node "+strings.Join(nodes, ", node ")),
+		"Repeat the writes that you need (see docs/datanodes.md), and delete the folders. To find them: metactl node get " + nodes[0],
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-// MinVersion is the command version that introduced low watermarks.
+// MinVersion is the command version that introduced low watermarks, recoveries and forks.
 const MinVersion = 5
 
 // NeedsMinVersion reports whether c has a low watermark, a recovery or a fork.

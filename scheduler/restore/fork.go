@@ -9,9 +9,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// addForks gives the changes of f the forks of their regions, as the datanodes have stored them.
+// adoptForks gives the changes of f the forks of their regions, as the datanodes have stored them.
 // The backup may lack a fork whose replica is still away.
-func (s *inventoryScan) addForks(f *tableInspection) {
+func (s *inventoryScan) adoptForks(f *tableInspection) {
 	if len(f.change.GetRegions())+len(f.forcedChange.GetRegions()) == 0 || s.view.ClusterVersion() < watermark.MinVersion {
 		return
 	}

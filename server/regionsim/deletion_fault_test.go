@@ -12,6 +12,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/client/clienttest"
+	"github.com/metasrv/metasrv/internal/watermark"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -215,6 +216,12 @@ func (f *fault) oldDisksAfter(
 // unseenOldDisk starts one replica of a new table on an image that nobody can recognize. The other
 // replicas return later.
 func (f *fault) unseenOldDisk() {
+	f.mu.Lock()
+	released := slices.ContainsFunc(f.nodes, func(n *datanode) bool { return n.oldRelease })
+	f.mu.Unlock()
+	if released || f.quorum.View().ClusterVersion() < watermark.MinVersion {
+		return // the releases lose these rows
+	}
 	name := fmt.Sprint("old", f.random.Uint32())
 	regions, err := f.createTable(clienttest.HashTable(name, 1, 2+f.random.Uint32N(2)))
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 )
 
 // goOnFromUnseenImage cuts the power, and starts only n, on an image that nobody can recognize. It
-// returns when the region's log is longer than before.
+// returns after 30 s of writes.
 func (c *scenario) goOnFromUnseenImage(region uint64, n *datanode, meanwhile func()) {
 	old := n.backup()
 	meanwhile()
@@ -79,7 +79,7 @@ func TestWritesAfterAnUnseenImageAreSaved(t *testing.T) {
 					c.goOnFromUnseenImage(region, r.image, func() {})
 					test.then(c, r)
 					r.newer.start()
-					c.awaitStatus(fmt.Sprintf("node %d has saved writes", r.newer.id))
+					c.awaitStatus(fmt.Sprintf("rollback folder, on node %d", r.newer.id))
 					c.eventually("the replica is dropped, or in sync", func() bool { return !r.newer.has(region) || c.inSync(region, r.newer) })
 					if r.newer.has(region) {
 						c.wantSameLogs(region, r.image, r.newer)
@@ -99,7 +99,7 @@ func TestWritesOfAnOutOfSyncReplicaAreSaved(t *testing.T) {
 			c.bringDown(followers[0])
 		})
 		followers[0].start()
-		c.awaitStatus("has saved writes")
+		c.awaitStatus("rollback folder")
 		c.awaitReplicated([]uint64{region}, 2, 0)
 		c.wantSameLogs(region, leader, followers[0])
 		c.requestDeletion(tableOf(region), time.Hour)
@@ -147,4 +147,105 @@ func TestRestartedLeaderGoesOnAloneBelowVersion5(t *testing.T) {
 	}) {
 		t.Error(problem)
 	}
+}
+
+// replaceAfterUnseenImage returns a region that went on from an image, and the stopped node whose
+// replica has the later writes. A repair has replaced that replica.
+func (c *scenario) replaceAfterUnseenImage(meanwhile func()) (region uint64, newer *datanode) {
+	region = c.table("t", 1, 2)[0]
+	leader, followers, _ := c.roles(region)
+	spare := c.join()
+	c.goOnFromUnseenImage(region, leader, meanwhile)
+	spare.start()
+	c.awaitReplicated([]uint64{region}, 2, followers[0].id)
+	return region, followers[0]
+}
+
+// wantDropped starts n, which must soon drop its replica, and have the given number of rollbacks.
+func (c *scenario) wantDropped(region uint64, n *datanode, rollbacks int) {
+	n.start()
+	c.within(3*lease, "the replica is dropped", func() bool { return !n.has(region) })
+	if got := len(n.backup().rollbacks); got != rollbacks {
+		c.t.Errorf("node %d has %d rollbacks, want %d", n.id, got, rollbacks)
+	}
+}
+
+func TestReplacedReplicaDoesNotWaitForALongerLog(t *testing.T) {
+	runScenario(t, 2, repairing, func(_ *testing.T, c *scenario) {
+		region, newer := c.replaceAfterUnseenImage(func() { time.Sleep(2 * time.Minute) })
+		c.wantDropped(region, newer, 1)
+	})
+}
+
+func TestTruncatedWritesAreNotSaved(t *testing.T) {
+	runScenario(t, 2, repairing, func(t *testing.T, c *scenario) {
+		region, newer := c.replaceAfterUnseenImage(func() {})
+		if err := c.truncateFor("t", 30*time.Second); err != nil {
+			t.Fatal(err)
+		}
+		c.wantDropped(region, newer, 0)
+	})
+}
+
+// Neither the backup nor a running datanode has the fork of the region.
+func TestWritesAreSavedAfterASplitAndARestore(t *testing.T) {
+	runScenario(t, 2, repairing, func(_ *testing.T, c *scenario) {
+		var backup *machine.View
+		region, newer := c.replaceAfterUnseenImage(func() { backup = c.backUp() })
+		c.run(split(region))
+		time.Sleep(3 * lease)
+		c.restoreFrom(backup)
+		newer.start()
+		time.Sleep(3 * lease)
+		c.confirm(false)
+		c.wantDropped(region, newer, 1)
+	})
+}
+
+// A follower that never restarted joins a leader on an image, and takes over before the fork.
+func TestFollowerOfAnUnverifiedLeaderForks(t *testing.T) {
+	runScenario(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		leader, followers, _ := c.roles(region)
+		newer, paused := followers[0], followers[1]
+		leader.change(func() { c.neverShrink = false })
+		paused.sleep()
+		time.Sleep(100 * time.Millisecond)
+		old := leader.backup()
+		old.replicas[region].log = paused.backup().replicas[region].log
+		time.Sleep(4 * time.Second)
+		c.deleteWatermarks(leader)
+		resume := c.stopMetasrv()
+		c.stopOnImages(tableOf(region), map[*datanode]*disk{leader: old, newer: newer.backup()})
+		resume()
+		paused.wake()
+		leader.start()
+		c.eventually("the follower joins", func() bool { return c.inSync(region, paused) })
+		leader.kill()
+		time.Sleep(40 * time.Second)
+		newer.start()
+		c.awaitStatus("rollback folder")
+	})
+}
+
+func TestMergedForksSpareEarlierWrites(t *testing.T) {
+	runScenario(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 2)[0]
+		leader, followers, _ := c.roles(region)
+		leader.change(func() { c.neverShrink = false })
+		for _, restarts := range []int{1, 10} {
+			c.bringDown(followers[0])
+			for range restarts {
+				leader.kill()
+				leader.start()
+				time.Sleep(3 * time.Second)
+			}
+			followers[0].start()
+			c.awaitReplicated([]uint64{region}, 2, 0)
+			time.Sleep(10 * time.Second)
+		}
+		if len(followers[0].backup().rollbacks) > 0 {
+			t.Error("the follower has saved writes that its region has")
+		}
+	})
 }

@@ -1,19 +1,16 @@
 package replicated
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"encoding/json"
+	"io"
 	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/metasrv/metasrv/client/datanode"
 )
-
-// rollbackFile has one savedWrite on each line.
-const rollbackFile = "writes.jsonl"
 
 // savedWrite is a log entry for operators. A retried write may occur twice, with the same id.
 type savedWrite struct {
@@ -39,12 +36,7 @@ func (r *replica) SaveRollback(_ context.Context, after datanode.Position, dir s
 	if err != nil {
 		return err
 	}
-	file, err := os.OpenFile(filepath.Join(dir, rollbackFile), os.O_CREATE|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	w := bufio.NewWriter(file)
-	return cmp.Or(r.encodeWrites(after.Seq, json.NewEncoder(w)), w.Flush(), file.Close())
+	return datanode.WriteRollbackLog(dir, func(w io.Writer) error { return r.encodeWrites(after.Seq, json.NewEncoder(w)) })
 }
 
 // encodeWrites encodes the writes after entry seq.

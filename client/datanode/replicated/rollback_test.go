@@ -18,7 +18,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// savedCount returns the counter that the only rollback folder of n has, given the writes before it.
+// savedCount returns the counter in the only rollback folder of n, given the writes before it.
 func (c *cluster) savedCount(n *node, before int) int {
 	dirs, err := filepath.Glob(filepath.Join(n.dir, "rollback", "*"))
 	if len(dirs) != 1 {
@@ -29,7 +29,7 @@ func (c *cluster) savedCount(n *node, before int) int {
 	if !errors.Is(err, fs.ErrNotExist) {
 		c.must(err)
 	}
-	lines, err := os.ReadFile(filepath.Join(dirs[0], rollbackFile))
+	lines, err := os.ReadFile(filepath.Join(dirs[0], "writes.jsonl"))
 	c.must(err)
 	for line := range bytes.Lines(lines) {
 		var w savedWrite
@@ -81,7 +81,7 @@ func TestWritesAfterAnUnseenImageAreSaved(t *testing.T) {
 func (c *cluster) wantRollbackNotice(want bool) {
 	time.Sleep(5 * time.Second)
 	status, err := c.Metasrv().Cluster().Status(c.t.Context(), &metasrvpb.StatusRequest{})
-	if c.must(err); strings.Contains(fmt.Sprint(status.Notices), "has saved writes") != want {
+	if c.must(err); strings.Contains(fmt.Sprint(status.Notices), "rollback folder") != want {
 		c.t.Errorf("the notices are %q", status.Notices)
 	}
 }

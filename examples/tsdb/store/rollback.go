@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"fmt"
@@ -10,6 +9,8 @@ import (
 	"path/filepath"
 
 	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/metasrv/metasrv/client/datanode"
 )
 
 // rollbackReadBytes is how much of the log SaveRollback reads at a time.
@@ -25,12 +26,7 @@ func (r *Replica) SaveRollback(ctx context.Context, after Position, dir string) 
 	if common.Seq+1 < r.State().LogFirst {
 		return r.copyInto(ctx, dir)
 	}
-	file, err := os.OpenFile(filepath.Join(dir, "writes.jsonl"), os.O_CREATE|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	w := bufio.NewWriter(file)
-	return cmp.Or(r.encodeLog(ctx, common.Seq+1, w), w.Flush(), file.Close())
+	return datanode.WriteRollbackLog(dir, func(w io.Writer) error { return r.encodeLog(ctx, common.Seq+1, w) })
 }
 
 func (r *Replica) copyInto(ctx context.Context, dir string) error {

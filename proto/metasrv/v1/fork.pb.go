@@ -23,8 +23,8 @@ const (
 
 // Fork is a log position from which a restarted region leader went on without having compared its
 // log with all other replicas. Its disk may have been an old image. So entries after this position,
-// of epochs below leader_epoch, may have been acknowledged although the region lacks them. A replica
-// saves them before it removes them. See docs/datanode-protocol.md.
+// of epochs below leader_epoch, may have been acknowledged although the region lacks them. A
+// replica saves them before it removes them. See docs/datanode-protocol.md.
 type Fork struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The first epoch after the fork.

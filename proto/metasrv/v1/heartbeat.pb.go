@@ -1036,8 +1036,8 @@ type InSyncChange struct {
 	ConfVersion uint64 `protobuf:"varint,4,opt,name=conf_version,json=confVersion,proto3" json:"conf_version,omitempty"`
 	// The new in-sync set, including the region leader. A learner in it becomes a follower.
 	InSyncReplicaIds []uint64 `protobuf:"varint,5,rep,packed,name=in_sync_replica_ids,json=inSyncReplicaIds,proto3" json:"in_sync_replica_ids,omitempty"`
-	// If set, metasrv also records this fork, and elects the same replica in the next epoch, which must be
-	// the leader_epoch of the fork. Below cluster version 5, metasrv ignores it.
+	// If set, metasrv also records this fork, and elects the same replica in the next epoch, which
+	// must be the leader_epoch of the fork. Below cluster version 5, metasrv ignores it.
 	Fork          *Fork `protobuf:"bytes,6,opt,name=fork,proto3" json:"fork,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1301,11 +1301,13 @@ type NodeStat struct {
 	// Why the node keeps failing to delete expired rows (human-readable).
 	ExpiryError string `protobuf:"bytes,26,opt,name=expiry_error,json=expiryError,proto3" json:"expiry_error,omitempty"`
 	// Number of folders in rollback_path. Each has writes that a replica has saved because of a Fork.
-	Rollbacks     uint32            `protobuf:"varint,27,opt,name=rollbacks,proto3" json:"rollbacks,omitempty"`
-	RollbackPath  string            `protobuf:"bytes,28,opt,name=rollback_path,json=rollbackPath,proto3" json:"rollback_path,omitempty"`
-	Attrs         map[string]string `protobuf:"bytes,100,rep,name=attrs,proto3" json:"attrs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Rollbacks    uint32 `protobuf:"varint,27,opt,name=rollbacks,proto3" json:"rollbacks,omitempty"`
+	RollbackPath string `protobuf:"bytes,28,opt,name=rollback_path,json=rollbackPath,proto3" json:"rollback_path,omitempty"`
+	// The node saves the writes after DropRegion.forks, so metasrv needs no other copy of them.
+	SavesRollbacks bool              `protobuf:"varint,29,opt,name=saves_rollbacks,json=savesRollbacks,proto3" json:"saves_rollbacks,omitempty"`
+	Attrs          map[string]string `protobuf:"bytes,100,rep,name=attrs,proto3" json:"attrs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *NodeStat) Reset() {
@@ -1455,6 +1457,13 @@ func (x *NodeStat) GetRollbackPath() string {
 		return x.RollbackPath
 	}
 	return ""
+}
+
+func (x *NodeStat) GetSavesRollbacks() bool {
+	if x != nil {
+		return x.SavesRollbacks
+	}
+	return false
 }
 
 func (x *NodeStat) GetAttrs() map[string]string {
@@ -3199,7 +3208,7 @@ type DropRegion struct {
 	ConfVersion uint64                 `protobuf:"varint,4,opt,name=conf_version,json=confVersion,proto3" json:"conf_version,omitempty"`
 	// Reason (human-readable).
 	Reason string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The forks of the region, unless its table was dropped.
+	// The forks of the region, unless its table was dropped or truncated.
 	Forks         []*Fork `protobuf:"bytes,6,rep,name=forks,proto3" json:"forks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3480,7 +3489,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x06change\x18\a \x01(\v2\x18.metasrv.v1.InSyncChangeR\x06change\"v\n" +
 	"\fTimeInterval\x124\n" +
 	"\x16start_timestamp_millis\x18\x01 \x01(\x04R\x14startTimestampMillis\x120\n" +
-	"\x14end_timestamp_millis\x18\x02 \x01(\x04R\x12endTimestampMillis\"\x88\x05\n" +
+	"\x14end_timestamp_millis\x18\x02 \x01(\x04R\x12endTimestampMillis\"\xb1\x05\n" +
 	"\bNodeStat\x12\x12\n" +
 	"\x04rcus\x18\x01 \x01(\x04R\x04rcus\x12\x12\n" +
 	"\x04wcus\x18\x02 \x01(\x04R\x04wcus\x12\x1b\n" +
@@ -3500,7 +3509,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\tdisk_full\x18\x19 \x01(\bR\bdiskFull\x12!\n" +
 	"\fexpiry_error\x18\x1a \x01(\tR\vexpiryError\x12\x1c\n" +
 	"\trollbacks\x18\x1b \x01(\rR\trollbacks\x12#\n" +
-	"\rrollback_path\x18\x1c \x01(\tR\frollbackPath\x125\n" +
+	"\rrollback_path\x18\x1c \x01(\tR\frollbackPath\x12'\n" +
+	"\x0fsaves_rollbacks\x18\x1d \x01(\bR\x0esavesRollbacks\x125\n" +
 	"\x05attrs\x18d \x03(\v2\x1f.metasrv.v1.NodeStat.AttrsEntryR\x05attrs\x1a8\n" +
 	"\n" +
 	"AttrsEntry\x12\x10\n" +

@@ -46,14 +46,15 @@ func deletionProblems(v state.View, t *heartbeat.Tracker, nodes []heartbeat.Node
 
 // rollbackNotices returns a notice if datanodes have rollback folders.
 func rollbackNotices(nodes []heartbeat.NodeStatus) []string {
-	var found []health.Problem
+	var ids []string
+	var total uint64
 	for _, n := range nodes {
 		if folders := n.Stat.GetRollbacks(); folders > 0 {
-			found = append(found, health.WritesRolledBack(n.ID, folders, n.Stat.GetRollbackPath()))
+			ids, total = append(ids, n.ID.String()), total+uint64(folders)
 		}
 	}
-	if len(found) == 0 {
+	if total == 0 {
 		return nil
 	}
-	return []string{found[0].OnMoreNodes(len(found) - 1).String()}
+	return []string{health.RollbackFoldersExist(ids, total).String()}
 }

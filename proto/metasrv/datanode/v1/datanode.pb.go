@@ -41,7 +41,7 @@ type Route struct {
 	LogSequence *uint64 `protobuf:"varint,8,opt,name=log_sequence,json=logSequence,proto3,oneof" json:"log_sequence,omitempty"`
 	// From a region leader: the forks of the region, and the one that it may still ask for.
 	Forks []*v1.Fork `protobuf:"bytes,9,rep,name=forks,proto3" json:"forks,omitempty"`
-	// From a region leader whose log is verified: a follower with this entry has all acknowledged writes.
+	// From a verified region leader: a follower with this entry has all acknowledged writes.
 	VerifiedSequence *uint64 `protobuf:"varint,10,opt,name=verified_sequence,json=verifiedSequence,proto3,oneof" json:"verified_sequence,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
