@@ -48,7 +48,7 @@ func (f *Folder) WriteRollback(state ReplicaState, after Position, fill func(dir
 		if err != nil {
 			return err
 		}
-		f.logger.Warn("the region went on without writes of this replica, which may have been acknowledged; they are saved", "region_id", state.Region, "folder", dir)
+		f.logger.Warn("saved writes that the region lacks, and that may have been acknowledged", "region_id", state.Region, "folder", dir)
 	}
 	return errors.Join(SyncDir(f.rollbackPath()), SyncDir(f.path))
 }

@@ -124,7 +124,7 @@ func (r *replica) install(path string, seq, epoch uint64) error {
 		return nil // a late snapshot must not remove acknowledged entries
 	}
 	if r.applied.Seq >= seq {
-		r.s.logger.Error("the region leader lacks writes that this replica has applied; it takes the leader's state", "region_id", r.info.Region, "applied", r.applied.Seq)
+		r.s.logger.Error("the region leader lacks writes that this replica has applied", "region_id", r.info.Region, "applied", r.applied.Seq)
 	}
 	err := r.replaceSnapshot(path)
 	if err == nil {
