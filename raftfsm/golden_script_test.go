@@ -300,15 +300,13 @@ func goldenWatermarks(g *goldenLog) {
 		elect := &storagepb.ElectReplica{ReplicaId: replica, AcceptDataLoss: true}
 		return &storagepb.RegionChange{RegionId: 1027<<32 + 1, LeaderEpoch: 4, ConfVersion: 5, Change: &storagepb.RegionChange_Elect{Elect: elect}}
 	}
-	g.add(cmd(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{
-		recovery(17), // refused: its node was removed
-		recovery(16),
-	}}))
 	fork := func(epoch uint64) *storagepb.RegionChange {
 		set := &storagepb.SetInSync{ReplicaIds: []uint64{16}, Fork: &metasrvpb.Fork{LeaderEpoch: epoch, LogEpoch: 1, LogSequence: 40}}
 		return &storagepb.RegionChange{RegionId: 1027<<32 + 1, LeaderEpoch: 5, ConfVersion: 6, Change: &storagepb.RegionChange_SetInSync{SetInSync: set}}
 	}
 	g.add(cmd(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{
+		recovery(17), // refused: its node was removed
+		recovery(16),
 		fork(7), // refused: it is not the next epoch
 		fork(6),
 	}}))

@@ -139,7 +139,7 @@ func exampleProblems() map[string][]health.Problem {
 // Each health problem names a command that fixes it, or that waits until it resolves. Each command
 // that a problem names exists.
 func TestEachProblemHasARemedy(t *testing.T) {
-	command := regexp.MustCompile(`: ((?:metactl|metasrv|systemctl) .+?)(?:[.,;] |$)`)
+	command := regexp.MustCompile(`: ((?:metactl|metasrv|systemctl|rm) .+?)(?:[.,;] |$)`)
 	// These commands only show something, so they are not enough.
 	looks := regexp.MustCompile(`^metactl (status$|debug |\w+ (list|get|show|status)\b)`)
 	examples := exampleProblems()
@@ -170,7 +170,7 @@ func checkRemedy(line string) error {
 	if args, is := strings.CutPrefix(line, "metactl "); is {
 		return checkCommand(args)
 	}
-	others := regexp.MustCompile(`^(metasrv (recover|restore|rebuild)|systemctl (start|stop|restart|reload|disable --now) metasrv|mv \S+ \S+)$`)
+	others := regexp.MustCompile(`^(metasrv (recover|restore|rebuild)|systemctl (start|stop|restart|reload|disable --now) metasrv|mv \S+ \S+|rm -r ROLLBACK-FOLDER)$`)
 	if !others.MatchString(line) {
 		return errors.New("the test doesn't know this command")
 	}

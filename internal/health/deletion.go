@@ -48,7 +48,8 @@ func RollbackFoldersExist(nodes []string, folders uint64) Problem {
 	return Problem{
 		fmt.Sprintf("writes that are missing from their tables are saved in %s, on %s. If a datanode was started on an old disk image, "+
 			"these writes may have been acknowledged", plural(folders, "rollback folder"), "node "+strings.Join(nodes, ", node ")),
-		"Repeat the writes that you need (see docs/datanodes.md), and delete the folders. To find them: metactl node get " + nodes[0],
+		fmt.Sprintf("Find the folders: metactl node get %s. Repeat the writes that you need (see docs/datanodes.md). "+
+			"Then delete each folder, on its machine: rm -r ROLLBACK-FOLDER", nodes[0]),
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/suite"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -38,6 +39,7 @@ func (c *scenario) wantSameLogs(region uint64, a, b *datanode) {
 
 // The check of deleted rows shows that the saved writes are complete.
 func TestWritesAfterAnUnseenImageAreSaved(t *testing.T) {
+	suite.Simulation(t)
 	type roles struct {
 		region       uint64
 		image, newer *datanode
