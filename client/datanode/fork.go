@@ -38,10 +38,10 @@ func (l *leadership) markVerified() {
 	}
 }
 
-// verifyByComparison marks the log as verified if no follower has more. l.mu is held, and the
-// configuration is current.
+// verifyByComparison marks the log as verified if no follower's log is longer. l.mu is held, and
+// the configuration is current.
 func (l *leadership) verifyByComparison() {
-	if l.isVerified() || l.pendingChange.GetFork() != nil { // a write would pass the requested fork
+	if l.isVerified() || l.pendingChange.GetFork() != nil { // the log must still end at the requested fork
 		return
 	}
 	for _, f := range l.followers {
@@ -62,8 +62,8 @@ func (l *leadership) planFork(set []uint64) *metasrvpb.Fork {
 	return l.newFork(l.epoch + 1)
 }
 
-// mayLeadAtOnce reports whether a leadership with config needs no comparison.
-func (g *region) mayLeadAtOnce(config *metasrvpb.RegionConfig) bool {
+// startsVerified reports whether a leadership with config needs no comparison.
+func (g *region) startsVerified(config *metasrvpb.RegionConfig) bool {
 	forked := slices.ContainsFunc(config.GetForks(), func(f *metasrvpb.Fork) bool { return f.GetLeaderEpoch() == g.requestedFork.Load() })
 	return !g.m.savesRollbacks() || g.verified.Load() || forked && g.requestedFork.Load() == config.GetLeaderEpoch()
 }

@@ -122,7 +122,7 @@ func (l *leadership) configAfter(result *metasrvpb.InSyncResult) *metasrvpb.Regi
 		// An instruction has overtaken this result. Its numbers would read as a refusal of asked.
 		return nil
 	}
-	if asked.GetFork() != nil && result.GetRefused() == "" { // this metasrv records no forks
+	if asked.GetFork() != nil && result.GetRefused() == "" { // accepted without a new epoch: metasrv is too old for forks
 		l.markVerified()
 	}
 	switch {

@@ -51,7 +51,7 @@ func newLeadership(g *region, s ReplicaState) *leadership {
 		changed: make(chan struct{}), followers: map[uint64]*Follower{}, table: s.Table,
 	}
 	l.ctx, l.cancel = context.WithCancelCause(g.m.ctx)
-	if g.mayLeadAtOnce(s.Config) {
+	if g.startsVerified(s.Config) {
 		l.markVerified()
 	}
 	return l
