@@ -185,3 +185,15 @@ func (t *Tracker) LastCopy(v state.View, rules EvidenceRules, node metasrv.NodeI
 	}
 	return oldest
 }
+
+// HasRollbackFolders reports whether a node's last report had rollback folders. Like a LastCopy,
+// they may have the only copy of acknowledged rows.
+func (t *Tracker) HasRollbackFolders(node metasrv.NodeID) bool {
+	ns := t.reports.nodes.get(node)
+	if ns == nil {
+		return false
+	}
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	return ns.load.stat.GetRollbacks() > 0
+}

@@ -20,6 +20,9 @@ func (l *Loop) whyNotRemovable(ctx context.Context, settings decision.Settings, 
 	if kept := l.Tracker.LastCopy(l.View(), router.Rules{}, id).Region; kept != 0 {
 		return fmt.Sprintf("node %d keeps a replaced replica of region %s, which may be the last copy of its rows", id, kept), nil
 	}
+	if l.Tracker.HasRollbackFolders(id) {
+		return fmt.Sprintf("node %d has rollback folders, which may have the last copy of rows", id), nil
+	}
 	view := l.View()
 	placed, err := l.Placed.At(ctx, view)
 	if err != nil {

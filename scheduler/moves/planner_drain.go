@@ -2,6 +2,7 @@ package moves
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/metasrv/metasrv"
@@ -74,11 +75,18 @@ func (drainPlanner) nextSubprocedure(d *Loop, obs *clusterSnapshot, spec *storag
 	}, 0, err
 }
 
-// keptOnDrainedNode returns a region whose last copy may be on the node of a drain, or 0. The drain
-// waits for it, because operators wipe a drained disk.
-func (s *clusterSnapshot) keptOnDrainedNode(spec *storagepb.ProcedureSpec) metasrv.RegionID {
+// lastCopyWait describes the last copies of rows that may be on the node of a drain, or returns "".
+// The drain waits for them, because operators wipe a drained disk.
+func (s *clusterSnapshot) lastCopyWait(spec *storagepb.ProcedureSpec) string {
 	if spec.Kind != metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE {
-		return 0
+		return ""
 	}
-	return s.Tracker.LastCopy(s.View, router.Rules{}, metasrv.NodeID(spec.NodeId)).Region
+	id := metasrv.NodeID(spec.NodeId)
+	switch kept := s.Tracker.LastCopy(s.View, router.Rules{}, id).Region; {
+	case kept != 0:
+		return fmt.Sprintf("the drop of what may be the last copy of region %s; see: metactl status", kept)
+	case s.Tracker.HasRollbackFolders(id):
+		return "an operator to move or delete the node's rollback folders; see: metactl status"
+	}
+	return ""
 }

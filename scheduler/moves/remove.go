@@ -73,6 +73,9 @@ func (s *clusterSnapshot) removeNodeSpec(r *metasrvpb.RemoveNode) (*storagepb.Pr
 	case kept != 0 && !r.GetAcceptDataLoss():
 		return nil, metasrv.ErrLastReplica.With("node %d keeps a replaced replica of region %s, which may be the last copy of its rows; see: metactl status. "+
 			"To give up what only it has: --accept-data-loss", id, kept)
+	case s.Tracker.HasRollbackFolders(id) && !r.GetAcceptDataLoss():
+		return nil, metasrv.ErrLastReplica.With("node %d has rollback folders, which may have the last copy of rows; see: metactl status. "+
+			"To give up what only it has: --accept-data-loss", id)
 	case placed == 0 && (node.Down || record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED):
 		return spec, nil
 	case !node.Down && s.timeSinceHeartbeat(id) >= missedHeartbeatLimit*s.Tracker.Config().Interval:

@@ -115,7 +115,7 @@ func (d *Loop) planSubprocedures(
 	if err != nil {
 		return nil, err
 	}
-	if done && runningSubprocedures == 0 && obs.keptOnDrainedNode(r.Spec) == 0 {
+	if done && runningSubprocedures == 0 && obs.lastCopyWait(r.Spec) == "" {
 		return []proposal{finalStepProposal(r, "")}, nil
 	}
 	return d.startSubprocedures(p, obs, r, q, usedSlots)
@@ -266,9 +266,9 @@ func (s *clusterSnapshot) describeWait(r *storagepb.ProcedureRecord, left int) s
 		}
 	}
 	var text string
-	switch kept := s.keptOnDrainedNode(r.Spec); {
-	case left == 0 && kept != 0:
-		return fmt.Sprintf("the drop of what may be the last copy of region %s; see: metactl status", kept)
+	switch wait := s.lastCopyWait(r.Spec); {
+	case left == 0 && wait != "":
+		return wait
 	case left == 0:
 		text = "its end"
 	case running == 0:

@@ -85,7 +85,7 @@ func findStaleNodes(ctx context.Context, t *control.Term, view state.View, now t
 		return nil, err
 	}
 	for _, n := range nodes {
-		used[uint64(n.ID)] = used[uint64(n.ID)] || t.Tracker.LastCopy(view, router.Rules{}, n.ID).Region != 0
+		used[uint64(n.ID)] = used[uint64(n.ID)] || t.Tracker.LastCopy(view, router.Rules{}, n.ID).Region != 0 || t.Tracker.HasRollbackFolders(n.ID)
 	}
 	return t.Tracker.ExpiredRegistrations(view, now, silence, func(id metasrv.NodeID) bool { return used[uint64(id)] })
 }

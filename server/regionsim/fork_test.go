@@ -98,7 +98,9 @@ func TestWritesOfAnOutOfSyncReplicaAreSaved(t *testing.T) {
 		leader, followers, _ := c.roles(region)
 		c.goOnFromUnseenImage(region, leader, func() {
 			time.Sleep(time.Second)
+			leader.change(func() { c.neverShrink = false })
 			c.bringDown(followers[0])
+			c.eventually("the follower is out of sync", func() bool { return !c.inSync(region, followers[0]) })
 		})
 		followers[0].start()
 		c.awaitStatus("rollback folder")
@@ -249,5 +251,21 @@ func TestMergedForksSpareEarlierWrites(t *testing.T) {
 		if len(followers[0].backup().rollbacks) > 0 {
 			t.Error("the follower has saved writes that its region has")
 		}
+	})
+}
+
+func TestRollbackFoldersBlockADrainAndARemoval(t *testing.T) {
+	runScenario(t, 2, repairing, func(_ *testing.T, c *scenario) {
+		region, newer := c.replaceAfterUnseenImage(func() {})
+		c.wantDropped(region, newer, 1)
+		c.awaitStatus("rollback folder")
+		c.wantRefused(removeNode(newer.id, true, false), lastReplica)
+		id := c.start(drain(newer.id))
+		c.awaitBlocked(id, "rollback folders")
+		c.wantEndState(id, done)
+		if time.Now().Before(newer.disk.archivedAt) {
+			c.t.Error("the drain has ended while the node had its folder")
+		}
+		c.run(removeNode(newer.id, false, false))
 	})
 }

@@ -163,7 +163,9 @@ func (p *process) collect(context.Context) (client.HeartbeatReport, error) {
 		p.n.lastReport = time.Now()
 	}
 	p.reportGroup(&report)
-	report.NodeStat.Rollbacks = uint32(len(p.disk.rollbacks))
+	if time.Now().Before(p.disk.archivedAt) {
+		report.NodeStat.Rollbacks = uint32(len(p.disk.rollbacks))
+	}
 	if p.n.oldRelease {
 		report.NodeStat.UnlistedReplicas = 0
 	}

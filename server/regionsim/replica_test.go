@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -32,8 +33,9 @@ type disk struct {
 	replicas map[uint64]*replica // by region id
 	// incarnation is the last process that has registered with this disk.
 	incarnation uint64
-	// rollbacks has the saved ends of logs.
-	rollbacks []*replica
+	// rollbacks has the saved ends of logs. An operator moves them off the node at archivedAt.
+	rollbacks  []*replica
+	archivedAt time.Time
 }
 
 func newDisk(storage string) *disk { return &disk{storage: storage, replicas: map[uint64]*replica{}} }

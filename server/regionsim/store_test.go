@@ -144,6 +144,7 @@ func (s rollbackStore) SaveRollback(_ context.Context, state kit.ReplicaState, a
 			}
 		}
 		s.disk.rollbacks = append(s.disk.rollbacks, saved)
+		s.disk.archivedAt = time.Now().Add(20 * time.Second)
 		return nil
 	})
 }
