@@ -10,6 +10,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/internal/clustertest"
 	"github.com/metasrv/metasrv/scheduler/internal/termtest"
@@ -54,6 +55,22 @@ func TestSilentNodesWithoutReplicasAreForgotten(t *testing.T) {
 			if left := registered(t, c.View()); err != nil || n != 3-len(step.left) || !slices.Equal(left, step.left) {
 				t.Errorf("%s, %d nodes are forgotten, %v; left are %v, want %v", step.what, n, err, left, step.left)
 			}
+		}
+	})
+}
+
+func TestSilentNodeWithRollbackFoldersIsKept(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t)
+		term := termtest.Begin(t, c, 1)
+		kept, gone := c.Connect(1, term.Tracker, term.Dispatcher), c.Connect(2, term.Tracker, term.Dispatcher)
+		kept.OnReport = func(r *metasrvpb.HeartbeatRequest) { r.NodeStat = &metasrvpb.NodeStat{Rollbacks: 1} }
+		kept.SendHeartbeat()
+		kept.Disconnect()
+		gone.Disconnect()
+		_, err := unregisterSilentNodes(t.Context(), term, time.Now().Add(2*staleNodeTimeout))
+		if left := registered(t, c.View()); err != nil || !slices.Equal(left, []uint64{1}) {
+			t.Errorf("the nodes %v are left (%v), want only node 1", left, err)
 		}
 	})
 }
