@@ -21,6 +21,62 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// ProblemSeverity is the effect of a problem on the state of the cluster.
+type ProblemSeverity int32
+
+const (
+	ProblemSeverity_PROBLEM_SEVERITY_UNSPECIFIED ProblemSeverity = 0
+	// The cluster stays healthy.
+	ProblemSeverity_PROBLEM_SEVERITY_NOTICE ProblemSeverity = 1
+	// The cluster is degraded.
+	ProblemSeverity_PROBLEM_SEVERITY_DEGRADED ProblemSeverity = 2
+	// metasrv accepts no writes.
+	ProblemSeverity_PROBLEM_SEVERITY_UNAVAILABLE ProblemSeverity = 3
+)
+
+// Enum value maps for ProblemSeverity.
+var (
+	ProblemSeverity_name = map[int32]string{
+		0: "PROBLEM_SEVERITY_UNSPECIFIED",
+		1: "PROBLEM_SEVERITY_NOTICE",
+		2: "PROBLEM_SEVERITY_DEGRADED",
+		3: "PROBLEM_SEVERITY_UNAVAILABLE",
+	}
+	ProblemSeverity_value = map[string]int32{
+		"PROBLEM_SEVERITY_UNSPECIFIED": 0,
+		"PROBLEM_SEVERITY_NOTICE":      1,
+		"PROBLEM_SEVERITY_DEGRADED":    2,
+		"PROBLEM_SEVERITY_UNAVAILABLE": 3,
+	}
+)
+
+func (x ProblemSeverity) Enum() *ProblemSeverity {
+	p := new(ProblemSeverity)
+	*p = x
+	return p
+}
+
+func (x ProblemSeverity) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ProblemSeverity) Descriptor() protoreflect.EnumDescriptor {
+	return file_metasrv_v1_cluster_proto_enumTypes[0].Descriptor()
+}
+
+func (ProblemSeverity) Type() protoreflect.EnumType {
+	return &file_metasrv_v1_cluster_proto_enumTypes[0]
+}
+
+func (x ProblemSeverity) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ProblemSeverity.Descriptor instead.
+func (ProblemSeverity) EnumDescriptor() ([]byte, []int) {
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{0}
+}
+
 // NodeState is the state of a node according to its heartbeats.
 type NodeState int32
 
@@ -66,11 +122,11 @@ func (x NodeState) String() string {
 }
 
 func (NodeState) Descriptor() protoreflect.EnumDescriptor {
-	return file_metasrv_v1_cluster_proto_enumTypes[0].Descriptor()
+	return file_metasrv_v1_cluster_proto_enumTypes[1].Descriptor()
 }
 
 func (NodeState) Type() protoreflect.EnumType {
-	return &file_metasrv_v1_cluster_proto_enumTypes[0]
+	return &file_metasrv_v1_cluster_proto_enumTypes[1]
 }
 
 func (x NodeState) Number() protoreflect.EnumNumber {
@@ -79,7 +135,7 @@ func (x NodeState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NodeState.Descriptor instead.
 func (NodeState) EnumDescriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{0}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{1}
 }
 
 // NodeDrain says whether a node gets replicas.
@@ -119,11 +175,11 @@ func (x NodeDrain) String() string {
 }
 
 func (NodeDrain) Descriptor() protoreflect.EnumDescriptor {
-	return file_metasrv_v1_cluster_proto_enumTypes[1].Descriptor()
+	return file_metasrv_v1_cluster_proto_enumTypes[2].Descriptor()
 }
 
 func (NodeDrain) Type() protoreflect.EnumType {
-	return &file_metasrv_v1_cluster_proto_enumTypes[1]
+	return &file_metasrv_v1_cluster_proto_enumTypes[2]
 }
 
 func (x NodeDrain) Number() protoreflect.EnumNumber {
@@ -132,7 +188,7 @@ func (x NodeDrain) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NodeDrain.Descriptor instead.
 func (NodeDrain) EnumDescriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{1}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{2}
 }
 
 // RegionStep is what helps a region.
@@ -200,11 +256,11 @@ func (x RegionStep) String() string {
 }
 
 func (RegionStep) Descriptor() protoreflect.EnumDescriptor {
-	return file_metasrv_v1_cluster_proto_enumTypes[2].Descriptor()
+	return file_metasrv_v1_cluster_proto_enumTypes[3].Descriptor()
 }
 
 func (RegionStep) Type() protoreflect.EnumType {
-	return &file_metasrv_v1_cluster_proto_enumTypes[2]
+	return &file_metasrv_v1_cluster_proto_enumTypes[3]
 }
 
 func (x RegionStep) Number() protoreflect.EnumNumber {
@@ -213,7 +269,7 @@ func (x RegionStep) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RegionStep.Descriptor instead.
 func (RegionStep) EnumDescriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{2}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{3}
 }
 
 type StatusRequest struct {
@@ -325,7 +381,14 @@ type StatusResponse struct {
 	// The member's --leader-priority. Absent in earlier releases.
 	LeaderPriority *uint32 `protobuf:"varint,41,opt,name=leader_priority,json=leaderPriority,proto3,oneof" json:"leader_priority,omitempty"`
 	// Absent in earlier releases.
-	Security      *SecuritySettings `protobuf:"bytes,42,opt,name=security,proto3" json:"security,omitempty"`
+	Security *SecuritySettings `protobuf:"bytes,42,opt,name=security,proto3" json:"security,omitempty"`
+	// Each problem and notice that this member knows, including those in the text fields above.
+	// Releases up to 04c172bf omit this field and the following ones.
+	Details []*Problem `protobuf:"bytes,43,rep,name=details,proto3" json:"details,omitempty"`
+	// The members whose full disks disk_full names.
+	FullDiskMemberIds []string `protobuf:"bytes,44,rep,name=full_disk_member_ids,json=fullDiskMemberIds,proto3" json:"full_disk_member_ids,omitempty"`
+	// Set together with waits_for.
+	JoinWait      *JoinWait `protobuf:"bytes,45,opt,name=join_wait,json=joinWait,proto3" json:"join_wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -542,6 +605,27 @@ func (x *StatusResponse) GetSecurity() *SecuritySettings {
 	return nil
 }
 
+func (x *StatusResponse) GetDetails() []*Problem {
+	if x != nil {
+		return x.Details
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetFullDiskMemberIds() []string {
+	if x != nil {
+		return x.FullDiskMemberIds
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetJoinWait() *JoinWait {
+	if x != nil {
+		return x.JoinWait
+	}
+	return nil
+}
+
 // SecuritySettings says how a member protects its ports. All members should have the same settings.
 type SecuritySettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -685,7 +769,19 @@ type Problem struct {
 	// The member that has the problem. Empty if it isn't a problem of one member.
 	Member string `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`
 	// Human-readable description of the problem, with the command that fixes it.
-	Text          string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
+	Text string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
+	// Releases up to 04c172bf omit the fields below.
+	Severity ProblemSeverity `protobuf:"varint,4,opt,name=severity,proto3,enum=metasrv.v1.ProblemSeverity" json:"severity,omitempty"`
+	// What the problem is about. If many objects are affected, these are examples.
+	Subjects []*ProblemSubject `protobuf:"bytes,5,rep,name=subjects,proto3" json:"subjects,omitempty"`
+	// When the problem began or was first seen, in milliseconds since 1970-01-01 UTC.
+	SinceMs int64 `protobuf:"varint,6,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	// What is wrong, and what to do about it. text is made from these two fields.
+	Description string     `protobuf:"bytes,7,opt,name=description,proto3" json:"description,omitempty"`
+	Steps       []*FixStep `protobuf:"bytes,8,rep,name=steps,proto3" json:"steps,omitempty"`
+	// The first command of the steps that fixes the problem, or that waits until it is resolved.
+	// Words in capitals are placeholders.
+	Command       string `protobuf:"bytes,9,opt,name=command,proto3" json:"command,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -741,6 +837,213 @@ func (x *Problem) GetText() string {
 	return ""
 }
 
+func (x *Problem) GetSeverity() ProblemSeverity {
+	if x != nil {
+		return x.Severity
+	}
+	return ProblemSeverity_PROBLEM_SEVERITY_UNSPECIFIED
+}
+
+func (x *Problem) GetSubjects() []*ProblemSubject {
+	if x != nil {
+		return x.Subjects
+	}
+	return nil
+}
+
+func (x *Problem) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *Problem) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
+}
+
+func (x *Problem) GetSteps() []*FixStep {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+func (x *Problem) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
+}
+
+// ProblemSubject is an object that a problem is about.
+type ProblemSubject struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Stable name for programs, such as member, node, region, table or procedure.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The id or name, as metactl takes it.
+	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProblemSubject) Reset() {
+	*x = ProblemSubject{}
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProblemSubject) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProblemSubject) ProtoMessage() {}
+
+func (x *ProblemSubject) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProblemSubject.ProtoReflect.Descriptor instead.
+func (*ProblemSubject) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ProblemSubject) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *ProblemSubject) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+// FixStep is one step of the fix of a problem.
+type FixStep struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What to do (human-readable).
+	Advice string `protobuf:"bytes,1,opt,name=advice,proto3" json:"advice,omitempty"`
+	// The command for it. Empty if there is none.
+	Command       string `protobuf:"bytes,2,opt,name=command,proto3" json:"command,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FixStep) Reset() {
+	*x = FixStep{}
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FixStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FixStep) ProtoMessage() {}
+
+func (x *FixStep) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FixStep.ProtoReflect.Descriptor instead.
+func (*FixStep) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *FixStep) GetAdvice() string {
+	if x != nil {
+		return x.Advice
+	}
+	return ""
+}
+
+func (x *FixStep) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
+}
+
+// JoinWait says why a member takes no part in a cluster yet.
+type JoinWait struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The command that an operator must run. Empty if there is none.
+	Command string `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
+	// True if one of the initial members doesn't respond.
+	MemberSilent  bool `protobuf:"varint,2,opt,name=member_silent,json=memberSilent,proto3" json:"member_silent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JoinWait) Reset() {
+	*x = JoinWait{}
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JoinWait) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JoinWait) ProtoMessage() {}
+
+func (x *JoinWait) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JoinWait.ProtoReflect.Descriptor instead.
+func (*JoinWait) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *JoinWait) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
+}
+
+func (x *JoinWait) GetMemberSilent() bool {
+	if x != nil {
+		return x.MemberSilent
+	}
+	return false
+}
+
 type GetHealthRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Header        *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
@@ -750,7 +1053,7 @@ type GetHealthRequest struct {
 
 func (x *GetHealthRequest) Reset() {
 	*x = GetHealthRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[4]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -762,7 +1065,7 @@ func (x *GetHealthRequest) String() string {
 func (*GetHealthRequest) ProtoMessage() {}
 
 func (x *GetHealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[4]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -775,7 +1078,7 @@ func (x *GetHealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetHealthRequest.ProtoReflect.Descriptor instead.
 func (*GetHealthRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GetHealthRequest) GetHeader() *RequestHeader {
@@ -799,14 +1102,16 @@ type GetHealthResponse struct {
 	// Warnings that don't affect the state (human-readable).
 	Notices []string `protobuf:"bytes,6,rep,name=notices,proto3" json:"notices,omitempty"`
 	// The totals on which the state rests. Absent if they are unknown.
-	Stats         *StatsResponse `protobuf:"bytes,7,opt,name=stats,proto3" json:"stats,omitempty"`
+	Stats *StatsResponse `protobuf:"bytes,7,opt,name=stats,proto3" json:"stats,omitempty"`
+	// The problems and the notices, for programs. Releases up to 04c172bf omit it.
+	Details       []*Problem `protobuf:"bytes,8,rep,name=details,proto3" json:"details,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetHealthResponse) Reset() {
 	*x = GetHealthResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[5]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -818,7 +1123,7 @@ func (x *GetHealthResponse) String() string {
 func (*GetHealthResponse) ProtoMessage() {}
 
 func (x *GetHealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[5]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -831,7 +1136,7 @@ func (x *GetHealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetHealthResponse.ProtoReflect.Descriptor instead.
 func (*GetHealthResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetHealthResponse) GetHeader() *ResponseHeader {
@@ -883,6 +1188,13 @@ func (x *GetHealthResponse) GetStats() *StatsResponse {
 	return nil
 }
 
+func (x *GetHealthResponse) GetDetails() []*Problem {
+	if x != nil {
+		return x.Details
+	}
+	return nil
+}
+
 type ListMembersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Header        *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
@@ -892,7 +1204,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[6]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -904,7 +1216,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[6]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -917,7 +1229,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListMembersRequest) GetHeader() *RequestHeader {
@@ -941,7 +1253,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[7]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -953,7 +1265,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[7]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -966,7 +1278,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListMembersResponse) GetHeader() *ResponseHeader {
@@ -1050,7 +1362,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[8]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1062,7 +1374,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[8]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1075,7 +1387,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Node) GetPeer() *Peer {
@@ -1275,7 +1587,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[9]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1287,7 +1599,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[9]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1300,7 +1612,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListNodesRequest) GetHeader() *RequestHeader {
@@ -1345,7 +1657,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[10]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1357,7 +1669,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[10]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1370,7 +1682,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListNodesResponse) GetHeader() *ResponseHeader {
@@ -1404,7 +1716,7 @@ type GetNodeRequest struct {
 
 func (x *GetNodeRequest) Reset() {
 	*x = GetNodeRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[11]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1416,7 +1728,7 @@ func (x *GetNodeRequest) String() string {
 func (*GetNodeRequest) ProtoMessage() {}
 
 func (x *GetNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[11]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1429,7 +1741,7 @@ func (x *GetNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNodeRequest.ProtoReflect.Descriptor instead.
 func (*GetNodeRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetNodeRequest) GetHeader() *RequestHeader {
@@ -1456,7 +1768,7 @@ type GetNodeResponse struct {
 
 func (x *GetNodeResponse) Reset() {
 	*x = GetNodeResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[12]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1468,7 +1780,7 @@ func (x *GetNodeResponse) String() string {
 func (*GetNodeResponse) ProtoMessage() {}
 
 func (x *GetNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[12]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1481,7 +1793,7 @@ func (x *GetNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNodeResponse.ProtoReflect.Descriptor instead.
 func (*GetNodeResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GetNodeResponse) GetHeader() *ResponseHeader {
@@ -1517,7 +1829,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[13]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1529,7 +1841,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[13]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1542,7 +1854,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Replica) GetReplicaId() uint64 {
@@ -1608,7 +1920,7 @@ type RegionInfo struct {
 
 func (x *RegionInfo) Reset() {
 	*x = RegionInfo{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[14]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1620,7 +1932,7 @@ func (x *RegionInfo) String() string {
 func (*RegionInfo) ProtoMessage() {}
 
 func (x *RegionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[14]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1633,7 +1945,7 @@ func (x *RegionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionInfo.ProtoReflect.Descriptor instead.
 func (*RegionInfo) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RegionInfo) GetRegionId() uint64 {
@@ -1719,7 +2031,7 @@ type ListRegionsRequest struct {
 
 func (x *ListRegionsRequest) Reset() {
 	*x = ListRegionsRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[15]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1731,7 +2043,7 @@ func (x *ListRegionsRequest) String() string {
 func (*ListRegionsRequest) ProtoMessage() {}
 
 func (x *ListRegionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[15]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1744,7 +2056,7 @@ func (x *ListRegionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRegionsRequest.ProtoReflect.Descriptor instead.
 func (*ListRegionsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListRegionsRequest) GetHeader() *RequestHeader {
@@ -1803,7 +2115,7 @@ type ListRegionsResponse struct {
 
 func (x *ListRegionsResponse) Reset() {
 	*x = ListRegionsResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[16]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1815,7 +2127,7 @@ func (x *ListRegionsResponse) String() string {
 func (*ListRegionsResponse) ProtoMessage() {}
 
 func (x *ListRegionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[16]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1828,7 +2140,7 @@ func (x *ListRegionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRegionsResponse.ProtoReflect.Descriptor instead.
 func (*ListRegionsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListRegionsResponse) GetHeader() *ResponseHeader {
@@ -1862,7 +2174,7 @@ type GetRegionRequest struct {
 
 func (x *GetRegionRequest) Reset() {
 	*x = GetRegionRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[17]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1874,7 +2186,7 @@ func (x *GetRegionRequest) String() string {
 func (*GetRegionRequest) ProtoMessage() {}
 
 func (x *GetRegionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[17]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1887,7 +2199,7 @@ func (x *GetRegionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRegionRequest.ProtoReflect.Descriptor instead.
 func (*GetRegionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GetRegionRequest) GetHeader() *RequestHeader {
@@ -1916,7 +2228,7 @@ type GetRegionResponse struct {
 
 func (x *GetRegionResponse) Reset() {
 	*x = GetRegionResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[18]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1928,7 +2240,7 @@ func (x *GetRegionResponse) String() string {
 func (*GetRegionResponse) ProtoMessage() {}
 
 func (x *GetRegionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[18]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1941,7 +2253,7 @@ func (x *GetRegionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRegionResponse.ProtoReflect.Descriptor instead.
 func (*GetRegionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GetRegionResponse) GetHeader() *ResponseHeader {
@@ -1974,7 +2286,7 @@ type StatsRequest struct {
 
 func (x *StatsRequest) Reset() {
 	*x = StatsRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[19]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1986,7 +2298,7 @@ func (x *StatsRequest) String() string {
 func (*StatsRequest) ProtoMessage() {}
 
 func (x *StatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[19]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1999,7 +2311,7 @@ func (x *StatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsRequest.ProtoReflect.Descriptor instead.
 func (*StatsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StatsRequest) GetHeader() *RequestHeader {
@@ -2048,7 +2360,7 @@ type StatsResponse struct {
 
 func (x *StatsResponse) Reset() {
 	*x = StatsResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[20]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2060,7 +2372,7 @@ func (x *StatsResponse) String() string {
 func (*StatsResponse) ProtoMessage() {}
 
 func (x *StatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[20]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2073,7 +2385,7 @@ func (x *StatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsResponse.ProtoReflect.Descriptor instead.
 func (*StatsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StatsResponse) GetHeader() *ResponseHeader {
@@ -2213,14 +2525,16 @@ type RegionRemedy struct {
 	NodeId uint64 `protobuf:"varint,4,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// Only for REGION_STEP_RETURN_STORAGE: the storage that the node had before. Empty if the node has
 	// an earlier state of the same storage.
-	StorageUuid   string `protobuf:"bytes,5,opt,name=storage_uuid,json=storageUuid,proto3" json:"storage_uuid,omitempty"`
+	StorageUuid string `protobuf:"bytes,5,opt,name=storage_uuid,json=storageUuid,proto3" json:"storage_uuid,omitempty"`
+	// When the metasrv leader first saw regions in this condition, in milliseconds since 1970-01-01 UTC.
+	SinceMs       int64 `protobuf:"varint,6,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RegionRemedy) Reset() {
 	*x = RegionRemedy{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[21]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2232,7 +2546,7 @@ func (x *RegionRemedy) String() string {
 func (*RegionRemedy) ProtoMessage() {}
 
 func (x *RegionRemedy) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[21]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2245,7 +2559,7 @@ func (x *RegionRemedy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionRemedy.ProtoReflect.Descriptor instead.
 func (*RegionRemedy) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RegionRemedy) GetStep() RegionStep {
@@ -2283,6 +2597,13 @@ func (x *RegionRemedy) GetStorageUuid() string {
 	return ""
 }
 
+func (x *RegionRemedy) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
 type OpenSessionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Header        *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
@@ -2292,7 +2613,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[22]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2304,7 +2625,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[22]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2317,7 +2638,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *OpenSessionRequest) GetHeader() *RequestHeader {
@@ -2337,7 +2658,7 @@ type OpenSessionResponse struct {
 
 func (x *OpenSessionResponse) Reset() {
 	*x = OpenSessionResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[23]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2349,7 +2670,7 @@ func (x *OpenSessionResponse) String() string {
 func (*OpenSessionResponse) ProtoMessage() {}
 
 func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[23]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2362,7 +2683,7 @@ func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*OpenSessionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *OpenSessionResponse) GetHeader() *ResponseHeader {
@@ -2389,7 +2710,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2401,7 +2722,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2414,7 +2735,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CloseSessionRequest) GetHeader() *RequestHeader {
@@ -2440,7 +2761,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2452,7 +2773,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2465,7 +2786,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CloseSessionResponse) GetHeader() *ResponseHeader {
@@ -2491,7 +2812,7 @@ type WatchNodesRequest struct {
 
 func (x *WatchNodesRequest) Reset() {
 	*x = WatchNodesRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2503,7 +2824,7 @@ func (x *WatchNodesRequest) String() string {
 func (*WatchNodesRequest) ProtoMessage() {}
 
 func (x *WatchNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2516,7 +2837,7 @@ func (x *WatchNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodesRequest.ProtoReflect.Descriptor instead.
 func (*WatchNodesRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *WatchNodesRequest) GetHeader() *RequestHeader {
@@ -2561,7 +2882,7 @@ type WatchNodesResponse struct {
 
 func (x *WatchNodesResponse) Reset() {
 	*x = WatchNodesResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2573,7 +2894,7 @@ func (x *WatchNodesResponse) String() string {
 func (*WatchNodesResponse) ProtoMessage() {}
 
 func (x *WatchNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2586,7 +2907,7 @@ func (x *WatchNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodesResponse.ProtoReflect.Descriptor instead.
 func (*WatchNodesResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *WatchNodesResponse) GetHeader() *ResponseHeader {
@@ -2625,7 +2946,7 @@ type NodeEvent struct {
 
 func (x *NodeEvent) Reset() {
 	*x = NodeEvent{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2637,7 +2958,7 @@ func (x *NodeEvent) String() string {
 func (*NodeEvent) ProtoMessage() {}
 
 func (x *NodeEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2650,7 +2971,7 @@ func (x *NodeEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeEvent.ProtoReflect.Descriptor instead.
 func (*NodeEvent) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *NodeEvent) GetRevision() uint64 {
@@ -2730,7 +3051,7 @@ type ClusterConfig struct {
 
 func (x *ClusterConfig) Reset() {
 	*x = ClusterConfig{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2742,7 +3063,7 @@ func (x *ClusterConfig) String() string {
 func (*ClusterConfig) ProtoMessage() {}
 
 func (x *ClusterConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2755,7 +3076,7 @@ func (x *ClusterConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterConfig.ProtoReflect.Descriptor instead.
 func (*ClusterConfig) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ClusterConfig) GetMaintenance() *MaintenanceMode {
@@ -2819,7 +3140,7 @@ type MaintenanceMode struct {
 
 func (x *MaintenanceMode) Reset() {
 	*x = MaintenanceMode{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2831,7 +3152,7 @@ func (x *MaintenanceMode) String() string {
 func (*MaintenanceMode) ProtoMessage() {}
 
 func (x *MaintenanceMode) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2844,7 +3165,7 @@ func (x *MaintenanceMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MaintenanceMode.ProtoReflect.Descriptor instead.
 func (*MaintenanceMode) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *MaintenanceMode) GetReason() string {
@@ -2870,7 +3191,7 @@ type GetConfigRequest struct {
 
 func (x *GetConfigRequest) Reset() {
 	*x = GetConfigRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2882,7 +3203,7 @@ func (x *GetConfigRequest) String() string {
 func (*GetConfigRequest) ProtoMessage() {}
 
 func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2895,7 +3216,7 @@ func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *GetConfigRequest) GetHeader() *RequestHeader {
@@ -2917,7 +3238,7 @@ type GetConfigResponse struct {
 
 func (x *GetConfigResponse) Reset() {
 	*x = GetConfigResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2929,7 +3250,7 @@ func (x *GetConfigResponse) String() string {
 func (*GetConfigResponse) ProtoMessage() {}
 
 func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2942,7 +3263,7 @@ func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetConfigResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *GetConfigResponse) GetHeader() *ResponseHeader {
@@ -2981,7 +3302,7 @@ type FailoverStatus struct {
 
 func (x *FailoverStatus) Reset() {
 	*x = FailoverStatus{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2993,7 +3314,7 @@ func (x *FailoverStatus) String() string {
 func (*FailoverStatus) ProtoMessage() {}
 
 func (x *FailoverStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3006,7 +3327,7 @@ func (x *FailoverStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailoverStatus.ProtoReflect.Descriptor instead.
 func (*FailoverStatus) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *FailoverStatus) GetPaused() string {
@@ -3048,7 +3369,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3060,7 +3381,7 @@ func (x *ConfigureRequest) String() string {
 func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3073,7 +3394,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ConfigureRequest) GetHeader() *RequestHeader {
@@ -3199,7 +3520,7 @@ type EndMaintenance struct {
 
 func (x *EndMaintenance) Reset() {
 	*x = EndMaintenance{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3211,7 +3532,7 @@ func (x *EndMaintenance) String() string {
 func (*EndMaintenance) ProtoMessage() {}
 
 func (x *EndMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3224,7 +3545,7 @@ func (x *EndMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndMaintenance.ProtoReflect.Descriptor instead.
 func (*EndMaintenance) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 type ConfigureResponse struct {
@@ -3237,7 +3558,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3249,7 +3570,7 @@ func (x *ConfigureResponse) String() string {
 func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3262,7 +3583,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ConfigureResponse) GetHeader() *ResponseHeader {
@@ -3292,7 +3613,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3304,7 +3625,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3317,7 +3638,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{37}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ListGroupsRequest) GetHeader() *RequestHeader {
@@ -3355,7 +3676,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3367,7 +3688,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3380,7 +3701,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{38}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ListGroupsResponse) GetHeader() *ResponseHeader {
@@ -3424,7 +3745,7 @@ type GroupInfo struct {
 
 func (x *GroupInfo) Reset() {
 	*x = GroupInfo{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3436,7 +3757,7 @@ func (x *GroupInfo) String() string {
 func (*GroupInfo) ProtoMessage() {}
 
 func (x *GroupInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3449,7 +3770,7 @@ func (x *GroupInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupInfo.ProtoReflect.Descriptor instead.
 func (*GroupInfo) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{39}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *GroupInfo) GetStatus() *GroupStatus {
@@ -3502,7 +3823,7 @@ type ElectGroupWriterRequest struct {
 
 func (x *ElectGroupWriterRequest) Reset() {
 	*x = ElectGroupWriterRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3514,7 +3835,7 @@ func (x *ElectGroupWriterRequest) String() string {
 func (*ElectGroupWriterRequest) ProtoMessage() {}
 
 func (x *ElectGroupWriterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3527,7 +3848,7 @@ func (x *ElectGroupWriterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectGroupWriterRequest.ProtoReflect.Descriptor instead.
 func (*ElectGroupWriterRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{40}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ElectGroupWriterRequest) GetHeader() *RequestHeader {
@@ -3568,7 +3889,7 @@ type ElectGroupWriterResponse struct {
 
 func (x *ElectGroupWriterResponse) Reset() {
 	*x = ElectGroupWriterResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3580,7 +3901,7 @@ func (x *ElectGroupWriterResponse) String() string {
 func (*ElectGroupWriterResponse) ProtoMessage() {}
 
 func (x *ElectGroupWriterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3593,7 +3914,7 @@ func (x *ElectGroupWriterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectGroupWriterResponse.ProtoReflect.Descriptor instead.
 func (*ElectGroupWriterResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{41}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ElectGroupWriterResponse) GetHeader() *ResponseHeader {
@@ -3636,7 +3957,7 @@ type GetLoadRequest struct {
 
 func (x *GetLoadRequest) Reset() {
 	*x = GetLoadRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3648,7 +3969,7 @@ func (x *GetLoadRequest) String() string {
 func (*GetLoadRequest) ProtoMessage() {}
 
 func (x *GetLoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3661,7 +3982,7 @@ func (x *GetLoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadRequest.ProtoReflect.Descriptor instead.
 func (*GetLoadRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{42}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *GetLoadRequest) GetHeader() *RequestHeader {
@@ -3774,7 +4095,7 @@ type GetLoadResponse struct {
 
 func (x *GetLoadResponse) Reset() {
 	*x = GetLoadResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3786,7 +4107,7 @@ func (x *GetLoadResponse) String() string {
 func (*GetLoadResponse) ProtoMessage() {}
 
 func (x *GetLoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3799,7 +4120,7 @@ func (x *GetLoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadResponse.ProtoReflect.Descriptor instead.
 func (*GetLoadResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{43}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *GetLoadResponse) GetHeader() *ResponseHeader {
@@ -3871,7 +4192,7 @@ type LoadRate struct {
 
 func (x *LoadRate) Reset() {
 	*x = LoadRate{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3883,7 +4204,7 @@ func (x *LoadRate) String() string {
 func (*LoadRate) ProtoMessage() {}
 
 func (x *LoadRate) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3896,7 +4217,7 @@ func (x *LoadRate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRate.ProtoReflect.Descriptor instead.
 func (*LoadRate) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{44}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *LoadRate) GetRcusPerSecond() float64 {
@@ -3930,7 +4251,7 @@ type LoadInterval struct {
 
 func (x *LoadInterval) Reset() {
 	*x = LoadInterval{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3942,7 +4263,7 @@ func (x *LoadInterval) String() string {
 func (*LoadInterval) ProtoMessage() {}
 
 func (x *LoadInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3955,7 +4276,7 @@ func (x *LoadInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadInterval.ProtoReflect.Descriptor instead.
 func (*LoadInterval) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{45}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *LoadInterval) GetStartMs() int64 {
@@ -4004,7 +4325,7 @@ type LoadForecast struct {
 
 func (x *LoadForecast) Reset() {
 	*x = LoadForecast{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4016,7 +4337,7 @@ func (x *LoadForecast) String() string {
 func (*LoadForecast) ProtoMessage() {}
 
 func (x *LoadForecast) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4029,7 +4350,7 @@ func (x *LoadForecast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadForecast.ProtoReflect.Descriptor instead.
 func (*LoadForecast) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{46}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *LoadForecast) GetAheadMs() uint64 {
@@ -4073,7 +4394,7 @@ type ListLoadsRequest struct {
 
 func (x *ListLoadsRequest) Reset() {
 	*x = ListLoadsRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[47]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4085,7 +4406,7 @@ func (x *ListLoadsRequest) String() string {
 func (*ListLoadsRequest) ProtoMessage() {}
 
 func (x *ListLoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[47]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4098,7 +4419,7 @@ func (x *ListLoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLoadsRequest.ProtoReflect.Descriptor instead.
 func (*ListLoadsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{47}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ListLoadsRequest) GetHeader() *RequestHeader {
@@ -4136,7 +4457,7 @@ type ListLoadsResponse struct {
 
 func (x *ListLoadsResponse) Reset() {
 	*x = ListLoadsResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[48]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4148,7 +4469,7 @@ func (x *ListLoadsResponse) String() string {
 func (*ListLoadsResponse) ProtoMessage() {}
 
 func (x *ListLoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[48]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4161,7 +4482,7 @@ func (x *ListLoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLoadsResponse.ProtoReflect.Descriptor instead.
 func (*ListLoadsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{48}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ListLoadsResponse) GetHeader() *ResponseHeader {
@@ -4206,7 +4527,7 @@ type RegionLoads struct {
 
 func (x *RegionLoads) Reset() {
 	*x = RegionLoads{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[49]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4218,7 +4539,7 @@ func (x *RegionLoads) String() string {
 func (*RegionLoads) ProtoMessage() {}
 
 func (x *RegionLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[49]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4231,7 +4552,7 @@ func (x *RegionLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionLoads.ProtoReflect.Descriptor instead.
 func (*RegionLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{49}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RegionLoads) GetRegionId() uint64 {
@@ -4283,7 +4604,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x18metasrv/v1/cluster.proto\x12\n" +
 	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x15metasrv/v1/load.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x1ametasrv/v1/procedure.proto\x1a\x19metasrv/v1/recovery.proto\x1a\x16metasrv/v1/table.proto\"B\n" +
 	"\rStatusRequest\x121\n" +
-	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xd5\a\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xe8\b\n" +
 	"\x0eStatusResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12*\n" +
 	"\x06member\x18\x02 \x01(\v2\x12.metasrv.v1.MemberR\x06member\x12*\n" +
@@ -4313,7 +4634,10 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\bproblems\x18' \x03(\v2\x13.metasrv.v1.ProblemR\bproblems\x12\x18\n" +
 	"\aprocess\x18( \x01(\x06R\aprocess\x12,\n" +
 	"\x0fleader_priority\x18) \x01(\rH\x00R\x0eleaderPriority\x88\x01\x01\x128\n" +
-	"\bsecurity\x18* \x01(\v2\x1c.metasrv.v1.SecuritySettingsR\bsecurityB\x12\n" +
+	"\bsecurity\x18* \x01(\v2\x1c.metasrv.v1.SecuritySettingsR\bsecurity\x12-\n" +
+	"\adetails\x18+ \x03(\v2\x13.metasrv.v1.ProblemR\adetails\x12/\n" +
+	"\x14full_disk_member_ids\x18, \x03(\tR\x11fullDiskMemberIds\x121\n" +
+	"\tjoin_wait\x18- \x01(\v2\x14.metasrv.v1.JoinWaitR\bjoinWaitB\x12\n" +
 	"\x10_leader_priority\"\xaf\x03\n" +
 	"\x10SecuritySettings\x12\x12\n" +
 	"\x04auth\x18\x01 \x01(\bR\x04auth\x12\x10\n" +
@@ -4329,13 +4653,28 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"client_cas\x18\n" +
 	" \x01(\tR\tclientCas\x12\x19\n" +
 	"\bpeer_cas\x18\v \x01(\tR\apeerCasB\x17\n" +
-	"\x15_revoked_certificates\"I\n" +
+	"\x15_revoked_certificates\"\xbc\x02\n" +
 	"\aProblem\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
 	"\x06member\x18\x02 \x01(\tR\x06member\x12\x12\n" +
-	"\x04text\x18\x03 \x01(\tR\x04text\"E\n" +
+	"\x04text\x18\x03 \x01(\tR\x04text\x127\n" +
+	"\bseverity\x18\x04 \x01(\x0e2\x1b.metasrv.v1.ProblemSeverityR\bseverity\x126\n" +
+	"\bsubjects\x18\x05 \x03(\v2\x1a.metasrv.v1.ProblemSubjectR\bsubjects\x12\x19\n" +
+	"\bsince_ms\x18\x06 \x01(\x03R\asinceMs\x12 \n" +
+	"\vdescription\x18\a \x01(\tR\vdescription\x12)\n" +
+	"\x05steps\x18\b \x03(\v2\x13.metasrv.v1.FixStepR\x05steps\x12\x18\n" +
+	"\acommand\x18\t \x01(\tR\acommand\"4\n" +
+	"\x0eProblemSubject\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\";\n" +
+	"\aFixStep\x12\x16\n" +
+	"\x06advice\x18\x01 \x01(\tR\x06advice\x12\x18\n" +
+	"\acommand\x18\x02 \x01(\tR\acommand\"I\n" +
+	"\bJoinWait\x12\x18\n" +
+	"\acommand\x18\x01 \x01(\tR\acommand\x12#\n" +
+	"\rmember_silent\x18\x02 \x01(\bR\fmemberSilent\"E\n" +
 	"\x10GetHealthRequest\x121\n" +
-	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xb5\x02\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xe4\x02\n" +
 	"\x11GetHealthResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12'\n" +
@@ -4343,7 +4682,8 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x11datanode_failures\x18\x04 \x01(\rH\x00R\x10datanodeFailures\x88\x01\x01\x12\x1a\n" +
 	"\bproblems\x18\x05 \x03(\tR\bproblems\x12\x18\n" +
 	"\anotices\x18\x06 \x03(\tR\anotices\x12/\n" +
-	"\x05stats\x18\a \x01(\v2\x19.metasrv.v1.StatsResponseR\x05statsB\x14\n" +
+	"\x05stats\x18\a \x01(\v2\x19.metasrv.v1.StatsResponseR\x05stats\x12-\n" +
+	"\adetails\x18\b \x03(\v2\x13.metasrv.v1.ProblemR\adetailsB\x14\n" +
 	"\x12_datanode_failures\"G\n" +
 	"\x12ListMembersRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xa8\x01\n" +
@@ -4460,13 +4800,14 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"lostRemedy\x12A\n" +
 	"\x0funserved_remedy\x18\x1a \x01(\v2\x18.metasrv.v1.RegionRemedyR\x0eunservedRemedy\x12;\n" +
 	"\fshort_remedy\x18\x1b \x01(\v2\x18.metasrv.v1.RegionRemedyR\vshortRemedyB\x14\n" +
-	"\x12_datanode_failures\"\xad\x01\n" +
+	"\x12_datanode_failures\"\xc8\x01\n" +
 	"\fRegionRemedy\x12*\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x16.metasrv.v1.RegionStepR\x04step\x12\x18\n" +
 	"\aregions\x18\x02 \x01(\x04R\aregions\x12\x1b\n" +
 	"\tregion_id\x18\x03 \x01(\x04R\bregionId\x12\x17\n" +
 	"\anode_id\x18\x04 \x01(\x04R\x06nodeId\x12!\n" +
-	"\fstorage_uuid\x18\x05 \x01(\tR\vstorageUuid\"G\n" +
+	"\fstorage_uuid\x18\x05 \x01(\tR\vstorageUuid\x12\x19\n" +
+	"\bsince_ms\x18\x06 \x01(\x03R\asinceMs\"G\n" +
 	"\x12OpenSessionRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"c\n" +
 	"\x13OpenSessionResponse\x122\n" +
@@ -4604,7 +4945,12 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\astep_ms\x18\x03 \x01(\x04R\x06stepMs\x12\x1b\n" +
 	"\tlength_ms\x18\x04 \x01(\x04R\blengthMs\x12&\n" +
 	"\x0frcus_per_second\x18\x05 \x03(\x02R\rrcusPerSecond\x12&\n" +
-	"\x0fwcus_per_second\x18\x06 \x03(\x02R\rwcusPerSecond*\x81\x01\n" +
+	"\x0fwcus_per_second\x18\x06 \x03(\x02R\rwcusPerSecond*\x91\x01\n" +
+	"\x0fProblemSeverity\x12 \n" +
+	"\x1cPROBLEM_SEVERITY_UNSPECIFIED\x10\x00\x12\x1b\n" +
+	"\x17PROBLEM_SEVERITY_NOTICE\x10\x01\x12\x1d\n" +
+	"\x19PROBLEM_SEVERITY_DEGRADED\x10\x02\x12 \n" +
+	"\x1cPROBLEM_SEVERITY_UNAVAILABLE\x10\x03*\x81\x01\n" +
 	"\tNodeState\x12\x1a\n" +
 	"\x16NODE_STATE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fNODE_STATE_LIVE\x10\x01\x12\x16\n" +
@@ -4672,247 +5018,257 @@ func file_metasrv_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_metasrv_v1_cluster_proto_rawDescData
 }
 
-var file_metasrv_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_metasrv_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
+var file_metasrv_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_metasrv_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
 var file_metasrv_v1_cluster_proto_goTypes = []any{
-	(NodeState)(0),                    // 0: metasrv.v1.NodeState
-	(NodeDrain)(0),                    // 1: metasrv.v1.NodeDrain
-	(RegionStep)(0),                   // 2: metasrv.v1.RegionStep
-	(*StatusRequest)(nil),             // 3: metasrv.v1.StatusRequest
-	(*StatusResponse)(nil),            // 4: metasrv.v1.StatusResponse
-	(*SecuritySettings)(nil),          // 5: metasrv.v1.SecuritySettings
-	(*Problem)(nil),                   // 6: metasrv.v1.Problem
-	(*GetHealthRequest)(nil),          // 7: metasrv.v1.GetHealthRequest
-	(*GetHealthResponse)(nil),         // 8: metasrv.v1.GetHealthResponse
-	(*ListMembersRequest)(nil),        // 9: metasrv.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),       // 10: metasrv.v1.ListMembersResponse
-	(*Node)(nil),                      // 11: metasrv.v1.Node
-	(*ListNodesRequest)(nil),          // 12: metasrv.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),         // 13: metasrv.v1.ListNodesResponse
-	(*GetNodeRequest)(nil),            // 14: metasrv.v1.GetNodeRequest
-	(*GetNodeResponse)(nil),           // 15: metasrv.v1.GetNodeResponse
-	(*Replica)(nil),                   // 16: metasrv.v1.Replica
-	(*RegionInfo)(nil),                // 17: metasrv.v1.RegionInfo
-	(*ListRegionsRequest)(nil),        // 18: metasrv.v1.ListRegionsRequest
-	(*ListRegionsResponse)(nil),       // 19: metasrv.v1.ListRegionsResponse
-	(*GetRegionRequest)(nil),          // 20: metasrv.v1.GetRegionRequest
-	(*GetRegionResponse)(nil),         // 21: metasrv.v1.GetRegionResponse
-	(*StatsRequest)(nil),              // 22: metasrv.v1.StatsRequest
-	(*StatsResponse)(nil),             // 23: metasrv.v1.StatsResponse
-	(*RegionRemedy)(nil),              // 24: metasrv.v1.RegionRemedy
-	(*OpenSessionRequest)(nil),        // 25: metasrv.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),       // 26: metasrv.v1.OpenSessionResponse
-	(*CloseSessionRequest)(nil),       // 27: metasrv.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),      // 28: metasrv.v1.CloseSessionResponse
-	(*WatchNodesRequest)(nil),         // 29: metasrv.v1.WatchNodesRequest
-	(*WatchNodesResponse)(nil),        // 30: metasrv.v1.WatchNodesResponse
-	(*NodeEvent)(nil),                 // 31: metasrv.v1.NodeEvent
-	(*ClusterConfig)(nil),             // 32: metasrv.v1.ClusterConfig
-	(*MaintenanceMode)(nil),           // 33: metasrv.v1.MaintenanceMode
-	(*GetConfigRequest)(nil),          // 34: metasrv.v1.GetConfigRequest
-	(*GetConfigResponse)(nil),         // 35: metasrv.v1.GetConfigResponse
-	(*FailoverStatus)(nil),            // 36: metasrv.v1.FailoverStatus
-	(*ConfigureRequest)(nil),          // 37: metasrv.v1.ConfigureRequest
-	(*EndMaintenance)(nil),            // 38: metasrv.v1.EndMaintenance
-	(*ConfigureResponse)(nil),         // 39: metasrv.v1.ConfigureResponse
-	(*ListGroupsRequest)(nil),         // 40: metasrv.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),        // 41: metasrv.v1.ListGroupsResponse
-	(*GroupInfo)(nil),                 // 42: metasrv.v1.GroupInfo
-	(*ElectGroupWriterRequest)(nil),   // 43: metasrv.v1.ElectGroupWriterRequest
-	(*ElectGroupWriterResponse)(nil),  // 44: metasrv.v1.ElectGroupWriterResponse
-	(*GetLoadRequest)(nil),            // 45: metasrv.v1.GetLoadRequest
-	(*GetLoadResponse)(nil),           // 46: metasrv.v1.GetLoadResponse
-	(*LoadRate)(nil),                  // 47: metasrv.v1.LoadRate
-	(*LoadInterval)(nil),              // 48: metasrv.v1.LoadInterval
-	(*LoadForecast)(nil),              // 49: metasrv.v1.LoadForecast
-	(*ListLoadsRequest)(nil),          // 50: metasrv.v1.ListLoadsRequest
-	(*ListLoadsResponse)(nil),         // 51: metasrv.v1.ListLoadsResponse
-	(*RegionLoads)(nil),               // 52: metasrv.v1.RegionLoads
-	(*RequestHeader)(nil),             // 53: metasrv.v1.RequestHeader
-	(*ResponseHeader)(nil),            // 54: metasrv.v1.ResponseHeader
-	(*Member)(nil),                    // 55: metasrv.v1.Member
-	(*Peer)(nil),                      // 56: metasrv.v1.Peer
-	(*NodeInfo)(nil),                  // 57: metasrv.v1.NodeInfo
-	(*NodeStat)(nil),                  // 58: metasrv.v1.NodeStat
-	(*ReplicaStat)(nil),               // 59: metasrv.v1.ReplicaStat
-	(Ability)(0),                      // 60: metasrv.v1.Ability
-	(NodeRole)(0),                     // 61: metasrv.v1.NodeRole
-	(ReplicaRole)(0),                  // 62: metasrv.v1.ReplicaRole
-	(*RegionStat)(nil),                // 63: metasrv.v1.RegionStat
-	(*TableName)(nil),                 // 64: metasrv.v1.TableName
-	(TableState)(0),                   // 65: metasrv.v1.TableState
-	(*Procedure)(nil),                 // 66: metasrv.v1.Procedure
-	(*GroupStatus)(nil),               // 67: metasrv.v1.GroupStatus
-	(*StartProcedureRequest)(nil),     // 68: metasrv.v1.StartProcedureRequest
-	(*TruncateTableRequest)(nil),      // 69: metasrv.v1.TruncateTableRequest
-	(*ConfirmTruncationRequest)(nil),  // 70: metasrv.v1.ConfirmTruncationRequest
-	(*ListProceduresRequest)(nil),     // 71: metasrv.v1.ListProceduresRequest
-	(*GetProcedureRequest)(nil),       // 72: metasrv.v1.GetProcedureRequest
-	(*CancelProcedureRequest)(nil),    // 73: metasrv.v1.CancelProcedureRequest
-	(*RecoverRegionsRequest)(nil),     // 74: metasrv.v1.RecoverRegionsRequest
-	(*UndrainNodeRequest)(nil),        // 75: metasrv.v1.UndrainNodeRequest
-	(*GetTopLoadRequest)(nil),         // 76: metasrv.v1.GetTopLoadRequest
-	(*GetHeatMapRequest)(nil),         // 77: metasrv.v1.GetHeatMapRequest
-	(*StartProcedureResponse)(nil),    // 78: metasrv.v1.StartProcedureResponse
-	(*TruncateTableResponse)(nil),     // 79: metasrv.v1.TruncateTableResponse
-	(*ConfirmTruncationResponse)(nil), // 80: metasrv.v1.ConfirmTruncationResponse
-	(*ListProceduresResponse)(nil),    // 81: metasrv.v1.ListProceduresResponse
-	(*GetProcedureResponse)(nil),      // 82: metasrv.v1.GetProcedureResponse
-	(*CancelProcedureResponse)(nil),   // 83: metasrv.v1.CancelProcedureResponse
-	(*RecoverRegionsResponse)(nil),    // 84: metasrv.v1.RecoverRegionsResponse
-	(*UndrainNodeResponse)(nil),       // 85: metasrv.v1.UndrainNodeResponse
-	(*GetTopLoadResponse)(nil),        // 86: metasrv.v1.GetTopLoadResponse
-	(*GetHeatMapResponse)(nil),        // 87: metasrv.v1.GetHeatMapResponse
+	(ProblemSeverity)(0),              // 0: metasrv.v1.ProblemSeverity
+	(NodeState)(0),                    // 1: metasrv.v1.NodeState
+	(NodeDrain)(0),                    // 2: metasrv.v1.NodeDrain
+	(RegionStep)(0),                   // 3: metasrv.v1.RegionStep
+	(*StatusRequest)(nil),             // 4: metasrv.v1.StatusRequest
+	(*StatusResponse)(nil),            // 5: metasrv.v1.StatusResponse
+	(*SecuritySettings)(nil),          // 6: metasrv.v1.SecuritySettings
+	(*Problem)(nil),                   // 7: metasrv.v1.Problem
+	(*ProblemSubject)(nil),            // 8: metasrv.v1.ProblemSubject
+	(*FixStep)(nil),                   // 9: metasrv.v1.FixStep
+	(*JoinWait)(nil),                  // 10: metasrv.v1.JoinWait
+	(*GetHealthRequest)(nil),          // 11: metasrv.v1.GetHealthRequest
+	(*GetHealthResponse)(nil),         // 12: metasrv.v1.GetHealthResponse
+	(*ListMembersRequest)(nil),        // 13: metasrv.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),       // 14: metasrv.v1.ListMembersResponse
+	(*Node)(nil),                      // 15: metasrv.v1.Node
+	(*ListNodesRequest)(nil),          // 16: metasrv.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),         // 17: metasrv.v1.ListNodesResponse
+	(*GetNodeRequest)(nil),            // 18: metasrv.v1.GetNodeRequest
+	(*GetNodeResponse)(nil),           // 19: metasrv.v1.GetNodeResponse
+	(*Replica)(nil),                   // 20: metasrv.v1.Replica
+	(*RegionInfo)(nil),                // 21: metasrv.v1.RegionInfo
+	(*ListRegionsRequest)(nil),        // 22: metasrv.v1.ListRegionsRequest
+	(*ListRegionsResponse)(nil),       // 23: metasrv.v1.ListRegionsResponse
+	(*GetRegionRequest)(nil),          // 24: metasrv.v1.GetRegionRequest
+	(*GetRegionResponse)(nil),         // 25: metasrv.v1.GetRegionResponse
+	(*StatsRequest)(nil),              // 26: metasrv.v1.StatsRequest
+	(*StatsResponse)(nil),             // 27: metasrv.v1.StatsResponse
+	(*RegionRemedy)(nil),              // 28: metasrv.v1.RegionRemedy
+	(*OpenSessionRequest)(nil),        // 29: metasrv.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),       // 30: metasrv.v1.OpenSessionResponse
+	(*CloseSessionRequest)(nil),       // 31: metasrv.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),      // 32: metasrv.v1.CloseSessionResponse
+	(*WatchNodesRequest)(nil),         // 33: metasrv.v1.WatchNodesRequest
+	(*WatchNodesResponse)(nil),        // 34: metasrv.v1.WatchNodesResponse
+	(*NodeEvent)(nil),                 // 35: metasrv.v1.NodeEvent
+	(*ClusterConfig)(nil),             // 36: metasrv.v1.ClusterConfig
+	(*MaintenanceMode)(nil),           // 37: metasrv.v1.MaintenanceMode
+	(*GetConfigRequest)(nil),          // 38: metasrv.v1.GetConfigRequest
+	(*GetConfigResponse)(nil),         // 39: metasrv.v1.GetConfigResponse
+	(*FailoverStatus)(nil),            // 40: metasrv.v1.FailoverStatus
+	(*ConfigureRequest)(nil),          // 41: metasrv.v1.ConfigureRequest
+	(*EndMaintenance)(nil),            // 42: metasrv.v1.EndMaintenance
+	(*ConfigureResponse)(nil),         // 43: metasrv.v1.ConfigureResponse
+	(*ListGroupsRequest)(nil),         // 44: metasrv.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),        // 45: metasrv.v1.ListGroupsResponse
+	(*GroupInfo)(nil),                 // 46: metasrv.v1.GroupInfo
+	(*ElectGroupWriterRequest)(nil),   // 47: metasrv.v1.ElectGroupWriterRequest
+	(*ElectGroupWriterResponse)(nil),  // 48: metasrv.v1.ElectGroupWriterResponse
+	(*GetLoadRequest)(nil),            // 49: metasrv.v1.GetLoadRequest
+	(*GetLoadResponse)(nil),           // 50: metasrv.v1.GetLoadResponse
+	(*LoadRate)(nil),                  // 51: metasrv.v1.LoadRate
+	(*LoadInterval)(nil),              // 52: metasrv.v1.LoadInterval
+	(*LoadForecast)(nil),              // 53: metasrv.v1.LoadForecast
+	(*ListLoadsRequest)(nil),          // 54: metasrv.v1.ListLoadsRequest
+	(*ListLoadsResponse)(nil),         // 55: metasrv.v1.ListLoadsResponse
+	(*RegionLoads)(nil),               // 56: metasrv.v1.RegionLoads
+	(*RequestHeader)(nil),             // 57: metasrv.v1.RequestHeader
+	(*ResponseHeader)(nil),            // 58: metasrv.v1.ResponseHeader
+	(*Member)(nil),                    // 59: metasrv.v1.Member
+	(*Peer)(nil),                      // 60: metasrv.v1.Peer
+	(*NodeInfo)(nil),                  // 61: metasrv.v1.NodeInfo
+	(*NodeStat)(nil),                  // 62: metasrv.v1.NodeStat
+	(*ReplicaStat)(nil),               // 63: metasrv.v1.ReplicaStat
+	(Ability)(0),                      // 64: metasrv.v1.Ability
+	(NodeRole)(0),                     // 65: metasrv.v1.NodeRole
+	(ReplicaRole)(0),                  // 66: metasrv.v1.ReplicaRole
+	(*RegionStat)(nil),                // 67: metasrv.v1.RegionStat
+	(*TableName)(nil),                 // 68: metasrv.v1.TableName
+	(TableState)(0),                   // 69: metasrv.v1.TableState
+	(*Procedure)(nil),                 // 70: metasrv.v1.Procedure
+	(*GroupStatus)(nil),               // 71: metasrv.v1.GroupStatus
+	(*StartProcedureRequest)(nil),     // 72: metasrv.v1.StartProcedureRequest
+	(*TruncateTableRequest)(nil),      // 73: metasrv.v1.TruncateTableRequest
+	(*ConfirmTruncationRequest)(nil),  // 74: metasrv.v1.ConfirmTruncationRequest
+	(*ListProceduresRequest)(nil),     // 75: metasrv.v1.ListProceduresRequest
+	(*GetProcedureRequest)(nil),       // 76: metasrv.v1.GetProcedureRequest
+	(*CancelProcedureRequest)(nil),    // 77: metasrv.v1.CancelProcedureRequest
+	(*RecoverRegionsRequest)(nil),     // 78: metasrv.v1.RecoverRegionsRequest
+	(*UndrainNodeRequest)(nil),        // 79: metasrv.v1.UndrainNodeRequest
+	(*GetTopLoadRequest)(nil),         // 80: metasrv.v1.GetTopLoadRequest
+	(*GetHeatMapRequest)(nil),         // 81: metasrv.v1.GetHeatMapRequest
+	(*StartProcedureResponse)(nil),    // 82: metasrv.v1.StartProcedureResponse
+	(*TruncateTableResponse)(nil),     // 83: metasrv.v1.TruncateTableResponse
+	(*ConfirmTruncationResponse)(nil), // 84: metasrv.v1.ConfirmTruncationResponse
+	(*ListProceduresResponse)(nil),    // 85: metasrv.v1.ListProceduresResponse
+	(*GetProcedureResponse)(nil),      // 86: metasrv.v1.GetProcedureResponse
+	(*CancelProcedureResponse)(nil),   // 87: metasrv.v1.CancelProcedureResponse
+	(*RecoverRegionsResponse)(nil),    // 88: metasrv.v1.RecoverRegionsResponse
+	(*UndrainNodeResponse)(nil),       // 89: metasrv.v1.UndrainNodeResponse
+	(*GetTopLoadResponse)(nil),        // 90: metasrv.v1.GetTopLoadResponse
+	(*GetHeatMapResponse)(nil),        // 91: metasrv.v1.GetHeatMapResponse
 }
 var file_metasrv_v1_cluster_proto_depIdxs = []int32{
-	53,  // 0: metasrv.v1.StatusRequest.header:type_name -> metasrv.v1.RequestHeader
-	54,  // 1: metasrv.v1.StatusResponse.header:type_name -> metasrv.v1.ResponseHeader
-	55,  // 2: metasrv.v1.StatusResponse.member:type_name -> metasrv.v1.Member
-	55,  // 3: metasrv.v1.StatusResponse.leader:type_name -> metasrv.v1.Member
-	6,   // 4: metasrv.v1.StatusResponse.problems:type_name -> metasrv.v1.Problem
-	5,   // 5: metasrv.v1.StatusResponse.security:type_name -> metasrv.v1.SecuritySettings
-	53,  // 6: metasrv.v1.GetHealthRequest.header:type_name -> metasrv.v1.RequestHeader
-	54,  // 7: metasrv.v1.GetHealthResponse.header:type_name -> metasrv.v1.ResponseHeader
-	23,  // 8: metasrv.v1.GetHealthResponse.stats:type_name -> metasrv.v1.StatsResponse
-	53,  // 9: metasrv.v1.ListMembersRequest.header:type_name -> metasrv.v1.RequestHeader
-	54,  // 10: metasrv.v1.ListMembersResponse.header:type_name -> metasrv.v1.ResponseHeader
-	55,  // 11: metasrv.v1.ListMembersResponse.members:type_name -> metasrv.v1.Member
-	56,  // 12: metasrv.v1.Node.peer:type_name -> metasrv.v1.Peer
-	57,  // 13: metasrv.v1.Node.info:type_name -> metasrv.v1.NodeInfo
-	0,   // 14: metasrv.v1.Node.state:type_name -> metasrv.v1.NodeState
-	58,  // 15: metasrv.v1.Node.stat:type_name -> metasrv.v1.NodeStat
-	1,   // 16: metasrv.v1.Node.drain:type_name -> metasrv.v1.NodeDrain
-	59,  // 17: metasrv.v1.Node.replica_stats:type_name -> metasrv.v1.ReplicaStat
-	60,  // 18: metasrv.v1.Node.missing_abilities:type_name -> metasrv.v1.Ability
-	53,  // 19: metasrv.v1.ListNodesRequest.header:type_name -> metasrv.v1.RequestHeader
-	61,  // 20: metasrv.v1.ListNodesRequest.role:type_name -> metasrv.v1.NodeRole
-	54,  // 21: metasrv.v1.ListNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
-	11,  // 22: metasrv.v1.ListNodesResponse.nodes:type_name -> metasrv.v1.Node
-	53,  // 23: metasrv.v1.GetNodeRequest.header:type_name -> metasrv.v1.RequestHeader
-	54,  // 24: metasrv.v1.GetNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
-	11,  // 25: metasrv.v1.GetNodeResponse.node:type_name -> metasrv.v1.Node
-	56,  // 26: metasrv.v1.Replica.peer:type_name -> metasrv.v1.Peer
-	62,  // 27: metasrv.v1.Replica.role:type_name -> metasrv.v1.ReplicaRole
-	63,  // 28: metasrv.v1.Replica.stat:type_name -> metasrv.v1.RegionStat
-	64,  // 29: metasrv.v1.RegionInfo.table_name:type_name -> metasrv.v1.TableName
-	65,  // 30: metasrv.v1.RegionInfo.table_state:type_name -> metasrv.v1.TableState
-	16,  // 31: metasrv.v1.RegionInfo.replicas:type_name -> metasrv.v1.Replica
-	53,  // 32: metasrv.v1.ListRegionsRequest.header:type_name -> metasrv.v1.RequestHeader
-	64,  // 33: metasrv.v1.ListRegionsRequest.table_name:type_name -> metasrv.v1.TableName
-	54,  // 34: metasrv.v1.ListRegionsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	17,  // 35: metasrv.v1.ListRegionsResponse.regions:type_name -> metasrv.v1.RegionInfo
-	53,  // 36: metasrv.v1.GetRegionRequest.header:type_name -> metasrv.v1.RequestHeader
-	54,  // 37: metasrv.v1.GetRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	17,  // 38: metasrv.v1.GetRegionResponse.region:type_name -> metasrv.v1.RegionInfo
-	66,  // 39: metasrv.v1.GetRegionResponse.procedure:type_name -> metasrv.v1.Procedure
-	53,  // 40: metasrv.v1.StatsRequest.header:type_name -> metasrv.v1.RequestHeader
-	54,  // 41: metasrv.v1.StatsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	24,  // 42: metasrv.v1.StatsResponse.lost_remedy:type_name -> metasrv.v1.RegionRemedy
-	24,  // 43: metasrv.v1.StatsResponse.unserved_remedy:type_name -> metasrv.v1.RegionRemedy
-	24,  // 44: metasrv.v1.StatsResponse.short_remedy:type_name -> metasrv.v1.RegionRemedy
-	2,   // 45: metasrv.v1.RegionRemedy.step:type_name -> metasrv.v1.RegionStep
-	53,  // 46: metasrv.v1.OpenSessionRequest.header:type_name -> metasrv.v1.RequestHeader
-	54,  // 47: metasrv.v1.OpenSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	53,  // 48: metasrv.v1.CloseSessionRequest.header:type_name -> metasrv.v1.RequestHeader
-	54,  // 49: metasrv.v1.CloseSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	53,  // 50: metasrv.v1.WatchNodesRequest.header:type_name -> metasrv.v1.RequestHeader
-	61,  // 51: metasrv.v1.WatchNodesRequest.role:type_name -> metasrv.v1.NodeRole
-	54,  // 52: metasrv.v1.WatchNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
-	31,  // 53: metasrv.v1.WatchNodesResponse.events:type_name -> metasrv.v1.NodeEvent
-	11,  // 54: metasrv.v1.NodeEvent.registered:type_name -> metasrv.v1.Node
-	11,  // 55: metasrv.v1.NodeEvent.removed:type_name -> metasrv.v1.Node
-	33,  // 56: metasrv.v1.ClusterConfig.maintenance:type_name -> metasrv.v1.MaintenanceMode
-	53,  // 57: metasrv.v1.GetConfigRequest.header:type_name -> metasrv.v1.RequestHeader
-	54,  // 58: metasrv.v1.GetConfigResponse.header:type_name -> metasrv.v1.ResponseHeader
-	32,  // 59: metasrv.v1.GetConfigResponse.config:type_name -> metasrv.v1.ClusterConfig
-	36,  // 60: metasrv.v1.GetConfigResponse.failover:type_name -> metasrv.v1.FailoverStatus
-	53,  // 61: metasrv.v1.ConfigureRequest.header:type_name -> metasrv.v1.RequestHeader
-	33,  // 62: metasrv.v1.ConfigureRequest.begin_maintenance:type_name -> metasrv.v1.MaintenanceMode
-	38,  // 63: metasrv.v1.ConfigureRequest.end_maintenance:type_name -> metasrv.v1.EndMaintenance
-	54,  // 64: metasrv.v1.ConfigureResponse.header:type_name -> metasrv.v1.ResponseHeader
-	32,  // 65: metasrv.v1.ConfigureResponse.config:type_name -> metasrv.v1.ClusterConfig
-	53,  // 66: metasrv.v1.ListGroupsRequest.header:type_name -> metasrv.v1.RequestHeader
-	54,  // 67: metasrv.v1.ListGroupsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	42,  // 68: metasrv.v1.ListGroupsResponse.groups:type_name -> metasrv.v1.GroupInfo
-	67,  // 69: metasrv.v1.GroupInfo.status:type_name -> metasrv.v1.GroupStatus
-	56,  // 70: metasrv.v1.GroupInfo.successor:type_name -> metasrv.v1.Peer
-	53,  // 71: metasrv.v1.ElectGroupWriterRequest.header:type_name -> metasrv.v1.RequestHeader
-	54,  // 72: metasrv.v1.ElectGroupWriterResponse.header:type_name -> metasrv.v1.ResponseHeader
-	42,  // 73: metasrv.v1.ElectGroupWriterResponse.group:type_name -> metasrv.v1.GroupInfo
-	53,  // 74: metasrv.v1.GetLoadRequest.header:type_name -> metasrv.v1.RequestHeader
-	64,  // 75: metasrv.v1.GetLoadRequest.table_name:type_name -> metasrv.v1.TableName
-	54,  // 76: metasrv.v1.GetLoadResponse.header:type_name -> metasrv.v1.ResponseHeader
-	48,  // 77: metasrv.v1.GetLoadResponse.minutes:type_name -> metasrv.v1.LoadInterval
-	48,  // 78: metasrv.v1.GetLoadResponse.hours:type_name -> metasrv.v1.LoadInterval
-	48,  // 79: metasrv.v1.GetLoadResponse.samples:type_name -> metasrv.v1.LoadInterval
-	47,  // 80: metasrv.v1.GetLoadResponse.present:type_name -> metasrv.v1.LoadRate
-	49,  // 81: metasrv.v1.GetLoadResponse.forecasts:type_name -> metasrv.v1.LoadForecast
-	48,  // 82: metasrv.v1.GetLoadResponse.intervals:type_name -> metasrv.v1.LoadInterval
-	47,  // 83: metasrv.v1.LoadInterval.mean:type_name -> metasrv.v1.LoadRate
-	47,  // 84: metasrv.v1.LoadInterval.peak:type_name -> metasrv.v1.LoadRate
-	47,  // 85: metasrv.v1.LoadForecast.load:type_name -> metasrv.v1.LoadRate
-	53,  // 86: metasrv.v1.ListLoadsRequest.header:type_name -> metasrv.v1.RequestHeader
-	54,  // 87: metasrv.v1.ListLoadsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	52,  // 88: metasrv.v1.ListLoadsResponse.regions:type_name -> metasrv.v1.RegionLoads
-	3,   // 89: metasrv.v1.Cluster.Status:input_type -> metasrv.v1.StatusRequest
-	9,   // 90: metasrv.v1.Cluster.ListMembers:input_type -> metasrv.v1.ListMembersRequest
-	12,  // 91: metasrv.v1.Cluster.ListNodes:input_type -> metasrv.v1.ListNodesRequest
-	14,  // 92: metasrv.v1.Cluster.GetNode:input_type -> metasrv.v1.GetNodeRequest
-	18,  // 93: metasrv.v1.Cluster.ListRegions:input_type -> metasrv.v1.ListRegionsRequest
-	22,  // 94: metasrv.v1.Cluster.Stats:input_type -> metasrv.v1.StatsRequest
-	25,  // 95: metasrv.v1.Cluster.OpenSession:input_type -> metasrv.v1.OpenSessionRequest
-	27,  // 96: metasrv.v1.Cluster.CloseSession:input_type -> metasrv.v1.CloseSessionRequest
-	29,  // 97: metasrv.v1.Cluster.WatchNodes:input_type -> metasrv.v1.WatchNodesRequest
-	20,  // 98: metasrv.v1.Cluster.GetRegion:input_type -> metasrv.v1.GetRegionRequest
-	68,  // 99: metasrv.v1.Cluster.StartProcedure:input_type -> metasrv.v1.StartProcedureRequest
-	69,  // 100: metasrv.v1.Cluster.TruncateTable:input_type -> metasrv.v1.TruncateTableRequest
-	70,  // 101: metasrv.v1.Cluster.ConfirmTruncation:input_type -> metasrv.v1.ConfirmTruncationRequest
-	71,  // 102: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
-	72,  // 103: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
-	73,  // 104: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
-	74,  // 105: metasrv.v1.Cluster.RecoverRegions:input_type -> metasrv.v1.RecoverRegionsRequest
-	75,  // 106: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
-	34,  // 107: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
-	37,  // 108: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
-	40,  // 109: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
-	43,  // 110: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
-	45,  // 111: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
-	50,  // 112: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
-	7,   // 113: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
-	76,  // 114: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
-	77,  // 115: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
-	4,   // 116: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
-	10,  // 117: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
-	13,  // 118: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
-	15,  // 119: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
-	19,  // 120: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
-	23,  // 121: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
-	26,  // 122: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
-	28,  // 123: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
-	30,  // 124: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
-	21,  // 125: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
-	78,  // 126: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
-	79,  // 127: metasrv.v1.Cluster.TruncateTable:output_type -> metasrv.v1.TruncateTableResponse
-	80,  // 128: metasrv.v1.Cluster.ConfirmTruncation:output_type -> metasrv.v1.ConfirmTruncationResponse
-	81,  // 129: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
-	82,  // 130: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
-	83,  // 131: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
-	84,  // 132: metasrv.v1.Cluster.RecoverRegions:output_type -> metasrv.v1.RecoverRegionsResponse
-	85,  // 133: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
-	35,  // 134: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
-	39,  // 135: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
-	41,  // 136: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
-	44,  // 137: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
-	46,  // 138: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
-	51,  // 139: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
-	8,   // 140: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
-	86,  // 141: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
-	87,  // 142: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
-	116, // [116:143] is the sub-list for method output_type
-	89,  // [89:116] is the sub-list for method input_type
-	89,  // [89:89] is the sub-list for extension type_name
-	89,  // [89:89] is the sub-list for extension extendee
-	0,   // [0:89] is the sub-list for field type_name
+	57,  // 0: metasrv.v1.StatusRequest.header:type_name -> metasrv.v1.RequestHeader
+	58,  // 1: metasrv.v1.StatusResponse.header:type_name -> metasrv.v1.ResponseHeader
+	59,  // 2: metasrv.v1.StatusResponse.member:type_name -> metasrv.v1.Member
+	59,  // 3: metasrv.v1.StatusResponse.leader:type_name -> metasrv.v1.Member
+	7,   // 4: metasrv.v1.StatusResponse.problems:type_name -> metasrv.v1.Problem
+	6,   // 5: metasrv.v1.StatusResponse.security:type_name -> metasrv.v1.SecuritySettings
+	7,   // 6: metasrv.v1.StatusResponse.details:type_name -> metasrv.v1.Problem
+	10,  // 7: metasrv.v1.StatusResponse.join_wait:type_name -> metasrv.v1.JoinWait
+	0,   // 8: metasrv.v1.Problem.severity:type_name -> metasrv.v1.ProblemSeverity
+	8,   // 9: metasrv.v1.Problem.subjects:type_name -> metasrv.v1.ProblemSubject
+	9,   // 10: metasrv.v1.Problem.steps:type_name -> metasrv.v1.FixStep
+	57,  // 11: metasrv.v1.GetHealthRequest.header:type_name -> metasrv.v1.RequestHeader
+	58,  // 12: metasrv.v1.GetHealthResponse.header:type_name -> metasrv.v1.ResponseHeader
+	27,  // 13: metasrv.v1.GetHealthResponse.stats:type_name -> metasrv.v1.StatsResponse
+	7,   // 14: metasrv.v1.GetHealthResponse.details:type_name -> metasrv.v1.Problem
+	57,  // 15: metasrv.v1.ListMembersRequest.header:type_name -> metasrv.v1.RequestHeader
+	58,  // 16: metasrv.v1.ListMembersResponse.header:type_name -> metasrv.v1.ResponseHeader
+	59,  // 17: metasrv.v1.ListMembersResponse.members:type_name -> metasrv.v1.Member
+	60,  // 18: metasrv.v1.Node.peer:type_name -> metasrv.v1.Peer
+	61,  // 19: metasrv.v1.Node.info:type_name -> metasrv.v1.NodeInfo
+	1,   // 20: metasrv.v1.Node.state:type_name -> metasrv.v1.NodeState
+	62,  // 21: metasrv.v1.Node.stat:type_name -> metasrv.v1.NodeStat
+	2,   // 22: metasrv.v1.Node.drain:type_name -> metasrv.v1.NodeDrain
+	63,  // 23: metasrv.v1.Node.replica_stats:type_name -> metasrv.v1.ReplicaStat
+	64,  // 24: metasrv.v1.Node.missing_abilities:type_name -> metasrv.v1.Ability
+	57,  // 25: metasrv.v1.ListNodesRequest.header:type_name -> metasrv.v1.RequestHeader
+	65,  // 26: metasrv.v1.ListNodesRequest.role:type_name -> metasrv.v1.NodeRole
+	58,  // 27: metasrv.v1.ListNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	15,  // 28: metasrv.v1.ListNodesResponse.nodes:type_name -> metasrv.v1.Node
+	57,  // 29: metasrv.v1.GetNodeRequest.header:type_name -> metasrv.v1.RequestHeader
+	58,  // 30: metasrv.v1.GetNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
+	15,  // 31: metasrv.v1.GetNodeResponse.node:type_name -> metasrv.v1.Node
+	60,  // 32: metasrv.v1.Replica.peer:type_name -> metasrv.v1.Peer
+	66,  // 33: metasrv.v1.Replica.role:type_name -> metasrv.v1.ReplicaRole
+	67,  // 34: metasrv.v1.Replica.stat:type_name -> metasrv.v1.RegionStat
+	68,  // 35: metasrv.v1.RegionInfo.table_name:type_name -> metasrv.v1.TableName
+	69,  // 36: metasrv.v1.RegionInfo.table_state:type_name -> metasrv.v1.TableState
+	20,  // 37: metasrv.v1.RegionInfo.replicas:type_name -> metasrv.v1.Replica
+	57,  // 38: metasrv.v1.ListRegionsRequest.header:type_name -> metasrv.v1.RequestHeader
+	68,  // 39: metasrv.v1.ListRegionsRequest.table_name:type_name -> metasrv.v1.TableName
+	58,  // 40: metasrv.v1.ListRegionsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	21,  // 41: metasrv.v1.ListRegionsResponse.regions:type_name -> metasrv.v1.RegionInfo
+	57,  // 42: metasrv.v1.GetRegionRequest.header:type_name -> metasrv.v1.RequestHeader
+	58,  // 43: metasrv.v1.GetRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	21,  // 44: metasrv.v1.GetRegionResponse.region:type_name -> metasrv.v1.RegionInfo
+	70,  // 45: metasrv.v1.GetRegionResponse.procedure:type_name -> metasrv.v1.Procedure
+	57,  // 46: metasrv.v1.StatsRequest.header:type_name -> metasrv.v1.RequestHeader
+	58,  // 47: metasrv.v1.StatsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	28,  // 48: metasrv.v1.StatsResponse.lost_remedy:type_name -> metasrv.v1.RegionRemedy
+	28,  // 49: metasrv.v1.StatsResponse.unserved_remedy:type_name -> metasrv.v1.RegionRemedy
+	28,  // 50: metasrv.v1.StatsResponse.short_remedy:type_name -> metasrv.v1.RegionRemedy
+	3,   // 51: metasrv.v1.RegionRemedy.step:type_name -> metasrv.v1.RegionStep
+	57,  // 52: metasrv.v1.OpenSessionRequest.header:type_name -> metasrv.v1.RequestHeader
+	58,  // 53: metasrv.v1.OpenSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	57,  // 54: metasrv.v1.CloseSessionRequest.header:type_name -> metasrv.v1.RequestHeader
+	58,  // 55: metasrv.v1.CloseSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	57,  // 56: metasrv.v1.WatchNodesRequest.header:type_name -> metasrv.v1.RequestHeader
+	65,  // 57: metasrv.v1.WatchNodesRequest.role:type_name -> metasrv.v1.NodeRole
+	58,  // 58: metasrv.v1.WatchNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	35,  // 59: metasrv.v1.WatchNodesResponse.events:type_name -> metasrv.v1.NodeEvent
+	15,  // 60: metasrv.v1.NodeEvent.registered:type_name -> metasrv.v1.Node
+	15,  // 61: metasrv.v1.NodeEvent.removed:type_name -> metasrv.v1.Node
+	37,  // 62: metasrv.v1.ClusterConfig.maintenance:type_name -> metasrv.v1.MaintenanceMode
+	57,  // 63: metasrv.v1.GetConfigRequest.header:type_name -> metasrv.v1.RequestHeader
+	58,  // 64: metasrv.v1.GetConfigResponse.header:type_name -> metasrv.v1.ResponseHeader
+	36,  // 65: metasrv.v1.GetConfigResponse.config:type_name -> metasrv.v1.ClusterConfig
+	40,  // 66: metasrv.v1.GetConfigResponse.failover:type_name -> metasrv.v1.FailoverStatus
+	57,  // 67: metasrv.v1.ConfigureRequest.header:type_name -> metasrv.v1.RequestHeader
+	37,  // 68: metasrv.v1.ConfigureRequest.begin_maintenance:type_name -> metasrv.v1.MaintenanceMode
+	42,  // 69: metasrv.v1.ConfigureRequest.end_maintenance:type_name -> metasrv.v1.EndMaintenance
+	58,  // 70: metasrv.v1.ConfigureResponse.header:type_name -> metasrv.v1.ResponseHeader
+	36,  // 71: metasrv.v1.ConfigureResponse.config:type_name -> metasrv.v1.ClusterConfig
+	57,  // 72: metasrv.v1.ListGroupsRequest.header:type_name -> metasrv.v1.RequestHeader
+	58,  // 73: metasrv.v1.ListGroupsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	46,  // 74: metasrv.v1.ListGroupsResponse.groups:type_name -> metasrv.v1.GroupInfo
+	71,  // 75: metasrv.v1.GroupInfo.status:type_name -> metasrv.v1.GroupStatus
+	60,  // 76: metasrv.v1.GroupInfo.successor:type_name -> metasrv.v1.Peer
+	57,  // 77: metasrv.v1.ElectGroupWriterRequest.header:type_name -> metasrv.v1.RequestHeader
+	58,  // 78: metasrv.v1.ElectGroupWriterResponse.header:type_name -> metasrv.v1.ResponseHeader
+	46,  // 79: metasrv.v1.ElectGroupWriterResponse.group:type_name -> metasrv.v1.GroupInfo
+	57,  // 80: metasrv.v1.GetLoadRequest.header:type_name -> metasrv.v1.RequestHeader
+	68,  // 81: metasrv.v1.GetLoadRequest.table_name:type_name -> metasrv.v1.TableName
+	58,  // 82: metasrv.v1.GetLoadResponse.header:type_name -> metasrv.v1.ResponseHeader
+	52,  // 83: metasrv.v1.GetLoadResponse.minutes:type_name -> metasrv.v1.LoadInterval
+	52,  // 84: metasrv.v1.GetLoadResponse.hours:type_name -> metasrv.v1.LoadInterval
+	52,  // 85: metasrv.v1.GetLoadResponse.samples:type_name -> metasrv.v1.LoadInterval
+	51,  // 86: metasrv.v1.GetLoadResponse.present:type_name -> metasrv.v1.LoadRate
+	53,  // 87: metasrv.v1.GetLoadResponse.forecasts:type_name -> metasrv.v1.LoadForecast
+	52,  // 88: metasrv.v1.GetLoadResponse.intervals:type_name -> metasrv.v1.LoadInterval
+	51,  // 89: metasrv.v1.LoadInterval.mean:type_name -> metasrv.v1.LoadRate
+	51,  // 90: metasrv.v1.LoadInterval.peak:type_name -> metasrv.v1.LoadRate
+	51,  // 91: metasrv.v1.LoadForecast.load:type_name -> metasrv.v1.LoadRate
+	57,  // 92: metasrv.v1.ListLoadsRequest.header:type_name -> metasrv.v1.RequestHeader
+	58,  // 93: metasrv.v1.ListLoadsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	56,  // 94: metasrv.v1.ListLoadsResponse.regions:type_name -> metasrv.v1.RegionLoads
+	4,   // 95: metasrv.v1.Cluster.Status:input_type -> metasrv.v1.StatusRequest
+	13,  // 96: metasrv.v1.Cluster.ListMembers:input_type -> metasrv.v1.ListMembersRequest
+	16,  // 97: metasrv.v1.Cluster.ListNodes:input_type -> metasrv.v1.ListNodesRequest
+	18,  // 98: metasrv.v1.Cluster.GetNode:input_type -> metasrv.v1.GetNodeRequest
+	22,  // 99: metasrv.v1.Cluster.ListRegions:input_type -> metasrv.v1.ListRegionsRequest
+	26,  // 100: metasrv.v1.Cluster.Stats:input_type -> metasrv.v1.StatsRequest
+	29,  // 101: metasrv.v1.Cluster.OpenSession:input_type -> metasrv.v1.OpenSessionRequest
+	31,  // 102: metasrv.v1.Cluster.CloseSession:input_type -> metasrv.v1.CloseSessionRequest
+	33,  // 103: metasrv.v1.Cluster.WatchNodes:input_type -> metasrv.v1.WatchNodesRequest
+	24,  // 104: metasrv.v1.Cluster.GetRegion:input_type -> metasrv.v1.GetRegionRequest
+	72,  // 105: metasrv.v1.Cluster.StartProcedure:input_type -> metasrv.v1.StartProcedureRequest
+	73,  // 106: metasrv.v1.Cluster.TruncateTable:input_type -> metasrv.v1.TruncateTableRequest
+	74,  // 107: metasrv.v1.Cluster.ConfirmTruncation:input_type -> metasrv.v1.ConfirmTruncationRequest
+	75,  // 108: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
+	76,  // 109: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
+	77,  // 110: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
+	78,  // 111: metasrv.v1.Cluster.RecoverRegions:input_type -> metasrv.v1.RecoverRegionsRequest
+	79,  // 112: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
+	38,  // 113: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
+	41,  // 114: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
+	44,  // 115: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
+	47,  // 116: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
+	49,  // 117: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
+	54,  // 118: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
+	11,  // 119: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
+	80,  // 120: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
+	81,  // 121: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
+	5,   // 122: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
+	14,  // 123: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
+	17,  // 124: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
+	19,  // 125: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
+	23,  // 126: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
+	27,  // 127: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
+	30,  // 128: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
+	32,  // 129: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
+	34,  // 130: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
+	25,  // 131: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
+	82,  // 132: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
+	83,  // 133: metasrv.v1.Cluster.TruncateTable:output_type -> metasrv.v1.TruncateTableResponse
+	84,  // 134: metasrv.v1.Cluster.ConfirmTruncation:output_type -> metasrv.v1.ConfirmTruncationResponse
+	85,  // 135: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
+	86,  // 136: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
+	87,  // 137: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
+	88,  // 138: metasrv.v1.Cluster.RecoverRegions:output_type -> metasrv.v1.RecoverRegionsResponse
+	89,  // 139: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
+	39,  // 140: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
+	43,  // 141: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
+	45,  // 142: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
+	48,  // 143: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
+	50,  // 144: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
+	55,  // 145: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
+	12,  // 146: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
+	90,  // 147: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
+	91,  // 148: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
+	122, // [122:149] is the sub-list for method output_type
+	95,  // [95:122] is the sub-list for method input_type
+	95,  // [95:95] is the sub-list for extension type_name
+	95,  // [95:95] is the sub-list for extension extendee
+	0,   // [0:95] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_cluster_proto_init() }
@@ -4929,14 +5285,14 @@ func file_metasrv_v1_cluster_proto_init() {
 	file_metasrv_v1_table_proto_init()
 	file_metasrv_v1_cluster_proto_msgTypes[1].OneofWrappers = []any{}
 	file_metasrv_v1_cluster_proto_msgTypes[2].OneofWrappers = []any{}
-	file_metasrv_v1_cluster_proto_msgTypes[5].OneofWrappers = []any{}
-	file_metasrv_v1_cluster_proto_msgTypes[20].OneofWrappers = []any{}
-	file_metasrv_v1_cluster_proto_msgTypes[28].OneofWrappers = []any{
+	file_metasrv_v1_cluster_proto_msgTypes[8].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[23].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[31].OneofWrappers = []any{
 		(*NodeEvent_Registered)(nil),
 		(*NodeEvent_Removed)(nil),
 	}
-	file_metasrv_v1_cluster_proto_msgTypes[29].OneofWrappers = []any{}
-	file_metasrv_v1_cluster_proto_msgTypes[34].OneofWrappers = []any{
+	file_metasrv_v1_cluster_proto_msgTypes[32].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[37].OneofWrappers = []any{
 		(*ConfigureRequest_BeginMaintenance)(nil),
 		(*ConfigureRequest_EndMaintenance)(nil),
 		(*ConfigureRequest_MaxFailedPercent)(nil),
@@ -4944,19 +5300,19 @@ func file_metasrv_v1_cluster_proto_init() {
 		(*ConfigureRequest_RepairAfterMs)(nil),
 		(*ConfigureRequest_DropRetentionMs)(nil),
 	}
-	file_metasrv_v1_cluster_proto_msgTypes[42].OneofWrappers = []any{
+	file_metasrv_v1_cluster_proto_msgTypes[45].OneofWrappers = []any{
 		(*GetLoadRequest_NodeId)(nil),
 		(*GetLoadRequest_RegionId)(nil),
 		(*GetLoadRequest_TableName)(nil),
 	}
-	file_metasrv_v1_cluster_proto_msgTypes[46].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[49].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_cluster_proto_rawDesc), len(file_metasrv_v1_cluster_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   50,
+			NumEnums:      4,
+			NumMessages:   53,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

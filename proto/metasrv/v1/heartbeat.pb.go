@@ -203,8 +203,10 @@ type HeartbeatRequest struct {
 	// The last incarnation in the data folder, or 0. Absent if the node stores none.
 	// metasrv refuses a new process if a restore has compared a different copy of its folder.
 	StorageIncarnation *uint64 `protobuf:"varint,44,opt,name=storage_incarnation,json=storageIncarnation,proto3,oneof" json:"storage_incarnation,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Without it, metasrv judges the datanode by its heartbeats alone.
+	Health        *HealthReport `protobuf:"bytes,45,opt,name=health,proto3" json:"health,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HeartbeatRequest) Reset() {
@@ -431,6 +433,13 @@ func (x *HeartbeatRequest) GetStorageIncarnation() uint64 {
 		return *x.StorageIncarnation
 	}
 	return 0
+}
+
+func (x *HeartbeatRequest) GetHealth() *HealthReport {
+	if x != nil {
+		return x.Health
+	}
+	return nil
 }
 
 // LeasePolicy says whether the writes to a table need a lease. It never changes.
@@ -2159,8 +2168,10 @@ type HeartbeatResponse struct {
 	// Tables wait after a restore, so metasrv may not know their newest time to live. Only region
 	// leaders with a lease may expire rows.
 	SchemasUnsettled bool `protobuf:"varint,35,opt,name=schemas_unsettled,json=schemasUnsettled,proto3" json:"schemas_unsettled,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Only in the first response to a request with a HealthReport.
+	HealthAdvice  *HealthAdvice `protobuf:"bytes,41,opt,name=health_advice,json=healthAdvice,proto3" json:"health_advice,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HeartbeatResponse) Reset() {
@@ -2324,6 +2335,13 @@ func (x *HeartbeatResponse) GetSchemasUnsettled() bool {
 		return x.SchemasUnsettled
 	}
 	return false
+}
+
+func (x *HeartbeatResponse) GetHealthAdvice() *HealthAdvice {
+	if x != nil {
+		return x.HealthAdvice
+	}
+	return nil
 }
 
 // Instruction tells a node to change a replica. It follows from the replicated state, and is
@@ -3389,7 +3407,7 @@ var File_metasrv_v1_heartbeat_proto protoreflect.FileDescriptor
 const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"\x1ametasrv/v1/heartbeat.proto\x12\n" +
-	"metasrv.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\x87\v\n" +
+	"metasrv.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1emetasrv/v1/health_report.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\xb9\v\n" +
 	"\x10HeartbeatRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12$\n" +
 	"\x04peer\x18\x02 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12\x1b\n" +
@@ -3421,7 +3439,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x0eunlisted_stats\x18* \x03(\v2\x16.metasrv.v1.RegionStatR\runlistedStats\x12 \n" +
 	"\fwall_time_ms\x18+ \x01(\x03R\n" +
 	"wallTimeMs\x124\n" +
-	"\x13storage_incarnation\x18, \x01(\x04H\x01R\x12storageIncarnation\x88\x01\x01B\t\n" +
+	"\x13storage_incarnation\x18, \x01(\x04H\x01R\x12storageIncarnation\x88\x01\x01\x120\n" +
+	"\x06health\x18- \x01(\v2\x18.metasrv.v1.HealthReportR\x06healthB\t\n" +
 	"\a_digestB\x16\n" +
 	"\x14_storage_incarnation\"G\n" +
 	"\vLeasePolicy\x12\x19\n" +
@@ -3587,7 +3606,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\xe7\x06\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\xa6\a\n" +
 	"\x11HeartbeatResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x18\n" +
 	"\apayload\x18\x02 \x03(\fR\apayload\x12\x1a\n" +
@@ -3609,7 +3628,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x0eprotocol_error\x18! \x01(\tR\rprotocolError\x12 \n" +
 	"\fwall_time_ms\x18\" \x01(\x03R\n" +
 	"wallTimeMs\x12+\n" +
-	"\x11schemas_unsettled\x18# \x01(\bR\x10schemasUnsettledB\t\n" +
+	"\x11schemas_unsettled\x18# \x01(\bR\x10schemasUnsettled\x12=\n" +
+	"\rhealth_advice\x18) \x01(\v2\x18.metasrv.v1.HealthAdviceR\fhealthAdviceB\t\n" +
 	"\a_digest\"\x98\x05\n" +
 	"\vInstruction\x129\n" +
 	"\vdrop_region\x18\x01 \x01(\v2\x16.metasrv.v1.DropRegionH\x00R\n" +
@@ -3770,16 +3790,18 @@ var file_metasrv_v1_heartbeat_proto_goTypes = []any{
 	(*Peer)(nil),               // 42: metasrv.v1.Peer
 	(*KeySample)(nil),          // 43: metasrv.v1.KeySample
 	(*FillReport)(nil),         // 44: metasrv.v1.FillReport
-	(*Table)(nil),              // 45: metasrv.v1.Table
-	(*RegionKeys)(nil),         // 46: metasrv.v1.RegionKeys
-	(*Fork)(nil),               // 47: metasrv.v1.Fork
-	(*TableName)(nil),          // 48: metasrv.v1.TableName
-	(Ability)(0),               // 49: metasrv.v1.Ability
-	(*ResponseHeader)(nil),     // 50: metasrv.v1.ResponseHeader
-	(*SampleKeys)(nil),         // 51: metasrv.v1.SampleKeys
-	(*SetSchema)(nil),          // 52: metasrv.v1.SetSchema
-	(*Lineage)(nil),            // 53: metasrv.v1.Lineage
-	(*Region)(nil),             // 54: metasrv.v1.Region
+	(*HealthReport)(nil),       // 45: metasrv.v1.HealthReport
+	(*Table)(nil),              // 46: metasrv.v1.Table
+	(*RegionKeys)(nil),         // 47: metasrv.v1.RegionKeys
+	(*Fork)(nil),               // 48: metasrv.v1.Fork
+	(*TableName)(nil),          // 49: metasrv.v1.TableName
+	(Ability)(0),               // 50: metasrv.v1.Ability
+	(*ResponseHeader)(nil),     // 51: metasrv.v1.ResponseHeader
+	(*SampleKeys)(nil),         // 52: metasrv.v1.SampleKeys
+	(*HealthAdvice)(nil),       // 53: metasrv.v1.HealthAdvice
+	(*SetSchema)(nil),          // 54: metasrv.v1.SetSchema
+	(*Lineage)(nil),            // 55: metasrv.v1.Lineage
+	(*Region)(nil),             // 56: metasrv.v1.Region
 }
 var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	41, // 0: metasrv.v1.HeartbeatRequest.header:type_name -> metasrv.v1.RequestHeader
@@ -3798,68 +3820,70 @@ var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	4,  // 13: metasrv.v1.HeartbeatRequest.wrong_addresses:type_name -> metasrv.v1.WrongAddress
 	44, // 14: metasrv.v1.HeartbeatRequest.fills:type_name -> metasrv.v1.FillReport
 	16, // 15: metasrv.v1.HeartbeatRequest.unlisted_stats:type_name -> metasrv.v1.RegionStat
-	42, // 16: metasrv.v1.WrongAddress.peer:type_name -> metasrv.v1.Peer
-	45, // 17: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
-	7,  // 18: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
-	24, // 19: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
-	46, // 20: metasrv.v1.ReplicaDescription.keys:type_name -> metasrv.v1.RegionKeys
-	42, // 21: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
-	10, // 22: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
-	42, // 23: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
-	47, // 24: metasrv.v1.InSyncChange.fork:type_name -> metasrv.v1.Fork
-	12, // 25: metasrv.v1.InSyncResult.change:type_name -> metasrv.v1.InSyncChange
-	37, // 26: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
-	48, // 27: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
-	0,  // 28: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
-	17, // 29: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
-	38, // 30: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
-	42, // 31: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
-	1,  // 32: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
-	39, // 33: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
-	40, // 34: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
-	20, // 35: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
-	49, // 36: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
-	50, // 37: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
-	11, // 38: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
-	13, // 39: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
-	9,  // 40: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
-	5,  // 41: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
-	51, // 42: metasrv.v1.HeartbeatResponse.sample_keys:type_name -> metasrv.v1.SampleKeys
-	3,  // 43: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
-	34, // 44: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
-	26, // 45: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
-	27, // 46: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
-	28, // 47: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
-	29, // 48: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
-	30, // 49: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
-	31, // 50: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
-	32, // 51: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
-	33, // 52: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
-	52, // 53: metasrv.v1.Instruction.set_schema:type_name -> metasrv.v1.SetSchema
-	25, // 54: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
-	53, // 55: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
-	47, // 56: metasrv.v1.RegionConfig.forks:type_name -> metasrv.v1.Fork
-	42, // 57: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
-	24, // 58: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 59: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 60: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 61: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 62: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
-	45, // 63: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
-	54, // 64: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
-	47, // 65: metasrv.v1.DropRegion.forks:type_name -> metasrv.v1.Fork
-	41, // 66: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
-	50, // 67: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
-	42, // 68: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
-	2,  // 69: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
-	35, // 70: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
-	22, // 71: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
-	36, // 72: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
-	71, // [71:73] is the sub-list for method output_type
-	69, // [69:71] is the sub-list for method input_type
-	69, // [69:69] is the sub-list for extension type_name
-	69, // [69:69] is the sub-list for extension extendee
-	0,  // [0:69] is the sub-list for field type_name
+	45, // 16: metasrv.v1.HeartbeatRequest.health:type_name -> metasrv.v1.HealthReport
+	42, // 17: metasrv.v1.WrongAddress.peer:type_name -> metasrv.v1.Peer
+	46, // 18: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
+	7,  // 19: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
+	24, // 20: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
+	47, // 21: metasrv.v1.ReplicaDescription.keys:type_name -> metasrv.v1.RegionKeys
+	42, // 22: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
+	10, // 23: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
+	42, // 24: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
+	48, // 25: metasrv.v1.InSyncChange.fork:type_name -> metasrv.v1.Fork
+	12, // 26: metasrv.v1.InSyncResult.change:type_name -> metasrv.v1.InSyncChange
+	37, // 27: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
+	49, // 28: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
+	0,  // 29: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
+	17, // 30: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
+	38, // 31: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
+	42, // 32: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
+	1,  // 33: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
+	39, // 34: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
+	40, // 35: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
+	20, // 36: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
+	50, // 37: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
+	51, // 38: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
+	11, // 39: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
+	13, // 40: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
+	9,  // 41: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
+	5,  // 42: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
+	52, // 43: metasrv.v1.HeartbeatResponse.sample_keys:type_name -> metasrv.v1.SampleKeys
+	3,  // 44: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
+	53, // 45: metasrv.v1.HeartbeatResponse.health_advice:type_name -> metasrv.v1.HealthAdvice
+	34, // 46: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
+	26, // 47: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
+	27, // 48: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
+	28, // 49: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
+	29, // 50: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
+	30, // 51: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
+	31, // 52: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
+	32, // 53: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
+	33, // 54: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
+	54, // 55: metasrv.v1.Instruction.set_schema:type_name -> metasrv.v1.SetSchema
+	25, // 56: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
+	55, // 57: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
+	48, // 58: metasrv.v1.RegionConfig.forks:type_name -> metasrv.v1.Fork
+	42, // 59: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
+	24, // 60: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 61: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 62: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 63: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 64: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
+	46, // 65: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
+	56, // 66: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
+	48, // 67: metasrv.v1.DropRegion.forks:type_name -> metasrv.v1.Fork
+	41, // 68: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
+	51, // 69: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
+	42, // 70: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
+	2,  // 71: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
+	35, // 72: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
+	22, // 73: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
+	36, // 74: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
+	73, // [73:75] is the sub-list for method output_type
+	71, // [71:73] is the sub-list for method input_type
+	71, // [71:71] is the sub-list for extension type_name
+	71, // [71:71] is the sub-list for extension extendee
+	0,  // [0:71] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_heartbeat_proto_init() }
@@ -3869,6 +3893,7 @@ func file_metasrv_v1_heartbeat_proto_init() {
 	}
 	file_metasrv_v1_fork_proto_init()
 	file_metasrv_v1_header_proto_init()
+	file_metasrv_v1_health_report_proto_init()
 	file_metasrv_v1_key_sample_proto_init()
 	file_metasrv_v1_lineage_proto_init()
 	file_metasrv_v1_method_spec_proto_init()

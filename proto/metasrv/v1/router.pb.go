@@ -872,12 +872,127 @@ func (*RouteEvent_Removed) isRouteEvent_Change() {}
 
 func (*RouteEvent_Moved) isRouteEvent_Change() {}
 
+// ReportFailuresRequest has what one frontend sees. At most 64 entries of each list count.
+type ReportFailuresRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// The name of the frontend, such as its host. Frontends with the same name count as one.
+	Frontend         string             `protobuf:"bytes,2,opt,name=frontend,proto3" json:"frontend,omitempty"`
+	UnreachablePeers []*UnreachablePeer `protobuf:"bytes,3,rep,name=unreachable_peers,json=unreachablePeers,proto3" json:"unreachable_peers,omitempty"`
+	FailingRegions   []*FailingRegion   `protobuf:"bytes,4,rep,name=failing_regions,json=failingRegions,proto3" json:"failing_regions,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *ReportFailuresRequest) Reset() {
+	*x = ReportFailuresRequest{}
+	mi := &file_metasrv_v1_router_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportFailuresRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportFailuresRequest) ProtoMessage() {}
+
+func (x *ReportFailuresRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_router_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportFailuresRequest.ProtoReflect.Descriptor instead.
+func (*ReportFailuresRequest) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_router_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ReportFailuresRequest) GetHeader() *RequestHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *ReportFailuresRequest) GetFrontend() string {
+	if x != nil {
+		return x.Frontend
+	}
+	return ""
+}
+
+func (x *ReportFailuresRequest) GetUnreachablePeers() []*UnreachablePeer {
+	if x != nil {
+		return x.UnreachablePeers
+	}
+	return nil
+}
+
+func (x *ReportFailuresRequest) GetFailingRegions() []*FailingRegion {
+	if x != nil {
+		return x.FailingRegions
+	}
+	return nil
+}
+
+// ReportFailuresResponse confirms a report.
+type ReportFailuresResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Header        *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportFailuresResponse) Reset() {
+	*x = ReportFailuresResponse{}
+	mi := &file_metasrv_v1_router_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportFailuresResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportFailuresResponse) ProtoMessage() {}
+
+func (x *ReportFailuresResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_router_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportFailuresResponse.ProtoReflect.Descriptor instead.
+func (*ReportFailuresResponse) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_router_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ReportFailuresResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
 var File_metasrv_v1_router_proto protoreflect.FileDescriptor
 
 const file_metasrv_v1_router_proto_rawDesc = "" +
 	"\n" +
 	"\x17metasrv/v1/router.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\xb3\x04\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1emetasrv/v1/health_report.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\xb3\x04\n" +
 	"\rCreateRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x124\n" +
 	"\n" +
@@ -944,14 +1059,22 @@ const file_metasrv_v1_router_proto_rawDesc = "" +
 	"\aupdated\x18\x02 \x01(\v2\x16.metasrv.v1.TableRouteH\x00R\aupdated\x12-\n" +
 	"\aremoved\x18\x03 \x01(\v2\x11.metasrv.v1.TableH\x00R\aremoved\x12(\n" +
 	"\x05moved\x18\x14 \x01(\v2\x10.metasrv.v1.PeerH\x00R\x05movedB\b\n" +
-	"\x06change2\x9f\x06\n" +
+	"\x06change\"\xf4\x01\n" +
+	"\x15ReportFailuresRequest\x121\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x1a\n" +
+	"\bfrontend\x18\x02 \x01(\tR\bfrontend\x12H\n" +
+	"\x11unreachable_peers\x18\x03 \x03(\v2\x1b.metasrv.v1.UnreachablePeerR\x10unreachablePeers\x12B\n" +
+	"\x0ffailing_regions\x18\x04 \x03(\v2\x19.metasrv.v1.FailingRegionR\x0efailingRegions\"L\n" +
+	"\x16ReportFailuresResponse\x122\n" +
+	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header2\xa0\a\n" +
 	"\x06Router\x12q\n" +
 	"\x06Create\x12\x19.metasrv.v1.CreateRequest\x1a\x19.metasrv.v1.RouteResponse\"1\x92\x87$-\b\x01\x10\x03\x18\x03 \x022\x12table {table_name}J\x0fPOST /v1/tables\x12~\n" +
 	"\x05Route\x12\x18.metasrv.v1.RouteRequest\x1a\x19.metasrv.v1.RouteResponse\"@\x92\x87$<\b\x02\x10\x05\x18\x01 \x01J\x0eGET /v1/routesJ\"GET /v1/tables/{table_names}/route\x12\x80\x01\n" +
 	"\x06Delete\x12\x19.metasrv.v1.DeleteRequest\x1a\x19.metasrv.v1.RouteResponse\"@\x92\x87$<\b\x01\x10\x03\x18\x03 \x022\x12table {table_name}J\x1eDELETE /v1/tables/{table_name}\x12\x98\x01\n" +
 	"\x06Undrop\x12\x19.metasrv.v1.UndropRequest\x1a\x1a.metasrv.v1.UndropResponse\"W\x92\x87$S\b\x01\x10\x03\x18\x03 \x02J#POST /v1/tables/{table_name}/undropJ$POST /v1/table-ids/{table_id}/undrop\x12\x93\x01\n" +
 	"\x05Purge\x12\x18.metasrv.v1.PurgeRequest\x1a\x19.metasrv.v1.PurgeResponse\"U\x92\x87$Q\b\x01\x10\x03\x18\x03 \x02J\"POST /v1/tables/{table_name}/purgeJ#POST /v1/table-ids/{table_id}/purge\x12n\n" +
-	"\x05Watch\x12\x1e.metasrv.v1.WatchRoutesRequest\x1a\x1f.metasrv.v1.WatchRoutesResponse\"\"\x92\x87$\x1e\b\x04\x10\x05\x18\x01 \x04J\x14GET /v1/watch/routes0\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\x05Watch\x12\x1e.metasrv.v1.WatchRoutesRequest\x1a\x1f.metasrv.v1.WatchRoutesResponse\"\"\x92\x87$\x1e\b\x04\x10\x05\x18\x01 \x04J\x14GET /v1/watch/routes0\x01\x12\x7f\n" +
+	"\x0eReportFailures\x12!.metasrv.v1.ReportFailuresRequest\x1a\".metasrv.v1.ReportFailuresResponse\"&\x92\x87$\"\b\x01\x10\x03\x18\x01 \x03J\x18POST /v1/failure-reportsB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_router_proto_rawDescOnce sync.Once
@@ -965,76 +1088,86 @@ func file_metasrv_v1_router_proto_rawDescGZIP() []byte {
 	return file_metasrv_v1_router_proto_rawDescData
 }
 
-var file_metasrv_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_metasrv_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_metasrv_v1_router_proto_goTypes = []any{
-	(*CreateRequest)(nil),       // 0: metasrv.v1.CreateRequest
-	(*RouteRequest)(nil),        // 1: metasrv.v1.RouteRequest
-	(*DeleteRequest)(nil),       // 2: metasrv.v1.DeleteRequest
-	(*UndropRequest)(nil),       // 3: metasrv.v1.UndropRequest
-	(*UndropResponse)(nil),      // 4: metasrv.v1.UndropResponse
-	(*PurgeRequest)(nil),        // 5: metasrv.v1.PurgeRequest
-	(*PurgeResponse)(nil),       // 6: metasrv.v1.PurgeResponse
-	(*RouteResponse)(nil),       // 7: metasrv.v1.RouteResponse
-	(*WatchRoutesRequest)(nil),  // 8: metasrv.v1.WatchRoutesRequest
-	(*WatchRoutesResponse)(nil), // 9: metasrv.v1.WatchRoutesResponse
-	(*RouteEvent)(nil),          // 10: metasrv.v1.RouteEvent
-	(*RequestHeader)(nil),       // 11: metasrv.v1.RequestHeader
-	(*TableName)(nil),           // 12: metasrv.v1.TableName
-	(*Partition)(nil),           // 13: metasrv.v1.Partition
-	(*PartitionRule)(nil),       // 14: metasrv.v1.PartitionRule
-	(*TableSchema)(nil),         // 15: metasrv.v1.TableSchema
-	(StorageKind)(0),            // 16: metasrv.v1.StorageKind
-	(*ResponseHeader)(nil),      // 17: metasrv.v1.ResponseHeader
-	(*Table)(nil),               // 18: metasrv.v1.Table
-	(*Peer)(nil),                // 19: metasrv.v1.Peer
-	(*TableRoute)(nil),          // 20: metasrv.v1.TableRoute
+	(*CreateRequest)(nil),          // 0: metasrv.v1.CreateRequest
+	(*RouteRequest)(nil),           // 1: metasrv.v1.RouteRequest
+	(*DeleteRequest)(nil),          // 2: metasrv.v1.DeleteRequest
+	(*UndropRequest)(nil),          // 3: metasrv.v1.UndropRequest
+	(*UndropResponse)(nil),         // 4: metasrv.v1.UndropResponse
+	(*PurgeRequest)(nil),           // 5: metasrv.v1.PurgeRequest
+	(*PurgeResponse)(nil),          // 6: metasrv.v1.PurgeResponse
+	(*RouteResponse)(nil),          // 7: metasrv.v1.RouteResponse
+	(*WatchRoutesRequest)(nil),     // 8: metasrv.v1.WatchRoutesRequest
+	(*WatchRoutesResponse)(nil),    // 9: metasrv.v1.WatchRoutesResponse
+	(*RouteEvent)(nil),             // 10: metasrv.v1.RouteEvent
+	(*ReportFailuresRequest)(nil),  // 11: metasrv.v1.ReportFailuresRequest
+	(*ReportFailuresResponse)(nil), // 12: metasrv.v1.ReportFailuresResponse
+	(*RequestHeader)(nil),          // 13: metasrv.v1.RequestHeader
+	(*TableName)(nil),              // 14: metasrv.v1.TableName
+	(*Partition)(nil),              // 15: metasrv.v1.Partition
+	(*PartitionRule)(nil),          // 16: metasrv.v1.PartitionRule
+	(*TableSchema)(nil),            // 17: metasrv.v1.TableSchema
+	(StorageKind)(0),               // 18: metasrv.v1.StorageKind
+	(*ResponseHeader)(nil),         // 19: metasrv.v1.ResponseHeader
+	(*Table)(nil),                  // 20: metasrv.v1.Table
+	(*Peer)(nil),                   // 21: metasrv.v1.Peer
+	(*TableRoute)(nil),             // 22: metasrv.v1.TableRoute
+	(*UnreachablePeer)(nil),        // 23: metasrv.v1.UnreachablePeer
+	(*FailingRegion)(nil),          // 24: metasrv.v1.FailingRegion
 }
 var file_metasrv_v1_router_proto_depIdxs = []int32{
-	11, // 0: metasrv.v1.CreateRequest.header:type_name -> metasrv.v1.RequestHeader
-	12, // 1: metasrv.v1.CreateRequest.table_name:type_name -> metasrv.v1.TableName
-	13, // 2: metasrv.v1.CreateRequest.partitions:type_name -> metasrv.v1.Partition
-	14, // 3: metasrv.v1.CreateRequest.partition_rule:type_name -> metasrv.v1.PartitionRule
-	15, // 4: metasrv.v1.CreateRequest.schema:type_name -> metasrv.v1.TableSchema
-	16, // 5: metasrv.v1.CreateRequest.storage:type_name -> metasrv.v1.StorageKind
-	11, // 6: metasrv.v1.RouteRequest.header:type_name -> metasrv.v1.RequestHeader
-	12, // 7: metasrv.v1.RouteRequest.table_names:type_name -> metasrv.v1.TableName
-	11, // 8: metasrv.v1.DeleteRequest.header:type_name -> metasrv.v1.RequestHeader
-	12, // 9: metasrv.v1.DeleteRequest.table_name:type_name -> metasrv.v1.TableName
-	11, // 10: metasrv.v1.UndropRequest.header:type_name -> metasrv.v1.RequestHeader
-	12, // 11: metasrv.v1.UndropRequest.table_name:type_name -> metasrv.v1.TableName
-	17, // 12: metasrv.v1.UndropResponse.header:type_name -> metasrv.v1.ResponseHeader
-	18, // 13: metasrv.v1.UndropResponse.table:type_name -> metasrv.v1.Table
-	11, // 14: metasrv.v1.PurgeRequest.header:type_name -> metasrv.v1.RequestHeader
-	12, // 15: metasrv.v1.PurgeRequest.table_name:type_name -> metasrv.v1.TableName
-	17, // 16: metasrv.v1.PurgeResponse.header:type_name -> metasrv.v1.ResponseHeader
-	18, // 17: metasrv.v1.PurgeResponse.table:type_name -> metasrv.v1.Table
-	17, // 18: metasrv.v1.RouteResponse.header:type_name -> metasrv.v1.ResponseHeader
-	19, // 19: metasrv.v1.RouteResponse.peers:type_name -> metasrv.v1.Peer
-	20, // 20: metasrv.v1.RouteResponse.table_routes:type_name -> metasrv.v1.TableRoute
-	11, // 21: metasrv.v1.WatchRoutesRequest.header:type_name -> metasrv.v1.RequestHeader
-	17, // 22: metasrv.v1.WatchRoutesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	13, // 0: metasrv.v1.CreateRequest.header:type_name -> metasrv.v1.RequestHeader
+	14, // 1: metasrv.v1.CreateRequest.table_name:type_name -> metasrv.v1.TableName
+	15, // 2: metasrv.v1.CreateRequest.partitions:type_name -> metasrv.v1.Partition
+	16, // 3: metasrv.v1.CreateRequest.partition_rule:type_name -> metasrv.v1.PartitionRule
+	17, // 4: metasrv.v1.CreateRequest.schema:type_name -> metasrv.v1.TableSchema
+	18, // 5: metasrv.v1.CreateRequest.storage:type_name -> metasrv.v1.StorageKind
+	13, // 6: metasrv.v1.RouteRequest.header:type_name -> metasrv.v1.RequestHeader
+	14, // 7: metasrv.v1.RouteRequest.table_names:type_name -> metasrv.v1.TableName
+	13, // 8: metasrv.v1.DeleteRequest.header:type_name -> metasrv.v1.RequestHeader
+	14, // 9: metasrv.v1.DeleteRequest.table_name:type_name -> metasrv.v1.TableName
+	13, // 10: metasrv.v1.UndropRequest.header:type_name -> metasrv.v1.RequestHeader
+	14, // 11: metasrv.v1.UndropRequest.table_name:type_name -> metasrv.v1.TableName
+	19, // 12: metasrv.v1.UndropResponse.header:type_name -> metasrv.v1.ResponseHeader
+	20, // 13: metasrv.v1.UndropResponse.table:type_name -> metasrv.v1.Table
+	13, // 14: metasrv.v1.PurgeRequest.header:type_name -> metasrv.v1.RequestHeader
+	14, // 15: metasrv.v1.PurgeRequest.table_name:type_name -> metasrv.v1.TableName
+	19, // 16: metasrv.v1.PurgeResponse.header:type_name -> metasrv.v1.ResponseHeader
+	20, // 17: metasrv.v1.PurgeResponse.table:type_name -> metasrv.v1.Table
+	19, // 18: metasrv.v1.RouteResponse.header:type_name -> metasrv.v1.ResponseHeader
+	21, // 19: metasrv.v1.RouteResponse.peers:type_name -> metasrv.v1.Peer
+	22, // 20: metasrv.v1.RouteResponse.table_routes:type_name -> metasrv.v1.TableRoute
+	13, // 21: metasrv.v1.WatchRoutesRequest.header:type_name -> metasrv.v1.RequestHeader
+	19, // 22: metasrv.v1.WatchRoutesResponse.header:type_name -> metasrv.v1.ResponseHeader
 	10, // 23: metasrv.v1.WatchRoutesResponse.events:type_name -> metasrv.v1.RouteEvent
-	19, // 24: metasrv.v1.WatchRoutesResponse.peers:type_name -> metasrv.v1.Peer
-	20, // 25: metasrv.v1.RouteEvent.updated:type_name -> metasrv.v1.TableRoute
-	18, // 26: metasrv.v1.RouteEvent.removed:type_name -> metasrv.v1.Table
-	19, // 27: metasrv.v1.RouteEvent.moved:type_name -> metasrv.v1.Peer
-	0,  // 28: metasrv.v1.Router.Create:input_type -> metasrv.v1.CreateRequest
-	1,  // 29: metasrv.v1.Router.Route:input_type -> metasrv.v1.RouteRequest
-	2,  // 30: metasrv.v1.Router.Delete:input_type -> metasrv.v1.DeleteRequest
-	3,  // 31: metasrv.v1.Router.Undrop:input_type -> metasrv.v1.UndropRequest
-	5,  // 32: metasrv.v1.Router.Purge:input_type -> metasrv.v1.PurgeRequest
-	8,  // 33: metasrv.v1.Router.Watch:input_type -> metasrv.v1.WatchRoutesRequest
-	7,  // 34: metasrv.v1.Router.Create:output_type -> metasrv.v1.RouteResponse
-	7,  // 35: metasrv.v1.Router.Route:output_type -> metasrv.v1.RouteResponse
-	7,  // 36: metasrv.v1.Router.Delete:output_type -> metasrv.v1.RouteResponse
-	4,  // 37: metasrv.v1.Router.Undrop:output_type -> metasrv.v1.UndropResponse
-	6,  // 38: metasrv.v1.Router.Purge:output_type -> metasrv.v1.PurgeResponse
-	9,  // 39: metasrv.v1.Router.Watch:output_type -> metasrv.v1.WatchRoutesResponse
-	34, // [34:40] is the sub-list for method output_type
-	28, // [28:34] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	21, // 24: metasrv.v1.WatchRoutesResponse.peers:type_name -> metasrv.v1.Peer
+	22, // 25: metasrv.v1.RouteEvent.updated:type_name -> metasrv.v1.TableRoute
+	20, // 26: metasrv.v1.RouteEvent.removed:type_name -> metasrv.v1.Table
+	21, // 27: metasrv.v1.RouteEvent.moved:type_name -> metasrv.v1.Peer
+	13, // 28: metasrv.v1.ReportFailuresRequest.header:type_name -> metasrv.v1.RequestHeader
+	23, // 29: metasrv.v1.ReportFailuresRequest.unreachable_peers:type_name -> metasrv.v1.UnreachablePeer
+	24, // 30: metasrv.v1.ReportFailuresRequest.failing_regions:type_name -> metasrv.v1.FailingRegion
+	19, // 31: metasrv.v1.ReportFailuresResponse.header:type_name -> metasrv.v1.ResponseHeader
+	0,  // 32: metasrv.v1.Router.Create:input_type -> metasrv.v1.CreateRequest
+	1,  // 33: metasrv.v1.Router.Route:input_type -> metasrv.v1.RouteRequest
+	2,  // 34: metasrv.v1.Router.Delete:input_type -> metasrv.v1.DeleteRequest
+	3,  // 35: metasrv.v1.Router.Undrop:input_type -> metasrv.v1.UndropRequest
+	5,  // 36: metasrv.v1.Router.Purge:input_type -> metasrv.v1.PurgeRequest
+	8,  // 37: metasrv.v1.Router.Watch:input_type -> metasrv.v1.WatchRoutesRequest
+	11, // 38: metasrv.v1.Router.ReportFailures:input_type -> metasrv.v1.ReportFailuresRequest
+	7,  // 39: metasrv.v1.Router.Create:output_type -> metasrv.v1.RouteResponse
+	7,  // 40: metasrv.v1.Router.Route:output_type -> metasrv.v1.RouteResponse
+	7,  // 41: metasrv.v1.Router.Delete:output_type -> metasrv.v1.RouteResponse
+	4,  // 42: metasrv.v1.Router.Undrop:output_type -> metasrv.v1.UndropResponse
+	6,  // 43: metasrv.v1.Router.Purge:output_type -> metasrv.v1.PurgeResponse
+	9,  // 44: metasrv.v1.Router.Watch:output_type -> metasrv.v1.WatchRoutesResponse
+	12, // 45: metasrv.v1.Router.ReportFailures:output_type -> metasrv.v1.ReportFailuresResponse
+	39, // [39:46] is the sub-list for method output_type
+	32, // [32:39] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_router_proto_init() }
@@ -1043,6 +1176,7 @@ func file_metasrv_v1_router_proto_init() {
 		return
 	}
 	file_metasrv_v1_header_proto_init()
+	file_metasrv_v1_health_report_proto_init()
 	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_table_proto_init()
 	file_metasrv_v1_router_proto_msgTypes[10].OneofWrappers = []any{
@@ -1056,7 +1190,7 @@ func file_metasrv_v1_router_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_router_proto_rawDesc), len(file_metasrv_v1_router_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,12 +19,13 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Router_Create_FullMethodName = "/metasrv.v1.Router/Create"
-	Router_Route_FullMethodName  = "/metasrv.v1.Router/Route"
-	Router_Delete_FullMethodName = "/metasrv.v1.Router/Delete"
-	Router_Undrop_FullMethodName = "/metasrv.v1.Router/Undrop"
-	Router_Purge_FullMethodName  = "/metasrv.v1.Router/Purge"
-	Router_Watch_FullMethodName  = "/metasrv.v1.Router/Watch"
+	Router_Create_FullMethodName         = "/metasrv.v1.Router/Create"
+	Router_Route_FullMethodName          = "/metasrv.v1.Router/Route"
+	Router_Delete_FullMethodName         = "/metasrv.v1.Router/Delete"
+	Router_Undrop_FullMethodName         = "/metasrv.v1.Router/Undrop"
+	Router_Purge_FullMethodName          = "/metasrv.v1.Router/Purge"
+	Router_Watch_FullMethodName          = "/metasrv.v1.Router/Watch"
+	Router_ReportFailures_FullMethodName = "/metasrv.v1.Router/ReportFailures"
 )
 
 // RouterClient is the client API for Router service.
@@ -53,6 +54,9 @@ type RouterClient interface {
 	Purge(ctx context.Context, in *PurgeRequest, opts ...grpc.CallOption) (*PurgeResponse, error)
 	// Watch streams the changes of routes from a revision on.
 	Watch(ctx context.Context, in *WatchRoutesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchRoutesResponse], error)
+	// ReportFailures tells metasrv which datanodes and regions a frontend can't use. Call it once a
+	// second while that lasts, because a report expires after 3 s. One frontend alone moves nothing.
+	ReportFailures(ctx context.Context, in *ReportFailuresRequest, opts ...grpc.CallOption) (*ReportFailuresResponse, error)
 }
 
 type routerClient struct {
@@ -132,6 +136,16 @@ func (c *routerClient) Watch(ctx context.Context, in *WatchRoutesRequest, opts .
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Router_WatchClient = grpc.ServerStreamingClient[WatchRoutesResponse]
 
+func (c *routerClient) ReportFailures(ctx context.Context, in *ReportFailuresRequest, opts ...grpc.CallOption) (*ReportFailuresResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportFailuresResponse)
+	err := c.cc.Invoke(ctx, Router_ReportFailures_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // RouterServer is the server API for Router service.
 // All implementations must embed UnimplementedRouterServer
 // for forward compatibility.
@@ -158,6 +172,9 @@ type RouterServer interface {
 	Purge(context.Context, *PurgeRequest) (*PurgeResponse, error)
 	// Watch streams the changes of routes from a revision on.
 	Watch(*WatchRoutesRequest, grpc.ServerStreamingServer[WatchRoutesResponse]) error
+	// ReportFailures tells metasrv which datanodes and regions a frontend can't use. Call it once a
+	// second while that lasts, because a report expires after 3 s. One frontend alone moves nothing.
+	ReportFailures(context.Context, *ReportFailuresRequest) (*ReportFailuresResponse, error)
 	mustEmbedUnimplementedRouterServer()
 }
 
@@ -185,6 +202,9 @@ func (UnimplementedRouterServer) Purge(context.Context, *PurgeRequest) (*PurgeRe
 }
 func (UnimplementedRouterServer) Watch(*WatchRoutesRequest, grpc.ServerStreamingServer[WatchRoutesResponse]) error {
 	return status.Error(codes.Unimplemented, "method Watch not implemented")
+}
+func (UnimplementedRouterServer) ReportFailures(context.Context, *ReportFailuresRequest) (*ReportFailuresResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportFailures not implemented")
 }
 func (UnimplementedRouterServer) mustEmbedUnimplementedRouterServer() {}
 func (UnimplementedRouterServer) testEmbeddedByValue()                {}
@@ -308,6 +328,24 @@ func _Router_Watch_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Router_WatchServer = grpc.ServerStreamingServer[WatchRoutesResponse]
 
+func _Router_ReportFailures_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportFailuresRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RouterServer).ReportFailures(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Router_ReportFailures_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RouterServer).ReportFailures(ctx, req.(*ReportFailuresRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Router_ServiceDesc is the grpc.ServiceDesc for Router service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -334,6 +372,10 @@ var Router_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Purge",
 			Handler:    _Router_Purge_Handler,
+		},
+		{
+			MethodName: "ReportFailures",
+			Handler:    _Router_ReportFailures_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

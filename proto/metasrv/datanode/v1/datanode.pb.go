@@ -43,8 +43,10 @@ type Route struct {
 	Forks []*v1.Fork `protobuf:"bytes,9,rep,name=forks,proto3" json:"forks,omitempty"`
 	// From a verified region leader: a follower with this entry has all acknowledged writes.
 	VerifiedSequence *uint64 `protobuf:"varint,10,opt,name=verified_sequence,json=verifiedSequence,proto3,oneof" json:"verified_sequence,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// From a region leader: writes wait for this follower, so a long request is no copy.
+	Awaited       bool `protobuf:"varint,11,opt,name=awaited,proto3" json:"awaited,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Route) Reset() {
@@ -145,6 +147,13 @@ func (x *Route) GetVerifiedSequence() uint64 {
 		return *x.VerifiedSequence
 	}
 	return 0
+}
+
+func (x *Route) GetAwaited() bool {
+	if x != nil {
+		return x.Awaited
+	}
+	return false
 }
 
 // Ack is a follower's response to its region leader.
@@ -548,7 +557,7 @@ var File_metasrv_datanode_v1_datanode_proto protoreflect.FileDescriptor
 
 const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
 	"\n" +
-	"\"metasrv/datanode/v1/datanode.proto\x12\x13metasrv.datanode.v1\x1a\x15metasrv/v1/fork.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\"\x9d\x03\n" +
+	"\"metasrv/datanode/v1/datanode.proto\x12\x13metasrv.datanode.v1\x1a\x15metasrv/v1/fork.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\"\xb7\x03\n" +
 	"\x05Route\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -562,7 +571,8 @@ const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
 	"\flog_sequence\x18\b \x01(\x04H\x00R\vlogSequence\x88\x01\x01\x12&\n" +
 	"\x05forks\x18\t \x03(\v2\x10.metasrv.v1.ForkR\x05forks\x120\n" +
 	"\x11verified_sequence\x18\n" +
-	" \x01(\x04H\x01R\x10verifiedSequence\x88\x01\x01B\x0f\n" +
+	" \x01(\x04H\x01R\x10verifiedSequence\x88\x01\x01\x12\x18\n" +
+	"\aawaited\x18\v \x01(\bR\aawaitedB\x0f\n" +
 	"\r_log_sequenceB\x14\n" +
 	"\x12_verified_sequence\"\x8e\x01\n" +
 	"\x03Ack\x12\x1b\n" +

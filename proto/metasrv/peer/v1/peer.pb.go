@@ -765,7 +765,9 @@ type MemberReport struct {
 	// The certificate of the member's gRPC port, in the DER format. Empty without TLS.
 	Certificate []byte `protobuf:"bytes,8,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	// The credentials of the member's callers that expire soon, at most 20 of each kind.
-	Expiries      []*Expiry `protobuf:"bytes,9,rep,name=expiries,proto3" json:"expiries,omitempty"`
+	Expiries []*Expiry `protobuf:"bytes,9,rep,name=expiries,proto3" json:"expiries,omitempty"`
+	// TermResponse.notices, for programs.
+	Notices       []*v1.Problem `protobuf:"bytes,10,rep,name=notices,proto3" json:"notices,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -859,6 +861,13 @@ func (x *MemberReport) GetCertificate() []byte {
 func (x *MemberReport) GetExpiries() []*Expiry {
 	if x != nil {
 		return x.Expiries
+	}
+	return nil
+}
+
+func (x *MemberReport) GetNotices() []*v1.Problem {
+	if x != nil {
+		return x.Notices
 	}
 	return nil
 }
@@ -2731,7 +2740,7 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\bdisk_out\x18\x05 \x01(\bR\adiskOut\x12\x1b\n" +
 	"\tnot_ready\x18\x06 \x01(\tR\bnotReady\x12\x18\n" +
 	"\anotices\x18\a \x03(\tR\anotices\x125\n" +
-	"\x06report\x18\b \x01(\v2\x1d.metasrv.peer.v1.MemberReportR\x06report\"\x89\x03\n" +
+	"\x06report\x18\b \x01(\v2\x1d.metasrv.peer.v1.MemberReportR\x06report\"\xb8\x03\n" +
 	"\fMemberReport\x12'\n" +
 	"\x0fleader_priority\x18\x01 \x01(\rR\x0eleaderPriority\x12$\n" +
 	"\x0ewrite_times_us\x18\x02 \x03(\x04R\fwriteTimesUs\x12\x18\n" +
@@ -2741,7 +2750,9 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\vunreachable\x18\x06 \x01(\bR\vunreachable\x128\n" +
 	"\bsecurity\x18\a \x01(\v2\x1c.metasrv.v1.SecuritySettingsR\bsecurity\x12 \n" +
 	"\vcertificate\x18\b \x01(\fR\vcertificate\x123\n" +
-	"\bexpiries\x18\t \x03(\v2\x17.metasrv.peer.v1.ExpiryR\bexpiries\"\xa5\x01\n" +
+	"\bexpiries\x18\t \x03(\v2\x17.metasrv.peer.v1.ExpiryR\bexpiries\x12-\n" +
+	"\anotices\x18\n" +
+	" \x03(\v2\x13.metasrv.v1.ProblemR\anotices\"\xa5\x01\n" +
 	"\x06Expiry\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -2966,29 +2977,30 @@ var file_metasrv_peer_v1_peer_proto_depIdxs = []int32{
 	36, // 19: metasrv.peer.v1.MemberReport.problems:type_name -> metasrv.v1.Problem
 	37, // 20: metasrv.peer.v1.MemberReport.security:type_name -> metasrv.v1.SecuritySettings
 	9,  // 21: metasrv.peer.v1.MemberReport.expiries:type_name -> metasrv.peer.v1.Expiry
-	38, // 22: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
-	39, // 23: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
-	14, // 24: metasrv.peer.v1.HistoryRequest.process:type_name -> metasrv.peer.v1.Process
-	17, // 25: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
-	16, // 26: metasrv.peer.v1.HistoryResponse.committed:type_name -> metasrv.peer.v1.LogPosition
-	0,  // 27: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
-	24, // 28: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
-	33, // 29: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
-	27, // 30: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
-	34, // 31: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
-	28, // 32: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
-	29, // 33: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
-	32, // 34: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
-	30, // 35: metasrv.peer.v1.TableLoads.sparse_tables:type_name -> metasrv.peer.v1.SparseTableLoads
-	31, // 36: metasrv.peer.v1.SparseTableLoads.origins:type_name -> metasrv.peer.v1.RegionOrigin
-	1,  // 37: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
-	33, // 38: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
-	40, // 39: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
-	40, // [40:40] is the sub-list for method output_type
-	40, // [40:40] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	36, // 22: metasrv.peer.v1.MemberReport.notices:type_name -> metasrv.v1.Problem
+	38, // 23: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
+	39, // 24: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
+	14, // 25: metasrv.peer.v1.HistoryRequest.process:type_name -> metasrv.peer.v1.Process
+	17, // 26: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
+	16, // 27: metasrv.peer.v1.HistoryResponse.committed:type_name -> metasrv.peer.v1.LogPosition
+	0,  // 28: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
+	24, // 29: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
+	33, // 30: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
+	27, // 31: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
+	34, // 32: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
+	28, // 33: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
+	29, // 34: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
+	32, // 35: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
+	30, // 36: metasrv.peer.v1.TableLoads.sparse_tables:type_name -> metasrv.peer.v1.SparseTableLoads
+	31, // 37: metasrv.peer.v1.SparseTableLoads.origins:type_name -> metasrv.peer.v1.RegionOrigin
+	1,  // 38: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
+	33, // 39: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
+	40, // 40: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
+	41, // [41:41] is the sub-list for method output_type
+	41, // [41:41] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_peer_v1_peer_proto_init() }

@@ -107,9 +107,10 @@ type Route struct {
 	// As in metasrv.datanode.v1.Route. Releases e0c9e57 and 254450c omit both fields.
 	SchemaVersion uint64        `protobuf:"varint,5,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
 	Schema        *v1.SetSchema `protobuf:"bytes,6,opt,name=schema,proto3" json:"schema,omitempty"`
-	// As in metasrv.datanode.v1.Route. Releases up to 04c172bf omit both fields.
+	// As in metasrv.datanode.v1.Route. Releases up to 04c172bf omit these fields.
 	Forks            []*v1.Fork `protobuf:"bytes,7,rep,name=forks,proto3" json:"forks,omitempty"`
 	VerifiedSequence *uint64    `protobuf:"varint,8,opt,name=verified_sequence,json=verifiedSequence,proto3,oneof" json:"verified_sequence,omitempty"`
+	Awaited          bool       `protobuf:"varint,9,opt,name=awaited,proto3" json:"awaited,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -198,6 +199,13 @@ func (x *Route) GetVerifiedSequence() uint64 {
 		return *x.VerifiedSequence
 	}
 	return 0
+}
+
+func (x *Route) GetAwaited() bool {
+	if x != nil {
+		return x.Awaited
+	}
+	return false
 }
 
 // ReplicaPeer is another replica of a region.
@@ -1665,7 +1673,7 @@ var File_tsdb_v1_datanode_proto protoreflect.FileDescriptor
 
 const file_tsdb_v1_datanode_proto_rawDesc = "" +
 	"\n" +
-	"\x16tsdb/v1/datanode.proto\x12\atsdb.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\x1a\x13tsdb/v1/batch.proto\x1a\x17tsdb/v1/reduction.proto\"\xd1\x02\n" +
+	"\x16tsdb/v1/datanode.proto\x12\atsdb.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\x1a\x13tsdb/v1/batch.proto\x1a\x17tsdb/v1/reduction.proto\"\xeb\x02\n" +
 	"\x05Route\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
@@ -1675,7 +1683,8 @@ const file_tsdb_v1_datanode_proto_rawDesc = "" +
 	"\x0eschema_version\x18\x05 \x01(\x04R\rschemaVersion\x12-\n" +
 	"\x06schema\x18\x06 \x01(\v2\x15.metasrv.v1.SetSchemaR\x06schema\x12&\n" +
 	"\x05forks\x18\a \x03(\v2\x10.metasrv.v1.ForkR\x05forks\x120\n" +
-	"\x11verified_sequence\x18\b \x01(\x04H\x00R\x10verifiedSequence\x88\x01\x01B\x14\n" +
+	"\x11verified_sequence\x18\b \x01(\x04H\x00R\x10verifiedSequence\x88\x01\x01\x12\x18\n" +
+	"\aawaited\x18\t \x01(\bR\aawaitedB\x14\n" +
 	"\x12_verified_sequence\"R\n" +
 	"\vReplicaPeer\x12\x1d\n" +
 	"\n" +
