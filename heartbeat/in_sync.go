@@ -23,6 +23,10 @@ func (s *Session) proposeInSyncChanges(ctx context.Context, changes []*metasrvpb
 	if changes = slices.DeleteFunc(slices.Clone(changes), s.stream.node.mayBeRolledBack); len(changes) == 0 || !s.usesRegionLeases() {
 		return nil, nil
 	}
+	changes = slices.DeleteFunc(changes, s.isBeingReplaced)
+	if len(changes) == 0 || s.cfg.Tracker.suspects.AwaitsVerdict(s.NodeID(), time.Now()) {
+		return nil, nil
+	}
 	ctx, cancel := context.WithTimeoutCause(ctx, s.interval, errDecisionTimeout)
 	defer cancel()
 	cmd, stopping := &storagepb.ChangeRegions{}, s.cfg.Tracker.StoppingNodes(time.Now())

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/suspect"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -19,6 +20,7 @@ type statusReader struct {
 	liveness *failureDetector
 	leases   *leaseManager
 	failures *failureLog
+	suspects *suspect.Registry
 }
 
 // Rates holds the read, write and compute capacity units per second, over the last report interval.
@@ -60,6 +62,8 @@ type NodeStatus struct {
 	// Unable is the reason why the scheduler is backing off from the node, or "". See
 	// Tracker.NoteFailure.
 	Unable string
+	// Fault is why the node can't serve although it sends heartbeats. Its Cause is 0 if it can.
+	Fault suspect.Finding
 	// Implausible describes the last discarded stat if the node persistently reports implausible
 	// values. Otherwise it is "".
 	Implausible string
@@ -138,6 +142,18 @@ func (r *statusReader) fillStatus(s *NodeStatus, record *storagepb.NodeRecord, n
 	}
 	if now.Sub(ns.failures.unreachableAt) < unreachableTTL {
 		s.Unreached = ns.failures.unreachableAt
+	}
+	s.addVerdict(r.suspects.Verdict(), now)
+}
+
+// addVerdict makes the scheduler avoid a suspect, and prefer other nodes during its probation.
+func (s *NodeStatus) addVerdict(v suspect.Verdict, now time.Time) {
+	node := suspect.Party{Node: s.ID}
+	switch s.Fault = v.Of(node); {
+	case s.Fault.Suspect:
+		s.Unable, s.Retry = s.Fault.String(), false
+	case s.Unable == "" && v.OnProbation(node, now):
+		s.Unable = "it has just recovered from a fault"
 	}
 }
 

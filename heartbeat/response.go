@@ -19,6 +19,9 @@ func (s *Session) respond(ctx context.Context, b heartbeatSummary, req *metasrvp
 	resp = s.newResponse(b)
 	resp.Describe = s.stream.describeRequests()
 	resp.SampleKeys = s.cfg.Tracker.keySamples.takeRequests(s.stream)
+	if req.GetHealth() != nil {
+		resp.HealthAdvice = s.cfg.Tracker.suspects.Advice(s.NodeID())
+	}
 	resp.LeasePolicies = s.leasePolicies(req.GetLeasePolicyTableIds())
 	if resp.InSyncResults, err = s.proposeInSyncChanges(ctx, req.GetInSyncChanges()); err != nil {
 		return nil, err

@@ -119,6 +119,7 @@ func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatReques
 	}
 	s.lastBeat = b
 	s.recordProtocolError(req, b)
+	s.recordHealth(b, req.GetHealth())
 	if b.droppedStat != "" {
 		s.cfg.Tracker.warnings.warn(s.log, "node reported implausible stats, which were dropped", slog.String("example", b.droppedStat))
 	}

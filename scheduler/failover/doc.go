@@ -11,5 +11,6 @@
 // Failover halts in maintenance mode, in quarantine, and while too many nodes are silent at once
 // (halt.go). heartbeat/DESIGN.md proves that a region never has two writers.
 //
-// Loop also hands over the regions of stopping nodes, even in maintenance mode (stop.go).
+// Loop also hands over the regions of stopping nodes, even in maintenance mode (stop.go), and
+// the regions of suspects and full disks (unfit.go).
 package failover

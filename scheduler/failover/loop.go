@@ -52,10 +52,10 @@ type Loop struct {
 	// awaitingLeaseExpiry holds the regions whose leader is on a live node but must be replaced.
 	// Their leases are not renewed, and the election waits for them to expire.
 	awaitingLeaseExpiry map[metasrv.RegionID]expiringLease
-	// handovers holds the regions whose leases are withheld from stopping or full nodes, with these
-	// nodes. nextFullDiskScan is when the regions of full nodes are checked next.
-	handovers        map[metasrv.RegionID]metasrv.NodeID
-	nextFullDiskScan time.Time
+	// handovers holds the regions whose leases are withheld from stopping or unfit leaders, with their
+	// nodes. nextVerdict and nextUnfitScan are when judge and planUnfitLeaders are due.
+	handovers                  map[metasrv.RegionID]metasrv.NodeID
+	nextVerdict, nextUnfitScan time.Time
 }
 
 // New returns the failover loop for term t.
@@ -93,6 +93,7 @@ func (f *Loop) runRound(ctx context.Context) (time.Duration, error) {
 	if err := f.shrinkInSyncSetsAfterElections(ctx, now); err != nil {
 		return 0, err
 	}
+	f.judge(now)
 	handsOver, err := f.relieveStoppingNodes(ctx, now)
 	if err != nil && ctx.Err() == nil { // failover must go on
 		f.Log.Warn("regions of a stopping datanode could not be handed over", "error", err)

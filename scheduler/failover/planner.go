@@ -2,6 +2,7 @@ package failover
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -53,6 +54,10 @@ func (p *planner) planElection(route *storagepb.RouteRecord, region *storagepb.R
 
 // chooseSuccessor is like planElection, for the candidates in s.
 func (p *planner) chooseSuccessor(region *storagepb.RegionRecord, s router.Succession) (t plannedElection, why string, ok bool) {
+	isFaulty := func(r *storagepb.ReplicaRecord) bool { return p.Fault(region, r).Cause != 0 }
+	if healthy := slices.DeleteFunc(slices.Clone(s.Candidates), isFaulty); len(healthy) > 0 {
+		s.Candidates = healthy
+	}
 	among := make([]metasrv.NodeID, len(s.Candidates))
 	for i, r := range s.Candidates {
 		among[i] = metasrv.NodeID(r.GetNodeId())

@@ -38,7 +38,7 @@ type stopPlan struct {
 
 // relieveStoppingNodes moves the region leaders off stopping datanodes, and takes their followers
 // out of the in-sync sets. It reports whether a node is waiting for that. It also moves the region
-// leaders off full disks.
+// leaders off suspects and full disks.
 //
 // Only the elections and the sets are committed. So an interrupted stop leaves nothing to undo, and
 // regions that a procedure has locked are handed over too.
@@ -68,7 +68,7 @@ func (f *Loop) relieveStoppingNodes(ctx context.Context, now time.Time) (busy bo
 			f.Tracker.AllowStop(node)
 		}
 	}
-	if err := f.planFullNodes(ctx, s, now); err != nil {
+	if err := f.planUnfitLeaders(ctx, s, now); err != nil {
 		return false, err
 	}
 	return busy, f.commitStopPlan(ctx, s)
@@ -129,7 +129,7 @@ func (f *Loop) planHandover(s *stopPlan, region *storagepb.RegionRecord, limit i
 	id, node := metasrv.RegionID(region.GetRegionId()), observed.LeaderNode(region)
 	var successors router.Succession
 	for _, r := range region.GetReplicas() {
-		if s.stays(region, r) && !r.GetLearner() && !s.HasFullDisk(r.GetNodeId()) {
+		if s.stays(region, r) && !r.GetLearner() && !s.HasFullDisk(r.GetNodeId()) && s.MaySucceed(region, r) {
 			waits = true // a follower that has just restarted is about to be in sync
 			if r.GetInSync() && s.ElectionCondition(region)(r) == router.Reachable {
 				successors.Candidates = append(successors.Candidates, r)
@@ -145,7 +145,7 @@ func (f *Loop) planHandover(s *stopPlan, region *storagepb.RegionRecord, limit i
 	}
 	switch {
 	case f.handovers[id] != node:
-	case time.Now().Before(f.Tracker.WithheldLeaseExpiry(node, id)):
+	case time.Now().Before(f.Tracker.WithheldLeaseExpiry(node, id)), len(s.elections) == router.MaxRegionChanges:
 		s.withheld[id] = node
 	default:
 		if t, _, ok := s.chooseSuccessor(region, successors); ok {

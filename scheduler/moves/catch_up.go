@@ -6,6 +6,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/suspect"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
@@ -69,9 +70,12 @@ func (c catchUpTracker) prune(now time.Time) {
 func (d *Loop) stuckReason(obs *clusterSnapshot, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord, isNew bool) string {
 	id, node := metasrv.ReplicaID(r.ReplicaId), metasrv.NodeID(r.NodeId)
 	leader := observed.Replica(region, region.LeaderReplicaId)
-	if r.InSync || !obs.Node(node).Live || leader == nil || !obs.IsReplicaAvailable(region, leader) {
+	if r.InSync || !obs.Node(node).Live || leader == nil || !obs.canCopyFrom(region, leader) {
 		delete(d.catchUps, id) // the replica is in sync, or can't copy rows now
 		return ""
+	}
+	if f := obs.Fault(region, r); isNew && f.Suspect {
+		return f.String()
 	}
 	report, reported := d.Tracker.Region(node, metasrv.RegionID(region.RegionId), id)
 	idle := d.catchUps.stalledFor(id, report, reported, obs.Now)
@@ -100,4 +104,21 @@ func (d *Loop) stuckReason(obs *clusterSnapshot, region *storagepb.RegionRecord,
 		}
 	} // otherwise the node is healthy: only the replica's files were deleted
 	return why
+}
+
+// canCopyFrom reports whether the region leader can fill other replicas. Otherwise their lack of
+// progress is not their fault.
+func (s *clusterSnapshot) canCopyFrom(region *storagepb.RegionRecord, leader *storagepb.ReplicaRecord) bool {
+	cause := s.Fault(region, leader).Cause
+	return s.IsReplicaAvailable(region, leader) && (cause == 0 || cause == suspect.StorageSlow)
+}
+
+// lastingFault returns why replica r must be rebuilt on another node although its own node sends
+// heartbeats, or "". One slow replica stays, because its requests may be as slow anywhere.
+func (d *Loop) lastingFault(obs *clusterSnapshot, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) string {
+	f := obs.Fault(region, r)
+	if !f.Suspect || obs.Now.Sub(f.Since) < d.repairDelay() || f.Cause == suspect.StorageSlow && f.Replica != 0 {
+		return ""
+	}
+	return f.String()
 }

@@ -1,6 +1,7 @@
 package moves
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -152,17 +153,18 @@ func (d *Loop) planTableRepairs(obs *clusterSnapshot, route *storagepb.RouteReco
 // New replicas copy from the region leader, so a region without a leader must wait for failover. A
 // region is never repaired if its leader's node doesn't use leases or belongs to a group.
 func (d *Loop) planRegionRepair(obs *clusterSnapshot, region *storagepb.RegionRecord, wanted int) *storagepb.ProcedureSpec {
-	if len(region.Replicas) == 1 && wanted <= 1 {
+	if len(region.Replicas) == 1 && wanted <= 1 && !obs.LeaderFault(region).Suspect {
 		return nil // there is no follower to repair
 	}
 	leader := observed.LeaderNode(region)
 	replica := observed.Replica(region, region.LeaderReplicaId)
-	if r, _ := heartbeat.Registration(obs.View, leader); !r.KeepsLeases || replica == nil || !obs.IsReplicaAvailable(region, replica) {
+	if r, _ := heartbeat.Registration(obs.View, leader); !r.KeepsLeases || replica == nil || !obs.canCopyFrom(region, replica) {
 		return nil
 	}
 	available := 0
 	for _, r := range region.Replicas {
-		if r.ReplicaId == region.LeaderReplicaId {
+		fault := d.lastingFault(obs, region, r)
+		if r.ReplicaId == region.LeaderReplicaId && fault == "" {
 			available++
 			continue
 		}
@@ -189,7 +191,7 @@ func (d *Loop) planRegionRepair(obs *clusterSnapshot, region *storagepb.RegionRe
 			spec.Reason = move
 			return spec
 		}
-		if move == "" {
+		if move = cmp.Or(move, fault); move == "" {
 			available++
 		} else if to, err := d.reserveTargetNode(obs, region, r.NodeId, &repairRequest{healthyReplicas: d.countHealthyReplicas(obs, region)}); err == nil {
 			spec.Kind, spec.TargetNodeId, spec.Reason = metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION, to, move

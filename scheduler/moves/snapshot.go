@@ -49,7 +49,7 @@ func (s *clusterSnapshot) procedureView(region *storagepb.RegionRecord, leaseOve
 		Limits: s.stepTimeouts(), RaisesWatermark: !unclean && s.View.ClusterVersion() >= watermark.MinVersion,
 		Report: func(r *storagepb.ReplicaRecord) procedure.Report {
 			report, ok := s.Tracker.Region(metasrv.NodeID(r.NodeId), metasrv.RegionID(region.RegionId), metasrv.ReplicaID(r.ReplicaId))
-			unfit := s.Tracker.InElectionBackoff(metasrv.NodeID(r.NodeId), metasrv.ReplicaID(r.ReplicaId), s.Now)
+			unfit := s.Tracker.InElectionBackoff(metasrv.NodeID(r.NodeId), metasrv.ReplicaID(r.ReplicaId), s.Now) || s.isUnfitSuccessor(region, r)
 			return procedure.Report{
 				Missing: observed.IsMissing(s.ElectionCondition(region)(r)), Unfit: unfit, Reported: ok, Role: report.Role, Demoted: report.Demoted,
 				LeaderEpoch: report.LeaderEpoch, ConfVersion: report.ConfVersion, LogEpoch: report.LogEpoch, LogSequence: report.LogSequence,

@@ -91,7 +91,7 @@ func (s *clusterSnapshot) chooseNextLeader(region *storagepb.RegionRecord) *stor
 	for _, r := range region.Replicas {
 		id := metasrv.NodeID(r.NodeId)
 		switch {
-		case r.ReplicaId == region.LeaderReplicaId, !r.InSync, s.HasStorageChanged(r), !s.Node(id).Live:
+		case r.ReplicaId == region.LeaderReplicaId, !r.InSync, s.HasStorageChanged(r), !s.Node(id).Live, s.isUnfitSuccessor(region, r):
 		case s.Tracker.InElectionBackoff(id, metasrv.ReplicaID(r.ReplicaId), s.Now), observed.IsMissing(s.ElectionCondition(region)(r)):
 		default:
 			eligible = append(eligible, r)
@@ -101,6 +101,11 @@ func (s *clusterSnapshot) chooseNextLeader(region *storagepb.RegionRecord) *stor
 		return nil
 	}
 	return s.bestLeader(region, eligible)
+}
+
+// isUnfitSuccessor reports whether r is a follower that failover would take the leadership from.
+func (s *clusterSnapshot) isUnfitSuccessor(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
+	return r.ReplicaId != region.LeaderReplicaId && s.Fault(region, r).Suspect
 }
 
 // bestLeader returns the best next leader of a region among eligible replicas. It uses

@@ -6,6 +6,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/suspect"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -23,6 +24,8 @@ type Cluster struct {
 	// information.
 	Tracker *heartbeat.Tracker
 	Now     time.Time
+	// verdict names the nodes and replicas that send heartbeats but can't serve.
+	verdict suspect.Verdict
 
 	// nodesLoaded is true if Nodes has set the fields below.
 	nodesLoaded bool
@@ -40,6 +43,8 @@ type Cluster struct {
 	// expiredLeases is the set of nodes whose region lease has expired. Only IgnoreFailoverTimeouts
 	// fills it.
 	expiredLeases map[metasrv.NodeID]bool
+	// failing has the regions that frontends report. Only IgnoreFailoverTimeouts fills it.
+	failing map[metasrv.RegionID]suspect.FailingRegion
 
 	// nodeCache is the node cache that CacheNodes fills. It speeds up list requests, which may do a
 	// million lookups. Elections and moves leave it nil, because they need the latest heartbeat.
@@ -73,8 +78,12 @@ func New(view state.View, t *heartbeat.Tracker, decoded *router.TableCache, now 
 	if decoded == nil {
 		decoded = &router.TableCache{}
 	}
+	var verdict suspect.Verdict
+	if t != nil {
+		verdict = t.Suspects().Verdict()
+	}
 	return &Cluster{
-		View: view, Tracker: t, Now: now, tableCache: decoded,
+		View: view, Tracker: t, verdict: verdict, Now: now, tableCache: decoded,
 		routeCache: map[metasrv.TableID]*storagepb.RouteRecord{}, procedureNodes: map[metasrv.NodeID]procedure.Node{},
 	}
 }
@@ -155,7 +164,7 @@ func (c *Cluster) With(view state.View) *Cluster {
 	own := New(view, c.Tracker, nil, c.Now)
 	own.nodesLoaded, own.statuses, own.nodes = c.nodesLoaded, c.statuses, c.nodes
 	own.Absent, own.Unled, own.Unable, own.nodeCache = c.Absent, c.Unled, c.Unable, c.nodeCache
-	own.expiredLeases, own.fullDisks = c.expiredLeases, c.fullDisks
+	own.expiredLeases, own.fullDisks, own.failing = c.expiredLeases, c.fullDisks, c.failing
 	return own
 }
 

@@ -261,7 +261,7 @@ func (p Counts) Load(status heartbeat.NodeStatus) scheduler.NodeLoad {
 		State:         status.State,
 		Legacy:        status.Record.GetLegacy(),
 		Grouped:       info.GetGroup() != "",
-		Unable:        status.Unable != "" || !status.StoppingSince.IsZero() || status.Stat.GetDiskFull(),
+		Unable:        status.Unable != "" || !status.StoppingSince.IsZero() || status.Stat.GetDiskFull() || stat.GetUnlistedReplicas() > 0,
 		Retry:         status.Retry,
 		Draining:      status.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED,
 		Zone:          info.GetLabels()["zone"],
@@ -279,6 +279,9 @@ func (p Counts) Load(status heartbeat.NodeStatus) scheduler.NodeLoad {
 		MemoryBytes:   info.GetCapacity().GetMemoryBytes(),
 		DiskUsed:      stat.GetDiskUsedBytes(),
 		DiskBytes:     info.GetCapacity().GetDiskBytes(),
+	}
+	if status.Fault.Suspect && status.Fault.BlocksRequests() && load.State == metasrvpb.NodeState_NODE_STATE_LIVE {
+		load.State = metasrvpb.NodeState_NODE_STATE_SUSPECT // not even a last resort for a new table
 	}
 	n := p[uint64(status.ID)]
 	load.Replicas, load.Leaders = n.Replicas, n.Leaders

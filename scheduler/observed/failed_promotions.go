@@ -6,6 +6,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/heartbeat/succession"
+	"github.com/metasrv/metasrv/internal/suspect"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
@@ -14,7 +15,11 @@ import (
 func failedPromotions(t *heartbeat.Tracker, unled []heartbeat.PendingPromotion, now time.Time) map[metasrv.ReplicaID]heartbeat.PendingPromotion {
 	found := map[metasrv.ReplicaID]heartbeat.PendingPromotion{}
 	for _, u := range unled {
-		if u.Refusal != "" || u.For >= t.InstructionTimeout(u.Node, succession.PromotionTimeoutLeases*t.Config().Lease, now) {
+		timeout := t.InstructionTimeout(u.Node, succession.PromotionTimeoutLeases*t.Config().Lease, now)
+		if t.Suspects().IsOverloaded(u.Node) {
+			timeout *= suspect.OverloadFactor
+		}
+		if u.Refusal != "" || u.For >= timeout {
 			found[u.Replica] = u
 		}
 	}
@@ -34,6 +39,7 @@ func (c *Cluster) IgnoreFailoverTimeouts() {
 			c.Unable[u.Replica] = u
 		}
 	}
+	c.failing = c.Tracker.Suspects().FailingRegions()
 	c.expiredLeases = map[metasrv.NodeID]bool{}
 	for id := range c.nodes {
 		if r, _ := c.Registration(id); r.KeepsLeases && !c.Now.Before(c.Tracker.LeaseEnd(id)) {

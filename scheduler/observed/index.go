@@ -139,6 +139,12 @@ func (c *Cluster) findSuspectTablesAndNodes(storages []nodeStorage) *suspectSet 
 	for _, unable := range c.Unable {
 		d.tables[unable.Region.Table()] = true
 	}
+	for region := range c.failing {
+		d.tables[region.Table()] = true
+	}
+	for _, f := range c.verdict.Findings {
+		d.tables[f.Region.Table()] = true
+	}
 	for _, storage := range storages {
 		node, silent := metasrv.NodeID(storage.node), false
 		if c.Tracker != nil {
@@ -149,7 +155,7 @@ func (c *Cluster) findSuspectTablesAndNodes(storages []nodeStorage) *suspectSet 
 			}
 		}
 		replica := &storagepb.ReplicaRecord{NodeId: storage.node, StorageGeneration: storage.generation}
-		if silent || c.expiredLeases[node] || c.fullDisks[node] || !c.Condition(replica).MayLead() {
+		if silent || c.expiredLeases[node] || c.fullDisks[node] || c.nodes[node].Fault.Cause != 0 || !c.Condition(replica).MayLead() {
 			d.nodes.add(hashNodeID(node))
 			d.hasNodes = true
 		}

@@ -43,6 +43,9 @@ func (p Problems) Of(r router.Record, region *storagepb.RegionRecord) string {
 	if !catalog.IsMaintained(r.Table.GetState()) {
 		return problem
 	}
+	if reported := p.cluster.reportedProblems(region); len(reported) > 0 {
+		problem = strings.TrimSuffix(strings.Join(reported, "; ")+"; "+problem, "; ")
+	}
 	w, waits := p.cluster.LeaseWait(region)
 	switch leader := LeaderNode(region); {
 	case !waits && p.cluster.fullDisks[leader]:
@@ -89,6 +92,9 @@ func NodeProblem(s heartbeat.NodeStatus, cfg heartbeat.Config) string {
 	}
 	if s.Stat.GetDiskFull() {
 		found = append(found, "its disk is full, so it refuses rows")
+	}
+	if s.Fault.Cause != 0 && !s.Fault.Suspect {
+		found = append(found, s.Fault.String())
 	}
 	if s.Unable != "" {
 		found = append(found, s.Unable+"; other nodes are preferred for now")

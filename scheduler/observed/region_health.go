@@ -44,7 +44,7 @@ func (u *RegionHealthCounter) Add(route *storagepb.RouteRecord) {
 		complete := u.countAvailableInSync(region)
 		u.Fewest = minIgnoringUnknown(u.Fewest, complete)
 		leader := Replica(region, region.GetLeaderReplicaId())
-		if leader != nil && u.canLead(leader) || u.hasSuccessor(route, region) {
+		if leader != nil && u.canLead(region, leader) || u.hasSuccessor(route, region) {
 			if complete < wanted {
 				u.Short++
 				u.addReplicationSteps(u.ForShort, region, wanted)
@@ -85,7 +85,7 @@ func minIgnoringUnknown(a, b int) int {
 func (u *RegionHealthCounter) countAvailableInSync(region *storagepb.RegionRecord) int {
 	n := 0
 	for _, r := range region.GetReplicas() {
-		if r.GetInSync() && u.canLead(r) {
+		if r.GetInSync() && u.canLead(region, r) {
 			n++
 		}
 	}
@@ -93,15 +93,17 @@ func (u *RegionHealthCounter) countAvailableInSync(region *storagepb.RegionRecor
 }
 
 // canLead reports whether replica is available, so that it could act as the region leader.
-func (u *RegionHealthCounter) canLead(replica *storagepb.ReplicaRecord) bool {
-	return !u.isMissingOrFailedPromotion(replica) && u.condition(replica).MayLead()
+func (u *RegionHealthCounter) canLead(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord) bool {
+	return !u.isMissingOrFailedPromotion(replica) && u.condition(replica).MayLead() && !u.cluster.Fault(region, replica).BlocksRequests()
 }
 
 // hasSuccessor reports whether region could fail over to another replica now.
 func (u *RegionHealthCounter) hasSuccessor(route *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
 	// Succession is expensive, so first check that any replica is reachable. This rules out most
 	// regions when whole zones are down.
-	reachable := func(r *storagepb.ReplicaRecord) bool { return u.condition(r) == router.Reachable }
+	reachable := func(r *storagepb.ReplicaRecord) bool {
+		return u.condition(r) == router.Reachable && !u.cluster.Fault(region, r).BlocksRequests()
+	}
 	return !u.failoverPaused && !router.AwaitsRestore(region) && slices.ContainsFunc(region.GetReplicas(), reachable) && len(u.cluster.Succession(route, region).Candidates) > 0
 }
 

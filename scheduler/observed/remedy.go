@@ -26,6 +26,7 @@ var remedyKindsByEffort = []metasrvpb.RegionStep{
 	metasrvpb.RegionStep_REGION_STEP_COMPARE_REPLICAS,
 	metasrvpb.RegionStep_REGION_STEP_AWAIT_NODE,
 	metasrvpb.RegionStep_REGION_STEP_START_NODE,
+	metasrvpb.RegionStep_REGION_STEP_FIX_NODE,
 	metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE,
 	metasrvpb.RegionStep_REGION_STEP_MEND_DISK,
 	metasrvpb.RegionStep_REGION_STEP_ADD_REPLICA,
@@ -84,7 +85,7 @@ func (u *RegionHealthCounter) addRecoverySteps(m remedies, region *storagepb.Reg
 		if !r.GetInSync() {
 			continue
 		}
-		s := u.remedyFor(r)
+		s := u.remedyFor(region, r)
 		if u.condition(r) == router.Absent {
 			// The replica may still exist, because a node with a full disk reports no replicas. So
 			// suggest fixing the disk.
@@ -92,7 +93,7 @@ func (u *RegionHealthCounter) addRecoverySteps(m remedies, region *storagepb.Reg
 		}
 		switch s.kind {
 		case metasrvpb.RegionStep_REGION_STEP_START_NODE, metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE, metasrvpb.RegionStep_REGION_STEP_MEND_DISK,
-			metasrvpb.RegionStep_REGION_STEP_AWAIT_NODE:
+			metasrvpb.RegionStep_REGION_STEP_AWAIT_NODE, metasrvpb.RegionStep_REGION_STEP_FIX_NODE:
 			m.add(region, s)
 			found = true
 		}
@@ -106,8 +107,8 @@ func (u *RegionHealthCounter) addRecoverySteps(m remedies, region *storagepb.Reg
 // more healthy replicas.
 func (u *RegionHealthCounter) addReplicationSteps(m remedies, region *storagepb.RegionRecord, wanted int) {
 	for _, r := range region.GetReplicas() {
-		if !r.GetInSync() || !u.canLead(r) {
-			m.add(region, u.remedyFor(r))
+		if !r.GetInSync() || !u.canLead(region, r) {
+			m.add(region, u.remedyFor(region, r))
 		}
 	}
 	if len(region.GetReplicas()) < wanted {
@@ -116,8 +117,12 @@ func (u *RegionHealthCounter) addReplicationSteps(m remedies, region *storagepb.
 }
 
 // remedyFor returns the operator action that fixes the out-of-sync or unavailable replica r.
-func (u *RegionHealthCounter) remedyFor(r *storagepb.ReplicaRecord) remedyStep {
+func (u *RegionHealthCounter) remedyFor(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) remedyStep {
 	s := remedyStep{node: r.GetNodeId()}
+	// A follower can't catch up with a faulty leader.
+	if f := cmp.Or(u.cluster.Fault(region, r), u.cluster.LeaderFault(region)); f.Cause != 0 && u.condition(r) == router.Reachable {
+		return remedyStep{kind: metasrvpb.RegionStep_REGION_STEP_FIX_NODE, node: uint64(f.Node)}
+	}
 	switch u.condition(r) {
 	case router.Silent, router.Failed, router.Down, router.UnleasedSilent, router.GroupSilent:
 		s.kind = metasrvpb.RegionStep_REGION_STEP_START_NODE
@@ -131,6 +136,9 @@ func (u *RegionHealthCounter) remedyFor(r *storagepb.ReplicaRecord) remedyStep {
 		}
 	case router.Unable:
 		s.kind = metasrvpb.RegionStep_REGION_STEP_MEND_DISK
+		if !u.cluster.HasFullDisk(s.node) && u.cluster.Unable[metasrv.ReplicaID(r.GetReplicaId())].Refusal == "" {
+			s.kind = metasrvpb.RegionStep_REGION_STEP_AWAIT_NODE // the promotion is only late
+		}
 	case router.SetBack:
 		s.kind = metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE
 	case router.OtherStorage:

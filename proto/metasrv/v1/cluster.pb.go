@@ -215,21 +215,24 @@ const (
 	// Start the datanodes whose replicas must be compared after a restore. Maintenance.Quarantine
 	// names them.
 	RegionStep_REGION_STEP_COMPARE_REPLICAS RegionStep = 9
+	// Fix the fault that the health status names for the datanode, which still sends heartbeats.
+	RegionStep_REGION_STEP_FIX_NODE RegionStep = 10
 )
 
 // Enum value maps for RegionStep.
 var (
 	RegionStep_name = map[int32]string{
-		0: "REGION_STEP_UNSPECIFIED",
-		1: "REGION_STEP_START_NODE",
-		2: "REGION_STEP_RETURN_STORAGE",
-		3: "REGION_STEP_MEND_DISK",
-		4: "REGION_STEP_ADD_REPLICA",
-		5: "REGION_STEP_MOVE_REPLICA",
-		6: "REGION_STEP_RESTORE_TABLE",
-		7: "REGION_STEP_RESUME_FAILOVER",
-		8: "REGION_STEP_AWAIT_NODE",
-		9: "REGION_STEP_COMPARE_REPLICAS",
+		0:  "REGION_STEP_UNSPECIFIED",
+		1:  "REGION_STEP_START_NODE",
+		2:  "REGION_STEP_RETURN_STORAGE",
+		3:  "REGION_STEP_MEND_DISK",
+		4:  "REGION_STEP_ADD_REPLICA",
+		5:  "REGION_STEP_MOVE_REPLICA",
+		6:  "REGION_STEP_RESTORE_TABLE",
+		7:  "REGION_STEP_RESUME_FAILOVER",
+		8:  "REGION_STEP_AWAIT_NODE",
+		9:  "REGION_STEP_COMPARE_REPLICAS",
+		10: "REGION_STEP_FIX_NODE",
 	}
 	RegionStep_value = map[string]int32{
 		"REGION_STEP_UNSPECIFIED":      0,
@@ -242,6 +245,7 @@ var (
 		"REGION_STEP_RESUME_FAILOVER":  7,
 		"REGION_STEP_AWAIT_NODE":       8,
 		"REGION_STEP_COMPARE_REPLICAS": 9,
+		"REGION_STEP_FIX_NODE":         10,
 	}
 )
 
@@ -4960,7 +4964,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\tNodeDrain\x12\x1a\n" +
 	"\x16NODE_DRAIN_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13NODE_DRAIN_DRAINING\x10\x01\x12\x16\n" +
-	"\x12NODE_DRAIN_DRAINED\x10\x02*\xb9\x02\n" +
+	"\x12NODE_DRAIN_DRAINED\x10\x02*\xd3\x02\n" +
 	"\n" +
 	"RegionStep\x12\x1b\n" +
 	"\x17REGION_STEP_UNSPECIFIED\x10\x00\x12\x1a\n" +
@@ -4972,7 +4976,9 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x19REGION_STEP_RESTORE_TABLE\x10\x06\x12\x1f\n" +
 	"\x1bREGION_STEP_RESUME_FAILOVER\x10\a\x12\x1a\n" +
 	"\x16REGION_STEP_AWAIT_NODE\x10\b\x12 \n" +
-	"\x1cREGION_STEP_COMPARE_REPLICAS\x10\t2\xa4\x1e\n" +
+	"\x1cREGION_STEP_COMPARE_REPLICAS\x10\t\x12\x18\n" +
+	"\x14REGION_STEP_FIX_NODE\x10\n" +
+	"2\xa4\x1e\n" +
 	"\aCluster\x12_\n" +
 	"\x06Status\x12\x19.metasrv.v1.StatusRequest\x1a\x1a.metasrv.v1.StatusResponse\"\x1e\x92\x87$\x1a\b\x04\x10\x05\x18\x01 \x01(\x02J\x0eGET /v1/status\x12o\n" +
 	"\vListMembers\x12\x1e.metasrv.v1.ListMembersRequest\x1a\x1f.metasrv.v1.ListMembersResponse\"\x1f\x92\x87$\x1b\b\x03\x10\x05\x18\x01 \x01(\x02J\x0fGET /v1/members\x12e\n" +

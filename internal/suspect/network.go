@@ -1,0 +1,127 @@
+package suspect
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv"
+)
+
+const (
+	// linkFailureTime is how long pings must fail while both ends send heartbeats.
+	linkFailureTime = 2 * time.Second
+	// minWitnesses is the number of failed links that show which end is at fault.
+	minWitnesses = 2
+	// maxHoldTime limits how long a node's in-sync changes wait for a verdict.
+	maxHoldTime = 8 * time.Second
+)
+
+// Caller is a datanode or a frontend.
+type Caller struct {
+	Node     metasrv.NodeID
+	Frontend string
+}
+
+// String returns "node ID" or "frontend NAME".
+func (c Caller) String() string {
+	if c.Node == 0 {
+		return "frontend " + c.Frontend
+	}
+	return fmt.Sprintf("node %d", c.Node)
+}
+
+// Link is a path on which pings have had no response since a given time.
+type Link struct {
+	From  Caller
+	To    metasrv.NodeID
+	Since time.Time
+}
+
+// isPinged reports whether n should respond to pings.
+func (r Reports) isPinged(n Node) bool { return r.isCurrent(n) && n.Report.GetPings() && !n.Stopping }
+
+// silentLinks returns the links to running datanodes on which a ping has had no response.
+func (r Reports) silentLinks() []Link {
+	links := slices.Clone(r.FrontendLinks)
+	for id, n := range r.Nodes {
+		for _, p := range n.Report.GetUnreachablePeers() {
+			if r.isPinged(n) {
+				links = append(links, Link{Caller{Node: id}, metasrv.NodeID(p.GetNodeId()), n.ReportedAt.Add(-millis(p.GetDurationMs()))})
+			}
+		}
+	}
+	slices.SortFunc(links, func(a, b Link) int {
+		return cmp.Or(cmp.Compare(a.To, b.To), cmp.Compare(a.From.Node, b.From.Node), cmp.Compare(a.From.Frontend, b.From.Frontend))
+	})
+	return slices.DeleteFunc(links, func(l Link) bool { return !r.isPinged(r.Nodes[l.To]) })
+}
+
+// hasFailed reports whether a link has been silent for too long, while both ends were running.
+func (r Reports) hasFailed(l Link) bool {
+	to := r.Nodes[l.To]
+	silence := min(to.ReportedAt.Sub(l.Since), to.ReportedAt.Sub(to.UpSince))
+	if l.From.Node == 0 { // a node that serves other frontends is not at fault
+		return to.discount(min(silence, millis(to.Report.GetIdleMs()))) >= linkFailureTime
+	}
+	from := r.Nodes[l.From.Node]
+	silence = min(silence, from.ReportedAt.Sub(l.Since), from.ReportedAt.Sub(from.UpSince))
+	return min(to.discount(silence), from.discount(silence)) >= linkFailureTime
+}
+
+// networkSymptoms blames each failed link on the end with more silent links. It returns the nodes
+// that are blamed for links with several parties, and the other failed links between datanodes.
+func (r Reports) networkSymptoms() (found []Finding, unexplained []Link) {
+	links, degree := r.silentLinks(), map[Caller]int{}
+	for _, l := range links {
+		degree[l.From]++
+		degree[Caller{Node: l.To}]++
+	}
+	links = slices.DeleteFunc(links, func(l Link) bool { return !r.hasFailed(l) })
+	callers, targets := map[metasrv.NodeID][]string{}, map[metasrv.NodeID][]string{}
+	for _, l := range links {
+		switch to := (Caller{Node: l.To}); {
+		case degree[to] > degree[l.From]:
+			callers[l.To] = append(callers[l.To], l.From.String())
+		case degree[to] < degree[l.From] && l.From.Node != 0:
+			targets[l.From.Node] = append(targets[l.From.Node], to.String())
+		}
+	}
+	blamed := map[metasrv.NodeID]bool{}
+	for id, n := range r.Nodes {
+		f := Finding{Party: Party{Node: id}}
+		switch {
+		case len(callers[id]) >= minWitnesses:
+			f.Cause, f.Evidence = Unreachable, fmt.Sprintf("%s get no response at %s", joinNames(callers[id]), n.Addr)
+		case len(targets[id]) >= minWitnesses:
+			f.Cause, f.Evidence = CutOff, "it can't reach "+joinNames(targets[id])
+		default:
+			continue
+		}
+		found, blamed[id] = append(found, f), true
+	}
+	return found, slices.DeleteFunc(links, func(l Link) bool { return l.From.Node == 0 || blamed[l.From.Node] || blamed[l.To] })
+}
+
+// joinNames lists at least two names.
+func joinNames(names []string) string {
+	if len(names) > 2 {
+		return fmt.Sprintf("%s, %s and %d more", names[0], names[1], len(names)-2)
+	}
+	return names[0] + " and " + names[1]
+}
+
+// mayBeCutOff reports whether a node has just lost its links to several nodes whose heartbeats are
+// on time.
+func (r Reports) mayBeCutOff(id metasrv.NodeID, v Verdict) bool {
+	lost, isNew := 0, false
+	for _, p := range r.Nodes[id].Report.GetUnreachablePeers() {
+		peer := Party{Node: metasrv.NodeID(p.GetNodeId())}
+		if n := r.Nodes[peer.Node]; r.isPinged(n) && r.Now.Sub(n.ReportedAt) <= r.Interval*7/5 && !v.Of(peer).BlocksRequests() {
+			lost++
+			isNew = isNew || millis(p.GetDurationMs()) < max(maxHoldTime, 3*r.maxAge())
+		}
+	}
+	return lost >= minWitnesses && isNew
+}

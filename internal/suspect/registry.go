@@ -1,0 +1,163 @@
+package suspect
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unicode"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+const (
+	// MaxEntries is the number of entries that count in each list of a report.
+	MaxEntries = 64
+	// maxErrorChars limits the length of a reported error.
+	maxErrorChars = 300
+	// pingDistance is how many neighbours by id a node pings, on each side.
+	pingDistance = 2
+	// retention is how long silent nodes and crashing requests are remembered.
+	retention = time.Hour
+)
+
+// Registry holds the latest reports and the Verdict of one term of the metasrv leader. It is safe
+// for concurrent use.
+type Registry struct {
+	interval func() time.Duration
+	verdict  atomic.Pointer[Verdict]
+
+	mu        sync.Mutex
+	nodes     map[metasrv.NodeID]Node
+	frontends frontendReports
+	// ring has the nodes that ping each other, sorted. excluded is HealthAdvice.ExcludedNodeIds.
+	ring     []metasrv.NodeID
+	excluded []uint64
+	// paused is true while metasrv moves no leaders.
+	paused bool
+}
+
+// NewRegistry returns an empty Registry. interval returns the current heartbeat interval.
+func NewRegistry(interval func() time.Duration) *Registry {
+	g := &Registry{interval: interval, nodes: map[metasrv.NodeID]Node{}, frontends: newFrontendReports()}
+	g.verdict.Store(&Verdict{})
+	return g
+}
+
+// Verdict returns the result of the last Update.
+func (g *Registry) Verdict() Verdict { return *g.verdict.Load() }
+
+// reports returns the datanodes' reports, which are valid while g.mu is held.
+func (g *Registry) reports(now time.Time) Reports {
+	return Reports{Now: now, Interval: g.interval(), Nodes: g.nodes}
+}
+
+// RecordNode stores the heartbeat of a datanode. It sets n.UpSince and n.Restarts.
+func (g *Registry) RecordNode(id metasrv.NodeID, n Node) {
+	n.Report = sanitize(id, n.Report)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	before, known := g.nodes[id]
+	n.UpSince, n.Restarts = before.UpSince, before.Restarts
+	if n.Incarnation != before.Incarnation || !g.reports(n.ReportedAt).isCurrent(before) {
+		n.UpSince = n.ReportedAt
+	}
+	if known && n.Incarnation > before.Incarnation && !before.Stopping {
+		kept := n.Restarts[max(0, len(n.Restarts)+1-crashLoopRestarts):]
+		n.Restarts = append(slices.Clip(kept), n.ReportedAt)
+	}
+	g.nodes[id] = n
+}
+
+// sanitize returns a copy of the report of a node that is bounded in size, and has each peer once.
+func sanitize(node metasrv.NodeID, r *metasrvpb.HealthReport) *metasrvpb.HealthReport {
+	clean := &metasrvpb.HealthReport{SyncTimeUs: r.GetSyncTimeUs(), Pings: r.GetPings(), IdleMs: r.GetIdleMs(), Overloaded: r.GetOverloaded()}
+	for _, f := range head(r.GetStorageFaults()) {
+		if (f.GetRegionId() == 0) == (f.GetReplicaId() == 0) {
+			clean.StorageFaults = append(clean.StorageFaults, &metasrvpb.StorageFault{
+				Kind: f.GetKind(), RegionId: f.GetRegionId(), ReplicaId: f.GetReplicaId(), DurationMs: f.GetDurationMs(), Error: printable(f.GetError()),
+			})
+		}
+	}
+	for _, p := range head(r.GetUnreachablePeers()) {
+		repeats := func(other *metasrvpb.UnreachablePeer) bool { return other.GetNodeId() == p.GetNodeId() }
+		if p.GetNodeId() != uint64(node) && !slices.ContainsFunc(clean.UnreachablePeers, repeats) {
+			clean.UnreachablePeers = append(clean.UnreachablePeers, &metasrvpb.UnreachablePeer{NodeId: p.GetNodeId(), DurationMs: p.GetDurationMs()})
+		}
+	}
+	return clean
+}
+
+func head[T any](list []T) []T { return list[:min(len(list), MaxEntries)] }
+
+// printable returns the start of text as one line.
+func printable(text string) string {
+	words := strings.FieldsFunc(fmt.Sprintf("%.*s", maxErrorChars, text), func(r rune) bool { return !unicode.IsPrint(r) })
+	return strings.Join(words, " ")
+}
+
+// Update judges the latest reports. paused is true if metasrv moves no leaders at the moment. Calls
+// must not overlap.
+func (g *Registry) Update(now time.Time, paused bool) Verdict {
+	g.mu.Lock()
+	maps.DeleteFunc(g.nodes, func(_ metasrv.NodeID, n Node) bool { return now.Sub(n.ReportedAt) > retention })
+	g.frontends.expire(now)
+	r := g.reports(now)
+	r.Nodes, r.FrontendLinks = maps.Clone(r.Nodes), g.frontends.silentLinks()
+	g.mu.Unlock()
+
+	v := Judge(g.Verdict(), r)
+	ring := slices.DeleteFunc(slices.Sorted(maps.Keys(r.Nodes)), func(id metasrv.NodeID) bool { return !r.isPinged(r.Nodes[id]) })
+	var excluded []uint64
+	for _, f := range v.Findings {
+		if f.Suspect && f.Replica == 0 && (f.Cause == StorageSlow || f.Cause == StorageHangs || f.Cause == CrashLoop) && !paused {
+			excluded = append(excluded, uint64(f.Node))
+		}
+	}
+
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.ring, g.excluded, g.paused = ring, excluded, paused
+	g.verdict.Store(&v)
+	return v
+}
+
+// Advice returns the response to the health report of a node.
+func (g *Registry) Advice(id metasrv.NodeID) *metasrvpb.HealthAdvice {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	advice := &metasrvpb.HealthAdvice{}
+	// A leader with a symptom needs its followers, whatever is wrong with them.
+	if g.Verdict().symptoms[Party{Node: id}].Cause == 0 {
+		advice.ExcludedNodeIds = g.excluded
+	}
+	own, pings := slices.BinarySearch(g.ring, id)
+	if !pings {
+		return advice
+	}
+	for i := range min(len(g.ring), 2*pingDistance+1) {
+		if peer := g.ring[(own+i+pingDistance*(len(g.ring)-1))%len(g.ring)]; peer != id {
+			advice.PingPeers = append(advice.PingPeers, &metasrvpb.Peer{Id: uint64(peer), Addr: g.nodes[peer].Addr})
+		}
+	}
+	return advice
+}
+
+// AwaitsVerdict reports whether the in-sync changes of a node must wait, because it may be at fault
+// and not its followers.
+func (g *Registry) AwaitsVerdict(id metasrv.NodeID, now time.Time) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return !g.paused && g.reports(now).mayBeCutOff(id, g.Verdict())
+}
+
+// IsOverloaded reports whether load explains the delays of a node.
+func (g *Registry) IsOverloaded(id metasrv.NodeID) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.nodes[id].Report.GetOverloaded()
+}

@@ -1,0 +1,116 @@
+// Package suspect finds the datanodes and replicas that send heartbeats but can't serve. Judge is
+// the pure rule, and Registry collects its input on the metasrv leader. Other packages act on the
+// Verdict. DESIGN.md explains the rules.
+package suspect
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/metasrv/metasrv"
+)
+
+// Cause is why a party can't serve. Lower values are worse.
+type Cause int
+
+// An Unreachable node gets no requests. A CutOff node can't send to other datanodes.
+const (
+	StorageFails Cause = iota + 1
+	StorageHangs
+	CrashLoop
+	Unreachable
+	CutOff
+	StorageSlow
+)
+
+// Party is a datanode, or one of its replicas if Replica is not 0.
+type Party struct {
+	Node    metasrv.NodeID
+	Region  metasrv.RegionID
+	Replica metasrv.ReplicaID
+}
+
+// Finding is a party with a symptom.
+type Finding struct {
+	Party
+	Cause Cause
+	// Evidence describes the symptom for operators.
+	Evidence string
+	// Since and lastSeen are the first and the last judgment with the symptom.
+	Since, lastSeen time.Time
+	// Suspect is true if metasrv acts on the finding. A confirmed finding is no suspect if too many
+	// nodes have symptoms.
+	Suspect, confirmed bool
+}
+
+// String returns a clause such as "the disk of node 1 hangs: a test write has waited for 5s".
+func (f Finding) String() string {
+	storage := fmt.Sprintf("the disk of node %d", f.Node)
+	if f.Replica != 0 {
+		storage = fmt.Sprintf("the storage of region %s on node %d", f.Region, f.Node)
+	}
+	switch f.Cause {
+	case StorageFails:
+		return storage + " fails: " + f.Evidence
+	case StorageHangs:
+		return storage + " hangs: " + f.Evidence
+	case StorageSlow:
+		return storage + " is slow: " + f.Evidence
+	case CrashLoop:
+		return fmt.Sprintf("node %d keeps crashing: %s", f.Node, f.Evidence)
+	case Unreachable:
+		return fmt.Sprintf("node %d is unreachable: %s", f.Node, f.Evidence)
+	default:
+		return fmt.Sprintf("node %d is cut off from other datanodes: %s", f.Node, f.Evidence)
+	}
+}
+
+// BlocksRequests reports whether requests to the party fail.
+func (f Finding) BlocksRequests() bool { return f.Cause != 0 && f.Cause <= Unreachable }
+
+// Verdict is the result of Judge. It is immutable. The zero value suspects nobody.
+type Verdict struct {
+	// Findings has the confirmed findings, the worst first.
+	Findings []Finding
+	// FailedLinks has the failed links between datanodes that no finding explains.
+	FailedLinks []Link
+
+	// symptoms also has the findings that are not confirmed yet.
+	symptoms   map[Party]Finding
+	probations map[Party]probation
+}
+
+// probation is the time after a suspicion in which other parties are preferred.
+type probation struct {
+	until  time.Time
+	length time.Duration
+}
+
+// Of returns the confirmed finding about p or its node. Its Cause is 0 if there is none.
+func (v Verdict) Of(p Party) Finding {
+	own, node := v.symptoms[p], v.symptoms[Party{Node: p.Node}]
+	switch {
+	case node.confirmed && (!own.Suspect || node.Suspect && node.Cause <= own.Cause):
+		return node
+	case own.confirmed:
+		return own
+	}
+	return Finding{}
+}
+
+// OnProbation reports whether p was a suspect a short time ago.
+func (v Verdict) OnProbation(p Party, now time.Time) bool { return now.Before(v.probations[p].until) }
+
+// MaySucceed reports whether the replica p may take over from a leader that runs. leader is the
+// finding about that leader, if any.
+//
+// A node on probation may, because it is better than a suspect. A replica on probation may not, or
+// a request that fails on each replica would move the leader for ever.
+func (v Verdict) MaySucceed(p Party, leader Finding, now time.Time) bool {
+	for _, f := range []Finding{v.symptoms[p], v.symptoms[Party{Node: p.Node}]} {
+		if f.Cause != 0 && (f.BlocksRequests() || leader.Cause != 0 && !leader.BlocksRequests()) {
+			return false
+		}
+	}
+	return leader.Replica == 0 || !v.OnProbation(p, now)
+}

@@ -1,0 +1,46 @@
+package observed
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/suspect"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+)
+
+func partyOf(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) suspect.Party {
+	return suspect.Party{Node: metasrv.NodeID(r.GetNodeId()), Region: metasrv.RegionID(region.GetRegionId()), Replica: metasrv.ReplicaID(r.GetReplicaId())}
+}
+
+// Fault returns why replica r can't serve although its node sends heartbeats. The Cause is 0 if
+// nothing is known.
+func (c *Cluster) Fault(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) suspect.Finding {
+	if len(c.verdict.Findings) == 0 {
+		return suspect.Finding{}
+	}
+	return c.verdict.Of(partyOf(region, r))
+}
+
+// LeaderFault returns the Fault of the region leader.
+func (c *Cluster) LeaderFault(region *storagepb.RegionRecord) suspect.Finding {
+	return c.Fault(region, Replica(region, region.GetLeaderReplicaId()))
+}
+
+// MaySucceed reports whether the health reports let replica r take over from a leader that runs.
+func (c *Cluster) MaySucceed(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
+	return r.GetReplicaId() != region.GetLeaderReplicaId() && c.verdict.MaySucceed(partyOf(region, r), c.LeaderFault(region), c.Now)
+}
+
+// reportedProblems describes what datanodes and frontends report about a region.
+func (c *Cluster) reportedProblems(region *storagepb.RegionRecord) (found []string) {
+	for _, r := range region.GetReplicas() {
+		if f := c.Fault(region, r); f.Cause != 0 {
+			found = append(found, f.String())
+		}
+	}
+	if f, ok := c.failing[metasrv.RegionID(region.GetRegionId())]; ok {
+		found = append(found, fmt.Sprintf("the requests of frontend %s have failed for %s: %s", f.Frontend, c.Now.Sub(f.Since).Round(time.Second), f.Error))
+	}
+	return found
+}
