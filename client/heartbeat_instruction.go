@@ -1,7 +1,9 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,7 +17,7 @@ import (
 const maxQueuedInstructions = 1024
 
 // instructionWorker executes metasrv's instructions. Instructions for the same region run
-// sequentially, in arrival order.
+// sequentially, in arrival order. A newer role of a replica replaces a queued one.
 type instructionWorker struct {
 	task *HeartbeatTask
 	// readyRegions queues the ids of regions whose next instruction can start. It is sized so that
@@ -74,10 +76,31 @@ func (w *instructionWorker) enqueue(payload []byte) {
 		region = set.GetTableId() // a queue for each table: no region has so low an id
 	}
 	before, busy := w.waiting[region]
+	before = slices.DeleteFunc(before, func(old queuedInstruction) bool {
+		if !supersedes(instruction, old.instruction) {
+			return false
+		}
+		delete(w.pending, old.key)
+		return true
+	})
 	w.pending[key], w.waiting[region] = struct{}{}, append(before, queuedInstruction{key, instruction})
 	if !busy {
 		w.readyRegions <- region
 	}
+}
+
+// supersedes reports whether both instructions give one replica a role, and next has the newer
+// configuration.
+func supersedes(next, old *metasrvpb.Instruction) bool {
+	_, nextReplica := instructionTarget(next)
+	_, oldReplica := instructionTarget(old)
+	a, b := roleConfig(next), roleConfig(old)
+	return a != nil && b != nil && nextReplica == oldReplica &&
+		cmp.Or(cmp.Compare(a.GetLeaderEpoch(), b.GetLeaderEpoch()), cmp.Compare(a.GetConfVersion(), b.GetConfVersion())) > 0
+}
+
+func roleConfig(i *metasrvpb.Instruction) *metasrvpb.RegionConfig {
+	return cmp.Or(i.GetPromoteRegion().GetConfig(), i.GetDemoteRegion().GetConfig(), i.GetCatchUpRegion().GetConfig())
 }
 
 // run executes queued instructions until ctx is done. Several goroutines may call it concurrently.

@@ -229,7 +229,7 @@ func (s *heartbeatStream) sendHeartbeat(ctx context.Context) error {
 		request.WallTimeMs = time.Now().UnixMilli()
 	}
 	if collectErr == nil {
-		request.IsLeader = report.IsLeader
+		request.IsLeader, request.Health = report.IsLeader, report.Health
 		request.ReplicaStats, request.Fills, request.UnlistedStats = report.ReplicaStats, report.Fills, report.UnlistedStats
 		s.addReplicas(request, report, now)
 		s.addGroupReport(request, report)
@@ -330,6 +330,9 @@ func (s *heartbeatStream) handleResponse(response *metasrvpb.HeartbeatResponse, 
 	}
 	for _, payload := range response.GetPayload() {
 		s.worker.enqueue(payload)
+	}
+	if advice := response.GetHealthAdvice(); advice != nil {
+		t.healthAdvice.Store(advice)
 	}
 	t.copyLimiter.SetLimit(response.GetCopyBytesPerSecond())
 	s.queueDescribeRequests(response)

@@ -44,6 +44,8 @@ type HeartbeatReport struct {
 	// UnlistedStats has the ids and the epochs of all replicas on the disk that RegionStats omits.
 	// Without them, metasrv can't have these replicas dropped.
 	UnlistedStats []*metasrvpb.RegionStat
+	// Health lets metasrv replace a node or a replica that can't serve. It may be nil.
+	Health *metasrvpb.HealthReport
 }
 
 // HeartbeatConfig configures a HeartbeatTask. Only Peer is required.
@@ -160,6 +162,7 @@ type HeartbeatTask struct {
 	// metasrv has finished the handover of PrepareStop.
 	lastResponse atomic.Int64
 	mayStop      atomic.Bool
+	healthAdvice atomic.Pointer[metasrvpb.HealthAdvice]
 
 	client *Client
 	cfg    HeartbeatConfig
@@ -273,6 +276,7 @@ func (t *HeartbeatTask) Run(ctx context.Context) error {
 	w := t.client.members.newPicker(targetLeader)
 	for {
 		responded, err := t.runStream(runCtx, w, worker)
+		t.healthAdvice.Store(nil)
 		t.mu.Lock()
 		t.ledger.requeueInFlight()
 		t.mu.Unlock()
@@ -359,6 +363,9 @@ func (t *HeartbeatTask) currentInterval() time.Duration {
 // MayReportFullDisk reports whether the metasrv leader acts on NodeStat.DiskFull. Otherwise a node
 // with a full disk must omit its replicas.
 func (t *HeartbeatTask) MayReportFullDisk() bool { return t.serverSendsTime.Load() }
+
+// HealthAdvice returns the last response to HeartbeatReport.Health on the current stream, or nil.
+func (t *HeartbeatTask) HealthAdvice() *metasrvpb.HealthAdvice { return t.healthAdvice.Load() }
 
 // nowMillis returns the Unix time in ms for report intervals. It is monotonic.
 func (t *HeartbeatTask) nowMillis() uint64 {

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -56,6 +58,8 @@ type Agent struct {
 
 	cfg    AgentConfig
 	folder *Folder
+	// diskUsage is the last result of measureFolder.
+	diskUsage atomic.Pointer[DiskUsage]
 	// Run sets manager, and fail, which ends it.
 	manager *Manager
 	fail    context.CancelCauseFunc
@@ -87,15 +91,23 @@ func NewAgent(c *client.Client, folder *Folder, cfg AgentConfig) *Agent {
 
 func (a *Agent) collect(ctx context.Context) (client.HeartbeatReport, error) {
 	report := a.manager.Report()
-	disk := a.folder.DiskUsage()
+	disk := a.diskUsage.Load()
 	if report.NodeStat.DiskUsedBytes = disk.Used; isOutOfSpace(a.folder.LastDiskError()) {
 		report.NodeStat.DiskUsedBytes = disk.Total // the reserve is not for new replicas
 	}
-	a.folder.reportRollbacks(report.NodeStat)
+	if count := a.folder.rollbacks.Load(); count > 0 {
+		report.NodeStat.Rollbacks, report.NodeStat.RollbackPath = count, strings.ToValidUTF8(a.folder.rollbackPath(), "?")
+	}
 	if a.cfg.FillNodeStat != nil {
 		a.cfg.FillNodeStat(ctx, report.NodeStat)
 	}
 	return report, nil
+}
+
+// measureFolder reads what heartbeats report about the folder. They must not wait for its disk.
+func (a *Agent) measureFolder() {
+	a.diskUsage.Store(new(a.folder.DiskUsage()))
+	a.folder.countRollbacks()
 }
 
 // start binds the data folder to the cluster, and starts the Manager.
@@ -124,8 +136,10 @@ func (a *Agent) Run(ctx context.Context, m *Manager) error {
 	a.manager, a.fail = m, fail
 	a.folder.keepReserve()
 	a.Heartbeats.AddAbilities((metasrvpb.AbilitiesOf(m.Abilities()...) &^ a.cfg.WithoutAbilities).List()...)
-	var stopper sync.WaitGroup
-	stopper.Go(func() {
+	a.measureFolder()
+	var background sync.WaitGroup
+	background.Go(func() { every(running, time.Second, a.measureFolder) })
+	background.Go(func() {
 		select {
 		case <-running.Done():
 		case <-ctx.Done():
@@ -139,7 +153,7 @@ func (a *Agent) Run(ctx context.Context, m *Manager) error {
 		}
 	})
 	fail(a.explain(a.Heartbeats.Run(running)))
-	stopper.Wait()
+	background.Wait()
 	if err := context.Cause(running); !errors.Is(err, context.Canceled) || ctx.Err() == nil {
 		return err
 	}

@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"github.com/metasrv/metasrv"
 )
 
 const (
@@ -28,6 +31,40 @@ func (f *Folder) ProbeDisk() error {
 	}
 	defer func() { f.probedAt = time.Now() }()
 	return f.recordProbe(f.checkSpace())
+}
+
+// TestWrite implements DiskChecker. It overwrites one byte of the lock file.
+func (f *Folder) TestWrite() error {
+	_, err := f.lock.WriteAt([]byte{'\n'}, 0)
+	return cmp.Or(err, f.lock.Sync(), f.checkPresent())
+}
+
+// CheckFiles implements DiskChecker for the folder as a whole.
+func (f *Folder) CheckFiles(metasrv.RegionID) error {
+	if err := f.checkPresent(); err != nil {
+		return f.recordProbe(err)
+	}
+	return nil
+}
+
+// checkPresent returns an error if the path doesn't lead to the locked folder. Writes to its open
+// files would still succeed.
+func (f *Folder) checkPresent() error {
+	switch info, err := os.Stat(f.lock.Name()); {
+	case errors.Is(err, fs.ErrNotExist), err == nil && !os.SameFile(info, f.lockInfo):
+		return fmt.Errorf("%w: the data folder %s or its file %s was deleted, replaced or unmounted", ErrDiskNotWritable, f.path, lockFile)
+	case err != nil:
+		return fmt.Errorf("%w: %w", ErrDiskNotWritable, err)
+	}
+	return nil
+}
+
+// CheckFileExists returns ErrStorageFailed if there is no file at path.
+func CheckFileExists(path string) error {
+	if _, err := os.Stat(path); err != nil {
+		return fmt.Errorf("%w: %w", ErrStorageFailed, err)
+	}
+	return nil
 }
 
 // recordProbe makes err the LastDiskError, and returns it.

@@ -43,13 +43,17 @@ type identity struct {
 // Folder is a data folder that this process has locked. It knows which node and cluster it belongs
 // to, and whether its disk works. It is safe for concurrent use.
 type Folder struct {
-	path     string
-	lock     *os.File
+	path string
+	lock *os.File
+	// lockInfo identifies the lock file, and so the folder.
+	lockInfo fs.FileInfo
 	logger   *slog.Logger
 	identity atomic.Pointer[identity]
 	diskErr  atomic.Pointer[error]
-	// rollbackMu keeps two rollbacks from counting on the same free space.
+	// rollbackMu keeps two rollbacks from counting on the same free space. It is also held to set
+	// rollbacks, the number of their folders.
 	rollbackMu sync.Mutex
+	rollbacks  atomic.Uint32
 	// mu serializes probes and changes of the identity.
 	mu       sync.Mutex
 	probedAt time.Time
@@ -77,6 +81,9 @@ func OpenFolder(path string, node metasrv.NodeID, logger *slog.Logger) (f *Folde
 		err = fmt.Errorf("lock data folder %s: %w", f.path, err)
 	default:
 		err = f.loadIdentity(node)
+	}
+	if err == nil {
+		f.lockInfo, err = f.lock.Stat()
 	}
 	if err == nil {
 		if err = f.checkSpace(); err == nil || isOutOfSpace(err) {

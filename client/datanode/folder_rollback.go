@@ -48,6 +48,7 @@ func (f *Folder) WriteRollback(state ReplicaState, after Position, fill func(dir
 		if err != nil {
 			return err
 		}
+		f.rollbacks.Add(1)
 		f.logger.Warn("saved writes that the region lacks, and that may have been acknowledged", "region_id", state.Region, "folder", dir)
 	}
 	return errors.Join(SyncDir(f.rollbackPath()), SyncDir(f.path))
@@ -118,13 +119,22 @@ func writeRollbackInfo(dir string, state ReplicaState, after Position) error {
 	return os.WriteFile(filepath.Join(dir, rollbackInfoFile), append(data, '\n'), 0o600)
 }
 
-// reportRollbacks adds the folders of WriteRollback to stat.
-func (f *Folder) reportRollbacks(stat *metasrvpb.NodeStat) {
-	entries, _ := os.ReadDir(f.rollbackPath()) // it rarely exists
+// countRollbacks counts the folders of WriteRollback. It keeps the last count if they can't be
+// listed, because metasrv may remove a node without any.
+func (f *Folder) countRollbacks() {
+	if !f.rollbackMu.TryLock() {
+		return // WriteRollback counts its own folder
+	}
+	defer f.rollbackMu.Unlock()
+	entries, err := os.ReadDir(f.rollbackPath())
+	if err != nil && !errors.Is(err, fs.ErrNotExist) || f.checkPresent() != nil {
+		return
+	}
+	var count uint32
 	for _, e := range entries {
 		if strings.HasPrefix(e.Name(), replicaPrefix) && !strings.HasSuffix(e.Name(), tempSuffix) {
-			stat.Rollbacks++
-			stat.RollbackPath = strings.ToValidUTF8(f.rollbackPath(), "?")
+			count++
 		}
 	}
+	f.rollbacks.Store(count)
 }

@@ -157,6 +157,18 @@ func (s *folderStore[R]) write(route *Route, store func(R) (int, error)) error {
 	})
 }
 
+// CheckFiles implements DiskChecker.
+func (s *folderStore[R]) CheckFiles(region metasrv.RegionID) error {
+	r := s.get(region)
+	if err := s.Folder.CheckFiles(region); err != nil || r == nil {
+		return err
+	}
+	if own, ok := Replica(r.replica).(interface{ CheckFiles() error }); ok {
+		return own.CheckFiles()
+	}
+	return CheckFileExists(filepath.Join(s.dir(*r.state.Load()), recordFile))
+}
+
 // probeAfter probes the disk if err is not nil, and returns err.
 func (s *folderStore[R]) probeAfter(err error) error {
 	if err != nil {

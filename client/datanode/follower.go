@@ -52,6 +52,8 @@ type Follower struct {
 	// no Ack for any region.
 	err        error
 	nodeSilent bool
+	// excluded is true while metasrv advises against waiting for the follower's node.
+	excluded bool
 	// stalledFor is how long the follower has lagged without progress. stableFor is the time since
 	// its last failure, and silentFor since its last Ack.
 	stalledFor, stableFor, silentFor time.Duration
@@ -87,7 +89,7 @@ func (f *Follower) Progress() Progress {
 	p.Route = &Route{ClusterId: cluster, NodeId: p.Peer.GetId(), RegionId: uint64(l.region.id), ReplicaId: f.id, LeaderEpoch: l.epoch}
 	f.addSchema(p.Route)
 	l.addForks(p.Route)
-	p.Route.LogSequence = new(f.l.last)
+	p.Route.LogSequence, p.Route.Awaited = new(f.l.last), p.Required && p.Known
 	if f.config.GetLearner() && !f.required() {
 		p.Backlog = f.backlog
 	}

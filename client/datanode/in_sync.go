@@ -34,6 +34,7 @@ func (l *leadership) reconcileInSyncSet(elapsed time.Duration, joins *int) {
 
 // advanceTimers reports whether a follower has stalled while no change is pending.
 func (l *leadership) advanceTimers(elapsed time.Duration) (stalled bool) {
+	excluded := l.region.m.advice().GetExcludedNodeIds()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, f := range l.followers {
@@ -41,6 +42,10 @@ func (l *leadership) advanceTimers(elapsed time.Duration) (stalled bool) {
 		if f.stableFor += elapsed; !f.idle() {
 			f.stalledFor += elapsed
 		}
+		if !f.idle() && f.stalledFor > elapsed {
+			l.region.m.pings.Watch(f.config.GetPeer())
+		}
+		f.excluded = slices.Contains(excluded, f.config.GetPeer().GetId())
 		stalled = stalled || f.hasStalled()
 	}
 	return stalled && l.pendingChange == nil
@@ -48,13 +53,13 @@ func (l *leadership) advanceTimers(elapsed time.Duration) (stalled bool) {
 
 // hasStalled reports whether an in-sync follower has lagged for too long. l.mu is held.
 func (f *Follower) hasStalled() bool {
-	return f.config.GetInSync() && (f.stalledFor > stallTimeout+f.l.gracePeriod || f.nodeSilent && f.err != nil && !f.idle())
+	return f.config.GetInSync() && (f.stalledFor > stallTimeout+f.l.gracePeriod || (f.excluded || f.nodeSilent && f.err != nil) && !f.idle())
 }
 
 // mayJoin reports whether a follower has kept up with the log for long enough. l.mu is held.
 func (f *Follower) mayJoin() bool {
 	stable := f.stableFor > rejoinDelay || f.stableFor > 0 && f.config.GetLearner()
-	return stable && f.stalledFor < rejoinDelay && (f.caughtUp() || f.matchKnown && f.keepsUp)
+	return stable && !f.excluded && f.stalledFor < rejoinDelay && (f.caughtUp() || f.matchKnown && f.keepsUp)
 }
 
 // planInSyncChange returns the change to ask for, or nil. Writes wait for joining followers from

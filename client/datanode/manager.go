@@ -5,13 +5,16 @@ import (
 	"context"
 	"log/slog"
 	"math"
+	"runtime"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/semaphore"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/internal/ping"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -37,8 +40,9 @@ type ManagerConfig struct {
 	Store      Store
 	Heartbeats Heartbeats
 	Leases     Leases
-	// RequireLease is described in Config.
+	// RequireLease and Pinger are described in Config.
 	RequireLease bool
+	Pinger       Pinger
 	// Logger may be nil.
 	Logger *slog.Logger
 }
@@ -53,6 +57,11 @@ type Manager struct {
 	work    sync.WaitGroup
 
 	keyWatches keyWatches
+	health     nodeHealth
+	calls      storageCalls
+	pings      ping.Monitor
+	// leaderSlots and followerSlots are separate, so that a follower never stalls behind new writes.
+	leaderSlots, followerSlots *semaphore.Weighted
 
 	// mu is locked last, after region.mu and leadership.mu.
 	mu      sync.Mutex
@@ -69,6 +78,9 @@ func NewManager(cfg ManagerConfig) *Manager {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	m := &Manager{cfg: cfg, regions: map[metasrv.RegionID]*region{}, contacts: map[uint64]*semaphore.Weighted{}}
 	m.fillers, m.firstCopies = map[metasrv.RegionID]*filler{}, semaphore.NewWeighted(maxFirstCopies)
+	slots := int64(writesPerCore * runtime.GOMAXPROCS(0))
+	m.leaderSlots, m.followerSlots = semaphore.NewWeighted(slots), semaphore.NewWeighted(slots)
+	m.health.requestedAt, m.calls.byRegion = time.Now(), map[metasrv.RegionID]replicaCalls{}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	return m
 }
@@ -83,6 +95,8 @@ func (m *Manager) Start() {
 		m.Refresh(id)
 	}
 	m.spawn(m.monitor)
+	m.spawn(m.watchDisk)
+	m.spawn(m.watchPeers)
 }
 
 // Ready returns metasrv.ErrNotReady before Start.
@@ -144,6 +158,7 @@ func (m *Manager) withStorage(ctx context.Context, id metasrv.RegionID, fn func(
 		return m.withStorage(ctx, id, fn)
 	}
 	err := fn(g, m.state(id))
+	m.recordError(id, err)
 	after := m.state(id)
 	m.fillTargets(after)
 	if g.forgotten = after.ID == 0; g.forgotten {

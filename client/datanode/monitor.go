@@ -90,15 +90,7 @@ func (m *Manager) awaitContactSlot(ctx context.Context, node uint64) (release fu
 	slots := cmp.Or(m.contacts[node], semaphore.NewWeighted(maxContacts))
 	m.contacts[node] = slots
 	m.mu.Unlock()
-	if slots.Acquire(ctx, 1) != nil {
-		return func() {}
-	}
-	late := time.AfterFunc(monitorInterval, func() { slots.Release(1) })
-	return func() {
-		if late.Stop() {
-			slots.Release(1)
-		}
-	}
+	return awaitSlot(ctx, slots, monitorInterval)
 }
 
 // probeNodes finds restarts of other nodes, and then probes all followers there. Otherwise an idle

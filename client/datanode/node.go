@@ -17,7 +17,8 @@ import (
 )
 
 // Replica is the storage of one replica: a log of writes. Its methods must be safe for concurrent
-// use. If it is an io.Closer, Node.Close closes it.
+// use. If it is an io.Closer, Node.Close closes it. If it has the method CheckFiles() error, that
+// is called like DiskChecker.CheckFiles.
 type Replica interface {
 	// LogEnd returns the last durable entry, or zero. It must not wait for the disk.
 	LogEnd() Position
@@ -57,6 +58,9 @@ type Config struct {
 	// RequireLease stops reads and writes when the lease expires. Datanodes on shared storage must
 	// set it. heartbeat/LEASE_FREE.md has the limits without it.
 	RequireLease bool
+	// Pinger lets metasrv replace a datanode that sends heartbeats, but is unreachable or cut off
+	// from its followers. It may be nil.
+	Pinger Pinger
 	// Logger defaults to slog.Default.
 	Logger *slog.Logger
 }
@@ -112,7 +116,8 @@ func Open[R Replica](cfg Config, open func(ReplicaInfo) (R, error)) (n *Node[R],
 	}
 	n.agent = NewAgent(n.client, n.store.Folder, cfg.AgentConfig)
 	n.manager = NewManager(ManagerConfig{
-		Self: n.Self(), Store: n.store, Heartbeats: n.agent.Heartbeats, Leases: n.agent.Leases, RequireLease: cfg.RequireLease, Logger: cfg.Logger,
+		Self: n.Self(), Store: n.store, Heartbeats: n.agent.Heartbeats, Leases: n.agent.Leases,
+		RequireLease: cfg.RequireLease, Pinger: cfg.Pinger, Logger: cfg.Logger,
 	})
 	return n, nil
 }

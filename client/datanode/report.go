@@ -12,8 +12,10 @@ import (
 // Report returns the replicas for a heartbeat. Damaged and closed replicas are unlisted. So are all
 // replicas while the disk can't even store an epoch.
 func (m *Manager) Report() client.HeartbeatReport {
-	regions, disk := m.cfg.Store.Regions(), m.conditionOf(m.cfg.Store.LastDiskError())
+	diskErr := m.cfg.Store.LastDiskError()
+	regions, disk := m.cfg.Store.Regions(), m.conditionOf(diskErr)
 	report := client.HeartbeatReport{NodeStat: &metasrvpb.NodeStat{DiskFull: disk == diskFull, SavesRollbacks: m.savesRollbacks()}}
+	report.Health = m.healthReport(diskErr)
 	tables := map[metasrv.TableID]bool{}
 	for _, id := range regions {
 		s := m.state(id)

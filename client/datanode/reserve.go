@@ -36,6 +36,9 @@ func (f *Folder) keepReserve() {
 // checkSpace probes the disk. If it is full, checkSpace gives the reserve up, and returns
 // ErrDiskFull until there is space for it again. f.mu is held, or f is not shared yet.
 func (f *Folder) checkSpace() error {
+	if err := f.checkPresent(); err != nil {
+		return err
+	}
 	err := f.allocateReserve()
 	if err == nil {
 		err = f.writeProbeFile(probeBytes)

@@ -34,6 +34,7 @@ type Append struct {
 
 // leadershipFor returns the leadership that route names.
 func (m *Manager) leadershipFor(ctx context.Context, route *Route) (*leadership, error) {
+	m.health.update(func() { m.health.requestedAt = time.Now() })
 	state, err := m.Lookup(route)
 	if err == nil {
 		err = m.awaitSchema(ctx, state, route.GetSchemaVersion())
@@ -100,6 +101,7 @@ func (m *Manager) Write(ctx context.Context, route *Route, store func(Append) er
 	var grown bool
 	var storeErr error
 	err = m.withStorage(ctx, l.region.id, func(_ *region, before ReplicaState) error {
+		defer awaitSlot(l.ctx, m.leaderSlots, maxSlotTime)()
 		if l.ctx.Err() != nil || before.Epoch != l.epoch || !before.Leads() {
 			return before.invalidRoute("the replica on this datanode has stopped leading the region")
 		}
@@ -110,7 +112,8 @@ func (m *Manager) Write(ctx context.Context, route *Route, store func(Append) er
 			return err
 		}
 		began := time.Now()
-		storeErr = store(a)
+		storeErr = m.storeWrite(before, true, func() error { return store(a) })
+		m.recordError(l.region.id, storeErr)
 		end := m.state(l.region.id).LogEnd
 		last, grown, grace = end.Seq, end != before.LogEnd, min(slowdownFactor*time.Since(began), maxGracePeriod)
 		if storeErr == nil && grown && (end.Epoch != l.epoch || end.Seq <= before.LogEnd.Seq) {
@@ -176,7 +179,8 @@ func (m *Manager) Follow(ctx context.Context, route *Route, store func() error) 
 			return err
 		}
 		g.followedEpoch = epoch
-		if err := store(); err != nil {
+		defer awaitSlot(ctx, m.followerSlots, maxSlotTime)()
+		if err := m.storeWrite(before, route.GetAwaited(), store); err != nil {
 			return err
 		}
 		stored := m.state(g.id)

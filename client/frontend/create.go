@@ -1,18 +1,22 @@
 package frontend
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router/partition"
@@ -22,6 +26,8 @@ const (
 	createConcurrency = 16
 	// abortTimeout limits the abort of a failed creation. metasrv aborts it at its deadline anyway.
 	abortTimeout = 3 * time.Second
+	// commitTime is the part of the creation deadline that is reserved for the commit.
+	commitTime = 3 * time.Second
 	// nodeTimeout is how long a datanode may take to register, or to create a replica.
 	nodeTimeout = 15 * time.Second
 )
@@ -50,69 +56,95 @@ func Key(key string) []partition.Value { return []partition.Value{partition.Byte
 // Creator passes request to CreateReplica on a datanode.
 type Creator func(ctx context.Context, to *metasrvpb.Peer, request *datanodepb.CreateReplicaRequest) (*datanodepb.CreateReplicaResponse, error)
 
+// CreateOptions changes how a table is created.
+type CreateOptions struct {
+	// OnPlaced is called after each placement, before its replicas are created. An error aborts it.
+	OnPlaced func(ctx context.Context, route *client.TableRoute) error
+	// FailFast returns at once if there are too few datanodes.
+	FailFast bool
+}
+
 // CreateTable has metasrv place a table, creates its replicas, and commits it. If a datanode keeps
 // failing, it places the table again without that node. It returns metasrv.ErrTableExists if the
 // name is taken. The table exists as a whole or not at all. With too few datanodes, CreateTable
 // waits up to 15 s for more.
 func (f *Frontend) CreateTable(ctx context.Context, request *metasrvpb.CreateRequest, create Creator) error {
-	request = proto.CloneOf(request)
-	for failures := error(nil); ; {
-		resp, err := f.place(ctx, request)
+	return f.CreateTableWithOptions(ctx, request, create, CreateOptions{})
+}
+
+// CreateTableWithOptions is like CreateTable.
+func (f *Frontend) CreateTableWithOptions(ctx context.Context, request *metasrvpb.CreateRequest, create Creator, options CreateOptions) error {
+	began, failed := time.Now(), f.stillUnreachable(ctx)
+	for {
+		without := proto.CloneOf(request)
+		without.UnreachableNodeIds = slices.AppendSeq(without.UnreachableNodeIds, maps.Keys(failed))
+		resp, err := f.client.Router().Create(ctx, without)
 		if err != nil {
-			return errors.Join(failures, err)
+			tooFew := errors.Is(err, metasrv.ErrNoLiveDatanode) || errors.Is(err, metasrv.ErrTooFewDatanodes)
+			if !tooFew || options.FailFast || time.Since(began) > nodeTimeout || !sleep(ctx, refreshInterval) {
+				return failed.appendTo(err)
+			}
+			failed.forgetReachable(f.stillUnreachable(ctx)) // a datanode may just have restarted
+			continue
 		}
-		plan := resp.GetTableRoutes()[0]
-		route, err := client.NewTableRoute(plan, resp.GetPeers())
-		if err == nil {
-			err = f.createAndCommit(ctx, plan, route, create)
-			f.routes.Invalidate(route.Name, 0)
-		}
-		if err == nil {
-			return nil
-		}
-		aborting, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
-		_, _ = f.client.Catalog().AbortTable(aborting, &metasrvpb.AbortTableRequest{ // see abortTimeout
-			TableId: plan.GetTable().GetId(), CreationToken: plan.GetCreationToken(), Reason: fmt.Sprintf("%.200s", strings.ToValidUTF8(err.Error(), "?")),
-		})
-		cancel()
-		failed, ok := errors.AsType[*nodeError](err)
-		if failures = errors.Join(failures, err); !ok || !isTransient(err) || ctx.Err() != nil || slices.Contains(request.UnreachableNodeIds, uint64(failed.NodeID)) {
-			return failures
-		}
-		request.UnreachableNodeIds = append(request.UnreachableNodeIds, uint64(failed.NodeID))
-	}
-}
-
-// place has metasrv place a table. It waits for datanodes that may just be starting.
-func (f *Frontend) place(ctx context.Context, request *metasrvpb.CreateRequest) (*metasrvpb.RouteResponse, error) {
-	for began := time.Now(); ; {
-		resp, err := f.client.Router().Create(ctx, request)
-		if !errors.Is(err, metasrv.ErrNoLiveDatanode) && !errors.Is(err, metasrv.ErrTooFewDatanodes) ||
-			len(request.GetUnreachableNodeIds()) > 0 || time.Since(began) > nodeTimeout {
-			return resp, err
-		}
-		select {
-		case <-ctx.Done():
-			return nil, err
-		case <-time.After(refreshInterval):
+		err = f.createPlaced(ctx, resp, create, options)
+		more, _ := errors.AsType[nodeErrors](err)
+		known := len(failed)
+		maps.Copy(failed, more)
+		if len(failed) == known || ctx.Err() != nil { // an earlier release may choose the same nodes again
+			return err
 		}
 	}
 }
 
-// nodeError is the failure of one datanode.
-type nodeError struct {
-	client.Endpoint
-	cause error
+// createPlaced creates and commits a placed table, or else aborts it. It returns nodeErrors if
+// other datanodes may succeed.
+func (f *Frontend) createPlaced(ctx context.Context, placed *metasrvpb.RouteResponse, create Creator, options CreateOptions) error {
+	if len(placed.GetTableRoutes()) != 1 {
+		return metasrv.ErrInternal.With("the placement has %d routes", len(placed.GetTableRoutes()))
+	}
+	plan := placed.GetTableRoutes()[0]
+	route, err := client.NewTableRoute(plan, placed.GetPeers())
+	if err != nil {
+		return f.abort(ctx, plan, err)
+	}
+	defer f.routes.Invalidate(route.Name, 0)
+	if options.OnPlaced != nil {
+		if err := options.OnPlaced(ctx, route); err != nil {
+			return f.abort(ctx, plan, err)
+		}
+	}
+	if failed := f.findUnreachable(ctx, placed.GetPeers(), connectTimeout); len(failed) > 0 {
+		return f.abort(ctx, plan, failed)
+	}
+	if err := f.createAndCommit(ctx, plan, route, create); err != nil {
+		return f.abort(ctx, plan, err)
+	}
+	return nil
 }
 
-func (e *nodeError) Error() string {
-	return fmt.Sprintf("create a replica on node %s at %s: %v", e.NodeID, e.Addr, e.cause)
+// abort ends a creation, and returns cause. It returns nil if the commit has succeeded after all.
+func (f *Frontend) abort(ctx context.Context, plan *metasrvpb.TableRoute, cause error) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
+	defer cancel()
+	id := plan.GetTable().GetId()
+	_, err := f.client.Catalog().AbortTable(ctx, &metasrvpb.AbortTableRequest{TableId: id, CreationToken: plan.GetCreationToken(), Reason: shorten(cause.Error())})
+	if !errors.Is(err, metasrv.ErrCreationEnded) {
+		return cause // see abortTimeout
+	}
+	resp, err := f.client.Catalog().GetTable(ctx, &metasrvpb.GetTableRequest{TableId: id})
+	if err == nil && resp.GetTable().GetState() == metasrvpb.TableState_TABLE_STATE_PUBLIC {
+		return nil
+	}
+	return cause
 }
-func (e *nodeError) Unwrap() error { return e.cause }
 
 func (f *Frontend) createAndCommit(ctx context.Context, plan *metasrvpb.TableRoute, route *client.TableRoute, create Creator) error {
 	commit := &metasrvpb.CommitTableRequest{TableId: uint64(route.ID), CreationToken: plan.GetCreationToken()}
-	group, creating := errgroup.WithContext(ctx)
+	deadline := time.Duration(plan.GetCreationDeadlineMs()) * time.Millisecond
+	limited, cancel := context.WithTimeout(ctx, max(deadline/2, deadline-commitTime))
+	defer cancel()
+	group, creating := errgroup.WithContext(limited)
 	group.SetLimit(createConcurrency)
 	for _, region := range route.Regions {
 		replicas := append([]client.Endpoint{region.Leader}, region.Followers...)
@@ -125,16 +157,10 @@ func (f *Frontend) createAndCommit(ctx context.Context, plan *metasrvpb.TableRou
 		for _, r := range replicas {
 			created := &metasrvpb.CreatedReplica{RegionId: uint64(region.ID), ReplicaId: uint64(r.ReplicaID), NodeId: uint64(r.NodeID)}
 			commit.Replicas = append(commit.Replicas, created)
-			group.Go(func() error {
-				limited, cancel := context.WithTimeout(creating, nodeTimeout)
-				defer cancel()
-				return retry(limited, func(ctx context.Context) (<-chan struct{}, error) {
-					resp, err := create(ctx, peerOf(r), &datanodepb.CreateReplicaRequest{Route: f.RouteTo(&region, r), Config: config, Table: plan.GetTable()})
-					if created.Incarnation = resp.GetIncarnation(); err != nil {
-						return nil, &nodeError{r, err}
-					}
-					return nil, nil
-				})
+			request := &datanodepb.CreateReplicaRequest{Route: f.RouteTo(&region, r), Config: config, Table: plan.GetTable()}
+			group.Go(func() (err error) {
+				created.Incarnation, err = createReplica(creating, r, request, create)
+				return err
 			})
 		}
 	}
@@ -143,4 +169,38 @@ func (f *Frontend) createAndCommit(ctx context.Context, plan *metasrvpb.TableRou
 	}
 	_, err := f.client.Catalog().CommitTable(ctx, commit)
 	return err
+}
+
+// createReplica creates one replica with retries, and returns the incarnation of its datanode.
+func createReplica(ctx context.Context, on client.Endpoint, request *datanodepb.CreateReplicaRequest, create Creator) (incarnation uint64, err error) {
+	limited, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	var storageErr error
+	err = retry(limited, func(ctx context.Context) (<-chan struct{}, error) {
+		resp, err := create(ctx, peerOf(on), request)
+		if isStorageError(err) {
+			storageErr = err
+			return nil, nil // another datanode is quicker than a repair
+		}
+		incarnation = resp.GetIncarnation()
+		return nil, err
+	})
+	if err = cmp.Or(storageErr, err); err == nil {
+		return incarnation, nil
+	}
+	err = fmt.Errorf("create a replica on node %s at %s: %w", on.NodeID, on.Addr, err)
+	if isTransient(err) && ctx.Err() == nil {
+		return 0, nodeErrors{uint64(on.NodeID): err}
+	}
+	return 0, err
+}
+
+// isStorageError reports whether a datanode has responded that its storage has failed.
+func isStorageError(err error) bool {
+	for _, d := range status.Convert(err).Details() {
+		if info, ok := d.(*errdetails.ErrorInfo); ok && info.GetReason() == "STORAGE_FAILED" {
+			return true
+		}
+	}
+	return errors.Is(err, datanode.ErrDiskNotWritable) || errors.Is(err, datanode.ErrStorageFailed)
 }

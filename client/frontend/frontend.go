@@ -3,9 +3,12 @@
 package frontend
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -32,8 +35,21 @@ const (
 	maxBackoff = 250 * time.Millisecond
 )
 
-// Frontend caches and watches routes. It is safe for concurrent use.
+// Config has the optional settings of a Frontend.
+type Config struct {
+	// Name identifies the frontend in metactl status. The default is the host name.
+	Name string
+	// Pinger lets the Frontend report unreachable datanodes, and create tables without them at once.
+	Pinger datanode.Pinger
+	// Routes replaces the Frontend's own route cache. The caller runs it.
+	Routes *client.RouteCache
+}
+
+// Frontend caches and watches routes, and reports failing requests to metasrv. It is safe for
+// concurrent use.
 type Frontend struct {
+	cfg      Config
+	requests requestLog
 	client   *client.Client
 	routes   *client.RouteCache
 	stop     context.CancelFunc
@@ -43,17 +59,29 @@ type Frontend struct {
 	// refreshed has the tables whose routes were invalidated since refreshedSince.
 	refreshed      map[metasrv.TableName]bool
 	refreshedSince time.Time
+	// unreachable has the datanodes that creations could not reach since unreachableSince.
+	unreachable      map[uint64]*metasrvpb.Peer
+	unreachableSince time.Time
 }
 
 // New returns a Frontend. Close it before c.
-func New(c *client.Client) *Frontend {
+func New(c *client.Client) *Frontend { return NewWithConfig(c, Config{}) }
+
+// NewWithConfig is like New.
+func NewWithConfig(c *client.Client, cfg Config) *Frontend {
+	host, _ := os.Hostname() // empty after an error
+	cfg.Name = strings.ToValidUTF8(cmp.Or(cfg.Name, host, "unnamed"), "?")
 	ctx, stop := context.WithCancel(context.Background())
-	f := &Frontend{client: c, routes: client.NewRouteCache(c), stop: stop}
-	f.watching.Go(func() { _ = f.routes.Run(ctx) }) // without the watch, failed requests refresh routes
+	f := &Frontend{cfg: cfg, client: c, routes: cfg.Routes, stop: stop, requests: newRequestLog()}
+	if f.routes == nil {
+		f.routes = client.NewRouteCache(c)
+		f.watching.Go(func() { _ = f.routes.Run(ctx) }) // without the watch, failed requests refresh routes
+	}
+	f.watching.Go(func() { f.reportFailures(ctx) })
 	return f
 }
 
-// Close stops watching routes.
+// Close stops watching routes and reporting.
 func (f *Frontend) Close() {
 	f.stop()
 	f.watching.Wait()
@@ -87,6 +115,8 @@ type SchemaSender func(ctx context.Context, to *metasrvpb.Peer, route *datanode.
 // DoWithSchema is like Do for a request that names columns. If a column was dropped or renamed
 // meanwhile, the datanode refuses the request, and send is called with the new schema.
 func (f *Frontend) DoWithSchema(ctx context.Context, table metasrv.TableName, key []partition.Value, send SchemaSender) error {
+	request := f.NewRequest()
+	defer request.End()
 	return retry(ctx, func(ctx context.Context) (<-chan struct{}, error) {
 		route, region, err := f.find(ctx, table, key)
 		if err != nil {
@@ -96,7 +126,7 @@ func (f *Frontend) DoWithSchema(ctx context.Context, table metasrv.TableName, ke
 		if region.HasLeader() {
 			err = f.sendToLeader(ctx, route, region, func(ctx context.Context, to *metasrvpb.Peer, r *datanode.Route) error {
 				r.SchemaVersion = schema.Version(route.Schema)
-				return send(ctx, to, r, route.Schema)
+				return request.Attempt(region.ID, region.Leader, func() error { return send(ctx, to, r, route.Schema) })
 			})
 		}
 		if !isTransient(err) {

@@ -4,6 +4,7 @@
 package conns
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,7 +13,10 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
@@ -106,6 +110,20 @@ func (p *Pool) Get(to Node) (*grpc.ClientConn, error) {
 	c.lastUsed = now
 	p.closeIdle(now)
 	return c.ClientConn, nil
+}
+
+// Ping implements datanode.Pinger with a gRPC health check. A server without that service passes
+// too, because its refusal is a response.
+func (p *Pool) Ping(ctx context.Context, to *metasrvpb.Peer) error {
+	c, err := p.Get(NodeFromPeer(to))
+	if err != nil {
+		return err
+	}
+	_, err = healthpb.NewHealthClient(c).Check(ctx, &healthpb.HealthCheckRequest{})
+	if code := status.Code(err); code == codes.Unavailable || code == codes.DeadlineExceeded || code == codes.Canceled {
+		return err
+	}
+	return nil
 }
 
 // open creates a connection to the node and replaces old, if not nil. Redialing resolves the host

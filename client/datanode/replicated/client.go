@@ -31,7 +31,8 @@ func NewClient(cfg client.Config, options ...grpc.DialOption) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Client{metasrv: c, frontend: frontend.New(c), nodes: newPool(c, c.ClusterID, options)}, nil
+	nodes := newPool(c, c.ClusterID, options)
+	return &Client{metasrv: c, frontend: frontend.NewWithConfig(c, frontend.Config{Pinger: nodes}), nodes: nodes}, nil
 }
 
 // Close closes all connections.

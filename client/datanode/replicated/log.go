@@ -121,10 +121,11 @@ func (l *entryLog) update(deleteFrom uint64, end datanode.Position, entries []*d
 		}
 		return err
 	})
-	if err == nil {
-		l.end.Store(&end)
+	if err != nil { // bbolt doesn't always wrap the errno
+		return fmt.Errorf("%w: %w", datanode.ErrStorageFailed, err)
 	}
-	return err
+	l.end.Store(&end)
+	return nil
 }
 
 // compact removes the entries before seq.

@@ -96,6 +96,10 @@ func (s *service) openReplica(info datanode.ReplicaInfo) (r *replica, err error)
 
 func (r *replica) LogEnd() datanode.Position { return *r.log.end.Load() }
 
+func (r *replica) CheckFiles() error {
+	return datanode.CheckFileExists(filepath.Join(r.info.Dir, logFile))
+}
+
 func (r *replica) Drop() error { return r.Close() }
 
 func (r *replica) Close() error {

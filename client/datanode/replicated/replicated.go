@@ -89,6 +89,9 @@ func Run[M StateMachine](ctx context.Context, cfg Config, newMachine func(datano
 	s.newMachine = func(info datanode.ReplicaInfo) StateMachine { return newMachine(info) }
 	s.takesSchemas = implements[M, SchemaMachine]()
 	cfg.WithoutAbilities |= missingAbilities[M]()
+	if cfg.Pinger == nil {
+		cfg.Pinger = s
+	}
 	if s.node, err = datanode.Open(cfg.Config, s.openReplica); err != nil {
 		return err
 	}

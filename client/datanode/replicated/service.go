@@ -13,6 +13,7 @@ import (
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/conns"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 const maxWriteIDBytes = 64
@@ -30,6 +31,9 @@ type service struct {
 	// fail stops the datanode.
 	fail context.CancelCauseFunc
 }
+
+// Ping implements datanode.Pinger.
+func (s *service) Ping(ctx context.Context, to *metasrvpb.Peer) error { return s.peers.Ping(ctx, to) }
 
 func (s *service) CreateReplica(ctx context.Context, request *datanodepb.CreateReplicaRequest) (*datanodepb.CreateReplicaResponse, error) {
 	resp, err := s.node.CreateReplica(ctx, request)

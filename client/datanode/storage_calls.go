@@ -1,0 +1,178 @@
+package datanode
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+const (
+	// A call hangs after minHangTime, and after hangFactor times the slowest call of the last minute.
+	minHangTime, hangFactor = time.Second, 10
+	// A replica is reported after minFailures errors in a row, or minSlowWrites slow writes in a row.
+	minFailures, minSlowWrites = 3, 5
+	slowWriteTime              = 50 * time.Millisecond
+	// faultMemory is how long such a series is remembered without another call.
+	faultMemory = 10 * time.Second
+	// A node stores at most writesPerCore writes at once as a leader, and as many as a follower.
+	// Hundreds would keep its heartbeats from the processor. A write counts for at most maxSlotTime,
+	// so that replicas that hang don't stop the others.
+	writesPerCore, maxSlotTime = 8, time.Second
+)
+
+// storageErrors are the errors that blame the storage, and not the request.
+var storageErrors = []error{
+	ErrStorageFailed, syscall.EIO, syscall.EROFS, syscall.EBADF, syscall.ESTALE, syscall.ENODEV, syscall.ENXIO,
+	syscall.EFBIG, syscall.ENOSPC, syscall.EDQUOT, syscall.EACCES, syscall.EPERM,
+}
+
+// storageCalls has the replicas whose storage calls are running, failing or slow.
+type storageCalls struct {
+	mu       sync.Mutex
+	byRegion map[metasrv.RegionID]replicaCalls
+	// slowest is the longest write since slowestAt.
+	slowest   time.Duration
+	slowestAt time.Time
+}
+
+type replicaCalls struct {
+	replica metasrv.ReplicaID
+	leads   bool
+	// began is the start of the running write, or zero.
+	began time.Time
+	// failures and slowWrites count the current series, which was continued at seriesAt. err is its
+	// last error, and fastest is its fastest write.
+	failures, slowWrites int
+	seriesAt             time.Time
+	err                  error
+	fastest              time.Duration
+}
+
+// update changes the record of a replica, and deletes it if nothing is left to report.
+func (s *storageCalls) update(state ReplicaState, change func(*replicaCalls)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c := s.byRegion[state.Region]
+	if c.replica != state.ID {
+		c = replicaCalls{replica: state.ID}
+	}
+	c.leads = state.Leads()
+	change(&c)
+	if c.replica == 0 || c.began.IsZero() && c.failures+c.slowWrites == 0 {
+		delete(s.byRegion, state.Region)
+	} else {
+		s.byRegion[state.Region] = c
+	}
+}
+
+// recordError counts err against a replica if it blames the replica's storage.
+func (m *Manager) recordError(region metasrv.RegionID, err error) {
+	if err == nil || errors.Is(err, ErrDiskNotWritable) || !slices.ContainsFunc(storageErrors, func(e error) bool { return errors.Is(err, e) }) {
+		return
+	}
+	if m.cfg.Store.LastDiskError() == nil {
+		m.calls.update(m.state(region), func(c *replicaCalls) { c.failures, c.err, c.seriesAt = c.failures+1, err, time.Now() })
+	}
+}
+
+// storeWrite calls the store callback of Write or Follow, and checks that the files are still there.
+// awaited is false if no client waits for the call, which may then be a long copy.
+func (m *Manager) storeWrite(before ReplicaState, awaited bool, store func() error) error {
+	s, began := &m.calls, time.Now()
+	if awaited {
+		s.update(before, func(c *replicaCalls) { c.began = began })
+		defer s.update(before, func(c *replicaCalls) { c.began = time.Time{} })
+	}
+	err := store()
+	if disk, ok := m.cfg.Store.(DiskChecker); ok {
+		err = cmp.Or(disk.CheckFiles(before.Region), err)
+	}
+	if err != nil || m.state(before.Region).LogEnd == before.LogEnd {
+		return err
+	}
+	took := time.Since(began)
+	s.update(before, func(c *replicaCalls) {
+		c.failures = 0
+		if !awaited || took < slowWriteTime || !hasInSyncPeer(before) {
+			c.slowWrites, c.fastest = 0, 0
+		} else {
+			c.slowWrites, c.fastest, c.seriesAt = c.slowWrites+1, min(took, cmp.Or(c.fastest, took)), time.Now()
+		}
+		if awaited && (took > s.slowest || time.Since(s.slowestAt) > time.Minute) {
+			s.slowest, s.slowestAt = took, time.Now()
+		}
+	})
+	return nil
+}
+
+// hasInSyncPeer reports whether another replica stores the same writes, for a comparison.
+func hasInSyncPeer(s ReplicaState) bool {
+	return slices.ContainsFunc(s.Config.GetReplicas(), func(r *metasrvpb.ReplicaConfig) bool { return r.GetInSync() && r.GetReplicaId() != uint64(s.ID) })
+}
+
+// faults returns the replicas to report, the most urgent first.
+func (s *storageCalls) faults() []*metasrvpb.StorageFault {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	hangTime := minHangTime
+	if time.Since(s.slowestAt) < time.Minute {
+		hangTime = max(hangTime, hangFactor*s.slowest)
+	}
+	var leaders, followers, slow []*metasrvpb.StorageFault
+	for _, region := range slices.Sorted(maps.Keys(s.byRegion)) {
+		c := s.byRegion[region]
+		if c.began.IsZero() && time.Since(c.seriesAt) > faultMemory {
+			delete(s.byRegion, region)
+			continue
+		}
+		switch f := c.fault(region, hangTime); {
+		case f == nil:
+		case f.GetKind() == metasrvpb.StorageFault_KIND_SLOW:
+			slow = append(slow, f)
+		case c.leads:
+			leaders = append(leaders, f)
+		default:
+			followers = append(followers, f)
+		}
+	}
+	return slices.Concat(leaders, followers, slow)
+}
+
+func (c replicaCalls) fault(region metasrv.RegionID, hangTime time.Duration) *metasrvpb.StorageFault {
+	f := &metasrvpb.StorageFault{RegionId: uint64(region), ReplicaId: uint64(c.replica)}
+	switch {
+	case c.failures >= minFailures:
+		f.Kind, f.Error = metasrvpb.StorageFault_KIND_FAILS, errorText(c.err)
+	case !c.began.IsZero() && time.Since(c.began) >= hangTime:
+		f.Kind, f.DurationMs = metasrvpb.StorageFault_KIND_HANGS, uint64(time.Since(c.began).Milliseconds())
+	case c.slowWrites >= minSlowWrites:
+		f.Kind, f.DurationMs = metasrvpb.StorageFault_KIND_SLOW, uint64(c.fastest.Milliseconds())
+	default:
+		return nil
+	}
+	return f
+}
+
+// awaitSlot takes one of slots until release is called, but for at most limit. It takes none if ctx
+// is done first.
+func awaitSlot(ctx context.Context, slots *semaphore.Weighted, limit time.Duration) (release func()) {
+	if slots.Acquire(ctx, 1) != nil {
+		return func() {}
+	}
+	late := time.AfterFunc(limit, func() { slots.Release(1) })
+	return func() {
+		if late.Stop() {
+			slots.Release(1)
+		}
+	}
+}

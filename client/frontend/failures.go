@@ -1,0 +1,199 @@
+package frontend
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/internal/ping"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+const (
+	reportInterval = time.Second
+	// The datanode of a request is pinged after pingDelay. Its region is reported after reportDelay.
+	pingDelay, reportDelay = 500 * time.Millisecond, 10 * time.Second
+	// A failure is reported for reportTime after its request has ended. If the next request to the
+	// region fails within failureMemory, the region has failed all the time.
+	reportTime, failureMemory = 5 * time.Second, 30 * time.Second
+	// maxReportedRegions is the number of regions that metasrv reads.
+	maxReportedRegions = 64
+)
+
+// failure describes the requests to a region that have not succeeded.
+type failure struct {
+	region metasrv.RegionID
+	// to and err belong to the last attempt.
+	to             client.Endpoint
+	err            error
+	since, endedAt time.Time
+	// disconnected has the nodes whose connections broke while they had the request.
+	disconnected []uint64
+}
+
+// requestLog has the running requests of a Frontend, and its recent failures.
+type requestLog struct {
+	mu      sync.Mutex
+	running map[*Request]struct{}
+	// failed has the regions whose last request has failed. crashed has the requests that have lost
+	// several connections.
+	failed, crashed map[metasrv.RegionID]failure
+}
+
+func newRequestLog() requestLog {
+	return requestLog{running: map[*Request]struct{}{}, failed: map[metasrv.RegionID]failure{}, crashed: map[metasrv.RegionID]failure{}}
+}
+
+// Request follows one request through its attempts, so that metasrv learns if it keeps failing. Do
+// uses one by itself. It is safe for concurrent use.
+type Request struct {
+	log *requestLog
+	// log.mu guards state.
+	state failure
+}
+
+// NewRequest returns a Request for a caller with its own retries. The caller must end it.
+func (f *Frontend) NewRequest() *Request {
+	return &Request{log: &f.requests, state: failure{since: time.Now()}}
+}
+
+// Attempt calls send, which sends the request to the leader of a region, and returns its error.
+func (r *Request) Attempt(region metasrv.RegionID, to client.Endpoint, send func() error) error {
+	l := r.log
+	l.mu.Lock()
+	r.state.region, r.state.to, l.running[r] = region, to, struct{}{}
+	l.mu.Unlock()
+	err := send()
+	r.RecordError(region, to, err)
+	failed := err != nil && isTransient(err)
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if r.state.err = err; !failed {
+		delete(l.running, r)
+		delete(l.failed, region)
+	}
+	return err
+}
+
+// RecordError notes if a gRPC connection broke while a datanode had the request. So metasrv can name
+// a request that crashes one replica after the other. Attempt calls it. Call it for reads that any
+// replica may serve.
+func (r *Request) RecordError(region metasrv.RegionID, to client.Endpoint, err error) {
+	s, ok := status.FromError(err)
+	if !ok || s.Code() != codes.Unavailable || !strings.HasPrefix(s.Message(), "error reading from server") {
+		return
+	}
+	r.log.mu.Lock()
+	defer r.log.mu.Unlock()
+	if !slices.Contains(r.state.disconnected, uint64(to.NodeID)) {
+		r.state.disconnected = append(r.state.disconnected, uint64(to.NodeID))
+	}
+	if len(r.state.disconnected) > 1 {
+		r.log.crashed[region] = failure{region, to, err, r.state.since, time.Now(), r.state.disconnected}
+	}
+}
+
+// End ends the request. It has failed if its last attempt had a transient error.
+func (r *Request) End() {
+	l := r.log
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if _, failed := l.running[r]; failed {
+		delete(l.running, r)
+		r.state.endedAt = time.Now()
+		l.failed[r.state.region] = r.state.after(l.failed[r.state.region])
+	}
+}
+
+// after returns f as the continuation of an earlier failure, which may be zero.
+func (f failure) after(earlier failure) failure {
+	if !earlier.since.IsZero() && earlier.since.Before(f.since) {
+		f.since = earlier.since
+	}
+	f.err = cmp.Or(f.err, earlier.err)
+	return f
+}
+
+// current returns one failure for each region that fails at the moment, the most telling first.
+func (l *requestLog) current() []failure {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	maps.DeleteFunc(l.failed, func(_ metasrv.RegionID, f failure) bool { return time.Since(f.endedAt) > failureMemory })
+	isOver := func(_ metasrv.RegionID, f failure) bool { return time.Since(f.endedAt) > reportTime }
+	maps.DeleteFunc(l.crashed, isOver)
+	found := maps.Clone(l.failed)
+	maps.DeleteFunc(found, isOver)
+	for r := range l.running {
+		if f := r.state; time.Since(f.since) >= pingDelay {
+			found[f.region] = f.after(found[f.region]).after(l.failed[f.region])
+		}
+	}
+	for region, f := range l.crashed {
+		found[region] = f.after(found[region])
+	}
+	return slices.SortedFunc(maps.Values(found), func(a, b failure) int {
+		return cmp.Or(cmp.Compare(len(b.disconnected), len(a.disconnected)), a.since.Compare(b.since))
+	})
+}
+
+// reportFailures pings the datanodes of failing requests, and reports to metasrv until ctx is done.
+// It sends nothing while all requests succeed.
+func (f *Frontend) reportFailures(ctx context.Context) {
+	var pings ping.Monitor
+	var reportedAt time.Time
+	for sleep(ctx, ping.RoundInterval) {
+		failures := f.requests.current()
+		if f.cfg.Pinger != nil {
+			for _, failed := range failures {
+				pings.Watch(peerOf(failed.to))
+			}
+			pings.Round(ctx, &f.watching, f.cfg.Pinger.Ping)
+		}
+		report := &metasrvpb.ReportFailuresRequest{Frontend: f.cfg.Name, UnreachablePeers: pings.Unreachable(), FailingRegions: failingRegions(failures)}
+		if len(report.UnreachablePeers)+len(report.FailingRegions) == 0 || time.Since(reportedAt) < reportInterval {
+			continue
+		}
+		reportedAt = time.Now()
+		limited, cancel := context.WithTimeout(ctx, reportInterval)
+		_, _ = f.client.Router().ReportFailures(limited, report) // the next report replaces it; earlier releases refuse it
+		cancel()
+	}
+}
+
+func failingRegions(failures []failure) (regions []*metasrvpb.FailingRegion) {
+	for _, f := range failures {
+		lasted := time.Since(f.since)
+		if lasted < reportDelay && len(f.disconnected) < 2 || len(regions) == maxReportedRegions {
+			continue
+		}
+		regions = append(regions, &metasrvpb.FailingRegion{
+			RegionId: uint64(f.region), NodeId: uint64(f.to.NodeID), DurationMs: uint64(lasted.Milliseconds()),
+			Error: shorten(status.Convert(f.err).Message()), DisconnectedNodeIds: f.disconnected,
+		})
+	}
+	return regions
+}
+
+// shorten makes an error message fit into a request to metasrv.
+func shorten(text string) string { return fmt.Sprintf("%.250s", strings.ToValidUTF8(text, "?")) }
+
+// sleep returns false if ctx is done before d has passed.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}
