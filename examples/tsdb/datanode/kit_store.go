@@ -55,9 +55,6 @@ func tableOf(r *store.Replica) *metasrvpb.Table {
 func (s kitStore) FillStat(stat *metasrvpb.RegionStat) {
 	if r, err := s.store.Replica(metasrv.RegionID(stat.GetRegionId())); err == nil {
 		g := s.region(r)
-		if g.bytes.Load() == 0 { // a new replica
-			g.bytes.Store(r.Size())
-		}
 		stat.TableName, stat.ApproximateRows = r.Definition().GetTableName(), r.State().Rows
 		stat.ApproximateSize = g.bytes.Load() + g.copyBytesReceived.Load()
 	}
@@ -105,6 +102,15 @@ func (s kitStore) SaveRollback(ctx context.Context, state kit.ReplicaState, afte
 	return s.WriteRollback(state, after, func(dir string) error { return r.SaveRollback(ctx, store.Position(after), dir) })
 }
 
+// CheckFiles implements kit.DiskChecker.
+func (s kitStore) CheckFiles(region metasrv.RegionID) error {
+	r, err := s.store.Replica(region)
+	if err != nil {
+		return err
+	}
+	return cmp.Or(s.Folder.CheckFiles(region), r.CheckFiles())
+}
+
 // Reopen implements kit.Reopener.
 func (s kitStore) Reopen(ctx context.Context, region metasrv.RegionID) { s.store.Reopen(ctx, region) }
 
@@ -120,7 +126,7 @@ func (s kitStore) CatchUp(ctx context.Context, f *kit.Follower) (*kit.Ack, error
 func kitRoute(route *tsdbpb.Route) *kit.Route {
 	route = cmp.Or(route, &tsdbpb.Route{})
 	return &kit.Route{
-		RegionId: route.GetRegionId(), ReplicaId: route.GetReplicaId(), LeaderEpoch: route.GetLeaderEpoch(),
+		RegionId: route.GetRegionId(), ReplicaId: route.GetReplicaId(), LeaderEpoch: route.GetLeaderEpoch(), Awaited: route.GetAwaited(),
 		SchemaVersion: route.GetSchemaVersion(), Schema: route.GetSchema(), Forks: route.GetForks(), VerifiedSequence: route.VerifiedSequence,
 	}
 }
@@ -128,7 +134,7 @@ func kitRoute(route *tsdbpb.Route) *kit.Route {
 func tsdbRoute(route *kit.Route) *tsdbpb.Route {
 	route = cmp.Or(route, &kit.Route{})
 	return &tsdbpb.Route{
-		RegionId: route.GetRegionId(), ReplicaId: route.GetReplicaId(), LeaderEpoch: route.GetLeaderEpoch(),
+		RegionId: route.GetRegionId(), ReplicaId: route.GetReplicaId(), LeaderEpoch: route.GetLeaderEpoch(), Awaited: route.GetAwaited(),
 		SchemaVersion: route.GetSchemaVersion(), Schema: route.GetSchema(), Forks: route.GetForks(), VerifiedSequence: route.VerifiedSequence,
 	}
 }

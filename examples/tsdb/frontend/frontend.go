@@ -8,6 +8,8 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
+	"strings"
 	"syscall"
 	"time"
 
@@ -15,13 +17,12 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/engine"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/influx"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/remotewrite"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // Version is the version of the program.
@@ -130,7 +131,9 @@ func Run(ctx context.Context, c Config) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, cl.Close()) }()
-	tables := cluster.New(cluster.Config{Client: cl, Logger: c.Logger, Timeout: c.Timeout, Security: nodeTLS, Zone: c.Zone})
+	host, _ := os.Hostname() // the address is a name too
+	name := strings.TrimSpace(fmt.Sprintf("%s (%s)", host, mysqlListener.Addr()))
+	tables := cluster.New(cluster.Config{Client: cl, Name: name, Logger: c.Logger, Timeout: c.Timeout, Security: nodeTLS, Zone: c.Zone})
 	defer func() { err = errors.Join(err, tables.Close()) }()
 	var encryption engine.Encryption
 	encryption.TLS, encryption.Required = nodeTLS.MySQLTLSConfig()

@@ -6,10 +6,12 @@ import (
 
 	"modernc.org/sqlite"
 	sqlitelib "modernc.org/sqlite/lib"
+
+	"github.com/metasrv/metasrv/client/datanode"
 )
 
-// annotateError probes the disk if err may be an I/O error. If the probe fails, it adds the probe's
-// error to err.
+// annotateError probes the disk if err may be an I/O error. It adds the probe's error to err, or
+// else blames the replica's files.
 func (f *folder) annotateError(err error) error {
 	if !mayBeDiskError(err) {
 		return err
@@ -17,7 +19,7 @@ func (f *folder) annotateError(err error) error {
 	if reason := f.ProbeDisk(); reason != nil {
 		return fmt.Errorf("%w (%w)", reason, err)
 	}
-	return err
+	return fmt.Errorf("%w: %w", datanode.ErrStorageFailed, err)
 }
 
 // mayBeDiskError reports whether err is an SQLite file access error, as opposed to corruption.
@@ -31,6 +33,19 @@ func mayBeDiskError(err error) bool {
 		return true
 	}
 	return false
+}
+
+// CheckFiles returns an error if a file of the replica was deleted. SQLite would go on writing it.
+func (r *Replica) CheckFiles() error {
+	r.fileMu.Lock()
+	defer r.fileMu.Unlock()
+	r.mu.Lock()
+	hasWAL := r.file != nil && r.file.written.Load()
+	r.mu.Unlock()
+	if err := datanode.CheckFileExists(r.path()); err != nil || !hasWAL {
+		return err
+	}
+	return datanode.CheckFileExists(r.path() + "-wal")
 }
 
 // LastDiskError returns the result of the last disk probe: a wrapped ErrDiskNotWritable, or nil. It

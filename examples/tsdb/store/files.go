@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 )
 
@@ -48,6 +49,8 @@ type sqliteFile struct {
 	// tempStoreOnDisk is true while the writer connection keeps savepoint data on disk (temp_store
 	// = FILE).
 	tempStoreOnDisk bool
+	// written is true after an update has succeeded, so the write-ahead log exists.
+	written atomic.Bool
 }
 
 // maxInMemorySavepointRows is the largest write, in rows, whose savepoint data is kept in memory.

@@ -36,6 +36,9 @@ type Replica struct {
 	// firstPinnedSeq is the first sequence number that PinLogFrom protects from log trimming, or 0.
 	firstPinnedSeq atomic.Uint64
 
+	// fileMu is held while the file is opened or closed. Heartbeats need mu, so mu is never held
+	// while the disk works.
+	fileMu         sync.Mutex
 	mu             sync.Mutex
 	state          State
 	rowsCountedAt  time.Time   // when state.Rows was last counted
@@ -133,6 +136,8 @@ func (r *Replica) withFile(fn func(*sqliteFile) error) error {
 }
 
 func (r *Replica) acquireFile() (*sqliteFile, error) {
+	r.fileMu.Lock()
+	defer r.fileMu.Unlock()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
@@ -154,21 +159,26 @@ func (r *Replica) acquireFile() (*sqliteFile, error) {
 
 // closeFileIfIdle closes the file unless it is in use.
 func (r *Replica) closeFileIfIdle() error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.activeOps > 0 {
+	r.fileMu.Lock()
+	defer r.fileMu.Unlock()
+	f := r.takeFileIfIdle()
+	if f == nil {
 		return nil
 	}
-	r.store.openFiles.remove(r)
-	if r.file == nil {
-		return nil
-	}
-	f := r.file
-	r.file = nil
 	if err := f.close(); err != nil {
 		return fmt.Errorf("close %s: %w", r.name, err)
 	}
 	return nil
+}
+
+func (r *Replica) takeFileIfIdle() (f *sqliteFile) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.activeOps == 0 {
+		r.store.openFiles.remove(r)
+		f, r.file = r.file, nil
+	}
+	return f
 }
 
 // drainAndClose rejects new operations, cancels running queries, and closes the file once in-flight

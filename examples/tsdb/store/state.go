@@ -116,6 +116,7 @@ func (r *Replica) update(ctx context.Context, rows int, fn func(tx *sql.Tx, s *S
 	}
 	defer r.writeLock.Release(1)
 	return r.withFile(func(f *sqliteFile) error {
+		f.written.Store(false) // a failed transaction may close the connection
 		if err := f.setTempStore(ctx, rows); err != nil {
 			return err
 		}
@@ -145,6 +146,7 @@ func (r *Replica) update(ctx context.Context, rows int, fn func(tx *sql.Tx, s *S
 		if err := tx.Commit(); err != nil {
 			return err
 		}
+		f.written.Store(true)
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		counted := r.state.Rows // the rows may have been counted during the transaction

@@ -220,13 +220,13 @@ func (s *Store) Create(ctx context.Context, definition *tsdbpb.CreateRegionReque
 	s.mu.Unlock()
 
 	r := newReplica(s, region, metasrv.ReplicaID(definition.GetRoute().GetReplicaId()))
-	err := r.create(ctx, proto.CloneOf(definition))
+	err := s.folder.annotateError(r.create(ctx, proto.CloneOf(definition)))
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.busyRegions, region)
 	if err != nil {
-		return nil, fmt.Errorf("create replica %s of region %s: %w", r.id, region, s.folder.annotateError(err))
+		return nil, fmt.Errorf("create replica %s of region %s: %w", r.id, region, err)
 	}
 	s.replicas[region] = r
 	return r, nil

@@ -14,6 +14,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode/conns"
+	"github.com/metasrv/metasrv/client/frontend"
 	"github.com/metasrv/metasrv/client/query"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -32,6 +33,8 @@ const (
 type Config struct {
 	Client *client.Client
 	Logger *slog.Logger
+	// Name identifies the frontend in metactl status. The default is the host name.
+	Name string
 	// Timeout is the time limit for a write, and for opening a region scan, including retries. An
 	// earlier context deadline takes precedence. The default is 15 s.
 	Timeout time.Duration
@@ -62,8 +65,10 @@ type Cluster struct {
 	router  metasrvpb.RouterClient
 	routes  *client.RouteCache
 	nodes   datanodePool
-	zones   client.Zones
-	hedger  *query.Hedger
+	// kit creates tables, and reports failing requests to metasrv.
+	kit    *frontend.Frontend
+	zones  client.Zones
+	hedger *query.Hedger
 	// admission limits in-flight writes per region. memory limits the total size of buffered
 	// writes.
 	admission admissionController
@@ -72,7 +77,6 @@ type Cluster struct {
 	// canonicalNames caches the results of case-insensitive table name lookups.
 	canonicalNames canonicalNameCache
 	refreshes      routeRefreshTimes
-	unreachable    unreachableNodeCache
 	// metasrvSuspectUntil is the time, in Unix nanoseconds, until which scans use a short timeout
 	// for route requests. It is set when metasrv fails to respond.
 	metasrvSuspectUntil atomic.Int64
@@ -102,7 +106,7 @@ func New(cfg Config) *Cluster {
 		cfg.SchemaAge = DefaultSchemaAge
 	}
 	background, end := context.WithCancel(context.Background())
-	return &Cluster{
+	c := &Cluster{
 		backgroundCtx: background, cancelBackground: end,
 		cfg:     cfg,
 		hedger:  query.NewHedger(cfg.Hedge),
@@ -114,6 +118,8 @@ func New(cfg Config) *Cluster {
 		admission: admissionController{log: overloadLog{logger: cfg.Logger}},
 		memory:    memoryBudget{log: overloadLog{logger: cfg.Logger}},
 	}
+	c.kit = frontend.NewWithConfig(cfg.Client, frontend.Config{Name: cfg.Name, Pinger: c.nodes, Routes: c.routes})
+	return c
 }
 
 // Run keeps the cached routes and zones up to date until ctx is done. Without Run, a route is
@@ -130,6 +136,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 // Close ends the background work and closes the connections to datanodes.
 func (c *Cluster) Close() error {
 	c.cancelBackground()
+	c.kit.Close()
 	c.schemas.calls.Wait()
 	return c.nodes.Close()
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/spans"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // maxMessageBytes is the gRPC message size limit for datanode RPCs. It leaves headroom above the
@@ -56,6 +57,14 @@ func (n datanodePool) datanode(e client.Endpoint) (tsdbpb.DatanodeClient, error)
 		return nil, err
 	}
 	return tsdbpb.NewDatanodeClient(conn), nil
+}
+
+// Ping is conns.Pool.Ping with an error for users.
+func (n datanodePool) Ping(ctx context.Context, to *metasrvpb.Peer) error {
+	if err := n.Pool.Ping(ctx, to); err != nil {
+		return toReadableError(err)
+	}
+	return nil
 }
 
 // isTransient reports whether a retry of the same request may succeed.

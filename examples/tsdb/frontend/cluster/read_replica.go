@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/frontend"
 	"github.com/metasrv/metasrv/client/query"
 
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
@@ -29,9 +30,10 @@ type responses = query.Receiver[*tsdbpb.QueryResponse]
 
 // replicaRead is a query to one replica.
 type replicaRead struct {
-	region  *client.Region
-	replica client.Endpoint
-	stream  tsdbpb.Datanode_QueryClient
+	region   *client.Region
+	replica  client.Endpoint
+	stream   tsdbpb.Datanode_QueryClient
+	attempts *frontend.Request
 }
 
 // open sends request, and waits until the replica has accepted it. The caller must cancel ctx.
@@ -69,10 +71,11 @@ func (r *replicaRead) Recv() (*tsdbpb.QueryResponse, error) {
 	return resp, r.annotate(err)
 }
 
-// annotate names the replica in err.
+// annotate records err, and names the replica in it.
 func (r *replicaRead) annotate(err error) error {
 	if err == nil || errors.Is(err, io.EOF) {
 		return err
 	}
+	r.attempts.RecordError(r.region.ID, r.replica, err)
 	return fmt.Errorf("read of region %s on node %s at %s: %w", r.region.ID, r.replica.NodeID, r.replica.Addr, err)
 }

@@ -163,7 +163,8 @@ func (w *tableWrite) writeChunk(ctx context.Context, g *client.WriteGroup, p *ad
 		attempts.last = errQueueTimeout
 		return attempts.finalError(nil)
 	}
-	stored := 0
+	stored, request := 0, w.c.kit.NewRequest()
+	defer request.End()
 	defer func() { p.endRequest(stored) }()
 	for attempt := 1; ; attempt++ {
 		if err := checkTableUnchanged(w.in.Table, g.Route); err != nil {
@@ -173,7 +174,7 @@ func (w *tableWrite) writeChunk(ctx context.Context, g *client.WriteGroup, p *ad
 		if err != nil {
 			return err
 		}
-		err = w.send(ctx, g, fitted, id)
+		err = request.Attempt(g.Region.ID, g.Endpoint, func() error { return w.send(ctx, g, fitted, id) })
 		if err == nil {
 			stored = w.sizeForRegion(g).bytes
 			return nil
@@ -206,6 +207,7 @@ func (w *tableWrite) writeChunk(ctx context.Context, g *client.WriteGroup, p *ad
 			return attempts.finalError(splitErr)
 		case len(groups) != 1 || groups[0].Region.ID != g.Region.ID:
 			p.endRequest(0) // free the slot, because the rows move to other regions' queues
+			request.End()
 			rerouted := *w
 			rerouted.earlierIDs, rerouted.mayBeStored = append(slices.Clip(w.earlierIDs), id), attempts.mayBeStored
 			return rerouted.writeReroutedRows(parent, g, groups)
