@@ -22,6 +22,22 @@ const (
 	waitingLogInterval = 10 * time.Second
 )
 
+// joinWait describes what a member without data waits for. The zero value means nothing.
+type joinWait struct {
+	reason string
+	// command is the command that an operator must run, or "".
+	command string
+	// memberSilent is true if an initial member doesn't respond.
+	memberSilent bool
+}
+
+func (w joinWait) String() string {
+	if w.command == "" {
+		return w.reason
+	}
+	return w.reason + ". Run: " + w.command
+}
+
 // bootstrapper brings a member without data into a cluster. The member either creates a new cluster
 // with the other initial members, or joins an existing cluster.
 type bootstrapper struct {
@@ -39,7 +55,7 @@ type bootstrapper struct {
 	// admitted is set once this member accepts raft messages from other members.
 	admitted atomic.Bool
 	// waitReason describes what a member without data is waiting for, or is nil.
-	waitReason atomic.Pointer[string]
+	waitReason atomic.Pointer[joinWait]
 	// inboundPeerAddrs are the raft addresses of members that dialled this member before it
 	// accepted raft messages. mu guards inboundPeerAddrs. wake is signalled on each of these dials.
 	mu               sync.Mutex
@@ -61,9 +77,9 @@ func (bs *bootstrapper) start(ctx context.Context) error {
 
 // startWithRetry calls try once. If this member has to wait for other members, startWithRetry
 // repeats the call in the background.
-func (bs *bootstrapper) startWithRetry(ctx context.Context, try func(context.Context) (string, error), interval time.Duration) error {
+func (bs *bootstrapper) startWithRetry(ctx context.Context, try func(context.Context) (joinWait, error), interval time.Duration) error {
 	waiting, err := try(ctx)
-	if err != nil || waiting == "" {
+	if err != nil || waiting.reason == "" {
 		return err
 	}
 	bs.life.raftCallers.Go(func() { bs.retry(bs.life.ctx, try, interval, waiting) })
@@ -72,14 +88,14 @@ func (bs *bootstrapper) startWithRetry(ctx context.Context, try func(context.Con
 
 // retry calls try until this member is in the cluster, try fails, or ctx is done. It periodically
 // logs what the member is waiting for.
-func (bs *bootstrapper) retry(ctx context.Context, try func(context.Context) (string, error), interval time.Duration, waiting string) {
-	var logged string
+func (bs *bootstrapper) retry(ctx context.Context, try func(context.Context) (joinWait, error), interval time.Duration, waiting joinWait) {
+	var logged joinWait
 	var loggedAt time.Time
 	for {
 		now := waiting
 		bs.waitReason.Store(&now)
 		if waiting != logged || time.Since(loggedAt) >= waitingLogInterval {
-			bs.log.Info("this member waits", "for", waiting)
+			bs.log.Info("this member waits", "for", waiting.String())
 			logged, loggedAt = waiting, time.Now()
 		}
 		select {
@@ -95,7 +111,7 @@ func (bs *bootstrapper) retry(ctx context.Context, try func(context.Context) (st
 		case err != nil:
 			bs.life.fail(err)
 			return
-		case next == "":
+		case next.reason == "":
 			bs.waitReason.Store(nil)
 			return
 		}
@@ -126,8 +142,8 @@ func (bs *bootstrapper) resume(ctx context.Context) error {
 // acceptsRaftMessages reports whether other members may send raft messages to this member.
 func (bs *bootstrapper) acceptsRaftMessages() bool { return bs.admitted.Load() }
 
-// currentWaitReason returns what a member without data waits for, or "".
-func (bs *bootstrapper) currentWaitReason() string { return derefOrZero(bs.waitReason.Load()) }
+// currentWaitReason returns what a member without data waits for, or the zero value.
+func (bs *bootstrapper) currentWaitReason() joinWait { return derefOrZero(bs.waitReason.Load()) }
 
 // fillClusterInfoResponse fills in the bootstrap fields of response: the random id (nonce) of this
 // member's data folder, and whether the requester was an initial member.

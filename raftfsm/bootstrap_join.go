@@ -47,10 +47,10 @@ func (bs *bootstrapper) seedAddrs() []string {
 
 // tryJoin asks the members at seedAddrs whether the cluster has added this member, and joins if so.
 // Otherwise it returns a description of what this member is waiting for.
-func (bs *bootstrapper) tryJoin(ctx context.Context) (waiting string, err error) {
+func (bs *bootstrapper) tryJoin(ctx context.Context) (waiting joinWait, err error) {
 	ask := bs.seedAddrs()
-	waiting = fmt.Sprintf("a cluster to add it as member %s. Run: metactl member add %s --raft-addr %s",
-		bs.cfg.MemberID, bs.cfg.MemberID, bs.self.raftAddr())
+	add := fmt.Sprintf("metactl member add %s --raft-addr ", bs.cfg.MemberID)
+	waiting = joinWait{reason: "a cluster to add it as member " + bs.cfg.MemberID, command: add + bs.self.raftAddr()}
 	heard := false // whether the metasrv leader has responded
 	for i := 0; i < len(ask); i++ {
 		response, err := bs.peers.client.Call(ctx, ask[i], &peerpb.Request{Request: &peerpb.Request_Join{
@@ -58,7 +58,7 @@ func (bs *bootstrapper) tryJoin(ctx context.Context) (waiting string, err error)
 		}})
 		if err != nil {
 			if cause := bs.peers.tlsError(ask[i]); cause != nil && !heard {
-				waiting = "a connection to its cluster: " + cause.Error()
+				waiting = joinWait{reason: "a connection to its cluster: " + cause.Error()}
 			}
 			continue
 		}
@@ -70,22 +70,22 @@ func (bs *bootstrapper) tryJoin(ctx context.Context) (waiting string, err error)
 			}
 		case peerpb.Standing_STANDING_STRANGER:
 			heard = true
-			waiting = fmt.Sprintf("cluster %d to add it as member %s. Run: metactl member add %s --raft-addr %s",
-				join.GetClusterId(), bs.cfg.MemberID, bs.cfg.MemberID, bs.self.raftAddr())
+			waiting.reason = fmt.Sprintf("cluster %d to add it as member %s", join.GetClusterId(), bs.cfg.MemberID)
+			waiting.command = add + bs.self.raftAddr()
 			if addr := join.GetRaftAddr(); addr != "" {
 				if addr != bs.self.raftAddr() && bs.self.adoptAddressIfOwn(addr) {
 					i-- // repeat the request with the adopted address
 					continue
 				}
-				waiting = fmt.Sprintf("its new address to be known. Cluster %d expects member %s at %s. Run: metactl member update %s --raft-addr %s",
-					join.GetClusterId(), bs.cfg.MemberID, addr, bs.cfg.MemberID, bs.self.raftAddr())
+				waiting.reason = fmt.Sprintf("its new address to be known. Cluster %d expects member %s at %s", join.GetClusterId(), bs.cfg.MemberID, addr)
+				waiting.command = fmt.Sprintf("metactl member update %s --raft-addr %s", bs.cfg.MemberID, bs.self.raftAddr())
 			}
 		case peerpb.Standing_STANDING_ADDED:
-			return "", bs.join(peernet.Identity{Cluster: join.GetClusterId(), Incarnation: join.GetIncarnation()})
+			return joinWait{}, bs.join(peernet.Identity{Cluster: join.GetClusterId(), Incarnation: join.GetIncarnation()})
 		case peerpb.Standing_STANDING_DATA_LOST:
-			return "", bs.self.errDataLost("at "+ask[i], memberReplacementAdvice(bs.cfg.MemberID, bs.self.raftAddr()))
+			return joinWait{}, bs.self.errDataLost("at "+ask[i], memberReplacementAdvice(bs.cfg.MemberID, bs.self.raftAddr()))
 		case peerpb.Standing_STANDING_REMOVED:
-			return "", bs.self.errRemoved("at " + ask[i])
+			return joinWait{}, bs.self.errRemoved("at " + ask[i])
 		}
 	}
 	return waiting, nil

@@ -26,7 +26,7 @@ import (
 
 // tryCreateCluster bootstraps the cluster if every other initial member is ready. Otherwise it
 // returns a description of what this member is waiting for.
-func (bs *bootstrapper) tryCreateCluster(ctx context.Context) (waiting string, err error) {
+func (bs *bootstrapper) tryCreateCluster(ctx context.Context) (waiting joinWait, err error) {
 	var others []Server
 	for _, s := range bs.cfg.InitialCluster {
 		if s.ID != bs.cfg.MemberID {
@@ -34,8 +34,8 @@ func (bs *bootstrapper) tryCreateCluster(ctx context.Context) (waiting string, e
 		}
 	}
 	if len(others) == 0 {
-		if waiting, err := bs.checkSingleMemberBootstrap(ctx); waiting != "" || err != nil {
-			return waiting, err
+		if reason, err := bs.checkSingleMemberBootstrap(ctx); reason != "" || err != nil {
+			return joinWait{reason: reason}, err
 		}
 	}
 	nonces := map[string]uint64{bs.cfg.MemberID: bs.file.Nonce}
@@ -44,27 +44,32 @@ func (bs *bootstrapper) tryCreateCluster(ctx context.Context) (waiting string, e
 	for i, resp := range responses {
 		reason, err := bs.checkInitialMember(others[i], resp)
 		if errors.Is(err, errLostData) {
-			return "", bs.self.errDataLost(others[i].ID, bs.dataLossAdvice(others, responses))
+			return joinWait{}, bs.self.errDataLost(others[i].ID, bs.dataLossAdvice(others, responses))
 		}
 		if err != nil {
-			return "", err
+			return joinWait{}, err
 		}
 		if reason != "" {
 			missing = append(missing, reason)
 		}
+		if resp == nil && bs.peers.tlsError(others[i].RaftAddr) == nil {
+			waiting.memberSilent = true
+		}
 		nonces[others[i].ID] = resp.GetNonce()
 	}
 	if len(missing) > 0 {
-		return "all initial members of the new cluster: " + strings.Join(missing, "; "), nil
+		waiting.reason = "all initial members of the new cluster: " + strings.Join(missing, "; ")
+		return waiting, nil
 	}
 	cluster := clusterIDFromNonces(nonces)
 	for i, resp := range responses {
 		if resp.GetFoundedWith() && resp.GetClusterId() != cluster {
-			return fmt.Sprintf("the earlier data folder of an initial member. The folder was replaced after %s at %s had bootstrapped cluster %d. "+
-				"Put the earlier folder back, or correct --initial-cluster if it has changed since then", others[i].ID, others[i].RaftAddr, resp.GetClusterId()), nil
+			waiting.reason = fmt.Sprintf("the earlier data folder of an initial member. The folder was replaced after %s at %s had bootstrapped cluster %d. "+
+				"Put the earlier folder back, or correct --initial-cluster if it has changed since then", others[i].ID, others[i].RaftAddr, resp.GetClusterId())
+			return waiting, nil
 		}
 	}
-	return "", bs.createCluster(ctx, cluster, nonces)
+	return joinWait{}, bs.createCluster(ctx, cluster, nonces)
 }
 
 // clusterIDFromNonces derives the cluster id from the random ids (nonces) of the initial members'
@@ -165,9 +170,9 @@ func (bs *bootstrapper) resetTermIfInterrupted() (bool, error) {
 }
 
 // tryResume does the work of tryCreateCluster for a member whose bootstrap was interrupted.
-func (bs *bootstrapper) tryResume(ctx context.Context) (waiting string, err error) {
+func (bs *bootstrapper) tryResume(ctx context.Context) (waiting joinWait, err error) {
 	if last, err := bs.store.LastIndex(); err != nil || last > 0 || bs.applied.Index() > 0 {
-		return "", err // nothing to resume: the leader has sent entries or a snapshot
+		return joinWait{}, err // nothing to resume: the leader has sent entries or a snapshot
 	}
 	var ids []string
 	for _, s := range bs.cfg.InitialCluster {
@@ -175,8 +180,9 @@ func (bs *bootstrapper) tryResume(ctx context.Context) (waiting string, err erro
 	}
 	slices.Sort(ids)
 	if initialMembers := slices.Sorted(maps.Keys(bs.file.InitialNonces)); bs.cfg.validateInitialCluster() != nil || !slices.Equal(ids, initialMembers) {
-		return fmt.Sprintf("the metasrv leader, because the bootstrap of the cluster was interrupted. If there is no metasrv leader, "+
-			"start this member with the --initial-cluster of its first start, which named %s", strings.Join(initialMembers, ", ")), nil
+		waiting.reason = fmt.Sprintf("the metasrv leader, because the bootstrap of the cluster was interrupted. If there is no metasrv leader, "+
+			"start this member with the --initial-cluster of its first start, which named %s", strings.Join(initialMembers, ", "))
+		return waiting, nil
 	}
 	return bs.tryCreateCluster(ctx)
 }

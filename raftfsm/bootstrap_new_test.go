@@ -31,7 +31,7 @@ func TestInitialMembersWaitForEachOther(t *testing.T) {
 			if _, leads := c.nodes[i].Leadership(); leads || c.nodes[i].ClusterID() != 0 {
 				t.Errorf("member %s has bootstrapped a cluster without member c", c.servers[i].ID)
 			}
-			if w := c.nodes[i].Status().Waiting; !strings.Contains(w, "c at c:3003 does not answer") {
+			if w := c.nodes[i].Status().Waiting; !strings.Contains(w, "c at c:3003 does not answer") || !c.nodes[i].Status().InitialMemberSilent {
 				t.Errorf("member %s waits for %q", c.servers[i].ID, w)
 			}
 		}

@@ -49,7 +49,8 @@ func TestMemberIsReplacedUnderWrites(t *testing.T) {
 		}()
 		d := c.join("d")
 		eventually(t, "the new member says what it waits for", func() bool {
-			return strings.Contains(c.nodes[d].Status().Waiting, "metactl member add d --raft-addr d:3003")
+			s := c.nodes[d].Status()
+			return s.JoinCommand == "metactl member add d --raft-addr d:3003" && strings.HasSuffix(s.Waiting, ". Run: "+s.JoinCommand)
 		})
 		at := leader.ConfigurationIndex()
 		if _, err := leader.PromoteMember(ctx, "d", MemberChangeOptions{}); !errors.Is(err, metasrv.ErrMemberNotFound) {

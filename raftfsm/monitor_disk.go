@@ -18,12 +18,18 @@ import (
 type diskShortage struct {
 	level disk.Level
 	cause string
+	// full has the ids of the voters whose disks are full.
+	full []string
 }
 
 // checkQuorumDiskSpace returns ErrDiskFull if the cluster-wide disk shortage is at the given level
 // or worse.
 func (mm *memberMonitor) checkQuorumDiskSpace(threshold disk.Level) error {
-	s := mm.shortage.Load()
+	return mm.shortage.Load().check(threshold)
+}
+
+// check returns ErrDiskFull if s is at the given level or worse. s may be nil.
+func (s *diskShortage) check(threshold disk.Level) error {
 	if s == nil || s.level < threshold {
 		return nil
 	}
@@ -33,7 +39,7 @@ func (mm *memberMonitor) checkQuorumDiskSpace(threshold disk.Level) error {
 // quorumDiskShortage returns a diskShortage if fewer than a quorum of the voters in reports respond
 // and have enough space. It returns nil if no disk is full, even if many voters are unresponsive.
 func quorumDiskShortage(reports []memberReport) *diskShortage {
-	var causes, silent []string
+	var causes, silent, full []string
 	with := map[disk.Level]int{} // responsive voters per disk level
 	for _, v := range reports {
 		if v.missedPolls >= maxMissedPolls {
@@ -42,6 +48,7 @@ func quorumDiskShortage(reports []memberReport) *diskShortage {
 		}
 		if v.diskLevel != disk.LevelOK {
 			causes = append(causes, fmt.Sprintf("the disk of member %s is full", v.id))
+			full = append(full, v.id)
 		}
 		with[v.diskLevel]++
 	}
@@ -49,7 +56,7 @@ func quorumDiskShortage(reports []memberReport) *diskShortage {
 	if len(causes) == 0 || with[disk.LevelOK] >= need {
 		return nil
 	}
-	s := &diskShortage{level: disk.LevelExhausted, cause: strings.Join(append(causes, silent...), ", ")}
+	s := &diskShortage{level: disk.LevelExhausted, cause: strings.Join(append(causes, silent...), ", "), full: full}
 	if with[disk.LevelOK]+with[disk.LevelLow] >= need {
 		s.level = disk.LevelLow
 	}

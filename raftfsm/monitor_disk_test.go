@@ -66,7 +66,7 @@ func TestWritesAreRefusedWhereNoMajorityHasSpace(t *testing.T) {
 		if !errors.Is(err, metasrv.ErrDiskFull) || !strings.Contains(err.Error(), "member "+c.servers[b].ID+" is full") {
 			t.Errorf("a write that no majority has space for ended with %v; want ErrDiskFull that names the members", err)
 		}
-		if leader.Status().DiskFull == nil {
+		if s := leader.Status(); s.DiskFull == nil || len(s.FullVoters()) != 2 {
 			t.Error("the status of the metasrv leader doesn't say that writes are refused")
 		}
 		if _, err := leader.Propose(within(t, time.Minute), duty); err != nil {

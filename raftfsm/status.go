@@ -1,7 +1,7 @@
 package raftfsm
 
 import (
-	"cmp"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -45,6 +45,10 @@ type Status struct {
 	// Waiting describes what a new member is waiting for to bootstrap or join. Otherwise it is
 	// empty.
 	Waiting string
+	// JoinCommand is the command that an operator must run to end that wait, or empty.
+	JoinCommand string
+	// InitialMemberSilent is true if the member waits for an initial member that doesn't respond.
+	InitialMemberSilent bool
 	// ClaimedBy is a message for the operator if a different cluster also lists this member in its
 	// raft configuration. Otherwise it is empty.
 	ClaimedBy string
@@ -65,6 +69,8 @@ type Status struct {
 	// return while this member or the quorum lacks disk space, or nil.
 	DiskFreeBytes uint64
 	DiskFull      error
+	// shortage is set if DiskFull is about the quorum.
+	shortage *diskShortage
 	// DiskOut is true if the disk is too full for any write, so that a follower falls behind.
 	DiskOut bool
 	// FeedBytes is the size of the changes that are buffered for watches. LogCacheBytes and
@@ -74,6 +80,10 @@ type Status struct {
 	// metasrv leader itself.
 	LastContact time.Time
 }
+
+// FullVoters returns the ids of the voters with full disks if DiskFull is about the quorum. It
+// returns nil if DiskFull is nil, or is about the disk of this member.
+func (s Status) FullVoters() []string { return slices.Clone(derefOrZero(s.shortage).full) }
 
 // Status returns the current status of this member.
 func (n *Node) Status() Status {
@@ -91,8 +101,12 @@ func (n *Node) Status() Status {
 		CaughtUp: n.catchUp.hasCaughtUp(),
 
 		DiskFreeBytes: n.storage.disk.FreeBytes(),
-		DiskFull:      cmp.Or(n.storage.disk.CheckLevel(disk.LevelLow), n.monitor.checkQuorumDiskSpace(disk.LevelLow)),
+		DiskFull:      n.storage.disk.CheckLevel(disk.LevelLow),
 		DiskOut:       n.storage.disk.IsExhausted(),
+	}
+	if s.DiskFull == nil {
+		s.shortage = n.monitor.shortage.Load()
+		s.DiskFull = s.shortage.check(disk.LevelLow)
 	}
 	_, s.FeedBytes = n.fsm.Feed.Remembered()
 	s.LogCacheEntries, s.LogCacheBytes = n.group.logCache.Size()
@@ -103,7 +117,8 @@ func (n *Node) Status() Status {
 	s.Process, s.Twin, s.LeaderPriority = n.duplicates.processID, n.duplicates.duplicateAddr(), n.steering.leaderPriority()
 	s.MissingVoters = missingVoterCount(machine.MemberPlan(&n.fsm.Applied), n.group.configuration())
 	s.ConfigurationIndex = n.ConfigurationIndex()
-	s.Waiting = n.bootstrap.currentWaitReason()
+	wait := n.bootstrap.currentWaitReason()
+	s.Waiting, s.JoinCommand, s.InitialMemberSilent = wait.String(), wait.command, wait.memberSilent
 	if s.State != raft.Leader.String() {
 		s.LastContact = n.group.raft.LastContact()
 	}
