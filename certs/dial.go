@@ -146,23 +146,26 @@ func (c *clientConn) Write(b []byte) (int, error) {
 	return n, c.annotateError(err)
 }
 
+// ErrNotAllowed means that a server has refused a certificate, probably for its name or its role.
+var ErrNotAllowed = errors.New("may not be allowed there")
+
 // annotateError adds context to err if the server rejected the local certificate. TLS alerts carry
 // no details, so the returned error describes the certificate and the likely cause.
 func (c *clientConn) annotateError(err error) error {
 	if err == nil || c.localCert == nil || !IsAlert(err) || !strings.Contains(err.Error(), "certificate") {
 		return err
 	}
-	cause := ""
+	refusal := fmt.Errorf("it refuses the %s", Describe(c.localCert))
 	switch {
 	case !strings.HasSuffix(err.Error(), "bad certificate"):
 	case !hasUsage(c.localCert, x509.ExtKeyUsageClientAuth):
-		cause = ", which lacks the extended key usage clientAuth"
+		refusal = fmt.Errorf("%w, which lacks the extended key usage clientAuth", refusal)
 	case RoleOf(c.localCert) == "":
-		cause = ", which names no role, and whose name may not be allowed there"
+		refusal = fmt.Errorf("%w, which names no role, and whose name %w", refusal, ErrNotAllowed)
 	default:
-		cause = ", whose name or role may not be allowed there"
+		refusal = fmt.Errorf("%w, whose name or role %w", refusal, ErrNotAllowed)
 	}
-	return &HandshakeError{c.addr, fmt.Errorf("it refuses the %s%s: %w", Describe(c.localCert), cause, err)}
+	return &HandshakeError{c.addr, fmt.Errorf("%w: %w", refusal, err)}
 }
 
 // Close closes the connection.
