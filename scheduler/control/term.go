@@ -70,11 +70,11 @@ type Term struct {
 	// forecast. It is optional, and must not be set after the loops start.
 	Expected func(metasrv.NodeID) (load.Load, bool)
 
-	ctx         context.Context
-	flags       Flags
-	settings    atomic.Pointer[Settings]
-	stormReason atomic.Pointer[string]
-	requests    inFlightRequests
+	ctx      context.Context
+	flags    Flags
+	settings atomic.Pointer[Settings]
+	storm    atomic.Pointer[Halt]
+	requests inFlightRequests
 }
 
 // Begin initialises a term that lasts until ctx is cancelled. It creates the cluster settings, the

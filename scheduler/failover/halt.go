@@ -53,8 +53,10 @@ func detectMassFailure(t *heartbeat.Tracker, statuses []heartbeat.NodeStatus, ca
 	if n < 2 || n*100 <= all*int(maxPercent) {
 		return control.Halt{}
 	}
-	return control.Halt{Kind: control.HaltStorm, Reason: fmt.Sprintf("%d of %d datanodes are silent since about the same time, which is more than %d %%: more likely the network or "+
-		"metasrv is at fault; bring them back, or, if they are lost, raise the limit with: metactl config set max-failed-percent %d", n, all, maxPercent, (n*100+all-1)/all)}
+	cause := fmt.Sprintf("%d of %d datanodes are silent since about the same time, which is more than %d %%: more likely the network or metasrv is at fault",
+		n, all, maxPercent)
+	command := fmt.Sprintf("metactl config set max-failed-percent %d", (n*100+all-1)/all)
+	return control.NewHalt(control.HaltStorm, cause, "bring them back, or, if they are lost, raise the limit with", command, 0)
 }
 
 // maxCountInWindow returns the maximum number of values in any window of length span. It sorts

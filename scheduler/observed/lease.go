@@ -36,6 +36,11 @@ type NodeLeaseWait struct {
 	Regions int
 }
 
+// Describe formats w as a message for operators.
+func (w NodeLeaseWait) Describe(now time.Time) string {
+	return fmt.Sprintf("regions that node %d leads wait until %s for its last lease", w.Node, ClockTime(w.Until, now))
+}
+
 // LeaseWaits returns the unexpired leases that block region elections, at most one per node. It
 // omits short waits, as Tracker.BlockingLeases does.
 func LeaseWaits(ctx context.Context, v state.View, t *heartbeat.Tracker, placed *Counter, now time.Time) ([]NodeLeaseWait, error) {
@@ -65,7 +70,7 @@ func DescribeLeaseWaits(ctx context.Context, v state.View, t *heartbeat.Tracker,
 	}
 	var list []string
 	for _, w := range waits {
-		list = append(list, fmt.Sprintf("regions that node %d leads wait until %s for its last lease", w.Node, ClockTime(w.Until, now)))
+		list = append(list, w.Describe(now))
 	}
 	return list
 }
