@@ -114,9 +114,9 @@ func TestEndingCertificatesAreNotices(t *testing.T) {
 	m := startLeader(t)
 	m.monitor.Certificates = ofM1
 	m.node.mu.Lock()
-	m.node.otherNotices = monitor.CertificateNotices(ofM2, "m2", late)
+	m.node.otherNotices = health.Texts(monitor.CertificateNotices(ofM2, "m2", late))
 	m.node.mu.Unlock()
-	ending := m.monitor.Notices(late)
+	ending := health.Texts(m.monitor.Notices(late))
 	if len(ending) != 3 || !strings.HasPrefix(ending[0], "the certificate of member m1 for its client and peer ports ends at ") ||
 		!strings.Contains(ending[0], "metactl cert create-member m1 --renew") ||
 		!strings.HasPrefix(ending[1], "the CA for the client and peer ports of the members ends at ") ||

@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/common/expfmt"
 
+	"github.com/metasrv/metasrv/internal/health"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -26,7 +27,7 @@ func TestSchedulerNoticesAndMetrics(t *testing.T) {
 				_, err = expfmt.MetricFamilyToText(&text, f)
 			}
 		}
-		all := m.monitor.Notices(time.Now())
+		all := health.Texts(m.monitor.Notices(time.Now()))
 		if err != nil || len(all) != notices || !contains(text.String()+strings.Join(all, "\n"), parts...) {
 			t.Errorf("%v\n%s%q\nwant %d notices, and %q", err, text.String(), all, notices, parts)
 		}

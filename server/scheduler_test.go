@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/health"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/memory"
@@ -87,7 +88,7 @@ func (fakeLoop) WhyNotMoved(id metasrv.RegionID) []string {
 func TestFlappingDatanodesAreANotice(t *testing.T) {
 	m := startLeader(t)
 	m.member.Term().Scheduler = fakeLoop{}
-	if n := m.monitor.Notices(time.Now()); len(n) != 1 || !contains(n[0], "node 3 has come back", "1 more node", "metactl node drain 3") {
+	if n := health.Texts(m.monitor.Notices(time.Now())); len(n) != 1 || !contains(n[0], "node 3 has come back", "1 more node", "metactl node drain 3") {
 		t.Errorf("the notices are %q", n)
 	}
 }

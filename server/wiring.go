@@ -147,6 +147,10 @@ func (s *Server) startLoops() {
 	for _, loop := range []func(context.Context) error{s.services.hub.Run, s.refreshHealthLoop, s.reportOverriddenFlags, s.awaitNodeFailure, s.loads.ReplicateFromLeader} {
 		s.background.Go(func() error { return loop(s.backgroundCtx) })
 	}
+	s.background.Go(func() error {
+		s.monitor.WatchProblems(s.backgroundCtx)
+		return nil
+	})
 	if peers, encrypts := s.cfg.Network.(*peernet.TLS); encrypts {
 		s.background.Go(func() error {
 			s.monitor.ProbePeers(s.backgroundCtx, peers)

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -145,7 +146,7 @@ func (s *scriptEnv) metactl(ts *testscript.TestScript, neg bool, args []string) 
 		a.timeout = defaultTimeout // the help shows it
 	}
 	code := a.run(context.Background(), args, ts.Getenv)
-	fmt.Fprint(ts.Stdout(), s.hideAddresses(out.String()))
+	fmt.Fprint(ts.Stdout(), hideCheckTimes(s.hideAddresses(out.String())))
 	fmt.Fprint(ts.Stderr(), s.hideAddresses(errOut.String()))
 	if code != 0 {
 		fmt.Fprintf(ts.Stderr(), "[exit %d]\n", code)
@@ -153,6 +154,11 @@ func (s *scriptEnv) metactl(ts *testscript.TestScript, neg bool, args []string) 
 	if neg != (code != 0) {
 		ts.Fatalf("exit code %d: %s", code, errOut.String())
 	}
+}
+
+// hideCheckTimes replaces the start times of health problems, which may be the current time.
+func hideCheckTimes(text string) string {
+	return regexp.MustCompile(`("sinceMs": )"\d+"(,\s+"description")`).ReplaceAllString(text, `$1"TIME"$2`)
 }
 
 // hideAddresses replaces the ports of the members by fixed ports of the same width, so that tables

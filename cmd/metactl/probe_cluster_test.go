@@ -56,8 +56,8 @@ func TestKnownCausesReplaceTheUsualAdvice(t *testing.T) {
 		reported []*metasrvpb.Problem
 	}{
 		"although the other members hear member m2": {other: hangs},
-		"the disk of member m2":                     {deaf, []*metasrvpb.Problem{health.DiskSlow("m2", time.Second).ToProto(health.KindSlowDisk, "m2")}},
-		"member m3 responds at":                     {deaf, []*metasrvpb.Problem{health.WrongMemberAtAddress("m2", "m2:3003", "m3", 0).ToProto(health.KindWrongAddress, "m2")}},
+		"the disk of member m2":                     {deaf, []*metasrvpb.Problem{health.DiskSlow("m2", time.Second).ToProto()}},
+		"member m3 responds at":                     {deaf, []*metasrvpb.Problem{health.WrongMemberAtAddress("m2", "m2:3003", "m3", 0).ToProto()}},
 	} {
 		leader := probeResult{id: "m1", status: &metasrvpb.StatusResponse{Member: m1, Leader: m1, LeaderReady: true, Problems: test.reported}}
 		v := health.Evaluate(buildHealthInput([]probeResult{leader, test.other}, []*metasrvpb.Member{m1, m2}))

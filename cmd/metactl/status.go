@@ -149,6 +149,7 @@ func (a *app) checkCluster(ctx context.Context) (healthCheckResult, error) {
 	}
 
 	cluster := buildHealthInput(results, members)
+	cluster.Now = time.Now()
 	cluster.ProbeProblems = append(found.problems, cluster.ProbeProblems...)
 	if cluster.Leader != nil && len(members) == 0 {
 		cluster.ProbeProblems = append(cluster.ProbeProblems, health.MemberListUnavailable())

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -20,15 +21,13 @@ import (
 // exampleProblems has problems of each kind, by the function that makes them.
 func exampleProblems() map[string][]health.Problem {
 	former, current := metasrv.TableName{Catalog: "c", Schema: "s", Table: "t"}, metasrv.TableName{Catalog: "c", Schema: "s", Table: "u"}
-	const (
-		silent   = "10.0.0.3:3002 does not respond: connection refused"
-		founders = "all initial members of the new cluster: m3 at 10.0.0.3:3003 does not respond"
-		add      = "a cluster to add it as member m4. Run: metactl member add m4 --raft-addr 10.0.0.4:3003"
-	)
+	const silent = "10.0.0.3:3002 does not respond: connection refused"
+	founders := health.JoinWait{Reason: "all initial members of the new cluster: m3 at 10.0.0.3:3003 does not respond", MemberSilent: true}
+	add := health.JoinWait{Reason: "a cluster to add it as member m4", Command: "metactl member add m4 --raft-addr 10.0.0.4:3003"}
 	all := map[string][]health.Problem{
 		"MemberUnresponsive":    {health.MemberUnresponsive("m3", time.Minute)},
 		"MemberUnreachable":     {health.MemberUnreachable("m3", silent, true), health.MemberUnreachable("m3", silent, false)},
-		"EndpointUnknown":       {health.EndpointUnknown(silent, []string{"10.0.0.1:3002", "10.0.0.2:3002"})},
+		"EndpointUnknown":       {health.EndpointUnknown("10.0.0.3:3002", silent, []string{"10.0.0.1:3002", "10.0.0.2:3002"})},
 		"MemberAddressUnknown":  {health.MemberAddressUnknown("m3", true), health.MemberAddressUnknown("m3", false)},
 		"MemberNotReady":        {health.MemberNotReady("m3", "its state is old", true), health.MemberNotReady("m4", "its state is old", false)},
 		"MemberNotJoined":       {health.MemberNotJoined("m4", add), health.MemberNotJoined("m4", founders)},
@@ -47,10 +46,10 @@ func exampleProblems() map[string][]health.Problem {
 		"Quarantined":           {health.Quarantined(77)},
 		"TablesOrphaned":        {health.TablesOrphaned(77, 2)},
 		"TablesRenamed":         {health.TablesRenamed([]string{"greptime.public.t_1024"})},
-		"GroupUnhealthy":        {health.GroupUnhealthy("group g1: its writer, node 1, sends no heartbeats")},
-		"FailoverPaused":        {health.FailoverPaused("maintenance mode is on since 2026-12-21 14:05:10 UTC (new switch); end it with: metactl maintenance off")},
-		"ClaimedByOtherCluster": {health.ClaimedByOtherCluster("member m2 works in cluster 5, but cluster 77 also lists it as a member")},
-		"EndpointUnreachable":   {health.EndpointUnreachable(silent)},
+		"GroupUnhealthy":        {health.GroupUnhealthy("g1", "group g1: its writer, node 1, sends no heartbeats")},
+		"FailoverPaused":        {health.FailoverPaused("maintenance mode is on", "end it with", "metactl maintenance off")},
+		"ClaimedByOtherCluster": {health.ClaimedByOtherCluster("m2", "member m2 works in cluster 5, but cluster 77 also lists it as a member")},
+		"EndpointUnreachable":   {health.EndpointUnreachable("10.0.0.3:3002", silent)},
 		"ClusterIDMismatch":     {health.ClusterIDMismatch("10.0.0.1:3002", 77, "10.0.0.2:3002", 5)},
 		"ClusterIncarnationMismatch": {
 			health.ClusterIncarnationMismatch(77, health.EndpointIncarnation{Endpoint: "10.0.0.1:3002"}, health.EndpointIncarnation{Endpoint: "10.0.0.2:3002", ID: 9, Generation: 1}),
@@ -66,7 +65,7 @@ func exampleProblems() map[string][]health.Problem {
 		"ForwardingFails":             {health.ForwardingFails("m1", "m2", "10.0.0.2:3002", "connection refused")},
 		"DiskSlow":                    {health.DiskSlow("m1", time.Second)},
 		"MembersOnLoopback":           {health.MembersOnLoopback([]string{"m1", "m2"}, "127.0.0.1:3002")},
-		"MembersMissing":              {health.MembersMissing(2, []string{"m2", "m3"}, "recovery")},
+		"MembersMissing":              {health.MembersMissing(2, []string{"m2", "m3"}, true)},
 		"PromotionPending":            {health.PromotionPending("m4")},
 		"NodeBreaksProtocol":          {health.NodeBreaksProtocol(1, "its report of region 1024/0 lacks role", 2)},
 		"NewerThanRestore":            {health.NewerThanRestore(1, 1024<<32)},
@@ -99,8 +98,8 @@ func exampleProblems() map[string][]health.Problem {
 		"BootstrapPending":             {health.BootstrapPending("m1", founders), health.BootstrapPending("m4", add)},
 		"MemberStarting":               {health.MemberStarting()},
 		"LeaderNotReady":               {health.LeaderNotReady("m1")},
-		"DiskFull":                     {health.DiskFull("the disk of member m2 is full")},
-		"FailoverAwaitsLeaseExpiry":    {health.FailoverAwaitsLeaseExpiry("regions that node 3 leads wait until 14:05:10 UTC for its last lease")},
+		"DiskFull":                     {health.DiskFull("the disk of member m2 is full", []string{"m2"})},
+		"FailoverAwaitsLeaseExpiry":    {health.FailoverAwaitsLeaseExpiry(3, "regions that node 3 leads wait until 14:05:10 UTC for its last lease")},
 	}
 	for c := range health.PlacementFixTableExcluded + 1 {
 		all["RuleViolated"] = append(all["RuleViolated"], health.RuleViolated("eu", 2, 1024<<32, "", nil, c), health.RuleViolated("eu", 2, 1024<<32, "no live datanode has zone=eu", nil, c))
@@ -113,15 +112,15 @@ func exampleProblems() map[string][]health.Problem {
 	all["RestoredTokensUnconfirmed"] = []health.Problem{health.RestoredTokensUnconfirmed([]string{"ann (admin)"})}
 	all["SettingsDiffer"] = []health.Problem{health.SettingsDiffer(health.MemberSettings{"m1": {Auth: true}, "m2": {}})}
 	all["PeerIdentityUnchecked"] = []health.Problem{health.PeerIdentityUnchecked([]string{"m1"})}
-	for _, cause := range []string{"needs TLS", "expired", "unknown authority", "may not be allowed", "is valid for"} {
-		all["PeerTLSFails"] = append(all["PeerTLSFails"], health.PeerTLSFails("m1", "m2", errors.New(cause)))
+	for fault, cause := range []string{"is valid for", "needs TLS", "expired", "unknown authority", "may not be allowed"} {
+		all["PeerTLSFails"] = append(all["PeerTLSFails"], health.PeerTLSFails("m1", "m2", health.TLSFault(fault), errors.New(cause)))
 	}
 	for _, kind := range health.CredentialKinds() {
 		all["CredentialExpires"] = append(all["CredentialExpires"], health.CredentialExpires(health.CredentialExpiry{Kind: kind, Name: "dn7", Role: "datanode", Node: 7}, time.Time{}))
 	}
 	for refusal := range health.NotAMember + 1 {
 		for _, id := range []string{"m2", ""} {
-			all["CallerRefused"] = append(all["CallerRefused"], health.CallerRefused(id, "10.0.0.2:3002 refuses", refusal))
+			all["CallerRefused"] = append(all["CallerRefused"], health.CallerRefused(id, "10.0.0.2:3002", "10.0.0.2:3002 refuses", refusal))
 		}
 	}
 	for step := range metasrvpb.RegionStep_name {
@@ -136,29 +135,35 @@ func exampleProblems() map[string][]health.Problem {
 	return all
 }
 
-// Each health problem names a command that fixes it, or that waits until it resolves. Each command
-// that a problem names exists.
+// Each health problem has a kind, a severity, subjects, and a command that fixes it or that waits
+// until it resolves. Each command of its steps exists.
 func TestEachProblemHasARemedy(t *testing.T) {
-	command := regexp.MustCompile(`: ((?:metactl|metasrv|systemctl|rm) .+?)(?:[.,;] |$)`)
-	// These commands only show something, so they are not enough.
-	looks := regexp.MustCompile(`^metactl (status$|debug |\w+ (list|get|show|status)\b)`)
+	ofWholeCluster := []string{
+		"BackupOverdue", "CAExpires", "FailoverPaused", "HeartbeatsSlowedDown", "LeaderBehind", "LeaderUnreachable", "LeaseTooShortForLeaderChange",
+		"MemberListUnavailable", "MemberStarting", "NoLeader", "Quarantined", "RestoredTokensUnconfirmed", "SchedulerPaused", "StatesDiverged",
+		"StatsUnavailable", "TLSPreventsElection", "TablesOrphaned",
+	}
 	examples := exampleProblems()
-	for _, kind := range kindsOfProblems(t) {
-		if len(examples[kind]) == 0 {
-			t.Errorf("health.%s is missing in exampleProblems", kind)
+	for _, name := range kindsOfProblems(t) {
+		if len(examples[name]) == 0 {
+			t.Errorf("health.%s is missing in exampleProblems", name)
 		}
-		for _, p := range examples[kind] {
-			fixes := false
-			for _, found := range command.FindAllStringSubmatch(p.String(), -1) {
-				fixes = fixes || !looks.MatchString(found[1])
-				for line := range strings.SplitSeq(found[1], " && ") {
-					if err := checkRemedy(line); err != nil {
-						t.Errorf("%s: %s: %v", kind, line, err)
+		for _, p := range health.ToProtos(examples[name]) {
+			if p.Kind == "" || p.Severity == 0 || p.Description == "" || (len(p.Subjects) == 0) != slices.Contains(ofWholeCluster, name) {
+				t.Errorf("%s needs a kind, a severity, a description and subjects: %v", name, p)
+			}
+			if words := strings.Fields(p.Command); len(words) == 0 || len(words) > 2 && slices.Contains([]string{"list", "get", "show", "status"}, words[2]) {
+				t.Errorf("%s: no command fixes %v", name, p)
+			}
+			for _, step := range p.Steps {
+				if strings.Contains(p.Description+step.Advice, "metactl ") {
+					t.Errorf("%s has a command in a text: %v", name, p)
+				}
+				for line := range strings.SplitSeq(step.Command, " && ") {
+					if err := checkRemedy(line); line != "" && err != nil {
+						t.Errorf("%s: %s: %v", name, line, err)
 					}
 				}
-			}
-			if !fixes {
-				t.Errorf("%s: no command fixes %q", kind, p)
 			}
 		}
 	}
@@ -170,7 +175,8 @@ func checkRemedy(line string) error {
 	if args, is := strings.CutPrefix(line, "metactl "); is {
 		return checkCommand(args)
 	}
-	others := regexp.MustCompile(`^(metasrv (recover|restore|rebuild)|systemctl (start|stop|restart|reload|disable --now) metasrv|mv \S+ \S+|rm -r ROLLBACK-FOLDER)$`)
+	others := regexp.MustCompile(`^(metasrv (recover|restore|rebuild)|systemctl (start|stop|restart|reload|disable --now) metasrv|mv \S+ \S+|` +
+		`rm -r ROLLBACK-FOLDER|timedatectl set-ntp true)$`)
 	if !others.MatchString(line) {
 		return errors.New("the test doesn't know this command")
 	}

@@ -78,11 +78,11 @@ func unreachableProblems(results []probeResult, hasLeader bool) (faults []health
 		switch {
 		case hasLeader && health.IsAuthMissing(leaderOf(results).status.GetProblems(), a.id): // already reported by the leader
 		case a.id == "" && hasLeader:
-			faults = append(faults, health.EndpointUnknown(a.failureMessage(), working))
+			faults = append(faults, health.EndpointUnknown(a.endpoint, a.failureMessage(), working))
 		case a.failureKind().serverResponded():
-			faults = append(faults, health.CallerRefused(a.id, a.failureMessage(), failureCauseOf(a.err).refusal))
+			faults = append(faults, health.CallerRefused(a.id, a.endpoint, a.failureMessage(), failureCauseOf(a.err).refusal))
 		case a.id == "":
-			faults = append(faults, health.EndpointUnreachable(a.failureMessage()))
+			faults = append(faults, health.EndpointUnreachable(a.endpoint, a.failureMessage()))
 		case a.activeInRaft && !a.finishedInTime():
 			faults = append(faults, health.ClientPortHangs(a.id, a.failureMessage(), a.id == reportedLeaderID(results)))
 		default:
@@ -99,7 +99,7 @@ func noLeaderProblem(results []probeResult) health.Problem {
 		return health.TLSPreventsElection()
 	}
 	if first := firstIfAllAwaitingJoin(results); first != nil {
-		return health.BootstrapPending(first.id, first.status.WaitsFor)
+		return health.BootstrapPending(first.id, health.JoinWaitOf(first.status))
 	}
 	if wrong := missingLeaderText(results); wrong != msgNoLeader {
 		return health.LeaderUnreachable(wrong)
@@ -127,7 +127,7 @@ func isolatedMemberProblems(results []probeResult, leader *probeResult) (faults 
 func claimedByOtherClusterProblems(results []probeResult) (faults []health.Problem) {
 	for _, a := range results {
 		if claim := a.status.GetClaimedBy(); claim != "" {
-			faults = append(faults, health.ClaimedByOtherCluster(claim))
+			faults = append(faults, health.ClaimedByOtherCluster(a.id, claim))
 		}
 	}
 	return faults

@@ -17,5 +17,7 @@ func NodeLacksAbilities(node metasrv.NodeID, missing metasrvpb.AbilitySet, repli
 	if otherNodeCount > 0 {
 		text += ". Abilities are missing on " + plural(uint64(otherNodeCount), "more node")
 	}
-	return Problem{text, fmt.Sprintf("Upgrade the datanode again, or move its replicas away: metactl node drain %d", node)}
+	return degraded(KindMissingAbility, "%s", text).
+		suchAs(nodeSubject(node)).
+		run("Upgrade the datanode again, or move its replicas away", fmt.Sprintf("metactl node drain %d", node))
 }

@@ -7,7 +7,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
+	"time"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -38,6 +38,8 @@ type Status struct {
 	Problems []string `json:"problems"`
 	// Notices are warnings that don't affect State.
 	Notices []string `json:"notices,omitempty"`
+	// Details has the problems and then the notices, for programs.
+	Details []Problem `json:"details"`
 }
 
 // Cluster is the input of Evaluate: the observed state of a cluster.
@@ -50,6 +52,8 @@ type Cluster struct {
 	ProbeProblems []Problem
 	// Stats holds the cluster-wide node and region counts, or nil if they are unavailable.
 	Stats *metasrvpb.StatsResponse
+	// Now is the time of the check. It is the start of each problem for which no member has a time.
+	Now time.Time
 }
 
 // Member is the observed state of one member.
@@ -64,23 +68,43 @@ type Member struct {
 
 // Evaluate returns the health status of a cluster.
 func Evaluate(c Cluster) Status {
-	v := Status{State: Healthy, MemberFailures: c.toleratedMemberFailures(), Problems: []string{}, Notices: c.notices()}
-	for _, p := range c.ReportedProblems() {
-		v.Problems = append(v.Problems, p.GetText())
+	all := c.Problems()
+	if c.Leader == nil && stateOf(all) != Unavailable {
+		all = slices.Insert(all, 0, NoLeader())
 	}
-	for _, p := range slices.Concat(c.ProbeProblems, c.notReadyMemberProblems(), c.writeBlockingProblems(), leaderProblems(c.Leader), regionProblems(c.Stats)) {
-		v.Problems = append(v.Problems, p.String())
+	c.fillStartTimes(all)
+	problems, notices := SplitNotices(all)
+	v := Status{
+		State:          stateOf(all),
+		MemberFailures: c.toleratedMemberFailures(),
+		Problems:       append([]string{}, Texts(problems)...), // never null in JSON
+		Notices:        Texts(notices),
+		Details:        append([]Problem{}, all...),
 	}
 	if c.Stats != nil {
 		v.DatanodeFailures = c.Stats.DatanodeFailures
 	}
-	switch {
-	case !c.Leader.GetLeaderReady() || c.Leader.GetDiskFull() != "" || c.Leader.GetSplit() != "":
-		v.State = Unavailable
-	case len(v.Problems) > 0:
-		v.State = Degraded
-	}
 	return v
+}
+
+// Problems returns the problems and then the notices of the cluster. Some lack a start time.
+func (c *Cluster) Problems() []Problem {
+	return slices.Concat(FromProtos(c.ReportedProblems()), c.ProbeProblems, c.notReadyMemberProblems(), c.writeBlockingProblems(),
+		leaderProblems(c.Leader), regionProblems(c.Stats), c.notices())
+}
+
+// stateOf returns the State for the highest severity. An unknown severity counts as degraded.
+func stateOf(problems []Problem) State {
+	state := Healthy
+	for _, p := range problems {
+		if p.severity == severityUnavailable {
+			return Unavailable
+		}
+		if p.severity != severityNotice {
+			state = Degraded
+		}
+	}
+	return state
 }
 
 // toleratedMemberFailures returns the number of further voter failures that the cluster tolerates
@@ -107,9 +131,10 @@ func (c *Cluster) notReadyMemberProblems() (problems []Problem) {
 	}
 	for _, m := range c.Members {
 		switch s := m.Status; {
-		case s.GetWaitsFor() != "" && hasTLSProblem(s.GetProblems()), hasProblem(c.Leader.GetProblems(), KindPeerTLS, m.ID), IsAuthMissing(c.Leader.GetProblems(), m.ID): // already reported as a TLS or auth problem
+		case s.GetWaitsFor() != "" && hasTLSProblem(s.GetProblems()), hasProblem(c.Leader.GetProblems(), KindPeerTLS, m.ID),
+			IsAuthMissing(c.Leader.GetProblems(), m.ID): // already reported as a TLS or auth problem
 		case s.GetWaitsFor() != "":
-			problems = append(problems, MemberNotJoined(m.ID, s.GetWaitsFor()))
+			problems = append(problems, MemberNotJoined(m.ID, JoinWaitOf(s)))
 		case s.GetLeader() == nil || s.GetDiskFull() != "" || HasLogConflict(s.GetProblems(), m.ID): // already reported as another problem
 		case s.GetNotReady() != "":
 			problems = append(problems, MemberNotReady(m.ID, s.GetNotReady(), m.Voter))
@@ -120,67 +145,66 @@ func (c *Cluster) notReadyMemberProblems() (problems []Problem) {
 
 // notices returns the leader's notices, plus a reminder for each non-voter that is ready for
 // promotion.
-func (c *Cluster) notices() []string {
+func (c *Cluster) notices() []Problem {
+	_, notices := SplitNotices(detailsOf(c.Leader))
 	if !c.Leader.GetLeaderReady() {
-		return c.Leader.GetNotices()
+		return notices
 	}
-	notices := slices.Clone(c.Leader.GetNotices())
+	notices = slices.DeleteFunc(notices, func(p Problem) bool { return p.kind == KindNonVoter }) // c.Members decides
 	for _, m := range c.Members {
 		s := m.Status
 		if m.NonVoter && s.GetLeader() != nil && s.GetNotReady() == "" && s.GetDiskFull() == "" && !hasProblem(c.Leader.GetProblems(), KindPromotionPending, m.ID) {
-			notices = append(notices, NonVoterNotPromoted(m.ID).String())
+			notices = append(notices, NonVoterNotPromoted(m.ID))
 		}
 	}
 	return notices
 }
 
 // writeBlockingProblems returns the problems that block writes: diverged states and full disks. A
-// full disk is listed once, even if several members report it.
+// full disk is listed once, even if several members report it. While there is a leader, only its
+// status makes the cluster unavailable.
 func (c *Cluster) writeBlockingProblems() (problems []Problem) {
-	split, shortage := "", ""
-	for _, m := range c.Members {
+	members := slices.Clone(c.Members)
+	if !slices.ContainsFunc(members, func(m Member) bool { return m.Status == c.Leader }) {
+		members = append(members, Member{ID: c.Leader.GetMember().GetId(), Status: c.Leader})
+	}
+	var split string
+	var shortage *metasrvpb.StatusResponse // reports the full disks of other members
+	for _, m := range members {
 		split = cmp.Or(split, m.Status.GetSplit())
-		if full := m.Status.GetDiskFull(); !mentionsFullDiskOf(full, m.ID) {
-			shortage = cmp.Or(shortage, full)
+		if m.Status.GetDiskFull() != "" && !slices.Contains(fullDisksOf(m.Status, members), m.ID) {
+			shortage = cmp.Or(shortage, m.Status)
 		}
 	}
 	if split != "" {
-		problems = append(problems, StatesDiverged(split))
+		problems = append(problems, StatesDiverged(split).unavailableIf(c.Leader.GetSplit() != ""))
 	}
-	if shortage != "" {
-		problems = append(problems, DiskFull(shortage))
+	listed := fullDisksOf(shortage, members)
+	if shortage != nil {
+		problems = append(problems, DiskFull(shortage.GetDiskFull(), listed).unavailableIf(c.Leader == nil || c.Leader.GetDiskFull() != ""))
 	}
-	for _, m := range c.Members {
-		if full := m.Status.GetDiskFull(); mentionsFullDiskOf(full, m.ID) && !mentionsFullDiskOf(shortage, m.ID) {
-			problems = append(problems, DiskFull(full))
+	for _, m := range members {
+		if ids := fullDisksOf(m.Status, members); slices.Contains(ids, m.ID) && !slices.Contains(listed, m.ID) {
+			problems = append(problems, DiskFull(m.Status.GetDiskFull(), ids).unavailableIf(m.Status == c.Leader))
 		}
 	}
 	return problems
 }
 
-// mentionsFullDiskOf reports whether a disk-full message refers to the given member.
-func mentionsFullDiskOf(full, member string) bool {
-	return strings.Contains(full, "the disk of member "+member+" is full")
-}
-
 // leaderProblems returns the problems in the leader's status s, such as quarantine or paused
 // failover.
 func leaderProblems(s *metasrvpb.StatusResponse) (problems []Problem) {
-	switch {
-	case s == nil:
-		return nil
-	case s.GetQuarantined():
+	if s.GetQuarantined() {
 		problems = append(problems, Quarantined(s.GetHeader().GetClusterId()))
-	case !s.GetLeaderReady():
+	}
+	if s != nil && !s.GetLeaderReady() {
 		problems = append(problems, LeaderNotReady(s.GetMember().GetId()))
-	case s.GetFailoverPaused() != "":
-		problems = append(problems, FailoverPaused(s.GetFailoverPaused()))
 	}
-	for _, wait := range s.GetLeaseWaits() {
-		problems = append(problems, FailoverAwaitsLeaseExpiry(wait))
-	}
-	for _, group := range s.GetGroupProblems() {
-		problems = append(problems, GroupUnhealthy(group))
+	pauseExplained := len(problems) > 0
+	for _, p := range detailsOf(s) {
+		if p.kind == KindLeaseWait || p.kind == KindGroupUnhealthy || p.kind == KindFailoverPaused && !pauseExplained {
+			problems = append(problems, p)
+		}
 	}
 	if n := s.GetOrphanedTables(); n > 0 {
 		problems = append(problems, TablesOrphaned(s.GetHeader().GetClusterId(), n))

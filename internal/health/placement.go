@@ -24,18 +24,21 @@ const (
 	PlacementFixTableExcluded
 )
 
-func (c PlacementFixMode) remedy() string {
+// withPlacementFix adds the steps that let the scheduler correct a placement.
+func (p Problem) withPlacementFix(c PlacementFixMode) Problem {
 	switch c {
 	case PlacementFixNeedsApproval:
-		return "The policy rules only advises. Look at its decisions: metactl decision list --policy rules. Then approve each: metactl decision approve ID"
+		return p.inspect("The policy rules only advises. Look at its decisions", "metactl decision list --policy rules").
+			run("Then approve each", "metactl decision approve ID")
 	case PlacementFixOff:
-		return "The policy rules is off. To let it correct this: metactl scheduler set rules auto"
+		return p.run("The policy rules is off. To let it correct this", "metactl scheduler set rules auto")
 	case PlacementFixPaused:
-		return "The scheduler is paused. To let it correct this: metactl scheduler resume"
+		return p.run("The scheduler is paused. To let it correct this", "metactl scheduler resume")
 	case PlacementFixTableExcluded:
-		return "Its table is excluded from moves. To let it move: metactl scheduler include TABLE"
+		return p.run("Its table is excluded from moves. To let it move", "metactl scheduler include TABLE")
 	default:
-		return "The policy rules corrects this if other datanodes have free capacity: metactl status --wait 30m. If it lasts, look for the reason: metactl scheduler status"
+		return p.run("The policy rules corrects this if other datanodes have free capacity", "metactl status --wait 30m").
+			inspect("If it lasts, look for the reason", "metactl scheduler status")
 	}
 }
 
@@ -44,10 +47,8 @@ func (c PlacementFixMode) remedy() string {
 // violated rule.
 func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle string, others map[string]uint64, c PlacementFixMode) Problem {
 	text := fmt.Sprintf("the placement rule %q is violated by %s, such as %s", rule, plural(n, "region"), region)
-	remedy := c.remedy()
 	if obstacle != "" {
 		text += ", and can't be followed: " + obstacle
-		remedy = fmt.Sprintf("Start datanodes that fit the rule, or remove it: metactl scheduler rule remove %s", rule)
 	}
 	var otherRules []string
 	for _, name := range slices.Sorted(maps.Keys(others)) {
@@ -56,7 +57,11 @@ func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle strin
 	if len(otherRules) > 0 {
 		text += ". Also violated: " + strings.Join(otherRules, ", ")
 	}
-	return Problem{text, remedy}
+	p := degraded(KindViolatedRule, "%s", text).suchAs(subject{subjectRule, rule}, regionSubject(region))
+	if obstacle != "" {
+		return p.run("Start datanodes that fit the rule, or remove it", "metactl scheduler rule remove "+rule)
+	}
+	return p.withPlacementFix(c)
 }
 
 // NodesOverbooked describes a datanode whose reserved throughput exceeds its capacity.
@@ -67,9 +72,19 @@ func NodesOverbooked(node metasrv.NodeID, otherNodeCount int, c PlacementFixMode
 	if otherNodeCount > 0 {
 		text += ". The same holds for " + plural(uint64(otherNodeCount), "more node")
 	}
-	remedy := c.remedy()
+	p := degraded(KindOverbookedNode, "%s", text).suchAs(nodeSubject(node)).withPlacementFix(c)
 	if someExcluded {
-		remedy += ". Excluded tables stay. To let one move: metactl scheduler include TABLE"
+		p = p.run("Excluded tables stay. To let one move", "metactl scheduler include TABLE")
 	}
-	return Problem{text, fmt.Sprintf("%s. Add a datanode if none has capacity left. To move a replica yourself: metactl region migrate REGION --from %d", remedy, node)}
+	return p.run("Add a datanode if none has capacity left. To move a replica yourself", fmt.Sprintf("metactl region migrate REGION --from %d", node))
+}
+
+// RegionsInOneZone describes n regions whose replicas are all in one zone. region is an example.
+// The two node ids are the source and the target of a suggested migration.
+func RegionsInOneZone(n uint64, region metasrv.RegionID, zone string, from, to metasrv.NodeID, c PlacementFixMode) Problem {
+	return notice("regions_in_one_zone", "all replicas of %s are in one zone, although there are datanodes in others. "+
+		"For example, region %s is only in zone %s", plural(n, "region"), region, zone).
+		suchAs(regionSubject(region)).
+		withPlacementFix(c).
+		run("To move a replica yourself", fmt.Sprintf("metactl region migrate %s --from %d --to %d", region, from, to))
 }

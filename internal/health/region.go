@@ -2,53 +2,40 @@ package health
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
+const (
+	kindRegionsLost       = "lost_regions"
+	kindRegionsUnwritable = "unwritable_regions"
+	kindRegionsShort      = "under_replicated_regions"
+)
+
 // RegionsLost describes n regions that have no complete replica on any datanode.
 func RegionsLost(n uint64, r *metasrvpb.RegionRemedy) Problem {
 	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK { // a full disk still has the rows
-		p := RegionsUnwritable(n, r)
-		p.fix += ". Only if the rows are gone there, restore the tables from a backup of the database"
-		return p
+		return RegionsUnwritable(n, r).advise("Only if the rows are gone there, restore the tables from a backup of the database")
 	}
-	fix := remedyText(r, n)
-	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE {
-		fix += lostDiskAdvice(r)
-	} else if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_RESTORE_TABLE {
-		fix += survivorAdvice + metasrv.RegionID(r.GetRegionId()).String()
+	const survivorAdvice = "Another replica may have a part of the rows"
+	recoverNode := fmt.Sprintf("metactl region recover --node %d", r.GetNodeId()) // only shows what would be lost
+	p := degraded(kindRegionsLost, "%s %s lost, because no datanode has all rows", plural(n, "region"), isOrAre(n)).withRemedy(r, n, true)
+	switch {
+	case r.GetStep() == metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE && r.GetStorageUuid() == "":
+		return p.inspect("If that state is lost for good, see which writes the older disk lacks", recoverNode)
+	case r.GetStep() == metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE:
+		return p.advise("If that disk is lost for good, restore the tables from a backup of the database, or drop them").inspect(survivorAdvice, recoverNode)
+	case r.GetStep() == metasrvpb.RegionStep_REGION_STEP_RESTORE_TABLE:
+		return p.inspect(survivorAdvice, "metactl region recover "+metasrv.RegionID(r.GetRegionId()).String())
 	}
-	return Problem{fmt.Sprintf("%s %s lost, because no datanode has all rows", plural(n, "region"), isOrAre(n)), fix}
-}
-
-// survivorAdvice is followed by the regions. The command only shows what would be lost.
-const survivorAdvice = ". Another replica may have a part of the rows: metactl region recover "
-
-// lostDiskAdvice says what to do if the disk that r asks for doesn't exist.
-func lostDiskAdvice(r *metasrvpb.RegionRemedy) string {
-	if r.GetStorageUuid() == "" {
-		return fmt.Sprintf(". If that state is lost for good, see which writes the older disk lacks: metactl region recover --node %d", r.GetNodeId())
-	}
-	return ". If that disk is lost for good, restore the tables from a backup of the database, or drop them" +
-		survivorAdvice + fmt.Sprintf("--node %d", r.GetNodeId())
+	return p
 }
 
 // RegionsUnwritable describes n regions that can't accept writes and can't fail over.
 func RegionsUnwritable(n uint64, r *metasrvpb.RegionRemedy) Problem {
-	fix := remedyText(r, n)
-	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK {
-		fix = preserveDiskAdvice(r, n)
-	}
-	return Problem{plural(n, "region") + " can't be written", fix}
-}
-
-// preserveDiskAdvice returns the advice for a disk that may have the only complete replica of a
-// region.
-func preserveDiskAdvice(r *metasrvpb.RegionRemedy, regions uint64) string {
-	return withRemainingRegionsHint(fmt.Sprintf("Look at the log of node %d, and free or repair its disk. Keep its data, which may be the only complete copy. %s",
-		r.GetNodeId(), awaitRegionsAdvice), r, regions)
+	return degraded(kindRegionsUnwritable, "%s can't be written", plural(n, "region")).withRemedy(r, n, true)
 }
 
 // RegionsUnderReplicated describes n regions with too few in-sync replicas. r suggests an action on
@@ -58,14 +45,11 @@ func preserveDiskAdvice(r *metasrvpb.RegionRemedy, regions uint64) string {
 // advice then omits replacing its disk, which would lose data, and draining it, which could not
 // finish.
 func RegionsUnderReplicated(n uint64, r *metasrvpb.RegionRemedy, nodeDataNeeded bool) Problem {
-	fix := remedyText(r, n)
-	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK && nodeDataNeeded {
-		fix = preserveDiskAdvice(r, n)
+	p := degraded(kindRegionsShort, "%s %s short of complete replicas", plural(n, "region"), isOrAre(n)).withRemedy(r, n, nodeDataNeeded)
+	if node := r.GetNodeId(); r.GetStep() == metasrvpb.RegionStep_REGION_STEP_START_NODE && !nodeDataNeeded {
+		return p.run(fmt.Sprintf("If node %d stays down, rebuild its replicas elsewhere", node), fmt.Sprintf("metactl node drain %d", node))
 	}
-	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_START_NODE && !nodeDataNeeded {
-		fix += fmt.Sprintf(". If node %d stays down, rebuild its replicas elsewhere: metactl node drain %d", r.GetNodeId(), r.GetNodeId())
-	}
-	return Problem{fmt.Sprintf("%s %s short of complete replicas", plural(n, "region"), isOrAre(n)), fix}
+	return p
 }
 
 // regionProblems returns the problems for the lost, unwritable and under-replicated regions counted
@@ -93,56 +77,65 @@ func mayDependOnNode(node, regions uint64, r *metasrvpb.RegionRemedy) bool {
 	return regions > 0 && (r.GetNodeId() == node || r.GetRegions() < regions)
 }
 
-// remedyText formats the remedy r as operator advice. regions is the number of affected regions, of
-// which r may fix only some.
-func remedyText(r *metasrvpb.RegionRemedy, regions uint64) string {
-	return withRemainingRegionsHint(remedyStepText(r), r, regions)
-}
-
-// withRemainingRegionsHint extends the advice text if the remedy r fixes only some of the affected
-// regions. The added hint shows how to list the rest.
-func withRemainingRegionsHint(text string, r *metasrvpb.RegionRemedy, regions uint64) string {
+// withRemedy adds the subjects, the start time and the steps of r. regions is the number of
+// affected regions, of which r may fix only some. nodeDataNeeded is as in RegionsUnderReplicated.
+func (p Problem) withRemedy(r *metasrvpb.RegionRemedy, regions uint64, nodeDataNeeded bool) Problem {
 	const list = "metactl region list --problem"
-	switch {
-	case text == "": // unknown action, from another release
-		return "What each needs: " + list
-	case r.GetRegions() < regions:
-		return fmt.Sprintf("%s. That helps %d of them; the others: %s", text, r.GetRegions(), list)
+	if r.GetNodeId() != 0 {
+		p = p.suchAs(nodeSubject(r.GetNodeId()))
 	}
-	return text
+	if r.GetRegionId() != 0 {
+		p = p.suchAs(regionSubject(metasrv.RegionID(r.GetRegionId())))
+	}
+	p = p.Since(time.UnixMilli(r.GetSinceMs())).withRemedySteps(r, nodeDataNeeded)
+	switch {
+	case len(p.steps) == 0: // unknown action, from another release
+		return p.inspect("What each needs", list)
+	case r.GetRegions() < regions:
+		return p.inspect(fmt.Sprintf("That helps %d of them; the others", r.GetRegions()), list)
+	}
+	return p
 }
 
-// awaitRegionsAdvice is the closing sentence of any advice that asks for manual work on a datanode.
-const awaitRegionsAdvice = "Then wait for the regions: " + cmdAwaitCatchUp
+// awaitRegions adds the step that follows manual work on a datanode.
+func (p Problem) awaitRegions() Problem { return p.run("Then wait for the regions", cmdAwaitCatchUp) }
 
-// remedyStepText formats r's action as operator advice. It returns "" for an unknown action.
-func remedyStepText(r *metasrvpb.RegionRemedy) string {
-	node, region := r.GetNodeId(), metasrv.RegionID(r.GetRegionId())
+// withRemedySteps adds the steps for r's action. It adds none for an unknown action.
+func (p Problem) withRemedySteps(r *metasrvpb.RegionRemedy, nodeDataNeeded bool) Problem {
+	node, region := metasrv.NodeID(r.GetNodeId()).String(), metasrv.RegionID(r.GetRegionId()).String()
 	switch r.GetStep() {
 	case metasrvpb.RegionStep_REGION_STEP_START_NODE:
-		return fmt.Sprintf("Start node %d again, with its data folder. %s", node, awaitRegionsAdvice)
+		return p.advise("Start node " + node + " again, with its data folder").awaitRegions()
 	case metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE:
 		if r.GetStorageUuid() == "" {
-			return fmt.Sprintf("Put the latest state of its disk back on node %d. %s", node, awaitRegionsAdvice)
+			return p.advise("Put the latest state of its disk back on node " + node).awaitRegions()
 		}
-		return fmt.Sprintf("Start node %d again with the disk that it had before, storage %s. %s", node, r.GetStorageUuid(), awaitRegionsAdvice)
+		return p.advise("Start node " + node + " again with the disk that it had before, storage " + r.GetStorageUuid()).awaitRegions()
 	case metasrvpb.RegionStep_REGION_STEP_MEND_DISK:
-		return fmt.Sprintf("Look at the log of node %d, and free or replace its disk. To move its replicas away: metactl node drain %d", node, node)
+		if nodeDataNeeded {
+			return p.advise("Look at the log of node " + node + ", and free or repair its disk. Keep its data, which may be the only complete copy").
+				awaitRegions()
+		}
+		return p.run("Look at the log of node "+node+", and free or replace its disk. To move its replicas away", "metactl node drain "+node)
 	case metasrvpb.RegionStep_REGION_STEP_ADD_REPLICA:
-		return fmt.Sprintf("metasrv adds replicas by itself after some time. If no other datanode has free capacity, start one more. To add a replica now: metactl region add-replica %s", region)
+		return p.advise("metasrv adds replicas by itself after some time. If no other datanode has free capacity, start one more").
+			run("To add a replica now", "metactl region add-replica "+region)
 	case metasrvpb.RegionStep_REGION_STEP_MOVE_REPLICA:
-		return fmt.Sprintf("Wait until node %d has caught up. If that lasts, move the replica: metactl region migrate %s --from %d", node, region, node)
+		return p.run("Wait until node "+node+" has caught up. If that lasts, move the replica", "metactl region migrate "+region+" --from "+node)
 	case metasrvpb.RegionStep_REGION_STEP_RESTORE_TABLE:
-		return fmt.Sprintf("Restore the tables from a backup of the database. One region is %s: metactl region get %s. "+
-			"To give its table up: metactl table drop NAME. If the table is retained: metactl table purge NAME", region, region)
+		return p.inspect("Restore the tables from a backup of the database. One region is "+region, "metactl region get "+region).
+			run("To give its table up", "metactl table drop NAME").
+			run("If the table is retained", "metactl table purge NAME")
 	case metasrvpb.RegionStep_REGION_STEP_RESUME_FAILOVER:
-		return "Another datanode can take over as soon as failover works again. What stops it: metactl maintenance status. " + awaitRegionsAdvice
+		return p.inspect("Another datanode can take over as soon as failover works again. What stops it", "metactl maintenance status").awaitRegions()
 	case metasrvpb.RegionStep_REGION_STEP_AWAIT_NODE:
-		return fmt.Sprintf("Wait until node %d has opened its replicas: %s. If that lasts, look at its log, and see: metactl node get %d",
-			node, cmdAwaitCatchUp, node)
+		return p.run("Wait until node "+node+" has opened its replicas", cmdAwaitCatchUp).
+			inspect("If that lasts, look at its log, and see", "metactl node get "+node)
 	case metasrvpb.RegionStep_REGION_STEP_COMPARE_REPLICAS:
-		return "Their replicas must be compared after the restore, so start all datanodes. Which ones are missing, and what to do if they are gone: metactl quarantine show. " + awaitRegionsAdvice
+		return p.advise("Their replicas must be compared after the restore, so start all datanodes").
+			inspect("Which ones are missing, and what to do if they are gone", "metactl quarantine show").
+			awaitRegions()
 	case metasrvpb.RegionStep_REGION_STEP_UNSPECIFIED:
 	}
-	return ""
+	return p
 }

@@ -28,28 +28,28 @@ const (
 
 // CallerRefused describes a reachable endpoint that rejects this caller. id is the member at the
 // endpoint, or "" if unknown. failure is the error message.
-func CallerRefused(id, failure string, why RejectionReason) Problem {
+func CallerRefused(id, endpoint, failure string, why RejectionReason) Problem {
 	renew := "metactl cert create-member " + cmp.Or(id, "ID") + " --renew"
-	fix := ""
+	p := degraded("caller_refused", "%s", failure).ofMember(id).about(subject{subjectEndpoint, endpoint})
 	switch why {
 	case NeedsCertificate:
-		fix = "Ask with a certificate that it accepts: metactl status --cacert FILE --cert FILE --key FILE"
+		return p.run("Ask with a certificate that it accepts", "metactl status --cacert FILE --cert FILE --key FILE")
 	case NeedsToken:
-		fix = "Ask with a token that it accepts: metactl status --token-file FILE"
+		return p.run("Ask with a token that it accepts", "metactl status --token-file FILE")
 	case NeedsCA:
-		fix = "Ask with the CA of its certificate: metactl status --cacert FILE"
+		return p.run("Ask with the CA of its certificate", "metactl status --cacert FILE")
 	case NeedsPlaintext:
-		fix = "Ask in plaintext: metactl status --cacert= --cert= --key="
+		return p.run("Ask in plaintext", "metactl status --cacert= --cert= --key=")
 	case CallerCertExpired:
-		fix = "To renew it: metactl cert create-client NAME --renew"
+		return p.run("To renew it", "metactl cert create-client NAME --renew")
 	case MemberCertExpired:
-		fix = "To renew it: " + renew + ". Then copy the files to the member"
+		return p.run("To renew it", renew).advise("Then copy the files to the member")
 	case CertHostMismatch:
-		fix = "Name all hosts of the member: " + renew + " --host HOSTS. Then copy the files to the member"
+		return p.run("Name all hosts of the member", renew+" --host HOSTS").advise("Then copy the files to the member")
 	case MemberLacksAuth:
-		fix = "Add --auth to its settings, and restart it on its machine: " + cmdRestartMember
+		return p.run(addAuthAdvice, cmdRestartMember)
 	case NotAMember:
-		fix = "Name the gRPC address of a member: " + statusCommand("HOST:PORT")
+		return p.run("Name the gRPC address of a member", statusCommand("HOST:PORT"))
 	}
-	return Problem{failure, fix}
+	return p
 }

@@ -31,11 +31,6 @@ const (
 	KindOverloadedLeader   = "overloaded_leader"
 )
 
-// ToProto converts p to its protobuf form. member is empty for a cluster-wide problem.
-func (p Problem) ToProto(kind, member string) *metasrvpb.Problem {
-	return &metasrvpb.Problem{Kind: kind, Member: member, Text: p.String()}
-}
-
 // ReportedProblems returns the problems in the status responses of all members, without duplicates.
 func (c *Cluster) ReportedProblems() (problems []*metasrvpb.Problem) {
 	all := slices.Clone(c.Leader.GetProblems())
@@ -76,55 +71,59 @@ func hasProblem(problems []*metasrvpb.Problem, kind, member string) bool {
 // LeaderLacksCommittedEntries describes a member with committed entries that the metasrv leader
 // lacks.
 func LeaderLacksCommittedEntries(id string, conflict error) Problem {
-	return Problem{conflict.Error(), fmt.Sprintf("Keep all data folders, and save the current state: metactl snapshot save FILE. Then choose. "+
-		"To go on with the writes of %s, and lose the later ones, stop all members, and run on its machine: metasrv recover. "+
-		"To give up the writes of %s, replace it: metactl member remove %s", id, id, id)}
+	return degraded(KindLostEntries, "%s", conflict.Error()).
+		ofMember(id).
+		inspect("Keep all data folders, and save the current state", "metactl snapshot save FILE").
+		run("Then choose. To go on with the writes of "+id+", and lose the later ones, stop all members, and run on its machine", "metasrv recover").
+		run("To give up the writes of "+id+", replace it", "metactl member remove "+id)
 }
 
 // DuplicateMember describes two processes that run as one member, on copies of one data folder.
 // location describes where they run.
 func DuplicateMember(id, location string) Problem {
-	return Problem{
-		fmt.Sprintf("member %s runs %s. The two processes have copies of one data folder, and accept different writes", id, location),
-		"Save the state of each: metactl snapshot save FILE --endpoints HOST:PORT. Then stop the one that the nodes should not use, on its machine: " + cmdDisableMember,
-	}
+	return degraded(KindDuplicateMember, "member %s runs %s. The two processes have copies of one data folder, and accept different writes", id, location).
+		ofMember(id).
+		inspect("Save the state of each", "metactl snapshot save FILE --endpoints HOST:PORT").
+		run("Then stop the one that the nodes should not use, on its machine", cmdDisableMember)
 }
 
 // UnreachableFromNodes describes a member whose client port is unreachable from the given nodes,
 // although other members are reachable.
 func UnreachableFromNodes(id, addr string, nodes []uint64) Problem {
-	return Problem{
-		fmt.Sprintf("%s, such as node %d, could reach other members, but not member %s at %s", plural(uint64(len(nodes)), "node"), nodes[0], id, addr),
-		fmt.Sprintf("Look at the firewalls and proxies before that address, and test it from the machine of the node: %s. "+
-			"If this stays after the repair, let the nodes try again: metactl member transfer-leader %s", statusCommand(addr), id),
-	}
+	return degraded(KindUnreachable, "%s, such as node %d, could reach other members, but not member %s at %s",
+		plural(uint64(len(nodes)), "node"), nodes[0], id, addr).
+		ofMember(id).
+		suchAs(nodeSubject(nodes[0])).
+		inspect("Look at the firewalls and proxies before that address, and test it from the machine of the node", statusCommand(addr)).
+		run("If this stays after the repair, let the nodes try again", "metactl member transfer-leader "+id)
 }
 
 // UnreachableFromClients is like UnreachableFromNodes, for clients that are not nodes.
 func UnreachableFromClients(id, addr string) Problem {
-	return Problem{
-		fmt.Sprintf("clients could reach other members, but not member %s at %s", id, addr),
-		fmt.Sprintf("Look at the firewalls and proxies before that address, and test it from the machine of a client: %s. "+
-			"If this stays after the repair, let the clients try again: metactl member transfer-leader %s", statusCommand(addr), id),
-	}
+	return degraded(KindUnreachable, "clients could reach other members, but not member %s at %s", id, addr).
+		ofMember(id).
+		inspect("Look at the firewalls and proxies before that address, and test it from the machine of a client", statusCommand(addr)).
+		run("If this stays after the repair, let the clients try again", "metactl member transfer-leader "+id)
 }
 
 // ClientPortHangs describes a member that is active in raft, but whose client port times out.
 // failure is the error message.
 func ClientPortHangs(id, failure string, leads bool) Problem {
-	fix := "Look at the firewalls and proxies before that address. Then check it: " + cmdAwaitElection
+	p := degraded("client_port_hangs", "%s, although the other members hear member %s", failure, id).ofMember(id)
 	if leads {
-		fix = "Let another member lead: metactl member transfer-leader. " + fix
+		p = p.run("Let another member lead", "metactl member transfer-leader")
 	}
-	return Problem{fmt.Sprintf("%s, although the other members hear member %s", failure, id), fix}
+	return p.run("Look at the firewalls and proxies before that address. Then check it", cmdAwaitElection)
 }
 
 // ForwardingFails describes a follower that can't connect to the gRPC port of the metasrv leader.
 func ForwardingFails(id, leader, addr, reason string) Problem {
-	return Problem{
-		fmt.Sprintf("member %s can't forward calls of HTTP and GreptimeDB clients to the metasrv leader %s at %s: %s", id, leader, addr, reason),
-		"Check the leader's advertise-grpc-addr, the firewalls, and with TLS the certificates. If only this leader is affected: metactl member transfer-leader",
-	}
+	return notice("forwarding_fails", "member %s can't forward calls of HTTP and GreptimeDB clients to the metasrv leader %s at %s: %s",
+		id, leader, addr, reason).
+		ofMember(id).
+		suchAs(subject{subjectMember, leader}).
+		run("Check the leader's advertise-grpc-addr, the firewalls, and with TLS the certificates. If only this leader is affected",
+			"metactl member transfer-leader")
 }
 
 // WrongMemberAtAddress describes a member whose address is answered by a different member. cluster
@@ -133,43 +132,43 @@ func WrongMemberAtAddress(id, addr, other string, cluster uint64) Problem {
 	if cluster != 0 {
 		other += fmt.Sprintf(" of another cluster (%d)", cluster)
 	}
-	return Problem{
-		fmt.Sprintf("member %s responds at %s, which is the address of member %s", other, addr, id),
-		fmt.Sprintf("If DNS is out of date, correct it. If %s doesn't run, start it on its machine: %s. Then wait: %s", id, cmdStartMember, cmdAwaitElection),
-	}
+	return degraded(KindWrongAddress, "member %s responds at %s, which is the address of member %s", other, addr, id).
+		ofMember(id).
+		run("If DNS is out of date, correct it. If "+id+" doesn't run, start it on its machine", cmdStartMember).
+		run("Then wait", cmdAwaitElection)
 }
 
 // OpenFileLimitReached describes a member that refuses clients because of the limit of open files.
 func OpenFileLimitReached(id string, connections, files int) Problem {
-	return Problem{
-		fmt.Sprintf("member %s refuses clients: it has the %d connections that its limit of %d open files allows", id, connections, files),
-		"Close unused clients, or raise LimitNOFILE or ulimit -n, and restart it on its machine: " + cmdRestartMember,
-	}
+	return degraded(KindTooManyConnections, "member %s refuses clients: it has the %d connections that its limit of %d open files allows",
+		id, connections, files).
+		ofMember(id).
+		run("Close unused clients, or raise LimitNOFILE or ulimit -n, and restart it on its machine", cmdRestartMember)
 }
 
 // ConnectionLimitReached describes a member that refuses clients because of --max-connections.
 func ConnectionLimitReached(id string, connections int) Problem {
-	return Problem{
-		fmt.Sprintf("member %s refuses clients: it has the %d connections that max-connections allows", id, connections),
-		"Close unused clients, or raise max-connections in its configuration, and reload it on its machine: systemctl reload metasrv",
-	}
+	return degraded(KindTooManyConnections, "member %s refuses clients: it has the %d connections that max-connections allows", id, connections).
+		ofMember(id).
+		run("Close unused clients, or raise max-connections in its configuration, and reload it on its machine", "systemctl reload metasrv")
 }
 
 // DiskSlow describes a member whose disk is much slower than those of a majority.
 func DiskSlow(id string, write time.Duration) Problem {
-	return Problem{
-		fmt.Sprintf("the disk of member %s needs %s for a write, much longer than the others. Writes get as slow if another member fails", id, write.Round(10*time.Millisecond)),
-		"Look for other load on that disk, or move the data folder to a faster one. Then wait: " + cmdAwaitElection,
-	}
+	return degraded(KindSlowDisk, "the disk of member %s needs %s for a write, much longer than the others. Writes get as slow if another member fails",
+		id, write.Round(10*time.Millisecond)).
+		ofMember(id).
+		run("Look for other load on that disk, or move the data folder to a faster one. Then wait", cmdAwaitElection)
 }
 
 // HeartbeatsSlowedDown describes a metasrv leader that has lengthened the heartbeat interval and
 // the lease, and keeps up at that pace.
 func HeartbeatsSlowedDown(interval, lease time.Duration) Problem {
-	return Problem{
-		fmt.Sprintf("the metasrv leader fell behind with heartbeats. It now asks for one every %s, and grants leases of %s, so failover takes that long", interval, lease),
-		"This ends by itself when the load allows it: " + cmdAwaitCatchUp + ". " + overloadRemedy,
-	}
+	return degraded(KindOverloadedLeader,
+		"the metasrv leader fell behind with heartbeats. It now asks for one every %s, and grants leases of %s, so failover takes that long",
+		interval, lease).
+		run("This ends by itself when the load allows it", cmdAwaitCatchUp).
+		advise(overloadRemedy)
 }
 
 // LeaderBehind describes a metasrv leader at which heartbeats wait for delay. canExtend is false if
@@ -178,11 +177,15 @@ func LeaderBehind(delay, interval, lease time.Duration, canExtend bool) Problem 
 	text := fmt.Sprintf("the metasrv leader is behind: heartbeats wait for %s. It asks for one every %s, and grants leases of %s", delay.Round(10*time.Millisecond), interval, lease)
 	switch {
 	case canExtend:
-		return Problem{text + ". It lengthens both up to a limit", overloadRemedy + ". Then wait: " + cmdAwaitCatchUp}
+		return degraded(KindOverloadedLeader, "%s. It lengthens both up to a limit", text).
+			run(overloadRemedy+". Then wait", cmdAwaitCatchUp)
 	case lease < 10*interval:
-		return Problem{text, fmt.Sprintf("It can't lengthen them until all members are upgraded. Until then: metactl config set lease %s. %s", 10*interval, overloadRemedy)}
+		return degraded(KindOverloadedLeader, "%s", text).
+			run("It can't lengthen them until all members are upgraded. Until then", fmt.Sprintf("metactl config set lease %s", 10*interval)).
+			advise(overloadRemedy)
 	}
-	return Problem{text, "Upgrade all members, so that it can lengthen them. " + overloadRemedy + ". Then wait: " + cmdAwaitCatchUp}
+	return degraded(KindOverloadedLeader, "%s", text).
+		run("Upgrade all members, so that it can lengthen them. "+overloadRemedy+". Then wait", cmdAwaitCatchUp)
 }
 
 // LeaseTooShortForLeaderChange describes a cluster that is too large for its configured lease.
@@ -196,36 +199,43 @@ func LeaseTooShortForLeaderChange(leaderChange, configured, granted, interval ti
 	if granted < 2*leaderChange {
 		text += ". Datanodes may refuse writes for a while when the metasrv leader changes"
 	}
-	return Problem{text, fmt.Sprintf("Give the members more CPU, or configure a lease that needs no extension: metactl config set lease %s", (3*leaderChange).Truncate(time.Second)+time.Second)}
+	return notice("lease_too_short", "%s", text).
+		run("Give the members more CPU, or configure a lease that needs no extension",
+			fmt.Sprintf("metactl config set lease %s", (3*leaderChange).Truncate(time.Second)+time.Second))
 }
 
 const overloadRemedy = "If it lasts, give the members more CPU and check the network between them, or raise the lease and their heartbeat-interval"
 
 // MembersOnLoopback describes members that all advertise the same loopback address to clients.
 func MembersOnLoopback(ids []string, addr string) Problem {
-	return Problem{
-		fmt.Sprintf("the members %s all tell clients the address %s, so clients can't follow redirects to them", strings.Join(ids, ", "), addr),
-		"Set grpc-addr of each to an address of its machine, and restart one at a time: " + cmdRestartMember,
-	}
+	return degraded(KindLoopbackAddress, "the members %s all tell clients the address %s, so clients can't follow redirects to them",
+		strings.Join(ids, ", "), addr).
+		suchAs(subjects(subjectMember, ids)...).
+		run("Set grpc-addr of each to an address of its machine, and restart one at a time", cmdRestartMember)
 }
 
 // MembersMissing describes a cluster that still has fewer voters than before a restore or recovery.
-// event names that operation, and lost lists the ids of the former voters.
-func MembersMissing(missing int, lost []string, event string) Problem {
-	n := uint64(missing)
-	return Problem{
-		fmt.Sprintf("%s %s missing since the %s, in which the cluster lost %s", plural(n, "member"), isOrAre(n), event, strings.Join(lost, ", ")),
-		"Start each new member with an empty folder, and add it: metactl member add NEW-ID --raft-addr HOST:PORT --promote. " +
-			"To go on with one member fewer: metactl member remove " + lost[len(lost)-1],
+// lost lists the ids of the former voters. After a restore it is only a notice, because the backup
+// may have been restored just for inspection.
+func MembersMissing(missing int, lost []string, recovered bool) Problem {
+	build, event := notice, "restore"
+	if recovered {
+		build, event = degraded, "recovery"
 	}
+	n := uint64(missing)
+	return build(KindMissingMembers, "%s %s missing since the %s, in which the cluster lost %s",
+		plural(n, "member"), isOrAre(n), event, strings.Join(lost, ", ")).
+		suchAs(subjects(subjectMember, lost)...).
+		run("Start each new member with an empty folder, and add it", "metactl member add NEW-ID --raft-addr HOST:PORT --promote").
+		run("To go on with one member fewer", "metactl member remove "+lost[len(lost)-1])
 }
 
 // PromotionPending describes a non-voter that will be promoted automatically once it has caught up.
 func PromotionPending(id string) Problem {
-	return Problem{
-		fmt.Sprintf("member %s doesn't vote yet, and is promoted as soon as it has caught up", id),
-		fmt.Sprintf("Wait for it: %s. If that lasts, this says why: metactl member promote %s", cmdAwaitCatchUp, id),
-	}
+	return degraded(KindPromotionPending, "member %s doesn't vote yet, and is promoted as soon as it has caught up", id).
+		ofMember(id).
+		run("Wait for it", cmdAwaitCatchUp).
+		run("If that lasts, this says why", "metactl member promote "+id)
 }
 
 // NodeBreaksProtocol describes a mistake in the heartbeats of a node. otherNodeCount is the number
@@ -235,15 +245,16 @@ func NodeBreaksProtocol(node metasrv.NodeID, mistake string, otherNodeCount int)
 	if otherNodeCount > 0 {
 		text += fmt.Sprintf(". Also affected: %s", plural(uint64(otherNodeCount), "more node"))
 	}
-	return Problem{text, "Fix the datanode; see docs/datanode-protocol.md. Test it with: metactl check datanode -- COMMAND"}
+	return degraded(KindProtocolError, "%s", text).
+		suchAs(nodeSubject(node)).
+		run("Fix the datanode; see docs/datanode-protocol.md. Test it with", "metactl check datanode -- COMMAND")
 }
 
 // NodesShareAddress describes running datanodes that advertise the same address.
 func NodesShareAddress(nodes []metasrv.NodeID, addr string) Problem {
-	return Problem{
-		fmt.Sprintf("the datanodes %d and %d both advertise %s, so requests for one of them fail", nodes[0], nodes[1], addr),
-		"Restart one of them with the address at which other nodes reach it. Then wait: " + cmdAwaitElection,
-	}
+	return degraded(KindSharedAddress, "the datanodes %d and %d both advertise %s, so requests for one of them fail", nodes[0], nodes[1], addr).
+		suchAs(nodeSubject(nodes[0]), nodeSubject(nodes[1])).
+		run("Restart one of them with the address at which other nodes reach it. Then wait", cmdAwaitElection)
 }
 
 // WrongNodeAtAddress describes a datanode whose address is answered by a different node. caller is
@@ -255,19 +266,14 @@ func WrongNodeAtAddress(node metasrv.NodeID, addr string, down bool, caller meta
 		text += fmt.Sprintf(". The same holds for %s", plural(uint64(otherNodeCount), "more datanode"))
 	}
 	if down {
-		return Problem{text, fmt.Sprintf("Start node %d again, at a free address. If it is gone for good: metactl node remove %d --force", node, node)}
+		return degraded(KindWrongNodeAddress, "%s", text).
+			suchAs(nodeSubject(node)).
+			run(fmt.Sprintf("Start node %d again, at a free address. If it is gone for good", node), fmt.Sprintf("metactl node remove %d --force", node))
 	}
-	return Problem{text, fmt.Sprintf("Meanwhile the regions that it leads can't be written. If DNS is out of date, correct it. "+
-		"Otherwise restart node %d with the address at which other nodes reach it. Then wait: %s", node, cmdAwaitElection)}
-}
-
-// RegionsInOneZone describes n regions whose replicas are all in one zone. region is an example.
-// The two node ids are the source and the target of a suggested migration.
-func RegionsInOneZone(n uint64, region metasrv.RegionID, zone string, from, to metasrv.NodeID, c PlacementFixMode) Problem {
-	return Problem{
-		fmt.Sprintf("all replicas of %s are in one zone, although there are datanodes in others. For example, region %s is only in zone %s", plural(n, "region"), region, zone),
-		fmt.Sprintf("%s. To move a replica yourself: metactl region migrate %s --from %d --to %d", c.remedy(), region, from, to),
-	}
+	return degraded(KindWrongNodeAddress, "%s", text).
+		suchAs(nodeSubject(node)).
+		advise("Meanwhile the regions that it leads can't be written. If DNS is out of date, correct it").
+		run(fmt.Sprintf("Otherwise restart node %d with the address at which other nodes reach it. Then wait", node), cmdAwaitElection)
 }
 
 // ImplausibleNodeStats describes a node that keeps reporting implausible stats. example is one such
@@ -277,15 +283,16 @@ func ImplausibleNodeStats(node metasrv.NodeID, example string, otherNodeCount in
 	if otherNodeCount > 0 {
 		text += fmt.Sprintf(". The same holds for %s", plural(uint64(otherNodeCount), "more node"))
 	}
-	return Problem{text, fmt.Sprintf("They are dropped. Look at its counters and its stated capacity: metactl node get %d. "+
-		"If they can't be corrected, move its replicas away: metactl node drain %d", node, node)}
+	return notice("implausible_stats", "%s", text).
+		suchAs(nodeSubject(node)).
+		inspect("They are dropped. Look at its counters and its stated capacity", fmt.Sprintf("metactl node get %d", node)).
+		run("If they can't be corrected, move its replicas away", fmt.Sprintf("metactl node drain %d", node))
 }
 
 // TableDropsBlocked describes dropped tables whose cleanup is blocked by datanodes that are down.
 // node is one of those datanodes.
 func TableDropsBlocked(tables uint64, node metasrv.NodeID) Problem {
-	return Problem{
-		fmt.Sprintf("the removal of %s waits for datanodes that are down, such as node %d", plural(tables, "dropped table"), node),
-		fmt.Sprintf("Start that node again. If it is gone for good: metactl node remove %d --force", node),
-	}
+	return notice("drop_blocked", "the removal of %s waits for datanodes that are down, such as node %d", plural(tables, "dropped table"), node).
+		suchAs(nodeSubject(node)).
+		run("Start that node again. If it is gone for good", fmt.Sprintf("metactl node remove %d --force", node))
 }

@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -16,17 +17,18 @@ func SchedulerPaused(end time.Time, reason string) Problem {
 	if reason != "" {
 		text += " (" + reason + ")"
 	}
-	return Problem{text, "Failover and repairs go on. To end the pause: metactl scheduler resume"}
+	return notice("scheduler_paused", "%s", text).
+		run("Failover and repairs go on. To end the pause", "metactl scheduler resume")
 }
 
 // PolicyDowngraded describes a scheduler policy that metasrv has downgraded from mode "auto" to
 // "advise".
 func PolicyDowngraded(policy, reason string) Problem {
-	return Problem{
-		fmt.Sprintf("metasrv has set the policy %s back to advise: %s", policy, reason),
-		fmt.Sprintf("Look at its decisions: metactl decision list --policy %[1]s. When the cause is gone: metactl scheduler set %[1]s auto. "+
-			"To leave it so: metactl scheduler set %[1]s advise", policy),
-	}
+	return notice("policy_set_back", "metasrv has set the policy %s back to advise: %s", policy, reason).
+		about(subject{subjectPolicy, policy}).
+		inspect("Look at its decisions", "metactl decision list --policy "+policy).
+		run("When the cause is gone", "metactl scheduler set "+policy+" auto").
+		run("To leave it so", "metactl scheduler set "+policy+" advise")
 }
 
 // NodesFlapping describes a flapping datanode. otherNodeCount is the number of other flapping
@@ -36,6 +38,50 @@ func NodesFlapping(node metasrv.NodeID, otherNodeCount int) Problem {
 	if otherNodeCount > 0 {
 		text += ". The same holds for " + plural(uint64(otherNodeCount), "more node")
 	}
-	return Problem{text, fmt.Sprintf("This ends when it has stayed for 2 to 32 minutes. Look for the cause in its log. "+
-		"If it goes on, move its replicas away: metactl node drain %d", node)}
+	return notice("flapping_node", "%s", text).
+		suchAs(nodeSubject(node)).
+		run("This ends when it has stayed for 2 to 32 minutes. Look for the cause in its log. If it goes on, move its replicas away",
+			fmt.Sprintf("metactl node drain %d", node))
+}
+
+// FailoverAwaitsLeaseExpiry describes regions that can't fail over until a datanode's lease
+// expires. wait is a message with the datanode and the time.
+func FailoverAwaitsLeaseExpiry(node metasrv.NodeID, wait string) Problem {
+	return degraded(KindLeaseWait, "%s", wait).
+		about(nodeSubject(node)).
+		run("Start that datanode again, and it serves them at once. Otherwise wait", cmdAwaitLease)
+}
+
+// GroupUnhealthy describes a group that can't be written, or that has nodes out of sync.
+func GroupUnhealthy(name, description string) Problem {
+	return degraded(KindGroupUnhealthy, "%s", description).
+		about(subject{subjectGroup, name}).
+		inspect("Start its nodes, and look at their logs. Who writes, and who is in sync", "metactl group list").
+		run("Then wait for them", cmdAwaitCatchUp)
+}
+
+// ProcedureStalled describes a move, a drain or a removal that makes no progress.
+func ProcedureStalled(id uint64, stalledFor time.Duration) Problem {
+	return notice("stalled_procedure", "procedure %d has made no progress for %s", id, stalledFor.Round(time.Minute)).
+		about(procedureSubject(id)).
+		inspect("What it waits for", fmt.Sprintf("metactl procedure get %d", id)).
+		run("To take its changes back", fmt.Sprintf("metactl procedure cancel %d", id))
+}
+
+// SwitchRetried describes a split, a merge or a truncation that has stopped its regions in vain.
+func SwitchRetried(id uint64, what, reason string) Problem {
+	return notice("switch_retried", "procedure %d (%s) makes clients wait repeatedly: %s", id, what, reason).
+		about(procedureSubject(id)).
+		run("It tries again by itself. To give it up", fmt.Sprintf("metactl procedure cancel %d", id))
+}
+
+// msgFailoverPaused is followed by the cause.
+const msgFailoverPaused = "regions of failed datanodes are not given to other datanodes: "
+
+// FailoverPaused describes paused region failover. advice and command say how to resume it.
+func FailoverPaused(cause, advice, command string) Problem {
+	if advice != "" {
+		advice = strings.ToUpper(advice[:1]) + advice[1:]
+	}
+	return degraded(KindFailoverPaused, "%s", msgFailoverPaused+cause).run(advice, command)
 }

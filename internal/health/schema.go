@@ -16,6 +16,8 @@ func SchemaNotApplied(node metasrv.NodeID, region metasrv.RegionID, reason strin
 	if otherNodeCount > 0 {
 		text += fmt.Sprintf(". Also affected: %s", plural(uint64(otherNodeCount), "more node"))
 	}
-	return Problem{text, fmt.Sprintf("If all replicas refuse the schema, undo the change of the table. "+
-		"Otherwise fix the datanode, or replace the replica: metactl region migrate %s --from %d", region, node)}
+	return degraded(KindSchemaNotApplied, "%s", text).
+		suchAs(nodeSubject(node), regionSubject(region)).
+		run("If all replicas refuse the schema, undo the change of the table. Otherwise fix the datanode, or replace the replica",
+			fmt.Sprintf("metactl region migrate %s --from %d", region, node))
 }

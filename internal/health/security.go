@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/metasrv/metasrv/certs"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -13,46 +14,62 @@ import (
 // recognizes the error by this text.
 const MsgAuthMissing = "serves no client, because it runs without --auth and the cluster requires authentication"
 
+const addAuthAdvice = "Add --auth to its settings, and restart it on its machine"
+
 // AuthMissing describes a member that serves no client, because it lacks --auth.
 func AuthMissing(id string) Problem {
-	return CallerRefused(id, "member "+id+" "+MsgAuthMissing, MemberLacksAuth)
+	return degraded(KindAuthMissing, "member %s %s", id, MsgAuthMissing).ofMember(id).run(addAuthAdvice, cmdRestartMember)
 }
 
-// PeerTLSFails describes a member whose requests to another member fail because of TLS.
-func PeerTLSFails(from, to string, cause error) Problem {
-	says := func(part string) bool { return strings.Contains(cause.Error(), part) }
+// TLSFault is the reason why TLS between two members fails.
+type TLSFault int
+
+const (
+	// TLSBadCertificate is any other fault, such as a certificate for the wrong host.
+	TLSBadCertificate TLSFault = iota
+	// TLSOnOneSide means that only one of the members uses TLS.
+	TLSOnOneSide
+	// TLSExpired means that a certificate has expired, or is not valid yet.
+	TLSExpired
+	// TLSUnknownCA means that the CA of a certificate is not trusted.
+	TLSUnknownCA
+	// TLSNotAllowed means that the name or the role of a certificate is refused.
+	TLSNotAllowed
+)
+
+// PeerTLSFails describes a member whose requests to another member fail because of TLS. to is an
+// address if the id is unknown.
+func PeerTLSFails(from, to string, fault TLSFault, cause error) Problem {
 	owner, checker := to, from // who owns and who rejected the certificate
-	if says("remote error") {
+	if certs.IsAlert(cause) {
 		owner, checker = from, to
 	}
-	renew := "metactl cert create-member " + owner + " --renew"
 	if strings.Contains(owner, ":") { // an address, not a member id
-		renew = "metactl cert create-member ID --renew"
+		owner = "ID"
 	}
-	const noRestart = ". Members read changed files without a restart"
-	var fix string
-	switch {
-	case says("is not encrypted"), says("needs TLS"):
-		fix = "Give both the same --peer-… flags, and restart the changed member: " + cmdRestartMember
-	case says("expired"):
-		fix = "Compare the clocks, or renew the certificate: " + renew + noRestart
-	case says("authority"):
-		fix = fmt.Sprintf("Append its intermediates to its file, add its CA to --peer-trusted-ca-file of %s, or create it again with the CA of the cluster: %s", checker, renew) + noRestart
-	case says("may not be allowed"):
-		fix = fmt.Sprintf("The log of %s has the reason. Add a name of this certificate to its peer-cert-allowed-cn or peer-cert-allowed-uri, "+
-			"and reload its configuration file: systemctl reload metasrv", checker)
+	renew := "metactl cert create-member " + owner + " --renew"
+	const noRestart = "Members read changed files without a restart"
+	p := degraded(KindPeerTLS, "TLS from member %s to %s fails: %v", from, to, cause).ofMember(to).about(subject{subjectMember, from})
+	switch fault {
+	case TLSOnOneSide:
+		return p.run("Give both the same --peer-… flags, and restart the changed member", cmdRestartMember)
+	case TLSExpired:
+		return p.run("Compare the clocks, or renew the certificate", renew).advise(noRestart)
+	case TLSUnknownCA:
+		return p.run("Append its intermediates to its file, add its CA to --peer-trusted-ca-file of "+checker+
+			", or create it again with the CA of the cluster", renew).advise(noRestart)
+	case TLSNotAllowed:
+		return p.run("The log of "+checker+" has the reason. Add a name of this certificate to its peer-cert-allowed-cn or peer-cert-allowed-uri, "+
+			"and reload its configuration file", "systemctl reload metasrv")
 	default:
-		fix = "Create it again, for all hosts of the member: " + renew + " --host HOSTS" + noRestart
+		return p.run("Create it again, for all hosts of the member", renew+" --host HOSTS").advise(noRestart)
 	}
-	return Problem{fmt.Sprintf("TLS from member %s to %s fails: %v", from, to, cause), fix}
 }
 
 // TLSPreventsElection describes a cluster without a metasrv leader, in which peer TLS fails.
 func TLSPreventsElection() Problem {
-	return Problem{
-		"the cluster has no metasrv leader, and TLS between its members fails",
-		"Keep their data folders. Correct the other problems, then wait: " + cmdAwaitElection,
-	}
+	return unavailable("tls_prevents_election", "the cluster has no metasrv leader, and TLS between its members fails").
+		run("Keep their data folders. Correct the other problems, then wait", cmdAwaitElection)
 }
 
 // hasTLSProblem reports whether problems includes a peer TLS failure.
@@ -63,25 +80,25 @@ func hasTLSProblem(problems []*metasrvpb.Problem) bool {
 // IsBlockedOnlyByTLS reports whether s shows a peer TLS failure, and the member is not also waiting
 // for an unresponsive peer.
 func IsBlockedOnlyByTLS(s *metasrvpb.StatusResponse) bool {
-	return hasTLSProblem(s.GetProblems()) && !strings.Contains(s.GetWaitsFor(), "does not answer")
+	return hasTLSProblem(s.GetProblems()) && !JoinWaitOf(s).MemberSilent
 }
 
 // NodeTLSFailures describes TLS handshake failures on a member, which may explain why some nodes
 // send no heartbeats.
 func NodeTLSFailures(member, refusal string) Problem {
-	return Problem{
-		fmt.Sprintf("nodes are silent, and TLS connections to member %s fail, such as one %s", member, refusal),
-		"If a silent node runs, give it the current CA and a new certificate: metactl cert create-client NAME --renew",
-	}
+	return notice("node_tls", "nodes are silent, and TLS connections to member %s fail, such as one %s", member, refusal).
+		ofMember(member).
+		run("If a silent node runs, give it the current CA and a new certificate", "metactl cert create-client NAME --renew")
 }
 
 // RestoredTokensUnconfirmed describes tokens of a restored state that no admin has confirmed.
 func RestoredTokensUnconfirmed(callers []string) Problem {
 	n := uint64(len(callers))
-	return Problem{
-		fmt.Sprintf("%s of the restored state %s valid, even if revoked after the backup: %s", plural(n, "token"), isOrAre(n), joinTruncated(callers)),
-		"As an admin, look at them: metactl token list. Revoke again what was revoked: metactl token revoke NAME. Then confirm the others: metactl token confirm",
-	}
+	return notice("unconfirmed_tokens", "%s of the restored state %s valid, even if revoked after the backup: %s",
+		plural(n, "token"), isOrAre(n), joinTruncated(callers)).
+		inspect("As an admin, look at them", "metactl token list").
+		run("Revoke again what was revoked", "metactl token revoke NAME").
+		run("Then confirm the others", "metactl token confirm")
 }
 
 // joinTruncated joins the first five names, for a message.
@@ -127,24 +144,51 @@ func CredentialExpires(e CredentialExpiry, now time.Time) Problem {
 	if len(e.Others) > 0 {
 		when += ", followed by " + joinTruncated(e.Others)
 	}
+	credential := subject{subjectCredential, e.Name}
 	switch e.Kind {
 	case CredentialCA:
-		return Problem{
-			fmt.Sprintf("the CA %q in the certificate chain of callers%s. From then on, these callers can't connect again", e.Name, when),
-			"Renew that CA and replace the chains, or give the callers certificates of another CA: metactl cert create-client NAME --renew",
-		}
+		return notice("caller_ca_expires", "the CA %q in the certificate chain of callers%s. From then on, these callers can't connect again", e.Name, when).
+			about(credential).
+			run("Renew that CA and replace the chains, or give the callers certificates of another CA", "metactl cert create-client NAME --renew")
 	case CredentialCertificate:
-		return Problem{
-			fmt.Sprintf("the certificate of the caller %q%s. From then on, the caller can't connect again", e.Name, when),
-			fmt.Sprintf("Renew it, and copy the files to the caller: metactl cert create-client %s --renew. If this stays afterwards, restart the caller", e.Name),
-		}
+		return notice("caller_certificate_expires", "the certificate of the caller %q%s. From then on, the caller can't connect again", e.Name, when).
+			about(credential).
+			run("Renew it, and copy the files to the caller", "metactl cert create-client "+e.Name+" --renew").
+			advise("If this stays afterwards, restart the caller")
 	}
-	fix := "Write a new token to the caller's token file: metactl token create --name NEW-NAME --ttl " + e.TTL.String() + " --role " + e.Role
+	const advice = "Write a new token to the caller's token file"
+	create := "metactl token create --name NEW-NAME --ttl " + e.TTL.String() + " --role " + e.Role
 	if e.Node != 0 {
-		fix += fmt.Sprintf(" --node %d", e.Node)
+		create += fmt.Sprintf(" --node %d", e.Node)
 	}
-	if !expired {
-		fix += fmt.Sprintf(" --replaces %s. Then: metactl token revoke %s", e.Name, e.Name)
+	p := notice("token_expires", "the token %q, which a caller has used in the last minutes,%s", e.Name, when).about(credential)
+	if expired {
+		return p.run(advice, create)
 	}
-	return Problem{fmt.Sprintf("the token %q, which a caller has used in the last minutes,%s", e.Name, when), fix}
+	return p.run(advice, create+" --replaces "+e.Name).run("Then", "metactl token revoke "+e.Name)
+}
+
+// CertificateExpires describes a member's certificate that expires soon.
+func CertificateExpires(member string, ports []string, end time.Time) Problem {
+	return notice("certificate_expires", "the certificate of member %s for its %s ends at %s", member, formatPorts(ports), formatTime(end)).
+		ofMember(member).
+		run("Renew it, and copy the files to the member", "metactl cert create-member "+member+" --renew")
+}
+
+// CAExpires describes a trusted CA that expires soon. The CA is shared by all members, so the
+// message contains no member id.
+func CAExpires(ports []string, end time.Time) Problem {
+	return notice("ca_expires", "the CA for the %s of the members ends at %s", formatPorts(ports), formatTime(end)).
+		run("Create a new CA, and have all members trust both before you change to it", "metactl cert create-ca --dir new")
+}
+
+func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 MST") }
+
+// formatPorts returns "peer port", or "client and peer ports".
+func formatPorts(ports []string) string {
+	text := strings.Join(ports, " and ") + " port"
+	if len(ports) > 1 {
+		text += "s"
+	}
+	return text
 }

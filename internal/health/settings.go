@@ -67,13 +67,13 @@ func (all MemberSettings) Differences() []SecuritySetting {
 
 // Notices returns warnings about settings that differ between members, and about members that
 // accept any certificate from their CA as a raft peer.
-func (all MemberSettings) Notices() (notices []string) {
+func (all MemberSettings) Notices() (notices []Problem) {
 	if len(all.Differences()) > 0 {
-		notices = append(notices, SettingsDiffer(all).String())
+		notices = append(notices, SettingsDiffer(all))
 	}
 	open := slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(id string) bool { return !all[id].GetPeerCertificates() || all[id].GetPeerIdentity() })
 	if len(open) > 0 {
-		notices = append(notices, PeerIdentityUnchecked(open).String())
+		notices = append(notices, PeerIdentityUnchecked(open))
 	}
 	return notices
 }
@@ -81,7 +81,9 @@ func (all MemberSettings) Notices() (notices []string) {
 // SettingsDiffer describes members with different security settings.
 func SettingsDiffer(all MemberSettings) Problem {
 	var differences []string
-	fix := "Give all members the same files and flags. After a change of its flags, restart a member: " + cmdRestartMember
+	p := notice("settings_differ", "the security settings of the members differ: ").
+		suchAs(subjects(subjectMember, slices.Sorted(maps.Keys(all)))...).
+		run("Give all members the same files and flags. After a change of its flags, restart a member", cmdRestartMember)
 	for _, s := range all.Differences() {
 		var values []string
 		ids := all.groupByValue(s)
@@ -90,17 +92,20 @@ func SettingsDiffer(all MemberSettings) Problem {
 		}
 		differences = append(differences, "--"+s.Flag+" is "+strings.Join(values, " but "))
 		if s.Flag == "auth" && !all[ids["on"][0]].GetAuthRequired() {
-			fix += ". A member without --auth opens the whole cluster. To keep it from serving clients: metactl auth require"
+			p = p.run("A member without --auth opens the whole cluster. To keep it from serving clients", "metactl auth require")
 		}
 	}
-	return Problem{"the security settings of the members differ: " + strings.Join(differences, "; "), fix}
+	p.description += strings.Join(differences, "; ")
+	return p
 }
 
 // PeerIdentityUnchecked describes members whose raft port accepts any certificate signed by their
 // CA as a peer.
 func PeerIdentityUnchecked(ids []string) Problem {
-	return Problem{
-		fmt.Sprintf("the raft port of %s accepts any certificate of its CA as a member, so other workloads of that CA can read and change everything", strings.Join(ids, ", ")),
-		"Give the members certificates with the organization metasrv:member. Or name them in --peer-cert-allowed-cn or --peer-cert-allowed-uri, and restart each: " + cmdRestartMember,
-	}
+	return notice("peer_identity_unchecked",
+		"the raft port of %s accepts any certificate of its CA as a member, so other workloads of that CA can read and change everything",
+		strings.Join(ids, ", ")).
+		suchAs(subjects(subjectMember, ids)...).
+		advise("Give the members certificates with the organization metasrv:member").
+		run("Or name them in --peer-cert-allowed-cn or --peer-cert-allowed-uri, and restart each", cmdRestartMember)
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -149,6 +150,24 @@ func TestUnheardNodesAreCounted(t *testing.T) {
 		c.changeLeader()
 		if s := c.stats(); s.GetUnknownNodes() != 1 || s.GetLiveNodes()+s.GetSuspectNodes()+s.GetDownNodes() != 0 {
 			t.Errorf("stats of a new metasrv leader: %v", s)
+		}
+	})
+}
+
+// The metasrv leader notices a problem although nobody asks, and keeps its start time.
+func TestProblemStartsWithoutARequest(t *testing.T) {
+	runScenario(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+		dead := c.leaderOf(c.table("t", 1, 2)[0])
+		time.Sleep(10 * time.Second)
+		failed := time.Now()
+		c.bringDown(dead)
+		latest := time.Now().Add(5 * time.Second)
+		for range 2 {
+			time.Sleep(20 * time.Second)
+			details := health.ToProtos(c.healthStatus().Details)
+			if len(details) != 1 || details[0].SinceMs < failed.UnixMilli() || details[0].SinceMs > latest.UnixMilli() {
+				t.Errorf("want a start between %d and %d: %v", failed.UnixMilli(), latest.UnixMilli(), details)
+			}
 		}
 	})
 }

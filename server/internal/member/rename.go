@@ -10,20 +10,25 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
-// RenameWarnings describes the placement rules and exclusions that a table has left behind under
+// RenameWarnings returns the texts of RenameNotices.
+func RenameWarnings(v state.View, table uint64) []string {
+	return health.Texts(RenameNotices(v, table))
+}
+
+// RenameNotices describes the placement rules and exclusions that a table has left behind under
 // its former names. If table is 0, it does so for all tables.
-func RenameWarnings(v state.View, table uint64) (warnings []string) {
+func RenameNotices(v state.View, table uint64) (notices []health.Problem) {
 	all, _ := decision.LeftBehindRules(v) // the scheduler loops log the error
 	for _, left := range all {
 		switch {
 		case table != 0 && uint64(left.Table) != table:
 		case left.Rule == nil:
-			warnings = append(warnings, health.ExclusionLeftBehind(left.Former, left.Current).String())
+			notices = append(notices, health.ExclusionLeftBehind(left.Former, left.Current))
 		default:
-			warnings = append(warnings, health.RuleLeftBehind(left.Rule.Name, ruleFlags(left.Rule), left.Former, left.Current).String())
+			notices = append(notices, health.RuleLeftBehind(left.Rule.Name, ruleFlags(left.Rule), left.Former, left.Current))
 		}
 	}
-	return warnings
+	return notices
 }
 
 // ruleFlags returns the conditions of r as flags of metactl.

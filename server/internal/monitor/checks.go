@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/moves"
 	"github.com/metasrv/metasrv/scheduler/observed"
@@ -19,6 +20,8 @@ const (
 	// last scan). This bounds their CPU use.
 	riskScanInterval    = 15 * time.Second
 	riskScanPauseFactor = 50
+	// problemCheckInterval is the shortest pause of WatchProblems.
+	problemCheckInterval = 3 * time.Second
 )
 
 // ProcedureProgress summarizes the progress of the running procedures.
@@ -26,6 +29,25 @@ type ProcedureProgress struct {
 	Running int
 	// LongestStall identifies the procedure that has been stalled the longest.
 	LongestStall moves.StalledProcedure
+	stalledSince time.Time
+}
+
+// WatchProblems looks for problems until ctx is done, so that their start times don't depend on
+// requests. The pause grows with the duration of a check, which bounds the CPU use.
+func (m *Monitor) WatchProblems(ctx context.Context) {
+	// A stale read needs no round trip to the other members.
+	req := &metasrvpb.StatsRequest{Header: &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_STALE}}
+	for pause := problemCheckInterval; control.Pause(ctx, pause); {
+		began := time.Now()
+		check, cancel := context.WithTimeout(ctx, healthEvaluationTimeout)
+		if m.Status(check).GetLeaderReady() {
+			_, _ = m.ClusterStats(check, req) // the health status reports a lasting error
+		} else {
+			m.starts.regions.UpdateRegions(nil, began)
+		}
+		cancel()
+		pause = max(problemCheckInterval, cacheTTLPerEvalTime*time.Since(began))
+	}
 }
 
 // WatchStalledProcedures periodically checks for stalled procedures until ctx is done.
@@ -34,8 +56,9 @@ func (m *Monitor) WatchStalledProcedures(ctx context.Context, t *member.Term) {
 	ticker := time.NewTicker(stallCheckPeriod)
 	defer ticker.Stop()
 	for {
-		if running, longest, err := t.Moves.LongestStall(ctx, m.member.View(), time.Now()); err == nil {
-			m.Progress.Store(&ProcedureProgress{running, longest})
+		now := time.Now()
+		if running, longest, err := t.Moves.LongestStall(ctx, m.member.View(), now); err == nil {
+			m.Progress.Store(&ProcedureProgress{running, longest, now.Add(-longest.For)})
 		} else if ctx.Err() == nil {
 			m.member.Log().Warn("the progress of procedures can't be read", "error", err)
 		}

@@ -16,36 +16,36 @@ import (
 const maxClockOffset = 5 * time.Minute
 
 // deletionProblems returns one problem for each kind of trouble that datanodes have with deleting.
-func deletionProblems(v state.View, t *heartbeat.Tracker, nodes []heartbeat.NodeStatus) (problems []*metasrvpb.Problem) {
+func deletionProblems(v state.View, t *heartbeat.Tracker, nodes []heartbeat.NodeStatus) (problems []health.Problem) {
 	byKind := map[string][]health.Problem{}
-	add := func(kind string, p health.Problem) { byKind[kind] = append(byKind[kind], p) }
+	add := func(p health.Problem) { byKind[p.Kind()] = append(byKind[p.Kind()], p) }
 	for _, n := range nodes {
 		if c := t.LastCopy(v, router.Rules{}, n.ID); c.Region != 0 && router.IsNewerThanRestore(v, c.Report) {
-			add(health.KindLastCopy, health.NewerThanRestore(n.ID, c.Region))
+			add(health.NewerThanRestore(n.ID, c.Region))
 		} else if c.Region != 0 {
-			add(health.KindLastCopy, health.LastCopyKept(n.ID, c.Region, c.Successor))
+			add(health.LastCopyKept(n.ID, c.Region, c.Successor))
 		}
 		if n.State == metasrvpb.NodeState_NODE_STATE_DOWN {
 			continue
 		}
 		if n.Stat.GetDiskFull() && n.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_DRAINED {
-			add(health.KindNodeDiskFull, health.NodeDiskFull(n.ID))
+			add(health.NodeDiskFull(n.ID))
 		}
 		if n.ClockOffset.Abs() > maxClockOffset && slices.Contains(n.Record.GetInfo().GetAbilities(), metasrvpb.Ability_ABILITY_TTL) {
-			add(health.KindClockOffset, health.ClockOffset(n.ID, n.ClockOffset))
+			add(health.ClockOffset(n.ID, n.ClockOffset))
 		}
 		if reason := n.Stat.GetExpiryError(); reason != "" {
-			add(health.KindExpiryFails, health.ExpiryFails(n.ID, reason))
+			add(health.ExpiryFails(n.ID, reason))
 		}
 	}
 	for _, kind := range slices.Sorted(maps.Keys(byKind)) {
-		problems = append(problems, byKind[kind][0].OnMoreNodes(len(byKind[kind])-1).ToProto(kind, ""))
+		problems = append(problems, byKind[kind][0].OnMoreNodes(len(byKind[kind])-1))
 	}
 	return problems
 }
 
 // rollbackNotices returns a notice if datanodes have rollback folders.
-func rollbackNotices(nodes []heartbeat.NodeStatus) []string {
+func rollbackNotices(nodes []heartbeat.NodeStatus) []health.Problem {
 	var ids []string
 	var total uint64
 	for _, n := range nodes {
@@ -56,5 +56,5 @@ func rollbackNotices(nodes []heartbeat.NodeStatus) []string {
 	if total == 0 {
 		return nil
 	}
-	return []string{health.RollbackFoldersExist(ids, total).String()}
+	return []health.Problem{health.RollbackFoldersExist(ids, total)}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/health"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
@@ -50,7 +51,7 @@ const maxGroupProblems = 10
 
 // groupProblems describes each datanode group that is unwritable or has out-of-sync nodes. It skips
 // groups without lease support, because metasrv elects no writer for them.
-func (m *Monitor) groupProblems(view state.View) (problems []string) {
+func (m *Monitor) groupProblems(view state.View) (problems []health.Problem) {
 	for g, err := range heartbeat.Groups(view) {
 		if err != nil || len(problems) == maxGroupProblems {
 			break
@@ -65,17 +66,18 @@ func (m *Monitor) groupProblems(view state.View) (problems []string) {
 				behind = append(behind, other.NodeId)
 			}
 		}
+		add := func(text string) { problems = append(problems, health.GroupUnhealthy(g.Name, text)) }
 		switch {
 		case err != nil:
 		case info.Problem != "":
-			problems = append(problems, fmt.Sprintf("group %s can't be written: %s", g.Name, info.Problem))
+			add(fmt.Sprintf("group %s can't be written: %s", g.Name, info.Problem))
 		case g.Epoch == 0:
 		case !info.Writing:
-			problems = append(problems, fmt.Sprintf("group %s can't be written: its writer, node %d, has not begun to write", g.Name, g.WriterNodeId))
+			add(fmt.Sprintf("group %s can't be written: its writer, node %d, has not begun to write", g.Name, g.WriterNodeId))
 		case info.LeaseLeftMs == 0:
-			problems = append(problems, fmt.Sprintf("group %s can't be written: the lease of its writer, node %d, has expired", g.Name, g.WriterNodeId))
+			add(fmt.Sprintf("group %s can't be written: the lease of its writer, node %d, has expired", g.Name, g.WriterNodeId))
 		case len(behind) > 0:
-			problems = append(problems, fmt.Sprintf("nodes %v of group %s are not in sync", behind, g.Name))
+			add(fmt.Sprintf("nodes %v of group %s are not in sync", behind, g.Name))
 		}
 	}
 	return problems

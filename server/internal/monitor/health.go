@@ -79,22 +79,21 @@ func (h *healthCache) evaluate() (*healthStatus, error) {
 	if err != nil {
 		return nil, err
 	}
-	cluster := h.monitor.clusterHealth(ctx)
+	cluster := h.monitor.leaderCluster(h.monitor.Status(ctx))
 	cluster.Stats = stats.totals
 	if !cluster.Leader.GetLeaderReady() { // the term has just ended
 		return nil, h.monitor.member.NotLeaderError()
 	}
-	result := &healthStatus{Status: health.Evaluate(cluster), stats: stats, reportedProblems: cluster.ReportedProblems()}
+	result := &healthStatus{Status: health.Evaluate(*cluster), stats: stats, reportedProblems: cluster.ReportedProblems()}
 	result.expiresAt = time.Now().Add(min(maxCacheTTL, max(minCacheTTL, cacheTTLPerEvalTime*time.Since(began))))
 	h.latest.Store(result)
 	return result, nil
 }
 
-// clusterHealth collects the leader's view of all members as input for health.Evaluate. It leaves
+// leaderCluster collects the leader's view of all members as input for health.Evaluate. It leaves
 // Stats unset.
-func (m *Monitor) clusterHealth(ctx context.Context) health.Cluster {
-	own := m.Status(ctx)
-	c := health.Cluster{Leader: own}
+func (m *Monitor) leaderCluster(own *metasrvpb.StatusResponse) *health.Cluster {
+	c := &health.Cluster{Leader: own, Now: time.Now()}
 	for _, other := range m.member.Members() {
 		known := health.Member{ID: other.Record.GetId(), Voter: other.Voter, NonVoter: !other.Voter}
 		switch {
@@ -102,13 +101,15 @@ func (m *Monitor) clusterHealth(ctx context.Context) health.Cluster {
 			known.Status = own
 		case health.HasLogConflict(own.GetProblems(), known.ID), other.Silent > 0 && health.HasKnownCause(own.GetProblems(), known.ID):
 		case other.Silent > 0:
-			c.ProbeProblems = append(c.ProbeProblems, health.MemberUnresponsive(known.ID, other.Silent))
+			p := health.MemberUnresponsive(known.ID, other.Silent)
+			c.ProbeProblems = append(c.ProbeProblems, p.Since(c.Now.Add(-other.Silent)))
 		case other.Record.GetGrpcAddr() == "":
 			c.ProbeProblems = append(c.ProbeProblems, health.MemberAddressUnknown(known.ID, true))
 		default:
 			known.Status = &metasrvpb.StatusResponse{Leader: own.GetLeader(), NotReady: other.NotReady}
 			if other.DiskFull {
 				known.Status.DiskFull = fmt.Sprintf("the disk of member %s is full. Free some space there; no restart is needed", known.ID)
+				known.Status.FullDiskMemberIds = []string{known.ID}
 			}
 		}
 		c.Members = append(c.Members, known)
@@ -118,21 +119,29 @@ func (m *Monitor) clusterHealth(ctx context.Context) health.Cluster {
 
 // fallbackClusterHealth builds a reduced input for health.Evaluate from local information. It is
 // the fallback when the full evaluation has failed with err.
-func (m *Monitor) fallbackClusterHealth(ctx context.Context, err error) health.Cluster {
-	if m.member.RequireLeader() == nil {
-		c := m.clusterHealth(ctx)
+func (m *Monitor) fallbackClusterHealth(ctx context.Context, err error) *health.Cluster {
+	own := m.Status(ctx)
+	if own.GetLeaderReady() {
+		c := m.leaderCluster(own)
 		c.ProbeProblems = append(c.ProbeProblems, health.StatsUnavailable(err))
 		return c
 	}
-	own := m.Status(ctx)
-	c := health.Cluster{Members: []health.Member{{ID: m.member.ID(), Status: own}}}
+	c := m.followerCluster(own)
+	if own.GetLeader() != nil {
+		c.ProbeProblems = append(c.ProbeProblems, health.LeaderNotReady(own.GetLeader().GetId()))
+	}
+	return c
+}
+
+// followerCluster returns the input for health.Evaluate on a member that is not a ready leader.
+func (m *Monitor) followerCluster(own *metasrvpb.StatusResponse) *health.Cluster {
+	c := &health.Cluster{Members: []health.Member{{ID: m.member.ID(), Status: own}}, Now: time.Now()}
 	switch {
 	case own.GetLeader() != nil:
-		c.ProbeProblems = append(c.ProbeProblems, health.LeaderNotReady(own.GetLeader().GetId()))
 	case health.IsBlockedOnlyByTLS(own):
 		c.ProbeProblems = append(c.ProbeProblems, health.TLSPreventsElection())
 	case own.GetWaitsFor() != "":
-		c.ProbeProblems = append(c.ProbeProblems, health.BootstrapPending(m.member.ID(), own.GetWaitsFor()))
+		c.ProbeProblems = append(c.ProbeProblems, health.BootstrapPending(m.member.ID(), health.JoinWaitOf(own)))
 	default:
 		c.ProbeProblems = append(c.ProbeProblems, health.NoLeader())
 	}
@@ -168,9 +177,9 @@ func (h *healthCache) statusOf(ctx context.Context, result *healthStatus, err er
 	case err == nil:
 		return result.Status
 	case errors.Is(err, errNotServing):
-		return health.Status{State: health.Unavailable, Problems: []string{health.MemberStarting().String()}}
+		return health.Evaluate(health.Cluster{ProbeProblems: []health.Problem{health.MemberStarting()}, Now: time.Now()})
 	}
-	return health.Evaluate(h.monitor.fallbackClusterHealth(ctx, err))
+	return health.Evaluate(*h.monitor.fallbackClusterHealth(ctx, err))
 }
 
 // Health returns the same status as HealthPath. It returns ErrNotLeader if another member leads.
@@ -185,7 +194,7 @@ func (m *Monitor) Health(ctx context.Context) (*metasrvpb.GetHealthResponse, err
 	s := m.health.statusOf(ctx, result, err)
 	resp := &metasrvpb.GetHealthResponse{
 		Header: member.NewResponseHeader(m.member.View()), State: string(s.State), Problems: s.Problems, Notices: s.Notices,
-		MemberFailures: uint32(s.MemberFailures), DatanodeFailures: s.DatanodeFailures,
+		MemberFailures: uint32(s.MemberFailures), DatanodeFailures: s.DatanodeFailures, Details: health.ToProtos(s.Details),
 	}
 	if err == nil {
 		resp.Stats = result.stats.totals

@@ -12,6 +12,7 @@ import (
 	"github.com/metasrv/metasrv/backup"
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/health"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
@@ -75,6 +76,9 @@ type Monitor struct {
 	startedAt time.Time
 	serving   atomic.Bool
 	health    healthCache
+	// starts has the start times of problems, by source: ownProblems, leaderProblems, the details
+	// of Status, and ClusterStats.
+	starts struct{ own, leader, details, regions health.StartTimes }
 	// failedProbes is the latest result of ProbePeers, or nil.
 	failedProbes atomic.Pointer[[]raftfsm.TLSFailure]
 	// Progress, violations and risks hold the latest results of the leader's periodic checks. Each

@@ -24,13 +24,13 @@ import (
 
 // Notices returns warnings that don't affect the health status. The list is complete only on the
 // metasrv leader.
-func (m *Monitor) Notices(now time.Time) (notices []string) {
+func (m *Monitor) Notices(now time.Time) (notices []health.Problem) {
 	if last, overdue := m.Backups.Overdue(now); overdue {
-		notices = append(notices, health.BackupOverdue(m.Backups.Store.String(), last).String())
+		notices = append(notices, health.BackupOverdue(m.Backups.Store.String(), last))
 	}
 	if t := m.member.Term(); t != nil {
 		if names := t.Restore.RenamedTableNames(m.member.View()); len(names) > 0 {
-			notices = append(notices, health.TablesRenamed(names).String())
+			notices = append(notices, health.TablesRenamed(names))
 		}
 		if r := m.risks.Load(); r != nil {
 			notices = append(notices, riskNotices(r, m.member.View(), now)...)
@@ -38,37 +38,36 @@ func (m *Monitor) Notices(now time.Time) (notices []string) {
 		nodes, _ := t.Tracker.Nodes(m.member.View(), now) // ignore the error, which ListNodes reports
 		if store := m.Certificates["client"]; store != nil && slices.ContainsFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.State != metasrvpb.NodeState_NODE_STATE_LIVE }) {
 			if refusal := store.LastRejection(); refusal != "" {
-				notices = append(notices, health.NodeTLSFailures(m.member.ID(), refusal).String())
+				notices = append(notices, health.NodeTLSFailures(m.member.ID(), refusal))
 			}
 		}
 		notices = append(notices, rollbackNotices(nodes)...)
 		if nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.Implausible == "" }); len(nodes) > 0 {
-			notices = append(notices, health.ImplausibleNodeStats(nodes[0].ID, nodes[0].Implausible, len(nodes)-1).String())
+			notices = append(notices, health.ImplausibleNodeStats(nodes[0].ID, nodes[0].Implausible, len(nodes)-1))
 		}
 		if pace := t.Tracker.Pace(); pace.LeaderChangeTime > 0 {
-			notices = append(notices, health.LeaseTooShortForLeaderChange(pace.LeaderChangeTime, t.Settings().Lease, t.Tracker.Config().Lease, pace.Interval).String())
+			notices = append(notices, health.LeaseTooShortForLeaderChange(pace.LeaderChangeTime, t.Settings().Lease, t.Tracker.Config().Lease, pace.Interval))
 		}
 		if flapping := t.Scheduler.FlappingNodes(); len(flapping) > 0 {
-			notices = append(notices, health.NodesFlapping(flapping[0], len(flapping)-1).String())
+			notices = append(notices, health.NodesFlapping(flapping[0], len(flapping)-1))
 		}
 		if p := m.Progress.Load(); p != nil && p.LongestStall.For > procedureStallThreshold {
-			notices = append(notices, health.ProcedureStalled(p.LongestStall.ProcedureID, p.LongestStall.For).String())
+			notices = append(notices, health.ProcedureStalled(p.LongestStall.ProcedureID, p.LongestStall.For).Since(p.stalledSince))
 		}
 	}
-	notices = slices.Concat(notices, schedulerNotices(m.member.View(), now), switchNotices(m.member.View()), member.RenameWarnings(m.member.View(), 0))
-	// After a restore, missing members are only a warning, because the backup may have been
-	// restored just for inspection.
+	notices = slices.Concat(notices, schedulerNotices(m.member.View(), now), switchNotices(m.member.View()), member.RenameNotices(m.member.View(), 0))
 	plan := machine.MemberPlan(m.member.View())
 	if lost, missing := missingMemberIDs(plan, m.member.Members()), m.member.Status().MissingVoters; missing > 0 && len(lost) > 0 && !plan.GetRecovered() {
-		notices = append(notices, health.MembersMissing(missing, lost, "restore").String())
+		notices = append(notices, health.MembersMissing(missing, lost, false))
 	}
-	notices = slices.Concat(notices, m.memberSecuritySettings().Notices(), RestoredTokenNotices(m.member.View()), retentionNotices(m.member.View()), m.expiryNotices(now))
-	reported := m.LocalNotices(now)
+	notices = slices.Concat(notices, m.memberSecuritySettings().Notices(), restoredTokenNotices(m.member.View()),
+		retentionNotices(m.member.View()), m.expiryNotices(now))
+	_, reported := m.ownProblems(m.member.Status(), now)
 	for _, other := range m.member.Members() {
-		reported = append(reported, other.Notices...)
+		reported = append(reported, health.ReportedNotices(other.Report.GetNotices(), other.Notices)...)
 	}
 	for _, notice := range reported {
-		if !slices.Contains(notices, notice) { // members share a CA, so they report duplicates
+		if !slices.Contains(health.Texts(notices), notice.String()) { // members share a CA, so they report duplicates
 			notices = append(notices, notice)
 		}
 	}
@@ -76,30 +75,32 @@ func (m *Monitor) Notices(now time.Time) (notices []string) {
 }
 
 // switchNotices names the running repartitions with a seal that has ended without a switch.
-func switchNotices(v state.View) (notices []string) {
+func switchNotices(v state.View) (notices []health.Problem) {
 	for r, err := range procedure.Running(v) { // ListProcedures reports errors
 		if err == nil && r.GetAttempts() > 0 && (r.Step == metasrvpb.ProcedureStep_PROCEDURE_STEP_COPY || r.Step == metasrvpb.ProcedureStep_PROCEDURE_STEP_SEAL) {
-			notices = append(notices, health.SwitchRetried(r.Id, procedure.Describe(r.Spec), r.Error).String())
+			notices = append(notices, health.SwitchRetried(r.Id, procedure.Describe(r.Spec), r.Error))
 		}
 	}
 	return notices
 }
 
-// LocalNotices returns the warnings that this member reports to the metasrv leader.
-func (m *Monitor) LocalNotices(now time.Time) []string {
+// LocalNotices returns the texts of the warnings that this member reports to the metasrv leader.
+func (m *Monitor) LocalNotices(now time.Time) []string { return health.Texts(m.localNotices(now)) }
+
+func (m *Monitor) localNotices(now time.Time) []health.Problem {
 	notices := CertificateNotices(m.Certificates, m.member.ID(), now)
 	if !m.serving.Load() {
 		return notices
 	}
 	if leader, reason := m.CheckForwarding(); leader != nil {
-		notices = append(notices, health.ForwardingFails(m.member.ID(), leader.GetId(), leader.GetGrpcAddr(), reason).String())
+		notices = append(notices, health.ForwardingFails(m.member.ID(), leader.GetId(), leader.GetGrpcAddr(), reason))
 	}
 	return notices
 }
 
 // CertificateNotices returns a warning for each member or CA certificate that expires soon. stores
 // is keyed by port name. Certificates with the same expiry time share one warning.
-func CertificateNotices(stores map[string]*certs.Store, memberID string, now time.Time) (notices []string) {
+func CertificateNotices(stores map[string]*certs.Store, memberID string, now time.Time) (notices []health.Problem) {
 	own, cas := map[time.Time][]string{}, map[time.Time][]string{}
 	for _, port := range slices.Sorted(maps.Keys(stores)) {
 		cert, ca := stores[port].Validity()
@@ -111,31 +112,31 @@ func CertificateNotices(stores map[string]*certs.Store, memberID string, now tim
 		}
 	}
 	for _, end := range slices.SortedFunc(maps.Keys(own), time.Time.Compare) {
-		notices = append(notices, health.CertificateExpires(memberID, own[end], end).String())
+		notices = append(notices, health.CertificateExpires(memberID, own[end], end))
 	}
 	for _, end := range slices.SortedFunc(maps.Keys(cas), time.Time.Compare) {
-		notices = append(notices, health.CAExpires(cas[end], end).String())
+		notices = append(notices, health.CAExpires(cas[end], end))
 	}
 	return notices
 }
 
 // riskNotices formats r as warnings. The suggested remedies depend on the scheduler settings.
-func riskNotices(r *observed.Risks, view state.View, now time.Time) (notices []string) {
+func riskNotices(r *observed.Risks, view state.View, now time.Time) (notices []health.Problem) {
 	if set, err := decision.SettingsOf(view); r.OneZone > 0 && err == nil { // the scheduler loops log the error
 		c := tablePlacementFixMode(r.Table, set, now)
-		notices = append(notices, health.RegionsInOneZone(r.OneZone, r.Region, r.Zone, r.From, r.To, c).String())
+		notices = append(notices, health.RegionsInOneZone(r.OneZone, r.Region, r.Zone, r.From, r.To, c))
 	}
 	if r.DiskFails {
-		notices = append(notices, health.TableDropsAwaitDisk(r.Undropped, r.Node).String())
+		notices = append(notices, health.TableDropsAwaitDisk(r.Undropped, r.Node))
 	} else if r.Undropped > 0 {
-		notices = append(notices, health.TableDropsBlocked(r.Undropped, r.Node).String())
+		notices = append(notices, health.TableDropsBlocked(r.Undropped, r.Node))
 	}
 	return notices
 }
 
 // expiryNotices warns about client credentials that expire soon, across all members. It returns one
 // warning per credential kind.
-func (m *Monitor) expiryNotices(now time.Time) (notices []string) {
+func (m *Monitor) expiryNotices(now time.Time) (notices []health.Problem) {
 	all := access.ExpiringSoon(m.Authorizer.CallerCredentials(now), now)
 	for _, other := range m.member.Members() {
 		all = append(all, other.Report.GetExpiries()...)
@@ -154,7 +155,7 @@ func (m *Monitor) expiryNotices(now time.Time) (notices []string) {
 			}
 		}
 		if e.Kind != "" {
-			notices = append(notices, health.CredentialExpires(e, now).String())
+			notices = append(notices, health.CredentialExpires(e, now))
 		}
 	}
 	return notices
@@ -162,9 +163,11 @@ func (m *Monitor) expiryNotices(now time.Time) (notices []string) {
 
 // RestoredTokenNotices returns a warning if v contains tokens from a backup that no admin has
 // confirmed.
-func RestoredTokenNotices(v state.View) []string {
+func RestoredTokenNotices(v state.View) []string { return health.Texts(restoredTokenNotices(v)) }
+
+func restoredTokenNotices(v state.View) []health.Problem {
 	if callers := auth.UnconfirmedTokenOwners(v, time.Now().UnixMilli()); len(callers) > 0 {
-		return []string{health.RestoredTokensUnconfirmed(seq.Map(callers, auth.Caller.String)).String()}
+		return []health.Problem{health.RestoredTokensUnconfirmed(seq.Map(callers, auth.Caller.String))}
 	}
 	return nil
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/metasrv/metasrv/internal/health"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/server/internal/access"
@@ -26,7 +25,9 @@ func (m *Monitor) FillReport(r *peerpb.MemberReport) {
 		return
 	}
 	v := m.member.Reachability()
-	r.Problems, r.Unreachable = m.localProblems(m.member.Status()), len(v.CutOffNodes()) > 0
+	problems, notices := m.ownProblems(m.member.Status(), time.Now())
+	r.Problems, r.Notices = health.ToProtos(problems), health.ToProtos(notices)
+	r.Unreachable = len(v.CutOffNodes()) > 0
 	r.Security, r.Expiries = m.Settings(), access.ExpiringSoon(m.Authorizer.CallerCredentials(time.Now()), time.Now())
 	if store := m.Certificates["client"]; store != nil {
 		r.Certificate = store.Certificate().Raw
@@ -36,34 +37,39 @@ func (m *Monitor) FillReport(r *peerpb.MemberReport) {
 	}
 }
 
+// ownProblems returns the local problems and notices, with their start times.
+func (m *Monitor) ownProblems(status raftfsm.Status, now time.Time) (problems, notices []health.Problem) {
+	return health.SplitNotices(m.starts.own.Update(append(m.localProblems(status), m.localNotices(now)...), now))
+}
+
 // localProblems returns the problems of this member, and of its connections to the other members.
-func (m *Monitor) localProblems(status raftfsm.Status) (problems []*metasrvpb.Problem) {
-	add := func(kind string, p health.Problem) { problems = append(problems, p.ToProto(kind, m.member.ID())) }
+func (m *Monitor) localProblems(status raftfsm.Status) (problems []health.Problem) {
+	add := func(p health.Problem) { problems = append(problems, p) }
 	if status.Conflict != nil {
-		add(health.KindLostEntries, health.LeaderLacksCommittedEntries(m.member.ID(), status.Conflict))
+		add(health.LeaderLacksCommittedEntries(m.member.ID(), status.Conflict))
 	}
 	if status.Twin != "" {
-		add(health.KindDuplicateMember, health.DuplicateMember(m.member.ID(), "a second time, with the raft address "+status.Twin))
+		add(health.DuplicateMember(m.member.ID(), "a second time, with the raft address "+status.Twin))
 	}
 	peers := m.member.PeerStatus()
 	for _, other := range peers.Strangers {
-		problems = append(problems, health.WrongMemberAtAddress(other.At.ID, other.At.RaftAddr, other.ID, other.Cluster).ToProto(health.KindWrongAddress, other.At.ID))
+		problems = append(problems, health.WrongMemberAtAddress(other.At.ID, other.At.RaftAddr, other.ID, other.Cluster))
 	}
 	problems = append(problems, m.tlsProblems(peers.TLSFailures)...)
 	if m.Authorizer.CheckAuthRequirement() != nil {
-		add(health.KindAuthMissing, health.AuthMissing(m.member.ID()))
+		add(health.AuthMissing(m.member.ID()))
 	}
 	switch missing := m.member.Reachability().CutOffNodes(); {
 	case len(missing) == 0:
 	case len(reach.WithoutPseudoNodeID(missing)) == 0:
-		add(health.KindUnreachable, health.UnreachableFromClients(m.member.ID(), m.advertisedGRPCAddr()))
+		add(health.UnreachableFromClients(m.member.ID(), m.advertisedGRPCAddr()))
 	default:
-		add(health.KindUnreachable, health.UnreachableFromNodes(m.member.ID(), m.advertisedGRPCAddr(), reach.WithoutPseudoNodeID(missing)))
+		add(health.UnreachableFromNodes(m.member.ID(), m.advertisedGRPCAddr(), reach.WithoutPseudoNodeID(missing)))
 	}
 	if limit, connections := m.Conns.ExceededLimit(); limit == admit.OpenFilesLimitName {
-		add(health.KindTooManyConnections, health.OpenFileLimitReached(m.member.ID(), connections, m.Conns.Files.Limit))
+		add(health.OpenFileLimitReached(m.member.ID(), connections, m.Conns.Files.Limit))
 	} else if limit != "" {
-		add(health.KindTooManyConnections, health.ConnectionLimitReached(m.member.ID(), connections))
+		add(health.ConnectionLimitReached(m.member.ID(), connections))
 	}
 	return problems
 }
@@ -80,45 +86,45 @@ func (m *Monitor) advertisedGRPCAddr() string {
 
 // clusterProblems returns cluster-wide problems and the problems reported by other members. It must
 // be called on the metasrv leader.
-func (m *Monitor) clusterProblems(t *member.Term, status raftfsm.Status) (problems []*metasrvpb.Problem) {
+func (m *Monitor) clusterProblems(t *member.Term, status raftfsm.Status) (problems []health.Problem) {
 	members := m.member.Members()
 	for _, other := range members {
-		problems = append(problems, other.Report.GetProblems()...)
+		problems = append(problems, health.FromProtos(other.Report.GetProblems())...)
 		if id := other.Record.GetId(); other.SlowWrites > 0 {
-			problems = append(problems, health.DiskSlow(id, other.SlowWrites).ToProto(health.KindSlowDisk, id))
+			problems = append(problems, health.DiskSlow(id, other.SlowWrites))
 		}
 	}
 	if ids, addr := sharedLoopbackAddr(members); len(ids) > 0 {
-		problems = append(problems, health.MembersOnLoopback(ids, addr).ToProto(health.KindLoopbackAddress, ""))
+		problems = append(problems, health.MembersOnLoopback(ids, addr))
 	}
 	view := m.member.View()
 	plan := machine.MemberPlan(view)
 	for _, other := range members {
 		if id := other.Record.GetId(); !other.Voter && slices.Contains(plan.GetPromote(), id) {
-			problems = append(problems, health.PromotionPending(id).ToProto(health.KindPromotionPending, id))
+			problems = append(problems, health.PromotionPending(id))
 		}
 	}
 	if lost := missingMemberIDs(plan, members); status.MissingVoters > 0 && len(lost) > 0 && plan.GetRecovered() {
-		problems = append(problems, health.MembersMissing(status.MissingVoters, lost, "recovery").ToProto(health.KindMissingMembers, ""))
+		problems = append(problems, health.MembersMissing(status.MissingVoters, lost, true))
 	}
 	if addr, nodes := t.Tracker.SharedAddress(view, time.Now()); addr != "" {
-		problems = append(problems, health.NodesShareAddress(nodes, addr).ToProto(health.KindSharedAddress, ""))
+		problems = append(problems, health.NodesShareAddress(nodes, addr))
 	}
 	nodes, _ := t.Tracker.Nodes(view, time.Now()) // the list of nodes reports the error
 	problems = slices.Concat(problems, schemaProblems(nodes), deletionProblems(view, t.Tracker, nodes))
 	if nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.ProtocolError == "" }); len(nodes) > 0 {
-		problems = append(problems, health.NodeBreaksProtocol(nodes[0].ID, nodes[0].ProtocolError, len(nodes)-1).ToProto(health.KindProtocolError, ""))
+		problems = append(problems, health.NodeBreaksProtocol(nodes[0].ID, nodes[0].ProtocolError, len(nodes)-1))
 	}
 	if all := t.Tracker.WrongAddresses(view, time.Now()); len(all) > 0 {
 		w := all[0]
-		problems = append(problems, health.WrongNodeAtAddress(w.Node, w.Addr, w.Down, w.Caller, w.Refusal, len(all)-1).ToProto(health.KindWrongNodeAddress, ""))
+		problems = append(problems, health.WrongNodeAtAddress(w.Node, w.Addr, w.Down, w.Caller, w.Refusal, len(all)-1))
 	}
 	switch pace, lease := t.Tracker.Pace(), t.Tracker.Config().Lease; {
 	case pace.Behind:
 		canExtend := view.ClusterVersion() >= config.ExtendedLeaseMinVersion
-		problems = append(problems, health.LeaderBehind(pace.Delay, pace.Interval, lease, canExtend).ToProto(health.KindOverloadedLeader, ""))
+		problems = append(problems, health.LeaderBehind(pace.Delay, pace.Interval, lease, canExtend))
 	case t.Settings().ExtendedLease > 0 && pace.Recovering:
-		problems = append(problems, health.HeartbeatsSlowedDown(pace.Interval, lease).ToProto(health.KindOverloadedLeader, ""))
+		problems = append(problems, health.HeartbeatsSlowedDown(pace.Interval, lease))
 	}
 	return append(problems, m.violations.Load().problems(view, time.Now())...)
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // retentionNotices returns a warning if v has dropped tables that wait for an operator.
-func retentionNotices(v state.View) []string {
+func retentionNotices(v state.View) []health.Problem {
 	count, example := uint64(0), metasrv.TableID(0)
 	for id, err := range catalog.RetainedIDs(v, catalog.NoDeadline, catalog.NoDeadline) {
 		if err != nil {
@@ -19,5 +19,5 @@ func retentionNotices(v state.View) []string {
 	if count == 0 {
 		return nil
 	}
-	return []string{health.RetainedTablesRestored(count, example).String()}
+	return []health.Problem{health.RetainedTablesRestored(count, example)}
 }

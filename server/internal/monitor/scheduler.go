@@ -16,17 +16,17 @@ import (
 
 // schedulerNotices returns a warning if the scheduler is paused, and a warning for each policy that
 // was automatically downgraded to advise mode.
-func schedulerNotices(view state.View, now time.Time) (notices []string) {
+func schedulerNotices(view state.View, now time.Time) (notices []health.Problem) {
 	set, err := decision.SettingsOf(view)
 	if err != nil {
 		return nil // the scheduler loops log the error
 	}
 	if set.PauseReason(now) != "" {
-		notices = append(notices, health.SchedulerPaused(set.PauseEnd(), set.Pause.Reason).String())
+		notices = append(notices, health.SchedulerPaused(set.PauseEnd(), set.Pause.Reason).Since(time.UnixMilli(set.Pause.SinceMs)))
 	}
 	for _, p := range set.Policies {
 		if p.SetBack {
-			notices = append(notices, health.PolicyDowngraded(policyName(p.Policy), p.Reason).String())
+			notices = append(notices, health.PolicyDowngraded(policyName(p.Policy), p.Reason))
 		}
 	}
 	return notices

@@ -3,11 +3,10 @@ package monitor
 import (
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/health"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // schemaProblems returns one problem if any of nodes can't apply a schema.
-func schemaProblems(nodes []heartbeat.NodeStatus) []*metasrvpb.Problem {
+func schemaProblems(nodes []heartbeat.NodeStatus) []health.Problem {
 	var failing []heartbeat.NodeStatus
 	for _, n := range nodes {
 		if n.SchemaFailure.Region != 0 {
@@ -18,5 +17,5 @@ func schemaProblems(nodes []heartbeat.NodeStatus) []*metasrvpb.Problem {
 		return nil
 	}
 	n := failing[0]
-	return []*metasrvpb.Problem{health.SchemaNotApplied(n.ID, n.SchemaFailure.Region, n.SchemaFailure.Reason, len(failing)-1).ToProto(health.KindSchemaNotApplied, "")}
+	return []health.Problem{health.SchemaNotApplied(n.ID, n.SchemaFailure.Region, n.SchemaFailure.Reason, len(failing)-1)}
 }

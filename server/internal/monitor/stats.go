@@ -54,6 +54,9 @@ func (m *Monitor) ClusterStats(ctx context.Context, req *metasrvpb.StatsRequest)
 	}
 	resp.UnservedRegions, resp.LostRegions, resp.ShortRegions = unserved.Regions, unserved.Lost, unserved.Short
 	resp.LostRemedy, resp.UnservedRemedy, resp.ShortRemedy = unserved.ForLost.Best(), unserved.ForWaiting.Best(), unserved.ForShort.Best()
+	if m.member.RequireLeader() == nil {
+		m.starts.regions.UpdateRegions(resp, time.Now())
+	}
 	if unserved.Fewest >= 0 {
 		resp.DatanodeFailures = proto.Uint32(uint32(max(0, unserved.Fewest-1)))
 	}

@@ -3,11 +3,15 @@ package monitor
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"net"
 	"slices"
 	"time"
 
+	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/internal/health"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 	"github.com/metasrv/metasrv/scheduler/control"
@@ -36,14 +40,45 @@ func (m *Monitor) ProbePeers(ctx context.Context, peers *peernet.TLS) {
 
 // tlsProblems returns one problem for each peer with a TLS failure. It combines the given failures
 // with the latest results of ProbePeers.
-func (m *Monitor) tlsProblems(failures []raftfsm.TLSFailure) (problems []*metasrvpb.Problem) {
+func (m *Monitor) tlsProblems(failures []raftfsm.TLSFailure) (problems []health.Problem) {
 	if probed := m.failedProbes.Load(); probed != nil {
 		failures = slices.Concat(failures, *probed)
 	}
+	seen := map[string]bool{}
 	for _, f := range failures {
-		if other := cmp.Or(f.Member.ID, f.Member.RaftAddr); !health.HasKnownCause(problems, other) {
-			problems = append(problems, health.PeerTLSFails(m.member.ID(), other, f.Err).ToProto(health.KindPeerTLS, other))
+		if other := cmp.Or(f.Member.ID, f.Member.RaftAddr); !seen[other] {
+			seen[other] = true
+			problems = append(problems, health.PeerTLSFails(m.member.ID(), other, tlsFaultOf(f.Err), f.Err))
 		}
 	}
 	return problems
+}
+
+// TLS alerts, from RFC 8446, section 6.
+const (
+	alertCertificateExpired tls.AlertError = 45
+	alertUnknownCA          tls.AlertError = 48
+)
+
+// tlsFaultOf classifies the error of a connection to another member.
+func tlsFaultOf(err error) health.TLSFault {
+	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
+	switch {
+	case errors.Is(err, certs.ErrPlaintext), errors.Is(err, peernet.ErrNeedsTLS):
+		return health.TLSOnOneSide
+	case isInvalid && invalid.Reason == x509.Expired, isAlert(err, alertCertificateExpired):
+		return health.TLSExpired
+	case errors.As(err, new(x509.UnknownAuthorityError)), isAlert(err, alertUnknownCA):
+		return health.TLSUnknownCA
+	case errors.Is(err, certs.ErrNotAllowed):
+		return health.TLSNotAllowed
+	}
+	return health.TLSBadCertificate
+}
+
+// isAlert reports whether err is the given alert. crypto/tls doesn't export the type of a received
+// alert, but formats it like an AlertError.
+func isAlert(err error, alert tls.AlertError) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Err.Error() == alert.Error()
 }

@@ -20,7 +20,7 @@ type placementViolations struct {
 	rules      []observed.RuleViolation
 	overbooked []metasrv.NodeID
 	// missingAbility is nil if all datanodes have the abilities that their replicas require.
-	missingAbility *metasrvpb.Problem
+	missingAbility *health.Problem
 }
 
 // refreshViolations updates m.violations. It does nothing while any datanode's liveness is unknown,
@@ -54,13 +54,13 @@ func (m *Monitor) refreshViolations(ctx context.Context, index *observed.Index, 
 
 // problems converts v to health problems. The suggested remedies depend on the scheduler settings.
 // v may be nil.
-func (v *placementViolations) problems(view state.View, now time.Time) (problems []*metasrvpb.Problem) {
+func (v *placementViolations) problems(view state.View, now time.Time) (problems []health.Problem) {
 	set, err := decision.SettingsOf(view)
 	if v == nil || err != nil { // the scheduler loops log the error
 		return nil
 	}
 	if v.missingAbility != nil {
-		problems = append(problems, v.missingAbility)
+		problems = append(problems, *v.missingAbility)
 	}
 	// Report all violated rules as one problem. List first a rule that the scheduler can't fix by
 	// itself, if there is one.
@@ -78,10 +78,10 @@ func (v *placementViolations) problems(view state.View, now time.Time) (problems
 	if worst != nil {
 		delete(others, worst.Rule)
 		c := tablePlacementFixMode(worst.Table, set, now)
-		problems = append(problems, health.RuleViolated(worst.Rule, worst.Regions, worst.Region, worst.Obstacle, others, c).ToProto(health.KindViolatedRule, ""))
+		problems = append(problems, health.RuleViolated(worst.Rule, worst.Regions, worst.Region, worst.Obstacle, others, c))
 	}
 	if n := len(v.overbooked); n > 0 {
-		problems = append(problems, health.NodesOverbooked(v.overbooked[0], n-1, placementFixMode(set, now), len(set.ExcludedTables) > 0).ToProto(health.KindOverbookedNode, ""))
+		problems = append(problems, health.NodesOverbooked(v.overbooked[0], n-1, placementFixMode(set, now), len(set.ExcludedTables) > 0))
 	}
 	return problems
 }

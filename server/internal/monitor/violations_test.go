@@ -34,10 +34,11 @@ func TestRemediesOfViolationsFollowTheSettings(t *testing.T) {
 	want := func(command string) {
 		t.Helper()
 		p := v.problems(node.View(), time.Now())
-		if len(p) != 2 || !containsAll(p[0].Text, `"a" is violated by 2 regions`, `Also violated: "b" by 3 regions`, command) || !containsAll(p[1].Text, "node 7", command, "region migrate REGION --from 7") {
+		if len(p) != 2 || !containsAll(p[0].String(), `"a" is violated by 2 regions`, `Also violated: "b" by 3 regions`, command) ||
+			!containsAll(p[1].String(), "node 7", command, "region migrate REGION --from 7") {
 			t.Errorf("%v, want %q", p, command)
 		}
-		if n := riskNotices(risks, node.View(), time.Now()); len(n) != 1 || !containsAll(n[0], "only in zone eu", command, "--from 1 --to 3") {
+		if n := riskNotices(risks, node.View(), time.Now()); len(n) != 1 || !containsAll(n[0].String(), "only in zone eu", command, "--from 1 --to 3") {
 			t.Errorf("%q, want %q", n, command)
 		}
 	}

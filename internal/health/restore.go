@@ -1,0 +1,56 @@
+package health
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/metasrv/metasrv"
+)
+
+// Quarantined describes a restored or recovered cluster that awaits the operator's confirmation.
+func Quarantined(cluster uint64) Problem {
+	return degraded(KindQuarantined, "the state was restored or recovered, and nobody has confirmed it, so no replica is dropped").
+		inspect("Start all datanodes, and look at what became of the tables", "metactl quarantine show").
+		run("Then confirm it", fmt.Sprintf("metactl quarantine end %d", cluster))
+}
+
+// TablesOrphaned describes n tables that were created after the backup, and that the restore could
+// not rebuild from the datanodes.
+func TablesOrphaned(cluster, n uint64) Problem {
+	return degraded("orphaned_tables", "datanodes keep the replicas of %s that the restored state lacks", plural(n, "table")).
+		inspect("Look at the reason and the ids", "metactl quarantine show").
+		run("To drop the rows of one of them", fmt.Sprintf("metactl quarantine end %d --accept-data-loss --table ID", cluster))
+}
+
+// TablesRenamed describes tables that a restore recovered under new names, because their original
+// names were taken.
+func TablesRenamed(names []string) Problem {
+	return notice("renamed_tables", "%s came back under another name after the restore, such as %s", plural(uint64(len(names)), "table"), names[0]).
+		suchAs(subjects(subjectTable, names)...).
+		inspect("All of them", "metactl quarantine show").
+		run("Either table may be the one that was in use, so compare their rows. Then give each the name that it should have",
+			"metactl table alter TABLE --rename NAME")
+}
+
+// BackupOverdue describes overdue scheduled backups. last is the time of the last successful
+// backup, or zero if there is none.
+func BackupOverdue(store string, last time.Time) Problem {
+	description := "no good backup is known in " + store
+	if !last.IsZero() {
+		description = fmt.Sprintf("the last good backup in %s is from %s", store, last.Format("2006-01-02 15:04:05 MST"))
+	}
+	return notice("backup_overdue", "%s", description).
+		inspect("The log of the metasrv leader says why: look for \"no backup was saved\". What is there", "metactl backup list "+store).
+		run("Until that is fixed, save a backup yourself", "metactl snapshot save FILE")
+}
+
+// RetainedTablesRestored describes dropped tables from a backup, which metasrv never purges by
+// itself. example is one of them.
+func RetainedTablesRestored(tables uint64, example metasrv.TableID) Problem {
+	return notice("retained_tables_restored", "the restored state has %s that may have been undropped later, so metasrv keeps the rows",
+		plural(tables, "dropped table")).
+		suchAs(subject{subjectDroppedTable, fmt.Sprint(example)}).
+		inspect("List them", "metactl table list --dropped").
+		run("To use one", fmt.Sprintf("metactl table undrop --id %d", example)).
+		run("To delete it", fmt.Sprintf("metactl table purge --id %d", example))
+}
