@@ -26,6 +26,8 @@ type fakeAPI struct {
 	before func(ctx context.Context, method string, isStale bool) error
 	// empty leaves the lists and objects out.
 	empty bool
+	// health, if set, is added to the response of GetHealth.
+	health *metasrvpb.GetHealthResponse
 }
 
 func (f *fakeAPI) Invoke(ctx context.Context, method string, request, reply any, _ ...grpc.CallOption) error {
@@ -38,6 +40,12 @@ func (f *fakeAPI) Invoke(ctx context.Context, method string, request, reply any,
 	m := reply.(proto.Message).ProtoReflect()
 	if !f.empty {
 		fill(m, 1, request.(proto.Message))
+	}
+	if resp, ok := reply.(*metasrvpb.GetHealthResponse); ok {
+		for _, p := range resp.Details[min(3, len(resp.Details)):] { // the first entries stay notices
+			p.Severity = metasrvpb.ProblemSeverity_PROBLEM_SEVERITY_DEGRADED
+		}
+		proto.Merge(resp, f.health)
 	}
 	header := &metasrvpb.ResponseHeader{Member: "m2", AgeMs: new(uint64(42_000))}
 	m.Set(m.Descriptor().Fields().ByName("header"), protoreflect.ValueOfMessage(header.ProtoReflect()))
@@ -57,7 +65,7 @@ func listLength(field protoreflect.FieldDescriptor, request proto.Message) int {
 	return cmp.Or(map[protoreflect.FullName]int{
 		"metasrv.v1.ListNodesResponse.nodes": 1000, "metasrv.v1.ListRegionsResponse.regions": 1000, "metasrv.v1.ListProceduresResponse.procedures": 2000,
 		"metasrv.v1.ListTablesResponse.tables": pageSize, "metasrv.v1.ListDecisionsResponse.decisions": pageSize, "metasrv.v1.TableSchema.columns": 100,
-		"metasrv.v1.GetHealthResponse.problems": 1000, "metasrv.v1.HeatMapRow.values": 168, "metasrv.v1.GetLoadResponse.intervals": 168,
+		"metasrv.v1.GetHealthResponse.details": 1000, "metasrv.v1.HeatMapRow.values": 168, "metasrv.v1.GetLoadResponse.intervals": 168,
 	}[field.FullName()], 3)
 }
 

@@ -17,7 +17,7 @@ type overviewPage struct {
 	Top       ranking
 	Heat      heatPanel
 
-	Problems, Notices []string
+	Problems, Notices []problem
 	Pager             pager
 }
 
@@ -36,12 +36,13 @@ func showOverview(p *page) error {
 	if o.Stats.Data = o.Health.Data.GetStats(); o.Stats.Data == nil {
 		o.Stats = read(p, p.cluster.Stats, &metasrvpb.StatsRequest{})
 	}
-	o.Problems, o.Pager = paginate(p, "from", o.Health.Data.GetProblems(), 20)
-	o.Notices = head(o.Health.Data.GetNotices(), pageSize)
+	problems, notices := splitProblems(o.Health.Data.GetDetails(), o.Health.Data.GetProblems(), o.Health.Data.GetNotices())
 	if o.Health.Data == nil { // the member may know why it can't reach the metasrv leader
 		own, _ := sharedCall(p, p.cluster.Status, stale(&metasrvpb.StatusRequest{}))
-		o.Notices = head(own.GetNotices(), pageSize)
+		_, notices = splitProblems(own.GetDetails(), nil, own.GetNotices())
 	}
+	o.Problems, o.Pager = paginate(p, "from", problems, 20)
+	o.Notices = head(notices, pageSize)
 	return p.render("overview", capitalize(o.State()), o)
 }
 

@@ -1,0 +1,46 @@
+package console
+
+import (
+	"net/url"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// problem is a problem or a notice of the overview. From an earlier release, it has only a text.
+type problem struct{ *metasrvpb.Problem }
+
+// splitProblems separates details by severity. Without details, it uses the texts.
+func splitProblems(details []*metasrvpb.Problem, problemTexts, noticeTexts []string) (problems, notices []problem) {
+	if len(details) == 0 {
+		return textProblems(problemTexts), textProblems(noticeTexts)
+	}
+	for _, p := range details {
+		if p.GetSeverity() == metasrvpb.ProblemSeverity_PROBLEM_SEVERITY_NOTICE {
+			notices = append(notices, problem{p})
+		} else {
+			problems = append(problems, problem{p})
+		}
+	}
+	return problems, notices
+}
+
+func textProblems(texts []string) (problems []problem) {
+	for _, text := range texts {
+		problems = append(problems, problem{&metasrvpb.Problem{Text: text}})
+	}
+	return problems
+}
+
+// Links returns a link for each subject that has a page.
+func (p problem) Links() (links []span) {
+	for _, s := range p.GetSubjects() {
+		text := s.GetKind() + "\u00a0" + clip(80, s.GetId())
+		switch s.GetKind() {
+		case "node", "region", "procedure":
+			links = append(links, span{Text: text, Href: s.GetKind() + "s/" + s.GetId()})
+		case "table":
+			links = append(links, span{Text: text, Href: "tables/" + url.PathEscape(s.GetId())})
+		}
+	}
+	return links
+}
