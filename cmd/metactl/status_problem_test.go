@@ -15,6 +15,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/health"
+	"github.com/metasrv/metasrv/internal/suspect"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -25,6 +26,14 @@ func exampleProblems() map[string][]health.Problem {
 	founders := health.JoinWait{Reason: "all initial members of the new cluster: m3 at 10.0.0.3:3003 does not respond", MemberSilent: true}
 	add := health.JoinWait{Reason: "a cluster to add it as member m4", Command: "metactl member add m4 --raft-addr 10.0.0.4:3003"}
 	all := map[string][]health.Problem{
+		"CannotServe": {
+			health.CannotServe(suspect.Finding{Party: suspect.Party{Node: 1}, Cause: suspect.Unreachable, Suspect: true}, nil),
+			health.CannotServe(suspect.Finding{Party: suspect.Party{Node: 1}, Cause: suspect.StorageHangs}, nil),
+			health.CannotServe(suspect.Finding{Party: suspect.Party{Node: 1, Region: 1 << 42, Replica: 2}, Cause: suspect.StorageFails, Suspect: true}, nil),
+		},
+		"LinksFail":             {health.LinksFail([]suspect.Link{{From: suspect.Caller{Node: 1}, To: 2}})},
+		"RequestsFail":          {health.RequestsFail(2, suspect.FailingRegion{Frontend: "f1", Region: 1 << 42, Node: 1, Error: "no response"})},
+		"RequestCrashesNodes":   {health.RequestCrashesNodes([]suspect.CrashingRequest{{Frontend: "f1", Region: 1 << 42, Nodes: []metasrv.NodeID{1, 2}}})},
 		"MemberUnresponsive":    {health.MemberUnresponsive("m3", time.Minute)},
 		"MemberUnreachable":     {health.MemberUnreachable("m3", silent, true), health.MemberUnreachable("m3", silent, false)},
 		"EndpointUnknown":       {health.EndpointUnknown("10.0.0.3:3002", silent, []string{"10.0.0.1:3002", "10.0.0.2:3002"})},

@@ -117,6 +117,8 @@ func (p Problem) withRemedySteps(r *metasrvpb.RegionRemedy, nodeDataNeeded bool)
 				awaitRegions()
 		}
 		return p.run("Look at the log of node "+node+", and free or replace its disk. To move its replicas away", "metactl node drain "+node)
+	case metasrvpb.RegionStep_REGION_STEP_FIX_NODE:
+		return p.advise("Fix the fault of node " + node).awaitRegions()
 	case metasrvpb.RegionStep_REGION_STEP_ADD_REPLICA:
 		return p.advise("metasrv adds replicas by itself after some time. If no other datanode has free capacity, start one more").
 			run("To add a replica now", "metactl region add-replica "+region)

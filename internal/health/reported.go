@@ -272,7 +272,7 @@ func WrongNodeAtAddress(node metasrv.NodeID, addr string, down bool, caller meta
 	}
 	return degraded(KindWrongNodeAddress, "%s", text).
 		suchAs(nodeSubject(node)).
-		advise("Meanwhile the regions that it leads can't be written. If DNS is out of date, correct it").
+		advise("If DNS is out of date, correct it").
 		run(fmt.Sprintf("Otherwise restart node %d with the address at which other nodes reach it. Then wait", node), cmdAwaitElection)
 }
 

@@ -19,6 +19,7 @@ const (
 	subjectMember       subjectKind = "member"
 	subjectEndpoint     subjectKind = "endpoint"
 	subjectNode         subjectKind = "node"
+	subjectFrontend     subjectKind = "frontend"
 	subjectGroup        subjectKind = "group"
 	subjectRegion       subjectKind = "region"
 	subjectTable        subjectKind = "table"

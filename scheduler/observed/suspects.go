@@ -2,6 +2,7 @@ package observed
 
 import (
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -30,6 +31,17 @@ func (c *Cluster) LeaderFault(region *storagepb.RegionRecord) suspect.Finding {
 // MaySucceed reports whether the health reports let replica r take over from a leader that runs.
 func (c *Cluster) MaySucceed(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
 	return r.GetReplicaId() != region.GetLeaderReplicaId() && c.verdict.MaySucceed(partyOf(region, r), c.LeaderFault(region), c.Now)
+}
+
+// FailingRegions returns the regions in which the requests of frontends have long failed, although
+// the leader's node sends heartbeats. Tracker must be set.
+func (c *Cluster) FailingRegions() map[metasrv.RegionID]suspect.FailingRegion {
+	failing := c.Tracker.Suspects().FailingRegions()
+	maps.DeleteFunc(failing, func(id metasrv.RegionID, _ suspect.FailingRegion) bool {
+		region, _ := c.Region(id) // the list of regions reports the error
+		return LeaderNode(region) == 0 || c.Tracker.HasFailed(LeaderNode(region), c.Now)
+	})
+	return failing
 }
 
 // reportedProblems describes what datanodes and frontends report about a region.

@@ -41,7 +41,7 @@ func (m *Monitor) Notices(now time.Time) (notices []health.Problem) {
 				notices = append(notices, health.NodeTLSFailures(m.member.ID(), refusal))
 			}
 		}
-		notices = append(notices, rollbackNotices(nodes)...)
+		notices = slices.Concat(notices, rollbackNotices(nodes), servingNotices(t.Tracker.Suspects(), now))
 		if nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.Implausible == "" }); len(nodes) > 0 {
 			notices = append(notices, health.ImplausibleNodeStats(nodes[0].ID, nodes[0].Implausible, len(nodes)-1))
 		}
