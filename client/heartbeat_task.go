@@ -276,7 +276,7 @@ func (t *HeartbeatTask) Run(ctx context.Context) error {
 	w := t.client.members.newPicker(targetLeader)
 	for {
 		responded, err := t.runStream(runCtx, w, worker)
-		t.healthAdvice.Store(nil)
+		t.healthAdvice.Store(&metasrvpb.HealthAdvice{PingPeers: t.HealthAdvice().GetPingPeers()})
 		t.mu.Lock()
 		t.ledger.requeueInFlight()
 		t.mu.Unlock()
@@ -364,7 +364,8 @@ func (t *HeartbeatTask) currentInterval() time.Duration {
 // with a full disk must omit its replicas.
 func (t *HeartbeatTask) MayReportFullDisk() bool { return t.serverSendsTime.Load() }
 
-// HealthAdvice returns the last response to HeartbeatReport.Health on the current stream, or nil.
+// HealthAdvice returns the last response to HeartbeatReport.Health, or nil. Its exclusions end with
+// the stream.
 func (t *HeartbeatTask) HealthAdvice() *metasrvpb.HealthAdvice { return t.healthAdvice.Load() }
 
 // nowMillis returns the Unix time in ms for report intervals. It is monotonic.

@@ -60,7 +60,7 @@ func NewTracker(cfg Config, term uint64, now time.Time) (*Tracker, error) {
 	t.replicas = replicaMonitor{cfg: &t.cfg, pauses: &t.pauses, nodes: &t.nodes, liveness: &t.liveness}
 	t.load = loadMeter{nodes: &t.nodes}
 	t.failures = failureLog{nodes: &t.nodes}
-	t.suspects = suspect.NewRegistry(func() time.Duration { return t.cfg.get().Interval })
+	t.suspects = suspect.NewRegistry(now, func() time.Duration { return t.cfg.get().Interval })
 	t.inventories = inventoryCollector{nodes: &t.nodes, liveness: &t.liveness}
 	t.status = statusReader{
 		cfg: &t.cfg, pauses: &t.pauses, nodes: &t.nodes, records: &t.records, liveness: &t.liveness, leases: &t.leases,

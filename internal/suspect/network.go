@@ -113,14 +113,17 @@ func joinNames(names []string) string {
 }
 
 // mayBeCutOff reports whether a node has just lost its links to several nodes whose heartbeats are
-// on time.
-func (r Reports) mayBeCutOff(id metasrv.NodeID, v Verdict) bool {
-	lost, isNew := 0, false
-	for _, p := range r.Nodes[id].Report.GetUnreachablePeers() {
+// on time. At the start of a term, the nodes that have not reported yet count too.
+func (r Reports) mayBeCutOff(id metasrv.NodeID, v Verdict, termStart time.Time) bool {
+	own, lost, isNew := r.Nodes[id], 0, false
+	for _, p := range own.Report.GetUnreachablePeers() {
 		peer := Party{Node: metasrv.NodeID(p.GetNodeId())}
-		if n := r.Nodes[peer.Node]; r.isPinged(n) && r.Now.Sub(n.ReportedAt) <= r.Interval*7/5 && !v.Of(peer).BlocksRequests() {
+		n, known := r.Nodes[peer.Node]
+		onTime := r.isPinged(n) && r.Now.Sub(n.ReportedAt) <= r.Interval*7/5 || !known && r.Now.Sub(termStart) < r.maxAge()
+		if onTime && !v.Of(peer).BlocksRequests() {
+			silence := min(millis(p.GetDurationMs()), r.Now.Sub(own.UpSince))
 			lost++
-			isNew = isNew || millis(p.GetDurationMs()) < max(maxHoldTime, 3*r.maxAge())
+			isNew = isNew || min(own.discount(silence), n.discount(silence)) < max(maxHoldTime, 3*r.maxAge())
 		}
 	}
 	return lost >= minWitnesses && isNew

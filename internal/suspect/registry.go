@@ -28,8 +28,9 @@ const (
 // Registry holds the latest reports and the Verdict of one term of the metasrv leader. It is safe
 // for concurrent use.
 type Registry struct {
-	interval func() time.Duration
-	verdict  atomic.Pointer[Verdict]
+	interval  func() time.Duration
+	termStart time.Time
+	verdict   atomic.Pointer[Verdict]
 
 	mu        sync.Mutex
 	nodes     map[metasrv.NodeID]Node
@@ -42,8 +43,8 @@ type Registry struct {
 }
 
 // NewRegistry returns an empty Registry. interval returns the current heartbeat interval.
-func NewRegistry(interval func() time.Duration) *Registry {
-	g := &Registry{interval: interval, nodes: map[metasrv.NodeID]Node{}, frontends: newFrontendReports()}
+func NewRegistry(termStart time.Time, interval func() time.Duration) *Registry {
+	g := &Registry{interval: interval, termStart: termStart, nodes: map[metasrv.NodeID]Node{}, frontends: newFrontendReports()}
 	g.verdict.Store(&Verdict{})
 	return g
 }
@@ -152,7 +153,7 @@ func (g *Registry) Advice(id metasrv.NodeID) *metasrvpb.HealthAdvice {
 func (g *Registry) AwaitsVerdict(id metasrv.NodeID, now time.Time) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return !g.paused && g.reports(now).mayBeCutOff(id, g.Verdict())
+	return !g.paused && g.reports(now).mayBeCutOff(id, g.Verdict(), g.termStart)
 }
 
 // IsOverloaded reports whether load explains the delays of a node.
