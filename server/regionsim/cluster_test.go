@@ -17,6 +17,7 @@ import (
 
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/frontend"
 	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -43,6 +44,8 @@ type cluster struct {
 	loadWindow time.Duration
 	// operator is the client of operators and frontends.
 	operator *client.Client
+	// frontend reports the failing writes.
+	frontend *frontend.Frontend
 	began    time.Time
 	ctx      context.Context
 	work     sync.WaitGroup
@@ -112,6 +115,7 @@ func newCluster(ctx context.Context, t *testing.T, s *schedule) *cluster {
 	if c.operator, err = client.New(c.clientConfig(c.net.Host(operatorHost))); err != nil {
 		t.Fatal(err)
 	}
+	c.frontend = frontend.NewWithConfig(c.operator, frontend.Config{Name: "f1", Pinger: c, Routes: client.NewRouteCache(c.operator)})
 	if err := c.quorum.lead(c.members[0]); err != nil {
 		t.Fatal(err)
 	}
@@ -190,6 +194,7 @@ func (c *cluster) end() {
 		n.kill()
 	}
 	c.work.Wait()
+	c.frontend.Close()
 	_ = c.operator.Close()
 	c.stopMembers()
 }

@@ -25,6 +25,12 @@ type datanode struct {
 	// full and readOnly are faults of the disk. partitioned is set if the node can't reach metasrv.
 	// collectFails is set if the process can't collect reports.
 	full, readOnly, partitioned, collectFails bool
+	// fault and faultyRegion were set by suffer, at faultChanged.
+	fault        servingFault
+	faultyRegion uint64
+	faultChanged time.Time
+	// hiddenFromFrontend is set if only the frontend can't reach the node.
+	hiddenFromFrontend bool
 	// onReserve is set if the disk is full, except for the space that the kit has reserved.
 	onReserve bool
 	// clockOffset is added to the node's wall clock, and leaderClockOffset to the time from

@@ -70,7 +70,11 @@ func (g *region) followSet() {
 
 // expectedProblem returns why the health status must name a region, or "". c.mu is held.
 func (g *region) expectedProblem(lease time.Duration) string {
-	if idle := min(time.Since(g.last), time.Since(g.retained)); idle > 2*lease && !g.leaderFailedWithin(lease) {
+	limit := 2 * lease
+	if g.c.hadServingFault() {
+		limit = max(limit, maxUnnamed-time.Duration(maxUnreported)*time.Second)
+	}
+	if idle := min(time.Since(g.last), time.Since(g.retained)); idle > limit && !g.leaderFailedWithin(lease) {
 		return fmt.Sprintf("it has not been written for %s (%v)", idle.Round(time.Second), g.lastErr)
 	}
 	for id, since := range g.outOfSyncSince {

@@ -63,6 +63,8 @@ var kinds = []faultKind{
 	{name: "old-disks-after-split", make: (*fault).oldDisksAfterSplit, exclusive: true},
 	{name: "old-disks-after-move", make: (*fault).oldDisksAfterMove, exclusive: true},
 	{name: "unseen-old-disk", make: (*fault).unseenOldDisk, exclusive: true},
+	diskHangs.kind(), diskIsSlow.kind(), filesFail.kind(), filesHang.kind(),
+	folderGone.kind(), crashLoop.kind(), portClosed.kind(), cutFromPeers.kind(),
 	{name: "rules", make: (*fault).changeRules, extra: true},
 	{name: "reserve", make: (*fault).reserve, extra: true},
 	{name: "wrong-reports", make: (*fault).wrongReports, extra: true},

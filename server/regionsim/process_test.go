@@ -32,6 +32,7 @@ type process struct {
 	stop    context.CancelFunc
 	work    sync.WaitGroup
 	manager *kit.Manager
+	crashed sync.Once
 	// announcesFullDisk is false in earlier releases, and without region leases.
 	announcesFullDisk bool
 	// opens has the time at which each replica will be open, by region.
@@ -77,7 +78,7 @@ func (p *process) connect() {
 	}
 	p.manager = kit.NewManager(kit.ManagerConfig{
 		Self:  client.Addressee{Cluster: func() uint64 { return 0 }, Node: metasrv.NodeID(p.n.id)},
-		Store: store, Heartbeats: controlPlane{p}, Leases: controlPlane{p},
+		Store: store, Heartbeats: controlPlane{p}, Leases: controlPlane{p}, Pinger: modelStore{p},
 	})
 	cfg := client.HeartbeatConfig{
 		Peer: &metasrvpb.Peer{Id: p.n.id, Addr: p.addr},
@@ -136,16 +137,22 @@ func (p *process) beat() {
 	defer c.mu.Unlock()
 	c.event("node %d ends: %v", n.id, err)
 	n.removed, n.refusal = errors.Is(err, metasrv.ErrNodeRemoved), err
-	c.work.Go(func() {
-		c.mu.Lock()
-		own := n.process == p
-		c.mu.Unlock()
-		if own {
-			n.kill()
-			c.pause(time.Second)
-			n.start()
-		}
-	})
+	c.work.Go(p.restart)
+}
+
+// restart replaces the process after a second, unless it has ended.
+func (p *process) restart() {
+	n, c := p.n, p.n.c
+	c.mu.Lock()
+	own := n.process == p
+	c.mu.Unlock()
+	if !own {
+		return
+	}
+	n.kill()
+	if c.pause(time.Second) {
+		n.start()
+	}
 }
 
 // collect returns a report of the open replicas.
@@ -167,7 +174,7 @@ func (p *process) collect(context.Context) (client.HeartbeatReport, error) {
 		report.NodeStat.Rollbacks = uint32(len(p.disk.rollbacks))
 	}
 	if p.n.oldRelease {
-		report.NodeStat.UnlistedReplicas = 0
+		report.NodeStat.UnlistedReplicas, report.Health = 0, nil
 	}
 	if p.n.oldRelease || p.n.countsUnlisted {
 		report.UnlistedStats = nil

@@ -138,7 +138,9 @@ func (g *region) write() {
 			retryAt = time.Now().Add(3 * time.Second)
 		}
 		if cached = node; err == nil {
-			err = g.writeTo(node)
+			request := g.c.frontend.NewRequest()
+			err = request.Attempt(metasrv.RegionID(g.id), client.Endpoint{NodeID: metasrv.NodeID(node)}, func() error { return g.writeTo(node) })
+			request.End()
 		}
 		g.c.mu.Lock()
 		if g.lastErr = err; err != nil {
@@ -179,9 +181,7 @@ func (g *region) route() (uint64, error) {
 // writeTo sends a write to a node, and waits for the response as a client does.
 func (g *region) writeTo(node uint64) error {
 	c := g.c
-	c.mu.Lock()
-	p := c.node(node).process
-	c.mu.Unlock()
+	p := c.dialFromFrontend(node)
 	if p == nil {
 		return fmt.Errorf("node %d: %w", node, errUnreachable)
 	}
@@ -225,6 +225,9 @@ func (p *process) write(g *region) error {
 		return err
 	}
 	err = p.manager.Write(p.ctx, route, func(a kit.Append) error {
+		if err := p.syncRows(g.id); err != nil {
+			return err
+		}
 		return p.locked(func() error {
 			r := p.disk.replicas[g.id]
 			if err := p.checkWritable(); err != nil || r == nil {

@@ -32,7 +32,7 @@ func (p *process) checkWritable() error {
 	switch {
 	case p.n.process != p:
 		return errUnreachable
-	case p.n.full || p.n.readOnly:
+	case p.n.full || p.n.readOnly || p.n.fault == folderGone:
 		return errDisk
 	}
 	return nil
@@ -99,6 +99,9 @@ func (s modelStore) Create(_ context.Context, state kit.ReplicaState) error {
 }
 
 func (s modelStore) Assign(_ context.Context, region metasrv.RegionID, a kit.Assignment) error {
+	if err := s.sync(uint64(region)); err != nil {
+		return err
+	}
 	return s.locked(func() error {
 		r := s.disk.replicas[uint64(region)]
 		if err := s.checkWritable(); err != nil || r == nil {
@@ -202,6 +205,8 @@ func (s modelStore) dial(peer *metasrvpb.Peer) (*process, error) {
 		return nil, s.refusedAt(to)
 	case to.asleep != nil || to.process == nil || to.process.addr != peer.GetAddr() || c.severed[pair(s.n.id, to.id)]:
 		return nil, errUnreachable
+	case to.fault == portClosed || s.n.fault == cutFromPeers:
+		return nil, errUnreachable
 	default:
 		return to.process, nil
 	}
@@ -211,7 +216,12 @@ func (s modelStore) send(ctx context.Context, to *process, p kit.Progress) (*kit
 	region, epoch := p.Route.GetRegionId(), p.Route.GetLeaderEpoch()
 	var matched kit.Position
 	var oldRelease bool
-	ack, err := to.manager.Follow(ctx, p.Route, func() error {
+	ack, err := to.follow(ctx, p.Route, func() error {
+		if has, _ := (modelStore{to}).State(metasrv.RegionID(region)); has.LogEnd.Seq < p.Route.GetLogSequence() {
+			if err := to.syncRows(region); err != nil {
+				return err
+			}
+		}
 		return s.locked(func() error {
 			own, r := s.disk.replicas[region], to.disk.replicas[region]
 			if own == nil || r == nil || own.epoch != epoch || to.n.process != to {
@@ -250,3 +260,23 @@ func (s modelStore) send(ctx context.Context, to *process, p kit.Progress) (*kit
 }
 
 func pair(a, b uint64) [2]uint64 { return [2]uint64{min(a, b), max(a, b)} }
+
+// follow is Manager.Follow as an RPC: the caller may leave while the disk still works.
+func (p *process) follow(ctx context.Context, route *kit.Route, store func() error) (*kit.Ack, error) {
+	if p.faultIn(route.GetRegionId()) == "" {
+		return p.manager.Follow(ctx, route, store)
+	}
+	var ack *kit.Ack
+	done := make(chan error, 1)
+	p.n.c.work.Go(func() {
+		var err error
+		ack, err = p.manager.Follow(ctx, route, store)
+		done <- err
+	})
+	select {
+	case err := <-done:
+		return ack, err
+	case <-ctx.Done():
+		return nil, errUnreachable
+	}
+}

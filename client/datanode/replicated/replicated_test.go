@@ -129,7 +129,7 @@ func TestCreationAvoidsAnUnreachableNode(t *testing.T) {
 	simulate(t, 1, func(t *testing.T, c *cluster) {
 		c.net.Refuse(frontendHost, c.nodes[0].ip)
 		c.must(c.CreateTable(t.Context(), frontend.KeyValueTable("two", 3, 2)))
-		if err := c.CreateTable(t.Context(), frontend.KeyValueTable("three", 1, 3)); err == nil || !strings.Contains(err.Error(), "node 1 at") {
+		if err := c.CreateTable(t.Context(), frontend.KeyValueTable("three", 1, 3)); err == nil || !strings.Contains(err.Error(), "node 1 can't be reached at") {
 			t.Errorf("a table that needs the node: %v", err)
 		}
 	})

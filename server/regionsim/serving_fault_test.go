@@ -1,0 +1,130 @@
+package regionsim
+
+import (
+	"context"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// maxUnnamed is how long a region may be unwritable because of a servingFault before the health
+// status must name it.
+const maxUnnamed = 30 * time.Second
+
+// servingFault is a fault of a datanode that doesn't stop its heartbeats.
+type servingFault string
+
+const (
+	diskHangs    servingFault = "disk-hangs"
+	diskIsSlow   servingFault = "slow-disk"
+	filesFail    servingFault = "files-fail"
+	filesHang    servingFault = "files-hang"
+	folderGone   servingFault = "folder-gone"
+	crashLoop    servingFault = "crash-loop"
+	portClosed   servingFault = "port-closed"
+	cutFromPeers servingFault = "cut-from-peers"
+)
+
+// kind returns the kind of event that causes the fault. Unlike others, it always ends.
+func (s servingFault) kind() faultKind {
+	return faultKind{name: string(s), make: func(f *fault) {
+		region := f.region().id
+		n, done := f.reserveNode()
+		if n == nil {
+			return
+		}
+		defer done()
+		if n.group != "" {
+			return
+		}
+		n.suffer(s, region)
+		f.pause(f.duration)
+		n.suffer("", 0)
+		f.pause(slack) // for the last restart
+	}}
+}
+
+// suffer replaces the node's servingFault. filesFail and filesHang affect the given region.
+func (n *datanode) suffer(fault servingFault, region uint64) {
+	n.change(func() {
+		n.fault, n.faultyRegion, n.faultChanged = fault, region, time.Now()
+		n.c.event("node %d: fault %q (region %d)", n.id, fault, region)
+	})
+}
+
+// hadServingFault reports whether a node has such a fault, or had one just now. c.mu is held.
+func (c *cluster) hadServingFault() bool {
+	return slices.ContainsFunc(c.nodes, func(n *datanode) bool { return n.fault != "" || time.Since(n.faultChanged) < slack })
+}
+
+// faultIn returns the node's fault if it affects region, which is 0 for a test write.
+func (p *process) faultIn(region uint64) servingFault {
+	p.n.c.mu.Lock()
+	defer p.n.c.mu.Unlock()
+	if (p.n.fault == filesFail || p.n.fault == filesHang) && (region == 0 || p.n.faultyRegion != region) {
+		return ""
+	}
+	return p.n.fault
+}
+
+// sync takes the time of a synced write to the files of a region.
+func (p *process) sync(region uint64) error {
+	for {
+		switch p.faultIn(region) {
+		case diskHangs, filesHang:
+			if sleep(p.ctx, 200*time.Millisecond) {
+				continue
+			}
+		case diskIsSlow:
+			sleep(p.ctx, time.Second)
+		case filesFail:
+			return syscall.EIO
+		}
+		return p.ctx.Err()
+	}
+}
+
+// syncRows is like sync. In a crash loop, it ends the process, and a supervisor starts another one.
+func (p *process) syncRows(region uint64) error {
+	if p.faultIn(region) != crashLoop {
+		return p.sync(region)
+	}
+	p.crashed.Do(func() { p.n.c.work.Go(p.restart) })
+	<-p.ctx.Done()
+	return errUnreachable
+}
+
+func (s modelStore) TestWrite() error { return s.sync(0) }
+
+func (s modelStore) CheckFiles(metasrv.RegionID) error { return nil }
+
+func (s modelStore) Ping(_ context.Context, to *metasrvpb.Peer) error {
+	if err := s.awaitResume(); err != nil {
+		return err
+	}
+	_, err := s.dial(to)
+	return err
+}
+
+func (p controlPlane) HealthAdvice() *metasrvpb.HealthAdvice { return p.task.HealthAdvice() }
+
+// Ping implements kit.Pinger for the frontend.
+func (c *cluster) Ping(_ context.Context, to *metasrvpb.Peer) error {
+	if c.dialFromFrontend(to.GetId()) == nil {
+		return errUnreachable
+	}
+	return nil
+}
+
+// dialFromFrontend returns the process of a node, or nil if the frontend can't reach it.
+func (c *cluster) dialFromFrontend(node uint64) *process {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if n := c.node(node); n.fault != portClosed && !n.hiddenFromFrontend {
+		return n.process
+	}
+	return nil
+}

@@ -1,0 +1,194 @@
+package regionsim
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+)
+
+// maxOutage is how long a servingFault may stop the writes of a region with a complete follower.
+const maxOutage = 15 * time.Second
+
+// runShrinking is like runScenario, but region leaders shrink their in-sync sets as in production.
+func runShrinking(t *testing.T, nodes int, timeouts timeouts, test func(*testing.T, *scenario)) {
+	t.Helper()
+	runScenario(t, nodes, timeouts, func(t *testing.T, c *scenario) {
+		c.nodes[0].change(func() { c.neverShrink = false })
+		test(t, c)
+	})
+}
+
+// wantFullSpeed checks that no write to the regions waits, for some seconds.
+func (c *scenario) wantFullSpeed(regions ...uint64) {
+	c.t.Helper()
+	before := map[uint64]int{}
+	for _, region := range regions {
+		before[region] = c.writes(region)
+	}
+	time.Sleep(40 * writePause)
+	for _, region := range regions {
+		if n := c.writes(region) - before[region]; n < 36 {
+			c.t.Errorf("region %d got %d of 40 writes: %s", region, n, c.regionProblems())
+		}
+	}
+}
+
+// wantNoElection checks that the regions keep their epochs while do runs.
+func (c *scenario) wantNoElection(regions []uint64, do func()) {
+	c.t.Helper()
+	before := map[uint64]uint64{}
+	for _, region := range regions {
+		before[region] = c.region(region).GetLeaderEpoch()
+	}
+	do()
+	for _, region := range regions {
+		if c.region(region).GetLeaderEpoch() != before[region] {
+			c.t.Errorf("region %d got another leader", region)
+		}
+	}
+}
+
+var statusOfFault = map[servingFault]string{
+	diskHangs: "the disk of node %d hangs", diskIsSlow: "the disk of node %d is slow", folderGone: "the disk of node %d fails",
+	filesFail: "on node %d fails: input/output error", filesHang: "on node %d hangs", crashLoop: "node %d keeps crashing",
+	portClosed: "node %d is unreachable", cutFromPeers: "node %d is cut off",
+}
+
+// forEachServingFault runs a test with a table of two replicas. n leads the first region.
+func forEachServingFault(t *testing.T, timeouts timeouts, test func(t *testing.T, c *scenario, fault servingFault, n *datanode, regions []uint64)) {
+	for fault := range statusOfFault {
+		t.Run(string(fault), func(t *testing.T) {
+			runShrinking(t, 3, timeouts, func(t *testing.T, c *scenario) {
+				regions := c.table("t", 3, 2)
+				test(t, c, fault, c.leaderOf(regions[0]), regions)
+			})
+		})
+	}
+}
+
+func TestNodeThatCannotServeIsFailedOverAndNamed(t *testing.T) {
+	forEachServingFault(t, noRepairs, func(t *testing.T, c *scenario, fault servingFault, n *datanode, regions []uint64) {
+		n.suffer(fault, regions[0])
+		if time.Sleep(maxOutage); fault == diskIsSlow {
+			time.Sleep(5 * time.Second)
+		}
+		c.wantFullSpeed(regions...)
+		if want := fmt.Sprintf(statusOfFault[fault], n.id); c.leaderOf(regions[0]) == n || !c.statusSays(want) {
+			t.Errorf("node %d leads, and the status is %q; want another leader, and %q", c.leaderOf(regions[0]).id, c.healthStatus().Problems, want)
+		}
+		if fault != filesFail && fault != filesHang && slices.ContainsFunc(c.table("new", 3, 2), n.has) {
+			t.Error("the suspect got a replica of a new table")
+		}
+		n.suffer("", 0)
+		c.eventually("the cluster is healthy", func() bool { return len(c.healthStatus().Problems) == 0 })
+		c.within(time.Minute, "the probation ends", func() bool { return c.status(n).GetProblem() == "" })
+		c.run(transfer(regions[0], n.id))
+	})
+}
+
+func TestReplicasOfLastingSuspectsAreRebuilt(t *testing.T) {
+	forEachServingFault(t, repairing, func(_ *testing.T, c *scenario, fault servingFault, n *datanode, regions []uint64) {
+		n.suffer(fault, regions[0])
+		time.Sleep(4 * time.Second)
+		c.changeLeader()
+		time.Sleep(maxOutage)
+		c.awaitReplicated(regions[:1], 2, n.id)
+	})
+}
+
+func TestSuspectIsDrained(t *testing.T) {
+	forEachServingFault(t, noRepairs, func(_ *testing.T, c *scenario, fault servingFault, n *datanode, regions []uint64) {
+		n.suffer(fault, regions[0])
+		c.start(drain(n.id))
+		time.Sleep(maxOutage)
+		c.awaitReplicated(regions, 2, n.id)
+		c.awaitWrites(regions...)
+	})
+}
+
+// The follower lacks rows, so the suspect must keep its region, and serve it after the fault.
+func TestSuspectKeepsTheLastCompleteReplica(t *testing.T) {
+	for _, fault := range []servingFault{diskHangs, filesFail, portClosed} {
+		t.Run(string(fault), func(t *testing.T) {
+			runShrinking(t, 2, repairing, func(_ *testing.T, c *scenario) {
+				region := c.table("t", 1, 2, unclean)[0]
+				n, followers, _ := c.roles(region)
+				c.fallBehind(region, followers[0])
+				c.wantNoElection([]uint64{region}, func() {
+					n.suffer(fault, region)
+					c.awaitStatus(fmt.Sprintf(statusOfFault[fault], n.id))
+					c.awaitStatus("1 region can't be written", fmt.Sprint("node ", n.id))
+					c.join()
+					time.Sleep(time.Minute)
+					n.suffer("", 0)
+					c.awaitWrites(region)
+				})
+			})
+		})
+	}
+}
+
+func TestOnlyReplicaLeavesASlowDisk(t *testing.T) {
+	runShrinking(t, 3, repairing, func(_ *testing.T, c *scenario) {
+		regions := c.table("t", 1, 1)
+		n := c.leaderOf(regions[0])
+		n.suffer(diskIsSlow, 0)
+		c.awaitReplicated(regions, 1, n.id)
+	})
+}
+
+// The leader loses its path to both followers, and dies before or after the verdict.
+func TestCutOffLeaderKeepsItsFollowersInSync(t *testing.T) {
+	for lives := 2 * time.Second; lives < 10*time.Second; lives += 2100 * time.Millisecond {
+		runShrinking(t, 6, noRepairs, func(t *testing.T, c *scenario) {
+			region := c.table("t", 1, 3)[0]
+			n, followers, _ := c.roles(region)
+			time.Sleep(lives) // varies the phase of the pings
+			n.change(func() { c.severed[pair(n.id, followers[0].id)], c.severed[pair(n.id, followers[1].id)] = true, true })
+			time.Sleep(lives)
+			if n.kill(); !c.inSync(region, followers[0]) || !c.inSync(region, followers[1]) {
+				t.Fatalf("after %s, a healthy follower is out of sync", lives)
+			}
+			c.awaitWrites(region)
+		})
+	}
+}
+
+func TestNothingMovesWithoutOneFaultyNode(t *testing.T) {
+	all := func(fault servingFault) func(*scenario) {
+		return func(c *scenario) {
+			for _, n := range c.nodes {
+				n.suffer(fault, 0)
+			}
+		}
+	}
+	for name, test := range map[string]struct {
+		cause  func(*scenario)
+		status string
+	}{
+		"all disks are slow":      {all(diskIsSlow), ""},
+		"all disks hang":          {all(diskHangs), "too many datanodes"},
+		"all ports are closed":    {all(portClosed), "frontend f1"},
+		"one link fails":          {func(c *scenario) { c.nodes[0].change(func() { c.severed[pair(1, 2)] = true }) }, "node 2 can't reach node 1"},
+		"one frontend is cut off": {func(c *scenario) { c.nodes[0].change(func() { c.nodes[0].hiddenFromFrontend = true }) }, "frontend f1"},
+		"maintenance": {func(c *scenario) {
+			c.configure(beginMaintenance("test"))
+			c.nodes[0].suffer(diskHangs, 0)
+		}, "the disk of node 1 hangs"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runShrinking(t, 3, repairing, func(_ *testing.T, c *scenario) {
+				regions := c.table("t", 3, 3)
+				c.wantNoElection(regions, func() {
+					if test.cause(c); test.status != "" {
+						c.awaitStatus(test.status)
+					}
+					time.Sleep(40 * time.Second)
+					all("")(c)
+					time.Sleep(maxOutage)
+				})
+			})
+		})
+	}
+}
