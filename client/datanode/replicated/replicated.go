@@ -57,7 +57,9 @@ const (
 // Config configures a datanode.
 type Config struct {
 	datanode.Config
-	// Listener replaces a TCP listener on Addr. Run closes it.
+	// ListenAddr replaces Addr as the local address, for a datanode behind a proxy or a NAT.
+	ListenAddr string
+	// Listener replaces the TCP listener. Run closes it.
 	Listener net.Listener
 	// ServerOptions and DialOptions apply to the connections of frontends and other datanodes.
 	// Without credentials in them, everybody who reaches the port can read and write.
@@ -78,7 +80,7 @@ func Run[M StateMachine](ctx context.Context, cfg Config, newMachine func(datano
 		return err
 	}
 	if cfg.Listener == nil {
-		if cfg.Listener, err = new(net.ListenConfig).Listen(ctx, "tcp", cfg.Addr); err != nil {
+		if cfg.Listener, err = new(net.ListenConfig).Listen(ctx, "tcp", cmp.Or(cfg.ListenAddr, cfg.Addr)); err != nil {
 			return err
 		}
 	}
