@@ -319,6 +319,10 @@ sql-compare: ## Compare the example database's SQL answers with MariaDB's (needs
 	@$(NEW_SEED)
 	$(GO) test -C examples/tsdb ./frontend -count=1 -v -timeout 1h -run '^TestAgainstMariaDB' -mariadb
 
+.PHONY: node-faults
+node-faults: ## Time the failover of datanodes that send heartbeats but can't serve (needs strace), then run full load for DURATION
+	$(GO) test -C examples/tsdb ./internal/nodefault -count=1 -v -vet=off -timeout 0 -measure -load $(DURATION)
+
 .PHONY: prometheus
 prometheus: ## Let Prometheus write to the example database for DURATION (5m) under faults, and compare all samples (needs prometheus, or PROMETHEUS=/path)
 	@$(GO) build -o $(BIN)/ ./cmd/metasrv

@@ -20,7 +20,7 @@ type ProxyNetwork struct {
 	targets sync.Map
 
 	mu        sync.Mutex
-	paused    map[link]chan struct{}
+	paused    map[flow]chan struct{}
 	conns     map[net.Conn]link
 	closed    bool
 	running   sync.WaitGroup
@@ -30,12 +30,18 @@ type ProxyNetwork struct {
 // link is one direction of the traffic between two processes.
 type link struct{ from, to string }
 
+// flow is the traffic that can be paused: all of a link, or only what its first process has dialled.
+type flow struct {
+	link
+	onlyCalls bool
+}
+
 // target is the process to which a proxy connects, and its address.
 type target struct{ name, addr string }
 
 // New returns a ProxyNetwork without proxies.
 func New() *ProxyNetwork {
-	return &ProxyNetwork{paused: map[link]chan struct{}{}, conns: map[net.Conn]link{}}
+	return &ProxyNetwork{paused: map[flow]chan struct{}{}, conns: map[net.Conn]link{}}
 }
 
 // StartProxy starts a proxy that forwards to the named process at addr, and returns the proxy's
@@ -83,20 +89,28 @@ func (l *ProxyNetwork) Close() {
 
 // PauseTraffic pauses the traffic in one direction between two processes, until ResumeTraffic is
 // called. No data is lost.
-func (l *ProxyNetwork) PauseTraffic(from, to string) {
+func (l *ProxyNetwork) PauseTraffic(from, to string) { l.pause(flow{link: link{from, to}}) }
+
+// PauseCalls pauses the connections that caller has dialled to callee, until ResumeCalls is called.
+func (l *ProxyNetwork) PauseCalls(caller, callee string) { l.pause(flow{link{caller, callee}, true}) }
+
+func (l *ProxyNetwork) pause(direction flow) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	direction := link{from, to}
 	if l.paused[direction] == nil && !l.closed {
 		l.paused[direction] = make(chan struct{})
 	}
 }
 
 // ResumeTraffic resumes the traffic that PauseTraffic paused, and delivers the delayed data.
-func (l *ProxyNetwork) ResumeTraffic(from, to string) {
+func (l *ProxyNetwork) ResumeTraffic(from, to string) { l.resume(flow{link: link{from, to}}) }
+
+// ResumeCalls undoes PauseCalls.
+func (l *ProxyNetwork) ResumeCalls(caller, callee string) { l.resume(flow{link{caller, callee}, true}) }
+
+func (l *ProxyNetwork) resume(direction flow) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	direction := link{from, to}
 	if held := l.paused[direction]; held != nil {
 		close(held)
 		delete(l.paused, direction)
@@ -152,18 +166,20 @@ func (l *ProxyNetwork) serve(conn net.Conn, to, addr string) {
 	}
 	defer l.untrack(target)
 	var both sync.WaitGroup
-	both.Go(func() { l.copy(target, conn, link{from, to}) })
-	both.Go(func() { l.copy(conn, target, link{to, from}) })
+	calls := flow{link{from, to}, true}
+	both.Go(func() { l.copy(target, conn, link{from, to}, calls) })
+	both.Go(func() { l.copy(conn, target, link{to, from}, calls) })
 	both.Wait()
 }
 
-// copy forwards data in one direction, and blocks while that direction is paused.
-func (l *ProxyNetwork) copy(to, from net.Conn, direction link) {
+// copy forwards data in one direction, and blocks while that direction or the calls are paused.
+func (l *ProxyNetwork) copy(to, from net.Conn, direction link, calls flow) {
 	defer func() { _, _ = to.Close(), from.Close() }()
 	buffer := make([]byte, 64<<10)
 	for {
 		n, err := from.Read(buffer)
-		l.waitWhilePaused(direction)
+		l.waitWhilePaused(calls)
+		l.waitWhilePaused(flow{link: direction})
 		if n > 0 {
 			if _, err := to.Write(buffer[:n]); err != nil {
 				return
@@ -176,7 +192,7 @@ func (l *ProxyNetwork) copy(to, from net.Conn, direction link) {
 }
 
 // waitWhilePaused blocks while the traffic in the given direction is paused.
-func (l *ProxyNetwork) waitWhilePaused(direction link) {
+func (l *ProxyNetwork) waitWhilePaused(direction flow) {
 	for {
 		l.mu.Lock()
 		held := l.paused[direction]

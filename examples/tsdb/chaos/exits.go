@@ -16,6 +16,8 @@ type expectedExit struct {
 var (
 	// exitOnFullDisk matches a datanode that exits at startup because its disk is full.
 	exitOnFullDisk = expectedExit{1, regexp.MustCompile(`(?m)^tsdb: data folder.*: file too large$`)}
+	// exitBySignal matches a process that a fault has killed.
+	exitBySignal = expectedExit{-1, regexp.MustCompile(``)}
 	// exitAfterRemoval matches a member that exits because it was removed from the cluster.
 	exitAfterRemoval = expectedExit{3, regexp.MustCompile(`(?m)^metasrv: .*was removed from the cluster`)}
 )

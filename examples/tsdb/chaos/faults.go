@@ -70,6 +70,7 @@ func newFaultInjector(c *chaosRun) *faultInjector {
 		{name: "range", meanPause: time.Second / 2, faults: rangeFaults, changesTables: true},
 		{name: "hash", meanPause: 2 * time.Second, faults: hashFaults, changesTables: true},
 		{name: "catalog", meanPause: 2 * time.Second, faults: catalogFaults, changesTables: true},
+		{name: "serving", meanPause: 2 * time.Second, faults: servingFaults()},
 	} {
 		l.faults = filterFaults(l.faults, c.faultFilter)
 		if c.hasOldDatanodes() { // they have no lease-free writes

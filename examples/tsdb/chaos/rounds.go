@@ -57,6 +57,7 @@ func (f *faultInjector) runRounds(ctx context.Context) error {
 				}
 			})
 		}
+		disturbing.Go(func() { f.watchOutages(round) })
 		disturbing.Wait()
 		end()
 		var err error
