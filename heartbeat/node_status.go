@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/internal/suspect"
+	"github.com/metasrv/metasrv/internal/nodehealth"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -20,7 +20,7 @@ type statusReader struct {
 	liveness *failureDetector
 	leases   *leaseManager
 	failures *failureLog
-	suspects *suspect.Registry
+	suspects *nodehealth.Registry
 }
 
 // Rates holds the read, write and compute capacity units per second, over the last report interval.
@@ -63,7 +63,7 @@ type NodeStatus struct {
 	// Tracker.NoteFailure.
 	Unable string
 	// Fault is why the node can't serve although it sends heartbeats. Its Cause is 0 if it can.
-	Fault suspect.Finding
+	Fault nodehealth.Finding
 	// Implausible describes the last discarded stat if the node persistently reports implausible
 	// values. Otherwise it is "".
 	Implausible string
@@ -143,17 +143,16 @@ func (r *statusReader) fillStatus(s *NodeStatus, record *storagepb.NodeRecord, n
 	if now.Sub(ns.failures.unreachableAt) < unreachableTTL {
 		s.Unreached = ns.failures.unreachableAt
 	}
-	s.addVerdict(r.suspects.Verdict(), now)
+	s.addVerdict(r.suspects.Verdict())
 }
 
 // addVerdict makes the scheduler avoid a suspect, and prefer other nodes during its probation.
-func (s *NodeStatus) addVerdict(v suspect.Verdict, now time.Time) {
-	node := suspect.Party{Node: s.ID}
-	switch s.Fault = v.Of(node); {
-	case s.Fault.Suspect:
+func (s *NodeStatus) addVerdict(v nodehealth.Verdict) {
+	switch s.Fault = v.Of(nodehealth.Party{Node: s.ID}); {
+	case s.Fault.Suspect, s.Fault.BlocksRequests():
 		s.Unable, s.Retry = s.Fault.String(), false
-	case s.Unable == "" && v.OnProbation(node, now):
-		s.Unable = "it has just recovered from a fault"
+	case s.Unable == "" && v.Avoids(s.ID):
+		s.Unable = "it or one of its replicas has recently failed to serve"
 	}
 }
 

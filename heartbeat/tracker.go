@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/internal/suspect"
+	"github.com/metasrv/metasrv/internal/nodehealth"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -30,7 +30,7 @@ type Tracker struct {
 	replicas    replicaMonitor
 	load        loadMeter
 	failures    failureLog
-	suspects    *suspect.Registry
+	suspects    *nodehealth.Registry
 	inventories inventoryCollector
 	status      statusReader
 	addresses   addressBook
@@ -60,7 +60,7 @@ func NewTracker(cfg Config, term uint64, now time.Time) (*Tracker, error) {
 	t.replicas = replicaMonitor{cfg: &t.cfg, pauses: &t.pauses, nodes: &t.nodes, liveness: &t.liveness}
 	t.load = loadMeter{nodes: &t.nodes}
 	t.failures = failureLog{nodes: &t.nodes}
-	t.suspects = suspect.NewRegistry(now, func() time.Duration { return t.cfg.get().Interval })
+	t.suspects = nodehealth.NewRegistry(now, func() time.Duration { return t.cfg.get().Interval })
 	t.inventories = inventoryCollector{nodes: &t.nodes, liveness: &t.liveness}
 	t.status = statusReader{
 		cfg: &t.cfg, pauses: &t.pauses, nodes: &t.nodes, records: &t.records, liveness: &t.liveness, leases: &t.leases,

@@ -17,6 +17,7 @@ import (
 // auditing.
 var unaudited = map[string]bool{
 	metasrvpb.Cluster_ConfirmTruncation_FullMethodName: true,
+	metasrvpb.Router_ReportFailures_FullMethodName:     true,
 	metasrvpb.Lock_KeepHolder_FullMethodName:           true,
 	metasrvpb.Cluster_OpenSession_FullMethodName:       true,
 	metasrvpb.Cluster_CloseSession_FullMethodName:      true,

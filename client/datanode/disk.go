@@ -52,7 +52,8 @@ func (f *Folder) CheckFiles(metasrv.RegionID) error {
 func (f *Folder) checkPresent() error {
 	switch info, err := os.Stat(f.lock.Name()); {
 	case errors.Is(err, fs.ErrNotExist), err == nil && !os.SameFile(info, f.lockInfo):
-		return fmt.Errorf("%w: the data folder %s or its file %s was deleted, replaced or unmounted", ErrDiskNotWritable, f.path, lockFile)
+		return fmt.Errorf("%w: the data folder %s or its file %s was deleted, replaced or unmounted (mount it again, or restart the node)",
+			ErrDiskNotWritable, f.path, lockFile)
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrDiskNotWritable, err)
 	}

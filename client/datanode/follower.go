@@ -52,7 +52,7 @@ type Follower struct {
 	// no Ack for any region.
 	err        error
 	nodeSilent bool
-	// excluded is true while metasrv advises against waiting for the follower's node.
+	// excluded is true while metasrv advises against waiting for the follower.
 	excluded bool
 	// stalledFor is how long the follower has lagged without progress. stableFor is the time since
 	// its last failure, and silentFor since its last Ack.

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	testWriteInterval = time.Second
+	testWriteInterval, hangLogTime = time.Second, 3 * time.Second
 	// testWriteSamples is the number of test writes whose median is reported.
 	testWriteSamples = 5
 	// A process is overloaded for overloadMemory after a timer was late by overloadDelay.
@@ -87,7 +87,9 @@ func (m *Manager) watchDisk() {
 	h := &m.health
 	every(m.ctx, testWriteInterval, func() {
 		h.update(func() { h.testBegan = time.Now() })
+		late := time.AfterFunc(hangLogTime, func() { m.cfg.Logger.Warn("a test write to the data folder hangs", "for", hangLogTime) })
 		err := disk.TestWrite()
+		late.Stop()
 		h.update(func() {
 			h.testTimes = append(h.testTimes[max(0, len(h.testTimes)+1-testWriteSamples):], time.Since(h.testBegan))
 			h.testBegan = time.Time{}

@@ -34,7 +34,7 @@ func (l *leadership) reconcileInSyncSet(elapsed time.Duration, joins *int) {
 
 // advanceTimers reports whether a follower has stalled while no change is pending.
 func (l *leadership) advanceTimers(elapsed time.Duration) (stalled bool) {
-	excluded := l.region.m.advice().GetExcludedNodeIds()
+	advice := l.region.m.advice()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, f := range l.followers {
@@ -45,10 +45,47 @@ func (l *leadership) advanceTimers(elapsed time.Duration) (stalled bool) {
 		if !f.idle() && f.stalledFor > elapsed {
 			l.region.m.pings.Watch(f.config.GetPeer())
 		}
-		f.excluded = slices.Contains(excluded, f.config.GetPeer().GetId())
+		f.excluded = isExcluded(f.config, advice) && f.isDispensable(advice)
 		stalled = stalled || f.hasStalled()
 	}
 	return stalled && l.pendingChange == nil
+}
+
+func isExcluded(r *metasrvpb.ReplicaConfig, advice *metasrvpb.HealthAdvice) bool {
+	return slices.Contains(advice.GetExcludedNodeIds(), r.GetPeer().GetId()) || slices.Contains(advice.GetExcludedReplicaIds(), r.GetReplicaId())
+}
+
+// isDispensable reports whether the region lacks only one copy without f. A learner must join, or
+// its procedure never ends. l.mu is held.
+func (f *Follower) isDispensable(advice *metasrvpb.HealthAdvice) bool {
+	for _, other := range f.l.followers {
+		if c := other.config; other != f && !c.GetLearner() && (!c.GetInSync() || isExcluded(c, advice)) {
+			return false
+		}
+	}
+	return !f.config.GetLearner()
+}
+
+// withdrawRemoval replaces a long-pending request to remove followers that have recovered since. It
+// returns the new request, which changes nothing, or nil. l.mu is held.
+func (l *leadership) withdrawRemoval() *metasrvpb.InSyncChange {
+	set, recovered := []uint64{uint64(l.replica)}, false
+	for _, f := range l.followers {
+		if f.joining {
+			return nil
+		}
+		if f.config.GetInSync() {
+			set = append(set, f.id)
+			recovered = recovered || !f.excluded && !f.hasStalled() && !slices.Contains(l.pendingChange.GetInSyncReplicaIds(), f.id)
+		}
+	}
+	if !recovered || l.pendingChange.GetFork() != nil || time.Since(l.requestedAt) < rejoinDelay {
+		return nil
+	}
+	slices.Sort(set)
+	l.pendingChange = proto.CloneOf(l.pendingChange)
+	l.pendingChange.InSyncReplicaIds = set
+	return l.pendingChange
 }
 
 // hasStalled reports whether an in-sync follower has lagged for too long. l.mu is held.
@@ -68,8 +105,11 @@ func (l *leadership) planInSyncChange(mayShrink bool, joins *int) *metasrvpb.InS
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	lease := l.refresh()
-	if l.pendingChange != nil || l.ctx.Err() != nil {
+	if l.ctx.Err() != nil {
 		return nil
+	}
+	if l.pendingChange != nil {
+		return l.withdrawRemoval()
 	}
 	// While metasrv is away, a joining follower could only block writes, and a request to remove a
 	// follower would be outdated when it arrives.
@@ -103,6 +143,7 @@ func (l *leadership) planInSyncChange(mayShrink bool, joins *int) *metasrvpb.InS
 	}
 	if changes || fork != nil {
 		slices.Sort(set)
+		l.requestedAt = time.Now()
 		l.leasedAtRequest, l.pendingChange = lease.Granted, &metasrvpb.InSyncChange{
 			RegionId: uint64(l.region.id), ReplicaId: uint64(l.replica), LeaderEpoch: l.epoch,
 			ConfVersion: l.config.GetConfVersion(), InSyncReplicaIds: set, Fork: fork,
@@ -171,7 +212,7 @@ func (m *Manager) HandleInSyncResult(result *metasrvpb.InSyncResult) {
 			if !state.Leads() || state.Epoch != l.epoch || state.ConfVersion >= config.GetConfVersion() {
 				return nil
 			}
-			return m.cfg.Store.Assign(m.ctx, id, assignmentIn(config, l.replica))
+			return m.storeAssignment(m.ctx, state, assignmentIn(config, l.replica))
 		})
 		if err != nil && m.ctx.Err() == nil {
 			m.cfg.Logger.Warn("configuration of a region was not stored, metasrv will name it again", "region_id", id, "replica_id", l.replica, "error", err)

@@ -109,7 +109,7 @@ func (m *Manager) assign(ctx context.Context, replica uint64, config *metasrvpb.
 			return err
 		}
 		if !a.equal(state.Assignment) {
-			if err := m.cfg.Store.Assign(ctx, id, a); err != nil {
+			if err := m.storeAssignment(ctx, state, a); err != nil {
 				return err
 			}
 		}

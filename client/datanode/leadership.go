@@ -43,6 +43,7 @@ type leadership struct {
 	// leasedAtRequest is false if it was requested before the first lease.
 	pendingChange   *metasrvpb.InSyncChange
 	leasedAtRequest bool
+	requestedAt     time.Time
 }
 
 func newLeadership(g *region, s ReplicaState) *leadership {

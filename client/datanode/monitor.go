@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -90,7 +91,7 @@ func (m *Manager) awaitContactSlot(ctx context.Context, node uint64) (release fu
 	slots := cmp.Or(m.contacts[node], semaphore.NewWeighted(maxContacts))
 	m.contacts[node] = slots
 	m.mu.Unlock()
-	return awaitSlot(ctx, slots, monitorInterval)
+	return awaitSlot(ctx, slots, monitorInterval, func(*atomic.Bool) {})
 }
 
 // probeNodes finds restarts of other nodes, and then probes all followers there. Otherwise an idle

@@ -25,8 +25,8 @@ func (m *Manager) Read(ctx context.Context, route *Route, read func() error) err
 	// read may see a write that is still being stored. An error, such as "not found", may show it
 	// too.
 	readErr, last := read(), uint64(0)
-	m.recordError(l.region.id, readErr)
 	err = m.withStorage(ctx, l.region.id, func(_ *region, state ReplicaState) error {
+		m.recordRead(state, readErr)
 		last = state.LogEnd.Seq
 		return state.checkSchema(route.GetSchemaVersion())
 	})

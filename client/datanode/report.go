@@ -32,6 +32,7 @@ func (m *Manager) Report() client.HeartbeatReport {
 			stat.TableName, report.UnlistedStats = nil, append(report.UnlistedStats, stat)
 			continue
 		}
+		report.Health.Copying = report.Health.GetCopying() || s.Role == learnerRole
 		stat.SchemaVersion, stat.SchemaError = s.schemaVersion(), g.lastSchemaError()
 		if l := g.leading.Load(); l != nil {
 			stat.ReplicaStates = l.followerStates()

@@ -10,8 +10,6 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -24,10 +22,6 @@ const (
 	slowWriteTime              = 50 * time.Millisecond
 	// faultMemory is how long such a series is remembered without another call.
 	faultMemory = 10 * time.Second
-	// A node stores at most writesPerCore writes at once as a leader, and as many as a follower.
-	// Hundreds would keep its heartbeats from the processor. A write counts for at most maxSlotTime,
-	// so that replicas that hang don't stop the others.
-	writesPerCore, maxSlotTime = 8, time.Second
 )
 
 // storageErrors are the errors that blame the storage, and not the request.
@@ -48,14 +42,14 @@ type storageCalls struct {
 type replicaCalls struct {
 	replica metasrv.ReplicaID
 	leads   bool
-	// began is the start of the running write, or zero.
+	// began is the start of the running call, or zero.
 	began time.Time
-	// failures and slowWrites count the current series, which was continued at seriesAt. err is its
-	// last error, and fastest is its fastest write.
-	failures, slowWrites int
-	seriesAt             time.Time
-	err                  error
-	fastest              time.Duration
+	// These fields count the current series, which were continued at seriesAt. err is the last error,
+	// and fastest is the fastest slow write.
+	failures, failedReads, slowWrites int
+	seriesAt                          time.Time
+	err                               error
+	fastest                           time.Duration
 }
 
 // update changes the record of a replica, and deletes it if nothing is left to report.
@@ -68,21 +62,55 @@ func (s *storageCalls) update(state ReplicaState, change func(*replicaCalls)) {
 	}
 	c.leads = state.Leads()
 	change(&c)
-	if c.replica == 0 || c.began.IsZero() && c.failures+c.slowWrites == 0 {
+	if c.replica == 0 || c.began.IsZero() && c.failures+c.failedReads+c.slowWrites == 0 {
 		delete(s.byRegion, state.Region)
 	} else {
 		s.byRegion[state.Region] = c
 	}
 }
 
-// recordError counts err against a replica if it blames the replica's storage.
+// blamesReplica reports whether err is a fault of one replica's storage, and not of the whole disk.
+func (m *Manager) blamesReplica(err error) bool {
+	return err != nil && slices.ContainsFunc(storageErrors, func(e error) bool { return errors.Is(err, e) }) &&
+		!errors.Is(err, ErrDiskNotWritable) && m.cfg.Store.LastDiskError() == nil
+}
+
+// recordError counts the error of a call that changes a replica.
 func (m *Manager) recordError(region metasrv.RegionID, err error) {
-	if err == nil || errors.Is(err, ErrDiskNotWritable) || !slices.ContainsFunc(storageErrors, func(e error) bool { return errors.Is(err, e) }) {
-		return
-	}
-	if m.cfg.Store.LastDiskError() == nil {
+	if m.blamesReplica(err) {
 		m.calls.update(m.state(region), func(c *replicaCalls) { c.failures, c.err, c.seriesAt = c.failures+1, err, time.Now() })
 	}
+}
+
+// recordRead counts the result of a read.
+func (m *Manager) recordRead(state ReplicaState, err error) {
+	if m.blamesReplica(err) {
+		m.calls.update(state, func(c *replicaCalls) { c.failedReads, c.err, c.seriesAt = c.failedReads+1, err, time.Now() })
+	} else if err == nil {
+		m.calls.update(state, func(c *replicaCalls) { c.failedReads = 0 })
+	}
+}
+
+// watch reports a call as running until done is called.
+func (s *storageCalls) watch(state ReplicaState) (done func()) {
+	s.update(state, func(c *replicaCalls) { c.began = time.Now() })
+	return func() { s.update(state, func(c *replicaCalls) { c.began = time.Time{} }) }
+}
+
+func (m *Manager) checkFiles(region metasrv.RegionID) error {
+	if disk, ok := m.cfg.Store.(DiskChecker); ok {
+		return disk.CheckFiles(region)
+	}
+	return nil
+}
+
+// storeAssignment calls Store.Assign, for which all writes of the replica wait.
+func (m *Manager) storeAssignment(ctx context.Context, state ReplicaState, a Assignment) error {
+	defer m.calls.watch(state)()
+	if err := m.cfg.Store.Assign(ctx, state.Region, a); err != nil {
+		return cmp.Or(m.checkFiles(state.Region), err)
+	}
+	return nil
 }
 
 // storeWrite calls the store callback of Write or Follow, and checks that the files are still there.
@@ -90,20 +118,18 @@ func (m *Manager) recordError(region metasrv.RegionID, err error) {
 func (m *Manager) storeWrite(before ReplicaState, awaited bool, store func() error) error {
 	s, began := &m.calls, time.Now()
 	if awaited {
-		s.update(before, func(c *replicaCalls) { c.began = began })
-		defer s.update(before, func(c *replicaCalls) { c.began = time.Time{} })
+		defer s.watch(before)()
 	}
 	err := store()
-	if disk, ok := m.cfg.Store.(DiskChecker); ok {
-		err = cmp.Or(disk.CheckFiles(before.Region), err)
-	}
-	if err != nil || m.state(before.Region).LogEnd == before.LogEnd {
+	err = cmp.Or(m.checkFiles(before.Region), err)
+	if err != nil || m.state(before.Region).LogEnd.Seq <= before.LogEnd.Seq {
 		return err
 	}
 	took := time.Since(began)
 	s.update(before, func(c *replicaCalls) {
 		c.failures = 0
-		if !awaited || took < slowWriteTime || !hasInSyncPeer(before) {
+		// A series goes on after the replica has left the in-sync set, but a copy doesn't start one.
+		if !awaited && c.slowWrites < minSlowWrites || took < slowWriteTime || !hasInSyncPeer(before) {
 			c.slowWrites, c.fastest = 0, 0
 		} else {
 			c.slowWrites, c.fastest, c.seriesAt = c.slowWrites+1, min(took, cmp.Or(c.fastest, took)), time.Now()
@@ -151,7 +177,7 @@ func (s *storageCalls) faults() []*metasrvpb.StorageFault {
 func (c replicaCalls) fault(region metasrv.RegionID, hangTime time.Duration) *metasrvpb.StorageFault {
 	f := &metasrvpb.StorageFault{RegionId: uint64(region), ReplicaId: uint64(c.replica)}
 	switch {
-	case c.failures >= minFailures:
+	case max(c.failures, c.failedReads) >= minFailures:
 		f.Kind, f.Error = metasrvpb.StorageFault_KIND_FAILS, errorText(c.err)
 	case !c.began.IsZero() && time.Since(c.began) >= hangTime:
 		f.Kind, f.DurationMs = metasrvpb.StorageFault_KIND_HANGS, uint64(time.Since(c.began).Milliseconds())
@@ -161,18 +187,4 @@ func (c replicaCalls) fault(region metasrv.RegionID, hangTime time.Duration) *me
 		return nil
 	}
 	return f
-}
-
-// awaitSlot takes one of slots until release is called, but for at most limit. It takes none if ctx
-// is done first.
-func awaitSlot(ctx context.Context, slots *semaphore.Weighted, limit time.Duration) (release func()) {
-	if slots.Acquire(ctx, 1) != nil {
-		return func() {}
-	}
-	late := time.AfterFunc(limit, func() { slots.Release(1) })
-	return func() {
-		if late.Stop() {
-			slots.Release(1)
-		}
-	}
 }

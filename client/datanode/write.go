@@ -101,7 +101,7 @@ func (m *Manager) Write(ctx context.Context, route *Route, store func(Append) er
 	var grown bool
 	var storeErr error
 	err = m.withStorage(ctx, l.region.id, func(_ *region, before ReplicaState) error {
-		defer awaitSlot(l.ctx, m.leaderSlots, maxSlotTime)()
+		defer awaitWriteSlot(l.ctx, m.leaderSlots)()
 		if l.ctx.Err() != nil || before.Epoch != l.epoch || !before.Leads() {
 			return before.invalidRoute("the replica on this datanode has stopped leading the region")
 		}
@@ -164,7 +164,7 @@ func (m *Manager) Follow(ctx context.Context, route *Route, store func() error) 
 			if state.Epoch, state.Demoted = epoch, false; state.Role == leaderRole {
 				state.Role = followerRole
 			}
-			if err := m.cfg.Store.Assign(ctx, g.id, state.Assignment); err != nil {
+			if err := m.storeAssignment(ctx, state, state.Assignment); err != nil {
 				return err
 			}
 		}
@@ -179,7 +179,7 @@ func (m *Manager) Follow(ctx context.Context, route *Route, store func() error) 
 			return err
 		}
 		g.followedEpoch = epoch
-		defer awaitSlot(ctx, m.followerSlots, maxSlotTime)()
+		defer awaitWriteSlot(ctx, m.followerSlots)()
 		if err := m.storeWrite(before, route.GetAwaited(), store); err != nil {
 			return err
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/internal/ping"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -23,9 +24,9 @@ const (
 	reportInterval = time.Second
 	// The datanode of a request is pinged after pingDelay. Its region is reported after reportDelay.
 	pingDelay, reportDelay = 500 * time.Millisecond, 10 * time.Second
-	// A failure is reported for reportTime after its request has ended. If the next request to the
-	// region fails within failureMemory, the region has failed all the time.
-	reportTime, failureMemory = 5 * time.Second, 30 * time.Second
+	// A failure is reported for reportTime after its request has ended, and is remembered for
+	// failureMemory. A failing request continues it if it began within maxGap.
+	reportTime, failureMemory, maxGap = 5 * time.Second, time.Minute, 10 * time.Second
 	// maxReportedRegions is the number of regions that metasrv reads.
 	maxReportedRegions = 64
 )
@@ -33,11 +34,12 @@ const (
 // failure describes the requests to a region that have not succeeded.
 type failure struct {
 	region metasrv.RegionID
+	isRead bool
 	// to and err belong to the last attempt.
 	to             client.Endpoint
 	err            error
 	since, endedAt time.Time
-	// disconnected has the nodes whose connections broke while they had the request.
+	// disconnected has the nodes whose connections broke during requests.
 	disconnected []uint64
 }
 
@@ -45,13 +47,19 @@ type failure struct {
 type requestLog struct {
 	mu      sync.Mutex
 	running map[*Request]struct{}
-	// failed has the regions whose last request has failed. crashed has the requests that have lost
-	// several connections.
-	failed, crashed map[metasrv.RegionID]failure
+	// failed has the regions whose last request has failed.
+	failed map[metasrv.RegionID]failure
+	// disconnects has the times at which connections broke during requests.
+	disconnects map[disconnect]time.Time
+}
+
+type disconnect struct {
+	region metasrv.RegionID
+	node   client.Endpoint
 }
 
 func newRequestLog() requestLog {
-	return requestLog{running: map[*Request]struct{}{}, failed: map[metasrv.RegionID]failure{}, crashed: map[metasrv.RegionID]failure{}}
+	return requestLog{running: map[*Request]struct{}{}, failed: map[metasrv.RegionID]failure{}, disconnects: map[disconnect]time.Time{}}
 }
 
 // Request follows one request through its attempts, so that metasrv learns if it keeps failing. Do
@@ -67,6 +75,12 @@ func (f *Frontend) NewRequest() *Request {
 	return &Request{log: &f.requests, state: failure{since: time.Now()}}
 }
 
+type readKey struct{}
+
+// AsRead marks the context of a read for Do. Otherwise reads that succeed can hide from metactl
+// status that the writes to their region fail.
+func AsRead(ctx context.Context) context.Context { return context.WithValue(ctx, readKey{}, true) }
+
 // Attempt calls send, which sends the request to the leader of a region, and returns its error.
 func (r *Request) Attempt(region metasrv.RegionID, to client.Endpoint, send func() error) error {
 	l := r.log
@@ -74,43 +88,48 @@ func (r *Request) Attempt(region metasrv.RegionID, to client.Endpoint, send func
 	r.state.region, r.state.to, l.running[r] = region, to, struct{}{}
 	l.mu.Unlock()
 	err := send()
-	r.RecordError(region, to, err)
+	l.recordError(region, to, err)
 	failed := err != nil && isTransient(err)
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if r.state.err = err; !failed {
-		delete(l.running, r)
+	r.state.err = err
+	if failed {
+		return err
+	}
+	delete(l.running, r)
+	if !r.state.isRead || l.failed[region].isRead {
 		delete(l.failed, region)
 	}
 	return err
 }
 
-// RecordError notes if a gRPC connection broke while a datanode had the request. So metasrv can name
-// a request that crashes one replica after the other. Attempt calls it. Call it for reads that any
-// replica may serve.
-func (r *Request) RecordError(region metasrv.RegionID, to client.Endpoint, err error) {
-	s, ok := status.FromError(err)
-	if !ok || s.Code() != codes.Unavailable || !strings.HasPrefix(s.Message(), "error reading from server") {
-		return
-	}
-	r.log.mu.Lock()
-	defer r.log.mu.Unlock()
-	if !slices.Contains(r.state.disconnected, uint64(to.NodeID)) {
-		r.state.disconnected = append(r.state.disconnected, uint64(to.NodeID))
-	}
-	if len(r.state.disconnected) > 1 {
-		r.log.crashed[region] = failure{region, to, err, r.state.since, time.Now(), r.state.disconnected}
-	}
+// RecordError notes if a gRPC connection broke during a request to a region. So metasrv can name a
+// region whose requests crash one replica after the other. Request.Attempt does that too. Call it
+// for reads that any replica may serve.
+func (f *Frontend) RecordError(region metasrv.RegionID, to client.Endpoint, err error) {
+	f.requests.recordError(region, to, err)
 }
 
-// End ends the request. It has failed if its last attempt had a transient error.
+func (l *requestLog) recordError(region metasrv.RegionID, to client.Endpoint, err error) {
+	// Only the text tells a broken connection from one that was never established.
+	if s := status.Convert(err); s.Code() != codes.Unavailable || !strings.HasPrefix(s.Message(), "error reading from server") {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.disconnects[disconnect{region, to}] = time.Now()
+}
+
+// End ends the request. It has failed if its last attempt had a transient error, unless the caller
+// has cancelled it at once.
 func (r *Request) End() {
 	l := r.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, failed := l.running[r]; failed {
-		delete(l.running, r)
+	_, failed := l.running[r]
+	delete(l.running, r)
+	if failed && (time.Since(r.state.since) >= pingDelay || status.Code(datanode.ToGRPC(r.state.err)) != codes.Canceled) {
 		r.state.endedAt = time.Now()
 		l.failed[r.state.region] = r.state.after(l.failed[r.state.region])
 	}
@@ -118,10 +137,13 @@ func (r *Request) End() {
 
 // after returns f as the continuation of an earlier failure, which may be zero.
 func (f failure) after(earlier failure) failure {
-	if !earlier.since.IsZero() && earlier.since.Before(f.since) {
+	if earlier.since.IsZero() || !earlier.endedAt.IsZero() && f.since.Sub(earlier.endedAt) > maxGap {
+		return f
+	}
+	if earlier.since.Before(f.since) {
 		f.since = earlier.since
 	}
-	f.err = cmp.Or(f.err, earlier.err)
+	f.err, f.isRead = cmp.Or(f.err, earlier.err), f.isRead && earlier.isRead
 	return f
 }
 
@@ -130,17 +152,21 @@ func (l *requestLog) current() []failure {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	maps.DeleteFunc(l.failed, func(_ metasrv.RegionID, f failure) bool { return time.Since(f.endedAt) > failureMemory })
-	isOver := func(_ metasrv.RegionID, f failure) bool { return time.Since(f.endedAt) > reportTime }
-	maps.DeleteFunc(l.crashed, isOver)
+	maps.DeleteFunc(l.disconnects, func(_ disconnect, at time.Time) bool { return time.Since(at) > reportTime })
 	found := maps.Clone(l.failed)
-	maps.DeleteFunc(found, isOver)
+	maps.DeleteFunc(found, func(_ metasrv.RegionID, f failure) bool { return time.Since(f.endedAt) > reportTime })
 	for r := range l.running {
 		if f := r.state; time.Since(f.since) >= pingDelay {
 			found[f.region] = f.after(found[f.region]).after(l.failed[f.region])
 		}
 	}
-	for region, f := range l.crashed {
-		found[region] = f.after(found[region])
+	for d, at := range l.disconnects {
+		f, ok := found[d.region]
+		if !ok {
+			f = failure{region: d.region, to: d.node, since: at}
+		}
+		f.disconnected = append(f.disconnected, uint64(d.node.NodeID))
+		found[d.region] = f
 	}
 	return slices.SortedFunc(maps.Values(found), func(a, b failure) int {
 		return cmp.Or(cmp.Compare(len(b.disconnected), len(a.disconnected)), a.since.Compare(b.since))
@@ -174,7 +200,7 @@ func (f *Frontend) reportFailures(ctx context.Context) {
 func failingRegions(failures []failure) (regions []*metasrvpb.FailingRegion) {
 	for _, f := range failures {
 		lasted := time.Since(f.since)
-		if lasted < reportDelay && len(f.disconnected) < 2 || len(regions) == maxReportedRegions {
+		if lasted < reportDelay && len(f.disconnected) == 0 || len(regions) == maxReportedRegions {
 			continue
 		}
 		regions = append(regions, &metasrvpb.FailingRegion{

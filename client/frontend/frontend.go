@@ -116,6 +116,7 @@ type SchemaSender func(ctx context.Context, to *metasrvpb.Peer, route *datanode.
 // meanwhile, the datanode refuses the request, and send is called with the new schema.
 func (f *Frontend) DoWithSchema(ctx context.Context, table metasrv.TableName, key []partition.Value, send SchemaSender) error {
 	request := f.NewRequest()
+	request.state.isRead = ctx.Value(readKey{}) != nil
 	defer request.End()
 	return retry(ctx, func(ctx context.Context) (<-chan struct{}, error) {
 		route, region, err := f.find(ctx, table, key)

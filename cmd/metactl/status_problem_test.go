@@ -15,7 +15,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/health"
-	"github.com/metasrv/metasrv/internal/suspect"
+	"github.com/metasrv/metasrv/internal/nodehealth"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -27,13 +27,13 @@ func exampleProblems() map[string][]health.Problem {
 	add := health.JoinWait{Reason: "a cluster to add it as member m4", Command: "metactl member add m4 --raft-addr 10.0.0.4:3003"}
 	all := map[string][]health.Problem{
 		"CannotServe": {
-			health.CannotServe(suspect.Finding{Party: suspect.Party{Node: 1}, Cause: suspect.Unreachable, Suspect: true}, nil),
-			health.CannotServe(suspect.Finding{Party: suspect.Party{Node: 1}, Cause: suspect.StorageHangs}, nil),
-			health.CannotServe(suspect.Finding{Party: suspect.Party{Node: 1, Region: 1 << 42, Replica: 2}, Cause: suspect.StorageFails, Suspect: true}, nil),
+			health.CannotServe(nodehealth.Finding{Party: nodehealth.Party{Node: 1}, Cause: nodehealth.Unreachable, Suspect: true}, nil, false),
+			health.CannotServe(nodehealth.Finding{Party: nodehealth.Party{Node: 1}, Cause: nodehealth.StorageHangs}, nil, false),
+			health.CannotServe(nodehealth.Finding{Party: nodehealth.Party{Node: 1, Region: 1 << 42, Replica: 2}, Cause: nodehealth.StorageFails, Suspect: true}, nil, false),
 		},
-		"LinksFail":             {health.LinksFail([]suspect.Link{{From: suspect.Caller{Node: 1}, To: 2}})},
-		"RequestsFail":          {health.RequestsFail(2, suspect.FailingRegion{Frontend: "f1", Region: 1 << 42, Node: 1, Error: "no response"})},
-		"RequestCrashesNodes":   {health.RequestCrashesNodes([]suspect.CrashingRequest{{Frontend: "f1", Region: 1 << 42, Nodes: []metasrv.NodeID{1, 2}}})},
+		"LinksFail":             {health.LinksFail([]nodehealth.Link{{From: nodehealth.Caller{Node: 1}, To: 2}})},
+		"RequestsFail":          {health.RequestsFail(2, nodehealth.FailingRegion{Frontend: "f1", Region: 1 << 42, Node: 1, Error: "no response"})},
+		"RequestCrashesNodes":   {health.RequestCrashesNodes([]nodehealth.CrashingRequest{{Frontend: "f1", Region: 1 << 42, Nodes: []metasrv.NodeID{1, 2}}})},
 		"MemberUnresponsive":    {health.MemberUnresponsive("m3", time.Minute)},
 		"MemberUnreachable":     {health.MemberUnreachable("m3", silent, true), health.MemberUnreachable("m3", silent, false)},
 		"EndpointUnknown":       {health.EndpointUnknown("10.0.0.3:3002", silent, []string{"10.0.0.1:3002", "10.0.0.2:3002"})},

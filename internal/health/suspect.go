@@ -5,17 +5,17 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/metasrv/metasrv/internal/suspect"
+	"github.com/metasrv/metasrv/internal/nodehealth"
 )
 
-var kindOfCause = map[suspect.Cause]string{
-	suspect.StorageFails: "storage_fails", suspect.StorageHangs: "storage_hangs", suspect.StorageSlow: "storage_slow",
-	suspect.CrashLoop: "node_crash_loop", suspect.Unreachable: "node_unreachable", suspect.CutOff: "node_cut_off",
+var kindOfCause = map[nodehealth.Cause]string{
+	nodehealth.StorageFails: "storage_fails", nodehealth.StorageHangs: "storage_hangs", nodehealth.StorageSlow: "storage_slow",
+	nodehealth.CrashLoop: "node_crash_loop", nodehealth.Unreachable: "node_unreachable", nodehealth.CutOff: "node_cut_off",
 }
 
 // CannotServe describes a datanode or a replica that can't serve although heartbeats arrive. others
-// have the same cause.
-func CannotServe(f suspect.Finding, others []suspect.Finding) Problem {
+// have the same cause. isLastCopy is true for a replica without an in-sync peer.
+func CannotServe(f nodehealth.Finding, others []nodehealth.Finding, isLastCopy bool) Problem {
 	p := degraded(kindOfCause[f.Cause], "%s", f).Since(f.Since).suchAs(nodeSubject(f.Node))
 	if f.Replica != 0 {
 		p = p.suchAs(regionSubject(f.Region))
@@ -33,32 +33,37 @@ func CannotServe(f suspect.Finding, others []suspect.Finding) Problem {
 	if len(names) > 0 {
 		p.description += ". Also affected: " + joinTruncated(names)
 	}
-	return p.withFixOf(f)
+	return p.withFixOf(f, isLastCopy)
 }
 
-func (p Problem) withFixOf(f suspect.Finding) Problem {
+func (p Problem) withFixOf(f nodehealth.Finding, isLastCopy bool) Problem {
 	switch f.Cause {
-	case suspect.Unreachable:
-		p = p.advise("Look at the firewalls before that port, and at the address that the node advertises")
-	case suspect.CutOff:
-		p = p.advise("Look at the outgoing firewall rules, the DNS and the certificates of that node")
-	case suspect.CrashLoop:
+	case nodehealth.Unreachable:
+		p = p.advise("Look at the firewalls in front of that port, and at the address that the node advertises")
+	case nodehealth.CutOff:
+		p = p.advise("Look at the firewall rules, the DNS and the certificates of that node")
+	case nodehealth.CrashLoop:
 		p = p.advise("Look at its log and its memory limit")
 	default:
-		p = p.advise("Look at its disk, its mounts and its log, and keep its data")
+		p = p.advise("Look at its disk and its mounts, and keep its data")
 	}
 	switch {
+	case isLastCopy:
+		return p.run("No other replica has all rows, so repair these files, then wait", cmdAwaitCatchUp)
 	case !f.Suspect:
-		return p.run("metasrv moves nothing, because too many datanodes are affected. Look for a common cause, then wait", cmdAwaitElection)
+		return p.run("metasrv moves nothing, because too many datanodes are affected. Look for a common cause, then wait", cmdAwaitElection).
+			run("To move its replicas anyway", fmt.Sprintf("metactl node drain %d", f.Node))
+	case f.Replica != 0 && f.Cause == nodehealth.StorageHangs:
+		return p.run(fmt.Sprintf("If the call doesn't return, kill node %d and start it again. Then wait", f.Node), cmdAwaitCatchUp)
 	case f.Replica != 0:
 		return p.run("To rebuild the replica on another datanode now", fmt.Sprintf("metactl region migrate %s --from %d", f.Region, f.Node)).
 			run("If there is none, have it rebuilt in new files", fmt.Sprintf("metactl region remove-replica %s --node %d", f.Region, f.Node))
 	}
-	return p.run("If that can't be fixed, move its replicas away", fmt.Sprintf("metactl node drain %d", f.Node))
+	return p.run("If that can't be fixed, make sure that other datanodes can take its replicas, and move them", fmt.Sprintf("metactl node drain %d", f.Node))
 }
 
 // LinksFail describes datanodes that can't reach each other, while no single node is at fault.
-func LinksFail(links []suspect.Link) Problem {
+func LinksFail(links []nodehealth.Link) Problem {
 	var texts []string
 	for _, l := range links[:min(len(links), maxSubjects)] {
 		texts = append(texts, fmt.Sprintf("%s can't reach node %d", l.From, l.To))
@@ -70,7 +75,7 @@ func LinksFail(links []suspect.Link) Problem {
 
 // RequestsFail describes n regions in which the requests of a frontend have long failed. r is one
 // of them.
-func RequestsFail(n uint64, r suspect.FailingRegion) Problem {
+func RequestsFail(n uint64, r nodehealth.FailingRegion) Problem {
 	text := fmt.Sprintf("the requests of frontend %s to region %s on node %d keep failing: %s", r.Frontend, r.Region, r.Node, r.Error)
 	if n > 1 {
 		text += ". Also affected: " + plural(n-1, "more region")
@@ -78,13 +83,13 @@ func RequestsFail(n uint64, r suspect.FailingRegion) Problem {
 	return degraded("failing_requests", "%s", text).
 		Since(r.Since).
 		suchAs(regionSubject(r.Region), nodeSubject(r.Node), subject{subjectFrontend, r.Frontend}).
-		run("If no other problem explains it, look at the network between them and at their logs. To let another replica lead",
-			"metactl region transfer-leader "+r.Region.String())
+		run("If no other problem explains it, look at the network between them and at their logs. Then wait", cmdAwaitElection).
+		run("If the region has an in-sync follower, let it lead", "metactl region transfer-leader "+r.Region.String())
 }
 
 // RequestCrashesNodes describes requests during which several datanodes have crashed. It is only a
 // notice, because that may be a coincidence.
-func RequestCrashesNodes(requests []suspect.CrashingRequest) Problem {
+func RequestCrashesNodes(requests []nodehealth.CrashingRequest) Problem {
 	var nodes, others []string
 	first := requests[0]
 	for _, id := range first.Nodes {
@@ -93,15 +98,14 @@ func RequestCrashesNodes(requests []suspect.CrashingRequest) Problem {
 	for _, r := range requests[1:] {
 		others = append(others, r.Region.String())
 	}
-	text := fmt.Sprintf("a request of frontend %s to region %s may crash datanodes: nodes %s have each crashed while they had it",
+	text := fmt.Sprintf("requests of frontend %s to region %s may crash datanodes: nodes %s have each crashed while serving one",
 		first.Frontend, first.Region, strings.Join(nodes, ", "))
 	if len(others) > 0 {
 		text += ". The same holds for region " + joinTruncated(others)
 	}
 	return notice("crashing_request", "%s", text).
-		Since(first.Since).
 		suchAs(regionSubject(first.Region), subject{subjectFrontend, first.Frontend}).
 		suchAs(slices.Concat(subjects(subjectRegion, others), subjects(subjectNode, nodes))...).
-		inspect("Look at their logs, and stop the clients of its table", "metactl region get "+first.Region.String()).
+		inspect("Don't drain these nodes. Look at their logs, and stop the clients of the region's table", "metactl region get "+first.Region.String()).
 		run("Then start the datanodes, and wait", cmdAwaitCatchUp)
 }

@@ -21,7 +21,7 @@ const (
 	maxDepartures = 64
 )
 
-// stopPlan has the next steps for the datanodes that have announced an orderly stop.
+// stopPlan has the next steps for stopping datanodes, and for the leaders of planUnfitLeaders.
 type stopPlan struct {
 	*planner
 	stopping  map[metasrv.NodeID]bool

@@ -6,7 +6,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
-	"github.com/metasrv/metasrv/internal/suspect"
+	"github.com/metasrv/metasrv/internal/nodehealth"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
@@ -74,7 +74,7 @@ func (d *Loop) stuckReason(obs *clusterSnapshot, region *storagepb.RegionRecord,
 		delete(d.catchUps, id) // the replica is in sync, or can't copy rows now
 		return ""
 	}
-	if f := obs.Fault(region, r); isNew && f.Suspect {
+	if f := obs.Fault(region, r); isNew && f.Suspect && f.BlocksRequests() {
 		return f.String()
 	}
 	report, reported := d.Tracker.Region(node, metasrv.RegionID(region.RegionId), id)
@@ -110,14 +110,14 @@ func (d *Loop) stuckReason(obs *clusterSnapshot, region *storagepb.RegionRecord,
 // progress is not their fault.
 func (s *clusterSnapshot) canCopyFrom(region *storagepb.RegionRecord, leader *storagepb.ReplicaRecord) bool {
 	cause := s.Fault(region, leader).Cause
-	return s.IsReplicaAvailable(region, leader) && (cause == 0 || cause == suspect.StorageSlow)
+	return s.IsReplicaAvailable(region, leader) && (cause == 0 || cause == nodehealth.StorageSlow)
 }
 
 // lastingFault returns why replica r must be rebuilt on another node although its own node sends
-// heartbeats, or "". One slow replica stays, because its requests may be as slow anywhere.
+// heartbeats, or "".
 func (d *Loop) lastingFault(obs *clusterSnapshot, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) string {
 	f := obs.Fault(region, r)
-	if !f.Suspect || obs.Now.Sub(f.Since) < d.repairDelay() || f.Cause == suspect.StorageSlow && f.Replica != 0 {
+	if !f.Suspect || f.Lasted() < d.repairDelay() {
 		return ""
 	}
 	return f.String()

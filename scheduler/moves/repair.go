@@ -9,7 +9,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
-	"github.com/metasrv/metasrv/internal/suspect"
+	"github.com/metasrv/metasrv/internal/nodehealth"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -197,7 +197,7 @@ func (d *Loop) planRegionRepair(obs *clusterSnapshot, region *storagepb.RegionRe
 		} else if to, err := d.reserveTargetNode(obs, region, r.NodeId, &repairRequest{healthyReplicas: d.countHealthyReplicas(obs, region)}); err == nil {
 			spec.Kind, spec.TargetNodeId, spec.Reason = metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION, to, move
 			return spec
-		} else if f := obs.Fault(region, r); fault != "" && f.Cause == suspect.StorageFails && f.Replica != 0 && !r.InSync && !obs.repairThrottled {
+		} else if f := obs.Fault(region, r); fault != "" && f.Cause == nodehealth.StorageFails && f.Replica != 0 && !r.InSync && !obs.repairThrottled {
 			spec.Reason = fault // no other node can take it, but new files may work
 			return spec
 		}

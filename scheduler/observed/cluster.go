@@ -6,7 +6,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
-	"github.com/metasrv/metasrv/internal/suspect"
+	"github.com/metasrv/metasrv/internal/nodehealth"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -25,7 +25,7 @@ type Cluster struct {
 	Tracker *heartbeat.Tracker
 	Now     time.Time
 	// verdict names the nodes and replicas that send heartbeats but can't serve.
-	verdict suspect.Verdict
+	verdict nodehealth.Verdict
 
 	// nodesLoaded is true if Nodes has set the fields below.
 	nodesLoaded bool
@@ -44,7 +44,7 @@ type Cluster struct {
 	// fills it.
 	expiredLeases map[metasrv.NodeID]bool
 	// failing has the regions that frontends report. Only IgnoreFailoverTimeouts fills it.
-	failing map[metasrv.RegionID]suspect.FailingRegion
+	failing map[metasrv.RegionID]nodehealth.FailingRegion
 
 	// nodeCache is the node cache that CacheNodes fills. It speeds up list requests, which may do a
 	// million lookups. Elections and moves leave it nil, because they need the latest heartbeat.
@@ -78,7 +78,7 @@ func New(view state.View, t *heartbeat.Tracker, decoded *router.TableCache, now 
 	if decoded == nil {
 		decoded = &router.TableCache{}
 	}
-	var verdict suspect.Verdict
+	var verdict nodehealth.Verdict
 	if t != nil {
 		verdict = t.Suspects().Verdict()
 	}

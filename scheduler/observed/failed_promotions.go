@@ -6,7 +6,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/heartbeat/succession"
-	"github.com/metasrv/metasrv/internal/suspect"
+	"github.com/metasrv/metasrv/internal/nodehealth"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
@@ -17,7 +17,7 @@ func failedPromotions(t *heartbeat.Tracker, unled []heartbeat.PendingPromotion, 
 	for _, u := range unled {
 		timeout := t.InstructionTimeout(u.Node, succession.PromotionTimeoutLeases*t.Config().Lease, now)
 		if t.Suspects().IsOverloaded(u.Node) {
-			timeout *= suspect.OverloadFactor
+			timeout *= nodehealth.OverloadFactor
 		}
 		if u.Refusal != "" || u.For >= timeout {
 			found[u.Replica] = u

@@ -93,7 +93,7 @@ func NodeProblem(s heartbeat.NodeStatus, cfg heartbeat.Config) string {
 	if s.Stat.GetDiskFull() {
 		found = append(found, "its disk is full, so it refuses rows")
 	}
-	if s.Fault.Cause != 0 && !s.Fault.Suspect {
+	if s.Fault.Cause != 0 && s.Unable != s.Fault.String() {
 		found = append(found, s.Fault.String())
 	}
 	if s.Unable != "" {

@@ -6,25 +6,25 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/internal/suspect"
+	"github.com/metasrv/metasrv/internal/nodehealth"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-func partyOf(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) suspect.Party {
-	return suspect.Party{Node: metasrv.NodeID(r.GetNodeId()), Region: metasrv.RegionID(region.GetRegionId()), Replica: metasrv.ReplicaID(r.GetReplicaId())}
+func partyOf(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) nodehealth.Party {
+	return nodehealth.Party{Node: metasrv.NodeID(r.GetNodeId()), Region: metasrv.RegionID(region.GetRegionId()), Replica: metasrv.ReplicaID(r.GetReplicaId())}
 }
 
 // Fault returns why replica r can't serve although its node sends heartbeats. The Cause is 0 if
 // nothing is known.
-func (c *Cluster) Fault(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) suspect.Finding {
+func (c *Cluster) Fault(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) nodehealth.Finding {
 	if len(c.verdict.Findings) == 0 {
-		return suspect.Finding{}
+		return nodehealth.Finding{}
 	}
 	return c.verdict.Of(partyOf(region, r))
 }
 
 // LeaderFault returns the Fault of the region leader.
-func (c *Cluster) LeaderFault(region *storagepb.RegionRecord) suspect.Finding {
+func (c *Cluster) LeaderFault(region *storagepb.RegionRecord) nodehealth.Finding {
 	return c.Fault(region, Replica(region, region.GetLeaderReplicaId()))
 }
 
@@ -35,9 +35,9 @@ func (c *Cluster) MaySucceed(region *storagepb.RegionRecord, r *storagepb.Replic
 
 // FailingRegions returns the regions in which the requests of frontends have long failed, although
 // the leader's node sends heartbeats. Tracker must be set.
-func (c *Cluster) FailingRegions() map[metasrv.RegionID]suspect.FailingRegion {
+func (c *Cluster) FailingRegions() map[metasrv.RegionID]nodehealth.FailingRegion {
 	failing := c.Tracker.Suspects().FailingRegions()
-	maps.DeleteFunc(failing, func(id metasrv.RegionID, _ suspect.FailingRegion) bool {
+	maps.DeleteFunc(failing, func(id metasrv.RegionID, _ nodehealth.FailingRegion) bool {
 		region, _ := c.Region(id) // the list of regions reports the error
 		return LeaderNode(region) == 0 || c.Tracker.HasFailed(LeaderNode(region), c.Now)
 	})

@@ -63,7 +63,7 @@ var kinds = []faultKind{
 	{name: "old-disks-after-split", make: (*fault).oldDisksAfterSplit, exclusive: true},
 	{name: "old-disks-after-move", make: (*fault).oldDisksAfterMove, exclusive: true},
 	{name: "unseen-old-disk", make: (*fault).unseenOldDisk, exclusive: true},
-	diskHangs.kind(), diskIsSlow.kind(), filesFail.kind(), filesHang.kind(),
+	diskHangs.kind(), diskIsSlow.kind(), filesFail.kind(), filesHang.kind(), filesAreSlow.kind(),
 	folderGone.kind(), crashLoop.kind(), portClosed.kind(), cutFromPeers.kind(),
 	{name: "rules", make: (*fault).changeRules, extra: true},
 	{name: "reserve", make: (*fault).reserve, extra: true},

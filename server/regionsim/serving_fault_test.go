@@ -20,6 +20,8 @@ type servingFault string
 const (
 	diskHangs    servingFault = "disk-hangs"
 	diskIsSlow   servingFault = "slow-disk"
+	diskLags     servingFault = "slightly-slow-disk"
+	filesAreSlow servingFault = "slow-files"
 	filesFail    servingFault = "files-fail"
 	filesHang    servingFault = "files-hang"
 	folderGone   servingFault = "folder-gone"
@@ -27,6 +29,10 @@ const (
 	portClosed   servingFault = "port-closed"
 	cutFromPeers servingFault = "cut-from-peers"
 )
+
+func (s servingFault) isOfOneRegion() bool {
+	return s == filesFail || s == filesHang || s == filesAreSlow
+}
 
 // kind returns the kind of event that causes the fault. Unlike others, it always ends.
 func (s servingFault) kind() faultKind {
@@ -47,7 +53,7 @@ func (s servingFault) kind() faultKind {
 	}}
 }
 
-// suffer replaces the node's servingFault. filesFail and filesHang affect the given region.
+// suffer replaces the node's servingFault. A fault of files affects the given region.
 func (n *datanode) suffer(fault servingFault, region uint64) {
 	n.change(func() {
 		n.fault, n.faultyRegion, n.faultChanged = fault, region, time.Now()
@@ -64,7 +70,7 @@ func (c *cluster) hadServingFault() bool {
 func (p *process) faultIn(region uint64) servingFault {
 	p.n.c.mu.Lock()
 	defer p.n.c.mu.Unlock()
-	if (p.n.fault == filesFail || p.n.fault == filesHang) && (region == 0 || p.n.faultyRegion != region) {
+	if p.n.fault.isOfOneRegion() && (region == 0 || p.n.faultyRegion != region) {
 		return ""
 	}
 	return p.n.fault
@@ -78,8 +84,10 @@ func (p *process) sync(region uint64) error {
 			if sleep(p.ctx, 200*time.Millisecond) {
 				continue
 			}
-		case diskIsSlow:
+		case diskIsSlow, filesAreSlow:
 			sleep(p.ctx, time.Second)
+		case diskLags:
+			sleep(p.ctx, 120*time.Millisecond)
 		case filesFail:
 			return syscall.EIO
 		}

@@ -52,7 +52,7 @@ func (c *scenario) wantNoElection(regions []uint64, do func()) {
 var statusOfFault = map[servingFault]string{
 	diskHangs: "the disk of node %d hangs", diskIsSlow: "the disk of node %d is slow", folderGone: "the disk of node %d fails",
 	filesFail: "on node %d fails: input/output error", filesHang: "on node %d hangs", crashLoop: "node %d keeps crashing",
-	portClosed: "node %d is unreachable", cutFromPeers: "node %d is cut off",
+	filesAreSlow: "on node %d is slow", portClosed: "node %d is unreachable", cutFromPeers: "node %d is cut off",
 }
 
 // forEachServingFault runs a test with a table of two replicas. n leads the first region.
@@ -70,14 +70,14 @@ func forEachServingFault(t *testing.T, timeouts timeouts, test func(t *testing.T
 func TestNodeThatCannotServeIsFailedOverAndNamed(t *testing.T) {
 	forEachServingFault(t, noRepairs, func(t *testing.T, c *scenario, fault servingFault, n *datanode, regions []uint64) {
 		n.suffer(fault, regions[0])
-		if time.Sleep(maxOutage); fault == diskIsSlow {
-			time.Sleep(5 * time.Second)
+		if time.Sleep(maxOutage); fault == diskIsSlow || fault == filesAreSlow {
+			time.Sleep(maxOutage)
 		}
 		c.wantFullSpeed(regions...)
 		if want := fmt.Sprintf(statusOfFault[fault], n.id); c.leaderOf(regions[0]) == n || !c.statusSays(want) {
 			t.Errorf("node %d leads, and the status is %q; want another leader, and %q", c.leaderOf(regions[0]).id, c.healthStatus().Problems, want)
 		}
-		if fault != filesFail && fault != filesHang && slices.ContainsFunc(c.table("new", 3, 2), n.has) {
+		if slices.ContainsFunc(c.table("new", 3, 2), n.has) {
 			t.Error("the suspect got a replica of a new table")
 		}
 		n.suffer("", 0)
@@ -191,4 +191,54 @@ func TestNothingMovesWithoutOneFaultyNode(t *testing.T) {
 			})
 		})
 	}
+}
+
+// wantAllInSync checks that no replica of the regions leaves its in-sync set while do runs.
+func (c *scenario) wantAllInSync(regions []uint64, do func()) {
+	c.t.Helper()
+	before := map[uint64]uint64{}
+	for _, region := range regions {
+		before[region] = c.region(region).GetConfVersion()
+	}
+	do()
+	for _, region := range regions {
+		if r := c.region(region); r.GetConfVersion() != before[region] {
+			c.t.Fatalf("the in-sync set has changed: %v", r)
+		}
+	}
+}
+
+func TestShortCutCostsNoCopy(t *testing.T) {
+	runShrinking(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		n := c.leaderOf(region)
+		c.wantAllInSync([]uint64{region}, func() {
+			n.suffer(cutFromPeers, 0)
+			time.Sleep(3 * time.Second)
+			n.suffer("", 0)
+			time.Sleep(10 * time.Second)
+		})
+		c.wantFullSpeed(region)
+	})
+}
+
+func TestManyRegionsOnSlowDisksStayInSync(t *testing.T) {
+	runShrinking(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+		regions := c.table("t", 90, 3)
+		for _, n := range c.nodes {
+			n.suffer(diskIsSlow, 0)
+		}
+		c.wantAllInSync(regions, func() { time.Sleep(maxOutage) })
+	})
+}
+
+func TestSlowFollowerReturnsWhenItIsNeeded(t *testing.T) {
+	runShrinking(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		_, followers, _ := c.roles(region)
+		followers[0].suffer(diskLags, 0)
+		c.eventually("the slow follower leaves", func() bool { return !c.inSync(region, followers[0]) })
+		followers[1].kill()
+		c.eventually("the slow follower returns", func() bool { return c.inSync(region, followers[0]) })
+	})
 }

@@ -103,7 +103,7 @@ func (c *Client) Read(ctx context.Context, table, key string, query []byte) (val
 
 // ReadWithSchema is like Read, with the guarantee of WriteWithSchema.
 func (c *Client) ReadWithSchema(ctx context.Context, table, key string, encode Encoder) (value []byte, err error) {
-	err = c.do(ctx, table, key, encode, func(ctx context.Context, node datanodepb.DatanodeClient, route *datanode.Route, query []byte) error {
+	err = c.do(frontend.AsRead(ctx), table, key, encode, func(ctx context.Context, node datanodepb.DatanodeClient, route *datanode.Route, query []byte) error {
 		resp, err := node.Read(ctx, &datanodepb.ReadRequest{Route: route, Key: []byte(key), Query: query})
 		value = resp.GetValue()
 		return err

@@ -112,8 +112,13 @@ func TestRegionOfARequestThatCrashesItsLeadersIsNamed(t *testing.T) {
 			time.Sleep(time.Second)
 			c.awaitInSync()
 		}
-		if _, err := c.Read(t.Context(), "t", "poison", nil); err == nil {
-			t.Error("the query has succeeded")
+		for range 2 { // each request reaches only one leader
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			if _, err := c.Read(ctx, "t", "poison", nil); err == nil {
+				t.Error("the query has succeeded")
+			}
+			cancel()
+			time.Sleep(10 * time.Second)
 		}
 		c.awaitProblem("crashing_request", "region 1024/0")
 	})

@@ -13,28 +13,33 @@ import (
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
+// Append stores entries of the leader. It applies committed ones, except during a snapshot.
 func (s *service) Append(ctx context.Context, request *datanodepb.AppendRequest) (resp *datanodepb.AppendResponse, err error) {
 	ack, err := s.node.Follow(ctx, request.GetRoute(), func(r *replica) (bytes int, err error) {
-		if resp, err = r.append(request); len(request.GetEntries()) > 0 {
+		if resp, err = r.storeEntries(request); len(request.GetEntries()) > 0 {
 			bytes = proto.Size(request)
 		}
 		return bytes, err
 	})
-	if err == nil && resp.Ack != nil {
-		resp.Ack.Incarnation, resp.Ack.SchemaVersion = ack.GetIncarnation(), ack.GetSchemaVersion()
+	if err != nil || resp.Ack == nil {
+		return resp, datanode.ToGRPC(err)
 	}
+	resp.Ack.Incarnation, resp.Ack.SchemaVersion = ack.GetIncarnation(), ack.GetSchemaVersion()
+	// The time of Apply says nothing about the storage, so it gets a call that is not timed.
+	request.Route.Awaited = false
+	_, err = s.node.Follow(ctx, request.GetRoute(), func(r *replica) (int, error) {
+		return 0, r.applyCommitted(request, resp.GetAck())
+	})
 	return resp, datanode.ToGRPC(err)
 }
 
-// append stores entries of the leader. It applies committed ones, except during a snapshot.
-func (r *replica) append(request *datanodepb.AppendRequest) (*datanodepb.AppendResponse, error) {
-	resp, err := r.storeEntries(request)
-	if resp.GetAck() == nil || r.compacting.Load() {
-		return resp, err
+func (r *replica) applyCommitted(request *datanodepb.AppendRequest, stored *datanode.Ack) error {
+	if r.compacting.Load() {
+		return nil
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return resp, r.applyLocked(min(request.GetCommittedSequence(), resp.GetAck().GetLogSequence()))
+	return r.applyLocked(min(request.GetCommittedSequence(), stored.GetLogSequence()))
 }
 
 // storeEntries works like AppendEntries in Raft.

@@ -86,3 +86,12 @@ func TestFollowerStoresDuringASnapshotAndKnowsRetries(t *testing.T) {
 		}
 	})
 }
+
+// append does what service.Append does to a replica.
+func (r *replica) append(request *datanodepb.AppendRequest) (*datanodepb.AppendResponse, error) {
+	resp, err := r.storeEntries(request)
+	if resp.GetAck() == nil {
+		return resp, err
+	}
+	return resp, r.applyCommitted(request, resp.GetAck())
+}

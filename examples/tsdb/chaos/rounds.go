@@ -57,7 +57,9 @@ func (f *faultInjector) runRounds(ctx context.Context) error {
 				}
 			})
 		}
-		disturbing.Go(func() { f.watchOutages(round) })
+		if f.client != nil {
+			disturbing.Go(func() { f.watchOutages(round) })
+		}
 		disturbing.Wait()
 		end()
 		var err error

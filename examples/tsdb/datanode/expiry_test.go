@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -50,6 +51,7 @@ func testFailingExpiryIsReported(t *testing.T) {
 	}
 	defer func() { _ = db.Close() }()
 	exec := func(statement string) {
+		synctest.Wait() // for a sweep that holds the lock of the file
 		if _, err := db.ExecContext(t.Context(), statement); err != nil {
 			t.Fatal(err)
 		}

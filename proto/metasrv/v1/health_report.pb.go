@@ -92,7 +92,9 @@ type HealthReport struct {
 	// Time since the last request of a frontend has arrived, or since the start of the process.
 	IdleMs uint64 `protobuf:"varint,5,opt,name=idle_ms,json=idleMs,proto3" json:"idle_ms,omitempty"`
 	// The process has recently waited for the processor, so its delays may come from load.
-	Overloaded    bool `protobuf:"varint,6,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
+	Overloaded bool `protobuf:"varint,6,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
+	// The node is filling a learner. That loads its disk, but counts no capacity units.
+	Copying       bool `protobuf:"varint,7,opt,name=copying,proto3" json:"copying,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -165,6 +167,13 @@ func (x *HealthReport) GetIdleMs() uint64 {
 func (x *HealthReport) GetOverloaded() bool {
 	if x != nil {
 		return x.Overloaded
+	}
+	return false
+}
+
+func (x *HealthReport) GetCopying() bool {
+	if x != nil {
+		return x.Copying
 	}
 	return false
 }
@@ -310,8 +319,10 @@ type HealthAdvice struct {
 	// Datanodes that would delay writes. A region leader asks to remove their followers from the
 	// in-sync set as soon as they lack a write, and doesn't add them.
 	ExcludedNodeIds []uint64 `protobuf:"varint,2,rep,packed,name=excluded_node_ids,json=excludedNodeIds,proto3" json:"excluded_node_ids,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The same for single replicas.
+	ExcludedReplicaIds []uint64 `protobuf:"varint,3,rep,packed,name=excluded_replica_ids,json=excludedReplicaIds,proto3" json:"excluded_replica_ids,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *HealthAdvice) Reset() {
@@ -358,6 +369,13 @@ func (x *HealthAdvice) GetExcludedNodeIds() []uint64 {
 	return nil
 }
 
+func (x *HealthAdvice) GetExcludedReplicaIds() []uint64 {
+	if x != nil {
+		return x.ExcludedReplicaIds
+	}
+	return nil
+}
+
 // FailingRegion is a region in which the requests of a frontend don't succeed.
 type FailingRegion struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -368,7 +386,7 @@ type FailingRegion struct {
 	DurationMs uint64 `protobuf:"varint,3,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
 	// The last error (human-readable). Empty if the request still waits for a response.
 	Error string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
-	// The datanodes whose connections broke while they had one and the same request.
+	// The datanodes whose connections have just broken during a request to the region.
 	DisconnectedNodeIds []uint64 `protobuf:"varint,5,rep,packed,name=disconnected_node_ids,json=disconnectedNodeIds,proto3" json:"disconnected_node_ids,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
@@ -444,7 +462,7 @@ var File_metasrv_v1_health_report_proto protoreflect.FileDescriptor
 const file_metasrv_v1_health_report_proto_rawDesc = "" +
 	"\n" +
 	"\x1emetasrv/v1/health_report.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\"\x8a\x02\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\"\xa4\x02\n" +
 	"\fHealthReport\x12?\n" +
 	"\x0estorage_faults\x18\x01 \x03(\v2\x18.metasrv.v1.StorageFaultR\rstorageFaults\x12 \n" +
 	"\fsync_time_us\x18\x02 \x01(\x04R\n" +
@@ -454,7 +472,8 @@ const file_metasrv_v1_health_report_proto_rawDesc = "" +
 	"\aidle_ms\x18\x05 \x01(\x04R\x06idleMs\x12\x1e\n" +
 	"\n" +
 	"overloaded\x18\x06 \x01(\bR\n" +
-	"overloaded\"\x81\x02\n" +
+	"overloaded\x12\x18\n" +
+	"\acopying\x18\a \x01(\bR\acopying\"\x81\x02\n" +
 	"\fStorageFault\x121\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1d.metasrv.v1.StorageFault.KindR\x04kind\x12\x1b\n" +
 	"\tregion_id\x18\x02 \x01(\x04R\bregionId\x12\x1d\n" +
@@ -473,11 +492,12 @@ const file_metasrv_v1_health_report_proto_rawDesc = "" +
 	"\x0fUnreachablePeer\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1f\n" +
 	"\vduration_ms\x18\x02 \x01(\x04R\n" +
-	"durationMs\"k\n" +
+	"durationMs\"\x9d\x01\n" +
 	"\fHealthAdvice\x12/\n" +
 	"\n" +
 	"ping_peers\x18\x01 \x03(\v2\x10.metasrv.v1.PeerR\tpingPeers\x12*\n" +
-	"\x11excluded_node_ids\x18\x02 \x03(\x04R\x0fexcludedNodeIds\"\xb0\x01\n" +
+	"\x11excluded_node_ids\x18\x02 \x03(\x04R\x0fexcludedNodeIds\x120\n" +
+	"\x14excluded_replica_ids\x18\x03 \x03(\x04R\x12excludedReplicaIds\"\xb0\x01\n" +
 	"\rFailingRegion\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x1f\n" +

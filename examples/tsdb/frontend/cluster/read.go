@@ -10,7 +10,6 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
-	"github.com/metasrv/metasrv/client/frontend"
 	"github.com/metasrv/metasrv/client/query"
 
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
@@ -23,18 +22,15 @@ type deliverFunc func(*tsdbpb.QueryResponse) error
 // readRegion sends request to a replica of the task's region, and calls deliver for each response.
 // All responses come from one replica. It sets the route in a copy of request.
 func (c *Cluster) readRegion(ctx context.Context, t *Table, task query.Task, request *tsdbpb.QueryRequest, deliver deliverFunc) error {
-	read := &regionRead{c: c, table: t, request: request, deliver: deliver, attempts: c.kit.NewRequest()}
-	defer read.attempts.End()
-	return read.run(ctx, task.Route, task.ReadTask)
+	return (&regionRead{c: c, table: t, request: request, deliver: deliver}).run(ctx, task.Route, task.ReadTask)
 }
 
 // regionRead is one call of readRegion.
 type regionRead struct {
-	c        *Cluster
-	table    *Table
-	request  *tsdbpb.QueryRequest
-	deliver  deliverFunc
-	attempts *frontend.Request
+	c       *Cluster
+	table   *Table
+	request *tsdbpb.QueryRequest
+	deliver deliverFunc
 }
 
 // run reads one region. If no replica serves the query, it retries with a fresh route. If metasrv
@@ -120,7 +116,7 @@ func (s *regionRead) readAnyReplica(ctx context.Context, route *client.TableRout
 	open := func(ctx context.Context, e client.Endpoint) (responses, error) {
 		request := proto.CloneOf(s.request)
 		request.Route = routeProto(route, task.Region, e)
-		r := &replicaRead{region: task.Region, replica: e, attempts: s.attempts}
+		r := &replicaRead{region: task.Region, replica: e, kit: s.c.kit}
 		return r, r.annotate(r.open(ctx, s.c, request))
 	}
 	return query.ReadAny(ctx, s.c.hedger, task, open, s.deliver)

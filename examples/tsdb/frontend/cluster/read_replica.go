@@ -30,10 +30,10 @@ type responses = query.Receiver[*tsdbpb.QueryResponse]
 
 // replicaRead is a query to one replica.
 type replicaRead struct {
-	region   *client.Region
-	replica  client.Endpoint
-	stream   tsdbpb.Datanode_QueryClient
-	attempts *frontend.Request
+	region  *client.Region
+	replica client.Endpoint
+	stream  tsdbpb.Datanode_QueryClient
+	kit     *frontend.Frontend
 }
 
 // open sends request, and waits until the replica has accepted it. The caller must cancel ctx.
@@ -76,6 +76,6 @@ func (r *replicaRead) annotate(err error) error {
 	if err == nil || errors.Is(err, io.EOF) {
 		return err
 	}
-	r.attempts.RecordError(r.region.ID, r.replica, err)
+	r.kit.RecordError(r.region.ID, r.replica, err)
 	return fmt.Errorf("read of region %s on node %s at %s: %w", r.region.ID, r.replica.NodeID, r.replica.Addr, err)
 }

@@ -51,7 +51,8 @@ func All() []Fault {
 	return slices.DeleteFunc([]Fault{
 		{"disk hangs", "storage_hangs", delaySyncs("1000s"), true},
 		{"slow disk", "storage_slow", delaySyncs("1s"), true},
-		{"region files fail", "storage_fails", failRegionFiles, true},
+		{"region files fail", "storage_fails", inRegionFile("pwrite64", "error=EIO"), true},
+		{"region files hang", "storage_hangs", inRegionFile("fsync,fdatasync", "delay_exit=1000s"), true},
 		{"crash at each write", "node_crash_loop", crashAtEachWrite, true},
 		{"folder vanishes", "storage_fails", moveFolder, false},
 		{"port drops packets", "node_unreachable", closePort, false},
@@ -102,12 +103,14 @@ func (t Target) logFiles(region metasrv.RegionID) []string {
 // ErrNoReplica means that a fault needs a replica that the datanode doesn't have.
 var ErrNoReplica = errors.New("the datanode has no such replica")
 
-func failRegionFiles(t Target) (func() error, error) {
-	files := t.logFiles(t.Region)
-	if len(files) == 0 {
-		return nil, ErrNoReplica
+func inRegionFile(calls, action string) func(Target) (func() error, error) {
+	return func(t Target) (func() error, error) {
+		files := t.logFiles(t.Region)
+		if len(files) == 0 {
+			return nil, ErrNoReplica
+		}
+		return t.trace(calls, action, files[0])
 	}
-	return t.trace("pwrite64", "error=EIO", files[0])
 }
 
 // crashAtEachWrite kills the process when it writes to a replica, and restarts it after 0.5 s.

@@ -117,7 +117,12 @@ func (d *database) write(size int) error {
 	for row := range keys * size {
 		fmt.Fprintf(&lines, "t,k=%d v=1\n", row)
 	}
-	resp, err := http.Post("http://"+d.Frontends[0].HTTP+"/write?db=public", "text/plain", &lines)
+	return d.post(lines.Bytes())
+}
+
+// post writes line protocol to the example database.
+func (d *database) post(lines []byte) error {
+	resp, err := http.Post("http://"+d.Frontends[0].HTTP+"/write?db=public", "text/plain", bytes.NewReader(lines))
 	if err != nil {
 		return err
 	}
@@ -202,11 +207,7 @@ func TestLoadAloneSuspectsNobody(t *testing.T) {
 		t.Skip("make node-faults runs it")
 	}
 	databases := []*database{start(t, "kv"), start(t, "tsdb")}
-	for i := range runtime.NumCPU() {
-		busy, err := local.Start(t.TempDir(), fmt.Sprint("busy-", i), "sh", nil, "-c", "while :; do :; done")
-		databases[0].check(err)
-		defer busy.Kill()
-	}
+	databases[0].keepCoresBusy()
 	var clients sync.WaitGroup
 	var written [2]atomic.Int64
 	for i := range 32 {
@@ -221,9 +222,39 @@ func TestLoadAloneSuspectsNobody(t *testing.T) {
 	clients.Wait()
 	for i, d := range databases {
 		t.Logf("%d writes to all regions", written[i].Load())
-		blamed := regexp.MustCompile(`.*a datanode (is suspected|has failed|could not).*`).FindAllString(d.Members[0].Process.Output(), 10)
-		if len(blamed) > 0 || written[i].Load() == 0 {
-			t.Errorf("want writes, and no blamed datanode: %q", blamed)
+		if d.wantNobodyBlamed(); written[i].Load() == 0 {
+			t.Error("no write has succeeded")
 		}
+	}
+}
+
+func TestWritesToManyRegionsSuspectNobody(t *testing.T) {
+	if !*measure {
+		t.Skip("make node-faults runs it")
+	}
+	d := start(t, "tsdb")
+	d.keepCoresBusy()
+	var lines []byte
+	for row := range 1200 / regions * keys {
+		lines = fmt.Appendf(lines, "t%d,k=%d v=1\n", row/keys, row%keys)
+	}
+	for range 3 {
+		d.check(d.post(lines))
+	}
+	d.wantNobodyBlamed()
+}
+
+func (d *database) keepCoresBusy() {
+	for i := range runtime.NumCPU() {
+		busy, err := local.Start(d.Dir, fmt.Sprint("busy-", i), "sh", nil, "-c", "while :; do :; done")
+		d.check(err)
+		d.t.Cleanup(busy.Kill)
+	}
+}
+
+func (d *database) wantNobodyBlamed() {
+	blame := regexp.MustCompile(`.*a datanode (is suspected|has failed|could not).*`)
+	if lines := blame.FindAllString(d.Members[0].Process.Output(), 10); len(lines) > 0 {
+		d.t.Errorf("metasrv has blamed datanodes: %q", lines)
 	}
 }

@@ -1,4 +1,4 @@
-package suspect
+package nodehealth
 
 import (
 	"cmp"
@@ -14,8 +14,10 @@ import (
 )
 
 const (
-	diskHangTime, replicaHangTime = 3 * time.Second, 5 * time.Second
-	minSlowSync, minSlowWrite     = 50 * time.Millisecond, 500 * time.Millisecond
+	diskHangTime, replicaHangTime = 3 * time.Second, 4 * time.Second
+	minSlowSync, minSlowWrite     = 100 * time.Millisecond, 500 * time.Millisecond
+	// minSlowSyncInCopy replaces minSlowSync while a copy loads the disk.
+	minSlowSyncInCopy = 500 * time.Millisecond
 	// slowFactor is how much slower than its peers a slow party is.
 	slowFactor = 10
 	// lightWriteLoad is the load that slows no working disk down, in capacity units per second.
@@ -34,22 +36,21 @@ func (r Reports) storageSymptoms() (found []Finding) {
 			party := Party{id, metasrv.RegionID(f.GetRegionId()), metasrv.ReplicaID(f.GetReplicaId())}
 			found = append(found, Finding{Party: party, Cause: cause, Evidence: fmt.Sprintf(format, args...)})
 		}
-		syncTime := n.syncTime()
-		if own := n.discount(syncTime); own >= minSlowSync {
+		if own := n.discount(n.usualSyncTime()); own >= minSlowSyncInCopy || own >= minSlowSync && !n.Report.GetCopying() {
 			if usual := peers().medianSyncTime(n); usual > 0 && own >= slowFactor*usual {
-				add(nil, StorageSlow, "a test write takes %s, and %s on other nodes", round(syncTime), round(usual))
+				add(nil, StorageSlow, "a test write takes %s, and %s on other nodes", round(n.usualSyncTime()), round(usual))
 			}
+		}
+		syncTime := n.syncTime()
+		if n.discount(syncTime) >= diskHangTime {
+			add(nil, StorageHangs, "a test write has waited for %s", round(syncTime))
 		}
 		for _, f := range n.Report.GetStorageFaults() {
 			took, hangs := millis(f.GetDurationMs()), f.GetKind() == metasrvpb.StorageFault_KIND_HANGS
 			switch delay := n.discount(took); {
 			case f.GetKind() == metasrvpb.StorageFault_KIND_FAILS:
 				add(f, StorageFails, "%s", f.GetError())
-			case f.GetReplicaId() == 0:
-				if hangs && delay >= diskHangTime {
-					add(nil, StorageHangs, "a test write has waited for %s", round(took))
-				}
-			case took < slowFactor*syncTime: // the disk explains it
+			case f.GetReplicaId() == 0, took < slowFactor*syncTime: // the disk explains it
 			case hangs && delay >= replicaHangTime:
 				add(f, StorageHangs, "a call has waited for %s", round(took))
 			case f.GetKind() == metasrvpb.StorageFault_KIND_SLOW && delay >= minSlowWrite && peers().isSlowest(f.GetRegionId(), delay):
@@ -60,9 +61,13 @@ func (r Reports) storageSymptoms() (found []Finding) {
 	return found
 }
 
+func (n Node) usualSyncTime() time.Duration {
+	return time.Duration(min(n.Report.GetSyncTimeUs(), math.MaxUint32)) * time.Microsecond
+}
+
 // syncTime returns the usual time of the node's test writes, or the time of one that hangs.
 func (n Node) syncTime() time.Duration {
-	took := time.Duration(min(n.Report.GetSyncTimeUs(), math.MaxUint32)) * time.Microsecond
+	took := n.usualSyncTime()
 	for _, f := range n.Report.GetStorageFaults() {
 		if f.GetKind() == metasrvpb.StorageFault_KIND_HANGS && f.GetReplicaId() == 0 {
 			took = max(took, millis(f.GetDurationMs()))
@@ -86,7 +91,7 @@ func (r Reports) storagePeers() storagePeers {
 		if !r.isCurrent(n) {
 			continue
 		}
-		if n.syncTime() > 0 {
+		if n.usualSyncTime() > 0 {
 			p.byLoad = append(p.byLoad, n)
 		}
 		complete = complete && len(n.Report.GetStorageFaults()) < MaxEntries
@@ -107,7 +112,7 @@ func (p storagePeers) medianSyncTime(n Node) time.Duration {
 	var times []time.Duration
 	for _, other := range p.byLoad[:min(len(p.byLoad), MaxEntries)] {
 		if other.Report != n.Report && n.WriteLoad <= max(lightWriteLoad, 2*other.WriteLoad) {
-			times = append(times, other.syncTime())
+			times = append(times, other.usualSyncTime())
 		}
 	}
 	if len(times) == 0 {

@@ -1,4 +1,4 @@
-package suspect
+package nodehealth
 
 import (
 	"cmp"
@@ -14,12 +14,11 @@ import (
 const (
 	// slowConfirmTime is how long slow storage is watched. Other symptoms need Reports.maxAge.
 	slowConfirmTime = 10 * time.Second
-	// clearTime is how long a finding outlasts its symptom.
-	clearTime = 3 * time.Second
+	// clearTime is how long a finding outlasts its symptom. For slow storage, it grows with each
+	// relapse up to maxClearTime.
+	clearTime, maxClearTime = 3 * time.Second, 2 * time.Minute
 	// A probation doubles if the party relapses within maxProbation after its end.
 	minProbation, maxProbation = 30 * time.Second, 16 * time.Minute
-	// At most one of maxShareDivisor nodes is a suspect.
-	maxShareDivisor = 3
 	// OverloadFactor is how much longer an overloaded node may take for everything.
 	OverloadFactor = 4
 	// A crash loop is crashLoopRestarts within crashLoopWindow. It ends after stableUptime.
@@ -43,6 +42,8 @@ type Node struct {
 	Incarnation metasrv.Incarnation
 	// Stopping is true if the process has announced an orderly stop.
 	Stopping bool
+	// DiskFull is NodeStat.disk_full. Drained is true after a drain has moved all its replicas.
+	DiskFull, Drained bool
 	// WriteLoad is in write capacity units per second.
 	WriteLoad float64
 	// Report has arrived at ReportedAt. The process has sent heartbeats without a gap since UpSince.
@@ -50,6 +51,8 @@ type Node struct {
 	ReportedAt, UpSince time.Time
 	// Restarts has the times of the last unannounced restarts, oldest first.
 	Restarts []time.Time
+	// heldUntil belongs to Registry.AwaitsVerdict.
+	heldUntil time.Time
 }
 
 // maxAge is how long a report counts. In that time, each running node sends two new ones.
@@ -69,7 +72,7 @@ func (n Node) discount(delay time.Duration) time.Duration {
 
 // Judge weighs the reports, and returns the verdict that follows the previous one.
 func Judge(previous Verdict, r Reports) Verdict {
-	v := Verdict{symptoms: map[Party]Finding{}, probations: map[Party]probation{}}
+	v := Verdict{symptoms: map[Party]Finding{}, probations: map[Party]probation{}, avoided: map[metasrv.NodeID]bool{}}
 	networkSymptoms, links := r.networkSymptoms()
 	for _, f := range slices.Concat(r.storageSymptoms(), r.crashLoops(), networkSymptoms) {
 		if worse, ok := v.symptoms[f.Party]; ok && worse.Cause <= f.Cause {
@@ -83,6 +86,12 @@ func Judge(previous Verdict, r Reports) Verdict {
 	v.FailedLinks = links
 	v.carryOver(previous, r.Now)
 	v.chooseSuspects(r)
+	for party := range v.probations {
+		v.avoided[party.Node] = v.avoided[party.Node] || v.OnProbation(party, r.Now)
+	}
+	for _, f := range v.Findings {
+		v.avoided[f.Node] = v.avoided[f.Node] || f.Suspect
+	}
 	return v
 }
 
@@ -124,8 +133,9 @@ func (v *Verdict) carryOver(previous Verdict, now time.Time) {
 			continue
 		}
 		wait, lastProbation := clearTime, v.probations[party].length
-		if f.Suspect && f.Cause == StorageSlow {
-			wait = max(wait, lastProbation)
+		if f.Suspect && f.Cause == StorageSlow && lastProbation > 0 {
+			wait = min(lastProbation, maxClearTime)
+			f.Evidence = fmt.Sprintf("it has been slow repeatedly, and is trusted again after %s without a relapse", wait)
 		}
 		if now.Sub(f.lastSeen) < wait {
 			v.symptoms[party] = f
@@ -136,38 +146,63 @@ func (v *Verdict) carryOver(previous Verdict, now time.Time) {
 	}
 }
 
-// chooseSuspects lists the confirmed findings, and marks the suspects among them.
+// chooseSuspects lists the confirmed findings, and marks the suspects among them. They are on at
+// most half of the nodes.
 func (v *Verdict) chooseSuspects(r Reports) {
-	affected, chosen := map[metasrv.NodeID]bool{}, map[metasrv.NodeID]bool{}
 	for _, f := range v.symptoms {
-		if f.Cause != StorageFails {
-			affected[f.Node] = true
-		}
 		if f.confirmed {
 			v.Findings = append(v.Findings, f)
 		}
 	}
-	nodes := 0
-	for id, n := range r.Nodes {
-		if affected[id] || r.isCurrent(n) {
-			nodes++
-		}
-	}
-	slices.SortFunc(v.Findings, func(a, b Finding) int {
-		return cmp.Or(cmp.Compare(a.Cause, b.Cause), a.Since.Compare(b.Since), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Replica, b.Replica))
-	})
-	widespread, limit := 2*len(affected) > nodes, max(1, nodes/maxShareDivisor)
+	slices.SortFunc(v.Findings, byUrgency)
+	affected, nodes := v.countAffected(r)
+	chosen := map[metasrv.NodeID]bool{}
 	for i, f := range v.Findings {
-		switch {
-		case f.Cause == StorageFails:
+		switch isCommon := 2*affected[f.Cause] > nodes; {
+		case f.Cause == StorageFails, r.Nodes[f.Node].Drained:
 			f.Suspect = true
-		case widespread && !f.Suspect, !chosen[f.Node] && len(chosen) == limit:
+		case isCommon && !f.Suspect, !chosen[f.Node] && len(chosen) >= nodes/2:
 			f.Suspect = false
 		default:
 			f.Suspect, chosen[f.Node] = true, true
 		}
 		v.Findings[i], v.symptoms[f.Party] = f, f
 	}
+}
+
+// byUrgency puts the findings that block requests first. Among them, the newest comes first,
+// because the others have lost their leaders.
+func byUrgency(a, b Finding) int {
+	order := cmp.Or(cmp.Compare(a.Cause, b.Cause), a.Since.Compare(b.Since))
+	if a.BlocksRequests() && b.BlocksRequests() {
+		order = b.Since.Compare(a.Since)
+	}
+	return cmp.Or(order, cmp.Compare(a.Node, b.Node), cmp.Compare(a.Replica, b.Replica))
+}
+
+// countAffected counts the nodes with symptoms by cause, and all running nodes. It omits drained
+// nodes. A disk that almost hangs counts as hanging.
+func (v *Verdict) countAffected(r Reports) (affected map[Cause]int, nodes int) {
+	causes := map[metasrv.NodeID][]Cause{}
+	for _, f := range v.symptoms {
+		causes[f.Node] = append(causes[f.Node], f.Cause)
+	}
+	affected = map[Cause]int{}
+	for id, n := range r.Nodes {
+		own := causes[id]
+		if n.Drained || len(own) == 0 && !r.isCurrent(n) {
+			continue
+		}
+		if n.syncTime() >= diskHangTime*2/3 {
+			own = append(own, StorageHangs)
+		}
+		slices.Sort(own)
+		for _, cause := range slices.Compact(own) {
+			affected[cause]++
+		}
+		nodes++
+	}
+	return affected, nodes
 }
 
 // millis converts a reported duration, which may be too large for a time.Duration.
@@ -178,7 +213,7 @@ func millis(ms uint64) time.Duration {
 // round shortens a duration for a message.
 func round(d time.Duration) time.Duration {
 	if d < time.Second {
-		return d.Round(100 * time.Microsecond)
+		return max(d, 100*time.Microsecond).Round(100 * time.Microsecond)
 	}
 	return d.Round(100 * time.Millisecond)
 }

@@ -1,9 +1,8 @@
-package suspect
+package nodehealth
 
 import (
 	"cmp"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -27,14 +26,6 @@ type FailingRegion struct {
 	Node  metasrv.NodeID
 	Error string
 	Since time.Time
-}
-
-// CrashingRequest is a request to a region during which several datanodes have crashed in turn.
-type CrashingRequest struct {
-	Frontend string
-	Region   metasrv.RegionID
-	Nodes    []metasrv.NodeID
-	Since    time.Time
 }
 
 // entryKey names a frontend, and a datanode or a region.
@@ -68,17 +59,16 @@ func (m entries[T]) expire(before time.Time) {
 type frontendReports struct {
 	links       entries[Link]
 	regions     entries[FailingRegion]
-	disconnects entries[CrashingRequest]
+	disconnects map[Party]disconnect
 }
 
 func newFrontendReports() frontendReports {
-	return frontendReports{entries[Link]{}, entries[FailingRegion]{}, entries[CrashingRequest]{}}
+	return frontendReports{entries[Link]{}, entries[FailingRegion]{}, map[Party]disconnect{}}
 }
 
 func (f frontendReports) expire(now time.Time) {
 	f.links.expire(now.Add(-frontendReportTTL))
 	f.regions.expire(now.Add(-frontendReportTTL))
-	f.disconnects.expire(now.Add(-retention))
 }
 
 func (f frontendReports) silentLinks() (links []Link) {
@@ -103,23 +93,12 @@ func (g *Registry) RecordFrontend(req *metasrvpb.ReportFailuresRequest, now time
 			failing := FailingRegion{name, region, metasrv.NodeID(r.GetNodeId()), cmp.Or(printable(r.GetError()), "no response"), since}
 			g.frontends.regions.put(entryKey{name, r.GetRegionId()}, entry[FailingRegion]{failing, since, now})
 		}
-		request := CrashingRequest{Frontend: name, Region: region, Since: since}
 		for _, id := range head(r.GetDisconnectedNodeIds()) {
-			if node := metasrv.NodeID(id); g.hasCrashed(node, since, now) && !slices.Contains(request.Nodes, node) {
-				request.Nodes = append(request.Nodes, node)
+			if len(g.frontends.disconnects) < maxFrontendEntries {
+				g.frontends.disconnects[Party{Node: metasrv.NodeID(id), Region: region}] = disconnect{name, now}
 			}
 		}
-		if len(request.Nodes) >= minWitnesses {
-			g.frontends.disconnects.put(entryKey{id: r.GetRegionId()}, entry[CrashingRequest]{request, since, now})
-		}
 	}
-}
-
-// hasCrashed reports whether a node is silent, or has restarted since the given time, without an
-// orderly stop. g.mu is held.
-func (g *Registry) hasCrashed(id metasrv.NodeID, since, now time.Time) bool {
-	n, known := g.nodes[id]
-	return known && !n.Stopping && !g.reports(now).isCurrent(n) || slices.ContainsFunc(n.Restarts, since.Before)
 }
 
 // FailingRegions returns the regions that have failed for long, with the longest failure of each.
@@ -132,23 +111,5 @@ func (g *Registry) FailingRegions() map[metasrv.RegionID]FailingRegion {
 			found[e.value.Region] = e.value
 		}
 	}
-	return found
-}
-
-// CrashingRequests returns such requests until their nodes have run for a minute. The request with
-// the most nodes comes first.
-func (g *Registry) CrashingRequests(now time.Time) (found []CrashingRequest) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for key, e := range g.frontends.disconnects {
-		if slices.ContainsFunc(e.value.Nodes, func(id metasrv.NodeID) bool { return g.hasCrashed(id, now.Add(-crashLoopWindow), now) }) {
-			found = append(found, e.value)
-		} else {
-			delete(g.frontends.disconnects, key)
-		}
-	}
-	slices.SortFunc(found, func(a, b CrashingRequest) int {
-		return cmp.Or(cmp.Compare(len(b.Nodes), len(a.Nodes)), a.Since.Compare(b.Since), cmp.Compare(a.Region, b.Region))
-	})
 	return found
 }

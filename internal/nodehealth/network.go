@@ -1,9 +1,10 @@
-package suspect
+package nodehealth
 
 import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -80,7 +81,10 @@ func (r Reports) networkSymptoms() (found []Finding, unexplained []Link) {
 	}
 	links = slices.DeleteFunc(links, func(l Link) bool { return !r.hasFailed(l) })
 	callers, targets := map[metasrv.NodeID][]string{}, map[metasrv.NodeID][]string{}
+	serves := map[metasrv.NodeID]bool{} // the nodes that got requests after a link to them had failed
 	for _, l := range links {
+		n := r.Nodes[l.To]
+		serves[l.To] = serves[l.To] || n.ReportedAt.Sub(l.Since)-millis(n.Report.GetIdleMs()) > time.Second
 		switch to := (Caller{Node: l.To}); {
 		case degree[to] > degree[l.From]:
 			callers[l.To] = append(callers[l.To], l.From.String())
@@ -94,6 +98,9 @@ func (r Reports) networkSymptoms() (found []Finding, unexplained []Link) {
 		switch {
 		case len(callers[id]) >= minWitnesses:
 			f.Cause, f.Evidence = Unreachable, fmt.Sprintf("%s get no response at %s", joinNames(callers[id]), n.Addr)
+			if serves[id] {
+				f.Cause = CutOff
+			}
 		case len(targets[id]) >= minWitnesses:
 			f.Cause, f.Evidence = CutOff, "it can't reach "+joinNames(targets[id])
 		default:
@@ -106,15 +113,16 @@ func (r Reports) networkSymptoms() (found []Finding, unexplained []Link) {
 
 // joinNames lists at least two names.
 func joinNames(names []string) string {
-	if len(names) > 2 {
+	if len(names) > 3 {
 		return fmt.Sprintf("%s, %s and %d more", names[0], names[1], len(names)-2)
 	}
-	return names[0] + " and " + names[1]
+	return strings.Join(names[:len(names)-1], ", ") + " and " + names[len(names)-1]
 }
 
 // mayBeCutOff reports whether a node has just lost its links to several nodes whose heartbeats are
-// on time. At the start of a term, the nodes that have not reported yet count too.
-func (r Reports) mayBeCutOff(id metasrv.NodeID, v Verdict, termStart time.Time) bool {
+// on time. At the start of a term, the nodes that have not reported yet count too. It also returns
+// the longest silence.
+func (r Reports) mayBeCutOff(id metasrv.NodeID, v Verdict, termStart time.Time) (may bool, longest time.Duration) {
 	own, lost, isNew := r.Nodes[id], 0, false
 	for _, p := range own.Report.GetUnreachablePeers() {
 		peer := Party{Node: metasrv.NodeID(p.GetNodeId())}
@@ -122,9 +130,9 @@ func (r Reports) mayBeCutOff(id metasrv.NodeID, v Verdict, termStart time.Time) 
 		onTime := r.isPinged(n) && r.Now.Sub(n.ReportedAt) <= r.Interval*7/5 || !known && r.Now.Sub(termStart) < r.maxAge()
 		if onTime && !v.Of(peer).BlocksRequests() {
 			silence := min(millis(p.GetDurationMs()), r.Now.Sub(own.UpSince))
-			lost++
+			lost, longest = lost+1, max(longest, silence)
 			isNew = isNew || min(own.discount(silence), n.discount(silence)) < max(maxHoldTime, 3*r.maxAge())
 		}
 	}
-	return lost >= minWitnesses && isNew
+	return lost >= minWitnesses && isNew, longest
 }

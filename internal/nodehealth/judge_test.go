@@ -1,4 +1,4 @@
-package suspect
+package nodehealth
 
 import (
 	"maps"
@@ -66,6 +66,10 @@ func slow(n *Node)       { n.Report.SyncTimeUs = 150_000 }
 func busy(n *Node)       { n.WriteLoad = 50_000 }
 func overloaded(n *Node) { n.Report.Overloaded = true }
 func serving(n *Node)    { n.Report.IdleMs = 10 }
+func copying(n *Node)    { n.Report.Copying = true }
+func drained(n *Node)    { n.Drained = true }
+
+func wait(f *fleet) { f.run(30) }
 
 func storage(kind metasrvpb.StorageFault_Kind, region, ms uint64) func(*Node) {
 	return func(n *Node) {
@@ -122,7 +126,12 @@ func TestJudge(t *testing.T) {
 		{"large writes", 3, []change{on(slowReplica(900), 1), on(slowReplica(200), 2)}, nil},
 		{"most disks hang", 3, []change{on(hangs, 1, 2)}, nil},
 		{"most disks fail", 3, []change{on(fails, 1, 2)}, causes{1: StorageFails, 2: StorageFails}},
-		{"a third, the worst first", 7, []change{on(slow, 1), on(hangs, 2, 3)}, causes{2: StorageHangs, 3: StorageHangs}},
+		{"half, the worst first", 5, []change{on(slow, 1), on(hangs, 2, 3)}, causes{2: StorageHangs, 3: StorageHangs}},
+		{"a closed port beside a slow disk", 3, []change{on(slow, 2), wait, on(misses(1), 2, 3), wait}, causes{1: Unreachable}},
+		{"a closed port beside an old hang", 3, []change{on(hangs, 2), wait, on(misses(1), 2, 3), wait}, causes{1: Unreachable}},
+		{"a hang beside a drained one", 3, []change{on(hangs, 1, 2), on(drained, 2)}, causes{1: StorageHangs, 2: StorageHangs}},
+		{"a copy slows its target", 3, []change{on(slow, 1), on(copying, 1)}, nil},
+		{"a port that only frontends reach", 3, []change{on(misses(1), 2, 3), on(serving, 1)}, causes{1: CutOff}},
 		{"a closed port", 3, []change{on(misses(1), 2, 3)}, causes{1: Unreachable}},
 		{"a closed port on one of two", 2, []change{on(misses(1), 2), frontendMisses("a", 1)}, causes{1: Unreachable}},
 		{"no outgoing calls", 3, []change{on(misses(2, 3), 1)}, causes{1: CutOff}},

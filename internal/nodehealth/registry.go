@@ -1,4 +1,4 @@
-package suspect
+package nodehealth
 
 import (
 	"fmt"
@@ -21,7 +21,7 @@ const (
 	maxErrorChars = 300
 	// pingDistance is how many neighbours by id a node pings, on each side.
 	pingDistance = 2
-	// retention is how long silent nodes and crashing requests are remembered.
+	// retention is how long silent nodes are remembered.
 	retention = time.Hour
 )
 
@@ -35,9 +35,10 @@ type Registry struct {
 	mu        sync.Mutex
 	nodes     map[metasrv.NodeID]Node
 	frontends frontendReports
-	// ring has the nodes that ping each other, sorted. excluded is HealthAdvice.ExcludedNodeIds.
-	ring     []metasrv.NodeID
-	excluded []uint64
+	// ring has the nodes that ping each other, sorted.
+	ring []metasrv.NodeID
+	// excludedNodes and excludedReplicas are part of each HealthAdvice.
+	excludedNodes, excludedReplicas []uint64
 	// paused is true while metasrv moves no leaders.
 	paused bool
 }
@@ -63,7 +64,7 @@ func (g *Registry) RecordNode(id metasrv.NodeID, n Node) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	before, known := g.nodes[id]
-	n.UpSince, n.Restarts = before.UpSince, before.Restarts
+	n.UpSince, n.Restarts, n.heldUntil = before.UpSince, before.Restarts, before.heldUntil
 	if n.Incarnation != before.Incarnation || !g.reports(n.ReportedAt).isCurrent(before) {
 		n.UpSince = n.ReportedAt
 	}
@@ -76,7 +77,9 @@ func (g *Registry) RecordNode(id metasrv.NodeID, n Node) {
 
 // sanitize returns a copy of the report of a node that is bounded in size, and has each peer once.
 func sanitize(node metasrv.NodeID, r *metasrvpb.HealthReport) *metasrvpb.HealthReport {
-	clean := &metasrvpb.HealthReport{SyncTimeUs: r.GetSyncTimeUs(), Pings: r.GetPings(), IdleMs: r.GetIdleMs(), Overloaded: r.GetOverloaded()}
+	clean := &metasrvpb.HealthReport{
+		SyncTimeUs: r.GetSyncTimeUs(), Pings: r.GetPings(), IdleMs: r.GetIdleMs(), Overloaded: r.GetOverloaded(), Copying: r.GetCopying(),
+	}
 	for _, f := range head(r.GetStorageFaults()) {
 		if (f.GetRegionId() == 0) == (f.GetReplicaId() == 0) {
 			clean.StorageFaults = append(clean.StorageFaults, &metasrvpb.StorageFault{
@@ -107,22 +110,27 @@ func (g *Registry) Update(now time.Time, paused bool) Verdict {
 	g.mu.Lock()
 	maps.DeleteFunc(g.nodes, func(_ metasrv.NodeID, n Node) bool { return now.Sub(n.ReportedAt) > retention })
 	g.frontends.expire(now)
+	g.forgetHarmlessDisconnects(now)
 	r := g.reports(now)
 	r.Nodes, r.FrontendLinks = maps.Clone(r.Nodes), g.frontends.silentLinks()
 	g.mu.Unlock()
 
 	v := Judge(g.Verdict(), r)
 	ring := slices.DeleteFunc(slices.Sorted(maps.Keys(r.Nodes)), func(id metasrv.NodeID) bool { return !r.isPinged(r.Nodes[id]) })
-	var excluded []uint64
+	var nodes, replicas []uint64
 	for _, f := range v.Findings {
-		if f.Suspect && f.Replica == 0 && (f.Cause == StorageSlow || f.Cause == StorageHangs || f.Cause == CrashLoop) && !paused {
-			excluded = append(excluded, uint64(f.Node))
+		switch {
+		case !f.Suspect || paused:
+		case f.Replica == 0 && (f.Cause == StorageSlow || f.Cause == StorageHangs || f.Cause == CrashLoop):
+			nodes = append(nodes, uint64(f.Node))
+		case f.Cause == StorageSlow:
+			replicas = append(replicas, uint64(f.Replica))
 		}
 	}
 
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.ring, g.excluded, g.paused = ring, excluded, paused
+	g.ring, g.excludedNodes, g.excludedReplicas, g.paused = ring, nodes, head(replicas), paused
 	g.verdict.Store(&v)
 	return v
 }
@@ -132,9 +140,10 @@ func (g *Registry) Advice(id metasrv.NodeID) *metasrvpb.HealthAdvice {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	advice := &metasrvpb.HealthAdvice{}
-	// A leader with a symptom needs its followers, whatever is wrong with them.
-	if g.Verdict().symptoms[Party{Node: id}].Cause == 0 {
-		advice.ExcludedNodeIds = g.excluded
+	// A node that must give up its leaders needs successors, even slow ones.
+	n, isOwn := g.nodes[id], func(f Finding) bool { return f.Node == id }
+	if len(g.excludedNodes)+len(g.excludedReplicas) > 0 && !n.Stopping && !n.DiskFull && !slices.ContainsFunc(g.Verdict().Findings, isOwn) {
+		advice.ExcludedNodeIds, advice.ExcludedReplicaIds = g.excludedNodes, g.excludedReplicas
 	}
 	own, pings := slices.BinarySearch(g.ring, id)
 	if !pings {
@@ -153,7 +162,13 @@ func (g *Registry) Advice(id metasrv.NodeID) *metasrvpb.HealthAdvice {
 func (g *Registry) AwaitsVerdict(id metasrv.NodeID, now time.Time) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return !g.paused && g.reports(now).mayBeCutOff(id, g.Verdict(), g.termStart)
+	r := g.reports(now)
+	mayBeCutOff, silence := r.mayBeCutOff(id, g.Verdict(), g.termStart)
+	if n := g.nodes[id]; mayBeCutOff && silence >= time.Second {
+		n.heldUntil = now.Add(r.maxAge()) // if the links recover, the node withdraws its changes
+		g.nodes[id] = n
+	}
+	return !g.paused && (mayBeCutOff || now.Before(g.nodes[id].heldUntil))
 }
 
 // IsOverloaded reports whether load explains the delays of a node.

@@ -1,7 +1,7 @@
-// Package suspect finds the datanodes and replicas that send heartbeats but can't serve. Judge is
+// Package nodehealth finds datanodes and replicas that send heartbeats but can't serve. Judge is
 // the pure rule, and Registry collects its input on the metasrv leader. Other packages act on the
 // Verdict. DESIGN.md explains the rules.
-package suspect
+package nodehealth
 
 import (
 	"fmt"
@@ -13,7 +13,8 @@ import (
 // Cause is why a party can't serve. Lower values are worse.
 type Cause int
 
-// An Unreachable node gets no requests. A CutOff node can't send to other datanodes.
+// An Unreachable node gets no requests. A CutOff node gets them, but has lost its links to other
+// datanodes.
 const (
 	StorageFails Cause = iota + 1
 	StorageHangs
@@ -65,12 +66,15 @@ func (f Finding) String() string {
 	}
 }
 
+// Lasted returns how long the symptom has been seen.
+func (f Finding) Lasted() time.Duration { return f.lastSeen.Sub(f.Since) }
+
 // BlocksRequests reports whether requests to the party fail.
 func (f Finding) BlocksRequests() bool { return f.Cause != 0 && f.Cause <= Unreachable }
 
 // Verdict is the result of Judge. It is immutable. The zero value suspects nobody.
 type Verdict struct {
-	// Findings has the confirmed findings, the worst first.
+	// Findings has the confirmed findings, the most urgent first.
 	Findings []Finding
 	// FailedLinks has the failed links between datanodes that no finding explains.
 	FailedLinks []Link
@@ -78,6 +82,7 @@ type Verdict struct {
 	// symptoms also has the findings that are not confirmed yet.
 	symptoms   map[Party]Finding
 	probations map[Party]probation
+	avoided    map[metasrv.NodeID]bool
 }
 
 // probation is the time after a suspicion in which other parties are preferred.
@@ -100,6 +105,9 @@ func (v Verdict) Of(p Party) Finding {
 
 // OnProbation reports whether p was a suspect a short time ago.
 func (v Verdict) OnProbation(p Party, now time.Time) bool { return now.Before(v.probations[p].until) }
+
+// Avoids reports whether a node or one of its replicas is a suspect or on probation.
+func (v Verdict) Avoids(node metasrv.NodeID) bool { return v.avoided[node] }
 
 // MaySucceed reports whether the replica p may take over from a leader that runs. leader is the
 // finding about that leader, if any.
