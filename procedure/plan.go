@@ -73,6 +73,8 @@ type Report struct {
 	BelowWatermark bool
 	// Unfit is true if the replica was recently elected region leader but failed to take over.
 	Unfit bool
+	// Fault explains why the replica can't serve although its node is live, or is "".
+	Fault string
 	// Stuck explains why a new replica can't catch up. It is "" if the replica may still catch up.
 	Stuck string
 }
@@ -246,6 +248,8 @@ func (p planContext) whyCannotLead(r *storagepb.ReplicaRecord) string {
 		return fmt.Sprintf("node %d sends no heartbeats", r.NodeId)
 	case p.view.Report(r).Missing:
 		return fmt.Sprintf("node %d doesn't have replica %d", r.NodeId, r.ReplicaId)
+	case p.view.Report(r).Fault != "":
+		return p.view.Report(r).Fault
 	case p.view.Report(r).Unfit:
 		return fmt.Sprintf("node %d was told to lead the region with replica %d a short time ago, but did not", r.NodeId, r.ReplicaId)
 	}

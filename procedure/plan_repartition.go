@@ -160,6 +160,8 @@ func (p repartitionPlan) whyHopeless(source View, r *storagepb.ReplicaRecord) st
 		return fmt.Sprintf("node %d, which has a replica of region %s, is down", r.NodeId, id)
 	case source.Lost(r) || report.Missing:
 		return fmt.Sprintf("node %d doesn't have its replica of region %s", r.NodeId, id)
+	case !r.InSync:
+		return report.Fault
 	}
 	return ""
 }

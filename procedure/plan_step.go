@@ -159,10 +159,11 @@ func (p planContext) removeSource() Decision {
 }
 
 // mayBeLastCopy reports whether r may hold the last complete copy of the region: r is in sync, and
-// the leader is missing, lost or not serving. Failover may need r as the next leader.
+// the leader is missing, lost, late or not serving. Failover may need r as the next leader.
 func (p planContext) mayBeLastCopy(r *storagepb.ReplicaRecord) bool {
 	leader := p.leader()
-	return r.InSync && !p.view.Gone(r) && (leader == nil || p.view.Lost(leader) || !p.view.Serves(leader))
+	return r.InSync && !p.view.Gone(r) &&
+		(leader == nil || p.view.Lost(leader) || !p.view.Serves(leader) || !p.node(leader).Live || p.view.Report(leader).Fault != "")
 }
 
 func (p planContext) waitForLeader() Decision {

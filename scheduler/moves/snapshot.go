@@ -49,11 +49,11 @@ func (s *clusterSnapshot) procedureView(region *storagepb.RegionRecord, leaseOve
 		Limits: s.stepTimeouts(), RaisesWatermark: !unclean && s.View.ClusterVersion() >= watermark.MinVersion,
 		Report: func(r *storagepb.ReplicaRecord) procedure.Report {
 			report, ok := s.Tracker.Region(metasrv.NodeID(r.NodeId), metasrv.RegionID(region.RegionId), metasrv.ReplicaID(r.ReplicaId))
-			unfit := s.Tracker.InElectionBackoff(metasrv.NodeID(r.NodeId), metasrv.ReplicaID(r.ReplicaId), s.Now) || s.isUnfitSuccessor(region, r)
+			unfit := s.Tracker.InElectionBackoff(metasrv.NodeID(r.NodeId), metasrv.ReplicaID(r.ReplicaId), s.Now)
 			return procedure.Report{
 				Missing: observed.IsMissing(s.ElectionCondition(region)(r)), Unfit: unfit, Reported: ok, Role: report.Role, Demoted: report.Demoted,
 				LeaderEpoch: report.LeaderEpoch, ConfVersion: report.ConfVersion, LogEpoch: report.LogEpoch, LogSequence: report.LogSequence,
-				BelowWatermark: watermark.IsAbove(region, report),
+				BelowWatermark: watermark.IsAbove(region, report), Fault: s.faultOf(region, r),
 			}
 		},
 	}

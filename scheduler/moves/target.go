@@ -91,7 +91,7 @@ func (s *clusterSnapshot) chooseNextLeader(region *storagepb.RegionRecord) *stor
 	for _, r := range region.Replicas {
 		id := metasrv.NodeID(r.NodeId)
 		switch {
-		case r.ReplicaId == region.LeaderReplicaId, !r.InSync, s.HasStorageChanged(r), !s.Node(id).Live, s.isUnfitSuccessor(region, r):
+		case r.ReplicaId == region.LeaderReplicaId, !r.InSync, s.HasStorageChanged(r), !s.Node(id).Live, s.faultOf(region, r) != "":
 		case s.Tracker.InElectionBackoff(id, metasrv.ReplicaID(r.ReplicaId), s.Now), observed.IsMissing(s.ElectionCondition(region)(r)):
 		default:
 			eligible = append(eligible, r)
@@ -103,9 +103,13 @@ func (s *clusterSnapshot) chooseNextLeader(region *storagepb.RegionRecord) *stor
 	return s.bestLeader(region, eligible)
 }
 
-// isUnfitSuccessor reports whether r is a follower that failover would take the leadership from.
-func (s *clusterSnapshot) isUnfitSuccessor(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
-	return r.ReplicaId != region.LeaderReplicaId && s.Fault(region, r).Suspect
+// faultOf returns why no procedure should rely on r as the leader, or "". A slow replica that leads
+// already will do.
+func (s *clusterSnapshot) faultOf(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) string {
+	if f := s.Fault(region, r); f.BlocksRequests() || f.Suspect && r.ReplicaId != region.LeaderReplicaId {
+		return f.String()
+	}
+	return ""
 }
 
 // bestLeader returns the best next leader of a region among eligible replicas. It uses

@@ -217,7 +217,8 @@ func (s modelStore) send(ctx context.Context, to *process, p kit.Progress) (*kit
 	var matched kit.Position
 	var oldRelease bool
 	ack, err := to.follow(ctx, p.Route, func() error {
-		if has, _ := (modelStore{to}).State(metasrv.RegionID(region)); has.LogEnd.Seq < p.Route.GetLogSequence() {
+		sent, _ := s.State(metasrv.RegionID(region))
+		if has, _ := (modelStore{to}).State(metasrv.RegionID(region)); has.LogEnd != sent.LogEnd {
 			if err := to.syncRows(region); err != nil {
 				return err
 			}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // maxOutage is how long a servingFault may stop the writes of a region with a complete follower.
@@ -241,4 +243,26 @@ func TestSlowFollowerReturnsWhenItIsNeeded(t *testing.T) {
 		followers[1].kill()
 		c.eventually("the slow follower returns", func() bool { return c.inSync(region, followers[0]) })
 	})
+}
+
+// A move is about to remove the old replica when the new leader fails.
+func TestMoveKeepsItsSourceWhileTheNewLeaderCannotServe(t *testing.T) {
+	for name, fail := range map[string]func(n *datanode, region uint64){
+		"its files fail": func(n *datanode, region uint64) { n.suffer(filesFail, region) },
+		"it is silent":   func(n *datanode, _ uint64) { n.kill() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			runShrinking(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+				region := c.table("t", 1, 1)[0]
+				source, _, free := c.roles(region)
+				time.Sleep(waitLimit) // the failure detector learns the intervals
+				_, resume := c.stopAfter(metasrvpb.ProcedureStep_PROCEDURE_STEP_REMOVE, migrate(region, source.id, free[0].id))
+				fail(free[0], region)
+				time.Sleep(lease - 300*time.Millisecond)
+				resume()
+				c.awaitFailover(free[0], region)
+				c.awaitWrites(region)
+			})
+		})
+	}
 }
