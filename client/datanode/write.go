@@ -101,6 +101,7 @@ func (m *Manager) Write(ctx context.Context, route *Route, store func(Append) er
 	var grown bool
 	var storeErr error
 	err = m.withStorage(ctx, l.region.id, func(_ *region, before ReplicaState) error {
+		began := time.Now() // the followers may wait as long for their slots
 		defer awaitWriteSlot(l.ctx, m.leaderSlots)()
 		if l.ctx.Err() != nil || before.Epoch != l.epoch || !before.Leads() {
 			return before.invalidRoute("the replica on this datanode has stopped leading the region")
@@ -111,7 +112,6 @@ func (m *Manager) Write(ctx context.Context, route *Route, store func(Append) er
 		if err := l.checkNotSealed(); err != nil { // the reported end of the log must be final
 			return err
 		}
-		began := time.Now()
 		storeErr = m.storeWrite(before, true, func() error { return store(a) })
 		m.recordError(l.region.id, storeErr)
 		end := m.state(l.region.id).LogEnd
