@@ -310,6 +310,7 @@ linters:
             - github.com/metasrv/metasrv/catalog
             - github.com/metasrv/metasrv/config
             - github.com/metasrv/metasrv/heartbeat
+            - github.com/metasrv/metasrv/internal/nodehealth
             - github.com/metasrv/metasrv/internal/watermark
             - github.com/metasrv/metasrv/lock
             - github.com/metasrv/metasrv/procedure
@@ -323,6 +324,7 @@ linters:
             - github.com/metasrv/metasrv/raftfsm/state
             - github.com/metasrv/metasrv/proto/metasrv
             - github.com/metasrv/metasrv/heartbeat
+            - github.com/metasrv/metasrv/internal/nodehealth
           deny: *own
         store:
           list-mode: lax

@@ -12,7 +12,9 @@ import (
 func TestNewerRoleReplacesQueuedOnes(t *testing.T) {
 	promote := func(replica, epoch, conf uint64) *metasrvpb.Instruction {
 		config := &metasrvpb.RegionConfig{RegionId: 7, LeaderEpoch: epoch, ConfVersion: conf}
-		return &metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_PromoteRegion{PromoteRegion: &metasrvpb.PromoteRegion{ReplicaId: replica, Config: config}}}
+		return &metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_PromoteRegion{
+			PromoteRegion: &metasrvpb.PromoteRegion{ReplicaId: replica, Config: config},
+		}}
 	}
 	flush := &metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_FlushRegion{FlushRegion: &metasrvpb.FlushRegion{RegionId: 7, ReplicaId: 1}}}
 	w := newInstructionWorker(&HeartbeatTask{})

@@ -32,8 +32,9 @@ var (
 	// ErrDiskFull is an ErrDiskNotWritable. The disk has only the space of the folder's reserve
 	// left, which is for instructions and deletions.
 	ErrDiskFull = fmt.Errorf("%w: %w", ErrDiskNotWritable, syscall.ENOSPC)
-	// ErrStorageFailed means that the files of a replica can't be read or written. Wrap it around such
-	// errors of an engine that hides the errno, so that metasrv lets another replica take over.
+	// ErrStorageFailed means that the files of a replica can't be read or written. Wrap it around
+	// such errors of an engine that hides the errno, so that metasrv lets another replica take
+	// over.
 	ErrStorageFailed = errors.New("storage error")
 	// ErrFollowerFailed means that an in-sync follower has not stored a write in time.
 	ErrFollowerFailed = &metasrv.Error{Kind: metasrv.KindUnavailable, Reason: "FOLLOWER_FAILED"}

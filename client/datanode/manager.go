@@ -60,7 +60,8 @@ type Manager struct {
 	health     nodeHealth
 	calls      storageCalls
 	pings      ping.Monitor
-	// leaderSlots and followerSlots are separate, so that a follower never stalls behind new writes.
+	// leaderSlots and followerSlots are separate, so that a follower never stalls behind new
+	// writes.
 	leaderSlots, followerSlots *semaphore.Weighted
 
 	// mu is locked last, after region.mu and leadership.mu.

@@ -17,6 +17,8 @@ const (
 	// processor, because it then waits for the disk. It always does so after maxSlotTime.
 	minSlotTime, maxSlotTime = 2 * time.Millisecond, time.Second
 	maxRunDelay              = 5 * time.Millisecond
+	// idleSlotTime replaces minSlotTime if nobody waits for a slot. So most timers never fire.
+	idleSlotTime = 50 * time.Millisecond
 )
 
 // awaitSlot takes one of slots until release is called. After limit, it calls onLate, and then
@@ -43,7 +45,12 @@ func awaitSlot(ctx context.Context, slots *semaphore.Weighted, limit time.Durati
 
 // awaitWriteSlot delays a write while the processor is busy with other writes.
 func awaitWriteSlot(ctx context.Context, slots *semaphore.Weighted) (release func()) {
-	return awaitSlot(ctx, slots, minSlotTime, func(released *atomic.Bool) {
+	limit := minSlotTime
+	if slots.TryAcquire(1) {
+		slots.Release(1)
+		limit = idleSlotTime
+	}
+	return awaitSlot(ctx, slots, limit, func(released *atomic.Bool) {
 		for began := time.Now(); !released.Load() && time.Since(began) < maxSlotTime; {
 			if runDelay() < maxRunDelay {
 				return

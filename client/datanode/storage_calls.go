@@ -15,9 +15,11 @@ import (
 )
 
 const (
-	// A call hangs after minHangTime, and after hangFactor times the slowest call of the last minute.
+	// A call hangs after minHangTime, and after hangFactor times the slowest call of the last
+	// minute.
 	minHangTime, hangFactor = time.Second, 10
-	// A replica is reported after minFailures errors in a row, or minSlowWrites slow writes in a row.
+	// A replica is reported after minFailures errors in a row, or minSlowWrites slow writes in a
+	// row.
 	minFailures, minSlowWrites = 3, 5
 	slowWriteTime              = 50 * time.Millisecond
 	// faultMemory is how long such a series is remembered without another call.
@@ -44,8 +46,8 @@ type replicaCalls struct {
 	leads   bool
 	// began is the start of the running call, or zero.
 	began time.Time
-	// These fields count the current series, which were continued at seriesAt. err is the last error,
-	// and fastest is the fastest slow write.
+	// These fields count the current series, which were continued at seriesAt. err is the last
+	// error, and fastest is the fastest slow write.
 	failures, failedReads, slowWrites int
 	seriesAt                          time.Time
 	err                               error
@@ -113,8 +115,8 @@ func (m *Manager) storeAssignment(ctx context.Context, state ReplicaState, a Ass
 	return nil
 }
 
-// storeWrite calls the store callback of Write or Follow, and checks that the files are still there.
-// awaited is false if no client waits for the call, which may then be a long copy.
+// storeWrite calls the store callback of Write or Follow, and checks that the files are still
+// there. awaited is false if no client waits for the call, which may then be a long copy.
 func (m *Manager) storeWrite(before ReplicaState, awaited bool, store func() error) error {
 	s, began := &m.calls, time.Now()
 	if awaited {
@@ -128,7 +130,8 @@ func (m *Manager) storeWrite(before ReplicaState, awaited bool, store func() err
 	took := time.Since(began)
 	s.update(before, func(c *replicaCalls) {
 		c.failures = 0
-		// A series goes on after the replica has left the in-sync set, but a copy doesn't start one.
+		// A series goes on after the replica has left the in-sync set, but a copy doesn't start
+		// one.
 		if !awaited && c.slowWrites < minSlowWrites || took < slowWriteTime || !hasInSyncPeer(before) {
 			c.slowWrites, c.fastest = 0, 0
 		} else {

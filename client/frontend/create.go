@@ -128,7 +128,9 @@ func (f *Frontend) abort(ctx context.Context, plan *metasrvpb.TableRoute, cause 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
 	id := plan.GetTable().GetId()
-	_, err := f.client.Catalog().AbortTable(ctx, &metasrvpb.AbortTableRequest{TableId: id, CreationToken: plan.GetCreationToken(), Reason: shorten(cause.Error())})
+	_, err := f.client.Catalog().AbortTable(ctx, &metasrvpb.AbortTableRequest{
+		TableId: id, CreationToken: plan.GetCreationToken(), Reason: shorten(cause.Error()),
+	})
 	if !errors.Is(err, metasrv.ErrCreationEnded) {
 		return cause // see abortTimeout
 	}

@@ -22,7 +22,8 @@ import (
 
 const (
 	reportInterval = time.Second
-	// The datanode of a request is pinged after pingDelay. Its region is reported after reportDelay.
+	// The datanode of a request is pinged after pingDelay. Its region is reported after
+	// reportDelay.
 	pingDelay, reportDelay = 500 * time.Millisecond, 10 * time.Second
 	// A failure is reported for reportTime after its request has ended, and is remembered for
 	// failureMemory. A failing request continues it if it began within maxGap.

@@ -39,7 +39,8 @@ const (
 type Config struct {
 	// Name identifies the frontend in metactl status. The default is the host name.
 	Name string
-	// Pinger lets the Frontend report unreachable datanodes, and create tables without them at once.
+	// Pinger lets the Frontend report unreachable datanodes, and create tables without them at
+	// once.
 	Pinger datanode.Pinger
 	// Routes replaces the Frontend's own route cache. The caller runs it.
 	Routes *client.RouteCache

@@ -19,7 +19,8 @@ const (
 	// for a datanode that an earlier creation could not reach.
 	connectTimeout   = 2 * time.Second
 	reconnectTimeout = 200 * time.Millisecond
-	// unreachableMemory limits how long such a datanode is remembered, because its address may change.
+	// unreachableMemory limits how long such a datanode is remembered, because its address may
+	// change.
 	unreachableMemory = time.Minute
 )
 

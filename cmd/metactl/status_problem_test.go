@@ -29,7 +29,9 @@ func exampleProblems() map[string][]health.Problem {
 		"CannotServe": {
 			health.CannotServe(nodehealth.Finding{Party: nodehealth.Party{Node: 1}, Cause: nodehealth.Unreachable, Suspect: true}, nil, false),
 			health.CannotServe(nodehealth.Finding{Party: nodehealth.Party{Node: 1}, Cause: nodehealth.StorageHangs}, nil, false),
-			health.CannotServe(nodehealth.Finding{Party: nodehealth.Party{Node: 1, Region: 1 << 42, Replica: 2}, Cause: nodehealth.StorageFails, Suspect: true}, nil, false),
+			health.CannotServe(nodehealth.Finding{
+				Party: nodehealth.Party{Node: 1, Region: 1 << 42, Replica: 2}, Cause: nodehealth.StorageFails, Suspect: true,
+			}, nil, false),
 		},
 		"LinksFail":             {health.LinksFail([]nodehealth.Link{{From: nodehealth.Caller{Node: 1}, To: 2}})},
 		"RequestsFail":          {health.RequestsFail(2, nodehealth.FailingRegion{Frontend: "f1", Region: 1 << 42, Node: 1, Error: "no response"})},

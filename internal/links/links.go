@@ -30,7 +30,8 @@ type ProxyNetwork struct {
 // link is one direction of the traffic between two processes.
 type link struct{ from, to string }
 
-// flow is the traffic that can be paused: all of a link, or only what its first process has dialled.
+// flow is the traffic that can be paused: all of a link, or only what its first process has
+// dialled.
 type flow struct {
 	link
 	onlyCalls bool

@@ -22,7 +22,8 @@ type disconnect struct {
 	reportedAt time.Time
 }
 
-// CrashingRequest names a region whose requests were running when several datanodes crashed in turn.
+// CrashingRequest names a region whose requests were running when several datanodes crashed in
+// turn.
 type CrashingRequest struct {
 	Frontend string
 	Region   metasrv.RegionID
@@ -48,8 +49,8 @@ func (g *Registry) forgetHarmlessDisconnects(now time.Time) {
 	})
 }
 
-// CrashingRequests returns such regions, the one with the most nodes first. Under load, they include
-// regions that only had the same leaders as the harmful one.
+// CrashingRequests returns such regions, the one with the most nodes first. Under load, they
+// include regions that only had the same leaders as the harmful one.
 func (g *Registry) CrashingRequests(now time.Time) (found []CrashingRequest) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -46,7 +46,8 @@ type Node struct {
 	DiskFull, Drained bool
 	// WriteLoad is in write capacity units per second.
 	WriteLoad float64
-	// Report has arrived at ReportedAt. The process has sent heartbeats without a gap since UpSince.
+	// Report has arrived at ReportedAt. The process has sent heartbeats without a gap since
+	// UpSince.
 	Report              *metasrvpb.HealthReport
 	ReportedAt, UpSince time.Time
 	// Restarts has the times of the last unannounced restarts, oldest first.

@@ -52,8 +52,8 @@ type Loop struct {
 	// awaitingLeaseExpiry holds the regions whose leader is on a live node but must be replaced.
 	// Their leases are not renewed, and the election waits for them to expire.
 	awaitingLeaseExpiry map[metasrv.RegionID]expiringLease
-	// handovers holds the regions whose leases are withheld from stopping or unfit leaders, with their
-	// nodes. nextVerdict and nextUnfitScan are when judge and planUnfitLeaders are due.
+	// handovers holds the regions whose leases are withheld from stopping or unfit leaders, with
+	// their nodes. nextVerdict and nextUnfitScan are when judge and planUnfitLeaders are due.
 	handovers                  map[metasrv.RegionID]metasrv.NodeID
 	nextVerdict, nextUnfitScan time.Time
 }

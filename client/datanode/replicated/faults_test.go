@@ -80,7 +80,8 @@ func TestNoWriteIsAcknowledgedIntoDeletedFiles(t *testing.T) {
 				}
 				c.awaitProblem("storage_fails", fmt.Sprintf("node %d fails", leader.id))
 				if strings.HasPrefix(pattern, "region") { // it is rebuilt in new files
-					_, err := c.Metasrv().Cluster().Configure(t.Context(), &metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_RepairAfterMs{RepairAfterMs: 20_000}})
+					soon := &metasrvpb.ConfigureRequest_RepairAfterMs{RepairAfterMs: 20_000}
+					_, err := c.Metasrv().Cluster().Configure(t.Context(), &metasrvpb.ConfigureRequest{Change: soon})
 					c.must(err)
 					c.awaitInSync()
 				}
@@ -163,7 +164,9 @@ func TestCreateTableOvercomesErrors(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, 1, func(t *testing.T, c *cluster) {
 				began := time.Now()
-				err := c.createThrough(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, call grpc.UnaryInvoker, o ...grpc.CallOption) error {
+				err := c.createThrough(func(
+					ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, call grpc.UnaryInvoker, o ...grpc.CallOption,
+				) error {
 					return cmp.Or(call(ctx, method, req, reply, cc, o...), fault(method, cc.Target()))
 				})
 				if err != nil || time.Since(began) > time.Second {

@@ -43,7 +43,8 @@ type Fault struct {
 	needsStrace bool
 }
 
-// All returns the faults that this machine can inject. Most need strace, and the right to attach it.
+// All returns the faults that this machine can inject. Most need strace, and the right to attach
+// it.
 func All() []Fault {
 	_, err := exec.LookPath("strace")
 	scope, _ := os.ReadFile("/proc/sys/kernel/yama/ptrace_scope") // missing if nothing restricts ptrace

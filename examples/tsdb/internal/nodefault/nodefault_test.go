@@ -95,7 +95,8 @@ func (d *database) startNode(n *local.Datanode) {
 	if d.kv == "" {
 		err = d.StartDatanode(n)
 	} else {
-		n.Process, err = local.Start(d.Dir, "kv-"+id, d.kv, nil, "-id", id, "-dir", n.Dir, "-addr", n.DialAddr, "-listen", n.Addr, "-metasrv", d.Endpoints()[0], "serve")
+		n.Process, err = local.Start(d.Dir, "kv-"+id, d.kv, nil,
+			"-id", id, "-dir", n.Dir, "-addr", n.DialAddr, "-listen", n.Addr, "-metasrv", d.Endpoints()[0], "serve")
 	}
 	d.check(err)
 	d.links.RegisterProcess(id, n.Process.PID())
