@@ -9,7 +9,7 @@ import (
 // Suspects returns the health reports of this term, and the verdict on them.
 func (t *Tracker) Suspects() *nodehealth.Registry { return t.suspects }
 
-// recordHealth passes the health report of a datanode with region leases on.
+// recordHealth stores a health report. It ignores nodes without region leases.
 func (s *Session) recordHealth(b heartbeatSummary, report *metasrvpb.HealthReport) {
 	if report == nil || b.duplicate || !s.usesRegionLeases() {
 		return

@@ -55,8 +55,8 @@ func isExcluded(r *metasrvpb.ReplicaConfig, advice *metasrvpb.HealthAdvice) bool
 	return slices.Contains(advice.GetExcludedNodeIds(), r.GetPeer().GetId()) || slices.Contains(advice.GetExcludedReplicaIds(), r.GetReplicaId())
 }
 
-// isDispensable reports whether the region lacks only one copy without f. A learner must join, or
-// its procedure never ends. l.mu is held.
+// isDispensable reports whether all other followers are in sync and not excluded. It is false for a
+// learner, which must join to finish its procedure. l.mu is held.
 func (f *Follower) isDispensable(advice *metasrvpb.HealthAdvice) bool {
 	for _, other := range f.l.followers {
 		if c := other.config; other != f && !c.GetLearner() && (!c.GetInSync() || isExcluded(c, advice)) {

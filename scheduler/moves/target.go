@@ -103,8 +103,8 @@ func (s *clusterSnapshot) chooseNextLeader(region *storagepb.RegionRecord) *stor
 	return s.bestLeader(region, eligible)
 }
 
-// faultOf returns why no procedure should rely on r as the leader, or "". A slow replica that leads
-// already will do.
+// faultOf returns why no procedure should rely on r as the leader, or "". It returns "" for a
+// current leader that still serves requests.
 func (s *clusterSnapshot) faultOf(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) string {
 	if f := s.Fault(region, r); f.BlocksRequests() || f.Suspect && r.ReplicaId != region.LeaderReplicaId {
 		return f.String()
