@@ -64,10 +64,17 @@ type GroupPlan struct {
 	Reason string
 	// Problem explains to operators why nobody can be elected although the group needs a writer.
 	Problem string
+	// Remedy says what an operator can do about Problem, besides starting the nodes.
+	Remedy GroupRemedy
 	// Waits explains to operators why the writer must be replaced. It is set while the election
 	// waits for the writer's lease to expire.
 	Waits string
 }
+
+// GroupRemedy is advice for an operator, and the command that goes with it. It may be empty.
+type GroupRemedy struct{ Advice, Command string }
+
+var showQuarantine = GroupRemedy{"See what the restore waits for", "metactl quarantine show"}
 
 // GroupView is a group as the metasrv leader sees it at one moment.
 type GroupView struct {
@@ -211,7 +218,7 @@ func (p groupPlanner) planFailover() GroupPlan {
 	// would replace each other forever.
 	chosen, ok := p.bestCandidate(func(m GroupMember) bool { return hasMember(next.Candidates, m.ID) && (!unable || !m.Avoided) })
 	if !ok {
-		return GroupPlan{Problem: p.noCandidateMessage(why) + p.reattachStorageHint()}
+		return GroupPlan{Problem: p.noCandidateMessage(why) + p.reattachStorageHint(), Remedy: p.remedyForOldDisks()}
 	}
 	return GroupPlan{Elect: chosen.ID, Incarnation: chosen.Incarnation, Failed: hasMember(next.Failed, writer.ID), Unable: unable, Reason: why}
 }
@@ -249,10 +256,15 @@ func (p groupPlanner) reattachStorageHint() string {
 			return fmt.Sprintf(": start node %d with storage %s again", m.ID, m.Storage)
 		}
 	}
-	if slices.ContainsFunc(p.members, func(m GroupMember) bool { return m.SetBack }) {
-		return fmt.Sprintf(": start its nodes on their newest disks. If these are lost: metactl group elect %s NODE --lose-writes", p.group.Name)
-	}
 	return ""
+}
+
+// remedyForOldDisks returns a remedy if a disk was set back, and no other folder has all writes.
+func (p groupPlanner) remedyForOldDisks() GroupRemedy {
+	if p.reattachStorageHint() != "" || !slices.ContainsFunc(p.members, func(m GroupMember) bool { return m.SetBack }) {
+		return GroupRemedy{}
+	}
+	return GroupRemedy{"Start its nodes on their newest disks. If these are lost", fmt.Sprintf("metactl group elect %s NODE --lose-writes", p.group.Name)}
 }
 
 // planAfterRestore plans the first election after a restore, which picks the member with the newest
@@ -288,8 +300,8 @@ func (p groupPlanner) planAfterRestore(due, acceptLoss bool) GroupPlan {
 	case !due:
 		return GroupPlan{Problem: "its nodes are being compared after the restore"}
 	case len(heard) == 0, len(silent) > 0 && !acceptLoss:
-		return GroupPlan{Problem: fmt.Sprintf("nodes %v may have newer writes, but have reported none since the restore%s; see: metactl quarantine show",
-			slices.Compact(slices.Sorted(slices.Values(silent))), p.reattachStorageHint())}
+		return GroupPlan{Problem: fmt.Sprintf("nodes %v may have newer writes, but have reported none since the restore%s",
+			slices.Compact(slices.Sorted(slices.Values(silent))), p.reattachStorageHint()), Remedy: showQuarantine}
 	}
 	newest := slices.MaxFunc(heard, func(a, b GroupMember) int {
 		return cmp.Or(
@@ -298,7 +310,9 @@ func (p groupPlanner) planAfterRestore(due, acceptLoss bool) GroupPlan {
 		)
 	})
 	if p.group.Epoch == 0 && !acceptLoss && !slices.ContainsFunc(heard, func(m GroupMember) bool { return m.Report.Leads && m.Report.Log() == newest.Report.Log() }) {
-		return GroupPlan{Problem: "a node that has not registered since the restore may have newer writes. If all its nodes run, there is none; see: metactl quarantine show"}
+		return GroupPlan{
+			Problem: "a node that has not registered since the restore may have newer writes. If all its nodes run, there is none", Remedy: showQuarantine,
+		}
 	}
 	return GroupPlan{Elect: newest.ID, Incarnation: newest.Incarnation, Unclean: true, Reason: "it has the newest log after the restore"}
 }

@@ -57,7 +57,7 @@ func exampleProblems() map[string][]health.Problem {
 		"Quarantined":           {health.Quarantined(77)},
 		"TablesOrphaned":        {health.TablesOrphaned(77, 2)},
 		"TablesRenamed":         {health.TablesRenamed([]string{"greptime.public.t_1024"})},
-		"GroupUnhealthy":        {health.GroupUnhealthy("g1", "group g1: its writer, node 1, sends no heartbeats")},
+		"GroupUnhealthy":        {health.GroupUnhealthy("g1", "group g1: its writer, node 1, sends no heartbeats", "", "")},
 		"FailoverPaused":        {health.FailoverPaused("maintenance mode is on", "end it with", "metactl maintenance off")},
 		"ClaimedByOtherCluster": {health.ClaimedByOtherCluster("m2", "member m2 works in cluster 5, but cluster 77 also lists it as a member")},
 		"EndpointUnreachable":   {health.EndpointUnreachable("10.0.0.3:3002", silent)},

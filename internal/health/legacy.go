@@ -44,7 +44,7 @@ func detailsOf(s *metasrvpb.StatusResponse) (problems []Problem) {
 		problems = append(problems, FailoverAwaitsLeaseExpiry(0, wait))
 	}
 	for _, group := range s.GetGroupProblems() {
-		problems = append(problems, GroupUnhealthy("", group))
+		problems = append(problems, GroupUnhealthy("", group, "", ""))
 	}
 	for i := range problems {
 		problems[i].subjects = nil // only the texts name them

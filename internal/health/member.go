@@ -115,11 +115,12 @@ func MemberWithoutLeader(id, endpoint, raftAddr, leader string) Problem {
 }
 
 // ClaimedByOtherCluster describes a process that another cluster lists as its member. claim is the
-// process's own message, which includes the fix.
+// process's own message.
 func ClaimedByOtherCluster(id, claim string) Problem {
 	return degraded("claimed_by_other_cluster", "%s", claim).
 		ofMember(id).
-		run("To stop a member, run on its machine", cmdStopMember)
+		run("To stop a member, run on its machine", cmdStopMember).
+		run("To remove it from the other cluster, run there", "metactl member remove "+id)
 }
 
 // ClusterIDMismatch describes two endpoints that belong to different clusters.

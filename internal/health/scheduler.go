@@ -52,10 +52,14 @@ func FailoverAwaitsLeaseExpiry(node metasrv.NodeID, wait string) Problem {
 		run("Start that datanode again, and it serves them at once. Otherwise wait", cmdAwaitLease)
 }
 
-// GroupUnhealthy describes a group that can't be written, or that has nodes out of sync.
-func GroupUnhealthy(name, description string) Problem {
-	return degraded(KindGroupUnhealthy, "%s", description).
-		about(subject{subjectGroup, name}).
+// GroupUnhealthy describes a group that can't be written, or that has nodes out of sync. advice and
+// command are a further step, if command is set.
+func GroupUnhealthy(name, description, advice, command string) Problem {
+	p := degraded(KindGroupUnhealthy, "%s", description).about(subject{subjectGroup, name})
+	if command != "" {
+		p = p.inspect(advice, command)
+	}
+	return p.
 		inspect("Start its nodes, and look at their logs. Who writes, and who is in sync", "metactl group list").
 		run("Then wait for them", cmdAwaitCatchUp)
 }

@@ -18,14 +18,23 @@ import (
 // GroupInfo converts the datanode group g to its API message. The metasrv leader adds the live
 // status from heartbeats.
 func (m *Monitor) GroupInfo(view state.View, g *storagepb.GroupRecord) (*metasrvpb.GroupInfo, error) {
+	info, remedy, err := m.inspectGroup(view, g)
+	if remedy.Command != "" {
+		info.Problem += fmt.Sprintf(". %s: %s", remedy.Advice, remedy.Command)
+	}
+	return info, err
+}
+
+// inspectGroup is like GroupInfo, but returns the remedy apart from the problem.
+func (m *Monitor) inspectGroup(view state.View, g *storagepb.GroupRecord) (*metasrvpb.GroupInfo, heartbeat.GroupRemedy, error) {
 	t := m.member.Term()
 	if t == nil {
-		return &metasrvpb.GroupInfo{Status: heartbeat.GroupView{Group: g}.Status(view)}, nil
+		return &metasrvpb.GroupInfo{Status: heartbeat.GroupView{Group: g}.Status(view)}, heartbeat.GroupRemedy{}, nil
 	}
 	now := time.Now()
 	seen, err := t.Tracker.GroupView(view, g, now)
 	if err != nil {
-		return nil, err
+		return nil, heartbeat.GroupRemedy{}, err
 	}
 	seen.Paused = m.member.PauseReason(view)
 	plan := seen.Plan(t.Tracker.Config())
@@ -35,7 +44,8 @@ func (m *Monitor) GroupInfo(view state.View, g *storagepb.GroupRecord) (*metasrv
 			plan.Waits, observed.ClockTime(t.Tracker.LeaseEnd(metasrv.NodeID(g.WriterNodeId)), now))
 	}
 	if info.Problem == "" && g.Restored && g.Epoch == 0 && machine.QuarantineRecord(view) != nil {
-		info.Problem = "it gets its first writer when the quarantine ends, because a node with writes may still report; see: metactl quarantine show"
+		info.Problem = "it gets its first writer when the quarantine ends, because a node with writes may still report"
+		plan.Remedy = heartbeat.GroupRemedy{Advice: "See what the restore waits for", Command: "metactl quarantine show"}
 	}
 	if g.SuccessorNodeId != 0 {
 		info.Successor = &metasrvpb.Peer{Id: g.SuccessorNodeId, Addr: member.NodeAddressLookup(view)(metasrv.NodeID(g.SuccessorNodeId))}
@@ -43,7 +53,7 @@ func (m *Monitor) GroupInfo(view state.View, g *storagepb.GroupRecord) (*metasrv
 	if g.WriterNodeId != 0 {
 		info.LeaseLeftMs = MillisUntil(t.Tracker.LeaseEnd(metasrv.NodeID(g.WriterNodeId)), now)
 	}
-	return info, nil
+	return info, plan.Remedy, nil
 }
 
 // maxGroupProblems is the maximum number of datanode group problems in a status response.
@@ -59,14 +69,16 @@ func (m *Monitor) groupProblems(view state.View) (problems []health.Problem) {
 		if g.Epoch == 0 && !g.Restored || len(g.Members) == 0 {
 			continue
 		}
-		info, err := m.GroupInfo(view, g)
+		info, remedy, err := m.inspectGroup(view, g)
 		var behind []uint64
 		for _, other := range g.Members {
 			if !other.InSync {
 				behind = append(behind, other.NodeId)
 			}
 		}
-		add := func(text string) { problems = append(problems, health.GroupUnhealthy(g.Name, text)) }
+		add := func(text string) {
+			problems = append(problems, health.GroupUnhealthy(g.Name, text, remedy.Advice, remedy.Command))
+		}
 		switch {
 		case err != nil:
 		case info.Problem != "":
