@@ -103,6 +103,15 @@ func (v Verdict) Of(p Party) Finding {
 	return Finding{}
 }
 
+// WorstSymptom is like Of, but the finding may not be confirmed yet.
+func (v Verdict) WorstSymptom(p Party) Finding {
+	own, node := v.symptoms[p], v.symptoms[Party{Node: p.Node}]
+	if own.Cause == 0 || node.Cause != 0 && node.Cause <= own.Cause {
+		return node
+	}
+	return own
+}
+
 // OnProbation reports whether p was a suspect a short time ago.
 func (v Verdict) OnProbation(p Party, now time.Time) bool { return now.Before(v.probations[p].until) }
 

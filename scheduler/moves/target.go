@@ -4,6 +4,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/nodehealth"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/scheduler"
 	"github.com/metasrv/metasrv/scheduler/observed"
@@ -103,10 +104,14 @@ func (s *clusterSnapshot) chooseNextLeader(region *storagepb.RegionRecord) *stor
 	return s.bestLeader(region, eligible)
 }
 
-// faultOf returns why no procedure should rely on r as the leader, or "". It returns "" for a
-// current leader that still serves requests.
+// faultOf returns why no procedure should rely on r as the leader, or "". For the current leader,
+// the first symptom counts, because the procedure then only waits. A slow leader is no obstacle.
 func (s *clusterSnapshot) faultOf(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) string {
-	if f := s.Fault(region, r); f.BlocksRequests() || f.Suspect && r.ReplicaId != region.LeaderReplicaId {
+	if r.ReplicaId == region.LeaderReplicaId {
+		if f := s.Symptom(region, r); f.BlocksRequests() || f.Cause == nodehealth.CutOff {
+			return f.String()
+		}
+	} else if f := s.Fault(region, r); f.BlocksRequests() || f.Suspect {
 		return f.String()
 	}
 	return ""

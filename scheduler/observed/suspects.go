@@ -23,6 +23,11 @@ func (c *Cluster) Fault(region *storagepb.RegionRecord, r *storagepb.ReplicaReco
 	return c.verdict.Of(partyOf(region, r))
 }
 
+// Symptom is like Fault, but doesn't wait for the confirmation time.
+func (c *Cluster) Symptom(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) nodehealth.Finding {
+	return c.verdict.WorstSymptom(partyOf(region, r))
+}
+
 // LeaderFault returns the Fault of the region leader.
 func (c *Cluster) LeaderFault(region *storagepb.RegionRecord) nodehealth.Finding {
 	return c.Fault(region, Replica(region, region.GetLeaderReplicaId()))

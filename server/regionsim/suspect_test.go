@@ -245,11 +245,78 @@ func TestSlowFollowerReturnsWhenItIsNeeded(t *testing.T) {
 	})
 }
 
+// A split waits for all replicas, and repair waits for the split. So one of them must give way.
+func TestSplitWithASuspectEnds(t *testing.T) {
+	for _, fault := range []servingFault{diskHangs, filesFail, portClosed} {
+		t.Run(string(fault), func(t *testing.T) {
+			runShrinking(t, 3, repairing, func(_ *testing.T, c *scenario) {
+				regions := c.table("t", 1, 2)
+				_, followers, _ := c.roles(regions[0])
+				followers[0].suffer(fault, regions[0])
+				c.wantEndState(c.start(split(regions[0])), metasrvpb.ProcedureState_PROCEDURE_STATE_FAILED)
+				c.awaitReplicated(regions, 2, followers[0].id)
+				c.run(split(regions[0]))
+				c.awaitWrites(c.regionsOfTable(regions[0])...)
+			})
+		})
+	}
+}
+
+// Only the suspect meets the rule for leaders, which must not send the leader back to it.
+func TestRuleDoesNotElectASuspect(t *testing.T) {
+	runShrinking(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+		regions, n := c.table("t", 1, 3), c.nodes[1]
+		c.setRule(true, "0")
+		c.eventually("the rule holds", func() bool { return c.leaderOf(regions[0]) == n })
+		n.suffer(diskHangs, 0)
+		time.Sleep(maxOutage)
+		c.wantNoElection(regions, func() { time.Sleep(waitLimit) })
+		c.wantFullSpeed(regions...)
+	})
+}
+
+// The backup names the suspect as the leader.
+func TestRestoreDoesNotElectASuspect(t *testing.T) {
+	runShrinking(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		n, backup := c.leaderOf(region), c.backUp()
+		n.suffer(filesFail, region)
+		c.awaitFailover(n, region)
+		c.restoreFrom(backup)
+		c.confirm(false)
+		c.awaitWrites(region)
+		c.wantFullSpeed(region)
+	})
+}
+
+func TestFailuresAreReportedByNameAndToTheLeader(t *testing.T) {
+	runScenario(t, 0, noRepairs, func(t *testing.T, c *scenario) {
+		accepted := 0
+		for _, conn := range c.conns {
+			api := metasrvpb.NewRouterClient(conn)
+			if _, err := api.ReportFailures(c.ctx, &metasrvpb.ReportFailuresRequest{Frontend: "f"}); err != nil {
+				continue
+			}
+			accepted++
+			if _, err := api.ReportFailures(c.ctx, &metasrvpb.ReportFailuresRequest{}); refusalOf(err) != invalid("frontend") {
+				t.Errorf("a report without a name got %v", err)
+			}
+		}
+		if accepted != 1 {
+			t.Errorf("%d members accepted the report, want only the leader", accepted)
+		}
+	})
+}
+
 // A move is about to remove the old replica when the new leader fails.
 func TestMoveKeepsItsSourceWhileTheNewLeaderCannotServe(t *testing.T) {
 	for name, fail := range map[string]func(n *datanode, region uint64){
 		"its files fail": func(n *datanode, region uint64) { n.suffer(filesFail, region) },
-		"it is silent":   func(n *datanode, _ uint64) { n.kill() },
+		"it is cut off": func(n *datanode, _ uint64) {
+			n.suffer(cutFromPeers, 0)
+			time.Sleep(2 * interval)
+		},
+		"it is silent": func(n *datanode, _ uint64) { n.kill() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			runShrinking(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
