@@ -66,7 +66,7 @@ func (l *Loop) Plan(
 		return countByNode(placed, perReplica), err
 	})
 	if err != nil && len(unreachable) > 0 {
-		err = fmt.Errorf("%w (left out, because the caller can't reach them: %s)", err, strings.Trim(fmt.Sprint(unreachable), "[]"))
+		err = fmt.Errorf("%w (left out, because they failed, or the caller can't reach them: %s)", err, strings.Trim(fmt.Sprint(unreachable), "[]"))
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("place table %s: %w", catalog.NameOf(req.GetTableName()), err)
