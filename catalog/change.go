@@ -99,6 +99,23 @@ func (c *Change) check(v state.View, before *metasrvpb.TableSchema) error {
 	return nil
 }
 
+// NewNames reports whether the change gives any column a name that it didn't have. taken is such a
+// name that another column has before the change, or "". Call it before Store.
+func (c *Change) NewNames() (has bool, taken string) {
+	owners := map[string]uint64{}
+	for _, column := range versioned(ReplicaSchema(c.Table)).Columns {
+		owners[column.Name] = column.Id
+	}
+	for _, column := range c.Schema.Columns {
+		owner, used := owners[column.Name]
+		if used && owner != column.Id {
+			return true, column.Name
+		}
+		has = has || !used
+	}
+	return has, ""
+}
+
 // Store updates c.Table and stores it. routeVersion is the first route version with the change.
 func (c *Change) Store(tx state.Tx, routeVersion uint64) {
 	c.Table.Schema, c.Table.ReplicaSchema = c.Schema, nil

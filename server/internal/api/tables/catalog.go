@@ -3,6 +3,7 @@ package tables
 import (
 	"context"
 	"strings"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -35,6 +36,8 @@ type CatalogService struct {
 	budget  *respond.MemoryBudget
 	hub     *watch.Hub
 	watches watch.TopicCaches[*metasrvpb.CatalogEvent]
+	// columnNames lets guardColumnNames check and execute one change at a time.
+	columnNames sync.Mutex
 }
 
 // NewCatalog returns the Catalog service.

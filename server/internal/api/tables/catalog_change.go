@@ -26,7 +26,12 @@ func (s *CatalogService) ChangeTable(ctx context.Context, req *metasrvpb.ChangeT
 func (s *CatalogService) changeTable(ctx context.Context, header *metasrvpb.RequestHeader, cmd *storagepb.ChangeTable) (*metasrvpb.ChangeTableResponse, error) {
 	var h *metasrvpb.ResponseHeader
 	var result storagepb.TableResult
-	done, err := s.reserveForChange(ctx, cmd)
+	var done func(revision uint64)
+	release, err := s.guardColumnNames(ctx, cmd)
+	if err == nil {
+		defer release()
+		done, err = s.reserveForChange(ctx, cmd)
+	}
 	if err != nil {
 		h, err = s.member.ResultOfEarlierAttempt(ctx, header, err, &result)
 	} else {
