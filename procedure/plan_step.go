@@ -168,6 +168,9 @@ func (p planContext) mayBeLastCopy(r *storagepb.ReplicaRecord) bool {
 
 func (p planContext) waitForLeader() Decision {
 	if leader := p.leader(); leader != nil {
+		if fault := p.view.Report(leader).Fault; fault != "" {
+			return waitFor("the region to have a healthy leader (%s): an in-sync replica is removed only then", fault)
+		}
 		return waitFor("the region to have a leader that can serve it, which node %d can't: an in-sync replica is removed only then", leader.NodeId)
 	}
 	return waitFor("the region to have a leader: an in-sync replica is removed only then")

@@ -48,3 +48,10 @@ func TestWordingDecidesNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestReleasedFieldHasTheRemedyOfAGroup(t *testing.T) {
+	got := GroupProblemText(GroupUnhealthy("g", "group g waits", "See", "metactl quarantine show").ToProto())
+	if want := "group g waits. See: metactl quarantine show"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

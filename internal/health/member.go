@@ -120,7 +120,7 @@ func ClaimedByOtherCluster(id, claim string) Problem {
 	return degraded("claimed_by_other_cluster", "%s", claim).
 		ofMember(id).
 		run("To stop a member, run on its machine", cmdStopMember).
-		run("To remove it from the other cluster, run there", "metactl member remove "+id)
+		run("Only if its data is lost, run on the other cluster", "metactl member remove "+id)
 }
 
 // ClusterIDMismatch describes two endpoints that belong to different clusters.

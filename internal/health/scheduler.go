@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // SchedulerPaused describes a paused scheduler. end is zero for an indefinite pause.
@@ -52,16 +53,25 @@ func FailoverAwaitsLeaseExpiry(node metasrv.NodeID, wait string) Problem {
 		run("Start that datanode again, and it serves them at once. Otherwise wait", cmdAwaitLease)
 }
 
+// GroupProblemText returns a GroupUnhealthy for StatusResponse.group_problems. Its readers add the
+// steps that all such problems have.
+func GroupProblemText(m *metasrvpb.Problem) string {
+	p := fromProto(m)
+	p.text, p.steps = "", p.steps[len(GroupUnhealthy("", "", "", "").steps):]
+	return p.String()
+}
+
 // GroupUnhealthy describes a group that can't be written, or that has nodes out of sync. advice and
 // command are a further step, if command is set.
 func GroupUnhealthy(name, description, advice, command string) Problem {
-	p := degraded(KindGroupUnhealthy, "%s", description).about(subject{subjectGroup, name})
-	if command != "" {
-		p = p.inspect(advice, command)
-	}
-	return p.
+	p := degraded(KindGroupUnhealthy, "%s", description).
+		about(subject{subjectGroup, name}).
 		inspect("Start its nodes, and look at their logs. Who writes, and who is in sync", "metactl group list").
 		run("Then wait for them", cmdAwaitCatchUp)
+	if command != "" {
+		p = p.run(advice, command)
+	}
+	return p
 }
 
 // ProcedureStalled describes a move, a drain or a removal that makes no progress.

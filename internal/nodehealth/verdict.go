@@ -103,7 +103,7 @@ func (v Verdict) Of(p Party) Finding {
 	return Finding{}
 }
 
-// WorstSymptom is like Of, but the finding may not be confirmed yet.
+// WorstSymptom returns the worst finding about p or its node, even if it is not confirmed yet.
 func (v Verdict) WorstSymptom(p Party) Finding {
 	own, node := v.symptoms[p], v.symptoms[Party{Node: p.Node}]
 	if own.Cause == 0 || node.Cause != 0 && node.Cause <= own.Cause {

@@ -23,7 +23,7 @@ func (c *Cluster) Fault(region *storagepb.RegionRecord, r *storagepb.ReplicaReco
 	return c.verdict.Of(partyOf(region, r))
 }
 
-// Symptom is like Fault, but doesn't wait for the confirmation time.
+// Symptom returns the worst finding about replica r, even if it is not confirmed yet.
 func (c *Cluster) Symptom(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) nodehealth.Finding {
 	return c.verdict.WorstSymptom(partyOf(region, r))
 }

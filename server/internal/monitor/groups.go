@@ -25,7 +25,7 @@ func (m *Monitor) GroupInfo(view state.View, g *storagepb.GroupRecord) (*metasrv
 	return info, err
 }
 
-// inspectGroup is like GroupInfo, but returns the remedy apart from the problem.
+// inspectGroup is like GroupInfo, but returns the remedy separately from the problem.
 func (m *Monitor) inspectGroup(view state.View, g *storagepb.GroupRecord) (*metasrvpb.GroupInfo, heartbeat.GroupRemedy, error) {
 	t := m.member.Term()
 	if t == nil {

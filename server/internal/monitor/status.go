@@ -103,7 +103,7 @@ func addLeaderProblems(resp *metasrvpb.StatusResponse, problems []health.Problem
 		case p.Kind == health.KindLeaseWait:
 			resp.LeaseWaits = append(resp.LeaseWaits, p.Description)
 		case p.Kind == health.KindGroupUnhealthy:
-			resp.GroupProblems = append(resp.GroupProblems, p.Description)
+			resp.GroupProblems = append(resp.GroupProblems, health.GroupProblemText(p))
 		case p.Kind != health.KindFailoverPaused:
 			resp.Problems = append(resp.Problems, p)
 		}
