@@ -3,13 +3,12 @@ package regionsim
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
-	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog/schema"
 	"github.com/metasrv/metasrv/client"
-	"github.com/metasrv/metasrv/client/clienttest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -42,12 +41,7 @@ func TestColumnNameIsReusedOnlyAfterReplicasHaveRetiredIt(t *testing.T) {
 				setMisses(schemaInstructions, n)
 				c.alter("t", addField("new")) // no name is retired yet
 				c.alter("t", steps.retire)
-				ctx, cancel := context.WithTimeout(c.ctx, 10*time.Second)
-				defer cancel()
-				request := &metasrvpb.ChangeTableRequest{TableName: clienttest.TableName("t"), Changes: []*metasrvpb.TableChange{steps.reuse}}
-				if _, err := c.operator.Catalog().ChangeTable(ctx, request); err == nil || !contains(err.Error(), "node 1", "frontend 101") {
-					t.Fatalf("while the node has the former column: %v", err)
-				}
+				c.wantAlterRefused("t", steps.reuse, metasrv.ErrNodeLacksAbility, "node 1 has", "frontend 101")
 				c.alter("t", schema.DropColumn("new"))
 				setMisses(nil, n)
 				c.changeLeader()
@@ -69,14 +63,34 @@ func TestColumnNameIsReusedAtOnceWithNewFrontends(t *testing.T) {
 	})
 }
 
-func TestNewColumnDoesNotWaitForADeadFollower(t *testing.T) {
+// The follower could return and lead with the former column.
+func TestColumnNameWaitsUntilADeadFollowerIsOutOfSync(t *testing.T) {
 	runScenario(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
-		_, followers, _ := c.roles(c.table("t", 1, 2)[0])
+		leader, followers, _ := c.roles(c.table("t", 1, 2)[0])
 		c.registerFrontend(101)
 		c.alter("t", addField("a"))
 		followers[0].kill()
 		c.alter("t", schema.DropColumn("a"))
+		c.wantAlterRefused("t", addField("a"), metasrv.ErrNodeLacksAbility)
+		leader.change(func() { c.neverShrink = false })
 		c.alter("t", addField("a"))
 		c.wantFields("t", "a#4")
+	})
+}
+
+func TestConcurrentChangesSucceedBesideAnOldFrontend(t *testing.T) {
+	runScenario(t, 1, noRepairs, func(t *testing.T, c *scenario) {
+		c.table("t", 1, 1)
+		c.registerFrontend(101)
+		var callers sync.WaitGroup
+		for range 8 {
+			callers.Go(func() {
+				if _, err := c.tryAlter("t", schema.EnsureColumn(field("a"))); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		callers.Wait()
+		c.wantFields("t", "a#3")
 	})
 }

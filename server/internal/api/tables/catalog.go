@@ -3,9 +3,9 @@ package tables
 import (
 	"context"
 	"strings"
-	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
@@ -37,12 +37,12 @@ type CatalogService struct {
 	hub     *watch.Hub
 	watches watch.TopicCaches[*metasrvpb.CatalogEvent]
 	// columnNames lets guardColumnNames check and execute one change at a time.
-	columnNames sync.Mutex
+	columnNames *semaphore.Weighted
 }
 
 // NewCatalog returns the Catalog service.
 func NewCatalog(m Backend, budget *respond.MemoryBudget, hub *watch.Hub) *CatalogService {
-	return &CatalogService{member: m, budget: budget, hub: hub}
+	return &CatalogService{member: m, budget: budget, hub: hub, columnNames: semaphore.NewWeighted(1)}
 }
 
 func (s *CatalogService) CreateCatalog(ctx context.Context, req *metasrvpb.CreateCatalogRequest) (*metasrvpb.CreateCatalogResponse, error) {

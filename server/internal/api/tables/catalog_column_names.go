@@ -2,7 +2,7 @@ package tables
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -15,11 +15,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-const (
-	// A change waits for replicas for at most retiredNamesTimeout. Then its caller must retry.
-	retiredNamesTimeout      = 3 * time.Second
-	retiredNamesPollInterval = 50 * time.Millisecond
-)
+// retiredNamesTimeout is how long a change waits for replicas, and retiredNamesPollInterval is how
+// often it looks at their reports. The refusal must arrive before a client gives up its attempt.
+const retiredNamesTimeout, retiredNamesPollInterval = 2500 * time.Millisecond, 100 * time.Millisecond
 
 // guardColumnNames keeps a name from meaning different columns to an old frontend and to a replica
 // (catalog/DESIGN.md). The caller must call release after it has executed cmd.
@@ -28,20 +26,33 @@ func (s *CatalogService) guardColumnNames(ctx context.Context, cmd *storagepb.Ch
 	if frontend == nil {
 		return func() {}, err
 	}
-	for began := time.Now(); ; {
-		s.columnNames.Lock()
-		if err = s.checkColumnNames(cmd, frontend); err == nil {
-			return s.columnNames.Unlock, nil
-		}
-		s.columnNames.Unlock()
-		if !errors.Is(err, metasrv.ErrNodesNotHeard) || time.Since(began) > retiredNamesTimeout || !control.Pause(ctx, retiredNamesPollInterval) {
+	release = func() { s.columnNames.Release(1) }
+	for began := time.Now(); ; control.Pause(ctx, retiredNamesPollInterval) {
+		if err := s.columnNames.Acquire(ctx, 1); err != nil {
 			return nil, err
+		}
+		behind, err := s.checkColumnNames(cmd, frontend)
+		if behind == 0 && err == nil {
+			return release, nil
+		}
+		release()
+		if err != nil {
+			return nil, err
+		}
+		if time.Since(began) > retiredNamesTimeout {
+			return nil, refuseForOldFrontend(frontend, fmt.Sprintf("a new column name must wait until node %d has confirmed the last drop or rename. "+
+				"Try again when that node works", behind))
 		}
 	}
 }
 
+func refuseForOldFrontend(frontend *metasrvpb.Peer, consequence string) error {
+	return metasrv.ErrNodeLacksAbility.With("frontend %d at %s sends no schema version, so %s, or upgrade the frontend. "+
+		"If it has stopped for good: metactl node remove %d", frontend.Id, frontend.Addr, consequence, frontend.Id)
+}
+
 // frontendWithoutSchemaVersions returns a frontend that has no abilities, or nil. Abilities and
-// schema versions are of the same release.
+// schema versions were introduced in the same release.
 func frontendWithoutSchemaVersions(v state.View) (*metasrvpb.Peer, error) {
 	for node, err := range heartbeat.EachNode(v) {
 		if err != nil {
@@ -54,45 +65,52 @@ func frontendWithoutSchemaVersions(v state.View) (*metasrvpb.Peer, error) {
 	return nil, nil
 }
 
-func (s *CatalogService) checkColumnNames(cmd *storagepb.ChangeTable, frontend *metasrvpb.Peer) error {
+// checkColumnNames returns a node for which cmd must wait. If there is none, it binds cmd to the
+// schema version that it has checked.
+func (s *CatalogService) checkColumnNames(cmd *storagepb.ChangeTable, frontend *metasrvpb.Peer) (behind metasrv.NodeID, err error) {
 	term := s.member.Term()
 	if term == nil {
-		return s.member.NotLeaderError()
+		return 0, s.member.NotLeaderError()
 	}
 	view := term.View()
 	change, err := catalog.PlanChange(view, cmd)
+	if err != nil && cmd.Replacement != nil {
+		return 0, nil // datanodes won't follow this AlterTable
+	}
 	if err != nil {
-		return nil //nolint:nilerr // the command gives the same error, or hides the change from datanodes
+		return 0, err
 	}
 	hasNewNames, taken := change.NewNames()
 	if taken != "" {
-		return metasrv.ErrNodeLacksAbility.With("frontend %d at %s names no schema versions, so it could mix up the two columns named %q. "+
-			"Free the name in one change and use it in the next, or upgrade the frontend", frontend.Id, frontend.Addr, taken)
+		return 0, refuseForOldFrontend(frontend, fmt.Sprintf("it could mix up the two columns named %q. Free the name in one change and use it in the next", taken))
 	}
-	retiredAt := catalog.ReplicaSchema(change.Table).GetMinVersion()
-	if !hasNewNames || retiredAt == 0 {
-		return nil
+	if hasNewNames {
+		if behind, err = nodeWithRetiredNames(view, term.Tracker, change.Table); behind != 0 || err != nil {
+			return behind, err
+		}
 	}
-	route, err := router.Route(view, metasrv.TableID(change.Table.Id))
-	if node := nodeBelowSchema(term.Tracker, route, retiredAt); node != 0 {
-		return metasrv.ErrNodesNotHeard.With("node %d has not confirmed the last drop or rename in this table yet. "+
-			"New column names wait for it, because frontend %d names no schema versions; see: metactl status", node, frontend.Id)
-	}
-	return err
+	cmd.ExpectedSchemaVersion = change.Table.SchemaVersion
+	return 0, nil
 }
 
-// nodeBelowSchema returns a node that may serve a region of route with an older schema, or 0.
-func nodeBelowSchema(t *heartbeat.Tracker, route *storagepb.RouteRecord, version uint64) metasrv.NodeID {
-	for _, region := range route.GetRegions() {
+// nodeWithRetiredNames returns a node whose in-sync replica has not reported the table's
+// min_version, or 0. It also returns 0 if datanodes would not get a change anyway.
+func nodeWithRetiredNames(v state.View, t *heartbeat.Tracker, table *storagepb.TableRecord) (metasrv.NodeID, error) {
+	id, version := metasrv.TableID(table.Id), catalog.ReplicaSchema(table).GetMinVersion()
+	route, err := router.Route(v, id)
+	if err != nil || version == 0 {
+		return 0, err
+	}
+	if follows := router.CheckSchemaIsNewest(v, id) == nil && router.RequireAbility(v, route, metasrvpb.Ability_ABILITY_ALTER) == nil; !follows {
+		return 0, nil
+	}
+	for _, region := range route.Regions {
 		for _, r := range region.Replicas {
-			node := metasrv.NodeID(r.NodeId)
-			if report, _ := t.Region(node, metasrv.RegionID(region.RegionId), metasrv.ReplicaID(r.ReplicaId)); report.SchemaVersion >= version {
-				continue
-			}
-			if r.ReplicaId == region.LeaderReplicaId || r.InSync && !t.HasFailed(node, time.Now()) {
-				return node
+			report, _ := t.Region(metasrv.NodeID(r.NodeId), metasrv.RegionID(region.RegionId), metasrv.ReplicaID(r.ReplicaId))
+			if r.InSync && report.SchemaVersion < version {
+				return metasrv.NodeID(r.NodeId), nil
 			}
 		}
 	}
-	return 0
+	return 0, nil
 }
