@@ -168,6 +168,24 @@ func TestStopEndsStreams(t *testing.T) {
 	})
 }
 
+// A network fault may leave a connection whose handshake never arrives.
+func TestSilentConnectionDoesNotHoldUpAStop(t *testing.T) {
+	simulateLeader(t, func(t *testing.T, m *testMemberServer) {
+		for _, addr := range []string{m.GRPCAddr(), m.HTTPAddr()} {
+			conn, err := m.cfg.Network.Dial(t.Context(), addr)
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { _ = conn.Close() })
+		}
+		time.Sleep(time.Second)
+		began := time.Now()
+		if err := m.Close(); err != nil || time.Since(began) > 2*m.cfg.ShutdownTimeout {
+			t.Errorf("the stop took %s, and returned %v", time.Since(began), err)
+		}
+	})
+}
+
 func TestFailedNodeEndsMember(t *testing.T) {
 	m := startLeader(t)
 	broken := errors.New("disk is gone")

@@ -186,6 +186,7 @@ func (s *Server) drainGRPC(ctx context.Context) {
 	select {
 	case <-drained:
 	case <-ctx.Done():
+		s.conns.CloseAll() // Stop would wait for unfinished handshakes
 		s.grpc.Stop(false)
 		s.relayed.Stop()
 		<-drained

@@ -189,3 +189,17 @@ func TestCreateTableWaitsForANodeThatRestarts(t *testing.T) {
 		c.must(<-created)
 	})
 }
+
+// A network fault may leave a connection whose handshake never arrives.
+func TestSilentConnectionDoesNotHoldUpAStop(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, c *cluster) {
+		conn, err := c.net.Host("10.9.9.9").Dial(t.Context(), c.nodes[0].ip+":1")
+		c.must(err)
+		defer conn.Close()
+		time.Sleep(time.Second)
+		began := time.Now()
+		if c.nodes[0].stop(); time.Since(began) > 10*time.Second {
+			t.Errorf("the stop took %s", time.Since(began))
+		}
+	})
+}

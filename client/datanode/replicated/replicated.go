@@ -52,6 +52,8 @@ const (
 	keepaliveTime   = 10 * time.Second
 	// drainTimeout is how long a stopping datanode waits for requests after its handover.
 	drainTimeout = 2 * time.Second
+	// handshakeTimeout limits the handshake of a connection. gRPC waits for handshakes even in Stop.
+	handshakeTimeout = 5 * time.Second
 )
 
 // Config configures a datanode.
@@ -99,7 +101,7 @@ func Run[M StateMachine](ctx context.Context, cfg Config, newMachine func(datano
 	}
 	s.peers = newPool(s.node.Client(), s.node.Self().Cluster, cfg.DialOptions)
 	server := grpc.NewServer(append([]grpc.ServerOption{
-		grpc.MaxRecvMsgSize(maxMessageBytes), grpc.WaitForHandlers(true),
+		grpc.MaxRecvMsgSize(maxMessageBytes), grpc.WaitForHandlers(true), grpc.ConnectionTimeout(handshakeTimeout),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveTime}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: keepaliveTime / 2}),
 	}, cfg.ServerOptions...)...)

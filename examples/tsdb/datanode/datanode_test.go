@@ -679,3 +679,20 @@ func isInvalidRoute(err error) bool {
 	_, ok := routing.FromError(err)
 	return ok
 }
+
+// A network fault may leave a connection whose handshake never arrives.
+func TestSilentConnectionDoesNotHoldUpAStop(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		n := startAll(t, startMetasrv(t), 1)[0]
+		conn, err := network(t).Dial(t.Context(), n.addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		time.Sleep(time.Second)
+		began := time.Now()
+		if n.stop(t); time.Since(began) > 10*time.Second {
+			t.Errorf("the stop took %s", time.Since(began))
+		}
+	})
+}

@@ -34,6 +34,9 @@ import (
 // stopTimeout is how long a stopping datanode waits for requests in progress.
 const stopTimeout = 10 * time.Second
 
+// handshakeTimeout limits the handshake of a connection. gRPC waits for handshakes even in Stop.
+const handshakeTimeout = 5 * time.Second
+
 // Config configures a datanode.
 type Config struct {
 	// NodeID must be unique in the cluster, and can't change for an existing data folder.
@@ -259,7 +262,7 @@ func (n *node) agentConfig(ctx context.Context) kit.AgentConfig {
 func (n *node) serve(ctx context.Context, listener net.Listener) error {
 	own := client.Addressee{Cluster: n.store.ClusterID, Node: n.config.NodeID}
 	server := grpc.NewServer(append(slices.Concat(n.security.ServerOptions(), spans.ServerOptions(), own.ServerOptions()),
-		grpc.MaxRecvMsgSize(maxMessageBytes), grpc.MaxSendMsgSize(maxMessageBytes),
+		grpc.MaxRecvMsgSize(maxMessageBytes), grpc.MaxSendMsgSize(maxMessageBytes), grpc.ConnectionTimeout(handshakeTimeout),
 		// Use keepalive, so that a client that hangs during a copy or query can't hold a file open
 		// forever.
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveTime, Timeout: keepaliveTime / 2}),

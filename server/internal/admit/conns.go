@@ -243,6 +243,13 @@ func (c *ConnTracker) removeOverLimit(conn *Conn) {
 	c.overLimitCount.Add(-1)
 }
 
+// CloseAll closes all open connections.
+func (c *ConnTracker) CloseAll() {
+	for _, conn := range c.byRemoteAddr.Range {
+		_ = conn.(*Conn).Close()
+	}
+}
+
 // Count returns the number of open connections.
 func (c *ConnTracker) Count() int {
 	c.mu.Lock()
