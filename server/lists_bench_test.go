@@ -341,3 +341,18 @@ func cpuTime(b *testing.B) time.Duration {
 	}
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
+
+// BenchmarkProblemCheck measures one round of Monitor.WatchProblems with a million regions.
+func BenchmarkProblemCheck(b *testing.B) {
+	m := startFull(b, 100_000, 2)
+	check := func() {
+		m.monitor.Status(b.Context())
+		if _, err := m.monitor.ClusterStats(b.Context(), &metasrvpb.StatsRequest{}); err != nil {
+			b.Fatal(err)
+		}
+	}
+	check() // builds the index
+	for b.Loop() {
+		check()
+	}
+}
