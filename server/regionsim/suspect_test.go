@@ -60,6 +60,9 @@ var statusOfFault = map[servingFault]string{
 // forEachServingFault runs a test with a table of two replicas. n leads the first region.
 func forEachServingFault(t *testing.T, timeouts timeouts, test func(t *testing.T, c *scenario, fault servingFault, n *datanode, regions []uint64)) {
 	for fault := range statusOfFault {
+		if testing.Short() && fault != diskHangs && fault != cutFromPeers {
+			continue
+		}
 		t.Run(string(fault), func(t *testing.T) {
 			runShrinking(t, 3, timeouts, func(t *testing.T, c *scenario) {
 				regions := c.table("t", 3, 2)
