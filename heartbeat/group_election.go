@@ -77,7 +77,8 @@ func (e *Elections) electIfNeeded(ctx context.Context, view state.View, g *stora
 	if plan.Problem != progress.problem {
 		progress.problem = plan.Problem
 		if plan.Problem != "" {
-			e.log.Error("group can't be written", "group", g.Name, "epoch", g.Epoch, "reason", plan.Problem, "advice", plan.Remedy.Advice, "command", plan.Remedy.Command)
+			e.log.Error("group can't be written", "group", g.Name, "epoch", g.Epoch, "reason", plan.Problem,
+				"advice", plan.Remedy.Advice, "command", plan.Remedy.Command)
 		}
 	}
 	if plan.Elect == 0 {

@@ -52,7 +52,7 @@ const (
 	keepaliveTime   = 10 * time.Second
 	// drainTimeout is how long a stopping datanode waits for requests after its handover.
 	drainTimeout = 2 * time.Second
-	// handshakeTimeout limits the handshake of a connection. gRPC waits for handshakes even in Stop.
+	// handshakeTimeout limits the handshake of a connection, for which even Stop would wait.
 	handshakeTimeout = 5 * time.Second
 )
 

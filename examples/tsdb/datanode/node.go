@@ -34,7 +34,7 @@ import (
 // stopTimeout is how long a stopping datanode waits for requests in progress.
 const stopTimeout = 10 * time.Second
 
-// handshakeTimeout limits the handshake of a connection. gRPC waits for handshakes even in Stop.
+// handshakeTimeout limits the handshake of a connection, for which even Stop would wait.
 const handshakeTimeout = 5 * time.Second
 
 // Config configures a datanode.

@@ -82,7 +82,8 @@ func (s *CatalogService) checkColumnNames(cmd *storagepb.ChangeTable, frontend *
 	}
 	hasNewNames, taken := change.NewNames()
 	if taken != "" {
-		return 0, refuseForOldFrontend(frontend, fmt.Sprintf("it could mix up the two columns named %q. Free the name in one change and use it in the next", taken))
+		return 0, refuseForOldFrontend(frontend,
+			fmt.Sprintf("it could mix up the two columns named %q. Free the name in one change and use it in the next", taken))
 	}
 	if hasNewNames {
 		if behind, err = nodeWithRetiredNames(view, term.Tracker, change.Table); behind != 0 || err != nil {
