@@ -18,8 +18,9 @@ const (
 	refreshWait = 200 * time.Millisecond
 	// callTimeout exceeds panelTimeout. So a slow call can finish for the next refresh.
 	callTimeout = 30 * time.Second
-	// maxCachedBytes limits the encoded size of the shared results.
-	maxCachedBytes = 16 << 20
+	// maxCachedBytes limits the encoded size of the shared results. Small and large results each
+	// have this limit, so that one long list doesn't keep the summaries out.
+	maxCachedBytes, maxSmallResultBytes = 16 << 20, 256 << 10
 )
 
 // cachePolicy says how long viewers share the result of a read.
@@ -50,7 +51,8 @@ func policyOf(request proto.Message) cachePolicy {
 type cache struct {
 	mu    sync.Mutex
 	calls map[string]*cachedCall
-	bytes int
+
+	smallBytes, largeBytes int
 }
 
 type cachedCall struct {
@@ -109,16 +111,20 @@ func (c *cache) run(ctx context.Context, key string, policy cachePolicy, shared 
 	ttl := min(minTTL+time.Duration(policy.ttlFactor)*time.Since(began), policy.maxTTL)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if shared.err != nil || c.bytes > maxCachedBytes {
+	used := &c.smallBytes
+	if size > maxSmallResultBytes {
+		used = &c.largeBytes
+	}
+	if shared.err != nil || *used > maxCachedBytes {
 		c.evict(key, shared)
 		return
 	}
-	c.bytes += size
+	*used += size
 	shared.expiresAt, shared.previous = time.Now().Add(ttl), nil
 	time.AfterFunc(ttl+policy.staleWhileRevalidate, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.bytes -= size
+		*used -= size
 		c.evict(key, shared)
 	})
 }
