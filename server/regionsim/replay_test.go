@@ -11,10 +11,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // Each schedule in testdata has failed once, and must pass.
 func TestStoredSchedules(t *testing.T) {
+	suite.Simulation(t)
 	paths, err := filepath.Glob("testdata/*.schedule")
 	if err != nil || len(paths) == 0 {
 		t.Fatalf("no schedules in testdata: %v", err)
