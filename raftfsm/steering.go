@@ -37,9 +37,6 @@ const (
 	// transferRetryDelay is the pause after a failed attempt to hand over, because an attempt may
 	// stall writes.
 	transferRetryDelay = 5 * time.Second
-	// leadershipCooldown is how long a member is avoided as leader after it gave up the leadership
-	// for being slow or unreachable.
-	leadershipCooldown = 5 * time.Minute
 	// slowDiskProbeInterval is how often the leader proposes an empty entry to measure a slow disk
 	// again.
 	slowDiskProbeInterval = 10 * time.Second
@@ -168,9 +165,7 @@ type leaderSteering struct {
 	startedAt time.Time
 	// priority is the current value of Config.LeaderPriority.
 	priority atomic.Uint32
-	// yieldedAt is when this member last gave up the leadership for being slow or unreachable, or
-	// nil.
-	yieldedAt atomic.Pointer[time.Time]
+	cooldown leadershipCooldown
 	// lastCandidates is the result of the last evaluation. It is nil unless this member leads.
 	lastCandidates atomic.Pointer[leaderCandidates]
 }
@@ -199,11 +194,11 @@ func (sr *leaderSteering) run(ctx context.Context) {
 	}
 }
 
-// yieldLeadershipTo hands the leadership over to member id. If startCooldown is set, this member is
-// avoided as leader for leadershipCooldown.
-func (sr *leaderSteering) yieldLeadershipTo(ctx context.Context, id, reason string, startCooldown bool) {
-	if startCooldown {
-		sr.startLeadershipCooldown()
+// yieldLeadershipTo hands the leadership over to member id. If slowDisk is set, this member is
+// avoided as leader for a while.
+func (sr *leaderSteering) yieldLeadershipTo(ctx context.Context, id, reason string, slowDisk bool) {
+	if slowDisk {
+		sr.cooldown.backOff(time.Now())
 	}
 	sr.log.Warn("this member hands the metasrv leadership over, because "+reason, "to", id)
 	bounded, cancel := context.WithTimeout(ctx, autoTransferTimeout+4*sr.writes.latest().longest())
@@ -256,14 +251,11 @@ func (sr *leaderSteering) ownReport() *peerpb.MemberReport {
 		sr.extendReport(r)
 	}
 	if r.Unreachable {
-		sr.startLeadershipCooldown()
+		sr.cooldown.renew(time.Now())
 	}
-	yielded := sr.yieldedAt.Load()
-	r.Yielded = yielded != nil && time.Since(*yielded) < leadershipCooldown
+	r.Yielded = sr.cooldown.isActive(time.Now())
 	return r
 }
-
-func (sr *leaderSteering) startLeadershipCooldown() { sr.yieldedAt.Store(new(time.Now())) }
 
 // slowDiskLatency returns the write latency of member id if its disk counts as slow, or else 0. It
 // always returns 0 on a follower.
