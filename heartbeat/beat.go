@@ -70,7 +70,7 @@ func (rs *reportStore) recordBeat(now time.Time, s *stream, lease leaseKind, req
 	}
 	rs.liveness.recordArrival(ns, now)
 	if lease == noLease || ns.arrivals.lastValidBeat.IsZero() {
-		ns.arrivals.lastValidBeat = ns.arrivals.lastBeat
+		ns.arrivals.lastValidBeat, ns.arrivals.reported = ns.arrivals.lastBeat, lease == noLease
 	}
 	b := heartbeatSummary{arrived: now, sequence: req.GetSequence(), hasDigest: req.Digest != nil, nodeDigest: req.GetDigest()}
 	if repeated := s.checkSequence(req.GetSequence(), &ns.anomalies); repeated {
@@ -121,7 +121,7 @@ func (rs *reportStore) recordBeat(now time.Time, s *stream, lease leaseKind, req
 	}
 	b.hasAllReplicas = b.digestMatches || full && !b.hasDigest
 	if b.digestMatches || b.digestOnly || lease == groupLease && hasReport(req) {
-		ns.arrivals.lastValidBeat = ns.arrivals.lastBeat
+		ns.arrivals.lastValidBeat, ns.arrivals.reported = ns.arrivals.lastBeat, true
 	}
 	return b, nil
 }

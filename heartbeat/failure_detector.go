@@ -20,6 +20,7 @@ type failureDetector struct {
 type arrivalTimes struct {
 	connectedAt time.Time // when the last stream was opened
 	received    bool      // whether a heartbeat has arrived in this term
+	reported    bool      // whether one had a valid report
 	lastBeat    time.Time
 	// lastValidBeat is the arrival time of the last heartbeat with a valid report. Liveness uses
 	// this time, so a node that can't produce reports is treated as silent.
@@ -67,6 +68,9 @@ func (f *failureDetector) HasFailed(node metasrv.NodeID, now time.Time) bool {
 // failureDeadline returns when the node will be declared failed if no more heartbeats arrive. since
 // is the end of this process's last pause. ns.mu is held.
 func (f *failureDetector) failureDeadline(ns *nodeState, since time.Time) time.Time {
+	if since.After(f.cfg.started) && f.pauses.elapsedWithLag(ns.arrivals.lastValidBeat, since) >= f.cfg.get().DownAfter {
+		since = f.cfg.started // a node that was down before the pause gets no grace period
+	}
 	at := since.Add(reconnectGraceHeartbeats * f.cfg.get().Interval)
 	if end := ns.grants.expiry(); end.After(at) {
 		at = end

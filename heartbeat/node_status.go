@@ -37,6 +37,10 @@ type NodeStatus struct {
 	State  metasrvpb.NodeState
 	// Heard is true if a heartbeat has arrived in this term. Otherwise the fields below are zero.
 	Heard bool
+	// Reported is true if one of these heartbeats had a valid report.
+	Reported bool
+	// Connected is true while the node has an open heartbeat stream.
+	Connected bool
 	// Age is the time since the last heartbeat.
 	Age time.Duration
 	// Unreported is the time since the last heartbeat with a valid report. It exceeds Age if the
@@ -119,7 +123,7 @@ func (r *statusReader) fillStatus(s *NodeStatus, record *storagepb.NodeRecord, n
 		s.State = r.liveness.stateOf(false, r.pauses.elapsed(r.cfg.started, now)-extraLivenessTimeout(record))
 		return
 	}
-	s.Heard = true
+	s.Heard, s.Reported, s.Connected = true, ns.arrivals.reported, ns.stream != nil
 	s.Age = max(0, now.Sub(ns.arrivals.lastBeat))
 	s.Unreported = max(s.Age, now.Sub(ns.arrivals.lastValidBeat))
 	s.State = r.liveness.stateOf(true, r.pauses.elapsed(ns.arrivals.lastValidBeat, now)-extraLivenessTimeout(record))

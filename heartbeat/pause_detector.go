@@ -1,6 +1,7 @@
 package heartbeat
 
 import (
+	"slices"
 	"sync"
 	"time"
 )
@@ -12,6 +13,8 @@ const (
 	// It grows with the interval, as the grace period after a pause does. Otherwise recurring
 	// stalls would put off all failovers.
 	pauseThreshold = time.Second
+	// maxPauses is the number of pauses that are remembered. Earlier ones count as running time.
+	maxPauses = 1024
 )
 
 // pauseDetector detects when this process was stalled or suspended. No heartbeats are read during a
@@ -24,6 +27,20 @@ type pauseDetector struct {
 	lastTick time.Time
 	// resumedAt is when the last pause ended, or when the tracker started if there was no pause.
 	resumedAt time.Time
+	// pauses has the latest pauses, oldest first.
+	pauses []pause
+}
+
+// pause is a time in which this process read no heartbeats.
+type pause struct {
+	start, end time.Time
+	// earlier is the total length of the pauses before it.
+	earlier time.Duration
+}
+
+// pausedUntil returns the total length of the pauses up to t, which is not before p.start.
+func (p pause) pausedUntil(t time.Time) time.Duration {
+	return p.earlier + min(t.Sub(p.start), p.end.Sub(p.start))
 }
 
 // Tick records a tick, and returns how late it is. A pause doesn't count as late.
@@ -38,17 +55,26 @@ func (p *pauseDetector) Tick() (delay time.Duration) {
 	return delay
 }
 
-// detectPause sets p.resumedAt to the current time if the last tick is more than pauseThreshold
-// ago. p.mu is held.
+// detectPause records a pause if the last tick is more than pauseThreshold ago. It joins pauses that
+// are too close for each node to be heard between them. p.mu is held.
 func (p *pauseDetector) detectPause() {
-	if now := time.Now(); !p.lastTick.IsZero() && now.Sub(p.lastTick) > pauseThreshold*time.Duration(p.pacer.cfg.slowdown()) {
-		p.lastTick, p.resumedAt = now, now
+	now := time.Now()
+	if p.lastTick.IsZero() || now.Sub(p.lastTick) <= pauseThreshold*time.Duration(p.pacer.cfg.slowdown()) {
+		return
 	}
+	switch n := len(p.pauses); {
+	case n == 0:
+		p.pauses = []pause{{start: p.lastTick, end: now}}
+	case p.lastTick.Sub(p.resumedAt) <= p.pacer.cfg.get().Interval:
+		p.pauses[n-1].end = now
+	default:
+		p.pauses = append(p.pauses[max(0, n+1-maxPauses):], pause{start: p.lastTick, end: now, earlier: p.pauses[n-1].pausedUntil(now)})
+	}
+	p.lastTick, p.resumedAt = now, now
 }
 
 // lastResume returns when this process last resumed from a pause, or when the tracker started.
-// Heartbeats missed before then don't count against a node. It also detects a pause that Tick
-// hasn't seen yet.
+// It also detects a pause that Tick hasn't seen yet.
 func (p *pauseDetector) lastResume() time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -59,8 +85,8 @@ func (p *pauseDetector) lastResume() time.Time {
 // lag returns how long heartbeats may be waiting in this process, or 0 if it keeps up.
 func (p *pauseDetector) lag() time.Duration { return time.Duration(p.pacer.lag.Load()) }
 
-// elapsed returns now.Sub(since), less the lag. If this process was paused in between, it counts
-// only the time after the pause.
+// elapsed returns now.Sub(since), less the lag and the pauses of this process. If a pause began
+// within the grace period after since, the time before that pause doesn't count either.
 func (p *pauseDetector) elapsed(since, now time.Time) time.Duration {
 	return max(0, p.elapsedWithLag(since, now)-p.lag())
 }
@@ -68,5 +94,20 @@ func (p *pauseDetector) elapsed(since, now time.Time) time.Duration {
 // elapsedWithLag is like elapsed, but includes the lag. The lag postpones failover, but must not
 // hide a problem from the health status.
 func (p *pauseDetector) elapsedWithLag(since, now time.Time) time.Duration {
-	return max(0, min(now.Sub(since), now.Sub(p.lastResume())))
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.detectPause()
+	if since.Before(p.pacer.cfg.started) {
+		since = p.pacer.cfg.started
+	}
+	from, _ := slices.BinarySearchFunc(p.pauses, since, func(a pause, t time.Time) int { return a.end.Compare(t) })
+	to, _ := slices.BinarySearchFunc(p.pauses, now, func(a pause, t time.Time) int { return a.start.Compare(t) })
+	if from >= to {
+		return max(0, now.Sub(since))
+	}
+	first, last := p.pauses[from], p.pauses[to-1]
+	if first.start.Sub(since) < reconnectGraceHeartbeats*p.pacer.cfg.get().Interval {
+		since = first.start
+	}
+	return max(0, now.Sub(since)-(last.pausedUntil(now)-first.earlier))
 }

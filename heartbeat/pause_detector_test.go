@@ -167,3 +167,22 @@ func TestPauseIsNotInTheHistory(t *testing.T) {
 		want(2*time.Second, suspect)
 	})
 }
+
+// Recurring pauses must neither revive a dead node nor keep it from failing.
+func TestSilenceOutlastsPauses(t *testing.T) {
+	for _, between := range []time.Duration{2 * time.Second, 15 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t)
+			mustBeat(t, c.session(t), firstBeat(1, 1))
+			for ran := between; ran < time.Minute; ran += between {
+				c.tickFor(between)
+				time.Sleep(time.Hour)
+				status, _ := c.tracker.Node(c.View(), 1, time.Now())
+				silence := c.tracker.Silence(status, time.Now())
+				if ran >= 15*time.Second && (status.State != down || !c.tracker.HasFailed(1, time.Now()) || silence < ran*2/3 || silence > ran) {
+					t.Fatalf("after %s with a pause every %s, the node is %v, and silent for %s", ran, between, status.State, silence)
+				}
+			}
+		})
+	}
+}
