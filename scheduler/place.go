@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"cmp"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 
@@ -87,10 +88,15 @@ func (p Policy) Place(nodes []NodeLoad, req Request) ([][]Assignment, error) {
 		p = policies[0]
 	}
 	t := newTablePlacement(p, s.domains(), chosen, req, replicas)
+	random := rand.New(rand.NewPCG(req.Rotation, 0))
+	if replicas > 1 {
+		t.addJitter(random)
+	}
 	if !t.placeReplicas() {
 		t = newTablePlacement(p, s.domains(), chosen, req, replicas)
 		t.placeByFreeCapacity()
 	}
+	t.spreadPartners(random)
 	t.chooseLeaders()
 	return t.assignments(), nil
 }
