@@ -23,19 +23,19 @@ import (
 //   - served: the last region has a lease.
 //   - written: the dead node has left the in-sync set of each region that it led.
 func BenchmarkFailover(b *testing.B) {
-	for _, led := range []uint32{500, 10_000} {
-		b.Run(fmt.Sprint(led), func(b *testing.B) {
+	for _, size := range []struct{ led, perTable uint32 }{{500, 500}, {10_000, 4}, {10_000, 500}, {10_000, 4000}} {
+		b.Run(fmt.Sprintf("%d/tables-of-%d", size.led, size.perTable), func(b *testing.B) {
 			for range b.N {
-				benchmarkFailover(b, led)
+				benchmarkFailover(b, size.led, size.perTable)
 			}
 		})
 	}
 }
 
-func benchmarkFailover(b *testing.B, led uint32) {
+func benchmarkFailover(b *testing.B, led, regionsPerTable uint32) {
 	s, cluster := startCluster(b)
 	defer s.Close()
-	h := &HeartbeatBenchmark{Nodes: 4, ReplicasPerNode: 3 * led, Replicas: 3, RegionsPerTable: 500}
+	h := &HeartbeatBenchmark{Nodes: 4, ReplicasPerNode: 3 * led, Replicas: 3, RegionsPerTable: regionsPerTable}
 	p, err := NewRunner("failover", h, Options{Clients: 1, Conns: 1, Duration: time.Second, Timeout: time.Minute, Keep: true})
 	if err != nil {
 		b.Fatal(err)

@@ -38,6 +38,10 @@ type heartbeatNode struct {
 	// replicas holds the simulated replicas. Instructions replace the slice (copy-on-write), but
 	// the load counters are updated in place.
 	replicas []*metasrvpb.RegionStat
+	// copied is true if no report shares replicas. positions has the index of each replica id in
+	// it, or is nil until an instruction needs it.
+	copied    bool
+	positions map[uint64]int
 	// firstBusyReplica is the index of the first replica that receives simulated writes. collected
 	// counts the heartbeat reports.
 	firstBusyReplica, collected int
@@ -175,6 +179,7 @@ func (n *heartbeatNode) collectReport(context.Context) (client.HeartbeatReport, 
 		r.ApproximateSize += 1000 * wcusPerHeartbeat
 		r.LogEpoch, r.LogSequence = r.LeaderEpoch, r.LogSequence+wcusPerHeartbeat
 	}
+	n.copied = false
 	return client.HeartbeatReport{
 		NodeStat:    &metasrvpb.NodeStat{RegionNum: uint64(len(n.replicas)), Wcus: uint64(count)},
 		RegionStats: n.replicas,
@@ -218,12 +223,19 @@ func (n *heartbeatNode) executeInstruction(_ context.Context, instruction *metas
 // upsertReplica sets the role and the configuration of a replica, and creates the replica if it
 // doesn't exist. n.mu is held.
 func (n *heartbeatNode) upsertReplica(replica uint64, c *metasrvpb.RegionConfig, role metasrvpb.ReplicaRole) *metasrvpb.RegionStat {
-	n.replicas = slices.Clone(n.replicas)
-	at := slices.IndexFunc(n.replicas, func(r *metasrvpb.RegionStat) bool {
-		return r.RegionId == c.GetRegionId() && r.ReplicaId == replica
-	})
-	if at < 0 {
+	if !n.copied {
+		n.replicas, n.copied = slices.Clone(n.replicas), true
+	}
+	if n.positions == nil {
+		n.positions = make(map[uint64]int, len(n.replicas))
+		for i, r := range n.replicas {
+			n.positions[r.ReplicaId] = i
+		}
+	}
+	at, exists := n.positions[replica]
+	if !exists {
 		at = len(n.replicas)
+		n.positions[replica] = at
 		n.replicas = append(n.replicas, &metasrvpb.RegionStat{RegionId: c.GetRegionId(), ReplicaId: replica})
 	}
 	stat := proto.CloneOf(n.replicas[at])
@@ -244,7 +256,7 @@ func (n *heartbeatNode) dropReplica(d *metasrvpb.DropRegion) {
 		}
 	}
 	if len(list) < len(n.replicas) {
-		n.replicas = list
+		n.replicas, n.positions = list, nil
 		n.keeper.Stop(metasrv.RegionID(d.GetRegionId()))
 	}
 }
