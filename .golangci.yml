@@ -311,6 +311,8 @@ linters:
             - github.com/metasrv/metasrv/config
             - github.com/metasrv/metasrv/heartbeat
             - github.com/metasrv/metasrv/internal/nodehealth
+            - github.com/metasrv/metasrv/internal/stops
+            - github.com/metasrv/metasrv/internal/timers
             - github.com/metasrv/metasrv/internal/watermark
             - github.com/metasrv/metasrv/lock
             - github.com/metasrv/metasrv/procedure
@@ -586,7 +588,7 @@ linters:
       - linters: [lll]
         source: ^\s*([^/\s]|/[^/]|//(go:|nolint))
       # What is pure is listed once more because forbidigo has no files of its own.
-      - path-except: ^(catalog|router|kv|lock|config|auth|internal/watermark|raftfsm/machine|scheduler/decision)/|^(heartbeat|procedure|audit)/(apply|applier|record|keys|kind)[^/]*\.go$
+      - path-except: ^(catalog|router|kv|lock|config|auth|internal/watermark|raftfsm/machine|scheduler/decision)/|^(heartbeat|procedure|audit|internal/timers|internal/stops)/(apply|applier|record|keys|kind)[^/]*\.go$
         linters: [forbidigo]
         text: apply code is pure
       - path-except: ^cmd/metactl/

@@ -159,9 +159,14 @@ var (
 	// ErrNoLease: the node leads the region but has no lease at the moment. Nothing was written.
 	// Retry.
 	ErrNoLease = defineError(KindUnavailable, "NO_LEASE")
+	// ErrTooFewInSync: the region has fewer in-sync replicas than its table requires for a write.
+	// Nothing was written. Retry.
+	ErrTooFewInSync = defineError(KindUnavailable, "TOO_FEW_IN_SYNC_REPLICAS")
 
 	// ErrNodeDraining: the node can't accept replicas, because it is draining or drained.
 	ErrNodeDraining = defineError(KindFailedPrecondition, "NODE_DRAINING")
+	// ErrStopsChanged: the reservations of stops have changed since the command was planned.
+	ErrStopsChanged = defineError(KindAborted, "STOPS_CHANGED")
 	// ErrNodeNotDrained: the node can't be removed, because it has replicas.
 	ErrNodeNotDrained = defineError(KindFailedPrecondition, "NODE_NOT_DRAINED")
 	// ErrTooManyNodes: the maximum number of nodes is registered.

@@ -83,6 +83,9 @@ func descriptorsOf(path protopath.Values) []protoreflect.Descriptor {
 		field = path.Index(-2).Step.FieldDescriptor()
 	}
 	found := []protoreflect.Descriptor{field}
+	if field.FullName() == "metasrv.v1.NodeInfo.abilities" {
+		return found // members store unknown abilities, because datanodes may be newer
+	}
 	if number, is := last.Value.Interface().(protoreflect.EnumNumber); is && field.Enum() != nil {
 		if value := field.Enum().Values().ByNumber(number); value != nil {
 			found = append(found, value)

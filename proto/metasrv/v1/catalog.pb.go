@@ -1162,11 +1162,13 @@ func (x *GetTableRequest) GetTableId() uint64 {
 }
 
 type GetTableResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Header        *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	Table         *Table                 `protobuf:"bytes,2,opt,name=table,proto3" json:"table,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	Table  *Table                 `protobuf:"bytes,2,opt,name=table,proto3" json:"table,omitempty"`
+	// The number of in-sync replicas that a write needs. Absent if the table has no minimum.
+	MinInSyncReplicas *uint32 `protobuf:"varint,3,opt,name=min_in_sync_replicas,json=minInSyncReplicas,proto3,oneof" json:"min_in_sync_replicas,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *GetTableResponse) Reset() {
@@ -1211,6 +1213,13 @@ func (x *GetTableResponse) GetTable() *Table {
 		return x.Table
 	}
 	return nil
+}
+
+func (x *GetTableResponse) GetMinInSyncReplicas() uint32 {
+	if x != nil && x.MinInSyncReplicas != nil {
+		return *x.MinInSyncReplicas
+	}
+	return 0
 }
 
 type ListTablesRequest struct {
@@ -1500,7 +1509,8 @@ type ChangeTableResponse struct {
 	Table  *Table                 `protobuf:"bytes,2,opt,name=table,proto3" json:"table,omitempty"`
 	// Routes from this version on have the changes.
 	RouteVersion uint64 `protobuf:"varint,3,opt,name=route_version,json=routeVersion,proto3" json:"route_version,omitempty"`
-	// The placement rules and the exclusion that match only a former name of the table (human-readable).
+	// Effects that may be unintended, such as placement rules that match only a former name of the
+	// table (human-readable).
 	Warnings      []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2489,10 +2499,12 @@ const file_metasrv_v1_catalog_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x124\n" +
 	"\n" +
 	"table_name\x18\x02 \x01(\v2\x15.metasrv.v1.TableNameR\ttableName\x12\x19\n" +
-	"\btable_id\x18\x03 \x01(\x04R\atableId\"o\n" +
+	"\btable_id\x18\x03 \x01(\x04R\atableId\"\xbe\x01\n" +
 	"\x10GetTableResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12'\n" +
-	"\x05table\x18\x02 \x01(\v2\x11.metasrv.v1.TableR\x05table\"\xe3\x02\n" +
+	"\x05table\x18\x02 \x01(\v2\x11.metasrv.v1.TableR\x05table\x124\n" +
+	"\x14min_in_sync_replicas\x18\x03 \x01(\rH\x00R\x11minInSyncReplicas\x88\x01\x01B\x17\n" +
+	"\x15_min_in_sync_replicas\"\xe3\x02\n" +
 	"\x11ListTablesRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12!\n" +
 	"\fcatalog_name\x18\x02 \x01(\tR\vcatalogName\x12\x1f\n" +
@@ -2775,6 +2787,7 @@ func file_metasrv_v1_catalog_proto_init() {
 	file_metasrv_v1_header_proto_init()
 	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_table_proto_init()
+	file_metasrv_v1_catalog_proto_msgTypes[19].OneofWrappers = []any{}
 	file_metasrv_v1_catalog_proto_msgTypes[21].OneofWrappers = []any{}
 	file_metasrv_v1_catalog_proto_msgTypes[35].OneofWrappers = []any{
 		(*CatalogEvent_Catalog)(nil),

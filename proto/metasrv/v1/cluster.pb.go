@@ -2358,8 +2358,14 @@ type StatsResponse struct {
 	LostRemedy     *RegionRemedy `protobuf:"bytes,25,opt,name=lost_remedy,json=lostRemedy,proto3" json:"lost_remedy,omitempty"`
 	UnservedRemedy *RegionRemedy `protobuf:"bytes,26,opt,name=unserved_remedy,json=unservedRemedy,proto3" json:"unserved_remedy,omitempty"`
 	ShortRemedy    *RegionRemedy `protobuf:"bytes,27,opt,name=short_remedy,json=shortRemedy,proto3" json:"short_remedy,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Short regions that refuse writes, because they have fewer in-sync replicas than their table
+	// requires, and the remedy that fixes the most of them. Absent if there are none.
+	ReadOnlyRegions *uint64       `protobuf:"varint,28,opt,name=read_only_regions,json=readOnlyRegions,proto3,oneof" json:"read_only_regions,omitempty"`
+	ReadOnlyRemedy  *RegionRemedy `protobuf:"bytes,29,opt,name=read_only_remedy,json=readOnlyRemedy,proto3,oneof" json:"read_only_remedy,omitempty"`
+	// Absent if no replica has to be rebuilt.
+	Repair        *RepairProgress `protobuf:"bytes,30,opt,name=repair,proto3,oneof" json:"repair,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatsResponse) Reset() {
@@ -2518,6 +2524,134 @@ func (x *StatsResponse) GetShortRemedy() *RegionRemedy {
 	return nil
 }
 
+func (x *StatsResponse) GetReadOnlyRegions() uint64 {
+	if x != nil && x.ReadOnlyRegions != nil {
+		return *x.ReadOnlyRegions
+	}
+	return 0
+}
+
+func (x *StatsResponse) GetReadOnlyRemedy() *RegionRemedy {
+	if x != nil {
+		return x.ReadOnlyRemedy
+	}
+	return nil
+}
+
+func (x *StatsResponse) GetRepair() *RepairProgress {
+	if x != nil {
+		return x.Repair
+	}
+	return nil
+}
+
+// RepairProgress describes the replicas that metasrv rebuilds by itself.
+type RepairProgress struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The replicas that are not rebuilt yet, and the bytes that are left to copy.
+	Replicas uint64 `protobuf:"varint,1,opt,name=replicas,proto3" json:"replicas,omitempty"`
+	Bytes    uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// The number of copies under way.
+	Running uint64 `protobuf:"varint,3,opt,name=running,proto3" json:"running,omitempty"`
+	// The time until the first repair is due, in ms. 0: it is due.
+	BeginsInMs uint64 `protobuf:"varint,4,opt,name=begins_in_ms,json=beginsInMs,proto3" json:"begins_in_ms,omitempty"`
+	// The estimated time from then until the last copy ends, in ms.
+	DurationMs uint64 `protobuf:"varint,5,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
+	// The copy speed of one datanode that the estimate assumes. 0: the speed was measured.
+	AssumedBytesPerSecond uint64 `protobuf:"varint,6,opt,name=assumed_bytes_per_second,json=assumedBytesPerSecond,proto3" json:"assumed_bytes_per_second,omitempty"`
+	// Why some or all repairs can't start (human-readable), and the command that lets them, if any.
+	Obstacle        string `protobuf:"bytes,7,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	ObstacleCommand string `protobuf:"bytes,8,opt,name=obstacle_command,json=obstacleCommand,proto3" json:"obstacle_command,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *RepairProgress) Reset() {
+	*x = RepairProgress{}
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RepairProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RepairProgress) ProtoMessage() {}
+
+func (x *RepairProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RepairProgress.ProtoReflect.Descriptor instead.
+func (*RepairProgress) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *RepairProgress) GetReplicas() uint64 {
+	if x != nil {
+		return x.Replicas
+	}
+	return 0
+}
+
+func (x *RepairProgress) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *RepairProgress) GetRunning() uint64 {
+	if x != nil {
+		return x.Running
+	}
+	return 0
+}
+
+func (x *RepairProgress) GetBeginsInMs() uint64 {
+	if x != nil {
+		return x.BeginsInMs
+	}
+	return 0
+}
+
+func (x *RepairProgress) GetDurationMs() uint64 {
+	if x != nil {
+		return x.DurationMs
+	}
+	return 0
+}
+
+func (x *RepairProgress) GetAssumedBytesPerSecond() uint64 {
+	if x != nil {
+		return x.AssumedBytesPerSecond
+	}
+	return 0
+}
+
+func (x *RepairProgress) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
+}
+
+func (x *RepairProgress) GetObstacleCommand() string {
+	if x != nil {
+		return x.ObstacleCommand
+	}
+	return ""
+}
+
 // RegionRemedy is a step that helps regions with a problem.
 type RegionRemedy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2531,14 +2665,16 @@ type RegionRemedy struct {
 	// an earlier state of the same storage.
 	StorageUuid string `protobuf:"bytes,5,opt,name=storage_uuid,json=storageUuid,proto3" json:"storage_uuid,omitempty"`
 	// When the metasrv leader first saw regions in this condition, in milliseconds since 1970-01-01 UTC.
-	SinceMs       int64 `protobuf:"varint,6,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	SinceMs int64 `protobuf:"varint,6,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	// Set if the other datanodes can't take all replicas of node_id, so that a drain would not end.
+	DrainBlocked  *bool `protobuf:"varint,7,opt,name=drain_blocked,json=drainBlocked,proto3,oneof" json:"drain_blocked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RegionRemedy) Reset() {
 	*x = RegionRemedy{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2550,7 +2686,7 @@ func (x *RegionRemedy) String() string {
 func (*RegionRemedy) ProtoMessage() {}
 
 func (x *RegionRemedy) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2563,7 +2699,7 @@ func (x *RegionRemedy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionRemedy.ProtoReflect.Descriptor instead.
 func (*RegionRemedy) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RegionRemedy) GetStep() RegionStep {
@@ -2608,6 +2744,13 @@ func (x *RegionRemedy) GetSinceMs() int64 {
 	return 0
 }
 
+func (x *RegionRemedy) GetDrainBlocked() bool {
+	if x != nil && x.DrainBlocked != nil {
+		return *x.DrainBlocked
+	}
+	return false
+}
+
 type OpenSessionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Header        *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
@@ -2617,7 +2760,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2629,7 +2772,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2642,7 +2785,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *OpenSessionRequest) GetHeader() *RequestHeader {
@@ -2662,7 +2805,7 @@ type OpenSessionResponse struct {
 
 func (x *OpenSessionResponse) Reset() {
 	*x = OpenSessionResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2674,7 +2817,7 @@ func (x *OpenSessionResponse) String() string {
 func (*OpenSessionResponse) ProtoMessage() {}
 
 func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2687,7 +2830,7 @@ func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*OpenSessionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *OpenSessionResponse) GetHeader() *ResponseHeader {
@@ -2714,7 +2857,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2726,7 +2869,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2739,7 +2882,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CloseSessionRequest) GetHeader() *RequestHeader {
@@ -2765,7 +2908,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2777,7 +2920,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2790,7 +2933,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CloseSessionResponse) GetHeader() *ResponseHeader {
@@ -2816,7 +2959,7 @@ type WatchNodesRequest struct {
 
 func (x *WatchNodesRequest) Reset() {
 	*x = WatchNodesRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2828,7 +2971,7 @@ func (x *WatchNodesRequest) String() string {
 func (*WatchNodesRequest) ProtoMessage() {}
 
 func (x *WatchNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2841,7 +2984,7 @@ func (x *WatchNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodesRequest.ProtoReflect.Descriptor instead.
 func (*WatchNodesRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *WatchNodesRequest) GetHeader() *RequestHeader {
@@ -2886,7 +3029,7 @@ type WatchNodesResponse struct {
 
 func (x *WatchNodesResponse) Reset() {
 	*x = WatchNodesResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2898,7 +3041,7 @@ func (x *WatchNodesResponse) String() string {
 func (*WatchNodesResponse) ProtoMessage() {}
 
 func (x *WatchNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2911,7 +3054,7 @@ func (x *WatchNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodesResponse.ProtoReflect.Descriptor instead.
 func (*WatchNodesResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *WatchNodesResponse) GetHeader() *ResponseHeader {
@@ -2950,7 +3093,7 @@ type NodeEvent struct {
 
 func (x *NodeEvent) Reset() {
 	*x = NodeEvent{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2962,7 +3105,7 @@ func (x *NodeEvent) String() string {
 func (*NodeEvent) ProtoMessage() {}
 
 func (x *NodeEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2975,7 +3118,7 @@ func (x *NodeEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeEvent.ProtoReflect.Descriptor instead.
 func (*NodeEvent) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *NodeEvent) GetRevision() uint64 {
@@ -3049,13 +3192,18 @@ type ClusterConfig struct {
 	ExtendedLeaseMs uint64 `protobuf:"varint,6,opt,name=extended_lease_ms,json=extendedLeaseMs,proto3" json:"extended_lease_ms,omitempty"`
 	// How long a dropped table can be undropped, in ms. Absent: its replicas are dropped at once.
 	DropRetentionMs *uint64 `protobuf:"varint,7,opt,name=drop_retention_ms,json=dropRetentionMs,proto3,oneof" json:"drop_retention_ms,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The number of in-sync replicas that a write needs, for tables without their own setting. A
+	// table with fewer replicas needs all of them. Absent: 1.
+	MinInSyncReplicas *uint32 `protobuf:"varint,8,opt,name=min_in_sync_replicas,json=minInSyncReplicas,proto3,oneof" json:"min_in_sync_replicas,omitempty"`
+	// The datanodes of one zone don't count towards max_failed_percent. Absent: false.
+	ZoneFailover  *bool `protobuf:"varint,9,opt,name=zone_failover,json=zoneFailover,proto3,oneof" json:"zone_failover,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClusterConfig) Reset() {
 	*x = ClusterConfig{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3067,7 +3215,7 @@ func (x *ClusterConfig) String() string {
 func (*ClusterConfig) ProtoMessage() {}
 
 func (x *ClusterConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3080,7 +3228,7 @@ func (x *ClusterConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterConfig.ProtoReflect.Descriptor instead.
 func (*ClusterConfig) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ClusterConfig) GetMaintenance() *MaintenanceMode {
@@ -3132,6 +3280,20 @@ func (x *ClusterConfig) GetDropRetentionMs() uint64 {
 	return 0
 }
 
+func (x *ClusterConfig) GetMinInSyncReplicas() uint32 {
+	if x != nil && x.MinInSyncReplicas != nil {
+		return *x.MinInSyncReplicas
+	}
+	return 0
+}
+
+func (x *ClusterConfig) GetZoneFailover() bool {
+	if x != nil && x.ZoneFailover != nil {
+		return *x.ZoneFailover
+	}
+	return false
+}
+
 // MaintenanceMode says why metasrv moves nothing on its own.
 type MaintenanceMode struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -3144,7 +3306,7 @@ type MaintenanceMode struct {
 
 func (x *MaintenanceMode) Reset() {
 	*x = MaintenanceMode{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3156,7 +3318,7 @@ func (x *MaintenanceMode) String() string {
 func (*MaintenanceMode) ProtoMessage() {}
 
 func (x *MaintenanceMode) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3169,7 +3331,7 @@ func (x *MaintenanceMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MaintenanceMode.ProtoReflect.Descriptor instead.
 func (*MaintenanceMode) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *MaintenanceMode) GetReason() string {
@@ -3195,7 +3357,7 @@ type GetConfigRequest struct {
 
 func (x *GetConfigRequest) Reset() {
 	*x = GetConfigRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3207,7 +3369,7 @@ func (x *GetConfigRequest) String() string {
 func (*GetConfigRequest) ProtoMessage() {}
 
 func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3220,7 +3382,7 @@ func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *GetConfigRequest) GetHeader() *RequestHeader {
@@ -3242,7 +3404,7 @@ type GetConfigResponse struct {
 
 func (x *GetConfigResponse) Reset() {
 	*x = GetConfigResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3254,7 +3416,7 @@ func (x *GetConfigResponse) String() string {
 func (*GetConfigResponse) ProtoMessage() {}
 
 func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3267,7 +3429,7 @@ func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetConfigResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *GetConfigResponse) GetHeader() *ResponseHeader {
@@ -3306,7 +3468,7 @@ type FailoverStatus struct {
 
 func (x *FailoverStatus) Reset() {
 	*x = FailoverStatus{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3318,7 +3480,7 @@ func (x *FailoverStatus) String() string {
 func (*FailoverStatus) ProtoMessage() {}
 
 func (x *FailoverStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3331,7 +3493,7 @@ func (x *FailoverStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailoverStatus.ProtoReflect.Descriptor instead.
 func (*FailoverStatus) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *FailoverStatus) GetPaused() string {
@@ -3366,6 +3528,8 @@ type ConfigureRequest struct {
 	//	*ConfigureRequest_LeaseMs
 	//	*ConfigureRequest_RepairAfterMs
 	//	*ConfigureRequest_DropRetentionMs
+	//	*ConfigureRequest_MinInSyncReplicas
+	//	*ConfigureRequest_ZoneFailover
 	Change        isConfigureRequest_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3373,7 +3537,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3385,7 +3549,7 @@ func (x *ConfigureRequest) String() string {
 func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3398,7 +3562,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{37}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ConfigureRequest) GetHeader() *RequestHeader {
@@ -3469,6 +3633,24 @@ func (x *ConfigureRequest) GetDropRetentionMs() uint64 {
 	return 0
 }
 
+func (x *ConfigureRequest) GetMinInSyncReplicas() uint32 {
+	if x != nil {
+		if x, ok := x.Change.(*ConfigureRequest_MinInSyncReplicas); ok {
+			return x.MinInSyncReplicas
+		}
+	}
+	return 0
+}
+
+func (x *ConfigureRequest) GetZoneFailover() bool {
+	if x != nil {
+		if x, ok := x.Change.(*ConfigureRequest_ZoneFailover); ok {
+			return x.ZoneFailover
+		}
+	}
+	return false
+}
+
 type isConfigureRequest_Change interface {
 	isConfigureRequest_Change()
 }
@@ -3503,6 +3685,15 @@ type ConfigureRequest_DropRetentionMs struct {
 	DropRetentionMs uint64 `protobuf:"varint,7,opt,name=drop_retention_ms,json=dropRetentionMs,proto3,oneof"`
 }
 
+type ConfigureRequest_MinInSyncReplicas struct {
+	// At least 1. It also applies to existing tables.
+	MinInSyncReplicas uint32 `protobuf:"varint,8,opt,name=min_in_sync_replicas,json=minInSyncReplicas,proto3,oneof"`
+}
+
+type ConfigureRequest_ZoneFailover struct {
+	ZoneFailover bool `protobuf:"varint,9,opt,name=zone_failover,json=zoneFailover,proto3,oneof"`
+}
+
 func (*ConfigureRequest_BeginMaintenance) isConfigureRequest_Change() {}
 
 func (*ConfigureRequest_EndMaintenance) isConfigureRequest_Change() {}
@@ -3515,6 +3706,10 @@ func (*ConfigureRequest_RepairAfterMs) isConfigureRequest_Change() {}
 
 func (*ConfigureRequest_DropRetentionMs) isConfigureRequest_Change() {}
 
+func (*ConfigureRequest_MinInSyncReplicas) isConfigureRequest_Change() {}
+
+func (*ConfigureRequest_ZoneFailover) isConfigureRequest_Change() {}
+
 // EndMaintenance ends maintenance mode.
 type EndMaintenance struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3524,7 +3719,7 @@ type EndMaintenance struct {
 
 func (x *EndMaintenance) Reset() {
 	*x = EndMaintenance{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3536,7 +3731,7 @@ func (x *EndMaintenance) String() string {
 func (*EndMaintenance) ProtoMessage() {}
 
 func (x *EndMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3549,7 +3744,7 @@ func (x *EndMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndMaintenance.ProtoReflect.Descriptor instead.
 func (*EndMaintenance) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{38}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 type ConfigureResponse struct {
@@ -3562,7 +3757,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3574,7 +3769,7 @@ func (x *ConfigureResponse) String() string {
 func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3587,7 +3782,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{39}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ConfigureResponse) GetHeader() *ResponseHeader {
@@ -3617,7 +3812,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3629,7 +3824,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3642,7 +3837,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{40}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ListGroupsRequest) GetHeader() *RequestHeader {
@@ -3680,7 +3875,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3692,7 +3887,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3705,7 +3900,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{41}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ListGroupsResponse) GetHeader() *ResponseHeader {
@@ -3749,7 +3944,7 @@ type GroupInfo struct {
 
 func (x *GroupInfo) Reset() {
 	*x = GroupInfo{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3761,7 +3956,7 @@ func (x *GroupInfo) String() string {
 func (*GroupInfo) ProtoMessage() {}
 
 func (x *GroupInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3774,7 +3969,7 @@ func (x *GroupInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupInfo.ProtoReflect.Descriptor instead.
 func (*GroupInfo) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{42}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *GroupInfo) GetStatus() *GroupStatus {
@@ -3827,7 +4022,7 @@ type ElectGroupWriterRequest struct {
 
 func (x *ElectGroupWriterRequest) Reset() {
 	*x = ElectGroupWriterRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3839,7 +4034,7 @@ func (x *ElectGroupWriterRequest) String() string {
 func (*ElectGroupWriterRequest) ProtoMessage() {}
 
 func (x *ElectGroupWriterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3852,7 +4047,7 @@ func (x *ElectGroupWriterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectGroupWriterRequest.ProtoReflect.Descriptor instead.
 func (*ElectGroupWriterRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{43}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ElectGroupWriterRequest) GetHeader() *RequestHeader {
@@ -3893,7 +4088,7 @@ type ElectGroupWriterResponse struct {
 
 func (x *ElectGroupWriterResponse) Reset() {
 	*x = ElectGroupWriterResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3905,7 +4100,7 @@ func (x *ElectGroupWriterResponse) String() string {
 func (*ElectGroupWriterResponse) ProtoMessage() {}
 
 func (x *ElectGroupWriterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3918,7 +4113,7 @@ func (x *ElectGroupWriterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectGroupWriterResponse.ProtoReflect.Descriptor instead.
 func (*ElectGroupWriterResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{44}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ElectGroupWriterResponse) GetHeader() *ResponseHeader {
@@ -3961,7 +4156,7 @@ type GetLoadRequest struct {
 
 func (x *GetLoadRequest) Reset() {
 	*x = GetLoadRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3973,7 +4168,7 @@ func (x *GetLoadRequest) String() string {
 func (*GetLoadRequest) ProtoMessage() {}
 
 func (x *GetLoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3986,7 +4181,7 @@ func (x *GetLoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadRequest.ProtoReflect.Descriptor instead.
 func (*GetLoadRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{45}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *GetLoadRequest) GetHeader() *RequestHeader {
@@ -4099,7 +4294,7 @@ type GetLoadResponse struct {
 
 func (x *GetLoadResponse) Reset() {
 	*x = GetLoadResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4111,7 +4306,7 @@ func (x *GetLoadResponse) String() string {
 func (*GetLoadResponse) ProtoMessage() {}
 
 func (x *GetLoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4124,7 +4319,7 @@ func (x *GetLoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadResponse.ProtoReflect.Descriptor instead.
 func (*GetLoadResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{46}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *GetLoadResponse) GetHeader() *ResponseHeader {
@@ -4196,7 +4391,7 @@ type LoadRate struct {
 
 func (x *LoadRate) Reset() {
 	*x = LoadRate{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[47]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4208,7 +4403,7 @@ func (x *LoadRate) String() string {
 func (*LoadRate) ProtoMessage() {}
 
 func (x *LoadRate) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[47]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4221,7 +4416,7 @@ func (x *LoadRate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRate.ProtoReflect.Descriptor instead.
 func (*LoadRate) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{47}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *LoadRate) GetRcusPerSecond() float64 {
@@ -4255,7 +4450,7 @@ type LoadInterval struct {
 
 func (x *LoadInterval) Reset() {
 	*x = LoadInterval{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[48]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4267,7 +4462,7 @@ func (x *LoadInterval) String() string {
 func (*LoadInterval) ProtoMessage() {}
 
 func (x *LoadInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[48]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4280,7 +4475,7 @@ func (x *LoadInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadInterval.ProtoReflect.Descriptor instead.
 func (*LoadInterval) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{48}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *LoadInterval) GetStartMs() int64 {
@@ -4329,7 +4524,7 @@ type LoadForecast struct {
 
 func (x *LoadForecast) Reset() {
 	*x = LoadForecast{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[49]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4341,7 +4536,7 @@ func (x *LoadForecast) String() string {
 func (*LoadForecast) ProtoMessage() {}
 
 func (x *LoadForecast) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[49]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4354,7 +4549,7 @@ func (x *LoadForecast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadForecast.ProtoReflect.Descriptor instead.
 func (*LoadForecast) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{49}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *LoadForecast) GetAheadMs() uint64 {
@@ -4398,7 +4593,7 @@ type ListLoadsRequest struct {
 
 func (x *ListLoadsRequest) Reset() {
 	*x = ListLoadsRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[50]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4410,7 +4605,7 @@ func (x *ListLoadsRequest) String() string {
 func (*ListLoadsRequest) ProtoMessage() {}
 
 func (x *ListLoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[50]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4423,7 +4618,7 @@ func (x *ListLoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLoadsRequest.ProtoReflect.Descriptor instead.
 func (*ListLoadsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{50}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ListLoadsRequest) GetHeader() *RequestHeader {
@@ -4461,7 +4656,7 @@ type ListLoadsResponse struct {
 
 func (x *ListLoadsResponse) Reset() {
 	*x = ListLoadsResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[51]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4473,7 +4668,7 @@ func (x *ListLoadsResponse) String() string {
 func (*ListLoadsResponse) ProtoMessage() {}
 
 func (x *ListLoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[51]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4486,7 +4681,7 @@ func (x *ListLoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLoadsResponse.ProtoReflect.Descriptor instead.
 func (*ListLoadsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{51}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ListLoadsResponse) GetHeader() *ResponseHeader {
@@ -4531,7 +4726,7 @@ type RegionLoads struct {
 
 func (x *RegionLoads) Reset() {
 	*x = RegionLoads{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[52]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4543,7 +4738,7 @@ func (x *RegionLoads) String() string {
 func (*RegionLoads) ProtoMessage() {}
 
 func (x *RegionLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[52]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4556,7 +4751,7 @@ func (x *RegionLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionLoads.ProtoReflect.Descriptor instead.
 func (*RegionLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{52}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RegionLoads) GetRegionId() uint64 {
@@ -4606,7 +4801,7 @@ var File_metasrv_v1_cluster_proto protoreflect.FileDescriptor
 const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x18metasrv/v1/cluster.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x15metasrv/v1/load.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x1ametasrv/v1/procedure.proto\x1a\x19metasrv/v1/recovery.proto\x1a\x16metasrv/v1/table.proto\"B\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x15metasrv/v1/load.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x1ametasrv/v1/procedure.proto\x1a\x19metasrv/v1/recovery.proto\x1a\x15metasrv/v1/stop.proto\x1a\x16metasrv/v1/table.proto\"B\n" +
 	"\rStatusRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xe8\b\n" +
 	"\x0eStatusResponse\x122\n" +
@@ -4780,7 +4975,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x06region\x18\x02 \x01(\v2\x16.metasrv.v1.RegionInfoR\x06region\x123\n" +
 	"\tprocedure\x18\x03 \x01(\v2\x15.metasrv.v1.ProcedureR\tprocedure\"A\n" +
 	"\fStatsRequest\x121\n" +
-	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xf9\x05\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xe2\a\n" +
 	"\rStatsResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x1a\n" +
 	"\bcatalogs\x18\x02 \x01(\x04R\bcatalogs\x12\x18\n" +
@@ -4803,15 +4998,34 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\vlost_remedy\x18\x19 \x01(\v2\x18.metasrv.v1.RegionRemedyR\n" +
 	"lostRemedy\x12A\n" +
 	"\x0funserved_remedy\x18\x1a \x01(\v2\x18.metasrv.v1.RegionRemedyR\x0eunservedRemedy\x12;\n" +
-	"\fshort_remedy\x18\x1b \x01(\v2\x18.metasrv.v1.RegionRemedyR\vshortRemedyB\x14\n" +
-	"\x12_datanode_failures\"\xc8\x01\n" +
+	"\fshort_remedy\x18\x1b \x01(\v2\x18.metasrv.v1.RegionRemedyR\vshortRemedy\x12/\n" +
+	"\x11read_only_regions\x18\x1c \x01(\x04H\x01R\x0freadOnlyRegions\x88\x01\x01\x12G\n" +
+	"\x10read_only_remedy\x18\x1d \x01(\v2\x18.metasrv.v1.RegionRemedyH\x02R\x0ereadOnlyRemedy\x88\x01\x01\x127\n" +
+	"\x06repair\x18\x1e \x01(\v2\x1a.metasrv.v1.RepairProgressH\x03R\x06repair\x88\x01\x01B\x14\n" +
+	"\x12_datanode_failuresB\x14\n" +
+	"\x12_read_only_regionsB\x13\n" +
+	"\x11_read_only_remedyB\t\n" +
+	"\a_repair\"\x9f\x02\n" +
+	"\x0eRepairProgress\x12\x1a\n" +
+	"\breplicas\x18\x01 \x01(\x04R\breplicas\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x18\n" +
+	"\arunning\x18\x03 \x01(\x04R\arunning\x12 \n" +
+	"\fbegins_in_ms\x18\x04 \x01(\x04R\n" +
+	"beginsInMs\x12\x1f\n" +
+	"\vduration_ms\x18\x05 \x01(\x04R\n" +
+	"durationMs\x127\n" +
+	"\x18assumed_bytes_per_second\x18\x06 \x01(\x04R\x15assumedBytesPerSecond\x12\x1a\n" +
+	"\bobstacle\x18\a \x01(\tR\bobstacle\x12)\n" +
+	"\x10obstacle_command\x18\b \x01(\tR\x0fobstacleCommand\"\x84\x02\n" +
 	"\fRegionRemedy\x12*\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x16.metasrv.v1.RegionStepR\x04step\x12\x18\n" +
 	"\aregions\x18\x02 \x01(\x04R\aregions\x12\x1b\n" +
 	"\tregion_id\x18\x03 \x01(\x04R\bregionId\x12\x17\n" +
 	"\anode_id\x18\x04 \x01(\x04R\x06nodeId\x12!\n" +
 	"\fstorage_uuid\x18\x05 \x01(\tR\vstorageUuid\x12\x19\n" +
-	"\bsince_ms\x18\x06 \x01(\x03R\asinceMs\"G\n" +
+	"\bsince_ms\x18\x06 \x01(\x03R\asinceMs\x12(\n" +
+	"\rdrain_blocked\x18\a \x01(\bH\x00R\fdrainBlocked\x88\x01\x01B\x10\n" +
+	"\x0e_drain_blocked\"G\n" +
 	"\x12OpenSessionRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"c\n" +
 	"\x13OpenSessionResponse\x122\n" +
@@ -4837,7 +5051,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"registered\x18\x02 \x01(\v2\x10.metasrv.v1.NodeH\x00R\n" +
 	"registered\x12,\n" +
 	"\aremoved\x18\x03 \x01(\v2\x10.metasrv.v1.NodeH\x00R\aremovedB\b\n" +
-	"\x06change\"\xdc\x02\n" +
+	"\x06change\"\xe7\x03\n" +
 	"\rClusterConfig\x12=\n" +
 	"\vmaintenance\x18\x01 \x01(\v2\x1b.metasrv.v1.MaintenanceModeR\vmaintenance\x12,\n" +
 	"\x12max_failed_percent\x18\x02 \x01(\rR\x10maxFailedPercent\x12\x19\n" +
@@ -4845,8 +5059,12 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x10longest_lease_ms\x18\x04 \x01(\x04R\x0elongestLeaseMs\x12&\n" +
 	"\x0frepair_after_ms\x18\x05 \x01(\x04R\rrepairAfterMs\x12*\n" +
 	"\x11extended_lease_ms\x18\x06 \x01(\x04R\x0fextendedLeaseMs\x12/\n" +
-	"\x11drop_retention_ms\x18\a \x01(\x04H\x00R\x0fdropRetentionMs\x88\x01\x01B\x14\n" +
-	"\x12_drop_retention_ms\"D\n" +
+	"\x11drop_retention_ms\x18\a \x01(\x04H\x00R\x0fdropRetentionMs\x88\x01\x01\x124\n" +
+	"\x14min_in_sync_replicas\x18\b \x01(\rH\x01R\x11minInSyncReplicas\x88\x01\x01\x12(\n" +
+	"\rzone_failover\x18\t \x01(\bH\x02R\fzoneFailover\x88\x01\x01B\x14\n" +
+	"\x12_drop_retention_msB\x17\n" +
+	"\x15_min_in_sync_replicasB\x10\n" +
+	"\x0e_zone_failover\"D\n" +
 	"\x0fMaintenanceMode\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x19\n" +
 	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"E\n" +
@@ -4859,7 +5077,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x0eFailoverStatus\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\tR\x06paused\x12&\n" +
 	"\x0ffailed_node_ids\x18\x02 \x03(\x04R\rfailedNodeIds\x124\n" +
-	"\x16regions_without_leader\x18\x03 \x01(\x04R\x14regionsWithoutLeader\"\x87\x03\n" +
+	"\x16regions_without_leader\x18\x03 \x01(\x04R\x14regionsWithoutLeader\"\xe1\x03\n" +
 	"\x10ConfigureRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12J\n" +
 	"\x11begin_maintenance\x18\x02 \x01(\v2\x1b.metasrv.v1.MaintenanceModeH\x00R\x10beginMaintenance\x12E\n" +
@@ -4867,7 +5085,9 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x12max_failed_percent\x18\x04 \x01(\rH\x00R\x10maxFailedPercent\x12\x1b\n" +
 	"\blease_ms\x18\x05 \x01(\x04H\x00R\aleaseMs\x12(\n" +
 	"\x0frepair_after_ms\x18\x06 \x01(\x04H\x00R\rrepairAfterMs\x12,\n" +
-	"\x11drop_retention_ms\x18\a \x01(\x04H\x00R\x0fdropRetentionMsB\b\n" +
+	"\x11drop_retention_ms\x18\a \x01(\x04H\x00R\x0fdropRetentionMs\x121\n" +
+	"\x14min_in_sync_replicas\x18\b \x01(\rH\x00R\x11minInSyncReplicas\x12%\n" +
+	"\rzone_failover\x18\t \x01(\bH\x00R\fzoneFailoverB\b\n" +
 	"\x06change\"\x10\n" +
 	"\x0eEndMaintenance\"z\n" +
 	"\x11ConfigureResponse\x122\n" +
@@ -4978,7 +5198,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x16REGION_STEP_AWAIT_NODE\x10\b\x12 \n" +
 	"\x1cREGION_STEP_COMPARE_REPLICAS\x10\t\x12\x18\n" +
 	"\x14REGION_STEP_FIX_NODE\x10\n" +
-	"2\xa4\x1e\n" +
+	"2\xf8 \n" +
 	"\aCluster\x12_\n" +
 	"\x06Status\x12\x19.metasrv.v1.StatusRequest\x1a\x1a.metasrv.v1.StatusResponse\"\x1e\x92\x87$\x1a\b\x04\x10\x05\x18\x01 \x01(\x02J\x0eGET /v1/status\x12o\n" +
 	"\vListMembers\x12\x1e.metasrv.v1.ListMembersRequest\x1a\x1f.metasrv.v1.ListMembersResponse\"\x1f\x92\x87$\x1b\b\x03\x10\x05\x18\x01 \x01(\x02J\x0fGET /v1/members\x12e\n" +
@@ -4997,7 +5217,10 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x0eListProcedures\x12!.metasrv.v1.ListProceduresRequest\x1a\".metasrv.v1.ListProceduresResponse\" \x92\x87$\x1c\b\x03\x10\x05\x18\x01 \x01J\x12GET /v1/procedures\x12\x82\x01\n" +
 	"\fGetProcedure\x12\x1f.metasrv.v1.GetProcedureRequest\x1a .metasrv.v1.GetProcedureResponse\"/\x92\x87$+\b\x03\x10\x05\x18\x01 \x01J!GET /v1/procedures/{procedure_id}\x12\xad\x01\n" +
 	"\x0fCancelProcedure\x12\".metasrv.v1.CancelProcedureRequest\x1a#.metasrv.v1.CancelProcedureResponse\"Q\x92\x87$M\b\x01\x10\x02\x18\x03 \x022\x18procedure {procedure_id}J)POST /v1/procedures/{procedure_id}/cancel\x12\x7f\n" +
-	"\x0eRecoverRegions\x12!.metasrv.v1.RecoverRegionsRequest\x1a\".metasrv.v1.RecoverRegionsResponse\"&\x92\x87$\"\b\x01\x10\x02\x18\x03 \x03J\x18POST /v1/regions/recover\x12\x8e\x01\n" +
+	"\x0eRecoverRegions\x12!.metasrv.v1.RecoverRegionsRequest\x1a\".metasrv.v1.RecoverRegionsResponse\"&\x92\x87$\"\b\x01\x10\x02\x18\x03 \x03J\x18POST /v1/regions/recover\x12j\n" +
+	"\tCheckStop\x12\x1c.metasrv.v1.CheckStopRequest\x1a\x1d.metasrv.v1.CheckStopResponse\" \x92\x87$\x1c\b\x01\x10\x05\x18\x01 \x01J\x12GET /v1/ok-to-stop\x12q\n" +
+	"\vReserveStop\x12\x1e.metasrv.v1.ReserveStopRequest\x1a\x1f.metasrv.v1.ReserveStopResponse\"!\x92\x87$\x1d\b\x01\x10\x02\x18\x03 \x03J\x13POST /v1/ok-to-stop\x12s\n" +
+	"\vReleaseStop\x12\x1e.metasrv.v1.ReleaseStopRequest\x1a\x1f.metasrv.v1.ReleaseStopResponse\"#\x92\x87$\x1f\b\x01\x10\x02\x18\x03 \x02J\x15DELETE /v1/ok-to-stop\x12\x8e\x01\n" +
 	"\vUndrainNode\x12\x1e.metasrv.v1.UndrainNodeRequest\x1a\x1f.metasrv.v1.UndrainNodeResponse\">\x92\x87$:\b\x01\x10\x02\x18\x03 \x022\x0enode {node_id}J POST /v1/nodes/{node_id}/undrain\x12f\n" +
 	"\tGetConfig\x12\x1c.metasrv.v1.GetConfigRequest\x1a\x1d.metasrv.v1.GetConfigResponse\"\x1c\x92\x87$\x18\b\x02\x10\x05\x18\x01 \x01J\x0eGET /v1/config\x12\xb7\x01\n" +
 	"\tConfigure\x12\x1c.metasrv.v1.ConfigureRequest\x1a\x1d.metasrv.v1.ConfigureResponse\"m\x92\x87$i\b\x01\x10\x02\x18\x03 \x02J\x0fPOST /v1/configJ&POST /v1/maintenance?begin_maintenanceJ&DELETE /v1/maintenance?end_maintenance\x12i\n" +
@@ -5025,7 +5248,7 @@ func file_metasrv_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_metasrv_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
+var file_metasrv_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
 var file_metasrv_v1_cluster_proto_goTypes = []any{
 	(ProblemSeverity)(0),              // 0: metasrv.v1.ProblemSeverity
 	(NodeState)(0),                    // 1: metasrv.v1.NodeState
@@ -5055,76 +5278,83 @@ var file_metasrv_v1_cluster_proto_goTypes = []any{
 	(*GetRegionResponse)(nil),         // 25: metasrv.v1.GetRegionResponse
 	(*StatsRequest)(nil),              // 26: metasrv.v1.StatsRequest
 	(*StatsResponse)(nil),             // 27: metasrv.v1.StatsResponse
-	(*RegionRemedy)(nil),              // 28: metasrv.v1.RegionRemedy
-	(*OpenSessionRequest)(nil),        // 29: metasrv.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),       // 30: metasrv.v1.OpenSessionResponse
-	(*CloseSessionRequest)(nil),       // 31: metasrv.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),      // 32: metasrv.v1.CloseSessionResponse
-	(*WatchNodesRequest)(nil),         // 33: metasrv.v1.WatchNodesRequest
-	(*WatchNodesResponse)(nil),        // 34: metasrv.v1.WatchNodesResponse
-	(*NodeEvent)(nil),                 // 35: metasrv.v1.NodeEvent
-	(*ClusterConfig)(nil),             // 36: metasrv.v1.ClusterConfig
-	(*MaintenanceMode)(nil),           // 37: metasrv.v1.MaintenanceMode
-	(*GetConfigRequest)(nil),          // 38: metasrv.v1.GetConfigRequest
-	(*GetConfigResponse)(nil),         // 39: metasrv.v1.GetConfigResponse
-	(*FailoverStatus)(nil),            // 40: metasrv.v1.FailoverStatus
-	(*ConfigureRequest)(nil),          // 41: metasrv.v1.ConfigureRequest
-	(*EndMaintenance)(nil),            // 42: metasrv.v1.EndMaintenance
-	(*ConfigureResponse)(nil),         // 43: metasrv.v1.ConfigureResponse
-	(*ListGroupsRequest)(nil),         // 44: metasrv.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),        // 45: metasrv.v1.ListGroupsResponse
-	(*GroupInfo)(nil),                 // 46: metasrv.v1.GroupInfo
-	(*ElectGroupWriterRequest)(nil),   // 47: metasrv.v1.ElectGroupWriterRequest
-	(*ElectGroupWriterResponse)(nil),  // 48: metasrv.v1.ElectGroupWriterResponse
-	(*GetLoadRequest)(nil),            // 49: metasrv.v1.GetLoadRequest
-	(*GetLoadResponse)(nil),           // 50: metasrv.v1.GetLoadResponse
-	(*LoadRate)(nil),                  // 51: metasrv.v1.LoadRate
-	(*LoadInterval)(nil),              // 52: metasrv.v1.LoadInterval
-	(*LoadForecast)(nil),              // 53: metasrv.v1.LoadForecast
-	(*ListLoadsRequest)(nil),          // 54: metasrv.v1.ListLoadsRequest
-	(*ListLoadsResponse)(nil),         // 55: metasrv.v1.ListLoadsResponse
-	(*RegionLoads)(nil),               // 56: metasrv.v1.RegionLoads
-	(*RequestHeader)(nil),             // 57: metasrv.v1.RequestHeader
-	(*ResponseHeader)(nil),            // 58: metasrv.v1.ResponseHeader
-	(*Member)(nil),                    // 59: metasrv.v1.Member
-	(*Peer)(nil),                      // 60: metasrv.v1.Peer
-	(*NodeInfo)(nil),                  // 61: metasrv.v1.NodeInfo
-	(*NodeStat)(nil),                  // 62: metasrv.v1.NodeStat
-	(*ReplicaStat)(nil),               // 63: metasrv.v1.ReplicaStat
-	(Ability)(0),                      // 64: metasrv.v1.Ability
-	(NodeRole)(0),                     // 65: metasrv.v1.NodeRole
-	(ReplicaRole)(0),                  // 66: metasrv.v1.ReplicaRole
-	(*RegionStat)(nil),                // 67: metasrv.v1.RegionStat
-	(*TableName)(nil),                 // 68: metasrv.v1.TableName
-	(TableState)(0),                   // 69: metasrv.v1.TableState
-	(*Procedure)(nil),                 // 70: metasrv.v1.Procedure
-	(*GroupStatus)(nil),               // 71: metasrv.v1.GroupStatus
-	(*StartProcedureRequest)(nil),     // 72: metasrv.v1.StartProcedureRequest
-	(*TruncateTableRequest)(nil),      // 73: metasrv.v1.TruncateTableRequest
-	(*ConfirmTruncationRequest)(nil),  // 74: metasrv.v1.ConfirmTruncationRequest
-	(*ListProceduresRequest)(nil),     // 75: metasrv.v1.ListProceduresRequest
-	(*GetProcedureRequest)(nil),       // 76: metasrv.v1.GetProcedureRequest
-	(*CancelProcedureRequest)(nil),    // 77: metasrv.v1.CancelProcedureRequest
-	(*RecoverRegionsRequest)(nil),     // 78: metasrv.v1.RecoverRegionsRequest
-	(*UndrainNodeRequest)(nil),        // 79: metasrv.v1.UndrainNodeRequest
-	(*GetTopLoadRequest)(nil),         // 80: metasrv.v1.GetTopLoadRequest
-	(*GetHeatMapRequest)(nil),         // 81: metasrv.v1.GetHeatMapRequest
-	(*StartProcedureResponse)(nil),    // 82: metasrv.v1.StartProcedureResponse
-	(*TruncateTableResponse)(nil),     // 83: metasrv.v1.TruncateTableResponse
-	(*ConfirmTruncationResponse)(nil), // 84: metasrv.v1.ConfirmTruncationResponse
-	(*ListProceduresResponse)(nil),    // 85: metasrv.v1.ListProceduresResponse
-	(*GetProcedureResponse)(nil),      // 86: metasrv.v1.GetProcedureResponse
-	(*CancelProcedureResponse)(nil),   // 87: metasrv.v1.CancelProcedureResponse
-	(*RecoverRegionsResponse)(nil),    // 88: metasrv.v1.RecoverRegionsResponse
-	(*UndrainNodeResponse)(nil),       // 89: metasrv.v1.UndrainNodeResponse
-	(*GetTopLoadResponse)(nil),        // 90: metasrv.v1.GetTopLoadResponse
-	(*GetHeatMapResponse)(nil),        // 91: metasrv.v1.GetHeatMapResponse
+	(*RepairProgress)(nil),            // 28: metasrv.v1.RepairProgress
+	(*RegionRemedy)(nil),              // 29: metasrv.v1.RegionRemedy
+	(*OpenSessionRequest)(nil),        // 30: metasrv.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),       // 31: metasrv.v1.OpenSessionResponse
+	(*CloseSessionRequest)(nil),       // 32: metasrv.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),      // 33: metasrv.v1.CloseSessionResponse
+	(*WatchNodesRequest)(nil),         // 34: metasrv.v1.WatchNodesRequest
+	(*WatchNodesResponse)(nil),        // 35: metasrv.v1.WatchNodesResponse
+	(*NodeEvent)(nil),                 // 36: metasrv.v1.NodeEvent
+	(*ClusterConfig)(nil),             // 37: metasrv.v1.ClusterConfig
+	(*MaintenanceMode)(nil),           // 38: metasrv.v1.MaintenanceMode
+	(*GetConfigRequest)(nil),          // 39: metasrv.v1.GetConfigRequest
+	(*GetConfigResponse)(nil),         // 40: metasrv.v1.GetConfigResponse
+	(*FailoverStatus)(nil),            // 41: metasrv.v1.FailoverStatus
+	(*ConfigureRequest)(nil),          // 42: metasrv.v1.ConfigureRequest
+	(*EndMaintenance)(nil),            // 43: metasrv.v1.EndMaintenance
+	(*ConfigureResponse)(nil),         // 44: metasrv.v1.ConfigureResponse
+	(*ListGroupsRequest)(nil),         // 45: metasrv.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),        // 46: metasrv.v1.ListGroupsResponse
+	(*GroupInfo)(nil),                 // 47: metasrv.v1.GroupInfo
+	(*ElectGroupWriterRequest)(nil),   // 48: metasrv.v1.ElectGroupWriterRequest
+	(*ElectGroupWriterResponse)(nil),  // 49: metasrv.v1.ElectGroupWriterResponse
+	(*GetLoadRequest)(nil),            // 50: metasrv.v1.GetLoadRequest
+	(*GetLoadResponse)(nil),           // 51: metasrv.v1.GetLoadResponse
+	(*LoadRate)(nil),                  // 52: metasrv.v1.LoadRate
+	(*LoadInterval)(nil),              // 53: metasrv.v1.LoadInterval
+	(*LoadForecast)(nil),              // 54: metasrv.v1.LoadForecast
+	(*ListLoadsRequest)(nil),          // 55: metasrv.v1.ListLoadsRequest
+	(*ListLoadsResponse)(nil),         // 56: metasrv.v1.ListLoadsResponse
+	(*RegionLoads)(nil),               // 57: metasrv.v1.RegionLoads
+	(*RequestHeader)(nil),             // 58: metasrv.v1.RequestHeader
+	(*ResponseHeader)(nil),            // 59: metasrv.v1.ResponseHeader
+	(*Member)(nil),                    // 60: metasrv.v1.Member
+	(*Peer)(nil),                      // 61: metasrv.v1.Peer
+	(*NodeInfo)(nil),                  // 62: metasrv.v1.NodeInfo
+	(*NodeStat)(nil),                  // 63: metasrv.v1.NodeStat
+	(*ReplicaStat)(nil),               // 64: metasrv.v1.ReplicaStat
+	(Ability)(0),                      // 65: metasrv.v1.Ability
+	(NodeRole)(0),                     // 66: metasrv.v1.NodeRole
+	(ReplicaRole)(0),                  // 67: metasrv.v1.ReplicaRole
+	(*RegionStat)(nil),                // 68: metasrv.v1.RegionStat
+	(*TableName)(nil),                 // 69: metasrv.v1.TableName
+	(TableState)(0),                   // 70: metasrv.v1.TableState
+	(*Procedure)(nil),                 // 71: metasrv.v1.Procedure
+	(*GroupStatus)(nil),               // 72: metasrv.v1.GroupStatus
+	(*StartProcedureRequest)(nil),     // 73: metasrv.v1.StartProcedureRequest
+	(*TruncateTableRequest)(nil),      // 74: metasrv.v1.TruncateTableRequest
+	(*ConfirmTruncationRequest)(nil),  // 75: metasrv.v1.ConfirmTruncationRequest
+	(*ListProceduresRequest)(nil),     // 76: metasrv.v1.ListProceduresRequest
+	(*GetProcedureRequest)(nil),       // 77: metasrv.v1.GetProcedureRequest
+	(*CancelProcedureRequest)(nil),    // 78: metasrv.v1.CancelProcedureRequest
+	(*RecoverRegionsRequest)(nil),     // 79: metasrv.v1.RecoverRegionsRequest
+	(*CheckStopRequest)(nil),          // 80: metasrv.v1.CheckStopRequest
+	(*ReserveStopRequest)(nil),        // 81: metasrv.v1.ReserveStopRequest
+	(*ReleaseStopRequest)(nil),        // 82: metasrv.v1.ReleaseStopRequest
+	(*UndrainNodeRequest)(nil),        // 83: metasrv.v1.UndrainNodeRequest
+	(*GetTopLoadRequest)(nil),         // 84: metasrv.v1.GetTopLoadRequest
+	(*GetHeatMapRequest)(nil),         // 85: metasrv.v1.GetHeatMapRequest
+	(*StartProcedureResponse)(nil),    // 86: metasrv.v1.StartProcedureResponse
+	(*TruncateTableResponse)(nil),     // 87: metasrv.v1.TruncateTableResponse
+	(*ConfirmTruncationResponse)(nil), // 88: metasrv.v1.ConfirmTruncationResponse
+	(*ListProceduresResponse)(nil),    // 89: metasrv.v1.ListProceduresResponse
+	(*GetProcedureResponse)(nil),      // 90: metasrv.v1.GetProcedureResponse
+	(*CancelProcedureResponse)(nil),   // 91: metasrv.v1.CancelProcedureResponse
+	(*RecoverRegionsResponse)(nil),    // 92: metasrv.v1.RecoverRegionsResponse
+	(*CheckStopResponse)(nil),         // 93: metasrv.v1.CheckStopResponse
+	(*ReserveStopResponse)(nil),       // 94: metasrv.v1.ReserveStopResponse
+	(*ReleaseStopResponse)(nil),       // 95: metasrv.v1.ReleaseStopResponse
+	(*UndrainNodeResponse)(nil),       // 96: metasrv.v1.UndrainNodeResponse
+	(*GetTopLoadResponse)(nil),        // 97: metasrv.v1.GetTopLoadResponse
+	(*GetHeatMapResponse)(nil),        // 98: metasrv.v1.GetHeatMapResponse
 }
 var file_metasrv_v1_cluster_proto_depIdxs = []int32{
-	57,  // 0: metasrv.v1.StatusRequest.header:type_name -> metasrv.v1.RequestHeader
-	58,  // 1: metasrv.v1.StatusResponse.header:type_name -> metasrv.v1.ResponseHeader
-	59,  // 2: metasrv.v1.StatusResponse.member:type_name -> metasrv.v1.Member
-	59,  // 3: metasrv.v1.StatusResponse.leader:type_name -> metasrv.v1.Member
+	58,  // 0: metasrv.v1.StatusRequest.header:type_name -> metasrv.v1.RequestHeader
+	59,  // 1: metasrv.v1.StatusResponse.header:type_name -> metasrv.v1.ResponseHeader
+	60,  // 2: metasrv.v1.StatusResponse.member:type_name -> metasrv.v1.Member
+	60,  // 3: metasrv.v1.StatusResponse.leader:type_name -> metasrv.v1.Member
 	7,   // 4: metasrv.v1.StatusResponse.problems:type_name -> metasrv.v1.Problem
 	6,   // 5: metasrv.v1.StatusResponse.security:type_name -> metasrv.v1.SecuritySettings
 	7,   // 6: metasrv.v1.StatusResponse.details:type_name -> metasrv.v1.Problem
@@ -5132,149 +5362,157 @@ var file_metasrv_v1_cluster_proto_depIdxs = []int32{
 	0,   // 8: metasrv.v1.Problem.severity:type_name -> metasrv.v1.ProblemSeverity
 	8,   // 9: metasrv.v1.Problem.subjects:type_name -> metasrv.v1.ProblemSubject
 	9,   // 10: metasrv.v1.Problem.steps:type_name -> metasrv.v1.FixStep
-	57,  // 11: metasrv.v1.GetHealthRequest.header:type_name -> metasrv.v1.RequestHeader
-	58,  // 12: metasrv.v1.GetHealthResponse.header:type_name -> metasrv.v1.ResponseHeader
+	58,  // 11: metasrv.v1.GetHealthRequest.header:type_name -> metasrv.v1.RequestHeader
+	59,  // 12: metasrv.v1.GetHealthResponse.header:type_name -> metasrv.v1.ResponseHeader
 	27,  // 13: metasrv.v1.GetHealthResponse.stats:type_name -> metasrv.v1.StatsResponse
 	7,   // 14: metasrv.v1.GetHealthResponse.details:type_name -> metasrv.v1.Problem
-	57,  // 15: metasrv.v1.ListMembersRequest.header:type_name -> metasrv.v1.RequestHeader
-	58,  // 16: metasrv.v1.ListMembersResponse.header:type_name -> metasrv.v1.ResponseHeader
-	59,  // 17: metasrv.v1.ListMembersResponse.members:type_name -> metasrv.v1.Member
-	60,  // 18: metasrv.v1.Node.peer:type_name -> metasrv.v1.Peer
-	61,  // 19: metasrv.v1.Node.info:type_name -> metasrv.v1.NodeInfo
+	58,  // 15: metasrv.v1.ListMembersRequest.header:type_name -> metasrv.v1.RequestHeader
+	59,  // 16: metasrv.v1.ListMembersResponse.header:type_name -> metasrv.v1.ResponseHeader
+	60,  // 17: metasrv.v1.ListMembersResponse.members:type_name -> metasrv.v1.Member
+	61,  // 18: metasrv.v1.Node.peer:type_name -> metasrv.v1.Peer
+	62,  // 19: metasrv.v1.Node.info:type_name -> metasrv.v1.NodeInfo
 	1,   // 20: metasrv.v1.Node.state:type_name -> metasrv.v1.NodeState
-	62,  // 21: metasrv.v1.Node.stat:type_name -> metasrv.v1.NodeStat
+	63,  // 21: metasrv.v1.Node.stat:type_name -> metasrv.v1.NodeStat
 	2,   // 22: metasrv.v1.Node.drain:type_name -> metasrv.v1.NodeDrain
-	63,  // 23: metasrv.v1.Node.replica_stats:type_name -> metasrv.v1.ReplicaStat
-	64,  // 24: metasrv.v1.Node.missing_abilities:type_name -> metasrv.v1.Ability
-	57,  // 25: metasrv.v1.ListNodesRequest.header:type_name -> metasrv.v1.RequestHeader
-	65,  // 26: metasrv.v1.ListNodesRequest.role:type_name -> metasrv.v1.NodeRole
-	58,  // 27: metasrv.v1.ListNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	64,  // 23: metasrv.v1.Node.replica_stats:type_name -> metasrv.v1.ReplicaStat
+	65,  // 24: metasrv.v1.Node.missing_abilities:type_name -> metasrv.v1.Ability
+	58,  // 25: metasrv.v1.ListNodesRequest.header:type_name -> metasrv.v1.RequestHeader
+	66,  // 26: metasrv.v1.ListNodesRequest.role:type_name -> metasrv.v1.NodeRole
+	59,  // 27: metasrv.v1.ListNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
 	15,  // 28: metasrv.v1.ListNodesResponse.nodes:type_name -> metasrv.v1.Node
-	57,  // 29: metasrv.v1.GetNodeRequest.header:type_name -> metasrv.v1.RequestHeader
-	58,  // 30: metasrv.v1.GetNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
+	58,  // 29: metasrv.v1.GetNodeRequest.header:type_name -> metasrv.v1.RequestHeader
+	59,  // 30: metasrv.v1.GetNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
 	15,  // 31: metasrv.v1.GetNodeResponse.node:type_name -> metasrv.v1.Node
-	60,  // 32: metasrv.v1.Replica.peer:type_name -> metasrv.v1.Peer
-	66,  // 33: metasrv.v1.Replica.role:type_name -> metasrv.v1.ReplicaRole
-	67,  // 34: metasrv.v1.Replica.stat:type_name -> metasrv.v1.RegionStat
-	68,  // 35: metasrv.v1.RegionInfo.table_name:type_name -> metasrv.v1.TableName
-	69,  // 36: metasrv.v1.RegionInfo.table_state:type_name -> metasrv.v1.TableState
+	61,  // 32: metasrv.v1.Replica.peer:type_name -> metasrv.v1.Peer
+	67,  // 33: metasrv.v1.Replica.role:type_name -> metasrv.v1.ReplicaRole
+	68,  // 34: metasrv.v1.Replica.stat:type_name -> metasrv.v1.RegionStat
+	69,  // 35: metasrv.v1.RegionInfo.table_name:type_name -> metasrv.v1.TableName
+	70,  // 36: metasrv.v1.RegionInfo.table_state:type_name -> metasrv.v1.TableState
 	20,  // 37: metasrv.v1.RegionInfo.replicas:type_name -> metasrv.v1.Replica
-	57,  // 38: metasrv.v1.ListRegionsRequest.header:type_name -> metasrv.v1.RequestHeader
-	68,  // 39: metasrv.v1.ListRegionsRequest.table_name:type_name -> metasrv.v1.TableName
-	58,  // 40: metasrv.v1.ListRegionsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	58,  // 38: metasrv.v1.ListRegionsRequest.header:type_name -> metasrv.v1.RequestHeader
+	69,  // 39: metasrv.v1.ListRegionsRequest.table_name:type_name -> metasrv.v1.TableName
+	59,  // 40: metasrv.v1.ListRegionsResponse.header:type_name -> metasrv.v1.ResponseHeader
 	21,  // 41: metasrv.v1.ListRegionsResponse.regions:type_name -> metasrv.v1.RegionInfo
-	57,  // 42: metasrv.v1.GetRegionRequest.header:type_name -> metasrv.v1.RequestHeader
-	58,  // 43: metasrv.v1.GetRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	58,  // 42: metasrv.v1.GetRegionRequest.header:type_name -> metasrv.v1.RequestHeader
+	59,  // 43: metasrv.v1.GetRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
 	21,  // 44: metasrv.v1.GetRegionResponse.region:type_name -> metasrv.v1.RegionInfo
-	70,  // 45: metasrv.v1.GetRegionResponse.procedure:type_name -> metasrv.v1.Procedure
-	57,  // 46: metasrv.v1.StatsRequest.header:type_name -> metasrv.v1.RequestHeader
-	58,  // 47: metasrv.v1.StatsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	28,  // 48: metasrv.v1.StatsResponse.lost_remedy:type_name -> metasrv.v1.RegionRemedy
-	28,  // 49: metasrv.v1.StatsResponse.unserved_remedy:type_name -> metasrv.v1.RegionRemedy
-	28,  // 50: metasrv.v1.StatsResponse.short_remedy:type_name -> metasrv.v1.RegionRemedy
-	3,   // 51: metasrv.v1.RegionRemedy.step:type_name -> metasrv.v1.RegionStep
-	57,  // 52: metasrv.v1.OpenSessionRequest.header:type_name -> metasrv.v1.RequestHeader
-	58,  // 53: metasrv.v1.OpenSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	57,  // 54: metasrv.v1.CloseSessionRequest.header:type_name -> metasrv.v1.RequestHeader
-	58,  // 55: metasrv.v1.CloseSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	57,  // 56: metasrv.v1.WatchNodesRequest.header:type_name -> metasrv.v1.RequestHeader
-	65,  // 57: metasrv.v1.WatchNodesRequest.role:type_name -> metasrv.v1.NodeRole
-	58,  // 58: metasrv.v1.WatchNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
-	35,  // 59: metasrv.v1.WatchNodesResponse.events:type_name -> metasrv.v1.NodeEvent
-	15,  // 60: metasrv.v1.NodeEvent.registered:type_name -> metasrv.v1.Node
-	15,  // 61: metasrv.v1.NodeEvent.removed:type_name -> metasrv.v1.Node
-	37,  // 62: metasrv.v1.ClusterConfig.maintenance:type_name -> metasrv.v1.MaintenanceMode
-	57,  // 63: metasrv.v1.GetConfigRequest.header:type_name -> metasrv.v1.RequestHeader
-	58,  // 64: metasrv.v1.GetConfigResponse.header:type_name -> metasrv.v1.ResponseHeader
-	36,  // 65: metasrv.v1.GetConfigResponse.config:type_name -> metasrv.v1.ClusterConfig
-	40,  // 66: metasrv.v1.GetConfigResponse.failover:type_name -> metasrv.v1.FailoverStatus
-	57,  // 67: metasrv.v1.ConfigureRequest.header:type_name -> metasrv.v1.RequestHeader
-	37,  // 68: metasrv.v1.ConfigureRequest.begin_maintenance:type_name -> metasrv.v1.MaintenanceMode
-	42,  // 69: metasrv.v1.ConfigureRequest.end_maintenance:type_name -> metasrv.v1.EndMaintenance
-	58,  // 70: metasrv.v1.ConfigureResponse.header:type_name -> metasrv.v1.ResponseHeader
-	36,  // 71: metasrv.v1.ConfigureResponse.config:type_name -> metasrv.v1.ClusterConfig
-	57,  // 72: metasrv.v1.ListGroupsRequest.header:type_name -> metasrv.v1.RequestHeader
-	58,  // 73: metasrv.v1.ListGroupsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	46,  // 74: metasrv.v1.ListGroupsResponse.groups:type_name -> metasrv.v1.GroupInfo
-	71,  // 75: metasrv.v1.GroupInfo.status:type_name -> metasrv.v1.GroupStatus
-	60,  // 76: metasrv.v1.GroupInfo.successor:type_name -> metasrv.v1.Peer
-	57,  // 77: metasrv.v1.ElectGroupWriterRequest.header:type_name -> metasrv.v1.RequestHeader
-	58,  // 78: metasrv.v1.ElectGroupWriterResponse.header:type_name -> metasrv.v1.ResponseHeader
-	46,  // 79: metasrv.v1.ElectGroupWriterResponse.group:type_name -> metasrv.v1.GroupInfo
-	57,  // 80: metasrv.v1.GetLoadRequest.header:type_name -> metasrv.v1.RequestHeader
-	68,  // 81: metasrv.v1.GetLoadRequest.table_name:type_name -> metasrv.v1.TableName
-	58,  // 82: metasrv.v1.GetLoadResponse.header:type_name -> metasrv.v1.ResponseHeader
-	52,  // 83: metasrv.v1.GetLoadResponse.minutes:type_name -> metasrv.v1.LoadInterval
-	52,  // 84: metasrv.v1.GetLoadResponse.hours:type_name -> metasrv.v1.LoadInterval
-	52,  // 85: metasrv.v1.GetLoadResponse.samples:type_name -> metasrv.v1.LoadInterval
-	51,  // 86: metasrv.v1.GetLoadResponse.present:type_name -> metasrv.v1.LoadRate
-	53,  // 87: metasrv.v1.GetLoadResponse.forecasts:type_name -> metasrv.v1.LoadForecast
-	52,  // 88: metasrv.v1.GetLoadResponse.intervals:type_name -> metasrv.v1.LoadInterval
-	51,  // 89: metasrv.v1.LoadInterval.mean:type_name -> metasrv.v1.LoadRate
-	51,  // 90: metasrv.v1.LoadInterval.peak:type_name -> metasrv.v1.LoadRate
-	51,  // 91: metasrv.v1.LoadForecast.load:type_name -> metasrv.v1.LoadRate
-	57,  // 92: metasrv.v1.ListLoadsRequest.header:type_name -> metasrv.v1.RequestHeader
-	58,  // 93: metasrv.v1.ListLoadsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	56,  // 94: metasrv.v1.ListLoadsResponse.regions:type_name -> metasrv.v1.RegionLoads
-	4,   // 95: metasrv.v1.Cluster.Status:input_type -> metasrv.v1.StatusRequest
-	13,  // 96: metasrv.v1.Cluster.ListMembers:input_type -> metasrv.v1.ListMembersRequest
-	16,  // 97: metasrv.v1.Cluster.ListNodes:input_type -> metasrv.v1.ListNodesRequest
-	18,  // 98: metasrv.v1.Cluster.GetNode:input_type -> metasrv.v1.GetNodeRequest
-	22,  // 99: metasrv.v1.Cluster.ListRegions:input_type -> metasrv.v1.ListRegionsRequest
-	26,  // 100: metasrv.v1.Cluster.Stats:input_type -> metasrv.v1.StatsRequest
-	29,  // 101: metasrv.v1.Cluster.OpenSession:input_type -> metasrv.v1.OpenSessionRequest
-	31,  // 102: metasrv.v1.Cluster.CloseSession:input_type -> metasrv.v1.CloseSessionRequest
-	33,  // 103: metasrv.v1.Cluster.WatchNodes:input_type -> metasrv.v1.WatchNodesRequest
-	24,  // 104: metasrv.v1.Cluster.GetRegion:input_type -> metasrv.v1.GetRegionRequest
-	72,  // 105: metasrv.v1.Cluster.StartProcedure:input_type -> metasrv.v1.StartProcedureRequest
-	73,  // 106: metasrv.v1.Cluster.TruncateTable:input_type -> metasrv.v1.TruncateTableRequest
-	74,  // 107: metasrv.v1.Cluster.ConfirmTruncation:input_type -> metasrv.v1.ConfirmTruncationRequest
-	75,  // 108: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
-	76,  // 109: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
-	77,  // 110: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
-	78,  // 111: metasrv.v1.Cluster.RecoverRegions:input_type -> metasrv.v1.RecoverRegionsRequest
-	79,  // 112: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
-	38,  // 113: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
-	41,  // 114: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
-	44,  // 115: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
-	47,  // 116: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
-	49,  // 117: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
-	54,  // 118: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
-	11,  // 119: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
-	80,  // 120: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
-	81,  // 121: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
-	5,   // 122: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
-	14,  // 123: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
-	17,  // 124: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
-	19,  // 125: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
-	23,  // 126: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
-	27,  // 127: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
-	30,  // 128: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
-	32,  // 129: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
-	34,  // 130: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
-	25,  // 131: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
-	82,  // 132: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
-	83,  // 133: metasrv.v1.Cluster.TruncateTable:output_type -> metasrv.v1.TruncateTableResponse
-	84,  // 134: metasrv.v1.Cluster.ConfirmTruncation:output_type -> metasrv.v1.ConfirmTruncationResponse
-	85,  // 135: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
-	86,  // 136: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
-	87,  // 137: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
-	88,  // 138: metasrv.v1.Cluster.RecoverRegions:output_type -> metasrv.v1.RecoverRegionsResponse
-	89,  // 139: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
-	39,  // 140: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
-	43,  // 141: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
-	45,  // 142: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
-	48,  // 143: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
-	50,  // 144: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
-	55,  // 145: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
-	12,  // 146: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
-	90,  // 147: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
-	91,  // 148: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
-	122, // [122:149] is the sub-list for method output_type
-	95,  // [95:122] is the sub-list for method input_type
-	95,  // [95:95] is the sub-list for extension type_name
-	95,  // [95:95] is the sub-list for extension extendee
-	0,   // [0:95] is the sub-list for field type_name
+	71,  // 45: metasrv.v1.GetRegionResponse.procedure:type_name -> metasrv.v1.Procedure
+	58,  // 46: metasrv.v1.StatsRequest.header:type_name -> metasrv.v1.RequestHeader
+	59,  // 47: metasrv.v1.StatsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	29,  // 48: metasrv.v1.StatsResponse.lost_remedy:type_name -> metasrv.v1.RegionRemedy
+	29,  // 49: metasrv.v1.StatsResponse.unserved_remedy:type_name -> metasrv.v1.RegionRemedy
+	29,  // 50: metasrv.v1.StatsResponse.short_remedy:type_name -> metasrv.v1.RegionRemedy
+	29,  // 51: metasrv.v1.StatsResponse.read_only_remedy:type_name -> metasrv.v1.RegionRemedy
+	28,  // 52: metasrv.v1.StatsResponse.repair:type_name -> metasrv.v1.RepairProgress
+	3,   // 53: metasrv.v1.RegionRemedy.step:type_name -> metasrv.v1.RegionStep
+	58,  // 54: metasrv.v1.OpenSessionRequest.header:type_name -> metasrv.v1.RequestHeader
+	59,  // 55: metasrv.v1.OpenSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	58,  // 56: metasrv.v1.CloseSessionRequest.header:type_name -> metasrv.v1.RequestHeader
+	59,  // 57: metasrv.v1.CloseSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	58,  // 58: metasrv.v1.WatchNodesRequest.header:type_name -> metasrv.v1.RequestHeader
+	66,  // 59: metasrv.v1.WatchNodesRequest.role:type_name -> metasrv.v1.NodeRole
+	59,  // 60: metasrv.v1.WatchNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	36,  // 61: metasrv.v1.WatchNodesResponse.events:type_name -> metasrv.v1.NodeEvent
+	15,  // 62: metasrv.v1.NodeEvent.registered:type_name -> metasrv.v1.Node
+	15,  // 63: metasrv.v1.NodeEvent.removed:type_name -> metasrv.v1.Node
+	38,  // 64: metasrv.v1.ClusterConfig.maintenance:type_name -> metasrv.v1.MaintenanceMode
+	58,  // 65: metasrv.v1.GetConfigRequest.header:type_name -> metasrv.v1.RequestHeader
+	59,  // 66: metasrv.v1.GetConfigResponse.header:type_name -> metasrv.v1.ResponseHeader
+	37,  // 67: metasrv.v1.GetConfigResponse.config:type_name -> metasrv.v1.ClusterConfig
+	41,  // 68: metasrv.v1.GetConfigResponse.failover:type_name -> metasrv.v1.FailoverStatus
+	58,  // 69: metasrv.v1.ConfigureRequest.header:type_name -> metasrv.v1.RequestHeader
+	38,  // 70: metasrv.v1.ConfigureRequest.begin_maintenance:type_name -> metasrv.v1.MaintenanceMode
+	43,  // 71: metasrv.v1.ConfigureRequest.end_maintenance:type_name -> metasrv.v1.EndMaintenance
+	59,  // 72: metasrv.v1.ConfigureResponse.header:type_name -> metasrv.v1.ResponseHeader
+	37,  // 73: metasrv.v1.ConfigureResponse.config:type_name -> metasrv.v1.ClusterConfig
+	58,  // 74: metasrv.v1.ListGroupsRequest.header:type_name -> metasrv.v1.RequestHeader
+	59,  // 75: metasrv.v1.ListGroupsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	47,  // 76: metasrv.v1.ListGroupsResponse.groups:type_name -> metasrv.v1.GroupInfo
+	72,  // 77: metasrv.v1.GroupInfo.status:type_name -> metasrv.v1.GroupStatus
+	61,  // 78: metasrv.v1.GroupInfo.successor:type_name -> metasrv.v1.Peer
+	58,  // 79: metasrv.v1.ElectGroupWriterRequest.header:type_name -> metasrv.v1.RequestHeader
+	59,  // 80: metasrv.v1.ElectGroupWriterResponse.header:type_name -> metasrv.v1.ResponseHeader
+	47,  // 81: metasrv.v1.ElectGroupWriterResponse.group:type_name -> metasrv.v1.GroupInfo
+	58,  // 82: metasrv.v1.GetLoadRequest.header:type_name -> metasrv.v1.RequestHeader
+	69,  // 83: metasrv.v1.GetLoadRequest.table_name:type_name -> metasrv.v1.TableName
+	59,  // 84: metasrv.v1.GetLoadResponse.header:type_name -> metasrv.v1.ResponseHeader
+	53,  // 85: metasrv.v1.GetLoadResponse.minutes:type_name -> metasrv.v1.LoadInterval
+	53,  // 86: metasrv.v1.GetLoadResponse.hours:type_name -> metasrv.v1.LoadInterval
+	53,  // 87: metasrv.v1.GetLoadResponse.samples:type_name -> metasrv.v1.LoadInterval
+	52,  // 88: metasrv.v1.GetLoadResponse.present:type_name -> metasrv.v1.LoadRate
+	54,  // 89: metasrv.v1.GetLoadResponse.forecasts:type_name -> metasrv.v1.LoadForecast
+	53,  // 90: metasrv.v1.GetLoadResponse.intervals:type_name -> metasrv.v1.LoadInterval
+	52,  // 91: metasrv.v1.LoadInterval.mean:type_name -> metasrv.v1.LoadRate
+	52,  // 92: metasrv.v1.LoadInterval.peak:type_name -> metasrv.v1.LoadRate
+	52,  // 93: metasrv.v1.LoadForecast.load:type_name -> metasrv.v1.LoadRate
+	58,  // 94: metasrv.v1.ListLoadsRequest.header:type_name -> metasrv.v1.RequestHeader
+	59,  // 95: metasrv.v1.ListLoadsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	57,  // 96: metasrv.v1.ListLoadsResponse.regions:type_name -> metasrv.v1.RegionLoads
+	4,   // 97: metasrv.v1.Cluster.Status:input_type -> metasrv.v1.StatusRequest
+	13,  // 98: metasrv.v1.Cluster.ListMembers:input_type -> metasrv.v1.ListMembersRequest
+	16,  // 99: metasrv.v1.Cluster.ListNodes:input_type -> metasrv.v1.ListNodesRequest
+	18,  // 100: metasrv.v1.Cluster.GetNode:input_type -> metasrv.v1.GetNodeRequest
+	22,  // 101: metasrv.v1.Cluster.ListRegions:input_type -> metasrv.v1.ListRegionsRequest
+	26,  // 102: metasrv.v1.Cluster.Stats:input_type -> metasrv.v1.StatsRequest
+	30,  // 103: metasrv.v1.Cluster.OpenSession:input_type -> metasrv.v1.OpenSessionRequest
+	32,  // 104: metasrv.v1.Cluster.CloseSession:input_type -> metasrv.v1.CloseSessionRequest
+	34,  // 105: metasrv.v1.Cluster.WatchNodes:input_type -> metasrv.v1.WatchNodesRequest
+	24,  // 106: metasrv.v1.Cluster.GetRegion:input_type -> metasrv.v1.GetRegionRequest
+	73,  // 107: metasrv.v1.Cluster.StartProcedure:input_type -> metasrv.v1.StartProcedureRequest
+	74,  // 108: metasrv.v1.Cluster.TruncateTable:input_type -> metasrv.v1.TruncateTableRequest
+	75,  // 109: metasrv.v1.Cluster.ConfirmTruncation:input_type -> metasrv.v1.ConfirmTruncationRequest
+	76,  // 110: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
+	77,  // 111: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
+	78,  // 112: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
+	79,  // 113: metasrv.v1.Cluster.RecoverRegions:input_type -> metasrv.v1.RecoverRegionsRequest
+	80,  // 114: metasrv.v1.Cluster.CheckStop:input_type -> metasrv.v1.CheckStopRequest
+	81,  // 115: metasrv.v1.Cluster.ReserveStop:input_type -> metasrv.v1.ReserveStopRequest
+	82,  // 116: metasrv.v1.Cluster.ReleaseStop:input_type -> metasrv.v1.ReleaseStopRequest
+	83,  // 117: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
+	39,  // 118: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
+	42,  // 119: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
+	45,  // 120: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
+	48,  // 121: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
+	50,  // 122: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
+	55,  // 123: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
+	11,  // 124: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
+	84,  // 125: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
+	85,  // 126: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
+	5,   // 127: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
+	14,  // 128: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
+	17,  // 129: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
+	19,  // 130: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
+	23,  // 131: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
+	27,  // 132: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
+	31,  // 133: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
+	33,  // 134: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
+	35,  // 135: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
+	25,  // 136: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
+	86,  // 137: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
+	87,  // 138: metasrv.v1.Cluster.TruncateTable:output_type -> metasrv.v1.TruncateTableResponse
+	88,  // 139: metasrv.v1.Cluster.ConfirmTruncation:output_type -> metasrv.v1.ConfirmTruncationResponse
+	89,  // 140: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
+	90,  // 141: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
+	91,  // 142: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
+	92,  // 143: metasrv.v1.Cluster.RecoverRegions:output_type -> metasrv.v1.RecoverRegionsResponse
+	93,  // 144: metasrv.v1.Cluster.CheckStop:output_type -> metasrv.v1.CheckStopResponse
+	94,  // 145: metasrv.v1.Cluster.ReserveStop:output_type -> metasrv.v1.ReserveStopResponse
+	95,  // 146: metasrv.v1.Cluster.ReleaseStop:output_type -> metasrv.v1.ReleaseStopResponse
+	96,  // 147: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
+	40,  // 148: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
+	44,  // 149: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
+	46,  // 150: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
+	49,  // 151: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
+	51,  // 152: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
+	56,  // 153: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
+	12,  // 154: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
+	97,  // 155: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
+	98,  // 156: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
+	127, // [127:157] is the sub-list for method output_type
+	97,  // [97:127] is the sub-list for method input_type
+	97,  // [97:97] is the sub-list for extension type_name
+	97,  // [97:97] is the sub-list for extension extendee
+	0,   // [0:97] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_cluster_proto_init() }
@@ -5288,37 +5526,41 @@ func file_metasrv_v1_cluster_proto_init() {
 	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_procedure_proto_init()
 	file_metasrv_v1_recovery_proto_init()
+	file_metasrv_v1_stop_proto_init()
 	file_metasrv_v1_table_proto_init()
 	file_metasrv_v1_cluster_proto_msgTypes[1].OneofWrappers = []any{}
 	file_metasrv_v1_cluster_proto_msgTypes[2].OneofWrappers = []any{}
 	file_metasrv_v1_cluster_proto_msgTypes[8].OneofWrappers = []any{}
 	file_metasrv_v1_cluster_proto_msgTypes[23].OneofWrappers = []any{}
-	file_metasrv_v1_cluster_proto_msgTypes[31].OneofWrappers = []any{
+	file_metasrv_v1_cluster_proto_msgTypes[25].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[32].OneofWrappers = []any{
 		(*NodeEvent_Registered)(nil),
 		(*NodeEvent_Removed)(nil),
 	}
-	file_metasrv_v1_cluster_proto_msgTypes[32].OneofWrappers = []any{}
-	file_metasrv_v1_cluster_proto_msgTypes[37].OneofWrappers = []any{
+	file_metasrv_v1_cluster_proto_msgTypes[33].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[38].OneofWrappers = []any{
 		(*ConfigureRequest_BeginMaintenance)(nil),
 		(*ConfigureRequest_EndMaintenance)(nil),
 		(*ConfigureRequest_MaxFailedPercent)(nil),
 		(*ConfigureRequest_LeaseMs)(nil),
 		(*ConfigureRequest_RepairAfterMs)(nil),
 		(*ConfigureRequest_DropRetentionMs)(nil),
+		(*ConfigureRequest_MinInSyncReplicas)(nil),
+		(*ConfigureRequest_ZoneFailover)(nil),
 	}
-	file_metasrv_v1_cluster_proto_msgTypes[45].OneofWrappers = []any{
+	file_metasrv_v1_cluster_proto_msgTypes[46].OneofWrappers = []any{
 		(*GetLoadRequest_NodeId)(nil),
 		(*GetLoadRequest_RegionId)(nil),
 		(*GetLoadRequest_TableName)(nil),
 	}
-	file_metasrv_v1_cluster_proto_msgTypes[49].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[50].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_cluster_proto_rawDesc), len(file_metasrv_v1_cluster_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   53,
+			NumMessages:   54,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -36,6 +36,9 @@ const (
 	Cluster_GetProcedure_FullMethodName      = "/metasrv.v1.Cluster/GetProcedure"
 	Cluster_CancelProcedure_FullMethodName   = "/metasrv.v1.Cluster/CancelProcedure"
 	Cluster_RecoverRegions_FullMethodName    = "/metasrv.v1.Cluster/RecoverRegions"
+	Cluster_CheckStop_FullMethodName         = "/metasrv.v1.Cluster/CheckStop"
+	Cluster_ReserveStop_FullMethodName       = "/metasrv.v1.Cluster/ReserveStop"
+	Cluster_ReleaseStop_FullMethodName       = "/metasrv.v1.Cluster/ReleaseStop"
 	Cluster_UndrainNode_FullMethodName       = "/metasrv.v1.Cluster/UndrainNode"
 	Cluster_GetConfig_FullMethodName         = "/metasrv.v1.Cluster/GetConfig"
 	Cluster_Configure_FullMethodName         = "/metasrv.v1.Cluster/Configure"
@@ -92,6 +95,14 @@ type ClusterClient interface {
 	// RecoverRegions elects the newest surviving replica of regions that have no complete one. It
 	// waits for the leases of their leaders. The writes that the replica lacks are lost.
 	RecoverRegions(ctx context.Context, in *RecoverRegionsRequest, opts ...grpc.CallOption) (*RecoverRegionsResponse, error)
+	// CheckStop says whether nodes or members can stop now without making a region or metasrv
+	// unavailable. Those with a reservation count as stopped.
+	CheckStop(ctx context.Context, in *CheckStopRequest, opts ...grpc.CallOption) (*CheckStopResponse, error)
+	// ReserveStop is like CheckStop, and reserves the stop if it is safe. A reservation ends when its
+	// process has restarted, when it expires, or with ReleaseStop. Needs cluster version 5.
+	ReserveStop(ctx context.Context, in *ReserveStopRequest, opts ...grpc.CallOption) (*ReserveStopResponse, error)
+	// ReleaseStop ends the reservations of nodes or members, if they have any.
+	ReleaseStop(ctx context.Context, in *ReleaseStopRequest, opts ...grpc.CallOption) (*ReleaseStopResponse, error)
 	// UndrainNode lets a node get replicas again.
 	UndrainNode(ctx context.Context, in *UndrainNodeRequest, opts ...grpc.CallOption) (*UndrainNodeResponse, error)
 	// GetConfig returns the settings for the whole cluster, and the state of failover.
@@ -305,6 +316,36 @@ func (c *clusterClient) RecoverRegions(ctx context.Context, in *RecoverRegionsRe
 	return out, nil
 }
 
+func (c *clusterClient) CheckStop(ctx context.Context, in *CheckStopRequest, opts ...grpc.CallOption) (*CheckStopResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckStopResponse)
+	err := c.cc.Invoke(ctx, Cluster_CheckStop_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) ReserveStop(ctx context.Context, in *ReserveStopRequest, opts ...grpc.CallOption) (*ReserveStopResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReserveStopResponse)
+	err := c.cc.Invoke(ctx, Cluster_ReserveStop_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) ReleaseStop(ctx context.Context, in *ReleaseStopRequest, opts ...grpc.CallOption) (*ReleaseStopResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReleaseStopResponse)
+	err := c.cc.Invoke(ctx, Cluster_ReleaseStop_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterClient) UndrainNode(ctx context.Context, in *UndrainNodeRequest, opts ...grpc.CallOption) (*UndrainNodeResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(UndrainNodeResponse)
@@ -449,6 +490,14 @@ type ClusterServer interface {
 	// RecoverRegions elects the newest surviving replica of regions that have no complete one. It
 	// waits for the leases of their leaders. The writes that the replica lacks are lost.
 	RecoverRegions(context.Context, *RecoverRegionsRequest) (*RecoverRegionsResponse, error)
+	// CheckStop says whether nodes or members can stop now without making a region or metasrv
+	// unavailable. Those with a reservation count as stopped.
+	CheckStop(context.Context, *CheckStopRequest) (*CheckStopResponse, error)
+	// ReserveStop is like CheckStop, and reserves the stop if it is safe. A reservation ends when its
+	// process has restarted, when it expires, or with ReleaseStop. Needs cluster version 5.
+	ReserveStop(context.Context, *ReserveStopRequest) (*ReserveStopResponse, error)
+	// ReleaseStop ends the reservations of nodes or members, if they have any.
+	ReleaseStop(context.Context, *ReleaseStopRequest) (*ReleaseStopResponse, error)
 	// UndrainNode lets a node get replicas again.
 	UndrainNode(context.Context, *UndrainNodeRequest) (*UndrainNodeResponse, error)
 	// GetConfig returns the settings for the whole cluster, and the state of failover.
@@ -533,6 +582,15 @@ func (UnimplementedClusterServer) CancelProcedure(context.Context, *CancelProced
 }
 func (UnimplementedClusterServer) RecoverRegions(context.Context, *RecoverRegionsRequest) (*RecoverRegionsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RecoverRegions not implemented")
+}
+func (UnimplementedClusterServer) CheckStop(context.Context, *CheckStopRequest) (*CheckStopResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckStop not implemented")
+}
+func (UnimplementedClusterServer) ReserveStop(context.Context, *ReserveStopRequest) (*ReserveStopResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReserveStop not implemented")
+}
+func (UnimplementedClusterServer) ReleaseStop(context.Context, *ReleaseStopRequest) (*ReleaseStopResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReleaseStop not implemented")
 }
 func (UnimplementedClusterServer) UndrainNode(context.Context, *UndrainNodeRequest) (*UndrainNodeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UndrainNode not implemented")
@@ -884,6 +942,60 @@ func _Cluster_RecoverRegions_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_CheckStop_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckStopRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).CheckStop(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_CheckStop_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).CheckStop(ctx, req.(*CheckStopRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_ReserveStop_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReserveStopRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).ReserveStop(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_ReserveStop_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).ReserveStop(ctx, req.(*ReserveStopRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_ReleaseStop_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReleaseStopRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).ReleaseStop(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_ReleaseStop_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).ReleaseStop(ctx, req.(*ReleaseStopRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Cluster_UndrainNode_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(UndrainNodeRequest)
 	if err := dec(in); err != nil {
@@ -1134,6 +1246,18 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RecoverRegions",
 			Handler:    _Cluster_RecoverRegions_Handler,
+		},
+		{
+			MethodName: "CheckStop",
+			Handler:    _Cluster_CheckStop_Handler,
+		},
+		{
+			MethodName: "ReserveStop",
+			Handler:    _Cluster_ReserveStop_Handler,
+		},
+		{
+			MethodName: "ReleaseStop",
+			Handler:    _Cluster_ReleaseStop_Handler,
 		},
 		{
 			MethodName: "UndrainNode",

@@ -2572,9 +2572,14 @@ type RegionConfig struct {
 	// cluster version 5 on.
 	TableRetained bool `protobuf:"varint,7,opt,name=table_retained,json=tableRetained,proto3" json:"table_retained,omitempty"`
 	// Oldest first.
-	Forks         []*Fork `protobuf:"bytes,8,rep,name=forks,proto3" json:"forks,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Forks []*Fork `protobuf:"bytes,8,rep,name=forks,proto3" json:"forks,omitempty"`
+	// The leader acknowledges no write while the in-sync set has fewer replicas, itself included.
+	// Only tables that require ABILITY_MIN_IN_SYNC have more than 1.
+	MinInSyncReplicas uint32 `protobuf:"varint,9,opt,name=min_in_sync_replicas,json=minInSyncReplicas,proto3" json:"min_in_sync_replicas,omitempty"`
+	// min_in_sync_replicas is the table's own setting, not the cluster's default. For restores.
+	MinInSyncIsExplicit bool `protobuf:"varint,10,opt,name=min_in_sync_is_explicit,json=minInSyncIsExplicit,proto3" json:"min_in_sync_is_explicit,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *RegionConfig) Reset() {
@@ -2661,6 +2666,20 @@ func (x *RegionConfig) GetForks() []*Fork {
 		return x.Forks
 	}
 	return nil
+}
+
+func (x *RegionConfig) GetMinInSyncReplicas() uint32 {
+	if x != nil {
+		return x.MinInSyncReplicas
+	}
+	return 0
+}
+
+func (x *RegionConfig) GetMinInSyncIsExplicit() bool {
+	if x != nil {
+		return x.MinInSyncIsExplicit
+	}
+	return false
 }
 
 // ReplicaConfig is a replica of a RegionConfig.
@@ -3647,7 +3666,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"set_schema\x18\n" +
 	" \x01(\v2\x15.metasrv.v1.SetSchemaH\x00R\tsetSchemaB\r\n" +
-	"\vinstruction\"\xd2\x02\n" +
+	"\vinstruction\"\xb9\x03\n" +
 	"\fRegionConfig\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12!\n" +
 	"\fleader_epoch\x18\x02 \x01(\x04R\vleaderEpoch\x12!\n" +
@@ -3656,7 +3675,10 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\breplicas\x18\x05 \x03(\v2\x19.metasrv.v1.ReplicaConfigR\breplicas\x12-\n" +
 	"\alineage\x18\x06 \x01(\v2\x13.metasrv.v1.LineageR\alineage\x12%\n" +
 	"\x0etable_retained\x18\a \x01(\bR\rtableRetained\x12&\n" +
-	"\x05forks\x18\b \x03(\v2\x10.metasrv.v1.ForkR\x05forks\"\x87\x01\n" +
+	"\x05forks\x18\b \x03(\v2\x10.metasrv.v1.ForkR\x05forks\x12/\n" +
+	"\x14min_in_sync_replicas\x18\t \x01(\rR\x11minInSyncReplicas\x124\n" +
+	"\x17min_in_sync_is_explicit\x18\n" +
+	" \x01(\bR\x13minInSyncIsExplicit\"\x87\x01\n" +
 	"\rReplicaConfig\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12$\n" +

@@ -28,8 +28,10 @@ type RecoverRegionsRequest struct {
 	RegionIds []uint64 `protobuf:"varint,2,rep,packed,name=region_ids,json=regionIds,proto3" json:"region_ids,omitempty"`
 	// Without it, nothing changes, and the response says what would be lost.
 	AcceptDataLoss bool `protobuf:"varint,3,opt,name=accept_data_loss,json=acceptDataLoss,proto3" json:"accept_data_loss,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// A region without any usable replica gets an empty one. All its rows are lost.
+	RecreateEmpty bool `protobuf:"varint,4,opt,name=recreate_empty,json=recreateEmpty,proto3" json:"recreate_empty,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RecoverRegionsRequest) Reset() {
@@ -79,6 +81,13 @@ func (x *RecoverRegionsRequest) GetRegionIds() []uint64 {
 func (x *RecoverRegionsRequest) GetAcceptDataLoss() bool {
 	if x != nil {
 		return x.AcceptDataLoss
+	}
+	return false
+}
+
+func (x *RecoverRegionsRequest) GetRecreateEmpty() bool {
+	if x != nil {
+		return x.RecreateEmpty
 	}
 	return false
 }
@@ -154,8 +163,10 @@ type RegionRecovery struct {
 	LostWrites uint64 `protobuf:"varint,7,opt,name=lost_writes,json=lostWrites,proto3" json:"lost_writes,omitempty"`
 	// Datanodes whose replicas were not compared, because they are silent or don't report them.
 	MissingNodeIds []uint64 `protobuf:"varint,8,rep,packed,name=missing_node_ids,json=missingNodeIds,proto3" json:"missing_node_ids,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// No replica has survived, and node_id gets an empty one.
+	Empty         bool `protobuf:"varint,9,opt,name=empty,proto3" json:"empty,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RegionRecovery) Reset() {
@@ -244,20 +255,28 @@ func (x *RegionRecovery) GetMissingNodeIds() []uint64 {
 	return nil
 }
 
+func (x *RegionRecovery) GetEmpty() bool {
+	if x != nil {
+		return x.Empty
+	}
+	return false
+}
+
 var File_metasrv_v1_recovery_proto protoreflect.FileDescriptor
 
 const file_metasrv_v1_recovery_proto_rawDesc = "" +
 	"\n" +
 	"\x19metasrv/v1/recovery.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\"\x93\x01\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\"\xba\x01\n" +
 	"\x15RecoverRegionsRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x1d\n" +
 	"\n" +
 	"region_ids\x18\x02 \x03(\x04R\tregionIds\x12(\n" +
-	"\x10accept_data_loss\x18\x03 \x01(\bR\x0eacceptDataLoss\"\x82\x01\n" +
+	"\x10accept_data_loss\x18\x03 \x01(\bR\x0eacceptDataLoss\x12%\n" +
+	"\x0erecreate_empty\x18\x04 \x01(\bR\rrecreateEmpty\"\x82\x01\n" +
 	"\x16RecoverRegionsResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x124\n" +
-	"\aregions\x18\x02 \x03(\v2\x1a.metasrv.v1.RegionRecoveryR\aregions\"\x89\x02\n" +
+	"\aregions\x18\x02 \x03(\v2\x1a.metasrv.v1.RegionRecoveryR\aregions\"\x9f\x02\n" +
 	"\x0eRegionRecovery\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1c\n" +
 	"\trecovered\x18\x02 \x01(\bR\trecovered\x12\x1d\n" +
@@ -269,7 +288,8 @@ const file_metasrv_v1_recovery_proto_rawDesc = "" +
 	"keptWrites\x12\x1f\n" +
 	"\vlost_writes\x18\a \x01(\x04R\n" +
 	"lostWrites\x12(\n" +
-	"\x10missing_node_ids\x18\b \x03(\x04R\x0emissingNodeIdsB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\x10missing_node_ids\x18\b \x03(\x04R\x0emissingNodeIds\x12\x14\n" +
+	"\x05empty\x18\t \x01(\bR\x05emptyB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_recovery_proto_rawDescOnce sync.Once

@@ -35,7 +35,8 @@ type CreateRequest struct {
 	// Columns of the table. Required with partition_rule.
 	Schema *TableSchema `protobuf:"bytes,21,opt,name=schema,proto3" json:"schema,omitempty"`
 	// Number of replicas of each region, including the leader. 0: the default, which is 1 with a
-	// single live datanode, and otherwise 2.
+	// single live datanode, and otherwise 2. With a minimum of in-sync replicas, it is one more than
+	// that, if there are enough datanodes.
 	Replicas uint32 `protobuf:"varint,22,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	// Time for creating the replicas and committing the table. 0: the default, 60 s.
 	CreationTimeoutMs uint64 `protobuf:"varint,23,opt,name=creation_timeout_ms,json=creationTimeoutMs,proto3" json:"creation_timeout_ms,omitempty"`
@@ -52,8 +53,11 @@ type CreateRequest struct {
 	// create a replica on a datanode, it aborts the creation, and repeats Create with the datanode in
 	// this list.
 	UnreachableNodeIds []uint64 `protobuf:"varint,28,rep,packed,name=unreachable_node_ids,json=unreachableNodeIds,proto3" json:"unreachable_node_ids,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Writes to a region are refused while it has fewer in-sync replicas, including the leader. At
+	// most replicas. 0: the table follows ClusterConfig.min_in_sync_replicas. Needs cluster version 5.
+	MinInSyncReplicas uint32 `protobuf:"varint,29,opt,name=min_in_sync_replicas,json=minInSyncReplicas,proto3" json:"min_in_sync_replicas,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *CreateRequest) Reset() {
@@ -168,6 +172,13 @@ func (x *CreateRequest) GetUnreachableNodeIds() []uint64 {
 		return x.UnreachableNodeIds
 	}
 	return nil
+}
+
+func (x *CreateRequest) GetMinInSyncReplicas() uint32 {
+	if x != nil {
+		return x.MinInSyncReplicas
+	}
+	return 0
 }
 
 // RouteRequest asks for the routes of tables. If it names a table several times, the response has
@@ -992,7 +1003,7 @@ var File_metasrv_v1_router_proto protoreflect.FileDescriptor
 const file_metasrv_v1_router_proto_rawDesc = "" +
 	"\n" +
 	"\x17metasrv/v1/router.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1emetasrv/v1/health_report.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\xb3\x04\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1emetasrv/v1/health_report.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\xe4\x04\n" +
 	"\rCreateRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x124\n" +
 	"\n" +
@@ -1009,7 +1020,8 @@ const file_metasrv_v1_router_proto_rawDesc = "" +
 	"\x10unclean_failover\x18\x19 \x01(\bR\x0funcleanFailover\x121\n" +
 	"\astorage\x18\x1a \x01(\x0e2\x17.metasrv.v1.StorageKindR\astorage\x12\x14\n" +
 	"\x05group\x18\x1b \x01(\tR\x05group\x120\n" +
-	"\x14unreachable_node_ids\x18\x1c \x03(\x04R\x12unreachableNodeIds\"\x96\x01\n" +
+	"\x14unreachable_node_ids\x18\x1c \x03(\x04R\x12unreachableNodeIds\x12/\n" +
+	"\x14min_in_sync_replicas\x18\x1d \x01(\rR\x11minInSyncReplicas\"\x96\x01\n" +
 	"\fRouteRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x126\n" +
 	"\vtable_names\x18\x02 \x03(\v2\x15.metasrv.v1.TableNameR\n" +

@@ -166,6 +166,8 @@ const (
 	Ability_ABILITY_TRUNCATE Ability = 4
 	// The frontend can route rows by an ExpressionRule.
 	Ability_ABILITY_EXPRESSION_RULE Ability = 5
+	// The datanode enforces RegionConfig.min_in_sync_replicas.
+	Ability_ABILITY_MIN_IN_SYNC Ability = 6
 )
 
 // Enum value maps for Ability.
@@ -177,6 +179,7 @@ var (
 		3: "ABILITY_REPARTITION",
 		4: "ABILITY_TRUNCATE",
 		5: "ABILITY_EXPRESSION_RULE",
+		6: "ABILITY_MIN_IN_SYNC",
 	}
 	Ability_value = map[string]int32{
 		"ABILITY_UNSPECIFIED":     0,
@@ -185,6 +188,7 @@ var (
 		"ABILITY_REPARTITION":     3,
 		"ABILITY_TRUNCATE":        4,
 		"ABILITY_EXPRESSION_RULE": 5,
+		"ABILITY_MIN_IN_SYNC":     6,
 	}
 )
 
@@ -629,6 +633,7 @@ type TableChange struct {
 	//	*TableChange_RenameTable_
 	//	*TableChange_SetOption_
 	//	*TableChange_UnsetOption_
+	//	*TableChange_MinInSyncReplicas
 	Change        isTableChange_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -725,6 +730,15 @@ func (x *TableChange) GetUnsetOption() *TableChange_UnsetOption {
 	return nil
 }
 
+func (x *TableChange) GetMinInSyncReplicas() uint32 {
+	if x != nil {
+		if x, ok := x.Change.(*TableChange_MinInSyncReplicas); ok {
+			return x.MinInSyncReplicas
+		}
+	}
+	return 0
+}
+
 type isTableChange_Change interface {
 	isTableChange_Change()
 }
@@ -753,6 +767,11 @@ type TableChange_UnsetOption_ struct {
 	UnsetOption *TableChange_UnsetOption `protobuf:"bytes,6,opt,name=unset_option,json=unsetOption,proto3,oneof"`
 }
 
+type TableChange_MinInSyncReplicas struct {
+	// Sets CreateRequest.min_in_sync_replicas. It needs cluster version 5, but not ABILITY_ALTER.
+	MinInSyncReplicas uint32 `protobuf:"varint,7,opt,name=min_in_sync_replicas,json=minInSyncReplicas,proto3,oneof"`
+}
+
 func (*TableChange_AddColumn_) isTableChange_Change() {}
 
 func (*TableChange_DropColumn_) isTableChange_Change() {}
@@ -764,6 +783,8 @@ func (*TableChange_RenameTable_) isTableChange_Change() {}
 func (*TableChange_SetOption_) isTableChange_Change() {}
 
 func (*TableChange_UnsetOption_) isTableChange_Change() {}
+
+func (*TableChange_MinInSyncReplicas) isTableChange_Change() {}
 
 // SetSchema gives a datanode the name and the schema of a table. Each replica of the table stores
 // them, unless it has the same or a higher TableSchema.version.
@@ -2305,7 +2326,7 @@ const file_metasrv_v1_table_proto_rawDesc = "" +
 	"\x0elast_column_id\x18\t \x01(\x04R\flastColumnId\x1a:\n" +
 	"\fOptionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc3\x06\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf6\x06\n" +
 	"\vTableChange\x12B\n" +
 	"\n" +
 	"add_column\x18\x01 \x01(\v2!.metasrv.v1.TableChange.AddColumnH\x00R\taddColumn\x12E\n" +
@@ -2315,7 +2336,8 @@ const file_metasrv_v1_table_proto_rawDesc = "" +
 	"\frename_table\x18\x04 \x01(\v2#.metasrv.v1.TableChange.RenameTableH\x00R\vrenameTable\x12B\n" +
 	"\n" +
 	"set_option\x18\x05 \x01(\v2!.metasrv.v1.TableChange.SetOptionH\x00R\tsetOption\x12H\n" +
-	"\funset_option\x18\x06 \x01(\v2#.metasrv.v1.TableChange.UnsetOptionH\x00R\vunsetOption\x1a|\n" +
+	"\funset_option\x18\x06 \x01(\v2#.metasrv.v1.TableChange.UnsetOptionH\x00R\vunsetOption\x121\n" +
+	"\x14min_in_sync_replicas\x18\a \x01(\rH\x00R\x11minInSyncReplicas\x1a|\n" +
 	"\tAddColumn\x12*\n" +
 	"\x06column\x18\x01 \x01(\v2\x12.metasrv.v1.ColumnR\x06column\x12\"\n" +
 	"\rif_not_exists\x18\x02 \x01(\bR\vifNotExists\x12\x1f\n" +
@@ -2447,14 +2469,15 @@ const file_metasrv_v1_table_proto_rawDesc = "" +
 	"\x17PARTITION_OPERATOR_LESS\x10\x03\x12$\n" +
 	" PARTITION_OPERATOR_LESS_OR_EQUAL\x10\x04\x12\x1e\n" +
 	"\x1aPARTITION_OPERATOR_GREATER\x10\x05\x12'\n" +
-	"#PARTITION_OPERATOR_GREATER_OR_EQUAL\x10\x06*\x92\x01\n" +
+	"#PARTITION_OPERATOR_GREATER_OR_EQUAL\x10\x06*\xab\x01\n" +
 	"\aAbility\x12\x17\n" +
 	"\x13ABILITY_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rABILITY_ALTER\x10\x01\x12\x0f\n" +
 	"\vABILITY_TTL\x10\x02\x12\x17\n" +
 	"\x13ABILITY_REPARTITION\x10\x03\x12\x14\n" +
 	"\x10ABILITY_TRUNCATE\x10\x04\x12\x1b\n" +
-	"\x17ABILITY_EXPRESSION_RULE\x10\x05*\xa9\x01\n" +
+	"\x17ABILITY_EXPRESSION_RULE\x10\x05\x12\x17\n" +
+	"\x13ABILITY_MIN_IN_SYNC\x10\x06*\xa9\x01\n" +
 	"\n" +
 	"TableState\x12\x1b\n" +
 	"\x17TABLE_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
@@ -2569,6 +2592,7 @@ func file_metasrv_v1_table_proto_init() {
 		(*TableChange_RenameTable_)(nil),
 		(*TableChange_SetOption_)(nil),
 		(*TableChange_UnsetOption_)(nil),
+		(*TableChange_MinInSyncReplicas)(nil),
 	}
 	file_metasrv_v1_table_proto_msgTypes[5].OneofWrappers = []any{
 		(*Value_MaxValue)(nil),

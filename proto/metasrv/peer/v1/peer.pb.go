@@ -767,7 +767,9 @@ type MemberReport struct {
 	// The credentials of the member's callers that expire soon, at most 20 of each kind.
 	Expiries []*Expiry `protobuf:"bytes,9,rep,name=expiries,proto3" json:"expiries,omitempty"`
 	// TermResponse.notices, for programs.
-	Notices       []*v1.Problem `protobuf:"bytes,10,rep,name=notices,proto3" json:"notices,omitempty"`
+	Notices []*v1.Problem `protobuf:"bytes,10,rep,name=notices,proto3" json:"notices,omitempty"`
+	// A number that changes with each start of the member.
+	ProcessId     uint64 `protobuf:"varint,11,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -870,6 +872,13 @@ func (x *MemberReport) GetNotices() []*v1.Problem {
 		return x.Notices
 	}
 	return nil
+}
+
+func (x *MemberReport) GetProcessId() uint64 {
+	if x != nil {
+		return x.ProcessId
+	}
+	return 0
 }
 
 // Expiry says when a credential of a caller expires.
@@ -2740,7 +2749,7 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\bdisk_out\x18\x05 \x01(\bR\adiskOut\x12\x1b\n" +
 	"\tnot_ready\x18\x06 \x01(\tR\bnotReady\x12\x18\n" +
 	"\anotices\x18\a \x03(\tR\anotices\x125\n" +
-	"\x06report\x18\b \x01(\v2\x1d.metasrv.peer.v1.MemberReportR\x06report\"\xb8\x03\n" +
+	"\x06report\x18\b \x01(\v2\x1d.metasrv.peer.v1.MemberReportR\x06report\"\xd7\x03\n" +
 	"\fMemberReport\x12'\n" +
 	"\x0fleader_priority\x18\x01 \x01(\rR\x0eleaderPriority\x12$\n" +
 	"\x0ewrite_times_us\x18\x02 \x03(\x04R\fwriteTimesUs\x12\x18\n" +
@@ -2752,7 +2761,9 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\vcertificate\x18\b \x01(\fR\vcertificate\x123\n" +
 	"\bexpiries\x18\t \x03(\v2\x17.metasrv.peer.v1.ExpiryR\bexpiries\x12-\n" +
 	"\anotices\x18\n" +
-	" \x03(\v2\x13.metasrv.v1.ProblemR\anotices\"\xa5\x01\n" +
+	" \x03(\v2\x13.metasrv.v1.ProblemR\anotices\x12\x1d\n" +
+	"\n" +
+	"process_id\x18\v \x01(\x04R\tprocessId\"\xa5\x01\n" +
 	"\x06Expiry\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +

@@ -44,8 +44,12 @@ type ClusterConfig struct {
 	ExtendedLeaseMs uint64 `protobuf:"varint,7,opt,name=extended_lease_ms,json=extendedLeaseMs,proto3" json:"extended_lease_ms,omitempty"`
 	// How long dropped tables are retained. Since version 4.
 	DropRetentionMs uint64 `protobuf:"varint,8,opt,name=drop_retention_ms,json=dropRetentionMs,proto3" json:"drop_retention_ms,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The minimum of in-sync replicas for tables without their own. 0: none. Since version 5.
+	MinInSyncReplicas uint32 `protobuf:"varint,9,opt,name=min_in_sync_replicas,json=minInSyncReplicas,proto3" json:"min_in_sync_replicas,omitempty"`
+	// The datanodes of one zone don't count towards max_failed_percent. Since version 5.
+	ZoneFailover  bool `protobuf:"varint,10,opt,name=zone_failover,json=zoneFailover,proto3" json:"zone_failover,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClusterConfig) Reset() {
@@ -134,6 +138,20 @@ func (x *ClusterConfig) GetDropRetentionMs() uint64 {
 	return 0
 }
 
+func (x *ClusterConfig) GetMinInSyncReplicas() uint32 {
+	if x != nil {
+		return x.MinInSyncReplicas
+	}
+	return 0
+}
+
+func (x *ClusterConfig) GetZoneFailover() bool {
+	if x != nil {
+		return x.ZoneFailover
+	}
+	return false
+}
+
 // MaintenanceMode is set while metasrv must not move anything on its own.
 type MaintenanceMode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -203,6 +221,8 @@ type ConfigureCluster struct {
 	//	*ConfigureCluster_Found
 	//	*ConfigureCluster_ExtendedLeaseMs
 	//	*ConfigureCluster_DropRetentionMs
+	//	*ConfigureCluster_MinInSyncReplicas
+	//	*ConfigureCluster_ZoneFailover
 	Change        isConfigureCluster_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -326,6 +346,24 @@ func (x *ConfigureCluster) GetDropRetentionMs() uint64 {
 	return 0
 }
 
+func (x *ConfigureCluster) GetMinInSyncReplicas() uint32 {
+	if x != nil {
+		if x, ok := x.Change.(*ConfigureCluster_MinInSyncReplicas); ok {
+			return x.MinInSyncReplicas
+		}
+	}
+	return 0
+}
+
+func (x *ConfigureCluster) GetZoneFailover() bool {
+	if x != nil {
+		if x, ok := x.Change.(*ConfigureCluster_ZoneFailover); ok {
+			return x.ZoneFailover
+		}
+	}
+	return false
+}
+
 type isConfigureCluster_Change interface {
 	isConfigureCluster_Change()
 }
@@ -370,6 +408,15 @@ type ConfigureCluster_DropRetentionMs struct {
 	DropRetentionMs uint64 `protobuf:"varint,9,opt,name=drop_retention_ms,json=dropRetentionMs,proto3,oneof"`
 }
 
+type ConfigureCluster_MinInSyncReplicas struct {
+	// Both since version 5.
+	MinInSyncReplicas uint32 `protobuf:"varint,10,opt,name=min_in_sync_replicas,json=minInSyncReplicas,proto3,oneof"`
+}
+
+type ConfigureCluster_ZoneFailover struct {
+	ZoneFailover bool `protobuf:"varint,11,opt,name=zone_failover,json=zoneFailover,proto3,oneof"`
+}
+
 func (*ConfigureCluster_BeginMaintenance) isConfigureCluster_Change() {}
 
 func (*ConfigureCluster_EndMaintenance) isConfigureCluster_Change() {}
@@ -387,6 +434,10 @@ func (*ConfigureCluster_Found) isConfigureCluster_Change() {}
 func (*ConfigureCluster_ExtendedLeaseMs) isConfigureCluster_Change() {}
 
 func (*ConfigureCluster_DropRetentionMs) isConfigureCluster_Change() {}
+
+func (*ConfigureCluster_MinInSyncReplicas) isConfigureCluster_Change() {}
+
+func (*ConfigureCluster_ZoneFailover) isConfigureCluster_Change() {}
 
 // SettleLease records how much is left of the leases from before the lease was shortened.
 type SettleLease struct {
@@ -540,7 +591,7 @@ var File_metasrv_storage_v1_config_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_config_proto_rawDesc = "" +
 	"\n" +
-	"\x1fmetasrv/storage/v1/config.proto\x12\x12metasrv.storage.v1\"\x87\x03\n" +
+	"\x1fmetasrv/storage/v1/config.proto\x12\x12metasrv.storage.v1\"\xdd\x03\n" +
 	"\rClusterConfig\x12E\n" +
 	"\vmaintenance\x18\x01 \x01(\v2#.metasrv.storage.v1.MaintenanceModeR\vmaintenance\x12,\n" +
 	"\x12max_failed_percent\x18\x02 \x01(\rR\x10maxFailedPercent\x12\x19\n" +
@@ -549,11 +600,14 @@ const file_metasrv_storage_v1_config_proto_rawDesc = "" +
 	"\rlease_changes\x18\x05 \x01(\x04R\fleaseChanges\x12+\n" +
 	"\x0frepair_after_ms\x18\x06 \x01(\x04H\x00R\rrepairAfterMs\x88\x01\x01\x12*\n" +
 	"\x11extended_lease_ms\x18\a \x01(\x04R\x0fextendedLeaseMs\x12*\n" +
-	"\x11drop_retention_ms\x18\b \x01(\x04R\x0fdropRetentionMsB\x12\n" +
+	"\x11drop_retention_ms\x18\b \x01(\x04R\x0fdropRetentionMs\x12/\n" +
+	"\x14min_in_sync_replicas\x18\t \x01(\rR\x11minInSyncReplicas\x12#\n" +
+	"\rzone_failover\x18\n" +
+	" \x01(\bR\fzoneFailoverB\x12\n" +
 	"\x10_repair_after_ms\"D\n" +
 	"\x0fMaintenanceMode\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x19\n" +
-	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"\x91\x04\n" +
+	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"\xeb\x04\n" +
 	"\x10ConfigureCluster\x12R\n" +
 	"\x11begin_maintenance\x18\x01 \x01(\v2#.metasrv.storage.v1.MaintenanceModeH\x00R\x10beginMaintenance\x12M\n" +
 	"\x0fend_maintenance\x18\x02 \x01(\v2\".metasrv.storage.v1.EndMaintenanceH\x00R\x0eendMaintenance\x12.\n" +
@@ -563,7 +617,10 @@ const file_metasrv_storage_v1_config_proto_rawDesc = "" +
 	"\x0frepair_after_ms\x18\x06 \x01(\x04H\x00R\rrepairAfterMs\x127\n" +
 	"\x05found\x18\a \x01(\v2\x1f.metasrv.storage.v1.FoundConfigH\x00R\x05found\x12,\n" +
 	"\x11extended_lease_ms\x18\b \x01(\x04H\x00R\x0fextendedLeaseMs\x12,\n" +
-	"\x11drop_retention_ms\x18\t \x01(\x04H\x00R\x0fdropRetentionMsB\b\n" +
+	"\x11drop_retention_ms\x18\t \x01(\x04H\x00R\x0fdropRetentionMs\x121\n" +
+	"\x14min_in_sync_replicas\x18\n" +
+	" \x01(\rH\x00R\x11minInSyncReplicas\x12%\n" +
+	"\rzone_failover\x18\v \x01(\bH\x00R\fzoneFailoverB\b\n" +
 	"\x06change\"U\n" +
 	"\vSettleLease\x12#\n" +
 	"\rlease_changes\x18\x01 \x01(\x04R\fleaseChanges\x12!\n" +
@@ -623,6 +680,8 @@ func file_metasrv_storage_v1_config_proto_init() {
 		(*ConfigureCluster_Found)(nil),
 		(*ConfigureCluster_ExtendedLeaseMs)(nil),
 		(*ConfigureCluster_DropRetentionMs)(nil),
+		(*ConfigureCluster_MinInSyncReplicas)(nil),
+		(*ConfigureCluster_ZoneFailover)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -66,7 +66,8 @@ const (
 	CommandKind_COMMAND_KIND_UNDROP_TABLE    CommandKind = 60
 	CommandKind_COMMAND_KIND_PURGE_TABLE     CommandKind = 61
 	// RenameTable, after which replicas refuse routes with the former name. Since version 5.
-	CommandKind_COMMAND_KIND_RENAME_AND_FENCE CommandKind = 62
+	CommandKind_COMMAND_KIND_RENAME_AND_FENCE          CommandKind = 62
+	CommandKind_COMMAND_KIND_APPLY_MIN_IN_SYNC_DEFAULT CommandKind = 63
 	// heartbeat
 	CommandKind_COMMAND_KIND_REGISTER_NODE     CommandKind = 64
 	CommandKind_COMMAND_KIND_SET_NODE_STATE    CommandKind = 65
@@ -97,6 +98,11 @@ const (
 	CommandKind_COMMAND_KIND_REQUIRE_AUTH   CommandKind = 131
 	// audit
 	CommandKind_COMMAND_KIND_RECORD_CALLS CommandKind = 136
+	// internal/timers
+	CommandKind_COMMAND_KIND_STORE_TIMERS CommandKind = 144
+	// internal/stops
+	CommandKind_COMMAND_KIND_RESERVE_STOPS CommandKind = 152
+	CommandKind_COMMAND_KIND_RELEASE_STOPS CommandKind = 153
 )
 
 // Enum value maps for CommandKind.
@@ -138,6 +144,7 @@ var (
 		60:  "COMMAND_KIND_UNDROP_TABLE",
 		61:  "COMMAND_KIND_PURGE_TABLE",
 		62:  "COMMAND_KIND_RENAME_AND_FENCE",
+		63:  "COMMAND_KIND_APPLY_MIN_IN_SYNC_DEFAULT",
 		64:  "COMMAND_KIND_REGISTER_NODE",
 		65:  "COMMAND_KIND_SET_NODE_STATE",
 		68:  "COMMAND_KIND_CHANGE_GROUP",
@@ -162,68 +169,75 @@ var (
 		130: "COMMAND_KIND_CONFIRM_TOKENS",
 		131: "COMMAND_KIND_REQUIRE_AUTH",
 		136: "COMMAND_KIND_RECORD_CALLS",
+		144: "COMMAND_KIND_STORE_TIMERS",
+		152: "COMMAND_KIND_RESERVE_STOPS",
+		153: "COMMAND_KIND_RELEASE_STOPS",
 	}
 	CommandKind_value = map[string]int32{
-		"COMMAND_KIND_UNSPECIFIED":         0,
-		"COMMAND_KIND_LEADER_ESTABLISHED":  1,
-		"COMMAND_KIND_PUBLISH_MEMBER":      2,
-		"COMMAND_KIND_OPEN_SESSION":        3,
-		"COMMAND_KIND_CLOSE_SESSION":       4,
-		"COMMAND_KIND_EXPIRE_SESSIONS":     5,
-		"COMMAND_KIND_SET_CLUSTER_VERSION": 6,
-		"COMMAND_KIND_REMOVE_MEMBER":       7,
-		"COMMAND_KIND_END_QUARANTINE":      8,
-		"COMMAND_KIND_CONFIGURE_SESSIONS":  10,
-		"COMMAND_KIND_PLAN_MEMBERS":        12,
-		"COMMAND_KIND_CONFIGURE_CLUSTER":   11,
-		"COMMAND_KIND_PUT":                 16,
-		"COMMAND_KIND_COMPARE_AND_PUT":     17,
-		"COMMAND_KIND_DELETE_RANGE":        18,
-		"COMMAND_KIND_BATCH_PUT":           19,
-		"COMMAND_KIND_BATCH_DELETE":        20,
-		"COMMAND_KIND_MOVE_VALUE":          21,
-		"COMMAND_KIND_TXN":                 22,
-		"COMMAND_KIND_CREATE_CATALOG":      32,
-		"COMMAND_KIND_DROP_CATALOG":        33,
-		"COMMAND_KIND_CREATE_SCHEMA":       34,
-		"COMMAND_KIND_DROP_SCHEMA":         35,
-		"COMMAND_KIND_ALTER_TABLE":         36,
-		"COMMAND_KIND_RENAME_TABLE":        37,
-		"COMMAND_KIND_CHANGE_TABLE":        38,
-		"COMMAND_KIND_CREATE_TABLE":        48,
-		"COMMAND_KIND_COMMIT_TABLE":        49,
-		"COMMAND_KIND_ABORT_TABLE":         50,
-		"COMMAND_KIND_DROP_TABLE":          51,
-		"COMMAND_KIND_CONFIRM_DROPPED":     52,
-		"COMMAND_KIND_CHANGE_REGIONS":      53,
-		"COMMAND_KIND_RESTORE_TABLES":      54,
-		"COMMAND_KIND_UNDROP_TABLE":        60,
-		"COMMAND_KIND_PURGE_TABLE":         61,
-		"COMMAND_KIND_RENAME_AND_FENCE":    62,
-		"COMMAND_KIND_REGISTER_NODE":       64,
-		"COMMAND_KIND_SET_NODE_STATE":      65,
-		"COMMAND_KIND_CHANGE_GROUP":        68,
-		"COMMAND_KIND_FORGET_NODES":        69,
-		"COMMAND_KIND_CONFIRM_ADDRESSES":   70,
-		"COMMAND_KIND_STORE_WATERMARKS":    71,
-		"COMMAND_KIND_OPEN_HOLDER":         80,
-		"COMMAND_KIND_KEEP_HOLDER":         81,
-		"COMMAND_KIND_CLOSE_HOLDER":        82,
-		"COMMAND_KIND_CLAIM":               83,
-		"COMMAND_KIND_WITHDRAW":            84,
-		"COMMAND_KIND_PROCLAIM":            85,
-		"COMMAND_KIND_EXPIRE_HOLDERS":      86,
-		"COMMAND_KIND_CREATE_PROCEDURE":    96,
-		"COMMAND_KIND_STEP_PROCEDURE":      97,
-		"COMMAND_KIND_CANCEL_PROCEDURE":    98,
-		"COMMAND_KIND_RECORD_DECISIONS":    112,
-		"COMMAND_KIND_CONFIGURE_SCHEDULER": 113,
-		"COMMAND_KIND_REVIEW_DECISION":     114,
-		"COMMAND_KIND_CREATE_TOKEN":        128,
-		"COMMAND_KIND_REVOKE_TOKEN":        129,
-		"COMMAND_KIND_CONFIRM_TOKENS":      130,
-		"COMMAND_KIND_REQUIRE_AUTH":        131,
-		"COMMAND_KIND_RECORD_CALLS":        136,
+		"COMMAND_KIND_UNSPECIFIED":               0,
+		"COMMAND_KIND_LEADER_ESTABLISHED":        1,
+		"COMMAND_KIND_PUBLISH_MEMBER":            2,
+		"COMMAND_KIND_OPEN_SESSION":              3,
+		"COMMAND_KIND_CLOSE_SESSION":             4,
+		"COMMAND_KIND_EXPIRE_SESSIONS":           5,
+		"COMMAND_KIND_SET_CLUSTER_VERSION":       6,
+		"COMMAND_KIND_REMOVE_MEMBER":             7,
+		"COMMAND_KIND_END_QUARANTINE":            8,
+		"COMMAND_KIND_CONFIGURE_SESSIONS":        10,
+		"COMMAND_KIND_PLAN_MEMBERS":              12,
+		"COMMAND_KIND_CONFIGURE_CLUSTER":         11,
+		"COMMAND_KIND_PUT":                       16,
+		"COMMAND_KIND_COMPARE_AND_PUT":           17,
+		"COMMAND_KIND_DELETE_RANGE":              18,
+		"COMMAND_KIND_BATCH_PUT":                 19,
+		"COMMAND_KIND_BATCH_DELETE":              20,
+		"COMMAND_KIND_MOVE_VALUE":                21,
+		"COMMAND_KIND_TXN":                       22,
+		"COMMAND_KIND_CREATE_CATALOG":            32,
+		"COMMAND_KIND_DROP_CATALOG":              33,
+		"COMMAND_KIND_CREATE_SCHEMA":             34,
+		"COMMAND_KIND_DROP_SCHEMA":               35,
+		"COMMAND_KIND_ALTER_TABLE":               36,
+		"COMMAND_KIND_RENAME_TABLE":              37,
+		"COMMAND_KIND_CHANGE_TABLE":              38,
+		"COMMAND_KIND_CREATE_TABLE":              48,
+		"COMMAND_KIND_COMMIT_TABLE":              49,
+		"COMMAND_KIND_ABORT_TABLE":               50,
+		"COMMAND_KIND_DROP_TABLE":                51,
+		"COMMAND_KIND_CONFIRM_DROPPED":           52,
+		"COMMAND_KIND_CHANGE_REGIONS":            53,
+		"COMMAND_KIND_RESTORE_TABLES":            54,
+		"COMMAND_KIND_UNDROP_TABLE":              60,
+		"COMMAND_KIND_PURGE_TABLE":               61,
+		"COMMAND_KIND_RENAME_AND_FENCE":          62,
+		"COMMAND_KIND_APPLY_MIN_IN_SYNC_DEFAULT": 63,
+		"COMMAND_KIND_REGISTER_NODE":             64,
+		"COMMAND_KIND_SET_NODE_STATE":            65,
+		"COMMAND_KIND_CHANGE_GROUP":              68,
+		"COMMAND_KIND_FORGET_NODES":              69,
+		"COMMAND_KIND_CONFIRM_ADDRESSES":         70,
+		"COMMAND_KIND_STORE_WATERMARKS":          71,
+		"COMMAND_KIND_OPEN_HOLDER":               80,
+		"COMMAND_KIND_KEEP_HOLDER":               81,
+		"COMMAND_KIND_CLOSE_HOLDER":              82,
+		"COMMAND_KIND_CLAIM":                     83,
+		"COMMAND_KIND_WITHDRAW":                  84,
+		"COMMAND_KIND_PROCLAIM":                  85,
+		"COMMAND_KIND_EXPIRE_HOLDERS":            86,
+		"COMMAND_KIND_CREATE_PROCEDURE":          96,
+		"COMMAND_KIND_STEP_PROCEDURE":            97,
+		"COMMAND_KIND_CANCEL_PROCEDURE":          98,
+		"COMMAND_KIND_RECORD_DECISIONS":          112,
+		"COMMAND_KIND_CONFIGURE_SCHEDULER":       113,
+		"COMMAND_KIND_REVIEW_DECISION":           114,
+		"COMMAND_KIND_CREATE_TOKEN":              128,
+		"COMMAND_KIND_REVOKE_TOKEN":              129,
+		"COMMAND_KIND_CONFIRM_TOKENS":            130,
+		"COMMAND_KIND_REQUIRE_AUTH":              131,
+		"COMMAND_KIND_RECORD_CALLS":              136,
+		"COMMAND_KIND_STORE_TIMERS":              144,
+		"COMMAND_KIND_RESERVE_STOPS":             152,
+		"COMMAND_KIND_RELEASE_STOPS":             153,
 	}
 )
 
@@ -625,7 +639,7 @@ const file_metasrv_storage_v1_entry_proto_rawDesc = "" +
 	"\aRefusal\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
-	"\x05field\x18\x03 \x01(\tR\x05field*\x81\x0f\n" +
+	"\x05field\x18\x03 \x01(\tR\x05field*\x8f\x10\n" +
 	"\vCommandKind\x12\x1c\n" +
 	"\x18COMMAND_KIND_UNSPECIFIED\x10\x00\x12#\n" +
 	"\x1fCOMMAND_KIND_LEADER_ESTABLISHED\x10\x01\x12\x1f\n" +
@@ -663,7 +677,8 @@ const file_metasrv_storage_v1_entry_proto_rawDesc = "" +
 	"\x1bCOMMAND_KIND_RESTORE_TABLES\x106\x12\x1d\n" +
 	"\x19COMMAND_KIND_UNDROP_TABLE\x10<\x12\x1c\n" +
 	"\x18COMMAND_KIND_PURGE_TABLE\x10=\x12!\n" +
-	"\x1dCOMMAND_KIND_RENAME_AND_FENCE\x10>\x12\x1e\n" +
+	"\x1dCOMMAND_KIND_RENAME_AND_FENCE\x10>\x12*\n" +
+	"&COMMAND_KIND_APPLY_MIN_IN_SYNC_DEFAULT\x10?\x12\x1e\n" +
 	"\x1aCOMMAND_KIND_REGISTER_NODE\x10@\x12\x1f\n" +
 	"\x1bCOMMAND_KIND_SET_NODE_STATE\x10A\x12\x1d\n" +
 	"\x19COMMAND_KIND_CHANGE_GROUP\x10D\x12\x1d\n" +
@@ -687,7 +702,10 @@ const file_metasrv_storage_v1_entry_proto_rawDesc = "" +
 	"\x19COMMAND_KIND_REVOKE_TOKEN\x10\x81\x01\x12 \n" +
 	"\x1bCOMMAND_KIND_CONFIRM_TOKENS\x10\x82\x01\x12\x1e\n" +
 	"\x19COMMAND_KIND_REQUIRE_AUTH\x10\x83\x01\x12\x1e\n" +
-	"\x19COMMAND_KIND_RECORD_CALLS\x10\x88\x01B?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
+	"\x19COMMAND_KIND_RECORD_CALLS\x10\x88\x01\x12\x1e\n" +
+	"\x19COMMAND_KIND_STORE_TIMERS\x10\x90\x01\x12\x1f\n" +
+	"\x1aCOMMAND_KIND_RESERVE_STOPS\x10\x98\x01\x12\x1f\n" +
+	"\x1aCOMMAND_KIND_RELEASE_STOPS\x10\x99\x01B?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
 
 var (
 	file_metasrv_storage_v1_entry_proto_rawDescOnce sync.Once

@@ -506,9 +506,12 @@ type RestoreTable struct {
 	NextRegionNumber  uint32       `protobuf:"varint,8,opt,name=next_region_number,json=nextRegionNumber,proto3" json:"next_region_number,omitempty"`
 	RequiredAbilities []v1.Ability `protobuf:"varint,9,rep,packed,name=required_abilities,json=requiredAbilities,proto3,enum=metasrv.v1.Ability" json:"required_abilities,omitempty"`
 	// The forks in the configurations that datanodes have stored. Since version 5.
-	Forks         []*ForksRecord `protobuf:"bytes,10,rep,name=forks,proto3" json:"forks,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Forks []*ForksRecord `protobuf:"bytes,10,rep,name=forks,proto3" json:"forks,omitempty"`
+	// The minimum of in-sync replicas in those configurations. Both since version 5.
+	MinInSyncReplicas   uint32 `protobuf:"varint,11,opt,name=min_in_sync_replicas,json=minInSyncReplicas,proto3" json:"min_in_sync_replicas,omitempty"`
+	MinInSyncIsExplicit bool   `protobuf:"varint,12,opt,name=min_in_sync_is_explicit,json=minInSyncIsExplicit,proto3" json:"min_in_sync_is_explicit,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *RestoreTable) Reset() {
@@ -611,6 +614,20 @@ func (x *RestoreTable) GetForks() []*ForksRecord {
 	return nil
 }
 
+func (x *RestoreTable) GetMinInSyncReplicas() uint32 {
+	if x != nil {
+		return x.MinInSyncReplicas
+	}
+	return 0
+}
+
+func (x *RestoreTable) GetMinInSyncIsExplicit() bool {
+	if x != nil {
+		return x.MinInSyncIsExplicit
+	}
+	return false
+}
+
 // RestoreTablesResult is the result of RestoreTables.
 type RestoreTablesResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -694,7 +711,7 @@ const file_metasrv_storage_v1_restore_proto_rawDesc = "" +
 	"maxTableId\x12\x1f\n" +
 	"\vknown_nodes\x18\x03 \x03(\x04R\n" +
 	"knownNodes\x12!\n" +
-	"\forphan_nodes\x18\x04 \x03(\x04R\vorphanNodes\"\x81\x04\n" +
+	"\forphan_nodes\x18\x04 \x03(\x04R\vorphanNodes\"\xe8\x04\n" +
 	"\fRestoreTable\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x129\n" +
 	"\x06action\x18\x02 \x01(\x0e2!.metasrv.storage.v1.RestoreActionR\x06action\x12:\n" +
@@ -708,7 +725,9 @@ const file_metasrv_storage_v1_restore_proto_rawDesc = "" +
 	"\x12next_region_number\x18\b \x01(\rR\x10nextRegionNumber\x12B\n" +
 	"\x12required_abilities\x18\t \x03(\x0e2\x13.metasrv.v1.AbilityR\x11requiredAbilities\x125\n" +
 	"\x05forks\x18\n" +
-	" \x03(\v2\x1f.metasrv.storage.v1.ForksRecordR\x05forks\"/\n" +
+	" \x03(\v2\x1f.metasrv.storage.v1.ForksRecordR\x05forks\x12/\n" +
+	"\x14min_in_sync_replicas\x18\v \x01(\rR\x11minInSyncReplicas\x124\n" +
+	"\x17min_in_sync_is_explicit\x18\f \x01(\bR\x13minInSyncIsExplicit\"/\n" +
 	"\x13RestoreTablesResult\x12\x18\n" +
 	"\achanged\x18\x01 \x01(\rR\achanged*\xd1\x02\n" +
 	"\rRestoreAction\x12\x1e\n" +

@@ -155,8 +155,12 @@ type RouteRecord struct {
 	// No region has had this number or a higher one. 0: the regions of the route have the highest
 	// numbers. Since cluster version 4.
 	NextRegionNumber uint32 `protobuf:"varint,10,opt,name=next_region_number,json=nextRegionNumber,proto3" json:"next_region_number,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The number of in-sync replicas that a write needs. Unless it is explicit, it follows the
+	// cluster's default. Both since cluster version 5.
+	MinInSyncReplicas   uint32 `protobuf:"varint,11,opt,name=min_in_sync_replicas,json=minInSyncReplicas,proto3" json:"min_in_sync_replicas,omitempty"`
+	MinInSyncIsExplicit bool   `protobuf:"varint,12,opt,name=min_in_sync_is_explicit,json=minInSyncIsExplicit,proto3" json:"min_in_sync_is_explicit,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *RouteRecord) Reset() {
@@ -243,6 +247,20 @@ func (x *RouteRecord) GetNextRegionNumber() uint32 {
 		return x.NextRegionNumber
 	}
 	return 0
+}
+
+func (x *RouteRecord) GetMinInSyncReplicas() uint32 {
+	if x != nil {
+		return x.MinInSyncReplicas
+	}
+	return 0
+}
+
+func (x *RouteRecord) GetMinInSyncIsExplicit() bool {
+	if x != nil {
+		return x.MinInSyncIsExplicit
+	}
+	return false
 }
 
 // RegionRecord is a region with its replicas.
@@ -505,8 +523,10 @@ type CreateTable struct {
 	// Both are copied to the RouteRecord. Both need cluster version 2.
 	Replicas        uint32 `protobuf:"varint,10,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	UncleanFailover bool   `protobuf:"varint,11,opt,name=unclean_failover,json=uncleanFailover,proto3" json:"unclean_failover,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// 0: the cluster's default. Since version 5.
+	MinInSyncReplicas uint32 `protobuf:"varint,12,opt,name=min_in_sync_replicas,json=minInSyncReplicas,proto3" json:"min_in_sync_replicas,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *CreateTable) Reset() {
@@ -614,6 +634,13 @@ func (x *CreateTable) GetUncleanFailover() bool {
 		return x.UncleanFailover
 	}
 	return false
+}
+
+func (x *CreateTable) GetMinInSyncReplicas() uint32 {
+	if x != nil {
+		return x.MinInSyncReplicas
+	}
+	return 0
 }
 
 // PlannedRegion is a region to create.
@@ -1322,6 +1349,7 @@ type RegionChange struct {
 	//	*RegionChange_AddReplica
 	//	*RegionChange_RemoveReplica
 	//	*RegionChange_AnnounceAddresses
+	//	*RegionChange_Recreate
 	Change        isRegionChange_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1439,6 +1467,15 @@ func (x *RegionChange) GetAnnounceAddresses() *AnnounceAddresses {
 	return nil
 }
 
+func (x *RegionChange) GetRecreate() *AddReplica {
+	if x != nil {
+		if x, ok := x.Change.(*RegionChange_Recreate); ok {
+			return x.Recreate
+		}
+	}
+	return nil
+}
+
 type isRegionChange_Change interface {
 	isRegionChange_Change()
 }
@@ -1468,6 +1505,11 @@ type RegionChange_AnnounceAddresses struct {
 	AnnounceAddresses *AnnounceAddresses `protobuf:"bytes,9,opt,name=announce_addresses,json=announceAddresses,proto3,oneof"`
 }
 
+type RegionChange_Recreate struct {
+	// Replaces all replicas by an empty one. Since version 5.
+	Recreate *AddReplica `protobuf:"bytes,10,opt,name=recreate,proto3,oneof"`
+}
+
 func (*RegionChange_Elect) isRegionChange_Change() {}
 
 func (*RegionChange_BeginDemotion) isRegionChange_Change() {}
@@ -1479,6 +1521,8 @@ func (*RegionChange_AddReplica) isRegionChange_Change() {}
 func (*RegionChange_RemoveReplica) isRegionChange_Change() {}
 
 func (*RegionChange_AnnounceAddresses) isRegionChange_Change() {}
+
+func (*RegionChange_Recreate) isRegionChange_Change() {}
 
 // AnnounceAddresses only raises the conf_version. So the replicas get the configuration again, with
 // the current addresses of their nodes.
@@ -2300,11 +2344,57 @@ func (x *ForksRecord) GetForks() []*v1.Fork {
 	return nil
 }
 
+// ApplyMinInSyncDefault gives tables the cluster's minimum of in-sync replicas, if they have none of
+// their own and can meet it. Since version 5.
+type ApplyMinInSyncDefault struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TableIds      []uint64               `protobuf:"varint,1,rep,packed,name=table_ids,json=tableIds,proto3" json:"table_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ApplyMinInSyncDefault) Reset() {
+	*x = ApplyMinInSyncDefault{}
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ApplyMinInSyncDefault) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ApplyMinInSyncDefault) ProtoMessage() {}
+
+func (x *ApplyMinInSyncDefault) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ApplyMinInSyncDefault.ProtoReflect.Descriptor instead.
+func (*ApplyMinInSyncDefault) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *ApplyMinInSyncDefault) GetTableIds() []uint64 {
+	if x != nil {
+		return x.TableIds
+	}
+	return nil
+}
+
 var File_metasrv_storage_v1_router_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\n" +
-	"\x1fmetasrv/storage/v1/router.proto\x12\x12metasrv.storage.v1\x1a metasrv/storage/v1/catalog.proto\x1a\x1emetasrv/storage/v1/entry.proto\x1a\x15metasrv/v1/fork.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x16metasrv/v1/table.proto\"\xf5\x02\n" +
+	"\x1fmetasrv/storage/v1/router.proto\x12\x12metasrv.storage.v1\x1a metasrv/storage/v1/catalog.proto\x1a\x1emetasrv/storage/v1/entry.proto\x1a\x15metasrv/v1/fork.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x16metasrv/v1/table.proto\"\xdc\x03\n" +
 	"\vRouteRecord\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x12#\n" +
 	"\rroute_version\x18\x02 \x01(\x04R\frouteVersion\x12:\n" +
@@ -2314,7 +2404,9 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\astorage\x18\x06 \x01(\x0e2\x17.metasrv.v1.StorageKindR\astorage\x12B\n" +
 	"\x12required_abilities\x18\a \x03(\x0e2\x13.metasrv.v1.AbilityR\x11requiredAbilities\x12,\n" +
 	"\x12next_region_number\x18\n" +
-	" \x01(\rR\x10nextRegionNumber\"\x88\x04\n" +
+	" \x01(\rR\x10nextRegionNumber\x12/\n" +
+	"\x14min_in_sync_replicas\x18\v \x01(\rR\x11minInSyncReplicas\x124\n" +
+	"\x17min_in_sync_is_explicit\x18\f \x01(\bR\x13minInSyncIsExplicit\"\x88\x04\n" +
 	"\fRegionRecord\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12)\n" +
 	"\x10partition_number\x18\x02 \x01(\rR\x0fpartitionNumber\x123\n" +
@@ -2337,7 +2429,7 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\ain_sync\x18\x04 \x01(\bR\x06inSync\x12\x18\n" +
 	"\adropped\x18\x05 \x01(\bR\adropped\x12\x18\n" +
 	"\alearner\x18\x06 \x01(\bR\alearner\x12-\n" +
-	"\x12storage_generation\x18\a \x01(\x04R\x11storageGeneration\"\xdf\x03\n" +
+	"\x12storage_generation\x18\a \x01(\x04R\x11storageGeneration\"\x90\x04\n" +
 	"\vCreateTable\x12)\n" +
 	"\x04name\x18\x01 \x01(\v2\x15.metasrv.v1.TableNameR\x04name\x12/\n" +
 	"\x06schema\x18\x02 \x01(\v2\x17.metasrv.v1.TableSchemaR\x06schema\x12@\n" +
@@ -2352,7 +2444,8 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\x06commit\x18\t \x01(\bR\x06commit\x12\x1a\n" +
 	"\breplicas\x18\n" +
 	" \x01(\rR\breplicas\x12)\n" +
-	"\x10unclean_failover\x18\v \x01(\bR\x0funcleanFailover\"\x84\x01\n" +
+	"\x10unclean_failover\x18\v \x01(\bR\x0funcleanFailover\x12/\n" +
+	"\x14min_in_sync_replicas\x18\f \x01(\rR\x11minInSyncReplicas\"\x84\x01\n" +
 	"\rPlannedRegion\x123\n" +
 	"\tpartition\x18\x01 \x01(\v2\x15.metasrv.v1.PartitionR\tpartition\x12>\n" +
 	"\breplicas\x18\x02 \x03(\v2\".metasrv.storage.v1.PlannedReplicaR\breplicas\"K\n" +
@@ -2403,7 +2496,7 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12>\n" +
 	"\breplicas\x18\x03 \x03(\v2\".metasrv.storage.v1.DroppedReplicaR\breplicas\"K\n" +
 	"\rChangeRegions\x12:\n" +
-	"\achanges\x18\x01 \x03(\v2 .metasrv.storage.v1.RegionChangeR\achanges\"\xa9\x04\n" +
+	"\achanges\x18\x01 \x03(\v2 .metasrv.storage.v1.RegionChangeR\achanges\"\xe7\x04\n" +
 	"\fRegionChange\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12!\n" +
 	"\fleader_epoch\x18\x02 \x01(\x04R\vleaderEpoch\x12!\n" +
@@ -2414,7 +2507,9 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\vadd_replica\x18\a \x01(\v2\x1e.metasrv.storage.v1.AddReplicaH\x00R\n" +
 	"addReplica\x12J\n" +
 	"\x0eremove_replica\x18\b \x01(\v2!.metasrv.storage.v1.RemoveReplicaH\x00R\rremoveReplica\x12V\n" +
-	"\x12announce_addresses\x18\t \x01(\v2%.metasrv.storage.v1.AnnounceAddressesH\x00R\x11announceAddressesB\b\n" +
+	"\x12announce_addresses\x18\t \x01(\v2%.metasrv.storage.v1.AnnounceAddressesH\x00R\x11announceAddresses\x12<\n" +
+	"\brecreate\x18\n" +
+	" \x01(\v2\x1e.metasrv.storage.v1.AddReplicaH\x00R\brecreateB\b\n" +
 	"\x06change\"\x13\n" +
 	"\x11AnnounceAddresses\"\x9f\x01\n" +
 	"\fElectReplica\x12\x1d\n" +
@@ -2470,7 +2565,9 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\x05route\x18\x02 \x01(\v2\x1f.metasrv.storage.v1.RouteRecordR\x05route\"R\n" +
 	"\vForksRecord\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12&\n" +
-	"\x05forks\x18\x02 \x03(\v2\x10.metasrv.v1.ForkR\x05forks*\x8a\x01\n" +
+	"\x05forks\x18\x02 \x03(\v2\x10.metasrv.v1.ForkR\x05forks\"4\n" +
+	"\x15ApplyMinInSyncDefault\x12\x1b\n" +
+	"\ttable_ids\x18\x01 \x03(\x04R\btableIds*\x8a\x01\n" +
 	"\x0fRepartitionKind\x12 \n" +
 	"\x1cREPARTITION_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16REPARTITION_KIND_SPLIT\x10\x01\x12\x1a\n" +
@@ -2497,70 +2594,71 @@ func file_metasrv_storage_v1_router_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_storage_v1_router_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_metasrv_storage_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_metasrv_storage_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_metasrv_storage_v1_router_proto_goTypes = []any{
-	(RepartitionKind)(0),        // 0: metasrv.storage.v1.RepartitionKind
-	(RepartitionAction)(0),      // 1: metasrv.storage.v1.RepartitionAction
-	(*RouteRecord)(nil),         // 2: metasrv.storage.v1.RouteRecord
-	(*RegionRecord)(nil),        // 3: metasrv.storage.v1.RegionRecord
-	(*ReplicaRecord)(nil),       // 4: metasrv.storage.v1.ReplicaRecord
-	(*CreateTable)(nil),         // 5: metasrv.storage.v1.CreateTable
-	(*PlannedRegion)(nil),       // 6: metasrv.storage.v1.PlannedRegion
-	(*PlannedReplica)(nil),      // 7: metasrv.storage.v1.PlannedReplica
-	(*CommitTable)(nil),         // 8: metasrv.storage.v1.CommitTable
-	(*CommittedReplica)(nil),    // 9: metasrv.storage.v1.CommittedReplica
-	(*AbortTable)(nil),          // 10: metasrv.storage.v1.AbortTable
-	(*DropTable)(nil),           // 11: metasrv.storage.v1.DropTable
-	(*UndropTable)(nil),         // 12: metasrv.storage.v1.UndropTable
-	(*PurgeTable)(nil),          // 13: metasrv.storage.v1.PurgeTable
-	(*ConfirmDropped)(nil),      // 14: metasrv.storage.v1.ConfirmDropped
-	(*NodeDrops)(nil),           // 15: metasrv.storage.v1.NodeDrops
-	(*ChangeRegions)(nil),       // 16: metasrv.storage.v1.ChangeRegions
-	(*RegionChange)(nil),        // 17: metasrv.storage.v1.RegionChange
-	(*AnnounceAddresses)(nil),   // 18: metasrv.storage.v1.AnnounceAddresses
-	(*ElectReplica)(nil),        // 19: metasrv.storage.v1.ElectReplica
-	(*BeginDemotion)(nil),       // 20: metasrv.storage.v1.BeginDemotion
-	(*SetInSync)(nil),           // 21: metasrv.storage.v1.SetInSync
-	(*AddReplica)(nil),          // 22: metasrv.storage.v1.AddReplica
-	(*RemoveReplica)(nil),       // 23: metasrv.storage.v1.RemoveReplica
-	(*RegionChangeResult)(nil),  // 24: metasrv.storage.v1.RegionChangeResult
-	(*ChangeRegionsResult)(nil), // 25: metasrv.storage.v1.ChangeRegionsResult
-	(*Repartition)(nil),         // 26: metasrv.storage.v1.Repartition
-	(*RepartitionChange)(nil),   // 27: metasrv.storage.v1.RepartitionChange
-	(*SealedRegion)(nil),        // 28: metasrv.storage.v1.SealedRegion
-	(*DroppedReplica)(nil),      // 29: metasrv.storage.v1.DroppedReplica
-	(*TableResult)(nil),         // 30: metasrv.storage.v1.TableResult
-	(*ForksRecord)(nil),         // 31: metasrv.storage.v1.ForksRecord
-	(v1.StorageKind)(0),         // 32: metasrv.v1.StorageKind
-	(v1.Ability)(0),             // 33: metasrv.v1.Ability
-	(*v1.Partition)(nil),        // 34: metasrv.v1.Partition
-	(*v1.Lineage)(nil),          // 35: metasrv.v1.Lineage
-	(*v1.TableName)(nil),        // 36: metasrv.v1.TableName
-	(*v1.TableSchema)(nil),      // 37: metasrv.v1.TableSchema
-	(*v1.PartitionRule)(nil),    // 38: metasrv.v1.PartitionRule
-	(*v1.Fork)(nil),             // 39: metasrv.v1.Fork
-	(*Refusal)(nil),             // 40: metasrv.storage.v1.Refusal
-	(*v1.RangeBound)(nil),       // 41: metasrv.v1.RangeBound
-	(*TableRecord)(nil),         // 42: metasrv.storage.v1.TableRecord
+	(RepartitionKind)(0),          // 0: metasrv.storage.v1.RepartitionKind
+	(RepartitionAction)(0),        // 1: metasrv.storage.v1.RepartitionAction
+	(*RouteRecord)(nil),           // 2: metasrv.storage.v1.RouteRecord
+	(*RegionRecord)(nil),          // 3: metasrv.storage.v1.RegionRecord
+	(*ReplicaRecord)(nil),         // 4: metasrv.storage.v1.ReplicaRecord
+	(*CreateTable)(nil),           // 5: metasrv.storage.v1.CreateTable
+	(*PlannedRegion)(nil),         // 6: metasrv.storage.v1.PlannedRegion
+	(*PlannedReplica)(nil),        // 7: metasrv.storage.v1.PlannedReplica
+	(*CommitTable)(nil),           // 8: metasrv.storage.v1.CommitTable
+	(*CommittedReplica)(nil),      // 9: metasrv.storage.v1.CommittedReplica
+	(*AbortTable)(nil),            // 10: metasrv.storage.v1.AbortTable
+	(*DropTable)(nil),             // 11: metasrv.storage.v1.DropTable
+	(*UndropTable)(nil),           // 12: metasrv.storage.v1.UndropTable
+	(*PurgeTable)(nil),            // 13: metasrv.storage.v1.PurgeTable
+	(*ConfirmDropped)(nil),        // 14: metasrv.storage.v1.ConfirmDropped
+	(*NodeDrops)(nil),             // 15: metasrv.storage.v1.NodeDrops
+	(*ChangeRegions)(nil),         // 16: metasrv.storage.v1.ChangeRegions
+	(*RegionChange)(nil),          // 17: metasrv.storage.v1.RegionChange
+	(*AnnounceAddresses)(nil),     // 18: metasrv.storage.v1.AnnounceAddresses
+	(*ElectReplica)(nil),          // 19: metasrv.storage.v1.ElectReplica
+	(*BeginDemotion)(nil),         // 20: metasrv.storage.v1.BeginDemotion
+	(*SetInSync)(nil),             // 21: metasrv.storage.v1.SetInSync
+	(*AddReplica)(nil),            // 22: metasrv.storage.v1.AddReplica
+	(*RemoveReplica)(nil),         // 23: metasrv.storage.v1.RemoveReplica
+	(*RegionChangeResult)(nil),    // 24: metasrv.storage.v1.RegionChangeResult
+	(*ChangeRegionsResult)(nil),   // 25: metasrv.storage.v1.ChangeRegionsResult
+	(*Repartition)(nil),           // 26: metasrv.storage.v1.Repartition
+	(*RepartitionChange)(nil),     // 27: metasrv.storage.v1.RepartitionChange
+	(*SealedRegion)(nil),          // 28: metasrv.storage.v1.SealedRegion
+	(*DroppedReplica)(nil),        // 29: metasrv.storage.v1.DroppedReplica
+	(*TableResult)(nil),           // 30: metasrv.storage.v1.TableResult
+	(*ForksRecord)(nil),           // 31: metasrv.storage.v1.ForksRecord
+	(*ApplyMinInSyncDefault)(nil), // 32: metasrv.storage.v1.ApplyMinInSyncDefault
+	(v1.StorageKind)(0),           // 33: metasrv.v1.StorageKind
+	(v1.Ability)(0),               // 34: metasrv.v1.Ability
+	(*v1.Partition)(nil),          // 35: metasrv.v1.Partition
+	(*v1.Lineage)(nil),            // 36: metasrv.v1.Lineage
+	(*v1.TableName)(nil),          // 37: metasrv.v1.TableName
+	(*v1.TableSchema)(nil),        // 38: metasrv.v1.TableSchema
+	(*v1.PartitionRule)(nil),      // 39: metasrv.v1.PartitionRule
+	(*v1.Fork)(nil),               // 40: metasrv.v1.Fork
+	(*Refusal)(nil),               // 41: metasrv.storage.v1.Refusal
+	(*v1.RangeBound)(nil),         // 42: metasrv.v1.RangeBound
+	(*TableRecord)(nil),           // 43: metasrv.storage.v1.TableRecord
 }
 var file_metasrv_storage_v1_router_proto_depIdxs = []int32{
 	3,  // 0: metasrv.storage.v1.RouteRecord.regions:type_name -> metasrv.storage.v1.RegionRecord
-	32, // 1: metasrv.storage.v1.RouteRecord.storage:type_name -> metasrv.v1.StorageKind
-	33, // 2: metasrv.storage.v1.RouteRecord.required_abilities:type_name -> metasrv.v1.Ability
-	34, // 3: metasrv.storage.v1.RegionRecord.partition:type_name -> metasrv.v1.Partition
+	33, // 1: metasrv.storage.v1.RouteRecord.storage:type_name -> metasrv.v1.StorageKind
+	34, // 2: metasrv.storage.v1.RouteRecord.required_abilities:type_name -> metasrv.v1.Ability
+	35, // 3: metasrv.storage.v1.RegionRecord.partition:type_name -> metasrv.v1.Partition
 	4,  // 4: metasrv.storage.v1.RegionRecord.replicas:type_name -> metasrv.storage.v1.ReplicaRecord
-	35, // 5: metasrv.storage.v1.RegionRecord.lineage:type_name -> metasrv.v1.Lineage
-	36, // 6: metasrv.storage.v1.CreateTable.name:type_name -> metasrv.v1.TableName
-	37, // 7: metasrv.storage.v1.CreateTable.schema:type_name -> metasrv.v1.TableSchema
-	38, // 8: metasrv.storage.v1.CreateTable.partition_rule:type_name -> metasrv.v1.PartitionRule
+	36, // 5: metasrv.storage.v1.RegionRecord.lineage:type_name -> metasrv.v1.Lineage
+	37, // 6: metasrv.storage.v1.CreateTable.name:type_name -> metasrv.v1.TableName
+	38, // 7: metasrv.storage.v1.CreateTable.schema:type_name -> metasrv.v1.TableSchema
+	39, // 8: metasrv.storage.v1.CreateTable.partition_rule:type_name -> metasrv.v1.PartitionRule
 	6,  // 9: metasrv.storage.v1.CreateTable.regions:type_name -> metasrv.storage.v1.PlannedRegion
-	34, // 10: metasrv.storage.v1.PlannedRegion.partition:type_name -> metasrv.v1.Partition
+	35, // 10: metasrv.storage.v1.PlannedRegion.partition:type_name -> metasrv.v1.Partition
 	7,  // 11: metasrv.storage.v1.PlannedRegion.replicas:type_name -> metasrv.storage.v1.PlannedReplica
-	37, // 12: metasrv.storage.v1.CommitTable.schema:type_name -> metasrv.v1.TableSchema
+	38, // 12: metasrv.storage.v1.CommitTable.schema:type_name -> metasrv.v1.TableSchema
 	9,  // 13: metasrv.storage.v1.CommitTable.replicas:type_name -> metasrv.storage.v1.CommittedReplica
-	36, // 14: metasrv.storage.v1.DropTable.name:type_name -> metasrv.v1.TableName
-	36, // 15: metasrv.storage.v1.UndropTable.name:type_name -> metasrv.v1.TableName
-	36, // 16: metasrv.storage.v1.PurgeTable.name:type_name -> metasrv.v1.TableName
+	37, // 14: metasrv.storage.v1.DropTable.name:type_name -> metasrv.v1.TableName
+	37, // 15: metasrv.storage.v1.UndropTable.name:type_name -> metasrv.v1.TableName
+	37, // 16: metasrv.storage.v1.PurgeTable.name:type_name -> metasrv.v1.TableName
 	29, // 17: metasrv.storage.v1.ConfirmDropped.replicas:type_name -> metasrv.storage.v1.DroppedReplica
 	15, // 18: metasrv.storage.v1.ConfirmDropped.nodes:type_name -> metasrv.storage.v1.NodeDrops
 	29, // 19: metasrv.storage.v1.NodeDrops.replicas:type_name -> metasrv.storage.v1.DroppedReplica
@@ -2571,22 +2669,23 @@ var file_metasrv_storage_v1_router_proto_depIdxs = []int32{
 	22, // 24: metasrv.storage.v1.RegionChange.add_replica:type_name -> metasrv.storage.v1.AddReplica
 	23, // 25: metasrv.storage.v1.RegionChange.remove_replica:type_name -> metasrv.storage.v1.RemoveReplica
 	18, // 26: metasrv.storage.v1.RegionChange.announce_addresses:type_name -> metasrv.storage.v1.AnnounceAddresses
-	39, // 27: metasrv.storage.v1.SetInSync.fork:type_name -> metasrv.v1.Fork
-	40, // 28: metasrv.storage.v1.RegionChangeResult.refusal:type_name -> metasrv.storage.v1.Refusal
-	3,  // 29: metasrv.storage.v1.RegionChangeResult.region:type_name -> metasrv.storage.v1.RegionRecord
-	24, // 30: metasrv.storage.v1.ChangeRegionsResult.results:type_name -> metasrv.storage.v1.RegionChangeResult
-	0,  // 31: metasrv.storage.v1.Repartition.kind:type_name -> metasrv.storage.v1.RepartitionKind
-	41, // 32: metasrv.storage.v1.Repartition.at:type_name -> metasrv.v1.RangeBound
-	1,  // 33: metasrv.storage.v1.RepartitionChange.action:type_name -> metasrv.storage.v1.RepartitionAction
-	28, // 34: metasrv.storage.v1.RepartitionChange.sources:type_name -> metasrv.storage.v1.SealedRegion
-	42, // 35: metasrv.storage.v1.TableResult.table:type_name -> metasrv.storage.v1.TableRecord
-	2,  // 36: metasrv.storage.v1.TableResult.route:type_name -> metasrv.storage.v1.RouteRecord
-	39, // 37: metasrv.storage.v1.ForksRecord.forks:type_name -> metasrv.v1.Fork
-	38, // [38:38] is the sub-list for method output_type
-	38, // [38:38] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	22, // 27: metasrv.storage.v1.RegionChange.recreate:type_name -> metasrv.storage.v1.AddReplica
+	40, // 28: metasrv.storage.v1.SetInSync.fork:type_name -> metasrv.v1.Fork
+	41, // 29: metasrv.storage.v1.RegionChangeResult.refusal:type_name -> metasrv.storage.v1.Refusal
+	3,  // 30: metasrv.storage.v1.RegionChangeResult.region:type_name -> metasrv.storage.v1.RegionRecord
+	24, // 31: metasrv.storage.v1.ChangeRegionsResult.results:type_name -> metasrv.storage.v1.RegionChangeResult
+	0,  // 32: metasrv.storage.v1.Repartition.kind:type_name -> metasrv.storage.v1.RepartitionKind
+	42, // 33: metasrv.storage.v1.Repartition.at:type_name -> metasrv.v1.RangeBound
+	1,  // 34: metasrv.storage.v1.RepartitionChange.action:type_name -> metasrv.storage.v1.RepartitionAction
+	28, // 35: metasrv.storage.v1.RepartitionChange.sources:type_name -> metasrv.storage.v1.SealedRegion
+	43, // 36: metasrv.storage.v1.TableResult.table:type_name -> metasrv.storage.v1.TableRecord
+	2,  // 37: metasrv.storage.v1.TableResult.route:type_name -> metasrv.storage.v1.RouteRecord
+	40, // 38: metasrv.storage.v1.ForksRecord.forks:type_name -> metasrv.v1.Fork
+	39, // [39:39] is the sub-list for method output_type
+	39, // [39:39] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_storage_v1_router_proto_init() }
@@ -2603,6 +2702,7 @@ func file_metasrv_storage_v1_router_proto_init() {
 		(*RegionChange_AddReplica)(nil),
 		(*RegionChange_RemoveReplica)(nil),
 		(*RegionChange_AnnounceAddresses)(nil),
+		(*RegionChange_Recreate)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2610,7 +2710,7 @@ func file_metasrv_storage_v1_router_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_storage_v1_router_proto_rawDesc), len(file_metasrv_storage_v1_router_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   30,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -24,6 +24,8 @@ func (m *RouteRecord) WireSize() (int, bool) {
 	s.Varint(uint64(m.Storage))
 	s.Add(wire.SizeEnums(m.RequiredAbilities))
 	s.Varint(uint64(m.NextRegionNumber))
+	s.Varint(uint64(m.MinInSyncReplicas))
+	s.Add(wire.SizeBool(m.MinInSyncIsExplicit))
 	return s.Size()
 }
 
@@ -71,7 +73,9 @@ func (m *RouteRecord) AppendWire(b []byte) []byte {
 	b = wire.AppendBool(b, 5, m.UncleanFailover)
 	b = wire.AppendVarint(b, 6, uint64(m.Storage))
 	b = wire.AppendEnums(b, 7, m.RequiredAbilities)
-	return wire.AppendVarint(b, 10, uint64(m.NextRegionNumber))
+	b = wire.AppendVarint(b, 10, uint64(m.NextRegionNumber))
+	b = wire.AppendVarint(b, 11, uint64(m.MinInSyncReplicas))
+	return wire.AppendBool(b, 12, m.MinInSyncIsExplicit)
 }
 
 func (m *RegionRecord) appendWire(b []byte) []byte {
@@ -116,6 +120,8 @@ func (m *RouteRecord) DecodeWire(b []byte) bool {
 	m.Storage = metasrvpb.StorageKind(r.Varint(6))
 	m.RequiredAbilities = wire.Enums[metasrvpb.Ability](&r, 7)
 	m.NextRegionNumber = uint32(r.Varint(10))
+	m.MinInSyncReplicas = uint32(r.Varint(11))
+	m.MinInSyncIsExplicit = r.Bool(12)
 	return r.Done()
 }
 

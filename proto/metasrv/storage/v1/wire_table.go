@@ -26,6 +26,7 @@ func (m *CreateTable) WireSize() (int, bool) {
 	s.Add(wire.SizeBool(m.Commit))
 	s.Varint(uint64(m.Replicas))
 	s.Add(wire.SizeBool(m.UncleanFailover))
+	s.Varint(uint64(m.MinInSyncReplicas))
 	return s.Size()
 }
 
@@ -69,7 +70,8 @@ func (m *CreateTable) AppendWire(b []byte) []byte {
 	b = wire.AppendVarint(b, 8, uint64(m.WallTimeMs))
 	b = wire.AppendBool(b, 9, m.Commit)
 	b = wire.AppendVarint(b, 10, uint64(m.Replicas))
-	return wire.AppendBool(b, 11, m.UncleanFailover)
+	b = wire.AppendBool(b, 11, m.UncleanFailover)
+	return wire.AppendVarint(b, 12, uint64(m.MinInSyncReplicas))
 }
 
 // DecodeWire implements state.CodedByHand.
@@ -93,6 +95,7 @@ func (m *CreateTable) DecodeWire(b []byte) bool {
 	m.Commit = r.Bool(9)
 	m.Replicas = uint32(r.Varint(10))
 	m.UncleanFailover = r.Bool(11)
+	m.MinInSyncReplicas = uint32(r.Varint(12))
 	return r.Done()
 }
 
