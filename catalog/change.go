@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog/schema"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -20,8 +21,10 @@ type Change struct {
 	Table *storagepb.TableRecord
 	// Schema is the table's next schema.
 	Schema *metasrvpb.TableSchema
-	// Empty is true if the table already is as the command wants it.
+	// Empty is true if the table already has the name and the schema that the command wants.
 	Empty bool
+	// MinInSync is the requested minimum of in-sync replicas, which the route holds, or nil.
+	MinInSync *uint32
 
 	name metasrv.TableName
 	// idFloor is above the column ids that were given out before the last restore.
@@ -38,6 +41,10 @@ func PlanChange(v state.View, cmd *storagepb.ChangeTable) (*Change, error) {
 	}
 	before := versioned(ReplicaSchema(table))
 	c := &Change{Table: table, Schema: proto.CloneOf(before), name: Name(table), idFloor: state.VersionRate.MinAfterRestore(v)}
+	if len(cmd.Changes) == 1 && schema.IsMinInSync(cmd.Changes[0]) { // it must work whatever the schema is
+		c.Empty = true
+		return c, c.apply(cmd.Changes[0])
+	}
 	if cmd.Replacement != nil || table.ReplicaSchema != nil {
 		if err := c.follow(cmp.Or(cmd.Replacement, table.Schema)); err != nil {
 			return nil, err

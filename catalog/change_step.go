@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -24,6 +25,10 @@ func ValidateChanges(changes []*metasrvpb.TableChange) (err error) {
 			err = metasrv.ValidateColumnName("rename_column.new_name", step.GetRenameColumn().NewName)
 		case step.GetRenameTable() != nil:
 			err = metasrv.ValidateName("rename_table.new_name", step.GetRenameTable().NewName)
+		case strings.EqualFold(strings.ReplaceAll(strings.TrimSpace(step.GetSetOption().GetKey()), "-", "_"), "unclean_failover"):
+			// Leaders that write without a lease would not notice the change.
+			err = metasrv.InvalidArgument("set_option.key", "unclean_failover can be chosen only when a table is created. "+
+				"To let a region go on with a replica that is not in sync, see: metactl region recover --help")
 		}
 		if err != nil {
 			return err
@@ -49,6 +54,8 @@ func (c *Change) apply(step *metasrvpb.TableChange) error {
 		c.Schema.Options[step.GetSetOption().Key] = step.GetSetOption().Value
 	case step.GetUnsetOption() != nil:
 		delete(c.Schema.Options, step.GetUnsetOption().Key)
+	case schema.IsMinInSync(step):
+		c.MinInSync = new(step.GetMinInSyncReplicas())
 	default:
 		return metasrv.InvalidArgument("changes", "has an empty change")
 	}

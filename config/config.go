@@ -38,6 +38,9 @@ const (
 	DropRetentionMinVersion = 4
 	// LeaseCountdownMinVersion is the command version that introduced SettleLease.remaining_ms.
 	LeaseCountdownMinVersion = 5
+	// MinInSyncMinVersion is the command version that introduced minimums of in-sync replicas, and
+	// zone_failover.
+	MinInSyncMinVersion = 5
 )
 
 // NewApplier returns the applier for commands that change cluster settings.
@@ -49,6 +52,8 @@ func NewApplier() state.Applier {
 				return ExtendedLeaseMinVersion
 			case *storagepb.ConfigureCluster_DropRetentionMs:
 				return DropRetentionMinVersion
+			case *storagepb.ConfigureCluster_MinInSyncReplicas, *storagepb.ConfigureCluster_ZoneFailover:
+				return MinInSyncMinVersion
 			case *storagepb.ConfigureCluster_SettleLease:
 				if cmd.GetSettleLease().GetRemainingMs() > 0 {
 					return LeaseCountdownMinVersion
@@ -131,6 +136,10 @@ func configure(tx state.Tx, cmd *storagepb.ConfigureCluster) (*storagepb.Cluster
 		if c.DropRetentionMs = change.DropRetentionMs; c.DropRetentionMs > uint64(MaxDropRetention.Milliseconds()) {
 			err = metasrv.InvalidArgument("drop_retention_ms", "is %d ms, but must be at most a year, or 0 for none", c.DropRetentionMs)
 		}
+	case *storagepb.ConfigureCluster_MinInSyncReplicas:
+		c.MinInSyncReplicas = change.MinInSyncReplicas
+	case *storagepb.ConfigureCluster_ZoneFailover:
+		c.ZoneFailover = change.ZoneFailover
 	case *storagepb.ConfigureCluster_Found:
 		err = initUnsetSettings(c, change.Found)
 	default:

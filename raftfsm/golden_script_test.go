@@ -83,6 +83,8 @@ func goldenScript() []goldenEntry {
 	goldenExpiringKeys(g)
 	goldenSchemaChanges(g)
 	goldenRepartitions(g)
+	goldenMinInSync(g)
+	goldenTimersAndStops(g)
 	return g.entries
 }
 

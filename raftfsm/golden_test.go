@@ -26,6 +26,8 @@ import (
 	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/released"
+	"github.com/metasrv/metasrv/internal/stops"
+	"github.com/metasrv/metasrv/internal/timers"
 	"github.com/metasrv/metasrv/kv"
 	"github.com/metasrv/metasrv/lock"
 	"github.com/metasrv/metasrv/procedure"
@@ -62,7 +64,7 @@ func goldenAppliers() []state.Applier {
 			SetDrain: heartbeat.SetDrain, RemoveNode: heartbeat.Remove, NodeRemoved: router.ConfirmDropsOnNode,
 			BeginDecision: decision.MarkRunning, EndDecision: decision.RecordOutcome,
 		}),
-		config.NewApplier(), decision.NewApplier(), auth.NewApplier(), audit.NewApplier(),
+		config.NewApplier(), decision.NewApplier(), auth.NewApplier(), audit.NewApplier(), timers.NewApplier(), stops.NewApplier(),
 	}
 }
 

@@ -94,7 +94,8 @@ func NewApplierWithHook(registered NodeLookupFunc, onRename RenameHook) state.Ap
 	return state.NewApplier(
 		state.WithRequiredVersion(state.OnReusingMessage(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, a.createTable), minVersionForCreate),
 		state.WithRequiredVersion(state.OnReusingMessage(storagepb.CommandKind_COMMAND_KIND_COMMIT_TABLE, a.commitTable), catalog.MinVersionForSchema[*storagepb.CommitTable]),
-		state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_TABLE, a.changeTable).Since(catalog.ChangeTableMinVersion),
+		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_TABLE, a.changeTable).Since(catalog.ChangeTableMinVersion), minVersionForChange),
+		state.On(storagepb.CommandKind_COMMAND_KIND_APPLY_MIN_IN_SYNC_DEFAULT, a.applyMinInSyncDefault).Since(config.MinInSyncMinVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_RENAME_AND_FENCE, a.renameTable).Since(catalog.TableIdentityMinVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_ABORT_TABLE, a.abortTable),
 		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, a.dropTable), minVersionForDrop),
@@ -125,6 +126,9 @@ func minVersionForChanges(cmd *storagepb.ChangeRegions) uint32 {
 // minVersionForCreate returns the minimum command version that cmd requires, or 0 if any version
 // works.
 func minVersionForCreate(cmd *storagepb.CreateTable) uint32 {
+	if cmd.GetMinInSyncReplicas() > 0 {
+		return config.MinInSyncMinVersion
+	}
 	if version := catalog.MinVersionForSchema(cmd); version != 0 {
 		return version
 	}

@@ -116,6 +116,8 @@ func (r regionChange) apply(cmd *storagepb.RegionChange) (changed bool, err erro
 		return r.setInSync(change.SetInSync)
 	case *storagepb.RegionChange_AddReplica:
 		return true, r.addReplica(change.AddReplica)
+	case *storagepb.RegionChange_Recreate:
+		return true, r.recreate(change.Recreate)
 	case *storagepb.RegionChange_RemoveReplica:
 		return true, r.removeReplica(change.RemoveReplica)
 	case *storagepb.RegionChange_AnnounceAddresses:

@@ -43,7 +43,7 @@ func (r regionChange) elect(cmd *storagepb.ElectReplica) error {
 		watermark.Clear(r.region)
 		r.region.RecoveredEpoch = r.region.LeaderEpoch + 1
 	}
-	elected.InSync = true
+	elected.InSync, elected.Learner = true, elected.Learner && !isBeingRecreated(r.region)
 	r.region.LeaderReplicaId = elected.ReplicaId
 	r.region.LeaderEpoch++
 	r.region.Demoting = false
@@ -67,7 +67,7 @@ func (r regionChange) checkElectable(elected *storagepb.ReplicaRecord, cmd *stor
 	switch {
 	case r.isLost(elected):
 		return metasrv.ErrReplicaLost.With("replica %d of region %s is lost: it was on other storage than node %d has now", elected.ReplicaId, r.id(), elected.NodeId)
-	case elected.InSync:
+	case elected.InSync, isBeingRecreated(r.region) && elected.ReplicaId == r.region.LeaderReplicaId:
 		return nil
 	case r.isOnGroupWriter(elected):
 		return nil // the group decides who is in sync

@@ -47,6 +47,30 @@ func (r regionChange) addReplica(cmd *storagepb.AddReplica) error {
 	return nil
 }
 
+// recreate replaces all replicas by a learner, and begins a handover to it. Its node creates it like
+// any learner, and failover then completes the handover.
+func (r regionChange) recreate(cmd *storagepb.AddReplica) error {
+	if err := r.checkLeaderUsesLeases(); err != nil {
+		return err
+	}
+	lost, replicas := r.region.Replicas, ReplicationFactor(r.route)
+	r.region.Replicas = nil
+	if err := r.addReplica(cmd); err != nil {
+		r.region.Replicas = lost
+		return err
+	}
+	watermark.Clear(r.region)
+	r.route.Replicas = replicas
+	r.region.LeaderEpoch++
+	r.region.LeaderReplicaId, r.region.RecoveredEpoch, r.region.Demoting = r.result.ReplicaId, r.region.LeaderEpoch, true
+	return nil
+}
+
+// isBeingRecreated reports whether the handover of regionChange.recreate is incomplete.
+func isBeingRecreated(region *storagepb.RegionRecord) bool {
+	return region.Demoting && replicaOf(region, region.LeaderReplicaId).GetLearner()
+}
+
 // removeReplica removes a replica from the route. Its node then receives a DropRegion instruction.
 // Removing the leader, or the last replica with all acknowledged rows, is refused.
 func (r regionChange) removeReplica(cmd *storagepb.RemoveReplica) error {
@@ -95,6 +119,7 @@ func SetReplicas(tx state.Tx, id metasrv.TableID, replicas uint32) (before uint3
 	before = ReplicationFactor(record.Route)
 	if before != replicas || record.Route.Replicas == 0 {
 		record.Route.Replicas = replicas
+		limitMinInSync(record.Route)
 		putRoute(tx, record.Route)
 	}
 	return before, nil

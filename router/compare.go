@@ -53,6 +53,7 @@ func (c *tableComparison) run(cache *nodeRegionsCache) (heartbeat.ComparisonResu
 				return heartbeat.ComparisonResult{Standings: statuses}, nil
 			}
 		}
+		c.minInSync = cache.minInSyncOf(v, c.table)
 		if c.own, err = decodeRoute(routeKey(c.table), regions); err != nil {
 			return heartbeat.ComparisonResult{}, err
 		}
@@ -132,7 +133,8 @@ type tableComparison struct {
 	table    metasrv.TableID
 	public   bool // PUBLIC or RETAINED
 	// retained is the value of RegionConfig.table_retained.
-	retained bool
+	retained  bool
+	minInSync MinInSync
 	// own has the regions with a replica on the reporting node. It is nil for a table that is being
 	// dropped.
 	own     *storagepb.RouteRecord
@@ -337,7 +339,10 @@ func (c *tableComparison) regionConfig(region *storagepb.RegionRecord) *metasrvp
 	config := &metasrvpb.RegionConfig{
 		RegionId: region.RegionId, LeaderEpoch: region.LeaderEpoch, ConfVersion: region.ConfVersion,
 		LeaderReplicaId: region.LeaderReplicaId, Lineage: region.Lineage, TableRetained: c.retained,
-		Forks: forksOf(c.view, metasrv.RegionID(region.RegionId)),
+		Forks: forksOf(c.view, metasrv.RegionID(region.RegionId)), MinInSyncReplicas: c.minInSync.Replicas, MinInSyncIsExplicit: c.minInSync.Explicit,
+	}
+	if isBeingRecreated(region) {
+		config.LeaderReplicaId = 0 // for its datanode, the replica is an ordinary learner
 	}
 	for _, r := range region.Replicas {
 		config.Replicas = append(config.Replicas, &metasrvpb.ReplicaConfig{

@@ -38,6 +38,9 @@ func (a *applier) createTable(tx state.Tx, cmd *storagepb.CreateTable) (proto.Me
 	if err := a.requireSchemaAbilities(tx, route, table.Schema); err != nil {
 		return nil, err
 	}
+	if err := a.initMinInSync(tx, route, cmd); err != nil {
+		return nil, err
+	}
 	if storageReplaced {
 		for _, replica := range allReplicas(route) {
 			current, _ := registered(metasrv.NodeID(replica.NodeId))

@@ -25,8 +25,9 @@ type nodeRegionsCache struct {
 
 // indexedRoute is an encoded route with the positions of its replicas, sorted by node.
 type indexedRoute struct {
-	route    []byte
-	replicas []replicaPosition
+	route     []byte
+	replicas  []replicaPosition
+	minInSync MinInSync
 }
 
 // replicaPosition locates the field of an encoded route that holds a replica's region.
@@ -76,8 +77,21 @@ func (c *nodeRegionsCache) index(table metasrv.TableID, route []byte) ([]replica
 		}
 		return cmp.Compare(a.start, b.start)
 	})
-	c.tables[table] = indexedRoute{route, replicas}
+	c.tables[table] = indexedRoute{route, replicas, StoredRoute{Value: route}.MinInSync()}
 	return replicas, nil
+}
+
+// minInSyncOf returns the minimum of a table, without a pass over an indexed route.
+func (c *nodeRegionsCache) minInSyncOf(v state.View, table metasrv.TableID) MinInSync {
+	route := Stored(v, table)
+	if c != nil && len(route.Value) >= minIndexedRouteBytes {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if cached := c.tables[table]; sameSlice(cached.route, route.Value) {
+			return cached.minInSync
+		}
+	}
+	return route.MinInSync()
 }
 
 // evict frees the index of a table that has changed.

@@ -108,6 +108,9 @@ func (h Health) Problem(r Record, region *storagepb.RegionRecord) string {
 	if AwaitsRestore(region) {
 		return "it has no leader, so nobody can write; its replicas must be compared after the restore: metactl quarantine show"
 	}
+	if isBeingRecreated(region) {
+		return fmt.Sprintf("nobody can write until node %d has created its empty replica", region.Replicas[0].NodeId)
+	}
 	p := problemList{Health: h, route: r.Route, region: region}
 	p.checkLeader(replicaOf(region, region.LeaderReplicaId))
 	available := 0
@@ -121,6 +124,9 @@ func (h Health) Problem(r Record, region *storagepb.RegionRecord) string {
 	}
 	if region.Demoting {
 		p.add("its leadership is being handed over, so nobody can write at the moment")
+	}
+	if n, needed := CountInSync(region), r.Route.GetMinInSyncReplicas(); n < needed {
+		p.add("it refuses writes, because its table requires %d in-sync replicas, and it has %d", needed, n)
 	}
 	if wanted := int(r.Route.GetReplicas()); available < wanted {
 		p.add("it has %d of %d replicas", available, wanted)
@@ -288,7 +294,8 @@ func (p *problemList) recoveryAdvice() string {
 	case hasSurvivor:
 		return "no replica that was in sync is left with all rows. To go on with fewer rows: " + recovery
 	}
-	return "no replica that was in sync is left, and the table was not created with unclean_failover: restore the table from a backup"
+	return "no replica that was in sync is left, and the table was not created with unclean_failover: restore the table from a backup. " +
+		"To go on without the region's rows: " + recovery + " --recreate-empty"
 }
 
 // isSurvivor reports whether a recovery may find rows on r.

@@ -24,7 +24,7 @@ const RestoreTablesMinVersion = 4
 func minVersionForRestore(cmd *storagepb.RestoreTables) uint32 {
 	for _, table := range cmd.GetTables() {
 		hasWatermark := func(r *storagepb.RegionRecord) bool { return watermark.IsSet(r) || r.GetRecoveredEpoch() != 0 }
-		if len(table.GetForks()) > 0 || slices.ContainsFunc(table.GetRegions(), hasWatermark) {
+		if len(table.GetForks()) > 0 || table.GetMinInSyncReplicas() > 0 || table.GetMinInSyncIsExplicit() || slices.ContainsFunc(table.GetRegions(), hasWatermark) {
 			return watermark.MinVersion
 		}
 	}
@@ -47,10 +47,14 @@ func (a *applier) restoreTables(tx state.Tx, cmd *storagepb.RestoreTables) (*sto
 		if err != nil {
 			return nil, err
 		}
-		if changed {
-			restoreForks(tx, change.Forks)
-			result.Changed++
+		if !changed {
+			continue
 		}
+		restoreForks(tx, change.Forks)
+		if err := restoreMinInSync(tx, change); err != nil {
+			return nil, err
+		}
+		result.Changed++
 	}
 	return result, nil
 }

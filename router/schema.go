@@ -2,15 +2,25 @@ package router
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/catalog/schema"
+	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
+
+// minVersionForChange returns the minimum command version that cmd requires.
+func minVersionForChange(cmd *storagepb.ChangeTable) uint32 {
+	if slices.ContainsFunc(cmd.GetChanges(), schema.IsMinInSync) {
+		return config.MinInSyncMinVersion
+	}
+	return catalog.ChangeTableMinVersion
+}
 
 // changeTable applies the CHANGE_TABLE command. Package catalog has the rules for the schema.
 func (a *applier) changeTable(tx state.Tx, cmd *storagepb.ChangeTable) (*storagepb.TableResult, error) {
@@ -35,6 +45,11 @@ func (a *applier) storeChange(tx state.Tx, change *catalog.Change) (*storagepb.T
 	route, err := Route(tx, id)
 	if err != nil {
 		return nil, err
+	}
+	if change.MinInSync != nil {
+		if err := a.changeMinInSync(tx, route, *change.MinInSync); err != nil {
+			return nil, err
+		}
 	}
 	if !change.Empty {
 		if err := a.requireSchemaAbilities(tx, route, change.Schema); err != nil {
@@ -70,6 +85,12 @@ func (a *applier) requireSchemaAbilities(v state.View, route *storagepb.RouteRec
 			return err
 		}
 	}
+	return a.checkGetInstructions(v, route, "gets no schemas")
+}
+
+// checkGetInstructions returns ErrNodeLacksAbility if a replica of route is on a datanode without
+// region leases. The message says that the node has the given limitation.
+func (a *applier) checkGetInstructions(v state.View, route *storagepb.RouteRecord, limitation string) error {
 	checked := map[uint64]bool{}
 	for _, replica := range allReplicas(route) {
 		if checked[replica.NodeId] {
@@ -77,8 +98,8 @@ func (a *applier) requireSchemaAbilities(v state.View, route *storagepb.RouteRec
 		}
 		checked[replica.NodeId] = true
 		if node, ok := a.registered(v, metasrv.NodeID(replica.NodeId)); ok && (!node.KeepsLeases || node.Group != "") {
-			return metasrv.ErrNodeLacksAbility.With("datanode %d has a replica of table %d, but gets no schemas, because it is in a group or keeps no leases",
-				replica.NodeId, route.TableId)
+			return metasrv.ErrNodeLacksAbility.With("datanode %d has a replica of table %d, but %s, because it is in a group or keeps no leases",
+				replica.NodeId, route.TableId, limitation)
 		}
 	}
 	return nil

@@ -47,3 +47,15 @@ func SetOption(key, value string) *metasrvpb.TableChange {
 func UnsetOption(key string) *metasrvpb.TableChange {
 	return &metasrvpb.TableChange{Change: &metasrvpb.TableChange_UnsetOption_{UnsetOption: &metasrvpb.TableChange_UnsetOption{Key: key}}}
 }
+
+// SetMinInSync sets the number of in-sync replicas that a write needs. 0 selects the cluster's
+// default.
+func SetMinInSync(replicas uint32) *metasrvpb.TableChange {
+	return &metasrvpb.TableChange{Change: &metasrvpb.TableChange_MinInSyncReplicas{MinInSyncReplicas: replicas}}
+}
+
+// IsMinInSync reports whether c is a result of SetMinInSync.
+func IsMinInSync(c *metasrvpb.TableChange) bool {
+	_, is := c.GetChange().(*metasrvpb.TableChange_MinInSyncReplicas)
+	return is
+}

@@ -55,15 +55,35 @@ func isExcluded(r *metasrvpb.ReplicaConfig, advice *metasrvpb.HealthAdvice) bool
 	return slices.Contains(advice.GetExcludedNodeIds(), r.GetPeer().GetId()) || slices.Contains(advice.GetExcludedReplicaIds(), r.GetReplicaId())
 }
 
-// isDispensable reports whether all other followers are in sync and not excluded. It is false for a
-// learner, which must join to finish its procedure. l.mu is held.
+// isDispensable reports whether all other followers are in sync and not excluded, and are enough for
+// writes. It is false for a learner, which must join to finish its procedure. l.mu is held.
 func (f *Follower) isDispensable(advice *metasrvpb.HealthAdvice) bool {
+	remaining := uint32(1)
 	for _, other := range f.l.followers {
-		if c := other.config; other != f && !c.GetLearner() && (!c.GetInSync() || isExcluded(c, advice)) {
+		switch c := other.config; {
+		case other == f || c.GetLearner():
+		case !c.GetInSync() || isExcluded(c, advice):
 			return false
+		default:
+			remaining++
 		}
 	}
-	return !f.config.GetLearner()
+	return !f.config.GetLearner() && remaining >= f.l.config.GetMinInSyncReplicas()
+}
+
+// checkMinInSync returns ErrTooFewInSync if the in-sync set is too small for writes. A joining
+// follower doesn't count, because it can't be elected yet. l.mu is held.
+func (l *leadership) checkMinInSync() error {
+	needed, inSync := l.config.GetMinInSyncReplicas(), uint32(1)
+	for _, r := range l.config.GetReplicas() {
+		if r.GetInSync() && r.GetReplicaId() != uint64(l.replica) {
+			inSync++
+		}
+	}
+	if inSync < needed {
+		return metasrv.ErrTooFewInSync.With("region %s: its table requires %d in-sync replicas for a write, and it has %d", l.region.id, needed, inSync)
+	}
+	return nil
 }
 
 // withdrawRemoval replaces a long-pending request to remove followers that have recovered since. It
@@ -184,11 +204,14 @@ func (l *leadership) configAfter(result *metasrvpb.InSyncResult) *metasrvpb.Regi
 		return nil
 	}
 	config := proto.CloneOf(l.config)
-	config.ConfVersion = result.GetConfVersion()
 	for _, r := range config.GetReplicas() {
 		r.InSync = slices.Contains(ids, r.GetReplicaId())
 		r.Learner = r.GetLearner() && !r.GetInSync()
 	}
+	if proto.Equal(config, l.config) {
+		return nil // the request has changed nothing, so the new version has another change
+	}
+	config.ConfVersion = result.GetConfVersion()
 	return config
 }
 

@@ -1,6 +1,7 @@
 package datanode
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -76,7 +77,7 @@ func (m *Manager) admitWrite(ctx context.Context, route *Route) (l *leadership, 
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l, l.last, l.checkLease(l.refresh(), true)
+	return l, l.last, cmp.Or(l.checkMinInSync(), l.checkLease(l.refresh(), true))
 }
 
 // Write is like Node.Write. It first waits for earlier writes, so that a stalled follower doesn't
@@ -89,7 +90,7 @@ func (m *Manager) Write(ctx context.Context, route *Route, store func(Append) er
 	hasLast, a := func(f *Follower) bool { return f.compared && f.hasSchema() && f.match.Seq >= last }, Append{Epoch: l.epoch}
 	err = l.await(ctx, replicationTimeout, hasLast, func(lease client.LeaseStatus) error {
 		a.Committed, a.Replicated = l.committed, len(l.followers) > 0
-		return l.checkLease(lease, true)
+		return cmp.Or(l.checkMinInSync(), l.checkLease(lease, true))
 	})
 	if err != nil {
 		return err
@@ -131,6 +132,9 @@ func (m *Manager) Write(ctx context.Context, route *Route, store func(Append) er
 	return l.await(ctx, replicationTimeout+grace, hasLast, func(lease client.LeaseStatus) error {
 		if l.checkLease(lease, true) != nil {
 			return metasrv.ErrOutcomeUnknown.With("the lease of region %s in epoch %d ended before the write was complete", l.region.id, l.epoch)
+		}
+		if err := l.checkMinInSync(); err != nil {
+			return metasrv.ErrOutcomeUnknown.With("a follower failed during the write: %v", err)
 		}
 		return storeErr // a refusal, such as "exists", is a read
 	})

@@ -42,7 +42,9 @@ func run(cfg replicated.Config, args []string) error {
 func request(ctx context.Context, db *replicated.Client, args []string) error {
 	switch {
 	case len(args) == 2 && args[0] == "create":
-		return db.CreateTable(ctx, frontend.KeyValueTable(args[1], 8, 3)) // 8 regions, 3 replicas
+		table := frontend.KeyValueTable(args[1], 8, 3) // 8 regions, 3 replicas
+		table.MinInSyncReplicas = 2                    // each write is on at least 2 of them
+		return db.CreateTable(ctx, table)
 	case len(args) == 4 && args[0] == "put":
 		_, err := db.Write(ctx, args[1], args[2], []byte(args[3]))
 		return err

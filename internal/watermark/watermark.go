@@ -14,7 +14,7 @@ const MinVersion = 5
 
 // NeedsMinVersion reports whether c has a low watermark, a recovery or a fork.
 func NeedsMinVersion(c *storagepb.RegionChange) bool {
-	return IsSet(c.GetRemoveReplica()) || c.GetElect().GetAcceptDataLoss() || c.GetSetInSync().GetFork() != nil
+	return IsSet(c.GetRemoveReplica()) || c.GetElect().GetAcceptDataLoss() || c.GetRecreate() != nil || c.GetSetInSync().GetFork() != nil
 }
 
 // Message is a record or a command with a low watermark.

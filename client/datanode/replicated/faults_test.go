@@ -203,3 +203,28 @@ func TestSilentConnectionDoesNotHoldUpAStop(t *testing.T) {
 		}
 	})
 }
+
+// The leader loses its links to the other datanodes, and dies a little later.
+func TestTwoOfThreeReplicasSurviveTheLossOfOneMachine(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, c *cluster) {
+		table := frontend.KeyValueTable("safe", 1, 3)
+		table.MinInSyncReplicas = 2
+		c.must(c.CreateTable(t.Context(), table))
+		_, err := c.Write(t.Context(), "safe", "old", nil)
+		c.must(err)
+		route, err := c.frontend.Routes().Fresh(t.Context(), frontend.TableName("safe"))
+		c.must(err)
+		leader := c.nodes[route.Regions[0].Leader.NodeID-1]
+		for _, f := range route.Regions[0].Followers {
+			c.net.Refuse(leader.ip, c.nodes[f.NodeID-1].ip)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		if _, err := c.Write(ctx, "safe", "new", nil); err == nil {
+			t.Error("a write was acknowledged with one copy of three")
+		}
+		c.kill(leader)
+		_, err = c.Write(t.Context(), "safe", "old", nil)
+		c.must(err)
+	})
+}

@@ -44,7 +44,7 @@ func (t *writeErrors) add(ctx context.Context, endpoint client.Endpoint, err err
 
 // wasRejectedBeforeStoring reports whether a datanode refused a write before it stored anything.
 func wasRejectedBeforeStoring(err error) bool {
-	return isOverloaded(err) || client.IsWrongNode(err) || errorReason(err) == metasrv.ErrNoLease.Reason
+	return isOverloaded(err) || client.IsWrongNode(err) || errorReason(err) == metasrv.ErrNoLease.Reason || errorReason(err) == metasrv.ErrTooFewInSync.Reason
 }
 
 // isOverloaded reports whether a datanode refused a write because the queue of the region is full.
