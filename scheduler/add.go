@@ -21,6 +21,8 @@ type AddReplicaRequest struct {
 	// Busy lists the nodes that have reached their limit of concurrent copies. Add never chooses
 	// them.
 	Busy []metasrv.NodeID
+	// Spared lists the nodes that Add chooses only if no equally suitable node is free.
+	Spared []metasrv.NodeID
 	// Table maps each node to the number of replicas of the region's table that it hosts.
 	Table map[metasrv.NodeID]int
 	// Rotation varies the tie-break between equally good nodes, like Request.Rotation.
@@ -35,6 +37,10 @@ type AddReplicaRequest struct {
 	Abilities metasrvpb.AbilitySet
 	// Bytes is the size of the replica, or 0 if it is unknown.
 	Bytes uint64
+	// WCUs is the write rate of the region, in capacity units per second.
+	WCUs float64
+	// Ceiling excludes the nodes that Bytes or WCUs would fill too far.
+	Ceiling placement.Ceiling
 	// LastCopy reports that the region has only one replica left. If it is set, Add may violate the
 	// placement rules when no compliant node is available.
 	LastCopy bool
@@ -57,6 +63,9 @@ func (p Policy) Add(nodes []NodeLoad, a AddReplicaRequest) (Assignment, error) {
 	chosen, err := s.bestCandidates(a)
 	if err != nil {
 		return Assignment{}, err
+	}
+	if others := slices.DeleteFunc(slices.Clone(chosen), func(o candidate) bool { return slices.Contains(a.Spared, o.ID) }); len(others) > 0 {
+		chosen = others
 	}
 	if p.score == nil {
 		p = policies[0]
@@ -93,6 +102,18 @@ func (s *candidateSearch) bestCandidates(a AddReplicaRequest) ([]candidate, erro
 		hard &^= placement.LabelRules
 	}
 	all, found := s.candidates(hard, false, func(n *NodeLoad) bool { return slices.Contains(a.Have, n.ID) })
+	found.ceiling = a.Ceiling
+	all = slices.DeleteFunc(all, func(o candidate) bool {
+		switch {
+		case !a.Ceiling.AllowsDisk(float64(o.DiskUsed+a.Bytes), float64(o.DiskBytes)):
+			found.aboveDiskCeiling++
+		case !a.Ceiling.AllowsWrites(o.WCUs, a.WCUs, float64(o.WCUsPerSecond)):
+			found.aboveWriteCeiling++
+		default:
+			return false
+		}
+		return true
+	})
 	if !slices.ContainsFunc(s.region.Replicas, func(position int) bool { return barredLeader(position) == 0 }) {
 		for i := range all {
 			all[i].violates |= barredLeader(all[i].nodeIndex) // no other replica may lead, so prefer a node that may

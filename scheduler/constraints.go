@@ -112,6 +112,9 @@ func (s *candidateSearch) candidates(hard placement.Constraints, allowLegacy boo
 // messages.
 type nodeCounts struct {
 	registered, live, suspect, down, unknown, legacy, full, draining, unable, forbidden int
+	// aboveDiskCeiling and aboveWriteCeiling count the nodes that ceiling excludes.
+	aboveDiskCeiling, aboveWriteCeiling int
+	ceiling                             placement.Ceiling
 	// rules are the table's placement rules, which the message cites.
 	rules []placement.Rule
 	// lacking lists the live nodes that lack some of the abilities in missing.
@@ -151,6 +154,8 @@ func (c *nodeCounts) String() string {
 		{c.down, "down"},
 		{c.unknown, "not heard yet by the new metasrv leader"},
 		{c.full, "of the live with a full disk"},
+		{c.aboveDiskCeiling, fmt.Sprintf("of the live would use more than %.0f %% of their disk", 100*c.ceiling.Disk)},
+		{c.aboveWriteCeiling, fmt.Sprintf("of the live would use more than %.0f %% of their write capacity", 100*c.ceiling.Writes)},
 		{c.unable, "of the live avoided, because they failed to execute instructions"},
 		{c.draining, "of the live drained, or being drained"},
 		{c.legacy, "of the live speak only the GreptimeDB protocol"},

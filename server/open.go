@@ -14,6 +14,8 @@ import (
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/stops"
+	"github.com/metasrv/metasrv/internal/timers"
 	"github.com/metasrv/metasrv/kv"
 	"github.com/metasrv/metasrv/lock"
 	"github.com/metasrv/metasrv/procedure"
@@ -103,7 +105,7 @@ func Appliers() []state.Applier {
 			SetDrain: heartbeat.SetDrain, RemoveNode: heartbeat.Remove, NodeRemoved: router.ConfirmDropsOnNode,
 			BeginDecision: decision.MarkRunning, EndDecision: decision.RecordOutcome,
 		}),
-		config.NewApplier(), decision.NewApplier(), auth.NewApplier(), audit.NewApplier(),
+		config.NewApplier(), decision.NewApplier(), auth.NewApplier(), audit.NewApplier(), timers.NewApplier(), stops.NewApplier(),
 	}
 }
 

@@ -52,6 +52,33 @@ var clusterSettings = []clusterSetting{
 		kept, err := parseMillis(value)
 		return &metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_DropRetentionMs{DropRetentionMs: inMilliseconds(kept)}}, kept.String(), err
 	}},
+	{"min-in-sync-replicas", func(value string) (*metasrvpb.ConfigureRequest, string, error) {
+		n, err := parseMinInSync(value)
+		shown := fmt.Sprintf("%d. It also applies to existing tables without a minimum of their own; metactl status names those that it doesn't fit", n)
+		return &metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_MinInSyncReplicas{MinInSyncReplicas: n}}, shown, err
+	}},
+	{"zone-failover", func(value string) (*metasrvpb.ConfigureRequest, string, error) {
+		on, known := map[string]bool{"on": true, "true": true, "off": false, "false": false}[strings.ToLower(value)]
+		if !known {
+			return nil, "", usagef("%q is neither on nor off", value)
+		}
+		return &metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_ZoneFailover{ZoneFailover: on}}, onOff(on), nil
+	}},
+}
+
+func parseMinInSync(value string) (uint32, error) {
+	n, err := strconv.ParseUint(strings.TrimSpace(value), 10, 32)
+	if err != nil || n == 0 {
+		return 0, usagef("%q is not a number of replicas, such as 1 or 2", value)
+	}
+	return uint32(n), nil
+}
+
+func onOff(on bool) string {
+	if on {
+		return "on"
+	}
+	return "off"
 }
 
 // leaseWarningThreshold is the lease length at which metactl starts to warn of slow failovers.
@@ -90,7 +117,13 @@ longer one with the next heartbeat of the datanode. A silent datanode keeps the 
 repair-after: how long a datanode may be silent before its replicas are rebuilt on other datanodes. 0 means never.
 
 drop-retention: how long "metactl table undrop" can bring a dropped table back, such as 24h or 7d. Its data uses disk space
-until then. With 0, the default, the data is deleted at once. A change applies to later drops.`,
+until then. With 0, the default, the data is deleted at once. A change applies to later drops.
+
+min-in-sync-replicas: how many in-sync replicas a region needs to accept writes, by default 1. Use 2 with three replicas, so that no
+acknowledged write is on only one disk. "metactl table alter" gives a table its own minimum.
+
+zone-failover: on or off, by default off. If it is on, the datanodes of one zone don't count towards max-failed-percent. So the regions
+of a lost zone fail over however large the zone is, but also if only its link to metasrv has failed.`,
 		Example: "  metactl config set lease 2s\n  metactl config set repair-after 30m",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var names []string
@@ -138,5 +171,7 @@ func (a *app) showConfig(ctx context.Context, c *client.Client) error {
 		} else {
 			w.Printf("drop-retention      0s (drops are final)\n")
 		}
+		w.Printf("zone-failover       %s\n", onOff(set.GetZoneFailover()))
+		w.Printf("min-in-sync-replicas  %d\n", max(1, set.GetMinInSyncReplicas()))
 	})
 }

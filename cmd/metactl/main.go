@@ -1,7 +1,8 @@
 // Command metactl lets an operator inspect and change a metasrv cluster.
 //
 // The exit code is 0 on success, 1 on failure, 2 for a usage error, and 130 after Ctrl-C. "metactl
-// status" exits with 3 if the cluster is degraded, and with 4 if it is unavailable.
+// status" exits with 3 if the cluster is degraded, and with 4 if it is unavailable. "ok-to-stop"
+// exits with 3 for no.
 package main
 
 import (

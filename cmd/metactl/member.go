@@ -20,7 +20,7 @@ func (a *app) memberCommand() *cobra.Command {
 			return a.withClientTimeout(cmd.Context(), a.listMembers)
 		},
 	}
-	cmd := commandGroup("member", "The metasrv processes that form the cluster", list,
+	cmd := commandGroup("member", "The metasrv processes that form the cluster", list, a.memberOkToStopCommand(),
 		a.memberAddCommand(), a.memberPromoteCommand(), a.memberRemoveCommand(), a.memberUpdateCommand(), a.memberTransferLeaderCommand())
 	cmd.Aliases = []string{"members"}
 	return cmd

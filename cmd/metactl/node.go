@@ -47,7 +47,7 @@ func (a *app) nodeCommand() *cobra.Command {
 			})
 		},
 	}
-	cmd := commandGroup("node", "Datanodes and frontends", list, get, a.nodeLoadCommand(),
+	cmd := commandGroup("node", "Datanodes and frontends", list, get, a.nodeLoadCommand(), a.nodeOkToStopCommand(),
 		a.nodeDrainCommand(), a.nodeUndrainCommand(), a.nodeRemoveCommand())
 	cmd.Aliases = []string{"nodes", "datanode", "datanodes"}
 	return cmd

@@ -102,7 +102,7 @@ func (a *app) nodeRemoveCommand() *cobra.Command {
 
 --force removes a node that is down and not drained. Its replicas are rebuilt on other nodes, from the remaining ones. That is
 refused if the node has the last in-sync replica of a region. Then start the node again with its disk, under the same id. If the
-disk is lost forever, add --accept-data-loss, and drop or restore the tables that the command names.
+disk is lost forever, add --accept-data-loss, and use "metactl region recover" for the tables that the command names.
 First make sure that its process has ended: a node that is only cut off may still accept writes.`,
 		func(node uint64, req *metasrvpb.StartProcedureRequest) {
 			r.NodeId = node

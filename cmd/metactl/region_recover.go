@@ -32,6 +32,7 @@ func (a *app) regionRecoverCommand() *cobra.Command {
 		Short: "Let regions without a complete replica go on with their newest one",
 		Long: `Elects the newest surviving replica of regions whose in-sync replicas are all down, missing, or on old disk images. The writes
 that it lacks are lost for good: a replica that returns with them is overwritten. Other regions are left alone.
+With --recreate-empty, a region without any surviving replica goes on without its rows.
 
 Name the regions, or select them with --table and --node. Without --accept-data-loss, the command only shows what would be lost.
 First make sure that the missing datanodes have stopped: a node that is only cut off may still accept writes, which are lost too.`,
@@ -76,6 +77,7 @@ First make sure that the missing datanodes have stopped: a node that is only cut
 	cmd.Flags().StringVar(&table, "table", "", "`NAME` the regions of this table")
 	cmd.Flags().Uint64Var(&filter.NodeId, "node", 0, "`ID` the regions with a replica on this node")
 	cmd.Flags().BoolVar(&req.AcceptDataLoss, "accept-data-loss", false, "elect the replicas, and give up the writes that they lack")
+	cmd.Flags().BoolVar(&req.RecreateEmpty, "recreate-empty", false, "give a region without any survivor an empty replica")
 	return cmd
 }
 
@@ -100,7 +102,7 @@ func (a *app) recoverRegions(ctx context.Context, c *client.Client, req *metasrv
 	all := &metasrvpb.RecoverRegionsResponse{}
 	for ids := range slices.Chunk(req.RegionIds, recoveryBatch) {
 		resp, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.RecoverRegionsResponse, error) {
-			return c.Cluster().RecoverRegions(ctx, &metasrvpb.RecoverRegionsRequest{RegionIds: ids, AcceptDataLoss: req.AcceptDataLoss})
+			return c.Cluster().RecoverRegions(ctx, &metasrvpb.RecoverRegionsRequest{RegionIds: ids, AcceptDataLoss: req.AcceptDataLoss, RecreateEmpty: req.RecreateEmpty})
 		})
 		if err != nil {
 			return all, err
@@ -147,8 +149,11 @@ func printSurvivors(w *output.Printer, regions []*metasrvpb.RegionRecovery) {
 		for _, node := range r.MissingNodeIds {
 			missing = append(missing, strconv.FormatUint(node, 10))
 		}
-		g.Row(metasrv.RegionID(r.RegionId).String(), fmt.Sprintf("node %d", r.NodeId), strconv.FormatUint(r.KeptWrites, 10),
-			fmt.Sprintf("%d or more", r.LostWrites), cmp.Or(strings.Join(missing, ","), "-"))
+		survivor, lost := fmt.Sprintf("node %d", r.NodeId), fmt.Sprintf("%d or more", r.LostWrites)
+		if r.Empty {
+			survivor, lost = "none (empty on "+survivor+")", "all"
+		}
+		g.Row(metasrv.RegionID(r.RegionId).String(), survivor, strconv.FormatUint(r.KeptWrites, 10), lost, cmp.Or(strings.Join(missing, ","), "-"))
 	}
 	g.Flush()
 	if regions[0].Recovered {
@@ -156,5 +161,8 @@ func printSurvivors(w *output.Printer, regions []*metasrvpb.RegionRecovery) {
 	} else {
 		w.Printf("\nNothing was changed. One write may have many rows.\n" +
 			"If all newer disks and all missing nodes are gone for good, add --accept-data-loss.\n")
+	}
+	if slices.ContainsFunc(regions, func(r *metasrvpb.RegionRecovery) bool { return len(r.MissingNodeIds) > 0 }) {
+		w.Printf("Make sure that the missing nodes have stopped. A node that is only cut off may still accept writes, which are lost too.\n")
 	}
 }

@@ -105,6 +105,9 @@ func simulationWarnings(s *simulate.Scenario, policy string, r *simulate.Result)
 			warnings = append(warnings, fmt.Sprintf("the event at %d doesn't happen, because the scenario ends at %d", e.At, s.Duration))
 		}
 	}
+	if r.LostRegions > 0 {
+		warnings = append(warnings, fmt.Sprintf("%s lost every copy. The figures leave out that load", output.Plural(uint64(r.LostRegions), "region")))
+	}
 	if r.SetBack != "" {
 		warnings = append(warnings, r.SetBack)
 	}
@@ -167,6 +170,12 @@ func (a *app) showSimulationStats(scenario string, policies []string, results []
 				minutesText(r.Settle), minutesText(r.AfterEvent))
 		}
 		g.Flush()
+		for i, r := range results {
+			if r.LostRegions+r.ShortRegions > 0 {
+				w.Printf("\nWith the policy %s, %s lost every copy, and %d more ended short of replicas.\n",
+					policies[i], output.Plural(uint64(r.LostRegions), "region"), r.ShortRegions)
+			}
+		}
 		if splits := results[0].Splits; splits > 0 {
 			w.Printf("\n%s has made %s. To see why: --decisions -\n", policies[0], output.Plural(uint64(splits), "split"))
 		}

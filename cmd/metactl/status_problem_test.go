@@ -103,9 +103,13 @@ func exampleProblems() map[string][]health.Problem {
 		"SchedulerPaused":              {health.SchedulerPaused(time.Time{}, ""), health.SchedulerPaused(time.Unix(1, 0), "load test")},
 		"PolicyDowngraded":             {health.PolicyDowngraded("capacity", "the platform responded 410 Gone")},
 		"LeaseTooShortForLeaderChange": {health.LeaseTooShortForLeaderChange(2*time.Second, 3*time.Second, 10*time.Second, 2*time.Second)},
-		"NodesFlapping":                {health.NodesFlapping(3, 0), health.NodesFlapping(3, 2)},
+		"NodesFlapping":                {health.NodesFlapping(3, 0), health.NodesFlapping(3, 2).WithoutDrain()},
 		"RetainedTablesRestored":       {health.RetainedTablesRestored(2, 1024)},
 		"TableDropsBlocked":            {health.TableDropsBlocked(2, 7)},
+		"DrainBlocked":                 {health.DrainBlocked(1, "no room")},
+		"ZoneLossStopsFailover":        {health.ZoneLossStopsFailover("a", 2, 3, 50)},
+		"MinInSyncNotApplied":          {health.MinInSyncNotApplied(3, 2, current, "datanode 1 lacks the ability")},
+		"NoSpareReplica":               {health.NoSpareReplica(3, 2, current)},
 		"BootstrapPending":             {health.BootstrapPending("m1", founders), health.BootstrapPending("m4", add)},
 		"MemberStarting":               {health.MemberStarting()},
 		"LeaderNotReady":               {health.LeaderNotReady("m1")},
@@ -139,6 +143,7 @@ func exampleProblems() map[string][]health.Problem {
 			continue
 		}
 		r := &metasrvpb.RegionRemedy{Step: metasrvpb.RegionStep(step), Regions: 2, RegionId: 1024 << 32, NodeId: 7, StorageUuid: "4f2a"}
+		all["RegionsReadOnly"] = append(all["RegionsReadOnly"], health.RegionsReadOnly(2, r))
 		all["RegionsLost"] = append(all["RegionsLost"], health.RegionsLost(2, r))
 		all["RegionsUnwritable"] = append(all["RegionsUnwritable"], health.RegionsUnwritable(2, r))
 		all["RegionsUnderReplicated"] = append(all["RegionsUnderReplicated"], health.RegionsUnderReplicated(2, r, false), health.RegionsUnderReplicated(2, r, true))
@@ -152,7 +157,7 @@ func TestEachProblemHasARemedy(t *testing.T) {
 	ofWholeCluster := []string{
 		"BackupOverdue", "CAExpires", "FailoverPaused", "HeartbeatsSlowedDown", "LeaderBehind", "LeaderUnreachable", "LeaseTooShortForLeaderChange",
 		"MemberListUnavailable", "MemberStarting", "NoLeader", "Quarantined", "RestoredTokensUnconfirmed", "SchedulerPaused", "StatesDiverged",
-		"StatsUnavailable", "TLSPreventsElection", "TablesOrphaned",
+		"StatsUnavailable", "TLSPreventsElection", "TablesOrphaned", "ZoneLossStopsFailover",
 	}
 	examples := exampleProblems()
 	for _, name := range kindsOfProblems(t) {

@@ -151,6 +151,9 @@ func (a *app) getTable(ctx context.Context, c *client.Client, name metasrv.Table
 		g.Row("Primary key", strings.Join(t.GetSchema().GetPrimaryKey(), ", "))
 		g.Row("Time index", t.GetSchema().GetTimeIndex())
 		g.Row("Options", formatKeyValues(t.GetSchema().GetOptions()))
+		if n := resp.GetMinInSyncReplicas(); n > 0 {
+			g.Row("Writes need", output.Plural(uint64(n), "in-sync replica"))
+		}
 		g.Row("Schema version", output.Number(t.GetSchemaVersion()))
 		g.Flush()
 		if len(t.GetSchema().GetColumns()) == 0 {

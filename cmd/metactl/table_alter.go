@@ -98,6 +98,10 @@ func describeTableChange(c *metasrvpb.TableChange) output.SafeText {
 		return output.Textf("Renamed column %s to %s", c.GetRenameColumn().Name, c.GetRenameColumn().NewName)
 	case c.GetRenameTable() != nil:
 		return output.Textf("Renamed the table to %s", c.GetRenameTable().NewName)
+	case c.GetMinInSyncReplicas() > 0:
+		return output.Textf("Writes need %s", output.Plural(uint64(c.GetMinInSyncReplicas()), "in-sync replica"))
+	case schema.IsMinInSync(c):
+		return output.Textf("The table follows the cluster's min-in-sync-replicas")
 	case c.GetSetOption() != nil:
 		return output.Textf("Set option %s to %s", c.GetSetOption().Key, c.GetSetOption().Value)
 	}

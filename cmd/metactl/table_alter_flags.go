@@ -48,7 +48,13 @@ func addChangeFlags(cmd *cobra.Command, req *metasrvpb.ChangeTableRequest) {
 	single("rename", "`NAME` rename the table within its schema", schema.RenameTable)
 	pair("set", "KEY=VALUE", "set an option", parseTableOption)
 	single("ttl", "`DURATION` short for --set ttl=DURATION", func(ttl string) *metasrvpb.TableChange { return schema.SetOption(schema.OptionTTL, ttl) })
-	single("unset", "`KEY` remove an option", schema.UnsetOption)
+	add("unset", "`KEY` remove an option", func(key string) (*metasrvpb.TableChange, error) {
+		if isMinInSyncKey(key) {
+			return schema.SetMinInSync(0), nil
+		}
+		return schema.UnsetOption(key), nil
+	})
+	add("min-in-sync-replicas", "`N` in-sync replicas that a write needs, or \"default\" for the cluster's setting", parseMinInSyncChange)
 }
 
 func parseColumnType(name string) metasrvpb.DataType {
@@ -74,6 +80,9 @@ func parseKeyColumn(text string) (*metasrvpb.TableChange, error) {
 
 // parseTableOption refuses keys that look like a setting of metasrv, but would have no effect.
 func parseTableOption(key, value string) (*metasrvpb.TableChange, error) {
+	if isMinInSyncKey(key) {
+		return parseMinInSyncChange(value)
+	}
 	switch known := strings.ToLower(strings.TrimSpace(key)); known {
 	case "replicas":
 		return nil, usagef("replicas is not an option. Use: metactl table set-replicas NAME %s", value)
@@ -83,4 +92,17 @@ func parseTableOption(key, value string) (*metasrvpb.TableChange, error) {
 		}
 	}
 	return schema.SetOption(key, value), nil
+}
+
+// isMinInSyncKey accepts all usual spellings, such as Kafka's min.insync.replicas.
+func isMinInSyncKey(key string) bool {
+	return strings.EqualFold(strings.NewReplacer("_", "", "-", "", ".", "", " ", "").Replace(key), "mininsyncreplicas")
+}
+
+func parseMinInSyncChange(value string) (*metasrvpb.TableChange, error) {
+	if value == "default" {
+		return schema.SetMinInSync(0), nil
+	}
+	n, err := parseMinInSync(value)
+	return schema.SetMinInSync(n), err
 }

@@ -19,5 +19,5 @@ func NodeLacksAbilities(node metasrv.NodeID, missing metasrvpb.AbilitySet, repli
 	}
 	return degraded(KindMissingAbility, "%s", text).
 		suchAs(nodeSubject(node)).
-		run("Upgrade the datanode again, or move its replicas away", fmt.Sprintf("metactl node drain %d", node))
+		drain("Upgrade the datanode again, or move its replicas away", node)
 }

@@ -60,7 +60,7 @@ func RollbackFoldersExist(nodes []string, folders uint64) Problem {
 func NodeDiskFull(node metasrv.NodeID) Problem {
 	return degraded(KindNodeDiskFull, "the disk of node %d is full, so it refuses rows", node).
 		suchAs(nodeSubject(node)).
-		run("Enlarge the disk, or move replicas away", fmt.Sprintf("metactl node drain %d", node)).
+		drain("Enlarge the disk, or move replicas away", node).
 		run("A time to live, a truncation and a drop free space too; a retained table only after", "metactl table purge NAME")
 }
 
@@ -69,7 +69,7 @@ func TableDropsAwaitDisk(tables uint64, node metasrv.NodeID) Problem {
 	return notice("drop_blocked", "the removal of %s waits for datanodes such as node %d, whose disk takes no writes",
 		plural(tables, "dropped table"), node).
 		suchAs(nodeSubject(node)).
-		run("Free or repair that disk. To take the node out", fmt.Sprintf("metactl node drain %d", node))
+		drain("Free or repair that disk. To take the node out", node)
 }
 
 // ClockOffset describes a datanode whose wall clock is ahead of the metasrv leader's by offset.
@@ -89,7 +89,7 @@ func ClockOffset(node metasrv.NodeID, offset time.Duration) Problem {
 func ExpiryFails(node metasrv.NodeID, reason string) Problem {
 	return degraded(KindExpiryFails, "node %d keeps failing to delete expired rows: %.300s", node, reason).
 		suchAs(nodeSubject(node)).
-		run("Look at its disk and its log. To move its replicas away", fmt.Sprintf("metactl node drain %d", node))
+		drain("Look at its disk and its log. To move its replicas away", node)
 }
 
 // RuleLeftBehind describes a placement rule that matches only the former name of a table. options

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -27,6 +28,8 @@ type Problem struct {
 	steps       []step
 	// command is the first command that fixes the problem, or that waits until it is resolved.
 	command string
+	// drainedNode is the node whose drain a step advises, or 0.
+	drainedNode metasrv.NodeID
 	// text is set only if the problem was received from a member.
 	text string
 }

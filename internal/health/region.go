@@ -12,6 +12,7 @@ const (
 	kindRegionsLost       = "lost_regions"
 	kindRegionsUnwritable = "unwritable_regions"
 	kindRegionsShort      = "under_replicated_regions"
+	kindRegionsReadOnly   = "read_only_regions"
 )
 
 // RegionsLost describes n regions that have no complete replica on any datanode.
@@ -35,7 +36,18 @@ func RegionsLost(n uint64, r *metasrvpb.RegionRemedy) Problem {
 
 // RegionsUnwritable describes n regions that can't accept writes and can't fail over.
 func RegionsUnwritable(n uint64, r *metasrvpb.RegionRemedy) Problem {
-	return degraded(kindRegionsUnwritable, "%s can't be written", plural(n, "region")).withRemedy(r, n, true)
+	p := degraded(kindRegionsUnwritable, "%s can't be written", plural(n, "region")).withRemedy(r, n, true)
+	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_START_NODE {
+		return p.inspect("If the node is lost for good, see what going on without it would lose", fmt.Sprintf("metactl region recover --node %d", r.GetNodeId()))
+	}
+	return p
+}
+
+// RegionsReadOnly describes n regions that are below their table's minimum of in-sync replicas.
+func RegionsReadOnly(n uint64, r *metasrvpb.RegionRemedy) Problem {
+	return degraded(kindRegionsReadOnly, "%s %s below the minimum of in-sync replicas, so writes are refused", plural(n, "region"), isOrAre(n)).
+		withRemedy(r, n, true).
+		inspect("To accept writes with fewer copies", "metactl table alter NAME --min-in-sync-replicas 1")
 }
 
 // RegionsUnderReplicated describes n regions with too few in-sync replicas. r suggests an action on
@@ -47,7 +59,10 @@ func RegionsUnwritable(n uint64, r *metasrvpb.RegionRemedy) Problem {
 func RegionsUnderReplicated(n uint64, r *metasrvpb.RegionRemedy, nodeDataNeeded bool) Problem {
 	p := degraded(kindRegionsShort, "%s %s short of complete replicas", plural(n, "region"), isOrAre(n)).withRemedy(r, n, nodeDataNeeded)
 	if node := r.GetNodeId(); r.GetStep() == metasrvpb.RegionStep_REGION_STEP_START_NODE && !nodeDataNeeded {
-		return p.run(fmt.Sprintf("If node %d stays down, rebuild its replicas elsewhere", node), fmt.Sprintf("metactl node drain %d", node))
+		p = p.drain(fmt.Sprintf("If node %d stays down, rebuild its replicas elsewhere", node), metasrv.NodeID(node))
+	}
+	if r.GetDrainBlocked() {
+		return p.WithoutDrain()
 	}
 	return p
 }
@@ -62,10 +77,13 @@ func regionProblems(s *metasrvpb.StatsResponse) (problems []Problem) {
 	if unserved > 0 {
 		problems = append(problems, RegionsUnwritable(unserved, s.GetUnservedRemedy()))
 	}
+	if n := s.GetReadOnlyRegions(); n > 0 {
+		problems = append(problems, RegionsReadOnly(n, s.GetReadOnlyRemedy()))
+	}
 	if short > 0 {
 		node := s.GetShortRemedy().GetNodeId()
 		nodeDataNeeded := mayDependOnNode(node, unserved, s.GetUnservedRemedy()) || mayDependOnNode(node, lost, s.GetLostRemedy())
-		problems = append(problems, RegionsUnderReplicated(short, s.GetShortRemedy(), nodeDataNeeded))
+		problems = append(problems, RegionsUnderReplicated(short, s.GetShortRemedy(), nodeDataNeeded).withRepair(s.GetRepair()))
 	}
 	return problems
 }
@@ -116,7 +134,7 @@ func (p Problem) withRemedySteps(r *metasrvpb.RegionRemedy, nodeDataNeeded bool)
 			return p.advise("Look at the log of node " + node + ", and free or repair its disk. Keep its data, which may be the only complete copy").
 				awaitRegions()
 		}
-		return p.run("Look at the log of node "+node+", and free or replace its disk. To move its replicas away", "metactl node drain "+node)
+		return p.drain("Look at the log of node "+node+", and free or replace its disk. To move its replicas away", metasrv.NodeID(r.GetNodeId()))
 	case metasrvpb.RegionStep_REGION_STEP_FIX_NODE:
 		return p.advise("Fix the fault of node " + node).awaitRegions()
 	case metasrvpb.RegionStep_REGION_STEP_ADD_REPLICA:

@@ -286,7 +286,7 @@ func ImplausibleNodeStats(node metasrv.NodeID, example string, otherNodeCount in
 	return notice("implausible_stats", "%s", text).
 		suchAs(nodeSubject(node)).
 		inspect("They are dropped. Look at its counters and its stated capacity", fmt.Sprintf("metactl node get %d", node)).
-		run("If they can't be corrected, move its replicas away", fmt.Sprintf("metactl node drain %d", node))
+		drain("If they can't be corrected, move its replicas away", node)
 }
 
 // TableDropsBlocked describes dropped tables whose cleanup is blocked by datanodes that are down.

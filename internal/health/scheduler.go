@@ -41,8 +41,7 @@ func NodesFlapping(node metasrv.NodeID, otherNodeCount int) Problem {
 	}
 	return notice("flapping_node", "%s", text).
 		suchAs(nodeSubject(node)).
-		run("This ends when it has stayed for 2 to 32 minutes. Look for the cause in its log. If it goes on, move its replicas away",
-			fmt.Sprintf("metactl node drain %d", node))
+		drain("This ends when it has stayed for 2 to 32 minutes. Look for the cause in its log. If it goes on, move its replicas away", node)
 }
 
 // FailoverAwaitsLeaseExpiry describes regions that can't fail over until a datanode's lease

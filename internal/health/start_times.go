@@ -45,6 +45,7 @@ func (t *StartTimes) Update(problems []Problem, now time.Time) (timed []Problem)
 func (t *StartTimes) UpdateRegions(s *metasrvpb.StatsResponse, now time.Time) {
 	remedies := map[string]*metasrvpb.RegionRemedy{
 		kindRegionsLost: s.GetLostRemedy(), kindRegionsUnwritable: s.GetUnservedRemedy(), kindRegionsShort: s.GetShortRemedy(),
+		kindRegionsReadOnly: s.GetReadOnlyRemedy(),
 	}
 	var problems []Problem
 	for kind, r := range remedies {

@@ -52,14 +52,14 @@ func (p Problem) withFixOf(f nodehealth.Finding, isLastCopy bool) Problem {
 		return p.run("No other replica has all rows, so repair these files, then wait", cmdAwaitCatchUp)
 	case !f.Suspect:
 		return p.run("metasrv moves nothing, because too many datanodes are affected. Look for a common cause, then wait", cmdAwaitElection).
-			run("To move its replicas anyway", fmt.Sprintf("metactl node drain %d", f.Node))
+			drain("To move its replicas anyway", f.Node)
 	case f.Replica != 0 && f.Cause == nodehealth.StorageHangs:
 		return p.run(fmt.Sprintf("If the call doesn't return, kill node %d and start it again. Then wait", f.Node), cmdAwaitCatchUp)
 	case f.Replica != 0:
 		return p.run("To rebuild the replica on another datanode now", fmt.Sprintf("metactl region migrate %s --from %d", f.Region, f.Node)).
 			run("If there is none, have it rebuilt in new files", fmt.Sprintf("metactl region remove-replica %s --node %d", f.Region, f.Node))
 	}
-	return p.run("If that can't be fixed, make sure that other datanodes can take its replicas, and move them", fmt.Sprintf("metactl node drain %d", f.Node))
+	return p.drain("If that can't be fixed, make sure that other datanodes can take its replicas, and move them", f.Node)
 }
 
 // LinksFail describes datanodes that can't reach each other, while no single node is at fault.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/timers"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/history"
@@ -32,20 +33,27 @@ const (
 type nodeHealth struct {
 	nodeSpeed
 	// lastFailure describes the last failed instruction, observed at failedAt. failingFor is the
-	// total time spent failing, excluding healthy intervals.
-	lastFailure string
-	failingFor  time.Duration
-	failedAt    time.Time
+	// total time spent failing, excluding healthy intervals. failingInTerm is this term's share.
+	lastFailure               string
+	failingFor, failingInTerm time.Duration
+	failedAt                  time.Time
 }
 
-// trackFailure records whether the datanode is failing. since is the time since the last call.
-func (w *nodeHealth) trackFailure(s heartbeat.NodeStatus, now time.Time, since time.Duration) {
-	if s.Unable != "" {
+// trackFailure records whether the datanode is failing.
+func (l *Loop) trackFailure(w *nodeHealth, s heartbeat.NodeStatus, now time.Time) {
+	key := timers.Key{Kind: storagepb.TimerKind_TIMER_KIND_NODE_FAILING, ID: uint64(s.ID)}
+	switch {
+	case s.Unable != "":
 		w.lastFailure, w.failedAt = s.Unable, now
-		w.failingFor += since
-	} else if now.Sub(w.failedAt) > forgetFailuresAfter {
-		w.lastFailure, w.failingFor = "", 0
+		w.failingInTerm += l.samplePeriod()
+	case w.failingInTerm == 0:
+		return
+	case now.Sub(w.failedAt) > forgetFailuresAfter:
+		w.lastFailure, w.failingFor, w.failingInTerm = "", 0, 0
+		l.Timers.Stop(key)
+		return
 	}
+	w.failingFor = l.Timers.Update(key, s.Record.GetIncarnation(), w.failingInTerm)
 }
 
 // trackFailures updates the failure history of the live datanodes. It discards the history of all
@@ -57,7 +65,7 @@ func (l *Loop) trackFailures(live []heartbeat.NodeStatus, now time.Time) {
 		if w == nil {
 			w = &nodeHealth{}
 		}
-		w.trackFailure(s, now, l.samplePeriod())
+		l.trackFailure(w, s, now)
 		seen[s.ID] = w
 	}
 	l.health = seen
@@ -125,7 +133,7 @@ func (l *Loop) buildObservation(now time.Time, times Timing, statuses []heartbea
 		case isLive(s) && s.Stat == nil:
 			o.Nodes, o.unusableReason = append(o.Nodes, nodeOf(s, &nodeHealth{})), "a datanode reports no load"
 		case !isLive(s) && !isLeaving(s.Record):
-			o.addSilentNode(s.ID, l.Tracker.Silence(s, now))
+			o.addSilentNode(s.ID, l.Downtime(s, now))
 		}
 	}
 	switch {

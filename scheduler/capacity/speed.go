@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/timers"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/scheduler/usage"
 )
 
@@ -18,8 +20,8 @@ type nodeSpeed struct {
 	// of the live datanodes.
 	pace, relative float64
 	// slowFor is how long the relative speed has been below slowSpeedThreshold, excluding periods
-	// without a measurement.
-	slowFor time.Duration
+	// without a measurement. slowInTerm is this term's share.
+	slowFor, slowInTerm time.Duration
 }
 
 // capacityScale is the datanodes' median ratio of measured to reported capacity, or 0 if unknown. A
@@ -49,14 +51,14 @@ func (l *Loop) measureSpeeds(live []heartbeat.NodeStatus, capacities *usage.Capa
 	if capacities.Basis != usage.Reported {
 		return
 	}
-	var measured []*nodeSpeed
+	var measured []heartbeat.NodeStatus
 	var paces []float64
 	for i, s := range live {
 		of := &l.health[s.ID].nodeSpeed
 		m, _ := l.usage.Mean(s.ID, true)
 		if pace, _ := capacities.CPUEfficiency(i, m); m.CPU > minMeasurableCPU && pace > 0 {
 			of.pace = pace
-			measured = append(measured, of)
+			measured = append(measured, s)
 		}
 		if of.pace > 0 {
 			paces = append(paces, of.pace)
@@ -68,12 +70,15 @@ func (l *Loop) measureSpeeds(live []heartbeat.NodeStatus, capacities *usage.Capa
 	slices.Sort(paces)
 	median := (paces[(len(paces)-1)/2] + paces[len(paces)/2]) / 2
 	l.scale.update(median, l.samplePeriod())
-	for _, of := range measured {
+	for _, s := range measured {
+		of, key := &l.health[s.ID].nodeSpeed, timers.Key{Kind: storagepb.TimerKind_TIMER_KIND_NODE_SLOW, ID: uint64(s.ID)}
 		of.relative = max(minSpeed, of.pace/median)
 		if of.relative < slowSpeedThreshold {
-			of.slowFor += l.samplePeriod()
+			of.slowInTerm += l.samplePeriod()
+			of.slowFor = l.Timers.Update(key, s.Record.GetIncarnation(), of.slowInTerm)
 		} else {
-			of.slowFor = 0
+			of.slowFor, of.slowInTerm = 0, 0
+			l.Timers.Stop(key)
 		}
 	}
 }

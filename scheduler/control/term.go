@@ -12,6 +12,8 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/stops"
+	"github.com/metasrv/metasrv/internal/timers"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
@@ -64,6 +66,8 @@ type Term struct {
 	Dispatcher *heartbeat.Dispatcher
 	Placed     *observed.Counter
 	Log        *slog.Logger
+	// Timers has the timers that outlast the term.
+	Timers timers.Set
 	// ReadDelay returns the delay of Config.Throttle, or 0 without one.
 	ReadDelay func() time.Duration
 	// Expected returns a node's forecast peak load over the next day, or false if there is no
@@ -94,6 +98,9 @@ func Begin(ctx context.Context, cfg Config, number uint64, now func() state.Lead
 		return nil, err
 	}
 	t.settings.Store(&set)
+	if err := t.Timers.Load(t.View()); err != nil {
+		return nil, err
+	}
 	if t.Tracker, err = heartbeat.NewTracker(t.flags.trackerConfig(set), number, time.Now()); err != nil {
 		return nil, err
 	}
@@ -115,11 +122,21 @@ func (t *Term) FillLoadForecasts(loads []scheduler.NodeLoad) {
 	}
 }
 
+// AvoidPlannedStops makes the nodes with a reserved stop a last resort for new replicas.
+func (t *Term) AvoidPlannedStops(v state.View, loads []scheduler.NodeLoad) {
+	reserved := stops.ReservedNodes(v, t.Now())
+	for i := range loads {
+		loads[i].Unable = loads[i].Unable || reserved[loads[i].ID]
+	}
+}
+
 // Run runs the given loops and the term's built-in loops until ctx is cancelled. It waits for all
 // of them to return.
 func (t *Term) Run(ctx context.Context, loops ...func(context.Context)) {
 	var all sync.WaitGroup
-	builtIn := []func(context.Context){t.detectProcessStalls, t.runDispatcher, t.confirmDrops, t.pollSettings, t.estimateLeaderChangeTime, t.storeWatermarks}
+	builtIn := []func(context.Context){
+		t.detectProcessStalls, t.runDispatcher, t.confirmDrops, t.pollSettings, t.estimateLeaderChangeTime, t.storeWatermarks, t.storeTimers,
+	}
 	for _, loop := range append(builtIn, loops...) {
 		all.Go(func() { loop(ctx) })
 	}

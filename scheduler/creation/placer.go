@@ -148,6 +148,7 @@ func gatherCandidates(view state.View, t *control.Term, counted observed.Counts,
 	}
 	loads := counted.Loads(statuses)
 	t.FillLoadForecasts(loads)
+	t.AvoidPlannedStops(t.View(), loads)
 	return &candidateCache{
 		statuses: statuses, loads: loads, tracker: t.Tracker, nodesRevision: nodesRevision,
 		expires: now.Add(min(time.Duration(len(statuses))*cacheTTLPerNode, maxCacheTTL)),

@@ -1,21 +1,23 @@
 package creation
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
-
-	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/catalog/schema"
+	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/proto/metasrv/storage/wire"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -56,13 +58,22 @@ func (l *Loop) Plan(
 		return nil, nil, err
 	}
 	rules := placement.Rules(settings.Rules).ForTable(catalog.NameOf(req.GetTableName()))
+	replicaCounts, err := replicaCountsFor(view, req, legacy)
+	if err != nil {
+		return nil, nil, err
+	}
 	var placed [][]scheduler.Assignment
 	done, err = l.placer.place(ctx, view, l.Term, func(c *candidateCache) (_ observed.Counts, err error) {
 		statuses, loads := c.excludeNodes(unreachable)
-		placed, err = placeTable(view, req.GetGroup(), statuses, loads, scheduler.Request{
-			Regions: len(regions), Replicas: int(req.GetReplicas()), Rotation: l.placer.rotation.Add(1), AllowLegacy: legacy,
+		request := scheduler.Request{
+			Regions: len(regions), Rotation: l.placer.rotation.Add(1), AllowLegacy: legacy,
 			ReservedRCUs: perReplica.RCUs, ReservedWCUs: perReplica.WCUs, Abilities: requiredAbilities(view, req),
-		}.WithRules(rules))
+		}.WithRules(rules)
+		for _, request.Replicas = range replicaCounts {
+			if placed, err = placeTable(view, req.GetGroup(), statuses, loads, request); err == nil || errors.Is(err, metasrv.ErrNodesNotHeard) {
+				break
+			}
+		}
 		return countByNode(placed, perReplica), err
 	})
 	if err != nil && len(unreachable) > 0 {
@@ -72,7 +83,7 @@ func (l *Loop) Plan(
 		return nil, nil, fmt.Errorf("place table %s: %w", catalog.NameOf(req.GetTableName()), err)
 	}
 	command = newCreateTableCommand(req, regions, placed, legacy)
-	command.UncleanFailover = req.GetUncleanFailover()
+	command.UncleanFailover, command.MinInSyncReplicas = req.GetUncleanFailover(), req.GetMinInSyncReplicas()
 	if view.ClusterVersion() >= router.ChangeRegionsMinVersion {
 		command.Replicas = req.GetReplicas() // older members don't know this field
 	}
@@ -85,12 +96,29 @@ func (l *Loop) Plan(
 	return command, done, nil
 }
 
+// replicaCountsFor returns the values of scheduler.Request.Replicas to try. A table with a minimum
+// of in-sync replicas gets one more if possible, so that a datanode can stop.
+func replicaCountsFor(view state.View, req *metasrvpb.CreateRequest, legacy bool) ([]int, error) {
+	if n, most := req.GetMinInSyncReplicas(), cmp.Or(req.GetReplicas(), router.MaxReplicas); n > most {
+		return nil, metasrv.InvalidArgument("min_in_sync_replicas", "is %d, but the regions have at most %d replicas", n, most)
+	}
+	settings, err := config.Of(view)
+	minimum := int(cmp.Or(req.GetMinInSyncReplicas(), settings.GetMinInSyncReplicas()))
+	if req.GetReplicas() > 0 || minimum < 2 || legacy || req.GetGroup() != "" {
+		return []int{int(req.GetReplicas())}, err
+	}
+	return []int{min(minimum+1, router.MaxReplicas), minimum}, nil
+}
+
 // requiredAbilities returns the abilities that the datanodes of a new table need. It returns none
 // if the command will be refused for its schema or for the cluster version.
 func requiredAbilities(view state.View, req *metasrvpb.CreateRequest) metasrvpb.AbilitySet {
 	initial, err := catalog.InitialSchema(req.GetSchema())
 	if err != nil || view.ClusterVersion() < heartbeat.AbilitiesMinVersion {
 		return 0
+	}
+	if req.GetMinInSyncReplicas() > 1 {
+		return schema.Abilities(initial) | metasrvpb.AbilitiesOf(metasrvpb.Ability_ABILITY_MIN_IN_SYNC)
 	}
 	return schema.Abilities(initial)
 }

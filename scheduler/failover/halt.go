@@ -1,6 +1,7 @@
 package failover
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/control"
 )
@@ -21,56 +23,64 @@ type Status struct {
 	Leaderless map[string]int
 }
 
-// detectMassFailure returns a Halt if more than maxPercent of the datanodes stopped sending
+// detectMassFailure returns a Halt if more datanodes than the settings allow stopped sending
 // heartbeats at about the same time. That pattern suggests a fault of the network or of metasrv,
 // not of the datanodes.
 //
 // Only datanodes that use leases are counted. Long-silent nodes are counted only if canFailOver
 // reports that one of their regions could fail over.
-func detectMassFailure(t *heartbeat.Tracker, statuses []heartbeat.NodeStatus, canFailOver func(metasrv.NodeID) bool, maxPercent uint32, now time.Time) control.Halt {
-	var doubtful []heartbeat.NodeStatus
-	all, together := 0, t.Config().DownAfter
+func detectMassFailure(
+	t *heartbeat.Tracker, statuses []heartbeat.NodeStatus, canFailOver func(metasrv.NodeID) bool, settings *storagepb.ClusterConfig, now time.Time,
+) control.Halt {
+	var outage control.Outage
+	var silent []silentNode
 	for _, s := range statuses {
 		if !s.Record.GetInfo().GetKeepsLeases() || s.Role != metasrvpb.NodeRole_NODE_ROLE_DATANODE {
 			continue
 		}
-		if all++; t.Silence(s, now) >= t.Config().NearFailureTimeout() {
-			doubtful = append(doubtful, s)
+		if silence := t.Silence(s, now); silence >= t.Config().NearFailureTimeout() {
+			silent = append(silent, silentNode{s, silence})
+		} else {
+			outage.Add(s, false)
 		}
 	}
-	if len(doubtful)*100 <= all*int(maxPercent) {
+	maxPercent, together := int(settings.GetMaxFailedPercent()), t.Config().DownAfter
+	if len(silent)*100 <= (outage.Nodes+len(silent))*maxPercent {
 		return control.Halt{} // avoid canFailOver, which may read all routes
 	}
-	var silent []time.Duration
-	for _, s := range doubtful {
-		if silence := t.Silence(s, now); s.Heard && silence <= together || canFailOver(s.ID) {
-			silent = append(silent, silence)
-		} else {
-			all-- // not part of this outage: it went silent earlier, or at an unknown time
-		}
+	silent = slices.DeleteFunc(silent, func(n silentNode) bool { // it went silent earlier, or at an unknown time
+		return (!n.Heard || n.silence > together) && !canFailOver(n.ID)
+	})
+	from, to := fullestWindow(silent, together)
+	for i, n := range silent {
+		outage.Add(n.NodeStatus, from <= i && i < to)
 	}
-	n := maxCountInWindow(silent, together)
-	if n < 2 || n*100 <= all*int(maxPercent) {
+	if !outage.Exceeds(settings) {
 		return control.Halt{}
 	}
-	cause := fmt.Sprintf("%d of %d datanodes are silent since about the same time, which is more than %d %%: more likely the network or metasrv is at fault",
-		n, all, maxPercent)
-	command := fmt.Sprintf("metactl config set max-failed-percent %d", (n*100+all-1)/all)
-	return control.NewHalt(control.HaltStorm, cause, "bring them back, or, if they are lost, raise the limit with", command, 0)
+	return outage.Halt(fmt.Sprintf("%d of %d datanodes are silent since about the same time, which is more than %d %%: "+
+		"more likely the network or metasrv is at fault", outage.Failed, outage.Nodes, maxPercent))
 }
 
-// maxCountInWindow returns the maximum number of values in any window of length span. It sorts
-// times in place.
-func maxCountInWindow(times []time.Duration, span time.Duration) int {
-	slices.Sort(times)
-	found, first := 0, 0
-	for last := range times {
-		for times[last]-times[first] > span {
+type silentNode struct {
+	heartbeat.NodeStatus
+	silence time.Duration
+}
+
+// fullestWindow sorts nodes by their silence, and returns the longest range whose silences differ by
+// at most span.
+func fullestWindow(nodes []silentNode, span time.Duration) (from, to int) {
+	slices.SortFunc(nodes, func(a, b silentNode) int { return cmp.Compare(a.silence, b.silence) })
+	first := 0
+	for last := range nodes {
+		for nodes[last].silence-nodes[first].silence > span {
 			first++
 		}
-		found = max(found, last-first+1)
+		if last+1-first > to-from {
+			from, to = first, last+1
+		}
 	}
-	return found
+	return from, to
 }
 
 // updateHalt recomputes and returns f.halt, which is zero if failover may proceed. It logs each
@@ -83,7 +93,7 @@ func (f *Loop) updateHalt(plan *planner) (control.Halt, error) {
 	if p.Kind == "" {
 		search := &successorSearch{planner: plan}
 		canFailOver := func(node metasrv.NodeID) bool { return f.canFailOver(search, node) }
-		p = detectMassFailure(f.Tracker, plan.statuses, canFailOver, c.GetMaxFailedPercent(), plan.Now)
+		p = detectMassFailure(f.Tracker, plan.statuses, canFailOver, c, plan.Now)
 	}
 	if p.Kind != f.halt.Kind {
 		switch p.Kind {

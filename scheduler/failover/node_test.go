@@ -245,8 +245,12 @@ func TestMaxWithinSpan(t *testing.T) {
 		{[]time.Duration{30, 5, 16, 27}, 2},
 		{[]time.Duration{100, 95, 90, 40, 3}, 3},
 	} {
-		if got := maxCountInWindow(c.times, 10); got != c.want {
-			t.Errorf("%d of %v are within 10, want %d", got, c.times, c.want)
+		var nodes []silentNode
+		for _, silence := range c.times {
+			nodes = append(nodes, silentNode{silence: silence})
+		}
+		if from, to := fullestWindow(nodes, 10); to-from != c.want {
+			t.Errorf("%d of %v are within 10, want %d", to-from, c.times, c.want)
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
@@ -24,6 +25,8 @@ type recovery struct {
 	outcome *metasrvpb.RegionRecovery
 	// election has no change if the region can't or needn't be recovered.
 	election plannedElection
+	// noSurvivor is true if the recovery is refused only because no replica is left.
+	noSurvivor bool
 }
 
 func refuseRecovery(region uint64, format string, args ...any) recovery {
@@ -48,7 +51,7 @@ func planRecovery(c *observed.Cluster, region *storagepb.RegionRecord) recovery 
 	for _, r := range region.GetReplicas() {
 		report, reported := c.Tracker.Region(metasrv.NodeID(r.GetNodeId()), metasrv.RegionID(id), metasrv.ReplicaID(r.GetReplicaId()))
 		switch found := condition(r); {
-		case r.GetInSync() && found == router.Reachable:
+		case (r.GetInSync() || r.GetReplicaId() == region.GetLeaderReplicaId()) && found == router.Reachable:
 			return recovery{outcome: &metasrvpb.RegionRecovery{RegionId: id, NotNeeded: true}}
 		case r.GetLearner():
 		case r.GetInSync() && found.MayReturnSoon(), found == router.Reachable && report.LeaderEpoch == 0:
@@ -69,9 +72,12 @@ func planRecovery(c *observed.Cluster, region *storagepb.RegionRecord) recovery 
 	case failing != 0:
 		return refuseRecovery(id, "node %d has all rows, but its disk takes no writes. Repair that disk, or stop the node to give them up", failing)
 	case newest.Replica == 0:
-		return refuseRecovery(id, "no running datanode has a usable replica; see: metactl region get %s", metasrv.RegionID(id))
+		refused := refuseRecovery(id, "no running datanode has a usable replica; see: metactl region get %s. To give up all its rows, add --recreate-empty",
+			metasrv.RegionID(id))
+		refused.noSurvivor = true
+		return refused
 	}
-	return recovery{outcome, plannedElection{node: observed.LeaderNode(region), newLeaderNode: metasrv.NodeID(outcome.NodeId), change: &storagepb.RegionChange{
+	return recovery{outcome: outcome, election: plannedElection{node: observed.LeaderNode(region), newLeaderNode: metasrv.NodeID(outcome.NodeId), change: &storagepb.RegionChange{
 		RegionId: id, LeaderEpoch: region.GetLeaderEpoch(), ConfVersion: region.GetConfVersion(),
 		Change: &storagepb.RegionChange_Elect{Elect: &storagepb.ElectReplica{ReplicaId: uint64(newest.Replica), Unclean: true, AcceptDataLoss: true}},
 	}}}
@@ -92,9 +98,17 @@ func (f *Loop) Recover(ctx context.Context, req *metasrvpb.RecoverRegionsRequest
 	if f.View().ClusterVersion() < watermark.MinVersion {
 		return nil, metasrv.ErrClusterVersion.With("regions can be recovered only when all members are upgraded")
 	}
-	plans, err := f.planRecoveries(ids)
+	var empty *recreator
+	if req.GetRecreateEmpty() {
+		placed, err := f.Placed.At(ctx, f.View())
+		if err != nil {
+			return nil, err
+		}
+		empty = &recreator{placed: placed, targets: map[uint64]scheduler.Assignment{}}
+	}
+	plans, err := f.planRecoveries(ids, empty)
 	if err == nil && req.GetAcceptDataLoss() {
-		plans, err = f.electSurvivors(ctx, ids, plans)
+		plans, err = f.electSurvivors(ctx, ids, empty, plans)
 	}
 	if err != nil {
 		return nil, err
@@ -106,8 +120,9 @@ func (f *Loop) Recover(ctx context.Context, req *metasrvpb.RecoverRegionsRequest
 	return outcomes, nil
 }
 
-// planRecoveries returns a plan for each region, with the number of writes that it loses.
-func (f *Loop) planRecoveries(ids []uint64) ([]recovery, error) {
+// planRecoveries returns a plan for each region, with the number of writes that it loses. empty is
+// nil unless regions may be recreated.
+func (f *Loop) planRecoveries(ids []uint64, empty *recreator) ([]recovery, error) {
 	c, plans := observed.New(f.View(), f.Tracker, nil, time.Now()), make([]recovery, len(ids))
 	longestLogs := map[uint64]map[metasrv.ReplicaID]uint64{} // by node
 	for i, id := range ids {
@@ -115,7 +130,10 @@ func (f *Loop) planRecoveries(ids []uint64) ([]recovery, error) {
 		if region == nil {
 			return nil, cmp.Or(err, router.MissingRegion(c.View, metasrv.RegionID(id)))
 		}
-		if plans[i] = planRecovery(c, region); plans[i].election.change == nil {
+		if plans[i] = planRecovery(c, region); plans[i].noSurvivor && empty != nil {
+			plans[i] = empty.plan(c, region)
+		}
+		if plans[i].election.change == nil {
 			continue
 		}
 		outcome := plans[i].outcome
@@ -135,7 +153,7 @@ func (f *Loop) planRecoveries(ids []uint64) ([]recovery, error) {
 
 // electSurvivors waits for the leases of the old leaders (rule 17). It then plans again, because a
 // complete replica may have returned, and commits the elections that are the same as before.
-func (f *Loop) electSurvivors(ctx context.Context, ids []uint64, before []recovery) ([]recovery, error) {
+func (f *Loop) electSurvivors(ctx context.Context, ids []uint64, empty *recreator, before []recovery) ([]recovery, error) {
 	var wait time.Duration
 	for _, plan := range before {
 		if t := plan.election; t.change != nil {
@@ -146,7 +164,7 @@ func (f *Loop) electSurvivors(ctx context.Context, ids []uint64, before []recove
 	if !control.Pause(ctx, wait) {
 		return nil, ctx.Err()
 	}
-	plans, err := f.planRecoveries(ids)
+	plans, err := f.planRecoveries(ids, empty)
 	command, proposed := &storagepb.ChangeRegions{}, []*recovery(nil)
 	for i, plan := range plans {
 		switch {
@@ -169,7 +187,7 @@ func (f *Loop) electSurvivors(ctx context.Context, ids []uint64, before []recove
 		}
 		outcome.Recovered = true
 		f.Log.Warn("an operator has recovered a region, and accepted the loss of rows",
-			"region_id", metasrv.RegionID(outcome.RegionId), "node_id", outcome.NodeId, "lost_writes", outcome.LostWrites)
+			"region_id", metasrv.RegionID(outcome.RegionId), "node_id", outcome.NodeId, "lost_writes", outcome.LostWrites, "empty", outcome.Empty)
 	}
 	return plans, err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/copies"
+	"github.com/metasrv/metasrv/scheduler/internal/repair"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
@@ -107,30 +108,60 @@ func (d *Loop) CopyBudget(obs *observed.Cluster, running []*storagepb.ProcedureR
 type repairRequest struct {
 	// healthyReplicas is the number of complete replicas that the region still has.
 	healthyReplicas int
+	// urgent is the argument of repair.Ceilings.
+	urgent bool
+}
+
+// throttledError is the reason why the copy budget delays a copy. It matches scheduler.ErrBusy.
+type throttledError string
+
+func (e throttledError) Error() string { return string(e) }
+func (throttledError) Unwrap() error   { return scheduler.ErrBusy }
+
+// chooseTarget is clusterSnapshot.chooseTarget, within the ceilings for repairs unless r is nil.
+func (r *repairRequest) chooseTarget(obs *clusterSnapshot, region *storagepb.RegionRecord, request scheduler.AddReplicaRequest) (to uint64, err error) {
+	if r == nil {
+		return obs.chooseTarget(region, request, obs.loop.plannedReplicas)
+	}
+	request.Spared = obs.loop.repairQueue.bottlenecks
+	for _, request.Ceiling = range repair.Ceilings(r.urgent) {
+		if to, err = obs.chooseTarget(region, request, obs.loop.plannedReplicas); !isLackOfNodes(err) {
+			return to, err
+		}
+	}
+	if request.LastCopy = r.healthyReplicas <= 1; request.LastCopy {
+		return obs.chooseTarget(region, request, obs.loop.plannedReplicas)
+	}
+	return 0, err
+}
+
+// isLackOfNodes reports whether err means that no datanode can take a replica, even after waiting.
+func isLackOfNodes(err error) bool {
+	return errors.Is(err, metasrv.ErrTooFewDatanodes) && !errors.Is(err, scheduler.ErrBusy)
 }
 
 // reserveTargetNode chooses the node for a new replica of region, and charges the copy to this
 // round's budget and node loads. It fails if the budget is exhausted. replacedNode hosts the
-// replica being replaced, or is 0. repair is nil unless the copy is a repair.
-func (d *Loop) reserveTargetNode(obs *clusterSnapshot, region *storagepb.RegionRecord, replacedNode uint64, repair *repairRequest) (uint64, error) {
+// replica being replaced, or is 0. asRepair is nil unless the copy is a repair.
+func (d *Loop) reserveTargetNode(obs *clusterSnapshot, region *storagepb.RegionRecord, replacedNode uint64, asRepair *repairRequest) (uint64, error) {
 	source := observed.LeaderNode(region)
 	why := d.budget.WaitReason(source)
-	if repair != nil {
+	if asRepair != nil {
 		why = d.budget.RepairWaitReason(source)
 	}
-	if why != "" && (repair == nil || obs.repairThrottled) {
-		return 0, errors.New(why)
+	if why != "" && (asRepair == nil || obs.repairThrottled) {
+		return 0, throttledError(why)
 	}
 	// A throttled repair blocks all other copies, which is pointless if the repair has no possible
 	// target. So look for a target even if the budget is exhausted.
-	to, err := obs.chooseTarget(region, scheduler.AddReplicaRequest{
-		Leaves: metasrv.NodeID(replacedNode), LastCopy: repair != nil && repair.healthyReplicas <= 1,
+	to, err := asRepair.chooseTarget(obs, region, scheduler.AddReplicaRequest{
+		Leaves: metasrv.NodeID(replacedNode),
 		Busy: d.budget.NodesAtCopyLimit(func(node metasrv.NodeID) bool { // limit nodes that failed recently to one copy
 			status, err := d.Tracker.Node(obs.View, node, obs.Now)
 			return err == nil && status.Unable != ""
 		}),
-	}, d.plannedReplicas)
-	if repair != nil && (why != "" && err == nil || errors.Is(err, scheduler.ErrBusy)) {
+	})
+	if asRepair != nil && (why != "" && err == nil || errors.Is(err, scheduler.ErrBusy)) {
 		obs.repairThrottled, d.budget.RepairWaiting = true, true
 		d.copyLimiter.recordWaitingRepair(obs.Now)
 	}
@@ -138,10 +169,11 @@ func (d *Loop) reserveTargetNode(obs *clusterSnapshot, region *storagepb.RegionR
 		return 0, err
 	}
 	if why != "" {
-		return 0, errors.New(why)
+		return 0, throttledError(why)
 	}
 	reserved, err := obs.reservedThroughputPerReplica(region)
 	d.plannedReplicas.Add(observed.Counts{to: {Replicas: 1, Reserved: reserved}})
+	obs.incoming.add(to, obs.regionDemand(region), demand{})
 	d.chargeCopy(obs, region, metasrv.NodeID(to))
 	return to, err
 }

@@ -2,17 +2,18 @@ package moves
 
 import (
 	"testing"
+	"time"
 
-	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/decision"
 	"github.com/metasrv/metasrv/scheduler/internal/clustertest"
 )
 
-// The search needs minutes to return to a table in a large cluster. A repair that waits for the
-// budget must keep its place meanwhile. Otherwise a drain would take every copy that becomes free.
+// A repair that waits for the copy budget must keep its place between scans. Otherwise a drain would
+// take every copy that becomes free.
 func TestWaitingRepairKeepsItsPlace(t *testing.T) {
 	c, d := start(t)
 	id := c.CreateTable("a", 1, 1, 2)
@@ -25,29 +26,28 @@ func TestWaitingRepairKeepsItsPlace(t *testing.T) {
 		Change: &storagepb.RegionChange_RemoveReplica{RemoveReplica: &storagepb.RemoveReplica{ReplicaId: region.Replicas[1].ReplicaId}},
 	}}})
 	c.Connect(1, d.Tracker, d.Dispatcher)
-	search := func(behind metasrv.TableID, copies int) int {
+	search := func(copies int) int {
 		t.Helper()
 		beginRound(t, c, d)
 		for range copies {
 			d.budget.AddCopy(1, 2, 0)
 		}
 		obs := d.observe(t.Context(), c.View(), nil)
-		d.repairScan.nextScanAt, d.repairScan.cursor = obs.Now, behind
-		work, err := d.planRepairs(t.Context(), obs, 0)
+		d.repairQueue.nextPlanAt = obs.Now
+		work, err := d.planRepairs(obs, nil, control.Halt{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		return len(work)
 	}
-	for _, behind := range []metasrv.TableID{0, id} {
-		for _, from := range []metasrv.TableID{0, behind} {
-			if n := search(from, decision.DefaultCopiesPerNode); n != 0 || !d.budget.RepairWaiting {
-				t.Fatalf("without a budget, %d repairs begin, and a repair waits: %t", n, d.budget.RepairWaiting)
-			}
+	for range 2 {
+		if n := search(decision.DefaultCopiesPerNode); n != 0 || !d.budget.RepairWaiting {
+			t.Fatalf("without a budget, %d repairs begin, and a repair waits: %t", n, d.budget.RepairWaiting)
 		}
-		if n := search(behind, 0); n != 1 {
-			t.Errorf("with the search behind table %d, %d repairs begin, want 1", behind, n)
-		}
+		d.repairScan.nextAt = time.Now().Add(time.Hour)
+	}
+	if n := search(0); n != 1 {
+		t.Errorf("before the next scan, %d repairs begin, want 1", n)
 	}
 }
 

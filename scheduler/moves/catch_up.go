@@ -7,6 +7,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/nodehealth"
+	"github.com/metasrv/metasrv/internal/timers"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
@@ -19,8 +20,8 @@ const (
 	// applies only if automatic repairs are off.
 	defaultStallTimeout = 10 * time.Minute
 	// progressRetention is how long a replica's catch-up progress is kept after it was last
-	// checked.
-	progressRetention = time.Hour
+	// checked, if a scan for repairs has not found the replica since.
+	progressRetention = 2 * maxBackoff
 )
 
 // catchUpTracker tracks the catch-up progress of out-of-sync replicas. It is not safe for
@@ -79,6 +80,10 @@ func (d *Loop) stuckReason(obs *clusterSnapshot, region *storagepb.RegionRecord,
 	}
 	report, reported := d.Tracker.Region(node, metasrv.RegionID(region.RegionId), id)
 	idle := d.catchUps.stalledFor(id, report, reported, obs.Now)
+	if reported || !isNew { // the timeout for a creation is short
+		key := timers.Key{Kind: storagepb.TimerKind_TIMER_KIND_REPLICA_STALLED, ID: r.ReplicaId}
+		idle = d.Timers.Update(key, uint64(obs.Node(node).Incarnation)+report.LogSequence+report.Size+report.Rows, idle)
+	}
 	refusal := d.Tracker.RepeatedInstructionError(node, metasrv.RegionID(region.RegionId), id)
 	limit := d.repairDelay()
 	if limit == 0 {
@@ -113,12 +118,11 @@ func (s *clusterSnapshot) canCopyFrom(region *storagepb.RegionRecord, leader *st
 	return s.IsReplicaAvailable(region, leader) && (cause == 0 || cause == nodehealth.StorageSlow)
 }
 
-// lastingFault returns why replica r must be rebuilt on another node although its own node sends
-// heartbeats, or "".
-func (d *Loop) lastingFault(obs *clusterSnapshot, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) string {
-	f := obs.Fault(region, r)
-	if !f.Suspect || f.Lasted() < d.repairDelay() {
-		return ""
+// faultDuration returns how long a finding has lasted, including earlier terms.
+func (d *Loop) faultDuration(f nodehealth.Finding) time.Duration {
+	key := timers.Key{Kind: storagepb.TimerKind_TIMER_KIND_NODE_FAULTY, ID: uint64(f.Node)}
+	if f.Replica != 0 {
+		key = timers.Key{Kind: storagepb.TimerKind_TIMER_KIND_REPLICA_FAULTY, ID: uint64(f.Replica)}
 	}
-	return f.String()
+	return d.Timers.Update(key, 0, f.Lasted())
 }

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/procedure"
+	"github.com/metasrv/metasrv/internal/stops"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/observed"
@@ -41,6 +41,9 @@ func (d *Loop) Execute(ctx context.Context, decision *metasrvpb.Decision) error 
 		}}
 	}
 	obs := d.observe(ctx, d.View(), nil)
+	if stops.ReservedNodes(obs.View, d.Now())[metasrv.NodeID(decision.ToNodeId)] {
+		return fmt.Errorf("%w: node %d is about to be stopped", ErrCopyLimitReached, decision.ToNodeId)
+	}
 	command, err := obs.commandForRequest(req)
 	if err != nil {
 		return err
@@ -82,12 +85,9 @@ func (s *clusterSnapshot) checkPlacement(region *storagepb.RegionRecord, d *meta
 // checkBudget returns ErrCopyLimitReached if the copy limits don't allow copying region to target
 // now.
 func (d *Loop) checkBudget(obs *clusterSnapshot, region *storagepb.RegionRecord, target metasrv.NodeID) error {
-	var running []*storagepb.ProcedureRecord
-	for r, err := range procedure.Running(obs.View) {
-		if err != nil {
-			return err
-		}
-		running = append(running, r)
+	running, err := runningProcedures(obs.View)
+	if err != nil {
+		return err
 	}
 	budget, err := d.CopyBudget(obs.Cluster, running)
 	if err != nil {

@@ -29,6 +29,7 @@ type Loop struct {
 	*control.Term
 	// waitReasons maps the id of a blocked multi-region procedure to the reason why it is blocked.
 	waitReasons sync.Map
+	drainChecks drainChecks
 	// etaEstimator estimates when procedures will end.
 	etaEstimator etaEstimator
 	stalls       stallTracker
@@ -43,7 +44,11 @@ type Loop struct {
 	budget          *copies.Budget
 	copyLimiter     copyLimiter
 	repairScan      repairScan
+	repairQueue     repairQueue
+	arrivals        arrivalLog
 	catchUps        catchUpTracker
+	// pollInterval is the pause after a round in which no procedure could go on.
+	pollInterval time.Duration
 	// tableCache caches the decoded table records that the latest round used.
 	tableCache router.TableCache
 }
@@ -63,8 +68,10 @@ type backoff struct {
 // New returns the procedure loop for term t.
 func New(t *control.Term) *Loop {
 	return &Loop{
-		Term: t, withheldLeases: map[uint64]withheldLease{}, backoffs: map[uint64]backoff{}, moveQueues: map[uint64]*moveQueue{}, catchUps: catchUpTracker{},
+		pollInterval: activePollInterval,
+		Term:         t, withheldLeases: map[uint64]withheldLease{}, backoffs: map[uint64]backoff{}, moveQueues: map[uint64]*moveQueue{}, catchUps: catchUpTracker{},
 		copyLimiter: copyLimiter{budgetLock: make(chan struct{}, 1)}, truncations: truncations{callers: map[uint64]*truncationCaller{}},
+		arrivals: arrivalLog{seenAt: map[arrival]time.Time{}}, drainChecks: drainChecks{byNode: map[metasrv.NodeID]drainCheck{}},
 	}
 }
 
@@ -80,13 +87,14 @@ func (d *Loop) Run(ctx context.Context) {
 		case <-timer.C:
 		}
 		wait := idlePollInterval
-		any := false
-		d.Node.Glance(func(v state.View) { any = procedure.AnyRunning(v) })
-		if any || len(d.withheldLeases) > 0 || d.repairDelay() > 0 && !time.Now().Before(d.repairScan.nextScanAt) {
-			if any {
-				wait = activePollInterval
-			}
+		running := false
+		d.Node.Glance(func(v state.View) { running = procedure.AnyRunning(v) })
+		if running || len(d.withheldLeases) > 0 || d.repairDelay() > 0 && !time.Now().Before(d.repairQueue.nextPlanAt) {
+			began := time.Now()
 			moved, err := d.runRound(ctx)
+			if running { // hundreds of long copies must not keep a core busy
+				wait = min(max(d.pollInterval, 4*time.Since(began)), RepairPeriod/2)
+			}
 			switch {
 			case err != nil && ctx.Err() == nil:
 				d.Log.Error("procedures could not be looked at", "error", err)
@@ -108,7 +116,7 @@ func (d *Loop) runRound(ctx context.Context) (moved bool, err error) {
 	defer release()
 	view := d.View()
 	if control.Quarantined(view) {
-		d.repairScan.nextScanAt = time.Now().Add(RepairPeriod)
+		d.repairQueue.nextPlanAt = time.Now().Add(RepairPeriod)
 		return false, nil // do nothing: the restored routes may be outdated
 	}
 	var records []*storagepb.ProcedureRecord
@@ -119,6 +127,7 @@ func (d *Loop) runRound(ctx context.Context) (moved bool, err error) {
 		}
 		records, running[r.Id] = append(records, r), true
 	}
+	d.pollInterval = pollIntervalFor(records, d.Now())
 	d.pruneEndedProcedures(running)
 	d.truncations.prune(running)
 	obs := d.observe(ctx, view, &d.tableCache)
@@ -128,17 +137,12 @@ func (d *Loop) runRound(ctx context.Context) (moved bool, err error) {
 		return false, err
 	}
 	defer func() { d.Tracker.SetCopyRateLimits(d.budget.BandwidthBySource()) }()
-	repairs := 0
-	for _, r := range records {
-		if r.Spec.Automatic && r.Spec.DecisionId == 0 && !obs.LacksCopySource(r) {
-			repairs++
-		}
-	}
+	d.arrivals.update(records, obs.Now, d.Tracker.Config().Interval)
 	stopped, _, err := control.CurrentHalt(view)
 	if err != nil {
 		return false, err
 	}
-	work, err := d.planRepairs(ctx, obs, repairs) // repairs get the budget first
+	work, err := d.planRepairs(obs, records, stopped) // repairs get the budget first
 	if err != nil {
 		return false, err
 	}
@@ -153,6 +157,17 @@ func (d *Loop) runRound(ctx context.Context) (moved bool, err error) {
 		work = append(work, p...)
 	}
 	return d.proposeAll(ctx, work), nil
+}
+
+// pollIntervalFor returns idlePollInterval if all procedures are in long copies.
+func pollIntervalFor(running []*storagepb.ProcedureRecord, now state.LeaderTime) time.Duration {
+	const longCopyMs = 3000
+	for _, r := range running {
+		if !procedure.IsCopyingReplica(r) || uint64(now) < r.CreatedAtMs+longCopyMs {
+			return activePollInterval
+		}
+	}
+	return idlePollInterval
 }
 
 func stepProposal(r *storagepb.ProcedureRecord, step *storagepb.StepProcedure, v procedure.View) proposal {

@@ -121,7 +121,7 @@ func (s *clusterSnapshot) timeSinceHeartbeat(id metasrv.NodeID) time.Duration {
 	if err != nil {
 		return 0
 	}
-	return s.Tracker.Silence(status, s.Now)
+	return s.loop.Downtime(status, s.Now)
 }
 
 // notDownYetError returns the error for an attempt to remove an unresponsive node before it has

@@ -1,227 +1,167 @@
 package moves
 
 import (
-	"cmp"
-	"context"
-	"fmt"
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/catalog"
-	"github.com/metasrv/metasrv/heartbeat"
-	"github.com/metasrv/metasrv/internal/nodehealth"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler"
 	"github.com/metasrv/metasrv/scheduler/control"
-	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/scheduler/internal/repair"
 )
 
 const (
-	// RepairPeriod is the interval between scans for missing replicas. Each scan covers only about
-	// regionsPerRepairScan regions, because scanning a million at once would take a second of CPU
-	// time. A full pass over a million regions therefore takes several minutes.
-	RepairPeriod         = time.Second
-	regionsPerRepairScan = 2000
-	// maxRepairs limits the number of concurrent repairs. Each repair copies a replica, and
-	// competes with the requests of clients.
-	maxRepairs = 8
+	// RepairPeriod is the shortest interval between scans for missing replicas.
+	RepairPeriod = time.Second
+	// maxRepairs leaves room for the procedures of operators. Otherwise only the copy budget limits
+	// repairs.
+	maxRepairs = procedure.MaxRunning * 9 / 10
+	// maxRepairPlanningTime limits the search for targets in one round.
+	maxRepairPlanningTime = 100 * time.Millisecond
+	// maxBusyAttempts is the number of regions of one source that may find their targets busy in one
+	// round.
+	maxBusyAttempts = 4
+	// blockedRetryCost is how much each region without a target delays the retries of all of them.
+	blockedRetryCost = 5 * time.Millisecond
 )
 
-// repairScan holds the state of the incremental scan for missing replicas.
-type repairScan struct {
-	nextScanAt time.Time
-	cursor     metasrv.TableID
-	// throttledTable is the first table whose repair was throttled by the copy budget, or 0. The
-	// next scan retries it first, because the cursor may need minutes to reach it again.
-	throttledTable metasrv.TableID
-	// silentNodes maps each datanode whose replicas must be rebuilt elsewhere to the time since its
-	// last heartbeat.
-	silentNodes map[metasrv.NodeID]time.Duration
-	// rebuildableNodes caches the result of countRebuildableNodes, computed at countedAt.
-	// silentAtCount is the number of silent nodes at that time; a change invalidates the cache.
-	rebuildableNodes, silentAtCount int
-	countedAt                       time.Time
-	// runningRepairs is the number of repairs that were running in the latest round.
-	runningRepairs int
+// repairQueue has the regions whose repair is due, the most endangered first.
+type repairQueue struct {
+	tasks []repair.Task
+	// bottlenecks is the result of repair.Bottlenecks.
+	bottlenecks []metasrv.NodeID
+	// blocked has the regions for which no datanode had room.
+	blocked map[metasrv.RegionID]blockedRepair
+	// nextPlanAt is when tasks are tried again, unless a repair ends before.
+	nextPlanAt time.Time
+	// running is the number of repairs that were running in the latest round.
+	running int
+}
+
+type blockedRepair struct {
+	reason  error
+	retryAt time.Time
 }
 
 // repairDelay returns how long a datanode may be silent before its replicas are rebuilt on other
 // nodes. 0 means that repairs are off.
 func (d *Loop) repairDelay() time.Duration { return d.Settings().RepairAfter }
 
-// planRepairs returns the commands that start the next batch of procedures to rebuild missing
-// replicas. It returns none in maintenance mode, or if too many datanodes are down for the rest to
-// absorb their replicas.
-func (d *Loop) planRepairs(ctx context.Context, obs *clusterSnapshot, running int) ([]proposal, error) {
-	freed := running < d.repairScan.runningRepairs && d.copyLimiter.isRepairWaiting(obs.Now) // a finished repair frees copy budget
-	d.repairScan.runningRepairs = running
-	if d.repairDelay() == 0 || obs.Now.Before(d.repairScan.nextScanAt) && !freed || running >= maxRepairs {
+// planRepairs returns the commands that start the next procedures to rebuild missing replicas.
+func (d *Loop) planRepairs(obs *clusterSnapshot, records []*storagepb.ProcedureRecord, halt control.Halt) ([]proposal, error) {
+	q, running := &d.repairQueue, 0
+	for _, r := range records {
+		if r.Spec.Automatic && r.Spec.DecisionId == 0 && !obs.LacksCopySource(r) {
+			running++
+		}
+	}
+	freed := running < q.running // a finished repair frees copy budget
+	q.running = running
+	if d.repairDelay() == 0 || obs.Now.Before(q.nextPlanAt) && (!freed || len(q.tasks) == 0) {
 		return nil, nil
 	}
-	d.repairScan.nextScanAt = obs.Now.Add(RepairPeriod)
-	d.catchUps.prune(obs.Now)
-	stopped, cfg, err := control.CurrentHalt(obs.View)
-	if err != nil || stopped.Kind != "" {
+	q.nextPlanAt = obs.Now.Add(RepairPeriod)
+	if err := d.findSilentNodes(obs); err != nil {
 		return nil, err
 	}
-	if tooMany, err := d.hasTooManySilentNodes(ctx, obs, int(cfg.GetMaxFailedPercent())); err != nil || tooMany {
-		return nil, err
-	}
-	return d.scanForRepairs(obs, maxRepairs-running)
-}
-
-// scanForRepairs continues the scan for missing replicas, and returns at most limit repairs. It
-// first retries the table whose repair was throttled.
-func (d *Loop) scanForRepairs(obs *clusterSnapshot, limit int) (work []proposal, err error) {
-	visit := func(table metasrv.TableID) error {
-		// Decode only the table's state field, because the full record may have hundreds of
-		// columns.
-		if !catalog.IsMaintained(catalog.StateIn(catalog.TableValue(obs.View, table))) {
-			return nil
-		}
-		route, err := obs.Route(table)
-		if err != nil {
-			return err
-		}
-		p, err := d.planTableRepairs(obs, route, limit-len(work))
-		work = append(work, p...)
-		if obs.repairThrottled && d.repairScan.throttledTable == 0 {
-			d.repairScan.throttledTable = table
-		}
-		return err
-	}
-	first := d.repairScan.throttledTable
-	d.repairScan.throttledTable = 0
-	if first != 0 && router.Stored(obs.View, first).Value != nil {
-		if err := visit(first); err != nil || len(work) >= limit {
-			return work, err
-		}
-	}
-	scanned := 0
-	after := d.repairScan.cursor
-	d.repairScan.cursor = 0 // wrap around, unless the loop below stops early
-	for stored, err := range router.StoredAfter(obs.View, after) {
-		if err == nil && stored.Table != first {
-			err = visit(stored.Table)
-		}
-		if err != nil {
+	if !obs.Now.Before(d.repairScan.nextAt) {
+		if err := d.scanForRepairs(obs, halt); err != nil {
 			return nil, err
 		}
-		scanned += stored.Regions()
-		if len(work) >= limit || scanned >= regionsPerRepairScan {
-			d.repairScan.cursor = stored.Table
-			break
-		}
 	}
-	return work, nil
+	if halt.Kind != "" {
+		return nil, nil
+	}
+	return d.startRepairs(obs, maxRepairs-len(records))
 }
 
-// planTableRepairs returns at most limit repairs for the regions in route. It adds no replicas
-// while another procedure is changing the table's replica count.
-func (d *Loop) planTableRepairs(obs *clusterSnapshot, route *storagepb.RouteRecord, limit int) (work []proposal, err error) {
-	wanted := int(route.Replicas)
-	if len(route.Regions) > 0 && procedure.OfTable(obs.View, metasrv.RegionID(route.Regions[0].RegionId).Table()) != 0 {
-		wanted = 0
-	}
-	for _, region := range route.Regions {
-		if len(work) >= limit {
-			return work, nil
+// startRepairs takes at most limit regions from the queue, and returns their repairs.
+func (d *Loop) startRepairs(obs *clusterSnapshot, limit int) (work []proposal, err error) {
+	q, began := &d.repairQueue, time.Now()
+	// waiting has the throttled tasks of each source. Less urgent ones must not take their budget.
+	waiting := map[metasrv.NodeID][]repair.Task{}
+	q.tasks = slices.DeleteFunc(q.tasks, func(t repair.Task) bool {
+		switch ahead := waiting[t.Source]; {
+		case len(ahead) >= maxBusyAttempts, len(ahead) > 0 && ahead[0].Copies < t.Copies:
+			return false
+		case err != nil, len(work) >= limit, obs.Now.Before(q.blocked[t.Region].retryAt), time.Since(began) > maxRepairPlanningTime:
+			return false
 		}
-		if procedure.OfRegion(obs.View, metasrv.RegionID(region.RegionId)) != 0 {
-			continue
-		}
-		spec := d.planRegionRepair(obs, region, wanted)
-		if spec == nil {
-			continue
-		}
-		spec.Automatic = true
-		command, err := obs.commandForSpec(spec, 0)
-		if err != nil {
-			return nil, err
-		}
-		work = append(work, proposal{
-			record: &storagepb.ProcedureRecord{Spec: spec}, kind: storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, command: command,
-		})
-	}
-	return work, nil
-}
-
-// planRegionRepair returns the next procedure that repairs region. It returns nil if there is
-// nothing to do, or if no node can take a replica.
-//
-// New replicas copy from the region leader, so a region without a leader must wait for failover. A
-// region is never repaired if its leader's node doesn't use leases or belongs to a group.
-func (d *Loop) planRegionRepair(obs *clusterSnapshot, region *storagepb.RegionRecord, wanted int) *storagepb.ProcedureSpec {
-	if len(region.Replicas) == 1 && wanted <= 1 && !obs.LeaderFault(region).Suspect {
-		return nil // there is no follower to repair
-	}
-	leader := observed.LeaderNode(region)
-	replica := observed.Replica(region, region.LeaderReplicaId)
-	if r, _ := heartbeat.Registration(obs.View, leader); !r.KeepsLeases || replica == nil || !obs.canCopyFrom(region, replica) {
-		return nil
-	}
-	available := 0
-	for _, r := range region.Replicas {
-		fault := d.lastingFault(obs, region, r)
-		if r.ReplicaId == region.LeaderReplicaId && fault == "" {
-			available++
-			continue
-		}
-		id := metasrv.NodeID(r.NodeId)
-		spec := &storagepb.ProcedureSpec{
-			Kind:     metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_REPLICA,
-			RegionId: region.RegionId, NodeId: r.NodeId, ReplicaId: r.ReplicaId,
-		}
-		silence, silent := d.repairScan.silentNodes[id]
-		move := ""
+		delete(q.blocked, t.Region)
+		command, failed := d.planRegionRepair(obs, t.Region)
 		switch {
-		case !obs.Node(id).Registered:
-			spec.Reason = fmt.Sprintf("node %d was removed", id)
-			return spec
-		case obs.HasStorageChanged(r):
-			spec.Reason = fmt.Sprintf("node %d came back with other storage", id)
-			return spec
-		case silent:
-			move = fmt.Sprintf("node %d has been silent for %s", id, silence.Round(time.Second))
-		default:
-			move = d.stuckReason(obs, region, r, false)
+		case errors.Is(failed, scheduler.ErrBusy), errors.Is(failed, metasrv.ErrNodesNotHeard):
+			waiting[t.Source] = append(waiting[t.Source], t)
+		case isLackOfNodes(failed):
+			q.blocked[t.Region] = blockedRepair{failed, obs.Now.Add(RepairPeriod + time.Duration(len(q.blocked))*blockedRetryCost)}
+		case failed != nil:
+			err = failed
+		case command != nil:
+			record := &storagepb.ProcedureRecord{Spec: command.Spec}
+			work = append(work, proposal{record: record, kind: storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, command: command})
 		}
-		if _, reported := d.Tracker.Region(id, metasrv.RegionID(region.RegionId), metasrv.ReplicaID(r.ReplicaId)); move != "" && !silent && !reported {
-			spec.Reason = move
-			return spec
-		}
-		if move = cmp.Or(move, fault); move == "" {
-			available++
-		} else if to, err := d.reserveTargetNode(obs, region, r.NodeId, &repairRequest{healthyReplicas: d.countHealthyReplicas(obs, region)}); err == nil {
-			spec.Kind, spec.TargetNodeId, spec.Reason = metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION, to, move
-			return spec
-		} else if f := obs.Fault(region, r); fault != "" && f.Cause == nodehealth.StorageFails && f.Replica != 0 && !r.InSync && !obs.repairThrottled {
-			spec.Reason = fault // no other node can take it, but new files may work
-			return spec
-		}
-	}
-	if len(region.Replicas) < wanted { // replicas that await a move still count
-		if to, err := d.reserveTargetNode(obs, region, 0, &repairRequest{healthyReplicas: d.countHealthyReplicas(obs, region)}); err == nil {
-			return &storagepb.ProcedureSpec{
-				Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA, RegionId: region.RegionId, TargetNodeId: to,
-				Reason: fmt.Sprintf("the region has %d of %d replicas", available, wanted),
-			}
-		}
-	}
-	return nil
+		return failed == nil
+	})
+	return work, err
 }
 
-// countHealthyReplicas counts region's in-sync replicas. It excludes lost replicas, and replicas on
-// nodes that have been down for at least the repair delay.
-func (d *Loop) countHealthyReplicas(obs *clusterSnapshot, region *storagepb.RegionRecord) (copies int) {
-	for _, r := range region.Replicas {
-		if _, silent := d.repairScan.silentNodes[metasrv.NodeID(r.NodeId)]; !silent && !obs.HasStorageChanged(r) && r.InSync {
-			copies++
+// planRegionRepair returns the command that starts the next repair of a region, or nil if none is
+// due any more.
+func (d *Loop) planRegionRepair(obs *clusterSnapshot, id metasrv.RegionID) (*storagepb.CreateProcedure, error) {
+	route, err := obs.Route(id.Table())
+	region := router.FindRegion(route, id)
+	if region == nil || procedure.OfRegion(obs.View, id) != 0 {
+		return nil, err
+	}
+	for _, f := range d.findDefects(obs, route, region) {
+		if f.dueIn > 0 {
+			continue
+		}
+		var spec *storagepb.ProcedureSpec
+		if spec, err = d.repairSpec(obs, route, region, f); err == nil {
+			return obs.commandForSpec(spec, 0)
 		}
 	}
-	return copies
+	return nil, err
+}
+
+// repairSpec returns the procedure that fixes f, and charges its copy to this round's budget.
+func (d *Loop) repairSpec(obs *clusterSnapshot, route *storagepb.RouteRecord, region *storagepb.RegionRecord, f defect) (*storagepb.ProcedureSpec, error) {
+	spec := &storagepb.ProcedureSpec{
+		Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_REPLICA, Automatic: true, Reason: f.reason,
+		RegionId: region.RegionId, NodeId: f.replica.GetNodeId(), ReplicaId: f.replica.GetReplicaId(),
+	}
+	if f.gone {
+		return spec, nil
+	}
+	to, err := d.reserveTargetNode(obs, region, spec.NodeId, d.newRepairRequest(obs, route, region))
+	switch {
+	case f.damaged && isLackOfNodes(err): // no other node can take it, but new files may work
+	case err != nil:
+		return nil, err
+	case f.replica == nil:
+		spec.Kind, spec.TargetNodeId = metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA, to
+	default:
+		spec.Kind, spec.TargetNodeId = metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION, to
+	}
+	return spec, nil
+}
+
+// newRepairRequest describes how endangered region is. Replicas on nodes that have been down for
+// less than the repair delay still count as healthy.
+func (d *Loop) newRepairRequest(obs *clusterSnapshot, route *storagepb.RouteRecord, region *storagepb.RegionRecord) *repairRequest {
+	request := &repairRequest{urgent: obs.countCopies(region) < max(2, int(route.MinInSyncReplicas))}
+	for _, r := range region.Replicas {
+		if n, silent := d.repairScan.silentNodes[metasrv.NodeID(r.NodeId)]; (!silent || n.dueIn > 0) && !obs.HasStorageChanged(r) && r.InSync {
+			request.healthyReplicas++
+		}
+	}
+	return request
 }
 
 // runsInMaintenance reports whether procedure r continues in maintenance mode. Procedures started

@@ -1,88 +1,74 @@
 package moves
 
 import (
-	"context"
+	"fmt"
 	"time"
 
 	"github.com/metasrv/metasrv"
-	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/config"
+	"github.com/metasrv/metasrv/heartbeat"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/router"
-	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// hasTooManySilentNodes reports whether more than maxPercent of the datanodes need their replicas
-// rebuilt. It also refreshes repairScan.silentNodes, the datanodes that have been down for at least
-// the repair delay.
-func (d *Loop) hasTooManySilentNodes(ctx context.Context, obs *clusterSnapshot, maxPercent int) (bool, error) {
-	statuses, err := d.Tracker.Nodes(obs.View, obs.Now)
-	if err != nil {
-		return false, err
-	}
-	placed, err := d.Placed.At(ctx, obs.View)
-	if err != nil {
-		return false, err
-	}
-	d.repairScan.silentNodes = map[metasrv.NodeID]time.Duration{}
-	all, repairAfter := 0, d.repairDelay()
+// silentNode is a failed datanode. Its fields are those of a defect.
+type silentNode struct {
+	reason string
+	dueIn  time.Duration
+}
+
+// isRepairable reports whether repairs may move the replicas of a node, or use it as a target.
+func isRepairable(s heartbeat.NodeStatus) bool {
+	info := s.Record.GetInfo()
+	return s.Role == metasrvpb.NodeRole_NODE_ROLE_DATANODE && info.GetKeepsLeases() && info.GetGroup() == ""
+}
+
+// findSilentNodes updates the nodes in d.repairScan.
+func (d *Loop) findSilentNodes(obs *clusterSnapshot) error {
+	statuses, err := obs.Nodes()
+	silent, live := map[metasrv.NodeID]silentNode{}, 0
 	for _, s := range statuses {
-		info := s.Record.GetInfo()
-		if s.Role != metasrvpb.NodeRole_NODE_ROLE_DATANODE || !info.GetKeepsLeases() || info.GetGroup() != "" {
-			continue // repairs neither move its replicas nor use it as a target
-		}
-		silence := d.Tracker.Silence(s, obs.Now)
-		silent := s.State == metasrvpb.NodeState_NODE_STATE_DOWN && silence >= repairAfter
-		if silent && placed[uint64(s.ID)].Replicas == 0 {
-			continue // all its replicas have been rebuilt
-		}
-		if all++; silent {
-			d.repairScan.silentNodes[s.ID] = silence
+		down := s.State == metasrvpb.NodeState_NODE_STATE_DOWN
+		switch {
+		case !isRepairable(s):
+		case down || d.Tracker.HasFailed(s.ID, obs.Now):
+			downtime := d.Downtime(s, obs.Now)
+			n := silentNode{fmt.Sprintf("node %d has been silent for %s", s.ID, downtime.Round(time.Second)), max(0, d.repairDelay()-downtime)}
+			if s.Record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINING {
+				n.dueIn = 0 // an operator has given it up
+			}
+			if !down { // it must also have had the time to reach this leader
+				n.dueIn = max(n.dueIn, RepairPeriod)
+			}
+			silent[s.ID] = n
+		default:
+			live++
 		}
 	}
-	exceed := func(n int) bool { return n > 1 && n*100 > (all-len(d.repairScan.silentNodes)+n)*maxPercent }
-	if !exceed(len(d.repairScan.silentNodes)) {
-		return false, nil
+	if live > d.repairScan.liveNodes {
+		clear(d.repairQueue.blocked)
 	}
-	n, err := d.countRebuildableNodes(obs)
-	return exceed(n), err
+	d.repairScan.silentNodes, d.repairScan.liveNodes = silent, live
+	return err
 }
 
-// rebuildableNodesCacheTTL is how long the result of countRebuildableNodes is cached. The count may
-// need a scan of all routes.
-const rebuildableNodesCacheTTL = 10 * time.Second
-
-// countRebuildableNodes returns how many silent nodes have replicas that can be rebuilt. Rebuilding
-// a replica requires a serving region leader to copy from.
-func (d *Loop) countRebuildableNodes(obs *clusterSnapshot) (int, error) {
-	r := &d.repairScan
-	if obs.Now.Before(r.countedAt.Add(rebuildableNodesCacheTTL)) && r.silentAtCount == len(r.silentNodes) {
-		return r.rebuildableNodes, nil
+// massFailureHalt returns a Halt if too many datanodes are down for the rest to absorb their
+// replicas. Dead nodes count only if they are in overdue, and so have replicas that can be rebuilt.
+func (d *Loop) massFailureHalt(obs *clusterSnapshot, overdue map[metasrv.NodeID]bool) (control.Halt, error) {
+	if len(overdue) < 2 {
+		return control.Halt{}, nil
 	}
-	found := map[uint64]bool{}
-	for route, err := range router.Routes(obs.View) {
-		if err != nil {
-			return 0, err
-		}
-		for _, region := range route.GetRegions() {
-			d.collectRebuildableNodes(obs, region, found)
-		}
-		if len(found) == len(r.silentNodes) {
-			break
+	statuses, _ := obs.Nodes() // findSilentNodes has read them
+	var outage control.Outage
+	for _, s := range statuses {
+		n, silent := d.repairScan.silentNodes[s.ID]
+		if dead := silent && n.dueIn == 0; isRepairable(s) && (!dead || overdue[s.ID]) {
+			outage.Add(s, dead)
 		}
 	}
-	r.countedAt, r.silentAtCount, r.rebuildableNodes = time.Now(), len(r.silentNodes), len(found)
-	return r.rebuildableNodes, nil
-}
-
-// collectRebuildableNodes adds to found each silent node that hosts a replica of region, provided
-// that region has a serving leader to copy from.
-func (d *Loop) collectRebuildableNodes(obs *clusterSnapshot, region *storagepb.RegionRecord, found map[uint64]bool) {
-	for _, r := range region.GetReplicas() {
-		if _, silent := d.repairScan.silentNodes[metasrv.NodeID(r.GetNodeId())]; !silent || found[r.GetNodeId()] {
-			continue
-		}
-		if leader := observed.Replica(region, region.GetLeaderReplicaId()); leader != nil && obs.IsReplicaAvailable(region, leader) {
-			found[r.GetNodeId()] = true
-		}
+	settings, err := config.Of(obs.View)
+	if err != nil || !outage.Exceeds(settings) {
+		return control.Halt{}, err
 	}
+	return outage.Halt(fmt.Sprintf("%d of %d datanodes are down, which is more than %d %%", outage.Failed, outage.Nodes, settings.MaxFailedPercent)), nil
 }

@@ -25,6 +25,8 @@ type clusterSnapshot struct {
 	// incomingReservations is the throughput reserved for replicas that running procedures are
 	// about to add. It is computed on first use.
 	incomingReservations observed.Counts
+	// incoming caches incomingDemands.
+	incoming demands
 	// repairThrottled reports that the copy budget has throttled a repair in this round.
 	repairThrottled bool
 	// ctx is the context of the request or round that uses the snapshot.
@@ -35,6 +37,17 @@ type clusterSnapshot struct {
 // records.
 func (d *Loop) observe(ctx context.Context, view state.View, decoded *router.TableCache) *clusterSnapshot {
 	return &clusterSnapshot{Cluster: observed.New(view, d.Tracker, decoded, time.Now()), loop: d, ctx: ctx}
+}
+
+// runningProcedures returns the unfinished procedures.
+func runningProcedures(v state.View) (running []*storagepb.ProcedureRecord, err error) {
+	for r, err := range procedure.Running(v) {
+		if err != nil {
+			return nil, err
+		}
+		running = append(running, r)
+	}
+	return running, nil
 }
 
 // procedureView returns the data about a region that procedure.Plan needs.

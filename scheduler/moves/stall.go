@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/timers"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -57,7 +58,8 @@ func (d *Loop) LongestStall(ctx context.Context, view state.View, now time.Time)
 			last = progressWatermark{progress, now}
 		}
 		current[r.Id] = last
-		if still := now.Sub(last.at); longest.ProcedureID == 0 || still > longest.For {
+		key := timers.Key{Kind: storagepb.TimerKind_TIMER_KIND_PROCEDURE_STALLED, ID: r.Id}
+		if still := d.Timers.Update(key, uint64(last.progress), now.Sub(last.at)); longest.ProcedureID == 0 || still > longest.For {
 			longest = StalledProcedure{r.Id, still}
 		}
 	}

@@ -217,6 +217,11 @@ func (s *clusterSnapshot) removeReplicaSpec(r *metasrvpb.RemoveRegionReplica) (*
 		return nil, metasrv.ErrLastReplica.With("replica %d on node %d is the only in-sync replica of region %s that can be reached; bring the other replicas back, or add another one first",
 			replica.ReplicaId, replica.NodeId, metasrv.RegionID(region.RegionId))
 	}
+	needed := router.Stored(s.View, metasrv.RegionID(region.RegionId).Table()).MinInSync().Replicas
+	if needed > 1 && replica.InSync && s.Condition(replica).MayLead() && s.countCopies(region) <= int(needed) {
+		return nil, metasrv.ErrLastReplica.With("region %s would refuse writes, because its table requires %d in-sync replicas; add another one first",
+			metasrv.RegionID(region.RegionId), needed)
+	}
 	return &storagepb.ProcedureSpec{
 		Kind:     metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_REPLICA,
 		RegionId: region.RegionId, NodeId: replica.NodeId, ReplicaId: replica.ReplicaId,
@@ -230,6 +235,10 @@ func (s *clusterSnapshot) setReplicasSpec(r *metasrvpb.SetTableReplicas) (*stora
 	}
 	if r.GetReplicas() == 0 || r.GetReplicas() > router.MaxReplicas {
 		return nil, metasrv.InvalidArgument("replicas", "is %d, 1 to %d are allowed", r.GetReplicas(), router.MaxReplicas)
+	}
+	if needed := record.Route.MinInSyncReplicas; r.GetReplicas() < needed {
+		return nil, metasrv.InvalidArgument("replicas", "is %d, but the table requires %d in-sync replicas. Lower that first: metactl table alter %s --min-in-sync-replicas %d",
+			r.GetReplicas(), needed, catalog.Name(record.Table), r.GetReplicas())
 	}
 	for _, region := range record.Route.GetRegions() {
 		if len(region.Replicas) < int(r.GetReplicas()) {

@@ -161,6 +161,10 @@ func (s *clusterSnapshot) setSources(rep *storagepb.Repartition, record router.R
 // checkNodesCanFill returns ErrCannotRepartition if a node of the sources is down, or lacks the
 // disk space for a second copy of its replicas.
 func (s *clusterSnapshot) checkNodesCanFill(sources []*storagepb.RegionRecord) error {
+	incoming, err := s.incomingDemands()
+	if err != nil {
+		return err
+	}
 	needed := map[metasrv.NodeID]float64{}
 	for _, region := range sources {
 		for _, r := range region.Replicas {
@@ -176,7 +180,7 @@ func (s *clusterSnapshot) checkNodesCanFill(sources []*storagepb.RegionRecord) e
 			return metasrv.ErrCannotRepartition.With("node %d has a replica, but is down. Start it, or wait until its replicas are rebuilt", id)
 		}
 		disk := float64(node.Record.GetInfo().GetCapacity().GetDiskBytes())
-		if disk > 0 && float64(node.Stat.GetDiskUsedBytes())+needed[id] > placement.DiskFullRatio*disk {
+		if disk > 0 && float64(node.Stat.GetDiskUsedBytes()+incoming[uint64(id)].bytes)+needed[id] > placement.DiskFullRatio*disk {
 			return metasrv.ErrCannotRepartition.With("node %d lacks the disk space for a second copy of the rows (%.0f MiB). "+
 				"Free some, or move the replica: metactl region migrate", id, needed[id]/(1<<20))
 		}

@@ -169,7 +169,7 @@ func TestRepairsReadNoColumns(t *testing.T) {
 		t.Fatalf("the columns were read (error: %v)", err)
 	}
 	obs := d.observe(t.Context(), view, nil)
-	if _, err := d.planRepairs(t.Context(), obs, 0); err != nil {
+	if _, err := d.planRegionRepair(obs, clustertest.RegionID(id, 0)); err != nil {
 		t.Errorf("repairs: %v", err)
 	}
 	if !obs.IsRouteCached(id) {

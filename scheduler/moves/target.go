@@ -26,12 +26,19 @@ func (s *clusterSnapshot) nodeLoads(region *storagepb.RegionRecord, extra observ
 			return nil, err
 		}
 	}
+	incoming, err := s.incomingDemands()
+	if err != nil {
+		return nil, err
+	}
 	count.Add(s.incomingReservations)
 	count.Add(extra)
 	var nodes []scheduler.NodeLoad
 	for _, status := range statuses {
 		if r := heartbeat.RegistrationIn(heartbeat.EncodedNode(s.View, status.ID)); r.KeepsLeases || observed.ReplicaOn(region, uint64(status.ID)) != nil {
-			nodes = append(nodes, count.Load(status))
+			load := count.Load(status)
+			load.DiskUsed += incoming[uint64(status.ID)].bytes
+			load.WCUs += incoming[uint64(status.ID)].wcus
+			nodes = append(nodes, load)
 		}
 	}
 	return nodes, nil
@@ -50,19 +57,21 @@ func regionBytes(c *observed.Cluster, region *storagepb.RegionRecord) uint64 {
 	return report.Size
 }
 
-// chooseTarget returns the best node for a new replica of region. The caller sets only Leaves, Busy
-// and LastCopy in request. extra counts planned replicas that are not in the state yet.
+// chooseTarget returns the best node for a new replica of region. The caller sets only Leaves, Busy,
+// Spared, Ceiling and LastCopy in request. extra counts planned replicas that are not in the state yet.
 func (s *clusterSnapshot) chooseTarget(region *storagepb.RegionRecord, request scheduler.AddReplicaRequest, extra observed.Counts) (uint64, error) {
 	nodes, err := s.nodeLoads(region, extra)
 	if err != nil {
 		return 0, err
 	}
 	s.loop.FillLoadForecasts(nodes)
+	s.loop.AvoidPlannedStops(s.View, nodes)
 	table := metasrv.RegionID(region.RegionId).Table()
 	if request.Rules, err = s.Rules(table); err != nil {
 		return 0, err
 	}
-	request.Table, request.Rotation, request.Bytes = map[metasrv.NodeID]int{}, region.RegionId, regionBytes(s.Cluster, region)
+	needs := s.regionDemand(region)
+	request.Table, request.Rotation, request.Bytes, request.WCUs = map[metasrv.NodeID]int{}, region.RegionId, needs.bytes, needs.wcus
 	for _, r := range region.Replicas {
 		request.Have = append(request.Have, metasrv.NodeID(r.NodeId))
 	}

@@ -20,6 +20,9 @@ type RegionHealthCounter struct {
 	// ForLost, ForWaiting and ForShort hold the suggested operator actions for lost, otherwise
 	// unwritable, and under-replicated regions, respectively.
 	ForLost, ForWaiting, ForShort remedies
+	// ReadOnly is how many of the Short regions are below their minimum of in-sync replicas.
+	ReadOnly    uint64
+	ForReadOnly remedies
 
 	cluster *Cluster
 	// failoverPaused is true if failover is paused.
@@ -32,7 +35,7 @@ type RegionHealthCounter struct {
 // paused reports whether failover is paused.
 func (c *Cluster) NewRegionHealthCounter(paused bool) *RegionHealthCounter {
 	return &RegionHealthCounter{
-		Fewest: -1, ForLost: remedies{}, ForWaiting: remedies{}, ForShort: remedies{},
+		Fewest: -1, ForLost: remedies{}, ForWaiting: remedies{}, ForShort: remedies{}, ForReadOnly: remedies{},
 		cluster: c, failoverPaused: paused, conditions: map[nodeStorage]router.Condition{},
 	}
 }
@@ -48,6 +51,10 @@ func (u *RegionHealthCounter) Add(route *storagepb.RouteRecord) {
 			if complete < wanted {
 				u.Short++
 				u.addReplicationSteps(u.ForShort, region, wanted)
+			}
+			if needed := int(route.GetMinInSyncReplicas()); needed > 1 && complete < needed {
+				u.ReadOnly++
+				u.addReplicationSteps(u.ForReadOnly, region, wanted)
 			}
 			continue
 		}

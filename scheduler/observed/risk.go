@@ -32,6 +32,7 @@ type Risks struct {
 	Node      metasrv.NodeID
 	// DiskFails is true if Node runs, but its disk refuses writes.
 	DiskFails bool
+	MinInSync MinInSyncRisks
 }
 
 func hasFailingDisk(n heartbeat.NodeStatus) bool {
@@ -49,6 +50,9 @@ func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risk
 			n.Record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED && n.Record.GetInfo().GetGroup() == "" {
 			open = append(open, n)
 		}
+	}
+	if r.MinInSync, err = x.minInSyncRisks(); err != nil {
+		return r, err
 	}
 	err = r.addBlockedDrops(x.View, down)
 	r.DiskFails = slices.ContainsFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.ID == r.Node && hasFailingDisk(n) })

@@ -1,6 +1,7 @@
 package observed
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -34,6 +35,9 @@ type routeSummary struct {
 	// settled reports that every region is fully replicated and in a steady state, as defined by
 	// router.Layout.Settled.
 	settled bool
+	// replicas is the replication factor. minInSync and minIsExplicit are the router.MinInSync.
+	replicas, minInSync uint8
+	minIsExplicit       bool
 }
 
 // nodeHash is a 16-bit hash of a node id. Collisions only cause false positives in searches.
@@ -81,7 +85,9 @@ func (x *routeSummaries) add(route router.StoredRoute) error {
 		x.seen.remove(m)
 	}
 	s.nodes, s.minReplicas = slices.Clone(x.hashes), int16(minReplicas)
-	s.settled = s.settled && s.regions > 0 && minReplicas >= route.ReplicationFactor()
+	factor, minimum := cmp.Or(route.ReplicationFactor(), minReplicas), route.MinInSync()
+	s.settled = s.settled && s.regions > 0 && minReplicas >= factor
+	s.replicas, s.minInSync, s.minIsExplicit = uint8(factor), uint8(minimum.Replicas), minimum.Explicit
 	x.tables.Load(route.Table, s) // like Set, but faster for ascending ids
 	return err
 }

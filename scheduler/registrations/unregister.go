@@ -21,6 +21,8 @@ const (
 	// registered.
 	staleNodeTimeout               = 24 * time.Hour
 	staleNodeTimeoutInLargeCluster = 10 * time.Minute
+	// minSilenceInTerm is how much of that time must have passed under the current leader.
+	minSilenceInTerm = staleNodeScanInterval / 2
 )
 
 // UnregisterStaleNodes periodically unregisters nodes that host no replicas and have sent no
@@ -60,7 +62,7 @@ func unregisterSilentNodes(ctx context.Context, t *control.Term, now time.Time) 
 		if err != nil || len(silent) == 0 {
 			return forgotten, err
 		}
-		removed, err := unregisterNodes(ctx, t, silent, now, silence)
+		removed, err := unregisterNodes(ctx, t, silent, now)
 		if err != nil || removed == 0 {
 			return forgotten, err
 		}
@@ -72,8 +74,11 @@ func unregisterSilentNodes(ctx context.Context, t *control.Term, now time.Time) 
 // duration. The result is limited to what fits in one ForgetNodes command.
 func findStaleNodes(ctx context.Context, t *control.Term, view state.View, now time.Time, silence time.Duration) ([]*storagepb.SilentNode, error) {
 	// Check for silent nodes first: usually there are none, which saves computing the nodes in use.
-	noneInUse := func(metasrv.NodeID) bool { return false }
-	if silent, err := t.Tracker.ExpiredRegistrations(view, now, silence, noneInUse); err != nil || len(silent) == 0 {
+	isRecent := func(id metasrv.NodeID) bool {
+		status, err := t.Tracker.Node(view, id, now)
+		return err != nil || t.Downtime(status, now) < silence
+	}
+	if silent, err := t.Tracker.ExpiredRegistrations(view, now, minSilenceInTerm, isRecent); err != nil || len(silent) == 0 {
 		return nil, err
 	}
 	used, err := nodesInUse(ctx, t, view)
@@ -87,7 +92,7 @@ func findStaleNodes(ctx context.Context, t *control.Term, view state.View, now t
 	for _, n := range nodes {
 		used[uint64(n.ID)] = used[uint64(n.ID)] || t.Tracker.LastCopy(view, router.Rules{}, n.ID).Region != 0 || t.Tracker.HasRollbackFolders(n.ID)
 	}
-	return t.Tracker.ExpiredRegistrations(view, now, silence, func(id metasrv.NodeID) bool { return used[uint64(id)] })
+	return t.Tracker.ExpiredRegistrations(view, now, minSilenceInTerm, func(id metasrv.NodeID) bool { return used[uint64(id)] || isRecent(id) })
 }
 
 // nodesInUse returns the set of nodes that host replicas, even of non-PUBLIC tables, or take part
@@ -117,8 +122,8 @@ func nodesInUse(ctx context.Context, t *control.Term, view state.View) (map[uint
 // blocked from reconnecting, and hence from receiving replicas, until the command completes.
 // Unblocking them after an error is safe: either the command has definitely failed, or this
 // member's term has ended.
-func unregisterNodes(ctx context.Context, t *control.Term, silent []*storagepb.SilentNode, now time.Time, silence time.Duration) (int, error) {
-	barred := t.Tracker.BlockSilentNodes(silent, now, silence)
+func unregisterNodes(ctx context.Context, t *control.Term, silent []*storagepb.SilentNode, now time.Time) (int, error) {
+	barred := t.Tracker.BlockSilentNodes(silent, now, minSilenceInTerm)
 	if len(barred) == 0 {
 		return 0, nil
 	}

@@ -215,7 +215,7 @@ func (l *Loop) inspectTables(ctx context.Context, view state.View, now time.Time
 			return nil, nil, err
 		}
 		if f != nil {
-			s.adoptForks(f)
+			s.adoptStoredConfigs(f)
 			findings[id] = f
 		}
 	}

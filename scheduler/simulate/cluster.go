@@ -125,6 +125,7 @@ func (c *cluster) applyEvent(e Event, at int64) []balance.Decision {
 	case EventSlow:
 		c.capacity[e.Node] = c.scenario.Nodes[e.Node].Capacity * e.Factor
 	case EventLose:
+		delete(c.backAt, e.Node)
 		return c.simulateNodeLoss(e.Node, at)
 	case EventRestart:
 		return c.restartNode(e, at)

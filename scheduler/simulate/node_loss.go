@@ -9,12 +9,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-const (
-	// rebuildAfter is the time from the loss of a node until its replicas are rebuilt, in seconds.
-	rebuildAfter = 600
-	// maxRebuilds is the number of replicas that are rebuilt at the same time.
-	maxRebuilds = 8
-)
+// rebuildAfter is the time from the loss of a node until its replicas are rebuilt, in seconds.
+const rebuildAfter = 600
 
 // lostReplica is a failed node's replica that is waiting to be rebuilt.
 type lostReplica struct {
@@ -31,7 +27,7 @@ func (c *cluster) simulateNodeLoss(lost int, at int64) (elected []balance.Decisi
 	for i := range c.visible.Regions {
 		r := &c.visible.Regions[i]
 		k := slices.Index(r.Replicas, lost)
-		if k < 0 {
+		if _, returns := c.backAt[lost]; k < 0 || returns && len(r.Replicas) == 1 { // a last copy is never given up
 			continue
 		}
 		r.Replicas = slices.Delete(r.Replicas, k, k+1)
@@ -93,6 +89,9 @@ func (c *cluster) placementChecker() *placement.Cluster {
 	for i, n := range c.visible.Nodes {
 		nodes[i] = placement.Node{Labels: n.Labels, Available: n.Live, Disk: n.DiskMB, DiskUsed: n.DiskUsedMB}
 	}
+	for _, p := range c.copies {
+		nodes[p.To].DiskUsed += c.visible.Regions[p.Region].MB
+	}
 	return placement.New(nodes, c.visible.Rules)
 }
 
@@ -108,40 +107,6 @@ func (c *cluster) abortCopies(lost int, at int64) {
 		}
 		return true
 	})
-}
-
-// startRebuilds starts recreating lost replicas on the least utilised eligible nodes.
-func (c *cluster) startRebuilds(at int64) (decided []balance.Decision) {
-	if len(c.lostReplicas) == 0 {
-		return nil
-	}
-	running, constraints := 0, c.placementChecker()
-	for _, p := range c.copies {
-		if p.Op == balance.Add {
-			running++
-		}
-	}
-	c.lostReplicas = slices.DeleteFunc(c.lostReplicas, func(l lostReplica) bool {
-		r := &c.visible.Regions[l.region]
-		if at < l.rebuildAt || running == maxRebuilds || c.busy[l.region] || len(r.Replicas) == 0 || !c.visible.Nodes[r.Replicas[0]].Live {
-			return false
-		}
-		violates := func(n int) placement.Constraints {
-			return constraints.Check(&placement.Region{Rules: r.Rules, Replicas: r.Replicas, Size: r.MB}, placement.AddReplica(n)).Violates
-		}
-		free := slices.DeleteFunc(c.nodesWithoutReplica(r), func(n int) bool {
-			return violates(n).HasAny(placement.DiskSpace) || violates(n).HasAny(placement.LabelRules) && len(r.Replicas) > 1
-		})
-		if len(free) == 0 {
-			return false
-		}
-		d := balance.Decision{Op: balance.Add, Region: l.region, From: l.node, To: c.bestNode(free, violates), Why: lossReason(l.node)}
-		c.beginCopy(d, r.Replicas[0])
-		decided = append(decided, d)
-		running++
-		return true
-	})
-	return decided
 }
 
 // nodesWithoutReplica returns the live nodes that host no replica of r.
@@ -165,13 +130,17 @@ func (c *cluster) bestNode(nodes []int, violates func(node int) placement.Constr
 // expectedUtilisation returns the utilisation of a node, including the writes of the replicas that
 // are being copied to it.
 func (c *cluster) expectedUtilisation(node int) float64 {
-	u := c.visible.Nodes[node].Utilisation
+	return c.visible.Nodes[node].Utilisation + c.incomingWrites(node)/c.visible.Nodes[node].Capacity
+}
+
+// incomingWrites returns the write load of the replicas that are being copied to node.
+func (c *cluster) incomingWrites(node int) (writes float64) {
 	for _, p := range c.copies {
 		if p.To == node {
-			u += c.loads[p.Region].Write / c.visible.Nodes[node].Capacity
+			writes += c.loads[p.Region].Write
 		}
 	}
-	return u
+	return writes
 }
 
 func lossReason(lost int) string { return fmt.Sprintf("node %d is lost", lost) }

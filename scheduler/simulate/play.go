@@ -74,6 +74,7 @@ func (p *simulation) run(policy Policy, observe func(at int64)) *Result {
 	for at := int64(0); at < s.Duration; at += s.Step {
 		p.step(at)
 	}
+	p.collector.LostRegions, p.collector.ShortRegions = p.countLosses()
 	return &Result{Figures: p.collector.stats(s), Log: p.log, Utilisation: p.collector.utilisation, Violations: p.countViolations()}
 }
 

@@ -41,6 +41,10 @@ type Stats struct {
 	AfterEvent int `json:"after_event"`
 	// Splits counts the completed splits.
 	Splits int `json:"splits,omitempty"`
+	// LostRegions counts the regions that have lost every copy. ShortRegions counts the others that
+	// still lack a replica at the end.
+	LostRegions  int `json:"lost_regions,omitempty"`
+	ShortRegions int `json:"short_regions,omitempty"`
 }
 
 // stats returns the stats of the whole scenario.

@@ -68,6 +68,8 @@ func TestAbilitiesOfADowngradedDatanode(t *testing.T) {
 		leader, followers, _ := c.roles(region)
 		old := followers[0]
 		c.restartAs(old, true)
+		c.awaitStatus("lacks the ability alter", "first start another datanode")
+		c.join()
 		c.eventually("the status names the node", func() bool {
 			p := c.healthStatus().Problems
 			return len(p) == 1 && contains(p[0], "lacks the ability alter, required by 1 replica", "metactl node drain")
@@ -79,7 +81,6 @@ func TestAbilitiesOfADowngradedDatanode(t *testing.T) {
 		c.bringDown(leader)
 		c.eventually("the other follower leads", func() bool { return c.layout(region).leader == followers[1].id })
 		leader.start()
-		c.join()
 		c.run(drain(old.id))
 		c.eventually("the cluster is healthy", func() bool { return len(c.healthStatus().Problems) == 0 })
 	})

@@ -46,6 +46,7 @@ func (g *region) acknowledge(w attempt) {
 		g.c.problem("region %d: node %d leads in epoch %d without %d of %d acknowledged writes", g.id, w.p.n.id, w.epoch, w.lacked, len(g.acknowledged))
 	}
 	g.checkLeases()
+	g.checkCopies(w)
 	i, taken := slices.BinarySearchFunc(g.acknowledged, w.at.length, func(p logPosition, length int) int { return p.length - length })
 	if taken {
 		g.c.problem("region %d: place %d was acknowledged for two writes", g.id, w.at.length)

@@ -84,6 +84,11 @@ func (c *cluster) checkWritten() {
 	c.mu.Lock()
 	ended := time.Now()
 	limit := c.longestLease() + slack
+	for _, n := range c.nodes { // an extended lease may just have been shortened
+		if c.extendedLease() > 0 && time.Until(n.leased) <= config.MaxExtendedLease(config.MaxLease) {
+			limit = max(limit, time.Until(n.leased)+slack)
+		}
+	}
 	wanted := map[*region]string{}
 	for _, g := range c.regions {
 		// A writer that can't write is replaced later than a region leader. checkHealed covers
@@ -154,6 +159,9 @@ func (c *cluster) reportedNodeProblems() (found []string) {
 func (c *cluster) whyWritable(g *region) string {
 	record := g.record()
 	halted := c.isFailoverHalted()
+	if !g.meetsMinInSync() {
+		return ""
+	}
 	for _, r := range record.GetReplicas() {
 		if !r.GetInSync() && !g.eligible[r.GetReplicaId()] || halted && r.GetReplicaId() != record.GetLeaderReplicaId() {
 			continue

@@ -1,6 +1,7 @@
 package regionsim
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -97,7 +98,7 @@ func (c *cluster) overdueRepair(g *region) string {
 			leader = c.node(r.GetNodeId())
 		}
 	}
-	if leader == nil || !leader.canLead(g.id) || g.id == groupLog || time.Since(g.last) > 2*time.Second && c.whyWritable(g) == "" {
+	if leader == nil || !leader.canLead(g.id) || g.id == groupLog || time.Since(g.last) > 2*time.Second && c.whyWritable(g) == "" && !errors.Is(g.lastErr, metasrv.ErrTooFewInSync) {
 		return ""
 	}
 	var rules ruleSet

@@ -1,22 +1,112 @@
 package regionsim
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/client/clienttest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // giveUpWrites forgets the acknowledged writes that a disk lacks. All others are still checked.
-func (c *scenario) giveUpWrites(region uint64, survivor *disk) {
+func (c *cluster) giveUpWrites(id uint64, survivor *disk) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	g := c.regionModel(region)
-	g.acknowledged = slices.DeleteFunc(g.acknowledged, func(w logPosition) bool { return w.length > len(survivor.replicas[region].log) })
+	g, kept := c.regionModel(id), cmp.Or(survivor.replicas[id], &replica{})
+	g.acknowledged = slices.DeleteFunc(g.acknowledged, func(w logPosition) bool { return kept.lacks([]logPosition{w}) > 0 })
 	c.deletionsOf(g.table).requestedUntil = time.Now()
+}
+
+// recoverLostRegion kills the nodes of a new region one after the other. The first may return, an
+// operator recovers the region, and then all return.
+func (f *fault) recoverLostRegion() {
+	name := fmt.Sprint("lost", f.random.Uint32())
+	regions, err := f.createTable(clienttest.HashTable(name, 1, 1+f.random.Uint32N(2)))
+	if err != nil {
+		return
+	}
+	g, killed := regions[0], []*datanode(nil)
+	defer f.purgeLater(name, g.table)
+	for _, r := range g.record().GetReplicas() {
+		f.pause(f.upTo(10 * time.Second))
+		n := f.randomNode(func(n *datanode) bool { return n.id == r.NodeId && running(n) })
+		if n == nil {
+			return
+		}
+		f.note("node %d is killed, for a recovery", n.id)
+		n.kill()
+		defer n.start()
+		killed = append(killed, n)
+	}
+	if len(killed) > 1 && f.random.IntN(3) > 0 {
+		killed[0].start()
+	}
+	f.pause(defaults.downAfter + lease)
+	f.ask(fmt.Sprintf("recover region %d", g.id), func(ctx context.Context, c metasrvpb.ClusterClient) error {
+		request := &metasrvpb.RecoverRegionsRequest{RegionIds: []uint64{g.id}, RecreateEmpty: true}
+		preview, err := c.RecoverRegions(ctx, request)
+		if err != nil || preview.Regions[0].NodeId == 0 {
+			return cmp.Or(err, errors.New(preview.String()))
+		}
+		f.giveUpWrites(g.id, f.randomNode(func(n *datanode) bool { return n.id == preview.Regions[0].NodeId }).backup())
+		request.AcceptDataLoss = true
+		result, err := c.RecoverRegions(ctx, request)
+		f.note("the recovery: %v", result.GetRegions())
+		return err
+	})
+	f.pause(f.upTo(10 * time.Second))
+}
+
+func TestRegionWithoutSurvivorIsRecreated(t *testing.T) {
+	for name, test := range map[string]struct {
+		nodes int
+		lose  func(*datanode, uint64)
+	}{
+		"dead nodes":    {4, func(n *datanode, _ uint64) { n.kill() }},
+		"empty disks":   {2, func(n *datanode, _ uint64) { n.mount(newDisk(fmt.Sprint("new", n.id))) }},
+		"deleted files": {2, func(n *datanode, region uint64) { n.lose(region) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runShrinking(t, test.nodes, repairing, func(t *testing.T, c *scenario) {
+				region := c.table("t", 1, 2, twoInSync)[0]
+				backup := c.backUp()
+				leader, followers, _ := c.roles(region)
+				recreate := func(acceptLoss bool) *metasrvpb.RegionRecovery {
+					request := &metasrvpb.RecoverRegionsRequest{RegionIds: []uint64{region}, RecreateEmpty: true, AcceptDataLoss: acceptLoss}
+					return must(c.api().RecoverRegions(c.ctx, request))(c).Regions[0]
+				}
+				if r := recreate(true); !r.NotNeeded {
+					t.Fatalf("a healthy region: %v", r)
+				}
+				test.lose(leader, region)
+				test.lose(followers[0], region)
+				c.eventually("the recovery is refused", func() bool { return contains(c.recoverRegion(region, true).Refusal, "add --recreate-empty") })
+				c.eventually("the preview has an empty replica", func() bool { return recreate(false).Empty })
+				c.giveUpWrites(region, &disk{})
+				if r := recreate(true); !r.Recovered || r.LostWrites == 0 && name == "dead nodes" {
+					t.Fatal(r)
+				}
+				c.changeLeader()
+				c.awaitWrites(region)
+				// The old replicas must not win, even against a state that knows only them.
+				c.restore(backup, time.Second)
+				leader.start()
+				followers[0].start()
+				time.Sleep(5 * lease)
+				c.confirm(false)
+				c.awaitWrites(region)
+				c.eventually("no old replica is left", func() bool {
+					_, _, free := c.roles(region)
+					return !slices.ContainsFunc(free, func(n *datanode) bool { return n.has(region) })
+				})
+			})
+		})
+	}
 }
 
 func (c *scenario) recoverRegion(region uint64, acceptLoss bool) *metasrvpb.RegionRecovery {

@@ -172,3 +172,57 @@ func TestRepairThatWaitsAddsNoReplica(t *testing.T) {
 		t.Error(problem)
 	}
 }
+
+func TestStatusTellsWhenRepairBeginsAndWhatStopsIt(t *testing.T) {
+	runShrinking(t, 2, timeouts{defaults.suspectAfter, defaults.downAfter, 10 * time.Minute}, func(t *testing.T, c *scenario) {
+		regions := c.table("t", 2, 2)
+		c.bringDown(c.node(1))
+		c.awaitStatus("short of complete replicas", "first start another datanode", "The repair needs another datanode")
+		if c.statusSays("node drain") {
+			t.Errorf("a drain is advised: %v", c.healthStatus().Problems)
+		}
+		c.start(drain(1))
+		c.awaitStatus("the drain of node 1 can't finish", "metactl node undrain 1")
+		must(c.api().UndrainNode(c.ctx, &metasrvpb.UndrainNodeRequest{NodeId: 1}))(c)
+		time.Sleep(interval)
+
+		spare := c.join(func(n *datanode) { n.stalled = true })
+		const begins = "The repair of 2 replicas begins by itself in about 10 minutes, and will take less than a minute"
+		c.awaitStatus(begins, "metactl node drain 1")
+		if _, page := c.get("/ui/"); !contains(string(page), begins) {
+			t.Errorf("the console doesn't tell of the repair: %s", page)
+		}
+		c.configure(beginMaintenance("a test"))
+		c.awaitStatus("No repair starts, because maintenance mode is on", "metactl maintenance off")
+		c.configure(endMaintenance())
+		id := c.start(drain(1))
+		c.awaitStatus("The repair is under way, has 2 replicas left")
+		spare.change(func() { spare.stalled = false })
+		c.wantEndState(id, done)
+		c.awaitReplicated(regions, 2, 1)
+	})
+}
+
+// No term lasts as long as the repair delay.
+func TestRepairTimersOutlastTerms(t *testing.T) {
+	suite.Simulation(t)
+	for name, harm := range map[string]func(*datanode){
+		"dead":       (*datanode).kill,
+		"no reports": func(n *datanode) { n.change(func() { n.collectFails = true }) },
+		"stalled":    func(n *datanode) { n.change(func() { n.stalled = true }) },
+		"slow disk":  func(n *datanode) { n.suffer(diskIsSlow, 0) },
+	} {
+		runShrinking(t, 4, timeouts{defaults.suspectAfter, defaults.downAfter, 2 * time.Minute}, func(t *testing.T, c *scenario) {
+			region := c.table("t", 1, 2)[0]
+			_, followers, _ := c.roles(region)
+			harm(followers[0])
+			for minute := range 5 {
+				time.Sleep(time.Minute)
+				if _, now, _ := c.roles(region); minute == 0 && now[0] != followers[0] || minute == 4 && now[0] == followers[0] {
+					t.Errorf("%s: after %d minutes, the region is %+v", name, minute+1, c.layout(region))
+				}
+				c.changeLeader()
+			}
+		})
+	}
+}

@@ -29,6 +29,7 @@ func TestRegionsInOneZoneAreANotice(t *testing.T) {
 			t.Errorf("with one zone: %+v", c.healthStatus())
 		}
 		c.join(in("us"))
+		c.join(in("us"))
 		c.metricsHave("metasrv_cluster_notices 1", `metasrv_cluster_health{state="healthy"} 1`)
 		if v := c.healthStatus(); !contains(v.Notices[0], "all replicas of 1 region", "only in zone eu", "set rules auto", "--to 3") {
 			t.Errorf("%+v", v)

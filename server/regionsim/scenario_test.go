@@ -152,7 +152,7 @@ func (c *scenario) dropTable(name string) {
 }
 
 // regionModel returns the model of a region, with its acknowledged writes. c.mu is held.
-func (c *scenario) regionModel(id uint64) *region {
+func (c *cluster) regionModel(id uint64) *region {
 	return c.regions[slices.IndexFunc(c.regions, func(g *region) bool { return g.id == id })]
 }
 

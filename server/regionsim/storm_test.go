@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // More than half of the datanodes fall silent. Failover must halt until enough nodes are back, or
@@ -88,5 +90,25 @@ func TestStormEndsWhenNoRegionCanFailOver(t *testing.T) {
 		regions := c.killSoleReplicaNode()
 		c.node(2).kill()
 		c.awaitFailover(c.node(2), regions...)
+	})
+}
+
+func TestLargerZoneFailsOverIfAllowed(t *testing.T) {
+	runShrinking(t, 0, noRepairs, func(t *testing.T, c *scenario) {
+		for _, zone := range []string{"a", "a", "b"} {
+			c.join(func(n *datanode) { n.zone = zone })
+		}
+		regions := c.table("t", 6, 2)
+		c.awaitStatus(`the loss of zone "a" would stop failover`, "metactl config set zone-failover on")
+		c.bringDown(c.nodes[:2]...)
+		c.wantKeepsLeading(regions, c.node(1))
+		c.configure(&metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_ZoneFailover{ZoneFailover: true}})
+		c.awaitWrites(regions...)
+		c.node(1).start()
+		c.node(2).start()
+		c.awaitReplicated(regions, 2, 0)
+		if time.Sleep(2 * interval); len(c.healthStatus().Notices) > 0 {
+			t.Error(c.healthStatus().Notices)
+		}
 	})
 }

@@ -16,7 +16,9 @@ const maxOutage = 15 * time.Second
 func runShrinking(t *testing.T, nodes int, timeouts timeouts, test func(*testing.T, *scenario)) {
 	t.Helper()
 	runScenario(t, nodes, timeouts, func(t *testing.T, c *scenario) {
-		c.nodes[0].change(func() { c.neverShrink = false })
+		c.mu.Lock()
+		c.neverShrink = false
+		c.mu.Unlock()
 		test(t, c)
 	})
 }

@@ -1,6 +1,7 @@
 package regionsim
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
 // imageAge is enough for a heartbeat, and for storing its watermarks.
@@ -93,10 +95,13 @@ func TestWatermarksEndWithTheirReplicas(t *testing.T) {
 		replica := &storagepb.ReplicaRecord{NodeId: 1, ReplicaId: c.node(1).replicaID(region)}
 		c.within(imageAge, "the watermark is stored", func() bool { return c.storedLogLength(replica) > 0 })
 		c.bringDown(c.node(1))
-		revision := c.quorum.View().Revision()
-		if time.Sleep(5 * imageAge); c.quorum.View().Revision() != revision {
-			t.Error("unchanged watermarks are stored again")
-		}
+		c.quorum.executed.Store(new(func(_ context.Context, p state.Proposal) {
+			if p.Kind == storagepb.CommandKind_COMMAND_KIND_STORE_WATERMARKS {
+				t.Error("unchanged watermarks are stored again")
+			}
+		}))
+		time.Sleep(5 * imageAge)
+		c.quorum.executed.Store(nil)
 		c.dropTable("t")
 		c.node(1).start()
 		c.eventually("the watermark is deleted", func() bool { return c.storedLogLength(replica) == 0 })

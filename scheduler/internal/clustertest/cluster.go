@@ -15,6 +15,8 @@ import (
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/stops"
+	"github.com/metasrv/metasrv/internal/timers"
 	"github.com/metasrv/metasrv/lock"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
@@ -74,7 +76,7 @@ func New(t testing.TB) *Cluster {
 			SetDrain: heartbeat.SetDrain, RemoveNode: heartbeat.Remove, NodeRemoved: router.ConfirmDropsOnNode,
 			BeginDecision: decision.MarkRunning, EndDecision: decision.RecordOutcome,
 		}),
-		decision.NewApplier(), state.NewApplier(state.On(putRouteKind, putRoute)),
+		decision.NewApplier(), timers.NewApplier(), stops.NewApplier(), state.NewApplier(state.On(putRouteKind, putRoute)),
 	)}
 	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_CATALOG, &storagepb.CreateCatalog{Name: metasrv.DefaultCatalog})
 	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_SCHEMA, &storagepb.CreateSchema{

@@ -107,6 +107,7 @@ func (r *LeaderLoopRunner) Run(ctx context.Context, l raftfsm.Leadership) error 
 	defer t.End()
 	defer r.Member.SetTerm(nil)
 	t.Run(ctx, t.Creations.Run, t.Failover.Run, t.Moves.Run, t.Restore.Run, t.Locks.Run, balancing.Run, t.Capacity.Run, r.Backups.Run,
+		t.Creations.ApplyMinInSyncDefault,
 		func(ctx context.Context) { r.Loads.RunRecorder(ctx, t.History) },
 		func(ctx context.Context) { r.Checks.WatchStalledProcedures(ctx, t) },
 		func(ctx context.Context) { r.Checks.RunRiskScans(ctx, t) },

@@ -41,7 +41,7 @@ func (m *Monitor) Notices(now time.Time) (notices []health.Problem) {
 				notices = append(notices, health.NodeTLSFailures(m.member.ID(), refusal))
 			}
 		}
-		notices = slices.Concat(notices, rollbackNotices(nodes), servingNotices(t.Tracker.Suspects(), now))
+		notices = slices.Concat(notices, rollbackNotices(nodes), servingNotices(t.Tracker.Suspects(), now), zoneNotices(m.member.View(), nodes))
 		if nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.Implausible == "" }); len(nodes) > 0 {
 			notices = append(notices, health.ImplausibleNodeStats(nodes[0].ID, nodes[0].Implausible, len(nodes)-1))
 		}
@@ -125,6 +125,12 @@ func riskNotices(r *observed.Risks, view state.View, now time.Time) (notices []h
 	if set, err := decision.SettingsOf(view); r.OneZone > 0 && err == nil { // the scheduler loops log the error
 		c := tablePlacementFixMode(r.Table, set, now)
 		notices = append(notices, health.RegionsInOneZone(r.OneZone, r.Region, r.Zone, r.From, r.To, c))
+	}
+	if m := r.MinInSync; m.Blocked > 0 {
+		notices = append(notices, health.MinInSyncNotApplied(m.Blocked, m.Default, m.BlockedTable, m.Reason))
+	}
+	if m := r.MinInSync; m.Tight > 0 {
+		notices = append(notices, health.NoSpareReplica(m.Tight, m.Default, m.TightTable))
 	}
 	if r.DiskFails {
 		notices = append(notices, health.TableDropsAwaitDisk(r.Undropped, r.Node))

@@ -27,6 +27,7 @@ func (m *Monitor) FillReport(r *peerpb.MemberReport) {
 	v := m.member.Reachability()
 	problems, notices := m.ownProblems(m.member.Status(), time.Now())
 	r.Problems, r.Notices = health.ToProtos(problems), health.ToProtos(notices)
+	r.ProcessId = m.member.Status().Process
 	r.Unreachable = len(v.CutOffNodes()) > 0
 	r.Security, r.Expiries = m.Settings(), access.ExpiringSoon(m.Authorizer.CallerCredentials(time.Now()), time.Now())
 	if store := m.Certificates["client"]; store != nil {

@@ -54,6 +54,12 @@ func (m *Monitor) ClusterStats(ctx context.Context, req *metasrvpb.StatsRequest)
 	}
 	resp.UnservedRegions, resp.LostRegions, resp.ShortRegions = unserved.Regions, unserved.Lost, unserved.Short
 	resp.LostRemedy, resp.UnservedRemedy, resp.ShortRemedy = unserved.ForLost.Best(), unserved.ForWaiting.Best(), unserved.ForShort.Best()
+	if unserved.ReadOnly > 0 {
+		resp.ReadOnlyRegions, resp.ReadOnlyRemedy = &unserved.ReadOnly, unserved.ForReadOnly.Best()
+	}
+	if t := m.member.Term(); t != nil {
+		addRepairs(ctx, t, resp)
+	}
 	if m.member.RequireLeader() == nil {
 		m.starts.regions.UpdateRegions(resp, time.Now())
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/stops"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
@@ -17,6 +18,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/history"
 	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/server/internal/member"
+	"github.com/metasrv/metasrv/server/internal/monitor"
 	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/watch"
 )
@@ -45,6 +47,7 @@ type Backend interface {
 
 // Monitor reports the status and the stats of the cluster. See monitor.Monitor.
 type Monitor interface {
+	PlanStop(context.Context, *member.Term, stops.Targets) (monitor.StopPlan, error)
 	Status(ctx context.Context) *metasrvpb.StatusResponse
 	Health(ctx context.Context) (*metasrvpb.GetHealthResponse, error)
 	ClusterStats(ctx context.Context, req *metasrvpb.StatsRequest) (*metasrvpb.StatsResponse, error)

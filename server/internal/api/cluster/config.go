@@ -9,6 +9,7 @@ import (
 	"github.com/metasrv/metasrv/config"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
@@ -61,6 +62,13 @@ func (s *Service) Configure(ctx context.Context, req *metasrvpb.ConfigureRequest
 		command.Change = &storagepb.ConfigureCluster_RepairAfterMs{RepairAfterMs: change.RepairAfterMs}
 	case *metasrvpb.ConfigureRequest_DropRetentionMs:
 		command.Change = &storagepb.ConfigureCluster_DropRetentionMs{DropRetentionMs: change.DropRetentionMs}
+	case *metasrvpb.ConfigureRequest_MinInSyncReplicas:
+		if n := change.MinInSyncReplicas; n < 1 || n > router.MaxReplicas {
+			return nil, metasrv.InvalidArgument("min_in_sync_replicas", "is %d, but must be 1 to %d", n, router.MaxReplicas)
+		}
+		command.Change = &storagepb.ConfigureCluster_MinInSyncReplicas{MinInSyncReplicas: change.MinInSyncReplicas}
+	case *metasrvpb.ConfigureRequest_ZoneFailover:
+		command.Change = &storagepb.ConfigureCluster_ZoneFailover{ZoneFailover: change.ZoneFailover}
 	default:
 		return nil, metasrv.InvalidArgument("change", "is missing")
 	}
@@ -87,6 +95,12 @@ func (s *Service) toClusterConfig(c *storagepb.ClusterConfig) *metasrvpb.Cluster
 	}
 	if ms := c.GetDropRetentionMs(); ms > 0 {
 		out.DropRetentionMs = &ms
+	}
+	if n := c.GetMinInSyncReplicas(); n > 1 {
+		out.MinInSyncReplicas = &n
+	}
+	if c.GetZoneFailover() {
+		out.ZoneFailover = new(true)
 	}
 	if m := c.GetMaintenance(); m != nil {
 		out.Maintenance = &metasrvpb.MaintenanceMode{Reason: m.GetReason(), SinceMs: m.GetSinceMs()}

@@ -2,12 +2,15 @@ package tables
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/catalog/schema"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/server/internal/member"
 )
 
@@ -43,8 +46,25 @@ func (s *CatalogService) changeTable(ctx context.Context, header *metasrvpb.Requ
 	}
 	return &metasrvpb.ChangeTableResponse{
 		Header: h, Table: catalog.ToTable(result.GetTable()), RouteVersion: result.GetRoute().GetRouteVersion(),
-		Warnings: member.RenameWarnings(s.member.View(), result.GetTable().GetId()),
+		Warnings: append(member.RenameWarnings(s.member.View(), result.GetTable().GetId()), s.minInSyncWarnings(cmd, result.GetTable())...),
 	}, nil
+}
+
+// minInSyncWarnings warns if cmd has set a minimum that stops writes, now or at the next restart.
+func (s *CatalogService) minInSyncWarnings(cmd *storagepb.ChangeTable, table *storagepb.TableRecord) []string {
+	if !slices.ContainsFunc(cmd.Changes, schema.IsMinInSync) {
+		return nil
+	}
+	route, _ := router.Route(s.member.View(), metasrv.TableID(table.GetId())) // nil if it was dropped meanwhile
+	switch needed := route.GetMinInSyncReplicas(); {
+	case needed < 2:
+	case slices.ContainsFunc(route.Regions, func(r *storagepb.RegionRecord) bool { return router.CountInSync(r) < needed }):
+		return []string{"some regions have fewer in-sync replicas, and refuse writes now. See: metactl region list --problem"}
+	case needed == router.ReplicationFactor(route):
+		return []string{fmt.Sprintf("writes now need all replicas, so they stop whenever a datanode does. To add a replica: metactl table set-replicas %s %d",
+			catalog.Name(table), needed+1)}
+	}
+	return nil
 }
 
 // reserveForChange is reserveThroughput for the options that cmd sets.

@@ -37,6 +37,9 @@ func (s *CatalogService) GetTable(ctx context.Context, req *metasrvpb.GetTableRe
 		return nil, err
 	}
 	resp := &metasrvpb.GetTableResponse{Header: view.Header()}
+	if n := router.Stored(view, id).MinInSync().Replicas; n > 0 {
+		resp.MinInSyncReplicas = &n
+	}
 	page.AttachTo(resp)
 	return resp, nil
 }

@@ -1,0 +1,193 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/internal/health"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// maxShownRegions is the number of regions that a refusal names, except in JSON.
+const maxShownRegions = 10
+
+const okToStopHelp = `
+
+The exit code is 0 for yes, 3 for no, and 1 if the question couldn't be answered.
+
+A plain yes holds only for the moment. With --reserve, other callers count the stop as done, so two automations can't both get a
+yes for stops that conflict. The reservation ends when the process has restarted, when its time is up, or with --release.`
+
+// stopQuestion has the arguments and flags of ok-to-stop.
+type stopQuestion struct {
+	nodes         []uint64
+	members       []string
+	wait, reserve time.Duration
+	holder        string
+	release       bool
+}
+
+func (a *app) nodeOkToStopCommand() *cobra.Command {
+	return a.okToStopCommand(&cobra.Command{
+		Short: "Ask whether nodes can stop without harm to any region", ValidArgsFunction: a.completeNodes,
+		Long:    "Says whether all regions stay writable if these nodes stop together in an orderly way." + okToStopHelp,
+		Example: "  metactl node ok-to-stop 3 4\n  metactl node ok-to-stop 3 --wait 30m --reserve 10m",
+	}, func(q *stopQuestion, arg string) error {
+		id, err := parseNodeID(arg)
+		q.nodes = append(q.nodes, id)
+		return err
+	})
+}
+
+func (a *app) memberOkToStopCommand() *cobra.Command {
+	return a.okToStopCommand(&cobra.Command{
+		Short: "Ask whether members can stop without losing the majority", ValidArgsFunction: a.completeMembers,
+		Long:    "Says whether a majority of the voters keeps working if these members stop together." + okToStopHelp,
+		Example: "  metactl member ok-to-stop m2 --wait 5m --reserve 10m",
+	}, func(q *stopQuestion, arg string) error {
+		q.members = append(q.members, arg)
+		return nil
+	})
+}
+
+// okToStopCommand completes cmd. add adds one argument to the question.
+func (a *app) okToStopCommand(cmd *cobra.Command, add func(*stopQuestion, string) error) *cobra.Command {
+	q, flags := &stopQuestion{}, cmd.Flags()
+	cmd.Use, cmd.Args = "ok-to-stop ID...", expectArgs(cobra.MinimumNArgs(1), "at least one id")
+	flags.DurationVar(&q.wait, "wait", 0, "`DURATION` longest wait for a yes, such as 30m")
+	flags.DurationVar(&q.reserve, "reserve", 0, "`DURATION` after a yes, reserve the stop for at most this long")
+	flags.StringVar(&q.holder, "holder", "", "`NAME` owner of the reservation, who can renew it (default: a random name)")
+	flags.BoolVar(&q.release, "release", false, "only end the reservations; with --holder, only those of that owner")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		for _, arg := range args {
+			if err := add(q, arg); err != nil {
+				return err
+			}
+		}
+		switch {
+		case q.wait < 0:
+			return usagef("--wait is %v; it must not be negative", q.wait)
+		case flags.Changed("reserve") && (q.reserve < time.Second || q.reserve > 24*time.Hour):
+			return usagef("--reserve is %v; it must be from 1s to 24h", q.reserve)
+		case q.release && q.wait+q.reserve > 0:
+			return usagef("--release can't be combined with --wait or --reserve")
+		case q.release:
+			return a.releaseStop(cmd.Context(), q)
+		case q.holder != "" && q.reserve == 0:
+			return usagef("--holder needs --reserve or --release")
+		}
+		q.holder = cmp.Or(q.holder, "metactl-"+strings.ToLower(rand.Text()[:8]))
+		verdict, err := a.awaitStopVerdict(cmd.Context(), q)
+		if err != nil {
+			return err
+		}
+		return a.showStopVerdict(q, verdict)
+	}
+	return cmd
+}
+
+func (a *app) releaseStop(ctx context.Context, q *stopQuestion) error {
+	return a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
+		resp, err := c.Cluster().ReleaseStop(ctx, &metasrvpb.ReleaseStopRequest{NodeIds: q.nodes, MemberIds: q.members, Holder: q.holder})
+		if err != nil {
+			return err
+		}
+		return a.printResponse(resp, func(w *output.Printer) {
+			w.Printf("released %s\n", output.Plural(uint64(resp.Released), "reservation"))
+		})
+	})
+}
+
+// awaitStopVerdict asks until the verdict is yes, the question is refused, or q.wait has passed.
+func (a *app) awaitStopVerdict(ctx context.Context, q *stopQuestion) (*metasrvpb.StopVerdict, error) {
+	for end, said := time.Now().Add(q.wait), ""; ; {
+		verdict, err := a.askToStop(ctx, q)
+		_, unreachable := errors.AsType[*unreachableError](err)
+		transient := unreachable || errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.Unavailable || status.Code(err) == codes.DeadlineExceeded
+		if verdict.GetOk() || err != nil && !transient || !time.Now().Before(end) {
+			return verdict, err
+		}
+		if reason := cmp.Or(strings.Join(verdict.GetReasons(), "; "), "no metasrv leader responds"); reason != said {
+			a.err.Printf("waiting: %s\n", reason)
+			said = reason
+		}
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(min(time.Until(end), statusPollInterval)):
+		}
+	}
+}
+
+func (a *app) askToStop(ctx context.Context, q *stopQuestion) (verdict *metasrvpb.StopVerdict, err error) {
+	unimplemented := false
+	err = a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) (err error) {
+		var resp interface{ GetVerdict() *metasrvpb.StopVerdict }
+		if q.reserve > 0 {
+			resp, err = c.Cluster().ReserveStop(ctx, &metasrvpb.ReserveStopRequest{
+				NodeIds: q.nodes, MemberIds: q.members, DurationMs: inMilliseconds(q.reserve), Holder: q.holder,
+			})
+		} else {
+			resp, err = c.Cluster().CheckStop(ctx, &metasrvpb.CheckStopRequest{NodeIds: q.nodes, MemberIds: q.members})
+		}
+		verdict, unimplemented = resp.GetVerdict(), status.Code(err) == codes.Unimplemented
+		return err
+	})
+	if unimplemented && q.reserve == 0 && len(q.members) > 0 {
+		return a.askMembersToStop(ctx, q.members)
+	}
+	return verdict, err
+}
+
+// askMembersToStop answers from the members' statuses, while the metasrv leader runs a release
+// without CheckStop.
+func (a *app) askMembersToStop(ctx context.Context, ids []string) (*metasrvpb.StopVerdict, error) {
+	found, err := a.checkCluster(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if s := found.healthStatus; s.State == health.Unavailable || s.MemberFailures < len(ids) {
+		return &metasrvpb.StopVerdict{Reasons: []string{"the cluster is " + s.String()}}, nil
+	}
+	return &metasrvpb.StopVerdict{Ok: true}, nil
+}
+
+func (a *app) showStopVerdict(q *stopQuestion, verdict *metasrvpb.StopVerdict) error {
+	err := a.printResponse(verdict, func(w *output.Printer) {
+		w.Printf("%s\n", yesNo(verdict.Ok))
+		if verdict.Ok && q.reserve > 0 {
+			w.Printf("The stop is reserved by %s for %s, or until the restart.\n", q.holder, q.reserve)
+			return
+		}
+		var regions []string
+		for _, id := range verdict.RegionIds[:min(len(verdict.RegionIds), maxShownRegions)] {
+			regions = append(regions, metasrv.RegionID(id).String())
+		}
+		if more := verdict.Regions - uint64(len(regions)); more > 0 {
+			regions = append(regions, fmt.Sprintf("and %d more", more))
+		}
+		if len(regions) > 0 {
+			w.Printf("Regions that would refuse writes: %s\n", strings.Join(regions, ", "))
+		}
+		for _, r := range verdict.Reservations {
+			left := (time.Duration(r.RemainingMs) * time.Millisecond).Round(time.Second)
+			w.Printf("The stop of %s is reserved by %s for another %s.\n", cmp.Or(r.MemberId, fmt.Sprint("node ", r.NodeId)), r.Holder, left)
+		}
+	})
+	if err != nil || verdict.Ok {
+		return err
+	}
+	return &unhealthyError{problems: verdict.Reasons, code: exitDegraded}
+}

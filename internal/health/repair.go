@@ -1,0 +1,101 @@
+package health
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+func drainCommand(node metasrv.NodeID) string { return "metactl node drain " + node.String() }
+
+// drain adds a step that drains node.
+func (p Problem) drain(advice string, node metasrv.NodeID) Problem {
+	p.drainedNode = node
+	return p.run(advice, drainCommand(node))
+}
+
+// AdvisedDrain returns the node that a step of p drains, or 0.
+func (p Problem) AdvisedDrain() metasrv.NodeID { return p.drainedNode }
+
+// WithoutDrain returns p for a cluster in which the advised drain would not end.
+func (p Problem) WithoutDrain() Problem {
+	command := drainCommand(p.drainedNode)
+	p.steps, p.drainedNode = slices.Clone(p.steps), 0
+	for i, s := range p.steps {
+		if s.command == command {
+			p.steps[i] = step{advice: s.advice + ": first start another datanode, because the others can't take them"}
+		}
+	}
+	if p.command == command {
+		p.command = ""
+		return p.run("Then check again", cmdAwaitCatchUp)
+	}
+	return p
+}
+
+// withRepair adds a step that says when the repair begins and ends, or what stops it. r may be nil.
+func (p Problem) withRepair(r *metasrvpb.RepairProgress) Problem {
+	switch {
+	case r == nil:
+		return p
+	case r.ObstacleCommand != "":
+		return p.inspect("No repair starts, because "+r.Obstacle+". To change that", r.ObstacleCommand)
+	case r.Obstacle != "":
+		return p.advise("The repair needs another datanode, or more room, for " + r.Obstacle)
+	}
+	work, duration := plural(r.Replicas, "replica"), roughDuration(r.DurationMs)
+	if r.Bytes >= 1e8 {
+		work += fmt.Sprintf(" (%.1f GB)", float64(r.Bytes)/1e9)
+	}
+	if r.AssumedBytesPerSecond > 0 && r.DurationMs >= uint64(time.Minute.Milliseconds()) {
+		duration += fmt.Sprintf(", if each datanode copies %d MB/s", r.AssumedBytesPerSecond/1e6)
+	}
+	if r.BeginsInMs > 0 && r.Running == 0 {
+		return p.advise(fmt.Sprintf("The repair of %s begins by itself in %s, and will take %s", work, roughDuration(r.BeginsInMs), duration))
+	}
+	return p.advise(fmt.Sprintf("The repair is under way, has %s left, and will end in %s", work, duration))
+}
+
+// roughDuration formats an estimate.
+func roughDuration(ms uint64) string {
+	switch d := time.Duration(ms) * time.Millisecond; {
+	case d < time.Minute:
+		return "less than a minute"
+	case d < 3*time.Hour:
+		return "about " + plural(uint64(math.Round(d.Minutes())), "minute")
+	default:
+		return "about " + plural(uint64(math.Round(d.Hours())), "hour")
+	}
+}
+
+// DrainBlocked describes a running drain for whose replicas the other datanodes have no room.
+func DrainBlocked(node metasrv.NodeID, obstacle string) Problem {
+	return notice("blocked_drain", "the drain of node %d can't finish, and the node gets no new replicas meanwhile: %s", node, obstacle).
+		about(nodeSubject(node)).
+		run("Start another datanode, or end the drain", fmt.Sprintf("metactl node undrain %d", node))
+}
+
+// ZoneLossStopsFailover describes a zone with more datanodes than may fail at once.
+func ZoneLossStopsFailover(zone string, nodes, all int, maxPercent uint32) Problem {
+	return notice("critical_zone", "the loss of zone %q would stop failover, because it has %d of %d datanodes, and max-failed-percent is %d",
+		zone, nodes, all, maxPercent).
+		run("Add datanodes to other zones, or let one whole zone fail over", "metactl config set zone-failover on")
+}
+
+// MinInSyncNotApplied describes tables that can't get the cluster's minimum of in-sync replicas.
+func MinInSyncNotApplied(tables uint64, minimum uint32, first metasrv.TableName, reason string) Problem {
+	return notice("min_in_sync_pending", "the minimum of %d in-sync replicas doesn't apply to %s yet: %s", minimum, plural(tables, "table"), reason).
+		suchAs(subject{subjectTable, first.String()}).
+		run("It applies by itself once that is fixed. To exempt the table", fmt.Sprintf("metactl table alter %s --min-in-sync-replicas 1", first))
+}
+
+// NoSpareReplica describes tables that have no more replicas than the cluster's minimum.
+func NoSpareReplica(tables uint64, minimum uint32, first metasrv.TableName) Problem {
+	return notice("no_spare_replica", "writes to %s need all replicas, so they stop whenever a datanode does", plural(tables, "table")).
+		suchAs(subject{subjectTable, first.String()}).
+		run("Add replicas", fmt.Sprintf("metactl table set-replicas %s %d", first, minimum+1))
+}

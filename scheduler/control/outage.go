@@ -1,0 +1,68 @@
+package control
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/metasrv/metasrv/heartbeat"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+)
+
+// Outage counts failed datanodes, to compare them with max_failed_percent.
+type Outage struct {
+	// Nodes is the number of datanodes, of which Failed have failed.
+	Nodes, Failed int
+	byZone        map[string]zoneCount
+}
+
+type zoneCount struct{ nodes, failed int }
+
+// Add counts a datanode.
+func (o *Outage) Add(s heartbeat.NodeStatus, failed bool) {
+	if o.byZone == nil {
+		o.byZone = map[string]zoneCount{}
+	}
+	zone := s.Record.GetInfo().GetLabels()["zone"]
+	count := o.byZone[zone]
+	o.Nodes++
+	count.nodes++
+	if failed {
+		o.Failed++
+		count.failed++
+	}
+	o.byZone[zone] = count
+}
+
+// Exceeds reports whether more datanodes have failed than the settings allow. With zone_failover,
+// any one zone may be left out, if a datanode works elsewhere.
+func (o *Outage) Exceeds(c *storagepb.ClusterConfig) bool {
+	for zone, count := range o.byZone {
+		nodes, failed := o.Nodes-count.nodes, o.Failed-count.failed
+		if c.GetZoneFailover() && zone != "" && failed < nodes && !exceedsLimit(failed, nodes, c) {
+			return false
+		}
+	}
+	return exceedsLimit(o.Failed, o.Nodes, c)
+}
+
+func exceedsLimit(failed, nodes int, c *storagepb.ClusterConfig) bool {
+	return failed > 1 && failed*100 > nodes*int(c.GetMaxFailedPercent())
+}
+
+// CriticalZone returns the largest zone whose loss would stop failover to the other zones, and its
+// number of datanodes. It returns "" if there is none.
+func (o *Outage) CriticalZone(c *storagepb.ClusterConfig) (zone string, nodes int) {
+	for _, name := range slices.Sorted(maps.Keys(o.byZone)) {
+		if n := o.byZone[name].nodes; name != "" && n > nodes && n < o.Nodes && !c.GetZoneFailover() && exceedsLimit(n, o.Nodes, c) {
+			zone, nodes = name, n
+		}
+	}
+	return zone, nodes
+}
+
+// Halt returns the HaltStorm for an outage that exceeds the limit.
+func (o *Outage) Halt(cause string) Halt {
+	command := fmt.Sprintf("metactl config set max-failed-percent %d", (o.Failed*100+o.Nodes-1)/o.Nodes)
+	return NewHalt(HaltStorm, cause, "bring them back, or, if they are lost, raise the limit with", command, 0)
+}

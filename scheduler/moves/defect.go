@@ -1,0 +1,95 @@
+package moves
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/nodehealth"
+	"github.com/metasrv/metasrv/procedure"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/scheduler/observed"
+)
+
+// defect is a reason to rebuild one replica of a region.
+type defect struct {
+	// replica is nil if the region has too few replicas.
+	replica *storagepb.ReplicaRecord
+	reason  string
+	// dueIn is how long the replica may still recover by itself.
+	dueIn time.Duration
+	// gone is true if the replica's files are gone, and damaged if only these files fail. Its node
+	// can then take a new replica, once this one is removed.
+	gone, damaged bool
+}
+
+// findDefects returns what region lacks.
+//
+// New replicas copy from the region leader, so a region without a leader must wait for failover. A
+// region is never repaired if its leader's node doesn't use leases or belongs to a group.
+func (d *Loop) findDefects(obs *clusterSnapshot, route *storagepb.RouteRecord, region *storagepb.RegionRecord) (defects []defect) {
+	id, count := metasrv.RegionID(region.RegionId), 0
+	for _, r := range region.Replicas {
+		if r.Learner && procedure.OfRegion(obs.View, id) != 0 {
+			continue // the procedure watches it
+		}
+		count++
+		if f := d.defectOf(obs, region, r); f.reason != "" {
+			defects = append(defects, f)
+		}
+	}
+	// Another procedure may be changing the table's replica count.
+	if wanted := int(route.Replicas); count < wanted && procedure.OfTable(obs.View, id.Table()) == 0 {
+		missing := defect{reason: fmt.Sprintf("the region has %d of %d replicas", count-len(defects), wanted)}
+		defects = append(defects, slices.Repeat([]defect{missing}, wanted-count)...)
+	}
+	if len(defects) == 0 {
+		return nil
+	}
+	leader := observed.Replica(region, region.LeaderReplicaId)
+	if leader == nil || !obs.usesRegionLeases(observed.LeaderNode(region)) || !obs.canCopyFrom(region, leader) {
+		return nil
+	}
+	return defects
+}
+
+// defectOf returns the defect of r. Its reason is empty if r has none.
+func (d *Loop) defectOf(obs *clusterSnapshot, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) defect {
+	node := metasrv.NodeID(r.NodeId)
+	switch n, silent := d.repairScan.silentNodes[node]; {
+	case !obs.Node(node).Registered:
+		return defect{replica: r, gone: true, reason: fmt.Sprintf("node %d was removed", node)}
+	case obs.HasStorageChanged(r):
+		return defect{replica: r, gone: true, reason: fmt.Sprintf("node %d came back with other storage", node)}
+	case silent && (n.dueIn == 0 || !obs.Fault(region, r).Suspect): // a node in a crash loop is often silent
+		return defect{replica: r, dueIn: n.dueIn, reason: n.reason}
+	}
+	f := defect{replica: r}
+	if fault := obs.Fault(region, r); fault.Suspect {
+		f.reason, f.dueIn = fault.String(), max(0, d.repairDelay()-d.faultDuration(fault))
+		f.damaged = f.dueIn == 0 && fault.Cause == nodehealth.StorageFails && fault.Replica != 0 && !r.InSync
+	}
+	if !r.InSync && obs.usesRegionLeases(observed.LeaderNode(region)) {
+		if stuck := d.stuckReason(obs, region, r, false); stuck != "" {
+			_, reported := d.Tracker.Region(node, metasrv.RegionID(region.RegionId), metasrv.ReplicaID(r.ReplicaId))
+			f.reason, f.dueIn, f.gone = stuck, 0, !reported
+		}
+	}
+	return f
+}
+
+func (s *clusterSnapshot) usesRegionLeases(node metasrv.NodeID) bool {
+	registration, _ := s.Registration(node)
+	return registration.KeepsLeases
+}
+
+// countCopies returns the number of complete replicas of region on working nodes.
+func (s *clusterSnapshot) countCopies(region *storagepb.RegionRecord) (copies int) {
+	for _, r := range region.Replicas {
+		if r.InSync && s.Condition(r).MayLead() && !s.Fault(region, r).BlocksRequests() {
+			copies++
+		}
+	}
+	return copies
+}

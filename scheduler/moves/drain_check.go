@@ -1,0 +1,121 @@
+package moves
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"math/bits"
+	"sync"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/procedure"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler"
+	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/scheduler/placement"
+)
+
+const (
+	// drainCheckTTL is the shortest time for which the result of DrainObstacle is reused.
+	drainCheckTTL = time.Second
+	// maxDrainProbes is the number of regions for which DrainObstacle looks for a target.
+	maxDrainProbes = 64
+)
+
+// drainChecks caches the results of DrainObstacle.
+type drainChecks struct {
+	mu     sync.Mutex
+	byNode map[metasrv.NodeID]drainCheck
+}
+
+type drainCheck struct {
+	obstacle  string
+	expiresAt time.Time
+}
+
+// DrainObstacle returns why the other datanodes can't take all replicas of node, or "" if no reason
+// is known. It is safe for concurrent use.
+func (d *Loop) DrainObstacle(ctx context.Context, node metasrv.NodeID) string {
+	d.drainChecks.mu.Lock()
+	defer d.drainChecks.mu.Unlock()
+	began := time.Now()
+	maps.DeleteFunc(d.drainChecks.byNode, func(_ metasrv.NodeID, c drainCheck) bool { return !began.Before(c.expiresAt) })
+	check, cached := d.drainChecks.byNode[node]
+	if !cached {
+		if err := d.checkRoomForDrain(ctx, node); isLackOfNodes(err) {
+			check.obstacle = err.Error()
+		}
+		check.expiresAt = began.Add(max(drainCheckTTL, rescanPauseFactor*time.Since(began)))
+		d.drainChecks.byNode[node] = check
+	}
+	return check.obstacle
+}
+
+// checkRoomForDrain looks for a target for one region of each kind on node, and compares the size of
+// all its regions with the free disk space.
+func (d *Loop) checkRoomForDrain(ctx context.Context, node metasrv.NodeID) error {
+	index, err := d.Placed.Index(ctx)
+	if err != nil {
+		return err
+	}
+	obs, route := d.observe(ctx, index.View, nil), &storagepb.RouteRecord{}
+	probed, bytes := map[string]bool{}, uint64(0)
+	for stored, err := range index.RoutesOnNodes([]metasrv.NodeID{node}) {
+		if err = cmp.Or(err, ctx.Err()); err == nil {
+			err = stored.Decode(route)
+		}
+		if err != nil {
+			return err
+		}
+		rules, _ := obs.Rules(stored.Table) // chooseTarget returns the error
+		tableKind := fmt.Sprint(route.RequiredAbilities, scheduler.FormatLabelRules(rules))
+		for _, region := range route.Regions {
+			if observed.ReplicaOn(region, uint64(node)) == nil || procedure.OfRegion(obs.View, metasrv.RegionID(region.RegionId)) != 0 {
+				continue
+			}
+			size := regionBytes(obs.Cluster, region)
+			bytes += size
+			if kind := fmt.Sprint(tableKind, obs.countLiveNodes(region), bits.Len64(size>>30)); !probed[kind] && len(probed) < maxDrainProbes {
+				probed[kind] = true
+				if _, err := obs.chooseTarget(region, scheduler.AddReplicaRequest{Leaves: node}, nil); err != nil {
+					return fmt.Errorf("region %s: %w", metasrv.RegionID(region.RegionId), err)
+				}
+			}
+		}
+	}
+	return obs.checkFreeDiskSpace(bytes, node)
+}
+
+// countLiveNodes returns the number of region's replicas on nodes that can get replicas.
+func (s *clusterSnapshot) countLiveNodes(region *storagepb.RegionRecord) (count int) {
+	for _, r := range region.Replicas {
+		if n := s.Node(metasrv.NodeID(r.NodeId)); n.Live && !n.Draining {
+			count++
+		}
+	}
+	return count
+}
+
+// checkFreeDiskSpace returns ErrTooFewDatanodes if the other datanodes are known to lack the space.
+func (s *clusterSnapshot) checkFreeDiskSpace(needed uint64, except metasrv.NodeID) error {
+	nodes, err := s.nodeLoads(nil, nil)
+	free := 0.0
+	for i := range nodes {
+		switch n := nodes[i].ToPlacementNode(); {
+		case nodes[i].State == metasrvpb.NodeState_NODE_STATE_UNKNOWN:
+			return nil
+		case nodes[i].ID == except || !n.Available:
+		case n.Disk == 0:
+			return nil
+		default:
+			free += max(0, placement.DiskFullRatio*n.Disk-n.DiskUsed)
+		}
+	}
+	if err == nil && float64(needed) > free {
+		return metasrv.ErrTooFewDatanodes.With("its replicas have %.1f GB, but the other datanodes have only %.1f GB free", float64(needed)/1e9, free/1e9)
+	}
+	return err
+}

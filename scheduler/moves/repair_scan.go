@@ -1,0 +1,170 @@
+package moves
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"math/bits"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/procedure"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler"
+	"github.com/metasrv/metasrv/scheduler/control"
+	"github.com/metasrv/metasrv/scheduler/internal/repair"
+	"github.com/metasrv/metasrv/scheduler/observed"
+)
+
+// maxScanPause bounds the pause after a slow scan, because scans keep the timers of replicas alive.
+const maxScanPause = time.Minute
+
+// repairScan is the state of the periodic search for missing replicas.
+type repairScan struct {
+	nextAt time.Time
+	// silentNodes has the failed datanodes with leases of regions. liveNodes counts the others.
+	silentNodes map[metasrv.NodeID]silentNode
+	liveNodes   int
+	estimator   repair.Estimator
+	// progress is the result of the last scan, or nil if no replica was missing.
+	progress atomic.Pointer[metasrvpb.RepairProgress]
+}
+
+// scanResult collects the defects of all regions.
+type scanResult struct {
+	// all has the regions with defects, and due those whose next repair can start.
+	all, due []repair.Task
+	// firstDueIn is the shortest defect.dueIn.
+	firstDueIn time.Duration
+	// overdueNodes has the nodes of the replicas whose repair is due.
+	overdueNodes map[metasrv.NodeID]bool
+	// noRoom is why some region finds no target, or nil.
+	noRoom error
+}
+
+// RepairProgress describes the missing replicas, or returns nil if none is to be rebuilt. The caller
+// must not modify the result.
+func (d *Loop) RepairProgress() *metasrvpb.RepairProgress {
+	if d.repairDelay() == 0 {
+		return nil
+	}
+	return d.repairScan.progress.Load()
+}
+
+// scanForRepairs fills the repair queue, and publishes the progress. It decodes only the tables that
+// may be unhealthy.
+func (d *Loop) scanForRepairs(obs *clusterSnapshot, halt control.Halt) error {
+	began := time.Now()
+	index, err := d.Placed.Index(obs.ctx)
+	if err != nil {
+		return err
+	}
+	// The scan only nominates regions, so cached node states are good enough.
+	scanned := &clusterSnapshot{Cluster: obs.With(index.View), loop: d, ctx: obs.ctx}
+	scanned.CacheNodes()
+	found, route := &scanResult{firstDueIn: math.MaxInt64, overdueNodes: map[metasrv.NodeID]bool{}}, &storagepb.RouteRecord{}
+	for stored, err := range index.PossiblyUnhealthyRoutes(scanned.Cluster, 0) {
+		if err = cmp.Or(err, obs.ctx.Err()); err == nil {
+			err = stored.Decode(route)
+		}
+		if err != nil {
+			return err
+		}
+		for _, region := range route.Regions {
+			d.scanRegion(scanned, route, region, found)
+		}
+	}
+	d.catchUps.prune(obs.Now)
+	if halt.Kind == "" {
+		if halt, err = d.massFailureHalt(obs, found.overdueNodes); err != nil {
+			return err
+		}
+	}
+	if halt.Kind != "" {
+		found.due = nil
+	}
+	repair.Sort(found.due)
+	d.repairQueue.bottlenecks = repair.Bottlenecks(found.due, d.repairScan.liveNodes)
+	found.noRoom = cmp.Or(d.repairQueue.refill(found.due), found.noRoom)
+	d.repairScan.nextAt = obs.Now.Add(min(max(RepairPeriod, rescanPauseFactor*time.Since(began)), maxScanPause))
+	return d.publishProgress(obs, found, halt)
+}
+
+// scanRegion adds the defects of region to found.
+func (d *Loop) scanRegion(obs *clusterSnapshot, route *storagepb.RouteRecord, region *storagepb.RegionRecord, found *scanResult) {
+	defects := d.findDefects(obs, route, region)
+	if len(defects) == 0 {
+		return
+	}
+	task := repair.Task{
+		Region: metasrv.RegionID(region.RegionId), Source: observed.LeaderNode(region), Copies: obs.countCopies(region),
+		Missing: len(defects), Bytes: uint64(len(defects)) * regionBytes(obs.Cluster, region),
+	}
+	for i, r := range region.Replicas { // the replacements come last
+		if r.Learner || route.Replicas > 0 && i >= int(route.Replicas) {
+			task.Bytes -= min(task.Bytes, obs.demandOf(region, r).bytes)
+		}
+	}
+	for _, f := range defects {
+		if f.dueIn == 0 {
+			found.overdueNodes[metasrv.NodeID(f.replica.GetNodeId())] = true
+		}
+	}
+	first := slices.MinFunc(defects, func(a, b defect) int { return cmp.Compare(a.dueIn, b.dueIn) })
+	found.all, found.firstDueIn = append(found.all, task), min(found.firstDueIn, first.dueIn)
+	switch {
+	case procedure.OfRegion(obs.View, task.Region) != 0:
+	case first.dueIn == 0:
+		found.due = append(found.due, task)
+	case found.noRoom == nil && bits.OnesCount(uint(len(found.all))) == 1: // a sample warns before the repair is due
+		request := scheduler.AddReplicaRequest{Leaves: metasrv.NodeID(first.replica.GetNodeId())}
+		if _, err := d.newRepairRequest(obs, route, region).chooseTarget(obs, region, request); isLackOfNodes(err) {
+			found.noRoom = fmt.Errorf("region %s: %w", task.Region, err)
+		}
+	}
+}
+
+// refill replaces the tasks, and returns why the first blocked one is blocked, or nil.
+func (q *repairQueue) refill(tasks []repair.Task) (noRoom error) {
+	blocked := map[metasrv.RegionID]blockedRepair{}
+	for _, t := range tasks {
+		if b, is := q.blocked[t.Region]; is {
+			if blocked[t.Region] = b; noRoom == nil {
+				noRoom = fmt.Errorf("region %s: %w", t.Region, b.reason)
+			}
+		}
+	}
+	q.tasks, q.blocked = tasks, blocked
+	return noRoom
+}
+
+func (d *Loop) publishProgress(obs *clusterSnapshot, found *scanResult, halt control.Halt) error {
+	scan, running := &d.repairScan, d.repairQueue.running
+	settings, err := obs.SchedulerSettings()
+	if err != nil {
+		return err
+	}
+	duration, measured := scan.estimator.Estimate(found.all, scan.liveNodes, settings.SchedulerSettings, running > 0, obs.Now)
+	if len(found.all) == 0 {
+		scan.progress.Store(nil)
+		return nil
+	}
+	p := &metasrvpb.RepairProgress{
+		Running: uint64(running), BeginsInMs: uint64(found.firstDueIn.Milliseconds()), DurationMs: uint64(duration.Milliseconds()),
+		Obstacle: halt.Cause, ObstacleCommand: halt.Command,
+	}
+	for _, t := range found.all {
+		p.Replicas, p.Bytes = p.Replicas+uint64(t.Missing), p.Bytes+t.Bytes
+	}
+	if !measured {
+		p.AssumedBytesPerSecond = repair.AssumedBytesPerSecond
+	}
+	if halt.Kind == "" && found.noRoom != nil {
+		p.Obstacle = found.noRoom.Error()
+	}
+	scan.progress.Store(p)
+	return nil
+}
