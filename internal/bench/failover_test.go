@@ -66,7 +66,7 @@ func killFirstNode(b *testing.B, h *HeartbeatBenchmark, s *server.Server, lease 
 	slices.Sort(tables)
 	tables = slices.Compact(tables)
 	await := func(waits func() bool) {
-		for ; waits(); time.Sleep(5 * time.Millisecond) {
+		for ; waits(); time.Sleep(20 * time.Millisecond) {
 			if time.Since(leaseEnd) > 5*time.Minute {
 				b.Fatal("the failover has not ended after 5 minutes")
 			}

@@ -32,7 +32,7 @@ type leaderIndex struct {
 }
 
 // nodeLeaderCounts counts the regions that one node leads, in total and per table. tables is sorted
-// by id.
+// by id, and may have entries without regions.
 type nodeLeaderCounts struct {
 	regions int
 	tables  []tableLeaderCount
@@ -55,8 +55,10 @@ func (l *nodeLeaderCounts) add(id metasrv.TableID, regions int) {
 			l.tables = slices.Insert(l.tables, at, tableLeaderCount{id: id})
 		}
 	}
-	if l.tables[at].regions += regions; l.tables[at].regions == 0 {
-		l.tables = slices.Delete(l.tables, at, at+1)
+	l.tables[at].regions += regions
+	// Deleting each empty entry at once would make a failover quadratic in the number of tables.
+	if len(l.tables) > 2*l.regions {
+		l.tables = slices.DeleteFunc(l.tables, func(t tableLeaderCount) bool { return t.regions == 0 })
 	}
 }
 
@@ -196,9 +198,11 @@ func (l *leaderIndex) tablesLedBy(node metasrv.NodeID) []metasrv.TableID {
 	if by == nil {
 		return nil
 	}
-	ids := make([]metasrv.TableID, len(by.tables))
-	for i, t := range by.tables {
-		ids[i] = t.id
+	ids := make([]metasrv.TableID, 0, len(by.tables))
+	for _, t := range by.tables {
+		if t.regions > 0 {
+			ids = append(ids, t.id)
+		}
 	}
 	return ids
 }
