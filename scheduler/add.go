@@ -25,6 +25,9 @@ type AddReplicaRequest struct {
 	Spared []metasrv.NodeID
 	// Table maps each node to the number of replicas of the region's table that it hosts.
 	Table map[metasrv.NodeID]int
+	// Shared maps each node to the number of the table's regions that it shares with the nodes that
+	// keep their replica.
+	Shared map[metasrv.NodeID]int
 	// Rotation varies the tie-break between equally good nodes, like Request.Rotation.
 	Rotation uint64
 	// ReservedRCUs and ReservedWCUs are the read and write capacity units per second that the
@@ -73,7 +76,7 @@ func (p Policy) Add(nodes []NodeLoad, a AddReplicaRequest) (Assignment, error) {
 	d := s.domains()
 	t := newTablePlacement(p, d, chosen, Request{Regions: 1, Rotation: a.Rotation}, 1)
 	for _, n := range t.nodes {
-		n.replicas = a.Table[n.load.ID]
+		n.replicas, n.inputs.partnerBias = a.Table[n.load.ID], int64(a.Shared[n.load.ID])*sharedRegionScore
 		n.score = p.score(n)
 	}
 	used := make([]int, d.count())

@@ -11,6 +11,8 @@ import (
 const (
 	// maxJitter is the score of 2.5 % of load.
 	maxJitter = fixedPointScale / 20
+	// sharedRegionScore is half the score of a replica in Add.
+	sharedRegionScore = fixedPointScale
 	// swapAttempts is the number of regions with which a replica may try to trade places.
 	swapAttempts = 16
 )
@@ -20,8 +22,9 @@ const (
 func (t *tablePlacement) addJitter(random *rand.Rand) {
 	for _, n := range t.nodes {
 		if n.load.Replicas > 0 {
-			n.inputs.jitter = random.Int64N(min(n.inputs.replicaDensity/int64(n.load.Replicas), maxJitter) + 2)
-			n.score = t.policy.score(n)
+			n.inputs.partnerBias = random.Int64N(min(n.inputs.replicaDensity/int64(n.load.Replicas), maxJitter) + 2)
+			n.jitter = t.policy.score(n) - n.score
+			n.score += n.jitter
 		}
 	}
 }

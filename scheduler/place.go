@@ -181,6 +181,7 @@ type node struct {
 	// leaderRulePenalty is 1 if a placement rule forbids leaders on the node, and otherwise 0.
 	leaderRulePenalty int
 	score             int64 // the policy's score for one more replica; the lowest is the best
+	jitter            int64 // the random part of score
 }
 
 func newTablePlacement(p Policy, d domainIndex, chosen []candidate, req Request, replicas int) *tablePlacement {
@@ -276,15 +277,14 @@ func (t *tablePlacement) compare(used []int, a, b *node) int {
 	if c := a.compare(&b.location, used); c != 0 {
 		return c
 	}
-	if c := cmp.Compare(a.score, b.score); c != 0 {
-		return c
+	byScore := cmp.Compare(a.score, b.score)
+	if byScore != 0 && a.score-a.jitter != b.score-b.jitter {
+		return byScore
 	}
-	// Prefer the zone with the fewest replicas per node. Each region must span several zones, so a
-	// zone that falls behind can't catch up later.
-	if c := cmp.Compare(t.replicasByZone[a.zone]*b.zoneSize, t.replicasByZone[b.zone]*a.zoneSize); c != 0 {
-		return c
-	}
-	return cmp.Compare(a.rank, b.rank)
+	// Among equal nodes, prefer the zone with the fewest replicas per node. Each region must span
+	// several zones, so a zone that falls behind can't catch up later.
+	byZone := cmp.Compare(t.replicasByZone[a.zone]*b.zoneSize, t.replicasByZone[b.zone]*a.zoneSize)
+	return cmp.Or(byZone, byScore, cmp.Compare(a.rank, b.rank))
 }
 
 func (t *tablePlacement) assignments() [][]Assignment {

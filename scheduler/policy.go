@@ -76,8 +76,8 @@ type scoreInputs struct {
 	load int64
 	// replicaLoad is the estimated load of one more replica.
 	replicaLoad int64
-	// jitter varies the order of nearly equal nodes between tables.
-	jitter int64
+	// partnerBias reorders nearly equal nodes, so that each gets many partners.
+	partnerBias int64
 }
 
 // defaultScore returns n's score under the default policy; lower is better. The score is a weighted
@@ -88,7 +88,7 @@ type scoreInputs struct {
 // A busy node receives less than its share, and no replicas of a small table.
 func (n *node) defaultScore() int64 {
 	table := 2 * int64(n.replicas) * fixedPointScale * fixedPointScale / n.inputs.fairShare
-	return table + n.inputs.replicaDensity + 2*n.inputs.load + n.inputs.jitter
+	return table + n.inputs.replicaDensity + 2*n.inputs.load + n.inputs.partnerBias
 }
 
 func (n *node) loadScore() int64 { return n.inputs.load + int64(n.replicas)*n.inputs.replicaLoad }

@@ -68,7 +68,8 @@ func TestProblemsOfRegions(t *testing.T) {
 	}})
 	want := []string{
 		"1 region is lost, because no datanode has all rows. What each needs: metactl region list --problem",
-		"2 regions can't be written. Start node 7 again, with its data folder. Then wait for the regions: metactl status --wait 10m",
+		"2 regions can't be written. Start node 7 again, with its data folder. Then wait for the regions: metactl status --wait 10m. " +
+			"If the node is lost for good, see what going on without it would lose: metactl region recover --node 7",
 		"4 regions are short of complete replicas. Start node 7 again, with its data folder. Then wait for the regions: metactl status --wait 10m. " +
 			"That helps 3 of them; the others: metactl region list --problem",
 	}

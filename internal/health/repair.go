@@ -27,7 +27,7 @@ func (p Problem) WithoutDrain() Problem {
 	p.steps, p.drainedNode = slices.Clone(p.steps), 0
 	for i, s := range p.steps {
 		if s.command == command {
-			p.steps[i] = step{advice: s.advice + ": first start another datanode, because the others can't take them"}
+			p.steps[i] = step{advice: s.advice + ": first start another datanode, because the others can't take its replicas"}
 		}
 	}
 	if p.command == command {
@@ -45,7 +45,7 @@ func (p Problem) withRepair(r *metasrvpb.RepairProgress) Problem {
 	case r.ObstacleCommand != "":
 		return p.inspect("No repair starts, because "+r.Obstacle+". To change that", r.ObstacleCommand)
 	case r.Obstacle != "":
-		return p.advise("The repair needs another datanode, or more room, for " + r.Obstacle)
+		return p.advise("The repair needs another datanode, or more capacity, for " + r.Obstacle)
 	}
 	work, duration := plural(r.Replicas, "replica"), roughDuration(r.DurationMs)
 	if r.Bytes >= 1e8 {
@@ -72,7 +72,7 @@ func roughDuration(ms uint64) string {
 	}
 }
 
-// DrainBlocked describes a running drain for whose replicas the other datanodes have no room.
+// DrainBlocked describes a running drain whose replicas the other datanodes can't take.
 func DrainBlocked(node metasrv.NodeID, obstacle string) Problem {
 	return notice("blocked_drain", "the drain of node %d can't finish, and the node gets no new replicas meanwhile: %s", node, obstacle).
 		about(nodeSubject(node)).

@@ -2,6 +2,7 @@ package autoadmin
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -205,6 +206,26 @@ func TestRepairEndsAsEarlyAsTheLimitsAllow(t *testing.T) {
 		t.Logf("the repair took %s; the limits allow %s, and the estimate after 2 minutes was %s", took, ideal, estimate)
 		if took > ideal*3/2 || (estimate-took).Abs() > took/3 {
 			t.Error("the repair is too slow, or the estimate is wrong")
+		}
+	})
+}
+
+// The second replicas are added later, one at a time.
+func TestAddedReplicasSpreadOverPartners(t *testing.T) {
+	live(t, 6, func(t *testing.T, s *site) {
+		s.CreateSpreadTable("t", slices.Repeat([]metasrv.NodeID{1, 2, 3, 4, 5, 6}, 10)...)
+		s.configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Limits{Limits: &metasrvpb.SchedulerLimits{Copies: proto.Uint32(1)}}})
+		s.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, &storagepb.CreateProcedure{
+			Spec: &storagepb.ProcedureSpec{Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_SET_REPLICAS, TableId: uint64(metasrv.FirstTableID), Replicas: 2},
+		})
+		s.pass(3 * time.Minute)
+		nodes, shared := map[metasrv.RegionID]int{}, map[int]int{} // sets of nodes are bit masks
+		s.placements(func(p heartbeat.Placement) { nodes[p.Report.Region] |= 1 << p.Node })
+		for _, pair := range nodes {
+			shared[pair]++
+		}
+		if len(shared) != 15 || slices.Max(slices.Collect(maps.Values(shared))) > 7 {
+			t.Errorf("the pairs share %v regions", shared)
 		}
 	})
 }

@@ -99,8 +99,8 @@ func (l *Loop) Plan(
 // replicaCountsFor returns the values of scheduler.Request.Replicas to try. A table with a minimum
 // of in-sync replicas gets one more if possible, so that a datanode can stop.
 func replicaCountsFor(view state.View, req *metasrvpb.CreateRequest, legacy bool) ([]int, error) {
-	if n, most := req.GetMinInSyncReplicas(), cmp.Or(req.GetReplicas(), router.MaxReplicas); n > most {
-		return nil, metasrv.InvalidArgument("min_in_sync_replicas", "is %d, but the regions have at most %d replicas", n, most)
+	if n, limit := req.GetMinInSyncReplicas(), cmp.Or(req.GetReplicas(), router.MaxReplicas); n > limit {
+		return nil, metasrv.InvalidArgument("min_in_sync_replicas", "is %d, but the regions have at most %d replicas", n, limit)
 	}
 	settings, err := config.Of(view)
 	minimum := int(cmp.Or(req.GetMinInSyncReplicas(), settings.GetMinInSyncReplicas()))

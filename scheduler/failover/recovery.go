@@ -54,9 +54,9 @@ func planRecovery(c *observed.Cluster, region *storagepb.RegionRecord) recovery 
 		case (r.GetInSync() || r.GetReplicaId() == region.GetLeaderReplicaId()) && found == router.Reachable:
 			return recovery{outcome: &metasrvpb.RegionRecovery{RegionId: id, NotNeeded: true}}
 		case r.GetLearner():
-		case r.GetInSync() && found.MayReturnSoon(), found == router.Reachable && report.LeaderEpoch == 0:
+		case r.GetInSync() && found.MayReturnSoon(), found == router.Reachable && report.LeaderEpoch == 0, mayReportSoon(c, r, reported):
 			awaited = r.GetNodeId()
-		case r.GetInSync() && found == router.Absent && hasFailingDisk(c, r.GetNodeId()):
+		case (found == router.Absent || found == router.Silent) && hasFailingDisk(c, r.GetNodeId()):
 			failing = r.GetNodeId()
 		case !reported || found != router.Reachable && found != router.SetBack:
 			outcome.MissingNodeIds = append(outcome.MissingNodeIds, r.GetNodeId())
@@ -68,9 +68,9 @@ func planRecovery(c *observed.Cluster, region *storagepb.RegionRecord) recovery 
 	slices.Sort(outcome.MissingNodeIds)
 	switch {
 	case awaited != 0:
-		return refuseRecovery(id, "node %d may still serve it with more rows. Try again when that node is down, and its lease has ended", awaited)
+		return refuseRecovery(id, "node %d may still serve it with more rows. Try again when that node has opened its replicas, or is down and its lease has ended", awaited)
 	case failing != 0:
-		return refuseRecovery(id, "node %d has all rows, but its disk takes no writes. Repair that disk, or stop the node to give them up", failing)
+		return refuseRecovery(id, "node %d may have more rows, but its disk takes no writes. Repair that disk, or stop the node to give them up", failing)
 	case newest.Replica == 0:
 		refused := refuseRecovery(id, "no running datanode has a usable replica; see: metactl region get %s. To give up all its rows, add --recreate-empty",
 			metasrv.RegionID(id))
@@ -81,6 +81,19 @@ func planRecovery(c *observed.Cluster, region *storagepb.RegionRecord) recovery 
 		RegionId: id, LeaderEpoch: region.GetLeaderEpoch(), ConfVersion: region.GetConfVersion(),
 		Change: &storagepb.RegionChange_Elect{Elect: &storagepb.ElectReplica{ReplicaId: uint64(newest.Replica), Unclean: true, AcceptDataLoss: true}},
 	}}}
+}
+
+// mayReportSoon reports whether the node of r is neither down nor has had the time to list r. Even a
+// replica that is not in sync may be the newest survivor.
+func mayReportSoon(c *observed.Cluster, r *storagepb.ReplicaRecord, reported bool) bool {
+	if found := c.Condition(r); found != router.Reachable {
+		return found.MayReturnSoon()
+	}
+	if reported {
+		return false
+	}
+	inventory, listed := c.Tracker.Inventory(metasrv.NodeID(r.GetNodeId()), c.Now)
+	return !listed || c.Now.Sub(inventory.Since) <= c.Tracker.Config().DownAfter
 }
 
 func hasFailingDisk(c *observed.Cluster, node uint64) bool {

@@ -8,7 +8,6 @@ import (
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
@@ -20,7 +19,7 @@ type recreator struct {
 	targets map[uint64]scheduler.Assignment
 }
 
-// plan refuses while any replica may still turn up, because even an outdated one has some rows.
+// plan returns the recovery of a region for which planRecovery has found no survivor.
 func (e *recreator) plan(c *observed.Cluster, region *storagepb.RegionRecord) recovery {
 	id := region.GetRegionId()
 	if running := procedure.OfRegion(c.View, metasrv.RegionID(id)); running != 0 {
@@ -28,12 +27,6 @@ func (e *recreator) plan(c *observed.Cluster, region *storagepb.RegionRecord) re
 	}
 	outcome := &metasrvpb.RegionRecovery{RegionId: id, Empty: true}
 	for _, r := range region.GetReplicas() {
-		if r.GetLearner() {
-			continue
-		}
-		if condition := c.Condition(r); condition.MayReturnSoon() && (condition != router.Reachable || mayHideReplicas(c, r.GetNodeId())) {
-			return refuseRecovery(id, "node %d may still have some of its rows. Try again when that node reports them, or is down", r.GetNodeId())
-		}
 		outcome.MissingNodeIds = append(outcome.MissingNodeIds, r.GetNodeId())
 	}
 	slices.Sort(outcome.MissingNodeIds)
@@ -46,12 +39,6 @@ func (e *recreator) plan(c *observed.Cluster, region *storagepb.RegionRecord) re
 		RegionId: id, LeaderEpoch: region.GetLeaderEpoch(), ConfVersion: region.GetConfVersion(),
 		Change: &storagepb.RegionChange_Recreate{Recreate: &storagepb.AddReplica{NodeId: outcome.NodeId, Incarnation: uint64(target.Incarnation)}},
 	}}}
-}
-
-// mayHideReplicas reports whether a live node may have replicas that it doesn't list.
-func mayHideReplicas(c *observed.Cluster, node uint64) bool {
-	_, listed := c.Tracker.Inventory(metasrv.NodeID(node), c.Now)
-	return !listed || hasFailingDisk(c, node)
 }
 
 // targetOf chooses a node that has no files of region, because a node holds one replica of each.

@@ -118,12 +118,13 @@ type throttledError string
 func (e throttledError) Error() string { return string(e) }
 func (throttledError) Unwrap() error   { return scheduler.ErrBusy }
 
-// chooseTarget is clusterSnapshot.chooseTarget, within the ceilings for repairs unless r is nil.
+// chooseTarget is clusterSnapshot.chooseTarget within the ceilings for repairs, or for drains if r is nil.
 func (r *repairRequest) chooseTarget(obs *clusterSnapshot, region *storagepb.RegionRecord, request scheduler.AddReplicaRequest) (to uint64, err error) {
 	if r == nil {
+		request.Ceiling = obs.drainCeiling(region, request.Leaves)
 		return obs.chooseTarget(region, request, obs.loop.plannedReplicas)
 	}
-	request.Spared = obs.loop.repairQueue.bottlenecks
+	request.Spared, request.Busy = obs.loop.repairQueue.bottlenecks, append(request.Busy, obs.loop.repairQueue.reservedSources...)
 	for _, request.Ceiling = range repair.Ceilings(r.urgent) {
 		if to, err = obs.chooseTarget(region, request, obs.loop.plannedReplicas); !isLackOfNodes(err) {
 			return to, err

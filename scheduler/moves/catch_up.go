@@ -19,8 +19,8 @@ const (
 	// defaultStallTimeout is the time without progress after which a replica counts as stuck. It
 	// applies only if automatic repairs are off.
 	defaultStallTimeout = 10 * time.Minute
-	// progressRetention is how long a replica's catch-up progress is kept after it was last
-	// checked, if a scan for repairs has not found the replica since.
+	// progressRetention is how long before a scan for repairs a replica must have been checked to
+	// keep its progress. A procedure checks its learner at least once in each maxBackoff.
 	progressRetention = 2 * maxBackoff
 )
 

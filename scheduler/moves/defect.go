@@ -93,3 +93,8 @@ func (s *clusterSnapshot) countCopies(region *storagepb.RegionRecord) (copies in
 	}
 	return copies
 }
+
+// isUrgent reports whether region has only one copy, or too few for writes.
+func (s *clusterSnapshot) isUrgent(route *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
+	return s.countCopies(region) < max(2, int(route.GetMinInSyncReplicas()))
+}

@@ -4,16 +4,18 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"math/bits"
 	"sync"
 	"time"
+
+	"golang.org/x/sync/singleflight"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler"
+	"github.com/metasrv/metasrv/scheduler/internal/repair"
 	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
@@ -21,14 +23,17 @@ import (
 const (
 	// drainCheckTTL is the shortest time for which the result of DrainObstacle is reused.
 	drainCheckTTL = time.Second
+	// drainCheckWait is how long DrainObstacle waits for a new result.
+	drainCheckWait = 100 * time.Millisecond
 	// maxDrainProbes is the number of regions for which DrainObstacle looks for a target.
 	maxDrainProbes = 64
 )
 
 // drainChecks caches the results of DrainObstacle.
 type drainChecks struct {
-	mu     sync.Mutex
-	byNode map[metasrv.NodeID]drainCheck
+	running singleflight.Group
+	mu      sync.Mutex
+	byNode  map[metasrv.NodeID]drainCheck
 }
 
 type drainCheck struct {
@@ -36,33 +41,59 @@ type drainCheck struct {
 	expiresAt time.Time
 }
 
-// DrainObstacle returns why the other datanodes can't take all replicas of node, or "" if no reason
-// is known. It is safe for concurrent use.
-func (d *Loop) DrainObstacle(ctx context.Context, node metasrv.NodeID) string {
-	d.drainChecks.mu.Lock()
-	defer d.drainChecks.mu.Unlock()
-	began := time.Now()
-	maps.DeleteFunc(d.drainChecks.byNode, func(_ metasrv.NodeID, c drainCheck) bool { return !began.Before(c.expiresAt) })
-	check, cached := d.drainChecks.byNode[node]
-	if !cached {
-		if err := d.checkRoomForDrain(ctx, node); isLackOfNodes(err) {
-			check.obstacle = err.Error()
-		}
-		check.expiresAt = began.Add(max(drainCheckTTL, rescanPauseFactor*time.Since(began)))
-		d.drainChecks.byNode[node] = check
-	}
-	return check.obstacle
+func (c *drainChecks) latest(node metasrv.NodeID) drainCheck {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.byNode[node]
 }
 
-// checkRoomForDrain looks for a target for one region of each kind on node, and compares the size of
+// DrainObstacle returns why the other datanodes can't take all replicas of node, or "" if no reason
+// is known. A slow check continues in the background, and the previous result counts meanwhile. It is
+// safe for concurrent use.
+func (d *Loop) DrainObstacle(node metasrv.NodeID) string {
+	checks := &d.drainChecks
+	if !time.Now().Before(checks.latest(node).expiresAt) {
+		select {
+		case <-checks.running.DoChan(node.String(), func() (any, error) { return nil, d.refreshDrainCheck(node) }):
+		case <-time.After(drainCheckWait):
+		}
+	}
+	return checks.latest(node).obstacle
+}
+
+func (d *Loop) refreshDrainCheck(node metasrv.NodeID) error {
+	began, check := time.Now(), drainCheck{}
+	err := d.checkCapacityForDrain(d.Context(), node)
+	if isLackOfNodes(err) {
+		check.obstacle = err.Error()
+	}
+	check.expiresAt = began.Add(max(drainCheckTTL, rescanPauseFactor*time.Since(began)))
+	d.drainChecks.mu.Lock()
+	defer d.drainChecks.mu.Unlock()
+	d.drainChecks.byNode[node] = check
+	return err
+}
+
+// drainCeiling returns how far the move of region away from node may fill its target. The drain of a
+// node that is down is a repair.
+func (s *clusterSnapshot) drainCeiling(region *storagepb.RegionRecord, node metasrv.NodeID) placement.Ceiling {
+	if !s.Node(node).Down {
+		return placement.Ceiling{}
+	}
+	route, _ := s.Route(metasrv.RegionID(region.RegionId).Table()) // chooseTarget returns the error
+	ceilings := repair.Ceilings(s.isUrgent(route, region))
+	return ceilings[len(ceilings)-1]
+}
+
+// checkCapacityForDrain looks for a target for one region of each kind on node, and compares the size of
 // all its regions with the free disk space.
-func (d *Loop) checkRoomForDrain(ctx context.Context, node metasrv.NodeID) error {
+func (d *Loop) checkCapacityForDrain(ctx context.Context, node metasrv.NodeID) error {
 	index, err := d.Placed.Index(ctx)
 	if err != nil {
 		return err
 	}
 	obs, route := d.observe(ctx, index.View, nil), &storagepb.RouteRecord{}
-	probed, bytes := map[string]bool{}, uint64(0)
+	probed, bytes, maxDiskRatio := map[string]bool{}, uint64(0), 0.0
 	for stored, err := range index.RoutesOnNodes([]metasrv.NodeID{node}) {
 		if err = cmp.Or(err, ctx.Err()); err == nil {
 			err = stored.Decode(route)
@@ -79,14 +110,15 @@ func (d *Loop) checkRoomForDrain(ctx context.Context, node metasrv.NodeID) error
 			size := regionBytes(obs.Cluster, region)
 			bytes += size
 			if kind := fmt.Sprint(tableKind, obs.countLiveNodes(region), bits.Len64(size>>30)); !probed[kind] && len(probed) < maxDrainProbes {
-				probed[kind] = true
-				if _, err := obs.chooseTarget(region, scheduler.AddReplicaRequest{Leaves: node}, nil); err != nil {
+				request := scheduler.AddReplicaRequest{Leaves: node, Ceiling: obs.drainCeiling(region, node)}
+				probed[kind], maxDiskRatio = true, max(maxDiskRatio, cmp.Or(request.Ceiling.Disk, placement.DiskFullRatio))
+				if _, err := obs.chooseTarget(region, request, nil); err != nil {
 					return fmt.Errorf("region %s: %w", metasrv.RegionID(region.RegionId), err)
 				}
 			}
 		}
 	}
-	return obs.checkFreeDiskSpace(bytes, node)
+	return obs.checkFreeDiskSpace(bytes, maxDiskRatio, node)
 }
 
 // countLiveNodes returns the number of region's replicas on nodes that can get replicas.
@@ -100,7 +132,7 @@ func (s *clusterSnapshot) countLiveNodes(region *storagepb.RegionRecord) (count 
 }
 
 // checkFreeDiskSpace returns ErrTooFewDatanodes if the other datanodes are known to lack the space.
-func (s *clusterSnapshot) checkFreeDiskSpace(needed uint64, except metasrv.NodeID) error {
+func (s *clusterSnapshot) checkFreeDiskSpace(needed uint64, maxDiskRatio float64, except metasrv.NodeID) error {
 	nodes, err := s.nodeLoads(nil, nil)
 	free := 0.0
 	for i := range nodes {
@@ -111,7 +143,7 @@ func (s *clusterSnapshot) checkFreeDiskSpace(needed uint64, except metasrv.NodeI
 		case n.Disk == 0:
 			return nil
 		default:
-			free += max(0, placement.DiskFullRatio*n.Disk-n.DiskUsed)
+			free += max(0, maxDiskRatio*n.Disk-n.DiskUsed)
 		}
 	}
 	if err == nil && float64(needed) > free {

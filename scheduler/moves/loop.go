@@ -100,6 +100,8 @@ func (d *Loop) Run(ctx context.Context) {
 				d.Log.Error("procedures could not be looked at", "error", err)
 			case moved:
 				wait = 0
+			case d.repairScan.partial != nil:
+				wait = maxScanSlice
 			}
 		}
 		timer.Reset(wait)

@@ -2,6 +2,7 @@ package moves
 
 import (
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -26,8 +27,9 @@ const (
 	// maxBusyAttempts is the number of regions of one source that may find their targets busy in one
 	// round.
 	maxBusyAttempts = 4
-	// blockedRetryCost is how much each region without a target delays the retries of all of them.
-	blockedRetryCost = 5 * time.Millisecond
+	// Each region without a target delays the retries of all of them by blockedRetryFactor times the
+	// cost of an attempt. So retries take at most half of the planning time.
+	blockedRetryFactor = 2 * RepairPeriod / maxRepairPlanningTime
 )
 
 // repairQueue has the regions whose repair is due, the most endangered first.
@@ -35,8 +37,11 @@ type repairQueue struct {
 	tasks []repair.Task
 	// bottlenecks is the result of repair.Bottlenecks.
 	bottlenecks []metasrv.NodeID
-	// blocked has the regions for which no datanode had room.
-	blocked map[metasrv.RegionID]blockedRepair
+	// reservedSources are no targets while startRepairs runs, because more urgent tasks wait for them.
+	reservedSources []metasrv.NodeID
+	// blocked has the regions that no datanode could take. attemptCost is the mean time to find that.
+	attemptCost time.Duration
+	blocked     map[metasrv.RegionID]blockedRepair
 	// nextPlanAt is when tasks are tried again, unless a repair ends before.
 	nextPlanAt time.Time
 	// running is the number of repairs that were running in the latest round.
@@ -69,7 +74,8 @@ func (d *Loop) planRepairs(obs *clusterSnapshot, records []*storagepb.ProcedureR
 	if err := d.findSilentNodes(obs); err != nil {
 		return nil, err
 	}
-	if !obs.Now.Before(d.repairScan.nextAt) {
+	if !obs.Now.Before(d.repairScan.nextAt) || halt.Kind != d.repairScan.haltKind {
+		d.repairScan.haltKind = halt.Kind
 		if err := d.scanForRepairs(obs, halt); err != nil {
 			return nil, err
 		}
@@ -83,22 +89,31 @@ func (d *Loop) planRepairs(obs *clusterSnapshot, records []*storagepb.ProcedureR
 // startRepairs takes at most limit regions from the queue, and returns their repairs.
 func (d *Loop) startRepairs(obs *clusterSnapshot, limit int) (work []proposal, err error) {
 	q, began := &d.repairQueue, time.Now()
-	// waiting has the throttled tasks of each source. Less urgent ones must not take their budget.
-	waiting := map[metasrv.NodeID][]repair.Task{}
+	// Less urgent tasks must not take the budget of a source with a throttled task.
+	throttled, copies := map[metasrv.NodeID]int{}, 0
+	defer func() { q.reservedSources = nil }()
 	q.tasks = slices.DeleteFunc(q.tasks, func(t repair.Task) bool {
-		switch ahead := waiting[t.Source]; {
-		case len(ahead) >= maxBusyAttempts, len(ahead) > 0 && ahead[0].Copies < t.Copies:
+		if t.Copies > copies {
+			copies, q.reservedSources = t.Copies, slices.Collect(maps.Keys(throttled))
+			for _, source := range q.reservedSources {
+				throttled[source] = maxBusyAttempts
+			}
+		}
+		if err != nil || len(work) >= limit || throttled[t.Source] >= maxBusyAttempts || obs.Now.Before(q.blocked[t.Region].retryAt) {
 			return false
-		case err != nil, len(work) >= limit, obs.Now.Before(q.blocked[t.Region].retryAt), time.Since(began) > maxRepairPlanningTime:
+		}
+		attemptAt := time.Now()
+		if attemptAt.Sub(began) > maxRepairPlanningTime {
 			return false
 		}
 		delete(q.blocked, t.Region)
 		command, failed := d.planRegionRepair(obs, t.Region)
 		switch {
 		case errors.Is(failed, scheduler.ErrBusy), errors.Is(failed, metasrv.ErrNodesNotHeard):
-			waiting[t.Source] = append(waiting[t.Source], t)
+			throttled[t.Source]++
 		case isLackOfNodes(failed):
-			q.blocked[t.Region] = blockedRepair{failed, obs.Now.Add(RepairPeriod + time.Duration(len(q.blocked))*blockedRetryCost)}
+			q.attemptCost += (time.Since(attemptAt) - q.attemptCost) / 16
+			q.blocked[t.Region] = blockedRepair{failed, obs.Now.Add(RepairPeriod + time.Duration(len(q.blocked))*blockedRetryFactor*q.attemptCost)}
 		case failed != nil:
 			err = failed
 		case command != nil:
@@ -155,7 +170,7 @@ func (d *Loop) repairSpec(obs *clusterSnapshot, route *storagepb.RouteRecord, re
 // newRepairRequest describes how endangered region is. Replicas on nodes that have been down for
 // less than the repair delay still count as healthy.
 func (d *Loop) newRepairRequest(obs *clusterSnapshot, route *storagepb.RouteRecord, region *storagepb.RegionRecord) *repairRequest {
-	request := &repairRequest{urgent: obs.countCopies(region) < max(2, int(route.MinInSyncReplicas))}
+	request := &repairRequest{urgent: obs.isUrgent(route, region)}
 	for _, r := range region.Replicas {
 		if n, silent := d.repairScan.silentNodes[metasrv.NodeID(r.NodeId)]; (!silent || n.dueIn > 0) && !obs.HasStorageChanged(r) && r.InSync {
 			request.healthyReplicas++

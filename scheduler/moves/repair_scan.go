@@ -19,12 +19,20 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// maxScanPause bounds the pause after a slow scan, because scans keep the timers of replicas alive.
-const maxScanPause = time.Minute
+const (
+	// maxScanSlice is how long a scan may hold up the steps of procedures. It then continues in a
+	// later round.
+	maxScanSlice = 25 * time.Millisecond
+	// maxScanPause bounds the pause after a slow scan, because scans keep timers alive.
+	maxScanPause = time.Minute
+)
 
 // repairScan is the state of the periodic search for missing replicas.
 type repairScan struct {
 	nextAt time.Time
+	// partial is the running scan, or nil. haltKind is the control.Halt that the last one saw.
+	partial  *scanResult
+	haltKind string
 	// silentNodes has the failed datanodes with leases of regions. liveNodes counts the others.
 	silentNodes map[metasrv.NodeID]silentNode
 	liveNodes   int
@@ -35,14 +43,18 @@ type repairScan struct {
 
 // scanResult collects the defects of all regions.
 type scanResult struct {
+	// cursor is the last scanned table, and cost the time spent since began.
+	cursor metasrv.TableID
+	began  time.Time
+	cost   time.Duration
 	// all has the regions with defects, and due those whose next repair can start.
 	all, due []repair.Task
 	// firstDueIn is the shortest defect.dueIn.
 	firstDueIn time.Duration
 	// overdueNodes has the nodes of the replicas whose repair is due.
 	overdueNodes map[metasrv.NodeID]bool
-	// noRoom is why some region finds no target, or nil.
-	noRoom error
+	// noTarget is why some region finds no target, or nil.
+	noTarget error
 }
 
 // RepairProgress describes the missing replicas, or returns nil if none is to be rebuilt. The caller
@@ -54,30 +66,17 @@ func (d *Loop) RepairProgress() *metasrvpb.RepairProgress {
 	return d.repairScan.progress.Load()
 }
 
-// scanForRepairs fills the repair queue, and publishes the progress. It decodes only the tables that
-// may be unhealthy.
+// scanForRepairs continues the scan. At its end, it fills the repair queue and publishes the progress.
 func (d *Loop) scanForRepairs(obs *clusterSnapshot, halt control.Halt) error {
-	began := time.Now()
-	index, err := d.Placed.Index(obs.ctx)
-	if err != nil {
+	scan, q := &d.repairScan, &d.repairQueue
+	found := cmp.Or(scan.partial, &scanResult{began: obs.Now, firstDueIn: math.MaxInt64, overdueNodes: map[metasrv.NodeID]bool{}})
+	done, err := d.scanSlice(obs, found)
+	if !done {
+		scan.partial, scan.nextAt, q.nextPlanAt = found, obs.Now, obs.Now
 		return err
 	}
-	// The scan only nominates regions, so cached node states are good enough.
-	scanned := &clusterSnapshot{Cluster: obs.With(index.View), loop: d, ctx: obs.ctx}
-	scanned.CacheNodes()
-	found, route := &scanResult{firstDueIn: math.MaxInt64, overdueNodes: map[metasrv.NodeID]bool{}}, &storagepb.RouteRecord{}
-	for stored, err := range index.PossiblyUnhealthyRoutes(scanned.Cluster, 0) {
-		if err = cmp.Or(err, obs.ctx.Err()); err == nil {
-			err = stored.Decode(route)
-		}
-		if err != nil {
-			return err
-		}
-		for _, region := range route.Regions {
-			d.scanRegion(scanned, route, region, found)
-		}
-	}
-	d.catchUps.prune(obs.Now)
+	scan.partial, scan.nextAt = nil, obs.Now.Add(min(max(RepairPeriod, rescanPauseFactor*found.cost), maxScanPause))
+	d.catchUps.prune(found.began)
 	if halt.Kind == "" {
 		if halt, err = d.massFailureHalt(obs, found.overdueNodes); err != nil {
 			return err
@@ -87,10 +86,34 @@ func (d *Loop) scanForRepairs(obs *clusterSnapshot, halt control.Halt) error {
 		found.due = nil
 	}
 	repair.Sort(found.due)
-	d.repairQueue.bottlenecks = repair.Bottlenecks(found.due, d.repairScan.liveNodes)
-	found.noRoom = cmp.Or(d.repairQueue.refill(found.due), found.noRoom)
-	d.repairScan.nextAt = obs.Now.Add(min(max(RepairPeriod, rescanPauseFactor*time.Since(began)), maxScanPause))
+	q.bottlenecks = repair.Bottlenecks(found.due, scan.liveNodes)
+	found.noTarget = cmp.Or(q.refill(found.due), found.noTarget)
 	return d.publishProgress(obs, found, halt)
+}
+
+// scanSlice adds the next tables to found. It decodes only those that may be unhealthy.
+func (d *Loop) scanSlice(obs *clusterSnapshot, found *scanResult) (done bool, err error) {
+	index, err := d.Placed.Index(obs.ctx)
+	if err != nil {
+		return false, err
+	}
+	// The scan only nominates regions, so cached node states are good enough.
+	scanned := &clusterSnapshot{Cluster: obs.With(index.View), loop: d, ctx: obs.ctx}
+	scanned.CacheNodes()
+	routes, route, began := index.PossiblyUnhealthyRoutes(scanned.Cluster, found.cursor), &storagepb.RouteRecord{}, time.Now()
+	defer func() { found.cost += time.Since(began) }()
+	for stored, err := range routes {
+		if err := cmp.Or(err, stored.Decode(route)); err != nil {
+			return false, err
+		}
+		for _, region := range route.Regions {
+			d.scanRegion(scanned, route, region, found)
+		}
+		if found.cursor = stored.Table; time.Since(began) > maxScanSlice {
+			return false, nil
+		}
+	}
+	return true, nil
 }
 
 // scanRegion adds the defects of region to found.
@@ -119,26 +142,26 @@ func (d *Loop) scanRegion(obs *clusterSnapshot, route *storagepb.RouteRecord, re
 	case procedure.OfRegion(obs.View, task.Region) != 0:
 	case first.dueIn == 0:
 		found.due = append(found.due, task)
-	case found.noRoom == nil && bits.OnesCount(uint(len(found.all))) == 1: // a sample warns before the repair is due
+	case found.noTarget == nil && bits.OnesCount(uint(len(found.all))) == 1: // a sample warns before the repair is due
 		request := scheduler.AddReplicaRequest{Leaves: metasrv.NodeID(first.replica.GetNodeId())}
 		if _, err := d.newRepairRequest(obs, route, region).chooseTarget(obs, region, request); isLackOfNodes(err) {
-			found.noRoom = fmt.Errorf("region %s: %w", task.Region, err)
+			found.noTarget = fmt.Errorf("region %s: %w", task.Region, err)
 		}
 	}
 }
 
 // refill replaces the tasks, and returns why the first blocked one is blocked, or nil.
-func (q *repairQueue) refill(tasks []repair.Task) (noRoom error) {
+func (q *repairQueue) refill(tasks []repair.Task) (noTarget error) {
 	blocked := map[metasrv.RegionID]blockedRepair{}
 	for _, t := range tasks {
 		if b, is := q.blocked[t.Region]; is {
-			if blocked[t.Region] = b; noRoom == nil {
-				noRoom = fmt.Errorf("region %s: %w", t.Region, b.reason)
+			if blocked[t.Region] = b; noTarget == nil {
+				noTarget = fmt.Errorf("region %s: %w", t.Region, b.reason)
 			}
 		}
 	}
 	q.tasks, q.blocked = tasks, blocked
-	return noRoom
+	return noTarget
 }
 
 func (d *Loop) publishProgress(obs *clusterSnapshot, found *scanResult, halt control.Halt) error {
@@ -162,8 +185,8 @@ func (d *Loop) publishProgress(obs *clusterSnapshot, found *scanResult, halt con
 	if !measured {
 		p.AssumedBytesPerSecond = repair.AssumedBytesPerSecond
 	}
-	if halt.Kind == "" && found.noRoom != nil {
-		p.Obstacle = found.noRoom.Error()
+	if halt.Kind == "" && found.noTarget != nil {
+		p.Obstacle = found.noTarget.Error()
 	}
 	scan.progress.Store(p)
 	return nil

@@ -2,6 +2,7 @@ package moves
 
 import (
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -44,6 +45,9 @@ func (d *Loop) findSilentNodes(obs *clusterSnapshot) error {
 		default:
 			live++
 		}
+	}
+	if !maps.EqualFunc(silent, d.repairScan.silentNodes, func(a, b silentNode) bool { return (a.dueIn == 0) == (b.dueIn == 0) }) {
+		d.repairScan.nextAt = obs.Now
 	}
 	if live > d.repairScan.liveNodes {
 		clear(d.repairQueue.blocked)

@@ -217,6 +217,9 @@ func (s *clusterSnapshot) removeReplicaSpec(r *metasrvpb.RemoveRegionReplica) (*
 		return nil, metasrv.ErrLastReplica.With("replica %d on node %d is the only in-sync replica of region %s that can be reached; bring the other replicas back, or add another one first",
 			replica.ReplicaId, replica.NodeId, metasrv.RegionID(region.RegionId))
 	}
+	if err := s.checkNoPlannedStop(region, replica); err != nil {
+		return nil, err
+	}
 	needed := router.Stored(s.View, metasrv.RegionID(region.RegionId).Table()).MinInSync().Replicas
 	if needed > 1 && replica.InSync && s.Condition(replica).MayLead() && s.countCopies(region) <= int(needed) {
 		return nil, metasrv.ErrLastReplica.With("region %s would refuse writes, because its table requires %d in-sync replicas; add another one first",

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/stops"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
@@ -55,4 +56,17 @@ func (s *clusterSnapshot) violationsAfterRemoval(region *storagepb.RegionRecord)
 		harm[uint64(c.nodes[position].ID)] = c.Violations(&without)
 	}
 	return harm
+}
+
+// checkNoPlannedStop returns ErrLastReplica if another node of region was told that it may stop,
+// perhaps only because of the replica that is to be removed.
+func (s *clusterSnapshot) checkNoPlannedStop(region *storagepb.RegionRecord, removed *storagepb.ReplicaRecord) error {
+	reserved := stops.ReservedNodes(s.View, s.loop.Now())
+	for _, r := range region.Replicas {
+		if removed.InSync && r != removed && reserved[metasrv.NodeID(r.NodeId)] {
+			return metasrv.ErrLastReplica.With("region %s needs its replica on node %d while the stop of node %d is reserved",
+				metasrv.RegionID(region.RegionId), removed.NodeId, r.NodeId)
+		}
+	}
+	return nil
 }

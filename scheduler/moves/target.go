@@ -1,6 +1,8 @@
 package moves
 
 import (
+	"slices"
+
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
@@ -85,9 +87,17 @@ func (s *clusterSnapshot) chooseTarget(region *storagepb.RegionRecord, request s
 	}
 	request.ReservedRCUs, request.ReservedWCUs = each.RCUs, each.WCUs
 	request.Abilities = s.RequiredAbilities(region)
+	request.Shared = map[metasrv.NodeID]int{}
+	stays := func(r *storagepb.ReplicaRecord) bool {
+		return r.NodeId != uint64(request.Leaves) && slices.Contains(request.Have, metasrv.NodeID(r.NodeId))
+	}
 	for _, other := range route.GetRegions() {
+		shared := slices.ContainsFunc(other.Replicas, stays)
 		for _, r := range other.Replicas {
 			request.Table[metasrv.NodeID(r.NodeId)]++
+			if shared {
+				request.Shared[metasrv.NodeID(r.NodeId)]++
+			}
 		}
 	}
 	chosen, err := scheduler.Policy{}.Add(nodes, request)

@@ -96,8 +96,8 @@ func TestLostNode(t *testing.T) {
 	want := []Entry{
 		{At: 600, Op: "lead", Region: 0, From: 0, To: 1, Why: "node 0 is lost"},
 		{At: 600, Op: "lead", Region: 1, From: 0, To: 1, Why: "node 0 is lost"},
+		{At: 1200, Op: "add", Region: 1, From: 0, To: 2, Why: "node 0 is lost"}, // the larger one
 		{At: 1200, Op: "add", Region: 0, From: 0, To: 2, Why: "node 0 is lost"},
-		{At: 1200, Op: "add", Region: 1, From: 0, To: 2, Why: "node 0 is lost"},
 	}
 	if fmt.Sprint(r.Log) != fmt.Sprint(want) {
 		t.Errorf("got  %v\nwant %v", r.Log, want)

@@ -53,7 +53,7 @@ func (c *cluster) dueRepairs(at int64) (tasks []repair.Task) {
 }
 
 // rebuildTarget returns the least utilised of the best nodes for a new replica. It returns false if
-// no node has room, or if the best ones are at their limit of copies.
+// no node has the capacity, or if the best ones are at their limit of copies.
 func (c *cluster) rebuildTarget(constraints *placement.Cluster, region int, spared []metasrv.NodeID) (node int, found bool) {
 	r := &c.visible.Regions[region]
 	violates := func(n int) placement.Constraints {
