@@ -97,11 +97,17 @@ func checkMethod(t *testing.T, name string, m protoreflect.MethodDescriptor) {
 	if m.Name() == "RecoverRegions" {
 		return // a recovered region has a complete replica, so a retry leaves it alone
 	}
+	if m.Name() == "ReserveStop" {
+		return // a retry renews the reservation of the same holder
+	}
 	if m.Name() == "ReportFailures" {
 		return // it changes only the memory of the metasrv leader
 	}
 	mutating := true
-	for _, prefix := range []string{"Get", "List", "Explain", "Route", "Range", "BatchGet", "Stat", "AskLeader", "WhoAmI", "Watch", "Heartbeat", "OpenSession", "CloseSession", "ConfirmTruncation"} {
+	for _, prefix := range []string{
+		"Get", "List", "Explain", "Check", "Route", "Range", "BatchGet", "Stat", "AskLeader", "WhoAmI", "Watch",
+		"Heartbeat", "OpenSession", "CloseSession", "ConfirmTruncation",
+	} {
 		mutating = mutating && !strings.HasPrefix(string(m.Name()), prefix)
 	}
 	if mutating != (kind == retryWithRequestID) {

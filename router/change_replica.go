@@ -119,7 +119,7 @@ func SetReplicas(tx state.Tx, id metasrv.TableID, replicas uint32) (before uint3
 	before = ReplicationFactor(record.Route)
 	if before != replicas || record.Route.Replicas == 0 {
 		record.Route.Replicas = replicas
-		limitMinInSync(record.Route)
+		fitReplicasAndMinInSync(record.Route)
 		putRoute(tx, record.Route)
 	}
 	return before, nil

@@ -135,10 +135,15 @@ func announceConfigs(route *storagepb.RouteRecord) {
 	}
 }
 
-// limitMinInSync lowers the minimum of route to its replication factor.
-func limitMinInSync(route *storagepb.RouteRecord) {
-	if route.MinInSyncReplicas > route.Replicas {
-		MinInSync{route.Replicas, route.MinInSyncIsExplicit}.storeIn(route)
+// fitReplicasAndMinInSync keeps the minimum of route within its replication factor, which a rollback
+// may have lowered. An explicit minimum wins.
+func fitReplicasAndMinInSync(route *storagepb.RouteRecord) {
+	switch {
+	case route.MinInSyncReplicas <= route.Replicas:
+	case route.MinInSyncIsExplicit:
+		route.Replicas = route.MinInSyncReplicas
+	default:
+		DefaultMinInSync(route.MinInSyncReplicas, route.Replicas).storeIn(route)
 		announceConfigs(route)
 	}
 }

@@ -22,9 +22,11 @@ const RestoreTablesMinVersion = 4
 
 // minVersionForRestore returns the minimum command version that cmd requires.
 func minVersionForRestore(cmd *storagepb.RestoreTables) uint32 {
+	hasWatermark := func(r *storagepb.RegionRecord) bool { return watermark.IsSet(r) || r.GetRecoveredEpoch() != 0 }
 	for _, table := range cmd.GetTables() {
-		hasWatermark := func(r *storagepb.RegionRecord) bool { return watermark.IsSet(r) || r.GetRecoveredEpoch() != 0 }
-		if len(table.GetForks()) > 0 || table.GetMinInSyncReplicas() > 0 || table.GetMinInSyncIsExplicit() || slices.ContainsFunc(table.GetRegions(), hasWatermark) {
+		hasMinInSync := table.GetMinInSyncReplicas() > 0 || table.GetMinInSyncIsExplicit() ||
+			slices.Contains(table.GetRequiredAbilities(), metasrvpb.Ability_ABILITY_MIN_IN_SYNC)
+		if len(table.GetForks()) > 0 || hasMinInSync || slices.ContainsFunc(table.GetRegions(), hasWatermark) {
 			return watermark.MinVersion
 		}
 	}

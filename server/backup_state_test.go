@@ -32,6 +32,8 @@ type recordKind struct {
 	constant func(value []byte) []byte
 	// moved is the prefix to which a restore may move records of this kind, or "".
 	moved string
+	// transient says that a healthy metasrv leader soon deletes such records.
+	transient bool
 }
 
 // recordKinds has all kinds of records that a backup can have. If one prefix begins with another
@@ -83,9 +85,11 @@ var recordKinds = []recordKind{
 	})},
 	{prefix: "schema/"},
 	{prefix: "seq/", replaced: "no number may be assigned twice"},
+	{prefix: "stops/", replaced: "the stops may have happened since"},
 	{prefix: "sys/cluster", replaced: "the cluster begins another incarnation"},
 	{prefix: "sys/config/"},
 	{prefix: "sys/leader", replaced: "the restored member leads"},
+	{prefix: "sys/member-plan", replaced: "the cluster has other members", transient: true},
 	{prefix: "sys/member/", replaced: "the cluster has other members"},
 	{prefix: "sys/removed/", replaced: "the ids of earlier members are free"},
 	{prefix: "sys/restored", replaced: "it is the time of the restore"},
@@ -100,6 +104,7 @@ var recordKinds = []recordKind{
 	{prefix: "table_name/"},
 	{prefix: "table_pending/"},
 	{prefix: "table_retained/", replaced: "the table may have been undropped since, so it loses its deadline"},
+	{prefix: "timers/", replaced: "their conditions may have ended since", transient: true},
 	{prefix: "token/"},
 	{prefix: "watermarks/", replaced: "the restore elects the newest replicas that exist"},
 }
@@ -180,7 +185,7 @@ func wantEveryKind(t *testing.T, pairs map[string][]byte) {
 		}
 	}
 	for _, kind := range recordKinds {
-		if !seen[kind.prefix] {
+		if !seen[kind.prefix] && !kind.transient {
 			t.Errorf("the backup has no record of %s", kind.prefix)
 		}
 	}
@@ -259,7 +264,7 @@ func restoreMember(t *testing.T, file string, change ...func(*Config)) *testMemb
 }
 
 // addOpenWork adds records that end with a restore: a session, a lock, an election, a procedure, a
-// decision, a removed member, and watermarks.
+// decision, a removed member, a reserved stop, and watermarks.
 func addOpenWork(t *testing.T, n Node) {
 	t.Helper()
 	ctx := timeout(t)
@@ -279,6 +284,7 @@ func addOpenWork(t *testing.T, n Node) {
 	}}, nil)
 	propose(storagepb.CommandKind_COMMAND_KIND_REMOVE_MEMBER, &storagepb.RemoveMember{Id: "gone", RaftAddr: "127.0.0.1:1"}, nil)
 	propose(storagepb.CommandKind_COMMAND_KIND_OPEN_SESSION, &storagepb.OpenSession{}, nil)
+	propose(storagepb.CommandKind_COMMAND_KIND_RESERVE_STOPS, &storagepb.StopReservations{Stops: []*storagepb.StopRecord{{MemberId: "m1", Holder: "x"}}}, nil)
 	holder := &storagepb.HolderResult{}
 	propose(storagepb.CommandKind_COMMAND_KIND_OPEN_HOLDER, &storagepb.OpenHolder{TtlMs: 60_000}, holder)
 	for _, kind := range []storagepb.ClaimKind{storagepb.ClaimKind_CLAIM_KIND_LOCK, storagepb.ClaimKind_CLAIM_KIND_ELECTION} {

@@ -30,6 +30,10 @@ func ObjectOf(method string, req any) string {
 		return describeProcedure(r)
 	case *metasrvpb.RecoverRegionsRequest:
 		return describeRecovery(r)
+	case *metasrvpb.ReserveStopRequest:
+		return describeStop(r.GetNodeIds(), r.GetMemberIds()) + " for " + durationText(r.GetDurationMs()) + ", holder " + r.GetHolder()
+	case *metasrvpb.ReleaseStopRequest:
+		return describeStop(r.GetNodeIds(), r.GetMemberIds()) + suffixIf(r.GetHolder() != "", "holder "+r.GetHolder())
 	case *metasrvpb.ConfigureSchedulerRequest:
 		return describeSchedulerChange(r)
 	case *metasrvpb.ReviewDecisionRequest:
@@ -122,6 +126,10 @@ func describeConfigChange(r *metasrvpb.ConfigureRequest) string {
 		return "repair_after " + durationText(c.RepairAfterMs)
 	case *metasrvpb.ConfigureRequest_DropRetentionMs:
 		return "drop_retention " + durationText(c.DropRetentionMs)
+	case *metasrvpb.ConfigureRequest_MinInSyncReplicas:
+		return fmt.Sprintf("min_in_sync_replicas %d", c.MinInSyncReplicas)
+	case *metasrvpb.ConfigureRequest_ZoneFailover:
+		return fmt.Sprintf("zone_failover %t", c.ZoneFailover)
 	}
 	return ""
 }
@@ -250,5 +258,17 @@ func describeRecovery(r *metasrvpb.RecoverRegionsRequest) string {
 		}
 		named = append(named, metasrv.RegionID(id).String())
 	}
-	return "regions " + strings.Join(named, ", ") + suffixIf(r.GetAcceptDataLoss(), "accepts data loss") + suffixIf(!r.GetAcceptDataLoss(), "preview")
+	return "regions " + strings.Join(named, ", ") + suffixIf(r.GetRecreateEmpty(), "recreate empty") +
+		suffixIf(r.GetAcceptDataLoss(), "accepts data loss") + suffixIf(!r.GetAcceptDataLoss(), "preview")
+}
+
+func describeStop(nodes []uint64, members []string) string {
+	var named []string
+	for _, id := range nodes {
+		named = append(named, fmt.Sprint("node ", id))
+	}
+	for _, id := range members {
+		named = append(named, "member "+id)
+	}
+	return "stop of " + strings.Join(named, ", ")
 }

@@ -16,6 +16,7 @@ import (
 // unaudited has the RPCs that only the metasrv leader serves, but that make no change worth
 // auditing.
 var unaudited = map[string]bool{
+	metasrvpb.Cluster_CheckStop_FullMethodName:         true,
 	metasrvpb.Cluster_ConfirmTruncation_FullMethodName: true,
 	metasrvpb.Router_ReportFailures_FullMethodName:     true,
 	metasrvpb.Lock_KeepHolder_FullMethodName:           true,

@@ -1,6 +1,7 @@
 package trail
 
 import (
+	"fmt"
 	"strings"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -14,6 +15,7 @@ const optionTTL = "ttl"
 func describeTableChanges(changes []*metasrvpb.TableChange) string {
 	var deleting, others []string
 	for _, c := range changes {
+		_, setsMinInSync := c.GetChange().(*metasrvpb.TableChange_MinInSyncReplicas)
 		switch {
 		case c.GetDropColumn() != nil:
 			deleting = append(deleting, "drop column "+c.GetDropColumn().GetName())
@@ -23,6 +25,8 @@ func describeTableChanges(changes []*metasrvpb.TableChange) string {
 			others = append(others, "set "+c.GetSetOption().GetKey())
 		case c.GetUnsetOption() != nil:
 			others = append(others, "unset "+c.GetUnsetOption().GetKey())
+		case setsMinInSync:
+			others = append(others, fmt.Sprint("min_in_sync_replicas ", c.GetMinInSyncReplicas()))
 		case c.GetRenameTable() != nil:
 			others = append(others, "rename to "+c.GetRenameTable().GetNewName())
 		case c.GetRenameColumn() != nil:

@@ -128,6 +128,7 @@ var commandLines = map[string][]string{
 	"session list": {}, "session ttl": {"10m"},
 	"member list": {}, "member add": {"m4", "--raft-addr", "127.0.0.1:1"}, "member promote": {"m4"}, "member remove": {"m4"},
 	"member update": {"m4", "--raft-addr", "127.0.0.1:1"}, "member transfer-leader": {},
+	"member ok-to-stop": {"m4"}, "node ok-to-stop": {"1", "--reserve", "1m"},
 	"snapshot save": nil, "snapshot inspect": nil, "snapshot verify": nil,
 	"backup list": nil, "backup verify": nil, "backup restore": nil,
 	"quarantine show": {}, "quarantine end": {"1"},

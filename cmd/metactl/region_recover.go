@@ -157,7 +157,7 @@ func printSurvivors(w *output.Printer, regions []*metasrvpb.RegionRecovery) {
 	}
 	g.Flush()
 	if regions[0].Recovered {
-		w.Printf("\nThe survivors are elected. The other replicas follow them.\n")
+		w.Printf("\nThese replicas are elected. Writes go on once enough others have caught up for the minimum of their table.\n")
 	} else {
 		w.Printf("\nNothing was changed. One write may have many rows.\n" +
 			"If all newer disks and all missing nodes are gone for good, add --accept-data-loss.\n")

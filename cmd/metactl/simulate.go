@@ -171,9 +171,11 @@ func (a *app) showSimulationStats(scenario string, policies []string, results []
 		}
 		g.Flush()
 		for i, r := range results {
-			if r.LostRegions+r.ShortRegions > 0 {
-				w.Printf("\nWith the policy %s, %s lost every copy, and %d more ended short of replicas.\n",
-					policies[i], output.Plural(uint64(r.LostRegions), "region"), r.ShortRegions)
+			if r.LostRegions > 0 {
+				w.Printf("\nWith the policy %s, %s lost every copy.\n", policies[i], output.Plural(uint64(r.LostRegions), "region"))
+			}
+			if r.ShortRegions > 0 {
+				w.Printf("\nWith the policy %s, %s ended short of replicas.\n", policies[i], output.Plural(uint64(r.ShortRegions), "region"))
 			}
 		}
 		if splits := results[0].Splits; splits > 0 {

@@ -220,6 +220,8 @@ var recordKinds = []struct{ prefix, name string }{
 	{"lock/", "locks"}, {"election/", "elections"}, {"holder/", "holders of locks"}, {"audit/", "audited calls"}, {"restore/", "results of restores"},
 	{"token/", "hashes of tokens"}, {"auth/", "required authentication"}, {"table_retained/", "retained tables"}, {"holder_key/", "keys that expire"},
 	{"forks/", "forks of region logs"},
+	{"timers/", "timers of the metasrv leader"},
+	{"stops/", "reserved stops"},
 	{"watermarks/", "log positions of datanodes"},
 	{"seq/", "sequences"}, {"sys/member/", "members"}, {"sys/removed/", "removed members"}, {"sys/session/", "sessions"}, {"sys/", "system"},
 }

@@ -94,6 +94,16 @@ groups:
           description: "{{ $value }} regions of {{ $labels.job }} can't be written. Most often, a datanode is back without its disk, or its disk takes no writes."
           runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvregionsunserved
 
+      - alert: MetasrvRegionsReadOnly
+        expr: max by (cluster, namespace, job) (metasrv_regions_read_only) > 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: Regions refuse writes, because too few replicas are in sync.
+          description: "{{ $value }} regions of {{ $labels.job }} are below their minimum of in-sync replicas."
+          runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvregionsreadonly
+
       - alert: MetasrvRegionsWaitForLease
         expr: max by (cluster, namespace, job) (metasrv_regions_waiting_for_lease) > 0
         for: 2m

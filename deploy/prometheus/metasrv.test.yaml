@@ -39,6 +39,7 @@ tests:
       - {series: 'metasrv_regions_without_leader{job="metasrv", instance="m1", reason="maintenance"}', values: '4x180'}
       # Of these 15 regions, 7 are led by silent datanodes.
       - {series: 'metasrv_regions_unserved{job="metasrv", instance="m1"}', values: '15x180'}
+      - {series: 'metasrv_regions_read_only{job="metasrv", instance="m1"}', values: '4x180'}
       - {series: 'metasrv_regions_waiting_for_lease{job="metasrv", instance="m1"}', values: '5x180'}
       - {series: 'metasrv_grpc_request_duration_seconds_count{job="metasrv", instance="m1", method="/metasrv.v1.Store/Put", code="OK"}', values: '0+90x180'}
       - {series: 'metasrv_grpc_request_duration_seconds_count{job="metasrv", instance="m1", method="/metasrv.v1.Store/Put", code="Unavailable"}', values: '0+10x180'}
@@ -106,6 +107,14 @@ tests:
               summary: Regions can't be written, although no failover is due.
               description: "8 regions of metasrv can't be written. Most often, a datanode is back without its disk, or its disk takes no writes."
               runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvregionsunserved
+      - alertname: MetasrvRegionsReadOnly
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: metasrv}
+            exp_annotations:
+              summary: Regions refuse writes, because too few replicas are in sync.
+              description: 4 regions of metasrv are below their minimum of in-sync replicas.
+              runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvregionsreadonly
       - alertname: MetasrvRegionsWaitForLease
         eval_time: 90m
         exp_alerts:

@@ -24,7 +24,7 @@ const maxListedRegions = 100
 // nodeCheck finds what the stop of some datanodes would cost.
 type nodeCheck struct {
 	cluster *observed.Cluster
-	// stopping has the nodes in question that still run. staying has the other nodes that can be
+	// stopping has the nodes in question. staying has the other nodes that can be
 	// relied on.
 	stopping, staying map[uint64]bool
 	// leaving has the replicas that procedures are about to remove without a replacement.
@@ -89,8 +89,8 @@ func newNodeCheck(c *observed.Cluster, nodes []metasrv.NodeID, reserved map[meta
 		if err != nil {
 			return nil, err
 		}
-		k.stopping[uint64(id)] = s.State != metasrvpb.NodeState_NODE_STATE_DOWN
-		if name := s.Record.GetInfo().GetGroup(); name != "" && k.stopping[uint64(id)] {
+		k.stopping[uint64(id)] = true
+		if name := s.Record.GetInfo().GetGroup(); name != "" {
 			if k.groupSurvives[name], err = k.keepsWriter(name); err != nil {
 				return nil, err
 			}
@@ -123,7 +123,10 @@ func (k *nodeCheck) keepsWriter(name string) (bool, error) {
 // costFor returns what the stop means for region, or "" if it does no harm.
 func (k *nodeCheck) costFor(route *storagepb.RouteRecord, region *storagepb.RegionRecord) string {
 	c, left := k.cluster, uint32(0)
-	if !slices.ContainsFunc(region.Replicas, func(r *storagepb.ReplicaRecord) bool { return k.stopping[r.NodeId] && !c.HasStorageChanged(r) }) {
+	matters := func(r *storagepb.ReplicaRecord) bool { // a node that is down may still serve without a lease
+		return k.stopping[r.NodeId] && !c.HasStorageChanged(r) && (r.InSync || !c.Node(metasrv.NodeID(r.NodeId)).Down)
+	}
+	if !slices.ContainsFunc(region.Replicas, matters) {
 		return ""
 	}
 	leaderNode := observed.LeaderNode(region)
@@ -142,6 +145,9 @@ func (k *nodeCheck) costFor(route *storagepb.RouteRecord, region *storagepb.Regi
 		if cause := c.Fault(region, r).Cause; r.InSync && works && !k.leaving[r.ReplicaId] && (cause == 0 || cause == nodehealth.StorageSlow) {
 			left++
 		}
+	}
+	if count := uint32(len(region.Replicas)); route.Replicas > 0 && count > route.Replicas && procedure.OfTable(c.View, metasrv.TableID(route.TableId)) != 0 {
+		left -= min(left, count-route.Replicas) // its surplus is about to be removed
 	}
 	switch {
 	case left == 0:

@@ -9,7 +9,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-const recordKey = "stops"
+const recordKey = "stops/reserved"
 
 // Targets is a request that names nodes and members.
 type Targets interface {

@@ -10,7 +10,7 @@ import (
 // MinVersion is the command version that introduced STORE_TIMERS.
 const MinVersion = 5
 
-const recordKey = "timers"
+const recordKey = "timers/nodes"
 
 // NewApplier returns the applier of STORE_TIMERS.
 func NewApplier() state.Applier {

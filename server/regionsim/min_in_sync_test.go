@@ -118,22 +118,16 @@ func TestMinInSyncRefusesWritesAndServesReads(t *testing.T) {
 	})
 }
 
-// The leader is lost after both followers. They have every acknowledged write, which the scenario
-// goes on checking.
-func TestRecoveryWithMinInSyncLosesNoAcknowledgedWrite(t *testing.T) {
-	runShrinking(t, 3, noRepairs, func(t *testing.T, c *scenario) {
-		region := c.table("t", 1, 3, twoInSync)[0]
-		leader, followers, _ := c.roles(region)
-		c.bringDown(followers[0])
-		c.bringDown(followers[1])
-		leader.kill()
-		followers[0].start()
-		followers[1].start()
-		c.bringDown(leader)
-		if r := c.recoverRegion(region, true); !r.Recovered || r.NodeId != followers[1].id {
-			t.Fatal(r)
+func TestRollbackOfReplicasKeepsAnExplicitMinimum(t *testing.T) {
+	runScenario(t, 2, repairing, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 1)[0]
+		id := c.start(setReplicas("t", 3))
+		c.awaitReplicated([]uint64{region}, 2, 0)
+		c.alter("t", schema.SetMinInSync(2))
+		c.cancel(id)
+		if c.awaitEnd(id); c.minInSync(region) != 2 || len(c.layout(region).inSync) != 2 {
+			t.Errorf("the region is %+v, and needs %d", c.layout(region), c.minInSync(region))
 		}
-		c.awaitWrites(region)
 	})
 }
 

@@ -94,6 +94,7 @@ func TestReservedStopCountsAsDone(t *testing.T) {
 			t.Error("a new table depends on the reserved node")
 		}
 		c.dropTable("single")
+		c.wantRefused(remove(regions[0], 2), precondition("LAST_REPLICA"))
 		c.changeLeader()
 		c.eventually("the new leader knows the nodes", func() bool { return c.checkStop(1).Ok })
 		c.wantVerdict(reserveStop("b", 2), belowMinimum)
@@ -166,5 +167,16 @@ func TestStopKeepsAWriterOfEachGroup(t *testing.T) {
 		writer, follower := c.group()
 		c.wantVerdict(reserveStop("a", writer.id), "")
 		c.wantVerdict(reserveStop("b", follower.id), "would have no in-sync node")
+	})
+}
+
+func TestStopOfANodeThatServesWithoutMetasrvIsRefused(t *testing.T) {
+	runScenario(t, 1, noRepairs, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 1)[0]
+		time.Sleep(lease)
+		c.node(1).cutOff(true)
+		time.Sleep(2 * defaults.downAfter)
+		c.awaitAnyWrites(region)
+		c.wantVerdict(reserveStop("a", 1), "1 region would have no working in-sync replica")
 	})
 }

@@ -244,3 +244,23 @@ func TestTableWithUncleanFailoverIsRecoveredWithoutAnOperator(t *testing.T) {
 		c.awaitWrites(region)
 	})
 }
+
+// The newest survivor is not in sync, and opens its replica late.
+func TestRecoveryWaitsForAStartingNode(t *testing.T) {
+	runShrinking(t, 3, noRepairs, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 3, twoInSync)[0]
+		leader, followers, _ := c.roles(region)
+		c.bringDown(followers[0])
+		c.bringDown(followers[1])
+		c.bringDown(leader)
+		followers[0].start()
+		open := followers[1].restartClosed()
+		time.Sleep(lease)
+		if r := c.recoverRegion(region, true); !contains(r.Refusal, fmt.Sprintf("node %d may still serve it", followers[1].id)) {
+			t.Fatal(r)
+		}
+		open()
+		c.eventually("the region is recovered", func() bool { return c.recoverRegion(region, true).Recovered })
+		c.awaitWrites(region) // with every acknowledged write
+	})
+}

@@ -82,9 +82,10 @@ var (
 	tablesDesc           = newClusterMetricDesc("tables", "Tables.")
 	regionsDesc          = newClusterMetricDesc("regions", "Regions.")
 	unservedRegionsDesc  = newClusterMetricDesc("regions_unserved", "Regions that can't be written, while no other node can lead them.")
+	readOnlyRegionsDesc  = newClusterMetricDesc("regions_read_only", "Regions that refuse writes, because they are below their minimum of in-sync replicas.")
 	lostRegionsDesc      = newClusterMetricDesc("regions_lost", "Unserved regions of which no node has all rows.")
 	underReplicatedDesc  = newClusterMetricDesc("regions_short_of_replicas",
-		"Regions that can be written, and have fewer complete replicas on working nodes than their table wants.")
+		"Regions that are served, and have fewer complete replicas on working nodes than their table wants.")
 	waitingRegionsDesc = newClusterMetricDesc("regions_waiting_for_lease",
 		"Regions of nodes that are silent, or that lose regions, while a lease keeps other nodes from leading these regions.")
 	leaseEndDesc = newClusterMetricDesc("lease_wait_end_timestamp_seconds",
@@ -98,7 +99,7 @@ func (h *healthCache) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		clusterHealthDesc, memberFailuresDesc, datanodeFailuresDesc, problemsDesc, problemDesc, noticesDesc, memberSilentDesc,
 		nodesDesc, missingDatanodesDesc, tablesDesc, regionsDesc,
-		unservedRegionsDesc, lostRegionsDesc, underReplicatedDesc, waitingRegionsDesc, leaseEndDesc, proceduresDesc, stallDesc,
+		unservedRegionsDesc, readOnlyRegionsDesc, lostRegionsDesc, underReplicatedDesc, waitingRegionsDesc, leaseEndDesc, proceduresDesc, stallDesc,
 	} {
 		out <- d
 	}
@@ -149,6 +150,7 @@ func (f *clusterStats) collect(gauge func(desc *prometheus.Desc, value float64, 
 	gauge(tablesDesc, float64(f.totals.GetTables()))
 	gauge(regionsDesc, float64(f.totals.GetRegions()))
 	gauge(unservedRegionsDesc, float64(f.totals.GetUnservedRegions()))
+	gauge(readOnlyRegionsDesc, float64(f.totals.GetReadOnlyRegions()))
 	gauge(lostRegionsDesc, float64(f.totals.GetLostRegions()))
 	gauge(underReplicatedDesc, float64(f.totals.GetShortRegions()))
 	waiting, last := 0, f.collectedAt

@@ -1,7 +1,6 @@
 package monitor
 
 import (
-	"context"
 	"slices"
 	"time"
 
@@ -19,20 +18,20 @@ import (
 const maxCheckedDrains = 8
 
 // addRepairs adds the progress of repairs to resp, and whether the drain that it suggests can end.
-func addRepairs(ctx context.Context, t *member.Term, resp *metasrvpb.StatsResponse) {
+func addRepairs(t *member.Term, resp *metasrvpb.StatsResponse) {
 	resp.Repair = t.Moves.RepairProgress()
 	r := resp.ShortRemedy
 	suggestsDrain := r.GetStep() == metasrvpb.RegionStep_REGION_STEP_START_NODE || r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK
-	if suggestsDrain && t.Moves.DrainObstacle(ctx, metasrv.NodeID(r.NodeId)) != "" {
+	if suggestsDrain && t.Moves.DrainObstacle(metasrv.NodeID(r.NodeId)) != "" {
 		r.DrainBlocked = new(true)
 	}
 }
 
 // checkDrains removes the advice of drains that can't end from problems, and adds a notice for each
 // such drain that runs.
-func checkDrains(ctx context.Context, t *member.Term, problems []health.Problem) []health.Problem {
+func checkDrains(t *member.Term, problems []health.Problem) []health.Problem {
 	for i, p := range problems {
-		if node := p.AdvisedDrain(); node != 0 && t.Moves.DrainObstacle(ctx, node) != "" {
+		if node := p.AdvisedDrain(); node != 0 && t.Moves.DrainObstacle(node) != "" {
 			problems[i] = p.WithoutDrain()
 		}
 	}
@@ -41,7 +40,7 @@ func checkDrains(ctx context.Context, t *member.Term, problems []health.Problem)
 		return n.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_DRAINING
 	})
 	for _, n := range nodes[:min(len(nodes), maxCheckedDrains)] {
-		if obstacle := t.Moves.DrainObstacle(ctx, n.ID); obstacle != "" {
+		if obstacle := t.Moves.DrainObstacle(n.ID); obstacle != "" {
 			problems = append(problems, health.DrainBlocked(n.ID, obstacle))
 		}
 	}

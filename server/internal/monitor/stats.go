@@ -58,7 +58,7 @@ func (m *Monitor) ClusterStats(ctx context.Context, req *metasrvpb.StatsRequest)
 		resp.ReadOnlyRegions, resp.ReadOnlyRemedy = &unserved.ReadOnly, unserved.ForReadOnly.Best()
 	}
 	if t := m.member.Term(); t != nil {
-		addRepairs(ctx, t, resp)
+		addRepairs(t, resp)
 	}
 	if m.member.RequireLeader() == nil {
 		m.starts.regions.UpdateRegions(resp, time.Now())

@@ -50,7 +50,7 @@ func (m *Monitor) PlanStop(ctx context.Context, t *member.Term, targets stops.Ta
 	plan := StopPlan{Verdict: &metasrvpb.StopVerdict{}, Current: stops.Current(view, now)}
 	plan.Current.Stops = slices.DeleteFunc(plan.Current.Stops, func(s *storagepb.StopRecord) bool {
 		process := members[s.MemberId].processID
-		return process != 0 && process != s.ProcessId // the member has restarted
+		return process != 0 && s.ProcessId != 0 && process != s.ProcessId // the member has restarted
 	})
 	for _, s := range plan.Current.Stops {
 		plan.Verdict.Reservations = append(plan.Verdict.Reservations,
@@ -75,8 +75,10 @@ func (p *StopPlan) addNodes(ctx context.Context, t *member.Term, index *observed
 	for _, id := range nodes {
 		node, _ := heartbeat.Registration(index.View, id) // CheckNodes refuses an unknown node
 		p.Wanted = append(p.Wanted, &storagepb.StopRecord{NodeId: uint64(id), ProcessId: uint64(node.Incarnation)})
-		// Other stopping datanodes hand over even in maintenance mode.
-		if node.GroupWriter && halt.Kind != "" || node.KeepsLeases && halt.Kind == control.HaltQuarantine {
+		// A handover needs no failover. Datanodes without abilities are too old to ask for one.
+		record, _ := heartbeat.Node(index.View, id)
+		handsOver := len(record.GetInfo().GetAbilities()) > 0 && halt.Kind != control.HaltQuarantine
+		if halt.Kind != "" && (node.GroupWriter || node.KeepsLeases && !handsOver) {
 			p.Verdict.Reasons = append(p.Verdict.Reasons, fmt.Sprintf("no other node would take over from node %d, because %s", id, halt.Reason))
 		}
 	}
