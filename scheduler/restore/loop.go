@@ -67,7 +67,7 @@ func (l *Loop) Run(ctx context.Context) {
 	}
 	for pause := minRoundDelay; control.Pause(ctx, pause); {
 		began := time.Now()
-		changed, err := l.reconcileOnce(ctx, func(metasrv.TableID) bool { return false })
+		changed, err := l.reconcileOnce(ctx, nil)
 		if err == nil && !l.renamedCacheValid.Swap(true) {
 			if err = l.refreshRenamedTables(l.View()); err != nil {
 				l.renamedCacheValid.Store(false)
@@ -124,8 +124,8 @@ func (l *Loop) areTableNamesReserved() bool {
 func (l *Loop) OrphanedTableCount() uint64 { return l.orphanedTables.Load() }
 
 // reconcileOnce runs one reconciliation round, and reports whether anything has changed or is about
-// to. acceptsLoss reports whether an operator has accepted data loss for a table.
-func (l *Loop) reconcileOnce(ctx context.Context, acceptsLoss func(metasrv.TableID) bool) (busy bool, err error) {
+// to. loss is nil unless an operator has accepted data loss.
+func (l *Loop) reconcileOnce(ctx context.Context, loss *acceptedLoss) (busy bool, err error) {
 	select {
 	case l.roundLock <- struct{}{}:
 		defer func() { <-l.roundLock }()
@@ -169,7 +169,10 @@ func (l *Loop) reconcileOnce(ctx context.Context, acceptsLoss func(metasrv.Table
 	if s == nil {
 		return false, nil
 	}
-	changed, err := l.proposeAll(ctx, s.buildCommands(findings, acceptsLoss))
+	if loss != nil && s.awaitsLiveNode && now.Before(loss.liveNodesDeadline) {
+		busy, loss = true, nil
+	}
+	changed, err := l.proposeAll(ctx, s.buildCommands(findings, loss))
 	return busy || changed, err
 }
 
@@ -224,7 +227,7 @@ func (l *Loop) inspectTables(ctx context.Context, view state.View, now time.Time
 
 // buildCommands batches the changes in findings into RestoreTables commands. Higher table ids come
 // first, so that the newest table wins a name conflict.
-func (s *inventoryScan) buildCommands(findings map[metasrv.TableID]*tableInspection, acceptsLoss func(metasrv.TableID) bool) []*storagepb.RestoreTables {
+func (s *inventoryScan) buildCommands(findings map[metasrv.TableID]*tableInspection, loss *acceptedLoss) []*storagepb.RestoreTables {
 	last, size := &storagepb.RestoreTables{}, 0
 	commands := []*storagepb.RestoreTables{last}
 	for _, id := range slices.Backward(slices.Sorted(maps.Keys(findings))) {
@@ -233,7 +236,7 @@ func (s *inventoryScan) buildCommands(findings map[metasrv.TableID]*tableInspect
 			commands[0].MaxTableId = max(commands[0].MaxTableId, uint64(id))
 		}
 		change := f.change
-		if f.forcedChange != nil && len(f.nodesToAsk) == 0 && acceptsLoss(id) {
+		if f.forcedChange != nil && len(f.nodesToAsk) == 0 && loss.covers(id) {
 			change = f.forcedChange
 		}
 		if change == nil {
@@ -299,54 +302,6 @@ func (l *Loop) shortLeasesEnd() time.Time {
 		return reported
 	}
 	return due
-}
-
-// AcceptDataLoss stops waiting for unreported replicas, and discards the replicas of tables that
-// can't be adopted. If tables is empty, it applies to all tables and groups. It first waits for the
-// reports of all running datanodes.
-func (l *Loop) AcceptDataLoss(ctx context.Context, tables []metasrv.TableID) error {
-	if state.RestoredAt(l.View()) == 0 {
-		return nil
-	}
-	if end := l.Tracker.InheritedLeaseExpiry(); end.After(l.shortLeasesEnd()) && time.Now().Before(end) {
-		return metasrv.ErrReplicaLeads.With("a silent datanode may write under a lease from before the restore for another %s: try again then",
-			time.Until(end).Round(time.Second))
-	}
-	if !control.Pause(ctx, time.Until(l.shortLeasesEnd())) {
-		return context.Cause(ctx)
-	}
-	// Detach from the caller's context. In a large cluster the rounds outlast the caller's
-	// deadline, and would otherwise start over with each retry.
-	ctx, cancel := context.WithTimeout(l.Context(), acceptDataLossTimeout)
-	defer cancel()
-	// First reconcile without data loss until nothing changes, because each round may find more
-	// replicas. Only then accept the loss.
-	for _, acceptsLoss := range []func(metasrv.TableID) bool{
-		func(metasrv.TableID) bool { return false },
-		func(id metasrv.TableID) bool { return len(tables) == 0 || slices.Contains(tables, id) },
-	} {
-		for {
-			busy, err := l.reconcileOnce(ctx, acceptsLoss)
-			if err != nil {
-				return err
-			}
-			if !busy {
-				break
-			}
-			if !control.Pause(ctx, minRoundDelay) {
-				return context.Cause(ctx)
-			}
-		}
-	}
-	if len(tables) > 0 {
-		return nil
-	}
-	return l.forEachRestoredGroup(l.View(), true, func(g *storagepb.GroupRecord, plan heartbeat.GroupPlan) error {
-		if plan.Elect == 0 {
-			return nil
-		}
-		return l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CHANGE_GROUP, plan.Command(g))
-	})
 }
 
 // forEachRestoredGroup calls f with the writer election plan of each datanode group that awaits

@@ -32,8 +32,8 @@ type inventoryScan struct {
 	// node without a final report.
 	waitingGroups map[string]bool
 	// awaitsInventory is true if a running datanode with region leases has sent no final report
-	// yet.
-	awaitsInventory bool
+	// yet. awaitsLiveNode is true if such a node still sends heartbeats.
+	awaitsInventory, awaitsLiveNode bool
 	// nodesByTable maps each table that needs inspection to the datanodes that report it.
 	nodesByTable map[metasrv.TableID][]metasrv.NodeID
 }
@@ -105,6 +105,7 @@ func newInventoryScan(view state.View, t *heartbeat.Tracker, now time.Time) (*in
 		case n.usesLeases:
 			s.silentNodes = append(s.silentNodes, status.ID)
 			s.awaitsInventory = s.awaitsInventory || status.Heard
+			s.awaitsLiveNode = s.awaitsLiveNode || status.State == metasrvpb.NodeState_NODE_STATE_LIVE
 		case n.group != "":
 			s.waitingGroups[n.group] = true
 		}

@@ -317,6 +317,28 @@ func TestRestoreAdoptsLaterTables(t *testing.T) {
 	})
 }
 
+// A node that has just reconnected sends its final report some heartbeats later. Its rows must not
+// be given up meanwhile.
+func TestAcceptedLossWaitsForAReconnectedNode(t *testing.T) {
+	runShrinking(t, 3, noRepairs, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		leader, followers, _ := c.roles(region)
+		backup := c.backUp()
+		c.fallBehind(region, followers[0])
+		c.awaitWrites(region)
+		followers[1].kill()
+		c.restoreFrom(backup)
+		followers[0].change(func() { followers[0].stalled = false })
+		time.Sleep(time.Minute)
+		c.net.Cut(leader.addr())
+		c.net.Heal(leader.addr())
+		time.Sleep(interval)
+		if c.confirm(true); c.leaderOf(region) != leader {
+			t.Error("the replica with all rows is not elected")
+		}
+	})
+}
+
 // A later table comes back after its name was taken.
 func TestLateTableGetsAnotherName(t *testing.T) {
 	runScenario(t, 1, noRepairs, func(t *testing.T, c *scenario) {
