@@ -49,6 +49,9 @@ func TestCreateErrors(t *testing.T) {
 	if _, err := s.db.Exec("CREATE TABLE t (k INT PRIMARY KEY) COMMENT 'replicas=2'"); code(err) != 1005 {
 		t.Errorf("two replicas on one datanode: %v", err)
 	}
+	if _, err := s.db.Exec("CREATE TABLE t (k INT PRIMARY KEY) COMMENT 'min_in_sync_replicas=2'"); code(err) != 1005 {
+		t.Errorf("two in-sync replicas on one datanode: %v", err)
+	}
 	s.exec("CREATE TABLE t (k INT PRIMARY KEY)")
 	if _, err := s.db.Exec("CREATE TABLE t (k INT PRIMARY KEY)"); code(err) != 1050 {
 		t.Errorf("existing table: %v", err)

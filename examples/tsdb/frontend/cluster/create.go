@@ -32,7 +32,9 @@ func (c *Cluster) CreateTable(ctx context.Context, t *NewTable) error {
 		resp, err := node.CreateRegion(ctx, createRegionRequest(route, request))
 		return &datanodepb.CreateReplicaResponse{Incarnation: resp.GetIncarnation()}, err
 	}
-	request := &metasrvpb.CreateRequest{TableName: tableNameProto(t.Name), PartitionRule: t.Rule, Schema: t.Schema, Replicas: t.Replicas}
+	request := &metasrvpb.CreateRequest{
+		TableName: tableNameProto(t.Name), PartitionRule: t.Rule, Schema: t.Schema, Replicas: t.Replicas, MinInSyncReplicas: t.MinInSyncReplicas,
+	}
 	if err := c.kit.CreateTableWithOptions(ctx, request, create, options); err != nil {
 		return fmt.Errorf("create table %s: %w", t.Name, toReadableError(err))
 	}

@@ -5,9 +5,8 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // Table is a snapshot of a table's definition. Callers must not modify it.
@@ -38,6 +37,8 @@ type NewTable struct {
 	Rule *metasrvpb.PartitionRule
 	// Replicas is the number of replicas of each region. 0 means the default of the cluster.
 	Replicas uint32
+	// MinInSyncReplicas is the number of in-sync replicas that a write needs. 0 means the default.
+	MinInSyncReplicas uint32
 }
 
 // Insert holds rows to write to one table. Each row has one value per schema column, in the storage

@@ -14,6 +14,7 @@ import (
 // These patterns match the options in a table comment, as in COMMENT 'replicas=2, time_index=ts'.
 var (
 	replicasOptionPattern  = regexp.MustCompile(`(?:^|[\s,;])replicas=(\d+)(?:$|[\s,;])`)
+	minInSyncOptionPattern = regexp.MustCompile(`(?:^|[\s,;])min_in_sync_replicas=(\d+)(?:$|[\s,;])`)
 	timeIndexOptionPattern = regexp.MustCompile(`(?:^|[\s,;])time_index=([^\s,;]+)(?:$|[\s,;])`)
 )
 
@@ -37,6 +38,7 @@ func checkOptionSpelling(comment string) error {
 			valid     *regexp.Regexp
 		}{
 			{"replicas", "replicas=N", replicasOptionPattern},
+			{"mininsyncreplicas", "min_in_sync_replicas=N", minInSyncOptionPattern},
 			{"timeindex", "time_index=column", timeIndexOptionPattern},
 			{"mergemode", "merge_mode=last_row or merge_mode=last_non_null", mergeOptionPattern},
 			{tableschema.OptionTTL, "ttl=7d", ttlOptionPattern},
@@ -93,14 +95,15 @@ func timeIndexColumnName(s *metasrvpb.TableSchema, comment string) (string, erro
 	return times[0], nil
 }
 
-func parseReplicasOption(comment string) (uint32, error) {
-	m := replicasOptionPattern.FindStringSubmatch(comment)
+// parseCountOption returns the positive number that pattern finds in comment, or 0 if there is none.
+func parseCountOption(comment, name string, pattern *regexp.Regexp) (uint32, error) {
+	m := pattern.FindStringSubmatch(comment)
 	if m == nil {
 		return 0, nil
 	}
 	n, err := strconv.ParseUint(m[1], 10, 32)
 	if err != nil || n == 0 {
-		return 0, sqlError(mysql.ERWrongArguments, "HY000", "replicas=%s: it must be at least 1", m[1])
+		return 0, sqlError(mysql.ERWrongArguments, "HY000", "%s=%s: it must be at least 1", name, m[1])
 	}
 	return uint32(n), nil
 }

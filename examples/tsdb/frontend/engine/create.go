@@ -96,11 +96,15 @@ func (d *database) newTable(
 	if err := checkOptionSpelling(clause.Comment); err != nil {
 		return nil, err
 	}
-	replicas, err := parseReplicasOption(clause.Comment)
+	replicas, err := parseCountOption(clause.Comment, "replicas", replicasOptionPattern)
 	if err != nil {
 		return nil, err
 	}
-	return &cluster.NewTable{Name: d.store.Name(d.name, name), Schema: s, Rule: rule, Replicas: replicas}, nil
+	minInSync, err := parseCountOption(clause.Comment, "min_in_sync_replicas", minInSyncOptionPattern)
+	if err != nil {
+		return nil, err
+	}
+	return &cluster.NewTable{Name: d.store.Name(d.name, name), Schema: s, Rule: rule, Replicas: replicas, MinInSyncReplicas: minInSync}, nil
 }
 
 func tableSchema(schema sql.PrimaryKeySchema, clause createTableOptions) (*metasrvpb.TableSchema, error) {

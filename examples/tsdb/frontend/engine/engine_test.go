@@ -205,6 +205,7 @@ var refusals = []struct {
 	{"CREATE TABLE x (k INT) COMMENT 'mine, replicas:3'", 1210, `"replicas:3"`},
 	{"CREATE TABLE x (k INT) COMMENT 'replicas = 3'", 1210, `"replicas = 3"`},
 	{"CREATE TABLE x (k INT) COMMENT 'Replicas=3'", 1210, `"Replicas=3"`},
+	{"CREATE TABLE x (k INT) COMMENT 'min-in-sync-replicas=2'", 1210, "write min_in_sync_replicas=N"},
 	{"CREATE TABLE x (k INT) COMMENT 'replicas=two'", 1210, `"replicas=two"`},
 	{"CREATE TABLE x (k INT) COMMENT 'replicas=2 timeindex=k'", 1210, "write time_index=column"},
 	{"CREATE TABLE x (k INT) COMMENT 'time_index=k'", 1054, "time_index=k"},

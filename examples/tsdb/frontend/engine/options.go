@@ -36,7 +36,7 @@ func commentChanges(t *cluster.Table, comment string) ([]*metasrvpb.TableChange,
 	for _, fixed := range []struct {
 		name    string
 		pattern *regexp.Regexp
-	}{{"replicas", replicasOptionPattern}, {"time_index", timeIndexOptionPattern}} {
+	}{{"replicas", replicasOptionPattern}, {"min_in_sync_replicas", minInSyncOptionPattern}, {"time_index", timeIndexOptionPattern}} {
 		was, is := fixed.pattern.FindStringSubmatch(currentComment(t)), fixed.pattern.FindStringSubmatch(comment)
 		switch {
 		case is != nil && (was == nil || was[1] != is[1]):
