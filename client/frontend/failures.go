@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -90,7 +91,8 @@ func (r *Request) Attempt(region metasrv.RegionID, to client.Endpoint, send func
 	l.mu.Unlock()
 	err := send()
 	l.recordError(region, to, err)
-	failed := err != nil && isTransient(err)
+	// metasrv knows of a region below its minimum, and would wrongly suspect the leader's network.
+	failed := err != nil && isTransient(err) && !isBelowMinInSync(err)
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -103,6 +105,16 @@ func (r *Request) Attempt(region metasrv.RegionID, to client.Endpoint, send func
 		delete(l.failed, region)
 	}
 	return err
+}
+
+// isBelowMinInSync reports whether err has the reason of ErrTooFewInSync, in any engine's domain.
+func isBelowMinInSync(err error) bool {
+	for _, detail := range status.Convert(datanode.ToGRPC(err)).Details() {
+		if info, ok := detail.(*errdetails.ErrorInfo); ok {
+			return info.GetReason() == metasrv.ErrTooFewInSync.Reason
+		}
+	}
+	return false
 }
 
 // RecordError notes if a gRPC connection broke during a request to a region. So metasrv can name a

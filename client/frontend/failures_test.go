@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode"
 )
 
 func TestHowLongARegionHasFailed(t *testing.T) {
@@ -26,6 +27,7 @@ func TestHowLongARegionHasFailed(t *testing.T) {
 		"a read succeeds in between": {[]request{timeout, {isRead: true}, timeout}, 19 * time.Second},
 		"a write succeeds":           {[]request{timeout, {}}, 0},
 		"a write is refused":         {[]request{timeout, {err: metasrv.ErrInvalidArgument}}, 0},
+		"too few are in sync":        {[]request{timeout, {err: datanode.ToGRPC(metasrv.ErrTooFewInSync)}}, 0},
 		"failures far apart":         {[]request{timeout, {25 * time.Second, time.Second, false, io.EOF}}, time.Second},
 		"the caller cancels":         {[]request{{takes: time.Millisecond, err: context.Canceled}}, 0},
 	} {

@@ -119,7 +119,13 @@ func (a *app) awaitStopVerdict(ctx context.Context, q *stopQuestion) (*metasrvpb
 		if verdict.GetOk() || err != nil && !transient || !time.Now().Before(end) {
 			return verdict, err
 		}
-		if reason := cmp.Or(strings.Join(verdict.GetReasons(), "; "), "no metasrv leader responds"); reason != said {
+		reason := cmp.Or(strings.Join(verdict.GetReasons(), "; "), "no metasrv leader responds")
+		for _, r := range verdict.GetReservations() {
+			if r.NodeId != 0 && len(q.nodes) > 0 {
+				reason += fmt.Sprintf("; %s has reserved the stop of node %d", r.Holder, r.NodeId)
+			}
+		}
+		if reason != said {
 			a.err.Printf("waiting: %s\n", reason)
 			said = reason
 		}

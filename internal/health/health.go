@@ -31,7 +31,7 @@ type Status struct {
 	// MemberFailures is the number of further voter failures that the cluster tolerates without
 	// losing quorum.
 	MemberFailures int `json:"memberFailures"`
-	// DatanodeFailures is how many more datanodes may fail before a region has no complete replica.
+	// DatanodeFailures is how many more datanodes may fail before a region can't be written.
 	// It is nil if there are no regions, or if the number is unknown.
 	DatanodeFailures *uint32 `json:"datanodeFailures,omitempty"`
 	// Problems are messages for operators. Each one names the command or the step that fixes it.

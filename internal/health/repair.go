@@ -97,5 +97,6 @@ func MinInSyncNotApplied(tables uint64, minimum uint32, first metasrv.TableName,
 func NoSpareReplica(tables uint64, minimum uint32, first metasrv.TableName) Problem {
 	return notice("no_spare_replica", "writes to %s need all replicas, so they stop whenever a datanode does", plural(tables, "table")).
 		suchAs(subject{subjectTable, first.String()}).
-		run("Add replicas", fmt.Sprintf("metactl table set-replicas %s %d", first, minimum+1))
+		run("Add replicas", fmt.Sprintf("metactl table set-replicas %s %d", first, minimum+1)).
+		inspect("Or accept writes with fewer copies", fmt.Sprintf("metactl config set min-in-sync-replicas %d", min(2, minimum-1)))
 }

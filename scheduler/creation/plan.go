@@ -76,6 +76,9 @@ func (l *Loop) Plan(
 		}
 		return countByNode(placed, perReplica), err
 	})
+	if errors.Is(err, metasrv.ErrTooFewDatanodes) && len(replicaCounts) > 1 {
+		err = fmt.Errorf("%w (the table needs that many because of min-in-sync-replicas)", err)
+	}
 	if err != nil && len(unreachable) > 0 {
 		err = fmt.Errorf("%w (left out, because they failed, or the caller can't reach them: %s)", err, strings.Trim(fmt.Sprint(unreachable), "[]"))
 	}

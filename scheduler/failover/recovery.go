@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -72,8 +73,11 @@ func planRecovery(c *observed.Cluster, region *storagepb.RegionRecord) recovery 
 	case failing != 0:
 		return refuseRecovery(id, "node %d may have more rows, but its disk takes no writes. Repair that disk, or stop the node to give them up", failing)
 	case newest.Replica == 0:
-		refused := refuseRecovery(id, "no running datanode has a usable replica; see: metactl region get %s. To give up all its rows, add --recreate-empty",
-			metasrv.RegionID(id))
+		advice := "see: metactl region get " + metasrv.RegionID(id).String()
+		if missing := outcome.MissingNodeIds; len(missing) > 0 {
+			advice = "to keep its rows, start node " + strings.ReplaceAll(strings.Trim(fmt.Sprint(missing), "[]"), " ", " or ") + " with its data folder"
+		}
+		refused := refuseRecovery(id, "no running datanode has a usable replica; %s. To give up all its rows, add --recreate-empty", advice)
 		refused.noSurvivor = true
 		return refused
 	}

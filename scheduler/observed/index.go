@@ -56,13 +56,13 @@ func (p *Counter) copyIndex(ctx context.Context) (*Index, error) {
 }
 
 // Totals returns the number of regions in PUBLIC tables, and the minimum replica count among them.
-// The minimum is -1 if there are no regions.
+// The replicas that each write needs count as one. The minimum is -1 if there are no regions.
 func (x *Index) Totals() (regions uint64, minReplicas int) {
 	minReplicas = -1
 	x.tables.Scan(func(id metasrv.TableID, table routeSummary) bool {
 		if !x.nonPublic[id] && table.regions > 0 {
 			regions += uint64(table.regions)
-			minReplicas = minIgnoringUnknown(minReplicas, int(table.minReplicas))
+			minReplicas = minIgnoringUnknown(minReplicas, failuresToStopWrites(int(table.minReplicas), uint32(table.minInSync)))
 		}
 		return true
 	})

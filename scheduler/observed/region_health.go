@@ -15,6 +15,7 @@ type RegionHealthCounter struct {
 	Regions, Lost uint64
 	// Short is the number of under-replicated regions that are not counted in Regions. Fewest is
 	// the minimum number of available in-sync replicas of any region, or -1 if no region was added.
+	// The replicas that each write needs count as one.
 	Short  uint64
 	Fewest int
 	// ForLost, ForWaiting and ForShort hold the suggested operator actions for lost, otherwise
@@ -45,7 +46,7 @@ func (u *RegionHealthCounter) Add(route *storagepb.RouteRecord) {
 	wanted := int(router.ReplicationFactor(route))
 	for _, region := range route.GetRegions() {
 		complete := u.countAvailableInSync(region)
-		u.Fewest = minIgnoringUnknown(u.Fewest, complete)
+		u.Fewest = minIgnoringUnknown(u.Fewest, failuresToStopWrites(complete, route.GetMinInSyncReplicas()))
 		leader := Replica(region, region.GetLeaderReplicaId())
 		if leader != nil && u.canLead(region, leader) || u.hasSuccessor(route, region) {
 			if complete < wanted {
@@ -77,6 +78,11 @@ func (u *RegionHealthCounter) Add(route *storagepb.RouteRecord) {
 // tables, but can't distort Fewest: a region never has fewer replicas than available replicas.
 func (u *RegionHealthCounter) AddHealthyTables(minReplicas int) {
 	u.Fewest = minIgnoringUnknown(u.Fewest, minReplicas)
+}
+
+// failuresToStopWrites returns how many of a region's in-sync replicas must fail to stop its writes.
+func failuresToStopWrites(inSync int, minInSync uint32) int {
+	return max(0, inSync+1-int(max(1, minInSync)))
 }
 
 // minIgnoringUnknown returns the smaller of a and b, ignoring a value of -1 (unknown).

@@ -258,6 +258,11 @@ func (f *fault) unseenOldDisk() {
 func (f *fault) purgeLater(name string, table uint64) {
 	f.pause(quietPeriod)
 	f.requestDeletion(table, maxSimulatedTime)
+	f.mu.Lock()
+	for _, g := range f.regions {
+		g.lossAccepted = g.lossAccepted || g.table == table
+	}
+	f.mu.Unlock()
 	f.ask("drop table "+name, func(ctx context.Context, _ metasrvpb.ClusterClient) error {
 		_, err := f.operator.Router().Delete(ctx, &metasrvpb.DeleteRequest{TableName: clienttest.TableName(name), TableId: table, Purge: true})
 		return err

@@ -93,8 +93,10 @@ func TestMinInSyncRefusesWritesAndServesReads(t *testing.T) {
 	runShrinking(t, 3, noRepairs, func(t *testing.T, c *scenario) {
 		region := c.table("t", 1, 0, twoInSync)[0]
 		leader, followers, _ := c.roles(region)
+		c.eventually("one datanode may fail", func() bool { return contains(c.healthStatus().String(), "1 more datanode may fail") })
 		c.bringDown(followers[0])
 		c.awaitWrites(region)
+		c.eventually("no datanode may fail", func() bool { return *c.healthStatus().DatanodeFailures == 0 })
 		followers[1].kill()
 		time.Sleep(writePause)
 		before := c.writes(region)

@@ -102,6 +102,7 @@ func TestLargerZoneFailsOverIfAllowed(t *testing.T) {
 		c.awaitStatus(`the loss of zone "a" would stop failover`, "metactl config set zone-failover on")
 		c.bringDown(c.nodes[:2]...)
 		c.wantKeepsLeading(regions, c.node(1))
+		c.awaitStatus(`if zone "a" is lost`, "metactl config set zone-failover on")
 		c.configure(&metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_ZoneFailover{ZoneFailover: true}})
 		c.awaitWrites(regions...)
 		c.node(1).start()

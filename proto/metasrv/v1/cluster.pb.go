@@ -2350,8 +2350,8 @@ type StatsResponse struct {
 	// Regions with fewer complete replicas on working nodes than their table wants.
 	// Unserved regions are not counted.
 	ShortRegions uint64 `protobuf:"varint,23,opt,name=short_regions,json=shortRegions,proto3" json:"short_regions,omitempty"`
-	// How many more datanodes may fail before a region has no complete replica. Absent if there are no
-	// regions.
+	// How many more datanodes may fail before a region has too few in-sync replicas for a write.
+	// Absent if there are no regions.
 	DatanodeFailures *uint32 `protobuf:"varint,24,opt,name=datanode_failures,json=datanodeFailures,proto3,oneof" json:"datanode_failures,omitempty"`
 	// The remedies that fix the most lost regions, other unserved regions, and under-replicated
 	// regions. Absent if there are no such regions.

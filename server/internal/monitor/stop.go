@@ -34,7 +34,7 @@ type StopPlan struct {
 // PlanStop finds what the stop of targets would cost, on top of the reserved stops.
 func (m *Monitor) PlanStop(ctx context.Context, t *member.Term, targets stops.Targets) (StopPlan, error) {
 	if n := len(targets.GetNodeIds()) + len(targets.GetMemberIds()); n == 0 || n > maxStopTargets {
-		return StopPlan{}, metasrv.InvalidArgument("node_ids", "and member_ids have %d entries, but must have 1 to %d", n, maxStopTargets)
+		return StopPlan{}, metasrv.InvalidArgument("node_ids", "must name 1 to %d nodes and members together with member_ids, not %d", maxStopTargets, n)
 	}
 	view, leave, err := m.member.BeginLeaderScan(ctx, nil)
 	if err != nil {
