@@ -55,8 +55,8 @@ func (p *pauseDetector) Tick() (delay time.Duration) {
 	return delay
 }
 
-// detectPause records a pause if the last tick is more than pauseThreshold ago. It joins pauses that
-// are too close for each node to be heard between them. p.mu is held.
+// detectPause records a pause if the last tick is more than pauseThreshold ago. It joins pauses
+// that are too close for each node to be heard between them. p.mu is held.
 func (p *pauseDetector) detectPause() {
 	now := time.Now()
 	if p.lastTick.IsZero() || now.Sub(p.lastTick) <= pauseThreshold*time.Duration(p.pacer.cfg.slowdown()) {

@@ -47,8 +47,8 @@ func (r regionChange) addReplica(cmd *storagepb.AddReplica) error {
 	return nil
 }
 
-// recreate replaces all replicas by a learner, and begins a handover to it. Its node creates it like
-// any learner, and failover then completes the handover.
+// recreate replaces all replicas by a learner, and begins a handover to it. Its node creates it
+// like any learner, and failover then completes the handover.
 func (r regionChange) recreate(cmd *storagepb.AddReplica) error {
 	if err := r.checkLeaderUsesLeases(); err != nil {
 		return err

@@ -135,8 +135,8 @@ func announceConfigs(route *storagepb.RouteRecord) {
 	}
 }
 
-// fitReplicasAndMinInSync keeps the minimum of route within its replication factor, which a rollback
-// may have lowered. An explicit minimum wins.
+// fitReplicasAndMinInSync keeps the minimum of route within its replication factor, which a
+// rollback may have lowered. An explicit minimum wins.
 func fitReplicasAndMinInSync(route *storagepb.RouteRecord) {
 	switch {
 	case route.MinInSyncReplicas <= route.Replicas:
@@ -170,8 +170,8 @@ func (a *applier) planDefault(v state.View, id metasrv.TableID) (*storagepb.Rout
 	return route, nil
 }
 
-// NeedsMinInSyncDefault reports whether APPLY_MIN_IN_SYNC_DEFAULT would change a table. It returns a
-// *metasrv.Error if the table lacks the default, but can't get it now.
+// NeedsMinInSyncDefault reports whether APPLY_MIN_IN_SYNC_DEFAULT would change a table. It returns
+// a *metasrv.Error if the table lacks the default, but can't get it now.
 func NeedsMinInSyncDefault(v state.View, registered NodeLookupFunc, id metasrv.TableID) (bool, error) {
 	route, err := (&applier{registered: registered}).planDefault(v, id)
 	return route != nil, err

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// The partners of a node are the nodes with which it shares regions. They take over its leaders, and
-// are the sources of its repair. DESIGN.md explains why each node gets many.
+// The partners of a node are the nodes with which it shares regions. They take over its leaders,
+// and are the sources of its repair. DESIGN.md explains why each node gets many.
 
 const (
 	// maxJitter is the score of 2.5 % of load.
@@ -36,8 +36,8 @@ func pairOf(a, b *node) uint64 {
 	return uint64(min(a.index, b.index))<<32 | uint64(max(a.index, b.index))
 }
 
-// add adds delta to the pairs of replica i with the others of region. It returns by how much the sum
-// of the squared counts has grown.
+// add adds delta to the pairs of replica i with the others of region. It returns by how much the
+// sum of the squared counts has grown.
 func (c pairCounts) add(region []*node, i, delta int) (growth int) {
 	for k, other := range region {
 		if k != i {
@@ -57,7 +57,8 @@ func (c pairCounts) swap(a []*node, i int, b []*node, k int) int {
 }
 
 // spreadPartners exchanges replicas between regions, so that each node shares its regions evenly
-// with many others. It changes neither a node's number of replicas nor how widely a region is spread.
+// with many others. It changes neither a node's number of replicas nor how widely a region is
+// spread.
 func (t *tablePlacement) spreadPartners(random *rand.Rand) {
 	if t.replicas < 2 || len(t.nodes) <= t.replicas+1 || len(t.regions) < 2 {
 		return

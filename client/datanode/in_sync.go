@@ -55,8 +55,8 @@ func isExcluded(r *metasrvpb.ReplicaConfig, advice *metasrvpb.HealthAdvice) bool
 	return slices.Contains(advice.GetExcludedNodeIds(), r.GetPeer().GetId()) || slices.Contains(advice.GetExcludedReplicaIds(), r.GetReplicaId())
 }
 
-// isDispensable reports whether all other followers are in sync and not excluded, and are enough for
-// writes. It is false for a learner, which must join to finish its procedure. l.mu is held.
+// isDispensable reports whether all other followers are in sync and not excluded, and are enough
+// for writes. It is false for a learner, which must join to finish its procedure. l.mu is held.
 func (f *Follower) isDispensable(advice *metasrvpb.HealthAdvice) bool {
 	remaining := uint32(1)
 	for _, other := range f.l.followers {

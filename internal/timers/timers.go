@@ -67,9 +67,9 @@ func (s *Set) Load(v state.View) error {
 	return nil
 }
 
-// Update records how long a condition has lasted in this term, and returns how long it has lasted in
-// all terms. Earlier terms count only if they had the same fingerprint. Call Update at least once a
-// minute while the condition lasts.
+// Update records how long a condition has lasted in this term, and returns how long it has lasted
+// in all terms. Earlier terms count only if they had the same fingerprint. Call Update at least
+// once a minute while the condition lasts.
 func (s *Set) Update(key Key, fingerprint uint64, inTerm time.Duration) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()

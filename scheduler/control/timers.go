@@ -51,8 +51,10 @@ func (t *Term) storeTimers(ctx context.Context) {
 // hasDeadlines reports whether a retention or a reserved stop waits for the leader time.
 func (t *Term) hasDeadlines() bool {
 	view := t.View()
-	for range catalog.RetainedIDs(view, 0, math.MaxUint64-1) {
-		return true
+	for _, err := range catalog.RetainedIDs(view, 0, math.MaxUint64-1) {
+		if err == nil { // the loop that purges tables reports errors
+			return true
+		}
 	}
 	return len(stops.Current(view, t.Now()).Stops) > 0
 }

@@ -20,8 +20,8 @@ const (
 	defaultsBatchDelay = 100 * time.Millisecond
 )
 
-// ApplyMinInSyncDefault gives existing tables the cluster's minimum of in-sync replicas, until ctx is
-// cancelled.
+// ApplyMinInSyncDefault gives existing tables the cluster's minimum of in-sync replicas, until ctx
+// is cancelled.
 func (l *Loop) ApplyMinInSyncDefault(ctx context.Context) {
 	var applied uint32
 	var nextPass time.Time
@@ -46,7 +46,10 @@ func (l *Loop) applyDefault(ctx context.Context, clusterDefault uint32) error {
 	}
 	const kind = storagepb.CommandKind_COMMAND_KIND_APPLY_MIN_IN_SYNC_DEFAULT
 	batch, regions := &storagepb.ApplyMinInSyncDefault{}, 0
-	for stored := range index.RoutesWithoutDefault(clusterDefault) {
+	for stored, err := range index.RoutesWithoutDefault(clusterDefault) {
+		if err != nil {
+			return err
+		}
 		// The health status names the tables that can't get it.
 		if needed, _ := router.NeedsMinInSyncDefault(index.View, heartbeat.Registration, stored.Table); needed {
 			batch.TableIds, regions = append(batch.TableIds, uint64(stored.Table)), regions+stored.Regions()

@@ -67,8 +67,8 @@ type silentNode struct {
 	silence time.Duration
 }
 
-// fullestWindow sorts nodes by their silence, and returns the longest range whose silences differ by
-// at most span.
+// fullestWindow sorts nodes by their silence, and returns the longest range whose silences differ
+// by at most span.
 func fullestWindow(nodes []silentNode, span time.Duration) (from, to int) {
 	slices.SortFunc(nodes, func(a, b silentNode) int { return cmp.Compare(a.silence, b.silence) })
 	first := 0

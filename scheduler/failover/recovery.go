@@ -87,8 +87,8 @@ func planRecovery(c *observed.Cluster, region *storagepb.RegionRecord) recovery 
 	}}}
 }
 
-// mayReportSoon reports whether the node of r is neither down nor has had the time to list r. Even a
-// replica that is not in sync may be the newest survivor.
+// mayReportSoon reports whether the node of r is neither down nor has had the time to list r. Even
+// a replica that is not in sync may be the newest survivor.
 func mayReportSoon(c *observed.Cluster, r *storagepb.ReplicaRecord, reported bool) bool {
 	if found := c.Condition(r); found != router.Reachable {
 		return found.MayReturnSoon()

@@ -118,7 +118,8 @@ type throttledError string
 func (e throttledError) Error() string { return string(e) }
 func (throttledError) Unwrap() error   { return scheduler.ErrBusy }
 
-// chooseTarget is clusterSnapshot.chooseTarget within the ceilings for repairs, or for drains if r is nil.
+// chooseTarget is clusterSnapshot.chooseTarget within the ceilings for repairs, or for drains if r
+// is nil.
 func (r *repairRequest) chooseTarget(obs *clusterSnapshot, region *storagepb.RegionRecord, request scheduler.AddReplicaRequest) (to uint64, err error) {
 	if r == nil {
 		request.Ceiling = obs.drainCeiling(region, request.Leaves)

@@ -12,8 +12,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/internal/clustertest"
 )
 
-// A repair that waits for the copy budget must keep its place between scans. Otherwise a drain would
-// take every copy that becomes free.
+// A repair that waits for the copy budget must keep its place between scans. Otherwise a drain
+// would take every copy that becomes free.
 func TestWaitingRepairKeepsItsPlace(t *testing.T) {
 	c, d := start(t)
 	id := c.CreateTable("a", 1, 1, 2)

@@ -48,8 +48,8 @@ func (c *drainChecks) latest(node metasrv.NodeID) drainCheck {
 }
 
 // DrainObstacle returns why the other datanodes can't take all replicas of node, or "" if no reason
-// is known. A slow check continues in the background, and the previous result counts meanwhile. It is
-// safe for concurrent use.
+// is known. A slow check continues in the background, and the previous result counts meanwhile. It
+// is safe for concurrent use.
 func (d *Loop) DrainObstacle(node metasrv.NodeID) string {
 	checks := &d.drainChecks
 	if !time.Now().Before(checks.latest(node).expiresAt) {
@@ -74,8 +74,8 @@ func (d *Loop) refreshDrainCheck(node metasrv.NodeID) error {
 	return err
 }
 
-// drainCeiling returns how far the move of region away from node may fill its target. The drain of a
-// node that is down is a repair.
+// drainCeiling returns how far the move of region away from node may fill its target. The drain of
+// a node that is down is a repair.
 func (s *clusterSnapshot) drainCeiling(region *storagepb.RegionRecord, node metasrv.NodeID) placement.Ceiling {
 	if !s.Node(node).Down {
 		return placement.Ceiling{}
@@ -85,8 +85,8 @@ func (s *clusterSnapshot) drainCeiling(region *storagepb.RegionRecord, node meta
 	return ceilings[len(ceilings)-1]
 }
 
-// checkCapacityForDrain looks for a target for one region of each kind on node, and compares the size of
-// all its regions with the free disk space.
+// checkCapacityForDrain looks for a target for one region of each kind on node, and compares the
+// size of all its regions with the free disk space.
 func (d *Loop) checkCapacityForDrain(ctx context.Context, node metasrv.NodeID) error {
 	index, err := d.Placed.Index(ctx)
 	if err != nil {

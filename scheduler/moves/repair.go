@@ -24,11 +24,11 @@ const (
 	maxRepairs = procedure.MaxRunning * 9 / 10
 	// maxRepairPlanningTime limits the search for targets in one round.
 	maxRepairPlanningTime = 100 * time.Millisecond
-	// maxBusyAttempts is the number of regions of one source that may find their targets busy in one
-	// round.
+	// maxBusyAttempts is the number of regions of one source that may find their targets busy in
+	// one round.
 	maxBusyAttempts = 4
-	// Each region without a target delays the retries of all of them by blockedRetryFactor times the
-	// cost of an attempt. So retries take at most half of the planning time.
+	// Each region without a target delays the retries of all of them by blockedRetryFactor times
+	// the cost of an attempt. So retries take at most half of the planning time.
 	blockedRetryFactor = 2 * RepairPeriod / maxRepairPlanningTime
 )
 
@@ -37,9 +37,11 @@ type repairQueue struct {
 	tasks []repair.Task
 	// bottlenecks is the result of repair.Bottlenecks.
 	bottlenecks []metasrv.NodeID
-	// reservedSources are no targets while startRepairs runs, because more urgent tasks wait for them.
+	// reservedSources are no targets while startRepairs runs, because more urgent tasks wait for
+	// them.
 	reservedSources []metasrv.NodeID
-	// blocked has the regions that no datanode could take. attemptCost is the mean time to find that.
+	// blocked has the regions that no datanode could take. attemptCost is the mean time to find
+	// that.
 	attemptCost time.Duration
 	blocked     map[metasrv.RegionID]blockedRepair
 	// nextPlanAt is when tasks are tried again, unless a repair ends before.

@@ -57,8 +57,8 @@ type scanResult struct {
 	noTarget error
 }
 
-// RepairProgress describes the missing replicas, or returns nil if none is to be rebuilt. The caller
-// must not modify the result.
+// RepairProgress describes the missing replicas, or returns nil if none is to be rebuilt. The
+// caller must not modify the result.
 func (d *Loop) RepairProgress() *metasrvpb.RepairProgress {
 	if d.repairDelay() == 0 {
 		return nil
@@ -66,7 +66,8 @@ func (d *Loop) RepairProgress() *metasrvpb.RepairProgress {
 	return d.repairScan.progress.Load()
 }
 
-// scanForRepairs continues the scan. At its end, it fills the repair queue and publishes the progress.
+// scanForRepairs continues the scan. At its end, it fills the repair queue and publishes the
+// progress.
 func (d *Loop) scanForRepairs(obs *clusterSnapshot, halt control.Halt) error {
 	scan, q := &d.repairScan, &d.repairQueue
 	found := cmp.Or(scan.partial, &scanResult{began: obs.Now, firstDueIn: math.MaxInt64, overdueNodes: map[metasrv.NodeID]bool{}})

@@ -59,8 +59,9 @@ func regionBytes(c *observed.Cluster, region *storagepb.RegionRecord) uint64 {
 	return report.Size
 }
 
-// chooseTarget returns the best node for a new replica of region. The caller sets only Leaves, Busy,
-// Spared, Ceiling and LastCopy in request. extra counts planned replicas that are not in the state yet.
+// chooseTarget returns the best node for a new replica of region. The caller sets only Leaves,
+// Busy, Spared, Ceiling and LastCopy in request. extra counts planned replicas that are not in the
+// state yet.
 func (s *clusterSnapshot) chooseTarget(region *storagepb.RegionRecord, request scheduler.AddReplicaRequest, extra observed.Counts) (uint64, error) {
 	nodes, err := s.nodeLoads(region, extra)
 	if err != nil {

@@ -37,7 +37,10 @@ func (x *Index) minInSyncRisks() (r MinInSyncRisks, err error) {
 	if r.Default = settings.GetMinInSyncReplicas(); r.Default < 2 {
 		return r, err
 	}
-	for stored := range x.RoutesWithoutDefault(r.Default) {
+	for stored, err := range x.RoutesWithoutDefault(r.Default) {
+		if err != nil {
+			return r, err
+		}
 		if _, err := router.NeedsMinInSyncDefault(x.View, heartbeat.Registration, stored.Table); err != nil {
 			if r.Blocked++; r.Blocked == 1 {
 				r.Reason, _, _ = strings.Cut(err.Error(), ". ") // the advice follows

@@ -80,7 +80,7 @@ func (u *RegionHealthCounter) AddHealthyTables(minReplicas int) {
 	u.Fewest = minIgnoringUnknown(u.Fewest, minReplicas)
 }
 
-// failuresToStopWrites returns how many of a region's in-sync replicas must fail to stop its writes.
+// failuresToStopWrites returns how many in-sync replicas must fail to stop the writes.
 func failuresToStopWrites(inSync int, minInSync uint32) int {
 	return max(0, inSync+1-int(max(1, minInSync)))
 }

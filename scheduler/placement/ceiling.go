@@ -12,7 +12,8 @@ func (c Ceiling) AllowsDisk(used, size float64) bool {
 	return c.Disk == 0 || size == 0 || used <= c.Disk*size
 }
 
-// AllowsWrites reports whether added writes fit beside the current ones. A capacity of 0 is unknown.
+// AllowsWrites reports whether added writes fit beside the current ones. A capacity of 0 is
+// unknown.
 func (c Ceiling) AllowsWrites(current, added, capacity float64) bool {
 	return c.Writes == 0 || capacity == 0 || added == 0 || current+added <= c.Writes*capacity
 }

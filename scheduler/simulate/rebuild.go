@@ -10,7 +10,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// startRebuilds starts recreating lost replicas, in the order and within the limits of real repairs.
+// startRebuilds starts recreating lost replicas, in the order and within the limits of real
+// repairs.
 func (c *cluster) startRebuilds(at int64) (decided []balance.Decision) {
 	if len(c.lostReplicas) == 0 {
 		return nil
@@ -80,7 +81,8 @@ func (c *cluster) rebuildTarget(constraints *placement.Cluster, region int, spar
 	return 0, false
 }
 
-// countLosses returns the number of regions without any replica, and of other regions that lack some.
+// countLosses returns the number of regions without any replica, and of other regions that lack
+// some.
 func (c *cluster) countLosses() (lost, short int) {
 	lacking := map[int]bool{}
 	for _, l := range c.lostReplicas {

@@ -26,7 +26,8 @@ const maxStopTargets = 10_000
 // StopPlan is the result of PlanStop.
 type StopPlan struct {
 	Verdict *metasrvpb.StopVerdict
-	// Current has the valid reservations. Wanted has one for each target, without holder and deadline.
+	// Current has the valid reservations. Wanted has one for each target, without holder and
+	// deadline.
 	Current *storagepb.StopReservations
 	Wanted  []*storagepb.StopRecord
 }

@@ -95,7 +95,7 @@ func timeIndexColumnName(s *metasrvpb.TableSchema, comment string) (string, erro
 	return times[0], nil
 }
 
-// parseCountOption returns the positive number that pattern finds in comment, or 0 if there is none.
+// parseCountOption returns the positive number that pattern finds in comment, or 0.
 func parseCountOption(comment, name string, pattern *regexp.Regexp) (uint32, error) {
 	m := pattern.FindStringSubmatch(comment)
 	if m == nil {
