@@ -30,6 +30,9 @@ const (
 	commitTime = 3 * time.Second
 	// nodeTimeout is how long a datanode may take to register, or to create a replica.
 	nodeTimeout = 15 * time.Second
+	// versionTimeout is how long a new cluster may take to raise its version, and to learn the
+	// abilities of its datanodes from their next heartbeats.
+	versionTimeout = 3 * time.Second
 )
 
 // TableName returns the full name of a table in the default schema.
@@ -80,8 +83,7 @@ func (f *Frontend) CreateTableWithOptions(ctx context.Context, request *metasrvp
 		without.UnreachableNodeIds = slices.AppendSeq(without.UnreachableNodeIds, maps.Keys(failed))
 		resp, err := f.client.Router().Create(ctx, without)
 		if err != nil {
-			tooFew := errors.Is(err, metasrv.ErrNoLiveDatanode) || errors.Is(err, metasrv.ErrTooFewDatanodes)
-			if !tooFew || options.FailFast || time.Since(began) > nodeTimeout || !sleep(ctx, refreshInterval) {
+			if options.FailFast || time.Since(began) >= retryTimeFor(err) || !sleep(ctx, refreshInterval) {
 				return failed.appendTo(err)
 			}
 			failed.forgetReachable(f.stillUnreachable(ctx)) // a datanode may just have restarted
@@ -205,4 +207,15 @@ func isStorageError(err error) bool {
 		}
 	}
 	return errors.Is(err, datanode.ErrDiskNotWritable) || errors.Is(err, datanode.ErrStorageFailed)
+}
+
+// retryTimeFor returns for how long a creation is repeated if metasrv refuses it with err.
+func retryTimeFor(err error) time.Duration {
+	switch {
+	case errors.Is(err, metasrv.ErrNoLiveDatanode), errors.Is(err, metasrv.ErrTooFewDatanodes):
+		return nodeTimeout
+	case errors.Is(err, metasrv.ErrClusterVersion), errors.Is(err, metasrv.ErrNodeLacksAbility):
+		return versionTimeout
+	}
+	return 0
 }

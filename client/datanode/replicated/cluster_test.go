@@ -70,6 +70,16 @@ type node struct {
 // simulate runs a test with the table "t".
 func simulate(t *testing.T, regions uint32, test func(t *testing.T, c *cluster)) {
 	t.Helper()
+	simulateNewCluster(t, func(t *testing.T, c *cluster) {
+		time.Sleep(2 * time.Second) // until the new cluster has settled
+		c.must(c.CreateTable(t.Context(), frontend.KeyValueTable("t", regions, 3)))
+		test(t, c)
+	})
+}
+
+// simulateNewCluster runs a test as soon as the processes have started.
+func simulateNewCluster(t *testing.T, test func(t *testing.T, c *cluster)) {
+	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, cfg := &cluster{t: t}, server.Default()
@@ -96,8 +106,6 @@ func simulate(t *testing.T, regions uint32, test func(t *testing.T, c *cluster))
 		c.Client, err = NewClient(own, own.DialOptions...)
 		c.must(err)
 		defer c.Close()
-		time.Sleep(2 * time.Second) // until the new cluster has settled
-		c.must(c.CreateTable(t.Context(), frontend.KeyValueTable("t", regions, 3)))
 		test(t, c)
 	})
 }

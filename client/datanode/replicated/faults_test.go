@@ -204,6 +204,14 @@ func TestSilentConnectionDoesNotHoldUpAStop(t *testing.T) {
 	})
 }
 
+func TestNewClusterTakesATableThatNeedsAnAbility(t *testing.T) {
+	simulateNewCluster(t, func(t *testing.T, c *cluster) {
+		table := frontend.KeyValueTable("safe", 1, 3)
+		table.MinInSyncReplicas = 2
+		c.must(c.CreateTable(t.Context(), table))
+	})
+}
+
 // The leader loses its links to the other datanodes, and dies a little later.
 func TestTwoOfThreeReplicasSurviveTheLossOfOneMachine(t *testing.T) {
 	simulate(t, 1, func(t *testing.T, c *cluster) {
