@@ -177,7 +177,22 @@ func (c *scenario) changeLeader() {
 	c.quorum.resign()
 	old.depose()
 	c.lead(next)
-	if err := next.server.WaitReady(c.ctx); err != nil {
+	c.awaitMetasrv()
+}
+
+// stopMetasrv is like that of a cluster, but resume waits until the metasrv leader responds.
+func (c *scenario) stopMetasrv() (resume func()) {
+	start := c.cluster.stopMetasrv()
+	return func() {
+		start()
+		c.awaitMetasrv()
+	}
+}
+
+func (c *scenario) awaitMetasrv() {
+	c.t.Helper()
+	leader, _ := c.leader()
+	if err := leader.server.WaitReady(c.ctx); err != nil {
 		c.t.Fatal(err)
 	}
 }
