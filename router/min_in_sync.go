@@ -74,7 +74,8 @@ func (a *applier) setMinInSync(v state.View, route *storagepb.RouteRecord, reque
 		wanted = DefaultMinInSync(settings.MinInSyncReplicas, replicas)
 	}
 	if requested > replicas {
-		return metasrv.InvalidArgument("min_in_sync_replicas", "is %d, but the number of replicas is only %d. See: metactl table set-replicas --help", requested, replicas)
+		return metasrv.InvalidArgument("min_in_sync_replicas",
+			"is %d, but the number of replicas is only %d. See: metactl table set-replicas --help", requested, replicas)
 	}
 	if wanted.Replicas > max(1, route.MinInSyncReplicas) {
 		if err := a.checkGetInstructions(v, route, "can't enforce a minimum of in-sync replicas"); err != nil {

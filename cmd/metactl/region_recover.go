@@ -102,7 +102,9 @@ func (a *app) recoverRegions(ctx context.Context, c *client.Client, req *metasrv
 	all := &metasrvpb.RecoverRegionsResponse{}
 	for ids := range slices.Chunk(req.RegionIds, recoveryBatch) {
 		resp, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.RecoverRegionsResponse, error) {
-			return c.Cluster().RecoverRegions(ctx, &metasrvpb.RecoverRegionsRequest{RegionIds: ids, AcceptDataLoss: req.AcceptDataLoss, RecreateEmpty: req.RecreateEmpty})
+			return c.Cluster().RecoverRegions(ctx, &metasrvpb.RecoverRegionsRequest{
+				RegionIds: ids, AcceptDataLoss: req.AcceptDataLoss, RecreateEmpty: req.RecreateEmpty,
+			})
 		})
 		if err != nil {
 			return all, err

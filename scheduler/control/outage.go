@@ -65,7 +65,8 @@ func (o *Outage) CriticalZone(c *storagepb.ClusterConfig) (zone string, nodes in
 func (o *Outage) Halt(cause string) Halt {
 	for zone, count := range o.byZone {
 		if zone != "" && count.failed == o.Failed && count.nodes < o.Nodes {
-			return NewHalt(HaltStorm, cause, fmt.Sprintf("bring them back, or, if zone %q is lost, let it fail over with", zone), "metactl config set zone-failover on", 0)
+			return NewHalt(HaltStorm, cause, fmt.Sprintf("bring them back, or, if zone %q is lost, let it fail over with", zone),
+				"metactl config set zone-failover on", 0)
 		}
 	}
 	command := fmt.Sprintf("metactl config set max-failed-percent %d", (o.Failed*100+o.Nodes-1)/o.Nodes)

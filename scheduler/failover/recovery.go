@@ -69,7 +69,8 @@ func planRecovery(c *observed.Cluster, region *storagepb.RegionRecord) recovery 
 	slices.Sort(outcome.MissingNodeIds)
 	switch {
 	case awaited != 0:
-		return refuseRecovery(id, "node %d may still serve it with more rows. Try again when that node has opened its replicas, or is down and its lease has ended", awaited)
+		return refuseRecovery(id,
+			"node %d may still serve it with more rows. Try again when that node has opened its replicas, or is down and its lease has ended", awaited)
 	case failing != 0:
 		return refuseRecovery(id, "node %d may have more rows, but its disk takes no writes. Repair that disk, or stop the node to give them up", failing)
 	case newest.Replica == 0:
@@ -81,10 +82,11 @@ func planRecovery(c *observed.Cluster, region *storagepb.RegionRecord) recovery 
 		refused.noSurvivor = true
 		return refused
 	}
-	return recovery{outcome: outcome, election: plannedElection{node: observed.LeaderNode(region), newLeaderNode: metasrv.NodeID(outcome.NodeId), change: &storagepb.RegionChange{
+	change := &storagepb.RegionChange{
 		RegionId: id, LeaderEpoch: region.GetLeaderEpoch(), ConfVersion: region.GetConfVersion(),
 		Change: &storagepb.RegionChange_Elect{Elect: &storagepb.ElectReplica{ReplicaId: uint64(newest.Replica), Unclean: true, AcceptDataLoss: true}},
-	}}}
+	}
+	return recovery{outcome: outcome, election: plannedElection{node: observed.LeaderNode(region), newLeaderNode: metasrv.NodeID(outcome.NodeId), change: change}}
 }
 
 // mayReportSoon reports whether the node of r is neither down nor has had the time to list r. Even

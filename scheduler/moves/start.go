@@ -240,7 +240,8 @@ func (s *clusterSnapshot) setReplicasSpec(r *metasrvpb.SetTableReplicas) (*stora
 		return nil, metasrv.InvalidArgument("replicas", "is %d, 1 to %d are allowed", r.GetReplicas(), router.MaxReplicas)
 	}
 	if needed := record.Route.MinInSyncReplicas; r.GetReplicas() < needed {
-		return nil, metasrv.InvalidArgument("replicas", "is %d, but the table requires %d in-sync replicas. Lower that first: metactl table alter %s --min-in-sync-replicas %d",
+		return nil, metasrv.InvalidArgument("replicas",
+			"is %d, but the table requires %d in-sync replicas. Lower that first: metactl table alter %s --min-in-sync-replicas %d",
 			r.GetReplicas(), needed, catalog.Name(record.Table), r.GetReplicas())
 	}
 	for _, region := range record.Route.GetRegions() {
