@@ -26,6 +26,8 @@ type splitWorld struct {
 	wcus, bytes uint64
 	// requestedKey returns the key of the nth request.
 	requestedKey func(n int) int
+	// copying keeps new replicas out of the in-sync set, so that no move finishes.
+	copying bool
 }
 
 func scattered(n int) int { return n * 37 % 100 }
@@ -52,7 +54,9 @@ func simulateSplits(t *testing.T, regions int, test func(w *splitWorld)) {
 					}
 					req.NodeStat.Wcus += s.Wcus
 				}
-				w.AddInSyncChanges(req)
+				if !w.copying {
+					w.AddInSyncChanges(req)
+				}
 			}
 		}
 		w.set(splitPolicy, metasrvpb.PolicyMode_POLICY_MODE_AUTO)
@@ -115,7 +119,12 @@ func TestBusyRegionIsSplitAndMovedApart(t *testing.T) {
 	simulateSplits(t, 1, func(w *splitWorld) {
 		w.awaitSampling()
 		w.lead() // the next metasrv leader takes a sample of its own
-		w.pass(3 * time.Minute)
+		// The first load window of the new regions divides the history. A move that finishes within
+		// it would take a part of the measurement away.
+		w.copying = true
+		w.pass(time.Minute)
+		w.copying = false
+		w.pass(2 * time.Minute)
 		w.wantSplits("DONE")
 		w.wantBound(50)
 		if got := w.replicas(); got[1] != 1 || got[2] != 1 {
