@@ -72,7 +72,8 @@ func newClusterMetricDesc(name, help string, labels ...string) *prometheus.Desc 
 var (
 	clusterHealthDesc    = newClusterMetricDesc("cluster_health", "1 for the state of the whole cluster, else 0.", "state")
 	memberFailuresDesc   = newClusterMetricDesc("member_failures_tolerated", "How many more voters may fail before there is no majority.")
-	datanodeFailuresDesc = newClusterMetricDesc("datanode_failures_tolerated", "How many more datanodes may fail before a region has too few in-sync replicas for a write.")
+	datanodeFailuresDesc = newClusterMetricDesc("datanode_failures_tolerated",
+		"How many more datanodes may fail before a region has too few in-sync replicas for a write.")
 	problemsDesc         = newClusterMetricDesc("cluster_problems", "Number of problems that metactl status names.")
 	problemDesc          = newClusterMetricDesc("cluster_problem", "1 for each problem of a member that runs, or of the addresses. Absent otherwise.", "kind", "member")
 	noticesDesc          = newClusterMetricDesc("cluster_notices", "Number of notices that metactl status shows.")
