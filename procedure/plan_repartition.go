@@ -18,6 +18,8 @@ const (
 	// Each further attempt gets sealTimeout more, so that a slow machine succeeds too.
 	sealTimeout, sealTimePerSource = time.Second, 20 * time.Millisecond
 	maxSeals                       = 6
+	// preparationTimeout extends a seal while a datanode reports that it prepares the switch.
+	preparationTimeout = 30 * time.Minute
 	// resealDelay is how long the sources serve between two seals.
 	resealDelay = 5 * time.Second
 	// maxFillFailures is how often in a row a datanode may fail to fill a target.
@@ -53,7 +55,12 @@ func PlanRepartition(r *storagepb.ProcedureRecord, v RepartitionView) Decision {
 	if why := cmp.Or(v.Obstacle, p.firstReason(p.whyHopeless)); why != "" {
 		return p.rollBack("%s", why)
 	}
-	d, limit := p.next(), time.Duration(r.StepTimeoutMs)*time.Millisecond
+	limit := time.Duration(r.StepTimeoutMs) * time.Millisecond
+	// Check this before next, which must see the heartbeat that ends the preparation.
+	if r.Step == stepSeal && p.age > limit && p.firstReason(p.awaitedPreparation) != "" {
+		limit += preparationTimeout
+	}
+	d := p.next()
 	if r.Step == stepPrepare && r.Spec.Kind != metasrvpb.ProcedureKind_PROCEDURE_KIND_MERGE_REGIONS {
 		limit = v.Limits.Add // a truncation that runs much later would delete newer rows
 	}
@@ -186,6 +193,16 @@ func (p repartitionPlan) awaitedCopy(source View, r *storagepb.ReplicaRecord) st
 	for _, target := range source.Region.Lineage.GetTargets() {
 		if fill := p.Fill(target, r.NodeId); !fill.GetCaughtUp() {
 			return strings.TrimSuffix(fmt.Sprintf("node %d to fill region %s: %.500s", r.NodeId, metasrv.RegionID(target.RegionId), fill.GetError()), ": ")
+		}
+	}
+	return ""
+}
+
+// awaitedPreparation names a target that the node of r is preparing for the switch, or returns "".
+func (p repartitionPlan) awaitedPreparation(source View, r *storagepb.ReplicaRecord) string {
+	for _, target := range source.Region.Lineage.GetTargets() {
+		if p.Fill(target, r.NodeId).GetPreparing() {
+			return metasrv.RegionID(target.RegionId).String()
 		}
 	}
 	return ""

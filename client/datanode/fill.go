@@ -24,6 +24,8 @@ const (
 	fillInterval, idleFillInterval = 50 * time.Millisecond, 250 * time.Millisecond
 	// maxFirstCopies limits the targets that copy whole replicas at the same time.
 	maxFirstCopies = 2
+	// fatalFailures is the FillReport.Failures at which metasrv rolls the procedure back.
+	fatalFailures = 5
 )
 
 // filler creates the local replica of a target, and keeps it up to date with its sources. It stays
@@ -36,7 +38,14 @@ type filler struct {
 	wake    chan struct{}
 	done    chan struct{}
 	report  atomic.Pointer[metasrvpb.FillReport]
-	// diskErr is why the target was given up, or nil. Only run uses it.
+
+	// Only run uses the remaining fields.
+	pace fillPace
+	// filled is what the target has of its sources. It is nil after an error.
+	filled []*metasrvpb.SourceRegion
+	// final is true if the last Fill was the final one of a FinalFillStore.
+	final bool
+	// diskErr is why the target was given up, or nil.
 	diskErr error
 }
 
@@ -136,29 +145,38 @@ func (f *filler) isNamedBy(source ReplicaState) bool {
 	return slices.ContainsFunc(source.Config.GetLineage().GetTargets(), func(t *metasrvpb.TargetRegion) bool { return proto.Equal(t, f.target) })
 }
 
+func (f *filler) needsFinal() bool { return supports[FinalFillStore, FillPreparer](f.m.cfg.Store) }
+
+// hasAll reports whether the target has the whole logs of sources.
+func (f *filler) hasAll(sources []ReplicaState) bool {
+	return slices.EqualFunc(positionsOf(f.filled), sources, func(end Position, s ReplicaState) bool { return end == s.LogEnd })
+}
+
 func (f *filler) run(ctx context.Context) {
 	defer close(f.done)
 	defer f.report.Store(nil)
-	var pace fillPace
 	for {
-		last, began := f.report.Load(), time.Now()
-		release := f.throttleSources(ctx, pace.throttle)
-		filled, err := f.round(ctx)
+		last, filled, began := f.report.Load(), f.filled, time.Now()
+		release := f.throttleSources(ctx, f.pace.throttle)
+		err := f.round(ctx)
 		release()
 		if ctx.Err() != nil || errors.Is(err, errNotFilling) {
 			return
 		}
-		pause, wake := fillInterval, f.wake
-		report := &metasrvpb.FillReport{RegionId: uint64(f.id()), ReplicaId: uint64(f.replica), Sources: filled, CaughtUp: err == nil && pace.record(time.Since(began))}
-		if err != nil && !errors.Is(err, errSourceNotReady) {
-			f.m.cfg.Logger.Warn("a new region could not be filled", "region_id", f.id(), "replica_id", f.replica, "error", err)
-			report.Error, report.Failures, pause, wake = strings.ToValidUTF8(err.Error(), "?"), last.GetFailures()+1, maxBackoff, nil
-		}
+		report := f.recordRound(time.Since(began), last.GetFailures(), err)
 		f.report.Store(report)
-		if proto.Equal(report, last) {
+		pause, wake := fillInterval, f.wake
+		if report.Failures > 0 {
+			pause, wake = maxBackoff, nil
+		}
+		if proto.Equal(report, last) && slices.Equal(filled, f.filled) {
 			pause = idleFillInterval
 		} else if report.CaughtUp != last.GetCaughtUp() || slices.ContainsFunc(f.sources(), ReplicaState.isSealed) {
 			f.m.cfg.Heartbeats.Beat()
+		}
+		if errors.Is(err, errFinalFill) {
+			<-ctx.Done() // the report stays until the rollback
+			return
 		}
 		select {
 		case <-ctx.Done():
@@ -169,46 +187,82 @@ func (f *filler) run(ctx context.Context) {
 	}
 }
 
-// round brings the target up to date, and returns what it has of its sources.
-func (f *filler) round(ctx context.Context) ([]*metasrvpb.SourceRegion, error) {
-	if err := f.giveUpIfDiskIsFull(ctx); err != nil {
-		return nil, err
+// recordRound records the outcome of a round, and returns its report. failures counts the failed
+// rounds before it.
+func (f *filler) recordRound(took time.Duration, failures uint32, err error) *metasrvpb.FillReport {
+	report := &metasrvpb.FillReport{RegionId: uint64(f.id()), ReplicaId: uint64(f.replica)}
+	if err == nil {
+		report.CaughtUp = f.final || f.pace.record(took)
+		report.Preparing = f.final && !f.hasAll(f.sources())
+		if f.final || !f.needsFinal() { // these entries permit the switch
+			report.Sources = f.filled
+		}
+		return report
 	}
-	sources, fill := f.sources(), Fill{Target: f.id()}
-	var ends []Position
+	f.filled = nil
+	if !errors.Is(err, errSourceNotReady) {
+		f.m.cfg.Logger.Warn("a new region could not be filled", "region_id", f.id(), "replica_id", f.replica, "error", err)
+		report.Error, report.Failures = strings.ToValidUTF8(err.Error(), "?"), failures+1
+	}
+	if errors.Is(err, errFinalFill) {
+		report.Failures = max(report.Failures, fatalFailures)
+	}
+	return report
+}
+
+// round brings the target up to date.
+func (f *filler) round(ctx context.Context) error {
+	if err := f.giveUpIfDiskIsFull(ctx); err != nil {
+		return err
+	}
+	sources, fill := f.sources(), Fill{Target: f.id(), Final: true}
 	for _, source := range sources {
 		if !f.isNamedBy(source) || source.Damage != nil {
-			return nil, cmp.Or(source.Damage, errSourceNotReady)
+			return cmp.Or(source.Damage, errSourceNotReady)
 		}
-		fill.Sources, ends = append(fill.Sources, source.Region), append(ends, source.LogEnd)
+		fill.Sources, fill.Final = append(fill.Sources, source.Region), fill.Final && source.isSealed()
 	}
 	newest := slices.MaxFunc(sources, func(a, b ReplicaState) int { return cmp.Compare(a.schemaVersion(), b.schemaVersion()) }).Table
-	if err := f.createTarget(ctx, newest); err != nil || f.target.Lineage.Truncated {
-		return nil, err
+	err := f.createTarget(ctx, newest)
+	if err != nil || f.target.Lineage.Truncated {
+		return err
 	}
-	last := f.report.Load()
-	if slices.Equal(positionsOf(last.GetSources()), ends) {
-		return last.GetSources(), nil
-	}
-	store, err := f.m.fillStore()
-	if err != nil {
-		return nil, err
+	if awaitsFinal := fill.Final && f.needsFinal() && !f.final; f.hasAll(sources) && !awaitsFinal {
+		return nil
 	}
 	if fill.Keys, err = partition.NewKeys(f.target.Lineage.Keys, newest.GetSchema()); err != nil {
-		return nil, err
+		return err
 	}
-	if len(last.GetSources()) == 0 {
+	return f.copyRows(ctx, fill)
+}
+
+// copyRows calls the store, and withdraws the reported entries meanwhile.
+func (f *filler) copyRows(ctx context.Context, fill Fill) error {
+	store, err := f.m.fillStore()
+	if err != nil {
+		return err
+	}
+	f.final = fill.Final && f.needsFinal()
+	running := &metasrvpb.FillReport{RegionId: uint64(f.id()), ReplicaId: uint64(f.replica), Preparing: f.final}
+	switch {
+	case f.filled == nil:
 		if err := f.m.firstCopies.Acquire(ctx, 1); err != nil {
-			return nil, err
+			return err
 		}
 		defer f.m.firstCopies.Release(1)
-	} else {
-		// The reported entries won't hold any more. A long round must not invite a seal either.
-		running := &metasrvpb.FillReport{RegionId: last.RegionId, ReplicaId: last.ReplicaId, CaughtUp: last.CaughtUp}
+	case f.final:
 		f.report.Store(running)
+		f.m.cfg.Heartbeats.Beat() // before the seal times out
+	default:
+		running.CaughtUp = f.report.Load().GetCaughtUp()
+		f.report.Store(running)
+		// A long round must not invite a seal.
 		defer time.AfterFunc(longRound, func() { f.report.CompareAndSwap(running, nil) }).Stop()
 	}
-	return fillOnce(ctx, store, fill)
+	if f.filled, err = fillOnce(ctx, store, fill); err != nil && f.final {
+		return fmt.Errorf("%w: %w", errFinalFill, err)
+	}
+	return err
 }
 
 func fillOnce(ctx context.Context, store FillStore, fill Fill) (filled []*metasrvpb.SourceRegion, err error) {

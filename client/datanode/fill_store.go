@@ -17,6 +17,9 @@ type Fill struct {
 	Sources []metasrv.RegionID
 	// Keys selects the rows that belong to Target.
 	Keys *partition.Keys
+	// Final is true if all local sources are sealed. More calls may follow: a follower may still
+	// get the last entries, and metasrv may end the seal.
+	Final bool
 }
 
 // FillStore is a Store whose regions can be split and merged. The Manager creates a target as an
@@ -35,4 +38,13 @@ type FillStore interface {
 	Filled(ctx context.Context, target metasrv.RegionID) ([]Position, error)
 	// FinishFill durably sets the target's LogEnd to InheritedEntry. The sources may be gone.
 	FinishFill(ctx context.Context, target metasrv.RegionID) error
+}
+
+// FinalFillStore is a FillStore that can complete a target only while its sources are sealed. It
+// gets a Fill with Final even if their logs have not grown, and metasrv switches only if the last
+// call was such a call. The call may take long. Its error rolls the procedure back.
+type FinalFillStore interface {
+	FillStore
+	// NeedsFinalFill only marks the type. It is never called.
+	NeedsFinalFill()
 }

@@ -18,6 +18,8 @@ var (
 	errNotFilling = errors.New("the replica is not being filled")
 	// errSourceNotReady means that one source of a merge has not got its configuration yet.
 	errSourceNotReady = errors.New("a source doesn't name the target")
+	// errFinalFill marks the error of a FinalFillStore's final Fill, which is not retried.
+	errFinalFill = errors.New("prepare the switch")
 )
 
 func (s ReplicaState) isFilling() bool { return s.Config.GetLineage().GetFilling() }

@@ -19,6 +19,17 @@ type Filler interface {
 	FinishFill(ctx context.Context, sources []Replica, keys *partition.Keys) error
 }
 
+// FillPreparer is a Filler that can complete its copy only while its sources are sealed.
+type FillPreparer interface {
+	// PrepareSwitch follows each Fill that began with sealed sources. It must durably prepare the
+	// state at the entries that Filled returns, although the sources may grow meanwhile. Clients
+	// wait for it, and its error rolls the procedure back.
+	//
+	// A restarted node repeats it, perhaps after the switch, so it must keep a result that is still
+	// valid. FinishFill may come without it if the data folder is an older copy.
+	PrepareSwitch(ctx context.Context, sources []Replica, keys *partition.Keys) error
+}
+
 func (s *folderStore[R]) Fill(ctx context.Context, f Fill) error {
 	sources := make([]Replica, len(f.Sources))
 	for i, region := range f.Sources {
@@ -30,7 +41,11 @@ func (s *folderStore[R]) Fill(ctx context.Context, f Fill) error {
 	if err != nil {
 		return err
 	}
-	return s.probeAfter(target.Fill(ctx, sources, f.Keys))
+	err = target.Fill(ctx, sources, f.Keys)
+	if preparer, ok := target.(FillPreparer); ok && f.Final && err == nil {
+		err = preparer.PrepareSwitch(ctx, sources, f.Keys)
+	}
+	return s.probeAfter(err)
 }
 
 func (s *folderStore[R]) Filled(_ context.Context, region metasrv.RegionID) ([]Position, error) {

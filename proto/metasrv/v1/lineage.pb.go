@@ -405,9 +405,13 @@ type FillReport struct {
 	Sources []*SourceRegion `protobuf:"bytes,3,rep,name=sources,proto3" json:"sources,omitempty"`
 	// The replica exists, and lags so little that its sources can be sealed.
 	CaughtUp bool `protobuf:"varint,4,opt,name=caught_up,json=caughtUp,proto3" json:"caught_up,omitempty"`
-	// Why the latest attempt has failed (human-readable), and how many have failed in a row.
-	Error         string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
-	Failures      uint32 `protobuf:"varint,6,opt,name=failures,proto3" json:"failures,omitempty"`
+	// Why the latest attempt has failed (human-readable), and how many have failed in a row. metasrv
+	// rolls the procedure back at 5 failures, so a datanode that gives up reports at least 5.
+	Error    string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	Failures uint32 `protobuf:"varint,6,opt,name=failures,proto3" json:"failures,omitempty"`
+	// The sources are sealed, and the replica does work that is possible only then. The seal may last
+	// 30 minutes longer.
+	Preparing     bool `protobuf:"varint,7,opt,name=preparing,proto3" json:"preparing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -484,6 +488,13 @@ func (x *FillReport) GetFailures() uint32 {
 	return 0
 }
 
+func (x *FillReport) GetPreparing() bool {
+	if x != nil {
+		return x.Preparing
+	}
+	return false
+}
+
 var File_metasrv_v1_lineage_proto protoreflect.FileDescriptor
 
 const file_metasrv_v1_lineage_proto_rawDesc = "" +
@@ -519,7 +530,7 @@ const file_metasrv_v1_lineage_proto_rawDesc = "" +
 	"\rTargetReplica\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x17\n" +
-	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\"\xcb\x01\n" +
+	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\"\xe9\x01\n" +
 	"\n" +
 	"FillReport\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
@@ -528,7 +539,8 @@ const file_metasrv_v1_lineage_proto_rawDesc = "" +
 	"\asources\x18\x03 \x03(\v2\x18.metasrv.v1.SourceRegionR\asources\x12\x1b\n" +
 	"\tcaught_up\x18\x04 \x01(\bR\bcaughtUp\x12\x14\n" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12\x1a\n" +
-	"\bfailures\x18\x06 \x01(\rR\bfailuresB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\bfailures\x18\x06 \x01(\rR\bfailures\x12\x1c\n" +
+	"\tpreparing\x18\a \x01(\bR\tpreparingB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_lineage_proto_rawDescOnce sync.Once
