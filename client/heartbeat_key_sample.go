@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -74,5 +75,29 @@ func (s *heartbeatStream) addKeySample(request *metasrvpb.HeartbeatRequest) {
 		s.task.Beat()
 	} else {
 		request.KeySamples, q.done = q.done, nil
+	}
+}
+
+// startHashes executes the StartHash requests of response. Like samples, they end with the stream.
+func (s *heartbeatStream) startHashes(response *metasrvpb.HeartbeatResponse) {
+	if s.task.cfg.StartHash == nil {
+		return
+	}
+	for _, request := range response.GetStartHashes() {
+		s.task.sampling.Go(func() {
+			seq, err := s.task.cfg.StartHash(s.stream.Context(), metasrv.RegionID(request.GetRegionId()))
+			s.hashes.AddStarted(request, seq, err)
+			s.task.Beat()
+		})
+	}
+}
+
+// addHashes adds the HashReport to request, after addReplicas.
+func (s *heartbeatStream) addHashes(request *metasrvpb.HeartbeatRequest, hashes []*metasrvpb.ReplicaHash) {
+	if s.deltas.sent == nil {
+		hashes = nil // metasrv ignores them until the stream has listed the replicas
+	}
+	if s.task.cfg.StartHash != nil {
+		request.Hashes = s.hashes.Next(hashes)
 	}
 }

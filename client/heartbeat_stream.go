@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/metasrv/metasrv/client/internal/hashreport"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -47,6 +48,7 @@ type heartbeatStream struct {
 	// after a restore. It is nil if there are none.
 	toDescribe atomic.Pointer[[]*metasrvpb.DescribeTable]
 	keySamples keySampleQueue
+	hashes     hashreport.Queue
 	// leaseSequence is the sequence of the request for which the current lease was granted. It is 0
 	// if that request was sent on another stream.
 	leaseSequence atomic.Uint64
@@ -234,6 +236,7 @@ func (s *heartbeatStream) sendHeartbeat(ctx context.Context) error {
 		s.addReplicas(request, report, now)
 		s.addGroupReport(request, report)
 	}
+	s.addHashes(request, report.Hashes)
 	t.addInSyncChanges(s, request)
 	t.ledger.recordSent(request)
 	t.mu.Unlock()
@@ -337,6 +340,7 @@ func (s *heartbeatStream) handleResponse(response *metasrvpb.HeartbeatResponse, 
 	t.copyLimiter.SetLimit(response.GetCopyBytesPerSecond())
 	s.queueDescribeRequests(response)
 	s.startKeySamples(response)
+	s.startHashes(response)
 	s.handleLease(response)
 	s.handleGroupStatus(response)
 	s.handleStopResponse(response)

@@ -46,6 +46,8 @@ type HeartbeatReport struct {
 	UnlistedStats []*metasrvpb.RegionStat
 	// Health lets metasrv replace a node or a replica that can't serve. It may be nil.
 	Health *metasrvpb.HealthReport
+	// Hashes has the last hash of each replica that has one. The task sends only the new ones.
+	Hashes []*metasrvpb.ReplicaHash
 }
 
 // HeartbeatConfig configures a HeartbeatTask. Only Peer is required.
@@ -77,6 +79,10 @@ type HeartbeatConfig struct {
 	// SampleKeys returns the keys from which metasrv chooses a split point. Each call has its own
 	// goroutine. If it is nil, an operator must name the split points.
 	SampleKeys func(ctx context.Context, request *metasrvpb.SampleKeys) (*metasrvpb.KeySample, error)
+	// StartHash appends a log entry at which each replica of a region hashes its state, and returns
+	// its number. Each call has its own goroutine. If it is nil, or returns errors.ErrUnsupported,
+	// the node's regions can't be verified.
+	StartHash func(ctx context.Context, region metasrv.RegionID) (uint64, error)
 	// Units optionally counts the capacity units that the node serves. Heartbeats add its counts to
 	// the counters returned by Collect.
 	Units *UnitCounter
@@ -178,7 +184,7 @@ type HeartbeatTask struct {
 	// streams.
 	outage      outageLog
 	copyLimiter CopyLimiter
-	// sampling tracks the calls of SampleKeys. A new stream doesn't wait for them.
+	// sampling tracks the calls of SampleKeys and StartHash. A new stream doesn't wait for them.
 	sampling sync.WaitGroup
 
 	mu          sync.Mutex

@@ -97,6 +97,9 @@ func checkMethod(t *testing.T, name string, m protoreflect.MethodDescriptor) {
 	if m.Name() == "RecoverRegions" {
 		return // a recovered region has a complete replica, so a retry leaves it alone
 	}
+	if m.Name() == "VerifyRegions" {
+		return // a retry only hashes again
+	}
 	if m.Name() == "ReserveStop" {
 		return // a retry renews the reservation of the same holder
 	}

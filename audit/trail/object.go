@@ -30,6 +30,8 @@ func ObjectOf(method string, req any) string {
 		return describeProcedure(r)
 	case *metasrvpb.RecoverRegionsRequest:
 		return describeRecovery(r)
+	case *metasrvpb.VerifyRegionsRequest:
+		return describeRegions(r.GetRegionIds())
 	case *metasrvpb.ReserveStopRequest:
 		return describeStop(r.GetNodeIds(), r.GetMemberIds()) + " for " + durationText(r.GetDurationMs()) + ", holder " + r.GetHolder()
 	case *metasrvpb.ReleaseStopRequest:
@@ -249,17 +251,21 @@ func ReasonOf(req any) string {
 
 // describeRecovery names the first regions of a request, and says whether it is a preview.
 func describeRecovery(r *metasrvpb.RecoverRegionsRequest) string {
+	return describeRegions(r.GetRegionIds()) + suffixIf(r.GetRecreateEmpty(), "recreate empty") +
+		suffixIf(r.GetAcceptDataLoss(), "accepts data loss") + suffixIf(!r.GetAcceptDataLoss(), "preview")
+}
+
+func describeRegions(ids []uint64) string {
 	const maxNamed = 8
 	var named []string
-	for i, id := range r.GetRegionIds() {
+	for i, id := range ids {
 		if i == maxNamed {
-			named = append(named, fmt.Sprintf("%d more", len(r.GetRegionIds())-i))
+			named = append(named, fmt.Sprintf("%d more", len(ids)-i))
 			break
 		}
 		named = append(named, metasrv.RegionID(id).String())
 	}
-	return "regions " + strings.Join(named, ", ") + suffixIf(r.GetRecreateEmpty(), "recreate empty") +
-		suffixIf(r.GetAcceptDataLoss(), "accepts data loss") + suffixIf(!r.GetAcceptDataLoss(), "preview")
+	return "regions " + strings.Join(named, ", ")
 }
 
 func describeStop(nodes []uint64, members []string) string {

@@ -82,6 +82,9 @@ func NewAgent(c *client.Client, folder *Folder, cfg AgentConfig) *Agent {
 		SampleKeys: func(ctx context.Context, request *metasrvpb.SampleKeys) (*metasrvpb.KeySample, error) {
 			return a.manager.SampleKeys(ctx, request)
 		},
+		StartHash: func(ctx context.Context, region metasrv.RegionID) (uint64, error) {
+			return a.manager.StartHash(ctx, region)
+		},
 		Describe: func(ctx context.Context, region metasrv.RegionID, replica metasrv.ReplicaID) client.ReplicaDescription {
 			return a.manager.Describe(ctx, region, replica)
 		},

@@ -62,6 +62,11 @@ func (m *Manager) addLearner(ctx context.Context, i *metasrvpb.AddLearner) error
 		if err := m.cfg.Store.LastDiskError(); err != nil || old.ID == id && old.Damage == nil {
 			return err
 		}
+		if old.ID == id && (g.verified.Load() || g.followedEpoch != 0) {
+			// This process has created or filled the learner. The region leader may be adding it to
+			// the in-sync set, so it must not become empty. metasrv adds another learner.
+			return old.Damage
+		}
 		if old.ID != 0 {
 			if err := old.checkReplaceable(id, i.GetConfig()); err != nil {
 				return err
@@ -77,8 +82,7 @@ func (m *Manager) addLearner(ctx context.Context, i *metasrvpb.AddLearner) error
 }
 
 // checkReplaceable returns nil if s is damaged, and no acknowledged write depends on it: it is the
-// learner itself, or was removed before the learner was added. metasrv never drops or promotes a
-// damaged replica, because reports omit it.
+// learner itself, or was removed before the learner was added.
 func (s ReplicaState) checkReplaceable(learner metasrv.ReplicaID, config *metasrvpb.RegionConfig) error {
 	switch {
 	case s.ID == learner && s.Epoch != 0 && s.Role != learnerRole:

@@ -82,7 +82,7 @@ func (s *folderStore[R]) filler(region metasrv.RegionID) (Filler, error) {
 
 // intactReplica returns the replica of a region, or nil if it is missing or damaged.
 func (s *folderStore[R]) intactReplica(region metasrv.RegionID) Replica {
-	if r := s.get(region); r != nil && r.state.Load().Damage == nil {
+	if r := s.get(region); r != nil && r.damage() == nil {
 		return r.replica
 	}
 	return nil

@@ -1,6 +1,7 @@
 package datanode
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,6 +37,8 @@ type folderStore[R Replica] struct {
 	*Folder
 	open  func(ReplicaInfo) (R, error)
 	units *client.UnitCounter
+	// manager is nil while the first replicas are opened.
+	manager atomic.Pointer[Manager]
 
 	mu       sync.RWMutex
 	replicas map[metasrv.RegionID]*storedReplica[R]
@@ -45,11 +48,24 @@ type storedReplica[R Replica] struct {
 	// state has no LogEnd. replica is valid unless state has a Damage.
 	state   atomic.Pointer[ReplicaState]
 	replica R
-	units   *client.ReplicaCounter
-	size    atomic.Uint64
+	// reported is the first error of ReplicaInfo.ReportDamage.
+	reported atomic.Pointer[error]
+	units    *client.ReplicaCounter
+	size     atomic.Uint64
 	// measureSizes owns measuredAt and measuredEnd.
 	measuredAt  time.Time
 	measuredEnd Position
+}
+
+// isOpen reports whether r.replica is valid. It may have reported damage.
+func (r *storedReplica[R]) isOpen() bool { return r.state.Load().Damage == nil }
+
+// damage returns why r is not served, or nil.
+func (r *storedReplica[R]) damage() error {
+	if reported := r.reported.Load(); reported != nil && r.isOpen() {
+		return *reported
+	}
+	return r.state.Load().Damage
 }
 
 func openFolderStore[R Replica](cfg Config, open func(ReplicaInfo) (R, error)) (*folderStore[R], error) {
@@ -120,8 +136,24 @@ func (s *folderStore[R]) loadReplica(state ReplicaState) {
 
 func (s *folderStore[R]) openReplica(r *storedReplica[R], state ReplicaState, create bool) (err error) {
 	r.units = s.units.Replica(state.Region, state.ID)
-	r.replica, err = s.open(ReplicaInfo{Region: state.Region, ID: state.ID, Table: state.Table, Dir: s.dir(state), New: create, Units: r.units})
+	r.replica, err = s.open(ReplicaInfo{
+		Region: state.Region, ID: state.ID, Table: state.Table, Dir: s.dir(state), New: create, Units: r.units,
+		ReportDamage: func(cause error) { s.reportDamage(r, state, cause) },
+	})
 	return err
+}
+
+// reportDamage implements ReplicaInfo.ReportDamage.
+func (s *folderStore[R]) reportDamage(r *storedReplica[R], state ReplicaState, cause error) {
+	// The cause is not wrapped: whatever it is, a caller should retry at the next region leader.
+	damage := fmt.Errorf("region %s in %s: %s", state.Region, s.dir(state), fmt.Sprint(cause))
+	if !r.reported.CompareAndSwap(nil, &damage) {
+		return
+	}
+	s.logger.Error("replica is damaged, and is not served", "region_id", state.Region, "replica_id", state.ID, "error", damage)
+	if m := s.manager.Load(); m != nil {
+		m.spawn(func() { m.Refresh(state.Region) })
+	}
 }
 
 func (s *folderStore[R]) add(r *storedReplica[R], state ReplicaState) {
@@ -137,11 +169,12 @@ func (s *folderStore[R]) get(region metasrv.RegionID) *storedReplica[R] {
 	return s.replicas[region]
 }
 
-// use calls fn with the local replica of the route's region.
+// use calls fn with the local replica of the route's region. Damage during the call fails it.
 func (s *folderStore[R]) use(route *Route, fn func(*storedReplica[R]) error) error {
 	region := metasrv.RegionID(route.GetRegionId())
-	if r := s.get(region); r != nil && r.state.Load().Damage == nil {
-		return fn(r)
+	if r := s.get(region); r != nil && r.damage() == nil {
+		err := fn(r)
+		return cmp.Or(r.damage(), err)
 	}
 	return ReplicaState{Region: region}.invalidRoute("the replica is not on this datanode")
 }
@@ -192,6 +225,7 @@ func (s *folderStore[R]) State(region metasrv.RegionID) (ReplicaState, bool) {
 	if state.Damage == nil {
 		state.LogEnd = r.replica.LogEnd()
 	}
+	state.Damage = r.damage()
 	return state, true
 }
 
@@ -238,8 +272,8 @@ func (s *folderStore[R]) Assign(_ context.Context, region metasrv.RegionID, a As
 }
 
 func (s *folderStore[R]) Drop(_ context.Context, state ReplicaState) error {
-	if state.Damage == nil {
-		if err := s.get(state.Region).replica.Drop(); err != nil {
+	if r := s.get(state.Region); r.isOpen() {
+		if err := r.replica.Drop(); err != nil {
 			return err
 		}
 	}
@@ -261,6 +295,23 @@ func (s *folderStore[R]) CatchUp(ctx context.Context, f *Follower) (ack *Ack, er
 	return ack, err
 }
 
+// StartHash implements HashStore.
+func (s *folderStore[R]) StartHash(ctx context.Context, route *Route) (seq uint64, err error) {
+	err = s.use(route, func(r *storedReplica[R]) error {
+		seq, err = Replica(r.replica).(Verifier).StartHash(ctx, route)
+		return err
+	})
+	return seq, err
+}
+
+// LastHash implements HashStore.
+func (s *folderStore[R]) LastHash(region metasrv.RegionID) StateHash {
+	if r, ok := s.intactReplica(region).(Verifier); ok {
+		return r.LastHash()
+	}
+	return StateHash{}
+}
+
 // measureSizes keeps the sizes of the replicas current until ctx is done. It is too slow for
 // heartbeats. metasrv follows the progress of a learner by its size.
 func (s *folderStore[R]) measureSizes(ctx context.Context) {
@@ -270,7 +321,7 @@ func (s *folderStore[R]) measureSizes(ctx context.Context) {
 			state, ok := s.State(region)
 			if ok && r != nil && (state.LogEnd != r.measuredEnd || state.Role == learnerRole || time.Since(r.measuredAt) > idleSizeInterval) {
 				r.measuredAt, r.measuredEnd = time.Now(), state.LogEnd
-				r.size.Store(sizeOf(s.dir(state)))
+				r.size.Store(sizeOf(s.dir(state)) + s.sizeOutsideFolder(region))
 			}
 		}
 		select {
@@ -279,6 +330,13 @@ func (s *folderStore[R]) measureSizes(ctx context.Context) {
 		case <-time.After(time.Second):
 		}
 	}
+}
+
+func (s *folderStore[R]) sizeOutsideFolder(region metasrv.RegionID) uint64 {
+	if r, ok := s.intactReplica(region).(interface{ Size() uint64 }); ok {
+		return r.Size()
+	}
+	return 0
 }
 
 func sizeOf(dir string) (bytes uint64) {
@@ -293,7 +351,7 @@ func sizeOf(dir string) (bytes uint64) {
 
 func (s *folderStore[R]) close() (err error) {
 	for _, r := range s.replicas {
-		if closer, ok := Replica(r.replica).(io.Closer); ok && r.state.Load().Damage == nil {
+		if closer, ok := Replica(r.replica).(io.Closer); ok && r.isOpen() {
 			err = errors.Join(err, closer.Close())
 		}
 	}

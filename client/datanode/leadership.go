@@ -116,6 +116,16 @@ func (l *leadership) refresh() client.LeaseStatus {
 	return lease
 }
 
+// lastAcknowledged returns the last entry that this or an earlier leader may have acknowledged.
+func (l *leadership) lastAcknowledged() Position {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.committed > l.inherited.Seq {
+		return Position{l.epoch, l.committed}
+	}
+	return l.inherited
+}
+
 // checkLease returns nil if the leader has a lease, or may serve without one. See
 // heartbeat/LEASE_FREE.md. l.mu is held.
 func (l *leadership) checkLease(lease client.LeaseStatus, write bool) error {

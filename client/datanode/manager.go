@@ -108,8 +108,8 @@ func (m *Manager) Ready() error {
 	return metasrv.ErrNotReady.With("node %s has not heard from metasrv yet whether its data belongs to this cluster", m.cfg.Self.Node)
 }
 
-// Refresh tells the Manager that the Store has gained or lost a replica by itself, after Start. A
-// stored leader resumes leading.
+// Refresh tells the Manager that the Store has gained or lost a replica by itself, or has found
+// damage, after Start. A stored leader resumes leading, unless it is damaged.
 func (m *Manager) Refresh(id metasrv.RegionID) {
 	if m.started.Load() {
 		m.region(id).lead()

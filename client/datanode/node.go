@@ -18,7 +18,8 @@ import (
 
 // Replica is the storage of one replica: a log of writes. Its methods must be safe for concurrent
 // use. If it is an io.Closer, Node.Close closes it. If it has the method CheckFiles() error, that
-// is called like DiskChecker.CheckFiles.
+// is called like DiskChecker.CheckFiles. If it has the method Size() uint64, these bytes are added
+// to the size of its folder, for data in a shared engine or log. Size may run beside or after Drop.
 type Replica interface {
 	// LogEnd returns the last durable entry, or zero. It must not wait for the disk.
 	LogEnd() Position
@@ -45,6 +46,13 @@ type ReplicaInfo struct {
 	New bool
 	// Units is for load that the results of Write, Read and Follow don't count, such as CPU time.
 	Units *client.ReplicaCounter
+	// ReportDamage says that the replica's data can't be trusted. Until the process ends, the
+	// replica then neither leads nor serves, and metasrv rebuilds it from another one. It still gets
+	// calls of LogEnd, and of Drop or Close. If the damage is permanent, the next open must fail.
+	//
+	// ReportDamage doesn't block, and may be called at any time, under any lock. The first err
+	// counts.
+	ReportDamage func(err error)
 }
 
 // Config configures a Node. ID, Dir, Addr and Metasrv.Endpoints are required.
@@ -119,6 +127,7 @@ func Open[R Replica](cfg Config, open func(ReplicaInfo) (R, error)) (n *Node[R],
 		Self: n.Self(), Store: n.store, Heartbeats: n.agent.Heartbeats, Leases: n.agent.Leases,
 		RequireLease: cfg.RequireLease, Pinger: cfg.Pinger, Logger: cfg.Logger,
 	})
+	n.store.manager.Store(n.manager)
 	return n, nil
 }
 

@@ -22,6 +22,8 @@ type region struct {
 	forgotten bool
 	// followedEpoch is the last epoch in which this process has followed. storage guards it.
 	followedEpoch uint64
+	// acknowledged is the last entry that a leader may have acknowledged before its damage, or nil.
+	acknowledged atomic.Pointer[Position]
 	// verified is false while the log may be from an old disk image. requestedFork is the epoch of
 	// the last fork that this process has asked for.
 	verified      atomic.Bool
@@ -45,8 +47,15 @@ func (g *region) lead() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	state := g.m.state(g.id) // under g.mu, or an old state could replace a newer leadership
+	if state.Damage == nil {
+		g.acknowledged.Store(nil)
+	}
 	if !state.Leads() || state.Damage != nil || g.closed.Load() || state.Epoch <= g.resignedEpoch {
+		l := g.leading.Load()
 		g.stopLeadingLocked(math.MaxUint64)
+		if l != nil && state.Damage != nil {
+			g.acknowledged.Store(new(l.lastAcknowledged()))
+		}
 		return
 	}
 	if g.stopLeadingLocked(state.Epoch); g.leading.Load() == nil {

@@ -79,7 +79,7 @@ func (m *Manager) blamesReplica(err error) bool {
 
 // recordError counts the error of a call that changes a replica.
 func (m *Manager) recordError(region metasrv.RegionID, err error) {
-	if m.blamesReplica(err) {
+	if m.blamesReplica(err) && !m.state(region).hasOwnDamage() {
 		m.calls.update(m.state(region), func(c *replicaCalls) { c.failures, c.err, c.seriesAt = c.failures+1, err, time.Now() })
 	}
 }

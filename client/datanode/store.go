@@ -86,8 +86,8 @@ type ReplicaState struct {
 	Assignment
 	// LogEnd is the last durable entry, or zero.
 	LogEnd Position
-	// Damage is why the replica can't be read, or nil. A damaged replica is neither served nor
-	// reported, so metasrv replaces it. It needs only Region and ID.
+	// Damage is why the replica can't be read, or nil. A damaged replica is not served, and needs
+	// only Region and ID. metasrv rebuilds it at once, unless Damage is an ErrDiskNotWritable.
 	Damage error
 }
 
@@ -116,4 +116,28 @@ type Store interface {
 	ProbeDisk() error
 	// LastDiskError returns the result of the last ProbeDisk.
 	LastDiskError() error
+}
+
+// StateHash is the hash of a replica's state at a log entry. The zero value means none yet.
+type StateHash struct {
+	Seq uint64
+	Sum []byte
+	// Err is why the entry has no Sum.
+	Err error
+}
+
+// Verifier is a Replica whose state metactl region verify can compare with the other replicas.
+type Verifier interface {
+	// StartHash runs on the region leader. It appends a log entry at which every replica hashes its
+	// state in the background, and returns its number. It calls Node.Write with route by itself. It
+	// returns an error that wraps errors.ErrUnsupported if the engine offers no hash.
+	StartHash(ctx context.Context, route *Route) (seq uint64, err error)
+	// LastHash returns the last finished hash. It survives restarts, and doesn't wait for the disk.
+	LastHash() StateHash
+}
+
+// HashStore is a Store with the methods of a Verifier for each replica.
+type HashStore interface {
+	StartHash(ctx context.Context, route *Route) (seq uint64, err error)
+	LastHash(region metasrv.RegionID) StateHash
 }

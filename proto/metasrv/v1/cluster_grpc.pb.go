@@ -36,6 +36,8 @@ const (
 	Cluster_GetProcedure_FullMethodName      = "/metasrv.v1.Cluster/GetProcedure"
 	Cluster_CancelProcedure_FullMethodName   = "/metasrv.v1.Cluster/CancelProcedure"
 	Cluster_RecoverRegions_FullMethodName    = "/metasrv.v1.Cluster/RecoverRegions"
+	Cluster_VerifyRegions_FullMethodName     = "/metasrv.v1.Cluster/VerifyRegions"
+	Cluster_CheckVerification_FullMethodName = "/metasrv.v1.Cluster/CheckVerification"
 	Cluster_CheckStop_FullMethodName         = "/metasrv.v1.Cluster/CheckStop"
 	Cluster_ReserveStop_FullMethodName       = "/metasrv.v1.Cluster/ReserveStop"
 	Cluster_ReleaseStop_FullMethodName       = "/metasrv.v1.Cluster/ReleaseStop"
@@ -95,6 +97,11 @@ type ClusterClient interface {
 	// RecoverRegions elects the newest surviving replica of regions that have no complete one. It
 	// waits for the leases of their leaders. The writes that the replica lacks are lost.
 	RecoverRegions(ctx context.Context, in *RecoverRegionsRequest, opts ...grpc.CallOption) (*RecoverRegionsResponse, error)
+	// VerifyRegions makes the replicas of regions hash their states. It waits up to 10 s for the region
+	// leaders, but not for the hashes. A difference becomes a problem of the health status.
+	VerifyRegions(ctx context.Context, in *VerifyRegionsRequest, opts ...grpc.CallOption) (*VerifyRegionsResponse, error)
+	// CheckVerification adds the hashes that have arrived to a result of VerifyRegions.
+	CheckVerification(ctx context.Context, in *CheckVerificationRequest, opts ...grpc.CallOption) (*CheckVerificationResponse, error)
 	// CheckStop says whether nodes or members can stop now without making a region or metasrv
 	// unavailable. Those with a reservation count as stopped.
 	CheckStop(ctx context.Context, in *CheckStopRequest, opts ...grpc.CallOption) (*CheckStopResponse, error)
@@ -316,6 +323,26 @@ func (c *clusterClient) RecoverRegions(ctx context.Context, in *RecoverRegionsRe
 	return out, nil
 }
 
+func (c *clusterClient) VerifyRegions(ctx context.Context, in *VerifyRegionsRequest, opts ...grpc.CallOption) (*VerifyRegionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(VerifyRegionsResponse)
+	err := c.cc.Invoke(ctx, Cluster_VerifyRegions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) CheckVerification(ctx context.Context, in *CheckVerificationRequest, opts ...grpc.CallOption) (*CheckVerificationResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckVerificationResponse)
+	err := c.cc.Invoke(ctx, Cluster_CheckVerification_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterClient) CheckStop(ctx context.Context, in *CheckStopRequest, opts ...grpc.CallOption) (*CheckStopResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CheckStopResponse)
@@ -490,6 +517,11 @@ type ClusterServer interface {
 	// RecoverRegions elects the newest surviving replica of regions that have no complete one. It
 	// waits for the leases of their leaders. The writes that the replica lacks are lost.
 	RecoverRegions(context.Context, *RecoverRegionsRequest) (*RecoverRegionsResponse, error)
+	// VerifyRegions makes the replicas of regions hash their states. It waits up to 10 s for the region
+	// leaders, but not for the hashes. A difference becomes a problem of the health status.
+	VerifyRegions(context.Context, *VerifyRegionsRequest) (*VerifyRegionsResponse, error)
+	// CheckVerification adds the hashes that have arrived to a result of VerifyRegions.
+	CheckVerification(context.Context, *CheckVerificationRequest) (*CheckVerificationResponse, error)
 	// CheckStop says whether nodes or members can stop now without making a region or metasrv
 	// unavailable. Those with a reservation count as stopped.
 	CheckStop(context.Context, *CheckStopRequest) (*CheckStopResponse, error)
@@ -582,6 +614,12 @@ func (UnimplementedClusterServer) CancelProcedure(context.Context, *CancelProced
 }
 func (UnimplementedClusterServer) RecoverRegions(context.Context, *RecoverRegionsRequest) (*RecoverRegionsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RecoverRegions not implemented")
+}
+func (UnimplementedClusterServer) VerifyRegions(context.Context, *VerifyRegionsRequest) (*VerifyRegionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method VerifyRegions not implemented")
+}
+func (UnimplementedClusterServer) CheckVerification(context.Context, *CheckVerificationRequest) (*CheckVerificationResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckVerification not implemented")
 }
 func (UnimplementedClusterServer) CheckStop(context.Context, *CheckStopRequest) (*CheckStopResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CheckStop not implemented")
@@ -942,6 +980,42 @@ func _Cluster_RecoverRegions_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_VerifyRegions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(VerifyRegionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).VerifyRegions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_VerifyRegions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).VerifyRegions(ctx, req.(*VerifyRegionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_CheckVerification_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckVerificationRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).CheckVerification(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_CheckVerification_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).CheckVerification(ctx, req.(*CheckVerificationRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Cluster_CheckStop_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CheckStopRequest)
 	if err := dec(in); err != nil {
@@ -1246,6 +1320,14 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RecoverRegions",
 			Handler:    _Cluster_RecoverRegions_Handler,
+		},
+		{
+			MethodName: "VerifyRegions",
+			Handler:    _Cluster_VerifyRegions_Handler,
+		},
+		{
+			MethodName: "CheckVerification",
+			Handler:    _Cluster_CheckVerification_Handler,
 		},
 		{
 			MethodName: "CheckStop",

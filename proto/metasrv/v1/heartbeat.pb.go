@@ -196,7 +196,8 @@ type HeartbeatRequest struct {
 	// region_stats, as learners.
 	Fills []*FillReport `protobuf:"bytes,40,rep,name=fills,proto3" json:"fills,omitempty"`
 	// All replicas on the node's disk that region_stats leaves out, because they are damaged or closed,
-	// or the disk refuses writes. metasrv only has them dropped when they are obsolete.
+	// or the disk refuses writes. metasrv has them dropped when they are obsolete, and rebuilds those
+	// with a damage.
 	UnlistedStats []*RegionStat `protobuf:"bytes,42,rep,name=unlisted_stats,json=unlistedStats,proto3" json:"unlisted_stats,omitempty"`
 	// The node's clock, in milliseconds since 1970-01-01 UTC. 0: the end of report_interval.
 	WallTimeMs int64 `protobuf:"varint,43,opt,name=wall_time_ms,json=wallTimeMs,proto3" json:"wall_time_ms,omitempty"`
@@ -204,7 +205,9 @@ type HeartbeatRequest struct {
 	// metasrv refuses a new process if a restore has compared a different copy of its folder.
 	StorageIncarnation *uint64 `protobuf:"varint,44,opt,name=storage_incarnation,json=storageIncarnation,proto3,oneof" json:"storage_incarnation,omitempty"`
 	// Without it, metasrv judges the datanode by its heartbeats alone.
-	Health        *HealthReport `protobuf:"bytes,45,opt,name=health,proto3" json:"health,omitempty"`
+	Health *HealthReport `protobuf:"bytes,45,opt,name=health,proto3" json:"health,omitempty"`
+	// A datanode that executes StartHash sets it in each request, even if it is empty.
+	Hashes        *HashReport `protobuf:"bytes,46,opt,name=hashes,proto3" json:"hashes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -438,6 +441,13 @@ func (x *HeartbeatRequest) GetStorageIncarnation() uint64 {
 func (x *HeartbeatRequest) GetHealth() *HealthReport {
 	if x != nil {
 		return x.Health
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetHashes() *HashReport {
+	if x != nil {
+		return x.Hashes
 	}
 	return nil
 }
@@ -1515,7 +1525,10 @@ type RegionStat struct {
 	// The TableSchema.version that the replica has stored. It is no part of the digest.
 	SchemaVersion uint64 `protobuf:"varint,30,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
 	// Why the replica could not store a newer schema (human-readable). Empty once it has.
-	SchemaError   string            `protobuf:"bytes,31,opt,name=schema_error,json=schemaError,proto3" json:"schema_error,omitempty"`
+	SchemaError string `protobuf:"bytes,31,opt,name=schema_error,json=schemaError,proto3" json:"schema_error,omitempty"`
+	// Why the replica's data can't be trusted or read (human-readable). Only in unlisted_stats, and not
+	// for a fault of the whole disk.
+	Damage        string            `protobuf:"bytes,32,opt,name=damage,proto3" json:"damage,omitempty"`
 	Attrs         map[string]string `protobuf:"bytes,100,rep,name=attrs,proto3" json:"attrs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1673,6 +1686,13 @@ func (x *RegionStat) GetSchemaVersion() uint64 {
 func (x *RegionStat) GetSchemaError() string {
 	if x != nil {
 		return x.SchemaError
+	}
+	return ""
+}
+
+func (x *RegionStat) GetDamage() string {
+	if x != nil {
+		return x.Damage
 	}
 	return ""
 }
@@ -2169,7 +2189,9 @@ type HeartbeatResponse struct {
 	// leaders with a lease may expire rows.
 	SchemasUnsettled bool `protobuf:"varint,35,opt,name=schemas_unsettled,json=schemasUnsettled,proto3" json:"schemas_unsettled,omitempty"`
 	// Only in the first response to a request with a HealthReport.
-	HealthAdvice  *HealthAdvice `protobuf:"bytes,41,opt,name=health_advice,json=healthAdvice,proto3" json:"health_advice,omitempty"`
+	HealthAdvice *HealthAdvice `protobuf:"bytes,41,opt,name=health_advice,json=healthAdvice,proto3" json:"health_advice,omitempty"`
+	// Only for datanodes that send a HashReport.
+	StartHashes   []*StartHash `protobuf:"bytes,42,rep,name=start_hashes,json=startHashes,proto3" json:"start_hashes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2340,6 +2362,13 @@ func (x *HeartbeatResponse) GetSchemasUnsettled() bool {
 func (x *HeartbeatResponse) GetHealthAdvice() *HealthAdvice {
 	if x != nil {
 		return x.HealthAdvice
+	}
+	return nil
+}
+
+func (x *HeartbeatResponse) GetStartHashes() []*StartHash {
+	if x != nil {
+		return x.StartHashes
 	}
 	return nil
 }
@@ -3426,7 +3455,7 @@ var File_metasrv_v1_heartbeat_proto protoreflect.FileDescriptor
 const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"\x1ametasrv/v1/heartbeat.proto\x12\n" +
-	"metasrv.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1emetasrv/v1/health_report.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\xb9\v\n" +
+	"metasrv.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1emetasrv/v1/health_report.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\x1a\x1dmetasrv/v1/verification.proto\"\xe9\v\n" +
 	"\x10HeartbeatRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12$\n" +
 	"\x04peer\x18\x02 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12\x1b\n" +
@@ -3459,7 +3488,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\fwall_time_ms\x18+ \x01(\x03R\n" +
 	"wallTimeMs\x124\n" +
 	"\x13storage_incarnation\x18, \x01(\x04H\x01R\x12storageIncarnation\x88\x01\x01\x120\n" +
-	"\x06health\x18- \x01(\v2\x18.metasrv.v1.HealthReportR\x06healthB\t\n" +
+	"\x06health\x18- \x01(\v2\x18.metasrv.v1.HealthReportR\x06health\x12.\n" +
+	"\x06hashes\x18. \x01(\v2\x16.metasrv.v1.HashReportR\x06hashesB\t\n" +
 	"\a_digestB\x16\n" +
 	"\x14_storage_incarnation\"G\n" +
 	"\vLeasePolicy\x12\x19\n" +
@@ -3553,7 +3583,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"AttrsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf5\x05\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8d\x06\n" +
 	"\n" +
 	"RegionStat\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x124\n" +
@@ -3575,7 +3605,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x04ccus\x18\x1c \x01(\x04R\x04ccus\x12\x18\n" +
 	"\aqueries\x18\x1d \x01(\rR\aqueries\x12%\n" +
 	"\x0eschema_version\x18\x1e \x01(\x04R\rschemaVersion\x12!\n" +
-	"\fschema_error\x18\x1f \x01(\tR\vschemaError\x127\n" +
+	"\fschema_error\x18\x1f \x01(\tR\vschemaError\x12\x16\n" +
+	"\x06damage\x18  \x01(\tR\x06damage\x127\n" +
 	"\x05attrs\x18d \x03(\v2!.metasrv.v1.RegionStat.AttrsEntryR\x05attrs\x1a8\n" +
 	"\n" +
 	"AttrsEntry\x12\x10\n" +
@@ -3625,7 +3656,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\xa6\a\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\xe0\a\n" +
 	"\x11HeartbeatResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x18\n" +
 	"\apayload\x18\x02 \x03(\fR\apayload\x12\x1a\n" +
@@ -3648,7 +3679,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\fwall_time_ms\x18\" \x01(\x03R\n" +
 	"wallTimeMs\x12+\n" +
 	"\x11schemas_unsettled\x18# \x01(\bR\x10schemasUnsettled\x12=\n" +
-	"\rhealth_advice\x18) \x01(\v2\x18.metasrv.v1.HealthAdviceR\fhealthAdviceB\t\n" +
+	"\rhealth_advice\x18) \x01(\v2\x18.metasrv.v1.HealthAdviceR\fhealthAdvice\x128\n" +
+	"\fstart_hashes\x18* \x03(\v2\x15.metasrv.v1.StartHashR\vstartHashesB\t\n" +
 	"\a_digest\"\x98\x05\n" +
 	"\vInstruction\x129\n" +
 	"\vdrop_region\x18\x01 \x01(\v2\x16.metasrv.v1.DropRegionH\x00R\n" +
@@ -3813,17 +3845,19 @@ var file_metasrv_v1_heartbeat_proto_goTypes = []any{
 	(*KeySample)(nil),          // 43: metasrv.v1.KeySample
 	(*FillReport)(nil),         // 44: metasrv.v1.FillReport
 	(*HealthReport)(nil),       // 45: metasrv.v1.HealthReport
-	(*Table)(nil),              // 46: metasrv.v1.Table
-	(*RegionKeys)(nil),         // 47: metasrv.v1.RegionKeys
-	(*Fork)(nil),               // 48: metasrv.v1.Fork
-	(*TableName)(nil),          // 49: metasrv.v1.TableName
-	(Ability)(0),               // 50: metasrv.v1.Ability
-	(*ResponseHeader)(nil),     // 51: metasrv.v1.ResponseHeader
-	(*SampleKeys)(nil),         // 52: metasrv.v1.SampleKeys
-	(*HealthAdvice)(nil),       // 53: metasrv.v1.HealthAdvice
-	(*SetSchema)(nil),          // 54: metasrv.v1.SetSchema
-	(*Lineage)(nil),            // 55: metasrv.v1.Lineage
-	(*Region)(nil),             // 56: metasrv.v1.Region
+	(*HashReport)(nil),         // 46: metasrv.v1.HashReport
+	(*Table)(nil),              // 47: metasrv.v1.Table
+	(*RegionKeys)(nil),         // 48: metasrv.v1.RegionKeys
+	(*Fork)(nil),               // 49: metasrv.v1.Fork
+	(*TableName)(nil),          // 50: metasrv.v1.TableName
+	(Ability)(0),               // 51: metasrv.v1.Ability
+	(*ResponseHeader)(nil),     // 52: metasrv.v1.ResponseHeader
+	(*SampleKeys)(nil),         // 53: metasrv.v1.SampleKeys
+	(*HealthAdvice)(nil),       // 54: metasrv.v1.HealthAdvice
+	(*StartHash)(nil),          // 55: metasrv.v1.StartHash
+	(*SetSchema)(nil),          // 56: metasrv.v1.SetSchema
+	(*Lineage)(nil),            // 57: metasrv.v1.Lineage
+	(*Region)(nil),             // 58: metasrv.v1.Region
 }
 var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	41, // 0: metasrv.v1.HeartbeatRequest.header:type_name -> metasrv.v1.RequestHeader
@@ -3843,69 +3877,71 @@ var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	44, // 14: metasrv.v1.HeartbeatRequest.fills:type_name -> metasrv.v1.FillReport
 	16, // 15: metasrv.v1.HeartbeatRequest.unlisted_stats:type_name -> metasrv.v1.RegionStat
 	45, // 16: metasrv.v1.HeartbeatRequest.health:type_name -> metasrv.v1.HealthReport
-	42, // 17: metasrv.v1.WrongAddress.peer:type_name -> metasrv.v1.Peer
-	46, // 18: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
-	7,  // 19: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
-	24, // 20: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
-	47, // 21: metasrv.v1.ReplicaDescription.keys:type_name -> metasrv.v1.RegionKeys
-	42, // 22: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
-	10, // 23: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
-	42, // 24: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
-	48, // 25: metasrv.v1.InSyncChange.fork:type_name -> metasrv.v1.Fork
-	12, // 26: metasrv.v1.InSyncResult.change:type_name -> metasrv.v1.InSyncChange
-	37, // 27: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
-	49, // 28: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
-	0,  // 29: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
-	17, // 30: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
-	38, // 31: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
-	42, // 32: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
-	1,  // 33: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
-	39, // 34: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
-	40, // 35: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
-	20, // 36: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
-	50, // 37: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
-	51, // 38: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
-	11, // 39: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
-	13, // 40: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
-	9,  // 41: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
-	5,  // 42: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
-	52, // 43: metasrv.v1.HeartbeatResponse.sample_keys:type_name -> metasrv.v1.SampleKeys
-	3,  // 44: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
-	53, // 45: metasrv.v1.HeartbeatResponse.health_advice:type_name -> metasrv.v1.HealthAdvice
-	34, // 46: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
-	26, // 47: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
-	27, // 48: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
-	28, // 49: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
-	29, // 50: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
-	30, // 51: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
-	31, // 52: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
-	32, // 53: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
-	33, // 54: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
-	54, // 55: metasrv.v1.Instruction.set_schema:type_name -> metasrv.v1.SetSchema
-	25, // 56: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
-	55, // 57: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
-	48, // 58: metasrv.v1.RegionConfig.forks:type_name -> metasrv.v1.Fork
-	42, // 59: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
-	24, // 60: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 61: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 62: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 63: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 64: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
-	46, // 65: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
-	56, // 66: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
-	48, // 67: metasrv.v1.DropRegion.forks:type_name -> metasrv.v1.Fork
-	41, // 68: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
-	51, // 69: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
-	42, // 70: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
-	2,  // 71: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
-	35, // 72: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
-	22, // 73: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
-	36, // 74: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
-	73, // [73:75] is the sub-list for method output_type
-	71, // [71:73] is the sub-list for method input_type
-	71, // [71:71] is the sub-list for extension type_name
-	71, // [71:71] is the sub-list for extension extendee
-	0,  // [0:71] is the sub-list for field type_name
+	46, // 17: metasrv.v1.HeartbeatRequest.hashes:type_name -> metasrv.v1.HashReport
+	42, // 18: metasrv.v1.WrongAddress.peer:type_name -> metasrv.v1.Peer
+	47, // 19: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
+	7,  // 20: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
+	24, // 21: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
+	48, // 22: metasrv.v1.ReplicaDescription.keys:type_name -> metasrv.v1.RegionKeys
+	42, // 23: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
+	10, // 24: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
+	42, // 25: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
+	49, // 26: metasrv.v1.InSyncChange.fork:type_name -> metasrv.v1.Fork
+	12, // 27: metasrv.v1.InSyncResult.change:type_name -> metasrv.v1.InSyncChange
+	37, // 28: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
+	50, // 29: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
+	0,  // 30: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
+	17, // 31: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
+	38, // 32: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
+	42, // 33: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
+	1,  // 34: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
+	39, // 35: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
+	40, // 36: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
+	20, // 37: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
+	51, // 38: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
+	52, // 39: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
+	11, // 40: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
+	13, // 41: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
+	9,  // 42: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
+	5,  // 43: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
+	53, // 44: metasrv.v1.HeartbeatResponse.sample_keys:type_name -> metasrv.v1.SampleKeys
+	3,  // 45: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
+	54, // 46: metasrv.v1.HeartbeatResponse.health_advice:type_name -> metasrv.v1.HealthAdvice
+	55, // 47: metasrv.v1.HeartbeatResponse.start_hashes:type_name -> metasrv.v1.StartHash
+	34, // 48: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
+	26, // 49: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
+	27, // 50: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
+	28, // 51: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
+	29, // 52: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
+	30, // 53: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
+	31, // 54: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
+	32, // 55: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
+	33, // 56: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
+	56, // 57: metasrv.v1.Instruction.set_schema:type_name -> metasrv.v1.SetSchema
+	25, // 58: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
+	57, // 59: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
+	49, // 60: metasrv.v1.RegionConfig.forks:type_name -> metasrv.v1.Fork
+	42, // 61: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
+	24, // 62: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 63: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 64: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 65: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 66: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
+	47, // 67: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
+	58, // 68: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
+	49, // 69: metasrv.v1.DropRegion.forks:type_name -> metasrv.v1.Fork
+	41, // 70: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
+	52, // 71: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
+	42, // 72: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
+	2,  // 73: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
+	35, // 74: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
+	22, // 75: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
+	36, // 76: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
+	75, // [75:77] is the sub-list for method output_type
+	73, // [73:75] is the sub-list for method input_type
+	73, // [73:73] is the sub-list for extension type_name
+	73, // [73:73] is the sub-list for extension extendee
+	0,  // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_heartbeat_proto_init() }
@@ -3920,6 +3956,7 @@ func file_metasrv_v1_heartbeat_proto_init() {
 	file_metasrv_v1_lineage_proto_init()
 	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_table_proto_init()
+	file_metasrv_v1_verification_proto_init()
 	file_metasrv_v1_heartbeat_proto_msgTypes[0].OneofWrappers = []any{}
 	file_metasrv_v1_heartbeat_proto_msgTypes[20].OneofWrappers = []any{}
 	file_metasrv_v1_heartbeat_proto_msgTypes[21].OneofWrappers = []any{

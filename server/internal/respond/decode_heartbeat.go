@@ -15,8 +15,8 @@ const (
 	schemaErrorField   = 31
 )
 
-// decodeHeartbeat is like proto.Unmarshal, but skips the table names, attrs and unknown fields of
-// the replicas. metasrv reads none of them, and they cause most of the allocations.
+// decodeHeartbeat is like proto.Unmarshal, but skips the table names, attrs, damage and unknown
+// fields in region_stats. metasrv reads none of them, and they cause most of the allocations.
 func decodeHeartbeat(b []byte, req *metasrvpb.HeartbeatRequest) error {
 	var others []byte
 	count := 0

@@ -15,7 +15,7 @@ func TestDecodeHeartbeatAgreesWithPackageProto(t *testing.T) {
 	stat := &metasrvpb.RegionStat{
 		TableName: &metasrvpb.TableName{TableName: "t"}, Attrs: map[string]string{"a": "b"},
 		ReplicaStates: []*metasrvpb.ReplicaState{{ReplicaId: 1, Error: "full"}, {}},
-		Role:          metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER, Demoted: true, Queries: 7, SchemaError: "refused",
+		Role:          metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER, Demoted: true, Queries: 7, SchemaError: "refused", Damage: "torn",
 	}
 	m := stat.ProtoReflect()
 	for i := range m.Descriptor().Fields().Len() {
@@ -34,7 +34,7 @@ func TestDecodeHeartbeatAgreesWithPackageProto(t *testing.T) {
 		got, want := &metasrvpb.HeartbeatRequest{}, &metasrvpb.HeartbeatRequest{}
 		err, wantErr := decodeHeartbeat(encoded[:n], got), proto.Unmarshal(encoded[:n], want)
 		for _, s := range want.RegionStats {
-			s.TableName, s.Attrs = nil, nil
+			s.TableName, s.Attrs, s.Damage = nil, nil, ""
 		}
 		if (err == nil) != (wantErr == nil) || err == nil && !proto.Equal(got, want) {
 			t.Fatalf("%d bytes: got %v, %v; want %v, %v", n, got, err, want, wantErr)
