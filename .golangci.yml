@@ -138,7 +138,12 @@ linters:
           allow: [$gostd]
 
         raft:
-          files: ["$all", "!${config-path}/raftfsm/*.go", "!${config-path}/raftfsm/{logstore,boltfile,peernet,raftlog,transport,internal}/**", "!${config-path}/client/datanode/replicated/log.go"]
+          files:
+            - "$all"
+            - "!${config-path}/raftfsm/*.go"
+            - "!${config-path}/raftfsm/{logstore,boltfile,peernet,raftlog,transport,internal}/**"
+            - "!${config-path}/client/datanode/internal/sharedlog/**"
+            - "!${config-path}/client/datanode/replicated/migrate*.go"
           deny: &consensus
             - pkg: github.com/hashicorp/raft
               desc: raft is known to package raftfsm only; use state.Proposer, Viewer, Barrier or Feed

@@ -340,7 +340,10 @@ type WriteRequest struct {
 	Key   []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Value []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
 	// Identifies the write among its retries. It has 1 to 64 bytes.
-	WriteId       []byte `protobuf:"bytes,4,opt,name=write_id,json=writeId,proto3" json:"write_id,omitempty"`
+	WriteId []byte `protobuf:"bytes,4,opt,name=write_id,json=writeId,proto3" json:"write_id,omitempty"`
+	// Unix time of the first attempt, on the datanode's clock. 0: unknown. A datanode may refuse an
+	// attempt that is so late that it could have forgotten write_id, with a ClockReading.
+	BeganMs       int64 `protobuf:"varint,5,opt,name=began_ms,json=beganMs,proto3" json:"began_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -403,6 +406,13 @@ func (x *WriteRequest) GetWriteId() []byte {
 	return nil
 }
 
+func (x *WriteRequest) GetBeganMs() int64 {
+	if x != nil {
+		return x.BeganMs
+	}
+	return 0
+}
+
 type WriteResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Result        []byte                 `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`
@@ -452,7 +462,9 @@ type ReadRequest struct {
 	Route *Route                 `protobuf:"bytes,1,opt,name=route,proto3" json:"route,omitempty"`
 	Key   []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	// Defined by the database. An empty query asks for the value of the key.
-	Query         []byte `protobuf:"bytes,3,opt,name=query,proto3" json:"query,omitempty"`
+	Query []byte `protobuf:"bytes,3,opt,name=query,proto3" json:"query,omitempty"`
+	// A follower may respond, even if it could lack acknowledged writes.
+	AllowFollower bool `protobuf:"varint,4,opt,name=allow_follower,json=allowFollower,proto3" json:"allow_follower,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -508,6 +520,13 @@ func (x *ReadRequest) GetQuery() []byte {
 	return nil
 }
 
+func (x *ReadRequest) GetAllowFollower() bool {
+	if x != nil {
+		return x.AllowFollower
+	}
+	return false
+}
+
 type ReadResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty if the key has no value.
@@ -553,6 +572,226 @@ func (x *ReadResponse) GetValue() []byte {
 	return nil
 }
 
+// ClockReading is a detail of the UNAVAILABLE status that refuses WriteRequest.began_ms.
+type ClockReading struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	UnixMs        int64                  `protobuf:"varint,1,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClockReading) Reset() {
+	*x = ClockReading{}
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClockReading) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClockReading) ProtoMessage() {}
+
+func (x *ClockReading) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClockReading.ProtoReflect.Descriptor instead.
+func (*ClockReading) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ClockReading) GetUnixMs() int64 {
+	if x != nil {
+		return x.UnixMs
+	}
+	return 0
+}
+
+type ScanRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Route *Route                 `protobuf:"bytes,1,opt,name=route,proto3" json:"route,omitempty"`
+	// The first key, and the key after the range. An empty end is no limit.
+	Start []byte `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`
+	End   []byte `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`
+	// The page ends with the key that reaches this size, or sooner.
+	MaxBytes      uint32 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScanRequest) Reset() {
+	*x = ScanRequest{}
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScanRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScanRequest) ProtoMessage() {}
+
+func (x *ScanRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
+func (*ScanRequest) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ScanRequest) GetRoute() *Route {
+	if x != nil {
+		return x.Route
+	}
+	return nil
+}
+
+func (x *ScanRequest) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *ScanRequest) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *ScanRequest) GetMaxBytes() uint32 {
+	if x != nil {
+		return x.MaxBytes
+	}
+	return 0
+}
+
+type ScanResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Rows  []*Row                 `protobuf:"bytes,1,rep,name=rows,proto3" json:"rows,omitempty"`
+	// The range has rows with later keys.
+	More          bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScanResponse) Reset() {
+	*x = ScanResponse{}
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScanResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScanResponse) ProtoMessage() {}
+
+func (x *ScanResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
+func (*ScanResponse) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ScanResponse) GetRows() []*Row {
+	if x != nil {
+		return x.Rows
+	}
+	return nil
+}
+
+func (x *ScanResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+type Row struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Row) Reset() {
+	*x = Row{}
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Row) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Row) ProtoMessage() {}
+
+func (x *Row) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Row.ProtoReflect.Descriptor instead.
+func (*Row) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Row) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Row) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
 var File_metasrv_datanode_v1_datanode_proto protoreflect.FileDescriptor
 
 const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
@@ -585,24 +824,40 @@ const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
 	"\x06config\x18\x02 \x01(\v2\x18.metasrv.v1.RegionConfigR\x06config\x12'\n" +
 	"\x05table\x18\x03 \x01(\v2\x11.metasrv.v1.TableR\x05table\"9\n" +
 	"\x15CreateReplicaResponse\x12 \n" +
-	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\"\x83\x01\n" +
+	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\"\x9e\x01\n" +
 	"\fWriteRequest\x120\n" +
 	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x03 \x01(\fR\x05value\x12\x19\n" +
-	"\bwrite_id\x18\x04 \x01(\fR\awriteId\"'\n" +
+	"\bwrite_id\x18\x04 \x01(\fR\awriteId\x12\x19\n" +
+	"\bbegan_ms\x18\x05 \x01(\x03R\abeganMs\"'\n" +
 	"\rWriteResponse\x12\x16\n" +
-	"\x06result\x18\x01 \x01(\fR\x06result\"g\n" +
+	"\x06result\x18\x01 \x01(\fR\x06result\"\x8e\x01\n" +
 	"\vReadRequest\x120\n" +
 	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
-	"\x05query\x18\x03 \x01(\fR\x05query\"$\n" +
+	"\x05query\x18\x03 \x01(\fR\x05query\x12%\n" +
+	"\x0eallow_follower\x18\x04 \x01(\bR\rallowFollower\"$\n" +
 	"\fReadResponse\x12\x14\n" +
-	"\x05value\x18\x01 \x01(\fR\x05value2\x8f\x02\n" +
+	"\x05value\x18\x01 \x01(\fR\x05value\"'\n" +
+	"\fClockReading\x12\x17\n" +
+	"\aunix_ms\x18\x01 \x01(\x03R\x06unixMs\"\x84\x01\n" +
+	"\vScanRequest\x120\n" +
+	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x12\x14\n" +
+	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
+	"\x03end\x18\x03 \x01(\fR\x03end\x12\x1b\n" +
+	"\tmax_bytes\x18\x04 \x01(\rR\bmaxBytes\"P\n" +
+	"\fScanResponse\x12,\n" +
+	"\x04rows\x18\x01 \x03(\v2\x18.metasrv.datanode.v1.RowR\x04rows\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"-\n" +
+	"\x03Row\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value2\xdc\x02\n" +
 	"\bDatanode\x12f\n" +
 	"\rCreateReplica\x12).metasrv.datanode.v1.CreateReplicaRequest\x1a*.metasrv.datanode.v1.CreateReplicaResponse\x12N\n" +
 	"\x05Write\x12!.metasrv.datanode.v1.WriteRequest\x1a\".metasrv.datanode.v1.WriteResponse\x12K\n" +
-	"\x04Read\x12 .metasrv.datanode.v1.ReadRequest\x1a!.metasrv.datanode.v1.ReadResponseBAZ?github.com/metasrv/metasrv/proto/metasrv/datanode/v1;datanodepbb\x06proto3"
+	"\x04Read\x12 .metasrv.datanode.v1.ReadRequest\x1a!.metasrv.datanode.v1.ReadResponse\x12K\n" +
+	"\x04Scan\x12 .metasrv.datanode.v1.ScanRequest\x1a!.metasrv.datanode.v1.ScanResponseBAZ?github.com/metasrv/metasrv/proto/metasrv/datanode/v1;datanodepbb\x06proto3"
 
 var (
 	file_metasrv_datanode_v1_datanode_proto_rawDescOnce sync.Once
@@ -616,7 +871,7 @@ func file_metasrv_datanode_v1_datanode_proto_rawDescGZIP() []byte {
 	return file_metasrv_datanode_v1_datanode_proto_rawDescData
 }
 
-var file_metasrv_datanode_v1_datanode_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_metasrv_datanode_v1_datanode_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_metasrv_datanode_v1_datanode_proto_goTypes = []any{
 	(*Route)(nil),                 // 0: metasrv.datanode.v1.Route
 	(*Ack)(nil),                   // 1: metasrv.datanode.v1.Ack
@@ -626,30 +881,38 @@ var file_metasrv_datanode_v1_datanode_proto_goTypes = []any{
 	(*WriteResponse)(nil),         // 5: metasrv.datanode.v1.WriteResponse
 	(*ReadRequest)(nil),           // 6: metasrv.datanode.v1.ReadRequest
 	(*ReadResponse)(nil),          // 7: metasrv.datanode.v1.ReadResponse
-	(*v1.SetSchema)(nil),          // 8: metasrv.v1.SetSchema
-	(*v1.Fork)(nil),               // 9: metasrv.v1.Fork
-	(*v1.RegionConfig)(nil),       // 10: metasrv.v1.RegionConfig
-	(*v1.Table)(nil),              // 11: metasrv.v1.Table
+	(*ClockReading)(nil),          // 8: metasrv.datanode.v1.ClockReading
+	(*ScanRequest)(nil),           // 9: metasrv.datanode.v1.ScanRequest
+	(*ScanResponse)(nil),          // 10: metasrv.datanode.v1.ScanResponse
+	(*Row)(nil),                   // 11: metasrv.datanode.v1.Row
+	(*v1.SetSchema)(nil),          // 12: metasrv.v1.SetSchema
+	(*v1.Fork)(nil),               // 13: metasrv.v1.Fork
+	(*v1.RegionConfig)(nil),       // 14: metasrv.v1.RegionConfig
+	(*v1.Table)(nil),              // 15: metasrv.v1.Table
 }
 var file_metasrv_datanode_v1_datanode_proto_depIdxs = []int32{
-	8,  // 0: metasrv.datanode.v1.Route.schema:type_name -> metasrv.v1.SetSchema
-	9,  // 1: metasrv.datanode.v1.Route.forks:type_name -> metasrv.v1.Fork
+	12, // 0: metasrv.datanode.v1.Route.schema:type_name -> metasrv.v1.SetSchema
+	13, // 1: metasrv.datanode.v1.Route.forks:type_name -> metasrv.v1.Fork
 	0,  // 2: metasrv.datanode.v1.CreateReplicaRequest.route:type_name -> metasrv.datanode.v1.Route
-	10, // 3: metasrv.datanode.v1.CreateReplicaRequest.config:type_name -> metasrv.v1.RegionConfig
-	11, // 4: metasrv.datanode.v1.CreateReplicaRequest.table:type_name -> metasrv.v1.Table
+	14, // 3: metasrv.datanode.v1.CreateReplicaRequest.config:type_name -> metasrv.v1.RegionConfig
+	15, // 4: metasrv.datanode.v1.CreateReplicaRequest.table:type_name -> metasrv.v1.Table
 	0,  // 5: metasrv.datanode.v1.WriteRequest.route:type_name -> metasrv.datanode.v1.Route
 	0,  // 6: metasrv.datanode.v1.ReadRequest.route:type_name -> metasrv.datanode.v1.Route
-	2,  // 7: metasrv.datanode.v1.Datanode.CreateReplica:input_type -> metasrv.datanode.v1.CreateReplicaRequest
-	4,  // 8: metasrv.datanode.v1.Datanode.Write:input_type -> metasrv.datanode.v1.WriteRequest
-	6,  // 9: metasrv.datanode.v1.Datanode.Read:input_type -> metasrv.datanode.v1.ReadRequest
-	3,  // 10: metasrv.datanode.v1.Datanode.CreateReplica:output_type -> metasrv.datanode.v1.CreateReplicaResponse
-	5,  // 11: metasrv.datanode.v1.Datanode.Write:output_type -> metasrv.datanode.v1.WriteResponse
-	7,  // 12: metasrv.datanode.v1.Datanode.Read:output_type -> metasrv.datanode.v1.ReadResponse
-	10, // [10:13] is the sub-list for method output_type
-	7,  // [7:10] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	0,  // 7: metasrv.datanode.v1.ScanRequest.route:type_name -> metasrv.datanode.v1.Route
+	11, // 8: metasrv.datanode.v1.ScanResponse.rows:type_name -> metasrv.datanode.v1.Row
+	2,  // 9: metasrv.datanode.v1.Datanode.CreateReplica:input_type -> metasrv.datanode.v1.CreateReplicaRequest
+	4,  // 10: metasrv.datanode.v1.Datanode.Write:input_type -> metasrv.datanode.v1.WriteRequest
+	6,  // 11: metasrv.datanode.v1.Datanode.Read:input_type -> metasrv.datanode.v1.ReadRequest
+	9,  // 12: metasrv.datanode.v1.Datanode.Scan:input_type -> metasrv.datanode.v1.ScanRequest
+	3,  // 13: metasrv.datanode.v1.Datanode.CreateReplica:output_type -> metasrv.datanode.v1.CreateReplicaResponse
+	5,  // 14: metasrv.datanode.v1.Datanode.Write:output_type -> metasrv.datanode.v1.WriteResponse
+	7,  // 15: metasrv.datanode.v1.Datanode.Read:output_type -> metasrv.datanode.v1.ReadResponse
+	10, // 16: metasrv.datanode.v1.Datanode.Scan:output_type -> metasrv.datanode.v1.ScanResponse
+	13, // [13:17] is the sub-list for method output_type
+	9,  // [9:13] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_datanode_v1_datanode_proto_init() }
@@ -664,7 +927,7 @@ func file_metasrv_datanode_v1_datanode_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_datanode_v1_datanode_proto_rawDesc), len(file_metasrv_datanode_v1_datanode_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -22,6 +22,7 @@ const (
 	Datanode_CreateReplica_FullMethodName = "/metasrv.datanode.v1.Datanode/CreateReplica"
 	Datanode_Write_FullMethodName         = "/metasrv.datanode.v1.Datanode/Write"
 	Datanode_Read_FullMethodName          = "/metasrv.datanode.v1.Datanode/Read"
+	Datanode_Scan_FullMethodName          = "/metasrv.datanode.v1.Datanode/Scan"
 )
 
 // DatanodeClient is the client API for Datanode service.
@@ -37,6 +38,8 @@ type DatanodeClient interface {
 	Write(ctx context.Context, in *WriteRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 	// Read responds from a state with every write that was acknowledged before the request.
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (*ReadResponse, error)
+	// Scan is optional. It is like Read, for a page of the region's rows in the order of their keys.
+	Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (*ScanResponse, error)
 }
 
 type datanodeClient struct {
@@ -77,6 +80,16 @@ func (c *datanodeClient) Read(ctx context.Context, in *ReadRequest, opts ...grpc
 	return out, nil
 }
 
+func (c *datanodeClient) Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (*ScanResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ScanResponse)
+	err := c.cc.Invoke(ctx, Datanode_Scan_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DatanodeServer is the server API for Datanode service.
 // All implementations must embed UnimplementedDatanodeServer
 // for forward compatibility.
@@ -90,6 +103,8 @@ type DatanodeServer interface {
 	Write(context.Context, *WriteRequest) (*WriteResponse, error)
 	// Read responds from a state with every write that was acknowledged before the request.
 	Read(context.Context, *ReadRequest) (*ReadResponse, error)
+	// Scan is optional. It is like Read, for a page of the region's rows in the order of their keys.
+	Scan(context.Context, *ScanRequest) (*ScanResponse, error)
 	mustEmbedUnimplementedDatanodeServer()
 }
 
@@ -108,6 +123,9 @@ func (UnimplementedDatanodeServer) Write(context.Context, *WriteRequest) (*Write
 }
 func (UnimplementedDatanodeServer) Read(context.Context, *ReadRequest) (*ReadResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Read not implemented")
+}
+func (UnimplementedDatanodeServer) Scan(context.Context, *ScanRequest) (*ScanResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Scan not implemented")
 }
 func (UnimplementedDatanodeServer) mustEmbedUnimplementedDatanodeServer() {}
 func (UnimplementedDatanodeServer) testEmbeddedByValue()                  {}
@@ -184,6 +202,24 @@ func _Datanode_Read_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Datanode_Scan_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ScanRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DatanodeServer).Scan(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Datanode_Scan_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DatanodeServer).Scan(ctx, req.(*ScanRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Datanode_ServiceDesc is the grpc.ServiceDesc for Datanode service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -202,6 +238,10 @@ var Datanode_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Read",
 			Handler:    _Datanode_Read_Handler,
+		},
+		{
+			MethodName: "Scan",
+			Handler:    _Datanode_Scan_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -34,7 +34,11 @@ type Entry struct {
 	// The Route.schema_version of the write.
 	SchemaVersion uint64 `protobuf:"varint,6,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
 	// If set, the entry is no write, and gives the state machine this schema.
-	Schema        *v1.TableSchema `protobuf:"bytes,7,opt,name=schema,proto3" json:"schema,omitempty"`
+	Schema *v1.TableSchema `protobuf:"bytes,7,opt,name=schema,proto3" json:"schema,omitempty"`
+	// A CRC-32C of the entry and its number, made by the region leader. 0: none.
+	Checksum uint32 `protobuf:"fixed32,8,opt,name=checksum,proto3" json:"checksum,omitempty"`
+	// Each replica hashes its state here. schema is set too, so that earlier releases see no write.
+	HashState     bool `protobuf:"varint,9,opt,name=hash_state,json=hashState,proto3" json:"hash_state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -118,6 +122,20 @@ func (x *Entry) GetSchema() *v1.TableSchema {
 	return nil
 }
 
+func (x *Entry) GetChecksum() uint32 {
+	if x != nil {
+		return x.Checksum
+	}
+	return 0
+}
+
+func (x *Entry) GetHashState() bool {
+	if x != nil {
+		return x.HashState
+	}
+	return false
+}
+
 type AppendRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Route *Route                 `protobuf:"bytes,1,opt,name=route,proto3" json:"route,omitempty"`
@@ -128,9 +146,13 @@ type AppendRequest struct {
 	// All in-sync replicas have the log up to this entry.
 	CommittedSequence uint64 `protobuf:"varint,5,opt,name=committed_sequence,json=committedSequence,proto3" json:"committed_sequence,omitempty"`
 	// The leader's log ends with entries.
-	Complete      bool `protobuf:"varint,6,opt,name=complete,proto3" json:"complete,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Complete bool `protobuf:"varint,6,opt,name=complete,proto3" json:"complete,omitempty"`
+	// The leader's outcomes that have not been compared with this follower yet.
+	Outcomes *Outcomes `protobuf:"bytes,7,opt,name=outcomes,proto3" json:"outcomes,omitempty"`
+	// The follower is not in sync, so it gives way in any difference of outcomes.
+	LeaderPrevails bool `protobuf:"varint,8,opt,name=leader_prevails,json=leaderPrevails,proto3" json:"leader_prevails,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *AppendRequest) Reset() {
@@ -205,6 +227,20 @@ func (x *AppendRequest) GetComplete() bool {
 	return false
 }
 
+func (x *AppendRequest) GetOutcomes() *Outcomes {
+	if x != nil {
+		return x.Outcomes
+	}
+	return nil
+}
+
+func (x *AppendRequest) GetLeaderPrevails() bool {
+	if x != nil {
+		return x.LeaderPrevails
+	}
+	return false
+}
+
 type AppendResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Absent if the follower lacks the previous entry.
@@ -213,6 +249,10 @@ type AppendResponse struct {
 	RetrySequence uint64 `protobuf:"varint,2,opt,name=retry_sequence,json=retrySequence,proto3" json:"retry_sequence,omitempty"`
 	// Without ack: the follower has applied entries that the leader lacks.
 	NeedsSnapshot bool `protobuf:"varint,3,opt,name=needs_snapshot,json=needsSnapshot,proto3" json:"needs_snapshot,omitempty"`
+	// The follower's outcomes, from the same entry on as those of the request.
+	Outcomes *Outcomes `protobuf:"bytes,4,opt,name=outcomes,proto3" json:"outcomes,omitempty"`
+	// Without ack: the outcomes differ, and the follower waits to be rebuilt.
+	Diverged      bool `protobuf:"varint,5,opt,name=diverged,proto3" json:"diverged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -268,6 +308,170 @@ func (x *AppendResponse) GetNeedsSnapshot() bool {
 	return false
 }
 
+func (x *AppendResponse) GetOutcomes() *Outcomes {
+	if x != nil {
+		return x.Outcomes
+	}
+	return nil
+}
+
+func (x *AppendResponse) GetDiverged() bool {
+	if x != nil {
+		return x.Diverged
+	}
+	return false
+}
+
+// Outcomes says which writes a replica has refused. It has applied the other entries of the range.
+type Outcomes struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	AfterSequence uint64                 `protobuf:"varint,1,opt,name=after_sequence,json=afterSequence,proto3" json:"after_sequence,omitempty"`
+	LastSequence  uint64                 `protobuf:"varint,2,opt,name=last_sequence,json=lastSequence,proto3" json:"last_sequence,omitempty"`
+	// In rising order.
+	RefusedSequences []uint64 `protobuf:"varint,3,rep,packed,name=refused_sequences,json=refusedSequences,proto3" json:"refused_sequences,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *Outcomes) Reset() {
+	*x = Outcomes{}
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Outcomes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Outcomes) ProtoMessage() {}
+
+func (x *Outcomes) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
+func (*Outcomes) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Outcomes) GetAfterSequence() uint64 {
+	if x != nil {
+		return x.AfterSequence
+	}
+	return 0
+}
+
+func (x *Outcomes) GetLastSequence() uint64 {
+	if x != nil {
+		return x.LastSequence
+	}
+	return 0
+}
+
+func (x *Outcomes) GetRefusedSequences() []uint64 {
+	if x != nil {
+		return x.RefusedSequences
+	}
+	return nil
+}
+
+type AppendStreamRequest struct {
+	state         protoimpl.MessageState      `protogen:"open.v1"`
+	Calls         []*AppendStreamRequest_Call `protobuf:"bytes,1,rep,name=calls,proto3" json:"calls,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AppendStreamRequest) Reset() {
+	*x = AppendStreamRequest{}
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AppendStreamRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AppendStreamRequest) ProtoMessage() {}
+
+func (x *AppendStreamRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AppendStreamRequest.ProtoReflect.Descriptor instead.
+func (*AppendStreamRequest) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *AppendStreamRequest) GetCalls() []*AppendStreamRequest_Call {
+	if x != nil {
+		return x.Calls
+	}
+	return nil
+}
+
+type AppendStreamResponse struct {
+	state         protoimpl.MessageState         `protogen:"open.v1"`
+	Results       []*AppendStreamResponse_Result `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AppendStreamResponse) Reset() {
+	*x = AppendStreamResponse{}
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AppendStreamResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AppendStreamResponse) ProtoMessage() {}
+
+func (x *AppendStreamResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AppendStreamResponse.ProtoReflect.Descriptor instead.
+func (*AppendStreamResponse) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *AppendStreamResponse) GetResults() []*AppendStreamResponse_Result {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
 // InstallRequest is a part of a snapshot file. The first request has only the route.
 type InstallRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -279,7 +483,7 @@ type InstallRequest struct {
 
 func (x *InstallRequest) Reset() {
 	*x = InstallRequest{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[3]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -291,7 +495,7 @@ func (x *InstallRequest) String() string {
 func (*InstallRequest) ProtoMessage() {}
 
 func (x *InstallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[3]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -304,7 +508,7 @@ func (x *InstallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallRequest.ProtoReflect.Descriptor instead.
 func (*InstallRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{3}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *InstallRequest) GetRoute() *Route {
@@ -329,7 +533,7 @@ type InstallResponse struct {
 
 func (x *InstallResponse) Reset() {
 	*x = InstallResponse{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[4]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -341,7 +545,7 @@ func (x *InstallResponse) String() string {
 func (*InstallResponse) ProtoMessage() {}
 
 func (x *InstallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[4]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -354,11 +558,14 @@ func (x *InstallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallResponse.ProtoReflect.Descriptor instead.
 func (*InstallResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{7}
 }
 
 // SnapshotHeader begins a snapshot file, with its length as a varint. The data of the state machine
 // follows, and then the CRC-32C of both, in big-endian order.
+//
+// For an engine on disk, the data is a series of Rows, each with its length as a varint. It is only
+// sent: the file has the header alone.
 type SnapshotHeader struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The last entry in the snapshot.
@@ -367,14 +574,21 @@ type SnapshotHeader struct {
 	// Recent writes, oldest first.
 	Writes []*AppliedWrite `protobuf:"bytes,3,rep,name=writes,proto3" json:"writes,omitempty"`
 	// The last schema that the state machine got.
-	Schema        *v1.TableSchema `protobuf:"bytes,4,opt,name=schema,proto3" json:"schema,omitempty"`
+	Schema *v1.TableSchema `protobuf:"bytes,4,opt,name=schema,proto3" json:"schema,omitempty"`
+	// For an engine on disk: which of the replica's two machines has the data, 1 or 2.
+	Machine  uint32    `protobuf:"varint,5,opt,name=machine,proto3" json:"machine,omitempty"`
+	Outcomes *Outcomes `protobuf:"bytes,6,opt,name=outcomes,proto3" json:"outcomes,omitempty"`
+	// A split or merge makes this state. It counts only once the replica's log has reached it.
+	Filling bool `protobuf:"varint,7,opt,name=filling,proto3" json:"filling,omitempty"`
+	// With filling: the last entry of each source. Empty while the state is incomplete.
+	Sources       []*LogPosition `protobuf:"bytes,8,rep,name=sources,proto3" json:"sources,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[5]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -386,7 +600,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[5]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -399,7 +613,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SnapshotHeader) GetEpoch() uint64 {
@@ -430,6 +644,34 @@ func (x *SnapshotHeader) GetSchema() *v1.TableSchema {
 	return nil
 }
 
+func (x *SnapshotHeader) GetMachine() uint32 {
+	if x != nil {
+		return x.Machine
+	}
+	return 0
+}
+
+func (x *SnapshotHeader) GetOutcomes() *Outcomes {
+	if x != nil {
+		return x.Outcomes
+	}
+	return nil
+}
+
+func (x *SnapshotHeader) GetFilling() bool {
+	if x != nil {
+		return x.Filling
+	}
+	return false
+}
+
+func (x *SnapshotHeader) GetSources() []*LogPosition {
+	if x != nil {
+		return x.Sources
+	}
+	return nil
+}
+
 // AppliedWrite is the outcome of a write, which is kept for its retries.
 type AppliedWrite struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -443,7 +685,7 @@ type AppliedWrite struct {
 
 func (x *AppliedWrite) Reset() {
 	*x = AppliedWrite{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[6]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -455,7 +697,7 @@ func (x *AppliedWrite) String() string {
 func (*AppliedWrite) ProtoMessage() {}
 
 func (x *AppliedWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[6]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -468,7 +710,7 @@ func (x *AppliedWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedWrite.ProtoReflect.Descriptor instead.
 func (*AppliedWrite) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AppliedWrite) GetWriteId() []byte {
@@ -514,7 +756,7 @@ type ReplicaRecord struct {
 
 func (x *ReplicaRecord) Reset() {
 	*x = ReplicaRecord{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[7]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -526,7 +768,7 @@ func (x *ReplicaRecord) String() string {
 func (*ReplicaRecord) ProtoMessage() {}
 
 func (x *ReplicaRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[7]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -539,7 +781,7 @@ func (x *ReplicaRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaRecord.ProtoReflect.Descriptor instead.
 func (*ReplicaRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReplicaRecord) GetTable() *v1.Table {
@@ -577,11 +819,407 @@ func (x *ReplicaRecord) GetLeaderEpoch() uint64 {
 	return 0
 }
 
+type LogPosition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Sequence      uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogPosition) Reset() {
+	*x = LogPosition{}
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogPosition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogPosition) ProtoMessage() {}
+
+func (x *LogPosition) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogPosition.ProtoReflect.Descriptor instead.
+func (*LogPosition) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *LogPosition) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *LogPosition) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+type Rows struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Rows          []*Row                 `protobuf:"bytes,1,rep,name=rows,proto3" json:"rows,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Rows) Reset() {
+	*x = Rows{}
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Rows) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Rows) ProtoMessage() {}
+
+func (x *Rows) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Rows.ProtoReflect.Descriptor instead.
+func (*Rows) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *Rows) GetRows() []*Row {
+	if x != nil {
+		return x.Rows
+	}
+	return nil
+}
+
+// Entries is the body of a record in the log of a node.
+type Entries struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Entries       []*Entry               `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Entries) Reset() {
+	*x = Entries{}
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Entries) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Entries) ProtoMessage() {}
+
+func (x *Entries) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Entries.ProtoReflect.Descriptor instead.
+func (*Entries) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *Entries) GetEntries() []*Entry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+// LogManifest is the file log/manifest, after its CRC-32C. It shows which records are missing.
+type LogManifest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Logs  []*LogManifest_Log     `protobuf:"bytes,1,rep,name=logs,proto3" json:"logs,omitempty"`
+	// The manifest reflects the records before this index of the segments.
+	NextIndex uint64 `protobuf:"varint,2,opt,name=next_index,json=nextIndex,proto3" json:"next_index,omitempty"`
+	// The highest serial number.
+	Serial uint64 `protobuf:"varint,3,opt,name=serial,proto3" json:"serial,omitempty"`
+	// The process wrote no record after the manifest.
+	Closed        bool `protobuf:"varint,4,opt,name=closed,proto3" json:"closed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogManifest) Reset() {
+	*x = LogManifest{}
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogManifest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogManifest) ProtoMessage() {}
+
+func (x *LogManifest) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogManifest.ProtoReflect.Descriptor instead.
+func (*LogManifest) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *LogManifest) GetLogs() []*LogManifest_Log {
+	if x != nil {
+		return x.Logs
+	}
+	return nil
+}
+
+func (x *LogManifest) GetNextIndex() uint64 {
+	if x != nil {
+		return x.NextIndex
+	}
+	return 0
+}
+
+func (x *LogManifest) GetSerial() uint64 {
+	if x != nil {
+		return x.Serial
+	}
+	return 0
+}
+
+func (x *LogManifest) GetClosed() bool {
+	if x != nil {
+		return x.Closed
+	}
+	return false
+}
+
+type AppendStreamRequest_Call struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Request       *AppendRequest         `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AppendStreamRequest_Call) Reset() {
+	*x = AppendStreamRequest_Call{}
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AppendStreamRequest_Call) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AppendStreamRequest_Call) ProtoMessage() {}
+
+func (x *AppendStreamRequest_Call) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AppendStreamRequest_Call.ProtoReflect.Descriptor instead.
+func (*AppendStreamRequest_Call) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{4, 0}
+}
+
+func (x *AppendStreamRequest_Call) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *AppendStreamRequest_Call) GetRequest() *AppendRequest {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+type AppendStreamResponse_Result struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Absent if the call has failed. Append returns the error.
+	Response      *AppendResponse `protobuf:"bytes,2,opt,name=response,proto3" json:"response,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AppendStreamResponse_Result) Reset() {
+	*x = AppendStreamResponse_Result{}
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AppendStreamResponse_Result) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AppendStreamResponse_Result) ProtoMessage() {}
+
+func (x *AppendStreamResponse_Result) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AppendStreamResponse_Result.ProtoReflect.Descriptor instead.
+func (*AppendStreamResponse_Result) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{5, 0}
+}
+
+func (x *AppendStreamResponse_Result) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *AppendStreamResponse_Result) GetResponse() *AppendResponse {
+	if x != nil {
+		return x.Response
+	}
+	return nil
+}
+
+type LogManifest_Log struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	RegionId  uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
+	ReplicaId uint64                 `protobuf:"varint,2,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	End       *LogPosition           `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`
+	// The serial number of the last record.
+	Serial uint64 `protobuf:"varint,4,opt,name=serial,proto3" json:"serial,omitempty"`
+	// Later records may have been lost.
+	EndLost       bool `protobuf:"varint,5,opt,name=end_lost,json=endLost,proto3" json:"end_lost,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogManifest_Log) Reset() {
+	*x = LogManifest_Log{}
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogManifest_Log) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogManifest_Log) ProtoMessage() {}
+
+func (x *LogManifest_Log) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogManifest_Log.ProtoReflect.Descriptor instead.
+func (*LogManifest_Log) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{14, 0}
+}
+
+func (x *LogManifest_Log) GetRegionId() uint64 {
+	if x != nil {
+		return x.RegionId
+	}
+	return 0
+}
+
+func (x *LogManifest_Log) GetReplicaId() uint64 {
+	if x != nil {
+		return x.ReplicaId
+	}
+	return 0
+}
+
+func (x *LogManifest_Log) GetEnd() *LogPosition {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *LogManifest_Log) GetSerial() uint64 {
+	if x != nil {
+		return x.Serial
+	}
+	return 0
+}
+
+func (x *LogManifest_Log) GetEndLost() bool {
+	if x != nil {
+		return x.EndLost
+	}
+	return false
+}
+
 var File_metasrv_datanode_v1_kit_proto protoreflect.FileDescriptor
 
 const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\n" +
-	"\x1dmetasrv/datanode/v1/kit.proto\x12\x13metasrv.datanode.v1\x1a\"metasrv/datanode/v1/datanode.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\"\xd1\x01\n" +
+	"\x1dmetasrv/datanode/v1/kit.proto\x12\x13metasrv.datanode.v1\x1a\"metasrv/datanode/v1/datanode.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\"\x8c\x02\n" +
 	"\x05Entry\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -589,27 +1227,52 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\bwrite_id\x18\x04 \x01(\fR\awriteId\x12\x17\n" +
 	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\x12%\n" +
 	"\x0eschema_version\x18\x06 \x01(\x04R\rschemaVersion\x12/\n" +
-	"\x06schema\x18\a \x01(\v2\x17.metasrv.v1.TableSchemaR\x06schema\"\x96\x02\n" +
+	"\x06schema\x18\a \x01(\v2\x17.metasrv.v1.TableSchemaR\x06schema\x12\x1a\n" +
+	"\bchecksum\x18\b \x01(\aR\bchecksum\x12\x1d\n" +
+	"\n" +
+	"hash_state\x18\t \x01(\bR\thashState\"\xfa\x02\n" +
 	"\rAppendRequest\x120\n" +
 	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x12%\n" +
 	"\x0eprevious_epoch\x18\x02 \x01(\x04R\rpreviousEpoch\x12+\n" +
 	"\x11previous_sequence\x18\x03 \x01(\x04R\x10previousSequence\x124\n" +
 	"\aentries\x18\x04 \x03(\v2\x1a.metasrv.datanode.v1.EntryR\aentries\x12-\n" +
 	"\x12committed_sequence\x18\x05 \x01(\x04R\x11committedSequence\x12\x1a\n" +
-	"\bcomplete\x18\x06 \x01(\bR\bcomplete\"\x8a\x01\n" +
+	"\bcomplete\x18\x06 \x01(\bR\bcomplete\x129\n" +
+	"\boutcomes\x18\a \x01(\v2\x1d.metasrv.datanode.v1.OutcomesR\boutcomes\x12'\n" +
+	"\x0fleader_prevails\x18\b \x01(\bR\x0eleaderPrevails\"\xe1\x01\n" +
 	"\x0eAppendResponse\x12*\n" +
 	"\x03ack\x18\x01 \x01(\v2\x18.metasrv.datanode.v1.AckR\x03ack\x12%\n" +
 	"\x0eretry_sequence\x18\x02 \x01(\x04R\rretrySequence\x12%\n" +
-	"\x0eneeds_snapshot\x18\x03 \x01(\bR\rneedsSnapshot\"V\n" +
+	"\x0eneeds_snapshot\x18\x03 \x01(\bR\rneedsSnapshot\x129\n" +
+	"\boutcomes\x18\x04 \x01(\v2\x1d.metasrv.datanode.v1.OutcomesR\boutcomes\x12\x1a\n" +
+	"\bdiverged\x18\x05 \x01(\bR\bdiverged\"\x83\x01\n" +
+	"\bOutcomes\x12%\n" +
+	"\x0eafter_sequence\x18\x01 \x01(\x04R\rafterSequence\x12#\n" +
+	"\rlast_sequence\x18\x02 \x01(\x04R\flastSequence\x12+\n" +
+	"\x11refused_sequences\x18\x03 \x03(\x04R\x10refusedSequences\"\xb0\x01\n" +
+	"\x13AppendStreamRequest\x12C\n" +
+	"\x05calls\x18\x01 \x03(\v2-.metasrv.datanode.v1.AppendStreamRequest.CallR\x05calls\x1aT\n" +
+	"\x04Call\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12<\n" +
+	"\arequest\x18\x02 \x01(\v2\".metasrv.datanode.v1.AppendRequestR\arequest\"\xbd\x01\n" +
+	"\x14AppendStreamResponse\x12J\n" +
+	"\aresults\x18\x01 \x03(\v20.metasrv.datanode.v1.AppendStreamResponse.ResultR\aresults\x1aY\n" +
+	"\x06Result\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12?\n" +
+	"\bresponse\x18\x02 \x01(\v2#.metasrv.datanode.v1.AppendResponseR\bresponse\"V\n" +
 	"\x0eInstallRequest\x120\n" +
 	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"\x11\n" +
-	"\x0fInstallResponse\"\xae\x01\n" +
+	"\x0fInstallResponse\"\xd9\x02\n" +
 	"\x0eSnapshotHeader\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x129\n" +
 	"\x06writes\x18\x03 \x03(\v2!.metasrv.datanode.v1.AppliedWriteR\x06writes\x12/\n" +
-	"\x06schema\x18\x04 \x01(\v2\x17.metasrv.v1.TableSchemaR\x06schema\"\x85\x01\n" +
+	"\x06schema\x18\x04 \x01(\v2\x17.metasrv.v1.TableSchemaR\x06schema\x12\x18\n" +
+	"\amachine\x18\x05 \x01(\rR\amachine\x129\n" +
+	"\boutcomes\x18\x06 \x01(\v2\x1d.metasrv.datanode.v1.OutcomesR\boutcomes\x12\x18\n" +
+	"\afilling\x18\a \x01(\bR\afilling\x12:\n" +
+	"\asources\x18\b \x03(\v2 .metasrv.datanode.v1.LogPositionR\asources\"\x85\x01\n" +
 	"\fAppliedWrite\x12\x19\n" +
 	"\bwrite_id\x18\x01 \x01(\fR\awriteId\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x12\x16\n" +
@@ -622,10 +1285,31 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\x06config\x18\x02 \x01(\v2\x18.metasrv.v1.RegionConfigR\x06config\x12+\n" +
 	"\x04role\x18\x03 \x01(\x0e2\x17.metasrv.v1.ReplicaRoleR\x04role\x12\x18\n" +
 	"\ademoted\x18\x04 \x01(\bR\ademoted\x12!\n" +
-	"\fleader_epoch\x18\x05 \x01(\x04R\vleaderEpoch2\xb8\x01\n" +
+	"\fleader_epoch\x18\x05 \x01(\x04R\vleaderEpoch\"?\n" +
+	"\vLogPosition\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x1a\n" +
+	"\bsequence\x18\x02 \x01(\x04R\bsequence\"4\n" +
+	"\x04Rows\x12,\n" +
+	"\x04rows\x18\x01 \x03(\v2\x18.metasrv.datanode.v1.RowR\x04rows\"?\n" +
+	"\aEntries\x124\n" +
+	"\aentries\x18\x01 \x03(\v2\x1a.metasrv.datanode.v1.EntryR\aentries\"\xc1\x02\n" +
+	"\vLogManifest\x128\n" +
+	"\x04logs\x18\x01 \x03(\v2$.metasrv.datanode.v1.LogManifest.LogR\x04logs\x12\x1d\n" +
+	"\n" +
+	"next_index\x18\x02 \x01(\x04R\tnextIndex\x12\x16\n" +
+	"\x06serial\x18\x03 \x01(\x04R\x06serial\x12\x16\n" +
+	"\x06closed\x18\x04 \x01(\bR\x06closed\x1a\xa8\x01\n" +
+	"\x03Log\x12\x1b\n" +
+	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
+	"\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\x122\n" +
+	"\x03end\x18\x03 \x01(\v2 .metasrv.datanode.v1.LogPositionR\x03end\x12\x16\n" +
+	"\x06serial\x18\x04 \x01(\x04R\x06serial\x12\x19\n" +
+	"\bend_lost\x18\x05 \x01(\bR\aendLost2\xa1\x02\n" +
 	"\vReplication\x12Q\n" +
 	"\x06Append\x12\".metasrv.datanode.v1.AppendRequest\x1a#.metasrv.datanode.v1.AppendResponse\x12V\n" +
-	"\aInstall\x12#.metasrv.datanode.v1.InstallRequest\x1a$.metasrv.datanode.v1.InstallResponse(\x01BAZ?github.com/metasrv/metasrv/proto/metasrv/datanode/v1;datanodepbb\x06proto3"
+	"\aInstall\x12#.metasrv.datanode.v1.InstallRequest\x1a$.metasrv.datanode.v1.InstallResponse(\x01\x12g\n" +
+	"\fAppendStream\x12(.metasrv.datanode.v1.AppendStreamRequest\x1a).metasrv.datanode.v1.AppendStreamResponse(\x010\x01BAZ?github.com/metasrv/metasrv/proto/metasrv/datanode/v1;datanodepbb\x06proto3"
 
 var (
 	file_metasrv_datanode_v1_kit_proto_rawDescOnce sync.Once
@@ -639,43 +1323,68 @@ func file_metasrv_datanode_v1_kit_proto_rawDescGZIP() []byte {
 	return file_metasrv_datanode_v1_kit_proto_rawDescData
 }
 
-var file_metasrv_datanode_v1_kit_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_metasrv_datanode_v1_kit_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_metasrv_datanode_v1_kit_proto_goTypes = []any{
-	(*Entry)(nil),           // 0: metasrv.datanode.v1.Entry
-	(*AppendRequest)(nil),   // 1: metasrv.datanode.v1.AppendRequest
-	(*AppendResponse)(nil),  // 2: metasrv.datanode.v1.AppendResponse
-	(*InstallRequest)(nil),  // 3: metasrv.datanode.v1.InstallRequest
-	(*InstallResponse)(nil), // 4: metasrv.datanode.v1.InstallResponse
-	(*SnapshotHeader)(nil),  // 5: metasrv.datanode.v1.SnapshotHeader
-	(*AppliedWrite)(nil),    // 6: metasrv.datanode.v1.AppliedWrite
-	(*ReplicaRecord)(nil),   // 7: metasrv.datanode.v1.ReplicaRecord
-	(*v1.TableSchema)(nil),  // 8: metasrv.v1.TableSchema
-	(*Route)(nil),           // 9: metasrv.datanode.v1.Route
-	(*Ack)(nil),             // 10: metasrv.datanode.v1.Ack
-	(*v1.Table)(nil),        // 11: metasrv.v1.Table
-	(*v1.RegionConfig)(nil), // 12: metasrv.v1.RegionConfig
-	(v1.ReplicaRole)(0),     // 13: metasrv.v1.ReplicaRole
+	(*Entry)(nil),                       // 0: metasrv.datanode.v1.Entry
+	(*AppendRequest)(nil),               // 1: metasrv.datanode.v1.AppendRequest
+	(*AppendResponse)(nil),              // 2: metasrv.datanode.v1.AppendResponse
+	(*Outcomes)(nil),                    // 3: metasrv.datanode.v1.Outcomes
+	(*AppendStreamRequest)(nil),         // 4: metasrv.datanode.v1.AppendStreamRequest
+	(*AppendStreamResponse)(nil),        // 5: metasrv.datanode.v1.AppendStreamResponse
+	(*InstallRequest)(nil),              // 6: metasrv.datanode.v1.InstallRequest
+	(*InstallResponse)(nil),             // 7: metasrv.datanode.v1.InstallResponse
+	(*SnapshotHeader)(nil),              // 8: metasrv.datanode.v1.SnapshotHeader
+	(*AppliedWrite)(nil),                // 9: metasrv.datanode.v1.AppliedWrite
+	(*ReplicaRecord)(nil),               // 10: metasrv.datanode.v1.ReplicaRecord
+	(*LogPosition)(nil),                 // 11: metasrv.datanode.v1.LogPosition
+	(*Rows)(nil),                        // 12: metasrv.datanode.v1.Rows
+	(*Entries)(nil),                     // 13: metasrv.datanode.v1.Entries
+	(*LogManifest)(nil),                 // 14: metasrv.datanode.v1.LogManifest
+	(*AppendStreamRequest_Call)(nil),    // 15: metasrv.datanode.v1.AppendStreamRequest.Call
+	(*AppendStreamResponse_Result)(nil), // 16: metasrv.datanode.v1.AppendStreamResponse.Result
+	(*LogManifest_Log)(nil),             // 17: metasrv.datanode.v1.LogManifest.Log
+	(*v1.TableSchema)(nil),              // 18: metasrv.v1.TableSchema
+	(*Route)(nil),                       // 19: metasrv.datanode.v1.Route
+	(*Ack)(nil),                         // 20: metasrv.datanode.v1.Ack
+	(*v1.Table)(nil),                    // 21: metasrv.v1.Table
+	(*v1.RegionConfig)(nil),             // 22: metasrv.v1.RegionConfig
+	(v1.ReplicaRole)(0),                 // 23: metasrv.v1.ReplicaRole
+	(*Row)(nil),                         // 24: metasrv.datanode.v1.Row
 }
 var file_metasrv_datanode_v1_kit_proto_depIdxs = []int32{
-	8,  // 0: metasrv.datanode.v1.Entry.schema:type_name -> metasrv.v1.TableSchema
-	9,  // 1: metasrv.datanode.v1.AppendRequest.route:type_name -> metasrv.datanode.v1.Route
+	18, // 0: metasrv.datanode.v1.Entry.schema:type_name -> metasrv.v1.TableSchema
+	19, // 1: metasrv.datanode.v1.AppendRequest.route:type_name -> metasrv.datanode.v1.Route
 	0,  // 2: metasrv.datanode.v1.AppendRequest.entries:type_name -> metasrv.datanode.v1.Entry
-	10, // 3: metasrv.datanode.v1.AppendResponse.ack:type_name -> metasrv.datanode.v1.Ack
-	9,  // 4: metasrv.datanode.v1.InstallRequest.route:type_name -> metasrv.datanode.v1.Route
-	6,  // 5: metasrv.datanode.v1.SnapshotHeader.writes:type_name -> metasrv.datanode.v1.AppliedWrite
-	8,  // 6: metasrv.datanode.v1.SnapshotHeader.schema:type_name -> metasrv.v1.TableSchema
-	11, // 7: metasrv.datanode.v1.ReplicaRecord.table:type_name -> metasrv.v1.Table
-	12, // 8: metasrv.datanode.v1.ReplicaRecord.config:type_name -> metasrv.v1.RegionConfig
-	13, // 9: metasrv.datanode.v1.ReplicaRecord.role:type_name -> metasrv.v1.ReplicaRole
-	1,  // 10: metasrv.datanode.v1.Replication.Append:input_type -> metasrv.datanode.v1.AppendRequest
-	3,  // 11: metasrv.datanode.v1.Replication.Install:input_type -> metasrv.datanode.v1.InstallRequest
-	2,  // 12: metasrv.datanode.v1.Replication.Append:output_type -> metasrv.datanode.v1.AppendResponse
-	4,  // 13: metasrv.datanode.v1.Replication.Install:output_type -> metasrv.datanode.v1.InstallResponse
-	12, // [12:14] is the sub-list for method output_type
-	10, // [10:12] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	3,  // 3: metasrv.datanode.v1.AppendRequest.outcomes:type_name -> metasrv.datanode.v1.Outcomes
+	20, // 4: metasrv.datanode.v1.AppendResponse.ack:type_name -> metasrv.datanode.v1.Ack
+	3,  // 5: metasrv.datanode.v1.AppendResponse.outcomes:type_name -> metasrv.datanode.v1.Outcomes
+	15, // 6: metasrv.datanode.v1.AppendStreamRequest.calls:type_name -> metasrv.datanode.v1.AppendStreamRequest.Call
+	16, // 7: metasrv.datanode.v1.AppendStreamResponse.results:type_name -> metasrv.datanode.v1.AppendStreamResponse.Result
+	19, // 8: metasrv.datanode.v1.InstallRequest.route:type_name -> metasrv.datanode.v1.Route
+	9,  // 9: metasrv.datanode.v1.SnapshotHeader.writes:type_name -> metasrv.datanode.v1.AppliedWrite
+	18, // 10: metasrv.datanode.v1.SnapshotHeader.schema:type_name -> metasrv.v1.TableSchema
+	3,  // 11: metasrv.datanode.v1.SnapshotHeader.outcomes:type_name -> metasrv.datanode.v1.Outcomes
+	11, // 12: metasrv.datanode.v1.SnapshotHeader.sources:type_name -> metasrv.datanode.v1.LogPosition
+	21, // 13: metasrv.datanode.v1.ReplicaRecord.table:type_name -> metasrv.v1.Table
+	22, // 14: metasrv.datanode.v1.ReplicaRecord.config:type_name -> metasrv.v1.RegionConfig
+	23, // 15: metasrv.datanode.v1.ReplicaRecord.role:type_name -> metasrv.v1.ReplicaRole
+	24, // 16: metasrv.datanode.v1.Rows.rows:type_name -> metasrv.datanode.v1.Row
+	0,  // 17: metasrv.datanode.v1.Entries.entries:type_name -> metasrv.datanode.v1.Entry
+	17, // 18: metasrv.datanode.v1.LogManifest.logs:type_name -> metasrv.datanode.v1.LogManifest.Log
+	1,  // 19: metasrv.datanode.v1.AppendStreamRequest.Call.request:type_name -> metasrv.datanode.v1.AppendRequest
+	2,  // 20: metasrv.datanode.v1.AppendStreamResponse.Result.response:type_name -> metasrv.datanode.v1.AppendResponse
+	11, // 21: metasrv.datanode.v1.LogManifest.Log.end:type_name -> metasrv.datanode.v1.LogPosition
+	1,  // 22: metasrv.datanode.v1.Replication.Append:input_type -> metasrv.datanode.v1.AppendRequest
+	6,  // 23: metasrv.datanode.v1.Replication.Install:input_type -> metasrv.datanode.v1.InstallRequest
+	4,  // 24: metasrv.datanode.v1.Replication.AppendStream:input_type -> metasrv.datanode.v1.AppendStreamRequest
+	2,  // 25: metasrv.datanode.v1.Replication.Append:output_type -> metasrv.datanode.v1.AppendResponse
+	7,  // 26: metasrv.datanode.v1.Replication.Install:output_type -> metasrv.datanode.v1.InstallResponse
+	5,  // 27: metasrv.datanode.v1.Replication.AppendStream:output_type -> metasrv.datanode.v1.AppendStreamResponse
+	25, // [25:28] is the sub-list for method output_type
+	22, // [22:25] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_datanode_v1_kit_proto_init() }
@@ -684,14 +1393,14 @@ func file_metasrv_datanode_v1_kit_proto_init() {
 		return
 	}
 	file_metasrv_datanode_v1_datanode_proto_init()
-	file_metasrv_datanode_v1_kit_proto_msgTypes[6].OneofWrappers = []any{}
+	file_metasrv_datanode_v1_kit_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_datanode_v1_kit_proto_rawDesc), len(file_metasrv_datanode_v1_kit_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,8 +19,9 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Replication_Append_FullMethodName  = "/metasrv.datanode.v1.Replication/Append"
-	Replication_Install_FullMethodName = "/metasrv.datanode.v1.Replication/Install"
+	Replication_Append_FullMethodName       = "/metasrv.datanode.v1.Replication/Append"
+	Replication_Install_FullMethodName      = "/metasrv.datanode.v1.Replication/Install"
+	Replication_AppendStream_FullMethodName = "/metasrv.datanode.v1.Replication/AppendStream"
 )
 
 // ReplicationClient is the client API for Replication service.
@@ -34,6 +35,8 @@ type ReplicationClient interface {
 	Append(ctx context.Context, in *AppendRequest, opts ...grpc.CallOption) (*AppendResponse, error)
 	// Install replaces a follower's data by the region leader's snapshot.
 	Install(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[InstallRequest, InstallResponse], error)
+	// AppendStream carries the calls of Append for many regions. Responses may come in any order.
+	AppendStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendStreamRequest, AppendStreamResponse], error)
 }
 
 type replicationClient struct {
@@ -67,6 +70,19 @@ func (c *replicationClient) Install(ctx context.Context, opts ...grpc.CallOption
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Replication_InstallClient = grpc.ClientStreamingClient[InstallRequest, InstallResponse]
 
+func (c *replicationClient) AppendStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendStreamRequest, AppendStreamResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Replication_ServiceDesc.Streams[1], Replication_AppendStream_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[AppendStreamRequest, AppendStreamResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Replication_AppendStreamClient = grpc.BidiStreamingClient[AppendStreamRequest, AppendStreamResponse]
+
 // ReplicationServer is the server API for Replication service.
 // All implementations must embed UnimplementedReplicationServer
 // for forward compatibility.
@@ -78,6 +94,8 @@ type ReplicationServer interface {
 	Append(context.Context, *AppendRequest) (*AppendResponse, error)
 	// Install replaces a follower's data by the region leader's snapshot.
 	Install(grpc.ClientStreamingServer[InstallRequest, InstallResponse]) error
+	// AppendStream carries the calls of Append for many regions. Responses may come in any order.
+	AppendStream(grpc.BidiStreamingServer[AppendStreamRequest, AppendStreamResponse]) error
 	mustEmbedUnimplementedReplicationServer()
 }
 
@@ -93,6 +111,9 @@ func (UnimplementedReplicationServer) Append(context.Context, *AppendRequest) (*
 }
 func (UnimplementedReplicationServer) Install(grpc.ClientStreamingServer[InstallRequest, InstallResponse]) error {
 	return status.Error(codes.Unimplemented, "method Install not implemented")
+}
+func (UnimplementedReplicationServer) AppendStream(grpc.BidiStreamingServer[AppendStreamRequest, AppendStreamResponse]) error {
+	return status.Error(codes.Unimplemented, "method AppendStream not implemented")
 }
 func (UnimplementedReplicationServer) mustEmbedUnimplementedReplicationServer() {}
 func (UnimplementedReplicationServer) testEmbeddedByValue()                     {}
@@ -140,6 +161,13 @@ func _Replication_Install_Handler(srv interface{}, stream grpc.ServerStream) err
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Replication_InstallServer = grpc.ClientStreamingServer[InstallRequest, InstallResponse]
 
+func _Replication_AppendStream_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(ReplicationServer).AppendStream(&grpc.GenericServerStream[AppendStreamRequest, AppendStreamResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Replication_AppendStreamServer = grpc.BidiStreamingServer[AppendStreamRequest, AppendStreamResponse]
+
 // Replication_ServiceDesc is the grpc.ServiceDesc for Replication service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -156,6 +184,12 @@ var Replication_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Install",
 			Handler:       _Replication_Install_Handler,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "AppendStream",
+			Handler:       _Replication_AppendStream_Handler,
+			ServerStreams: true,
 			ClientStreams: true,
 		},
 	},

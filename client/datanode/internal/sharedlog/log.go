@@ -1,0 +1,187 @@
+package sharedlog
+
+import (
+	"errors"
+	"sort"
+	"sync/atomic"
+
+	"github.com/metasrv/metasrv/client/datanode"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+)
+
+// maxCachedBytes limits the decoded entries that a log keeps before its last record.
+const maxCachedBytes = 4 << 20
+
+// ErrNotInLog means that an entry was released, or is beyond the end of the log.
+var ErrNotInLog = errors.New("the entry is not in the log")
+
+// Log is the log of one replica. It is safe for concurrent use, but calls of Append and Reset must
+// not overlap. Entries are shared, and must not be modified.
+type Log struct {
+	s   *Store
+	id  ID
+	end atomic.Pointer[datanode.Position]
+
+	// start is the position before the first entry. It may be inside the first chunk.
+	start  datanode.Position
+	chunks []chunk
+	// bytes is the size of the records of chunks. serial belongs to the last record.
+	bytes  int64
+	serial uint64
+	// cached has the last entries of the log.
+	cached                    []*datanodepb.Entry
+	cachedBytes               int
+	endLost, claimed, removed bool
+}
+
+// chunk locates the entries of a log that are in one record, up to last.
+type chunk struct {
+	last datanode.Position
+	at   location
+}
+
+func newLog(s *Store, id ID) *Log {
+	l := &Log{s: s, id: id, endLost: true}
+	l.end.Store(&datanode.Position{})
+	return l
+}
+
+// End returns the last durable entry.
+func (l *Log) End() datanode.Position { return *l.end.Load() }
+
+// Start returns the position before the first entry.
+func (l *Log) Start() datanode.Position {
+	l.s.mu.Lock()
+	defer l.s.mu.Unlock()
+	return l.start
+}
+
+// Bytes returns the size of the log on the disk.
+func (l *Log) Bytes() int64 {
+	l.s.mu.Lock()
+	defer l.s.mu.Unlock()
+	return l.bytes
+}
+
+// EndLost reports whether damage may have removed entries after End. That lasts until a write.
+func (l *Log) EndLost() bool {
+	l.s.mu.Lock()
+	defer l.s.mu.Unlock()
+	return l.endLost
+}
+
+// SetClaimed says whether an open replica uses the log. While a log is unclaimed, the segments of
+// earlier processes are kept, because they may be all that is left of it.
+func (l *Log) SetClaimed(claimed bool) {
+	l.s.mu.Lock()
+	defer l.s.mu.Unlock()
+	l.claimed = claimed
+}
+
+// Has reports whether p is an entry or the start of the log.
+func (l *Log) Has(p datanode.Position) bool {
+	l.s.mu.Lock()
+	defer l.s.mu.Unlock()
+	found, ok := l.position(p.Seq)
+	return ok && found == p
+}
+
+// find returns the index of the first chunk that reaches seq. s.mu is held.
+func (l *Log) find(seq uint64) int {
+	if n := len(l.chunks); n >= 2 && l.chunks[n-2].last.Seq < seq && seq <= l.chunks[n-1].last.Seq {
+		return n - 1
+	}
+	return sort.Search(len(l.chunks), func(i int) bool { return l.chunks[i].last.Seq >= seq })
+}
+
+func (l *Log) position(seq uint64) (p datanode.Position, ok bool) {
+	if seq <= l.start.Seq || seq > l.End().Seq {
+		return l.start, seq == l.start.Seq
+	}
+	return datanode.Position{Epoch: l.chunks[l.find(seq)].last.Epoch, Seq: seq}, true
+}
+
+// Append durably replaces all entries after previous, which the log must have. It adds missing
+// checksums, and returns ErrDamaged for a wrong one.
+func (l *Log) Append(previous datanode.Position, entries []*datanodepb.Entry) error {
+	if len(entries) == 0 && previous == l.End() {
+		return nil
+	}
+	if err := checkEntries(previous.Seq, entries); err != nil {
+		return err
+	}
+	return l.write(splitIntoRecords(l.id, previous, entries))
+}
+
+// Reset durably makes end the end of the log. If the log lacks it, all entries are removed.
+func (l *Log) Reset(end datanode.Position) error { return l.write(splitIntoRecords(l.id, end, nil)) }
+
+// add updates the index for a stored record. s.mu is held.
+func (l *Log) add(r *record) {
+	if r.previous != l.End() {
+		l.truncate(r.previous)
+	}
+	if r.count > 0 {
+		l.chunks = append(l.chunks, chunk{r.end(), r.at})
+		l.count(r.at, 1)
+	}
+	if l.cachedBytes > maxCachedBytes {
+		l.cached, l.cachedBytes = nil, 0
+	}
+	for _, e := range r.entries {
+		l.cached, l.cachedBytes = append(l.cached, e), l.cachedBytes+EntrySize(e)
+	}
+	l.serial, l.endLost = r.serial, false
+	l.end.Store(new(r.end()))
+}
+
+// count adds a record to the bytes in use if sign is 1, and subtracts it if sign is -1.
+func (l *Log) count(at location, sign int64) {
+	l.bytes += sign * int64(at.size)
+	l.s.segments[at.segment].live += sign * int64(at.size)
+}
+
+// keepChunks discards the chunks outside [from, to).
+func (l *Log) keepChunks(from, to int) {
+	for i, c := range l.chunks {
+		if i < from || i >= to {
+			l.count(c.at, -1)
+		}
+	}
+	l.chunks = append([]chunk(nil), l.chunks[from:to]...)
+}
+
+func (l *Log) clear(start datanode.Position) {
+	l.keepChunks(0, 0)
+	l.start, l.cached, l.cachedBytes = start, nil, 0
+}
+
+func (l *Log) truncate(end datanode.Position) {
+	if found, ok := l.position(end.Seq); !ok || found != end || end == l.start {
+		l.clear(end)
+		return
+	}
+	last := l.find(end.Seq)
+	l.keepChunks(0, last+1)
+	l.chunks[last].last, l.cached, l.cachedBytes = end, nil, 0
+}
+
+// Release gives up the entries up to seq. Some may return after a restart.
+func (l *Log) Release(seq uint64) {
+	l.s.mu.Lock()
+	defer l.s.mu.Unlock()
+	if start, ok := l.position(seq); ok && start != l.start {
+		l.keepChunks(l.find(seq+1), len(l.chunks))
+		l.start = start
+	}
+}
+
+// Evict frees the memory of the entries up to seq. They can still be read from the disk.
+func (l *Log) Evict(seq uint64) {
+	l.s.mu.Lock()
+	defer l.s.mu.Unlock()
+	for len(l.cached) > 0 && l.End().Seq-uint64(len(l.cached)) < seq {
+		l.cachedBytes -= EntrySize(l.cached[0])
+		l.cached[0], l.cached = nil, l.cached[1:]
+	}
+}

@@ -1,0 +1,132 @@
+package sharedlog
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"maps"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+
+	walfs "github.com/hashicorp/raft-wal/fs"
+	"github.com/hashicorp/raft-wal/segment"
+	"github.com/hashicorp/raft-wal/types"
+
+	"github.com/metasrv/metasrv/client/datanode"
+)
+
+// frameHeaderBytes precede each record in the file format of raft-wal.
+const frameHeaderBytes = 8
+
+// location is the place of a record.
+type location struct{ segment, offset, size uint32 }
+
+// segmentFile is an open segment.
+type segmentFile struct {
+	*os.File
+	id uint32
+	// size is the bytes of all records, and live of those in use. Store.mu guards them.
+	size, live int64
+}
+
+func (f *segmentFile) read(at location) ([]byte, error) {
+	data := make([]byte, at.size)
+	_, err := f.ReadAt(data, int64(at.offset))
+	return data, err
+}
+
+// infoOf describes a segment to raft-wal. The Store ends segments by itself, so they have no limit.
+func infoOf(id uint32, baseIndex uint64) types.SegmentInfo {
+	return types.SegmentInfo{ID: uint64(id), BaseIndex: baseIndex, SizeLimit: math.MaxUint32}
+}
+
+// listSegments returns the segments in dir, oldest first.
+func listSegments(dir string) (infos []types.SegmentInfo, err error) {
+	bases, err := segment.NewFiler(dir, walfs.New()).List()
+	for _, id := range slices.Sorted(maps.Keys(bases)) {
+		infos = append(infos, infoOf(uint32(id), bases[id]))
+	}
+	return infos, err
+}
+
+// oneFile is a file system for raft-wal in which each name is the same open file.
+type oneFile struct {
+	types.VFS
+	file types.WritableFile
+}
+
+func (o oneFile) Create(_, _ string, _ uint64) (types.WritableFile, error) { return o.file, nil }
+func (o oneFile) OpenWriter(_, _ string) (types.WritableFile, error)       { return o.file, nil }
+func (o oneFile) OpenReader(_, _ string) (types.ReadableFile, error)       { return o.file, nil }
+
+// loadedFile reads from a copy in memory, because raft-wal reads each frame separately.
+type loadedFile struct {
+	*os.File
+	data *bytes.Reader
+}
+
+func (f loadedFile) ReadAt(p []byte, offset int64) (int, error) { return f.data.ReadAt(p, offset) }
+
+// scan calls visit for the records of all complete batches, up to the first damaged frame.
+func (f *segmentFile) scan(info types.SegmentInfo, visit func(index uint64, at location, data []byte)) error {
+	data, readErr := os.ReadFile(f.Name())
+	filer := segment.NewFiler("", oneFile{file: loadedFile{f.File, bytes.NewReader(data)}})
+	frames, err := filer.RecoverTail(info)
+	if err != nil {
+		return errors.Join(readErr, err)
+	}
+	return errors.Join(readErr, filer.DumpSegment(info.BaseIndex, info.ID, 0, 0, func(_ types.SegmentInfo, e types.LogEntry) (bool, error) {
+		if e.Index > frames.LastIndex() {
+			return false, nil
+		}
+		at, err := f.locate(frames, e)
+		if err == nil {
+			visit(e.Index, at, e.Data)
+		}
+		return true, err
+	}))
+}
+
+func (f *segmentFile) locate(frames types.SegmentWriter, e types.LogEntry) (location, error) {
+	offset, err := frames.(*segment.Writer).OffsetForFrame(e.Index)
+	return location{f.id, offset + frameHeaderBytes, uint32(len(e.Data))}, err
+}
+
+// segmentWriter appends to the newest segment.
+type segmentWriter struct {
+	file   *segmentFile
+	frames types.SegmentWriter
+}
+
+func createSegment(dir string, id uint32, baseIndex uint64) (segmentWriter, error) {
+	info := infoOf(id, baseIndex)
+	file, err := os.OpenFile(filepath.Join(dir, segment.FileName(info)), os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
+	if err != nil {
+		return segmentWriter{}, err
+	}
+	frames, err := segment.NewFiler("", oneFile{file: &appendFile{File: file}}).Create(info)
+	if err := cmp.Or(err, datanode.SyncDir(dir)); err != nil {
+		return segmentWriter{}, errors.Join(err, file.Close())
+	}
+	return segmentWriter{&segmentFile{File: file, id: id}, frames}, nil
+}
+
+func (w *segmentWriter) usable() bool { return w.frames != nil }
+
+// append stores and syncs records, and sets their locations. After an error, w is not usable.
+func (w *segmentWriter) append(firstIndex uint64, records []*record) error {
+	entries := make([]types.LogEntry, len(records))
+	for i, r := range records {
+		entries[i] = types.LogEntry{Index: firstIndex + uint64(i), Data: r.data}
+	}
+	err := w.frames.Append(entries)
+	for i := 0; err == nil && i < len(records); i++ {
+		records[i].at, err = w.file.locate(w.frames, entries[i])
+	}
+	if err != nil {
+		w.frames = nil
+	}
+	return err
+}

@@ -1,0 +1,145 @@
+package sharedlog
+
+import (
+	"errors"
+	"fmt"
+	"runtime"
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv/client/datanode"
+)
+
+// maxBatchBytes is the size at which a batch takes no more writes.
+const maxBatchBytes = 4 << 20
+
+// write has records that are stored atomically. The first waiting write stores a batch for all.
+type write struct {
+	records []record
+	// onStored updates the index for each record. s.mu is held.
+	onStored func(i int)
+	// done gets the result, or errStoreBatch.
+	done chan error
+}
+
+var errStoreBatch = errors.New("this write stores the next batch")
+
+func (l *Log) write(records []record) error {
+	l.s.mu.Lock()
+	for i := range records {
+		l.s.serial++
+		records[i].serial = l.s.serial
+	}
+	removed := l.removed
+	l.s.mu.Unlock()
+	if removed {
+		return ErrClosed
+	}
+	for i := range records {
+		if err := records[i].encode(); err != nil {
+			return err
+		}
+	}
+	return l.s.store(records, func(i int) {
+		if !l.removed {
+			l.add(&records[i])
+		}
+	})
+}
+
+func (s *Store) store(records []record, onStored func(i int)) error {
+	w := &write{records, onStored, make(chan error, 1)}
+	s.mu.Lock()
+	if s.closed {
+		s.mu.Unlock()
+		return ErrClosed
+	}
+	if !s.writing {
+		w.done <- errStoreBatch
+	}
+	s.queue, s.writing = append(s.queue, w), true
+	s.mu.Unlock()
+	if err := <-w.done; !errors.Is(err, errStoreBatch) {
+		return err
+	}
+	runtime.Gosched() // writes that are about to arrive can share the sync
+	s.storeBatch()
+	return <-w.done
+}
+
+func (s *Store) storeBatch() {
+	batch, records, bytes := s.takeBatch()
+	began := time.Now()
+	err := s.appendRecords(records)
+	if err != nil {
+		err = fmt.Errorf("%w: write the log: %w", datanode.ErrStorageFailed, err)
+	}
+	s.cfg.OnSync(bytes, time.Since(began))
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err == nil {
+		s.nextIndex += uint64(len(records))
+		s.writer.file.size += int64(bytes)
+		s.changed = true
+	}
+	for _, w := range batch {
+		for i := 0; err == nil && i < len(w.records); i++ {
+			w.onStored(i)
+		}
+		w.done <- err
+	}
+	if s.writing = len(s.queue) > 0; s.writing {
+		s.queue[0].done <- errStoreBatch
+	}
+}
+
+func (s *Store) takeBatch() (batch []*write, records []*record, bytes int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n := 0
+	for records = make([]*record, 0, len(s.queue)); n < len(s.queue) && bytes < maxBatchBytes; n++ {
+		for i := range s.queue[n].records {
+			r := &s.queue[n].records[i]
+			records, bytes = append(records, r), bytes+len(r.data)
+		}
+	}
+	batch = slices.Clone(s.queue[:n])
+	s.queue = slices.Delete(s.queue, 0, n)
+	return batch, records, bytes
+}
+
+func (s *Store) appendRecords(records []*record) error {
+	if !s.writer.usable() || s.writer.file.size >= s.cfg.SegmentBytes {
+		if err := s.startSegment(); err != nil {
+			return err
+		}
+	}
+	return s.writer.append(s.nextIndex, records)
+}
+
+// startSegment begins a segment. That also follows each start and each failure, so the remains of an
+// interrupted write are never overwritten.
+func (s *Store) startSegment() error {
+	if old := s.writer.file; old != nil && old.size > 0 {
+		if err := datanode.CheckFileExists(old.Name()); err != nil {
+			return fmt.Errorf("%w (restart the node, so that its replicas are rebuilt)", err)
+		}
+	}
+	if err := s.ensureManifest(); err != nil {
+		return err
+	}
+	writer, err := createSegment(s.cfg.Dir, s.newest+1, s.nextIndex)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	previous := s.writer.file
+	s.newest++
+	s.writer, s.segments[s.newest] = writer, writer.file
+	s.mu.Unlock()
+	if previous != nil && previous.size == 0 { // a failing disk must not collect empty files
+		return s.deleteSegment(previous)
+	}
+	return nil
+}

@@ -1,0 +1,168 @@
+// Package writeids remembers the outcomes of recent writes, so that a retry is not applied again.
+package writeids
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"hash/maphash"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+)
+
+// Lifetime is how long an outcome is kept, on the clock of the log.
+const Lifetime = time.Minute
+
+// Kind classifies an Outcome.
+type Kind byte
+
+// Unknown is for a write whose outcome was lost in a crash.
+const (
+	Applied Kind = iota
+	Refused
+	Unknown
+)
+
+// unknownRefusal marks Unknown in snapshots. Refusals with this text are no UTF-8.
+const unknownRefusal = "\xffunknown"
+
+// Outcome is the result of a write, or the message of its refusal. Data must not be modified.
+type Outcome struct {
+	Kind Kind
+	Data []byte
+}
+
+// History is an immutable list of writes, oldest first. A busy node has a million, so they are
+// packed into bytes, which the garbage collector doesn't scan.
+type History struct {
+	packed []byte
+	// shift is added to each packed time. lastMs is the time of the last write.
+	shift, lastMs int64
+}
+
+type write struct {
+	id     []byte
+	timeMs int64
+	Outcome
+}
+
+// at decodes the write at an offset, and returns the next offset.
+func (h History) at(offset int) (w write, next int) {
+	w.Kind = Kind(h.packed[offset])
+	ms, n := binary.Varint(h.packed[offset+1:])
+	w.timeMs, next = ms+h.shift, offset+1+n
+	w.id, n = protowire.ConsumeBytes(h.packed[next:])
+	next += n
+	w.Data, n = protowire.ConsumeBytes(h.packed[next:])
+	return w, next + n
+}
+
+func (h History) all(yield func(write) bool) {
+	for offset := 0; offset < len(h.packed); {
+		var w write
+		if w, offset = h.at(offset); !yield(w) {
+			return
+		}
+	}
+}
+
+// Proto returns the writes for a snapshot.
+func (h History) Proto() (list []*datanodepb.AppliedWrite) {
+	for w := range h.all {
+		applied := &datanodepb.AppliedWrite{WriteId: w.id, TimeMs: w.timeMs}
+		switch w.Kind {
+		case Applied:
+			applied.Result = w.Data
+		case Refused:
+			applied.Refusal = w.Data
+		case Unknown:
+			applied.Refusal = []byte(unknownRefusal)
+		}
+		list = append(list, applied)
+	}
+	return list
+}
+
+// Table is a History that can be searched and extended. It is not safe for concurrent use.
+type Table struct {
+	History
+	// offsets has the writes by the hashes of their ids. They count the expired bytes too.
+	offsets map[uint64]int
+	expired int
+	seed    maphash.Seed
+}
+
+// New returns a Table with the writes of a snapshot.
+func New(list []*datanodepb.AppliedWrite) *Table {
+	t := &Table{offsets: make(map[uint64]int, len(list)), seed: maphash.MakeSeed()}
+	for _, w := range list {
+		outcome := Outcome{Applied, w.GetResult()}
+		if string(w.GetRefusal()) == unknownRefusal {
+			outcome = Outcome{Kind: Unknown}
+		} else if w.Refusal != nil {
+			outcome = Outcome{Refused, w.GetRefusal()}
+		}
+		t.push(write{w.GetWriteId(), w.GetTimeMs(), outcome})
+	}
+	return t
+}
+
+// Merge returns a Table with the writes of several regions. Each has its own clock, so their times
+// become relative to their last writes.
+func Merge(histories ...History) *Table {
+	var writes []write
+	for _, h := range histories {
+		for w := range h.all {
+			w.timeMs = min(0, w.timeMs-h.lastMs)
+			writes = append(writes, w)
+		}
+	}
+	slices.SortStableFunc(writes, func(a, b write) int { return cmp.Compare(a.timeMs, b.timeMs) })
+	t := New(nil)
+	for _, w := range writes {
+		if known, ok := t.Get(w.id); ok && w.Kind == Unknown {
+			w.Outcome = known
+		}
+		t.push(w)
+	}
+	return t
+}
+
+// Get returns the outcome of a write.
+func (t *Table) Get(id []byte) (Outcome, bool) {
+	offset, ok := t.offsets[maphash.Bytes(t.seed, id)]
+	if !ok {
+		return Outcome{}, false
+	}
+	w, _ := t.at(offset - t.expired)
+	return w.Outcome, bytes.Equal(w.id, id)
+}
+
+// Add adds a write, and forgets those that are more than Lifetime away from it. So a clock that was
+// far ahead doesn't keep all later writes either.
+func (t *Table) Add(id []byte, timeMs int64, outcome Outcome) {
+	for len(t.packed) > 0 {
+		w, next := t.at(0)
+		if max(timeMs-w.timeMs, w.timeMs-timeMs) <= Lifetime.Milliseconds() {
+			break
+		}
+		if hash := maphash.Bytes(t.seed, w.id); t.offsets[hash] == t.expired {
+			delete(t.offsets, hash)
+		}
+		t.packed, t.expired = t.packed[next:], t.expired+next
+	}
+	t.push(write{id, timeMs, outcome})
+}
+
+func (t *Table) push(w write) {
+	t.offsets[maphash.Bytes(t.seed, w.id)], t.lastMs = t.expired+len(t.packed), w.timeMs
+	t.packed = binary.AppendVarint(append(t.packed, byte(w.Kind)), w.timeMs-t.shift)
+	t.packed = protowire.AppendBytes(protowire.AppendBytes(t.packed, w.id), w.Data)
+}
+
+// ChangeClock shifts all writes so that the last one is at nowMs, for the clock of a new leader.
+func (t *Table) ChangeClock(nowMs int64) { t.shift, t.lastMs = t.shift+nowMs-t.lastMs, nowMs }
