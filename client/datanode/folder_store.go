@@ -37,6 +37,8 @@ type folderStore[R Replica] struct {
 	*Folder
 	open  func(ReplicaInfo) (R, error)
 	units *client.UnitCounter
+	// shared is the result of a SharedOpener, or nil.
+	shared io.Closer
 	// manager is nil while the first replicas are opened.
 	manager atomic.Pointer[Manager]
 
@@ -68,12 +70,17 @@ func (r *storedReplica[R]) damage() error {
 	return r.state.Load().Damage
 }
 
-func openFolderStore[R Replica](cfg Config, open func(ReplicaInfo) (R, error)) (*folderStore[R], error) {
+func openFolderStore[R Replica](cfg Config, shared SharedOpener, open func(ReplicaInfo) (R, error)) (*folderStore[R], error) {
 	folder, err := OpenFolder(cfg.Dir, cfg.ID, cfg.Logger)
 	if err != nil {
 		return nil, err
 	}
 	s := &folderStore[R]{Folder: folder, open: open, units: cfg.Units, replicas: map[metasrv.RegionID]*storedReplica[R]{}}
+	if shared != nil {
+		if s.shared, err = shared(folder); err != nil {
+			return nil, errors.Join(err, folder.Close())
+		}
+	}
 	entries, err := os.ReadDir(s.path)
 	for _, entry := range entries {
 		err = errors.Join(err, s.load(entry.Name()))
@@ -84,9 +91,12 @@ func openFolderStore[R Replica](cfg Config, open func(ReplicaInfo) (R, error)) (
 	return s, nil
 }
 
-func (s *folderStore[R]) dir(state ReplicaState) string {
-	return filepath.Join(s.path, fmt.Sprintf(replicaDirFormat, state.Region.Table(), state.Region.Number(), state.ID))
+// ReplicaDir returns the ReplicaInfo.Dir of a Node's replica.
+func (f *Folder) ReplicaDir(region metasrv.RegionID, replica metasrv.ReplicaID) string {
+	return filepath.Join(f.path, fmt.Sprintf(replicaDirFormat, region.Table(), region.Number(), replica))
 }
+
+func (s *folderStore[R]) dir(state ReplicaState) string { return s.ReplicaDir(state.Region, state.ID) }
 
 // load opens the replica in the folder name, and ignores other files.
 func (s *folderStore[R]) load(name string) error {
@@ -354,6 +364,9 @@ func (s *folderStore[R]) close() (err error) {
 		if closer, ok := Replica(r.replica).(io.Closer); ok && r.isOpen() {
 			err = errors.Join(err, closer.Close())
 		}
+	}
+	if s.shared != nil {
+		err = errors.Join(err, s.shared.Close())
 	}
 	return errors.Join(err, s.Close())
 }

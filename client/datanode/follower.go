@@ -72,8 +72,8 @@ type Progress struct {
 	Known bool
 	// Committed is the entry up to which all in-sync replicas have the log.
 	Committed uint64
-	// Required is true if writes wait for the follower.
-	Required bool
+	// Required is true if writes wait for the follower. InSync is true if it can also be elected.
+	Required, InSync bool
 	// Backlog is the last entry that counts as the initial copy of a learner, or 0. Send the data
 	// up to this entry under the node's CopyLimiter.
 	Backlog uint64
@@ -85,7 +85,7 @@ func (f *Follower) Progress() Progress {
 	cluster := l.region.m.cfg.Self.Cluster()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	p := Progress{Peer: f.config.GetPeer(), Match: f.match, Known: f.matchKnown, Committed: l.committed, Required: f.required()}
+	p := Progress{Peer: f.config.GetPeer(), Match: f.match, Known: f.matchKnown, Committed: l.committed, Required: f.required(), InSync: f.config.GetInSync()}
 	p.Route = &Route{ClusterId: cluster, NodeId: p.Peer.GetId(), RegionId: uint64(l.region.id), ReplicaId: f.id, LeaderEpoch: l.epoch}
 	f.addSchema(p.Route)
 	l.addForks(p.Route)
@@ -223,6 +223,7 @@ func (f *Follower) record(ack *Ack, err error) bool {
 	if f.err = err; err != nil {
 		// A failed probe leaves an in-sync follower electable, because it has missed nothing.
 		f.matchKnown, f.stableFor = f.idle() && f.config.GetInSync(), 0
+		l.notify()
 		return false
 	}
 	match := Position{ack.GetLogEpoch(), ack.GetLogSequence()}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"io"
 	"log/slog"
 	"net"
 	"strings"
@@ -47,8 +48,9 @@ type ReplicaInfo struct {
 	// Units is for load that the results of Write, Read and Follow don't count, such as CPU time.
 	Units *client.ReplicaCounter
 	// ReportDamage says that the replica's data can't be trusted. Until the process ends, the
-	// replica then neither leads nor serves, and metasrv rebuilds it from another one. It still gets
-	// calls of LogEnd, and of Drop or Close. If the damage is permanent, the next open must fail.
+	// replica then neither leads nor serves, and metasrv rebuilds it from another one. It still
+	// gets calls of LogEnd, and of Drop or Close. If the damage is permanent, the next open must
+	// fail.
 	//
 	// ReportDamage doesn't block, and may be called at any time, under any lock. The first err
 	// counts.
@@ -109,7 +111,17 @@ type Node[R Replica] struct {
 
 // Open locks the data folder, and calls open for each replica, also for later ones. A replica that
 // can't be opened is not served, and metasrv replaces it. The caller must close the Node.
-func Open[R Replica](cfg Config, open func(ReplicaInfo) (R, error)) (n *Node[R], err error) {
+func Open[R Replica](cfg Config, open func(ReplicaInfo) (R, error)) (*Node[R], error) {
+	return OpenShared(cfg, nil, open)
+}
+
+// SharedOpener opens files that all replicas of a Node share, in its locked folder.
+type SharedOpener func(*Folder) (io.Closer, error)
+
+// OpenShared is like Open for replicas that share one log. shared runs before the replicas are
+// opened, and its result is closed after them. The Node doesn't limit concurrent writes, so that
+// they can share a sync. Their callbacks must not compute for long.
+func OpenShared[R Replica](cfg Config, shared SharedOpener, open func(ReplicaInfo) (R, error)) (n *Node[R], err error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
@@ -119,7 +131,7 @@ func Open[R Replica](cfg Config, open func(ReplicaInfo) (R, error)) (n *Node[R],
 	if n.client, err = client.New(cfg.Metasrv); err != nil {
 		return nil, err
 	}
-	if n.store, err = openFolderStore(cfg, open); err != nil {
+	if n.store, err = openFolderStore(cfg, shared, open); err != nil {
 		return nil, errors.Join(err, n.client.Close())
 	}
 	n.agent = NewAgent(n.client, n.store.Folder, cfg.AgentConfig)
@@ -127,6 +139,9 @@ func Open[R Replica](cfg Config, open func(ReplicaInfo) (R, error)) (n *Node[R],
 		Self: n.Self(), Store: n.store, Heartbeats: n.agent.Heartbeats, Leases: n.agent.Leases,
 		RequireLease: cfg.RequireLease, Pinger: cfg.Pinger, Logger: cfg.Logger,
 	})
+	if shared != nil {
+		n.manager.leaderSlots, n.manager.followerSlots = nil, nil
+	}
 	n.store.manager.Store(n.manager)
 	return n, nil
 }

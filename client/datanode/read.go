@@ -61,26 +61,71 @@ func (m *Manager) ReadIndex(ctx context.Context, route *Route, follower metasrv.
 // confirm returns nil if no other replica had begun to lead at some moment during the call. A lease
 // shows that. Without a lease, all required followers must still accept the epoch.
 func (l *leadership) confirm(ctx context.Context) error {
-	var probes map[*Follower]uint64
+	var responded func(*Follower) bool
 	err := l.await(ctx, confirmTimeout, func(f *Follower) bool { return f.compared }, func(lease client.LeaseStatus) error {
 		if err := l.checkLease(lease, false); err != nil || lease.Valid {
 			return err
 		}
-		probes = map[*Follower]uint64{}
+		responded = newProbes()
 		return nil
 	})
-	if probes == nil {
+	if responded == nil {
 		return err
-	}
-	responded := func(f *Follower) bool {
-		if probes[f] == 0 {
-			probes[f] = f.probe()
-		}
-		return f.probesAnswered >= probes[f]
 	}
 	err = l.await(ctx, confirmTimeout, responded, func(lease client.LeaseStatus) error { return l.checkLease(lease, false) })
 	if errors.Is(err, ErrFollowerFailed) {
 		return metasrv.ErrNoLease.With("%v", err)
 	}
 	return err
+}
+
+// LookupInSync is like Lookup for a read that may be stale. It refuses a replica that is not in
+// sync as far as it knows, or has not caught up since the start.
+func (n *Node[R]) LookupInSync(route *Route) (r R, err error) {
+	s, err := n.manager.Lookup(route)
+	if err != nil {
+		return r, err
+	}
+	inSync := replicaIn(s.Config, uint64(s.ID)).GetInSync() && n.manager.region(s.Region).verified.Load()
+	if !inSync || s.isSealed() || s.Epoch < route.GetLeaderEpoch() {
+		return r, s.invalidRoute("the replica on this datanode may lack writes")
+	}
+	return n.Lookup(route)
+}
+
+// ProbeFollowers waits until the required followers of a region have the log, and then until each
+// has responded to one more CatchUp. So they learn what is committed. It gives up on a follower
+// that fails or takes a second. It returns Progress.Committed, or an error if the node doesn't
+// lead.
+func (n *Node[R]) ProbeFollowers(ctx context.Context, region metasrv.RegionID) (committed uint64, err error) {
+	state := n.manager.state(region)
+	var l *leadership
+	if state.Leads() {
+		l = n.manager.region(region).leading.Load()
+	}
+	if l == nil {
+		return 0, state.invalidRoute("the replica on this datanode is no region leader")
+	}
+	hasLog := func(f *Follower) bool { return f.match.Seq >= state.LogEnd.Seq }
+	for _, done := range []func(*Follower) bool{hasLog, newProbes()} {
+		err := l.await(ctx, confirmTimeout, func(f *Follower) bool { return done(f) || f.err != nil }, func(client.LeaseStatus) error { return nil })
+		if err != nil && !errors.Is(err, ErrFollowerFailed) {
+			return 0, err
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.committed, ctx.Err()
+}
+
+// newProbes returns a function that probes each follower once, and reports whether it has
+// responded.
+func newProbes() func(*Follower) bool {
+	probes := map[*Follower]uint64{}
+	return func(f *Follower) bool {
+		if probes[f] == 0 {
+			probes[f] = f.probe()
+		}
+		return f.probesAnswered >= probes[f]
+	}
 }

@@ -43,8 +43,11 @@ func awaitSlot(ctx context.Context, slots *semaphore.Weighted, limit time.Durati
 	}
 }
 
-// awaitWriteSlot delays a write while the processor is busy with other writes.
+// awaitWriteSlot delays a write while the processor is busy with other writes. slots may be nil.
 func awaitWriteSlot(ctx context.Context, slots *semaphore.Weighted) (release func()) {
+	if slots == nil {
+		return func() {}
+	}
 	limit := minSlotTime
 	if slots.TryAcquire(1) {
 		slots.Release(1)

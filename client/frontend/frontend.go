@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"slices"
 	"strings"
@@ -116,11 +117,59 @@ type SchemaSender func(ctx context.Context, to *metasrvpb.Peer, route *datanode.
 // DoWithSchema is like Do for a request that names columns. If a column was dropped or renamed
 // meanwhile, the datanode refuses the request, and send is called with the new schema.
 func (f *Frontend) DoWithSchema(ctx context.Context, table metasrv.TableName, key []partition.Value, send SchemaSender) error {
+	return f.do(ctx, table, func(route *client.TableRoute) (*client.Region, error) { return regionOf(route, key) }, send)
+}
+
+// DoInRegion is like DoWithSchema for a given region, as a scan needs it. It returns
+// metasrv.ErrRegionNotFound once a split, merge or truncation has replaced the region.
+func (f *Frontend) DoInRegion(ctx context.Context, table metasrv.TableName, region metasrv.RegionID, send SchemaSender) error {
+	return f.do(ctx, table, func(route *client.TableRoute) (*client.Region, error) {
+		if i := slices.IndexFunc(route.Regions, func(r client.Region) bool { return r.ID == region }); i >= 0 {
+			return &route.Regions[i], nil
+		}
+		return nil, metasrv.ErrRegionNotFound.With("table %s has no region %s", table, region)
+	}, send)
+}
+
+// Route returns the route of a table. It retries like Do.
+func (f *Frontend) Route(ctx context.Context, table metasrv.TableName) (route *client.TableRoute, err error) {
+	err = retry(ctx, func(ctx context.Context) (_ <-chan struct{}, err error) {
+		route, err = f.routes.Get(ctx, table)
+		return nil, err
+	})
+	return route, err
+}
+
+// TryFollower makes one attempt to send a request to a random follower of the region that has key.
+// It returns client.ErrRegionUnavailable if there is none.
+func (f *Frontend) TryFollower(ctx context.Context, table metasrv.TableName, key []partition.Value, send SchemaSender) error {
+	route, err := f.routes.Get(ctx, table)
+	if err != nil {
+		return err
+	}
+	region, err := regionOf(route, key)
+	if err != nil {
+		return err
+	}
+	if len(region.Followers) == 0 {
+		return client.ErrRegionUnavailable.With("region %s has no follower", region.ID)
+	}
+	follower := region.Followers[rand.IntN(len(region.Followers))]
+	to := f.RouteTo(region, follower)
+	to.SchemaVersion = schema.Version(route.Schema)
+	return send(ctx, peerOf(follower), to, route.Schema)
+}
+
+func (f *Frontend) do(ctx context.Context, table metasrv.TableName, find func(*client.TableRoute) (*client.Region, error), send SchemaSender) error {
 	request := f.NewRequest()
 	request.state.isRead = ctx.Value(readKey{}) != nil
 	defer request.End()
 	return retry(ctx, func(ctx context.Context) (<-chan struct{}, error) {
-		route, region, err := f.find(ctx, table, key)
+		route, err := f.routes.Get(ctx, table)
+		if err != nil {
+			return nil, err
+		}
+		region, err := find(route)
 		if err != nil {
 			return nil, err
 		}
@@ -152,20 +201,16 @@ func (f *Frontend) refresh(table metasrv.TableName) {
 	}
 }
 
-func (f *Frontend) find(ctx context.Context, table metasrv.TableName, key []partition.Value) (*client.TableRoute, *client.Region, error) {
-	route, err := f.routes.Get(ctx, table)
-	if err != nil {
-		return nil, nil, err
-	}
+func regionOf(route *client.TableRoute, key []partition.Value) (*client.Region, error) {
 	rule, err := route.Partitioner()
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	i, err := rule.Find(key[:min(len(key), len(rule.Columns()))]...)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	return route, &route.Regions[i], nil
+	return &route.Regions[i], nil
 }
 
 // sendToLeader calls send, and cancels it if the region gets another leader.

@@ -115,13 +115,13 @@ var safetyChecks = slices.Concat([]safetyCheck{
 	},
 	{
 		name:   "a target in package replicated inherits the write ids",
-		module: ".", file: "client/datanode/replicated/fill_finish.go", pkg: "./client/datanode/replicated", test: "TestFillAgainstAModel",
-		original: `r.inheritWrites(source.writes)`, mutated: "",
+		module: ".", file: "client/datanode/replicated/fill.go", pkg: "./client/datanode/replicated", test: "TestFillAgainstAModel",
+		original: `ids = append(ids, s.ids)`, mutated: "",
 	},
 	{
 		name:   "a target in package replicated notices a rollback of its source",
-		module: ".", file: "client/datanode/replicated/fill.go", pkg: "./client/datanode/replicated", test: "TestFillAgainstAModel",
-		original: `previous != *log.end.Load()`, mutated: "false",
+		module: ".", file: "client/datanode/replicated/progress.go", pkg: "./client/datanode/replicated", test: "TestFillAgainstAModel",
+		original: `previous != p.applied`, mutated: "false",
 	},
 	{
 		name:   "a lease is waited for until its node has replaced it",

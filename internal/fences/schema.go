@@ -24,8 +24,8 @@ var schemaChecks = []safetyCheck{
 	},
 	{
 		name:   "a state machine applies no write from before a dropped column",
-		module: ".", file: "client/datanode/replicated/replica.go", pkg: "./client/datanode/replicated", test: "TestSchemaOvertakesAWrite",
-		original: "!r.serves(entry.GetSchemaVersion())", mutated: "false",
+		module: ".", file: "client/datanode/replicated/progress.go", pkg: "./client/datanode/replicated", test: "TestSchemaOvertakesAWrite",
+		original: "schema.Serves(p.schema, e.GetSchemaVersion())", mutated: "schema.Serves(p.schema, 0)",
 	},
 	{
 		name:   "a replica never gets a dropped column back",

@@ -23,6 +23,10 @@ type Partitioner struct {
 	tree        tree
 }
 
+// IsRange reports whether the rule is a range rule, whose partitions are in the order of their
+// rows.
+func (p *Partitioner) IsRange() bool { return len(p.bounds) > 0 }
+
 // Len returns the number of partitions, at least 1.
 func (p *Partitioner) Len() int {
 	switch {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
@@ -12,17 +13,19 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/conns"
+	"github.com/metasrv/metasrv/client/datanode/internal/writeids"
 	"github.com/metasrv/metasrv/client/frontend"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Client is the frontend for the datanodes of Run. Its tables are in the default schema. Its calls
-// retry until their context is done, or for 30 s. It is safe for concurrent use.
+// Client is the frontend for the datanodes of this package. Its tables are in the default schema.
+// Its calls retry until their context is done, or for 30 s. It is safe for concurrent use.
 type Client struct {
 	metasrv  *client.Client
 	frontend *frontend.Frontend
 	nodes    *conns.Pool
+	clocks   nodeClocks
 }
 
 // NewClient returns a Client. options apply to the connections to datanodes.
@@ -47,13 +50,19 @@ func (c *Client) Metasrv() *client.Client { return c.metasrv }
 // CreateTable creates the table that frontend.KeyValueTable describes. It returns
 // metasrv.ErrTableExists if the name is taken.
 func (c *Client) CreateTable(ctx context.Context, table *metasrvpb.CreateRequest) error {
-	return c.frontend.CreateTable(ctx, table, func(ctx context.Context, to *metasrvpb.Peer, request *datanodepb.CreateReplicaRequest) (*datanodepb.CreateReplicaResponse, error) {
-		conn, err := c.nodes.Get(conns.NodeFromPeer(to))
+	create := func(ctx context.Context, to *metasrvpb.Peer, request *datanodepb.CreateReplicaRequest) (*datanodepb.CreateReplicaResponse, error) {
+		node, err := c.node(to)
 		if err != nil {
 			return nil, err
 		}
-		return datanodepb.NewDatanodeClient(conn).CreateReplica(ctx, request)
-	})
+		return node.CreateReplica(ctx, request)
+	}
+	return c.frontend.CreateTable(ctx, table, create)
+}
+
+func (c *Client) node(to *metasrvpb.Peer) (datanodepb.DatanodeClient, error) {
+	conn, err := c.nodes.Get(conns.NodeFromPeer(to))
+	return datanodepb.NewDatanodeClient(conn), err
 }
 
 // ChangeTable is like client.RouteCache.ChangeTable. The datanodes need a SchemaMachine.
@@ -82,16 +91,17 @@ func fixed(data []byte) Encoder {
 // WriteWithSchema is like Write. A SchemaMachine applies the value under the schema that encode
 // got, or under a later one that has only added columns or changed options.
 func (c *Client) WriteWithSchema(ctx context.Context, table, key string, encode Encoder) (result []byte, err error) {
-	ctx, cancel := context.WithTimeout(ctx, writeIDLifetime/2)
+	ctx, cancel := context.WithTimeout(ctx, writeids.Lifetime/2)
 	defer cancel()
-	id := []byte(rand.Text())
+	id, stamps := []byte(rand.Text()), writeStamps{clocks: &c.clocks, began: time.Now()}
 	err = c.do(ctx, table, key, encode, func(ctx context.Context, node datanodepb.DatanodeClient, route *datanode.Route, value []byte) error {
 		if err := checkSize(len(key) + len(value)); err != nil {
 			return err
 		}
-		resp, err := node.Write(ctx, &datanodepb.WriteRequest{Route: route, Key: []byte(key), Value: value, WriteId: id})
+		request := &datanodepb.WriteRequest{Route: route, Key: []byte(key), Value: value, WriteId: id, BeganMs: stamps.next(route.GetNodeId())}
+		resp, err := node.Write(ctx, request)
 		result = resp.GetResult()
-		return err
+		return stamps.check(request, err)
 	})
 	return result, err
 }
@@ -111,19 +121,52 @@ func (c *Client) ReadWithSchema(ctx context.Context, table, key string, encode E
 	return value, err
 }
 
-func (c *Client) do(ctx context.Context, table, key string, encode Encoder, call func(context.Context, datanodepb.DatanodeClient, *datanode.Route, []byte) error) error {
-	return c.frontend.DoWithSchema(ctx, frontend.TableName(table), frontend.Key(key), func(ctx context.Context, to *metasrvpb.Peer, route *datanode.Route, s *metasrvpb.TableSchema) error {
+// followerTimeout is how long ReadFromFollower waits before it asks the leader.
+const followerTimeout = time.Second
+
+// ReadFromFollower is like Read, but asks a random follower first. That relieves the leader, and
+// works during a failover. It is not linearizable: a follower that has not noticed its removal from
+// the in-sync set returns old values.
+func (c *Client) ReadFromFollower(ctx context.Context, table, key string, query []byte) (value []byte, err error) {
+	limited, cancel := context.WithTimeout(ctx, followerTimeout)
+	defer cancel()
+	err = c.frontend.TryFollower(limited, frontend.TableName(table), frontend.Key(key), c.sender(fixed(query),
+		func(ctx context.Context, node datanodepb.DatanodeClient, route *datanode.Route, query []byte) error {
+			resp, err := node.Read(ctx, &datanodepb.ReadRequest{Route: route, Key: []byte(key), Query: query, AllowFollower: true})
+			value = resp.GetValue()
+			return err
+		}))
+	if err == nil || errors.Is(err, ErrRefused) {
+		return value, err
+	}
+	return c.Read(ctx, table, key, query)
+}
+
+// nodeCall is one attempt of a request, with the result of its Encoder.
+type nodeCall func(ctx context.Context, node datanodepb.DatanodeClient, route *datanode.Route, data []byte) error
+
+func (c *Client) do(ctx context.Context, table, key string, encode Encoder, call nodeCall) error {
+	return c.frontend.DoWithSchema(ctx, frontend.TableName(table), frontend.Key(key), c.sender(encode, call))
+}
+
+func (c *Client) sender(encode Encoder, call nodeCall) frontend.SchemaSender {
+	return func(ctx context.Context, to *metasrvpb.Peer, route *datanode.Route, s *metasrvpb.TableSchema) error {
 		data, err := encode(s)
 		if err != nil {
 			return metasrv.ErrInvalidArgument.With("%v", err)
 		}
-		conn, err := c.nodes.Get(conns.NodeFromPeer(to))
-		if err != nil {
-			return err
+		node, err := c.node(to)
+		if err == nil {
+			err = call(ctx, node, route, data)
 		}
-		if err = call(ctx, datanodepb.NewDatanodeClient(conn), route, data); client.Reason(err) == ErrRefused.Reason {
-			return ErrRefused.With("%s", status.Convert(err).Message())
+		if err == nil {
+			return nil
+		}
+		for _, known := range []*metasrv.Error{ErrRefused, ErrResultLost, metasrv.ErrNodeLacksAbility} {
+			if client.Reason(err) == known.Reason {
+				return known.With("%s", status.Convert(err).Message())
+			}
 		}
 		return err
-	})
+	}
 }

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -65,12 +66,41 @@ type node struct {
 	host    *memnet.Host
 	// stop ends the process like SIGTERM.
 	stop func()
+	// crashed is true while kill ends the process.
+	crashed atomic.Bool
+	metrics *prometheus.Registry
+	faults  faults
 }
 
 // simulate runs a test with the table "t".
 func simulate(t *testing.T, regions uint32, test func(t *testing.T, c *cluster)) {
 	t.Helper()
-	simulateNewCluster(t, func(t *testing.T, c *cluster) {
+	simulateWith(t, inMemory, regions, test)
+}
+
+// kind returns the function that runs the datanodes of a cluster.
+type kind func(*cluster) func(context.Context, Config) error
+
+func inMemory(*cluster) func(context.Context, Config) error {
+	return runnerOf(func(datanode.ReplicaInfo) counters { return counters{} })
+}
+
+func onDisk(c *cluster) func(context.Context, Config) error {
+	return func(ctx context.Context, cfg Config) error {
+		return RunEngine(ctx, cfg, func(dir string) (*fileEngine, error) { return openFileEngine(dir, c.nodes[cfg.ID-1]) })
+	}
+}
+
+// simulateBothKinds is simulate for a StateMachine and for an Engine.
+func simulateBothKinds(t *testing.T, regions uint32, test func(t *testing.T, c *cluster)) {
+	t.Parallel()
+	t.Run("memory", func(t *testing.T) { simulateWith(t, inMemoryWithFaults, regions, test) })
+	t.Run("disk", func(t *testing.T) { simulateWith(t, onDisk, regions, test) })
+}
+
+func simulateWith(t *testing.T, k kind, regions uint32, test func(t *testing.T, c *cluster)) {
+	t.Helper()
+	simulateNewCluster(t, k, func(t *testing.T, c *cluster) {
 		time.Sleep(2 * time.Second) // until the new cluster has settled
 		c.must(c.CreateTable(t.Context(), frontend.KeyValueTable("t", regions, 3)))
 		test(t, c)
@@ -78,12 +108,12 @@ func simulate(t *testing.T, regions uint32, test func(t *testing.T, c *cluster))
 }
 
 // simulateNewCluster runs a test as soon as the processes have started.
-func simulateNewCluster(t *testing.T, test func(t *testing.T, c *cluster)) {
+func simulateNewCluster(t *testing.T, k kind, test func(t *testing.T, c *cluster)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, cfg := &cluster{t: t}, server.Default()
-		c.run = runnerOf(func(datanode.ReplicaInfo) counters { return counters{} })
+		c.run = k(c)
 		cfg.NodeID, cfg.DataDir, cfg.Insecure, cfg.Logger = "m", t.TempDir(), true, c.logger()
 		cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = memberHost+":1", memberHost+":2", memberHost+":3"
 		host := c.net.Host(memberHost)
@@ -95,6 +125,8 @@ func simulateNewCluster(t *testing.T, test func(t *testing.T, c *cluster)) {
 		for id := range metasrv.NodeID(3) {
 			n := &node{id: id + 1, ip: fmt.Sprint("10.0.0.", id+1), dir: t.TempDir()}
 			c.nodes = append(c.nodes, n)
+		}
+		for _, n := range c.nodes {
 			c.start(n)
 		}
 		defer func() {
@@ -131,7 +163,8 @@ func (c *cluster) start(n *node) {
 	n.host = c.net.Host(n.ip)
 	listener, err := n.host.Listen(n.ip + ":1")
 	c.must(err)
-	began, cfg := time.Now(), Config{Listener: listener, SnapshotBytes: 1}
+	n.metrics = prometheus.NewRegistry()
+	began, cfg := time.Now(), Config{Listener: listener, SnapshotBytes: 1, LogBytes: 4 << 10, Metrics: n.metrics}
 	cfg.ID, cfg.Dir, cfg.Addr, cfg.Metasrv, cfg.Logger = n.id, n.dir, n.ip+":1", c.clientConfig(n.host), c.logger()
 	cfg.DialOptions, cfg.Keeper = cfg.Metasrv.DialOptions, client.NewRegionKeeperWithClock(func() time.Duration { return time.Since(began) })
 	ctx, cancel := context.WithCancel(c.t.Context())
@@ -149,6 +182,8 @@ func (c *cluster) start(n *node) {
 }
 
 func (c *cluster) kill(n *node) {
+	n.crashed.Store(true)
+	defer n.crashed.Store(false)
 	c.net.Crash(n.host)
 	n.stop()
 }
@@ -180,7 +215,7 @@ func (c *cluster) underLoad(pause time.Duration, do func()) time.Duration {
 				wrote, err := c.Write(c.t.Context(), "t", key, nil)
 				slowest[i] = max(slowest[i], time.Since(began))
 				read, failed := c.Read(c.t.Context(), "t", key, nil)
-				if want := fmt.Sprint(n); string(wrote) != want || string(read) != want {
+				if want := fmt.Sprint(n); string(wrote) != want && !errors.Is(err, ErrResultLost) || string(read) != want {
 					c.t.Errorf("client %d wrote %q (%v) and read %q (%v), want %s", i, wrote, err, read, failed, want)
 					return
 				}
@@ -203,4 +238,55 @@ func (c *cluster) count(writes int, value []byte) (last string) {
 	}
 	time.Sleep(2 * time.Second)
 	return last
+}
+
+// metric returns a counter of the running process of n, or the count of a histogram with labels.
+func (c *cluster) metric(n *node, name string, labels ...string) (sum int) {
+	families, err := n.metrics.Gather()
+	c.must(err)
+	for _, family := range families {
+		for _, m := range family.GetMetric() {
+			var values []string
+			for _, label := range m.GetLabel() {
+				values = append(values, label.GetValue())
+			}
+			if family.GetName() == metricPrefix+name && slices.Equal(values, labels) {
+				sum += int(m.GetCounter().GetValue()+m.GetGauge().GetValue()) + int(m.GetHistogram().GetSampleCount())
+			}
+		}
+	}
+	return sum
+}
+
+// await waits for the success of a procedure.
+func (c *cluster) await(p *metasrvpb.Procedure, err error) {
+	c.t.Helper()
+	c.must(err)
+	c.must(c.Metasrv().AwaitProcedure(c.t.Context(), p))
+}
+
+func (c *cluster) firstRegion(table string) metasrv.RegionID {
+	route, err := c.frontend.Routes().Fresh(c.t.Context(), frontend.TableName(table))
+	c.must(err)
+	return route.Regions[0].ID
+}
+
+// wantOnEachNode lets each node lead the only region, and reads the key "k".
+func (c *cluster) wantOnEachNode(want string) {
+	c.t.Helper()
+	time.Sleep(3 * time.Second)
+	for _, n := range c.nodes {
+		c.awaitInSync()
+		time.Sleep(time.Second) // until a repair has ended
+		if leader, _ := c.rolesOfFirstRegion(); leader != n {
+			transfer := &metasrvpb.TransferRegionLeader{RegionId: uint64(c.firstRegion("t")), ToNodeId: uint64(n.id)}
+			resp, err := c.Metasrv().Cluster().StartProcedure(c.t.Context(), &metasrvpb.StartProcedureRequest{
+				Procedure: &metasrvpb.StartProcedureRequest_TransferRegionLeader{TransferRegionLeader: transfer},
+			})
+			c.await(resp.GetProcedure(), err)
+		}
+		if got, err := c.Read(c.t.Context(), "t", "k", nil); string(got) != want {
+			c.t.Errorf("node %d has %q (%v), want %s", n.id, got, err, want)
+		}
+	}
 }

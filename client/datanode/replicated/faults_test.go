@@ -63,7 +63,7 @@ func TestCutOffLeaderAcknowledgesNothingAlone(t *testing.T) {
 }
 
 func TestNoWriteIsAcknowledgedIntoDeletedFiles(t *testing.T) {
-	for _, pattern := range []string{"", "*", "region-*", "region-*/" + logFile} {
+	for _, pattern := range []string{"", "*", "region-*", "region-*/" + snapshotFile, "log", "log/*.wal"} {
 		t.Run("delete "+pattern, func(t *testing.T) {
 			simulate(t, 1, func(t *testing.T, c *cluster) {
 				c.count(1, nil)
@@ -205,7 +205,7 @@ func TestSilentConnectionDoesNotHoldUpAStop(t *testing.T) {
 }
 
 func TestNewClusterTakesATableThatNeedsAnAbility(t *testing.T) {
-	simulateNewCluster(t, func(t *testing.T, c *cluster) {
+	simulateNewCluster(t, inMemory, func(t *testing.T, c *cluster) {
 		table := frontend.KeyValueTable("safe", 1, 3)
 		table.MinInSyncReplicas = 2
 		c.must(c.CreateTable(t.Context(), table))

@@ -4,126 +4,137 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
-	"path/filepath"
-	"strconv"
+	"slices"
 
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/writeids"
 	"github.com/metasrv/metasrv/client/frontend"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	"github.com/metasrv/metasrv/router/partition"
 )
 
-// Splitter is a StateMachine whose regions can be split and merged.
-type Splitter interface {
-	// CopyKeys adds the keys of from for which keep returns true. from has the receiver's type and
-	// schema. It must stay unchanged, and is closed later, so the two may share only immutable
-	// values. Like Apply, CopyKeys must be deterministic.
-	CopyKeys(from StateMachine, keep func(key string) bool) error
+var errSourceChanged = errors.New("a source has changed during the copy")
+
+// source is a replica that a split or merge copies, up to end. The replica is nil for a copy that
+// release 04c172bf has made.
+type source struct {
+	*replica
+	end datanode.Position
 }
 
-// sourcesDir has a folder for each source, with a hard link to its snapshot and a copy of its log.
-func (r *replica) sourcesDir() string { return filepath.Join(r.info.Dir, "sources") }
+// fillState has, for a target, an entry of each source. The calls for a target don't overlap.
+type fillState struct {
+	// The target has followed its sources up to reached. Its saved state has them up to saved.
+	reached, saved []datanode.Position
+}
 
-func (r *replica) sourceDir(i int) string { return filepath.Join(r.sourcesDir(), strconv.Itoa(i)) }
+// resumeFill takes up what an earlier process has copied into an empty replica.
+func (r *replica) resumeFill(header *datanodepb.SnapshotHeader) (err error) {
+	for _, p := range header.GetSources() {
+		r.fill.saved = append(r.fill.saved, datanode.Position{Epoch: p.GetEpoch(), Seq: p.GetSequence()})
+	}
+	if r.fill.reached = r.fill.saved; !header.GetFilling() {
+		r.fill.reached, err = r.legacySourceEnds()
+	}
+	return err
+}
 
-// Fill implements datanode.Filler. It only copies files, so a rollback has no state to undo.
-func (r *replica) Fill(ctx context.Context, sources []datanode.Replica, keys *partition.Keys) error {
+func keepFunc(keys *partition.Keys) func(key string) bool {
+	return func(key string) bool {
+		ok, _ := keys.Contains(frontend.Key(key)...) // Fill has checked the type
+		return ok
+	}
+}
+
+// Fill implements datanode.Filler. The copy becomes durable in PrepareSwitch.
+func (r *replica) Fill(ctx context.Context, replicas []datanode.Replica, keys *partition.Keys) error {
 	if _, err := keys.Contains(frontend.Key("")...); err != nil {
 		return fmt.Errorf("the table is not partitioned by its key: %w", err)
 	}
-	for i := range sources { // Filled counts the folders
-		if err := os.MkdirAll(r.sourceDir(i), 0o750); err != nil {
-			return err
-		}
+	sources := make([]source, len(replicas))
+	for i, s := range replicas {
+		sources[i] = source{s.(*replica), s.LogEnd()}
 	}
-	for i, s := range sources {
-		source, dir := s.(*replica), r.sourceDir(i)
-		err := source.copyLog(ctx, dir)
-		if errors.Is(err, errNotInLog) || errors.Is(err, fs.ErrNotExist) {
-			if err = errors.Join(source.linkSnapshot(dir), datanode.SyncDir(r.sourcesDir()), datanode.SyncDir(r.info.Dir)); err == nil {
-				err = source.copyLog(ctx, dir)
-			}
-		}
-		if err != nil {
-			return fmt.Errorf("copy region %s: %w", source.info.Region, err)
-		}
+	if slices.Equal(endsOf(sources), r.fill.reached) {
+		return nil
 	}
+	r.fill = fillState{}
+	if err := r.backend.copySources(ctx, sources, keepFunc(keys)); err != nil {
+		return err
+	}
+	r.fill.reached = endsOf(sources)
 	return nil
 }
 
-// linkSnapshot replaces the files in dir by r's snapshot, and a log that begins there. The log
-// exists only while it fits the snapshot.
-func (r *replica) linkSnapshot(dir string) error {
-	logPath, snapshotPath := filepath.Join(dir, logFile), filepath.Join(dir, snapshotFile)
-	for _, path := range []string{logPath, logPath + ".tmp", snapshotPath} {
-		if err := errors.Join(os.RemoveAll(path), datanode.SyncDir(dir)); err != nil {
-			return err
-		}
+func endsOf(sources []source) (ends []datanode.Position) {
+	for _, s := range sources {
+		ends = append(ends, s.end)
 	}
-	r.mu.RLock()
-	r.filesMu.Lock()
-	start, _, err := r.log.read(r.snapshotSeq, 0, 0)
-	err = errors.Join(err, os.Link(r.snapshotPath(), snapshotPath))
-	r.filesMu.Unlock()
-	r.mu.RUnlock()
-	if err != nil {
-		return err
-	}
-	log, err := openLog(logPath+".tmp", true)
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(log.reset(start), log.db.Close(), datanode.SyncDir(dir)); err != nil {
-		return err
-	}
-	return errors.Join(os.Rename(logPath+".tmp", logPath), datanode.SyncDir(dir))
+	return ends
 }
 
-// copyLog appends r's entries to the log in dir. It returns errNotInLog if r lacks that log's end.
-func (r *replica) copyLog(ctx context.Context, dir string) error {
-	r.pinLog(sendTimeout)
-	return withLog(dir, func(log *entryLog) error {
-		for last := r.LogEnd().Seq; ctx.Err() == nil; {
-			previous, entries, err := r.log.read(log.end.Load().Seq, last, batchBytes)
-			if err == nil && previous != *log.end.Load() {
-				err = errNotInLog
-			}
-			if err != nil || len(entries) == 0 {
-				return err
-			}
-			if err := log.replaceAfter(previous, entries); err != nil {
-				return err
-			}
+// PrepareSwitch implements datanode.FillPreparer. It does all that is left to fail.
+func (r *replica) PrepareSwitch(ctx context.Context, replicas []datanode.Replica, keys *partition.Keys) error {
+	if len(r.fill.reached) != len(replicas) {
+		return errors.New("the copy of the sources is incomplete")
+	}
+	if slices.Equal(r.fill.saved, r.fill.reached) {
+		return nil
+	}
+	legacyEnds, err := r.legacySourceEnds()
+	isLegacy := slices.Equal(legacyEnds, r.fill.reached)
+	sources := make([]source, len(replicas))
+	for i, end := range r.fill.reached {
+		sources[i].end = end
+		if s, ok := replicas[i].(*replica); ok && !isLegacy {
+			sources[i].replica = s
+		} else if !isLegacy {
+			err = errSourceChanged
 		}
-		return ctx.Err()
-	})
-}
-
-// withLog calls use with the log in dir, or returns fs.ErrNotExist.
-func withLog(dir string, use func(*entryLog) error) error {
-	path := filepath.Join(dir, logFile)
-	if _, err := os.Stat(path); err != nil {
-		return err
 	}
-	log, err := openLog(path, false)
+	if err == nil {
+		err = r.backend.completeCopy(ctx, sources, keepFunc(keys))
+	}
 	if err != nil {
-		return err
+		r.fill = fillState{reached: legacyEnds}
+		return fmt.Errorf("fill region %s: %w", r.info.Region, err)
 	}
-	return errors.Join(use(log), log.db.Close())
+	r.fill.saved = r.fill.reached
+	return nil
 }
 
 // Filled implements datanode.Filler.
-func (r *replica) Filled() (ends []datanode.Position, err error) {
-	dirs, err := os.ReadDir(r.sourcesDir())
-	for i := 0; i < len(dirs) && err == nil; i++ {
-		err = withLog(r.sourceDir(i), func(log *entryLog) error {
-			ends = append(ends, *log.end.Load())
-			return nil
-		})
+func (r *replica) Filled() ([]datanode.Position, error) { return r.fill.reached, nil }
+
+// FinishFill implements datanode.Filler. It writes one record, unless the switch has not waited for
+// this replica.
+func (r *replica) FinishFill(ctx context.Context, sources []datanode.Replica, keys *partition.Keys) error {
+	if err := r.PrepareSwitch(ctx, sources, keys); err != nil {
+		return err
 	}
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
+	if err := r.alignLog(); err != nil {
+		return err
 	}
-	return ends, err
+	r.backend.endCopy()
+	return os.RemoveAll(r.path(legacySourcesDir))
+}
+
+// inherit returns the progress of a target, and the header of its snapshot.
+func inherit(from []*frozenProgress, sources []source) (progress, *datanodepb.SnapshotHeader) {
+	p := progress{applied: datanode.InheritedEntry, refusals: refusals{after: datanode.InheritedEntry.Seq}}
+	var ids []writeids.History
+	for _, s := range from {
+		ids = append(ids, s.ids)
+		if isNewer(s.schema, p.schema) {
+			p.schema = s.schema
+		}
+	}
+	p.ids = writeids.Merge(ids...)
+	header := p.freeze().header()
+	header.Filling = true
+	for _, s := range sources {
+		header.Sources = append(header.Sources, &datanodepb.LogPosition{Epoch: s.end.Epoch, Sequence: s.end.Seq})
+	}
+	return p, header
 }

@@ -40,12 +40,8 @@ func TestAppend(t *testing.T) {
 		"conflict":         {request(3, at(1, 1), false, 1, 3), "ack{log_epoch:3 log_sequence:3}", at(3, 3)},
 		"applied conflict": {request(3, at(0, 0), true, 3), "needs_snapshot:true", at(2, 4)},
 	} {
-		s := &service{newMachine: func(datanode.ReplicaInfo) StateMachine { return counters{} }, snapshotBytes: 1 << 20}
-		r, err := s.openReplica(datanode.ReplicaInfo{Dir: t.TempDir(), New: true})
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, err = r.append(request(2, at(0, 0), true, 1, 1, 2, 2))
+		r := newLocalNode(t, countersProgram(1<<20)).replica(1)
+		_, err := r.append(request(2, at(0, 0), true, 1, 1, 2, 2))
 		got, failed := r.append(c.request)
 		want := &datanodepb.AppendResponse{}
 		if err := errors.Join(err, failed, prototext.Unmarshal([]byte(c.want), want), r.Close()); err != nil || !proto.Equal(got, want) || r.LogEnd() != c.end {
@@ -70,8 +66,7 @@ func TestFollowerStoresDuringASnapshotAndKnowsRetries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		machine := gatedCounters{counters{}, make(chan struct{}, 1)}
 		machine.gate <- struct{}{}
-		s := &service{newMachine: func(datanode.ReplicaInfo) StateMachine { return machine }}
-		r, err := s.openReplica(datanode.ReplicaInfo{Dir: t.TempDir(), New: true})
+		r, err := newLocalNode(t, memoryProgram(1, func(datanode.ReplicaInfo) gatedCounters { return machine })).tryReplica(1)
 		for n := uint64(1); n <= 3 && err == nil; n++ {
 			_, err = r.append(&datanodepb.AppendRequest{
 				Route: &datanode.Route{LeaderEpoch: n}, PreviousEpoch: n - 1, PreviousSequence: n - 1, CommittedSequence: n,
@@ -79,7 +74,7 @@ func TestFollowerStoresDuringASnapshotAndKnowsRetries(t *testing.T) {
 			})
 			synctest.Wait()
 		}
-		during := r.compacting.Load()
+		during := r.applied().Seq < 3
 		close(machine.gate)
 		if err := errors.Join(err, r.applyThrough(datanode.Position{Epoch: 3, Seq: 3}), r.Close()); err != nil || !during || machine.counters["key"] != 2 {
 			t.Errorf("got %v, %v; a snapshot was in progress: %t", machine.counters, err, during)
@@ -93,5 +88,5 @@ func (r *replica) append(request *datanodepb.AppendRequest) (*datanodepb.AppendR
 	if resp.GetAck() == nil {
 		return resp, err
 	}
-	return resp, r.applyCommitted(request, resp.GetAck())
+	return resp, r.applySome()
 }

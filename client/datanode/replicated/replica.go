@@ -1,225 +1,219 @@
 package replicated
 
 import (
-	"bytes"
-	"cmp"
+	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/protobuf/proto"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// writeIDLifetime is how long the result of a write is kept for its retries.
-const writeIDLifetime = time.Minute
+// batchBytes is the size at which a read of the log stops.
+const batchBytes = 1 << 20
 
 var errClosed = metasrv.ErrNotReady.With("the replica is closed")
 
-// replica implements datanode.Replica with a log, a snapshot file, and a state machine that has
-// only committed entries.
-type replica struct {
-	s     *service
-	info  datanode.ReplicaInfo
-	log   *entryLog
-	queue writeQueue
-	// pinnedUntil is the Unix time until which a lagging follower needs the log.
-	pinnedUntil atomic.Int64
-	// table is the newest definition. schema is the last one that the state machine got, or nil.
-	table  atomic.Pointer[metasrvpb.Table]
-	schema atomic.Pointer[metasrvpb.TableSchema]
-	// schemaEntry is the last entry that logSchema has appended.
-	schemaEntry *datanodepb.Entry
+// backend keeps the state of one replica in a StateMachine or in an Engine.
+type backend interface {
+	// create saves an empty state, and load opens the saved one. They run before all other calls.
+	create() error
+	load() (*datanodepb.SnapshotHeader, error)
+	// The caller of apply and close has the replica's turn and its lock.
+	apply(Batch) error
+	close() error
+	// The caller of query has the read lock.
+	query(Read) ([]byte, error)
+	// afterApply returns work for which the turn must be kept, or nil. The caller has the turn.
+	afterApply(entries []*datanodepb.Entry) func()
 
-	mu sync.RWMutex
-	// machine is nil if the replica is closed.
-	machine StateMachine
-	applied datanode.Position
-	// writes has the recent writes, oldest first, and writesByID has them by their ids.
-	writes     []*datanodepb.AppliedWrite
-	writesByID map[string]*datanodepb.AppliedWrite
-	// logBytes were applied since the last snapshot began. snapshotSize is the size of its file.
-	logBytes     int64
-	snapshotSize atomic.Int64
-	// compacting is true while compactor takes a snapshot. It holds snapshotMu, at which requests
-	// wait, because a waiter for mu would also block storeEntries.
-	snapshotMu sync.Mutex
-	compacting atomic.Bool
-	compactor  sync.WaitGroup
-
-	// The fields below need mu, or else its read lock and filesMu.
-	filesMu sync.Mutex
-	// snapshotSeq is the last entry of the snapshot file.
-	snapshotSeq uint64
-	// pinnedSnapshots counts the successive snapshots after which the log was pinned.
-	pinnedSnapshots int
-	// matchedEpoch is the last epoch whose leader is known to have the whole local log.
-	matchedEpoch uint64
+	// The other methods lock by themselves.
+	scan(start, end string, yield func(key string, value []byte) bool) error
+	size() uint64
+	// checkpoint makes the applied state durable.
+	checkpoint() error
+	// writeSnapshot writes a snapshot for a peer, and returns its last entry.
+	writeSnapshot(w io.Writer) (seq uint64, err error)
+	// readSnapshot receives a snapshot beside the current state, and then calls install.
+	readSnapshot(from io.Reader, install installer) error
+	// saveState saves the state for an operator, in dir or as rows, and returns its last entry.
+	saveState(dir string, saveRow func(key string, value []byte) error) (seq uint64, err error)
+	// copySources does what it can of a split or merge while the sources take writes, and may
+	// advance their ends. completeCopy does the rest, and saves the state. endCopy frees memory.
+	copySources(ctx context.Context, sources []source, keep func(key string) bool) error
+	completeCopy(ctx context.Context, sources []source, keep func(key string) bool) error
+	endCopy()
 }
 
-func (s *service) openReplica(info datanode.ReplicaInfo) (r *replica, err error) {
-	r = &replica{s: s, info: info}
+// installer may call replace, with the turn, to make the snapshot up to seq the replica's state.
+type installer func(seq uint64, replace func() error) error
+
+// replica implements datanode.Replica with a log, and a state that has only committed entries.
+type replica struct {
+	s       *service
+	info    datanode.ReplicaInfo
+	logger  *slog.Logger
+	log     *sharedlog.Log
+	backend backend
+	// ctx ends when the replica is damaged or closed.
+	ctx  context.Context
+	stop context.CancelCauseFunc
+	// table is the newest definition.
+	table atomic.Pointer[metasrvpb.Table]
+
+	// turn is held to change the state or its file, and to keep the state unchanged for long. mu is
+	// then held for the change itself, so that queries can run during a snapshot.
+	turn     *semaphore.Weighted
+	mu       sync.RWMutex
+	progress progress
+	// current is a copy of progress that needs no lock.
+	current atomic.Pointer[frozenProgress]
+	// checkpointSeq is the last entry of the durable state.
+	checkpointSeq atomic.Uint64
+	// pinnedUntil is the Unix time until which a lagging follower or a split needs the log.
+	pinnedUntil atomic.Int64
+
+	// tailMu keeps entries from becoming committed while they are replaced. matchedEpoch is the
+	// last epoch whose leader is known to have the whole local log.
+	tailMu       sync.Mutex
+	committed    atomic.Uint64
+	matchedEpoch uint64
+
+	leaderState
+	fill     fillState
+	lastHash hashFile
+	settling settleState
+}
+
+func (s *service) openReplica(info datanode.ReplicaInfo) (*replica, error) {
+	r := &replica{s: s, info: info, logger: s.logger.With("region_id", info.Region, "replica_id", info.ID), turn: semaphore.NewWeighted(1)}
+	r.ctx, r.stop = context.WithCancelCause(context.Background())
 	r.table.Store(info.Table)
-	if r.log, err = openLog(filepath.Join(info.Dir, logFile), info.New); err != nil {
-		return nil, err
-	}
-	leftovers, err := fs.Glob(os.DirFS(info.Dir), tempSnapshotPattern)
-	for _, name := range leftovers {
-		err = errors.Join(err, os.Remove(filepath.Join(info.Dir, name)))
-	}
-	if err == nil && info.New { // the round trip shows a faulty Snapshot or Restore early
-		r.machine = s.newMachine(info)
-		err = r.saveSnapshot(r.replaceSnapshot)
-	}
-	if err == nil {
-		err = r.loadSnapshot()
-	}
-	if err == nil && r.LogEnd().Seq > 0 { // FinishFill may have been interrupted
-		err = os.RemoveAll(r.sourcesDir())
-	}
-	if err != nil {
+	r.backend, r.queue.turn = s.newBackend(r), make(chan struct{}, 1)
+	s.storage.orphansMu.RLock()
+	defer s.storage.orphansMu.RUnlock()
+	if err := r.open(); err != nil {
+		if errors.Is(err, errOtherKind) {
+			s.fail(err) // metasrv would replace all replicas
+		}
+		s.metrics.damagedReplicas.Inc()
 		return nil, errors.Join(err, r.Close())
 	}
+	s.storage.add(r)
 	return r, nil
 }
 
-func (r *replica) LogEnd() datanode.Position { return *r.log.end.Load() }
-
-func (r *replica) CheckFiles() error {
-	return datanode.CheckFileExists(filepath.Join(r.info.Dir, logFile))
+func (r *replica) open() error {
+	if err := r.prepareFiles(); err != nil {
+		return err
+	}
+	header, err := r.backend.load()
+	if err != nil {
+		return err
+	}
+	if err := r.checkOrAcceptLoss(); err != nil {
+		return err
+	}
+	r.lastHash.load(r.path(hashFileName))
+	if r.LogEnd().Seq == 0 && (header.GetFilling() || header.GetSequence() == 0) {
+		return r.resumeFill(header)
+	}
+	return errors.Join(r.alignLog(), os.RemoveAll(r.path(legacySourcesDir)))
 }
 
-func (r *replica) Drop() error { return r.Close() }
-
-func (r *replica) Close() error {
-	defer r.compactor.Wait()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return errors.Join(r.closeMachine(), r.log.db.Close())
-}
-
-func (r *replica) closeMachine() error {
-	closer, ok := r.machine.(io.Closer)
-	if r.machine = nil; ok {
-		return closer.Close()
-	}
-	return nil
-}
-
-// applyThrough applies the log up to the committed entry end.
-func (r *replica) applyThrough(end datanode.Position) error {
-	r.mu.RLock()
-	done := r.applied.Seq >= end.Seq
-	r.mu.RUnlock()
-	if done {
-		return nil
-	}
-	r.snapshotMu.Lock()
-	defer r.snapshotMu.Unlock()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if has, err := r.log.has(end); !has && r.applied.Seq < end.Seq { // after an unclean failover
-		return cmp.Or(err, errNotInLog)
-	}
-	return r.applyLocked(end.Seq)
-}
-
-func (r *replica) applyLocked(last uint64) error {
-	if r.machine == nil {
-		return errClosed
-	}
-	first := r.snapshotSeq == 0 && r.applied.Seq < firstSnapshotSeq && last >= firstSnapshotSeq
-	for r.applied.Seq < last {
-		_, entries, err := r.log.read(r.applied.Seq, last, batchBytes)
-		if err != nil {
+func (r *replica) prepareFiles() (err error) {
+	if r.info.New {
+		if r.log, err = r.s.storage.createLog(r.id()); err != nil {
 			return err
 		}
-		for _, entry := range entries {
-			r.apply(entry)
-		}
+		return r.backend.create()
 	}
-	if (first || r.logBytes > max(r.s.snapshotBytes, r.snapshotSize.Load())) && !r.compacting.Swap(true) {
-		r.logBytes = 0
-		r.compactor.Go(func() {
-			defer r.compacting.Store(false)
-			if err := r.compact(); err != nil {
-				r.s.logger.Error("no snapshot was saved, so the log keeps growing", "region_id", r.info.Region, "error", err)
-			}
-		})
+	leftovers, err := fs.Glob(os.DirFS(r.info.Dir), tempSnapshotPattern)
+	for _, name := range leftovers {
+		err = errors.Join(err, os.Remove(r.path(name)))
 	}
-	return nil
+	err = errors.Join(err, r.migrateLog())
+	r.log = r.s.storage.logs.Get(r.id())
+	return err
 }
 
-// apply applies the next entry, unless it repeats a write. r.mu is held.
-func (r *replica) apply(entry *datanodepb.Entry) {
-	if n := len(r.writes); n > 0 && entry.GetEpoch() != r.applied.Epoch { // another leader's clock
-		shift := entry.GetTimeMs() - r.writes[n-1].GetTimeMs()
-		for _, w := range r.writes {
-			w.TimeMs += shift
-		}
+// alignLog keeps the log only if it has the applied entry. That finishes the installation of a
+// snapshot, also after a crash.
+func (r *replica) alignLog() error {
+	applied := r.applied()
+	r.committed.Store(applied.Seq)
+	if r.log.Has(applied) {
+		return nil
 	}
-	r.applied = datanode.Position{Epoch: entry.GetEpoch(), Seq: r.applied.Seq + 1}
-	r.logBytes += int64(proto.Size(entry))
-	r.applySchema(entry.GetSchema())
-	if entry.GetSchema() != nil || !r.serves(entry.GetSchemaVersion()) || r.writesByID[string(entry.GetWriteId())] != nil {
-		return
-	}
-	// A clock that was far ahead must not keep all later writes either.
-	for len(r.writes) > 0 && (time.Duration(entry.GetTimeMs()-r.writes[0].GetTimeMs())*time.Millisecond).Abs() > writeIDLifetime {
-		delete(r.writesByID, string(r.writes[0].GetWriteId()))
-		r.writes = r.writes[1:]
-	}
-	var w *datanodepb.AppliedWrite
-	defer func() {
-		if w == nil {
-			r.s.logger.Error("Apply panics; correct it, because each start applies this write again", "region_id", r.info.Region, "key", fmt.Sprintf("%.100s", entry.GetKey()))
-		}
-	}()
-	result, err := r.machine.Apply(string(entry.GetKey()), entry.GetValue())
-	w = &datanodepb.AppliedWrite{WriteId: entry.GetWriteId(), TimeMs: entry.GetTimeMs(), Result: bytes.Clone(result)}
-	if err != nil {
-		w.Refusal = []byte(err.Error())
-	}
-	r.writes, r.writesByID[string(w.WriteId)] = append(r.writes, w), w
+	return r.log.Reset(applied)
 }
 
-func (r *replica) resultOf(writeID []byte) ([]byte, error) {
-	r.mu.RLock()
-	defer r.mu.RUnlock()
-	w := r.writesByID[string(writeID)]
-	switch {
-	case w == nil:
-		return nil, metasrv.ErrOutcomeUnknown.With("region %s has not stored the group of this write", r.info.Region)
-	case w.Refusal != nil:
-		return nil, ErrRefused.With("%s", bytes.ToValidUTF8(w.Refusal, []byte("?")))
-	}
-	return w.GetResult(), nil
+func (r *replica) id() sharedlog.ID { return sharedlog.ID{Region: r.info.Region, Replica: r.info.ID} }
+
+func (r *replica) path(name string) string { return filepath.Join(r.info.Dir, name) }
+
+func (r *replica) applied() datanode.Position { return r.current.Load().applied }
+
+// setProgress belongs to a new state, which is durable. r.mu is held.
+func (r *replica) setProgress(p progress) {
+	r.progress = p
+	r.current.Store(p.freeze())
+	r.checkpointSeq.Store(p.applied.Seq)
 }
 
-// query reads from a state that has the entry end.
-func (r *replica) query(end datanode.Position, request *datanodepb.ReadRequest) ([]byte, error) {
-	r.mu.RLock()
-	defer r.mu.RUnlock()
-	if r.machine == nil || r.applied.Seq < end.Seq {
-		return nil, errClosed
+// withTurn calls fn while the state can't change otherwise.
+func (r *replica) withTurn(fn func() error) error {
+	if r.turn.Acquire(r.ctx, 1) != nil {
+		return context.Cause(r.ctx)
 	}
-	if !r.serves(request.GetRoute().GetSchemaVersion()) {
-		return nil, &datanode.InvalidRouteError{Region: r.info.Region, Message: "the schema has changed during the read"}
-	}
-	value, err := r.machine.Query(string(request.GetKey()), request.GetQuery())
-	if r.info.Units.Read(max(1, len(value))); err != nil {
-		return nil, ErrRefused.With("%s", strings.ToValidUTF8(err.Error(), "?"))
-	}
-	return bytes.Clone(value), nil
+	defer r.turn.Release(1)
+	return fn()
+}
+
+// pinLog keeps the log for a while. Otherwise a slow follower could need one snapshot after the
+// other.
+func (r *replica) pinLog(d time.Duration) {
+	r.pinnedUntil.Store(max(r.pinnedUntil.Load(), time.Now().Add(d).Unix()))
+}
+
+// isPinned reports whether the log must be kept. A follower that never catches up may keep
+// maxBytes.
+func (r *replica) isPinned(maxBytes int64) bool {
+	return time.Now().Unix() < r.pinnedUntil.Load() && r.log.Bytes() < maxBytes
+}
+
+// LogEnd implements datanode.Replica.
+func (r *replica) LogEnd() datanode.Position { return r.log.End() }
+
+// Size returns the bytes of the replica outside its folder.
+func (r *replica) Size() uint64 { return r.backend.size() }
+
+// CheckFiles implements datanode.Replica. The log checks its own file.
+func (r *replica) CheckFiles() error { return datanode.CheckFileExists(r.path(snapshotFile)) }
+
+// Drop implements datanode.Replica. storage.dropOrphans deletes the data once the folder is gone,
+// so that a crash leaves no half replica.
+func (r *replica) Drop() error { return r.Close() }
+
+// Close waits for all calls of the state machine, and closes it.
+func (r *replica) Close() error {
+	r.stop(errClosed)
+	r.s.storage.remove(r)
+	_ = r.turn.Acquire(context.Background(), 1) // it fails only with its context
+	defer r.turn.Release(1)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.backend.close()
 }

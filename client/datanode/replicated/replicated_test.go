@@ -20,7 +20,7 @@ import (
 )
 
 func TestEachWriteIsAppliedOnceUnderFaults(t *testing.T) {
-	simulate(t, 2, func(t *testing.T, c *cluster) {
+	simulateBothKinds(t, 2, func(t *testing.T, c *cluster) {
 		random := rand.New(rand.NewPCG(seed.ForSingleRun(t), 0))
 		pause := func() { time.Sleep(time.Duration(random.IntN(8000)) * time.Millisecond) }
 		hold := func(from string, to ...string) {
@@ -80,30 +80,6 @@ func TestLongOutageOfMetasrv(t *testing.T) {
 	})
 }
 
-// A replica with a lost or damaged file must not come back empty. It is rebuilt, and can lead.
-func TestDamagedReplicaIsRebuilt(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it simulates many minutes")
-	}
-	for _, file := range []string{"log.db", "snapshot", "replica.pb"} {
-		t.Run(file, func(t *testing.T) {
-			simulate(t, 1, func(t *testing.T, c *cluster) {
-				c.underLoad(20*time.Second, func() {
-					time.Sleep(time.Minute)
-					c.kill(c.nodes[0])
-					paths, err := filepath.Glob(filepath.Join(c.nodes[0].dir, "region-*", file))
-					c.must(cmp.Or(err, os.Truncate(paths[0], 0)))
-					c.start(c.nodes[0])
-					time.Sleep(time.Second)
-					c.awaitInSync()
-					c.nodes[1].stop()
-					c.nodes[2].stop()
-				})
-			})
-		})
-	}
-}
-
 func TestErrorsAreNotRetried(t *testing.T) {
 	simulate(t, 1, func(t *testing.T, c *cluster) {
 		write := func(table string, value []byte) error {
@@ -140,7 +116,7 @@ func TestCreationAvoidsAnUnreachableNode(t *testing.T) {
 func TestRecoveryOnAnOldFolder(t *testing.T) {
 	for _, kept := range []int{0, 3} {
 		t.Run(fmt.Sprint(kept, " writes"), func(t *testing.T) {
-			simulate(t, 1, func(t *testing.T, c *cluster) {
+			simulateBothKinds(t, 1, func(t *testing.T, c *cluster) {
 				survivor, image := c.nodes[0], t.TempDir()
 				c.count(kept, nil)
 				c.must(os.CopyFS(image, os.DirFS(survivor.dir)))

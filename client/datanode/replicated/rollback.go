@@ -5,8 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"io"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/metasrv/metasrv/client/datanode"
@@ -22,27 +20,32 @@ type savedWrite struct {
 	Value    []byte    `json:"value"`
 }
 
+// savedRow is a row of an engine, which precedes the writes.
+type savedRow struct {
+	Key []byte `json:"key"`
+	Row []byte `json:"row"`
+}
+
 // SaveRollback implements datanode.RollbackReplica. If the log lacks the position, it saves the
-// snapshot, and the entries after that.
+// state, and the entries after that.
 func (r *replica) SaveRollback(_ context.Context, after datanode.Position, dir string) error {
-	r.mu.RLock()
-	defer r.mu.RUnlock()
-	r.filesMu.Lock()
-	defer r.filesMu.Unlock()
-	has, err := r.log.has(after)
-	if err == nil && !has {
-		after.Seq, err = r.snapshotSeq, os.Link(r.snapshotPath(), filepath.Join(dir, snapshotFile))
-	}
-	if err != nil {
-		return err
-	}
-	return datanode.WriteRollbackLog(dir, func(w io.Writer) error { return r.encodeWrites(after.Seq, json.NewEncoder(w)) })
+	r.pinLog(sendTimeout)
+	return datanode.WriteRollbackLog(dir, func(w io.Writer) (err error) {
+		encoder := json.NewEncoder(w)
+		if !r.log.Has(after) {
+			saveRow := func(key string, value []byte) error { return encoder.Encode(savedRow{[]byte(key), value}) }
+			if after.Seq, err = r.backend.saveState(dir, saveRow); err != nil {
+				return err
+			}
+		}
+		return r.encodeWrites(after.Seq, encoder)
+	})
 }
 
 // encodeWrites encodes the writes after entry seq.
 func (r *replica) encodeWrites(seq uint64, encoder *json.Encoder) error {
 	for last := r.LogEnd().Seq; seq < last; {
-		_, entries, err := r.log.read(seq, last, batchBytes)
+		_, entries, err := r.readLog(seq, last, batchBytes)
 		for _, e := range entries {
 			if seq++; e.GetSchema() == nil {
 				err = cmp.Or(err, encoder.Encode(savedWrite{e.GetEpoch(), seq, time.UnixMilli(e.GetTimeMs()).UTC(), e.GetWriteId(), e.GetKey(), e.GetValue()}))

@@ -1,15 +1,16 @@
 package replicated
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -25,16 +26,18 @@ func (c *cluster) savedCount(n *node, before int) int {
 		c.t.Fatalf("node %d has the rollback folders %v, %v", n.id, dirs, err)
 	}
 	saved := counters{"k": before}
-	err = readSnapshot(filepath.Join(dirs[0], snapshotFile), func(_ *datanodepb.SnapshotHeader, data io.Reader) error { return saved.Restore(data) })
+	err = readSnapshot(filepath.Join(dirs[0], snapshotFile), func(_ *datanodepb.SnapshotHeader, data *bufio.Reader) error { return saved.Restore(data) })
 	if !errors.Is(err, fs.ErrNotExist) {
 		c.must(err)
 	}
 	lines, err := os.ReadFile(filepath.Join(dirs[0], "writes.jsonl"))
 	c.must(err)
 	for line := range bytes.Lines(lines) {
-		var w savedWrite
+		var w savedRow
 		c.must(json.Unmarshal(line, &w))
-		saved[string(w.Key)]++
+		if saved[string(w.Key)]++; w.Row != nil {
+			saved[string(w.Key)], _ = strconv.Atoi(string(w.Row))
+		}
 	}
 	return saved["k"]
 }
@@ -44,7 +47,7 @@ func (c *cluster) savedCount(n *node, before int) int {
 func TestWritesAfterAnUnseenImageAreSaved(t *testing.T) {
 	for survivor, size := range []int{0, 0, 0, 1 << 20} {
 		t.Run(fmt.Sprintf("node %d, %d bytes", survivor%3+1, size), func(t *testing.T) {
-			simulate(t, 1, func(t *testing.T, c *cluster) {
+			simulateBothKinds(t, 1, func(t *testing.T, c *cluster) {
 				n, image := c.nodes[survivor%3], t.TempDir()
 				others := slices.DeleteFunc(slices.Clone(c.nodes), func(o *node) bool { return o == n })
 				c.count(3, nil)

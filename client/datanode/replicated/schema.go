@@ -1,10 +1,10 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"time"
 
-	"github.com/metasrv/metasrv/catalog/schema"
 	"github.com/metasrv/metasrv/client/datanode"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -23,23 +23,6 @@ type SchemaMachine interface {
 	SetSchema(old, next *metasrvpb.TableSchema)
 }
 
-// missingAbilities returns the abilities that the type replica has, but M lacks.
-func missingAbilities[M StateMachine]() (missing metasrvpb.AbilitySet) {
-	if !implements[M, SchemaMachine]() {
-		missing |= metasrvpb.AbilitiesOf(metasrvpb.Ability_ABILITY_ALTER)
-	}
-	if !implements[M, Splitter]() {
-		missing |= metasrvpb.AbilitiesOf(metasrvpb.Ability_ABILITY_REPARTITION)
-	}
-	return missing
-}
-
-func implements[M, I any]() bool {
-	var zero M
-	_, ok := any(zero).(I)
-	return ok
-}
-
 // SetTable implements datanode.SchemaReplica. The schema reaches the state machine through the log,
 // because heartbeats reach the replicas at different times.
 func (r *replica) SetTable(table *metasrvpb.Table) error {
@@ -56,42 +39,34 @@ func (s *service) logSchema(ctx context.Context, route *datanode.Route) error {
 		return err
 	}
 	r, err := s.node.Lookup(route)
-	if err != nil || !r.lacksSchema(r.table.Load().GetSchema()) {
-		return err
+	if err == nil && isNewer(r.table.Load().GetSchema(), r.current.Load().schema) {
+		_, err = r.appendSchemaEntry(ctx, route, false)
 	}
-	var end datanode.Position
-	err = s.node.Write(ctx, route, func(r *replica, epoch uint64) (int, error) {
-		entry := &datanodepb.Entry{Epoch: epoch, Schema: r.table.Load().GetSchema(), TimeMs: time.Now().UnixMilli()}
-		if r.schemaEntry.GetEpoch() != epoch || r.schemaEntry.GetSchema() != entry.Schema {
-			if err := r.log.replaceAfter(r.LogEnd(), []*datanodepb.Entry{entry}); err != nil {
-				return 0, err
-			}
+	return err
+}
+
+// appendSchemaEntry appends and applies an entry with the replica's schema.
+func (r *replica) appendSchemaEntry(ctx context.Context, route *datanode.Route, hashState bool) (datanode.Position, error) {
+	return r.appendAsLeader(ctx, route, func(epoch uint64) error {
+		schema := cmp.Or(r.table.Load().GetSchema(), &metasrvpb.TableSchema{})
+		if !hashState && r.schemaEntry.GetEpoch() == epoch && r.schemaEntry.GetSchema() == schema {
+			return nil
 		}
-		r.schemaEntry, end = entry, r.LogEnd()
-		return 0, nil
+		entry := &datanodepb.Entry{Epoch: epoch, Schema: schema, TimeMs: time.Now().UnixMilli(), HashState: hashState}
+		if err := r.log.Append(r.LogEnd(), []*datanodepb.Entry{entry}); err != nil {
+			return err
+		}
+		r.schemaEntry = entry
+		return nil
 	})
-	if err != nil {
-		return err
-	}
-	return r.applyThrough(end)
 }
 
-func (r *replica) lacksSchema(next *metasrvpb.TableSchema) bool {
-	old := r.schema.Load()
-	return next != nil && (old == nil || old.Version < next.Version)
+// schemaRank orders schemas. It is 0 for nil.
+func schemaRank(s *metasrvpb.TableSchema) uint64 {
+	if s == nil {
+		return 0
+	}
+	return s.GetVersion() + 1
 }
 
-// applySchema gives the state machine next, if that is newer. r.mu is held.
-func (r *replica) applySchema(next *metasrvpb.TableSchema) {
-	if !r.lacksSchema(next) {
-		return
-	}
-	if machine, ok := r.machine.(SchemaMachine); ok {
-		machine.SetSchema(r.schema.Load(), next)
-	}
-	r.schema.Store(next)
-}
-
-// serves reports whether the state machine understands a request with the given schema version. A
-// newer schema may have overtaken the request in the queue. r.mu is held.
-func (r *replica) serves(version uint64) bool { return schema.Serves(r.schema.Load(), version) }
+func isNewer(s, than *metasrvpb.TableSchema) bool { return schemaRank(s) > schemaRank(than) }

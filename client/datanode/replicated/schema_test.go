@@ -90,10 +90,13 @@ func TestSchemaChanges(t *testing.T) {
 
 func TestSchemaOvertakesAWrite(t *testing.T) {
 	machine := counters{}
-	r := &replica{machine: machine, writesByID: map[string]*datanodepb.AppliedWrite{}}
-	r.apply(&datanodepb.Entry{Schema: &metasrvpb.TableSchema{Version: 4, MinVersion: 3}})
-	r.apply(&datanodepb.Entry{Key: []byte("outdated"), WriteId: []byte("1"), SchemaVersion: 2})
-	r.apply(&datanodepb.Entry{Key: []byte("retry"), WriteId: []byte("1"), SchemaVersion: 3})
+	p := progressOf(nil)
+	p.apply([]*datanodepb.Entry{
+		{Schema: &metasrvpb.TableSchema{Version: 4, MinVersion: 3}},
+		{Key: []byte("outdated"), WriteId: []byte("1"), SchemaVersion: 2},
+		{Key: []byte("retry"), WriteId: []byte("1"), SchemaVersion: 3},
+		{Key: []byte("retry"), WriteId: []byte("1"), SchemaVersion: 3},
+	}, (&memoryMachine{StateMachine: machine}).apply)
 	if got := fmt.Sprint(machine); got != "map[retry:1]" {
 		t.Errorf("the state is %s", got)
 	}

@@ -5,14 +5,17 @@ import (
 	"context"
 	"errors"
 	"io"
-	"os"
+	"slices"
+	"sync"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/conns"
+	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
@@ -27,21 +30,51 @@ const (
 	maxSearchSteps = 8
 )
 
+// comparison says up to which entry the outcomes of a follower's process equal the leader's.
+type comparison struct{ incarnation, seq uint64 }
+
+// comparisons has a comparison for each node with a follower.
+type comparisons struct {
+	mu     sync.Mutex
+	byNode map[uint64]comparison
+}
+
+func (c *comparisons) get(node uint64) comparison {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.byNode[node]
+}
+
+func (c *comparisons) set(node uint64, to comparison) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.byNode == nil {
+		c.byNode = map[uint64]comparison{}
+	}
+	c.byNode[node] = to
+}
+
+// sender is one call of CatchUp.
+type sender struct {
+	r    *replica
+	conn *grpc.ClientConn
+	datanode.Progress
+	compared comparison
+}
+
 // CatchUp implements datanode.Replica.
-func (r *replica) CatchUp(ctx context.Context, f *datanode.Follower) (*datanode.Ack, error) {
-	p := f.Progress()
-	conn, err := r.s.peers.Get(conns.NodeFromPeer(p.Peer))
-	if err != nil {
+func (r *replica) CatchUp(ctx context.Context, f *datanode.Follower) (ack *datanode.Ack, err error) {
+	s, after := sender{r: r, Progress: f.Progress()}, r.LogEnd().Seq
+	if s.conn, err = r.s.peers.Get(conns.NodeFromPeer(s.Peer)); err != nil {
 		return nil, err
 	}
-	peer, after := datanodepb.NewReplicationClient(conn), r.LogEnd().Seq
-	if p.Known {
-		after = p.Match.Seq
+	if s.Known {
+		after, s.compared = s.Match.Seq, r.comparisons.get(s.Peer.GetId())
 	}
 	for range maxSearchSteps {
-		resp, err := r.sendEntries(ctx, peer, p, after)
-		if after = resp.GetRetrySequence(); errors.Is(err, errNotInLog) || resp.GetNeedsSnapshot() {
-			after, err = r.sendSnapshot(ctx, peer, p)
+		resp, err := s.sendEntries(ctx, after)
+		if after = resp.GetRetrySequence(); errors.Is(err, sharedlog.ErrNotInLog) || resp.GetNeedsSnapshot() {
+			after, err = s.sendSnapshot(ctx)
 		}
 		if err != nil || resp.GetAck() != nil {
 			return resp.GetAck(), err
@@ -50,74 +83,113 @@ func (r *replica) CatchUp(ctx context.Context, f *datanode.Follower) (*datanode.
 	return nil, errors.New("the logs have no common entry")
 }
 
-// pinLog delays compaction. Otherwise a slow follower could need one snapshot after the other.
-func (r *replica) pinLog(d time.Duration) {
-	r.pinnedUntil.Store(max(r.pinnedUntil.Load(), time.Now().Add(d).Unix()))
-}
-
-func (r *replica) sendEntries(ctx context.Context, peer datanodepb.ReplicationClient, p datanode.Progress, after uint64) (*datanodepb.AppendResponse, error) {
-	end, throttled := r.LogEnd().Seq, after < p.Backlog
-	last, size := end, batchBytes
-	if throttled {
-		last, size = p.Backlog, r.s.node.CopyLimiter().PartSize(size)
-	}
-	previous, entries, err := r.log.read(after, last, size)
+func (s *sender) sendEntries(ctx context.Context, after uint64) (*datanodepb.AppendResponse, error) {
+	request, err := s.newRequest(ctx, after)
 	if err != nil {
 		return nil, err
 	}
-	request := &datanodepb.AppendRequest{
-		Route: p.Route, PreviousEpoch: previous.Epoch, PreviousSequence: after, Entries: entries,
-		CommittedSequence: p.Committed, Complete: after+uint64(len(entries)) == end,
+	resp, err := s.r.s.streams.Append(ctx, s.conn, request)
+	if err == nil {
+		err = s.r.compareWithFollower(s.Progress, resp)
 	}
-	if throttled {
-		if err := r.s.node.CopyLimiter().Wait(ctx, proto.Size(request)); err != nil {
-			return nil, err
-		}
+	if err != nil {
+		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
-	defer cancel()
-	resp, err := peer.Append(ctx, request)
-	if resp.GetAck() != nil && !request.Complete && !p.Required {
-		r.pinLog(sendTimeout)
+	if resp.GetAck() == nil {
+		return resp, nil
 	}
-	return resp, err
+	if !request.Complete && !s.Required {
+		s.r.pinLog(sendTimeout)
+	}
+	if s.compared.seq > 0 && s.compared.incarnation != resp.Ack.GetIncarnation() { // it has applied its log again
+		s.compared = comparison{}
+		return &datanodepb.AppendResponse{RetrySequence: resp.Ack.GetLogSequence()}, nil
+	}
+	seq := min(request.Outcomes.GetLastSequence(), cmp.Or(resp.GetOutcomes(), request.Outcomes).GetLastSequence())
+	s.r.comparisons.set(s.Peer.GetId(), comparison{resp.Ack.GetIncarnation(), seq})
+	return resp, nil
 }
 
-// sendSnapshot sends the snapshot file, and returns its last entry.
-func (r *replica) sendSnapshot(ctx context.Context, peer datanodepb.ReplicationClient, p datanode.Progress) (seq uint64, err error) {
-	r.mu.RLock()
-	r.filesMu.Lock()
-	seq, size := r.snapshotSeq, r.snapshotSize.Load()
-	file, err := os.Open(r.snapshotPath())
-	r.filesMu.Unlock()
-	r.mu.RUnlock()
-	if err != nil {
-		return 0, err
+func (s *sender) newRequest(ctx context.Context, after uint64) (*datanodepb.AppendRequest, error) {
+	r := s.r
+	if after == 0 && r.s.storage.engine != nil && r.applied().Seq > 0 && !s.Required {
+		return nil, sharedlog.ErrNotInLog // so even a small test shows a faulty Scan or Load
 	}
-	defer func() { err = errors.Join(err, file.Close()) }()
+	end, throttled := r.LogEnd().Seq, after < s.Backlog
+	last, size := end, batchBytes
+	if throttled {
+		last, size = s.Backlog, r.s.node.CopyLimiter().PartSize(size)
+	}
+	previous, entries, err := r.readLog(after, last, size)
+	if err != nil {
+		return nil, err
+	}
+	last = after + uint64(len(entries))
+	request := &datanodepb.AppendRequest{
+		Route: s.Route, PreviousEpoch: previous.Epoch, PreviousSequence: after, Entries: entries,
+		CommittedSequence: s.Committed, Complete: last == end,
+		Outcomes: r.current.Load().outcomes(s.compared.seq, last), LeaderPrevails: !s.InSync,
+	}
+	if throttled {
+		err = r.s.node.CopyLimiter().Wait(ctx, proto.Size(request))
+	}
+	return request, err
+}
+
+// installWriter sends a snapshot in parts. onPart gets the number of bytes so far.
+type installWriter struct {
+	stream  datanodepb.Replication_InstallClient
+	limiter *client.CopyLimiter
+	onPart  func(sent int64)
+	sent    int64
+}
+
+func (w *installWriter) Write(p []byte) (int, error) {
+	for part := range slices.Chunk(p, w.limiter.PartSize(batchBytes)) {
+		w.sent += int64(len(part))
+		w.onPart(w.sent)
+		if err := w.limiter.Wait(w.stream.Context(), len(part)); err != nil {
+			return 0, err
+		}
+		if err := w.send(&datanodepb.InstallRequest{Data: part}); err != nil {
+			return 0, err
+		}
+	}
+	return len(p), nil
+}
+
+func (w *installWriter) send(request *datanodepb.InstallRequest) error {
+	if err := w.stream.Send(request); !errors.Is(err, io.EOF) {
+		return err
+	}
+	_, err := w.stream.CloseAndRecv() // it has the follower's error
+	return cmp.Or(err, io.ErrClosedPipe)
+}
+
+// sendSnapshot sends the state, and returns its last entry.
+func (s *sender) sendSnapshot(ctx context.Context) (seq uint64, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stalled := time.AfterFunc(sendTimeout, cancel)
 	defer stalled.Stop()
-	stream, err := peer.Install(ctx)
-	if err != nil {
+	w := &installWriter{onPart: func(sent int64) {
+		timeout := sendTimeout + time.Duration(sent/minInstallRate)*time.Second
+		stalled.Reset(timeout)
+		s.r.pinLog(timeout)
+	}}
+	if s.Backlog > 0 {
+		w.limiter = s.r.s.node.CopyLimiter()
+	}
+	if w.stream, err = datanodepb.NewReplicationClient(s.conn).Install(ctx); err != nil {
 		return 0, err
 	}
-	var limiter *client.CopyLimiter
-	if p.Backlog > 0 {
-		limiter = r.s.node.CopyLimiter()
+	if err := w.send(&datanodepb.InstallRequest{Route: s.Route}); err != nil {
+		return 0, err
 	}
-	timeout := sendTimeout + time.Duration(size/minInstallRate)*time.Second
-	for err = stream.Send(&datanodepb.InstallRequest{Route: p.Route}); err == nil; {
-		stalled.Reset(timeout)
-		r.pinLog(timeout)
-		part, n := make([]byte, limiter.PartSize(batchBytes)), 0
-		if n, err = file.Read(part); err == nil {
-			err = cmp.Or(limiter.Wait(ctx, n), stream.Send(&datanodepb.InstallRequest{Data: part[:n]}))
-		}
-	}
-	if errors.Is(err, io.EOF) { // of the file, or of the stream
-		_, err = stream.CloseAndRecv()
+	defer func() { s.r.s.metrics.sentSnapshotBytes.Add(float64(w.sent)) }()
+	s.r.pinLog(sendTimeout)
+	if seq, err = s.r.backend.writeSnapshot(w); err == nil {
+		_, err = w.stream.CloseAndRecv()
 	}
 	return seq, err
 }

@@ -9,9 +9,8 @@ import (
 	"hash"
 	"hash/crc32"
 	"io"
+	"math"
 	"os"
-	"path/filepath"
-	"time"
 
 	"google.golang.org/protobuf/encoding/protodelim"
 
@@ -19,18 +18,83 @@ import (
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
-const (
-	logFile, snapshotFile = "log.db", "snapshot"
-	tempSnapshotPattern   = "snapshot-*.tmp"
-	// firstSnapshotSeq is low, so that even a small test shows a faulty Snapshot or Restore.
-	firstSnapshotSeq = 2
-	// maxPinnedSnapshots bounds the log that is kept for a follower which never catches up.
-	maxPinnedSnapshots = 8
+const snapshotFile, tempSnapshotPattern = "snapshot", "snapshot-*.tmp"
+
+var (
+	errSnapshotChecksum = errors.New("the snapshot has a wrong checksum")
+	errOtherKind        = errors.New("a StateMachine and an Engine can't use each other's data: copy the rows to a new cluster")
 )
 
 func newChecksum() hash.Hash32 { return crc32.New(crc32.MakeTable(crc32.Castagnoli)) }
 
-func (r *replica) snapshotPath() string { return filepath.Join(r.info.Dir, snapshotFile) }
+// encodeSnapshot writes the header, the data and their checksum. writeData may be nil.
+func encodeSnapshot(to io.Writer, header *datanodepb.SnapshotHeader, writeData func(io.Writer) error) error {
+	sum := newChecksum()
+	w := io.MultiWriter(to, sum)
+	_, err := protodelim.MarshalTo(w, header)
+	if err == nil && writeData != nil {
+		err = writeData(w)
+	}
+	if err == nil {
+		_, err = to.Write(sum.Sum(nil))
+	}
+	return err
+}
+
+// checkedReader reads a snapshot without its checksum. It returns io.EOF only if that is right.
+type checkedReader struct {
+	from *bufio.Reader
+	sum  hash.Hash32
+}
+
+func newCheckedReader(from io.Reader) checkedReader {
+	return checkedReader{bufio.NewReaderSize(from, 32<<10), newChecksum()}
+}
+
+func (r checkedReader) Read(p []byte) (int, error) {
+	data, err := r.from.Peek(max(r.from.Buffered(), crc32.Size+1))
+	if errors.Is(err, io.EOF) && !bytes.Equal(data, r.sum.Sum(nil)) {
+		return 0, errSnapshotChecksum
+	} else if err != nil {
+		return 0, err
+	}
+	n := copy(p, data[:len(data)-crc32.Size])
+	r.sum.Write(p[:n])
+	return r.from.Discard(n)
+}
+
+// snapshotUser gets the parts of a snapshot.
+type snapshotUser func(header *datanodepb.SnapshotHeader, data *bufio.Reader) error
+
+// decodeSnapshot calls use, which verifies the checksum if it reads to the end.
+func decodeSnapshot(from io.Reader, use snapshotUser) error {
+	header, data := &datanodepb.SnapshotHeader{}, bufio.NewReader(newCheckedReader(from))
+	if err := (protodelim.UnmarshalOptions{MaxSize: math.MaxInt32}).UnmarshalFrom(data, header); err != nil {
+		return fmt.Errorf("the header of the snapshot: %w", err)
+	}
+	return use(header, data)
+}
+
+// openVerified opens a snapshot file if its checksum is right.
+func openVerified(path string) (*os.File, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := io.Copy(io.Discard, newCheckedReader(io.NewSectionReader(file, 0, math.MaxInt64))); err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return file, nil
+}
+
+// readSnapshot verifies a snapshot file, and then calls use.
+func readSnapshot(path string, use snapshotUser) error {
+	file, err := openVerified(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(decodeSnapshot(file, use), file.Close())
+}
 
 // withTempSnapshot fills and syncs a temporary file, and calls use, which may rename it.
 func (r *replica) withTempSnapshot(fill func(io.Writer) error, use func(path string) error) error {
@@ -46,110 +110,15 @@ func (r *replica) withTempSnapshot(fill func(io.Writer) error, use func(path str
 	return use(file.Name())
 }
 
-// replaceSnapshot makes the file at path the replica's snapshot. r.mu is held.
+// replaceSnapshot makes the file at path the replica's snapshot. The caller has the turn.
 func (r *replica) replaceSnapshot(path string) error {
-	if err := os.Rename(path, r.snapshotPath()); err != nil {
+	if err := os.Rename(path, r.path(snapshotFile)); err != nil {
 		return err
 	}
 	return datanode.SyncDir(r.info.Dir)
 }
 
-// saveSnapshot writes the applied state to a temporary file for use. r.mu is held.
-func (r *replica) saveSnapshot(use func(path string) error) error {
-	return r.withTempSnapshot(func(file io.Writer) error {
-		sum := newChecksum()
-		w := io.MultiWriter(file, sum)
-		if _, err := protodelim.MarshalTo(w, &datanodepb.SnapshotHeader{Epoch: r.applied.Epoch, Sequence: r.applied.Seq, Writes: r.writes, Schema: r.schema.Load()}); err != nil {
-			return err
-		}
-		if err := r.machine.Snapshot(w); err != nil {
-			return fmt.Errorf("StateMachine.Snapshot: %w", err)
-		}
-		_, err := file.Write(sum.Sum(nil))
-		return err
-	}, use)
-}
-
-// compact saves a snapshot, and removes the entries before the previous one. A follower keeps
-// storing entries meanwhile, so that it stays in sync.
-func (r *replica) compact() error {
-	r.snapshotMu.Lock()
-	defer r.snapshotMu.Unlock()
-	r.mu.RLock()
-	defer r.mu.RUnlock()
-	if r.machine == nil {
-		return nil
-	}
-	return r.saveSnapshot(func(path string) error {
-		r.filesMu.Lock()
-		defer r.filesMu.Unlock()
-		if err := r.replaceSnapshot(path); err != nil {
-			return err
-		}
-		previous := r.snapshotSeq
-		if r.noteSnapshot(); time.Now().Unix() < r.pinnedUntil.Load() && r.pinnedSnapshots < maxPinnedSnapshots {
-			r.pinnedSnapshots++
-			return nil
-		}
-		r.pinnedSnapshots = 0
-		return r.log.compact(previous)
-	})
-}
-
-// noteSnapshot records that the snapshot file has the applied state.
-func (r *replica) noteSnapshot() {
-	r.snapshotSeq = r.applied.Seq
-	if info, err := os.Stat(r.snapshotPath()); err == nil {
-		r.snapshotSize.Store(info.Size())
-	}
-}
-
-// readSnapshot verifies a snapshot file, and calls use with its parts.
-func readSnapshot(path string, use func(header *datanodepb.SnapshotHeader, data io.Reader) error) (err error) {
-	file, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, file.Close()) }()
-	info, err := file.Stat()
-	if err != nil {
-		return err
-	}
-	size, sum := max(0, info.Size()-crc32.Size), newChecksum()
-	if _, err := io.CopyN(sum, file, size); err != nil {
-		return err
-	}
-	if stored, err := io.ReadAll(file); err != nil || !bytes.Equal(stored, sum.Sum(nil)) {
-		return cmp.Or(err, errors.New("the snapshot has a wrong checksum"))
-	}
-	header, data := &datanodepb.SnapshotHeader{}, bufio.NewReader(io.NewSectionReader(file, 0, size))
-	if err := (protodelim.UnmarshalOptions{MaxSize: size}).UnmarshalFrom(data, header); err != nil {
-		return err
-	}
-	return use(header, data)
-}
-
-// loadSnapshot replaces the state machine by the snapshot. It keeps the log only if the log has the
-// snapshot's last entry, which also finishes an installation after a crash. r.mu is held.
-func (r *replica) loadSnapshot() error {
-	return readSnapshot(r.snapshotPath(), func(header *datanodepb.SnapshotHeader, data io.Reader) error {
-		if err := r.closeMachine(); err != nil {
-			return err
-		}
-		r.machine, r.applied = r.s.newMachine(r.info), datanode.Position{Epoch: header.GetEpoch(), Seq: header.GetSequence()}
-		r.schema.Store(nil)
-		r.applySchema(header.GetSchema())
-		if err := r.machine.Restore(data); err != nil {
-			return fmt.Errorf("StateMachine.Restore: %w", err)
-		}
-		r.writes, r.writesByID = header.GetWrites(), map[string]*datanodepb.AppliedWrite{}
-		for _, w := range r.writes {
-			r.writesByID[string(w.GetWriteId())] = w
-		}
-		r.noteSnapshot()
-		if has, err := r.log.has(r.applied); has || err != nil {
-			return err
-		}
-		return r.log.reset(r.applied)
-	})
+// saveSnapshot replaces the replica's snapshot file. The caller has the turn.
+func (r *replica) saveSnapshot(header *datanodepb.SnapshotHeader, writeData func(io.Writer) error) error {
+	return r.withTempSnapshot(func(w io.Writer) error { return encodeSnapshot(w, header, writeData) }, r.replaceSnapshot)
 }

@@ -1,0 +1,124 @@
+package replicated
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"runtime/debug"
+	"strings"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+)
+
+const (
+	// divergedFile keeps a replica with a wrong state from opening. It has the reason.
+	divergedFile = "DIVERGED"
+	// With acceptLossFile, an operator has a damaged replica opened with what is left of it.
+	acceptLossFile = "ACCEPT-LOSS"
+)
+
+var errDiverged = errors.New("the replicas differ in the outcome of a write")
+
+// fail stops the replica until a restart, and has metasrv rebuild it. It returns an error for
+// requests, which clients retry.
+func (r *replica) fail(cause error) error {
+	if r.ctx.Err() == nil {
+		r.stop(metasrv.ErrNotReady.With("the replica of region %s is damaged: %s", r.info.Region, strings.ToValidUTF8(cause.Error(), "?")))
+		r.s.metrics.damagedReplicas.Inc()
+		r.info.ReportDamage(cause)
+	}
+	return context.Cause(r.ctx)
+}
+
+// diverge is like fail, but it outlasts a restart.
+func (r *replica) diverge(cause error) {
+	if r.ctx.Err() == nil {
+		_ = r.fail(errors.Join(cause, datanode.WriteFile(r.path(divergedFile), []byte(cause.Error()))))
+	}
+}
+
+// replaceLogByCheckpoint saves the state, and gives up all applied entries.
+func (r *replica) replaceLogByCheckpoint() error {
+	if err := r.backend.checkpoint(); err != nil {
+		return err
+	}
+	r.log.Release(r.checkpointSeq.Load())
+	return nil
+}
+
+// repairLog handles a damaged entry. If it has been applied, the intact state replaces it.
+func (r *replica) repairLog(seq uint64, damage error) error {
+	if seq > r.applied().Seq {
+		return r.fail(damage)
+	}
+	r.noteRepair(damage)
+	if err := r.replaceLogByCheckpoint(); err != nil {
+		return r.fail(errors.Join(damage, err))
+	}
+	return nil
+}
+
+func (r *replica) noteRepair(damage error) {
+	r.s.metrics.repairedFiles.Inc()
+	r.logger.Error("a file of the replica is damaged, and its intact state replaces it; check the disk", "error", damage)
+}
+
+// readLog is sharedlog.Log.Read for others than the replica's own machine. A damaged entry is then
+// not in the log any more.
+func (r *replica) readLog(after, last uint64, maxBytes int) (datanode.Position, []*datanodepb.Entry, error) {
+	previous, entries, err := r.log.Read(after, last, maxBytes)
+	if errors.Is(err, sharedlog.ErrDamaged) {
+		return previous, nil, cmp.Or(r.repairLog(after+1, err), sharedlog.ErrNotInLog)
+	}
+	return previous, entries, err
+}
+
+// checkIntact returns an error if the loaded state and the log may lack acknowledged writes.
+func (r *replica) checkIntact() error {
+	if reason, err := os.ReadFile(r.path(divergedFile)); !errors.Is(err, fs.ErrNotExist) {
+		return cmp.Or(err, errors.New(string(reason)))
+	}
+	if r.log.EndLost() {
+		return fmt.Errorf("%w: entries after %d may be lost", sharedlog.ErrDamaged, r.LogEnd().Seq)
+	}
+	if start, applied := r.log.Start().Seq, r.applied().Seq; start > applied {
+		return fmt.Errorf("%w: the state has the entries up to %d, and the log those after %d", sharedlog.ErrDamaged, applied, start)
+	}
+	return nil
+}
+
+func (r *replica) acceptsLoss() bool { return datanode.CheckFileExists(r.path(acceptLossFile)) == nil }
+
+// checkOrAcceptLoss is checkIntact, unless an operator has created acceptLossFile.
+func (r *replica) checkOrAcceptLoss() error {
+	damage := r.checkIntact()
+	if !r.acceptsLoss() {
+		return damage
+	}
+	end := r.LogEnd()
+	if damage != nil && !r.log.Has(r.applied()) {
+		end = r.applied()
+	}
+	r.logger.Warn("the replica goes on with what it has, as the file "+acceptLossFile+" asks", "log_sequence", end.Seq, "damage", damage)
+	if err := r.log.Reset(end); err != nil {
+		return err
+	}
+	return errors.Join(os.RemoveAll(r.path(divergedFile)), os.Remove(r.path(acceptLossFile)), datanode.SyncDir(r.info.Dir))
+}
+
+// guard turns a panic into an error, for calls that can't leave a state in use half changed.
+func (r *replica) guard(method string, call func() error) (err error) {
+	defer func() {
+		if value := recover(); value != nil {
+			r.logger.Error("the state machine panics", "method", method, "value", value, "stack", string(debug.Stack()))
+			err = metasrv.ErrInternal.With("%s panics in region %s: %q", method, r.info.Region, fmt.Sprint(value))
+		}
+	}()
+	return call()
+}

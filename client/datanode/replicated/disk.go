@@ -1,0 +1,200 @@
+package replicated
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"sync"
+	"sync/atomic"
+
+	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+)
+
+// diskBackend keeps the state of a replica in an Engine. The snapshot file has only the header of
+// the last checkpoint, which the engine may be ahead of.
+type diskBackend struct {
+	r      *replica
+	engine *sharedEngine
+	// machine changes under the replica's turn and lock. incoming receives a snapshot, or is nil.
+	machine, incoming atomic.Pointer[openMachine]
+	// spareMu is held to use the other slot.
+	spareMu sync.Mutex
+	// copiedBytes is the size of the largest copy.
+	copiedBytes atomic.Int64
+	copy        diskCopy
+}
+
+func (b *diskBackend) dir(s slot) string { return b.r.path(fmt.Sprint("machine-", s)) }
+
+func (b *diskBackend) open(s slot) (*openMachine, error) {
+	if err := makeDir(b.dir(s)); err != nil {
+		return nil, err
+	}
+	info := MachineInfo{Name: machineName(b.r.id(), s), Dir: b.dir(s), Region: b.r.info.Region, Table: b.r.table.Load(), Units: b.r.info.Units}
+	machine, err := b.engine.Open(info)
+	if err != nil {
+		return nil, fmt.Errorf("Engine.Open: %w", err)
+	}
+	m := &openMachine{DiskMachine: machine, slot: s}
+	m.ctx, m.cancel = context.WithCancelCause(b.r.ctx)
+	return m, nil
+}
+
+// drop durably deletes a closed machine. Its folder shows whether it may have data.
+func (b *diskBackend) drop(s slot) error {
+	if _, err := os.Stat(b.dir(s)); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err := b.engine.Drop(machineName(b.r.id(), s)); err != nil {
+		return fmt.Errorf("Engine.Drop: %w", err)
+	}
+	if err := b.engine.sync(); err != nil {
+		return err
+	}
+	return os.RemoveAll(b.dir(s))
+}
+
+func (b *diskBackend) create() error {
+	return b.r.saveSnapshot(&datanodepb.SnapshotHeader{Machine: uint32(firstSlot)}, nil)
+}
+
+func (b *diskBackend) load() (header *datanodepb.SnapshotHeader, err error) {
+	err = readSnapshot(b.r.path(snapshotFile), func(h *datanodepb.SnapshotHeader, _ *bufio.Reader) error {
+		header = h
+		return nil
+	})
+	if err != nil || header.GetMachine() == 0 {
+		return nil, cmp.Or(err, errOtherKind)
+	}
+	m, err := b.open(slot(header.GetMachine()))
+	if err != nil {
+		return nil, err
+	}
+	b.machine.Store(m)
+	p := progressOf(header)
+	if b.copy.dirty = header.GetFilling(); !header.GetFilling() || len(header.GetSources()) > 0 {
+		if err := b.followEngine(&p); err != nil {
+			return nil, err
+		}
+	}
+	b.r.setProgress(p)
+	b.r.checkpointSeq.Store(header.GetSequence())
+	return header, b.drop(m.slot.other())
+}
+
+// followEngine advances p from the checkpoint to the engine's position. The log has the ids of the
+// writes in between, but not their results.
+func (b *diskBackend) followEngine(p *progress) error {
+	applied, err := b.machine.Load().Applied()
+	switch {
+	case err != nil:
+		return fmt.Errorf("DiskMachine.Applied: %w", err)
+	case applied == p.applied:
+		return nil
+	case applied.Seq < p.applied.Seq:
+		err = fmt.Errorf("the engine has lost data: it has the entries up to %d, but had synced %d", applied.Seq, p.applied.Seq)
+	case !b.r.log.Has(applied) || !b.r.log.Has(p.applied):
+		err = fmt.Errorf("%w: it lacks some of the entries %d to %d", sharedlog.ErrDamaged, p.applied.Seq+1, applied.Seq)
+	default:
+		err = p.replay(b.r.ctx, b.r.log.Read, applied.Seq, skipWrites)
+	}
+	if err != nil && b.r.acceptsLoss() {
+		p.applied, p.refusals = applied, refusals{after: applied.Seq}
+		return cmp.Or(b.engine.sync(), b.saveHeader(p.freeze().header(), b.machine.Load()))
+	}
+	return err
+}
+
+func (b *diskBackend) saveHeader(header *datanodepb.SnapshotHeader, m *openMachine) error {
+	header.Machine = uint32(m.slot)
+	return b.r.saveSnapshot(header, nil)
+}
+
+func (b *diskBackend) close() error {
+	return errors.Join(b.machine.Load().close(), b.incoming.Load().close())
+}
+
+func (b *diskBackend) apply(batch Batch) error { return b.machine.Load().Apply(batch) }
+
+func (b *diskBackend) query(read Read) ([]byte, error) { return b.machine.Load().Query(read) }
+
+func (b *diskBackend) scan(start, end string, yield func(string, []byte) bool) error {
+	v, err := b.view()
+	if err != nil {
+		return err
+	}
+	defer v.close()
+	return v.scan(start, end, yield)
+}
+
+func (b *diskBackend) size() (bytes uint64) {
+	for _, m := range []*openMachine{b.machine.Load(), b.incoming.Load()} {
+		if m.acquire() {
+			bytes += m.Size()
+			m.release()
+		}
+	}
+	return bytes
+}
+
+func (b *diskBackend) afterApply(entries []*datanodepb.Entry) func() {
+	if !b.r.wantsHash(entries) {
+		return nil
+	}
+	if v, err := b.view(); err == nil { // otherwise the replica has stopped
+		go func() { // close waits for the view
+			defer v.close()
+			b.r.recordHash(v.applied.Seq, func() ([]byte, error) { return hashRows(v.scan) })
+		}()
+	}
+	return nil
+}
+
+func (b *diskBackend) checkpoint() error { return b.r.s.storage.checkpoint(b.r) }
+
+// beginCheckpoint returns a function that saves the current header. The engine must sync in between.
+func (b *diskBackend) beginCheckpoint() (save func() error) {
+	b.r.mu.RLock()
+	m, p := b.machine.Load(), b.r.current.Load()
+	b.r.mu.RUnlock()
+	write := func(w io.Writer) error {
+		header := p.header()
+		header.Machine = uint32(m.slot)
+		return encodeSnapshot(w, header, nil)
+	}
+	replace := func(path string) error {
+		if b.machine.Load() != m || p.applied.Seq <= b.r.checkpointSeq.Load() {
+			return nil
+		}
+		if err := b.r.replaceSnapshot(path); err != nil {
+			return err
+		}
+		b.r.checkpointSeq.Store(p.applied.Seq)
+		return nil
+	}
+	return func() error {
+		return b.r.withTempSnapshot(write, func(path string) error {
+			return b.r.withTurn(func() error { return replace(path) })
+		})
+	}
+}
+
+func (b *diskBackend) saveState(_ string, saveRow func(string, []byte) error) (uint64, error) {
+	v, err := b.view()
+	if err != nil {
+		return 0, err
+	}
+	defer v.close()
+	return v.applied.Seq, v.copyRows(everyKey, func(rows []Row) (err error) {
+		for _, row := range rows {
+			err = cmp.Or(err, saveRow(row.Key, row.Value))
+		}
+		return err
+	})
+}

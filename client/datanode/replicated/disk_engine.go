@@ -1,0 +1,141 @@
+package replicated
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
+)
+
+const (
+	// checkpointWorkers is the number of replicas that save their headers at a time.
+	checkpointWorkers = 4
+	// A pinned log may grow to minPinnedBytes or twice its copy, within half of the free space.
+	minPinnedBytes = 1 << 30
+)
+
+// sharedEngine is the Engine of a node.
+type sharedEngine struct {
+	Engine
+	// syncing is held during a Sync. begun counts them, and succeeded is the last successful one.
+	syncing   *semaphore.Weighted
+	begun     atomic.Uint64
+	succeeded uint64
+}
+
+func openSharedEngine(dir string, open func(dir string) (Engine, error)) (*sharedEngine, error) {
+	if err := makeDir(dir); err != nil {
+		return nil, err
+	}
+	engine, err := open(dir)
+	if err != nil {
+		return nil, fmt.Errorf("open the engine in %s (if it is damaged, start with an empty data folder, and the replicas are rebuilt): %w", dir, err)
+	}
+	return &sharedEngine{Engine: engine, syncing: semaphore.NewWeighted(1)}, nil
+}
+
+// makeDir durably creates a folder, unless it exists.
+func makeDir(dir string) error {
+	if err := os.Mkdir(dir, 0o750); errors.Is(err, fs.ErrExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return datanode.SyncDir(filepath.Dir(dir))
+}
+
+// sync lets concurrent callers share a Sync that begins after their calls.
+func (e *sharedEngine) sync() error {
+	needed := e.begun.Load() + 1
+	_ = e.syncing.Acquire(context.Background(), 1) // it fails only with its context
+	defer e.syncing.Release(1)
+	if e.succeeded >= needed {
+		return nil
+	}
+	number := e.begun.Add(1)
+	if err := e.Sync(); err != nil {
+		return fmt.Errorf("Engine.Sync: %w", err)
+	}
+	e.succeeded = number
+	return nil
+}
+
+// dropReplicas durably drops both machines of each replica.
+func (e *sharedEngine) dropReplicas(ids []sharedlog.ID) error {
+	for _, id := range ids {
+		if err := errors.Join(e.Drop(machineName(id, firstSlot)), e.Drop(machineName(id, firstSlot.other()))); err != nil {
+			return fmt.Errorf("Engine.Drop: %w", err)
+		}
+	}
+	return e.sync()
+}
+
+// shortenEngineLog releases the older half of the log once it has its full size. The other half
+// stays for lagging followers.
+func (s *storage) shortenEngineLog() error {
+	if live, _ := s.logs.Size(); live <= s.logBytes {
+		return nil
+	}
+	old := s.logs.OldEntries(s.logBytes / 2)
+	free := int64(s.folder.DiskUsage().Free)
+	var due, unsaved []*replica
+	for _, r := range s.intact() {
+		if old[r.id()] == 0 || r.isPinned(min(free/2, max(minPinnedBytes, 2*r.backend.(*diskBackend).copiedBytes.Load()))) {
+			continue
+		}
+		due = append(due, r)
+		if r.checkpointSeq.Load() < min(old[r.id()], r.applied().Seq) {
+			unsaved = append(unsaved, r)
+		}
+	}
+	err := s.checkpoint(unsaved...)
+	for _, r := range due {
+		// With the turn, no snapshot replaces the state in between. A closed replica keeps its log.
+		_ = r.withTurn(func() error {
+			r.log.Release(min(old[r.id()], r.checkpointSeq.Load()))
+			return nil
+		})
+	}
+	return err
+}
+
+// checkpoint makes the applied states of replicas durable, with one Sync.
+func (s *storage) checkpoint(replicas ...*replica) error {
+	var saves []func() error
+	for _, r := range replicas {
+		if r.applied().Seq > r.checkpointSeq.Load() {
+			saves = append(saves, r.backend.(*diskBackend).beginCheckpoint())
+		}
+	}
+	if len(saves) == 0 {
+		return nil
+	}
+	if err := s.engine.sync(); err != nil {
+		return err
+	}
+	var workers errgroup.Group
+	workers.SetLimit(checkpointWorkers)
+	for _, save := range saves {
+		workers.Go(save)
+	}
+	return workers.Wait()
+}
+
+// saveForRestart spares an engine the replay of the log after an orderly stop.
+func (s *storage) saveForRestart() {
+	if s.engine == nil || s.folder.LastDiskError() != nil {
+		return
+	}
+	if err := s.checkpoint(s.intact()...); err != nil {
+		s.logger.Warn("the engine was not synced, so the next start replays the log", "error", err)
+	}
+}

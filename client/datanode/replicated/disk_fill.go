@@ -1,0 +1,129 @@
+package replicated
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+)
+
+// diskCopy is the state of a target, which loads its rows from a snapshot of each source, and then
+// applies the writes to its keys. It also applies uncommitted entries, because it can start again.
+type diskCopy struct {
+	// cursors has the progress in each source, or nil without a usable copy.
+	cursors []progress
+	// dirty is false while the machine is empty. unsaved is true while its header names no sources.
+	dirty, unsaved bool
+}
+
+func (b *diskBackend) copySources(ctx context.Context, sources []source, keep func(string) bool) error {
+	if !b.copy.unsaved {
+		if err := b.markIncomplete(b.machine.Load()); err != nil {
+			return err
+		}
+	}
+	err := sharedlog.ErrNotInLog
+	if b.copy.cursors != nil {
+		err = b.followSources(ctx, sources, keep)
+	}
+	if errors.Is(err, sharedlog.ErrNotInLog) {
+		if err = b.loadSources(ctx, sources, keep); err == nil {
+			err = b.followSources(ctx, sources, keep)
+		}
+	}
+	if err != nil {
+		b.copy.cursors = nil
+	}
+	return err
+}
+
+// markIncomplete makes the next process distrust the machine, before that changes.
+func (b *diskBackend) markIncomplete(m *openMachine) error {
+	header := &datanodepb.SnapshotHeader{Filling: true}
+	err := b.r.withTurn(func() error { return b.switchTo(m, header, progressOf(header)) })
+	b.copy.unsaved = err == nil
+	return err
+}
+
+func (b *diskBackend) loadSources(ctx context.Context, sources []source, keep func(string) bool) error {
+	if b.copy.dirty {
+		if err := b.withSpare(b.markIncomplete); err != nil {
+			return err
+		}
+	}
+	b.copy.cursors, b.copy.dirty = nil, true
+	pinAll := func() {
+		for _, s := range sources {
+			s.pinLog(sendTimeout)
+		}
+	}
+	for _, s := range sources {
+		pinAll()
+		v, err := s.backend.(*diskBackend).view()
+		if err != nil {
+			return err
+		}
+		err = v.copyRows(keep, func(rows []Row) error {
+			pinAll()
+			return cmp.Or(ctx.Err(), b.loadRows(b.machine.Load(), rows))
+		})
+		if v.close(); err != nil {
+			return fmt.Errorf("copy region %s: %w", s.info.Region, err)
+		}
+		b.copy.cursors = append(b.copy.cursors, progressOf(v.header()))
+	}
+	return b.engine.sync() // so that little is left for the pause
+}
+
+// followSources applies the new entries of the sources, and advances their ends.
+func (b *diskBackend) followSources(ctx context.Context, sources []source, keep func(string) bool) error {
+	apply := func(batch Batch) error { return b.applyKept(batch, keep) }
+	for i, s := range sources {
+		s.pinLog(sendTimeout)
+		cursor := &b.copy.cursors[i]
+		if err := cursor.replay(ctx, s.readLog, s.LogEnd().Seq, apply); err != nil {
+			return fmt.Errorf("copy the log of region %s: %w", s.info.Region, err)
+		}
+		sources[i].end = cursor.applied
+	}
+	return nil
+}
+
+// applyKept applies the writes whose keys pass keep. The retries of the others never come here.
+func (b *diskBackend) applyKept(all Batch, keep func(string) bool) error {
+	kept := Batch{Position: datanode.InheritedEntry, Schema: all.Schema}
+	var places []int
+	for i, w := range all.Writes {
+		if keep(w.Key) {
+			kept.Writes, places = append(kept.Writes, w), append(places, i)
+		}
+		all.Writes[i].Refusal = errOutcomeLost
+	}
+	m := b.machine.Load()
+	err := m.use(func() error { return m.Apply(kept) })
+	for i, place := range places {
+		all.Writes[place] = kept.Writes[i]
+	}
+	return err
+}
+
+func (b *diskBackend) completeCopy(_ context.Context, sources []source, _ func(string) bool) error {
+	var from []*frozenProgress
+	for _, cursor := range b.copy.cursors {
+		from = append(from, cursor.freeze())
+	}
+	p, header := inherit(from, sources)
+	m := b.machine.Load()
+	if err := b.syncAt(m, header); err != nil {
+		b.copy.cursors = nil
+		return err
+	}
+	b.copy.unsaved = false
+	return b.r.withTurn(func() error { return b.switchTo(m, header, p) })
+}
+
+func (b *diskBackend) endCopy() { b.copy.cursors = nil }

@@ -1,0 +1,121 @@
+package replicated
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// Reading the rows takes half a minute here, as for a large region.
+func TestCopiesOfAnEngineDelayNoWrite(t *testing.T) {
+	simulateWith(t, onDisk, 1, func(t *testing.T, c *cluster) {
+		c.count(3, nil)
+		var scans atomic.Int32
+		for _, n := range c.nodes {
+			n.faults.set("Scan", func() error {
+				scans.Add(1)
+				time.Sleep(30 * time.Second)
+				return nil
+			})
+		}
+		_, followers := c.rolesOfFirstRegion()
+		slowest := c.underLoad(2*time.Second, func() {
+			followers[0].stop()
+			c.replaceDisk(followers[0])
+			c.awaitInSync()
+			c.await(c.Metasrv().SplitRegion(t.Context(), c.firstRegion("t")))
+		})
+		if got := c.count(1, nil); got != "4" || slowest >= time.Second || scans.Load() != 1+2*3 {
+			t.Errorf("the count is %s, a write took %s, and the rows were read %d times", got, slowest, scans.Load())
+		}
+		time.Sleep(5 * time.Second)
+		for _, n := range c.nodes {
+			if saved, err := openFileEngine(filepath.Join(n.dir, engineDir), n); len(saved.Machines) != 2 {
+				t.Errorf("node %d keeps the machines %v (%v)", n.id, saved.Machines, err)
+			}
+		}
+	})
+}
+
+func TestLogOfAnEngineIsShortAndNotReplayed(t *testing.T) {
+	simulateWith(t, onDisk, 1, func(t *testing.T, c *cluster) {
+		c.count(40, make([]byte, 1000))
+		time.Sleep(3 * time.Second)
+		n := c.nodes[0]
+		n.stop()
+		c.start(n)
+		c.wantOnEachNode("40")
+		if size, applied := c.metric(n, "log_size_bytes"), c.metric(n, "applied_entries_total"); size > 8<<10 || applied > 0 {
+			t.Errorf("the log has %d bytes, and %d entries were applied again", size, applied)
+		}
+	})
+}
+
+func TestEngineAheadOfItsCheckpointKnowsRetries(t *testing.T) {
+	n := newLocalNode(t, fileEngineProgram())
+	r := n.replica(1)
+	n.follow(r, 0, 1, 1, increments(1, 3)...)
+	n.must(r.backend.checkpoint())
+	n.follow(r, 3, 1, 2)
+	n.must(n.storage.engine.Sync())
+	n.follow(r, 3, 1, 3)
+	n.restart()
+	r = n.replica(1)
+	n.follow(r, 3, 1, 6, increments(1, 3)...)
+	n.wantCounts(r, counters{"k": 3})
+	for id, want := range map[string]string{"id-1": "1", "id-2": "", "id-3": "3"} {
+		if got, err := r.resultOf([]byte(id)); string(got) != want || errors.Is(err, ErrResultLost) != (want == "") {
+			t.Errorf("%s: %q, %v", id, got, err)
+		}
+	}
+}
+
+func TestFaultySnapshotLeavesTheState(t *testing.T) {
+	for name, p := range map[string]program{"memory": countersProgram(1), "disk": fileEngineProgram()} {
+		t.Run(name, func(t *testing.T) {
+			n, snapshot := newLocalNode(t, p), &bytes.Buffer{}
+			leader, follower := n.replica(1), n.replica(2)
+			n.follow(leader, 0, 1, 2, increments(1, 2)...)
+			n.follow(follower, 0, 1, 1, increments(1, 1)...)
+			_, err := leader.backend.writeSnapshot(snapshot)
+			n.must(err)
+			receive := func(data []byte) error {
+				return follower.backend.readSnapshot(bytes.NewReader(data), func(seq uint64, replace func() error) error { return follower.install(seq, 1, replace) })
+			}
+			for i := range snapshot.Len() {
+				flipped := bytes.Clone(snapshot.Bytes())
+				flipped[i] ^= 1
+				if receive(flipped) == nil || receive(flipped[:i]) == nil {
+					t.Fatalf("a snapshot that differs or ends at byte %d was installed", i)
+				}
+			}
+			n.wantCounts(follower, counters{"k": 1})
+			n.must(receive(snapshot.Bytes()))
+			n.restart()
+			n.wantCounts(n.replica(2), counters{"k": 2})
+		})
+	}
+}
+
+func TestFolderOfTheOtherKindIsRefused(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, c *cluster) {
+		c.count(1, nil)
+		n, result := c.nodes[0], make(chan error)
+		n.stop()
+		c.run = func(ctx context.Context, cfg Config) error {
+			result <- onDisk(c)(ctx, cfg)
+			return nil
+		}
+		c.start(n)
+		if err := <-result; !errors.Is(err, errOtherKind) {
+			t.Errorf("got %v", err)
+		}
+		c.run = inMemory(c)
+		c.start(n)
+		c.wantRebuilt(nil, "1")
+	})
+}

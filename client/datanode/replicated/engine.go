@@ -1,0 +1,122 @@
+package replicated
+
+import (
+	"errors"
+	"io"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// ErrEngineFailed marks an error as a failure of the storage engine, and not as a refusal of the
+// request. Wrap it around I/O errors in Apply and Query. The replica then stops and is rebuilt, and
+// the client retries on another one.
+var ErrEngineFailed = errors.New("the storage engine has failed")
+
+// Engine is a storage engine that keeps its own files, for RunEngine. Its machines may share one
+// database, or have one each. It must be safe for concurrent use. If it is an io.Closer, it is
+// closed after all machines.
+type Engine interface {
+	// Open opens a machine, which is empty unless the engine has data under its name.
+	Open(info MachineInfo) (DiskMachine, error)
+	// Sync makes all completed calls of Apply, Load and Drop durable. No other call needs to sync,
+	// because the kit keeps the log until then.
+	Sync() error
+	// Drop deletes the data of a machine that is not open, if there is any. The kit deletes its Dir.
+	Drop(name string) error
+}
+
+// SplittableEngine is an Engine whose regions can be split and merged. Each write must read and
+// change only the rows of its own key, because a new region applies only the writes to its keys.
+type SplittableEngine interface {
+	// KeysAreIndependent only marks the type. It is never called.
+	KeysAreIndependent()
+}
+
+// SchemaEngine is an Engine whose tables can be changed. Its machines get the schema with each
+// request. Their rows must name columns by id, because they outlive their schema.
+type SchemaEngine interface {
+	// UsesSchemas only marks the type. It is never called.
+	UsesSchemas()
+}
+
+// MachineInfo describes a machine. A replica has a second one while it receives a snapshot.
+type MachineInfo struct {
+	// Name is unique on the node, and is no prefix of another name.
+	Name string
+	// Dir is a folder for the files of this machine, if it has its own.
+	Dir    string
+	Region metasrv.RegionID
+	Table  *metasrvpb.Table
+	// Units is for load that the sizes of requests don't show, such as CPU time.
+	Units *client.ReplicaCounter
+}
+
+// DiskMachine is the data of one replica in an Engine. Calls of Query may overlap. Size and the
+// methods of a Snapshot run beside all calls. If it is an io.Closer, it is closed after all calls.
+type DiskMachine interface {
+	// Applied returns the Position of the last Batch in the data, or zero.
+	Applied() (datanode.Position, error)
+	// Apply executes the writes in order, and stores the Position atomically with them. A crash may
+	// lose the last batches. Apply must be deterministic, however the writes are divided into
+	// batches. Any error is a failure of the engine.
+	Apply(batch Batch) error
+	// Query executes a read. An error refuses it, unless it is an ErrEngineFailed.
+	Query(read Read) ([]byte, error)
+	// Snapshot returns the current rows. It must not copy them, because writes wait for the call.
+	Snapshot() (Snapshot, error)
+	// Load adds some rows of another machine's Snapshot, in the order of their keys. It need not be
+	// atomic. Load may keep rows.
+	Load(rows []Row) error
+	// Size estimates the bytes that the machine has outside its Dir.
+	Size() uint64
+}
+
+// Batch has committed writes. It may have none.
+type Batch struct {
+	// Position is the last log entry of the batch.
+	Position datanode.Position
+	// Schema is set for a SchemaEngine.
+	Schema *metasrvpb.TableSchema
+	Writes []Write
+}
+
+// Write is a request of Client.Write. Value must not be modified.
+type Write struct {
+	Key   string
+	Value []byte
+	// Apply may set Result for the client. Or it sets Refusal, and changes nothing for this write.
+	Result  []byte
+	Refusal error
+}
+
+// Read is a request of Client.Read.
+type Read struct {
+	Key   string
+	Query []byte
+	// Schema is set for a SchemaEngine.
+	Schema *metasrvpb.TableSchema
+}
+
+// Row is a part of the state of a key. A key may have several, each of up to MaxWriteBytes.
+type Row struct {
+	Key   string
+	Value []byte
+}
+
+// Scanner lists rows. A StateMachine with this method supports Client.Scan and metactl region
+// verify. There it runs like Query.
+type Scanner interface {
+	// Scan calls yield for the rows with start <= key < end, in the bytewise order of their keys,
+	// until it returns false. An empty end is no limit. yield doesn't keep value.
+	Scan(start, end string, yield func(key string, value []byte) bool) error
+}
+
+// Snapshot is the whole state of a DiskMachine at one moment. Copies, splits, scans and hashes are
+// made from it, so equal states must have equal rows. An error is a failure of the engine.
+type Snapshot interface {
+	Scanner
+	io.Closer
+}

@@ -1,0 +1,256 @@
+package replicated
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+const (
+	// firstSnapshotSeq is low, so that even a small test shows a faulty Snapshot or Restore.
+	firstSnapshotSeq = 2
+	// maxPinnedSnapshots bounds a pinned log, in intervals between snapshots.
+	maxPinnedSnapshots = 10
+)
+
+// memoryMachine is a StateMachine with the last schema that it got.
+type memoryMachine struct {
+	StateMachine
+	schema *metasrvpb.TableSchema
+	logger *slog.Logger
+}
+
+func (m *memoryMachine) setSchema(next *metasrvpb.TableSchema) {
+	if !isNewer(next, m.schema) {
+		return
+	}
+	if machine, ok := m.StateMachine.(SchemaMachine); ok {
+		machine.SetSchema(m.schema, next)
+	}
+	m.schema = next
+}
+
+func (m *memoryMachine) apply(b Batch) error {
+	var running *Write
+	defer func() {
+		if running != nil {
+			m.logger.Error("Apply panics; correct it, because each start applies this write again", "key", fmt.Sprintf("%.100s", running.Key))
+		}
+	}()
+	m.setSchema(b.Schema)
+	for i := range b.Writes {
+		running = &b.Writes[i]
+		result, err := m.Apply(running.Key, bytes.Clone(running.Value))
+		running.Result, running.Refusal = bytes.Clone(result), err
+		if running = nil; errors.Is(err, ErrEngineFailed) {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *memoryMachine) writeTo(w io.Writer) error {
+	if err := m.Snapshot(w); err != nil {
+		return fmt.Errorf("StateMachine.Snapshot: %w", err)
+	}
+	return nil
+}
+
+func (m *memoryMachine) close() error {
+	machine := m.StateMachine
+	m.StateMachine = nil
+	return closeIfCloser(machine)
+}
+
+// memoryBackend keeps a StateMachine in the replica's snapshot file.
+type memoryBackend struct {
+	memoryMachine
+	r          *replica
+	newMachine func(datanode.ReplicaInfo) StateMachine
+	// A snapshot is due once logBytes exceeds minLogBytes and fileBytes. The turn guards them.
+	logBytes, minLogBytes, fileBytes int64
+}
+
+func (b *memoryBackend) emptyMachine(info datanode.ReplicaInfo) memoryMachine {
+	return memoryMachine{StateMachine: b.newMachine(info), logger: b.r.logger}
+}
+
+// create makes a round trip with load, which shows a faulty Snapshot or Restore early.
+func (b *memoryBackend) create() error {
+	b.memoryMachine = b.emptyMachine(b.r.info)
+	return b.r.saveSnapshot(&datanodepb.SnapshotHeader{}, b.writeTo)
+}
+
+func (b *memoryBackend) load() (header *datanodepb.SnapshotHeader, err error) {
+	b.r.mu.Lock()
+	defer b.r.mu.Unlock()
+	if err := b.close(); err != nil {
+		return nil, err
+	}
+	if b.memoryMachine, header, err = b.restore(b.r.path(snapshotFile), b.r.info); err == nil {
+		b.r.setProgress(progressOf(header))
+		b.measureFile()
+	}
+	return header, err
+}
+
+// restore reads a snapshot file into a new machine.
+func (b *memoryBackend) restore(path string, info datanode.ReplicaInfo) (m memoryMachine, header *datanodepb.SnapshotHeader, err error) {
+	err = readSnapshot(path, func(h *datanodepb.SnapshotHeader, data *bufio.Reader) error {
+		if h.GetMachine() != 0 {
+			return errOtherKind
+		}
+		m, header = b.emptyMachine(info), h
+		m.setSchema(h.GetSchema())
+		if err := m.Restore(data); err != nil {
+			return errors.Join(fmt.Errorf("StateMachine.Restore: %w", err), m.close())
+		}
+		return nil
+	})
+	return m, header, err
+}
+
+func (b *memoryBackend) measureFile() {
+	if info, err := os.Stat(b.r.path(snapshotFile)); err == nil {
+		b.fileBytes = info.Size()
+	}
+}
+
+func (b *memoryBackend) query(read Read) ([]byte, error) {
+	if b.StateMachine == nil {
+		return nil, ErrEngineFailed
+	}
+	return b.Query(read.Key, read.Query)
+}
+
+func (b *memoryBackend) scan(start, end string, yield func(string, []byte) bool) error {
+	b.r.mu.RLock()
+	defer b.r.mu.RUnlock()
+	if b.r.ctx.Err() != nil || b.StateMachine == nil {
+		return errClosed
+	}
+	scanner, ok := b.StateMachine.(Scanner)
+	if !ok {
+		return metasrv.ErrNodeLacksAbility.With("the state machine has no method Scan")
+	}
+	return b.r.guard("Scan", func() error { return b.r.refusalOf(scanner.Scan(start, end, yield)) })
+}
+
+func (b *memoryBackend) size() uint64 { return uint64(b.r.log.Bytes()) }
+
+func (b *memoryBackend) afterApply(entries []*datanodepb.Entry) func() {
+	for _, e := range entries {
+		b.logBytes += int64(sharedlog.EntrySize(e))
+	}
+	seq := b.r.applied().Seq
+	first := b.r.checkpointSeq.Load() == 0 && seq-uint64(len(entries)) < firstSnapshotSeq && seq >= firstSnapshotSeq
+	switch {
+	case b.r.wantsHash(entries):
+		return func() { b.r.recordHash(seq, b.hash) }
+	case first || b.logBytes > max(b.minLogBytes, b.fileBytes):
+		return b.compact
+	}
+	return nil
+}
+
+func (b *memoryBackend) hash() ([]byte, error) {
+	if hasher, ok := b.StateMachine.(Hasher); ok {
+		return hasher.Hash()
+	}
+	return hashRows(b.scan)
+}
+
+// compact saves a snapshot, and releases the entries before the previous one.
+func (b *memoryBackend) compact() {
+	previous := b.r.checkpointSeq.Load()
+	if err := b.save(); err != nil {
+		b.logger.Error("no snapshot was saved, so the log keeps growing", "error", err)
+	} else if !b.r.isPinned(maxPinnedSnapshots * max(b.minLogBytes, b.fileBytes, batchBytes)) {
+		b.r.log.Release(previous)
+	}
+}
+
+func (b *memoryBackend) checkpoint() error { return b.r.withTurn(b.save) }
+
+func (b *memoryBackend) save() error {
+	b.logBytes = 0
+	if err := b.r.saveSnapshot(b.r.current.Load().header(), b.writeTo); errors.Is(err, ErrEngineFailed) {
+		return b.r.fail(err)
+	} else if err != nil {
+		return err
+	}
+	b.r.checkpointSeq.Store(b.r.applied().Seq)
+	b.measureFile()
+	return nil
+}
+
+// openIntactFile opens the snapshot file. If that is damaged, it first saves a new one.
+func (b *memoryBackend) openIntactFile() (*os.File, error) {
+	file, damage := openVerified(b.r.path(snapshotFile))
+	if !errors.Is(damage, errSnapshotChecksum) && !errors.Is(damage, fs.ErrNotExist) && !errors.Is(damage, syscall.EIO) {
+		return file, damage
+	}
+	b.r.noteRepair(damage)
+	err := b.checkpoint()
+	if err == nil {
+		file, err = openVerified(b.r.path(snapshotFile))
+	}
+	if err != nil {
+		return nil, b.r.fail(errors.Join(damage, err))
+	}
+	return file, nil
+}
+
+func (b *memoryBackend) writeSnapshot(w io.Writer) (seq uint64, err error) {
+	file, err := b.openIntactFile()
+	if err != nil {
+		return 0, err
+	}
+	err = decodeSnapshot(io.TeeReader(file, w), func(header *datanodepb.SnapshotHeader, data *bufio.Reader) error {
+		seq = header.GetSequence()
+		_, err := io.Copy(io.Discard, data)
+		return err
+	})
+	return seq, errors.Join(err, file.Close())
+}
+
+func (b *memoryBackend) readSnapshot(from io.Reader, install installer) error {
+	receive := func(w io.Writer) error {
+		_, err := io.Copy(w, from)
+		return err
+	}
+	return b.r.withTempSnapshot(receive, func(path string) error {
+		return readSnapshot(path, func(header *datanodepb.SnapshotHeader, _ *bufio.Reader) error {
+			if header.GetMachine() != 0 {
+				return errOtherKind
+			}
+			return install(header.GetSequence(), func() (err error) {
+				if err = b.r.replaceSnapshot(path); err == nil {
+					_, err = b.load()
+				}
+				return err
+			})
+		})
+	})
+}
+
+func (b *memoryBackend) saveState(dir string, _ func(string, []byte) error) (seq uint64, err error) {
+	err = b.r.withTurn(func() error {
+		seq = b.r.checkpointSeq.Load()
+		return os.Link(b.r.path(snapshotFile), filepath.Join(dir, snapshotFile))
+	})
+	return seq, err
+}

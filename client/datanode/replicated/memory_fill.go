@@ -1,0 +1,140 @@
+package replicated
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/metasrv/metasrv/client/datanode"
+)
+
+const (
+	// commitTimeout is how long a target waits until its source knows that its log is committed. A
+	// region leader of an earlier release never tells it.
+	commitTimeout, commitPollInterval = 500 * time.Millisecond, 5 * time.Millisecond
+	// scratchDir has the folders of temporary state machines.
+	scratchDir = "scratch"
+)
+
+// Splitter is a StateMachine whose regions can be split and merged.
+type Splitter interface {
+	// CopyKeys adds the keys of from for which keep returns true. from has the receiver's type and
+	// schema. It must stay unchanged, and is closed later, so the two may share only immutable
+	// values. Like Apply, CopyKeys must be deterministic. After an error, the split is rolled back.
+	CopyKeys(from StateMachine, keep func(key string) bool) error
+}
+
+// heldState is the state of a source at its last entry. It stays unchanged until release.
+type heldState struct {
+	machine StateMachine
+	*frozenProgress
+	release func() error
+}
+
+// copySources only checks the space. A write may change any key, so only CopyKeys can divide the
+// state, after the last write.
+func (b *memoryBackend) copySources(context.Context, []source, func(string) bool) error {
+	return b.r.s.storage.checkRoom(0)
+}
+
+func (b *memoryBackend) completeCopy(ctx context.Context, sources []source, keep func(string) bool) (err error) {
+	var states []heldState
+	defer func() {
+		for _, s := range states {
+			err = errors.Join(err, s.release())
+		}
+		err = errors.Join(err, os.RemoveAll(b.r.path(scratchDir)))
+	}()
+	for i, s := range sources {
+		state, err := b.holdState(ctx, i, s)
+		if err != nil {
+			return err
+		}
+		states = append(states, state)
+	}
+	return b.r.withTurn(func() error {
+		return b.r.guard("CopyKeys", func() error { return b.buildFrom(states, sources, keep) })
+	})
+}
+
+// holdState returns the state machine of a source, or else a private one from its files.
+func (b *memoryBackend) holdState(ctx context.Context, i int, s source) (heldState, error) {
+	if s.replica == nil {
+		return b.loadLegacySource(ctx, i)
+	}
+	for began := time.Now(); !s.settle(s.end) && time.Since(began) < commitTimeout; {
+		if err := sleep(ctx, commitPollInterval); err != nil {
+			return heldState{}, err
+		}
+	}
+	s.mu.RLock()
+	unlock := func() error {
+		s.mu.RUnlock()
+		return nil
+	}
+	if machine := s.backend.(*memoryBackend).StateMachine; machine != nil && s.ctx.Err() == nil && s.applied() == s.end {
+		return heldState{machine, s.current.Load(), unlock}, nil
+	}
+	s.mu.RUnlock()
+	if s.ctx.Err() != nil {
+		return heldState{}, context.Cause(s.ctx)
+	}
+	return b.loadState(ctx, i, s.info.Dir, s.readLog, s.end)
+}
+
+// loadState makes the state of source i from the snapshot in dir, and a log up to end.
+func (b *memoryBackend) loadState(ctx context.Context, i int, dir string, log logReader, end datanode.Position) (heldState, error) {
+	info := b.r.info
+	info.Dir, info.New = filepath.Join(b.r.path(scratchDir), strconv.Itoa(i)), false
+	if err := errors.Join(os.RemoveAll(info.Dir), os.MkdirAll(info.Dir, 0o750)); err != nil {
+		return heldState{}, err
+	}
+	machine, header, err := b.restore(filepath.Join(dir, snapshotFile), info)
+	if err != nil {
+		return heldState{}, err
+	}
+	p := progressOf(header)
+	if err := p.replay(ctx, log, end.Seq, machine.apply); err != nil || p.applied != end {
+		return heldState{}, errors.Join(cmp.Or(err, errSourceChanged), machine.close())
+	}
+	return heldState{machine.StateMachine, p.freeze(), machine.close}, nil
+}
+
+// buildFrom durably replaces the state by some keys of states. The caller has the turn.
+func (b *memoryBackend) buildFrom(states []heldState, sources []source, keep func(string) bool) error {
+	b.r.mu.Lock()
+	defer b.r.mu.Unlock()
+	if err := b.close(); err != nil {
+		return err
+	}
+	b.memoryMachine = b.emptyMachine(b.r.info)
+	splitter, ok := b.StateMachine.(Splitter)
+	if !ok {
+		return errors.New("the state machine has no method CopyKeys")
+	}
+	// A state can only be converted to a newer schema, so the oldest source comes first.
+	slices.SortStableFunc(states, func(a, b heldState) int { return cmp.Compare(schemaRank(a.schema), schemaRank(b.schema)) })
+	var inherited []*frozenProgress
+	for _, s := range states {
+		b.setSchema(s.schema)
+		if err := splitter.CopyKeys(s.machine, keep); err != nil {
+			return fmt.Errorf("CopyKeys: %w", err)
+		}
+		inherited = append(inherited, s.frozenProgress)
+	}
+	p, header := inherit(inherited, sources)
+	if err := b.r.saveSnapshot(header, b.writeTo); err != nil {
+		return err
+	}
+	b.r.setProgress(p)
+	b.measureFile()
+	return nil
+}
+
+func (b *memoryBackend) endCopy() {}

@@ -1,0 +1,117 @@
+package replicated
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+)
+
+const metricPrefix = "metasrv_datanode_"
+
+// metrics has no labels for regions. metasrv has their load and size.
+type metrics struct {
+	registry                            *prometheus.Registry
+	writes, reads, followerReads, scans requestMetrics
+	syncs                               prometheus.Histogram
+
+	logBytes, appliedEntries              prometheus.Counter
+	sentSnapshotBytes, installedSnapshots prometheus.Counter
+	damagedReplicas, repairedFiles        prometheus.Counter
+}
+
+type requestMetrics struct{ ok, refused, failed prometheus.Observer }
+
+func newMetrics() *metrics {
+	registry := prometheus.NewRegistry()
+	factory, buckets := promauto.With(registry), prometheus.ExponentialBuckets(0.000125, 2, 17)
+	counter := func(name, help string) prometheus.Counter {
+		return factory.NewCounter(prometheus.CounterOpts{Name: metricPrefix + name, Help: help})
+	}
+	durations := factory.NewHistogramVec(prometheus.HistogramOpts{
+		Name: metricPrefix + "request_duration_seconds", Help: "Time for the requests of frontends.", Buckets: buckets,
+	}, []string{"kind", "result"})
+	requests := func(kind string) requestMetrics {
+		return requestMetrics{durations.WithLabelValues(kind, "ok"), durations.WithLabelValues(kind, "refused"), durations.WithLabelValues(kind, "failed")}
+	}
+	return &metrics{
+		registry: registry,
+		writes:   requests("write"), reads: requests("read"), followerReads: requests("follower_read"), scans: requests("scan"),
+		syncs: factory.NewHistogram(prometheus.HistogramOpts{
+			Name: metricPrefix + "log_sync_duration_seconds", Help: "Time to write and sync a batch of the log.", Buckets: buckets,
+		}),
+		logBytes:           counter("log_written_bytes_total", "Bytes of the records written to the log."),
+		appliedEntries:     counter("applied_entries_total", "Log entries applied to state machines."),
+		sentSnapshotBytes:  counter("snapshot_sent_bytes_total", "Bytes of the snapshots sent to other datanodes."),
+		installedSnapshots: counter("snapshots_installed_total", "Snapshots received from other datanodes."),
+		damagedReplicas:    counter("damaged_replicas_total", "Replicas that could not be opened, or were stopped because of damage."),
+		repairedFiles:      counter("repaired_files_total", "Damaged logs and snapshots that an intact state has replaced."),
+	}
+}
+
+func (m *requestMetrics) observe(began time.Time, err error) {
+	observer := m.ok
+	if errors.Is(err, ErrRefused) {
+		observer = m.refused
+	} else if err != nil {
+		observer = m.failed
+	}
+	observer.Observe(time.Since(began).Seconds())
+}
+
+func (m *metrics) observeSync(bytes int, took time.Duration) {
+	m.logBytes.Add(float64(bytes))
+	m.syncs.Observe(took.Seconds())
+}
+
+func (m *metrics) addGauges(s *storage) {
+	gauge := func(name, help string, value func() float64) {
+		m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: metricPrefix + name, Help: help}, value))
+	}
+	gauge("replicas", "Intact replicas.", func() float64 { return float64(len(s.intact())) })
+	gauge("log_size_bytes", "Bytes of the records in the log's files.", func() float64 {
+		_, total := s.logs.Size()
+		return float64(total)
+	})
+	gauge("unapplied_entries", "Log entries that are stored, but not applied.", func() (sum float64) {
+		for _, r := range s.intact() {
+			sum += max(0, float64(r.LogEnd().Seq)-float64(r.applied().Seq))
+		}
+		return sum
+	})
+}
+
+// publish offers the metrics as cfg asks, until ctx is done.
+func (m *metrics) publish(ctx context.Context, cfg Config, work *sync.WaitGroup) error {
+	if cfg.Metrics != nil {
+		if err := cfg.Metrics.Register(m.registry); err != nil {
+			return err
+		}
+		work.Go(func() {
+			<-ctx.Done()
+			cfg.Metrics.Unregister(m.registry)
+		})
+	}
+	if cfg.MetricsAddr == "" {
+		return nil
+	}
+	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", cfg.MetricsAddr)
+	if err != nil {
+		return fmt.Errorf("serve metrics: %w", err)
+	}
+	all, paths := prometheus.NewRegistry(), http.NewServeMux()
+	all.MustRegister(m.registry, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	paths.Handle("GET /metrics", promhttp.HandlerFor(all, promhttp.HandlerOpts{}))
+	server := &http.Server{Handler: paths, ReadHeaderTimeout: handshakeTimeout}
+	context.AfterFunc(ctx, func() { _ = server.Close() })
+	work.Go(func() { _ = server.Serve(listener) }) // it ends with Close
+	return nil
+}

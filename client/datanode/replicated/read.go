@@ -1,0 +1,119 @@
+package replicated
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog/schema"
+	"github.com/metasrv/metasrv/client/datanode"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+)
+
+// catchUpForRead returns the region leader once its state has all acknowledged writes, up to end.
+func (s *service) catchUpForRead(ctx context.Context, route *datanode.Route) (r *replica, end datanode.Position, err error) {
+	if err := s.logSchema(ctx, route); err != nil {
+		return nil, end, err
+	}
+	err = s.node.Read(ctx, route, func(found *replica) (int, error) {
+		r, end = found, found.LogEnd()
+		return 0, nil
+	})
+	if err == nil {
+		err = r.applyThrough(end)
+	}
+	if err == nil {
+		err = r.confirmRefusals(ctx)
+	}
+	return r, end, err
+}
+
+func (s *service) readAsLeader(ctx context.Context, request *datanodepb.ReadRequest) ([]byte, error) {
+	r, end, err := s.catchUpForRead(ctx, request.GetRoute())
+	if err != nil {
+		return nil, err
+	}
+	s.recordKey(request.GetRoute(), request.GetKey())
+	return r.query(end, request)
+}
+
+// readAsFollower refuses a key with an unapplied write. An in-sync follower stores each write before
+// it is acknowledged, so it then returns the current value.
+func (s *service) readAsFollower(_ context.Context, request *datanodepb.ReadRequest) ([]byte, error) {
+	r, err := s.node.LookupInSync(request.GetRoute())
+	if err != nil {
+		return nil, err
+	}
+	p, end := r.current.Load(), r.LogEnd()
+	_, unapplied, err := r.log.Read(p.applied.Seq, end.Seq, batchBytes)
+	hasKey := func(e *datanodepb.Entry) bool { return bytes.Equal(e.GetKey(), request.GetKey()) }
+	if err != nil || p.applied.Seq+uint64(len(unapplied)) < end.Seq || slices.ContainsFunc(unapplied, hasKey) || s.takesSchemas && p.schema == nil {
+		return nil, metasrv.ErrNotReady.With("region %s: the follower has not applied its log yet", r.info.Region)
+	}
+	return r.query(p.applied, request)
+}
+
+// checkReadable returns nil if the state has the entry end, and the schema of route.
+func (r *replica) checkReadable(end datanode.Position, route *datanode.Route) error {
+	switch p := r.current.Load(); {
+	case r.ctx.Err() != nil:
+		return context.Cause(r.ctx)
+	case p.applied.Seq < end.Seq:
+		return &datanode.InvalidRouteError{Region: r.info.Region, Message: "a snapshot has replaced the state during the read"}
+	case !schema.Serves(p.schema, route.GetSchemaVersion()):
+		return &datanode.InvalidRouteError{Region: r.info.Region, Message: "the schema has changed during the read"}
+	}
+	return nil
+}
+
+func (r *replica) query(end datanode.Position, request *datanodepb.ReadRequest) (value []byte, err error) {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	if err := r.checkReadable(end, request.GetRoute()); err != nil {
+		return nil, err
+	}
+	err = r.guard("Query", func() (err error) {
+		value, err = r.backend.query(Read{Key: string(request.GetKey()), Query: request.GetQuery(), Schema: r.progress.schema})
+		return r.refusalOf(err)
+	})
+	r.info.Units.Read(max(1, len(value)))
+	return bytes.Clone(value), err
+}
+
+// refusalOf converts the error of a read for the client.
+func (r *replica) refusalOf(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, ErrEngineFailed):
+		return r.fail(err)
+	}
+	return ErrRefused.With("%s", strings.ToValidUTF8(err.Error(), "?"))
+}
+
+func (s *service) scan(ctx context.Context, request *datanodepb.ScanRequest) (*datanodepb.ScanResponse, error) {
+	const rowOverhead = 16
+	r, last, err := s.catchUpForRead(ctx, request.GetRoute())
+	page, start, end := &datanodepb.ScanResponse{}, string(request.GetStart()), string(request.GetEnd())
+	if err != nil || end != "" && start >= end {
+		return page, err
+	}
+	size, maxBytes, lastKey := 0, int(min(cmp.Or(request.GetMaxBytes(), batchBytes), batchBytes)), ""
+	err = r.backend.scan(start, end, func(key string, value []byte) bool {
+		if page.More = size >= maxBytes && key != lastKey; page.More {
+			return false
+		}
+		page.Rows = append(page.Rows, &datanodepb.Row{Key: []byte(key), Value: bytes.Clone(value)})
+		size, lastKey = size+len(key)+len(value)+rowOverhead, key
+		return size < maxMessageBytes
+	})
+	r.info.Units.Read(max(1, size))
+	if size >= maxMessageBytes {
+		err = ErrRefused.With("the rows of key %.100q are too large for a scan", lastKey)
+	}
+	return page, cmp.Or(err, r.checkReadable(last, request.GetRoute()))
+}

@@ -1,0 +1,203 @@
+package replicated
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
+)
+
+const (
+	logDir, engineDir = "log", "engine"
+	// A segment has maxSegmentBytes, and the log of an engine defaultLogBytes. On a small disk, they
+	// have these fractions of it.
+	maxSegmentBytes, segmentsPerDisk = 16 << 20, 128
+	defaultLogBytes, logsPerDisk     = 128 << 20, 16
+	// maintenanceInterval is the pause between two rounds of each background job.
+	maintenanceInterval = time.Second
+)
+
+// storage has what the replicas of a node share: the log, and the engine if there is one.
+type storage struct {
+	folder *datanode.Folder
+	logs   *sharedlog.Store
+	engine *sharedEngine
+	logger *slog.Logger
+	// logBytes is the size at which the log of an engine is shortened.
+	logBytes int64
+	// orphansMu is held to drop orphans, and for reading to open a replica, which may reuse their ids.
+	orphansMu sync.RWMutex
+
+	mu       sync.Mutex
+	replicas map[sharedlog.ID]*replica
+}
+
+// openStorage opens the shared files. logBytes may be 0.
+func (s *service) openStorage(folder *datanode.Folder, logBytes int64) (*storage, error) {
+	disk := int64(cmp.Or(folder.DiskUsage().Total, math.MaxInt64))
+	logBytes = cmp.Or(logBytes, min(defaultLogBytes, disk/logsPerDisk))
+	logs, err := sharedlog.Open(sharedlog.Config{
+		Dir: filepath.Join(folder.Path(), logDir), SegmentBytes: min(maxSegmentBytes, disk/segmentsPerDisk, logBytes/4),
+		Logger: s.logger, OnSync: s.metrics.observeSync,
+	})
+	if err != nil {
+		return nil, err
+	}
+	st := &storage{folder: folder, logs: logs, logger: s.logger, logBytes: logBytes, replicas: map[sharedlog.ID]*replica{}}
+	if s.openEngine != nil {
+		if st.engine, err = openSharedEngine(filepath.Join(folder.Path(), engineDir), s.openEngine); err != nil {
+			return nil, errors.Join(err, logs.Close())
+		}
+	}
+	return st, nil
+}
+
+// Close closes the shared files, after all replicas.
+func (s *storage) Close() error {
+	if s.engine == nil {
+		return s.logs.Close()
+	}
+	return errors.Join(closeIfCloser(s.engine.Engine), s.logs.Close())
+}
+
+func closeIfCloser[T any](v T) error {
+	if closer, ok := any(v).(io.Closer); ok {
+		return closer.Close()
+	}
+	return nil
+}
+
+// createLog returns the log of a new replica. It first deletes an orphan with the same id.
+func (s *storage) createLog(id sharedlog.ID) (*sharedlog.Log, error) {
+	if s.engine != nil && slices.Contains(s.logs.Unclaimed(), id) {
+		if err := s.engine.dropReplicas([]sharedlog.ID{id}); err != nil {
+			return nil, err
+		}
+	}
+	return s.logs.Create(id, datanode.Position{})
+}
+
+func (s *storage) add(r *replica) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.replicas[r.id()] = r
+	r.log.SetClaimed(true)
+}
+
+func (s *storage) remove(r *replica) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.replicas[r.id()] == r {
+		delete(s.replicas, r.id())
+		r.log.SetClaimed(false)
+	}
+}
+
+// intact returns the open replicas without damage.
+func (s *storage) intact() []*replica {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.DeleteFunc(slices.Collect(maps.Values(s.replicas)), func(r *replica) bool { return r.ctx.Err() != nil })
+}
+
+// maintain runs the background jobs until ctx is done. Each has a goroutine, because an engine may
+// wait for the disk space that another job frees.
+func (s *storage) maintain(ctx context.Context, work *sync.WaitGroup) {
+	settle := func() error {
+		for _, r := range s.intact() {
+			r.settleIfIdle(work)
+		}
+		return nil
+	}
+	jobs := map[string]func() error{"apply": settle, "compact the log": s.compactLog, "delete dropped replicas": s.dropOrphans}
+	if s.engine != nil {
+		jobs["sync the engine"] = s.shortenEngineLog
+	}
+	for name, job := range jobs {
+		work.Go(func() { s.repeat(ctx, name, job) })
+	}
+}
+
+func (s *storage) repeat(ctx context.Context, name string, job func() error) {
+	for failing := false; sleep(ctx, maintenanceInterval) == nil; {
+		err := job()
+		if err != nil {
+			_ = s.folder.ProbeDisk() // on a full disk, that frees the reserve
+		}
+		if err != nil && !failing {
+			s.logger.Error("a background job has failed, and is repeated", "job", name, "error", err)
+		}
+		failing = err != nil
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return context.Cause(ctx)
+}
+
+func (s *storage) compactLog() error {
+	damaged, err := s.logs.Compact()
+	for _, r := range s.intact() {
+		if d, ok := damaged[r.id()]; ok {
+			err = errors.Join(err, r.repairLog(d.Seq, d.Err))
+		}
+	}
+	return err
+}
+
+// dropOrphans deletes the machines and logs of replicas whose folders are gone. The log goes last,
+// so that a restart finishes the work.
+func (s *storage) dropOrphans() error {
+	if len(s.orphans()) == 0 {
+		return nil
+	}
+	s.orphansMu.Lock()
+	defer s.orphansMu.Unlock()
+	orphans := s.orphans()
+	if err := s.folder.CheckFiles(0); err != nil { // an unmounted disk has no folders either
+		return err
+	}
+	if s.engine != nil {
+		if err := s.engine.dropReplicas(orphans); err != nil {
+			return err
+		}
+	}
+	for _, id := range orphans {
+		s.logs.Remove(id)
+	}
+	return nil
+}
+
+func (s *storage) orphans() []sharedlog.ID {
+	return slices.DeleteFunc(s.logs.Unclaimed(), func(id sharedlog.ID) bool {
+		_, err := os.Lstat(s.folder.ReplicaDir(id.Region, id.Replica))
+		return !errors.Is(err, fs.ErrNotExist)
+	})
+}
+
+// checkRoom returns an error if a copy must stop, because few engines survive a full disk. The
+// margin covers what an engine buffers.
+func (s *storage) checkRoom(bytes uint64) error {
+	const maxMargin, marginsPerDisk = 1 << 30, 20
+	if disk := s.folder.DiskUsage(); disk.Total > 0 && disk.Free < bytes+min(maxMargin, disk.Total/marginsPerDisk) {
+		return fmt.Errorf("the disk has only %d bytes free, which is too little for a copy", disk.Free)
+	}
+	return nil
+}

@@ -1,0 +1,104 @@
+package replicated
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"sync/atomic"
+
+	"github.com/metasrv/metasrv/client/datanode"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+)
+
+const hashFileName, hashFileFormat = "hash", "%d %x\n"
+
+// Hasher is a StateMachine that metactl region verify can compare. A Scanner needs no Hash.
+type Hasher interface {
+	// Hash returns the same bytes for equal states. It runs like Snapshot.
+	Hash() ([]byte, error)
+}
+
+// hashFile has the last hash of a replica's state.
+type hashFile struct {
+	path string
+	// mu is held to change last.
+	mu   sync.Mutex
+	last atomic.Pointer[datanode.StateHash]
+}
+
+// load reads the file. Without one, the replica has no hash.
+func (f *hashFile) load(path string) {
+	f.path = path
+	h := &datanode.StateHash{}
+	data, _ := os.ReadFile(path)
+	if _, err := fmt.Sscanf(string(data), hashFileFormat, &h.Seq, &h.Sum); err != nil || len(h.Sum) != sha256.Size {
+		h = &datanode.StateHash{}
+	}
+	f.last.Store(h)
+}
+
+// store keeps h, unless a later hash has finished first. A zero h removes the hash.
+func (f *hashFile) store(h datanode.StateHash) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if h.Seq != 0 && h.Seq < f.last.Load().Seq {
+		return nil
+	}
+	f.last.Store(&h)
+	if h.Sum == nil {
+		return os.RemoveAll(f.path)
+	}
+	return datanode.WriteFile(f.path, fmt.Appendf(nil, hashFileFormat, h.Seq, h.Sum))
+}
+
+// StartHash implements datanode.Verifier.
+func (r *replica) StartHash(ctx context.Context, route *datanode.Route) (uint64, error) {
+	if !r.s.hashes {
+		return 0, fmt.Errorf("%w: the state machine has neither the method Hash nor Scan", errors.ErrUnsupported)
+	}
+	end, err := r.appendSchemaEntry(ctx, route, true)
+	if err == nil {
+		r.settle(end)
+	}
+	return end.Seq, err
+}
+
+// LastHash implements datanode.Verifier.
+func (r *replica) LastHash() datanode.StateHash { return *r.lastHash.last.Load() }
+
+// wantsHash reports whether the entries that were just applied end with a new request for a hash.
+func (r *replica) wantsHash(entries []*datanodepb.Entry) bool {
+	return entries[len(entries)-1].GetHashState() && r.applied().Seq > r.LastHash().Seq
+}
+
+// recordHash computes and stores the hash of the state at entry seq.
+func (r *replica) recordHash(seq uint64, compute func() ([]byte, error)) {
+	h := datanode.StateHash{Seq: seq}
+	h.Err = r.guard("Hash", func() error {
+		data, err := compute()
+		if err == nil {
+			sum := sha256.Sum256(data)
+			h.Sum = sum[:]
+		}
+		return err
+	})
+	if r.ctx.Err() != nil {
+		return
+	}
+	if err := r.lastHash.store(h); err != nil {
+		r.logger.Warn("the hash of the state was not saved", "error", err)
+	}
+}
+
+func hashRows(scan func(start, end string, yield func(string, []byte) bool) error) ([]byte, error) {
+	sum := sha256.New()
+	err := scan("", "", func(key string, value []byte) bool {
+		fmt.Fprintf(sum, "%d %d %s", len(key), len(value), key)
+		sum.Write(value)
+		return true
+	})
+	return sum.Sum(nil), err
+}

@@ -1,0 +1,195 @@
+package replicated
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
+	"github.com/metasrv/metasrv/client/datanode/internal/writeids"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+)
+
+const (
+	maxWriteIDBytes = 64
+	// A leader takes the attempts of a write from maxClockLead before its began_ms until maxWriteAge
+	// after it. That is shorter than writeids.Lifetime, so all of them find the first one's id.
+	maxClockLead, maxWriteAge = 10 * time.Second, 45 * time.Second
+)
+
+// leaderState is what a replica needs only as the region leader.
+type leaderState struct {
+	queue writeQueue
+	// schemaEntry is the last entry that appendSchemaEntry has appended.
+	schemaEntry *datanodepb.Entry
+	// confirmedRefusal is the last refusal that the followers were asked about.
+	confirmedRefusal atomic.Uint64
+	comparisons      comparisons
+}
+
+// queuedWrite is a request that waits for the log.
+type queuedWrite struct {
+	*datanodepb.WriteRequest
+	// done gets nil when the write has been applied.
+	done chan error
+}
+
+// writeQueue has the waiting writes of a region. The request that has the turn runs a group of them
+// as one write of the Node, so they share its checks, its sync and its messages.
+type writeQueue struct {
+	turn    chan struct{}
+	mu      sync.Mutex
+	waiting []*queuedWrite
+}
+
+func (q *writeQueue) add(w *queuedWrite) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.waiting = append(q.waiting, w)
+}
+
+// take removes and returns the first writes that match, up to batchBytes.
+func (q *writeQueue) take(matches func(*queuedWrite) bool) (group []*queuedWrite) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	size := 0
+	q.waiting = slices.DeleteFunc(q.waiting, func(w *queuedWrite) bool {
+		if size >= batchBytes || !matches(w) {
+			return false
+		}
+		group, size = append(group, w), size+len(w.GetKey())+len(w.GetValue())
+		return true
+	})
+	return group
+}
+
+func checkSize(bytes int) error {
+	if bytes > MaxWriteBytes {
+		return metasrv.InvalidArgument("value", "has %d bytes with its key, at most %d are allowed", bytes, MaxWriteBytes)
+	}
+	return nil
+}
+
+func (s *service) write(ctx context.Context, request *datanodepb.WriteRequest) ([]byte, error) {
+	if n := len(request.GetWriteId()); n == 0 || n > maxWriteIDBytes {
+		return nil, metasrv.InvalidArgument("write_id", "has %d bytes, 1 to %d are allowed", n, maxWriteIDBytes)
+	}
+	if err := checkSize(len(request.GetKey()) + len(request.GetValue())); err != nil {
+		return nil, err
+	}
+	if err := s.logSchema(ctx, request.GetRoute()); err != nil {
+		return nil, err
+	}
+	r, err := s.node.Lookup(request.GetRoute())
+	if err == nil {
+		err = r.awaitApplied(ctx, &queuedWrite{request, make(chan error, 1)})
+	}
+	if err == nil {
+		err = r.confirmRefusals(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return r.resultOf(request.GetWriteId())
+}
+
+func (r *replica) awaitApplied(ctx context.Context, w *queuedWrite) error {
+	r.queue.add(w)
+	for len(w.done) == 0 {
+		select {
+		case err := <-w.done:
+			return err
+		case <-ctx.Done():
+			r.queue.take(func(other *queuedWrite) bool { return other == w })
+			return ctx.Err()
+		case r.queue.turn <- struct{}{}:
+			if len(w.done) == 0 {
+				r.writeGroup(w.GetRoute())
+			}
+			<-r.queue.turn
+		}
+	}
+	return <-w.done
+}
+
+// writeGroup runs waiting writes with the given route. One impatient client must not fail the others,
+// so it has no request's context.
+func (r *replica) writeGroup(route *datanode.Route) {
+	sameRoute := func(w *queuedWrite) bool {
+		return w.GetRoute().GetLeaderEpoch() == route.GetLeaderEpoch() && w.GetRoute().GetSchemaVersion() == route.GetSchemaVersion()
+	}
+	var group []*queuedWrite
+	admitted := false
+	_, err := r.appendAsLeader(r.s.aborted, route, func(epoch uint64) error {
+		now := time.Now()
+		admitted, group = true, refuseLate(r.queue.take(sameRoute), now)
+		entries := make([]*datanodepb.Entry, len(group))
+		for i, w := range group {
+			entries[i] = &datanodepb.Entry{
+				Epoch: epoch, Key: w.GetKey(), Value: w.GetValue(), WriteId: w.GetWriteId(), TimeMs: now.UnixMilli(), SchemaVersion: route.GetSchemaVersion(),
+			}
+			r.info.Units.Wrote(sharedlog.EntrySize(entries[i]))
+		}
+		return r.log.Append(r.LogEnd(), entries)
+	})
+	if !admitted {
+		group = r.queue.take(sameRoute)
+	}
+	for _, w := range group {
+		w.done <- err
+	}
+}
+
+// refuseLate ends the writes whose ids the replica may have forgotten, and returns the others.
+func refuseLate(group []*queuedWrite, now time.Time) []*queuedWrite {
+	return slices.DeleteFunc(group, func(w *queuedWrite) bool {
+		age := now.Sub(time.UnixMilli(w.GetBeganMs()))
+		if w.GetBeganMs() == 0 || -maxClockLead <= age && age <= maxWriteAge {
+			return false
+		}
+		refusal := status.Newf(codes.Unavailable, "the write began %s ago on the datanode's clock", age)
+		detailed, _ := refusal.WithDetails(&datanodepb.ClockReading{UnixMs: now.UnixMilli()})
+		w.done <- cmp.Or(detailed, refusal).Err()
+		return true
+	})
+}
+
+// appendAsLeader calls store in a write of the Node, and then applies the log up to end.
+func (r *replica) appendAsLeader(ctx context.Context, route *datanode.Route, store func(epoch uint64) error) (end datanode.Position, err error) {
+	err = r.s.node.Write(ctx, route, func(current *replica, epoch uint64) (int, error) {
+		if current != r {
+			return 0, errClosed
+		}
+		err := store(epoch)
+		end = r.LogEnd()
+		return 0, err
+	})
+	if err != nil {
+		return end, err
+	}
+	return end, r.applyThrough(end)
+}
+
+func (r *replica) resultOf(writeID []byte) ([]byte, error) {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	switch outcome, ok := r.progress.ids.Get(writeID); {
+	case !ok:
+		return nil, metasrv.ErrOutcomeUnknown.With("region %s has changed its schema or its state during the write", r.info.Region)
+	case outcome.Kind == writeids.Refused:
+		return nil, ErrRefused.With("%s", bytes.ToValidUTF8(outcome.Data, []byte("?")))
+	case outcome.Kind == writeids.Unknown:
+		return nil, ErrResultLost.With("region %s has executed the write, but has lost its result in a crash", r.info.Region)
+	default:
+		return outcome.Data, nil
+	}
+}
