@@ -1,0 +1,155 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/replicated"
+)
+
+// engine keeps all regions of a node in one database.
+type engine struct{ *pebble.DB }
+
+func openEngine(dir string) (engine, error) {
+	options := &pebble.Options{
+		DisableWAL:         true, // the kit's log has each write until Sync
+		FormatMajorVersion: pebble.FormatValueSeparation,
+		CacheSize:          96 << 20,
+		MemTableSize:       16 << 20, MemTableStopWritesThreshold: 4, L0StopWritesThreshold: 1000,
+		// By default, one damaged block would end the process. The read returns an error too.
+		EventListener: &pebble.EventListener{DataCorruption: func(info pebble.DataCorruptionInfo) { slog.Error("damaged file", "path", info.Path) }},
+	}
+	options.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy { // compactions skip large values
+		return pebble.ValueSeparationPolicy{Enabled: true, MinimumSize: 1024, MaxBlobReferenceDepth: 100, RewriteMinimumAge: time.Hour, TargetGarbageRatio: 0.3}
+	}
+	db, err := pebble.Open(dir, options)
+	return engine{db}, err
+}
+
+func (e engine) Open(info replicated.MachineInfo) (replicated.DiskMachine, error) {
+	return machine{e.DB, keyspace(info.Name)}, nil
+}
+
+func (e engine) Sync() error { return e.Flush() }
+
+func (e engine) Drop(name string) error {
+	return e.DeleteRange(keyspace(name).position(), keyspace(name).end(), pebble.NoSync)
+}
+
+// KeysAreIndependent allows splits and merges.
+func (engine) KeysAreIndependent() {}
+
+// keyspace is the part of the database for one machine: its log position, and then its rows.
+type keyspace string
+
+func (k keyspace) position() []byte      { return []byte(k) }
+func (k keyspace) row(key string) []byte { return []byte(string(k) + ":" + key) }
+func (k keyspace) end() []byte           { return []byte(k + ";") }
+
+// machine has the rows of one replica.
+type machine struct {
+	db *pebble.DB
+	keyspace
+}
+
+func get(from pebble.Reader, key []byte) ([]byte, error) {
+	value, closer, err := from.Get(key)
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil, nil
+	} else if err != nil {
+		return nil, fmt.Errorf("%w: %w", replicated.ErrEngineFailed, err)
+	}
+	return bytes.Clone(value), closer.Close()
+}
+
+func (m machine) Applied() (p datanode.Position, err error) {
+	value, err := get(m.db, m.position())
+	if value != nil {
+		_, err = fmt.Sscan(string(value), &p.Epoch, &p.Seq)
+	}
+	return p, err
+}
+
+func (m machine) Apply(b replicated.Batch) error {
+	batch := m.db.NewIndexedBatch() // a compare-and-set must see the writes before it
+	err := batch.Set(m.position(), fmt.Append(nil, b.Position.Epoch, b.Position.Seq), nil)
+	for i := 0; i < len(b.Writes) && err == nil; i++ {
+		err = m.write(batch, &b.Writes[i])
+	}
+	return commit(batch, err)
+}
+
+func commit(batch *pebble.Batch, err error) error {
+	if err == nil {
+		err = batch.Commit(pebble.NoSync)
+	}
+	return errors.Join(err, batch.Close())
+}
+
+// separator never occurs in text. A value of the form separator OLD separator NEW is a
+// compare-and-set. Any other value is stored, and an empty one deletes the key.
+const separator = "\xff"
+
+func (m machine) write(batch *pebble.Batch, w *replicated.Write) error {
+	key, value := m.row(w.Key), w.Value
+	if command, ok := bytes.CutPrefix(value, []byte(separator)); ok {
+		expected, next, complete := bytes.Cut(command, []byte(separator))
+		if current, err := get(batch, key); err != nil || !complete || !bytes.Equal(current, expected) {
+			w.Refusal = fmt.Errorf("the value is %.100q", current)
+			return err
+		}
+		value = next
+	}
+	if len(value) == 0 {
+		return batch.Delete(key, nil)
+	}
+	return batch.Set(key, value, nil)
+}
+
+func (m machine) Query(read replicated.Read) ([]byte, error) { return get(m.db, m.row(read.Key)) }
+
+func (m machine) Load(rows []replicated.Row) (err error) {
+	batch := m.db.NewBatch()
+	for _, row := range rows {
+		err = cmp.Or(err, batch.Set(m.row(row.Key), row.Value, nil))
+	}
+	return commit(batch, err)
+}
+
+func (m machine) Size() uint64 {
+	size, _ := m.db.EstimateDiskUsage(m.position(), m.end()) // 0 after an error
+	return size
+}
+
+func (m machine) Snapshot() (replicated.Snapshot, error) {
+	return snapshot{m.db.NewSnapshot(), m.keyspace}, nil
+}
+
+type snapshot struct {
+	*pebble.Snapshot
+	keyspace
+}
+
+func (s snapshot) Scan(start, end string, yield func(key string, value []byte) bool) error {
+	bounds, prefix := &pebble.IterOptions{LowerBound: s.row(start), UpperBound: s.row(end)}, len(s.row(""))
+	if end == "" {
+		bounds.UpperBound = s.end()
+	}
+	rows, err := s.NewIter(bounds)
+	if err != nil {
+		return err
+	}
+	for rows.First(); rows.Valid(); rows.Next() {
+		if value, err := rows.ValueAndErr(); err != nil || !yield(string(rows.Key()[prefix:]), value) {
+			return cmp.Or(err, rows.Close())
+		}
+	}
+	return rows.Close()
+}

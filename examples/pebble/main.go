@@ -1,0 +1,83 @@
+// Command pebble is a replicated, sharded key-value store on the storage engine Pebble.
+// docs/building-a-database.md explains it.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+
+	"github.com/metasrv/metasrv/client/datanode/replicated"
+	"github.com/metasrv/metasrv/client/frontend"
+)
+
+var errUsage = errors.New(`usage: pebble [flags] COMMAND
+  serve
+  create TABLE
+  put TABLE KEY VALUE
+  get TABLE KEY
+  delete TABLE KEY
+  cas TABLE KEY OLD NEW     an empty value stands for a missing key
+  scan TABLE [START [END]]`)
+
+func main() {
+	var cfg replicated.Config
+	cfg.RegisterFlags(flag.CommandLine)
+	flag.StringVar(&cfg.ListenAddr, "listen", "", "local `host:port`, if it differs from -addr")
+	flag.StringVar(&cfg.MetricsAddr, "metrics", "", "`host:port` for Prometheus")
+	flag.Int64Var(&cfg.LogBytes, "log-bytes", 0, "size of the log at which Pebble flushes (default 128 MiB)")
+	flag.Parse()
+	if err := run(cfg); err != nil {
+		fmt.Fprintln(os.Stderr, "pebble:", err)
+		os.Exit(1)
+	}
+}
+
+func run(cfg replicated.Config) error {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if flag.NArg() == 1 && flag.Arg(0) == "serve" {
+		return replicated.RunEngine(ctx, cfg, openEngine)
+	}
+	if strings.Contains(flag.Arg(3), separator) {
+		return errors.New("the value is not UTF-8")
+	}
+	db, err := replicated.NewClient(cfg.Metasrv)
+	if err != nil {
+		return err
+	}
+	return errors.Join(request(ctx, db), db.Close())
+}
+
+func request(ctx context.Context, db *replicated.Client) (err error) {
+	switch command, table, key, n := flag.Arg(0), flag.Arg(1), flag.Arg(2), flag.NArg(); {
+	case command == "create" && n == 2:
+		definition := frontend.KeyValueTable(table, 1, 3)
+		definition.PartitionRule, definition.MinInSyncReplicas = nil, 2 // without a rule, splits make key ranges
+		return db.CreateTable(ctx, definition)
+	case command == "put" && n == 4, command == "delete" && n == 3:
+		_, err = db.Write(ctx, table, key, []byte(flag.Arg(3)))
+	case command == "cas" && n == 5:
+		_, err = db.Write(ctx, table, key, []byte(separator+flag.Arg(3)+separator+flag.Arg(4)))
+	case command == "get" && n == 3:
+		var value []byte
+		if value, err = db.Read(ctx, table, key, nil); err == nil {
+			fmt.Fprintf(os.Stdout, "%s\n", value)
+		}
+	case command == "scan" && n >= 2 && n <= 4:
+		for row, err := range db.Scan(ctx, table, key, flag.Arg(3)) {
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(os.Stdout, "%s\t%s\n", row.Key, row.Value)
+		}
+	default:
+		return errUsage
+	}
+	return err
+}
