@@ -405,6 +405,15 @@ BENCH = $(BIN)/bench -metasrv $(BIN)/metasrv -metactl $(BIN)/metactl -etcd $(BIN
 bench-etcd: bench-tools ## Compare with etcd (DURATION=60s ROUNDS=2 CLIENTS=1,64,256 KILLS=20 TABLES=100000 CORES=0.5 ONLY=put,range)
 	$(BENCH) -duration $(DURATION) -rounds $(ROUNDS) -clients $(CLIENTS) -kills $(KILLS) -tables $(TABLES) -cores $(CORES) -only '$(ONLY)'
 
+# KIT_FLAGS has further flags, such as -large-mb 200. bin/bench kit -help lists them.
+.PHONY: bench-kit
+bench-kit: DURATION = 10s
+bench-kit: ROUNDS = 3
+bench-kit: bench-tools pebble ## Compare examples/pebble with etcd (DURATION=10s ROUNDS=3 CLIENTS=1,64,256 ONLY=put,regions,cost,large)
+	$(GO) build -o $(BIN)/ ./examples/kv
+	$(BIN)/bench kit -metasrv $(BIN)/metasrv -etcd $(BIN)/etcd -program $(BIN)/pebble -kv $(BIN)/kv \
+	  -duration $(DURATION) -rounds $(ROUNDS) -clients $(CLIENTS) -only '$(ONLY)' $(KIT_FLAGS)
+
 .PHONY: bench-quick
 bench-quick: bench-tools ## Show in a minute or two that the comparison works; its results mean nothing
 	$(BENCH) -quick -only '$(ONLY)'

@@ -31,22 +31,26 @@ type options struct {
 	quick                  bool
 }
 
-// measurements lists the benchmarks in the order in which they run.
-var measurements = []struct {
+type measurement struct {
 	name string
-	run  func(*comparison, context.Context) error
-}{
-	{"empty", (*comparison).measureGRPC},
-	{"put", (*comparison).benchPut},
-	{"put-wal", (*comparison).benchPutWAL},
-	{"range", (*comparison).benchRange},
-	{"route", (*comparison).benchRoute},
-	{"failover", (*comparison).benchFailover},
-	{"million", (*comparison).measureMillionRegions},
-	{"heartbeat", (*comparison).benchHeartbeat},
-	{"slow-members", (*comparison).checkSlowMembers},
-	{"overload", (*comparison).checkOverload},
-	{"console", (*comparison).checkConsole},
+	run  func(context.Context) error
+}
+
+// measurements lists the benchmarks in the order in which they run.
+func (c *comparison) measurements() []measurement {
+	return []measurement{
+		{"empty", c.measureGRPC},
+		{"put", c.benchPut},
+		{"put-wal", c.benchPutWAL},
+		{"range", c.benchRange},
+		{"route", c.benchRoute},
+		{"failover", c.benchFailover},
+		{"million", c.measureMillionRegions},
+		{"heartbeat", c.benchHeartbeat},
+		{"slow-members", c.checkSlowMembers},
+		{"overload", c.checkOverload},
+		{"console", c.checkConsole},
+	}
 }
 
 // comparison holds the state of one benchmark run of metasrv against etcd.
@@ -79,7 +83,12 @@ func runComparison(ctx context.Context, args []string, out io.Writer) error {
 	if err := f.Parse(args); err != nil {
 		return err
 	}
-	if err := c.validateFlags(); err != nil {
+	return c.run(ctx, c.measurements())
+}
+
+// run runs the measurements that the flags select.
+func (c *comparison) run(ctx context.Context, measurements []measurement) error {
+	if err := c.validateFlags(measurements); err != nil {
 		return err
 	}
 	var err error
@@ -93,14 +102,14 @@ func runComparison(ctx context.Context, args []string, out io.Writer) error {
 		if !slices.Contains(c.selectedBenchmarks, m.name) {
 			continue
 		}
-		if err := m.run(c, ctx); err != nil {
+		if err := m.run(ctx); err != nil {
 			return fmt.Errorf("%s: %w", m.name, err)
 		}
 	}
 	return nil
 }
 
-func (c *comparison) validateFlags() error {
+func (c *comparison) validateFlags(measurements []measurement) error {
 	if c.quick {
 		c.duration, c.warmup, c.rounds, c.kills = min(c.duration, 2*time.Second), 500*time.Millisecond, 1, 2
 		c.tables, c.keys, c.clients = min(c.tables, 300), min(c.keys, 5000), "16"

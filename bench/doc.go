@@ -3,4 +3,5 @@
 // work on the machine affects both. The program prints one line for each measurement.
 //
 // `make bench-etcd` builds everything and runs it. docs/performance.md explains the measurements.
+// `make bench-kit` runs "bench kit", which compares datanodes on package replicated with etcd.
 package main

@@ -25,6 +25,8 @@ func run(ctx context.Context, args []string) error {
 		switch args[0] {
 		case loadGeneratorCommand:
 			return runLoad(ctx, args[1:], os.Stdout)
+		case kitCommand:
+			return runKitComparison(ctx, args[1:], os.Stdout)
 		case noopServerCommand:
 			return runNoopServer(args[1])
 		}

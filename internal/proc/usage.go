@@ -6,6 +6,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -48,4 +49,19 @@ func MemoryOf(pid int) Memory {
 		return kib << 10
 	}
 	return Memory{Resident: field("VmRSS"), Anonymous: field("RssAnon"), Peak: field("VmHWM")}
+}
+
+// WrittenBytes returns how many bytes a running process has caused to be written to disks. It is
+// zero without /proc.
+func WrittenBytes(pid int) (n int64) {
+	counters, _ := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
+	_, value, _ := strings.Cut(string(counters), "\nwrite_bytes:")
+	_, _ = fmt.Sscan(value, &n)
+	return n
+}
+
+// WrittenBytesAtExit waits for the process to exit, and returns its last value of WrittenBytes.
+func (p *Process) WrittenBytesAtExit() int64 {
+	const blockBytes = 512
+	return p.State().SysUsage().(*syscall.Rusage).Oublock * blockBytes
 }

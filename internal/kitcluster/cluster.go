@@ -1,0 +1,154 @@
+// Package kitcluster runs a database on package replicated as local processes: one metasrv member
+// and three datanodes, with one table. make bench-kit and make kit-history use it.
+package kitcluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"time"
+
+	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode/replicated"
+	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/ports"
+	"github.com/metasrv/metasrv/internal/proc"
+)
+
+const (
+	// Size is the number of datanodes, and of the replicas of each region.
+	Size = 3
+	// Table is the name of the table.
+	Table = "t"
+)
+
+// Config describes a cluster.
+type Config struct {
+	// Metasrv and Datanode are programs. Datanode has the command line of examples/kv.
+	Metasrv, Datanode string
+	// MetasrvFlags are further flags of metasrv dev.
+	MetasrvFlags []string
+	// Dir is an existing folder for the logs and the data.
+	Dir     string
+	Regions uint32
+	// Timeout limits each wait for the cluster.
+	Timeout time.Duration
+}
+
+// NodeDir returns the parent of the data folder of a datanode. It may be a mount point.
+func (c Config) NodeDir(node int) string { return filepath.Join(c.Dir, nodeName(node)) }
+
+func (c Config) dataDir(node int) string { return filepath.Join(c.NodeDir(node), "data") }
+
+func nodeName(node int) string { return fmt.Sprint("datanode-", node+1) }
+
+// Cluster is a running database. Its methods take the index of a datanode, which is its id minus 1.
+type Cluster struct {
+	Config
+	Member *proc.Process
+	Nodes  [Size]*proc.Process
+	Client *replicated.Client
+
+	grpcAddr, httpAddr string
+	nodeAddrs          []string
+	// started has the last start of each datanode.
+	started [Size]time.Time
+}
+
+// Start starts a cluster, creates the table, and waits until all replicas are in sync.
+func Start(ctx context.Context, cfg Config) (*Cluster, error) {
+	addrs, err := ports.ReserveAddrs(2 + Size)
+	if err != nil {
+		return nil, err
+	}
+	c := &Cluster{Config: cfg, grpcAddr: addrs[0], httpAddr: addrs[1], nodeAddrs: addrs[2:]}
+	if c.Client, err = c.NewClient(); err != nil {
+		return nil, err
+	}
+	if err := c.start(ctx); err != nil {
+		c.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+func (c *Cluster) start(ctx context.Context) error {
+	err := c.StartMember()
+	for node := range Size {
+		err = errors.Join(err, c.StartNode(node))
+	}
+	if err != nil {
+		return err
+	}
+	if err := c.Await(ctx, c.checkRegistered); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	table := frontend.KeyValueTable(Table, c.Regions, Size)
+	table.MinInSyncReplicas = 2
+	table.CreationTimeoutMs = uint64(c.Timeout.Milliseconds())
+	if err := c.Client.CreateTable(ctx, table); err != nil {
+		return fmt.Errorf("create the table: %w", err)
+	}
+	return c.AwaitInSync(ctx)
+}
+
+// NewClient returns a client with its own connections and routes. The caller closes it.
+func (c *Cluster) NewClient() (*replicated.Client, error) {
+	return replicated.NewClient(client.Config{Endpoints: []string{c.grpcAddr}, Logger: slog.New(slog.DiscardHandler)})
+}
+
+// StartMember starts metasrv, and doesn't wait until it is ready.
+func (c *Cluster) StartMember() (err error) {
+	cmd := exec.Command(c.Metasrv, "dev", "--data-dir", filepath.Join(c.Dir, "metasrv"), "--grpc-addr", c.grpcAddr, "--http-addr", c.httpAddr)
+	cmd.Args = append(cmd.Args, c.MetasrvFlags...)
+	c.Member, err = proc.Start(cmd, proc.Config{Dir: c.Dir, Name: "metasrv"})
+	return err
+}
+
+// StartNode starts a datanode, and doesn't wait until it is ready.
+func (c *Cluster) StartNode(node int) (err error) {
+	c.started[node] = time.Now()
+	cmd := exec.Command(c.Datanode, "-id", fmt.Sprint(node+1), "-addr", c.nodeAddrs[node], "-dir", c.dataDir(node), "-metasrv", c.grpcAddr, "serve")
+	if c.Nodes[node], err = proc.Start(cmd, proc.Config{Dir: c.Dir, Name: nodeName(node)}); err != nil {
+		return err
+	}
+	c.Nodes[node].StopTimeout = c.Timeout
+	return nil
+}
+
+// Rebuild kills a datanode, starts it on an empty folder, and calls AwaitInSync.
+func (c *Cluster) Rebuild(ctx context.Context, node int) error {
+	c.Nodes[node].Kill()
+	if err := os.RemoveAll(c.dataDir(node)); err != nil {
+		return err
+	}
+	if err := c.StartNode(node); err != nil {
+		return err
+	}
+	return c.AwaitInSync(ctx)
+}
+
+// CheckRunning returns an error with the last log lines of each process that has exited.
+func (c *Cluster) CheckRunning() error {
+	err := c.Member.CheckRunning()
+	for _, p := range c.Nodes {
+		err = errors.Join(err, p.CheckRunning())
+	}
+	return err
+}
+
+// Close kills the processes. It keeps their files.
+func (c *Cluster) Close() {
+	_ = c.Client.Close()
+	for _, p := range append(c.Nodes[:], c.Member) {
+		if p != nil {
+			p.Kill()
+		}
+	}
+}
