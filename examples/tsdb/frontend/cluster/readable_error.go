@@ -12,7 +12,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 
-	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
+	"github.com/metasrv/metasrv/client/datanode/nodetls"
 )
 
 // dialErrorPattern matches gRPC's error message for a failed dial, and captures the reason.
@@ -81,7 +81,7 @@ func toReadableError(err error) error {
 		return err
 	}
 	text := statusPrefix.ReplaceAllString(connectionErrorReason(dialErrorPattern.ReplaceAllString(st.Message(), "$1")), "")
-	if st.Code() == codes.DeadlineExceeded || security.IsHandshakeTimeout(err) {
+	if st.Code() == codes.DeadlineExceeded || nodetls.IsHandshakeTimeout(err) {
 		text = "no response in time"
 	}
 	return &readableError{text, err}

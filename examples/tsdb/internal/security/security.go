@@ -4,21 +4,24 @@ package security
 
 import (
 	"cmp"
-	"crypto/x509"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
+	"net"
+
+	"google.golang.org/grpc"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode/nodetls"
 )
 
 // These are the node roles as they appear in certificates.
 const (
-	Datanode = "datanode"
-	Frontend = "frontend"
+	Datanode = nodetls.Datanode
+	Frontend = nodetls.Frontend
 )
 
 // Config holds a node's identity and TLS settings.
@@ -65,17 +68,18 @@ func Open(c Config) (*Node, error) {
 		return nil, nil
 	}
 	n := &Node{config: c}
+	self := nodetls.Identity{Role: c.Role, Node: c.Node, Host: c.Host}
 	var err error
 	switch {
 	case c.Files.Cert == "":
-		n.serverCertErr = fmt.Errorf("there is no --cert; create one: %s", c.metactlCertCommand(nil))
+		n.serverCertErr = fmt.Errorf("there is no --cert; create one: %s", self.CertCommand(nil))
 	case c.Files.TrustedCA == "":
 		n.serverCertErr = errors.New("there is no --cacert, which has the CA of the callers")
 	default:
 		// Validate the certificate on every reload, so that an unsuitable new certificate doesn't
 		// replace the working one.
-		n.nodeCerts, err = certs.OpenChecked(c.Files, c.checkServerCert, c.Logger)
-		if _, is := errors.AsType[clientOnlyCertError](err); is {
+		n.nodeCerts, err = certs.OpenChecked(c.Files, self.CheckServerCert, c.Logger)
+		if _, is := errors.AsType[nodetls.ClientOnlyError](err); is {
 			n.serverCertErr = err
 		}
 	}
@@ -93,7 +97,7 @@ func Open(c Config) (*Node, error) {
 	if c.ClientCA == "" {
 		log = nil // n.nodeCerts already logs reloads of these files
 	}
-	n.clientFacingCerts, err = certs.OpenChecked(files, c.checkServerCert, log)
+	n.clientFacingCerts, err = certs.OpenChecked(files, self.CheckServerCert, log)
 	return n, err
 }
 
@@ -124,39 +128,22 @@ func (n *Node) WarnIfPlaintext() {
 	}
 }
 
-// clientOnlyCertError means that a certificate is valid for a client of metasrv, but not for a
-// server.
-type clientOnlyCertError struct{ error }
-
-// checkServerCert verifies that the node can use cert as its server certificate. The error explains
-// how to create a suitable one.
-func (c Config) checkServerCert(cert *x509.Certificate) error {
-	if !certs.AllowsServerAuth(cert) {
-		return clientOnlyCertError{fmt.Errorf("it is for clients only; create one that also serves: %s", c.metactlCertCommand(cert))}
-	}
-	if err := certs.CheckRole(cert, c.Role); err != nil {
-		return clientOnlyCertError{fmt.Errorf("%w; create one: %s", err, c.metactlCertCommand(cert))}
-	}
-	if c.Host == "" {
+// ServerOptions returns the options for the gRPC server of a datanode.
+func (n *Node) ServerOptions() []grpc.ServerOption {
+	if !n.servesTLS() {
 		return nil
 	}
-	if err := cert.VerifyHostname(c.Host); err != nil {
-		return fmt.Errorf("%w; create it for the address at which others reach this %s: %s", err, c.Role, c.metactlCertCommand(cert))
-	}
-	return nil
+	return nodetls.Server{Store: n.nodeCerts, AllowPlaintext: n.config.AllowPlaintext, Logger: n.config.Logger}.Options()
 }
 
-// metactlCertCommand returns the metactl command that creates a certificate for the node, or that
-// renews cert.
-func (c Config) metactlCertCommand(cert *x509.Certificate) string {
-	name, renew, node := fmt.Sprintf("%s-%d", c.Role, c.Node), "", c.Role == Datanode
-	if cert != nil && certs.RoleOf(cert) == c.Role {
-		name, renew = cert.Subject.CommonName, " --renew"
-		node = strings.Contains(strings.Join(cert.Subject.OrganizationalUnit, " "), "node:")
+// DialOptions returns the options for connections to datanodes: see nodetls.Dialer.
+func (n *Node) DialOptions() []grpc.DialOption { return n.DialOptionsWithDialer(nil) }
+
+// DialOptionsWithDialer is like DialOptions, but connects with the given dial function. A nil dial
+// uses TCP.
+func (n *Node) DialOptionsWithDialer(dial func(ctx context.Context, addr string) (net.Conn, error)) []grpc.DialOption {
+	if n == nil {
+		return nodetls.Dialer{Dial: dial}.Options()
 	}
-	text := fmt.Sprintf("metactl cert create-client %s --role %s", name, c.Role)
-	if node {
-		text += fmt.Sprintf(" --node %d", c.Node)
-	}
-	return text + " --host " + cmp.Or(c.Host, "ADDRESS") + renew
+	return nodetls.Dialer{Store: n.nodeCerts, AllowPlaintext: n.config.AllowPlaintext || !n.servesTLS(), Dial: dial}.Options()
 }

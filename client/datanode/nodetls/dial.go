@@ -1,4 +1,4 @@
-package security
+package nodetls
 
 import (
 	"context"
@@ -15,35 +15,37 @@ import (
 	"github.com/metasrv/metasrv/certs"
 )
 
-// DialOptions returns the options for connections to datanodes. The gRPC target must use the
-// passthrough scheme, so that the datanode's certificate is verified against the unresolved host
-// name.
-func (n *Node) DialOptions() []grpc.DialOption { return n.DialOptionsWithDialer(nil) }
+// Dialer configures connections to datanodes.
+type Dialer struct {
+	// Store has the certificate of the caller, and the CA of the datanodes. Nil means plaintext.
+	Store *certs.Store
+	// AllowPlaintext also connects to datanodes without TLS, while a cluster is switched to TLS.
+	AllowPlaintext bool
+	// Dial opens the underlying connection. The default is TCP.
+	Dial func(ctx context.Context, addr string) (net.Conn, error)
+}
 
-// DialOptionsWithDialer is like DialOptions, but connects with the given dial function. A nil dial
-// uses TCP.
-func (n *Node) DialOptionsWithDialer(dial func(ctx context.Context, addr string) (net.Conn, error)) []grpc.DialOption {
+// Options returns the dial options. The gRPC target must use the passthrough scheme, so that the
+// datanode's certificate is verified against the unresolved host name.
+func (d Dialer) Options() []grpc.DialOption {
 	// Use insecure gRPC credentials and do TLS in the dialer, because only a dialer can fall back
 	// to plaintext for datanodes without TLS.
 	plain := grpc.WithTransportCredentials(insecure.NewCredentials())
-	options := []grpc.DialOption{plain, grpc.WithChainUnaryInterceptor(n.tlsHintUnaryInterceptor), grpc.WithChainStreamInterceptor(n.tlsHintStreamInterceptor)}
-	if n == nil && dial == nil {
+	options := []grpc.DialOption{plain, grpc.WithChainUnaryInterceptor(d.tlsHintUnaryInterceptor), grpc.WithChainStreamInterceptor(d.tlsHintStreamInterceptor)}
+	if d.Store == nil && d.Dial == nil {
 		return options
 	}
-	if n == nil {
-		return append(options, grpc.WithContextDialer(dial))
+	if d.Store == nil {
+		return append(options, grpc.WithContextDialer(d.Dial))
 	}
-	if dial == nil {
-		dial = func(ctx context.Context, addr string) (net.Conn, error) {
+	if d.Dial == nil {
+		d.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 			return (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 		}
 	}
-	d := certs.Dialer{
-		Store: n.nodeCerts, Role: Datanode, Protocols: []string{"h2"}, AllowPlaintext: n.config.AllowPlaintext || !n.servesTLS(),
-		Dial: dial,
-	}
+	encrypted := certs.Dialer{Store: d.Store, Role: Datanode, Protocols: []string{"h2"}, AllowPlaintext: d.AllowPlaintext, Dial: d.Dial}
 	return append(options, grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
-		conn, err := d.DialContext(ctx, addr)
+		conn, err := encrypted.DialContext(ctx, addr)
 		if errors.Is(err, certs.ErrPlaintext) {
 			return nil, fmt.Errorf("%w. Start that datanode with a certificate that can serve, or meanwhile this process with --allow-plaintext", err)
 		}
@@ -59,13 +61,13 @@ func IsHandshakeTimeout(err error) bool {
 }
 
 // addTLSHint appends a hint about missing TLS flags to err, if err looks like a TLS mismatch.
-func (n *Node) addTLSHint(err error) error {
+func (d Dialer) addTLSHint(err error) error {
 	lacks := ""
 	switch st := status.Convert(err); {
 	case st.Code() != codes.Unavailable:
 	case strings.Contains(st.Message(), "tls: certificate required"):
 		lacks = "; this process needs --cert and --key"
-	case n == nil && strings.Contains(st.Message(), "reading server preface") && !IsHandshakeTimeout(err):
+	case d.Store == nil && strings.Contains(st.Message(), "reading server preface") && !IsHandshakeTimeout(err):
 		lacks = "; if that datanode uses TLS, this process needs --cacert, --cert and --key"
 	}
 	if lacks == "" {
@@ -74,17 +76,17 @@ func (n *Node) addTLSHint(err error) error {
 	return status.Error(codes.Unavailable, status.Convert(err).Message()+lacks)
 }
 
-func (n *Node) tlsHintUnaryInterceptor(
+func (d Dialer) tlsHintUnaryInterceptor(
 	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn,
 	invoke grpc.UnaryInvoker, options ...grpc.CallOption,
 ) error {
-	return n.addTLSHint(invoke(ctx, method, request, reply, conn, options...))
+	return d.addTLSHint(invoke(ctx, method, request, reply, conn, options...))
 }
 
-func (n *Node) tlsHintStreamInterceptor(
+func (d Dialer) tlsHintStreamInterceptor(
 	ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn,
 	method string, open grpc.Streamer, options ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
 	stream, err := open(ctx, desc, conn, method, options...)
-	return stream, n.addTLSHint(err)
+	return stream, d.addTLSHint(err)
 }
