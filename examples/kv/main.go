@@ -17,6 +17,7 @@ import (
 func main() {
 	var cfg replicated.Config
 	cfg.RegisterFlags(flag.CommandLine)
+	cfg.RegisterTLSFlags(flag.CommandLine)
 	flag.StringVar(&cfg.ListenAddr, "listen", "", "local `host:port`, if it differs from -addr")
 	flag.Parse()
 	if err := run(cfg, flag.Args()); err != nil {
@@ -32,7 +33,7 @@ func run(cfg replicated.Config, args []string) error {
 		return replicated.Run(ctx, cfg, newStore)
 	}
 
-	db, err := replicated.NewClient(cfg.Metasrv)
+	db, err := cfg.NewClient()
 	if err != nil {
 		return err
 	}

@@ -28,6 +28,7 @@ var errUsage = errors.New(`usage: pebble [flags] COMMAND
 func main() {
 	var cfg replicated.Config
 	cfg.RegisterFlags(flag.CommandLine)
+	cfg.RegisterTLSFlags(flag.CommandLine)
 	flag.StringVar(&cfg.ListenAddr, "listen", "", "local `host:port`, if it differs from -addr")
 	flag.StringVar(&cfg.MetricsAddr, "metrics", "", "`host:port` for Prometheus")
 	flag.Int64Var(&cfg.LogBytes, "log-bytes", 0, "size of the log at which Pebble flushes (default 128 MiB)")
@@ -47,7 +48,7 @@ func run(cfg replicated.Config) error {
 	if strings.Contains(flag.Arg(3), separator) {
 		return errors.New("the value is not UTF-8")
 	}
-	db, err := replicated.NewClient(cfg.Metasrv)
+	db, err := cfg.NewClient()
 	if err != nil {
 		return err
 	}

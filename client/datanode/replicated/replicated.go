@@ -55,9 +55,11 @@ type Config struct {
 	// Listener replaces the TCP listener. Run closes it.
 	Listener net.Listener
 	// ServerOptions and DialOptions apply to the connections of frontends and other datanodes.
-	// Without credentials in them, everybody who reaches the port can read and write.
 	ServerOptions []grpc.ServerOption
 	DialOptions   []grpc.DialOption
+	// TLS secures all connections. Without it or credentials in the options above, everybody who
+	// reaches the port can read and write.
+	TLS TLSConfig
 	// SnapshotBytes is how much the log grows between snapshots, at least. The default is 4 MiB. It
 	// also grows by the size of the last snapshot.
 	SnapshotBytes int64

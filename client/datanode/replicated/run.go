@@ -38,6 +38,9 @@ func runDatanode(ctx context.Context, cfg Config, p program) (err error) {
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
+	if err := cfg.secureDatanode(); err != nil {
+		return err
+	}
 	if cfg.Listener == nil {
 		if cfg.Listener, err = new(net.ListenConfig).Listen(ctx, "tcp", cmp.Or(cfg.ListenAddr, cfg.Addr)); err != nil {
 			return err
