@@ -291,6 +291,15 @@ broken-datanodes: build
 	  $(BIN)/chaos $(BINARIES) -tsdb $(BIN)/tsdb-broken -broken "$$fence" "$${faults[@]}" -seed $(or $(FIRST),0) $(CHAOS_TIME)
 	done
 
+# In a private mount namespace, the disks of the datanodes are unmounted even if the test is killed.
+.PHONY: kit-history
+kit-history: pebble ## Check histories of examples/pebble under faults and power cuts, for DURATION from SEED (ONLY='power cut')
+	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv
+	private='unshare --mount --propagation private'
+	$$private true 2> /dev/null || private=
+	$(GO) test -count=1 -v -timeout 0 -exec "$$private" ./internal/kithistory -run '^TestKitHistory$$' \
+	  -metasrv $(BIN)/metasrv -program $(BIN)/pebble -duration $(DURATION) -only '$(ONLY)'
+
 .PHONY: conformance
 conformance: programs ## Run metactl check datanode on examples/kv and examples/tsdb
 	@$(BIN)/metactl check datanode -- $(BIN)/kv -id {id} -addr {addr} -dir {dir} -metasrv {metasrv} serve | sed 's/^/kv    /' & kv=$$!

@@ -1,0 +1,112 @@
+package kithistory
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"math/rand/v2"
+	"time"
+
+	"github.com/metasrv/metasrv/client/datanode/replicated"
+	"github.com/metasrv/metasrv/internal/kitcluster"
+	"github.com/metasrv/metasrv/internal/loadgen"
+)
+
+const (
+	// Clients compete for a few hot keys, with all kinds of operations.
+	hotClients, hotKeys = 12, 8
+	// Cold keys have large values, so that engines flush and logs are compacted. They are read
+	// before each put, so that no put hides a lost write.
+	coldClients, coldKeys, coldValueBytes = 2, 400, 32 << 10
+
+	maxPause = 30 * time.Millisecond
+	// maxRecordedBytes is the longest value that the history has in full.
+	maxRecordedBytes = 32
+)
+
+// frontend is a client with its own connections and routes.
+type frontend struct {
+	id      int
+	db      *replicated.Client
+	history *history
+	random  *rand.Rand
+}
+
+// run sends requests until ctx is done.
+func (f *frontend) run(ctx context.Context) {
+	for n := 0; loadgen.Sleep(ctx, time.Duration(f.random.Int64N(int64(maxPause)))); n++ {
+		if unique := fmt.Sprint(f.id, "-", n); f.id < hotClients {
+			f.useHotKey(ctx, unique)
+		} else {
+			f.useColdKey(ctx, unique)
+		}
+	}
+}
+
+func (f *frontend) useHotKey(ctx context.Context, unique string) {
+	// Some clients give up early, and others retry through a whole failover.
+	ctx, cancel := context.WithTimeout(ctx, 300*time.Millisecond<<(f.id%6))
+	defer cancel()
+	key := f.history.keyOf(f.random.IntN(hotKeys))
+	switch draw := f.random.IntN(10); {
+	case draw < 1:
+		f.write(ctx, key, operation{kind: remove})
+	case draw < 3:
+		f.write(ctx, key, operation{kind: put, value: unique})
+	case draw < 6 && *withCompareAndSet:
+		if old, err := f.read(ctx, key); err == nil {
+			f.write(ctx, key, operation{kind: compareAndSet, old: old, value: unique})
+		}
+	default:
+		f.read(ctx, key)
+	}
+}
+
+func (f *frontend) useColdKey(ctx context.Context, unique string) {
+	key, value := f.history.keyOf(hotKeys+f.random.IntN(coldKeys)), []byte(unique)
+	for len(value) < coldValueBytes {
+		value = append(value, byte(f.random.Uint32()))
+	}
+	if _, err := f.read(ctx, key); err == nil {
+		f.write(ctx, key, operation{kind: put, value: string(value)})
+	}
+}
+
+func (f *frontend) read(ctx context.Context, key string) (string, error) {
+	began := f.history.tick()
+	value, err := f.db.Read(ctx, kitcluster.Table, key, nil)
+	if result := outcomeOf(err); result != unknown {
+		f.history.record(f.id, key, began, operation{kind: get, value: shorten(string(value)), outcome: result})
+	}
+	return string(value), err
+}
+
+func (f *frontend) write(ctx context.Context, key string, op operation) {
+	request := op.value
+	if op.kind == compareAndSet {
+		request = "\xff" + op.old + "\xff" + op.value
+	}
+	began := f.history.tick()
+	_, err := f.db.Write(ctx, kitcluster.Table, key, []byte(request))
+	op.value, op.outcome = shorten(op.value), outcomeOf(err)
+	f.history.record(f.id, key, began, op)
+}
+
+func outcomeOf(err error) outcome {
+	switch {
+	case err == nil:
+		return succeeded
+	case errors.Is(err, replicated.ErrRefused):
+		return refused
+	}
+	return unknown
+}
+
+// shorten replaces a large value by its checksum.
+func shorten(value string) string {
+	if len(value) <= maxRecordedBytes {
+		return value
+	}
+	return fmt.Sprintf("%d bytes with CRC %08x", len(value), crc32.ChecksumIEEE([]byte(value)))
+}

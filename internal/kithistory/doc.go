@@ -1,0 +1,11 @@
+// Package kithistory checks that a database on package replicated is linearizable under faults. It
+// runs real processes, and has only tests. make kit-history runs them on examples/pebble.
+//
+// The datanode has the command line of examples/kv. A write puts its value, and an empty value
+// deletes the key. "\xff"+old+"\xff"+new is a compare-and-set, which is refused on a mismatch.
+//
+// Each datanode has its own ext4 image. A power cut shuts that file system down without a flush, as
+// xfstests does, so all files lose the data that was not synced. That needs root. It doesn't tear
+// sectors, and it may miss a missing sync of a folder, because a sync of any file can commit the
+// whole journal of ext4.
+package kithistory

@@ -1,0 +1,149 @@
+package kithistory
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/metasrv/metasrv/internal/kitcluster"
+	"github.com/metasrv/metasrv/internal/seed"
+)
+
+var (
+	metasrvProgram    = flag.String("metasrv", "metasrv", "the server")
+	datanodeProgram   = flag.String("program", "", "the datanode")
+	withCompareAndSet = flag.Bool("compare-and-set", true, "whether the datanode has compare-and-set, which examples/kv lacks")
+	duration          = flag.Duration("duration", time.Minute, "how long faults are injected; the run goes on until each has occurred")
+	only              = flag.String("only", "", "inject only the faults whose names contain this text")
+)
+
+// writesBetweenFaults is the progress that the cluster must make after each fault.
+const writesBetweenFaults = 200
+
+// run is a cluster under load and faults.
+type run struct {
+	*kitcluster.Cluster
+	t       *testing.T
+	random  *rand.Rand
+	history *history
+	// disks is nil if the machine can't mount them.
+	disks []*disk
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestKitHistory(t *testing.T) {
+	if *datanodeProgram == "" {
+		t.Skip("make kit-history runs it")
+	}
+	r := &run{t: t, random: rand.New(rand.NewPCG(seed.ForSingleRun(t), 0)), history: newHistory()}
+	r.startCluster()
+	defer r.history.check(t, r.Dir) // also if the cluster doesn't recover
+	stopClients := r.startClients()
+	defer stopClients()
+
+	r.injectFaults()
+	must(t, r.AwaitInSync(t.Context()))
+	stopClients()
+	reader := &frontend{db: r.Client, history: r.history}
+	for _, key := range r.history.keys() {
+		_, err := reader.read(t.Context(), key)
+		must(t, err)
+	}
+	must(t, r.CheckRunning())
+}
+
+func (r *run) startCluster() {
+	dir, err := os.MkdirTemp("", "kit-history-")
+	must(r.t, err)
+	r.t.Cleanup(func() {
+		if r.t.Failed() {
+			r.t.Logf("the logs and disks are in %s", dir)
+			return
+		}
+		must(r.t, os.RemoveAll(dir))
+	})
+	cfg := kitcluster.Config{
+		Metasrv: *metasrvProgram, Datanode: *datanodeProgram, Dir: dir, Regions: 2, Timeout: 2 * time.Minute,
+		MetasrvFlags: []string{"--region-lease", lease.String(), "--suspect-after", lease.String(), "--heartbeat-interval", "250ms", "--log-level", "info"},
+	}
+	if canCutPower(r.t, dir) {
+		for node := range kitcluster.Size {
+			d, err := newDisk(r.t, cfg.NodeDir(node))
+			must(r.t, err)
+			r.disks = append(r.disks, d)
+		}
+	}
+	r.Cluster, err = kitcluster.Start(r.t.Context(), cfg)
+	must(r.t, err)
+	r.t.Cleanup(r.Close)
+}
+
+func (r *run) startClients() (stop func()) {
+	ctx, cancel := context.WithCancel(r.t.Context())
+	var clients sync.WaitGroup
+	for id := range hotClients + coldClients {
+		db, err := r.NewClient()
+		must(r.t, err)
+		f := &frontend{id: id, db: db, history: r.history, random: rand.New(rand.NewPCG(r.random.Uint64(), 0))}
+		clients.Go(func() {
+			defer db.Close()
+			f.run(ctx)
+		})
+	}
+	return func() {
+		cancel()
+		clients.Wait()
+	}
+}
+
+// injectFaults injects each fault once, and then shuffled rounds until the time is up.
+func (r *run) injectFaults() {
+	faults := slices.DeleteFunc(r.faults(), func(f fault) bool { return !strings.Contains(f.name, *only) })
+	if len(faults) == 0 {
+		r.t.Fatalf("-only: no fault has %q in its name", *only)
+	}
+	began := time.Now()
+	r.awaitProgress()
+	for n := 0; n < len(faults) || time.Since(began) < *duration; n++ {
+		if n > 0 && n%len(faults) == 0 {
+			r.random.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
+		}
+		next, node := faults[n%len(faults)], r.chooseNode()
+		r.t.Logf("%s %s (datanode %d)", time.Now().Format("15:04:05.000"), next.name, node+1)
+		next.inject(node)
+		r.awaitProgress()
+	}
+}
+
+// chooseNode returns the leader of the first region in two of three cases, and else a follower.
+func (r *run) chooseNode() int {
+	if r.random.IntN(2) == 0 {
+		return r.random.IntN(kitcluster.Size)
+	}
+	leader, err := r.Leader(r.t.Context())
+	must(r.t, err)
+	return leader
+}
+
+func (r *run) awaitProgress() {
+	before := r.history.acknowledgedWrites.Load()
+	must(r.t, r.Await(r.t.Context(), func(context.Context) error {
+		if writes := r.history.acknowledgedWrites.Load() - before; writes < writesBetweenFaults {
+			return fmt.Errorf("only %d writes were acknowledged since the last fault", writes)
+		}
+		return nil
+	}))
+}
