@@ -87,6 +87,8 @@ func TestSameSeesEveryField(t *testing.T) {
 		switch {
 		case field.Name() == "rcus", field.Name() == "wcus", field.Name() == "ccus":
 			continue // counted separately
+		case field.Name() == "damage":
+			continue // only in unlisted_stats, which each heartbeat repeats
 		case field.IsMap():
 			changed.Attrs = map[string]string{"a": "b"}
 		case field.IsList():

@@ -62,9 +62,9 @@ func (m *Manager) addLearner(ctx context.Context, i *metasrvpb.AddLearner) error
 		if err := m.cfg.Store.LastDiskError(); err != nil || old.ID == id && old.Damage == nil {
 			return err
 		}
-		if old.ID == id && (g.verified.Load() || g.followedEpoch != 0) {
-			// This process has created or filled the learner. The region leader may be adding it to
-			// the in-sync set, so it must not become empty. metasrv adds another learner.
+		if old.ID == id && (g.followedEpoch != 0 || g.replaced == id) {
+			// A filled learner must not become empty, because its leader may be adding it to the
+			// in-sync set. Any other gets one more attempt. metasrv then adds another learner.
 			return old.Damage
 		}
 		if old.ID != 0 {
@@ -76,6 +76,7 @@ func (m *Manager) addLearner(ctx context.Context, i *metasrvpb.AddLearner) error
 			if err := g.drop(ctx, old, "it can't be read, and a learner replaces it"); err != nil {
 				return err
 			}
+			g.replaced = old.ID
 		}
 		return g.create(ctx, id, i.GetConfig(), i.GetTable())
 	})

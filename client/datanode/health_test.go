@@ -119,13 +119,28 @@ func TestDamagedLeaderAcknowledgesNothing(t *testing.T) {
 			})
 		}
 		w.want("write", write(), nil)
-		if write() == nil || write() == nil || w.read() == nil || w.tryPromote(configWith(3, 3)) == nil || len(w.m.leaderships()) > 0 {
+		if write() == nil || w.read() == nil || w.tryPromote(configWith(3, 3)) == nil || len(w.m.leaderships()) > 0 {
 			w.t.Error("the damaged replica still serves")
 		}
 		w.wantDamage("away", 1)
 		w.want("drop", w.m.drop(ctx, &metasrvpb.DropRegion{RegionId: testRegion, ReplicaId: 1, LeaderEpoch: 3}), nil)
 		if r.released.Load() != 1 {
 			w.t.Error("the replica was not dropped")
+		}
+	})
+}
+
+func TestFilledLearnerIsNotEmptied(t *testing.T) {
+	simulate(t, func(w *world) {
+		n, stop := w.openFragile(w.t.TempDir(), func(*fragileReplica) error { return nil })
+		defer stop()
+		w.want("creation", w.addLearner(), nil)
+		_, err := n.Follow(w.t.Context(), routeIn(1), func(r *fragileReplica) (int, error) {
+			r.ReportDamage(errAway)
+			return 0, nil
+		})
+		if err == nil || w.addLearner() == nil {
+			w.t.Error("the damaged learner has responded to its leader, or was emptied")
 		}
 	})
 }
@@ -139,8 +154,9 @@ func TestDamageWhileOpening(t *testing.T) {
 		})
 		w.want("creation", w.addLearner(), nil)
 		w.wantDamage("away", 0)
+		w.want("second attempt", w.addLearner(), nil)
 		if w.addLearner() == nil {
-			w.t.Error("the damaged learner was emptied")
+			w.t.Error("the damaged learner got a third attempt")
 		}
 		stop()
 		if n.store.get(testRegion).replica.released.Load() != 1 {

@@ -48,9 +48,8 @@ type ReplicaInfo struct {
 	// Units is for load that the results of Write, Read and Follow don't count, such as CPU time.
 	Units *client.ReplicaCounter
 	// ReportDamage says that the replica's data can't be trusted. Until the process ends, the
-	// replica then neither leads nor serves, and metasrv rebuilds it from another one. It still
-	// gets calls of LogEnd, and of Drop or Close. If the damage is permanent, the next open must
-	// fail.
+	// replica neither leads nor serves, and metasrv rebuilds it from another one. It still gets
+	// calls of LogEnd, and of Drop or Close. If the damage is permanent, the next open must fail.
 	//
 	// ReportDamage doesn't block, and may be called at any time, under any lock. The first err
 	// counts.

@@ -22,6 +22,8 @@ type region struct {
 	forgotten bool
 	// followedEpoch is the last epoch in which this process has followed. storage guards it.
 	followedEpoch uint64
+	// replaced is the last damaged replica that AddLearner has deleted. storage guards it.
+	replaced metasrv.ReplicaID
 	// acknowledged is the last entry that a leader may have acknowledged before its damage, or nil.
 	acknowledged atomic.Pointer[Position]
 	// verified is false while the log may be from an old disk image. requestedFork is the epoch of
