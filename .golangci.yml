@@ -316,6 +316,7 @@ linters:
             - github.com/metasrv/metasrv/config
             - github.com/metasrv/metasrv/heartbeat
             - github.com/metasrv/metasrv/internal/nodehealth
+            - github.com/metasrv/metasrv/internal/statehash
             - github.com/metasrv/metasrv/internal/stops
             - github.com/metasrv/metasrv/internal/timers
             - github.com/metasrv/metasrv/internal/watermark
@@ -332,6 +333,7 @@ linters:
             - github.com/metasrv/metasrv/proto/metasrv
             - github.com/metasrv/metasrv/heartbeat
             - github.com/metasrv/metasrv/internal/nodehealth
+            - github.com/metasrv/metasrv/internal/statehash
           deny: *own
         store:
           list-mode: lax
@@ -492,6 +494,7 @@ linters:
             - github.com/metasrv/metasrv/client
             - github.com/metasrv/metasrv/cmd/internal/cli
             - github.com/metasrv/metasrv/cmd/metactl/internal/output
+            - github.com/metasrv/metasrv/cmd/metactl/internal/verify
             - github.com/metasrv/metasrv/internal/tokentext
             - github.com/metasrv/metasrv/internal/bench
             - github.com/metasrv/metasrv/internal/conformance

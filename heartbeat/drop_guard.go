@@ -62,6 +62,7 @@ func (g dropGuard) dropUnnamed(
 
 // recordUnlisted replaces the node's unlisted replicas. ns.mu is held.
 func (ns *nodeState) recordUnlisted(stats []*metasrvpb.RegionStat) {
+	ns.recordDamage(stats)
 	before := ns.unlisted
 	ns.unlisted = nil
 	for _, s := range stats {

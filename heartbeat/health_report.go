@@ -1,8 +1,13 @@
 package heartbeat
 
 import (
+	"cmp"
+	"context"
+	"fmt"
+
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/nodehealth"
+	"github.com/metasrv/metasrv/internal/statehash"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -36,4 +41,52 @@ func (s *Session) isBeingReplaced(c *metasrvpb.InSyncChange) bool {
 	defer ns.mu.Unlock()
 	_, withheld := ns.withheld[leader.Region]
 	return withheld
+}
+
+// maxHashes is the number of hashes that count in one heartbeat.
+const maxHashes = 1000
+
+// Hashes returns the hashes that replicas have reported in this term.
+func (t *Tracker) Hashes() *statehash.Registry { return &t.hashes }
+
+// LacksHashes reports whether the heartbeats of a node show that it doesn't know StartHash.
+func (t *Tracker) LacksHashes(node metasrv.NodeID) (lacks bool) {
+	t.nodes.update(node, func(ns *nodeState) { lacks = ns.lacksHashes })
+	return lacks
+}
+
+// StartHash sends a StartHash to the node of a region leader, and returns the number of the entry.
+func (t *Tracker) StartHash(ctx context.Context, node metasrv.NodeID, region metasrv.RegionID) (uint64, error) {
+	switch result := t.hashStarts.Call(ctx, node, region, func() { t.wakeStream(node) }); {
+	case result == nil:
+		return 0, fmt.Errorf("node %d, which leads it, has not responded", node)
+	case result.Error != "" || result.LogSequence == 0:
+		return 0, fmt.Errorf("node %d can't start the hash: %s", node, cmp.Or(nodehealth.Printable(result.Error), "it names no log entry"))
+	default:
+		return result.LogSequence, nil
+	}
+}
+
+// recordHashes stores a hash report. It ignores replicas that the node doesn't list.
+func (s *Session) recordHashes(b heartbeatSummary, report *metasrvpb.HashReport) {
+	if b.duplicate {
+		return
+	}
+	for _, started := range report.GetStarted() {
+		s.cfg.Tracker.hashStarts.Finish(s.NodeID(), started)
+	}
+	ns, finished, hashes := s.stream.node, report.GetFinished(), map[metasrv.RegionID]statehash.Hash{}
+	ns.mu.Lock()
+	ns.lacksHashes = report == nil
+	for _, h := range finished[:min(len(finished), maxHashes)] {
+		region, hash := metasrv.RegionID(h.RegionId), statehash.Hash{Replica: metasrv.ReplicaID(h.ReplicaId), Seq: h.LogSequence, Sum: h.Sum}
+		if h.Error != "" {
+			hash.Failure = new(nodehealth.Printable(h.Error))
+		}
+		if _, listed := ns.reports.search(region, hash.Replica); listed && hash.Seq != 0 {
+			hashes[region] = hash
+		}
+	}
+	ns.mu.Unlock()
+	s.cfg.Tracker.hashes.Record(hashes, b.arrived)
 }

@@ -39,11 +39,7 @@ func (t *Tracker) SampleKeys(node metasrv.NodeID, region metasrv.RegionID, colum
 	request := &metasrvpb.SampleKeys{RegionId: uint64(region), Columns: columns, DurationMs: uint64(watch.Milliseconds()), Limit: keysPerSample}
 	result, isNew := t.keySamples.poll(node, request, now)
 	if isNew {
-		t.nodes.update(node, func(ns *nodeState) {
-			if ns.stream != nil {
-				ns.stream.signal()
-			}
-		})
+		t.wakeStream(node)
 	}
 	return result
 }
@@ -104,17 +100,18 @@ func (k *keySamples) record(s *stream, samples []*metasrvpb.KeySample) {
 	}
 }
 
-// pushSampleRequests returns an extra response with the new requests for key samples, or nil.
+// pushSampleRequests returns an extra response with new requests for samples and hashes, or nil.
 func (s *Session) pushSampleRequests() *metasrvpb.HeartbeatResponse {
 	if !s.usesRegionLeases() || s.lastBeat.sequence == 0 {
 		return nil
 	}
 	requests := s.cfg.Tracker.keySamples.takeRequests(s.stream)
-	if len(requests) == 0 {
+	starts := s.cfg.Tracker.hashStarts.Take(s.NodeID())
+	if len(requests)+len(starts) == 0 {
 		return nil
 	}
 	s.stream.signal() // Push may have more to send
 	resp := s.HeaderOnlyResponse()
-	resp.SampleKeys = requests
+	resp.SampleKeys, resp.StartHashes = requests, starts
 	return resp
 }

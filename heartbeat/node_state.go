@@ -35,6 +35,10 @@ type nodeState struct {
 	heldDrops map[metasrv.TableID]*heldDrops
 	clock     clockOffset
 	disk      diskHistory
+	// damaged has the unlisted replicas with a RegionStat.damage.
+	damaged map[metasrv.ReplicaID]DamagedReplica
+	// lacksHashes is true if the last heartbeat had no HashReport.
+	lacksHashes bool
 
 	arrivals  arrivalTimes
 	load      nodeLoad

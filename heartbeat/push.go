@@ -3,6 +3,7 @@ package heartbeat
 import (
 	"context"
 
+	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -14,6 +15,15 @@ func (s *Session) Wake() <-chan struct{} {
 		return nil
 	}
 	return s.stream.wake
+}
+
+// wakeStream has Push called for a node, if it is connected.
+func (t *Tracker) wakeStream(node metasrv.NodeID) {
+	t.nodes.update(node, func(ns *nodeState) {
+		if ns.stream != nil {
+			ns.stream.signal()
+		}
+	})
 }
 
 // HeaderOnlyResponse returns an extra response to the last heartbeat, without a lease or

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/nodehealth"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // replicaMonitor lists the replicas that are missing on their nodes, or that don't lead as
@@ -42,7 +44,8 @@ func (m *replicaMonitor) listAbsent(unopened bool) []NodeAbsence {
 					continue // the node has the replica, or its current process has not reported yet
 				}
 				lasts := m.absenceDuration(a, ns.arrivals.lastBeat)
-				if a.Lost || a.SetBack || lasts >= lease || unopened && m.isUnopened(ns, a) {
+				_, damaged := ns.damaged[a.Replica]
+				if a.Lost || a.SetBack || damaged || lasts >= lease || unopened && m.isUnopened(ns, a) {
 					found = append(found, NodeAbsence{Node: id, Absence: a.Absence, Since: a.since, For: lasts})
 				}
 			}
@@ -57,6 +60,42 @@ func (m *replicaMonitor) listAbsent(unopened bool) []NodeAbsence {
 func (m *replicaMonitor) isUnopened(ns *nodeState, a absentReplica) bool {
 	_, failed := ns.failures.instructions[a.Replica]
 	return failed || !a.since.After(ns.inventory.listedAt) || m.pauses.elapsedWithLag(a.since, ns.arrivals.lastBeat) >= m.cfg.lease()
+}
+
+// DamagedReplica is a replica whose node can't read or trust its data.
+type DamagedReplica struct {
+	Node   metasrv.NodeID
+	Region metasrv.RegionID
+	Cause  string
+}
+
+// recordDamage replaces the node's damaged replicas. ns.mu is held.
+func (ns *nodeState) recordDamage(unlisted []*metasrvpb.RegionStat) {
+	ns.damaged = nil
+	for _, s := range unlisted {
+		if s.GetDamage() == "" {
+			continue
+		}
+		if ns.damaged == nil {
+			ns.damaged = map[metasrv.ReplicaID]DamagedReplica{}
+		}
+		ns.damaged[metasrv.ReplicaID(s.ReplicaId)] = DamagedReplica{Region: metasrv.RegionID(s.RegionId), Cause: nodehealth.Printable(s.Damage)}
+	}
+}
+
+// DamagedReplicas returns the damaged replicas in the last reports of all nodes. Some may have left
+// their regions.
+func (t *Tracker) DamagedReplicas() map[metasrv.ReplicaID]DamagedReplica {
+	found := map[metasrv.ReplicaID]DamagedReplica{}
+	for node, ns := range t.nodes.all {
+		ns.mu.Lock()
+		for id, d := range ns.damaged {
+			d.Node = node
+			found[id] = d
+		}
+		ns.mu.Unlock()
+	}
+	return found
 }
 
 // PendingHandovers implements [Tracker.PendingHandovers].

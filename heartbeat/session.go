@@ -120,6 +120,7 @@ func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatReques
 	s.lastBeat = b
 	s.recordProtocolError(req, b)
 	s.recordHealth(b, req.GetHealth())
+	s.recordHashes(b, req.GetHashes())
 	if b.droppedStat != "" {
 		s.cfg.Tracker.warnings.warn(s.log, "node reported implausible stats, which were dropped", slog.String("example", b.droppedStat))
 	}

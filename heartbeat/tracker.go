@@ -5,6 +5,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/nodehealth"
+	"github.com/metasrv/metasrv/internal/statehash"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -38,6 +39,8 @@ type Tracker struct {
 	registrar   registrar
 	copyLimits  copyLimitStore
 	keySamples  keySamples
+	hashes      statehash.Registry
+	hashStarts  statehash.Starts
 	warnings    warningSummary
 }
 
@@ -236,9 +239,9 @@ func (t *Tracker) HasReplica(node metasrv.NodeID, region metasrv.RegionID, repli
 // Anomalies returns the counts of irregular heartbeats, summed over all nodes.
 func (t *Tracker) Anomalies() Anomalies { return t.reports.Anomalies() }
 
-// MissingReplicas returns the leaders and in-sync replicas that are missing from their nodes. Lost
-// and rolled-back replicas are included immediately, and others after one lease duration. Nodes
-// that have sent no heartbeat in this term are skipped.
+// MissingReplicas returns the leaders and in-sync replicas that are missing from their nodes. Lost,
+// damaged and rolled-back replicas are included immediately, and others after one lease duration.
+// Nodes that have sent no heartbeat in this term are skipped.
 func (t *Tracker) MissingReplicas() []NodeAbsence { return t.replicas.MissingReplicas() }
 
 // MissingOrUnopenedReplicas is like Tracker.MissingReplicas, but also includes replicas that a node

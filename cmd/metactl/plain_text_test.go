@@ -150,7 +150,7 @@ var commandLines = map[string][]string{
 	"catalog list": {}, "catalog get": {"c"}, "schema list": {}, "schema get": {"s"},
 	"table alter": {"t", "--set", "a=b"},
 	"table list":  {}, "table get": {"t"}, "table route": {"t"}, "table load": {"t"}, "table drop": {"t", "--yes"}, "table set-replicas": {"t", "3"},
-	"region recover": {"1024/0"}, "table undrop": {"t"}, "table purge": {"t", "--yes"},
+	"region recover": {"1024/0"}, "region verify": {"1024/0", "--wait", "0"}, "table undrop": {"t"}, "table purge": {"t", "--yes"},
 	"kv get": {"k"}, "kv put": {"k", "v"}, "kv del": {"k", "--prev-kv"}, "kv txn": {}, "kv watch": nil,
 	"lock list": {}, "lock break": {textPlaceholder}, "election list": {}, "group list": {}, "group elect": {"g", "1"},
 	"bench put": nil, "bench txn": nil, "bench range": nil, "bench watch": nil, "bench route": nil, "bench create-table": nil, "bench heartbeat": nil,
@@ -194,7 +194,7 @@ func onTerminal(t *testing.T, s *anyServer, path string, args []string) string {
 	if i := slices.Index(args, textPlaceholder); i >= 0 {
 		args[i] = s.text
 	}
-	mayFail := s.fails || slices.Contains([]string{"hash", "status", "region recover"}, path) // their responses name problems
+	mayFail := s.fails || slices.Contains([]string{"hash", "status", "region recover", "region verify"}, path) // their responses name problems
 	if code := a.run(t.Context(), args, func(string) string { return "" }); code == exitUsage || code != 0 && !mayFail {
 		t.Errorf("metactl %s ends with %d:\n%s", path, code, out.String())
 	}

@@ -1,14 +1,17 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/verify"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -48,7 +51,8 @@ func (a *app) regionCommand() *cobra.Command {
 	list.Flags().Uint64Var(&req.NodeId, "node", 0, "`ID` only regions with a replica on this node")
 	list.Flags().BoolVar(&req.OnlyProblems, "problem", false, "only regions with a problem, and what it is")
 	cmd := commandGroup("region", "Regions, the parts of tables", list, a.regionGetCommand(), a.regionLoadCommand(), a.regionExplainCommand(), a.regionMigrateCommand(), a.regionTransferLeaderCommand(),
-		a.regionAddReplicaCommand(), a.regionRemoveReplicaCommand(), a.regionSplitCommand(), a.regionMergeCommand(), a.regionRecoverCommand())
+		a.regionAddReplicaCommand(), a.regionRemoveReplicaCommand(), a.regionSplitCommand(), a.regionMergeCommand(), a.regionRecoverCommand(),
+		a.regionVerifyCommand())
 	cmd.Aliases = []string{"regions"}
 	a.completeNodeFlags(cmd)
 	return cmd
@@ -149,4 +153,70 @@ func replicaText(r *metasrvpb.Replica) string {
 		return nodeText(r.Peer) + " lost"
 	}
 	return nodeText(r.Peer)
+}
+
+// maxVerifiedRegions is the number of regions that VerifyRegions accepts.
+const maxVerifiedRegions = 256
+
+func (a *app) regionVerifyCommand() *cobra.Command {
+	table, run := "", verify.Run{}
+	cmd := &cobra.Command{
+		Use:   "verify [REGION...]",
+		Short: "Compare the states of the replicas of regions",
+		Long: `Makes all replicas of each region hash their states at the same log entry, and compares the hashes. That reads all their
+data, while writes go on. The storage engine must offer a hash.
+
+The exit code is 1 if replicas differ, or if not all were compared. "metactl status" names a replica that differs until it is rebuilt.`,
+		Example: "  metactl region verify 1024/0\n  metactl region verify --table cpu", ValidArgsFunction: a.completeRegions,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case (table != "") == (len(args) > 0):
+				return usagef("either name regions, or select them with --table")
+			case run.Parallel < 1 || run.Parallel > maxVerifiedRegions:
+				return usagef("--parallel must be from 1 to %d", maxVerifiedRegions)
+			case run.Wait < 0:
+				return usagef("--wait must not be negative")
+			}
+			return a.verifyRegions(cmd.Context(), run, table, args)
+		},
+	}
+	cmd.Flags().StringVar(&table, "table", "", "`NAME` the regions of this table")
+	cmd.Flags().IntVar(&run.Parallel, "parallel", 16, "`N` regions are hashed at a time")
+	cmd.Flags().DurationVar(&run.Wait, "wait", 30*time.Minute, "`DURATION` to wait for the hashes of a region")
+	return cmd
+}
+
+// verifyRegions verifies the regions of table, or those in args.
+func (a *app) verifyRegions(ctx context.Context, run verify.Run, table string, args []string) error {
+	ids, err := parseRegionIDs(args)
+	var name metasrv.TableName
+	if table != "" {
+		name, err = a.parseTableArg(table)
+	}
+	if err != nil {
+		return err
+	}
+	return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
+		if table != "" {
+			if ids, err = a.regionIDs(ctx, c, &metasrvpb.ListRegionsRequest{TableName: tableNameToProto(name)}); err != nil {
+				return err
+			}
+		}
+		run.Cluster, run.Timeout = c.Cluster(), a.timeout
+		all, err := run.Regions(ctx, ids)
+		if err != nil && len(all.Regions) == 0 {
+			return err
+		}
+		return cmp.Or(a.printResponse(all, func(w *output.Printer) { verify.Print(w, all.Regions) }), err, verify.Err(all.Regions))
+	})
+}
+
+func parseRegionIDs(args []string) (ids []uint64, err error) {
+	ids = make([]uint64, len(args))
+	for i, arg := range args {
+		if ids[i], err = parseRegionID(arg); err != nil {
+			return nil, err
+		}
+	}
+	return ids, nil
 }

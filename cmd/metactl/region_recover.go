@@ -41,12 +41,9 @@ First make sure that the missing datanodes have stopped: a node that is only cut
 			if selects := table != "" || filter.NodeId != 0; selects == (len(args) > 0) {
 				return usagef("either name regions, or select them with --table or --node")
 			}
-			for _, arg := range args {
-				id, err := parseRegionID(arg)
-				if err != nil {
-					return err
-				}
-				req.RegionIds = append(req.RegionIds, id)
+			var err error
+			if req.RegionIds, err = parseRegionIDs(args); err != nil {
+				return err
 			}
 			if cmd.Flags().Changed("table") {
 				name, err := a.parseTableArg(table)
@@ -59,7 +56,7 @@ First make sure that the missing datanodes have stopped: a node that is only cut
 				a.timeout = max(a.timeout, recoveryTimeout)
 			}
 			all := &metasrvpb.RecoverRegionsResponse{}
-			err := a.withClient(cmd.Context(), func(ctx context.Context, c *client.Client) (err error) {
+			err = a.withClient(cmd.Context(), func(ctx context.Context, c *client.Client) (err error) {
 				if cmd.Flags().Changed("node") {
 					err = a.checkNodeExists(ctx, c, filter.NodeId)
 				}

@@ -26,6 +26,15 @@ func exampleProblems() map[string][]health.Problem {
 	founders := health.JoinWait{Reason: "all initial members of the new cluster: m3 at 10.0.0.3:3003 does not respond", MemberSilent: true}
 	add := health.JoinWait{Reason: "a cluster to add it as member m4", Command: "metactl member add m4 --raft-addr 10.0.0.4:3003"}
 	all := map[string][]health.Problem{
+		"ReplicasDamaged": {
+			health.ReplicasDamaged([]health.Damage{{Node: 1, Region: 1024 << 32, Cause: "wrong checksum"}}, true),
+			health.ReplicasDamaged(slices.Repeat([]health.Damage{{Node: 1, Region: 1024 << 32, Cause: "wrong checksum"}}, 1000), false),
+		},
+		"LastCopiesDamaged": {health.LastCopiesDamaged([]health.Damage{{Node: 1, Region: 1024 << 32, Cause: "wrong checksum"}})},
+		"ReplicasDiffer": {
+			health.ReplicasDiffer([]health.Difference{{Region: 1024 << 32, Nodes: []metasrv.NodeID{1}, HasMajority: true}}, true),
+			health.ReplicasDiffer([]health.Difference{{Region: 1024 << 32, Nodes: []metasrv.NodeID{1, 2}}}, false),
+		},
 		"CannotServe": {
 			health.CannotServe(nodehealth.Finding{Party: nodehealth.Party{Node: 1}, Cause: nodehealth.Unreachable, Suspect: true}, nil, false),
 			health.CannotServe(nodehealth.Finding{Party: nodehealth.Party{Node: 1}, Cause: nodehealth.StorageHangs}, nil, false),

@@ -80,7 +80,7 @@ func (f frontendReports) silentLinks() (links []Link) {
 
 // RecordFrontend stores the report of a frontend.
 func (g *Registry) RecordFrontend(req *metasrvpb.ReportFailuresRequest, now time.Time) {
-	name := printable(req.GetFrontend())
+	name := Printable(req.GetFrontend())
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, p := range head(req.GetUnreachablePeers()) {
@@ -90,7 +90,7 @@ func (g *Registry) RecordFrontend(req *metasrvpb.ReportFailuresRequest, now time
 	for _, r := range head(req.GetFailingRegions()) {
 		region, since := metasrv.RegionID(r.GetRegionId()), now.Add(-millis(r.GetDurationMs()))
 		if now.Sub(since) >= regionFailureTime {
-			failing := FailingRegion{name, region, metasrv.NodeID(r.GetNodeId()), cmp.Or(printable(r.GetError()), "no response"), since}
+			failing := FailingRegion{name, region, metasrv.NodeID(r.GetNodeId()), cmp.Or(Printable(r.GetError()), "no response"), since}
 			g.frontends.regions.put(entryKey{name, r.GetRegionId()}, entry[FailingRegion]{failing, since, now})
 		}
 		for _, id := range head(r.GetDisconnectedNodeIds()) {

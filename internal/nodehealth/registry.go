@@ -83,7 +83,7 @@ func sanitize(node metasrv.NodeID, r *metasrvpb.HealthReport) *metasrvpb.HealthR
 	for _, f := range head(r.GetStorageFaults()) {
 		if (f.GetRegionId() == 0) == (f.GetReplicaId() == 0) {
 			clean.StorageFaults = append(clean.StorageFaults, &metasrvpb.StorageFault{
-				Kind: f.GetKind(), RegionId: f.GetRegionId(), ReplicaId: f.GetReplicaId(), DurationMs: f.GetDurationMs(), Error: printable(f.GetError()),
+				Kind: f.GetKind(), RegionId: f.GetRegionId(), ReplicaId: f.GetReplicaId(), DurationMs: f.GetDurationMs(), Error: Printable(f.GetError()),
 			})
 		}
 	}
@@ -98,8 +98,8 @@ func sanitize(node metasrv.NodeID, r *metasrvpb.HealthReport) *metasrvpb.HealthR
 
 func head[T any](list []T) []T { return list[:min(len(list), MaxEntries)] }
 
-// printable returns the start of text as one line.
-func printable(text string) string {
+// Printable returns the start of text as one line.
+func Printable(text string) string {
 	words := strings.FieldsFunc(fmt.Sprintf("%.*s", maxErrorChars, text), func(r rune) bool { return !unicode.IsPrint(r) })
 	return strings.Join(words, " ")
 }

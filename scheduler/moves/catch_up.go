@@ -78,6 +78,14 @@ func (d *Loop) stuckReason(obs *clusterSnapshot, region *storagepb.RegionRecord,
 	if f := obs.Fault(region, r); isNew && f.Suspect && f.BlocksRequests() {
 		return f.String()
 	}
+	// A node may create a damaged learner again, so wait for its refusal.
+	if damage := obs.Damage(r); isNew && damage != "" && d.Tracker.LastInstructionError(node, id) != "" {
+		d.RecordNodeFailure(node, damage, obs.Now)
+		if d.recordDamage(obs, region, r) > 0 {
+			d.Tracker.NoteFailedCreation(node, obs.Now) // this also slows drains down
+		}
+		return damage
+	}
 	report, reported := d.Tracker.Region(node, metasrv.RegionID(region.RegionId), id)
 	idle := d.catchUps.stalledFor(id, report, reported, obs.Now)
 	if reported || !isNew { // the timeout for a creation is short

@@ -41,7 +41,7 @@ func (d *Loop) findDefects(obs *clusterSnapshot, route *storagepb.RouteRecord, r
 	}
 	// Another procedure may be changing the table's replica count.
 	if wanted := int(route.Replicas); count < wanted && procedure.OfTable(obs.View, id.Table()) == 0 {
-		missing := defect{reason: fmt.Sprintf("the region has %d of %d replicas", count-len(defects), wanted)}
+		missing := defect{reason: fmt.Sprintf("the region has %d of %d replicas", count-len(defects), wanted), dueIn: d.damages.Wait(id, obs.Now)}
 		defects = append(defects, slices.Repeat([]defect{missing}, wanted-count)...)
 	}
 	if len(defects) == 0 {
@@ -65,6 +65,13 @@ func (d *Loop) defectOf(obs *clusterSnapshot, region *storagepb.RegionRecord, r 
 	case silent && (n.dueIn == 0 || !obs.Fault(region, r).Suspect): // a node in a crash loop is often silent
 		return defect{replica: r, dueIn: n.dueIn, reason: n.reason}
 	}
+	if damage := obs.Damage(r); damage != "" {
+		wait := d.recordDamage(obs, region, r)
+		if r.InSync { // failover takes it out of the set as soon as another replica serves
+			wait = max(wait, RepairPeriod)
+		}
+		return defect{replica: r, damaged: true, dueIn: wait, reason: damage}
+	}
 	f := defect{replica: r}
 	if fault := obs.Fault(region, r); fault.Suspect {
 		f.reason, f.dueIn = fault.String(), max(0, d.repairDelay()-d.faultDuration(fault))
@@ -77,6 +84,13 @@ func (d *Loop) defectOf(obs *clusterSnapshot, region *storagepb.RegionRecord, r 
 		}
 	}
 	return f
+}
+
+// recordDamage counts the damaged replica r, and returns the time until it may be rebuilt.
+func (d *Loop) recordDamage(obs *clusterSnapshot, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) time.Duration {
+	id := metasrv.RegionID(region.RegionId)
+	d.damages.Record(id, metasrv.ReplicaID(r.ReplicaId), obs.Now)
+	return d.damages.Wait(id, obs.Now)
 }
 
 func (s *clusterSnapshot) usesRegionLeases(node metasrv.NodeID) bool {

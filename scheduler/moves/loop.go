@@ -13,6 +13,7 @@ import (
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/copies"
+	"github.com/metasrv/metasrv/scheduler/internal/repair"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
@@ -47,6 +48,7 @@ type Loop struct {
 	repairQueue     repairQueue
 	arrivals        arrivalLog
 	catchUps        catchUpTracker
+	damages         repair.DamageBackoff
 	// pollInterval is the pause after a round in which no procedure could go on.
 	pollInterval time.Duration
 	// tableCache caches the decoded table records that the latest round used.
@@ -68,8 +70,8 @@ type backoff struct {
 // New returns the procedure loop for term t.
 func New(t *control.Term) *Loop {
 	return &Loop{
-		pollInterval: activePollInterval,
-		Term:         t, withheldLeases: map[uint64]withheldLease{}, backoffs: map[uint64]backoff{}, moveQueues: map[uint64]*moveQueue{}, catchUps: catchUpTracker{},
+		pollInterval: activePollInterval, damages: repair.DamageBackoff{},
+		Term: t, withheldLeases: map[uint64]withheldLease{}, backoffs: map[uint64]backoff{}, moveQueues: map[uint64]*moveQueue{}, catchUps: catchUpTracker{},
 		copyLimiter: copyLimiter{budgetLock: make(chan struct{}, 1)}, truncations: truncations{callers: map[uint64]*truncationCaller{}},
 		arrivals: arrivalLog{seenAt: map[arrival]time.Time{}}, drainChecks: drainChecks{byNode: map[metasrv.NodeID]drainCheck{}},
 	}

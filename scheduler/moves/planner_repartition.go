@@ -70,9 +70,24 @@ func (s *clusterSnapshot) repartitionView(r *storagepb.ProcedureRecord) (procedu
 			v.Unprepared = fmt.Sprintf("the end of the procedure that made region %s", id)
 		case len(targets) > 0 && !router.IsOnNodesOf(region, targets[0]):
 			v.Obstacle = fmt.Sprintf("a replica of region %s was removed", id)
+		case r.Spec.Kind != metasrvpb.ProcedureKind_PROCEDURE_KIND_TRUNCATE_TABLE:
+			v.Obstacle = cmp.Or(v.Obstacle, s.damageInLineage(region))
 		}
 	}
 	return v, nil
+}
+
+// damageInLineage names a damaged replica of source or of its targets, or returns "".
+func (s *clusterSnapshot) damageInLineage(source *storagepb.RegionRecord) (damage string) {
+	for _, r := range source.Replicas {
+		damage = cmp.Or(damage, s.Damage(r))
+	}
+	for _, target := range source.Lineage.GetTargets() {
+		for _, r := range target.Replicas {
+			damage = cmp.Or(damage, s.Damage(&storagepb.ReplicaRecord{ReplicaId: r.ReplicaId, NodeId: r.NodeId}))
+		}
+	}
+	return damage
 }
 
 // progress is in thousandths. During the copy, it compares the sizes of targets and sources.

@@ -78,6 +78,7 @@ func (d *Loop) scanForRepairs(obs *clusterSnapshot, halt control.Halt) error {
 	}
 	scan.partial, scan.nextAt = nil, obs.Now.Add(min(max(RepairPeriod, rescanPauseFactor*found.cost), maxScanPause))
 	d.catchUps.prune(found.began)
+	d.damages.Prune(obs.Now)
 	if halt.Kind == "" {
 		if halt, err = d.massFailureHalt(obs, found.overdueNodes); err != nil {
 			return err
@@ -143,6 +144,7 @@ func (d *Loop) scanRegion(obs *clusterSnapshot, route *storagepb.RouteRecord, re
 	case procedure.OfRegion(obs.View, task.Region) != 0:
 	case first.dueIn == 0:
 		found.due = append(found.due, task)
+	case first.damaged: // it needs no other node
 	case found.noTarget == nil && bits.OnesCount(uint(len(found.all))) == 1: // a sample warns before the repair is due
 		request := scheduler.AddReplicaRequest{Leaves: metasrv.NodeID(first.replica.GetNodeId())}
 		if _, err := d.newRepairRequest(obs, route, region).chooseTarget(obs, region, request); isLackOfNodes(err) {

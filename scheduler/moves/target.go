@@ -134,7 +134,7 @@ func (s *clusterSnapshot) faultOf(region *storagepb.RegionRecord, r *storagepb.R
 	} else if f := s.Fault(region, r); f.BlocksRequests() || f.Suspect {
 		return f.String()
 	}
-	return ""
+	return s.Damage(r)
 }
 
 // bestLeader returns the best next leader of a region among eligible replicas. It uses

@@ -7,6 +7,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/nodehealth"
+	"github.com/metasrv/metasrv/internal/statehash"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -45,6 +46,10 @@ type Cluster struct {
 	expiredLeases map[metasrv.NodeID]bool
 	// failing has the regions that frontends report. Only IgnoreFailoverTimeouts fills it.
 	failing map[metasrv.RegionID]nodehealth.FailingRegion
+	// damaged has the replicas that their nodes report as damaged.
+	damaged map[metasrv.ReplicaID]heartbeat.DamagedReplica
+	// differences has the regions whose hashes differ. Only IgnoreFailoverTimeouts fills it.
+	differences map[metasrv.RegionID]statehash.Hashes
 
 	// nodeCache is the node cache that CacheNodes fills. It speeds up list requests, which may do a
 	// million lookups. Elections and moves leave it nil, because they need the latest heartbeat.
@@ -109,6 +114,7 @@ func (c *Cluster) Nodes() ([]heartbeat.NodeStatus, error) {
 		for _, a := range c.Tracker.MissingReplicas() {
 			c.Absent[a.Replica] = a
 		}
+		c.damaged = c.Tracker.DamagedReplicas()
 		c.Unled = c.Tracker.PendingPromotions()
 		c.Unable = failedPromotions(c.Tracker, c.Unled, c.Now)
 	}
@@ -165,6 +171,7 @@ func (c *Cluster) With(view state.View) *Cluster {
 	own.nodesLoaded, own.statuses, own.nodes = c.nodesLoaded, c.statuses, c.nodes
 	own.Absent, own.Unled, own.Unable, own.nodeCache = c.Absent, c.Unled, c.Unable, c.nodeCache
 	own.expiredLeases, own.fullDisks, own.failing = c.expiredLeases, c.fullDisks, c.failing
+	own.damaged, own.differences = c.damaged, c.differences
 	return own
 }
 

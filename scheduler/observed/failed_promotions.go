@@ -39,7 +39,7 @@ func (c *Cluster) IgnoreFailoverTimeouts() {
 			c.Unable[u.Replica] = u
 		}
 	}
-	c.failing = c.FailingRegions()
+	c.failing, c.differences = c.FailingRegions(), c.Tracker.Hashes().Differences()
 	c.expiredLeases = map[metasrv.NodeID]bool{}
 	for id := range c.nodes {
 		if r, _ := c.Registration(id); r.KeepsLeases && !c.Now.Before(c.Tracker.LeaseEnd(id)) {

@@ -139,6 +139,9 @@ func (c *Cluster) findSuspectTablesAndNodes(storages []nodeStorage) *suspectSet 
 	for _, unable := range c.Unable {
 		d.tables[unable.Region.Table()] = true
 	}
+	for region := range c.differences {
+		d.tables[region.Table()] = true
+	}
 	for region := range c.failing {
 		d.tables[region.Table()] = true
 	}

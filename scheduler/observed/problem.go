@@ -76,7 +76,7 @@ func (c *Cluster) watermarkCondition(region *storagepb.RegionRecord) func(*stora
 // instructionError returns the error that r's node reported for an instruction about r, or "" if
 // there is none.
 func (c *Cluster) instructionError(r *storagepb.ReplicaRecord) string {
-	if c.Tracker == nil {
+	if c.Tracker == nil || c.Damage(r) != "" { // reportedProblems names the damage
 		return ""
 	}
 	return c.Tracker.LastInstructionError(metasrv.NodeID(r.GetNodeId()), metasrv.ReplicaID(r.GetReplicaId()))

@@ -119,6 +119,9 @@ func (u *RegionHealthCounter) addReplicationSteps(m remedies, region *storagepb.
 // remedyFor returns the operator action that fixes the out-of-sync or unavailable replica r.
 func (u *RegionHealthCounter) remedyFor(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) remedyStep {
 	s := remedyStep{node: r.GetNodeId()}
+	if u.cluster.Damage(r) != "" && u.condition(r) == router.Reachable { // it will never catch up
+		return remedyStep{kind: metasrvpb.RegionStep_REGION_STEP_ADD_REPLICA}
+	}
 	// A follower can't catch up with a faulty leader.
 	if f := cmp.Or(u.cluster.Fault(region, r), u.cluster.LeaderFault(region)); f.Cause != 0 && u.condition(r) == router.Reachable {
 		return remedyStep{kind: metasrvpb.RegionStep_REGION_STEP_FIX_NODE, node: uint64(f.Node)}

@@ -55,6 +55,14 @@ func (c *Cluster) reportedProblems(region *storagepb.RegionRecord) (found []stri
 		if f := c.Fault(region, r); f.Cause != 0 {
 			found = append(found, f.String())
 		}
+		if damage := c.Damage(r); damage != "" {
+			found = append(found, damage)
+		}
+	}
+	if hashes, ok := c.differences[metasrv.RegionID(region.GetRegionId())]; ok {
+		for _, node := range differenceOf(region, hashes).Nodes {
+			found = append(found, fmt.Sprintf("the state of its replica on node %d differs at log entry %d", node, hashes[0].Seq))
+		}
 	}
 	if f, ok := c.failing[metasrv.RegionID(region.GetRegionId())]; ok {
 		found = append(found, fmt.Sprintf("the requests of frontend %s have failed for %s: %s", f.Frontend, c.Now.Sub(f.Since).Round(time.Second), f.Error))

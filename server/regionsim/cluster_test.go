@@ -73,7 +73,9 @@ type cluster struct {
 	unreached time.Time
 	// neverShrink is set if region leaders never ask to remove a replica from an in-sync set.
 	neverShrink bool
-	regions     []*region
+	// hasHashes is true once a log has a record of StartHash.
+	hasHashes bool
+	regions   []*region
 	// tables has the names of all tables. backups has earlier states, the oldest first.
 	tables    []string
 	backups   []*machine.View

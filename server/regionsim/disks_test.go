@@ -65,7 +65,8 @@ func (g *region) dependsOn(n *datanode) bool {
 
 // canLead reports whether a node could lead its replica of a region. c.mu is held.
 func (n *datanode) canLead(region uint64) bool {
-	return n.reachesMetasrv() && !n.collectFails && !n.full && !n.onReserve && !n.readOnly && n.fault == "" && n.process.isOpen(region)
+	return n.reachesMetasrv() && !n.collectFails && !n.full && !n.onReserve && !n.readOnly && n.fault == "" &&
+		n.process.isOpen(region) && n.process.damageOf(region) == nil
 }
 
 // reachesMetasrv reports whether metasrv can hear a node. c.mu is held.

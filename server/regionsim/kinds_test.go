@@ -68,6 +68,7 @@ var kinds = []faultKind{
 	{name: "planned-stops", make: (*fault).plannedStops, exclusive: true},
 	diskHangs.kind(), diskIsSlow.kind(), filesFail.kind(), filesHang.kind(), filesAreSlow.kind(),
 	folderGone.kind(), crashLoop.kind(), portClosed.kind(), cutFromPeers.kind(),
+	{name: "damage", make: (*fault).damageReplica},
 	{name: "rules", make: (*fault).changeRules, extra: true},
 	{name: "reserve", make: (*fault).reserve, extra: true},
 	{name: "wrong-reports", make: (*fault).wrongReports, extra: true},

@@ -93,6 +93,7 @@ func (p *process) connect() {
 	if !p.n.oldRelease {
 		cfg.Describe, cfg.SampleKeys, cfg.StorageIncarnation = p.manager.Describe, p.manager.SampleKeys, p.storedIncarnation
 		cfg.NodeInfo.Abilities, cfg.OnInstructionQueued = p.manager.Abilities(), p.handleQueuedInstruction
+		cfg.StartHash = p.manager.StartHash
 	}
 	if p.n.expiresRows {
 		cfg.NodeInfo.Abilities = append(cfg.NodeInfo.Abilities, metasrvpb.Ability_ABILITY_TTL)

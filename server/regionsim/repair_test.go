@@ -226,3 +226,57 @@ func TestRepairTimersOutlastTerms(t *testing.T) {
 		})
 	}
 }
+
+// wantVerification verifies a region, and calls meanwhile during the hashes. The result must have
+// all parts.
+func (c *scenario) wantVerification(region uint64, meanwhile func(), parts ...string) {
+	c.t.Helper()
+	regions := must(c.api().VerifyRegions(c.ctx, &metasrvpb.VerifyRegionsRequest{RegionIds: []uint64{region}}))(c).Regions
+	meanwhile()
+	c.eventually("the verification ends", func() bool {
+		regions = must(c.api().CheckVerification(c.ctx, &metasrvpb.CheckVerificationRequest{Regions: regions}))(c).Regions
+		return regions[0].Result != metasrvpb.RegionVerification_RESULT_PENDING
+	})
+	if !contains(regions[0].String(), parts...) {
+		c.t.Errorf("got %v, want %q", regions[0], parts)
+	}
+}
+
+func TestDifferentReplicaIsNamedUntilItIsRebuilt(t *testing.T) {
+	runShrinking(t, 3, repairingLate, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		c.wantVerification(region, c.changeLeader, "RESULT_EQUAL")
+		odd := c.leaderOf(region)
+		c.wantVerification(region, func() { odd.change(func() { odd.disk.replicas[region].corruption = 1 }) }, "RESULT_DIFFERENT", "differs:")
+		c.changeLeader()
+		c.awaitStatus(fmt.Sprintf("on node %d differs", odd.id), fmt.Sprintf("metactl region remove-replica 1024/0 --node %d", odd.id))
+		c.awaitProblem(fmt.Sprintf("on node %d differs", odd.id))
+		c.run(remove(region, odd.id))
+		c.awaitReplicated([]uint64{region}, 3, 0)
+		c.awaitCleanStatus()
+		c.wantVerification(region, func() {}, "RESULT_EQUAL")
+	})
+}
+
+func TestVerificationNamesWhatItCannotCompare(t *testing.T) {
+	runShrinking(t, 3, noRepairs, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		leader, followers, _ := c.roles(region)
+		n := followers[0]
+		c.wantVerification(region, n.kill, "RESULT_INCOMPLETE", fmt.Sprintf("node %d", n.id))
+		n.start()
+		c.awaitReplicated([]uint64{region}, 3, 0)
+		leader.kill()
+		c.wantVerification(region, func() {}, "RESULT_INCOMPLETE", "has not responded")
+		leader.change(func() { asOldRelease(leader) })
+		leader.start()
+		c.awaitReplicated([]uint64{region}, 3, 0)
+		c.wantVerification(region, func() {}, "RESULT_INCOMPLETE", "too old")
+
+		for want, ids := range map[refusal][]uint64{invalid("region_ids"): nil, notFound("REGION_NOT_FOUND"): {region + 1}} {
+			if _, err := c.api().VerifyRegions(c.ctx, &metasrvpb.VerifyRegionsRequest{RegionIds: ids}); refusalOf(err) != want {
+				t.Errorf("regions %v: got %v, want %v", ids, err, want)
+			}
+		}
+	})
+}

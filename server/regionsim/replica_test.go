@@ -22,6 +22,8 @@ type record struct {
 	// host is the key of the write. inherited is set instead in a kit.InheritedEntry.
 	host      string
 	inherited *filled
+	// hashedAt is set in a record of StartHash. It is when the hashes are finished.
+	hashedAt time.Time
 }
 
 // recordBytes is the size of a record: one write capacity unit.
@@ -79,6 +81,10 @@ type replica struct {
 	committed int
 	// filled is nil until the first copy of a target is complete.
 	filled *filled
+	// damagedIn is the process that has found the replica damaged. The next one can open it again.
+	damagedIn *process
+	// corruption is added to the hashes of the replica.
+	corruption byte
 }
 
 var errDiverged = errors.New("the replica would have to take back what is committed")

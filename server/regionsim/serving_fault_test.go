@@ -28,6 +28,8 @@ const (
 	crashLoop    servingFault = "crash-loop"
 	portClosed   servingFault = "port-closed"
 	cutFromPeers servingFault = "cut-from-peers"
+	// newFilesAreDamaged damages each replica that the node creates.
+	newFilesAreDamaged servingFault = "new-files-damaged"
 )
 
 func (s servingFault) isOfOneRegion() bool {
@@ -59,6 +61,45 @@ func (n *datanode) suffer(fault servingFault, region uint64) {
 		n.fault, n.faultyRegion, n.faultChanged = fault, region, time.Now()
 		n.c.event("node %d: fault %q (region %d)", n.id, fault, region)
 	})
+}
+
+// damageReplica damages a replica. If it is not rebuilt, a restart opens it again.
+func (f *fault) damageReplica() {
+	region := f.region().id
+	n, done := f.reserveNode()
+	if n == nil {
+		return
+	}
+	defer done()
+	id := n.replicaID(region)
+	if n.group != "" || id == 0 {
+		return
+	}
+	n.damage(region)
+	f.pause(f.duration)
+	if n.replicaID(region) == id {
+		f.note("node %d restarts", n.id)
+		n.kill()
+		n.start()
+	}
+}
+
+// damage makes the node's process find damage in its replica of a region.
+func (n *datanode) damage(region uint64) {
+	n.change(func() {
+		if r := n.disk.replicas[region]; r != nil {
+			r.damagedIn = n.process
+			n.c.event("node %d: region %d is damaged", n.id, region)
+		}
+	})
+}
+
+// damageOf returns the damage of the replica of a region, or nil. c.mu is held.
+func (p *process) damageOf(region uint64) error {
+	if r := p.disk.replicas[region]; r != nil && r.damagedIn == p {
+		return errDamaged
+	}
+	return nil
 }
 
 // hadServingFault reports whether a node has such a fault, or had one just now. c.mu is held.

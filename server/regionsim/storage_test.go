@@ -205,3 +205,128 @@ func TestSlowlyOpenedFollowerLeads(t *testing.T) {
 		})
 	}
 }
+
+// repairingLate rebuilds no silent or missing replica within a scenario.
+var repairingLate = timeouts{defaults.suspectAfter, defaults.downAfter, time.Hour}
+
+// wantRebuild damages a replica, and checks that it is named, and replaced within the limit.
+func (c *scenario) wantRebuild(region uint64, n *datanode, limit time.Duration) {
+	c.t.Helper()
+	old, began := n.replicaID(region), time.Now()
+	n.damage(region)
+	c.awaitProblem(fmt.Sprintf("on node %d is damaged (wrong checksum)", n.id))
+	c.within(limit, "the replica is rebuilt", func() bool { return n.replicaID(region) != old && len(c.layout(region).inSync) == 3 })
+	c.t.Logf("rebuilt after %s", time.Since(began))
+	c.awaitWrites(region)
+}
+
+func TestDamagedReplicaIsRebuiltAtOnce(t *testing.T) {
+	for _, nodes := range []int{3, 4} {
+		// The region leader doesn't shrink its in-sync set, as in an idle region.
+		runScenario(t, nodes, repairingLate, func(_ *testing.T, c *scenario) {
+			region := c.table("t", 1, 3)[0]
+			leader, followers, _ := c.roles(region)
+			c.wantRebuild(region, followers[0], 10*time.Second)
+			c.wantRebuild(region, leader, 12*time.Second)
+			c.awaitCleanStatus()
+		})
+	}
+}
+
+func TestLeaderIsDamagedWhileItFillsALearner(t *testing.T) {
+	runShrinking(t, 3, repairingLate, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		leader, followers, _ := c.roles(region)
+		time.Sleep(2 * stalledAt * writePause)
+		n := followers[0]
+		n.change(func() { n.stalled = true })
+		n.mount(newDisk("new"))
+		c.eventually("the learner exists", func() bool { return n.has(region) })
+		time.AfterFunc(time.Second, func() { n.change(func() { n.stalled = false }) })
+		c.wantRebuild(region, leader, 15*time.Second)
+	})
+}
+
+func TestDamagedLastCopiesAreKept(t *testing.T) {
+	runShrinking(t, 4, repairing, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		leader, followers, _ := c.roles(region)
+		c.fallBehind(region, followers[1])
+		leader.damage(region)
+		followers[0].damage(region)
+		c.start(drain(leader.id))
+		time.Sleep(2 * time.Minute)
+		c.awaitStatus("no intact replica is known to have all rows: wrong checksum", "restart node", "metactl region recover")
+		if !leader.has(region) || !followers[0].has(region) {
+			t.Fatal("a last copy was deleted")
+		}
+		followers[0].kill()
+		followers[0].start()
+		followers[1].change(func() { followers[1].stalled = false })
+		c.awaitReplicated([]uint64{region}, 3, leader.id)
+	})
+}
+
+func TestAdviceForDamageWithoutRepairs(t *testing.T) {
+	runShrinking(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		c.node(1).damage(region)
+		c.awaitStatus("region 1024/0 on node 1 is damaged: wrong checksum", "remove-replica 1024/0 --node 1", "add-replica 1024/0")
+		c.run(remove(region, 1))
+		c.run(add(region, 0))
+		c.awaitCleanStatus()
+	})
+}
+
+func TestRepeatedDamageSlowsRebuildsDown(t *testing.T) {
+	runShrinking(t, 3, repairingLate, func(t *testing.T, c *scenario) {
+		region, n := c.table("t", 1, 3)[0], c.node(1)
+		n.suffer(newFilesAreDamaged, 0)
+		n.damage(region)
+		time.Sleep(150 * time.Second)
+		if ended := c.procedures(&metasrvpb.ListProceduresRequest{Ended: true}); len(ended) != 5 {
+			t.Errorf("got %v, want one removal, three rebuilds at once, and one after a minute", ended)
+		}
+		n.suffer("", 0)
+		time.Sleep(time.Minute)
+		c.awaitReplicated([]uint64{region}, 3, 0)
+	})
+}
+
+func TestDamageRollsASplitBack(t *testing.T) {
+	for name, offset := range map[string]uint64{"source": 0, "target": 1} {
+		t.Run(name, func(t *testing.T) {
+			runShrinking(t, 3, repairingLate, func(t *testing.T, c *scenario) {
+				region, n := c.table("t", 1, 3)[0], c.node(1)
+				id, resume := c.stopAfter(metasrvpb.ProcedureStep_PROCEDURE_STEP_COPY, split(region))
+				c.eventually("the targets exist", func() bool { return len(n.backup().replicas) == 3 })
+				n.damage(region + offset)
+				time.Sleep(interval)
+				resume()
+				if p := c.wantEndState(id, metasrvpb.ProcedureState_PROCEDURE_STATE_FAILED); !contains(p.String(), "on node 1 is damaged") {
+					t.Errorf("the split doesn't name the damage: %v", p)
+				}
+				time.Sleep(maxOutage)
+				c.run(split(c.awaitTidy(region)[0]))
+				c.awaitTidy(region)
+			})
+		})
+	}
+}
+
+// The damaged replica may have led alone since the backup, so an operator must give it up.
+func TestDamagedReplicasAreRebuiltAfterARestore(t *testing.T) {
+	runShrinking(t, 3, repairingLate, func(_ *testing.T, c *scenario) {
+		regions := c.table("t", 6, 3)
+		backup := c.backUp()
+		for _, region := range regions {
+			c.node(1).damage(region)
+		}
+		c.restoreFrom(backup)
+		c.awaitStatus("on node 1 is damaged, and no intact", "and 2 more")
+		c.awaitTableState(regions[0], metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_WAITING)
+		c.confirm(true)
+		c.eventually("the cluster is healthy", func() bool { return len(c.healthStatus().Problems) == 0 })
+		c.awaitWrites(regions...)
+	})
+}

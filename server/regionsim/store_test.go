@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -20,6 +21,7 @@ const (
 
 var (
 	errUnreachable = errors.New("the node does not respond")
+	errDamaged     = errors.New("wrong checksum")
 	errDisk        = errors.New("the disk takes no writes")
 )
 
@@ -75,7 +77,7 @@ func (s modelStore) State(region metasrv.RegionID) (kit.ReplicaState, bool) {
 	}
 	epoch, seq := r.end()
 	return kit.ReplicaState{
-		Region: region, ID: metasrv.ReplicaID(r.id), Table: r.table, LogEnd: kit.Position{Epoch: epoch, Seq: seq},
+		Region: region, ID: metasrv.ReplicaID(r.id), Table: r.table, LogEnd: kit.Position{Epoch: epoch, Seq: seq}, Damage: s.damageOf(r.region),
 		Assignment: kit.Assignment{Role: r.role, Demoted: r.demoted, Epoch: r.epoch, ConfVersion: r.conf, Config: r.config},
 	}, true
 }
@@ -93,6 +95,9 @@ func (s modelStore) Create(_ context.Context, state kit.ReplicaState) error {
 		}
 		r := &replica{region: uint64(state.Region), id: uint64(state.ID), role: state.Role, table: state.Table}
 		r.applyConfig(state.Config)
+		if s.n.fault == newFilesAreDamaged {
+			r.damagedIn = s.process
+		}
 		s.disk.replicas[r.region] = r
 		return nil
 	})
@@ -150,6 +155,34 @@ func (s rollbackStore) SaveRollback(_ context.Context, state kit.ReplicaState, a
 		s.disk.archivedAt = time.Now().Add(20 * time.Second)
 		return nil
 	})
+}
+
+// hashTime is how long a replica needs for a hash.
+const hashTime = 3 * time.Second
+
+func (s rollbackStore) StartHash(ctx context.Context, route *kit.Route) (seq uint64, err error) {
+	err = s.manager.Write(ctx, route, func(a kit.Append) error {
+		return s.locked(func() error {
+			r := s.disk.replicas[route.RegionId]
+			r.log = append(r.log, record{epoch: a.Epoch, hashedAt: time.Now().Add(hashTime)})
+			seq, s.n.c.hasHashes = uint64(len(r.log)), true
+			return nil
+		})
+	})
+	return seq, err
+}
+
+func (s rollbackStore) LastHash(region metasrv.RegionID) kit.StateHash {
+	s.n.c.mu.Lock()
+	defer s.n.c.mu.Unlock()
+	if r := s.disk.replicas[uint64(region)]; r != nil && s.n.c.hasHashes {
+		for i, entry := range slices.Backward(r.log) {
+			if !entry.hashedAt.IsZero() && time.Now().After(entry.hashedAt) {
+				return kit.StateHash{Seq: uint64(i + 1), Sum: []byte{byte(i), r.corruption}}
+			}
+		}
+	}
+	return kit.StateHash{}
 }
 
 // LastDiskError also stops the Manager's timers during a pause.
