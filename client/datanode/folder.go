@@ -23,6 +23,8 @@ const (
 	lockFile       = "LOCK"
 	identityFile   = "node.json"
 	identityFormat = 1
+	// sealedFormat applies while the file has seals, which earlier releases would overlook.
+	sealedFormat = 2
 	// replicaPrefix begins the names of all files and folders of replicas.
 	replicaPrefix = "region-"
 	// tempSuffix marks files that can be deleted after a crash.
@@ -38,6 +40,15 @@ type identity struct {
 	ClusterID uint64 `json:"cluster_id,omitempty"`
 	// Incarnation is the last process that has registered with this folder, or 0.
 	Incarnation uint64 `json:"incarnation,omitempty"`
+	// Seals is empty unless a wide table is being split, merged or truncated.
+	Seals []Seal `json:"seals,omitempty"`
+}
+
+func (id identity) format() int {
+	if len(id.Seals) > 0 {
+		return sealedFormat
+	}
+	return identityFormat
 }
 
 // Folder is a data folder that this process has locked. It knows which node and cluster it belongs
@@ -107,7 +118,7 @@ func (f *Folder) loadIdentity(node metasrv.NodeID) error {
 		return fmt.Errorf("data folder: %w", err)
 	case json.Unmarshal(data, &id) != nil || id.StorageUUID == "":
 		return fmt.Errorf("data folder %s: %s is damaged: restore it from a copy, or start with an empty folder", f.path, identityFile)
-	case id.Format != identityFormat:
+	case id.Format != id.format():
 		return fmt.Errorf("data folder %s has format %d, this program reads format %d", f.path, id.Format, identityFormat)
 	case id.NodeID != node:
 		return fmt.Errorf("data folder %s belongs to node %s, not to node %s: use its id, or an empty folder", f.path, id.NodeID, node)
@@ -167,6 +178,22 @@ func (f *Folder) storeIncarnation(incarnation uint64) {
 	if err := f.saveIdentity(id); err != nil {
 		f.logger.Warn("the incarnation of this process was not stored", "error", err)
 	}
+}
+
+// Seals implements SealStore.
+func (f *Folder) Seals() []Seal { return f.identity.Load().Seals }
+
+// SetSeals implements SealStore.
+func (f *Folder) SetSeals(seals []Seal) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if err := f.checkPresent(); err != nil {
+		return err
+	}
+	id := *f.identity.Load()
+	id.Seals = seals
+	id.Format = id.format()
+	return f.saveIdentity(id)
 }
 
 // Close unlocks the folder.

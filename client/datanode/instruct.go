@@ -52,8 +52,10 @@ func (m *Manager) Instruct(ctx context.Context, instruction *metasrvpb.Instructi
 
 // HandleQueuedInstruction implements client.HeartbeatConfig.OnInstructionQueued. It gives a running
 // region leader its new configuration at once. After a failover, writes wait for a smaller in-sync
-// set, and must not also wait until all other regions have stored theirs.
+// set, and must not also wait until all other regions have stored theirs. It also collects the
+// seals of a wide table for one write.
 func (m *Manager) HandleQueuedInstruction(instruction *metasrvpb.Instruction) {
+	m.seals.add(instruction)
 	promote := instruction.GetPromoteRegion()
 	config := promote.GetConfig()
 	if config == nil || config.GetLeaderReplicaId() != promote.GetReplicaId() {

@@ -43,6 +43,9 @@ type ManagerConfig struct {
 	// RequireLease and Pinger are described in Config.
 	RequireLease bool
 	Pinger       Pinger
+	// Seals, usually the Folder, lets a wide table be sealed with one write. Store.Assign is not
+	// called for these seals. If it is nil, clients wait until each replica has stored its own.
+	Seals SealStore
 	// Logger may be nil.
 	Logger *slog.Logger
 }
@@ -56,6 +59,7 @@ type Manager struct {
 	cancel  context.CancelFunc
 	work    sync.WaitGroup
 
+	seals      *sealBatch
 	keyWatches keyWatches
 	health     nodeHealth
 	calls      storageCalls
@@ -79,6 +83,7 @@ func NewManager(cfg ManagerConfig) *Manager {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	m := &Manager{cfg: cfg, regions: map[metasrv.RegionID]*region{}, contacts: map[uint64]*semaphore.Weighted{}}
 	m.fillers, m.firstCopies = map[metasrv.RegionID]*filler{}, semaphore.NewWeighted(maxFirstCopies)
+	m.seals = newSealBatch(cfg.Store, cfg.Seals)
 	slots := int64(writesPerCore * runtime.GOMAXPROCS(0))
 	m.leaderSlots, m.followerSlots = semaphore.NewWeighted(slots), semaphore.NewWeighted(slots)
 	m.health.requestedAt, m.calls.byRegion = time.Now(), map[metasrv.RegionID]replicaCalls{}
@@ -98,6 +103,9 @@ func (m *Manager) Start() {
 	m.spawn(m.monitor)
 	m.spawn(m.watchDisk)
 	m.spawn(m.watchPeers)
+	if m.cfg.Seals != nil {
+		m.spawn(func() { every(m.ctx, time.Second, m.seals.prune) })
+	}
 }
 
 // Ready returns metasrv.ErrNotReady before Start.
@@ -173,7 +181,7 @@ func (m *Manager) withStorage(ctx context.Context, id metasrv.RegionID, fn func(
 
 // state returns the replica of a region. Its ID is 0 if there is none.
 func (m *Manager) state(id metasrv.RegionID) ReplicaState {
-	if state, ok := m.cfg.Store.State(id); ok {
+	if state, ok := m.seals.state(id); ok {
 		return state
 	}
 	return ReplicaState{Region: id}

@@ -136,7 +136,7 @@ func OpenShared[R Replica](cfg Config, shared SharedOpener, open func(ReplicaInf
 	n.agent = NewAgent(n.client, n.store.Folder, cfg.AgentConfig)
 	n.manager = NewManager(ManagerConfig{
 		Self: n.Self(), Store: n.store, Heartbeats: n.agent.Heartbeats, Leases: n.agent.Leases,
-		RequireLease: cfg.RequireLease, Pinger: cfg.Pinger, Logger: cfg.Logger,
+		RequireLease: cfg.RequireLease, Pinger: cfg.Pinger, Seals: n.store.Folder, Logger: cfg.Logger,
 	})
 	if shared != nil {
 		n.manager.leaderSlots, n.manager.followerSlots = nil, nil

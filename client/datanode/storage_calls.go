@@ -106,9 +106,12 @@ func (m *Manager) checkFiles(region metasrv.RegionID) error {
 	return nil
 }
 
-// storeAssignment calls Store.Assign, for which all writes of the replica wait.
+// storeAssignment makes a durable. All writes of the replica wait for it.
 func (m *Manager) storeAssignment(ctx context.Context, state ReplicaState, a Assignment) error {
 	defer m.calls.watch(state)()
+	if m.seals.assign(state, a) {
+		return nil
+	}
 	if err := m.cfg.Store.Assign(ctx, state.Region, a); err != nil {
 		return cmp.Or(m.checkFiles(state.Region), err)
 	}

@@ -38,6 +38,8 @@ type disk struct {
 	// rollbacks has the saved ends of logs. An operator moves them off the node at archivedAt.
 	rollbacks  []*replica
 	archivedAt time.Time
+	// seals is replaced, but never modified.
+	seals []kit.Seal
 }
 
 func newDisk(storage string) *disk { return &disk{storage: storage, replicas: map[uint64]*replica{}} }
@@ -45,7 +47,7 @@ func newDisk(storage string) *disk { return &disk{storage: storage, replicas: ma
 // clone returns a copy of the disk. Later a datanode can be set back to it.
 func (d *disk) clone() *disk {
 	old := newDisk(d.storage)
-	old.incarnation, old.rollbacks = d.incarnation, slices.Clone(d.rollbacks)
+	old.incarnation, old.rollbacks, old.seals = d.incarnation, slices.Clone(d.rollbacks), d.seals
 	for region, r := range d.replicas {
 		c := *r
 		c.log = slices.Clone(r.log)

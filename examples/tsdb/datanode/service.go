@@ -123,7 +123,7 @@ func NewService(c ServiceConfig) (*Service, error) {
 	s.peers = s.newPeerPool(c)
 	s.manager = kit.NewManager(kit.ManagerConfig{
 		Self: client.Addressee{Cluster: c.Store.ClusterID, Node: c.Node}, Store: kitStore{c.Store.Folder(), s},
-		Heartbeats: c.Registration, Leases: c.Keeper, Pinger: s.peers, Logger: c.Logger,
+		Heartbeats: c.Registration, Leases: c.Keeper, Pinger: s.peers, Seals: c.Store.Folder(), Logger: c.Logger,
 	})
 	return s, nil
 }

@@ -237,8 +237,8 @@ func (s *Store) Create(ctx context.Context, definition *tsdbpb.CreateRegionReque
 // newer than leaderEpoch.
 //
 // Drop cancels the replica's queries, and waits for its other operations until ctx is done. After a
-// timeout, the replica stays out of service and Drop can be retried. The queries of a sealed
-// replica go on.
+// timeout, the replica stays out of service and Drop can be retried. The queries of a replica
+// that is being replaced go on.
 func (s *Store) Drop(
 	ctx context.Context, region metasrv.RegionID, id metasrv.ReplicaID, leaderEpoch uint64,
 ) (existed bool, err error) {
@@ -262,7 +262,7 @@ func (s *Store) Drop(
 	s.busyRegions[region] = true
 	s.mu.Unlock()
 
-	if r.State().Config.GetLineage().GetSealed() {
+	if state := r.State(); state.hasTargets() || state.Config.GetLineage().GetSealed() { // the kit may have the seal
 		err = s.retire(r)
 	} else if err = r.drainAndClose(ctx); err == nil {
 		err = s.folder.remove(r.name)
