@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -20,11 +21,14 @@ const maxQueuedInstructions = 1024
 // sequentially, in arrival order. A newer role of a replica replaces a queued one.
 type instructionWorker struct {
 	task *HeartbeatTask
-	// readyRegions queues the ids of regions whose next instruction can start. It is sized so that
-	// sends never block.
-	readyRegions chan uint64
+	// ready has an element for each of readyRegions. It is sized so that sends never block.
+	ready chan struct{}
 
 	mu sync.Mutex
+	// readyRegions queues the ids of regions whose next instruction can start.
+	readyRegions []uint64
+	// urgent has the regions that were prioritized before their instruction arrived.
+	urgent map[uint64]bool
 	// pending holds the serialized form of each queued or running instruction, for deduplication.
 	pending map[string]struct{}
 	// waiting holds each region's queue of unstarted instructions. An empty queue stays in the map
@@ -42,7 +46,7 @@ type queuedInstruction struct {
 
 func newInstructionWorker(t *HeartbeatTask) *instructionWorker {
 	return &instructionWorker{
-		task: t, readyRegions: make(chan uint64, maxQueuedInstructions*t.workerCount()),
+		task: t, ready: make(chan struct{}, maxQueuedInstructions*t.workerCount()), urgent: map[uint64]bool{},
 		pending: map[string]struct{}{}, waiting: map[uint64][]queuedInstruction{},
 	}
 }
@@ -68,7 +72,7 @@ func (w *instructionWorker) enqueue(payload []byte) {
 	if queued := w.task.cfg.OnInstructionQueued; queued != nil {
 		queued(instruction)
 	}
-	if len(w.pending) == cap(w.readyRegions) {
+	if len(w.pending) == cap(w.ready) {
 		return
 	}
 	region, _ := instructionTarget(instruction)
@@ -85,7 +89,37 @@ func (w *instructionWorker) enqueue(payload []byte) {
 	})
 	w.pending[key], w.waiting[region] = struct{}{}, append(before, queuedInstruction{key, instruction})
 	if !busy {
-		w.readyRegions <- region
+		w.markReady(region)
+	}
+}
+
+// markReady lets the next instruction of a region start. w.mu is held.
+func (w *instructionWorker) markReady(region uint64) {
+	if w.urgent[region] {
+		delete(w.urgent, region)
+		w.readyRegions = slices.Insert(w.readyRegions, 0, region)
+	} else {
+		w.readyRegions = append(w.readyRegions, region)
+	}
+	w.ready <- struct{}{}
+}
+
+// Prioritize lets the next instruction for a local replica run before the instructions for other
+// regions, even if it has not arrived yet. Call it when a request waits for that instruction.
+func (t *HeartbeatTask) Prioritize(region metasrv.RegionID) {
+	if w := t.worker.Load(); w != nil {
+		w.prioritize(uint64(region))
+	}
+}
+
+func (w *instructionWorker) prioritize(region uint64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if _, busy := w.waiting[region]; !busy {
+		w.urgent[region] = true
+	} else if at := slices.Index(w.readyRegions, region); at > 0 {
+		copy(w.readyRegions[1:], w.readyRegions[:at])
+		w.readyRegions[0] = region
 	}
 }
 
@@ -109,25 +143,26 @@ func (w *instructionWorker) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case region := <-w.readyRegions:
+		case <-w.ready:
 			if ctx.Err() != nil {
 				return
 			}
-			o := w.dequeue(region)
+			region, o := w.dequeue()
 			w.execute(ctx, o.instruction)
 			w.finish(region, o)
 		}
 	}
 }
 
-// dequeue removes and returns the region's next instruction. No other instruction for the region
+// dequeue removes and returns the next instruction. No other instruction for its region
 // starts until the caller calls finish.
-func (w *instructionWorker) dequeue(region uint64) queuedInstruction {
+func (w *instructionWorker) dequeue() (region uint64, _ queuedInstruction) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	region, w.readyRegions = w.readyRegions[0], w.readyRegions[1:]
 	first := w.waiting[region][0]
 	w.waiting[region] = w.waiting[region][1:]
-	return first
+	return region, first
 }
 
 // finish marks an instruction as finished. If region has more instructions, it goes to the back of
@@ -140,7 +175,7 @@ func (w *instructionWorker) finish(region uint64, o queuedInstruction) {
 		delete(w.waiting, region)
 		return
 	}
-	w.readyRegions <- region
+	w.markReady(region)
 }
 
 // execute runs one instruction and arranges for a heartbeat to report the result.

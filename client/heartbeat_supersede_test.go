@@ -31,3 +31,24 @@ func TestNewerRoleReplacesQueuedOnes(t *testing.T) {
 		t.Errorf("queued: %v, want %v", w.waiting[7], want)
 	}
 }
+
+func TestPrioritizedRegionsGoFirst(t *testing.T) {
+	w := newInstructionWorker(&HeartbeatTask{})
+	w.prioritize(4) // before its instruction arrives
+	for region := range uint64(5) {
+		flush := &metasrvpb.Instruction_FlushRegion{FlushRegion: &metasrvpb.FlushRegion{RegionId: region}}
+		payload, err := proto.Marshal(&metasrvpb.Instruction{Instruction: flush})
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.enqueue(payload)
+	}
+	w.prioritize(2)
+	for _, want := range []uint64{2, 4, 0, 1, 3} {
+		<-w.ready
+		if got, _ := w.dequeue(); got != want {
+			t.Errorf("region %d is next, want %d", got, want)
+		}
+		w.prioritize(want) // a running instruction must not start again
+	}
+}

@@ -161,6 +161,9 @@ func (c HeartbeatConfig) Validate() error {
 // HeartbeatTask keeps a node registered with metasrv. It reports the node's state to the metasrv
 // leader and passes instructions to the node. It finds a new metasrv leader by itself.
 type HeartbeatTask struct {
+	// worker is nil before Run.
+	worker atomic.Pointer[instructionWorker]
+
 	// learnedClusterID is the id of the first cluster that responded. It is atomic, because every
 	// request that the datanode serves reads it.
 	learnedClusterID atomic.Uint64
@@ -270,6 +273,7 @@ func (t *HeartbeatTask) Run(ctx context.Context) error {
 	defer t.sampling.Wait()
 	defer cancel()
 	worker := newInstructionWorker(t)
+	t.worker.Store(worker)
 	for range t.workerCount() {
 		work.Go(func() { worker.run(runCtx) })
 	}

@@ -79,6 +79,14 @@ func (f *filler) giveUpIfDiskIsFull(ctx context.Context) error {
 	}))
 }
 
+// prioritize lets a target get its first role before the other targets, because a client or its
+// region leader waits for it.
+func (m *Manager) prioritize(target metasrv.RegionID) {
+	if heartbeats, ok := m.cfg.Heartbeats.(interface{ Prioritize(metasrv.RegionID) }); ok {
+		heartbeats.Prioritize(target)
+	}
+}
+
 // finishFill prepares a target's replica for its first role, in config. The replica must have
 // exactly the entries that the switch has recorded. Otherwise it takes no role until it has left
 // the in-sync set, and then starts empty. g.storage is held.

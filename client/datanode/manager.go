@@ -200,6 +200,8 @@ func (m *Manager) Lookup(route *Route) (ReplicaState, error) {
 		return state, state.invalidRoute("the replica on this datanode is another one")
 	case state.Damage == nil && m.region(state.Region).closed.Load():
 		return state, ReplicaState{Region: state.Region}.invalidRoute("the replica on this datanode is closed")
+	case state.isFilling():
+		m.prioritize(state.Region)
 	}
 	return state, state.Damage
 }
