@@ -6,6 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -76,7 +78,8 @@ func openSources(t *testing.T, dir string, count uint64, replica preparer) (w *w
 		a := assignmentIn(sourceConfig(testRegion+i, 1, false), 1)
 		w.want("creation", store.Create(t.Context(), ReplicaState{Region: metasrv.RegionID(testRegion + i), ID: 1, Table: table, Assignment: a}), nil)
 	}
-	w.m = NewManager(ManagerConfig{Self: client.Addressee{Node: 1, Cluster: func() uint64 { return 7 }}, Store: store, Heartbeats: w, Leases: w})
+	self := client.Addressee{Node: 1, Cluster: func() uint64 { return 7 }}
+	w.m = NewManager(ManagerConfig{Self: self, Store: store, Seals: store.Folder, Heartbeats: w, Leases: w})
 	w.m.Start()
 	synctest.Wait()
 	return w, func() {
@@ -108,4 +111,76 @@ func TestOnlyAPreparedTargetPermitsTheSwitch(t *testing.T) {
 			}
 		})
 	}
+}
+
+// queueSeals announces a seal for each of minSealBatch sources.
+func (w *world) queueSeals() {
+	for i := range uint64(minSealBatch) {
+		promote := &metasrvpb.PromoteRegion{ReplicaId: 1, Config: sourceConfig(testRegion+i, 2, true)}
+		w.m.HandleQueuedInstruction(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_PromoteRegion{PromoteRegion: promote}})
+	}
+}
+
+func TestSealsShareAWriteThatSurvivesARestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		w, stop := openSources(t, dir, minSealBatch, preparer{})
+		w.queueSeals()
+		w.promote(sourceConfig(testRegion, 2, true))
+		if own, _ := w.m.cfg.Store.State(testRegion); own.isSealed() || !w.m.state(testRegion).isSealed() {
+			t.Error("the seal is not in the batch")
+		}
+		time.Sleep(time.Minute)
+		stop()
+
+		w, stop = openSources(t, dir, 0, preparer{})
+		defer stop()
+		wantFormat := func(want int) {
+			t.Helper()
+			time.Sleep(time.Minute)
+			if got := w.m.cfg.Seals.(*Folder).identity.Load().Format; got != want {
+				t.Errorf("the folder has format %d, want %d", got, want)
+			}
+		}
+		wantFormat(sealedFormat)
+		w.wantInvalidRoute("a read after the restart", w.read())
+		for i := range uint64(minSealBatch) {
+			if config := w.m.Describe(t.Context(), metasrv.RegionID(testRegion+i), 1).Config; !proto.Equal(config, sourceConfig(testRegion+i, 2, true)) {
+				t.Errorf("a restore would get %v", config)
+			}
+			w.promote(sourceConfig(testRegion+i, 3, false))
+		}
+		w.want("a read after the seal", w.read(), nil)
+		wantFormat(identityFormat)
+	})
+}
+
+func TestSharedSealIsNotReportedDuringAWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, stop := openSources(t, t.TempDir(), minSealBatch, preparer{})
+		defer stop()
+		w.want("the write", w.write(func() {
+			w.queueSeals()
+			w.promote(sourceConfig(testRegion+1, 2, true))
+			if stats := w.m.Report().RegionStats; stats[0].ConfVersion != 1 || stats[1].ConfVersion != 2 {
+				t.Errorf("the report begins with %v", stats[:2])
+			}
+		}), nil)
+	})
+}
+
+// Store.Assign must store a configuration that has more news than its seal.
+func TestSealWithAnotherChangeIsNotShared(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, stop := openSources(t, t.TempDir(), minSealBatch, preparer{})
+		defer stop()
+		other := sourceConfig(testRegion, 1, false)
+		other.Replicas[0].Peer = &metasrvpb.Peer{Id: 1, Addr: "old"}
+		w.promote(other)
+		w.queueSeals()
+		w.promote(sourceConfig(testRegion, 2, true))
+		if own, _ := w.m.cfg.Store.State(testRegion); !own.isSealed() {
+			t.Errorf("the replica has stored %v", own.Config)
+		}
+	})
 }

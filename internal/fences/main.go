@@ -84,6 +84,11 @@ var safetyChecks = slices.Concat([]safetyCheck{
 		original: "l.checkNotSealed(); err != nil", mutated: "l.checkNotSealed(); false",
 	},
 	{
+		name:   "a shared seal is not reported during a write",
+		module: ".", file: "client/datanode/seal.go", pkg: "./client/datanode", test: "TestSharedSealIsNotReportedDuringAWrite",
+		original: "case !s.active ||", mutated: "case !s.stored ||",
+	},
+	{
 		name:   "a full disk keeps the targets of a sealed region",
 		module: ".", file: "client/datanode/fill_target.go", pkg: "./server/regionsim", test: "TestFullDiskKeepsTheTargetsOfASealedRegion",
 		original: " && !s.isSealed()", mutated: "",

@@ -91,3 +91,18 @@ func (s modelStore) changeTarget(id metasrv.RegionID, change func(*replica)) err
 		return nil
 	})
 }
+
+func (s modelStore) Seals() []kit.Seal { return *cmp.Or(s.disk.seals.Load(), new([]kit.Seal)) }
+
+// SetSeals takes no time, because the kit calls it under a mutex, which would stop simulated time.
+func (s modelStore) SetSeals(seals []kit.Seal) error {
+	return s.locked(func() error {
+		if err := s.checkWritable(); err != nil || s.n.fault == diskHangs {
+			return cmp.Or(err, errDisk)
+		}
+		s.disk.seals.Store(&seals)
+		return nil
+	})
+}
+
+func (p controlPlane) Prioritize(region metasrv.RegionID) { p.task.Prioritize(region) }

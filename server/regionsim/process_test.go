@@ -78,7 +78,7 @@ func (p *process) connect() {
 	}
 	p.manager = kit.NewManager(kit.ManagerConfig{
 		Self:  client.Addressee{Cluster: func() uint64 { return 0 }, Node: metasrv.NodeID(p.n.id)},
-		Store: store, Heartbeats: controlPlane{p}, Leases: controlPlane{p}, Pinger: modelStore{p},
+		Store: store, Heartbeats: controlPlane{p}, Leases: controlPlane{p}, Pinger: modelStore{p}, Seals: modelStore{p},
 	})
 	cfg := client.HeartbeatConfig{
 		Peer: &metasrvpb.Peer{Id: p.n.id, Addr: p.addr},

@@ -326,3 +326,23 @@ func TestFailedMergeCancelsItsMigrations(t *testing.T) {
 		c.wantEndState(part.GetProcedureId(), metasrvpb.ProcedureState_PROCEDURE_STATE_CANCELLED)
 	})
 }
+
+func TestWideTableMergesThroughRestarts(t *testing.T) {
+	runScenario(t, 2, neverDown, func(t *testing.T, c *scenario) {
+		region := c.table("t", 24, 2)[0]
+		id, resume := c.stopAfter(stepSeal, merge(region))
+		for _, n := range c.nodes {
+			c.eventually("the seals share a write", func() bool { return n.disk.seals.Load() != nil })
+		}
+		for _, n := range c.nodes {
+			n.kill()
+			n.start()
+		}
+		resume()
+		c.wantEndState(id, metasrvpb.ProcedureState_PROCEDURE_STATE_DONE)
+		if got := len(c.awaitTidy(region)); got != 12 {
+			t.Errorf("the table has %d regions", got)
+		}
+		c.eventually("the seals are deleted", func() bool { return len(*c.nodes[0].disk.seals.Load()) == 0 })
+	})
+}

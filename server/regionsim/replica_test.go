@@ -4,8 +4,10 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
+	kit "github.com/metasrv/metasrv/client/datanode"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -39,7 +41,7 @@ type disk struct {
 	rollbacks  []*replica
 	archivedAt time.Time
 	// seals is replaced, but never modified.
-	seals []kit.Seal
+	seals atomic.Pointer[[]kit.Seal]
 }
 
 func newDisk(storage string) *disk { return &disk{storage: storage, replicas: map[uint64]*replica{}} }
@@ -47,7 +49,8 @@ func newDisk(storage string) *disk { return &disk{storage: storage, replicas: ma
 // clone returns a copy of the disk. Later a datanode can be set back to it.
 func (d *disk) clone() *disk {
 	old := newDisk(d.storage)
-	old.incarnation, old.rollbacks, old.seals = d.incarnation, slices.Clone(d.rollbacks), d.seals
+	old.incarnation, old.rollbacks = d.incarnation, slices.Clone(d.rollbacks)
+	old.seals.Store(d.seals.Load())
 	for region, r := range d.replicas {
 		c := *r
 		c.log = slices.Clone(r.log)
