@@ -2,6 +2,7 @@ package heartbeat
 
 import (
 	"bytes"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -112,7 +113,12 @@ func (rc *reconciler) decide(s *stream, rules Rules, viewer state.Viewer, barrie
 func (ns *nodeState) pendingInstructions() [][]byte {
 	var payload [][]byte
 	for _, d := range ns.differences {
-		payload = append(payload, d.instructions...)
+		first := 0
+		if len(d.instructions) > maxInstructions { // a request may wait for any of them
+			first = rand.IntN(len(d.instructions))
+		}
+		payload = append(payload, d.instructions[first:]...)
+		payload = append(payload, d.instructions[:first]...)
 		if len(payload) >= maxInstructions {
 			payload = payload[:maxInstructions]
 			break

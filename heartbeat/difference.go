@@ -149,9 +149,13 @@ func addedInstructions(prev, now *tableDiff) [][]byte {
 	if now == nil {
 		return nil
 	}
+	if prev == nil {
+		return now.instructions
+	}
+	known := slices.SortedFunc(slices.Values(prev.instructions), bytes.Compare)
 	var added [][]byte
 	for _, payload := range now.instructions {
-		if prev == nil || !slices.ContainsFunc(prev.instructions, func(p []byte) bool { return bytes.Equal(p, payload) }) {
+		if _, found := slices.BinarySearchFunc(known, payload, bytes.Compare); !found {
 			added = append(added, payload)
 		}
 	}

@@ -100,7 +100,7 @@ func (d *Loop) scanSlice(obs *clusterSnapshot, found *scanResult) (done bool, er
 		return false, err
 	}
 	// The scan only nominates regions, so cached node states are good enough.
-	scanned := &clusterSnapshot{Cluster: obs.With(index.View), loop: d, ctx: obs.ctx}
+	scanned := &clusterSnapshot{Cluster: obs.With(index.View), loop: d, ctx: obs.ctx, unclean: map[metasrv.TableID]bool{}}
 	scanned.CacheNodes()
 	routes, route, began := index.PossiblyUnhealthyRoutes(scanned.Cluster, found.cursor), &storagepb.RouteRecord{}, time.Now()
 	defer func() { found.cost += time.Since(began) }()

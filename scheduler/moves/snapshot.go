@@ -27,6 +27,8 @@ type clusterSnapshot struct {
 	incomingReservations observed.Counts
 	// incoming caches incomingDemands.
 	incoming demands
+	// unclean caches allowsUncleanFailover.
+	unclean map[metasrv.TableID]bool
 	// repairThrottled reports that the copy budget has throttled a repair in this round.
 	repairThrottled bool
 	// ctx is the context of the request or round that uses the snapshot.
@@ -36,7 +38,7 @@ type clusterSnapshot struct {
 // observe combines view with the current heartbeat reports. decoded is an optional cache of table
 // records.
 func (d *Loop) observe(ctx context.Context, view state.View, decoded *router.TableCache) *clusterSnapshot {
-	return &clusterSnapshot{Cluster: observed.New(view, d.Tracker, decoded, time.Now()), loop: d, ctx: ctx}
+	return &clusterSnapshot{Cluster: observed.New(view, d.Tracker, decoded, time.Now()), loop: d, ctx: ctx, unclean: map[metasrv.TableID]bool{}}
 }
 
 // runningProcedures returns the unfinished procedures.
@@ -52,7 +54,7 @@ func runningProcedures(v state.View) (running []*storagepb.ProcedureRecord, err 
 
 // procedureView returns the data about a region that procedure.Plan needs.
 func (s *clusterSnapshot) procedureView(region *storagepb.RegionRecord, leaseOver bool) procedure.View {
-	unclean, _ := router.Rules{}.RequiresLease(s.View, metasrv.RegionID(region.GetRegionId()).Table())
+	unclean := s.allowsUncleanFailover(metasrv.RegionID(region.GetRegionId()).Table())
 	return procedure.View{
 		Region: region, Now: s.loop.Now(), Node: s.Node, Lost: s.HasStorageChanged, Gone: s.IsPermanentlyLost, LeaseOver: leaseOver,
 		Prefer: func(eligible []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord {
@@ -70,6 +72,16 @@ func (s *clusterSnapshot) procedureView(region *storagepb.RegionRecord, leaseOve
 			}
 		},
 	}
+}
+
+// allowsUncleanFailover caches its result, because finding it takes a scan of the whole route.
+func (s *clusterSnapshot) allowsUncleanFailover(table metasrv.TableID) bool {
+	unclean, cached := s.unclean[table]
+	if !cached {
+		unclean, _ = router.Rules{}.RequiresLease(s.View, table)
+		s.unclean[table] = unclean
+	}
+	return unclean
 }
 
 // countReplicasOn returns the number of replicas on a node.
