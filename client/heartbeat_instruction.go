@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -17,6 +18,14 @@ import (
 // safe, because metasrv resends instructions.
 const maxQueuedInstructions = 1024
 
+// Instructions that come in bulk are deferred if minBacklog others are pending. Only deferredSlots
+// of them run at once, so that they don't delay requests. Each holds its slot for at most
+// deferredSlotTime.
+const (
+	minBacklog, deferredSlots = 16, 2
+	deferredSlotTime          = time.Second
+)
+
 // instructionWorker executes metasrv's instructions. Instructions for the same region run
 // sequentially, in arrival order. A newer role of a replica replaces a queued one.
 type instructionWorker struct {
@@ -27,7 +36,12 @@ type instructionWorker struct {
 	mu sync.Mutex
 	// readyRegions queues the ids of regions whose next instruction can start.
 	readyRegions []uint64
-	// urgent has the regions that were prioritized before their instruction arrived.
+	// deferred queues the regions that wait for a slot. slots has the time at which each was taken.
+	deferred []uint64
+	slots    map[uint64]time.Time
+	// promotionPreferredAt is when a promotion could last go before the rest of deferred.
+	promotionPreferredAt time.Time
+	// urgent has the prioritized regions, until their next instruction has finished.
 	urgent map[uint64]bool
 	// pending holds the serialized form of each queued or running instruction, for deduplication.
 	pending map[string]struct{}
@@ -46,7 +60,8 @@ type queuedInstruction struct {
 
 func newInstructionWorker(t *HeartbeatTask) *instructionWorker {
 	return &instructionWorker{
-		task: t, ready: make(chan struct{}, maxQueuedInstructions*t.workerCount()), urgent: map[uint64]bool{},
+		task: t, ready: make(chan struct{}, maxQueuedInstructions*t.workerCount()),
+		slots: map[uint64]time.Time{}, urgent: map[uint64]bool{},
 		pending: map[string]struct{}{}, waiting: map[uint64][]queuedInstruction{},
 	}
 }
@@ -56,6 +71,7 @@ func newInstructionWorker(t *HeartbeatTask) *instructionWorker {
 func (w *instructionWorker) enqueue(payload []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	defer w.fillSlots()
 	key := string(payload)
 	if _, ok := w.pending[key]; ok {
 		return
@@ -88,15 +104,34 @@ func (w *instructionWorker) enqueue(payload []byte) {
 		return true
 	})
 	w.pending[key], w.waiting[region] = struct{}{}, append(before, queuedInstruction{key, instruction})
-	if !busy {
+	switch bulk := comesInBulk(instruction); {
+	case !busy && bulk && !w.urgent[region] && len(w.pending) > minBacklog:
+		w.deferred = append(w.deferred, region)
+	case !busy, !bulk && removeRegion(&w.deferred, region):
 		w.markReady(region)
 	}
+}
+
+// comesInBulk reports whether i is a drop, or a step of a split, a merge or a truncation other than
+// the seal. All regions of a table get these at once.
+func comesInBulk(i *metasrvpb.Instruction) bool {
+	lineage := cmp.Or(i.GetPromoteRegion().GetConfig(), i.GetCatchUpRegion().GetConfig()).GetLineage()
+	isNew := slices.ContainsFunc(lineage.GetSources(), func(s *metasrvpb.SourceRegion) bool { return len(s.GetKeptReplicaIds()) > 0 })
+	return i.GetDropRegion() != nil || isNew || len(lineage.GetTargets()) > 0 && !lineage.GetSealed()
+}
+
+// removeRegion removes region from queue, and reports whether it was there.
+func removeRegion(queue *[]uint64, region uint64) bool {
+	at := slices.Index(*queue, region)
+	if at >= 0 {
+		*queue = slices.Delete(*queue, at, at+1)
+	}
+	return at >= 0
 }
 
 // markReady lets the next instruction of a region start. w.mu is held.
 func (w *instructionWorker) markReady(region uint64) {
 	if w.urgent[region] {
-		delete(w.urgent, region)
 		w.readyRegions = slices.Insert(w.readyRegions, 0, region)
 	} else {
 		w.readyRegions = append(w.readyRegions, region)
@@ -104,23 +139,43 @@ func (w *instructionWorker) markReady(region uint64) {
 	w.ready <- struct{}{}
 }
 
-// Prioritize lets the next instruction for a local replica run before the instructions for other
-// regions, even if it has not arrived yet. Call it when a request waits for that instruction.
-func (t *HeartbeatTask) Prioritize(region metasrv.RegionID) {
-	if w := t.worker.Load(); w != nil {
-		w.prioritize(uint64(region))
+// fillSlots gives the free slots to deferred regions. w.mu is held.
+func (w *instructionWorker) fillSlots() {
+	maps.DeleteFunc(w.slots, func(_ uint64, takenAt time.Time) bool { return time.Since(takenAt) > deferredSlotTime })
+	isPromotion := func(region uint64) bool { return w.waiting[region][0].instruction.GetPromoteRegion() != nil }
+	for len(w.deferred) > 0 && len(w.slots) < deferredSlots {
+		region := w.deferred[0]
+		// metasrv elects other leaders if a node completes no promotion for the length of a lease.
+		if time.Since(w.promotionPreferredAt) > deferredSlotTime/2 {
+			region, w.promotionPreferredAt = w.deferred[max(0, slices.IndexFunc(w.deferred, isPromotion))], time.Now()
+		}
+		removeRegion(&w.deferred, region)
+		w.slots[region] = time.Now()
+		w.markReady(region)
 	}
 }
 
-func (w *instructionWorker) prioritize(region uint64) {
+// Prioritize tells the task that a request waits for the role or the first lease of a local
+// replica. Its next instruction runs before those for other regions, even if it has not arrived
+// yet. Use it if the node splits, merges or truncates tables with many regions.
+func (t *HeartbeatTask) Prioritize(region metasrv.RegionID) {
+	if w := t.worker.Load(); w != nil && !w.prioritize(uint64(region)) {
+		t.Beat()
+	}
+}
+
+// prioritize makes a region urgent, and reports whether it has a pending instruction.
+func (w *instructionWorker) prioritize(region uint64) (busy bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if _, busy := w.waiting[region]; !busy {
-		w.urgent[region] = true
-	} else if at := slices.Index(w.readyRegions, region); at > 0 {
-		copy(w.readyRegions[1:], w.readyRegions[:at])
-		w.readyRegions[0] = region
+	w.urgent[region] = true
+	if removeRegion(&w.deferred, region) {
+		w.markReady(region)
+	} else if removeRegion(&w.readyRegions, region) {
+		w.readyRegions = slices.Insert(w.readyRegions, 0, region)
 	}
+	_, busy = w.waiting[region]
+	return busy
 }
 
 // supersedes reports whether both instructions give one replica a role, and next has the newer
@@ -148,8 +203,10 @@ func (w *instructionWorker) run(ctx context.Context) {
 				return
 			}
 			region, o := w.dequeue()
-			w.execute(ctx, o.instruction)
-			w.finish(region, o)
+			succeeded := w.execute(ctx, o.instruction)
+			if awaited := w.finish(region, o); succeeded && awaited {
+				w.task.Beat() // metasrv resends the instruction until it sees the effect
+			}
 		}
 	}
 }
@@ -166,32 +223,35 @@ func (w *instructionWorker) dequeue() (region uint64, _ queuedInstruction) {
 }
 
 // finish marks an instruction as finished. If region has more instructions, it goes to the back of
-// the ready queue.
-func (w *instructionWorker) finish(region uint64, o queuedInstruction) {
+// the ready queue. awaited is false if the next regular heartbeat can report the effect. Each
+// heartbeat makes metasrv compare the whole table.
+func (w *instructionWorker) finish(region uint64, o queuedInstruction) (awaited bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	awaited = len(w.deferred) == 0 || !comesInBulk(o.instruction) || w.urgent[region] && o.instruction.GetPromoteRegion() != nil
 	delete(w.pending, o.key)
+	delete(w.urgent, region)
+	delete(w.slots, region)
 	if len(w.waiting[region]) == 0 {
 		delete(w.waiting, region)
-		return
+	} else {
+		w.markReady(region)
 	}
-	w.markReady(region)
+	w.fillSlots()
+	return awaited
 }
 
-// execute runs one instruction and arranges for a heartbeat to report the result.
-func (w *instructionWorker) execute(ctx context.Context, instruction *metasrvpb.Instruction) {
+// execute runs one instruction, and reports whether it has succeeded. A heartbeat reports an error.
+func (w *instructionWorker) execute(ctx context.Context, instruction *metasrvpb.Instruction) bool {
 	t := w.task
 	region, replica := instructionTarget(instruction)
 	err := t.cfg.OnInstruction(ctx, instruction)
 	if err == nil {
 		t.cfg.Keeper.schemaStored(instruction.GetSetSchema())
-		// Send a heartbeat right away, because metasrv resends the instruction until it sees the
-		// effect.
-		t.Beat()
-		return
+		return true
 	}
 	if ctx.Err() != nil {
-		return
+		return false
 	}
 	if w.failures.shouldLog(replica, err.Error(), time.Now()) {
 		t.logger.Warn("an instruction has failed", "region_id", region, "replica_id", replica, "error", err)
@@ -201,6 +261,7 @@ func (w *instructionWorker) execute(ctx context.Context, instruction *metasrvpb.
 	t.ledger.replies = append(t.ledger.replies, &metasrvpb.InstructionReply{
 		RegionId: region, ReplicaId: replica, Error: err.Error(),
 	})
+	return false
 }
 
 // instructionTarget returns the region id and replica id that instruction applies to, or zeros if

@@ -3,6 +3,8 @@ package client
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -51,4 +53,53 @@ func TestPrioritizedRegionsGoFirst(t *testing.T) {
 		}
 		w.prioritize(want) // a running instruction must not start again
 	}
+}
+
+func TestBulkInstructionsLeaveWorkersFree(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newInstructionWorker(&HeartbeatTask{})
+		send := func(i *metasrvpb.Instruction) {
+			payload, err := proto.Marshal(i)
+			if err != nil {
+				t.Fatal(err)
+			}
+			w.enqueue(payload)
+		}
+		promote := func(region, conf uint64, sealed bool) {
+			lineage := &metasrvpb.Lineage{Sealed: sealed, Targets: []*metasrvpb.TargetRegion{{}}}
+			config := &metasrvpb.RegionConfig{RegionId: region, ConfVersion: conf, Lineage: lineage}
+			send(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_PromoteRegion{PromoteRegion: &metasrvpb.PromoteRegion{Config: config}}})
+		}
+		started := map[uint64]queuedInstruction{}
+		wantStart := func(what string, regions ...uint64) {
+			t.Helper()
+			if !slices.Equal(w.readyRegions, regions) {
+				t.Fatalf("%s: regions %v can start, want %v", what, w.readyRegions, regions)
+			}
+			for range regions {
+				region, next := w.dequeue()
+				started[region] = next
+			}
+		}
+		for region := range uint64(50) {
+			send(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_DropRegion{DropRegion: &metasrvpb.DropRegion{RegionId: region}}})
+		}
+		for range minBacklog {
+			w.dequeue()
+		}
+		promote(60, 1, false)
+		promote(61, 1, false)
+		promote(62, 1, false)
+		wantStart("the backlog", 16, 17)
+		promote(60, 2, true)
+		w.prioritize(61)
+		wantStart("a request and a seal", 61, 60)
+		if w.finish(16, started[16]) || !w.finish(60, started[60]) || !w.finish(61, started[61]) {
+			t.Error("exactly the seal and the awaited promotion need a heartbeat at once")
+		}
+		wantStart("a free slot", 18)
+		time.Sleep(2 * deferredSlotTime)
+		promote(62, 1, false)
+		wantStart("hanging drops", 62, 19)
+	})
 }

@@ -97,7 +97,8 @@ type HeartbeatConfig struct {
 	// full one. It can do the part that needs no disk. No responses are processed while it runs.
 	OnInstructionQueued func(instruction *metasrvpb.Instruction)
 	// InstructionWorkers is the maximum number of instructions that run at the same time.
-	// Instructions for the same region always run one after the other. Default 1.
+	// Instructions for the same region always run one after the other. Default 1. A backlog of
+	// drops, or of the roles in a split, uses only two workers: see HeartbeatTask.Prioritize.
 	InstructionWorkers int
 	// Keeper tracks the node's region leader leases. If it is set, the node must check it before
 	// and after each write, and must support every kind of instruction. A DemoteRegion is applied

@@ -11,8 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router/partition"
@@ -20,10 +18,12 @@ import (
 
 const (
 	// fillInterval is the pause between two rounds of a fill, unless its sources are sealed.
-	// idleFillInterval follows a round without news, because a wide table has thousands of targets.
-	fillInterval, idleFillInterval = 50 * time.Millisecond, 250 * time.Millisecond
+	// After a round without news, a filler also waits up to idleFillInterval for a source's use.
+	fillInterval, idleFillInterval = 50 * time.Millisecond, time.Second
 	// maxFirstCopies limits the targets that copy whole replicas at the same time.
 	maxFirstCopies = 2
+	// maxCreations limits the targets that are being created. Hundreds would delay all writes.
+	maxCreations = 4
 	// fatalFailures is the FillReport.Failures at which metasrv rolls the procedure back.
 	fatalFailures = 5
 )
@@ -35,9 +35,10 @@ type filler struct {
 	target  *metasrvpb.TargetRegion
 	replica metasrv.ReplicaID
 	cancel  context.CancelFunc
-	wake    chan struct{}
-	done    chan struct{}
-	report  atomic.Pointer[metasrvpb.FillReport]
+	// A sealed source signals wake, and any other source signals used.
+	wake, used chan struct{}
+	done       chan struct{}
+	report     atomic.Pointer[metasrvpb.FillReport]
 
 	// Only run uses the remaining fields.
 	pace fillPace
@@ -49,8 +50,7 @@ type filler struct {
 	diskErr error
 }
 
-// fillTargets starts the fillers that the configuration of source asks for. If source is sealed, it
-// wakes them.
+// fillTargets starts the fillers that the configuration of source asks for, or wakes them.
 func (m *Manager) fillTargets(source ReplicaState) {
 	lineage := source.Config.GetLineage()
 	if len(lineage.GetTargets()) == 0 || source.Damage != nil {
@@ -66,19 +66,25 @@ func (m *Manager) fillTargets(source ReplicaState) {
 			ctx, cancel := context.WithCancel(m.ctx)
 			f = &filler{
 				m: m, target: target, replica: metasrv.ReplicaID(target.Replicas[local].GetReplicaId()),
-				cancel: cancel, wake: make(chan struct{}, 1), done: make(chan struct{}),
+				cancel: cancel, wake: make(chan struct{}, 1), used: make(chan struct{}, 1), done: make(chan struct{}),
 			}
 			m.fillers[id] = f
 			m.work.Go(func() { f.run(ctx) })
 		case f != nil && lineage.Sealed:
-			select {
-			case f.wake <- struct{}{}:
-			default:
-			}
+			trySend(f.wake)
+		case f != nil:
+			trySend(f.used)
 		}
 	}
 	if lineage.Sealed {
 		m.cfg.Heartbeats.Beat() // metasrv waits for the end of the log
+	}
+}
+
+func trySend(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
 	}
 }
 
@@ -141,8 +147,12 @@ func (f *filler) sources() (states []ReplicaState) {
 	return states
 }
 
+// isNamedBy compares the replica id too, which a restore never gives out again.
 func (f *filler) isNamedBy(source ReplicaState) bool {
-	return slices.ContainsFunc(source.Config.GetLineage().GetTargets(), func(t *metasrvpb.TargetRegion) bool { return proto.Equal(t, f.target) })
+	isLocal := func(r *metasrvpb.TargetReplica) bool { return r.GetReplicaId() == uint64(f.replica) }
+	return slices.ContainsFunc(source.Config.GetLineage().GetTargets(), func(t *metasrvpb.TargetRegion) bool {
+		return t.GetRegionId() == f.target.GetRegionId() && slices.ContainsFunc(t.GetReplicas(), isLocal)
+	})
 }
 
 func (f *filler) needsFinal() bool { return supports[FinalFillStore, FillPreparer](f.m.cfg.Store) }
@@ -155,7 +165,7 @@ func (f *filler) hasAll(sources []ReplicaState) bool {
 func (f *filler) run(ctx context.Context) {
 	defer close(f.done)
 	defer f.report.Store(nil)
-	for {
+	for ctx.Err() == nil {
 		last, filled, began := f.report.Load(), f.filled, time.Now()
 		release := f.throttleSources(ctx, f.pace.throttle)
 		err := f.round(ctx)
@@ -165,26 +175,39 @@ func (f *filler) run(ctx context.Context) {
 		}
 		report := f.recordRound(time.Since(began), last.GetFailures(), err)
 		f.report.Store(report)
-		pause, wake := fillInterval, f.wake
-		if report.Failures > 0 {
-			pause, wake = maxBackoff, nil
-		}
-		if proto.Equal(report, last) && slices.Equal(filled, f.filled) {
-			pause = idleFillInterval
-		} else if report.CaughtUp != last.GetCaughtUp() || slices.ContainsFunc(f.sources(), ReplicaState.isSealed) {
+		idle := slices.Equal(filled, f.filled) && report.CaughtUp == last.GetCaughtUp() && report.Failures == last.GetFailures()
+		if !idle && (report.CaughtUp != last.GetCaughtUp() && f.m.hasFewFillers() || slices.ContainsFunc(f.sources(), ReplicaState.isSealed)) {
 			f.m.cfg.Heartbeats.Beat()
 		}
-		if errors.Is(err, errFinalFill) {
+		switch {
+		case errors.Is(err, errFinalFill):
 			<-ctx.Done() // the report stays until the rollback
-			return
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-wake:
-		case <-time.After(pause):
+		case report.Failures > 0:
+			sleepUnless(ctx, maxBackoff, nil, nil)
+		case sleepUnless(ctx, fillInterval, f.wake, nil) && idle:
+			sleepUnless(ctx, idleFillInterval, f.wake, f.used)
 		}
 	}
+}
+
+// sleepUnless waits for d, and reports whether neither ctx nor a channel has ended the wait early.
+func sleepUnless(ctx context.Context, d time.Duration, a, b <-chan struct{}) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+	case <-a:
+	case <-b:
+	}
+	return false
+}
+
+// hasFewFillers reports whether each target that catches up is worth a heartbeat.
+func (m *Manager) hasFewFillers() bool {
+	const few = 16
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.fillers) <= few
 }
 
 // recordRound records the outcome of a round, and returns its report. failures counts the failed

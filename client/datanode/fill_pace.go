@@ -36,17 +36,11 @@ func (p *fillPace) record(took time.Duration) (caughtUp bool) {
 // throttleSources lets the writes to the local sources pause repeatedly, until stop is called.
 // Otherwise a region that is written as fast as it can be copied would never split.
 func (f *filler) throttleSources(ctx context.Context, pause time.Duration) (stop func()) {
-	ctx, stop = context.WithCancel(ctx)
 	if pause == 0 {
-		return stop
+		return func() {}
 	}
-	wait := func(d time.Duration) bool {
-		select {
-		case <-time.After(d):
-		case <-ctx.Done():
-		}
-		return ctx.Err() == nil
-	}
+	ctx, stop = context.WithCancel(ctx)
+	wait := func(d time.Duration) bool { return sleepUnless(ctx, d, nil, nil) }
 	for _, source := range f.sources() {
 		f.m.spawn(func() {
 			for wait(fillInterval) && !f.m.state(source.Region).isSealed() {

@@ -36,6 +36,12 @@ func (m *Manager) fillStore() (FillStore, error) {
 // createTarget creates the local replica of the target as a learner without a leader, unless it
 // exists. It returns errNotFilling if the region is in use.
 func (f *filler) createTarget(ctx context.Context, table *metasrvpb.Table) error {
+	if f.m.state(f.id()).ID == 0 {
+		if err := f.m.creations.Acquire(ctx, 1); err != nil {
+			return err
+		}
+		defer f.m.creations.Release(1)
+	}
 	return f.m.withStorage(ctx, f.id(), func(g *region, state ReplicaState) error {
 		switch {
 		case state.ID != 0 && state.ID != f.replica:
@@ -79,11 +85,12 @@ func (f *filler) giveUpIfDiskIsFull(ctx context.Context) error {
 	}))
 }
 
-// prioritize lets a target get its first role before the other targets, because a client or its
-// region leader waits for it.
-func (m *Manager) prioritize(target metasrv.RegionID) {
-	if heartbeats, ok := m.cfg.Heartbeats.(interface{ Prioritize(metasrv.RegionID) }); ok {
-		heartbeats.Prioritize(target)
+// prioritizeIfAwaited lets a replica go before the rest of its table, if a request for epoch needs
+// its role or its first lease.
+func (m *Manager) prioritizeIfAwaited(state ReplicaState, epoch uint64) {
+	awaited := epoch > state.Epoch || epoch == state.Epoch && state.Leads() && !m.cfg.Leases.Lease(state.Region, epoch).Granted
+	if heartbeats, ok := m.cfg.Heartbeats.(interface{ Prioritize(metasrv.RegionID) }); ok && awaited {
+		heartbeats.Prioritize(state.Region)
 	}
 }
 

@@ -73,9 +73,9 @@ type Manager struct {
 	regions map[metasrv.RegionID]*region
 	// contacts has the slots of awaitContactSlot, by node.
 	contacts map[uint64]*semaphore.Weighted
-	// fillers has the targets that local replicas name. firstCopies limits their work.
-	fillers     map[metasrv.RegionID]*filler
-	firstCopies *semaphore.Weighted
+	// fillers has the targets that local replicas name. The semaphores limit their work.
+	fillers                map[metasrv.RegionID]*filler
+	creations, firstCopies *semaphore.Weighted
 }
 
 // NewManager returns a Manager that refuses requests until Start. The caller must close it.
@@ -83,6 +83,7 @@ func NewManager(cfg ManagerConfig) *Manager {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	m := &Manager{cfg: cfg, regions: map[metasrv.RegionID]*region{}, contacts: map[uint64]*semaphore.Weighted{}}
 	m.fillers, m.firstCopies = map[metasrv.RegionID]*filler{}, semaphore.NewWeighted(maxFirstCopies)
+	m.creations = semaphore.NewWeighted(maxCreations)
 	m.seals = newSealBatch(cfg.Store, cfg.Seals)
 	slots := int64(writesPerCore * runtime.GOMAXPROCS(0))
 	m.leaderSlots, m.followerSlots = semaphore.NewWeighted(slots), semaphore.NewWeighted(slots)
@@ -200,8 +201,8 @@ func (m *Manager) Lookup(route *Route) (ReplicaState, error) {
 		return state, state.invalidRoute("the replica on this datanode is another one")
 	case state.Damage == nil && m.region(state.Region).closed.Load():
 		return state, ReplicaState{Region: state.Region}.invalidRoute("the replica on this datanode is closed")
-	case state.isFilling():
-		m.prioritize(state.Region)
+	case state.Config.GetLineage() != nil:
+		m.prioritizeIfAwaited(state, route.GetLeaderEpoch())
 	}
 	return state, state.Damage
 }
