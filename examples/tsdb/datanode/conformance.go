@@ -9,7 +9,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// conformanceService lets "metactl check datanode" use the real write and read paths. Its tables
+// conformanceService lets "metactl check datanode" use the real write path and store. Its tables
 // have the columns key and value.
 type conformanceService struct {
 	datanodepb.UnimplementedDatanodeServer
@@ -34,21 +34,28 @@ func (c conformanceService) Write(ctx context.Context, request *datanodepb.Write
 	return &datanodepb.WriteResponse{}, err
 }
 
+// Read is stricter than a query: only the leader serves it, and it returns only replicated rows.
 func (c conformanceService) Read(ctx context.Context, request *datanodepb.ReadRequest) (*datanodepb.ReadResponse, error) {
-	if _, err := c.s.manager.Lookup(request.GetRoute()); err != nil {
-		return nil, toStatus(err)
-	}
-	r, _, err := c.s.readableReplica(ctx, tsdbRoute(request.GetRoute()))
+	response := &datanodepb.ReadResponse{}
+	err := c.s.manager.Read(ctx, request.GetRoute(), func() (err error) {
+		response.Value, err = c.queryValue(ctx, request)
+		return err
+	})
+	return response, toStatus(err)
+}
+
+func (c conformanceService) queryValue(ctx context.Context, request *datanodepb.ReadRequest) (value []byte, err error) {
+	r, err := c.s.replicaForRoute(tsdbRoute(request.GetRoute()))
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, err
 	}
-	key, response := &metasrvpb.Value{Kind: &metasrvpb.Value_BytesValue{BytesValue: request.GetKey()}}, &datanodepb.ReadResponse{}
-	return response, toStatus(r.Query(ctx, &tsdbpb.QueryRequest{
-		Columns: []string{"value"}, Filters: []*tsdbpb.Filter{{Column: "key", Comparison: tsdbpb.Comparison_COMPARISON_EQ, Values: []*metasrvpb.Value{key}}},
-	}, func(rows *tsdbpb.RowBatch) error {
+	key := &metasrvpb.Value{Kind: &metasrvpb.Value_BytesValue{BytesValue: request.GetKey()}}
+	filter := &tsdbpb.Filter{Column: "key", Comparison: tsdbpb.Comparison_COMPARISON_EQ, Values: []*metasrvpb.Value{key}}
+	err = r.Query(ctx, &tsdbpb.QueryRequest{Columns: []string{"value"}, Filters: []*tsdbpb.Filter{filter}}, func(rows *tsdbpb.RowBatch) error {
 		if rows.GetRowCount() > 0 {
-			response.Value, _ = batch.Value(rows.GetColumns()[0], 0).([]byte)
+			value, _ = batch.Value(rows.GetColumns()[0], 0).([]byte)
 		}
 		return nil
-	}))
+	})
+	return value, err
 }
