@@ -29,6 +29,11 @@ class Replica:
         self.config, self.epoch, self.version = config, config.leader_epoch, config.conf_version
         self.demoted = (demote or self.epoch == self.resigned_epoch) and self.role == LEADER
 
+    def append(self, write_id, key, value):
+        """Overwritten entries lose their values. That is safe because a log is only ever sent and stored whole."""
+        self.log = [[*entry[:3], ""] if entry[2] == key else entry for entry in self.log]
+        self.log.append([self.epoch, write_id, key, value])
+
     def position(self, length):
         return dict(log_sequence=length, log_epoch=self.log[length - 1][0] if length else 0)
 
@@ -61,7 +66,7 @@ class Node(datanode_pb2_grpc.DatanodeServicer):
         """[durability] Sync all state to disk, or end the process. gzip adds a checksum."""
         try:
             with open(os.open(f"{self.path}.new", os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_SYNC, 0o600), "wb") as f:
-                f.write(gzip.compress(pickle.dumps((self.uuid, self.cluster_id, self.replicas))))
+                f.write(gzip.compress(pickle.dumps((self.uuid, self.cluster_id, self.replicas)), compresslevel=1))
             os.replace(f"{self.path}.new", self.path)
             os.fsync(self.folder)
         except OSError:
@@ -175,9 +180,8 @@ class Node(datanode_pb2_grpc.DatanodeServicer):
     async def Write(self, request, context):
         """[catch-up] Append only when all responding replicas have the whole log, so that they can join under load."""
         replica = await self.leader(request.route, context, lambda r: all(n == len(r.log) for n in r.acked.values()))
-        write = [request.write_id.hex(), request.key.hex(), request.value.hex()]
-        if not request.write_id or all(entry[1:] != write for entry in replica.log):
-            replica.log.append([replica.epoch, *write])
+        if not request.write_id or all(entry[1] != request.write_id.hex() for entry in replica.log):
+            replica.append(request.write_id.hex(), request.key.hex(), request.value.hex())
             self.save()
         await self.commit(request.route, context, len(replica.log))
         return datanode_pb2.WriteResponse()
@@ -194,7 +198,8 @@ class Node(datanode_pb2_grpc.DatanodeServicer):
         epoch, log = request.route.leader_epoch, json.loads(request.value)
         if epoch < replica.epoch:
             await context.abort(grpc.StatusCode.UNAVAILABLE, "outdated epoch")
-        if replica.log and replica.log[-1][0] == epoch and replica.log != log[:len(replica.log)]:
+        is_prefix = [entry[:3] for entry in replica.log] == [entry[:3] for entry in log[:len(replica.log)]]
+        if not is_prefix and replica.log[-1][0] == epoch:
             return b"ahead"
         if replica.role == LEADER:
             replica.role, replica.demoted = FOLLOWER, False
