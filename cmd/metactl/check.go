@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -24,6 +25,12 @@ type scenarioResult struct {
 	Message  string           `json:"message,omitempty"`
 }
 
+// checkResult is the JSON output of metactl check datanode.
+type checkResult struct {
+	Scenarios  []scenarioResult  `json:"scenarios"`
+	NotChecked []conformance.Gap `json:"not_checked"`
+}
+
 // checkError is the outcome of a check. It doesn't concern the cluster of --endpoints.
 type checkError struct{ error }
 
@@ -33,13 +40,11 @@ func (a *app) checkCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "datanode -- COMMAND…", Short: "Test a datanode program, in any language, under faults",
 		Long: `datanode starts its own member and three copies of COMMAND on this machine, and needs no cluster.
-It names the rule of docs/datanode-protocol.md that each failure breaks.
+It names the rule of docs/datanode-protocol.md that each failure breaks, and lists what it doesn't check.
 
 In the arguments of COMMAND, it replaces {id} by the node's id, {dir} by its data folder, and {metasrv} by the
-member's address. At {addr}, the program must serve the gRPC service metasrv.datanode.v1.Datanode.
-
-Scenarios:`,
-		Example: `  metactl check datanode -- ./kv -id {id} -addr {addr} -dir {dir} -metasrv {metasrv} serve
+member's address. At {addr}, the program must serve the gRPC service metasrv.datanode.v1.Datanode.`,
+		Example: `  metactl check datanode --strict -- ./kv -id {id} -addr {addr} -dir {dir} -metasrv {metasrv} serve
   metactl check datanode --only fencing -- python3 datanode.py {id} {addr} {dir} {metasrv}`,
 		Args: expectArgs(cobra.MinimumNArgs(1), "a COMMAND"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -47,22 +52,51 @@ Scenarios:`,
 			return a.checkDatanode(cmd.Context(), cfg, only)
 		},
 	}
-	for _, s := range conformance.Scenarios() {
-		cmd.Long += fmt.Sprintf("\n  %-11s %s", s.Name, s.Summary)
-	}
+	cmd.Long += describeScenarios("Scenarios", conformance.Scenarios())
+	cmd.Long += describeScenarios("With --strict, also", conformance.StrictScenarios())
 	cmd.Flags().SetInterspersed(false)
+	cmd.Flags().BoolVar(&cfg.Strict, "strict", false, "also run the strict scenarios, which overwrite keys, retry writes and write large values")
+	cmd.Flags().IntVar(&cfg.LogMiB, "log-mib", conformance.DefaultLogMiB, "`N` MiB to write in the scenario snapshot; more than the datanode keeps in its log")
 	cmd.Flags().StringSliceVar(&only, "only", nil, "`SCENARIO,…` run only these scenarios")
 	cmd.Flags().DurationVar(&cfg.Timeout, "step-timeout", 30*time.Second, "`DURATION` longest wait for the datanodes in each step")
 	perf := commandStub(commandHint{name: "perf", equivalent: "metactl bench"}) // as in etcdctl
 	return commandGroup("check", "Test a program that is built on metasrv", cmd, perf)
 }
 
-func (a *app) checkDatanode(ctx context.Context, cfg conformance.Config, only []string) (err error) {
+func describeScenarios(title string, scenarios []conformance.Scenario) string {
+	lines := []string{"\n\n" + title + ":"}
+	for _, s := range scenarios {
+		lines = append(lines, fmt.Sprintf("  %-11s %s", s.Name, s.Summary))
+	}
+	return strings.Join(lines, "\n")
+}
+
+// availableScenarios returns the scenarios of a check. It fails if only names another one.
+func availableScenarios(strict bool, only []string) ([]conformance.Scenario, error) {
 	scenarios := conformance.Scenarios()
+	if strict {
+		scenarios = append(scenarios, conformance.StrictScenarios()...)
+	}
 	for _, name := range only {
-		if !slices.ContainsFunc(scenarios, func(s conformance.Scenario) bool { return s.Name == name }) {
-			return usagef("--only names %q, which is not a scenario", name)
+		named := func(s conformance.Scenario) bool { return s.Name == name }
+		switch {
+		case slices.ContainsFunc(scenarios, named):
+		case slices.ContainsFunc(conformance.StrictScenarios(), named):
+			return nil, usagef("--only names %q, which needs --strict", name)
+		default:
+			return nil, usagef("--only names %q, which is not a scenario", name)
 		}
+	}
+	return scenarios, nil
+}
+
+func (a *app) checkDatanode(ctx context.Context, cfg conformance.Config, only []string) error {
+	scenarios, err := availableScenarios(cfg.Strict, only)
+	if err != nil {
+		return err
+	}
+	if cfg.LogMiB <= 0 {
+		return usagef("--log-mib is %d; it must be above zero", cfg.LogMiB)
 	}
 	if cfg.Timeout <= 0 {
 		return usagef("--step-timeout is %v; it must be above zero", cfg.Timeout)
@@ -89,7 +123,9 @@ func (a *app) checkDatanode(ctx context.Context, cfg conformance.Config, only []
 		}
 	}
 	if a.format == output.FormatJSON {
-		err = json.NewEncoder(a.out.Writer()).Encode(map[string][]scenarioResult{"scenarios": results})
+		err = json.NewEncoder(a.out.Writer()).Encode(checkResult{Scenarios: results, NotChecked: cfg.Gaps()})
+	} else {
+		a.reportGaps(cfg.Gaps())
 	}
 	if failed > 0 {
 		return checkError{fmt.Errorf("%d failed, %d passed, %d skipped. docs/datanode-protocol.md explains the rules. Logs and data are in %s",
@@ -99,6 +135,16 @@ func (a *app) checkDatanode(ctx context.Context, cfg conformance.Config, only []
 		a.out.Printf("%d of %d scenarios passed\n", len(results), len(results))
 	}
 	return errors.Join(err, os.RemoveAll(cfg.Dir))
+}
+
+func (a *app) reportGaps(gaps []conformance.Gap) {
+	a.out.Printf("not checked, by rule:\n")
+	for _, gap := range gaps {
+		if gap.Scenario != "" {
+			gap.Message += " (needs --strict)"
+		}
+		a.out.Printf("      %-11s %s\n", cmp.Or(gap.Rule, "-"), gap.Message)
+	}
 }
 
 func (a *app) reportScenario(s conformance.Scenario, remark string, err error) scenarioResult {

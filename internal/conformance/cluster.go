@@ -146,23 +146,42 @@ func (c *cluster) startNodes(nodes ...*node) {
 	for _, n := range nodes {
 		c.must(os.MkdirAll(n.dir, 0o750))
 		c.relay.expectProcess(n.id, n.dir)
-		values := strings.NewReplacer("{id}", fmt.Sprint(n.id), "{addr}", n.addr, "{dir}", n.dir, "{metasrv}", c.memberConfig.AdvertiseGRPCAddr)
-		cmd := exec.Command(c.Command[0])
-		for _, arg := range c.Command[1:] {
-			cmd.Args = append(cmd.Args, values.Replace(arg))
-		}
-		// The settings for the caller's own cluster must not lead the program there.
-		cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "METASRV_") || strings.HasPrefix(v, "METACTL_") })
-		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-		process, err := proc.Start(cmd, proc.Config{Dir: c.Dir, Name: fmt.Sprint("node-", n.id)})
-		if err != nil {
-			c.must(err)
-		}
-		c.supervise(n, process)
+		c.supervise(n, c.startProcess(n, fmt.Sprint("node-", n.id)))
 	}
 	for _, n := range nodes {
 		c.awaitLease(n)
 	}
+}
+
+// startProcess starts the program for n. name is the name of its log.
+func (c *cluster) startProcess(n *node, name string) *proc.Process {
+	values := strings.NewReplacer("{id}", fmt.Sprint(n.id), "{addr}", n.addr, "{dir}", n.dir, "{metasrv}", c.memberConfig.AdvertiseGRPCAddr)
+	cmd := exec.Command(c.Command[0])
+	for _, arg := range c.Command[1:] {
+		cmd.Args = append(cmd.Args, values.Replace(arg))
+	}
+	// The settings for the caller's own cluster must not lead the program there.
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "METASRV_") || strings.HasPrefix(v, "METACTL_") })
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	process, err := proc.Start(cmd, proc.Config{Dir: c.Dir, Name: name})
+	if err != nil {
+		c.must(err)
+	}
+	return process
+}
+
+// restartAll kills all nodes, and starts them again.
+func (c *cluster) restartAll() {
+	for _, n := range c.nodes {
+		n.kill()
+	}
+	c.startNodes(c.nodes...)
+}
+
+// pause stops the process of n until SIGCONT, and gives the signal time to take effect.
+func (c *cluster) pause(n *node) {
+	n.signal(syscall.SIGSTOP)
+	c.sleep(heartbeatInterval)
 }
 
 // supervise fails the scenario if the process of n ends before it is killed.

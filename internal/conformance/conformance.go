@@ -51,7 +51,7 @@ type Scenario struct {
 	run           func(*cluster)
 }
 
-// Scenarios returns all scenarios. The later ones can't pass if the first fails.
+// Scenarios returns the basic scenarios. The later ones can't pass if the first fails.
 func Scenarios() []Scenario {
 	return []Scenario{
 		{"creation", "a table is created, written, read and dropped", checkCreation},
@@ -75,6 +75,10 @@ type Config struct {
 	Dir string
 	// Timeout limits each wait for the datanodes.
 	Timeout time.Duration
+	// Strict is true if the check includes StrictScenarios.
+	Strict bool
+	// LogMiB is how much the scenario snapshot writes, so that the datanodes compact their logs.
+	LogMiB int
 }
 
 // Validate returns an error if the command can't be found, or lacks a placeholder.

@@ -39,12 +39,18 @@ type relay struct {
 	// storages has the storage_uuid of each data folder.
 	storages         map[string]string
 	instructionError string
+	// interceptor is the argument of the last call of intercept.
+	interceptor func(*metasrvpb.HeartbeatRequest) error
 }
 
 // link is what the relay knows about the current process of a node.
 type link struct {
 	dir                    string
 	cut, hidden, slowClock bool
+	// changeLease may change or delay each response with a lease. It runs without relay.mu.
+	changeLease func(*metasrvpb.HeartbeatResponse)
+	// leaseEnd is an upper bound for the end of all leases so far.
+	leaseEnd time.Time
 	// inject has encoded instructions for the next response.
 	inject [][]byte
 	// leases counts the requests that got a lease. leasedSequence is the last one with a response.
@@ -88,6 +94,27 @@ func (r *relay) with(node uint64, fn func(*link)) {
 	fn(r.links[node])
 }
 
+// intercept calls fn with each later heartbeat, while r.mu is held. fn may change the heartbeat,
+// and its error fails the scenario. A nil fn ends the interception.
+func (r *relay) intercept(fn func(*metasrvpb.HeartbeatRequest) error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.interceptor = fn
+}
+
+// dropInSyncChanges is an interceptor that keeps the in-sync sets as they are.
+func dropInSyncChanges(request *metasrvpb.HeartbeatRequest) error {
+	request.InSyncChanges = nil
+	return nil
+}
+
+// cutAll cuts all nodes off from metasrv. r.mu is held.
+func (r *relay) cutAll() {
+	for _, l := range r.links {
+		l.cut = true
+	}
+}
+
 func (r *relay) lastInstructionError() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -110,7 +137,11 @@ func (r *relay) handle(_ any, stream grpc.ServerStream) error {
 		})
 		return err
 	}, func(response *metasrvpb.HeartbeatResponse) (err error) {
-		r.with(0, func(*link) { err = r.changeResponse(own, response) })
+		var changeLease func(*metasrvpb.HeartbeatResponse)
+		r.with(0, func(*link) { changeLease, err = own.changeLease, r.changeResponse(own, response) })
+		if changeLease != nil && response.GetLeaseMs() > 0 {
+			changeLease(response)
+		}
 		return err
 	})
 	r.with(0, func(*link) {
@@ -163,6 +194,11 @@ func (r *relay) checkRequest(l *link, request *metasrvpb.HeartbeatRequest) error
 	node, info := request.GetPeer().GetId(), request.GetNode()
 	if l == nil {
 		return Heartbeat.broken("a heartbeat has the peer.id %d, which is not the node's {id}", node)
+	}
+	if r.interceptor != nil {
+		if err := r.interceptor(request); err != nil {
+			return err
+		}
 	}
 	if info != nil && !info.GetKeepsLeases() {
 		return Heartbeat.broken("node %d doesn't set keeps_leases", node)
@@ -217,6 +253,9 @@ func (r *relay) changeResponse(l *link, response *metasrvpb.HeartbeatResponse) (
 	}
 	if l.leasedSequence = response.GetSequence(); response.GetLeaseMs() > 0 && l.slowClock {
 		response.LeaseMs *= 100
+	}
+	if end := time.Now().Add(time.Duration(response.GetLeaseMs()) * time.Millisecond); end.After(l.leaseEnd) {
+		l.leaseEnd = end
 	}
 	for at, payload := range response.GetPayload() {
 		i := &metasrvpb.Instruction{}

@@ -14,7 +14,6 @@ import (
 
 	"github.com/metasrv/metasrv/client/frontend"
 	"github.com/metasrv/metasrv/config"
-	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server"
 )
@@ -24,13 +23,7 @@ func checkCreation(c *cluster) {
 	t.verify(API)
 	all := t.inSync(3)
 	t.mustRefuse(Route, all[1], "it is a follower")
-	for field, change := range map[string]func(*datanodepb.Route){
-		"cluster_id": func(r *datanodepb.Route) { r.ClusterId ^= 1 },
-		"node_id":    func(r *datanodepb.Route) { r.NodeId += 10 },
-		"replica_id": func(r *datanodepb.Route) { r.ReplicaId += 10 },
-	} {
-		wrong := target{all[0].node, proto.CloneOf(all[0].route)}
-		change(wrong.route)
+	for field, wrong := range all[0].wrongRoutes() {
 		t.mustRefuse(Route, wrong, "its route has another "+field)
 	}
 	again := c.nodes[t.created.GetRoute().GetNodeId()-1]
@@ -49,10 +42,7 @@ func checkCreation(c *cluster) {
 func checkRestart(c *cluster) {
 	t := c.createDefaultTable("t")
 	c.sleep(leaseLength / 2) // for work in the background, such as a snapshot
-	for _, n := range c.nodes {
-		n.kill()
-	}
-	c.startNodes(c.nodes...)
+	c.restartAll()
 	t.verify(Durability)
 	t.writeSome(Durability)
 }
@@ -64,8 +54,7 @@ func checkFollower(c *cluster) {
 	c.setCut(true, c.nodes...)
 	for _, follower := range all[1:] {
 		all[1].signal(syscall.SIGCONT)
-		follower.signal(syscall.SIGSTOP)
-		c.sleep(heartbeatInterval)
+		c.pause(follower.node)
 		t.mustRefuse(InSync, all[0], fmt.Sprintf("the in-sync follower on node %d was paused", follower.id))
 	}
 	c.setCut(false, c.nodes...)
@@ -138,9 +127,7 @@ func checkPause(c *cluster) {
 }
 
 func checkOutage(c *cluster) {
-	request := frontend.KeyValueTable("unclean", 1, 3)
-	request.UncleanFailover = true
-	unclean, t := c.createTable(request), c.createDefaultTable("t")
+	unclean, t := c.createUncleanTable(), c.createDefaultTable("t")
 	uncleanLeader, leader := unclean.inSync(3)[0], t.inSync(3)[0]
 	c.awaitLease(leader.node)
 	c.setCut(true, c.nodes...)

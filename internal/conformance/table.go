@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
@@ -22,7 +23,10 @@ import (
 // attemptTimeout limits one request. It is longer than a datanode usually waits for a follower.
 const attemptTimeout = 6 * time.Second
 
-// table is a table with one region. Each key is written once.
+// shortTimeout limits a request that is likely to wait for a paused node.
+const shortTimeout = time.Second
+
+// table is a table with one region. Its methods write each key once.
 type table struct {
 	c    *cluster
 	name *metasrvpb.TableName
@@ -37,6 +41,23 @@ type table struct {
 type target struct {
 	*node
 	route *datanodepb.Route
+}
+
+// wrongRoutes returns copies of t whose routes have one wrong field, by the name of that field.
+func (t target) wrongRoutes() map[string]target {
+	cluster, node, replica := proto.CloneOf(t.route), proto.CloneOf(t.route), proto.CloneOf(t.route)
+	cluster.ClusterId ^= 1
+	node.NodeId += 10
+	replica.ReplicaId += 10
+	return map[string]target{"cluster_id": {t.node, cluster}, "node_id": {t.node, node}, "replica_id": {t.node, replica}}
+}
+
+// read makes one attempt to read key.
+func (t target) read(ctx context.Context, key []byte, timeout time.Duration) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	resp, err := t.Read(ctx, &datanodepb.ReadRequest{Route: t.route, Key: key})
+	return resp.GetValue(), err
 }
 
 // createTable creates a table, and writes some keys.
@@ -60,6 +81,13 @@ func (c *cluster) createTable(request *metasrvpb.CreateRequest) *table {
 
 func (c *cluster) createDefaultTable(name string) *table {
 	return c.createTable(frontend.KeyValueTable(name, 1, 3))
+}
+
+// createUncleanTable creates a table with unclean_failover, whose leader always needs a lease.
+func (c *cluster) createUncleanTable() *table {
+	request := frontend.KeyValueTable("unclean", 1, 3)
+	request.UncleanFailover = true
+	return c.createTable(request)
 }
 
 // replicas returns the leader, followed by the other in-sync replicas.
@@ -123,10 +151,8 @@ func valueOf(number int) []byte { return fmt.Append(nil, 1000+number) }
 
 // tryWrite makes one attempt to write a new key.
 func (t *table) tryWrite(to target, timeout time.Duration) error {
-	ctx, cancel := context.WithTimeout(t.c.ctx, timeout)
-	defer cancel()
 	t.keys++
-	_, err := to.Write(ctx, &datanodepb.WriteRequest{Route: to.route, Key: keyOf(t.keys), Value: valueOf(t.keys), WriteId: keyOf(t.keys)})
+	err := write{key: keyOf(t.keys), id: keyOf(t.keys), value: valueOf(t.keys)}.attempt(t.c.ctx, to, timeout)
 	if err == nil {
 		t.acknowledged = append(t.acknowledged, t.keys)
 	} else if client.Reason(err) == "REFUSED" {
@@ -142,6 +168,13 @@ func (t *table) mustRefuse(rule Rule, to target, although string) {
 	}
 }
 
+// mustRefuseRead breaks rule if from serves a read.
+func (t *table) mustRefuseRead(rule Rule, from target, although string) {
+	if _, err := from.read(t.c.ctx, keyOf(t.acknowledged[0]), attemptTimeout); err == nil {
+		t.c.must(rule.broken("node %d served a read, although %s", from.id, although))
+	}
+}
+
 // writeSome breaks rule unless the current leader acknowledges some writes.
 func (t *table) writeSome(rule Rule) {
 	for range 5 {
@@ -151,12 +184,10 @@ func (t *table) writeSome(rule Rule) {
 
 // tryRead makes one attempt to read an acknowledged key. A wrong value breaks rule.
 func (t *table) tryRead(rule Rule, from target, number int) error {
-	ctx, cancel := context.WithTimeout(t.c.ctx, attemptTimeout)
-	defer cancel()
-	resp, err := from.Read(ctx, &datanodepb.ReadRequest{Route: from.route, Key: keyOf(number)})
-	if err == nil && !bytes.Equal(resp.GetValue(), valueOf(number)) {
+	value, err := from.read(t.c.ctx, keyOf(number), attemptTimeout)
+	if err == nil && !bytes.Equal(value, valueOf(number)) {
 		t.c.must(rule.broken("node %d returned %.40q for %s in epoch %d, but %q was acknowledged",
-			from.id, resp.GetValue(), keyOf(number), from.route.GetLeaderEpoch(), valueOf(number)))
+			from.id, value, keyOf(number), from.route.GetLeaderEpoch(), valueOf(number)))
 	}
 	return err
 }

@@ -1,0 +1,114 @@
+package conformance
+
+import (
+	"errors"
+	"flag"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/metasrv/metasrv/internal/mutation"
+	"github.com/metasrv/metasrv/internal/suite"
+)
+
+var plantStrict = flag.Bool("strict", false, "plant the faults that only the strict scenarios find")
+
+// fault is a replacement in a file of the kit, with the scenario that finds it.
+type fault struct {
+	rule                             Rule
+	scenario, file, original, faulty string
+}
+
+const (
+	kvStore      = "../../examples/kv/store.go"
+	regionKeeper = "../region_keeper.go"
+)
+
+var basicFaults = map[string]fault{
+	"ignores the lease":      {Lease, "outage", "leadership.go", "if lease.Valid {\n\t\treturn nil", "if lease.Granted {\n\t\treturn nil"},
+	"ignores the epoch":      {Epoch, "fencing", "write.go", "case epoch < state.Epoch || ", "case "},
+	"acknowledges too early": {InSync, "follower", "write.go", "replicationTimeout+grace, hasLast,", "0, func(*Follower) bool { return true },"},
+	"restores nothing":       {Durability, "restart", kvStore, "gob.NewDecoder(r).Decode(&s)", "nil"},
+	"drops in quarantine": {
+		KeepData, "restore", "report.go",
+		"return client.ReplicaDescription{Table: s.Table, Config: s.Config}", "m.cfg.Store.Drop(m.ctx, s)",
+	},
+}
+
+var strictFaults = map[string]fault{
+	"repeats retries":            {API, "retry", "replicated/replica.go", " || r.writesByID[string(entry.GetWriteId())] != nil", ""},
+	"dirty reads":                {InSync, "dirty-read", "read.go", "return f.match.Seq >= last }", "return last >= 0 }"},
+	"skips joining followers":    {CatchUp, "join", "follower.go", "f.config.GetInSync() || f.joining }", "f.config.GetInSync() }"},
+	"leads on an old disk":       {CatchUp, "old-disk", "follower.go", "err = f.checkNotRolledBack(ack.GetLogSequence())", ""},
+	"trusts restarted followers": {Lease, "lease-free", "leadership.go", "f.incarnation != f.trustedIncarnation || ", ""},
+	"no folder lock":             {Identity, "folder-lock", "folder.go", "syscall.LOCK_EX", "syscall.LOCK_SH"},
+	"ignores ungranted":          {Lease, "ungranted", regionKeeper, " || without[replicaKey{l.region, l.replica}]", ""},
+	"lease from receipt":         {Lease, "late-lease", regionKeeper, "int64(t.sentAt + lease)", "now + int64(lease)"},
+	"ignores overwrites":         {API, "overwrite", kvStore, "} else {", "} else if s[key] == nil {"},
+	"loses some writes":          {API, "history", kvStore, "} else {", "} else if s[key] == nil || value[len(value)-1] != '7' {"},
+	"follower reads": {
+		Route, "read-route", "read.go", "read func() error) error {\n",
+		"read func() error) error {\nif s, err := m.Lookup(route); err == nil && !s.Leads() && s.Epoch == route.GetLeaderEpoch() { return read() }\n",
+	},
+	// The early snapshots are right, so only a transfer shows the fault before the last restart.
+	"empty snapshots": {
+		CatchUp, "snapshot", kvStore, "return gob.NewEncoder(w).Encode(s)",
+		"for _, v := range s { if len(v) > 100 { s = store{} } }; return gob.NewEncoder(w).Encode(s)",
+	},
+}
+
+func (f fault) writeOverlay(t *testing.T) string {
+	t.Helper()
+	overlay, err := mutation.WriteOverlay(t.TempDir(), filepath.Join("../../client/datanode", f.file), f.original, f.faulty)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return overlay
+}
+
+// buildKV builds examples/kv with the fault, and returns its command.
+func (f fault) buildKV(t *testing.T) []string {
+	t.Helper()
+	program := filepath.Join(t.TempDir(), "kv")
+	build := exec.CommandContext(t.Context(), "go", "build", "-overlay", f.writeOverlay(t), "-ldflags=-s -w", "-o", program, "../../examples/kv")
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	return append([]string{program}, strings.Fields("-id {id} -addr {addr} -dir {dir} -metasrv {metasrv} serve")...)
+}
+
+// make conformance shows that the examples pass without these faults.
+func TestPlantedFaultsBreakTheirRules(t *testing.T) {
+	suite.E2E(t)
+	faults := basicFaults
+	if *plantStrict {
+		faults = strictFaults
+	}
+	for name, f := range faults {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cfg := Config{Command: f.buildKV(t), Dir: t.TempDir(), Timeout: time.Minute, LogMiB: DefaultLogMiB}
+			_, err := scenarioNamed(f.scenario).Run(t.Context(), cfg)
+			if v, ok := errors.AsType[*Violation](err); !ok || v.Rule != f.rule {
+				t.Errorf("want the rule %q", f.rule)
+			}
+			t.Log(err)
+		})
+	}
+}
+
+// Only make planted-faults builds these faults. This test notices at once if their code has moved.
+func TestEachStrictScenarioHasAFault(t *testing.T) {
+	rules := map[string]Rule{}
+	for _, f := range strictFaults {
+		f.writeOverlay(t)
+		rules[f.scenario] = f.rule
+	}
+	for _, s := range strictScenarios {
+		if rules[s.Name] != s.rule {
+			t.Errorf("no fault breaks the rule %q in the scenario %s", s.rule, s.Name)
+		}
+	}
+}
