@@ -300,12 +300,18 @@ kit-history: pebble ## Check histories of examples/pebble under faults and power
 	$(GO) test -count=1 -v -timeout 0 -exec "$$private" ./internal/kithistory -run '^TestKitHistory$$' \
 	  -metasrv $(BIN)/metasrv -program $(BIN)/pebble -duration $(DURATION) -only '$(ONLY)'
 
+# The example database keeps up to 71 MiB of log.
 .PHONY: conformance
 conformance: programs ## Run metactl check datanode on examples/kv and examples/tsdb
-	@$(BIN)/metactl check datanode -- $(BIN)/kv -id {id} -addr {addr} -dir {dir} -metasrv {metasrv} serve | sed 's/^/kv    /' & kv=$$!
+	@$(BIN)/metactl check datanode --strict -- $(BIN)/kv -id {id} -addr {addr} -dir {dir} -metasrv {metasrv} serve | sed 's/^/kv    /' & kv=$$!
 	failed=0
-	$(BIN)/metactl check datanode -- $(BIN)/tsdb datanode --node-id {id} --listen {addr} --data-dir {dir} --metasrv {metasrv} | sed 's/^/tsdb  /' || failed=1
+	$(BIN)/metactl check datanode --strict --log-mib 80 -- \
+	  $(BIN)/tsdb datanode --node-id {id} --listen {addr} --data-dir {dir} --metasrv {metasrv} | sed 's/^/tsdb  /' || failed=1
 	wait $$kv && exit $$failed
+
+.PHONY: planted-faults
+planted-faults: ## Check that each strict scenario of metactl check datanode finds a fault that is planted in examples/kv
+	$(GO) test -count=1 -v -run PlantedFaults ./internal/conformance -strict
 
 # The .proto files are those that the manual names. ONLY=creation,failover selects scenarios.
 .PHONY: python
@@ -313,7 +319,7 @@ python: build ## Run metactl check datanode on examples/python (needs PYTHON wit
 	@export PYTHONPATH=$(BIN)/python && rm -rf $(BIN)/python && mkdir -p $$PYTHONPATH
 	protoc -I proto --plugin=protoc-gen-grpc="$$(command -v grpc_python_plugin)" --python_out=$$PYTHONPATH --grpc_out=$$PYTHONPATH \
 	  $$(sed -n '/grpc_tools.protoc/{n;p;}' docs/datanode-protocol.md)
-	$(BIN)/metactl check datanode $(if $(ONLY),--only $(ONLY)) -- $(or $(PYTHON),python3) examples/python/datanode.py {id} {addr} {dir} {metasrv}
+	$(BIN)/metactl check datanode --strict $(if $(ONLY),--only $(ONLY)) -- $(or $(PYTHON),python3) examples/python/datanode.py {id} {addr} {dir} {metasrv}
 
 .PHONY: chaos-times
 chaos-times: build ## Measure how long 500 regions of a killed datanode can't be written, and what a restart or drain costs clients
