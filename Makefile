@@ -23,7 +23,7 @@ go-test = $(GO) run ./internal/ci test -modules '$(MODULES)' -packages '$(PACKAG
 CHANGES = $(BIN)/changed.txt
 list-changes = mkdir -p $(BIN); .ci/changed > $(CHANGES)
 
-MODULES := . examples/tsdb bench
+MODULES := . examples/tsdb examples/pebble bench
 BIN := $(CURDIR)/bin
 BINARIES := -metasrv $(BIN)/metasrv -metactl $(BIN)/metactl -tsdb $(BIN)/tsdb
 PROTO_DIRS := proto examples/tsdb/proto
@@ -145,6 +145,10 @@ simulations: ## Run the tests that compute for long, such as simulated weeks of 
 .PHONY: programs
 programs: build
 	$(GO) build -o $(BIN)/ ./examples/kv
+
+.PHONY: pebble
+pebble: ## Build bin/pebble, the example of a storage engine
+	$(GO) build -C examples/pebble -o $(BIN)/ .
 
 FUZZ_TIME ?= 10s
 
@@ -302,11 +306,14 @@ kit-history: pebble ## Check histories of examples/pebble under faults and power
 
 # The example database keeps up to 71 MiB of log.
 .PHONY: conformance
-conformance: programs ## Run metactl check datanode on examples/kv and examples/tsdb
-	@$(BIN)/metactl check datanode --strict -- $(BIN)/kv -id {id} -addr {addr} -dir {dir} -metasrv {metasrv} serve | sed 's/^/kv    /' & kv=$$!
+conformance: programs pebble ## Run metactl check datanode on examples/kv, examples/pebble and examples/tsdb
+	@check() { $(BIN)/metactl check datanode --strict -- $(BIN)/$$1 -id {id} -addr {addr} -dir {dir} -metasrv {metasrv} serve | sed "s/^/$$1\t/"; }
+	check kv & kv=$$!
+	check pebble & pebble=$$!
 	failed=0
 	$(BIN)/metactl check datanode --strict --log-mib 80 -- \
-	  $(BIN)/tsdb datanode --node-id {id} --listen {addr} --data-dir {dir} --metasrv {metasrv} | sed 's/^/tsdb  /' || failed=1
+	  $(BIN)/tsdb datanode --node-id {id} --listen {addr} --data-dir {dir} --metasrv {metasrv} | sed 's/^/tsdb\t/' || failed=1
+	wait $$pebble || failed=1
 	wait $$kv && exit $$failed
 
 .PHONY: planted-faults

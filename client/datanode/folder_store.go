@@ -148,7 +148,7 @@ func (s *folderStore[R]) openReplica(r *storedReplica[R], state ReplicaState, cr
 	r.units = s.units.Replica(state.Region, state.ID)
 	r.replica, err = s.open(ReplicaInfo{
 		Region: state.Region, ID: state.ID, Table: state.Table, Dir: s.dir(state), New: create, Units: r.units,
-		ReportDamage: func(cause error) { s.reportDamage(r, state, cause) },
+		onDamage: new(func(cause error) { s.reportDamage(r, state, cause) }),
 	})
 	return err
 }

@@ -72,7 +72,7 @@ func (*fragileReplica) CatchUp(context.Context, *Follower) (*Ack, error) { retur
 // openFragile returns a started Node without heartbeats. It calls onOpen for each replica.
 func (w *world) openFragile(dir string, onOpen func(*fragileReplica) error) (n *Node[*fragileReplica], stop func()) {
 	cfg := Config{ID: 1, Dir: dir, Logger: slog.New(slog.DiscardHandler), AgentConfig: AgentConfig{Units: &client.UnitCounter{}}}
-	store, err := openFolderStore(cfg, func(info ReplicaInfo) (*fragileReplica, error) {
+	store, err := openFolderStore(cfg, nil, func(info ReplicaInfo) (*fragileReplica, error) {
 		r := &fragileReplica{ReplicaInfo: info}
 		return r, onOpen(r)
 	})

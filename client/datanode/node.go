@@ -47,13 +47,19 @@ type ReplicaInfo struct {
 	New bool
 	// Units is for load that the results of Write, Read and Follow don't count, such as CPU time.
 	Units *client.ReplicaCounter
-	// ReportDamage says that the replica's data can't be trusted. Until the process ends, the
-	// replica neither leads nor serves, and metasrv rebuilds it from another one. It still gets
-	// calls of LogEnd, and of Drop or Close. If the damage is permanent, the next open must fail.
-	//
-	// ReportDamage doesn't block, and may be called at any time, under any lock. The first err
-	// counts.
-	ReportDamage func(err error)
+	// onDamage is a pointer, so that the type is comparable.
+	onDamage *func(error)
+}
+
+// ReportDamage says that the replica's data can't be trusted. Until the process ends, the replica
+// neither leads nor serves, and metasrv rebuilds it from another one. It still gets calls of
+// LogEnd, and of Drop or Close. If the damage is permanent, the next open must fail.
+//
+// ReportDamage doesn't block, and may be called at any time, under any lock. The first err counts.
+func (i ReplicaInfo) ReportDamage(err error) {
+	if i.onDamage != nil {
+		(*i.onDamage)(err)
+	}
 }
 
 // Config configures a Node. ID, Dir, Addr and Metasrv.Endpoints are required.

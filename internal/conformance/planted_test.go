@@ -38,7 +38,7 @@ var basicFaults = map[string]fault{
 }
 
 var strictFaults = map[string]fault{
-	"repeats retries":            {API, "retry", "replicated/replica.go", " || r.writesByID[string(entry.GetWriteId())] != nil", ""},
+	"repeats retries":            {API, "retry", "replicated/progress.go", "p.isRetry(e, entries[:i])", "i < 0"},
 	"dirty reads":                {InSync, "dirty-read", "read.go", "return f.match.Seq >= last }", "return last >= 0 }"},
 	"skips joining followers":    {CatchUp, "join", "follower.go", "f.config.GetInSync() || f.joining }", "f.config.GetInSync() }"},
 	"leads on an old disk":       {CatchUp, "old-disk", "follower.go", "err = f.checkNotRolledBack(ack.GetLogSequence())", ""},
