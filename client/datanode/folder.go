@@ -25,6 +25,8 @@ const (
 	identityFormat = 1
 	// sealedFormat applies while the file has seals, which earlier releases would overlook.
 	sealedFormat = 2
+	// sharedLogFormat applies after OpenShared. Earlier releases would find no logs.
+	sharedLogFormat = 3
 	// replicaPrefix begins the names of all files and folders of replicas.
 	replicaPrefix = "region-"
 	// tempSuffix marks files that can be deleted after a crash.
@@ -45,6 +47,9 @@ type identity struct {
 }
 
 func (id identity) format() int {
+	if id.Format == sharedLogFormat {
+		return sharedLogFormat
+	}
 	if len(id.Seals) > 0 {
 		return sealedFormat
 	}
@@ -194,6 +199,17 @@ func (f *Folder) SetSeals(seals []Seal) error {
 	id.Seals = seals
 	id.Format = id.format()
 	return f.saveIdentity(id)
+}
+
+// markSharedLog keeps earlier releases from opening the folder. On a full disk, the next change of
+// the identity does that.
+func (f *Folder) markSharedLog() {
+	if id := *f.identity.Load(); id.Format != sharedLogFormat {
+		id.Format = sharedLogFormat
+		if f.saveIdentity(id) != nil {
+			f.identity.Store(&id)
+		}
+	}
 }
 
 // Close unlocks the folder.

@@ -77,6 +77,7 @@ func openFolderStore[R Replica](cfg Config, shared SharedOpener, open func(Repli
 	}
 	s := &folderStore[R]{Folder: folder, open: open, units: cfg.Units, replicas: map[metasrv.RegionID]*storedReplica[R]{}}
 	if shared != nil {
+		folder.markSharedLog()
 		if s.shared, err = shared(folder); err != nil {
 			return nil, errors.Join(err, folder.Close())
 		}

@@ -68,7 +68,7 @@ func sourceConfig(region, conf uint64, sealed bool) *metasrvpb.RegionConfig {
 func openSources(t *testing.T, dir string, count uint64, replica preparer) (w *world, stop func()) {
 	t.Helper()
 	cfg := Config{Dir: dir, ID: 1, AgentConfig: AgentConfig{Units: &client.UnitCounter{}}}
-	store, err := openFolderStore(cfg, func(ReplicaInfo) (preparer, error) { return replica, nil })
+	store, err := openFolderStore(cfg, nil, func(ReplicaInfo) (preparer, error) { return replica, nil })
 	if err != nil {
 		t.Fatal(err)
 	}

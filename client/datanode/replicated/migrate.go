@@ -92,7 +92,7 @@ func (r *replica) migrateLog() error {
 		return errOtherKind
 	}
 	err := withLegacyLog(r.info.Dir, r.importLog)
-	// The release creates an empty file in a migrated folder. If the folder was not migrated, the
+	// On a full disk, the format may not have stopped the release, which creates an empty file in a migrated folder. If the folder was not migrated, the
 	// shared log lacks the replica, which then counts as damaged.
 	if err != nil && !errors.Is(err, errEmptyLegacyLog) {
 		r.s.storage.logs.Remove(r.id())
