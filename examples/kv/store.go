@@ -1,8 +1,12 @@
 package main
 
 import (
+	"crypto/sha256"
 	"encoding/gob"
+	"fmt"
 	"io"
+	"maps"
+	"slices"
 
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/replicated"
@@ -28,6 +32,15 @@ func (s store) Query(key string, _ []byte) ([]byte, error) { return s[key], nil 
 func (s store) Snapshot(w io.Writer) error { return gob.NewEncoder(w).Encode(s) }
 
 func (s store) Restore(r io.Reader) error { return gob.NewDecoder(r).Decode(&s) }
+
+// Hash is optional. With it, metactl region verify can compare the replicas.
+func (s store) Hash() ([]byte, error) {
+	sum := sha256.New()
+	for _, key := range slices.Sorted(maps.Keys(s)) {
+		fmt.Fprintf(sum, "%q%q", key, s[key])
+	}
+	return sum.Sum(nil), nil
+}
 
 // CopyKeys is optional. With it, regions can be split and merged.
 func (s store) CopyKeys(from replicated.StateMachine, keep func(key string) bool) error {
