@@ -66,12 +66,20 @@ func newInstructionWorker(t *HeartbeatTask) *instructionWorker {
 	}
 }
 
-// enqueue decodes and queues an instruction, unless an identical one is queued or running. A
-// DemoteRegion is applied to the RegionKeeper immediately.
-func (w *instructionWorker) enqueue(payload []byte) {
+// enqueue queues the instructions of one response. None starts before all are queued, so that their
+// seals can share a write.
+func (w *instructionWorker) enqueue(payloads ...[]byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	defer w.fillSlots()
+	for _, payload := range payloads {
+		w.add(payload, len(payloads) > minBacklog || len(w.pending) >= minBacklog)
+	}
+	w.fillSlots()
+}
+
+// add decodes and queues an instruction, unless an identical one is queued or running. A
+// DemoteRegion is applied to the RegionKeeper immediately. w.mu is held.
+func (w *instructionWorker) add(payload []byte, backlog bool) {
 	key := string(payload)
 	if _, ok := w.pending[key]; ok {
 		return
@@ -105,7 +113,7 @@ func (w *instructionWorker) enqueue(payload []byte) {
 	})
 	w.pending[key], w.waiting[region] = struct{}{}, append(before, queuedInstruction{key, instruction})
 	switch bulk := comesInBulk(instruction); {
-	case !busy && bulk && !w.urgent[region] && len(w.pending) > minBacklog:
+	case !busy && bulk && backlog && !w.urgent[region]:
 		w.deferred = append(w.deferred, region)
 	case !busy, !bulk && removeRegion(&w.deferred, region):
 		w.markReady(region)

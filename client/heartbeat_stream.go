@@ -331,9 +331,7 @@ func (s *heartbeatStream) handleResponse(response *metasrvpb.HeartbeatResponse, 
 		s.fullReportWanted.Store(true)
 		t.Beat()
 	}
-	for _, payload := range response.GetPayload() {
-		s.worker.enqueue(payload)
-	}
+	s.worker.enqueue(response.GetPayload()...)
 	if advice := response.GetHealthAdvice(); advice != nil {
 		t.healthAdvice.Store(advice)
 	}

@@ -3,12 +3,14 @@ package moves
 import (
 	"context"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/control"
@@ -51,6 +53,8 @@ type Loop struct {
 	damages         repair.DamageBackoff
 	// pollInterval is the pause after a round in which no procedure could go on.
 	pollInterval time.Duration
+	// sealing is true while clients wait for the switch of a split, a merge or a truncation.
+	sealing bool
 	// tableCache caches the decoded table records that the latest round used.
 	tableCache router.TableCache
 }
@@ -94,7 +98,9 @@ func (d *Loop) Run(ctx context.Context) {
 		if running || len(d.withheldLeases) > 0 || d.repairDelay() > 0 && !time.Now().Before(d.repairQueue.nextPlanAt) {
 			began := time.Now()
 			moved, err := d.runRound(ctx)
-			if running { // hundreds of long copies must not keep a core busy
+			if running && d.sealing {
+				wait = activePollInterval
+			} else if running { // hundreds of long copies must not keep a core busy
 				wait = min(max(d.pollInterval, 4*time.Since(began)), RepairPeriod/2)
 			}
 			switch {
@@ -132,6 +138,9 @@ func (d *Loop) runRound(ctx context.Context) (moved bool, err error) {
 		records, running[r.Id] = append(records, r), true
 	}
 	d.pollInterval = pollIntervalFor(records, d.Now())
+	d.sealing = slices.ContainsFunc(records, func(r *storagepb.ProcedureRecord) bool {
+		return r.Step == metasrvpb.ProcedureStep_PROCEDURE_STEP_SEAL && uint64(d.Now()) < r.StepSinceMs+r.StepTimeoutMs
+	})
 	d.pruneEndedProcedures(running)
 	d.truncations.prune(running)
 	obs := d.observe(ctx, view, &d.tableCache)
