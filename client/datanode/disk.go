@@ -62,8 +62,9 @@ func (f *Folder) checkPresent() error {
 
 // CheckFileExists returns ErrStorageFailed if there is no file at path.
 func CheckFileExists(path string) error {
-	if _, err := os.Stat(path); err != nil {
-		return fmt.Errorf("%w: %w", ErrStorageFailed, err)
+	// After a stat, Linux would update the inode with each write, which makes syncs slower.
+	if err := syscall.Access(path, syscall.F_OK); err != nil {
+		return fmt.Errorf("%w: %w", ErrStorageFailed, &fs.PathError{Op: "access", Path: path, Err: err})
 	}
 	return nil
 }

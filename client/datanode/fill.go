@@ -276,6 +276,9 @@ func (f *filler) copyRows(ctx context.Context, fill Fill) error {
 	case f.final:
 		f.report.Store(running)
 		f.m.cfg.Heartbeats.Beat() // before the seal times out
+		if limit := f.m.cfg.MaxPrepareTime; limit > 0 {
+			defer time.AfterFunc(limit, func() { f.report.CompareAndSwap(running, nil) }).Stop()
+		}
 	default:
 		running.CaughtUp = f.report.Load().GetCaughtUp()
 		f.report.Store(running)

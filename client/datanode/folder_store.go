@@ -29,6 +29,8 @@ const (
 	replicaDirFormat = replicaPrefix + "%d-%d-%d"
 	// idleSizeInterval is how often the size of a replica without new entries is measured.
 	idleSizeInterval = 30 * time.Second
+	// sizesPerSecond limits the measurements of replicas with new entries.
+	sizesPerSecond = 50
 )
 
 // folderStore is the Store of a Node. Each replica has a folder, in which recordFile is written
@@ -110,7 +112,8 @@ func (s *folderStore[R]) load(name string) error {
 	case dir != s.dir(state):
 		return nil
 	case s.get(state.Region) != nil:
-		return fmt.Errorf("data folder %s has two replicas of region %s: move away the one that metactl region get doesn't name", s.path, state.Region)
+		return fmt.Errorf("data folder %s has two replicas of region %s: copy the whole data folder, and then move away the one that metactl region get doesn't name",
+			s.path, state.Region)
 	}
 	s.loadReplica(state)
 	return nil
@@ -118,9 +121,14 @@ func (s *folderStore[R]) load(name string) error {
 
 // Reopen implements Reopener.
 func (s *folderStore[R]) Reopen(_ context.Context, region metasrv.RegionID) {
-	if state := s.get(region).state.Load(); errors.Is(state.Damage, ErrDiskNotWritable) {
-		s.loadReplica(ReplicaState{Region: region, ID: state.ID})
+	r := s.get(region)
+	if !errors.Is(r.damage(), ErrDiskNotWritable) {
+		return
 	}
+	if closer, ok := Replica(r.replica).(io.Closer); ok && r.isOpen() {
+		_ = closer.Close() // it has failed before
+	}
+	s.loadReplica(ReplicaState{Region: region, ID: r.state.Load().ID})
 }
 
 // loadReplica adds the replica with the ids in state, with a Damage if it can't be opened.
@@ -158,12 +166,19 @@ func (s *folderStore[R]) openReplica(r *storedReplica[R], state ReplicaState, cr
 func (s *folderStore[R]) reportDamage(r *storedReplica[R], state ReplicaState, cause error) {
 	// The cause is not wrapped: whatever it is, a caller should retry at the next region leader.
 	damage := fmt.Errorf("region %s in %s: %s", state.Region, s.dir(state), fmt.Sprint(cause))
+	if isOutOfSpace(cause) {
+		damage = fmt.Errorf("%w: %w", ErrDiskNotWritable, damage)
+	}
 	if !r.reported.CompareAndSwap(nil, &damage) {
 		return
 	}
 	s.logger.Error("replica is damaged, and is not served", "region_id", state.Region, "replica_id", state.ID, "error", damage)
 	if m := s.manager.Load(); m != nil {
-		m.spawn(func() { m.Refresh(state.Region) })
+		m.spawn(func() {
+			if m.Refresh(state.Region); isOutOfSpace(cause) {
+				m.reopenWithSpace(state.Region)
+			}
+		})
 	}
 }
 
@@ -204,8 +219,10 @@ func (s *folderStore[R]) write(route *Route, store func(R) (int, error)) error {
 // CheckFiles implements DiskChecker.
 func (s *folderStore[R]) CheckFiles(region metasrv.RegionID) error {
 	r := s.get(region)
-	if err := s.Folder.CheckFiles(region); err != nil || r == nil {
-		return err
+	if s.shared == nil || r == nil { // a shared log checks the folder once for each sync
+		if err := s.Folder.CheckFiles(region); err != nil || r == nil {
+			return err
+		}
 	}
 	if own, ok := Replica(r.replica).(interface{ CheckFiles() error }); ok {
 		return own.CheckFiles()
@@ -327,10 +344,15 @@ func (s *folderStore[R]) LastHash(region metasrv.RegionID) StateHash {
 // heartbeats. metasrv follows the progress of a learner by its size.
 func (s *folderStore[R]) measureSizes(ctx context.Context) {
 	for {
-		for _, region := range s.Regions() {
+		regions := s.Regions()
+		busyInterval := time.Duration(len(regions)) * time.Second / sizesPerSecond
+		for _, region := range regions {
 			r := s.get(region)
 			state, ok := s.State(region)
-			if ok && r != nil && (state.LogEnd != r.measuredEnd || state.Role == learnerRole || time.Since(r.measuredAt) > idleSizeInterval) {
+			if !ok || r == nil {
+				continue
+			}
+			if age := time.Since(r.measuredAt); state.LogEnd != r.measuredEnd && age >= busyInterval || state.Role == learnerRole || age > idleSizeInterval {
 				r.measuredAt, r.measuredEnd = time.Now(), state.LogEnd
 				r.size.Store(sizeOf(s.dir(state)) + s.sizeOutsideFolder(region))
 			}

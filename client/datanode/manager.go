@@ -40,12 +40,13 @@ type ManagerConfig struct {
 	Store      Store
 	Heartbeats Heartbeats
 	Leases     Leases
-	// RequireLease and Pinger are described in Config.
+	// RequireLease, Pinger and MaxPrepareTime are described in Config.
 	RequireLease bool
 	Pinger       Pinger
 	// Seals, usually the Folder, lets a wide table be sealed with one write. Store.Assign is not
 	// called for these seals. If it is nil, clients wait until each replica has stored its own.
-	Seals SealStore
+	Seals          SealStore
+	MaxPrepareTime time.Duration
 	// Logger may be nil.
 	Logger *slog.Logger
 }

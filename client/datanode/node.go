@@ -54,6 +54,7 @@ type ReplicaInfo struct {
 // ReportDamage says that the replica's data can't be trusted. Until the process ends, the replica
 // neither leads nor serves, and metasrv rebuilds it from another one. It still gets calls of
 // LogEnd, and of Drop or Close. If the damage is permanent, the next open must fail.
+// If err is an ENOSPC, the replica is closed and opened again instead, once the disk has space.
 //
 // ReportDamage doesn't block, and may be called at any time, under any lock. The first err counts.
 func (i ReplicaInfo) ReportDamage(err error) {
@@ -76,6 +77,8 @@ type Config struct {
 	// Pinger lets metasrv replace a datanode that sends heartbeats, but is unreachable or cut off
 	// from its followers. It may be nil.
 	Pinger Pinger
+	// MaxPrepareTime limits how long a FillPreparer keeps its sources sealed. 0: metasrv's limit.
+	MaxPrepareTime time.Duration
 	// Logger defaults to slog.Default.
 	Logger *slog.Logger
 }
@@ -125,7 +128,8 @@ type SharedOpener func(*Folder) (io.Closer, error)
 
 // OpenShared is like Open for replicas that share one log. shared runs before the replicas are
 // opened, and its result is closed after them. The Node doesn't limit concurrent writes, so that
-// they can share a sync. Their callbacks must not compute for long.
+// they can share a sync. Their callbacks must not compute for long, and the log must call
+// Folder.CheckFiles after each sync.
 func OpenShared[R Replica](cfg Config, shared SharedOpener, open func(ReplicaInfo) (R, error)) (n *Node[R], err error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -142,7 +146,7 @@ func OpenShared[R Replica](cfg Config, shared SharedOpener, open func(ReplicaInf
 	n.agent = NewAgent(n.client, n.store.Folder, cfg.AgentConfig)
 	n.manager = NewManager(ManagerConfig{
 		Self: n.Self(), Store: n.store, Heartbeats: n.agent.Heartbeats, Leases: n.agent.Leases,
-		RequireLease: cfg.RequireLease, Pinger: cfg.Pinger, Seals: n.store.Folder, Logger: cfg.Logger,
+		RequireLease: cfg.RequireLease, Pinger: cfg.Pinger, MaxPrepareTime: cfg.MaxPrepareTime, Seals: n.store.Folder, Logger: cfg.Logger,
 	})
 	if shared != nil {
 		n.manager.leaderSlots, n.manager.followerSlots = nil, nil
@@ -184,6 +188,9 @@ func (n *Node[R]) ExpiryTime(region metasrv.RegionID, schemaVersion uint64) (tim
 func (n *Node[R]) CreateReplica(ctx context.Context, request *datanodepb.CreateReplicaRequest) (*datanodepb.CreateReplicaResponse, error) {
 	return n.manager.CreateReplica(ctx, request)
 }
+
+// State returns the role and the log of the local replica of a region. Its ID is 0 without one.
+func (n *Node[R]) State(region metasrv.RegionID) ReplicaState { return n.manager.state(region) }
 
 // Lookup returns the replica that route names, whatever its epoch and role.
 func (n *Node[R]) Lookup(route *Route) (r R, err error) {

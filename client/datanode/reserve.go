@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+	"time"
 
 	"github.com/metasrv/metasrv"
 )
@@ -96,20 +97,36 @@ type Reopener interface {
 
 // reopenReplicas serves the replicas that a full disk has kept from opening.
 func (m *Manager) reopenReplicas() {
+	for _, id := range m.cfg.Store.Regions() {
+		m.reopen(id)
+	}
+}
+
+func (m *Manager) reopen(id metasrv.RegionID) {
 	store, ok := m.cfg.Store.(Reopener)
-	if !ok {
+	if !ok || m.state(id).Damage == nil {
 		return
 	}
-	for _, id := range m.cfg.Store.Regions() {
-		if m.state(id).Damage == nil {
-			continue
+	_ = m.withStorage(m.ctx, id, func(g *region, state ReplicaState) error { // fails only after Close
+		if state.Damage != nil {
+			g.lead() // ends the leadership of the closed replica
+			store.Reopen(m.ctx, id)
+			g.lead()
 		}
-		_ = m.withStorage(m.ctx, id, func(g *region, state ReplicaState) error { // fails only after Close
-			if state.Damage != nil {
-				store.Reopen(m.ctx, id)
-				g.lead()
-			}
-			return nil
-		})
+		return nil
+	})
+}
+
+// reopenWithSpace opens a replica again that has run out of space. If the disk is still full after
+// a pause, monitor does that later.
+func (m *Manager) reopenWithSpace(id metasrv.RegionID) {
+	const pause = 5 * time.Second
+	_ = m.cfg.Store.ProbeDisk() // it frees the reserve
+	select {
+	case <-m.ctx.Done():
+	case <-time.After(pause):
+		if m.cfg.Store.ProbeDisk() == nil {
+			m.reopen(id)
+		}
 	}
 }

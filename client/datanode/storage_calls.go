@@ -46,6 +46,8 @@ type replicaCalls struct {
 	leads   bool
 	// began is the start of the running call, or zero.
 	began time.Time
+	// hungFor is from the last ReportHang, at seriesAt.
+	hungFor time.Duration
 	// These fields count the current series, which were continued at seriesAt. err is the last
 	// error, and fastest is the fastest slow write.
 	failures, failedReads, slowWrites int
@@ -64,7 +66,7 @@ func (s *storageCalls) update(state ReplicaState, change func(*replicaCalls)) {
 	}
 	c.leads = state.Leads()
 	change(&c)
-	if c.replica == 0 || c.began.IsZero() && c.failures+c.failedReads+c.slowWrites == 0 {
+	if c.replica == 0 || c.began.IsZero() && c.hungFor == 0 && c.failures+c.failedReads+c.slowWrites == 0 {
 		delete(s.byRegion, state.Region)
 	} else {
 		s.byRegion[state.Region] = c
@@ -97,6 +99,12 @@ func (m *Manager) recordRead(state ReplicaState, err error) {
 func (s *storageCalls) watch(state ReplicaState) (done func()) {
 	s.update(state, func(c *replicaCalls) { c.began = time.Now() })
 	return func() { s.update(state, func(c *replicaCalls) { c.began = time.Time{} }) }
+}
+
+// ReportHang tells metasrv for how long a replica has waited for its storage outside the callbacks
+// of Write and Follow. Repeat it each second, and pass 0 when the wait is over.
+func (n *Node[R]) ReportHang(region metasrv.RegionID, waited time.Duration) {
+	n.manager.calls.update(n.manager.state(region), func(c *replicaCalls) { c.hungFor, c.seriesAt = waited, time.Now() })
 }
 
 func (m *Manager) checkFiles(region metasrv.RegionID) error {
@@ -187,6 +195,8 @@ func (c replicaCalls) fault(region metasrv.RegionID, hangTime time.Duration) *me
 		f.Kind, f.Error = metasrvpb.StorageFault_KIND_FAILS, errorText(c.err)
 	case !c.began.IsZero() && time.Since(c.began) >= hangTime:
 		f.Kind, f.DurationMs = metasrvpb.StorageFault_KIND_HANGS, uint64(time.Since(c.began).Milliseconds())
+	case c.hungFor > 0:
+		f.Kind, f.DurationMs = metasrvpb.StorageFault_KIND_HANGS, uint64(c.hungFor.Milliseconds())
 	case c.slowWrites >= minSlowWrites:
 		f.Kind, f.DurationMs = metasrvpb.StorageFault_KIND_SLOW, uint64(c.fastest.Milliseconds())
 	default:

@@ -31,6 +31,8 @@ const (
 	attemptTimeout = 5 * time.Second
 	// refreshInterval keeps the requests to a dead datanode from overloading metasrv.
 	refreshInterval = 250 * time.Millisecond
+	// watchDelay spares quick requests the goroutine that watches their route.
+	watchDelay = 50 * time.Millisecond
 	// minBackoff and maxBackoff bound the pause between attempts.
 	minBackoff = 10 * time.Millisecond
 	maxBackoff = 250 * time.Millisecond
@@ -220,7 +222,9 @@ func (f *Frontend) sendToLeader(ctx context.Context, route *client.TableRoute, r
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	same := func(r client.Region) bool { return r.ID == region.ID && r.LeaderEpoch == region.LeaderEpoch }
-	watching.Go(func() {
+	watching.Add(1)
+	watch := time.AfterFunc(watchDelay, func() {
+		defer watching.Done()
 		for err := error(nil); err == nil && ctx.Err() == nil; {
 			select {
 			case <-ctx.Done():
@@ -231,6 +235,11 @@ func (f *Frontend) sendToLeader(ctx context.Context, route *client.TableRoute, r
 			}
 		}
 	})
+	defer func() {
+		if watch.Stop() {
+			watching.Done()
+		}
+	}()
 	if err := send(ctx, peerOf(region.Leader), f.RouteTo(region, region.Leader)); isTransient(err) {
 		return fmt.Errorf("node %s at %s: %w", region.Leader.NodeID, region.Leader.Addr, err)
 	} else if err != nil {

@@ -5,8 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"log/slog"
-	"time"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -15,36 +14,50 @@ import (
 )
 
 // engine keeps all regions of a node in one database.
-type engine struct{ *pebble.DB }
-
-func openEngine(dir string) (engine, error) {
-	options := &pebble.Options{
-		DisableWAL:         true, // the kit's log has each write until Sync
-		FormatMajorVersion: pebble.FormatValueSeparation,
-		CacheSize:          96 << 20,
-		MemTableSize:       16 << 20, MemTableStopWritesThreshold: 4, L0StopWritesThreshold: 1000,
-		// By default, one damaged block would end the process. The read returns an error too.
-		EventListener: &pebble.EventListener{DataCorruption: func(info pebble.DataCorruptionInfo) { slog.Error("damaged file", "path", info.Path) }},
-	}
-	options.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy { // compactions skip large values
-		return pebble.ValueSeparationPolicy{Enabled: true, MinimumSize: 1024, MaxBlobReferenceDepth: 100, RewriteMinimumAge: time.Hour, TargetGarbageRatio: 0.3}
-	}
-	db, err := pebble.Open(dir, options)
-	return engine{db}, err
+type engine struct {
+	*pebble.DB
+	// machines has the MachineInfo of each machine, by its name.
+	machines sync.Map
 }
 
-func (e engine) Open(info replicated.MachineInfo) (replicated.DiskMachine, error) {
+func openEngine(dir string) (e *engine, err error) {
+	e = &engine{}
+	e.DB, err = pebble.Open(dir, &pebble.Options{
+		DisableWAL:                  true, // the kit's log has each write until Sync
+		FormatMajorVersion:          pebble.FormatTableFormatV6,
+		CacheSize:                   96 << 20,
+		MemTableSize:                16 << 20,
+		MemTableStopWritesThreshold: 4,
+		L0StopWritesThreshold:       1000,
+		EventListener:               &pebble.EventListener{DataCorruption: e.reportDamage}, // the default ends the process
+	})
+	return e, err
+}
+
+// reportDamage has the replicas in a damaged file rebuilt.
+func (e *engine) reportDamage(file pebble.DataCorruptionInfo) {
+	for _, value := range e.machines.Range {
+		info := value.(replicated.MachineInfo)
+		if info.Name <= string(file.Bounds.End.Key) && bytes.Compare(file.Bounds.Start, keyspace(info.Name).end()) < 0 {
+			info.ReportDamage(file.Details)
+		}
+	}
+}
+
+func (e *engine) Open(info replicated.MachineInfo) (replicated.DiskMachine, error) {
+	e.machines.Store(info.Name, info)
 	return machine{e.DB, keyspace(info.Name)}, nil
 }
 
-func (e engine) Sync() error { return e.Flush() }
+func (e *engine) Sync() error { return e.Flush() }
 
-func (e engine) Drop(name string) error {
+func (e *engine) Drop(name string) error {
+	e.machines.Delete(name)
 	return e.DeleteRange(keyspace(name).position(), keyspace(name).end(), pebble.NoSync)
 }
 
 // KeysAreIndependent allows splits and merges.
-func (engine) KeysAreIndependent() {}
+func (*engine) KeysAreIndependent() {}
 
 // keyspace is the part of the database for one machine: its log position, and then its rows.
 type keyspace string

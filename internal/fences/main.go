@@ -121,7 +121,7 @@ var safetyChecks = slices.Concat([]safetyCheck{
 	{
 		name:   "a target in package replicated inherits the write ids",
 		module: ".", file: "client/datanode/replicated/fill.go", pkg: "./client/datanode/replicated", test: "TestFillAgainstAModel",
-		original: `ids = append(ids, s.ids)`, mutated: "",
+		original: `append(ids, s.ids)`, mutated: "append(ids, writeids.History{})",
 	},
 	{
 		name:   "a target in package replicated notices a rollback of its source",

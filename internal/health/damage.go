@@ -61,7 +61,7 @@ func ReplicasDamaged(all []Damage, repairs bool) Problem {
 // LastCopiesDamaged describes damaged replicas of regions that have no intact in-sync replica.
 func LastCopiesDamaged(all []Damage) Problem {
 	return damageProblem("damaged_last_copy", ", and no intact replica is known to have all rows", all).
-		run(fmt.Sprintf("metasrv keeps its files. Copy them, fix the cause, and restart node %d. Then wait", all[0].Node), cmdAwaitCatchUp).
+		run(fmt.Sprintf("metasrv keeps its files. Copy the data folder, fix the cause, and restart node %d. Then wait", all[0].Node), cmdAwaitCatchUp).
 		inspect("If it stays damaged, see what going on without it would lose", "metactl region recover "+all[0].Region.String()).
 		withList(len(all))
 }

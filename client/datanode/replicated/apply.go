@@ -3,10 +3,9 @@ package replicated
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
-	"sync"
-	"sync/atomic"
 
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
@@ -95,49 +94,13 @@ func (r *replica) applyBatch() ([]*datanodepb.Entry, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.progress.apply(entries, r.backend.apply); err != nil {
-		return nil, r.fail(fmt.Errorf("apply the entries after %d: %w", r.progress.applied.Seq, err)) // before a query sees the state
+		if err = fmt.Errorf("apply the entries after %d: %w", r.progress.applied.Seq, err); errors.Is(err, errDiverged) {
+			r.diverge(err)
+		}
+		return nil, r.fail(err) // before a query sees the state
 	}
 	r.current.Store(r.progress.freeze())
 	r.log.Evict(r.progress.applied.Seq)
 	r.s.metrics.appliedEntries.Add(float64(len(entries)))
 	return entries, nil
-}
-
-// settleState belongs to settleIfIdle.
-type settleState struct {
-	// seen is the end of the log at the previous call.
-	seen    datanode.Position
-	running atomic.Bool
-	// settled is the last entry that all replicas were told to apply.
-	settled atomic.Uint64
-}
-
-// settleIfIdle calls settle in work if the log has not grown since the previous call.
-func (r *replica) settleIfIdle(work *sync.WaitGroup) {
-	s, end := &r.settling, r.LogEnd()
-	idle := s.seen == end
-	s.seen = end
-	if idle && s.settled.Load() != end.Seq && r.ctx.Err() == nil && !s.running.Swap(true) {
-		work.Go(func() {
-			defer s.running.Store(false)
-			if r.settle(end) {
-				s.settled.Store(end.Seq)
-			}
-		})
-	}
-}
-
-// settle applies what is committed, and reports whether that includes end. A leader also tells its
-// followers, which otherwise learn of a commit only with the next write.
-func (r *replica) settle(end datanode.Position) bool {
-	unapplied := r.applied() != end
-	committed, err := r.s.node.ProbeFollowers(r.ctx, r.info.Region)
-	leads := err == nil && committed >= end.Seq && r.commit(end)
-	if r.applyCommitted(end.Seq) != nil {
-		return false
-	}
-	if leads && unapplied {
-		_, _ = r.s.node.ProbeFollowers(r.ctx, r.info.Region) // it only compares the outcomes
-	}
-	return r.applied() == end
 }

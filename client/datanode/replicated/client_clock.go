@@ -59,8 +59,8 @@ func (s *writeStamps) check(request *datanodepb.WriteRequest, err error) error {
 	return err
 }
 
-// correct records a node's clock. It returns an error if an attempt with a stamp from the future may
-// still arrive there, because the node would take it for longer than it knows the write's id.
+// correct records a node's clock. It returns an error if an attempt with a stamp from the future
+// may still arrive there, because the node would take it for longer than it knows the write's id.
 func (s *writeStamps) correct(node uint64, nowMs int64) error {
 	s.clocks.mu.Lock()
 	defer s.clocks.mu.Unlock()

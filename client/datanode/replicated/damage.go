@@ -8,12 +8,14 @@ import (
 	"io/fs"
 	"os"
 	"runtime/debug"
+	"slices"
 	"strings"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 const (
@@ -34,6 +36,16 @@ func (r *replica) fail(cause error) error {
 		r.info.ReportDamage(cause)
 	}
 	return context.Cause(r.ctx)
+}
+
+// failRead is fail for data that can't be read. The last in-sync replica goes on with its other
+// rows, because nothing could replace it.
+func (r *replica) failRead(cause error) error {
+	isPeer := func(c *metasrvpb.ReplicaConfig) bool { return c.GetInSync() && c.GetReplicaId() != uint64(r.info.ID) }
+	if r.ctx.Err() != nil || r.s.opened.Load() && slices.ContainsFunc(r.s.node.State(r.info.Region).Config.GetReplicas(), isPeer) {
+		return r.fail(cause)
+	}
+	return metasrv.ErrNotReady.With("the last in-sync replica of region %s can't read some rows: %q", r.info.Region, cause)
 }
 
 // diverge is like fail, but it outlasts a restart.

@@ -186,6 +186,9 @@ func TestOperatorAcceptsALoss(t *testing.T) {
 			if _, err := n.tryReplica(1); !errors.Is(err, sharedlog.ErrDamaged) || n.replica(2).LogEnd().Seq != 1 {
 				t.Errorf("the replica with the damaged entry opens with %v", err)
 			}
+			if name == "disk" {
+				changeFiles(t, r.info.Dir, snapshotFile, emptied)
+			}
 			n.must(os.WriteFile(r.path(acceptLossFile), nil, 0o600))
 			for range 2 {
 				n.restart()
@@ -193,4 +196,22 @@ func TestOperatorAcceptsALoss(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestWriteThatTheLastLeaderRefusesInAReplayIsSaved(t *testing.T) {
+	simulateWith(t, onDisk, 1, func(t *testing.T, c *cluster) {
+		c.count(3, nil)
+		leader, followers := c.rolesOfFirstRegion()
+		followers[0].stop()
+		followers[1].stop()
+		c.kill(leader)
+		leader.faults.failOnce("Apply", syscall.EIO)
+		c.start(leader)
+		c.count(1, nil)
+		c.start(followers[0])
+		c.wantRollbackNotice(true)
+		if got := c.savedCount(followers[0], 0); got < 3 {
+			t.Errorf("%d writes were saved", got)
+		}
+	})
 }

@@ -9,9 +9,11 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 
+	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
@@ -37,6 +39,7 @@ func (b *diskBackend) open(s slot) (*openMachine, error) {
 		return nil, err
 	}
 	info := MachineInfo{Name: machineName(b.r.id(), s), Dir: b.dir(s), Region: b.r.info.Region, Table: b.r.table.Load(), Units: b.r.info.Units}
+	info.ReportDamage = func(err error) { _ = b.r.failRead(err) }
 	machine, err := b.engine.Open(info)
 	if err != nil {
 		return nil, fmt.Errorf("Engine.Open: %w", err)
@@ -69,6 +72,9 @@ func (b *diskBackend) load() (header *datanodepb.SnapshotHeader, err error) {
 		header = h
 		return nil
 	})
+	if err != nil && b.r.acceptsLoss() {
+		header, err = b.replaceHeader()
+	}
 	if err != nil || header.GetMachine() == 0 {
 		return nil, cmp.Or(err, errOtherKind)
 	}
@@ -86,6 +92,16 @@ func (b *diskBackend) load() (header *datanodepb.SnapshotHeader, err error) {
 	b.r.setProgress(p)
 	b.r.checkpointSeq.Store(header.GetSequence())
 	return header, b.drop(m.slot.other())
+}
+
+// replaceHeader saves an empty header for the only machine.
+func (b *diskBackend) replaceHeader() (*datanodepb.SnapshotHeader, error) {
+	slots := slices.DeleteFunc([]slot{firstSlot, firstSlot.other()}, func(s slot) bool { return datanode.CheckFileExists(b.dir(s)) != nil })
+	if len(slots) != 1 {
+		return nil, errors.New("the file snapshot is damaged, and the replica doesn't have exactly one folder machine-N")
+	}
+	header := &datanodepb.SnapshotHeader{Machine: uint32(slots[0])}
+	return header, b.r.saveSnapshot(header, nil)
 }
 
 // followEngine advances p from the checkpoint to the engine's position. The log has the ids of the
@@ -120,7 +136,11 @@ func (b *diskBackend) close() error {
 	return errors.Join(b.machine.Load().close(), b.incoming.Load().close())
 }
 
-func (b *diskBackend) apply(batch Batch) error { return b.machine.Load().Apply(batch) }
+func (b *diskBackend) apply(batch Batch) error {
+	b.r.upkeep.applyRounds.Store(1)
+	defer b.r.upkeep.applyRounds.Store(0)
+	return b.machine.Load().Apply(batch)
+}
 
 func (b *diskBackend) query(read Read) ([]byte, error) { return b.machine.Load().Query(read) }
 
@@ -158,7 +178,8 @@ func (b *diskBackend) afterApply(entries []*datanodepb.Entry) func() {
 
 func (b *diskBackend) checkpoint() error { return b.r.s.storage.checkpoint(b.r) }
 
-// beginCheckpoint returns a function that saves the current header. The engine must sync in between.
+// beginCheckpoint returns a function that saves the current header. The engine must sync in
+// between.
 func (b *diskBackend) beginCheckpoint() (save func() error) {
 	b.r.mu.RLock()
 	m, p := b.machine.Load(), b.r.current.Load()

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync/atomic"
+	"syscall"
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
@@ -30,9 +31,13 @@ type sharedEngine struct {
 	syncing   *semaphore.Weighted
 	begun     atomic.Uint64
 	succeeded uint64
+	// After a failed fsync, the next one may succeed without the data. So failure stays, and
+	// stopNode gets it.
+	failure  error
+	stopNode func(error)
 }
 
-func openSharedEngine(dir string, open func(dir string) (Engine, error)) (*sharedEngine, error) {
+func openSharedEngine(dir string, open func(dir string) (Engine, error), stopNode func(error)) (*sharedEngine, error) {
 	if err := makeDir(dir); err != nil {
 		return nil, err
 	}
@@ -40,7 +45,7 @@ func openSharedEngine(dir string, open func(dir string) (Engine, error)) (*share
 	if err != nil {
 		return nil, fmt.Errorf("open the engine in %s (if it is damaged, start with an empty data folder, and the replicas are rebuilt): %w", dir, err)
 	}
-	return &sharedEngine{Engine: engine, syncing: semaphore.NewWeighted(1)}, nil
+	return &sharedEngine{Engine: engine, syncing: semaphore.NewWeighted(1), stopNode: stopNode}, nil
 }
 
 // makeDir durably creates a folder, unless it exists.
@@ -58,12 +63,16 @@ func (e *sharedEngine) sync() error {
 	needed := e.begun.Load() + 1
 	_ = e.syncing.Acquire(context.Background(), 1) // it fails only with its context
 	defer e.syncing.Release(1)
-	if e.succeeded >= needed {
-		return nil
+	if e.succeeded >= needed || e.failure != nil {
+		return e.failure
 	}
 	number := e.begun.Add(1)
 	if err := e.Sync(); err != nil {
-		return fmt.Errorf("Engine.Sync: %w", err)
+		if err = fmt.Errorf("Engine.Sync: %w", err); !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
+			e.failure = err
+			e.stopNode(err)
+		}
+		return err
 	}
 	e.succeeded = number
 	return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
+	"github.com/metasrv/metasrv/client/datanode/internal/writeids"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
@@ -74,9 +75,9 @@ func (b *diskBackend) loadSources(ctx context.Context, sources []source, keep fu
 		if v.close(); err != nil {
 			return fmt.Errorf("copy region %s: %w", s.info.Region, err)
 		}
-		b.copy.cursors = append(b.copy.cursors, progressOf(v.header()))
+		b.copy.cursors = append(b.copy.cursors, progress{applied: v.applied, schema: v.schema, ids: writeids.Merge(v.ids)})
 	}
-	return b.engine.sync() // so that little is left for the pause
+	return nil
 }
 
 // followSources applies the new entries of the sources, and advances their ends.
@@ -87,6 +88,12 @@ func (b *diskBackend) followSources(ctx context.Context, sources []source, keep 
 		cursor := &b.copy.cursors[i]
 		if err := cursor.replay(ctx, s.readLog, s.LogEnd().Seq, apply); err != nil {
 			return fmt.Errorf("copy the log of region %s: %w", s.info.Region, err)
+		}
+		if cursor.refusals.last() > s.applied().Seq {
+			s.awaitSettled(ctx)
+		}
+		if err := s.checkRefusals(cursor.freeze()); err != nil {
+			return err
 		}
 		sources[i].end = cursor.applied
 	}
@@ -125,5 +132,8 @@ func (b *diskBackend) completeCopy(_ context.Context, sources []source, _ func(s
 	b.copy.unsaved = false
 	return b.r.withTurn(func() error { return b.switchTo(m, header, p) })
 }
+
+// completesCheaply is true, because an early Sync also leaves little for the pause.
+func (b *diskBackend) completesCheaply([]source) bool { return true }
 
 func (b *diskBackend) endCopy() { b.copy.cursors = nil }

@@ -93,7 +93,7 @@ func (b *diskBackend) view() (*view, error) {
 	snapshot, err := m.Snapshot()
 	if err != nil {
 		m.release()
-		return nil, b.r.fail(fmt.Errorf("DiskMachine.Snapshot: %w", err))
+		return nil, b.r.failRead(fmt.Errorf("DiskMachine.Snapshot: %w", err))
 	}
 	return &view{b.r.current.Load(), b, m, snapshot}, nil
 }
@@ -109,7 +109,7 @@ func (v *view) scan(start, end string, yield func(string, []byte) bool) error {
 	return v.b.r.guard("Scan", func() error {
 		err := v.snapshot.Scan(start, end, func(key string, value []byte) bool { return v.machine.ctx.Err() == nil && yield(key, value) })
 		if err != nil {
-			return v.b.r.fail(fmt.Errorf("Snapshot.Scan: %w", err))
+			return v.b.r.failRead(fmt.Errorf("Snapshot.Scan: %w", err))
 		}
 		return context.Cause(v.machine.ctx)
 	})

@@ -4,10 +4,14 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
+
+	"github.com/metasrv/metasrv/client/datanode"
 )
 
 // Reading the rows takes half a minute here, as for a large region.
@@ -117,5 +121,79 @@ func TestFolderOfTheOtherKindIsRefused(t *testing.T) {
 		c.run = inMemory(c)
 		c.start(n)
 		c.wantRebuilt(nil, "1")
+	})
+}
+
+func TestHangingEngineIsNamedAndReplaced(t *testing.T) {
+	simulateWith(t, onDisk, 1, func(t *testing.T, c *cluster) {
+		c.count(1, nil)
+		leader, _ := c.rolesOfFirstRegion()
+		hanging, release := context.WithCancel(t.Context())
+		defer release()
+		leader.faults.set("Batch", func() error {
+			<-hanging.Done()
+			return nil
+		})
+		if got := c.count(2, nil); got != "3" {
+			t.Errorf("the count is %s", got)
+		}
+		c.awaitProblem("storage_hangs", fmt.Sprint("node ", leader.id))
+	})
+}
+
+func TestFullDisksOfAllEnginesAreNoDamage(t *testing.T) {
+	simulateWith(t, onDisk, 1, func(t *testing.T, c *cluster) {
+		c.count(1, nil)
+		for _, n := range c.nodes {
+			n.faults.set("Batch", func() error { return syscall.ENOSPC })
+			time.AfterFunc(15*time.Second, func() { n.faults.set("Batch", nil) })
+		}
+		c.count(1, nil)
+		c.wantOnEachNode("2")
+		for _, n := range c.nodes {
+			if c.metric(n, "snapshots_installed_total") > 0 {
+				t.Errorf("node %d was rebuilt", n.id)
+			}
+		}
+	})
+}
+
+func TestFailedSyncIsNotRepeated(t *testing.T) {
+	n := newLocalNode(t, fileEngineProgram())
+	r := n.replica(1)
+	n.follow(r, 0, 1, 1, increments(1, 1)...)
+	n.storage.engine.Engine.(*fileEngine).node.faults.failOnce("Sync", syscall.EIO)
+	for range 2 {
+		if err := r.replaceLogByCheckpoint(); !errors.Is(err, syscall.EIO) || r.log.Start().Seq > 0 {
+			t.Errorf("got %v, and the log starts after %v", err, r.log.Start())
+		}
+	}
+}
+
+func TestCopyThatRefusesAnAppliedWriteStartsAgain(t *testing.T) {
+	n := newLocalNode(t, fileEngineProgram())
+	target, source := n.replica(1), n.replica(2)
+	fill := func() error { return target.Fill(t.Context(), []datanode.Replica{source}, hashKeys(t, 1)) }
+	n.must(fill())
+	n.follow(source, 0, 1, 1, increments(1, 1)...)
+	n.storage.engine.Engine.(*fileEngine).node.faults.failOnce("Apply", syscall.EIO)
+	if fill() == nil {
+		t.Error("the copy has succeeded without the write")
+	}
+	n.must(fill())
+	n.wantCounts(target, counters{"k": 1})
+}
+
+func TestLastReplicaGoesOnAfterAnUnreadableRow(t *testing.T) {
+	simulateWith(t, onDisk, 1, func(t *testing.T, c *cluster) {
+		c.count(1, nil)
+		c.nodes[1].stop()
+		c.nodes[2].stop()
+		c.nodes[0].faults.set("Scan", func() error { return syscall.EIO })
+		c.replaceDisk(c.nodes[1])
+		time.Sleep(10 * time.Second)
+		if got := c.count(1, nil); got != "2" {
+			t.Errorf("the count is %s", got)
+		}
 	})
 }

@@ -22,9 +22,11 @@ type Engine interface {
 	// Open opens a machine, which is empty unless the engine has data under its name.
 	Open(info MachineInfo) (DiskMachine, error)
 	// Sync makes all completed calls of Apply, Load and Drop durable. No other call needs to sync,
-	// because the kit keeps the log until then.
+	// because the kit keeps the log until then. After an ENOSPC, it is called again, and must then
+	// write all that it has missed. Any other error ends RunEngine.
 	Sync() error
-	// Drop deletes the data of a machine that is not open, if there is any. The kit deletes its Dir.
+	// Drop deletes the data of a machine that is not open, if there is any. The kit deletes its
+	// Dir.
 	Drop(name string) error
 }
 
@@ -52,6 +54,9 @@ type MachineInfo struct {
 	Table  *metasrvpb.Table
 	// Units is for load that the sizes of requests don't show, such as CPU time.
 	Units *client.ReplicaCounter
+	// ReportDamage has the replica rebuilt, for damage that the engine finds in the background. It
+	// doesn't block.
+	ReportDamage func(error)
 }
 
 // DiskMachine is the data of one replica in an Engine. Calls of Query may overlap. Size and the

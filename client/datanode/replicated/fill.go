@@ -1,11 +1,13 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/internal/writeids"
@@ -59,11 +61,15 @@ func (r *replica) Fill(ctx context.Context, replicas []datanode.Replica, keys *p
 	if slices.Equal(endsOf(sources), r.fill.reached) {
 		return nil
 	}
+	first := r.fill.reached == nil
 	r.fill = fillState{}
 	if err := r.backend.copySources(ctx, sources, keepFunc(keys)); err != nil {
 		return err
 	}
 	r.fill.reached = endsOf(sources)
+	if first && r.backend.completesCheaply(sources) { // so the pause has no work for an idle region
+		return r.PrepareSwitch(ctx, replicas, keys)
+	}
 	return nil
 }
 
@@ -100,7 +106,7 @@ func (r *replica) PrepareSwitch(ctx context.Context, replicas []datanode.Replica
 		r.fill = fillState{reached: legacyEnds}
 		return fmt.Errorf("fill region %s: %w", r.info.Region, err)
 	}
-	r.fill.saved = r.fill.reached
+	r.fill = fillState{endsOf(sources), endsOf(sources)}
 	return nil
 }
 
@@ -110,8 +116,9 @@ func (r *replica) Filled() ([]datanode.Position, error) { return r.fill.reached,
 // FinishFill implements datanode.Filler. It writes one record, unless the switch has not waited for
 // this replica.
 func (r *replica) FinishFill(ctx context.Context, sources []datanode.Replica, keys *partition.Keys) error {
-	if err := r.PrepareSwitch(ctx, sources, keys); err != nil {
-		return err
+	switched := r.fill.reached
+	if err := r.PrepareSwitch(ctx, sources, keys); err != nil || !slices.Equal(r.fill.saved, switched) {
+		return cmp.Or(err, errSourceChanged)
 	}
 	if err := r.alignLog(); err != nil {
 		return err
@@ -137,4 +144,21 @@ func inherit(from []*frozenProgress, sources []source) (progress, *datanodepb.Sn
 		header.Sources = append(header.Sources, &datanodepb.LogPosition{Epoch: s.end.Epoch, Sequence: s.end.Seq})
 	}
 	return p, header
+}
+
+// awaitSettled waits briefly until the source has applied its current log.
+func (s source) awaitSettled(ctx context.Context) {
+	for began, end := time.Now(), s.LogEnd(); !s.settle(end) && time.Since(began) < commitTimeout; {
+		if sleep(ctx, commitPollInterval) != nil {
+			return
+		}
+	}
+}
+
+// checkRefusals returns an error if a copy has refused a write that the source has applied.
+func (s source) checkRefusals(copied *frozenProgress) error {
+	if seq := firstApplied(copied.refusals.seqs, s.current.Load().outcomes(0, copied.applied.Seq)); seq != 0 {
+		return fmt.Errorf("the copy has refused write %d, which region %s has applied", seq, s.info.Region)
+	}
+	return nil
 }

@@ -91,8 +91,8 @@ func runFillModel(t *testing.T, n *localNode, random *rand.Rand) {
 	follow(target, 1, 2, 99, entries...)
 	n.wantCounts(target, want)
 	follow(target, target.LogEnd().Seq, 2, 99, &datanodepb.Entry{Epoch: 2, WriteId: []byte("late"), TimeMs: writeids.Lifetime.Milliseconds() + 1})
-	if ids := target.progress.ids.Proto(); len(ids) != 1 {
-		t.Errorf("write ids have not expired: %v", ids)
+	if ids := target.progress.ids.Bytes(); ids > 20 {
+		t.Errorf("write ids have not expired: %d bytes", ids)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"maps"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -149,12 +150,12 @@ func (e *fileEngine) Drop(name string) error {
 
 func (e *fileEngine) Sync() error {
 	defer e.lock()()
-	return e.save()
+	return cmp.Or(e.node.faults.before("Sync"), e.save())
 }
 
 func (e *fileEngine) save() error {
 	if e.node.crashed.Load() {
-		return errors.New("the process has ended")
+		return net.ErrClosed
 	}
 	data, err := json.Marshal(e)
 	return cmp.Or(err, os.WriteFile(e.path+".new", data, 0o600), os.Rename(e.path+".new", e.path))
@@ -166,6 +167,9 @@ func (m *fileMachine) Query(r Read) ([]byte, error)        { return m.faulty().Q
 func (m *fileMachine) Size() uint64                        { return 0 }
 
 func (m *fileMachine) Apply(b Batch) error {
+	if err := m.e.node.faults.before("Batch"); err != nil {
+		return err
+	}
 	defer m.e.lock()()
 	for i, w := range b.Writes {
 		b.Writes[i].Result, b.Writes[i].Refusal = m.faulty().Apply(w.Key, w.Value)

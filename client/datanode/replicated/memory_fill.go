@@ -56,7 +56,7 @@ func (b *memoryBackend) completeCopy(ctx context.Context, sources []source, keep
 		if err != nil {
 			return err
 		}
-		states = append(states, state)
+		states, sources[i].end = append(states, state), state.applied
 	}
 	return b.r.withTurn(func() error {
 		return b.r.guard("CopyKeys", func() error { return b.buildFrom(states, sources, keep) })
@@ -68,24 +68,26 @@ func (b *memoryBackend) holdState(ctx context.Context, i int, s source) (heldSta
 	if s.replica == nil {
 		return b.loadLegacySource(ctx, i)
 	}
-	for began := time.Now(); !s.settle(s.end) && time.Since(began) < commitTimeout; {
-		if err := sleep(ctx, commitPollInterval); err != nil {
-			return heldState{}, err
-		}
-	}
+	s.awaitSettled(ctx)
 	s.mu.RLock()
 	unlock := func() error {
 		s.mu.RUnlock()
 		return nil
 	}
-	if machine := s.backend.(*memoryBackend).StateMachine; machine != nil && s.ctx.Err() == nil && s.applied() == s.end {
+	if machine := s.backend.(*memoryBackend).StateMachine; machine != nil && s.ctx.Err() == nil && s.applied().Seq >= s.end.Seq {
 		return heldState{machine, s.current.Load(), unlock}, nil
 	}
 	s.mu.RUnlock()
 	if s.ctx.Err() != nil {
 		return heldState{}, context.Cause(s.ctx)
 	}
-	return b.loadState(ctx, i, s.info.Dir, s.readLog, s.end)
+	state, err := b.loadState(ctx, i, s.info.Dir, s.readLog, s.end)
+	if err == nil {
+		if err = s.checkRefusals(state.frozenProgress); err != nil {
+			err = errors.Join(err, state.release())
+		}
+	}
+	return state, err
 }
 
 // loadState makes the state of source i from the snapshot in dir, and a log up to end.
@@ -100,8 +102,8 @@ func (b *memoryBackend) loadState(ctx context.Context, i int, dir string, log lo
 		return heldState{}, err
 	}
 	p := progressOf(header)
-	if err := p.replay(ctx, log, end.Seq, machine.apply); err != nil || p.applied != end {
-		return heldState{}, errors.Join(cmp.Or(err, errSourceChanged), machine.close())
+	if err := p.replay(ctx, log, end.Seq, machine.apply); err != nil {
+		return heldState{}, errors.Join(err, machine.close())
 	}
 	return heldState{machine.StateMachine, p.freeze(), machine.close}, nil
 }
@@ -135,6 +137,14 @@ func (b *memoryBackend) buildFrom(states []heldState, sources []source, keep fun
 	b.r.setProgress(p)
 	b.measureFile()
 	return nil
+}
+
+// completesCheaply reports whether the sources are small and have applied their logs.
+func (b *memoryBackend) completesCheaply(sources []source) bool {
+	return !slices.ContainsFunc(sources, func(s source) bool {
+		file, err := os.Stat(s.path(snapshotFile))
+		return err != nil || file.Size()+s.log.Bytes() > batchBytes || s.applied() != s.end
+	})
 }
 
 func (b *memoryBackend) endCopy() {}

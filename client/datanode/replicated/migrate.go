@@ -20,8 +20,8 @@ import (
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
-// Release 04c172bf kept the log of each replica in a bbolt file. For a split or merge, it copied the
-// snapshot and the log of each source into a numbered folder.
+// Release 04c172bf kept the log of each replica in a bbolt file. For a split or merge, it copied
+// the snapshot and the log of each source into a numbered folder.
 const legacyLogFile, legacySourcesDir = "log.db", "sources"
 
 var errEmptyLegacyLog = errors.New("its entries are lost")
@@ -92,8 +92,9 @@ func (r *replica) migrateLog() error {
 		return errOtherKind
 	}
 	err := withLegacyLog(r.info.Dir, r.importLog)
-	// On a full disk, the format may not have stopped the release, which creates an empty file in a migrated folder. If the folder was not migrated, the
-	// shared log lacks the replica, which then counts as damaged.
+	// On a full disk, the format may not have stopped the release, which creates an empty file in a
+	// migrated folder. If the folder was not migrated, the shared log lacks the replica, which then
+	// counts as damaged.
 	if err != nil && !errors.Is(err, errEmptyLegacyLog) {
 		r.s.storage.logs.Remove(r.id())
 		_ = r.s.storage.folder.ProbeDisk() // the Node tries again once a full disk has space

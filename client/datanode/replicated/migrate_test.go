@@ -33,7 +33,8 @@ func writeLegacyLog(n *localNode, dir string, entries []*datanodepb.Entry) {
 	}))
 }
 
-// A crash leaves the old file, and a part of the new log. examples/kv has real folders of the release.
+// A crash leaves the old file, and a part of the new log. examples/kv has real folders of the
+// release.
 func TestMigrationSurvivesACrash(t *testing.T) {
 	for copied := range 4 {
 		n := newLocalNode(t, countersProgram(1<<20))

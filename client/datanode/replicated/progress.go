@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -57,11 +58,14 @@ func (p *progress) freeze() *frozenProgress {
 	return &frozenProgress{p.applied, p.schema, p.refusals, p.ids.History}
 }
 
+// header returns a header that is only good for encoding.
 func (p *frozenProgress) header() *datanodepb.SnapshotHeader {
-	return &datanodepb.SnapshotHeader{
-		Epoch: p.applied.Epoch, Sequence: p.applied.Seq, Writes: p.ids.Proto(), Schema: p.schema,
+	header := &datanodepb.SnapshotHeader{
+		Epoch: p.applied.Epoch, Sequence: p.applied.Seq, Schema: p.schema,
 		Outcomes: &datanodepb.Outcomes{AfterSequence: p.refusals.after, RefusedSequences: slices.Clip(p.refusals.seqs)},
 	}
+	p.ids.WriteInto(header)
+	return header
 }
 
 // apply applies the next entries, except for retries and for writes that a schema has overtaken.
@@ -70,6 +74,9 @@ func (p *progress) apply(entries []*datanodepb.Entry, to applier) error {
 		first := entries[0]
 		if first.GetEpoch() != p.applied.Epoch {
 			p.ids.ChangeClock(first.GetTimeMs())
+		}
+		if first.GetSchema() != nil {
+			p.ids.Expire(first.GetTimeMs())
 		}
 		if isNewer(first.GetSchema(), p.schema) {
 			p.schema = first.GetSchema()
@@ -90,8 +97,9 @@ func (p *progress) apply(entries []*datanodepb.Entry, to applier) error {
 	return nil
 }
 
-// newWrites returns the first entries, as long as they are writes of one epoch that must be applied.
-// So an entry is only skipped once all earlier ones are recorded, whatever the batches are.
+// newWrites returns the first entries, as long as they are writes of one epoch that must be
+// applied. So an entry is only skipped once all earlier ones are recorded, whatever the batches
+// are.
 func (p *progress) newWrites(entries []*datanodepb.Entry) []Write {
 	entries = entries[:min(len(entries), maxBatchWrites)]
 	writes := make([]Write, 0, len(entries))
@@ -117,7 +125,7 @@ func (p *progress) record(e *datanodepb.Entry, seq uint64, w Write) error {
 	switch {
 	case w.Refusal == nil:
 	case errors.Is(w.Refusal, ErrEngineFailed):
-		return w.Refusal
+		return fmt.Errorf("%w: %w", errDiverged, w.Refusal) // the engine has stored a position without the write
 	case errors.Is(w.Refusal, errOutcomeLost):
 		outcome, p.refusals.after = writeids.Outcome{Kind: writeids.Unknown}, seq
 	default:

@@ -41,8 +41,8 @@ func (s *service) readAsLeader(ctx context.Context, request *datanodepb.ReadRequ
 	return r.query(end, request)
 }
 
-// readAsFollower refuses a key with an unapplied write. An in-sync follower stores each write before
-// it is acknowledged, so it then returns the current value.
+// readAsFollower refuses a key with an unapplied write. An in-sync follower stores each write
+// before it is acknowledged, so it then returns the current value.
 func (s *service) readAsFollower(_ context.Context, request *datanodepb.ReadRequest) ([]byte, error) {
 	r, err := s.node.LookupInSync(request.GetRoute())
 	if err != nil {
@@ -90,7 +90,7 @@ func (r *replica) refusalOf(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, ErrEngineFailed):
-		return r.fail(err)
+		return r.failRead(err)
 	}
 	return ErrRefused.With("%s", strings.ToValidUTF8(err.Error(), "?"))
 }

@@ -17,8 +17,9 @@ func (s *service) Append(ctx context.Context, request *datanodepb.AppendRequest)
 		for _, e := range request.GetEntries() {
 			bytes += sharedlog.EntrySize(e)
 		}
-		r = found
-		resp, err = r.storeEntries(request)
+		if r, err = found, found.checkNotHanging(); err == nil {
+			resp, err = r.storeEntries(request)
+		}
 		return bytes, err
 	})
 	if err != nil || resp.Ack == nil {

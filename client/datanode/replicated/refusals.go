@@ -69,7 +69,12 @@ func (r *replica) compareWithLeader(request *datanodepb.AppendRequest, resp *dat
 	if seq := firstApplied(within(own.refusals.seqs, 0, matched), theirs); seq != 0 {
 		r.diverge(fmt.Errorf("it has refused write %d, which the region leader has applied", seq))
 	} else if seq := firstApplied(theirs.GetRefusedSequences(), resp.Outcomes); seq != 0 && request.GetLeaderPrevails() {
-		r.diverge(fmt.Errorf("it has applied write %d, which the region leader has refused", seq))
+		// The leader may have failed in a replay, after the write was acknowledged.
+		if err := r.saveWritesFrom(seq); err != nil {
+			r.logger.Error("a write that the region leader has refused can't be saved", "error", err)
+		} else {
+			r.diverge(fmt.Errorf("it has applied write %d, which the region leader has refused", seq))
+		}
 	} else {
 		return
 	}

@@ -50,10 +50,11 @@ type backend interface {
 	readSnapshot(from io.Reader, install installer) error
 	// saveState saves the state for an operator, in dir or as rows, and returns its last entry.
 	saveState(dir string, saveRow func(key string, value []byte) error) (seq uint64, err error)
-	// copySources does what it can of a split or merge while the sources take writes, and may
-	// advance their ends. completeCopy does the rest, and saves the state. endCopy frees memory.
+	// copySources does what it can of a split or merge while the sources take writes. completeCopy
+	// does the rest, and saves the state. Both may advance the ends of sources.
 	copySources(ctx context.Context, sources []source, keep func(key string) bool) error
 	completeCopy(ctx context.Context, sources []source, keep func(key string) bool) error
+	completesCheaply(sources []source) bool
 	endCopy()
 }
 
@@ -94,7 +95,7 @@ type replica struct {
 	leaderState
 	fill     fillState
 	lastHash hashFile
-	settling settleState
+	upkeep   upkeep
 }
 
 func (s *service) openReplica(info datanode.ReplicaInfo) (*replica, error) {
@@ -162,7 +163,7 @@ func (r *replica) alignLog() error {
 
 func (r *replica) id() sharedlog.ID { return sharedlog.ID{Region: r.info.Region, Replica: r.info.ID} }
 
-func (r *replica) path(name string) string { return filepath.Join(r.info.Dir, name) }
+func (r *replica) path(name string) string { return r.info.Dir + string(filepath.Separator) + name }
 
 func (r *replica) applied() datanode.Position { return r.current.Load().applied }
 

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -165,6 +166,22 @@ func TestFolderRecordsEachIncarnation(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		if second := stored(); first == 0 || second <= first {
 			t.Errorf("the folder had incarnation %d, and has %d after a restart", first, second)
+		}
+	})
+}
+
+func TestIdleRegionForgetsItsWriteIDs(t *testing.T) {
+	simulateWith(t, onDisk, 1, func(t *testing.T, c *cluster) {
+		var clients sync.WaitGroup
+		for range 50 {
+			clients.Go(func() { c.count(10, nil) })
+		}
+		clients.Wait()
+		time.Sleep(70 * time.Second)
+		c.nodes[0].stop()
+		paths, _ := filepath.Glob(filepath.Join(c.nodes[0].dir, "region-*", snapshotFile))
+		if header, err := os.ReadFile(paths[0]); err != nil || len(header) > 200 {
+			t.Errorf("the header has %d bytes (%v)", len(header), err)
 		}
 	})
 }

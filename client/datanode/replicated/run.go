@@ -28,6 +28,8 @@ const (
 	drainTimeout = 2 * time.Second
 	// handshakeTimeout limits the handshake of a connection, for which even Stop would wait.
 	handshakeTimeout = 5 * time.Second
+	// enginePrepareTime is long enough for a Sync and the last entries of a split.
+	enginePrepareTime = 10 * time.Second
 	// streamWorkers serve requests with stacks that have grown already.
 	streamWorkers = 128
 	// With a fixed window, gRPC sends no pings to measure the bandwidth.
@@ -65,6 +67,9 @@ func runDatanode(ctx context.Context, cfg Config, p program) (err error) {
 
 func (s *service) open(cfg Config) (err error) {
 	cfg.WithoutAbilities |= s.missingAbilities()
+	if s.openEngine != nil {
+		cfg.MaxPrepareTime = cmp.Or(cfg.MaxPrepareTime, enginePrepareTime)
+	}
 	if cfg.Pinger == nil {
 		cfg.Pinger = s
 	}
@@ -75,6 +80,7 @@ func (s *service) open(cfg Config) (err error) {
 	if err != nil {
 		return err
 	}
+	s.opened.Store(true)
 	s.metrics.addGauges(s.storage)
 	s.peers, s.streams = newPool(s.node.Client(), s.node.Self().Cluster, cfg.DialOptions), appendstream.NewClient(sendTimeout)
 	return nil

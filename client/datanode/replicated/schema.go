@@ -40,19 +40,28 @@ func (s *service) logSchema(ctx context.Context, route *datanode.Route) error {
 	}
 	r, err := s.node.Lookup(route)
 	if err == nil && isNewer(r.table.Load().GetSchema(), r.current.Load().schema) {
-		_, err = r.appendSchemaEntry(ctx, route, false)
+		_, err = r.appendSchemaEntry(ctx, route, forSchema)
 	}
 	return err
 }
 
+// purpose is why a leader logs its schema. Earlier releases know no other entry that is no write.
+type purpose int
+
+const (
+	forSchema purpose = iota
+	forHash
+	forExpiry
+)
+
 // appendSchemaEntry appends and applies an entry with the replica's schema.
-func (r *replica) appendSchemaEntry(ctx context.Context, route *datanode.Route, hashState bool) (datanode.Position, error) {
+func (r *replica) appendSchemaEntry(ctx context.Context, route *datanode.Route, why purpose) (datanode.Position, error) {
 	return r.appendAsLeader(ctx, route, func(epoch uint64) error {
 		schema := cmp.Or(r.table.Load().GetSchema(), &metasrvpb.TableSchema{})
-		if !hashState && r.schemaEntry.GetEpoch() == epoch && r.schemaEntry.GetSchema() == schema {
+		if why == forSchema && r.schemaEntry.GetEpoch() == epoch && r.schemaEntry.GetSchema() == schema {
 			return nil
 		}
-		entry := &datanodepb.Entry{Epoch: epoch, Schema: schema, TimeMs: time.Now().UnixMilli(), HashState: hashState}
+		entry := &datanodepb.Entry{Epoch: epoch, Schema: schema, TimeMs: time.Now().UnixMilli(), HashState: why == forHash}
 		if err := r.log.Append(r.LogEnd(), []*datanodepb.Entry{entry}); err != nil {
 			return err
 		}

@@ -3,6 +3,7 @@ package replicated
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/metasrv/metasrv/client/datanode"
@@ -23,6 +24,8 @@ type service struct {
 	streams *appendstream.Client
 	metrics *metrics
 	logger  *slog.Logger
+	// opened is true once node is set.
+	opened atomic.Bool
 	// stopped ends after the handover, and aborted when the last requests must give up.
 	stopped, aborted context.Context
 	// fail stops the datanode.

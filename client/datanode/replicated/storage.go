@@ -22,8 +22,8 @@ import (
 
 const (
 	logDir, engineDir = "log", "engine"
-	// A segment has maxSegmentBytes, and the log of an engine defaultLogBytes. On a small disk, they
-	// have these fractions of it.
+	// A segment has maxSegmentBytes, and the log of an engine defaultLogBytes. On a small disk,
+	// they have these fractions of it.
 	maxSegmentBytes, segmentsPerDisk = 16 << 20, 128
 	defaultLogBytes, logsPerDisk     = 128 << 20, 16
 	// maintenanceInterval is the pause between two rounds of each background job.
@@ -38,7 +38,8 @@ type storage struct {
 	logger *slog.Logger
 	// logBytes is the size at which the log of an engine is shortened.
 	logBytes int64
-	// orphansMu is held to drop orphans, and for reading to open a replica, which may reuse their ids.
+	// orphansMu is held to drop orphans, and for reading to open a replica, which may reuse their
+	// ids.
 	orphansMu sync.RWMutex
 
 	mu       sync.Mutex
@@ -51,14 +52,18 @@ func (s *service) openStorage(folder *datanode.Folder, logBytes int64) (*storage
 	logBytes = cmp.Or(logBytes, min(defaultLogBytes, disk/logsPerDisk))
 	logs, err := sharedlog.Open(sharedlog.Config{
 		Dir: filepath.Join(folder.Path(), logDir), SegmentBytes: min(maxSegmentBytes, disk/segmentsPerDisk, logBytes/4),
-		Logger: s.logger, OnSync: s.metrics.observeSync,
+		Logger: s.logger,
+		OnSync: func(bytes int, took time.Duration) error {
+			s.metrics.observeSync(bytes, took)
+			return folder.CheckFiles(0)
+		},
 	})
 	if err != nil {
 		return nil, err
 	}
 	st := &storage{folder: folder, logs: logs, logger: s.logger, logBytes: logBytes, replicas: map[sharedlog.ID]*replica{}}
 	if s.openEngine != nil {
-		if st.engine, err = openSharedEngine(filepath.Join(folder.Path(), engineDir), s.openEngine); err != nil {
+		if st.engine, err = openSharedEngine(filepath.Join(folder.Path(), engineDir), s.openEngine, s.fail); err != nil {
 			return nil, errors.Join(err, logs.Close())
 		}
 	}
@@ -116,13 +121,13 @@ func (s *storage) intact() []*replica {
 // maintain runs the background jobs until ctx is done. Each has a goroutine, because an engine may
 // wait for the disk space that another job frees.
 func (s *storage) maintain(ctx context.Context, work *sync.WaitGroup) {
-	settle := func() error {
+	upkeep := func() error {
 		for _, r := range s.intact() {
-			r.settleIfIdle(work)
+			r.runUpkeep(work)
 		}
 		return nil
 	}
-	jobs := map[string]func() error{"apply": settle, "compact the log": s.compactLog, "delete dropped replicas": s.dropOrphans}
+	jobs := map[string]func() error{"upkeep": upkeep, "compact the log": s.compactLog, "delete dropped replicas": s.dropOrphans}
 	if s.engine != nil {
 		jobs["sync the engine"] = s.shortenEngineLog
 	}

@@ -59,7 +59,7 @@ func (r *replica) StartHash(ctx context.Context, route *datanode.Route) (uint64,
 	if !r.s.hashes {
 		return 0, fmt.Errorf("%w: the state machine has neither the method Hash nor Scan", errors.ErrUnsupported)
 	}
-	end, err := r.appendSchemaEntry(ctx, route, true)
+	end, err := r.appendSchemaEntry(ctx, route, forHash)
 	if err == nil {
 		r.settle(end)
 	}

@@ -21,8 +21,9 @@ import (
 
 const (
 	maxWriteIDBytes = 64
-	// A leader takes the attempts of a write from maxClockLead before its began_ms until maxWriteAge
-	// after it. That is shorter than writeids.Lifetime, so all of them find the first one's id.
+	// A leader takes the attempts of a write from maxClockLead before its began_ms until
+	// maxWriteAge after it. That is shorter than writeids.Lifetime, so all of them find the first
+	// one's id.
 	maxClockLead, maxWriteAge = 10 * time.Second, 45 * time.Second
 )
 
@@ -121,8 +122,8 @@ func (r *replica) awaitApplied(ctx context.Context, w *queuedWrite) error {
 	return <-w.done
 }
 
-// writeGroup runs waiting writes with the given route. One impatient client must not fail the others,
-// so it has no request's context.
+// writeGroup runs waiting writes with the given route. One impatient client must not fail the
+// others, so it has no request's context.
 func (r *replica) writeGroup(route *datanode.Route) {
 	sameRoute := func(w *queuedWrite) bool {
 		return w.GetRoute().GetLeaderEpoch() == route.GetLeaderEpoch() && w.GetRoute().GetSchemaVersion() == route.GetSchemaVersion()

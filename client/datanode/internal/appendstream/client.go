@@ -45,7 +45,8 @@ type link struct {
 	waiting map[uint64]chan *datanodepb.AppendResponse
 }
 
-// NewClient returns a Client whose attempts end after one or two timeouts. The caller must close it.
+// NewClient returns a Client whose attempts end after one or two timeouts. The caller must close
+// it.
 func NewClient(timeout time.Duration) *Client {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Client{timeout: timeout, ctx: ctx, cancel: cancel, links: map[*grpc.ClientConn]*link{}}

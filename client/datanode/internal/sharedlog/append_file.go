@@ -3,9 +3,9 @@ package sharedlog
 import (
 	"cmp"
 	"errors"
-	"io/fs"
 	"os"
-	"syscall"
+
+	"github.com/metasrv/metasrv/client/datanode"
 )
 
 const (
@@ -50,7 +50,7 @@ func (f *appendFile) extend() error {
 
 // Sync also fails if the file was deleted.
 func (f *appendFile) Sync() error {
-	return f.undoAfter(cmp.Or(syncData(f.File), checkExists(f.Name())))
+	return f.undoAfter(cmp.Or(syncData(f.File), datanode.CheckFileExists(f.Name())))
 }
 
 // undoAfter removes the last write if err is not nil. After a failed sync, the next process could
@@ -60,12 +60,4 @@ func (f *appendFile) undoAfter(err error) error {
 		return nil
 	}
 	return errors.Join(err, f.Truncate(f.lastOffset))
-}
-
-// checkExists avoids stat, after which Linux records the exact time of the next write in the inode.
-func checkExists(path string) error {
-	if err := syscall.Access(path, syscall.F_OK); err != nil {
-		return &fs.PathError{Op: "access", Path: path, Err: err}
-	}
-	return nil
 }

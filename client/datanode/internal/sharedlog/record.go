@@ -42,7 +42,8 @@ func (h *header) end() datanode.Position {
 	return datanode.Position{Epoch: h.epoch, Seq: h.previous.Seq + h.count}
 }
 
-// record is a header and its entries. data is their encoding, and at is its place once it is stored.
+// record is a header and its entries. data is their encoding, and at is its place once it is
+// stored.
 type record struct {
 	header
 	entries []*datanodepb.Entry
@@ -131,7 +132,8 @@ func checksumOf(e *datanodepb.Entry, seq uint64, scratch []byte) uint32 {
 	return cmp.Or(crc32.Update(crc32.Checksum(scratch, castagnoli), castagnoli, e.GetValue()), 1)
 }
 
-// checkEntries verifies the checksums of the entries that follow entry after, and adds missing ones.
+// checkEntries verifies the checksums of the entries that follow entry after, and adds missing
+// ones.
 func checkEntries(after uint64, entries []*datanodepb.Entry) error {
 	if len(entries) == 0 {
 		return nil

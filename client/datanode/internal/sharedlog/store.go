@@ -27,8 +27,9 @@ type Config struct {
 	// SegmentBytes is the size at which a new segment begins.
 	SegmentBytes int64
 	Logger       *slog.Logger
-	// OnSync is called after each batch of records.
-	OnSync func(bytes int, took time.Duration)
+	// OnSync is called after each batch of records. Its error fails their writes, but they stay in
+	// the logs.
+	OnSync func(bytes int, took time.Duration) error
 }
 
 // Store has the logs of a node. It is safe for concurrent use.

@@ -64,7 +64,7 @@ func (f *fixture) must(err error) {
 
 func (f *fixture) open(dir string) {
 	var err error
-	f.Store, err = Open(Config{Dir: dir, SegmentBytes: 400, Logger: slog.New(slog.DiscardHandler), OnSync: func(int, time.Duration) {}})
+	f.Store, err = Open(Config{Dir: dir, SegmentBytes: 400, Logger: slog.New(slog.DiscardHandler), OnSync: func(int, time.Duration) error { return nil }})
 	f.must(err)
 	for id := range f.model {
 		f.Get(id).SetClaimed(true)
@@ -262,9 +262,10 @@ func TestChecksumOfTheLeaderIsVerified(t *testing.T) {
 func TestConcurrentWritesShareASync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, syncs := newFixture(t, 20), 0
-		f.cfg.OnSync = func(int, time.Duration) {
+		f.cfg.OnSync = func(int, time.Duration) error {
 			syncs++
 			time.Sleep(time.Millisecond)
+			return nil
 		}
 		var writers errgroup.Group
 		for id := range f.model {

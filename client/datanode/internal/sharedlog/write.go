@@ -1,6 +1,7 @@
 package sharedlog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"runtime"
@@ -74,7 +75,7 @@ func (s *Store) storeBatch() {
 	if err != nil {
 		err = fmt.Errorf("%w: write the log: %w", datanode.ErrStorageFailed, err)
 	}
-	s.cfg.OnSync(bytes, time.Since(began))
+	result := cmp.Or(s.cfg.OnSync(bytes, time.Since(began)), err)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -87,7 +88,7 @@ func (s *Store) storeBatch() {
 		for i := 0; err == nil && i < len(w.records); i++ {
 			w.onStored(i)
 		}
-		w.done <- err
+		w.done <- result
 	}
 	if s.writing = len(s.queue) > 0; s.writing {
 		s.queue[0].done <- errStoreBatch
@@ -118,8 +119,8 @@ func (s *Store) appendRecords(records []*record) error {
 	return s.writer.append(s.nextIndex, records)
 }
 
-// startSegment begins a segment. That also follows each start and each failure, so the remains of an
-// interrupted write are never overwritten.
+// startSegment begins a segment. That also follows each start and each failure, so the remains of
+// an interrupted write are never overwritten.
 func (s *Store) startSegment() error {
 	if old := s.writer.file; old != nil && old.size > 0 {
 		if err := datanode.CheckFileExists(old.Name()); err != nil {

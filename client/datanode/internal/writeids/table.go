@@ -3,13 +3,13 @@ package writeids
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"hash/maphash"
-	"slices"
+	"math"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
@@ -27,8 +27,8 @@ const (
 	Unknown
 )
 
-// unknownRefusal marks Unknown in snapshots. Refusals with this text are no UTF-8.
-const unknownRefusal = "\xffunknown"
+// unknownRefusal marks Unknown in snapshots. Real refusals are UTF-8.
+var unknownRefusal = []byte{0xff}
 
 // Outcome is the result of a write, or the message of its refusal. Data must not be modified.
 type Outcome struct {
@@ -70,21 +70,28 @@ func (h History) all(yield func(write) bool) {
 	}
 }
 
-// Proto returns the writes for a snapshot.
-func (h History) Proto() (list []*datanodepb.AppliedWrite) {
+// Bytes returns the size of the writes in memory, without an index.
+func (h History) Bytes() int { return len(h.packed) }
+
+// WriteInto makes the writes part of the encoding of header, without a message for each.
+func (h History) WriteInto(header *datanodepb.SnapshotHeader) {
+	field := header.ProtoReflect().Descriptor().Fields().ByName("writes").Number()
+	encoded, applied := make([]byte, 0, len(h.packed)*5/4), &datanodepb.AppliedWrite{}
+	var one []byte
 	for w := range h.all {
-		applied := &datanodepb.AppliedWrite{WriteId: w.id, TimeMs: w.timeMs}
+		applied.WriteId, applied.TimeMs, applied.Result, applied.Refusal = w.id, w.timeMs, nil, nil
 		switch w.Kind {
 		case Applied:
 			applied.Result = w.Data
 		case Refused:
 			applied.Refusal = w.Data
 		case Unknown:
-			applied.Refusal = []byte(unknownRefusal)
+			applied.Refusal = unknownRefusal
 		}
-		list = append(list, applied)
+		one, _ = proto.MarshalOptions{}.MarshalAppend(one[:0], applied) // bytes and numbers can't fail
+		encoded = protowire.AppendBytes(protowire.AppendTag(encoded, field, protowire.BytesType), one)
 	}
-	return list
+	header.ProtoReflect().SetUnknown(encoded)
 }
 
 // Table is a History that can be searched and extended. It is not safe for concurrent use.
@@ -101,7 +108,7 @@ func New(list []*datanodepb.AppliedWrite) *Table {
 	t := &Table{offsets: make(map[uint64]int, len(list)), seed: maphash.MakeSeed()}
 	for _, w := range list {
 		outcome := Outcome{Applied, w.GetResult()}
-		if string(w.GetRefusal()) == unknownRefusal {
+		if bytes.Equal(w.GetRefusal(), unknownRefusal) {
 			outcome = Outcome{Kind: Unknown}
 		} else if w.Refusal != nil {
 			outcome = Outcome{Refused, w.GetRefusal()}
@@ -111,25 +118,33 @@ func New(list []*datanodepb.AppliedWrite) *Table {
 	return t
 }
 
-// Merge returns a Table with the writes of several regions. Each has its own clock, so their times
-// become relative to their last writes.
+// Merge returns a Table with the writes of one or more regions. Each has its own clock, so their
+// last writes count as simultaneous, on the clock of the first.
 func Merge(histories ...History) *Table {
-	var writes []write
-	for _, h := range histories {
-		for w := range h.all {
-			w.timeMs = min(0, w.timeMs-h.lastMs)
-			writes = append(writes, w)
+	t, offsets := New(nil), make([]int, len(histories))
+	t.packed = make([]byte, 0, len(histories[0].packed))
+	for {
+		oldest, from, next := write{timeMs: math.MaxInt64}, -1, 0
+		for i, h := range histories {
+			if offsets[i] == len(h.packed) {
+				continue
+			}
+			w, end := h.at(offsets[i])
+			if w.timeMs += histories[0].lastMs - h.lastMs; w.timeMs < oldest.timeMs {
+				oldest, from, next = w, i, end
+			}
 		}
-	}
-	slices.SortStableFunc(writes, func(a, b write) int { return cmp.Compare(a.timeMs, b.timeMs) })
-	t := New(nil)
-	for _, w := range writes {
-		if known, ok := t.Get(w.id); ok && w.Kind == Unknown {
-			w.Outcome = known
+		if from < 0 {
+			return t
 		}
-		t.push(w)
+		if oldest.Kind == Unknown { // both halves of a split have the id, but only one has the outcome
+			if known, ok := t.Get(oldest.id); ok {
+				oldest.Outcome = known
+			}
+		}
+		t.push(oldest)
+		offsets[from] = next
 	}
-	return t
 }
 
 // Get returns the outcome of a write.
@@ -142,20 +157,26 @@ func (t *Table) Get(id []byte) (Outcome, bool) {
 	return w.Outcome, bytes.Equal(w.id, id)
 }
 
-// Add adds a write, and forgets those that are more than Lifetime away from it. So a clock that was
-// far ahead doesn't keep all later writes either.
+// Add calls Expire, and adds a write.
 func (t *Table) Add(id []byte, timeMs int64, outcome Outcome) {
+	t.Expire(timeMs)
+	t.push(write{id, timeMs, outcome})
+}
+
+// Expire forgets the writes that are more than Lifetime away from a time. So a clock that was far
+// ahead doesn't keep all later writes either.
+func (t *Table) Expire(timeMs int64) {
 	for len(t.packed) > 0 {
 		w, next := t.at(0)
 		if max(timeMs-w.timeMs, w.timeMs-timeMs) <= Lifetime.Milliseconds() {
-			break
+			return
 		}
 		if hash := maphash.Bytes(t.seed, w.id); t.offsets[hash] == t.expired {
 			delete(t.offsets, hash)
 		}
 		t.packed, t.expired = t.packed[next:], t.expired+next
 	}
-	t.push(write{id, timeMs, outcome})
+	t.packed, t.offsets = nil, map[uint64]int{} // a map never shrinks
 }
 
 func (t *Table) push(w write) {
