@@ -36,6 +36,8 @@ var storageErrors = []error{
 type storageCalls struct {
 	mu       sync.Mutex
 	byRegion map[metasrv.RegionID]replicaCalls
+	// edited is the record that update changes. A local one would be allocated.
+	edited replicaCalls
 	// slowest is the longest write since slowestAt.
 	slowest   time.Duration
 	slowestAt time.Time
@@ -65,7 +67,9 @@ func (s *storageCalls) update(state ReplicaState, change func(*replicaCalls)) {
 		c = replicaCalls{replica: state.ID}
 	}
 	c.leads = state.Leads()
-	change(&c)
+	s.edited = c
+	change(&s.edited)
+	c = s.edited
 	if c.replica == 0 || c.began.IsZero() && c.hungFor == 0 && c.failures+c.failedReads+c.slowWrites == 0 {
 		delete(s.byRegion, state.Region)
 	} else {

@@ -44,17 +44,18 @@ func (m *Manager) leadershipFor(ctx context.Context, route *Route) (*leadership,
 		return nil, err
 	}
 	epoch := route.GetLeaderEpoch()
-	if epoch > state.Epoch || epoch == state.Epoch && state.Leads() && !m.cfg.Leases.Lease(state.Region, epoch).Granted {
+	lease := m.cfg.Leases.Lease(state.Region, epoch)
+	if epoch > state.Epoch || epoch == state.Epoch && state.Leads() && !lease.Granted {
 		ctx, cancel := context.WithTimeout(ctx, promotionTimeout)
 		defer cancel()
 		_ = m.cfg.Leases.AwaitFirstLease(ctx, state.Region, epoch) // the caller checks the lease
-		state = m.state(state.Region)
+		state, lease = m.state(state.Region), m.cfg.Leases.Lease(state.Region, epoch)
 	}
 	if epoch != state.Epoch {
 		return nil, state.invalidRoute("the replica is at another leader_epoch")
 	}
 	l := m.region(state.Region).leading.Load()
-	if l == nil || l.epoch != epoch || !m.cfg.Leases.Lease(state.Region, epoch).Leads {
+	if l == nil || l.epoch != epoch || !lease.Leads {
 		return nil, state.invalidRoute("the replica on this datanode is no region leader")
 	}
 	return l, l.checkNotSealed()

@@ -13,6 +13,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/conns"
+	"github.com/metasrv/metasrv/client/datanode/internal/callstream"
 	"github.com/metasrv/metasrv/client/datanode/internal/writeids"
 	"github.com/metasrv/metasrv/client/frontend"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
@@ -25,22 +26,34 @@ type Client struct {
 	metasrv  *client.Client
 	frontend *frontend.Frontend
 	nodes    *conns.Pool
+	writes   *callstream.Client
 	clocks   nodeClocks
 }
 
 // NewClient returns a Client. options apply to the connections to datanodes.
 func NewClient(cfg client.Config, options ...grpc.DialOption) (*Client, error) {
+	return newClient(cfg, options, len(options) == 0)
+}
+
+func newClient(cfg client.Config, options []grpc.DialOption, streamWrites bool) (*Client, error) {
 	c, err := client.New(cfg)
 	if err != nil {
 		return nil, err
 	}
-	nodes := newPool(c, c.ClusterID, options)
-	return &Client{metasrv: c, frontend: frontend.NewWithConfig(c, frontend.Config{Pinger: nodes}), nodes: nodes}, nil
+	nodes, streamMethod := newPool(c, c.ClusterID, options), ""
+	if streamWrites {
+		streamMethod = datanodepb.Datanode_WriteStream_FullMethodName
+	}
+	return &Client{
+		metasrv: c, frontend: frontend.NewWithConfig(c, frontend.Config{Pinger: nodes}), nodes: nodes,
+		writes: callstream.NewClient(datanodepb.Datanode_Write_FullMethodName, streamMethod, sendTimeout),
+	}, nil
 }
 
 // Close closes all connections.
 func (c *Client) Close() error {
 	c.frontend.Close()
+	c.writes.Close()
 	return errors.Join(c.nodes.Close(), c.metasrv.Close())
 }
 
@@ -51,18 +64,13 @@ func (c *Client) Metasrv() *client.Client { return c.metasrv }
 // metasrv.ErrTableExists if the name is taken.
 func (c *Client) CreateTable(ctx context.Context, table *metasrvpb.CreateRequest) error {
 	create := func(ctx context.Context, to *metasrvpb.Peer, request *datanodepb.CreateReplicaRequest) (*datanodepb.CreateReplicaResponse, error) {
-		node, err := c.node(to)
+		conn, err := c.nodes.Get(conns.NodeFromPeer(to))
 		if err != nil {
 			return nil, err
 		}
-		return node.CreateReplica(ctx, request)
+		return datanodepb.NewDatanodeClient(conn).CreateReplica(ctx, request)
 	}
 	return c.frontend.CreateTable(ctx, table, create)
-}
-
-func (c *Client) node(to *metasrvpb.Peer) (datanodepb.DatanodeClient, error) {
-	conn, err := c.nodes.Get(conns.NodeFromPeer(to))
-	return datanodepb.NewDatanodeClient(conn), err
 }
 
 // ChangeTable is like client.RouteCache.ChangeTable. The datanodes need a SchemaMachine.
@@ -94,12 +102,13 @@ func (c *Client) WriteWithSchema(ctx context.Context, table, key string, encode 
 	ctx, cancel := context.WithTimeout(ctx, writeids.Lifetime/2)
 	defer cancel()
 	id, stamps := []byte(rand.Text()), writeStamps{clocks: &c.clocks, began: time.Now()}
-	err = c.do(ctx, table, key, encode, func(ctx context.Context, node datanodepb.DatanodeClient, route *datanode.Route, value []byte) error {
+	err = c.do(ctx, table, key, encode, func(ctx context.Context, conn *grpc.ClientConn, route *datanode.Route, value []byte) error {
 		if err := checkSize(len(key) + len(value)); err != nil {
 			return err
 		}
 		request := &datanodepb.WriteRequest{Route: route, Key: []byte(key), Value: value, WriteId: id, BeganMs: stamps.next(route.GetNodeId())}
-		resp, err := node.Write(ctx, request)
+		resp := &datanodepb.WriteResponse{}
+		err := c.writes.Invoke(ctx, conn, request, resp)
 		result = resp.GetResult()
 		return stamps.check(request, err)
 	})
@@ -113,8 +122,8 @@ func (c *Client) Read(ctx context.Context, table, key string, query []byte) (val
 
 // ReadWithSchema is like Read, with the guarantee of WriteWithSchema.
 func (c *Client) ReadWithSchema(ctx context.Context, table, key string, encode Encoder) (value []byte, err error) {
-	err = c.do(frontend.AsRead(ctx), table, key, encode, func(ctx context.Context, node datanodepb.DatanodeClient, route *datanode.Route, query []byte) error {
-		resp, err := node.Read(ctx, &datanodepb.ReadRequest{Route: route, Key: []byte(key), Query: query})
+	err = c.do(frontend.AsRead(ctx), table, key, encode, func(ctx context.Context, conn *grpc.ClientConn, route *datanode.Route, query []byte) error {
+		resp, err := datanodepb.NewDatanodeClient(conn).Read(ctx, &datanodepb.ReadRequest{Route: route, Key: []byte(key), Query: query})
 		value = resp.GetValue()
 		return err
 	})
@@ -131,8 +140,8 @@ func (c *Client) ReadFromFollower(ctx context.Context, table, key string, query 
 	limited, cancel := context.WithTimeout(ctx, followerTimeout)
 	defer cancel()
 	err = c.frontend.TryFollower(limited, frontend.TableName(table), frontend.Key(key), c.sender(fixed(query),
-		func(ctx context.Context, node datanodepb.DatanodeClient, route *datanode.Route, query []byte) error {
-			resp, err := node.Read(ctx, &datanodepb.ReadRequest{Route: route, Key: []byte(key), Query: query, AllowFollower: true})
+		func(ctx context.Context, conn *grpc.ClientConn, route *datanode.Route, query []byte) error {
+			resp, err := datanodepb.NewDatanodeClient(conn).Read(ctx, &datanodepb.ReadRequest{Route: route, Key: []byte(key), Query: query, AllowFollower: true})
 			value = resp.GetValue()
 			return err
 		}))
@@ -143,7 +152,7 @@ func (c *Client) ReadFromFollower(ctx context.Context, table, key string, query 
 }
 
 // nodeCall is one attempt of a request, with the result of its Encoder.
-type nodeCall func(ctx context.Context, node datanodepb.DatanodeClient, route *datanode.Route, data []byte) error
+type nodeCall func(ctx context.Context, conn *grpc.ClientConn, route *datanode.Route, data []byte) error
 
 func (c *Client) do(ctx context.Context, table, key string, encode Encoder, call nodeCall) error {
 	return c.frontend.DoWithSchema(ctx, frontend.TableName(table), frontend.Key(key), c.sender(encode, call))
@@ -155,9 +164,9 @@ func (c *Client) sender(encode Encoder, call nodeCall) frontend.SchemaSender {
 		if err != nil {
 			return metasrv.ErrInvalidArgument.With("%v", err)
 		}
-		node, err := c.node(to)
+		conn, err := c.nodes.Get(conns.NodeFromPeer(to))
 		if err == nil {
-			err = call(ctx, node, route, data)
+			err = call(ctx, conn, route, data)
 		}
 		if err == nil {
 			return nil

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode"
@@ -136,8 +137,9 @@ func (s *tableScan) openCursors(ctx context.Context, regions []metasrv.RegionID)
 
 func (s *tableScan) fetch(ctx context.Context, c *regionCursor) error {
 	c.pageBytes = min(max(2*c.pageBytes, minPageBytes), c.maxPageBytes)
-	read := func(ctx context.Context, node datanodepb.DatanodeClient, route *datanode.Route, _ []byte) error {
-		page, err := node.Scan(ctx, &datanodepb.ScanRequest{Route: route, Start: []byte(s.start), End: []byte(s.end), MaxBytes: uint32(c.pageBytes)})
+	read := func(ctx context.Context, conn *grpc.ClientConn, route *datanode.Route, _ []byte) error {
+		request := &datanodepb.ScanRequest{Route: route, Start: []byte(s.start), End: []byte(s.end), MaxBytes: uint32(c.pageBytes)}
+		page, err := datanodepb.NewDatanodeClient(conn).Scan(ctx, request)
 		c.rows, c.more = rowsOf(page.GetRows()), page.GetMore()
 		return err
 	}

@@ -135,7 +135,7 @@ func simulateNewCluster(t *testing.T, k kind, test func(t *testing.T, c *cluster
 			}
 		}()
 		own := c.clientConfig(c.net.Host(frontendHost))
-		c.Client, err = NewClient(own, own.DialOptions...)
+		c.Client, err = newClient(own, own.DialOptions, true)
 		c.must(err)
 		defer c.Close()
 		test(t, c)

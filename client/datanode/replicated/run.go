@@ -18,7 +18,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/conns"
-	"github.com/metasrv/metasrv/client/datanode/internal/appendstream"
+	"github.com/metasrv/metasrv/client/datanode/internal/callstream"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
@@ -40,6 +40,7 @@ func runDatanode(ctx context.Context, cfg Config, p program) (err error) {
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
+	cfg.StreamWrites = cfg.StreamWrites || len(cfg.ServerOptions) == 0
 	if err := cfg.secureDatanode(); err != nil {
 		return err
 	}
@@ -66,6 +67,7 @@ func runDatanode(ctx context.Context, cfg Config, p program) (err error) {
 }
 
 func (s *service) open(cfg Config) (err error) {
+	s.streamsWrites = cfg.StreamWrites
 	cfg.WithoutAbilities |= s.missingAbilities()
 	if s.openEngine != nil {
 		cfg.MaxPrepareTime = cmp.Or(cfg.MaxPrepareTime, enginePrepareTime)
@@ -82,7 +84,8 @@ func (s *service) open(cfg Config) (err error) {
 	}
 	s.opened.Store(true)
 	s.metrics.addGauges(s.storage)
-	s.peers, s.streams = newPool(s.node.Client(), s.node.Self().Cluster, cfg.DialOptions), appendstream.NewClient(sendTimeout)
+	s.peers = newPool(s.node.Client(), s.node.Self().Cluster, cfg.DialOptions)
+	s.streams = callstream.NewClient(datanodepb.Replication_Append_FullMethodName, datanodepb.Replication_AppendStream_FullMethodName, sendTimeout)
 	return nil
 }
 

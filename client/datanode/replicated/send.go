@@ -88,7 +88,8 @@ func (s *sender) sendEntries(ctx context.Context, after uint64) (*datanodepb.App
 	if err != nil {
 		return nil, err
 	}
-	resp, err := s.r.s.streams.Append(ctx, s.conn, request)
+	resp := &datanodepb.AppendResponse{}
+	err = s.r.s.streams.Invoke(ctx, s.conn, request, resp)
 	if err == nil {
 		err = s.r.compareWithFollower(s.Progress, resp)
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/conns"
-	"github.com/metasrv/metasrv/client/datanode/internal/appendstream"
+	"github.com/metasrv/metasrv/client/datanode/internal/callstream"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -18,12 +18,13 @@ type service struct {
 	datanodepb.UnimplementedDatanodeServer
 	datanodepb.UnimplementedReplicationServer
 	program
-	node    *datanode.Node[*replica]
-	storage *storage
-	peers   *conns.Pool
-	streams *appendstream.Client
-	metrics *metrics
-	logger  *slog.Logger
+	node          *datanode.Node[*replica]
+	storage       *storage
+	peers         *conns.Pool
+	streams       *callstream.Client
+	metrics       *metrics
+	logger        *slog.Logger
+	streamsWrites bool
 	// opened is true once node is set.
 	opened atomic.Bool
 	// stopped ends after the handover, and aborted when the last requests must give up.
@@ -66,5 +67,12 @@ func (s *service) Scan(ctx context.Context, request *datanodepb.ScanRequest) (*d
 }
 
 func (s *service) AppendStream(stream datanodepb.Replication_AppendStreamServer) error {
-	return appendstream.Serve(s.stopped, stream, s.Append)
+	return callstream.Serve(s.stopped, stream, s.Append)
+}
+
+func (s *service) WriteStream(stream datanodepb.Datanode_WriteStreamServer) error {
+	if !s.streamsWrites {
+		return s.UnimplementedDatanodeServer.WriteStream(stream)
+	}
+	return callstream.Serve(s.stopped, stream, s.Write)
 }

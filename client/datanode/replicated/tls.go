@@ -34,7 +34,7 @@ func (c *Config) RegisterTLSFlags(flags *flag.FlagSet) {
 	flags.BoolVar(&c.TLS.AllowPlaintext, "allow-plaintext", c.TLS.AllowPlaintext, "also accept callers and datanodes without TLS, during a switch to TLS")
 }
 
-// NewClient returns a Client that uses c.Metasrv, c.DialOptions and c.TLS.
+// NewClient returns a Client that uses c.Metasrv, c.DialOptions, c.StreamWrites and c.TLS.
 func (c *Config) NewClient() (*Client, error) {
 	own := *c
 	if own.TLS != (TLSConfig{}) {
@@ -42,7 +42,7 @@ func (c *Config) NewClient() (*Client, error) {
 			return nil, err
 		}
 	}
-	return NewClient(own.Metasrv, own.DialOptions...)
+	return newClient(own.Metasrv, own.DialOptions, c.StreamWrites || len(c.DialOptions) == 0)
 }
 
 // secureDatanode applies c.TLS to all connections of a datanode.

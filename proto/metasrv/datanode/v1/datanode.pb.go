@@ -792,6 +792,114 @@ func (x *Row) GetValue() []byte {
 	return nil
 }
 
+// Calls has requests or responses of a unary method. Responses may come in any order. The server
+// begins with an empty message.
+type Calls struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Calls         []*Call                `protobuf:"bytes,1,rep,name=calls,proto3" json:"calls,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Calls) Reset() {
+	*x = Calls{}
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Calls) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Calls) ProtoMessage() {}
+
+func (x *Calls) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Calls.ProtoReflect.Descriptor instead.
+func (*Calls) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *Calls) GetCalls() []*Call {
+	if x != nil {
+		return x.Calls
+	}
+	return nil
+}
+
+type Call struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A response has the id of its request.
+	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The encoded request or response, or a google.rpc.Status if failed is set.
+	Message       []byte `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	Failed        bool   `protobuf:"varint,3,opt,name=failed,proto3" json:"failed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Call) Reset() {
+	*x = Call{}
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Call) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Call) ProtoMessage() {}
+
+func (x *Call) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Call.ProtoReflect.Descriptor instead.
+func (*Call) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *Call) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Call) GetMessage() []byte {
+	if x != nil {
+		return x.Message
+	}
+	return nil
+}
+
+func (x *Call) GetFailed() bool {
+	if x != nil {
+		return x.Failed
+	}
+	return false
+}
+
 var File_metasrv_datanode_v1_datanode_proto protoreflect.FileDescriptor
 
 const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
@@ -852,12 +960,19 @@ const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
 	"\x04more\x18\x02 \x01(\bR\x04more\"-\n" +
 	"\x03Row\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value2\xdc\x02\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"8\n" +
+	"\x05Calls\x12/\n" +
+	"\x05calls\x18\x01 \x03(\v2\x19.metasrv.datanode.v1.CallR\x05calls\"H\n" +
+	"\x04Call\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\fR\amessage\x12\x16\n" +
+	"\x06failed\x18\x03 \x01(\bR\x06failed2\xa7\x03\n" +
 	"\bDatanode\x12f\n" +
 	"\rCreateReplica\x12).metasrv.datanode.v1.CreateReplicaRequest\x1a*.metasrv.datanode.v1.CreateReplicaResponse\x12N\n" +
 	"\x05Write\x12!.metasrv.datanode.v1.WriteRequest\x1a\".metasrv.datanode.v1.WriteResponse\x12K\n" +
 	"\x04Read\x12 .metasrv.datanode.v1.ReadRequest\x1a!.metasrv.datanode.v1.ReadResponse\x12K\n" +
-	"\x04Scan\x12 .metasrv.datanode.v1.ScanRequest\x1a!.metasrv.datanode.v1.ScanResponseBAZ?github.com/metasrv/metasrv/proto/metasrv/datanode/v1;datanodepbb\x06proto3"
+	"\x04Scan\x12 .metasrv.datanode.v1.ScanRequest\x1a!.metasrv.datanode.v1.ScanResponse\x12I\n" +
+	"\vWriteStream\x12\x1a.metasrv.datanode.v1.Calls\x1a\x1a.metasrv.datanode.v1.Calls(\x010\x01BAZ?github.com/metasrv/metasrv/proto/metasrv/datanode/v1;datanodepbb\x06proto3"
 
 var (
 	file_metasrv_datanode_v1_datanode_proto_rawDescOnce sync.Once
@@ -871,7 +986,7 @@ func file_metasrv_datanode_v1_datanode_proto_rawDescGZIP() []byte {
 	return file_metasrv_datanode_v1_datanode_proto_rawDescData
 }
 
-var file_metasrv_datanode_v1_datanode_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_metasrv_datanode_v1_datanode_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_metasrv_datanode_v1_datanode_proto_goTypes = []any{
 	(*Route)(nil),                 // 0: metasrv.datanode.v1.Route
 	(*Ack)(nil),                   // 1: metasrv.datanode.v1.Ack
@@ -885,34 +1000,39 @@ var file_metasrv_datanode_v1_datanode_proto_goTypes = []any{
 	(*ScanRequest)(nil),           // 9: metasrv.datanode.v1.ScanRequest
 	(*ScanResponse)(nil),          // 10: metasrv.datanode.v1.ScanResponse
 	(*Row)(nil),                   // 11: metasrv.datanode.v1.Row
-	(*v1.SetSchema)(nil),          // 12: metasrv.v1.SetSchema
-	(*v1.Fork)(nil),               // 13: metasrv.v1.Fork
-	(*v1.RegionConfig)(nil),       // 14: metasrv.v1.RegionConfig
-	(*v1.Table)(nil),              // 15: metasrv.v1.Table
+	(*Calls)(nil),                 // 12: metasrv.datanode.v1.Calls
+	(*Call)(nil),                  // 13: metasrv.datanode.v1.Call
+	(*v1.SetSchema)(nil),          // 14: metasrv.v1.SetSchema
+	(*v1.Fork)(nil),               // 15: metasrv.v1.Fork
+	(*v1.RegionConfig)(nil),       // 16: metasrv.v1.RegionConfig
+	(*v1.Table)(nil),              // 17: metasrv.v1.Table
 }
 var file_metasrv_datanode_v1_datanode_proto_depIdxs = []int32{
-	12, // 0: metasrv.datanode.v1.Route.schema:type_name -> metasrv.v1.SetSchema
-	13, // 1: metasrv.datanode.v1.Route.forks:type_name -> metasrv.v1.Fork
+	14, // 0: metasrv.datanode.v1.Route.schema:type_name -> metasrv.v1.SetSchema
+	15, // 1: metasrv.datanode.v1.Route.forks:type_name -> metasrv.v1.Fork
 	0,  // 2: metasrv.datanode.v1.CreateReplicaRequest.route:type_name -> metasrv.datanode.v1.Route
-	14, // 3: metasrv.datanode.v1.CreateReplicaRequest.config:type_name -> metasrv.v1.RegionConfig
-	15, // 4: metasrv.datanode.v1.CreateReplicaRequest.table:type_name -> metasrv.v1.Table
+	16, // 3: metasrv.datanode.v1.CreateReplicaRequest.config:type_name -> metasrv.v1.RegionConfig
+	17, // 4: metasrv.datanode.v1.CreateReplicaRequest.table:type_name -> metasrv.v1.Table
 	0,  // 5: metasrv.datanode.v1.WriteRequest.route:type_name -> metasrv.datanode.v1.Route
 	0,  // 6: metasrv.datanode.v1.ReadRequest.route:type_name -> metasrv.datanode.v1.Route
 	0,  // 7: metasrv.datanode.v1.ScanRequest.route:type_name -> metasrv.datanode.v1.Route
 	11, // 8: metasrv.datanode.v1.ScanResponse.rows:type_name -> metasrv.datanode.v1.Row
-	2,  // 9: metasrv.datanode.v1.Datanode.CreateReplica:input_type -> metasrv.datanode.v1.CreateReplicaRequest
-	4,  // 10: metasrv.datanode.v1.Datanode.Write:input_type -> metasrv.datanode.v1.WriteRequest
-	6,  // 11: metasrv.datanode.v1.Datanode.Read:input_type -> metasrv.datanode.v1.ReadRequest
-	9,  // 12: metasrv.datanode.v1.Datanode.Scan:input_type -> metasrv.datanode.v1.ScanRequest
-	3,  // 13: metasrv.datanode.v1.Datanode.CreateReplica:output_type -> metasrv.datanode.v1.CreateReplicaResponse
-	5,  // 14: metasrv.datanode.v1.Datanode.Write:output_type -> metasrv.datanode.v1.WriteResponse
-	7,  // 15: metasrv.datanode.v1.Datanode.Read:output_type -> metasrv.datanode.v1.ReadResponse
-	10, // 16: metasrv.datanode.v1.Datanode.Scan:output_type -> metasrv.datanode.v1.ScanResponse
-	13, // [13:17] is the sub-list for method output_type
-	9,  // [9:13] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	13, // 9: metasrv.datanode.v1.Calls.calls:type_name -> metasrv.datanode.v1.Call
+	2,  // 10: metasrv.datanode.v1.Datanode.CreateReplica:input_type -> metasrv.datanode.v1.CreateReplicaRequest
+	4,  // 11: metasrv.datanode.v1.Datanode.Write:input_type -> metasrv.datanode.v1.WriteRequest
+	6,  // 12: metasrv.datanode.v1.Datanode.Read:input_type -> metasrv.datanode.v1.ReadRequest
+	9,  // 13: metasrv.datanode.v1.Datanode.Scan:input_type -> metasrv.datanode.v1.ScanRequest
+	12, // 14: metasrv.datanode.v1.Datanode.WriteStream:input_type -> metasrv.datanode.v1.Calls
+	3,  // 15: metasrv.datanode.v1.Datanode.CreateReplica:output_type -> metasrv.datanode.v1.CreateReplicaResponse
+	5,  // 16: metasrv.datanode.v1.Datanode.Write:output_type -> metasrv.datanode.v1.WriteResponse
+	7,  // 17: metasrv.datanode.v1.Datanode.Read:output_type -> metasrv.datanode.v1.ReadResponse
+	10, // 18: metasrv.datanode.v1.Datanode.Scan:output_type -> metasrv.datanode.v1.ScanResponse
+	12, // 19: metasrv.datanode.v1.Datanode.WriteStream:output_type -> metasrv.datanode.v1.Calls
+	15, // [15:20] is the sub-list for method output_type
+	10, // [10:15] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_datanode_v1_datanode_proto_init() }
@@ -927,7 +1047,7 @@ func file_metasrv_datanode_v1_datanode_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_datanode_v1_datanode_proto_rawDesc), len(file_metasrv_datanode_v1_datanode_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

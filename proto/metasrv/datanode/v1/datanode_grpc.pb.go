@@ -23,6 +23,7 @@ const (
 	Datanode_Write_FullMethodName         = "/metasrv.datanode.v1.Datanode/Write"
 	Datanode_Read_FullMethodName          = "/metasrv.datanode.v1.Datanode/Read"
 	Datanode_Scan_FullMethodName          = "/metasrv.datanode.v1.Datanode/Scan"
+	Datanode_WriteStream_FullMethodName   = "/metasrv.datanode.v1.Datanode/WriteStream"
 )
 
 // DatanodeClient is the client API for Datanode service.
@@ -40,6 +41,8 @@ type DatanodeClient interface {
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (*ReadResponse, error)
 	// Scan is optional. It is like Read, for a page of the region's rows in the order of their keys.
 	Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (*ScanResponse, error)
+	// WriteStream is optional. It carries many calls of Write.
+	WriteStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Calls, Calls], error)
 }
 
 type datanodeClient struct {
@@ -90,6 +93,19 @@ func (c *datanodeClient) Scan(ctx context.Context, in *ScanRequest, opts ...grpc
 	return out, nil
 }
 
+func (c *datanodeClient) WriteStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Calls, Calls], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Datanode_ServiceDesc.Streams[0], Datanode_WriteStream_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[Calls, Calls]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Datanode_WriteStreamClient = grpc.BidiStreamingClient[Calls, Calls]
+
 // DatanodeServer is the server API for Datanode service.
 // All implementations must embed UnimplementedDatanodeServer
 // for forward compatibility.
@@ -105,6 +121,8 @@ type DatanodeServer interface {
 	Read(context.Context, *ReadRequest) (*ReadResponse, error)
 	// Scan is optional. It is like Read, for a page of the region's rows in the order of their keys.
 	Scan(context.Context, *ScanRequest) (*ScanResponse, error)
+	// WriteStream is optional. It carries many calls of Write.
+	WriteStream(grpc.BidiStreamingServer[Calls, Calls]) error
 	mustEmbedUnimplementedDatanodeServer()
 }
 
@@ -126,6 +144,9 @@ func (UnimplementedDatanodeServer) Read(context.Context, *ReadRequest) (*ReadRes
 }
 func (UnimplementedDatanodeServer) Scan(context.Context, *ScanRequest) (*ScanResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Scan not implemented")
+}
+func (UnimplementedDatanodeServer) WriteStream(grpc.BidiStreamingServer[Calls, Calls]) error {
+	return status.Error(codes.Unimplemented, "method WriteStream not implemented")
 }
 func (UnimplementedDatanodeServer) mustEmbedUnimplementedDatanodeServer() {}
 func (UnimplementedDatanodeServer) testEmbeddedByValue()                  {}
@@ -220,6 +241,13 @@ func _Datanode_Scan_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Datanode_WriteStream_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(DatanodeServer).WriteStream(&grpc.GenericServerStream[Calls, Calls]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Datanode_WriteStreamServer = grpc.BidiStreamingServer[Calls, Calls]
+
 // Datanode_ServiceDesc is the grpc.ServiceDesc for Datanode service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -244,6 +272,13 @@ var Datanode_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Datanode_Scan_Handler,
 		},
 	},
-	Streams:  []grpc.StreamDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "WriteStream",
+			Handler:       _Datanode_WriteStream_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+	},
 	Metadata: "metasrv/datanode/v1/datanode.proto",
 }

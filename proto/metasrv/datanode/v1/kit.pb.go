@@ -384,94 +384,6 @@ func (x *Outcomes) GetRefusedSequences() []uint64 {
 	return nil
 }
 
-type AppendStreamRequest struct {
-	state         protoimpl.MessageState      `protogen:"open.v1"`
-	Calls         []*AppendStreamRequest_Call `protobuf:"bytes,1,rep,name=calls,proto3" json:"calls,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *AppendStreamRequest) Reset() {
-	*x = AppendStreamRequest{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[4]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *AppendStreamRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*AppendStreamRequest) ProtoMessage() {}
-
-func (x *AppendStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[4]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use AppendStreamRequest.ProtoReflect.Descriptor instead.
-func (*AppendStreamRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{4}
-}
-
-func (x *AppendStreamRequest) GetCalls() []*AppendStreamRequest_Call {
-	if x != nil {
-		return x.Calls
-	}
-	return nil
-}
-
-type AppendStreamResponse struct {
-	state         protoimpl.MessageState         `protogen:"open.v1"`
-	Results       []*AppendStreamResponse_Result `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *AppendStreamResponse) Reset() {
-	*x = AppendStreamResponse{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[5]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *AppendStreamResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*AppendStreamResponse) ProtoMessage() {}
-
-func (x *AppendStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[5]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use AppendStreamResponse.ProtoReflect.Descriptor instead.
-func (*AppendStreamResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{5}
-}
-
-func (x *AppendStreamResponse) GetResults() []*AppendStreamResponse_Result {
-	if x != nil {
-		return x.Results
-	}
-	return nil
-}
-
 // InstallRequest is a part of a snapshot file. The first request has only the route.
 type InstallRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -483,7 +395,7 @@ type InstallRequest struct {
 
 func (x *InstallRequest) Reset() {
 	*x = InstallRequest{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[6]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -495,7 +407,7 @@ func (x *InstallRequest) String() string {
 func (*InstallRequest) ProtoMessage() {}
 
 func (x *InstallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[6]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -508,7 +420,7 @@ func (x *InstallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallRequest.ProtoReflect.Descriptor instead.
 func (*InstallRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *InstallRequest) GetRoute() *Route {
@@ -533,7 +445,7 @@ type InstallResponse struct {
 
 func (x *InstallResponse) Reset() {
 	*x = InstallResponse{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[7]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -545,7 +457,7 @@ func (x *InstallResponse) String() string {
 func (*InstallResponse) ProtoMessage() {}
 
 func (x *InstallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[7]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -558,7 +470,7 @@ func (x *InstallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallResponse.ProtoReflect.Descriptor instead.
 func (*InstallResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{5}
 }
 
 // SnapshotHeader begins a snapshot file, with its length as a varint. The data of the state machine
@@ -588,7 +500,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[8]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -600,7 +512,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[8]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -613,7 +525,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SnapshotHeader) GetEpoch() uint64 {
@@ -685,7 +597,7 @@ type AppliedWrite struct {
 
 func (x *AppliedWrite) Reset() {
 	*x = AppliedWrite{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[9]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -697,7 +609,7 @@ func (x *AppliedWrite) String() string {
 func (*AppliedWrite) ProtoMessage() {}
 
 func (x *AppliedWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[9]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -710,7 +622,7 @@ func (x *AppliedWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedWrite.ProtoReflect.Descriptor instead.
 func (*AppliedWrite) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AppliedWrite) GetWriteId() []byte {
@@ -756,7 +668,7 @@ type ReplicaRecord struct {
 
 func (x *ReplicaRecord) Reset() {
 	*x = ReplicaRecord{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[10]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -768,7 +680,7 @@ func (x *ReplicaRecord) String() string {
 func (*ReplicaRecord) ProtoMessage() {}
 
 func (x *ReplicaRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[10]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -781,7 +693,7 @@ func (x *ReplicaRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaRecord.ProtoReflect.Descriptor instead.
 func (*ReplicaRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReplicaRecord) GetTable() *v1.Table {
@@ -829,7 +741,7 @@ type LogPosition struct {
 
 func (x *LogPosition) Reset() {
 	*x = LogPosition{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[11]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -841,7 +753,7 @@ func (x *LogPosition) String() string {
 func (*LogPosition) ProtoMessage() {}
 
 func (x *LogPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[11]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -854,7 +766,7 @@ func (x *LogPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogPosition.ProtoReflect.Descriptor instead.
 func (*LogPosition) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LogPosition) GetEpoch() uint64 {
@@ -880,7 +792,7 @@ type Rows struct {
 
 func (x *Rows) Reset() {
 	*x = Rows{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[12]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -892,7 +804,7 @@ func (x *Rows) String() string {
 func (*Rows) ProtoMessage() {}
 
 func (x *Rows) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[12]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -905,7 +817,7 @@ func (x *Rows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rows.ProtoReflect.Descriptor instead.
 func (*Rows) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Rows) GetRows() []*Row {
@@ -925,7 +837,7 @@ type Entries struct {
 
 func (x *Entries) Reset() {
 	*x = Entries{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[13]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -937,7 +849,7 @@ func (x *Entries) String() string {
 func (*Entries) ProtoMessage() {}
 
 func (x *Entries) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[13]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -950,7 +862,7 @@ func (x *Entries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entries.ProtoReflect.Descriptor instead.
 func (*Entries) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Entries) GetEntries() []*Entry {
@@ -976,7 +888,7 @@ type LogManifest struct {
 
 func (x *LogManifest) Reset() {
 	*x = LogManifest{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[14]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -988,7 +900,7 @@ func (x *LogManifest) String() string {
 func (*LogManifest) ProtoMessage() {}
 
 func (x *LogManifest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[14]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1001,7 +913,7 @@ func (x *LogManifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogManifest.ProtoReflect.Descriptor instead.
 func (*LogManifest) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LogManifest) GetLogs() []*LogManifest_Log {
@@ -1032,111 +944,6 @@ func (x *LogManifest) GetClosed() bool {
 	return false
 }
 
-type AppendStreamRequest_Call struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Request       *AppendRequest         `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *AppendStreamRequest_Call) Reset() {
-	*x = AppendStreamRequest_Call{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[15]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *AppendStreamRequest_Call) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*AppendStreamRequest_Call) ProtoMessage() {}
-
-func (x *AppendStreamRequest_Call) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[15]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use AppendStreamRequest_Call.ProtoReflect.Descriptor instead.
-func (*AppendStreamRequest_Call) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{4, 0}
-}
-
-func (x *AppendStreamRequest_Call) GetId() uint64 {
-	if x != nil {
-		return x.Id
-	}
-	return 0
-}
-
-func (x *AppendStreamRequest_Call) GetRequest() *AppendRequest {
-	if x != nil {
-		return x.Request
-	}
-	return nil
-}
-
-type AppendStreamResponse_Result struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Absent if the call has failed. Append returns the error.
-	Response      *AppendResponse `protobuf:"bytes,2,opt,name=response,proto3" json:"response,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *AppendStreamResponse_Result) Reset() {
-	*x = AppendStreamResponse_Result{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[16]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *AppendStreamResponse_Result) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*AppendStreamResponse_Result) ProtoMessage() {}
-
-func (x *AppendStreamResponse_Result) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[16]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use AppendStreamResponse_Result.ProtoReflect.Descriptor instead.
-func (*AppendStreamResponse_Result) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{5, 0}
-}
-
-func (x *AppendStreamResponse_Result) GetId() uint64 {
-	if x != nil {
-		return x.Id
-	}
-	return 0
-}
-
-func (x *AppendStreamResponse_Result) GetResponse() *AppendResponse {
-	if x != nil {
-		return x.Response
-	}
-	return nil
-}
-
 type LogManifest_Log struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	RegionId  uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
@@ -1152,7 +959,7 @@ type LogManifest_Log struct {
 
 func (x *LogManifest_Log) Reset() {
 	*x = LogManifest_Log{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[17]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1164,7 +971,7 @@ func (x *LogManifest_Log) String() string {
 func (*LogManifest_Log) ProtoMessage() {}
 
 func (x *LogManifest_Log) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[17]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1177,7 +984,7 @@ func (x *LogManifest_Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogManifest_Log.ProtoReflect.Descriptor instead.
 func (*LogManifest_Log) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{14, 0}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{12, 0}
 }
 
 func (x *LogManifest_Log) GetRegionId() uint64 {
@@ -1249,17 +1056,7 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\bOutcomes\x12%\n" +
 	"\x0eafter_sequence\x18\x01 \x01(\x04R\rafterSequence\x12#\n" +
 	"\rlast_sequence\x18\x02 \x01(\x04R\flastSequence\x12+\n" +
-	"\x11refused_sequences\x18\x03 \x03(\x04R\x10refusedSequences\"\xb0\x01\n" +
-	"\x13AppendStreamRequest\x12C\n" +
-	"\x05calls\x18\x01 \x03(\v2-.metasrv.datanode.v1.AppendStreamRequest.CallR\x05calls\x1aT\n" +
-	"\x04Call\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\x04R\x02id\x12<\n" +
-	"\arequest\x18\x02 \x01(\v2\".metasrv.datanode.v1.AppendRequestR\arequest\"\xbd\x01\n" +
-	"\x14AppendStreamResponse\x12J\n" +
-	"\aresults\x18\x01 \x03(\v20.metasrv.datanode.v1.AppendStreamResponse.ResultR\aresults\x1aY\n" +
-	"\x06Result\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\x04R\x02id\x12?\n" +
-	"\bresponse\x18\x02 \x01(\v2#.metasrv.datanode.v1.AppendResponseR\bresponse\"V\n" +
+	"\x11refused_sequences\x18\x03 \x03(\x04R\x10refusedSequences\"V\n" +
 	"\x0eInstallRequest\x120\n" +
 	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"\x11\n" +
@@ -1305,11 +1102,11 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x122\n" +
 	"\x03end\x18\x03 \x01(\v2 .metasrv.datanode.v1.LogPositionR\x03end\x12\x16\n" +
 	"\x06serial\x18\x04 \x01(\x04R\x06serial\x12\x19\n" +
-	"\bend_lost\x18\x05 \x01(\bR\aendLost2\xa1\x02\n" +
+	"\bend_lost\x18\x05 \x01(\bR\aendLost2\x84\x02\n" +
 	"\vReplication\x12Q\n" +
 	"\x06Append\x12\".metasrv.datanode.v1.AppendRequest\x1a#.metasrv.datanode.v1.AppendResponse\x12V\n" +
-	"\aInstall\x12#.metasrv.datanode.v1.InstallRequest\x1a$.metasrv.datanode.v1.InstallResponse(\x01\x12g\n" +
-	"\fAppendStream\x12(.metasrv.datanode.v1.AppendStreamRequest\x1a).metasrv.datanode.v1.AppendStreamResponse(\x010\x01BAZ?github.com/metasrv/metasrv/proto/metasrv/datanode/v1;datanodepbb\x06proto3"
+	"\aInstall\x12#.metasrv.datanode.v1.InstallRequest\x1a$.metasrv.datanode.v1.InstallResponse(\x01\x12J\n" +
+	"\fAppendStream\x12\x1a.metasrv.datanode.v1.Calls\x1a\x1a.metasrv.datanode.v1.Calls(\x010\x01BAZ?github.com/metasrv/metasrv/proto/metasrv/datanode/v1;datanodepbb\x06proto3"
 
 var (
 	file_metasrv_datanode_v1_kit_proto_rawDescOnce sync.Once
@@ -1323,68 +1120,61 @@ func file_metasrv_datanode_v1_kit_proto_rawDescGZIP() []byte {
 	return file_metasrv_datanode_v1_kit_proto_rawDescData
 }
 
-var file_metasrv_datanode_v1_kit_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_metasrv_datanode_v1_kit_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_metasrv_datanode_v1_kit_proto_goTypes = []any{
-	(*Entry)(nil),                       // 0: metasrv.datanode.v1.Entry
-	(*AppendRequest)(nil),               // 1: metasrv.datanode.v1.AppendRequest
-	(*AppendResponse)(nil),              // 2: metasrv.datanode.v1.AppendResponse
-	(*Outcomes)(nil),                    // 3: metasrv.datanode.v1.Outcomes
-	(*AppendStreamRequest)(nil),         // 4: metasrv.datanode.v1.AppendStreamRequest
-	(*AppendStreamResponse)(nil),        // 5: metasrv.datanode.v1.AppendStreamResponse
-	(*InstallRequest)(nil),              // 6: metasrv.datanode.v1.InstallRequest
-	(*InstallResponse)(nil),             // 7: metasrv.datanode.v1.InstallResponse
-	(*SnapshotHeader)(nil),              // 8: metasrv.datanode.v1.SnapshotHeader
-	(*AppliedWrite)(nil),                // 9: metasrv.datanode.v1.AppliedWrite
-	(*ReplicaRecord)(nil),               // 10: metasrv.datanode.v1.ReplicaRecord
-	(*LogPosition)(nil),                 // 11: metasrv.datanode.v1.LogPosition
-	(*Rows)(nil),                        // 12: metasrv.datanode.v1.Rows
-	(*Entries)(nil),                     // 13: metasrv.datanode.v1.Entries
-	(*LogManifest)(nil),                 // 14: metasrv.datanode.v1.LogManifest
-	(*AppendStreamRequest_Call)(nil),    // 15: metasrv.datanode.v1.AppendStreamRequest.Call
-	(*AppendStreamResponse_Result)(nil), // 16: metasrv.datanode.v1.AppendStreamResponse.Result
-	(*LogManifest_Log)(nil),             // 17: metasrv.datanode.v1.LogManifest.Log
-	(*v1.TableSchema)(nil),              // 18: metasrv.v1.TableSchema
-	(*Route)(nil),                       // 19: metasrv.datanode.v1.Route
-	(*Ack)(nil),                         // 20: metasrv.datanode.v1.Ack
-	(*v1.Table)(nil),                    // 21: metasrv.v1.Table
-	(*v1.RegionConfig)(nil),             // 22: metasrv.v1.RegionConfig
-	(v1.ReplicaRole)(0),                 // 23: metasrv.v1.ReplicaRole
-	(*Row)(nil),                         // 24: metasrv.datanode.v1.Row
+	(*Entry)(nil),           // 0: metasrv.datanode.v1.Entry
+	(*AppendRequest)(nil),   // 1: metasrv.datanode.v1.AppendRequest
+	(*AppendResponse)(nil),  // 2: metasrv.datanode.v1.AppendResponse
+	(*Outcomes)(nil),        // 3: metasrv.datanode.v1.Outcomes
+	(*InstallRequest)(nil),  // 4: metasrv.datanode.v1.InstallRequest
+	(*InstallResponse)(nil), // 5: metasrv.datanode.v1.InstallResponse
+	(*SnapshotHeader)(nil),  // 6: metasrv.datanode.v1.SnapshotHeader
+	(*AppliedWrite)(nil),    // 7: metasrv.datanode.v1.AppliedWrite
+	(*ReplicaRecord)(nil),   // 8: metasrv.datanode.v1.ReplicaRecord
+	(*LogPosition)(nil),     // 9: metasrv.datanode.v1.LogPosition
+	(*Rows)(nil),            // 10: metasrv.datanode.v1.Rows
+	(*Entries)(nil),         // 11: metasrv.datanode.v1.Entries
+	(*LogManifest)(nil),     // 12: metasrv.datanode.v1.LogManifest
+	(*LogManifest_Log)(nil), // 13: metasrv.datanode.v1.LogManifest.Log
+	(*v1.TableSchema)(nil),  // 14: metasrv.v1.TableSchema
+	(*Route)(nil),           // 15: metasrv.datanode.v1.Route
+	(*Ack)(nil),             // 16: metasrv.datanode.v1.Ack
+	(*v1.Table)(nil),        // 17: metasrv.v1.Table
+	(*v1.RegionConfig)(nil), // 18: metasrv.v1.RegionConfig
+	(v1.ReplicaRole)(0),     // 19: metasrv.v1.ReplicaRole
+	(*Row)(nil),             // 20: metasrv.datanode.v1.Row
+	(*Calls)(nil),           // 21: metasrv.datanode.v1.Calls
 }
 var file_metasrv_datanode_v1_kit_proto_depIdxs = []int32{
-	18, // 0: metasrv.datanode.v1.Entry.schema:type_name -> metasrv.v1.TableSchema
-	19, // 1: metasrv.datanode.v1.AppendRequest.route:type_name -> metasrv.datanode.v1.Route
+	14, // 0: metasrv.datanode.v1.Entry.schema:type_name -> metasrv.v1.TableSchema
+	15, // 1: metasrv.datanode.v1.AppendRequest.route:type_name -> metasrv.datanode.v1.Route
 	0,  // 2: metasrv.datanode.v1.AppendRequest.entries:type_name -> metasrv.datanode.v1.Entry
 	3,  // 3: metasrv.datanode.v1.AppendRequest.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	20, // 4: metasrv.datanode.v1.AppendResponse.ack:type_name -> metasrv.datanode.v1.Ack
+	16, // 4: metasrv.datanode.v1.AppendResponse.ack:type_name -> metasrv.datanode.v1.Ack
 	3,  // 5: metasrv.datanode.v1.AppendResponse.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	15, // 6: metasrv.datanode.v1.AppendStreamRequest.calls:type_name -> metasrv.datanode.v1.AppendStreamRequest.Call
-	16, // 7: metasrv.datanode.v1.AppendStreamResponse.results:type_name -> metasrv.datanode.v1.AppendStreamResponse.Result
-	19, // 8: metasrv.datanode.v1.InstallRequest.route:type_name -> metasrv.datanode.v1.Route
-	9,  // 9: metasrv.datanode.v1.SnapshotHeader.writes:type_name -> metasrv.datanode.v1.AppliedWrite
-	18, // 10: metasrv.datanode.v1.SnapshotHeader.schema:type_name -> metasrv.v1.TableSchema
-	3,  // 11: metasrv.datanode.v1.SnapshotHeader.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	11, // 12: metasrv.datanode.v1.SnapshotHeader.sources:type_name -> metasrv.datanode.v1.LogPosition
-	21, // 13: metasrv.datanode.v1.ReplicaRecord.table:type_name -> metasrv.v1.Table
-	22, // 14: metasrv.datanode.v1.ReplicaRecord.config:type_name -> metasrv.v1.RegionConfig
-	23, // 15: metasrv.datanode.v1.ReplicaRecord.role:type_name -> metasrv.v1.ReplicaRole
-	24, // 16: metasrv.datanode.v1.Rows.rows:type_name -> metasrv.datanode.v1.Row
-	0,  // 17: metasrv.datanode.v1.Entries.entries:type_name -> metasrv.datanode.v1.Entry
-	17, // 18: metasrv.datanode.v1.LogManifest.logs:type_name -> metasrv.datanode.v1.LogManifest.Log
-	1,  // 19: metasrv.datanode.v1.AppendStreamRequest.Call.request:type_name -> metasrv.datanode.v1.AppendRequest
-	2,  // 20: metasrv.datanode.v1.AppendStreamResponse.Result.response:type_name -> metasrv.datanode.v1.AppendResponse
-	11, // 21: metasrv.datanode.v1.LogManifest.Log.end:type_name -> metasrv.datanode.v1.LogPosition
-	1,  // 22: metasrv.datanode.v1.Replication.Append:input_type -> metasrv.datanode.v1.AppendRequest
-	6,  // 23: metasrv.datanode.v1.Replication.Install:input_type -> metasrv.datanode.v1.InstallRequest
-	4,  // 24: metasrv.datanode.v1.Replication.AppendStream:input_type -> metasrv.datanode.v1.AppendStreamRequest
-	2,  // 25: metasrv.datanode.v1.Replication.Append:output_type -> metasrv.datanode.v1.AppendResponse
-	7,  // 26: metasrv.datanode.v1.Replication.Install:output_type -> metasrv.datanode.v1.InstallResponse
-	5,  // 27: metasrv.datanode.v1.Replication.AppendStream:output_type -> metasrv.datanode.v1.AppendStreamResponse
-	25, // [25:28] is the sub-list for method output_type
-	22, // [22:25] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	15, // 6: metasrv.datanode.v1.InstallRequest.route:type_name -> metasrv.datanode.v1.Route
+	7,  // 7: metasrv.datanode.v1.SnapshotHeader.writes:type_name -> metasrv.datanode.v1.AppliedWrite
+	14, // 8: metasrv.datanode.v1.SnapshotHeader.schema:type_name -> metasrv.v1.TableSchema
+	3,  // 9: metasrv.datanode.v1.SnapshotHeader.outcomes:type_name -> metasrv.datanode.v1.Outcomes
+	9,  // 10: metasrv.datanode.v1.SnapshotHeader.sources:type_name -> metasrv.datanode.v1.LogPosition
+	17, // 11: metasrv.datanode.v1.ReplicaRecord.table:type_name -> metasrv.v1.Table
+	18, // 12: metasrv.datanode.v1.ReplicaRecord.config:type_name -> metasrv.v1.RegionConfig
+	19, // 13: metasrv.datanode.v1.ReplicaRecord.role:type_name -> metasrv.v1.ReplicaRole
+	20, // 14: metasrv.datanode.v1.Rows.rows:type_name -> metasrv.datanode.v1.Row
+	0,  // 15: metasrv.datanode.v1.Entries.entries:type_name -> metasrv.datanode.v1.Entry
+	13, // 16: metasrv.datanode.v1.LogManifest.logs:type_name -> metasrv.datanode.v1.LogManifest.Log
+	9,  // 17: metasrv.datanode.v1.LogManifest.Log.end:type_name -> metasrv.datanode.v1.LogPosition
+	1,  // 18: metasrv.datanode.v1.Replication.Append:input_type -> metasrv.datanode.v1.AppendRequest
+	4,  // 19: metasrv.datanode.v1.Replication.Install:input_type -> metasrv.datanode.v1.InstallRequest
+	21, // 20: metasrv.datanode.v1.Replication.AppendStream:input_type -> metasrv.datanode.v1.Calls
+	2,  // 21: metasrv.datanode.v1.Replication.Append:output_type -> metasrv.datanode.v1.AppendResponse
+	5,  // 22: metasrv.datanode.v1.Replication.Install:output_type -> metasrv.datanode.v1.InstallResponse
+	21, // 23: metasrv.datanode.v1.Replication.AppendStream:output_type -> metasrv.datanode.v1.Calls
+	21, // [21:24] is the sub-list for method output_type
+	18, // [18:21] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_datanode_v1_kit_proto_init() }
@@ -1393,14 +1183,14 @@ func file_metasrv_datanode_v1_kit_proto_init() {
 		return
 	}
 	file_metasrv_datanode_v1_datanode_proto_init()
-	file_metasrv_datanode_v1_kit_proto_msgTypes[9].OneofWrappers = []any{}
+	file_metasrv_datanode_v1_kit_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_datanode_v1_kit_proto_rawDesc), len(file_metasrv_datanode_v1_kit_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -35,8 +35,8 @@ type ReplicationClient interface {
 	Append(ctx context.Context, in *AppendRequest, opts ...grpc.CallOption) (*AppendResponse, error)
 	// Install replaces a follower's data by the region leader's snapshot.
 	Install(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[InstallRequest, InstallResponse], error)
-	// AppendStream carries the calls of Append for many regions. Responses may come in any order.
-	AppendStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendStreamRequest, AppendStreamResponse], error)
+	// AppendStream carries the calls of Append for many regions.
+	AppendStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Calls, Calls], error)
 }
 
 type replicationClient struct {
@@ -70,18 +70,18 @@ func (c *replicationClient) Install(ctx context.Context, opts ...grpc.CallOption
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Replication_InstallClient = grpc.ClientStreamingClient[InstallRequest, InstallResponse]
 
-func (c *replicationClient) AppendStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendStreamRequest, AppendStreamResponse], error) {
+func (c *replicationClient) AppendStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Calls, Calls], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Replication_ServiceDesc.Streams[1], Replication_AppendStream_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
-	x := &grpc.GenericClientStream[AppendStreamRequest, AppendStreamResponse]{ClientStream: stream}
+	x := &grpc.GenericClientStream[Calls, Calls]{ClientStream: stream}
 	return x, nil
 }
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Replication_AppendStreamClient = grpc.BidiStreamingClient[AppendStreamRequest, AppendStreamResponse]
+type Replication_AppendStreamClient = grpc.BidiStreamingClient[Calls, Calls]
 
 // ReplicationServer is the server API for Replication service.
 // All implementations must embed UnimplementedReplicationServer
@@ -94,8 +94,8 @@ type ReplicationServer interface {
 	Append(context.Context, *AppendRequest) (*AppendResponse, error)
 	// Install replaces a follower's data by the region leader's snapshot.
 	Install(grpc.ClientStreamingServer[InstallRequest, InstallResponse]) error
-	// AppendStream carries the calls of Append for many regions. Responses may come in any order.
-	AppendStream(grpc.BidiStreamingServer[AppendStreamRequest, AppendStreamResponse]) error
+	// AppendStream carries the calls of Append for many regions.
+	AppendStream(grpc.BidiStreamingServer[Calls, Calls]) error
 	mustEmbedUnimplementedReplicationServer()
 }
 
@@ -112,7 +112,7 @@ func (UnimplementedReplicationServer) Append(context.Context, *AppendRequest) (*
 func (UnimplementedReplicationServer) Install(grpc.ClientStreamingServer[InstallRequest, InstallResponse]) error {
 	return status.Error(codes.Unimplemented, "method Install not implemented")
 }
-func (UnimplementedReplicationServer) AppendStream(grpc.BidiStreamingServer[AppendStreamRequest, AppendStreamResponse]) error {
+func (UnimplementedReplicationServer) AppendStream(grpc.BidiStreamingServer[Calls, Calls]) error {
 	return status.Error(codes.Unimplemented, "method AppendStream not implemented")
 }
 func (UnimplementedReplicationServer) mustEmbedUnimplementedReplicationServer() {}
@@ -162,11 +162,11 @@ func _Replication_Install_Handler(srv interface{}, stream grpc.ServerStream) err
 type Replication_InstallServer = grpc.ClientStreamingServer[InstallRequest, InstallResponse]
 
 func _Replication_AppendStream_Handler(srv interface{}, stream grpc.ServerStream) error {
-	return srv.(ReplicationServer).AppendStream(&grpc.GenericServerStream[AppendStreamRequest, AppendStreamResponse]{ServerStream: stream})
+	return srv.(ReplicationServer).AppendStream(&grpc.GenericServerStream[Calls, Calls]{ServerStream: stream})
 }
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Replication_AppendStreamServer = grpc.BidiStreamingServer[AppendStreamRequest, AppendStreamResponse]
+type Replication_AppendStreamServer = grpc.BidiStreamingServer[Calls, Calls]
 
 // Replication_ServiceDesc is the grpc.ServiceDesc for Replication service.
 // It's only intended for direct use with grpc.RegisterService,

@@ -1,0 +1,152 @@
+// Package callstream carries the calls of a unary gRPC method on one stream, many in each message.
+// That saves most of what gRPC costs. Without the stream, a call is unary.
+package callstream
+
+import (
+	"context"
+	"runtime"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv/client"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+)
+
+const (
+	// A message has at most maxCalls. A call above maxCallBytes is unary, so it delays no other.
+	maxCalls, maxCallBytes = 100, 32 << 10
+	// reopenDelay is the pause after a stream has failed.
+	reopenDelay = time.Second
+)
+
+// Client has a stream for each connection that is in use. It is safe for concurrent use.
+type Client struct {
+	unaryMethod, streamMethod string
+	timeout                   time.Duration
+	ctx                       context.Context
+	cancel                    context.CancelFunc
+	work                      sync.WaitGroup
+
+	mu    sync.Mutex
+	links map[*grpc.ClientConn]*link
+}
+
+// NewClient returns a Client whose calls end after one or two timeouts. If streamMethod is empty, all
+// calls are unary. The caller must close the Client.
+func NewClient(unaryMethod, streamMethod string, timeout time.Duration) *Client {
+	c := &Client{unaryMethod: unaryMethod, streamMethod: streamMethod, timeout: timeout, links: map[*grpc.ClientConn]*link{}}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	return c
+}
+
+// Close ends all streams.
+func (c *Client) Close() {
+	c.mu.Lock()
+	c.cancel()
+	c.mu.Unlock()
+	c.work.Wait()
+}
+
+// Invoke is like a unary call, but the server doesn't see the deadline or the end of ctx.
+func (c *Client) Invoke(ctx context.Context, conn *grpc.ClientConn, request, response proto.Message) error {
+	if l := c.linkOf(conn); l != nil && proto.Size(request) <= maxCallBytes {
+		data, err := proto.MarshalOptions{UseCachedSize: true}.Marshal(request)
+		if err == nil {
+			data, err = l.call(ctx, data)
+		}
+		if err == nil {
+			return proto.Unmarshal(data, response)
+		}
+		if !client.IsWrongNode(err) { // a conns.Pool notices that only in a unary call
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	return conn.Invoke(ctx, c.unaryMethod, request, response, grpc.StaticMethod())
+}
+
+// linkOf returns a link that the server has accepted, or nil. It opens one in the background.
+func (c *Client) linkOf(conn *grpc.ClientConn) *link {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	l, known := c.links[conn]
+	if !known && c.streamMethod != "" && c.ctx.Err() == nil {
+		c.links[conn] = nil
+		c.work.Go(func() { c.run(conn) })
+	}
+	return l
+}
+
+func (c *Client) setLink(conn *grpc.ClientConn, l *link) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.links[conn] = l
+}
+
+func (c *Client) run(conn *grpc.ClientConn) {
+	l := &link{calls: make(chan *datanodepb.Call, maxCalls), waiting: map[uint64]chan *datanodepb.Call{}}
+	err := c.receive(conn, l)
+	c.setLink(conn, nil)
+	l.end(status.Error(codes.Unavailable, status.Convert(err).Message()))
+	select {
+	case <-c.ctx.Done():
+	case <-time.After(reopenDelay):
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.links, conn)
+}
+
+// receive runs a stream, and returns why it has ended.
+func (c *Client) receive(conn *grpc.ClientConn, l *link) error {
+	ctx, cancel := context.WithCancel(c.ctx)
+	defer cancel()
+	c.work.Go(func() {
+		defer cancel()
+		l.watch(ctx, c.timeout)
+	})
+	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, c.streamMethod)
+	if err == nil {
+		err = stream.RecvMsg(&datanodepb.Calls{})
+	}
+	if err != nil {
+		return err
+	}
+	c.work.Go(func() { _ = sendBatches(ctx, l.calls, stream.SendMsg) }) // RecvMsg returns the error
+	c.setLink(conn, l)
+	for {
+		results := &datanodepb.Calls{}
+		if err := stream.RecvMsg(results); err != nil {
+			return err
+		}
+		l.deliver(results.GetCalls()...)
+	}
+}
+
+// sendBatches sends all that is waiting in calls at a time, until ctx is done and nothing waits.
+func sendBatches(ctx context.Context, calls <-chan *datanodepb.Call, send func(message any) error) error {
+	for {
+		select {
+		case <-ctx.Done():
+			if len(calls) == 0 {
+				return nil
+			}
+		case call := <-calls:
+			runtime.Gosched() // a sync has usually woken more senders
+			batch := append(make([]*datanodepb.Call, 0, 1+len(calls)), call)
+			for len(batch) < cap(batch) && len(call.GetMessage()) <= maxCallBytes { // a response may be large
+				call = <-calls
+				batch = append(batch, call)
+			}
+			if err := send(&datanodepb.Calls{Calls: batch}); err != nil {
+				return err
+			}
+		}
+	}
+}

@@ -1,0 +1,107 @@
+package callstream
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	statuspb "google.golang.org/genproto/googleapis/rpc/status"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+)
+
+// link has the open calls of one stream.
+type link struct {
+	calls chan *datanodepb.Call
+
+	mu     sync.Mutex
+	lastID uint64
+	// waiting has a channel for each open call. It gets nil if the stream ends with err.
+	waiting map[uint64]chan *datanodepb.Call
+	err     error
+}
+
+// call returns the encoded response to an encoded request.
+func (l *link) call(ctx context.Context, request []byte) ([]byte, error) {
+	call, result := &datanodepb.Call{Message: request}, make(chan *datanodepb.Call, 1)
+	if err := cmp.Or(status.FromContextError(ctx.Err()).Err(), l.register(call, result)); err != nil {
+		l.deliver(call)
+		return nil, err
+	}
+	for calls := l.calls; ; calls = nil {
+		select {
+		case calls <- call:
+		case response := <-result:
+			return l.decode(response)
+		case <-ctx.Done():
+			l.deliver(call)
+			return nil, status.FromContextError(ctx.Err()).Err()
+		}
+	}
+}
+
+func (l *link) register(call *datanodepb.Call, result chan *datanodepb.Call) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lastID++
+	call.Id, l.waiting[l.lastID] = l.lastID, result
+	return l.err
+}
+
+func (l *link) decode(response *datanodepb.Call) ([]byte, error) {
+	if response == nil {
+		return nil, l.err
+	}
+	if !response.GetFailed() {
+		return response.GetMessage(), nil
+	}
+	failure := &statuspb.Status{}
+	if proto.Unmarshal(response.GetMessage(), failure) != nil || failure.GetCode() == 0 {
+		return nil, status.Error(codes.Unknown, "the call has failed, and its error can't be read")
+	}
+	return nil, status.ErrorProto(failure)
+}
+
+// deliver ends the calls with the ids of responses.
+func (l *link) deliver(responses ...*datanodepb.Call) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, r := range responses {
+		if result := l.waiting[r.GetId()]; result != nil {
+			result <- r
+			delete(l.waiting, r.GetId())
+		}
+	}
+}
+
+func (l *link) end(err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.err = err
+	for _, result := range l.waiting {
+		result <- nil
+	}
+	clear(l.waiting)
+}
+
+// watch returns once the stream has been idle for an interval, or a call has taken that long.
+func (l *link) watch(ctx context.Context, interval time.Duration) {
+	for previous, healthy := uint64(0), true; healthy; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(interval):
+		}
+		l.mu.Lock()
+		healthy = l.lastID > previous
+		for id := range l.waiting {
+			healthy = healthy && id > previous
+		}
+		previous = l.lastID
+		l.mu.Unlock()
+	}
+}
