@@ -143,7 +143,7 @@ simulations: ## Run the tests that compute for long, such as simulated weeks of 
 	@$(call go-test,-suite simulations,-count=1)
 
 .PHONY: programs
-programs: build
+programs: build pebble
 	$(GO) build -o $(BIN)/ ./examples/kv
 
 .PHONY: pebble
@@ -306,7 +306,7 @@ kit-history: pebble ## Check histories of examples/pebble under faults and power
 
 # The example database keeps up to 71 MiB of log.
 .PHONY: conformance
-conformance: programs pebble ## Run metactl check datanode on examples/kv, examples/pebble and examples/tsdb
+conformance: programs ## Run metactl check datanode on examples/kv, examples/pebble and examples/tsdb
 	@check() { $(BIN)/metactl check datanode --strict -- $(BIN)/$$1 -id {id} -addr {addr} -dir {dir} -metasrv {metasrv} serve | sed "s/^/$$1\t/"; }
 	check kv & kv=$$!
 	check pebble & pebble=$$!

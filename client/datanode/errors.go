@@ -36,6 +36,9 @@ var (
 	// such errors of an engine that hides the errno, so that metasrv lets another replica take
 	// over.
 	ErrStorageFailed = errors.New("storage error")
+	// ErrDisconnected is for CatchUp: the connection to the follower was refused or has broken.
+	// Writes then wait less for that follower, if the others have them.
+	ErrDisconnected = errors.New("no connection")
 	// ErrFollowerFailed means that an in-sync follower has not stored a write in time.
 	ErrFollowerFailed = &metasrv.Error{Kind: metasrv.KindUnavailable, Reason: "FOLLOWER_FAILED"}
 )

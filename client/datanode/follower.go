@@ -54,6 +54,8 @@ type Follower struct {
 	nodeSilent bool
 	// excluded is true while metasrv advises against waiting for the follower.
 	excluded bool
+	// disconnected is true from an ErrDisconnected until the next Ack.
+	disconnected bool
 	// stalledFor is how long the follower has lagged without progress. stableFor is the time since
 	// its last failure, and silentFor since its last Ack.
 	stalledFor, stableFor, silentFor time.Duration
@@ -220,6 +222,7 @@ func (f *Follower) record(ack *Ack, err error) bool {
 	l := f.l
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	f.disconnected = err != nil && (f.disconnected || errors.Is(err, ErrDisconnected))
 	if f.err = err; err != nil {
 		// A failed probe leaves an in-sync follower electable, because it has missed nothing.
 		f.matchKnown, f.stableFor = f.idle() && f.config.GetInSync(), 0

@@ -14,6 +14,8 @@ const (
 	// stallTimeout is how long a follower may lag without progress before it leaves the in-sync
 	// set.
 	stallTimeout = 1500 * time.Millisecond
+	// disconnectTimeout replaces it for a follower whose process has probably ended.
+	disconnectTimeout = 300 * time.Millisecond
 	// rejoinDelay is how long a follower must work before it returns to the in-sync set. A learner
 	// joins only once, so it doesn't wait.
 	rejoinDelay = 500 * time.Millisecond
@@ -110,7 +112,21 @@ func (l *leadership) withdrawRemoval() *metasrvpb.InSyncChange {
 
 // hasStalled reports whether an in-sync follower has lagged for too long. l.mu is held.
 func (f *Follower) hasStalled() bool {
-	return f.config.GetInSync() && (f.stalledFor > stallTimeout+f.l.gracePeriod || (f.excluded || f.nodeSilent && f.err != nil) && !f.idle())
+	return f.config.GetInSync() && (f.stalledFor > stallTimeout+f.l.gracePeriod || (f.excluded || f.nodeSilent && f.err != nil || f.isGone()) && !f.idle())
+}
+
+// isGone reports whether f is disconnected, while other followers have the whole log. Without them,
+// the leader itself may be cut off. l.mu is held.
+func (f *Follower) isGone() bool {
+	if !f.disconnected || f.stalledFor <= disconnectTimeout || !f.isDispensable(nil) {
+		return false
+	}
+	for _, other := range f.l.followers {
+		if other.config.GetInSync() && other.idle() && other.err == nil {
+			return true
+		}
+	}
+	return false
 }
 
 // mayJoin reports whether a follower has kept up with the log for long enough. l.mu is held.

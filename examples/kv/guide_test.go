@@ -41,7 +41,14 @@ func TestGuideHasTheWholeProgram(t *testing.T) {
 // The commands run as they are pasted, without pauses, but on free ports.
 func TestCommandsOfTheGuide(t *testing.T) {
 	suite.E2E(t)
-	bin, err := suite.Programs("metasrv", "kv")
+	blocks := blocksOfGuide(t, "sh")
+	t.Run("kv", func(t *testing.T) { runCommands(t, blocks[1], "^red\n$") })
+	t.Run("pebble", func(t *testing.T) { runCommands(t, blocks[3], "\napple\tgreen\nplum\tblue\n") })
+}
+
+func runCommands(t *testing.T, commands, wantPattern string) {
+	t.Parallel()
+	bin, err := suite.Programs("metasrv", "metactl", "kv", "pebble")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,11 +59,13 @@ func TestCommandsOfTheGuide(t *testing.T) {
 	script := strings.NewReplacer(
 		"metasrv dev", fmt.Sprintf("%q/metasrv dev --grpc-addr %s --http-addr %s >&2", bin, addrs[0], addrs[1]),
 		"./kv", fmt.Sprintf("%q/kv -metasrv %s", bin, addrs[0]),
+		"pebble", fmt.Sprintf("%q/pebble -metasrv %s", bin, addrs[0]),
+		"metactl", fmt.Sprintf("%q/metactl --endpoints %s", bin, addrs[0]),
 		"127.0.0.1:4001", addrs[3], "127.0.0.1:4002", addrs[4], "127.0.0.1:4003", addrs[2],
-	).Replace(blocksOfGuide(t, "sh")[1])
+	).Replace(commands)
 	cmd := exec.CommandContext(t.Context(), "bash", "-ec", "trap 'kill -9 $(jobs -p); wait' EXIT\n"+script)
 	cmd.Dir, cmd.Stderr = t.TempDir(), t.Output()
-	if out, err := cmd.Output(); string(out) != "red\n" || err != nil {
+	if out, err := cmd.Output(); !regexp.MustCompile(wantPattern).Match(out) || err != nil {
 		t.Errorf("got %q, %v", out, err)
 	}
 }

@@ -3,11 +3,16 @@ package main
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
+	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/replicated"
@@ -25,9 +30,10 @@ func openEngine(dir string) (e *engine, err error) {
 	e.DB, err = pebble.Open(dir, &pebble.Options{
 		DisableWAL:                  true, // the kit's log has each write until Sync
 		FormatMajorVersion:          pebble.FormatTableFormatV6,
-		CacheSize:                   96 << 20,
+		CacheSize:                   64 << 20,
 		MemTableSize:                16 << 20,
 		MemTableStopWritesThreshold: 4,
+		L0CompactionThreshold:       8,
 		L0StopWritesThreshold:       1000,
 		EventListener:               &pebble.EventListener{DataCorruption: e.reportDamage}, // the default ends the process
 	})
@@ -46,7 +52,7 @@ func (e *engine) reportDamage(file pebble.DataCorruptionInfo) {
 
 func (e *engine) Open(info replicated.MachineInfo) (replicated.DiskMachine, error) {
 	e.machines.Store(info.Name, info)
-	return machine{e.DB, keyspace(info.Name)}, nil
+	return machine{e.DB, info.Dir, keyspace(info.Name)}, nil
 }
 
 func (e *engine) Sync() error { return e.Flush() }
@@ -68,7 +74,8 @@ func (k keyspace) end() []byte           { return []byte(k + ";") }
 
 // machine has the rows of one replica.
 type machine struct {
-	db *pebble.DB
+	db  *pebble.DB
+	dir string
 	keyspace
 }
 
@@ -96,10 +103,6 @@ func (m machine) Apply(b replicated.Batch) error {
 	for i := 0; i < len(b.Writes) && err == nil; i++ {
 		err = m.write(batch, &b.Writes[i])
 	}
-	return commit(batch, err)
-}
-
-func commit(batch *pebble.Batch, err error) error {
 	if err == nil {
 		err = batch.Commit(pebble.NoSync)
 	}
@@ -128,12 +131,21 @@ func (m machine) write(batch *pebble.Batch, w *replicated.Write) error {
 
 func (m machine) Query(read replicated.Read) ([]byte, error) { return get(m.db, m.row(read.Key)) }
 
-func (m machine) Load(rows []replicated.Row) (err error) {
-	batch := m.db.NewBatch()
-	for _, row := range rows {
-		err = cmp.Or(err, batch.Set(m.row(row.Key), row.Value, nil))
+// Load adds the rows as a finished file, which spares them the memtable and most compactions.
+func (m machine) Load(rows []replicated.Row) error {
+	path := filepath.Join(m.dir, "load.sst")
+	file, err := vfs.Default.Create(path, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
 	}
-	return commit(batch, err)
+	table := sstable.NewWriter(objstorageprovider.NewFileWritable(file), sstable.WriterOptions{TableFormat: m.db.TableFormat()})
+	for _, row := range rows {
+		err = cmp.Or(err, table.Set(m.row(row.Key), row.Value))
+	}
+	if err := errors.Join(err, table.Close()); err != nil {
+		return err
+	}
+	return m.db.Ingest(context.Background(), []string{path})
 }
 
 func (m machine) Size() uint64 {

@@ -14,14 +14,15 @@ var packages = map[string]string{
 	"metasrv": "cmd/metasrv",
 	"metactl": "cmd/metactl",
 	"kv":      "examples/kv",
+	"pebble":  "examples/pebble",
 	"tsdb":    "examples/tsdb/cmd/tsdb",
 }
 
 // building keeps parallel tests from linking the same program at once.
 var building sync.Mutex
 
-// Programs returns a folder with the named programs: metasrv, metactl, kv or tsdb. make e2e builds
-// them once, and names the folder in E2E_BIN. Without that variable, Programs builds them in
+// Programs returns a folder with the named programs: metasrv, metactl, kv, pebble or tsdb. make e2e
+// builds them once, and names the folder in E2E_BIN. Without that variable, Programs builds them in
 // bin/e2e.
 func Programs(names ...string) (dir string, err error) {
 	if dir = os.Getenv("E2E_BIN"); dir != "" {

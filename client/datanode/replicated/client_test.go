@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/suite"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
@@ -31,6 +32,7 @@ func (c *cluster) interceptWrites(intercept func(request *datanodepb.WriteReques
 
 // The first attempt of a write arrives again and again. The frontend's clock may be wrong.
 func TestDelayedAttemptIsAppliedOnce(t *testing.T) {
+	suite.Simulation(t)
 	for _, lead := range []time.Duration{0, -time.Hour, 9 * time.Second, 70 * time.Second} {
 		t.Run(lead.String(), func(t *testing.T) {
 			simulate(t, 1, func(t *testing.T, c *cluster) {
@@ -93,7 +95,7 @@ func TestScanGoesOnThroughASplitAndAFailover(t *testing.T) {
 			scan(keys[7], keys[52], keys[7:52], nil)
 			scan("5", "4", nil, nil)
 			c.start(c.nodes[0])
-			c.awaitInSync()
+			c.awaitRepaired()
 		}
 		for range c.Scan(t.Context(), "ranges", "", "") {
 			break // a further call of the loop's body would panic

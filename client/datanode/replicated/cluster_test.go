@@ -94,7 +94,9 @@ func onDisk(c *cluster) func(context.Context, Config) error {
 // simulateBothKinds is simulate for a StateMachine and for an Engine.
 func simulateBothKinds(t *testing.T, regions uint32, test func(t *testing.T, c *cluster)) {
 	t.Parallel()
-	t.Run("memory", func(t *testing.T) { simulateWith(t, inMemoryWithFaults, regions, test) })
+	if !testing.Short() {
+		t.Run("memory", func(t *testing.T) { simulateWith(t, inMemoryWithFaults, regions, test) })
+	}
 	t.Run("disk", func(t *testing.T) { simulateWith(t, onDisk, regions, test) })
 }
 
@@ -276,8 +278,7 @@ func (c *cluster) wantOnEachNode(want string) {
 	c.t.Helper()
 	time.Sleep(3 * time.Second)
 	for _, n := range c.nodes {
-		c.awaitInSync()
-		time.Sleep(time.Second) // until a repair has ended
+		c.awaitRepaired()
 		if leader, _ := c.rolesOfFirstRegion(); leader != n {
 			transfer := &metasrvpb.TransferRegionLeader{RegionId: uint64(c.firstRegion("t")), ToNodeId: uint64(n.id)}
 			resp, err := c.Metasrv().Cluster().StartProcedure(c.t.Context(), &metasrvpb.StartProcedureRequest{
@@ -289,4 +290,16 @@ func (c *cluster) wantOnEachNode(want string) {
 			c.t.Errorf("node %d has %q (%v), want %s", n.id, got, err, want)
 		}
 	}
+}
+
+// awaitRepaired is awaitInSync, and then waits for the end of all procedures.
+func (c *cluster) awaitRepaired() {
+	c.t.Helper()
+	c.awaitInSync()
+	testwait.Poller{Timeout: time.Minute, Interval: 100 * time.Millisecond}.Until(c.t, "no procedure runs", func() bool {
+		resp, err := c.Metasrv().Cluster().ListProcedures(c.t.Context(), &metasrvpb.ListProceduresRequest{})
+		return err == nil && !slices.ContainsFunc(resp.GetProcedures(), func(p *metasrvpb.Procedure) bool {
+			return p.GetState() == metasrvpb.ProcedureState_PROCEDURE_STATE_RUNNING
+		})
+	})
 }

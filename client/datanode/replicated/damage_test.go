@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
+	"github.com/metasrv/metasrv/internal/suite"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // changeFiles rewrites, in place, the files below dir that match pattern.
@@ -60,6 +62,7 @@ func (c *cluster) wantRebuilt(n *node, count string) {
 
 // A replica with a lost or damaged file must not come back empty.
 func TestDamagedReplicaIsRebuilt(t *testing.T) {
+	suite.Simulation(t)
 	for _, pattern := range []string{"log/*", "log/manifest*", "region-*/snapshot", "region-*/replica.pb"} {
 		t.Run(pattern, func(t *testing.T) {
 			simulateBothKinds(t, 1, func(t *testing.T, c *cluster) {
@@ -79,7 +82,7 @@ func TestDamagedReplicaIsRebuilt(t *testing.T) {
 
 func TestEngineThatHasLostDataIsRebuilt(t *testing.T) {
 	simulateWith(t, onDisk, 1, func(t *testing.T, c *cluster) {
-		c.count(5, nil)
+		c.count(5, make([]byte, 2000)) // enough for a Sync
 		c.nodes[0].stop()
 		c.must(os.RemoveAll(filepath.Join(c.nodes[0].dir, engineDir)))
 		c.start(c.nodes[0])
@@ -213,5 +216,16 @@ func TestWriteThatTheLastLeaderRefusesInAReplayIsSaved(t *testing.T) {
 		if got := c.savedCount(followers[0], 0); got < 3 {
 			t.Errorf("%d writes were saved", got)
 		}
+	})
+}
+
+func TestVerificationFindsADifferentState(t *testing.T) {
+	simulateBothKinds(t, 1, func(t *testing.T, c *cluster) {
+		_, followers := c.rolesOfFirstRegion()
+		followers[0].faults.failOnce("Apply", errDoNothing)
+		c.count(3, nil)
+		_, err := c.Metasrv().Cluster().VerifyRegions(t.Context(), &metasrvpb.VerifyRegionsRequest{RegionIds: []uint64{uint64(c.firstRegion("t"))}})
+		c.must(err)
+		c.awaitProblem("replicas_differ", fmt.Sprint("node ", followers[0].id))
 	})
 }

@@ -138,13 +138,3 @@ func (s *storage) checkpoint(replicas ...*replica) error {
 	}
 	return workers.Wait()
 }
-
-// saveForRestart spares an engine the replay of the log after an orderly stop.
-func (s *storage) saveForRestart() {
-	if s.engine == nil || s.folder.LastDiskError() != nil {
-		return
-	}
-	if err := s.checkpoint(s.intact()...); err != nil {
-		s.logger.Warn("the engine was not synced, so the next start replays the log", "error", err)
-	}
-}

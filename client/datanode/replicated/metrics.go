@@ -81,6 +81,12 @@ func (m *metrics) addGauges(s *storage) {
 		_, total := s.logs.Size()
 		return float64(total)
 	})
+	gauge("write_ids_bytes", "Bytes of the ids and results that are kept for retries.", func() (sum float64) {
+		for _, r := range s.intact() {
+			sum += float64(r.current.Load().ids.Bytes())
+		}
+		return sum
+	})
 	gauge("unapplied_entries", "Log entries that are stored, but not applied.", func() (sum float64) {
 		for _, r := range s.intact() {
 			sum += max(0, float64(r.LogEnd().Seq)-float64(r.applied().Seq))

@@ -57,8 +57,9 @@ type Config struct {
 	// ServerOptions and DialOptions apply to the connections of frontends and other datanodes.
 	ServerOptions []grpc.ServerOption
 	DialOptions   []grpc.DialOption
-	// StreamWrites lets the writes of a frontend share a stream, which is faster. Unary interceptors
-	// then don't see them. It is always on for a datanode or a Client without gRPC options.
+	// StreamWrites lets the writes of a frontend share a stream, which is faster. Unary
+	// interceptors then don't see them. It is always on for a datanode or a Client without gRPC
+	// options.
 	StreamWrites bool
 	// TLS secures all connections. Without it or credentials in the options above, everybody who
 	// reaches the port can read and write.

@@ -171,17 +171,20 @@ func TestFolderRecordsEachIncarnation(t *testing.T) {
 }
 
 func TestIdleRegionForgetsItsWriteIDs(t *testing.T) {
+	suite.Simulation(t)
 	simulateWith(t, onDisk, 1, func(t *testing.T, c *cluster) {
 		var clients sync.WaitGroup
 		for range 50 {
 			clients.Go(func() { c.count(10, nil) })
 		}
 		clients.Wait()
-		time.Sleep(70 * time.Second)
-		c.nodes[0].stop()
-		paths, _ := filepath.Glob(filepath.Join(c.nodes[0].dir, "region-*", snapshotFile))
-		if header, err := os.ReadFile(paths[0]); err != nil || len(header) > 200 {
-			t.Errorf("the header has %d bytes (%v)", len(header), err)
+		for _, kept := range []bool{true, false} {
+			time.Sleep(35 * time.Second)
+			for _, n := range c.nodes {
+				if size := c.metric(n, "write_ids_bytes"); (size > 0) != kept {
+					t.Errorf("node %d has %d bytes of write ids", n.id, size)
+				}
+			}
 		}
 	})
 }

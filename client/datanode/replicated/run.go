@@ -110,7 +110,6 @@ func (s *service) serve(ctx context.Context, cfg Config) error {
 	defer time.AfterFunc(drainTimeout, abort).Stop()
 	defer context.AfterFunc(s.aborted, server.Stop)()
 	server.GracefulStop()
-	s.storage.saveForRestart()
 	return err
 }
 

@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"sync"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv/client"
@@ -92,6 +95,8 @@ func (s *sender) sendEntries(ctx context.Context, after uint64) (*datanodepb.App
 	err = s.r.s.streams.Invoke(ctx, s.conn, request, resp)
 	if err == nil {
 		err = s.r.compareWithFollower(s.Progress, resp)
+	} else if status.Code(err) == codes.Unavailable && client.Reason(err) == "" {
+		err = fmt.Errorf("%w: %w", datanode.ErrDisconnected, err)
 	}
 	if err != nil {
 		return nil, err

@@ -189,7 +189,7 @@ func (r *replica) resultOf(writeID []byte) ([]byte, error) {
 	case outcome.Kind == writeids.Refused:
 		return nil, ErrRefused.With("%s", bytes.ToValidUTF8(outcome.Data, []byte("?")))
 	case outcome.Kind == writeids.Unknown:
-		return nil, ErrResultLost.With("region %s has executed the write, but has lost its result in a crash", r.info.Region)
+		return nil, ErrResultLost.With("region %s has executed the write, but has lost its result in a restart", r.info.Region)
 	default:
 		return outcome.Data, nil
 	}

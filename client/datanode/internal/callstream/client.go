@@ -36,8 +36,8 @@ type Client struct {
 	links map[*grpc.ClientConn]*link
 }
 
-// NewClient returns a Client whose calls end after one or two timeouts. If streamMethod is empty, all
-// calls are unary. The caller must close the Client.
+// NewClient returns a Client whose calls end after one or two timeouts. If streamMethod is empty,
+// all calls are unary. The caller must close the Client.
 func NewClient(unaryMethod, streamMethod string, timeout time.Duration) *Client {
 	c := &Client{unaryMethod: unaryMethod, streamMethod: streamMethod, timeout: timeout, links: map[*grpc.ClientConn]*link{}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
