@@ -112,7 +112,8 @@ func (s *folderStore[R]) load(name string) error {
 	case dir != s.dir(state):
 		return nil
 	case s.get(state.Region) != nil:
-		return fmt.Errorf("data folder %s has two replicas of region %s: copy the whole data folder, and then move away the one that metactl region get doesn't name",
+		return fmt.Errorf("data folder %s has two replicas of region %s: "+
+			"copy the whole data folder, and then move away the one that metactl region get doesn't name",
 			s.path, state.Region)
 	}
 	s.loadReplica(state)

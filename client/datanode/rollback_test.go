@@ -21,7 +21,8 @@ func (plainReplica) Drop() error      { return nil }
 
 func TestReplicaIsDroppedOnlyAfterItsFolderIsCopied(t *testing.T) {
 	w, dir := &world{t: t}, t.TempDir()
-	store, err := openFolderStore(Config{ID: 1, Dir: dir, AgentConfig: AgentConfig{Units: &client.UnitCounter{}}}, nil, func(info ReplicaInfo) (plainReplica, error) {
+	cfg := Config{ID: 1, Dir: dir, AgentConfig: AgentConfig{Units: &client.UnitCounter{}}}
+	store, err := openFolderStore(cfg, nil, func(info ReplicaInfo) (plainReplica, error) {
 		return plainReplica{}, WriteFile(filepath.Join(info.Dir, "rows"), []byte("five"))
 	})
 	w.want("open", err, nil)

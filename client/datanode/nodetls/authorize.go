@@ -74,7 +74,8 @@ func (s Server) authorize(ctx context.Context, method string) error {
 	}
 	need := strings.Join(allowedRoles, ", ")
 	if role == "" {
-		return status.Errorf(codes.PermissionDenied, "the certificate of %q names no role; callers of a datanode need one of the roles %s", cert.Subject.CommonName, need)
+		return status.Errorf(codes.PermissionDenied, "the certificate of %q names no role; callers of a datanode need one of the roles %s",
+			cert.Subject.CommonName, need)
 	}
 	return status.Errorf(codes.PermissionDenied, "%s (%s) may not call a datanode, which needs one of the roles %s", cert.Subject.CommonName, role, need)
 }

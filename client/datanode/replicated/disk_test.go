@@ -54,7 +54,8 @@ func TestLogOfAnEngineIsShortAndNotReplayed(t *testing.T) {
 		n.stop()
 		c.start(n)
 		c.wantOnEachNode("40")
-		if size, applied := c.metric(n, "log_size_bytes"), c.metric(n, "applied_entries_total"); size > 8<<10 || applied >= 7 { // the engine saves each seventh batch
+		size, applied := c.metric(n, "log_size_bytes"), c.metric(n, "applied_entries_total")
+		if size > 8<<10 || applied >= 7 { // the engine saves each seventh batch
 			t.Errorf("the log has %d bytes, and %d entries were applied again", size, applied)
 		}
 	})
@@ -89,7 +90,9 @@ func TestFaultySnapshotLeavesTheState(t *testing.T) {
 			_, err := leader.backend.writeSnapshot(snapshot)
 			n.must(err)
 			receive := func(data []byte) error {
-				return follower.backend.readSnapshot(bytes.NewReader(data), func(seq uint64, replace func() error) error { return follower.install(seq, 1, replace) })
+				return follower.backend.readSnapshot(bytes.NewReader(data), func(seq uint64, replace func() error) error {
+					return follower.install(seq, 1, replace)
+				})
 			}
 			for i := range snapshot.Len() {
 				flipped := bytes.Clone(snapshot.Bytes())

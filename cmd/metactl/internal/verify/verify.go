@@ -107,7 +107,8 @@ func Print(w *output.Printer, regions []*metasrvpb.RegionVerification) {
 				details = append(details, fmt.Sprintf("node %d differs", r.NodeId))
 			}
 		}
-		g.Row(metasrv.RegionID(v.RegionId).String(), names[v.Result], cmp.Or(strings.Join(compared, ","), "-"), cmp.Or(v.Error, strings.Join(details, "; "), "-"))
+		g.Row(metasrv.RegionID(v.RegionId).String(), names[v.Result],
+			cmp.Or(strings.Join(compared, ","), "-"), cmp.Or(v.Error, strings.Join(details, "; "), "-"))
 	}
 	g.Flush()
 }
