@@ -22,8 +22,9 @@ var errUsage = errors.New(`usage: pebble [flags] COMMAND
   put TABLE KEY VALUE
   get TABLE KEY
   delete TABLE KEY
-  cas TABLE KEY OLD NEW     an empty value stands for a missing key
-  scan TABLE [START [END]]`)
+  cas TABLE KEY OLD NEW
+  scan TABLE [START [END]]
+Flags come before the command. An empty value stands for a missing key`)
 
 func main() {
 	var cfg replicated.Config
@@ -32,6 +33,10 @@ func main() {
 	flag.StringVar(&cfg.ListenAddr, "listen", "", "local `host:port`, if it differs from -addr")
 	flag.StringVar(&cfg.MetricsAddr, "metrics", "", "`host:port` for Prometheus")
 	flag.Int64Var(&cfg.LogBytes, "log-bytes", 0, "size of the log at which Pebble flushes (default 128 MiB)")
+	flag.Usage = func() {
+		fmt.Fprintln(os.Stderr, errUsage)
+		flag.PrintDefaults()
+	}
 	flag.Parse()
 	if err := run(cfg); err != nil {
 		fmt.Fprintln(os.Stderr, "pebble:", err)

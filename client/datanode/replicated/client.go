@@ -27,7 +27,7 @@ type Client struct {
 	frontend *frontend.Frontend
 	nodes    *conns.Pool
 	writes   *callstream.Client
-	clocks   nodeClocks
+	clocks   *nodeClocks
 }
 
 // NewClient returns a Client. options apply to the connections to datanodes.
@@ -45,7 +45,7 @@ func newClient(cfg client.Config, options []grpc.DialOption, streamWrites bool) 
 		streamMethod = datanodepb.Datanode_WriteStream_FullMethodName
 	}
 	return &Client{
-		metasrv: c, frontend: frontend.NewWithConfig(c, frontend.Config{Pinger: nodes}), nodes: nodes,
+		metasrv: c, frontend: frontend.NewWithConfig(c, frontend.Config{Pinger: nodes}), nodes: nodes, clocks: &nodeClocks{},
 		writes: callstream.NewClient(datanodepb.Datanode_Write_FullMethodName, streamMethod, sendTimeout),
 	}, nil
 }
@@ -101,7 +101,7 @@ func fixed(data []byte) Encoder {
 func (c *Client) WriteWithSchema(ctx context.Context, table, key string, encode Encoder) (result []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, writeids.Lifetime/2)
 	defer cancel()
-	id, stamps := []byte(rand.Text()), writeStamps{clocks: &c.clocks, began: time.Now()}
+	id, stamps := []byte(rand.Text()), writeStamps{clocks: c.clocks, began: time.Now()}
 	err = c.do(ctx, table, key, encode, func(ctx context.Context, conn *grpc.ClientConn, route *datanode.Route, value []byte) error {
 		if err := checkSize(len(key) + len(value)); err != nil {
 			return err

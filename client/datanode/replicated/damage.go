@@ -77,7 +77,7 @@ func (r *replica) repairLog(seq uint64, damage error) error {
 }
 
 func (r *replica) noteRepair(damage error) {
-	r.s.metrics.repairedFiles.Inc()
+	r.s.metrics.damagedFiles.Inc()
 	r.logger.Error("a file of the replica is damaged, and its intact state replaces it; check the disk", "error", damage)
 }
 

@@ -104,7 +104,7 @@ func TestDamagedFileOfALeaderIsNotCopied(t *testing.T) {
 				changeFiles(t, leader.dir, pattern, change)
 				c.replaceDisk(followers[0])
 				c.wantOnEachNode("3")
-				if got := c.metric(leader, "repaired_files_total"); got != 1 {
+				if got := c.metric(leader, "file_damages_total"); got != 1 {
 					t.Errorf("the leader has repaired %d files", got)
 				}
 			})

@@ -25,7 +25,7 @@ type metrics struct {
 
 	logBytes, appliedEntries              prometheus.Counter
 	sentSnapshotBytes, installedSnapshots prometheus.Counter
-	damagedReplicas, repairedFiles        prometheus.Counter
+	damagedReplicas, damagedFiles         prometheus.Counter
 }
 
 type requestMetrics struct{ ok, refused, failed prometheus.Observer }
@@ -53,7 +53,7 @@ func newMetrics() *metrics {
 		sentSnapshotBytes:  counter("snapshot_sent_bytes_total", "Bytes of the snapshots sent to other datanodes."),
 		installedSnapshots: counter("snapshots_installed_total", "Snapshots received from other datanodes."),
 		damagedReplicas:    counter("damaged_replicas_total", "Replicas that could not be opened, or were stopped because of damage."),
-		repairedFiles:      counter("repaired_files_total", "Damaged logs and snapshots that an intact state has replaced."),
+		damagedFiles:       counter("file_damages_total", "Damage found in the log at the start, or in a file that an intact state has replaced."),
 	}
 }
 

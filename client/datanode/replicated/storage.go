@@ -61,6 +61,7 @@ func (s *service) openStorage(folder *datanode.Folder, logBytes int64) (*storage
 	if err != nil {
 		return nil, err
 	}
+	s.metrics.damagedFiles.Add(float64(logs.Findings()))
 	st := &storage{folder: folder, logs: logs, logger: s.logger, logBytes: logBytes, replicas: map[sharedlog.ID]*replica{}}
 	if s.openEngine != nil {
 		if st.engine, err = openSharedEngine(filepath.Join(folder.Path(), engineDir), s.openEngine, s.fail); err != nil {

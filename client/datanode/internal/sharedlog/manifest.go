@@ -32,7 +32,7 @@ func (s *Store) loadManifest() (*datanodepb.LogManifest, error) {
 		if data, err = verified(data); err == nil && proto.Unmarshal(data, manifest) == nil {
 			return manifest, nil
 		}
-		s.cfg.Logger.Error("a manifest of the log is damaged", "file", path)
+		s.noteDamage(path, errChecksum)
 	}
 	return nil, nil
 }

@@ -105,13 +105,13 @@ func (r *recovery) readSegment(info types.SegmentInfo) error {
 			r.add(h, at, index >= r.manifest.GetNextIndex())
 			return
 		}
-		r.s.cfg.Logger.Error("a record of the log is damaged", "file", f.Name(), "offset", at.offset, "error", err)
+		r.s.noteDamage(f.Name(), fmt.Errorf("offset %d: %w", at.offset, err))
 		if index >= r.manifest.GetNextIndex() {
 			r.noteUnknownLoss()
 		}
 	})
 	if err != nil {
-		r.s.cfg.Logger.Error("a segment of the log is damaged", "file", f.Name(), "error", err)
+		r.s.noteDamage(f.Name(), err)
 		if r.reached >= r.manifest.GetNextIndex() {
 			r.noteUnknownLoss()
 		}
@@ -148,3 +148,11 @@ func (l *Log) rebuild(found *foundLog) {
 	}
 	slices.Reverse(l.chunks)
 }
+
+func (s *Store) noteDamage(file string, err error) {
+	s.findings++
+	s.cfg.Logger.Error("a file of the log is damaged; if a replica needs the lost part, it is named next", "file", file, "error", err)
+}
+
+// Findings returns the number of damaged records, segments and manifests that Open has found.
+func (s *Store) Findings() int { return s.findings }

@@ -35,6 +35,8 @@ type Config struct {
 // Store has the logs of a node. It is safe for concurrent use.
 type Store struct {
 	cfg Config
+	// findings counts the damage that Open has found.
+	findings int
 	// writer belongs to the goroutine that has set writing.
 	writer segmentWriter
 	// manifestMu serializes the writes of the manifest, and guards hasManifest.
