@@ -626,7 +626,7 @@ linters:
         text: "^exported: exported method"
         source: \*metasrvpb\.\w+Request\b
       # unparam doesn't see that a type parameter requires these methods.
-      - path: ^examples/kv/store\.go$
+      - path: ^examples/(kv/store|pebble/engine)\.go$
         linters: [unparam]
       # Nobody imports commands and examples.
       - path: ^(cmd|examples|bench)/
