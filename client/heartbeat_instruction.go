@@ -262,7 +262,7 @@ func (w *instructionWorker) execute(ctx context.Context, instruction *metasrvpb.
 		return false
 	}
 	if w.failures.shouldLog(replica, err.Error(), time.Now()) {
-		t.logger.Warn("an instruction has failed", "region_id", region, "replica_id", replica, "error", err)
+		t.logger.Warn("an instruction has failed", "region_id", metasrv.RegionID(region), "replica_id", replica, "error", err)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -63,16 +63,18 @@ func (s *Store) deleteUnused() error {
 	s.mu.Lock()
 	unused := slices.DeleteFunc(s.deletable(), func(f *segmentFile) bool { return f.live > 0 })
 	s.mu.Unlock()
-	err := s.saveManifest()
-	for i := 0; err == nil && i < len(unused); i++ {
-		err = s.deleteSegment(unused[i])
+	if err := s.saveManifest(); err != nil {
+		return err
 	}
-	return err
+	for _, f := range unused {
+		s.deleteSegment(f)
+	}
+	return nil
 }
 
-func (s *Store) deleteSegment(f *segmentFile) error {
-	if err := os.Remove(f.Name()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
+func (s *Store) deleteSegment(f *segmentFile) {
+	if err := os.Remove(f.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		s.cfg.Logger.Error("an unused file of the log stays until the next start; check the disk", "error", err)
 	}
 	s.filesMu.Lock()
 	s.mu.Lock()
@@ -80,7 +82,6 @@ func (s *Store) deleteSegment(f *segmentFile) error {
 	s.mu.Unlock()
 	s.filesMu.Unlock()
 	_ = f.Close() // its data is not needed
-	return nil
 }
 
 // planMoves returns the chunks in segments that are less than half in use, or tiny.

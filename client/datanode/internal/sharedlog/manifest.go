@@ -1,12 +1,12 @@
 package sharedlog
 
 import (
+	"cmp"
 	"errors"
 	"hash/crc32"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
 
 	"google.golang.org/protobuf/proto"
 
@@ -25,14 +25,14 @@ func (s *Store) loadManifest() (*datanodepb.LogManifest, error) {
 		data, err := os.ReadFile(path)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
-		} else if err != nil && !errors.Is(err, syscall.EIO) {
+		} else if err != nil && !isDamage(err) {
 			return nil, err
 		}
 		manifest := &datanodepb.LogManifest{}
-		if data, err = verified(data); err == nil && proto.Unmarshal(data, manifest) == nil {
+		if data, err := verified(data); err == nil && proto.Unmarshal(data, manifest) == nil {
 			return manifest, nil
 		}
-		s.noteDamage(path, errChecksum)
+		s.noteDamage(path, cmp.Or(err, errChecksum))
 	}
 	return nil, nil
 }

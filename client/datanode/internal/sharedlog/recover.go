@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
@@ -16,6 +16,10 @@ import (
 	"github.com/metasrv/metasrv/client/datanode"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
+
+// serialGap is skipped after damage. A lost record may be readable at a later start, and must not
+// count as newer than those in between.
+const serialGap = 1 << 27
 
 // foundRecord is a record without its entries.
 type foundRecord struct {
@@ -73,6 +77,9 @@ func (r *recovery) run() (err error) {
 	if r.manifest == nil || r.reached < r.manifest.GetNextIndex() {
 		r.noteUnknownLoss()
 	}
+	if r.s.findings > 0 {
+		r.s.serial += serialGap
+	}
 	r.s.nextIndex, r.s.recovered = max(r.reached, r.manifest.GetNextIndex()), r.s.newest
 	for id, found := range r.logs {
 		r.s.Get(id).rebuild(found)
@@ -88,35 +95,40 @@ func (r *recovery) noteUnknownLoss() {
 }
 
 func (r *recovery) readSegment(info types.SegmentInfo) error {
-	file, err := os.Open(filepath.Join(r.s.cfg.Dir, segment.FileName(info)))
-	if err != nil {
-		return err
-	}
-	f := &segmentFile{File: file, id: uint32(info.ID)}
+	f := &segmentFile{id: uint32(info.ID), path: filepath.Join(r.s.cfg.Dir, segment.FileName(info))}
 	r.s.segments[f.id], r.s.newest = f, f.id
 	if info.BaseIndex > max(r.reached, r.manifest.GetNextIndex()) {
 		r.noteUnknownLoss()
 	}
 	r.reached = info.BaseIndex
-	err = f.scan(info, func(index uint64, at location, data []byte) {
+	err := f.open(info, func(index uint64, at location, data []byte) {
 		r.reached, f.size = index+1, f.size+int64(at.size)
 		h, _, err := decodeHeader(data)
 		if err == nil {
 			r.add(h, at, index >= r.manifest.GetNextIndex())
 			return
 		}
-		r.s.noteDamage(f.Name(), fmt.Errorf("offset %d: %w", at.offset, err))
+		r.s.noteDamage(f.path, fmt.Errorf("offset %d: %w", at.offset, err))
 		if index >= r.manifest.GetNextIndex() {
 			r.noteUnknownLoss()
 		}
 	})
-	if err != nil {
-		r.s.noteDamage(f.Name(), err)
-		if r.reached >= r.manifest.GetNextIndex() {
-			r.noteUnknownLoss()
-		}
+	if err == nil && r.reached > r.manifest.GetNextIndex() {
+		err = f.Sync() // a killed process may have left its last batch in the page cache
 	}
-	return f.Sync() // a killed process may have left its last batch in the page cache
+	if !isDamage(err) {
+		return err
+	}
+	if r.s.noteDamage(f.path, err); r.reached >= r.manifest.GetNextIndex() {
+		r.noteUnknownLoss()
+	}
+	return nil
+}
+
+// isDamage is false for errors that an operator can remove without a loss, such as a wrong owner.
+func isDamage(err error) bool {
+	curable := []error{fs.ErrPermission, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS}
+	return err != nil && !slices.ContainsFunc(curable, func(e error) bool { return errors.Is(err, e) })
 }
 
 // add adds an intact record. isNew is true if it was stored after the manifest.

@@ -4,13 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
-	"maps"
+	"fmt"
 	"math"
 	"os"
 	"path/filepath"
 	"slices"
 
-	walfs "github.com/hashicorp/raft-wal/fs"
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
@@ -23,10 +22,11 @@ const frameHeaderBytes = 8
 // location is the place of a record.
 type location struct{ segment, offset, size uint32 }
 
-// segmentFile is an open segment.
+// segmentFile is a segment. File is nil if it can't be opened.
 type segmentFile struct {
 	*os.File
-	id uint32
+	id   uint32
+	path string
 	// size is the bytes of all records, and live of those in use. Store.mu guards them.
 	size, live int64
 }
@@ -42,13 +42,19 @@ func infoOf(id uint32, baseIndex uint64) types.SegmentInfo {
 	return types.SegmentInfo{ID: uint64(id), BaseIndex: baseIndex, SizeLimit: math.MaxUint32}
 }
 
-// listSegments returns the segments in dir, oldest first.
+// listSegments returns the segments in dir, oldest first. Unlike raft-wal, it ignores other files.
 func listSegments(dir string) (infos []types.SegmentInfo, err error) {
-	bases, err := segment.NewFiler(dir, walfs.New()).List()
-	for _, id := range slices.Sorted(maps.Keys(bases)) {
-		infos = append(infos, infoOf(uint32(id), bases[id]))
+	files, err := os.ReadDir(dir)
+	for _, file := range files {
+		var id uint32
+		var baseIndex uint64
+		_, _ = fmt.Sscanf(file.Name(), "%d-%x", &baseIndex, &id) // the name is compared below
+		if info := infoOf(id, baseIndex); file.Name() == segment.FileName(info) {
+			infos = append(infos, info)
+		}
 	}
-	return infos, err
+	slices.SortFunc(infos, func(a, b types.SegmentInfo) int { return cmp.Compare(a.ID, b.ID) })
+	return slices.CompactFunc(infos, func(a, b types.SegmentInfo) bool { return a.ID == b.ID }), err
 }
 
 // oneFile is a file system for raft-wal in which each name is the same open file.
@@ -69,9 +75,13 @@ type loadedFile struct {
 
 func (f loadedFile) ReadAt(p []byte, offset int64) (int, error) { return f.data.ReadAt(p, offset) }
 
-// scan calls visit for the records of all complete batches, up to the first damaged frame.
-func (f *segmentFile) scan(info types.SegmentInfo, visit func(index uint64, at location, data []byte)) error {
-	data, readErr := os.ReadFile(f.Name())
+// open opens the file, and calls visit for the records of all complete batches, up to the first
+// damaged frame.
+func (f *segmentFile) open(info types.SegmentInfo, visit func(index uint64, at location, data []byte)) (err error) {
+	if f.File, err = os.Open(f.path); err != nil {
+		return err
+	}
+	data, readErr := os.ReadFile(f.path)
 	filer := segment.NewFiler("", oneFile{file: loadedFile{f.File, bytes.NewReader(data)}})
 	frames, err := filer.RecoverTail(info)
 	if err != nil {
@@ -110,7 +120,7 @@ func createSegment(dir string, id uint32, baseIndex uint64) (segmentWriter, erro
 	if err := cmp.Or(err, datanode.SyncDir(dir)); err != nil {
 		return segmentWriter{}, errors.Join(err, file.Close())
 	}
-	return segmentWriter{&segmentFile{File: file, id: id}, frames}, nil
+	return segmentWriter{&segmentFile{File: file, id: id, path: file.Name()}, frames}, nil
 }
 
 func (w *segmentWriter) usable() bool { return w.frames != nil }

@@ -127,7 +127,9 @@ func (s *Store) closeFiles() (err error) {
 	s.filesMu.Lock()
 	defer s.filesMu.Unlock()
 	for _, f := range s.segments {
-		err = errors.Join(err, f.Close())
+		if f.File != nil {
+			err = errors.Join(err, f.Close())
+		}
 	}
 	return err
 }

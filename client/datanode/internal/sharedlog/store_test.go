@@ -277,3 +277,70 @@ func TestConcurrentWritesShareASync(t *testing.T) {
 		}
 	})
 }
+
+// hide makes a file unreadable, until restore is called.
+func (f *fixture) hide(path string) (restore func()) {
+	f.must(errors.Join(os.Rename(path, path+".away"), os.Symlink(path, path)))
+	return func() { f.must(os.Rename(path+".away", path)) }
+}
+
+func TestUnreadableSegmentAffectsOnlyItsLogs(t *testing.T) {
+	f := newFixture(t, 2)
+	f.must(f.append(idOf(0), 0, 1))
+	path := f.writer.file.Name()
+	f.compact()
+	f.hide(path)
+	if f.crash(); f.Findings() != 1 || f.countDamaged() != 2 {
+		t.Error("after a crash, the newest segment may have had records of any log")
+	}
+	f.create(idOf(0))
+	f.create(idOf(1))
+	f.must(f.append(idOf(0), 0, 1))
+	f.compact()
+	f.must(f.Close())
+	f.hide(f.writer.file.Name())
+	if f.crash(); f.Findings() != 1 || f.countDamaged() != 1 {
+		t.Errorf("after a stop, %d files and %d logs are damaged", f.Findings(), f.countDamaged())
+	}
+}
+
+func TestSegmentThatReturnsReplacesNoLaterEntry(t *testing.T) {
+	f, id := newFixture(t, 1), idOf(0)
+	f.compact()
+	for range 5 {
+		f.must(f.append(id, 0, 1))
+	}
+	restore := f.hide(f.writer.file.Name())
+	f.crash()
+	f.create(id)
+	f.must(f.append(id, 0, 1))
+	restore()
+	f.crash()
+	f.wantIntact()
+}
+
+func TestOtherFilesDoNoHarm(t *testing.T) {
+	f := newFixture(t, 1)
+	f.must(f.append(idOf(0), 0, 1))
+	name := filepath.Base(f.writer.file.Name())
+	for _, other := range []string{"copy.wal", "._" + name, name + ".wal", "7-1.wal"} {
+		f.must(os.WriteFile(filepath.Join(f.cfg.Dir, other), []byte("other"), 0o600))
+	}
+	f.hide(f.manifestPaths()[0])
+	f.crash()
+	f.wantIntact()
+}
+
+func TestUndeletableSegmentKeepsNoOther(t *testing.T) {
+	f, id := newFixture(t, 1), idOf(0)
+	first := f.writer.file.Name()
+	for range 30 {
+		f.must(f.append(id, 0, 2))
+	}
+	f.must(errors.Join(os.Remove(first), os.MkdirAll(filepath.Join(first, "full"), 0o750)))
+	f.Get(id).Release(60)
+	f.compact()
+	if paths, _ := filepath.Glob(filepath.Join(f.cfg.Dir, "*.wal")); len(paths) != 2 {
+		t.Errorf("the segments are %v", paths)
+	}
+}

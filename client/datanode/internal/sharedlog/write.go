@@ -140,7 +140,7 @@ func (s *Store) startSegment() error {
 	s.writer, s.segments[s.newest] = writer, writer.file
 	s.mu.Unlock()
 	if previous != nil && previous.size == 0 { // a failing disk must not collect empty files
-		return s.deleteSegment(previous)
+		s.deleteSegment(previous)
 	}
 	return nil
 }
