@@ -431,7 +431,7 @@ bench-etcd: bench-tools ## Compare with etcd (DURATION=60s ROUNDS=2 CLIENTS=1,64
 .PHONY: bench-kit
 bench-kit: DURATION = 10s
 bench-kit: ROUNDS = 3
-bench-kit: bench-tools pebble ## Compare examples/pebble with etcd (DURATION=10s ROUNDS=3 CLIENTS=1,64,256 ONLY=put,regions,cost,large)
+bench-kit: bench-tools pebble ## Compare examples/pebble with etcd (DURATION=10s ROUNDS=3 CLIENTS=1,64,256 ONLY=put,regions,cost,large,wide)
 	$(GO) build -o $(BIN)/ ./examples/kv
 	$(BIN)/bench kit -metasrv $(BIN)/metasrv -etcd $(BIN)/etcd -program $(BIN)/pebble -kv $(BIN)/kv \
 	  -duration $(DURATION) -rounds $(ROUNDS) -clients $(CLIENTS) -only '$(ONLY)' $(KIT_FLAGS)

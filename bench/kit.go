@@ -23,6 +23,7 @@ type kitComparison struct {
 	program, kv   string
 	etcdEndpoints string
 	manyRegions   uint
+	wideRegions   uint
 	largeMB       uint64
 }
 
@@ -33,7 +34,7 @@ func runKitComparison(ctx context.Context, args []string, out io.Writer) error {
 	f.StringVar(&c.etcd, "etcd", "etcd", "the server to compare with")
 	f.StringVar(&c.program, "program", "pebble", "the datanode, with the command line of examples/kv")
 	f.StringVar(&c.kv, "kv", "kv", "a second datanode for the measurement cost; empty: none")
-	f.StringVar(&c.only, "only", "", "measurements, separated by commas: put, regions, cost, large; empty: all")
+	f.StringVar(&c.only, "only", "", "measurements, separated by commas: put, regions, cost, large, wide; empty: all")
 	f.DurationVar(&c.duration, "duration", 10*time.Second, "time of a measurement")
 	f.DurationVar(&c.warmup, "warmup", 2*time.Second, "load before it")
 	f.IntVar(&c.rounds, "rounds", 3, "how often each store is measured, in turn")
@@ -42,14 +43,17 @@ func runKitComparison(ctx context.Context, args []string, out io.Writer) error {
 	f.Uint64Var(&c.keys, "keys", 200_000, "different keys")
 	f.IntVar(&c.valueSize, "value-size", 100, "bytes of a value")
 	f.UintVar(&c.manyRegions, "regions", 1000, "regions of the measurement regions")
+	f.UintVar(&c.wideRegions, "wide-regions", 512, "regions of the measurement wide")
 	f.Uint64Var(&c.largeMB, "large-mb", 2000, "megabytes in the region of the measurement large")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
-	if c.duration <= 0 || c.rounds < 1 || c.keys < 1 || c.valueSize < 1 || c.manyRegions < 1 || c.largeMB < 1 {
-		return errors.New("-duration, -rounds, -keys, -value-size, -regions and -large-mb must be positive")
+	if c.duration <= 0 || c.rounds < 1 || c.keys < 1 || c.valueSize < 1 || c.manyRegions < 1 || c.wideRegions < 1 || c.largeMB < 1 {
+		return errors.New("-duration, -rounds, -keys, -value-size, -regions, -wide-regions and -large-mb must be positive")
 	}
-	return c.run(ctx, []measurement{{"put", c.compareWithEtcd}, {"regions", c.compareRegions}, {"cost", c.measureCost}, {"large", c.measureLargeRegion}})
+	return c.run(ctx, []measurement{
+		{"put", c.compareWithEtcd}, {"regions", c.compareRegions}, {"cost", c.measureCost}, {"large", c.measureLargeRegion}, {"wide", c.measureWideTable},
+	})
 }
 
 func (c *kitComparison) compareWithEtcd(ctx context.Context) error {

@@ -28,22 +28,25 @@ const (
 
 // largeRegion takes one large region through a restart, a rebuild and a split.
 type largeRegion struct {
-	*kitcluster.Cluster
+	*timedCluster
 	printf func(format string, args ...any)
 	// keys and probes count the large values and the small writes.
 	keys, probes uint64
 	// peakMB has the peak RSS of each datanode so far, over all its processes.
 	peakMB [kitcluster.Size]int64
+}
 
-	mu sync.Mutex
-	// slowest is the time of the slowest write in the current phase.
+// timedCluster records the time of its slowest write.
+type timedCluster struct {
+	*kitcluster.Cluster
+	mu      sync.Mutex
 	slowest time.Duration
 }
 
 func (c *kitComparison) measureLargeRegion(ctx context.Context) error {
 	return c.withKit(ctx, c.program, 1, func(cl *kitcluster.Cluster) error {
-		l := &largeRegion{Cluster: cl, printf: c.printf, keys: c.largeMB * megabyte / largeValueBytes}
-		for _, phase := range []measurement{{"load", l.load}, {"restart", l.restart}, {"rebuild", l.rebuild}, {"split", l.split}} {
+		l := &largeRegion{timedCluster: &timedCluster{Cluster: cl}, printf: c.printf, keys: c.largeMB * megabyte / largeValueBytes}
+		for _, phase := range []measurement{{"load", l.load}, {"restart", l.restart}, {"rebuild", l.rebuild}, {"split", l.splitOrMerge}} {
 			if err := l.runPhase(ctx, phase); err != nil {
 				return fmt.Errorf("%s: %w", phase.name, err)
 			}
@@ -145,14 +148,6 @@ func (l *largeRegion) rebuild(ctx context.Context) error {
 	return l.Rebuild(ctx, node)
 }
 
-func (l *largeRegion) split(ctx context.Context) error {
-	id, err := l.StartSplitOrMerge(ctx)
-	if err != nil {
-		return err
-	}
-	return l.AwaitProcedure(ctx, id)
-}
-
 type entry struct {
 	key   string
 	value []byte
@@ -164,28 +159,6 @@ func largeEntry(n uint64) entry {
 
 func probeEntry(n uint64) entry { return entry{fmt.Sprint("probe-", n), incompressible(n, 100)} }
 
-func (l *largeRegion) write(ctx context.Context, e entry) error {
-	began := time.Now()
-	if _, err := l.Client.Write(ctx, kitcluster.Table, e.key, e.value); err != nil {
-		return fmt.Errorf("write the key %s: %w", e.key, err)
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.slowest = max(l.slowest, time.Since(began))
-	return nil
-}
-
-func (l *largeRegion) verify(ctx context.Context, count uint64, entryOf func(n uint64) entry) error {
-	return forEachKey(ctx, count, func(ctx context.Context, n uint64) error {
-		want := entryOf(n)
-		got, err := l.Client.Read(ctx, kitcluster.Table, want.key, nil)
-		if err == nil && !bytes.Equal(got, want.value) {
-			return fmt.Errorf("the key %s has a wrong value of %d bytes", want.key, len(got))
-		}
-		return err
-	})
-}
-
 // forEachKey calls do concurrently for the numbers below count, until the first error.
 func forEachKey(ctx context.Context, count uint64, do func(ctx context.Context, n uint64) error) error {
 	group, running := errgroup.WithContext(ctx)
@@ -194,4 +167,34 @@ func forEachKey(ctx context.Context, count uint64, do func(ctx context.Context, 
 		group.Go(func() error { return do(running, n) })
 	}
 	return errors.Join(group.Wait(), ctx.Err())
+}
+
+func (c *timedCluster) splitOrMerge(ctx context.Context) error {
+	id, err := c.StartSplitOrMerge(ctx)
+	if err != nil {
+		return err
+	}
+	return c.AwaitProcedure(ctx, id)
+}
+
+func (c *timedCluster) write(ctx context.Context, e entry) error {
+	began := time.Now()
+	if _, err := c.Client.Write(ctx, kitcluster.Table, e.key, e.value); err != nil {
+		return fmt.Errorf("write the key %s: %w", e.key, err)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.slowest = max(c.slowest, time.Since(began))
+	return nil
+}
+
+func (c *timedCluster) verify(ctx context.Context, count uint64, entryOf func(n uint64) entry) error {
+	return forEachKey(ctx, count, func(ctx context.Context, n uint64) error {
+		want := entryOf(n)
+		got, err := c.Client.Read(ctx, kitcluster.Table, want.key, nil)
+		if err == nil && !bytes.Equal(got, want.value) {
+			return fmt.Errorf("the key %s has a wrong value of %d bytes", want.key, len(got))
+		}
+		return err
+	})
 }

@@ -353,7 +353,8 @@ func (s *folderStore[R]) measureSizes(ctx context.Context) {
 			if !ok || r == nil {
 				continue
 			}
-			if age := time.Since(r.measuredAt); state.LogEnd != r.measuredEnd && age >= busyInterval || state.Role == learnerRole || age > idleSizeInterval {
+			age, grows := time.Since(r.measuredAt), state.LogEnd != r.measuredEnd || state.isFilling()
+			if grows && age >= busyInterval || state.Role == learnerRole && !state.isFilling() || age > max(idleSizeInterval, busyInterval) {
 				r.measuredAt, r.measuredEnd = time.Now(), state.LogEnd
 				r.size.Store(sizeOf(s.dir(state)) + s.sizeOutsideFolder(region))
 			}

@@ -113,7 +113,7 @@ func (r *replica) checkOrAcceptLoss() error {
 	if !r.acceptsLoss() {
 		return damage
 	}
-	end := r.LogEnd()
+	end := r.log.End()
 	if damage != nil && !r.log.Has(r.applied()) {
 		end = r.applied()
 	}

@@ -72,6 +72,9 @@ func (b *diskBackend) load() (header *datanodepb.SnapshotHeader, err error) {
 		header = h
 		return nil
 	})
+	if err == nil {
+		header, err = b.loadPrepared(header)
+	}
 	if err != nil && b.r.acceptsLoss() {
 		header, err = b.replaceHeader()
 	}

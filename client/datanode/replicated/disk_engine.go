@@ -98,7 +98,8 @@ func (s *storage) shortenEngineLog() error {
 	free := int64(s.folder.DiskUsage().Free)
 	var due, unsaved []*replica
 	for _, r := range s.intact() {
-		if old[r.id()] == 0 || r.isPinned(min(free/2, max(minPinnedBytes, 2*r.backend.(*diskBackend).copiedBytes.Load()))) {
+		b := r.backend.(*diskBackend)
+		if old[r.id()] == 0 || r.LogEnd().Seq == 0 || r.isPinned(min(free/2, max(minPinnedBytes, 2*b.copiedBytes.Load()))) {
 			continue
 		}
 		due = append(due, r)

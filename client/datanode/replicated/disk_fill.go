@@ -9,7 +9,6 @@ import (
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
 	"github.com/metasrv/metasrv/client/datanode/internal/writeids"
-	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
 // diskCopy is the state of a target, which loads its rows from a snapshot of each source, and then
@@ -17,15 +16,15 @@ import (
 type diskCopy struct {
 	// cursors has the progress in each source, or nil without a usable copy.
 	cursors []progress
-	// dirty is false while the machine is empty. unsaved is true while its header names no sources.
-	dirty, unsaved bool
+	// dirty is false while the machine is empty.
+	dirty bool
+	// fileIncomplete is true if the header in the file is known to name no sources.
+	fileIncomplete bool
 }
 
 func (b *diskBackend) copySources(ctx context.Context, sources []source, keep func(string) bool) error {
-	if !b.copy.unsaved {
-		if err := b.markIncomplete(b.machine.Load()); err != nil {
-			return err
-		}
+	if err := b.markIncomplete(b.machine.Load()); err != nil {
+		return err
 	}
 	err := sharedlog.ErrNotInLog
 	if b.copy.cursors != nil {
@@ -39,14 +38,6 @@ func (b *diskBackend) copySources(ctx context.Context, sources []source, keep fu
 	if err != nil {
 		b.copy.cursors = nil
 	}
-	return err
-}
-
-// markIncomplete makes the next process distrust the machine, before that changes.
-func (b *diskBackend) markIncomplete(m *openMachine) error {
-	header := &datanodepb.SnapshotHeader{Filling: true}
-	err := b.r.withTurn(func() error { return b.switchTo(m, header, progressOf(header)) })
-	b.copy.unsaved = err == nil
 	return err
 }
 
@@ -124,16 +115,17 @@ func (b *diskBackend) completeCopy(_ context.Context, sources []source, _ func(s
 		from = append(from, cursor.freeze())
 	}
 	p, header := inherit(from, sources)
-	m := b.machine.Load()
-	if err := b.syncAt(m, header); err != nil {
+	if err := b.syncAt(b.machine.Load(), header); err != nil {
 		b.copy.cursors = nil
 		return err
 	}
-	b.copy.unsaved = false
-	return b.r.withTurn(func() error { return b.switchTo(m, header, p) })
+	return b.r.withTurn(func() error {
+		b.r.mu.Lock()
+		defer b.r.mu.Unlock()
+		b.r.setProgress(p)
+		return b.markComplete(header)
+	})
 }
 
 // completesCheaply is true, because an early Sync also leaves little for the pause.
 func (b *diskBackend) completesCheaply([]source) bool { return true }
-
-func (b *diskBackend) endCopy() { b.copy.cursors = nil }

@@ -113,17 +113,19 @@ func (r *replica) PrepareSwitch(ctx context.Context, replicas []datanode.Replica
 // Filled implements datanode.Filler.
 func (r *replica) Filled() ([]datanode.Position, error) { return r.fill.reached, nil }
 
-// FinishFill implements datanode.Filler. It writes one record, unless the switch has not waited for
+// FinishFill implements datanode.Filler. It writes no rows, unless the switch has not waited for
 // this replica.
 func (r *replica) FinishFill(ctx context.Context, sources []datanode.Replica, keys *partition.Keys) error {
 	switched := r.fill.reached
 	if err := r.PrepareSwitch(ctx, sources, keys); err != nil || !slices.Equal(r.fill.saved, switched) {
 		return cmp.Or(err, errSourceChanged)
 	}
+	if err := r.backend.endCopy(); err != nil {
+		return err
+	}
 	if err := r.alignLog(); err != nil {
 		return err
 	}
-	r.backend.endCopy()
 	return os.RemoveAll(r.path(legacySourcesDir))
 }
 
@@ -138,12 +140,17 @@ func inherit(from []*frozenProgress, sources []source) (progress, *datanodepb.Sn
 		}
 	}
 	p.ids = writeids.Merge(ids...)
-	header := p.freeze().header()
+	return p, targetHeader(p.freeze(), endsOf(sources))
+}
+
+// targetHeader returns the header of a target that has its sources up to ends.
+func targetHeader(p *frozenProgress, ends []datanode.Position) *datanodepb.SnapshotHeader {
+	header := p.header()
 	header.Filling = true
-	for _, s := range sources {
-		header.Sources = append(header.Sources, &datanodepb.LogPosition{Epoch: s.end.Epoch, Sequence: s.end.Seq})
+	for _, end := range ends {
+		header.Sources = append(header.Sources, &datanodepb.LogPosition{Epoch: end.Epoch, Sequence: end.Seq})
 	}
-	return p, header
+	return header
 }
 
 // awaitSettled waits briefly until the source has applied its current log.

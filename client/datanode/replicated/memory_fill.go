@@ -147,4 +147,4 @@ func (b *memoryBackend) completesCheaply(sources []source) bool {
 	})
 }
 
-func (b *memoryBackend) endCopy() {}
+func (b *memoryBackend) endCopy() error { return nil }

@@ -55,7 +55,8 @@ type backend interface {
 	copySources(ctx context.Context, sources []source, keep func(key string) bool) error
 	completeCopy(ctx context.Context, sources []source, keep func(key string) bool) error
 	completesCheaply(sources []source) bool
-	endCopy()
+	// endCopy follows the switch. It can be repeated.
+	endCopy() error
 }
 
 // installer may call replace, with the turn, to make the snapshot up to seq the replica's state.
@@ -196,7 +197,12 @@ func (r *replica) isPinned(maxBytes int64) bool {
 }
 
 // LogEnd implements datanode.Replica.
-func (r *replica) LogEnd() datanode.Position { return r.log.End() }
+func (r *replica) LogEnd() datanode.Position {
+	if end := r.log.End(); end.Epoch < preparedEpoch {
+		return end
+	}
+	return datanode.Position{}
+}
 
 // Size returns the bytes of the replica outside its folder.
 func (r *replica) Size() uint64 { return r.backend.size() }
