@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"strings"
 	"syscall"
 
@@ -48,6 +49,9 @@ func run(cfg replicated.Config) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if flag.NArg() == 1 && flag.Arg(0) == "serve" {
+		if os.Getenv("GOGC") == "" {
+			debug.SetGCPercent(300) // Pebble keeps most of its memory outside the heap, which is tiny
+		}
 		return replicated.RunEngine(ctx, cfg, openEngine)
 	}
 	if strings.Contains(flag.Arg(3), separator) {

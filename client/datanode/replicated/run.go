@@ -19,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/conns"
 	"github.com/metasrv/metasrv/client/datanode/internal/callstream"
+	"github.com/metasrv/metasrv/client/datanode/internal/pacer"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
@@ -67,7 +68,7 @@ func runDatanode(ctx context.Context, cfg Config, p program) (err error) {
 }
 
 func (s *service) open(cfg Config) (err error) {
-	s.streamsWrites = cfg.StreamWrites
+	s.streamsWrites, s.pacer = cfg.StreamWrites, pacer.New(pacer.CPUPressure().IsHigh)
 	cfg.WithoutAbilities |= s.missingAbilities()
 	if s.openEngine != nil {
 		cfg.MaxPrepareTime = cmp.Or(cfg.MaxPrepareTime, enginePrepareTime)

@@ -1,6 +1,7 @@
 package replicated
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -52,7 +53,12 @@ func addColumn(name string) *metasrvpb.TableChange {
 }
 
 func TestSchemaChanges(t *testing.T) {
-	simulate(t, 1, func(t *testing.T, c *cluster) {
+	testSchemaChanges(t, inMemory, runnerOf(func(datanode.ReplicaInfo) *columnCounts { return &columnCounts{} }))
+}
+
+// testSchemaChanges upgrades datanodes without schemas to a program that counts writes by column.
+func testSchemaChanges(t *testing.T, before kind, upgraded func(context.Context, Config) error) {
+	simulateWith(t, before, 1, func(t *testing.T, c *cluster) {
 		if err := c.ChangeTable(t.Context(), "t", addColumn("a")); !errors.Is(err, metasrv.ErrNodeLacksAbility) {
 			t.Fatalf("without SetSchema: %v", err)
 		}
@@ -65,7 +71,7 @@ func TestSchemaChanges(t *testing.T) {
 				c.awaitInSync()
 			}
 		}
-		c.run = runnerOf(func(datanode.ReplicaInfo) *columnCounts { return &columnCounts{} })
+		c.run = upgraded
 		restartAll(func() {})
 		c.must(c.ChangeTable(t.Context(), "t", addColumn("a"), addColumn("b")))
 		round := 0
@@ -78,6 +84,8 @@ func TestSchemaChanges(t *testing.T) {
 			}
 			c.must(c.ChangeTable(t.Context(), "t", schema.DropColumn("b"), schema.RenameColumn("a", "b"), addColumn("a")))
 		})
+		c.replaceDisk(c.nodes[0])
+		c.awaitRepaired()
 		restartAll(func() {
 			for name, want := range map[string]string{"a": "0", "b": "3"} {
 				if got, err := c.ReadWithSchema(t.Context(), "t", "k", fixed([]byte(name))); string(got) != want {
@@ -101,3 +109,39 @@ func TestSchemaOvertakesAWrite(t *testing.T) {
 		t.Errorf("the state is %s", got)
 	}
 }
+
+// columnEngine counts the writes of each key and column. Requests name a column.
+type columnEngine struct{ *fileEngine }
+
+type columnMachine struct{ DiskMachine }
+
+func (columnEngine) UsesSchemas() {}
+
+func (e columnEngine) Open(info MachineInfo) (DiskMachine, error) {
+	m, err := e.fileEngine.Open(info)
+	return columnMachine{m}, err
+}
+
+func columnID(s *metasrvpb.TableSchema, name []byte) string {
+	return fmt.Sprint(s.Columns[(&columnCounts{columns: s.Columns}).find(name)].Id)
+}
+
+func (m columnMachine) Apply(b Batch) error {
+	for i, w := range b.Writes {
+		b.Writes[i].Key += columnID(b.Schema, w.Value)
+	}
+	return m.DiskMachine.Apply(b)
+}
+
+func (m columnMachine) Query(r Read) ([]byte, error) {
+	return m.DiskMachine.Query(Read{Key: r.Key + columnID(r.Schema, r.Query)})
+}
+
+func runColumnEngine(ctx context.Context, cfg Config) error {
+	return RunEngine(ctx, cfg, func(dir string) (columnEngine, error) {
+		e, err := openFileEngine(dir, &node{})
+		return columnEngine{e}, err
+	})
+}
+
+func TestSchemaChangesOfAnEngine(t *testing.T) { testSchemaChanges(t, onDisk, runColumnEngine) }

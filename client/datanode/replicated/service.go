@@ -9,6 +9,7 @@ import (
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/conns"
 	"github.com/metasrv/metasrv/client/datanode/internal/callstream"
+	"github.com/metasrv/metasrv/client/datanode/internal/pacer"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -22,6 +23,7 @@ type service struct {
 	storage       *storage
 	peers         *conns.Pool
 	streams       *callstream.Client
+	pacer         *pacer.Pacer
 	metrics       *metrics
 	logger        *slog.Logger
 	streamsWrites bool

@@ -104,6 +104,8 @@ func (s *service) write(ctx context.Context, request *datanodepb.WriteRequest) (
 }
 
 func (r *replica) awaitApplied(ctx context.Context, w *queuedWrite) error {
+	r.s.pacer.Writes.Add(1)
+	defer r.s.pacer.Writes.Add(-1)
 	r.queue.add(w)
 	for len(w.done) == 0 {
 		select {
@@ -128,6 +130,7 @@ func (r *replica) writeGroup(route *datanode.Route) {
 	sameRoute := func(w *queuedWrite) bool {
 		return w.GetRoute().GetLeaderEpoch() == route.GetLeaderEpoch() && w.GetRoute().GetSchemaVersion() == route.GetSchemaVersion()
 	}
+	defer r.s.pacer.Join().Leave()
 	var group []*queuedWrite
 	admitted := false
 	_, err := r.appendAsLeader(r.s.aborted, route, func(epoch uint64) error {

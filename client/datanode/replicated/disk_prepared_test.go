@@ -1,0 +1,72 @@
+package replicated
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"testing"
+
+	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
+)
+
+// preparedTarget returns a target that was prepared twice, the second time with all writes.
+func preparedTarget(n *localNode, writes int) (target *replica, rewroteFile bool) {
+	target, source := n.replica(1), n.replica(2)
+	sources, keys := []datanode.Replica{source}, hashKeys(n.t, 1)
+	n.must(target.Fill(n.t.Context(), sources, keys))
+	n.follow(source, 0, 1, 0, increments(1, writes)...)
+	n.must(target.Fill(n.t.Context(), sources, keys))
+	before, err := os.ReadFile(target.path(snapshotFile))
+	n.must(errors.Join(err, target.PrepareSwitch(n.t.Context(), sources, keys)))
+	after, err := os.ReadFile(target.path(snapshotFile))
+	n.must(err)
+	return target, !bytes.Equal(before, after)
+}
+
+func TestPreparedTargetSurvivesRestarts(t *testing.T) {
+	for writes, isLarge := range map[int]bool{3: false, maxPreparedBytes / 10: true} {
+		n := newLocalNode(t, fileEngineProgram())
+		target, rewroteFile := preparedTarget(n, writes)
+		if rewroteFile != isLarge || target.LogEnd() != (datanode.Position{}) {
+			t.Errorf("%d writes: the pause has written a file: %t, and the log ends at %v", writes, rewroteFile, target.LogEnd())
+		}
+		for _, step := range []func() error{
+			func() error { return nil },
+			func() error { return n.storage.compactLog() },
+			func() error { return target.backend.endCopy() }, // the first half of FinishFill
+			func() error { return target.FinishFill(t.Context(), make([]datanode.Replica, 1), hashKeys(t, 1)) },
+		} {
+			n.must(step())
+			n.restart()
+			n.replica(2)
+			target = n.replica(1)
+			n.storage.logBytes = 0
+			n.must(errors.Join(n.storage.shortenEngineLog(), n.storage.compactLog()))
+		}
+		n.follow(target, 1, 1, 2, increments(1, 1)...) // a retry
+		n.wantCounts(target, counters{"k": writes})
+	}
+}
+
+func TestTargetThatChangesIsNoLongerPrepared(t *testing.T) {
+	n := newLocalNode(t, fileEngineProgram())
+	target, _ := preparedTarget(n, 3)
+	source := n.storage.replicas[sharedlog.ID{Region: 2, Replica: 2}]
+	n.follow(source, 3, 1, 0, increments(4, 4)...)
+	n.must(errors.Join(target.Fill(t.Context(), []datanode.Replica{source}, hashKeys(t, 1)), n.storage.engine.Sync()))
+	n.restart()
+	if ends, _ := n.replica(1).Filled(); ends != nil {
+		t.Errorf("with four writes, it claims %v", ends)
+	}
+}
+
+func TestEarlierHeaderDoesNotReplaceADamagedOne(t *testing.T) {
+	n := newLocalNode(t, fileEngineProgram())
+	preparedTarget(n, 3)
+	changeFiles(t, n.dir, "log/*.wal", replacing("id-3", "id-9"))
+	n.restart()
+	if _, err := n.tryReplica(1); err == nil {
+		t.Error("the target opens")
+	}
+}
