@@ -17,8 +17,8 @@ import (
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
-// serialGap is skipped after damage. A lost record may be readable at a later start, and must not
-// count as newer than those in between.
+// serialGap is skipped at each start. A lost record may return later, and must not count as newer
+// than the records written since.
 const serialGap = 1 << 27
 
 // foundRecord is a record without its entries.
@@ -34,6 +34,8 @@ type foundLog struct {
 	// serial is the highest in records. endLost is true if a later record may be missing.
 	serial  uint64
 	endLost bool
+	// wasLost is endLost in the manifest. The lost records may return, perhaps only some.
+	wasLost bool
 }
 
 // recovery rebuilds the index of a Store.
@@ -63,7 +65,7 @@ func (r *recovery) run() (err error) {
 	for _, l := range r.manifest.GetLogs() {
 		end := datanode.Position{Epoch: l.GetEnd().GetEpoch(), Seq: l.GetEnd().GetSequence()}
 		id := ID{metasrv.RegionID(l.GetRegionId()), metasrv.ReplicaID(l.GetReplicaId())}
-		r.logs[id] = &foundLog{[]foundRecord{{serial: l.GetSerial(), previous: end, last: end}}, l.GetSerial(), l.GetEndLost()}
+		r.logs[id] = &foundLog{[]foundRecord{{serial: l.GetSerial(), previous: end, last: end}}, l.GetSerial(), l.GetEndLost(), l.GetEndLost()}
 	}
 	infos, err := listSegments(r.s.cfg.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -77,9 +79,7 @@ func (r *recovery) run() (err error) {
 	if r.manifest == nil || r.reached < r.manifest.GetNextIndex() {
 		r.noteUnknownLoss()
 	}
-	if r.s.findings > 0 {
-		r.s.serial += serialGap
-	}
+	r.s.serial += serialGap
 	r.s.nextIndex, r.s.recovered = max(r.reached, r.manifest.GetNextIndex()), r.s.newest
 	for id, found := range r.logs {
 		r.s.Get(id).rebuild(found)
@@ -118,6 +118,9 @@ func (r *recovery) readSegment(info types.SegmentInfo) error {
 	}
 	if !isDamage(err) {
 		return err
+	}
+	for _, l := range r.logs {
+		l.endLost = l.endLost || l.wasLost
 	}
 	if r.s.noteDamage(f.path, err); r.reached >= r.manifest.GetNextIndex() {
 		r.noteUnknownLoss()

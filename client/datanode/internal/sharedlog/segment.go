@@ -43,6 +43,7 @@ func infoOf(id uint32, baseIndex uint64) types.SegmentInfo {
 }
 
 // listSegments returns the segments in dir, oldest first. Unlike raft-wal, it ignores other files.
+// If a missing segment has returned after its id was used again, the newer one counts.
 func listSegments(dir string) (infos []types.SegmentInfo, err error) {
 	files, err := os.ReadDir(dir)
 	for _, file := range files {
@@ -53,7 +54,9 @@ func listSegments(dir string) (infos []types.SegmentInfo, err error) {
 			infos = append(infos, info)
 		}
 	}
-	slices.SortFunc(infos, func(a, b types.SegmentInfo) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(infos, func(a, b types.SegmentInfo) int {
+		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(b.BaseIndex, a.BaseIndex))
+	})
 	return slices.CompactFunc(infos, func(a, b types.SegmentInfo) bool { return a.ID == b.ID }), err
 }
 

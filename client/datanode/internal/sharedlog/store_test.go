@@ -305,16 +305,38 @@ func TestUnreadableSegmentAffectsOnlyItsLogs(t *testing.T) {
 }
 
 func TestSegmentThatReturnsReplacesNoLaterEntry(t *testing.T) {
-	f, id := newFixture(t, 1), idOf(0)
-	f.compact()
-	for range 5 {
-		f.must(f.append(id, 0, 1))
+	for _, missing := range []bool{false, true} {
+		f, id := newFixture(t, 1), idOf(0)
+		f.compact()
+		for range 5 {
+			f.must(f.append(id, 0, 1))
+		}
+		restore := f.hide(f.writer.file.path)
+		if missing {
+			f.must(os.Remove(f.writer.file.path))
+		}
+		f.crash()
+		f.create(id)
+		f.must(errors.Join(f.append(id, 0, 1), f.Close()))
+		restore()
+		f.crash()
+		f.wantIntact()
 	}
-	restore := f.hide(f.writer.file.Name())
-	f.crash()
-	f.create(id)
-	f.must(f.append(id, 0, 1))
-	restore()
+}
+
+func TestLossEndsWhenAllSegmentsHaveReturned(t *testing.T) {
+	f := newFixture(t, 1)
+	f.compact()
+	for f.newest == 1 {
+		f.must(f.append(idOf(0), 0, 1))
+	}
+	for _, restore := range []func(){f.hide(f.segments[1].path), f.hide(f.segments[2].path)} {
+		if f.crash(); f.countDamaged() != 1 {
+			t.Error("the log counts as intact")
+		}
+		f.must(f.Close())
+		restore()
+	}
 	f.crash()
 	f.wantIntact()
 }
