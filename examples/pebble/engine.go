@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"sync"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
@@ -28,6 +29,7 @@ type engine struct {
 func openEngine(dir string) (e *engine, err error) {
 	e = &engine{}
 	e.DB, err = pebble.Open(dir, &pebble.Options{
+		FS:                          vfs.OnDiskFull(vfs.Default, func() { awaitSpace(dir) }),
 		DisableWAL:                  true, // the kit's log has each write until Sync
 		FormatMajorVersion:          pebble.FormatTableFormatV6,
 		CacheSize:                   64 << 20,
@@ -38,6 +40,16 @@ func openEngine(dir string) (e *engine, err error) {
 		EventListener:               &pebble.EventListener{DataCorruption: e.reportDamage}, // the default ends the process
 	})
 	return e, err
+}
+
+// awaitSpace gives the kit time to free its reserve. Pebble then repeats the write, and ends the
+// process if it can't extend its manifest.
+func awaitSpace(dir string) {
+	for began := time.Now(); time.Since(began) < 10*time.Second; time.Sleep(100 * time.Millisecond) {
+		if disk, err := vfs.Default.GetDiskUsage(dir); err != nil || disk.AvailBytes > 1<<20 {
+			return
+		}
+	}
 }
 
 // reportDamage has the replicas in a damaged file rebuilt.

@@ -131,6 +131,7 @@ func (s *storage) maintain(ctx context.Context, work *sync.WaitGroup) {
 	jobs := map[string]func() error{"upkeep": upkeep, "compact the log": s.compactLog, "delete dropped replicas": s.dropOrphans}
 	if s.engine != nil {
 		jobs["sync the engine"] = s.shortenEngineLog
+		jobs["watch the free space"] = s.watchSpace
 	}
 	for name, job := range jobs {
 		work.Go(func() { s.repeat(ctx, name, job) })
@@ -196,6 +197,15 @@ func (s *storage) orphans() []sharedlog.ID {
 		_, err := os.Lstat(s.folder.ReplicaDir(id.Region, id.Replica))
 		return !errors.Is(err, fs.ErrNotExist)
 	})
+}
+
+// watchSpace frees the reserve for an engine that has filled the disk in the background.
+func (s *storage) watchSpace() error {
+	const minFreeBytes = 1 << 20
+	if disk := s.folder.DiskUsage(); disk.Total > 0 && disk.Free < minFreeBytes {
+		_ = s.folder.ProbeDisk() // the Node reports its error
+	}
+	return nil
 }
 
 // checkRoom returns an error if a copy must stop, because few engines survive a full disk. The
