@@ -99,7 +99,7 @@ func (s *storage) shortenEngineLog() error {
 	var due, unsaved []*replica
 	for _, r := range s.intact() {
 		b := r.backend.(*diskBackend)
-		if old[r.id()] == 0 || r.LogEnd().Seq == 0 || r.isPinned(min(free/2, max(minPinnedBytes, 2*b.copiedBytes.Load()))) {
+		if old[r.id()] == 0 || r.isPinned(min(free/2, max(minPinnedBytes, 2*b.copiedBytes.Load()))) {
 			continue
 		}
 		due = append(due, r)
@@ -111,7 +111,9 @@ func (s *storage) shortenEngineLog() error {
 	for _, r := range due {
 		// With the turn, no snapshot replaces the state in between. A closed replica keeps its log.
 		_ = r.withTurn(func() error {
-			r.log.Release(min(old[r.id()], r.checkpointSeq.Load()))
+			if r.LogEnd().Seq > 0 { // a target keeps its header
+				r.log.Release(min(old[r.id()], r.checkpointSeq.Load()))
+			}
 			return nil
 		})
 	}

@@ -120,10 +120,13 @@ func (b *diskBackend) completeCopy(_ context.Context, sources []source, _ func(s
 		return err
 	}
 	return b.r.withTurn(func() error {
+		if err := b.markComplete(header); err != nil {
+			return err
+		}
 		b.r.mu.Lock()
 		defer b.r.mu.Unlock()
 		b.r.setProgress(p)
-		return b.markComplete(header)
+		return nil
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
@@ -15,7 +16,7 @@ import (
 const (
 	// preparedEpoch is the lowest epoch of that entry. No leader reaches it.
 	preparedEpoch = 1 << 63
-	// A header above maxPreparedBytes goes to its file. A node has few regions that are so busy.
+	// A header above maxPreparedBytes goes to its file. Few regions have so many write ids.
 	maxPreparedBytes = 64 << 10
 )
 
@@ -52,14 +53,16 @@ func (b *diskBackend) markIncomplete(m *openMachine) error {
 	return err
 }
 
-// loadPrepared returns the header in the log, or else the one from the file.
+// loadPrepared returns the header in the log if the one from the file is incomplete.
 func (b *diskBackend) loadPrepared(fromFile *datanodepb.SnapshotHeader) (*datanodepb.SnapshotHeader, error) {
-	if !b.logHasHeader() {
+	if !b.logHasHeader() || !fromFile.GetFilling() || len(fromFile.GetSources()) > 0 {
 		return fromFile, nil
 	}
 	_, entries, err := b.r.log.Read(0, 1, maxPreparedBytes)
-	if err != nil {
-		return nil, fmt.Errorf("the header of the copy: %w", err)
+	if err != nil && b.r.acceptsLoss() {
+		return fromFile, b.r.log.Reset(datanode.Position{}) // the copy starts again
+	} else if err != nil {
+		return nil, fmt.Errorf("%w: the header of the copy: %w", sharedlog.ErrDamaged, err)
 	}
 	header := &datanodepb.SnapshotHeader{}
 	return header, proto.Unmarshal(entries[0].GetValue(), header)

@@ -61,12 +61,43 @@ func TestTargetThatChangesIsNoLongerPrepared(t *testing.T) {
 	}
 }
 
-func TestEarlierHeaderDoesNotReplaceADamagedOne(t *testing.T) {
-	n := newLocalNode(t, fileEngineProgram())
-	preparedTarget(n, 3)
-	changeFiles(t, n.dir, "log/*.wal", replacing("id-3", "id-9"))
-	n.restart()
-	if _, err := n.tryReplica(1); err == nil {
-		t.Error("the target opens")
+func TestTargetWithADamagedHeader(t *testing.T) {
+	flipLastID := func(data []byte) []byte {
+		data[bytes.LastIndex(data, []byte("id-3"))]++
+		return data
 	}
+	for pattern, change := range map[string]func([]byte) []byte{"log/*.wal": flipLastID, "region-*-1/snapshot": emptied} {
+		n := newLocalNode(t, fileEngineProgram())
+		target, _ := preparedTarget(n, 3)
+		changeFiles(t, n.dir, pattern, change)
+		n.restart()
+		if _, err := n.tryReplica(1); err == nil {
+			t.Errorf("%s: the target opens", pattern)
+		}
+		n.must(os.WriteFile(target.path(acceptLossFile), nil, 0o600))
+		target, sources, keys := n.replica(1), []datanode.Replica{n.replica(2)}, hashKeys(t, 1)
+		n.must(errors.Join(target.Fill(t.Context(), sources, keys), target.FinishFill(t.Context(), sources, keys)))
+		n.restart()
+		n.wantCounts(n.replica(1), counters{"k": 3})
+	}
+}
+
+func TestDamagedHeaderIsNotRepairedAway(t *testing.T) {
+	target, _ := preparedTarget(newLocalNode(t, fileEngineProgram()), 3)
+	if target.repairLog(1, sharedlog.ErrDamaged) == nil {
+		t.Error("the target goes on without its header")
+	}
+}
+
+func TestSwitchGoesOnOnceTheHeaderCanBeMoved(t *testing.T) {
+	n := newLocalNode(t, fileEngineProgram())
+	target, _ := preparedTarget(n, 3)
+	finish := func() error { return target.FinishFill(t.Context(), make([]datanode.Replica, 1), hashKeys(t, 1)) }
+	n.must(os.Rename(target.info.Dir, target.info.Dir+".away"))
+	if finish() == nil || target.LogEnd().Seq > 0 {
+		t.Error("the log has begun without a file")
+	}
+	n.must(errors.Join(os.Rename(target.info.Dir+".away", target.info.Dir), finish()))
+	n.restart()
+	n.wantCounts(n.replica(1), counters{"k": 3})
 }

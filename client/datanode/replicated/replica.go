@@ -196,7 +196,7 @@ func (r *replica) isPinned(maxBytes int64) bool {
 	return time.Now().Unix() < r.pinnedUntil.Load() && r.log.Bytes() < maxBytes
 }
 
-// LogEnd implements datanode.Replica.
+// LogEnd implements datanode.Replica. The header of a target doesn't count as an entry.
 func (r *replica) LogEnd() datanode.Position {
 	if end := r.log.End(); end.Epoch < preparedEpoch {
 		return end
