@@ -299,10 +299,19 @@ broken-datanodes: build
 .PHONY: kit-history
 kit-history: pebble ## Check histories of examples/pebble under faults and power cuts, for DURATION from SEED (ONLY='power cut')
 	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv
-	private='unshare --mount --propagation private'
-	$$private true 2> /dev/null || private=
-	$(GO) test -count=1 -v -timeout 0 -exec "$$private" ./internal/kithistory -run '^TestKitHistory$$' \
-	  -metasrv $(BIN)/metasrv -program $(BIN)/pebble -duration $(DURATION) -only '$(ONLY)'
+	$(KIT_HISTORY) -program $(BIN)/pebble
+
+.PHONY: mixed-history
+mixed-history: $(BIN)/released/04c172bf/kv ## Like kit-history, with examples/kv of this commit beside that of 04c172bf
+	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv ./examples/kv
+	$(KIT_HISTORY) -program $(BIN)/kv -released $< -compare-and-set=false
+
+define KIT_HISTORY
+private='unshare --mount --propagation private'
+$$private true 2> /dev/null || private=
+$(GO) test -count=1 -v -timeout 0 -exec "$$private" ./internal/kithistory -run '^TestKitHistory$$' \
+  -metasrv $(BIN)/metasrv -duration $(DURATION) -only '$(ONLY)'
+endef
 
 # The example database keeps up to 71 MiB of log.
 .PHONY: conformance
@@ -476,12 +485,20 @@ RELEASED := e0c9e57 254450c 04c172bf
 FROM ?= $(lastword $(RELEASED))
 
 # The build cache knows sources by their path, so each build of a release tries the same folder.
+define UNPACK_RELEASE
+echo "building the release $*"
+tmp=$${TMPDIR:-/tmp}/metasrv-release-$*
+mkdir -m 700 "$$tmp" 2> /dev/null || tmp=$$(mktemp -d)
+trap 'rm -rf "$$tmp"' EXIT
+git archive $* | tar -x -C "$$tmp"
+endef
+
+$(BIN)/released/%/kv:
+	@$(UNPACK_RELEASE)
+	$(GO) build -C "$$tmp" -o $(@D)/ ./examples/kv
+
 $(BIN)/released/%/tsdb:
-	@echo "building the release $*"
-	tmp=$${TMPDIR:-/tmp}/metasrv-release-$*
-	mkdir -m 700 "$$tmp" 2> /dev/null || tmp=$$(mktemp -d)
-	trap 'rm -rf "$$tmp"' EXIT
-	git archive $* | tar -x -C "$$tmp"
+	@$(UNPACK_RELEASE)
 	$(GO) build -C "$$tmp" -o $(@D)/ ./cmd/...
 	$(GO) build -C "$$tmp/examples/tsdb" -o $(@D)/ ./cmd/tsdb
 

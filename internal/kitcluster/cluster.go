@@ -3,6 +3,7 @@
 package kitcluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,6 +31,8 @@ const (
 type Config struct {
 	// Metasrv and Datanode are programs. Datanode has the command line of examples/kv.
 	Metasrv, Datanode string
+	// Released has, by the index of a datanode, a program of an earlier release to run instead.
+	Released map[int]string
 	// MetasrvFlags are further flags of metasrv dev.
 	MetasrvFlags []string
 	// Dir is an existing folder for the logs and the data.
@@ -90,7 +93,9 @@ func (c *Cluster) start(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	table := frontend.KeyValueTable(Table, c.Regions, Size)
-	table.MinInSyncReplicas = 2
+	if len(c.Released) == 0 { // they know no minimum
+		table.MinInSyncReplicas = 2
+	}
 	table.CreationTimeoutMs = uint64(c.Timeout.Milliseconds())
 	if err := c.Client.CreateTable(ctx, table); err != nil {
 		return fmt.Errorf("create the table: %w", err)
@@ -114,7 +119,8 @@ func (c *Cluster) StartMember() (err error) {
 // StartNode starts a datanode, and doesn't wait until it is ready.
 func (c *Cluster) StartNode(node int) (err error) {
 	c.started[node] = time.Now()
-	cmd := exec.Command(c.Datanode, "-id", fmt.Sprint(node+1), "-addr", c.nodeAddrs[node], "-dir", c.dataDir(node), "-metasrv", c.grpcAddr, "serve")
+	program := cmp.Or(c.Released[node], c.Datanode)
+	cmd := exec.Command(program, "-id", fmt.Sprint(node+1), "-addr", c.nodeAddrs[node], "-dir", c.dataDir(node), "-metasrv", c.grpcAddr, "serve")
 	if c.Nodes[node], err = proc.Start(cmd, proc.Config{Dir: c.Dir, Name: nodeName(node)}); err != nil {
 		return err
 	}

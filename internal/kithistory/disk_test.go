@@ -17,6 +17,7 @@ const (
 	shutdownRequest, withoutFlush = 0x8004587d, 2
 	// mountOptions keep ext4 from committing its journal early, and from flushing renamed files.
 	mountOptions = "loop,commit=600,noauto_da_alloc,noinit_itable"
+	diskSize     = "8G"
 )
 
 // disk is a file system in a sparse image file.
@@ -28,7 +29,7 @@ func newDisk(t *testing.T, dir string) (*disk, error) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
 	}
-	if err := command("mkfs.ext4", "-q", "-E", "lazy_itable_init,lazy_journal_init", d.image, "8G"); err != nil {
+	if err := command("mkfs.ext4", "-q", "-E", "lazy_itable_init,lazy_journal_init", d.image, diskSize); err != nil {
 		return nil, err
 	}
 	if err := d.mount(); err != nil {
@@ -59,6 +60,17 @@ func (d *disk) powerOff() error {
 		return fmt.Errorf("%s is not mounted", d.image)
 	}
 	return unix.IoctlSetPointerInt(int(root.Fd()), shutdownRequest, withoutFlush)
+}
+
+// fill takes all free space until free is called. It writes no data, so the image stays sparse.
+func (d *disk) fill() (free func() error, err error) {
+	path := filepath.Join(d.dir, "filler")
+	err = command("fallocate", "--length", diskSize, path) // it fails, but keeps the space
+	var usage unix.Statfs_t
+	if unix.Statfs(path, &usage) != nil || usage.Bavail > usage.Blocks/4 { // the node may have freed its reserve
+		return nil, errors.Join(errors.New("the disk is not full"), err)
+	}
+	return func() error { return os.Remove(path) }, nil
 }
 
 // powerOn recovers the file system from its journal. All its files must be closed.

@@ -14,6 +14,8 @@ const (
 	lease = 1500 * time.Millisecond
 	// pastLease is long enough for a lease to expire, and for a failover to begin.
 	pastLease = lease + time.Second
+	// upgradedNode changes from -released to -program.
+	upgradedNode = 1
 )
 
 var allNodes = []int{0, 1, 2}
@@ -30,6 +32,8 @@ func (r *run) faults() []fault {
 	return []fault{
 		{"pause", func(node int) { r.pause(r.Nodes[node]) }},
 		{"orderly restart", r.restart},
+		{"full disk in a split or merge", r.fillDisk},
+		{"upgrade, if one is due", r.upgrade},
 		{"kill in a split or merge", func(node int) { r.splitOrMerge(func() { r.kill(0, node) }) }},
 		{"power cut of all in a split or merge", func(int) { r.splitOrMerge(func() { r.cutPower(allNodes...) }) }},
 		{"pause between outages of metasrv", r.pauseBetweenOutages},
@@ -90,6 +94,26 @@ func (r *run) cutPower(nodes ...int) {
 func (r *run) restart(node int) {
 	must(r.t, r.Nodes[node].Stop())
 	must(r.t, r.StartNode(node))
+}
+
+func (r *run) upgrade(int) {
+	if r.Released[upgradedNode] != "" {
+		delete(r.Released, upgradedNode)
+		r.restart(upgradedNode)
+	}
+}
+
+func (r *run) fillDisk(node int) {
+	if r.disks == nil {
+		r.t.Log("skipped, because no disk is mounted")
+		return
+	}
+	r.splitOrMerge(func() {
+		free, err := r.disks[node].fill()
+		must(r.t, err)
+		time.Sleep(pastLease)
+		must(r.t, free())
+	})
 }
 
 func (r *run) emptyDisk(node int) {

@@ -19,6 +19,7 @@ import (
 var (
 	metasrvProgram    = flag.String("metasrv", "metasrv", "the server")
 	datanodeProgram   = flag.String("program", "", "the datanode")
+	releasedProgram   = flag.String("released", "", "the datanode of an earlier release, for two nodes; one is upgraded later")
 	withCompareAndSet = flag.Bool("compare-and-set", true, "whether the datanode has compare-and-set, which examples/kv lacks")
 	duration          = flag.Duration("duration", time.Minute, "how long faults are injected; the run goes on until each has occurred")
 	only              = flag.String("only", "", "inject only the faults whose names contain this text")
@@ -78,6 +79,9 @@ func (r *run) startCluster() {
 	cfg := kitcluster.Config{
 		Metasrv: *metasrvProgram, Datanode: *datanodeProgram, Dir: dir, Regions: 2, Timeout: 2 * time.Minute,
 		MetasrvFlags: []string{"--region-lease", lease.String(), "--suspect-after", lease.String(), "--heartbeat-interval", "250ms", "--log-level", "info"},
+	}
+	if *releasedProgram != "" {
+		cfg.Released = map[int]string{0: *releasedProgram, upgradedNode: *releasedProgram}
 	}
 	if canCutPower(r.t, dir) {
 		for node := range kitcluster.Size {
