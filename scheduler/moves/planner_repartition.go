@@ -62,6 +62,9 @@ func (s *clusterSnapshot) repartitionView(r *storagepb.ProcedureRecord) (procedu
 	if missing != nil {
 		v.Obstacle = missing.Error()
 	}
+	if nodes, err := s.Nodes(); err == nil && len(regions) > len(nodes) {
+		s.CacheNodes() // clients wait for this plan
+	}
 	for _, region := range regions {
 		v.Regions = append(v.Regions, s.procedureView(region, false))
 		targets := region.Lineage.GetTargets()
