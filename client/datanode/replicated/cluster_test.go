@@ -169,6 +169,7 @@ func (c *cluster) start(n *node) {
 	began, cfg := time.Now(), Config{Listener: listener, SnapshotBytes: 1, LogBytes: 4 << 10, Metrics: n.metrics}
 	cfg.ID, cfg.Dir, cfg.Addr, cfg.Metasrv, cfg.Logger = n.id, n.dir, n.ip+":1", c.clientConfig(n.host), c.logger()
 	cfg.DialOptions, cfg.Keeper = cfg.Metasrv.DialOptions, client.NewRegionKeeperWithClock(func() time.Duration { return time.Since(began) })
+	cfg.PaceWrites = func() bool { return true } // the default depends on the machine
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var running sync.WaitGroup
 	run := c.run

@@ -23,7 +23,7 @@ type metrics struct {
 	writes, reads, followerReads, scans requestMetrics
 	syncs                               prometheus.Histogram
 
-	logBytes, appliedEntries              prometheus.Counter
+	logBytes, appliedEntries, pacedGroups prometheus.Counter
 	sentSnapshotBytes, installedSnapshots prometheus.Counter
 	damagedReplicas, damagedFiles         prometheus.Counter
 }
@@ -50,6 +50,7 @@ func newMetrics() *metrics {
 		}),
 		logBytes:           counter("log_written_bytes_total", "Bytes of the records written to the log."),
 		appliedEntries:     counter("applied_entries_total", "Log entries applied to state machines."),
+		pacedGroups:        counter("paced_groups_total", "Groups of writes that were delayed to share syncs and messages."),
 		sentSnapshotBytes:  counter("snapshot_sent_bytes_total", "Bytes of the snapshots sent to other datanodes."),
 		installedSnapshots: counter("snapshots_installed_total", "Snapshots received from other datanodes."),
 		damagedReplicas:    counter("damaged_replicas_total", "Replicas that could not be opened, or were stopped because of damage."),

@@ -57,10 +57,13 @@ type Config struct {
 	// ServerOptions and DialOptions apply to the connections of frontends and other datanodes.
 	ServerOptions []grpc.ServerOption
 	DialOptions   []grpc.DialOption
-	// StreamWrites lets the writes of a frontend share a stream, which is faster. Unary
+	// StreamWrites lets the writes of a frontend or a peer share a stream, which is faster. Unary
 	// interceptors then don't see them. It is always on for a datanode or a Client without gRPC
 	// options.
 	StreamWrites bool
+	// While PaceWrites returns true, concurrent writes wait up to 20 ms to share syncs and
+	// messages. It must return at once. The default is true while Linux reports high CPU pressure.
+	PaceWrites func() bool
 	// TLS secures all connections. Without it or credentials in the options above, everybody who
 	// reaches the port can read and write.
 	TLS TLSConfig

@@ -188,3 +188,24 @@ func TestIdleRegionForgetsItsWriteIDs(t *testing.T) {
 		}
 	})
 }
+
+func TestPacedWritesSurviveAFailover(t *testing.T) {
+	simulateWith(t, onDisk, 4, func(t *testing.T, c *cluster) {
+		c.count(1, nil)
+		c.kill(c.nodes[0])
+		var clients sync.WaitGroup
+		for i := range 64 {
+			clients.Go(func() {
+				for _, want := range []string{"1", "2", "3"} {
+					if got, err := c.Write(t.Context(), "t", fmt.Sprint(i), nil); string(got) != want {
+						t.Errorf("got %q (%v), want %s", got, err, want)
+					}
+				}
+			})
+			time.Sleep(time.Millisecond)
+		}
+		if clients.Wait(); c.metric(c.nodes[1], "paced_groups_total")+c.metric(c.nodes[2], "paced_groups_total") == 0 {
+			t.Error("no write was paced")
+		}
+	})
+}

@@ -68,7 +68,7 @@ func runDatanode(ctx context.Context, cfg Config, p program) (err error) {
 }
 
 func (s *service) open(cfg Config) (err error) {
-	s.streamsWrites, s.pacer = cfg.StreamWrites, pacer.New(pacer.CPUPressure().IsHigh)
+	s.streamsWrites, s.pacer = cfg.StreamWrites, pacer.New(cfg.pacingCondition())
 	cfg.WithoutAbilities |= s.missingAbilities()
 	if s.openEngine != nil {
 		cfg.MaxPrepareTime = cmp.Or(cfg.MaxPrepareTime, enginePrepareTime)
@@ -88,6 +88,13 @@ func (s *service) open(cfg Config) (err error) {
 	s.peers = newPool(s.node.Client(), s.node.Self().Cluster, cfg.DialOptions)
 	s.streams = callstream.NewClient(datanodepb.Replication_Append_FullMethodName, datanodepb.Replication_AppendStream_FullMethodName, sendTimeout)
 	return nil
+}
+
+func (c *Config) pacingCondition() func() bool {
+	if c.PaceWrites != nil {
+		return c.PaceWrites
+	}
+	return pacer.CPUPressure().IsHigh
 }
 
 // serve runs the node until ctx is done and the regions are handed over.

@@ -69,6 +69,9 @@ func (s *service) Scan(ctx context.Context, request *datanodepb.ScanRequest) (*d
 }
 
 func (s *service) AppendStream(stream datanodepb.Replication_AppendStreamServer) error {
+	if !s.streamsWrites {
+		return s.UnimplementedReplicationServer.AppendStream(stream)
+	}
 	return callstream.Serve(s.stopped, stream, s.Append)
 }
 

@@ -130,7 +130,10 @@ func (r *replica) writeGroup(route *datanode.Route) {
 	sameRoute := func(w *queuedWrite) bool {
 		return w.GetRoute().GetLeaderEpoch() == route.GetLeaderEpoch() && w.GetRoute().GetSchemaVersion() == route.GetSchemaVersion()
 	}
-	defer r.s.pacer.Join().Leave()
+	if round := r.s.pacer.Join(); round != nil {
+		defer round.Leave()
+		r.s.metrics.pacedGroups.Inc()
+	}
 	var group []*queuedWrite
 	admitted := false
 	_, err := r.appendAsLeader(r.s.aborted, route, func(epoch uint64) error {

@@ -13,7 +13,7 @@ import (
 
 func TestRounds(t *testing.T) {
 	// Each job has the milliseconds of its arrival and of its work.
-	quick, stalled := [][2]int{{0, 4}, {1, 2}, {5, 1}, {7, 1}, {100, 1}}, [][2]int{{0, 1000}, {1, 2}, {21, 2}, {100, 1}}
+	quick, stalled := [][2]int{{0, 4}, {1, 2}, {5, 2}, {7, 1}, {100, 1}}, [][2]int{{0, 1000}, {1, 2}, {21, 2}, {100, 1}}
 	for name, test := range map[string]struct {
 		busyUntil, writes int64
 		jobs              [][2]int
@@ -23,6 +23,7 @@ func TestRounds(t *testing.T) {
 		"few writes":       {1000, minWrites - 1, quick, []int64{0, 1, 5, 7, 100}},
 		"a busy processor": {1000, minWrites, quick, []int64{0, 6, 6, 9, 100}},
 		"the load ends":    {3, minWrites, quick, []int64{0, 6, 6, 7, 100}},
+		"a slow region":    {1000, minWrites, [][2]int{{0, 4}, {1, 15}, {1, 1}, {7, 1}}, []int64{0, 6, 6, 8}},
 		"a stalled region": {1000, minWrites, stalled, []int64{0, 20, 23, 100}},
 	} {
 		synctest.Test(t, func(t *testing.T) {

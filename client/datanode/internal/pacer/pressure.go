@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// Pressure is measured over sampleInterval, and a longer pause than maxSampleAge starts anew.
+	// Pressure is measured over sampleInterval. A sample older than maxSampleAge is not used.
 	sampleInterval, maxSampleAge = 200 * time.Millisecond, 2 * time.Second
 	// highPressure is the share of the time in which a thread has waited for a processor.
 	highPressure = 0.25
@@ -15,7 +15,7 @@ const (
 
 // Pressure reads the pressure stall information of Linux. It is not safe for concurrent use.
 type Pressure struct {
-	// Of paths, the first readable one counts.
+	// paths are tried in order.
 	paths     []string
 	sampledAt time.Time
 	stalled   time.Duration
@@ -27,7 +27,7 @@ func CPUPressure() *Pressure {
 	return &Pressure{paths: []string{"/sys/fs/cgroup/cpu.pressure", "/proc/pressure/cpu"}}
 }
 
-// IsHigh reports whether threads have lately waited much. It is false without that information.
+// IsHigh reports whether the last sample is above highPressure. It is false without one.
 func (p *Pressure) IsHigh() bool {
 	if age := time.Since(p.sampledAt); age >= sampleInterval {
 		stalled := p.read()
