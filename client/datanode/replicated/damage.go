@@ -66,7 +66,7 @@ func (r *replica) replaceLogByCheckpoint() error {
 
 // repairLog handles a damaged entry. If it has been applied, the intact state replaces it.
 func (r *replica) repairLog(seq uint64, damage error) error {
-	if seq > r.applied().Seq || r.LogEnd().Seq == 0 { // the latter is the header of a target
+	if seq > r.applied().Seq || r.LogEnd().Seq == 0 { // the latter is the snapshot of a target
 		return r.fail(damage)
 	}
 	r.noteRepair(damage)
@@ -113,8 +113,8 @@ func (r *replica) checkOrAcceptLoss() error {
 	if !r.acceptsLoss() {
 		return damage
 	}
-	end := r.log.End()
-	if damage != nil && end.Epoch < preparedEpoch && !r.log.Has(r.applied()) {
+	end := r.LogEnd()
+	if damage != nil && !r.log.Has(r.applied()) {
 		end = r.applied()
 	}
 	r.logger.Warn("the replica goes on with what it has, as the file "+acceptLossFile+" asks", "log_sequence", end.Seq, "damage", damage)

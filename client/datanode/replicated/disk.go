@@ -19,7 +19,7 @@ import (
 )
 
 // diskBackend keeps the state of a replica in an Engine. The snapshot file has only the header of
-// the last checkpoint, which the engine may be ahead of. A target may have its header in its log.
+// the last checkpoint, which the engine may be ahead of.
 type diskBackend struct {
 	r      *replica
 	engine *sharedEngine
@@ -75,9 +75,6 @@ func (b *diskBackend) load() (header *datanodepb.SnapshotHeader, err error) {
 	if err != nil && b.r.acceptsLoss() {
 		header, err = b.replaceHeader()
 	}
-	if err == nil {
-		header, err = b.loadPrepared(header)
-	}
 	if err != nil || header.GetMachine() == 0 {
 		return nil, cmp.Or(err, errOtherKind)
 	}
@@ -103,7 +100,7 @@ func (b *diskBackend) replaceHeader() (*datanodepb.SnapshotHeader, error) {
 	if len(slots) != 1 {
 		return nil, errors.New("the file snapshot is damaged, and the replica doesn't have exactly one folder machine-N")
 	}
-	header := &datanodepb.SnapshotHeader{Machine: uint32(slots[0]), Filling: b.logHasHeader()}
+	header := &datanodepb.SnapshotHeader{Machine: uint32(slots[0])}
 	return header, b.r.saveSnapshot(header, nil)
 }
 

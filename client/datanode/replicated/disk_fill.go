@@ -9,6 +9,7 @@ import (
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
 	"github.com/metasrv/metasrv/client/datanode/internal/writeids"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
 // diskCopy is the state of a target, which loads its rows from a snapshot of each source, and then
@@ -38,6 +39,17 @@ func (b *diskBackend) copySources(ctx context.Context, sources []source, keep fu
 	if err != nil {
 		b.copy.cursors = nil
 	}
+	return err
+}
+
+// markIncomplete makes the next process distrust the machine m, before that changes.
+func (b *diskBackend) markIncomplete(m *openMachine) error {
+	if b.copy.fileIncomplete && m == b.machine.Load() {
+		return nil
+	}
+	header := &datanodepb.SnapshotHeader{Filling: true}
+	err := b.r.withTurn(func() error { return b.switchTo(m, header, progressOf(header)) })
+	b.copy.fileIncomplete = err == nil
 	return err
 }
 
@@ -120,7 +132,9 @@ func (b *diskBackend) completeCopy(_ context.Context, sources []source, _ func(s
 		return err
 	}
 	return b.r.withTurn(func() error {
-		if err := b.markComplete(header); err != nil {
+		header.Machine = uint32(b.machine.Load().slot)
+		err := b.r.savePrepared(header, nil)
+		if b.copy.fileIncomplete = b.copy.fileIncomplete && b.r.logHasSnapshot(); err != nil {
 			return err
 		}
 		b.r.mu.Lock()
@@ -132,3 +146,5 @@ func (b *diskBackend) completeCopy(_ context.Context, sources []source, _ func(s
 
 // completesCheaply is true, because an early Sync also leaves little for the pause.
 func (b *diskBackend) completesCheaply([]source) bool { return true }
+
+func (b *diskBackend) endCopy() { b.copy.cursors, b.copy.fileIncomplete = nil, false }

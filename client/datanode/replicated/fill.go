@@ -63,6 +63,9 @@ func (r *replica) Fill(ctx context.Context, replicas []datanode.Replica, keys *p
 	}
 	first := r.fill.reached == nil
 	r.fill = fillState{}
+	if err := r.discardPrepared(); err != nil {
+		return err
+	}
 	if err := r.backend.copySources(ctx, sources, keepFunc(keys)); err != nil {
 		return err
 	}
@@ -120,7 +123,8 @@ func (r *replica) FinishFill(ctx context.Context, sources []datanode.Replica, ke
 	if err := r.PrepareSwitch(ctx, sources, keys); err != nil || !slices.Equal(r.fill.saved, switched) {
 		return cmp.Or(err, errSourceChanged)
 	}
-	if err := r.backend.endCopy(); err != nil {
+	r.backend.endCopy()
+	if err := r.withTurn(r.copyPreparedToFile); err != nil {
 		return err
 	}
 	if err := r.alignLog(); err != nil {
@@ -140,23 +144,18 @@ func inherit(from []*frozenProgress, sources []source) (progress, *datanodepb.Sn
 		}
 	}
 	p.ids = writeids.Merge(ids...)
-	return p, targetHeader(p.freeze(), endsOf(sources))
-}
-
-// targetHeader returns the header of a target that has its sources up to ends.
-func targetHeader(p *frozenProgress, ends []datanode.Position) *datanodepb.SnapshotHeader {
-	header := p.header()
+	header := p.freeze().header()
 	header.Filling = true
-	for _, end := range ends {
-		header.Sources = append(header.Sources, &datanodepb.LogPosition{Epoch: end.Epoch, Sequence: end.Seq})
+	for _, s := range sources {
+		header.Sources = append(header.Sources, &datanodepb.LogPosition{Epoch: s.end.Epoch, Sequence: s.end.Seq})
 	}
-	return header
+	return p, header
 }
 
 // awaitSettled waits briefly until the source has applied its current log.
 func (s source) awaitSettled(ctx context.Context) {
 	for began, end := time.Now(), s.LogEnd(); !s.settle(end) && time.Since(began) < commitTimeout; {
-		if sleep(ctx, commitPollInterval) != nil {
+		if sleep(ctx, max(commitPollInterval, time.Since(began)/2)) != nil { // a wide table has many waiters
 			return
 		}
 	}

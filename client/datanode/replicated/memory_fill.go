@@ -131,7 +131,11 @@ func (b *memoryBackend) buildFrom(states []heldState, sources []source, keep fun
 		inherited = append(inherited, s.frozenProgress)
 	}
 	p, header := inherit(inherited, sources)
-	if err := b.r.saveSnapshot(header, b.writeTo); err != nil {
+	save := b.r.savePrepared
+	if slices.ContainsFunc(sources, source.mayBeLarge) {
+		save = b.r.saveSnapshot
+	}
+	if err := save(header, b.writeTo); err != nil {
 		return err
 	}
 	b.r.setProgress(p)
@@ -141,10 +145,15 @@ func (b *memoryBackend) buildFrom(states []heldState, sources []source, keep fun
 
 // completesCheaply reports whether the sources are small and have applied their logs.
 func (b *memoryBackend) completesCheaply(sources []source) bool {
-	return !slices.ContainsFunc(sources, func(s source) bool {
-		file, err := os.Stat(s.path(snapshotFile))
-		return err != nil || file.Size()+s.log.Bytes() > batchBytes || s.applied() != s.end
-	})
+	return !slices.ContainsFunc(sources, func(s source) bool { return s.mayBeLarge() || s.applied() != s.end })
 }
 
-func (b *memoryBackend) endCopy() error { return nil }
+func (s source) mayBeLarge() bool {
+	if s.replica == nil {
+		return true
+	}
+	file, err := os.Stat(s.path(snapshotFile))
+	return err != nil || file.Size()+s.log.Bytes() > batchBytes
+}
+
+func (b *memoryBackend) endCopy() {}

@@ -55,8 +55,7 @@ type backend interface {
 	copySources(ctx context.Context, sources []source, keep func(key string) bool) error
 	completeCopy(ctx context.Context, sources []source, keep func(key string) bool) error
 	completesCheaply(sources []source) bool
-	// endCopy follows the switch. It can be repeated.
-	endCopy() error
+	endCopy()
 }
 
 // installer may call replace, with the turn, to make the snapshot up to seq the replica's state.
@@ -119,6 +118,9 @@ func (s *service) openReplica(info datanode.ReplicaInfo) (*replica, error) {
 
 func (r *replica) open() error {
 	if err := r.prepareFiles(); err != nil {
+		return err
+	}
+	if err := r.recoverPrepared(); err != nil {
 		return err
 	}
 	header, err := r.backend.load()
@@ -196,7 +198,7 @@ func (r *replica) isPinned(maxBytes int64) bool {
 	return time.Now().Unix() < r.pinnedUntil.Load() && r.log.Bytes() < maxBytes
 }
 
-// LogEnd implements datanode.Replica. The header of a target doesn't count as an entry.
+// LogEnd implements datanode.Replica. The snapshot of a target doesn't count as an entry.
 func (r *replica) LogEnd() datanode.Position {
 	if end := r.log.End(); end.Epoch < preparedEpoch {
 		return end

@@ -15,7 +15,7 @@ func preparedTarget(n *localNode, writes int) (target *replica, rewroteFile bool
 	target, source := n.replica(1), n.replica(2)
 	sources, keys := []datanode.Replica{source}, hashKeys(n.t, 1)
 	n.must(target.Fill(n.t.Context(), sources, keys))
-	n.follow(source, 0, 1, 0, increments(1, writes)...)
+	n.follow(source, 0, 1, uint64(writes), increments(1, writes)...)
 	n.must(target.Fill(n.t.Context(), sources, keys))
 	before, err := os.ReadFile(target.path(snapshotFile))
 	n.must(errors.Join(err, target.PrepareSwitch(n.t.Context(), sources, keys)))
@@ -25,27 +25,30 @@ func preparedTarget(n *localNode, writes int) (target *replica, rewroteFile bool
 }
 
 func TestPreparedTargetSurvivesRestarts(t *testing.T) {
-	for writes, isLarge := range map[int]bool{3: false, maxPreparedBytes / 10: true} {
-		n := newLocalNode(t, fileEngineProgram())
-		target, rewroteFile := preparedTarget(n, writes)
-		if rewroteFile != isLarge || target.LogEnd() != (datanode.Position{}) {
-			t.Errorf("%d writes: the pause has written a file: %t, and the log ends at %v", writes, rewroteFile, target.LogEnd())
+	finish := func(r *replica) error { return r.FinishFill(t.Context(), make([]datanode.Replica, 1), hashKeys(t, 1)) }
+	nothing := func(*replica) error { return nil }
+	for _, p := range []program{countersProgram(1), fileEngineProgram()} {
+		for writes, isLarge := range map[int]bool{3: false, maxPreparedBytes / 10: true} {
+			for _, beforeCrash := range []func(*replica) error{nothing, (*replica).copyPreparedToFile, finish} {
+				n := newLocalNode(t, p)
+				target, rewroteFile := preparedTarget(n, writes)
+				if rewroteFile != isLarge || target.LogEnd() != (datanode.Position{}) {
+					t.Errorf("%d writes: the pause has written a file: %t, and the log ends at %v", writes, rewroteFile, target.LogEnd())
+				}
+				if n.storage.logBytes = 0; n.storage.engine != nil {
+					n.must(n.storage.shortenEngineLog())
+				}
+				n.must(beforeCrash(target))
+				n.restart()
+				if target = n.replica(1); target.LogEnd().Seq == 0 {
+					n.must(finish(target))
+				}
+				n.restart()
+				target = n.replica(1)
+				n.follow(target, 1, 1, 2, increments(1, 1)...) // a retry
+				n.wantCounts(target, counters{"k": writes})
+			}
 		}
-		for _, step := range []func() error{
-			func() error { return nil },
-			func() error { return n.storage.compactLog() },
-			func() error { return target.backend.endCopy() }, // the first half of FinishFill
-			func() error { return target.FinishFill(t.Context(), make([]datanode.Replica, 1), hashKeys(t, 1)) },
-		} {
-			n.must(step())
-			n.restart()
-			n.replica(2)
-			target = n.replica(1)
-			n.storage.logBytes = 0
-			n.must(errors.Join(n.storage.shortenEngineLog(), n.storage.compactLog()))
-		}
-		n.follow(target, 1, 1, 2, increments(1, 1)...) // a retry
-		n.wantCounts(target, counters{"k": writes})
 	}
 }
 
@@ -62,24 +65,21 @@ func TestTargetThatChangesIsNoLongerPrepared(t *testing.T) {
 }
 
 func TestTargetWithADamagedHeader(t *testing.T) {
-	flipLastID := func(data []byte) []byte {
+	n := newLocalNode(t, fileEngineProgram())
+	target, _ := preparedTarget(n, 3)
+	changeFiles(t, n.dir, "log/*.wal", func(data []byte) []byte {
 		data[bytes.LastIndex(data, []byte("id-3"))]++
 		return data
+	})
+	n.restart()
+	if _, err := n.tryReplica(1); !errors.Is(err, sharedlog.ErrDamaged) {
+		t.Errorf("the target opens with %v", err)
 	}
-	for pattern, change := range map[string]func([]byte) []byte{"log/*.wal": flipLastID, "region-*-1/snapshot": emptied} {
-		n := newLocalNode(t, fileEngineProgram())
-		target, _ := preparedTarget(n, 3)
-		changeFiles(t, n.dir, pattern, change)
-		n.restart()
-		if _, err := n.tryReplica(1); err == nil {
-			t.Errorf("%s: the target opens", pattern)
-		}
-		n.must(os.WriteFile(target.path(acceptLossFile), nil, 0o600))
-		target, sources, keys := n.replica(1), []datanode.Replica{n.replica(2)}, hashKeys(t, 1)
-		n.must(errors.Join(target.Fill(t.Context(), sources, keys), target.FinishFill(t.Context(), sources, keys)))
-		n.restart()
-		n.wantCounts(n.replica(1), counters{"k": 3})
-	}
+	n.must(os.WriteFile(target.path(acceptLossFile), nil, 0o600))
+	target, sources, keys := n.replica(1), []datanode.Replica{n.replica(2)}, hashKeys(t, 1)
+	n.must(errors.Join(target.Fill(t.Context(), sources, keys), target.FinishFill(t.Context(), sources, keys)))
+	n.restart()
+	n.wantCounts(n.replica(1), counters{"k": 3})
 }
 
 func TestDamagedHeaderIsNotRepairedAway(t *testing.T) {

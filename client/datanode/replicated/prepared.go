@@ -1,0 +1,86 @@
+package replicated
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"io"
+	"math/rand/v2"
+
+	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+)
+
+// A small snapshot of a complete target is the only entry of its log, until the switch or the next
+// start. So all targets of a table share a sync in the pause.
+const (
+	// preparedEpoch is the lowest epoch of that entry. No leader reaches it.
+	preparedEpoch = 1 << 63
+	// A snapshot above maxPreparedBytes goes to its file at once.
+	maxPreparedBytes = 64 << 10
+)
+
+func (r *replica) logHasSnapshot() bool { return r.log.End().Epoch >= preparedEpoch }
+
+// savePrepared is saveSnapshot for a target whose snapshot fits into memory. Its log must be empty.
+func (r *replica) savePrepared(header *datanodepb.SnapshotHeader, writeData func(io.Writer) error) error {
+	var data bytes.Buffer
+	if err := encodeSnapshot(&data, header, writeData); err != nil {
+		return err
+	}
+	if data.Len() > maxPreparedBytes {
+		return r.saveEncoded(data.Bytes())
+	}
+	// The epoch is random, because the log takes entries with the same position to be equal.
+	return r.log.Append(datanode.Position{}, []*datanodepb.Entry{{Epoch: preparedEpoch | rand.Uint64(), Value: data.Bytes()}})
+}
+
+func (r *replica) saveEncoded(snapshot []byte) error {
+	return r.withTempSnapshot(func(w io.Writer) error {
+		_, err := w.Write(snapshot)
+		return err
+	}, r.replaceSnapshot)
+}
+
+// discardPrepared makes the file count again.
+func (r *replica) discardPrepared() error {
+	if !r.logHasSnapshot() {
+		return nil
+	}
+	return r.log.Reset(datanode.Position{})
+}
+
+// copyPreparedToFile does nothing unless the log has a snapshot. The caller has the turn.
+func (r *replica) copyPreparedToFile() error {
+	if !r.logHasSnapshot() {
+		return nil
+	}
+	_, entries, err := r.log.Read(0, 1, maxPreparedBytes)
+	if err != nil {
+		return fmt.Errorf("%w: the snapshot of the new region: %w", sharedlog.ErrDamaged, err)
+	}
+	return r.saveEncoded(entries[0].GetValue())
+}
+
+// recoverPrepared moves a snapshot from the log to its file, before that is loaded.
+func (r *replica) recoverPrepared() error {
+	if !r.logHasSnapshot() {
+		return nil
+	}
+	// The entry may be lost, or the log may be an older copy than the file.
+	unusable := r.log.Start().Seq > 0
+	_ = readSnapshot(r.path(snapshotFile), func(h *datanodepb.SnapshotHeader, _ *bufio.Reader) error { // a damaged file is replaced
+		unusable = unusable || !h.GetFilling() && h.GetSequence() > 0
+		return nil
+	})
+	if (unusable || r.log.EndLost()) && !r.acceptsLoss() {
+		return fmt.Errorf("%w: it lacks the last state of the new region", sharedlog.ErrDamaged)
+	}
+	if !unusable {
+		if err := r.copyPreparedToFile(); err != nil {
+			return err
+		}
+	}
+	return r.discardPrepared()
+}
