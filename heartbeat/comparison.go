@@ -49,6 +49,9 @@ const maxCompareTime = 10 * time.Millisecond
 func (ns *nodeState) compareTables(rules Rules, view state.View, reporter Reporter, arrived time.Time, out *reconcileResult) error {
 	if ns.compareAll {
 		ns.markOtherSchemasDirty()
+		for table := range ns.heldDrops { // the node may report no replica of them any more
+			ns.addDirtyTables(table)
+		}
 		if !ns.compareByDigest(reporter, out) {
 			ns.markAllTablesDirty()
 		}

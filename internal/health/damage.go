@@ -55,7 +55,7 @@ func ReplicasDamaged(all []Damage, repairs bool) Problem {
 	if !repairs {
 		return p.run("Remove the replica", removeCommand(all[0].Region, all[0].Node)).addReplica(all[0].Region).withList(len(all))
 	}
-	return p.run("metasrv rebuilds the replica from the region leader, so wait", cmdAwaitCatchUp).withList(len(all))
+	return p.run("metasrv rebuilds the replica as soon as the region has a leader. To wait for that", cmdAwaitCatchUp).withList(len(all))
 }
 
 // LastCopiesDamaged describes damaged replicas of regions that have no intact in-sync replica.
