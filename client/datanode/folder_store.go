@@ -157,7 +157,7 @@ func (s *folderStore[R]) loadReplica(state ReplicaState) {
 func (s *folderStore[R]) openReplica(r *storedReplica[R], state ReplicaState, create bool) (err error) {
 	r.units = s.units.Replica(state.Region, state.ID)
 	r.replica, err = s.open(ReplicaInfo{
-		Region: state.Region, ID: state.ID, Table: state.Table, Dir: s.dir(state), New: create, Units: r.units,
+		Region: state.Region, ID: state.ID, Table: state.Table, Dir: s.dir(state), New: create, HasRole: !state.isFilling(), Units: r.units,
 		onDamage: new(func(cause error) { s.reportDamage(r, state, cause) }),
 	})
 	return err

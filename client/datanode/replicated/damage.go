@@ -100,7 +100,7 @@ func (r *replica) checkIntact() error {
 		return fmt.Errorf("%w: entries after %d may be lost", sharedlog.ErrDamaged, r.LogEnd().Seq)
 	}
 	if start, applied := r.log.Start().Seq, r.applied().Seq; start > applied {
-		return fmt.Errorf("%w: the state has the entries up to %d, and the log those after %d", sharedlog.ErrDamaged, applied, start)
+		return fmt.Errorf("%w: the node's folder %q lacks some of the entries %d to %d", sharedlog.ErrDamaged, logDir, applied+1, start)
 	}
 	return nil
 }

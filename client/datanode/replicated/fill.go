@@ -130,6 +130,7 @@ func (r *replica) FinishFill(ctx context.Context, sources []datanode.Replica, ke
 	if err := r.alignLog(); err != nil {
 		return err
 	}
+	r.countPrepared(0)
 	return os.RemoveAll(r.path(legacySourcesDir))
 }
 

@@ -1,7 +1,6 @@
 package replicated
 
 import (
-	"bufio"
 	"bytes"
 	"fmt"
 	"io"
@@ -19,6 +18,8 @@ const (
 	preparedEpoch = 1 << 63
 	// A snapshot above maxPreparedBytes goes to its file at once.
 	maxPreparedBytes = 64 << 10
+	// So does any snapshot beyond a quarter of the node's reserve, which must hold all their files.
+	maxPreparedLimit, preparedLimitsPerDisk = 16 << 20, 32
 )
 
 func (r *replica) logHasSnapshot() bool { return r.log.End().Epoch >= preparedEpoch }
@@ -29,11 +30,18 @@ func (r *replica) savePrepared(header *datanodepb.SnapshotHeader, writeData func
 	if err := encodeSnapshot(&data, header, writeData); err != nil {
 		return err
 	}
-	if data.Len() > maxPreparedBytes {
+	if data.Len() > maxPreparedBytes || r.countPrepared(data.Len()) > r.s.storage.preparedLimit {
+		r.countPrepared(0)
 		return r.saveEncoded(data.Bytes())
 	}
 	// The epoch is random, because the log takes entries with the same position to be equal.
 	return r.log.Append(datanode.Position{}, []*datanodepb.Entry{{Epoch: preparedEpoch | rand.Uint64(), Value: data.Bytes()}})
+}
+
+// countPrepared sets the bytes that the replica must write after the switch, and returns their sum
+// for the node.
+func (r *replica) countPrepared(size int) int64 {
+	return r.s.storage.preparedBytes.Add(int64(size) - r.preparedBytes.Swap(int64(size)))
 }
 
 func (r *replica) saveEncoded(snapshot []byte) error {
@@ -68,12 +76,8 @@ func (r *replica) recoverPrepared() error {
 	if !r.logHasSnapshot() {
 		return nil
 	}
-	// The entry may be lost, or the log may be an older copy than the file.
-	unusable := r.log.Start().Seq > 0
-	_ = readSnapshot(r.path(snapshotFile), func(h *datanodepb.SnapshotHeader, _ *bufio.Reader) error { // a damaged file is replaced
-		unusable = unusable || !h.GetFilling() && h.GetSequence() > 0
-		return nil
-	})
+	// The entry may be lost, or the log may have lost the switch.
+	unusable := r.log.Start().Seq > 0 || r.info.HasRole
 	if (unusable || r.log.EndLost()) && !r.acceptsLoss() {
 		return fmt.Errorf("%w: it lacks the last state of the new region", sharedlog.ErrDamaged)
 	}

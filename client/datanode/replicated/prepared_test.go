@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/metasrv/metasrv/client/datanode"
@@ -100,4 +101,35 @@ func TestSwitchGoesOnOnceTheHeaderCanBeMoved(t *testing.T) {
 	n.must(errors.Join(os.Rename(target.info.Dir+".away", target.info.Dir), finish()))
 	n.restart()
 	n.wantCounts(n.replica(1), counters{"k": 3})
+}
+
+func TestFilesAfterTheSwitchFitIntoTheReserve(t *testing.T) {
+	n := newLocalNode(t, fileEngineProgram())
+	n.storage.preparedLimit = 100
+	if _, rewroteFile := preparedTarget(n, 20); !rewroteFile || n.storage.preparedBytes.Load() != 0 {
+		t.Errorf("%d bytes are left for the switch", n.storage.preparedBytes.Load())
+	}
+}
+
+func TestOlderLogDoesNotUndoTheSwitch(t *testing.T) {
+	n, older := newLocalNode(t, countersProgram(1)), t.TempDir()
+	target, _ := preparedTarget(n, 1)
+	source, logs := n.storage.replicas[sharedlog.ID{Region: 2, Replica: 2}], filepath.Join(n.dir, logDir)
+	n.must(os.CopyFS(older, os.DirFS(logs)))
+	n.follow(source, 1, 1, 3, increments(2, 3)...)
+	sources, keys, info := []datanode.Replica{source}, hashKeys(t, 1), target.info
+	n.must(errors.Join(target.Fill(t.Context(), sources, keys), target.FinishFill(t.Context(), sources, keys)))
+	n.close()
+	n.must(errors.Join(os.RemoveAll(logs), os.Rename(older, logs)))
+	n.start()
+	info.New, info.HasRole = false, true
+	if _, err := n.openReplica(info); !errors.Is(err, sharedlog.ErrDamaged) {
+		t.Fatalf("the replica opens with %v", err)
+	}
+	n.must(os.WriteFile(target.path(acceptLossFile), nil, 0o600))
+	target, err := n.openReplica(info)
+	n.must(err)
+	if n.wantCounts(target, counters{"k": 3}); target.LogEnd() != datanode.InheritedEntry {
+		t.Errorf("the log ends at %v", target.LogEnd())
+	}
 }

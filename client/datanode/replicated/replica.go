@@ -85,6 +85,8 @@ type replica struct {
 	checkpointSeq atomic.Uint64
 	// pinnedUntil is the Unix time until which a lagging follower or a split needs the log.
 	pinnedUntil atomic.Int64
+	// preparedBytes belongs to countPrepared.
+	preparedBytes atomic.Int64
 
 	// tailMu keeps entries from becoming committed while they are replaced. matchedEpoch is the
 	// last epoch whose leader is known to have the whole local log.
@@ -131,7 +133,7 @@ func (r *replica) open() error {
 		return err
 	}
 	r.lastHash.load(r.path(hashFileName))
-	if r.LogEnd().Seq == 0 && (header.GetFilling() || header.GetSequence() == 0) {
+	if !r.info.HasRole && r.LogEnd().Seq == 0 && (header.GetFilling() || header.GetSequence() == 0) {
 		return r.resumeFill(header)
 	}
 	return errors.Join(r.alignLog(), os.RemoveAll(r.path(legacySourcesDir)))
@@ -224,5 +226,6 @@ func (r *replica) Close() error {
 	defer r.turn.Release(1)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.countPrepared(0)
 	return r.backend.close()
 }

@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/metasrv/metasrv/client/datanode"
@@ -38,6 +39,9 @@ type storage struct {
 	logger *slog.Logger
 	// logBytes is the size at which the log of an engine is shortened.
 	logBytes int64
+	// preparedBytes is the size of the snapshots in the logs of targets, up to preparedLimit.
+	preparedBytes atomic.Int64
+	preparedLimit int64
 	// orphansMu is held to drop orphans, and for reading to open a replica, which may reuse their
 	// ids.
 	orphansMu sync.RWMutex
@@ -63,6 +67,7 @@ func (s *service) openStorage(folder *datanode.Folder, logBytes int64) (*storage
 	}
 	s.metrics.damagedFiles.Add(float64(logs.Findings()))
 	st := &storage{folder: folder, logs: logs, logger: s.logger, logBytes: logBytes, replicas: map[sharedlog.ID]*replica{}}
+	st.preparedLimit = min(maxPreparedLimit, disk/preparedLimitsPerDisk)
 	if s.openEngine != nil {
 		if st.engine, err = openSharedEngine(filepath.Join(folder.Path(), engineDir), s.openEngine, s.fail); err != nil {
 			return nil, errors.Join(err, logs.Close())
