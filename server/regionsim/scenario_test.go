@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -65,6 +66,7 @@ func problemsOf(t *testing.T, s *schedule, nodes int, test func(*testing.T, *sce
 			c.conns[m] = must(grpc.NewClient(m, c.clientConfig(c.net.Host(operatorHost)).DialOptions...))(c)
 			defer c.conns[m].Close()
 		}
+		synctest.Wait() // the metasrv leader begins its term in another goroutine
 		for range nodes {
 			c.join(c.setZoneAndCapacity)
 		}
