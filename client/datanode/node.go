@@ -45,7 +45,7 @@ type ReplicaInfo struct {
 	// New is true if the replica is being created. Otherwise missing files must be an error: an
 	// empty replica could be elected.
 	New bool
-	// HasRole is false while a split, merge or truncation prepares the replica.
+	// HasRole is false if the replica is opened while a split, merge or truncation prepares it.
 	HasRole bool
 	// Units is for load that the results of Write, Read and Follow don't count, such as CPU time.
 	Units *client.ReplicaCounter

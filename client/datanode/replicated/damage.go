@@ -102,6 +102,11 @@ func (r *replica) checkIntact() error {
 	if start, applied := r.log.Start().Seq, r.applied().Seq; start > applied {
 		return fmt.Errorf("%w: the node's folder %q lacks some of the entries %d to %d", sharedlog.ErrDamaged, logDir, applied+1, start)
 	}
+	// A target gets its role after its log has begun. A crash in the first installation of a
+	// snapshot can look the same, but that replica has acknowledged nothing.
+	if r.info.HasRole && r.LogEnd().Seq == 0 && r.applied() == datanode.InheritedEntry {
+		return fmt.Errorf("%w: the node's folder %q is older than the replica's snapshot", sharedlog.ErrDamaged, logDir)
+	}
 	return nil
 }
 

@@ -2,8 +2,10 @@ package replicated
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"math/rand/v2"
 
 	"github.com/metasrv/metasrv/client/datanode"
@@ -56,7 +58,11 @@ func (r *replica) discardPrepared() error {
 	if !r.logHasSnapshot() {
 		return nil
 	}
-	return r.log.Reset(datanode.Position{})
+	if err := r.log.Reset(datanode.Position{}); err != nil {
+		return err
+	}
+	r.countPrepared(0)
+	return nil
 }
 
 // copyPreparedToFile does nothing unless the log has a snapshot. The caller has the turn.
@@ -76,15 +82,26 @@ func (r *replica) recoverPrepared() error {
 	if !r.logHasSnapshot() {
 		return nil
 	}
-	// The entry may be lost, or the log may have lost the switch.
-	unusable := r.log.Start().Seq > 0 || r.info.HasRole
-	if (unusable || r.log.EndLost()) && !r.acceptsLoss() {
+	entryLost, switchLost := r.log.Start().Seq > 0, r.info.HasRole
+	if (entryLost || switchLost || r.log.EndLost()) && !r.acceptsLoss() {
 		return fmt.Errorf("%w: it lacks the last state of the new region", sharedlog.ErrDamaged)
 	}
-	if !unusable {
+	if !entryLost && (!switchLost || r.hasLostState()) {
 		if err := r.copyPreparedToFile(); err != nil {
 			return err
 		}
 	}
 	return r.discardPrepared()
+}
+
+// hasLostState reports whether the snapshot file is damaged or missing, and no engine has the rows.
+func (r *replica) hasLostState() bool {
+	if r.s.storage.engine != nil {
+		return false
+	}
+	file, err := openVerified(r.path(snapshotFile))
+	if err == nil {
+		err = file.Close()
+	}
+	return errors.Is(err, errSnapshotChecksum) || errors.Is(err, fs.ErrNotExist)
 }

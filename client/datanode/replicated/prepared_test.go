@@ -59,6 +59,9 @@ func TestTargetThatChangesIsNoLongerPrepared(t *testing.T) {
 	source := n.storage.replicas[sharedlog.ID{Region: 2, Replica: 2}]
 	n.follow(source, 3, 1, 0, increments(4, 4)...)
 	n.must(errors.Join(target.Fill(t.Context(), []datanode.Replica{source}, hashKeys(t, 1)), n.storage.engine.Sync()))
+	if size := n.storage.preparedBytes.Load(); size != 0 {
+		t.Errorf("the discarded snapshot still counts with %d bytes", size)
+	}
 	n.restart()
 	if ends, _ := n.replica(1).Filled(); ends != nil {
 		t.Errorf("with four writes, it claims %v", ends)
@@ -111,25 +114,52 @@ func TestFilesAfterTheSwitchFitIntoTheReserve(t *testing.T) {
 	}
 }
 
-func TestOlderLogDoesNotUndoTheSwitch(t *testing.T) {
-	n, older := newLocalNode(t, countersProgram(1)), t.TempDir()
-	target, _ := preparedTarget(n, 1)
-	source, logs := n.storage.replicas[sharedlog.ID{Region: 2, Replica: 2}], filepath.Join(n.dir, logDir)
+// switchWithOlderLog prepares a target with some writes, and switches it with two more. The node
+// then restarts with its log from before these two.
+func switchWithOlderLog(n *localNode, writes int) datanode.ReplicaInfo {
+	target, _ := preparedTarget(n, writes)
+	source := n.storage.replicas[sharedlog.ID{Region: 2, Replica: 2}]
+	logs, older := filepath.Join(n.dir, logDir), n.t.TempDir()
 	n.must(os.CopyFS(older, os.DirFS(logs)))
-	n.follow(source, 1, 1, 3, increments(2, 3)...)
-	sources, keys, info := []datanode.Replica{source}, hashKeys(t, 1), target.info
-	n.must(errors.Join(target.Fill(t.Context(), sources, keys), target.FinishFill(t.Context(), sources, keys)))
+	n.follow(source, uint64(writes), 1, uint64(writes+2), increments(writes+1, writes+2)...)
+	ctx, sources, keys := n.t.Context(), []datanode.Replica{source}, hashKeys(n.t, 1)
+	n.must(errors.Join(target.Fill(ctx, sources, keys), target.FinishFill(ctx, sources, keys)))
 	n.close()
 	n.must(errors.Join(os.RemoveAll(logs), os.Rename(older, logs)))
 	n.start()
+	info := target.info
 	info.New, info.HasRole = false, true
-	if _, err := n.openReplica(info); !errors.Is(err, sharedlog.ErrDamaged) {
-		t.Fatalf("the replica opens with %v", err)
-	}
-	n.must(os.WriteFile(target.path(acceptLossFile), nil, 0o600))
-	target, err := n.openReplica(info)
+	return info
+}
+
+func openAcceptingLoss(n *localNode, info datanode.ReplicaInfo) *replica {
+	n.t.Helper()
+	n.must(os.WriteFile(filepath.Join(info.Dir, acceptLossFile), nil, 0o600))
+	r, err := n.openReplica(info)
 	n.must(err)
-	if n.wantCounts(target, counters{"k": 3}); target.LogEnd() != datanode.InheritedEntry {
-		t.Errorf("the log ends at %v", target.LogEnd())
+	return r
+}
+
+func TestOlderLogDoesNotUndoTheSwitch(t *testing.T) {
+	for _, p := range []program{countersProgram(1), fileEngineProgram()} {
+		for _, writes := range []int{1, maxPreparedBytes / 10} {
+			n := newLocalNode(t, p)
+			info := switchWithOlderLog(n, writes)
+			if _, err := n.openReplica(info); !errors.Is(err, sharedlog.ErrDamaged) {
+				t.Fatalf("%d writes: the replica opens with %v", writes, err)
+			}
+			target := openAcceptingLoss(n, info)
+			n.wantCounts(target, counters{"k": writes + 2})
+			if target.LogEnd() != datanode.InheritedEntry {
+				t.Errorf("%d writes: the log ends at %v", writes, target.LogEnd())
+			}
+		}
 	}
+}
+
+func TestAcceptedLossKeepsTheOnlyReadableSnapshot(t *testing.T) {
+	n := newLocalNode(t, countersProgram(1))
+	info := switchWithOlderLog(n, 1)
+	n.must(os.Truncate(filepath.Join(info.Dir, snapshotFile), 10))
+	n.wantCounts(openAcceptingLoss(n, info), counters{"k": 1})
 }
