@@ -90,7 +90,7 @@ func Evaluate(c Cluster) Status {
 // Problems returns the problems and then the notices of the cluster. Some lack a start time.
 func (c *Cluster) Problems() []Problem {
 	return slices.Concat(FromProtos(c.ReportedProblems()), c.ProbeProblems, c.notReadyMemberProblems(), c.writeBlockingProblems(),
-		leaderProblems(c.Leader), regionProblems(c.Stats), c.notices())
+		leaderProblems(c.Leader), regionProblems(c.Stats, c.Leader.GetQuarantined()), c.notices())
 }
 
 // stateOf returns the State for the highest severity. An unknown severity counts as degraded.

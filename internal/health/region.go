@@ -69,13 +69,17 @@ func RegionsUnderReplicated(n uint64, r *metasrvpb.RegionRemedy, nodeDataNeeded 
 
 // regionProblems returns the problems for the lost, unwritable and under-replicated regions counted
 // in s.
-func regionProblems(s *metasrvpb.StatsResponse) (problems []Problem) {
+func regionProblems(s *metasrvpb.StatsResponse, quarantined bool) (problems []Problem) {
 	lost, unserved, short := s.GetLostRegions(), s.GetUnservedRegions()-s.GetLostRegions(), s.GetShortRegions()
 	if lost > 0 {
 		problems = append(problems, RegionsLost(lost, s.GetLostRemedy()))
 	}
 	if unserved > 0 {
-		problems = append(problems, RegionsUnwritable(unserved, s.GetUnservedRemedy()))
+		p := RegionsUnwritable(unserved, s.GetUnservedRemedy())
+		if quarantined && s.GetUnservedRemedy().GetStep() != metasrvpb.RegionStep_REGION_STEP_COMPARE_REPLICAS {
+			p = p.inspect("No region fails over until the quarantine ends. See what it waits for", "metactl quarantine show")
+		}
+		problems = append(problems, p)
 	}
 	if n := s.GetReadOnlyRegions(); n > 0 {
 		problems = append(problems, RegionsReadOnly(n, s.GetReadOnlyRemedy()))

@@ -9,7 +9,8 @@ import (
 
 // Quarantined describes a restored or recovered cluster that awaits the operator's confirmation.
 func Quarantined(cluster uint64) Problem {
-	return degraded(KindQuarantined, "the state was restored or recovered, and nobody has confirmed it, so no replica is dropped").
+	return degraded(KindQuarantined, "the state was restored or recovered, and nobody has confirmed it, so no replica is dropped, "+
+		"and failover, drains and moves wait").
 		inspect("Start all datanodes, and look at what became of the tables", "metactl quarantine show").
 		run("Then confirm it", fmt.Sprintf("metactl quarantine end %d", cluster))
 }

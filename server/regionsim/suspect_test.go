@@ -294,6 +294,21 @@ func TestRestoreDoesNotElectASuspect(t *testing.T) {
 	})
 }
 
+func TestStatusNamesTheQuarantineThatKeepsASuspectLeading(t *testing.T) {
+	runShrinking(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		c.restoreFrom(c.backUp())
+		c.awaitWrites(region)
+		n := c.leaderOf(region)
+		n.suffer(diskHangs, 0)
+		c.awaitStatus("1 region can't be written", "until the quarantine ends", "metactl quarantine show")
+		c.awaitStatus("failover, drains and moves wait", "metactl quarantine end")
+		c.confirm(false)
+		c.awaitFailover(n, region)
+		c.awaitWrites(region)
+	})
+}
+
 func TestFailuresAreReportedByNameAndToTheLeader(t *testing.T) {
 	runScenario(t, 0, noRepairs, func(t *testing.T, c *scenario) {
 		accepted := 0
