@@ -93,7 +93,7 @@ func (c *Cluster) start(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	table := frontend.KeyValueTable(Table, c.Regions, Size)
-	if len(c.Released) == 0 { // they know no minimum
+	if len(c.Released) == 0 { // released datanodes don't support the minimum
 		table.MinInSyncReplicas = 2
 	}
 	table.CreationTimeoutMs = uint64(c.Timeout.Milliseconds())

@@ -66,7 +66,7 @@ func (r *replica) replaceLogByCheckpoint() error {
 
 // repairLog handles a damaged entry. If it has been applied, the intact state replaces it.
 func (r *replica) repairLog(seq uint64, damage error) error {
-	if seq > r.applied().Seq || r.LogEnd().Seq == 0 { // the latter is the snapshot of a target
+	if seq > r.applied().Seq || r.LogEnd().Seq == 0 { // with an empty log, seq is a prepared snapshot
 		return r.fail(damage)
 	}
 	r.noteRepair(damage)

@@ -42,7 +42,7 @@ func (b *diskBackend) copySources(ctx context.Context, sources []source, keep fu
 	return err
 }
 
-// markIncomplete makes the next process distrust the machine m, before that changes.
+// markIncomplete durably marks m as an incomplete copy. It must precede any change to m.
 func (b *diskBackend) markIncomplete(m *openMachine) error {
 	if b.copy.fileIncomplete && m == b.machine.Load() {
 		return nil
@@ -134,7 +134,8 @@ func (b *diskBackend) completeCopy(_ context.Context, sources []source, _ func(s
 	return b.r.withTurn(func() error {
 		header.Machine = uint32(b.machine.Load().slot)
 		err := b.r.savePrepared(header, nil)
-		if b.copy.fileIncomplete = b.copy.fileIncomplete && b.r.logHasSnapshot(); err != nil {
+		b.copy.fileIncomplete = b.copy.fileIncomplete && b.r.logHasSnapshot()
+		if err != nil {
 			return err
 		}
 		b.r.mu.Lock()

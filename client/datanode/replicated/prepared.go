@@ -20,7 +20,8 @@ const (
 	preparedEpoch = 1 << 63
 	// A snapshot above maxPreparedBytes goes to its file at once.
 	maxPreparedBytes = 64 << 10
-	// So does any snapshot beyond a quarter of the node's reserve, which must hold all their files.
+	// The prepared snapshots of a node take at most a quarter of its disk reserve, because their
+	// files are written after the switch.
 	maxPreparedLimit, preparedLimitsPerDisk = 16 << 20, 32
 )
 
@@ -53,7 +54,7 @@ func (r *replica) saveEncoded(snapshot []byte) error {
 	}, r.replaceSnapshot)
 }
 
-// discardPrepared makes the file count again.
+// discardPrepared removes the prepared snapshot from the log, so the next start loads the file.
 func (r *replica) discardPrepared() error {
 	if !r.logHasSnapshot() {
 		return nil
@@ -65,7 +66,7 @@ func (r *replica) discardPrepared() error {
 	return nil
 }
 
-// copyPreparedToFile does nothing unless the log has a snapshot. The caller has the turn.
+// copyPreparedToFile writes the snapshot in the log, if any, to its file. The caller holds r.turn.
 func (r *replica) copyPreparedToFile() error {
 	if !r.logHasSnapshot() {
 		return nil
@@ -77,7 +78,7 @@ func (r *replica) copyPreparedToFile() error {
 	return r.saveEncoded(entries[0].GetValue())
 }
 
-// recoverPrepared moves a snapshot from the log to its file, before that is loaded.
+// recoverPrepared moves a snapshot from the log to its file, before the file is loaded.
 func (r *replica) recoverPrepared() error {
 	if !r.logHasSnapshot() {
 		return nil

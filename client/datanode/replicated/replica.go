@@ -85,7 +85,7 @@ type replica struct {
 	checkpointSeq atomic.Uint64
 	// pinnedUntil is the Unix time until which a lagging follower or a split needs the log.
 	pinnedUntil atomic.Int64
-	// preparedBytes belongs to countPrepared.
+	// preparedBytes is the size of the prepared snapshot in the replica's log, or 0.
 	preparedBytes atomic.Int64
 
 	// tailMu keeps entries from becoming committed while they are replaced. matchedEpoch is the
