@@ -27,7 +27,9 @@ const (
 // concurrent use.
 type Loop struct {
 	*control.Term
-	metrics *Metrics
+	// Observer is optional. It must be set before Run.
+	Observer Observer
+	metrics  *Metrics
 	// status is the result of the latest round, or nil before the first round.
 	status atomic.Pointer[Status]
 
@@ -47,6 +49,8 @@ type Loop struct {
 	termStart time.Time
 	// pending tracks the newly elected region leaders until they report that they are leading.
 	pending pendingLeaders
+	// takeovers holds the unfinished takeovers, by the node of the former leaders.
+	takeovers map[metasrv.NodeID]*Takeover
 	// successorCache caches whether other nodes could lead the regions of a silent node.
 	successorCache successorCache
 	// awaitingLeaseExpiry holds the regions whose leader is on a live node but must be replaced.
@@ -64,6 +68,7 @@ func New(t *control.Term, m *Metrics) *Loop {
 		Term: t, metrics: m, leaderIndex: leaderIndex{source: t.Node}, scans: make(map[metasrv.NodeID]*failedNode),
 		planningBudget: maxPlanningTime, termStart: time.Now(), handovers: map[metasrv.RegionID]metasrv.NodeID{},
 		pending: pendingLeaders{}, awaitingLeaseExpiry: make(map[metasrv.RegionID]expiringLease),
+		takeovers: map[metasrv.NodeID]*Takeover{},
 	}
 }
 
@@ -93,6 +98,7 @@ func (f *Loop) runRound(ctx context.Context) (time.Duration, error) {
 	if err := f.shrinkInSyncSetsAfterElections(ctx, now); err != nil {
 		return 0, err
 	}
+	f.reportTakeovers(now)
 	f.judge(now)
 	handsOver, err := f.relieveStoppingNodes(ctx, now)
 	if err != nil && ctx.Err() == nil { // failover must go on

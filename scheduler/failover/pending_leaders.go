@@ -42,12 +42,13 @@ type pendingLeader struct {
 	deadline time.Time
 	// leadingSince is the time at which the replica was first seen to lead, or zero.
 	leadingSince time.Time
+	takeover     *Takeover
 }
 
-func (l pendingLeaders) add(t plannedElection) {
+func (l pendingLeaders) add(t plannedElection, takeover *Takeover) {
 	l[t.region()] = pendingLeader{
 		node: t.newLeaderNode, replica: metasrv.ReplicaID(t.change.GetElect().GetReplicaId()), epoch: t.change.GetLeaderEpoch() + 1,
-		deadline: time.Now().Add(pendingLeaderTimeout),
+		deadline: time.Now().Add(pendingLeaderTimeout), takeover: takeover,
 	}
 }
 
@@ -96,7 +97,8 @@ func (f *Loop) regionsWithStartedLeaders(now time.Time) []metasrv.RegionID {
 		case !reported || report.LeaderEpoch < l.epoch || !report.Leads():
 			waits[id.Table()] = true
 		case l.leadingSince.IsZero():
-			l.leadingSince = now
+			l.leadingSince, l.takeover.Ended = now, now
+			l.takeover.Leading++
 			f.pending[id] = l
 			fallthrough
 		default:

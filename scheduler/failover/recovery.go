@@ -198,6 +198,7 @@ func (f *Loop) electSurvivors(ctx context.Context, ids []uint64, empty *recreato
 		return plans, err
 	}
 	result, err := f.changeRegions(f.Context(), command) // the leases wait for the outcome, even if the caller doesn't
+	var recovered []*metasrvpb.RegionRecovery
 	for i, r := range result.GetResults() {
 		outcome := proposed[i].outcome
 		if r.GetRegion().GetRecoveredEpoch() != command.Changes[i].LeaderEpoch+1 { // a retry is refused too
@@ -205,8 +206,12 @@ func (f *Loop) electSurvivors(ctx context.Context, ids []uint64, empty *recreato
 			continue
 		}
 		outcome.Recovered = true
+		recovered = append(recovered, outcome)
 		f.Log.Warn("an operator has recovered a region, and accepted the loss of rows",
 			"region_id", metasrv.RegionID(outcome.RegionId), "node_id", outcome.NodeId, "lost_writes", outcome.LostWrites, "empty", outcome.Empty)
+	}
+	if len(recovered) > 0 && f.Observer != nil {
+		f.Observer.Recovered(recovered)
 	}
 	return plans, err
 }
