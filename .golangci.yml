@@ -401,7 +401,7 @@ linters:
         # The layers of server/DESIGN.md.
         server-layer-1:
           list-mode: lax
-          files: ["${config-path}/server/internal/{rpcerr,hostport,seq,reach,loadhistory}/**", "!$test"]
+          files: ["${config-path}/server/internal/{rpcerr,hostport,seq,reach,recorder,loadhistory}/**", "!$test"]
           deny: &server
             - pkg: github.com/metasrv/metasrv/server
               desc: against the layers of server/DESIGN.md; declare an interface
@@ -417,6 +417,7 @@ linters:
           allow:
             - github.com/metasrv/metasrv/server/internal/admit
             - github.com/metasrv/metasrv/server/internal/reach
+            - github.com/metasrv/metasrv/server/internal/recorder
           deny: *server
         server-layer-4:
           list-mode: lax
@@ -428,6 +429,7 @@ linters:
             - github.com/metasrv/metasrv/server/internal/loadhistory
             - github.com/metasrv/metasrv/server/internal/member
             - github.com/metasrv/metasrv/server/internal/reach
+            - github.com/metasrv/metasrv/server/internal/recorder
             - github.com/metasrv/metasrv/server/internal/respond
             - github.com/metasrv/metasrv/server/internal/rpcerr
             - github.com/metasrv/metasrv/server/internal/seq
@@ -596,7 +598,7 @@ linters:
       - linters: [lll]
         source: ^\s*([^/\s]|/[^/]|//(go:|nolint))
       # What is pure is listed once more because forbidigo has no files of its own.
-      - path-except: ^(catalog|router|kv|lock|config|auth|internal/watermark|raftfsm/machine|scheduler/decision)/|^(heartbeat|procedure|audit|internal/timers|internal/stops)/(apply|applier|record|keys|kind)[^/]*\.go$
+      - path-except: ^(catalog|router|kv|lock|config|auth|internal/watermark|raftfsm/machine|scheduler/decision)/|^(heartbeat|procedure|audit|internal/events|internal/timers|internal/stops)/(apply|applier|record|keys|kind)[^/]*\.go$
         linters: [forbidigo]
         text: apply code is pure
       - path-except: ^cmd/metactl/

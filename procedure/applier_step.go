@@ -103,7 +103,7 @@ func trimHistory(tx state.Tx, justEndedID uint64) error {
 // among the oldest maxEvictionScan records, or else the oldest record.
 func evictionCandidate(tx state.Tx, justEndedID uint64) (oldest string, err error) {
 	scanned := 0
-	for key, value := range tx.Ascend(endedPrefix, endedPrefixEnd) {
+	for key, value := range tx.Ascend(EndedPrefix, endedPrefixEnd) {
 		if key == endedRecordKey(justEndedID) {
 			continue
 		}

@@ -11,10 +11,11 @@ import (
 const (
 	RunningPrefix    = "procedure/run/"
 	runningPrefixEnd = "procedure/run0"
-	endedPrefix      = "procedure/end/"
-	endedPrefixEnd   = "procedure/end0"
-	lockPrefix       = "procedure/lock/"
-	lockPrefixEnd    = "procedure/lock0"
+	// EndedPrefix is the key prefix of the procedures that have ended.
+	EndedPrefix    = "procedure/end/"
+	endedPrefixEnd = "procedure/end0"
+	lockPrefix     = "procedure/lock/"
+	lockPrefixEnd  = "procedure/lock0"
 
 	sequenceKey     = "seq/procedure"
 	runningCountKey = "seq/procedures-running"
@@ -24,7 +25,7 @@ const (
 
 func runningRecordKey(id uint64) string { return state.IDKey(RunningPrefix, id) }
 
-func endedRecordKey(id uint64) string { return state.IDKey(endedPrefix, id) }
+func endedRecordKey(id uint64) string { return state.IDKey(EndedPrefix, id) }
 
 func regionLockKey(id metasrv.RegionID) string {
 	return state.IDKey(lockPrefix+"region/", uint64(id))

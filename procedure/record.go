@@ -28,7 +28,7 @@ func Running(v state.View) iter.Seq2[*storagepb.ProcedureRecord, error] {
 // Ended yields the retained records of finished procedures in id order. Iteration stops after the
 // first error.
 func Ended(v state.View) iter.Seq2[*storagepb.ProcedureRecord, error] {
-	return scanRecords(v, endedPrefix, endedPrefixEnd)
+	return scanRecords(v, EndedPrefix, endedPrefixEnd)
 }
 
 // AnyRunning reports whether any procedure is running.

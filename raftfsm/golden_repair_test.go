@@ -53,3 +53,20 @@ func goldenTimersAndStops(g *goldenLog) {
 		cmd(storagepb.CommandKind_COMMAND_KIND_RELEASE_STOPS, &storagepb.ReleaseStops{NodeIds: []uint64{81}, MemberIds: []string{"a", "b"}, Holder: "x"}),
 	)
 }
+
+// goldenEvents has the event log of version 5.
+func goldenEvents(g *goldenLog) {
+	const kind = storagepb.CommandKind_COMMAND_KIND_RECORD_EVENTS
+	down := &storagepb.EventRecord{
+		Event: &metasrvpb.Event{TimeMs: 1000, Kind: "node_down"}, Class: storagepb.EventClass_EVENT_CLASS_NODE, NodeIds: []uint64{81},
+	}
+	first := cmd(kind, &storagepb.RecordEvents{
+		Cursor: &storagepb.EventCursor{Batch: 1, Revision: 7}, Events: []*storagepb.EventRecord{down},
+		Conditions: []*storagepb.EventCondition{{Key: "leader", Value: "a"}, {Key: "outage/81", Value: "node_down"}},
+	})
+	g.add(
+		first, first, // the second has no effect
+		cmd(kind, &storagepb.RecordEvents{Cursor: &storagepb.EventCursor{Batch: 2}, Events: []*storagepb.EventRecord{{}}}), // refused
+		cmd(kind, &storagepb.RecordEvents{Cursor: &storagepb.EventCursor{Batch: 2}, Conditions: []*storagepb.EventCondition{{Key: "outage/81"}}}),
+	)
+}

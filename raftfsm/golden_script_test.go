@@ -85,6 +85,7 @@ func goldenScript() []goldenEntry {
 	goldenRepartitions(g)
 	goldenMinInSync(g)
 	goldenTimersAndStops(g)
+	goldenEvents(g)
 	return g.entries
 }
 

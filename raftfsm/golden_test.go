@@ -25,6 +25,7 @@ import (
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/events"
 	"github.com/metasrv/metasrv/internal/released"
 	"github.com/metasrv/metasrv/internal/stops"
 	"github.com/metasrv/metasrv/internal/timers"
@@ -65,6 +66,7 @@ func goldenAppliers() []state.Applier {
 			BeginDecision: decision.MarkRunning, EndDecision: decision.RecordOutcome,
 		}),
 		config.NewApplier(), decision.NewApplier(), auth.NewApplier(), audit.NewApplier(), timers.NewApplier(), stops.NewApplier(),
+		events.NewApplier(),
 	}
 }
 

@@ -61,6 +61,7 @@ var heardReads = []string{
 	metasrvpb.Cluster_ListRegions_FullMethodName,
 	metasrvpb.Cluster_Stats_FullMethodName,
 	metasrvpb.Cluster_GetRegion_FullMethodName,
+	metasrvpb.Cluster_ListEvents_FullMethodName,
 	metasrvpb.Cluster_ListProcedures_FullMethodName,
 	metasrvpb.Cluster_GetProcedure_FullMethodName,
 	metasrvpb.Cluster_ListGroups_FullMethodName,

@@ -45,6 +45,7 @@ func lists() []testList {
 		{metasrvpb.Lock_ListLocks_FullMethodName, &metasrvpb.ListLocksRequest{}, &metasrvpb.ListLocksResponse{}, "names", true},
 		{metasrvpb.Maintenance_Sessions_FullMethodName, &metasrvpb.SessionsRequest{Limit: 100}, &metasrvpb.SessionsResponse{}, "sessions", true},
 		{metasrvpb.Auth_ListTokens_FullMethodName, &metasrvpb.ListTokensRequest{}, &metasrvpb.ListTokensResponse{}, "tokens", false},
+		{metasrvpb.Cluster_ListEvents_FullMethodName, &metasrvpb.ListEventsRequest{Kind: "table"}, &metasrvpb.ListEventsResponse{}, "events", false},
 		{metasrvpb.Audit_ListCalls_FullMethodName, &metasrvpb.ListCallsRequest{}, &metasrvpb.ListCallsResponse{}, "calls", false},
 		{metasrvpb.Maintenance_Quarantine_FullMethodName, &metasrvpb.QuarantineRequest{}, &metasrvpb.QuarantineResponse{}, "unknown", false},
 	}

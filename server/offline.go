@@ -16,6 +16,7 @@ import (
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/events"
 	"github.com/metasrv/metasrv/internal/stops"
 	"github.com/metasrv/metasrv/internal/timers"
 	"github.com/metasrv/metasrv/lock"
@@ -211,6 +212,6 @@ func (c *Config) offlineMemberForRestore(warnings *[]string) (offline.Member, er
 func RestoreHooks(longestLease time.Duration) []state.RestoreHook {
 	return []state.RestoreHook{
 		router.RestoreHook, catalog.RestoreHook, heartbeat.RestoreHook, lock.RestoreHook, procedure.RestoreHook, decision.RestoreHook, audit.RestoreHook,
-		config.ExtendedLeaseRestoreHook(longestLease), timers.RestoreHook, stops.RestoreHook,
+		config.ExtendedLeaseRestoreHook(longestLease), timers.RestoreHook, stops.RestoreHook, events.RestoreHook,
 	}
 }

@@ -49,6 +49,7 @@ func TestScansWaitForTheirMethod(t *testing.T) {
 		metasrvpb.Cluster_StartProcedure_FullMethodName:  &metasrvpb.StartProcedureRequest{},
 		metasrvpb.Maintenance_Quarantine_FullMethodName:  &metasrvpb.QuarantineRequest{},
 		metasrvpb.Auth_ListTokens_FullMethodName:         &metasrvpb.ListTokensRequest{},
+		metasrvpb.Cluster_ListEvents_FullMethodName:      &metasrvpb.ListEventsRequest{},
 		metasrvpb.Audit_ListCalls_FullMethodName:         &metasrvpb.ListCallsRequest{},
 		metasrvpb.Store_Range_FullMethodName:             count,
 		metasrvpb.Store_Txn_FullMethodName:               &metasrvpb.TxnRequest{Success: []*metasrvpb.TxnOp{{Op: &metasrvpb.TxnOp_Range{Range: count}}}},

@@ -168,6 +168,9 @@ func (s *Server) close() error {
 // resignLeadership transfers leadership if this member is the leader. It uses at most half of
 // ShutdownTimeout, leaving the rest for draining requests.
 func (s *Server) resignLeadership() {
+	if t := s.member.Term(); t != nil {
+		_ = t.Events.Flush(t.Context()) // a stop doesn't depend on its events
+	}
 	if node, ok := s.member.Node.(interface{ Resign(context.Context) }); ok {
 		ctx, cancel := context.WithTimeout(context.Background(), s.cfg.ShutdownTimeout/2)
 		defer cancel()

@@ -4801,7 +4801,7 @@ var File_metasrv_v1_cluster_proto protoreflect.FileDescriptor
 const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x18metasrv/v1/cluster.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x15metasrv/v1/load.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x1ametasrv/v1/procedure.proto\x1a\x19metasrv/v1/recovery.proto\x1a\x15metasrv/v1/stop.proto\x1a\x16metasrv/v1/table.proto\x1a\x1dmetasrv/v1/verification.proto\"B\n" +
+	"metasrv.v1\x1a\x16metasrv/v1/event.proto\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x15metasrv/v1/load.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x1ametasrv/v1/procedure.proto\x1a\x19metasrv/v1/recovery.proto\x1a\x15metasrv/v1/stop.proto\x1a\x16metasrv/v1/table.proto\x1a\x1dmetasrv/v1/verification.proto\"B\n" +
 	"\rStatusRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xe8\b\n" +
 	"\x0eStatusResponse\x122\n" +
@@ -5198,7 +5198,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x16REGION_STEP_AWAIT_NODE\x10\b\x12 \n" +
 	"\x1cREGION_STEP_COMPARE_REPLICAS\x10\t\x12\x18\n" +
 	"\x14REGION_STEP_FIX_NODE\x10\n" +
-	"2\x8b#\n" +
+	"2\xf6#\n" +
 	"\aCluster\x12_\n" +
 	"\x06Status\x12\x19.metasrv.v1.StatusRequest\x1a\x1a.metasrv.v1.StatusResponse\"\x1e\x92\x87$\x1a\b\x04\x10\x05\x18\x01 \x01(\x02J\x0eGET /v1/status\x12o\n" +
 	"\vListMembers\x12\x1e.metasrv.v1.ListMembersRequest\x1a\x1f.metasrv.v1.ListMembersResponse\"\x1f\x92\x87$\x1b\b\x03\x10\x05\x18\x01 \x01(\x02J\x0fGET /v1/members\x12e\n" +
@@ -5213,7 +5213,9 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\tGetRegion\x12\x1c.metasrv.v1.GetRegionRequest\x1a\x1d.metasrv.v1.GetRegionResponse\")\x92\x87$%\b\x03\x10\x05\x18\x01 \x01J\x1bGET /v1/regions/{region_id}\x12\xac\x03\n" +
 	"\x0eStartProcedure\x12!.metasrv.v1.StartProcedureRequest\x1a\".metasrv.v1.StartProcedureResponse\"\xd2\x02\x92\x87$\xcd\x02\b\x01\x10\x02\x18\x03 \x02J\x13POST /v1/proceduresJ)POST /v1/nodes/{drain_node.node_id}/drainJ&DELETE /v1/nodes/{remove_node.node_id}J3POST /v1/regions/{migrate_region.region_id}/migrateJCPOST /v1/regions/{transfer_region_leader.region_id}/transfer-leaderJ/POST /v1/regions/{split_region.region_id}/splitJ0POST /v1/regions/{merge_regions.region_id}/merge\x12\x89\x01\n" +
 	"\rTruncateTable\x12 .metasrv.v1.TruncateTableRequest\x1a!.metasrv.v1.TruncateTableResponse\"3\x92\x87$/\b\x01\x10\x03\x18\x03 \x02J%POST /v1/tables/{table_name}/truncate\x12\xb4\x01\n" +
-	"\x11ConfirmTruncation\x12$.metasrv.v1.ConfirmTruncationRequest\x1a%.metasrv.v1.ConfirmTruncationResponse\"R\x92\x87$N\b\x01\x10\x03\x18\x01 \x032\x18procedure {procedure_id}J*POST /v1/procedures/{procedure_id}/confirm\x12y\n" +
+	"\x11ConfirmTruncation\x12$.metasrv.v1.ConfirmTruncationRequest\x1a%.metasrv.v1.ConfirmTruncationResponse\"R\x92\x87$N\b\x01\x10\x03\x18\x01 \x032\x18procedure {procedure_id}J*POST /v1/procedures/{procedure_id}/confirm\x12i\n" +
+	"\n" +
+	"ListEvents\x12\x1d.metasrv.v1.ListEventsRequest\x1a\x1e.metasrv.v1.ListEventsResponse\"\x1c\x92\x87$\x18\b\x03\x10\x05\x18\x01 \x01J\x0eGET /v1/events\x12y\n" +
 	"\x0eListProcedures\x12!.metasrv.v1.ListProceduresRequest\x1a\".metasrv.v1.ListProceduresResponse\" \x92\x87$\x1c\b\x03\x10\x05\x18\x01 \x01J\x12GET /v1/procedures\x12\x82\x01\n" +
 	"\fGetProcedure\x12\x1f.metasrv.v1.GetProcedureRequest\x1a .metasrv.v1.GetProcedureResponse\"/\x92\x87$+\b\x03\x10\x05\x18\x01 \x01J!GET /v1/procedures/{procedure_id}\x12\xad\x01\n" +
 	"\x0fCancelProcedure\x12\".metasrv.v1.CancelProcedureRequest\x1a#.metasrv.v1.CancelProcedureResponse\"Q\x92\x87$M\b\x01\x10\x02\x18\x03 \x022\x18procedure {procedure_id}J)POST /v1/procedures/{procedure_id}/cancel\x12\x7f\n" +
@@ -5328,33 +5330,35 @@ var file_metasrv_v1_cluster_proto_goTypes = []any{
 	(*StartProcedureRequest)(nil),     // 73: metasrv.v1.StartProcedureRequest
 	(*TruncateTableRequest)(nil),      // 74: metasrv.v1.TruncateTableRequest
 	(*ConfirmTruncationRequest)(nil),  // 75: metasrv.v1.ConfirmTruncationRequest
-	(*ListProceduresRequest)(nil),     // 76: metasrv.v1.ListProceduresRequest
-	(*GetProcedureRequest)(nil),       // 77: metasrv.v1.GetProcedureRequest
-	(*CancelProcedureRequest)(nil),    // 78: metasrv.v1.CancelProcedureRequest
-	(*RecoverRegionsRequest)(nil),     // 79: metasrv.v1.RecoverRegionsRequest
-	(*VerifyRegionsRequest)(nil),      // 80: metasrv.v1.VerifyRegionsRequest
-	(*CheckVerificationRequest)(nil),  // 81: metasrv.v1.CheckVerificationRequest
-	(*CheckStopRequest)(nil),          // 82: metasrv.v1.CheckStopRequest
-	(*ReserveStopRequest)(nil),        // 83: metasrv.v1.ReserveStopRequest
-	(*ReleaseStopRequest)(nil),        // 84: metasrv.v1.ReleaseStopRequest
-	(*UndrainNodeRequest)(nil),        // 85: metasrv.v1.UndrainNodeRequest
-	(*GetTopLoadRequest)(nil),         // 86: metasrv.v1.GetTopLoadRequest
-	(*GetHeatMapRequest)(nil),         // 87: metasrv.v1.GetHeatMapRequest
-	(*StartProcedureResponse)(nil),    // 88: metasrv.v1.StartProcedureResponse
-	(*TruncateTableResponse)(nil),     // 89: metasrv.v1.TruncateTableResponse
-	(*ConfirmTruncationResponse)(nil), // 90: metasrv.v1.ConfirmTruncationResponse
-	(*ListProceduresResponse)(nil),    // 91: metasrv.v1.ListProceduresResponse
-	(*GetProcedureResponse)(nil),      // 92: metasrv.v1.GetProcedureResponse
-	(*CancelProcedureResponse)(nil),   // 93: metasrv.v1.CancelProcedureResponse
-	(*RecoverRegionsResponse)(nil),    // 94: metasrv.v1.RecoverRegionsResponse
-	(*VerifyRegionsResponse)(nil),     // 95: metasrv.v1.VerifyRegionsResponse
-	(*CheckVerificationResponse)(nil), // 96: metasrv.v1.CheckVerificationResponse
-	(*CheckStopResponse)(nil),         // 97: metasrv.v1.CheckStopResponse
-	(*ReserveStopResponse)(nil),       // 98: metasrv.v1.ReserveStopResponse
-	(*ReleaseStopResponse)(nil),       // 99: metasrv.v1.ReleaseStopResponse
-	(*UndrainNodeResponse)(nil),       // 100: metasrv.v1.UndrainNodeResponse
-	(*GetTopLoadResponse)(nil),        // 101: metasrv.v1.GetTopLoadResponse
-	(*GetHeatMapResponse)(nil),        // 102: metasrv.v1.GetHeatMapResponse
+	(*ListEventsRequest)(nil),         // 76: metasrv.v1.ListEventsRequest
+	(*ListProceduresRequest)(nil),     // 77: metasrv.v1.ListProceduresRequest
+	(*GetProcedureRequest)(nil),       // 78: metasrv.v1.GetProcedureRequest
+	(*CancelProcedureRequest)(nil),    // 79: metasrv.v1.CancelProcedureRequest
+	(*RecoverRegionsRequest)(nil),     // 80: metasrv.v1.RecoverRegionsRequest
+	(*VerifyRegionsRequest)(nil),      // 81: metasrv.v1.VerifyRegionsRequest
+	(*CheckVerificationRequest)(nil),  // 82: metasrv.v1.CheckVerificationRequest
+	(*CheckStopRequest)(nil),          // 83: metasrv.v1.CheckStopRequest
+	(*ReserveStopRequest)(nil),        // 84: metasrv.v1.ReserveStopRequest
+	(*ReleaseStopRequest)(nil),        // 85: metasrv.v1.ReleaseStopRequest
+	(*UndrainNodeRequest)(nil),        // 86: metasrv.v1.UndrainNodeRequest
+	(*GetTopLoadRequest)(nil),         // 87: metasrv.v1.GetTopLoadRequest
+	(*GetHeatMapRequest)(nil),         // 88: metasrv.v1.GetHeatMapRequest
+	(*StartProcedureResponse)(nil),    // 89: metasrv.v1.StartProcedureResponse
+	(*TruncateTableResponse)(nil),     // 90: metasrv.v1.TruncateTableResponse
+	(*ConfirmTruncationResponse)(nil), // 91: metasrv.v1.ConfirmTruncationResponse
+	(*ListEventsResponse)(nil),        // 92: metasrv.v1.ListEventsResponse
+	(*ListProceduresResponse)(nil),    // 93: metasrv.v1.ListProceduresResponse
+	(*GetProcedureResponse)(nil),      // 94: metasrv.v1.GetProcedureResponse
+	(*CancelProcedureResponse)(nil),   // 95: metasrv.v1.CancelProcedureResponse
+	(*RecoverRegionsResponse)(nil),    // 96: metasrv.v1.RecoverRegionsResponse
+	(*VerifyRegionsResponse)(nil),     // 97: metasrv.v1.VerifyRegionsResponse
+	(*CheckVerificationResponse)(nil), // 98: metasrv.v1.CheckVerificationResponse
+	(*CheckStopResponse)(nil),         // 99: metasrv.v1.CheckStopResponse
+	(*ReserveStopResponse)(nil),       // 100: metasrv.v1.ReserveStopResponse
+	(*ReleaseStopResponse)(nil),       // 101: metasrv.v1.ReleaseStopResponse
+	(*UndrainNodeResponse)(nil),       // 102: metasrv.v1.UndrainNodeResponse
+	(*GetTopLoadResponse)(nil),        // 103: metasrv.v1.GetTopLoadResponse
+	(*GetHeatMapResponse)(nil),        // 104: metasrv.v1.GetHeatMapResponse
 }
 var file_metasrv_v1_cluster_proto_depIdxs = []int32{
 	58,  // 0: metasrv.v1.StatusRequest.header:type_name -> metasrv.v1.RequestHeader
@@ -5467,59 +5471,61 @@ var file_metasrv_v1_cluster_proto_depIdxs = []int32{
 	73,  // 107: metasrv.v1.Cluster.StartProcedure:input_type -> metasrv.v1.StartProcedureRequest
 	74,  // 108: metasrv.v1.Cluster.TruncateTable:input_type -> metasrv.v1.TruncateTableRequest
 	75,  // 109: metasrv.v1.Cluster.ConfirmTruncation:input_type -> metasrv.v1.ConfirmTruncationRequest
-	76,  // 110: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
-	77,  // 111: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
-	78,  // 112: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
-	79,  // 113: metasrv.v1.Cluster.RecoverRegions:input_type -> metasrv.v1.RecoverRegionsRequest
-	80,  // 114: metasrv.v1.Cluster.VerifyRegions:input_type -> metasrv.v1.VerifyRegionsRequest
-	81,  // 115: metasrv.v1.Cluster.CheckVerification:input_type -> metasrv.v1.CheckVerificationRequest
-	82,  // 116: metasrv.v1.Cluster.CheckStop:input_type -> metasrv.v1.CheckStopRequest
-	83,  // 117: metasrv.v1.Cluster.ReserveStop:input_type -> metasrv.v1.ReserveStopRequest
-	84,  // 118: metasrv.v1.Cluster.ReleaseStop:input_type -> metasrv.v1.ReleaseStopRequest
-	85,  // 119: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
-	39,  // 120: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
-	42,  // 121: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
-	45,  // 122: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
-	48,  // 123: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
-	50,  // 124: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
-	55,  // 125: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
-	11,  // 126: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
-	86,  // 127: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
-	87,  // 128: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
-	5,   // 129: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
-	14,  // 130: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
-	17,  // 131: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
-	19,  // 132: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
-	23,  // 133: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
-	27,  // 134: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
-	31,  // 135: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
-	33,  // 136: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
-	35,  // 137: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
-	25,  // 138: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
-	88,  // 139: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
-	89,  // 140: metasrv.v1.Cluster.TruncateTable:output_type -> metasrv.v1.TruncateTableResponse
-	90,  // 141: metasrv.v1.Cluster.ConfirmTruncation:output_type -> metasrv.v1.ConfirmTruncationResponse
-	91,  // 142: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
-	92,  // 143: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
-	93,  // 144: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
-	94,  // 145: metasrv.v1.Cluster.RecoverRegions:output_type -> metasrv.v1.RecoverRegionsResponse
-	95,  // 146: metasrv.v1.Cluster.VerifyRegions:output_type -> metasrv.v1.VerifyRegionsResponse
-	96,  // 147: metasrv.v1.Cluster.CheckVerification:output_type -> metasrv.v1.CheckVerificationResponse
-	97,  // 148: metasrv.v1.Cluster.CheckStop:output_type -> metasrv.v1.CheckStopResponse
-	98,  // 149: metasrv.v1.Cluster.ReserveStop:output_type -> metasrv.v1.ReserveStopResponse
-	99,  // 150: metasrv.v1.Cluster.ReleaseStop:output_type -> metasrv.v1.ReleaseStopResponse
-	100, // 151: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
-	40,  // 152: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
-	44,  // 153: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
-	46,  // 154: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
-	49,  // 155: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
-	51,  // 156: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
-	56,  // 157: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
-	12,  // 158: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
-	101, // 159: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
-	102, // 160: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
-	129, // [129:161] is the sub-list for method output_type
-	97,  // [97:129] is the sub-list for method input_type
+	76,  // 110: metasrv.v1.Cluster.ListEvents:input_type -> metasrv.v1.ListEventsRequest
+	77,  // 111: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
+	78,  // 112: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
+	79,  // 113: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
+	80,  // 114: metasrv.v1.Cluster.RecoverRegions:input_type -> metasrv.v1.RecoverRegionsRequest
+	81,  // 115: metasrv.v1.Cluster.VerifyRegions:input_type -> metasrv.v1.VerifyRegionsRequest
+	82,  // 116: metasrv.v1.Cluster.CheckVerification:input_type -> metasrv.v1.CheckVerificationRequest
+	83,  // 117: metasrv.v1.Cluster.CheckStop:input_type -> metasrv.v1.CheckStopRequest
+	84,  // 118: metasrv.v1.Cluster.ReserveStop:input_type -> metasrv.v1.ReserveStopRequest
+	85,  // 119: metasrv.v1.Cluster.ReleaseStop:input_type -> metasrv.v1.ReleaseStopRequest
+	86,  // 120: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
+	39,  // 121: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
+	42,  // 122: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
+	45,  // 123: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
+	48,  // 124: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
+	50,  // 125: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
+	55,  // 126: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
+	11,  // 127: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
+	87,  // 128: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
+	88,  // 129: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
+	5,   // 130: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
+	14,  // 131: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
+	17,  // 132: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
+	19,  // 133: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
+	23,  // 134: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
+	27,  // 135: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
+	31,  // 136: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
+	33,  // 137: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
+	35,  // 138: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
+	25,  // 139: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
+	89,  // 140: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
+	90,  // 141: metasrv.v1.Cluster.TruncateTable:output_type -> metasrv.v1.TruncateTableResponse
+	91,  // 142: metasrv.v1.Cluster.ConfirmTruncation:output_type -> metasrv.v1.ConfirmTruncationResponse
+	92,  // 143: metasrv.v1.Cluster.ListEvents:output_type -> metasrv.v1.ListEventsResponse
+	93,  // 144: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
+	94,  // 145: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
+	95,  // 146: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
+	96,  // 147: metasrv.v1.Cluster.RecoverRegions:output_type -> metasrv.v1.RecoverRegionsResponse
+	97,  // 148: metasrv.v1.Cluster.VerifyRegions:output_type -> metasrv.v1.VerifyRegionsResponse
+	98,  // 149: metasrv.v1.Cluster.CheckVerification:output_type -> metasrv.v1.CheckVerificationResponse
+	99,  // 150: metasrv.v1.Cluster.CheckStop:output_type -> metasrv.v1.CheckStopResponse
+	100, // 151: metasrv.v1.Cluster.ReserveStop:output_type -> metasrv.v1.ReserveStopResponse
+	101, // 152: metasrv.v1.Cluster.ReleaseStop:output_type -> metasrv.v1.ReleaseStopResponse
+	102, // 153: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
+	40,  // 154: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
+	44,  // 155: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
+	46,  // 156: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
+	49,  // 157: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
+	51,  // 158: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
+	56,  // 159: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
+	12,  // 160: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
+	103, // 161: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
+	104, // 162: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
+	130, // [130:163] is the sub-list for method output_type
+	97,  // [97:130] is the sub-list for method input_type
 	97,  // [97:97] is the sub-list for extension type_name
 	97,  // [97:97] is the sub-list for extension extendee
 	0,   // [0:97] is the sub-list for field type_name
@@ -5530,6 +5536,7 @@ func file_metasrv_v1_cluster_proto_init() {
 	if File_metasrv_v1_cluster_proto != nil {
 		return
 	}
+	file_metasrv_v1_event_proto_init()
 	file_metasrv_v1_header_proto_init()
 	file_metasrv_v1_heartbeat_proto_init()
 	file_metasrv_v1_load_proto_init()

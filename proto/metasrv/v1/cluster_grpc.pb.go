@@ -32,6 +32,7 @@ const (
 	Cluster_StartProcedure_FullMethodName    = "/metasrv.v1.Cluster/StartProcedure"
 	Cluster_TruncateTable_FullMethodName     = "/metasrv.v1.Cluster/TruncateTable"
 	Cluster_ConfirmTruncation_FullMethodName = "/metasrv.v1.Cluster/ConfirmTruncation"
+	Cluster_ListEvents_FullMethodName        = "/metasrv.v1.Cluster/ListEvents"
 	Cluster_ListProcedures_FullMethodName    = "/metasrv.v1.Cluster/ListProcedures"
 	Cluster_GetProcedure_FullMethodName      = "/metasrv.v1.Cluster/GetProcedure"
 	Cluster_CancelProcedure_FullMethodName   = "/metasrv.v1.Cluster/CancelProcedure"
@@ -89,6 +90,8 @@ type ClusterClient interface {
 	// ConfirmTruncation tells metasrv that the caller still waits for a truncation. Call it several
 	// times a second, until the procedure has ended. Rows that are written after the last call stay.
 	ConfirmTruncation(ctx context.Context, in *ConfirmTruncationRequest, opts ...grpc.CallOption) (*ConfirmTruncationResponse, error)
+	// ListEvents returns what has happened in the cluster, the latest event first.
+	ListEvents(ctx context.Context, in *ListEventsRequest, opts ...grpc.CallOption) (*ListEventsResponse, error)
 	// ListProcedures returns the running procedures, or all known ones.
 	ListProcedures(ctx context.Context, in *ListProceduresRequest, opts ...grpc.CallOption) (*ListProceduresResponse, error)
 	GetProcedure(ctx context.Context, in *GetProcedureRequest, opts ...grpc.CallOption) (*GetProcedureResponse, error)
@@ -277,6 +280,16 @@ func (c *clusterClient) ConfirmTruncation(ctx context.Context, in *ConfirmTrunca
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ConfirmTruncationResponse)
 	err := c.cc.Invoke(ctx, Cluster_ConfirmTruncation_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) ListEvents(ctx context.Context, in *ListEventsRequest, opts ...grpc.CallOption) (*ListEventsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListEventsResponse)
+	err := c.cc.Invoke(ctx, Cluster_ListEvents_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -509,6 +522,8 @@ type ClusterServer interface {
 	// ConfirmTruncation tells metasrv that the caller still waits for a truncation. Call it several
 	// times a second, until the procedure has ended. Rows that are written after the last call stay.
 	ConfirmTruncation(context.Context, *ConfirmTruncationRequest) (*ConfirmTruncationResponse, error)
+	// ListEvents returns what has happened in the cluster, the latest event first.
+	ListEvents(context.Context, *ListEventsRequest) (*ListEventsResponse, error)
 	// ListProcedures returns the running procedures, or all known ones.
 	ListProcedures(context.Context, *ListProceduresRequest) (*ListProceduresResponse, error)
 	GetProcedure(context.Context, *GetProcedureRequest) (*GetProcedureResponse, error)
@@ -602,6 +617,9 @@ func (UnimplementedClusterServer) TruncateTable(context.Context, *TruncateTableR
 }
 func (UnimplementedClusterServer) ConfirmTruncation(context.Context, *ConfirmTruncationRequest) (*ConfirmTruncationResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ConfirmTruncation not implemented")
+}
+func (UnimplementedClusterServer) ListEvents(context.Context, *ListEventsRequest) (*ListEventsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListEvents not implemented")
 }
 func (UnimplementedClusterServer) ListProcedures(context.Context, *ListProceduresRequest) (*ListProceduresResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListProcedures not implemented")
@@ -904,6 +922,24 @@ func _Cluster_ConfirmTruncation_Handler(srv interface{}, ctx context.Context, de
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServer).ConfirmTruncation(ctx, req.(*ConfirmTruncationRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_ListEvents_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListEventsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).ListEvents(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_ListEvents_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).ListEvents(ctx, req.(*ListEventsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1304,6 +1340,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ConfirmTruncation",
 			Handler:    _Cluster_ConfirmTruncation_Handler,
+		},
+		{
+			MethodName: "ListEvents",
+			Handler:    _Cluster_ListEvents_Handler,
 		},
 		{
 			MethodName: "ListProcedures",

@@ -28,6 +28,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/retention"
 	"github.com/metasrv/metasrv/server/internal/loadhistory"
 	"github.com/metasrv/metasrv/server/internal/member"
+	"github.com/metasrv/metasrv/server/internal/recorder"
 )
 
 // Authorizer reports whether the member may serve clients. See access.Authorizer.
@@ -40,6 +41,7 @@ type Authorizer interface {
 type HealthChecks interface {
 	WatchStalledProcedures(ctx context.Context, t *member.Term)
 	RunRiskScans(ctx context.Context, t *member.Term)
+	TimeWithoutLeader() time.Duration
 }
 
 // LeaderLoopRunner runs the leader-only background loops whenever this member is the metasrv
@@ -94,6 +96,10 @@ func (r *LeaderLoopRunner) Run(ctx context.Context, l raftfsm.Leadership) error 
 		Creations: creation.New(term, r.placer), Failover: failover.New(term, r.FailoverMetrics),
 		Moves: moves.New(term), Restore: restore.New(term), Locks: locks.New(term), History: history.New(term, r.Loads.Store),
 	}
+	if t.Events, err = recorder.New(term, r.Member, r.Checks.TimeWithoutLeader()); err != nil {
+		return err
+	}
+	t.Failover.Observer = t.Events
 	term.Expected = t.History.NodePeakForecast
 	balancing := autoadmin.New(term, t.Moves, t.History, r.BalancerMetrics)
 	balancing.MemoryShort = heap.NearLimit
@@ -107,7 +113,7 @@ func (r *LeaderLoopRunner) Run(ctx context.Context, l raftfsm.Leadership) error 
 	defer t.End()
 	defer r.Member.SetTerm(nil)
 	t.Run(ctx, t.Creations.Run, t.Failover.Run, t.Moves.Run, t.Restore.Run, t.Locks.Run, balancing.Run, t.Capacity.Run, r.Backups.Run,
-		t.Creations.ApplyMinInSyncDefault,
+		t.Creations.ApplyMinInSyncDefault, t.Events.Run,
 		func(ctx context.Context) { r.Loads.RunRecorder(ctx, t.History) },
 		func(ctx context.Context) { r.Checks.WatchStalledProcedures(ctx, t) },
 		func(ctx context.Context) { r.Checks.RunRiskScans(ctx, t) },

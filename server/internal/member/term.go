@@ -16,6 +16,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/moves"
 	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/scheduler/restore"
+	"github.com/metasrv/metasrv/server/internal/recorder"
 )
 
 // Term holds the scheduler loops of one leadership term of this member.
@@ -29,6 +30,7 @@ type Term struct {
 	History   *history.Loop
 	Capacity  *capacity.Loop
 	Scheduler SchedulerLoop
+	Events    *recorder.Recorder
 	// CachedObservation caches the node liveness snapshot of the latest region listing, for reuse
 	// by its later pages.
 	CachedObservation atomic.Pointer[observed.Cluster]

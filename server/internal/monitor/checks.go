@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/moves"
@@ -32,22 +33,49 @@ type ProcedureProgress struct {
 	stalledSince time.Time
 }
 
-// WatchProblems looks for problems until ctx is done, so that their start times don't depend on
-// requests. The pause grows with the duration of a check, which bounds the CPU use.
+// WatchProblems looks for problems until ctx is done, so that their start times and events don't
+// depend on requests. The pause grows with the duration of a check, which bounds the CPU use.
 func (m *Monitor) WatchProblems(ctx context.Context) {
-	// A stale read needs no round trip to the other members.
-	req := &metasrvpb.StatsRequest{Header: &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_STALE}}
 	for pause := problemCheckInterval; control.Pause(ctx, pause); {
 		began := time.Now()
-		check, cancel := context.WithTimeout(ctx, healthEvaluationTimeout)
-		if m.Status(check).GetLeaderReady() {
-			_, _ = m.ClusterStats(check, req) // the health status reports a lasting error
-		} else {
-			m.starts.regions.UpdateRegions(nil, began)
-		}
-		cancel()
+		m.checkProblems(ctx, began)
 		pause = max(problemCheckInterval, cacheTTLPerEvalTime*time.Since(began))
 	}
+}
+
+func (m *Monitor) checkProblems(ctx context.Context, now time.Time) {
+	ctx, cancel := context.WithTimeout(ctx, healthEvaluationTimeout)
+	defer cancel()
+	t, status := m.member.Term(), m.Status(ctx)
+	switch leader := status.GetLeader(); {
+	case leader == nil:
+		m.leaderlessSince.CompareAndSwap(nil, &now)
+	case leader.GetId() != m.member.ID() || status.GetLeaderReady():
+		m.leaderlessSince.Store(nil)
+	}
+	if t == nil || !status.GetLeaderReady() {
+		m.starts.regions.UpdateRegions(nil, now)
+		return
+	}
+	// A stale read needs no round trip to the other members.
+	stats, err := m.ClusterStats(ctx, &metasrvpb.StatsRequest{Header: &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_STALE}})
+	if err != nil {
+		return // the health status reports a lasting error
+	}
+	if stats.GetUnknownNodes() == 0 || now.After(t.Tracker.FirstReportDeadline()) { // or problems may be false alarms
+		cluster := m.leaderCluster(status)
+		cluster.Stats = stats
+		t.Events.SetProblems(health.ToProtos(health.Evaluate(*cluster).Details))
+	}
+}
+
+// TimeWithoutLeader returns a lower bound for how long this member has known no ready metasrv
+// leader. It is 0 for an ordinary election.
+func (m *Monitor) TimeWithoutLeader() time.Duration {
+	if since := m.leaderlessSince.Load(); since != nil && time.Since(*since) > problemCheckInterval {
+		return time.Since(*since)
+	}
+	return 0
 }
 
 // WatchStalledProcedures periodically checks for stalled procedures until ctx is done.

@@ -79,6 +79,8 @@ type Monitor struct {
 	// starts has the start times of problems, by source: ownProblems, leaderProblems, the details
 	// of Status, and ClusterStats.
 	starts struct{ own, leader, details, regions health.StartTimes }
+	// leaderlessSince is when WatchProblems first found no metasrv leader, or nil.
+	leaderlessSince atomic.Pointer[time.Time]
 	// failedProbes is the latest result of ProbePeers, or nil.
 	failedProbes atomic.Pointer[[]raftfsm.TLSFailure]
 	// Progress, violations and risks hold the latest results of the leader's periodic checks. Each

@@ -103,6 +103,8 @@ const (
 	// internal/stops
 	CommandKind_COMMAND_KIND_RESERVE_STOPS CommandKind = 152
 	CommandKind_COMMAND_KIND_RELEASE_STOPS CommandKind = 153
+	// internal/events
+	CommandKind_COMMAND_KIND_RECORD_EVENTS CommandKind = 160
 )
 
 // Enum value maps for CommandKind.
@@ -172,6 +174,7 @@ var (
 		144: "COMMAND_KIND_STORE_TIMERS",
 		152: "COMMAND_KIND_RESERVE_STOPS",
 		153: "COMMAND_KIND_RELEASE_STOPS",
+		160: "COMMAND_KIND_RECORD_EVENTS",
 	}
 	CommandKind_value = map[string]int32{
 		"COMMAND_KIND_UNSPECIFIED":               0,
@@ -238,6 +241,7 @@ var (
 		"COMMAND_KIND_STORE_TIMERS":              144,
 		"COMMAND_KIND_RESERVE_STOPS":             152,
 		"COMMAND_KIND_RELEASE_STOPS":             153,
+		"COMMAND_KIND_RECORD_EVENTS":             160,
 	}
 )
 
@@ -639,7 +643,7 @@ const file_metasrv_storage_v1_entry_proto_rawDesc = "" +
 	"\aRefusal\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
-	"\x05field\x18\x03 \x01(\tR\x05field*\x8f\x10\n" +
+	"\x05field\x18\x03 \x01(\tR\x05field*\xb0\x10\n" +
 	"\vCommandKind\x12\x1c\n" +
 	"\x18COMMAND_KIND_UNSPECIFIED\x10\x00\x12#\n" +
 	"\x1fCOMMAND_KIND_LEADER_ESTABLISHED\x10\x01\x12\x1f\n" +
@@ -705,7 +709,8 @@ const file_metasrv_storage_v1_entry_proto_rawDesc = "" +
 	"\x19COMMAND_KIND_RECORD_CALLS\x10\x88\x01\x12\x1e\n" +
 	"\x19COMMAND_KIND_STORE_TIMERS\x10\x90\x01\x12\x1f\n" +
 	"\x1aCOMMAND_KIND_RESERVE_STOPS\x10\x98\x01\x12\x1f\n" +
-	"\x1aCOMMAND_KIND_RELEASE_STOPS\x10\x99\x01B?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
+	"\x1aCOMMAND_KIND_RELEASE_STOPS\x10\x99\x01\x12\x1f\n" +
+	"\x1aCOMMAND_KIND_RECORD_EVENTS\x10\xa0\x01B?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
 
 var (
 	file_metasrv_storage_v1_entry_proto_rawDescOnce sync.Once

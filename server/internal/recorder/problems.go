@@ -1,0 +1,118 @@
+package recorder
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/internal/health"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+const (
+	problemPrefix = "problem/"
+	// rediscoveryTime is how long a new metasrv leader may need to find a fault again, after the
+	// nodes have had the time to report.
+	rediscoveryTime = 30 * time.Second
+)
+
+// kindsWithOwnEvents are the kinds of problems that other events already report.
+var kindsWithOwnEvents = []string{health.KindQuarantined, health.KindNonVoter, "scheduler_paused"}
+
+// sighting is what this term knows of a condition that must be detected.
+type sighting struct {
+	isSeen bool
+	// missingSince is when a condition of an earlier term was first looked for in vain.
+	missingSince time.Time
+}
+
+// endCondition ends a condition that was not found, and returns how long it has lasted. A condition
+// of an earlier term stays until this leader has had the time to find it.
+func (r *Recorder) endCondition(key string, now time.Time) (lasted time.Duration, ended bool) {
+	s := r.sightings[key]
+	if s.missingSince.IsZero() {
+		s.missingSince = now
+		r.sightings[key] = s
+	}
+	if !s.isSeen && now.Sub(r.term.Tracker.FirstReportDeadline()) < rediscoveryTime {
+		return 0, false
+	}
+	lasted = r.conditions.age(key, s.missingSince)
+	r.conditions.set(key, "")
+	delete(r.sightings, key)
+	return lasted, true
+}
+
+// SetProblems takes the result of a complete health check: all problems and notices.
+func (r *Recorder) SetProblems(problems []*metasrvpb.Problem) { r.problems.Store(&problems) }
+
+// observeProblems records the problems that have begun or ended since the last check.
+func (r *Recorder) observeProblems(problems []*metasrvpb.Problem, now time.Time) {
+	current := map[string]bool{}
+	for _, p := range problems {
+		if slices.Contains(kindsWithOwnEvents, p.Kind) {
+			continue
+		}
+		key := problemKey(p)
+		current[key], r.sightings[key] = true, sighting{isSeen: true}
+		if r.conditions.known[key] == nil {
+			e := problemBegan(r.term.View(), p)
+			r.conditions.put(&storagepb.EventCondition{Key: key, Value: p.Kind, SinceMs: cmp.Or(p.SinceMs, now.UnixMilli()), Began: e.EventRecord})
+			r.queue.add(e)
+		}
+	}
+	for _, key := range r.conditions.absent(problemPrefix, current) {
+		known := r.conditions.known[key]
+		if lasted, ended := r.endCondition(key, now); ended {
+			e := event{proto.CloneOf(known.Began)}
+			e.Event.Kind, e.Event.TimeMs = "problem_ended", min(now.UnixMilli(), known.SinceMs+lasted.Milliseconds())
+			e.Event.Message = fmt.Sprintf("resolved after %s: “%s”", rounded(lasted), e.Event.Message)
+			r.queue.add(e.withSeverity(severityInfo).withDuration(lasted))
+		}
+	}
+}
+
+// problemKey identifies a problem while it lasts. It leaves out the nodes, regions and tables,
+// which are examples that change.
+func problemKey(p *metasrvpb.Problem) string {
+	parts := []string{p.Kind, p.Member}
+	for _, s := range p.Subjects {
+		if slices.Contains([]string{"member", "group", "rule", "policy"}, s.Kind) {
+			parts = append(parts, s.Id)
+		}
+	}
+	return problemPrefix + clip(strings.Join(parts, "/"))
+}
+
+func problemBegan(v state.View, p *metasrvpb.Problem) event {
+	e := newEvent(classProblem, "problem_began", "%s", cmp.Or(p.Description, p.Text)).withSeverity(severityWarning).withMember(p.Member)
+	if p.Severity == metasrvpb.ProblemSeverity_PROBLEM_SEVERITY_UNAVAILABLE {
+		e.withSeverity(severityError)
+	}
+	e.Event.ProblemKind = p.Kind
+	var tables []uint64
+	for _, s := range p.Subjects { // an id that can't be parsed is 0, which is ignored
+		switch s.Kind {
+		case "node":
+			id, _ := strconv.ParseUint(s.Id, 10, 64)
+			e.withNodes(id)
+		case "region":
+			id, _ := metasrv.ParseRegionID(s.Id)
+			tables = append(tables, uint64(id.Table()))
+		case "table":
+			name, _ := metasrv.ParseTableName(s.Id)
+			id, _, _ := catalog.NamedTable(v, name)
+			tables = append(tables, uint64(id))
+		}
+	}
+	return e.withTables(v, tables...)
+}

@@ -1,0 +1,101 @@
+package recorder
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sync"
+
+	"google.golang.org/protobuf/proto"
+
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// maxQueuedBytes limits the events of each class that wait to be stored, and so the size of a
+// command.
+const maxQueuedBytes = 192 << 10
+
+// maxUnmerged is how many similar events of a class stay apart in one round.
+var maxUnmerged = map[storagepb.EventClass]int{classNode: 10, classTable: 200}
+
+// queue holds the events that are not proposed yet. It is safe for concurrent use.
+type queue struct {
+	mu sync.Mutex
+	// added has the events of the current round, and ready those of earlier rounds.
+	added []event
+	ready []*storagepb.EventRecord
+}
+
+func (q *queue) add(all ...event) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.added = append(q.added, all...)
+}
+
+// compact ends a round. It merges floods of similar events, and drops the oldest events of each
+// class that exceeds its limit.
+func (q *queue) compact() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.added) == 0 {
+		return
+	}
+	slices.SortStableFunc(q.added, func(a, b event) int { return cmp.Compare(a.Event.TimeMs, b.Event.TimeMs) })
+	all := append(q.ready, mergeFloods(q.added)...)
+	q.added, q.ready = nil, nil
+	sizes := map[storagepb.EventClass]int{}
+	for _, r := range slices.Backward(all) {
+		if sizes[r.Class] < maxQueuedBytes {
+			sizes[r.Class] += proto.Size(r)
+			q.ready = append(q.ready, r)
+		}
+	}
+	slices.Reverse(q.ready)
+}
+
+// take removes the events of the finished rounds, and returns them oldest first.
+func (q *queue) take() []*storagepb.EventRecord {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	ready := q.ready
+	q.ready = nil
+	return ready
+}
+
+// mergeFloods replaces each large group of events of one kind and severity by its first event.
+func mergeFloods(all []event) (records []*storagepb.EventRecord) {
+	type similarity struct {
+		kind     string
+		severity metasrvpb.EventSeverity
+	}
+	groups := map[similarity][]event{}
+	for _, e := range all {
+		key := similarity{e.Event.Kind, e.Event.Severity}
+		groups[key] = append(groups[key], e)
+	}
+	for _, e := range all {
+		group := groups[similarity{e.Event.Kind, e.Event.Severity}]
+		switch limit, merges := maxUnmerged[e.Class]; {
+		case !merges || len(group) <= limit:
+			records = append(records, e.EventRecord)
+		case e == group[0]:
+			records = append(records, e.merge(group[1:]).EventRecord)
+		}
+	}
+	return records
+}
+
+// merge makes e stand for the others too.
+func (e event) merge(others []event) event {
+	var nodes, tables []uint64
+	for _, other := range others {
+		nodes, tables = append(nodes, other.NodeIds...), append(tables, other.TableIds...)
+		e.Event.Regions += other.Event.Regions
+		e.Event.DurationMs = max(e.Event.DurationMs, other.Event.DurationMs)
+	}
+	e.TableIds = union(e.TableIds, tables)
+	e.Event.Merged = uint64(len(others))
+	e.Event.Message += fmt.Sprintf(" (and %s)", plural(len(others), "similar event"))
+	return e.withNodes(nodes...)
+}
