@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"fmt"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -20,7 +19,7 @@ type activityPage struct {
 func newActivityPage(p *page) activityPage {
 	view := func(text, href string) link { return link{text, href, p.r.URL.Path == "/"+href} }
 	return activityPage{
-		page: p, Views: []link{view("Latest", "activity"), view("All procedures", "procedures"), view("All decisions", "decisions")},
+		page: p, Views: []link{view("Latest", "activity"), view("Events", "events"), view("Procedures", "procedures"), view("Decisions", "decisions")},
 		Config:    fetch(p, p.cluster.GetConfig, &metasrvpb.GetConfigRequest{}),
 		Scheduler: fetch(p, p.scheduler.GetScheduler, &metasrvpb.GetSchedulerRequest{}),
 	}
@@ -29,7 +28,7 @@ func newActivityPage(p *page) activityPage {
 func showActivity(p *page) error {
 	a, t := newActivityPage(p), fetchTimeline(p, timelineFilter{}, pageSize)
 	p.reads.Wait()
-	a.Events, a.Note = t.Events(), cmp.Or(t.Procedures.Note, t.Decisions.Note)
+	a.Events, a.Note = t.Events(), t.Note()
 	return p.render("activity", "Activity", a)
 }
 

@@ -59,6 +59,7 @@ func New(conn grpc.ClientConnInterface) http.Handler {
 	for pattern, show := range map[string]func(*page) error{
 		"GET /{$}":             showOverview,
 		"GET /activity":        showActivity,
+		"GET /events":          showEvents,
 		"GET /procedures":      showProcedures,
 		"GET /procedures/{id}": showProcedure,
 		"GET /decisions":       showDecisions,

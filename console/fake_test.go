@@ -65,6 +65,7 @@ func listLength(field protoreflect.FieldDescriptor, request proto.Message) int {
 	return cmp.Or(map[protoreflect.FullName]int{
 		"metasrv.v1.ListNodesResponse.nodes": 1000, "metasrv.v1.ListRegionsResponse.regions": 1000, "metasrv.v1.ListProceduresResponse.procedures": 2000,
 		"metasrv.v1.ListTablesResponse.tables": pageSize, "metasrv.v1.ListDecisionsResponse.decisions": pageSize, "metasrv.v1.TableSchema.columns": 100,
+		"metasrv.v1.ListEventsResponse.events": pageSize,
 		"metasrv.v1.GetHealthResponse.details": 1000, "metasrv.v1.HeatMapRow.values": 168, "metasrv.v1.GetLoadResponse.intervals": 168,
 	}[field.FullName()], 3)
 }

@@ -28,7 +28,7 @@ func showOverview(p *page) error {
 		Members:   fetch(p, p.cluster.ListMembers, &metasrvpb.ListMembersRequest{}),
 		Config:    fetch(p, p.cluster.GetConfig, &metasrvpb.GetConfigRequest{}),
 		Scheduler: fetch(p, p.scheduler.GetScheduler, &metasrvpb.GetSchedulerRequest{}),
-		Timeline:  fetchTimeline(p, timelineFilter{}, 4),
+		Timeline:  fetchTimeline(p, timelineFilter{}, 6),
 		Top:       fetchRanking(p, &metasrvpb.GetTopLoadRequest{Count: 6}),
 	}
 	o.Heat = fetchHeat(p, &metasrvpb.GetHeatMapRequest{Rows: 10}, o.Timeline.Procedures)

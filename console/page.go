@@ -107,7 +107,7 @@ type link struct {
 // Navigation returns the main links.
 func (p *page) Navigation() []link {
 	section := strings.Split(p.r.URL.Path, "/")[1]
-	if section == "procedures" || section == "decisions" {
+	if section == "events" || section == "procedures" || section == "decisions" {
 		section = "activity"
 	}
 	links := []link{{"Overview", "./", section == ""}}

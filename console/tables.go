@@ -87,6 +87,7 @@ type tablePage struct {
 	Grid        []gridZone
 	Top         ranking
 	Heat        heatPanel
+	Timeline    *timeline
 }
 
 func parseTableName(text string) (*metasrvpb.TableName, error) {
@@ -107,6 +108,7 @@ func showTable(p *page) error {
 		Top:   ranking{fetch(p, p.cluster.GetTopLoad, &metasrvpb.GetTopLoadRequest{Count: partition.MaxPartitions, Filter: &metasrvpb.GetTopLoadRequest_TableName{TableName: name}})},
 		Heat:  fetchHeat(p, &metasrvpb.GetHeatMapRequest{TableName: name, Rows: heatRows}, fetchProcedures(p, timelineFilter{})),
 	}
+	t.Timeline = fetchTimeline(p, timelineFilter{table: fullName(name)}, 10)
 	p.reads.Wait()
 	if err := found.notFound(); err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// event is a procedure or a decision on the timeline.
+// event is a procedure, a decision or an entry of the event log on the timeline.
 type event struct {
 	Kind, Title, State string
 	ID                 uint64
@@ -25,6 +25,8 @@ type event struct {
 	// Running is the procedure whose progress is shown, or nil.
 	Running *metasrvpb.Procedure
 	Actions []link
+	// Logged is the entry of the event log, or nil.
+	Logged *metasrvpb.Event
 }
 
 // describeChange returns a title such as "Move replica: region 1024/0, node 1 → node 2".
@@ -119,13 +121,23 @@ func describeEffect(d *metasrvpb.Decision, after *metasrvpb.LoadBalance) string 
 		change((*metasrvpb.LoadBalance).GetFromUtilisation), d.GetFromNodeId(), change((*metasrvpb.LoadBalance).GetToUtilisation), d.GetToNodeId())
 }
 
-// timelineFilter selects the events of a node or a region. Its zero value selects all events.
-type timelineFilter struct{ node, region uint64 }
+// timelineFilter selects the events of a node, a region or a table. Its zero value selects all.
+type timelineFilter struct {
+	node, region uint64
+	// table is a full name.
+	table string
+}
 
-// timeline merges the latest procedures and decisions.
+func (f timelineFilter) excludes(name *metasrvpb.TableName) bool {
+	return f.table != "" && f.table != fullName(name)
+}
+
+// timeline merges the latest procedures, decisions and entries of the event log.
 type timeline struct {
 	page       *page
+	filter     timelineFilter
 	limit      int
+	Log        *panel[*metasrvpb.ListEventsResponse]
 	Procedures *panel[*metasrvpb.ListProceduresResponse]
 	Decisions  *panel[*metasrvpb.ListDecisionsResponse]
 	// proposed has the decisions that wait for an operator, however old they are.
@@ -136,7 +148,18 @@ func fetchTimeline(p *page, f timelineFilter, limit int) *timeline {
 	decisions := func(state metasrvpb.DecisionState) *panel[*metasrvpb.ListDecisionsResponse] {
 		return fetch(p, p.scheduler.ListDecisions, &metasrvpb.ListDecisionsRequest{NodeId: f.node, RegionId: f.region, State: state, Limit: pageSize})
 	}
-	return &timeline{p, limit, fetchProcedures(p, f), decisions(0), decisions(metasrvpb.DecisionState_DECISION_STATE_PROPOSED)}
+	return &timeline{
+		page: p, filter: f, limit: limit, Log: fetchEvents(p, f, ""), Procedures: fetchProcedures(p, f),
+		Decisions: decisions(0), proposed: decisions(metasrvpb.DecisionState_DECISION_STATE_PROPOSED),
+	}
+}
+
+// Table returns the name of the table whose events the timeline has.
+func (t *timeline) Table() string { return t.filter.table }
+
+// Note says why the timeline may be incomplete.
+func (t *timeline) Note() string {
+	return cmp.Or(t.Procedures.Note, t.Decisions.Note, t.Log.Note, t.Log.Data.GetIncomplete())
 }
 
 // fetchProcedures needs no paging: metasrv keeps at most 1,000 running and 1,000 ended procedures.
@@ -144,16 +167,38 @@ func fetchProcedures(p *page, f timelineFilter) *panel[*metasrvpb.ListProcedures
 	return fetch(p, p.cluster.ListProcedures, &metasrvpb.ListProceduresRequest{Ended: true, NodeId: f.node, RegionId: f.region})
 }
 
-// Events returns the open events and then the others, each the latest first. A decision stands for
-// its procedure, and a procedure for its parts.
-func (t *timeline) Events() (events []event) {
+// Events returns the open events and then the others, each the latest first. The log and the
+// changes each get half of the rows if they need them, so that repairs can't hide their cause.
+func (t *timeline) Events() []event {
+	changes := t.changes()
+	var logged []event
+	for _, e := range t.Log.Data.GetEvents() {
+		isItsProcedure := func(r *metasrvpb.Procedure) bool { return r.GetProcedureId() == e.GetProcedureId() }
+		if e.GetProcedureId() == 0 || !slices.ContainsFunc(t.Procedures.Data.GetProcedures(), isItsProcedure) {
+			logged = append(logged, loggedEvent(e))
+		}
+	}
+	logged = head(logged, max(t.limit/2, t.limit-len(changes)))
+	return sortEvents(slices.Concat(logged, head(changes, t.limit-len(logged))))
+}
+
+func sortEvents(events []event) []event {
+	slices.SortStableFunc(events, func(a, b event) int { return cmp.Or(trueFirst(a.Open, b.Open), cmp.Compare(b.AtMs, a.AtMs)) })
+	return events
+}
+
+// changes returns the procedures and decisions, sorted. A decision stands for its procedure, and a
+// procedure for its parts.
+func (t *timeline) changes() (events []event) {
 	procedures := map[uint64]*metasrvpb.Procedure{}
 	for _, r := range t.Procedures.Data.GetProcedures() {
-		procedures[r.GetProcedureId()] = r
+		if !t.filter.excludes(r.GetTableName()) {
+			procedures[r.GetProcedureId()] = r
+		}
 	}
 	listed, executing := map[uint64]bool{}, map[uint64]bool{}
 	for _, d := range slices.Concat(t.Decisions.Data.GetDecisions(), t.proposed.Data.GetDecisions()) {
-		if listed[d.GetDecisionId()] {
+		if listed[d.GetDecisionId()] || t.filter.excludes(d.GetTableName()) {
 			continue
 		}
 		listed[d.GetDecisionId()], executing[d.GetProcedureId()] = true, true
@@ -165,11 +210,9 @@ func (t *timeline) Events() (events []event) {
 		events = append(events, e)
 	}
 	others := slices.DeleteFunc(openFirst(t.Procedures.Data), func(r *metasrvpb.Procedure) bool {
-		return executing[r.GetProcedureId()] || procedures[r.GetParentId()] != nil
+		return executing[r.GetProcedureId()] || procedures[r.GetParentId()] != nil || t.filter.excludes(r.GetTableName())
 	})
-	events = append(events, mapSlice(head(others, t.limit), t.page.procedureEvent)...)
-	slices.SortStableFunc(events, func(a, b event) int { return cmp.Or(trueFirst(a.Open, b.Open), cmp.Compare(b.AtMs, a.AtMs)) })
-	return head(events, t.limit)
+	return sortEvents(append(events, mapSlice(head(others, t.limit), t.page.procedureEvent)...))
 }
 
 // openFirst returns the running procedures and then the others, each the latest first.

@@ -142,6 +142,7 @@ func run(t *testing.T, s *schedule) *outcome {
 		c.checkWritten()
 		c.checkRebuilt()
 		c.checkHealed()
+		c.checkEventLog()
 		c.checkSchemas()
 	})
 }

@@ -17,7 +17,7 @@ const markup = `"><img src=x onerror=alert(1)>`
 
 // pages has a path of each kind, for a database with a procedure and a decision.
 var pages = []string{
-	"", "activity", "procedures", "procedures/1", "decisions", "decisions/1", "load", "load?by=regions", "nodes", "nodes/1",
+	"", "activity", "events", "procedures", "procedures/1", "decisions", "decisions/1", "load", "load?by=regions", "nodes", "nodes/1",
 	"tables", "tables/requests", "regions", "regions/1025/0", "search?q=1", "actions/drain?id=1", "login",
 }
 
