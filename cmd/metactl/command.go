@@ -138,7 +138,7 @@ func (a *app) run(ctx context.Context, args []string, getenv func(string) string
 
 func (a *app) rootCommand(getenv func(string) string) *cobra.Command {
 	root := commandGroup("metactl", "Look at a metasrv cluster, and change it",
-		a.statusCommand(), a.hashCommand(), a.sessionCommand(), a.memberCommand(), a.authCommand(), a.tokenCommand(), a.auditCommand(), a.snapshotCommand(), a.backupCommand(), a.quarantineCommand(), a.maintenanceCommand(), a.configCommand(), a.nodeCommand(), a.regionCommand(), a.procedureCommand(), a.decisionCommand(getenv), a.schedulerCommand(),
+		a.statusCommand(), a.eventsCommand(), a.hashCommand(), a.sessionCommand(), a.memberCommand(), a.authCommand(), a.tokenCommand(), a.auditCommand(), a.snapshotCommand(), a.backupCommand(), a.quarantineCommand(), a.maintenanceCommand(), a.configCommand(), a.nodeCommand(), a.regionCommand(), a.procedureCommand(), a.decisionCommand(getenv), a.schedulerCommand(),
 		a.catalogCommand(), a.schemaCommand(), a.tableCommand(), a.kvCommand(), a.lockCommand(), a.electionCommand(), a.groupCommand(), a.topCommand(), a.benchCommand(), a.checkCommand(), a.simulateCommand(), a.scenarioCommand(), a.certCommand(), a.debugCommand())
 	root.AddCommand(foreignCommandStubs()...)
 	root.Long = `metactl shows the state of a metasrv cluster, and changes it.

@@ -27,6 +27,8 @@ const (
 var bundleCommands = []struct{ file, command string }{
 	{"status.txt", "status"},
 	{"status.json", "status -o json"},
+	{"events.txt", "events --limit 0"},
+	{"events.json", "events --limit 0 -o json"},
 	{"members.json", "member list -o json"},
 	{"nodes.json", "node list -o json"},
 	{"regions-with-problems.json", "region list --problem -o json"},

@@ -84,6 +84,7 @@ func TestBundleSaysWhatIsMissing(t *testing.T) {
 	for name, want := range map[string]string{
 		"m1/member.error.txt": "earlier release", "m3/member.error.txt": "connection refused",
 		"cluster/nodes.json": `"10.0.1.1:4001"`, "cluster/status.txt": "metactl member remove m3\n", "cluster/audit.json": `"calls"`,
+		"cluster/events.txt": "node 2 went down", "cluster/events.json": `"node_down"`,
 	} {
 		if !strings.Contains(files[name], want) {
 			t.Errorf("%s has %q, want %s", name, files[name], want)

@@ -134,6 +134,7 @@ var commandLines = map[string][]string{
 	"quarantine show": {}, "quarantine end": {"1"},
 	"maintenance on": {"why"}, "maintenance off": {}, "maintenance status": {},
 	"token create": {"--role", "admin", "--name", "a"}, "token list": {}, "token confirm": {}, "auth status": {}, "auth require": {}, "token revoke": {"a"},
+	"events":     {},
 	"audit":      {},
 	"config get": {}, "config set": {"lease", "3s"},
 	"node list": {}, "node get": {"1"}, "node load": {"1"}, "node drain": {"1"}, "node undrain": {"1"}, "node remove": {"1"},

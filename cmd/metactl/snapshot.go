@@ -221,6 +221,7 @@ var recordKinds = []struct{ prefix, name string }{
 	{"token/", "hashes of tokens"}, {"auth/", "required authentication"}, {"table_retained/", "retained tables"}, {"holder_key/", "keys that expire"},
 	{"forks/", "forks of region logs"},
 	{"timers/", "timers of the metasrv leader"},
+	{"sys/events/", "event log"},
 	{"stops/", "reserved stops"},
 	{"watermarks/", "log positions of datanodes"},
 	{"seq/", "sequences"}, {"sys/member/", "members"}, {"sys/removed/", "removed members"}, {"sys/session/", "sessions"}, {"sys/", "system"},
