@@ -256,7 +256,7 @@ linters:
         raftfsm:
           list-mode: lax
           files: ["${config-path}/raftfsm/*.go", "!$test"]
-          allow: [github.com/metasrv/metasrv/raftfsm, github.com/metasrv/metasrv/proto/metasrv, github.com/metasrv/metasrv/internal/semaphore]
+          allow: [github.com/metasrv/metasrv/internal/shell, github.com/metasrv/metasrv/raftfsm, github.com/metasrv/metasrv/proto/metasrv, github.com/metasrv/metasrv/internal/semaphore]
           deny: *own
 
         offline:
@@ -269,6 +269,7 @@ linters:
           list-mode: lax
           files: ["${config-path}/backup/**", "!$test"]
           allow:
+            - github.com/metasrv/metasrv/internal/shell
             - github.com/metasrv/metasrv/raftfsm/disk
             - github.com/metasrv/metasrv/raftfsm/machine
             - github.com/metasrv/metasrv/raftfsm/snapshot
@@ -309,6 +310,7 @@ linters:
           list-mode: lax
           files: ["${config-path}/scheduler/*/**", "!${config-path}/scheduler/internal/clustertest/**", "!$test"]
           allow:
+            - github.com/metasrv/metasrv/internal/shell
             - github.com/metasrv/metasrv/raftfsm/state
             - github.com/metasrv/metasrv/raftfsm/machine
             - github.com/metasrv/metasrv/proto/metasrv
@@ -329,6 +331,7 @@ linters:
           list-mode: lax
           files: ["${config-path}/heartbeat/**", "!$test"]
           allow:
+            - github.com/metasrv/metasrv/internal/shell
             - github.com/metasrv/metasrv/raftfsm/state
             - github.com/metasrv/metasrv/proto/metasrv
             - github.com/metasrv/metasrv/heartbeat
@@ -379,6 +382,7 @@ linters:
           list-mode: lax
           files: ["${config-path}/client/**", "!$test"]
           allow:
+            - github.com/metasrv/metasrv/internal/shell
             - github.com/metasrv/metasrv/proto/metasrv
             - github.com/metasrv/metasrv/catalog/schema
             - github.com/metasrv/metasrv/router/partition
@@ -464,7 +468,7 @@ linters:
         console:
           list-mode: lax
           files: ["${config-path}/console/**"]
-          allow: [github.com/metasrv/metasrv/proto/metasrv/v1, github.com/metasrv/metasrv/router/partition]
+          allow: [github.com/metasrv/metasrv/internal/shell, github.com/metasrv/metasrv/proto/metasrv/v1, github.com/metasrv/metasrv/router/partition]
           deny:
             - pkg: github.com/metasrv/metasrv/
               desc: the console uses only the public API
@@ -492,6 +496,7 @@ linters:
           list-mode: lax
           files: ["${config-path}/cmd/metactl/**", "!$test"]
           allow:
+            - github.com/metasrv/metasrv/internal/shell
             - github.com/metasrv/metasrv/certs
             - github.com/metasrv/metasrv/client
             - github.com/metasrv/metasrv/cmd/internal/cli

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/metasrv/metasrv/internal/shell"
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
 )
 
@@ -82,7 +83,7 @@ func ResolveBackupPath(ctx context.Context, source string) (string, error) {
 		return "", fmt.Errorf("there are no backups in %s", source)
 	}
 	if err := checkLatestUnambiguous(files); err != nil {
-		return "", fmt.Errorf("%w: name the file to restore. See: metactl backup list %s", err, source)
+		return "", fmt.Errorf("%w: name the file to restore. See: metactl backup list %s", err, shell.Arg(source))
 	}
 	return Path(store, files[len(files)-1].Name), nil
 }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/shell"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -157,7 +158,7 @@ func planMemberTransfer(p *page, a *action) error {
 	if !slices.ContainsFunc(members.Data.GetMembers(), func(m *metasrvpb.Member) bool { return m.GetId() == id }) {
 		return cmp.Or(members.err, status.Error(codes.NotFound, "there is no such member"))
 	}
-	a.Title, a.Command = "Make "+id+" the metasrv leader", "metactl member transfer-leader "+id
+	a.Title, a.Command = "Make "+id+" the metasrv leader", "metactl member transfer-leader "+shell.Arg(id)
 	a.Effect = "Changes of metadata pause during the handover, and all nodes reconnect. No region moves."
 	a.run = send(p.maintenance.TransferLeadership, &metasrvpb.TransferLeadershipRequest{Id: id})
 	return nil

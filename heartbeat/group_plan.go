@@ -8,6 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat/succession"
+	"github.com/metasrv/metasrv/internal/shell"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -264,7 +265,10 @@ func (p groupPlanner) remedyForOldDisks() GroupRemedy {
 	if p.reattachStorageHint() != "" || !slices.ContainsFunc(p.members, func(m GroupMember) bool { return m.SetBack }) {
 		return GroupRemedy{}
 	}
-	return GroupRemedy{"Start its nodes on their newest disks. If these are lost", fmt.Sprintf("metactl group elect %s NODE --lose-writes", p.group.Name)}
+	return GroupRemedy{
+		"Start its nodes on their newest disks. If these are lost",
+		"metactl group elect " + shell.Args([]string{p.group.Name, "NODE"}, "--lose-writes"),
+	}
 }
 
 // planAfterRestore plans the first election after a restore, which picks the member with the newest

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/metasrv/metasrv/internal/shell"
 	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
 )
 
@@ -144,8 +145,8 @@ func (rl *addressUpdater) checkAddress() error {
 		return rl.errPeersUnreachable(string(own.Address), others)
 	}
 	return fmt.Errorf("the cluster knows member %s at %s, but the member advertises the address %s. Start it with the address that the cluster knows, "+
-		"or change the address in the cluster first: metactl member update %s --raft-addr %s",
-		own.ID, own.Address, rl.self.raftAddr(), own.ID, rl.self.raftAddr())
+		"or change the address in the cluster first: metactl member update %s",
+		own.ID, own.Address, rl.self.raftAddr(), memberArgs(string(own.ID), rl.self.raftAddr()))
 }
 
 // errPeersUnreachable returns the error for a member that has a new address and can't reach any
@@ -162,5 +163,5 @@ func (rl *addressUpdater) errPeersUnreachable(configuredAddr string, others []Se
 	return fmt.Errorf("member %s was at %s, but advertises the address %s, and no other member answers where this one knows it: %s. "+
 		"If the others have new addresses, too, tell this member all of them: metasrv set-addresses --member-id %s --data-dir %s --members %s. "+
 		"Otherwise start the others first, or this member at its earlier address",
-		rl.id, configuredAddr, rl.self.raftAddr(), strings.Join(at, ", "), rl.id, rl.dataDir, strings.Join(all, ","))
+		rl.id, configuredAddr, rl.self.raftAddr(), strings.Join(at, ", "), shell.Quote(rl.id), shell.Quote(rl.dataDir), shell.Quote(strings.Join(all, ",")))
 }

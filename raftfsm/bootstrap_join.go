@@ -49,8 +49,8 @@ func (bs *bootstrapper) seedAddrs() []string {
 // Otherwise it returns a description of what this member is waiting for.
 func (bs *bootstrapper) tryJoin(ctx context.Context) (waiting joinWait, err error) {
 	ask := bs.seedAddrs()
-	add := fmt.Sprintf("metactl member add %s --raft-addr ", bs.cfg.MemberID)
-	waiting = joinWait{reason: "a cluster to add it as member " + bs.cfg.MemberID, command: add + bs.self.raftAddr()}
+	const add = "metactl member add "
+	waiting = joinWait{reason: "a cluster to add it as member " + bs.cfg.MemberID, command: add + memberArgs(bs.cfg.MemberID, bs.self.raftAddr())}
 	heard := false // whether the metasrv leader has responded
 	for i := 0; i < len(ask); i++ {
 		response, err := bs.peers.client.Call(ctx, ask[i], &peerpb.Request{Request: &peerpb.Request_Join{
@@ -71,14 +71,14 @@ func (bs *bootstrapper) tryJoin(ctx context.Context) (waiting joinWait, err erro
 		case peerpb.Standing_STANDING_STRANGER:
 			heard = true
 			waiting.reason = fmt.Sprintf("cluster %d to add it as member %s", join.GetClusterId(), bs.cfg.MemberID)
-			waiting.command = add + bs.self.raftAddr()
+			waiting.command = add + memberArgs(bs.cfg.MemberID, bs.self.raftAddr())
 			if addr := join.GetRaftAddr(); addr != "" {
 				if addr != bs.self.raftAddr() && bs.self.adoptAddressIfOwn(addr) {
 					i-- // repeat the request with the adopted address
 					continue
 				}
 				waiting.reason = fmt.Sprintf("its new address to be known. Cluster %d expects member %s at %s", join.GetClusterId(), bs.cfg.MemberID, addr)
-				waiting.command = fmt.Sprintf("metactl member update %s --raft-addr %s", bs.cfg.MemberID, bs.self.raftAddr())
+				waiting.command = "metactl member update " + memberArgs(bs.cfg.MemberID, bs.self.raftAddr())
 			}
 		case peerpb.Standing_STANDING_ADDED:
 			return joinWait{}, bs.join(peernet.Identity{Cluster: join.GetClusterId(), Incarnation: join.GetIncarnation()})

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/shell"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
@@ -55,7 +56,7 @@ func (dc *duplicateDetector) checkNoDuplicateAt(addr string) error {
 	return fmt.Errorf("member %s of cluster %d already runs at %s, so %s is a copy of its data folder. Two copies would accept different writes. "+
 		"To move the member, stop the other process first, and copy its folder again. To add a member, start it with an id of its own, "+
 		"an empty folder and --initial-cluster-state existing, and run: metactl member add NEW-ID --raft-addr %s --promote",
-		dc.id, dc.self.identity().Cluster, addr, dc.dataDir, dc.self.raftAddr())
+		dc.id, dc.self.identity().Cluster, addr, dc.dataDir, shell.Quote(dc.self.raftAddr()))
 }
 
 // hasDuplicateAt reports whether a process with this member's identity responds at addr. The

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/metasrv/metasrv/internal/shell"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
@@ -114,5 +115,5 @@ func (hs *handshaker) foreignClusterWarning() string {
 	return fmt.Sprintf("member %s works in cluster %d, but cluster %d also lists it as a member and connects to it (from %s). "+
 		"Check that %s is the right data folder, and that its volume is mounted. If not, stop this member and start it with the right folder. "+
 		"If the right data is lost, stop this member and replace it: run metactl member remove %s on cluster %d. If cluster %d is no longer used, stop its members",
-		hs.id, hs.self.identity().Cluster, c.Cluster, c.Addr, hs.dataDir, hs.id, c.Cluster, c.Cluster)
+		hs.id, hs.self.identity().Cluster, c.Cluster, c.Addr, hs.dataDir, shell.Arg(hs.id), c.Cluster, c.Cluster)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/metasrv/metasrv/internal/shell"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
 	"github.com/metasrv/metasrv/raftfsm/internal/statecheck"
@@ -58,7 +59,7 @@ func (hx *hashExchange) compareOnce(ctx context.Context) {
 		hx.life.fail(fmt.Errorf("%w. This member would serve wrong data, so it stops. The cause is a fault in its hardware or in metasrv, "+
 			"or a member was started on an older copy of its disk. "+
 			"Keep its data folder %s, to find the cause. To replace the member, run metactl member remove %s, and add a new member with a "+
-			"new id and an empty data folder", err, hx.cfg.DataDir, hx.cfg.MemberID))
+			"new id and an empty data folder", err, hx.cfg.DataDir, shell.Arg(hx.cfg.MemberID)))
 	}
 }
 

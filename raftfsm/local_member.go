@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/metasrv/metasrv/internal/shell"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
@@ -57,13 +58,19 @@ func (lm *localMember) adoptAddressIfOwn(addr string) bool {
 
 // memberReplacementAdvice returns instructions for the operator of a member that has lost its data.
 func memberReplacementAdvice(id, raftAddr string) string {
-	return fmt.Sprintf("Put its latest data folder back, not an older copy. If that folder is lost, replace the member: metactl member remove %s; then %s", id, joinAdvice(raftAddr))
+	return fmt.Sprintf("Put its latest data folder back, not an older copy. If that folder is lost, replace the member: metactl member remove %s; then %s",
+		shell.Arg(id), joinAdvice(raftAddr))
 }
 
 // joinAdvice returns the two commands that bring a new member into a cluster.
 func joinAdvice(raftAddr string) string {
 	return fmt.Sprintf("metactl member add NEW-ID --raft-addr %s --promote; metasrv server --member-id NEW-ID --data-dir EMPTY-FOLDER --initial-cluster-state existing …",
-		raftAddr)
+		shell.Quote(raftAddr))
+}
+
+// memberArgs returns the arguments of "metactl member add" and "metactl member update".
+func memberArgs(id, raftAddr string) string {
+	return shell.Arg(id, "--raft-addr", shell.Quote(raftAddr))
 }
 
 // errDataLost returns the error for a member that was part of the cluster and has lost its data.

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/shell"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	"github.com/metasrv/metasrv/raftfsm/disk"
 	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
@@ -61,7 +62,7 @@ func (ms *membership) add(ctx context.Context, server Server, change MemberChang
 	defer unlock()
 	if version := ms.applied.Position().Version; change.Promote && version < machine.MemberPlanVersion {
 		return 0, metasrv.ErrClusterVersion.With("a member can be promoted automatically only when all members are upgraded: that needs cluster version %d, and this is %d. "+
-			"Add the member without --promote, and then run: metactl member promote %s", machine.MemberPlanVersion, version, server.ID)
+			"Add the member without --promote, and then run: metactl member promote %s", machine.MemberPlanVersion, version, shell.Arg(server.ID))
 	}
 	index, err := c.add(ctx, server, change)
 	if s, _ := findServer(ms.group.configuration(), server.ID); err == nil && change.Promote && !isVoter(s) {
@@ -84,8 +85,8 @@ func (c *membershipTx) add(ctx context.Context, server Server, change MemberChan
 		if string(s.Address) == server.RaftAddr {
 			return c.index, nil
 		}
-		return 0, metasrv.ErrMemberExists.With("member %s already exists, at %s. To change its address, run: metactl member update %s --raft-addr %s",
-			s.ID, s.Address, s.ID, server.RaftAddr)
+		return 0, metasrv.ErrMemberExists.With("member %s already exists, at %s. To change its address, run: metactl member update %s",
+			s.ID, s.Address, memberArgs(server.ID, server.RaftAddr))
 	}
 	if err := c.checkAddressFree(server); err != nil {
 		return 0, err

@@ -88,7 +88,7 @@ func (ms *membership) awaitCaughtUp(ctx context.Context, s raft.Server) error {
 func errNotCaughtUp(s raft.Server, last *peerpb.HistoryResponse, targetIndex uint64) error {
 	if last == nil {
 		return metasrv.ErrMemberNotCaughtUp.With("member %s does not answer at its raft address %s. Start it, or correct the address "+
-			"with: metactl member update %s --raft-addr HOST:PORT. Then try again", s.ID, s.Address, s.ID)
+			"with: metactl member update %s. Then try again", s.ID, s.Address, memberArgs(string(s.ID), "HOST:PORT"))
 	}
 	applied := last.GetAppliedIndex()
 	if applied >= targetIndex {

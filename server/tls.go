@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv/certs"
+	"github.com/metasrv/metasrv/internal/shell"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 	"github.com/metasrv/metasrv/server/internal/access"
@@ -81,7 +82,7 @@ func (c *Config) checkMemberCertificate(cert *x509.Certificate) error {
 		err = fmt.Errorf("the certificate of %q is for clients only", cert.Subject.CommonName)
 	}
 	if err != nil {
-		return fmt.Errorf("%w; create one for this member: metactl cert create-member %s --host HOSTS", err, cmp.Or(c.NodeID, "ID"))
+		return fmt.Errorf("%w; create one for this member: metactl cert create-member %s", err, shell.Arg(cmp.Or(c.NodeID, "ID"), "--host HOSTS"))
 	}
 	return nil
 }

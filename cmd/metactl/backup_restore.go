@@ -16,6 +16,7 @@ import (
 
 	"github.com/metasrv/metasrv/backup"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/internal/shell"
 )
 
 // restoreFlags lists the flags that "metactl backup restore" forwards to "metasrv restore".
@@ -74,7 +75,7 @@ func (a *app) restoreBackup(ctx context.Context, source string, flags []string) 
 	b, err := readBackup(ctx, source)
 	if err != nil {
 		folder := cmp.Or(strings.TrimSuffix(source, filepath.Base(source)), ".")
-		return fmt.Errorf("%w\nOther backups: metactl backup list %s", err, folder)
+		return fmt.Errorf("%w\nOther backups: metactl backup list %s", err, shell.Arg(folder))
 	}
 	cmd := exec.CommandContext(ctx, program, append([]string{"restore", source}, flags...)...)
 	var out, failure bytes.Buffer

@@ -16,6 +16,7 @@ import (
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/certs/issue"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/internal/shell"
 )
 
 const (
@@ -219,7 +220,7 @@ func (c *certFlags) loadCA() (*issue.CA, error) {
 		return nil, usagef("%v. Name the folder with ca.crt and ca.key in --dir, or have the CA that has issued the certificate renew it", err)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, usagef("%v. Create the CA first: metactl cert create-ca --dir %s", err, c.dir)
+		return nil, usagef("%v. Create the CA first: metactl cert create-ca --dir %s", err, shell.Quote(c.dir))
 	}
 	if err != nil {
 		return nil, err

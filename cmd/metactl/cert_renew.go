@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv/auth"
 	"github.com/metasrv/metasrv/certs"
+	"github.com/metasrv/metasrv/internal/shell"
 )
 
 // certOwner is the identity stored in a certificate. The zero value means that no certificate
@@ -57,7 +58,7 @@ func (c *certFlags) oldCertOwner(name string) (certOwner, error) {
 // vice versa. Such a renewal would change the owner's permissions.
 func (c *certFlags) kindMismatchError(name, is, command string) error {
 	path, _ := c.paths(name)
-	return usagef("%s is the certificate of a %s. Renew it with: metactl cert %s %s --renew", path, is, command, name)
+	return usagef("%s is the certificate of a %s. Renew it with: metactl cert %s %s", path, is, command, shell.Arg(name, "--renew"))
 }
 
 // withLoopback returns hosts plus the loopback names and addresses that it lacks.

@@ -17,6 +17,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/internal/cli"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/internal/health"
+	"github.com/metasrv/metasrv/internal/shell"
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
 )
 
@@ -97,7 +98,7 @@ func (a *app) explainError(ctx context.Context, err error) output.SafeText {
 	inTime := !errors.Is(err, context.DeadlineExceeded)
 	if isDomain && domain.Reason == metasrv.ErrTableNotFound.Reason && !a.confirmedTable {
 		if a.isTableRetained(ctx) {
-			return output.Textf("%s\nIt was dropped. To bring it back: metactl table undrop %s", errorText(domain), a.table.String())
+			return output.Textf("%s\nIt was dropped. To bring it back: metactl table undrop %s", errorText(domain), shell.Arg(a.table.String()))
 		}
 		if near := a.closestTable(ctx); near != "" {
 			return output.Textf("%s; did you mean %s?", errorText(domain), near)

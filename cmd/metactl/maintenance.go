@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/internal/shell"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -63,7 +64,7 @@ func (a *app) beginMaintenance(ctx context.Context, c *client.Client, reason str
 	replaced := func(w *output.Printer) {
 		if m := before.GetConfig().GetMaintenance(); m != nil && m.Reason != reason {
 			w.Printf("It was on already, since %s, for another reason, which is replaced: %s\n", output.Date(m.SinceMs), m.Reason)
-			w.Printf("If both reasons hold, give both: metactl maintenance on %q\n", m.Reason+"; "+reason)
+			w.Printf("If both reasons hold, give both: metactl maintenance on %s\n", shell.Arg(m.Reason+"; "+reason))
 		}
 	}
 	if a.format == output.FormatJSON {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/internal/shell"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -38,7 +39,7 @@ The id of a removed member can't be used again. Adding a member twice changes no
 				}
 				w.Printf("added member %s at %s as a non-voter (configuration %d)\n\nStart it with an empty folder, if it doesn't run yet:\n"+
 					"  metasrv server --member-id %s --data-dir FOLDER --raft-addr %s --initial-cluster-state existing …\n",
-					id, req.RaftAddr, resp.ConfigurationIndex, id, req.RaftAddr)
+					id, req.RaftAddr, resp.ConfigurationIndex, shell.Quote(id), shell.Quote(req.RaftAddr))
 				if resp.GetPromotes() {
 					w.Printf("It becomes a voter as soon as it has caught up. To wait for that:\n  metactl status --wait 10m\n")
 					return
@@ -46,7 +47,7 @@ The id of a removed member can't be used again. Adding a member twice changes no
 				if req.Promote {
 					a.err.Printf("The metasrv leader runs an earlier release, which doesn't promote members by itself.\n")
 				}
-				w.Printf("When it has caught up:\n  metactl member promote %s\n", id)
+				w.Printf("When it has caught up:\n  metactl member promote %s\n", shell.Arg(id))
 			})
 		})
 	cmd.Flags().StringVar(&req.RaftAddr, "raft-addr", "", "`HOST:PORT` address at which the other members reach it (required)")

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/catalog/schema"
+	"github.com/metasrv/metasrv/internal/shell"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -85,10 +86,10 @@ func parseTableOption(key, value string) (*metasrvpb.TableChange, error) {
 	}
 	switch known := strings.ToLower(strings.TrimSpace(key)); known {
 	case "replicas":
-		return nil, usagef("replicas is not an option. Use: metactl table set-replicas NAME %s", value)
+		return nil, usagef("replicas is not an option. Use: metactl table set-replicas NAME %s", shell.Arg(value))
 	case schema.OptionTTL, "rcu_per_second", "wcu_per_second":
 		if key != known {
-			return nil, usagef("option %q would have no effect. Write --set %s=%s", key, known, value)
+			return nil, usagef("option %q would have no effect. Write --set %s", key, shell.Quote(known+"="+value))
 		}
 	}
 	return schema.SetOption(key, value), nil

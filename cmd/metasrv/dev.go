@@ -14,6 +14,7 @@ import (
 
 	"github.com/metasrv/metasrv/cmd/internal/cli"
 	"github.com/metasrv/metasrv/internal/heap"
+	"github.com/metasrv/metasrv/internal/shell"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/server"
 )
@@ -107,9 +108,9 @@ Open the console: http://%s/ui/
 
 Try in another terminal:
 
-  curl http://%s/readyz
+  curl %s
   metactl status --endpoints %s
 
 Stop with Ctrl-C.
-`, dataDir, kept, s.GRPCAddr(), s.HTTPAddr(), s.HTTPAddr(), s.HTTPAddr(), s.GRPCAddr())
+`, dataDir, kept, s.GRPCAddr(), s.HTTPAddr(), s.HTTPAddr(), shell.Quote("http://"+s.HTTPAddr()+"/readyz"), shell.Quote(s.GRPCAddr()))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/internal/cli"
 	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/shell"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 	"github.com/metasrv/metasrv/server"
@@ -150,7 +151,7 @@ func printNextSteps(out io.Writer, cfg *server.Config, found raftfsm.StateSummar
 	}
 	start := "metasrv server"
 	if from.path != "" {
-		start += " --config " + from.path
+		start += " --config " + shell.Quote(from.path)
 	}
 	logStore := ""
 	if found.LogStore == logstore.WAL {
@@ -160,7 +161,7 @@ func printNextSteps(out io.Writer, cfg *server.Config, found raftfsm.StateSummar
 		{"member-id", cfg.NodeID}, {"data-dir", cfg.DataDir}, {"raft-addr", cfg.RaftAddr}, {"advertise-raft-addr", cfg.AdvertiseRaftAddr}, {"log-store", logStore},
 	} {
 		if f.value != "" && !from.isFromFile(f.name) {
-			start += " --" + f.name + " " + f.value
+			start += " --" + f.name + " " + shell.Quote(f.value)
 		}
 	}
 	_, _ = fmt.Fprintf(out, `

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/metasrv/metasrv/internal/shell"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/server"
 )
@@ -57,7 +58,7 @@ func printAddresses(out io.Writer, member string, changes []raftfsm.AddressChang
 	if err := w.Flush(); err != nil {
 		return err
 	}
-	start := "--raft-addr " + own
+	start := "--raft-addr " + shell.Quote(own)
 	if from.isFromFile("raft-addr") {
 		start = fmt.Sprintf("raft-addr = %q in %s", own, from.path)
 	}

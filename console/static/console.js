@@ -96,7 +96,7 @@ function showArguments() {
   const quote = (text) => (/^\w+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
   $("#arguments").textContent = [...document.querySelectorAll("[data-flag]")]
     .filter((field) => field.value.trim() || field.required)
-    .map((field) => ` ${field.dataset.flag}${quote(field.value.trim() || "REASON")}`)
+    .map((field) => ` ${field.dataset.flag || (/^\s*-/.test(field.value) ? "-- " : "")}${quote(field.value.trim() || "REASON")}`)
     .join("");
 }
 

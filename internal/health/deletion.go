@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/shell"
 )
 
 // Kinds of problems that keep datanodes from deleting rows, or that need them to.
@@ -97,14 +98,14 @@ func ExpiryFails(node metasrv.NodeID, reason string) Problem {
 func RuleLeftBehind(rule, options string, former, current metasrv.TableName) Problem {
 	return notice("rule_left_behind", "table %s was renamed to %s, so the placement rule %s doesn't apply to it any more", former, current.Table, rule).
 		about(subject{subjectRule, rule}, subject{subjectTable, current.String()}).
-		run("To bind the rule to the table", fmt.Sprintf("metactl scheduler rule set %s --table %s --bind %s", rule, current, options)).
-		run("To keep it for the former name", fmt.Sprintf("metactl scheduler rule set %s --table %s %s", rule, former, options))
+		run("To bind the rule to the table", "metactl scheduler rule set "+shell.Arg(rule, "--table", shell.Quote(current.String()), "--bind", options)).
+		run("To keep it for the former name", "metactl scheduler rule set "+shell.Arg(rule, "--table", shell.Quote(former.String()), options))
 }
 
 // ExclusionLeftBehind describes an exclusion from moves that names only the former name of a table.
 func ExclusionLeftBehind(former, current metasrv.TableName) Problem {
 	return notice("exclusion_left_behind", "table %s was renamed to %s, so it is not excluded from moves any more", former, current.Table).
 		about(subject{subjectTable, current.String()}).
-		run("To exclude it again", fmt.Sprintf("metactl scheduler exclude %s", current)).
-		run("To end the exclusion of the former name", fmt.Sprintf("metactl scheduler include %s", former))
+		run("To exclude it again", "metactl scheduler exclude "+shell.Arg(current.String())).
+		run("To end the exclusion of the former name", "metactl scheduler include "+shell.Arg(former.String()))
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/metasrv/metasrv/internal/shell"
 )
 
 // MemberUnresponsive describes a member that the metasrv leader can't reach.
@@ -11,7 +13,7 @@ func MemberUnresponsive(id string, silent time.Duration) Problem {
 	return degraded(KindMemberSilent, "member %s has not responded for %s", id, silent.Round(time.Second)).
 		ofMember(id).
 		run("Start it on its machine", cmdStartMember).
-		run("If it is lost, replace it", "metactl member remove "+id)
+		run("If it is lost, replace it", "metactl member remove "+shell.Arg(id))
 }
 
 // MemberUnreachable describes a member whose status probe failed. failure is the error message. The
@@ -22,7 +24,7 @@ func MemberUnreachable(id, failure string, hasLeader bool) Problem {
 		run("Start member "+id+" on its machine", cmdStartMember).
 		advise("If it runs, look at the firewalls and proxies before that address")
 	if hasLeader {
-		return p.run("If it is lost, replace it", "metactl member remove "+id)
+		return p.run("If it is lost, replace it", "metactl member remove "+shell.Arg(id))
 	}
 	return p
 }
@@ -47,7 +49,7 @@ func EndpointUnknown(endpoint, failure string, members []string) Problem {
 
 // statusCommand returns a "metactl status" command line for the given endpoints.
 func statusCommand(endpoints ...string) string {
-	return "metactl status --endpoints " + strings.Join(endpoints, ",")
+	return "metactl status --endpoints " + shell.Quote(strings.Join(endpoints, ","))
 }
 
 // MemberAddressUnknown describes a member that has not published its client address yet.
@@ -63,7 +65,7 @@ func MemberAddressUnknown(id string, hasLeader bool) Problem {
 		ofMember(id).
 		run("Start it on its machine", cmdStartMember).
 		run("If it has just started, wait", cmdAwaitElection).
-		run("If it is lost", "metactl member remove "+id)
+		run("If it is lost", "metactl member remove "+shell.Arg(id))
 }
 
 // MemberNotReady describes a member that is reachable but not ready to serve, for the given reason.
@@ -102,7 +104,7 @@ func MemberNotJoined(id string, wait JoinWait) Problem {
 func NonVoterNotPromoted(id string) Problem {
 	return notice(KindNonVoter, "member %s doesn't vote, so it can't stand in for a voter that fails", id).
 		ofMember(id).
-		run("Let it vote", "metactl member promote "+id)
+		run("Let it vote", "metactl member promote "+shell.Arg(id))
 }
 
 // MemberWithoutLeader describes a reachable member that sees no leader, although the cluster has
@@ -111,7 +113,7 @@ func MemberWithoutLeader(id, endpoint, raftAddr, leader string) Problem {
 	return degraded("member_without_leader", "%s at %s doesn't hear the metasrv leader %s", id, endpoint, leader).
 		ofMember(id).
 		run("If that lasts, look at the network between them, or tell the cluster the address of "+id,
-			fmt.Sprintf("metactl member update %s --raft-addr %s", id, raftAddr))
+			"metactl member update "+shell.Arg(id, "--raft-addr", shell.Quote(raftAddr)))
 }
 
 // ClaimedByOtherCluster describes a process that another cluster lists as its member. claim is the
@@ -120,7 +122,7 @@ func ClaimedByOtherCluster(id, claim string) Problem {
 	return degraded("claimed_by_other_cluster", "%s", claim).
 		ofMember(id).
 		run("To stop a member, run on its machine", cmdStopMember).
-		run("Only if its data is lost, run on the other cluster", "metactl member remove "+id)
+		run("Only if its data is lost, run on the other cluster", "metactl member remove "+shell.Arg(id))
 }
 
 // ClusterIDMismatch describes two endpoints that belong to different clusters.

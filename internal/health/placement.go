@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/shell"
 )
 
 // PlacementFixMode indicates whether the scheduler will fix a placement rule violation
@@ -59,7 +60,7 @@ func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle strin
 	}
 	p := degraded(KindViolatedRule, "%s", text).suchAs(subject{subjectRule, rule}, regionSubject(region))
 	if obstacle != "" {
-		return p.run("Start datanodes that fit the rule, or remove it", "metactl scheduler rule remove "+rule)
+		return p.run("Start datanodes that fit the rule, or remove it", "metactl scheduler rule remove "+shell.Arg(rule))
 	}
 	return p.withPlacementFix(c)
 }

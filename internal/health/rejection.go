@@ -1,6 +1,10 @@
 package health
 
-import "cmp"
+import (
+	"cmp"
+
+	"github.com/metasrv/metasrv/internal/shell"
+)
 
 // RejectionReason classifies why a reachable endpoint rejected a status request.
 type RejectionReason int
@@ -29,7 +33,6 @@ const (
 // CallerRefused describes a reachable endpoint that rejects this caller. id is the member at the
 // endpoint, or "" if unknown. failure is the error message.
 func CallerRefused(id, endpoint, failure string, why RejectionReason) Problem {
-	renew := "metactl cert create-member " + cmp.Or(id, "ID") + " --renew"
 	p := degraded("caller_refused", "%s", failure).ofMember(id).about(subject{subjectEndpoint, endpoint})
 	switch why {
 	case NeedsCertificate:
@@ -43,13 +46,18 @@ func CallerRefused(id, endpoint, failure string, why RejectionReason) Problem {
 	case CallerCertExpired:
 		return p.run("To renew it", "metactl cert create-client NAME --renew")
 	case MemberCertExpired:
-		return p.run("To renew it", renew).advise("Then copy the files to the member")
+		return p.run("To renew it", renewCommand(id)).advise("Then copy the files to the member")
 	case CertHostMismatch:
-		return p.run("Name all hosts of the member", renew+" --host HOSTS").advise("Then copy the files to the member")
+		return p.run("Name all hosts of the member", renewCommand(id, "--host HOSTS")).advise("Then copy the files to the member")
 	case MemberLacksAuth:
 		return p.run(addAuthAdvice, cmdRestartMember)
 	case NotAMember:
 		return p.run("Name the gRPC address of a member", statusCommand("HOST:PORT"))
 	}
 	return p
+}
+
+// renewCommand returns the command that renews the certificate of a member, whose id may be empty.
+func renewCommand(id string, flags ...string) string {
+	return "metactl cert create-member " + shell.Arg(cmp.Or(id, "ID"), append([]string{"--renew"}, flags...)...)
 }

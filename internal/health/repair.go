@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/shell"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -90,13 +91,13 @@ func ZoneLossStopsFailover(zone string, nodes, all int, maxPercent uint32) Probl
 func MinInSyncNotApplied(tables uint64, minimum uint32, first metasrv.TableName, reason string) Problem {
 	return notice("min_in_sync_pending", "the minimum of %d in-sync replicas doesn't apply to %s yet: %s", minimum, plural(tables, "table"), reason).
 		suchAs(subject{subjectTable, first.String()}).
-		run("It applies by itself once that is fixed. To exempt the table", fmt.Sprintf("metactl table alter %s --min-in-sync-replicas 1", first))
+		run("It applies by itself once that is fixed. To exempt the table", "metactl table alter "+shell.Arg(first.String(), "--min-in-sync-replicas 1"))
 }
 
 // NoSpareReplica describes tables that have no more replicas than the cluster's minimum.
 func NoSpareReplica(tables uint64, minimum uint32, first metasrv.TableName) Problem {
 	return notice("no_spare_replica", "writes to %s need all replicas, so they stop whenever a datanode does", plural(tables, "table")).
 		suchAs(subject{subjectTable, first.String()}).
-		run("Add replicas", fmt.Sprintf("metactl table set-replicas %s %d", first, minimum+1)).
+		run("Add replicas", fmt.Sprintf("metactl table set-replicas %s %d", shell.Arg(first.String()), minimum+1)).
 		inspect("Or accept writes with fewer copies", fmt.Sprintf("metactl config set min-in-sync-replicas %d", min(2, minimum-1)))
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/shell"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -75,7 +76,7 @@ func LeaderLacksCommittedEntries(id string, conflict error) Problem {
 		ofMember(id).
 		inspect("Keep all data folders, and save the current state", "metactl snapshot save FILE").
 		run("Then choose. To go on with the writes of "+id+", and lose the later ones, stop all members, and run on its machine", "metasrv recover").
-		run("To give up the writes of "+id+", replace it", "metactl member remove "+id)
+		run("To give up the writes of "+id+", replace it", "metactl member remove "+shell.Arg(id))
 }
 
 // DuplicateMember describes two processes that run as one member, on copies of one data folder.
@@ -95,7 +96,7 @@ func UnreachableFromNodes(id, addr string, nodes []uint64) Problem {
 		ofMember(id).
 		suchAs(nodeSubject(nodes[0])).
 		inspect("Look at the firewalls and proxies before that address, and test it from the machine of the node", statusCommand(addr)).
-		run("If this stays after the repair, let the nodes try again", "metactl member transfer-leader "+id)
+		run("If this stays after the repair, let the nodes try again", "metactl member transfer-leader "+shell.Arg(id))
 }
 
 // UnreachableFromClients is like UnreachableFromNodes, for clients that are not nodes.
@@ -103,7 +104,7 @@ func UnreachableFromClients(id, addr string) Problem {
 	return degraded(KindUnreachable, "clients could reach other members, but not member %s at %s", id, addr).
 		ofMember(id).
 		inspect("Look at the firewalls and proxies before that address, and test it from the machine of a client", statusCommand(addr)).
-		run("If this stays after the repair, let the clients try again", "metactl member transfer-leader "+id)
+		run("If this stays after the repair, let the clients try again", "metactl member transfer-leader "+shell.Arg(id))
 }
 
 // ClientPortHangs describes a member that is active in raft, but whose client port times out.
@@ -227,7 +228,7 @@ func MembersMissing(missing int, lost []string, recovered bool) Problem {
 		plural(n, "member"), isOrAre(n), event, strings.Join(lost, ", ")).
 		suchAs(subjects(subjectMember, lost)...).
 		run("Start each new member with an empty folder, and add it", "metactl member add NEW-ID --raft-addr HOST:PORT --promote").
-		run("To go on with one member fewer", "metactl member remove "+lost[len(lost)-1])
+		run("To go on with one member fewer", "metactl member remove "+shell.Arg(lost[len(lost)-1]))
 }
 
 // PromotionPending describes a non-voter that will be promoted automatically once it has caught up.
@@ -235,7 +236,7 @@ func PromotionPending(id string) Problem {
 	return degraded(KindPromotionPending, "member %s doesn't vote yet, and is promoted as soon as it has caught up", id).
 		ofMember(id).
 		run("Wait for it", cmdAwaitCatchUp).
-		run("If that lasts, this says why", "metactl member promote "+id)
+		run("If that lasts, this says why", "metactl member promote "+shell.Arg(id))
 }
 
 // NodeBreaksProtocol describes a mistake in the heartbeats of a node. otherNodeCount is the number

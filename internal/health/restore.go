@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/shell"
 )
 
 // Quarantined describes a restored or recovered cluster that awaits the operator's confirmation.
@@ -41,7 +42,7 @@ func BackupOverdue(store string, last time.Time) Problem {
 		description = fmt.Sprintf("the last good backup in %s is from %s", store, last.Format("2006-01-02 15:04:05 MST"))
 	}
 	return notice("backup_overdue", "%s", description).
-		inspect("The log of the metasrv leader says why: look for \"no backup was saved\". What is there", "metactl backup list "+store).
+		inspect("The log of the metasrv leader says why: look for \"no backup was saved\". What is there", "metactl backup list "+shell.Arg(store)).
 		run("Until that is fixed, save a backup yourself", "metactl snapshot save FILE")
 }
 

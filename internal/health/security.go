@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/certs"
+	"github.com/metasrv/metasrv/internal/shell"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -47,7 +48,7 @@ func PeerTLSFails(from, to string, fault TLSFault, cause error) Problem {
 	if strings.Contains(owner, ":") { // an address, not a member id
 		owner = "ID"
 	}
-	renew := "metactl cert create-member " + owner + " --renew"
+	renew := renewCommand(owner)
 	const noRestart = "Members read changed files without a restart"
 	p := degraded(KindPeerTLS, "TLS from member %s to %s fails: %v", from, to, cause).ofMember(to).about(subject{subjectMember, from})
 	switch fault {
@@ -62,7 +63,7 @@ func PeerTLSFails(from, to string, fault TLSFault, cause error) Problem {
 		return p.run("The log of "+checker+" has the reason. Add a name of this certificate to its peer-cert-allowed-cn or peer-cert-allowed-uri, "+
 			"and reload its configuration file", "systemctl reload metasrv")
 	default:
-		return p.run("Create it again, for all hosts of the member", renew+" --host HOSTS").advise(noRestart)
+		return p.run("Create it again, for all hosts of the member", renewCommand(owner, "--host HOSTS")).advise(noRestart)
 	}
 }
 
@@ -153,7 +154,7 @@ func CredentialExpires(e CredentialExpiry, now time.Time) Problem {
 	case CredentialCertificate:
 		return notice("caller_certificate_expires", "the certificate of the caller %q%s. From then on, the caller can't connect again", e.Name, when).
 			about(credential).
-			run("Renew it, and copy the files to the caller", "metactl cert create-client "+e.Name+" --renew").
+			run("Renew it, and copy the files to the caller", "metactl cert create-client "+shell.Arg(e.Name, "--renew")).
 			advise("If this stays afterwards, restart the caller")
 	}
 	const advice = "Write a new token to the caller's token file"
@@ -165,14 +166,14 @@ func CredentialExpires(e CredentialExpiry, now time.Time) Problem {
 	if expired {
 		return p.run(advice, create)
 	}
-	return p.run(advice, create+" --replaces "+e.Name).run("Then", "metactl token revoke "+e.Name)
+	return p.run(advice, create+" --replaces "+shell.Quote(e.Name)).run("Then", "metactl token revoke "+shell.Arg(e.Name))
 }
 
 // CertificateExpires describes a member's certificate that expires soon.
 func CertificateExpires(member string, ports []string, end time.Time) Problem {
 	return notice("certificate_expires", "the certificate of member %s for its %s ends at %s", member, formatPorts(ports), formatTime(end)).
 		ofMember(member).
-		run("Renew it, and copy the files to the member", "metactl cert create-member "+member+" --renew")
+		run("Renew it, and copy the files to the member", renewCommand(member))
 }
 
 // CAExpires describes a trusted CA that expires soon. The CA is shared by all members, so the

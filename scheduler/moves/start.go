@@ -2,11 +2,13 @@ package moves
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/shell"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -241,8 +243,8 @@ func (s *clusterSnapshot) setReplicasSpec(r *metasrvpb.SetTableReplicas) (*stora
 	}
 	if needed := record.Route.MinInSyncReplicas; r.GetReplicas() < needed {
 		return nil, metasrv.InvalidArgument("replicas",
-			"is %d, but the table requires %d in-sync replicas. Lower that first: metactl table alter %s --min-in-sync-replicas %d",
-			r.GetReplicas(), needed, catalog.Name(record.Table), r.GetReplicas())
+			"is %d, but the table requires %d in-sync replicas. Lower that first: metactl table alter %s",
+			r.GetReplicas(), needed, shell.Arg(catalog.Name(record.Table).String(), "--min-in-sync-replicas", fmt.Sprint(r.GetReplicas())))
 	}
 	for _, region := range record.Route.GetRegions() {
 		if len(region.Replicas) < int(r.GetReplicas()) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/certs"
+	"github.com/metasrv/metasrv/internal/shell"
 )
 
 // These are the node roles as they appear in certificates.
@@ -60,9 +61,9 @@ func (id Identity) CertCommand(cert *x509.Certificate) string {
 		name, renew = cert.Subject.CommonName, " --renew"
 		node = strings.Contains(strings.Join(cert.Subject.OrganizationalUnit, " "), "node:")
 	}
-	text := fmt.Sprintf("metactl cert create-client %s --role %s", name, id.Role)
+	flags := fmt.Sprintf("--role %s", id.Role)
 	if node {
-		text += fmt.Sprintf(" --node %d", id.Node)
+		flags += fmt.Sprintf(" --node %d", id.Node)
 	}
-	return text + " --host " + cmp.Or(id.Host, "ADDRESS") + renew
+	return "metactl cert create-client " + shell.Arg(name, flags, "--host", shell.Quote(cmp.Or(id.Host, "ADDRESS"))+renew)
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv/internal/health"
+	"github.com/metasrv/metasrv/internal/shell"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/decision"
@@ -35,16 +36,16 @@ func RenameNotices(v state.View, table uint64) (notices []health.Problem) {
 func ruleFlags(r *metasrvpb.PlacementRule) string {
 	var flags []string
 	for label, value := range r.Require {
-		flags = append(flags, "--require "+label+"="+value)
+		flags = append(flags, "--require "+shell.Quote(label+"="+value))
 	}
 	for label, value := range r.Forbid {
-		flags = append(flags, "--forbid "+label+"="+value)
+		flags = append(flags, "--forbid "+shell.Quote(label+"="+value))
 	}
 	if r.Leaders {
 		flags = append(flags, "--leaders")
 	}
 	if r.Spread != "" {
-		flags = append(flags, "--spread "+r.Spread)
+		flags = append(flags, "--spread "+shell.Quote(r.Spread))
 	}
 	slices.Sort(flags)
 	return strings.Join(flags, " ")

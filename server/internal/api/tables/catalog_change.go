@@ -8,6 +8,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/catalog/schema"
+	"github.com/metasrv/metasrv/internal/shell"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
@@ -62,7 +63,7 @@ func (s *CatalogService) minInSyncWarnings(cmd *storagepb.ChangeTable, table *st
 		return []string{"some regions have fewer in-sync replicas, and refuse writes now. See: metactl region list --problem"}
 	case needed == router.ReplicationFactor(route):
 		return []string{fmt.Sprintf("writes now need all replicas, so they stop whenever a datanode does. To add a replica: metactl table set-replicas %s %d",
-			catalog.Name(table), needed+1)}
+			shell.Arg(catalog.Name(table).String()), needed+1)}
 	}
 	return nil
 }
