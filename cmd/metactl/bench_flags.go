@@ -23,7 +23,7 @@ func addReadFlags(o *bench.Options, f *pflag.FlagSet) {
 
 func addNodeFlags(count *int, firstID *uint64, f *pflag.FlagSet) {
 	f.IntVar(count, "nodes", 0, "`N` datanodes to simulate (required)")
-	f.Uint64Var(firstID, "first-node-id", bench.MinNodeID, "`ID` first simulated datanode; not below the default")
+	f.Uint64Var(firstID, "first-node-id", bench.MinNodeID, "`ID` first simulated datanode; it can only be raised")
 }
 
 func addPrefixFlag(k *bench.KeySpace, f *pflag.FlagSet) {

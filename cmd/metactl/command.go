@@ -137,9 +137,15 @@ func (a *app) run(ctx context.Context, args []string, getenv func(string) string
 }
 
 func (a *app) rootCommand(getenv func(string) string) *cobra.Command {
-	root := commandGroup("metactl", "Look at a metasrv cluster, and change it",
-		a.statusCommand(), a.eventsCommand(), a.hashCommand(), a.sessionCommand(), a.memberCommand(), a.authCommand(), a.tokenCommand(), a.auditCommand(), a.snapshotCommand(), a.backupCommand(), a.quarantineCommand(), a.maintenanceCommand(), a.configCommand(), a.nodeCommand(), a.regionCommand(), a.procedureCommand(), a.decisionCommand(getenv), a.schedulerCommand(),
-		a.catalogCommand(), a.schemaCommand(), a.tableCommand(), a.kvCommand(), a.lockCommand(), a.electionCommand(), a.groupCommand(), a.topCommand(), a.benchCommand(), a.checkCommand(), a.simulateCommand(), a.scenarioCommand(), a.certCommand(), a.debugCommand())
+	root := commandGroup("metactl", "Look at a metasrv cluster, and change it")
+	cli.AddHelpGroup(root, "Health and Diagnosis", a.statusCommand(), a.eventsCommand(), a.topCommand(), a.hashCommand(), a.debugCommand())
+	cli.AddHelpGroup(root, "Cluster", a.memberCommand(), a.nodeCommand(), a.groupCommand(), a.configCommand(), a.maintenanceCommand())
+	cli.AddHelpGroup(root, "Tables and Regions", a.catalogCommand(), a.schemaCommand(), a.tableCommand(), a.regionCommand())
+	cli.AddHelpGroup(root, "Scheduling", a.schedulerCommand(), a.decisionCommand(getenv), a.procedureCommand())
+	cli.AddHelpGroup(root, "Backup and Restore", a.backupCommand(), a.snapshotCommand(), a.quarantineCommand())
+	cli.AddHelpGroup(root, "Security", a.authCommand(), a.tokenCommand(), a.certCommand(), a.auditCommand())
+	cli.AddHelpGroup(root, "Keys and Locks", a.kvCommand(), a.lockCommand(), a.electionCommand(), a.sessionCommand())
+	cli.AddHelpGroup(root, "Tests and Simulation", a.benchCommand(), a.checkCommand(), a.simulateCommand(), a.scenarioCommand())
 	root.AddCommand(foreignCommandStubs()...)
 	root.Long = `metactl shows the state of a metasrv cluster, and changes it.
 

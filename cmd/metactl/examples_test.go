@@ -40,3 +40,14 @@ func commandAt(root *cobra.Command, path string) *cobra.Command {
 	}
 	return cmd
 }
+
+func TestNoFlagShowsTwoDefaults(t *testing.T) {
+	twice := regexp.MustCompile(`(?im)^ +-.*[ (]default\b.*\(default .*`)
+	commands := []*cobra.Command{newTestApp(stdStreams{}).rootCommand(func(string) string { return "" })}
+	for i := 0; i < len(commands); i++ {
+		commands = append(commands, commands[i].Commands()...)
+		for _, line := range twice.FindAllString(commands[i].UsageString(), -1) {
+			t.Errorf("%s: %s", commands[i].CommandPath(), line)
+		}
+	}
+}

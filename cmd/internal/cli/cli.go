@@ -113,13 +113,13 @@ func usage(cmd *cobra.Command) string {
 	if cmd.HasExample() {
 		fmt.Fprintf(&b, "\nExamples:\n%s\n", cmd.Example)
 	}
-	if cmd.HasAvailableSubCommands() {
-		b.WriteString("\nAvailable Commands:\n")
-		for _, sub := range cmd.Commands() {
-			if sub.IsAvailableCommand() || sub.Name() == "help" {
-				fmt.Fprintf(&b, "  %-*s %s\n", sub.NamePadding(), sub.Name(), sub.Short)
-			}
-		}
+	for _, group := range cmd.Groups() {
+		b.WriteString(commandLines(cmd, group.ID, group.Title))
+	}
+	if len(cmd.Groups()) > 0 {
+		b.WriteString(commandLines(cmd, "", "Other Commands"))
+	} else {
+		b.WriteString(commandLines(cmd, "", "Available Commands"))
 	}
 	if cmd.HasAvailableLocalFlags() {
 		b.WriteString("\nFlags:\n" + flagLines(cmd.LocalFlags()))
@@ -133,6 +133,29 @@ func usage(cmd *cobra.Command) string {
 	return b.String()
 }
 
+// commandLines lists the subcommands of one group below a title. It returns "" for an empty group.
+func commandLines(cmd *cobra.Command, groupID, title string) string {
+	var b strings.Builder
+	for _, sub := range cmd.Commands() {
+		if sub.GroupID == groupID && (sub.IsAvailableCommand() || sub.Name() == "help") {
+			fmt.Fprintf(&b, "  %-*s %s\n", sub.NamePadding(), sub.Name(), sub.Short)
+		}
+	}
+	if b.Len() == 0 {
+		return ""
+	}
+	return "\n" + title + ":\n" + b.String()
+}
+
+// AddHelpGroup adds commands to parent, whose help lists them below the title.
+func AddHelpGroup(parent *cobra.Command, title string, commands ...*cobra.Command) {
+	parent.AddGroup(&cobra.Group{ID: title, Title: title})
+	for _, cmd := range commands {
+		cmd.GroupID = title
+	}
+	parent.AddCommand(commands...)
+}
+
 // describeFlag returns f's value placeholder ("" if there is none), and its description including
 // the default. A leading placeholder, as in "`FOLDER` where the data is", is stripped from the
 // description.
@@ -141,7 +164,7 @@ func describeFlag(f *pflag.Flag) (value, text string) {
 	if strings.HasPrefix(f.Usage, "`") {
 		text = strings.TrimPrefix(text, value+" ")
 	}
-	if d := strings.Trim(f.DefValue, "[]"); d != "" && d != "false" && d != "0" {
+	if d := strings.Trim(f.DefValue, "[]"); d != "" && d != "false" && d != "0" && d != "0s" {
 		text += " (default " + d + ")"
 	}
 	return value, text
