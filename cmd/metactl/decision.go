@@ -308,7 +308,7 @@ func (a *app) decisionReviewCommand(verb, short string, getenv func(string) stri
 			})
 		},
 	}
-	cmd.Flags().StringVar(&req.Reviewer, "by", cmp.Or(getenv("USER"), getenv("LOGNAME")), "`NAME` who reviews the decision (environment: USER)")
+	cmd.Flags().StringVar(&req.Reviewer, "by", cmp.Or(getenv("USER"), getenv("LOGNAME"), "metactl"), "`NAME` who reviews the decision (environment: USER)")
 	cmd.Flags().StringVar(&req.Review, "reason", "", "`TEXT` reason, which is shown with the decision")
 	return cmd
 }

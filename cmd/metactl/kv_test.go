@@ -61,6 +61,15 @@ get k --keys-only
 	}
 }
 
+func TestTxnAcceptsLinesOfSpaces(t *testing.T) {
+	for _, blank := range []string{"", "  ", "\t", "\r"} {
+		got, err := parseTxn(strings.Join([]string{"mod(a) = 0", blank, "put a b", blank, "get a", blank, blank, blank}, "\n"))
+		if err != nil || len(got.Compare) != 1 || len(got.Success) != 1 || len(got.Failure) != 1 {
+			t.Errorf("with lines of %q: %v, %v", blank, got, err)
+		}
+	}
+}
+
 // Any text is either a transaction or causes an error.
 func FuzzParseTxn(f *testing.F) {
 	f.Add("mod(\"a\") > \"3\"\n\nput a b\n\nget a --prefix")

@@ -3,6 +3,7 @@ package main
 import (
 	"strconv"
 	"strings"
+	"unicode"
 
 	"github.com/spf13/pflag"
 
@@ -14,7 +15,7 @@ import (
 func parseTxn(text string) (*metasrvpb.TxnRequest, error) {
 	req := &metasrvpb.TxnRequest{}
 	section := 0
-	for i, line := range strings.Split(strings.TrimRight(text, "\n"), "\n") {
+	for i, line := range strings.Split(strings.TrimRightFunc(text, unicode.IsSpace), "\n") {
 		line = strings.TrimSpace(line)
 		if line == "" {
 			if section++; section > 2 {

@@ -142,7 +142,7 @@ var commandLines = map[string][]string{
 	"region add-replica": {"1/1"}, "region remove-replica": {"1/1", "--node", "1"},
 	"region explain": {"1/1"}, "region split": {"1/1"}, "region merge": {"1/1"}, "table truncate": {"t", "--yes"},
 	"procedure list": {}, "procedure get": {"1"}, "procedure cancel": {"1"},
-	"decision list": {}, "decision get": {"1"}, "decision approve": {"1", "--by", "ann"}, "decision reject": {"1", "--by", "ann"},
+	"decision list": {}, "decision get": {"1"}, "decision approve": {"1"}, "decision reject": {"1", "--by", "ann"},
 	"decision report": {"1", "accepted"}, "decision follow": {},
 	"scheduler pause": {}, "scheduler resume": {}, "scheduler exclude": {"t"}, "scheduler include": {"t"},
 	"scheduler status": {}, "scheduler set": {"balance", "off"}, "scheduler limits": {"--copies", "1"},
