@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -97,12 +98,21 @@ func inMilliseconds(d time.Duration) uint64 { return uint64(d.Milliseconds()) }
 
 func (a *app) configCommand() *cobra.Command {
 	get := &cobra.Command{
-		Use: "get", Args: noArgs(), Short: "Show the settings of the whole cluster",
-		Example: "  metactl config get",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return a.withClientTimeout(cmd.Context(), a.showConfig) },
+		Use: "get [NAME]", Args: expectArgs(cobra.MaximumNArgs(1), "at most the name of a setting"),
+		Short:   "Show the settings of the whole cluster, or one of them",
+		Example: "  metactl config get\n  metactl config get lease", ValidArgsFunction: completeSettings,
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			var only clusterSetting
+			if len(args) == 1 {
+				if only, err = findSetting(args[0]); err != nil {
+					return err
+				}
+			}
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.showConfig(ctx, c, only.name) })
+		},
 	}
 	set := &cobra.Command{
-		Use: "set NAME VALUE", Args: expectArgs(cobra.ExactArgs(2), "a name and a value"),
+		Use: "set NAME VALUE", Args: expectArgs(cobra.ExactArgs(2), "a name and a value"), ValidArgsFunction: completeSettings,
 		Short: "Change a setting of the whole cluster",
 		Long: `Changes a setting of the whole cluster, at once and without a restart.
 
@@ -126,52 +136,83 @@ zone-failover: on or off, by default off. If it is on, the datanodes of one zone
 of a lost zone fail over however large the zone is, but also if only its link to metasrv has failed.`,
 		Example: "  metactl config set lease 2s\n  metactl config set repair-after 30m",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var names []string
-			for _, s := range clusterSettings {
-				if s.name != args[0] {
-					names = append(names, s.name)
-					continue
-				}
-				req, shown, err := s.request(args[1])
-				if err != nil {
-					return err
-				}
-				return a.updateClusterConfig(cmd.Context(), req, fmt.Sprintf("%s is %s", s.name, shown))
+			s, err := findSetting(args[0])
+			if err != nil {
+				return err
 			}
-			return usagef("there is no setting %q; the settings are %s", args[0], strings.Join(names, ", "))
+			req, shown, err := s.request(args[1])
+			if err != nil {
+				return err
+			}
+			return a.updateClusterConfig(cmd.Context(), req, fmt.Sprintf("%s is %s", s.name, shown))
 		},
 	}
 	return commandGroup("config", "Settings of the whole cluster", get, set)
 }
 
-func (a *app) showConfig(ctx context.Context, c *client.Client) error {
+func settingNames() (names []string) {
+	for _, s := range clusterSettings {
+		names = append(names, s.name)
+	}
+	return names
+}
+
+func findSetting(name string) (clusterSetting, error) {
+	i := slices.Index(settingNames(), name)
+	if i < 0 {
+		return clusterSetting{}, usagef("there is no setting %q; the settings are %s", name, strings.Join(settingNames(), ", "))
+	}
+	return clusterSettings[i], nil
+}
+
+func completeSettings(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+	if len(args) > 0 {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	return settingNames(), cobra.ShellCompDirectiveNoFileComp
+}
+
+// showConfig prints the setting with the name only, or all settings if only is empty. JSON always
+// has the whole response.
+func (a *app) showConfig(ctx context.Context, c *client.Client, only string) error {
 	resp, err := c.Cluster().GetConfig(ctx, &metasrvpb.GetConfigRequest{Header: a.readHeader()})
 	if err != nil {
 		return err
 	}
-	span := func(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }
 	return a.printResponse(resp, func(w *output.Printer) {
-		set := resp.GetConfig()
-		w.Printf("max-failed-percent  %d\n", set.GetMaxFailedPercent())
-		w.Printf("lease               %s", span(set.GetLeaseMs()))
-		if extended := set.GetExtendedLeaseMs(); extended > 0 {
-			w.Printf(" (extended to %s because of the cluster's load or size)", span(extended))
-		}
-		if longest := set.GetLongestLeaseMs(); longest > 0 {
-			w.Printf(" (earlier leases may last for up to %s)", span(longest))
-		}
-		w.Printf("\n")
-		if set.GetRepairAfterMs() == 0 {
-			w.Printf("repair-after        never\n")
-		} else {
-			w.Printf("repair-after        %s\n", span(set.GetRepairAfterMs()))
-		}
-		if kept := set.GetDropRetentionMs(); kept > 0 {
-			w.Printf("drop-retention      %s\n", span(kept))
-		} else {
-			w.Printf("drop-retention      0s (drops are final)\n")
-		}
-		w.Printf("zone-failover       %s\n", onOff(set.GetZoneFailover()))
-		w.Printf("min-in-sync-replicas  %d\n", max(1, set.GetMinInSyncReplicas()))
+		g := output.NewGrid(w)
+		describeSettings(resp.GetConfig(), func(name, value string) {
+			switch {
+			case only != "" && only != name:
+			case w.Terminal:
+				g.Row(name, value)
+			default: // scripts may depend on this width
+				w.Printf("%-18s  %s\n", name, value)
+			}
+		})
+		g.Flush()
 	})
+}
+
+// describeSettings calls row for each setting.
+func describeSettings(set *metasrvpb.ClusterConfig, row func(name, value string)) {
+	span := func(ms uint64, ifZero string) string {
+		if ms == 0 {
+			return ifZero
+		}
+		return millisToDuration(ms).String()
+	}
+	lease := millisToDuration(set.GetLeaseMs()).String()
+	if extended := set.GetExtendedLeaseMs(); extended > 0 {
+		lease += fmt.Sprintf(" (extended to %s because of the cluster's load or size)", millisToDuration(extended))
+	}
+	if longest := set.GetLongestLeaseMs(); longest > 0 {
+		lease += fmt.Sprintf(" (earlier leases may last for up to %s)", millisToDuration(longest))
+	}
+	row("max-failed-percent", output.Number(set.GetMaxFailedPercent()))
+	row("lease", lease)
+	row("repair-after", span(set.GetRepairAfterMs(), "never"))
+	row("drop-retention", span(set.GetDropRetentionMs(), "0s (drops are final)"))
+	row("zone-failover", onOff(set.GetZoneFailover()))
+	row("min-in-sync-replicas", output.Number(max(1, set.GetMinInSyncReplicas())))
 }
