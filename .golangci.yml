@@ -500,6 +500,7 @@ linters:
             - github.com/metasrv/metasrv/certs
             - github.com/metasrv/metasrv/client
             - github.com/metasrv/metasrv/cmd/internal/cli
+            - github.com/metasrv/metasrv/cmd/metactl/internal/glance
             - github.com/metasrv/metasrv/cmd/metactl/internal/output
             - github.com/metasrv/metasrv/cmd/metactl/internal/verify
             - github.com/metasrv/metasrv/internal/tokentext

@@ -48,6 +48,8 @@ type stdStreams struct {
 	out, err io.Writer
 	// interactive is true if standard input is a terminal.
 	interactive bool
+	// errRedirected is true if standard error is not a terminal.
+	errRedirected bool
 	// terminalSize returns the terminal size, or false if standard output is not a terminal. A nil
 	// function also means no terminal.
 	terminalSize func() (width, height int, terminal bool)
@@ -75,6 +77,8 @@ type app struct {
 	completionTimeout time.Duration
 	// environ is the environment, a list of NAME=value.
 	environ []string
+	// color is true if a terminal may get colors.
+	color bool
 
 	endpoints []string
 	// tls and credential hold the TLS files and the auth token. dialOptions and httpsConfig are
@@ -101,6 +105,7 @@ func newApp(s stdStreams) *app {
 	}
 	if s.terminalSize != nil {
 		_, _, a.out.Terminal = s.terminalSize()
+		a.err.Terminal = a.out.Terminal && !s.errRedirected
 	}
 	return a
 }
@@ -125,6 +130,9 @@ func (a *app) run(ctx context.Context, args []string, getenv func(string) string
 		}
 		a.err.Printf("metactl: %s\nSee: %s --help\n", usage.msg, cmd.CommandPath())
 		return exitUsage
+	}
+	if unhealthy, ok := errors.AsType[*unhealthyError](err); ok && unhealthy.shown {
+		return unhealthy.code
 	}
 	a.err.Printf("metactl: %s\n", output.SafeText(stripGRPCBoilerplate(string(a.explainError(ctx, err)))))
 	if unhealthy, ok := errors.AsType[*unhealthyError](err); ok {

@@ -24,8 +24,10 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	a := newApp(stdStreams{
 		in: os.Stdin, out: os.Stdout, err: os.Stderr, interactive: isatty.IsTerminal(os.Stdin.Fd()), terminalSize: terminalSize,
+		errRedirected: !isatty.IsTerminal(os.Stderr.Fd()),
 	})
 	a.environ = os.Environ()
+	a.color = os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "" && os.Getenv("TERM") != "dumb"
 	// Export traces if the OTEL_* environment variables configure an exporter.
 	spans := tracing.Open(ctx, tracing.Config{
 		Service: "metactl", Version: cli.Version(), Console: os.Stderr, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),

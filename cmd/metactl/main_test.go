@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -38,7 +39,7 @@ func TestMain(m *testing.M) {
 //	dropped NAME…   fails unless exactly these things were dropped
 //
 // STATE is a state of fakeCluster, such as healthy. Addresses of members are shown as
-// 127.0.0.1:10001 and so on.
+// 127.0.0.1:10001 and so on. If COLUMNS is set, the output goes to a terminal of that width.
 func TestTranscripts(t *testing.T) {
 	t.Parallel()
 	testscript.Run(t, testscript.Params{
@@ -140,6 +141,9 @@ func (s *scriptEnv) metactl(ts *testscript.TestScript, neg bool, args []string) 
 	if s.input != nil {
 		st.in, st.interactive = io.MultiReader(append(s.meanwhile, strings.NewReader(*s.input+"\n"))...), true
 		s.input, s.meanwhile = nil, nil
+	}
+	if width, err := strconv.Atoi(ts.Getenv("COLUMNS")); err == nil {
+		st.terminalSize = func() (int, int, bool) { return width, 25, true }
 	}
 	a := newTestApp(st)
 	if s.cluster == nil && s.createTable == nil {

@@ -52,6 +52,8 @@ type unhealthyError struct {
 	problems []string
 	// code is the exit code. 0 means exitFailed.
 	code int
+	// shown is true if the terminal shows the problems already.
+	shown bool
 }
 
 func (e *unhealthyError) Error() string { return strings.Join(e.problems, "\n         ") }
@@ -77,13 +79,14 @@ func (a *app) runStatus(ctx context.Context, wait time.Duration) error {
 	if err := a.showStatus(found.healthStatus, found.results, found.stats); err != nil {
 		return err
 	}
+	shown := a.err.Terminal && a.format != output.FormatJSON
 	switch found.healthStatus.State {
 	case health.Healthy:
 		return nil
 	case health.Degraded:
-		return &unhealthyError{problems: found.healthStatus.Problems, code: exitDegraded}
+		return &unhealthyError{problems: found.healthStatus.Problems, code: exitDegraded, shown: shown}
 	}
-	return &unhealthyError{problems: found.healthStatus.Problems, code: exitUnavailable}
+	return &unhealthyError{problems: found.healthStatus.Problems, code: exitUnavailable, shown: shown}
 }
 
 // awaitHealth polls the cluster until it is healthy or the wait duration has passed, and returns
@@ -113,7 +116,7 @@ func (a *app) awaitHealth(ctx context.Context, wait time.Duration) (healthCheckR
 			}
 		}
 		if state != said {
-			a.err.Printf("waiting: %s%s\n", state, first)
+			a.screen(a.err).Paragraph("waiting: ", state+first)
 			said = state
 		}
 		select {

@@ -4,8 +4,9 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"strings"
+	"math"
 
+	"github.com/metasrv/metasrv/cmd/metactl/internal/glance"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -15,13 +16,46 @@ func (a *app) showStatus(healthStatus health.Status, results []probeResult, stat
 	if a.format == output.FormatJSON {
 		return a.printStatusJSON(healthStatus, results, stats)
 	}
-	var b strings.Builder
-	w := output.NewPrinter(&b)
-	w.Printf("%s\n\n", healthStatus)
-	g := output.NewGrid(w, "MEMBER", "ENDPOINT", "ROLE", "TERM", "REVISION", "APPLIED", "FLUSHED", "IMAGE", "UPTIME", "VERSION")
+	return a.out.PrintBuffered(func(w *output.Printer) {
+		screen := a.screen(w)
+		if w.Terminal {
+			screen.Health(healthStatus)
+		} else {
+			w.Printf("%s\n", healthStatus)
+		}
+		w.Printf("\n")
+		screen.Table(memberStatusRows(results), "FLUSHED", "APPLIED", "TERM", "IMAGE", "REVISION", "VERSION", "UPTIME")
+		w.Printf("\n")
+		screen.Paragraph("leader  ", leaderLine(results))
+		if stats != nil {
+			screen.Paragraph("nodes   ", fmt.Sprintf("%d live, %d suspect, %d down%s; %.0f RCU/s, %.0f WCU/s",
+				stats.LiveNodes, stats.SuspectNodes, stats.DownNodes, unknownNodesText(stats), stats.RcusPerSecond, stats.WcusPerSecond))
+			screen.Paragraph("holds   ", fmt.Sprintf("%s, %s, %s, %s", output.Plural(stats.Catalogs, "catalog"), output.Plural(stats.Schemas, "schema"),
+				output.Plural(stats.Tables, "table"), output.Plural(stats.Regions, "region")))
+		}
+		if !w.Terminal {
+			for _, notice := range healthStatus.Notices {
+				w.Printf("notice  %s\n", notice)
+			}
+		}
+	})
+}
+
+// screen returns the layout for w. Only a terminal has colors and a limited width.
+func (a *app) screen(w *output.Printer) glance.Screen {
+	if !w.Terminal {
+		return glance.Screen{Out: w, Width: math.MaxInt}
+	}
+	width, _, _ := a.terminalSize()
+	return glance.Screen{Out: w, Width: width, Color: a.color}
+}
+
+// memberStatusRows returns the table of members, with its header.
+func memberStatusRows(results []probeResult) [][]string {
+	rows := [][]string{{"MEMBER", "ENDPOINT", "ROLE", "TERM", "REVISION", "APPLIED", "FLUSHED", "IMAGE", "UPTIME", "VERSION"}}
 	for _, a := range results {
 		if a.err != nil {
-			g.Row(cmp.Or(a.id, "?"), a.endpoint, "no response", "", "", "", "", "", "", "")
+			rows = append(rows, []string{cmp.Or(a.id, "?"), a.endpoint, "no response", "", "", "", "", "", "", ""})
 			continue
 		}
 		s := a.status
@@ -29,22 +63,13 @@ func (a *app) showStatus(healthStatus health.Status, results []probeResult, stat
 		if a.otherCluster {
 			role = "other cluster"
 		}
-		g.Row(s.GetMember().GetId(), a.endpoint, role, output.Number(s.Term), output.Number(s.GetHeader().GetRevision()),
+		rows = append(rows, []string{
+			s.GetMember().GetId(), a.endpoint, role, output.Number(s.Term), output.Number(s.GetHeader().GetRevision()),
 			output.Number(s.AppliedIndex), output.Number(s.FlushedIndex), output.Size(uint64(max(0, s.ImageBytes))),
-			output.Duration(millisToDuration(s.UptimeMs)), s.GetMember().GetVersion())
+			output.Duration(millisToDuration(s.UptimeMs)), s.GetMember().GetVersion(),
+		})
 	}
-	g.Flush()
-	w.Printf("\nleader  %s\n", leaderLine(results))
-	if stats != nil {
-		w.Printf("nodes   %d live, %d suspect, %d down%s; %.0f RCU/s, %.0f WCU/s\n",
-			stats.LiveNodes, stats.SuspectNodes, stats.DownNodes, unknownNodesText(stats), stats.RcusPerSecond, stats.WcusPerSecond)
-		w.Printf("holds   %s, %s, %s, %s\n", output.Plural(stats.Catalogs, "catalog"), output.Plural(stats.Schemas, "schema"),
-			output.Plural(stats.Tables, "table"), output.Plural(stats.Regions, "region"))
-	}
-	for _, notice := range healthStatus.Notices {
-		w.Printf("notice  %s\n", notice)
-	}
-	return a.out.PrintRaw(b.String())
+	return rows
 }
 
 // unknownNodesText returns ", N not heard yet" if N nodes have sent no heartbeat yet, and ""

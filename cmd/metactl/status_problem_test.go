@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/glance"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/internal/health"
 	"github.com/metasrv/metasrv/internal/nodehealth"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -188,6 +190,24 @@ func TestEachProblemHasARemedy(t *testing.T) {
 					if err := checkRemedy(line); line != "" && err != nil {
 						t.Errorf("%s: %s: %v", name, line, err)
 					}
+				}
+			}
+		}
+	}
+}
+
+// On a terminal, each problem fits in 100 columns, and each command has a line of its own.
+func TestEachProblemFitsATerminal(t *testing.T) {
+	for name, problems := range exampleProblems() {
+		var out strings.Builder
+		glance.Screen{Out: output.NewPrinter(&out), Width: 100}.Health(health.Status{State: health.Degraded, Details: problems})
+		if long := regexp.MustCompile(`.{101,}`).FindString(out.String()); long != "" {
+			t.Errorf("%s has a long line: %s", name, long)
+		}
+		for _, p := range health.ToProtos(problems) {
+			for _, step := range p.Steps {
+				if !regexp.MustCompile(`(?m)^ *` + regexp.QuoteMeta(step.Command) + `$`).MatchString(out.String()) {
+					t.Errorf("%s has no line for %q:\n%s", name, step.Command, &out)
 				}
 			}
 		}
