@@ -37,7 +37,7 @@ import (
 func newServer(cfg Config) (*Server, error) {
 	m := member.New(cfg.NodeID, cfg.Logger)
 	s := &Server{
-		cfg: cfg, member: m, registry: newRegistry(), auditor: &access.Auditor{}, heartbeatMetrics: nodes.NewMetrics(),
+		cfg: cfg, member: m, registry: newRegistry(), auditor: access.NewReasonLogger(m.Log()), heartbeatMetrics: nodes.NewMetrics(),
 		conns: &admit.ConnTracker{Files: admit.ProcessFDBudget()}, loads: loadhistory.New(m, cfg.MinFreeDisk),
 		cpu: admit.NewCPULimiter(runtime.GOMAXPROCS(0)), tickets: relay.NewTickets(m),
 	}

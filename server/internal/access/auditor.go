@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,6 +51,8 @@ type AuditStore interface {
 type Auditor struct {
 	member AuditStore
 	trail  *trail.Trail
+	// reasonLog is set only without a trail.
+	reasonLog *slog.Logger
 }
 
 // StartAuditor starts an auditor, which the caller must close. It also audits the certificates
@@ -117,6 +120,9 @@ func awaitMemberOpen(ctx context.Context, m AuditStore) error {
 // operator calls, it waits briefly for the record to be stored.
 func (a *Auditor) Record(ctx context.Context, method string, caller auth.Caller, req any, err error) {
 	if a.trail == nil {
+		if err == nil {
+			a.logReason(ctx, method, func() string { return trail.ObjectOf(method, req) })
+		}
 		return
 	}
 	refused := err != nil && (errors.Is(err, metasrv.ErrPermissionDenied) || errors.Is(err, metasrv.ErrUnauthenticated))
@@ -132,7 +138,8 @@ func (a *Auditor) Record(ctx context.Context, method string, caller auth.Caller,
 	}
 	c := &metasrvpb.AuditedCall{
 		TimeMs: time.Now().UnixMilli(), Who: caller.Name, Role: caller.Role, Proof: caller.Proof, Address: CallerAddress(ctx), Method: auth.ShortName(method),
-		Object: tokentext.Redact(trail.ObjectOf(method, req) + owned), Reason: tokentext.Redact(trail.ReasonOf(req)), Outcome: audit.OK,
+		Object: tokentext.Redact(trail.ObjectOf(method, req) + owned), Outcome: audit.OK,
+		Reason: tokentext.Redact(cmp.Or(trail.ReasonOf(req), CallerReason(ctx))),
 	}
 	if r, ok := req.(interface {
 		GetHeader() *metasrvpb.RequestHeader
