@@ -132,7 +132,7 @@ type span struct {
 	Command    bool
 }
 
-var mention = regexp.MustCompile(`: ((?:metactl |systemctl |metasrv (?:recover|restore))(?:'[^']*'|\\'|.)*?)(?:[.,;] |\.?$)|(?i)\b(?:data)?(node|region|procedure|decision) (\d+(?:/\d+)?)\b`)
+var mention = regexp.MustCompile(`: ((?:metactl |systemctl |metasrv (?:recover|restore)).*?)(?:[.,;] |\.?$)|(?i)\b(?:data)?(node|region|procedure|decision) (\d+(?:/\d+)?)\b`)
 
 // annotate finds the commands and the objects that a message mentions.
 func annotate(text string) (spans []span) {

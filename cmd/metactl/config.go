@@ -181,7 +181,7 @@ func (a *app) showConfig(ctx context.Context, c *client.Client, only string) err
 	}
 	return a.printResponse(resp, func(w *output.Printer) {
 		g := output.NewGrid(w)
-		describeSettings(resp.GetConfig(), func(name, value string) {
+		describeSettings(resp, func(name, value string) {
 			switch {
 			case only != "" && only != name:
 			case w.Terminal:
@@ -195,7 +195,8 @@ func (a *app) showConfig(ctx context.Context, c *client.Client, only string) err
 }
 
 // describeSettings calls row for each setting.
-func describeSettings(set *metasrvpb.ClusterConfig, row func(name, value string)) {
+func describeSettings(resp *metasrvpb.GetConfigResponse, row func(name, value string)) {
+	set := resp.GetConfig()
 	span := func(ms uint64, ifZero string) string {
 		if ms == 0 {
 			return ifZero

@@ -111,8 +111,12 @@ func (a *app) awaitHealth(ctx context.Context, wait time.Duration) (healthCheckR
 			state, first = "a member refuses this caller", ": "+un.results[0].describe()
 		case err == nil:
 			state = fmt.Sprintf("%s, %s", found.healthStatus.State, output.Plural(uint64(len(found.healthStatus.Problems)), "problem"))
-			if len(found.healthStatus.Problems) > 0 {
-				first = ": " + found.healthStatus.Problems[0]
+			if problems, _ := health.SplitNotices(found.healthStatus.Details); len(problems) > 0 {
+				p := problems[0].ToProto()
+				first = ": " + p.Text
+				if a.err.Terminal && p.Description != "" {
+					first = ": " + p.Description
+				}
 			}
 		}
 		if state != said {
