@@ -501,6 +501,7 @@ linters:
             - github.com/metasrv/metasrv/client
             - github.com/metasrv/metasrv/cmd/internal/cli
             - github.com/metasrv/metasrv/cmd/metactl/internal/glance
+            - github.com/metasrv/metasrv/cmd/metactl/internal/await
             - github.com/metasrv/metasrv/cmd/metactl/internal/output
             - github.com/metasrv/metasrv/cmd/metactl/internal/verify
             - github.com/metasrv/metasrv/internal/tokentext

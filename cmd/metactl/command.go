@@ -20,6 +20,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/internal/cli"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/await"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -94,6 +95,9 @@ type app struct {
 	initGlobals func(cmd *cobra.Command) error
 	// table is the table named on the command line, if any. It is used to suggest similar names.
 	table metasrv.TableName
+	// wait is the value of --wait. completion tells when the change of the command is complete.
+	wait       await.Flag
+	completion await.Condition
 	// span traces the whole command. It is nil until the command line is parsed.
 	span trace.Span
 }
@@ -113,7 +117,7 @@ func newApp(s stdStreams) *app {
 // run executes one command line and returns the exit code.
 func (a *app) run(ctx context.Context, args []string, getenv func(string) string) int {
 	root := a.rootCommand(getenv)
-	root.SetArgs(args)
+	root.SetArgs(await.FillDuration(root, args))
 	cmd, err := root.ExecuteContextC(ctx)
 	if a.span != nil {
 		a.span.End()
@@ -154,6 +158,7 @@ func (a *app) rootCommand(getenv func(string) string) *cobra.Command {
 	cli.AddHelpGroup(root, "Security", a.authCommand(), a.tokenCommand(), a.certCommand(), a.auditCommand())
 	cli.AddHelpGroup(root, "Keys and Locks", a.kvCommand(), a.lockCommand(), a.electionCommand(), a.sessionCommand())
 	cli.AddHelpGroup(root, "Tests and Simulation", a.benchCommand(), a.checkCommand(), a.simulateCommand(), a.scenarioCommand())
+	a.addCommonFlags(root)
 	root.AddCommand(foreignCommandStubs()...)
 	root.Long = `metactl shows the state of a metasrv cluster, and changes it.
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/await"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -22,7 +23,7 @@ const decisionArgHelp = "the id of a decision"
 func (a *app) decisionCommand(getenv func(string) string) *cobra.Command {
 	cmd := commandGroup("decision", "What metasrv changes because of load, and why",
 		a.decisionListCommand(), a.decisionGetCommand(),
-		a.decisionReviewCommand("approve", "Let a decision happen that waits for a person", getenv),
+		a.withWait("the decision was executed", a.decisionReviewCommand("approve", "Let a decision happen that waits for a person", getenv)),
 		a.decisionReviewCommand("reject", "Stop a decision that has not begun", getenv),
 		a.decisionReportCommand(getenv), a.decisionFollowCommand())
 	cmd.Aliases = []string{"decisions"}
@@ -132,7 +133,7 @@ func decisionText(kind metasrvpb.DecisionKind, region, from, to uint64) string {
 }
 
 func (a *app) decisionGetCommand() *cobra.Command {
-	return &cobra.Command{
+	return a.withWait("the decision was executed", &cobra.Command{
 		Use: "get ID", Args: expectArgs(cobra.ExactArgs(1), decisionArgHelp),
 		Short: "Show what a decision changes, why, and what came of it",
 		Long: `Shows what a decision changes, why, and what came of it.
@@ -144,6 +145,9 @@ INSTEAD has the best other changes. A gain of 90% means that the change would ha
 		Example: "  metactl decision get 12",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := parseDecisionID(args[0])
+			if err == nil && a.wait.On {
+				err = a.waitFor(cmd.Context(), await.Decision(id))
+			}
 			if err != nil {
 				return err
 			}
@@ -155,7 +159,7 @@ INSTEAD has the best other changes. A gain of 90% means that the change would ha
 				return a.printResponse(resp, func(w *output.Printer) { printDecision(w, resp.Decision) })
 			})
 		},
-	}
+	})
 }
 
 // printDecision prints d for "metactl decision get".
@@ -302,6 +306,7 @@ func (a *app) decisionReviewCommand(verb, short string, getenv func(string) stri
 					return err
 				}
 				d := resp.GetDecision()
+				a.completion = await.Decision(req.DecisionId)
 				return a.printResponse(resp, func(w *output.Printer) {
 					w.Printf("decision %d is %s: %s\n", d.DecisionId, decisionState(d), explainDecisionState(d))
 				})

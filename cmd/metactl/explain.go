@@ -15,6 +15,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/cmd/internal/cli"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/await"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/internal/health"
 	"github.com/metasrv/metasrv/internal/shell"
@@ -78,6 +79,9 @@ func (a *app) explainError(ctx context.Context, err error) output.SafeText {
 	}
 	if declined, ok := errors.AsType[*declinedError](err); ok {
 		return output.Textf("%s", declined.msg)
+	}
+	if errors.Is(err, await.ErrLimit) || errors.Is(err, await.ErrFailed) {
+		return output.Textf("%s", err)
 	}
 	if part, ok := errors.AsType[*partialBundleError](err); ok {
 		return output.Textf("%s", part)

@@ -14,20 +14,31 @@ import (
 )
 
 func (a *app) maintenanceCommand() *cobra.Command {
+	reason := ""
 	on := &cobra.Command{
-		Use: "on REASON", Args: expectArgs(cobra.ExactArgs(1), "the reason, in quotes"),
+		Use: "on REASON",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if cmd.Flags().Changed("reason") {
+				return expectArgs(cobra.NoArgs, "no argument beside --reason")(cmd, args)
+			}
+			return expectArgs(cobra.ExactArgs(1), "the reason, in quotes")(cmd, args)
+		},
 		Short: "Stop automatic failover and repair",
 		Long: `Begins maintenance mode, for the whole cluster. Until "metactl maintenance off", metasrv gives no region of a failed datanode to
 another one, and repairs nothing. So nobody can write to the regions of a datanode that stops, until it is back. Procedures that
 operators start go on. If maintenance mode is on already, the command changes the reason.`,
 		Example: `  metactl maintenance on "switch of rack 3 is replaced"`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if strings.TrimSpace(args[0]) == "" {
+			if len(args) == 1 {
+				reason = args[0]
+			}
+			if strings.TrimSpace(reason) == "" {
 				return usagef("the reason is empty; other operators need it, to know why failover is off")
 			}
-			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.beginMaintenance(ctx, c, args[0]) })
+			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.beginMaintenance(ctx, c, reason) })
 		},
 	}
+	on.Flags().StringVar(&reason, "reason", "", "`TEXT` the same as the argument REASON")
 	off := &cobra.Command{
 		Use: "off", Args: noArgs(), Short: "Resume automatic failover and repair",
 		Long:    "Ends maintenance mode. Regions of datanodes that have failed meanwhile are given to other datanodes at once.",

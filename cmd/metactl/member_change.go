@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/await"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/internal/shell"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -29,6 +30,10 @@ The id of a removed member can't be used again. Adding a member twice changes no
 			resp, err := c.Maintenance().AddMember(ctx, req)
 			if err != nil {
 				return err
+			}
+			a.completion = await.Join(id)
+			if req.Promote {
+				a.completion = await.Promotion(id, 0)
 			}
 			voter := isVoter(ctx, c, id)
 			return a.printResponse(resp, func(w *output.Printer) {
@@ -54,7 +59,7 @@ The id of a removed member can't be used again. Adding a member twice changes no
 	cmd.Flags().BoolVar(&req.Promote, "promote", false, "make it a voter as soon as it has caught up")
 	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, configIndexFlagUsage)
 	cmd.Example = "  metactl member add m4 --raft-addr 10.0.0.4:3003"
-	return cmd
+	return a.withWait("the member has joined, or with --promote until it votes", cmd)
 }
 
 // isVoter reports whether the member with the given id is a voter. It returns false if the lookup
@@ -79,9 +84,18 @@ func (a *app) memberPromoteCommand() *cobra.Command {
 			})
 		})
 	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, configIndexFlagUsage)
+	run := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if a.wait.On {
+			if err := a.waitFor(cmd.Context(), await.Promotion(args[0], req.ConfigurationIndex)); err != nil {
+				return err
+			}
+		}
+		return run(cmd, args) // for a voter, this only fetches the result
+	}
 	cmd.Example = "  metactl member promote m4"
 	cmd.ValidArgsFunction = a.completeMembers
-	return cmd
+	return a.withWait("the member has caught up", cmd)
 }
 
 func (a *app) memberRemoveCommand() *cobra.Command {

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/await"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -73,7 +74,7 @@ func (a *app) warnIfNodeDown(ctx context.Context, id uint64) {
 }
 
 func (a *app) nodeUndrainCommand() *cobra.Command {
-	return &cobra.Command{
+	return a.withWait("the drain has ended", &cobra.Command{
 		Use: "undrain ID", Args: expectArgs(cobra.ExactArgs(1), "the id of a node"),
 		Short:             "Let a node have replicas again",
 		Long:              "Lets a node have replicas again, and ends its drain. Moved replicas stay at their new place.",
@@ -84,6 +85,7 @@ func (a *app) nodeUndrainCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			a.completion = await.Undrain(id)
 			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Cluster().UndrainNode(ctx, &metasrvpb.UndrainNodeRequest{NodeId: id})
 				if err != nil {
@@ -92,7 +94,7 @@ func (a *app) nodeUndrainCommand() *cobra.Command {
 				return a.printResponse(resp, func(w *output.Printer) { w.Printf("node %d gets replicas again\n", id) })
 			})
 		},
-	}
+	})
 }
 
 func (a *app) nodeRemoveCommand() *cobra.Command {

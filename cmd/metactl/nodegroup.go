@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/await"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -35,12 +36,13 @@ over, the current writer goes on. If a writer fails, metasrv elects another one 
 				return usagef("%q is not the id of a node, which is a number", args[1])
 			}
 			req := &metasrvpb.ElectGroupWriterRequest{Group: args[0], NodeId: id, LoseWrites: loseWrites}
+			a.completion = await.Writer(req.Group, id)
 			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.electGroupWriter(ctx, c, req) })
 		},
 	}
 	elect.Flags().BoolVar(&loseWrites, "lose-writes", false,
 		"if the writer has failed: elect a node that is not in sync; acknowledged writes that it lacks are lost forever")
-	return commandGroup("group", "Groups of datanodes that replicate among themselves", list, elect)
+	return commandGroup("group", "Groups of datanodes that replicate among themselves", list, a.withWait("the node writes", elect))
 }
 
 func (a *app) listGroups(ctx context.Context, c *client.Client) error {

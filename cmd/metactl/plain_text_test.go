@@ -28,14 +28,14 @@ type anyServer struct {
 	fails      bool
 }
 
-func startAnyServer(t *testing.T, text string, fails bool) *anyServer {
+func startAnyServer(t *testing.T, text string, fails bool, options ...grpc.ServerOption) *anyServer {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := &anyServer{addr: l.Addr().String(), text: text, fails: fails}
-	server := grpc.NewServer(grpc.UnknownServiceHandler(s.respond))
+	server := grpc.NewServer(append(options, grpc.UnknownServiceHandler(s.respond))...)
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(server.Stop)
 	return s
@@ -186,11 +186,11 @@ func TestTextFromTheClusterIsPlain(t *testing.T) {
 	}
 }
 
-// onTerminal returns the output of a command on a terminal.
+// onTerminal returns the output of a command on a terminal that is too wide to wrap lines.
 func onTerminal(t *testing.T, s *anyServer, path string, args []string) string {
 	t.Helper()
 	var out bytes.Buffer
-	a := newTestApp(stdStreams{in: strings.NewReader(""), out: &out, err: &out, terminalSize: func() (int, int, bool) { return 80, 25, true }})
+	a := newTestApp(stdStreams{in: strings.NewReader(""), out: &out, err: &out, terminalSize: func() (int, int, bool) { return 1000, 25, true }})
 	args = slices.Concat(strings.Fields(path), args, []string{"--endpoints", s.addr})
 	if i := slices.Index(args, textPlaceholder); i >= 0 {
 		args[i] = s.text

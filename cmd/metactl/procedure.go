@@ -13,12 +13,13 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/await"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// pollInterval is how often --wait checks the progress of a procedure.
-const pollInterval = 250 * time.Millisecond
+// untilProcedureEnds describes --wait for a procedure.
+const untilProcedureEnds = "the procedure has ended, and fail if it was not done"
 
 func (a *app) procedureCommand() *cobra.Command {
 	cmd := commandGroup("procedure", "Changes in several steps: migrations, drains, removals",
@@ -144,7 +145,6 @@ func procedureETA(p *metasrvpb.Procedure) string {
 }
 
 func (a *app) procedureGetCommand() *cobra.Command {
-	wait := false
 	cmd := &cobra.Command{
 		Use: "get ID", Args: expectArgs(cobra.ExactArgs(1), "the id of a procedure"),
 		Short:   "Show the progress and the problems of a procedure",
@@ -154,7 +154,7 @@ func (a *app) procedureGetCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if wait {
+			if a.wait.On {
 				return a.awaitProcedure(cmd.Context(), id, false)
 			}
 			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
@@ -166,8 +166,7 @@ func (a *app) procedureGetCommand() *cobra.Command {
 			})
 		},
 	}
-	addWaitFlag(cmd, &wait)
-	return cmd
+	return a.withWait(untilProcedureEnds, cmd)
 }
 
 func printProcedure(w *output.Printer, p *metasrvpb.Procedure) {
@@ -230,20 +229,24 @@ As soon as a region has its new leader, or has been replaced, the procedure can'
 			if err != nil {
 				return err
 			}
-			req.ProcedureId = id
+			req.ProcedureId, a.completion = id, await.Rollback(id)
 			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Cluster().CancelProcedure(ctx, req)
 				if err != nil {
 					return err
 				}
 				return a.printResponse(resp, func(w *output.Printer) {
+					if a.wait.On {
+						w.Printf("procedure %d is cancelled\n", id)
+						return
+					}
 					w.Printf("procedure %d undoes its changes; wait for it: metactl procedure get %d --wait\n", id, id)
 				})
 			})
 		},
 	}
 	cmd.Flags().StringVar(&req.Reason, "reason", "", "`TEXT` reason, which is shown with the procedure")
-	return cmd
+	return a.withWait("the changes are undone", cmd)
 }
 
 func parseProcedureID(s string) (uint64, error) {
@@ -254,31 +257,19 @@ func parseProcedureID(s string) (uint64, error) {
 	return id, nil
 }
 
-// procedureStartFlags has the flags of all commands that start a procedure.
-type procedureStartFlags struct {
-	reason string
-	wait   bool
-}
-
 // newProcedureCommand turns cmd into a command that starts a procedure, and adds the --reason and
 // --wait flags. The request function builds the RPC request from the arguments.
 func (a *app) newProcedureCommand(cmd *cobra.Command, request func(args []string) (*metasrvpb.StartProcedureRequest, error)) *cobra.Command {
-	s := &procedureStartFlags{}
-	cmd.Flags().StringVar(&s.reason, "reason", "", "`TEXT` reason, which is shown with the procedure")
-	addWaitFlag(cmd, &s.wait)
+	reason := cmd.Flags().String("reason", "", "`TEXT` reason, which is shown with the procedure")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		req, err := request(args)
 		if err != nil {
 			return err
 		}
-		req.Reason = s.reason
-		return a.startProcedure(cmd.Context(), req, s.wait)
+		req.Reason = *reason
+		return a.startProcedure(cmd.Context(), req, a.wait.On)
 	}
-	return cmd
-}
-
-func addWaitFlag(cmd *cobra.Command, wait *bool) {
-	cmd.Flags().BoolVar(wait, "wait", false, "wait until the procedure has ended, and fail if it was not done")
+	return a.withWait(untilProcedureEnds, cmd)
 }
 
 func (a *app) startProcedure(ctx context.Context, req *metasrvpb.StartProcedureRequest, wait bool) error {
@@ -348,34 +339,31 @@ func (a *app) awaitProcedure(ctx context.Context, id uint64, started bool) error
 // pollProcedure polls procedure id and prints its progress until it finishes. It returns the last
 // polled state.
 func (a *app) pollProcedure(ctx context.Context, id uint64) (p *metasrvpb.Procedure, err error) {
-	said := ""
-	for {
-		err := a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
+	show := func(line string) {
+		if a.format != output.FormatJSON {
+			a.out.Printf("%s\n", line)
+		}
+	}
+	check := func() (pending string, err error) {
+		err = a.withClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
 			resp, err := c.Cluster().GetProcedure(ctx, &metasrvpb.GetProcedureRequest{ProcedureId: id})
 			if err != nil {
 				return err
 			}
-			if p = resp.GetProcedure(); a.format != output.FormatJSON || !hasEnded(p) {
+			if p = resp.GetProcedure(); !hasEnded(p) {
+				pending = procedureProgressLine(p)
 				return nil
 			}
-			return a.printResponse(resp, nil)
+			if a.format == output.FormatJSON {
+				return a.printResponse(resp, nil)
+			}
+			show(procedureProgressLine(p))
+			return nil
 		})
-		if err != nil {
-			return p, err
-		}
-		if line := procedureProgressLine(p); line != said && a.format != output.FormatJSON {
-			said = line
-			a.out.Printf("%s\n", line)
-		}
-		if hasEnded(p) {
-			return p, nil
-		}
-		select {
-		case <-ctx.Done():
-			return p, ctx.Err()
-		case <-time.After(pollInterval):
-		}
+		return pending, err
 	}
+	err = await.Poll(ctx, a.wait.Limit, check, show)
+	return p, err
 }
 
 // procedureProgressLine describes the progress of a procedure in one line.

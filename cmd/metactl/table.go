@@ -11,6 +11,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/await"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -251,7 +252,7 @@ func (a *app) tableDropCommand() *cobra.Command {
 		"afterwards. That can't be undone, unless the cluster has a drop-retention: see \"metactl table undrop --help\"."
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask")
 	cmd.Example = "  metactl table drop cpu"
-	return cmd
+	return a.withWait("the data is deleted, unless it is retained", cmd)
 }
 
 // confirmDrop is confirmTable for a drop.
@@ -276,6 +277,9 @@ func (a *app) dropTable(ctx context.Context, c *client.Client, name metasrv.Tabl
 	})
 	if err != nil {
 		return err
+	}
+	if routes := resp.GetTableRoutes(); len(routes) > 0 {
+		a.completion = await.Deletion(routes[0].GetTable())
 	}
 	return a.printResponse(resp, func(w *output.Printer) {
 		var id, regions uint64

@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/await"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -83,6 +84,7 @@ func (a *app) tablePurgeCommand() *cobra.Command {
 			if err != nil {
 				return withDroppedTableHint(err)
 			}
+			a.completion = await.Deletion(resp.GetTable())
 			return a.printResponse(resp, func(w *output.Printer) {
 				w.Printf("purged table %s, id %d; the datanodes delete its regions now\n", tableName(resp.GetTable().GetTableName()), resp.GetTable().GetId())
 			})
@@ -91,7 +93,7 @@ func (a *app) tablePurgeCommand() *cobra.Command {
 	cmd.Long = "Ends the retention of a dropped table, so that the datanodes delete its data. That can't be undone."
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask")
 	cmd.Example = "  metactl table purge cpu"
-	return cmd
+	return a.withWait("the data is deleted", cmd)
 }
 
 // confirmPurge asks about the dropped table with the given name or id, and returns its id.
