@@ -57,9 +57,16 @@ build: ## Build bin/metasrv, bin/metactl and bin/tsdb
 	$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/...
 	cd examples/tsdb && $(GO) build -ldflags "$(EXAMPLE_SOURCE)" -o $(BIN)/ ./cmd/... ./demo ./chaos ./platform ./balance
 
+.PHONY: licences
+licences: ## Write the licences of metasrv and of the libraries in its programs to bin/licences
+	mkdir -p $(BIN)/licences
+	cp LICENSE $(BIN)/licences/
+	CGO_ENABLED=0 GOOS=linux $(GO) list -deps -json=Dir,ImportPath,Module,EmbedFiles ./cmd/metasrv ./cmd/metactl |
+	  GOOS= GOARCH= $(GO) run ./internal/notices > $(BIN)/licences/THIRD-PARTY-NOTICES
+
 # Programs that run on every Linux, also where there is no other file.
 .PHONY: static
-static: ## Build bin/static/metasrv and bin/static/metactl, which need no libraries
+static: licences ## Build bin/static/metasrv and bin/static/metactl, which need no libraries
 	CGO_ENABLED=0 GOOS=linux $(GO) build -trimpath -ldflags "-s -w $(SOURCE)" -o $(BIN)/static/ ./cmd/...
 
 # The version of the packages, unless VERSION is set: the tag of this commit, such as v1.2.3. A commit
@@ -85,7 +92,7 @@ dist: ## Build what a release publishes in bin/dist: programs and packages for L
 	for arch in amd64 arm64; do
 	  GOARCH=$$arch $(MAKE) packages
 	  cp $(BIN)/packages/* $(BIN)/dist/
-	  tar -czf '$(BIN)/dist/metasrv-$(or $(VERSION),$(PACKAGED))'-linux-$$arch.tar.gz LICENSE -C $(BIN)/static metasrv metactl
+	  tar -czf '$(BIN)/dist/metasrv-$(or $(VERSION),$(PACKAGED))'-linux-$$arch.tar.gz -C $(BIN)/licences LICENSE THIRD-PARTY-NOTICES -C $(BIN)/static metasrv metactl
 	done
 	cd $(BIN)/dist && sha256sum -- * > SHA256SUMS
 

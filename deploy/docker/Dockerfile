@@ -10,6 +10,7 @@ FROM scratch
 # For backups to a store with https.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /src/bin/static/metasrv /src/bin/static/metactl /usr/bin/
+COPY --from=build /src/bin/licences /usr/share/licenses/metasrv
 # A new volume has the owner of this folder.
 COPY --from=build --chown=65532:65532 /data /var/lib/metasrv
 USER 65532:65532

@@ -63,6 +63,15 @@ contents:
     dst: /usr/share/doc/metasrv/copyright
     file_info: {mode: 0644}
     packager: deb
+  - src: bin/licences/THIRD-PARTY-NOTICES
+    dst: /usr/share/doc/metasrv/THIRD-PARTY-NOTICES
+    file_info: {mode: 0644}
+    packager: deb
+  - src: bin/licences/THIRD-PARTY-NOTICES
+    dst: /usr/share/licenses/metasrv/THIRD-PARTY-NOTICES
+    type: license
+    file_info: {mode: 0644}
+    packager: rpm
   - src: LICENSE
     dst: /usr/share/licenses/metasrv/LICENSE
     type: license
