@@ -469,7 +469,7 @@ docs: ## Generate the tables of flags and metrics in docs/reference.md
 	$(GO) test ./cmd/metasrv -run '^TestReference$$' -update
 
 .PHONY: proto
-proto: ## Generate the Go code of the protocol, and openapi.json
+proto: ## Generate the Go code of the protocol, and the OpenAPI documents
 	cd $(CURDIR)/proto && $(BUF) generate && $(BUF) generate --template buf.gen.openapi.yaml -o $(OPENAPI_DIR)
 	cd $(CURDIR)/examples/tsdb/proto && $(BUF) generate $(FROM_ROOT) --template buf.gen.yaml
 
@@ -479,7 +479,8 @@ check-proto: ## Fail if the generated code is not what the protocol generates
 	cd $(CURDIR)/proto && $(BUF) generate -o "$$tmp/proto" && $(BUF) generate --template buf.gen.openapi.yaml -o "$$tmp"
 	cd $(CURDIR)/examples/tsdb/proto && $(BUF) generate $(FROM_ROOT) --template buf.gen.yaml -o "$$tmp/examples/tsdb/proto"
 	sums() { cd "$$1" && find $(PROTO_DIRS) -name '*.pb.go' -exec sha256sum {} + | sort -k 2; }
-	diff <(sums $(CURDIR)) <(sums "$$tmp") && cmp {$(OPENAPI_DIR),"$$tmp"}/openapi.json || { echo 'run make proto, and commit what it changes' >&2; exit 1; }
+	diff <(sums $(CURDIR)) <(sums "$$tmp") && cmp {$(OPENAPI_DIR),"$$tmp"}/openapi.json && cmp {$(OPENAPI_DIR),"$$tmp"}/openapi_v1.json ||
+	  { echo 'run make proto, and commit what it changes' >&2; exit 1; }
 
 .PHONY: proto-lint
 proto-lint: ## Check the style of the protocol

@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/metasrv/metasrv/internal/rpcspec"
 )
 
 // schema is the JSON Schema of a value in the JSON mapping of protobuf.
@@ -41,8 +43,10 @@ func nameOf(d protoreflect.Descriptor) string {
 }
 
 func commentOf(d protoreflect.Descriptor) string {
-	return strings.Join(strings.Fields(d.ParentFile().SourceLocations().ByDescriptor(d).LeadingComments), " ")
+	return oneLine(d.ParentFile().SourceLocations().ByDescriptor(d).LeadingComments)
 }
+
+func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
 
 func (all schemas) message(m protoreflect.MessageDescriptor) schema {
 	if _, known := all[nameOf(m)]; !known {
@@ -56,6 +60,17 @@ func (all schemas) message(m protoreflect.MessageDescriptor) schema {
 		}
 	}
 	return ref(nameOf(m))
+}
+
+// object returns the schema of a body with the given fields.
+func (all schemas) object(fields []protoreflect.FieldDescriptor) schema {
+	properties := schemas{}
+	for _, field := range fields {
+		s := all.field(field)
+		s.Description = commentOf(field)
+		properties[rpcspec.HTTPName(field)] = s
+	}
+	return schema{Type: "object", Properties: properties}
 }
 
 func (all schemas) enum(e protoreflect.EnumDescriptor) schema {

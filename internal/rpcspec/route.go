@@ -43,18 +43,9 @@ func FieldPath(m protoreflect.MessageDescriptor, path string) (fields []protoref
 			field = m.Fields().ByJSONName(name)
 		}
 		if field == nil {
-			return nil, fmt.Errorf("is unknown; %s", DescribeFields(m))
+			return nil, fmt.Errorf("is unknown; %s", describeFields(m, FieldsOf(m)))
 		}
 		fields = append(fields, field)
 	}
 	return fields, nil
-}
-
-// DescribeFields lists the JSON names of the fields of m, for an error message.
-func DescribeFields(m protoreflect.MessageDescriptor) string {
-	names := make([]string, m.Fields().Len())
-	for i := range names {
-		names[i] = m.Fields().Get(i).JSONName()
-	}
-	return fmt.Sprintf("%s has the fields %s", m.Name(), strings.Join(names, ", "))
 }

@@ -8,7 +8,6 @@ import (
 	"math"
 	"net/http"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -98,7 +97,7 @@ func WriteError(w http.ResponseWriter, err error) {
 }
 
 func writeRoutingError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, r *http.Request, httpStatus int) {
-	e := apiError{Code: codes.NotFound, Reason: "PATH_NOT_FOUND", Message: fmt.Sprintf("the API has no %s %.200q; /openapi.json lists its routes", r.Method, r.URL.Path)}
+	e := apiError{Code: codes.NotFound, Reason: "PATH_NOT_FOUND", Message: fmt.Sprintf("the API has no %s %.200q; /v1/openapi.json lists its routes", r.Method, r.URL.Path)}
 	if httpStatus == http.StatusMethodNotAllowed {
 		e.Code, e.Reason = codes.Unimplemented, "METHOD_NOT_ALLOWED"
 		allowed := strings.Join(verbsOf(cmp.Or(r.URL.RawPath, r.URL.Path)), ", ")
@@ -108,16 +107,14 @@ func writeRoutingError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshal
 	e.write(w, httpStatus)
 }
 
-var placeholder = regexp.MustCompile(`\{.*?}`)
-
 // verbsOf returns the HTTP methods of a path. The router doesn't tell them.
 func verbsOf(requested string) (verbs []string) {
-	if requested == openAPIPath {
+	if documents[requested] != nil {
 		return []string{http.MethodGet}
 	}
 	for _, method := range rpcspec.Methods() {
 		for _, route := range rpcspec.Of(method).Routes {
-			pattern := placeholder.ReplaceAllString(route.Path, "*")
+			pattern := rpcspec.Placeholder.ReplaceAllString(route.Path, "*")
 			matches, _ := path.Match(pattern, requested)
 			if matches || strings.HasSuffix(route.Path, "=**}") && strings.HasPrefix(requested, strings.TrimSuffix(pattern, "*")) {
 				verbs = append(verbs, route.Verb)

@@ -31,13 +31,17 @@ import (
 	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
-// openAPI is written by "make proto".
-//
-//go:embed openapi.json
-var openAPI []byte
+// "make proto" writes the OpenAPI documents.
+var (
+	//go:embed openapi_v1.json
+	openAPI []byte
+	//go:embed openapi.json
+	legacyOpenAPI []byte
+
+	documents = map[string][]byte{"/v1/openapi.json": openAPI, "/openapi.json": legacyOpenAPI}
+)
 
 const (
-	openAPIPath = "/openapi.json"
 	// writeTimeout limits how long a client may take to read a response, or a line of a stream.
 	writeTimeout = 30 * time.Second
 	// maxBodyBytes limits a request as JSON, and maxResponseBytes limits a response as protobuf.
@@ -48,6 +52,12 @@ type gateway struct {
 	conn   grpc.ClientConnInterface
 	budget *semaphore.Semaphore
 	cpu    *admit.CPULimiter
+}
+
+// endpoint is a route with the fields of its request.
+type endpoint struct {
+	rpcspec.Route
+	fields rpcspec.RouteFields
 }
 
 // New returns the handler of /v1/ and /openapi.json. Large messages are converted within the limit
@@ -61,14 +71,17 @@ func New(conn grpc.ClientConnInterface, cpu *admit.CPULimiter) http.Handler {
 			panic(err) // the routes are constant
 		}
 	}
-	handle(http.MethodGet, openAPIPath, func(w http.ResponseWriter, _ *http.Request, _ map[string]string) {
-		w.Header().Set("Content-Type", "application/json")
-		_, _ = w.Write(openAPI) // fails only if the client has disconnected
-	})
+	for path, document := range documents {
+		handle(http.MethodGet, path, func(w http.ResponseWriter, _ *http.Request, _ map[string]string) {
+			w.Header().Set("Content-Type", "application/json")
+			_, _ = w.Write(document) // fails only if the client has disconnected
+		})
+	}
 	for _, method := range rpcspec.Methods() {
 		for _, route := range rpcspec.Of(method).Routes {
+			e := endpoint{route, route.Fields(rpcspec.Of(method).Descriptor.Input(), rpcspec.Of(method).Audit)}
 			handle(route.Verb, route.Path, func(w http.ResponseWriter, r *http.Request, params map[string]string) {
-				if err := g.serve(w, r, method, route, params); err != nil {
+				if err := g.serve(w, r, method, e, params); err != nil {
 					WriteError(w, err)
 				}
 			})
@@ -87,7 +100,7 @@ func New(conn grpc.ClientConnInterface, cpu *admit.CPULimiter) http.Handler {
 var regionPath = regexp.MustCompile(`^(/v1/regions/\d+)/(\d+(?:/[a-z-]+)?)$`)
 
 // serve handles one request. It returns an error only if it has written nothing.
-func (g *gateway) serve(w http.ResponseWriter, r *http.Request, method string, route rpcspec.Route, params map[string]string) error {
+func (g *gateway) serve(w http.ResponseWriter, r *http.Request, method string, route endpoint, params map[string]string) error {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	for _, value := range r.Header.Values(access.AuthorizationKey) {
@@ -99,10 +112,18 @@ func (g *gateway) serve(w http.ResponseWriter, r *http.Request, method string, r
 	rpc := rpcspec.Of(method).Descriptor
 	request, memory := newMessage(rpc.Input()), &reservation{budget: g.budget}
 	defer memory.shrink(0)
-	if err := g.readBody(ctx, r, request, memory); err != nil {
+	var reason auditReason
+	if err := g.readBody(ctx, r, route.fields, request, &reason, memory); err != nil {
 		return err
 	}
-	if err := setParameters(request, route, params, r.URL); err != nil {
+	if err := setParameters(request, &reason, route, params, r.URL); err != nil {
+		return err
+	}
+	if err := g.setDefaultReviewer(ctx, request); err != nil {
+		return err
+	}
+	ctx, err := reason.attach(ctx)
+	if err != nil {
 		return err
 	}
 	if rpc.IsStreamingServer() {
@@ -111,7 +132,7 @@ func (g *gateway) serve(w http.ResponseWriter, r *http.Request, method string, r
 	}
 	var encoded emptypb.Empty // keeps the response undecoded, as unknown fields
 	var text []byte
-	err := g.conn.Invoke(ctx, method, request, &encoded, grpc.MaxCallRecvMsgSize(maxResponseBytes))
+	err = g.conn.Invoke(ctx, method, request, &encoded, grpc.MaxCallRecvMsgSize(maxResponseBytes))
 	switch {
 	case err == nil:
 		text, err = g.toJSON(ctx, &encoded, rpc.Output(), memory)

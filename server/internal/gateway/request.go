@@ -18,7 +18,6 @@ import (
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
-	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -31,7 +30,7 @@ import (
 const defaultLimit = 1000
 
 // readBody decodes the JSON in the body of r, if there is any, into request.
-func (g *gateway) readBody(ctx context.Context, r *http.Request, request proto.Message, memory *reservation) error {
+func (g *gateway) readBody(ctx context.Context, r *http.Request, fields rpcspec.RouteFields, request proto.Message, reason *auditReason, memory *reservation) error {
 	tooLarge := metasrv.ErrTooLarge.With("the body has more than %d MiB: send less at a time, or use gRPC", maxBodyBytes>>20)
 	if r.ContentLength > maxBodyBytes {
 		return tooLarge
@@ -59,24 +58,24 @@ func (g *gateway) readBody(ctx context.Context, r *http.Request, request proto.M
 		return nil
 	}
 	defer g.limitCPU(ctx, len(body))()
-	if err := protojson.Unmarshal(body, request); err != nil {
-		cause := strings.TrimSpace(strings.TrimPrefix(err.Error(), "proto:"))
-		return metasrv.InvalidArgument("", "the body must be JSON, with bytes in base64: %.300s; %s", cause, rpcspec.DescribeFields(request.ProtoReflect().Descriptor()))
-	}
-	return nil
+	return decodeBody(body, fields, request, reason)
 }
 
 // setParameters sets the fields that the query, the path and the route name. An unknown or
 // conflicting parameter is an error, so that a typing mistake can't widen a request.
-func setParameters(request proto.Message, route rpcspec.Route, path map[string]string, u *url.URL) error {
+func setParameters(request proto.Message, reason *auditReason, route endpoint, path map[string]string, u *url.URL) error {
 	query, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
 		return metasrv.InvalidArgument("", "the query is invalid: %v", err)
 	}
+	if route.fields.AuditReason {
+		reason.values = append(reason.values, query["reason"]...)
+		query.Del("reason")
+	}
 	m := request.ProtoReflect()
 	keys := takeRangeOptions(m, query)
 	for _, name := range slices.Sorted(maps.Keys(query)) {
-		err = cmp.Or(err, setField(m, name, false, query[name]...))
+		err = cmp.Or(err, route.setField(m, name, false, query[name]...))
 	}
 	for name, value := range path {
 		if prefix, isTail := strings.CutSuffix(route.Path, "{"+name+"=**}"); isTail {
@@ -84,10 +83,10 @@ func setParameters(request proto.Message, route rpcspec.Route, path map[string]s
 				continue
 			}
 		}
-		err = cmp.Or(err, setField(m, name, true, value))
+		err = cmp.Or(err, route.setField(m, name, true, value))
 	}
 	if route.ConstField != "" {
-		err = cmp.Or(err, setField(m, route.ConstField, false, route.ConstValue))
+		err = cmp.Or(err, route.setField(m, route.ConstField, false, route.ConstValue))
 	}
 	err = cmp.Or(err, keys.apply(m))
 	fields := m.Descriptor().Fields()
@@ -97,9 +96,20 @@ func setParameters(request proto.Message, route rpcspec.Route, path map[string]s
 	return err
 }
 
+// setDefaultReviewer makes the caller the reviewer of a decision, unless the request names one.
+func (g *gateway) setDefaultReviewer(ctx context.Context, request proto.Message) error {
+	review, ok := request.(*metasrvpb.ReviewDecisionRequest)
+	if !ok || review.Reviewer != "" {
+		return nil
+	}
+	caller, err := metasrvpb.NewAuthClient(g.conn).WhoAmI(ctx, &metasrvpb.WhoAmIRequest{})
+	review.Reviewer = cmp.Or(caller.GetName(), "HTTP API")
+	return err
+}
+
 // setField sets the field with the given path. Bytes are text if inPath is true, or else base64.
-func setField(m protoreflect.Message, name string, inPath bool, values ...string) error {
-	fields, err := rpcspec.FieldPath(m.Descriptor(), name)
+func (e endpoint) setField(m protoreflect.Message, name string, inPath bool, values ...string) error {
+	fields, err := e.fields.Resolve(name)
 	if err != nil {
 		return metasrv.InvalidArgument(name, "%v", err)
 	}
@@ -138,32 +148,48 @@ func setValue(m protoreflect.Message, field protoreflect.FieldDescriptor, value 
 		return errors.New("is not UTF-8")
 	case field.Message() != nil:
 		return setMessage(m, field, value)
-	case field.Name() == "region_id":
-		if id, err := metasrv.ParseRegionID(value); err == nil {
-			value = strconv.FormatUint(uint64(id), 10)
-		}
 	case field.Kind() == protoreflect.BytesKind:
 		want = "base64"
 	case field.Kind() == protoreflect.BoolKind:
 		value = cmp.Or(value, "true")
 	case field.Enum() != nil:
 		values := field.Enum().Values()
-		prefix := strings.TrimSuffix(string(values.Get(0).Name()), "UNSPECIFIED")
-		if full := prefix + strings.ToUpper(value); values.ByName(protoreflect.Name(full)) != nil {
-			value = full
-		}
 		want = "one of:"
 		for i := 1; i < values.Len(); i++ {
-			want += " " + strings.ToLower(strings.TrimPrefix(string(values.Get(i).Name()), prefix))
+			want += " " + strings.ToLower(strings.TrimPrefix(string(values.Get(i).Name()), enumPrefix(field.Enum())))
 		}
 	}
 	if !field.IsList() {
 		m.Clear(field)
 	}
-	if runtime.PopulateFieldFromPath(m.Interface(), string(field.Name()), value) != nil {
+	if runtime.PopulateFieldFromPath(m.Interface(), string(field.Name()), expandValue(field, value)) != nil {
 		return errors.New("is not " + want)
 	}
 	return nil
+}
+
+// expandValue returns the protobuf form of a region such as 1024/0, or of an enum value such as
+// "done". It returns other values unchanged.
+func expandValue(field protoreflect.FieldDescriptor, value string) string {
+	if isRegionID(field) {
+		if id, err := metasrv.ParseRegionID(value); err == nil {
+			return strconv.FormatUint(uint64(id), 10)
+		}
+	}
+	if enum := field.Enum(); enum != nil {
+		if full := enumPrefix(enum) + strings.ToUpper(value); enum.Values().ByName(protoreflect.Name(full)) != nil {
+			return full
+		}
+	}
+	return value
+}
+
+func isRegionID(field protoreflect.FieldDescriptor) bool {
+	return strings.Contains(string(field.Name()), "region_id")
+}
+
+func enumPrefix(enum protoreflect.EnumDescriptor) string {
+	return strings.TrimSuffix(string(enum.Values().Get(0).Name()), "UNSPECIFIED")
 }
 
 func setMessage(m protoreflect.Message, field protoreflect.FieldDescriptor, value string) error {
