@@ -5,11 +5,9 @@ import (
 	"html/template"
 	"maps"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/dustin/go-humanize"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -96,13 +94,6 @@ func word(e protoreflect.Enum) string {
 	return strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(fmt.Sprint(e), prefix), "_", " "))
 }
 
-func capitalize(text string) string {
-	if text == "" || text[0] >= utf8.RuneSelf || strings.HasPrefix(text, "meta") {
-		return text
-	}
-	return strings.ToUpper(text[:1]) + text[1:]
-}
-
 // clip shortens text that users choose, so that it can't inflate a page.
 func clip(maxBytes int, text string) string {
 	if len(text) <= maxBytes {
@@ -125,25 +116,3 @@ func shortName(n *metasrvpb.TableName) string {
 }
 
 func tableHref(n *metasrvpb.TableName) string { return "tables/" + url.PathEscape(fullName(n)) }
-
-// span is a part of a message: plain text, a link or a command.
-type span struct {
-	Text, Href string
-	Command    bool
-}
-
-var mention = regexp.MustCompile(`: ((?:metactl |systemctl |metasrv (?:recover|restore)).*?)(?:[.,;] |\.?$)|(?i)\b(?:data)?(node|region|procedure|decision) (\d+(?:/\d+)?)\b`)
-
-// annotate finds the commands and the objects that a message mentions.
-func annotate(text string) (spans []span) {
-	done := 0
-	for _, m := range mention.FindAllStringSubmatchIndex(text, 12) {
-		from, to, found := m[2], m[3], span{Command: true}
-		if from < 0 {
-			from, to, found = m[0], m[1], span{Href: strings.ToLower(text[m[4]:m[5]]) + "s/" + text[m[6]:m[7]]}
-		}
-		found.Text = text[from:to]
-		spans, done = append(spans, span{Text: text[done:from]}, found), to
-	}
-	return append(spans, span{Text: text[done:]})
-}

@@ -18,8 +18,8 @@ type event struct {
 	ID                 uint64
 	AtMs               int64
 	Table              *metasrvpb.TableName
-	// Detail is what the event waits for, or why it has failed.
-	Reason, Detail, Effect string
+	// Detail is what the event waits for. Error is why it has failed, which a user may have typed.
+	Reason, Detail, Error, Effect string
 	// Open is true until the event has ended.
 	Open bool
 	// Running is the procedure whose progress is shown, or nil.
@@ -51,7 +51,7 @@ func (p *page) procedureEvent(r *metasrvpb.Procedure) event {
 	running := r.GetState() == metasrvpb.ProcedureState_PROCEDURE_STATE_RUNNING
 	e := event{
 		Kind: "procedure", ID: r.GetProcedureId(), State: word(r.GetState()), AtMs: r.GetStartedAtMs(), Table: r.GetTableName(),
-		Title: describeChange(r.GetKind(), r.GetRegionId(), r.GetNodeId(), r.GetTargetNodeId()), Reason: r.GetReason(), Detail: r.GetError(),
+		Title: describeChange(r.GetKind(), r.GetRegionId(), r.GetNodeId(), r.GetTargetNodeId()), Reason: r.GetReason(), Error: r.GetError(),
 		Open: isOpen(r),
 	}
 	if len(r.GetSourceRegionIds()) > 0 {
@@ -61,7 +61,7 @@ func (p *page) procedureEvent(r *metasrvpb.Procedure) event {
 		e.Running = r
 	}
 	if r.GetWaitingFor() != "" {
-		e.Detail = strings.TrimSuffix("Waits for: "+r.GetWaitingFor()+". "+capitalize(r.GetError()), ". ")
+		e.Detail = "Waits for: " + r.GetWaitingFor()
 	}
 	if running && r.GetStep() != metasrvpb.ProcedureStep_PROCEDURE_STEP_RETIRE && p.CanAct() {
 		e.Actions = []link{{Text: "Cancel", Href: fmt.Sprint("actions/cancel?id=", e.ID)}}
@@ -94,6 +94,9 @@ func (p *page) decisionEvent(d *metasrvpb.Decision) event {
 		Kind: "decision", ID: d.GetDecisionId(), State: word(d.GetState()), AtMs: d.GetDecidedAtMs(), Table: d.GetTableName(),
 		Title: describeChange(d.GetKind(), d.GetRegionId(), d.GetFromNodeId(), d.GetToNodeId()), Reason: d.GetReason(), Detail: d.GetNote(),
 		Open: waiting || d.GetState() == metasrvpb.DecisionState_DECISION_STATE_RUNNING,
+	}
+	if d.GetState() == metasrvpb.DecisionState_DECISION_STATE_FAILED || d.GetState() == metasrvpb.DecisionState_DECISION_STATE_REJECTED {
+		e.Detail, e.Error = "", d.GetNote()
 	}
 	switch {
 	case d.GetMeasured() != nil:
@@ -205,7 +208,7 @@ func (t *timeline) changes() (events []event) {
 		e := t.page.decisionEvent(d)
 		if r := procedures[d.GetProcedureId()]; isOpen(r) {
 			own := t.page.procedureEvent(r)
-			e.Running, e.Detail, e.Actions = r, cmp.Or(own.Detail, e.Detail), append(e.Actions, own.Actions...)
+			e.Running, e.Detail, e.Error, e.Actions = r, cmp.Or(own.Detail, e.Detail), own.Error, append(e.Actions, own.Actions...)
 		}
 		events = append(events, e)
 	}
