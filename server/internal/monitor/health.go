@@ -163,7 +163,11 @@ func (h *healthCache) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	status := h.statusOf(r.Context(), result, err)
+	WriteHealth(w, h.statusOf(r.Context(), result, err))
+}
+
+// WriteHealth writes the response of HealthPath.
+func WriteHealth(w http.ResponseWriter, status health.Status) {
 	w.Header().Set("Content-Type", "application/json")
 	if status.State == health.Unavailable {
 		w.WriteHeader(http.StatusServiceUnavailable)

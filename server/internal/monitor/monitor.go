@@ -100,7 +100,18 @@ func New(source Member, sources Sources) *Monitor {
 // SetServing records whether the member serves requests. It is false during start and shutdown.
 func (m *Monitor) SetServing(serving bool) { m.serving.Store(serving) }
 
-// HealthHandler returns the handler of HealthPath.
+// RemoteLeaderID returns the id of the metasrv leader if this member serves as a follower, or "".
+func (m *Monitor) RemoteLeaderID() string {
+	if !m.serving.Load() {
+		return ""
+	}
+	if id := m.member.LeaderInfo().GetId(); id != m.member.ID() {
+		return id
+	}
+	return ""
+}
+
+// HealthHandler returns a handler of HealthPath that asks no other member.
 func (m *Monitor) HealthHandler() http.Handler { return &m.health }
 
 // Register registers the metrics of the member and the cluster. The member must be open.

@@ -38,16 +38,21 @@ func (g Gate) protect(next http.Handler, refuse func(http.ResponseWriter, error)
 		h.Set("Cross-Origin-Resource-Policy", "same-origin")
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Cache-Control", "no-store")
-		client := access.HTTPClient{IP: ipOf(r.RemoteAddr)}
-		if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
-			client.Chain = r.TLS.VerifiedChains[0]
-		}
+		client := clientOf(r)
 		if err := g.check(r, client); err != nil {
 			refuse(w, err)
 			return
 		}
 		next.ServeHTTP(w, r.WithContext(access.WithHTTPClient(r.Context(), client)))
 	})
+}
+
+func clientOf(r *http.Request) access.HTTPClient {
+	client := access.HTTPClient{IP: ipOf(r.RemoteAddr)}
+	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
+		client.Chain = r.TLS.VerifiedChains[0]
+	}
+	return client
 }
 
 func (g Gate) check(r *http.Request, client access.HTTPClient) error {
@@ -139,7 +144,8 @@ func ipOf(addr string) netip.Addr {
 // Mount returns a handler for the API and the console. It passes all other paths to next.
 func (g Gate) Mount(api, console, next http.Handler) http.Handler {
 	api = g.protect(api, gateway.WriteError)
-	console = g.protect(http.StripPrefix("/ui", console), func(w http.ResponseWriter, err error) { http.Error(w, err.Error(), http.StatusForbidden) })
+	console = http.StripPrefix("/ui", withRelativeRedirects(console))
+	console = g.protect(console, func(w http.ResponseWriter, err error) { http.Error(w, err.Error(), http.StatusForbidden) })
 	// http.ServeMux would clean keys such as a//b, and redirect to paths outside a proxy's prefix.
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch path := r.URL.Path; {

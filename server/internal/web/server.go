@@ -30,7 +30,7 @@ func NewProbes(live, ready func() []monitor.CheckResult, health http.Handler, me
 	} {
 		mux.Handle(method, guard(method, handler))
 	}
-	return mux
+	return withRelativeRedirects(mux)
 }
 
 // NewServer returns the server of the HTTP port.
