@@ -419,6 +419,7 @@ linters:
           list-mode: lax
           files: ["${config-path}/server/internal/{respond,member}/**", "!$test"]
           allow:
+            - github.com/metasrv/metasrv/server/internal/access
             - github.com/metasrv/metasrv/server/internal/admit
             - github.com/metasrv/metasrv/server/internal/reach
             - github.com/metasrv/metasrv/server/internal/recorder

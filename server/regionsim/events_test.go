@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/catalog/schema"
+	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/events"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -144,12 +145,12 @@ func TestEventsOfSettingsAndARestore(t *testing.T) {
 	runScenario(t, 1, noRepairs, func(t *testing.T, c *scenario) {
 		c.configure(beginMaintenance("kernel"))
 		c.configure(endMaintenance())
-		c.configure(setDropRetention(time.Hour))
+		must(c.api().Configure(client.WithReason(c.ctx, "ticket 7"), setDropRetention(time.Hour)))(c)
 		c.setRule(true, "left")
 		c.wantEvents(ofKind("maintenance"), "began / kernel", "ended")
 		backup := c.backUp()
 		c.configure(setDropRetention(time.Minute))
-		lost := c.wantEvents(ofKind("setting"), "drop-retention was set to 1h", "placement rule", "from 1h0m0s to 1m0s")[2]
+		lost := c.wantEvents(ofKind("setting"), "drop-retention was set to 1h0m0s / ticket 7", "placement rule", "from 1h0m0s to 1m0s")[2]
 		c.restoreFrom(backup)
 		c.confirm(false)
 		c.wantEvents(&metasrvpb.ListEventsRequest{Kind: "restore", AfterId: lost.Id}, "was restored", "was confirmed")

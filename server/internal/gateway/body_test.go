@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/metasrv/metasrv/internal/rpcspec"
 	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
@@ -24,7 +25,7 @@ type recorder struct {
 func (r *recorder) Invoke(ctx context.Context, _ string, request, _ any, _ ...grpc.CallOption) error {
 	text, err := protojson.Marshal(request.(proto.Message))
 	md, _ := metadata.FromOutgoingContext(ctx)
-	r.call = strings.ReplaceAll(string(text), " ", "") + strings.Join(md[reasonKey], ",")
+	r.call = strings.ReplaceAll(string(text), " ", "") + strings.Join(md[rpcspec.ReasonKey], ",")
 	return err
 }
 

@@ -6,12 +6,10 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/rpcspec"
 )
 
-const (
-	reasonKey      = "metasrv-reason-bin"
-	maxReasonBytes = 1024
-)
+const maxReasonBytes = 1024
 
 // auditReason collects the values of "reason" from the body and the query, if the request has no
 // field for it.
@@ -27,5 +25,5 @@ func (r *auditReason) attach(ctx context.Context) (context.Context, error) {
 	case len(r.values[0]) > maxReasonBytes:
 		return nil, metasrv.InvalidArgument("reason", "has %d bytes, but can have at most %d", len(r.values[0]), maxReasonBytes)
 	}
-	return metadata.AppendToOutgoingContext(ctx, reasonKey, r.values[0]), nil
+	return metadata.AppendToOutgoingContext(ctx, rpcspec.ReasonKey, r.values[0]), nil
 }

@@ -10,6 +10,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/server/internal/access"
 )
 
 // Execute is like Submit, but decodes the command's result into result and returns a response
@@ -36,7 +37,11 @@ func (m *Member) Submit(
 	if err != nil {
 		return state.Result{}, err
 	}
-	return m.Propose(ctx, state.Proposal{Kind: kind, Payload: command, ID: id})
+	p := state.Proposal{Kind: kind, Payload: command, ID: id}
+	if t, reason := m.Term(), access.CallerReason(ctx); t != nil && reason != "" {
+		return t.Events.WithReason(reason, func() (state.Result, error) { return m.Propose(ctx, p) })
+	}
+	return m.Propose(ctx, p)
 }
 
 // ResultOfEarlierAttempt looks up the result of an earlier attempt with the same request id, and

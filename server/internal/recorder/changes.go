@@ -1,6 +1,7 @@
 package recorder
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,6 +36,10 @@ func (r *Recorder) readChanges() {
 		r.revision = oldest - 1
 		revisions, err = r.term.Node.Read(noWait, oldest)
 	}
+	given, complete := r.reasons.take(r.revision + uint64(len(revisions)))
+	if !complete {
+		return
+	}
 	view := sync.OnceValue(r.term.View)
 	for _, revision := range revisions {
 		for _, change := range revision.Changes {
@@ -42,8 +47,8 @@ func (r *Recorder) readChanges() {
 			if err != nil {
 				r.term.Log.Error("a change of the state has no event", "key", change.Key, "error", err)
 			}
-			if len(found) > 0 {
-				r.queue.add(found...)
+			for _, e := range found {
+				r.queue.add(e.withReason(cmp.Or(e.Event.Reason, given[revision.Number])))
 			}
 		}
 		r.revision = revision.Number

@@ -8,6 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/internal/tokentext"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -48,7 +49,7 @@ func (e event) withSeverity(s metasrvpb.EventSeverity) event {
 }
 
 func (e event) withReason(reason string) event {
-	e.Event.Reason = clip(reason)
+	e.Event.Reason = clip(tokentext.Redact(reason))
 	return e
 }
 

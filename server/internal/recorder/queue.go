@@ -27,10 +27,10 @@ type queue struct {
 	ready []*storagepb.EventRecord
 }
 
-func (q *queue) add(all ...event) {
+func (q *queue) add(e event) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.added = append(q.added, all...)
+	q.added = append(q.added, e)
 }
 
 // compact ends a round. It merges floods of similar events, and drops the oldest events of each

@@ -44,6 +44,7 @@ type Recorder struct {
 	// failure is why the last proposal has failed, or nil.
 	failure atomic.Pointer[error]
 	queue   queue
+	reasons reasons
 	// problems is the result of the latest health check, until a round takes it.
 	problems atomic.Pointer[[]*metasrvpb.Problem]
 
@@ -71,7 +72,7 @@ func New(t *control.Term, m Member, leaderless time.Duration) (*Recorder, error)
 	r := &Recorder{
 		term: t, member: m, flushes: make(chan chan struct{}),
 		conditions: conditions{known: known, changed: map[string]*storagepb.EventCondition{}}, sightings: map[string]sighting{},
-		batch: cursor.Batch, revision: view.Revision(),
+		batch: cursor.Batch, revision: view.Revision(), reasons: reasons{byRevision: map[uint64]string{}},
 	}
 	if cursor.Batch > 0 {
 		r.revision = cursor.Revision
