@@ -3,6 +3,7 @@ package scheduler
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -140,11 +141,16 @@ func (s *candidateSearch) bestCandidates(a AddReplicaRequest) ([]candidate, erro
 	if len(all) > 0 {
 		return all, nil
 	}
-	const text = "no datanode can take a replica beside those that have one (%s): of the others %s%s"
-	if len(busy) == 0 {
-		return nil, metasrv.ErrTooFewDatanodes.With(text, formatNodes(a.Have), &found, "")
+	text := fmt.Sprintf("no datanode can take a replica beside those that have one (%s)", formatNodes(a.Have))
+	if reasons := found.exclusions(""); len(reasons) > 0 {
+		text += ". Other datanodes: " + strings.Join(reasons, ", ")
+	} else if found.registered == 0 {
+		text += ": there is no other datanode"
 	}
-	return nil, busyError{metasrv.ErrTooFewDatanodes.With(text, formatNodes(a.Have), &found, "; enough replicas are being copied from and to "+formatNodes(busy))}
+	if len(busy) == 0 {
+		return nil, metasrv.ErrTooFewDatanodes.With("%s", text)
+	}
+	return nil, busyError{metasrv.ErrTooFewDatanodes.With("%s; enough replicas are being copied from and to %s", text, formatNodes(busy))}
 }
 
 // compare orders two candidates, the better one first: by label rules, recent failures, and then

@@ -67,8 +67,8 @@ func TestAdd(t *testing.T) {
 		says  string
 	}{
 		{"only a drained node is left", nodes, ids(1, 2, 3, 5),
-			"beside those that have one (node 1, node 2, node 3, node 5): of the others 1 registered: 1 live, 1 of the live drained, or being drained"},
-		{"all have one", nodes[:2], ids(1, 2), "(node 1, node 2): of the others none is registered"},
+			"beside those that have one (node 1, node 2, node 3, node 5). Other datanodes: 1 drained, or being drained"},
+		{"all have one", nodes[:2], ids(1, 2), "(node 1, node 2): there is no other datanode"},
 	} {
 		_, err := (Policy{}).Add(test.nodes, AddReplicaRequest{Have: test.have})
 		if !errors.Is(err, metasrv.ErrTooFewDatanodes) || !strings.Contains(err.Error(), test.says) {

@@ -145,7 +145,13 @@ func (c *nodeCounts) String() string {
 	if c.registered == 0 {
 		return "none is registered"
 	}
-	parts := []string{fmt.Sprintf("%d live", c.live)}
+	parts := append([]string{fmt.Sprintf("%d live", c.live)}, c.exclusions("of the live ")...)
+	return fmt.Sprintf("%d registered: %s", c.registered, strings.Join(parts, ", "))
+}
+
+// exclusions returns a text such as "2 down" for each reason that excludes datanodes. ofLive
+// precedes the reasons that exclude live datanodes.
+func (c *nodeCounts) exclusions(ofLive string) (parts []string) {
 	for _, part := range []struct {
 		count int
 		what  string
@@ -153,27 +159,27 @@ func (c *nodeCounts) String() string {
 		{c.suspect, "suspect"},
 		{c.down, "down"},
 		{c.unknown, "not heard yet by the new metasrv leader"},
-		{c.full, "of the live with a full disk"},
-		{c.aboveDiskCeiling, fmt.Sprintf("of the live would use more than %.0f %% of their disk", 100*c.ceiling.Disk)},
-		{c.aboveWriteCeiling, fmt.Sprintf("of the live would use more than %.0f %% of their write capacity", 100*c.ceiling.Writes)},
-		{c.unable, "of the live avoided, because they failed to execute instructions"},
-		{c.draining, "of the live drained, or being drained"},
-		{c.legacy, "of the live speak only the GreptimeDB protocol"},
-		{len(c.lacking), c.describeLacking()},
-		{c.forbidden, "of the live forbidden by " + FormatLabelRules(c.rules)},
+		{c.full, ofLive + "with a full disk"},
+		{c.aboveDiskCeiling, ofLive + fmt.Sprintf("would use more than %.0f %% of their disk", 100*c.ceiling.Disk)},
+		{c.aboveWriteCeiling, ofLive + fmt.Sprintf("would use more than %.0f %% of their write capacity", 100*c.ceiling.Writes)},
+		{c.unable, ofLive + "avoided, because they failed to execute instructions"},
+		{c.draining, ofLive + "drained, or being drained"},
+		{c.legacy, ofLive + "speak only the GreptimeDB protocol"},
+		{len(c.lacking), ofLive + c.describeLacking()},
+		{c.forbidden, ofLive + "forbidden by " + FormatLabelRules(c.rules)},
 	} {
 		if part.count > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", part.count, part.what))
 		}
 	}
-	return fmt.Sprintf("%d registered: %s", c.registered, strings.Join(parts, ", "))
+	return parts
 }
 
 // describeLacking names the missing abilities, and the first nodes that lack them.
 func (c *nodeCounts) describeLacking() string {
 	const maxNamed = 5
 	named := slices.Sorted(slices.Values(c.lacking))[:min(len(c.lacking), maxNamed)]
-	return fmt.Sprintf("of the live without %s (upgrade %s)", c.missing.Phrase(), formatNodes(named))
+	return fmt.Sprintf("without %s (upgrade %s)", c.missing.Phrase(), formatNodes(named))
 }
 
 // FormatLabelRules formats the rules that restrict replicas by node label, for use in error
