@@ -120,3 +120,18 @@ func TestOriginalAndCopyReportEachOther(t *testing.T) {
 		}
 	})
 }
+
+func TestSilentMembersAreKnownWithoutALeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		c.leader()
+		time.Sleep(time.Second)
+		c.stop(1)
+		c.stop(2)
+		silent := func() map[string]time.Time { return c.nodes[0].PeerStatus().SilentSince }
+		eventually(t, "b and c are silent", func() bool { return len(silent()) == 2 })
+		since := silent()["c"]
+		c.start(1)
+		eventually(t, "only c is silent, since the same time", func() bool { return len(silent()) == 1 && silent()["c"].Equal(since) })
+	})
+}

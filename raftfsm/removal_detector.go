@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,9 +35,10 @@ type removalDetector struct {
 	members   *membership
 	bootstrap *bootstrapper
 
-	// unexpectedPeers and reportedAddrs hold the latest values for PeerStatus, or nil.
+	// These fields hold the latest values for PeerStatus, or nil.
 	unexpectedPeers atomic.Pointer[[]UnexpectedPeer]
 	reportedAddrs   atomic.Pointer[[]string]
+	silentSince     atomic.Pointer[map[string]time.Time]
 }
 
 // run periodically checks whether this member was removed, and stops it if so. On the metasrv
@@ -72,6 +74,7 @@ func (rc *removalDetector) check(ctx context.Context) error {
 	peers := rc.bootstrap.knownPeers()
 	var strangers []UnexpectedPeer
 	var reported []string
+	asked, wasSilent, silent := time.Now(), derefOrZero(rc.silentSince.Load()), map[string]time.Time{}
 	for i, resp := range rc.peers.fetchClusterInfos(ctx, peers) {
 		if err := rc.checkResponse(resp); err != nil {
 			return err
@@ -80,6 +83,9 @@ func (rc *removalDetector) check(ctx context.Context) error {
 			if resp.GetClusterId() == rc.self.identity().Cluster && resp.GetAppliedIndex() > rc.applied.Index() {
 				reported = append(reported, m.GetRaftAddr())
 			}
+		}
+		if s := peers[i]; s.ID != "" && rc.peers.isWrongMember(s, resp) { // also without a response
+			silent[s.ID] = cmp.Or(wasSilent[s.ID], asked)
 		}
 		if s := peers[i]; resp != nil && s.ID != "" && rc.peers.isWrongMember(s, resp) {
 			stranger := UnexpectedPeer{At: s, ID: resp.GetMemberId()}
@@ -91,6 +97,7 @@ func (rc *removalDetector) check(ctx context.Context) error {
 	}
 	rc.unexpectedPeers.Store(&strangers)
 	rc.reportedAddrs.Store(&reported)
+	rc.silentSince.Store(&silent)
 	return nil
 }
 

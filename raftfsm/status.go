@@ -138,11 +138,15 @@ type PeerStatus struct {
 	ReportedAddrs []string
 	// TLSFailures are the members that this member can't talk to because of TLS.
 	TLSFailures []TLSFailure
+	// SilentSince maps the id of each member that doesn't respond to the time of the first failed
+	// check. It needs no metasrv leader. The map must not be modified.
+	SilentSince map[string]time.Time
 }
 
 // PeerStatus returns the current status of the connections to the other members.
 func (n *Node) PeerStatus() (s PeerStatus) {
 	s.Strangers, s.ReportedAddrs = n.removalDetector.lastPeerResults()
+	s.SilentSince = derefOrZero(n.removalDetector.silentSince.Load())
 	s.Peers = n.bootstrap.knownPeers()
 	s.TLSFailures = n.peers.tlsFailures(s.Peers)
 	return s
