@@ -114,7 +114,7 @@ func exampleProblems() map[string][]health.Problem {
 		"SchedulerPaused":              {health.SchedulerPaused(time.Time{}, ""), health.SchedulerPaused(time.Unix(1, 0), "load test")},
 		"PolicyDowngraded":             {health.PolicyDowngraded("capacity", "the platform responded 410 Gone")},
 		"LeaseTooShortForLeaderChange": {health.LeaseTooShortForLeaderChange(2*time.Second, 3*time.Second, 10*time.Second, 2*time.Second)},
-		"NodesFlapping":                {health.NodesFlapping(3, 0), health.NodesFlapping(3, 2).WithoutDrain()},
+		"NodesFlapping":                {health.NodesFlapping(3, 0), health.NodesFlapping(3, 2).WithoutTarget(0), health.NodesFlapping(3, 2).WithoutTarget(4)},
 		"RetainedTablesRestored":       {health.RetainedTablesRestored(2, 1024)},
 		"TableDropsBlocked":            {health.TableDropsBlocked(2, 7)},
 		"DrainBlocked":                 {health.DrainBlocked(1, "no room")},

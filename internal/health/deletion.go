@@ -61,7 +61,7 @@ func RollbackFoldersExist(nodes []string, folders uint64) Problem {
 func NodeDiskFull(node metasrv.NodeID) Problem {
 	return degraded(KindNodeDiskFull, "the disk of node %d is full, so it refuses rows", node).
 		suchAs(nodeSubject(node)).
-		drain("Enlarge the disk, or move replicas away", node).
+		drain("Free some space, or enlarge the disk. To move replicas away", node).
 		run("A time to live, a truncation and a drop free space too; a retained table only after", "metactl table purge NAME")
 }
 

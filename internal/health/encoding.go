@@ -13,6 +13,9 @@ func (p Problem) ToProto() *metasrvpb.Problem {
 	m := &metasrvpb.Problem{
 		Kind: p.kind, Member: p.member, Text: p.String(), Severity: p.severity, SinceMs: p.sinceMs, Description: p.description, Command: p.command,
 	}
+	if p.outage {
+		m.Outage = new(true)
+	}
 	for _, s := range p.subjects {
 		m.Subjects = append(m.Subjects, &metasrvpb.ProblemSubject{Kind: string(s.kind), Id: s.id})
 	}
@@ -25,7 +28,7 @@ func (p Problem) ToProto() *metasrvpb.Problem {
 func fromProto(m *metasrvpb.Problem) Problem {
 	p := Problem{
 		kind: m.GetKind(), member: m.GetMember(), text: m.GetText(), severity: m.GetSeverity(), sinceMs: m.GetSinceMs(),
-		description: m.GetDescription(), command: m.GetCommand(),
+		description: m.GetDescription(), command: m.GetCommand(), outage: m.GetOutage(),
 	}
 	if p.severity == metasrvpb.ProblemSeverity_PROBLEM_SEVERITY_UNSPECIFIED { // from an earlier release
 		p.severity = severityDegraded

@@ -40,6 +40,10 @@ type Status struct {
 	Notices []string `json:"notices,omitempty"`
 	// Details has the problems and then the notices, for programs.
 	Details []Problem `json:"details"`
+	// Outage is true if rows of the database can't be written or read because of a problem.
+	Outage bool `json:"outage,omitempty"`
+	// Causes are the faults behind the problems, such as dead datanodes. They don't affect State.
+	Causes []Problem `json:"causes,omitempty"`
 }
 
 // Cluster is the input of Evaluate: the observed state of a cluster.
@@ -50,6 +54,8 @@ type Cluster struct {
 	Members []Member
 	// ProbeProblems are the problems that the caller detected itself, such as unreachable members.
 	ProbeProblems []Problem
+	// Causes are the causes that the caller detected itself.
+	Causes []Problem
 	// Stats holds the cluster-wide node and region counts, or nil if they are unavailable.
 	Stats *metasrvpb.StatsResponse
 	// Now is the time of the check. It is the start of each problem for which no member has a time.
@@ -80,6 +86,8 @@ func Evaluate(c Cluster) Status {
 		Problems:       append([]string{}, Texts(problems)...), // never null in JSON
 		Notices:        Texts(notices),
 		Details:        append([]Problem{}, all...),
+		Outage:         slices.ContainsFunc(problems, Problem.IsOutage),
+		Causes:         slices.Concat(c.Causes, FromProtos(c.Stats.GetCauses())),
 	}
 	if c.Stats != nil {
 		v.DatanodeFailures = c.Stats.DatanodeFailures

@@ -44,7 +44,9 @@ func detailsOf(s *metasrvpb.StatusResponse) (problems []Problem) {
 		problems = append(problems, FailoverAwaitsLeaseExpiry(0, wait))
 	}
 	for _, group := range s.GetGroupProblems() {
-		problems = append(problems, GroupUnhealthy("", group, "", ""))
+		p := GroupUnhealthy("", group, "", "")
+		p.outage = strings.Contains(group, "can't be written")
+		problems = append(problems, p)
 	}
 	for i := range problems {
 		problems[i].subjects = nil // only the texts name them

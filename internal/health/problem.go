@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -28,8 +27,10 @@ type Problem struct {
 	steps       []step
 	// command is the first command that fixes the problem, or that waits until it is resolved.
 	command string
-	// drainedNode is the node whose drain a step advises, or 0.
-	drainedNode metasrv.NodeID
+	// advisedMove is the move that a step starts, or zero.
+	advisedMove Move
+	// outage is true if rows can't be written or read.
+	outage bool
 	// text is set only if the problem was received from a member.
 	text string
 }

@@ -22,7 +22,9 @@ func RegionsLost(n uint64, r *metasrvpb.RegionRemedy) Problem {
 	}
 	const survivorAdvice = "Another replica may have a part of the rows"
 	recoverNode := fmt.Sprintf("metactl region recover --node %d", r.GetNodeId()) // only shows what would be lost
-	p := degraded(kindRegionsLost, "%s %s lost, because no datanode has all rows", plural(n, "region"), isOrAre(n)).withRemedy(r, n, true)
+	p := degraded(kindRegionsLost, "%s %s lost, because no datanode has all rows", plural(n, "region"), isOrAre(n)).
+		outageOf(r.GetTables()).
+		withRemedy(r, n, true)
 	switch {
 	case r.GetStep() == metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE && r.GetStorageUuid() == "":
 		return p.inspect("If that state is lost for good, see which writes the older disk lacks", recoverNode)
@@ -36,9 +38,13 @@ func RegionsLost(n uint64, r *metasrvpb.RegionRemedy) Problem {
 
 // RegionsUnwritable describes n regions that can't accept writes and can't fail over.
 func RegionsUnwritable(n uint64, r *metasrvpb.RegionRemedy) Problem {
-	p := degraded(kindRegionsUnwritable, "%s can't be written", plural(n, "region")).withRemedy(r, n, true)
+	p := degraded(kindRegionsUnwritable, "%s can't be written", plural(n, "region")).outageOf(r.GetTables()).withRemedy(r, n, true)
 	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_START_NODE {
-		return p.inspect("If the node is lost for good, see what going on without it would lose", fmt.Sprintf("metactl region recover --node %d", r.GetNodeId()))
+		node := "the node"
+		if r.GetNodes() != nil {
+			node = fmt.Sprint("node ", r.GetNodeId())
+		}
+		return p.inspect("If "+node+" is lost for good, see what going on without it would lose", fmt.Sprintf("metactl region recover --node %d", r.GetNodeId()))
 	}
 	return p
 }
@@ -46,6 +52,7 @@ func RegionsUnwritable(n uint64, r *metasrvpb.RegionRemedy) Problem {
 // RegionsReadOnly describes n regions that are below their table's minimum of in-sync replicas.
 func RegionsReadOnly(n uint64, r *metasrvpb.RegionRemedy) Problem {
 	return degraded(kindRegionsReadOnly, "%s %s below the minimum of in-sync replicas, so writes are refused", plural(n, "region"), isOrAre(n)).
+		outageOf(r.GetTables()).
 		withRemedy(r, n, true).
 		inspect("To accept writes with fewer copies", "metactl table alter NAME --min-in-sync-replicas 1")
 }
@@ -62,7 +69,7 @@ func RegionsUnderReplicated(n uint64, r *metasrvpb.RegionRemedy, nodeDataNeeded 
 		p = p.drain(fmt.Sprintf("If node %d stays down, rebuild its replicas elsewhere", node), metasrv.NodeID(node))
 	}
 	if r.GetDrainBlocked() {
-		return p.WithoutDrain()
+		return p.WithoutTarget(metasrv.NodeID(r.GetDrainedNodeId()))
 	}
 	return p
 }
@@ -110,9 +117,14 @@ func (p Problem) withRemedy(r *metasrvpb.RegionRemedy, regions uint64, nodeDataN
 		p = p.suchAs(regionSubject(metasrv.RegionID(r.GetRegionId())))
 	}
 	p = p.Since(time.UnixMilli(r.GetSinceMs())).withRemedySteps(r, nodeDataNeeded)
+	if r.GetNoTarget() {
+		p = p.WithoutTarget(metasrv.NodeID(r.GetDrainedNodeId()))
+	}
 	switch {
 	case len(p.steps) == 0: // unknown action, from another release
 		return p.inspect("What each needs", list)
+	case r.GetRegions() < regions && r.GetNodes() != nil: // r counts the regions of one node
+		return p.inspect("If some remain, see what each needs", list)
 	case r.GetRegions() < regions:
 		return p.inspect(fmt.Sprintf("That helps %d of them; the others", r.GetRegions()), list)
 	}
@@ -127,10 +139,18 @@ func (p Problem) withRemedySteps(r *metasrvpb.RegionRemedy, nodeDataNeeded bool)
 	node, region := metasrv.NodeID(r.GetNodeId()).String(), metasrv.RegionID(r.GetRegionId()).String()
 	switch r.GetStep() {
 	case metasrvpb.RegionStep_REGION_STEP_START_NODE:
+		if nodes := r.GetNodes(); len(nodes.GetNames()) > 0 {
+			return p.advise("Start " + nameAll("node", nodes.Names, nodes.Total) + " again, with their data folders").awaitRegions()
+		}
 		return p.advise("Start node " + node + " again, with its data folder").awaitRegions()
 	case metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE:
 		if r.GetStorageUuid() == "" {
 			return p.advise("Put the latest state of its disk back on node " + node).awaitRegions()
+		}
+		if !nodeDataNeeded || p.kind == kindRegionsReadOnly {
+			return p.advise("Node "+node+" has started with an empty or different data folder, but other datanodes have all rows").
+				run("Unless repairs are off, metasrv rebuilds its replicas. Wait for that", cmdAwaitCatchUp).
+				advise("If the wrong disk is mounted, restart the node with storage " + r.GetStorageUuid())
 		}
 		return p.advise("Start node " + node + " again with the disk that it had before, storage " + r.GetStorageUuid()).awaitRegions()
 	case metasrvpb.RegionStep_REGION_STEP_MEND_DISK:
@@ -142,10 +162,9 @@ func (p Problem) withRemedySteps(r *metasrvpb.RegionRemedy, nodeDataNeeded bool)
 	case metasrvpb.RegionStep_REGION_STEP_FIX_NODE:
 		return p.advise("Fix the fault of node " + node).awaitRegions()
 	case metasrvpb.RegionStep_REGION_STEP_ADD_REPLICA:
-		return p.advise("metasrv adds replicas by itself after some time. If no other datanode has free capacity, start one more").
-			run("To add a replica now", "metactl region add-replica "+region)
+		return p.advise("metasrv adds replicas by itself after some time").move("To add a replica now", MoveOf(r))
 	case metasrvpb.RegionStep_REGION_STEP_MOVE_REPLICA:
-		return p.run("Wait until node "+node+" has caught up. If that lasts, move the replica", "metactl region migrate "+region+" --from "+node)
+		return p.move("Wait until node "+node+" has caught up. If that lasts, move the replica", MoveOf(r))
 	case metasrvpb.RegionStep_REGION_STEP_RESTORE_TABLE:
 		return p.inspect("Restore the tables from a backup of the database. One region is "+region, "metactl region get "+region).
 			run("To give its table up", "metactl table drop NAME").

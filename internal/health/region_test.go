@@ -17,3 +17,12 @@ func TestFullDiskIsKept(t *testing.T) {
 		}
 	}
 }
+
+func TestOldDiskIsAdvisedOnlyIfItsRowsAreNeeded(t *testing.T) {
+	r := &metasrvpb.RegionRemedy{Step: metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE, NodeId: 4, Regions: 2, StorageUuid: "4f2a"}
+	for needed, want := range map[bool]string{true: "with the disk that it had before", false: "metasrv rebuilds its replicas"} {
+		if text := RegionsUnderReplicated(2, r, needed).String(); !strings.Contains(text, want) {
+			t.Errorf("got %q, want %q", text, want)
+		}
+	}
+}

@@ -3,40 +3,12 @@ package health
 import (
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/shell"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
-
-func drainCommand(node metasrv.NodeID) string { return "metactl node drain " + node.String() }
-
-// drain adds a step that drains node.
-func (p Problem) drain(advice string, node metasrv.NodeID) Problem {
-	p.drainedNode = node
-	return p.run(advice, drainCommand(node))
-}
-
-// AdvisedDrain returns the node that a step of p drains, or 0.
-func (p Problem) AdvisedDrain() metasrv.NodeID { return p.drainedNode }
-
-// WithoutDrain returns p for a cluster in which the advised drain would not end.
-func (p Problem) WithoutDrain() Problem {
-	command := drainCommand(p.drainedNode)
-	p.steps, p.drainedNode = slices.Clone(p.steps), 0
-	for i, s := range p.steps {
-		if s.command == command {
-			p.steps[i] = step{advice: s.advice + ": first start another datanode, because the others can't take its replicas"}
-		}
-	}
-	if p.command == command {
-		p.command = ""
-		return p.run("Then check again", cmdAwaitCatchUp)
-	}
-	return p
-}
 
 // withRepair adds a step that says when the repair begins and ends, or what stops it. r may be nil.
 func (p Problem) withRepair(r *metasrvpb.RepairProgress) Problem {

@@ -48,6 +48,7 @@ func NodesFlapping(node metasrv.NodeID, otherNodeCount int) Problem {
 // expires. wait is a message with the datanode and the time.
 func FailoverAwaitsLeaseExpiry(node metasrv.NodeID, wait string) Problem {
 	return degraded(KindLeaseWait, "%s", wait).
+		AsOutage().
 		about(nodeSubject(node)).
 		run("Start that datanode again, and it serves them at once. Otherwise wait", cmdAwaitLease)
 }

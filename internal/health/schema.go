@@ -18,6 +18,6 @@ func SchemaNotApplied(node metasrv.NodeID, region metasrv.RegionID, reason strin
 	}
 	return degraded(KindSchemaNotApplied, "%s", text).
 		suchAs(nodeSubject(node), regionSubject(region)).
-		run("If all replicas refuse the schema, undo the change of the table. Otherwise fix the datanode, or replace the replica",
-			fmt.Sprintf("metactl region migrate %s --from %d", region, node))
+		move("If all replicas refuse the schema, undo the change of the table. Otherwise fix the datanode, or replace the replica",
+			Move{region, node})
 }

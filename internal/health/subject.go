@@ -19,6 +19,7 @@ const (
 	subjectMember       subjectKind = "member"
 	subjectEndpoint     subjectKind = "endpoint"
 	subjectNode         subjectKind = "node"
+	subjectZone         subjectKind = "zone"
 	subjectFrontend     subjectKind = "frontend"
 	subjectGroup        subjectKind = "group"
 	subjectRegion       subjectKind = "region"

@@ -56,10 +56,10 @@ func (p Problem) withFixOf(f nodehealth.Finding, isLastCopy bool) Problem {
 	case f.Replica != 0 && f.Cause == nodehealth.StorageHangs:
 		return p.run(fmt.Sprintf("If the call doesn't return, kill node %d and start it again. Then wait", f.Node), cmdAwaitCatchUp)
 	case f.Replica != 0:
-		return p.run("To rebuild the replica on another datanode now", fmt.Sprintf("metactl region migrate %s --from %d", f.Region, f.Node)).
-			run("If there is none, have it rebuilt in new files", fmt.Sprintf("metactl region remove-replica %s --node %d", f.Region, f.Node))
+		return p.move("To rebuild the replica elsewhere now", Move{f.Region, f.Node}).
+			run("Or have it rebuilt in new files on the same datanode", fmt.Sprintf("metactl region remove-replica %s --node %d", f.Region, f.Node))
 	}
-	return p.drain("If that can't be fixed, make sure that other datanodes can take its replicas, and move them", f.Node)
+	return p.drain("If that can't be fixed, move its replicas away", f.Node)
 }
 
 // LinksFail describes datanodes that can't reach each other, while no single node is at fault.

@@ -61,6 +61,17 @@ func (d *Loop) DrainObstacle(node metasrv.NodeID) string {
 	return checks.latest(node).obstacle
 }
 
+// LacksTarget reports whether no datanode can take a new replica of a region. leaves is the node
+// whose replica the new one replaces, or 0. It is safe for concurrent use.
+func (d *Loop) LacksTarget(id metasrv.RegionID, leaves metasrv.NodeID) bool {
+	obs := d.observe(d.Context(), d.View(), nil)
+	region, err := obs.Region(id)
+	if region != nil {
+		_, err = obs.chooseTarget(region, scheduler.AddReplicaRequest{Leaves: leaves}, nil)
+	}
+	return isLackOfNodes(err)
+}
+
 func (d *Loop) refreshDrainCheck(node metasrv.NodeID) error {
 	began, check := time.Now(), drainCheck{}
 	err := d.checkCapacityForDrain(d.Context(), node)

@@ -77,6 +77,17 @@ func (m remedies) Best() *metasrvpb.RegionRemedy {
 	return &metasrvpb.RegionRemedy{Step: best.kind, Regions: bestCount.regions, RegionId: bestCount.exampleRegion, NodeId: best.node, StorageUuid: best.storage}
 }
 
+// NodesToStart returns the datanodes whose start would help a region, in ascending order.
+func (m remedies) NodesToStart() (nodes []metasrv.NodeID) {
+	for s := range m {
+		if s.kind == metasrvpb.RegionStep_REGION_STEP_START_NODE {
+			nodes = append(nodes, metasrv.NodeID(s.node))
+		}
+	}
+	slices.Sort(nodes)
+	return nodes
+}
+
 // addRecoverySteps adds to m each operator action that would by itself make region writable again.
 // If there is none, it adds fallback.
 func (u *RegionHealthCounter) addRecoverySteps(m remedies, region *storagepb.RegionRecord, fallback metasrvpb.RegionStep) {

@@ -785,7 +785,9 @@ type Problem struct {
 	Steps       []*FixStep `protobuf:"bytes,8,rep,name=steps,proto3" json:"steps,omitempty"`
 	// The first command of the steps that fixes the problem, or that waits until it is resolved.
 	// Words in capitals are placeholders.
-	Command       string `protobuf:"bytes,9,opt,name=command,proto3" json:"command,omitempty"`
+	Command string `protobuf:"bytes,9,opt,name=command,proto3" json:"command,omitempty"`
+	// Set if rows of the database can't be written or read because of the problem.
+	Outage        *bool `protobuf:"varint,10,opt,name=outage,proto3,oneof" json:"outage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -881,6 +883,13 @@ func (x *Problem) GetCommand() string {
 		return x.Command
 	}
 	return ""
+}
+
+func (x *Problem) GetOutage() bool {
+	if x != nil && x.Outage != nil {
+		return *x.Outage
+	}
+	return false
 }
 
 // ProblemSubject is an object that a problem is about.
@@ -1108,7 +1117,13 @@ type GetHealthResponse struct {
 	// The totals on which the state rests. Absent if they are unknown.
 	Stats *StatsResponse `protobuf:"bytes,7,opt,name=stats,proto3" json:"stats,omitempty"`
 	// The problems and the notices, for programs. Releases up to 04c172bf omit it.
-	Details       []*Problem `protobuf:"bytes,8,rep,name=details,proto3" json:"details,omitempty"`
+	Details []*Problem `protobuf:"bytes,8,rep,name=details,proto3" json:"details,omitempty"`
+	// True if one of the details is an outage. The state is then at best "degraded". Releases up to
+	// 04c172bf omit it.
+	Outage bool `protobuf:"varint,9,opt,name=outage,proto3" json:"outage,omitempty"`
+	// The faults behind the problems: StatsResponse.causes, or without a metasrv leader, the members
+	// that don't respond. They are not in details, and don't affect the state.
+	Causes        []*Problem `protobuf:"bytes,10,rep,name=causes,proto3" json:"causes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1195,6 +1210,20 @@ func (x *GetHealthResponse) GetStats() *StatsResponse {
 func (x *GetHealthResponse) GetDetails() []*Problem {
 	if x != nil {
 		return x.Details
+	}
+	return nil
+}
+
+func (x *GetHealthResponse) GetOutage() bool {
+	if x != nil {
+		return x.Outage
+	}
+	return false
+}
+
+func (x *GetHealthResponse) GetCauses() []*Problem {
+	if x != nil {
+		return x.Causes
 	}
 	return nil
 }
@@ -2363,7 +2392,10 @@ type StatsResponse struct {
 	ReadOnlyRegions *uint64       `protobuf:"varint,28,opt,name=read_only_regions,json=readOnlyRegions,proto3,oneof" json:"read_only_regions,omitempty"`
 	ReadOnlyRemedy  *RegionRemedy `protobuf:"bytes,29,opt,name=read_only_remedy,json=readOnlyRemedy,proto3,oneof" json:"read_only_remedy,omitempty"`
 	// Absent if no replica has to be rebuilt.
-	Repair        *RepairProgress `protobuf:"bytes,30,opt,name=repair,proto3,oneof" json:"repair,omitempty"`
+	Repair *RepairProgress `protobuf:"bytes,30,opt,name=repair,proto3,oneof" json:"repair,omitempty"`
+	// The zones and datanodes that are down. A cause is a notice if its datanodes have no replicas.
+	// Only the metasrv leader tells them.
+	Causes        []*Problem `protobuf:"bytes,31,rep,name=causes,proto3" json:"causes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2545,6 +2577,13 @@ func (x *StatsResponse) GetRepair() *RepairProgress {
 	return nil
 }
 
+func (x *StatsResponse) GetCauses() []*Problem {
+	if x != nil {
+		return x.Causes
+	}
+	return nil
+}
+
 // RepairProgress describes the replicas that metasrv rebuilds by itself.
 type RepairProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2667,7 +2706,15 @@ type RegionRemedy struct {
 	// When the metasrv leader first saw regions in this condition, in milliseconds since 1970-01-01 UTC.
 	SinceMs int64 `protobuf:"varint,6,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
 	// Set if the other datanodes can't take all replicas of node_id, so that a drain would not end.
-	DrainBlocked  *bool `protobuf:"varint,7,opt,name=drain_blocked,json=drainBlocked,proto3,oneof" json:"drain_blocked,omitempty"`
+	DrainBlocked *bool `protobuf:"varint,7,opt,name=drain_blocked,json=drainBlocked,proto3,oneof" json:"drain_blocked,omitempty"`
+	// Set if the step adds or moves a replica of region_id, but no datanode can take that replica.
+	NoTarget *bool `protobuf:"varint,8,opt,name=no_target,json=noTarget,proto3,oneof" json:"no_target,omitempty"`
+	// With drain_blocked or no_target: a live datanode that is drained. Absent if there is none.
+	DrainedNodeId *uint64 `protobuf:"varint,9,opt,name=drained_node_id,json=drainedNodeId,proto3,oneof" json:"drained_node_id,omitempty"`
+	// For REGION_STEP_START_NODE: the ids of all datanodes to start, if there are several.
+	Nodes *NameSample `protobuf:"bytes,10,opt,name=nodes,proto3,oneof" json:"nodes,omitempty"`
+	// The full names of the public tables with regions in this condition. Absent in short_remedy.
+	Tables        *NameSample `protobuf:"bytes,11,opt,name=tables,proto3,oneof" json:"tables,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2751,6 +2798,89 @@ func (x *RegionRemedy) GetDrainBlocked() bool {
 	return false
 }
 
+func (x *RegionRemedy) GetNoTarget() bool {
+	if x != nil && x.NoTarget != nil {
+		return *x.NoTarget
+	}
+	return false
+}
+
+func (x *RegionRemedy) GetDrainedNodeId() uint64 {
+	if x != nil && x.DrainedNodeId != nil {
+		return *x.DrainedNodeId
+	}
+	return 0
+}
+
+func (x *RegionRemedy) GetNodes() *NameSample {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *RegionRemedy) GetTables() *NameSample {
+	if x != nil {
+		return x.Tables
+	}
+	return nil
+}
+
+// NameSample is the beginning of a list that may be long.
+type NameSample struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 20 names or ids, as metactl takes them.
+	Names []string `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	// The length of the whole list.
+	Total         uint64 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NameSample) Reset() {
+	*x = NameSample{}
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NameSample) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NameSample) ProtoMessage() {}
+
+func (x *NameSample) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NameSample.ProtoReflect.Descriptor instead.
+func (*NameSample) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *NameSample) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+func (x *NameSample) GetTotal() uint64 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
 type OpenSessionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Header        *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
@@ -2760,7 +2890,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2772,7 +2902,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2785,7 +2915,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *OpenSessionRequest) GetHeader() *RequestHeader {
@@ -2805,7 +2935,7 @@ type OpenSessionResponse struct {
 
 func (x *OpenSessionResponse) Reset() {
 	*x = OpenSessionResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2817,7 +2947,7 @@ func (x *OpenSessionResponse) String() string {
 func (*OpenSessionResponse) ProtoMessage() {}
 
 func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2830,7 +2960,7 @@ func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*OpenSessionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *OpenSessionResponse) GetHeader() *ResponseHeader {
@@ -2857,7 +2987,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2869,7 +2999,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2882,7 +3012,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CloseSessionRequest) GetHeader() *RequestHeader {
@@ -2908,7 +3038,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2920,7 +3050,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2933,7 +3063,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CloseSessionResponse) GetHeader() *ResponseHeader {
@@ -2959,7 +3089,7 @@ type WatchNodesRequest struct {
 
 func (x *WatchNodesRequest) Reset() {
 	*x = WatchNodesRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2971,7 +3101,7 @@ func (x *WatchNodesRequest) String() string {
 func (*WatchNodesRequest) ProtoMessage() {}
 
 func (x *WatchNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2984,7 +3114,7 @@ func (x *WatchNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodesRequest.ProtoReflect.Descriptor instead.
 func (*WatchNodesRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *WatchNodesRequest) GetHeader() *RequestHeader {
@@ -3029,7 +3159,7 @@ type WatchNodesResponse struct {
 
 func (x *WatchNodesResponse) Reset() {
 	*x = WatchNodesResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3041,7 +3171,7 @@ func (x *WatchNodesResponse) String() string {
 func (*WatchNodesResponse) ProtoMessage() {}
 
 func (x *WatchNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3054,7 +3184,7 @@ func (x *WatchNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodesResponse.ProtoReflect.Descriptor instead.
 func (*WatchNodesResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *WatchNodesResponse) GetHeader() *ResponseHeader {
@@ -3093,7 +3223,7 @@ type NodeEvent struct {
 
 func (x *NodeEvent) Reset() {
 	*x = NodeEvent{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3105,7 +3235,7 @@ func (x *NodeEvent) String() string {
 func (*NodeEvent) ProtoMessage() {}
 
 func (x *NodeEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3118,7 +3248,7 @@ func (x *NodeEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeEvent.ProtoReflect.Descriptor instead.
 func (*NodeEvent) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *NodeEvent) GetRevision() uint64 {
@@ -3203,7 +3333,7 @@ type ClusterConfig struct {
 
 func (x *ClusterConfig) Reset() {
 	*x = ClusterConfig{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3215,7 +3345,7 @@ func (x *ClusterConfig) String() string {
 func (*ClusterConfig) ProtoMessage() {}
 
 func (x *ClusterConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3228,7 +3358,7 @@ func (x *ClusterConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterConfig.ProtoReflect.Descriptor instead.
 func (*ClusterConfig) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ClusterConfig) GetMaintenance() *MaintenanceMode {
@@ -3306,7 +3436,7 @@ type MaintenanceMode struct {
 
 func (x *MaintenanceMode) Reset() {
 	*x = MaintenanceMode{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3318,7 +3448,7 @@ func (x *MaintenanceMode) String() string {
 func (*MaintenanceMode) ProtoMessage() {}
 
 func (x *MaintenanceMode) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3331,7 +3461,7 @@ func (x *MaintenanceMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MaintenanceMode.ProtoReflect.Descriptor instead.
 func (*MaintenanceMode) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *MaintenanceMode) GetReason() string {
@@ -3357,7 +3487,7 @@ type GetConfigRequest struct {
 
 func (x *GetConfigRequest) Reset() {
 	*x = GetConfigRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3369,7 +3499,7 @@ func (x *GetConfigRequest) String() string {
 func (*GetConfigRequest) ProtoMessage() {}
 
 func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3382,7 +3512,7 @@ func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *GetConfigRequest) GetHeader() *RequestHeader {
@@ -3404,7 +3534,7 @@ type GetConfigResponse struct {
 
 func (x *GetConfigResponse) Reset() {
 	*x = GetConfigResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3416,7 +3546,7 @@ func (x *GetConfigResponse) String() string {
 func (*GetConfigResponse) ProtoMessage() {}
 
 func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3429,7 +3559,7 @@ func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetConfigResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *GetConfigResponse) GetHeader() *ResponseHeader {
@@ -3468,7 +3598,7 @@ type FailoverStatus struct {
 
 func (x *FailoverStatus) Reset() {
 	*x = FailoverStatus{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3480,7 +3610,7 @@ func (x *FailoverStatus) String() string {
 func (*FailoverStatus) ProtoMessage() {}
 
 func (x *FailoverStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3493,7 +3623,7 @@ func (x *FailoverStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailoverStatus.ProtoReflect.Descriptor instead.
 func (*FailoverStatus) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{37}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *FailoverStatus) GetPaused() string {
@@ -3537,7 +3667,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3549,7 +3679,7 @@ func (x *ConfigureRequest) String() string {
 func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3562,7 +3692,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{38}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ConfigureRequest) GetHeader() *RequestHeader {
@@ -3719,7 +3849,7 @@ type EndMaintenance struct {
 
 func (x *EndMaintenance) Reset() {
 	*x = EndMaintenance{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3731,7 +3861,7 @@ func (x *EndMaintenance) String() string {
 func (*EndMaintenance) ProtoMessage() {}
 
 func (x *EndMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3744,7 +3874,7 @@ func (x *EndMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndMaintenance.ProtoReflect.Descriptor instead.
 func (*EndMaintenance) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{39}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{40}
 }
 
 type ConfigureResponse struct {
@@ -3757,7 +3887,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3769,7 +3899,7 @@ func (x *ConfigureResponse) String() string {
 func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3782,7 +3912,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{40}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ConfigureResponse) GetHeader() *ResponseHeader {
@@ -3812,7 +3942,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3824,7 +3954,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3837,7 +3967,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{41}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ListGroupsRequest) GetHeader() *RequestHeader {
@@ -3875,7 +4005,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3887,7 +4017,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3900,7 +4030,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{42}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ListGroupsResponse) GetHeader() *ResponseHeader {
@@ -3944,7 +4074,7 @@ type GroupInfo struct {
 
 func (x *GroupInfo) Reset() {
 	*x = GroupInfo{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3956,7 +4086,7 @@ func (x *GroupInfo) String() string {
 func (*GroupInfo) ProtoMessage() {}
 
 func (x *GroupInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3969,7 +4099,7 @@ func (x *GroupInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupInfo.ProtoReflect.Descriptor instead.
 func (*GroupInfo) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{43}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *GroupInfo) GetStatus() *GroupStatus {
@@ -4022,7 +4152,7 @@ type ElectGroupWriterRequest struct {
 
 func (x *ElectGroupWriterRequest) Reset() {
 	*x = ElectGroupWriterRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4034,7 +4164,7 @@ func (x *ElectGroupWriterRequest) String() string {
 func (*ElectGroupWriterRequest) ProtoMessage() {}
 
 func (x *ElectGroupWriterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4047,7 +4177,7 @@ func (x *ElectGroupWriterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectGroupWriterRequest.ProtoReflect.Descriptor instead.
 func (*ElectGroupWriterRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{44}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ElectGroupWriterRequest) GetHeader() *RequestHeader {
@@ -4088,7 +4218,7 @@ type ElectGroupWriterResponse struct {
 
 func (x *ElectGroupWriterResponse) Reset() {
 	*x = ElectGroupWriterResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4100,7 +4230,7 @@ func (x *ElectGroupWriterResponse) String() string {
 func (*ElectGroupWriterResponse) ProtoMessage() {}
 
 func (x *ElectGroupWriterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4113,7 +4243,7 @@ func (x *ElectGroupWriterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectGroupWriterResponse.ProtoReflect.Descriptor instead.
 func (*ElectGroupWriterResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{45}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ElectGroupWriterResponse) GetHeader() *ResponseHeader {
@@ -4156,7 +4286,7 @@ type GetLoadRequest struct {
 
 func (x *GetLoadRequest) Reset() {
 	*x = GetLoadRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4168,7 +4298,7 @@ func (x *GetLoadRequest) String() string {
 func (*GetLoadRequest) ProtoMessage() {}
 
 func (x *GetLoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4181,7 +4311,7 @@ func (x *GetLoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadRequest.ProtoReflect.Descriptor instead.
 func (*GetLoadRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{46}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *GetLoadRequest) GetHeader() *RequestHeader {
@@ -4294,7 +4424,7 @@ type GetLoadResponse struct {
 
 func (x *GetLoadResponse) Reset() {
 	*x = GetLoadResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[47]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4306,7 +4436,7 @@ func (x *GetLoadResponse) String() string {
 func (*GetLoadResponse) ProtoMessage() {}
 
 func (x *GetLoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[47]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4319,7 +4449,7 @@ func (x *GetLoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadResponse.ProtoReflect.Descriptor instead.
 func (*GetLoadResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{47}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *GetLoadResponse) GetHeader() *ResponseHeader {
@@ -4391,7 +4521,7 @@ type LoadRate struct {
 
 func (x *LoadRate) Reset() {
 	*x = LoadRate{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[48]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4403,7 +4533,7 @@ func (x *LoadRate) String() string {
 func (*LoadRate) ProtoMessage() {}
 
 func (x *LoadRate) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[48]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4416,7 +4546,7 @@ func (x *LoadRate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRate.ProtoReflect.Descriptor instead.
 func (*LoadRate) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{48}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *LoadRate) GetRcusPerSecond() float64 {
@@ -4450,7 +4580,7 @@ type LoadInterval struct {
 
 func (x *LoadInterval) Reset() {
 	*x = LoadInterval{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[49]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4462,7 +4592,7 @@ func (x *LoadInterval) String() string {
 func (*LoadInterval) ProtoMessage() {}
 
 func (x *LoadInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[49]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4475,7 +4605,7 @@ func (x *LoadInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadInterval.ProtoReflect.Descriptor instead.
 func (*LoadInterval) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{49}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *LoadInterval) GetStartMs() int64 {
@@ -4524,7 +4654,7 @@ type LoadForecast struct {
 
 func (x *LoadForecast) Reset() {
 	*x = LoadForecast{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[50]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4536,7 +4666,7 @@ func (x *LoadForecast) String() string {
 func (*LoadForecast) ProtoMessage() {}
 
 func (x *LoadForecast) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[50]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4549,7 +4679,7 @@ func (x *LoadForecast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadForecast.ProtoReflect.Descriptor instead.
 func (*LoadForecast) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{50}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LoadForecast) GetAheadMs() uint64 {
@@ -4593,7 +4723,7 @@ type ListLoadsRequest struct {
 
 func (x *ListLoadsRequest) Reset() {
 	*x = ListLoadsRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[51]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4605,7 +4735,7 @@ func (x *ListLoadsRequest) String() string {
 func (*ListLoadsRequest) ProtoMessage() {}
 
 func (x *ListLoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[51]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4618,7 +4748,7 @@ func (x *ListLoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLoadsRequest.ProtoReflect.Descriptor instead.
 func (*ListLoadsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{51}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ListLoadsRequest) GetHeader() *RequestHeader {
@@ -4656,7 +4786,7 @@ type ListLoadsResponse struct {
 
 func (x *ListLoadsResponse) Reset() {
 	*x = ListLoadsResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[52]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4668,7 +4798,7 @@ func (x *ListLoadsResponse) String() string {
 func (*ListLoadsResponse) ProtoMessage() {}
 
 func (x *ListLoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[52]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4681,7 +4811,7 @@ func (x *ListLoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLoadsResponse.ProtoReflect.Descriptor instead.
 func (*ListLoadsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{52}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ListLoadsResponse) GetHeader() *ResponseHeader {
@@ -4726,7 +4856,7 @@ type RegionLoads struct {
 
 func (x *RegionLoads) Reset() {
 	*x = RegionLoads{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[53]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4738,7 +4868,7 @@ func (x *RegionLoads) String() string {
 func (*RegionLoads) ProtoMessage() {}
 
 func (x *RegionLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[53]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4751,7 +4881,7 @@ func (x *RegionLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionLoads.ProtoReflect.Descriptor instead.
 func (*RegionLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{53}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RegionLoads) GetRegionId() uint64 {
@@ -4852,7 +4982,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"client_cas\x18\n" +
 	" \x01(\tR\tclientCas\x12\x19\n" +
 	"\bpeer_cas\x18\v \x01(\tR\apeerCasB\x17\n" +
-	"\x15_revoked_certificates\"\xbc\x02\n" +
+	"\x15_revoked_certificates\"\xe4\x02\n" +
 	"\aProblem\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
 	"\x06member\x18\x02 \x01(\tR\x06member\x12\x12\n" +
@@ -4862,7 +4992,10 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\bsince_ms\x18\x06 \x01(\x03R\asinceMs\x12 \n" +
 	"\vdescription\x18\a \x01(\tR\vdescription\x12)\n" +
 	"\x05steps\x18\b \x03(\v2\x13.metasrv.v1.FixStepR\x05steps\x12\x18\n" +
-	"\acommand\x18\t \x01(\tR\acommand\"4\n" +
+	"\acommand\x18\t \x01(\tR\acommand\x12\x1b\n" +
+	"\x06outage\x18\n" +
+	" \x01(\bH\x00R\x06outage\x88\x01\x01B\t\n" +
+	"\a_outage\"4\n" +
 	"\x0eProblemSubject\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\";\n" +
@@ -4873,7 +5006,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\acommand\x18\x01 \x01(\tR\acommand\x12#\n" +
 	"\rmember_silent\x18\x02 \x01(\bR\fmemberSilent\"E\n" +
 	"\x10GetHealthRequest\x121\n" +
-	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xe4\x02\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xa9\x03\n" +
 	"\x11GetHealthResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12'\n" +
@@ -4882,7 +5015,10 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\bproblems\x18\x05 \x03(\tR\bproblems\x12\x18\n" +
 	"\anotices\x18\x06 \x03(\tR\anotices\x12/\n" +
 	"\x05stats\x18\a \x01(\v2\x19.metasrv.v1.StatsResponseR\x05stats\x12-\n" +
-	"\adetails\x18\b \x03(\v2\x13.metasrv.v1.ProblemR\adetailsB\x14\n" +
+	"\adetails\x18\b \x03(\v2\x13.metasrv.v1.ProblemR\adetails\x12\x16\n" +
+	"\x06outage\x18\t \x01(\bR\x06outage\x12+\n" +
+	"\x06causes\x18\n" +
+	" \x03(\v2\x13.metasrv.v1.ProblemR\x06causesB\x14\n" +
 	"\x12_datanode_failures\"G\n" +
 	"\x12ListMembersRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xa8\x01\n" +
@@ -4975,7 +5111,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x06region\x18\x02 \x01(\v2\x16.metasrv.v1.RegionInfoR\x06region\x123\n" +
 	"\tprocedure\x18\x03 \x01(\v2\x15.metasrv.v1.ProcedureR\tprocedure\"A\n" +
 	"\fStatsRequest\x121\n" +
-	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xe2\a\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\x8f\b\n" +
 	"\rStatsResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x1a\n" +
 	"\bcatalogs\x18\x02 \x01(\x04R\bcatalogs\x12\x18\n" +
@@ -5001,7 +5137,8 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\fshort_remedy\x18\x1b \x01(\v2\x18.metasrv.v1.RegionRemedyR\vshortRemedy\x12/\n" +
 	"\x11read_only_regions\x18\x1c \x01(\x04H\x01R\x0freadOnlyRegions\x88\x01\x01\x12G\n" +
 	"\x10read_only_remedy\x18\x1d \x01(\v2\x18.metasrv.v1.RegionRemedyH\x02R\x0ereadOnlyRemedy\x88\x01\x01\x127\n" +
-	"\x06repair\x18\x1e \x01(\v2\x1a.metasrv.v1.RepairProgressH\x03R\x06repair\x88\x01\x01B\x14\n" +
+	"\x06repair\x18\x1e \x01(\v2\x1a.metasrv.v1.RepairProgressH\x03R\x06repair\x88\x01\x01\x12+\n" +
+	"\x06causes\x18\x1f \x03(\v2\x13.metasrv.v1.ProblemR\x06causesB\x14\n" +
 	"\x12_datanode_failuresB\x14\n" +
 	"\x12_read_only_regionsB\x13\n" +
 	"\x11_read_only_remedyB\t\n" +
@@ -5016,7 +5153,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"durationMs\x127\n" +
 	"\x18assumed_bytes_per_second\x18\x06 \x01(\x04R\x15assumedBytesPerSecond\x12\x1a\n" +
 	"\bobstacle\x18\a \x01(\tR\bobstacle\x12)\n" +
-	"\x10obstacle_command\x18\b \x01(\tR\x0fobstacleCommand\"\x84\x02\n" +
+	"\x10obstacle_command\x18\b \x01(\tR\x0fobstacleCommand\"\xf2\x03\n" +
 	"\fRegionRemedy\x12*\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x16.metasrv.v1.RegionStepR\x04step\x12\x18\n" +
 	"\aregions\x18\x02 \x01(\x04R\aregions\x12\x1b\n" +
@@ -5024,8 +5161,22 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\anode_id\x18\x04 \x01(\x04R\x06nodeId\x12!\n" +
 	"\fstorage_uuid\x18\x05 \x01(\tR\vstorageUuid\x12\x19\n" +
 	"\bsince_ms\x18\x06 \x01(\x03R\asinceMs\x12(\n" +
-	"\rdrain_blocked\x18\a \x01(\bH\x00R\fdrainBlocked\x88\x01\x01B\x10\n" +
-	"\x0e_drain_blocked\"G\n" +
+	"\rdrain_blocked\x18\a \x01(\bH\x00R\fdrainBlocked\x88\x01\x01\x12 \n" +
+	"\tno_target\x18\b \x01(\bH\x01R\bnoTarget\x88\x01\x01\x12+\n" +
+	"\x0fdrained_node_id\x18\t \x01(\x04H\x02R\rdrainedNodeId\x88\x01\x01\x121\n" +
+	"\x05nodes\x18\n" +
+	" \x01(\v2\x16.metasrv.v1.NameSampleH\x03R\x05nodes\x88\x01\x01\x123\n" +
+	"\x06tables\x18\v \x01(\v2\x16.metasrv.v1.NameSampleH\x04R\x06tables\x88\x01\x01B\x10\n" +
+	"\x0e_drain_blockedB\f\n" +
+	"\n" +
+	"_no_targetB\x12\n" +
+	"\x10_drained_node_idB\b\n" +
+	"\x06_nodesB\t\n" +
+	"\a_tables\"8\n" +
+	"\n" +
+	"NameSample\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\x12\x14\n" +
+	"\x05total\x18\x02 \x01(\x04R\x05total\"G\n" +
 	"\x12OpenSessionRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"c\n" +
 	"\x13OpenSessionResponse\x122\n" +
@@ -5252,7 +5403,7 @@ func file_metasrv_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_metasrv_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
+var file_metasrv_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_metasrv_v1_cluster_proto_goTypes = []any{
 	(ProblemSeverity)(0),              // 0: metasrv.v1.ProblemSeverity
 	(NodeState)(0),                    // 1: metasrv.v1.NodeState
@@ -5284,87 +5435,88 @@ var file_metasrv_v1_cluster_proto_goTypes = []any{
 	(*StatsResponse)(nil),             // 27: metasrv.v1.StatsResponse
 	(*RepairProgress)(nil),            // 28: metasrv.v1.RepairProgress
 	(*RegionRemedy)(nil),              // 29: metasrv.v1.RegionRemedy
-	(*OpenSessionRequest)(nil),        // 30: metasrv.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),       // 31: metasrv.v1.OpenSessionResponse
-	(*CloseSessionRequest)(nil),       // 32: metasrv.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),      // 33: metasrv.v1.CloseSessionResponse
-	(*WatchNodesRequest)(nil),         // 34: metasrv.v1.WatchNodesRequest
-	(*WatchNodesResponse)(nil),        // 35: metasrv.v1.WatchNodesResponse
-	(*NodeEvent)(nil),                 // 36: metasrv.v1.NodeEvent
-	(*ClusterConfig)(nil),             // 37: metasrv.v1.ClusterConfig
-	(*MaintenanceMode)(nil),           // 38: metasrv.v1.MaintenanceMode
-	(*GetConfigRequest)(nil),          // 39: metasrv.v1.GetConfigRequest
-	(*GetConfigResponse)(nil),         // 40: metasrv.v1.GetConfigResponse
-	(*FailoverStatus)(nil),            // 41: metasrv.v1.FailoverStatus
-	(*ConfigureRequest)(nil),          // 42: metasrv.v1.ConfigureRequest
-	(*EndMaintenance)(nil),            // 43: metasrv.v1.EndMaintenance
-	(*ConfigureResponse)(nil),         // 44: metasrv.v1.ConfigureResponse
-	(*ListGroupsRequest)(nil),         // 45: metasrv.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),        // 46: metasrv.v1.ListGroupsResponse
-	(*GroupInfo)(nil),                 // 47: metasrv.v1.GroupInfo
-	(*ElectGroupWriterRequest)(nil),   // 48: metasrv.v1.ElectGroupWriterRequest
-	(*ElectGroupWriterResponse)(nil),  // 49: metasrv.v1.ElectGroupWriterResponse
-	(*GetLoadRequest)(nil),            // 50: metasrv.v1.GetLoadRequest
-	(*GetLoadResponse)(nil),           // 51: metasrv.v1.GetLoadResponse
-	(*LoadRate)(nil),                  // 52: metasrv.v1.LoadRate
-	(*LoadInterval)(nil),              // 53: metasrv.v1.LoadInterval
-	(*LoadForecast)(nil),              // 54: metasrv.v1.LoadForecast
-	(*ListLoadsRequest)(nil),          // 55: metasrv.v1.ListLoadsRequest
-	(*ListLoadsResponse)(nil),         // 56: metasrv.v1.ListLoadsResponse
-	(*RegionLoads)(nil),               // 57: metasrv.v1.RegionLoads
-	(*RequestHeader)(nil),             // 58: metasrv.v1.RequestHeader
-	(*ResponseHeader)(nil),            // 59: metasrv.v1.ResponseHeader
-	(*Member)(nil),                    // 60: metasrv.v1.Member
-	(*Peer)(nil),                      // 61: metasrv.v1.Peer
-	(*NodeInfo)(nil),                  // 62: metasrv.v1.NodeInfo
-	(*NodeStat)(nil),                  // 63: metasrv.v1.NodeStat
-	(*ReplicaStat)(nil),               // 64: metasrv.v1.ReplicaStat
-	(Ability)(0),                      // 65: metasrv.v1.Ability
-	(NodeRole)(0),                     // 66: metasrv.v1.NodeRole
-	(ReplicaRole)(0),                  // 67: metasrv.v1.ReplicaRole
-	(*RegionStat)(nil),                // 68: metasrv.v1.RegionStat
-	(*TableName)(nil),                 // 69: metasrv.v1.TableName
-	(TableState)(0),                   // 70: metasrv.v1.TableState
-	(*Procedure)(nil),                 // 71: metasrv.v1.Procedure
-	(*GroupStatus)(nil),               // 72: metasrv.v1.GroupStatus
-	(*StartProcedureRequest)(nil),     // 73: metasrv.v1.StartProcedureRequest
-	(*TruncateTableRequest)(nil),      // 74: metasrv.v1.TruncateTableRequest
-	(*ConfirmTruncationRequest)(nil),  // 75: metasrv.v1.ConfirmTruncationRequest
-	(*ListEventsRequest)(nil),         // 76: metasrv.v1.ListEventsRequest
-	(*ListProceduresRequest)(nil),     // 77: metasrv.v1.ListProceduresRequest
-	(*GetProcedureRequest)(nil),       // 78: metasrv.v1.GetProcedureRequest
-	(*CancelProcedureRequest)(nil),    // 79: metasrv.v1.CancelProcedureRequest
-	(*RecoverRegionsRequest)(nil),     // 80: metasrv.v1.RecoverRegionsRequest
-	(*VerifyRegionsRequest)(nil),      // 81: metasrv.v1.VerifyRegionsRequest
-	(*CheckVerificationRequest)(nil),  // 82: metasrv.v1.CheckVerificationRequest
-	(*CheckStopRequest)(nil),          // 83: metasrv.v1.CheckStopRequest
-	(*ReserveStopRequest)(nil),        // 84: metasrv.v1.ReserveStopRequest
-	(*ReleaseStopRequest)(nil),        // 85: metasrv.v1.ReleaseStopRequest
-	(*UndrainNodeRequest)(nil),        // 86: metasrv.v1.UndrainNodeRequest
-	(*GetTopLoadRequest)(nil),         // 87: metasrv.v1.GetTopLoadRequest
-	(*GetHeatMapRequest)(nil),         // 88: metasrv.v1.GetHeatMapRequest
-	(*StartProcedureResponse)(nil),    // 89: metasrv.v1.StartProcedureResponse
-	(*TruncateTableResponse)(nil),     // 90: metasrv.v1.TruncateTableResponse
-	(*ConfirmTruncationResponse)(nil), // 91: metasrv.v1.ConfirmTruncationResponse
-	(*ListEventsResponse)(nil),        // 92: metasrv.v1.ListEventsResponse
-	(*ListProceduresResponse)(nil),    // 93: metasrv.v1.ListProceduresResponse
-	(*GetProcedureResponse)(nil),      // 94: metasrv.v1.GetProcedureResponse
-	(*CancelProcedureResponse)(nil),   // 95: metasrv.v1.CancelProcedureResponse
-	(*RecoverRegionsResponse)(nil),    // 96: metasrv.v1.RecoverRegionsResponse
-	(*VerifyRegionsResponse)(nil),     // 97: metasrv.v1.VerifyRegionsResponse
-	(*CheckVerificationResponse)(nil), // 98: metasrv.v1.CheckVerificationResponse
-	(*CheckStopResponse)(nil),         // 99: metasrv.v1.CheckStopResponse
-	(*ReserveStopResponse)(nil),       // 100: metasrv.v1.ReserveStopResponse
-	(*ReleaseStopResponse)(nil),       // 101: metasrv.v1.ReleaseStopResponse
-	(*UndrainNodeResponse)(nil),       // 102: metasrv.v1.UndrainNodeResponse
-	(*GetTopLoadResponse)(nil),        // 103: metasrv.v1.GetTopLoadResponse
-	(*GetHeatMapResponse)(nil),        // 104: metasrv.v1.GetHeatMapResponse
+	(*NameSample)(nil),                // 30: metasrv.v1.NameSample
+	(*OpenSessionRequest)(nil),        // 31: metasrv.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),       // 32: metasrv.v1.OpenSessionResponse
+	(*CloseSessionRequest)(nil),       // 33: metasrv.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),      // 34: metasrv.v1.CloseSessionResponse
+	(*WatchNodesRequest)(nil),         // 35: metasrv.v1.WatchNodesRequest
+	(*WatchNodesResponse)(nil),        // 36: metasrv.v1.WatchNodesResponse
+	(*NodeEvent)(nil),                 // 37: metasrv.v1.NodeEvent
+	(*ClusterConfig)(nil),             // 38: metasrv.v1.ClusterConfig
+	(*MaintenanceMode)(nil),           // 39: metasrv.v1.MaintenanceMode
+	(*GetConfigRequest)(nil),          // 40: metasrv.v1.GetConfigRequest
+	(*GetConfigResponse)(nil),         // 41: metasrv.v1.GetConfigResponse
+	(*FailoverStatus)(nil),            // 42: metasrv.v1.FailoverStatus
+	(*ConfigureRequest)(nil),          // 43: metasrv.v1.ConfigureRequest
+	(*EndMaintenance)(nil),            // 44: metasrv.v1.EndMaintenance
+	(*ConfigureResponse)(nil),         // 45: metasrv.v1.ConfigureResponse
+	(*ListGroupsRequest)(nil),         // 46: metasrv.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),        // 47: metasrv.v1.ListGroupsResponse
+	(*GroupInfo)(nil),                 // 48: metasrv.v1.GroupInfo
+	(*ElectGroupWriterRequest)(nil),   // 49: metasrv.v1.ElectGroupWriterRequest
+	(*ElectGroupWriterResponse)(nil),  // 50: metasrv.v1.ElectGroupWriterResponse
+	(*GetLoadRequest)(nil),            // 51: metasrv.v1.GetLoadRequest
+	(*GetLoadResponse)(nil),           // 52: metasrv.v1.GetLoadResponse
+	(*LoadRate)(nil),                  // 53: metasrv.v1.LoadRate
+	(*LoadInterval)(nil),              // 54: metasrv.v1.LoadInterval
+	(*LoadForecast)(nil),              // 55: metasrv.v1.LoadForecast
+	(*ListLoadsRequest)(nil),          // 56: metasrv.v1.ListLoadsRequest
+	(*ListLoadsResponse)(nil),         // 57: metasrv.v1.ListLoadsResponse
+	(*RegionLoads)(nil),               // 58: metasrv.v1.RegionLoads
+	(*RequestHeader)(nil),             // 59: metasrv.v1.RequestHeader
+	(*ResponseHeader)(nil),            // 60: metasrv.v1.ResponseHeader
+	(*Member)(nil),                    // 61: metasrv.v1.Member
+	(*Peer)(nil),                      // 62: metasrv.v1.Peer
+	(*NodeInfo)(nil),                  // 63: metasrv.v1.NodeInfo
+	(*NodeStat)(nil),                  // 64: metasrv.v1.NodeStat
+	(*ReplicaStat)(nil),               // 65: metasrv.v1.ReplicaStat
+	(Ability)(0),                      // 66: metasrv.v1.Ability
+	(NodeRole)(0),                     // 67: metasrv.v1.NodeRole
+	(ReplicaRole)(0),                  // 68: metasrv.v1.ReplicaRole
+	(*RegionStat)(nil),                // 69: metasrv.v1.RegionStat
+	(*TableName)(nil),                 // 70: metasrv.v1.TableName
+	(TableState)(0),                   // 71: metasrv.v1.TableState
+	(*Procedure)(nil),                 // 72: metasrv.v1.Procedure
+	(*GroupStatus)(nil),               // 73: metasrv.v1.GroupStatus
+	(*StartProcedureRequest)(nil),     // 74: metasrv.v1.StartProcedureRequest
+	(*TruncateTableRequest)(nil),      // 75: metasrv.v1.TruncateTableRequest
+	(*ConfirmTruncationRequest)(nil),  // 76: metasrv.v1.ConfirmTruncationRequest
+	(*ListEventsRequest)(nil),         // 77: metasrv.v1.ListEventsRequest
+	(*ListProceduresRequest)(nil),     // 78: metasrv.v1.ListProceduresRequest
+	(*GetProcedureRequest)(nil),       // 79: metasrv.v1.GetProcedureRequest
+	(*CancelProcedureRequest)(nil),    // 80: metasrv.v1.CancelProcedureRequest
+	(*RecoverRegionsRequest)(nil),     // 81: metasrv.v1.RecoverRegionsRequest
+	(*VerifyRegionsRequest)(nil),      // 82: metasrv.v1.VerifyRegionsRequest
+	(*CheckVerificationRequest)(nil),  // 83: metasrv.v1.CheckVerificationRequest
+	(*CheckStopRequest)(nil),          // 84: metasrv.v1.CheckStopRequest
+	(*ReserveStopRequest)(nil),        // 85: metasrv.v1.ReserveStopRequest
+	(*ReleaseStopRequest)(nil),        // 86: metasrv.v1.ReleaseStopRequest
+	(*UndrainNodeRequest)(nil),        // 87: metasrv.v1.UndrainNodeRequest
+	(*GetTopLoadRequest)(nil),         // 88: metasrv.v1.GetTopLoadRequest
+	(*GetHeatMapRequest)(nil),         // 89: metasrv.v1.GetHeatMapRequest
+	(*StartProcedureResponse)(nil),    // 90: metasrv.v1.StartProcedureResponse
+	(*TruncateTableResponse)(nil),     // 91: metasrv.v1.TruncateTableResponse
+	(*ConfirmTruncationResponse)(nil), // 92: metasrv.v1.ConfirmTruncationResponse
+	(*ListEventsResponse)(nil),        // 93: metasrv.v1.ListEventsResponse
+	(*ListProceduresResponse)(nil),    // 94: metasrv.v1.ListProceduresResponse
+	(*GetProcedureResponse)(nil),      // 95: metasrv.v1.GetProcedureResponse
+	(*CancelProcedureResponse)(nil),   // 96: metasrv.v1.CancelProcedureResponse
+	(*RecoverRegionsResponse)(nil),    // 97: metasrv.v1.RecoverRegionsResponse
+	(*VerifyRegionsResponse)(nil),     // 98: metasrv.v1.VerifyRegionsResponse
+	(*CheckVerificationResponse)(nil), // 99: metasrv.v1.CheckVerificationResponse
+	(*CheckStopResponse)(nil),         // 100: metasrv.v1.CheckStopResponse
+	(*ReserveStopResponse)(nil),       // 101: metasrv.v1.ReserveStopResponse
+	(*ReleaseStopResponse)(nil),       // 102: metasrv.v1.ReleaseStopResponse
+	(*UndrainNodeResponse)(nil),       // 103: metasrv.v1.UndrainNodeResponse
+	(*GetTopLoadResponse)(nil),        // 104: metasrv.v1.GetTopLoadResponse
+	(*GetHeatMapResponse)(nil),        // 105: metasrv.v1.GetHeatMapResponse
 }
 var file_metasrv_v1_cluster_proto_depIdxs = []int32{
-	58,  // 0: metasrv.v1.StatusRequest.header:type_name -> metasrv.v1.RequestHeader
-	59,  // 1: metasrv.v1.StatusResponse.header:type_name -> metasrv.v1.ResponseHeader
-	60,  // 2: metasrv.v1.StatusResponse.member:type_name -> metasrv.v1.Member
-	60,  // 3: metasrv.v1.StatusResponse.leader:type_name -> metasrv.v1.Member
+	59,  // 0: metasrv.v1.StatusRequest.header:type_name -> metasrv.v1.RequestHeader
+	60,  // 1: metasrv.v1.StatusResponse.header:type_name -> metasrv.v1.ResponseHeader
+	61,  // 2: metasrv.v1.StatusResponse.member:type_name -> metasrv.v1.Member
+	61,  // 3: metasrv.v1.StatusResponse.leader:type_name -> metasrv.v1.Member
 	7,   // 4: metasrv.v1.StatusResponse.problems:type_name -> metasrv.v1.Problem
 	6,   // 5: metasrv.v1.StatusResponse.security:type_name -> metasrv.v1.SecuritySettings
 	7,   // 6: metasrv.v1.StatusResponse.details:type_name -> metasrv.v1.Problem
@@ -5372,163 +5524,167 @@ var file_metasrv_v1_cluster_proto_depIdxs = []int32{
 	0,   // 8: metasrv.v1.Problem.severity:type_name -> metasrv.v1.ProblemSeverity
 	8,   // 9: metasrv.v1.Problem.subjects:type_name -> metasrv.v1.ProblemSubject
 	9,   // 10: metasrv.v1.Problem.steps:type_name -> metasrv.v1.FixStep
-	58,  // 11: metasrv.v1.GetHealthRequest.header:type_name -> metasrv.v1.RequestHeader
-	59,  // 12: metasrv.v1.GetHealthResponse.header:type_name -> metasrv.v1.ResponseHeader
+	59,  // 11: metasrv.v1.GetHealthRequest.header:type_name -> metasrv.v1.RequestHeader
+	60,  // 12: metasrv.v1.GetHealthResponse.header:type_name -> metasrv.v1.ResponseHeader
 	27,  // 13: metasrv.v1.GetHealthResponse.stats:type_name -> metasrv.v1.StatsResponse
 	7,   // 14: metasrv.v1.GetHealthResponse.details:type_name -> metasrv.v1.Problem
-	58,  // 15: metasrv.v1.ListMembersRequest.header:type_name -> metasrv.v1.RequestHeader
-	59,  // 16: metasrv.v1.ListMembersResponse.header:type_name -> metasrv.v1.ResponseHeader
-	60,  // 17: metasrv.v1.ListMembersResponse.members:type_name -> metasrv.v1.Member
-	61,  // 18: metasrv.v1.Node.peer:type_name -> metasrv.v1.Peer
-	62,  // 19: metasrv.v1.Node.info:type_name -> metasrv.v1.NodeInfo
-	1,   // 20: metasrv.v1.Node.state:type_name -> metasrv.v1.NodeState
-	63,  // 21: metasrv.v1.Node.stat:type_name -> metasrv.v1.NodeStat
-	2,   // 22: metasrv.v1.Node.drain:type_name -> metasrv.v1.NodeDrain
-	64,  // 23: metasrv.v1.Node.replica_stats:type_name -> metasrv.v1.ReplicaStat
-	65,  // 24: metasrv.v1.Node.missing_abilities:type_name -> metasrv.v1.Ability
-	58,  // 25: metasrv.v1.ListNodesRequest.header:type_name -> metasrv.v1.RequestHeader
-	66,  // 26: metasrv.v1.ListNodesRequest.role:type_name -> metasrv.v1.NodeRole
-	59,  // 27: metasrv.v1.ListNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
-	15,  // 28: metasrv.v1.ListNodesResponse.nodes:type_name -> metasrv.v1.Node
-	58,  // 29: metasrv.v1.GetNodeRequest.header:type_name -> metasrv.v1.RequestHeader
-	59,  // 30: metasrv.v1.GetNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
-	15,  // 31: metasrv.v1.GetNodeResponse.node:type_name -> metasrv.v1.Node
-	61,  // 32: metasrv.v1.Replica.peer:type_name -> metasrv.v1.Peer
-	67,  // 33: metasrv.v1.Replica.role:type_name -> metasrv.v1.ReplicaRole
-	68,  // 34: metasrv.v1.Replica.stat:type_name -> metasrv.v1.RegionStat
-	69,  // 35: metasrv.v1.RegionInfo.table_name:type_name -> metasrv.v1.TableName
-	70,  // 36: metasrv.v1.RegionInfo.table_state:type_name -> metasrv.v1.TableState
-	20,  // 37: metasrv.v1.RegionInfo.replicas:type_name -> metasrv.v1.Replica
-	58,  // 38: metasrv.v1.ListRegionsRequest.header:type_name -> metasrv.v1.RequestHeader
-	69,  // 39: metasrv.v1.ListRegionsRequest.table_name:type_name -> metasrv.v1.TableName
-	59,  // 40: metasrv.v1.ListRegionsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	21,  // 41: metasrv.v1.ListRegionsResponse.regions:type_name -> metasrv.v1.RegionInfo
-	58,  // 42: metasrv.v1.GetRegionRequest.header:type_name -> metasrv.v1.RequestHeader
-	59,  // 43: metasrv.v1.GetRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	21,  // 44: metasrv.v1.GetRegionResponse.region:type_name -> metasrv.v1.RegionInfo
-	71,  // 45: metasrv.v1.GetRegionResponse.procedure:type_name -> metasrv.v1.Procedure
-	58,  // 46: metasrv.v1.StatsRequest.header:type_name -> metasrv.v1.RequestHeader
-	59,  // 47: metasrv.v1.StatsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	29,  // 48: metasrv.v1.StatsResponse.lost_remedy:type_name -> metasrv.v1.RegionRemedy
-	29,  // 49: metasrv.v1.StatsResponse.unserved_remedy:type_name -> metasrv.v1.RegionRemedy
-	29,  // 50: metasrv.v1.StatsResponse.short_remedy:type_name -> metasrv.v1.RegionRemedy
-	29,  // 51: metasrv.v1.StatsResponse.read_only_remedy:type_name -> metasrv.v1.RegionRemedy
-	28,  // 52: metasrv.v1.StatsResponse.repair:type_name -> metasrv.v1.RepairProgress
-	3,   // 53: metasrv.v1.RegionRemedy.step:type_name -> metasrv.v1.RegionStep
-	58,  // 54: metasrv.v1.OpenSessionRequest.header:type_name -> metasrv.v1.RequestHeader
-	59,  // 55: metasrv.v1.OpenSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	58,  // 56: metasrv.v1.CloseSessionRequest.header:type_name -> metasrv.v1.RequestHeader
-	59,  // 57: metasrv.v1.CloseSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	58,  // 58: metasrv.v1.WatchNodesRequest.header:type_name -> metasrv.v1.RequestHeader
-	66,  // 59: metasrv.v1.WatchNodesRequest.role:type_name -> metasrv.v1.NodeRole
-	59,  // 60: metasrv.v1.WatchNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
-	36,  // 61: metasrv.v1.WatchNodesResponse.events:type_name -> metasrv.v1.NodeEvent
-	15,  // 62: metasrv.v1.NodeEvent.registered:type_name -> metasrv.v1.Node
-	15,  // 63: metasrv.v1.NodeEvent.removed:type_name -> metasrv.v1.Node
-	38,  // 64: metasrv.v1.ClusterConfig.maintenance:type_name -> metasrv.v1.MaintenanceMode
-	58,  // 65: metasrv.v1.GetConfigRequest.header:type_name -> metasrv.v1.RequestHeader
-	59,  // 66: metasrv.v1.GetConfigResponse.header:type_name -> metasrv.v1.ResponseHeader
-	37,  // 67: metasrv.v1.GetConfigResponse.config:type_name -> metasrv.v1.ClusterConfig
-	41,  // 68: metasrv.v1.GetConfigResponse.failover:type_name -> metasrv.v1.FailoverStatus
-	58,  // 69: metasrv.v1.ConfigureRequest.header:type_name -> metasrv.v1.RequestHeader
-	38,  // 70: metasrv.v1.ConfigureRequest.begin_maintenance:type_name -> metasrv.v1.MaintenanceMode
-	43,  // 71: metasrv.v1.ConfigureRequest.end_maintenance:type_name -> metasrv.v1.EndMaintenance
-	59,  // 72: metasrv.v1.ConfigureResponse.header:type_name -> metasrv.v1.ResponseHeader
-	37,  // 73: metasrv.v1.ConfigureResponse.config:type_name -> metasrv.v1.ClusterConfig
-	58,  // 74: metasrv.v1.ListGroupsRequest.header:type_name -> metasrv.v1.RequestHeader
-	59,  // 75: metasrv.v1.ListGroupsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	47,  // 76: metasrv.v1.ListGroupsResponse.groups:type_name -> metasrv.v1.GroupInfo
-	72,  // 77: metasrv.v1.GroupInfo.status:type_name -> metasrv.v1.GroupStatus
-	61,  // 78: metasrv.v1.GroupInfo.successor:type_name -> metasrv.v1.Peer
-	58,  // 79: metasrv.v1.ElectGroupWriterRequest.header:type_name -> metasrv.v1.RequestHeader
-	59,  // 80: metasrv.v1.ElectGroupWriterResponse.header:type_name -> metasrv.v1.ResponseHeader
-	47,  // 81: metasrv.v1.ElectGroupWriterResponse.group:type_name -> metasrv.v1.GroupInfo
-	58,  // 82: metasrv.v1.GetLoadRequest.header:type_name -> metasrv.v1.RequestHeader
-	69,  // 83: metasrv.v1.GetLoadRequest.table_name:type_name -> metasrv.v1.TableName
-	59,  // 84: metasrv.v1.GetLoadResponse.header:type_name -> metasrv.v1.ResponseHeader
-	53,  // 85: metasrv.v1.GetLoadResponse.minutes:type_name -> metasrv.v1.LoadInterval
-	53,  // 86: metasrv.v1.GetLoadResponse.hours:type_name -> metasrv.v1.LoadInterval
-	53,  // 87: metasrv.v1.GetLoadResponse.samples:type_name -> metasrv.v1.LoadInterval
-	52,  // 88: metasrv.v1.GetLoadResponse.present:type_name -> metasrv.v1.LoadRate
-	54,  // 89: metasrv.v1.GetLoadResponse.forecasts:type_name -> metasrv.v1.LoadForecast
-	53,  // 90: metasrv.v1.GetLoadResponse.intervals:type_name -> metasrv.v1.LoadInterval
-	52,  // 91: metasrv.v1.LoadInterval.mean:type_name -> metasrv.v1.LoadRate
-	52,  // 92: metasrv.v1.LoadInterval.peak:type_name -> metasrv.v1.LoadRate
-	52,  // 93: metasrv.v1.LoadForecast.load:type_name -> metasrv.v1.LoadRate
-	58,  // 94: metasrv.v1.ListLoadsRequest.header:type_name -> metasrv.v1.RequestHeader
-	59,  // 95: metasrv.v1.ListLoadsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	57,  // 96: metasrv.v1.ListLoadsResponse.regions:type_name -> metasrv.v1.RegionLoads
-	4,   // 97: metasrv.v1.Cluster.Status:input_type -> metasrv.v1.StatusRequest
-	13,  // 98: metasrv.v1.Cluster.ListMembers:input_type -> metasrv.v1.ListMembersRequest
-	16,  // 99: metasrv.v1.Cluster.ListNodes:input_type -> metasrv.v1.ListNodesRequest
-	18,  // 100: metasrv.v1.Cluster.GetNode:input_type -> metasrv.v1.GetNodeRequest
-	22,  // 101: metasrv.v1.Cluster.ListRegions:input_type -> metasrv.v1.ListRegionsRequest
-	26,  // 102: metasrv.v1.Cluster.Stats:input_type -> metasrv.v1.StatsRequest
-	30,  // 103: metasrv.v1.Cluster.OpenSession:input_type -> metasrv.v1.OpenSessionRequest
-	32,  // 104: metasrv.v1.Cluster.CloseSession:input_type -> metasrv.v1.CloseSessionRequest
-	34,  // 105: metasrv.v1.Cluster.WatchNodes:input_type -> metasrv.v1.WatchNodesRequest
-	24,  // 106: metasrv.v1.Cluster.GetRegion:input_type -> metasrv.v1.GetRegionRequest
-	73,  // 107: metasrv.v1.Cluster.StartProcedure:input_type -> metasrv.v1.StartProcedureRequest
-	74,  // 108: metasrv.v1.Cluster.TruncateTable:input_type -> metasrv.v1.TruncateTableRequest
-	75,  // 109: metasrv.v1.Cluster.ConfirmTruncation:input_type -> metasrv.v1.ConfirmTruncationRequest
-	76,  // 110: metasrv.v1.Cluster.ListEvents:input_type -> metasrv.v1.ListEventsRequest
-	77,  // 111: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
-	78,  // 112: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
-	79,  // 113: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
-	80,  // 114: metasrv.v1.Cluster.RecoverRegions:input_type -> metasrv.v1.RecoverRegionsRequest
-	81,  // 115: metasrv.v1.Cluster.VerifyRegions:input_type -> metasrv.v1.VerifyRegionsRequest
-	82,  // 116: metasrv.v1.Cluster.CheckVerification:input_type -> metasrv.v1.CheckVerificationRequest
-	83,  // 117: metasrv.v1.Cluster.CheckStop:input_type -> metasrv.v1.CheckStopRequest
-	84,  // 118: metasrv.v1.Cluster.ReserveStop:input_type -> metasrv.v1.ReserveStopRequest
-	85,  // 119: metasrv.v1.Cluster.ReleaseStop:input_type -> metasrv.v1.ReleaseStopRequest
-	86,  // 120: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
-	39,  // 121: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
-	42,  // 122: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
-	45,  // 123: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
-	48,  // 124: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
-	50,  // 125: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
-	55,  // 126: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
-	11,  // 127: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
-	87,  // 128: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
-	88,  // 129: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
-	5,   // 130: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
-	14,  // 131: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
-	17,  // 132: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
-	19,  // 133: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
-	23,  // 134: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
-	27,  // 135: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
-	31,  // 136: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
-	33,  // 137: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
-	35,  // 138: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
-	25,  // 139: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
-	89,  // 140: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
-	90,  // 141: metasrv.v1.Cluster.TruncateTable:output_type -> metasrv.v1.TruncateTableResponse
-	91,  // 142: metasrv.v1.Cluster.ConfirmTruncation:output_type -> metasrv.v1.ConfirmTruncationResponse
-	92,  // 143: metasrv.v1.Cluster.ListEvents:output_type -> metasrv.v1.ListEventsResponse
-	93,  // 144: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
-	94,  // 145: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
-	95,  // 146: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
-	96,  // 147: metasrv.v1.Cluster.RecoverRegions:output_type -> metasrv.v1.RecoverRegionsResponse
-	97,  // 148: metasrv.v1.Cluster.VerifyRegions:output_type -> metasrv.v1.VerifyRegionsResponse
-	98,  // 149: metasrv.v1.Cluster.CheckVerification:output_type -> metasrv.v1.CheckVerificationResponse
-	99,  // 150: metasrv.v1.Cluster.CheckStop:output_type -> metasrv.v1.CheckStopResponse
-	100, // 151: metasrv.v1.Cluster.ReserveStop:output_type -> metasrv.v1.ReserveStopResponse
-	101, // 152: metasrv.v1.Cluster.ReleaseStop:output_type -> metasrv.v1.ReleaseStopResponse
-	102, // 153: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
-	40,  // 154: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
-	44,  // 155: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
-	46,  // 156: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
-	49,  // 157: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
-	51,  // 158: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
-	56,  // 159: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
-	12,  // 160: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
-	103, // 161: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
-	104, // 162: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
-	130, // [130:163] is the sub-list for method output_type
-	97,  // [97:130] is the sub-list for method input_type
-	97,  // [97:97] is the sub-list for extension type_name
-	97,  // [97:97] is the sub-list for extension extendee
-	0,   // [0:97] is the sub-list for field type_name
+	7,   // 15: metasrv.v1.GetHealthResponse.causes:type_name -> metasrv.v1.Problem
+	59,  // 16: metasrv.v1.ListMembersRequest.header:type_name -> metasrv.v1.RequestHeader
+	60,  // 17: metasrv.v1.ListMembersResponse.header:type_name -> metasrv.v1.ResponseHeader
+	61,  // 18: metasrv.v1.ListMembersResponse.members:type_name -> metasrv.v1.Member
+	62,  // 19: metasrv.v1.Node.peer:type_name -> metasrv.v1.Peer
+	63,  // 20: metasrv.v1.Node.info:type_name -> metasrv.v1.NodeInfo
+	1,   // 21: metasrv.v1.Node.state:type_name -> metasrv.v1.NodeState
+	64,  // 22: metasrv.v1.Node.stat:type_name -> metasrv.v1.NodeStat
+	2,   // 23: metasrv.v1.Node.drain:type_name -> metasrv.v1.NodeDrain
+	65,  // 24: metasrv.v1.Node.replica_stats:type_name -> metasrv.v1.ReplicaStat
+	66,  // 25: metasrv.v1.Node.missing_abilities:type_name -> metasrv.v1.Ability
+	59,  // 26: metasrv.v1.ListNodesRequest.header:type_name -> metasrv.v1.RequestHeader
+	67,  // 27: metasrv.v1.ListNodesRequest.role:type_name -> metasrv.v1.NodeRole
+	60,  // 28: metasrv.v1.ListNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	15,  // 29: metasrv.v1.ListNodesResponse.nodes:type_name -> metasrv.v1.Node
+	59,  // 30: metasrv.v1.GetNodeRequest.header:type_name -> metasrv.v1.RequestHeader
+	60,  // 31: metasrv.v1.GetNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
+	15,  // 32: metasrv.v1.GetNodeResponse.node:type_name -> metasrv.v1.Node
+	62,  // 33: metasrv.v1.Replica.peer:type_name -> metasrv.v1.Peer
+	68,  // 34: metasrv.v1.Replica.role:type_name -> metasrv.v1.ReplicaRole
+	69,  // 35: metasrv.v1.Replica.stat:type_name -> metasrv.v1.RegionStat
+	70,  // 36: metasrv.v1.RegionInfo.table_name:type_name -> metasrv.v1.TableName
+	71,  // 37: metasrv.v1.RegionInfo.table_state:type_name -> metasrv.v1.TableState
+	20,  // 38: metasrv.v1.RegionInfo.replicas:type_name -> metasrv.v1.Replica
+	59,  // 39: metasrv.v1.ListRegionsRequest.header:type_name -> metasrv.v1.RequestHeader
+	70,  // 40: metasrv.v1.ListRegionsRequest.table_name:type_name -> metasrv.v1.TableName
+	60,  // 41: metasrv.v1.ListRegionsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	21,  // 42: metasrv.v1.ListRegionsResponse.regions:type_name -> metasrv.v1.RegionInfo
+	59,  // 43: metasrv.v1.GetRegionRequest.header:type_name -> metasrv.v1.RequestHeader
+	60,  // 44: metasrv.v1.GetRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	21,  // 45: metasrv.v1.GetRegionResponse.region:type_name -> metasrv.v1.RegionInfo
+	72,  // 46: metasrv.v1.GetRegionResponse.procedure:type_name -> metasrv.v1.Procedure
+	59,  // 47: metasrv.v1.StatsRequest.header:type_name -> metasrv.v1.RequestHeader
+	60,  // 48: metasrv.v1.StatsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	29,  // 49: metasrv.v1.StatsResponse.lost_remedy:type_name -> metasrv.v1.RegionRemedy
+	29,  // 50: metasrv.v1.StatsResponse.unserved_remedy:type_name -> metasrv.v1.RegionRemedy
+	29,  // 51: metasrv.v1.StatsResponse.short_remedy:type_name -> metasrv.v1.RegionRemedy
+	29,  // 52: metasrv.v1.StatsResponse.read_only_remedy:type_name -> metasrv.v1.RegionRemedy
+	28,  // 53: metasrv.v1.StatsResponse.repair:type_name -> metasrv.v1.RepairProgress
+	7,   // 54: metasrv.v1.StatsResponse.causes:type_name -> metasrv.v1.Problem
+	3,   // 55: metasrv.v1.RegionRemedy.step:type_name -> metasrv.v1.RegionStep
+	30,  // 56: metasrv.v1.RegionRemedy.nodes:type_name -> metasrv.v1.NameSample
+	30,  // 57: metasrv.v1.RegionRemedy.tables:type_name -> metasrv.v1.NameSample
+	59,  // 58: metasrv.v1.OpenSessionRequest.header:type_name -> metasrv.v1.RequestHeader
+	60,  // 59: metasrv.v1.OpenSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	59,  // 60: metasrv.v1.CloseSessionRequest.header:type_name -> metasrv.v1.RequestHeader
+	60,  // 61: metasrv.v1.CloseSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	59,  // 62: metasrv.v1.WatchNodesRequest.header:type_name -> metasrv.v1.RequestHeader
+	67,  // 63: metasrv.v1.WatchNodesRequest.role:type_name -> metasrv.v1.NodeRole
+	60,  // 64: metasrv.v1.WatchNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	37,  // 65: metasrv.v1.WatchNodesResponse.events:type_name -> metasrv.v1.NodeEvent
+	15,  // 66: metasrv.v1.NodeEvent.registered:type_name -> metasrv.v1.Node
+	15,  // 67: metasrv.v1.NodeEvent.removed:type_name -> metasrv.v1.Node
+	39,  // 68: metasrv.v1.ClusterConfig.maintenance:type_name -> metasrv.v1.MaintenanceMode
+	59,  // 69: metasrv.v1.GetConfigRequest.header:type_name -> metasrv.v1.RequestHeader
+	60,  // 70: metasrv.v1.GetConfigResponse.header:type_name -> metasrv.v1.ResponseHeader
+	38,  // 71: metasrv.v1.GetConfigResponse.config:type_name -> metasrv.v1.ClusterConfig
+	42,  // 72: metasrv.v1.GetConfigResponse.failover:type_name -> metasrv.v1.FailoverStatus
+	59,  // 73: metasrv.v1.ConfigureRequest.header:type_name -> metasrv.v1.RequestHeader
+	39,  // 74: metasrv.v1.ConfigureRequest.begin_maintenance:type_name -> metasrv.v1.MaintenanceMode
+	44,  // 75: metasrv.v1.ConfigureRequest.end_maintenance:type_name -> metasrv.v1.EndMaintenance
+	60,  // 76: metasrv.v1.ConfigureResponse.header:type_name -> metasrv.v1.ResponseHeader
+	38,  // 77: metasrv.v1.ConfigureResponse.config:type_name -> metasrv.v1.ClusterConfig
+	59,  // 78: metasrv.v1.ListGroupsRequest.header:type_name -> metasrv.v1.RequestHeader
+	60,  // 79: metasrv.v1.ListGroupsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	48,  // 80: metasrv.v1.ListGroupsResponse.groups:type_name -> metasrv.v1.GroupInfo
+	73,  // 81: metasrv.v1.GroupInfo.status:type_name -> metasrv.v1.GroupStatus
+	62,  // 82: metasrv.v1.GroupInfo.successor:type_name -> metasrv.v1.Peer
+	59,  // 83: metasrv.v1.ElectGroupWriterRequest.header:type_name -> metasrv.v1.RequestHeader
+	60,  // 84: metasrv.v1.ElectGroupWriterResponse.header:type_name -> metasrv.v1.ResponseHeader
+	48,  // 85: metasrv.v1.ElectGroupWriterResponse.group:type_name -> metasrv.v1.GroupInfo
+	59,  // 86: metasrv.v1.GetLoadRequest.header:type_name -> metasrv.v1.RequestHeader
+	70,  // 87: metasrv.v1.GetLoadRequest.table_name:type_name -> metasrv.v1.TableName
+	60,  // 88: metasrv.v1.GetLoadResponse.header:type_name -> metasrv.v1.ResponseHeader
+	54,  // 89: metasrv.v1.GetLoadResponse.minutes:type_name -> metasrv.v1.LoadInterval
+	54,  // 90: metasrv.v1.GetLoadResponse.hours:type_name -> metasrv.v1.LoadInterval
+	54,  // 91: metasrv.v1.GetLoadResponse.samples:type_name -> metasrv.v1.LoadInterval
+	53,  // 92: metasrv.v1.GetLoadResponse.present:type_name -> metasrv.v1.LoadRate
+	55,  // 93: metasrv.v1.GetLoadResponse.forecasts:type_name -> metasrv.v1.LoadForecast
+	54,  // 94: metasrv.v1.GetLoadResponse.intervals:type_name -> metasrv.v1.LoadInterval
+	53,  // 95: metasrv.v1.LoadInterval.mean:type_name -> metasrv.v1.LoadRate
+	53,  // 96: metasrv.v1.LoadInterval.peak:type_name -> metasrv.v1.LoadRate
+	53,  // 97: metasrv.v1.LoadForecast.load:type_name -> metasrv.v1.LoadRate
+	59,  // 98: metasrv.v1.ListLoadsRequest.header:type_name -> metasrv.v1.RequestHeader
+	60,  // 99: metasrv.v1.ListLoadsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	58,  // 100: metasrv.v1.ListLoadsResponse.regions:type_name -> metasrv.v1.RegionLoads
+	4,   // 101: metasrv.v1.Cluster.Status:input_type -> metasrv.v1.StatusRequest
+	13,  // 102: metasrv.v1.Cluster.ListMembers:input_type -> metasrv.v1.ListMembersRequest
+	16,  // 103: metasrv.v1.Cluster.ListNodes:input_type -> metasrv.v1.ListNodesRequest
+	18,  // 104: metasrv.v1.Cluster.GetNode:input_type -> metasrv.v1.GetNodeRequest
+	22,  // 105: metasrv.v1.Cluster.ListRegions:input_type -> metasrv.v1.ListRegionsRequest
+	26,  // 106: metasrv.v1.Cluster.Stats:input_type -> metasrv.v1.StatsRequest
+	31,  // 107: metasrv.v1.Cluster.OpenSession:input_type -> metasrv.v1.OpenSessionRequest
+	33,  // 108: metasrv.v1.Cluster.CloseSession:input_type -> metasrv.v1.CloseSessionRequest
+	35,  // 109: metasrv.v1.Cluster.WatchNodes:input_type -> metasrv.v1.WatchNodesRequest
+	24,  // 110: metasrv.v1.Cluster.GetRegion:input_type -> metasrv.v1.GetRegionRequest
+	74,  // 111: metasrv.v1.Cluster.StartProcedure:input_type -> metasrv.v1.StartProcedureRequest
+	75,  // 112: metasrv.v1.Cluster.TruncateTable:input_type -> metasrv.v1.TruncateTableRequest
+	76,  // 113: metasrv.v1.Cluster.ConfirmTruncation:input_type -> metasrv.v1.ConfirmTruncationRequest
+	77,  // 114: metasrv.v1.Cluster.ListEvents:input_type -> metasrv.v1.ListEventsRequest
+	78,  // 115: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
+	79,  // 116: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
+	80,  // 117: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
+	81,  // 118: metasrv.v1.Cluster.RecoverRegions:input_type -> metasrv.v1.RecoverRegionsRequest
+	82,  // 119: metasrv.v1.Cluster.VerifyRegions:input_type -> metasrv.v1.VerifyRegionsRequest
+	83,  // 120: metasrv.v1.Cluster.CheckVerification:input_type -> metasrv.v1.CheckVerificationRequest
+	84,  // 121: metasrv.v1.Cluster.CheckStop:input_type -> metasrv.v1.CheckStopRequest
+	85,  // 122: metasrv.v1.Cluster.ReserveStop:input_type -> metasrv.v1.ReserveStopRequest
+	86,  // 123: metasrv.v1.Cluster.ReleaseStop:input_type -> metasrv.v1.ReleaseStopRequest
+	87,  // 124: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
+	40,  // 125: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
+	43,  // 126: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
+	46,  // 127: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
+	49,  // 128: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
+	51,  // 129: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
+	56,  // 130: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
+	11,  // 131: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
+	88,  // 132: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
+	89,  // 133: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
+	5,   // 134: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
+	14,  // 135: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
+	17,  // 136: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
+	19,  // 137: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
+	23,  // 138: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
+	27,  // 139: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
+	32,  // 140: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
+	34,  // 141: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
+	36,  // 142: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
+	25,  // 143: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
+	90,  // 144: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
+	91,  // 145: metasrv.v1.Cluster.TruncateTable:output_type -> metasrv.v1.TruncateTableResponse
+	92,  // 146: metasrv.v1.Cluster.ConfirmTruncation:output_type -> metasrv.v1.ConfirmTruncationResponse
+	93,  // 147: metasrv.v1.Cluster.ListEvents:output_type -> metasrv.v1.ListEventsResponse
+	94,  // 148: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
+	95,  // 149: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
+	96,  // 150: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
+	97,  // 151: metasrv.v1.Cluster.RecoverRegions:output_type -> metasrv.v1.RecoverRegionsResponse
+	98,  // 152: metasrv.v1.Cluster.VerifyRegions:output_type -> metasrv.v1.VerifyRegionsResponse
+	99,  // 153: metasrv.v1.Cluster.CheckVerification:output_type -> metasrv.v1.CheckVerificationResponse
+	100, // 154: metasrv.v1.Cluster.CheckStop:output_type -> metasrv.v1.CheckStopResponse
+	101, // 155: metasrv.v1.Cluster.ReserveStop:output_type -> metasrv.v1.ReserveStopResponse
+	102, // 156: metasrv.v1.Cluster.ReleaseStop:output_type -> metasrv.v1.ReleaseStopResponse
+	103, // 157: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
+	41,  // 158: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
+	45,  // 159: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
+	47,  // 160: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
+	50,  // 161: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
+	52,  // 162: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
+	57,  // 163: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
+	12,  // 164: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
+	104, // 165: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
+	105, // 166: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
+	134, // [134:167] is the sub-list for method output_type
+	101, // [101:134] is the sub-list for method input_type
+	101, // [101:101] is the sub-list for extension type_name
+	101, // [101:101] is the sub-list for extension extendee
+	0,   // [0:101] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_cluster_proto_init() }
@@ -5548,15 +5704,16 @@ func file_metasrv_v1_cluster_proto_init() {
 	file_metasrv_v1_verification_proto_init()
 	file_metasrv_v1_cluster_proto_msgTypes[1].OneofWrappers = []any{}
 	file_metasrv_v1_cluster_proto_msgTypes[2].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[3].OneofWrappers = []any{}
 	file_metasrv_v1_cluster_proto_msgTypes[8].OneofWrappers = []any{}
 	file_metasrv_v1_cluster_proto_msgTypes[23].OneofWrappers = []any{}
 	file_metasrv_v1_cluster_proto_msgTypes[25].OneofWrappers = []any{}
-	file_metasrv_v1_cluster_proto_msgTypes[32].OneofWrappers = []any{
+	file_metasrv_v1_cluster_proto_msgTypes[33].OneofWrappers = []any{
 		(*NodeEvent_Registered)(nil),
 		(*NodeEvent_Removed)(nil),
 	}
-	file_metasrv_v1_cluster_proto_msgTypes[33].OneofWrappers = []any{}
-	file_metasrv_v1_cluster_proto_msgTypes[38].OneofWrappers = []any{
+	file_metasrv_v1_cluster_proto_msgTypes[34].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[39].OneofWrappers = []any{
 		(*ConfigureRequest_BeginMaintenance)(nil),
 		(*ConfigureRequest_EndMaintenance)(nil),
 		(*ConfigureRequest_MaxFailedPercent)(nil),
@@ -5566,19 +5723,19 @@ func file_metasrv_v1_cluster_proto_init() {
 		(*ConfigureRequest_MinInSyncReplicas)(nil),
 		(*ConfigureRequest_ZoneFailover)(nil),
 	}
-	file_metasrv_v1_cluster_proto_msgTypes[46].OneofWrappers = []any{
+	file_metasrv_v1_cluster_proto_msgTypes[47].OneofWrappers = []any{
 		(*GetLoadRequest_NodeId)(nil),
 		(*GetLoadRequest_RegionId)(nil),
 		(*GetLoadRequest_TableName)(nil),
 	}
-	file_metasrv_v1_cluster_proto_msgTypes[50].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[51].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_cluster_proto_rawDesc), len(file_metasrv_v1_cluster_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   54,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -76,20 +76,21 @@ func (m *Monitor) groupProblems(view state.View) (problems []health.Problem) {
 				behind = append(behind, other.NodeId)
 			}
 		}
-		add := func(text string) {
-			problems = append(problems, health.GroupUnhealthy(g.Name, text, remedy.Advice, remedy.Command))
+		addOutage := func(text string) {
+			problems = append(problems, health.GroupUnhealthy(g.Name, text, remedy.Advice, remedy.Command).AsOutage())
 		}
 		switch {
 		case err != nil:
 		case info.Problem != "":
-			add(fmt.Sprintf("group %s can't be written: %s", g.Name, info.Problem))
+			addOutage(fmt.Sprintf("group %s can't be written: %s", g.Name, info.Problem))
 		case g.Epoch == 0:
 		case !info.Writing:
-			add(fmt.Sprintf("group %s can't be written: its writer, node %d, has not begun to write", g.Name, g.WriterNodeId))
+			addOutage(fmt.Sprintf("group %s can't be written: its writer, node %d, has not begun to write", g.Name, g.WriterNodeId))
 		case info.LeaseLeftMs == 0:
-			add(fmt.Sprintf("group %s can't be written: the lease of its writer, node %d, has expired", g.Name, g.WriterNodeId))
+			addOutage(fmt.Sprintf("group %s can't be written: the lease of its writer, node %d, has expired", g.Name, g.WriterNodeId))
 		case len(behind) > 0:
-			add(fmt.Sprintf("nodes %v of group %s are not in sync", behind, g.Name))
+			text := fmt.Sprintf("nodes %v of group %s are not in sync", behind, g.Name)
+			problems = append(problems, health.GroupUnhealthy(g.Name, text, remedy.Advice, remedy.Command))
 		}
 	}
 	return problems

@@ -144,6 +144,7 @@ func (m *Monitor) followerCluster(own *metasrvpb.StatusResponse) *health.Cluster
 		c.ProbeProblems = append(c.ProbeProblems, health.BootstrapPending(m.member.ID(), health.JoinWaitOf(own)))
 	default:
 		c.ProbeProblems = append(c.ProbeProblems, health.NoLeader())
+		c.Causes = m.memberCauses()
 	}
 	return c
 }
@@ -199,6 +200,7 @@ func (m *Monitor) Health(ctx context.Context) (*metasrvpb.GetHealthResponse, err
 	resp := &metasrvpb.GetHealthResponse{
 		Header: member.NewResponseHeader(m.member.View()), State: string(s.State), Problems: s.Problems, Notices: s.Notices,
 		MemberFailures: uint32(s.MemberFailures), DatanodeFailures: s.DatanodeFailures, Details: health.ToProtos(s.Details),
+		Outage: s.Outage, Causes: health.ToProtos(s.Causes),
 	}
 	if err == nil {
 		resp.Stats = result.stats.totals

@@ -17,25 +17,53 @@ import (
 // maxCheckedDrains limits the drains that one status checks, because each check reads routes.
 const maxCheckedDrains = 8
 
-// addRepairs adds the progress of repairs to resp, and whether the drain that it suggests can end.
-func addRepairs(t *member.Term, resp *metasrvpb.StatsResponse) {
+// addRepairs adds the progress of repairs to resp, and whether its suggested moves have a target.
+func addRepairs(t *member.Term, nodes []heartbeat.NodeStatus, resp *metasrvpb.StatsResponse) {
 	resp.Repair = t.Moves.RepairProgress()
-	r := resp.ShortRemedy
-	suggestsDrain := r.GetStep() == metasrvpb.RegionStep_REGION_STEP_START_NODE || r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK
-	if suggestsDrain && t.Moves.DrainObstacle(metasrv.NodeID(r.NodeId)) != "" {
-		r.DrainBlocked = new(true)
+	for _, r := range []*metasrvpb.RegionRemedy{resp.ShortRemedy, resp.ReadOnlyRemedy} {
+		move := health.MoveOf(r)
+		if move == (health.Move{}) || !lacksTarget(t, move) {
+			continue
+		}
+		if move.Region == 0 {
+			r.DrainBlocked = new(true)
+		} else {
+			r.NoTarget = new(true)
+		}
+		if id := drainedNode(nodes); id != 0 {
+			r.DrainedNodeId = new(uint64(id))
+		}
 	}
 }
 
-// checkDrains removes the advice of drains that can't end from problems, and adds a notice for each
-// such drain that runs.
-func checkDrains(t *member.Term, problems []health.Problem) []health.Problem {
-	for i, p := range problems {
-		if node := p.AdvisedDrain(); node != 0 && t.Moves.DrainObstacle(node) != "" {
-			problems[i] = p.WithoutDrain()
+// lacksTarget reports whether the datanodes are known to have no place for the replicas of m.
+func lacksTarget(t *member.Term, m health.Move) bool {
+	if m.Region == 0 {
+		return t.Moves.DrainObstacle(m.From) != ""
+	}
+	return t.Moves.LacksTarget(m.Region, m.From)
+}
+
+// drainedNode returns a working datanode that is drained, or 0.
+func drainedNode(nodes []heartbeat.NodeStatus) metasrv.NodeID {
+	for _, n := range nodes {
+		works := n.State == metasrvpb.NodeState_NODE_STATE_LIVE && n.Fault.Cause == 0 && !n.Stat.GetDiskFull()
+		if works && n.Record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED {
+			return n.ID
 		}
 	}
+	return 0
+}
+
+// checkDrains corrects the advice of drains and other moves that have no target, and adds a notice
+// for each such drain that runs.
+func checkDrains(t *member.Term, problems []health.Problem) []health.Problem {
 	nodes, _ := t.Tracker.Nodes(t.View(), time.Now()) // ListNodes reports the error
+	for i, p := range problems {
+		if move, ok := p.AdvisedMove(); ok && lacksTarget(t, move) {
+			problems[i] = p.WithoutTarget(drainedNode(nodes))
+		}
+	}
 	nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool {
 		return n.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_DRAINING
 	})

@@ -1,17 +1,13 @@
 package monitor
 
 import (
-	"cmp"
 	"context"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/metasrv/metasrv/catalog"
-	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/observed"
-	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/member"
 )
 
@@ -36,35 +32,22 @@ func (m *Monitor) ClusterStats(ctx context.Context, req *metasrvpb.StatsRequest)
 		return nil, err
 	}
 	counts := catalog.Count(view)
-	regions, fewest := index.Totals()
-	resp := &metasrvpb.StatsResponse{
-		Header: view.Header(), Catalogs: counts.Catalogs, Schemas: counts.Schemas, Tables: counts.PublicTables,
-		Regions: regions,
+	resp := &metasrvpb.StatsResponse{Header: view.Header(), Catalogs: counts.Catalogs, Schemas: counts.Schemas, Tables: counts.PublicTables}
+	if err := m.countRegions(ctx, index, cluster, resp); err != nil {
+		return nil, err
 	}
-	unserved, route := cluster.NewRegionHealthCounter(m.member.PauseReason(view) != ""), &storagepb.RouteRecord{}
-	unserved.AddHealthyTables(fewest)
-	for stored, err := range index.PossiblyUnhealthyRoutes(cluster, 0) {
-		if err = cmp.Or(err, admit.Yield(ctx)); err == nil {
-			err = stored.Decode(route)
-		}
+	if cluster.Tracker != nil {
+		replicas, err := m.member.ReplicaCounter().At(ctx, view)
 		if err != nil {
 			return nil, err
 		}
-		unserved.Add(route)
-	}
-	resp.UnservedRegions, resp.LostRegions, resp.ShortRegions = unserved.Regions, unserved.Lost, unserved.Short
-	resp.LostRemedy, resp.UnservedRemedy, resp.ShortRemedy = unserved.ForLost.Best(), unserved.ForWaiting.Best(), unserved.ForShort.Best()
-	if unserved.ReadOnly > 0 {
-		resp.ReadOnlyRegions, resp.ReadOnlyRemedy = &unserved.ReadOnly, unserved.ForReadOnly.Best()
+		resp.Causes = health.ToProtos(datanodeCauses(cluster, statuses, replicas))
 	}
 	if t := m.member.Term(); t != nil {
-		addRepairs(t, resp)
+		addRepairs(t, statuses, resp)
 	}
 	if m.member.RequireLeader() == nil {
 		m.starts.regions.UpdateRegions(resp, time.Now())
-	}
-	if unserved.Fewest >= 0 {
-		resp.DatanodeFailures = proto.Uint32(uint32(max(0, unserved.Fewest-1)))
 	}
 	for _, status := range statuses {
 		switch status.State {

@@ -1,0 +1,162 @@
+package health
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv"
+)
+
+// A cause is a fault that explains problems, such as a dead datanode. It has the form of a Problem,
+// but only the problems that follow from it decide the State.
+
+// maxZones is the number of zones that get a cause of their own.
+const maxZones = 3
+
+// Datanode is the observed state of a datanode that is not drained.
+type Datanode struct {
+	ID         metasrv.NodeID
+	Addr, Zone string
+	// SilentSince is the time of the last heartbeat, or zero while heartbeats arrive.
+	SilentSince time.Time
+	// HasData is true if the datanode has replicas, or belongs to a group.
+	HasData bool
+}
+
+func (n Datanode) isUp() bool { return n.SilentSince.IsZero() }
+
+// DatanodeCauses returns the zones and the datanodes that are down. The size of the result
+// doesn't depend on the number of datanodes.
+func DatanodeCauses(all []Datanode) (causes []Problem) {
+	if len(all) > 1 && !slices.ContainsFunc(all, Datanode.isUp) {
+		return []Problem{allNodesDown(all)}
+	}
+	lost, named := lostZones(all), map[string]bool{}
+	for _, zone := range slices.Sorted(maps.Keys(lost)) {
+		if len(named) < maxZones {
+			causes, named[zone] = append(causes, zoneDown(zone, lost[zone])), true
+		}
+	}
+	var down, unused []Datanode
+	for _, n := range all {
+		switch {
+		case n.isUp() || named[n.Zone]:
+		case n.HasData:
+			down = append(down, n)
+		default:
+			unused = append(unused, n)
+		}
+	}
+	if len(down) > 0 {
+		causes = append(causes, nodesDown(down))
+	}
+	if len(unused) > 0 {
+		causes = append(causes, nodesDown(unused).run("No replicas are left there. To remove a datanode that is gone for good",
+			fmt.Sprintf("metactl node remove %d --force", unused[0].ID)))
+	}
+	return causes
+}
+
+// lostZones returns the datanodes of each zone in which none is up.
+func lostZones(all []Datanode) map[string][]Datanode {
+	zones := map[string][]Datanode{}
+	for _, n := range all {
+		zones[n.Zone] = append(zones[n.Zone], n)
+	}
+	maps.DeleteFunc(zones, func(zone string, nodes []Datanode) bool {
+		return zone == "" || slices.ContainsFunc(nodes, Datanode.isUp)
+	})
+	return zones
+}
+
+func allNodesDown(nodes []Datanode) Problem {
+	return degraded("nodes_down", "all datanodes are down: %s send no heartbeats", nameNodes(nodes)).
+		advise("Check their machines and logs, and start them again. If they run, check the network between them and metasrv").
+		ofNodes(nodes)
+}
+
+func zoneDown(zone string, nodes []Datanode) Problem {
+	if len(nodes) == 1 { // nothing tells a lost zone from a lost machine
+		p := nodesDown(nodes)
+		p.description += fmt.Sprintf(". It is the only datanode of zone %q", zone)
+		return p
+	}
+	return degraded("zone_down", "zone %q is down: its %s send no heartbeats", zone, nameNodes(nodes)).
+		about(subject{subjectZone, zone}).
+		advise("Check the power and the network of that zone, and start its datanodes again").
+		ofNodes(nodes)
+}
+
+func nodesDown(nodes []Datanode) Problem {
+	if len(nodes) == 1 {
+		return degraded("nodes_down", "%s is down: it sends no heartbeats", nameNodes(nodes)).
+			advise("Check its machine, its network and its log, and start it again").
+			ofNodes(nodes)
+	}
+	return degraded("nodes_down", "%s are down: they send no heartbeats", nameNodes(nodes)).
+		advise("Check their machines, their network and their logs, and start them again").
+		ofNodes(nodes)
+}
+
+// ofNodes adds the subjects and the start time of a cause. Without data, the cause is a notice.
+func (p Problem) ofNodes(nodes []Datanode) Problem {
+	if !slices.ContainsFunc(nodes, func(n Datanode) bool { return n.HasData }) {
+		p.severity = severityNotice
+	}
+	if len(nodes) > maxNames {
+		p = p.inspect("To list them all", "metactl node list")
+	}
+	last := slices.MaxFunc(nodes, func(a, b Datanode) int { return a.SilentSince.Compare(b.SilentSince) })
+	return p.suchAs(subjects(subjectNode, idsOf(nodes))...).Since(last.SilentSince)
+}
+
+func idsOf(nodes []Datanode) (ids []string) {
+	for _, n := range nodes {
+		ids = append(ids, n.ID.String())
+	}
+	return ids
+}
+
+// nameNodes returns a text such as "datanode 1 at 10.0.0.1:4001" or "datanodes 1, 2 and 3".
+func nameNodes(nodes []Datanode) string {
+	if len(nodes) == 1 {
+		return fmt.Sprintf("datanode %d at %s", nodes[0].ID, nodes[0].Addr)
+	}
+	return nameAll("datanode", idsOf(nodes), uint64(len(nodes)))
+}
+
+// MemberCauses returns the members that don't respond to the member self, which knows no metasrv
+// leader. silentSince has the time at which each of them stopped responding.
+func MemberCauses(self string, members []Member, silentSince map[string]time.Time) []Problem {
+	var silent []string
+	var voters, responding int
+	var lastMs int64
+	for _, m := range members {
+		since, isSilent := silentSince[m.ID]
+		if isSilent {
+			silent, lastMs = append(silent, m.ID), max(lastMs, since.UnixMilli())
+		}
+		if m.Voter {
+			voters++
+		}
+		if m.Voter && !isSilent {
+			responding++
+		}
+	}
+	if len(silent) == 0 {
+		return nil
+	}
+	names := nameAll("member", silent, uint64(len(silent)))
+	text := fmt.Sprintf("member %s gets no response from %s", self, names)
+	if majority := voters/2 + 1; responding < majority {
+		text = fmt.Sprintf("the majority is lost: %s. An election needs %d of the %d voters", text, majority, voters)
+	}
+	p := degraded("silent_members", "%s", text).
+		suchAs(subjects(subjectMember, silent)...).
+		Since(time.UnixMilli(lastMs)).
+		run("Start "+names, cmdStartMember).
+		inspect("If all members run, check the network of "+self+", and ask the others", "metactl status")
+	return []Problem{p}
+}

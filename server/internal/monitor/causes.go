@@ -1,0 +1,38 @@
+package monitor
+
+import (
+	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/health"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/observed"
+)
+
+// datanodeCauses returns the zones and the datanodes that are down. c.Tracker must be set.
+func datanodeCauses(c *observed.Cluster, statuses []heartbeat.NodeStatus, counts observed.Counts) []health.Problem {
+	var nodes []health.Datanode
+	for _, s := range statuses {
+		if s.Role != metasrvpb.NodeRole_NODE_ROLE_DATANODE || s.Record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED {
+			continue
+		}
+		info := s.Record.GetInfo()
+		n := health.Datanode{
+			ID: s.ID, Addr: s.Record.GetPeer().GetAddr(), Zone: info.GetLabels()["zone"],
+			HasData: counts[uint64(s.ID)].Replicas > 0 || info.GetGroup() != "",
+		}
+		failed := s.State == metasrvpb.NodeState_NODE_STATE_DOWN || info.GetKeepsLeases() && c.Tracker.HasFailed(s.ID, c.Now)
+		if failed && !c.OmitsReplicaReport(uint64(s.ID)) {
+			n.SilentSince = c.Now.Add(-c.Tracker.Silence(s, c.Now))
+		}
+		nodes = append(nodes, n)
+	}
+	return health.DatanodeCauses(nodes)
+}
+
+// memberCauses returns the members that don't respond to this member.
+func (m *Monitor) memberCauses() []health.Problem {
+	var members []health.Member
+	for _, other := range m.member.Members() {
+		members = append(members, health.Member{ID: other.Record.GetId(), Voter: other.Voter})
+	}
+	return health.MemberCauses(m.member.ID(), members, m.member.PeerStatus().SilentSince)
+}
