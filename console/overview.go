@@ -1,8 +1,6 @@
 package console
 
 import (
-	"cmp"
-
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -17,8 +15,8 @@ type overviewPage struct {
 	Top       ranking
 	Heat      heatPanel
 
-	Problems, Notices []problem
-	Pager             pager
+	Causes, Problems, Notices []problem
+	Pager                     pager
 }
 
 func showOverview(p *page) error {
@@ -41,13 +39,11 @@ func showOverview(p *page) error {
 		own, _ := sharedCall(p, p.cluster.Status, stale(&metasrvpb.StatusRequest{}))
 		_, notices = splitProblems(own.GetDetails(), nil, own.GetNotices())
 	}
-	o.Problems, o.Pager = paginate(p, "from", problems, 20)
+	o.Problems, o.Pager = paginate(p, "from", causesFirst(problems), 20)
 	o.Notices = head(notices, pageSize)
+	o.addCauses()
 	return p.render("overview", capitalize(o.State()), o)
 }
-
-// State returns the health of the cluster as a word.
-func (o overviewPage) State() string { return cmp.Or(o.Health.Data.GetState(), "unknown") }
 
 // Tolerance says how many further failures the cluster tolerates.
 func (o overviewPage) Tolerance() string {

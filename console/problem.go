@@ -2,7 +2,9 @@ package console
 
 import (
 	"net/url"
+	"strings"
 
+	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -39,6 +41,7 @@ func (p problem) Links() (links []span) {
 		case "node", "region", "procedure":
 			links = append(links, span{Text: text, Href: s.GetKind() + "s/" + s.GetId()})
 		case "table":
+			text = "table\u00a0" + clip(80, strings.TrimPrefix(s.GetId(), metasrv.DefaultCatalog+"."+metasrv.DefaultSchema+"."))
 			links = append(links, span{Text: text, Href: "tables/" + url.PathEscape(s.GetId())})
 		}
 	}

@@ -19,6 +19,16 @@ func TestOverviewShowsProblems(t *testing.T) {
 			Steps:    []*metasrvpb.FixStep{{Advice: "Correct it", Command: "timedatectl set-ntp true"}},
 		}}}
 		wantPage(t, New(&fakeAPI{empty: true, health: current}), "/",
-			"A clock is wrong. Correct it: <code>timedatectl set-ntp true</code>", `href="nodes/7"`, "Since 1970-01-01 00:00:01 UTC")
+			"<b>A clock is wrong</b> Correct it: <code>timedatectl set-ntp true</code>", `href="nodes/7"`, "Since 1970-01-01 00:00:01 UTC")
+	})
+}
+
+// A metasrv leader of an earlier release reports no outage, but counts the unserved regions.
+func TestOutageUnderAnEarlierLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for unserved, class := range []string{"health degraded", "health outage"} {
+			health := &metasrvpb.GetHealthResponse{State: "degraded", Stats: &metasrvpb.StatsResponse{UnservedRegions: uint64(unserved)}}
+			wantPage(t, New(&fakeAPI{empty: true, health: health}), "/", class)
+		}
 	})
 }

@@ -47,7 +47,7 @@ func TestConsoleAfterARestoreAndAFailure(t *testing.T) {
 		c.awaitPage(fmt.Sprint("regions/", region), "Region "+metasrv.RegionID(region).String(), fmt.Sprint("id ", region))
 
 		c.bringDown(c.leaderOf(region))
-		c.awaitPage("", "is degraded", "1 down")
+		c.awaitPage("", "health outage", "1 down")
 		c.awaitPage("tables/b", "state down", "state problem")
 		c.awaitPage("regions?only=problems", metasrv.RegionID(region).String())
 	})

@@ -178,6 +178,8 @@ func TestOverviewDuringAnOutage(t *testing.T) {
 	b.see("h1", "unavailable")
 	b.see("#no-leader", "state of member "+followers[0].ID+", which is up to")
 	b.see("td", leader.HTTP)
+	b.see(".problems b", "The majority is lost")
+	b.await("document.querySelectorAll('td .silent').length == 2")
 	b.await("!" + element("a[href^=actions]", ""))
 
 	check(t, c.StartMember(leader, memberFlags...))
