@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv/internal/health"
@@ -65,7 +66,8 @@ func (m *Monitor) checkProblems(ctx context.Context, now time.Time) {
 	if stats.GetUnknownNodes() == 0 || now.After(t.Tracker.FirstReportDeadline()) { // or problems may be false alarms
 		cluster := m.leaderCluster(status)
 		cluster.Stats = stats
-		t.Events.SetProblems(health.ToProtos(health.Evaluate(*cluster).Details))
+		found := health.Evaluate(*cluster)
+		t.Events.SetProblems(health.ToProtos(slices.Concat(found.Causes, found.Details)))
 	}
 }
 

@@ -26,7 +26,7 @@ const (
 )
 
 // kindsWithOwnEvents are the kinds of problems that other events already report.
-var kindsWithOwnEvents = []string{health.KindQuarantined, health.KindNonVoter, "scheduler_paused"}
+var kindsWithOwnEvents = []string{health.KindQuarantined, health.KindNonVoter, "scheduler_paused", "nodes_down"}
 
 // sighting is what this term knows of a condition that must be detected.
 type sighting struct {
@@ -52,7 +52,7 @@ func (r *Recorder) endCondition(key string, now time.Time) (lasted time.Duration
 	return lasted, true
 }
 
-// SetProblems takes the result of a complete health check: all problems and notices.
+// SetProblems takes the result of a complete health check: all causes, problems and notices.
 func (r *Recorder) SetProblems(problems []*metasrvpb.Problem) { r.problems.Store(&problems) }
 
 // observeProblems records the problems that have begun or ended since the last check.
@@ -86,7 +86,7 @@ func (r *Recorder) observeProblems(problems []*metasrvpb.Problem, now time.Time)
 func problemKey(p *metasrvpb.Problem) string {
 	parts := []string{p.Kind, p.Member}
 	for _, s := range p.Subjects {
-		if slices.Contains([]string{"member", "group", "rule", "policy"}, s.Kind) {
+		if slices.Contains([]string{"member", "zone", "group", "rule", "policy"}, s.Kind) {
 			parts = append(parts, s.Id)
 		}
 	}
@@ -95,7 +95,7 @@ func problemKey(p *metasrvpb.Problem) string {
 
 func problemBegan(v state.View, p *metasrvpb.Problem) event {
 	e := newEvent(classProblem, "problem_began", "%s", cmp.Or(p.Description, p.Text)).withSeverity(severityWarning).withMember(p.Member)
-	if p.Severity == metasrvpb.ProblemSeverity_PROBLEM_SEVERITY_UNAVAILABLE {
+	if p.GetOutage() || p.Severity == metasrvpb.ProblemSeverity_PROBLEM_SEVERITY_UNAVAILABLE {
 		e.withSeverity(severityError)
 	}
 	e.Event.ProblemKind = p.Kind

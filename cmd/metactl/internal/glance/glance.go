@@ -30,15 +30,19 @@ type Screen struct {
 	Color bool
 }
 
-// Health prints the verdict, the problems and the notices.
+// Health prints the verdict, the causes, the problems and the notices.
 func (s Screen) Health(status health.Status) {
 	text, color := verdict(status)
 	s.wrap(color, "", text)
 	problems, notices := health.SplitNotices(status.Details)
+	causes, harmless := health.SplitNotices(status.Causes)
+	for _, p := range causes {
+		s.problem("cause   ", p)
+	}
 	for _, p := range problems {
 		s.problem("problem ", p)
 	}
-	for _, p := range notices {
+	for _, p := range slices.Concat(harmless, notices) {
 		s.problem("notice  ", p)
 	}
 }
@@ -48,6 +52,9 @@ func verdict(status health.Status) (string, style) {
 	case health.Healthy:
 		return status.String(), green
 	case health.Degraded:
+		if status.Outage {
+			return "OUTAGE: requests for rows fail. The cluster is " + status.String(), red
+		}
 		return status.String(), yellow
 	}
 	return status.String() + "; metasrv accepts no writes", red
