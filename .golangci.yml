@@ -606,7 +606,7 @@ linters:
       - linters: [lll]
         source: ^\s*([^/\s]|/[^/]|//(go:|nolint))
       # What is pure is listed once more because forbidigo has no files of its own.
-      - path-except: ^(catalog|router|kv|lock|config|auth|internal/watermark|raftfsm/machine|scheduler/decision)/|^(heartbeat|procedure|audit|internal/events|internal/timers|internal/stops)/(apply|applier|record|keys|kind)[^/]*\.go$
+      - path-except: ^(catalog|router|kv|lock|config|auth|internal/watermark|raftfsm/machine|scheduler/decision)/|^(heartbeat|procedure|audit|internal/events|internal/quota|internal/timers|internal/stops)/(apply|applier|record|keys|kind)[^/]*\.go$
         linters: [forbidigo]
         text: apply code is pure
       - path-except: ^cmd/metactl/

@@ -235,6 +235,9 @@ var (
 	ErrOverloaded = defineError(KindResourceExhausted, "OVERLOADED")
 	// ErrDiskFull: the disk of the metasrv leader is full. The command was not executed.
 	ErrDiskFull = defineError(KindResourceExhausted, "DISK_FULL")
+	// ErrQuotaExceeded: the state has reached its quota, and the request would add to it. Nothing
+	// was changed. A retry fails until data is deleted or the quota is raised.
+	ErrQuotaExceeded = defineError(KindFailedPrecondition, "QUOTA_EXCEEDED")
 	// ErrStaleTerm: a background loop of the metasrv leader planned the command in an earlier raft
 	// term.
 	ErrStaleTerm = defineError(KindAborted, "STALE_TERM")

@@ -54,6 +54,8 @@ func NewApplier() state.Applier {
 				return DropRetentionMinVersion
 			case *storagepb.ConfigureCluster_MinInSyncReplicas, *storagepb.ConfigureCluster_ZoneFailover:
 				return MinInSyncMinVersion
+			case *storagepb.ConfigureCluster_StateQuotaBytes:
+				return StateQuotaMinVersion
 			case *storagepb.ConfigureCluster_SettleLease:
 				if cmd.GetSettleLease().GetRemainingMs() > 0 {
 					return LeaseCountdownMinVersion
@@ -140,6 +142,8 @@ func configure(tx state.Tx, cmd *storagepb.ConfigureCluster) (*storagepb.Cluster
 		c.MinInSyncReplicas = change.MinInSyncReplicas
 	case *storagepb.ConfigureCluster_ZoneFailover:
 		c.ZoneFailover = change.ZoneFailover
+	case *storagepb.ConfigureCluster_StateQuotaBytes:
+		err = setStateQuota(c, change.StateQuotaBytes)
 	case *storagepb.ConfigureCluster_Found:
 		err = initUnsetSettings(c, change.Found)
 	default:

@@ -15,6 +15,7 @@ import (
 	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/events"
+	"github.com/metasrv/metasrv/internal/quota"
 	"github.com/metasrv/metasrv/internal/stops"
 	"github.com/metasrv/metasrv/internal/timers"
 	"github.com/metasrv/metasrv/kv"
@@ -98,7 +99,7 @@ func singleMemberBootstrapDelay(raftAddr string) time.Duration {
 
 // Appliers returns the command handlers of the replicated state machine, one per domain package.
 func Appliers() []state.Applier {
-	return []state.Applier{
+	return quota.Enforce([]state.Applier{
 		kv.NewApplier(), catalog.NewApplier(), router.NewApplierWithHook(new(heartbeat.Registrations).Of, decision.FollowRename),
 		heartbeat.NewApplier(), lock.NewApplier(),
 		procedure.NewApplier(procedure.Effects{
@@ -108,7 +109,7 @@ func Appliers() []state.Applier {
 		}),
 		config.NewApplier(), decision.NewApplier(), auth.NewApplier(), audit.NewApplier(), timers.NewApplier(), stops.NewApplier(),
 		events.NewApplier(),
-	}
+	})
 }
 
 // newSyncHistogram returns the histogram of raft log write and fsync latency.

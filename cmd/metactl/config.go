@@ -65,6 +65,7 @@ var clusterSettings = []clusterSetting{
 		}
 		return &metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_ZoneFailover{ZoneFailover: on}}, onOff(on), nil
 	}},
+	{"state-quota", stateQuotaRequest},
 }
 
 func parseMinInSync(value string) (uint32, error) {
@@ -131,6 +132,9 @@ until then. With 0, the default, the data is deleted at once. A change applies t
 
 min-in-sync-replicas: how many in-sync replicas a region needs to accept writes, by default 1. Use 2 with three replicas, so that no
 acknowledged write is on only one disk. "metactl table alter" gives a table its own minimum.
+
+state-quota: a size such as 512MiB, by default none. While the state has that size, requests that add keys or tables are refused.
+Deletes, leases and failover go on. Use a quarter of the memory of the smallest member's container, or an eighth of its machine's.
 
 zone-failover: on or off, by default off. If it is on, the datanodes of one zone don't count towards max-failed-percent. So the regions
 of a lost zone fail over however large the zone is, but also if only its link to metasrv has failed.`,
@@ -216,4 +220,5 @@ func describeSettings(resp *metasrvpb.GetConfigResponse, row func(name, value st
 	row("drop-retention", span(set.GetDropRetentionMs(), "0s (drops are final)"))
 	row("zone-failover", onOff(set.GetZoneFailover()))
 	row("min-in-sync-replicas", output.Number(max(1, set.GetMinInSyncReplicas())))
+	row("state-quota", describeStateQuota(resp))
 }

@@ -22,6 +22,8 @@ type Machine struct {
 	pos      Position
 	// hashSum is the sum of pairHash over all key-value pairs.
 	hashSum uint64
+	// size is the sum of pairSize over all key-value pairs.
+	size uint64
 	// resultMemory is the approximate memory, in bytes, of the command results cached by all
 	// sessions.
 	resultMemory uint64
@@ -76,11 +78,14 @@ func (m *Machine) Reset(v *View) {
 	m.tree = v.tree.Copy()
 	m.pos = v.pos
 	m.hashSum = v.hashSum
+	m.size = v.size
 	m.resultMemory = totalSessionMemory(m)
 }
 
 // View returns an immutable snapshot of the current state.
-func (m *Machine) View() *View { return &View{tree: m.tree.Copy(), pos: m.pos, hashSum: m.hashSum} }
+func (m *Machine) View() *View {
+	return &View{tree: m.tree.Copy(), pos: m.pos, hashSum: m.hashSum, size: m.size}
+}
 
 // Get returns the value of key. The caller must not modify it.
 func (m *Machine) Get(key string) ([]byte, bool) { return m.tree.Get(key) }
@@ -188,9 +193,11 @@ func (m *Machine) commitTx(t *tx, out *Outcome) []state.Change {
 		out.Written = append(out.Written, w.key)
 		if w.existed {
 			m.hashSum -= pairHash(w.key, w.prev)
+			m.size -= pairSize(w.key, w.prev)
 		}
 		if w.exists {
 			m.hashSum += pairHash(w.key, w.value)
+			m.size += pairSize(w.key, w.value)
 		}
 		m.resultMemory += encodedSessionMemory(w.key, w.value) - encodedSessionMemory(w.key, w.prev)
 		if !isSystemKey(w.key) && (w.existed || w.exists) {

@@ -38,7 +38,7 @@ const minRestoredVersion = 4
 // Restore derives the initial state of a restored cluster from v. It advances the revision and all
 // sequences, closes all sessions, and quarantines the state until an operator confirms it.
 func Restore(v *View, opts RestoreOptions) (*View, error) {
-	t := &tx{tree: v.tree.Copy(), revision: v.pos.Revision, now: v.pos.Now, version: v.pos.Version}
+	t := &tx{tree: v.tree.Copy(), revision: v.pos.Revision, now: v.pos.Now, version: v.pos.Version, sizeBefore: v.size}
 	cluster := Cluster(t)
 	if cluster.GetClusterId() == 0 {
 		return nil, fmt.Errorf("the state at index %d belongs to no cluster, because nothing was ever written to it", v.pos.Index)

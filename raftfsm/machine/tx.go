@@ -14,6 +14,8 @@ type tx struct {
 	revision uint64
 	now      state.LeaderTime
 	version  uint32
+	// sizeBefore is the size of the state before the command.
+	sizeBefore uint64
 	// writes is the undo log, oldest write first.
 	writes []writeRecord
 	// lastRead caches the tree location from the last Get, so that a Put of the same key skips the
@@ -40,7 +42,7 @@ func (t *tx) begin(m *Machine) {
 		writes = nil
 	}
 	clear(writes[:cap(writes)])
-	*t = tx{tree: m.tree, revision: m.pos.Revision, now: m.pos.Now, version: m.pos.Version, writes: writes}
+	*t = tx{tree: m.tree, revision: m.pos.Revision, now: m.pos.Now, version: m.pos.Version, sizeBefore: m.size, writes: writes}
 }
 
 func (t *tx) Get(key string) ([]byte, bool) {

@@ -30,6 +30,8 @@ type View struct {
 	pos  Position
 	// hashSum is the sum of pairHash over all key-value pairs.
 	hashSum uint64
+	// size is the sum of pairSize over all key-value pairs.
+	size uint64
 }
 
 // NewView returns a View with the given position and key-value pairs.
@@ -38,6 +40,7 @@ func NewView(pos Position, pairs iter.Seq2[string, []byte]) *View {
 	for key, value := range pairs {
 		v.tree.Set(key, value)
 		v.hashSum += pairHash(key, value)
+		v.size += pairSize(key, value)
 	}
 	v.pos.Version = storedClusterVersion(v)
 	return v
@@ -46,7 +49,7 @@ func NewView(pos Position, pairs iter.Seq2[string, []byte]) *View {
 // WithPosition returns a copy of v with its position set to pos. The cluster version is unchanged.
 func (v *View) WithPosition(pos Position) *View {
 	pos.Version = v.pos.Version
-	return &View{tree: v.tree, pos: pos, hashSum: v.hashSum}
+	return &View{tree: v.tree, pos: pos, hashSum: v.hashSum, size: v.size}
 }
 
 // Get returns the value of key.

@@ -47,7 +47,7 @@ var unsupportedFlagHints = map[string]string{
 	"discovery":             "--initial-cluster names the initial members",
 	"discovery-srv":         "--initial-cluster names the initial members",
 	"force-new-cluster":     `see "metasrv recover --help"`,
-	"quota-backend-bytes":   "the state is in memory, and has no quota; see --min-free-disk for the disk",
+	"quota-backend-bytes":   "the quota is a setting of the cluster: metactl config set state-quota SIZE",
 
 	"auto-compaction-mode":      "old revisions are removed automatically",
 	"auto-compaction-retention": "old revisions are removed automatically",

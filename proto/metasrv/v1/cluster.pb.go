@@ -3326,9 +3326,12 @@ type ClusterConfig struct {
 	// table with fewer replicas needs all of them. Absent: 1.
 	MinInSyncReplicas *uint32 `protobuf:"varint,8,opt,name=min_in_sync_replicas,json=minInSyncReplicas,proto3,oneof" json:"min_in_sync_replicas,omitempty"`
 	// The datanodes of one zone don't count towards max_failed_percent. Absent: false.
-	ZoneFailover  *bool `protobuf:"varint,9,opt,name=zone_failover,json=zoneFailover,proto3,oneof" json:"zone_failover,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ZoneFailover *bool `protobuf:"varint,9,opt,name=zone_failover,json=zoneFailover,proto3,oneof" json:"zone_failover,omitempty"`
+	// While the state has at least this size, requests that add keys or tables fail with
+	// QUOTA_EXCEEDED. Absent: no quota.
+	StateQuotaBytes *uint64 `protobuf:"varint,10,opt,name=state_quota_bytes,json=stateQuotaBytes,proto3,oneof" json:"state_quota_bytes,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ClusterConfig) Reset() {
@@ -3422,6 +3425,13 @@ func (x *ClusterConfig) GetZoneFailover() bool {
 		return *x.ZoneFailover
 	}
 	return false
+}
+
+func (x *ClusterConfig) GetStateQuotaBytes() uint64 {
+	if x != nil && x.StateQuotaBytes != nil {
+		return *x.StateQuotaBytes
+	}
+	return 0
 }
 
 // MaintenanceMode says why metasrv moves nothing on its own.
@@ -3527,7 +3537,9 @@ type GetConfigResponse struct {
 	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	Config *ClusterConfig         `protobuf:"bytes,2,opt,name=config,proto3" json:"config,omitempty"`
 	// Only from the metasrv leader.
-	Failover      *FailoverStatus `protobuf:"bytes,3,opt,name=failover,proto3" json:"failover,omitempty"`
+	Failover *FailoverStatus `protobuf:"bytes,3,opt,name=failover,proto3" json:"failover,omitempty"`
+	// The size of the state, as ClusterConfig.state_quota_bytes counts it. Absent without a quota.
+	StateBytes    *uint64 `protobuf:"varint,4,opt,name=state_bytes,json=stateBytes,proto3,oneof" json:"state_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3581,6 +3593,13 @@ func (x *GetConfigResponse) GetFailover() *FailoverStatus {
 		return x.Failover
 	}
 	return nil
+}
+
+func (x *GetConfigResponse) GetStateBytes() uint64 {
+	if x != nil && x.StateBytes != nil {
+		return *x.StateBytes
+	}
+	return 0
 }
 
 // FailoverStatus shows how the metasrv leader handles failed datanodes.
@@ -3660,6 +3679,7 @@ type ConfigureRequest struct {
 	//	*ConfigureRequest_DropRetentionMs
 	//	*ConfigureRequest_MinInSyncReplicas
 	//	*ConfigureRequest_ZoneFailover
+	//	*ConfigureRequest_StateQuotaBytes
 	Change        isConfigureRequest_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3781,6 +3801,15 @@ func (x *ConfigureRequest) GetZoneFailover() bool {
 	return false
 }
 
+func (x *ConfigureRequest) GetStateQuotaBytes() uint64 {
+	if x != nil {
+		if x, ok := x.Change.(*ConfigureRequest_StateQuotaBytes); ok {
+			return x.StateQuotaBytes
+		}
+	}
+	return 0
+}
+
 type isConfigureRequest_Change interface {
 	isConfigureRequest_Change()
 }
@@ -3824,6 +3853,11 @@ type ConfigureRequest_ZoneFailover struct {
 	ZoneFailover bool `protobuf:"varint,9,opt,name=zone_failover,json=zoneFailover,proto3,oneof"`
 }
 
+type ConfigureRequest_StateQuotaBytes struct {
+	// At least 1 MiB, or 0 for no quota. It may be below the current size of the state.
+	StateQuotaBytes uint64 `protobuf:"varint,10,opt,name=state_quota_bytes,json=stateQuotaBytes,proto3,oneof"`
+}
+
 func (*ConfigureRequest_BeginMaintenance) isConfigureRequest_Change() {}
 
 func (*ConfigureRequest_EndMaintenance) isConfigureRequest_Change() {}
@@ -3839,6 +3873,8 @@ func (*ConfigureRequest_DropRetentionMs) isConfigureRequest_Change() {}
 func (*ConfigureRequest_MinInSyncReplicas) isConfigureRequest_Change() {}
 
 func (*ConfigureRequest_ZoneFailover) isConfigureRequest_Change() {}
+
+func (*ConfigureRequest_StateQuotaBytes) isConfigureRequest_Change() {}
 
 // EndMaintenance ends maintenance mode.
 type EndMaintenance struct {
@@ -5202,7 +5238,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"registered\x18\x02 \x01(\v2\x10.metasrv.v1.NodeH\x00R\n" +
 	"registered\x12,\n" +
 	"\aremoved\x18\x03 \x01(\v2\x10.metasrv.v1.NodeH\x00R\aremovedB\b\n" +
-	"\x06change\"\xe7\x03\n" +
+	"\x06change\"\xae\x04\n" +
 	"\rClusterConfig\x12=\n" +
 	"\vmaintenance\x18\x01 \x01(\v2\x1b.metasrv.v1.MaintenanceModeR\vmaintenance\x12,\n" +
 	"\x12max_failed_percent\x18\x02 \x01(\rR\x10maxFailedPercent\x12\x19\n" +
@@ -5212,23 +5248,29 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x11extended_lease_ms\x18\x06 \x01(\x04R\x0fextendedLeaseMs\x12/\n" +
 	"\x11drop_retention_ms\x18\a \x01(\x04H\x00R\x0fdropRetentionMs\x88\x01\x01\x124\n" +
 	"\x14min_in_sync_replicas\x18\b \x01(\rH\x01R\x11minInSyncReplicas\x88\x01\x01\x12(\n" +
-	"\rzone_failover\x18\t \x01(\bH\x02R\fzoneFailover\x88\x01\x01B\x14\n" +
+	"\rzone_failover\x18\t \x01(\bH\x02R\fzoneFailover\x88\x01\x01\x12/\n" +
+	"\x11state_quota_bytes\x18\n" +
+	" \x01(\x04H\x03R\x0fstateQuotaBytes\x88\x01\x01B\x14\n" +
 	"\x12_drop_retention_msB\x17\n" +
 	"\x15_min_in_sync_replicasB\x10\n" +
-	"\x0e_zone_failover\"D\n" +
+	"\x0e_zone_failoverB\x14\n" +
+	"\x12_state_quota_bytes\"D\n" +
 	"\x0fMaintenanceMode\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x19\n" +
 	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"E\n" +
 	"\x10GetConfigRequest\x121\n" +
-	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xb2\x01\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xe8\x01\n" +
 	"\x11GetConfigResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x121\n" +
 	"\x06config\x18\x02 \x01(\v2\x19.metasrv.v1.ClusterConfigR\x06config\x126\n" +
-	"\bfailover\x18\x03 \x01(\v2\x1a.metasrv.v1.FailoverStatusR\bfailover\"\x86\x01\n" +
+	"\bfailover\x18\x03 \x01(\v2\x1a.metasrv.v1.FailoverStatusR\bfailover\x12$\n" +
+	"\vstate_bytes\x18\x04 \x01(\x04H\x00R\n" +
+	"stateBytes\x88\x01\x01B\x0e\n" +
+	"\f_state_bytes\"\x86\x01\n" +
 	"\x0eFailoverStatus\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\tR\x06paused\x12&\n" +
 	"\x0ffailed_node_ids\x18\x02 \x03(\x04R\rfailedNodeIds\x124\n" +
-	"\x16regions_without_leader\x18\x03 \x01(\x04R\x14regionsWithoutLeader\"\xe1\x03\n" +
+	"\x16regions_without_leader\x18\x03 \x01(\x04R\x14regionsWithoutLeader\"\x8f\x04\n" +
 	"\x10ConfigureRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12J\n" +
 	"\x11begin_maintenance\x18\x02 \x01(\v2\x1b.metasrv.v1.MaintenanceModeH\x00R\x10beginMaintenance\x12E\n" +
@@ -5238,7 +5280,9 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x0frepair_after_ms\x18\x06 \x01(\x04H\x00R\rrepairAfterMs\x12,\n" +
 	"\x11drop_retention_ms\x18\a \x01(\x04H\x00R\x0fdropRetentionMs\x121\n" +
 	"\x14min_in_sync_replicas\x18\b \x01(\rH\x00R\x11minInSyncReplicas\x12%\n" +
-	"\rzone_failover\x18\t \x01(\bH\x00R\fzoneFailoverB\b\n" +
+	"\rzone_failover\x18\t \x01(\bH\x00R\fzoneFailover\x12,\n" +
+	"\x11state_quota_bytes\x18\n" +
+	" \x01(\x04H\x00R\x0fstateQuotaBytesB\b\n" +
 	"\x06change\"\x10\n" +
 	"\x0eEndMaintenance\"z\n" +
 	"\x11ConfigureResponse\x122\n" +
@@ -5713,6 +5757,7 @@ func file_metasrv_v1_cluster_proto_init() {
 		(*NodeEvent_Removed)(nil),
 	}
 	file_metasrv_v1_cluster_proto_msgTypes[34].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[37].OneofWrappers = []any{}
 	file_metasrv_v1_cluster_proto_msgTypes[39].OneofWrappers = []any{
 		(*ConfigureRequest_BeginMaintenance)(nil),
 		(*ConfigureRequest_EndMaintenance)(nil),
@@ -5722,6 +5767,7 @@ func file_metasrv_v1_cluster_proto_init() {
 		(*ConfigureRequest_DropRetentionMs)(nil),
 		(*ConfigureRequest_MinInSyncReplicas)(nil),
 		(*ConfigureRequest_ZoneFailover)(nil),
+		(*ConfigureRequest_StateQuotaBytes)(nil),
 	}
 	file_metasrv_v1_cluster_proto_msgTypes[47].OneofWrappers = []any{
 		(*GetLoadRequest_NodeId)(nil),

@@ -28,7 +28,7 @@ var (
 		`(catalog|router|kv|lock|config|auth|internal/watermark|raftfsm/machine|scheduler/decision)(/|$)`)
 	// mixedPackages matches the packages in which only the files that match pureFiles must be
 	// deterministic.
-	mixedPackages = regexp.MustCompile(`^github\.com/metasrv/metasrv/(heartbeat|procedure|audit|internal/events|internal/timers|internal/stops)(/|$)`)
+	mixedPackages = regexp.MustCompile(`^github\.com/metasrv/metasrv/(heartbeat|procedure|audit|internal/events|internal/quota|internal/timers|internal/stops)(/|$)`)
 	pureFiles     = regexp.MustCompile(`^(apply|applier|record|keys|kind)`)
 )
 

@@ -47,9 +47,11 @@ type ClusterConfig struct {
 	// The minimum of in-sync replicas for tables without their own. 0: none. Since version 5.
 	MinInSyncReplicas uint32 `protobuf:"varint,9,opt,name=min_in_sync_replicas,json=minInSyncReplicas,proto3" json:"min_in_sync_replicas,omitempty"`
 	// The datanodes of one zone don't count towards max_failed_percent. Since version 5.
-	ZoneFailover  bool `protobuf:"varint,10,opt,name=zone_failover,json=zoneFailover,proto3" json:"zone_failover,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ZoneFailover bool `protobuf:"varint,10,opt,name=zone_failover,json=zoneFailover,proto3" json:"zone_failover,omitempty"`
+	// The size of the state at which commands that add to it are refused. 0: none. Since version 5.
+	StateQuotaBytes uint64 `protobuf:"varint,11,opt,name=state_quota_bytes,json=stateQuotaBytes,proto3" json:"state_quota_bytes,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ClusterConfig) Reset() {
@@ -152,6 +154,13 @@ func (x *ClusterConfig) GetZoneFailover() bool {
 	return false
 }
 
+func (x *ClusterConfig) GetStateQuotaBytes() uint64 {
+	if x != nil {
+		return x.StateQuotaBytes
+	}
+	return 0
+}
+
 // MaintenanceMode is set while metasrv must not move anything on its own.
 type MaintenanceMode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -223,6 +232,7 @@ type ConfigureCluster struct {
 	//	*ConfigureCluster_DropRetentionMs
 	//	*ConfigureCluster_MinInSyncReplicas
 	//	*ConfigureCluster_ZoneFailover
+	//	*ConfigureCluster_StateQuotaBytes
 	Change        isConfigureCluster_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -364,6 +374,15 @@ func (x *ConfigureCluster) GetZoneFailover() bool {
 	return false
 }
 
+func (x *ConfigureCluster) GetStateQuotaBytes() uint64 {
+	if x != nil {
+		if x, ok := x.Change.(*ConfigureCluster_StateQuotaBytes); ok {
+			return x.StateQuotaBytes
+		}
+	}
+	return 0
+}
+
 type isConfigureCluster_Change interface {
 	isConfigureCluster_Change()
 }
@@ -417,6 +436,11 @@ type ConfigureCluster_ZoneFailover struct {
 	ZoneFailover bool `protobuf:"varint,11,opt,name=zone_failover,json=zoneFailover,proto3,oneof"`
 }
 
+type ConfigureCluster_StateQuotaBytes struct {
+	// Since version 5.
+	StateQuotaBytes uint64 `protobuf:"varint,12,opt,name=state_quota_bytes,json=stateQuotaBytes,proto3,oneof"`
+}
+
 func (*ConfigureCluster_BeginMaintenance) isConfigureCluster_Change() {}
 
 func (*ConfigureCluster_EndMaintenance) isConfigureCluster_Change() {}
@@ -438,6 +462,8 @@ func (*ConfigureCluster_DropRetentionMs) isConfigureCluster_Change() {}
 func (*ConfigureCluster_MinInSyncReplicas) isConfigureCluster_Change() {}
 
 func (*ConfigureCluster_ZoneFailover) isConfigureCluster_Change() {}
+
+func (*ConfigureCluster_StateQuotaBytes) isConfigureCluster_Change() {}
 
 // SettleLease records how much is left of the leases from before the lease was shortened.
 type SettleLease struct {
@@ -591,7 +617,7 @@ var File_metasrv_storage_v1_config_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_config_proto_rawDesc = "" +
 	"\n" +
-	"\x1fmetasrv/storage/v1/config.proto\x12\x12metasrv.storage.v1\"\xdd\x03\n" +
+	"\x1fmetasrv/storage/v1/config.proto\x12\x12metasrv.storage.v1\"\x89\x04\n" +
 	"\rClusterConfig\x12E\n" +
 	"\vmaintenance\x18\x01 \x01(\v2#.metasrv.storage.v1.MaintenanceModeR\vmaintenance\x12,\n" +
 	"\x12max_failed_percent\x18\x02 \x01(\rR\x10maxFailedPercent\x12\x19\n" +
@@ -603,11 +629,12 @@ const file_metasrv_storage_v1_config_proto_rawDesc = "" +
 	"\x11drop_retention_ms\x18\b \x01(\x04R\x0fdropRetentionMs\x12/\n" +
 	"\x14min_in_sync_replicas\x18\t \x01(\rR\x11minInSyncReplicas\x12#\n" +
 	"\rzone_failover\x18\n" +
-	" \x01(\bR\fzoneFailoverB\x12\n" +
+	" \x01(\bR\fzoneFailover\x12*\n" +
+	"\x11state_quota_bytes\x18\v \x01(\x04R\x0fstateQuotaBytesB\x12\n" +
 	"\x10_repair_after_ms\"D\n" +
 	"\x0fMaintenanceMode\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x19\n" +
-	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"\xeb\x04\n" +
+	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"\x99\x05\n" +
 	"\x10ConfigureCluster\x12R\n" +
 	"\x11begin_maintenance\x18\x01 \x01(\v2#.metasrv.storage.v1.MaintenanceModeH\x00R\x10beginMaintenance\x12M\n" +
 	"\x0fend_maintenance\x18\x02 \x01(\v2\".metasrv.storage.v1.EndMaintenanceH\x00R\x0eendMaintenance\x12.\n" +
@@ -620,7 +647,8 @@ const file_metasrv_storage_v1_config_proto_rawDesc = "" +
 	"\x11drop_retention_ms\x18\t \x01(\x04H\x00R\x0fdropRetentionMs\x121\n" +
 	"\x14min_in_sync_replicas\x18\n" +
 	" \x01(\rH\x00R\x11minInSyncReplicas\x12%\n" +
-	"\rzone_failover\x18\v \x01(\bH\x00R\fzoneFailoverB\b\n" +
+	"\rzone_failover\x18\v \x01(\bH\x00R\fzoneFailover\x12,\n" +
+	"\x11state_quota_bytes\x18\f \x01(\x04H\x00R\x0fstateQuotaBytesB\b\n" +
 	"\x06change\"U\n" +
 	"\vSettleLease\x12#\n" +
 	"\rlease_changes\x18\x01 \x01(\x04R\fleaseChanges\x12!\n" +
@@ -682,6 +710,7 @@ func file_metasrv_storage_v1_config_proto_init() {
 		(*ConfigureCluster_DropRetentionMs)(nil),
 		(*ConfigureCluster_MinInSyncReplicas)(nil),
 		(*ConfigureCluster_ZoneFailover)(nil),
+		(*ConfigureCluster_StateQuotaBytes)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -9,6 +9,7 @@ import (
 	"github.com/metasrv/metasrv/config"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/server/internal/seq"
@@ -26,6 +27,9 @@ func (s *Service) GetConfig(ctx context.Context, req *metasrvpb.GetConfigRequest
 		return nil, err
 	}
 	resp := &metasrvpb.GetConfigResponse{Header: view.Header(), Config: s.toClusterConfig(c)}
+	if c.GetStateQuotaBytes() > 0 {
+		resp.StateBytes = new(machine.SizeOf(view.View))
+	}
 	t := s.member.Term()
 	if t == nil {
 		return resp, nil
@@ -69,6 +73,8 @@ func (s *Service) Configure(ctx context.Context, req *metasrvpb.ConfigureRequest
 		command.Change = &storagepb.ConfigureCluster_MinInSyncReplicas{MinInSyncReplicas: change.MinInSyncReplicas}
 	case *metasrvpb.ConfigureRequest_ZoneFailover:
 		command.Change = &storagepb.ConfigureCluster_ZoneFailover{ZoneFailover: change.ZoneFailover}
+	case *metasrvpb.ConfigureRequest_StateQuotaBytes:
+		command.Change = &storagepb.ConfigureCluster_StateQuotaBytes{StateQuotaBytes: change.StateQuotaBytes}
 	default:
 		return nil, metasrv.InvalidArgument("change", "is missing")
 	}
@@ -101,6 +107,9 @@ func (s *Service) toClusterConfig(c *storagepb.ClusterConfig) *metasrvpb.Cluster
 	}
 	if c.GetZoneFailover() {
 		out.ZoneFailover = new(true)
+	}
+	if bytes := c.GetStateQuotaBytes(); bytes > 0 {
+		out.StateQuotaBytes = &bytes
 	}
 	if m := c.GetMaintenance(); m != nil {
 		out.Maintenance = &metasrvpb.MaintenanceMode{Reason: m.GetReason(), SinceMs: m.GetSinceMs()}
