@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/metasrv/metasrv/console"
+	"github.com/metasrv/metasrv/internal/heap"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 	"github.com/metasrv/metasrv/scheduler/autoadmin"
@@ -74,7 +75,7 @@ func newServer(cfg Config) (*Server, error) {
 	})
 	s.monitor = monitor.New(m, monitor.Sources{
 		Authorizer: s.authorizer, Conns: s.conns, Backups: backups, Certificates: certificates, Settings: s.securitySettings,
-		CheckForwarding: s.leader.CheckConn,
+		CheckForwarding: s.leader.CheckConn, MemoryLimit: heap.UsableBytes,
 	})
 	s.duties = &duties.LeaderLoopRunner{
 		Member: m, Authorizer: s.authorizer, Checks: s.monitor, Flags: cfg.schedulerFlags(), Loads: s.loads, Backups: backups, Platform: platform,
@@ -83,6 +84,7 @@ func newServer(cfg Config) (*Server, error) {
 	}
 	s.greptime, s.relay = greptime.New(m, s.leader, cfg.Auth), relay.NewConn(m, s.leader, s.tickets)
 	s.syncDuration = newSyncHistogram()
+	s.registry.MustRegister(newBuildInfo(cfg.Version))
 	return s, nil
 }
 
@@ -149,6 +151,10 @@ func (s *Server) startLoops() {
 	}
 	s.background.Go(func() error {
 		s.monitor.WatchProblems(s.backgroundCtx)
+		return nil
+	})
+	s.background.Go(func() error {
+		s.monitor.WatchMemory(s.backgroundCtx)
 		return nil
 	})
 	if peers, encrypts := s.cfg.Network.(*peernet.TLS); encrypts {

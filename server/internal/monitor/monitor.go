@@ -66,6 +66,8 @@ type Sources struct {
 	Settings func() *metasrvpb.SecuritySettings
 	// CheckForwarding returns the metasrv leader and the reason if calls can't be forwarded to it.
 	CheckForwarding func() (unreachable *metasrvpb.Member, reason string)
+	// MemoryLimit returns how many bytes of live data the member can hold.
+	MemoryLimit func() uint64
 }
 
 // Monitor detects health problems of this member. On the metasrv leader, it also detects
@@ -81,6 +83,8 @@ type Monitor struct {
 	starts struct{ own, leader, details, regions health.StartTimes }
 	// leaderlessSince is when WatchProblems first found no metasrv leader, or nil.
 	leaderlessSince atomic.Pointer[time.Time]
+	// liveHeap is the smallest live heap within liveHeapWindow, in bytes.
+	liveHeap atomic.Uint64
 	// failedProbes is the latest result of ProbePeers, or nil.
 	failedProbes atomic.Pointer[[]raftfsm.TLSFailure]
 	// Progress, violations and risks hold the latest results of the leader's periodic checks. Each
@@ -118,4 +122,5 @@ func (m *Monitor) HealthHandler() http.Handler { return &m.health }
 func (m *Monitor) Register(r prometheus.Registerer) {
 	r.MustRegister(newNodeCollector(m.member, func() bool { return AllPassed(m.Readiness()) }),
 		certificateCollector(m.Certificates), &m.health, schedulerCollector{m}, securityCollector{m})
+	m.registerMemoryMetrics(r)
 }

@@ -40,7 +40,8 @@ func (m *Monitor) FillReport(r *peerpb.MemberReport) {
 
 // ownProblems returns the local problems and notices, with their start times.
 func (m *Monitor) ownProblems(status raftfsm.Status, now time.Time) (problems, notices []health.Problem) {
-	return health.SplitNotices(m.starts.own.Update(append(m.localProblems(status), m.localNotices(now)...), now))
+	all := slices.Concat(m.localProblems(status), m.localNotices(now), m.memory().MemberProblems())
+	return health.SplitNotices(m.starts.own.Update(all, now))
 }
 
 // localProblems returns the problems of this member, and of its connections to the other members.

@@ -89,7 +89,7 @@ func (m *Monitor) leaderProblems(ctx context.Context, t *member.Term, status raf
 	for _, w := range waits {
 		problems = append(problems, health.FailoverAwaitsLeaseExpiry(w.Node, w.Describe(now)))
 	}
-	return checkDrains(t, slices.Concat(problems, m.groupProblems(view), m.Notices(now)))
+	return checkDrains(t, slices.Concat(problems, m.groupProblems(view), m.memory().QuotaProblems(), m.Notices(now)))
 }
 
 // addLeaderProblems adds each problem to the details of resp, and to the field in which earlier
