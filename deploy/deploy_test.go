@@ -30,7 +30,7 @@ func TestDashboardIsValid(t *testing.T) {
 }
 
 // Panels with a single value show the present, not the last value within the time of the dashboard.
-// promtool tests the query for the health.
+// promtool tests the queries for the health and the versions.
 func TestDashboardShowsThePresent(t *testing.T) {
 	var d struct {
 		Panels []struct {
@@ -44,18 +44,55 @@ func TestDashboardShowsThePresent(t *testing.T) {
 	if err := json.Unmarshal([]byte(read(t, "grafana/metasrv.json")), &d); err != nil {
 		t.Fatal(err)
 	}
-	tested := false
+	tested := map[string]bool{}
 	for _, panel := range d.Panels {
 		for _, target := range panel.Targets {
 			if target.Instant != (panel.Type == "stat") {
 				t.Errorf("the panel %q is a %s, and its query is instant: %t", panel.Title, panel.Type, target.Instant)
 			}
-			query := strings.ReplaceAll(target.Expr, "$job", "metasrv")
-			tested = tested || panel.Title == "Health" && strings.Contains(read(t, "prometheus/metasrv.test.yaml"), "&health "+query+"\n")
+			query := strings.NewReplacer("$job", "metasrv", "$cluster", "", "$namespace", "").Replace(target.Expr)
+			tested[panel.Title] = strings.Contains(read(t, "prometheus/metasrv.test.yaml"), " "+query+"\n")
 		}
 	}
-	if !tested {
-		t.Error("prometheus/metasrv.test.yaml doesn't test the query of the panel Health")
+	if !tested["Health"] || !tested["Members by version"] {
+		t.Error("prometheus/metasrv.test.yaml doesn't test the queries of the panels Health and Members by version")
+	}
+}
+
+// Each variable selects within the variables before it, and each panel by all of them.
+func TestDashboardKeepsClustersApart(t *testing.T) {
+	var d struct {
+		Templating struct {
+			List []struct{ Name, Query, Regex string }
+		}
+		Panels []struct{ Targets []struct{ Expr string } }
+	}
+	if err := json.Unmarshal([]byte(read(t, "grafana/metasrv.json")), &d); err != nil {
+		t.Fatal(err)
+	}
+	selector := regexp.MustCompile(`\b(up|(metasrv|process|go)_\w+)\b({[^}]*})?`)
+	matchers := `{job="$job"`
+	check := func(query string) {
+		found := selector.FindAllString(query, -1)
+		if len(found) == 0 || slices.ContainsFunc(found, func(s string) bool { return !strings.Contains(s, matchers) }) {
+			t.Errorf("%s doesn't select each metric by %s}", query, matchers)
+		}
+	}
+	for i, label := range []string{"cluster", "namespace"} {
+		v := d.Templating.List[2+i] // after the data source and the job
+		check(v.Query)
+		// An absent label must become the empty value, which label_values would not offer.
+		for result, want := range map[string]string{`{` + label + `="prod"} 1 1000`: "prod", `{} 1 1000`: ""} {
+			if got := regexp.MustCompile(strings.Trim(v.Regex, "/")).FindStringSubmatch(result); len(got) != 2 || got[1] != want {
+				t.Errorf("the variable %s takes %q from %s", v.Name, got, result)
+			}
+		}
+		matchers += `, ` + label + `="$` + v.Name + `"`
+	}
+	for _, panel := range d.Panels {
+		for _, target := range panel.Targets {
+			check(target.Expr)
+		}
 	}
 }
 

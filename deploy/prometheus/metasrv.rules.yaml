@@ -132,7 +132,7 @@ groups:
         expr: max by (cluster, namespace, job, kind, member) (metasrv_cluster_problem{kind!~"promotion_due|violated_rule"}) == 1
         for: 10s
         labels:
-          severity: '{{ if eq $labels.kind "lost_entries" "copied_member" }}critical{{ else }}warning{{ end }}'
+          severity: '{{ if eq $labels.kind "lost_entries" "copied_member" "state_too_large" "quota_exceeded" }}critical{{ else }}warning{{ end }}'
         annotations:
           summary: A member or an address has a problem.
           description: "{{ $labels.job }} has the problem {{ $labels.kind }}{{ with $labels.member }} at member {{ . }}{{ end }}. metactl status names the next command."
@@ -283,6 +283,27 @@ groups:
           summary: The disk of a member is almost full.
           description: The data folder at {{ $labels.instance }} has {{ $value | humanize1024 }}B of free space.
           runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvdiskspacelow
+
+      # From 40 %, the state is a critical MetasrvProblem.
+      - alert: MetasrvMemoryLow
+        expr: metasrv_state_bytes / metasrv_memory_limit_bytes >= 0.3 or metasrv_memory_live_bytes / metasrv_memory_limit_bytes >= 0.75
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A member will soon have too little memory.
+          description: The state or the heap of the member at {{ $labels.instance }} is near what its memory limit allows.
+          runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvmemorylow
+
+      - alert: MetasrvQuotaNearlyFull
+        expr: max by (cluster, namespace, job) (metasrv_state_bytes / (metasrv_state_quota_bytes > 0)) >= 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The state is near its quota.
+          description: "{{ $labels.job }} uses {{ $value | humanizePercentage }} of its state quota. At the quota, new keys and tables are refused."
+          runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvquotanearlyfull
 
       # The metric is 0 if there was never a good backup. Members without --backup-to don't have it.
       # So the latest value of all members counts, also if the metasrv leader has none.

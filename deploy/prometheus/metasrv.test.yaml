@@ -276,8 +276,11 @@ tests:
       - {series: 'metasrv_cluster_health{job="metasrv", instance="m1", state="degraded"}', values: '0x30 stale'}
       - {series: 'metasrv_is_leader{job="metasrv", instance="m1"}', values: '1x30 stale'}
       - {series: 'metasrv_is_leader{job="metasrv", instance="m2"}', values: '0x60'}
+      # Other clusters of the job stay healthy.
+      - {series: 'metasrv_is_leader{job="metasrv", cluster="b", instance="m1"}', values: '1x60'}
+      - {series: 'metasrv_is_leader{job="metasrv", namespace="c", instance="m1"}', values: '1x60'}
     promql_expr_test:
-      - expr: &health 2 * max(metasrv_cluster_health{job="metasrv", state="healthy"}) + max(metasrv_cluster_health{job="metasrv", state="degraded"}) or (0 * max(up{job="metasrv"}) unless max(max_over_time(metasrv_is_leader{job="metasrv"}[2m])) == 1)
+      - expr: &health 2 * max(metasrv_cluster_health{job="metasrv", cluster="", namespace="", state="healthy"}) + max(metasrv_cluster_health{job="metasrv", cluster="", namespace="", state="degraded"}) or (0 * max(up{job="metasrv", cluster="", namespace=""}) unless max(max_over_time(metasrv_is_leader{job="metasrv", cluster="", namespace=""}[2m])) == 1)
         eval_time: 10m
         exp_samples: [{labels: '{}', value: 2}]
       - expr: *health
@@ -286,6 +289,50 @@ tests:
       - expr: *health
         eval_time: 20m
         exp_samples: [{labels: '{}', value: 0}]
+
+  - name: the dashboard follows an upgrade from a release without the metric of the build
+    interval: 1m
+    input_series:
+      - {series: 'metasrv_is_leader{job="metasrv", instance="m1"}', values: '1x10'}
+      - {series: 'metasrv_is_leader{job="metasrv", instance="m2"}', values: '0x10'}
+      - {series: 'metasrv_build_info{job="metasrv", instance="m1", version="v2"}', values: '_x5 1x5'}
+      - {series: 'metasrv_build_info{job="metasrv", instance="m2", version="v2"}', values: '1x10'}
+    promql_expr_test:
+      - expr: &versions count by (version) (metasrv_build_info{job="metasrv", cluster="", namespace=""} or on (instance) label_replace(metasrv_is_leader{job="metasrv", cluster="", namespace=""}, "version", "earlier release", "", ""))
+        eval_time: 2m
+        exp_samples: [{labels: '{version="v2"}', value: 1}, {labels: '{version="earlier release"}', value: 1}]
+      - expr: *versions
+        eval_time: 8m
+        exp_samples: [{labels: '{version="v2"}', value: 2}]
+
+  # m1 has enough memory, m2 too little for the state, and m3 too little for its other data.
+  - name: a growing state warns before it is refused
+    interval: 1m
+    input_series:
+      - {series: 'metasrv_state_bytes{job="metasrv", instance="m1"}', values: '85x20 100x20'}
+      - {series: 'metasrv_state_bytes{job="metasrv", instance="m2"}', values: '85x20 100x20'}
+      - {series: 'metasrv_state_quota_bytes{job="metasrv", instance="m1"}', values: '100x30 0x10'}
+      - {series: 'metasrv_memory_limit_bytes{job="metasrv", instance="m1"}', values: '1000x40'}
+      - {series: 'metasrv_memory_limit_bytes{job="metasrv", instance="m2"}', values: '240x40'}
+      - {series: 'metasrv_memory_limit_bytes{job="metasrv", instance="m3"}', values: '1000x40'}
+      - {series: 'metasrv_memory_live_bytes{job="metasrv", instance="m3"}', values: '800x20 500x20'}
+      - {series: 'metasrv_cluster_problem{job="metasrv", instance="m1", kind="state_too_large", member="m2"}', values: '_x21 1x20'}
+      - {series: 'metasrv_cluster_problem{job="metasrv", instance="m1", kind="quota_exceeded"}', values: '_x21 1x9 stale'}
+    promql_expr_test:
+      - expr: &memory count by (alertname, instance, kind, severity) (ALERTS{alertstate="firing", job="metasrv"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="MetasrvMemoryLow", instance="m2", severity="warning"}', value: 1}
+          - {labels: '{alertname="MetasrvMemoryLow", instance="m3", severity="warning"}', value: 1}
+          - {labels: '{alertname="MetasrvQuotaNearlyFull", severity="warning"}', value: 1}
+      - expr: count by (kind) (ALERTS{alertstate="firing", job="metasrv", severity="critical"})
+        eval_time: 25m
+        exp_samples: [{labels: '{kind="state_too_large"}', value: 1}, {labels: '{kind="quota_exceeded"}', value: 1}]
+      - expr: *memory
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="MetasrvMemoryLow", instance="m2", severity="warning"}', value: 1}
+          - {labels: '{alertname="MetasrvProblem", kind="state_too_large", severity="critical"}', value: 1}
 
   # The problems begin after 5 minutes. The wrong address is seen only once.
   - name: problems are named by kind within a minute

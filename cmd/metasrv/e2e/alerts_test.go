@@ -100,7 +100,7 @@ func dashboardQueries(t *testing.T) (queries []string) {
 	}
 	for _, panel := range dashboard.Panels {
 		for _, target := range panel.Targets {
-			queries = append(queries, strings.NewReplacer("$job", "metasrv", "$__rate_interval", "5m").Replace(target.Expr))
+			queries = append(queries, strings.NewReplacer("$job", "metasrv", "$cluster", "", "$namespace", "", "$__rate_interval", "5m").Replace(target.Expr))
 		}
 	}
 	if len(queries) == 0 {

@@ -82,6 +82,7 @@ spec:
             failureThreshold: 2
           resources:
             requests: {cpu: 500m, memory: 512Mi}
+            # Allow the state a quarter of this: metactl config set state-quota 512MiB
             limits: {memory: 2Gi}
           securityContext:
             allowPrivilegeEscalation: false
