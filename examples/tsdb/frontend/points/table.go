@@ -77,7 +77,7 @@ func (w Writer) createTable(ctx context.Context, plain *cluster.NewTable) error 
 	merging.Schema = proto.CloneOf(plain.Schema)
 	cluster.SetMergeMode(merging.Schema, cluster.MergeLastNonNull)
 	// A metasrv leader of an earlier release refuses the version as an invalid argument.
-	if err := w.Store.CreateTable(ctx, &merging); !isRefusal(err) {
+	if err := w.Store.CreateTable(ctx, &merging); !isRefusal(err) || errors.Is(err, metasrv.ErrQuotaExceeded) {
 		return err
 	}
 	return w.Store.CreateTable(ctx, plain)

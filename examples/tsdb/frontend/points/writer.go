@@ -113,7 +113,7 @@ func (w Writer) buildRows(ctx context.Context, schema string, points []Point) ([
 // isRefusal reports whether err rules out some points, so that the others should still be stored.
 func isRefusal(err error) bool {
 	_, refused := errors.AsType[*tableInferenceError](err)
-	return refused || errors.Is(err, metasrv.ErrInvalidArgument) || cluster.NeedsUpgrade(err)
+	return refused || errors.Is(err, metasrv.ErrInvalidArgument) || errors.Is(err, metasrv.ErrQuotaExceeded) || cluster.NeedsUpgrade(err)
 }
 
 // groupBy groups points by key, and keeps their order.
