@@ -27,7 +27,7 @@ const (
 // readPackedLoad decodes a load.Packed from the first four bytes of b.
 func readPackedLoad(b []byte) load.Packed { return load.Packed(binary.LittleEndian.Uint32(b)) }
 
-// loadCell holds the mean and the peak load of one minute or hour.
+// loadCell holds the mean and the peak load of one minute or hour. An inherited cell has no peak.
 type loadCell struct{ Mean, Peak load.Packed }
 
 var unknownCell = loadCell{load.Unknown, load.Unknown}
@@ -92,7 +92,7 @@ func cellsToIntervals(cells []loadCell, last, unit int64) []Interval {
 		}
 		if mean, ok := cells[i%size].Mean.Load(); ok {
 			peak, _ := cells[i%size].Peak.Load()
-			known = append(known, Interval{Start: i * unit, Mean: mean, Peak: peak})
+			known = append(known, Interval{Start: i * unit, Mean: mean, Peak: maxLoad(mean, peak)})
 		}
 	}
 	return known

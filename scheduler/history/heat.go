@@ -1,10 +1,12 @@
 package history
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
@@ -58,19 +60,49 @@ func (s *Store) NodeHeat(id metasrv.NodeID, a HeatAxis) []float32 {
 // RegionHeat returns the mean load of a region in each column. Only the busiest regions have
 // minutes and hours. The samples of other regions are left out: they don't mark unknown times.
 func (s *Store) RegionHeat(id metasrv.RegionID, a HeatAxis) []float32 {
-	row := a.newRow()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if b := s.busyRegions[id]; b != nil {
-		cells := b.Hours[:]
-		if a.Step == minute {
-			cells = b.Minutes[:]
+	return a.regionRow(s.busyRegions[id])
+}
+
+// RouteHeat returns the RegionHeat of each region of a table's route. New regions have their share
+// of their sources at once, also before the loop has recorded the change.
+func (s *Store) RouteHeat(table metasrv.TableID, route *storagepb.RouteRecord, a HeatAxis) (rows [][]float32) {
+	routed := map[metasrv.RegionID]bool{}
+	for _, r := range route.GetRegions() {
+		routed[metasrv.RegionID(r.GetRegionId())] = true
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var replaced []uint32
+	for id := range s.busyRegions {
+		if id.Table() == table && !routed[id] {
+			replaced = append(replaced, id.Number())
 		}
-		last, size := b.LastMinute/a.Step, int64(len(cells))
-		for i := max(0, last-size+1, a.Start/a.Step); i <= last; i++ {
-			if mean, known := cells[i%size].Mean.Load(); known {
-				a.set(row, i*a.Step, mean)
-			}
+	}
+	slices.Sort(replaced)
+	targets := s.inheritBusy(s.busyOrigins(table, route, replaced).equalShares(table))
+	for _, r := range route.GetRegions() {
+		id := metasrv.RegionID(r.GetRegionId())
+		rows = append(rows, a.regionRow(cmp.Or(targets[id], s.busyRegions[id])))
+	}
+	return rows
+}
+
+// regionRow returns the columns of b, which may be nil.
+func (a HeatAxis) regionRow(b *busyRegionHistory) []float32 {
+	row := a.newRow()
+	if b == nil {
+		return row
+	}
+	cells := b.Hours[:]
+	if a.Step == minute {
+		cells = b.Minutes[:]
+	}
+	last, size := b.LastMinute/a.Step, int64(len(cells))
+	for i := max(0, last-size+1, a.Start/a.Step); i <= last; i++ {
+		if mean, known := cells[i%size].Mean.Load(); known {
+			a.set(row, i*a.Step, mean)
 		}
 	}
 	return row

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -40,17 +41,68 @@ func (s *Store) origins(route router.StoredRoute, index router.RegionIndex) (ori
 	if err := route.Decode(&record); err != nil {
 		return nil, err
 	}
-	for _, region := range record.Regions {
-		o := &peerpb.RegionOrigin{RegionNumber: metasrv.RegionID(region.RegionId).Number()}
-		if _, old := known.Position(o.RegionNumber); old {
-			continue
-		}
-		for _, source := range region.GetLineage().GetSources() {
-			o.SourceNumbers = append(o.SourceNumbers, metasrv.RegionID(source.GetRegionId()).Number())
-		}
-		origins = append(origins, o)
+	replaced := slices.DeleteFunc(slices.Clone(known.Numbers()), func(number uint32) bool {
+		_, exists := index.Position(number)
+		return exists
+	})
+	return traceOrigins(&record, replaced, func(number uint32) bool {
+		_, ok := known.Position(number)
+		return ok
+	}), nil
+}
+
+// traceOrigins returns the regions of route that descend from the replaced regions. isKnown reports
+// whether the history has a region.
+//
+// A route names only the direct sources of a region. After two changes in a row, these are unknown.
+// Such regions are matched in order with the replaced regions that lack targets.
+func traceOrigins(route *storagepb.RouteRecord, replaced []uint32, isKnown func(number uint32) bool) (origins Origins) {
+	if len(replaced) == 0 {
+		return nil
 	}
-	return origins, nil
+	var orphans Origins
+	sorted := slices.Sorted(slices.Values(replaced))
+	for _, region := range route.GetRegions() {
+		o, orphaned := &peerpb.RegionOrigin{RegionNumber: metasrv.RegionID(region.RegionId).Number()}, false
+		for _, source := range region.GetLineage().GetSources() {
+			number := metasrv.RegionID(source.GetRegionId()).Number()
+			if _, found := slices.BinarySearch(sorted, number); found {
+				o.SourceNumbers = append(o.SourceNumbers, number)
+			} else if !isKnown(number) && !isKnown(o.RegionNumber) {
+				orphaned = true
+			}
+		}
+		if orphaned {
+			orphans = append(orphans, o)
+		}
+		if orphaned || len(o.SourceNumbers) > 0 {
+			origins = append(origins, o)
+		}
+	}
+	if len(orphans) == 0 {
+		return origins
+	}
+	targets := origins.countTargets()
+	if incomplete := slices.DeleteFunc(slices.Clone(replaced), func(number uint32) bool { return targets[number] > 1 }); len(incomplete) > 0 {
+		replaced = incomplete
+	}
+	pairs := max(len(orphans), len(replaced))
+	for i := range pairs {
+		o := orphans[i*len(orphans)/pairs]
+		o.SourceNumbers = append(o.SourceNumbers, replaced[i*len(replaced)/pairs])
+	}
+	return origins
+}
+
+// countTargets returns the number of targets of each source.
+func (origins Origins) countTargets() map[uint32]int {
+	targets := map[uint32]int{}
+	for _, o := range origins {
+		for _, source := range o.GetSourceNumbers() {
+			targets[source]++
+		}
+	}
+	return targets
 }
 
 // InheritedHistories is like Histories, but gives new regions equal shares of their sources.

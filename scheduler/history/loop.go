@@ -39,6 +39,8 @@ type Loop struct {
 	nodesCollectedAt, regionsCollectedAt time.Time
 	// sampler accumulates the rates of the busiest regions.
 	sampler regionSampler
+	// checkedRevision is the revision at which the loop last looked for replaced regions.
+	checkedRevision uint64
 	// watchRequest holds the regions passed to Watch until the loop picks them up. It is nil
 	// otherwise.
 	watchRequest atomic.Pointer[[]metasrv.RegionID]
@@ -65,8 +67,9 @@ func (l *Loop) Run(ctx context.Context) {
 			return
 		}
 		l.applyWatchRequest()
+		replaceErr := l.recordReplacements(time.Now())
 		l.sampler.add(l.term.Tracker.SampleRegions(l.sampler.regions))
-		if err := errors.Join(l.updateNonEmptyNodes(ctx), l.recordIfDue(ctx, time.Now())); err != nil && ctx.Err() == nil {
+		if err := errors.Join(replaceErr, l.updateNonEmptyNodes(ctx), l.recordIfDue(ctx, time.Now())); err != nil && ctx.Err() == nil {
 			l.term.Log.Warn("the load of the regions could not be recorded", "error", err)
 		}
 	}

@@ -19,9 +19,10 @@ func (s Snapshot) SustainedLoad(id metasrv.RegionID, since, now time.Time) (minL
 	}
 	size := int64(len(b.Minutes))
 	for back := range min(size, b.LastMinute/minute, max(2, (b.LastMinute-since.Unix())/minute)) {
-		mean, recorded := b.Minutes[(b.LastMinute/minute-back)%size].Mean.Load()
+		cell := b.Minutes[(b.LastMinute/minute-back)%size]
+		mean, recorded := cell.Mean.Load()
 		switch {
-		case !recorded:
+		case !recorded, cell.Peak == load.Unknown: // an inherited load is only an estimate
 			return minLoad, known
 		case known:
 			minLoad = load.Load{Read: min(minLoad.Read, mean.Read), Write: min(minLoad.Write, mean.Write)}
@@ -30,6 +31,29 @@ func (s Snapshot) SustainedLoad(id metasrv.RegionID, since, now time.Time) (minL
 		}
 	}
 	return minLoad, known
+}
+
+// recentMinutes is the number of minutes whose mean counts as the latest load.
+const recentMinutes = 5
+
+// LoadBefore returns the mean load of a region in the minutes before the given time. known is false
+// unless the region was among the busiest.
+func (s *Store) LoadBefore(id metasrv.RegionID, at time.Time) (mean load.Load, known bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	b := s.busyRegions[id]
+	if b == nil {
+		return mean, false
+	}
+	size, last, end, count := int64(len(b.Minutes)), b.LastMinute/minute, at.Unix()/minute, float32(0)
+	for i := max(0, end-recentMinutes, last-size+1); i < min(end, last+1); i++ {
+		if l, recorded := b.Minutes[i%size].Mean.Load(); recorded {
+			count++
+			mean.Read += (l.Read - mean.Read) / count
+			mean.Write += (l.Write - mean.Write) / count
+		}
+	}
+	return mean, count > 0
 }
 
 // Watch enables per-minute load recording for regions until the current window ends, even if they

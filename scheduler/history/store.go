@@ -95,6 +95,8 @@ func (s *Store) apply(r *peerpb.LoadRecord) {
 		s.applyTables(r, part.Tables)
 	case *peerpb.LoadRecord_WindowEnd:
 		s.applyWindowEnd(r, part.WindowEnd)
+	case *peerpb.LoadRecord_Replaced:
+		s.applyReplaced(r, part.Replaced)
 	}
 	// Update the journal last, so that a concurrent full sync finds every journaled record already
 	// applied to the histories.

@@ -2079,6 +2079,7 @@ type LoadRecord struct {
 	//	*LoadRecord_Minute
 	//	*LoadRecord_Tables
 	//	*LoadRecord_WindowEnd
+	//	*LoadRecord_Replaced
 	Part          isLoadRecord_Part `protobuf_oneof:"part"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2162,6 +2163,15 @@ func (x *LoadRecord) GetWindowEnd() *WindowEnd {
 	return nil
 }
 
+func (x *LoadRecord) GetReplaced() *ReplacedRegions {
+	if x != nil {
+		if x, ok := x.Part.(*LoadRecord_Replaced); ok {
+			return x.Replaced
+		}
+	}
+	return nil
+}
+
 type isLoadRecord_Part interface {
 	isLoadRecord_Part()
 }
@@ -2178,11 +2188,71 @@ type LoadRecord_WindowEnd struct {
 	WindowEnd *WindowEnd `protobuf:"bytes,5,opt,name=window_end,json=windowEnd,proto3,oneof"`
 }
 
+type LoadRecord_Replaced struct {
+	Replaced *ReplacedRegions `protobuf:"bytes,6,opt,name=replaced,proto3,oneof"`
+}
+
 func (*LoadRecord_Minute) isLoadRecord_Part() {}
 
 func (*LoadRecord_Tables) isLoadRecord_Part() {}
 
 func (*LoadRecord_WindowEnd) isLoadRecord_Part() {}
+
+func (*LoadRecord_Replaced) isLoadRecord_Part() {}
+
+// ReplacedRegions passes the minutes and hours of regions on to the regions that have replaced them.
+// Members of earlier releases ignore it.
+type ReplacedRegions struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TableId       uint64                 `protobuf:"varint,1,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
+	Origins       []*RegionOrigin        `protobuf:"bytes,2,rep,name=origins,proto3" json:"origins,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplacedRegions) Reset() {
+	*x = ReplacedRegions{}
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplacedRegions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplacedRegions) ProtoMessage() {}
+
+func (x *ReplacedRegions) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplacedRegions.ProtoReflect.Descriptor instead.
+func (*ReplacedRegions) Descriptor() ([]byte, []int) {
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *ReplacedRegions) GetTableId() uint64 {
+	if x != nil {
+		return x.TableId
+	}
+	return 0
+}
+
+func (x *ReplacedRegions) GetOrigins() []*RegionOrigin {
+	if x != nil {
+		return x.Origins
+	}
+	return nil
+}
 
 // MinuteLoads has the loads of a minute.
 type MinuteLoads struct {
@@ -2201,7 +2271,7 @@ type MinuteLoads struct {
 
 func (x *MinuteLoads) Reset() {
 	*x = MinuteLoads{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2213,7 +2283,7 @@ func (x *MinuteLoads) String() string {
 func (*MinuteLoads) ProtoMessage() {}
 
 func (x *MinuteLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2226,7 +2296,7 @@ func (x *MinuteLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MinuteLoads.ProtoReflect.Descriptor instead.
 func (*MinuteLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *MinuteLoads) GetNodeIds() []uint64 {
@@ -2274,7 +2344,7 @@ type TableLoads struct {
 
 func (x *TableLoads) Reset() {
 	*x = TableLoads{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2286,7 +2356,7 @@ func (x *TableLoads) String() string {
 func (*TableLoads) ProtoMessage() {}
 
 func (x *TableLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2299,7 +2369,7 @@ func (x *TableLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableLoads.ProtoReflect.Descriptor instead.
 func (*TableLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TableLoads) GetTableIds() []uint64 {
@@ -2345,7 +2415,7 @@ type SparseTableLoads struct {
 
 func (x *SparseTableLoads) Reset() {
 	*x = SparseTableLoads{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2357,7 +2427,7 @@ func (x *SparseTableLoads) String() string {
 func (*SparseTableLoads) ProtoMessage() {}
 
 func (x *SparseTableLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2370,7 +2440,7 @@ func (x *SparseTableLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SparseTableLoads.ProtoReflect.Descriptor instead.
 func (*SparseTableLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SparseTableLoads) GetTableId() uint64 {
@@ -2412,7 +2482,7 @@ type RegionOrigin struct {
 
 func (x *RegionOrigin) Reset() {
 	*x = RegionOrigin{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2424,7 +2494,7 @@ func (x *RegionOrigin) String() string {
 func (*RegionOrigin) ProtoMessage() {}
 
 func (x *RegionOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2437,7 +2507,7 @@ func (x *RegionOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionOrigin.ProtoReflect.Descriptor instead.
 func (*RegionOrigin) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{29}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RegionOrigin) GetRegionNumber() uint32 {
@@ -2473,7 +2543,7 @@ type WindowEnd struct {
 
 func (x *WindowEnd) Reset() {
 	*x = WindowEnd{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2485,7 +2555,7 @@ func (x *WindowEnd) String() string {
 func (*WindowEnd) ProtoMessage() {}
 
 func (x *WindowEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2498,7 +2568,7 @@ func (x *WindowEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowEnd.ProtoReflect.Descriptor instead.
 func (*WindowEnd) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{30}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *WindowEnd) GetNodeIds() []uint64 {
@@ -2533,7 +2603,7 @@ type LoadKey struct {
 
 func (x *LoadKey) Reset() {
 	*x = LoadKey{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2545,7 +2615,7 @@ func (x *LoadKey) String() string {
 func (*LoadKey) ProtoMessage() {}
 
 func (x *LoadKey) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2558,7 +2628,7 @@ func (x *LoadKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadKey.ProtoReflect.Descriptor instead.
 func (*LoadKey) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{31}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LoadKey) GetKind() LoadKind {
@@ -2593,7 +2663,7 @@ type LoadHistory struct {
 
 func (x *LoadHistory) Reset() {
 	*x = LoadHistory{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2605,7 +2675,7 @@ func (x *LoadHistory) String() string {
 func (*LoadHistory) ProtoMessage() {}
 
 func (x *LoadHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2618,7 +2688,7 @@ func (x *LoadHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadHistory.ProtoReflect.Descriptor instead.
 func (*LoadHistory) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{32}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *LoadHistory) GetKey() *LoadKey {
@@ -2667,7 +2737,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2679,7 +2749,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2692,7 +2762,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{33}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AuditRequest) GetRecord() *v11.RecordCalls {
@@ -2848,7 +2918,7 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\x03gap\x18\x02 \x01(\bR\x03gap\x12\x16\n" +
 	"\x06latest\x18\x03 \x01(\x04R\x06latest\x12\x14\n" +
 	"\x05since\x18\x04 \x01(\x03R\x05since\x12:\n" +
-	"\thistories\x18\x05 \x03(\v2\x1c.metasrv.peer.v1.LoadHistoryR\thistories\"\xea\x01\n" +
+	"\thistories\x18\x05 \x03(\v2\x1c.metasrv.peer.v1.LoadHistoryR\thistories\"\xaa\x02\n" +
 	"\n" +
 	"LoadRecord\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x10\n" +
@@ -2856,8 +2926,12 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\x06minute\x18\x03 \x01(\v2\x1c.metasrv.peer.v1.MinuteLoadsH\x00R\x06minute\x125\n" +
 	"\x06tables\x18\x04 \x01(\v2\x1b.metasrv.peer.v1.TableLoadsH\x00R\x06tables\x12;\n" +
 	"\n" +
-	"window_end\x18\x05 \x01(\v2\x1a.metasrv.peer.v1.WindowEndH\x00R\twindowEndB\x06\n" +
-	"\x04part\"\x89\x01\n" +
+	"window_end\x18\x05 \x01(\v2\x1a.metasrv.peer.v1.WindowEndH\x00R\twindowEnd\x12>\n" +
+	"\breplaced\x18\x06 \x01(\v2 .metasrv.peer.v1.ReplacedRegionsH\x00R\breplacedB\x06\n" +
+	"\x04part\"e\n" +
+	"\x0fReplacedRegions\x12\x19\n" +
+	"\btable_id\x18\x01 \x01(\x04R\atableId\x127\n" +
+	"\aorigins\x18\x02 \x03(\v2\x1d.metasrv.peer.v1.RegionOriginR\aorigins\"\x89\x01\n" +
 	"\vMinuteLoads\x12\x19\n" +
 	"\bnode_ids\x18\x01 \x03(\x04R\anodeIds\x12\x1d\n" +
 	"\n" +
@@ -2921,7 +2995,7 @@ func file_metasrv_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_metasrv_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_metasrv_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_metasrv_peer_v1_peer_proto_goTypes = []any{
 	(Standing)(0),               // 0: metasrv.peer.v1.Standing
 	(LoadKind)(0),               // 1: metasrv.peer.v1.LoadKind
@@ -2951,19 +3025,20 @@ var file_metasrv_peer_v1_peer_proto_goTypes = []any{
 	(*LoadsRequest)(nil),        // 25: metasrv.peer.v1.LoadsRequest
 	(*LoadsResponse)(nil),       // 26: metasrv.peer.v1.LoadsResponse
 	(*LoadRecord)(nil),          // 27: metasrv.peer.v1.LoadRecord
-	(*MinuteLoads)(nil),         // 28: metasrv.peer.v1.MinuteLoads
-	(*TableLoads)(nil),          // 29: metasrv.peer.v1.TableLoads
-	(*SparseTableLoads)(nil),    // 30: metasrv.peer.v1.SparseTableLoads
-	(*RegionOrigin)(nil),        // 31: metasrv.peer.v1.RegionOrigin
-	(*WindowEnd)(nil),           // 32: metasrv.peer.v1.WindowEnd
-	(*LoadKey)(nil),             // 33: metasrv.peer.v1.LoadKey
-	(*LoadHistory)(nil),         // 34: metasrv.peer.v1.LoadHistory
-	(*AuditRequest)(nil),        // 35: metasrv.peer.v1.AuditRequest
-	(*v1.Problem)(nil),          // 36: metasrv.v1.Problem
-	(*v1.SecuritySettings)(nil), // 37: metasrv.v1.SecuritySettings
-	(v1.Role)(0),                // 38: metasrv.v1.Role
-	(*v11.MemberRecord)(nil),    // 39: metasrv.storage.v1.MemberRecord
-	(*v11.RecordCalls)(nil),     // 40: metasrv.storage.v1.RecordCalls
+	(*ReplacedRegions)(nil),     // 28: metasrv.peer.v1.ReplacedRegions
+	(*MinuteLoads)(nil),         // 29: metasrv.peer.v1.MinuteLoads
+	(*TableLoads)(nil),          // 30: metasrv.peer.v1.TableLoads
+	(*SparseTableLoads)(nil),    // 31: metasrv.peer.v1.SparseTableLoads
+	(*RegionOrigin)(nil),        // 32: metasrv.peer.v1.RegionOrigin
+	(*WindowEnd)(nil),           // 33: metasrv.peer.v1.WindowEnd
+	(*LoadKey)(nil),             // 34: metasrv.peer.v1.LoadKey
+	(*LoadHistory)(nil),         // 35: metasrv.peer.v1.LoadHistory
+	(*AuditRequest)(nil),        // 36: metasrv.peer.v1.AuditRequest
+	(*v1.Problem)(nil),          // 37: metasrv.v1.Problem
+	(*v1.SecuritySettings)(nil), // 38: metasrv.v1.SecuritySettings
+	(v1.Role)(0),                // 39: metasrv.v1.Role
+	(*v11.MemberRecord)(nil),    // 40: metasrv.storage.v1.MemberRecord
+	(*v11.RecordCalls)(nil),     // 41: metasrv.storage.v1.RecordCalls
 }
 var file_metasrv_peer_v1_peer_proto_depIdxs = []int32{
 	6,  // 0: metasrv.peer.v1.Request.term:type_name -> metasrv.peer.v1.TermRequest
@@ -2973,7 +3048,7 @@ var file_metasrv_peer_v1_peer_proto_depIdxs = []int32{
 	22, // 4: metasrv.peer.v1.Request.hashes:type_name -> metasrv.peer.v1.HashesRequest
 	18, // 5: metasrv.peer.v1.Request.join:type_name -> metasrv.peer.v1.JoinRequest
 	25, // 6: metasrv.peer.v1.Request.loads:type_name -> metasrv.peer.v1.LoadsRequest
-	35, // 7: metasrv.peer.v1.Request.audit:type_name -> metasrv.peer.v1.AuditRequest
+	36, // 7: metasrv.peer.v1.Request.audit:type_name -> metasrv.peer.v1.AuditRequest
 	10, // 8: metasrv.peer.v1.Request.transfer:type_name -> metasrv.peer.v1.TransferRequest
 	4,  // 9: metasrv.peer.v1.Request.caller:type_name -> metasrv.peer.v1.CallerRequest
 	7,  // 10: metasrv.peer.v1.Response.term:type_name -> metasrv.peer.v1.TermResponse
@@ -2985,33 +3060,35 @@ var file_metasrv_peer_v1_peer_proto_depIdxs = []int32{
 	11, // 16: metasrv.peer.v1.Response.transfer:type_name -> metasrv.peer.v1.TransferResponse
 	5,  // 17: metasrv.peer.v1.Response.caller:type_name -> metasrv.peer.v1.CallerResponse
 	8,  // 18: metasrv.peer.v1.TermResponse.report:type_name -> metasrv.peer.v1.MemberReport
-	36, // 19: metasrv.peer.v1.MemberReport.problems:type_name -> metasrv.v1.Problem
-	37, // 20: metasrv.peer.v1.MemberReport.security:type_name -> metasrv.v1.SecuritySettings
+	37, // 19: metasrv.peer.v1.MemberReport.problems:type_name -> metasrv.v1.Problem
+	38, // 20: metasrv.peer.v1.MemberReport.security:type_name -> metasrv.v1.SecuritySettings
 	9,  // 21: metasrv.peer.v1.MemberReport.expiries:type_name -> metasrv.peer.v1.Expiry
-	36, // 22: metasrv.peer.v1.MemberReport.notices:type_name -> metasrv.v1.Problem
-	38, // 23: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
-	39, // 24: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
+	37, // 22: metasrv.peer.v1.MemberReport.notices:type_name -> metasrv.v1.Problem
+	39, // 23: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
+	40, // 24: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
 	14, // 25: metasrv.peer.v1.HistoryRequest.process:type_name -> metasrv.peer.v1.Process
 	17, // 26: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
 	16, // 27: metasrv.peer.v1.HistoryResponse.committed:type_name -> metasrv.peer.v1.LogPosition
 	0,  // 28: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
 	24, // 29: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
-	33, // 30: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
+	34, // 30: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
 	27, // 31: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
-	34, // 32: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
-	28, // 33: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
-	29, // 34: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
-	32, // 35: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
-	30, // 36: metasrv.peer.v1.TableLoads.sparse_tables:type_name -> metasrv.peer.v1.SparseTableLoads
-	31, // 37: metasrv.peer.v1.SparseTableLoads.origins:type_name -> metasrv.peer.v1.RegionOrigin
-	1,  // 38: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
-	33, // 39: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
-	40, // 40: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
-	41, // [41:41] is the sub-list for method output_type
-	41, // [41:41] is the sub-list for method input_type
-	41, // [41:41] is the sub-list for extension type_name
-	41, // [41:41] is the sub-list for extension extendee
-	0,  // [0:41] is the sub-list for field type_name
+	35, // 32: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
+	29, // 33: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
+	30, // 34: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
+	33, // 35: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
+	28, // 36: metasrv.peer.v1.LoadRecord.replaced:type_name -> metasrv.peer.v1.ReplacedRegions
+	32, // 37: metasrv.peer.v1.ReplacedRegions.origins:type_name -> metasrv.peer.v1.RegionOrigin
+	31, // 38: metasrv.peer.v1.TableLoads.sparse_tables:type_name -> metasrv.peer.v1.SparseTableLoads
+	32, // 39: metasrv.peer.v1.SparseTableLoads.origins:type_name -> metasrv.peer.v1.RegionOrigin
+	1,  // 40: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
+	34, // 41: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
+	41, // 42: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
+	43, // [43:43] is the sub-list for method output_type
+	43, // [43:43] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_peer_v1_peer_proto_init() }
@@ -3035,6 +3112,7 @@ func file_metasrv_peer_v1_peer_proto_init() {
 		(*LoadRecord_Minute)(nil),
 		(*LoadRecord_Tables)(nil),
 		(*LoadRecord_WindowEnd)(nil),
+		(*LoadRecord_Replaced)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -3042,7 +3120,7 @@ func file_metasrv_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_peer_v1_peer_proto_rawDesc), len(file_metasrv_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   34,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -85,14 +85,11 @@ func (m *heatMap) addRegionsOf(ctx context.Context, name metasrv.TableName) erro
 		return err
 	}
 	m.inKeyOrder = catalog.HasRanges(catalog.TableValue(m.view, metasrv.TableID(record.Table.GetId())))
-	for _, r := range record.Route.GetRegions() { // in the order of the partitions
-		if err := admit.Yield(ctx); err != nil {
-			return err
-		}
-		values := m.loads.RegionHeat(metasrv.RegionID(r.GetRegionId()), m.axis)
-		m.rows = append(m.rows, &metasrvpb.HeatMapRow{TableName: record.Table.GetName(), RegionId: r.GetRegionId(), Values: values})
+	values := m.loads.RouteHeat(metasrv.TableID(record.Table.GetId()), record.Route, m.axis)
+	for i, r := range record.Route.GetRegions() { // in the order of the partitions
+		m.rows = append(m.rows, &metasrvpb.HeatMapRow{TableName: record.Table.GetName(), RegionId: r.GetRegionId(), Values: values[i]})
 	}
-	return nil
+	return admit.Yield(ctx)
 }
 
 // addBusyRegions adds a row for each of the busiest regions, or their sum for each table.
