@@ -37,7 +37,8 @@ type Forecast struct {
 	Pattern bool
 }
 
-// Node returns the load history and forecast of the given datanode.
+// Node returns the load history and forecast of the given datanode. The forecasts of all datanodes
+// add up: the load that a new datanode has taken over counts for its peers at first.
 func (s *Store) Node(id metasrv.NodeID, now time.Time) Report {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -45,12 +46,41 @@ func (s *Store) Node(id metasrv.NodeID, now time.Time) Report {
 	if n == nil {
 		return Report{}
 	}
-	r := buildReport([]load.History{n.history.History}, []uint8{n.history.samples}, s.lastWindowEnd, now)
+	r := buildReport([]load.History{n.history.History}, []uint8{n.history.samples}, nil, s.lastWindowEnd, now)
 	// addMinute normally drops expired intervals, but it isn't called for a node that sends no
 	// heartbeats. So drop them here too.
 	n.minutes, n.hours = dropIntervalsBefore(n.minutes, now.Unix()-minuteRetention-minute), dropIntervalsBefore(n.hours, now.Unix()-hourRetention)
 	r.Minutes, r.Hours, r.Samples, r.Since = slices.Clone(n.minutes), slices.Clone(n.hours), nil, n.since
 	return r
+}
+
+// SingleNode is like Node, but for the display of one datanode. Its forecast has load.Bounds.
+func (s *Store) SingleNode(id metasrv.NodeID, now time.Time) Report {
+	r := s.Node(id, now)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n := s.nodes[id]
+	if n == nil {
+		return r
+	}
+	latest, known := n.meanBetween((now.Unix()/minute-recentMinutes)*minute, now.Unix())
+	if !known {
+		latest = r.Present
+	}
+	bounds := n.history.Bounds(s.lastWindowEnd, int(n.history.samples), latest)
+	for i, f := range r.Forecasts {
+		r.Forecasts[i].Load = bounds.Clamp(f.Load)
+	}
+	return r
+}
+
+// regionBounds returns the bounds for the forecasts of h, the history of the given region.
+func (s *Store) regionBounds(id metasrv.RegionID, h *load.History, samples uint8, observed int64, now time.Time) load.Bounds {
+	latest, known := s.LoadBefore(id, now)
+	if !known {
+		latest = h.Current()
+	}
+	return h.Bounds(observed, int(samples), latest)
 }
 
 // Region returns the load history and forecast of the given region.
@@ -60,7 +90,8 @@ func (s *Store) Region(id metasrv.RegionID, now time.Time) Report {
 	if !ok {
 		return Report{}
 	}
-	r := buildReport(histories[i:i+1], t.samples[i:i+1], observed, now)
+	bounds := s.regionBounds(id, &histories[i], t.samples[i], observed, now)
+	r := buildReport(histories[i:i+1], t.samples[i:i+1], []load.Bounds{bounds}, observed, now)
 	r.Since = t.since
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -74,7 +105,11 @@ func (s *Store) Region(id metasrv.RegionID, now time.Time) Report {
 // Table returns the load history and forecast of the given table, summed over its regions.
 func (s *Store) Table(id metasrv.TableID, now time.Time) Report {
 	t, histories, observed := s.cloneTable(id)
-	r := buildReport(histories, t.samples, observed, now)
+	bounds := make([]load.Bounds, len(histories))
+	for i := range histories {
+		bounds[i] = s.regionBounds(metasrv.NewRegionID(id, t.index.Number(i)), &histories[i], t.samples[i], observed, now)
+	}
+	r := buildReport(histories, t.samples, bounds, observed, now)
 	r.Since = t.since
 	return r
 }
@@ -97,8 +132,8 @@ func (s *Store) cloneTable(id metasrv.TableID) (t tableHistory, histories []load
 }
 
 // buildReport sums histories into one Report. samples[i] is the sample count of histories[i].
-// observed is the Unix time at which the last load window ended.
-func buildReport(histories []load.History, samples []uint8, observed int64, now time.Time) Report {
+// observed is the Unix time at which the last load window ended. bounds may be nil.
+func buildReport(histories []load.History, samples []uint8, bounds []load.Bounds, observed int64, now time.Time) Report {
 	r, maxSamples := Report{}, 0
 	for i := range histories {
 		if h := &histories[i]; h.HasObservations() {
@@ -120,14 +155,14 @@ func buildReport(histories []load.History, samples []uint8, observed int64, now 
 		}
 	}
 	for hours := range int64(24) {
-		r.Forecasts = append(r.Forecasts, sumForecasts(histories, maxSamples, now.Unix(), (hours+1)*hour))
+		r.Forecasts = append(r.Forecasts, sumForecasts(histories, bounds, maxSamples, now.Unix(), (hours+1)*hour))
 	}
 	return r
 }
 
 // sumForecasts sums the forecasts of histories for now+ahead, in seconds. samples is the sample
 // count of the oldest history.
-func sumForecasts(histories []load.History, samples int, now, ahead int64) Forecast {
+func sumForecasts(histories []load.History, bounds []load.Bounds, samples int, now, ahead int64) Forecast {
 	f, horizon := Forecast{Ahead: time.Duration(ahead) * time.Second}, load.HorizonOf(ahead)
 	// Use the load-weighted mean of the regions' errors. It is an upper bound for the error of the
 	// sum, because errors can cancel out.
@@ -137,7 +172,11 @@ func sumForecasts(histories []load.History, samples int, now, ahead int64) Forec
 		if !h.HasObservations() {
 			continue
 		}
-		addLoad(&f.Load, h.Forecast(now, ahead))
+		expected := h.Forecast(now, ahead)
+		if bounds != nil {
+			expected = bounds[i].Clamp(expected)
+		}
+		addLoad(&f.Load, expected)
 		usual := float64(h.Mean().Read + h.Mean().Write)
 		relative, pattern := h.Error(horizon)
 		total += usual

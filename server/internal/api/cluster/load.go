@@ -34,7 +34,7 @@ func (s *Service) GetLoad(ctx context.Context, req *metasrvpb.GetLoadRequest) (*
 		if _, err := heartbeat.Node(view, id); err != nil {
 			return nil, err
 		}
-		report = func(s *history.Store) history.Report { return s.Node(id, now) }
+		report = func(s *history.Store) history.Report { return s.SingleNode(id, now) }
 	case *metasrvpb.GetLoadRequest_RegionId:
 		id := metasrv.RegionID(subject.RegionId)
 		record, err := router.GetWithoutColumns(view, id.Table())
