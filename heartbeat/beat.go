@@ -154,6 +154,7 @@ func (ns *nodeState) recordStats(cfg Config, now time.Time, req *metasrvpb.Heart
 	} else {
 		ns.reports, d = ns.reports.applyIncremental(req.GetRegionStats(), req.GetRemovedReplicas(), ns.load.computeWeight)
 	}
+	ns.recordRecentLoad(req, full, elapsed, cmp.Or(ns.load.period, cfg.Interval))
 	ns.digest += d.digest
 	if !ns.compareAll {
 		ns.addDirtyTables(d.tables...)

@@ -31,6 +31,8 @@ type nodeLoad struct {
 	samples   []loadSample
 	sampledAt time.Time
 	filter    statsFilter
+	// clock is the time that the reports of this term cover. Moving averages decay by it.
+	clock time.Duration
 }
 
 // Units holds counts of read and write capacity units. CPU load is converted to read units: see

@@ -55,6 +55,8 @@ type NodeStatus struct {
 	ReadLoad float64
 	// Period is the time that the counters of the last report cover, or 0 if it is unknown.
 	Period time.Duration
+	// loadTime is the end of that period.
+	loadTime loadTime
 	// Replicas is the number of replicas that the node reports.
 	Replicas  int
 	Anomalies Anomalies
@@ -133,7 +135,7 @@ func (r *statusReader) fillStatus(s *NodeStatus, record *storagepb.NodeRecord, n
 	s.Stat = ns.load.stat
 	s.Rates = ns.load.rates
 	s.ReadLoad = ns.load.readLoad
-	s.Period = ns.load.period
+	s.Period, s.loadTime = ns.load.period, ns.load.now()
 	s.Replicas = len(ns.reports)
 	s.Anomalies = ns.anomalies
 	s.ClockOffset = ns.clock.estimate()

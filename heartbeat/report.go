@@ -43,6 +43,7 @@ type RegionReport struct {
 	// served accumulates the capacity units that the replica has served since the last
 	// TakeRegionUnits call.
 	served Units
+	recent movingAverage
 }
 
 // Stat converts r to a RegionStat message.
@@ -139,7 +140,7 @@ func (d *reportDelta) recordRemove(r RegionReport) {
 }
 
 // recordUpdate records the update of an existing replica's report. It returns the new report, with
-// the served and matchedState fields carried over.
+// the served, recent and matchedState fields carried over.
 func (d *reportDelta) recordUpdate(prev, now RegionReport) RegionReport {
 	if !prev.sameLeaseFields(now) || prev.SchemaVersion != now.SchemaVersion {
 		d.recordRemove(prev)
@@ -147,6 +148,7 @@ func (d *reportDelta) recordUpdate(prev, now RegionReport) RegionReport {
 	}
 	reads := d.computeWeight.readLoad(uint64(now.RCUs), uint64(now.CCUs))
 	now.served = prev.served.plus(Units{RCUs: uint32(reads), WCUs: now.WCUs})
+	now.recent = prev.recent
 	now.matchedState = prev.matchedState && prev.Leads() && now.Leads() && prev.LeaderEpoch == now.LeaderEpoch
 	return now
 }

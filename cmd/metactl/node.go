@@ -35,6 +35,7 @@ func (a *app) nodeCommand() *cobra.Command {
 	get := &cobra.Command{
 		Use: "get ID", Args: expectArgs(cobra.ExactArgs(1), "the id of a node"),
 		Short:             "Show one node",
+		Long:              "Shows one node, with its load and its capacity.\n\n" + unitsHelp,
 		Example:           "  metactl node get 3",
 		ValidArgsFunction: a.completeNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -23,7 +23,13 @@ const (
 	// maxRankedRegions limits the regions that "metactl top" fetches. In a larger cluster, it ranks
 	// only the regions of one node.
 	maxRankedRegions = 20_000
+	// maxHotRegions is the largest count that Cluster.GetTopLoad accepts.
+	maxHotRegions = 100
 )
+
+// unitsHelp explains capacity units, in the help of commands that print them.
+const unitsHelp = `RCU/S, WCU/S and CCU/S are read, write and compute capacity units per second. One RCU is a read of up to 4 KB, one WCU is a
+write of up to 1 KB, and one CCU is 1 ms of CPU time of a query.`
 
 // topOptions holds the flags of "metactl top".
 type topOptions struct {
@@ -41,9 +47,12 @@ func (a *app) topCommand() *cobra.Command {
 		Short: "Watch the load of nodes and the hottest regions",
 		Long: `Shows the nodes with their load, and the hottest regions. It refreshes the output until Ctrl-C. In scripts, use --once.
 
-RCU/S, WCU/S and CCU/S are read, write and compute capacity units per second. One RCU is a read of up to 4 KB, one WCU is a
-write of up to 1 KB, and one CCU is 1 ms of CPU time of a query. The load of a region is the load of its leader. In a cluster
-with more than ` + fmt.Sprint(maxRankedRegions) + ` regions, only the regions of one node are ranked: the busiest one, or --node.`,
+` + unitsHelp + `
+
+Nodes show their latest heartbeat. The 100 hottest regions show a moving average over the last minutes, in which CPU time counts
+as reads. Other regions show the latest heartbeat of their leader.
+
+In a cluster with more than ` + fmt.Sprint(maxRankedRegions) + ` regions, only the regions of one node are ranked: the busiest one, or --node.`,
 		Example: `  metactl top
   metactl top --sort writes -n 5 --interval 1s
   metactl top --once -o json`,
@@ -136,6 +145,8 @@ type topSnapshot struct {
 	stats   *metasrvpb.StatsResponse
 	nodes   *metasrvpb.ListNodesResponse
 	regions *metasrvpb.ListRegionsResponse
+	// hot has the recent load of the hottest regions, by region id.
+	hot map[uint64]*metasrvpb.RankedLoad
 	// node limits the listed regions to one node. 0 means all regions.
 	node uint64
 	// stale is true if the data comes from --stale reads.
@@ -157,7 +168,26 @@ func (a *app) fetchTopSnapshot(ctx context.Context, c *client.Client, o topOptio
 		l.node = busiest[0].GetPeer().GetId()
 	}
 	l.regions, err = c.ListRegions(ctx, &metasrvpb.ListRegionsRequest{Header: a.readHeader(), NodeId: l.node})
+	if err == nil && !a.stale {
+		l.hot = fetchHotRegions(ctx, c, l.node, o.sort)
+	}
 	return l, err
+}
+
+// fetchHotRegions returns the hottest regions of a node, or of the cluster if node is 0.
+func fetchHotRegions(ctx context.Context, c *client.Client, node uint64, sortKey string) map[uint64]*metasrvpb.RankedLoad {
+	metric := metasrvpb.LoadMetric_value["LOAD_METRIC_"+strings.ToUpper(sortKey)]
+	req := &metasrvpb.GetTopLoadRequest{Count: maxHotRegions, Metric: metasrvpb.LoadMetric(metric)}
+	if node != 0 {
+		req.Filter = &metasrvpb.GetTopLoadRequest_NodeId{NodeId: node}
+	}
+	// Earlier releases lack the RPC. All regions then show their latest heartbeat.
+	resp, _ := c.Cluster().GetTopLoad(ctx, req)
+	hot := map[uint64]*metasrvpb.RankedLoad{}
+	for _, r := range resp.GetRegions() {
+		hot[r.GetRegionId()] = r
+	}
+	return hot
 }
 
 // showTop prints l as JSON or text. On a terminal it redraws the screen; otherwise it appends to
@@ -183,7 +213,7 @@ func (a *app) showTop(l *topSnapshot, o topOptions) error {
 // printTopJSON prints the stats and the top-ranked nodes and regions as JSON.
 func (a *app) printTopJSON(l *topSnapshot, o topOptions) error {
 	nodes := rankNodes(l.nodes.GetNodes(), o.sort)
-	regions := rankRegions(l.regions.GetRegions(), l.heartbeatPeriodsByNode(), o.sort)
+	regions := l.rankRegions(o.sort)
 	l.nodes.Nodes = nodes[:min(len(nodes), o.rows)]
 	l.regions.Regions = regions[:min(len(regions), o.rows)]
 	all := map[string]any{}

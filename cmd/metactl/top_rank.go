@@ -42,9 +42,13 @@ func rankNodes(nodes []*metasrvpb.Node, key string) []*metasrvpb.Node {
 }
 
 // rankRegions returns regions in descending order of the given sort key.
-func rankRegions(regions []*metasrvpb.RegionInfo, periods map[uint64]float64, key string) []*metasrvpb.RegionInfo {
+func (l *topSnapshot) rankRegions(key string) []*metasrvpb.RegionInfo {
+	periods := l.heartbeatPeriodsByNode()
 	value := func(r *metasrvpb.RegionInfo) float64 {
-		reads, writes := regionRates(r, periods)
+		reads, writes := l.regionRates(r, periods)
+		if len(l.hot) == maxHotRegions && l.hot[r.GetRegionId()] == nil {
+			reads, writes = 0, 0 // one busy heartbeat doesn't beat the hottest regions
+		}
 		switch key {
 		case "reads":
 			return reads
@@ -58,7 +62,7 @@ func rankRegions(regions []*metasrvpb.RegionInfo, periods map[uint64]float64, ke
 		}
 		return reads + writes
 	}
-	return sortDescending(regions, value, (*metasrvpb.RegionInfo).GetRegionId)
+	return sortDescending(l.regions.GetRegions(), value, (*metasrvpb.RegionInfo).GetRegionId)
 }
 
 func sortDescending[T any](list []T, value func(T) float64, id func(T) uint64) []T {
@@ -79,8 +83,11 @@ func (l *topSnapshot) heartbeatPeriodsByNode() map[uint64]float64 {
 	return periods
 }
 
-// regionRates returns the read and write capacity units per second of a region's leader.
-func regionRates(r *metasrvpb.RegionInfo, periods map[uint64]float64) (reads, writes float64) {
+// regionRates returns the read and write capacity units per second of a region.
+func (l *topSnapshot) regionRates(r *metasrvpb.RegionInfo, periods map[uint64]float64) (reads, writes float64) {
+	if recent := l.hot[r.GetRegionId()]; recent != nil {
+		return recent.GetRcusPerSecond(), recent.GetWcusPerSecond()
+	}
 	leader, _ := leaderAndFollowers(r)
 	period := periods[leader.GetPeer().GetId()]
 	if leader.GetStat() == nil || period == 0 {
@@ -100,7 +107,7 @@ func (l *topSnapshot) renderFrame(o topOptions, height int) []string {
 		lines = append(lines, "NOT UP TO DATE: "+l.refreshError)
 	}
 	nodes := rankNodes(l.nodes.GetNodes(), o.sort)
-	regions := rankRegions(l.regions.GetRegions(), l.heartbeatPeriodsByNode(), o.sort)
+	regions := l.rankRegions(o.sort)
 	nodeRows, regionRows := min(len(nodes), o.rows), min(len(regions), o.rows)
 	if height > 0 {
 		// Reserve 4 lines for separators and table headers. On a small screen, shrink the region
@@ -154,7 +161,7 @@ func (l *topSnapshot) regionTableLines(regions []*metasrvpb.RegionInfo) []string
 	periods := l.heartbeatPeriodsByNode()
 	for _, r := range regions {
 		leader, _ := leaderAndFollowers(r)
-		reads, writes := regionRates(r, periods)
+		reads, writes := l.regionRates(r, periods)
 		g.Row(metasrv.RegionID(r.GetRegionId()).String(), tableName(r.GetTableName()), replicaText(leader), rateText(reads), rateText(writes),
 			output.Number(leader.GetStat().GetApproximateRows()), output.Size(leader.GetStat().GetApproximateSize()))
 	}

@@ -35,6 +35,14 @@ func manyNodes(nodes, regions int) *topSnapshot {
 	return l
 }
 
+func TestTopRanksRegionsByTheirRecentLoad(t *testing.T) {
+	l := manyNodes(1, 3)
+	l.hot = map[uint64]*metasrvpb.RankedLoad{1024 << 32: {WcusPerSecond: 77}} // idle in the last heartbeat
+	if first := l.regionTableLines(l.rankRegions("load"))[1]; !strings.HasPrefix(first, "1024/0") || !strings.Contains(first, " 77 ") {
+		t.Errorf("the hottest region is\n%s", first)
+	}
+}
+
 func TestTopFrame(t *testing.T) {
 	l := manyNodes(30, 40)
 	lines := l.renderFrame(topOptions{sort: "load", rows: 10}, 0)

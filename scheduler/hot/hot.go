@@ -1,4 +1,4 @@
-// Package hot ranks tables and regions by the load in the latest heartbeats, for display. The
+// Package hot ranks tables and regions by their load in the last minutes, for display. The
 // scheduler decides by the load history instead.
 package hot
 
@@ -14,6 +14,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/history"
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
@@ -43,6 +44,8 @@ type Source struct {
 	Now     time.Time
 	// Value reduces a load to the number by which it is ranked.
 	Value func(load.Load) float32
+	// History, if set, has the load from before the first reports of a replica.
+	History *history.Store
 }
 
 // OfNode ranks the replicas on a datanode. The writes of followers count too.
@@ -53,9 +56,13 @@ func (s Source) OfNode(id metasrv.NodeID) (Ranking, error) {
 	}
 	var r Ranking
 	tables := map[metasrv.TableID]load.Load{}
+	routed := routedRegions{}
 	for _, report := range s.Tracker.AppendRegions(nil, id) {
-		e := Entry{report.Region.Table(), report.Region, rateOf(&node, &report)}
-		r.Bytes, r.Regions, tables[e.Table] = r.Bytes+report.Size, append(r.Regions, e), sum(tables[e.Table], e.Load)
+		r.Bytes += report.Size
+		e := Entry{report.Region.Table(), report.Region, s.rateOf(&node, &report)}
+		if e.Load != (load.Load{}) && routed.has(s.View, e.Region) {
+			r.Regions, tables[e.Table] = append(r.Regions, e), sum(tables[e.Table], e.Load)
+		}
 	}
 	r.Tables, r.Regions = s.topTables(tables, len(tables)), s.sorted(r.Regions)
 	return r, nil
@@ -89,6 +96,7 @@ func (s Source) OfCluster(count int, yield func()) (Ranking, error) {
 	}
 	var r Ranking
 	var reports []heartbeat.RegionReport
+	routed := routedRegions{}
 	tables, replicas := map[metasrv.TableID]load.Load{}, topEntries{source: s, limit: candidateFactor * count}
 	for n := range nodes {
 		yield()
@@ -96,11 +104,11 @@ func (s Source) OfCluster(count int, yield func()) (Ranking, error) {
 		for i := range reports {
 			report := &reports[i]
 			r.Bytes += report.Size
-			e := Entry{report.Region.Table(), report.Region, rateOf(&nodes[n], report)}
+			e := Entry{report.Region.Table(), report.Region, s.rateOf(&nodes[n], report)}
 			if report.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_FOLLOWER || report.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER {
 				e.Write = 0
 			}
-			if e.Load != (load.Load{}) {
+			if e.Load != (load.Load{}) && (!hasSibling(reports, i) || routed.has(s.View, e.Region)) {
 				tables[e.Table] = sum(tables[e.Table], e.Load)
 				replicas.add(e)
 			}
@@ -112,7 +120,7 @@ func (s Source) OfCluster(count int, yield func()) (Ranking, error) {
 	for _, c := range slices.CompactFunc(candidates, func(a, b Entry) bool { return a.Region == b.Region }) {
 		yield()
 		if metasrv.TableID(record.Table.GetId()) != c.Table {
-			record, _ = router.GetWithoutColumns(s.View, c.Table) // nodes also report dropped tables
+			record, _ = router.GetWithoutColumns(s.View, c.Table) // the table may be dropped
 		}
 		if region := router.FindRegion(record.Route, c.Region); region != nil {
 			e, _ := s.sumReplicas(nodes, region)
@@ -135,7 +143,7 @@ func (s Source) sumReplicas(nodes []heartbeat.NodeStatus, region *storagepb.Regi
 		if !registered || !reported {
 			continue
 		}
-		rate := rateOf(&nodes[n], &report)
+		rate := s.rateOf(&nodes[n], &report)
 		e.Read, bytes = e.Read+rate.Read, bytes+report.Size
 		if replica.GetReplicaId() == region.GetLeaderReplicaId() {
 			e.Write = rate.Write
@@ -144,13 +152,46 @@ func (s Source) sumReplicas(nodes []heartbeat.NodeStatus, region *storagepb.Regi
 	return e, bytes
 }
 
-// rateOf returns the load of a replica. The last report of a silent node says nothing about it.
-func rateOf(node *heartbeat.NodeStatus, r *heartbeat.RegionReport) load.Load {
-	if r.RCUs|r.WCUs|r.CCUs == 0 || node.Period <= 0 || node.State != metasrvpb.NodeState_NODE_STATE_LIVE {
+// rateOf returns the load of a replica. The reports of a silent node say nothing about it.
+func (s Source) rateOf(node *heartbeat.NodeStatus, r *heartbeat.RegionReport) load.Load {
+	if node.State != metasrvpb.NodeState_NODE_STATE_LIVE {
 		return load.Load{}
 	}
-	reads, seconds := heartbeat.ReadLoad(node.Record.GetInfo().GetCapacity(), float64(r.RCUs), float64(r.CCUs)), node.Period.Seconds()
-	return load.Load{Read: float32(reads / seconds), Write: float32(float64(r.WCUs) / seconds)}
+	recent := node.RecentLoad(r)
+	rate, missing := load.Load{Read: float32(recent.Reads), Write: float32(recent.Writes)}, float32(recent.MissingWeight())
+	if missing == 0 || s.History == nil {
+		return rate
+	}
+	// The replica has moved, its node has restarted, or the metasrv leader has changed.
+	if earlier, known := s.History.LoadBefore(r.Region, s.Now.Add(-recent.Age)); known {
+		rate.Write += missing * (earlier.Write - rate.Write)
+		if !r.Leads() {
+			earlier.Read = 0 // the history has the reads of all replicas, which must count once
+		}
+		rate.Read += missing * (earlier.Read - rate.Read)
+	}
+	return rate
+}
+
+// routedRegions caches the regions of routes. During a split or a merge, nodes report both sources
+// and targets with the same load, and only those in the route count.
+type routedRegions map[metasrv.TableID]router.RegionIndex
+
+func (c routedRegions) has(view state.View, id metasrv.RegionID) bool {
+	index, cached := c[id.Table()]
+	if !cached {
+		index = router.Stored(view, id.Table()).Index()
+		c[id.Table()] = index
+	}
+	_, routed := index.Position(id.Number())
+	return routed
+}
+
+// hasSibling reports whether a node has another replica of the table of reports[i]. Otherwise it
+// has no split in progress, which saves the lookup of a route for each of a million small tables.
+func hasSibling(reports []heartbeat.RegionReport, i int) bool {
+	table := reports[i].Region.Table()
+	return i > 0 && reports[i-1].Region.Table() == table || i+1 < len(reports) && reports[i+1].Region.Table() == table
 }
 
 func sum(a, b load.Load) load.Load { return load.Load{Read: a.Read + b.Read, Write: a.Write + b.Write} }

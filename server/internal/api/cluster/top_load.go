@@ -40,7 +40,7 @@ func (s *Service) GetTopLoad(ctx context.Context, req *metasrvpb.GetTopLoadReque
 		return nil, err
 	}
 	defer release()
-	source := hot.Source{View: view, Tracker: s.member.HeartbeatTracker(), Now: time.Now(), Value: value}
+	source := hot.Source{View: view, Tracker: s.member.HeartbeatTracker(), Now: time.Now(), Value: value, History: s.loads}
 	if source.Tracker == nil {
 		return nil, s.member.NotLeaderError()
 	}
