@@ -55,6 +55,9 @@ type Schedule struct {
 	// failed is set once a backup attempt has failed, and listed once Store.List has succeeded. Run
 	// resets both when it starts.
 	failed, listed atomic.Bool
+	// listing and lastErr are the parts of Status.
+	listing atomic.Pointer[Status]
+	lastErr atomic.Pointer[error]
 }
 
 // NewSchedule returns a schedule for one member. The caller must set the exported fields.
@@ -67,6 +70,7 @@ func NewSchedule() *Schedule {
 func (s *Schedule) Run(ctx context.Context) {
 	s.failed.Store(false)
 	s.listed.Store(false)
+	s.lastErr.Store(nil)
 	s.startedAt.Store(time.Now().Unix())
 	defer s.startedAt.Store(0)
 	for s.Store != nil {
@@ -74,6 +78,7 @@ func (s *Schedule) Run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+		s.lastErr.Store(&err)
 		if err != nil {
 			wait = min(retryAfter, s.Interval)
 			s.failures.Add(1)
@@ -174,6 +179,7 @@ func (s *Schedule) saveIfDue(ctx context.Context, progress func()) (wait time.Du
 		s.lastSuccess.Store(latest.Unix())
 	}
 	s.listed.Store(true)
+	s.recordListing(files, now.Meta.ClusterId)
 	if wait := time.Until(latest.Add(s.Interval)); wait > 0 {
 		return wait, nil
 	}
@@ -187,6 +193,7 @@ func (s *Schedule) saveIfDue(ctx context.Context, progress func()) (wait time.Du
 		return 0, err
 	}
 	s.lastSuccess.Store(name.Time.Unix())
+	s.recordListing(append(files, File{Name: name, Bytes: info.Bytes}), name.ClusterID)
 	s.Log.Info("saved a backup", "store", s.Store.String(), "file", name.String(), "keys", info.Keys, "bytes", info.Bytes)
 	s.warnIfSameDisk()
 	if err := s.removeOldBackups(ctx, name); err != nil {
@@ -225,11 +232,15 @@ func (s *Schedule) removeOldBackups(ctx context.Context, saved Name) error {
 		return err
 	}
 	var errs []error
+	removed := map[Name]bool{}
 	for _, f := range expiredBackups(filterByCluster(files, saved), saved, s.Retain) {
 		if err := s.Store.Remove(ctx, f.Name); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", f, err))
+			continue
 		}
+		removed[f.Name] = true
 	}
+	s.recordListing(slices.DeleteFunc(files, func(f File) bool { return removed[f.Name] }), saved.ClusterID)
 	if len(errs) > 0 {
 		return fmt.Errorf("%d left, such as %w", len(errs), errs[0])
 	}

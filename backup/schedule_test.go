@@ -75,6 +75,9 @@ func TestScheduleGoesOnAtTheNextLeader(t *testing.T) {
 		if got := times(t, store); !slices.Equal(got, []string{"02:00", "03:00", "04:00"}) {
 			t.Errorf("after the second metasrv leader, there are backups from %v\n%s", got, log)
 		}
+		if status := next.Status(); status.Err != nil || len(status.Files) != 3 || status.Files[0].Time.Hour() != 2 || status.Files[2].Bytes == 0 {
+			t.Errorf("the status is %+v, want the three backups of this cluster", status)
+		}
 		if got := time.Unix(next.lastSuccess.Load(), 0).UTC().Hour(); got != 4 {
 			t.Errorf("the last good backup counts as of %d:00", got)
 		}
@@ -105,6 +108,9 @@ func TestFailedBackupsRemoveNothing(t *testing.T) {
 		runFor(t, s, 2*time.Hour)
 		if got := times(t, store); !slices.Equal(got, []string{"00:00"}) {
 			t.Errorf("after failed backups there are those from %v", got)
+		}
+		if status := s.Status(); status.Err == nil || len(status.Files) != 1 {
+			t.Errorf("the status is %+v, want an error and one backup", status)
 		}
 		if !strings.Contains(log.String(), "no backup was saved") || s.failures.Load() < 2 {
 			t.Errorf("%v failures were counted, and the log says\n%s", s.failures.Load(), log)

@@ -101,6 +101,10 @@ func TestScheduledBackupIsRestored(t *testing.T) {
 		!strings.Contains(metrics, "\nmetasrv_backup_interval_seconds 1\n") || !strings.Contains(metrics, "\nmetasrv_backup_failures_total 0\n") {
 		t.Errorf("the metrics of backups are wrong:\n%s", metrics)
 	}
+	status, err := metasrvpb.NewClusterClient(member.conn).GetBackupStatus(timeout(t), &metasrvpb.GetBackupStatusRequest{})
+	if err != nil || status.GetStore() != to || status.GetIntervalMs() != 1000 || status.GetListedAtMs() == 0 {
+		t.Errorf("the status of the backups is %v, %v", status, err)
+	}
 	path := filepath.Join(to, name.String())
 	saved := recordsIn(t, path)
 	wantEveryKind(t, saved)

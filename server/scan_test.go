@@ -43,6 +43,7 @@ func TestScansWaitForTheirMethod(t *testing.T) {
 		metasrvpb.Cluster_ListGroups_FullMethodName:      &metasrvpb.ListGroupsRequest{},
 		metasrvpb.Cluster_ListLoads_FullMethodName:       &metasrvpb.ListLoadsRequest{},
 		metasrvpb.Cluster_GetTopLoad_FullMethodName:      &metasrvpb.GetTopLoadRequest{},
+		metasrvpb.Cluster_GetTableStats_FullMethodName:   &metasrvpb.GetTableStatsRequest{},
 		metasrvpb.Cluster_GetHeatMap_FullMethodName:      &metasrvpb.GetHeatMapRequest{},
 		metasrvpb.Cluster_GetLoad_FullMethodName:         &metasrvpb.GetLoadRequest{},
 		metasrvpb.Scheduler_ExplainRegion_FullMethodName: &metasrvpb.ExplainRegionRequest{RegionId: 1},

@@ -4967,7 +4967,7 @@ var File_metasrv_v1_cluster_proto protoreflect.FileDescriptor
 const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x18metasrv/v1/cluster.proto\x12\n" +
-	"metasrv.v1\x1a\x16metasrv/v1/event.proto\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x15metasrv/v1/load.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x1ametasrv/v1/procedure.proto\x1a\x19metasrv/v1/recovery.proto\x1a\x15metasrv/v1/stop.proto\x1a\x16metasrv/v1/table.proto\x1a\x1dmetasrv/v1/verification.proto\"B\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/backup.proto\x1a\x16metasrv/v1/event.proto\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x15metasrv/v1/load.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x1ametasrv/v1/procedure.proto\x1a\x19metasrv/v1/recovery.proto\x1a\x15metasrv/v1/stop.proto\x1a\x16metasrv/v1/table.proto\x1a\x1cmetasrv/v1/table_stats.proto\x1a\x1dmetasrv/v1/verification.proto\"B\n" +
 	"\rStatusRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xe8\b\n" +
 	"\x0eStatusResponse\x122\n" +
@@ -5393,7 +5393,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x16REGION_STEP_AWAIT_NODE\x10\b\x12 \n" +
 	"\x1cREGION_STEP_COMPARE_REPLICAS\x10\t\x12\x18\n" +
 	"\x14REGION_STEP_FIX_NODE\x10\n" +
-	"2\xf6#\n" +
+	"2\xea%\n" +
 	"\aCluster\x12_\n" +
 	"\x06Status\x12\x19.metasrv.v1.StatusRequest\x1a\x1a.metasrv.v1.StatusResponse\"\x1e\x92\x87$\x1a\b\x04\x10\x05\x18\x01 \x01(\x02J\x0eGET /v1/status\x12o\n" +
 	"\vListMembers\x12\x1e.metasrv.v1.ListMembersRequest\x1a\x1f.metasrv.v1.ListMembersResponse\"\x1f\x92\x87$\x1b\b\x03\x10\x05\x18\x01 \x01(\x02J\x0fGET /v1/members\x12e\n" +
@@ -5428,7 +5428,9 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x10ElectGroupWriter\x12#.metasrv.v1.ElectGroupWriterRequest\x1a$.metasrv.v1.ElectGroupWriterResponse\"u\x92\x87$q\b\x01\x10\x02\x18\x03 \x022Hgroup {group}, node {node_id}{lose_writes? (accepts the loss of writes)}J\x1dPOST /v1/groups/{group}/elect\x12\xb2\x01\n" +
 	"\aGetLoad\x12\x1a.metasrv.v1.GetLoadRequest\x1a\x1b.metasrv.v1.GetLoadResponse\"n\x92\x87$j\b\x03\x10\x05\x18\x01 \x01J\x1cGET /v1/nodes/{node_id}/loadJ GET /v1/regions/{region_id}/loadJ GET /v1/tables/{table_name}/load\x12l\n" +
 	"\tListLoads\x12\x1c.metasrv.v1.ListLoadsRequest\x1a\x1d.metasrv.v1.ListLoadsResponse\"\"\x92\x87$\x1e\b\x03\x10\x05\x18\x01 \x01J\x14GET /v1/load/regions\x12p\n" +
-	"\tGetHealth\x12\x1c.metasrv.v1.GetHealthRequest\x1a\x1d.metasrv.v1.GetHealthResponse\"&\x92\x87$\"\b\x03\x10\x05\x18\x01 \x01(\x02J\x16GET /v1/cluster/health\x12k\n" +
+	"\tGetHealth\x12\x1c.metasrv.v1.GetHealthRequest\x1a\x1d.metasrv.v1.GetHealthResponse\"&\x92\x87$\"\b\x03\x10\x05\x18\x01 \x01(\x02J\x16GET /v1/cluster/health\x12w\n" +
+	"\rGetTableStats\x12 .metasrv.v1.GetTableStatsRequest\x1a!.metasrv.v1.GetTableStatsResponse\"!\x92\x87$\x1d\b\x03\x10\x05\x18\x01 \x01J\x13GET /v1/table-stats\x12y\n" +
+	"\x0fGetBackupStatus\x12\".metasrv.v1.GetBackupStatusRequest\x1a#.metasrv.v1.GetBackupStatusResponse\"\x1d\x92\x87$\x19\b\x03\x10\x05\x18\x01 \x01J\x0fGET /v1/backups\x12k\n" +
 	"\n" +
 	"GetTopLoad\x12\x1d.metasrv.v1.GetTopLoadRequest\x1a\x1e.metasrv.v1.GetTopLoadResponse\"\x1e\x92\x87$\x1a\b\x03\x10\x05\x18\x01 \x01J\x10GET /v1/load/top\x12p\n" +
 	"\n" +
@@ -5537,24 +5539,28 @@ var file_metasrv_v1_cluster_proto_goTypes = []any{
 	(*ReserveStopRequest)(nil),        // 85: metasrv.v1.ReserveStopRequest
 	(*ReleaseStopRequest)(nil),        // 86: metasrv.v1.ReleaseStopRequest
 	(*UndrainNodeRequest)(nil),        // 87: metasrv.v1.UndrainNodeRequest
-	(*GetTopLoadRequest)(nil),         // 88: metasrv.v1.GetTopLoadRequest
-	(*GetHeatMapRequest)(nil),         // 89: metasrv.v1.GetHeatMapRequest
-	(*StartProcedureResponse)(nil),    // 90: metasrv.v1.StartProcedureResponse
-	(*TruncateTableResponse)(nil),     // 91: metasrv.v1.TruncateTableResponse
-	(*ConfirmTruncationResponse)(nil), // 92: metasrv.v1.ConfirmTruncationResponse
-	(*ListEventsResponse)(nil),        // 93: metasrv.v1.ListEventsResponse
-	(*ListProceduresResponse)(nil),    // 94: metasrv.v1.ListProceduresResponse
-	(*GetProcedureResponse)(nil),      // 95: metasrv.v1.GetProcedureResponse
-	(*CancelProcedureResponse)(nil),   // 96: metasrv.v1.CancelProcedureResponse
-	(*RecoverRegionsResponse)(nil),    // 97: metasrv.v1.RecoverRegionsResponse
-	(*VerifyRegionsResponse)(nil),     // 98: metasrv.v1.VerifyRegionsResponse
-	(*CheckVerificationResponse)(nil), // 99: metasrv.v1.CheckVerificationResponse
-	(*CheckStopResponse)(nil),         // 100: metasrv.v1.CheckStopResponse
-	(*ReserveStopResponse)(nil),       // 101: metasrv.v1.ReserveStopResponse
-	(*ReleaseStopResponse)(nil),       // 102: metasrv.v1.ReleaseStopResponse
-	(*UndrainNodeResponse)(nil),       // 103: metasrv.v1.UndrainNodeResponse
-	(*GetTopLoadResponse)(nil),        // 104: metasrv.v1.GetTopLoadResponse
-	(*GetHeatMapResponse)(nil),        // 105: metasrv.v1.GetHeatMapResponse
+	(*GetTableStatsRequest)(nil),      // 88: metasrv.v1.GetTableStatsRequest
+	(*GetBackupStatusRequest)(nil),    // 89: metasrv.v1.GetBackupStatusRequest
+	(*GetTopLoadRequest)(nil),         // 90: metasrv.v1.GetTopLoadRequest
+	(*GetHeatMapRequest)(nil),         // 91: metasrv.v1.GetHeatMapRequest
+	(*StartProcedureResponse)(nil),    // 92: metasrv.v1.StartProcedureResponse
+	(*TruncateTableResponse)(nil),     // 93: metasrv.v1.TruncateTableResponse
+	(*ConfirmTruncationResponse)(nil), // 94: metasrv.v1.ConfirmTruncationResponse
+	(*ListEventsResponse)(nil),        // 95: metasrv.v1.ListEventsResponse
+	(*ListProceduresResponse)(nil),    // 96: metasrv.v1.ListProceduresResponse
+	(*GetProcedureResponse)(nil),      // 97: metasrv.v1.GetProcedureResponse
+	(*CancelProcedureResponse)(nil),   // 98: metasrv.v1.CancelProcedureResponse
+	(*RecoverRegionsResponse)(nil),    // 99: metasrv.v1.RecoverRegionsResponse
+	(*VerifyRegionsResponse)(nil),     // 100: metasrv.v1.VerifyRegionsResponse
+	(*CheckVerificationResponse)(nil), // 101: metasrv.v1.CheckVerificationResponse
+	(*CheckStopResponse)(nil),         // 102: metasrv.v1.CheckStopResponse
+	(*ReserveStopResponse)(nil),       // 103: metasrv.v1.ReserveStopResponse
+	(*ReleaseStopResponse)(nil),       // 104: metasrv.v1.ReleaseStopResponse
+	(*UndrainNodeResponse)(nil),       // 105: metasrv.v1.UndrainNodeResponse
+	(*GetTableStatsResponse)(nil),     // 106: metasrv.v1.GetTableStatsResponse
+	(*GetBackupStatusResponse)(nil),   // 107: metasrv.v1.GetBackupStatusResponse
+	(*GetTopLoadResponse)(nil),        // 108: metasrv.v1.GetTopLoadResponse
+	(*GetHeatMapResponse)(nil),        // 109: metasrv.v1.GetHeatMapResponse
 }
 var file_metasrv_v1_cluster_proto_depIdxs = []int32{
 	59,  // 0: metasrv.v1.StatusRequest.header:type_name -> metasrv.v1.RequestHeader
@@ -5689,43 +5695,47 @@ var file_metasrv_v1_cluster_proto_depIdxs = []int32{
 	51,  // 129: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
 	56,  // 130: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
 	11,  // 131: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
-	88,  // 132: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
-	89,  // 133: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
-	5,   // 134: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
-	14,  // 135: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
-	17,  // 136: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
-	19,  // 137: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
-	23,  // 138: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
-	27,  // 139: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
-	32,  // 140: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
-	34,  // 141: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
-	36,  // 142: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
-	25,  // 143: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
-	90,  // 144: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
-	91,  // 145: metasrv.v1.Cluster.TruncateTable:output_type -> metasrv.v1.TruncateTableResponse
-	92,  // 146: metasrv.v1.Cluster.ConfirmTruncation:output_type -> metasrv.v1.ConfirmTruncationResponse
-	93,  // 147: metasrv.v1.Cluster.ListEvents:output_type -> metasrv.v1.ListEventsResponse
-	94,  // 148: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
-	95,  // 149: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
-	96,  // 150: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
-	97,  // 151: metasrv.v1.Cluster.RecoverRegions:output_type -> metasrv.v1.RecoverRegionsResponse
-	98,  // 152: metasrv.v1.Cluster.VerifyRegions:output_type -> metasrv.v1.VerifyRegionsResponse
-	99,  // 153: metasrv.v1.Cluster.CheckVerification:output_type -> metasrv.v1.CheckVerificationResponse
-	100, // 154: metasrv.v1.Cluster.CheckStop:output_type -> metasrv.v1.CheckStopResponse
-	101, // 155: metasrv.v1.Cluster.ReserveStop:output_type -> metasrv.v1.ReserveStopResponse
-	102, // 156: metasrv.v1.Cluster.ReleaseStop:output_type -> metasrv.v1.ReleaseStopResponse
-	103, // 157: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
-	41,  // 158: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
-	45,  // 159: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
-	47,  // 160: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
-	50,  // 161: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
-	52,  // 162: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
-	57,  // 163: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
-	12,  // 164: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
-	104, // 165: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
-	105, // 166: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
-	134, // [134:167] is the sub-list for method output_type
-	101, // [101:134] is the sub-list for method input_type
+	88,  // 132: metasrv.v1.Cluster.GetTableStats:input_type -> metasrv.v1.GetTableStatsRequest
+	89,  // 133: metasrv.v1.Cluster.GetBackupStatus:input_type -> metasrv.v1.GetBackupStatusRequest
+	90,  // 134: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
+	91,  // 135: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
+	5,   // 136: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
+	14,  // 137: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
+	17,  // 138: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
+	19,  // 139: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
+	23,  // 140: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
+	27,  // 141: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
+	32,  // 142: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
+	34,  // 143: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
+	36,  // 144: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
+	25,  // 145: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
+	92,  // 146: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
+	93,  // 147: metasrv.v1.Cluster.TruncateTable:output_type -> metasrv.v1.TruncateTableResponse
+	94,  // 148: metasrv.v1.Cluster.ConfirmTruncation:output_type -> metasrv.v1.ConfirmTruncationResponse
+	95,  // 149: metasrv.v1.Cluster.ListEvents:output_type -> metasrv.v1.ListEventsResponse
+	96,  // 150: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
+	97,  // 151: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
+	98,  // 152: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
+	99,  // 153: metasrv.v1.Cluster.RecoverRegions:output_type -> metasrv.v1.RecoverRegionsResponse
+	100, // 154: metasrv.v1.Cluster.VerifyRegions:output_type -> metasrv.v1.VerifyRegionsResponse
+	101, // 155: metasrv.v1.Cluster.CheckVerification:output_type -> metasrv.v1.CheckVerificationResponse
+	102, // 156: metasrv.v1.Cluster.CheckStop:output_type -> metasrv.v1.CheckStopResponse
+	103, // 157: metasrv.v1.Cluster.ReserveStop:output_type -> metasrv.v1.ReserveStopResponse
+	104, // 158: metasrv.v1.Cluster.ReleaseStop:output_type -> metasrv.v1.ReleaseStopResponse
+	105, // 159: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
+	41,  // 160: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
+	45,  // 161: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
+	47,  // 162: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
+	50,  // 163: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
+	52,  // 164: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
+	57,  // 165: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
+	12,  // 166: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
+	106, // 167: metasrv.v1.Cluster.GetTableStats:output_type -> metasrv.v1.GetTableStatsResponse
+	107, // 168: metasrv.v1.Cluster.GetBackupStatus:output_type -> metasrv.v1.GetBackupStatusResponse
+	108, // 169: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
+	109, // 170: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
+	136, // [136:171] is the sub-list for method output_type
+	101, // [101:136] is the sub-list for method input_type
 	101, // [101:101] is the sub-list for extension type_name
 	101, // [101:101] is the sub-list for extension extendee
 	0,   // [0:101] is the sub-list for field type_name
@@ -5736,6 +5746,7 @@ func file_metasrv_v1_cluster_proto_init() {
 	if File_metasrv_v1_cluster_proto != nil {
 		return
 	}
+	file_metasrv_v1_backup_proto_init()
 	file_metasrv_v1_event_proto_init()
 	file_metasrv_v1_header_proto_init()
 	file_metasrv_v1_heartbeat_proto_init()
@@ -5745,6 +5756,7 @@ func file_metasrv_v1_cluster_proto_init() {
 	file_metasrv_v1_recovery_proto_init()
 	file_metasrv_v1_stop_proto_init()
 	file_metasrv_v1_table_proto_init()
+	file_metasrv_v1_table_stats_proto_init()
 	file_metasrv_v1_verification_proto_init()
 	file_metasrv_v1_cluster_proto_msgTypes[1].OneofWrappers = []any{}
 	file_metasrv_v1_cluster_proto_msgTypes[2].OneofWrappers = []any{}

@@ -50,6 +50,8 @@ const (
 	Cluster_GetLoad_FullMethodName           = "/metasrv.v1.Cluster/GetLoad"
 	Cluster_ListLoads_FullMethodName         = "/metasrv.v1.Cluster/ListLoads"
 	Cluster_GetHealth_FullMethodName         = "/metasrv.v1.Cluster/GetHealth"
+	Cluster_GetTableStats_FullMethodName     = "/metasrv.v1.Cluster/GetTableStats"
+	Cluster_GetBackupStatus_FullMethodName   = "/metasrv.v1.Cluster/GetBackupStatus"
 	Cluster_GetTopLoad_FullMethodName        = "/metasrv.v1.Cluster/GetTopLoad"
 	Cluster_GetHeatMap_FullMethodName        = "/metasrv.v1.Cluster/GetHeatMap"
 )
@@ -132,7 +134,11 @@ type ClusterClient interface {
 	// GetHealth returns the health status of the cluster, with the fix for each problem. A follower
 	// responds only while it knows no metasrv leader.
 	GetHealth(ctx context.Context, in *GetHealthRequest, opts ...grpc.CallOption) (*GetHealthResponse, error)
-	// GetTopLoad returns the busiest tables and regions, by the latest heartbeats. Only the metasrv
+	// GetTableStats returns the size and the health of tables. Only the metasrv leader responds.
+	GetTableStats(ctx context.Context, in *GetTableStatsRequest, opts ...grpc.CallOption) (*GetTableStatsResponse, error)
+	// GetBackupStatus returns the backup schedule and its backups. Only the metasrv leader responds.
+	GetBackupStatus(ctx context.Context, in *GetBackupStatusRequest, opts ...grpc.CallOption) (*GetBackupStatusResponse, error)
+	// GetTopLoad returns the busiest tables and regions of the last minutes. Only the metasrv
 	// leader responds. In a large cluster, a result without a filter may be 15 seconds old.
 	GetTopLoad(ctx context.Context, in *GetTopLoadRequest, opts ...grpc.CallOption) (*GetTopLoadResponse, error)
 	// GetHeatMap returns the load history of datanodes, tables or regions as a matrix of bounded size.
@@ -466,6 +472,26 @@ func (c *clusterClient) GetHealth(ctx context.Context, in *GetHealthRequest, opt
 	return out, nil
 }
 
+func (c *clusterClient) GetTableStats(ctx context.Context, in *GetTableStatsRequest, opts ...grpc.CallOption) (*GetTableStatsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetTableStatsResponse)
+	err := c.cc.Invoke(ctx, Cluster_GetTableStats_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) GetBackupStatus(ctx context.Context, in *GetBackupStatusRequest, opts ...grpc.CallOption) (*GetBackupStatusResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetBackupStatusResponse)
+	err := c.cc.Invoke(ctx, Cluster_GetBackupStatus_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterClient) GetTopLoad(ctx context.Context, in *GetTopLoadRequest, opts ...grpc.CallOption) (*GetTopLoadResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetTopLoadResponse)
@@ -564,7 +590,11 @@ type ClusterServer interface {
 	// GetHealth returns the health status of the cluster, with the fix for each problem. A follower
 	// responds only while it knows no metasrv leader.
 	GetHealth(context.Context, *GetHealthRequest) (*GetHealthResponse, error)
-	// GetTopLoad returns the busiest tables and regions, by the latest heartbeats. Only the metasrv
+	// GetTableStats returns the size and the health of tables. Only the metasrv leader responds.
+	GetTableStats(context.Context, *GetTableStatsRequest) (*GetTableStatsResponse, error)
+	// GetBackupStatus returns the backup schedule and its backups. Only the metasrv leader responds.
+	GetBackupStatus(context.Context, *GetBackupStatusRequest) (*GetBackupStatusResponse, error)
+	// GetTopLoad returns the busiest tables and regions of the last minutes. Only the metasrv
 	// leader responds. In a large cluster, a result without a filter may be 15 seconds old.
 	GetTopLoad(context.Context, *GetTopLoadRequest) (*GetTopLoadResponse, error)
 	// GetHeatMap returns the load history of datanodes, tables or regions as a matrix of bounded size.
@@ -671,6 +701,12 @@ func (UnimplementedClusterServer) ListLoads(context.Context, *ListLoadsRequest) 
 }
 func (UnimplementedClusterServer) GetHealth(context.Context, *GetHealthRequest) (*GetHealthResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetHealth not implemented")
+}
+func (UnimplementedClusterServer) GetTableStats(context.Context, *GetTableStatsRequest) (*GetTableStatsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetTableStats not implemented")
+}
+func (UnimplementedClusterServer) GetBackupStatus(context.Context, *GetBackupStatusRequest) (*GetBackupStatusResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetBackupStatus not implemented")
 }
 func (UnimplementedClusterServer) GetTopLoad(context.Context, *GetTopLoadRequest) (*GetTopLoadResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetTopLoad not implemented")
@@ -1250,6 +1286,42 @@ func _Cluster_GetHealth_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_GetTableStats_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetTableStatsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).GetTableStats(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_GetTableStats_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).GetTableStats(ctx, req.(*GetTableStatsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_GetBackupStatus_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetBackupStatusRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).GetBackupStatus(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_GetBackupStatus_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).GetBackupStatus(ctx, req.(*GetBackupStatusRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Cluster_GetTopLoad_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetTopLoadRequest)
 	if err := dec(in); err != nil {
@@ -1412,6 +1484,14 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetHealth",
 			Handler:    _Cluster_GetHealth_Handler,
+		},
+		{
+			MethodName: "GetTableStats",
+			Handler:    _Cluster_GetTableStats_Handler,
+		},
+		{
+			MethodName: "GetBackupStatus",
+			Handler:    _Cluster_GetBackupStatus_Handler,
 		},
 		{
 			MethodName: "GetTopLoad",

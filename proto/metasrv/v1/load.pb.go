@@ -308,7 +308,7 @@ func (x *GetTopLoadResponse) GetReplicaBytes() uint64 {
 	return 0
 }
 
-// RankedLoad is the current load of a table or a region.
+// RankedLoad is the load of a table or a region, as a moving average over the last minutes.
 type RankedLoad struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	TableName *TableName             `protobuf:"bytes,1,opt,name=table_name,json=tableName,proto3" json:"table_name,omitempty"`

@@ -52,6 +52,7 @@ type Monitor interface {
 	Health(ctx context.Context) (*metasrvpb.GetHealthResponse, error)
 	ClusterStats(ctx context.Context, req *metasrvpb.StatsRequest) (*metasrvpb.StatsResponse, error)
 	SnapshotCluster(view member.ReadView, nextPage bool) (*observed.Cluster, error)
+	BackupStatus(*metasrvpb.ResponseHeader) *metasrvpb.GetBackupStatusResponse
 	GroupInfo(view state.View, g *storagepb.GroupRecord) (*metasrvpb.GroupInfo, error)
 }
 
@@ -78,6 +79,17 @@ func (s *Service) Status(ctx context.Context, _ *metasrvpb.StatusRequest) (*meta
 
 func (s *Service) GetHealth(ctx context.Context, _ *metasrvpb.GetHealthRequest) (*metasrvpb.GetHealthResponse, error) {
 	return s.monitor.Health(ctx)
+}
+
+func (s *Service) GetBackupStatus(ctx context.Context, req *metasrvpb.GetBackupStatusRequest) (*metasrvpb.GetBackupStatusResponse, error) {
+	view, err := s.member.ReadAsLeader(ctx, req.GetHeader())
+	if err != nil {
+		return nil, err
+	}
+	if s.member.Term() == nil {
+		return nil, s.member.NotLeaderError()
+	}
+	return s.monitor.BackupStatus(view.Header()), nil
 }
 
 func (s *Service) ListMembers(ctx context.Context, req *metasrvpb.ListMembersRequest) (*metasrvpb.ListMembersResponse, error) {
