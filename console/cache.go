@@ -30,12 +30,16 @@ type cachePolicy struct {
 	maxTTL    time.Duration
 	// staleWhileRevalidate is how long an expired result may be served during a refresh.
 	staleWhileRevalidate time.Duration
+	// private is true if not every role may make the read. Its result is never shared.
+	private bool
 }
 
 // policyOf allows stale results only for the expensive summaries of the load.
 func policyOf(request proto.Message) cachePolicy {
 	policy := cachePolicy{ttlFactor: 4, maxTTL: 10 * time.Second}
 	switch r := request.(type) {
+	case *metasrvpb.ListCallsRequest:
+		return cachePolicy{private: true}
 	case *metasrvpb.GetHeatMapRequest: // changes once a minute
 		return cachePolicy{ttlFactor: 200, maxTTL: 30 * time.Second, staleWhileRevalidate: 30 * time.Second}
 	case *metasrvpb.GetTopLoadRequest:
@@ -46,8 +50,8 @@ func policyOf(request proto.Message) cachePolicy {
 	return policy
 }
 
-// cache lets viewers share reads. That is safe, because every role may make all reads of the
-// console, and each request is authenticated first.
+// cache lets viewers share reads. That is safe, because every role may make the reads that are not
+// private, and each request is authenticated first.
 type cache struct {
 	mu    sync.Mutex
 	calls map[string]*cachedCall
@@ -70,6 +74,9 @@ type cachedCall struct {
 func (c *cache) get(ctx context.Context, key string, policy cachePolicy, call func(context.Context) (proto.Message, error)) (proto.Message, error) {
 	ctx, cancel := context.WithTimeout(ctx, panelTimeout)
 	defer cancel()
+	if policy.private {
+		return call(ctx)
+	}
 	for {
 		c.mu.Lock()
 		shared, joined := c.calls[key]

@@ -38,6 +38,7 @@ var templates = sync.OnceValue(func() *template.Template {
 })
 
 type console struct {
+	audit       metasrvpb.AuditClient
 	auth        metasrvpb.AuthClient
 	catalog     metasrvpb.CatalogClient
 	cluster     metasrvpb.ClusterClient
@@ -54,6 +55,7 @@ func New(conn grpc.ClientConnInterface) http.Handler {
 	c := &console{
 		auth: metasrvpb.NewAuthClient(conn), catalog: metasrvpb.NewCatalogClient(conn), cluster: metasrvpb.NewClusterClient(conn),
 		maintenance: metasrvpb.NewMaintenanceClient(conn), scheduler: metasrvpb.NewSchedulerClient(conn), slots: make(chan struct{}, maxPages),
+		audit: metasrvpb.NewAuditClient(conn),
 	}
 	mux := http.NewServeMux()
 	for pattern, show := range map[string]func(*page) error{
@@ -71,6 +73,10 @@ func New(conn grpc.ClientConnInterface) http.Handler {
 		"GET /tables/{name}":   showTable,
 		"GET /regions":         showRegions,
 		"GET /regions/{id...}": showRegion,
+		"GET /rules":           showRules,
+		"GET /settings":        showSettings,
+		"GET /backups":         showBackups,
+		"GET /audit":           showAudit,
 		"GET /search":          showSearch,
 		"GET /actions/{name}":  serveAction,
 		"POST /actions/{name}": serveAction,

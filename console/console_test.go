@@ -26,6 +26,7 @@ import (
 
 var allPages = []string{
 	"/", "/activity", "/events?node=1&table=t", "/procedures", "/procedures/1", "/decisions", "/decisions/1", "/load?hours=168", "/nodes?from=99999", "/nodes/1",
+	"/rules", "/settings", "/backups", "/audit",
 	"/tables", "/tables/t?hours=168", "/regions", "/regions/1024/0", "/search?q=1", "/search?q=" + url.QueryEscape(markup),
 }
 

@@ -67,6 +67,7 @@ func listLength(field protoreflect.FieldDescriptor, request proto.Message) int {
 		"metasrv.v1.ListTablesResponse.tables": pageSize, "metasrv.v1.ListDecisionsResponse.decisions": pageSize, "metasrv.v1.TableSchema.columns": 100,
 		"metasrv.v1.ListEventsResponse.events": pageSize,
 		"metasrv.v1.GetHealthResponse.details": 1000, "metasrv.v1.HeatMapRow.values": 168, "metasrv.v1.GetLoadResponse.intervals": 168,
+		"metasrv.v1.GetBackupStatusResponse.backups": 1000, "metasrv.v1.SchedulerSettings.rules": 1000, "metasrv.v1.ListCallsResponse.calls": pageSize,
 	}[field.FullName()], 3)
 }
 

@@ -53,6 +53,8 @@ func formatRate(perSecond float64) string {
 		return fmt.Sprintf("%.1f%s", value, prefix)
 	case perSecond == 0 || perSecond >= 9.95:
 		return fmt.Sprintf("%.0f", perSecond)
+	case perSecond < 0.095: // a small load must not look like none
+		return fmt.Sprintf("%.2f", max(perSecond, 0.01))
 	}
 	return fmt.Sprintf("%.1f", perSecond)
 }

@@ -95,6 +95,11 @@ func (h heatPanel) Map() *heatMap {
 	return m
 }
 
+// HasRegions reports whether the rows are regions.
+func (h heatPanel) HasRegions() bool {
+	return h.request.GetTableName() != nil || h.request.GetSubject() == metasrvpb.HeatMapSubject_HEAT_MAP_SUBJECT_REGIONS
+}
+
 func (h heatPanel) label(row *metasrvpb.HeatMapRow) (text, href string) {
 	region := metasrv.RegionID(row.GetRegionId()).String()
 	switch {

@@ -50,7 +50,11 @@ func (p *page) render(name, title string, data any) error {
 	p.Title = title
 	var html bytes.Buffer
 	t := templates()
-	if err := errors.Join(t.ExecuteTemplate(&html, "header", p), t.ExecuteTemplate(&html, name, data), t.ExecuteTemplate(&html, "footer", p)); err != nil {
+	err := errors.Join(t.ExecuteTemplate(&html, "header", p), t.ExecuteTemplate(&html, name, data))
+	if bytes.Contains(html.Bytes(), []byte("RCU")) || bytes.Contains(html.Bytes(), []byte("WCU")) { // also in messages of the cluster
+		err = errors.Join(err, t.ExecuteTemplate(&html, "units", nil))
+	}
+	if err := errors.Join(err, t.ExecuteTemplate(&html, "footer", p)); err != nil {
 		return status.Error(codes.Internal, err.Error())
 	}
 	p.w.Header().Set("Content-Type", "text/html; charset=utf-8")
@@ -111,7 +115,7 @@ func (p *page) Navigation() []link {
 		section = "activity"
 	}
 	links := []link{{"Overview", "./", section == ""}}
-	for _, name := range []string{"Activity", "Load", "Nodes", "Tables", "Regions"} {
+	for _, name := range []string{"Activity", "Load", "Nodes", "Tables", "Regions", "Rules", "Settings", "Backups", "Audit"} {
 		links = append(links, link{name, strings.ToLower(name), strings.EqualFold(name, section)})
 	}
 	return links
@@ -146,12 +150,14 @@ func paginate[T any](p *page, param string, all []T, size int) ([]T, pager) {
 }
 
 // TokenPager returns the links for a list that the API pages. The parameter "after" has the token.
-func (p *page) TokenPager(next string) (links pager) {
-	if p.Param("after") != "" {
-		links.First = p.With("after", "", "from", "")
+func (p *page) TokenPager(next string) pager { return p.tokenPager("after", next) }
+
+func (p *page) tokenPager(param, next string) (links pager) {
+	if p.Param(param) != "" {
+		links.First = p.With(param, "", "from", "")
 	}
 	if next != "" {
-		links.Next = p.With("after", next, "from", "")
+		links.Next = p.With(param, next, "from", "")
 	}
 	return links
 }

@@ -93,6 +93,7 @@ func (s *searchPage) findByID(query string) {
 func (s *searchPage) findByText(query string) {
 	p := s.page
 	tables, list := fetchTables(p, query), fetch(p, p.cluster.ListNodes, &metasrvpb.ListNodesRequest{})
+	dropped := fetchDropped(p, &metasrvpb.ListTablesRequest{NameContains: query})
 	if name, err := parseTableName(query); err == nil { // the scan may end before this table
 		if exact := read(p, p.catalog.GetTable, &metasrvpb.GetTableRequest{TableName: name}); has(s, &exact) {
 			s.addTable(table{exact.Data.GetTable()})
@@ -105,6 +106,11 @@ func (s *searchPage) findByText(query string) {
 		}
 		if next := tables.Data.GetNextPageToken(); next != "" {
 			s.More = append(s.More, link{Text: "Search further tables", Href: "tables?" + url.Values{"filter": {query}, "after": {next}}.Encode()})
+		}
+	}
+	if has(s, dropped.panel) {
+		for _, t := range dropped.Rows() {
+			s.Results = append(s.Results, searchResult{"table", shortName(t.GetTableName()), t.DroppedHref(), "dropped, but retained"})
 		}
 	}
 	// Addresses are full of digits, so they count only for a number that finds nothing else.

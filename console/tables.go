@@ -11,32 +11,6 @@ import (
 	"github.com/metasrv/metasrv/router/partition"
 )
 
-type tablesPage struct {
-	*page
-	Tables tableList
-}
-
-func showTables(p *page) error {
-	return p.render("tables", "Tables", tablesPage{p, fetchTables(p, p.Param("filter"))})
-}
-
-// tableList is a panel with a page of tables.
-type tableList struct {
-	*panel[*metasrvpb.ListTablesResponse]
-}
-
-// fetchTables sorts by name, except in a search: a scan by id needs no lookup for each table.
-func fetchTables(p *page, nameContains string) tableList {
-	return tableList{fetch(p, skipEmptyPages(p.catalog.ListTables, (*metasrvpb.ListTablesResponse).GetTables), &metasrvpb.ListTablesRequest{
-		NameContains: nameContains, ByName: nameContains == "", View: metasrvpb.TableView_TABLE_VIEW_SUMMARY, Limit: pageSize, PageToken: p.Param("after"),
-	})}
-}
-
-// Rows returns the tables of the page.
-func (l tableList) Rows() []table {
-	return mapSlice(l.Data.GetTables(), func(t *metasrvpb.Table) table { return table{t} })
-}
-
 // table adds what the templates need to a table of the API, which may be nil.
 type table struct{ *metasrvpb.Table }
 
@@ -110,8 +84,8 @@ func showTable(p *page) error {
 	}
 	t.Timeline = fetchTimeline(p, timelineFilter{table: fullName(name)}, 10)
 	p.reads.Wait()
-	if err := found.notFound(); err != nil {
-		return err
+	if err := found.notFound(); err != nil || found.err == nil && p.Param("dropped") != "" {
+		return showDropped(p, name, err)
 	}
 	t.Table, t.Note = table{found.Data.GetTable()}, found.Note
 	t.Columns, t.ColumnPager = paginate(p, "column", t.Table.GetSchema().GetColumns(), 25)
@@ -122,7 +96,7 @@ func showTable(p *page) error {
 	return p.render("table", shortName(name), t)
 }
 
-// LoadOf returns the current load of a region, or nil if it has none.
+// LoadOf returns the recent load of a region, or nil if it has none.
 func (t tablePage) LoadOf(id uint64) *metasrvpb.RankedLoad {
 	for _, l := range t.Top.Data.GetRegions() {
 		if l.GetRegionId() == id {

@@ -15,7 +15,10 @@ import (
 
 // watchConsole requests pages until the cluster ends. Whatever the state is, they must render.
 func (c *cluster) watchConsole() {
-	pages := []string{"", "activity", "load?by=regions", "nodes", "nodes/1", "tables/t0", "regions", "regions/1024/0", "procedures/1", "decisions/1"}
+	pages := []string{
+		"", "activity", "load?by=regions", "nodes", "nodes/1", "tables/t0", "regions", "regions/1024/0", "procedures/1", "decisions/1",
+		"tables", "settings",
+	}
 	for i := 0; c.pki == nil && c.pause(7*time.Second); i++ {
 		path := "/ui/" + pages[i%len(pages)]
 		if code, body, _ := c.fetch(path); code == http.StatusInternalServerError {

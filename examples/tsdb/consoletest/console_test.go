@@ -19,6 +19,7 @@ const markup = `"><img src=x onerror=alert(1)>`
 var pages = []string{
 	"", "activity", "events", "procedures", "procedures/1", "decisions", "decisions/1", "load", "load?by=regions", "nodes", "nodes/1",
 	"tables", "tables/requests", "regions", "regions/1025/0", "search?q=1", "actions/drain?id=1", "login",
+	"rules", "settings", "backups", "audit",
 }
 
 func TestPagesAndActions(t *testing.T) {
@@ -64,6 +65,8 @@ func browse(b *browser) {
 	b.click("nav a", "Load")
 	b.see(".ranking a", "requests")
 	b.see(".uplot", "WCU/s")
+	b.fill(".ranking .unit", " ")
+	b.see("#units:popover-open", "read capacity unit")
 	b.click(".tabs a", "Writes")
 	b.click(".tabs a", "Week")
 	b.click(".heat a", "node 3")
@@ -74,9 +77,13 @@ func browse(b *browser) {
 	b.see(".empty", "No region has a problem")
 
 	b.click("nav a", "Tables")
+	b.see("td .state", "healthy")
 	b.click("td a", markup+"?#%")
 	b.see("h1", markup+"?#%")
 	b.see("td.text", markup)
+
+	b.click("nav a", "Rules")
+	b.see("td", "must not have zone=a")
 
 	// A refresh keeps the focus, and what was typed.
 	b.click("nav a", "Nodes")
@@ -214,6 +221,9 @@ func TestLogin(t *testing.T) {
 	b.see("h1", "Log in")
 	b.fill("[name=token]", admin+"\r")
 	b.see("a", "Pause")
+	b.click("nav a", "Audit")
+	b.fill("[name=method]", "revoke\r")
+	b.await("document.querySelectorAll('.timeline li').length == 1 && " + element(".timeline li", "token wall"))
 	b.click("#logout", "")
 	b.see("h1", "Log in")
 }
