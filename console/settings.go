@@ -44,6 +44,7 @@ func (s settingsPage) ClusterSettings() []setting {
 		{"repair-after", formatOr(c.GetRepairAfterMs(), exactDuration, "never"), "How long a datanode may be silent before its replicas are rebuilt."},
 		{"min-in-sync-replicas", formatCount(max(1, c.GetMinInSyncReplicas())), "In-sync replicas that a write needs, unless its table has a minimum."},
 		{"drop-retention", formatOr(c.GetDropRetentionMs(), exactDuration, "none"), "How long a dropped table can be brought back."},
+		{"state-quota", formatOr(c.GetStateQuotaBytes(), humanize.IBytes, "none"), "Size of the state at which new keys and tables are refused."},
 	}
 }
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/metasrv/metasrv/catalog"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
@@ -54,10 +54,14 @@ func scalarSettings(prefix string, m proto.Message) settings {
 		if field.Message() != nil {
 			continue
 		}
-		name, isDuration := strings.CutSuffix(string(field.Name()), "_ms")
-		name = prefix + strings.ReplaceAll(name, "_", "-")
-		if all[name] = value.String(); isDuration && field.Kind() == protoreflect.Uint64Kind {
-			all[name] = (time.Duration(value.Uint()) * time.Millisecond).String()
+		name := prefix + strings.ReplaceAll(string(field.Name()), "_", "-")
+		number, _ := value.Interface().(uint64)
+		if short, ok := strings.CutSuffix(name, "-ms"); ok {
+			all[short] = (time.Duration(number) * time.Millisecond).String()
+		} else if short, ok := strings.CutSuffix(name, "-bytes"); ok {
+			all[short] = humanize.Comma(int64(number)) + " bytes"
+		} else {
+			all[name] = value.String()
 		}
 	}
 	return all
