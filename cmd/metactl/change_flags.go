@@ -48,13 +48,13 @@ func (a *app) addCommonFlags(parent *cobra.Command) {
 		}
 		flags := cmd.Flags()
 		if flags.Lookup("reason") == nil {
-			flags.String("reason", "", "`TEXT` reason, which is recorded in the audit log")
+			flags.String("reason", "", "`TEXT` reason for the audit log and the events, which every role may read")
 		}
 		if flags.Lookup("yes") == nil {
 			flags.BoolP("yes", "y", false, "accepted for scripts: this command never asks")
 		}
 		if flags.Lookup("wait") == nil {
-			a.wait.AddTo(cmd, "accepted for scripts: this command always waits for its result")
+			a.wait.AddIgnoredTo(cmd)
 		}
 		cmd.PreRunE = sendReason
 	}

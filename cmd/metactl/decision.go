@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -148,15 +149,16 @@ INSTEAD has the best other changes. A gain of 90% means that the change would ha
 			if err == nil && a.wait.On {
 				err = a.waitFor(cmd.Context(), await.Decision(id))
 			}
-			if err != nil {
+			if err != nil && !errors.Is(err, await.ErrFailed) {
 				return err
 			}
+			failure := err
 			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Scheduler().GetDecision(ctx, &metasrvpb.GetDecisionRequest{Header: a.readHeader(), DecisionId: id})
 				if err != nil {
 					return err
 				}
-				return a.printResponse(resp, func(w *output.Printer) { printDecision(w, resp.Decision) })
+				return cmp.Or(a.printResponse(resp, func(w *output.Printer) { printDecision(w, resp.Decision) }), failure)
 			})
 		},
 	})

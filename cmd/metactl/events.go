@@ -49,6 +49,9 @@ metasrv leader. Without a majority of the members, add --stale.
 				if req.NodeId, err = parseNodeID(node); err != nil {
 					return err
 				}
+				if req.NodeId == 0 {
+					return usagef("--node is 0, but the ids of nodes begin with 1")
+				}
 			}
 			if cmd.Flags().Changed("table") {
 				if _, err := parseTableName(req.Table); err != nil {
@@ -117,7 +120,7 @@ func (a *app) showEvents(ctx context.Context, c *client.Client, req *metasrvpb.L
 	case len(list.Events) == 0:
 		a.err.Printf("there are no such events\n")
 	case list.NextPageToken != "":
-		a.err.Printf("these are the last %d events. Show all with --limit 0\n", len(list.Events))
+		a.err.Printf("there may be earlier events. Show all with --limit 0\n")
 	}
 	return err
 }

@@ -100,7 +100,7 @@ func procedureSubject(p *metasrvpb.Procedure) string {
 	case p.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_TRUNCATE_TABLE && p.TableName != nil:
 		return "table " + tableName(p.TableName)
 	case len(p.SourceRegionIds) > 0:
-		return strings.TrimSuffix(regionsText(p.SourceRegionIds)+" at "+output.ReadableKey(p.SplitAt), " at ")
+		return strings.TrimSuffix(regionsText(p.SourceRegionIds)+" at "+p.SplitAt, " at ")
 	case p.RegionId != 0:
 		s = "region " + metasrv.RegionID(p.RegionId).String()
 	case p.Replicas != 0 && p.TableName != nil:

@@ -1,6 +1,7 @@
 package await
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strconv"
@@ -75,17 +76,32 @@ func (f *Flag) AddTo(cmd *cobra.Command, usage string) {
 	}
 }
 
-// FillDuration gives a bare --wait the duration of a year, if the flag of the command requires one.
+// AddIgnoredTo adds --wait to a command that returns with its result anyway. Its optional arguments
+// may be any text, such as a value, so it refuses a duration that may be one of them.
+func (f *Flag) AddIgnoredTo(cmd *cobra.Command) {
+	validate, run := cmd.Args, cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if given := cmd.Flags().Args(); len(given) > len(args) && (validate == nil || validate(cmd, given) == nil) {
+			return errors.New("the duration after --wait may also be an argument. Put --wait last, without a duration")
+		}
+		return run(cmd, args)
+	}
+	f.AddTo(cmd, "accepted for scripts: this command always waits for its result")
+}
+
+// FillDuration gives a bare --wait its default or else a year, if the flag requires a duration.
 func FillDuration(root *cobra.Command, args []string) []string {
 	i := slices.Index(args, "--wait")
 	if i < 0 || slices.Contains(args[:i], "--") || i+1 < len(args) && !isFlag(args[i+1]) {
 		return args
 	}
 	cmd, _, _ := root.Find(args) // the execution reports the error
-	if f := cmd.Flags().Lookup("wait"); f == nil || f.Value.Type() != "duration" {
+	f := cmd.Flags().Lookup("wait")
+	if f == nil || f.Value.Type() != "duration" {
 		return args
 	}
-	return slices.Concat(args[:i], []string{"--wait=8760h"}, args[i+1:])
+	limit, _ := time.ParseDuration(f.Value.String()) // the flag is not set yet
+	return slices.Concat(args[:i], []string{"--wait=" + cmp.Or(limit, 365*24*time.Hour).String()}, args[i+1:])
 }
 
 // isFlag tells a flag from an argument and from a negative number.

@@ -1,9 +1,7 @@
 package output
 
 import (
-	"encoding/hex"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -69,17 +67,3 @@ func Plural(n uint64, noun string) string {
 
 // Number returns n in decimal digits.
 func Number[T ~uint32 | ~uint64](n T) string { return strconv.FormatUint(uint64(n), 10) }
-
-var bytesLiteral = regexp.MustCompile(`\bx'[0-9a-f]+'`)
-
-// ReadableKey rewrites the bytes in a key of SQL literals as text if they are printable ASCII, so
-// x'6d' becomes 'm'.
-func ReadableKey(key string) string {
-	return bytesLiteral.ReplaceAllStringFunc(key, func(literal string) string {
-		b, err := hex.DecodeString(strings.Trim(literal, "x'"))
-		if err != nil || strings.ContainsFunc(string(b), func(r rune) bool { return r < ' ' || r > '~' }) {
-			return literal
-		}
-		return "'" + strings.ReplaceAll(string(b), "'", "''") + "'"
-	})
-}

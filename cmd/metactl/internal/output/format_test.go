@@ -31,11 +31,3 @@ func TestSize(t *testing.T) {
 		}
 	}
 }
-
-func TestReadableKey(t *testing.T) {
-	for key, want := range map[string]string{"x'6d'": "'m'", "(x'612762', 5)": "('a''b', 5)", "x'00ff'": "x'00ff'", "'x''6d''y'": "'x''6d''y'"} {
-		if got := ReadableKey(key); got != want {
-			t.Errorf("%s: got %s, want %s", key, got, want)
-		}
-	}
-}
