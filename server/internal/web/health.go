@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -39,7 +40,7 @@ func NewHealth(m *monitor.Monitor, conn grpc.ClientConnInterface) http.Handler {
 		if err != nil {
 			// A direct client may reach a leader that this member can't. A leader that refuses the
 			// call, as earlier releases do, has the status on its HTTP port.
-			unreachable := status.Code(err) == codes.Unavailable || status.Code(err) == codes.DeadlineExceeded
+			unreachable := slices.Contains([]codes.Code{codes.Unavailable, codes.DeadlineExceeded, codes.ResourceExhausted, codes.Internal}, status.Code(err))
 			if !unreachable || len(forwardedClients(r)) == 0 || m.RemoteLeaderID() == "" {
 				m.HealthHandler().ServeHTTP(w, r)
 				return
