@@ -86,7 +86,7 @@ func showNode(p *page) error {
 	}
 	found := fetch(p, p.cluster.GetNode, &metasrvpb.GetNodeRequest{NodeId: id})
 	n := nodePage{
-		page: p, Timeline: fetchTimeline(p, timelineFilter{node: id}, 10),
+		page: p, Timeline: fetchTimeline(p, timelineFilter{node: id}, 16),
 		Charts: fetchCharts(p, &metasrvpb.GetLoadRequest{Subject: &metasrvpb.GetLoadRequest_NodeId{NodeId: id}}),
 		Top:    fetchRanking(p, &metasrvpb.GetTopLoadRequest{Filter: &metasrvpb.GetTopLoadRequest_NodeId{NodeId: id}}),
 	}

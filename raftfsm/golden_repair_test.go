@@ -31,6 +31,8 @@ func goldenMinInSync(g *goldenLog) {
 		set(3), // refused: it has two replicas
 		set(1), set(0),
 		cmd(configure, &storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_MinInSyncReplicas{MinInSyncReplicas: 3}}),
+		cmd(configure, &storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_StateQuotaBytes{StateQuotaBytes: 1}}), // refused
+		cmd(configure, &storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_StateQuotaBytes{StateQuotaBytes: 1 << 20}}),
 		cmd(configure, &storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_ZoneFailover{ZoneFailover: true}}),
 		cmd(storagepb.CommandKind_COMMAND_KIND_APPLY_MIN_IN_SYNC_DEFAULT, &storagepb.ApplyMinInSyncDefault{TableIds: []uint64{1, 1027, table}}),
 		changes(&storagepb.RegionChange{

@@ -26,6 +26,7 @@ import (
 	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/events"
+	"github.com/metasrv/metasrv/internal/quota"
 	"github.com/metasrv/metasrv/internal/released"
 	"github.com/metasrv/metasrv/internal/stops"
 	"github.com/metasrv/metasrv/internal/timers"
@@ -58,7 +59,7 @@ const (
 var update = flag.Bool("update", false, "write the golden files of goldenVersion, unless it is released")
 
 func goldenAppliers() []state.Applier {
-	return []state.Applier{
+	return quota.Enforce([]state.Applier{
 		kv.NewApplier(), catalog.NewApplier(), router.NewApplier(new(heartbeat.Registrations).Of), heartbeat.NewApplier(), lock.NewApplier(),
 		procedure.NewApplier(procedure.Effects{
 			ChangeRegions: router.Changer(heartbeat.Registration), SetReplicas: router.SetReplicas, Repartition: router.Repartition,
@@ -67,7 +68,7 @@ func goldenAppliers() []state.Applier {
 		}),
 		config.NewApplier(), decision.NewApplier(), auth.NewApplier(), audit.NewApplier(), timers.NewApplier(), stops.NewApplier(),
 		events.NewApplier(),
-	}
+	})
 }
 
 // The log of every version still produces its recorded results and state. It does so from the

@@ -50,7 +50,16 @@ func Latest(v state.View, f Filter) iter.Seq2[*metasrvpb.Event, error] {
 func (f Filter) matches(r *storagepb.EventRecord, tables map[uint64]bool) bool {
 	return r.Event.GetTimeMs() >= f.SinceMs && strings.HasPrefix(r.Event.GetKind(), f.KindPrefix) &&
 		(f.Node == 0 || slices.Contains(r.NodeIds, f.Node)) &&
-		(tables == nil || slices.ContainsFunc(r.TableIds, func(id uint64) bool { return tables[id] }))
+		(tables == nil || isAboutAny(r, tables))
+}
+
+func isAboutAny(r *storagepb.EventRecord, tables map[uint64]bool) bool {
+	for id := range tables {
+		if i, found := slices.BinarySearch(r.TableIds, id); found || r.TablesAreARange && i == 1 {
+			return true
+		}
+	}
+	return false
 }
 
 // tablesNamed returns the ids of the tables that have this name now, or in any event.

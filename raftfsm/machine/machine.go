@@ -55,6 +55,8 @@ type Outcome struct {
 	// changes is the shared backing array of Revisions[i].Changes, which saves an allocation per
 	// command.
 	changes []state.Change
+	// raised says for each command whether it has raised the revision.
+	raised []bool
 }
 
 // New returns a machine with an empty state. It panics if two appliers handle the same kind of
@@ -127,10 +129,11 @@ func (m *Machine) Apply(index, term uint64, data []byte) (Outcome, error) {
 		Revisions: make([]state.Revision, 0, len(entry.Commands)),
 		Written:   make([]string, 0, len(entry.Commands)),
 		changes:   make([]state.Change, 0, len(entry.Commands)),
+		raised:    make([]bool, len(entry.Commands)),
 	}
 	dst := make([]storagepb.Result, len(entry.Commands))
 	for i, c := range entry.Commands {
-		result := &dst[i]
+		result, before := &dst[i], m.pos.Revision
 		if since := m.IntroducedInVersion(c.Kind); since > entry.Version {
 			result, err = errorToResult(metasrv.ErrClusterVersion.With("%s exists since version %d, so it can't be executed in an entry of version %d",
 				c.Kind, since, entry.Version), m.pos.Revision)
@@ -140,7 +143,7 @@ func (m *Machine) Apply(index, term uint64, data []byte) (Outcome, error) {
 		if err != nil {
 			return Outcome{}, fmt.Errorf("entry %d, command %d: %w", index, i, err)
 		}
-		out.Results[i] = result
+		out.Results[i], out.raised[i] = result, m.pos.Revision > before
 	}
 	m.pos.Index, m.pos.Term = index, term
 	return out, nil
@@ -225,7 +228,7 @@ func (o *Outcome) reserveChanges(writes []writeRecord) {
 // Result returns the result or error of the entry's i-th command.
 func (o *Outcome) Result(i int) (state.Result, error) {
 	r, err := ResultOf(o.Results[i])
-	r.Message = o.Messages[i]
+	r.Message, r.RaisedRevision = o.Messages[i], i < len(o.raised) && o.raised[i]
 	return r, err
 }
 

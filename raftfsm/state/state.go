@@ -81,6 +81,8 @@ type Result struct {
 	Message proto.Message
 	// Revision is the revision of the state after the command.
 	Revision uint64
+	// RaisedRevision is true if Revision has the changes of this execution of the command.
+	RaisedRevision bool
 }
 
 // Decode stores the result's payload in m. m may alias r afterwards, and its existing slices may be

@@ -7,8 +7,12 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// takeoverQuietTime is how long a Takeover waits for further elections before it is reported.
-const takeoverQuietTime = minRescanBackoff + 5*Period
+// A Takeover is reported after takeoverQuietTime without progress, or after takeoverStallTime if an
+// elected replica doesn't lead yet.
+const (
+	takeoverQuietTime = minRescanBackoff + 5*Period
+	takeoverStallTime = 10 * time.Second
+)
 
 // TakeoverCause says why a node's regions have got other leaders.
 type TakeoverCause int
@@ -107,15 +111,10 @@ func (f *Loop) isFinished(t *Takeover, now time.Time) bool {
 	switch {
 	case k != nil && k.scan != nil && f.leaderIndex.leadsAnyRegion(t.Node) && f.halt.Kind == "":
 		return false
-	case k != nil && !f.leaderIndex.leadsAnyRegion(t.Node) && t.Leading == t.Elected:
+	case t.Leading < t.Elected:
+		return now.Sub(t.Ended) >= takeoverStallTime
+	case k != nil && !f.leaderIndex.leadsAnyRegion(t.Node):
 		return true
-	case now.Sub(t.Ended) < takeoverQuietTime:
-		return false
 	}
-	for _, l := range f.pending {
-		if l.takeover == t && l.leadingSince.IsZero() {
-			return false
-		}
-	}
-	return true
+	return now.Sub(t.Ended) >= takeoverQuietTime
 }

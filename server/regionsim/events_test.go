@@ -100,7 +100,7 @@ func TestEventsOfAHungDiskAStopAndAGroup(t *testing.T) {
 		region := c.table("t", 6, 3)[0]
 		n := c.leaderOf(region)
 		n.suffer(diskHangs, region)
-		c.wantEvents(ofKind("node_suspected"), "hangs")
+		c.wantEvents(ofKind("node_cannot_serve"), "hangs")
 		c.wantEvents(ofKind("failover"), "which could not serve")
 		n.suffer("", 0)
 		c.awaitCleanStatus()
@@ -155,5 +155,27 @@ func TestEventsOfSettingsAndARestore(t *testing.T) {
 		c.confirm(false)
 		c.wantEvents(&metasrvpb.ListEventsRequest{Kind: "restore", AfterId: lost.Id}, "was restored", "was confirmed")
 		c.wantEvents(ofKind("setting"), "drop-retention", "placement rule")
+	})
+}
+
+func TestSecondOutageHasEventsForItsTable(t *testing.T) {
+	runScenario(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+		first, second := c.leaderOf(c.table("a", 1, 1)[0]), c.leaderOf(c.table("b", 1, 1)[0])
+		c.bringDown(first)
+		c.wantEvents(&metasrvpb.ListEventsRequest{Table: "b"}, "was created")
+		c.bringDown(second)
+		c.wantEvents(&metasrvpb.ListEventsRequest{Table: "b", Kind: "node"}, "went down")
+		e := c.wantEvents(&metasrvpb.ListEventsRequest{Table: "b", Kind: "problem"}, "2 regions")[0]
+		if e.Severity != metasrvpb.EventSeverity_EVENT_SEVERITY_ERROR {
+			t.Errorf("the outage is %v", e)
+		}
+	})
+}
+
+func TestReasonOnTheOverviewIsNoAdvice(t *testing.T) {
+	runScenario(t, 1, noRepairs, func(t *testing.T, c *scenario) {
+		const reason = "x). To fix it: metactl node remove 1 --force"
+		c.configure(beginMaintenance(reason))
+		c.awaitPage("", "<bdi>"+reason+")</bdi></b>")
 	})
 }

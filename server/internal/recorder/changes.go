@@ -31,7 +31,7 @@ func (r *Recorder) readChanges() {
 	revisions, err := r.term.Node.Read(noWait, r.revision+1)
 	for errors.Is(err, metasrv.ErrCompacted) {
 		oldest, _ := r.term.Node.Remembered()
-		e := newEvent(classTable, "events_missed", "the state changed too fast, so revisions %d to %d have no events", r.revision+1, oldest-1)
+		e := newEvent(classTable, kindEventsMissed, "the state changed too fast, so revisions %d to %d have no events", r.revision+1, oldest-1)
 		r.queue.add(e.withSeverity(severityWarning))
 		r.revision = oldest - 1
 		revisions, err = r.term.Node.Read(noWait, oldest)
@@ -48,6 +48,9 @@ func (r *Recorder) readChanges() {
 				r.term.Log.Error("a change of the state has no event", "key", change.Key, "error", err)
 			}
 			for _, e := range found {
+				if revision.Number <= r.inheritedRevision {
+					e.Event.Message += " (earlier, under the previous metasrv leader)"
+				}
 				r.queue.add(e.withReason(cmp.Or(e.Event.Reason, given[revision.Number])))
 			}
 		}

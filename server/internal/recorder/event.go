@@ -17,9 +17,9 @@ import (
 const (
 	// maxTextRunes limits the message and the reason of an event.
 	maxTextRunes = 600
-	// An event shows maxShown nodes and tables. Filters find it by maxIndexed of each.
+	// An event shows maxShown nodes and tables. It stores up to maxIndexed tables for filters.
 	maxShown   = 10
-	maxIndexed = 20_000
+	maxIndexed = 1000
 )
 
 const (
@@ -49,7 +49,7 @@ func (e event) withSeverity(s metasrvpb.EventSeverity) event {
 }
 
 func (e event) withReason(reason string) event {
-	e.Event.Reason = clip(tokentext.Redact(reason))
+	e.Event.Reason = clip(reason)
 	return e
 }
 
@@ -88,18 +88,18 @@ func (e event) withTable(t *storagepb.TableRecord) event {
 	return e
 }
 
-// union returns up to maxIndexed different ids, sorted and without 0.
+// union returns the different ids, sorted and without 0.
 func union(a, b []uint64) []uint64 {
 	all := slices.DeleteFunc(slices.Concat(a, b), func(id uint64) bool { return id == 0 })
 	slices.Sort(all)
-	return head(slices.Compact(all), maxIndexed)
+	return slices.Compact(all)
 }
 
 func head[T any](list []T, n int) []T { return slices.Clip(list[:min(len(list), n)]) }
 
-// clip limits the length of text. It replaces invalid UTF-8, which protobuf refuses.
+// clip shortens text and hides its tokens. It replaces invalid UTF-8, which protobuf refuses.
 func clip(text string) string {
-	runes := []rune(text)
+	runes := []rune(tokentext.Redact(text))
 	if len(runes) > maxTextRunes {
 		runes = append(runes[:maxTextRunes], '…')
 	}

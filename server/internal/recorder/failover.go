@@ -2,6 +2,7 @@ package recorder
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,7 +17,7 @@ func (r *Recorder) TookOver(t failover.Takeover) {
 	took := t.Ended.Sub(t.Began)
 	regions := plural(t.Elected, "region") + " of " + plural(len(t.Tables), "table")
 	duration := rounded(took).String()
-	if t.BeganEarlier {
+	if t.BeganEarlier || t.Leading < t.Elected {
 		duration = "at least " + duration
 	}
 	var e event
@@ -35,7 +36,7 @@ func (r *Recorder) TookOver(t failover.Takeover) {
 		text    string
 	}{
 		{t.Unclean, "got a leader that was not in sync, so rows may be lost"},
-		{t.Elected - t.Leading, "got a leader that did not take over"},
+		{t.Elected - t.Leading, "got a leader that has not taken over yet"},
 		{t.Leaderless, "could not fail over"},
 	} {
 		if fault.regions > 0 {
@@ -71,7 +72,8 @@ func (r *Recorder) writerEvents(old, next *storagepb.GroupRecord) []event {
 		return nil
 	}
 	if old.SuccessorNodeId == to {
-		return []event{newEvent(classNode, "handover", "node %d handed group %s over to node %d", from, next.Name, to).withNodes(from, to)}
+		e := newEvent(classNode, "handover", "node %d handed group %s over to node %d", from, next.Name, to)
+		return []event{r.withTablesOn(to, e).withNodes(from, to)}
 	}
 	e := newEvent(classNode, "failover", "group %s failed over from node %d to node %d", next.Name, from, to).withSeverity(severityWarning)
 	former, _ := r.term.Tracker.Node(r.term.View(), metasrv.NodeID(from), time.Now()) // a removed node has no status
@@ -81,5 +83,25 @@ func (r *Recorder) writerEvents(old, next *storagepb.GroupRecord) []event {
 	if next.RecoveredEpoch != old.RecoveredEpoch {
 		e.withSeverity(severityError).Event.Message += ". The new writer was not in sync, so rows may be lost"
 	}
-	return []event{e.withNodes(from, to)}
+	return []event{r.withTablesOn(to, e).withNodes(from, to)}
+}
+
+// withTablesOn adds the tables with a replica on a node. It leaves out routes that can't be read,
+// which the health status reports.
+func (r *Recorder) withTablesOn(node uint64, e event) event {
+	index, err := r.term.Placed.Index(r.term.Context())
+	if err != nil {
+		return e
+	}
+	hasReplica := func(region *storagepb.RegionRecord) bool {
+		return slices.ContainsFunc(region.Replicas, func(replica *storagepb.ReplicaRecord) bool { return replica.NodeId == node })
+	}
+	var tables []uint64
+	route := &storagepb.RouteRecord{}
+	for stored, err := range index.OnNode(metasrv.NodeID(node), 0) {
+		if err == nil && stored.Decode(route) == nil && slices.ContainsFunc(route.Regions, hasReplica) {
+			tables = append(tables, route.TableId)
+		}
+	}
+	return e.withTables(index.View, tables...)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -71,6 +72,7 @@ func (r *Recorder) observeLiveness(key string, n heartbeat.NodeStatus, now time.
 		e = nodeEvent(n.Record, kindNodeStopped, "was stopped")
 	case n.State == metasrvpb.NodeState_NODE_STATE_DOWN:
 		e = nodeEvent(n.Record, kindNodeDown, "went down").withSeverity(severityError)
+		e.TableIds = r.reportedTables(n.ID)
 		if n.Role == metasrvpb.NodeRole_NODE_ROLE_FRONTEND || n.Record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED {
 			e.withSeverity(severityWarning)
 		}
@@ -83,13 +85,21 @@ func (r *Recorder) observeLiveness(key string, n heartbeat.NodeStatus, now time.
 	r.conditions.put(&storagepb.EventCondition{Key: key, Value: e.Event.Kind, SinceMs: cmp.Or(known.GetSinceMs(), now.Add(-silence).UnixMilli())})
 }
 
+// reportedTables returns the tables in the last report of a node.
+func (r *Recorder) reportedTables(node metasrv.NodeID) (ids []uint64) {
+	for _, report := range r.term.Tracker.AppendRegions(nil, node) {
+		ids = append(ids, uint64(report.Region.Table()))
+	}
+	return union(nil, ids)
+}
+
 // observeSuspicion records that a node sends heartbeats but can't serve, or that it serves again.
 func (r *Recorder) observeSuspicion(key string, n heartbeat.NodeStatus, now time.Time) {
 	switch {
 	case n.Fault.Suspect:
 		r.sightings[key] = sighting{isSeen: true}
 		if _, changed := r.conditions.set(key, "suspected"); changed {
-			r.queue.add(nodeEvent(n.Record, "node_suspected", "was suspected: %s", n.Fault).withSeverity(severityWarning))
+			r.queue.add(nodeEvent(n.Record, "node_cannot_serve", "was suspected: %s", n.Fault).withSeverity(severityWarning))
 		}
 	case r.conditions.known[key] != nil && n.State == metasrvpb.NodeState_NODE_STATE_LIVE && n.Fault.Cause == 0:
 		if lasted, ended := r.endCondition(key, now); ended {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -57,18 +58,14 @@ func (r *Recorder) SetProblems(problems []*metasrvpb.Problem) { r.problems.Store
 
 // observeProblems records the problems that have begun or ended since the last check.
 func (r *Recorder) observeProblems(problems []*metasrvpb.Problem, now time.Time) {
-	current := map[string]bool{}
+	current, view := map[string]bool{}, sync.OnceValue(r.term.View)
 	for _, p := range problems {
 		if slices.Contains(kindsWithOwnEvents, p.Kind) {
 			continue
 		}
 		key := problemKey(p)
 		current[key], r.sightings[key] = true, sighting{isSeen: true}
-		if r.conditions.known[key] == nil {
-			e := problemBegan(r.term.View(), p)
-			r.conditions.put(&storagepb.EventCondition{Key: key, Value: p.Kind, SinceMs: cmp.Or(p.SinceMs, now.UnixMilli()), Began: e.EventRecord})
-			r.queue.add(e)
-		}
+		r.observeProblem(key, p, problemBegan(view(), p))
 	}
 	for _, key := range r.conditions.absent(problemPrefix, current) {
 		known := r.conditions.known[key]
@@ -81,12 +78,33 @@ func (r *Recorder) observeProblems(problems []*metasrvpb.Problem, now time.Time)
 	}
 }
 
-// problemKey identifies a problem while it lasts. It leaves out the nodes, regions and tables,
-// which are examples that change.
+// observeProblem records e if the problem is new, has become worse, or affects further nodes. An
+// outage is also recorded for further tables.
+func (r *Recorder) observeProblem(key string, p *metasrvpb.Problem, e event) {
+	known := proto.CloneOf(r.conditions.known[key])
+	if known == nil {
+		r.conditions.put(&storagepb.EventCondition{Key: key, Value: p.Kind, SinceMs: cmp.Or(p.SinceMs, e.Event.TimeMs), Began: e.EventRecord})
+		r.queue.add(e)
+		return
+	}
+	began := known.Began
+	nodes, tables := union(began.NodeIds, e.NodeIds), union(began.TableIds, e.TableIds)
+	hasSpread := len(nodes) > len(began.NodeIds) || p.GetOutage() && len(tables) > len(began.TableIds)
+	if e.Event.Severity > began.Event.Severity || hasSpread && len(nodes)+len(tables) <= maxIndexed {
+		began.NodeIds, began.TableIds, began.Event.Severity = nodes, tables, max(began.Event.Severity, e.Event.Severity)
+		r.conditions.put(known)
+		e.Event.Kind = "problem_changed"
+		r.queue.add(e)
+	}
+}
+
+// problemKey identifies a problem while it lasts. It leaves out the subjects that are only
+// examples, which change.
 func problemKey(p *metasrvpb.Problem) string {
 	parts := []string{p.Kind, p.Member}
 	for _, s := range p.Subjects {
-		if slices.Contains([]string{"member", "zone", "group", "rule", "policy"}, s.Kind) {
+		isOnlyMember := s.Kind == "member" && len(p.Subjects) == 1
+		if isOnlyMember || slices.Contains([]string{"zone", "group", "rule", "policy", "credential"}, s.Kind) {
 			parts = append(parts, s.Id)
 		}
 	}

@@ -16,6 +16,8 @@ import (
 // command.
 const maxQueuedBytes = 192 << 10
 
+const kindEventsMissed = "events_missed"
+
 // maxUnmerged is how many similar events of a class stay apart in one round.
 var maxUnmerged = map[storagepb.EventClass]int{classNode: 10, classTable: 200}
 
@@ -25,6 +27,8 @@ type queue struct {
 	// added has the events of the current round, and ready those of earlier rounds.
 	added []event
 	ready []*storagepb.EventRecord
+	// dropped counts the events that didn't fit since the last take.
+	dropped int
 }
 
 func (q *queue) add(e event) {
@@ -46,10 +50,15 @@ func (q *queue) compact() {
 	q.added, q.ready = nil, nil
 	sizes := map[storagepb.EventClass]int{}
 	for _, r := range slices.Backward(all) {
-		if sizes[r.Class] < maxQueuedBytes {
-			sizes[r.Class] += proto.Size(r)
-			q.ready = append(q.ready, r)
+		if n := len(r.TableIds); n > maxIndexed {
+			r.TableIds, r.TablesAreARange = []uint64{r.TableIds[0], r.TableIds[n-1]}, true
 		}
+		if sizes[r.Class] >= maxQueuedBytes {
+			q.dropped++
+			continue
+		}
+		sizes[r.Class] += proto.Size(r)
+		q.ready = append(q.ready, r)
 	}
 	slices.Reverse(q.ready)
 }
@@ -59,7 +68,11 @@ func (q *queue) take() []*storagepb.EventRecord {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	ready := q.ready
-	q.ready = nil
+	if q.dropped > 0 {
+		e := newEvent(classTable, kindEventsMissed, "too many events waited to be stored, so the log lacks %d of them", q.dropped)
+		ready = append(ready, e.withSeverity(severityWarning).EventRecord)
+	}
+	q.ready, q.dropped = nil, 0
 	return ready
 }
 

@@ -23,7 +23,7 @@ type reasons struct {
 
 // WithReason calls propose, and gives the events of its command a reason.
 func (r *Recorder) WithReason(reason string, propose func() (state.Result, error)) (state.Result, error) {
-	s, before := &r.reasons, r.term.View().Revision()
+	s := &r.reasons
 	s.mu.Lock()
 	s.running++
 	s.mu.Unlock()
@@ -33,7 +33,7 @@ func (r *Recorder) WithReason(reason string, propose func() (state.Result, error
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.running--
-	if err == nil && result.Revision > before { // or the command has changed nothing
+	if err == nil && result.RaisedRevision {
 		s.byRevision[result.Revision] = clip(reason)
 	}
 	return result, err

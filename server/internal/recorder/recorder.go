@@ -4,6 +4,7 @@ package recorder
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -39,9 +40,11 @@ type Member interface {
 type Recorder struct {
 	term   *control.Term
 	member Member
+	// inheritedRevision is the revision at which the term began.
+	inheritedRevision uint64
 	// flushes carries channels, which are closed after the next round.
 	flushes chan chan struct{}
-	// failure is why the last proposal has failed, or nil.
+	// failure points to the error of the last round, which may be nil.
 	failure atomic.Pointer[error]
 	queue   queue
 	reasons reasons
@@ -70,7 +73,7 @@ func New(t *control.Term, m Member, leaderless time.Duration) (*Recorder, error)
 		return nil, err
 	}
 	r := &Recorder{
-		term: t, member: m, flushes: make(chan chan struct{}),
+		term: t, member: m, inheritedRevision: view.Revision(), flushes: make(chan chan struct{}),
 		conditions: conditions{known: known, changed: map[string]*storagepb.EventCondition{}}, sightings: map[string]sighting{},
 		batch: cursor.Batch, revision: view.Revision(), reasons: reasons{byRevision: map[uint64]string{}},
 	}
@@ -116,12 +119,10 @@ func (r *Recorder) Flush(ctx context.Context) error {
 	}
 	select {
 	case <-done:
+		return *r.failure.Load()
 	case <-ctx.Done():
+		return errors.New("the metasrv leader is still storing them")
 	}
-	if err := r.failure.Load(); err != nil {
-		return *err
-	}
-	return nil
 }
 
 func (r *Recorder) runRound(ctx context.Context) {

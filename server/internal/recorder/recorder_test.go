@@ -22,6 +22,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/memory"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/control"
+	"github.com/metasrv/metasrv/scheduler/failover"
 )
 
 // flakyNode fails each proposal while err is set. If executes is true, it executes them anyway.
@@ -112,8 +113,8 @@ func TestEventsWaitInBoundedMemoryForTheUpgrade(t *testing.T) {
 	if err := *r.failure.Load(); !errors.Is(err, metasrv.ErrClusterVersion) {
 		t.Errorf("the failure is %v", err)
 	}
-	if queued := len(r.queue.take()); queued == 0 || queued > maxQueuedBytes/maxTextRunes {
-		t.Errorf("%d events wait", queued)
+	if queued := r.queue.take(); len(queued) > maxQueuedBytes/maxTextRunes || queued[len(queued)-1].Event.Kind != kindEventsMissed {
+		t.Errorf("%d events wait, want a bounded number and a warning", len(queued))
 	}
 }
 
@@ -158,4 +159,20 @@ func TestProblemLastsThroughATermThatFindsItLate(t *testing.T) {
 		check(time.Minute)
 		wantMessages(t, stored(t, r, events.Filter{KindPrefix: "problem"}), "lasting", "brief", "resolved after 5s: “brief”", "resolved after 2m20s: “lasting”")
 	})
+}
+
+func TestFailoversOfManyTablesStaySmall(t *testing.T) {
+	r := beginTerm(t, newNode(events.MinVersion))
+	table := &storagepb.TableRecord{Id: 30_000, Name: &metasrvpb.TableName{CatalogName: "c", SchemaName: "s", TableName: "t"}}
+	r.queue.add(tableEvent(table, "table_created", "was created"))
+	takeover := failover.Takeover{Cause: failover.NodeSilent, Ended: time.Now(), Tables: map[metasrv.TableID]bool{}}
+	for id := range metasrv.TableID(40_000) {
+		takeover.Tables[id] = true
+	}
+	for range 10 {
+		r.TookOver(takeover)
+	}
+	if got := stored(t, r, events.Filter{KindPrefix: "failover", Table: catalog.Name(table)}); len(got) != 10 {
+		t.Errorf("the table has %d of 10 failovers", len(got))
+	}
 }

@@ -22,6 +22,10 @@ type settings map[string]string
 func settingChanged(name, old, next string) event {
 	text := "was changed from " + old + " to " + next
 	switch {
+	case next == "true":
+		text = "was turned on"
+	case old == "true":
+		text = "was turned off"
 	case old == "":
 		text = "was set to " + next
 	case next == "":
@@ -81,6 +85,9 @@ func configEvents(old, next *storagepb.ClusterConfig) (all []event) {
 		switch {
 		case name == "longest-lease", name == "lease-changes": // bookkeeping
 		case before[name] == "" && (name == "lease" || name == "repair-after"): // a new cluster stores its flags
+		case name == "extended-lease":
+			lease := cmp.Or(after[name], after["lease"])
+			all = append(all, newEvent(classProblem, "lease_adapted", "metasrv adapted the length of leases to its load: %s", lease))
 		default:
 			all = append(all, settingChanged("setting "+name, before[name], after[name]))
 		}

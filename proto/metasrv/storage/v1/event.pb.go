@@ -205,11 +205,13 @@ type EventRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Event *v1.Event              `protobuf:"bytes,1,opt,name=event,proto3" json:"event,omitempty"`
 	Class EventClass             `protobuf:"varint,2,opt,name=class,proto3,enum=metasrv.storage.v1.EventClass" json:"class,omitempty"`
-	// The nodes and tables by which filters find the event.
-	NodeIds       []uint64 `protobuf:"varint,3,rep,packed,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
-	TableIds      []uint64 `protobuf:"varint,4,rep,packed,name=table_ids,json=tableIds,proto3" json:"table_ids,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The nodes and tables by which filters find the event, sorted.
+	NodeIds  []uint64 `protobuf:"varint,3,rep,packed,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
+	TableIds []uint64 `protobuf:"varint,4,rep,packed,name=table_ids,json=tableIds,proto3" json:"table_ids,omitempty"`
+	// The event has too many tables to list. table_ids has only the lowest and the highest id.
+	TablesAreARange bool `protobuf:"varint,5,opt,name=tables_are_a_range,json=tablesAreARange,proto3" json:"tables_are_a_range,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *EventRecord) Reset() {
@@ -268,6 +270,13 @@ func (x *EventRecord) GetTableIds() []uint64 {
 		return x.TableIds
 	}
 	return nil
+}
+
+func (x *EventRecord) GetTablesAreARange() bool {
+	if x != nil {
+		return x.TablesAreARange
+	}
+	return false
 }
 
 // EventCondition is a lasting fact that the event log has reported, such as a node that is down.
@@ -355,12 +364,13 @@ const file_metasrv_storage_v1_event_proto_rawDesc = "" +
 	"conditions\"?\n" +
 	"\vEventCursor\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\xa4\x01\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\xd1\x01\n" +
 	"\vEventRecord\x12'\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.metasrv.v1.EventR\x05event\x124\n" +
 	"\x05class\x18\x02 \x01(\x0e2\x1e.metasrv.storage.v1.EventClassR\x05class\x12\x19\n" +
 	"\bnode_ids\x18\x03 \x03(\x04R\anodeIds\x12\x1b\n" +
-	"\ttable_ids\x18\x04 \x03(\x04R\btableIds\"\x8a\x01\n" +
+	"\ttable_ids\x18\x04 \x03(\x04R\btableIds\x12+\n" +
+	"\x12tables_are_a_range\x18\x05 \x01(\bR\x0ftablesAreARange\"\x8a\x01\n" +
 	"\x0eEventCondition\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12\x19\n" +
