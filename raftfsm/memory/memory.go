@@ -108,7 +108,8 @@ func (n *Node) Propose(ctx context.Context, p state.Proposal) (state.Result, err
 	}
 	n.view = n.machine.View()
 	n.feed.Publish(out.Revisions)
-	return machine.ResultOf(out.EncodeResults()[0])
+	out.EncodeResults()
+	return out.Result(0)
 }
 
 // View returns the current state.
