@@ -17,31 +17,70 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// smallCommandBytes is the size up to which claims and changes of tables are exempt. A database
-// needs them to elect its leaders, to drop tables, and to keep its tables writable.
-const smallCommandBytes = 4 << 10
+const (
+	// smallCommandBytes is the size up to which claims and changes of tables may use the reserve.
+	smallCommandBytes = 4 << 10
+	// dropPrefixBytes is the length that a move may always add to a key. A database may drop a
+	// table by moving its keys below a prefix.
+	dropPrefixBytes = 64
+)
 
-// isLimited reports whether the quota applies to a command. A change needs a new command version.
-func isLimited(kind storagepb.CommandKind, payload []byte) bool {
+// A limit says from which size of the state a command may not enlarge it.
+type limit int
+
+const (
+	unlimited limit = iota
+	atQuota
+	// afterReserve is at 125 % of the quota. The reserve lets a database elect its leaders, and
+	// keep its tables writable.
+	afterReserve
+)
+
+// limitOf returns the limit of a command. A change needs a new command version.
+func limitOf(kind storagepb.CommandKind, payload []byte) limit {
 	switch kind {
 	case storagepb.CommandKind_COMMAND_KIND_PUT,
 		storagepb.CommandKind_COMMAND_KIND_COMPARE_AND_PUT,
 		storagepb.CommandKind_COMMAND_KIND_BATCH_PUT,
 		storagepb.CommandKind_COMMAND_KIND_TXN,
-		storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE:
-		return true
-	// Each new metasrv leader creates the default catalog and schema if they are missing.
-	case storagepb.CommandKind_COMMAND_KIND_CREATE_CATALOG:
-		c := &storagepb.CreateCatalog{}
-		return state.Decode(payload, c) != nil || c.GetName() != metasrv.DefaultCatalog
-	case storagepb.CommandKind_COMMAND_KIND_CREATE_SCHEMA:
-		c := &storagepb.CreateSchema{}
-		return state.Decode(payload, c) != nil || c.GetCatalogName() != metasrv.DefaultCatalog || c.GetSchemaName() != metasrv.DefaultSchema
+		storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE,
+		storagepb.CommandKind_COMMAND_KIND_CREATE_CATALOG,
+		storagepb.CommandKind_COMMAND_KIND_CREATE_SCHEMA:
+		return atQuota
 	case storagepb.CommandKind_COMMAND_KIND_ALTER_TABLE,
 		storagepb.CommandKind_COMMAND_KIND_CHANGE_TABLE,
 		storagepb.CommandKind_COMMAND_KIND_CLAIM,
 		storagepb.CommandKind_COMMAND_KIND_PROCLAIM:
-		return len(payload) > smallCommandBytes
+		if len(payload) > smallCommandBytes {
+			return atQuota
+		}
+		return afterReserve
+	case storagepb.CommandKind_COMMAND_KIND_OPEN_HOLDER, storagepb.CommandKind_COMMAND_KIND_MOVE_VALUE:
+		return afterReserve
+	}
+	return unlimited
+}
+
+func (l limit) isReached(v state.View) bool {
+	if l == unlimited {
+		return false
+	}
+	size, quota := machine.SizeOf(v), config.StateQuota(v)
+	return quota != 0 && size >= quota && (l == atQuota || size-quota >= quota/4)
+}
+
+// isExempt reports whether a command may exceed its limit. A change needs a new command version.
+func isExempt(command proto.Message) bool {
+	switch c := command.(type) {
+	// Each new metasrv leader creates the default catalog and schema if they are missing.
+	case *storagepb.CreateCatalog:
+		return c.GetName() == metasrv.DefaultCatalog
+	case *storagepb.CreateSchema:
+		return c.GetCatalogName() == metasrv.DefaultCatalog && c.GetSchemaName() == metasrv.DefaultSchema
+	case *storagepb.MoveValue:
+		return len(c.GetToKey()) <= len(c.GetFromKey())+dropPrefixBytes
+	case *storagepb.ChangeTable: // a lower minimum of in-sync replicas ends an outage
+		return c.GetReplacement() == nil && len(c.GetChanges()) == 1 && c.GetChanges()[0].GetMinInSyncReplicas() > 0
 	}
 	return false
 }
@@ -64,22 +103,22 @@ func Enforce(appliers []state.Applier) (limited []state.Applier) {
 	return limited
 }
 
-// Apply returns ErrQuotaExceeded if the state has reached the quota, and the command enlarges it.
+// Apply returns ErrQuotaExceeded if the command enlarges a state that has reached its limit.
 func (a limitedApplier) Apply(tx state.Tx, kind storagepb.CommandKind, payload []byte) (proto.Message, error) {
-	if !isLimited(kind, payload) {
+	if !limitOf(kind, payload).isReached(tx) {
+		return a.versionedApplier.Apply(tx, kind, payload)
+	}
+	if command := a.NewPayload(kind); state.Decode(payload, command) == nil && isExempt(command) {
 		return a.versionedApplier.Apply(tx, kind, payload)
 	}
 	size, quota := machine.SizeOf(tx), config.StateQuota(tx)
-	if quota == 0 || size < quota {
-		return a.versionedApplier.Apply(tx, kind, payload)
-	}
 	metered := &meteredTx{Tx: tx}
 	result, err := a.versionedApplier.Apply(metered, kind, payload)
 	if err != nil || metered.growth <= 0 {
 		return result, err
 	}
 	return nil, metasrv.ErrQuotaExceeded.With("the state of metasrv has %s, and has reached its quota of %s. "+
-		"Delete keys, or drop and purge tables. If the members have enough memory, raise the quota: metactl config set state-quota SIZE",
+		"Delete keys, release locks, or drop and purge tables. If the members have enough memory, raise the quota: metactl config set state-quota SIZE",
 		humanize.IBytes(size), humanize.IBytes(quota))
 }
 

@@ -17,6 +17,7 @@ func TestFailoverAndRepairBeyondTheQuota(t *testing.T) {
 	runScenario(t, 3, repairing, func(t *testing.T, c *scenario) {
 		regions := c.table("t", 6, 3)
 		c.table("unused", 1, 3)
+		must(c.operator.Store().Put(t.Context(), &metasrvpb.PutRequest{Key: []byte("fills the reserve"), Value: make([]byte, 1<<18)}))(c)
 		c.configure(&metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_StateQuotaBytes{StateQuotaBytes: 1 << 20}})
 		must(c.operator.Store().Put(t.Context(), &metasrvpb.PutRequest{Key: []byte("large"), Value: make([]byte, 1<<20)}))(c)
 		began := time.Now()
