@@ -72,6 +72,17 @@ func TestQuotaRefusesOnlyGrowth(t *testing.T) {
 	want(nil, claim, &storagepb.Claim{Kind: election, Name: []byte("x"), Holder: 1, Value: []byte("10.0.0.1")})
 	want(refused, claim, &storagepb.Claim{Kind: election, Name: []byte("y"), Holder: 1, Value: make([]byte, 64<<10)})
 
+	for i := 0; machine.SizeOf(node.View()) < 5<<18; i++ { // leaked claims use up the reserve
+		want(nil, claim, &storagepb.Claim{Kind: election, Name: fmt.Append(nil, i), Holder: 1, Value: make([]byte, 4000)})
+	}
+	want(refused, claim, &storagepb.Claim{Kind: election, Name: []byte("y"), Holder: 1})
+	want(nil, claim, &storagepb.Claim{Kind: election, Name: []byte("x"), Holder: 1})
+	want(refused, storagepb.CommandKind_COMMAND_KIND_OPEN_HOLDER, &storagepb.OpenHolder{TtlMs: 20_000})
+	want(refused, storagepb.CommandKind_COMMAND_KIND_MOVE_VALUE, &storagepb.MoveValue{FromKey: []byte("removed/b"), ToKey: make([]byte, 100)})
+	want(nil, storagepb.CommandKind_COMMAND_KIND_MOVE_VALUE, &storagepb.MoveValue{FromKey: []byte("removed/b"), ToKey: []byte("old/removed/b")})
+	want(nil, storagepb.CommandKind_COMMAND_KIND_KEEP_HOLDER, &storagepb.KeepHolder{Holder: 1})
+	want(nil, storagepb.CommandKind_COMMAND_KIND_CLOSE_HOLDER, &storagepb.CloseHolder{Holder: 1})
+
 	want(nil, storagepb.CommandKind_COMMAND_KIND_DELETE_RANGE, &storagepb.DeleteRange{Key: []byte("large")})
 	want(nil, put, pair("c", 10))
 }
@@ -102,7 +113,7 @@ func TestQuotaHoldsForConcurrentWriters(t *testing.T) {
 
 // Members may have different limits, so each reports its own problem to the metasrv leader.
 func TestMemberReportsAStateThatOutgrowsItsMemory(t *testing.T) {
-	m := startPrepared(t, func(s *Server) { s.monitor.MemoryLimit = func() uint64 { return 2 << 20 } })
+	m := startPrepared(t, func(s *Server) { s.monitor.MemoryLimit = func() (uint64, bool) { return 2 << 20, false } })
 	m.lead(t)
 	for _, c := range []struct{ valueBytes, notices, problems int }{{700_000, 1, 0}, {900_000, 0, 1}, {0, 0, 0}} {
 		if _, err := m.store().Put(timeout(t), &metasrvpb.PutRequest{Key: []byte("k"), Value: make([]byte, c.valueBytes)}); err != nil {

@@ -134,7 +134,7 @@ min-in-sync-replicas: how many in-sync replicas a region needs to accept writes,
 acknowledged write is on only one disk. "metactl table alter" gives a table its own minimum.
 
 state-quota: a size such as 512MiB, by default none. While the state has that size, requests that add keys or tables are refused.
-Deletes, leases and failover go on. Use a quarter of the memory of the smallest member's container, or an eighth of its machine's.
+Deletes, leases and failover go on. Use a quarter of the smallest member's container memory, or an eighth of its machine's memory.
 
 zone-failover: on or off, by default off. If it is on, the datanodes of one zone don't count towards max-failed-percent. So the regions
 of a lost zone fail over however large the zone is, but also if only its link to metasrv has failed.`,

@@ -12,6 +12,9 @@ import (
 const (
 	maxStatePercent   = 40
 	largeStatePercent = 30
+	// maxEstimatedPercent is the share of an estimated limit from which the state is a problem. Two
+	// such states take that share of the machine's memory, without any garbage.
+	maxEstimatedPercent = 70
 	// fullHeapPercent is the share of the memory limit from which a live heap counts as full.
 	fullHeapPercent = 75
 	// nearQuotaPercent is the share of the quota from which the status has a notice.
@@ -30,35 +33,56 @@ type Memory struct {
 	State, Quota uint64
 	// Limit is how much live data the member can hold. Live is how much it has held for a while.
 	Limit, Live uint64
+	// LimitIsEstimate is true if Go has no memory limit, so that Limit is half of the memory.
+	LimitIsEstimate bool
 	// CanSetQuota is false until all members are upgraded.
 	CanSetQuota bool
 }
 
-// MemberProblems returns the most urgent problem or notice about the member's memory, if any.
-func (m Memory) MemberProblems() []Problem {
-	var p Problem
-	state, limit, maxState := humanize.IBytes(m.State), humanize.IBytes(m.Limit), percentOf(m.Limit, maxStatePercent)
-	switch {
-	case m.State >= maxState:
-		p = degraded("state_too_large", "member %s may run out of memory: the state has %s, but its memory limit of %s is safe for only %s",
-			m.Member, state, limit, humanize.IBytes(maxState))
-	case m.State >= percentOf(m.Limit, largeStatePercent):
-		p = notice("state_large", "the state has %s, and the memory limit of member %s, %s, is safe for %s",
-			state, m.Member, limit, humanize.IBytes(maxState))
-	case m.Live >= percentOf(m.Limit, fullHeapPercent):
-		return []Problem{m.adviseMoreMemory(notice("memory_low", "member %s needs %s of its memory limit of %s", m.Member, humanize.IBytes(m.Live), limit))}
-	case m.Quota > maxState:
-		p = notice("quota_too_high", "the state quota of %s doesn't protect member %s: its memory limit of %s is safe for only %s",
-			humanize.IBytes(m.Quota), m.Member, limit, humanize.IBytes(maxState))
-		return []Problem{m.adviseMoreMemory(p.run("Lower the quota", setQuotaCommand(m.Limit/4)))}
-	default:
-		return nil
+// MemberProblems returns the problems and notices about the member's memory.
+func (m Memory) MemberProblems() (problems []Problem) {
+	if m.State >= percentOf(m.Limit, largeStatePercent) {
+		return []Problem{m.adviseQuotaAndMemory(m.largeState()).run("Or drop unused tables, and delete unused keys", cmdDeleteKeys)}
 	}
-	if m.CanSetQuota && (m.Quota == 0 || m.Quota > maxState) {
-		// A third leaves some room at the first notice.
-		p = p.run("Refuse new keys and tables beyond a safe size", setQuotaCommand(m.Limit/3))
+	limit := humanize.IBytes(m.Limit)
+	if m.Live >= percentOf(m.Limit, fullHeapPercent) {
+		p := notice("memory_low", "member %s needs %s of its memory limit of %s", m.Member, humanize.IBytes(m.Live), limit)
+		problems = append(problems, m.adviseMoreMemory(p))
 	}
-	return []Problem{m.adviseMoreMemory(p).run("Or drop unused tables, and delete unused keys", cmdDeleteKeys)}
+	if m.Quota > m.maxState() {
+		p := notice("quota_too_high", "the state quota of %s doesn't protect member %s: its memory limit of %s is safe for only %s",
+			humanize.IBytes(m.Quota), m.Member, limit, humanize.IBytes(m.maxState()))
+		problems = append(problems, m.adviseQuotaAndMemory(p))
+	}
+	return problems
+}
+
+func (m Memory) maxState() uint64 { return percentOf(m.Limit, maxStatePercent) }
+
+// largeState describes a state near or above the safe size. It returns a notice during a rolling
+// upgrade, which continues only while the cluster is healthy.
+func (m Memory) largeState() Problem {
+	state, limit, safe := humanize.IBytes(m.State), humanize.IBytes(m.Limit), humanize.IBytes(m.maxState())
+	if m.State < m.maxState() {
+		return notice("state_large", "the state has %s, and the memory limit of member %s, %s, is safe for %s", state, m.Member, limit, safe)
+	}
+	const text = "member %s may run out of memory: the state has %s, but its memory limit of %s is safe for only %s"
+	if !m.CanSetQuota || m.LimitIsEstimate && m.State < percentOf(m.Limit, maxEstimatedPercent) {
+		return notice("state_large", text, m.Member, state, limit, safe)
+	}
+	return degraded("state_too_large", text, m.Member, state, limit, safe)
+}
+
+// adviseQuotaAndMemory suggests a quota first, if a safe quota leaves the state space to grow.
+func (m Memory) adviseQuotaAndMemory(p Problem) Problem {
+	if !m.CanSetQuota || m.Quota != 0 && m.Quota <= max(m.State, m.maxState()) {
+		return m.adviseMoreMemory(p)
+	}
+	if quota := max(m.Limit/4, (m.State+m.maxState())/2) / humanize.MiByte * humanize.MiByte; quota > m.State {
+		return m.adviseMoreMemory(p.run("Refuse new keys and tables beyond a safe size", setQuotaCommand(quota)))
+	}
+	// A quota far below the state would also refuse locks and elections.
+	return m.adviseMoreMemory(p).run("Until then, a quota can stop the growth. It refuses all new keys and tables at once", setQuotaCommand(m.State))
 }
 
 func (m Memory) adviseMoreMemory(p Problem) Problem {

@@ -20,16 +20,19 @@ var hardLimit = sync.OnceValue(func() uint64 {
 	return limit
 })
 
-// UsableBytes returns how much live data the process can hold.
-func UsableBytes() uint64 { return usableBytes(uint64(debug.SetMemoryLimit(-1)), hardLimit()) }
+// UsableBytes returns how much live data the process can hold. That is an estimate unless Go has
+// an effective memory limit.
+func UsableBytes() (bytes uint64, isEstimate bool) {
+	return usableBytes(uint64(debug.SetMemoryLimit(-1)), hardLimit())
+}
 
 // usableBytes returns Go's memory limit, if that takes effect before the hard limit. Otherwise the
 // heap may double between two collections, so only half of the hard limit is usable.
-func usableBytes(goLimit, hard uint64) uint64 {
+func usableBytes(goLimit, hard uint64) (bytes uint64, isEstimate bool) {
 	if goLimit <= hard {
-		return goLimit
+		return goLimit, false
 	}
-	return hard / 2
+	return hard / 2, true
 }
 
 // LiveBytes returns the size of the heap after the last garbage collection.

@@ -12,8 +12,8 @@ func TestUsableBytes(t *testing.T) {
 		"GOMEMLIMIT above the memory": {2000, 1000, 500},
 		"unknown memory":              {300, math.MaxInt64, 300},
 	} {
-		if got := usableBytes(c.goLimit, c.hard); got != c.want {
-			t.Errorf("%s: %d bytes are usable, want %d", name, got, c.want)
+		if got, isEstimate := usableBytes(c.goLimit, c.hard); got != c.want || isEstimate != (c.want != c.goLimit) {
+			t.Errorf("%s: %d bytes are usable (an estimate: %t), want %d", name, got, isEstimate, c.want)
 		}
 	}
 }

@@ -24,13 +24,15 @@ const (
 // memory returns the current size of the state, and the memory of this member.
 func (m *Monitor) memory() health.Memory {
 	view := m.member.View()
+	limit, isEstimate := m.MemoryLimit()
 	return health.Memory{
-		Member:      m.member.ID(),
-		State:       machine.SizeOf(view),
-		Quota:       config.StateQuota(view),
-		Limit:       m.MemoryLimit(),
-		Live:        m.liveHeap.Load(),
-		CanSetQuota: view.ClusterVersion() >= config.StateQuotaMinVersion,
+		Member:          m.member.ID(),
+		State:           machine.SizeOf(view),
+		Quota:           config.StateQuota(view),
+		Limit:           limit,
+		LimitIsEstimate: isEstimate,
+		Live:            m.liveHeap.Load(),
+		CanSetQuota:     view.ClusterVersion() >= config.StateQuotaMinVersion,
 	}
 }
 
@@ -65,6 +67,6 @@ func (m *Monitor) registerMemoryMetrics(r prometheus.Registerer) {
 	}
 	gauge("metasrv_state_bytes", "Size of the state in memory, as the quota counts it.", func() uint64 { return m.memory().State })
 	gauge("metasrv_state_quota_bytes", "The setting state-quota, or 0 if there is none.", func() uint64 { return m.memory().Quota })
-	gauge("metasrv_memory_limit_bytes", "Go's memory limit, or without one half of the memory of the machine.", m.MemoryLimit)
+	gauge("metasrv_memory_limit_bytes", "Go's memory limit, or without one half of the memory of the machine.", func() uint64 { return m.memory().Limit })
 	gauge("metasrv_memory_live_bytes", "Size of the heap after the last garbage collection.", heap.LiveBytes)
 }

@@ -67,7 +67,7 @@ type Sources struct {
 	// CheckForwarding returns the metasrv leader and the reason if calls can't be forwarded to it.
 	CheckForwarding func() (unreachable *metasrvpb.Member, reason string)
 	// MemoryLimit returns how many bytes of live data the member can hold.
-	MemoryLimit func() uint64
+	MemoryLimit func() (bytes uint64, isEstimate bool)
 }
 
 // Monitor detects health problems of this member. On the metasrv leader, it also detects
