@@ -280,7 +280,7 @@ tests:
       - {series: 'metasrv_is_leader{job="metasrv", cluster="b", instance="m1"}', values: '1x60'}
       - {series: 'metasrv_is_leader{job="metasrv", namespace="c", instance="m1"}', values: '1x60'}
     promql_expr_test:
-      - expr: &health 2 * max(metasrv_cluster_health{job="metasrv", cluster="", namespace="", state="healthy"}) + max(metasrv_cluster_health{job="metasrv", cluster="", namespace="", state="degraded"}) or (0 * max(up{job="metasrv", cluster="", namespace=""}) unless max(max_over_time(metasrv_is_leader{job="metasrv", cluster="", namespace=""}[2m])) == 1)
+      - expr: &health 2 * max(metasrv_cluster_health{job="metasrv", cluster="", namespace="", state="healthy"}) + max(metasrv_cluster_health{job="metasrv", cluster="", namespace="", state="degraded"}) / (1 + (max(metasrv_cluster_outage{job="metasrv", cluster="", namespace=""}) or vector(0))) or (0 * max(up{job="metasrv", cluster="", namespace=""}) unless max(max_over_time(metasrv_is_leader{job="metasrv", cluster="", namespace=""}[2m])) == 1)
         eval_time: 10m
         exp_samples: [{labels: '{}', value: 2}]
       - expr: *health
@@ -289,6 +289,19 @@ tests:
       - expr: *health
         eval_time: 20m
         exp_samples: [{labels: '{}', value: 0}]
+
+  # At first, the metasrv leader runs a release without the metric of the outage.
+  - name: the dashboard tells an outage of tables from a degraded cluster
+    interval: 1m
+    input_series:
+      - {series: 'metasrv_cluster_health{job="metasrv", instance="m1", state="healthy"}', values: '0x2'}
+      - {series: 'metasrv_cluster_health{job="metasrv", instance="m1", state="degraded"}', values: '1x2'}
+      - {series: 'metasrv_cluster_outage{job="metasrv", instance="m1"}', values: '_ 1 0'}
+      - {series: 'metasrv_cluster_outage{job="metasrv", cluster="b", instance="m1"}', values: '1x2'}
+    promql_expr_test:
+      - {expr: *health, eval_time: 0m, exp_samples: [{labels: '{}', value: 1}]}
+      - {expr: *health, eval_time: 1m, exp_samples: [{labels: '{}', value: 0.5}]}
+      - {expr: *health, eval_time: 2m, exp_samples: [{labels: '{}', value: 1}]}
 
   - name: the dashboard follows an upgrade from a release without the metric of the build
     interval: 1m

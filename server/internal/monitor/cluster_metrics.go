@@ -71,6 +71,7 @@ func newClusterMetricDesc(name, help string, labels ...string) *prometheus.Desc 
 
 var (
 	clusterHealthDesc    = newClusterMetricDesc("cluster_health", "1 for the state of the whole cluster, else 0.", "state")
+	outageDesc           = newClusterMetricDesc("cluster_outage", "1 if rows of the database can't be written or read, else 0.")
 	memberFailuresDesc   = newClusterMetricDesc("member_failures_tolerated", "How many more voters may fail before there is no majority.")
 	datanodeFailuresDesc = newClusterMetricDesc("datanode_failures_tolerated",
 		"How many more datanodes may fail before a region has too few in-sync replicas for a write.")
@@ -98,7 +99,7 @@ var (
 // Describe implements prometheus.Collector.
 func (h *healthCache) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		clusterHealthDesc, memberFailuresDesc, datanodeFailuresDesc, problemsDesc, problemDesc, noticesDesc, memberSilentDesc,
+		clusterHealthDesc, outageDesc, memberFailuresDesc, datanodeFailuresDesc, problemsDesc, problemDesc, noticesDesc, memberSilentDesc,
 		nodesDesc, missingDatanodesDesc, tablesDesc, regionsDesc,
 		unservedRegionsDesc, readOnlyRegionsDesc, lostRegionsDesc, underReplicatedDesc, waitingRegionsDesc, leaseEndDesc, proceduresDesc, stallDesc,
 	} {
@@ -122,6 +123,11 @@ func (h *healthCache) Collect(out chan<- prometheus.Metric) {
 		}
 		gauge(clusterHealthDesc, is, string(state))
 	}
+	outage := 0.0
+	if result.Outage {
+		outage = 1
+	}
+	gauge(outageDesc, outage)
 	gauge(memberFailuresDesc, float64(result.MemberFailures))
 	if result.DatanodeFailures != nil {
 		gauge(datanodeFailuresDesc, float64(*result.DatanodeFailures))
