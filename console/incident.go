@@ -17,13 +17,27 @@ func (o overviewPage) State() string {
 	return cmp.Or(h.GetState(), "unknown")
 }
 
-// OutageExtent says how much of the database an outage affects.
+// OutageExtent says how much of the database an outage affects. It counts tables, because the
+// counts of regions include dropped tables that are retained.
 func (o overviewPage) OutageExtent() string {
 	s := o.Health.Data.GetStats()
-	if n := s.GetUnservedRegions() + s.GetReadOnlyRegions(); n > 0 {
-		return formatCount(n) + " of " + plural(int(s.GetRegions()), "region")
+	named, largest, sum := map[string]bool{}, uint64(0), uint64(0)
+	complete := true
+	for _, r := range []*metasrvpb.RegionRemedy{s.GetLostRemedy(), s.GetUnservedRemedy(), s.GetReadOnlyRemedy()} {
+		names, total := r.GetTables().GetNames(), r.GetTables().GetTotal()
+		for _, name := range names {
+			named[name] = true
+		}
+		largest, sum, complete = max(largest, total), sum+total, complete && total == uint64(len(names))
 	}
-	return "some tables"
+	share := formatCount(max(largest, uint64(len(named)))) + " of " + plural(int(s.GetTables()), "table")
+	switch {
+	case sum == 0:
+		return "some tables"
+	case complete || sum == largest:
+		return "regions in " + share
+	}
+	return "regions in at least " + share // the unnamed tables of two conditions may be the same
 }
 
 // Label returns "cause" for the fault of a disk or a datanode, and otherwise "outage" or "problem".

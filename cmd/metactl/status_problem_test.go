@@ -154,7 +154,7 @@ func exampleProblems() map[string][]health.Problem {
 			continue
 		}
 		r := &metasrvpb.RegionRemedy{Step: metasrvpb.RegionStep(step), Regions: 2, RegionId: 1024 << 32, NodeId: 7, StorageUuid: "4f2a"}
-		all["RegionsReadOnly"] = append(all["RegionsReadOnly"], health.RegionsReadOnly(2, r))
+		all["RegionsReadOnly"] = append(all["RegionsReadOnly"], health.RegionsReadOnly(2, r, false), health.RegionsReadOnly(2, r, true))
 		all["RegionsLost"] = append(all["RegionsLost"], health.RegionsLost(2, r))
 		all["RegionsUnwritable"] = append(all["RegionsUnwritable"], health.RegionsUnwritable(2, r))
 		all["RegionsUnderReplicated"] = append(all["RegionsUnderReplicated"], health.RegionsUnderReplicated(2, r, false), health.RegionsUnderReplicated(2, r, true))

@@ -15,13 +15,13 @@ import (
 // maxZones is the number of zones that get a cause of their own.
 const maxZones = 3
 
-// Datanode is the observed state of a datanode that is not drained.
+// Datanode is the observed state of a datanode. Drained datanodes count only while they are up.
 type Datanode struct {
 	ID         metasrv.NodeID
 	Addr, Zone string
 	// SilentSince is the time of the last heartbeat, or zero while heartbeats arrive.
 	SilentSince time.Time
-	// HasData is true if the datanode has replicas, or belongs to a group.
+	// HasData is true if the datanode has replicas, may have other rows, or belongs to a group.
 	HasData bool
 }
 
@@ -54,7 +54,7 @@ func DatanodeCauses(all []Datanode) (causes []Problem) {
 	}
 	if len(unused) > 0 {
 		causes = append(causes, nodesDown(unused).run("No replicas are left there. To remove a datanode that is gone for good",
-			fmt.Sprintf("metactl node remove %d --force", unused[0].ID)))
+			fmt.Sprintf("metactl node remove %d", unused[0].ID)))
 	}
 	return causes
 }
@@ -128,7 +128,8 @@ func nameNodes(nodes []Datanode) string {
 }
 
 // MemberCauses returns the members that don't respond to the member self, which knows no metasrv
-// leader. silentSince has the time at which each of them stopped responding.
+// leader. silentSince has the time at which each of them stopped responding. self may be cut
+// off, while the others work.
 func MemberCauses(self string, members []Member, silentSince map[string]time.Time) []Problem {
 	var silent []string
 	var voters, responding int
@@ -151,12 +152,12 @@ func MemberCauses(self string, members []Member, silentSince map[string]time.Tim
 	names := nameAll("member", silent, uint64(len(silent)))
 	text := fmt.Sprintf("member %s gets no response from %s", self, names)
 	if majority := voters/2 + 1; responding < majority {
-		text = fmt.Sprintf("the majority is lost: %s. An election needs %d of the %d voters", text, majority, voters)
+		text = fmt.Sprintf("member %s can't reach a majority: it gets no response from %s. An election needs %d of the %d voters", self, names, majority, voters)
 	}
 	p := degraded("silent_members", "%s", text).
 		suchAs(subjects(subjectMember, silent)...).
 		Since(time.UnixMilli(lastMs)).
-		run("Start "+names, cmdStartMember).
+		run("Start "+names+", unless already running", cmdStartMember).
 		inspect("If all members run, check the network of "+self+", and ask the others", "metactl status")
 	return []Problem{p}
 }

@@ -39,7 +39,7 @@ func TestDatanodeCauses(t *testing.T) {
 
 func TestMajorityCountsOnlyVoters(t *testing.T) {
 	members := []Member{{ID: "m1", Voter: true}, {ID: "m2", Voter: true}, {ID: "m3", Voter: true}, {ID: "m4"}}
-	for other, want := range map[string]string{"m3": "the majority is lost", "m4": "member m1 gets no response from members m2 and m4"} {
+	for other, want := range map[string]string{"m3": "member m1 can't reach a majority", "m4": "member m1 gets no response from members m2 and m4"} {
 		if got := MemberCauses("m1", members, map[string]time.Time{"m2": {}, other: {}})[0].String(); !strings.HasPrefix(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
@@ -57,7 +57,7 @@ func TestOutageNamesItsTables(t *testing.T) {
 		outage bool
 	}{{nil, "", true}, {many, "c.s.t and 990 more)", true}, {&metasrvpb.NameSample{}, "only dropped tables", false}} {
 		r := &metasrvpb.RegionRemedy{Tables: test.tables}
-		for _, p := range FromProtos(ToProtos([]Problem{RegionsLost(1, r), RegionsUnwritable(1, r), RegionsReadOnly(1, r)})) {
+		for _, p := range FromProtos(ToProtos([]Problem{RegionsLost(1, r), RegionsUnwritable(1, r), RegionsReadOnly(1, r, true)})) {
 			if p.IsOutage() != test.outage || !strings.Contains(p.description, test.says) {
 				t.Errorf("%q is an outage: %t", p, p.IsOutage())
 			}

@@ -50,10 +50,12 @@ func RegionsUnwritable(n uint64, r *metasrvpb.RegionRemedy) Problem {
 }
 
 // RegionsReadOnly describes n regions that are below their table's minimum of in-sync replicas.
-func RegionsReadOnly(n uint64, r *metasrvpb.RegionRemedy) Problem {
+// nodeDataNeeded is as in RegionsUnderReplicated.
+func RegionsReadOnly(n uint64, r *metasrvpb.RegionRemedy, nodeDataNeeded bool) Problem {
+	keepDisk := nodeDataNeeded || r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK // a drain would prolong the outage
 	return degraded(kindRegionsReadOnly, "%s %s below the minimum of in-sync replicas, so writes are refused", plural(n, "region"), isOrAre(n)).
 		outageOf(r.GetTables()).
-		withRemedy(r, n, true).
+		withRemedy(r, n, keepDisk).
 		inspect("To accept writes with fewer copies", "metactl table alter NAME --min-in-sync-replicas 1")
 }
 
@@ -88,13 +90,14 @@ func regionProblems(s *metasrvpb.StatsResponse, quarantined bool) (problems []Pr
 		}
 		problems = append(problems, p)
 	}
+	needsNodeData := func(r *metasrvpb.RegionRemedy) bool {
+		return mayDependOnNode(r.GetNodeId(), unserved, s.GetUnservedRemedy()) || mayDependOnNode(r.GetNodeId(), lost, s.GetLostRemedy())
+	}
 	if n := s.GetReadOnlyRegions(); n > 0 {
-		problems = append(problems, RegionsReadOnly(n, s.GetReadOnlyRemedy()))
+		problems = append(problems, RegionsReadOnly(n, s.GetReadOnlyRemedy(), needsNodeData(s.GetReadOnlyRemedy())))
 	}
 	if short > 0 {
-		node := s.GetShortRemedy().GetNodeId()
-		nodeDataNeeded := mayDependOnNode(node, unserved, s.GetUnservedRemedy()) || mayDependOnNode(node, lost, s.GetLostRemedy())
-		problems = append(problems, RegionsUnderReplicated(short, s.GetShortRemedy(), nodeDataNeeded).withRepair(s.GetRepair()))
+		problems = append(problems, RegionsUnderReplicated(short, s.GetShortRemedy(), needsNodeData(s.GetShortRemedy())).withRepair(s.GetRepair()))
 	}
 	return problems
 }
@@ -147,7 +150,7 @@ func (p Problem) withRemedySteps(r *metasrvpb.RegionRemedy, nodeDataNeeded bool)
 		if r.GetStorageUuid() == "" {
 			return p.advise("Put the latest state of its disk back on node " + node).awaitRegions()
 		}
-		if !nodeDataNeeded || p.kind == kindRegionsReadOnly {
+		if !nodeDataNeeded {
 			return p.advise("Node "+node+" has started with an empty or different data folder, but other datanodes have all rows").
 				run("Unless repairs are off, metasrv rebuilds its replicas. Wait for that", cmdAwaitCatchUp).
 				advise("If the wrong disk is mounted, restart the node with storage " + r.GetStorageUuid())

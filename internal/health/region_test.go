@@ -20,9 +20,14 @@ func TestFullDiskIsKept(t *testing.T) {
 
 func TestOldDiskIsAdvisedOnlyIfItsRowsAreNeeded(t *testing.T) {
 	r := &metasrvpb.RegionRemedy{Step: metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE, NodeId: 4, Regions: 2, StorageUuid: "4f2a"}
-	for needed, want := range map[bool]string{true: "with the disk that it had before", false: "metasrv rebuilds its replicas"} {
-		if text := RegionsUnderReplicated(2, r, needed).String(); !strings.Contains(text, want) {
-			t.Errorf("got %q, want %q", text, want)
+	for lost, want := range []string{"metasrv rebuilds its replicas", "with the disk that it had before"} {
+		for _, p := range regionProblems(&metasrvpb.StatsResponse{
+			UnservedRegions: uint64(lost), LostRegions: uint64(lost), LostRemedy: r,
+			ShortRegions: 2, ShortRemedy: r, ReadOnlyRegions: new(uint64(2)), ReadOnlyRemedy: r,
+		}, false) {
+			if text := p.String(); !strings.Contains(text, want) {
+				t.Errorf("got %q, want %q", text, want)
+			}
 		}
 	}
 }

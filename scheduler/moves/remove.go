@@ -64,18 +64,10 @@ func (s *clusterSnapshot) removeNodeSpec(r *metasrvpb.RemoveNode) (*storagepb.Pr
 	if err != nil {
 		return nil, err
 	}
-	node, kept := s.Node(id), s.Tracker.LastCopy(s.View, router.Rules{}, id).Region
-	switch {
-	case s.mayHaveOrphanedReplicas(record) && !r.GetAcceptDataLoss():
-		return nil, metasrv.ErrLastReplica.With("node %d may have the only copy of rows that the restored state doesn't know. "+
-			"If it doesn't run, start it. If its disk is full, make space. Then see: metactl quarantine show. "+
-			"If it is empty, or to give up what only it has: --accept-data-loss", id)
-	case kept != 0 && !r.GetAcceptDataLoss():
-		return nil, metasrv.ErrLastReplica.With("node %d keeps a replaced replica of region %s, which may be the last copy of its rows; see: metactl status. "+
-			"To give up what only it has: --accept-data-loss", id, kept)
-	case s.Tracker.HasRollbackFolders(id) && !r.GetAcceptDataLoss():
-		return nil, metasrv.ErrLastReplica.With("node %d has rollback folders, which may have the last copy of rows; see: metactl status. "+
-			"To give up what only it has: --accept-data-loss", id)
+	if err := CheckNoUnlistedData(s.Cluster, record); err != nil && !r.GetAcceptDataLoss() {
+		return nil, err
+	}
+	switch node := s.Node(id); {
 	case placed == 0 && (node.Down || record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED):
 		return spec, nil
 	case !node.Down && s.timeSinceHeartbeat(id) >= missedHeartbeatLimit*s.Tracker.Config().Interval:
@@ -99,16 +91,35 @@ func (s *clusterSnapshot) removeNodeSpec(r *metasrvpb.RemoveNode) (*storagepb.Pr
 	return spec, err
 }
 
+// CheckNoUnlistedData returns ErrLastReplica if a node may have the only copy of rows, apart from
+// the replicas that routes list. c.Tracker must be set.
+func CheckNoUnlistedData(c *observed.Cluster, record *storagepb.NodeRecord) error {
+	id := metasrv.NodeID(record.GetPeer().GetId())
+	switch kept := c.Tracker.LastCopy(c.View, router.Rules{}, id).Region; {
+	case mayHaveOrphanedReplicas(c, record):
+		return metasrv.ErrLastReplica.With("node %d may have the only copy of rows that the restored state doesn't know. "+
+			"If it doesn't run, start it. If its disk is full, make space. Then see: metactl quarantine show. "+
+			"If it is empty, or to give up what only it has: --accept-data-loss", id)
+	case kept != 0:
+		return metasrv.ErrLastReplica.With("node %d keeps a replaced replica of region %s, which may be the last copy of its rows; see: metactl status. "+
+			"To give up what only it has: --accept-data-loss", id, kept)
+	case c.Tracker.HasRollbackFolders(id):
+		return metasrv.ErrLastReplica.With("node %d has rollback folders, which may have the last copy of rows; see: metactl status. "+
+			"To give up what only it has: --accept-data-loss", id)
+	}
+	return nil
+}
+
 // mayHaveOrphanedReplicas reports whether the datanode may host replicas that are missing from the
 // metadata after a restore.
-func (s *clusterSnapshot) mayHaveOrphanedReplicas(record *storagepb.NodeRecord) bool {
+func mayHaveOrphanedReplicas(c *observed.Cluster, record *storagepb.NodeRecord) bool {
 	if heartbeat.RoleOf(record) != metasrvpb.NodeRole_NODE_ROLE_DATANODE {
 		return false
 	}
 	id := metasrv.NodeID(record.GetPeer().GetId())
-	inventory, listed := s.Tracker.Inventory(id, s.Now)
-	return len(inventory.Kept) > 0 || router.MayHaveOrphans(s.View, id) ||
-		(!listed || len(inventory.Tables) > 0) && (router.HasUnreconciledTables(s.View) || control.Quarantined(s.View))
+	inventory, listed := c.Tracker.Inventory(id, c.Now)
+	return len(inventory.Kept) > 0 || router.MayHaveOrphans(c.View, id) ||
+		(!listed || len(inventory.Tables) > 0) && (router.HasUnreconciledTables(c.View) || control.Quarantined(c.View))
 }
 
 // missedHeartbeatLimit is the number of missed heartbeats after which the checks for draining and

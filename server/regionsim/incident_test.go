@@ -53,6 +53,13 @@ func TestOverviewNamesCauseAndNextStep(t *testing.T) {
 			[]string{"a", "a", "b", "b", "c", "c"}, func(c *scenario) { c.bringDown(c.node(3), c.node(4)) },
 			[]string{"health degraded", `Zone "b" is down: its datanodes 3 and 4`, "Check the power and the network", "Start nodes 3 and 4 again"},
 		},
+		"zone with a live drained datanode": {
+			[]string{"a", "b", "b", "b"}, func(c *scenario) {
+				c.run(drain(4))
+				c.bringDown(c.node(2), c.node(3))
+			},
+			[]string{"health degraded", "Datanodes 2 and 3 are down"},
+		},
 		"full disk": {
 			[]string{"", "", ""}, func(c *scenario) { c.node(1).change(func() { c.node(1).onReserve = true }) },
 			[]string{"health degraded", "state cause", "The disk of node 1 is full", "Free some space", "short of complete replicas"},
@@ -64,7 +71,7 @@ func TestOverviewNamesCauseAndNextStep(t *testing.T) {
 		"all datanodes dead": {
 			[]string{"a", "b", "c"}, func(c *scenario) { c.bringDown(c.nodes...) },
 			[]string{
-				"health outage", "3 of 3 regions", "All datanodes are down: datanodes 1, 2 and 3", "start them again",
+				"health outage", "regions in 2 of 2 tables", "All datanodes are down: datanodes 1, 2 and 3", "start them again",
 				`3 regions can't be written \(tables cpu and orders\)`, `href="tables/\w+.public.orders"`, `id="totals"`,
 			},
 		},
@@ -90,7 +97,7 @@ func TestOverviewNamesSilentMembers(t *testing.T) {
 	runScenario(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
 		defer c.stopMetasrv()()
 		other := c.members[1].record.GetId()
-		c.awaitOverview("health unavailable", "The majority is lost", "no response from member "+other, "Start member "+other,
+		c.awaitOverview("health unavailable", "can't reach a majority", "no response from member "+other, "Start member "+other,
 			"has no metasrv leader", "state responds", other, "state silent")
 	})
 }
@@ -99,11 +106,16 @@ func TestOverviewNamesSilentMembers(t *testing.T) {
 func TestOutageNamesOnlyWhatIsAffected(t *testing.T) {
 	runScenario(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
 		c.table("safe", 1, 2)
+		c.table("dropped", 4, 1)
+		c.retain("dropped", time.Hour)
 		dead := c.leaderOf(c.table("single", 1, 1)[0])
 		c.bringDown(c.join())
 		c.awaitOverview("health healthy", "state notice", "Datanode 3 at", "metactl node remove 3")
+		c.metricsHave("metasrv_cluster_outage 0")
 		c.bringDown(dead)
-		c.awaitOverview("health outage", "state cause", dead.addr(), `\(table single\)`, "state notice", "Datanode 3 at")
+		c.awaitOverview("health outage", "regions in 1 of 2 tables", "state cause", dead.addr(), `\(table single\)`, "state notice", "Datanode 3 at")
+		c.metricsHave("metasrv_cluster_outage 1", `metasrv_cluster_health{state="degraded"} 1`)
+		c.run(removeNode(3, false, false))
 	})
 }
 
@@ -123,6 +135,36 @@ func TestAdvisedMovesHaveATarget(t *testing.T) {
 		c.awaitStatus("To add a replica now, first start", "metactl node undrain 3")
 		if c.statusSays("add-replica") {
 			t.Errorf("the advice can't work: %v", c.healthStatus().Problems)
+		}
+	})
+}
+
+func TestDowntimeOutlastsTheMetasrvLeader(t *testing.T) {
+	runScenario(t, 3, noRepairs, func(t *testing.T, c *scenario) {
+		since := func() time.Time {
+			c.awaitOverview("Datanode 3 at")
+			return time.UnixMilli(c.stats().GetCauses()[0].GetSinceMs())
+		}
+		c.bringDown(c.node(3))
+		time.Sleep(5 * time.Minute)
+		before := since()
+		c.changeLeader()
+		if moved := since().Sub(before); moved.Abs() > time.Minute { // timers are stored in steps
+			t.Errorf("the start of the downtime has moved by %s", moved)
+		}
+	})
+}
+
+// After a restore, a datanode may have replicas that no route lists.
+func TestRemovalIsNotAdvisedAfterARestore(t *testing.T) {
+	runScenario(t, 3, noRepairs, func(t *testing.T, c *scenario) {
+		backup := c.backUp()
+		c.table("t", 3, 1)
+		c.node(3).kill()
+		c.restoreFrom(backup)
+		c.awaitOverview("Datanode 3 at")
+		if cause := c.stats().GetCauses()[0]; strings.Contains(cause.String(), "node remove") {
+			t.Errorf("the cause is %v", cause)
 		}
 	})
 }

@@ -185,7 +185,7 @@ func TestOverviewDuringAnOutage(t *testing.T) {
 	b.see("h1", "unavailable")
 	b.see("#no-leader", "state of member "+followers[0].ID+", which is up to")
 	b.see("td", leader.HTTP)
-	b.see(".problems b", "The majority is lost")
+	b.see(".problems b", "reach a majority")
 	b.await("document.querySelectorAll('td .silent').length == 2")
 	b.await("!" + element("a[href^=actions]", ""))
 

@@ -4,14 +4,18 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/control"
+	"github.com/metasrv/metasrv/scheduler/moves"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// datanodeCauses returns the zones and the datanodes that are down. c.Tracker must be set.
-func datanodeCauses(c *observed.Cluster, statuses []heartbeat.NodeStatus, counts observed.Counts) []health.Problem {
+// datanodeCauses returns the zones and the datanodes that are down. c must belong to the term t.
+func datanodeCauses(t *control.Term, c *observed.Cluster, statuses []heartbeat.NodeStatus, counts observed.Counts) []health.Problem {
 	var nodes []health.Datanode
 	for _, s := range statuses {
-		if s.Role != metasrvpb.NodeRole_NODE_ROLE_DATANODE || s.Record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED {
+		// A drained datanode may be stopped. While it runs, it shows that its zone is up.
+		drained := s.Record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED
+		if s.Role != metasrvpb.NodeRole_NODE_ROLE_DATANODE || drained && s.State != metasrvpb.NodeState_NODE_STATE_LIVE {
 			continue
 		}
 		info := s.Record.GetInfo()
@@ -20,8 +24,9 @@ func datanodeCauses(c *observed.Cluster, statuses []heartbeat.NodeStatus, counts
 			HasData: counts[uint64(s.ID)].Replicas > 0 || info.GetGroup() != "",
 		}
 		failed := s.State == metasrvpb.NodeState_NODE_STATE_DOWN || info.GetKeepsLeases() && c.Tracker.HasFailed(s.ID, c.Now)
-		if failed && !c.OmitsReplicaReport(uint64(s.ID)) {
-			n.SilentSince = c.Now.Add(-c.Tracker.Silence(s, c.Now))
+		if failed && !drained && !c.OmitsReplicaReport(uint64(s.ID)) {
+			n.SilentSince = c.Now.Add(-t.Downtime(s, c.Now))
+			n.HasData = n.HasData || moves.CheckNoUnlistedData(c, s.Record) != nil
 		}
 		nodes = append(nodes, n)
 	}

@@ -36,14 +36,12 @@ func (m *Monitor) ClusterStats(ctx context.Context, req *metasrvpb.StatsRequest)
 	if err := m.countRegions(ctx, index, cluster, resp); err != nil {
 		return nil, err
 	}
-	if cluster.Tracker != nil {
+	if t := m.member.Term(); t != nil && t.Tracker == cluster.Tracker {
 		replicas, err := m.member.ReplicaCounter().At(ctx, view)
 		if err != nil {
 			return nil, err
 		}
-		resp.Causes = health.ToProtos(datanodeCauses(cluster, statuses, replicas))
-	}
-	if t := m.member.Term(); t != nil {
+		resp.Causes = health.ToProtos(datanodeCauses(t.Term, cluster, statuses, replicas))
 		addRepairs(t, statuses, resp)
 	}
 	if m.member.RequireLeader() == nil {
