@@ -37,7 +37,10 @@ func (a *app) eventsCommand() *cobra.Command {
 metasrv leader. Without a majority of the members, add --stale.
 
 --table also finds renamed and dropped tables. --follow goes on through an outage of metasrv. With
--o json, it prints one event per line.`,
+-o json, it prints one event per line.
+
+Kinds begin with node, failover, handover, problem, leader, member, cluster, table, schema, catalog,
+procedure, setting, maintenance, scheduler, lease, restore, regions or events.`,
 		Example: `  metactl events --since 2h
   metactl events --node 7 --follow
   metactl events --table cpu --kind failover -o json`,
@@ -118,7 +121,7 @@ func (a *app) showEvents(ctx context.Context, c *client.Client, req *metasrvpb.L
 	case list.Incomplete != "":
 		a.err.Printf("%s\n", list.Incomplete)
 	case len(list.Events) == 0:
-		a.err.Printf("there are no such events\n")
+		a.err.Printf("no event matches. See the filters with: metactl events --help\n")
 	case list.NextPageToken != "":
 		a.err.Printf("there may be earlier events. Show all with --limit 0\n")
 	}

@@ -50,16 +50,7 @@ var clusterErrorReasons = []string{
 // it probes the endpoints and includes their status.
 func (a *app) explainError(ctx context.Context, err error) output.SafeText {
 	if left, ok := errors.AsType[*waitAbortedError](err); ok {
-		why := output.SafeText("interrupted")
-		if !isInterrupted(ctx, err) {
-			why = a.explainError(ctx, left.err)
-		}
-		if left.needsCaller {
-			return output.Textf("%s\nThe truncation is given up within ten seconds, unless the rows are deleted already. "+
-				"See which: metactl procedure get %d --wait", why, left.id)
-		}
-		return output.Textf("%s\nProcedure %d goes on. Wait for it: metactl procedure get %d --wait\n"+
-			"Undo it: metactl procedure cancel %d", why, left.id, left.id, left.id)
+		return a.explainAbortedWait(ctx, err, left)
 	}
 	if un, ok := errors.AsType[*unreachableError](err); ok {
 		return explainUnreachable(un.results)
@@ -296,4 +287,18 @@ func endpointTable(results []probeResult) output.SafeText {
 	}
 	g.Flush()
 	return output.SafeText(b.String())
+}
+
+// explainAbortedWait says why the wait for a procedure has ended, and what becomes of it.
+func (a *app) explainAbortedWait(ctx context.Context, err error, left *waitAbortedError) output.SafeText {
+	why := output.SafeText("interrupted")
+	if !isInterrupted(ctx, err) {
+		why = a.explainError(ctx, left.err)
+	}
+	if left.needsCaller {
+		return output.Textf("%s\nThe truncation is given up within ten seconds, unless the rows are deleted already. "+
+			"See which: metactl procedure get %d --wait", why, left.id)
+	}
+	return output.Textf("%s\nProcedure %d goes on. Wait for it: metactl procedure get %d --wait\n"+
+		"Undo it: metactl procedure cancel %d", why, left.id, left.id, left.id)
 }

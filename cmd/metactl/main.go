@@ -6,6 +6,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"os"
@@ -43,8 +44,9 @@ func main() {
 	os.Exit(code)
 }
 
-// terminalSize returns the terminal size, or false if standard output is not a terminal.
+// terminalSize returns the terminal size, or false if standard output is not a terminal. A
+// pseudo-terminal without a size has 100 columns and the height 0.
 func terminalSize() (width, height int, terminal bool) {
 	width, height, err := term.GetSize(int(os.Stdout.Fd()))
-	return width, height, err == nil && width > 0 && height > 0
+	return cmp.Or(width, 100), height, err == nil
 }

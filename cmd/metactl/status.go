@@ -24,9 +24,10 @@ func (a *app) statusCommand() *cobra.Command {
 		Long: `Asks all members for their status, and begins with the health status of the cluster:
 
   healthy      there is nothing to do (exit code 0)
-  degraded     writes work, but something is broken or short of replicas (exit code 3)
+  degraded     metasrv takes writes, but something is broken or short of replicas (exit code 3)
   unavailable  no metasrv leader takes writes (exit code 4)
 
+On a terminal, it says OUTAGE if requests for rows fail, and names the causes. The JSON has them as "outage" and "causes".
 Then it names each problem, with the command that helps. Notices, such as old backups, don't change the health status.
 A non-voter that is missing or not ready is a problem, too. So is an endpoint whose member waits to be added.
 The exit code is 1 if no member responds.

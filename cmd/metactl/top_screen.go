@@ -34,7 +34,10 @@ func (a *app) screenSize(o topOptions) (width, height int, terminal bool) {
 	if a.terminalSize == nil || o.once {
 		return 0, 0, false
 	}
-	return a.terminalSize()
+	if width, height, terminal = a.terminalSize(); height == 0 {
+		return 0, 0, false
+	}
+	return width, height, terminal
 }
 
 // redrawSequence returns the escape sequences and text that redraw the screen without flicker. It
