@@ -170,10 +170,9 @@ func fetchProcedures(p *page, f timelineFilter) *panel[*metasrvpb.ListProcedures
 	return fetch(p, p.cluster.ListProcedures, &metasrvpb.ListProceduresRequest{Ended: true, NodeId: f.node, RegionId: f.region})
 }
 
-// Events returns the open events and then the others, each the latest first. The log and the
-// changes each get half of the rows if they need them, so that repairs can't hide their cause.
+// Events returns the open events and then the others, each the latest first. The log gets at
+// least half of the rows, so that repairs can't hide their cause.
 func (t *timeline) Events() []event {
-	changes := t.changes()
 	var logged []event
 	for _, e := range t.Log.Data.GetEvents() {
 		isItsProcedure := func(r *metasrvpb.Procedure) bool { return r.GetProcedureId() == e.GetProcedureId() }
@@ -181,8 +180,9 @@ func (t *timeline) Events() []event {
 			logged = append(logged, loggedEvent(e))
 		}
 	}
-	logged = head(logged, max(t.limit/2, t.limit-len(changes)))
-	return sortEvents(slices.Concat(logged, head(changes, t.limit-len(logged))))
+	reserved := head(sortEvents(logged), t.limit/2)
+	others := sortEvents(slices.Concat(logged[len(reserved):], t.changes()))
+	return sortEvents(slices.Concat(reserved, head(others, t.limit-len(reserved))))
 }
 
 func sortEvents(events []event) []event {
