@@ -127,6 +127,13 @@ func nameNodes(nodes []Datanode) string {
 	return nameAll("datanode", idsOf(nodes), uint64(len(nodes)))
 }
 
+// FrontendsDown is the cause for a cluster in which all frontends with heartbeats are down.
+func FrontendsDown(ids []string) Problem {
+	return notice("frontends_down", "no frontend sends heartbeats, so queries may fail. Down: %s", nameAll("node", ids, uint64(len(ids)))).
+		suchAs(subjects(subjectNode, ids)...).
+		advise("Check their machines and logs, and start a frontend")
+}
+
 // MemberCauses returns the members that don't respond to the member self, which knows no metasrv
 // leader. silentSince has the time at which each of them stopped responding. self may be cut
 // off, while the others work.

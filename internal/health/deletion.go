@@ -62,7 +62,7 @@ func NodeDiskFull(node metasrv.NodeID) Problem {
 	return degraded(KindNodeDiskFull, "the disk of node %d is full, so it refuses rows", node).
 		suchAs(nodeSubject(node)).
 		drain("Free some space, or enlarge the disk. To move replicas away", node).
-		run("A time to live, a truncation and a drop free space too; a retained table only after", "metactl table purge NAME")
+		inspect("Dropped tables keep their space while they are retained. To delete one for good", "metactl table purge NAME")
 }
 
 // TableDropsAwaitDisk describes dropped tables whose files may still be on a disk that fails.

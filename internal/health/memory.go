@@ -99,7 +99,8 @@ func (m Memory) QuotaProblems() []Problem {
 	if m.State >= m.Quota {
 		p = degraded("quota_exceeded", "new keys and tables are refused: the state has %s, and has reached its quota of %s", state, quota)
 	}
-	return []Problem{p.run("Delete unused keys", cmdDeleteKeys).
+	return []Problem{p.inspect("Count the keys below a prefix", "metactl kv get PREFIX --prefix --count-only").
+		run("Delete unused keys", cmdDeleteKeys).
 		run("Or drop unused tables. A retained table counts until it is purged", "metactl table purge NAME").
 		run("If the members have enough memory, raise the quota", cmdSetQuota+"SIZE")}
 }

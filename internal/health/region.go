@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/shell"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -53,10 +54,14 @@ func RegionsUnwritable(n uint64, r *metasrvpb.RegionRemedy) Problem {
 // nodeDataNeeded is as in RegionsUnderReplicated.
 func RegionsReadOnly(n uint64, r *metasrvpb.RegionRemedy, nodeDataNeeded bool) Problem {
 	keepDisk := nodeDataNeeded || r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK // a drain would prolong the outage
+	table := "NAME"
+	if names := r.GetTables().GetNames(); len(names) == 1 {
+		table = names[0]
+	}
 	return degraded(kindRegionsReadOnly, "%s %s below the minimum of in-sync replicas, so writes are refused", plural(n, "region"), isOrAre(n)).
 		outageOf(r.GetTables()).
 		withRemedy(r, n, keepDisk).
-		inspect("To accept writes with fewer copies", "metactl table alter NAME --min-in-sync-replicas 1")
+		inspect("To accept writes with fewer copies", "metactl table alter "+shell.Arg(table, "--min-in-sync-replicas 1"))
 }
 
 // RegionsUnderReplicated describes n regions with too few in-sync replicas. r suggests an action on

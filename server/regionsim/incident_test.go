@@ -168,3 +168,10 @@ func TestRemovalIsNotAdvisedAfterARestore(t *testing.T) {
 		}
 	})
 }
+
+func TestOverviewSaysThatAllFrontendsAreDown(t *testing.T) {
+	runScenario(t, 1, noRepairs, func(t *testing.T, c *scenario) {
+		c.registerFrontend(101)
+		c.awaitPage("", "is healthy", "No frontend sends heartbeats", "node 101")
+	})
+}

@@ -33,6 +33,24 @@ func datanodeCauses(t *control.Term, c *observed.Cluster, statuses []heartbeat.N
 	return health.DatanodeCauses(nodes)
 }
 
+// frontendCauses returns a cause if frontends are registered, and all of them are down.
+func frontendCauses(statuses []heartbeat.NodeStatus) []health.Problem {
+	var down []string
+	for _, s := range statuses {
+		switch {
+		case s.Role != metasrvpb.NodeRole_NODE_ROLE_FRONTEND:
+		case s.State != metasrvpb.NodeState_NODE_STATE_DOWN:
+			return nil
+		default:
+			down = append(down, s.ID.String())
+		}
+	}
+	if len(down) == 0 {
+		return nil
+	}
+	return []health.Problem{health.FrontendsDown(down)}
+}
+
 // memberCauses returns the members that don't respond to this member.
 func (m *Monitor) memberCauses() []health.Problem {
 	var members []health.Member

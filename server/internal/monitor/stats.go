@@ -41,7 +41,7 @@ func (m *Monitor) ClusterStats(ctx context.Context, req *metasrvpb.StatsRequest)
 		if err != nil {
 			return nil, err
 		}
-		resp.Causes = health.ToProtos(datanodeCauses(t.Term, cluster, statuses, replicas))
+		resp.Causes = health.ToProtos(append(datanodeCauses(t.Term, cluster, statuses, replicas), frontendCauses(statuses)...))
 		addRepairs(t, statuses, resp)
 	}
 	if m.member.RequireLeader() == nil {
