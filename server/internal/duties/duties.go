@@ -41,7 +41,7 @@ type Authorizer interface {
 type HealthChecks interface {
 	WatchStalledProcedures(ctx context.Context, t *member.Term)
 	RunRiskScans(ctx context.Context, t *member.Term)
-	TimeWithoutLeader() time.Duration
+	Leaderless() recorder.Leaderless
 }
 
 // LeaderLoopRunner runs the leader-only background loops whenever this member is the metasrv
@@ -96,7 +96,7 @@ func (r *LeaderLoopRunner) Run(ctx context.Context, l raftfsm.Leadership) error 
 		Creations: creation.New(term, r.placer), Failover: failover.New(term, r.FailoverMetrics),
 		Moves: moves.New(term), Restore: restore.New(term), Locks: locks.New(term), History: history.New(term, r.Loads.Store),
 	}
-	if t.Events, err = recorder.New(term, r.Member, r.Checks.TimeWithoutLeader()); err != nil {
+	if t.Events, err = recorder.New(term, r.Member, r.Checks.Leaderless()); err != nil {
 		return err
 	}
 	t.Failover.Observer = t.Events

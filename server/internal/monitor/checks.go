@@ -1,7 +1,9 @@
 package monitor
 
 import (
+	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -11,6 +13,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/moves"
 	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/server/internal/member"
+	"github.com/metasrv/metasrv/server/internal/recorder"
 )
 
 const (
@@ -50,9 +53,12 @@ func (m *Monitor) checkProblems(ctx context.Context, now time.Time) {
 	t, status := m.member.Term(), m.Status(ctx)
 	switch leader := status.GetLeader(); {
 	case leader == nil:
-		m.leaderlessSince.CompareAndSwap(nil, &now)
+		known := cmp.Or(m.leaderless.Load(), &recorder.Leaderless{Since: now})
+		silent := slices.AppendSeq(slices.Clone(known.Silent), maps.Keys(m.member.PeerStatus().SilentSince))
+		slices.Sort(silent)
+		m.leaderless.Store(&recorder.Leaderless{Since: known.Since, Silent: slices.Compact(silent)})
 	case leader.GetId() != m.member.ID() || status.GetLeaderReady():
-		m.leaderlessSince.Store(nil)
+		m.leaderless.Store(nil)
 	}
 	if t == nil || !status.GetLeaderReady() {
 		m.starts.regions.UpdateRegions(nil, now)
@@ -71,13 +77,12 @@ func (m *Monitor) checkProblems(ctx context.Context, now time.Time) {
 	}
 }
 
-// TimeWithoutLeader returns a lower bound for how long this member has known no ready metasrv
-// leader. It is 0 for an ordinary election.
-func (m *Monitor) TimeWithoutLeader() time.Duration {
-	if since := m.leaderlessSince.Load(); since != nil && time.Since(*since) > problemCheckInterval {
-		return time.Since(*since)
+// Leaderless describes the time since this member last knew a ready metasrv leader.
+func (m *Monitor) Leaderless() recorder.Leaderless {
+	if known := m.leaderless.Load(); known != nil && time.Since(known.Since) > problemCheckInterval {
+		return *known
 	}
-	return 0
+	return recorder.Leaderless{}
 }
 
 // WatchStalledProcedures periodically checks for stalled procedures until ctx is done.

@@ -22,6 +22,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/reach"
+	"github.com/metasrv/metasrv/server/internal/recorder"
 )
 
 // Member is the subset of member.Member that a Monitor uses.
@@ -81,8 +82,8 @@ type Monitor struct {
 	// starts has the start times of problems, by source: ownProblems, leaderProblems, the details
 	// of Status, and ClusterStats.
 	starts struct{ own, leader, details, regions health.StartTimes }
-	// leaderlessSince is when WatchProblems first found no metasrv leader, or nil.
-	leaderlessSince atomic.Pointer[time.Time]
+	// leaderless is set while WatchProblems finds no metasrv leader.
+	leaderless atomic.Pointer[recorder.Leaderless]
 	// liveHeap is the smallest live heap within liveHeapWindow, in bytes.
 	liveHeap atomic.Uint64
 	// failedProbes is the latest result of ProbePeers, or nil.

@@ -108,11 +108,11 @@ func procedureEvents(p *storagepb.ProcedureRecord, view func() state.View) []eve
 	}
 	took := time.Duration(max(0, p.EndedWallMs-p.StartedWallMs)) * time.Millisecond
 	outcome, severity := fmt.Sprintf("%s after %s", enumText(p.State, "PROCEDURE_STATE_"), rounded(took)), severityInfo
-	if p.State == metasrvpb.ProcedureState_PROCEDURE_STATE_FAILED {
-		outcome, severity = outcome+": "+p.Error, severityWarning
+	if p.State != metasrvpb.ProcedureState_PROCEDURE_STATE_DONE {
+		outcome, severity = outcome+": “"+p.Error+"”", severityWarning
 	}
 	e := newEvent(classTable, "procedure_ended", "procedure %d (%s): %s", p.Id, procedure.Describe(spec), outcome)
 	e.Event.ProcedureId = p.Id
 	e.withTables(view(), spec.TableId, spec.GetRepartition().GetTableId(), uint64(metasrv.RegionID(spec.RegionId).Table()))
-	return []event{e.withSeverity(severity).withDuration(took).withReason(spec.Reason).withNodes(spec.NodeId, spec.TargetNodeId)}
+	return []event{e.withTableNames().withSeverity(severity).withDuration(took).withReason(spec.Reason).withNodes(spec.NodeId, spec.TargetNodeId)}
 }

@@ -20,17 +20,30 @@ const (
 	memberBuildPrefix = "member-build/"
 )
 
+// Leaderless describes the time before a term in which its member knew no metasrv leader. It is
+// zero for an ordinary election.
+type Leaderless struct {
+	Since time.Time
+	// Silent has the members that didn't respond to this member.
+	Silent []string
+}
+
 // recordElection records the beginning of the term.
-func (r *Recorder) recordElection(leaderless time.Duration) {
+func (r *Recorder) recordElection(leaderless Leaderless) {
 	id := r.member.ID()
 	e := newEvent(classCluster, "leader_elected", "member %s became the metasrv leader in term %d", id, r.term.Number).withMember(id)
 	previous, changed := r.conditions.set(leaderKey, id)
 	if changed && previous != "" {
 		e.Event.Message += ", after member " + previous
 	}
-	if leaderless > 0 && previous != "" {
-		e.Event.Message += fmt.Sprintf(". It had known no leader for at least %s", rounded(leaderless))
-		e.withSeverity(severityWarning).withDuration(leaderless)
+	if !leaderless.Since.IsZero() && previous != "" {
+		lasted := time.Since(leaderless.Since)
+		outage := newEvent(classCluster, "leader_missing", "member %s knew no metasrv leader for at least %s", id, rounded(lasted))
+		if len(leaderless.Silent) > 0 {
+			outage.Event.Message += ", and got no response from " + strings.Join(leaderless.Silent, ", ")
+		}
+		outage.Event.TimeMs = e.Event.TimeMs
+		r.queue.add(outage.withMember(id).withSeverity(severityError).withDuration(lasted))
 	}
 	r.queue.add(e)
 }

@@ -82,6 +82,22 @@ func (e event) withTables(v state.View, ids ...uint64) event {
 	return e
 }
 
+// withTableNames names the first tables in the message.
+func (e event) withTableNames() event {
+	var names []string
+	for _, t := range head(e.Event.Tables, 3) {
+		names = append(names, strings.TrimPrefix(catalog.NameOf(t.TableName).String(), metasrv.DefaultCatalog+"."+metasrv.DefaultSchema+"."))
+	}
+	if len(names) == 0 {
+		return e
+	}
+	if len(e.TableIds) > len(names) {
+		names = append(names, "…")
+	}
+	e.Event.Message = clip(e.Event.Message + ". Tables: " + strings.Join(names, ", "))
+	return e
+}
+
 func (e event) withTable(t *storagepb.TableRecord) event {
 	e.TableIds = union(e.TableIds, []uint64{t.GetId()})
 	e.Event.Tables = append(e.Event.Tables, &metasrvpb.EventTable{TableId: t.GetId(), TableName: t.GetName()})

@@ -48,7 +48,7 @@ func (r *Recorder) TookOver(t failover.Takeover) {
 		tables = append(tables, uint64(id))
 	}
 	e.Event.TimeMs, e.Event.Regions = t.Ended.UnixMilli(), uint64(t.Elected)
-	r.queue.add(e.withDuration(took).withNodes(uint64(t.Node)).withTables(r.term.View(), tables...))
+	r.queue.add(e.withDuration(took).withNodes(uint64(t.Node)).withTables(r.term.View(), tables...).withTableNames())
 }
 
 // Recovered implements failover.Observer.

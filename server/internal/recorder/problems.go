@@ -2,7 +2,6 @@ package recorder
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -67,15 +66,33 @@ func (r *Recorder) observeProblems(problems []*metasrvpb.Problem, now time.Time)
 		current[key], r.sightings[key] = true, sighting{isSeen: true}
 		r.observeProblem(key, p, problemBegan(view(), p))
 	}
-	for _, key := range r.conditions.absent(problemPrefix, current) {
-		known := r.conditions.known[key]
-		if lasted, ended := r.endCondition(key, now); ended {
-			e := event{proto.CloneOf(known.Began)}
-			e.Event.Kind, e.Event.TimeMs = "problem_ended", min(now.UnixMilli(), known.SinceMs+lasted.Milliseconds())
-			e.Event.Message = fmt.Sprintf("resolved after %s: “%s”", rounded(lasted), e.Event.Message)
-			r.queue.add(e.withSeverity(severityInfo).withDuration(lasted))
-		}
+	isFault := func(p *metasrvpb.Problem) bool {
+		return p.Severity != metasrvpb.ProblemSeverity_PROBLEM_SEVERITY_NOTICE
 	}
+	for _, key := range r.conditions.absent(problemPrefix, current) {
+		r.endProblem(key, slices.ContainsFunc(problems, isFault), now)
+	}
+}
+
+// endProblem records that a problem was not found. While others remain, a worse one may hide it.
+func (r *Recorder) endProblem(key string, othersRemain bool, now time.Time) {
+	known, isSeen := r.conditions.known[key], r.sightings[key].isSeen
+	lasted, ended := r.endCondition(key, now)
+	if !ended {
+		return
+	}
+	duration := rounded(lasted).String()
+	if !isSeen {
+		duration = "at most " + duration
+	}
+	outcome := "resolved after " + duration
+	if othersRemain {
+		outcome = "no longer reported after " + duration + ", but other problems remain"
+	}
+	e := event{proto.CloneOf(known.Began)}
+	e.Event.Kind, e.Event.TimeMs = "problem_ended", min(now.UnixMilli(), known.SinceMs+lasted.Milliseconds())
+	e.Event.Message = outcome + ": “" + e.Event.Message + "”"
+	r.queue.add(e.withSeverity(severityInfo).withDuration(lasted))
 }
 
 // observeProblem records e if the problem is new, has become worse, or affects further nodes. An

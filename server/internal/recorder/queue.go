@@ -46,7 +46,7 @@ func (q *queue) compact() {
 		return
 	}
 	slices.SortStableFunc(q.added, func(a, b event) int { return cmp.Compare(a.Event.TimeMs, b.Event.TimeMs) })
-	all := append(q.ready, mergeFloods(q.added)...)
+	all := slices.Concat(q.ready, mergeFloods(q.added))
 	q.added, q.ready = nil, nil
 	sizes := map[storagepb.EventClass]int{}
 	for _, r := range slices.Backward(all) {

@@ -60,9 +60,8 @@ type Recorder struct {
 	unconfirmed *storagepb.RecordEvents
 }
 
-// New returns the Recorder of a term that has just begun. leaderless is how long the member has
-// known no metasrv leader before, or 0.
-func New(t *control.Term, m Member, leaderless time.Duration) (*Recorder, error) {
+// New returns the Recorder of a term that has just begun.
+func New(t *control.Term, m Member, leaderless Leaderless) (*Recorder, error) {
 	view := t.View()
 	cursor, err := events.Cursor(view)
 	if err != nil {

@@ -58,7 +58,7 @@ func beginTerm(t *testing.T, n *flakyNode) *Recorder {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := New(term, n, 0)
+	r, err := New(term, n, Leaderless{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,7 +157,8 @@ func TestProblemLastsThroughATermThatFindsItLate(t *testing.T) {
 		check(15*time.Second, "lasting")
 		check(time.Minute, "lasting")
 		check(time.Minute)
-		wantMessages(t, stored(t, r, events.Filter{KindPrefix: "problem"}), "lasting", "brief", "resolved after 5s: “brief”", "resolved after 2m20s: “lasting”")
+		wantMessages(t, stored(t, r, events.Filter{KindPrefix: "problem"}), "lasting", "brief",
+			"no longer reported after at most 5s, but other problems remain: “brief”", "resolved after 2m20s: “lasting”")
 	})
 }
 
@@ -175,4 +176,16 @@ func TestFailoversOfManyTablesStaySmall(t *testing.T) {
 	if got := stored(t, r, events.Filter{KindPrefix: "failover", Table: catalog.Name(table)}); len(got) != 10 {
 		t.Errorf("the table has %d of 10 failovers", len(got))
 	}
+}
+
+func TestLostMajorityIsRecordedAfterwards(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(events.MinVersion)
+		r, err := New(beginTerm(t, n).term, n, Leaderless{Since: time.Now().Add(-time.Minute), Silent: []string{"m2", "m3"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantMessages(t, stored(t, r, events.Filter{KindPrefix: "leader_missing"}),
+			"member m1 knew no metasrv leader for at least 1m0s, and got no response from m2, m3")
+	})
 }
