@@ -113,6 +113,8 @@ type regionSampler struct {
 type sampleSum struct {
 	count     float32
 	sum, peak load.Load
+	// inherited is true if sum has a share of a replaced region. The peak is unknown then.
+	inherited bool
 }
 
 func newRegionSampler(regions []metasrv.RegionID) regionSampler {
@@ -139,6 +141,9 @@ func (s *regionSampler) flush() []byte {
 		c := unknownCell
 		if r.count > 0 {
 			c = loadCell{load.Pack(load.Load{Read: r.sum.Read / r.count, Write: r.sum.Write / r.count}), load.Pack(r.peak)}
+		}
+		if r.inherited {
+			c.Peak = load.Unknown
 		}
 		loads = binary.LittleEndian.AppendUint32(loads, uint32(c.Mean))
 		loads = binary.LittleEndian.AppendUint32(loads, uint32(c.Peak))

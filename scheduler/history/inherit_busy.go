@@ -150,9 +150,8 @@ func (s *regionSampler) replace(shares []share) {
 	}
 	for _, part := range shares {
 		from, to := sums[part.source], sums[part.target]
-		to.count = max(to.count, from.count)
+		to.count, to.inherited = max(to.count, from.count), true
 		addLoad(&to.sum, part.of(from.sum))
-		addLoad(&to.peak, part.of(from.peak))
 		sums[part.target] = to
 	}
 	for _, part := range shares {

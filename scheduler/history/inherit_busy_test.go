@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -60,6 +61,22 @@ func TestTargetsInheritHeat(t *testing.T) {
 		}
 		if l, known := s.Snapshot().SustainedLoad(metasrv.RegionID(route.Regions[0].RegionId), now, now); known {
 			t.Errorf("%s: the scheduler takes the estimate %v for a measurement", name, l)
+		}
+	}
+}
+
+func TestMinuteOfASplitIsAnEstimate(t *testing.T) {
+	source, target := metasrv.NewRegionID(7, 0), metasrv.NewRegionID(7, 1)
+	l := &Loop{Store: NewStore(), sampler: newRegionSampler([]metasrv.RegionID{source})}
+	sample := []heartbeat.RegionRates{{Rates: heartbeat.Rates{WCUs: 100}, Reported: true}}
+	l.sampler.add(sample)
+	l.sampler.replace([]share{{source, target, 0.5}})
+	for i, want := range []float32{0, 100} {
+		now := time.Unix(1000*hour+int64(i)*minute, 0)
+		l.sampler.add(sample)
+		l.recordMinute(now.Unix(), nil, time.Minute)
+		if got, known := l.Snapshot().SustainedLoad(target, now, now); got.Write != want || known != (want > 0) {
+			t.Errorf("minute %d: the sustained load is %v (known: %t), want %g", i, got, known, want)
 		}
 	}
 }
