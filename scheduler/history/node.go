@@ -109,17 +109,17 @@ func (n *nodeHistory) endWindow(end int64, emptied, peersHaveHistory bool, mean 
 	}
 	n.empty = false
 	n.history.observe(end, mean)
-	n.forecastPeak = peakForecast(&n.history.History, end)
+	n.forecastPeak = peakForecast(&n.history.History, n.history.Bounds(end, int(n.history.samples), mean), end)
 	if n.history.samples < warmUpSamples {
 		n.forecastPeak = load.Load{Read: max(n.forecastPeak.Read, mean.Read), Write: max(n.forecastPeak.Write, mean.Write)}
 	}
 }
 
 // peakForecast returns the peak read and write loads forecast for the next 24 hours.
-func peakForecast(h *load.History, now int64) load.Load {
+func peakForecast(h *load.History, bounds load.Bounds, now int64) load.Load {
 	peak := h.Current()
 	for ahead := int64(hour); ahead <= 24*hour; ahead += hour {
-		f := h.Forecast(now, ahead)
+		f := bounds.Clamp(h.Forecast(now, ahead))
 		peak = load.Load{Read: max(peak.Read, f.Read), Write: max(peak.Write, f.Write)}
 	}
 	return peak

@@ -39,38 +39,34 @@ type Forecast struct {
 
 // Node returns the load history and forecast of the given datanode. The forecasts of all datanodes
 // add up: the load that a new datanode has taken over counts for its peers at first.
-func (s *Store) Node(id metasrv.NodeID, now time.Time) Report {
+func (s *Store) Node(id metasrv.NodeID, now time.Time) Report { return s.nodeReport(id, now, false) }
+
+// SingleNode is like Node, but for the display of one datanode. Its forecast has a lower bound too,
+// which would count moved load twice in a sum.
+func (s *Store) SingleNode(id metasrv.NodeID, now time.Time) Report {
+	return s.nodeReport(id, now, true)
+}
+
+func (s *Store) nodeReport(id metasrv.NodeID, now time.Time, withLowerBound bool) Report {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := s.nodes[id]
 	if n == nil {
 		return Report{}
 	}
-	r := buildReport([]load.History{n.history.History}, []uint8{n.history.samples}, nil, s.lastWindowEnd, now)
+	latest, known := n.meanBetween((now.Unix()/minute-recentMinutes)*minute, now.Unix())
+	if !known {
+		latest = n.history.Current()
+	}
+	bounds := n.history.Bounds(s.lastWindowEnd, int(n.history.samples), latest)
+	if !withLowerBound {
+		bounds.Min = load.Load{}
+	}
+	r := buildReport([]load.History{n.history.History}, []uint8{n.history.samples}, []load.Bounds{bounds}, s.lastWindowEnd, now)
 	// addMinute normally drops expired intervals, but it isn't called for a node that sends no
 	// heartbeats. So drop them here too.
 	n.minutes, n.hours = dropIntervalsBefore(n.minutes, now.Unix()-minuteRetention-minute), dropIntervalsBefore(n.hours, now.Unix()-hourRetention)
 	r.Minutes, r.Hours, r.Samples, r.Since = slices.Clone(n.minutes), slices.Clone(n.hours), nil, n.since
-	return r
-}
-
-// SingleNode is like Node, but for the display of one datanode. Its forecast has load.Bounds.
-func (s *Store) SingleNode(id metasrv.NodeID, now time.Time) Report {
-	r := s.Node(id, now)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	n := s.nodes[id]
-	if n == nil {
-		return r
-	}
-	latest, known := n.meanBetween((now.Unix()/minute-recentMinutes)*minute, now.Unix())
-	if !known {
-		latest = r.Present
-	}
-	bounds := n.history.Bounds(s.lastWindowEnd, int(n.history.samples), latest)
-	for i, f := range r.Forecasts {
-		r.Forecasts[i].Load = bounds.Clamp(f.Load)
-	}
 	return r
 }
 
@@ -132,7 +128,7 @@ func (s *Store) cloneTable(id metasrv.TableID) (t tableHistory, histories []load
 }
 
 // buildReport sums histories into one Report. samples[i] is the sample count of histories[i].
-// observed is the Unix time at which the last load window ended. bounds may be nil.
+// observed is the Unix time at which the last load window ended.
 func buildReport(histories []load.History, samples []uint8, bounds []load.Bounds, observed int64, now time.Time) Report {
 	r, maxSamples := Report{}, 0
 	for i := range histories {
@@ -172,11 +168,7 @@ func sumForecasts(histories []load.History, bounds []load.Bounds, samples int, n
 		if !h.HasObservations() {
 			continue
 		}
-		expected := h.Forecast(now, ahead)
-		if bounds != nil {
-			expected = bounds[i].Clamp(expected)
-		}
-		addLoad(&f.Load, expected)
+		addLoad(&f.Load, bounds[i].Clamp(h.Forecast(now, ahead)))
 		usual := float64(h.Mean().Read + h.Mean().Write)
 		relative, pattern := h.Error(horizon)
 		total += usual

@@ -38,6 +38,15 @@ func TestYoungForecastFollowsASteadyLoad(t *testing.T) {
 					}
 				}
 			}
+			// The capacity policy and placement decide by the highest of the present load and the forecasts.
+			r := c.loop.Node(1, time.Now())
+			peak := r.Present
+			for _, f := range r.Forecasts {
+				peak = maxLoad(peak, f.Load)
+			}
+			if placed, _ := c.loop.NodePeakForecast(1); !near(peak, current, 0.1) || !near(placed, current, 0.1) {
+				t.Errorf("%s: the capacity policy expects %v and placement %v, want %v", name, peak, placed, current)
+			}
 		})
 	}
 }
