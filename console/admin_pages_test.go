@@ -16,21 +16,24 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-func TestViewersDoNotShareTheAuditLog(t *testing.T) {
+func TestViewersDoNotShareThePagesOfOperators(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		console := New(&fakeAPI{before: func(ctx context.Context, method string, _ bool) error {
-			if md, _ := metadata.FromOutgoingContext(ctx); method == "ListCalls" && !slices.Contains(md["authorization"], "Bearer operator") {
+			restricted := method == "ListCalls" || method == "GetBackupStatus"
+			if md, _ := metadata.FromOutgoingContext(ctx); restricted && !slices.Contains(md["authorization"], "Bearer operator") {
 				return status.Error(codes.PermissionDenied, "denied")
 			}
 			return nil
 		}})
-		w := serve(console, http.MethodGet, "/audit", "Authorization", "Bearer operator")
-		if !strings.Contains(w.Body.String(), "<q>"+html.EscapeString(markup)) {
-			t.Errorf("an operator gets %d: %.3000s", w.Code, w.Body)
-		}
-		w = serve(console, http.MethodGet, "/audit", "Authorization", "Bearer reader")
-		if body := w.Body.String(); w.Code != http.StatusForbidden || strings.Contains(body, "<q>") || strings.Contains(body, "data-refresh") {
-			t.Errorf("a reader gets %d: %.3000s", w.Code, body)
+		for target, prefix := range map[string]string{"/audit": "<q>", "/backups": "has failed: "} {
+			w := serve(console, http.MethodGet, target, "Authorization", "Bearer operator")
+			if !strings.Contains(w.Body.String(), prefix+html.EscapeString(markup)) {
+				t.Errorf("an operator gets %d: %.3000s", w.Code, w.Body)
+			}
+			w = serve(console, http.MethodGet, target, "Authorization", "Bearer reader")
+			if body := w.Body.String(); w.Code != http.StatusForbidden || strings.Contains(body, prefix) || strings.Contains(body, "data-refresh") {
+				t.Errorf("a reader gets %d: %.3000s", w.Code, body)
+			}
 		}
 	})
 }

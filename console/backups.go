@@ -14,6 +14,9 @@ type backupsPage struct {
 
 func showBackups(p *page) error {
 	b := backupsPage{page: p, Status: read(p, p.cluster.GetBackupStatus, &metasrvpb.GetBackupStatusRequest{})}
+	if err := operatorsOnly(b.Status.err, "the status of backups"); err != nil {
+		return err
+	}
 	b.Backups, b.Pager = paginate(p, "from", b.Status.Data.GetBackups(), pageSize)
 	return p.render("backups", "Backups", b)
 }

@@ -38,7 +38,7 @@ type cachePolicy struct {
 func policyOf(request proto.Message) cachePolicy {
 	policy := cachePolicy{ttlFactor: 4, maxTTL: 10 * time.Second}
 	switch r := request.(type) {
-	case *metasrvpb.ListCallsRequest:
+	case *metasrvpb.ListCallsRequest, *metasrvpb.GetBackupStatusRequest:
 		return cachePolicy{private: true}
 	case *metasrvpb.GetHeatMapRequest: // changes once a minute
 		return cachePolicy{ttlFactor: 200, maxTTL: 30 * time.Second, staleWhileRevalidate: 30 * time.Second}

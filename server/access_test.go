@@ -98,6 +98,8 @@ func TestRolesOverGRPC(t *testing.T) {
 	if _, err := m.cluster().Status(with(t, "reader"), &metasrvpb.StatusRequest{}); err != nil {
 		t.Error(err)
 	}
+	_, err = m.cluster().GetBackupStatus(with(t, "reader"), &metasrvpb.GetBackupStatusRequest{}) // its errors may name accounts
+	wantRefusal(t, err, refusal{Code: codes.PermissionDenied, Reason: "PERMISSION_DENIED"})
 	_, err = m.store().Put(with(t, "reader"), &metasrvpb.PutRequest{Key: []byte("k")})
 	wantRefusal(t, err, refusal{Code: codes.PermissionDenied, Reason: "PERMISSION_DENIED"})
 	if !strings.Contains(err.Error(), "needs the role admin or operator or frontend or datanode") {

@@ -5430,7 +5430,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\tListLoads\x12\x1c.metasrv.v1.ListLoadsRequest\x1a\x1d.metasrv.v1.ListLoadsResponse\"\"\x92\x87$\x1e\b\x03\x10\x05\x18\x01 \x01J\x14GET /v1/load/regions\x12p\n" +
 	"\tGetHealth\x12\x1c.metasrv.v1.GetHealthRequest\x1a\x1d.metasrv.v1.GetHealthResponse\"&\x92\x87$\"\b\x03\x10\x05\x18\x01 \x01(\x02J\x16GET /v1/cluster/health\x12w\n" +
 	"\rGetTableStats\x12 .metasrv.v1.GetTableStatsRequest\x1a!.metasrv.v1.GetTableStatsResponse\"!\x92\x87$\x1d\b\x03\x10\x05\x18\x01 \x01J\x13GET /v1/table-stats\x12y\n" +
-	"\x0fGetBackupStatus\x12\".metasrv.v1.GetBackupStatusRequest\x1a#.metasrv.v1.GetBackupStatusResponse\"\x1d\x92\x87$\x19\b\x03\x10\x05\x18\x01 \x01J\x0fGET /v1/backups\x12k\n" +
+	"\x0fGetBackupStatus\x12\".metasrv.v1.GetBackupStatusRequest\x1a#.metasrv.v1.GetBackupStatusResponse\"\x1d\x92\x87$\x19\b\x03\x10\x02\x18\x01 \x01J\x0fGET /v1/backups\x12k\n" +
 	"\n" +
 	"GetTopLoad\x12\x1d.metasrv.v1.GetTopLoadRequest\x1a\x1e.metasrv.v1.GetTopLoadResponse\"\x1e\x92\x87$\x1a\b\x03\x10\x05\x18\x01 \x01J\x10GET /v1/load/top\x12p\n" +
 	"\n" +
