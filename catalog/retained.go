@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"iter"
 	"math"
+	"slices"
 	"strconv"
 
 	"github.com/metasrv/metasrv"
@@ -75,6 +76,29 @@ func RetainedIDs(v state.View, first, last state.LeaderTime) iter.Seq2[metasrv.T
 		end := prefixEnd(state.IDKey(retainedTablePrefix, uint64(last)) + "/")
 		for key, value := range v.Ascend(state.IDKey(retainedTablePrefix, uint64(first)), end) {
 			if id, err := decodeID(key, value); !yield(id, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+// RetainedAfter is like StoredAfter, but yields only RETAINED tables. It reads their whole index,
+// but only the records that it yields.
+func RetainedAfter(v state.View, after metasrv.TableID) iter.Seq2[StoredTable, error] {
+	return func(yield func(StoredTable, error) bool) {
+		var ids []metasrv.TableID
+		for id, err := range RetainedIDs(v, 0, NoDeadline) {
+			if err != nil {
+				yield(StoredTable{}, err)
+				return
+			}
+			if id > after {
+				ids = append(ids, id)
+			}
+		}
+		slices.Sort(ids)
+		for _, id := range ids {
+			if table, err := GetStoredTable(v, id); !yield(table, err) || err != nil {
 				return
 			}
 		}

@@ -93,7 +93,7 @@ func (s *searchPage) findByID(query string) {
 func (s *searchPage) findByText(query string) {
 	p := s.page
 	tables, list := fetchTables(p, query), fetch(p, p.cluster.ListNodes, &metasrvpb.ListNodesRequest{})
-	dropped := fetchDropped(p, &metasrvpb.ListTablesRequest{NameContains: query})
+	dropped := fetchDropped(p, query)
 	if name, err := parseTableName(query); err == nil { // the scan may end before this table
 		if exact := read(p, p.catalog.GetTable, &metasrvpb.GetTableRequest{TableName: name}); has(s, &exact) {
 			s.addTable(table{exact.Data.GetTable()})
@@ -111,6 +111,9 @@ func (s *searchPage) findByText(query string) {
 	if has(s, dropped.panel) {
 		for _, t := range dropped.Rows() {
 			s.Results = append(s.Results, searchResult{"table", shortName(t.GetTableName()), t.DroppedHref(), "dropped, but retained"})
+		}
+		if next := dropped.nextPageToken(); next != "" {
+			s.More = append(s.More, link{Text: "Search further dropped tables", Href: "tables?" + url.Values{"filter": {query}, "dropped-after": {next}}.Encode()})
 		}
 	}
 	// Addresses are full of digits, so they count only for a number that finds nothing else.

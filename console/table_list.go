@@ -16,9 +16,9 @@ type tablesPage struct {
 
 func showTables(p *page) error {
 	t := tablesPage{page: p, Tables: fetchTables(p, p.Param("filter"))}
-	t.Dropped = fetchDropped(p, &metasrvpb.ListTablesRequest{NameContains: p.Param("filter"), PageToken: p.Param("dropped-after")})
+	t.Dropped = fetchDropped(p, p.Param("filter"))
 	p.reads.Wait()
-	t.DroppedPager = p.tokenPager("dropped-after", t.Dropped.Data.GetNextPageToken())
+	t.DroppedPager = p.tokenPager("dropped-after", t.Dropped.nextPageToken())
 	t.Stats = fetchStats(p, slices.Concat(t.Tables.Rows(), t.Dropped.Rows()))
 	return p.render("tables", "Tables", t)
 }

@@ -2,6 +2,7 @@ package router_test
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -44,6 +45,28 @@ func TestLatePurgeSparesAnUndroppedTable(t *testing.T) {
 	c.Advance(time.Minute)
 	c.must(purgeTable, expiry)
 	c.refuse(metasrv.ErrTableNotFound, undropTable, &storagepb.UndropTable{TableId: expiry.TableId})
+}
+
+func TestRetainedTablesArePagedByID(t *testing.T) {
+	c := newCluster(t)
+	first := c.public("first", 1, 1).Table.Id
+	for _, name := range []string{"z", "public", "a"} {
+		c.public(name, 1, 1)
+	}
+	for _, name := range []string{"a", "first", "z"} {
+		c.retain(name)
+		c.Advance(time.Second)
+	}
+	var got []string
+	for table, err := range catalog.RetainedAfter(c.View(), metasrv.TableID(first)) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		got = append(got, table.Name.Table)
+	}
+	if want := []string{"z", "a"}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
 }
 
 func TestUndropCreatesTheSchemaAgain(t *testing.T) {

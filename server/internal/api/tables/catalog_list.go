@@ -28,6 +28,8 @@ func (s *CatalogService) ListTables(ctx context.Context, req *metasrvpb.ListTabl
 	tables, token := catalog.StoredAfter(view, after.ID), func(t catalog.StoredTable) string { return respond.IDPageToken(uint64(t.ID)) }
 	if unpaged := req.GetLimit() == 0 && req.GetPageToken() == ""; unpaged || req.GetByName() {
 		tables, token = filter.After(view, after), func(t catalog.StoredTable) string { return respond.NamePageToken(t.Position().String()) }
+	} else if filter.Retained {
+		tables = catalog.RetainedAfter(view, after.ID)
 	}
 	resp := &metasrvpb.ListTablesResponse{Header: view.Header()}
 	if req.GetByName() {
