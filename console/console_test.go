@@ -220,3 +220,18 @@ func TestLibrariesAreUnchanged(t *testing.T) {
 		}
 	}
 }
+
+// Metasrv leaders of earlier releases have no averaged total.
+func TestOverviewPrefersTheAveragedLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		health := &metasrvpb.GetHealthResponse{Stats: &metasrvpb.StatsResponse{RcusPerSecond: 777, WcusPerSecond: 888}}
+		wantPage(t, New(&fakeAPI{health: health}), "/", "Reads<b>1", "Writes<b>1")
+		withoutRanking := func(_ context.Context, method string, _ bool) error {
+			if method == "GetTopLoad" {
+				return status.Error(codes.Unimplemented, "unknown method")
+			}
+			return nil
+		}
+		wantPage(t, New(&fakeAPI{health: health, before: withoutRanking}), "/", "Reads<b>777", "Writes<b>888")
+	})
+}

@@ -111,7 +111,7 @@ func (r regionReports) inheritRecentLoad(fills []*metasrvpb.FillReport, now load
 type RecentLoad struct {
 	// Reads and Writes are moving averages in capacity units per second. Reads include CPU time.
 	Reads, Writes float64
-	// Age is the time that the reports cover. They begin anew with each metasrv leader.
+	// Age is the time that the reports cover. They begin anew with each metasrv leader and role.
 	Age time.Duration
 }
 

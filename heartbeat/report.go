@@ -148,7 +148,11 @@ func (d *reportDelta) recordUpdate(prev, now RegionReport) RegionReport {
 	}
 	reads := d.computeWeight.readLoad(uint64(now.RCUs), uint64(now.CCUs))
 	now.served = prev.served.plus(Units{RCUs: uint32(reads), WCUs: now.WCUs})
-	now.recent = prev.recent
+	// Reads move with the leadership, so a new role restarts the average. A learner keeps its
+	// average, which it may have inherited in a split.
+	if prev.Role == now.Role || prev.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER {
+		now.recent = prev.recent
+	}
 	now.matchedState = prev.matchedState && prev.Leads() && now.Leads() && prev.LeaderEpoch == now.LeaderEpoch
 	return now
 }

@@ -19,6 +19,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/hot"
+	"github.com/metasrv/metasrv/scheduler/load"
 	"github.com/metasrv/metasrv/server/internal/api/tables"
 	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/rpcerr"
@@ -355,4 +357,29 @@ func BenchmarkProblemCheck(b *testing.B) {
 	for b.Loop() {
 		check()
 	}
+}
+
+// BenchmarkConsoleReads measures an uncached ranking of a million regions, and the stats of 100
+// tables.
+func BenchmarkConsoleReads(b *testing.B) {
+	m := startFull(b, 100_000, 2)
+	b.Run("ranking", func(b *testing.B) {
+		source := hot.Source{
+			View: m.node.View(), Tracker: m.member.Term().Tracker, Now: time.Now(), History: m.loads.Store, Value: func(l load.Load) float32 { return l.Read },
+		}
+		benchmarkWalk(b, func() uint64 {
+			ranking, _ := source.OfCluster(100, func() {})
+			return uint64(len(ranking.Regions))
+		})
+	})
+	b.Run("GetTableStats", func(b *testing.B) {
+		req := &metasrvpb.GetTableStatsRequest{}
+		for i := range uint64(100) {
+			req.TableIds = append(req.TableIds, 2000+900*i)
+		}
+		benchmarkWalk(b, func() uint64 {
+			resp, _ := m.services.cluster.GetTableStats(b.Context(), req)
+			return uint64(len(resp.GetTables()))
+		})
+	})
 }

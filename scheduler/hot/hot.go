@@ -35,6 +35,8 @@ type Ranking struct {
 	Tables, Regions []Entry
 	// Bytes is the reported size of all examined replicas.
 	Bytes uint64
+	// Total is the load of all tables. Only OfCluster sets it.
+	Total load.Load
 }
 
 // Source computes rankings on the metasrv leader.
@@ -44,7 +46,7 @@ type Source struct {
 	Now     time.Time
 	// Value reduces a load to the number by which it is ranked.
 	Value func(load.Load) float32
-	// History, if set, has the load from before the first reports of a replica.
+	// History, if set, has the load from before the first reports of a region leader.
 	History *history.Store
 }
 
@@ -59,7 +61,7 @@ func (s Source) OfNode(id metasrv.NodeID) (Ranking, error) {
 	routed := routedRegions{}
 	for _, report := range s.Tracker.AppendRegions(nil, id) {
 		r.Bytes += report.Size
-		e := Entry{report.Region.Table(), report.Region, s.rateOf(&node, &report)}
+		e := Entry{report.Region.Table(), report.Region, rateOf(recentLoad(&node, &report))}
 		if e.Load != (load.Load{}) && routed.has(s.View, e.Region) {
 			r.Regions, tables[e.Table] = append(r.Regions, e), sum(tables[e.Table], e.Load)
 		}
@@ -95,24 +97,13 @@ func (s Source) OfCluster(count int, yield func()) (Ranking, error) {
 		return Ranking{}, err
 	}
 	var r Ranking
-	var reports []heartbeat.RegionReport
-	routed := routedRegions{}
 	tables, replicas := map[metasrv.TableID]load.Load{}, topEntries{source: s, limit: candidateFactor * count}
-	for n := range nodes {
-		yield()
-		reports = s.Tracker.AppendRegions(reports[:0], nodes[n].ID)
-		for i := range reports {
-			report := &reports[i]
-			r.Bytes += report.Size
-			e := Entry{report.Region.Table(), report.Region, s.rateOf(&nodes[n], report)}
-			if report.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_FOLLOWER || report.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER {
-				e.Write = 0
-			}
-			if e.Load != (load.Load{}) && (!hasSibling(reports, i) || routed.has(s.View, e.Region)) {
-				tables[e.Table] = sum(tables[e.Table], e.Load)
-				replicas.add(e)
-			}
-		}
+	r.Bytes = s.scan(nodes, yield, func(e Entry) {
+		tables[e.Table] = sum(tables[e.Table], e.Load)
+		replicas.add(e)
+	})
+	for _, l := range tables {
+		r.Total = sum(r.Total, l)
 	}
 	candidates := replicas.result()
 	slices.SortFunc(candidates, func(a, b Entry) int { return cmp.Compare(a.Region, b.Region) })
@@ -131,11 +122,43 @@ func (s Source) OfCluster(count int, yield func()) (Ranking, error) {
 	return r, nil
 }
 
+// scan calls visit for each region with a history, and for each replica of the other regions,
+// unless they are idle. It returns the size of all replicas.
+func (s Source) scan(nodes []heartbeat.NodeStatus, yield func(), visit func(Entry)) (bytes uint64) {
+	var reports []heartbeat.RegionReport
+	routed, busy := routedRegions{}, s.busyRegions()
+	for n := range nodes {
+		yield()
+		reports = s.Tracker.AppendRegions(reports[:0], nodes[n].ID)
+		for i := range reports {
+			report := &reports[i]
+			bytes += report.Size
+			follows := report.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_FOLLOWER || report.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
+			measured, isBusy := busy[report.Region]
+			measured.add(recentLoad(&nodes[n], report), !follows)
+			switch {
+			case !isBusy && measured.Load == (load.Load{}), hasSibling(reports, i) && !routed.has(s.View, report.Region):
+			case isBusy:
+				busy[report.Region] = measured
+			default:
+				visit(Entry{report.Region.Table(), report.Region, measured.Load})
+			}
+		}
+	}
+	for id, measured := range busy {
+		if l := s.withHistory(id, measured); l != (load.Load{}) {
+			visit(Entry{id.Table(), id, l})
+		}
+	}
+	return bytes
+}
+
 // sumReplicas returns the reads of all replicas of a region, the writes of its leader, and the size
 // of all replicas. nodes is sorted by id.
 func (s Source) sumReplicas(nodes []heartbeat.NodeStatus, region *storagepb.RegionRecord) (e Entry, bytes uint64) {
 	e.Region = metasrv.RegionID(region.GetRegionId())
 	e.Table = e.Region.Table()
+	var measured regionLoad
 	for _, replica := range region.GetReplicas() {
 		id := metasrv.NodeID(replica.GetNodeId())
 		n, registered := sort.Find(len(nodes), func(i int) int { return cmp.Compare(id, nodes[i].ID) })
@@ -143,34 +166,11 @@ func (s Source) sumReplicas(nodes []heartbeat.NodeStatus, region *storagepb.Regi
 		if !registered || !reported {
 			continue
 		}
-		rate := s.rateOf(&nodes[n], &report)
-		e.Read, bytes = e.Read+rate.Read, bytes+report.Size
-		if replica.GetReplicaId() == region.GetLeaderReplicaId() {
-			e.Write = rate.Write
-		}
+		measured.add(recentLoad(&nodes[n], &report), replica.GetReplicaId() == region.GetLeaderReplicaId())
+		bytes += report.Size
 	}
+	e.Load = s.withHistory(e.Region, measured)
 	return e, bytes
-}
-
-// rateOf returns the load of a replica. The reports of a silent node say nothing about it.
-func (s Source) rateOf(node *heartbeat.NodeStatus, r *heartbeat.RegionReport) load.Load {
-	if node.State != metasrvpb.NodeState_NODE_STATE_LIVE {
-		return load.Load{}
-	}
-	recent := node.RecentLoad(r)
-	rate, missing := load.Load{Read: float32(recent.Reads), Write: float32(recent.Writes)}, float32(recent.MissingWeight())
-	if missing == 0 || s.History == nil {
-		return rate
-	}
-	// The replica has moved, its node has restarted, or the metasrv leader has changed.
-	if earlier, known := s.History.LoadBefore(r.Region, s.Now.Add(-recent.Age)); known {
-		rate.Write += missing * (earlier.Write - rate.Write)
-		if !r.Leads() {
-			earlier.Read = 0 // the history has the reads of all replicas, which must count once
-		}
-		rate.Read += missing * (earlier.Read - rate.Read)
-	}
-	return rate
 }
 
 // routedRegions caches the regions of routes. During a split or a merge, nodes report both sources

@@ -56,8 +56,8 @@ func TestLoadOutlivesSplitsAndLeaderChanges(t *testing.T) {
 				t.Errorf("%s, the heat map has %.1f WCU/s, want %.1f", when, got, want)
 			}
 			// Each region has its own writer, so a split raises the average slowly.
-			top := must(c.api().GetTopLoad(c.ctx, &metasrvpb.GetTopLoadRequest{}))(c).Tables
-			if len(top) != 1 || top[0].WcusPerSecond < 0.8*want || top[0].WcusPerSecond > 1.7*want {
+			top := must(c.api().GetTopLoad(c.ctx, &metasrvpb.GetTopLoadRequest{}))(c)
+			if got := top.Total.GetWcusPerSecond(); len(top.Tables) != 1 || top.Tables[0].WcusPerSecond != got || got < 0.8*want || got > 1.7*want {
 				t.Errorf("%s, the ranking is %v, want about %.1f WCU/s", when, top, want)
 			}
 		}

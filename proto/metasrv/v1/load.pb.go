@@ -245,7 +245,9 @@ type GetTopLoadResponse struct {
 	Tables  []*RankedLoad `protobuf:"bytes,2,rep,name=tables,proto3" json:"tables,omitempty"`
 	Regions []*RankedLoad `protobuf:"bytes,3,rep,name=regions,proto3" json:"regions,omitempty"`
 	// Size of all replicas that match the filter, as last reported.
-	ReplicaBytes  uint64 `protobuf:"varint,4,opt,name=replica_bytes,json=replicaBytes,proto3" json:"replica_bytes,omitempty"`
+	ReplicaBytes uint64 `protobuf:"varint,4,opt,name=replica_bytes,json=replicaBytes,proto3" json:"replica_bytes,omitempty"`
+	// Load of all tables, listed or not. It has no name. Unset if the request has a filter.
+	Total         *RankedLoad `protobuf:"bytes,5,opt,name=total,proto3" json:"total,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -306,6 +308,13 @@ func (x *GetTopLoadResponse) GetReplicaBytes() uint64 {
 		return x.ReplicaBytes
 	}
 	return 0
+}
+
+func (x *GetTopLoadResponse) GetTotal() *RankedLoad {
+	if x != nil {
+		return x.Total
+	}
+	return nil
 }
 
 // RankedLoad is the load of a table or a region, as a moving average over the last minutes.
@@ -632,12 +641,13 @@ const file_metasrv_v1_load_proto_rawDesc = "" +
 	"\anode_id\x18\x04 \x01(\x04H\x00R\x06nodeId\x126\n" +
 	"\n" +
 	"table_name\x18\x05 \x01(\v2\x15.metasrv.v1.TableNameH\x00R\ttableNameB\b\n" +
-	"\x06filter\"\xcf\x01\n" +
+	"\x06filter\"\xfd\x01\n" +
 	"\x12GetTopLoadResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12.\n" +
 	"\x06tables\x18\x02 \x03(\v2\x16.metasrv.v1.RankedLoadR\x06tables\x120\n" +
 	"\aregions\x18\x03 \x03(\v2\x16.metasrv.v1.RankedLoadR\aregions\x12#\n" +
-	"\rreplica_bytes\x18\x04 \x01(\x04R\freplicaBytes\"\xaf\x01\n" +
+	"\rreplica_bytes\x18\x04 \x01(\x04R\freplicaBytes\x12,\n" +
+	"\x05total\x18\x05 \x01(\v2\x16.metasrv.v1.RankedLoadR\x05total\"\xaf\x01\n" +
 	"\n" +
 	"RankedLoad\x124\n" +
 	"\n" +
@@ -710,19 +720,20 @@ var file_metasrv_v1_load_proto_depIdxs = []int32{
 	10, // 3: metasrv.v1.GetTopLoadResponse.header:type_name -> metasrv.v1.ResponseHeader
 	4,  // 4: metasrv.v1.GetTopLoadResponse.tables:type_name -> metasrv.v1.RankedLoad
 	4,  // 5: metasrv.v1.GetTopLoadResponse.regions:type_name -> metasrv.v1.RankedLoad
-	9,  // 6: metasrv.v1.RankedLoad.table_name:type_name -> metasrv.v1.TableName
-	8,  // 7: metasrv.v1.GetHeatMapRequest.header:type_name -> metasrv.v1.RequestHeader
-	1,  // 8: metasrv.v1.GetHeatMapRequest.subject:type_name -> metasrv.v1.HeatMapSubject
-	9,  // 9: metasrv.v1.GetHeatMapRequest.table_name:type_name -> metasrv.v1.TableName
-	0,  // 10: metasrv.v1.GetHeatMapRequest.metric:type_name -> metasrv.v1.LoadMetric
-	10, // 11: metasrv.v1.GetHeatMapResponse.header:type_name -> metasrv.v1.ResponseHeader
-	7,  // 12: metasrv.v1.GetHeatMapResponse.rows:type_name -> metasrv.v1.HeatMapRow
-	9,  // 13: metasrv.v1.HeatMapRow.table_name:type_name -> metasrv.v1.TableName
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	4,  // 6: metasrv.v1.GetTopLoadResponse.total:type_name -> metasrv.v1.RankedLoad
+	9,  // 7: metasrv.v1.RankedLoad.table_name:type_name -> metasrv.v1.TableName
+	8,  // 8: metasrv.v1.GetHeatMapRequest.header:type_name -> metasrv.v1.RequestHeader
+	1,  // 9: metasrv.v1.GetHeatMapRequest.subject:type_name -> metasrv.v1.HeatMapSubject
+	9,  // 10: metasrv.v1.GetHeatMapRequest.table_name:type_name -> metasrv.v1.TableName
+	0,  // 11: metasrv.v1.GetHeatMapRequest.metric:type_name -> metasrv.v1.LoadMetric
+	10, // 12: metasrv.v1.GetHeatMapResponse.header:type_name -> metasrv.v1.ResponseHeader
+	7,  // 13: metasrv.v1.GetHeatMapResponse.rows:type_name -> metasrv.v1.HeatMapRow
+	9,  // 14: metasrv.v1.HeatMapRow.table_name:type_name -> metasrv.v1.TableName
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_load_proto_init() }

@@ -56,9 +56,13 @@ func (s *Service) GetTopLoad(ctx context.Context, req *metasrvpb.GetTopLoadReque
 	if err != nil {
 		return nil, err
 	}
-	return &metasrvpb.GetTopLoadResponse{
+	resp := &metasrvpb.GetTopLoadResponse{
 		Header: view.Header(), Tables: toRankedLoads(view, ranking.Tables, count), Regions: toRankedLoads(view, ranking.Regions, count), ReplicaBytes: ranking.Bytes,
-	}, nil
+	}
+	if req.GetFilter() == nil {
+		resp.Total = &metasrvpb.RankedLoad{RcusPerSecond: float64(ranking.Total.Read), WcusPerSecond: float64(ranking.Total.Write)}
+	}
+	return resp, nil
 }
 
 func toRankedLoads(view state.View, entries []hot.Entry, count int) (list []*metasrvpb.RankedLoad) {
