@@ -113,7 +113,7 @@ func (s *searchPage) findByText(query string) {
 			s.Results = append(s.Results, searchResult{"table", shortName(t.GetTableName()), t.DroppedHref(), "dropped, but retained"})
 		}
 		if next := dropped.nextPageToken(); next != "" {
-			s.More = append(s.More, link{Text: "Search further dropped tables", Href: "tables?" + url.Values{"filter": {query}, "dropped-after": {next}}.Encode()})
+			s.More = append(s.More, link{Text: "Further dropped tables", Href: "tables?" + url.Values{"filter": {query}, "dropped-after": {next}}.Encode()})
 		}
 	}
 	// Addresses are full of digits, so they count only for a number that finds nothing else.

@@ -38,7 +38,7 @@ func TestYoungForecastFollowsASteadyLoad(t *testing.T) {
 					}
 				}
 			}
-			// The capacity policy and placement decide by the highest of the present load and the forecasts.
+			// The scheduler decides by the highest of the present load and the forecasts.
 			r := c.loop.Node(1, time.Now())
 			peak := r.Present
 			for _, f := range r.Forecasts {
