@@ -93,6 +93,7 @@ func exampleProblems() map[string][]health.Problem {
 		"NewerThanRestore":            {health.NewerThanRestore(1, 1024<<32)},
 		"LastCopyKept":                {health.LastCopyKept(1, 1024<<32, 1024<<32+1).OnMoreNodes(1)},
 		"NodeDiskFull":                {health.NodeDiskFull(1)},
+		"FrontendsDown":               {health.FrontendsDown([]string{"101"})},
 		"TableDropsAwaitDisk":         {health.TableDropsAwaitDisk(2, 1)},
 		"ClockOffset":                 {health.ClockOffset(1, -time.Hour)},
 		"RollbackFoldersExist":        {health.RollbackFoldersExist([]string{"1", "2"}, 3)},

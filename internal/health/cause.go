@@ -131,7 +131,7 @@ func nameNodes(nodes []Datanode) string {
 func FrontendsDown(ids []string) Problem {
 	return notice("frontends_down", "no frontend sends heartbeats, so queries may fail. Down: %s", nameAll("node", ids, uint64(len(ids)))).
 		suchAs(subjects(subjectNode, ids)...).
-		advise("Check their machines and logs, and start a frontend")
+		run("Check their machines and logs, and start a frontend. Then check again", "metactl status")
 }
 
 // MemberCauses returns the members that don't respond to the member self, which knows no metasrv

@@ -105,7 +105,7 @@ func reviewDecisions(b *browser) {
 	b.see("h1 .state", "done")
 
 	b.click("nav a", "Activity")
-	b.click(".tabs a", "All decisions")
+	b.click(".tabs a", "Decisions")
 	b.click(".timeline a", "Reject")
 	b.fill("[name=reason]", markup)
 	b.confirm("will not be executed", "--reason '"+markup+"'")
