@@ -86,10 +86,12 @@ func diskLevelOf(resp *peerpb.TermResponse) disk.Level {
 
 // checkDiskSpaceForProposal returns ErrDiskFull unless this member and a quorum have disk space for
 // proposal. Client commands are refused as soon as space is low. The leader's internal commands and
-// member records may use the reserved space.
+// member records may use the reserved space. Events may not, because a failed write costs the
+// leadership, and a full disk causes events.
 func (mm *memberMonitor) checkDiskSpaceForProposal(proposal state.Proposal) error {
 	from := disk.LevelLow
-	if proposal.PlannedTerm != 0 || proposal.Kind == storagepb.CommandKind_COMMAND_KIND_PUBLISH_MEMBER {
+	isDuty := proposal.PlannedTerm != 0 && proposal.Kind != storagepb.CommandKind_COMMAND_KIND_RECORD_EVENTS
+	if isDuty || proposal.Kind == storagepb.CommandKind_COMMAND_KIND_PUBLISH_MEMBER {
 		from = disk.LevelExhausted
 	}
 	if err := mm.disk.CheckLevel(from); err != nil {

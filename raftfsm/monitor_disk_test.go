@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/disk"
 	"github.com/metasrv/metasrv/raftfsm/internal/disktest"
 )
@@ -62,6 +63,11 @@ func TestWritesAreRefusedWhereNoMajorityHasSpace(t *testing.T) {
 		mustPut(t, leader, "one of three is full")
 		free[d].Store(100 << 20)
 		eventually(t, "the shortage is known", refused(disk.LevelLow))
+		event := duty
+		event.Kind = storagepb.CommandKind_COMMAND_KIND_RECORD_EVENTS
+		if err := leader.monitor.checkDiskSpaceForProposal(event); !errors.Is(err, metasrv.ErrDiskFull) {
+			t.Errorf("an event may use the reserved space: %v", err)
+		}
 		_, err := put(within(t, time.Minute), leader, "refused", "1")
 		if !errors.Is(err, metasrv.ErrDiskFull) || !strings.Contains(err.Error(), "member "+c.servers[b].ID+" is full") {
 			t.Errorf("a write that no majority has space for ended with %v; want ErrDiskFull that names the members", err)
