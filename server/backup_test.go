@@ -88,6 +88,7 @@ func TestScheduledBackupIsRestored(t *testing.T) {
 	to := t.TempDir()
 	member := restoreMember(t, writeBackup(t, goldenState(t)), func(c *Config) { c.Backups = Backups{To: to, Interval: time.Second, Retain: 1000} })
 	addOpenWork(t, member.Node())
+	awaitEvents(t, member.Server)
 	store, err := backup.Open(to, backup.Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -108,7 +109,10 @@ func TestScheduledBackupIsRestored(t *testing.T) {
 	path := filepath.Join(to, name.String())
 	saved := recordsIn(t, path)
 	wantEveryKind(t, saved)
-	wantSame(t, compared(t, maps.All(saved)), compared(t, restoreMember(t, path).Node().Snapshot().Pairs))
+	restored := maps.Collect(restoreMember(t, path).Node().Snapshot().Pairs)
+	isLaterEvent := func(key string, _ []byte) bool { return strings.HasPrefix(key, "sys/events/log/") && saved[key] == nil }
+	maps.DeleteFunc(restored, isLaterEvent)
+	wantSame(t, compared(t, maps.All(saved)), compared(t, maps.All(restored)))
 }
 
 // A backup lacks the ids that were assigned after it. A restored cluster must not assign them

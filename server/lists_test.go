@@ -128,6 +128,7 @@ func startPopulated(t *testing.T, prepare func(*Server)) *testMemberServer {
 	propose(storagepb.CommandKind_COMMAND_KIND_CREATE_CATALOG, &storagepb.CreateCatalog{Name: "x1-"})
 	propose(storagepb.CommandKind_COMMAND_KIND_CREATE_SCHEMA, &storagepb.CreateSchema{CatalogName: "x1-", SchemaName: "s"})
 	m.decide(t, moveOf(1, proposed), moveOf(2, admitted), moveOf(3, proposed))
+	awaitEvents(t, m.Server)
 	m.loads.Store.CatchUp(timeout(t), func(_ context.Context, req *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
 		if req.GetAfter() > 0 {
 			return &peerpb.LoadsResponse{}, nil
@@ -264,4 +265,10 @@ func TestListsEndWithTheirContext(t *testing.T) {
 			t.Errorf("the list of %s without its caller: %v", name, err)
 		}
 	}
+}
+
+// awaitEvents waits until the metasrv leader s has stored the events of all changes so far.
+func awaitEvents(t *testing.T, s *Server) {
+	t.Helper()
+	eventually(t, "the events are stored", func() bool { return s.member.Term().Events.Flush(t.Context()) == nil })
 }

@@ -3,8 +3,10 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -26,6 +28,9 @@ Fails if two members of the same release differ, or if a member doesn't respond 
 	}
 }
 
+// hashRetryPause lets followers apply the latest entry.
+const hashRetryPause = 300 * time.Millisecond
+
 // hashResult holds the state hashes that one member reported.
 type hashResult struct {
 	probeResult
@@ -43,6 +48,12 @@ func (a *app) compareHashes(ctx context.Context) error {
 	members := a.probeCluster(probe).results
 	results := a.fetchHashes(ctx, members)
 	c := hashesAtCommonIndex(results)
+	allResponded := !slices.ContainsFunc(results, func(r hashResult) bool { return r.err != nil })
+	if allResponded && slices.Contains(c.hashes, nil) { // even an idle cluster writes, such as events
+		time.Sleep(min(hashRetryPause, a.timeout/10))
+		results = a.fetchHashes(ctx, members)
+		c = hashesAtCommonIndex(results)
+	}
 	if err := a.showHashes(results, c); err != nil {
 		return err
 	}

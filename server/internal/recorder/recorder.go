@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// period is the time between two rounds. Each round proposes at most one command.
+	// period is the time between two rounds. Each round proposes at most one new command.
 	period = 250 * time.Millisecond
 	// Nodes and members are observed every observePeriod, but for at most 1/observePauseFactor of
 	// the time.
@@ -136,7 +136,11 @@ func (r *Recorder) runRound(ctx context.Context) {
 		r.observeProblems(*problems, time.Now())
 	}
 	r.queue.compact()
+	isRetry := r.unconfirmed != nil
 	err := r.store(ctx)
+	if err == nil && isRetry {
+		err = r.store(ctx)
+	}
 	r.failure.Store(&err)
 }
 

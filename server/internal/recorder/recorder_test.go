@@ -66,11 +66,10 @@ func beginTerm(t *testing.T, n *flakyNode) *Recorder {
 	return r
 }
 
-// stored runs rounds until nothing waits, and returns the matching events, the oldest first.
+// stored runs a round, and returns the matching events, the oldest first.
 func stored(t *testing.T, r *Recorder, f events.Filter) (all []*metasrvpb.Event) {
 	t.Helper()
 	r.nextObservation = time.Time{}
-	r.runRound(t.Context())
 	r.runRound(t.Context())
 	for e, err := range events.Latest(r.term.View(), f) {
 		if err != nil {
