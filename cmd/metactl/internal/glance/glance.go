@@ -53,7 +53,7 @@ func verdict(status health.Status) (string, style) {
 		return status.String(), green
 	case health.Degraded:
 		if status.Outage {
-			return "OUTAGE: requests for rows fail. The cluster is " + status.String(), red
+			return "OUTAGE: requests for rows fail. metasrv is degraded, and still accepts changes of metadata", red
 		}
 		return status.String(), yellow
 	}
