@@ -77,7 +77,9 @@ func (r *Recorder) observeLiveness(key string, n heartbeat.NodeStatus, now time.
 			e.withSeverity(severityWarning)
 		}
 	case n.State == metasrvpb.NodeState_NODE_STATE_SUSPECT && known == nil && silence >= 2*r.term.Interval():
-		e = nodeEvent(n.Record, kindNodeSuspect, "became suspect after %s of silence", rounded(silence)).withSeverity(severityWarning)
+		after := min(silence, r.term.Tracker.Config().SuspectAfter) // so it precedes the failover
+		e = nodeEvent(n.Record, kindNodeSuspect, "became suspect after %s of silence", rounded(after)).withSeverity(severityWarning)
+		e.Event.TimeMs = now.Add(after - silence).UnixMilli()
 	default:
 		return
 	}
