@@ -79,7 +79,7 @@ func (f *Loop) allowLeasesAfterElection(ctx context.Context, t plannedElection) 
 
 // recordElection records the successful election of a new region leader.
 func (f *Loop) recordElection(t plannedElection) {
-	f.awaitLeader(t)
+	f.trackElection(t)
 	change := t.change
 	if !change.GetElect().GetUnclean() {
 		f.metrics.countOutcome(outcomeElected)

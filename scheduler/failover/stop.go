@@ -204,7 +204,7 @@ func (f *Loop) commitStopPlan(ctx context.Context, s *stopPlan) error {
 	}
 	for i, t := range s.elections {
 		if result.GetResults()[i].GetRefusal() == nil {
-			f.awaitLeader(t)
+			f.trackElection(t)
 		}
 	}
 	return nil

@@ -50,8 +50,8 @@ type Observer interface {
 	Recovered([]*metasrvpb.RegionRecovery)
 }
 
-// awaitLeader tracks a committed election until its replica leads.
-func (f *Loop) awaitLeader(e plannedElection) {
+// trackElection tracks a committed election until its replica leads.
+func (f *Loop) trackElection(e plannedElection) {
 	now := time.Now()
 	if e.node == e.newLeaderNode { // a handover was given up
 		f.pending.add(e, &Takeover{})

@@ -97,7 +97,10 @@ func WriteError(w http.ResponseWriter, err error) {
 }
 
 func writeRoutingError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, r *http.Request, httpStatus int) {
-	e := apiError{Code: codes.NotFound, Reason: "PATH_NOT_FOUND", Message: fmt.Sprintf("the API has no %s %.200q; /v1/openapi.json lists its routes", r.Method, r.URL.Path)}
+	e := apiError{
+		Code: codes.NotFound, Reason: "PATH_NOT_FOUND",
+		Message: fmt.Sprintf("the API has no %s %.200q; /v1/openapi.json lists its routes", r.Method, r.URL.Path),
+	}
 	if httpStatus == http.StatusMethodNotAllowed {
 		e.Code, e.Reason = codes.Unimplemented, "METHOD_NOT_ALLOWED"
 		allowed := strings.Join(verbsOf(cmp.Or(r.URL.RawPath, r.URL.Path)), ", ")

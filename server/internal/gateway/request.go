@@ -30,7 +30,9 @@ import (
 const defaultLimit = 1000
 
 // readBody decodes the JSON in the body of r, if there is any, into request.
-func (g *gateway) readBody(ctx context.Context, r *http.Request, fields rpcspec.RouteFields, request proto.Message, reason *auditReason, memory *reservation) error {
+func (g *gateway) readBody(
+	ctx context.Context, r *http.Request, fields rpcspec.RouteFields, request proto.Message, reason *auditReason, memory *reservation,
+) error {
 	tooLarge := metasrv.ErrTooLarge.With("the body has more than %d MiB: send less at a time, or use gRPC", maxBodyBytes>>20)
 	if r.ContentLength > maxBodyBytes {
 		return tooLarge

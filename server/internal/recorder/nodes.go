@@ -99,7 +99,7 @@ func (r *Recorder) reportedTables(node metasrv.NodeID) (ids []uint64) {
 func (r *Recorder) observeSuspicion(key string, n heartbeat.NodeStatus, now time.Time) {
 	switch {
 	case n.Fault.Suspect:
-		r.sightings[key] = sighting{isSeen: true}
+		r.detections[key] = detection{isDetected: true}
 		if _, changed := r.conditions.set(key, "suspected"); changed {
 			r.queue.add(nodeEvent(n.Record, "node_cannot_serve", "was suspected: %s", n.Fault).withSeverity(severityWarning))
 		}

@@ -28,27 +28,27 @@ const (
 // kindsWithOwnEvents are the kinds of problems that other events already report.
 var kindsWithOwnEvents = []string{health.KindQuarantined, health.KindNonVoter, "scheduler_paused", "nodes_down"}
 
-// sighting is what this term knows of a condition that must be detected.
-type sighting struct {
-	isSeen bool
-	// missingSince is when a condition of an earlier term was first looked for in vain.
+// detection records whether this metasrv leader has found a problem or a suspicion itself.
+type detection struct {
+	isDetected bool
+	// missingSince is the time of the first check that didn't find it.
 	missingSince time.Time
 }
 
 // endCondition ends a condition that was not found, and returns how long it has lasted. A condition
 // of an earlier term stays until this leader has had the time to find it.
 func (r *Recorder) endCondition(key string, now time.Time) (lasted time.Duration, ended bool) {
-	s := r.sightings[key]
+	s := r.detections[key]
 	if s.missingSince.IsZero() {
 		s.missingSince = now
-		r.sightings[key] = s
+		r.detections[key] = s
 	}
-	if !s.isSeen && now.Sub(r.term.Tracker.FirstReportDeadline()) < rediscoveryTime {
+	if !s.isDetected && now.Sub(r.term.Tracker.FirstReportDeadline()) < rediscoveryTime {
 		return 0, false
 	}
 	lasted = r.conditions.age(key, s.missingSince)
 	r.conditions.set(key, "")
-	delete(r.sightings, key)
+	delete(r.detections, key)
 	return lasted, true
 }
 
@@ -63,7 +63,7 @@ func (r *Recorder) observeProblems(problems []*metasrvpb.Problem, now time.Time)
 			continue
 		}
 		key := problemKey(p)
-		current[key], r.sightings[key] = true, sighting{isSeen: true}
+		current[key], r.detections[key] = true, detection{isDetected: true}
 		r.observeProblem(key, p, problemBegan(view(), p))
 	}
 	isFault := func(p *metasrvpb.Problem) bool {
@@ -76,13 +76,13 @@ func (r *Recorder) observeProblems(problems []*metasrvpb.Problem, now time.Time)
 
 // endProblem records that a problem was not found. While others remain, a worse one may hide it.
 func (r *Recorder) endProblem(key string, othersRemain bool, now time.Time) {
-	known, isSeen := r.conditions.known[key], r.sightings[key].isSeen
+	known, isDetected := r.conditions.known[key], r.detections[key].isDetected
 	lasted, ended := r.endCondition(key, now)
 	if !ended {
 		return
 	}
 	duration := rounded(lasted).String()
-	if !isSeen {
+	if !isDetected {
 		duration = "at most " + duration
 	}
 	outcome := "resolved after " + duration

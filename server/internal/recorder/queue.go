@@ -18,7 +18,7 @@ const maxQueuedBytes = 192 << 10
 
 const kindEventsMissed = "events_missed"
 
-// maxUnmerged is how many similar events of a class stay apart in one round.
+// maxUnmerged is the number of similar events in one round above which they are merged.
 var maxUnmerged = map[storagepb.EventClass]int{classNode: 10, classTable: 200}
 
 // queue holds the events that are not proposed yet. It is safe for concurrent use.
@@ -99,7 +99,7 @@ func mergeFloods(all []event) (records []*storagepb.EventRecord) {
 	return records
 }
 
-// merge makes e stand for the others too.
+// merge adds the nodes, tables and counts of others to e.
 func (e event) merge(others []event) event {
 	var nodes, tables []uint64
 	for _, other := range others {

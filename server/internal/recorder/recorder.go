@@ -1,5 +1,5 @@
 // Package recorder writes the event log during one term of the metasrv leader. It only observes:
-// nothing waits for it, and nothing depends on an event. See internal/events/DESIGN.md.
+// no write or failover waits for an event. See internal/events/DESIGN.md.
 package recorder
 
 import (
@@ -52,8 +52,9 @@ type Recorder struct {
 	problems atomic.Pointer[[]*metasrvpb.Problem]
 
 	// Only Run uses the fields below.
-	conditions      conditions
-	sightings       map[string]sighting
+	conditions conditions
+	detections map[string]detection
+	// batch is the number of the last command, and revision the last revision read from the feed.
 	batch, revision uint64
 	nextObservation time.Time
 	// unconfirmed is proposed again until it succeeds.
@@ -73,7 +74,7 @@ func New(t *control.Term, m Member, leaderless Leaderless) (*Recorder, error) {
 	}
 	r := &Recorder{
 		term: t, member: m, inheritedRevision: view.Revision(), flushes: make(chan chan struct{}),
-		conditions: conditions{known: known, changed: map[string]*storagepb.EventCondition{}}, sightings: map[string]sighting{},
+		conditions: conditions{known: known, changed: map[string]*storagepb.EventCondition{}}, detections: map[string]detection{},
 		batch: cursor.Batch, revision: view.Revision(), reasons: reasons{byRevision: map[uint64]string{}},
 	}
 	if cursor.Batch > 0 {

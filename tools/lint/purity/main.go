@@ -28,8 +28,9 @@ var (
 		`(catalog|router|kv|lock|config|auth|internal/watermark|raftfsm/machine|scheduler/decision)(/|$)`)
 	// mixedPackages matches the packages in which only the files that match pureFiles must be
 	// deterministic.
-	mixedPackages = regexp.MustCompile(`^github\.com/metasrv/metasrv/(heartbeat|procedure|audit|internal/events|internal/quota|internal/timers|internal/stops)(/|$)`)
-	pureFiles     = regexp.MustCompile(`^(apply|applier|record|keys|kind)`)
+	mixedPackages = regexp.MustCompile(`^github\.com/metasrv/metasrv/` +
+		`(heartbeat|procedure|audit|internal/events|internal/quota|internal/timers|internal/stops)(/|$)`)
+	pureFiles = regexp.MustCompile(`^(apply|applier|record|keys|kind)`)
 )
 
 var analyzer = &analysis.Analyzer{Name: "purity", Doc: "hold apply code to state in, changes out", Run: run}
