@@ -128,3 +128,10 @@ func read(t *testing.T, file string) string {
 	}
 	return string(text)
 }
+
+// A chart can't read files outside its folder, so it has a copy.
+func TestChartHasTheCurrentAlerts(t *testing.T) {
+	if read(t, "prometheus/metasrv.rules.yaml") != read(t, "helm/metasrv/files/metasrv.rules.yaml") {
+		t.Error("the files differ: cp deploy/prometheus/metasrv.rules.yaml deploy/helm/metasrv/files/")
+	}
+}

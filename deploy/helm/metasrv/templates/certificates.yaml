@@ -1,0 +1,44 @@
+{{- $name := include "metasrv.name" . }}
+{{- with lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-members" $name) }}
+{{- if ne (hasKey .data "METASRV_PEER_CERT_FILE") $.Values.tls.enabled }}
+{{- fail "tls.enabled differs from the installed release, and old and new pods couldn't talk. Is --reuse-values missing? To change it, run helm uninstall, which keeps the volumes, and install again" }}
+{{- end }}
+{{- end }}
+
+{{- if and .Values.tls.enabled (eq .Values.tls.issuer "controller") }}
+# The controller fills these Secrets.
+apiVersion: v1
+kind: Secret
+metadata: {{- include "metasrv.metadata" (list . "-ca" "certificates") | nindent 2 }}
+{{- range $role, $hosts := include "metasrv.certificates" . | fromYaml }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  {{- include "metasrv.metadata" (list $ (printf "-%s-tls" $role) "certificates") | nindent 2 }}
+  annotations:
+    metasrv.io/role: {{ $role }}
+    metasrv.io/hosts: {{ quote $hosts }}
+{{- end }}
+{{- end }}
+
+{{- if and .Values.tls.enabled (eq .Values.tls.issuer "cert-manager") }}
+{{- $_ := required "tls.issuer cert-manager needs tls.issuerRef.name" .Values.tls.issuerRef.name }}
+{{- range $role, $hosts := include "metasrv.certificates" . | fromYaml }}
+---
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata: {{- include "metasrv.metadata" (list $ (printf "-%s" $role) "certificates") | nindent 2 }}
+spec:
+  secretName: {{ $name }}-{{ $role }}-tls
+  issuerRef: {{ toJson $.Values.tls.issuerRef }}
+  commonName: {{ $name }}-{{ $role }}
+  subject: {organizations: ["metasrv:{{ $role }}"]}
+  privateKey: {algorithm: ECDSA, rotationPolicy: Always}
+  usages: [digital signature, client auth{{ if $hosts }}, server auth{{ end }}]
+  {{- if $hosts }}
+  dnsNames: {{ without (splitList "," $hosts) "127.0.0.1" | toJson }}
+  ipAddresses: [127.0.0.1]
+  {{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,31 @@
+{{- if .Values.monitoring.enabled }}
+{{- $name := include "metasrv.name" . }}
+{{- $metadata := merge (include "metasrv.metadata" (list . "" "members") | fromYaml) (dict "labels" .Values.monitoring.labels) | toJson }}
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata: {{ $metadata }}
+spec:
+  selector: {matchLabels: {{ include "metasrv.selector" (list . "members") }}}
+  podMetricsEndpoints:
+    - port: http
+      interval: {{ .Values.monitoring.interval }}
+      relabelings:
+        # The alerts need a job whose name contains "metasrv", and instances that outlast a restart.
+        - {targetLabel: job, replacement: metasrv/{{ $name }}}
+        - {targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
+      {{- if .Values.tls.enabled }}
+      scheme: https
+      tlsConfig:
+        serverName: {{ $name }}
+        ca: {secret: {name: {{ $name }}-reader-tls, key: ca.crt}}
+        cert: {secret: {name: {{ $name }}-reader-tls, key: tls.crt}}
+        keySecret: {name: {{ $name }}-reader-tls, key: tls.key}
+      {{- end }}
+{{- if .Values.monitoring.rules }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata: {{ $metadata }}
+spec: {{- .Files.Get "files/metasrv.rules.yaml" | nindent 2 }}
+{{- end }}
+{{- end }}

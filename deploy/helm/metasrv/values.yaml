@@ -1,0 +1,167 @@
+# docs/kubernetes.md explains how to use these values.
+
+# The prefix of all names. By default, it is the name of the release, with "-metasrv" unless the
+# name contains that word.
+fullnameOverride: ""
+clusterDomain: cluster.local
+
+# The image of the members and the controller, from "make image". The default tag is the chart's
+# appVersion.
+image:
+  repository: metasrv
+  tag: ""
+imagePullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# For all pods. On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+
+# Settings of the whole cluster. The controller undoes changes by "metactl config set", unless the
+# value here is empty or 0.
+cluster:
+  # A quarter of the members' memory limit.
+  stateQuota: 512MiB
+  dropRetention: 24h
+  # 2 is recommended for production. It needs three datanodes, and tables with three replicas.
+  minInSyncReplicas: 0
+
+# members, datanodes, frontends and controller also take these values of a pod: affinity, env,
+# envFrom, nodeSelector, podAnnotations, podLabels, priorityClassName, tolerations,
+# topologySpreadConstraints, volumeMounts and volumes. serviceAccountAnnotations can give them a
+# role of the cloud.
+members:
+  replicas: 3
+  # Flags of "metasrv server", such as {log-level: debug}.
+  settings: {}
+  # Whether a member on an empty volume replaces its former self.
+  replaceLost: true
+  # Further host names of the console, such as the name of an Ingress.
+  hosts: []
+  # "required" never puts two of the pods on one machine. Use it in production.
+  antiAffinity: preferred
+  # How long a pod must be ready before a rollout goes on. It must cover the DNS cache.
+  minReadySeconds: 30
+  terminationGracePeriodSeconds: 60
+  storage: {size: 10Gi, className: ""}
+  resources:
+    requests: {cpu: 200m, memory: 512Mi}
+    limits: {memory: 2Gi}
+
+# Any image whose program is a datanode. Its volume is at /var/lib/datanode.
+datanodes:
+  enabled: false
+  image: {repository: "", tag: ""}
+  command: []
+  args: []
+  port: 4001
+  # The port of /livez and /readyz, which the kit serves.
+  probePort: 4003
+  # These replace the kit's probes. A datanode must be ready only when it has caught up.
+  livenessProbe: {}
+  readinessProbe: {}
+  # Labels of the datanodes in metasrv, for placement rules.
+  labels: {}
+  replicas: 3
+  # With autoscaling, the number of datanodes follows the capacity advice, and "replicas" is only
+  # the first number.
+  autoscaling: {enabled: false, minReplicas: 3, maxReplicas: 9}
+  antiAffinity: preferred
+  minReadySeconds: 30
+  # A datanode needs 15 s to stop, plus 10 ms for each replica.
+  terminationGracePeriodSeconds: 120
+  storage: {size: 10Gi, className: ""}
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+    limits: {memory: 2Gi}
+
+# Any image whose program is a frontend.
+frontends:
+  enabled: false
+  image: {repository: "", tag: ""}
+  command: []
+  args: []
+  # The ports of the pods and of their Service by name, such as {http: 4000}.
+  ports: {}
+  serviceType: ClusterIP
+  # Further host names for the certificate of the frontends.
+  hosts: []
+  livenessProbe: {}
+  readinessProbe: {}
+  replicas: 2
+  antiAffinity: preferred
+  terminationGracePeriodSeconds: 60
+  resources:
+    requests: {cpu: 50m, memory: 128Mi}
+    limits: {memory: 2Gi}
+
+# The example database as datanodes and frontends. "make example-image" builds its image.
+example:
+  enabled: false
+  image: {repository: metasrv-tsdb, tag: ""}
+
+controller:
+  # The time between two steps.
+  interval: 2s
+  resources:
+    requests: {cpu: 20m, memory: 64Mi}
+    limits: {memory: 256Mi}
+
+# Encrypts all connections, and gives each process the role in its certificate. Without TLS, each
+# pod that reaches a member can read and change the metadata.
+tls:
+  enabled: false
+  # Who issues and renews the certificates: controller, cert-manager, or external if you create the
+  # Secrets yourself.
+  issuer: controller
+  # For cert-manager, such as {kind: ClusterIssuer, name: internal}. The issuer must provide ca.crt.
+  issuerRef: {}
+
+# Scheduled backups of the metadata.
+backup:
+  # s3://BUCKET/PREFIX. With a claim, the default is its folder, /backups.
+  to: ""
+  # A PersistentVolumeClaim that all members can mount at once.
+  existingClaim: ""
+  # A Secret with AWS_… variables. A role of the members' service account needs none.
+  credentialsSecret: ""
+  # Whether to use the role of the cloud's machine.
+  instanceRole: false
+  interval: 1h
+  retain: 30
+
+# Restores the metadata once, if the volumes of all members are empty.
+restore:
+  # The location of backups, one backup, or "datanodes" to rebuild the tables without a backup.
+  from: ""
+  # Change it to restore once more.
+  id: 1
+  # The cluster to expect in a new release. Later, the controller records the id. Use --set-string.
+  clusterID: ""
+
+# A PodMonitor and the alert rules, for the Prometheus operator.
+monitoring:
+  enabled: false
+  # The rules cover all clusters, so one release with them is enough.
+  rules: true
+  # The labels by which your Prometheus selects these objects.
+  labels: {}
+  interval: 10s
+
+# Admits only the pods of this release, and the peers below, such as [{podSelector: {}}].
+networkPolicy:
+  enabled: false
+  # Who may reach the members' gRPC and HTTP ports. Add Prometheus here.
+  memberClients: []
+  datanodeClients: []
+  frontendClients:
+    - podSelector: {}

@@ -1,0 +1,154 @@
+package kubernetes_test
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/yaml"
+)
+
+// allOptions turns on all parts of the chart.
+const allOptions = "example.enabled=true,tls.enabled=true,monitoring.enabled=true,networkPolicy.enabled=true," +
+	"backup.existingClaim=backups,backup.instanceRole=true,restore.from=/backups,datanodes.autoscaling.enabled=true"
+
+func helmTemplate(t *testing.T, args ...string) (string, error) {
+	t.Helper()
+	if _, err := exec.LookPath("helm"); err != nil {
+		t.Skip("helm is not installed")
+	}
+	common := []string{"template", "metasrv", "../../deploy/helm/metasrv", "--kube-version=1.34.0"}
+	out, err := exec.CommandContext(t.Context(), "helm", append(common, args...)...).CombinedOutput()
+	return string(out), err
+}
+
+// render returns the objects of the chart by KIND/NAME.
+func render(t *testing.T, args ...string) map[string]string {
+	t.Helper()
+	out, err := helmTemplate(t, args...)
+	if err != nil {
+		t.Fatal(out)
+	}
+	objects := map[string]string{}
+	for text := range strings.SplitSeq(out, "\n---\n") {
+		var object metav1.PartialObjectMetadata
+		if err := yaml.Unmarshal([]byte(text), &object); err != nil {
+			t.Fatal(err)
+		}
+		objects[object.Kind+"/"+object.Name] = text
+	}
+	return objects
+}
+
+func decode[T any](t *testing.T, objects map[string]string, name string) (object T) {
+	t.Helper()
+	if err := yaml.UnmarshalStrict([]byte(objects[name]), &object); err != nil || objects[name] == "" {
+		t.Fatalf("%s is missing or wrong: %v", name, err)
+	}
+	return object
+}
+
+func TestChartRefusesWrongValues(t *testing.T) {
+	for values, want := range map[string]string{
+		"members.replica=5":                                      "replica",
+		"members.replicas=4":                                     "replicas",
+		"members.settings.data-dir=/tmp":                         "data-dir",
+		"datanodes.enabled=true":                                 "datanodes.image.repository",
+		"frontends.enabled=true,frontends.image.repository=mine": "frontends.ports",
+		"tls.enabled=true,tls.issuer=cert-manager":               "tls.issuerRef.name",
+		"backup.to=bucket":                                       "backup",
+		"restore.clusterID=4830896148323016013":                  "clusterID",
+		"fullnameOverride=" + strings.Repeat("x", 43):            "42 characters",
+		allOptions + ",datanodes.autoscaling.minReplicas=10":     "maxReplicas",
+	} {
+		if out, err := helmTemplate(t, "--set", values); err == nil || !strings.Contains(out, want) {
+			t.Errorf("%s: want an error about %s, got %v: %.300s", values, want, err, out)
+		}
+	}
+}
+
+func TestChartSetsOnlyKnownFlags(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "values.yaml")
+	if err := os.WriteFile(file, []byte("\ufeffmembers:\r\n  settings: {log-entries: 2000000}\r\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	help := string(must(exec.CommandContext(t.Context(), filepath.Join(os.Getenv("BIN"), "metasrv"), "server", "--help").Output())(t))
+	for _, values := range []string{"", allOptions} {
+		settings := decode[corev1.ConfigMap](t, render(t, "--set", values, "--values", file), "ConfigMap/metasrv-members").Data
+		if got := settings["METASRV_LOG_ENTRIES"]; got != "2000000" {
+			t.Errorf("a large number has become %q", got)
+		}
+		for variable := range settings {
+			flag := strings.ToLower(strings.NewReplacer("METASRV_", "--", "_", "-").Replace(variable))
+			if !strings.Contains(help, flag+" ") {
+				t.Errorf("metasrv server has no flag %s", flag)
+			}
+		}
+	}
+}
+
+func TestChartRestartsPodsOnlyForTheirSettings(t *testing.T) {
+	before := render(t, "--set", allOptions)
+	for values, restarted := range map[string]string{
+		"members.replicas=5,datanodes.replicas=5,cluster.stateQuota=1GiB": "",
+		"members.replicas=1":               "",
+		"members.settings.log-level=debug": "metasrv",
+		"restore.id=2":                     "metasrv",
+		"example.image.tag=next":           "metasrv-datanodes",
+	} {
+		after := render(t, "--set", allOptions, "--set", values)
+		for _, name := range []string{"metasrv", "metasrv-datanodes"} {
+			old, set := decode[appsv1.StatefulSet](t, before, "StatefulSet/"+name), decode[appsv1.StatefulSet](t, after, "StatefulSet/"+name)
+			if changed := !reflect.DeepEqual(old.Spec, set.Spec); changed != (name == restarted) {
+				t.Errorf("%s: %s has changed: %t", values, name, changed)
+			}
+			if set.Spec.Replicas != nil {
+				t.Errorf("%s has replicas, which belong to the controller", name)
+			}
+		}
+	}
+}
+
+func TestChartProvidesEachMountedCertificate(t *testing.T) {
+	byController := render(t, "--set", allOptions)
+	byCertManager := render(t, "--set", allOptions, "--set", "tls.issuer=cert-manager,tls.issuerRef.name=ca")
+	volumes := slices.Concat(
+		decode[appsv1.StatefulSet](t, byController, "StatefulSet/metasrv").Spec.Template.Spec.Volumes,
+		decode[appsv1.StatefulSet](t, byController, "StatefulSet/metasrv-datanodes").Spec.Template.Spec.Volumes,
+		decode[appsv1.Deployment](t, byController, "Deployment/metasrv-frontends").Spec.Template.Spec.Volumes,
+	)
+	volumes = slices.DeleteFunc(volumes, func(v corev1.Volume) bool { return v.Secret == nil })
+	if len(volumes) != 4 {
+		t.Errorf("want the certificates of members, admins, datanodes and frontends, got %v", volumes)
+	}
+	for _, volume := range volumes {
+		name := volume.Secret.SecretName
+		role := decode[corev1.Secret](t, byController, "Secret/"+name).Annotations["metasrv.io/role"]
+		if !strings.Contains(byCertManager["Certificate/metasrv-"+role], "secretName: "+name) {
+			t.Errorf("cert-manager doesn't fill %s", name)
+		}
+	}
+}
+
+func TestChartRunsAnyDatanode(t *testing.T) {
+	objects := render(t, "--set", "datanodes.enabled=true,datanodes.image.repository=mine,datanodes.image.tag=7,datanodes.args={serve},"+
+		"datanodes.readinessProbe.tcpSocket.port=9,datanodes.antiAffinity=required,podSecurityContext.runAsUser=null")
+	pod := decode[appsv1.StatefulSet](t, objects, "StatefulSet/metasrv-datanodes").Spec.Template.Spec
+	container := pod.Containers[0]
+	if container.Image != "mine:7" || len(container.Command) != 0 || !slices.Equal(container.Args, []string{"serve"}) {
+		t.Errorf("the pod runs %s %v %v", container.Image, container.Command, container.Args)
+	}
+	if probe := container.ReadinessProbe; probe.HTTPGet != nil || probe.TCPSocket == nil {
+		t.Errorf("the probe was not replaced: %v", probe)
+	}
+	if pod.SecurityContext.RunAsUser != nil || len(pod.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution) != 1 {
+		t.Errorf("want no fixed user, and required anti-affinity: %v %v", pod.SecurityContext, pod.Affinity)
+	}
+}
