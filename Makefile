@@ -411,9 +411,24 @@ alerts: ## Test the alerts and the queries of the dashboard, also on the metrics
 
 # The manifests are decoded into the types of Kubernetes, and their members run as processes.
 .PHONY: kubernetes
-kubernetes: ## Check the manifests for Kubernetes, and run their members on this machine
+kubernetes: ## Check the Helm chart (needs helm) and the manifests, and run the manifests' members on this machine
+	@command -v helm > /dev/null || echo 'skipped: the tests of the chart, because helm is not installed'
 	$(GO) build -o $(BIN)/ ./cmd/...
-	BIN=$(BIN) $(GO) test -C tools/kubernetes -count=1 .
+	BIN=$(BIN) $(GO) test -C tools/kubernetes -count=1 ./...
+
+# For another cluster than kind, LOAD_IMAGE is a command that takes NAME:TAG and programs, and gives
+# the cluster an image with them on its PATH. WRAPPER is a command that runs kubectl and helm.
+E2E_IMAGE ?= metasrv-e2e:local
+
+.PHONY: kubernetes-e2e
+kubernetes-e2e: ## Test the chart and the controller under writes, in new namespaces of the cluster CONTEXT (such as kind-test)
+	@[ -n '$(CONTEXT)' ] || { echo 'name the context of a test cluster: make kubernetes-e2e CONTEXT=kind-test' >&2; exit 2; }
+	[[ -n '$(LOAD_IMAGE)' || '$(CONTEXT)' == kind-* ]] || { echo '$(CONTEXT) is no cluster of kind, so set LOAD_IMAGE: see CONTRIBUTING.md' >&2; exit 2; }
+	$(if $(LOAD_IMAGE),,export CGO_ENABLED=0)
+	$(MAKE) build controller
+	$(GO) build -C tools/kubernetes -o $(BIN)/ ./e2e/writer
+	$(or $(LOAD_IMAGE),tools/kubernetes/e2e/load-into-kind $(CONTEXT:kind-%=%)) $(E2E_IMAGE) $(BIN)/{metasrv,metactl,metasrv-controller,tsdb,writer}
+	$(GO) test -C tools/kubernetes/e2e -v -count=1 -timeout 2h -parallel 3 -context '$(CONTEXT)' -image $(E2E_IMAGE) -wrapper '$(WRAPPER)' $(TESTFLAGS)
 
 .PHONY: check-install
 check-install: ## Install the current commit with go install, as after a release, and run it

@@ -54,3 +54,24 @@ jobs:
         run: |
           { sudo deploy/packages/check && sudo deploy/docker/check; } | tee "$RUNNER_TEMP/checks"
           if grep '^skipped: ' "$RUNNER_TEMP/checks"; then exit 1; fi
+
+  kubernetes:
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+          cache-dependency-path: '**/go.sum'
+      - uses: helm/kind-action@v1
+        with:
+          cluster_name: test
+      - name: Let CoreDNS cache the names of pods for 30 s, which kubeadm turns off
+        shell: bash
+        run: |
+          kubectl=(kubectl --context kind-test --namespace kube-system)
+          "${kubectl[@]}" get configmap coredns -o yaml | sed -E '/^ +disable (success|denial) /d' | "${kubectl[@]}" replace -f -
+          "${kubectl[@]}" rollout restart deployment coredns
+          "${kubectl[@]}" rollout status deployment coredns
+      - run: make kubernetes-e2e CONTEXT=kind-test

@@ -1,0 +1,63 @@
+package e2e_test
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestDefaults(t *testing.T) {
+	r := newRelease(t)
+	r.install(t, "")
+	r.play(t,
+		scenario{name: "console", run: openConsole},
+		scenario{name: "rollout", run: rollOut},
+		scenario{name: "broken pods", run: rollOutBesideBrokenPods},
+		scenario{name: "lost volume of a member", run: loseOneVolume("metasrv-0"), disruptive: true},
+		scenario{name: "lost volume of a datanode", run: loseOneVolume("metasrv-datanodes-1"), disruptive: true},
+		scenario{name: "lost metadata", run: rebuildFromDatanodes, disruptive: true},
+	)
+}
+
+func TestWithTLS(t *testing.T) {
+	r := newRelease(t)
+	r.tls = true
+	r.kubectl(t, "create", "-f", "testdata/backups.yaml")
+	r.install(t, "backup.existingClaim=backups,backup.interval=1m,networkPolicy.enabled=true,networkPolicy.memberClients[0].podSelector.matchLabels.app=writer")
+	r.play(t,
+		scenario{name: "console", run: openConsole},
+		scenario{name: "roles", run: checkRoles},
+		scenario{name: "rollout", run: rollOut},
+		scenario{name: "scale members", run: scaleMembers},
+		scenario{name: "scale datanodes", run: scaleDatanodes},
+		scenario{name: "lost metadata", run: restoreBackup, disruptive: true},
+	)
+}
+
+func TestController(t *testing.T) {
+	r := newRelease(t)
+	r.install(t, "members.settings.load-window=10s,members.minReadySeconds=5,datanodes.minReadySeconds=5")
+	r.play(t,
+		scenario{name: "bad image", run: rollOutBadImage},
+		scenario{name: "advice", run: scaleByAdvice},
+		scenario{name: "killed in each step", run: killControllerInEachStep},
+	)
+}
+
+func openConsole(t *testing.T, r *release) {
+	scheme, certs := r.access()
+	long := "metasrv." + r.namespace
+	for _, host := range []string{"metasrv", long, long + ".svc", long + ".svc.cluster.local"} {
+		page := r.kubectl(t, "exec", "writer", "--", "writer", "-certs="+certs, "-get="+scheme+"://"+host+":3004/")
+		if !strings.Contains(page, "metasrv-2") {
+			t.Errorf("the console at %s doesn't show the members:\n%s", host, page)
+		}
+	}
+}
+
+func checkRoles(t *testing.T, r *release) {
+	_, err := r.tryKubectl("exec", "writer", "--", "metactl", "--endpoints=metasrv:3002",
+		"--cacert=/tls/ca.crt", "--cert=/tls/tls.crt", "--key=/tls/tls.key", "kv", "put", "key", "value")
+	if err == nil || !strings.Contains(err.Error(), "reader") {
+		t.Errorf("a reader's write was not refused for its role: %v", err)
+	}
+}
