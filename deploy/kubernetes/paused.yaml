@@ -1,6 +1,6 @@
 # kubectl patch statefulset metasrv --patch-file deploy/kubernetes/paused.yaml
 # Pods keep their volumes and settings, but run no member. So "metasrv restore" and "metasrv recover"
-# can run in them: see docs/kubernetes.md. "kubectl apply" undoes this patch.
+# can run in them: see README.md. "kubectl apply" undoes this patch.
 spec:
   template:
     spec:

@@ -18,10 +18,10 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// exampleID is the id of the cluster in docs/kubernetes.md.
+// exampleID is the id of the cluster in deploy/kubernetes/README.md.
 const exampleID = "4830896148323016013"
 
-// follow runs the commands of a chapter of docs/kubernetes.md. Each must succeed at the first try.
+// follow runs the commands of a chapter of deploy/kubernetes/README.md, without retries.
 func (c *cluster) follow(ctx context.Context, t *testing.T, title string) {
 	t.Helper()
 	files, commands := chapter(t, title)

@@ -1,4 +1,4 @@
-// Package kubernetes_test checks the manifests in deploy/kubernetes. make kubernetes runs it.
+// Package kubernetes_test checks the Helm chart and the manifests. make kubernetes runs it.
 package kubernetes_test
 
 import (

@@ -27,7 +27,7 @@ func TestMembersFormACluster(t *testing.T) {
 	}
 }
 
-// The steps of docs/kubernetes.md replace a member whose volume is lost.
+// The steps of deploy/kubernetes/README.md replace a member whose volume is lost.
 func TestReplaceALostVolume(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -46,7 +46,7 @@ func TestReplaceALostVolume(t *testing.T) {
 	c.waitHealthy(ctx, t, "metasrv-0", "metasrv-1b", "metasrv-2")
 }
 
-// The steps of docs/kubernetes.md save a backup, and set the cluster back to it.
+// The steps of deploy/kubernetes/README.md save a backup, and set the cluster back to it.
 func TestBackupAndRestore(t *testing.T) {
 	inEachFolder(t, func(ctx context.Context, t *testing.T, c *cluster) {
 		c.metactl(ctx, t, c.pods[0], "kv", "put", "greeting", "saved")
@@ -58,7 +58,7 @@ func TestBackupAndRestore(t *testing.T) {
 	})
 }
 
-// The steps of docs/kubernetes.md recover the cluster from its last member.
+// The steps of deploy/kubernetes/README.md recover the cluster from its last member.
 func TestRecoverALostMajority(t *testing.T) {
 	inEachFolder(t, func(ctx context.Context, t *testing.T, c *cluster) {
 		c.metactl(ctx, t, c.pods[0], "kv", "put", "greeting", "saved")
@@ -102,10 +102,10 @@ func (c *cluster) checkSurvivesLossOf(ctx context.Context, t *testing.T, lost, o
 	}
 }
 
-// chapter returns the files of pods in a chapter of docs/kubernetes.md, and its commands.
+// chapter returns the files of pods in a chapter of deploy/kubernetes/README.md, and its commands.
 func chapter(t *testing.T, title string) (files map[string]string, commands []string) {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/kubernetes.md")
+	text, err := os.ReadFile("../../deploy/kubernetes/README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,7 +119,7 @@ func chapter(t *testing.T, title string) (files map[string]string, commands []st
 		}
 	}
 	if len(commands) == 0 {
-		t.Fatalf("docs/kubernetes.md has no steps for: %s", title)
+		t.Fatalf("deploy/kubernetes/README.md has no steps for: %s", title)
 	}
 	return files, commands
 }

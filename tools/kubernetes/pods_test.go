@@ -206,7 +206,7 @@ func ofServices(s *corev1.Service) []string {
 	return env
 }
 
-// createCertificates creates the files of the Secret, with the commands of docs/kubernetes.md.
+// createCertificates creates the files of the Secret, as deploy/kubernetes/README.md does.
 func (c *cluster) createCertificates(t *testing.T) {
 	t.Helper()
 	folder := c.path("/etc/metasrv-tls")

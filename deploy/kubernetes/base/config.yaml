@@ -1,5 +1,5 @@
 # Settings that all members share. "metasrv config default" prints all there are: log-level is
-# METASRV_LOG_LEVEL here. After a change, see docs/kubernetes.md.
+# METASRV_LOG_LEVEL here. After a change, see ../README.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -4,7 +4,7 @@ metadata:
   name: metasrv
   labels: {app.kubernetes.io/name: metasrv}
 spec:
-  # For more members, see docs/kubernetes.md. Change the number here: "kubectl apply" undoes
+  # For more members, see ../README.md. Change the number here: "kubectl apply" undoes
   # "kubectl scale".
   replicas: 3
   serviceName: metasrv-members

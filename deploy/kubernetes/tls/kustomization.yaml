@@ -1,5 +1,5 @@
 # kubectl apply -k deploy/kubernetes/tls
-# The cluster of ../base with encrypted connections. docs/kubernetes.md says how to create the Secret.
+# The cluster of ../base with encrypted connections. ../README.md says how to create the Secret.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [../base]
