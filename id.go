@@ -5,10 +5,14 @@ import (
 	"strings"
 )
 
-// NodeID is the id of a datanode or a frontend. Nodes choose their own ids. 0 means no node.
+// NodeID is the id of a datanode or a frontend. A node chooses its id, or asks metasrv for one. 0
+// means no node.
 type NodeID uint64
 
 func (id NodeID) String() string { return strconv.FormatUint(uint64(id), 10) }
+
+// NodeNameLabel is the label with the name of a node. metasrv assigns the same id to the same name.
+const NodeNameLabel = "name"
 
 // FirstTableID is the id of the first table of a cluster. Lower ids are reserved for system tables.
 const FirstTableID TableID = 1024

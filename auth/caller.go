@@ -57,12 +57,18 @@ func (c Caller) CheckNodeIdentity(beat *metasrvpb.HeartbeatRequest, first bool) 
 	if beat.GetNode() == nil && !first {
 		return nil
 	}
+	return c.CheckNodeRole(beat.GetNode().GetRole(), "register node "+id.String())
+}
+
+// CheckNodeRole returns ErrPermissionDenied if the caller may not act as a node with the given
+// role. The error names the action.
+func (c Caller) CheckNodeRole(role metasrvpb.NodeRole, action string) error {
 	as := Datanode
-	if beat.GetNode().GetRole() == metasrvpb.NodeRole_NODE_ROLE_FRONTEND {
+	if role == metasrvpb.NodeRole_NODE_ROLE_FRONTEND {
 		as = Frontend
 	}
 	if allowed := operatorRoles | roleSetOf(as); !allowed.Has(c.Role) {
-		return metasrv.ErrPermissionDenied.With("%s may not register node %d as a %s, which needs the role %s", c, id, NameOf(as), allowed)
+		return metasrv.ErrPermissionDenied.With("%s may not %s as a %s, which needs the role %s", c, action, NameOf(as), allowed)
 	}
 	return nil
 }

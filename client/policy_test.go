@@ -103,6 +103,9 @@ func checkMethod(t *testing.T, name string, m protoreflect.MethodDescriptor) {
 	if m.Name() == "ReserveStop" {
 		return // a retry renews the reservation of the same holder
 	}
+	if m.Name() == "AssignNodeId" {
+		return // the name or the nonce identifies a retry
+	}
 	if m.Name() == "ReportFailures" {
 		return // it changes only the memory of the metasrv leader
 	}

@@ -25,7 +25,8 @@ const (
 
 // NewApplier returns the state machine handlers for the node and group commands. CHANGE_GROUP
 // returns a ChangeGroupResult, and FORGET_NODES a ForgetNodesResult. CONFIRM_ADDRESSES and
-// STORE_WATERMARKS return nothing. The other commands return a RegisterNodeResult.
+// STORE_WATERMARKS return nothing, and ASSIGN_NODE_ID an AssignNodeIdResult. The other commands
+// return a RegisterNodeResult.
 func NewApplier() state.Applier {
 	return state.NewApplier(
 		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, registerNode),
@@ -40,6 +41,7 @@ func NewApplier() state.Applier {
 		state.On(storagepb.CommandKind_COMMAND_KIND_FORGET_NODES, forgetNodes).Since(ForgetNodesMinVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CONFIRM_ADDRESSES, confirmAddresses).Since(AddressStateMinVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_STORE_WATERMARKS, storeWatermarks).Since(watermarksMinVersion),
+		state.On(storagepb.CommandKind_COMMAND_KIND_ASSIGN_NODE_ID, assignNodeID).Since(assignedIDsMinVersion),
 	)
 }
 
@@ -47,6 +49,8 @@ func NewApplier() state.Applier {
 // every version does.
 func minVersionFor(info *metasrvpb.NodeInfo) uint32 {
 	switch {
+	case info.GetEphemeral():
+		return assignedIDsMinVersion
 	case len(info.GetAbilities()) > 0:
 		return AbilitiesMinVersion
 	case info.GetCapacity().GetCcusPerSecond() != 0:
@@ -65,6 +69,9 @@ func infoForVersion(info *metasrvpb.NodeInfo, version uint32) *metasrvpb.NodeInf
 		return info
 	}
 	info = proto.CloneOf(info)
+	if version < assignedIDsMinVersion {
+		info.Ephemeral = false
+	}
 	if version < AbilitiesMinVersion {
 		info.Abilities = nil
 	}
@@ -94,6 +101,9 @@ func registerNode(tx state.Tx, cmd *storagepb.RegisterNode) (*storagepb.Register
 	}
 	if fresh {
 		next.Incarnation = state.NextSequence(tx, incarnationKey, firstIncarnation)
+	}
+	if _, reserved := tx.Get(reservedNodeKey(id)); reserved {
+		tx.Delete(reservedNodeKey(id))
 	}
 	if next != record {
 		next.AddressState = nextAddressState(tx, record, next)

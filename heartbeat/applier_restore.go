@@ -8,13 +8,14 @@ import (
 
 // RestoreHook advances node incarnations, group epochs and group versions after a restore. They
 // must exceed all values issued since the backup, because nodes ignore values lower than ones they
-// have seen.
+// have seen. It also advances the node ids that metasrv assigns.
 //
 // It also marks all group members as out of sync until their logs are compared, because the writer
 // may have changed since the backup. CompleteStorageGeneration remembers which storage held each
 // member's writes at backup time.
 func RestoreHook(tx state.Tx) error {
 	state.IDRate.AdvanceAfterRestore(tx, incarnationKey, firstIncarnation)
+	assignedIDRate.AdvanceAfterRestore(tx, nodeIDKey, firstAssignedID)
 	deleteWatermarks(tx) // the restore elects the newest replicas that exist
 	for g, err := range Groups(tx) {
 		if err != nil {

@@ -11,6 +11,10 @@ const (
 	// nodeKeyRangeEnd is the first key after all node records, because '0' follows '/'.
 	nodeKeyRangeEnd = "node0"
 	incarnationKey  = "seq/incarnation"
+	nodeIDKey       = "seq/node"
+	// reservedNodePrefix is the prefix of the keys of reserved ids. A node id follows.
+	reservedNodePrefix      = "reserved-node/"
+	reservedNodeKeyRangeEnd = "reserved-node0"
 	// removedNodePrefix is the prefix of the keys of removed nodes. A node id follows.
 	removedNodePrefix = "removed-node/"
 	// watermarksPrefix is the prefix of the keys of stored watermarks. A node id follows.
@@ -22,6 +26,8 @@ const (
 )
 
 func nodeKey(id metasrv.NodeID) string { return state.IDKey(NodePrefix, uint64(id)) }
+
+func reservedNodeKey(id metasrv.NodeID) string { return state.IDKey(reservedNodePrefix, uint64(id)) }
 
 func removedNodeKey(id metasrv.NodeID) string { return state.IDKey(removedNodePrefix, uint64(id)) }
 func watermarksKey(id metasrv.NodeID) string  { return state.IDKey(watermarksPrefix, uint64(id)) }

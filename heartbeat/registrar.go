@@ -108,6 +108,7 @@ func (r *registrar) Forget(v state.View, nodes []*storagepb.SilentNode) {
 				continue
 			}
 			r.records.drop(nodeKey(id))
+			r.takeoverLocks.Delete(id)
 			if !yield(id) {
 				return
 			}

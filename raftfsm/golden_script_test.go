@@ -86,6 +86,7 @@ func goldenScript() []goldenEntry {
 	goldenMinInSync(g)
 	goldenTimersAndStops(g)
 	goldenEvents(g)
+	goldenNodeIDs(g)
 	return g.entries
 }
 
@@ -289,6 +290,22 @@ func goldenRegions(g *goldenLog) {
 		changes(&storagepb.RegionChange{RegionId: 1026 << 32, LeaderEpoch: 1, ConfVersion: 1, Change: demote}), // refused: not PUBLIC
 	)
 	g.add(node(12, "other"), changes(change(8, 3, &storagepb.RegionChange{Change: elect(14, true, 15)}))) // refused: lost
+}
+
+// goldenNodeIDs has the assigned node ids of version 5.
+func goldenNodeIDs(g *goldenLog) {
+	const kind, frontend = storagepb.CommandKind_COMMAND_KIND_ASSIGN_NODE_ID, metasrvpb.NodeRole_NODE_ROLE_FRONTEND
+	named := cmd(kind, &storagepb.AssignNodeId{Role: frontend, Name: "web", Nonce: 1})
+	g.add(
+		named, named,
+		cmd(kind, &storagepb.AssignNodeId{Role: frontend}), // refused
+		cmd(kind, &storagepb.AssignNodeId{Role: frontend, Nonce: 2}),
+		cmd(storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, &storagepb.RegisterNode{
+			Peer: &metasrvpb.Peer{Id: 10_001, Addr: "web:1"},
+			Info: &metasrvpb.NodeInfo{Role: frontend, Labels: map[string]string{"name": "web"}, Ephemeral: true},
+		}),
+		named,
+	)
 }
 
 // goldenWatermarks has the stored watermarks, the recoveries and the forks of version 5.

@@ -72,6 +72,7 @@ var recordKinds = []recordKind{
 	{prefix: "procedure/lock/", replaced: "all procedures have ended"},
 	{prefix: "procedure/run/", moved: "procedure/end/", constant: without(func(r *storagepb.ProcedureRecord) { r.State, r.Version = 0, 0 })},
 	{prefix: "removed-node/"},
+	{prefix: "reserved-node/"},
 	{prefix: "restore/", replaced: "each restore compares the replicas again"},
 	{prefix: "route/", constant: without(func(r *storagepb.RouteRecord) {
 		r.RouteVersion = 0

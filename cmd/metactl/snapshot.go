@@ -222,6 +222,7 @@ var recordKinds = []struct{ prefix, name string }{
 	{"forks/", "forks of region logs"},
 	{"timers/", "timers of the metasrv leader"},
 	{"sys/events/", "event log"},
+	{"reserved-node/", "reserved node ids"},
 	{"stops/", "reserved stops"},
 	{"watermarks/", "log positions of datanodes"},
 	{"seq/", "sequences"}, {"sys/member/", "members"}, {"sys/removed/", "removed members"}, {"sys/session/", "sessions"}, {"sys/", "system"},

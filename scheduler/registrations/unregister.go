@@ -8,6 +8,7 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/control"
@@ -21,6 +22,8 @@ const (
 	// registered.
 	staleNodeTimeout               = 24 * time.Hour
 	staleNodeTimeoutInLargeCluster = 10 * time.Minute
+	// ephemeralTimeout applies to frontends whose ids end with their processes.
+	ephemeralTimeout = time.Minute
 	// minSilenceInTerm is how much of that time must have passed under the current leader.
 	minSilenceInTerm = staleNodeScanInterval / 2
 )
@@ -76,6 +79,9 @@ func findStaleNodes(ctx context.Context, t *control.Term, view state.View, now t
 	// Check for silent nodes first: usually there are none, which saves computing the nodes in use.
 	isRecent := func(id metasrv.NodeID) bool {
 		status, err := t.Tracker.Node(view, id, now)
+		if status.Role == metasrvpb.NodeRole_NODE_ROLE_FRONTEND && status.Record.GetInfo().GetEphemeral() {
+			return t.Downtime(status, now) < ephemeralTimeout
+		}
 		return err != nil || t.Downtime(status, now) < silence
 	}
 	if silent, err := t.Tracker.ExpiredRegistrations(view, now, minSilenceInTerm, isRecent); err != nil || len(silent) == 0 {

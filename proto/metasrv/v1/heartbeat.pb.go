@@ -1887,7 +1887,10 @@ type NodeInfo struct {
 	// whole group. Only for datanodes.
 	Group string `protobuf:"bytes,21,opt,name=group,proto3" json:"group,omitempty"`
 	// Optional features of the node. Recorded from cluster version 4 on.
-	Abilities     []Ability `protobuf:"varint,22,rep,packed,name=abilities,proto3,enum=metasrv.v1.Ability" json:"abilities,omitempty"`
+	Abilities []Ability `protobuf:"varint,22,rep,packed,name=abilities,proto3,enum=metasrv.v1.Ability" json:"abilities,omitempty"`
+	// Set by a frontend with an id from AssignNodeId. metasrv forgets it after a minute of silence,
+	// and it may then register again. Recorded from cluster version 5 on.
+	Ephemeral     bool `protobuf:"varint,23,opt,name=ephemeral,proto3" json:"ephemeral,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1990,6 +1993,13 @@ func (x *NodeInfo) GetAbilities() []Ability {
 		return x.Abilities
 	}
 	return nil
+}
+
+func (x *NodeInfo) GetEphemeral() bool {
+	if x != nil {
+		return x.Ephemeral
+	}
+	return false
 }
 
 // Capacity is what a node can serve. 0: unknown.
@@ -3450,6 +3460,262 @@ func (x *AskLeaderResponse) GetLeader() *Peer {
 	return nil
 }
 
+type AssignNodeIdRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	Role   NodeRole               `protobuf:"varint,2,opt,name=role,proto3,enum=metasrv.v1.NodeRole" json:"role,omitempty"`
+	// The label "name" with which the node will register, at most 255 bytes. It may be empty.
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// Random number of the process, required without a name. A retry with the same number gets the
+	// same id, for 10 minutes or until the node registers.
+	Nonce         uint64 `protobuf:"varint,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AssignNodeIdRequest) Reset() {
+	*x = AssignNodeIdRequest{}
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AssignNodeIdRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AssignNodeIdRequest) ProtoMessage() {}
+
+func (x *AssignNodeIdRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AssignNodeIdRequest.ProtoReflect.Descriptor instead.
+func (*AssignNodeIdRequest) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *AssignNodeIdRequest) GetHeader() *RequestHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *AssignNodeIdRequest) GetRole() NodeRole {
+	if x != nil {
+		return x.Role
+	}
+	return NodeRole_NODE_ROLE_UNSPECIFIED
+}
+
+func (x *AssignNodeIdRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *AssignNodeIdRequest) GetNonce() uint64 {
+	if x != nil {
+		return x.Nonce
+	}
+	return 0
+}
+
+type AssignNodeIdResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Header        *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	NodeId        uint64                 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AssignNodeIdResponse) Reset() {
+	*x = AssignNodeIdResponse{}
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AssignNodeIdResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AssignNodeIdResponse) ProtoMessage() {}
+
+func (x *AssignNodeIdResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AssignNodeIdResponse.ProtoReflect.Descriptor instead.
+func (*AssignNodeIdResponse) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *AssignNodeIdResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *AssignNodeIdResponse) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+type CheckCatchUpRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	NodeId uint64                 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Incarnation of the asking process, or 0 if it has none yet. Absent: the registered process.
+	Incarnation *uint64 `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	// Regions in which no leader has brought this process to the end of its log. Send some for each
+	// leader's node, at most 10,000 in all.
+	UnconfirmedRegionIds []uint64 `protobuf:"varint,4,rep,packed,name=unconfirmed_region_ids,json=unconfirmedRegionIds,proto3" json:"unconfirmed_region_ids,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
+}
+
+func (x *CheckCatchUpRequest) Reset() {
+	*x = CheckCatchUpRequest{}
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckCatchUpRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckCatchUpRequest) ProtoMessage() {}
+
+func (x *CheckCatchUpRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckCatchUpRequest.ProtoReflect.Descriptor instead.
+func (*CheckCatchUpRequest) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *CheckCatchUpRequest) GetHeader() *RequestHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *CheckCatchUpRequest) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *CheckCatchUpRequest) GetIncarnation() uint64 {
+	if x != nil && x.Incarnation != nil {
+		return *x.Incarnation
+	}
+	return 0
+}
+
+func (x *CheckCatchUpRequest) GetUnconfirmedRegionIds() []uint64 {
+	if x != nil {
+		return x.UnconfirmedRegionIds
+	}
+	return nil
+}
+
+type CheckCatchUpResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// What the node waits for (human-readable). Empty if it has caught up.
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The reason may never end, because it is a replica that the node may not get. Wait only for a while.
+	Tentative     bool `protobuf:"varint,3,opt,name=tentative,proto3" json:"tentative,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckCatchUpResponse) Reset() {
+	*x = CheckCatchUpResponse{}
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckCatchUpResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckCatchUpResponse) ProtoMessage() {}
+
+func (x *CheckCatchUpResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckCatchUpResponse.ProtoReflect.Descriptor instead.
+func (*CheckCatchUpResponse) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *CheckCatchUpResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *CheckCatchUpResponse) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *CheckCatchUpResponse) GetTentative() bool {
+	if x != nil {
+		return x.Tentative
+	}
+	return false
+}
+
 var File_metasrv_v1_heartbeat_proto protoreflect.FileDescriptor
 
 const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
@@ -3625,7 +3891,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"is_learner\x18\x03 \x01(\bR\tisLearner\x12\x1b\n" +
 	"\tlog_epoch\x18\x14 \x01(\x04R\blogEpoch\x12!\n" +
-	"\flog_sequence\x18\x15 \x01(\x04R\vlogSequence\"\xa4\x04\n" +
+	"\flog_sequence\x18\x15 \x01(\x04R\vlogSequence\"\xc2\x04\n" +
 	"\bNodeInfo\x12(\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x14.metasrv.v1.NodeRoleR\x04role\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x128\n" +
@@ -3636,7 +3902,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x12registration_nonce\x18\a \x01(\x04R\x11registrationNonce\x12!\n" +
 	"\fkeeps_leases\x18\x14 \x01(\bR\vkeepsLeases\x12\x14\n" +
 	"\x05group\x18\x15 \x01(\tR\x05group\x121\n" +
-	"\tabilities\x18\x16 \x03(\x0e2\x13.metasrv.v1.AbilityR\tabilities\x1a9\n" +
+	"\tabilities\x18\x16 \x03(\x0e2\x13.metasrv.v1.AbilityR\tabilities\x12\x1c\n" +
+	"\tephemeral\x18\x17 \x01(\bR\tephemeral\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a8\n" +
@@ -3769,7 +4036,25 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"q\n" +
 	"\x11AskLeaderResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12(\n" +
-	"\x06leader\x18\x02 \x01(\v2\x10.metasrv.v1.PeerR\x06leader*y\n" +
+	"\x06leader\x18\x02 \x01(\v2\x10.metasrv.v1.PeerR\x06leader\"\x9c\x01\n" +
+	"\x13AssignNodeIdRequest\x121\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12(\n" +
+	"\x04role\x18\x02 \x01(\x0e2\x14.metasrv.v1.NodeRoleR\x04role\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x14\n" +
+	"\x05nonce\x18\x04 \x01(\x04R\x05nonce\"c\n" +
+	"\x14AssignNodeIdResponse\x122\n" +
+	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\"\xce\x01\n" +
+	"\x13CheckCatchUpRequest\x121\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12%\n" +
+	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x124\n" +
+	"\x16unconfirmed_region_ids\x18\x04 \x03(\x04R\x14unconfirmedRegionIdsB\x0e\n" +
+	"\f_incarnation\"\x80\x01\n" +
+	"\x14CheckCatchUpResponse\x122\n" +
+	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1c\n" +
+	"\ttentative\x18\x03 \x01(\bR\ttentative*y\n" +
 	"\vReplicaRole\x12\x1c\n" +
 	"\x18REPLICA_ROLE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13REPLICA_ROLE_LEADER\x10\x01\x12\x19\n" +
@@ -3778,11 +4063,13 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\bNodeRole\x12\x19\n" +
 	"\x15NODE_ROLE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12NODE_ROLE_DATANODE\x10\x01\x12\x16\n" +
-	"\x12NODE_ROLE_FRONTEND\x10\x022\xd5\x01\n" +
+	"\x12NODE_ROLE_FRONTEND\x10\x022\xda\x03\n" +
 	"\tHeartbeat\x12\\\n" +
 	"\tHeartbeat\x12\x1c.metasrv.v1.HeartbeatRequest\x1a\x1d.metasrv.v1.HeartbeatResponse\"\x0e\x92\x87$\n" +
 	"\b\x05\x10\x04\x18\x01 \x04(\x01(\x010\x01\x12j\n" +
-	"\tAskLeader\x12\x1c.metasrv.v1.AskLeaderRequest\x1a\x1d.metasrv.v1.AskLeaderResponse\" \x92\x87$\x1c\b\x04\x10\x05\x18\x01 \x01(\x018\x01J\x0eGET /v1/leaderB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\tAskLeader\x12\x1c.metasrv.v1.AskLeaderRequest\x1a\x1d.metasrv.v1.AskLeaderResponse\" \x92\x87$\x1c\b\x04\x10\x05\x18\x01 \x01(\x018\x01J\x0eGET /v1/leader\x12\x7f\n" +
+	"\fAssignNodeId\x12\x1f.metasrv.v1.AssignNodeIdRequest\x1a .metasrv.v1.AssignNodeIdResponse\",\x92\x87$(\b\x01\x10\x04\x18\x02 \x032\vnode {name}J\x11POST /v1/node-ids\x12\x81\x01\n" +
+	"\fCheckCatchUp\x12\x1f.metasrv.v1.CheckCatchUpRequest\x1a .metasrv.v1.CheckCatchUpResponse\".\x92\x87$*\b\x03\x10\x05\x18\x01 \x01J GET /v1/nodes/{node_id}/catch-upB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_heartbeat_proto_rawDescOnce sync.Once
@@ -3797,71 +4084,75 @@ func file_metasrv_v1_heartbeat_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_heartbeat_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_metasrv_v1_heartbeat_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_metasrv_v1_heartbeat_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_metasrv_v1_heartbeat_proto_goTypes = []any{
-	(ReplicaRole)(0),           // 0: metasrv.v1.ReplicaRole
-	(NodeRole)(0),              // 1: metasrv.v1.NodeRole
-	(*HeartbeatRequest)(nil),   // 2: metasrv.v1.HeartbeatRequest
-	(*LeasePolicy)(nil),        // 3: metasrv.v1.LeasePolicy
-	(*WrongAddress)(nil),       // 4: metasrv.v1.WrongAddress
-	(*DescribeTable)(nil),      // 5: metasrv.v1.DescribeTable
-	(*TableDescription)(nil),   // 6: metasrv.v1.TableDescription
-	(*ReplicaDescription)(nil), // 7: metasrv.v1.ReplicaDescription
-	(*GroupReport)(nil),        // 8: metasrv.v1.GroupReport
-	(*GroupStatus)(nil),        // 9: metasrv.v1.GroupStatus
-	(*GroupMember)(nil),        // 10: metasrv.v1.GroupMember
-	(*ReplicaRef)(nil),         // 11: metasrv.v1.ReplicaRef
-	(*InSyncChange)(nil),       // 12: metasrv.v1.InSyncChange
-	(*InSyncResult)(nil),       // 13: metasrv.v1.InSyncResult
-	(*TimeInterval)(nil),       // 14: metasrv.v1.TimeInterval
-	(*NodeStat)(nil),           // 15: metasrv.v1.NodeStat
-	(*RegionStat)(nil),         // 16: metasrv.v1.RegionStat
-	(*ReplicaState)(nil),       // 17: metasrv.v1.ReplicaState
-	(*ReplicaStat)(nil),        // 18: metasrv.v1.ReplicaStat
-	(*NodeInfo)(nil),           // 19: metasrv.v1.NodeInfo
-	(*Capacity)(nil),           // 20: metasrv.v1.Capacity
-	(*InstructionReply)(nil),   // 21: metasrv.v1.InstructionReply
-	(*HeartbeatResponse)(nil),  // 22: metasrv.v1.HeartbeatResponse
-	(*Instruction)(nil),        // 23: metasrv.v1.Instruction
-	(*RegionConfig)(nil),       // 24: metasrv.v1.RegionConfig
-	(*ReplicaConfig)(nil),      // 25: metasrv.v1.ReplicaConfig
-	(*OpenRegion)(nil),         // 26: metasrv.v1.OpenRegion
-	(*CloseRegion)(nil),        // 27: metasrv.v1.CloseRegion
-	(*PromoteRegion)(nil),      // 28: metasrv.v1.PromoteRegion
-	(*DemoteRegion)(nil),       // 29: metasrv.v1.DemoteRegion
-	(*FlushRegion)(nil),        // 30: metasrv.v1.FlushRegion
-	(*CatchUpRegion)(nil),      // 31: metasrv.v1.CatchUpRegion
-	(*AddLearner)(nil),         // 32: metasrv.v1.AddLearner
-	(*InvalidateCaches)(nil),   // 33: metasrv.v1.InvalidateCaches
-	(*DropRegion)(nil),         // 34: metasrv.v1.DropRegion
-	(*AskLeaderRequest)(nil),   // 35: metasrv.v1.AskLeaderRequest
-	(*AskLeaderResponse)(nil),  // 36: metasrv.v1.AskLeaderResponse
-	nil,                        // 37: metasrv.v1.NodeStat.AttrsEntry
-	nil,                        // 38: metasrv.v1.RegionStat.AttrsEntry
-	nil,                        // 39: metasrv.v1.NodeInfo.LabelsEntry
-	nil,                        // 40: metasrv.v1.NodeInfo.AttrsEntry
-	(*RequestHeader)(nil),      // 41: metasrv.v1.RequestHeader
-	(*Peer)(nil),               // 42: metasrv.v1.Peer
-	(*KeySample)(nil),          // 43: metasrv.v1.KeySample
-	(*FillReport)(nil),         // 44: metasrv.v1.FillReport
-	(*HealthReport)(nil),       // 45: metasrv.v1.HealthReport
-	(*HashReport)(nil),         // 46: metasrv.v1.HashReport
-	(*Table)(nil),              // 47: metasrv.v1.Table
-	(*RegionKeys)(nil),         // 48: metasrv.v1.RegionKeys
-	(*Fork)(nil),               // 49: metasrv.v1.Fork
-	(*TableName)(nil),          // 50: metasrv.v1.TableName
-	(Ability)(0),               // 51: metasrv.v1.Ability
-	(*ResponseHeader)(nil),     // 52: metasrv.v1.ResponseHeader
-	(*SampleKeys)(nil),         // 53: metasrv.v1.SampleKeys
-	(*HealthAdvice)(nil),       // 54: metasrv.v1.HealthAdvice
-	(*StartHash)(nil),          // 55: metasrv.v1.StartHash
-	(*SetSchema)(nil),          // 56: metasrv.v1.SetSchema
-	(*Lineage)(nil),            // 57: metasrv.v1.Lineage
-	(*Region)(nil),             // 58: metasrv.v1.Region
+	(ReplicaRole)(0),             // 0: metasrv.v1.ReplicaRole
+	(NodeRole)(0),                // 1: metasrv.v1.NodeRole
+	(*HeartbeatRequest)(nil),     // 2: metasrv.v1.HeartbeatRequest
+	(*LeasePolicy)(nil),          // 3: metasrv.v1.LeasePolicy
+	(*WrongAddress)(nil),         // 4: metasrv.v1.WrongAddress
+	(*DescribeTable)(nil),        // 5: metasrv.v1.DescribeTable
+	(*TableDescription)(nil),     // 6: metasrv.v1.TableDescription
+	(*ReplicaDescription)(nil),   // 7: metasrv.v1.ReplicaDescription
+	(*GroupReport)(nil),          // 8: metasrv.v1.GroupReport
+	(*GroupStatus)(nil),          // 9: metasrv.v1.GroupStatus
+	(*GroupMember)(nil),          // 10: metasrv.v1.GroupMember
+	(*ReplicaRef)(nil),           // 11: metasrv.v1.ReplicaRef
+	(*InSyncChange)(nil),         // 12: metasrv.v1.InSyncChange
+	(*InSyncResult)(nil),         // 13: metasrv.v1.InSyncResult
+	(*TimeInterval)(nil),         // 14: metasrv.v1.TimeInterval
+	(*NodeStat)(nil),             // 15: metasrv.v1.NodeStat
+	(*RegionStat)(nil),           // 16: metasrv.v1.RegionStat
+	(*ReplicaState)(nil),         // 17: metasrv.v1.ReplicaState
+	(*ReplicaStat)(nil),          // 18: metasrv.v1.ReplicaStat
+	(*NodeInfo)(nil),             // 19: metasrv.v1.NodeInfo
+	(*Capacity)(nil),             // 20: metasrv.v1.Capacity
+	(*InstructionReply)(nil),     // 21: metasrv.v1.InstructionReply
+	(*HeartbeatResponse)(nil),    // 22: metasrv.v1.HeartbeatResponse
+	(*Instruction)(nil),          // 23: metasrv.v1.Instruction
+	(*RegionConfig)(nil),         // 24: metasrv.v1.RegionConfig
+	(*ReplicaConfig)(nil),        // 25: metasrv.v1.ReplicaConfig
+	(*OpenRegion)(nil),           // 26: metasrv.v1.OpenRegion
+	(*CloseRegion)(nil),          // 27: metasrv.v1.CloseRegion
+	(*PromoteRegion)(nil),        // 28: metasrv.v1.PromoteRegion
+	(*DemoteRegion)(nil),         // 29: metasrv.v1.DemoteRegion
+	(*FlushRegion)(nil),          // 30: metasrv.v1.FlushRegion
+	(*CatchUpRegion)(nil),        // 31: metasrv.v1.CatchUpRegion
+	(*AddLearner)(nil),           // 32: metasrv.v1.AddLearner
+	(*InvalidateCaches)(nil),     // 33: metasrv.v1.InvalidateCaches
+	(*DropRegion)(nil),           // 34: metasrv.v1.DropRegion
+	(*AskLeaderRequest)(nil),     // 35: metasrv.v1.AskLeaderRequest
+	(*AskLeaderResponse)(nil),    // 36: metasrv.v1.AskLeaderResponse
+	(*AssignNodeIdRequest)(nil),  // 37: metasrv.v1.AssignNodeIdRequest
+	(*AssignNodeIdResponse)(nil), // 38: metasrv.v1.AssignNodeIdResponse
+	(*CheckCatchUpRequest)(nil),  // 39: metasrv.v1.CheckCatchUpRequest
+	(*CheckCatchUpResponse)(nil), // 40: metasrv.v1.CheckCatchUpResponse
+	nil,                          // 41: metasrv.v1.NodeStat.AttrsEntry
+	nil,                          // 42: metasrv.v1.RegionStat.AttrsEntry
+	nil,                          // 43: metasrv.v1.NodeInfo.LabelsEntry
+	nil,                          // 44: metasrv.v1.NodeInfo.AttrsEntry
+	(*RequestHeader)(nil),        // 45: metasrv.v1.RequestHeader
+	(*Peer)(nil),                 // 46: metasrv.v1.Peer
+	(*KeySample)(nil),            // 47: metasrv.v1.KeySample
+	(*FillReport)(nil),           // 48: metasrv.v1.FillReport
+	(*HealthReport)(nil),         // 49: metasrv.v1.HealthReport
+	(*HashReport)(nil),           // 50: metasrv.v1.HashReport
+	(*Table)(nil),                // 51: metasrv.v1.Table
+	(*RegionKeys)(nil),           // 52: metasrv.v1.RegionKeys
+	(*Fork)(nil),                 // 53: metasrv.v1.Fork
+	(*TableName)(nil),            // 54: metasrv.v1.TableName
+	(Ability)(0),                 // 55: metasrv.v1.Ability
+	(*ResponseHeader)(nil),       // 56: metasrv.v1.ResponseHeader
+	(*SampleKeys)(nil),           // 57: metasrv.v1.SampleKeys
+	(*HealthAdvice)(nil),         // 58: metasrv.v1.HealthAdvice
+	(*StartHash)(nil),            // 59: metasrv.v1.StartHash
+	(*SetSchema)(nil),            // 60: metasrv.v1.SetSchema
+	(*Lineage)(nil),              // 61: metasrv.v1.Lineage
+	(*Region)(nil),               // 62: metasrv.v1.Region
 }
 var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
-	41, // 0: metasrv.v1.HeartbeatRequest.header:type_name -> metasrv.v1.RequestHeader
-	42, // 1: metasrv.v1.HeartbeatRequest.peer:type_name -> metasrv.v1.Peer
+	45, // 0: metasrv.v1.HeartbeatRequest.header:type_name -> metasrv.v1.RequestHeader
+	46, // 1: metasrv.v1.HeartbeatRequest.peer:type_name -> metasrv.v1.Peer
 	14, // 2: metasrv.v1.HeartbeatRequest.report_interval:type_name -> metasrv.v1.TimeInterval
 	15, // 3: metasrv.v1.HeartbeatRequest.node_stat:type_name -> metasrv.v1.NodeStat
 	16, // 4: metasrv.v1.HeartbeatRequest.region_stats:type_name -> metasrv.v1.RegionStat
@@ -3872,42 +4163,42 @@ var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	12, // 9: metasrv.v1.HeartbeatRequest.in_sync_changes:type_name -> metasrv.v1.InSyncChange
 	8,  // 10: metasrv.v1.HeartbeatRequest.group:type_name -> metasrv.v1.GroupReport
 	6,  // 11: metasrv.v1.HeartbeatRequest.descriptions:type_name -> metasrv.v1.TableDescription
-	43, // 12: metasrv.v1.HeartbeatRequest.key_samples:type_name -> metasrv.v1.KeySample
+	47, // 12: metasrv.v1.HeartbeatRequest.key_samples:type_name -> metasrv.v1.KeySample
 	4,  // 13: metasrv.v1.HeartbeatRequest.wrong_addresses:type_name -> metasrv.v1.WrongAddress
-	44, // 14: metasrv.v1.HeartbeatRequest.fills:type_name -> metasrv.v1.FillReport
+	48, // 14: metasrv.v1.HeartbeatRequest.fills:type_name -> metasrv.v1.FillReport
 	16, // 15: metasrv.v1.HeartbeatRequest.unlisted_stats:type_name -> metasrv.v1.RegionStat
-	45, // 16: metasrv.v1.HeartbeatRequest.health:type_name -> metasrv.v1.HealthReport
-	46, // 17: metasrv.v1.HeartbeatRequest.hashes:type_name -> metasrv.v1.HashReport
-	42, // 18: metasrv.v1.WrongAddress.peer:type_name -> metasrv.v1.Peer
-	47, // 19: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
+	49, // 16: metasrv.v1.HeartbeatRequest.health:type_name -> metasrv.v1.HealthReport
+	50, // 17: metasrv.v1.HeartbeatRequest.hashes:type_name -> metasrv.v1.HashReport
+	46, // 18: metasrv.v1.WrongAddress.peer:type_name -> metasrv.v1.Peer
+	51, // 19: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
 	7,  // 20: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
 	24, // 21: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
-	48, // 22: metasrv.v1.ReplicaDescription.keys:type_name -> metasrv.v1.RegionKeys
-	42, // 23: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
+	52, // 22: metasrv.v1.ReplicaDescription.keys:type_name -> metasrv.v1.RegionKeys
+	46, // 23: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
 	10, // 24: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
-	42, // 25: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
-	49, // 26: metasrv.v1.InSyncChange.fork:type_name -> metasrv.v1.Fork
+	46, // 25: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
+	53, // 26: metasrv.v1.InSyncChange.fork:type_name -> metasrv.v1.Fork
 	12, // 27: metasrv.v1.InSyncResult.change:type_name -> metasrv.v1.InSyncChange
-	37, // 28: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
-	50, // 29: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
+	41, // 28: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
+	54, // 29: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
 	0,  // 30: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
 	17, // 31: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
-	38, // 32: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
-	42, // 33: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
+	42, // 32: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
+	46, // 33: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
 	1,  // 34: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
-	39, // 35: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
-	40, // 36: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
+	43, // 35: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
+	44, // 36: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
 	20, // 37: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
-	51, // 38: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
-	52, // 39: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
+	55, // 38: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
+	56, // 39: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
 	11, // 40: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
 	13, // 41: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
 	9,  // 42: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
 	5,  // 43: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
-	53, // 44: metasrv.v1.HeartbeatResponse.sample_keys:type_name -> metasrv.v1.SampleKeys
+	57, // 44: metasrv.v1.HeartbeatResponse.sample_keys:type_name -> metasrv.v1.SampleKeys
 	3,  // 45: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
-	54, // 46: metasrv.v1.HeartbeatResponse.health_advice:type_name -> metasrv.v1.HealthAdvice
-	55, // 47: metasrv.v1.HeartbeatResponse.start_hashes:type_name -> metasrv.v1.StartHash
+	58, // 46: metasrv.v1.HeartbeatResponse.health_advice:type_name -> metasrv.v1.HealthAdvice
+	59, // 47: metasrv.v1.HeartbeatResponse.start_hashes:type_name -> metasrv.v1.StartHash
 	34, // 48: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
 	26, // 49: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
 	27, // 50: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
@@ -3917,31 +4208,40 @@ var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	31, // 54: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
 	32, // 55: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
 	33, // 56: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
-	56, // 57: metasrv.v1.Instruction.set_schema:type_name -> metasrv.v1.SetSchema
+	60, // 57: metasrv.v1.Instruction.set_schema:type_name -> metasrv.v1.SetSchema
 	25, // 58: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
-	57, // 59: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
-	49, // 60: metasrv.v1.RegionConfig.forks:type_name -> metasrv.v1.Fork
-	42, // 61: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
+	61, // 59: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
+	53, // 60: metasrv.v1.RegionConfig.forks:type_name -> metasrv.v1.Fork
+	46, // 61: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
 	24, // 62: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
 	24, // 63: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
 	24, // 64: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
 	24, // 65: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
 	24, // 66: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
-	47, // 67: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
-	58, // 68: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
-	49, // 69: metasrv.v1.DropRegion.forks:type_name -> metasrv.v1.Fork
-	41, // 70: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
-	52, // 71: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
-	42, // 72: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
-	2,  // 73: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
-	35, // 74: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
-	22, // 75: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
-	36, // 76: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
-	75, // [75:77] is the sub-list for method output_type
-	73, // [73:75] is the sub-list for method input_type
-	73, // [73:73] is the sub-list for extension type_name
-	73, // [73:73] is the sub-list for extension extendee
-	0,  // [0:73] is the sub-list for field type_name
+	51, // 67: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
+	62, // 68: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
+	53, // 69: metasrv.v1.DropRegion.forks:type_name -> metasrv.v1.Fork
+	45, // 70: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
+	56, // 71: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
+	46, // 72: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
+	45, // 73: metasrv.v1.AssignNodeIdRequest.header:type_name -> metasrv.v1.RequestHeader
+	1,  // 74: metasrv.v1.AssignNodeIdRequest.role:type_name -> metasrv.v1.NodeRole
+	56, // 75: metasrv.v1.AssignNodeIdResponse.header:type_name -> metasrv.v1.ResponseHeader
+	45, // 76: metasrv.v1.CheckCatchUpRequest.header:type_name -> metasrv.v1.RequestHeader
+	56, // 77: metasrv.v1.CheckCatchUpResponse.header:type_name -> metasrv.v1.ResponseHeader
+	2,  // 78: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
+	35, // 79: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
+	37, // 80: metasrv.v1.Heartbeat.AssignNodeId:input_type -> metasrv.v1.AssignNodeIdRequest
+	39, // 81: metasrv.v1.Heartbeat.CheckCatchUp:input_type -> metasrv.v1.CheckCatchUpRequest
+	22, // 82: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
+	36, // 83: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
+	38, // 84: metasrv.v1.Heartbeat.AssignNodeId:output_type -> metasrv.v1.AssignNodeIdResponse
+	40, // 85: metasrv.v1.Heartbeat.CheckCatchUp:output_type -> metasrv.v1.CheckCatchUpResponse
+	82, // [82:86] is the sub-list for method output_type
+	78, // [78:82] is the sub-list for method input_type
+	78, // [78:78] is the sub-list for extension type_name
+	78, // [78:78] is the sub-list for extension extendee
+	0,  // [0:78] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_heartbeat_proto_init() }
@@ -3971,13 +4271,14 @@ func file_metasrv_v1_heartbeat_proto_init() {
 		(*Instruction_InvalidateCaches)(nil),
 		(*Instruction_SetSchema)(nil),
 	}
+	file_metasrv_v1_heartbeat_proto_msgTypes[37].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_heartbeat_proto_rawDesc), len(file_metasrv_v1_heartbeat_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   39,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,8 +19,10 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Heartbeat_Heartbeat_FullMethodName = "/metasrv.v1.Heartbeat/Heartbeat"
-	Heartbeat_AskLeader_FullMethodName = "/metasrv.v1.Heartbeat/AskLeader"
+	Heartbeat_Heartbeat_FullMethodName    = "/metasrv.v1.Heartbeat/Heartbeat"
+	Heartbeat_AskLeader_FullMethodName    = "/metasrv.v1.Heartbeat/AskLeader"
+	Heartbeat_AssignNodeId_FullMethodName = "/metasrv.v1.Heartbeat/AssignNodeId"
+	Heartbeat_CheckCatchUp_FullMethodName = "/metasrv.v1.Heartbeat/CheckCatchUp"
 )
 
 // HeartbeatClient is the client API for Heartbeat service.
@@ -35,6 +37,13 @@ type HeartbeatClient interface {
 	Heartbeat(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[HeartbeatRequest, HeartbeatResponse], error)
 	// AskLeader returns the client address of the metasrv leader. Every member responds.
 	AskLeader(ctx context.Context, in *AskLeaderRequest, opts ...grpc.CallOption) (*AskLeaderResponse, error)
+	// AssignNodeId returns the id with which a node should register. That is the node of the caller's
+	// credential, or the node with the same role and name, or a new id. It fails with NODE_ID_TAKEN
+	// while that node is a datanode that is not down. A new id needs cluster version 5.
+	AssignNodeId(ctx context.Context, in *AssignNodeIdRequest, opts ...grpc.CallOption) (*AssignNodeIdResponse, error)
+	// CheckCatchUp says whether the replicas of a restarted node are in sync again. Regions without a
+	// leader to catch up from don't count. In quarantine, the node only has to be registered.
+	CheckCatchUp(ctx context.Context, in *CheckCatchUpRequest, opts ...grpc.CallOption) (*CheckCatchUpResponse, error)
 }
 
 type heartbeatClient struct {
@@ -68,6 +77,26 @@ func (c *heartbeatClient) AskLeader(ctx context.Context, in *AskLeaderRequest, o
 	return out, nil
 }
 
+func (c *heartbeatClient) AssignNodeId(ctx context.Context, in *AssignNodeIdRequest, opts ...grpc.CallOption) (*AssignNodeIdResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AssignNodeIdResponse)
+	err := c.cc.Invoke(ctx, Heartbeat_AssignNodeId_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *heartbeatClient) CheckCatchUp(ctx context.Context, in *CheckCatchUpRequest, opts ...grpc.CallOption) (*CheckCatchUpResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckCatchUpResponse)
+	err := c.cc.Invoke(ctx, Heartbeat_CheckCatchUp_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // HeartbeatServer is the server API for Heartbeat service.
 // All implementations must embed UnimplementedHeartbeatServer
 // for forward compatibility.
@@ -80,6 +109,13 @@ type HeartbeatServer interface {
 	Heartbeat(grpc.BidiStreamingServer[HeartbeatRequest, HeartbeatResponse]) error
 	// AskLeader returns the client address of the metasrv leader. Every member responds.
 	AskLeader(context.Context, *AskLeaderRequest) (*AskLeaderResponse, error)
+	// AssignNodeId returns the id with which a node should register. That is the node of the caller's
+	// credential, or the node with the same role and name, or a new id. It fails with NODE_ID_TAKEN
+	// while that node is a datanode that is not down. A new id needs cluster version 5.
+	AssignNodeId(context.Context, *AssignNodeIdRequest) (*AssignNodeIdResponse, error)
+	// CheckCatchUp says whether the replicas of a restarted node are in sync again. Regions without a
+	// leader to catch up from don't count. In quarantine, the node only has to be registered.
+	CheckCatchUp(context.Context, *CheckCatchUpRequest) (*CheckCatchUpResponse, error)
 	mustEmbedUnimplementedHeartbeatServer()
 }
 
@@ -95,6 +131,12 @@ func (UnimplementedHeartbeatServer) Heartbeat(grpc.BidiStreamingServer[Heartbeat
 }
 func (UnimplementedHeartbeatServer) AskLeader(context.Context, *AskLeaderRequest) (*AskLeaderResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AskLeader not implemented")
+}
+func (UnimplementedHeartbeatServer) AssignNodeId(context.Context, *AssignNodeIdRequest) (*AssignNodeIdResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AssignNodeId not implemented")
+}
+func (UnimplementedHeartbeatServer) CheckCatchUp(context.Context, *CheckCatchUpRequest) (*CheckCatchUpResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckCatchUp not implemented")
 }
 func (UnimplementedHeartbeatServer) mustEmbedUnimplementedHeartbeatServer() {}
 func (UnimplementedHeartbeatServer) testEmbeddedByValue()                   {}
@@ -142,6 +184,42 @@ func _Heartbeat_AskLeader_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Heartbeat_AssignNodeId_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AssignNodeIdRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(HeartbeatServer).AssignNodeId(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Heartbeat_AssignNodeId_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(HeartbeatServer).AssignNodeId(ctx, req.(*AssignNodeIdRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Heartbeat_CheckCatchUp_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckCatchUpRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(HeartbeatServer).CheckCatchUp(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Heartbeat_CheckCatchUp_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(HeartbeatServer).CheckCatchUp(ctx, req.(*CheckCatchUpRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Heartbeat_ServiceDesc is the grpc.ServiceDesc for Heartbeat service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -152,6 +230,14 @@ var Heartbeat_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AskLeader",
 			Handler:    _Heartbeat_AskLeader_Handler,
+		},
+		{
+			MethodName: "AssignNodeId",
+			Handler:    _Heartbeat_AssignNodeId_Handler,
+		},
+		{
+			MethodName: "CheckCatchUp",
+			Handler:    _Heartbeat_CheckCatchUp_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

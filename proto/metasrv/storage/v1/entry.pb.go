@@ -75,6 +75,7 @@ const (
 	CommandKind_COMMAND_KIND_FORGET_NODES      CommandKind = 69
 	CommandKind_COMMAND_KIND_CONFIRM_ADDRESSES CommandKind = 70
 	CommandKind_COMMAND_KIND_STORE_WATERMARKS  CommandKind = 71
+	CommandKind_COMMAND_KIND_ASSIGN_NODE_ID    CommandKind = 72
 	// lock
 	CommandKind_COMMAND_KIND_OPEN_HOLDER    CommandKind = 80
 	CommandKind_COMMAND_KIND_KEEP_HOLDER    CommandKind = 81
@@ -153,6 +154,7 @@ var (
 		69:  "COMMAND_KIND_FORGET_NODES",
 		70:  "COMMAND_KIND_CONFIRM_ADDRESSES",
 		71:  "COMMAND_KIND_STORE_WATERMARKS",
+		72:  "COMMAND_KIND_ASSIGN_NODE_ID",
 		80:  "COMMAND_KIND_OPEN_HOLDER",
 		81:  "COMMAND_KIND_KEEP_HOLDER",
 		82:  "COMMAND_KIND_CLOSE_HOLDER",
@@ -220,6 +222,7 @@ var (
 		"COMMAND_KIND_FORGET_NODES":              69,
 		"COMMAND_KIND_CONFIRM_ADDRESSES":         70,
 		"COMMAND_KIND_STORE_WATERMARKS":          71,
+		"COMMAND_KIND_ASSIGN_NODE_ID":            72,
 		"COMMAND_KIND_OPEN_HOLDER":               80,
 		"COMMAND_KIND_KEEP_HOLDER":               81,
 		"COMMAND_KIND_CLOSE_HOLDER":              82,
@@ -643,7 +646,7 @@ const file_metasrv_storage_v1_entry_proto_rawDesc = "" +
 	"\aRefusal\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
-	"\x05field\x18\x03 \x01(\tR\x05field*\xb0\x10\n" +
+	"\x05field\x18\x03 \x01(\tR\x05field*\xd1\x10\n" +
 	"\vCommandKind\x12\x1c\n" +
 	"\x18COMMAND_KIND_UNSPECIFIED\x10\x00\x12#\n" +
 	"\x1fCOMMAND_KIND_LEADER_ESTABLISHED\x10\x01\x12\x1f\n" +
@@ -688,7 +691,8 @@ const file_metasrv_storage_v1_entry_proto_rawDesc = "" +
 	"\x19COMMAND_KIND_CHANGE_GROUP\x10D\x12\x1d\n" +
 	"\x19COMMAND_KIND_FORGET_NODES\x10E\x12\"\n" +
 	"\x1eCOMMAND_KIND_CONFIRM_ADDRESSES\x10F\x12!\n" +
-	"\x1dCOMMAND_KIND_STORE_WATERMARKS\x10G\x12\x1c\n" +
+	"\x1dCOMMAND_KIND_STORE_WATERMARKS\x10G\x12\x1f\n" +
+	"\x1bCOMMAND_KIND_ASSIGN_NODE_ID\x10H\x12\x1c\n" +
 	"\x18COMMAND_KIND_OPEN_HOLDER\x10P\x12\x1c\n" +
 	"\x18COMMAND_KIND_KEEP_HOLDER\x10Q\x12\x1d\n" +
 	"\x19COMMAND_KIND_CLOSE_HOLDER\x10R\x12\x16\n" +

@@ -963,6 +963,175 @@ func (x *RestoredStorage) GetIncarnation() uint64 {
 	return 0
 }
 
+// AssignNodeId returns the id of a name, or reserves a new id. Since version 5.
+type AssignNodeId struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Role          v1.NodeRole            `protobuf:"varint,1,opt,name=role,proto3,enum=metasrv.v1.NodeRole" json:"role,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Nonce         uint64                 `protobuf:"varint,3,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AssignNodeId) Reset() {
+	*x = AssignNodeId{}
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AssignNodeId) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AssignNodeId) ProtoMessage() {}
+
+func (x *AssignNodeId) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AssignNodeId.ProtoReflect.Descriptor instead.
+func (*AssignNodeId) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *AssignNodeId) GetRole() v1.NodeRole {
+	if x != nil {
+		return x.Role
+	}
+	return v1.NodeRole(0)
+}
+
+func (x *AssignNodeId) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *AssignNodeId) GetNonce() uint64 {
+	if x != nil {
+		return x.Nonce
+	}
+	return 0
+}
+
+// AssignNodeIdResult is the result of AssignNodeId.
+type AssignNodeIdResult struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AssignNodeIdResult) Reset() {
+	*x = AssignNodeIdResult{}
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AssignNodeIdResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AssignNodeIdResult) ProtoMessage() {}
+
+func (x *AssignNodeIdResult) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AssignNodeIdResult.ProtoReflect.Descriptor instead.
+func (*AssignNodeIdResult) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *AssignNodeIdResult) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+// NodeIdReservation is an assigned id with which no node has registered yet. Key:
+// reserved-node/<node id>.
+type NodeIdReservation struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	NodeId  uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Request *AssignNodeId          `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"`
+	// Leader time of the assignment.
+	AssignedAtMs  uint64 `protobuf:"varint,3,opt,name=assigned_at_ms,json=assignedAtMs,proto3" json:"assigned_at_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeIdReservation) Reset() {
+	*x = NodeIdReservation{}
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeIdReservation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeIdReservation) ProtoMessage() {}
+
+func (x *NodeIdReservation) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeIdReservation.ProtoReflect.Descriptor instead.
+func (*NodeIdReservation) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *NodeIdReservation) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *NodeIdReservation) GetRequest() *AssignNodeId {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *NodeIdReservation) GetAssignedAtMs() uint64 {
+	if x != nil {
+		return x.AssignedAtMs
+	}
+	return 0
+}
+
 var File_metasrv_storage_v1_node_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_node_proto_rawDesc = "" +
@@ -1032,7 +1201,17 @@ const file_metasrv_storage_v1_node_proto_rawDesc = "" +
 	"rolledBack\"V\n" +
 	"\x0fRestoredStorage\x12!\n" +
 	"\fstorage_uuid\x18\x01 \x01(\tR\vstorageUuid\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation*e\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"b\n" +
+	"\fAssignNodeId\x12(\n" +
+	"\x04role\x18\x01 \x01(\x0e2\x14.metasrv.v1.NodeRoleR\x04role\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
+	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\"-\n" +
+	"\x12AssignNodeIdResult\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\"\x8e\x01\n" +
+	"\x11NodeIdReservation\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12:\n" +
+	"\arequest\x18\x02 \x01(\v2 .metasrv.storage.v1.AssignNodeIdR\arequest\x12$\n" +
+	"\x0eassigned_at_ms\x18\x03 \x01(\x04R\fassignedAtMs*e\n" +
 	"\fAddressState\x12\x1d\n" +
 	"\x19ADDRESS_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15ADDRESS_STATE_CHANGED\x10\x01\x12\x1b\n" +
@@ -1051,7 +1230,7 @@ func file_metasrv_storage_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_storage_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_metasrv_storage_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_metasrv_storage_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_metasrv_storage_v1_node_proto_goTypes = []any{
 	(AddressState)(0),          // 0: metasrv.storage.v1.AddressState
 	(*NodeRecord)(nil),         // 1: metasrv.storage.v1.NodeRecord
@@ -1068,32 +1247,38 @@ var file_metasrv_storage_v1_node_proto_goTypes = []any{
 	(*WatermarksRecord)(nil),   // 12: metasrv.storage.v1.WatermarksRecord
 	(*Watermark)(nil),          // 13: metasrv.storage.v1.Watermark
 	(*RestoredStorage)(nil),    // 14: metasrv.storage.v1.RestoredStorage
-	(*v1.Peer)(nil),            // 15: metasrv.v1.Peer
-	(*v1.NodeInfo)(nil),        // 16: metasrv.v1.NodeInfo
-	(v1.NodeDrain)(0),          // 17: metasrv.v1.NodeDrain
+	(*AssignNodeId)(nil),       // 15: metasrv.storage.v1.AssignNodeId
+	(*AssignNodeIdResult)(nil), // 16: metasrv.storage.v1.AssignNodeIdResult
+	(*NodeIdReservation)(nil),  // 17: metasrv.storage.v1.NodeIdReservation
+	(*v1.Peer)(nil),            // 18: metasrv.v1.Peer
+	(*v1.NodeInfo)(nil),        // 19: metasrv.v1.NodeInfo
+	(v1.NodeDrain)(0),          // 20: metasrv.v1.NodeDrain
+	(v1.NodeRole)(0),           // 21: metasrv.v1.NodeRole
 }
 var file_metasrv_storage_v1_node_proto_depIdxs = []int32{
-	15, // 0: metasrv.storage.v1.NodeRecord.peer:type_name -> metasrv.v1.Peer
-	16, // 1: metasrv.storage.v1.NodeRecord.info:type_name -> metasrv.v1.NodeInfo
-	17, // 2: metasrv.storage.v1.NodeRecord.drain:type_name -> metasrv.v1.NodeDrain
+	18, // 0: metasrv.storage.v1.NodeRecord.peer:type_name -> metasrv.v1.Peer
+	19, // 1: metasrv.storage.v1.NodeRecord.info:type_name -> metasrv.v1.NodeInfo
+	20, // 2: metasrv.storage.v1.NodeRecord.drain:type_name -> metasrv.v1.NodeDrain
 	4,  // 3: metasrv.storage.v1.NodeRecord.earlier_storages:type_name -> metasrv.storage.v1.StorageRecord
 	0,  // 4: metasrv.storage.v1.NodeRecord.address_state:type_name -> metasrv.storage.v1.AddressState
 	3,  // 5: metasrv.storage.v1.ConfirmAddresses.addresses:type_name -> metasrv.storage.v1.ConfirmedAddress
-	15, // 6: metasrv.storage.v1.ConfirmedAddress.peer:type_name -> metasrv.v1.Peer
-	15, // 7: metasrv.storage.v1.RegisterNode.peer:type_name -> metasrv.v1.Peer
-	16, // 8: metasrv.storage.v1.RegisterNode.info:type_name -> metasrv.v1.NodeInfo
+	18, // 6: metasrv.storage.v1.ConfirmedAddress.peer:type_name -> metasrv.v1.Peer
+	18, // 7: metasrv.storage.v1.RegisterNode.peer:type_name -> metasrv.v1.Peer
+	19, // 8: metasrv.storage.v1.RegisterNode.info:type_name -> metasrv.v1.NodeInfo
 	1,  // 9: metasrv.storage.v1.RegisterNodeResult.node:type_name -> metasrv.storage.v1.NodeRecord
 	8,  // 10: metasrv.storage.v1.ForgetNodes.nodes:type_name -> metasrv.storage.v1.SilentNode
-	17, // 11: metasrv.storage.v1.SetNodeState.drain:type_name -> metasrv.v1.NodeDrain
+	20, // 11: metasrv.storage.v1.SetNodeState.drain:type_name -> metasrv.v1.NodeDrain
 	12, // 12: metasrv.storage.v1.StoreWatermarks.nodes:type_name -> metasrv.storage.v1.WatermarksRecord
 	13, // 13: metasrv.storage.v1.WatermarksRecord.replicas:type_name -> metasrv.storage.v1.Watermark
 	13, // 14: metasrv.storage.v1.WatermarksRecord.group:type_name -> metasrv.storage.v1.Watermark
 	14, // 15: metasrv.storage.v1.WatermarksRecord.restored_storage:type_name -> metasrv.storage.v1.RestoredStorage
-	16, // [16:16] is the sub-list for method output_type
-	16, // [16:16] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	21, // 16: metasrv.storage.v1.AssignNodeId.role:type_name -> metasrv.v1.NodeRole
+	15, // 17: metasrv.storage.v1.NodeIdReservation.request:type_name -> metasrv.storage.v1.AssignNodeId
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_storage_v1_node_proto_init() }
@@ -1107,7 +1292,7 @@ func file_metasrv_storage_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_storage_v1_node_proto_rawDesc), len(file_metasrv_storage_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   14,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

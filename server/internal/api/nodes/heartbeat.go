@@ -26,6 +26,8 @@ type Backend interface {
 	state.Proposer
 	state.Viewer
 	state.Barrier
+	BeginLeaderScan(ctx context.Context, h *metasrvpb.RequestHeader) (view member.ReadView, release func(), err error)
+	Execute(ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command, result proto.Message) (*metasrvpb.ResponseHeader, error)
 	Go(f func())
 	Leader() (*storagepb.MemberRecord, bool)
 	Log() *slog.Logger

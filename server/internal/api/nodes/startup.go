@@ -1,0 +1,89 @@
+package nodes
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/catchup"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/server/internal/access"
+	"github.com/metasrv/metasrv/server/internal/member"
+)
+
+// AssignNodeId returns the id with which a node should register.
+//
+// An empty folder gets the id of a datanode only once that node is down. So a second process with
+// the same name can't take the node's place during an ordinary restart.
+func (s *Service) AssignNodeId(ctx context.Context, req *metasrvpb.AssignNodeIdRequest) (*metasrvpb.AssignNodeIdResponse, error) {
+	t := s.member.Term()
+	if t == nil {
+		return nil, s.member.NotLeaderError()
+	}
+	id, err := s.findOrReserveID(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	view := s.member.View()
+	if heartbeat.Removed(view, id) {
+		return nil, metasrv.ErrNodeRemoved.With("node %d was removed, and its id can't be used again. Use a credential that is not bound to it", id)
+	}
+	node, err := t.Tracker.Node(view, id, time.Now())
+	if err == nil && node.Role == metasrvpb.NodeRole_NODE_ROLE_DATANODE && node.State != metasrvpb.NodeState_NODE_STATE_DOWN {
+		return nil, metasrv.ErrNodeIDTaken.With("datanode %d at %s has the same name or credential, and is not down. "+
+			"If this process replaces it, wait. Otherwise give each process a name of its own", id, node.Record.GetPeer().GetAddr())
+	}
+	return &metasrvpb.AssignNodeIdResponse{Header: member.NewResponseHeader(view), NodeId: uint64(id)}, nil
+}
+
+func (s *Service) findOrReserveID(ctx context.Context, req *metasrvpb.AssignNodeIdRequest) (metasrv.NodeID, error) {
+	cmd := &storagepb.AssignNodeId{Role: cmp.Or(req.GetRole(), metasrvpb.NodeRole_NODE_ROLE_DATANODE), Name: req.GetName(), Nonce: req.GetNonce()}
+	if call := access.CallInfoFromContext(ctx); call != nil {
+		if err := call.Caller.CheckNodeRole(cmd.Role, "ask for a node id"); err != nil || call.Caller.Node != 0 {
+			return call.Caller.Node, err
+		}
+	}
+	view, err := s.member.Barrier(ctx)
+	if err != nil {
+		return 0, err
+	}
+	// The command finds the name too, but a waiting process would write to the log at each retry.
+	if id, err := heartbeat.NodeByName(view, cmd.Role, cmd.Name); err != nil || id != 0 {
+		return id, err
+	}
+	result := &storagepb.AssignNodeIdResult{}
+	_, err = s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_ASSIGN_NODE_ID, cmd, result)
+	return metasrv.NodeID(result.GetNodeId()), err
+}
+
+// CheckCatchUp says whether the replicas of a restarted node are in sync again.
+func (s *Service) CheckCatchUp(ctx context.Context, req *metasrvpb.CheckCatchUpRequest) (*metasrvpb.CheckCatchUpResponse, error) {
+	t := s.member.Term()
+	switch regions := len(req.GetUnconfirmedRegionIds()); {
+	case t == nil:
+		return nil, s.member.NotLeaderError()
+	case req.GetNodeId() == 0:
+		return nil, metasrv.InvalidArgument("node_id", "is missing")
+	case regions > metasrv.MaxUnconfirmedRegions:
+		return nil, metasrv.InvalidArgument("unconfirmed_region_ids", "has %d regions, at most %d are allowed", regions, metasrv.MaxUnconfirmedRegions)
+	}
+	_, leave, err := s.member.BeginLeaderScan(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	index, err := t.Placed.Index(ctx)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := catchup.Check(ctx, observed.New(index.View, t.Tracker, nil, time.Now()), index, t.Halt(index.View), req)
+	if err != nil {
+		return nil, err
+	}
+	resp.Header = member.NewResponseHeader(index.View)
+	return resp, nil
+}
