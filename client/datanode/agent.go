@@ -13,6 +13,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/startup"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -46,6 +47,8 @@ type AgentConfig struct {
 	Interval time.Duration
 	// WithoutAbilities are not announced, although the Manager has them.
 	WithoutAbilities metasrvpb.AbilitySet
+	// Probe learns when the node has caught up. Open creates one for Config.Startup.ProbeAddr.
+	Probe *startup.Probe
 	// Keeper replaces the default keeper, for example by one with a simulated clock.
 	Keeper *client.RegionKeeper
 }
@@ -57,6 +60,7 @@ type Agent struct {
 	Leases     *client.RegionKeeper
 
 	cfg    AgentConfig
+	client *client.Client
 	folder *Folder
 	// diskUsage is the last result of measureFolder.
 	diskUsage atomic.Pointer[DiskUsage]
@@ -67,7 +71,7 @@ type Agent struct {
 
 // NewAgent returns the Agent of the datanode that owns folder.
 func NewAgent(c *client.Client, folder *Folder, cfg AgentConfig) *Agent {
-	a := &Agent{Leases: cmp.Or(cfg.Keeper, client.NewRegionKeeper()), cfg: cfg, folder: folder}
+	a := &Agent{Leases: cmp.Or(cfg.Keeper, client.NewRegionKeeper()), cfg: cfg, client: c, folder: folder}
 	a.Heartbeats = client.NewHeartbeatTask(c, client.HeartbeatConfig{
 		Peer: &metasrvpb.Peer{Id: uint64(folder.Node()), Addr: cfg.Addr}, ClusterID: folder.ClusterID(),
 		NodeInfo: &metasrvpb.NodeInfo{
@@ -142,6 +146,7 @@ func (a *Agent) Run(ctx context.Context, m *Manager) error {
 	a.measureFolder()
 	var background sync.WaitGroup
 	background.Go(func() { every(running, time.Second, a.measureFolder) })
+	background.Go(func() { a.cfg.Probe.AwaitCatchUp(running, a.client, m.CatchUpRequest) })
 	background.Go(func() {
 		select {
 		case <-running.Done():

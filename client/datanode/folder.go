@@ -111,20 +111,31 @@ func OpenFolder(path string, node metasrv.NodeID, logger *slog.Logger) (f *Folde
 	return nil, errors.Join(err, f.Close())
 }
 
-func (f *Folder) loadIdentity(node metasrv.NodeID) error {
+// readIdentity returns the identity of the data folder at path. It is zero for a new folder.
+func readIdentity(path string) (identity, error) {
 	var id identity
-	switch data, err := os.ReadFile(filepath.Join(f.path, identityFile)); {
+	switch data, err := os.ReadFile(filepath.Join(path, identityFile)); {
 	case errors.Is(err, fs.ErrNotExist):
-		if names, _ := fs.Glob(os.DirFS(f.path), replicaPrefix+"*"); len(names) > 0 {
-			return fmt.Errorf("data folder %s holds replicas but no %s: restore it from a copy, or start with an empty folder", f.path, identityFile)
+		if names, _ := fs.Glob(os.DirFS(path), replicaPrefix+"*"); len(names) > 0 {
+			return id, fmt.Errorf("data folder %s holds replicas but no %s: restore it from a copy, or start with an empty folder", path, identityFile)
 		}
-		return f.saveIdentity(identity{Format: identityFormat, NodeID: node, StorageUUID: uuid.NewString()})
 	case err != nil:
-		return fmt.Errorf("data folder: %w", err)
+		return id, fmt.Errorf("data folder: %w", err)
 	case json.Unmarshal(data, &id) != nil || id.StorageUUID == "":
-		return fmt.Errorf("data folder %s: %s is damaged: restore it from a copy, or start with an empty folder", f.path, identityFile)
+		return id, fmt.Errorf("data folder %s: %s is damaged: restore it from a copy, or start with an empty folder", path, identityFile)
 	case id.Format != id.format():
-		return fmt.Errorf("data folder %s has format %d, this program reads format %d", f.path, id.Format, identityFormat)
+		return id, fmt.Errorf("data folder %s has format %d, this program reads format %d", path, id.Format, identityFormat)
+	}
+	return id, nil
+}
+
+func (f *Folder) loadIdentity(node metasrv.NodeID) error {
+	id, err := readIdentity(f.path)
+	switch {
+	case err != nil:
+		return err
+	case id.StorageUUID == "":
+		return f.saveIdentity(identity{Format: identityFormat, NodeID: node, StorageUUID: uuid.NewString()})
 	case id.NodeID != node:
 		return fmt.Errorf("data folder %s belongs to node %s, not to node %s: use its id, or an empty folder", f.path, id.NodeID, node)
 	}

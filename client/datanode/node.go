@@ -8,11 +8,15 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"os"
+	"os/signal"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/startup"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -65,10 +69,13 @@ func (i ReplicaInfo) ReportDamage(err error) {
 	}
 }
 
-// Config configures a Node. ID, Dir, Addr and Metasrv.Endpoints are required.
+// Config configures a Node. ID, Dir, Addr and Metasrv.Endpoints are required, unless Startup or the
+// environment supplies them: see Prepare.
 type Config struct {
 	// ID must be unique in the cluster, and can't change for a data folder.
 	ID metasrv.NodeID
+	// Startup has the name and the probe address, and can let metasrv choose the ID.
+	Startup startup.Options
 	// Dir is the data folder. It is created if necessary.
 	Dir     string
 	Metasrv client.Config
@@ -87,11 +94,12 @@ type Config struct {
 
 // RegisterFlags adds the flags -id, -dir, -addr and -metasrv, which set the required fields.
 func (c *Config) RegisterFlags(flags *flag.FlagSet) {
-	c.Metasrv.Endpoints = []string{"127.0.0.1:3002"}
-	flags.Uint64Var((*uint64)(&c.ID), "id", 0, "id of the datanode, from 1")
+	c.Metasrv.Endpoints = startup.Endpoints("127.0.0.1:3002")
+	c.ID = 0
+	flags.Var(startup.IDFlag{ID: &c.ID, Auto: &c.Startup.AutoID}, "id", "`id` of the datanode, from 1, or auto for the id in its folder or from metasrv")
 	flags.StringVar(&c.Dir, "dir", "", "data `folder` of the datanode")
-	flags.StringVar(&c.Addr, "addr", "", "`host:port` of the datanode")
-	flags.Func("metasrv", "`addresses` of metasrv members, with commas (default 127.0.0.1:3002)", func(list string) error {
+	flags.StringVar(&c.Addr, "addr", "", "`host:port` of the datanode (default $"+startup.EnvAdvertiseAddr+")")
+	flags.Func("metasrv", "`addresses` of metasrv members, with commas (default $"+startup.EnvEndpoints+", or 127.0.0.1:3002)", func(list string) error {
 		c.Metasrv.Endpoints = strings.Fields(strings.ReplaceAll(list, ",", " "))
 		return nil
 	})
@@ -99,8 +107,12 @@ func (c *Config) RegisterFlags(flags *flag.FlagSet) {
 
 // Validate returns metasrv.ErrInvalidArgument with the name of the first missing field.
 func (c *Config) Validate() error {
-	switch _, port, err := net.SplitHostPort(c.Addr); {
-	case c.ID == 0:
+	addr, err := startup.AdvertiseAddr(c.Addr)
+	if err != nil {
+		return err
+	}
+	switch _, port, err := net.SplitHostPort(addr); {
+	case c.ID == 0 && !c.Startup.AutoID:
 		return metasrv.InvalidArgument("id", "is missing, or 0: a datanode needs an id, a dir and an addr")
 	case c.Dir == "":
 		return metasrv.InvalidArgument("dir", "is missing")
@@ -117,10 +129,14 @@ type Node[R Replica] struct {
 	store   *folderStore[R]
 	agent   *Agent
 	manager *Manager
+	// stopProbe is a pointer, so that the type is comparable.
+	stopProbe *func()
 }
 
 // Open locks the data folder, and calls open for each replica, also for later ones. A replica that
 // can't be opened is not served, and metasrv replaces it. The caller must close the Node.
+//
+// With Startup.AutoID, a new folder waits for its id from metasrv, or for SIGINT or SIGTERM.
 func Open[R Replica](cfg Config, open func(ReplicaInfo) (R, error)) (*Node[R], error) {
 	return OpenShared(cfg, nil, open)
 }
@@ -136,9 +152,22 @@ func OpenShared[R Replica](cfg Config, shared SharedOpener, open func(ReplicaInf
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
+	ctx, release := context.Background(), func() {}
+	if cfg.ID == 0 {
+		ctx, release = signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	}
+	stopProbe, err := cfg.Prepare(ctx)
+	if release(); err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			stopProbe()
+		}
+	}()
 	logger := cmp.Or(cfg.Logger, slog.Default())
 	cfg.Metasrv.Logger, cfg.Units = cmp.Or(cfg.Metasrv.Logger, logger), cmp.Or(cfg.Units, &client.UnitCounter{})
-	cfg.Logger, n = logger.With("node_id", cfg.ID), &Node[R]{}
+	cfg.Logger, n = logger.With("node_id", cfg.ID), &Node[R]{stopProbe: &stopProbe}
 	if n.client, err = client.New(cfg.Metasrv); err != nil {
 		return nil, err
 	}
@@ -166,6 +195,7 @@ func (n *Node[R]) Run(ctx context.Context) error {
 
 // Close closes the replicas, and unlocks the data folder. Call it after Run and all requests.
 func (n *Node[R]) Close() error {
+	defer (*n.stopProbe)()
 	n.manager.Close()
 	return errors.Join(n.store.close(), n.client.Close())
 }

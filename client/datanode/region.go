@@ -30,6 +30,8 @@ type region struct {
 	// the last fork that this process has asked for.
 	verified      atomic.Bool
 	requestedFork atomic.Uint64
+	// reached is true once a leader has brought this process to the end of its log.
+	reached atomic.Bool
 	// closed is true from CloseRegion until OpenRegion.
 	closed atomic.Bool
 	// leading is nil unless the replica leads. mu is held to change it.

@@ -190,6 +190,9 @@ func (m *Manager) Follow(ctx context.Context, route *Route, store func() error) 
 		}
 		stored := m.state(g.id)
 		g.noteFollowed(route, stored.LogEnd)
+		if stored.LogEnd.Seq >= route.GetLogSequence() {
+			g.reached.Store(true)
+		}
 		ack = &Ack{LogEpoch: stored.LogEnd.Epoch, LogSequence: stored.LogEnd.Seq, SchemaVersion: stored.schemaVersion(), Incarnation: m.cfg.Heartbeats.Incarnation()}
 		return nil
 	})

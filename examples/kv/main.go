@@ -17,6 +17,7 @@ import (
 func main() {
 	var cfg replicated.Config
 	cfg.RegisterFlags(flag.CommandLine)
+	cfg.RegisterStartupFlags(flag.CommandLine)
 	cfg.RegisterTLSFlags(flag.CommandLine)
 	flag.StringVar(&cfg.ListenAddr, "listen", "", "local `host:port`, if it differs from -addr")
 	flag.Parse()

@@ -30,6 +30,7 @@ Flags come before the command. An empty value stands for a missing key`)
 func main() {
 	var cfg replicated.Config
 	cfg.RegisterFlags(flag.CommandLine)
+	cfg.RegisterStartupFlags(flag.CommandLine)
 	cfg.RegisterTLSFlags(flag.CommandLine)
 	flag.StringVar(&cfg.ListenAddr, "listen", "", "local `host:port`, if it differs from -addr")
 	flag.StringVar(&cfg.MetricsAddr, "metrics", "", "`host:port` for Prometheus")

@@ -57,6 +57,9 @@ func (id Identity) CheckServerCert(cert *x509.Certificate) error {
 // renews cert.
 func (id Identity) CertCommand(cert *x509.Certificate) string {
 	name, renew, node := fmt.Sprintf("%s-%d", id.Role, id.Node), "", id.Role == Datanode
+	if id.Node == 0 { // metasrv assigns the id
+		name, node = id.Role, false
+	}
 	if cert != nil && certs.RoleOf(cert) == id.Role {
 		name, renew = cert.Subject.CommonName, " --renew"
 		node = strings.Contains(strings.Join(cert.Subject.OrganizationalUnit, " "), "node:")

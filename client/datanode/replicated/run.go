@@ -20,6 +20,7 @@ import (
 	"github.com/metasrv/metasrv/client/datanode/conns"
 	"github.com/metasrv/metasrv/client/datanode/internal/callstream"
 	"github.com/metasrv/metasrv/client/datanode/internal/pacer"
+	"github.com/metasrv/metasrv/client/startup"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
@@ -42,15 +43,30 @@ func runDatanode(ctx context.Context, cfg Config, p program) (err error) {
 		return err
 	}
 	cfg.StreamWrites = cfg.StreamWrites || len(cfg.ServerOptions) == 0
+	cfg.ListenAddr = cmp.Or(cfg.ListenAddr, cfg.Addr)
+	if cfg.Addr, err = startup.AdvertiseAddr(cfg.Addr); err != nil {
+		return err
+	}
 	if err := cfg.secureDatanode(); err != nil {
 		return err
 	}
+	if cfg.Listener != nil {
+		defer cfg.Listener.Close()
+	}
+	stopProbe, err := cfg.Prepare(ctx)
+	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+		return nil // the datanode was stopped while it waited for its id
+	}
+	if err != nil {
+		return err
+	}
+	defer stopProbe()
 	if cfg.Listener == nil {
 		if cfg.Listener, err = new(net.ListenConfig).Listen(ctx, "tcp", cmp.Or(cfg.ListenAddr, cfg.Addr)); err != nil {
 			return err
 		}
+		defer cfg.Listener.Close()
 	}
-	defer cfg.Listener.Close()
 	running, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	s := &service{program: p, metrics: newMetrics(), logger: cmp.Or(cfg.Logger, slog.Default()).With("node_id", cfg.ID), fail: fail}

@@ -1,0 +1,35 @@
+package datanode
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"testing"
+
+	"github.com/metasrv/metasrv/client/startup"
+)
+
+func TestOnlyANewFolderWaitsForItsID(t *testing.T) {
+	t.Setenv(startup.EnvAdvertiseAddr, "[127.0.0.1]:4001")
+	t.Setenv(startup.EnvName, "db-0")
+	var cfg Config
+	flags := flag.NewFlagSet("", flag.ContinueOnError)
+	cfg.RegisterFlags(flags)
+	flags.String("name", "", "") // a released program may have such a flag
+	if err := errors.Join(flags.Parse([]string{"-id", "auto", "-dir", t.TempDir(), "-metasrv", "127.0.0.1:1"}), cfg.Validate()); err != nil {
+		t.Fatal(err)
+	}
+	stopped, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := cfg.Prepare(stopped); !errors.Is(err, context.Canceled) {
+		t.Fatalf("a new folder: %v", err)
+	}
+	folder, err := OpenFolder(cfg.Dir, 7, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer folder.Close()
+	if _, err := cfg.Prepare(stopped); err != nil || cfg.ID != 7 || cfg.Addr != "127.0.0.1:4001" || cfg.Labels["name"] != "db-0" {
+		t.Errorf("the folder of node 7: %+v, %v", cfg, err)
+	}
+}
