@@ -22,6 +22,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	kit "github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/startup"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/spans"
 	"github.com/metasrv/metasrv/examples/tsdb/processor"
@@ -41,6 +42,8 @@ const handshakeTimeout = 5 * time.Second
 type Config struct {
 	// NodeID must be unique in the cluster, and can't change for an existing data folder.
 	NodeID metasrv.NodeID
+	// Startup has the name, the labels and the probe address, and can let metasrv choose NodeID.
+	Startup startup.Options
 	// Listen is the address of the gRPC port, host:port.
 	Listen string
 	// Advertise is the address that frontends and other datanodes dial. The default is the address
@@ -89,7 +92,7 @@ type Network interface {
 // invalid field.
 func (c Config) Validate() error {
 	switch {
-	case c.NodeID == 0:
+	case c.NodeID == 0 && !c.Startup.AutoID:
 		return metasrv.InvalidArgument("node-id", "is missing, or 0")
 	case c.DataDir == "":
 		return metasrv.InvalidArgument("data-dir", "is missing")
@@ -142,6 +145,11 @@ func Run(ctx context.Context, c Config) (err error) {
 		return err
 	}
 	plain := cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	probe, stopProbe, err := c.prepare(ctx, plain)
+	if err != nil {
+		return unlessStopped(ctx, err)
+	}
+	defer stopProbe()
 	c.Logger = plain.With("node_id", c.NodeID)
 	own, err := c.Security()
 	if err != nil {
@@ -154,7 +162,7 @@ func Run(ctx context.Context, c Config) (err error) {
 	defer func() { _ = listener.Close() }() // the server closes it too
 	n := &node{
 		config: c, security: own, keeper: client.NewRegionKeeper(), units: &client.UnitCounter{},
-		health: health.NewServer(),
+		health: health.NewServer(), probe: probe,
 	}
 	n.health.SetServingStatus(tsdbpb.Datanode_ServiceDesc.ServiceName, healthpb.HealthCheckResponse_NOT_SERVING)
 	if c.LeaseClock != nil {
@@ -234,17 +242,14 @@ type node struct {
 	// health is the gRPC health service. The overall status is always SERVING. The Datanode service
 	// becomes SERVING once metasrv has confirmed the cluster id.
 	health *health.Server
+	probe  *startup.Probe
 }
 
 func (n *node) agentConfig(ctx context.Context) kit.AgentConfig {
-	labels := map[string]string{}
-	if n.config.Zone != "" {
-		labels["zone"] = n.config.Zone
-	}
 	host := newHostMetrics(ctx, n.processor)
 	return kit.AgentConfig{
-		Addr: n.config.Advertise, Version: Version, Labels: labels, Capacity: hostCapacity(ctx, n.store.Path(), n.config.Speed),
-		Interval: n.config.Interval, Units: n.units, Keeper: n.keeper,
+		Addr: n.config.Advertise, Version: Version, Labels: n.config.Startup.Labels, Capacity: hostCapacity(ctx, n.store.Path(), n.config.Speed),
+		Interval: n.config.Interval, Units: n.units, Keeper: n.keeper, Probe: n.probe,
 		FillNodeStat: func(ctx context.Context, stat *metasrvpb.NodeStat) {
 			host.fillNodeStat(ctx, stat)
 			if reason := n.service.expiryError.Load(); reason != nil {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/startup"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/engine"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/influx"
@@ -39,8 +40,12 @@ const stopTimeout = 10 * time.Second
 type Config struct {
 	// NodeID must be unique among all datanodes and frontends.
 	NodeID metasrv.NodeID
+	// Startup has the name, the labels and the probe address, and can let metasrv choose NodeID.
+	Startup startup.Options
 	// MySQLListen and HTTPListen are the addresses to listen on, host:port.
 	MySQLListen, HTTPListen string
+	// Advertise is the address that metasrv shows. The default is the MySQL address.
+	Advertise string
 	// Zone is the zone whose datanodes a connection with tsdb_read_from = 'zone' asks first.
 	Zone string
 	// Metasrv lists the gRPC addresses of metasrv members.
@@ -70,7 +75,7 @@ type Config struct {
 // invalid field.
 func (c Config) Validate() error {
 	switch {
-	case c.NodeID == 0:
+	case c.NodeID == 0 && !c.Startup.AutoID:
 		return metasrv.InvalidArgument("node-id", "is 0; give each node a number of its own, for example %d", DefaultNodeID)
 	case len(c.Metasrv) == 0:
 		return metasrv.InvalidArgument("metasrv", "names no member")
@@ -102,6 +107,14 @@ func (c Config) Security() (*security.Node, error) {
 // id.
 func Run(ctx context.Context, c Config) (err error) {
 	if err := c.Validate(); err != nil {
+		return err
+	}
+	probe, err := c.Startup.ListenProbe(ctx)
+	if err != nil {
+		return err
+	}
+	defer probe.Close()
+	if err := c.requestID(ctx, probe); err != nil || c.NodeID == 0 {
 		return err
 	}
 	unnamed := cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
@@ -142,7 +155,7 @@ func Run(ctx context.Context, c Config) (err error) {
 		return err
 	}
 	f := &frontend{
-		config: c, security: nodeTLS, tables: tables, sql: sqlServer,
+		config: c, security: nodeTLS, tables: tables, sql: sqlServer, client: cl, probe: probe,
 		heartbeatTask: client.NewHeartbeatTask(cl, heartbeatConfig(c, unnamed, mysqlListener.Addr(), httpListener.Addr())),
 		http: &http.Server{
 			Handler: newHTTPHandler(tables, c), ReadHeaderTimeout: stopTimeout,
@@ -157,6 +170,8 @@ func Run(ctx context.Context, c Config) (err error) {
 
 type frontend struct {
 	config        Config
+	client        *client.Client
+	probe         *startup.Probe
 	security      *security.Node
 	tables        *cluster.Cluster
 	sql           *engine.Server
@@ -181,9 +196,9 @@ func listen(ctx context.Context, flag, addr string) (net.Listener, error) {
 // have the attribute node_id yet, because the heartbeat task adds it.
 func heartbeatConfig(c Config, logger *slog.Logger, mysqlAddr, httpAddr net.Addr) client.HeartbeatConfig {
 	return client.HeartbeatConfig{
-		Peer: &metasrvpb.Peer{Id: uint64(c.NodeID), Addr: mysqlAddr.String()},
+		Peer: &metasrvpb.Peer{Id: uint64(c.NodeID), Addr: cmp.Or(c.Advertise, mysqlAddr.String())},
 		NodeInfo: &metasrvpb.NodeInfo{
-			Role: metasrvpb.NodeRole_NODE_ROLE_FRONTEND, Version: Version,
+			Role: metasrvpb.NodeRole_NODE_ROLE_FRONTEND, Version: Version, Labels: c.Startup.Labels, Ephemeral: c.Startup.AutoID,
 			Abilities: []metasrvpb.Ability{metasrvpb.Ability_ABILITY_REPARTITION, metasrvpb.Ability_ABILITY_EXPRESSION_RULE},
 			Attrs:     map[string]string{"mysql": mysqlAddr.String(), "http": httpAddr.String()},
 		},
@@ -213,6 +228,10 @@ func (f *frontend) serve(ctx context.Context, httpListener net.Listener) error {
 		return nil
 	})
 	group.Go(f.sql.Serve)
+	group.Go(func() error {
+		f.awaitRegistration(serving)
+		return nil
+	})
 	group.Go(func() error {
 		if err := f.heartbeatTask.Run(background); err != nil {
 			return fmt.Errorf("heartbeats: %w", err)

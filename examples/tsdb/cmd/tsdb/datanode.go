@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/metasrv/metasrv/client/startup"
 	"github.com/metasrv/metasrv/examples/tsdb/datanode"
 )
 
@@ -21,8 +22,11 @@ datanodes. It registers with metasrv and does what metasrv instructs.
 
 With --cacert, --cert and --key, all connections are encrypted. Then only frontends, other datanodes and admins are served.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if c.NodeID == 0 {
-				return &usageError{errors.New("--node-id is required: a number of its own for each datanode, for example 1")}
+			if c.NodeID == 0 && !c.Startup.AutoID {
+				return &usageError{errors.New("--node-id is required: a number of its own for each datanode, for example 1, or auto")}
+			}
+			if err := applyNodeEnvironment(&c.Startup, &c.Advertise, c.Zone); err != nil {
+				return err
 			}
 			if err := checkClientConfig(c.Client); err != nil {
 				return err
@@ -38,17 +42,21 @@ With --cacert, --cert and --key, all connections are encrypted. Then only fronte
 			if err := c.Validate(); err != nil {
 				return &usageError{fmt.Errorf("--%w", err)}
 			}
-			defer startTracing(cmd, c.NodeID, c.Logger)()
+			defer startTracing(cmd, c.NodeID, c.Startup.Name, c.Logger)()
 			return datanode.Run(cmd.Context(), c)
 		},
 	}
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	flags.Uint64Var((*uint64)(&c.NodeID), "node-id", 0, "number of this datanode, unique in the cluster")
+	flags.Var(startup.IDFlag{ID: &c.NodeID, Auto: &c.Startup.AutoID}, "node-id",
+		"number of this datanode, unique in the cluster, or auto for the id in its folder or from metasrv")
 	flags.StringVar(&c.DataDir, "data-dir", "", "folder of this datanode, made if it doesn't exist")
 	flags.StringVar(&c.Listen, "listen", "127.0.0.1:4001", "address to serve gRPC on")
-	flags.StringVar(&c.Advertise, "advertise", "", "address that frontends and other datanodes dial (default that of --listen)")
-	flags.StringSliceVar(&c.Metasrv, "metasrv", []string{"127.0.0.1:3002"}, "gRPC addresses of metasrv members")
+	flags.StringVar(&c.Advertise, "advertise", "",
+		"address that frontends and other datanodes dial (default $"+startup.EnvAdvertiseAddr+", or that of --listen)")
+	flags.StringSliceVar(&c.Metasrv, "metasrv", startup.Endpoints("127.0.0.1:3002"),
+		"gRPC addresses of metasrv members; $"+startup.EnvEndpoints+" sets the default")
+	addStartupFlags(flags, &c.Startup)
 	addMetasrvClientFlags(flags, &c.Client, &c.AllowPlaintext)
 	flags.StringVar(&c.Zone, "zone", "", "failure domain that this datanode stands in")
 	flags.IntVar(&c.OpenReplicas, "open-replicas", 0, `replicas whose files stay open while nobody uses them; opening one again costs several times

@@ -19,7 +19,7 @@ func TestMisspeltVariables(t *testing.T) {
 	var stderr bytes.Buffer
 	code := run(t.Context(), []string{"datanode"}, io.Discard, &stderr)
 	want := "tsdb: warning: TSDB_DATADIR has no effect; did you mean TSDB_DATA_DIR?\n" +
-		"tsdb: --node-id is required: a number of its own for each datanode, for example 1\n"
+		"tsdb: --node-id is required: a number of its own for each datanode, for example 1, or auto\n"
 	if code != 2 || stderr.String() != want {
 		t.Errorf("exit code %d, %q; want 2, %q", code, stderr.String(), want)
 	}

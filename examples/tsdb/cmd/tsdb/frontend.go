@@ -6,12 +6,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/metasrv/metasrv/client/startup"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 )
 
 func newFrontendCommand() *cobra.Command {
-	var c frontend.Config
+	c := frontend.Config{NodeID: frontend.DefaultNodeID}
 	var insecure, debug bool
 	cmd := &cobra.Command{
 		Use:   "frontend",
@@ -21,6 +22,10 @@ itself: metasrv says where the tables are, and datanodes hold their rows. Any us
 
 With --cacert, --cert and --key, all connections are encrypted. Clients need a certificate only with --trusted-ca-file.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := applyNodeEnvironment(&c.Startup, &c.Advertise, c.Zone); err != nil {
+				return err
+			}
+			c.Zone = c.Startup.Labels["zone"]
 			if err := checkClientConfig(c.Client); err != nil {
 				return err
 			}
@@ -43,17 +48,21 @@ With --cacert, --cert and --key, all connections are encrypted. Clients need a c
 			if err := c.Validate(); err != nil {
 				return &usageError{fmt.Errorf("--%w", err)}
 			}
-			defer startTracing(cmd, c.NodeID, c.Logger)()
+			defer startTracing(cmd, c.NodeID, c.Startup.Name, c.Logger)()
 			return frontend.Run(cmd.Context(), c)
 		},
 	}
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	flags.Uint64Var((*uint64)(&c.NodeID), "node-id", uint64(frontend.DefaultNodeID),
-		"number of this frontend; a second one needs a number of its own, unique among frontends and datanodes")
+	flags.Var(startup.IDFlag{ID: &c.NodeID, Auto: &c.Startup.AutoID}, "node-id",
+		"number of this frontend; a second one needs a number of its own, unique among frontends and datanodes, or auto for an id from metasrv")
 	flags.StringVar(&c.MySQLListen, "mysql-listen", "127.0.0.1:4002", "address to serve MySQL clients on")
 	flags.StringVar(&c.HTTPListen, "http-listen", "127.0.0.1:4000", "address to take line protocol on")
-	flags.StringSliceVar(&c.Metasrv, "metasrv", []string{"127.0.0.1:3002"}, "gRPC addresses of metasrv members")
+	flags.StringVar(&c.Advertise, "advertise", "",
+		"address that metasrv shows for this frontend (default $"+startup.EnvAdvertiseAddr+", or that of --mysql-listen)")
+	flags.StringSliceVar(&c.Metasrv, "metasrv", startup.Endpoints("127.0.0.1:3002"),
+		"gRPC addresses of metasrv members; $"+startup.EnvEndpoints+" sets the default")
+	addStartupFlags(flags, &c.Startup)
 	addMetasrvClientFlags(flags, &c.Client, &c.AllowPlaintext)
 	flags.StringVar(&c.ClientCA, "trusted-ca-file", "", "CA of the MySQL and HTTP clients; with it, they need a certificate")
 	flags.StringVar(&c.Zone, "zone", "", "zone whose datanodes a connection reads first after SET tsdb_read_from = 'zone'")

@@ -2,7 +2,6 @@ package main
 
 import (
 	"log/slog"
-	"strconv"
 
 	"github.com/spf13/cobra"
 	"go.opentelemetry.io/otel"
@@ -13,10 +12,13 @@ import (
 )
 
 // startTracing starts the trace exporter configured by the OTEL_* variables. The returned function
-// flushes the remaining spans.
-func startTracing(cmd *cobra.Command, id metasrv.NodeID, logger *slog.Logger) (end func()) {
+// flushes the remaining spans. A node that has no id yet is identified by its name.
+func startTracing(cmd *cobra.Command, id metasrv.NodeID, name string, logger *slog.Logger) (end func()) {
+	if id != 0 {
+		name = id.String()
+	}
 	spans := tracing.Open(cmd.Context(), tracing.Config{
-		Service: "tsdb-" + cmd.Name(), Version: datanode.Version, Instance: strconv.FormatUint(uint64(id), 10),
+		Service: "tsdb-" + cmd.Name(), Version: datanode.Version, Instance: name,
 		Console: cmd.OutOrStdout(), Logger: logger,
 	})
 	if spans == nil {
