@@ -1,12 +1,10 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path"
 	"slices"
 	"strings"
@@ -38,6 +36,7 @@ const (
 type bucketStore struct {
 	Options
 	client   *minio.Client
+	creds    *credentials.Credentials
 	endpoint endpoint
 	bucket   string
 	// prefix is empty, or ends with a slash.
@@ -45,8 +44,7 @@ type bucketStore struct {
 }
 
 // openBucket returns the store at a location such as s3://bucket/prefix. The endpoint, region and
-// credentials come from the standard AWS environment variables and files. It never queries the
-// instance metadata service.
+// credentials come from the standard AWS environment variables and files. It sends no request.
 func openBucket(location string, o Options) (*bucketStore, error) {
 	name, prefix, _ := strings.Cut(strings.TrimPrefix(location, bucketScheme), "/")
 	if name == "" {
@@ -62,15 +60,14 @@ func openBucket(location string, o Options) (*bucketStore, error) {
 	if err != nil {
 		return nil, err
 	}
+	creds := newCredentials(o)
 	client, err := minio.New(endpoint.url.Host, &minio.Options{
-		Creds:  credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}}),
-		Secure: endpoint.url.Scheme == "https", Region: cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
-		MaxRetries: maxAttempts,
+		Creds: creds, Secure: endpoint.url.Scheme == "https", Region: regionFromEnv(), MaxRetries: maxAttempts,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", location, err)
 	}
-	return &bucketStore{Options: o, client: client, endpoint: endpoint, bucket: name, prefix: prefix}, nil
+	return &bucketStore{Options: o, client: client, creds: creds, endpoint: endpoint, bucket: name, prefix: prefix}, nil
 }
 
 func (b *bucketStore) String() string { return bucketScheme + path.Join(b.bucket, b.prefix) }
@@ -78,7 +75,7 @@ func (b *bucketStore) String() string { return bucketScheme + path.Join(b.bucket
 // Save verifies the snapshot, uploads it, and reads it back to check it. It uses no temporary
 // object: S3 uploads are atomic, and a versioned bucket would retain the extra copy.
 func (b *bucketStore) Save(ctx context.Context, name Name, s snapshot.Snapshot, progress func()) (Info, error) {
-	if err := b.checkConfig(); err != nil {
+	if err := b.checkConfig(ctx); err != nil {
 		return Info{}, err
 	}
 	if err := pipeSnapshot(ctx, s, progress, func(r io.Reader) error { _, err := Verify(r); return err }); err != nil {
@@ -166,7 +163,7 @@ func (b *bucketStore) removeIncompleteUploads(ctx context.Context, next Name) {
 }
 
 func (b *bucketStore) List(ctx context.Context) ([]File, error) {
-	if err := b.checkConfig(); err != nil {
+	if err := b.checkConfig(ctx); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -198,7 +195,7 @@ func (b *bucketStore) Open(ctx context.Context, name Name) (io.ReadCloser, error
 }
 
 func (b *bucketStore) open(ctx context.Context, file string) (io.ReadCloser, error) {
-	if err := b.checkConfig(); err != nil {
+	if err := b.checkConfig(ctx); err != nil {
 		return nil, err
 	}
 	object, err := b.client.GetObject(ctx, b.bucket, b.prefix+file, minio.GetObjectOptions{})
@@ -214,7 +211,7 @@ func (b *bucketStore) open(ctx context.Context, file string) (io.ReadCloser, err
 // Remove deletes a backup. A missing object is not an error. In a versioned bucket it only adds a
 // delete marker, and the lifecycle rules decide when the data is removed.
 func (b *bucketStore) Remove(ctx context.Context, name Name) error {
-	if err := b.checkConfig(); err != nil {
+	if err := b.checkConfig(ctx); err != nil {
 		return err
 	}
 	return b.annotateError(b.remove(ctx, name.String()))

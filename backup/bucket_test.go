@@ -36,6 +36,7 @@ func startS3(t *testing.T, h http.Handler) {
 // setS3 names a server in the environment, and hides the credentials of the user.
 func setS3(t *testing.T, address string) {
 	t.Helper()
+	confineTo(t, address)
 	none := filepath.Join(t.TempDir(), "none")
 	for name, value := range map[string]string{
 		"AWS_ENDPOINT_URL_S3": address, "AWS_REGION": "us-east-1", "AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secret",

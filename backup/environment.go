@@ -2,6 +2,7 @@ package backup
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -23,16 +24,28 @@ type endpoint struct {
 }
 
 func endpointFromEnv() (endpoint, error) {
-	variable := "AWS_ENDPOINT_URL_S3"
-	if os.Getenv(variable) == "" {
-		variable = "AWS_ENDPOINT_URL"
-	}
-	u, err := url.Parse(cmp.Or(os.Getenv(variable), defaultEndpoint))
-	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-		return endpoint{}, fmt.Errorf("%s is not an HTTP or HTTPS URL; write a URL such as https://s3.example.org", variable)
-	}
-	return endpoint{u, variable}, nil
+	variable := endpointEnvVar("S3")
+	u, err := urlFromEnv(variable, defaultEndpoint)
+	return endpoint{u, variable}, err
 }
+
+// endpointEnvVar returns the variable that has the URL of an AWS service.
+func endpointEnvVar(service string) string {
+	if own := "AWS_ENDPOINT_URL_" + service; os.Getenv(own) != "" {
+		return own
+	}
+	return "AWS_ENDPOINT_URL"
+}
+
+func urlFromEnv(variable, fallback string) (*url.URL, error) {
+	u, err := url.Parse(cmp.Or(os.Getenv(variable), fallback))
+	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+		return nil, fmt.Errorf("%s is not an HTTP or HTTPS URL; write a URL such as https://s3.example.org", variable)
+	}
+	return u, nil
+}
+
+func regionFromEnv() string { return cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")) }
 
 // validate rejects a URL with user info, a query, a fragment or a path, which the S3 client would
 // silently ignore. A path equal to bucket is harmless, and is allowed.
@@ -52,11 +65,13 @@ func (e endpoint) validate(bucket string) error {
 // checkConfig validates the endpoint and checks that credentials are set. It runs before each
 // operation, not when the store is opened, so a misconfigured bucket doesn't keep a member from
 // starting.
-func (b *bucketStore) checkConfig() error {
+func (b *bucketStore) checkConfig(ctx context.Context) error {
 	if err := b.endpoint.validate(b.bucket); err != nil {
 		return err
 	}
-	c, err := b.client.GetCreds()
+	request := b.client.CredContext()
+	request.Context = ctx
+	c, err := b.creds.GetWithContext(request)
 	switch profile := os.Getenv("AWS_PROFILE"); {
 	case err != nil:
 		return fmt.Errorf("credentials for %s: %w", b, err)
@@ -68,6 +83,7 @@ func (b *bucketStore) checkConfig() error {
 		return fmt.Errorf("%s: AWS_PROFILE is %q: %w", b, profile, profileError(profile))
 	}
 	return fmt.Errorf("there are no credentials for %s: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or name a file in AWS_SHARED_CREDENTIALS_FILE. "+
+		"To use the instance's role, set "+instanceRoleEnvVar+"=true. "+
 		"AWS_PROFILE is not set, and the default profile can't be used: %w", b, profileError("default"))
 }
 

@@ -35,10 +35,15 @@ func IsRemote(location string) bool { return strings.HasPrefix(location, bucketS
 // OpenFile opens the backup at a local path or an s3:// URL. The file need not follow the naming
 // scheme of Name.
 func OpenFile(ctx context.Context, file string) (io.ReadCloser, error) {
+	return Options{}.OpenFile(ctx, file)
+}
+
+// OpenFile is like the function OpenFile, with the options o.
+func (o Options) OpenFile(ctx context.Context, file string) (io.ReadCloser, error) {
 	if !IsRemote(file) {
 		return os.Open(file)
 	}
-	store, err := openBucket(strings.TrimSuffix(file, path.Base(file)), Options{})
+	store, err := openBucket(strings.TrimSuffix(file, path.Base(file)), o)
 	if err != nil {
 		return nil, err
 	}
@@ -68,10 +73,15 @@ func Path(s Store, name Name) string {
 // else the newest backup in source. It fails if the choice is ambiguous, such as between two
 // clusters.
 func ResolveBackupPath(ctx context.Context, source string) (string, error) {
+	return Options{}.ResolveBackupPath(ctx, source)
+}
+
+// ResolveBackupPath is like the function ResolveBackupPath, with the options o.
+func (o Options) ResolveBackupPath(ctx context.Context, source string) (string, error) {
 	if isStore, err := IsStore(source); err != nil || !isStore {
 		return source, err
 	}
-	store, err := Open(source, Options{})
+	store, err := Open(source, o)
 	if err != nil {
 		return "", err
 	}

@@ -40,6 +40,9 @@ type Options struct {
 	// DataDir is the member's data folder. If backups share its disk, a warning is logged, and each
 	// backup must leave a multiple of MinFree.
 	DataDir string
+	// InstanceRole says whether a bucket without other credentials may query the instance metadata
+	// service. If it is nil, only METASRV_BACKUP_INSTANCE_ROLE=true allows that.
+	InstanceRole *bool
 }
 
 func sortByTime(files []File) []File {

@@ -23,6 +23,8 @@ type Backups struct {
 	Interval time.Duration
 	// Retain is the number of backups that are kept.
 	Retain int
+	// InstanceRole lets backups and restores query the instance metadata service for credentials.
+	InstanceRole bool
 }
 
 // DefaultBackups returns the default backup settings, which match Consul's snapshot agent.
@@ -58,6 +60,10 @@ func isInFolder(folder, path string) bool {
 	return err == nil && rel != ".." && !strings.HasPrefix(rel, ".."+string(filepath.Separator))
 }
 
+func (c *Config) backupOptions() backup.Options {
+	return backup.Options{Writer: c.NodeID, MinFree: c.MinFreeDisk, DataDir: c.DataDir, InstanceRole: new(c.Backups.InstanceRole)}
+}
+
 // backupSchedule builds the backup schedule from c. Without a backup destination, the schedule is a
 // no-op.
 func (c *Config) backupSchedule(m *member.Member) (*backup.Schedule, error) {
@@ -66,7 +72,7 @@ func (c *Config) backupSchedule(m *member.Member) (*backup.Schedule, error) {
 		return b, nil
 	}
 	var err error
-	if b.Store, err = backup.Open(c.Backups.To, backup.Options{Writer: c.NodeID, MinFree: c.MinFreeDisk, DataDir: c.DataDir}); err != nil {
+	if b.Store, err = backup.Open(c.Backups.To, c.backupOptions()); err != nil {
 		return nil, flagError("backup-to", "%v", err)
 	}
 	b.Interval, b.Retain = c.Backups.Interval, c.Backups.Retain

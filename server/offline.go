@@ -12,7 +12,6 @@ import (
 
 	"github.com/metasrv/metasrv/audit"
 	"github.com/metasrv/metasrv/auth"
-	"github.com/metasrv/metasrv/backup"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
@@ -40,7 +39,7 @@ func Restore(cfg *Config, file string) (found raftfsm.StateSummary, err error) {
 	if err := errors.Join(cfg.validateForOfflineOperation(), validateLongestLease(cfg.LongestLease)); err != nil {
 		return found, err
 	}
-	f, err := backup.OpenFile(context.Background(), file)
+	f, err := cfg.backupOptions().OpenFile(context.Background(), file)
 	if err != nil {
 		return found, err
 	}

@@ -122,6 +122,9 @@ func setUpRestoreCommand(cmd *cobra.Command, create func(out io.Writer, cfg *ser
 	var logStore string
 	addRecoveryFlags(cmd, &cfg)
 	addLongestLeaseFlag(cmd, &cfg)
+	if cmd.Name() == "restore" {
+		addInstanceRoleFlag(cmd.Flags(), &cfg.Backups)
+	}
 	cmd.Flags().StringVar(&logStore, "log-store", string(logstore.Bolt), "`STORE` format of the log: boltdb or wal, as for metasrv server")
 	setRunWithConfig(cmd, func(cmd *cobra.Command, args []string, from *configSources) error {
 		cfg.LogStore = logstore.Kind(logStore)

@@ -1,0 +1,255 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+)
+
+// setDialer replaces all transports of the S3 library by one that has no proxy, and uses dial.
+func setDialer(t *testing.T, dial func(ctx context.Context, network, addr string) (net.Conn, error)) {
+	ofLibrary, standard := minio.DefaultTransport, http.DefaultTransport
+	t.Cleanup(func() { minio.DefaultTransport, http.DefaultTransport = ofLibrary, standard })
+	http.DefaultTransport = &http.Transport{DialContext: dial}
+	minio.DefaultTransport = func(bool) (*http.Transport, error) {
+		return &http.Transport{DialContext: dial, DisableCompression: true}, nil
+	}
+}
+
+// confineTo hides the roles of the user, and refuses all addresses except the mock at url.
+func confineTo(t *testing.T, url string) {
+	for _, name := range []string{
+		webIdentityEnvVar, relativeURIEnvVar, fullURIEnvVar, instanceRoleEnvVar, "AWS_ROLE_ARN", "AWS_ENDPOINT_URL", "AWS_EC2_METADATA_DISABLED",
+		"AWS_CONTAINER_AUTHORIZATION_TOKEN", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+	} {
+		t.Setenv(name, "")
+	}
+	t.Setenv("AWS_ENDPOINT_URL_STS", url+"/sts")
+	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", url+"/")
+	setDialer(t, func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if "http://"+addr != url {
+			t.Errorf("refused to dial %s", addr)
+			return nil, errors.New("not the address of the mock")
+		}
+		return (&net.Dialer{}).DialContext(ctx, network, addr)
+	})
+}
+
+// mockCloud serves S3 and all services for credentials. An access key repeats the caller's token.
+type mockCloud struct {
+	url, tokenFile string
+	// signature is the Authorization and the session token of the last S3 request.
+	signature                atomic.Pointer[string]
+	issued, metadataRequests atomic.Int64
+	down                     atomic.Bool
+}
+
+// startCloud starts a mock, and sets the variables of env. URL and FILE in their values stand for
+// the mock and its token file.
+func startCloud(t *testing.T, env string) *mockCloud {
+	c := &mockCloud{tokenFile: filepath.Join(t.TempDir(), "token")}
+	c.setToken(t, "first")
+	const asJSON = `{"Code":"Success","AccessKeyId":"%s","SecretAccessKey":"s","Token":"session","Expiration":"%s"}`
+	const asXML = `<AssumeRoleWithWebIdentityResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><AssumeRoleWithWebIdentityResult><Credentials>
+		<AccessKeyId>%s</AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>session</SessionToken><Expiration>%s</Expiration>
+		</Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`
+	s3, _ := newS3(t)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		issue := func(format, key string) {
+			c.issued.Add(1)
+			fmt.Fprintf(w, format, key, time.Now().Add(time.Hour).Format(time.RFC3339))
+		}
+		if strings.HasPrefix(r.URL.Path, "/latest") {
+			c.metadataRequests.Add(1)
+		}
+		switch path := r.URL.Path; {
+		case path == "/denied", c.down.Load():
+			http.Error(w, "<Error><Code>AccessDenied</Code><Message>not trusted</Message></Error>", http.StatusForbidden)
+		case path == "/sts":
+			issue(asXML, r.FormValue("RoleArn")+"-"+r.FormValue("WebIdentityToken"))
+		case path == "/container":
+			issue(asJSON, "container-"+r.Header.Get("Authorization"))
+		case path == "/empty":
+			fmt.Fprint(w, "{}")
+		case path == "/moved":
+			http.Redirect(w, r, "/container", http.StatusTemporaryRedirect)
+		case path == credentials.TokenPath:
+			fmt.Fprint(w, "v2")
+		case path == credentials.DefaultIAMSecurityCredsPath:
+			fmt.Fprint(w, "role")
+		case path == credentials.DefaultIAMSecurityCredsPath+"role":
+			issue(asJSON, "instance-"+r.Header.Get(credentials.TokenRequestHeader))
+		default:
+			c.signature.Store(new(r.Header.Get("Authorization") + " " + r.Header.Get("X-Amz-Security-Token")))
+			s3.ServeHTTP(w, r)
+		}
+	}))
+	t.Cleanup(server.Close)
+	c.url = server.URL
+	setS3(t, c.url)
+	for variable := range strings.FieldsSeq("AWS_ACCESS_KEY_ID= AWS_SECRET_ACCESS_KEY= " + env) {
+		name, value, _ := strings.Cut(variable, "=")
+		t.Setenv(name, strings.NewReplacer("URL", c.url, "FILE", c.tokenFile).Replace(value))
+	}
+	return c
+}
+
+func (c *mockCloud) setToken(t *testing.T, token string) {
+	t.Helper()
+	if err := os.WriteFile(c.tokenFile, []byte(token), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+const (
+	withWebIdentity = webIdentityEnvVar + "=FILE AWS_ROLE_ARN=web "
+	withContainer   = fullURIEnvVar + "=URL/container "
+	withPodIdentity = withContainer + "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=FILE "
+	withInstance    = instanceRoleEnvVar + "=true "
+)
+
+func TestRolesSignRequests(t *testing.T) {
+	for name, test := range map[string]struct {
+		env, key string
+		flag     *bool
+		issued   int64
+	}{
+		"keys":             {withWebIdentity + "AWS_ACCESS_KEY_ID=key AWS_SECRET_ACCESS_KEY=s AWS_SESSION_TOKEN=session", "key", nil, 0},
+		"web identity":     {withWebIdentity + withPodIdentity + withInstance, "web-first", nil, 1},
+		"general endpoint": {withWebIdentity + "AWS_ENDPOINT_URL_STS= AWS_ENDPOINT_URL=URL/sts", "web-first", nil, 1},
+		"pod identity":     {withPodIdentity + withInstance, "container-first", nil, 1},
+		"container":        {withContainer + "AWS_CONTAINER_AUTHORIZATION_TOKEN=fixed", "container-fixed", nil, 1},
+		"instance":         {withInstance, "instance-v2", nil, 1},
+		"instance by flag": {"", "instance-v2", new(true), 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cloud := startCloud(t, test.env)
+			store, err := Open("s3://backups", Options{InstanceRole: test.flag})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := store.Save(t.Context(), Name{ClusterID: testCluster, Time: time.Now(), Revision: 5}, stateAt(5), nil); err != nil {
+				t.Fatal(err)
+			}
+			if got := *cloud.signature.Load(); !strings.Contains(got, "Credential="+test.key+"/") || !strings.HasSuffix(got, " session") {
+				t.Errorf("the signature is %s, want the key %s and a session token", got, test.key)
+			}
+			if got := cloud.issued.Load(); got != test.issued {
+				t.Errorf("credentials were issued %d times, want %d", got, test.issued)
+			}
+		})
+	}
+}
+
+// No mistake and no failure of another source leads to the metadata service.
+func TestRoleErrors(t *testing.T) {
+	for name, test := range map[string]struct {
+		env, want string
+		flag      *bool
+	}{
+		"not asked":     {"", "set METASRV_BACKUP_INSTANCE_ROLE=true", nil},
+		"flag wins":     {withInstance, "there are no credentials", new(false)},
+		"mistyped":      {instanceRoleEnvVar + "=yes", "write true or false", nil},
+		"disabled":      {withInstance + "AWS_EC2_METADATA_DISABLED=TRUE", "AWS_EC2_METADATA_DISABLED", nil},
+		"half a role":   {"AWS_ROLE_ARN=web AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=FILE", "there are no credentials", nil},
+		"half a key":    {withInstance + "AWS_ACCESS_KEY_ID=key", "incomplete", nil},
+		"wrong profile": {withInstance + "AWS_PROFILE=prod", "AWS_PROFILE is", nil},
+		"no token file": {withInstance + webIdentityEnvVar + "=FILE.gone", "token.gone: no such file", nil},
+		"not trusted":   {withInstance + withWebIdentity + "AWS_ENDPOINT_URL_STS=URL/denied", "web identity: not trusted", nil},
+		"denied":        {withInstance + fullURIEnvVar + "=URL/denied", "the container's role: 403", nil},
+		"empty":         {withInstance + fullURIEnvVar + "=URL/empty", "the response has no credentials", nil},
+		"redirect":      {withInstance + fullURIEnvVar + "=URL/moved", "role: the service responds with a redirect", nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cloud := startCloud(t, test.env)
+			_, err := Options{InstanceRole: test.flag}.ResolveBackupPath(t.Context(), "s3://backups")
+			if err == nil || !strings.Contains(err.Error(), test.want) {
+				t.Errorf("got %v, want %q", err, test.want)
+			}
+			if cloud.metadataRequests.Load() != 0 || cloud.signature.Load() != nil {
+				t.Error("the metadata service or the store got a request")
+			}
+		})
+	}
+}
+
+// This test only parses variables, and sends no request.
+func TestRoleVariables(t *testing.T) {
+	for env, want := range map[string]string{
+		relativeURIEnvVar + "=v2":                               "must begin with a slash",
+		fullURIEnvVar + "=http://agent.invalid":                 "needs HTTPS",
+		fullURIEnvVar + "=/v2":                                  "is not an HTTP or HTTPS URL",
+		withWebIdentity + "AWS_ENDPOINT_URL_STS= AWS_ROLE_ARN=": "needed together",
+	} {
+		startCloud(t, env)
+		if _, err := roleFromEnv(Options{}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", env, err, want)
+		}
+	}
+}
+
+// ECS has a fixed address, which the test replaces by the mock.
+func TestRoleOfECSTask(t *testing.T) {
+	cloud := startCloud(t, relativeURIEnvVar+"=/container")
+	r, err := roleFromEnv(Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.provider.Endpoint = cloud.url + r.provider.Container.CredentialsRelativeURI
+	if got, err := r.retrieve(t.Context()); err != nil || got.AccessKeyID != "container-" || r.usesProxy {
+		t.Errorf("got the key %q, %v; proxy: %t", got.AccessKeyID, err, r.usesProxy)
+	}
+}
+
+func TestRoleIsRefreshed(t *testing.T) {
+	for source, env := range map[string]string{"web": withWebIdentity, "container": withPodIdentity} {
+		cloud := startCloud(t, env)
+		chain := &credentialChain{keys: credentials.NewEnvAWS()}
+		wantThenAge := func(token string) {
+			t.Helper()
+			if got, err := chain.Retrieve(); err != nil || got.AccessKeyID != source+"-"+token {
+				t.Fatalf("%s: got the key %q, %v, want the token %s", source, got.AccessKeyID, err, token)
+			}
+			chain.role.provider.CurrentTime = func() time.Time { return time.Now().Add(50 * time.Minute) }
+		}
+		wantThenAge("first")
+		cloud.setToken(t, "rotated")
+		wantThenAge("rotated")
+		cloud.down.Store(true)
+		wantThenAge("rotated")
+		chain.cached.Expiration = time.Now().Add(-time.Second)
+		if _, err := chain.Retrieve(); err == nil || !strings.Contains(err.Error(), chain.role.name) {
+			t.Errorf("%s: expired credentials: %v", source, err)
+		}
+	}
+}
+
+func TestSilentRoleTimesOut(t *testing.T) {
+	for _, env := range []string{withWebIdentity, withPodIdentity, withInstance} {
+		startCloud(t, env)
+		synctest.Test(t, func(t *testing.T) {
+			setDialer(t, func(context.Context, string, string) (net.Conn, error) {
+				unread, _ := net.Pipe()
+				return unread, nil
+			})
+			began := time.Now()
+			_, err := ResolveBackupPath(t.Context(), "s3://backups")
+			if err == nil || !strings.Contains(err.Error(), "no response within 10s") || time.Since(began) != roleTimeout {
+				t.Errorf("%s: after %s: %v", env, time.Since(began), err)
+			}
+		})
+	}
+}
