@@ -14,7 +14,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// declinedError means that a change was not made, because the user did not confirm it.
+// declinedError means that a change was not made, because the user did not confirm it, or
+// has set a condition that doesn't hold.
 type declinedError struct{ msg string }
 
 func (e *declinedError) Error() string { return e.msg }

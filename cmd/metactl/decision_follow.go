@@ -24,15 +24,18 @@ const (
 )
 
 func (a *app) decisionFollowCommand() *cobra.Command {
-	return &cobra.Command{
+	var requireOrdinals bool
+	cmd := &cobra.Command{
 		Use: "follow", Args: noArgs(), Short: "Drain and undrain datanodes for an autoscaler",
 		Long: `Does what an autoscaler on the metric metasrv_datanodes_wanted can't do. Run it every few minutes. It doesn't wait.
 
 It accepts the advice to remove a datanode, and starts the drain. The metric falls when the datanode is drained. For the advice to
 add a datanode, it undrains the datanode with the next ordinal, if that has come back drained.
 
-It follows approved advice, and all advice if the policy capacity is in mode auto. Don't use it beside --platform-url.`,
-		Example: "  metactl decision follow",
+It follows approved advice, and all advice if the policy capacity is in mode auto. Don't use it beside --platform-url.
+
+For a StatefulSet, use --require-ordinals. The command then fails, and drains nothing, unless it knows which pod goes next.`,
+		Example: "  metactl decision follow --require-ordinals",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				advice, err := pendingScalingAdvice(ctx, c)
@@ -41,11 +44,12 @@ It follows approved advice, and all advice if the policy capacity is in mode aut
 				}
 				steps := make([]string, len(advice))
 				for i, d := range advice {
-					follow := applyAddNodeAdvice
 					if d.Kind == metasrvpb.DecisionKind_DECISION_KIND_REMOVE_NODE {
-						follow = applyRemoveNodeAdvice
+						steps[i], err = applyRemoveNodeAdvice(ctx, c, d, requireOrdinals)
+					} else {
+						steps[i], err = applyAddNodeAdvice(ctx, c, d)
 					}
-					if steps[i], err = follow(ctx, c, d); err != nil {
+					if err != nil {
 						return err
 					}
 				}
@@ -60,6 +64,8 @@ It follows approved advice, and all advice if the policy capacity is in mode aut
 			})
 		},
 	}
+	cmd.Flags().BoolVar(&requireOrdinals, "require-ordinals", false, "drain a datanode only if all have distinct ordinals, and it has the highest")
+	return cmd
 }
 
 // pendingScalingAdvice returns the pending add-datanode and remove-datanode decisions that need no
@@ -87,13 +93,22 @@ func pendingScalingAdvice(ctx context.Context, c *client.Client) (advice []*meta
 
 // applyRemoveNodeAdvice accepts the remove-datanode decision d, and starts draining the node. It
 // returns a status message.
-func applyRemoveNodeAdvice(ctx context.Context, c *client.Client, d *metasrvpb.Decision) (string, error) {
+func applyRemoveNodeAdvice(ctx context.Context, c *client.Client, d *metasrvpb.Decision, requireOrdinals bool) (string, error) {
 	node, err := c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: d.FromNodeId})
 	if err != nil {
 		return "", err
 	}
 	if node.GetNode().GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED {
 		return fmt.Sprintf("node %d is drained, or being drained", d.FromNodeId), nil
+	}
+	if requireOrdinals {
+		list, err := c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{})
+		if err != nil {
+			return "", err
+		}
+		if err := checkIsLastPod(list.Nodes, d.FromNodeId); err != nil {
+			return "", &declinedError{fmt.Sprintf("decision %d: node %d is not drained: %v", d.DecisionId, d.FromNodeId, err)}
+		}
 	}
 	if d.State == metasrvpb.DecisionState_DECISION_STATE_PROPOSED {
 		if _, err := c.Scheduler().ReviewDecision(ctx, &metasrvpb.ReviewDecisionRequest{DecisionId: d.DecisionId, Approve: true, Reviewer: autoReviewerName}); err != nil {

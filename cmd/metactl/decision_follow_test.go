@@ -20,11 +20,11 @@ func TestDrainAdvised(t *testing.T) {
 	}
 	defer func() { _ = c.Close() }()
 	d := &metasrvpb.Decision{DecisionId: 9, State: metasrvpb.DecisionState_DECISION_STATE_ADMITTED, FromNodeId: 2}
-	if step, err := applyRemoveNodeAdvice(t.Context(), c, d); err != nil || !strings.HasSuffix(step, "drains node 2") {
+	if step, err := applyRemoveNodeAdvice(t.Context(), c, d, false); err != nil || !strings.HasSuffix(step, "drains node 2") {
 		t.Errorf("accepted advice: %q, %v", step, err)
 	}
 	d.DecisionId = 99
-	if step, err := applyRemoveNodeAdvice(t.Context(), c, d); !errors.Is(err, metasrv.ErrDecisionNotFound) {
+	if step, err := applyRemoveNodeAdvice(t.Context(), c, d, false); !errors.Is(err, metasrv.ErrDecisionNotFound) {
 		t.Errorf("advice whose report is refused: %q, %v", step, err)
 	}
 }

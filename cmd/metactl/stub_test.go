@@ -12,6 +12,16 @@ import (
 // output of the command, which must succeed.
 func runAgainst(t *testing.T, register func(*grpc.Server), args ...string) string {
 	t.Helper()
+	code, stdout, stderr := tryAgainst(t, register, args...)
+	if code != 0 {
+		t.Fatalf("%v: exit code %d: %s", args, code, stderr)
+	}
+	return stdout
+}
+
+// tryAgainst is like runAgainst, for a command that may fail.
+func tryAgainst(t *testing.T, register func(*grpc.Server), args ...string) (code int, out, failure string) {
+	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -22,8 +32,6 @@ func runAgainst(t *testing.T, register func(*grpc.Server), args ...string) strin
 	defer server.Stop()
 	var stdout, stderr strings.Builder
 	app := newTestApp(stdStreams{in: strings.NewReader(""), out: &stdout, err: &stderr})
-	if code := app.run(t.Context(), append(args, "--endpoints", l.Addr().String()), func(string) string { return "" }); code != 0 {
-		t.Fatalf("%v: exit code %d: %s", args, code, &stderr)
-	}
-	return stdout.String()
+	code = app.run(t.Context(), append(args, "--endpoints", l.Addr().String()), func(string) string { return "" })
+	return code, stdout.String(), stderr.String()
 }

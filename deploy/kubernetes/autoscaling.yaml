@@ -47,7 +47,7 @@ spec:
           containers:
             - name: follow
               image: metasrv
-              command: [metactl, decision, follow]
+              command: [metactl, decision, follow, --require-ordinals]
               env:
                 - {name: METACTL_ENDPOINTS, value: "metasrv:3002"}
               securityContext:

@@ -82,3 +82,16 @@ func TestSizeOfASet(t *testing.T) {
 		}
 	}
 }
+
+// The ordinal decides, whatever the ids, the zones and the loads are.
+func TestLastOrdinalIsRemoved(t *testing.T) {
+	c := Cluster{Nodes: []Node{
+		{ID: 1, Ordinal: 4, Zone: "a", Leaving: true},
+		{ID: 2, Ordinal: 3, Zone: "b", Load: 100},
+		{ID: 3, Ordinal: 1, Zone: "a"},
+		{ID: 4, Ordinal: 2, Zone: "a"},
+	}}
+	if got := c.removalCandidates(); len(got) != 1 || got[0].ID != 2 {
+		t.Errorf("the candidates are %v, want node 2", got)
+	}
+}
