@@ -16,7 +16,7 @@ const quoted = `"(?:\\.|[^"\\])*"|\B(?:'[^']*'|\\')+`
 
 var (
 	mention = regexp.MustCompile(quoted +
-		`|: ((?:metactl |systemctl |metasrv (?:recover|restore))(?:` + quoted + `|.)*?)(?:[.,;] |\.?$)` +
+		`|: ((?:metactl |systemctl |kubectl |metasrv (?:recover|restore|rebuild))(?:` + quoted + `|.)*?)(?:[.,;] |\.?$)` +
 		`|(?i)\b(?:data)?(node|region|procedure|decision) (\d+(?:/\d+)?)\b`)
 
 	// Members of all releases put a user's reason into their messages in parentheses, without

@@ -10,7 +10,7 @@ import (
 // buildHealthInput builds the input of health.Evaluate from the probe results and the member list.
 // It leaves Stats unset.
 func buildHealthInput(results []probeResult, members []*metasrvpb.Member) health.Cluster {
-	var c health.Cluster
+	c := health.Cluster{Pods: health.PodsOf(members)}
 	leader := leaderOf(results)
 	c.ProbeProblems = unreachableProblems(results, leader != nil)
 	if leader != nil {

@@ -52,6 +52,8 @@ type Cluster struct {
 	Leader *metasrvpb.StatusResponse
 	// Members lists all members, including the leader.
 	Members []Member
+	// Pods says which members run in Kubernetes.
+	Pods Pods
 	// ProbeProblems are the problems that the caller detected itself, such as unreachable members.
 	ProbeProblems []Problem
 	// Causes are the causes that the caller detected itself.
@@ -78,6 +80,7 @@ func Evaluate(c Cluster) Status {
 	if c.Leader == nil && stateOf(all) != Unavailable {
 		all = slices.Insert(all, 0, NoLeader())
 	}
+	all = c.Pods.Adapt(all)
 	c.fillStartTimes(all)
 	problems, notices := SplitNotices(all)
 	v := Status{
@@ -87,7 +90,7 @@ func Evaluate(c Cluster) Status {
 		Notices:        Texts(notices),
 		Details:        append([]Problem{}, all...),
 		Outage:         slices.ContainsFunc(problems, Problem.IsOutage),
-		Causes:         slices.Concat(c.Causes, FromProtos(c.Stats.GetCauses())),
+		Causes:         slices.Concat(c.Pods.Adapt(c.Causes), FromProtos(c.Stats.GetCauses())),
 	}
 	if c.Stats != nil {
 		v.DatanodeFailures = c.Stats.DatanodeFailures

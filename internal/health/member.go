@@ -182,7 +182,7 @@ func BootstrapPending(id string, wait JoinWait) Problem {
 	if wait.Command != "" { // a joining member; its cluster may have a leader
 		return MemberNotJoined(id, wait).unavailableIf(true)
 	}
-	return unavailable("bootstrap_pending", "the cluster has no metasrv leader yet: %s waits for %s", id, wait.Reason).
+	return unavailable(kindBootstrapPending, "the cluster has no metasrv leader yet: %s waits for %s", id, wait.Reason).
 		ofMember(id).
 		run("Start the members of --initial-cluster that don't run, each on its machine", cmdStartMember).
 		run("Or correct what the member names. Then wait", cmdAwaitElection)
@@ -227,6 +227,6 @@ func StatesDiverged(cause string) Problem {
 func DiskFull(full string, members []string) Problem {
 	return degraded("member_disk_full", "%s", full).
 		about(subjects(subjectMember, members)...).
-		run("If no space can be made, move the data folder to a larger disk, on the member's machine", cmdStopMember+" && mv DATA-DIR NEW-DIR").
+		run("If no space can be made, move the data folder to a larger disk, on the member's machine", cmdMoveDataDir).
 		run("Then change data-dir in its configuration, and start it", cmdStartMember)
 }

@@ -51,15 +51,19 @@ const (
 	KindFailoverPaused = "failover_paused"
 	KindLeaseWait      = "lease_wait"
 	KindGroupUnhealthy = "unhealthy_group"
+
+	kindBootstrapPending = "bootstrap_pending"
 )
 
 // systemd commands that the suggested fixes quote. They assume that metasrv was installed from a
-// package.
+// package. Pods.Adapt replaces them for members in Kubernetes.
 const (
 	cmdStartMember   = "systemctl start metasrv"
 	cmdStopMember    = "systemctl stop metasrv"
 	cmdRestartMember = "systemctl restart metasrv"
 	cmdDisableMember = "systemctl disable --now metasrv"
+	cmdReloadMember  = "systemctl reload metasrv"
+	cmdMoveDataDir   = cmdStopMember + " && mv DATA-DIR NEW-DIR"
 )
 
 // Commands that wait for a healthy cluster, as quoted in suggested fixes. cmdAwaitLease waits for

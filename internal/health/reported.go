@@ -151,7 +151,7 @@ func OpenFileLimitReached(id string, connections, files int) Problem {
 func ConnectionLimitReached(id string, connections int) Problem {
 	return degraded(KindTooManyConnections, "member %s refuses clients: it has the %d connections that max-connections allows", id, connections).
 		ofMember(id).
-		run("Close unused clients, or raise max-connections in its configuration, and reload it on its machine", "systemctl reload metasrv")
+		run("Close unused clients, or raise max-connections in its configuration, and reload it on its machine", cmdReloadMember)
 }
 
 // DiskSlow describes a member whose disk is much slower than those of a majority.

@@ -61,7 +61,7 @@ func PeerTLSFails(from, to string, fault TLSFault, cause error) Problem {
 			", or create it again with the CA of the cluster", renew).advise(noRestart)
 	case TLSNotAllowed:
 		return p.run("The log of "+checker+" has the reason. Add a name of this certificate to its peer-cert-allowed-cn or peer-cert-allowed-uri, "+
-			"and reload its configuration file", "systemctl reload metasrv")
+			"and reload its configuration file", cmdReloadMember)
 	default:
 		return p.run("Create it again, for all hosts of the member", renewCommand(owner, "--host HOSTS")).advise(noRestart)
 	}

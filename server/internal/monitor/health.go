@@ -93,7 +93,7 @@ func (h *healthCache) evaluate() (*healthStatus, error) {
 // leaderCluster collects the leader's view of all members as input for health.Evaluate. It leaves
 // Stats unset.
 func (m *Monitor) leaderCluster(own *metasrvpb.StatusResponse) *health.Cluster {
-	c := &health.Cluster{Leader: own, Now: time.Now()}
+	c := &health.Cluster{Leader: own, Pods: m.pods(), Now: time.Now()}
 	for _, other := range m.member.Members() {
 		known := health.Member{ID: other.Record.GetId(), Voter: other.Voter, NonVoter: !other.Voter}
 		switch {
@@ -117,6 +117,15 @@ func (m *Monitor) leaderCluster(own *metasrvpb.StatusResponse) *health.Cluster {
 	return c
 }
 
+func (m *Monitor) pods() health.Pods {
+	var members []*metasrvpb.Member
+	for _, other := range m.member.Members() {
+		r := other.Record
+		members = append(members, &metasrvpb.Member{Id: r.GetId(), RaftAddr: r.GetRaftAddr(), GrpcAddr: r.GetGrpcAddr()})
+	}
+	return health.PodsOf(members)
+}
+
 // fallbackClusterHealth builds a reduced input for health.Evaluate from local information. It is
 // the fallback when the full evaluation has failed with err.
 func (m *Monitor) fallbackClusterHealth(ctx context.Context, err error) *health.Cluster {
@@ -135,7 +144,7 @@ func (m *Monitor) fallbackClusterHealth(ctx context.Context, err error) *health.
 
 // followerCluster returns the input for health.Evaluate on a member that is not a ready leader.
 func (m *Monitor) followerCluster(own *metasrvpb.StatusResponse) *health.Cluster {
-	c := &health.Cluster{Members: []health.Member{{ID: m.member.ID(), Status: own}}, Now: time.Now()}
+	c := &health.Cluster{Members: []health.Member{{ID: m.member.ID(), Status: own}}, Pods: m.pods(), Now: time.Now()}
 	switch {
 	case own.GetLeader() != nil:
 	case health.IsBlockedOnlyByTLS(own):

@@ -55,11 +55,11 @@ func (m *Monitor) Status(ctx context.Context) *metasrvpb.StatusResponse {
 		}
 	}
 	problems, notices := m.ownProblems(status, now)
-	resp.Problems = health.ToProtos(problems)
+	resp.Problems = health.ToProtos(m.pods().Adapt(problems))
 	var details []health.Problem
 	if t := m.member.Term(); t != nil && resp.LeaderReady {
 		resp.FailoverPaused, resp.OrphanedTables = m.member.PauseReason(m.member.View()), t.Restore.OrphanedTableCount()
-		addLeaderProblems(resp, m.starts.leader.Update(m.leaderProblems(ctx, t, status, now), now))
+		addLeaderProblems(resp, m.starts.leader.Update(m.pods().Adapt(m.leaderProblems(ctx, t, status, now)), now))
 		details = m.leaderCluster(resp).Problems()
 	} else {
 		m.starts.leader.Update(nil, now)
@@ -74,7 +74,7 @@ func (m *Monitor) Status(ctx context.Context) *metasrvpb.StatusResponse {
 			details[i] = p.Since(time.UnixMilli(machine.QuarantineRecord(m.member.View()).GetSinceMs()))
 		}
 	}
-	resp.Details = health.ToProtos(m.starts.details.Update(details, now))
+	resp.Details = health.ToProtos(m.starts.details.Update(m.pods().Adapt(details), now))
 	return resp
 }
 
