@@ -130,6 +130,7 @@ func (s *Server) serveGRPC() {
 		Member: s.member, Authorizer: s.authorizer, Auditor: s.auditor, Protocols: []pipeline.CompatProtocol{s.greptime},
 		Limiter: admit.NewLimiter(admit.Limits(s.cfg.Limits), s.conns, s.cpu, s.registry), Metrics: pipeline.NewMetrics(s.registry),
 		Budget: s.budget, Codec: respond.NewCodec(s.services.heartbeatSlots, s.budget), ResolveTicket: s.tickets.Resolve,
+		OnClusterMismatch: s.monitor.RecordClusterMismatch,
 	}
 	s.relayed = s.pipeline.NewServer(s.registerServices, append(s.cfg.serverTracingOptions(), grpc.NumStreamWorkers(0))...)
 	inProcess := s.relay.Open()

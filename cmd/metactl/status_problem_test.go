@@ -28,6 +28,10 @@ func exampleProblems() map[string][]health.Problem {
 	founders := health.JoinWait{Reason: "all initial members of the new cluster: m3 at 10.0.0.3:3003 does not respond", MemberSilent: true}
 	add := health.JoinWait{Reason: "a cluster to add it as member m4", Command: "metactl member add m4 --raft-addr 10.0.0.4:3003"}
 	all := map[string][]health.Problem{
+		"DatanodesOfOtherCluster": {
+			health.DatanodesOfOtherCluster(1, []health.ForeignNode{{Cluster: 2, ID: 1, Addr: "d1:4001"}, {Cluster: 3, ID: 1}}, true),
+			health.DatanodesOfOtherCluster(1, slices.Repeat([]health.ForeignNode{{Cluster: 2, ID: 1, Addr: "d1:4001"}}, 1000), false),
+		},
 		"ReplicasDamaged": {
 			health.ReplicasDamaged([]health.Damage{{Node: 1, Region: 1024 << 32, Cause: "wrong checksum"}}, true),
 			health.ReplicasDamaged(slices.Repeat([]health.Damage{{Node: 1, Region: 1024 << 32, Cause: "wrong checksum"}}, 1000), false),
@@ -169,7 +173,7 @@ func TestEachProblemHasARemedy(t *testing.T) {
 	ofWholeCluster := []string{
 		"BackupOverdue", "CAExpires", "FailoverPaused", "HeartbeatsSlowedDown", "LeaderBehind", "LeaderUnreachable", "LeaseTooShortForLeaderChange",
 		"MemberListUnavailable", "MemberStarting", "NoLeader", "Quarantined", "RestoredTokensUnconfirmed", "SchedulerPaused", "StatesDiverged",
-		"StatsUnavailable", "TLSPreventsElection", "TablesOrphaned", "ZoneLossStopsFailover",
+		"StatsUnavailable", "TLSPreventsElection", "TablesOrphaned", "ZoneLossStopsFailover", "DatanodesOfOtherCluster",
 	}
 	examples := exampleProblems()
 	for _, name := range kindsOfProblems(t) {
@@ -221,7 +225,7 @@ func checkRemedy(line string) error {
 	if args, is := strings.CutPrefix(line, "metactl "); is {
 		return checkCommand(args)
 	}
-	others := regexp.MustCompile(`^(metasrv (recover|restore|rebuild)|systemctl (start|stop|restart|reload|disable --now) metasrv|mv \S+ \S+|` +
+	others := regexp.MustCompile(`^(metasrv (recover|restore( FILE)?|rebuild( \d+)?)|systemctl (start|stop|restart|reload|disable --now) metasrv|mv \S+ \S+|` +
 		`rm -r ROLLBACK-FOLDER|timedatectl set-ntp true)$`)
 	if !others.MatchString(line) {
 		return errors.New("the test doesn't know this command")

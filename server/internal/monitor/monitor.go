@@ -79,6 +79,7 @@ type Monitor struct {
 	startedAt time.Time
 	serving   atomic.Bool
 	health    healthCache
+	foreign   foreignNodes
 	// starts has the start times of problems, by source: ownProblems, leaderProblems, the details
 	// of Status, and ClusterStats.
 	starts struct{ own, leader, details, regions health.StartTimes }

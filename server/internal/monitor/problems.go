@@ -28,6 +28,7 @@ func (m *Monitor) FillReport(r *peerpb.MemberReport) {
 	problems, notices := m.ownProblems(m.member.Status(), time.Now())
 	r.Problems, r.Notices = health.ToProtos(problems), health.ToProtos(notices)
 	r.ProcessId = m.member.Status().Process
+	r.ForeignNodes = m.foreign.recent(time.Now())
 	r.Unreachable = len(v.CutOffNodes()) > 0
 	r.Security, r.Expiries = m.Settings(), access.ExpiringSoon(m.Authorizer.CallerCredentials(time.Now()), time.Now())
 	if store := m.Certificates["client"]; store != nil {
@@ -114,7 +115,7 @@ func (m *Monitor) clusterProblems(t *member.Term, status raftfsm.Status) (proble
 	}
 	nodes, _ := t.Tracker.Nodes(view, time.Now()) // the list of nodes reports the error
 	problems = slices.Concat(problems, servingProblems(view, t.Tracker), damageProblems(view, t),
-		schemaProblems(nodes), deletionProblems(view, t.Tracker, nodes))
+		schemaProblems(nodes), deletionProblems(view, t.Tracker, nodes), m.foreignNodeProblems(view, members, nodes))
 	if nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.ProtocolError == "" }); len(nodes) > 0 {
 		problems = append(problems, health.NodeBreaksProtocol(nodes[0].ID, nodes[0].ProtocolError, len(nodes)-1))
 	}

@@ -72,6 +72,8 @@ type Pipeline struct {
 	Protocols  []CompatProtocol
 	// ResolveTicket replaces the caller of a relayed call with its HTTP client. See relay.Tickets.
 	ResolveTicket func(context.Context) (context.Context, error)
+	// OnClusterMismatch is called with each heartbeat that CheckClusterID refuses.
+	OnClusterMismatch func(*metasrvpb.HeartbeatRequest)
 }
 
 // streamWorkers is the size of gRPC's worker pool. Reusing goroutines avoids growing a new stack

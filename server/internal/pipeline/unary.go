@@ -122,12 +122,16 @@ func (p *Pipeline) refuse(ctx context.Context, method string, caller auth.Caller
 // their own configuration.
 func (p *Pipeline) checkRequest(spec *rpcspec.Spec, compatProtocol bool, req any) error {
 	header := requestHeader(req)
+	beat, isHeartbeat := req.(*metasrvpb.HeartbeatRequest)
 	if !compatProtocol {
 		if err := p.Member.CheckClusterID(header); err != nil {
+			if isHeartbeat {
+				p.OnClusterMismatch(beat)
+			}
 			return err
 		}
 	}
-	if beat, is := req.(*metasrvpb.HeartbeatRequest); is {
+	if isHeartbeat {
 		p.Member.Reachability().RecordCall(beat.GetPeer().GetId(), 0)
 	}
 	switch {

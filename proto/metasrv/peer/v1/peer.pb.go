@@ -769,7 +769,9 @@ type MemberReport struct {
 	// TermResponse.notices, for programs.
 	Notices []*v1.Problem `protobuf:"bytes,10,rep,name=notices,proto3" json:"notices,omitempty"`
 	// A number that changes with each start of the member.
-	ProcessId     uint64 `protobuf:"varint,11,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
+	ProcessId uint64 `protobuf:"varint,11,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
+	// The datanodes of other clusters that the member has recently refused, at most 1,000.
+	ForeignNodes  []*ForeignNode `protobuf:"bytes,12,rep,name=foreign_nodes,json=foreignNodes,proto3" json:"foreign_nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -881,6 +883,84 @@ func (x *MemberReport) GetProcessId() uint64 {
 	return 0
 }
 
+func (x *MemberReport) GetForeignNodes() []*ForeignNode {
+	if x != nil {
+		return x.ForeignNodes
+	}
+	return nil
+}
+
+// ForeignNode is a datanode whose heartbeat was refused, because it belongs to another cluster.
+type ForeignNode struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	NodeId    uint64                 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The address that the datanode advertises.
+	Addr string `protobuf:"bytes,3,opt,name=addr,proto3" json:"addr,omitempty"`
+	// Time since its last refused heartbeat.
+	AgeMs         uint64 `protobuf:"varint,4,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForeignNode) Reset() {
+	*x = ForeignNode{}
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForeignNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForeignNode) ProtoMessage() {}
+
+func (x *ForeignNode) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForeignNode.ProtoReflect.Descriptor instead.
+func (*ForeignNode) Descriptor() ([]byte, []int) {
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ForeignNode) GetClusterId() uint64 {
+	if x != nil {
+		return x.ClusterId
+	}
+	return 0
+}
+
+func (x *ForeignNode) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *ForeignNode) GetAddr() string {
+	if x != nil {
+		return x.Addr
+	}
+	return ""
+}
+
+func (x *ForeignNode) GetAgeMs() uint64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
 // Expiry says when a credential of a caller expires.
 type Expiry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -900,7 +980,7 @@ type Expiry struct {
 
 func (x *Expiry) Reset() {
 	*x = Expiry{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -912,7 +992,7 @@ func (x *Expiry) String() string {
 func (*Expiry) ProtoMessage() {}
 
 func (x *Expiry) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -925,7 +1005,7 @@ func (x *Expiry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expiry.ProtoReflect.Descriptor instead.
 func (*Expiry) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Expiry) GetKind() string {
@@ -983,7 +1063,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -995,7 +1075,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1008,7 +1088,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TransferRequest) GetId() string {
@@ -1039,7 +1119,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1051,7 +1131,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1064,7 +1144,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TransferResponse) GetId() string {
@@ -1098,7 +1178,7 @@ type PublishRequest struct {
 
 func (x *PublishRequest) Reset() {
 	*x = PublishRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1110,7 +1190,7 @@ func (x *PublishRequest) String() string {
 func (*PublishRequest) ProtoMessage() {}
 
 func (x *PublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1123,7 +1203,7 @@ func (x *PublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishRequest.ProtoReflect.Descriptor instead.
 func (*PublishRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PublishRequest) GetMember() *v11.MemberRecord {
@@ -1151,7 +1231,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1163,7 +1243,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1176,7 +1256,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *HistoryRequest) GetMemberId() string {
@@ -1222,7 +1302,7 @@ type Process struct {
 
 func (x *Process) Reset() {
 	*x = Process{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1234,7 +1314,7 @@ func (x *Process) String() string {
 func (*Process) ProtoMessage() {}
 
 func (x *Process) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1247,7 +1327,7 @@ func (x *Process) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Process.ProtoReflect.Descriptor instead.
 func (*Process) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Process) GetId() uint64 {
@@ -1316,7 +1396,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1328,7 +1408,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1341,7 +1421,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *HistoryResponse) GetKnown() bool {
@@ -1460,7 +1540,7 @@ type LogPosition struct {
 
 func (x *LogPosition) Reset() {
 	*x = LogPosition{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1472,7 +1552,7 @@ func (x *LogPosition) String() string {
 func (*LogPosition) ProtoMessage() {}
 
 func (x *LogPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1485,7 +1565,7 @@ func (x *LogPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogPosition.ProtoReflect.Descriptor instead.
 func (*LogPosition) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LogPosition) GetIndex() uint64 {
@@ -1514,7 +1594,7 @@ type HistoryMember struct {
 
 func (x *HistoryMember) Reset() {
 	*x = HistoryMember{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1526,7 +1606,7 @@ func (x *HistoryMember) String() string {
 func (*HistoryMember) ProtoMessage() {}
 
 func (x *HistoryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1539,7 +1619,7 @@ func (x *HistoryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryMember.ProtoReflect.Descriptor instead.
 func (*HistoryMember) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *HistoryMember) GetId() string {
@@ -1575,7 +1655,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1587,7 +1667,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1600,7 +1680,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *JoinRequest) GetMemberId() string {
@@ -1634,7 +1714,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1646,7 +1726,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1659,7 +1739,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *JoinResponse) GetStanding() Standing {
@@ -1707,7 +1787,7 @@ type BarrierRequest struct {
 
 func (x *BarrierRequest) Reset() {
 	*x = BarrierRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1719,7 +1799,7 @@ func (x *BarrierRequest) String() string {
 func (*BarrierRequest) ProtoMessage() {}
 
 func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1732,7 +1812,7 @@ func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierRequest.ProtoReflect.Descriptor instead.
 func (*BarrierRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 // BarrierResponse is the response to BarrierRequest.
@@ -1746,7 +1826,7 @@ type BarrierResponse struct {
 
 func (x *BarrierResponse) Reset() {
 	*x = BarrierResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1758,7 +1838,7 @@ func (x *BarrierResponse) String() string {
 func (*BarrierResponse) ProtoMessage() {}
 
 func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1771,7 +1851,7 @@ func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierResponse.ProtoReflect.Descriptor instead.
 func (*BarrierResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *BarrierResponse) GetIndex() uint64 {
@@ -1790,7 +1870,7 @@ type HashesRequest struct {
 
 func (x *HashesRequest) Reset() {
 	*x = HashesRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1802,7 +1882,7 @@ func (x *HashesRequest) String() string {
 func (*HashesRequest) ProtoMessage() {}
 
 func (x *HashesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1815,7 +1895,7 @@ func (x *HashesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashesRequest.ProtoReflect.Descriptor instead.
 func (*HashesRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 // HashesResponse is the response to HashesRequest.
@@ -1831,7 +1911,7 @@ type HashesResponse struct {
 
 func (x *HashesResponse) Reset() {
 	*x = HashesResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1843,7 +1923,7 @@ func (x *HashesResponse) String() string {
 func (*HashesResponse) ProtoMessage() {}
 
 func (x *HashesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1856,7 +1936,7 @@ func (x *HashesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashesResponse.ProtoReflect.Descriptor instead.
 func (*HashesResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *HashesResponse) GetHashes() []*StateHash {
@@ -1884,7 +1964,7 @@ type StateHash struct {
 
 func (x *StateHash) Reset() {
 	*x = StateHash{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1896,7 +1976,7 @@ func (x *StateHash) String() string {
 func (*StateHash) ProtoMessage() {}
 
 func (x *StateHash) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1909,7 +1989,7 @@ func (x *StateHash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateHash.ProtoReflect.Descriptor instead.
 func (*StateHash) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StateHash) GetIndex() uint64 {
@@ -1940,7 +2020,7 @@ type LoadsRequest struct {
 
 func (x *LoadsRequest) Reset() {
 	*x = LoadsRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1952,7 +2032,7 @@ func (x *LoadsRequest) String() string {
 func (*LoadsRequest) ProtoMessage() {}
 
 func (x *LoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1965,7 +2045,7 @@ func (x *LoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadsRequest.ProtoReflect.Descriptor instead.
 func (*LoadsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LoadsRequest) GetAfter() uint64 {
@@ -2002,7 +2082,7 @@ type LoadsResponse struct {
 
 func (x *LoadsResponse) Reset() {
 	*x = LoadsResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2014,7 +2094,7 @@ func (x *LoadsResponse) String() string {
 func (*LoadsResponse) ProtoMessage() {}
 
 func (x *LoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2027,7 +2107,7 @@ func (x *LoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadsResponse.ProtoReflect.Descriptor instead.
 func (*LoadsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LoadsResponse) GetRecords() []*LoadRecord {
@@ -2087,7 +2167,7 @@ type LoadRecord struct {
 
 func (x *LoadRecord) Reset() {
 	*x = LoadRecord{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2099,7 +2179,7 @@ func (x *LoadRecord) String() string {
 func (*LoadRecord) ProtoMessage() {}
 
 func (x *LoadRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2112,7 +2192,7 @@ func (x *LoadRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRecord.ProtoReflect.Descriptor instead.
 func (*LoadRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *LoadRecord) GetNumber() uint64 {
@@ -2212,7 +2292,7 @@ type ReplacedRegions struct {
 
 func (x *ReplacedRegions) Reset() {
 	*x = ReplacedRegions{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2224,7 +2304,7 @@ func (x *ReplacedRegions) String() string {
 func (*ReplacedRegions) ProtoMessage() {}
 
 func (x *ReplacedRegions) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2237,7 +2317,7 @@ func (x *ReplacedRegions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplacedRegions.ProtoReflect.Descriptor instead.
 func (*ReplacedRegions) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReplacedRegions) GetTableId() uint64 {
@@ -2271,7 +2351,7 @@ type MinuteLoads struct {
 
 func (x *MinuteLoads) Reset() {
 	*x = MinuteLoads{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2283,7 +2363,7 @@ func (x *MinuteLoads) String() string {
 func (*MinuteLoads) ProtoMessage() {}
 
 func (x *MinuteLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2296,7 +2376,7 @@ func (x *MinuteLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MinuteLoads.ProtoReflect.Descriptor instead.
 func (*MinuteLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *MinuteLoads) GetNodeIds() []uint64 {
@@ -2344,7 +2424,7 @@ type TableLoads struct {
 
 func (x *TableLoads) Reset() {
 	*x = TableLoads{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2356,7 +2436,7 @@ func (x *TableLoads) String() string {
 func (*TableLoads) ProtoMessage() {}
 
 func (x *TableLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2369,7 +2449,7 @@ func (x *TableLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableLoads.ProtoReflect.Descriptor instead.
 func (*TableLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TableLoads) GetTableIds() []uint64 {
@@ -2415,7 +2495,7 @@ type SparseTableLoads struct {
 
 func (x *SparseTableLoads) Reset() {
 	*x = SparseTableLoads{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2427,7 +2507,7 @@ func (x *SparseTableLoads) String() string {
 func (*SparseTableLoads) ProtoMessage() {}
 
 func (x *SparseTableLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2440,7 +2520,7 @@ func (x *SparseTableLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SparseTableLoads.ProtoReflect.Descriptor instead.
 func (*SparseTableLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{29}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SparseTableLoads) GetTableId() uint64 {
@@ -2482,7 +2562,7 @@ type RegionOrigin struct {
 
 func (x *RegionOrigin) Reset() {
 	*x = RegionOrigin{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2494,7 +2574,7 @@ func (x *RegionOrigin) String() string {
 func (*RegionOrigin) ProtoMessage() {}
 
 func (x *RegionOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2507,7 +2587,7 @@ func (x *RegionOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionOrigin.ProtoReflect.Descriptor instead.
 func (*RegionOrigin) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{30}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RegionOrigin) GetRegionNumber() uint32 {
@@ -2543,7 +2623,7 @@ type WindowEnd struct {
 
 func (x *WindowEnd) Reset() {
 	*x = WindowEnd{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2555,7 +2635,7 @@ func (x *WindowEnd) String() string {
 func (*WindowEnd) ProtoMessage() {}
 
 func (x *WindowEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2568,7 +2648,7 @@ func (x *WindowEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowEnd.ProtoReflect.Descriptor instead.
 func (*WindowEnd) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{31}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *WindowEnd) GetNodeIds() []uint64 {
@@ -2603,7 +2683,7 @@ type LoadKey struct {
 
 func (x *LoadKey) Reset() {
 	*x = LoadKey{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2615,7 +2695,7 @@ func (x *LoadKey) String() string {
 func (*LoadKey) ProtoMessage() {}
 
 func (x *LoadKey) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2628,7 +2708,7 @@ func (x *LoadKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadKey.ProtoReflect.Descriptor instead.
 func (*LoadKey) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{32}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *LoadKey) GetKind() LoadKind {
@@ -2663,7 +2743,7 @@ type LoadHistory struct {
 
 func (x *LoadHistory) Reset() {
 	*x = LoadHistory{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2675,7 +2755,7 @@ func (x *LoadHistory) String() string {
 func (*LoadHistory) ProtoMessage() {}
 
 func (x *LoadHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2688,7 +2768,7 @@ func (x *LoadHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadHistory.ProtoReflect.Descriptor instead.
 func (*LoadHistory) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{33}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *LoadHistory) GetKey() *LoadKey {
@@ -2737,7 +2817,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2749,7 +2829,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2762,7 +2842,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{34}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AuditRequest) GetRecord() *v11.RecordCalls {
@@ -2819,7 +2899,7 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\bdisk_out\x18\x05 \x01(\bR\adiskOut\x12\x1b\n" +
 	"\tnot_ready\x18\x06 \x01(\tR\bnotReady\x12\x18\n" +
 	"\anotices\x18\a \x03(\tR\anotices\x125\n" +
-	"\x06report\x18\b \x01(\v2\x1d.metasrv.peer.v1.MemberReportR\x06report\"\xd7\x03\n" +
+	"\x06report\x18\b \x01(\v2\x1d.metasrv.peer.v1.MemberReportR\x06report\"\x9a\x04\n" +
 	"\fMemberReport\x12'\n" +
 	"\x0fleader_priority\x18\x01 \x01(\rR\x0eleaderPriority\x12$\n" +
 	"\x0ewrite_times_us\x18\x02 \x03(\x04R\fwriteTimesUs\x12\x18\n" +
@@ -2833,7 +2913,14 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\anotices\x18\n" +
 	" \x03(\v2\x13.metasrv.v1.ProblemR\anotices\x12\x1d\n" +
 	"\n" +
-	"process_id\x18\v \x01(\x04R\tprocessId\"\xa5\x01\n" +
+	"process_id\x18\v \x01(\x04R\tprocessId\x12A\n" +
+	"\rforeign_nodes\x18\f \x03(\v2\x1c.metasrv.peer.v1.ForeignNodeR\fforeignNodes\"p\n" +
+	"\vForeignNode\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x12\n" +
+	"\x04addr\x18\x03 \x01(\tR\x04addr\x12\x15\n" +
+	"\x06age_ms\x18\x04 \x01(\x04R\x05ageMs\"\xa5\x01\n" +
 	"\x06Expiry\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -2995,7 +3082,7 @@ func file_metasrv_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_metasrv_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_metasrv_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_metasrv_peer_v1_peer_proto_goTypes = []any{
 	(Standing)(0),               // 0: metasrv.peer.v1.Standing
 	(LoadKind)(0),               // 1: metasrv.peer.v1.LoadKind
@@ -3006,89 +3093,91 @@ var file_metasrv_peer_v1_peer_proto_goTypes = []any{
 	(*TermRequest)(nil),         // 6: metasrv.peer.v1.TermRequest
 	(*TermResponse)(nil),        // 7: metasrv.peer.v1.TermResponse
 	(*MemberReport)(nil),        // 8: metasrv.peer.v1.MemberReport
-	(*Expiry)(nil),              // 9: metasrv.peer.v1.Expiry
-	(*TransferRequest)(nil),     // 10: metasrv.peer.v1.TransferRequest
-	(*TransferResponse)(nil),    // 11: metasrv.peer.v1.TransferResponse
-	(*PublishRequest)(nil),      // 12: metasrv.peer.v1.PublishRequest
-	(*HistoryRequest)(nil),      // 13: metasrv.peer.v1.HistoryRequest
-	(*Process)(nil),             // 14: metasrv.peer.v1.Process
-	(*HistoryResponse)(nil),     // 15: metasrv.peer.v1.HistoryResponse
-	(*LogPosition)(nil),         // 16: metasrv.peer.v1.LogPosition
-	(*HistoryMember)(nil),       // 17: metasrv.peer.v1.HistoryMember
-	(*JoinRequest)(nil),         // 18: metasrv.peer.v1.JoinRequest
-	(*JoinResponse)(nil),        // 19: metasrv.peer.v1.JoinResponse
-	(*BarrierRequest)(nil),      // 20: metasrv.peer.v1.BarrierRequest
-	(*BarrierResponse)(nil),     // 21: metasrv.peer.v1.BarrierResponse
-	(*HashesRequest)(nil),       // 22: metasrv.peer.v1.HashesRequest
-	(*HashesResponse)(nil),      // 23: metasrv.peer.v1.HashesResponse
-	(*StateHash)(nil),           // 24: metasrv.peer.v1.StateHash
-	(*LoadsRequest)(nil),        // 25: metasrv.peer.v1.LoadsRequest
-	(*LoadsResponse)(nil),       // 26: metasrv.peer.v1.LoadsResponse
-	(*LoadRecord)(nil),          // 27: metasrv.peer.v1.LoadRecord
-	(*ReplacedRegions)(nil),     // 28: metasrv.peer.v1.ReplacedRegions
-	(*MinuteLoads)(nil),         // 29: metasrv.peer.v1.MinuteLoads
-	(*TableLoads)(nil),          // 30: metasrv.peer.v1.TableLoads
-	(*SparseTableLoads)(nil),    // 31: metasrv.peer.v1.SparseTableLoads
-	(*RegionOrigin)(nil),        // 32: metasrv.peer.v1.RegionOrigin
-	(*WindowEnd)(nil),           // 33: metasrv.peer.v1.WindowEnd
-	(*LoadKey)(nil),             // 34: metasrv.peer.v1.LoadKey
-	(*LoadHistory)(nil),         // 35: metasrv.peer.v1.LoadHistory
-	(*AuditRequest)(nil),        // 36: metasrv.peer.v1.AuditRequest
-	(*v1.Problem)(nil),          // 37: metasrv.v1.Problem
-	(*v1.SecuritySettings)(nil), // 38: metasrv.v1.SecuritySettings
-	(v1.Role)(0),                // 39: metasrv.v1.Role
-	(*v11.MemberRecord)(nil),    // 40: metasrv.storage.v1.MemberRecord
-	(*v11.RecordCalls)(nil),     // 41: metasrv.storage.v1.RecordCalls
+	(*ForeignNode)(nil),         // 9: metasrv.peer.v1.ForeignNode
+	(*Expiry)(nil),              // 10: metasrv.peer.v1.Expiry
+	(*TransferRequest)(nil),     // 11: metasrv.peer.v1.TransferRequest
+	(*TransferResponse)(nil),    // 12: metasrv.peer.v1.TransferResponse
+	(*PublishRequest)(nil),      // 13: metasrv.peer.v1.PublishRequest
+	(*HistoryRequest)(nil),      // 14: metasrv.peer.v1.HistoryRequest
+	(*Process)(nil),             // 15: metasrv.peer.v1.Process
+	(*HistoryResponse)(nil),     // 16: metasrv.peer.v1.HistoryResponse
+	(*LogPosition)(nil),         // 17: metasrv.peer.v1.LogPosition
+	(*HistoryMember)(nil),       // 18: metasrv.peer.v1.HistoryMember
+	(*JoinRequest)(nil),         // 19: metasrv.peer.v1.JoinRequest
+	(*JoinResponse)(nil),        // 20: metasrv.peer.v1.JoinResponse
+	(*BarrierRequest)(nil),      // 21: metasrv.peer.v1.BarrierRequest
+	(*BarrierResponse)(nil),     // 22: metasrv.peer.v1.BarrierResponse
+	(*HashesRequest)(nil),       // 23: metasrv.peer.v1.HashesRequest
+	(*HashesResponse)(nil),      // 24: metasrv.peer.v1.HashesResponse
+	(*StateHash)(nil),           // 25: metasrv.peer.v1.StateHash
+	(*LoadsRequest)(nil),        // 26: metasrv.peer.v1.LoadsRequest
+	(*LoadsResponse)(nil),       // 27: metasrv.peer.v1.LoadsResponse
+	(*LoadRecord)(nil),          // 28: metasrv.peer.v1.LoadRecord
+	(*ReplacedRegions)(nil),     // 29: metasrv.peer.v1.ReplacedRegions
+	(*MinuteLoads)(nil),         // 30: metasrv.peer.v1.MinuteLoads
+	(*TableLoads)(nil),          // 31: metasrv.peer.v1.TableLoads
+	(*SparseTableLoads)(nil),    // 32: metasrv.peer.v1.SparseTableLoads
+	(*RegionOrigin)(nil),        // 33: metasrv.peer.v1.RegionOrigin
+	(*WindowEnd)(nil),           // 34: metasrv.peer.v1.WindowEnd
+	(*LoadKey)(nil),             // 35: metasrv.peer.v1.LoadKey
+	(*LoadHistory)(nil),         // 36: metasrv.peer.v1.LoadHistory
+	(*AuditRequest)(nil),        // 37: metasrv.peer.v1.AuditRequest
+	(*v1.Problem)(nil),          // 38: metasrv.v1.Problem
+	(*v1.SecuritySettings)(nil), // 39: metasrv.v1.SecuritySettings
+	(v1.Role)(0),                // 40: metasrv.v1.Role
+	(*v11.MemberRecord)(nil),    // 41: metasrv.storage.v1.MemberRecord
+	(*v11.RecordCalls)(nil),     // 42: metasrv.storage.v1.RecordCalls
 }
 var file_metasrv_peer_v1_peer_proto_depIdxs = []int32{
 	6,  // 0: metasrv.peer.v1.Request.term:type_name -> metasrv.peer.v1.TermRequest
-	12, // 1: metasrv.peer.v1.Request.publish:type_name -> metasrv.peer.v1.PublishRequest
-	13, // 2: metasrv.peer.v1.Request.history:type_name -> metasrv.peer.v1.HistoryRequest
-	20, // 3: metasrv.peer.v1.Request.barrier:type_name -> metasrv.peer.v1.BarrierRequest
-	22, // 4: metasrv.peer.v1.Request.hashes:type_name -> metasrv.peer.v1.HashesRequest
-	18, // 5: metasrv.peer.v1.Request.join:type_name -> metasrv.peer.v1.JoinRequest
-	25, // 6: metasrv.peer.v1.Request.loads:type_name -> metasrv.peer.v1.LoadsRequest
-	36, // 7: metasrv.peer.v1.Request.audit:type_name -> metasrv.peer.v1.AuditRequest
-	10, // 8: metasrv.peer.v1.Request.transfer:type_name -> metasrv.peer.v1.TransferRequest
+	13, // 1: metasrv.peer.v1.Request.publish:type_name -> metasrv.peer.v1.PublishRequest
+	14, // 2: metasrv.peer.v1.Request.history:type_name -> metasrv.peer.v1.HistoryRequest
+	21, // 3: metasrv.peer.v1.Request.barrier:type_name -> metasrv.peer.v1.BarrierRequest
+	23, // 4: metasrv.peer.v1.Request.hashes:type_name -> metasrv.peer.v1.HashesRequest
+	19, // 5: metasrv.peer.v1.Request.join:type_name -> metasrv.peer.v1.JoinRequest
+	26, // 6: metasrv.peer.v1.Request.loads:type_name -> metasrv.peer.v1.LoadsRequest
+	37, // 7: metasrv.peer.v1.Request.audit:type_name -> metasrv.peer.v1.AuditRequest
+	11, // 8: metasrv.peer.v1.Request.transfer:type_name -> metasrv.peer.v1.TransferRequest
 	4,  // 9: metasrv.peer.v1.Request.caller:type_name -> metasrv.peer.v1.CallerRequest
 	7,  // 10: metasrv.peer.v1.Response.term:type_name -> metasrv.peer.v1.TermResponse
-	15, // 11: metasrv.peer.v1.Response.history:type_name -> metasrv.peer.v1.HistoryResponse
-	21, // 12: metasrv.peer.v1.Response.barrier:type_name -> metasrv.peer.v1.BarrierResponse
-	23, // 13: metasrv.peer.v1.Response.hashes:type_name -> metasrv.peer.v1.HashesResponse
-	19, // 14: metasrv.peer.v1.Response.join:type_name -> metasrv.peer.v1.JoinResponse
-	26, // 15: metasrv.peer.v1.Response.loads:type_name -> metasrv.peer.v1.LoadsResponse
-	11, // 16: metasrv.peer.v1.Response.transfer:type_name -> metasrv.peer.v1.TransferResponse
+	16, // 11: metasrv.peer.v1.Response.history:type_name -> metasrv.peer.v1.HistoryResponse
+	22, // 12: metasrv.peer.v1.Response.barrier:type_name -> metasrv.peer.v1.BarrierResponse
+	24, // 13: metasrv.peer.v1.Response.hashes:type_name -> metasrv.peer.v1.HashesResponse
+	20, // 14: metasrv.peer.v1.Response.join:type_name -> metasrv.peer.v1.JoinResponse
+	27, // 15: metasrv.peer.v1.Response.loads:type_name -> metasrv.peer.v1.LoadsResponse
+	12, // 16: metasrv.peer.v1.Response.transfer:type_name -> metasrv.peer.v1.TransferResponse
 	5,  // 17: metasrv.peer.v1.Response.caller:type_name -> metasrv.peer.v1.CallerResponse
 	8,  // 18: metasrv.peer.v1.TermResponse.report:type_name -> metasrv.peer.v1.MemberReport
-	37, // 19: metasrv.peer.v1.MemberReport.problems:type_name -> metasrv.v1.Problem
-	38, // 20: metasrv.peer.v1.MemberReport.security:type_name -> metasrv.v1.SecuritySettings
-	9,  // 21: metasrv.peer.v1.MemberReport.expiries:type_name -> metasrv.peer.v1.Expiry
-	37, // 22: metasrv.peer.v1.MemberReport.notices:type_name -> metasrv.v1.Problem
-	39, // 23: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
-	40, // 24: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
-	14, // 25: metasrv.peer.v1.HistoryRequest.process:type_name -> metasrv.peer.v1.Process
-	17, // 26: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
-	16, // 27: metasrv.peer.v1.HistoryResponse.committed:type_name -> metasrv.peer.v1.LogPosition
-	0,  // 28: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
-	24, // 29: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
-	34, // 30: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
-	27, // 31: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
-	35, // 32: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
-	29, // 33: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
-	30, // 34: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
-	33, // 35: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
-	28, // 36: metasrv.peer.v1.LoadRecord.replaced:type_name -> metasrv.peer.v1.ReplacedRegions
-	32, // 37: metasrv.peer.v1.ReplacedRegions.origins:type_name -> metasrv.peer.v1.RegionOrigin
-	31, // 38: metasrv.peer.v1.TableLoads.sparse_tables:type_name -> metasrv.peer.v1.SparseTableLoads
-	32, // 39: metasrv.peer.v1.SparseTableLoads.origins:type_name -> metasrv.peer.v1.RegionOrigin
-	1,  // 40: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
-	34, // 41: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
-	41, // 42: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
-	43, // [43:43] is the sub-list for method output_type
-	43, // [43:43] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	38, // 19: metasrv.peer.v1.MemberReport.problems:type_name -> metasrv.v1.Problem
+	39, // 20: metasrv.peer.v1.MemberReport.security:type_name -> metasrv.v1.SecuritySettings
+	10, // 21: metasrv.peer.v1.MemberReport.expiries:type_name -> metasrv.peer.v1.Expiry
+	38, // 22: metasrv.peer.v1.MemberReport.notices:type_name -> metasrv.v1.Problem
+	9,  // 23: metasrv.peer.v1.MemberReport.foreign_nodes:type_name -> metasrv.peer.v1.ForeignNode
+	40, // 24: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
+	41, // 25: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
+	15, // 26: metasrv.peer.v1.HistoryRequest.process:type_name -> metasrv.peer.v1.Process
+	18, // 27: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
+	17, // 28: metasrv.peer.v1.HistoryResponse.committed:type_name -> metasrv.peer.v1.LogPosition
+	0,  // 29: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
+	25, // 30: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
+	35, // 31: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
+	28, // 32: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
+	36, // 33: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
+	30, // 34: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
+	31, // 35: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
+	34, // 36: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
+	29, // 37: metasrv.peer.v1.LoadRecord.replaced:type_name -> metasrv.peer.v1.ReplacedRegions
+	33, // 38: metasrv.peer.v1.ReplacedRegions.origins:type_name -> metasrv.peer.v1.RegionOrigin
+	32, // 39: metasrv.peer.v1.TableLoads.sparse_tables:type_name -> metasrv.peer.v1.SparseTableLoads
+	33, // 40: metasrv.peer.v1.SparseTableLoads.origins:type_name -> metasrv.peer.v1.RegionOrigin
+	1,  // 41: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
+	35, // 42: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
+	42, // 43: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
+	44, // [44:44] is the sub-list for method output_type
+	44, // [44:44] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_peer_v1_peer_proto_init() }
@@ -3108,7 +3197,7 @@ func file_metasrv_peer_v1_peer_proto_init() {
 		(*Request_Transfer)(nil),
 		(*Request_Caller)(nil),
 	}
-	file_metasrv_peer_v1_peer_proto_msgTypes[25].OneofWrappers = []any{
+	file_metasrv_peer_v1_peer_proto_msgTypes[26].OneofWrappers = []any{
 		(*LoadRecord_Minute)(nil),
 		(*LoadRecord_Tables)(nil),
 		(*LoadRecord_WindowEnd)(nil),
@@ -3120,7 +3209,7 @@ func file_metasrv_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_peer_v1_peer_proto_rawDesc), len(file_metasrv_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   35,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
