@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -12,6 +13,12 @@ import (
 // that is 0, the first cluster that responded. ClusterID returns 0 before the first response.
 // HeartbeatConfig.OnRegistered may call it.
 func (t *HeartbeatTask) ClusterID() uint64 { return cmp.Or(t.cfg.ClusterID, t.learnedClusterID.Load()) }
+
+// expectedClusterID returns the cluster that heartbeats name. The client may know its cluster
+// before the first heartbeat, and the node must not register in another one.
+func (t *HeartbeatTask) expectedClusterID() uint64 {
+	return cmp.Or(t.ClusterID(), t.client.identities.clusterID())
+}
 
 // checkClusterID returns metasrv.ErrClusterMismatch if a member responded with a nonzero cluster id
 // that differs from the node's. If the node has no cluster id yet, it adopts the id from the
@@ -43,19 +50,33 @@ func (t *HeartbeatTask) diagnoseClusterMismatch(ctx context.Context, member stri
 	})
 	switch id := response.GetHeader().GetClusterId(); {
 	case err != nil || id == 0:
-		return &otherClusterError{refusal}
-	case id != t.ClusterID():
-		return errOtherCluster(member, id, t.ClusterID())
+		return &otherClusterError{error: refusal}
+	case id != t.expectedClusterID():
+		return &otherClusterError{errOtherCluster(member, id, t.expectedClusterID()), response.GetHeader().GetClusterIncarnation() != 0}
 	}
 	return refusal
 }
 
+// awaitsOwnCluster reports whether the node keeps trying after err, although only another cluster
+// responds. See HeartbeatConfig.AwaitOwnCluster.
+func (t *HeartbeatTask) awaitsOwnCluster(err error) bool {
+	other, ok := errors.AsType[*otherClusterError](err)
+	if !ok || !t.cfg.AwaitOwnCluster || t.Incarnation() == 0 {
+		return false
+	}
+	return !other.restored || t.cfg.NodeInfo.GetRole() != metasrvpb.NodeRole_NODE_ROLE_FRONTEND
+}
+
 // otherClusterError wraps metasrv.ErrClusterMismatch when an address leads to another cluster. It
 // is retryable, because other addresses may still lead to the right cluster.
-type otherClusterError struct{ error }
+type otherClusterError struct {
+	error
+	// restored is true if the other cluster is known to come from a restore or a recovery.
+	restored bool
+}
 
 func (e *otherClusterError) Unwrap() error { return e.error }
 
 func errOtherCluster(member string, responded, own uint64) error {
-	return &otherClusterError{metasrv.ErrClusterMismatch.With("metasrv at %s belongs to cluster %d, not to cluster %d", member, responded, own)}
+	return &otherClusterError{error: metasrv.ErrClusterMismatch.With("metasrv at %s belongs to cluster %d, not to cluster %d", member, responded, own)}
 }

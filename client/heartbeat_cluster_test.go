@@ -84,3 +84,51 @@ func TestHeartbeatClusterIsConfigured(t *testing.T) {
 		}
 	})
 }
+
+func TestHeartbeatAwaitsOwnCluster(t *testing.T) {
+	for name, c := range map[string]struct {
+		role metasrvpb.NodeRole
+		// incarnation belongs to the other cluster.
+		incarnation uint64
+		waits       bool
+	}{
+		"datanode":                 {metasrvpb.NodeRole_NODE_ROLE_DATANODE, 3, true},
+		"frontend":                 {metasrvpb.NodeRole_NODE_ROLE_FRONTEND, 0, true},
+		"frontend after a restore": {metasrvpb.NodeRole_NODE_ROLE_FRONTEND, 3, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				m, f := leaderMember(t)
+				f.cluster = 11
+				task := NewHeartbeatTask(dial(t, nil, m.addr), HeartbeatConfig{
+					Peer: &metasrvpb.Peer{Id: 7, Addr: "h:1"}, NodeInfo: &metasrvpb.NodeInfo{Role: c.role}, AwaitOwnCluster: true, Interval: time.Second,
+				})
+				ended := make(chan error, 1)
+				go func() { ended <- task.Run(t.Context()) }()
+				eventually(t, "the node has registered", func() bool { return task.Incarnation() != 0 })
+				m.respond(&metasrvpb.AskLeaderResponse{Header: &metasrvpb.ResponseHeader{ClusterId: 12, ClusterIncarnation: c.incarnation}}, nil)
+				f.set(func() { f.cluster, f.incarnation = 12, 6 })
+				time.Sleep(2 * time.Second)
+				if !c.waits {
+					wantIs(t, <-ended, metasrv.ErrClusterMismatch)
+					return
+				}
+				f.set(func() { f.cluster, f.incarnation = 11, 7 })
+				eventually(t, "the node has registered again", func() bool { return task.Incarnation() == 7 })
+			})
+		})
+	}
+}
+
+// A node without a cluster id of its own names the cluster of its client.
+func TestFirstHeartbeatNamesTheClientsCluster(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		m, f := leaderMember(t)
+		c := dial(t, nil, m.addr)
+		c.identities.current.Store(&clusterIdentity{cluster: 11})
+		go NewHeartbeatTask(c, HeartbeatConfig{Peer: &metasrvpb.Peer{Id: 7, Addr: "h:1"}}).Run(t.Context())
+		if got := f.await(t, 1)[0].GetHeader().GetClusterId(); got != 11 {
+			t.Errorf("the heartbeat is for cluster %d", got)
+		}
+	})
+}

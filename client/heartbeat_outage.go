@@ -25,16 +25,17 @@ type outageLog struct {
 
 // logFailure logs, with rate limiting, that heartbeats to member have failed.
 func (o *outageLog) logFailure(member string, err error) {
-	now := time.Now()
+	now, logger := time.Now(), o.logger
 	// Rate-limit cluster mismatches separately, so that failures at other endpoints don't hide
 	// them.
 	if _, foreign := errors.AsType[*otherClusterError](err); foreign && now.Sub(o.mismatchLoggedAt) >= outageLogInterval {
 		o.mismatchLoggedAt = now
+		logger = logger.With("advice", "keep this node's data; correct its endpoints, or restore its cluster: see metactl status")
 	} else if o.ongoing && now.Sub(o.loggedAt) < outageLogInterval {
 		return
 	}
 	o.ongoing, o.loggedAt = true, now
-	o.logger.Warn("heartbeats don't reach metasrv", "member", member, "reason", shortMessage(err))
+	logger.Warn("heartbeats don't reach metasrv", "member", member, "reason", shortMessage(err))
 }
 
 // logRecovery logs the end of the current outage, if there is one.

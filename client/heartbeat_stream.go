@@ -225,7 +225,7 @@ func (s *heartbeatStream) sendHeartbeat(ctx context.Context) error {
 		s.addTableDescriptions(ctx, request, report.RegionStats)
 	}
 	t.mu.Lock()
-	request.Header.ClusterId = t.ClusterID()
+	request.Header.ClusterId = t.expectedClusterID()
 	request.Incarnation = t.incarnation
 	if t.serverSendsTime.Load() {
 		request.WallTimeMs = time.Now().UnixMilli()

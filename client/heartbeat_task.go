@@ -58,6 +58,12 @@ type HeartbeatConfig struct {
 	// the node's heartbeats. Default: the first cluster that responds. HeartbeatTask.ClusterID
 	// returns it.
 	ClusterID uint64
+	// AwaitOwnCluster keeps a node that has registered running while only another cluster responds,
+	// as if metasrv were down. The node goes on when its own cluster is restored.
+	//
+	// A frontend doesn't wait if the other cluster is a restored one. It has then probably joined
+	// the empty cluster that the restore has replaced, and must restart.
+	AwaitOwnCluster bool
 	// NodeInfo describes the node at its registration. If registration_nonce is 0, the task sets a
 	// random number.
 	NodeInfo *metasrvpb.NodeInfo
@@ -257,7 +263,8 @@ func NewHeartbeatTask(c *Client, cfg HeartbeatConfig) *HeartbeatTask {
 //     copy of its data folder since a restore
 //   - metasrv.ErrNodeIDTaken: another process has the node's id and sends heartbeats
 //   - metasrv.ErrNodeRemoved: an operator has removed the node
-//   - metasrv.ErrClusterMismatch: the node belongs to another cluster
+//   - metasrv.ErrClusterMismatch: the node belongs to another cluster, but see
+//     HeartbeatConfig.AwaitOwnCluster
 //   - an error with the code Canceled: the client was closed
 func (t *HeartbeatTask) Run(ctx context.Context) error {
 	if err := t.cfg.Validate(); err != nil {
@@ -305,6 +312,9 @@ func (t *HeartbeatTask) Run(ctx context.Context) error {
 		}
 		v := classifyError(err)
 		final := w.checkClusterMismatch(v, err)
+		if t.awaitsOwnCluster(final) {
+			final = nil
+		}
 		if final == nil && v.action != skipForeignCluster && isFatalHeartbeatError(err) {
 			final = err
 		}

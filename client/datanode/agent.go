@@ -73,7 +73,7 @@ type Agent struct {
 func NewAgent(c *client.Client, folder *Folder, cfg AgentConfig) *Agent {
 	a := &Agent{Leases: cmp.Or(cfg.Keeper, client.NewRegionKeeper()), cfg: cfg, client: c, folder: folder}
 	a.Heartbeats = client.NewHeartbeatTask(c, client.HeartbeatConfig{
-		Peer: &metasrvpb.Peer{Id: uint64(folder.Node()), Addr: cfg.Addr}, ClusterID: folder.ClusterID(),
+		Peer: &metasrvpb.Peer{Id: uint64(folder.Node()), Addr: cfg.Addr}, ClusterID: folder.ClusterID(), AwaitOwnCluster: true,
 		NodeInfo: &metasrvpb.NodeInfo{
 			Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, Version: cfg.Version, Labels: cfg.Labels, StorageUuid: folder.StorageUUID(),
 			Capacity: cmp.Or(cfg.Capacity, &metasrvpb.Capacity{DiskBytes: folder.DiskUsage().Total, CpuCores: uint32(runtime.GOMAXPROCS(0))}),
@@ -137,7 +137,8 @@ func (a *Agent) start(incarnation uint64) {
 // Run registers the datanode, starts m, and sends heartbeats. When ctx is done, it hands the node's
 // regions over, and returns nil. Keep serving requests until then.
 //
-// Run returns the errors of client.HeartbeatTask.Run, after which the process should end.
+// Run returns the errors of client.HeartbeatTask.Run, after which the process should end. Once it
+// has registered, the datanode waits for its own cluster if another one responds.
 func (a *Agent) Run(ctx context.Context, m *Manager) error {
 	running, fail := context.WithCancelCause(context.WithoutCancel(ctx))
 	a.manager, a.fail = m, fail
@@ -171,9 +172,10 @@ func (a *Agent) Run(ctx context.Context, m *Manager) error {
 // explain adds advice for the operator to an error of the heartbeats.
 func (a *Agent) explain(err error) error {
 	switch cluster := a.folder.ClusterID(); {
-	case errors.Is(err, metasrv.ErrClusterMismatch):
-		return fmt.Errorf("data folder %s belongs to cluster %d, but %w: use an empty folder (or the metasrv of that cluster). "+
-			"If its members and backups are all lost: metasrv rebuild %d", a.folder.Path(), cluster, err, cluster)
+	case errors.Is(err, metasrv.ErrClusterMismatch) && cluster != 0:
+		return fmt.Errorf("data folder %s belongs to cluster %d, but %w. Keep this folder: it may have the only data left. "+
+			"Check the metasrv endpoints. If the members have lost their data, restore a backup with metasrv restore. Without a backup: metasrv rebuild %d",
+			a.folder.Path(), cluster, err, cluster)
 	case errors.Is(err, metasrv.ErrStaleIncarnation) && a.Heartbeats.Incarnation() == 0:
 		return fmt.Errorf("node %s can't register with data folder %s: %w", a.folder.Node(), a.folder.Path(), err)
 	case errors.Is(err, metasrv.ErrStaleIncarnation):

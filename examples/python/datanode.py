@@ -9,7 +9,7 @@ from metasrv.v1 import heartbeat_pb2, heartbeat_pb2_grpc
 
 LEADER, FOLLOWER, LEARNER = 1, 2, 3  # REPLICA_ROLE_*
 INSTRUCTIONS = ("promote_region", "demote_region", "catch_up_region", "add_learner", "open_region", "drop_region")
-FATAL_REASONS = re.compile(b"STALE_INCARNATION|NODE_ID_TAKEN|NODE_REMOVED|CLUSTER_MISMATCH")
+FATAL_REASONS = re.compile(b"STALE_INCARNATION|NODE_ID_TAKEN|NODE_REMOVED")
 POLL_SECONDS = 0.01
 
 class Replica:
@@ -146,6 +146,12 @@ class Node(datanode_pb2_grpc.DatanodeServicer):
                     status = (await stream.trailing_metadata()).get("grpc-status-details-bin") or b""
                     if await stream.code() == grpc.StatusCode.INVALID_ARGUMENT or FATAL_REASONS.search(status):
                         raise
+                    if b"CLUSTER_MISMATCH" in status:
+                        logging.error("%s is not in cluster %d. Keep %s: it may have the only data left. "
+                                      "Correct the endpoints, or restore that cluster", member, self.cluster_id, self.path)
+                        if not self.incarnation:
+                            raise
+                        await asyncio.sleep(1)
             await asyncio.sleep(0.2)
 
     async def find(self, route, context, new=None):

@@ -31,7 +31,7 @@ type testCluster struct {
 }
 
 // startMember starts the only member of a new cluster, and stops it at the end of the test.
-func startMember(t *testing.T, addr string) (member *server.Server, stop func()) {
+func startMember(t *testing.T, addr string, prepare ...func(*server.Config)) (member *server.Server, stop func()) {
 	t.Helper()
 	cfg := server.Default()
 	cfg.NodeID, cfg.DataDir = "m1", t.TempDir()
@@ -39,6 +39,9 @@ func startMember(t *testing.T, addr string) (member *server.Server, stop func())
 	cfg.Network, cfg.Listen = network(t), network(t).Listen
 	cfg.HeartbeatInterval, cfg.RegionLease = 100*time.Millisecond, 2*time.Second
 	cfg.Logger = slog.New(slog.DiscardHandler)
+	for _, f := range prepare {
+		f(&cfg)
+	}
 	member, err := server.Start(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -223,7 +226,7 @@ func testAbortedCreate(t *testing.T) {
 }
 
 // TestOtherCluster replaces metasrv by a new cluster, which assigns the same ids again. A datanode
-// with data of the former cluster must not serve it, whether the datanode keeps running or
+// with data of the former cluster must not join it, whether the datanode keeps running or
 // restarts. A datanode with an empty folder serves.
 func TestOtherCluster(t *testing.T) { simulated(t, testOtherCluster) }
 
@@ -242,18 +245,15 @@ func testOtherCluster(t *testing.T) {
 	startMember(t, addr)
 	second := clusterID(t, addr)
 
-	want := fmt.Sprintf("data folder %s belongs to cluster %d, but metasrv at %s belongs to cluster %d",
+	want := fmt.Sprintf("data folder %s belongs to cluster %d, but metasrv at %s belongs to cluster %d, not to cluster %[2]d. Keep this folder",
 		config.DataDir, first, addr, second)
-	for i, process := range []string{"went on", "started again"} {
-		if i > 0 {
-			n = start(t, config)
-		}
-		err := <-n.ended
-		if !errors.Is(err, metasrv.ErrClusterMismatch) || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", process, err, want)
-		}
-		n.ended <- nil
+	time.Sleep(time.Minute)
+	n.stop(t) // fails if the datanode has ended with an error
+	n = start(t, config)
+	if err := <-n.ended; !errors.Is(err, metasrv.ErrClusterMismatch) || !strings.Contains(err.Error(), want) {
+		t.Errorf("started again: %v, want %q", err, want)
 	}
+	n.ended <- nil
 	nodes, err := startClient(t, addr).Cluster().ListNodes(t.Context(), &metasrvpb.ListNodesRequest{})
 	if err != nil || len(nodes.GetNodes()) != 0 {
 		t.Errorf("the other cluster knows the nodes %v, %v", nodes.GetNodes(), err)
@@ -262,6 +262,32 @@ func testOtherCluster(t *testing.T) {
 	n = start(t, config)
 	n.awaitServing(t)
 	createAll(t, schema("host", "t"), n)
+}
+
+// A running datanode outlasts an empty cluster, and brings its replica to its rebuilt cluster.
+func TestOwnClusterReturns(t *testing.T) { simulated(t, testOwnClusterReturns) }
+
+func testOwnClusterReturns(t *testing.T) {
+	addr := freeAddr()
+	_, stop := startMember(t, addr)
+	n := start(t, datanode.Config{NodeID: 1, Listen: freeAddr(), Metasrv: []string{addr}, DataDir: t.TempDir()})
+	n.awaitServing(t)
+	createAll(t, schema("host", "t"), n)
+	own := clusterID(t, addr)
+	stop()
+	_, stop = startMember(t, addr)
+	time.Sleep(time.Minute)
+	stop()
+	startMember(t, addr, func(cfg *server.Config) {
+		if _, err := server.Rebuild(cfg, own); err != nil {
+			t.Fatal(err)
+		}
+	})
+	c := startClient(t, addr)
+	eventually(t, "the datanode reports its replica", func() bool {
+		resp, _ := c.Cluster().GetNode(t.Context(), &metasrvpb.GetNodeRequest{NodeId: 1})
+		return resp.GetNode().GetReportedReplicas() == 1
+	})
 }
 
 // clusterID repeats the request until the member knows its cluster id.

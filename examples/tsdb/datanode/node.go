@@ -137,7 +137,7 @@ func advertisedAddr(listen, boundAddr string) string {
 //
 // Run returns an error if c is invalid, the data folder is locked (store.ErrLocked) or the port is
 // in use. It also fails if metasrv rejects the node for one of these reasons:
-//   - The folder belongs to another cluster (metasrv.ErrClusterMismatch).
+//   - At the start, the folder belongs to another cluster (metasrv.ErrClusterMismatch).
 //   - Another process has the node id (metasrv.ErrNodeIDTaken).
 //   - The registration has ended (metasrv.ErrStaleIncarnation).
 func Run(ctx context.Context, c Config) (err error) {

@@ -202,7 +202,7 @@ func heartbeatConfig(c Config, logger *slog.Logger, mysqlAddr, httpAddr net.Addr
 			Abilities: []metasrvpb.Ability{metasrvpb.Ability_ABILITY_REPARTITION, metasrvpb.Ability_ABILITY_EXPRESSION_RULE},
 			Attrs:     map[string]string{"mysql": mysqlAddr.String(), "http": httpAddr.String()},
 		},
-		Logger: logger,
+		Logger: logger, AwaitOwnCluster: true,
 	}
 }
 
