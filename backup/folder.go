@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
 
 	"github.com/metasrv/metasrv/raftfsm/disk"
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
@@ -47,11 +46,7 @@ func (f *folderStore) Save(ctx context.Context, name Name, s snapshot.Snapshot, 
 	if err := os.Rename(part, filepath.Join(f.dir, name.String())); err != nil {
 		return info, err
 	}
-	// Ignore "not supported" errors, because some network file systems can't sync directories.
-	if err := disk.SyncDir(f.dir); err != nil && !errors.Is(err, syscall.EINVAL) && !errors.Is(err, errors.ErrUnsupported) {
-		return info, err
-	}
-	return info, nil
+	return info, f.sync()
 }
 
 func (f *folderStore) checkFreeSpace(needed int64) error {

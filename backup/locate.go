@@ -8,6 +8,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/metasrv/metasrv/internal/shell"
@@ -78,6 +79,12 @@ func ResolveBackupPath(ctx context.Context, source string) (string, error) {
 
 // ResolveBackupPath is like the function ResolveBackupPath, with the options o.
 func (o Options) ResolveBackupPath(ctx context.Context, source string) (string, error) {
+	return o.ResolveClusterBackupPath(ctx, source, 0)
+}
+
+// ResolveClusterBackupPath is like ResolveBackupPath, but chooses among the backups of one cluster,
+// unless clusterID is 0.
+func (o Options) ResolveClusterBackupPath(ctx context.Context, source string, clusterID uint64) (string, error) {
 	if isStore, err := IsStore(source); err != nil || !isStore {
 		return source, err
 	}
@@ -91,6 +98,10 @@ func (o Options) ResolveBackupPath(ctx context.Context, source string) (string, 
 	}
 	if len(files) == 0 {
 		return "", fmt.Errorf("there are no backups in %s", source)
+	}
+	files = slices.DeleteFunc(files, func(f File) bool { return clusterID != 0 && f.ClusterID != clusterID })
+	if len(files) == 0 {
+		return "", fmt.Errorf("%s has no backups of cluster %d, only of other clusters", source, clusterID)
 	}
 	if err := checkLatestUnambiguous(files); err != nil {
 		return "", fmt.Errorf("%w: name the file to restore. See: metactl backup list %s", err, shell.Arg(source))
