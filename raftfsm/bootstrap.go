@@ -61,6 +61,8 @@ type bootstrapper struct {
 	mu               sync.Mutex
 	inboundPeerAddrs []string
 	wake             chan struct{}
+	// lastInbound is the latest of these dials, or nil.
+	lastInbound atomic.Pointer[inboundContact]
 	// singleMemberWaitStart is when this member began to wait for former peers, before
 	// bootstrapping a single-member cluster.
 	singleMemberWaitStart time.Time
@@ -69,7 +71,11 @@ type bootstrapper struct {
 // start bootstraps or joins the configured cluster. It returns an error if this member must not
 // participate. If other members are not ready yet, start returns nil and retries in the background.
 func (bs *bootstrapper) start(ctx context.Context) error {
-	if bs.cfg.InitialClusterState == ClusterExisting {
+	switch bs.cfg.InitialClusterState {
+	case ClusterAuto:
+		bs.startAuto()
+		return nil
+	case ClusterExisting:
 		return bs.startWithRetry(ctx, bs.tryJoin, joinInterval)
 	}
 	return bs.startWithRetry(ctx, bs.tryCreateCluster, bootstrapInterval)
@@ -155,7 +161,16 @@ func (bs *bootstrapper) fillClusterInfoResponse(r *peerpb.HistoryRequest, respon
 			response.ClusterId, response.Nonce = cmp.Or(response.ClusterId, f.ClusterID), f.Nonce // the cluster may have been bootstrapped just now
 			response.FoundedWith = isInitial && r.GetNonce() == nonce
 			response.Known = response.Known || isInitial && r.GetNonce() != nonce
-		case bs.cfg.InitialClusterState == ClusterNew && !bs.admitted.Load() && response.ClusterId == 0:
+			if response.FoundedWith {
+				for _, s := range f.InitialServers {
+					member := &peerpb.InitialMember{Id: s.ID, RaftAddr: s.RaftAddr, Nonce: f.InitialNonces[s.ID]}
+					response.InitialMembers = append(response.InitialMembers, member)
+				}
+			}
+		case bs.admitted.Load() || response.ClusterId != 0:
+		case bs.cfg.InitialClusterState == ClusterAuto:
+			response.Empty = bs.describeEmptyMember()
+		case bs.cfg.InitialClusterState == ClusterNew && bs.cfg.ExpectedClusterID == 0:
 			response.Nonce, response.Founders = f.Nonce, bs.initialMembers()
 		}
 	})

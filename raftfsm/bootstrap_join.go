@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
@@ -16,15 +17,25 @@ import (
 // maxInboundPeerAddrs is the maximum length of bootstrapper.inboundPeerAddrs.
 const maxInboundPeerAddrs = 8
 
+// inboundContact is a connection from a member that belongs to a cluster.
+type inboundContact struct {
+	addr string
+	at   time.Time
+}
+
 // recordInboundPeer records that the member at addr has tried to send raft messages to this member.
 // This is how a new member discovers its cluster.
 func (bs *bootstrapper) recordInboundPeer(addr string) {
+	bs.lastInbound.Store(&inboundContact{addr, time.Now()})
 	bs.mu.Lock()
 	if addr != "" && !slices.Contains(bs.inboundPeerAddrs, addr) {
 		bs.inboundPeerAddrs = append(bs.inboundPeerAddrs, addr)
 		bs.inboundPeerAddrs = bs.inboundPeerAddrs[max(0, len(bs.inboundPeerAddrs)-maxInboundPeerAddrs):]
 	}
 	bs.mu.Unlock()
+	if bs.cfg.InitialClusterState == ClusterAuto {
+		return // each of its requests makes the metasrv leader dial it, so waking would be a busy loop
+	}
 	select {
 	case bs.wake <- struct{}{}:
 	default:
@@ -38,7 +49,7 @@ func (bs *bootstrapper) seedAddrs() []string {
 	addrs := slices.Clone(bs.inboundPeerAddrs)
 	bs.mu.Unlock()
 	for _, s := range bs.cfg.InitialCluster {
-		if s.ID != bs.cfg.MemberID && !slices.Contains(addrs, s.RaftAddr) {
+		if s.ID != bs.cfg.MemberID && s.RaftAddr != bs.self.raftAddr() && !slices.Contains(addrs, s.RaftAddr) {
 			addrs = append(addrs, s.RaftAddr)
 		}
 	}
@@ -63,6 +74,10 @@ func (bs *bootstrapper) tryJoin(ctx context.Context) (waiting joinWait, err erro
 			continue
 		}
 		join := response.GetJoin()
+		if bs.cfg.isUnexpectedCluster(join.GetClusterId()) {
+			waiting = waitForOtherCluster(bs.cfg.ExpectedClusterID, join.GetClusterId(), ask[i])
+			continue
+		}
 		switch join.GetStanding() {
 		case peerpb.Standing_STANDING_ASK_LEADER:
 			if leader := join.GetLeaderRaftAddr(); leader != "" && !slices.Contains(ask, leader) {

@@ -57,11 +57,14 @@ func (bs *bootstrapper) tryCreateCluster(ctx context.Context) (waiting joinWait,
 		}
 		nonces[others[i].ID] = resp.GetNonce()
 	}
+	cluster := clusterIDFromNonces(nonces)
+	if bs.cfg.isUnexpectedCluster(cluster) && !slices.ContainsFunc(responses, bs.hasBootstrappedExpectedCluster) {
+		return waitForLostCluster(bs.cfg.ExpectedClusterID), nil
+	}
 	if len(missing) > 0 {
 		waiting.reason = "all initial members of the new cluster: " + strings.Join(missing, "; ")
 		return waiting, nil
 	}
-	cluster := clusterIDFromNonces(nonces)
 	for i, resp := range responses {
 		if resp.GetFoundedWith() && resp.GetClusterId() != cluster {
 			waiting.reason = fmt.Sprintf("the earlier data folder of an initial member. The folder was replaced after %s at %s had bootstrapped cluster %d. "+
@@ -69,7 +72,13 @@ func (bs *bootstrapper) tryCreateCluster(ctx context.Context) (waiting joinWait,
 			return waiting, nil
 		}
 	}
-	return joinWait{}, bs.createCluster(ctx, cluster, nonces)
+	return joinWait{}, bs.createCluster(ctx, bs.cfg.InitialCluster, nonces)
+}
+
+// hasBootstrappedExpectedCluster reports whether a peer has bootstrapped the expected cluster with
+// this member's data folder.
+func (bs *bootstrapper) hasBootstrappedExpectedCluster(resp *peerpb.HistoryResponse) bool {
+	return resp.GetFoundedWith() && resp.GetClusterId() == bs.cfg.ExpectedClusterID
 }
 
 // clusterIDFromNonces derives the cluster id from the random ids (nonces) of the initial members'
@@ -107,7 +116,7 @@ func (bs *bootstrapper) checkInitialMember(s Server, resp *peerpb.HistoryRespons
 			"and a new cluster would not have its data. Add a new member to that cluster: %s",
 			bs.cfg.DataDir, bs.cfg.MemberID, s.ID, s.RaftAddr, resp.GetClusterId(), joinAdvice(bs.self.raftAddr()))
 	case resp.GetNonce() == 0:
-		return fmt.Sprintf("%s at %s was not started with --initial-cluster-state new", s.ID, s.RaftAddr), nil
+		return fmt.Sprintf("%s at %s was not started with --initial-cluster-state new, or has --expect-cluster-id", s.ID, s.RaftAddr), nil
 	case !slices.Equal(resp.GetFounders(), bs.initialMembers()):
 		return fmt.Sprintf("%s at %s was started with another --initial-cluster: %s", s.ID, s.RaftAddr, strings.Join(resp.GetFounders(), ",")), nil
 	}
@@ -116,18 +125,24 @@ func (bs *bootstrapper) checkInitialMember(s Server, resp *peerpb.HistoryRespons
 
 // createCluster persists the data folder ids (nonces) of the initial members, and then bootstraps
 // raft.
-func (bs *bootstrapper) createCluster(ctx context.Context, cluster uint64, nonces map[string]uint64) error {
-	if err := bs.file.edit(func(f *memberFile) { f.InitialNonces, f.ClusterID = nonces, cluster }); err != nil {
+func (bs *bootstrapper) createCluster(ctx context.Context, servers []Server, nonces map[string]uint64) error {
+	err := bs.file.edit(func(f *memberFile) {
+		f.InitialNonces, f.ClusterID = nonces, clusterIDFromNonces(nonces)
+		if bs.cfg.InitialClusterState == ClusterAuto {
+			f.InitialServers = servers
+		}
+	})
+	if err != nil {
 		return err
 	}
 	bs.log.Info("bootstrapping the cluster", "members", len(nonces))
 	var c raft.Configuration
-	for _, s := range bs.cfg.InitialCluster {
+	for _, s := range servers {
 		c.Servers = append(c.Servers, raft.Server{
 			Suffrage: raft.Voter, ID: raft.ServerID(s.ID), Address: raft.ServerAddress(s.RaftAddr),
 		})
 	}
-	err := bs.life.awaitFuture(ctx, funcFuture(func() error {
+	err = bs.life.awaitFuture(ctx, funcFuture(func() error {
 		bs.store.SetBootstrapping(true)
 		defer bs.store.SetBootstrapping(false) // reset here, because awaitFuture may return before raft does
 		return bs.group.raft.BootstrapCluster(c).Error()
@@ -173,6 +188,9 @@ func (bs *bootstrapper) resetTermIfInterrupted() (bool, error) {
 func (bs *bootstrapper) tryResume(ctx context.Context) (waiting joinWait, err error) {
 	if last, err := bs.store.LastIndex(); err != nil || last > 0 || bs.applied.Index() > 0 {
 		return joinWait{}, err // nothing to resume: the leader has sent entries or a snapshot
+	}
+	if len(bs.file.InitialServers) > 0 {
+		return joinWait{}, bs.createCluster(ctx, bs.file.InitialServers, bs.file.InitialNonces)
 	}
 	var ids []string
 	for _, s := range bs.cfg.InitialCluster {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"slices"
 	"time"
 
@@ -27,6 +28,10 @@ const (
 	ClusterNew ClusterState = "new"
 	// ClusterExisting: a member without data waits until the cluster adds it.
 	ClusterExisting ClusterState = "existing"
+	// ClusterAuto: a member without data joins the cluster of its peers by itself. It bootstraps
+	// one only if all peers are empty. InitialCluster then identifies members by their addresses,
+	// and each new data folder needs a new MemberID: see NewMemberID.
+	ClusterAuto ClusterState = "auto"
 )
 
 // ErrClusterStateNeeded is returned if the member has no data and InitialClusterState is not set.
@@ -58,9 +63,14 @@ type Config struct {
 	// InitialClusterState must be set if the member has no data. Otherwise Open returns
 	// ErrClusterStateNeeded.
 	InitialClusterState ClusterState
+	// Auto holds the settings of ClusterAuto.
+	Auto AutoConfig
+	// ExpectedClusterID, unless 0, is the only cluster that the member opens or joins. It prevents
+	// a bootstrap.
+	ExpectedClusterID uint64
 	// AloneAfter is how long to wait before bootstrapping a single-member cluster. If this member
 	// has merely lost its data, its former peers can connect meanwhile and prevent the bootstrap. 0
-	// means no wait.
+	// means no wait. With ClusterAuto, it delays each bootstrap and restore.
 	AloneAfter time.Duration
 	// Appliers execute the commands. They must not be shared between members, because an applier
 	// may reuse its buffers across commands.
@@ -180,6 +190,9 @@ func (c *Config) setDefaults() {
 	if c.Network == nil {
 		c.Network = peernet.TCP{}
 	}
+	if c.Auto.LookupHost == nil {
+		c.Auto.LookupHost = net.DefaultResolver.LookupHost
+	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -236,8 +249,10 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("SessionTTL is %s, but must be at least 1 ms", c.SessionTTL)
 	case c.LogStore != "" && c.LogStore != logstore.Bolt && c.LogStore != logstore.WAL:
 		return fmt.Errorf("LogStore is %q, but must be %q or %q", c.LogStore, logstore.Bolt, logstore.WAL)
-	case !slices.Contains([]ClusterState{ClusterNew, ClusterExisting, ""}, c.InitialClusterState):
-		return fmt.Errorf("InitialClusterState is %q, but must be %q or %q", c.InitialClusterState, ClusterNew, ClusterExisting)
+	case !slices.Contains([]ClusterState{ClusterNew, ClusterExisting, ClusterAuto, ""}, c.InitialClusterState):
+		return fmt.Errorf("InitialClusterState is %q, but must be %q, %q or %q", c.InitialClusterState, ClusterNew, ClusterExisting, ClusterAuto)
+	case c.InitialClusterState == ClusterAuto && len(c.InitialCluster) == 0:
+		return initialClusterError("is empty")
 	}
 	return nil
 }

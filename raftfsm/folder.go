@@ -27,7 +27,7 @@ var dataDirFileNames = []string{checkpoint.FileName, logstore.BoltName, logstore
 
 // dataDirMarkers are the files and folders that identify a member's data folder. "wal" is left out,
 // because other programs use that name too.
-var dataDirMarkers = []string{memberFileName, logstore.BoltName, checkpoint.FileName, restoreStagingFolder, recoveryStagingFolder}
+var dataDirMarkers = []string{memberFileName, logstore.BoltName, checkpoint.FileName, restoreStagingFolder, recoveryStagingFolder, restoredFolder}
 
 // HasMember reports whether dir contains any file of a member. It also returns true if dir can't be
 // inspected.

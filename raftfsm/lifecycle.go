@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"time"
@@ -126,7 +127,9 @@ func (f *pendingFutures) wait() {
 func (lc *lifecycle) fail(err error) {
 	lc.failOnce.Do(func() {
 		lc.failure = err
-		lc.log.Error("this member has failed and must stop", "error", err)
+		if !errors.Is(err, ErrRestored) {
+			lc.log.Error("this member has failed and must stop", "error", err)
+		}
 		close(lc.failed)
 	})
 }

@@ -132,5 +132,13 @@ func (lm *localMember) isOtherCluster(id uint64) bool {
 func (lm *localMember) errRemoved(reporter string) error {
 	return MembershipEndedError(fmt.Sprintf("member %s was removed from the cluster (says member %s), and its id can't be used again. "+
 		"Its data folder %s is no longer needed. To run a new member on this machine: %s",
-		lm.cfg.MemberID, reporter, lm.cfg.DataDir, joinAdvice(lm.raftAddr())))
+		lm.cfg.MemberID, reporter, lm.cfg.DataDir, lm.successorAdvice()))
+}
+
+// successorAdvice says how to run a new member in place of this one.
+func (lm *localMember) successorAdvice() string {
+	if lm.cfg.InitialClusterState == ClusterAuto {
+		return "start it with an empty data folder, and it joins by itself"
+	}
+	return joinAdvice(lm.raftAddr())
 }

@@ -26,6 +26,11 @@ type memberFile struct {
 	// InitialNonces maps the id of each initial member to the random id (Nonce) of its data folder.
 	// It is set when this member bootstraps the cluster.
 	InitialNonces map[string]uint64 `json:"founders,omitempty"`
+	// InitialServers is the first raft configuration, if this member has bootstrapped the cluster
+	// with ClusterAuto.
+	InitialServers []Server `json:"initial_servers,omitempty"`
+	// MemberID is the id of a member that has run with ClusterAuto.
+	MemberID string `json:"member_id,omitempty"`
 	// ClusterID and Incarnation identify the cluster that the member has bootstrapped or joined.
 	ClusterID   uint64 `json:"cluster_id,string,omitempty"`
 	Incarnation uint64 `json:"incarnation,string,omitempty"`

@@ -23,6 +23,9 @@ func (n *Node) open() error {
 	if err := checkNoPendingRestore(n.cfg.DataDir); err != nil {
 		return err
 	}
+	if err := installRestoredFiles(n.cfg.DataDir); err != nil {
+		return err
+	}
 	n.storage.disk.Measure(time.Now())
 	n.life.wg.Go(func() { n.storage.watchdog.Run(n.life.ctx) })
 	n.life.wg.Go(func() { n.storage.disk.Run(n.life.ctx) })
@@ -30,6 +33,9 @@ func (n *Node) open() error {
 		return err
 	}
 	if err := n.storage.checkLogOwner(); err != nil {
+		return err
+	}
+	if err := n.storage.checkIdentity(); err != nil {
 		return err
 	}
 	listener, err := n.cfg.Network.Listen(n.cfg.RaftAddr)

@@ -51,7 +51,9 @@ func (pc *peerClient) isWrongMember(asked Server, resp *peerpb.HistoryResponse) 
 // returns nil if there is no response.
 func (pc *peerClient) fetchClusterInfo(ctx context.Context, addr string) *peerpb.HistoryResponse {
 	response, err := pc.client.Call(ctx, addr, &peerpb.Request{
-		Request: &peerpb.Request_History{History: &peerpb.HistoryRequest{MemberId: pc.id, Nonce: pc.file.Nonce, RaftAddr: pc.self.raftAddr()}},
+		Request: &peerpb.Request_History{History: &peerpb.HistoryRequest{
+			MemberId: pc.id, Nonce: pc.file.Nonce, RaftAddr: pc.self.raftAddr(), HasCluster: pc.self.identity().Cluster != 0,
+		}},
 	})
 	if err != nil {
 		return nil

@@ -55,7 +55,7 @@ func (n *Node) handlePeerRequest(ctx context.Context, request *peerpb.Request) *
 	case *peerpb.Request_Hashes:
 		return n.hashes.hashesResponse()
 	case *peerpb.Request_Join:
-		ctx, cancel := context.WithTimeout(ctx, n.cfg.Timing.PeerTimeout)
+		ctx, cancel := context.WithTimeout(ctx, n.cfg.Timing.admissionTimeout())
 		defer cancel()
 		return &peerpb.Response{Join: n.handleJoin(ctx, r.Join)}
 	case *peerpb.Request_Publish:
@@ -124,6 +124,11 @@ func (n *Node) handleJoin(ctx context.Context, r *peerpb.JoinRequest) *peerpb.Jo
 		response.Standing = peerpb.Standing_STANDING_REMOVED
 	case published, found && server.Suffrage != raft.Nonvoter:
 		response.Standing = peerpb.Standing_STANDING_DATA_LOST
+	case !found && r.GetAuto() != nil && n.cfg.InitialClusterState == ClusterAuto:
+		response.Standing = peerpb.Standing_STANDING_ADDED
+		if wait := n.members.admit(ctx, r, n.cfg.initialAddrs()); wait.reason != "" {
+			response.Standing, response.WaitsFor, response.Command = peerpb.Standing_STANDING_STRANGER, wait.reason, wait.command
+		}
 	case !found, response.RaftAddr != r.GetRaftAddr():
 		response.Standing = peerpb.Standing_STANDING_STRANGER
 		n.members.recordUnexpectedJoin(r)
@@ -165,5 +170,8 @@ func (n *Node) handleClusterInfoRequest(r *peerpb.HistoryRequest) *peerpb.Histor
 		response.Members = append(response.Members, &peerpb.HistoryMember{Id: string(s.ID), RaftAddr: string(s.Address), Voter: isVoter(s)})
 	}
 	n.bootstrap.fillClusterInfoResponse(r, response)
+	if response.Empty != nil && r.GetHasCluster() {
+		n.bootstrap.recordInboundPeer(r.GetRaftAddr())
+	}
 	return response
 }

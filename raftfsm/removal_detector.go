@@ -92,6 +92,9 @@ func (rc *removalDetector) check(ctx context.Context) error {
 			if rc.self.isOtherCluster(resp.GetClusterId()) {
 				stranger.Cluster = resp.GetClusterId()
 			}
+			if empty := resp.GetEmpty(); empty.GetRaftAddr() == s.RaftAddr {
+				stranger.WaitsFor, stranger.Command = empty.GetWaitsFor(), cmp.Or(empty.GetCommand(), awaitJoinCommand)
+			}
 			strangers = append(strangers, stranger)
 		}
 	}
@@ -109,6 +112,9 @@ type UnexpectedPeer struct {
 	// differs from this member's.
 	ID      string
 	Cluster uint64
+	// WaitsFor and Command are set for an empty member that wants to replace At. They say what it
+	// waits for, and what an operator can run.
+	WaitsFor, Command string
 }
 
 func (rc *removalDetector) checkResponse(resp *peerpb.HistoryResponse) error {
@@ -122,7 +128,7 @@ func (rc *removalDetector) checkResponse(resp *peerpb.HistoryResponse) error {
 		}
 		return MembershipEndedError(fmt.Sprintf("member %s says that cluster %d was restored or recovered without member %s, so the state of this member is outdated. "+
 			"Keep its data folder until you are sure that no data is missing. Then add a new member: %s",
-			reporter, own.Cluster, rc.id, joinAdvice(rc.self.raftAddr())))
+			reporter, own.Cluster, rc.id, rc.self.successorAdvice()))
 	case resp.GetRemoved():
 		return rc.self.errRemoved(reporter)
 	}

@@ -87,6 +87,18 @@ func Members(v state.View) []*storagepb.MemberRecord {
 	return members
 }
 
+// RemovedMembers returns the tombstones of all removed members, sorted by id.
+func RemovedMembers(v state.View) []*storagepb.RemovedMember {
+	var removed []*storagepb.RemovedMember
+	for key := range v.Ascend(removedMemberPrefix, prefixEnd(removedMemberPrefix)) {
+		record := &storagepb.RemovedMember{}
+		if readRecord(v, key, record) {
+			removed = append(removed, record)
+		}
+	}
+	return removed
+}
+
 // RemovedMember returns the tombstone of the member with the given id, and whether that member was
 // removed.
 func RemovedMember(v Getter, id string) (*storagepb.RemovedMember, bool) {

@@ -29,6 +29,9 @@ func addressChanges(known, members []raftfsm.Server) ([]raftfsm.AddressChange, e
 	var missing []string
 	for _, s := range known {
 		i := slices.IndexFunc(members, func(m raftfsm.Server) bool { return m.ID == s.ID })
+		if name := raftfsm.MemberName(s.ID); i < 0 && isUniqueName(known, name) {
+			i = slices.IndexFunc(members, func(m raftfsm.Server) bool { return m.ID == name })
+		}
 		if i < 0 {
 			missing = append(missing, fmt.Sprintf("%s=%s", s.ID, s.RaftAddr))
 			continue
@@ -40,6 +43,12 @@ func addressChanges(known, members []raftfsm.Server) ([]raftfsm.AddressChange, e
 	}
 	slices.SortFunc(changes, func(a, b raftfsm.AddressChange) int { return strings.Compare(a.ID, b.ID) })
 	return changes, checkNoAddressSwap(changes)
+}
+
+// isUniqueName reports whether exactly one of servers has the given name.
+func isUniqueName(servers []raftfsm.Server, name string) bool {
+	named := slices.DeleteFunc(slices.Clone(servers), func(s raftfsm.Server) bool { return raftfsm.MemberName(s.ID) != name })
+	return len(named) == 1
 }
 
 // checkNoAddressSwap returns an error if members would swap addresses in a cycle. Raft can't apply

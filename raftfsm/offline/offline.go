@@ -39,6 +39,15 @@ type Member struct {
 	// Adopters are hooks that advance each package's id and version sequences past any values that
 	// clients may have seen.
 	Adopters []state.RestoreHook
+	// ExpectedClusterID, unless 0, is the only cluster that may be restored, rebuilt or recovered.
+	ExpectedClusterID uint64
+}
+
+func (m Member) checkClusterID(id uint64) error {
+	if m.ExpectedClusterID != 0 && id != m.ExpectedClusterID {
+		return &raftfsm.UnexpectedClusterError{Found: id, Expected: m.ExpectedClusterID}
+	}
+	return nil
 }
 
 func (m Member) asStoppedMember() raftfsm.StoppedMember {
@@ -56,6 +65,9 @@ func (m Member) Restore(r io.Reader, origin string) (raftfsm.StateSummary, error
 	if err != nil {
 		return raftfsm.StateSummary{}, err
 	}
+	if err := m.checkClusterID(saved.ClusterID); err != nil {
+		return saved.Found, err
+	}
 	saved.LogStore = m.LogStore
 	for _, members := range [][]raftfsm.Member{saved.Members, m.currentMembers(saved.Found)} {
 		found := saved.Found
@@ -72,6 +84,9 @@ func (m Member) Restore(r io.Reader, origin string) (raftfsm.StateSummary, error
 // Rebuild creates a data folder for a cluster whose members and backups are all lost. The state has
 // only the id of the cluster. The folder must be absent or empty.
 func (m Member) Rebuild(clusterID uint64, origin string) (raftfsm.StateSummary, error) {
+	if err := m.checkClusterID(clusterID); err != nil {
+		return raftfsm.StateSummary{}, err
+	}
 	lost := raftfsm.EmptyState(clusterID)
 	lost.LogStore = m.LogStore
 	return lost.Found, m.asStoppedMember().Create(lost, machine.RestoreOptions{Origin: origin, Adopters: m.Adopters})
@@ -89,6 +104,9 @@ func (m Member) Recover(origin string, confirm func(raftfsm.StateSummary) error)
 	// still runs.
 	if saved.ClusterID == 0 {
 		return saved.Found, "", fmt.Errorf("member %s has no state of a cluster: recover another member, or bootstrap a new cluster", m.ID)
+	}
+	if err := m.checkClusterID(saved.ClusterID); err != nil {
+		return saved.Found, "", err
 	}
 	if err := m.checkClusterIsDown(saved.Found, m.ID); err != nil {
 		return saved.Found, "", err

@@ -53,7 +53,7 @@ func (t *TLS) Listen(addr string) (net.Listener, error) {
 
 // Dial connects to the raft address of a member.
 func (t *TLS) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	conn, err := certs.Dialer{Store: t.Certs, Dial: t.Network.Dial, AllowPlaintext: t.AllowPlaintext}.DialContext(ctx, addr)
+	conn, err := t.dialEncrypted(ctx, addr)
 	if errors.Is(err, certs.ErrPlaintext) {
 		if probe(ctx, t.Network, addr) != nil {
 			return nil, fmt.Errorf("%w; %w", err, errNoMemberAtAddr)

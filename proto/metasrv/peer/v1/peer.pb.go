@@ -1224,7 +1224,9 @@ type HistoryRequest struct {
 	// Set if the sender checks whether a duplicate of itself runs at its previous address.
 	Process *Process `protobuf:"bytes,3,opt,name=process,proto3" json:"process,omitempty"`
 	// Raft address of the sender.
-	RaftAddr      string `protobuf:"bytes,4,opt,name=raft_addr,json=raftAddr,proto3" json:"raft_addr,omitempty"`
+	RaftAddr string `protobuf:"bytes,4,opt,name=raft_addr,json=raftAddr,proto3" json:"raft_addr,omitempty"`
+	// The sender belongs to a cluster.
+	HasCluster    bool `protobuf:"varint,5,opt,name=has_cluster,json=hasCluster,proto3" json:"has_cluster,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1285,6 +1287,13 @@ func (x *HistoryRequest) GetRaftAddr() string {
 		return x.RaftAddr
 	}
 	return ""
+}
+
+func (x *HistoryRequest) GetHasCluster() bool {
+	if x != nil {
+		return x.HasCluster
+	}
+	return false
 }
 
 // Process is a running process of a member.
@@ -1389,9 +1398,13 @@ type HistoryResponse struct {
 	// Entries that the member knows to be committed: the first and the last one of its latest terms.
 	Committed []*LogPosition `protobuf:"bytes,14,rep,name=committed,proto3" json:"committed,omitempty"`
 	// Why the member's own requests to the sender fail because of TLS (human-readable), or empty.
-	TlsError      string `protobuf:"bytes,15,opt,name=tls_error,json=tlsError,proto3" json:"tls_error,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TlsError string `protobuf:"bytes,15,opt,name=tls_error,json=tlsError,proto3" json:"tls_error,omitempty"`
+	// Set if the member runs with --initial-cluster-state auto, and belongs to no cluster yet.
+	Empty *EmptyMember `protobuf:"bytes,16,opt,name=empty,proto3" json:"empty,omitempty"`
+	// Set with founded_with, if the cluster was bootstrapped with --initial-cluster-state auto.
+	InitialMembers []*InitialMember `protobuf:"bytes,17,rep,name=initial_members,json=initialMembers,proto3" json:"initial_members,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *HistoryResponse) Reset() {
@@ -1529,6 +1542,181 @@ func (x *HistoryResponse) GetTlsError() string {
 	return ""
 }
 
+func (x *HistoryResponse) GetEmpty() *EmptyMember {
+	if x != nil {
+		return x.Empty
+	}
+	return nil
+}
+
+func (x *HistoryResponse) GetInitialMembers() []*InitialMember {
+	if x != nil {
+		return x.InitialMembers
+	}
+	return nil
+}
+
+// EmptyMember describes a member without data that looks for its cluster.
+type EmptyMember struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The address that the member advertises.
+	RaftAddr string `protobuf:"bytes,1,opt,name=raft_addr,json=raftAddr,proto3" json:"raft_addr,omitempty"`
+	// Number of the member's data folder.
+	Nonce uint64 `protobuf:"varint,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// The raft addresses of its --initial-cluster, in their order.
+	InitialAddrs []string `protobuf:"bytes,3,rep,name=initial_addrs,json=initialAddrs,proto3" json:"initial_addrs,omitempty"`
+	// Its --expect-cluster-id, or 0.
+	ExpectedClusterId uint64 `protobuf:"varint,4,opt,name=expected_cluster_id,json=expectedClusterId,proto3" json:"expected_cluster_id,omitempty"`
+	// The member has --restore-from.
+	Restores bool `protobuf:"varint,5,opt,name=restores,proto3" json:"restores,omitempty"`
+	// What the member waits for (human-readable), and the command that ends the wait, if any.
+	WaitsFor      string `protobuf:"bytes,6,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
+	Command       string `protobuf:"bytes,7,opt,name=command,proto3" json:"command,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EmptyMember) Reset() {
+	*x = EmptyMember{}
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EmptyMember) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EmptyMember) ProtoMessage() {}
+
+func (x *EmptyMember) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EmptyMember.ProtoReflect.Descriptor instead.
+func (*EmptyMember) Descriptor() ([]byte, []int) {
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *EmptyMember) GetRaftAddr() string {
+	if x != nil {
+		return x.RaftAddr
+	}
+	return ""
+}
+
+func (x *EmptyMember) GetNonce() uint64 {
+	if x != nil {
+		return x.Nonce
+	}
+	return 0
+}
+
+func (x *EmptyMember) GetInitialAddrs() []string {
+	if x != nil {
+		return x.InitialAddrs
+	}
+	return nil
+}
+
+func (x *EmptyMember) GetExpectedClusterId() uint64 {
+	if x != nil {
+		return x.ExpectedClusterId
+	}
+	return 0
+}
+
+func (x *EmptyMember) GetRestores() bool {
+	if x != nil {
+		return x.Restores
+	}
+	return false
+}
+
+func (x *EmptyMember) GetWaitsFor() string {
+	if x != nil {
+		return x.WaitsFor
+	}
+	return ""
+}
+
+func (x *EmptyMember) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
+}
+
+// InitialMember is a member that has taken part in the bootstrap of a cluster.
+type InitialMember struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Id       string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	RaftAddr string                 `protobuf:"bytes,2,opt,name=raft_addr,json=raftAddr,proto3" json:"raft_addr,omitempty"`
+	// Number of its data folder.
+	Nonce         uint64 `protobuf:"varint,3,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InitialMember) Reset() {
+	*x = InitialMember{}
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InitialMember) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InitialMember) ProtoMessage() {}
+
+func (x *InitialMember) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InitialMember.ProtoReflect.Descriptor instead.
+func (*InitialMember) Descriptor() ([]byte, []int) {
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *InitialMember) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *InitialMember) GetRaftAddr() string {
+	if x != nil {
+		return x.RaftAddr
+	}
+	return ""
+}
+
+func (x *InitialMember) GetNonce() uint64 {
+	if x != nil {
+		return x.Nonce
+	}
+	return 0
+}
+
 // LogPosition names an entry of the raft log.
 type LogPosition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1540,7 +1728,7 @@ type LogPosition struct {
 
 func (x *LogPosition) Reset() {
 	*x = LogPosition{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1552,7 +1740,7 @@ func (x *LogPosition) String() string {
 func (*LogPosition) ProtoMessage() {}
 
 func (x *LogPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1565,7 +1753,7 @@ func (x *LogPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogPosition.ProtoReflect.Descriptor instead.
 func (*LogPosition) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LogPosition) GetIndex() uint64 {
@@ -1594,7 +1782,7 @@ type HistoryMember struct {
 
 func (x *HistoryMember) Reset() {
 	*x = HistoryMember{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1606,7 +1794,7 @@ func (x *HistoryMember) String() string {
 func (*HistoryMember) ProtoMessage() {}
 
 func (x *HistoryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1619,7 +1807,7 @@ func (x *HistoryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryMember.ProtoReflect.Descriptor instead.
 func (*HistoryMember) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *HistoryMember) GetId() string {
@@ -1646,16 +1834,18 @@ func (x *HistoryMember) GetVoter() bool {
 // JoinRequest asks the metasrv leader whether the sender, which has no data, may take part in the
 // cluster.
 type JoinRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	MemberId      string                 `protobuf:"bytes,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
-	RaftAddr      string                 `protobuf:"bytes,2,opt,name=raft_addr,json=raftAddr,proto3" json:"raft_addr,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	MemberId string                 `protobuf:"bytes,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	RaftAddr string                 `protobuf:"bytes,2,opt,name=raft_addr,json=raftAddr,proto3" json:"raft_addr,omitempty"`
+	// Set if the metasrv leader should add the sender, and promote it when it has caught up.
+	Auto          *AutoJoin `protobuf:"bytes,3,opt,name=auto,proto3" json:"auto,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1667,7 +1857,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1680,7 +1870,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *JoinRequest) GetMemberId() string {
@@ -1697,6 +1887,68 @@ func (x *JoinRequest) GetRaftAddr() string {
 	return ""
 }
 
+func (x *JoinRequest) GetAuto() *AutoJoin {
+	if x != nil {
+		return x.Auto
+	}
+	return nil
+}
+
+// AutoJoin has the settings of a member that joins by itself.
+type AutoJoin struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The raft addresses of the sender's --initial-cluster.
+	InitialAddrs []string `protobuf:"bytes,1,rep,name=initial_addrs,json=initialAddrs,proto3" json:"initial_addrs,omitempty"`
+	// The sender may replace a silent member that has its raft address.
+	Replace       bool `protobuf:"varint,2,opt,name=replace,proto3" json:"replace,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AutoJoin) Reset() {
+	*x = AutoJoin{}
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AutoJoin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AutoJoin) ProtoMessage() {}
+
+func (x *AutoJoin) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AutoJoin.ProtoReflect.Descriptor instead.
+func (*AutoJoin) Descriptor() ([]byte, []int) {
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *AutoJoin) GetInitialAddrs() []string {
+	if x != nil {
+		return x.InitialAddrs
+	}
+	return nil
+}
+
+func (x *AutoJoin) GetReplace() bool {
+	if x != nil {
+		return x.Replace
+	}
+	return false
+}
+
 // JoinResponse is the response to JoinRequest.
 type JoinResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -1707,14 +1959,18 @@ type JoinResponse struct {
 	// Raft address of the metasrv leader, if another member responds.
 	LeaderRaftAddr string `protobuf:"bytes,4,opt,name=leader_raft_addr,json=leaderRaftAddr,proto3" json:"leader_raft_addr,omitempty"`
 	// Raft address that the cluster has for the sender.
-	RaftAddr      string `protobuf:"bytes,5,opt,name=raft_addr,json=raftAddr,proto3" json:"raft_addr,omitempty"`
+	RaftAddr string `protobuf:"bytes,5,opt,name=raft_addr,json=raftAddr,proto3" json:"raft_addr,omitempty"`
+	// If an AutoJoin was refused: what the sender waits for (human-readable), and the command that
+	// ends the wait, if any. Earlier releases ignore AutoJoin, and set neither.
+	WaitsFor      string `protobuf:"bytes,6,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
+	Command       string `protobuf:"bytes,7,opt,name=command,proto3" json:"command,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1726,7 +1982,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1739,7 +1995,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *JoinResponse) GetStanding() Standing {
@@ -1777,6 +2033,20 @@ func (x *JoinResponse) GetRaftAddr() string {
 	return ""
 }
 
+func (x *JoinResponse) GetWaitsFor() string {
+	if x != nil {
+		return x.WaitsFor
+	}
+	return ""
+}
+
+func (x *JoinResponse) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
+}
+
 // BarrierRequest asks the metasrv leader for a read index: the raft index that the state must have
 // for a linearizable read.
 type BarrierRequest struct {
@@ -1787,7 +2057,7 @@ type BarrierRequest struct {
 
 func (x *BarrierRequest) Reset() {
 	*x = BarrierRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1799,7 +2069,7 @@ func (x *BarrierRequest) String() string {
 func (*BarrierRequest) ProtoMessage() {}
 
 func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1812,7 +2082,7 @@ func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierRequest.ProtoReflect.Descriptor instead.
 func (*BarrierRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 // BarrierResponse is the response to BarrierRequest.
@@ -1826,7 +2096,7 @@ type BarrierResponse struct {
 
 func (x *BarrierResponse) Reset() {
 	*x = BarrierResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1838,7 +2108,7 @@ func (x *BarrierResponse) String() string {
 func (*BarrierResponse) ProtoMessage() {}
 
 func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1851,7 +2121,7 @@ func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierResponse.ProtoReflect.Descriptor instead.
 func (*BarrierResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *BarrierResponse) GetIndex() uint64 {
@@ -1870,7 +2140,7 @@ type HashesRequest struct {
 
 func (x *HashesRequest) Reset() {
 	*x = HashesRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1882,7 +2152,7 @@ func (x *HashesRequest) String() string {
 func (*HashesRequest) ProtoMessage() {}
 
 func (x *HashesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1895,7 +2165,7 @@ func (x *HashesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashesRequest.ProtoReflect.Descriptor instead.
 func (*HashesRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 // HashesResponse is the response to HashesRequest.
@@ -1911,7 +2181,7 @@ type HashesResponse struct {
 
 func (x *HashesResponse) Reset() {
 	*x = HashesResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1923,7 +2193,7 @@ func (x *HashesResponse) String() string {
 func (*HashesResponse) ProtoMessage() {}
 
 func (x *HashesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1936,7 +2206,7 @@ func (x *HashesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashesResponse.ProtoReflect.Descriptor instead.
 func (*HashesResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *HashesResponse) GetHashes() []*StateHash {
@@ -1964,7 +2234,7 @@ type StateHash struct {
 
 func (x *StateHash) Reset() {
 	*x = StateHash{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1976,7 +2246,7 @@ func (x *StateHash) String() string {
 func (*StateHash) ProtoMessage() {}
 
 func (x *StateHash) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1989,7 +2259,7 @@ func (x *StateHash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateHash.ProtoReflect.Descriptor instead.
 func (*StateHash) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *StateHash) GetIndex() uint64 {
@@ -2020,7 +2290,7 @@ type LoadsRequest struct {
 
 func (x *LoadsRequest) Reset() {
 	*x = LoadsRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2032,7 +2302,7 @@ func (x *LoadsRequest) String() string {
 func (*LoadsRequest) ProtoMessage() {}
 
 func (x *LoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2045,7 +2315,7 @@ func (x *LoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadsRequest.ProtoReflect.Descriptor instead.
 func (*LoadsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LoadsRequest) GetAfter() uint64 {
@@ -2082,7 +2352,7 @@ type LoadsResponse struct {
 
 func (x *LoadsResponse) Reset() {
 	*x = LoadsResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2094,7 +2364,7 @@ func (x *LoadsResponse) String() string {
 func (*LoadsResponse) ProtoMessage() {}
 
 func (x *LoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2107,7 +2377,7 @@ func (x *LoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadsResponse.ProtoReflect.Descriptor instead.
 func (*LoadsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LoadsResponse) GetRecords() []*LoadRecord {
@@ -2167,7 +2437,7 @@ type LoadRecord struct {
 
 func (x *LoadRecord) Reset() {
 	*x = LoadRecord{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2179,7 +2449,7 @@ func (x *LoadRecord) String() string {
 func (*LoadRecord) ProtoMessage() {}
 
 func (x *LoadRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2192,7 +2462,7 @@ func (x *LoadRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRecord.ProtoReflect.Descriptor instead.
 func (*LoadRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LoadRecord) GetNumber() uint64 {
@@ -2292,7 +2562,7 @@ type ReplacedRegions struct {
 
 func (x *ReplacedRegions) Reset() {
 	*x = ReplacedRegions{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2304,7 +2574,7 @@ func (x *ReplacedRegions) String() string {
 func (*ReplacedRegions) ProtoMessage() {}
 
 func (x *ReplacedRegions) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2317,7 +2587,7 @@ func (x *ReplacedRegions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplacedRegions.ProtoReflect.Descriptor instead.
 func (*ReplacedRegions) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReplacedRegions) GetTableId() uint64 {
@@ -2351,7 +2621,7 @@ type MinuteLoads struct {
 
 func (x *MinuteLoads) Reset() {
 	*x = MinuteLoads{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2363,7 +2633,7 @@ func (x *MinuteLoads) String() string {
 func (*MinuteLoads) ProtoMessage() {}
 
 func (x *MinuteLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2376,7 +2646,7 @@ func (x *MinuteLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MinuteLoads.ProtoReflect.Descriptor instead.
 func (*MinuteLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *MinuteLoads) GetNodeIds() []uint64 {
@@ -2424,7 +2694,7 @@ type TableLoads struct {
 
 func (x *TableLoads) Reset() {
 	*x = TableLoads{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2436,7 +2706,7 @@ func (x *TableLoads) String() string {
 func (*TableLoads) ProtoMessage() {}
 
 func (x *TableLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2449,7 +2719,7 @@ func (x *TableLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableLoads.ProtoReflect.Descriptor instead.
 func (*TableLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{29}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *TableLoads) GetTableIds() []uint64 {
@@ -2495,7 +2765,7 @@ type SparseTableLoads struct {
 
 func (x *SparseTableLoads) Reset() {
 	*x = SparseTableLoads{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2507,7 +2777,7 @@ func (x *SparseTableLoads) String() string {
 func (*SparseTableLoads) ProtoMessage() {}
 
 func (x *SparseTableLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2520,7 +2790,7 @@ func (x *SparseTableLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SparseTableLoads.ProtoReflect.Descriptor instead.
 func (*SparseTableLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{30}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SparseTableLoads) GetTableId() uint64 {
@@ -2562,7 +2832,7 @@ type RegionOrigin struct {
 
 func (x *RegionOrigin) Reset() {
 	*x = RegionOrigin{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2574,7 +2844,7 @@ func (x *RegionOrigin) String() string {
 func (*RegionOrigin) ProtoMessage() {}
 
 func (x *RegionOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2587,7 +2857,7 @@ func (x *RegionOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionOrigin.ProtoReflect.Descriptor instead.
 func (*RegionOrigin) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{31}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RegionOrigin) GetRegionNumber() uint32 {
@@ -2623,7 +2893,7 @@ type WindowEnd struct {
 
 func (x *WindowEnd) Reset() {
 	*x = WindowEnd{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2635,7 +2905,7 @@ func (x *WindowEnd) String() string {
 func (*WindowEnd) ProtoMessage() {}
 
 func (x *WindowEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2648,7 +2918,7 @@ func (x *WindowEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowEnd.ProtoReflect.Descriptor instead.
 func (*WindowEnd) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{32}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *WindowEnd) GetNodeIds() []uint64 {
@@ -2683,7 +2953,7 @@ type LoadKey struct {
 
 func (x *LoadKey) Reset() {
 	*x = LoadKey{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2695,7 +2965,7 @@ func (x *LoadKey) String() string {
 func (*LoadKey) ProtoMessage() {}
 
 func (x *LoadKey) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2708,7 +2978,7 @@ func (x *LoadKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadKey.ProtoReflect.Descriptor instead.
 func (*LoadKey) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{33}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *LoadKey) GetKind() LoadKind {
@@ -2743,7 +3013,7 @@ type LoadHistory struct {
 
 func (x *LoadHistory) Reset() {
 	*x = LoadHistory{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2755,7 +3025,7 @@ func (x *LoadHistory) String() string {
 func (*LoadHistory) ProtoMessage() {}
 
 func (x *LoadHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2768,7 +3038,7 @@ func (x *LoadHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadHistory.ProtoReflect.Descriptor instead.
 func (*LoadHistory) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{34}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *LoadHistory) GetKey() *LoadKey {
@@ -2817,7 +3087,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[35]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2829,7 +3099,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[35]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2842,7 +3112,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{35}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AuditRequest) GetRecord() *v11.RecordCalls {
@@ -2937,18 +3207,20 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\"J\n" +
 	"\x0ePublishRequest\x128\n" +
-	"\x06member\x18\x01 \x01(\v2 .metasrv.storage.v1.MemberRecordR\x06member\"\x94\x01\n" +
+	"\x06member\x18\x01 \x01(\v2 .metasrv.storage.v1.MemberRecordR\x06member\"\xb5\x01\n" +
 	"\x0eHistoryRequest\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\x04R\x05nonce\x122\n" +
 	"\aprocess\x18\x03 \x01(\v2\x18.metasrv.peer.v1.ProcessR\aprocess\x12\x1b\n" +
-	"\traft_addr\x18\x04 \x01(\tR\braftAddr\"w\n" +
+	"\traft_addr\x18\x04 \x01(\tR\braftAddr\x12\x1f\n" +
+	"\vhas_cluster\x18\x05 \x01(\bR\n" +
+	"hasCluster\"w\n" +
 	"\aProcess\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x1b\n" +
 	"\traft_addr\x18\x02 \x01(\tR\braftAddr\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x03 \x01(\x06R\tclusterId\x12 \n" +
-	"\vincarnation\x18\x04 \x01(\x06R\vincarnation\"\x83\x04\n" +
+	"\vincarnation\x18\x04 \x01(\x06R\vincarnation\"\x80\x05\n" +
 	"\x0fHistoryResponse\x12\x14\n" +
 	"\x05known\x18\x01 \x01(\bR\x05known\x12\x18\n" +
 	"\aremoved\x18\x02 \x01(\bR\aremoved\x12\x1b\n" +
@@ -2968,24 +3240,44 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\amembers\x18\f \x03(\v2\x1e.metasrv.peer.v1.HistoryMemberR\amembers\x12\x18\n" +
 	"\aprocess\x18\r \x01(\x06R\aprocess\x12:\n" +
 	"\tcommitted\x18\x0e \x03(\v2\x1c.metasrv.peer.v1.LogPositionR\tcommitted\x12\x1b\n" +
-	"\ttls_error\x18\x0f \x01(\tR\btlsError\"7\n" +
+	"\ttls_error\x18\x0f \x01(\tR\btlsError\x122\n" +
+	"\x05empty\x18\x10 \x01(\v2\x1c.metasrv.peer.v1.EmptyMemberR\x05empty\x12G\n" +
+	"\x0finitial_members\x18\x11 \x03(\v2\x1e.metasrv.peer.v1.InitialMemberR\x0einitialMembers\"\xe8\x01\n" +
+	"\vEmptyMember\x12\x1b\n" +
+	"\traft_addr\x18\x01 \x01(\tR\braftAddr\x12\x14\n" +
+	"\x05nonce\x18\x02 \x01(\x04R\x05nonce\x12#\n" +
+	"\rinitial_addrs\x18\x03 \x03(\tR\finitialAddrs\x12.\n" +
+	"\x13expected_cluster_id\x18\x04 \x01(\x04R\x11expectedClusterId\x12\x1a\n" +
+	"\brestores\x18\x05 \x01(\bR\brestores\x12\x1b\n" +
+	"\twaits_for\x18\x06 \x01(\tR\bwaitsFor\x12\x18\n" +
+	"\acommand\x18\a \x01(\tR\acommand\"R\n" +
+	"\rInitialMember\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1b\n" +
+	"\traft_addr\x18\x02 \x01(\tR\braftAddr\x12\x14\n" +
+	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\"7\n" +
 	"\vLogPosition\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\"R\n" +
 	"\rHistoryMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1b\n" +
 	"\traft_addr\x18\x02 \x01(\tR\braftAddr\x12\x14\n" +
-	"\x05voter\x18\x03 \x01(\bR\x05voter\"G\n" +
+	"\x05voter\x18\x03 \x01(\bR\x05voter\"v\n" +
 	"\vJoinRequest\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\x1b\n" +
-	"\traft_addr\x18\x02 \x01(\tR\braftAddr\"\xcd\x01\n" +
+	"\traft_addr\x18\x02 \x01(\tR\braftAddr\x12-\n" +
+	"\x04auto\x18\x03 \x01(\v2\x19.metasrv.peer.v1.AutoJoinR\x04auto\"I\n" +
+	"\bAutoJoin\x12#\n" +
+	"\rinitial_addrs\x18\x01 \x03(\tR\finitialAddrs\x12\x18\n" +
+	"\areplace\x18\x02 \x01(\bR\areplace\"\x84\x02\n" +
 	"\fJoinResponse\x125\n" +
 	"\bstanding\x18\x01 \x01(\x0e2\x19.metasrv.peer.v1.StandingR\bstanding\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\x04R\tclusterId\x12 \n" +
 	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12(\n" +
 	"\x10leader_raft_addr\x18\x04 \x01(\tR\x0eleaderRaftAddr\x12\x1b\n" +
-	"\traft_addr\x18\x05 \x01(\tR\braftAddr\"\x10\n" +
+	"\traft_addr\x18\x05 \x01(\tR\braftAddr\x12\x1b\n" +
+	"\twaits_for\x18\x06 \x01(\tR\bwaitsFor\x12\x18\n" +
+	"\acommand\x18\a \x01(\tR\acommand\"\x10\n" +
 	"\x0eBarrierRequest\"'\n" +
 	"\x0fBarrierResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"\x0f\n" +
@@ -3082,7 +3374,7 @@ func file_metasrv_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_metasrv_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_metasrv_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_metasrv_peer_v1_peer_proto_goTypes = []any{
 	(Standing)(0),               // 0: metasrv.peer.v1.Standing
 	(LoadKind)(0),               // 1: metasrv.peer.v1.LoadKind
@@ -3101,83 +3393,89 @@ var file_metasrv_peer_v1_peer_proto_goTypes = []any{
 	(*HistoryRequest)(nil),      // 14: metasrv.peer.v1.HistoryRequest
 	(*Process)(nil),             // 15: metasrv.peer.v1.Process
 	(*HistoryResponse)(nil),     // 16: metasrv.peer.v1.HistoryResponse
-	(*LogPosition)(nil),         // 17: metasrv.peer.v1.LogPosition
-	(*HistoryMember)(nil),       // 18: metasrv.peer.v1.HistoryMember
-	(*JoinRequest)(nil),         // 19: metasrv.peer.v1.JoinRequest
-	(*JoinResponse)(nil),        // 20: metasrv.peer.v1.JoinResponse
-	(*BarrierRequest)(nil),      // 21: metasrv.peer.v1.BarrierRequest
-	(*BarrierResponse)(nil),     // 22: metasrv.peer.v1.BarrierResponse
-	(*HashesRequest)(nil),       // 23: metasrv.peer.v1.HashesRequest
-	(*HashesResponse)(nil),      // 24: metasrv.peer.v1.HashesResponse
-	(*StateHash)(nil),           // 25: metasrv.peer.v1.StateHash
-	(*LoadsRequest)(nil),        // 26: metasrv.peer.v1.LoadsRequest
-	(*LoadsResponse)(nil),       // 27: metasrv.peer.v1.LoadsResponse
-	(*LoadRecord)(nil),          // 28: metasrv.peer.v1.LoadRecord
-	(*ReplacedRegions)(nil),     // 29: metasrv.peer.v1.ReplacedRegions
-	(*MinuteLoads)(nil),         // 30: metasrv.peer.v1.MinuteLoads
-	(*TableLoads)(nil),          // 31: metasrv.peer.v1.TableLoads
-	(*SparseTableLoads)(nil),    // 32: metasrv.peer.v1.SparseTableLoads
-	(*RegionOrigin)(nil),        // 33: metasrv.peer.v1.RegionOrigin
-	(*WindowEnd)(nil),           // 34: metasrv.peer.v1.WindowEnd
-	(*LoadKey)(nil),             // 35: metasrv.peer.v1.LoadKey
-	(*LoadHistory)(nil),         // 36: metasrv.peer.v1.LoadHistory
-	(*AuditRequest)(nil),        // 37: metasrv.peer.v1.AuditRequest
-	(*v1.Problem)(nil),          // 38: metasrv.v1.Problem
-	(*v1.SecuritySettings)(nil), // 39: metasrv.v1.SecuritySettings
-	(v1.Role)(0),                // 40: metasrv.v1.Role
-	(*v11.MemberRecord)(nil),    // 41: metasrv.storage.v1.MemberRecord
-	(*v11.RecordCalls)(nil),     // 42: metasrv.storage.v1.RecordCalls
+	(*EmptyMember)(nil),         // 17: metasrv.peer.v1.EmptyMember
+	(*InitialMember)(nil),       // 18: metasrv.peer.v1.InitialMember
+	(*LogPosition)(nil),         // 19: metasrv.peer.v1.LogPosition
+	(*HistoryMember)(nil),       // 20: metasrv.peer.v1.HistoryMember
+	(*JoinRequest)(nil),         // 21: metasrv.peer.v1.JoinRequest
+	(*AutoJoin)(nil),            // 22: metasrv.peer.v1.AutoJoin
+	(*JoinResponse)(nil),        // 23: metasrv.peer.v1.JoinResponse
+	(*BarrierRequest)(nil),      // 24: metasrv.peer.v1.BarrierRequest
+	(*BarrierResponse)(nil),     // 25: metasrv.peer.v1.BarrierResponse
+	(*HashesRequest)(nil),       // 26: metasrv.peer.v1.HashesRequest
+	(*HashesResponse)(nil),      // 27: metasrv.peer.v1.HashesResponse
+	(*StateHash)(nil),           // 28: metasrv.peer.v1.StateHash
+	(*LoadsRequest)(nil),        // 29: metasrv.peer.v1.LoadsRequest
+	(*LoadsResponse)(nil),       // 30: metasrv.peer.v1.LoadsResponse
+	(*LoadRecord)(nil),          // 31: metasrv.peer.v1.LoadRecord
+	(*ReplacedRegions)(nil),     // 32: metasrv.peer.v1.ReplacedRegions
+	(*MinuteLoads)(nil),         // 33: metasrv.peer.v1.MinuteLoads
+	(*TableLoads)(nil),          // 34: metasrv.peer.v1.TableLoads
+	(*SparseTableLoads)(nil),    // 35: metasrv.peer.v1.SparseTableLoads
+	(*RegionOrigin)(nil),        // 36: metasrv.peer.v1.RegionOrigin
+	(*WindowEnd)(nil),           // 37: metasrv.peer.v1.WindowEnd
+	(*LoadKey)(nil),             // 38: metasrv.peer.v1.LoadKey
+	(*LoadHistory)(nil),         // 39: metasrv.peer.v1.LoadHistory
+	(*AuditRequest)(nil),        // 40: metasrv.peer.v1.AuditRequest
+	(*v1.Problem)(nil),          // 41: metasrv.v1.Problem
+	(*v1.SecuritySettings)(nil), // 42: metasrv.v1.SecuritySettings
+	(v1.Role)(0),                // 43: metasrv.v1.Role
+	(*v11.MemberRecord)(nil),    // 44: metasrv.storage.v1.MemberRecord
+	(*v11.RecordCalls)(nil),     // 45: metasrv.storage.v1.RecordCalls
 }
 var file_metasrv_peer_v1_peer_proto_depIdxs = []int32{
 	6,  // 0: metasrv.peer.v1.Request.term:type_name -> metasrv.peer.v1.TermRequest
 	13, // 1: metasrv.peer.v1.Request.publish:type_name -> metasrv.peer.v1.PublishRequest
 	14, // 2: metasrv.peer.v1.Request.history:type_name -> metasrv.peer.v1.HistoryRequest
-	21, // 3: metasrv.peer.v1.Request.barrier:type_name -> metasrv.peer.v1.BarrierRequest
-	23, // 4: metasrv.peer.v1.Request.hashes:type_name -> metasrv.peer.v1.HashesRequest
-	19, // 5: metasrv.peer.v1.Request.join:type_name -> metasrv.peer.v1.JoinRequest
-	26, // 6: metasrv.peer.v1.Request.loads:type_name -> metasrv.peer.v1.LoadsRequest
-	37, // 7: metasrv.peer.v1.Request.audit:type_name -> metasrv.peer.v1.AuditRequest
+	24, // 3: metasrv.peer.v1.Request.barrier:type_name -> metasrv.peer.v1.BarrierRequest
+	26, // 4: metasrv.peer.v1.Request.hashes:type_name -> metasrv.peer.v1.HashesRequest
+	21, // 5: metasrv.peer.v1.Request.join:type_name -> metasrv.peer.v1.JoinRequest
+	29, // 6: metasrv.peer.v1.Request.loads:type_name -> metasrv.peer.v1.LoadsRequest
+	40, // 7: metasrv.peer.v1.Request.audit:type_name -> metasrv.peer.v1.AuditRequest
 	11, // 8: metasrv.peer.v1.Request.transfer:type_name -> metasrv.peer.v1.TransferRequest
 	4,  // 9: metasrv.peer.v1.Request.caller:type_name -> metasrv.peer.v1.CallerRequest
 	7,  // 10: metasrv.peer.v1.Response.term:type_name -> metasrv.peer.v1.TermResponse
 	16, // 11: metasrv.peer.v1.Response.history:type_name -> metasrv.peer.v1.HistoryResponse
-	22, // 12: metasrv.peer.v1.Response.barrier:type_name -> metasrv.peer.v1.BarrierResponse
-	24, // 13: metasrv.peer.v1.Response.hashes:type_name -> metasrv.peer.v1.HashesResponse
-	20, // 14: metasrv.peer.v1.Response.join:type_name -> metasrv.peer.v1.JoinResponse
-	27, // 15: metasrv.peer.v1.Response.loads:type_name -> metasrv.peer.v1.LoadsResponse
+	25, // 12: metasrv.peer.v1.Response.barrier:type_name -> metasrv.peer.v1.BarrierResponse
+	27, // 13: metasrv.peer.v1.Response.hashes:type_name -> metasrv.peer.v1.HashesResponse
+	23, // 14: metasrv.peer.v1.Response.join:type_name -> metasrv.peer.v1.JoinResponse
+	30, // 15: metasrv.peer.v1.Response.loads:type_name -> metasrv.peer.v1.LoadsResponse
 	12, // 16: metasrv.peer.v1.Response.transfer:type_name -> metasrv.peer.v1.TransferResponse
 	5,  // 17: metasrv.peer.v1.Response.caller:type_name -> metasrv.peer.v1.CallerResponse
 	8,  // 18: metasrv.peer.v1.TermResponse.report:type_name -> metasrv.peer.v1.MemberReport
-	38, // 19: metasrv.peer.v1.MemberReport.problems:type_name -> metasrv.v1.Problem
-	39, // 20: metasrv.peer.v1.MemberReport.security:type_name -> metasrv.v1.SecuritySettings
+	41, // 19: metasrv.peer.v1.MemberReport.problems:type_name -> metasrv.v1.Problem
+	42, // 20: metasrv.peer.v1.MemberReport.security:type_name -> metasrv.v1.SecuritySettings
 	10, // 21: metasrv.peer.v1.MemberReport.expiries:type_name -> metasrv.peer.v1.Expiry
-	38, // 22: metasrv.peer.v1.MemberReport.notices:type_name -> metasrv.v1.Problem
+	41, // 22: metasrv.peer.v1.MemberReport.notices:type_name -> metasrv.v1.Problem
 	9,  // 23: metasrv.peer.v1.MemberReport.foreign_nodes:type_name -> metasrv.peer.v1.ForeignNode
-	40, // 24: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
-	41, // 25: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
+	43, // 24: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
+	44, // 25: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
 	15, // 26: metasrv.peer.v1.HistoryRequest.process:type_name -> metasrv.peer.v1.Process
-	18, // 27: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
-	17, // 28: metasrv.peer.v1.HistoryResponse.committed:type_name -> metasrv.peer.v1.LogPosition
-	0,  // 29: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
-	25, // 30: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
-	35, // 31: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
-	28, // 32: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
-	36, // 33: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
-	30, // 34: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
-	31, // 35: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
-	34, // 36: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
-	29, // 37: metasrv.peer.v1.LoadRecord.replaced:type_name -> metasrv.peer.v1.ReplacedRegions
-	33, // 38: metasrv.peer.v1.ReplacedRegions.origins:type_name -> metasrv.peer.v1.RegionOrigin
-	32, // 39: metasrv.peer.v1.TableLoads.sparse_tables:type_name -> metasrv.peer.v1.SparseTableLoads
-	33, // 40: metasrv.peer.v1.SparseTableLoads.origins:type_name -> metasrv.peer.v1.RegionOrigin
-	1,  // 41: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
-	35, // 42: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
-	42, // 43: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
-	44, // [44:44] is the sub-list for method output_type
-	44, // [44:44] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	20, // 27: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
+	19, // 28: metasrv.peer.v1.HistoryResponse.committed:type_name -> metasrv.peer.v1.LogPosition
+	17, // 29: metasrv.peer.v1.HistoryResponse.empty:type_name -> metasrv.peer.v1.EmptyMember
+	18, // 30: metasrv.peer.v1.HistoryResponse.initial_members:type_name -> metasrv.peer.v1.InitialMember
+	22, // 31: metasrv.peer.v1.JoinRequest.auto:type_name -> metasrv.peer.v1.AutoJoin
+	0,  // 32: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
+	28, // 33: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
+	38, // 34: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
+	31, // 35: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
+	39, // 36: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
+	33, // 37: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
+	34, // 38: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
+	37, // 39: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
+	32, // 40: metasrv.peer.v1.LoadRecord.replaced:type_name -> metasrv.peer.v1.ReplacedRegions
+	36, // 41: metasrv.peer.v1.ReplacedRegions.origins:type_name -> metasrv.peer.v1.RegionOrigin
+	35, // 42: metasrv.peer.v1.TableLoads.sparse_tables:type_name -> metasrv.peer.v1.SparseTableLoads
+	36, // 43: metasrv.peer.v1.SparseTableLoads.origins:type_name -> metasrv.peer.v1.RegionOrigin
+	1,  // 44: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
+	38, // 45: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
+	45, // 46: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
+	47, // [47:47] is the sub-list for method output_type
+	47, // [47:47] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_peer_v1_peer_proto_init() }
@@ -3197,7 +3495,7 @@ func file_metasrv_peer_v1_peer_proto_init() {
 		(*Request_Transfer)(nil),
 		(*Request_Caller)(nil),
 	}
-	file_metasrv_peer_v1_peer_proto_msgTypes[26].OneofWrappers = []any{
+	file_metasrv_peer_v1_peer_proto_msgTypes[29].OneofWrappers = []any{
 		(*LoadRecord_Minute)(nil),
 		(*LoadRecord_Tables)(nil),
 		(*LoadRecord_WindowEnd)(nil),
@@ -3209,7 +3507,7 @@ func file_metasrv_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_peer_v1_peer_proto_rawDesc), len(file_metasrv_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   36,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,44 @@
+package raftfsm
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+
+	"github.com/metasrv/metasrv/raftfsm/machine"
+)
+
+// idSuffix matches the suffix that NewMemberID adds.
+var idSuffix = regexp.MustCompile(`-[0-9a-f]{8}$`)
+
+// NewMemberID returns name with a random suffix. With ClusterAuto, each new data folder gets such
+// an id, so that it can't vote as an earlier member of the same name.
+func NewMemberID(name string) string { return fmt.Sprintf("%s-%08x", name, randomID()>>32) }
+
+// MemberName returns id without the suffix of NewMemberID.
+func MemberName(id string) string { return idSuffix.ReplaceAllString(id, "") }
+
+// StoredMemberID returns the id with which a member has run on dir with ClusterAuto, or "".
+func StoredMemberID(dir string) string {
+	var f memberFile
+	content, err := os.ReadFile(filepath.Join(dir, memberFileName))
+	if err != nil || json.Unmarshal(content, &f) != nil {
+		return "" // Open reports a damaged file
+	}
+	return f.MemberID
+}
+
+// checkIdentity returns an error if the folder belongs to an unexpected cluster. With ClusterAuto,
+// it stores the member's id, which the configuration lacks.
+func (st *storage) checkIdentity() error {
+	if found := cmp.Or(machine.ClusterID(&st.fsm.Applied), st.file.ClusterID); st.cfg.isUnexpectedCluster(found) {
+		return &UnexpectedClusterError{Found: found, Expected: st.cfg.ExpectedClusterID}
+	}
+	if st.cfg.InitialClusterState != ClusterAuto || st.file.MemberID != "" {
+		return nil
+	}
+	return st.file.edit(func(f *memberFile) { f.MemberID = st.cfg.MemberID })
+}
