@@ -33,12 +33,12 @@ const (
 
 // Config holds the settings of one member. Use Default to get initial values.
 type Config struct {
-	// NodeID is the member's name in the cluster. It never changes.
+	// NodeID is the member's name in the cluster. It never changes. See also MemberID.
 	NodeID string
 	// DataDir is the folder with the member's log and state.
 	DataDir string
 	// LongestLease is the longest region lease duration configured since the backup was taken, or 0
-	// if the duration was never increased. Only Restore and Recover use it.
+	// if the duration was never increased. Only restores and recoveries use it.
 	LongestLease time.Duration
 
 	// GRPCAddr, RaftAddr and HTTPAddr are the addresses to listen on, as host:port.
@@ -56,6 +56,17 @@ type Config struct {
 	// InitialClusterState selects whether a member without data bootstraps a new cluster or waits
 	// to join an existing one.
 	InitialClusterState raftfsm.ClusterState
+	// ExpectedClusterID, unless 0, is the only cluster that the member opens, joins or restores. It
+	// prevents a bootstrap.
+	ExpectedClusterID uint64
+	// Peers, LookupHost and ReplaceLostMember have the same meaning as in raftfsm.AutoConfig.
+	Peers             []string
+	LookupHost        func(ctx context.Context, host string) ([]string, error)
+	ReplaceLostMember bool
+	// RestoreFrom is a backup, a location of backups, or "datanodes". If all members are empty, the
+	// first initial member restores it, once for each RestoreID. That Server then fails with
+	// raftfsm.ErrRestored, and the caller must start it again.
+	RestoreFrom, RestoreID string
 
 	// LeaderPriority is this member's priority for the metasrv leadership. With 0, it leads only if
 	// no other member can. nil means raftfsm.DefaultLeaderPriority.

@@ -26,7 +26,8 @@ func (c *Config) Validate() error {
 
 // ValidateSettings is like Validate, but skips the checks that need the data directory.
 func (c *Config) ValidateSettings() error {
-	return errors.Join(c.validateIdentity(), c.validateAddresses(), c.validateDurations(), c.validatePlatform(), c.validateBackups(), c.validateTLS(), c.validateAudit(), c.Limits.validate())
+	return errors.Join(c.validateIdentity(), c.validateAddresses(), c.validateDurations(), c.validatePlatform(), c.validateBackups(),
+		c.validateTLS(), c.validateAudit(), c.validateAuto(), c.Limits.validate())
 }
 
 func (c *Config) validateIdentity() error {
@@ -42,8 +43,8 @@ func (c *Config) validateIdentity() error {
 	if s := c.LogStore; s != "" && s != logstore.Bolt && s != logstore.WAL {
 		errs = append(errs, flagError("log-store", "%q is neither %s nor %s", s, logstore.Bolt, logstore.WAL))
 	}
-	if s := c.InitialClusterState; s != "" && s != raftfsm.ClusterNew && s != raftfsm.ClusterExisting {
-		errs = append(errs, flagError("initial-cluster-state", "%q is neither new nor existing", s))
+	if s := c.InitialClusterState; s != "" && s != raftfsm.ClusterNew && s != raftfsm.ClusterExisting && s != raftfsm.ClusterAuto {
+		errs = append(errs, flagError("initial-cluster-state", "%q is neither new nor existing nor auto", s))
 	}
 	if c.BootstrapTokenFile != "" && !c.Auth {
 		errs = append(errs, flagError("bootstrap-token-file", "has no effect without --auth"))
@@ -177,7 +178,7 @@ func (c *Config) ValidateBootstrap() error {
 				"--advertise-raft-addr (or --raft-addr)", p.RaftAddr, p.ID, advertised))
 		}
 	}
-	if !own && c.InitialClusterState != raftfsm.ClusterExisting {
+	if !own && c.InitialClusterState != raftfsm.ClusterExisting && c.InitialClusterState != raftfsm.ClusterAuto {
 		errs = append(errs, flagError("initial-cluster", "has the members %s, but not this one, --member-id %s: add %s=%s",
 			strings.Join(memberIDs(c.InitialCluster), ", "), c.NodeID, c.NodeID, c.advertisedRaftAddr()))
 	}
@@ -188,7 +189,7 @@ func (c *Config) ValidateBootstrap() error {
 // InitialClusterState.
 func (c *Config) missingClusterStateError() error {
 	return flagError("initial-cluster-state", "is needed, because %s holds no data of a member yet (if it had some, is its volume mounted?): new bootstraps the cluster that "+
-		"--initial-cluster names, existing waits until a cluster takes this member in", c.DataDir)
+		"--initial-cluster names, existing waits until a cluster takes this member in, auto asks the other members", c.DataDir)
 }
 
 func (c *Config) validateDurations() error {

@@ -65,6 +65,9 @@ func RestoreFrom(cfg *Config, r io.Reader, file string) (found raftfsm.StateSumm
 	return found, cfg.claimDataDir()
 }
 
+// rebuildOrigin is the origin of a rebuilt state, as the quarantine shows it.
+const rebuildOrigin = "rebuilt without a backup"
+
 // Rebuild is like Restore, for a cluster that has lost all members and backups. The new state
 // contains only clusterID. Tables are reconstructed later from the datanodes' reports.
 func Rebuild(cfg *Config, clusterID uint64) (found raftfsm.StateSummary, err error) {
@@ -76,7 +79,7 @@ func Rebuild(cfg *Config, clusterID uint64) (found raftfsm.StateSummary, err err
 	if err != nil {
 		return found, err
 	}
-	if found, err = restoring.Rebuild(clusterID, "rebuilt without a backup"); err != nil {
+	if found, err = restoring.Rebuild(clusterID, rebuildOrigin); err != nil {
 		return found, fmt.Errorf("rebuild cluster %d: %w", clusterID, err)
 	}
 	found.Warnings = warnings
@@ -184,6 +187,7 @@ func validateLongestLease(lease time.Duration) error {
 func (c *Config) offlineMember() offline.Member {
 	return offline.Member{
 		ID: c.NodeID, RaftAddr: c.advertisedRaftAddr(), DataDir: c.DataDir, LogStore: c.LogStore, Appliers: Appliers(),
+		ExpectedClusterID: c.ExpectedClusterID,
 	}
 }
 

@@ -51,6 +51,8 @@ func openNode(s *Server) (Node, error) {
 		},
 		InitialCluster:      initial,
 		InitialClusterState: cfg.InitialClusterState,
+		Auto:                cfg.autoConfig(),
+		ExpectedClusterID:   cfg.ExpectedClusterID,
 		AloneAfter:          singleMemberBootstrapDelay(cfg.RaftAddr),
 		Appliers:            Appliers(),
 		Duties:              s.duties.Run,
@@ -76,6 +78,9 @@ func openNode(s *Server) (Node, error) {
 	}
 	if initial, ok := errors.AsType[*raftfsm.InitialClusterError](err); ok {
 		return nil, flagError("initial-cluster", "%s", initial.Problem)
+	}
+	if other, ok := errors.AsType[*raftfsm.UnexpectedClusterError](err); ok {
+		return nil, flagError("expect-cluster-id", "%s: %v. Mount the right volume, or correct the id", cfg.DataDir, other)
 	}
 	if other, ok := errors.AsType[*logstore.KindError](err); ok {
 		return nil, flagError("log-store", "%v", other)

@@ -90,9 +90,11 @@ func Start(cfg Config) (*Server, error) { return start(cfg, openNode) }
 type nodeOpener func(s *Server) (Node, error)
 
 func start(cfg Config, open nodeOpener) (*Server, error) {
+	cfg.SetAutoDefaults()
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
+	cfg.NodeID = cfg.MemberID()
 	s, err := newServer(cfg)
 	if err != nil {
 		return nil, err
@@ -127,6 +129,9 @@ func start(cfg Config, open nodeOpener) (*Server, error) {
 
 // Done returns a channel that is closed when the member has failed. Close then returns the reason.
 func (s *Server) Done() <-chan struct{} { return s.backgroundCtx.Done() }
+
+// MemberID returns the id of the member.
+func (s *Server) MemberID() string { return s.cfg.NodeID }
 
 // GRPCAddr returns the listen address of the gRPC port.
 func (s *Server) GRPCAddr() string { return s.listeners.grpc.Addr().String() }

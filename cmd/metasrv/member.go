@@ -23,6 +23,7 @@ type serverFlags struct {
 	logs                   logFlags
 	initialCluster         commaListFlag
 	initialState, logStore string
+	expectedCluster        string
 	logEntries             uint64
 	electionTimeout        time.Duration
 	priority               uint32
@@ -46,8 +47,9 @@ func (m *serverFlags) register(flags *pflag.FlagSet) {
 	addAuditFlags(flags, cfg)
 	flags.Var(&m.initialCluster, "initial-cluster", "`ID=RAFT-ADDR,…` initial members of a new cluster (default this member alone)")
 	flags.StringVar(&m.initialState, "initial-cluster-state", "",
-		"`STATE` what a member without data does: bootstrap a cluster (new), or wait until it is added to one (existing). "+
-			"Required for such a member, and ignored by others")
+		"`STATE` what a member without data does: bootstrap a cluster (new), wait until it is added to one (existing), "+
+			"or ask the others and then join or bootstrap (auto). Required for such a member")
+	m.addAutoFlags(flags)
 	flags.StringVar(&m.logStore, "log-store", string(cfg.LogStore),
 		"`STORE` format of the log: boltdb, or wal, which is faster and newer. It must match an existing data folder")
 	flags.Uint64Var(&m.logEntries, "log-entries", cfg.Log.Trailing,
@@ -77,6 +79,8 @@ func (m *serverFlags) config() (server.Config, error) {
 	cfg := m.cfg
 	initialMembers, err := server.ParseInitialCluster(m.initialCluster.String())
 	errs := []error{err, m.logs.validate()}
+	cfg.ExpectedClusterID, err = parseExpectedCluster(m.expectedCluster)
+	errs = append(errs, err)
 	if m.logEntries < logstore.MinEntries {
 		errs = append(errs, &server.ConfigError{Flag: "log-entries", Message: fmt.Sprintf(
 			"is %d; it must be at least %d, because so many entries may be on their way to other members", m.logEntries, logstore.MinEntries)})
@@ -89,12 +93,14 @@ func (m *serverFlags) config() (server.Config, error) {
 	cfg.Timing = cfg.Timing.WithElection(m.electionTimeout)
 	cfg.LogStore, cfg.Log = logstore.Kind(m.logStore), logstore.RetainEntries(m.logEntries)
 	cfg.Version, cfg.LeaderPriority = cli.Version(), new(m.priority)
+	cfg.SetAutoDefaults()
 	return cfg, errors.Join(errs...)
 }
 
 // addMemberFlags adds the flags for the name, the folder and the addresses of the member.
 func addMemberFlags(flags *pflag.FlagSet, cfg *server.Config) {
-	addMemberIDFlag(flags, &cfg.NodeID, "`NAME` name of this member, which never changes (required)")
+	addMemberIDFlag(flags, &cfg.NodeID,
+		"`NAME` name of this member, which never changes (required; with --initial-cluster-state auto, the host name by default)")
 	flags.StringVar(&cfg.DataDir, "data-dir", "", "`FOLDER` data folder of this member, on a local disk (required)")
 	flags.StringVar(&cfg.GRPCAddr, "grpc-addr", cfg.GRPCAddr, "`HOST:PORT` address to listen on for clients")
 	flags.StringVar(&cfg.RaftAddr, "raft-addr", cfg.RaftAddr, "`HOST:PORT` address to listen on for other members")

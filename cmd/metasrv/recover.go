@@ -40,7 +40,7 @@ The cluster begins another incarnation, in quarantine, as after a restore: see "
 	addLongestLeaseFlag(cmd, &cfg)
 	cmd.Flags().StringVar(&confirmed, "i-understand-that-writes-may-be-lost", "",
 		"`CLUSTER-ID` id of the cluster, to confirm without a question")
-	setRunWithConfig(cmd, func(cmd *cobra.Command, _ []string, from *configSources) error {
+	setOfflineRun(cmd, &cfg, func(cmd *cobra.Command, _ []string, from *configSources) error {
 		out := cmd.OutOrStdout()
 		found, kept, err := server.Recover(&cfg, func(found raftfsm.StateSummary) error {
 			printStateSummary(out, &cfg, found)

@@ -25,6 +25,7 @@ func addRecoveryFlags(cmd *cobra.Command, cfg *server.Config) {
 	flags.StringVar(&cfg.DataDir, "data-dir", "", "`FOLDER` data folder of the member (required)")
 	flags.StringVar(&cfg.RaftAddr, "raft-addr", cfg.RaftAddr, "`HOST:PORT` address at which other members will reach it")
 	flags.StringVar(&cfg.AdvertiseRaftAddr, "advertise-raft-addr", "", "`HOST:PORT` the same, if the member listens on another address (default --raft-addr)")
+	flags.String(expectClusterFlag, "", "`ID` refuse the data of any other cluster (default none)")
 	addPeerTLSFlags(flags, &cfg.PeerTLS)
 }
 
@@ -126,7 +127,7 @@ func setUpRestoreCommand(cmd *cobra.Command, create func(out io.Writer, cfg *ser
 		addInstanceRoleFlag(cmd.Flags(), &cfg.Backups)
 	}
 	cmd.Flags().StringVar(&logStore, "log-store", string(logstore.Bolt), "`STORE` format of the log: boltdb or wal, as for metasrv server")
-	setRunWithConfig(cmd, func(cmd *cobra.Command, args []string, from *configSources) error {
+	setOfflineRun(cmd, &cfg, func(cmd *cobra.Command, args []string, from *configSources) error {
 		cfg.LogStore = logstore.Kind(logStore)
 		if cfg.LogStore != logstore.Bolt && cfg.LogStore != logstore.WAL {
 			return &usageError{fmt.Errorf("--log-store is %q; it can be %s or %s", logStore, logstore.Bolt, logstore.WAL)}
@@ -151,6 +152,16 @@ func setUpRestoreCommand(cmd *cobra.Command, create func(out io.Writer, cfg *ser
 func printNextSteps(out io.Writer, cfg *server.Config, found raftfsm.StateSummary, from *configSources) {
 	for _, warning := range found.Warnings {
 		_, _ = fmt.Fprintf(out, "\nWarning: %s\n", cli.Sanitize(warning))
+	}
+	if cfg.InitialClusterState == raftfsm.ClusterAuto {
+		_, _ = fmt.Fprintf(out, `
+Next:
+  1. start it          with its usual configuration
+  2. start the others  each with an empty folder; they join by themselves
+  3. look              metactl quarantine show
+  4. confirm           metactl quarantine end %d
+`, found.ClusterID)
+		return
 	}
 	start := "metasrv server"
 	if from.path != "" {

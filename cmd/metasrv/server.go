@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv/internal/heap"
 	"github.com/metasrv/metasrv/internal/tracing"
+	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/server"
 )
 
@@ -43,21 +44,34 @@ func newServerCommand() *cobra.Command {
 		if why := loopbackAddrWarning(&cfg); why != "" {
 			cfg.Logger.Warn(why)
 		}
-		s, err := server.Start(cfg)
-		if err != nil {
+		run := func() error {
+			r := &configReloader{sources: from, logs: &m.logs, log: cfg.Logger, currentValues: flagValues(cmd.Flags()), effective: inUse}
+			return runMember(ctx, cfg, memory, caught, r)
+		}
+		if err := run(); !errors.Is(err, raftfsm.ErrRestored) {
 			return err
 		}
-		cfg.Logger.Info("member started", "member", cfg.NodeID, "version", cfg.Version, "config", from.path, "data_dir", cfg.DataDir,
-			"grpc_addr", s.GRPCAddr(), "raft_addr", s.RaftAddr(), "http_addr", s.HTTPAddr())
-		r := &configReloader{sources: from, server: s, logs: &m.logs, log: cfg.Logger, currentValues: flagValues(cmd.Flags()), effective: inUse}
-		ctx, stop := context.WithCancel(ctx)
-		var telling sync.WaitGroup
-		telling.Go(func() { notifySystemd(ctx, s, cfg.Logger) })
-		defer telling.Wait()
-		defer stop()
-		return serve(ctx, s, memory, caught, r.reload)
+		cfg.Logger.Warn("the cluster was restored, and starts in quarantine. See: metactl quarantine show", "from", cfg.RestoreFrom)
+		return run()
 	})
 	return cmd
+}
+
+// runMember starts a member, and blocks until it has stopped.
+func runMember(ctx context.Context, cfg server.Config, memory *heap.Tuner, caught *signalHandler, r *configReloader) (err error) {
+	s, err := server.Start(cfg)
+	if err != nil {
+		return err
+	}
+	cfg.Logger.Info("member started", "member", s.MemberID(), "version", cfg.Version, "config", r.sources.path, "data_dir", cfg.DataDir,
+		"grpc_addr", s.GRPCAddr(), "raft_addr", s.RaftAddr(), "http_addr", s.HTTPAddr())
+	r.server = s
+	ctx, stop := context.WithCancelCause(ctx)
+	var telling sync.WaitGroup
+	telling.Go(func() { notifySystemd(ctx, s, cfg.Logger) })
+	defer telling.Wait()
+	defer func() { stop(err) }()
+	return serve(ctx, s, memory, caught, r.reload)
 }
 
 // startTracing enables trace export as configured by the OTEL_* environment variables. The returned

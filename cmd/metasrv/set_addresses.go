@@ -35,7 +35,7 @@ too. The metasrv leader logs the members that don't answer.`,
 	addMemberIDFlag(flags, &cfg.NodeID, "`NAME` name of the member (required)")
 	flags.StringVar(&cfg.DataDir, "data-dir", "", "`FOLDER` data folder of the member (required)")
 	flags.StringVar(&members, "members", "", "`ID=RAFT-ADDR,…` all members of the cluster, with their new addresses (required)")
-	setRunWithConfig(cmd, func(cmd *cobra.Command, _ []string, from *configSources) error {
+	setOfflineRun(cmd, &cfg, func(cmd *cobra.Command, _ []string, from *configSources) error {
 		changes, err := server.SetAddresses(&cfg, members)
 		if err != nil {
 			return err

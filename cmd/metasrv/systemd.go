@@ -2,11 +2,13 @@ package main
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 
+	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/server"
 )
 
@@ -22,7 +24,11 @@ func notifySystemd(ctx context.Context, s *server.Server, log *slog.Logger) {
 		}
 		return
 	}
-	defer func() { _, _ = daemon.SdNotify(false, daemon.SdNotifyStopping) }()
+	defer func() {
+		if !errors.Is(context.Cause(ctx), raftfsm.ErrRestored) { // after a restore, the process goes on
+			_, _ = daemon.SdNotify(false, daemon.SdNotifyStopping)
+		}
+	}()
 	limit, err := daemon.SdWatchdogEnabled(false)
 	if err != nil || limit == 0 { // the unit has no WatchdogSec
 		<-ctx.Done()

@@ -90,9 +90,11 @@ type JoinWait struct {
 	MemberSilent bool
 }
 
+const kindNotJoined = "member_not_joined"
+
 // MemberNotJoined describes a running member that has not joined the cluster.
 func MemberNotJoined(id string, wait JoinWait) Problem {
-	p := degraded("member_not_joined", "member %s takes no part in the cluster: it waits for %s", id, wait.Reason).ofMember(id)
+	p := degraded(kindNotJoined, "member %s takes no part in the cluster: it waits for %s", id, wait.Reason).ofMember(id)
 	if wait.Command != "" {
 		return p.run("Run", wait.Command).run("If it is not needed, stop it on its machine", cmdDisableMember)
 	}

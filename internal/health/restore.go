@@ -46,6 +46,13 @@ func BackupOverdue(store string, last time.Time) Problem {
 		run("Until that is fixed, save a backup yourself", "metactl snapshot save FILE")
 }
 
+// RebuildStillSet describes a member that would rebuild the cluster again if all were empty.
+func RebuildStillSet(id string) Problem {
+	return notice("rebuild_still_set", "member %s runs with --restore-from datanodes, which rebuilds the cluster again if all data folders are lost", id).
+		ofMember(id).
+		run("Remove the setting, and restart it on its machine", cmdRestartMember)
+}
+
 // RetainedTablesRestored describes dropped tables from a backup, which metasrv never purges by
 // itself. example is one of them.
 func RetainedTablesRestored(tables uint64, example metasrv.TableID) Problem {

@@ -69,6 +69,8 @@ type Sources struct {
 	CheckForwarding func() (unreachable *metasrvpb.Member, reason string)
 	// MemoryLimit returns how many bytes of live data the member can hold.
 	MemoryLimit func() (bytes uint64, isEstimate bool)
+	// RebuildsAtStart is true if the member runs with --restore-from datanodes.
+	RebuildsAtStart bool
 }
 
 // Monitor detects health problems of this member. On the metasrv leader, it also detects

@@ -92,6 +92,9 @@ func (m *Monitor) localNotices(now time.Time) []health.Problem {
 	if !m.serving.Load() {
 		return notices
 	}
+	if m.RebuildsAtStart && m.member.Status().ClusterID != 0 {
+		notices = append(notices, health.RebuildStillSet(m.member.ID()))
+	}
 	if leader, reason := m.CheckForwarding(); leader != nil {
 		notices = append(notices, health.ForwardingFails(m.member.ID(), leader.GetId(), leader.GetGrpcAddr(), reason))
 	}

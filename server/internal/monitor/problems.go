@@ -56,6 +56,10 @@ func (m *Monitor) localProblems(status raftfsm.Status) (problems []health.Proble
 	}
 	peers := m.member.PeerStatus()
 	for _, other := range peers.Strangers {
+		if other.WaitsFor != "" {
+			add(health.MemberNotJoined(other.ID, health.JoinWait{Reason: other.WaitsFor, Command: other.Command}))
+			continue
+		}
 		problems = append(problems, health.WrongMemberAtAddress(other.At.ID, other.At.RaftAddr, other.ID, other.Cluster))
 	}
 	problems = append(problems, m.tlsProblems(peers.TLSFailures)...)

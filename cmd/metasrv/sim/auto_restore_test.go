@@ -1,0 +1,102 @@
+package sim
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/metasrv/metasrv/raftfsm"
+	"github.com/metasrv/metasrv/raftfsm/logstore"
+)
+
+// saveBackup returns the path of a new backup.
+func (c *autoCluster) saveBackup() string {
+	var content bytes.Buffer
+	c.check(c.node(c.leader()).Snapshot().Write(&content))
+	file := filepath.Join(c.newFolder(), "backup.snap")
+	c.check(os.WriteFile(file, content.Bytes(), 0o600))
+	return file
+}
+
+// finishRestore starts the first member again after its restore, as "metasrv server" does.
+func (c *autoCluster) finishRestore() {
+	c.t.Helper()
+	c.await("the restore", func() bool { return errors.Is(c.node(0).Err(), raftfsm.ErrRestored) })
+	c.start(0)
+	c.awaitVoters(3)
+	if s := c.node(0).Status(); !s.Quarantined || s.MissingVoters != 0 || s.ClusterID != c.config.ExpectedClusterID {
+		c.t.Fatalf("after the restore: %+v", s)
+	}
+}
+
+func TestAutoRestoreWorksOnce(t *testing.T) {
+	inAutoCluster(t, func(t *testing.T, c *autoCluster) {
+		c.config.ExpectedClusterID = c.bootstrap(3)
+		file := c.saveBackup()
+		c.wipe(0, 1, 2)
+		c.start(0, 1, 2)
+		c.expectWait("--restore-from BACKUP", 0, 1, 2)
+
+		c.config.RestoreFrom = file
+		c.start(0, 1, 2)
+		c.await("the marker", func() bool {
+			markers, _ := filepath.Glob(filepath.Join(filepath.Dir(file), "*.used"))
+			return len(markers) == 1
+		})
+		c.start(0) // kills the restore before its commit
+		c.finishRestore()
+		c.expectHealthy(3)
+
+		c.wipe(0, 1, 2)
+		c.config.LogStore = logstore.WAL
+		c.start(0, 1, 2)
+		c.expectWait("another --restore-id", 0, 1, 2)
+		c.config.RestoreID = "second"
+		c.start(0)
+		c.finishRestore()
+		c.expectHealthy(3)
+	})
+}
+
+func TestAutoRestoreNeedsTheRightSettings(t *testing.T) {
+	inAutoCluster(t, func(t *testing.T, c *autoCluster) {
+		id := c.bootstrap(3)
+		file := c.saveBackup()
+		c.wipe(0, 1, 2)
+		c.start(0, 1)
+		c.config.RestoreFrom = file
+		c.start(2)
+		c.expectWait("lacks the --restore-from", 0, 1, 2)
+		c.config.ExpectedClusterID = 2
+		c.start(0)
+		c.expectWait("but cluster 2 is expected", 0, 1, 2)
+		c.config.ExpectedClusterID, c.config.RestoreFrom = id, "datanodes"
+		c.start(0)
+		c.finishRestore()
+	})
+}
+
+func TestAutoRespectsAMinorityWithData(t *testing.T) {
+	inAutoCluster(t, func(t *testing.T, c *autoCluster) {
+		c.bootstrap(5)
+		file := c.saveBackup()
+		c.wipe(0, 1, 2)
+		c.start(0, 1, 2)
+		c.expectWait("metasrv recover", 0, 1, 2)
+		c.config.RestoreFrom, c.config.Peers = file, nil // the members with data dial the empty ones
+		c.start(0, 1, 2)
+		c.expectWait("metasrv recover", 0, 1, 2)
+	})
+}
+
+func TestExpectedClusterPreventsANewOne(t *testing.T) {
+	inAutoCluster(t, func(t *testing.T, c *autoCluster) {
+		c.config.InitialClusterState, c.config.Peers, c.config.ReplaceLostMember = raftfsm.ClusterNew, nil, false
+		c.start(0, 1)
+		c.config.ExpectedClusterID = 2
+		c.start(2)
+		c.expectWait("--expect-cluster-id", 0, 1, 2)
+	})
+}
