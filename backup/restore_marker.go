@@ -39,7 +39,7 @@ type RestoreMarker struct {
 // OpenRestoreMarker returns the marker of the restore named id from source, which is a backup or a
 // store. nonce identifies the data folder that is restored. It returns ErrRestoreUsed if the marker
 // was saved for another folder.
-func OpenRestoreMarker(ctx context.Context, source, id string, nonce uint64) (*RestoreMarker, error) {
+func (o Options) OpenRestoreMarker(ctx context.Context, source, id string, nonce uint64) (*RestoreMarker, error) {
 	isStore, err := IsStore(source)
 	if err != nil {
 		return nil, err
@@ -55,7 +55,7 @@ func OpenRestoreMarker(ctx context.Context, source, id string, nonce uint64) (*R
 		content: fmt.Appendf(nil, "restore-id %q\nfolder %016x\n", id, nonce),
 	}
 	if IsRemote(source) {
-		if m.store, err = openBucket(location, Options{}); err != nil {
+		if m.store, err = openBucket(location, o); err != nil {
 			return nil, err
 		}
 	}

@@ -12,7 +12,7 @@ func TestRestoreMarker(t *testing.T) {
 	for source, sameSource := range map[string]string{
 		folder: folder + "/", "s3://backups/prod": "s3://backups/prod/", "s3://backups/prod/a.snap": "s3://backups/prod/a.snap",
 	} {
-		marker, err := OpenRestoreMarker(t.Context(), source, "", 1)
+		marker, err := (Options{}).OpenRestoreMarker(t.Context(), source, "", 1)
 		if err == nil {
 			err = marker.Save(t.Context())
 		}
@@ -24,7 +24,7 @@ func TestRestoreMarker(t *testing.T) {
 			nonce uint64
 			want  error
 		}{{"", 1, nil}, {"", 2, ErrRestoreUsed}, {"again", 2, nil}} {
-			if _, err := OpenRestoreMarker(t.Context(), sameSource, c.id, c.nonce); !errors.Is(err, c.want) {
+			if _, err := (Options{}).OpenRestoreMarker(t.Context(), sameSource, c.id, c.nonce); !errors.Is(err, c.want) {
 				t.Errorf("%s with the id %q into folder %d: got %v, want %v", source, c.id, c.nonce, err, c.want)
 			}
 		}

@@ -23,7 +23,7 @@ func (c *Config) restoreAtStart(ctx context.Context, target raftfsm.RestoreTarge
 		_, err := m.Rebuild(target.ClusterID, rebuildOrigin)
 		return err
 	}
-	marker, err := backup.OpenRestoreMarker(ctx, c.RestoreFrom, c.RestoreID, target.Nonce)
+	marker, err := c.backupOptions().OpenRestoreMarker(ctx, c.RestoreFrom, c.RestoreID, target.Nonce)
 	if errors.Is(err, backup.ErrRestoreUsed) {
 		return fmt.Errorf("%s: %w. Check that the volumes of the members are mounted. To restore again, start all members with another --restore-id",
 			c.RestoreFrom, err)
@@ -39,11 +39,11 @@ func (c *Config) restoreAtStart(ctx context.Context, target raftfsm.RestoreTarge
 
 // restoreLatestBackup creates the data folder of m from Config.RestoreFrom.
 func (c *Config) restoreLatestBackup(ctx context.Context, m offline.Member) error {
-	file, err := backup.ResolveClusterBackupPath(ctx, c.RestoreFrom, m.ExpectedClusterID)
+	file, err := c.backupOptions().ResolveClusterBackupPath(ctx, c.RestoreFrom, m.ExpectedClusterID)
 	if err != nil {
 		return err
 	}
-	r, err := backup.OpenFile(ctx, file)
+	r, err := c.backupOptions().OpenFile(ctx, file)
 	if err != nil {
 		return err
 	}
