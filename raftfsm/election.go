@@ -30,6 +30,7 @@ type electionManager struct {
 	self     *localMember
 	group    *raftGroup
 	steering *leaderSteering
+	backoff  *electionBackoff
 }
 
 // observeVoteLatency adapts the election timeout to the measured latency of a vote request.
@@ -41,17 +42,24 @@ func (el *electionManager) observeVoteLatency(took time.Duration) {
 	}
 	el.group.reloadConfig(func(c *raft.ReloadableConfig) {
 		if _, leader := el.group.raft.LeaderWithID(); leader == "" {
-			c.ElectionTimeout = min(max(2*took, usual), maxElectionTimeoutFactor*usual)
+			c.ElectionTimeout = max(min(2*took, maxElectionTimeoutFactor*usual), el.minTimeout(*c))
 		}
 	})
 }
 
-// runTimeoutResetLoop restores the configured election timeout whenever there is a leader. It runs
-// until ctx is done.
+// minTimeout returns the configured election timeout, plus the backoff that is in effect in c.
+func (el *electionManager) minTimeout(c raft.ReloadableConfig) time.Duration {
+	return el.timing.Election + c.HeartbeatTimeout - el.timing.Heartbeat
+}
+
+// runTimeoutResetLoop lets the backoff decay, and removes the extra time for slow votes whenever
+// there is a leader. It runs until ctx is done.
 func (el *electionManager) runTimeoutResetLoop(ctx context.Context) {
 	for ctx.Err() == nil {
-		if _, leader := el.group.raft.LeaderWithID(); leader != "" && el.group.raft.ReloadableConfig().ElectionTimeout != el.timing.Election {
-			el.group.reloadConfig(func(c *raft.ReloadableConfig) { c.ElectionTimeout = el.timing.Election })
+		el.backoff.decay()
+		now := el.group.raft.ReloadableConfig()
+		if _, leader := el.group.raft.LeaderWithID(); leader != "" && now.ElectionTimeout != el.minTimeout(now) {
+			el.group.reloadConfig(func(c *raft.ReloadableConfig) { c.ElectionTimeout = el.minTimeout(*c) })
 		}
 		sleep(ctx, time.Second)
 	}

@@ -81,13 +81,14 @@ func (n *Node) wireLeadership(opened time.Time) {
 	}
 	n.steering.priority.Store(*cfg.LeaderPriority)
 	n.transferWatchdog = newTransferWatchdog(timing.Election, n.leader.proposeEmptyEntry, n.life.fail)
+	backoff := &electionBackoff{id: cfg.MemberID, timing: timing, log: n.log, group: n.group}
 	n.elections = &electionManager{
 		id: cfg.MemberID, timing: timing, network: cfg.Network, log: n.log, disk: n.storage.disk, self: n.self,
-		group: n.group, steering: n.steering,
+		group: n.group, steering: n.steering, backoff: backoff,
 	}
 	n.transfer = &leaderTransfer{
 		id: cfg.MemberID, timing: timing, log: n.log, applied: applied, writes: &n.storage.writes, life: n.life,
-		group: n.group, peers: n.peers, monitor: n.monitor, leader: n.leader, steering: n.steering,
+		group: n.group, peers: n.peers, monitor: n.monitor, leader: n.leader, steering: n.steering, backoff: backoff,
 	}
 	n.fullDisk = &fullDiskHandler{
 		dataDir: cfg.DataDir, log: n.log, applied: applied, checkpoints: n.fsm.Checkpoints,

@@ -79,6 +79,8 @@ type Status struct {
 	// LastContact is the time of the last message from the metasrv leader. It is zero on the
 	// metasrv leader itself.
 	LastContact time.Time
+	// ElectionTimeout is Timing.Election, or longer while elections keep failing.
+	ElectionTimeout time.Duration
 }
 
 // FullVoters returns the ids of the voters with full disks if DiskFull is about the quorum. It
@@ -108,6 +110,7 @@ func (n *Node) Status() Status {
 		s.shortage = n.monitor.shortage.Load()
 		s.DiskFull = s.shortage.check(disk.LevelLow)
 	}
+	s.ElectionTimeout = n.group.raft.ReloadableConfig().ElectionTimeout
 	_, s.FeedBytes = n.fsm.Feed.Remembered()
 	s.LogCacheEntries, s.LogCacheBytes = n.group.logCache.Size()
 	cluster := machine.Cluster(&n.fsm.Applied)

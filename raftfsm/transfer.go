@@ -32,6 +32,7 @@ type leaderTransfer struct {
 	monitor  *memberMonitor
 	leader   *leaderState
 	steering *leaderSteering
+	backoff  *electionBackoff
 }
 
 // handOver transfers the leadership to member id, or to the best voter if id is empty. It returns

@@ -105,6 +105,8 @@ func (lt *leaderTransfer) successorPenalty(id raft.ServerID, resp *peerpb.TermRe
 func (lt *leaderTransfer) transferWhenReady(ctx context.Context, to raft.Server) error {
 	err := lt.awaitTargetCaughtUp(ctx, to.ID)
 	if err == nil {
+		lt.backoff.transfers.Add(1)
+		defer lt.backoff.transfers.Add(-1)
 		err = lt.life.awaitFuture(ctx, lt.group.raft.LeadershipTransferToServer(to.ID, to.Address))
 	}
 	if lt.group.raft.State() != raft.Leader {

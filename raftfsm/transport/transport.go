@@ -47,6 +47,8 @@ type Transport struct {
 	// onVote is called with the latency of each completed vote request. It is nil while raft
 	// starts.
 	onVote atomic.Pointer[func(time.Duration)]
+	// onPreVote is like onVote, for pre-votes.
+	onPreVote atomic.Pointer[func(raft.ServerID, time.Duration)]
 	// detachedCalls tracks the goroutines of requests that raft has abandoned.
 	detachedCalls sync.WaitGroup
 	// Locate, if set, maps addr from the raft configuration to the address at which to dial member
@@ -206,7 +208,12 @@ func (t *Transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, re
 	if t.Defers != nil && t.Defers() {
 		return nil // the empty resp counts as a rejected pre-vote
 	}
-	return retryOnStaleConn(func() error { return t.NetworkTransport.RequestPreVote(id, t.dialTarget(id, addr), req, resp) })
+	began := time.Now()
+	err := retryOnStaleConn(func() error { return t.NetworkTransport.RequestPreVote(id, t.dialTarget(id, addr), req, resp) })
+	if responded := t.onPreVote.Load(); responded != nil && err == nil {
+		(*responded)(id, time.Since(began))
+	}
+	return err
 }
 
 // RequestVote asks another member for its vote.
@@ -264,6 +271,11 @@ func (t *Transport) SetRPCValidator(check func(raft.RPC) error) { t.inbox.check.
 // SetVoteLatencyObserver sets the callback that receives the latency of each completed vote
 // request.
 func (t *Transport) SetVoteLatencyObserver(voted func(time.Duration)) { t.onVote.Store(&voted) }
+
+// SetPreVoteObserver sets the callback that is called for each response to a pre-vote.
+func (t *Transport) SetPreVoteObserver(responded func(from raft.ServerID, took time.Duration)) {
+	t.onPreVote.Store(&responded)
+}
 
 // SetMembers sets the membership callbacks. The first reports whether this member still replicates
 // to id in term, and the second whether a member is a non-voter.
