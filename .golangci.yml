@@ -241,7 +241,7 @@ linters:
         peernet:
           list-mode: lax
           files: ["${config-path}/raftfsm/peernet/**", "!$test"]
-          allow: [github.com/metasrv/metasrv/proto/metasrv/peer, github.com/metasrv/metasrv/certs$]
+          allow: [github.com/metasrv/metasrv/proto/metasrv/peer, github.com/metasrv/metasrv/certs$, github.com/metasrv/metasrv/internal/dial]
           deny: *own
         transport:
           list-mode: lax
@@ -387,6 +387,7 @@ linters:
             - github.com/metasrv/metasrv/catalog/schema
             - github.com/metasrv/metasrv/router/partition
             - github.com/metasrv/metasrv/heartbeat/digest
+            - github.com/metasrv/metasrv/internal/dial
             - github.com/metasrv/metasrv/internal/rpcspec
             - github.com/metasrv/metasrv/internal/tokentext
             - github.com/metasrv/metasrv/certs

@@ -24,6 +24,7 @@ import (
 // connPool holds one connection for each member. It creates a connection on first use.
 type connPool struct {
 	options     []grpc.DialOption
+	dns         dnsResolverBuilder
 	bearer      bearerCredentials
 	idleTimeout time.Duration
 	members     *memberTracker
@@ -31,7 +32,7 @@ type connPool struct {
 	mu     sync.Mutex
 	byAddr map[string]*pooledConn
 	// retired holds replaced connections that are still in use. closing tracks the goroutines that
-	// close them.
+	// close them, and the goroutines of superviseConn.
 	retired map[*pooledConn]bool
 	closing sync.WaitGroup
 	closed  bool
@@ -72,7 +73,8 @@ func newConnPool(cfg Config, own *tokenSource, known *memberTracker) (*connPool,
 	}
 	options = append(append(options, encryption...), cfg.DialOptions...)
 	return &connPool{
-		options:     append(options, grpc.WithResolvers(dnsResolverBuilder{net.DefaultResolver, cfg.MaxBackoff})),
+		options:     options,
+		dns:         dnsResolverBuilder{resolver: net.DefaultResolver, minInterval: min(cfg.MaxBackoff, lookupInterval)},
 		bearer:      bearerCredentials{token: own, allowPlaintext: cfg.AllowPlaintextToken || !cfg.TLS.IsZero()},
 		idleTimeout: cfg.IdleTimeout,
 		members:     known,
@@ -164,8 +166,13 @@ func (c *connPool) dial(addr string) (cn *pooledConn, err error) {
 	if c.bearer.isNeededFor(addr) {
 		options = append(options, grpc.WithPerRPCCredentials(c.bearer))
 	}
-	cn.ClientConn, err = grpc.NewClient(dnsScheme+":///"+addr, options...)
-	return cn, err
+	dns := c.dns
+	dns.lookupRequested = make(chan struct{}, 1)
+	if cn.ClientConn, err = grpc.NewClient(dnsScheme+":///"+addr, append(options, grpc.WithResolvers(dns))...); err != nil {
+		return nil, err
+	}
+	c.closing.Go(func() { c.superviseConn(addr, cn.ClientConn, dns) })
+	return cn, nil
 }
 
 // retireConn makes later calls to addr use a new connection. It does nothing if cc was already

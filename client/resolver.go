@@ -12,9 +12,13 @@ import (
 // dnsResolverBuilder builds the gRPC resolvers for members' host names. gRPC's own DNS resolver
 // re-resolves at most every 30 seconds, which is too slow after a member's IP address changes.
 type dnsResolverBuilder struct {
-	resolver *net.Resolver
+	resolver interface {
+		LookupHost(ctx context.Context, host string) ([]string, error)
+	}
 	// minInterval is the minimum time between two lookups of the same host name.
 	minInterval time.Duration
+	// lookupRequested, if set, lets the owner of a connection request lookups too.
+	lookupRequested chan struct{}
 }
 
 // lookupTimeout limits one DNS lookup. It leaves time to try several nameservers, each of which
@@ -33,8 +37,11 @@ func (n dnsResolverBuilder) Build(target resolver.Target, conn resolver.ClientCo
 	if err != nil {
 		return nil, err
 	}
+	if n.lookupRequested == nil {
+		n.lookupRequested = make(chan struct{}, 1)
+	}
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &hostResolver{dnsResolverBuilder: n, host: host, port: port, conn: conn, cancel: cancel, lookupRequested: make(chan struct{}, 1)}
+	w := &hostResolver{dnsResolverBuilder: n, host: host, port: port, conn: conn, cancel: cancel}
 	w.ResolveNow(resolver.ResolveNowOptions{})
 	w.running.Go(func() { w.run(ctx) })
 	return w, nil
@@ -43,17 +50,18 @@ func (n dnsResolverBuilder) Build(target resolver.Target, conn resolver.ClientCo
 // hostResolver resolves the host name of one connection.
 type hostResolver struct {
 	dnsResolverBuilder
-	host, port      string
-	conn            resolver.ClientConn
-	cancel          context.CancelFunc
-	running         sync.WaitGroup
-	lookupRequested chan struct{}
+	host, port string
+	conn       resolver.ClientConn
+	cancel     context.CancelFunc
+	running    sync.WaitGroup
 }
 
 // ResolveNow requests a lookup. gRPC calls it when a connection is lost or can't be made.
-func (w *hostResolver) ResolveNow(resolver.ResolveNowOptions) {
+func (w *hostResolver) ResolveNow(resolver.ResolveNowOptions) { w.requestLookup() }
+
+func (n dnsResolverBuilder) requestLookup() {
 	select {
-	case w.lookupRequested <- struct{}{}:
+	case n.lookupRequested <- struct{}{}:
 	default:
 	}
 }

@@ -30,6 +30,8 @@ const (
 	// transferTargetPollInterval is how often the leader checks whether the transfer target has
 	// caught up.
 	transferTargetPollInterval = 2 * time.Millisecond
+	// dnsCacheTTL is how long others may still get the old IP address of a restarted member.
+	dnsCacheTTL = 30 * time.Second
 )
 
 // transferToBestVoter tries to transfer the leadership to each possible successor, best first,
@@ -60,8 +62,8 @@ func (lt *leaderTransfer) transferToBestVoter(ctx context.Context) error {
 }
 
 // rankSuccessors returns the voters that can take over, best first: by fewest problems (see
-// successorPenalty), then highest priority, then highest applied index. Voters whose disk is nearly
-// full are only included if there is no alternative.
+// successorPenalty), then highest priority, then longest reachable up to dnsCacheTTL, then highest
+// applied index. Voters whose disk is nearly full are only included if there is no alternative.
 func (lt *leaderTransfer) rankSuccessors(voters []raft.Server, responses map[raft.ServerID]*peerpb.TermResponse) []raft.Server {
 	able := func(has func(*peerpb.TermResponse) bool) (able []raft.Server) {
 		for _, s := range voters {
@@ -75,10 +77,13 @@ func (lt *leaderTransfer) rankSuccessors(voters []raft.Server, responses map[raf
 	if len(chosen) == 0 {
 		chosen = able(func(resp *peerpb.TermResponse) bool { return diskLevelOf(resp) == disk.LevelOK })
 	}
+	now := time.Now()
+	reachableFor := func(s raft.Server) time.Duration { return min(now.Sub(lt.group.trans.ReturnedAt(s.ID)), dnsCacheTTL) }
 	slices.SortStableFunc(chosen, func(a, b raft.Server) int {
 		x, y := responses[a.ID], responses[b.ID]
 		return cmp.Or(cmp.Compare(lt.successorPenalty(a.ID, x), lt.successorPenalty(b.ID, y)),
-			cmp.Compare(leaderPriorityOf(y.GetReport()), leaderPriorityOf(x.GetReport())), cmp.Compare(y.GetAppliedIndex(), x.GetAppliedIndex()))
+			cmp.Compare(leaderPriorityOf(y.GetReport()), leaderPriorityOf(x.GetReport())),
+			cmp.Compare(reachableFor(b), reachableFor(a)), cmp.Compare(y.GetAppliedIndex(), x.GetAppliedIndex()))
 	})
 	return chosen
 }

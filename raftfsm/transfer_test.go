@@ -175,3 +175,22 @@ func TestTransferThatDoesNotEnd(t *testing.T) {
 		})
 	}
 }
+
+// The DNS caches of clients may still have the old address of a member that has just restarted.
+func TestLeadershipAvoidsAMemberThatHasJustReturned(t *testing.T) {
+	for follower := 1; follower <= 2; follower++ {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 3)
+			at, leader := c.leader()
+			restarted := (at + follower) % 3
+			time.Sleep(time.Second)
+			c.stop(restarted)
+			time.Sleep(time.Second)
+			c.start(restarted)
+			time.Sleep(10 * time.Second)
+			if next, err := leader.TransferLeadership(t.Context(), ""); err != nil || next == c.servers[restarted].ID {
+				t.Errorf("member %q took over after the restart of %s: %v", next, c.servers[restarted].ID, err)
+			}
+		})
+	}
+}

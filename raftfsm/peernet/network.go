@@ -3,6 +3,8 @@ package peernet
 import (
 	"context"
 	"net"
+
+	"github.com/metasrv/metasrv/internal/dial"
 )
 
 // Network abstracts listening and dialling for connections between members.
@@ -21,6 +23,5 @@ func (TCP) Listen(addr string) (net.Listener, error) { return net.Listen("tcp", 
 
 // Dial connects to a TCP address.
 func (TCP) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	var d net.Dialer
-	return d.DialContext(ctx, "tcp", addr)
+	return dial.TCP(ctx, addr)
 }

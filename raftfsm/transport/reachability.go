@@ -19,6 +19,8 @@ const unreachablePollInterval = 500 * time.Millisecond
 type reachability struct {
 	mu          sync.Mutex
 	unreachable map[raft.ServerID]chan struct{} // closed when the member responds
+	// returnedAt is when each member last responded after it was unreachable.
+	returnedAt map[raft.ServerID]time.Time
 	// replicatesTo reports whether this member is still the leader of term and id is still in the
 	// cluster.
 	replicatesTo func(id raft.ServerID, term uint64) bool
@@ -27,7 +29,7 @@ type reachability struct {
 }
 
 func newReachability() *reachability {
-	return &reachability{unreachable: make(map[raft.ServerID]chan struct{}), closed: make(chan struct{}),
+	return &reachability{unreachable: make(map[raft.ServerID]chan struct{}), returnedAt: make(map[raft.ServerID]time.Time), closed: make(chan struct{}),
 		replicatesTo: func(raft.ServerID, uint64) bool { return false }}
 }
 
@@ -54,10 +56,18 @@ func (r *reachability) record(id raft.ServerID, err error) {
 	switch {
 	case err == nil && away:
 		close(back)
+		r.returnedAt[id] = time.Now()
 		delete(r.unreachable, id)
 	case err != nil && !away:
 		r.unreachable[id] = make(chan struct{})
 	}
+}
+
+// ReturnedAt returns when member id last responded after it was unreachable, or the zero time.
+func (t *Transport) ReturnedAt(id raft.ServerID) time.Time {
+	t.reachability.mu.Lock()
+	defer t.reachability.mu.Unlock()
+	return t.reachability.returnedAt[id]
 }
 
 // awaitReachable blocks while member id is unreachable. It returns early if the member is removed,

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
@@ -20,6 +21,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/dial"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -32,7 +34,8 @@ type Config struct {
 	Cluster func() uint64
 	// IdleTimeout is how long a connection may be idle before it is closed. The default is 5 min.
 	IdleTimeout time.Duration
-	// Options are the dial options for all connections. They must include credentials.
+	// Options are the dial options for all connections. They must include credentials. By default,
+	// the pool dials TCP without a proxy, and finds a node within a second after DNS is right.
 	Options []grpc.DialOption
 	// OnOpen is called with each new connection before Get returns it. It may be nil.
 	OnOpen func(to Node, c *grpc.ClientConn)
@@ -85,9 +88,17 @@ func New(c Config) *Pool {
 	if c.IdleTimeout == 0 {
 		c.IdleTimeout = 5 * time.Minute
 	}
+	defaults := []grpc.DialOption{
+		grpc.WithContextDialer(dial.TCP),
+		// Reconnect quickly, because a restarted node may soon lead again.
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 400 * time.Millisecond},
+			MinConnectTimeout: 2 * time.Second,
+		}),
+	}
 	// Give gRPC the same idle timeout, because the pool closes only connections that gRPC reports
 	// as idle.
-	c.Options = append(c.Options[:len(c.Options):len(c.Options)], grpc.WithIdleTimeout(c.IdleTimeout))
+	c.Options = append(slices.Concat(defaults, c.Options), grpc.WithIdleTimeout(c.IdleTimeout))
 	return &Pool{config: c, conns: map[Node]*conn{}}
 }
 

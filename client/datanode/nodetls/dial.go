@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv/certs"
+	"github.com/metasrv/metasrv/internal/dial"
 )
 
 // Dialer configures connections to datanodes.
@@ -39,9 +40,7 @@ func (d Dialer) Options() []grpc.DialOption {
 		return append(options, grpc.WithContextDialer(d.Dial))
 	}
 	if d.Dial == nil {
-		d.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
-			return (&net.Dialer{}).DialContext(ctx, "tcp", addr)
-		}
+		d.Dial = dial.TCP
 	}
 	encrypted := certs.Dialer{Store: d.Store, Role: Datanode, Protocols: []string{"h2"}, AllowPlaintext: d.AllowPlaintext, Dial: d.Dial}
 	return append(options, grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {

@@ -2,10 +2,8 @@ package datanode
 
 import (
 	"errors"
-	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/metasrv/metasrv"
@@ -34,11 +32,6 @@ func (s *Service) newPeerPool(c ServiceConfig) *conns.Pool {
 			// Use keepalive, so that a replica copy to a hung datanode fails and frees its
 			// concurrency slot.
 			grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTime / 2}),
-			// Reconnect quickly, because writes fail while an in-sync follower is unreachable.
-			grpc.WithConnectParams(grpc.ConnectParams{
-				Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
-				MinConnectTimeout: 2 * time.Second,
-			}),
 		),
 	})
 }
