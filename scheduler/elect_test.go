@@ -79,3 +79,13 @@ func TestElectorSpreads(t *testing.T) {
 		}
 	}
 }
+
+func TestElectorWeighsFractionsOfCores(t *testing.T) {
+	nodes := []scheduler.NodeLoad{
+		{ID: 1, State: metasrvpb.NodeState_NODE_STATE_LIVE, Leaders: 3, CPUCores: 1, ExactCores: 0.25},
+		{ID: 2, State: metasrvpb.NodeState_NODE_STATE_LIVE, Leaders: 4, CPUCores: 1, ExactCores: 1},
+	}
+	if got := scheduler.NewElector(nodes).Choose(9, []metasrv.NodeID{1, 2}); got != 1 {
+		t.Errorf("candidate %d was chosen, although it has a quarter of a core", got)
+	}
+}

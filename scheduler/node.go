@@ -58,6 +58,8 @@ type NodeLoad struct {
 	CPU float64
 	// CPUCores is the number of cores, or 0 if it is unknown.
 	CPUCores uint32
+	// ExactCores replaces CPUCores unless it is 0. It may be a fraction.
+	ExactCores float64
 	// The used and total memory and disk space, in bytes. A total of 0 means unknown.
 	MemoryUsed, MemoryBytes uint64
 	DiskUsed, DiskBytes     uint64

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"math"
 	"strings"
 
@@ -125,7 +126,7 @@ func computeWeights(nodes []*node) {
 	dimensions := [](func(*NodeLoad) float64){
 		func(l *NodeLoad) float64 { return float64(l.RCUsPerSecond) },
 		func(l *NodeLoad) float64 { return float64(l.WCUsPerSecond) },
-		func(l *NodeLoad) float64 { return float64(l.CPUCores) },
+		func(l *NodeLoad) float64 { return cmp.Or(l.ExactCores, float64(l.CPUCores)) },
 		func(l *NodeLoad) float64 { return float64(l.MemoryBytes) },
 		func(l *NodeLoad) float64 { return float64(l.DiskBytes) },
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/resources"
 	"github.com/metasrv/metasrv/client/startup"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -32,11 +32,11 @@ type AgentConfig struct {
 	// Version is the version of the program. Labels locate the node, such as zone=a.
 	Version string
 	Labels  map[string]string
-	// Capacity defaults to the size of the disk and the number of cores.
+	// Capacity defaults to the size of the disk, and the cores and memory of a resources.Meter.
 	Capacity *metasrvpb.Capacity
 	// Units counts the load of the replicas.
 	Units *client.UnitCounter
-	// FillNodeStat adds gauges of the machine to each heartbeat.
+	// FillNodeStat adds gauges to each heartbeat. It may replace the usage of CPU and memory.
 	FillNodeStat func(context.Context, *metasrvpb.NodeStat)
 	// OnServing is called once the node has registered and serves its replicas.
 	OnServing func()
@@ -62,6 +62,7 @@ type Agent struct {
 	cfg    AgentConfig
 	client *client.Client
 	folder *Folder
+	meter  *resources.Meter
 	// diskUsage is the last result of measureFolder.
 	diskUsage atomic.Pointer[DiskUsage]
 	// Run sets manager, and fail, which ends it.
@@ -71,12 +72,14 @@ type Agent struct {
 
 // NewAgent returns the Agent of the datanode that owns folder.
 func NewAgent(c *client.Client, folder *Folder, cfg AgentConfig) *Agent {
-	a := &Agent{Leases: cmp.Or(cfg.Keeper, client.NewRegionKeeper()), cfg: cfg, client: c, folder: folder}
+	a := &Agent{Leases: cmp.Or(cfg.Keeper, client.NewRegionKeeper()), cfg: cfg, client: c, folder: folder, meter: resources.NewMeter()}
+	capacity := a.meter.Capacity()
+	capacity.DiskBytes = folder.DiskUsage().Total
 	a.Heartbeats = client.NewHeartbeatTask(c, client.HeartbeatConfig{
 		Peer: &metasrvpb.Peer{Id: uint64(folder.Node()), Addr: cfg.Addr}, ClusterID: folder.ClusterID(), AwaitOwnCluster: true,
 		NodeInfo: &metasrvpb.NodeInfo{
 			Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, Version: cfg.Version, Labels: cfg.Labels, StorageUuid: folder.StorageUUID(),
-			Capacity: cmp.Or(cfg.Capacity, &metasrvpb.Capacity{DiskBytes: folder.DiskUsage().Total, CpuCores: uint32(runtime.GOMAXPROCS(0))}),
+			Capacity: cmp.Or(cfg.Capacity, capacity),
 		},
 		Interval: cfg.Interval, Units: cfg.Units, Keeper: a.Leases, LeaseFreeWrites: true, InstructionWorkers: instructionWorkers,
 		Collect: a.collect, OnRegistered: a.start, StorageIncarnation: folder.incarnation,
@@ -105,6 +108,7 @@ func (a *Agent) collect(ctx context.Context) (client.HeartbeatReport, error) {
 	if count := a.folder.rollbacks.Load(); count > 0 {
 		report.NodeStat.Rollbacks, report.NodeStat.RollbackPath = count, strings.ToValidUTF8(a.folder.rollbackPath(), "?")
 	}
+	a.meter.FillNodeStat(report.NodeStat)
 	if a.cfg.FillNodeStat != nil {
 		a.cfg.FillNodeStat(ctx, report.NodeStat)
 	}

@@ -30,7 +30,7 @@ func nodeRows(n *metasrvpb.Node) [][2]string {
 		{"Reads", formatRateWithCapacity(n.GetRcusPerSecond(), "RCU", capacity.GetRcusPerSecond())},
 		{"Writes", formatRateWithCapacity(n.GetWcusPerSecond(), "WCU", capacity.GetWcusPerSecond())},
 		{"Queries", queryLoadText(n)},
-		{"CPU", formatWithCapacity(cpuText(stat), uint64(capacity.GetCpuCores()), "%d cores")},
+		{"CPU", formatWithCapacity(cpuText(stat), capacity.Cores(), "%g cores")},
 		{"Memory used", formatBytesWithCapacity(stat.GetMemoryUsedBytes(), capacity.GetMemoryBytes())},
 		{"Disk used", formatBytesWithCapacity(stat.GetDiskUsedBytes(), capacity.GetDiskBytes())},
 	}
@@ -143,7 +143,7 @@ func formatBytesWithCapacity(used, capacity uint64) string {
 }
 
 // formatWithCapacity adds the capacity to a value if the capacity is known.
-func formatWithCapacity(value string, capacity uint64, format string) string {
+func formatWithCapacity[N uint64 | float64](value string, capacity N, format string) string {
 	if capacity == 0 || value == output.EmptyCell {
 		return value
 	}

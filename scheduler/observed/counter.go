@@ -275,6 +275,7 @@ func (p Counts) Load(status heartbeat.NodeStatus) scheduler.NodeLoad {
 		WCUsPerSecond: info.GetCapacity().GetWcusPerSecond(),
 		CPU:           stat.GetCpuUsage(),
 		CPUCores:      info.GetCapacity().GetCpuCores(),
+		ExactCores:    info.GetCapacity().Cores(),
 		MemoryUsed:    stat.GetMemoryUsedBytes(),
 		MemoryBytes:   info.GetCapacity().GetMemoryBytes(),
 		DiskUsed:      stat.GetDiskUsedBytes(),

@@ -62,7 +62,7 @@ func isBalancingEligible(n *metasrvpb.Node) bool {
 func usageOf(n *metasrvpb.Node) usage.Datanode {
 	c := n.GetInfo().GetCapacity()
 	return usage.Datanode{
-		MaxReads: float64(c.GetRcusPerSecond()), MaxWrites: float64(c.GetWcusPerSecond()), Cores: float64(c.GetCpuCores()),
+		MaxReads: float64(c.GetRcusPerSecond()), MaxWrites: float64(c.GetWcusPerSecond()), Cores: c.Cores(),
 		Known: n.Stat != nil, Used: usage.Measured{
 			Reads:  float32(heartbeat.ReadLoad(c, n.RcusPerSecond, n.CcusPerSecond)),
 			Writes: float32(n.WcusPerSecond), CPU: float32(n.Stat.GetCpuUsage()),

@@ -28,7 +28,7 @@ type Datanode struct {
 // Datanode returns the reported capacity and the mean measurements of a datanode.
 func (u *Samples) Datanode(s heartbeat.NodeStatus) Datanode {
 	c := s.Record.GetInfo().GetCapacity()
-	d := Datanode{MaxReads: float64(c.GetRcusPerSecond()), MaxWrites: float64(c.GetWcusPerSecond()), Cores: float64(c.GetCpuCores())}
+	d := Datanode{MaxReads: float64(c.GetRcusPerSecond()), MaxWrites: float64(c.GetWcusPerSecond()), Cores: c.Cores()}
 	d.Used, d.Known = u.Mean(s.ID, false)
 	return d
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"runtime"
 	"time"
 
 	"github.com/shirou/gopsutil/v4/cpu"
@@ -13,6 +14,7 @@ import (
 	"github.com/shirou/gopsutil/v4/mem"
 	"github.com/shirou/gopsutil/v4/process"
 
+	"github.com/metasrv/metasrv/client/resources"
 	"github.com/metasrv/metasrv/examples/tsdb/processor"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
@@ -122,19 +124,17 @@ func newHostMetrics(ctx context.Context, throttle *processor.Processor) *hostMet
 
 // fillNodeStat sets the machine metrics in stat. Rates are averages since the previous call.
 func (m *hostMetrics) fillNodeStat(ctx context.Context, stat *metasrvpb.NodeStat) {
+	if runtime.GOOS != "linux" {
+		m.fillPortableUsage(ctx, stat)
+	}
 	if m.processor != nil {
 		stat.CpuUsage = m.processor.Usage()
-	} else if percent, err := cpu.PercentWithContext(ctx, 0, false); err == nil && len(percent) == 1 {
-		stat.CpuUsage = percent[0] / 100
 	}
 	if l, err := load.AvgWithContext(ctx); err == nil {
 		stat.Load = l.Load1
 	}
 	if m.process == nil {
 		return
-	}
-	if info, err := m.process.MemoryInfoWithContext(ctx); err == nil {
-		stat.MemoryUsedBytes = info.RSS
 	}
 	io, err := m.process.IOCountersWithContext(ctx)
 	if err != nil {
@@ -148,6 +148,19 @@ func (m *hostMetrics) fillNodeStat(ctx context.Context, stat *metasrvpb.NodeStat
 	m.sampledAt, m.bytesRead, m.bytesWritten = now, io.DiskReadBytes, io.DiskWriteBytes
 }
 
+// fillPortableUsage sets the usage of CPU and memory, which the kit measures only on Linux.
+func (m *hostMetrics) fillPortableUsage(ctx context.Context, stat *metasrvpb.NodeStat) {
+	if percent, err := cpu.PercentWithContext(ctx, 0, false); err == nil && len(percent) == 1 {
+		stat.CpuUsage = percent[0] / 100
+	}
+	if m.process == nil {
+		return
+	}
+	if info, err := m.process.MemoryInfoWithContext(ctx); err == nil {
+		stat.MemoryUsedBytes = info.RSS
+	}
+}
+
 const (
 	// readsPerCore and writesPerCore are the capacity units per second of one core, measured with
 	// store.BenchmarkUnits. Rough values suffice, because only the ratios between datanodes'
@@ -159,17 +172,14 @@ const (
 // hostCapacity returns the disk, memory and CPU capacity to register with metasrv. A nonzero speed
 // (Config.Speed) replaces the core count.
 func hostCapacity(ctx context.Context, folder string, speed float64) *metasrvpb.Capacity {
-	c := &metasrvpb.Capacity{}
+	c := resources.NewMeter().Capacity()
 	if d, err := disk.UsageWithContext(ctx, folder); err == nil {
 		c.DiskBytes = d.Total
 	}
 	if m, err := mem.VirtualMemoryWithContext(ctx); err == nil {
-		c.MemoryBytes = m.Total
+		c.MemoryBytes = cmp.Or(c.MemoryBytes, m.Total)
 	}
-	if n, err := cpu.CountsWithContext(ctx, true); err == nil {
-		c.CpuCores = uint32(max(0, n))
-	}
-	cores := cmp.Or(speed, float64(c.CpuCores))
+	cores := cmp.Or(speed, c.Cores())
 	c.RcusPerSecond, c.WcusPerSecond = uint64(readsPerCore*cores), uint64(writesPerCore*cores)
 	c.CcusPerSecond = uint64(1000 * cores)
 	if speed > 0 {
