@@ -17,6 +17,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/resources"
 	"github.com/metasrv/metasrv/client/startup"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/engine"
@@ -33,8 +34,8 @@ const Version = "0.1.0"
 // usually start at 1.
 const DefaultNodeID metasrv.NodeID = 101
 
-// stopTimeout is how long a stopping frontend waits for requests in progress.
-const stopTimeout = 10 * time.Second
+// readHeaderTimeout is how long a client may take to send the header of a request.
+const readHeaderTimeout = 10 * time.Second
 
 // Config configures a frontend.
 type Config struct {
@@ -67,6 +68,8 @@ type Config struct {
 	// cluster.DefaultTimeout.
 	Timeout time.Duration
 	Logger  *slog.Logger
+	// ShutdownDelay is how long a stopping frontend goes on serving while its health check fails.
+	ShutdownDelay time.Duration
 	// OnListen, if not nil, is called with the listen addresses once both ports are open.
 	OnListen func(mysqlAddr, httpAddr string)
 }
@@ -81,6 +84,8 @@ func (c Config) Validate() error {
 		return metasrv.InvalidArgument("metasrv", "names no member")
 	case c.Timeout < 0:
 		return metasrv.InvalidArgument("write-timeout", "%s is negative", c.Timeout)
+	case c.ShutdownDelay < 0:
+		return metasrv.InvalidArgument("shutdown-delay", "%s is negative", c.ShutdownDelay)
 	}
 	for _, l := range []struct{ field, addr string }{
 		{"mysql-listen", c.MySQLListen}, {"http-listen", c.HTTPListen},
@@ -154,11 +159,14 @@ func Run(ctx context.Context, c Config) (err error) {
 	if err != nil {
 		return err
 	}
+	ready := &readiness{}
+	heartbeats := heartbeatConfig(c, unnamed, mysqlListener.Addr(), httpListener.Addr())
+	heartbeats.OnRegistered = ready.markRegistered
 	f := &frontend{
-		config: c, security: nodeTLS, tables: tables, sql: sqlServer, client: cl, probe: probe,
-		heartbeatTask: client.NewHeartbeatTask(cl, heartbeatConfig(c, unnamed, mysqlListener.Addr(), httpListener.Addr())),
+		config: c, security: nodeTLS, tables: tables, sql: sqlServer, client: cl, probe: probe, ready: ready,
+		heartbeatTask: client.NewHeartbeatTask(cl, heartbeats),
 		http: &http.Server{
-			Handler: newHTTPHandler(tables, c), ReadHeaderTimeout: stopTimeout,
+			Handler: ready.wrap(newHTTPHandler(tables, c)), ReadHeaderTimeout: readHeaderTimeout,
 			ErrorLog: slog.NewLogLogger(c.Logger.Handler(), slog.LevelDebug),
 		},
 	}
@@ -177,6 +185,7 @@ type frontend struct {
 	sql           *engine.Server
 	http          *http.Server
 	heartbeatTask *client.HeartbeatTask
+	ready         *readiness
 }
 
 // listen opens a TCP listener on addr. flag is the name of the command-line flag, for error
@@ -195,12 +204,19 @@ func listen(ctx context.Context, flag, addr string) (net.Listener, error) {
 // heartbeatConfig returns the configuration for the heartbeats of the frontend. logger must not
 // have the attribute node_id yet, because the heartbeat task adds it.
 func heartbeatConfig(c Config, logger *slog.Logger, mysqlAddr, httpAddr net.Addr) client.HeartbeatConfig {
+	meter := resources.NewMeter()
 	return client.HeartbeatConfig{
 		Peer: &metasrvpb.Peer{Id: uint64(c.NodeID), Addr: cmp.Or(c.Advertise, mysqlAddr.String())},
 		NodeInfo: &metasrvpb.NodeInfo{
 			Role: metasrvpb.NodeRole_NODE_ROLE_FRONTEND, Version: Version, Labels: c.Startup.Labels, Ephemeral: c.Startup.AutoID,
 			Abilities: []metasrvpb.Ability{metasrvpb.Ability_ABILITY_REPARTITION, metasrvpb.Ability_ABILITY_EXPRESSION_RULE},
 			Attrs:     map[string]string{"mysql": mysqlAddr.String(), "http": httpAddr.String()},
+			Capacity:  meter.Capacity(),
+		},
+		Collect: func(context.Context) (client.HeartbeatReport, error) {
+			stat := &metasrvpb.NodeStat{}
+			meter.FillNodeStat(stat)
+			return client.HeartbeatReport{NodeStat: stat}, nil
 		},
 		Logger: logger, AwaitOwnCluster: true,
 	}
@@ -247,20 +263,16 @@ func (f *frontend) serve(ctx context.Context, httpListener net.Listener) error {
 	group.Go(func() error {
 		<-serving.Done()
 		defer end()
-		return f.stop()
+		if ctx.Err() == nil { // a task has failed
+			return f.stop(0)
+		}
+		return f.stop(f.config.ShutdownDelay)
 	})
 	return group.Wait()
 }
 
-// stop refuses new requests and waits up to stopTimeout for the HTTP requests in progress. Then it
-// closes the MySQL connections.
-func (f *frontend) stop() error {
-	f.config.Logger.Info("frontend stops")
-	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
-	defer cancel()
-	err := f.http.Shutdown(ctx)
-	if errors.Is(err, context.DeadlineExceeded) {
-		err = f.http.Close()
-	}
-	return errors.Join(err, f.sql.Close())
+// stop ends the HTTP server after delay. Then it closes the MySQL connections.
+func (f *frontend) stop(delay time.Duration) error {
+	f.config.Logger.Info("frontend stops", "shutdown_delay", delay)
+	return errors.Join(f.stopHTTP(delay), f.sql.Close())
 }

@@ -68,6 +68,7 @@ With --cacert, --cert and --key, all connections are encrypted. Clients need a c
 	flags.StringVar(&c.Zone, "zone", "", "zone whose datanodes a connection reads first after SET tsdb_read_from = 'zone'")
 	flags.Uint32Var(&c.AutoPartitions, "auto-partitions", 1, "regions of tables that line protocol creates, by the hash of their tags")
 	flags.DurationVar(&c.Timeout, "write-timeout", cluster.DefaultTimeout, "time after which a write that is not acknowledged fails")
+	flags.DurationVar(&c.ShutdownDelay, "shutdown-delay", 0, "time to go on serving after SIGTERM while /health fails, so that clients move to other frontends")
 	flags.BoolVar(&debug, "debug", false, "log failed statements too")
 	flags.BoolVar(&insecure, "insecure", false, "serve other machines, although clients need neither a certificate nor a password")
 	return cmd
