@@ -160,6 +160,7 @@ linters:
             - "!${config-path}/cmd/**"
             - "!${config-path}/internal/{loadgen,bench,tracing,conformance}/**"
             - "!${config-path}/bench/**"
+            - "!${config-path}/deploy/controller/**"
             - "!${config-path}/proto/**"
             - "!${config-path}/examples/**"
           deny:
@@ -542,6 +543,11 @@ linters:
             - github.com/metasrv/metasrv/internal/proc
             - github.com/metasrv/metasrv/proto/metasrv/v1
             - github.com/metasrv/metasrv/router/partition
+          deny: *own
+        controller:
+          list-mode: lax
+          files: ["${config-path}/deploy/controller/**", "!$test"]
+          allow: [github.com/metasrv/metasrv/certs, github.com/metasrv/metasrv/client, github.com/metasrv/metasrv/proto/metasrv/v1]
           deny: *own
         loadgen:
           list-mode: lax

@@ -1,0 +1,175 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+const (
+	undrained = metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED
+	draining  = metasrvpb.NodeDrain_NODE_DRAIN_DRAINING
+	drained   = metasrvpb.NodeDrain_NODE_DRAIN_DRAINED
+)
+
+func label(n *metasrvpb.Node, key string) string { return n.GetInfo().GetLabels()[key] }
+
+func isLive(n *metasrvpb.Node) bool { return n.State == metasrvpb.NodeState_NODE_STATE_LIVE }
+
+func isAnonymous(n *metasrvpb.Node) bool {
+	return label(n, nameLabel) == "" && label(n, ordinalLabel) == ""
+}
+
+// firstAssignedID is the lowest id that metasrv gives out.
+const firstAssignedID = 10_001
+
+// hasFixedID reports whether n has chosen its id. The kit registers a name for such a node too.
+func hasFixedID(n *metasrvpb.Node) bool {
+	return label(n, nameLabel) == "" || n.Peer.Id < firstAssignedID
+}
+
+// isInUse reports whether n has replicas or may get some.
+func isInUse(n *metasrvpb.Node) bool { return n.Drain == undrained || n.Replicas > 0 }
+
+// leftovers names the data on the volume of a drained node, or returns "".
+func leftovers(n *metasrvpb.Node) string {
+	switch {
+	case n.GetStat().GetRollbacks() > 0:
+		return "rollback folders"
+	case n.Replicas > 0, isLive(n) && (n.ReportedReplicas > 0 || n.GetStat().GetUnlistedReplicas() > 0):
+		return "replicas"
+	}
+	return ""
+}
+
+// shrinkDatanodes drains the last datanode, retires its claim, and lowers the replicas.
+func (o *snapshot) shrinkDatanodes() step {
+	s := o.datanodes
+	p := s.leaving()
+	switch {
+	case p == nil:
+		return step{}
+	case p.isRetired(), len(p.nodes) == 0 && p.isUnused():
+		return s.scale(p.ordinal)
+	case o.cluster.quarantined:
+		return wait("no datanode is removed during a quarantine; see: metactl quarantine show")
+	case len(p.nodes) == 1:
+		return o.vacate(p, p.nodes[0])
+	case len(p.nodes) > 1:
+		ids, _ := p.ids()
+		return wait(fmt.Sprintf("the nodes %v all have the labels of pod %s; remove the outdated ones with: metactl node remove ID", ids, p.name))
+	case (p.isPending() || o.isBroken(p)) && !slices.ContainsFunc(o.cluster.nodes, isAnonymous):
+		return s.scale(p.ordinal) // it has never registered
+	}
+	return wait(o.whyUnknown(s, p))
+}
+
+// vacate returns the next step to take away the last pod p, whose node is n.
+func (o *snapshot) vacate(p *slot, n *metasrvpb.Node) step {
+	s, node := o.datanodes, describeNode(p, n)
+	switch {
+	case n.Drain == undrained:
+		return s.drain(p, n)
+	case n.Drain == draining:
+		return wait(node + " is being drained; see: metactl procedure list")
+	case leftovers(n) != "":
+		return wait(fmt.Sprintf("%s is drained, but still has %s; see: metactl node get %d", node, leftovers(n), n.Peer.Id))
+	case n.State == metasrvpb.NodeState_NODE_STATE_DOWN:
+		return s.scale(p.ordinal) // nobody knows what its volume has, so the volume stays
+	case !isLive(n) || n.Stat == nil:
+		return wait(node + " has not reported what its volume has")
+	case n.GetInfo().GetGroup() != "" && !p.verdict.GetOk():
+		return wait(fmt.Sprintf("the group %s may need %s; see: metactl group list", n.Info.Group, node))
+	case n.GetInfo().GetGroup() != "", hasFixedID(n), p.claim == nil:
+		// Reports don't show the data of a group, and a fixed id can't return once it is removed.
+		return s.scale(p.ordinal)
+	}
+	return p.retire()
+}
+
+func describeNode(p *slot, n *metasrvpb.Node) string {
+	return fmt.Sprintf("node %d of pod %s", n.Peer.Id, p.name)
+}
+
+// drain records that the drain is the controller's, and then starts it.
+func (s *set) drain(p *slot, n *metasrvpb.Node) step {
+	return step{text: "draining " + describeNode(p, n), do: func(ctx context.Context, api clients) error {
+		own := changes{drainKeyPrefix + strconv.FormatUint(n.Peer.Id, 10): &p.name}
+		if err := api.kube.patch(ctx, statefulSets, s, patch{Metadata: metadataPatch{Annotations: own}}); err != nil {
+			return err
+		}
+		_, err := api.metasrv.StartProcedure(ctx, &metasrvpb.StartProcedureRequest{
+			Reason:    program + " removes pod " + p.name,
+			Procedure: &metasrvpb.StartProcedureRequest_DrainNode{DrainNode: &metasrvpb.DrainNode{NodeId: n.Peer.Id}},
+		})
+		return err
+	}}
+}
+
+// undrain ends the controller's own drains of nodes that are wanted again.
+func (o *snapshot) undrain() (next step) {
+	s := o.datanodes
+	for _, key := range slices.Sorted(maps.Keys(s.Annotations)) {
+		suffix, isDrain := strings.CutPrefix(key, drainKeyPrefix)
+		id, err := strconv.ParseUint(suffix, 10, 64)
+		if !isDrain || err != nil {
+			continue
+		}
+		switch p, n := s.findNode(id); {
+		case p != nil && p.ordinal >= s.target():
+		case p == nil || n.Drain == undrained:
+			return annotate("forgetting the drain of node "+suffix, statefulSets, s, changes{key: nil})
+		case n.Drain == draining || isLive(n):
+			return call("undraining "+describeNode(p, n), metasrvClient.UndrainNode, &metasrvpb.UndrainNodeRequest{NodeId: id})
+		case p.isReady():
+			next = wait(describeNode(p, n) + " has not returned yet")
+		}
+	}
+	return next
+}
+
+// cleanUpNodes removes the nodes of retired claims, and then the claims. It keeps a claim whose
+// node may have data again, as after an undrain or a restore.
+func (o *snapshot) cleanUpNodes() (next step) {
+	mayHaveData := func(n *metasrvpb.Node) bool {
+		return isInUse(n) || leftovers(n) != "" || o.cluster.quarantined && n.Drain == drained
+	}
+	for _, p := range o.datanodes.slots {
+		switch {
+		case !p.isRetired():
+		case slices.ContainsFunc(p.nodes, mayHaveData):
+			return annotate("keeping the claim "+p.claim.Name+", because its node may have data", claims, p.claim, changes{retiredKey: nil})
+		case p.ordinal < o.datanodes.replicas():
+		case len(p.nodes) == 0 || p.pod != nil:
+			next = firstOf(next, p.deleteClaim())
+		default:
+			next = firstOf(next, removeNode(p, p.nodes[0]))
+		}
+	}
+	return next
+}
+
+func removeNode(p *slot, n *metasrvpb.Node) step {
+	if n.Drain == draining { // as metasrv shows a node during its removal
+		return wait(describeNode(p, n) + " is being removed; see: metactl procedure list")
+	}
+	return call("removing "+describeNode(p, n), metasrvClient.StartProcedure, &metasrvpb.StartProcedureRequest{
+		Reason:    program + " has removed pod " + p.name,
+		Procedure: &metasrvpb.StartProcedureRequest_RemoveNode{RemoveNode: &metasrvpb.RemoveNode{NodeId: n.Peer.Id}},
+	})
+}
+
+// awaitNodes waits until each pod has registered. Without its node, a pod can't be managed.
+func (o *snapshot) awaitNodes() step {
+	for _, p := range o.datanodes.active() {
+		if !p.isRegistered() {
+			return wait(o.whyUnknown(o.datanodes, p))
+		}
+	}
+	return step{}
+}

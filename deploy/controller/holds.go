@@ -1,0 +1,93 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"strings"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// replicasPerRound is the mean number of replicas that metasrv scans in a round for the held pods,
+// and for the other pods. CheckStop scans all replicas of its node.
+const replicasPerRound = 50_000
+
+// checkStops asks metasrv whether the pods of s may stop. In a large cluster, it asks for a random
+// sample.
+func (o *snapshot) checkStops(ctx context.Context, api metasrvClient, s *set) {
+	if o.cluster == nil || s.replicas() == 1 || o.firstProblem(s.active()) != "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	replicasByHold := map[bool]int{}
+	for _, p := range s.active() {
+		for _, n := range p.nodes {
+			replicasByHold[p.isHeld()] += int(n.Replicas)
+		}
+	}
+	for _, p := range s.active() {
+		if !p.isRegistered() || rand.IntN(replicasByHold[p.isHeld()]+1) > replicasPerRound {
+			continue
+		}
+		nodes, members := p.ids()
+		response, err := api.CheckStop(ctx, &metasrvpb.CheckStopRequest{NodeIds: nodes, MemberIds: members})
+		p.verdict = response.GetVerdict()
+		if err != nil {
+			p.verdict = &metasrvpb.StopVerdict{Reasons: []string{"the check failed: " + err.Error()}}
+		}
+	}
+}
+
+func refusal(v *metasrvpb.StopVerdict) string {
+	return "it is not ok to stop: " + strings.Join(v.GetReasons(), "; ")
+}
+
+func (p *slot) isHeld() bool { return p.pod.Labels[heldKey] != "" }
+
+// heldBecause returns the reason of the pod's current hold, or "".
+func (p *slot) heldBecause() string {
+	if !p.isHeld() {
+		return ""
+	}
+	return cmp.Or(p.pod.Annotations[heldBecauseKey], "it has the label "+heldKey)
+}
+
+// holdReason returns why the pod must not be evicted, or "".
+func (o *snapshot) holdReason(s *set, p *slot) string {
+	switch problem := o.firstProblem(s.active()); {
+	case s.replicas() == 1 || o.isBroken(p):
+		return ""
+	case problem != "":
+		return problem
+	case o.cluster == nil:
+		return o.unavailable
+	case !p.isRegistered():
+		return o.whyUnknown(s, p)
+	case p.verdict == nil:
+		return p.heldBecause()
+	case !p.verdict.Ok:
+		return refusal(p.verdict)
+	}
+	return ""
+}
+
+// planHolds returns a step for each pod whose hold must change.
+func (o *snapshot) planHolds(s *set) (steps []step) {
+	for _, p := range s.active() {
+		if !p.exists() {
+			continue
+		}
+		switch reason := o.holdReason(s, p); reason {
+		case p.heldBecause():
+		case "":
+			free := metadataPatch{Labels: changes{heldKey: nil}, Annotations: changes{heldBecauseKey: nil}}
+			steps = append(steps, change("releasing pod "+p.name, pods, p.pod, patch{Metadata: free}))
+		default:
+			held := metadataPatch{Labels: changes{heldKey: new("true")}, Annotations: changes{heldBecauseKey: &reason}}
+			steps = append(steps, change("holding pod "+p.name+": "+reason, pods, p.pod, patch{Metadata: held}))
+		}
+	}
+	return steps
+}

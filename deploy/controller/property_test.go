@@ -1,0 +1,76 @@
+package main
+
+import (
+	"context"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/metasrv/metasrv/internal/seed/property"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// The invariants are in world.checkLoss and fakeMetasrv.apply.
+func TestControllerConvergesSafely(t *testing.T) {
+	property.Check(t, func(t *rapid.T) {
+		w := newWorld(t)
+		w.fixedIDs = rapid.Bool().Draw(t, "fixed ids")
+		w.settle()
+		for range 30 {
+			disturb(t, w)
+			for range rapid.IntRange(0, 10).Draw(t, "rounds") {
+				w.writesLeft = rapid.IntRange(-1, 3).Draw(t, "writes until the kill")
+				w.round()
+				if rapid.IntRange(0, 3).Draw(t, "lag") < 3 {
+					w.tick()
+				}
+			}
+		}
+		w.writesLeft = -1
+		clear(w.crashing)
+		clear(w.unschedulable)
+		w.upgrade(memberSet, "last")
+		w.upgrade(datanodeSet, "last")
+		w.settle()
+		w.wantSize(memberSet, w.cfg.members)
+		w.cfg.minDatanodes, w.cfg.maxDatanodes = 0, 0
+		w.settle()
+		w.wantSize(datanodeSet, w.cfg.datanodes)
+	})
+}
+
+func disturb(t *rapid.T, w *world) {
+	set := rapid.SampledFrom([]string{memberSet, datanodeSet}).Draw(t, "set")
+	n := rapid.IntRange(0, 5).Draw(t, "number")
+	kinds := []string{"members", "datanodes", "repair", "upgrade", "crash", "no capacity", "kubectl scale", "autoscale", "advice", "two controllers"}
+	switch rapid.SampledFrom(kinds).Draw(t, "event") {
+	case "members":
+		w.cfg.members = n | 1
+	case "datanodes":
+		w.cfg.datanodes, w.cfg.minDatanodes, w.cfg.maxDatanodes = n+1, 0, 0
+	case "repair":
+		clear(w.crashing)
+		clear(w.unschedulable)
+	case "upgrade":
+		w.upgrade(set, []string{"v1", "v2", "v3", "v4", badImage, badProbe}[n])
+	case "crash":
+		w.crashing[podName(set, n)] = true
+	case "no capacity":
+		w.unschedulable[podName(set, n)] = true
+	case "kubectl scale":
+		w.scale(set, n)
+	case "autoscale":
+		w.autoscale()
+	case "advice":
+		if w.cfg.followsAdvice() && w.policy.GetMode() == modeAuto && len(w.decisionsIn(proposed, admitted, running)) == 0 {
+			w.propose([]metasrvpb.DecisionKind{kindAdd, kindRemove}[n%2])
+		}
+	case "two controllers":
+		slow := w.controller()
+		slow.dial = func(ctx context.Context) (metasrvClient, error) {
+			w.round()
+			return w.dial(ctx)
+		}
+		slow.round(context.Background())
+	}
+}
