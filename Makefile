@@ -23,7 +23,7 @@ go-test = $(GO) run ./internal/ci test -modules '$(MODULES)' -packages '$(PACKAG
 CHANGES = $(BIN)/changed.txt
 list-changes = mkdir -p $(BIN); .ci/changed > $(CHANGES)
 
-MODULES := . examples/tsdb examples/pebble bench
+MODULES := . examples/tsdb examples/pebble bench deploy/controller
 BIN := $(CURDIR)/bin
 BINARIES := -metasrv $(BIN)/metasrv -metactl $(BIN)/metactl -tsdb $(BIN)/tsdb
 PROTO_DIRS := proto examples/tsdb/proto
@@ -57,11 +57,18 @@ build: ## Build bin/metasrv, bin/metactl and bin/tsdb
 	$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/...
 	cd examples/tsdb && $(GO) build -ldflags "$(EXAMPLE_SOURCE)" -o $(BIN)/ ./cmd/... ./demo ./chaos ./platform ./balance
 
+.PHONY: controller
+controller: ## Build bin/metasrv-controller, the controller of the Helm chart
+	$(GO) build -C deploy/controller -o $(BIN)/metasrv-controller .
+
+# $(call list-libraries,module,programs) prints the input of internal/notices.
+list-libraries = CGO_ENABLED=0 GOOS=linux $(GO) list -C $(1) -deps -json=Dir,ImportPath,Module,EmbedFiles $(2)
+
 .PHONY: licences
 licences: ## Write the licences of metasrv and of the libraries in its programs to bin/licences
 	mkdir -p $(BIN)/licences
 	cp LICENSE $(BIN)/licences/
-	CGO_ENABLED=0 GOOS=linux $(GO) list -deps -json=Dir,ImportPath,Module,EmbedFiles ./cmd/metasrv ./cmd/metactl |
+	$(call list-libraries,.,./cmd/metasrv ./cmd/metactl) |
 	  GOOS= GOARCH= $(GO) run ./internal/notices > $(BIN)/licences/THIRD-PARTY-NOTICES
 
 # Programs that run on every Linux, also where there is no other file.
@@ -102,8 +109,20 @@ check-packages: packages ## Install, use, upgrade and remove the packages in a c
 
 IMAGE ?= metasrv
 
+# Only the image has the controller, so its notices differ from those of the packages.
+.PHONY: image-licences
+image-licences:
+	mkdir -p $(BIN)/image-licences
+	cp LICENSE $(BIN)/image-licences/
+	{ $(call list-libraries,.,./cmd/metasrv ./cmd/metactl) && $(call list-libraries,deploy/controller,.); } |
+	  GOOS= GOARCH= $(GO) run ./internal/notices > $(BIN)/image-licences/THIRD-PARTY-NOTICES
+
+.PHONY: image-files
+image-files: static image-licences
+	CGO_ENABLED=0 GOOS=linux $(GO) build -C deploy/controller -trimpath -ldflags "-s -w" -o $(BIN)/static/metasrv-controller .
+
 .PHONY: image
-image: static ## Build the container image IMAGE (metasrv) with docker or podman, or else with buildah as bin/image.tar
+image: image-files ## Build the container image IMAGE (metasrv) with docker or podman, or else with buildah as bin/image.tar
 	@export BIN=$(BIN)
 	for engine in docker podman; do
 	  if $$engine info > /dev/null 2>&1; then

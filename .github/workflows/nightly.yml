@@ -48,7 +48,7 @@ jobs:
         with:
           go-version-file: go.mod
           cache-dependency-path: '**/go.sum'
-      - run: make packages
+      - run: make packages image-files
       - name: Install and use the packages and the programs of the image
         shell: bash
         run: |

@@ -1,16 +1,17 @@
-# An image with metasrv and metactl alone, for a user without rights. Build it in the root of the repository: make image
+# An image with only metasrv, metactl and metasrv-controller, for a user without rights. Build it in the root of the repository: make image
 FROM golang:1.26 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
-RUN go mod download
+COPY deploy/controller/go.mod deploy/controller/go.sum deploy/controller/
+RUN go mod download && go mod download -C deploy/controller
 COPY . .
-RUN make static && mkdir /data
+RUN make image-files && mkdir /data
 
 FROM scratch
 # For backups to a store with https.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
-COPY --from=build /src/bin/static/metasrv /src/bin/static/metactl /usr/bin/
-COPY --from=build /src/bin/licences /usr/share/licenses/metasrv
+COPY --from=build /src/bin/static/metasrv /src/bin/static/metactl /src/bin/static/metasrv-controller /usr/bin/
+COPY --from=build /src/bin/image-licences /usr/share/licenses/metasrv
 # A new volume has the owner of this folder.
 COPY --from=build --chown=65532:65532 /data /var/lib/metasrv
 USER 65532:65532

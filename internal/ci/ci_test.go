@@ -11,7 +11,7 @@ import (
 	"github.com/metasrv/metasrv/internal/suite"
 )
 
-var modules = []string{".", "examples/tsdb", "examples/pebble", "bench"}
+var modules = []string{".", "examples/tsdb", "examples/pebble", "bench", "deploy/controller"}
 
 // readRepository changes to the root of the repository, and reads its packages and stages.
 func readRepository(t *testing.T) (source.Tree, []stage) {

@@ -22,7 +22,7 @@ func main() {
 	}
 }
 
-const preface = `Third-party software in metasrv and metactl
+const preface = `Third-party software in the programs of metasrv
 
 The programs contain the libraries below, without changes. Each library has its own licence.
 
@@ -78,7 +78,7 @@ func (all libraries) add(p goPackage) error {
 	case m == nil:
 		root := filepath.Clean(strings.TrimSuffix(p.Dir, filepath.Join("src", p.ImportPath)))
 		return all.addFolders(library{"Go's runtime and standard library, " + runtime.Version(), "https://go.dev/dl/", root}, p.Dir)
-	case m.Main:
+	case m.Main, m.Path == "github.com/metasrv/metasrv": // the controller's module requires the root
 		all.addEmbedded(p)
 		return nil
 	case m.Replace != nil:
