@@ -105,6 +105,8 @@ func (m *fakeMetasrv) read(request proto.Message) proto.Message {
 		return &metasrvpb.ListNodesResponse{Nodes: slices.Collect(maps.Values(m.nodes))}
 	case *metasrvpb.StatusRequest:
 		return &metasrvpb.StatusResponse{Quarantined: m.quarantined}
+	case *metasrvpb.SessionsRequest:
+		return &metasrvpb.SessionsResponse{}
 	case *metasrvpb.GetConfigRequest:
 		return &metasrvpb.GetConfigResponse{}
 	case *metasrvpb.CheckStopRequest:

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -66,9 +67,7 @@ func (c *controller) readSet(ctx context.Context, name string, s *set) error {
 // observeMetasrv sets either o.cluster or o.unavailable.
 func (o *snapshot) observeMetasrv(ctx context.Context, api metasrvClient) error {
 	o.unavailable = "no metasrv leader responds to the controller"
-	leaderCtx, cancel := context.WithTimeout(ctx, leaderTimeout)
-	defer cancel()
-	list, err := api.ListMembers(leaderCtx, &metasrvpb.ListMembersRequest{})
+	list, err := listMembersAtLeader(ctx, api)
 	if err != nil || list.GetHeader().GetClusterId() == 0 {
 		return err
 	}
@@ -97,6 +96,22 @@ func (o *snapshot) observeMetasrv(ctx context.Context, api metasrvClient) error 
 	}
 	o.attach(c)
 	return nil
+}
+
+// listMembersAtLeader asks the metasrv leader, because a follower doesn't know who is silent.
+func listMembersAtLeader(ctx context.Context, api metasrvClient) (*metasrvpb.ListMembersResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
+	defer cancel()
+	// Followers redirect this call, so the client learns the leader.
+	leader, err := api.Sessions(ctx, &metasrvpb.SessionsRequest{})
+	if err != nil {
+		return nil, err
+	}
+	list, err := api.ListMembers(ctx, &metasrvpb.ListMembersRequest{})
+	if err == nil && list.GetHeader().GetMember() != leader.GetHeader().GetMember() {
+		return nil, errors.New("the metasrv leader has changed")
+	}
+	return list, err
 }
 
 // attach assigns the members and nodes of c to their slots.

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -86,6 +87,17 @@ func localKubelet(t *testing.T, k *fakeKubernetes) (endpoints []string, sync fun
 	}
 }
 
+// awaitSilentMember waits until a new client of endpoint sees that a member is silent.
+func awaitSilentMember(t *testing.T, endpoint string) {
+	testwait.Poller{Timeout: time.Minute, Interval: 50 * time.Millisecond}.Until(t, "a member is silent", func() bool {
+		api, err := dialer{cfg: config{endpoints: []string{endpoint}}}.dial(t.Context())
+		must(t, err)
+		defer api.Close()
+		list, _ := listMembersAtLeader(t.Context(), api)
+		return slices.ContainsFunc(list.GetMembers(), func(m *metasrvpb.Member) bool { return !responds(m) })
+	})
+}
+
 func TestControllerWithRealCluster(t *testing.T) {
 	suite.E2E(t)
 	k := newFakeKubernetes()
@@ -110,6 +122,10 @@ func TestControllerWithRealCluster(t *testing.T) {
 		})
 	}
 	settle("--datanodes 3 --min-datanodes 2 --max-datanodes 4 --state-quota 512Mi --drop-retention 7d --min-in-sync-replicas 2")
+	k.terminate(k.pods["x-2"])
+	sync()
+	awaitSilentMember(t, endpoints[0])
+	awaitSilentMember(t, endpoints[1]) // one of the two is a follower
 	settle("--datanodes 3 --min-in-sync-replicas 1")
 
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
