@@ -132,6 +132,19 @@ image: image-files ## Build the container image IMAGE (metasrv) with docker or p
 	done
 	deploy/docker/buildah '$(IMAGE)' $(BIN)/image.tar
 
+EXAMPLE_IMAGE ?= metasrv-tsdb:dev
+
+.PHONY: example-image
+example-image: ## Build the image EXAMPLE_IMAGE (metasrv-tsdb:dev) of the example database, with docker, podman or buildah
+	@files=$(BIN)/example-image
+	CGO_ENABLED=0 GOOS=linux $(GO) build -C examples/tsdb -trimpath -ldflags "-s -w $(EXAMPLE_SOURCE)" -o $$files/ ./cmd/tsdb
+	cp LICENSE $$files/
+	$(call list-libraries,examples/tsdb,./cmd/tsdb) | GOOS= GOARCH= $(GO) run ./internal/notices > $$files/THIRD-PARTY-NOTICES
+	for engine in docker podman buildah; do
+	  if $$engine info > /dev/null 2>&1; then exec $$engine build --file deploy/docker/example.Dockerfile --tag '$(EXAMPLE_IMAGE)' $$files; fi
+	done
+	echo 'this needs docker, podman or buildah' >&2; exit 1
+
 # The folder has the layout of /usr/share. Without variables such as METACTL_ENDPOINTS, the defaults
 # in the manual are those of the programs.
 SHARE ?= $(BIN)/share
