@@ -45,6 +45,8 @@ members:
   settings: {}
   # Whether a member on an empty volume replaces its former self.
   replaceLost: true
+  # Paused pods run no member, so that "metasrv recover" can run in them.
+  paused: false
   # Further host names of the console, such as the name of an Ingress.
   hosts: []
   # "required" never puts two of the pods on one machine. Use it in production.

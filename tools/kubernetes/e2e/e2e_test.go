@@ -14,6 +14,7 @@ func TestDefaults(t *testing.T) {
 		scenario{name: "broken pods", run: rollOutBesideBrokenPods},
 		scenario{name: "lost volume of a member", run: loseOneVolume("metasrv-0"), disruptive: true},
 		scenario{name: "lost volume of a datanode", run: loseOneVolume("metasrv-datanodes-1"), disruptive: true},
+		scenario{name: "lost majority", run: recoverFromOneMember, disruptive: true},
 		scenario{name: "lost metadata", run: rebuildFromDatanodes, disruptive: true},
 	)
 }

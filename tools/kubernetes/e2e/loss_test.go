@@ -62,6 +62,18 @@ func rebuildFromDatanodes(t *testing.T, r *release) {
 	r.wantSize(t, 3, 3)
 }
 
+// recoverFromOneMember loses the majority, and follows docs/kubernetes.md.
+func recoverFromOneMember(t *testing.T, r *release) {
+	r.loseVolumes(t, "metasrv-0", "metasrv-1")
+	old := r.uids(t, "pods", selector("members"))
+	r.beginUpgrade(t, "members.paused=true")
+	eventually(t, func() error { return r.checkReplaced(t, old) })
+	r.awaitOutput(t, "Running", "get", "pod", "metasrv-2")
+	r.kubectl(t, "exec", "metasrv-2", "--", "metasrv", "recover", "--i-understand-that-writes-may-be-lost", r.status(t, "cluster-id"))
+	r.restore(t, "members.paused=false")
+	r.wantSize(t, 3, 3)
+}
+
 // restoreBackup loses the metadata twice, because the setting must work only once.
 func restoreBackup(t *testing.T, r *release) {
 	r.metactl(t, "kv", "put", "greeting", "saved")

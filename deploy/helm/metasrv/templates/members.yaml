@@ -46,7 +46,16 @@ expect-cluster-id: {{ quote .clusterID }}
 {{- define "metasrv.memberContainer" -}}
 {{- $name := include "metasrv.name" . }}
 {{- $scheme := ternary "HTTPS" "HTTP" .Values.tls.enabled }}
+{{- if .Values.members.paused }}
+# The image has no sleep. This command waits for a member in its own pod, which never starts.
+command: [metactl, status, --wait, 168h]
+{{- else }}
 command: [metasrv, server]
+livenessProbe:
+  httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}
+  timeoutSeconds: 5
+  failureThreshold: 6
+{{- end }}
 envFrom:
   - configMapRef: {name: {{ $name }}-members}
   {{- with .Values.backup.credentialsSecret }}
@@ -72,10 +81,6 @@ ports:
   - {name: grpc, containerPort: 3002}
   - {name: raft, containerPort: 3003}
   - {name: http, containerPort: 3004}
-livenessProbe:
-  httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}
-  timeoutSeconds: 5
-  failureThreshold: 6
 readinessProbe:
   httpGet: {path: /readyz, port: http, scheme: {{ $scheme }}}
   periodSeconds: 2
