@@ -257,13 +257,22 @@ linters:
         raftfsm:
           list-mode: lax
           files: ["${config-path}/raftfsm/*.go", "!$test"]
-          allow: [github.com/metasrv/metasrv/internal/shell, github.com/metasrv/metasrv/raftfsm, github.com/metasrv/metasrv/proto/metasrv, github.com/metasrv/metasrv/internal/semaphore]
+          allow:
+            - github.com/metasrv/metasrv/internal/memberid
+            - github.com/metasrv/metasrv/internal/shell
+            - github.com/metasrv/metasrv/raftfsm
+            - github.com/metasrv/metasrv/proto/metasrv
+            - github.com/metasrv/metasrv/internal/semaphore
           deny: *own
 
         offline:
           list-mode: lax
           files: ["${config-path}/raftfsm/offline/**", "!$test"]
-          allow: [github.com/metasrv/metasrv/raftfsm, github.com/metasrv/metasrv/proto/metasrv/peer, github.com/metasrv/metasrv/proto/metasrv/storage]
+          allow:
+            - github.com/metasrv/metasrv/internal/memberid
+            - github.com/metasrv/metasrv/raftfsm
+            - github.com/metasrv/metasrv/proto/metasrv/peer
+            - github.com/metasrv/metasrv/proto/metasrv/storage
           deny: *own
 
         backup:
@@ -500,6 +509,7 @@ linters:
           files: ["${config-path}/cmd/metactl/**", "!$test"]
           allow:
             - github.com/metasrv/metasrv/internal/shell
+            - github.com/metasrv/metasrv/internal/memberid
             - github.com/metasrv/metasrv/certs
             - github.com/metasrv/metasrv/client
             - github.com/metasrv/metasrv/cmd/internal/cli

@@ -3,23 +3,16 @@ package raftfsm
 import (
 	"cmp"
 	"encoding/json"
-	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 
+	"github.com/metasrv/metasrv/internal/memberid"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 )
 
-// idSuffix matches the suffix that NewMemberID adds.
-var idSuffix = regexp.MustCompile(`-[0-9a-f]{8}$`)
-
 // NewMemberID returns name with a random suffix. With ClusterAuto, each new data folder gets such
 // an id, so that it can't vote as an earlier member of the same name.
-func NewMemberID(name string) string { return fmt.Sprintf("%s-%08x", name, randomID()>>32) }
-
-// MemberName returns id without the suffix of NewMemberID.
-func MemberName(id string) string { return idSuffix.ReplaceAllString(id, "") }
+func NewMemberID(name string) string { return memberid.New(name, uint32(randomID()>>32)) }
 
 // StoredMemberID returns the id with which a member has run on dir with ClusterAuto, or "".
 func StoredMemberID(dir string) string {

@@ -2,13 +2,17 @@ package main
 
 import (
 	"context"
+	"errors"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/await"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/internal/memberid"
 	"github.com/metasrv/metasrv/internal/shell"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -114,6 +118,9 @@ A metasrv leader hands over before it is removed. If a majority is lost already,
 		func(ctx context.Context, c *client.Client, id string) error {
 			req.Id = id
 			resp, err := c.Maintenance().RemoveMember(ctx, req)
+			if err == nil || errors.Is(err, metasrv.ErrMemberNotFound) {
+				a.warnOfMemberNamed(ctx, c, id)
+			}
 			if err != nil {
 				return err
 			}
@@ -137,6 +144,17 @@ A metasrv leader hands over before it is removed. If a majority is lost already,
 	cmd.Example = "  metactl member remove m2"
 	cmd.ValidArgsFunction = a.completeMembers
 	return cmd
+}
+
+// warnOfMemberNamed prints a warning if a removal has left a member with the given name.
+func (a *app) warnOfMemberNamed(ctx context.Context, c *client.Client, name string) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	resp, _ := c.Cluster().ListMembers(ctx, &metasrvpb.ListMembersRequest{}) // the warning is optional
+	if id := memberid.Resolve(resp.GetMembers(), name); id != name {
+		a.err.Printf("Member %s stays in the cluster. A removal needs the whole id, because a successor has the same name:\n"+
+			"  metactl member remove %s\n", id, shell.Arg(id))
+	}
 }
 
 // confirmMemberRemoval asks for confirmation before an unresponsive member is removed. Without a

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/internal/health"
+	"github.com/metasrv/metasrv/internal/memberid"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -208,6 +209,9 @@ func wrongAddressProblems(list *metasrvpb.ListMembersResponse, results []probeRe
 		}
 		if len(there) == 0 || there[0].status.GetClaimedBy() != "" || slices.ContainsFunc(candidates, func(a probeResult) bool { return a.isFromMember(list, m) }) {
 			continue
+		}
+		if there[0].status.GetWaitsFor() != "" && memberid.Name(there[0].id) == memberid.Name(m.GetId()) {
+			continue // the wait of a successor is a problem of its own
 		}
 		var cluster uint64
 		if there[0].isFromOtherCluster(list) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/metasrv/metasrv/internal/memberid"
 	"github.com/metasrv/metasrv/raftfsm"
 )
 
@@ -29,7 +30,7 @@ func addressChanges(known, members []raftfsm.Server) ([]raftfsm.AddressChange, e
 	var missing []string
 	for _, s := range known {
 		i := slices.IndexFunc(members, func(m raftfsm.Server) bool { return m.ID == s.ID })
-		if name := raftfsm.MemberName(s.ID); i < 0 && isUniqueName(known, name) {
+		if name := memberid.Name(s.ID); i < 0 && isUniqueName(known, name) {
 			i = slices.IndexFunc(members, func(m raftfsm.Server) bool { return m.ID == name })
 		}
 		if i < 0 {
@@ -47,7 +48,7 @@ func addressChanges(known, members []raftfsm.Server) ([]raftfsm.AddressChange, e
 
 // isUniqueName reports whether exactly one of servers has the given name.
 func isUniqueName(servers []raftfsm.Server, name string) bool {
-	named := slices.DeleteFunc(slices.Clone(servers), func(s raftfsm.Server) bool { return raftfsm.MemberName(s.ID) != name })
+	named := slices.DeleteFunc(slices.Clone(servers), func(s raftfsm.Server) bool { return memberid.Name(s.ID) != name })
 	return len(named) == 1
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 )
 
@@ -189,5 +190,31 @@ func TestAutoReplacementOutlastsStaleDNS(t *testing.T) {
 		c.expectWait("check DNS", 0)
 		c.staleAddr.Store(nil)
 		c.expectHealthy(3)
+	})
+}
+
+func TestCallsTakeTheNameOfAMember(t *testing.T) {
+	inAutoCluster(t, func(t *testing.T, c *autoCluster) {
+		c.bootstrap(3)
+		cl, ctx, names := c.client(), t.Context(), []string{"m1"}
+		defer cl.Close()
+		time.Sleep(5 * time.Second) // all members have reported to the leader
+		_, err := cl.Cluster().CheckStop(ctx, &metasrvpb.CheckStopRequest{MemberIds: names})
+		c.check(err)
+		_, err = cl.Cluster().ReserveStop(ctx, &metasrvpb.ReserveStopRequest{MemberIds: names, DurationMs: 60_000, Holder: "test"})
+		c.check(err)
+		if response, err := cl.Cluster().ReleaseStop(ctx, &metasrvpb.ReleaseStopRequest{MemberIds: names}); response.GetReleased() != 1 {
+			t.Errorf("release: %v, %v", response, err)
+		}
+		_, err = cl.Maintenance().PromoteMember(ctx, &metasrvpb.PromoteMemberRequest{Id: "m1"})
+		c.check(err)
+		_, err = cl.Maintenance().UpdateMember(ctx, &metasrvpb.UpdateMemberRequest{Id: "m1", RaftAddr: ipOf(1) + ":2"})
+		c.check(err)
+		if response, err := cl.Maintenance().TransferLeadership(ctx, &metasrvpb.TransferLeadershipRequest{Id: "m1"}); response.GetId() != c.id(1) {
+			t.Errorf("transfer: %v, %v", response, err)
+		}
+		if _, err := cl.Maintenance().RemoveMember(ctx, &metasrvpb.RemoveMemberRequest{Id: "m2", Shrink: true}); err == nil {
+			t.Error("a member was removed by its name")
+		}
 	})
 }

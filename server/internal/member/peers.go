@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/memberid"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -24,6 +25,18 @@ func (m *Member) MemberInfos() []*metasrvpb.Member {
 	}
 	slices.SortFunc(members, func(a, b *metasrvpb.Member) int { return cmp.Compare(a.GetId(), b.GetId()) })
 	return members
+}
+
+// ResolveID returns the id of the only member with the name s, or else s.
+func (m *Member) ResolveID(s string) string { return memberid.Resolve(m.MemberInfos(), s) }
+
+// ResolveIDs is like ResolveID, for a list.
+func (m *Member) ResolveIDs(list []string) (ids []string) {
+	members := m.MemberInfos()
+	for _, s := range list {
+		ids = append(ids, memberid.Resolve(members, s))
+	}
+	return ids
 }
 
 func memberInfo(r *storagepb.MemberRecord) *metasrvpb.Member {

@@ -10,6 +10,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/internal/memberid"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -67,6 +68,7 @@ func Decision(id uint64) Condition {
 func Join(id string) Condition {
 	return func(ctx context.Context, c *client.Client) (string, error) {
 		resp, err := c.Cluster().ListMembers(ctx, &metasrvpb.ListMembersRequest{})
+		id := memberid.Resolve(resp.GetMembers(), id)
 		switch i := slices.IndexFunc(resp.GetMembers(), func(m *metasrvpb.Member) bool { return m.GetId() == id }); {
 		case err != nil:
 			return "", err

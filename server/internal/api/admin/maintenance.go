@@ -40,6 +40,7 @@ type Backend interface {
 	Term() *member.Term
 	UpdateMember(ctx context.Context, server raftfsm.Server, change raftfsm.MemberChangeOptions) (uint64, error)
 	View() state.View
+	ResolveID(s string) string
 }
 
 // MaintenanceService implements the Maintenance gRPC service, which covers membership changes,

@@ -30,7 +30,7 @@ func (s *MaintenanceService) PromoteMember(ctx context.Context, req *metasrvpb.P
 	if err := member.ValidateID(req.GetId()); err != nil {
 		return nil, err
 	}
-	index, err := s.member.PromoteMember(ctx, req.GetId(), raftfsm.MemberChangeOptions{At: req.GetConfigurationIndex()})
+	index, err := s.member.PromoteMember(ctx, s.member.ResolveID(req.GetId()), raftfsm.MemberChangeOptions{At: req.GetConfigurationIndex()})
 	if err != nil {
 		return nil, err
 	}
@@ -39,7 +39,8 @@ func (s *MaintenanceService) PromoteMember(ctx context.Context, req *metasrvpb.P
 	return &metasrvpb.PromoteMemberResponse{Header: member.NewResponseHeader(s.member.View()), ConfigurationIndex: index}, nil
 }
 
-// RemoveMember permanently removes a member from the cluster.
+// RemoveMember permanently removes a member from the cluster. It takes no name, because a repeated
+// call would remove the member's successor.
 func (s *MaintenanceService) RemoveMember(ctx context.Context, req *metasrvpb.RemoveMemberRequest) (*metasrvpb.RemoveMemberResponse, error) {
 	if err := member.ValidateID(req.GetId()); err != nil {
 		return nil, err
@@ -54,7 +55,7 @@ func (s *MaintenanceService) RemoveMember(ctx context.Context, req *metasrvpb.Re
 
 // UpdateMember changes the raft address of a member.
 func (s *MaintenanceService) UpdateMember(ctx context.Context, req *metasrvpb.UpdateMemberRequest) (*metasrvpb.UpdateMemberResponse, error) {
-	server, err := parseRaftServer(req.GetId(), req.GetRaftAddr())
+	server, err := parseRaftServer(s.member.ResolveID(req.GetId()), req.GetRaftAddr())
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +71,7 @@ func (s *MaintenanceService) UpdateMember(ctx context.Context, req *metasrvpb.Up
 func (s *MaintenanceService) TransferLeadership(
 	ctx context.Context, req *metasrvpb.TransferLeadershipRequest,
 ) (*metasrvpb.TransferLeadershipResponse, error) {
-	id, err := s.member.RequestTransfer(ctx, req.GetId())
+	id, err := s.member.RequestTransfer(ctx, s.member.ResolveID(req.GetId()))
 	if err != nil {
 		return nil, err
 	}

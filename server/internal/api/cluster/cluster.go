@@ -43,6 +43,7 @@ type Backend interface {
 	Term() *member.Term
 	HeartbeatTracker() *heartbeat.Tracker
 	View() state.View
+	ResolveIDs(list []string) []string
 }
 
 // Monitor reports the status and the stats of the cluster. See monitor.Monitor.

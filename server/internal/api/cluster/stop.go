@@ -25,6 +25,7 @@ func (s *Service) CheckStop(ctx context.Context, req *metasrvpb.CheckStopRequest
 	if t == nil {
 		return nil, s.member.NotLeaderError()
 	}
+	req.MemberIds = s.member.ResolveIDs(req.MemberIds)
 	plan, err := s.monitor.PlanStop(ctx, t, req)
 	if err != nil {
 		return nil, err
@@ -44,6 +45,7 @@ func (s *Service) ReserveStop(ctx context.Context, req *metasrvpb.ReserveStopReq
 	case req.GetHolder() == "" || len(req.GetHolder()) > maxHolderBytes:
 		return nil, metasrv.InvalidArgument("holder", "has %d bytes, but must have 1 to %d", len(req.GetHolder()), maxHolderBytes)
 	}
+	req.MemberIds = s.member.ResolveIDs(req.MemberIds)
 	for {
 		switch verdict, err := s.tryReserveStop(ctx, t, req); {
 		case err == nil:
@@ -82,6 +84,7 @@ func (s *Service) ReleaseStop(ctx context.Context, req *metasrvpb.ReleaseStopReq
 	if len(req.GetNodeIds())+len(req.GetMemberIds()) == 0 {
 		return nil, metasrv.InvalidArgument("node_ids", "and member_ids are both empty")
 	}
+	req.MemberIds = s.member.ResolveIDs(req.MemberIds)
 	command, result := &storagepb.ReleaseStops{NodeIds: req.NodeIds, MemberIds: req.MemberIds, Holder: req.Holder}, &storagepb.ReleaseStopsResult{}
 	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_RELEASE_STOPS, command, result)
 	if err != nil {

@@ -1,0 +1,47 @@
+package main
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+const successorID = "m1-5f3a09c2"
+
+// replacedMemberStub is a cluster in which successorID has replaced m1.
+type replacedMemberStub struct {
+	metasrvpb.UnimplementedClusterServer
+	metasrvpb.UnimplementedMaintenanceServer
+}
+
+func (replacedMemberStub) ListMembers(context.Context, *metasrvpb.ListMembersRequest) (*metasrvpb.ListMembersResponse, error) {
+	return &metasrvpb.ListMembersResponse{Members: []*metasrvpb.Member{{Id: successorID}}}, nil
+}
+
+func (replacedMemberStub) RemoveMember(context.Context, *metasrvpb.RemoveMemberRequest) (*metasrvpb.RemoveMemberResponse, error) {
+	return &metasrvpb.RemoveMemberResponse{}, nil
+}
+
+func TestRemovalByNameSparesTheSuccessor(t *testing.T) {
+	code, out, warning := tryAgainst(t, func(s *grpc.Server) {
+		metasrvpb.RegisterClusterServer(s, replacedMemberStub{})
+		metasrvpb.RegisterMaintenanceServer(s, replacedMemberStub{})
+	}, "member", "remove", "m1", "--yes")
+	if code != 0 || strings.Contains(out, successorID) || !strings.Contains(warning, "metactl member remove "+successorID) {
+		t.Errorf("exit code %d: %s%s", code, out, warning)
+	}
+}
+
+func TestWaitingSuccessorIsNoWrongAddress(t *testing.T) {
+	list := &metasrvpb.ListMembersResponse{Members: []*metasrvpb.Member{{Id: "m1", GrpcAddr: "a:1"}}}
+	for id, want := range map[string]int{successorID: 0, "m2-5f3a09c2": 1} {
+		result := probeResult{endpoint: "a:1", id: id, status: &metasrvpb.StatusResponse{WaitsFor: "its turn"}}
+		if got := wrongAddressProblems(list, []probeResult{result}); len(got) != want {
+			t.Errorf("%s: got %v, want %d problems", id, got, want)
+		}
+	}
+}
