@@ -198,14 +198,17 @@ func (b *bucketStore) open(ctx context.Context, file string) (io.ReadCloser, err
 	if err := b.checkConfig(ctx); err != nil {
 		return nil, err
 	}
+	ctx, abort := context.WithCancel(ctx)
 	object, err := b.client.GetObject(ctx, b.bucket, b.prefix+file, minio.GetObjectOptions{})
 	if err != nil {
+		abort()
 		return nil, b.annotateError(err)
 	}
+	d := download{object: object, timeout: readTimeout, abort: abort}
 	if _, err := object.Stat(); err != nil {
-		return nil, errors.Join(b.annotateError(err), object.Close())
+		return nil, errors.Join(b.annotateError(err), d.Close())
 	}
-	return object, nil
+	return d, nil
 }
 
 // Remove deletes a backup. A missing object is not an error. In a versioned bucket it only adds a
