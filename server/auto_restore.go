@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"time"
 
 	"github.com/metasrv/metasrv/backup"
 	"github.com/metasrv/metasrv/raftfsm"
@@ -14,20 +15,18 @@ import (
 // restoreFromDatanodes is the value of Config.RestoreFrom that rebuilds a cluster without a backup.
 const restoreFromDatanodes = "datanodes"
 
+// rebuildMarkerTimeout is how long a rebuild waits for the location of the backups.
+const rebuildMarkerTimeout = 20 * time.Second
+
 // restoreAtStart implements raftfsm.AutoConfig.Restore for Config.RestoreFrom.
 func (c *Config) restoreAtStart(ctx context.Context, target raftfsm.RestoreTarget) error {
 	m := c.offlineMember()
 	m.DataDir, m.RaftAddr, m.ExpectedClusterID = target.Dir, target.RaftAddr, target.ClusterID
 	m.Network, m.Adopters = c.Network, RestoreHooks(c.LongestLease)
 	if c.RestoreFrom == restoreFromDatanodes {
-		_, err := m.Rebuild(target.ClusterID, rebuildOrigin)
-		return err
+		return c.rebuildAtStart(ctx, m, target.Nonce)
 	}
-	marker, err := c.backupOptions().OpenRestoreMarker(ctx, c.RestoreFrom, c.RestoreID, target.Nonce)
-	if errors.Is(err, backup.ErrRestoreUsed) {
-		return fmt.Errorf("%s: %w. Check that the volumes of the members are mounted. To restore again, start all members with another --restore-id",
-			c.RestoreFrom, err)
-	}
+	marker, err := c.openRestoreMarker(ctx, c.RestoreFrom, c.RestoreID, target.Nonce)
 	if err != nil {
 		return err
 	}
@@ -35,6 +34,37 @@ func (c *Config) restoreAtStart(ctx context.Context, target raftfsm.RestoreTarge
 		return err
 	}
 	return marker.Save(ctx)
+}
+
+// rebuildAtStart creates the data folder of m without a backup. Its marker is in Backups.To, so
+// that a forgotten setting can't pass over later backups. That location may be lost too, so the
+// rebuild doesn't depend on it.
+func (c *Config) rebuildAtStart(ctx context.Context, m offline.Member, nonce uint64) error {
+	if _, err := m.Rebuild(m.ExpectedClusterID, rebuildOrigin); err != nil || c.Backups.To == "" {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, rebuildMarkerTimeout)
+	defer cancel()
+	id := fmt.Sprintf("%s %d %s", restoreFromDatanodes, m.ExpectedClusterID, c.RestoreID)
+	marker, err := c.openRestoreMarker(ctx, c.Backups.To, id, nonce)
+	if err == nil {
+		err = marker.Save(ctx)
+	}
+	if err == nil || errors.Is(err, backup.ErrRestoreUsed) {
+		return err
+	}
+	c.Logger.Warn("the rebuild has no marker, so remove --restore-from afterwards", "member", c.NodeID, "error", err)
+	return nil
+}
+
+// openRestoreMarker opens a marker at location. The error for a used marker has the next step.
+func (c *Config) openRestoreMarker(ctx context.Context, location, id string, nonce uint64) (*backup.RestoreMarker, error) {
+	marker, err := c.backupOptions().OpenRestoreMarker(ctx, location, id, nonce)
+	if !errors.Is(err, backup.ErrRestoreUsed) {
+		return marker, err
+	}
+	next := "start all members with another --restore-id"
+	return nil, fmt.Errorf("%s: %w. Check that the volumes of the members are mounted. To restore again, %s", location, err, next)
 }
 
 // restoreLatestBackup creates the data folder of m from Config.RestoreFrom.

@@ -48,7 +48,7 @@ func BackupOverdue(store string, last time.Time) Problem {
 
 // RebuildStillSet describes a member that would rebuild the cluster again if all were empty.
 func RebuildStillSet(id string) Problem {
-	return notice("rebuild_still_set", "member %s runs with --restore-from datanodes, which rebuilds the cluster again if all data folders are lost", id).
+	return notice("rebuild_still_set", "member %s runs with --restore-from datanodes, which may rebuild the cluster again if all data folders are lost", id).
 		ofMember(id).
 		run("Remove the setting, and restart it on its machine", cmdRestartMember)
 }

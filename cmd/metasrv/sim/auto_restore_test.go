@@ -100,3 +100,16 @@ func TestExpectedClusterPreventsANewOne(t *testing.T) {
 		c.expectWait("--expect-cluster-id", 0, 1, 2)
 	})
 }
+
+func TestAutoRebuildWorksOnce(t *testing.T) {
+	inAutoCluster(t, func(t *testing.T, c *autoCluster) {
+		c.config.ExpectedClusterID, c.config.RestoreFrom, c.config.Backups.To = 7, "datanodes", c.newFolder()
+		c.start(0, 1, 2)
+		c.finishRestore()
+		c.wipe(0, 1, 2)
+		c.start(0, 1, 2)
+		c.expectWait("another --restore-id", 0, 1, 2)
+		c.check(os.RemoveAll(c.config.Backups.To)) // lost backups don't prevent a rebuild
+		c.finishRestore()
+	})
+}
