@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -28,6 +29,8 @@ type AutoConfig struct {
 	// Restore, if set, takes the place of a bootstrap. It must create a restored data folder. Only
 	// the first initial member calls it, and repeats the call after an error. See ErrRestored.
 	Restore func(context.Context, RestoreTarget) error
+	// LostClusterAdvice, if set, replaces the advice for a cluster whose members are all empty.
+	LostClusterAdvice string
 }
 
 // autoStarter brings a member with ClusterAuto into a cluster. One goroutine uses it.
@@ -167,8 +170,9 @@ func waitForOtherCluster(expected, found uint64, addr string) joinWait {
 }
 
 // waitForLostCluster describes the wait of a member that finds no member of the expected cluster.
-func waitForLostCluster(expected uint64) joinWait {
-	return joinWait{reason: fmt.Sprintf("the data of cluster %d, which no responding member has. Start the members on their data folders. "+
+func (c *Config) waitForLostCluster(expected uint64) joinWait {
+	advice := cmp.Or(c.Auto.LostClusterAdvice, "Start the members on their data folders. "+
 		"If all folders are lost, start all members with --initial-cluster-state auto and --restore-from BACKUP, or --restore-from datanodes. "+
-		"For a new, empty cluster, remove --expect-cluster-id", expected)}
+		"For a new, empty cluster, remove --expect-cluster-id")
+	return joinWait{reason: fmt.Sprintf("the data of cluster %d, which no responding member has. %s", expected, advice)}
 }

@@ -27,7 +27,7 @@ func (a *autoStarter) tryWithoutCluster(ctx context.Context, polls []peerPoll) (
 	if wait := a.checkAllEmpty(polls); wait.reason != "" {
 		a.allEmptySince = time.Time{}
 		if expected != 0 && !restores {
-			wait.reason += ". It also waits for " + waitForLostCluster(expected).reason
+			wait.reason += ". It also waits for " + a.cfg.waitForLostCluster(expected).reason
 		}
 		return wait, nil
 	}
@@ -37,7 +37,7 @@ func (a *autoStarter) tryWithoutCluster(ctx context.Context, polls []peerPoll) (
 	case a.self.identity().Cluster != 0:
 		return a.waitForEmptiedFolder(), nil
 	case expected != 0 && !restores:
-		return waitForLostCluster(expected), nil
+		return a.cfg.waitForLostCluster(expected), nil
 	case restores && (position != 0 || a.cfg.Auto.Restore == nil):
 		return waitForRestoreBy(polls[0].info), nil
 	case position < 0:

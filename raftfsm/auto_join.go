@@ -84,8 +84,7 @@ func (a *autoStarter) requestAdmission(ctx context.Context, cluster peernet.Iden
 		case peerpb.Standing_STANDING_ADDED:
 			return joinWait{}, a.join(cluster)
 		case peerpb.Standing_STANDING_DATA_LOST:
-			return joinWait{}, a.self.errDataLost("at "+p.addr, "Put its latest data folder back, not an older copy. "+
-				"If that folder is lost, remove all files from this one, and start the member with --replace-lost-member")
+			return joinWait{}, a.self.errDataLost("at "+p.addr, a.cfg.memberReplacementAdvice(a.self.raftAddr()))
 		case peerpb.Standing_STANDING_REMOVED:
 			return joinWait{}, a.self.errRemoved("at " + p.addr)
 		}

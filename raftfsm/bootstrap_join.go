@@ -98,7 +98,7 @@ func (bs *bootstrapper) tryJoin(ctx context.Context) (waiting joinWait, err erro
 		case peerpb.Standing_STANDING_ADDED:
 			return joinWait{}, bs.join(peernet.Identity{Cluster: join.GetClusterId(), Incarnation: join.GetIncarnation()})
 		case peerpb.Standing_STANDING_DATA_LOST:
-			return joinWait{}, bs.self.errDataLost("at "+ask[i], memberReplacementAdvice(bs.cfg.MemberID, bs.self.raftAddr()))
+			return joinWait{}, bs.self.errDataLost("at "+ask[i], bs.cfg.memberReplacementAdvice(bs.self.raftAddr()))
 		case peerpb.Standing_STANDING_REMOVED:
 			return joinWait{}, bs.self.errRemoved("at " + ask[i])
 		}

@@ -59,7 +59,7 @@ func (bs *bootstrapper) tryCreateCluster(ctx context.Context) (waiting joinWait,
 	}
 	cluster := clusterIDFromNonces(nonces)
 	if bs.cfg.isUnexpectedCluster(cluster) && !slices.ContainsFunc(responses, bs.hasBootstrappedExpectedCluster) {
-		return waitForLostCluster(bs.cfg.ExpectedClusterID), nil
+		return bs.cfg.waitForLostCluster(bs.cfg.ExpectedClusterID), nil
 	}
 	if len(missing) > 0 {
 		waiting.reason = "all initial members of the new cluster: " + strings.Join(missing, "; ")
@@ -229,7 +229,7 @@ func (bs *bootstrapper) dataLossAdvice(others []Server, responses []*peerpb.Hist
 		}
 	}
 	if len(have) > len(all)/2 {
-		return memberReplacementAdvice(bs.cfg.MemberID, bs.self.raftAddr())
+		return bs.cfg.memberReplacementAdvice(bs.self.raftAddr())
 	}
 	slices.Sort(all)
 	return fmt.Sprintf("Put its latest data folder back, not an older copy. If that folder is lost, a majority must replace the member, but only member %s of %s answers with data. "+

@@ -24,7 +24,7 @@ func (bs *bootstrapper) checkSingleMemberBootstrap(ctx context.Context) (waiting
 		resp := bs.peers.fetchClusterInfo(ctx, addr)
 		switch {
 		case resp.GetKnown():
-			return "", bs.self.errDataLost(resp.GetMemberId(), memberReplacementAdvice(bs.cfg.MemberID, bs.self.raftAddr()))
+			return "", bs.self.errDataLost(resp.GetMemberId(), bs.cfg.memberReplacementAdvice(bs.self.raftAddr()))
 		case resp.GetRaftAddr() != "":
 			return "", fmt.Errorf("member %s was started to bootstrap a new cluster, but cluster %d has already added it. Start it with --initial-cluster-state existing",
 				bs.cfg.MemberID, resp.GetClusterId())

@@ -57,9 +57,12 @@ func (lm *localMember) adoptAddressIfOwn(addr string) bool {
 }
 
 // memberReplacementAdvice returns instructions for the operator of a member that has lost its data.
-func memberReplacementAdvice(id, raftAddr string) string {
-	return fmt.Sprintf("Put its latest data folder back, not an older copy. If that folder is lost, replace the member: metactl member remove %s; then %s",
-		shell.Arg(id), joinAdvice(raftAddr))
+func (c *Config) memberReplacementAdvice(raftAddr string) string {
+	const putBack = "Put its latest data folder back, not an older copy. If that folder is lost, "
+	if c.InitialClusterState == ClusterAuto {
+		return putBack + "remove all files from this one, and start the member with --replace-lost-member"
+	}
+	return putBack + fmt.Sprintf("replace the member: metactl member remove %s; then %s", shell.Arg(c.MemberID), joinAdvice(raftAddr))
 }
 
 // joinAdvice returns the two commands that bring a new member into a cluster.

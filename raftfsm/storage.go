@@ -170,7 +170,7 @@ func (st *storage) checkLogOwner() error {
 func (st *storage) checkLogExists(hadLog bool) error {
 	if len(st.file.InitialNonces) > 0 && !hadLog {
 		return fmt.Errorf("%s says that member %s has bootstrapped its cluster, but its log is missing. Without its log, the member must not vote again. %s",
-			st.file.path, st.cfg.MemberID, memberReplacementAdvice(st.cfg.MemberID, st.cfg.Member.GetRaftAddr()))
+			st.file.path, st.cfg.MemberID, st.cfg.memberReplacementAdvice(st.cfg.Member.GetRaftAddr()))
 	}
 	return nil
 }

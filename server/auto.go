@@ -99,8 +99,18 @@ func (c *Config) validateAuto() error {
 // autoConfig returns the settings of the raft node for raftfsm.ClusterAuto.
 func (c *Config) autoConfig() raftfsm.AutoConfig {
 	auto := raftfsm.AutoConfig{Peers: c.Peers, LookupHost: c.LookupHost, ReplaceLostMember: c.ReplaceLostMember}
+	if c.runsInChart() {
+		auto.LostClusterAdvice = "Check the volumes of the members, such as that of " + c.advertisedRaftAddr() + ". If all are lost, " +
+			"set the Helm value restore.from to the location of the backups, or to datanodes. If it is set already, change restore.id. " +
+			"See docs/kubernetes.md"
+	}
 	if c.RestoreFrom != "" {
 		auto.Restore = c.restoreAtStart
 	}
 	return auto
+}
+
+// runsInChart reports whether the member is set up like a pod of the Helm chart.
+func (c *Config) runsInChart() bool {
+	return c.InitialClusterState == raftfsm.ClusterAuto && strings.Contains(c.advertisedRaftAddr(), ".svc:")
 }

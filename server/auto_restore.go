@@ -64,6 +64,9 @@ func (c *Config) openRestoreMarker(ctx context.Context, location, id string, non
 		return marker, err
 	}
 	next := "start all members with another --restore-id"
+	if c.runsInChart() {
+		next += " (the Helm value restore.id)"
+	}
 	return nil, fmt.Errorf("%s: %w. Check that the volumes of the members are mounted. To restore again, %s", location, err, next)
 }
 

@@ -92,7 +92,7 @@ func exampleProblems() map[string][]health.Problem {
 		"ForwardingFails":             {health.ForwardingFails("m1", "m2", "10.0.0.2:3002", "connection refused")},
 		"DiskSlow":                    {health.DiskSlow("m1", time.Second)},
 		"MembersOnLoopback":           {health.MembersOnLoopback([]string{"m1", "m2"}, "127.0.0.1:3002")},
-		"MembersMissing":              {health.MembersMissing(2, []string{"m2", "m3"}, true)},
+		"MembersMissing":              {health.MembersMissing(2, []string{"m2", "m3"}, true, false), health.MembersMissing(1, []string{"m2"}, true, true)},
 		"PromotionPending":            {health.PromotionPending("m4")},
 		"NodeBreaksProtocol":          {health.NodeBreaksProtocol(1, "its report of region 1024/0 lacks role", 2)},
 		"NewerThanRestore":            {health.NewerThanRestore(1, 1024<<32)},

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/memberid"
 	"github.com/metasrv/metasrv/internal/shell"
 )
 
@@ -97,6 +98,9 @@ func MemberNotJoined(id string, wait JoinWait) Problem {
 	p := degraded(kindNotJoined, "member %s takes no part in the cluster: it waits for %s", id, wait.Reason).ofMember(id)
 	if wait.Command != "" {
 		return p.run("Run", wait.Command).run("If it is not needed, stop it on its machine", cmdDisableMember)
+	}
+	if memberid.Name(id) != id { // it joins by itself
+		return p.run("If that lasts, correct what it names, and restart it on its machine", cmdRestartMember)
 	}
 	return p.run("To add it to this cluster, set its initial-cluster-state to existing, and start it again", cmdRestartMember)
 }

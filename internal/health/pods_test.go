@@ -26,6 +26,7 @@ func TestCommandsForPods(t *testing.T) {
 		{pods, DuplicateMember("b", "twice"), "kubectl -n prod describe pod db-2"},
 		{pods, DiskFull("full", []string{"b"}), "kubectl -n prod edit pvc data-db-2"},
 		{pods, DiskFull("full", []string{"b", "db-1-x7"}), "kubectl -n prod edit pvc data-POD"},
+		{pods, MembersMissing(1, []string{"lost"}, true, true), "kubectl -n prod get pods"},
 		{pods, NoLeader(), "kubectl -n prod get pods"},
 		{Pods{}, NoLeader(), cmdStartMember},
 		{Pods{}, BootstrapPending("a", JoinWait{Reason: "b at db-2.db-members.new.svc:3003"}), "kubectl -n new get pods"},

@@ -217,17 +217,21 @@ func MembersOnLoopback(ids []string, addr string) Problem {
 
 // MembersMissing describes a cluster that still has fewer voters than before a restore or recovery.
 // lost lists the ids of the former voters. After a restore it is only a notice, because the backup
-// may have been restored just for inspection.
-func MembersMissing(missing int, lost []string, recovered bool) Problem {
+// may have been restored just for inspection. auto is true if members join by themselves.
+func MembersMissing(missing int, lost []string, recovered, auto bool) Problem {
 	build, event := notice, "restore"
 	if recovered {
 		build, event = degraded, "recovery"
+	}
+	add := step{"Start each new member with an empty folder, and add it", "metactl member add NEW-ID --raft-addr HOST:PORT --promote"}
+	if auto {
+		add = step{"New members join by themselves. Start them with empty folders, each on its machine", cmdStartMember}
 	}
 	n := uint64(missing)
 	return build(KindMissingMembers, "%s %s missing since the %s, in which the cluster lost %s",
 		plural(n, "member"), isOrAre(n), event, strings.Join(lost, ", ")).
 		suchAs(subjects(subjectMember, lost)...).
-		run("Start each new member with an empty folder, and add it", "metactl member add NEW-ID --raft-addr HOST:PORT --promote").
+		run(add.advice, add.command).
 		run("To go on with one member fewer", "metactl member remove "+shell.Arg(lost[len(lost)-1]))
 }
 

@@ -113,3 +113,12 @@ func TestAutoRebuildWorksOnce(t *testing.T) {
 		c.finishRestore()
 	})
 }
+
+func TestLostVolumesLeadToHelmValues(t *testing.T) {
+	inAutoCluster(t, func(_ *testing.T, c *autoCluster) {
+		c.config.ExpectedClusterID, c.config.AdvertiseRaftAddr = 7, "db-0.db-members.prod.svc:2"
+		c.config.InitialCluster[0].RaftAddr = c.config.AdvertiseRaftAddr
+		c.start(0)
+		c.expectWait("the Helm value restore.from", 0)
+	})
+}

@@ -71,6 +71,8 @@ type Sources struct {
 	MemoryLimit func() (bytes uint64, isEstimate bool)
 	// RebuildsAtStart is true if the member runs with --restore-from datanodes.
 	RebuildsAtStart bool
+	// AdmitsMembers is true if the member runs with --initial-cluster-state auto.
+	AdmitsMembers bool
 }
 
 // Monitor detects health problems of this member. On the metasrv leader, it also detects

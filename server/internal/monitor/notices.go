@@ -58,7 +58,7 @@ func (m *Monitor) Notices(now time.Time) (notices []health.Problem) {
 	notices = slices.Concat(notices, schedulerNotices(m.member.View(), now), switchNotices(m.member.View()), member.RenameNotices(m.member.View(), 0))
 	plan := machine.MemberPlan(m.member.View())
 	if lost, missing := missingMemberIDs(plan, m.member.Members()), m.member.Status().MissingVoters; missing > 0 && len(lost) > 0 && !plan.GetRecovered() {
-		notices = append(notices, health.MembersMissing(missing, lost, false))
+		notices = append(notices, health.MembersMissing(missing, lost, false, m.AdmitsMembers))
 	}
 	notices = slices.Concat(notices, m.memberSecuritySettings().Notices(), restoredTokenNotices(m.member.View()),
 		retentionNotices(m.member.View()), m.expiryNotices(now))

@@ -112,7 +112,7 @@ func (m *Monitor) clusterProblems(t *member.Term, status raftfsm.Status) (proble
 		}
 	}
 	if lost := missingMemberIDs(plan, members); status.MissingVoters > 0 && len(lost) > 0 && plan.GetRecovered() {
-		problems = append(problems, health.MembersMissing(status.MissingVoters, lost, true))
+		problems = append(problems, health.MembersMissing(status.MissingVoters, lost, true, m.AdmitsMembers))
 	}
 	if addr, nodes := t.Tracker.SharedAddress(view, time.Now()); addr != "" {
 		problems = append(problems, health.NodesShareAddress(nodes, addr))
