@@ -24,19 +24,31 @@ func ordinalOf(record *storagepb.NodeRecord) int {
 	return n + 1
 }
 
-// clusterSize returns the number of datanodes that are not drained. If they have StatefulSet
-// ordinals, it returns the highest ordinal plus 1 instead.
+// clusterSize returns the size of the smallest StatefulSet that has all datanodes that are not
+// drained. Those without an ordinal are taken to have the lowest free ones.
 func clusterSize(statuses []heartbeat.NodeStatus) int {
-	count, last := 0, 0
+	taken, unlabeled, last := map[int]bool{}, 0, 0
 	for _, s := range statuses {
-		if isManagedDatanode(s.Record) && s.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_DRAINED {
-			count, last = count+1, max(last, ordinalOf(s.Record))
+		if !isManagedDatanode(s.Record) {
+			continue
+		}
+		ordinal := ordinalOf(s.Record)
+		taken[ordinal] = true
+		switch {
+		case s.Record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED:
+		case ordinal == 0:
+			unlabeled++
+		default:
+			last = max(last, ordinal)
 		}
 	}
-	if last > 0 {
-		return last
+	for ordinal := 1; unlabeled > 0; ordinal++ {
+		if !taken[ordinal] {
+			unlabeled--
+			last = max(last, ordinal)
+		}
 	}
-	return count
+	return last
 }
 
 // TargetCounts holds the target datanode counts of the cluster. Datanodes in replication groups are

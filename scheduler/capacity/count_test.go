@@ -2,6 +2,7 @@ package capacity
 
 import (
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -79,6 +80,24 @@ func TestSizeOfASet(t *testing.T) {
 		statuses[step.drained].Record.Drain = metasrvpb.NodeDrain_NODE_DRAIN_DRAINED
 		if got := clusterSize(statuses); got != step.want {
 			t.Errorf("after the drain of ordinal %d, the size is %d, want %d", step.drained, got, step.want)
+		}
+	}
+}
+
+// A rollout that drops the label begins with the last pod, which must not be removed for that.
+func TestSizeOfASetWithMissingOrdinals(t *testing.T) {
+	for pods, want := range map[string]int{"0,1,": 3, "0,,x": 3, ",,2": 3, ",,": 3, "0,1,1": 2, "0,1 drained,": 3, "0,1, drained": 2} {
+		var statuses []heartbeat.NodeStatus
+		for pod := range strings.SplitSeq(pods, ",") {
+			ordinal, drained := strings.CutSuffix(pod, " drained")
+			record := &storagepb.NodeRecord{Info: &metasrvpb.NodeInfo{Labels: map[string]string{OrdinalLabel: ordinal}}}
+			if drained {
+				record.Drain = metasrvpb.NodeDrain_NODE_DRAIN_DRAINED
+			}
+			statuses = append(statuses, heartbeat.NodeStatus{Record: record})
+		}
+		if got := clusterSize(statuses); got != want {
+			t.Errorf("%q: the size is %d, want %d", pods, got, want)
 		}
 	}
 }
