@@ -94,12 +94,19 @@ type Config struct {
 
 // RegisterFlags adds the flags -id, -dir, -addr and -metasrv, which set the required fields.
 func (c *Config) RegisterFlags(flags *flag.FlagSet) {
-	c.Metasrv.Endpoints = startup.Endpoints("127.0.0.1:3002")
+	c.Metasrv.Endpoints = c.Startup.Endpoints("127.0.0.1:3002")
 	c.ID = 0
-	flags.Var(startup.IDFlag{ID: &c.ID, Auto: &c.Startup.AutoID}, "id", "`id` of the datanode, from 1, or auto for the id in its folder or from metasrv")
+	hasMetasrvFlag := false
+	id := startup.IDFlag{ID: &c.ID, Auto: &c.Startup.AutoID, OnSet: func() {
+		if !hasMetasrvFlag {
+			c.Metasrv.Endpoints = c.Startup.Endpoints(c.Metasrv.Endpoints...)
+		}
+	}}
+	flags.Var(id, "id", "`id` of the datanode, from 1, or auto for the id in its folder or from metasrv")
 	flags.StringVar(&c.Dir, "dir", "", "data `folder` of the datanode")
 	flags.StringVar(&c.Addr, "addr", "", "`host:port` of the datanode (default $"+startup.EnvAdvertiseAddr+")")
-	flags.Func("metasrv", "`addresses` of metasrv members, with commas (default $"+startup.EnvEndpoints+", or 127.0.0.1:3002)", func(list string) error {
+	flags.Func("metasrv", "`addresses` of members, with commas (default 127.0.0.1:3002; with -id auto, $"+startup.EnvEndpoints+")", func(list string) error {
+		hasMetasrvFlag = true
 		c.Metasrv.Endpoints = strings.Fields(strings.ReplaceAll(list, ",", " "))
 		return nil
 	})

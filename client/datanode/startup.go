@@ -36,7 +36,7 @@ func (c *Config) Prepare(ctx context.Context) (stop func(), err error) {
 	}
 	c.Labels = c.Startup.Labels
 	if len(c.Metasrv.Endpoints) == 0 {
-		c.Metasrv.Endpoints = startup.Endpoints()
+		c.Metasrv.Endpoints = c.Startup.Endpoints()
 	}
 	stop = func() {}
 	if c.Probe == nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"strings"
 	"testing"
 
 	"github.com/metasrv/metasrv/client/startup"
@@ -31,5 +32,25 @@ func TestOnlyANewFolderWaitsForItsID(t *testing.T) {
 	defer folder.Close()
 	if _, err := cfg.Prepare(stopped); err != nil || cfg.ID != 7 || cfg.Addr != "127.0.0.1:4001" || cfg.Labels["name"] != "db-0" {
 		t.Errorf("the folder of node 7: %+v, %v", cfg, err)
+	}
+}
+
+func TestEndpointsOfMetactlDoNotRedirectANode(t *testing.T) {
+	t.Setenv(startup.EnvEndpoints, "env:1")
+	for _, c := range []struct{ args, name, want string }{
+		{"put key value", "", "127.0.0.1:3002"},
+		{"-id 1", "", "127.0.0.1:3002"},
+		{"-id 1", "db-0", "env:1"},
+		{"-id auto", "", "env:1"},
+		{"-id auto -metasrv flag:1", "", "flag:1"},
+		{"-metasrv flag:1 -id auto", "db-0", "flag:1"},
+	} {
+		t.Setenv(startup.EnvName, c.name)
+		var cfg Config
+		flags := flag.NewFlagSet("", flag.ContinueOnError)
+		cfg.RegisterFlags(flags)
+		if err := flags.Parse(strings.Fields(c.args)); err != nil || strings.Join(cfg.Metasrv.Endpoints, ",") != c.want {
+			t.Errorf("%+v: got %v, %v", c, cfg.Metasrv.Endpoints, err)
+		}
 	}
 }

@@ -61,7 +61,13 @@ func (o Options) WithEnvironment(base map[string]string) (Options, error) {
 }
 
 // Endpoints returns the members in METASRV_ENDPOINTS, or else fallback.
-func Endpoints(fallback ...string) []string {
+//
+// The variable counts only with AutoID or a METASRV_NODE_* variable. It may be set for metactl, and
+// a node that is meant for a local cluster must not join that other one.
+func (o Options) Endpoints(fallback ...string) []string {
+	if !o.AutoID && cmp.Or(os.Getenv(EnvName), os.Getenv(EnvLabels), os.Getenv(EnvAdvertiseAddr), os.Getenv(EnvProbeAddr)) == "" {
+		return fallback
+	}
 	if list := strings.Fields(strings.ReplaceAll(os.Getenv(EnvEndpoints), ",", " ")); len(list) > 0 {
 		return list
 	}
@@ -131,15 +137,20 @@ func (*Labels) Type() string { return "labels" }
 type IDFlag struct {
 	ID   *metasrv.NodeID
 	Auto *bool
+	// OnSet, if not nil, is called at the end of Set.
+	OnSet func()
 }
 
-// Set sets both fields. ID is 0 after "auto".
+// Set sets ID and Auto. ID is 0 after "auto".
 func (f IDFlag) Set(text string) error {
 	id, err := strconv.ParseUint(text, 0, 64)
 	if err != nil && text != "auto" {
 		return errors.New(`must be a number or "auto"`)
 	}
 	*f.ID, *f.Auto = metasrv.NodeID(id), text == "auto"
+	if f.OnSet != nil {
+		f.OnSet()
+	}
 	return nil
 }
 

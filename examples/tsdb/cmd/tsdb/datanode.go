@@ -28,6 +28,9 @@ With --cacert, --cert and --key, all connections are encrypted. Then only fronte
 			if err := applyNodeEnvironment(&c.Startup, &c.Advertise, c.Zone); err != nil {
 				return err
 			}
+			if !cmd.Flags().Changed("metasrv") {
+				c.Metasrv = c.Startup.Endpoints(c.Metasrv...)
+			}
 			if err := checkClientConfig(c.Client); err != nil {
 				return err
 			}
@@ -54,8 +57,8 @@ With --cacert, --cert and --key, all connections are encrypted. Then only fronte
 	flags.StringVar(&c.Listen, "listen", "127.0.0.1:4001", "address to serve gRPC on")
 	flags.StringVar(&c.Advertise, "advertise", "",
 		"address that frontends and other datanodes dial (default $"+startup.EnvAdvertiseAddr+", or that of --listen)")
-	flags.StringSliceVar(&c.Metasrv, "metasrv", startup.Endpoints("127.0.0.1:3002"),
-		"gRPC addresses of metasrv members; $"+startup.EnvEndpoints+" sets the default")
+	flags.StringSliceVar(&c.Metasrv, "metasrv", []string{"127.0.0.1:3002"},
+		"gRPC addresses of metasrv members; with --node-id auto, $"+startup.EnvEndpoints+" sets the default")
 	addStartupFlags(flags, &c.Startup)
 	addMetasrvClientFlags(flags, &c.Client, &c.AllowPlaintext)
 	flags.StringVar(&c.Zone, "zone", "", "failure domain that this datanode stands in")

@@ -26,6 +26,9 @@ With --cacert, --cert and --key, all connections are encrypted. Clients need a c
 				return err
 			}
 			c.Zone = c.Startup.Labels["zone"]
+			if !cmd.Flags().Changed("metasrv") {
+				c.Metasrv = c.Startup.Endpoints(c.Metasrv...)
+			}
 			if err := checkClientConfig(c.Client); err != nil {
 				return err
 			}
@@ -60,8 +63,8 @@ With --cacert, --cert and --key, all connections are encrypted. Clients need a c
 	flags.StringVar(&c.HTTPListen, "http-listen", "127.0.0.1:4000", "address to take line protocol on")
 	flags.StringVar(&c.Advertise, "advertise", "",
 		"address that metasrv shows for this frontend (default $"+startup.EnvAdvertiseAddr+", or that of --mysql-listen)")
-	flags.StringSliceVar(&c.Metasrv, "metasrv", startup.Endpoints("127.0.0.1:3002"),
-		"gRPC addresses of metasrv members; $"+startup.EnvEndpoints+" sets the default")
+	flags.StringSliceVar(&c.Metasrv, "metasrv", []string{"127.0.0.1:3002"},
+		"gRPC addresses of metasrv members; with --node-id auto, $"+startup.EnvEndpoints+" sets the default")
 	addStartupFlags(flags, &c.Startup)
 	addMetasrvClientFlags(flags, &c.Client, &c.AllowPlaintext)
 	flags.StringVar(&c.ClientCA, "trusted-ca-file", "", "CA of the MySQL and HTTP clients; with it, they need a certificate")
