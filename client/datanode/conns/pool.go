@@ -7,7 +7,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -35,7 +38,7 @@ type Config struct {
 	// IdleTimeout is how long a connection may be idle before it is closed. The default is 5 min.
 	IdleTimeout time.Duration
 	// Options are the dial options for all connections. They must include credentials. By default,
-	// the pool dials TCP without a proxy, and finds a node within a second after DNS is right.
+	// the pool finds a node within a second after DNS is right.
 	Options []grpc.DialOption
 	// OnOpen is called with each new connection before Get returns it. It may be nil.
 	OnOpen func(to Node, c *grpc.ClientConn)
@@ -89,7 +92,6 @@ func New(c Config) *Pool {
 		c.IdleTimeout = 5 * time.Minute
 	}
 	defaults := []grpc.DialOption{
-		grpc.WithContextDialer(dial.TCP),
 		// Reconnect quickly, because a restarted node may soon lead again.
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 400 * time.Millisecond},
@@ -137,13 +139,24 @@ func (p *Pool) Ping(ctx context.Context, to *metasrvpb.Peer) error {
 	return nil
 }
 
+// isDirectTCP reports whether addr needs neither a proxy nor a Unix socket. gRPC supports these
+// only with its own dialer.
+func isDirectTCP(addr string) bool {
+	proxy, err := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: addr}})
+	return err == nil && proxy == nil && !strings.HasPrefix(addr, "unix:")
+}
+
 // open creates a connection to the node and replaces old, if not nil. Redialing resolves the host
 // name again, in case its IP address has changed. The caller must hold p.mu.
 func (p *Pool) open(to Node, old *conn) (c *conn, err error) {
 	c = &conn{opened: time.Now()}
+	options := slices.Clip(p.config.Options)
+	if isDirectTCP(to.Addr) {
+		options = slices.Insert(options, 0, grpc.WithContextDialer(dial.TCP))
+	}
 	// Use the passthrough scheme, so that the dialer receives the host name unresolved. The dialer
 	// needs the name to verify the node's certificate.
-	c.ClientConn, err = grpc.NewClient("passthrough:///"+to.Addr, append(slices.Clip(p.config.Options),
+	c.ClientConn, err = grpc.NewClient("passthrough:///"+to.Addr, append(options,
 		client.Addressee{Cluster: p.config.Cluster, Node: to.ID}.DialOption(),
 		grpc.WithDefaultCallOptions(grpc.OnFinish(func(err error) {
 			if !client.IsWrongNode(err) {

@@ -126,3 +126,27 @@ func TestConnectionToTheWrongNodeIsReplaced(t *testing.T) {
 		}
 	}
 }
+
+func TestUnixSocket(t *testing.T) {
+	t.Chdir(t.TempDir()) // the path of a socket must be short
+	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "unix", "node")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := grpc.NewServer()
+	healthpb.RegisterHealthServer(server, health.NewServer())
+	go func() { _ = server.Serve(listener) }()
+	defer server.Stop()
+	pool := conns.New(conns.Config{
+		Cluster: func() uint64 { return 7 },
+		Options: []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy()},
+	})
+	defer pool.Close()
+	c, err := pool.Get(conns.Node{ID: 1, Addr: "unix:node"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := healthpb.NewHealthClient(c).Check(t.Context(), &healthpb.HealthCheckRequest{}); err != nil {
+		t.Error(err)
+	}
+}
