@@ -21,6 +21,7 @@ import (
 
 const (
 	reasonStarting = "the node is starting"
+	reasonOutage   = "metasrv is down, so the replicas are not checked"
 	// outageTimeout is how long a probe waits for a metasrv leader. It outlasts an election.
 	outageTimeout = 15 * time.Second
 	// tentativeTimeout is how long a probe waits for a repair that may not choose this node.
@@ -31,7 +32,8 @@ const (
 )
 
 // Probe is an HTTP handler. /livez always passes. /readyz fails until the node has caught up, and
-// passes from then on. Its body has the reason. The zero value is ready to use.
+// passes from then on. It also passes while metasrv is down. Its body has the reason. The zero
+// value is ready to use.
 type Probe struct {
 	state   atomic.Pointer[readiness]
 	server  *http.Server
@@ -94,7 +96,7 @@ func (p *Probe) setReason(reason string) {
 	}
 }
 
-// AwaitCatchUp asks metasrv until /readyz passes or ctx is done. Call it once, beside the
+// AwaitCatchUp asks metasrv until the node has caught up or ctx is done. Call it once, beside the
 // heartbeats. describe returns the next request.
 func (p *Probe) AwaitCatchUp(ctx context.Context, c *client.Client, describe func() *metasrvpb.CheckCatchUpRequest) {
 	if p == nil {
@@ -110,11 +112,12 @@ func (p *Probe) AwaitCatchUp(ctx context.Context, c *client.Client, describe fun
 			return
 		}
 		state := wait.judge(time.Now(), request.GetIncarnation() != 0, response, err)
-		if p.state.Store(&state); state.ready {
+		// The checks go on after an outage, which may have been only this node's DNS or network.
+		if p.state.Store(&state); state.ready && state.reason != reasonOutage {
 			return
 		}
 		pause := pollInterval
-		if err == nil {
+		if err == nil || state.ready {
 			pause = min(max(pause, pauseFactor*time.Since(began)), callTimeout)
 		}
 		sleep(ctx, pause)
@@ -123,7 +126,7 @@ func (p *Probe) AwaitCatchUp(ctx context.Context, c *client.Client, describe fun
 
 // catchUpWait bounds the waits of a probe.
 type catchUpWait struct {
-	// answeredAt is the last response or refusal, and behindAt the last reason that was certain.
+	// answeredAt is the last response or refusal, and behindAt the last outage or certain reason.
 	answeredAt, behindAt time.Time
 }
 
@@ -131,9 +134,12 @@ type catchUpWait struct {
 func (w *catchUpWait) judge(now time.Time, registered bool, response *metasrvpb.CheckCatchUpResponse, err error) readiness {
 	isOld := status.Code(err) == codes.Unimplemented
 	if isOutage(err) || isOld && registered {
-		switch {
-		case now.Sub(w.answeredAt) >= outageTimeout:
-			return readiness{true, "metasrv was down or too old, so the replicas were not checked"}
+		w.behindAt = now
+		switch overdue := now.Sub(w.answeredAt) >= outageTimeout; {
+		case overdue && isOld:
+			return readiness{true, "metasrv is too old, so the replicas were not checked"}
+		case overdue:
+			return readiness{true, reasonOutage}
 		case isOld:
 			return readiness{false, "metasrv is too old to check the replicas, so they get " + outageTimeout.String() + " to catch up"}
 		}

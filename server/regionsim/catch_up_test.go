@@ -123,6 +123,27 @@ func TestProbePassesWhileMetasrvIsDown(t *testing.T) {
 	})
 }
 
+func TestProbeChecksTheReplicasAfterAnOutage(t *testing.T) {
+	runScenario(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 2)[0]
+		_, followers, _ := c.roles(region)
+		n := followers[0]
+		c.fallBehind(region, n)
+		n.kill()
+		for _, member := range endpoints {
+			c.net.Hold(n.ip, member)
+		}
+		probe := n.startProbed()
+		c.awaitReady(probe, 22*time.Second, "not checked")
+		for _, member := range endpoints {
+			c.net.Release(n.ip, member)
+		}
+		c.wantUnready(probe, 20*time.Second, "not in sync")
+		n.change(func() { n.stalled = false })
+		c.awaitReady(probe, 20*time.Second, "caught up")
+	})
+}
+
 func TestProbePassesInQuarantine(t *testing.T) {
 	runScenario(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
 		region := c.table("t", 1, 2)[0]
