@@ -35,9 +35,10 @@ const (
 // passes from then on. It also passes while metasrv is down. Its body has the reason. The zero
 // value is ready to use.
 type Probe struct {
-	state   atomic.Pointer[readiness]
-	server  *http.Server
-	serving sync.WaitGroup
+	state    atomic.Pointer[readiness]
+	stopping atomic.Bool
+	server   *http.Server
+	serving  sync.WaitGroup
 }
 
 type readiness struct {
@@ -46,7 +47,7 @@ type readiness struct {
 }
 
 // ListenProbe serves a new Probe at o.ProbeAddr until Close. Without an address it returns nil,
-// which RequestID, AwaitCatchUp and Close accept.
+// which RequestID, AwaitCatchUp, MarkStopping and Close accept.
 func (o Options) ListenProbe(ctx context.Context) (*Probe, error) {
 	if o.ProbeAddr == "" {
 		return nil, nil
@@ -69,8 +70,18 @@ func (p *Probe) Close() {
 	}
 }
 
+// MarkStopping makes /readyz fail from now on, so that load balancers move their clients.
+func (p *Probe) MarkStopping() {
+	if p != nil {
+		p.stopping.Store(true)
+	}
+}
+
 // Ready returns the result of /readyz.
 func (p *Probe) Ready() (ready bool, reason string) {
+	if p.stopping.Load() {
+		return false, "the node is stopping"
+	}
 	if s := p.state.Load(); s != nil {
 		return s.ready, s.reason
 	}

@@ -264,15 +264,9 @@ func (f *frontend) serve(ctx context.Context, httpListener net.Listener) error {
 		<-serving.Done()
 		defer end()
 		if ctx.Err() == nil { // a task has failed
-			return f.stop(0)
+			return f.stop(0, f.sql.Shutdown)
 		}
-		return f.stop(f.config.ShutdownDelay)
+		return f.stop(f.config.ShutdownDelay, f.sql.Shutdown)
 	})
 	return group.Wait()
-}
-
-// stop ends the HTTP server after delay. Then it closes the MySQL connections.
-func (f *frontend) stop(delay time.Duration) error {
-	f.config.Logger.Info("frontend stops", "shutdown_delay", delay)
-	return errors.Join(f.stopHTTP(delay), f.sql.Close())
 }

@@ -62,14 +62,19 @@ func (s *readiness) wrap(next http.Handler) http.Handler {
 // stopMargin is how much longer than the write timeout a stopping frontend waits for requests.
 const stopMargin = 5 * time.Second
 
-// stopHTTP goes on serving during delay. Then it refuses new requests, and waits for the others.
-func (f *frontend) stopHTTP(delay time.Duration) error {
+// stop goes on serving during delay. Then it refuses new requests, and waits for the others.
+func (f *frontend) stop(delay time.Duration, shutDownSQL func(context.Context) error) error {
+	f.config.Logger.Info("frontend stops", "shutdown_delay", delay)
+	f.probe.MarkStopping()
 	f.ready.stopping.Store(true)
 	time.Sleep(delay)
 	ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(f.config.Timeout, cluster.DefaultTimeout)+stopMargin)
 	defer cancel()
-	if err := f.http.Shutdown(ctx); !errors.Is(err, context.DeadlineExceeded) {
-		return err
+	sqlStopped := make(chan error)
+	go func() { sqlStopped <- shutDownSQL(ctx) }()
+	err := f.http.Shutdown(ctx)
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = f.http.Close()
 	}
-	return f.http.Close()
+	return errors.Join(err, <-sqlStopped)
 }

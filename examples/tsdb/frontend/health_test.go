@@ -3,6 +3,7 @@ package frontend
 import (
 	"context"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"testing"
@@ -11,6 +12,7 @@ import (
 
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/metasrv/metasrv/client/startup"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 )
 
@@ -22,6 +24,7 @@ func TestHealthFromStartToStop(t *testing.T) {
 			takes, _ := time.ParseDuration(r.URL.RawQuery)
 			time.Sleep(takes)
 		}))}}
+		f.probe, f.config.Logger = &startup.Probe{}, slog.New(slog.DiscardHandler)
 		listener := bufconn.Listen(1 << 16)
 		go f.http.Serve(listener)
 		c := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return listener.DialContext(ctx) }}}
@@ -42,8 +45,11 @@ func TestHealthFromStartToStop(t *testing.T) {
 		expect(healthPath, http.StatusOK, false)
 
 		stopped := make(chan error)
-		go func() { stopped <- f.stopHTTP(5 * time.Second) }()
+		go func() { stopped <- f.stop(5*time.Second, context.Context.Err) }()
 		time.Sleep(4 * time.Second)
+		if passes, reason := f.probe.Ready(); passes || reason != "the node is stopping" {
+			t.Errorf("/readyz passes: %t, %s", passes, reason)
+		}
 		expect("/write", http.StatusOK, true)
 		expect(healthPath, http.StatusServiceUnavailable, true)
 		expect("/write?"+cluster.DefaultTimeout.String(), http.StatusOK, true)

@@ -3,7 +3,6 @@ package engine
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -35,6 +34,7 @@ const (
 type Server struct {
 	engine *gms.Engine
 	server *server.Server
+	conns  *connSet
 	done   chan struct{}
 }
 
@@ -65,39 +65,23 @@ func New(l net.Listener, store Store, encryption Encryption, logger *slog.Logger
 	e := gms.New(a, &gms.Config{VersionPostfix: "tsdb"})
 	e.Parser = parser{e.Parser, a.Catalog}
 	a.Parser = e.Parser
+	conns := &connSet{open: map[uint32]net.Conn{}}
 	s, err := server.NewServerWithHandler(
 		server.Config{
 			Protocol: "tcp", Address: l.Addr().String(), Listener: l, Version: "8.0.33-tsdb",
 			TLSConfig: encryption.TLS, RequireSecureTransport: encryption.Required, Tracer: passthroughTracer{},
 		},
-		e, sql.NewContext, newSession, nil, func(h mysql.Handler) (mysql.Handler, error) { return wrapHandler(h, encryption.Required) })
+		e, sql.NewContext, newSession, nil, func(h mysql.Handler) (mysql.Handler, error) { return wrapHandler(h, encryption.Required, conns) })
 	if err != nil {
 		return nil, fmt.Errorf("mysql server on %s: %w", l.Addr(), err)
 	}
-	return &Server{engine: e, server: s, done: make(chan struct{})}, nil
+	return &Server{engine: e, server: s, conns: conns, done: make(chan struct{})}, nil
 }
 
-// Serve accepts connections until Close.
+// Serve accepts connections until Close or Shutdown.
 func (s *Server) Serve() error {
 	defer close(s.done)
 	return s.server.Start()
-}
-
-// Close closes all connections, cancels their queries and waits for them. Serve must have been
-// called before.
-func (s *Server) Close() error {
-	err := s.server.Close()
-	<-s.done
-	sm := s.server.SessionManager()
-	for _, p := range s.engine.ProcessList.Processes() {
-		_ = sm.KillConnection(p.Connection) // an error means that the connection has gone already
-		s.engine.ProcessList.Kill(p.Connection)
-	}
-	sm.WaitForClosedConnections()
-	if cerr := s.engine.Close(); err == nil && !errors.Is(cerr, context.Canceled) {
-		err = cerr
-	}
-	return err
 }
 
 var globalSettingsOnce sync.Once

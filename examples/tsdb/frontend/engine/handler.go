@@ -46,14 +46,15 @@ type handler struct {
 	*server.Handler
 	// requireTLS makes the handler reject statements on plaintext connections.
 	requireTLS bool
+	conns      *connSet
 }
 
-func wrapHandler(h mysql.Handler, requireTLS bool) (mysql.Handler, error) {
+func wrapHandler(h mysql.Handler, requireTLS bool, conns *connSet) (mysql.Handler, error) {
 	inner, ok := h.(*server.Handler)
 	if !ok {
 		return nil, fmt.Errorf("handler is a %T", h)
 	}
-	return &handler{inner, requireTLS}, nil
+	return &handler{inner, requireTLS, conns}, nil
 }
 
 // erSecureTransportRequired is MySQL's error code ER_SECURE_TRANSPORT_REQUIRED.
@@ -71,7 +72,14 @@ func (h *handler) checkTLS(c *mysql.Conn) error {
 // NewConnection implements mysql.Handler.
 func (h *handler) NewConnection(c *mysql.Conn) {
 	c.StatusFlags = initialStatusFlags()
+	h.conns.add(c)
 	h.Handler.NewConnection(c)
+}
+
+// ConnectionClosed implements mysql.Handler.
+func (h *handler) ConnectionClosed(c *mysql.Conn) {
+	h.conns.remove(c)
+	h.Handler.ConnectionClosed(c)
 }
 
 // ComResetConnection implements mysql.Handler.

@@ -1,0 +1,72 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/dolthub/vitess/go/mysql"
+)
+
+// Close closes all connections, cancels their queries and waits for them. Serve must have been
+// called before.
+func (s *Server) Close() error {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return s.Shutdown(ctx)
+}
+
+// Shutdown is like Close, but lets running statements finish and respond until ctx is done.
+func (s *Server) Shutdown(ctx context.Context) error {
+	err := s.server.Close()
+	<-s.done
+	s.conns.stopReading()
+	sm := s.server.SessionManager()
+	stop := context.AfterFunc(ctx, func() {
+		for _, p := range s.engine.ProcessList.Processes() {
+			_ = sm.KillConnection(p.Connection) // an error means that the connection has gone already
+			s.engine.ProcessList.Kill(p.Connection)
+		}
+	})
+	sm.WaitForClosedConnections()
+	stop()
+	if cerr := s.engine.Close(); err == nil && !errors.Is(cerr, context.Canceled) {
+		err = cerr
+	}
+	return err
+}
+
+// connSet has the open connections by their ids.
+type connSet struct {
+	mu      sync.Mutex
+	open    map[uint32]net.Conn
+	stopped bool
+}
+
+func (s *connSet) add(c *mysql.Conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.open[c.ConnectionID] = c.Conn
+	if s.stopped {
+		c.Close()
+	}
+}
+
+func (s *connSet) remove(c *mysql.Conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.open, c.ConnectionID)
+}
+
+// stopReading ends each connection when it waits for its next command. The end of a handler would
+// be too early, because the response is sent after that.
+func (s *connSet) stopReading() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stopped = true
+	for _, conn := range s.open {
+		_ = conn.SetReadDeadline(time.Now()) // it fails only for a closed connection
+	}
+}
