@@ -11,6 +11,9 @@ type NodeID uint64
 
 func (id NodeID) String() string { return strconv.FormatUint(uint64(id), 10) }
 
+// FirstAssignedNodeID is the lowest id that metasrv gives out. Nodes should choose lower ids.
+const FirstAssignedNodeID = 10_001
+
 // NodeNameLabel is the label with the name of a node. metasrv assigns the same id to the same name.
 const NodeNameLabel = "name"
 

@@ -14,8 +14,6 @@ const (
 	// assignedIDsMinVersion is the command version that introduced ASSIGN_NODE_ID and
 	// NodeInfo.ephemeral.
 	assignedIDsMinVersion = 5
-	// firstAssignedID is far above the ids that people choose.
-	firstAssignedID = 10_001
 	// assignedIDRate keeps the ids after a restore at 9 or 10 digits.
 	assignedIDRate state.SequenceRate = 10
 	// reservationMs is how long a reservation answers retries. Its id stays valid afterwards.
@@ -108,9 +106,9 @@ func reserveNodeID(tx state.Tx, cmd *storagepb.AssignNodeId) (metasrv.NodeID, er
 
 func nextFreeNodeID(tx state.Tx) metasrv.NodeID {
 	// A restore by an earlier release has not advanced the sequence.
-	state.AdvanceSequencePast(tx, nodeIDKey, firstAssignedID, assignedIDRate.MinAfterRestore(tx))
+	state.AdvanceSequencePast(tx, nodeIDKey, metasrv.FirstAssignedNodeID, assignedIDRate.MinAfterRestore(tx))
 	for {
-		if id := metasrv.NodeID(state.NextSequence(tx, nodeIDKey, firstAssignedID)); EncodedNode(tx, id) == nil && !Removed(tx, id) {
+		if id := metasrv.NodeID(state.NextSequence(tx, nodeIDKey, metasrv.FirstAssignedNodeID)); EncodedNode(tx, id) == nil && !Removed(tx, id) {
 			return id
 		}
 	}

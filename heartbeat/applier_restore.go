@@ -3,6 +3,7 @@ package heartbeat
 import (
 	"cmp"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
@@ -15,7 +16,7 @@ import (
 // member's writes at backup time.
 func RestoreHook(tx state.Tx) error {
 	state.IDRate.AdvanceAfterRestore(tx, incarnationKey, firstIncarnation)
-	assignedIDRate.AdvanceAfterRestore(tx, nodeIDKey, firstAssignedID)
+	assignedIDRate.AdvanceAfterRestore(tx, nodeIDKey, metasrv.FirstAssignedNodeID)
 	deleteWatermarks(tx) // the restore elects the newest replicas that exist
 	for g, err := range Groups(tx) {
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -22,15 +23,12 @@ func label(n *metasrvpb.Node, key string) string { return n.GetInfo().GetLabels(
 func isLive(n *metasrvpb.Node) bool { return n.State == metasrvpb.NodeState_NODE_STATE_LIVE }
 
 func isAnonymous(n *metasrvpb.Node) bool {
-	return label(n, nameLabel) == "" && label(n, ordinalLabel) == ""
+	return label(n, metasrv.NodeNameLabel) == "" && label(n, ordinalLabel) == ""
 }
-
-// firstAssignedID is the lowest id that metasrv gives out.
-const firstAssignedID = 10_001
 
 // hasFixedID reports whether n has chosen its id. The kit registers a name for such a node too.
 func hasFixedID(n *metasrvpb.Node) bool {
-	return label(n, nameLabel) == "" || n.Peer.Id < firstAssignedID
+	return label(n, metasrv.NodeNameLabel) == "" || n.Peer.Id < metasrv.FirstAssignedNodeID
 }
 
 // isInUse reports whether n has replicas or may get some.

@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -125,7 +126,7 @@ func (o *snapshot) attach(c *cluster) {
 		}
 	}
 	for _, n := range c.nodes {
-		name := cmp.Or(label(n, nameLabel), o.datanodes.Name+"-"+label(n, ordinalLabel))
+		name := cmp.Or(label(n, metasrv.NodeNameLabel), o.datanodes.Name+"-"+label(n, ordinalLabel))
 		if p := o.datanodes.ensureSlot(name); p != nil {
 			p.nodes = append(p.nodes, n)
 		}

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -27,7 +28,7 @@ func TestPlanForDrainedDatanode(t *testing.T) {
 		"unlisted replica":  {func(_ *world, n node) { n.Stat.UnlistedReplicas = 1 }, "still has replicas"},
 		"no report":         {func(_ *world, n node) { n.Stat = nil }, "has not reported"},
 		"down":              {func(_ *world, n node) { n.State = down }, keepsClaim},
-		"no name":           {func(_ *world, n node) { delete(n.Info.Labels, nameLabel) }, keepsClaim},
+		"no name":           {func(_ *world, n node) { delete(n.Info.Labels, metasrv.NodeNameLabel) }, keepsClaim},
 		"fixed id and name": {func(_ *world, n node) { n.Peer.Id = 3 }, keepsClaim},
 		"group":             {func(_ *world, n node) { n.Info.Group = "g" }, keepsClaim},
 		"needed by a group": {func(w *world, n node) { n.Info.Group, w.stopReasons = "g", []string{"no writer"} }, "the group g may need"},

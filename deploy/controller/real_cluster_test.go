@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode/replicated"
 	"github.com/metasrv/metasrv/client/frontend"
@@ -39,7 +40,7 @@ func (p podNames) ListMembers(ctx context.Context, r *metasrvpb.ListMembersReque
 func (p podNames) ListNodes(ctx context.Context, r *metasrvpb.ListNodesRequest, _ ...grpc.CallOption) (*metasrvpb.ListNodesResponse, error) {
 	list, err := p.ClusterClient.ListNodes(ctx, r)
 	for _, n := range list.GetNodes() {
-		n.Info.Labels = map[string]string{nameLabel: podName(datanodeSet, int(n.Peer.Id-firstAssignedID))}
+		n.Info.Labels = map[string]string{metasrv.NodeNameLabel: podName(datanodeSet, int(n.Peer.Id-metasrv.FirstAssignedNodeID))}
 	}
 	return list, err
 }
@@ -65,7 +66,7 @@ func localKubelet(t *testing.T, k *fakeKubernetes) (endpoints []string, sync fun
 			return
 		}
 		data := filepath.Join(dir, pod.Name)
-		cmd := exec.Command(filepath.Join(bin, "kv"), "-id", fmt.Sprint(firstAssignedID+i), "-addr", nodes[i], "-dir", data, "-metasrv", endpoints[0], "serve")
+		cmd := exec.Command(filepath.Join(bin, "kv"), "-id", fmt.Sprint(metasrv.FirstAssignedNodeID+i), "-addr", nodes[i], "-dir", data, "-metasrv", endpoints[0], "serve")
 		if set == memberSet {
 			cmd = exec.Command(filepath.Join(bin, "metasrv"), "server", "--member-id", pod.Name, "--data-dir", data,
 				"--grpc-addr", endpoints[i], "--raft-addr", raft[i], "--http-addr", "127.0.0.1:0",

@@ -30,8 +30,8 @@ const (
 	datanodesKey = "datanodes"
 )
 
-// The labels of a node that identify its pod.
-const nameLabel, ordinalLabel = "name", "ordinal"
+// ordinalLabel identifies the pod of a node without a name.
+const ordinalLabel = "ordinal"
 
 // snapshot is what one round has observed. Plans are pure functions of it.
 type snapshot struct {

@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -149,11 +150,11 @@ func (w *world) serve(set string, ordinal int) {
 		return
 	}
 	if w.nodes[name] == nil {
-		id := firstAssignedID + len(w.joined)
+		id := metasrv.FirstAssignedNodeID + len(w.joined)
 		if w.fixedIDs {
 			id = ordinal + 1
 		}
-		info := &metasrvpb.NodeInfo{Labels: map[string]string{nameLabel: name, ordinalLabel: strconv.Itoa(ordinal)}}
+		info := &metasrvpb.NodeInfo{Labels: map[string]string{metasrv.NodeNameLabel: name, ordinalLabel: strconv.Itoa(ordinal)}}
 		w.nodes[name] = &metasrvpb.Node{Peer: &metasrvpb.Peer{Id: uint64(id)}, Info: info, Stat: &metasrvpb.NodeStat{}}
 	}
 	w.nodes[name].State = live
