@@ -73,6 +73,8 @@ func (o *snapshot) vacate(p *slot, n *metasrvpb.Node) step {
 	switch {
 	case n.Drain == undrained:
 		return s.drain(p, n)
+	case n.Drain == draining && o.cluster.drainWaitsFor != "":
+		return wait(fmt.Sprintf("the drain of %s waits for %s; see: metactl status", node, o.cluster.drainWaitsFor))
 	case n.Drain == draining:
 		return wait(node + " is being drained; see: metactl procedure list")
 	case leftovers(n) != "":
@@ -144,7 +146,7 @@ func (o *snapshot) cleanUpNodes() (next step) {
 			return annotate("keeping the claim "+p.claim.Name+", because its node may have data", claims, p.claim, changes{retiredKey: nil})
 		case p.ordinal < o.datanodes.replicas():
 		case len(p.nodes) == 0 || p.pod != nil:
-			next = firstOf(next, p.deleteClaim())
+			next = firstOf(next, o.deleteClaim(p))
 		default:
 			next = firstOf(next, removeNode(p, p.nodes[0]))
 		}
@@ -160,14 +162,4 @@ func removeNode(p *slot, n *metasrvpb.Node) step {
 		Reason:    program + " has removed pod " + p.name,
 		Procedure: &metasrvpb.StartProcedureRequest_RemoveNode{RemoveNode: &metasrvpb.RemoveNode{NodeId: n.Peer.Id}},
 	})
-}
-
-// awaitNodes waits until each pod has registered. Without its node, a pod can't be managed.
-func (o *snapshot) awaitNodes() step {
-	for _, p := range o.datanodes.active() {
-		if !p.isRegistered() {
-			return wait(o.whyUnknown(o.datanodes, p))
-		}
-	}
-	return step{}
 }

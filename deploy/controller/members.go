@@ -15,35 +15,19 @@ func (o *snapshot) shrinkMembers() step {
 	switch {
 	case p == nil:
 		return step{}
-	case len(p.members) == 0 && (p.isRetired() || p.isPending()):
+	case len(p.members) == 0 && (p.isRetired() || p.isPending() || o.isStuck(p)):
 		return s.scale(p.ordinal)
 	case p.claim == nil:
 		return wait("pod " + p.name + " has no claim yet")
-	case len(p.members) == 0:
-		return p.retire()
+	case len(p.members) == 0: // it may be about to become a voter that the quorum needs
+		return wait(o.whyUnknown(s, p))
 	case p.isRetired():
 		return o.removeMember(p)
 	}
 	if i := slices.IndexFunc(s.slots[:s.target()], o.isBroken); i >= 0 {
 		return wait(fmt.Sprintf("%s is not removed while %s", p.name, o.problem(s.slots[i])))
 	}
-	if !o.cluster.keepsMajorityWithout(p) {
-		return wait(fmt.Sprintf("too few voters would respond without %s; see: metactl member list", p.name))
-	}
 	return p.retire()
-}
-
-func (c *cluster) keepsMajorityWithout(p *slot) bool {
-	voters, responding := 0, 0
-	for _, m := range c.members {
-		if m.Voter && !slices.Contains(p.members, m) {
-			voters++
-			if responds(m) {
-				responding++
-			}
-		}
-	}
-	return responding > voters/2
 }
 
 func responds(m *metasrvpb.Member) bool { return m.SilentMs == 0 }
@@ -62,17 +46,8 @@ func (o *snapshot) cleanUpMembers() (next step) {
 		case len(p.members) > 0 && (p.isRetired() || p.claim == nil && p.ordinal >= s.wanted):
 			return o.removeMember(p)
 		case p.isRetired():
-			next = firstOf(next, p.deleteClaim())
+			next = firstOf(next, o.deleteClaim(p))
 		}
 	}
 	return next
-}
-
-func (o *snapshot) awaitVoters() step {
-	for _, p := range o.members.active() {
-		if len(p.members) != 1 || !p.members[0].Voter {
-			return wait(fmt.Sprintf("pod %s is not a voter yet; see: metactl member list", p.name))
-		}
-	}
-	return step{}
 }

@@ -33,7 +33,7 @@ func (c *controller) observeKubernetes(ctx context.Context) (*snapshot, error) {
 		return nil, err
 	}
 	if c.cfg.followsAdvice() {
-		o.datanodes.wanted = o.datanodes.number(advisedKey, c.cfg.datanodes)
+		o.datanodes.wanted = o.datanodes.number(advisedKey, max(c.cfg.datanodes, min(o.datanodes.lastSize(), c.cfg.maxDatanodes)))
 	}
 	return o, nil
 }
@@ -96,7 +96,7 @@ func (o *snapshot) observeMetasrv(ctx context.Context, api metasrvClient) error 
 		}
 	}
 	o.attach(c)
-	return nil
+	return o.readDrain(ctx, api)
 }
 
 // listMembersAtLeader asks the metasrv leader, because a follower doesn't know who is silent.
@@ -141,6 +141,21 @@ func (c *cluster) readNodes(ctx context.Context, api metasrvClient, s *set) erro
 	}
 	status, err := api.Status(ctx, &metasrvpb.StatusRequest{})
 	c.quarantined = status.GetQuarantined()
+	return err
+}
+
+// readDrain finds out why the drain of the last datanode has no expected end.
+func (o *snapshot) readDrain(ctx context.Context, api metasrvClient) error {
+	p := o.datanodes.leaving()
+	if p == nil || len(p.nodes) != 1 {
+		return nil
+	}
+	list, err := api.ListProcedures(ctx, &metasrvpb.ListProceduresRequest{NodeId: p.nodes[0].Peer.Id})
+	for _, procedure := range list.GetProcedures() {
+		if procedure.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE && procedure.ExpectedEndMs == 0 {
+			o.cluster.drainWaitsFor = procedure.WaitingFor
+		}
+	}
 	return err
 }
 

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -19,19 +18,22 @@ func (o *snapshot) plan(s *set) step {
 	if !s.isObserved() {
 		return wait("Kubernetes has not seen the last change of the StatefulSet yet")
 	}
-	offline := firstOf(o.replaceBroken(s), s.grow())
+	offline := firstOf(o.replaceBroken(s), o.grow(s))
 	switch {
 	case o.cluster == nil:
 		return firstOf(offline, s.dropUnused(), o.awaitMetasrv(s))
 	case s == o.members:
-		return firstOf(offline, o.cleanUpMembers(), o.shrinkMembers(), o.roll(s), o.awaitPods(s), o.awaitVoters())
+		return firstOf(offline, o.cleanUpMembers(), o.shrinkMembers(), o.roll(s), o.awaitPods(s))
 	}
-	return firstOf(offline, o.cleanUpNodes(), o.undrain(), o.shrinkDatanodes(), o.roll(s), o.awaitPods(s), o.awaitNodes(), o.planAdvice())
+	return firstOf(offline, o.cleanUpNodes(), o.undrain(), o.shrinkDatanodes(), o.roll(s), o.awaitPods(s), o.planAdvice())
 }
 
 // grow raises the replicas to the wanted number. It also undoes a scale-in by somebody else.
-func (s *set) grow() step {
+func (o *snapshot) grow(s *set) step {
 	size := s.wanted
+	if s == o.members && o.clusterID == "" { // any volume may have a voter that the quorum needs
+		size = max(size, s.sizeOfVolumes())
+	}
 	for _, p := range s.slots {
 		if p.claim != nil && !p.isRetired() && (len(p.members) > 0 || slices.ContainsFunc(p.nodes, isInUse)) {
 			size = max(size, p.ordinal+1)
@@ -40,7 +42,7 @@ func (s *set) grow() step {
 	if i := slices.IndexFunc(s.slots, (*slot).isRetired); i >= 0 {
 		size = min(size, i)
 	}
-	size = max(size, s.number(replicasKey, 0))
+	size = max(size, s.lastSize())
 	if size <= s.replicas() {
 		return step{}
 	}
@@ -49,7 +51,7 @@ func (s *set) grow() step {
 
 // leaving returns the last slot if s is too large, and nil otherwise.
 func (s *set) leaving() *slot {
-	if s.replicas() <= s.target() {
+	if s == nil || s.replicas() <= s.target() {
 		return nil
 	}
 	return s.slots[s.replicas()-1]
@@ -69,10 +71,10 @@ func (s *set) dropUnused() step {
 }
 
 // deleteClaim deletes a retired claim whose member or node is removed.
-func (p *slot) deleteClaim() step {
+func (o *snapshot) deleteClaim(p *slot) step {
 	switch {
 	case p.pod != nil:
-		return wait("pod " + p.name + " is stopping")
+		return wait(o.describeStop(p))
 	case p.claim.DeletionTimestamp != nil:
 		return wait("the claim " + p.claim.Name + " is being deleted")
 	}
@@ -85,17 +87,26 @@ func (o *snapshot) awaitPods(s *set) step {
 	if problem := o.firstProblem(s.active()); problem != "" {
 		return wait(problem)
 	}
-	for _, p := range s.slots[s.replicas():] {
-		if p.pod != nil {
-			return wait("pod " + p.name + " is stopping")
+	for _, p := range s.slots {
+		switch {
+		case p.pod == nil:
+		case p.ordinal >= s.replicas():
+			return wait(o.describeStop(p))
+		case !p.isRegistered():
+			return wait(o.whyUnknown(s, p))
+		case s == o.members && !p.members[0].Voter:
+			return wait("pod " + p.name + " is not a voter yet; see: metactl member list")
 		}
 	}
 	return step{}
 }
 
 func (o *snapshot) awaitMetasrv(s *set) step {
-	if problem := o.firstProblem(s.active()); problem != "" {
-		return wait(fmt.Sprintf("%s, and %s", o.unavailable, problem))
+	switch {
+	case slices.ContainsFunc(s.active(), func(p *slot) bool { return !p.exists() || !p.isReady() && p.fault() != "" }):
+		return wait(o.unavailable + ", and " + o.firstProblem(s.active()))
+	case s == o.members && o.status.Data[clusterIDKey] != "" && !slices.ContainsFunc(s.active(), (*slot).isReady):
+		return wait(o.unavailable + ". If no member has data, set the chart's restore.from, with a new restore.id; see: metactl status")
 	}
-	return wait(o.unavailable)
+	return wait(o.unavailable + "; see: metactl status")
 }

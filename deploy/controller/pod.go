@@ -75,7 +75,7 @@ func (o *snapshot) problem(p *slot) string {
 	case p.pod == nil:
 		return fmt.Sprintf("pod %s doesn't exist yet; %s get events", p.name, kubectl)
 	case !p.exists():
-		return fmt.Sprintf("pod %s is stopping", p.name)
+		return o.describeStop(p)
 	case p.isPending():
 		return fmt.Sprintf("pod %s has not started (%s); %s describe pod %[1]s", p.name, p.fault(), kubectl)
 	case p.fault() != "":
@@ -84,11 +84,19 @@ func (o *snapshot) problem(p *slot) string {
 	return fmt.Sprintf("pod %s is not ready; %s logs %[1]s", p.name, kubectl)
 }
 
+// describeStop describes a pod that is being deleted. Only its machine can confirm the stop.
+func (o *snapshot) describeStop(p *slot) string {
+	if deadline := p.pod.DeletionTimestamp; deadline != nil && o.now.Sub(deadline.Time) > unreadyGrace {
+		return fmt.Sprintf("pod %s doesn't stop. If its machine is off for good, run: kubectl delete node %s", p.name, p.pod.Spec.NodeName)
+	}
+	return "pod " + p.name + " is stopping"
+}
+
 // firstProblem returns the problem of one of the slots, or "". It prefers a pod that doesn't run,
 // because that pod may be why the others are unready.
 func (o *snapshot) firstProblem(slots []*slot) (first string) {
 	for _, p := range slots {
-		if o.isStuck(p) && p.fault() != "" {
+		if !p.exists() || o.isStuck(p) && p.fault() != "" {
 			return o.problem(p)
 		}
 		first = cmp.Or(first, o.problem(p))

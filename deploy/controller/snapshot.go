@@ -64,8 +64,9 @@ type cluster struct {
 	capacity           *metasrvpb.PolicyStatus
 	// advice has the open capacity decisions, the oldest first.
 	advice []*metasrvpb.Decision
-	// quarantined is read only during a scale-in of datanodes.
-	quarantined bool
+	// quarantined and drainWaitsFor are read only during a scale-in of datanodes.
+	quarantined   bool
+	drainWaitsFor string
 }
 
 // set is a StatefulSet with its pods and claims.
@@ -103,6 +104,19 @@ func (s *set) target() int {
 	}
 	return s.wanted
 }
+
+// sizeOfVolumes returns the number of replicas that gives each volume a pod.
+func (s *set) sizeOfVolumes() (size int) {
+	for _, p := range s.slots {
+		if p.claim != nil && p.claim.Status.Phase == corev1.ClaimBound && p.claim.DeletionTimestamp == nil {
+			size = p.ordinal + 1
+		}
+	}
+	return size
+}
+
+// lastSize returns the replicas that the controller has last set, also in an earlier install.
+func (s *set) lastSize() int { return s.number(replicasKey, s.sizeOfVolumes()) }
 
 // number returns the number in an annotation, or fallback.
 func (s *set) number(key string, fallback int) int {
