@@ -75,10 +75,7 @@ func (c *controller) loadOrCreateCA(ctx context.Context, o *snapshot, issued []c
 // isMountedByReadyPod reports whether a pod has loaded a certificate from a Secret, which may have
 // been emptied since.
 func (o *snapshot) isMountedByReadyPod(secret string) bool {
-	projects := func(p corev1.VolumeProjection) bool { return p.Secret != nil && p.Secret.Name == secret }
-	mounts := func(v corev1.Volume) bool {
-		return v.Secret != nil && v.Secret.SecretName == secret || v.Projected != nil && slices.ContainsFunc(v.Projected.Sources, projects)
-	}
+	mounts := func(v corev1.Volume) bool { return v.Secret != nil && v.Secret.SecretName == secret }
 	for _, s := range o.sets() {
 		for _, p := range s.slots {
 			if p.isReady() && slices.ContainsFunc(p.pod.Spec.Volumes, mounts) {

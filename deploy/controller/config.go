@@ -54,7 +54,7 @@ func parseFlags(args []string, output io.Writer) (config, error) {
 	f.Func("issue-secrets", "the `Secrets` to fill with certificates of the CA, separated by commas", listFlag(&c.issueSecrets))
 	f.Func("state-quota", "the cluster setting: a `size` such as 512MiB, or none", settingFlag(&c.stateQuota, humanize.ParseBytes))
 	f.Func("min-in-sync-replicas", "the cluster setting: a `number`", settingFlag(&c.minInSync, parseCount))
-	f.Func("drop-retention", "the cluster setting: a `duration` such as 12h or 7d, or none", settingFlag(&c.dropRetentionMs, parseMillis))
+	f.Func("drop-retention", "the cluster setting: a `duration` such as 12h, or none", settingFlag(&c.dropRetentionMs, parseMillis))
 	if err := f.Parse(args); err != nil {
 		return c, err
 	}
@@ -81,8 +81,6 @@ func (c config) validate() error {
 		return errors.New("--ca-secret and --issue-secrets are needed together")
 	case c.minInSync != nil && *c.minInSync == 0:
 		return errors.New("--min-in-sync-replicas must be at least 1")
-	case c.restoreKey == clusterIDKey || c.restoreKey == membersKey || c.restoreKey == datanodesKey:
-		return fmt.Errorf("--restore-key can't be %q, because the status uses that key", c.restoreKey)
 	}
 	return client.Config{Endpoints: c.endpoints}.Validate()
 }
@@ -110,10 +108,6 @@ func settingFlag(setting **uint64, parse func(string) (uint64, error)) func(stri
 func parseCount(text string) (uint64, error) { return strconv.ParseUint(text, 10, 32) }
 
 func parseMillis(text string) (uint64, error) {
-	if number, ok := strings.CutSuffix(text, "d"); ok {
-		days, err := parseCount(number)
-		return days * uint64(24*time.Hour/time.Millisecond), err
-	}
 	d, err := time.ParseDuration(text)
 	if d < 0 {
 		return 0, errors.New("it must not be negative")

@@ -5,24 +5,34 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync/atomic"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // statusReady is the status of a set that is as wanted.
 const statusReady = "ready"
 
-// controller runs rounds. It keeps nothing from one round to the next.
+// maxBackoff limits the pause before a failed step is repeated. metasrv audits each attempt.
+const maxBackoff = time.Minute
+
+// failure is the last failure of a step.
+type failure struct {
+	status  string
+	at      time.Time
+	backoff time.Duration
+}
+
+// controller runs rounds. Between them it keeps only failures, keyed by the text of the step.
 type controller struct {
-	cfg  config
-	kube kubernetes
-	dial func(context.Context) (metasrvClient, error)
-	now  func() time.Time
-	log  *slog.Logger
+	cfg      config
+	kube     kubernetes
+	dial     func(context.Context) (metasrvClient, error)
+	now      func() time.Time
+	log      *slog.Logger
+	failures map[string]failure
 }
 
 // loop runs rounds until ctx ends. It sets ready when everything is as wanted for the first time.
@@ -67,7 +77,7 @@ func (c *controller) round(ctx context.Context) (settled bool, err error) {
 	statuses := map[string]string{}
 	for _, s := range o.sets() {
 		if !o.owns(s) {
-			c.log.Info("the StatefulSet is of another revision", "name", s.Name, "revision", s.Annotations[revisionKey])
+			statuses[s.key] = "waiting: the StatefulSet is of another revision than the controller. If an upgrade has failed, repeat it or roll it back"
 			settled = false
 			continue
 		}
@@ -81,29 +91,38 @@ func (c *controller) round(ctx context.Context) (settled bool, err error) {
 			status = cmp.Or(problem, status, c.take(ctx, api, o.planSettings()))
 		}
 		settled = settled && (status == "" || next.optional)
-		statuses[s.key] = cmp.Or(status, statusReady)
+		statuses[s.key] = o.withKubectl(cmp.Or(status, statusReady))
 	}
 	return settled, c.publish(ctx, o, statuses)
 }
 
+// withKubectl makes the metactl commands in text run in the pod of a member.
+func (o *snapshot) withKubectl(text string) string {
+	return strings.ReplaceAll(text, ": metactl ", fmt.Sprintf(": kubectl -n %s exec service/%s -- metactl ", o.cfg.namespace, o.cfg.name))
+}
+
 // take executes a step, and returns the sentence for the status.
 func (c *controller) take(ctx context.Context, api clients, s step) string {
-	if s.do == nil {
-		return s.text
+	last := c.failures[s.text]
+	if s.do == nil || c.now().Sub(last.at) < last.backoff {
+		return cmp.Or(last.status, s.text)
 	}
+	delete(c.failures, s.text)
 	switch err := s.do(ctx, api); {
 	case apierrors.IsConflict(err) || apierrors.IsNotFound(err):
 		c.log.Info("skipped a step, because its object has changed", "step", s.text)
 	case err != nil:
 		c.log.Warn("a step failed", "step", s.text, "error", err)
-		return fmt.Sprintf("waiting: %s failed: %v", s.text, err)
+		status := fmt.Sprintf("waiting: %s failed: %v", s.text, err)
+		c.failures[s.text] = failure{status, c.now(), min(2*last.backoff+time.Second, maxBackoff)}
+		return status
 	default:
 		c.log.Info("took a step", "step", s.text)
 	}
 	return s.text
 }
 
-// publish updates the status ConfigMap, and records an event for each set whose status has changed.
+// publish updates the status ConfigMap.
 func (c *controller) publish(ctx context.Context, o *snapshot, statuses map[string]string) error {
 	if o.clusterID != "" && cmp.Or(o.status.Data[clusterIDKey], o.clusterID) == o.clusterID {
 		statuses[clusterIDKey] = o.clusterID
@@ -114,6 +133,7 @@ func (c *controller) publish(ctx context.Context, o *snapshot, statuses map[stri
 	data := changes{}
 	for key, text := range statuses {
 		if old, exists := o.status.Data[key]; !exists || old != text {
+			c.log.Info("the status has changed", "key", key, "status", text)
 			data[key] = &text
 		}
 	}
@@ -123,30 +143,5 @@ func (c *controller) publish(ctx context.Context, o *snapshot, statuses map[stri
 	if len(data) == 0 {
 		return nil
 	}
-	if err := c.kube.patch(ctx, configMaps, &o.status, patch{Data: data}); err != nil {
-		return err
-	}
-	for _, s := range o.sets() {
-		if text := data[s.key]; text != nil {
-			c.log.Info("the status has changed", "name", s.Name, "status", *text)
-			if err := c.kube.record(ctx, statusEvent(s, *text, o.now)); err != nil {
-				c.log.Warn("can't record an event", "error", err)
-			}
-		}
-	}
-	return nil
-}
-
-func statusEvent(s *set, text string, now time.Time) *corev1.Event {
-	return &corev1.Event{
-		ObjectMeta:     metav1.ObjectMeta{GenerateName: s.Name + "-", Namespace: s.Namespace},
-		InvolvedObject: corev1.ObjectReference{APIVersion: "apps/v1", Kind: "StatefulSet", Namespace: s.Namespace, Name: s.Name, UID: s.UID},
-		Source:         corev1.EventSource{Component: program},
-		Type:           corev1.EventTypeNormal,
-		Reason:         "StatusChanged",
-		Message:        text,
-		Count:          1,
-		FirstTimestamp: metav1.NewTime(now),
-		LastTimestamp:  metav1.NewTime(now),
-	}
+	return c.kube.patch(ctx, configMaps, &o.status, patch{Data: data})
 }

@@ -33,7 +33,6 @@ type fakeKubernetes struct {
 	// claims is keyed by the name of the pod.
 	claims  map[string]*corev1.PersistentVolumeClaim
 	secrets map[string]*corev1.Secret
-	events  []string
 	// writesLeft is the number of writes until the controller is killed. Negative: no limit.
 	writesLeft int
 	// beforeLoss is called when the controller takes a pod or its claim away.
@@ -227,9 +226,4 @@ func (k *fakeKubernetes) evict(_ context.Context, pod *corev1.Pod) error {
 		k.terminate(k.pods[pod.Name])
 		return nil
 	})
-}
-
-func (k *fakeKubernetes) record(_ context.Context, event *corev1.Event) error {
-	k.events = append(k.events, event.InvolvedObject.Name+": "+event.Message)
-	return nil
 }

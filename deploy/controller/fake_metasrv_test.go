@@ -27,14 +27,15 @@ type fakeMetasrv struct {
 	clusterID   uint64
 	quarantined bool
 	// members, nodes and reserved are keyed by the name of the pod, which is also a member's id.
-	members   map[string]*metasrvpb.Member
-	nodes     map[string]*metasrvpb.Node
-	reserved  map[string]time.Time
-	removing  map[uint64]bool
-	limits    *metasrvpb.SchedulerLimits
-	policy    *metasrvpb.PolicySetting
-	pause     *metasrvpb.SchedulerPause
-	decisions []*metasrvpb.Decision
+	members    map[string]*metasrvpb.Member
+	nodes      map[string]*metasrvpb.Node
+	reserved   map[string]time.Time
+	removing   map[uint64]bool
+	limits     *metasrvpb.SchedulerLimits
+	policy     *metasrvpb.PolicySetting
+	pause      *metasrvpb.SchedulerPause
+	decisions  []*metasrvpb.Decision
+	procedures []*metasrvpb.Procedure
 	// stopReasons refuse each stop of a node, and acceptErr each acceptance.
 	stopReasons []string
 	acceptErr   error
@@ -83,7 +84,7 @@ func (m *fakeMetasrv) verdict(pod string) *metasrvpb.StopVerdict {
 			reasons = append(reasons, "another stop is reserved")
 		}
 	}
-	return &metasrvpb.StopVerdict{Ok: len(reasons) == 0, Reasons: reasons}
+	return &metasrvpb.StopVerdict{Ok: len(reasons) == 0, Reasons: reasons, Regions: uint64(len(m.stopReasons))}
 }
 
 func (m *fakeMetasrv) Invoke(_ context.Context, _ string, request, reply any, _ ...grpc.CallOption) error {
@@ -105,6 +106,8 @@ func (m *fakeMetasrv) read(request proto.Message) proto.Message {
 		return &metasrvpb.ListNodesResponse{Nodes: slices.Collect(maps.Values(m.nodes))}
 	case *metasrvpb.StatusRequest:
 		return &metasrvpb.StatusResponse{Quarantined: m.quarantined}
+	case *metasrvpb.ListProceduresRequest:
+		return &metasrvpb.ListProceduresResponse{Procedures: m.procedures}
 	case *metasrvpb.SessionsRequest:
 		return &metasrvpb.SessionsResponse{}
 	case *metasrvpb.GetConfigRequest:

@@ -41,7 +41,11 @@ func (o *snapshot) checkStops(ctx context.Context, api metasrvClient, s *set) {
 }
 
 func refusal(v *metasrvpb.StopVerdict) string {
-	return "it is not ok to stop: " + strings.Join(v.GetReasons(), "; ")
+	text := "it is not ok to stop: " + strings.Join(v.GetReasons(), "; ")
+	if v.GetRegions() > 0 {
+		text += ". If that lasts, accept an outage with kubectl delete pod, or add replicas: metactl table set-replicas TABLE 3"
+	}
+	return text
 }
 
 func (p *slot) isHeld() bool { return p.pod.Labels[heldKey] != "" }
@@ -79,7 +83,7 @@ func (o *snapshot) planHolds(s *set) (steps []step) {
 		if !p.exists() {
 			continue
 		}
-		switch reason := o.holdReason(s, p); reason {
+		switch reason := o.withKubectl(o.holdReason(s, p)); reason {
 		case p.heldBecause():
 		case "":
 			free := metadataPatch{Labels: changes{heldKey: nil}, Annotations: changes{heldBecauseKey: nil}}

@@ -24,7 +24,6 @@ const (
 	claims       resource = "persistentvolumeclaims"
 	configMaps   resource = "configmaps"
 	secrets      resource = "secrets"
-	events       resource = "events"
 )
 
 // kubernetes is the part of the Kubernetes API that the controller uses, in one namespace.
@@ -36,7 +35,6 @@ type kubernetes interface {
 	delete(ctx context.Context, r resource, object metav1.Object) error
 	// evict returns a conflict if the pod was replaced since it was read.
 	evict(ctx context.Context, pod *corev1.Pod) error
-	record(ctx context.Context, event *corev1.Event) error
 }
 
 // patch is a JSON merge patch.
@@ -118,8 +116,4 @@ func (a apiServer) evict(ctx context.Context, pod *corev1.Pod) error {
 		DeleteOptions: metav1.NewPreconditionDeleteOptions(string(pod.UID)),
 	}
 	return a.at(a.client.Post(), pods).Name(pod.Name).SubResource("eviction").Body(eviction).Do(ctx).Error()
-}
-
-func (a apiServer) record(ctx context.Context, event *corev1.Event) error {
-	return a.at(a.client.Post(), events).Body(event).Do(ctx).Error()
 }

@@ -59,5 +59,4 @@ func TestRequestsToAPIServer(t *testing.T) {
 	check(api.list(ctx, claims, "a=b", &corev1.PersistentVolumeClaimList{}), "GET /api/v1/namespaces/ns/persistentvolumeclaims?labelSelector=a%3Db")
 	check(api.delete(ctx, pods, pod), "DELETE /api/v1/namespaces/ns/pods/x-0?", `"apiVersion":"v1","preconditions":{"uid":"u","resourceVersion":"5"}`)
 	check(api.evict(ctx, pod), "POST /api/v1/namespaces/ns/pods/x-0/eviction?", `"kind":"Eviction","apiVersion":"policy/v1"`, `"preconditions":{"uid":"u"}`)
-	check(api.record(ctx, &corev1.Event{}), "POST /api/v1/namespaces/ns/events?", `"kind":"Event","apiVersion":"v1"`)
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/http"
 	"os"
@@ -20,30 +19,25 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// program names the controller in events, decisions and reservations.
+// program names the controller in decisions and reservations.
 const program = "metasrv-controller"
 
-func main() { os.Exit(run(os.Args[1:], os.Stderr)) }
-
-func run(args []string, stderr io.Writer) int {
-	cfg, err := parseFlags(args, stderr)
+func main() {
+	cfg, err := parseFlags(os.Args[1:], os.Stderr)
 	if errors.Is(err, flag.ErrHelp) {
-		return 0
+		return
 	}
 	if err != nil {
-		fmt.Fprintf(stderr, "%s: %v\n", program, err)
-		return 2
+		fmt.Fprintf(os.Stderr, "%s: %v\n", program, err)
+		os.Exit(2)
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	if err := serve(ctx, cfg, slog.New(slog.NewTextHandler(stderr, nil))); err != nil {
-		fmt.Fprintf(stderr, "%s: %v\n", program, err)
-		return 1
+	if err := serve(cfg, slog.New(slog.NewTextHandler(os.Stderr, nil))); err != nil {
+		fmt.Fprintf(os.Stderr, "%s: %v\n", program, err)
+		os.Exit(1)
 	}
-	return 0
 }
 
-func serve(ctx context.Context, cfg config, log *slog.Logger) error {
+func serve(cfg config, log *slog.Logger) error {
 	inCluster, err := rest.InClusterConfig()
 	if err != nil {
 		return fmt.Errorf("the controller runs only in a pod with a service account: %w", err)
@@ -52,9 +46,11 @@ func serve(ctx context.Context, cfg config, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	c := &controller{cfg: cfg, kube: kube, log: log, dial: dialer{cfg, kube, os.TempDir()}.dial, now: time.Now}
+	c := &controller{cfg: cfg, kube: kube, log: log, dial: dialer{cfg, kube, os.TempDir()}.dial, now: time.Now, failures: map[string]failure{}}
 	var ready atomic.Bool
 	server := &http.Server{Addr: cfg.httpAddr, Handler: probes(&ready), ReadHeaderTimeout: callTimeout}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(server.ListenAndServe)
 	group.Go(func() error {

@@ -27,7 +27,6 @@ func TestControllerRefusesBadFlags(t *testing.T) {
 		"--state-quota much":              "state-quota",
 		"--drop-retention -1h":            "negative",
 		"--min-in-sync-replicas 0":        "at least 1",
-		"--restore-key cluster-id":        "uses that key",
 		"extra":                           "unexpected argument",
 	} {
 		if _, err := parseFlags(strings.Fields(requiredFlags+flags), io.Discard); err == nil || !strings.Contains(err.Error(), want) {

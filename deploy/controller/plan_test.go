@@ -2,7 +2,6 @@ package main
 
 import (
 	"errors"
-	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -37,7 +36,7 @@ func TestPlanForDrainedDatanode(t *testing.T) {
 		"quarantine":        {func(w *world, _ node) { w.quarantined = true }, "during a quarantine"},
 		"another cluster":   {func(w *world, _ node) { w.clusterID = 8 }, "cluster 8 responds, but the ConfigMap x-status expects cluster 7"},
 		"generation lags":   {func(w *world, _ node) { w.sets[datanodeSet].Generation++ }, "has not seen the last change"},
-		"another revision":  {func(w *world, _ node) { w.cfg.revision = "0" }, statusReady},
+		"another revision":  {func(w *world, _ node) { w.cfg.revision = "0" }, "is of another revision"},
 		"crashes without labels": {func(w *world, n node) {
 			n.Info.Labels = nil
 			w.setCrashing(w.pods[lastDatanode])
@@ -138,10 +137,9 @@ func TestSettledControllerWritesNothing(t *testing.T) {
 	w := installed(t)
 	w.autoscale()
 	w.settle()
-	writesLeft, events := w.writesLeft, len(w.events)
-	w.run(5)
-	if w.writesLeft != writesLeft || len(w.events) != events || !strings.HasSuffix(w.events[events-1], ": ready") {
-		t.Errorf("%d writes, events %q", writesLeft-w.writesLeft, w.events[events-1:])
+	before := w.writesLeft
+	if w.run(5); w.writesLeft != before {
+		t.Errorf("%d writes", before-w.writesLeft)
 	}
 }
 

@@ -65,8 +65,8 @@ func localKubelet(t *testing.T, k *fakeKubernetes) (endpoints []string, sync fun
 		if processes[pod.Name] != nil {
 			return
 		}
-		data := filepath.Join(dir, pod.Name)
-		cmd := exec.Command(filepath.Join(bin, "kv"), "-id", fmt.Sprint(metasrv.FirstAssignedNodeID+i), "-addr", nodes[i], "-dir", data, "-metasrv", endpoints[0], "serve")
+		id, data := fmt.Sprint(metasrv.FirstAssignedNodeID+i), filepath.Join(dir, pod.Name)
+		cmd := exec.Command(filepath.Join(bin, "kv"), "-id", id, "-addr", nodes[i], "-dir", data, "-metasrv", endpoints[0], "serve")
 		if set == memberSet {
 			cmd = exec.Command(filepath.Join(bin, "metasrv"), "server", "--member-id", pod.Name, "--data-dir", data,
 				"--grpc-addr", endpoints[i], "--raft-addr", raft[i], "--http-addr", "127.0.0.1:0",
@@ -105,11 +105,12 @@ func TestControllerWithRealCluster(t *testing.T) {
 	endpoints, sync := localKubelet(t, k)
 	k.scale(memberSet, 3)
 	sync()
-	settle := func(flags string) {
+	runUntil := func(flags, status string) {
 		cfg, err := parseFlags(strings.Fields(requiredFlags+flags), io.Discard)
 		must(t, err)
 		cfg.endpoints = endpoints
 		c := &controller{cfg: cfg, kube: k, now: func() time.Time { return k.now }, log: slog.New(slog.NewTextHandler(t.Output(), nil))}
+		c.failures = map[string]failure{}
 		c.dial = func(ctx context.Context) (metasrvClient, error) {
 			api, err := dialer{cfg: cfg}.dial(ctx)
 			api.ClusterClient = podNames{api.ClusterClient}
@@ -119,10 +120,11 @@ func TestControllerWithRealCluster(t *testing.T) {
 			sync()
 			settled, err := c.round(t.Context())
 			must(t, err)
-			return settled
+			return settled == (status == statusReady) && strings.Contains(k.status.Data[datanodesKey], status)
 		})
 	}
-	settle("--datanodes 3 --min-datanodes 2 --max-datanodes 4 --state-quota 512Mi --drop-retention 7d --min-in-sync-replicas 2")
+	settle := func(flags string) { runUntil(flags, statusReady) }
+	settle("--datanodes 3 --min-datanodes 2 --max-datanodes 4 --state-quota 512Mi --drop-retention 168h --min-in-sync-replicas 2")
 	k.terminate(k.pods["x-2"])
 	sync()
 	awaitSilentMember(t, endpoints[0])
@@ -141,11 +143,14 @@ func TestControllerWithRealCluster(t *testing.T) {
 	k.sets[memberSet].Status.UpdateRevision, k.sets[datanodeSet].Status.UpdateRevision = "v2", "v2"
 	settle("--datanodes 3")
 	settle("--datanodes 2 --members 1")
+	runUntil("--datanodes 1 --members 1", "can't be moved")
+	settle("--datanodes 2 --members 1")
 
 	api, err := dialer{cfg: config{endpoints: endpoints}}.dial(ctx)
 	must(t, err)
 	defer api.Close()
-	o := &snapshot{status: k.status, members: &set{}, datanodes: &set{StatefulSet: *k.sets[datanodeSet]}}
+	o, err := (&controller{cfg: config{name: memberSet, hasDatanodes: true}, kube: k, now: time.Now}).observeKubernetes(ctx)
+	must(t, err)
 	must(t, o.observeMetasrv(ctx, api))
 	c := o.cluster
 	if len(c.members) != 1 || len(c.nodes) != 2 || len(k.claims) != 3 {

@@ -64,7 +64,8 @@ func installed(t failer) *world {
 
 // controller returns a new process each time.
 func (w *world) controller() *controller {
-	return &controller{cfg: w.cfg, kube: w.kube, dial: w.dial, now: func() time.Time { return w.now }, log: slog.New(slog.DiscardHandler)}
+	now := func() time.Time { return w.now }
+	return &controller{cfg: w.cfg, kube: w.kube, dial: w.dial, now: now, log: slog.New(slog.DiscardHandler), failures: map[string]failure{}}
 }
 
 func (w *world) round() bool {
