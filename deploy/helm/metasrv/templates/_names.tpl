@@ -2,8 +2,8 @@
 {{- define "metasrv.name" -}}
 {{- $default := ternary .Release.Name (printf "%s-metasrv" .Release.Name) (contains "metasrv" .Release.Name) }}
 {{- $name := .Values.fullnameOverride | default $default }}
-{{- if gt (len $name) 42 }}
-{{- fail (printf "the name %s has more than 42 characters: set a shorter fullnameOverride" $name) }}
+{{- if not (regexMatch "^[a-z][-a-z0-9]{0,41}$" $name) }}
+{{- fail (printf "the name %s must begin with a letter, and have no dots and at most 42 characters: set fullnameOverride" $name) }}
 {{- end }}
 {{- $name }}
 {{- end }}

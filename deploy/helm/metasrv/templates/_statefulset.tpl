@@ -10,6 +10,7 @@ metadata:
   {{- include "metasrv.metadata" (list .root .suffix .component) | nindent 2 }}
   annotations:
     metasrv.io/revision: {{ include "metasrv.revision" .root | quote }}
+    metasrv.io/storage: {{ toJson .values.storage | quote }}
 spec:
   # The controller sets replicas, and replaces outdated pods when that is safe.
   updateStrategy: {type: OnDelete}

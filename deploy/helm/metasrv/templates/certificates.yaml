@@ -1,10 +1,4 @@
 {{- $name := include "metasrv.name" . }}
-{{- with lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-members" $name) }}
-{{- if ne (hasKey .data "METASRV_PEER_CERT_FILE") $.Values.tls.enabled }}
-{{- fail "tls.enabled differs from the installed release, and old and new pods couldn't talk. Is --reuse-values missing? To change it, run helm uninstall, which keeps the volumes, and install again" }}
-{{- end }}
-{{- end }}
-
 {{- if and .Values.tls.enabled (eq .Values.tls.issuer "controller") }}
 # The controller fills these Secrets.
 apiVersion: v1
@@ -37,8 +31,12 @@ spec:
   privateKey: {algorithm: ECDSA, rotationPolicy: Always}
   usages: [digital signature, client auth{{ if $hosts }}, server auth{{ end }}]
   {{- if $hosts }}
-  dnsNames: {{ without (splitList "," $hosts) "127.0.0.1" | toJson }}
-  ipAddresses: [127.0.0.1]
+  {{- $names := dict "dnsNames" list "ipAddresses" list }}
+  {{- range splitList "," $hosts }}
+  {{- $kind := ternary "ipAddresses" "dnsNames" (regexMatch "^[0-9.]+$|:" .) }}
+  {{- $_ := set $names $kind (append (get $names $kind) .) }}
+  {{- end }}
+  {{- toYaml $names | nindent 2 }}
   {{- end }}
 {{- end }}
 {{- end }}

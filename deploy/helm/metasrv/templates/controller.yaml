@@ -85,7 +85,7 @@ metadata: {{- $metadata }}
 rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ $name }}, {{ $name }}-datanodes], verbs: [get, patch]}
   - {apiGroups: [""], resources: [pods, persistentvolumeclaims], verbs: [get, list, patch, delete]}
-  - {apiGroups: [""], resources: [pods/eviction, events], verbs: [create]}
+  - {apiGroups: [""], resources: [pods/eviction], verbs: [create]}
   - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-status], verbs: [get, patch]}
   {{- if and .Values.tls.enabled (eq .Values.tls.issuer "controller") }}
   - {apiGroups: [""], resources: [secrets], resourceNames: [{{ $name }}-ca,{{ include "metasrv.certificateSecrets" . }}], verbs: [get, patch]}

@@ -45,6 +45,4 @@ volumeMounts:
 {{- if $values.enabled }}
 {{ include "metasrv.statefulSet" (dict "root" . "component" "datanodes" "suffix" "-datanodes" "role" "datanode" "values" $values
   "container" (include "metasrv.datanodeContainer" . | fromYaml)) }}
-{{- else if lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-datanodes" (include "metasrv.name" .)) }}
-{{- fail "these values would stop all datanodes. Is --reuse-values missing? If you want that, delete their StatefulSet first" }}
 {{- end }}

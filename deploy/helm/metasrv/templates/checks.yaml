@@ -1,0 +1,25 @@
+{{- /* Refuses upgrades that would harm the installed release. It creates no object. */}}
+{{- $name := include "metasrv.name" . }}
+{{- with lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-members" $name) }}
+{{- if ne (hasKey .data "METASRV_PEER_CERT_FILE") $.Values.tls.enabled }}
+{{- fail "tls.enabled differs from the installed release, and old and new pods couldn't talk. Is --reuse-values missing? To change it, run helm uninstall, which keeps the volumes, and install again" }}
+{{- end }}
+{{- end }}
+
+{{- $datanodes := include "metasrv.nodeValues" (list . "datanodes") | fromJson }}
+{{- range $set, $values := dict $name .Values.members (printf "%s-datanodes" $name) $datanodes }}
+{{- with lookup "apps/v1" "StatefulSet" $.Release.Namespace $set }}
+{{- if and (ne $set $name) (not $values.enabled) }}
+{{- fail "these values would stop all datanodes. Is --reuse-values missing? If you want that, delete their StatefulSet first" }}
+{{- end }}
+{{- $installed := dig "metadata" "annotations" "metasrv.io/storage" "" . }}
+{{- if and $installed (ne $installed (toJson $values.storage)) }}
+{{- fail (printf "the storage of the StatefulSet %s must stay %s. To grow a volume, edit its claim" $set $installed) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- $recorded := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-status" $name) | dig "data" "cluster-id" "" }}
+{{- if and $recorded .Values.restore.clusterID (ne $recorded .Values.restore.clusterID) }}
+{{- fail (printf "restore.clusterID differs from the cluster %s of this release. To replace that cluster, run helm uninstall, delete only the claims of the members, and install again" $recorded) }}
+{{- end }}
