@@ -37,7 +37,7 @@ func (r *release) loseMetadata(t *testing.T) {
 		}
 		return nil
 	})
-	t.Log(r.awaitOutput(t, "restore", "exec", "metasrv-0", "--", "metactl", "status"))
+	t.Log(r.awaitOutput(t, "restore", "exec", "service/metasrv", "--", "metactl", "status"))
 	t.Log(r.status(t, "members"))
 }
 

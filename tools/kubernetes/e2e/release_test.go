@@ -76,6 +76,15 @@ func (r *release) tryKubectl(args ...string) (string, error) {
 	return r.pipeToKubectl("", args...)
 }
 
+// allOutput returns what kubectl prints, with the standard error if it fails.
+func (r *release) allOutput(args ...string) string {
+	out, err := r.tryKubectl(args...)
+	if err != nil {
+		_, out, _ = strings.Cut(err.Error(), "\n")
+	}
+	return out
+}
+
 func (r *release) kubectl(t *testing.T, args ...string) string {
 	t.Helper()
 	out, err := r.tryKubectl(args...)
@@ -135,8 +144,7 @@ func (r *release) logState(t *testing.T) {
 		"get pods,pvc,pdb", "describe configmap metasrv-status", "logs --tail=30 deployment/metasrv-controller",
 		"logs --tail=30 writer", "logs --tail=30 metasrv-0", "exec metasrv-0 -- metactl status",
 	} {
-		out, _ := r.tryKubectl(strings.Fields(command)...) // the object may be missing
-		t.Logf("kubectl %s\n%s", command, out)
+		t.Logf("kubectl %s\n%s", command, r.allOutput(strings.Fields(command)...))
 	}
 }
 

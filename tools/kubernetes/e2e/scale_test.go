@@ -62,7 +62,7 @@ func autoscaling(datanodes int) string {
 	return fmt.Sprintf("datanodes.autoscaling.enabled=true,datanodes.autoscaling.minReplicas=%[1]d,datanodes.autoscaling.maxReplicas=%[1]d", datanodes)
 }
 
-// checkAdviceDone fails unless the controller has reported so much advice as done.
+// checkAdviceDone fails unless so many decisions on capacity are done.
 func (r *release) checkAdviceDone(want int) error {
 	out, err := r.tryMetactl("decision", "list", "--policy=capacity", "-o", "json")
 	if done := strings.Count(out, "DECISION_STATE_DONE"); err == nil && done != want {

@@ -92,7 +92,7 @@ func (r *release) wantSize(t *testing.T, members, datanodes int) {
 func (r *release) awaitOutput(t *testing.T, want string, args ...string) (found string) {
 	t.Helper()
 	eventually(t, func() error {
-		out, _ := r.tryKubectl(args...)
+		out := r.allOutput(args...)
 		for found = range strings.Lines(out) {
 			if strings.Contains(found, want) {
 				return nil

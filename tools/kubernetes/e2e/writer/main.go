@@ -42,7 +42,7 @@ func run(writeURL, getURL, certs string) error {
 	}
 	w := &writer{client: client, url: writeURL}
 	go func() {
-		for range time.Tick(100 * time.Millisecond) {
+		for range time.Tick(250 * time.Millisecond) {
 			w.writeBatch()
 		}
 	}()
