@@ -29,10 +29,12 @@ securityContext:
 # Settings of the whole cluster. The controller undoes changes by "metactl config set", unless the
 # value here is empty or 0.
 cluster:
-  # A quarter of the members' memory limit.
+  # A quarter of the members' memory limit, in MiB or GiB.
   stateQuota: 512MiB
+  # How long a dropped table can be brought back, in hours or minutes.
   dropRetention: 24h
   # 2 is recommended for production. It needs three datanodes, and tables with three replicas.
+  # 1 undoes it.
   minInSyncReplicas: 0
 
 # members, datanodes, frontends and controller also take these values of a pod: affinity, env,
@@ -40,8 +42,9 @@ cluster:
 # topologySpreadConstraints, volumeMounts and volumes. serviceAccountAnnotations can give them a
 # role of the cloud.
 members:
+  # 1, 3, 5 or 7.
   replicas: 3
-  # Flags of "metasrv server", such as {log-level: debug}.
+  # Flags of "metasrv server", such as {log-level: debug}. A member only logs an unknown flag.
   settings: {}
   # Whether a member on an empty volume replaces its former self.
   replaceLost: true

@@ -10,6 +10,7 @@ func TestDefaults(t *testing.T) {
 	r.install(t, "")
 	r.play(t,
 		scenario{name: "console", run: openConsole},
+		scenario{name: "harmful upgrades", run: tryHarmfulUpgrades},
 		scenario{name: "rollout", run: rollOut},
 		scenario{name: "broken pods", run: rollOutBesideBrokenPods},
 		scenario{name: "lost volume of a member", run: loseOneVolume("metasrv-0"), disruptive: true},
@@ -51,6 +52,20 @@ func openConsole(t *testing.T, r *release) {
 		page := r.kubectl(t, "exec", "writer", "--", "writer", "-certs="+certs, "-get="+scheme+"://"+host+":3004/")
 		if !strings.Contains(page, "metasrv-2") {
 			t.Errorf("the console at %s doesn't show the members:\n%s", host, page)
+		}
+	}
+}
+
+// Each upgrade is only a dry run, in case that it is not refused.
+func tryHarmfulUpgrades(t *testing.T, r *release) {
+	for values, want := range map[string]string{
+		"fullnameOverride=other":    "by an empty one",
+		"example.enabled=false":     "stop all datanodes",
+		"tls.enabled=true":          "tls.enabled differs",
+		"members.storage.size=20Gi": "edit its claim",
+	} {
+		if err := r.tryHelm("upgrade", "--reuse-values", "--dry-run=server", "--set", values); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: want an error with %q, got %v", values, want, err)
 		}
 	}
 }

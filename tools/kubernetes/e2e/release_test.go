@@ -107,10 +107,15 @@ func (r *release) metactl(t *testing.T, args ...string) string {
 	return out
 }
 
+func (r *release) tryHelm(command string, args ...string) error {
+	common := []string{"helm", command, "metasrv", chart, "--kube-context", *kubeContext, "--namespace", r.namespace, "--timeout", timeout.String()}
+	_, err := run("", slices.Concat(common, args))
+	return err
+}
+
 func (r *release) helm(t *testing.T, command string, args ...string) {
 	t.Helper()
-	common := []string{"helm", command, "metasrv", chart, "--kube-context", *kubeContext, "--namespace", r.namespace, "--timeout", timeout.String()}
-	if _, err := run("", slices.Concat(common, args)); err != nil {
+	if err := r.tryHelm(command, args...); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -1,5 +1,12 @@
 {{- /* Refuses upgrades that would harm the installed release. It creates no object. */}}
 {{- $name := include "metasrv.name" . }}
+{{- $members := include "metasrv.selector" (list . "members") }}
+{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
+{{- if and (eq (toJson .spec.selector.matchLabels) $members) (ne .metadata.name $name) }}
+{{- fail (printf "the name %s would replace the cluster %s by an empty one. Keep fullnameOverride as it was" $name .metadata.name) }}
+{{- end }}
+{{- end }}
+
 {{- with lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-members" $name) }}
 {{- if ne (hasKey .data "METASRV_PEER_CERT_FILE") $.Values.tls.enabled }}
 {{- fail "tls.enabled differs from the installed release, and old and new pods couldn't talk. Is --reuse-values missing? To change it, run helm uninstall, which keeps the volumes, and install again" }}

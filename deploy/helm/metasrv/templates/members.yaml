@@ -99,7 +99,9 @@ volumeMounts:
 {{- $name := include "metasrv.name" . }}
 {{- $settings := include "metasrv.memberSettings" . | fromYaml }}
 {{- range $flag, $value := .Values.members.settings }}
+{{- if not (kindIs "invalid" $value) }}
 {{- $_ := set $settings $flag $value }}
+{{- end }}
 {{- end }}
 {{- $volumes := list }}
 {{- if .Values.tls.enabled }}
