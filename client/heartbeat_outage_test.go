@@ -83,7 +83,7 @@ func TestOutageOfRealConnections(t *testing.T) {
 	_, stop := beatFrom(t, c, func(cfg *HeartbeatConfig) { cfg.Logger = lines.logger() })
 	down, back := `level=WARN msg="heartbeats don't reach metasrv"`, `level=INFO msg="heartbeats reach metasrv again"`
 	eventually(t, "the outage is logged", func() bool { return len(lines.all(down)) > 0 })
-	f := &fakeLeader{incarnation: 5, interval: 20 * time.Millisecond}
+	f := &fakeLeader{incarnation: 5, interval: 500 * time.Millisecond} // three missed intervals would be an outage
 	m := startMemberAt(t, addr, func(m *fakeMember) { m.onStream(f.serve) })
 	f.await(t, 2)
 	eventually(t, "its end is logged", func() bool { return len(lines.all(back)) > 0 })
