@@ -10,7 +10,7 @@ import (
 const (
 	// readTimeout limits one read of a download. The S3 client only limits the wait for headers.
 	readTimeout = time.Minute
-	// maxReadBytes lets a slow download meet readTimeout, because the client fills the whole buffer.
+	// maxReadBytes lets a slow download meet readTimeout, because the client fills each buffer.
 	maxReadBytes = 256 << 10
 )
 

@@ -14,7 +14,8 @@ func (c *Config) requestID(ctx context.Context, probe *startup.Probe) (err error
 	}
 	dial := c.Client
 	dial.Endpoints, dial.Logger = c.Metasrv, c.Logger
-	if c.NodeID, err = c.Startup.RequestID(ctx, dial, metasrvpb.NodeRole_NODE_ROLE_FRONTEND, probe); ctx.Err() != nil {
+	c.NodeID, err = c.Startup.RequestID(ctx, dial, metasrvpb.NodeRole_NODE_ROLE_FRONTEND, probe)
+	if ctx.Err() != nil {
 		return nil
 	}
 	return err

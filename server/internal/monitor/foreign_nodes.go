@@ -113,7 +113,7 @@ func mergeForeignNodes(reported []*peerpb.ForeignNode, own []heartbeat.NodeStatu
 }
 
 func hasTables(view state.View) bool {
-	for range router.Tables(view) {
+	for range router.Tables(view) { //nolint:errcheck // a table that can't be read counts, too
 		return true
 	}
 	return false
