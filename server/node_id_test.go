@@ -22,11 +22,12 @@ func TestAssignedNodeIDFitsTheCredential(t *testing.T) {
 		want  uint64
 		code  codes.Code
 	}{
-		{token: "shared", want: 10_001},
-		{token: "bound", want: 7},
+		{token: "shared", role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, want: 10_001},
+		{token: "bound", role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, want: 7},
 		{token: "web", role: metasrvpb.NodeRole_NODE_ROLE_FRONTEND, want: 10_002},
-		{token: "web", code: codes.PermissionDenied},
+		{token: "web", role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, code: codes.PermissionDenied},
 		{token: "bound", role: metasrvpb.NodeRole_NODE_ROLE_FRONTEND, code: codes.PermissionDenied},
+		{token: "web", code: codes.InvalidArgument},
 	} {
 		resp, err := metasrvpb.NewHeartbeatClient(m.conn).AssignNodeId(with(t, c.token), &metasrvpb.AssignNodeIdRequest{Role: c.role, Name: "pod"})
 		if resp.GetNodeId() != c.want || status.Code(err) != c.code {

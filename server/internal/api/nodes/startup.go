@@ -1,7 +1,6 @@
 package nodes
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -41,7 +40,10 @@ func (s *Service) AssignNodeId(ctx context.Context, req *metasrvpb.AssignNodeIdR
 }
 
 func (s *Service) findOrReserveID(ctx context.Context, req *metasrvpb.AssignNodeIdRequest) (metasrv.NodeID, error) {
-	cmd := &storagepb.AssignNodeId{Role: cmp.Or(req.GetRole(), metasrvpb.NodeRole_NODE_ROLE_DATANODE), Name: req.GetName(), Nonce: req.GetNonce()}
+	if req.GetRole() == metasrvpb.NodeRole_NODE_ROLE_UNSPECIFIED {
+		return 0, metasrv.InvalidArgument("role", "must be datanode or frontend")
+	}
+	cmd := &storagepb.AssignNodeId{Role: req.GetRole(), Name: req.GetName(), Nonce: req.GetNonce()}
 	if call := access.CallInfoFromContext(ctx); call != nil {
 		if err := call.Caller.CheckNodeRole(cmd.Role, "ask for a node id"); err != nil || call.Caller.Node != 0 {
 			return call.Caller.Node, err
