@@ -1,4 +1,4 @@
-# golangci-lint v2. `make lint` runs it over both modules; paths are relative to this file in both.
+# golangci-lint v2. `make lint` runs it in each module. Paths are relative to this file.
 version: "2"
 
 run:

@@ -24,6 +24,8 @@ CHANGES = $(BIN)/changed.txt
 list-changes = mkdir -p $(BIN); .ci/changed > $(CHANGES)
 
 MODULES := . examples/tsdb examples/pebble bench deploy/controller
+# The modules below tools that have code. Their tests have targets of their own.
+TOOL_MODULES := tools/api tools/kubernetes tools/lint tools/release
 BIN := $(CURDIR)/bin
 BINARIES := -metasrv $(BIN)/metasrv -metactl $(BIN)/metactl -tsdb $(BIN)/tsdb
 PROTO_DIRS := proto examples/tsdb/proto
@@ -35,9 +37,9 @@ GOLANGCI := $(GO) tool -modfile=$(CURDIR)/tools/lint/go.mod golangci-lint
 # The linter checks one module at a time. Paths in its configuration are relative to the root.
 LINT_CONFIG := $(CURDIR)/.golangci.yml
 
-# $(call each-module,command) runs the command in the folder of each module, also after one of them
-# has failed.
-each-module = failed=; for module in $(MODULES); do (cd $$module && $(1)) || failed=1; done; [ -z "$$failed" ]
+# $(call each-module,command[,further modules]) runs the command in the folder of each module, also
+# after one of them has failed.
+each-module = failed=; for module in $(MODULES) $(2); do (cd $$module && $(1)) || failed=1; done; [ -z "$$failed" ]
 
 # With less garbage collection, the compiler, the linters and simulations need less CPU time. Tests
 # that measure the memory of processes keep the default.
@@ -631,7 +633,7 @@ check-nolint: ## Fail if a nolint comment names a linter that is not enabled
 .PHONY: lint
 lint: check-nolint ## Lint all modules: bugs, dependency directions, purity of apply code
 	$(call each-module,$(GO) vet ./...)
-	$(call each-module,$(GOLANGCI) run --config $(LINT_CONFIG) ./...)
+	$(call each-module,$(GOLANGCI) run --config $(LINT_CONFIG) ./...,$(TOOL_MODULES))
 	$(GO) test -C tools/lint ./purity
 	$(GO) build -C tools/lint -o $(BIN)/purity ./purity
 	$(GO) vet -vettool=$(BIN)/purity ./...
