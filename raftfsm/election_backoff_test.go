@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/suite"
 	"github.com/metasrv/metasrv/raftfsm/memnet"
 )
 
@@ -61,6 +62,7 @@ func (c *cluster) killLeader(hostVanishes bool) time.Duration {
 }
 
 func TestStarvedMembersBackOffAndRecover(t *testing.T) {
+	suite.Simulation(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.leader()

@@ -13,7 +13,11 @@ import (
 //
 // raft.ReloadConfig can't change the leader lease. Longer timeouts alone would do harm: a slow
 // leader would step down as often, and be replaced later. Raft reads the lease from an atomic value
-// at each check, so setTimeouts replaces that unexported value as ReloadConfig does.
+// at each check, so setTimeouts replaces that unexported value as ReloadConfig does. The lease
+// can't be long from the start, because raft refuses a lease above the heartbeat timeout.
+//
+// If an update of raft changes the field, setTimeouts returns an error and changes nothing.
+// TestRaftUsesAChangedLeaderLease then fails.
 func (rg *raftGroup) setTimeouts(heartbeat, election, leaderLease time.Duration) error {
 	rg.reloadMu.Lock()
 	defer rg.reloadMu.Unlock()
