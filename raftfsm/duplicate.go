@@ -53,10 +53,14 @@ func (dc *duplicateDetector) checkNoDuplicateAt(addr string) error {
 	if !dc.hasDuplicateAt(dc.life.ctx, addr, nil) {
 		return nil
 	}
+	add := "start it with an id of its own, an empty folder and --initial-cluster-state existing, " +
+		"and run: metactl member add NEW-ID --raft-addr " + shell.Quote(dc.self.raftAddr()) + " --promote"
+	if dc.self.cfg.InitialClusterState == ClusterAuto {
+		add = dc.self.successorAdvice()
+	}
 	return fmt.Errorf("member %s of cluster %d already runs at %s, so %s is a copy of its data folder. Two copies would accept different writes. "+
-		"To move the member, stop the other process first, and copy its folder again. To add a member, start it with an id of its own, "+
-		"an empty folder and --initial-cluster-state existing, and run: metactl member add NEW-ID --raft-addr %s --promote",
-		dc.id, dc.self.identity().Cluster, addr, dc.dataDir, shell.Quote(dc.self.raftAddr()))
+		"To move the member, stop the other process first, and copy its folder again. To add a member, %s",
+		dc.id, dc.self.identity().Cluster, addr, dc.dataDir, add)
 }
 
 // hasDuplicateAt reports whether a process with this member's identity responds at addr. The

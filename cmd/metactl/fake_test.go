@@ -234,6 +234,7 @@ func (m *fakeMember) Status(context.Context, *metasrvpb.StatusRequest) (*metasrv
 	}
 	if m.cluster.state == "bootstrapping" {
 		resp.Term, resp.WaitsFor = 0, "all initial members of the new cluster: m3 at 10.0.0.3:3003 does not respond"
+		resp.JoinWait = &metasrvpb.JoinWait{MemberSilent: true}
 	}
 	if m.cluster.state == "leased" && m.leads() {
 		resp.LeaseWaits = []string{"regions that node 3 leads wait until 14:05:10 UTC for its last lease"}

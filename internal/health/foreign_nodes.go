@@ -50,8 +50,8 @@ func DatanodesOfOtherCluster(own uint64, nodes []ForeignNode, hasTables bool) Pr
 		return p.run("This cluster has tables of its own, so "+correct, cmdAwaitCatchUp)
 	}
 	return p.run(fmt.Sprintf("This cluster has no tables. If its members have lost the data of cluster %d, stop them, and restore a backup "+
-		"(see docs/backup.md or docs/kubernetes.md)", clusters[0]), "metasrv restore FILE").
-		run("Without a backup", fmt.Sprintf("metasrv rebuild %d", clusters[0])).
+		"(see docs/backup.md or docs/kubernetes.md)", clusters[0]), cmdRestore).
+		run("Without a backup", fmt.Sprint(cmdRebuildPrefix, clusters[0])).
 		run("If the datanodes belong elsewhere, "+correct, cmdAwaitCatchUp)
 }
 

@@ -174,7 +174,7 @@ func NoLeader() Problem {
 		"the cluster has no metasrv leader: metadata writes and heartbeats fail until a majority of the members is up and connected").
 		run("Don't restart datanodes or frontends, which may still be serving. Start the members that don't respond, each on its machine",
 			cmdStartMember).
-		run("If their disks are lost", "metasrv recover")
+		run("If their disks are lost", cmdRecover)
 }
 
 // LeaderUnreachable describes a metasrv leader that exists, but has not responded to the caller.
@@ -188,9 +188,11 @@ func BootstrapPending(id string, wait JoinWait) Problem {
 	if wait.Command != "" { // a joining member; its cluster may have a leader
 		return MemberNotJoined(id, wait).unavailableIf(true)
 	}
-	return unavailable(kindBootstrapPending, "the cluster has no metasrv leader yet: %s waits for %s", id, wait.Reason).
-		ofMember(id).
-		run("Start the members of --initial-cluster that don't run, each on its machine", cmdStartMember).
+	p := unavailable(kindBootstrapPending, "the cluster has no metasrv leader yet: %s waits for %s", id, wait.Reason).ofMember(id)
+	if !wait.MemberSilent {
+		return p.run("After any correction that the member names, wait", cmdAwaitElection)
+	}
+	return p.run("Start the members of --initial-cluster that don't run, each on its machine", cmdStartMember).
 		run("Or correct what the member names. Then wait", cmdAwaitElection)
 }
 

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"regexp"
 	"slices"
+	"strings"
 
+	"github.com/metasrv/metasrv/internal/memberid"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -34,6 +36,8 @@ type Pods struct {
 	byMember map[string]pod
 	// namespace is the namespace of the first pod.
 	namespace string
+	// inChart is true if the Helm chart runs the pods.
+	inChart bool
 }
 
 // PodsOf recognizes pods by the addresses of the members. So it also works for a member that is
@@ -41,6 +45,7 @@ type Pods struct {
 func PodsOf(members []*metasrvpb.Member) Pods {
 	pods := Pods{byMember: map[string]pod{}}
 	for _, m := range members {
+		pods.inChart = pods.inChart || memberid.IsChartAddr(m.GetRaftAddr())
 		if found := cmp.Or(findPod(m.GetRaftAddr()), findPod(m.GetGrpcAddr())); found.name != "" || m.GetGrpcAddr() != "" {
 			pods.byMember[m.GetId()], pods.namespace = found, cmp.Or(pods.namespace, found.namespace)
 		}
@@ -52,7 +57,7 @@ func PodsOf(members []*metasrvpb.Member) Pods {
 func (pods Pods) Adapt(problems []Problem) (adapted []Problem) {
 	for _, p := range problems {
 		if target := pods.targetOf(p); target.namespace != "" {
-			p = p.inPod(target)
+			p = p.inPod(target, pods.inChart)
 		}
 		adapted = append(adapted, p)
 	}
@@ -74,10 +79,13 @@ func (pods Pods) targetOf(p Problem) pod {
 	return unnamed
 }
 
-func (p Problem) inPod(target pod) Problem {
+func (p Problem) inPod(target pod, inChart bool) Problem {
 	var steps []step
 	for _, s := range p.steps {
 		adapted := s.inPod(target)
+		if inChart {
+			adapted = adapted.inChart(p.kind, target.namespace)
+		}
 		if s.command == p.command {
 			p.command = adapted.command
 		}
@@ -106,6 +114,31 @@ func (s step) inPod(target pod) step {
 		return step{advice + " (a deleted pod comes back, so scale down or uninstall its owner)", kubectl + " describe pod " + name}
 	case cmdMoveDataDir:
 		return step{"If no space can be made, request more storage for its volume", kubectl + " edit pvc data-" + name}
+	}
+	return s
+}
+
+// inChart replaces a command for a stopped member, in a problem of the given kind.
+func (s step) inChart(kind, namespace string) step {
+	helm := "helm -n " + namespace
+	switch cluster, rebuilds := strings.CutPrefix(s.command, cmdRebuildPrefix); {
+	case strings.HasPrefix(s.command, cmdRecover):
+		advice := "If the volumes of a majority are lost, stop all members, and run in a pod that has data"
+		if kind == KindLostEntries { // its advice names the member, and the writes that are lost
+			advice = strings.Replace(s.advice, "on its machine", "in its pod", 1)
+		}
+		return step{advice + " (the Helm value members.paused stops them)", "kubectl -n " + namespace + " exec -it " + podPlaceholder + " -- " + cmdRecover}
+	case kind != KindForeignDatanodes:
+	case s.command == cmdRestore: // an upgrade can't restore, because the controller has recorded the new cluster
+		return step{
+			"This cluster has no tables. If its members have lost their data, uninstall the release, which keeps all volumes",
+			helm + " get values RELEASE -o yaml > saved.yaml && " + helm + " uninstall RELEASE",
+		}
+	case rebuilds:
+		return step{
+			"Delete only the claims of the members, and install again. LOCATION has the backups, or is the word datanodes",
+			helm + " install RELEASE CHART -f saved.yaml --set-string restore.clusterID=" + cluster + ",restore.from=LOCATION",
+		}
 	}
 	return s
 }

@@ -66,6 +66,13 @@ const (
 	cmdMoveDataDir   = cmdStopMember + " && mv DATA-DIR NEW-DIR"
 )
 
+// Commands for a stopped member. Pods.Adapt replaces them for members of the Helm chart.
+const (
+	cmdRecover       = "metasrv recover"
+	cmdRestore       = "metasrv restore FILE"
+	cmdRebuildPrefix = "metasrv rebuild "
+)
+
 // Commands that wait for a healthy cluster, as quoted in suggested fixes. cmdAwaitLease waits for
 // one hour, which is the maximum lease duration.
 const (

@@ -75,7 +75,7 @@ func LeaderLacksCommittedEntries(id string, conflict error) Problem {
 	return degraded(KindLostEntries, "%s", conflict.Error()).
 		ofMember(id).
 		inspect("Keep all data folders, and save the current state", "metactl snapshot save FILE").
-		run("Then choose. To go on with the writes of "+id+", and lose the later ones, stop all members, and run on its machine", "metasrv recover").
+		run("Then choose. To go on with the writes of "+id+", and lose the later ones, stop all members, and run on its machine", cmdRecover).
 		run("To give up the writes of "+id+", replace it", "metactl member remove "+shell.Arg(id))
 }
 

@@ -1,5 +1,6 @@
 // Package memberid relates the ids of members to their names. With --initial-cluster-state auto,
-// the id of a new member is its name with a random suffix.
+// the id of a new member is its name with a random suffix. It also recognizes the addresses that
+// the Helm chart derives from these names.
 package memberid
 
 import (
