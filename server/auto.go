@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv/backup"
+	"github.com/metasrv/metasrv/internal/memberid"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/server/internal/hostport"
 )
@@ -87,6 +88,9 @@ func (c *Config) validateAuto() error {
 	case restoreFromDatanodes:
 		if c.ExpectedClusterID == 0 {
 			errs = append(errs, flagError("restore-from", "datanodes needs --expect-cluster-id; datanodes log that id when they register"))
+		} else if c.Backups.To == "" && !c.runsInChart() {
+			errs = append(errs, flagError("restore-from", "datanodes needs --backup-to, where a marker prevents a second rebuild. %s",
+				manualRebuildAdvice(c.ExpectedClusterID)))
 		}
 	default:
 		if _, err := backup.Open(c.RestoreFrom, backup.Options{}); err != nil {
@@ -100,7 +104,7 @@ func (c *Config) validateAuto() error {
 func (c *Config) autoConfig() raftfsm.AutoConfig {
 	auto := raftfsm.AutoConfig{Peers: c.Peers, LookupHost: c.LookupHost, ReplaceLostMember: c.ReplaceLostMember}
 	if c.runsInChart() {
-		auto.LostClusterAdvice = "Check the volumes of the members, such as that of " + c.advertisedRaftAddr() + ". If all are lost, " +
+		auto.LostClusterAdvice = "Check the volumes of the members. If all are lost, " +
 			"set the Helm value restore.from to the location of the backups, or to datanodes. If it is set already, change restore.id. " +
 			"See docs/kubernetes.md"
 	}
@@ -112,5 +116,5 @@ func (c *Config) autoConfig() raftfsm.AutoConfig {
 
 // runsInChart reports whether the member is set up like a pod of the Helm chart.
 func (c *Config) runsInChart() bool {
-	return c.InitialClusterState == raftfsm.ClusterAuto && strings.Contains(c.advertisedRaftAddr(), ".svc:")
+	return c.InitialClusterState == raftfsm.ClusterAuto && memberid.IsChartAddr(c.advertisedRaftAddr())
 }

@@ -37,8 +37,8 @@ func (c *Config) restoreAtStart(ctx context.Context, target raftfsm.RestoreTarge
 }
 
 // rebuildAtStart creates the data folder of m without a backup. Its marker is in Backups.To, so
-// that a forgotten setting can't pass over later backups. That location may be lost too, so the
-// rebuild doesn't depend on it.
+// that a forgotten setting can't pass over later backups. In the Helm chart the marker is optional,
+// because the controller switches the setting off for each later start of a container.
 func (c *Config) rebuildAtStart(ctx context.Context, m offline.Member, nonce uint64) error {
 	if _, err := m.Rebuild(m.ExpectedClusterID, rebuildOrigin); err != nil || c.Backups.To == "" {
 		return err
@@ -53,8 +53,15 @@ func (c *Config) rebuildAtStart(ctx context.Context, m offline.Member, nonce uin
 	if err == nil || errors.Is(err, backup.ErrRestoreUsed) {
 		return err
 	}
-	c.Logger.Warn("the rebuild has no marker, so remove --restore-from afterwards", "member", c.NodeID, "error", err)
+	if !c.runsInChart() {
+		return fmt.Errorf("a rebuild needs a marker in --backup-to: %w. Make that location writable. %s", err, manualRebuildAdvice(m.ExpectedClusterID))
+	}
+	c.Logger.Warn("the rebuild has no marker, so only the controller prevents a second one", "member", c.NodeID, "error", err)
 	return nil
+}
+
+func manualRebuildAdvice(cluster uint64) string {
+	return fmt.Sprintf("To rebuild without it, remove --restore-from, stop one member, empty its data folder, and run: metasrv rebuild %d", cluster)
 }
 
 // openRestoreMarker opens a marker at location. The error for a used marker has the next step.

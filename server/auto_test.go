@@ -33,6 +33,8 @@ func TestAutoSettingsAreChecked(t *testing.T) {
 		"needs --initial-cluster,":           {InitialClusterState: auto, Peers: []string{"a:1"}},
 		"write host:port":                    {InitialClusterState: auto, Peers: []string{"a"}},
 		"needs --expect-cluster-id":          {InitialClusterState: auto, RestoreFrom: "datanodes"},
+		"run: metasrv rebuild 7":             {InitialClusterState: auto, RestoreFrom: "datanodes", ExpectedClusterID: 7},
+		"needs --backup-to":                  {InitialClusterState: auto, RestoreFrom: "datanodes", ExpectedClusterID: 7, AdvertiseRaftAddr: "db-0.db.prod.svc:1"},
 		"has the scheme ftp":                 {InitialClusterState: auto, RestoreFrom: "ftp://a"},
 	} {
 		if err := c.validateAuto(); err == nil || !strings.Contains(err.Error(), want) {

@@ -24,7 +24,7 @@ func (m *serverFlags) addAutoFlags(flags *pflag.FlagSet) {
 		"`ID` never bootstrap a cluster, and never open, join or restore another one than this (default none)")
 	flags.StringVar(&cfg.RestoreFrom, "restore-from", "",
 		"`LOCATION` with auto: if all members are empty, restore this backup, or the latest one in this folder or s3://BUCKET/PREFIX, once. "+
-			"The word datanodes rebuilds the cluster without a backup (default none)")
+			"The word datanodes rebuilds the cluster without a backup, and keeps a marker in --backup-to (default none)")
 	flags.StringVar(&cfg.RestoreID, "restore-id", "", "`TEXT` name of this use of --restore-from. Another text allows another restore")
 	flags.DurationVar(&cfg.LongestLease, "longest-lease", 0,
 		"`DURATION` with --restore-from: longest lease that was set after the backup, if leases were made longer")

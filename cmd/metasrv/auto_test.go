@@ -23,7 +23,7 @@ func TestRestoreAtStartKeepsTheProcess(t *testing.T) {
 	socket.SetDeadline(time.Now().Add(time.Minute))
 	t.Setenv("NOTIFY_SOCKET", path)
 	p := startProcess(t, "server", "--member-id", "m1", "--data-dir", t.TempDir(), "--initial-cluster-state", "auto",
-		"--restore-from", "datanodes", "--expect-cluster-id", "7",
+		"--restore-from", "datanodes", "--expect-cluster-id", "7", "--backup-to", t.TempDir(),
 		"--grpc-addr", "127.0.0.1:0", "--raft-addr", "127.0.0.1:0", "--http-addr", "127.0.0.1:0")
 	go io.Copy(io.Discard, p.pipe.(io.Reader)) // otherwise the log fills the pipe
 	for _, start := range []string{"empty", "restored"} {

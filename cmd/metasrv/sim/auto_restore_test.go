@@ -5,8 +5,10 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 )
@@ -72,7 +74,7 @@ func TestAutoRestoreNeedsTheRightSettings(t *testing.T) {
 		c.config.ExpectedClusterID = 2
 		c.start(0)
 		c.expectWait("but cluster 2 is expected", 0, 1, 2)
-		c.config.ExpectedClusterID, c.config.RestoreFrom = id, "datanodes"
+		c.config.ExpectedClusterID, c.config.RestoreFrom = id, file
 		c.start(0)
 		c.finishRestore()
 	})
@@ -106,12 +108,39 @@ func TestAutoRebuildWorksOnce(t *testing.T) {
 		c.config.ExpectedClusterID, c.config.RestoreFrom, c.config.Backups.To = 7, "datanodes", c.newFolder()
 		c.start(0, 1, 2)
 		c.finishRestore()
+		c.await("the notice", c.hasRebuildNotice)
 		c.wipe(0, 1, 2)
 		c.start(0, 1, 2)
 		c.expectWait("another --restore-id", 0, 1, 2)
-		c.check(os.RemoveAll(c.config.Backups.To)) // lost backups don't prevent a rebuild
-		c.finishRestore()
+		c.check(os.RemoveAll(c.config.Backups.To)) // like a volume that is not mounted
+		c.expectWait("metasrv rebuild 7", 0, 1, 2)
 	})
+}
+
+// The chart's controller switches the setting off, so a rebuild needs no marker and no notice.
+func TestRebuildInTheChartNeedsNoBackups(t *testing.T) {
+	inAutoCluster(t, func(t *testing.T, c *autoCluster) {
+		c.config.ExpectedClusterID, c.config.RestoreFrom = 7, "datanodes"
+		c.config.AdvertiseRaftAddr, c.config.InitialCluster, c.config.Peers = "db-0.db-members.prod.svc:2", nil, nil
+		for _, c.config.Backups.To = range []string{"", filepath.Join(c.dir, "lost")} {
+			c.wipe(0)
+			c.start(0)
+			c.await("the rebuild", func() bool { return errors.Is(c.node(0).Err(), raftfsm.ErrRestored) })
+		}
+		c.start(0)
+		c.awaitVoters(1)
+		if c.hasRebuildNotice() {
+			t.Error("status advises to remove a setting that is switched off")
+		}
+	})
+}
+
+func (c *autoCluster) hasRebuildNotice() bool {
+	cl := c.client()
+	defer cl.Close()
+	status, err := cl.Cluster().Status(c.t.Context(), &metasrvpb.StatusRequest{})
+	c.check(err)
+	return strings.Contains(status.String(), "rebuild_still_set")
 }
 
 func TestLostVolumesLeadToHelmValues(t *testing.T) {

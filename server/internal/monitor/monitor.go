@@ -69,7 +69,7 @@ type Sources struct {
 	CheckForwarding func() (unreachable *metasrvpb.Member, reason string)
 	// MemoryLimit returns how many bytes of live data the member can hold.
 	MemoryLimit func() (bytes uint64, isEstimate bool)
-	// RebuildsAtStart is true if the member runs with --restore-from datanodes.
+	// RebuildsAtStart is true if --restore-from datanodes also applies to the member's next start.
 	RebuildsAtStart bool
 	// AdmitsMembers is true if the member runs with --initial-cluster-state auto.
 	AdmitsMembers bool
