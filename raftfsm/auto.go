@@ -31,6 +31,15 @@ type AutoConfig struct {
 	Restore func(context.Context, RestoreTarget) error
 	// LostClusterAdvice, if set, replaces the advice for a cluster whose members are all empty.
 	LostClusterAdvice string
+	// Auditor may be nil.
+	Auditor JoinAuditor
+}
+
+// JoinAuditor records the membership changes that the metasrv leader makes for joining members.
+type JoinAuditor interface {
+	// RecordJoin records an attempt to change the member id, for the joining member at raftAddr.
+	// change is "AddMember" or "RemoveMember". It must not block.
+	RecordJoin(change, id, raftAddr string, err error)
 }
 
 // autoStarter brings a member with ClusterAuto into a cluster. One goroutine uses it.

@@ -44,6 +44,7 @@ type membership struct {
 	leader    *leaderState
 	versions  *versionGate
 	transfer  *leaderTransfer
+	auditor   JoinAuditor
 
 	// changeLock is a channel-based mutex, held during a membership change or a leadership
 	// transfer.

@@ -91,7 +91,9 @@ func (ms *membership) addOrReplace(ctx context.Context, server Server, mayReplac
 	if err := c.planPromotion(ctx, server.ID); err != nil {
 		return joinWait{}, err
 	}
-	if _, err := c.add(ctx, server, MemberChangeOptions{}); err != nil {
+	_, err = c.add(ctx, server, MemberChangeOptions{})
+	ms.auditJoin("AddMember", server.ID, server.RaftAddr, err)
+	if err != nil {
 		return joinWait{}, err
 	}
 	ms.log.Info("member added as a non-voter at its own request", "added", server.ID, "raft_addr", server.RaftAddr)
@@ -148,11 +150,19 @@ func (c *membershipTx) removeLostMember(ctx context.Context, old raft.Server) er
 		}
 	}
 	index, err := c.remove(ctx, old, MemberChangeOptions{})
+	ms.auditJoin("RemoveMember", string(old.ID), string(old.Address), err)
 	if err != nil {
 		return err
 	}
 	c.servers, c.index = ms.group.configuration(), index
 	return ms.recordRemoval(ctx, string(old.ID), string(old.Address), 0)
+}
+
+// auditJoin records a change. A change that has failed may still be committed, so it counts too.
+func (ms *membership) auditJoin(change, id, raftAddr string, err error) {
+	if ms.auditor != nil {
+		ms.auditor.RecordJoin(change, id, raftAddr, err)
+	}
 }
 
 func findServerAt(c raft.Configuration, addr string) (raft.Server, bool) {

@@ -101,8 +101,8 @@ func (c *Config) validateAuto() error {
 }
 
 // autoConfig returns the settings of the raft node for raftfsm.ClusterAuto.
-func (c *Config) autoConfig() raftfsm.AutoConfig {
-	auto := raftfsm.AutoConfig{Peers: c.Peers, LookupHost: c.LookupHost, ReplaceLostMember: c.ReplaceLostMember}
+func (c *Config) autoConfig(auditor raftfsm.JoinAuditor) raftfsm.AutoConfig {
+	auto := raftfsm.AutoConfig{Peers: c.Peers, LookupHost: c.LookupHost, ReplaceLostMember: c.ReplaceLostMember, Auditor: auditor}
 	if c.runsInChart() {
 		auto.LostClusterAdvice = "Check the volumes of the members. If all are lost, " +
 			"set the Helm value restore.from to the location of the backups, or to datanodes. If it is set already, change restore.id. " +

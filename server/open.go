@@ -51,7 +51,7 @@ func openNode(s *Server) (Node, error) {
 		},
 		InitialCluster:      initial,
 		InitialClusterState: cfg.InitialClusterState,
-		Auto:                cfg.autoConfig(),
+		Auto:                cfg.autoConfig(s.auditor),
 		ExpectedClusterID:   cfg.ExpectedClusterID,
 		AloneAfter:          singleMemberBootstrapDelay(cfg.RaftAddr),
 		Appliers:            Appliers(),

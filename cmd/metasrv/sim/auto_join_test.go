@@ -3,11 +3,14 @@ package sim
 import (
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 )
@@ -147,6 +150,7 @@ func TestAutoReplacesOneMemberAtATime(t *testing.T) {
 }
 
 func TestAutoReplacementGoesOn(t *testing.T) {
+	suite.Simulation(t)
 	faults := map[string]func(*autoCluster){
 		"kill":        func(c *autoCluster) { c.start(0) },
 		"leader kill": func(c *autoCluster) { c.start(c.leader()) },
@@ -216,5 +220,43 @@ func TestCallsTakeTheNameOfAMember(t *testing.T) {
 		if _, err := cl.Maintenance().RemoveMember(ctx, &metasrvpb.RemoveMemberRequest{Id: "m2", Shrink: true}); err == nil {
 			t.Error("a member was removed by its name")
 		}
+	})
+}
+
+func TestAutoReplacementIsAudited(t *testing.T) {
+	inAutoCluster(t, func(t *testing.T, c *autoCluster) {
+		c.config.AuditLog = "log"
+		c.bootstrap(3)
+		lost := c.id(0)
+		c.wipe(0)
+		c.start(0)
+		c.expectHealthy(3)
+		cl := c.client()
+		defer cl.Close()
+		response, err := metasrvpb.NewAuditClient(cl).ListCalls(t.Context(), &metasrvpb.ListCallsRequest{Method: "member"})
+		c.check(err)
+		var got []string
+		for _, call := range response.GetCalls() {
+			got = append(got, strings.Join([]string{call.Address, call.Method, call.Object, call.Outcome}, ", "))
+		}
+		want := []string{"10.0.0.1, Peer/AddMember, member " + c.id(0) + ", OK", "10.0.0.1, Peer/RemoveMember, member " + lost + ", OK"}
+		if !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
+func TestAutoRefusesACopiedFolder(t *testing.T) {
+	inAutoCluster(t, func(t *testing.T, c *autoCluster) {
+		c.setInitialMembers(1)
+		c.bootstrap(1)
+		synctest.Wait()
+		c.check(os.CopyFS(c.machines[1].folder, os.DirFS(c.machines[0].folder)))
+		if err := c.tryStart(1); err == nil || !strings.HasSuffix(err.Error(), "an empty data folder, and it joins by itself") {
+			t.Fatalf("a start on a copy: %v", err)
+		}
+		c.wipe(1)
+		c.start(1)
+		c.expectHealthy(2)
 	})
 }

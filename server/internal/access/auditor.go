@@ -159,6 +159,21 @@ func (a *Auditor) Record(ctx context.Context, method string, caller auth.Caller,
 	}
 }
 
+// RecordJoin implements raftfsm.JoinAuditor.
+func (a *Auditor) RecordJoin(change, id, raftAddr string, err error) {
+	if a.trail == nil || isRetryable(err) {
+		return
+	}
+	c := &metasrvpb.AuditedCall{
+		TimeMs: time.Now().UnixMilli(), Address: hostOf(raftAddr), Method: "Peer/" + change, Object: "member " + id, Outcome: audit.OK,
+		Reason: "an empty member at " + raftAddr + " asked to join",
+	}
+	if err != nil {
+		c.Outcome, c.Error = auditOutcomeOf(err), err.Error()
+	}
+	a.trail.Add(c, err != nil)
+}
+
 // auditRejectedCerts registers callbacks that audit rejected TLS certificates. The audit trail
 // rate-limits these records.
 func (a *Auditor) auditRejectedCerts(ports map[string]*certs.Store) {
