@@ -4,7 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -14,22 +21,70 @@ import (
 // PrepareStop returns. Then the process must end.
 //
 // PrepareStop returns nil when metasrv can hand over nothing more. It returns an error if ctx is
-// done, or if metasrv is silent for three heartbeat intervals.
+// done, or if metasrv is silent for three heartbeat intervals. If ctx has a deadline, it waits out
+// such a silence while any member runs, because the next metasrv leader finishes the handover.
 func (t *HeartbeatTask) PrepareStop(ctx context.Context) error {
 	if t.cfg.Keeper == nil || t.Incarnation() == 0 {
 		return nil
 	}
 	t.cfg.Keeper.stopping.Store(true)
-	for !t.mayStop.Load() {
-		if time.Since(t.startedAt)-time.Duration(t.lastResponse.Load()) > streamTimeoutIntervals*t.currentInterval() {
-			return errors.New("metasrv doesn't respond")
+	return t.awaitStopResponse(ctx)
+}
+
+// awaitStopResponse sends frequent heartbeats until a response lets the node stop.
+func (t *HeartbeatTask) awaitStopResponse(ctx context.Context) error {
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	waiting, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	watch.Go(func() {
+		for !t.isMetasrvGone(waiting) {
+			if !sleepContext(waiting, t.currentInterval()/4) {
+				return
+			}
 		}
+		giveUp(errors.New("metasrv doesn't respond"))
+	})
+	for !t.mayStop.Load() {
 		t.Beat()
-		if !sleepContext(ctx, 10*time.Millisecond) {
-			return cmp.Or(ctx.Err(), context.DeadlineExceeded)
+		if !sleepContext(waiting, 10*time.Millisecond) {
+			return cmp.Or(ctx.Err(), context.Cause(waiting), context.DeadlineExceeded)
 		}
 	}
 	return nil
+}
+
+// isMetasrvGone reports whether a stopping node can expect no further response.
+func (t *HeartbeatTask) isMetasrvGone(ctx context.Context) bool {
+	if time.Since(t.startedAt)-time.Duration(t.lastResponse.Load()) <= streamTimeoutIntervals*t.currentInterval() {
+		return false
+	}
+	if _, limited := ctx.Deadline(); !limited || !t.running.Load() {
+		return true
+	}
+	var asking sync.WaitGroup
+	var anyRuns atomic.Bool
+	for _, member := range t.client.members.allAddrs() {
+		asking.Go(func() {
+			// The limit outlasts a dial, so that an address without a machine doesn't count as slow.
+			if _, err := t.askMemberForLeader(ctx, member, 2*t.client.cfg.AttemptTimeout); memberMayRun(err) {
+				anyRuns.Store(true)
+			}
+		})
+	}
+	asking.Wait()
+	return !anyRuns.Load()
+}
+
+// memberMayRun reports whether the outcome of a call fits a member that runs, however slowly. The
+// kernel accepts connections even for a process that gets no processor time.
+func memberMayRun(err error) bool {
+	if code := status.Code(err); code != codes.Unavailable {
+		return code == codes.OK || code == codes.DeadlineExceeded || code == codes.ResourceExhausted
+	}
+	// gRPC has the cause only in the text. A proxy without a backend accepts and then closes.
+	gone := []string{"while dialing", "name resolver error", "EOF", "connection reset", "broken pipe"}
+	return !slices.ContainsFunc(gone, func(text string) bool { return strings.Contains(err.Error(), text) })
 }
 
 // handleStopResponse notes whether response lets the node stop. Earlier releases always do.

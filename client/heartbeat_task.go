@@ -170,6 +170,8 @@ func (c HeartbeatConfig) Validate() error {
 type HeartbeatTask struct {
 	// worker is nil before Run.
 	worker atomic.Pointer[instructionWorker]
+	// running is true during Run.
+	running atomic.Bool
 
 	// learnedClusterID is the id of the first cluster that responded. It is atomic, because every
 	// request that the datanode serves reads it.
@@ -275,6 +277,8 @@ func (t *HeartbeatTask) Run(ctx context.Context) error {
 		return err
 	}
 	defer done()
+	t.running.Store(true)
+	defer t.running.Store(false)
 	runCtx, cancel := context.WithCancel(runCtx)
 	var work sync.WaitGroup
 	defer work.Wait()

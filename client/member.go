@@ -111,6 +111,13 @@ func (m *memberTracker) rankLocked(i int, now time.Time) int {
 	return rankReachable
 }
 
+// allAddrs returns the endpoints and the discovered addresses.
+func (m *memberTracker) allAddrs() []string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Concat(m.endpoints, m.discovered)
+}
+
 func (m *memberTracker) addrLocked(i int) string {
 	if i < len(m.endpoints) {
 		return m.endpoints[i]

@@ -20,6 +20,8 @@ import (
 const (
 	// minStopTimeout and stopTimePerReplica give the default of AgentConfig.StopTimeout.
 	minStopTimeout, stopTimePerReplica = 10 * time.Second, 10 * time.Millisecond
+	// minStopTimeoutWithProbe outlasts slow elections, and fits Kubernetes' default of 30 s.
+	minStopTimeoutWithProbe = 25 * time.Second
 	// instructionWorkers is high, because a failover promotes many regions, and each syncs the
 	// disk.
 	instructionWorkers = 16
@@ -40,8 +42,8 @@ type AgentConfig struct {
 	FillNodeStat func(context.Context, *metasrvpb.NodeStat)
 	// OnServing is called once the node has registered and serves its replicas.
 	OnServing func()
-	// StopTimeout limits the handover of an orderly stop. The default is 10 s, plus 10 ms for each
-	// replica.
+	// StopTimeout limits the handover of an orderly stop. The default is 10 s, or 25 s with a Probe,
+	// plus 10 ms for each replica.
 	StopTimeout time.Duration
 	// Interval is the time between heartbeats until metasrv sets it.
 	Interval time.Duration
@@ -156,7 +158,7 @@ func (a *Agent) Run(ctx context.Context, m *Manager) error {
 		select {
 		case <-running.Done():
 		case <-ctx.Done():
-			limited, cancel := context.WithTimeout(running, cmp.Or(a.cfg.StopTimeout, minStopTimeout+time.Duration(len(m.cfg.Store.Regions()))*stopTimePerReplica))
+			limited, cancel := context.WithTimeout(running, a.cfg.stopTimeout(len(m.cfg.Store.Regions())))
 			defer cancel()
 			m.cfg.Logger.Info("datanode hands its regions over")
 			if err := a.Heartbeats.PrepareStop(limited); err != nil {
@@ -171,6 +173,15 @@ func (a *Agent) Run(ctx context.Context, m *Manager) error {
 		return err
 	}
 	return nil
+}
+
+// stopTimeout returns StopTimeout or its default.
+func (c AgentConfig) stopTimeout(replicas int) time.Duration {
+	base := minStopTimeout
+	if c.Probe != nil {
+		base = minStopTimeoutWithProbe
+	}
+	return cmp.Or(c.StopTimeout, base+time.Duration(replicas)*stopTimePerReplica)
 }
 
 // explain adds advice for the operator to an error of the heartbeats.

@@ -70,6 +70,41 @@ func TestRollingRestartStallsNoWrite(t *testing.T) {
 	}
 }
 
+// refuseNodes makes all members refuse the connections of datanodes, as if they had ended.
+func (c *scenario) refuseNodes() {
+	for _, n := range c.nodes {
+		for _, member := range endpoints {
+			c.net.Refuse(n.ip, member)
+		}
+	}
+}
+
+func TestStopOutlastsASlowElection(t *testing.T) {
+	for _, lostAfter := range []time.Duration{0, 120 * time.Millisecond} {
+		runScenario(t, 3, noRepairs, func(t *testing.T, c *scenario) {
+			regions, n := c.table("t", 6, 3), c.nodes[0]
+			c.awaitWrites(regions...)
+			_, next := c.leader()
+			stopped := make(chan error, 1)
+			c.work.Go(func() { stopped <- n.stop() })
+			time.Sleep(lostAfter)
+			c.stopMetasrv()
+			time.Sleep(7 * time.Second)
+			c.inLongOutage.Store(false)
+			c.lead(next)
+			if err := <-stopped; err != nil {
+				t.Fatalf("leader lost after %s: %v", lostAfter, err)
+			}
+			for _, region := range regions {
+				if c.inSync(region, n) {
+					t.Errorf("region %d still waits for the stopped node", region)
+				}
+			}
+			c.awaitWrites(regions...)
+		})
+	}
+}
+
 func TestStopDoesNotWaitInVain(t *testing.T) {
 	for name, test := range map[string]struct {
 		replicas uint32
@@ -79,7 +114,19 @@ func TestStopDoesNotWaitInVain(t *testing.T) {
 		"one replica":    {1, func(*scenario) {}, time.Second},
 		"all nodes stop": {2, func(c *scenario) { c.work.Go(func() { _ = c.nodes[1].stop() }) }, time.Second},
 		"dead followers": {2, func(c *scenario) { c.bringDown(c.nodes[1]) }, time.Second},
-		"no metasrv":     {2, func(c *scenario) { c.stopMetasrv() }, 4 * time.Second},
+		"no metasrv":     {2, (*scenario).refuseNodes, 4 * time.Second},
+		"metasrv stops too": {2, func(c *scenario) {
+			c.stopMetasrv()
+			time.AfterFunc(4*time.Second, c.refuseNodes)
+		}, 5 * time.Second},
+		"unreachable metasrv": {2, func(c *scenario) {
+			c.refuseNodes()
+			for _, member := range endpoints {
+				c.net.Cut(member)
+				c.net.Accept(c.nodes[0].ip, member)
+			}
+			c.stopMetasrv()
+		}, 4 * time.Second},
 	} {
 		runScenario(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 			c.awaitWrites(c.table("t", 4, test.replicas)...)
