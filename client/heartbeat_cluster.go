@@ -61,7 +61,8 @@ func (t *HeartbeatTask) diagnoseClusterMismatch(ctx context.Context, member stri
 // responds. See HeartbeatConfig.AwaitOwnCluster.
 func (t *HeartbeatTask) awaitsOwnCluster(err error) bool {
 	other, ok := errors.AsType[*otherClusterError](err)
-	if !ok || !t.cfg.AwaitOwnCluster || t.Incarnation() == 0 {
+	// A client that is bound to the other cluster would never accept the node's own.
+	if !ok || !t.cfg.AwaitOwnCluster || t.ClusterID() != t.client.ClusterID() {
 		return false
 	}
 	return !other.restored || t.cfg.NodeInfo.GetRole() != metasrvpb.NodeRole_NODE_ROLE_FRONTEND

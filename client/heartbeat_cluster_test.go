@@ -120,6 +120,26 @@ func TestHeartbeatAwaitsOwnCluster(t *testing.T) {
 	}
 }
 
+// Other calls of a waiting node, such as those of its probe, must not bind its client to the other
+// cluster.
+func TestStartingNodeAwaitsOwnCluster(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		m, f := leaderMember(t)
+		f.cluster = 12
+		m.respond(&metasrvpb.AskLeaderResponse{Header: &metasrvpb.ResponseHeader{ClusterId: 12}}, nil)
+		c := dial(t, nil, m.addr)
+		task := NewHeartbeatTask(c, HeartbeatConfig{Peer: &metasrvpb.Peer{Id: 7, Addr: "h:1"}, ClusterID: 11, AwaitOwnCluster: true})
+		go task.Run(t.Context())
+		_, err := c.Heartbeat().AskLeader(t.Context(), &metasrvpb.AskLeaderRequest{})
+		wantIs(t, err, metasrv.ErrClusterMismatch)
+		if time.Sleep(time.Second); task.Incarnation() != 0 {
+			t.Fatal("the node has registered in the other cluster")
+		}
+		f.set(func() { f.cluster = 11 })
+		eventually(t, "the node has registered", func() bool { return task.Incarnation() != 0 })
+	})
+}
+
 // A node without a cluster id of its own names the cluster of its client.
 func TestFirstHeartbeatNamesTheClientsCluster(t *testing.T) {
 	simulate(t, func(t *testing.T) {

@@ -58,8 +58,9 @@ type HeartbeatConfig struct {
 	// the node's heartbeats. Default: the first cluster that responds. HeartbeatTask.ClusterID
 	// returns it.
 	ClusterID uint64
-	// AwaitOwnCluster keeps a node that has registered running while only another cluster responds,
-	// as if metasrv were down. The node goes on when its own cluster is restored.
+	// AwaitOwnCluster keeps Run going while only another cluster responds, as if metasrv were down.
+	// The node goes on when its own cluster is restored. It needs ClusterID or a registration. With
+	// ClusterID, all calls of the client refuse the responses of other clusters.
 	//
 	// A frontend doesn't wait if the other cluster is a restored one. It has then probably joined
 	// the empty cluster that the restore has replaced, and must restart.
@@ -249,6 +250,9 @@ func NewHeartbeatTask(c *Client, cfg HeartbeatConfig) *HeartbeatTask {
 		wake:         make(chan struct{}, 1),
 		groupChanged: make(chan struct{}, 1),
 		interval:     cfg.Interval,
+	}
+	if cfg.AwaitOwnCluster {
+		c.identities.expected.CompareAndSwap(0, cfg.ClusterID)
 	}
 	t.outage.logger = t.logger
 	t.ledger.reset(t.nowMillis())

@@ -42,7 +42,9 @@ type clusterIdentityTracker struct {
 	// onChange is called after a cluster restore or recovery is detected.
 	onChange func()
 
-	current atomic.Pointer[clusterIdentity]
+	// expected is the only cluster that the first response may come from, or 0 for any.
+	expected atomic.Uint64
+	current  atomic.Pointer[clusterIdentity]
 	// changeCount counts the detected restores and recoveries.
 	changeCount atomic.Uint64
 	mu          sync.Mutex
@@ -86,7 +88,9 @@ func (l *clusterIdentityTracker) adoptIfNewer(member string, now clusterIdentity
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	known := l.current.Load()
-	switch {
+	switch expected := l.expected.Load(); {
+	case known == nil && expected != 0 && expected != now.cluster:
+		return errOtherCluster(member, now.cluster, expected)
 	case known == nil:
 		l.current.Store(&now)
 		return nil
@@ -114,7 +118,7 @@ func (l *clusterIdentityTracker) clusterID() uint64 {
 	if known := l.current.Load(); known != nil {
 		return known.cluster
 	}
-	return 0
+	return l.expected.Load()
 }
 
 // incarnation returns the id of the current cluster incarnation. It returns 0 if the cluster was

@@ -22,19 +22,10 @@ func (z *Zones) Of(node metasrv.NodeID) string {
 	return z.byNode[node]
 }
 
-// Run keeps the cache up to date. It returns as Client.WatchNodes does. While metasrv is down, or
-// another cluster has its addresses, the cache keeps the last known zones.
+// Run keeps the cache up to date. It returns as Client.WatchNodes does. While metasrv is down, the
+// cache keeps the last known zones.
 func (z *Zones) Run(ctx context.Context, c *Client) error {
-	for {
-		err := c.WatchNodes(ctx, &metasrvpb.WatchNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE}, z.apply)
-		if Reason(err) != metasrv.ErrClusterMismatch.Reason {
-			return err
-		}
-		if !sleepContext(ctx, maxWatchBackoff) {
-			<-ctx.Done()
-			return context.Cause(ctx)
-		}
-	}
+	return c.WatchNodes(ctx, &metasrvpb.WatchNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE}, z.apply)
 }
 
 func (z *Zones) apply(u Update[*metasrvpb.NodeEvent]) error {

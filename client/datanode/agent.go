@@ -51,6 +51,9 @@ type AgentConfig struct {
 	WithoutAbilities metasrvpb.AbilitySet
 	// Probe learns when the node has caught up. Open creates one for Config.Startup.ProbeAddr.
 	Probe *startup.Probe
+	// AwaitOwnCluster makes Run wait while only another cluster responds. Otherwise Run returns
+	// metasrv.ErrClusterMismatch. Open sets it if Config.Startup is Unattended.
+	AwaitOwnCluster bool
 	// Keeper replaces the default keeper, for example by one with a simulated clock.
 	Keeper *client.RegionKeeper
 }
@@ -78,7 +81,7 @@ func NewAgent(c *client.Client, folder *Folder, cfg AgentConfig) *Agent {
 	capacity := a.meter.Capacity()
 	capacity.DiskBytes = folder.DiskUsage().Total
 	a.Heartbeats = client.NewHeartbeatTask(c, client.HeartbeatConfig{
-		Peer: &metasrvpb.Peer{Id: uint64(folder.Node()), Addr: cfg.Addr}, ClusterID: folder.ClusterID(), AwaitOwnCluster: true,
+		Peer: &metasrvpb.Peer{Id: uint64(folder.Node()), Addr: cfg.Addr}, ClusterID: folder.ClusterID(), AwaitOwnCluster: cfg.AwaitOwnCluster,
 		NodeInfo: &metasrvpb.NodeInfo{
 			Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, Version: cfg.Version, Labels: cfg.Labels, StorageUuid: folder.StorageUUID(),
 			Capacity: cmp.Or(cfg.Capacity, capacity),
@@ -143,8 +146,7 @@ func (a *Agent) start(incarnation uint64) {
 // Run registers the datanode, starts m, and sends heartbeats. When ctx is done, it hands the node's
 // regions over, and returns nil. Keep serving requests until then.
 //
-// Run returns the errors of client.HeartbeatTask.Run, after which the process should end. Once it
-// has registered, the datanode waits for its own cluster if another one responds.
+// Run returns the errors of client.HeartbeatTask.Run, after which the process should end.
 func (a *Agent) Run(ctx context.Context, m *Manager) error {
 	running, fail := context.WithCancelCause(context.WithoutCancel(ctx))
 	a.manager, a.fail = m, fail

@@ -35,6 +35,7 @@ func (c *Config) Prepare(ctx context.Context) (stop func(), err error) {
 		return nil, err
 	}
 	c.Labels = c.Startup.Labels
+	c.AwaitOwnCluster = c.AwaitOwnCluster || c.Startup.Unattended()
 	if len(c.Metasrv.Endpoints) == 0 {
 		c.Metasrv.Endpoints = c.Startup.Endpoints()
 	}

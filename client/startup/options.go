@@ -60,6 +60,10 @@ func (o Options) WithEnvironment(base map[string]string) (Options, error) {
 	return o, nil
 }
 
+// Unattended reports whether the node has an automatic id or probes, so that a platform probably
+// runs it. Such a node should wait for its own cluster, because an exit would start a crash loop.
+func (o Options) Unattended() bool { return o.AutoID || o.ProbeAddr != "" }
+
 // Endpoints returns the members in METASRV_ENDPOINTS, or else fallback.
 //
 // The variable counts only with AutoID or a METASRV_NODE_* variable. It may be set for metactl, and

@@ -149,9 +149,7 @@ class Node(datanode_pb2_grpc.DatanodeServicer):
                     if b"CLUSTER_MISMATCH" in status:
                         logging.error("%s is not in cluster %d. Keep %s: it may have the only data left. "
                                       "Correct the endpoints, or restore that cluster", member, self.cluster_id, self.path)
-                        if not self.incarnation:
-                            raise
-                        await asyncio.sleep(1)
+                        raise
             await asyncio.sleep(0.2)
 
     async def find(self, route, context, new=None):

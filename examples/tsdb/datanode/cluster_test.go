@@ -247,13 +247,16 @@ func testOtherCluster(t *testing.T) {
 
 	want := fmt.Sprintf("data folder %s belongs to cluster %d, but metasrv at %s belongs to cluster %d, not to cluster %[2]d. Keep this folder",
 		config.DataDir, first, addr, second)
-	time.Sleep(time.Minute)
-	n.stop(t) // fails if the datanode has ended with an error
-	n = start(t, config)
-	if err := <-n.ended; !errors.Is(err, metasrv.ErrClusterMismatch) || !strings.Contains(err.Error(), want) {
-		t.Errorf("started again: %v, want %q", err, want)
+	for i, process := range []string{"went on", "started again"} {
+		if i > 0 {
+			n = start(t, config)
+		}
+		err := <-n.ended
+		if !errors.Is(err, metasrv.ErrClusterMismatch) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", process, err, want)
+		}
+		n.ended <- nil
 	}
-	n.ended <- nil
 	nodes, err := startClient(t, addr).Cluster().ListNodes(t.Context(), &metasrvpb.ListNodesRequest{})
 	if err != nil || len(nodes.GetNodes()) != 0 {
 		t.Errorf("the other cluster knows the nodes %v, %v", nodes.GetNodes(), err)
@@ -264,18 +267,28 @@ func testOtherCluster(t *testing.T) {
 	createAll(t, schema("host", "t"), n)
 }
 
-// A running datanode outlasts an empty cluster, and brings its replica to its rebuilt cluster.
-func TestOwnClusterReturns(t *testing.T) { simulated(t, testOwnClusterReturns) }
+// An unattended datanode outlasts an empty cluster, and brings its replica to its rebuilt cluster.
+func TestOwnClusterReturns(t *testing.T) {
+	for name, restarts := range map[string]bool{"running": false, "starting": true} {
+		t.Run(name, func(t *testing.T) { simulated(t, func(t *testing.T) { testOwnClusterReturns(t, restarts) }) })
+	}
+}
 
-func testOwnClusterReturns(t *testing.T) {
+func testOwnClusterReturns(t *testing.T, restarts bool) {
 	addr := freeAddr()
 	_, stop := startMember(t, addr)
-	n := start(t, datanode.Config{NodeID: 1, Listen: freeAddr(), Metasrv: []string{addr}, DataDir: t.TempDir()})
+	config := datanode.Config{NodeID: 1, Listen: freeAddr(), Metasrv: []string{addr}, DataDir: t.TempDir()}
+	config.Startup.AutoID = true
+	n := start(t, config)
 	n.awaitServing(t)
 	createAll(t, schema("host", "t"), n)
 	own := clusterID(t, addr)
 	stop()
 	_, stop = startMember(t, addr)
+	if restarts {
+		n.stop(t)
+		start(t, config)
+	}
 	time.Sleep(time.Minute)
 	stop()
 	startMember(t, addr, func(cfg *server.Config) {

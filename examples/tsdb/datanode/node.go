@@ -137,7 +137,8 @@ func advertisedAddr(listen, boundAddr string) string {
 //
 // Run returns an error if c is invalid, the data folder is locked (store.ErrLocked) or the port is
 // in use. It also fails if metasrv rejects the node for one of these reasons:
-//   - At the start, the folder belongs to another cluster (metasrv.ErrClusterMismatch).
+//   - The folder belongs to another cluster (metasrv.ErrClusterMismatch), unless c.Startup is
+//     Unattended.
 //   - Another process has the node id (metasrv.ErrNodeIDTaken).
 //   - The registration has ended (metasrv.ErrStaleIncarnation).
 func Run(ctx context.Context, c Config) (err error) {
@@ -249,7 +250,7 @@ func (n *node) agentConfig(ctx context.Context) kit.AgentConfig {
 	host := newHostMetrics(ctx, n.processor)
 	return kit.AgentConfig{
 		Addr: n.config.Advertise, Version: Version, Labels: n.config.Startup.Labels, Capacity: hostCapacity(ctx, n.store.Path(), n.config.Speed),
-		Interval: n.config.Interval, Units: n.units, Keeper: n.keeper, Probe: n.probe,
+		Interval: n.config.Interval, Units: n.units, Keeper: n.keeper, Probe: n.probe, AwaitOwnCluster: n.config.Startup.Unattended(),
 		FillNodeStat: func(ctx context.Context, stat *metasrvpb.NodeStat) {
 			host.fillNodeStat(ctx, stat)
 			if reason := n.service.expiryError.Load(); reason != nil {

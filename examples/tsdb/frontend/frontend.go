@@ -159,7 +159,7 @@ func Run(ctx context.Context, c Config) (err error) {
 	if err != nil {
 		return err
 	}
-	ready := &readiness{}
+	ready := &readiness{needsRegistration: c.Startup.Unattended()}
 	heartbeats := heartbeatConfig(c, unnamed, mysqlListener.Addr(), httpListener.Addr())
 	heartbeats.OnRegistered = ready.markRegistered
 	f := &frontend{
@@ -218,7 +218,7 @@ func heartbeatConfig(c Config, logger *slog.Logger, mysqlAddr, httpAddr net.Addr
 			meter.FillNodeStat(stat)
 			return client.HeartbeatReport{NodeStat: stat}, nil
 		},
-		Logger: logger, AwaitOwnCluster: true,
+		Logger: logger, AwaitOwnCluster: c.Startup.Unattended(),
 	}
 }
 

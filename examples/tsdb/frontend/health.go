@@ -35,7 +35,10 @@ func respondHealth(w http.ResponseWriter, r *http.Request, problem string) {
 
 // readiness tells load balancers and clients whether to use this frontend. An outage of metasrv
 // doesn't change it, because writes go on with the cached routes.
-type readiness struct{ registered, stopping atomic.Bool }
+type readiness struct {
+	needsRegistration    bool
+	registered, stopping atomic.Bool
+}
 
 func (s *readiness) markRegistered(uint64) { s.registered.Store(true) }
 
@@ -51,7 +54,7 @@ func (s *readiness) wrap(next http.Handler) http.Handler {
 		switch {
 		case r.URL.Path == healthPath && stopping:
 			respondHealth(w, r, "the frontend is stopping")
-		case r.URL.Path == healthPath && !s.registered.Load():
+		case r.URL.Path == healthPath && s.needsRegistration && !s.registered.Load():
 			respondHealth(w, r, "the frontend has not registered with metasrv yet")
 		default:
 			next.ServeHTTP(w, r)

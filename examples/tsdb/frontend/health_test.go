@@ -18,7 +18,7 @@ import (
 
 func TestHealthFromStartToStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ready := &readiness{}
+		ready := &readiness{needsRegistration: true}
 		// The handler takes as long as the query says.
 		f := &frontend{ready: ready, http: &http.Server{Handler: ready.wrap(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			takes, _ := time.ParseDuration(r.URL.RawQuery)

@@ -27,7 +27,6 @@ func TestHealthFormats(t *testing.T) {
 		}
 		return body
 	}
-	s.eventually("the frontend is ready", func() bool { return string(get("Accept", "*/*")) == "ok\n" })
 	for header, value := range map[string]string{"User-Agent": "influxdb-client-go/2.14.0 (linux; amd64)", "Accept": "application/json"} {
 		var health struct{ Status string }
 		if err := json.Unmarshal(get(header, value), &health); err != nil || health.Status != "pass" {

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -128,9 +129,24 @@ func (c *Cluster) Run(ctx context.Context) error {
 	watches, ctx := errgroup.WithContext(ctx)
 	watches.Go(func() error { return c.routes.Run(ctx) })
 	if c.cfg.Zone != "" {
-		watches.Go(func() error { return c.zones.Run(ctx, c.cfg.Client) })
+		watches.Go(func() error { return c.watchZones(ctx) })
 	}
 	return watches.Wait()
+}
+
+// watchZones keeps the last known zones while another cluster responds. The heartbeats decide
+// whether the frontend then exits.
+func (c *Cluster) watchZones(ctx context.Context) error {
+	for {
+		if err := c.zones.Run(ctx, c.cfg.Client); !errors.Is(err, metasrv.ErrClusterMismatch) {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(time.Second):
+		}
+	}
 }
 
 // Close ends the background work and closes the connections to datanodes.
