@@ -16,6 +16,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
+// frontendStopTimeout limits PrepareStop for a frontend.
+const frontendStopTimeout = 2 * time.Second
+
 // PrepareStop asks metasrv to move the node's region leaders to other nodes, and to take its
 // followers out of the in-sync sets. The node must keep serving, and Run must keep running, until
 // PrepareStop returns. Then the process must end.
@@ -23,7 +26,17 @@ import (
 // PrepareStop returns nil when metasrv can hand over nothing more. It returns an error if ctx is
 // done, or if metasrv is silent for three heartbeat intervals. If ctx has a deadline, it waits out
 // such a silence while any member runs, because the next metasrv leader finishes the handover.
+//
+// For a frontend, PrepareStop only tells metasrv that the stop is intended. It returns nil within
+// two seconds.
 func (t *HeartbeatTask) PrepareStop(ctx context.Context) error {
+	// Earlier releases send no time, and take the stop of a frontend for a protocol error.
+	if t.cfg.NodeInfo.GetRole() == metasrvpb.NodeRole_NODE_ROLE_FRONTEND && t.serverSendsTime.Load() {
+		limited, cancel := context.WithTimeout(ctx, frontendStopTimeout)
+		defer cancel()
+		_ = t.awaitStopResponse(limited) // at worst, the event log has a warning
+		return nil
+	}
 	if t.cfg.Keeper == nil || t.Incarnation() == 0 {
 		return nil
 	}
@@ -31,8 +44,9 @@ func (t *HeartbeatTask) PrepareStop(ctx context.Context) error {
 	return t.awaitStopResponse(ctx)
 }
 
-// awaitStopResponse sends frequent heartbeats until a response lets the node stop.
+// awaitStopResponse announces the stop in frequent heartbeats until a response allows it.
 func (t *HeartbeatTask) awaitStopResponse(ctx context.Context) error {
+	t.stopping.Store(true)
 	var watch sync.WaitGroup
 	defer watch.Wait()
 	waiting, giveUp := context.WithCancelCause(ctx)

@@ -204,7 +204,7 @@ func (s *heartbeatStream) sendHeartbeat(ctx context.Context) error {
 		Peer:          t.cfg.Peer,
 		Sequence:      s.sequence,
 		LeaseSequence: leased,
-		Stopping:      t.cfg.Keeper != nil && t.cfg.Keeper.stopping.Load(),
+		Stopping:      t.stopping.Load(),
 
 		WrongAddresses: t.client.wrongAddresses.drain(2 * t.currentInterval()),
 	}

@@ -171,8 +171,8 @@ func (c HeartbeatConfig) Validate() error {
 type HeartbeatTask struct {
 	// worker is nil before Run.
 	worker atomic.Pointer[instructionWorker]
-	// running is true during Run.
-	running atomic.Bool
+	// running is true during Run, and stopping from PrepareStop on.
+	running, stopping atomic.Bool
 
 	// learnedClusterID is the id of the first cluster that responded. It is atomic, because every
 	// request that the datanode serves reads it.

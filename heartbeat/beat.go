@@ -111,7 +111,9 @@ func (rs *reportStore) recordBeat(now time.Time, s *stream, lease leaseKind, req
 	b.digest = ns.digest
 	b.digestMatches = b.hasDigest && req.GetDigest() == ns.digest || !b.hasDigest && full && lease == regionLeases
 	ns.inventory.mayWriteLeaseFree = req.GetLeaseFreeWrites() && (leased == 0 || !b.digestMatches || !hasStats)
-	if b.stopping = req.GetStopping() && lease == regionLeases; !b.stopping {
+	b.stopping = req.GetStopping() && lease == regionLeases
+	s.isFrontend = s.isFrontend || req.GetNode().GetRole() == metasrvpb.NodeRole_NODE_ROLE_FRONTEND
+	if announced := b.stopping || req.GetStopping() && s.isFrontend; !announced {
 		ns.stoppingSince = time.Time{}
 	} else if ns.stoppingSince.IsZero() {
 		ns.stoppingSince = now

@@ -18,12 +18,13 @@ const leaseNotNamed = "it sets lease_free_writes, but never lease_sequence, so a
 // protocolError describes a mistake in a heartbeat, or returns "". Earlier releases accept such
 // heartbeats, so the health status names them and the stream goes on.
 func (s *Session) protocolError(req *metasrvpb.HeartbeatRequest, b heartbeatSummary) string {
+	isDatanode := s.reportedInfo.GetRole() != metasrvpb.NodeRole_NODE_ROLE_FRONTEND
 	switch info := s.reportedInfo; {
 	case s.stream.legacy && (req.GetFullReport() || b.hasDigest):
 		return "the first request of its stream lacks the field node, so it gets no leases or instructions"
 	case info.GetKeepsLeases() && info.GetStorageUuid() == "":
 		return "it sets keeps_leases without storage_uuid, so it gets no leases, and its regions never fail over"
-	case !info.GetKeepsLeases() && (len(req.GetInSyncChanges()) > 0 || req.GetStopping() || req.GetLeaseFreeWrites()):
+	case !info.GetKeepsLeases() && (len(req.GetInSyncChanges()) > 0 || req.GetStopping() && isDatanode || req.GetLeaseFreeWrites()):
 		return "it sends in_sync_changes, stopping or lease_free_writes without keeps_leases, so they are ignored"
 	case !s.usesRegionLeases():
 		return ""

@@ -13,6 +13,7 @@ type stream struct {
 	legacy      bool
 	node        *nodeState
 	sequence    uint64        // of the last heartbeat, guarded by node.mu
+	isFrontend  bool          // guarded by node.mu
 	replaced    chan struct{} // closed when another stream replaces this one
 	wake        chan struct{} // signaled when there is something to compare
 }

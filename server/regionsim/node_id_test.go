@@ -50,6 +50,9 @@ func (c *scenario) startPod(role metasrvpb.NodeRole, name string) (id uint64, st
 	})
 	c.eventually("the node is registered", func() bool { return task.Incarnation() != 0 })
 	return id, func() {
+		if err := task.PrepareStop(ctx); err != nil {
+			c.t.Errorf("%s stops: %v", name, err)
+		}
 		cancel()
 		running.Wait()
 	}
@@ -126,5 +129,23 @@ func TestFrontendsWithAutomaticIDsAreForgotten(t *testing.T) {
 		if time.Sleep(time.Minute); c.stats().GetLiveNodes() != 2 {
 			t.Errorf("the frontend that was cut off is not back: %v", c.stats())
 		}
+	})
+}
+
+func TestOrderlyStopOfAFrontendIsNoWarning(t *testing.T) {
+	runScenario(t, 1, noRepairs, func(t *testing.T, c *scenario) {
+		old, stop := c.startPod(asFrontend, "web-a")
+		_, stopNext := c.startPod(asFrontend, "web-b")
+		defer stopNext()
+		stop()
+		time.Sleep(2 * time.Second)
+		c.changeLeader() // a rollout restarts the members too
+		c.within(130*time.Second, "the frontend is forgotten", func() bool { return !c.isRegistered(old) })
+		for _, e := range must(c.api().ListEvents(c.ctx, &metasrvpb.ListEventsRequest{}))(c).Events {
+			if e.Severity != metasrvpb.EventSeverity_EVENT_SEVERITY_INFO && !contains(e.Kind, "leader") {
+				t.Errorf("event %v", e)
+			}
+		}
+		c.wantEvents(&metasrvpb.ListEventsRequest{NodeId: old}, "joined", "was stopped", "was removed")
 	})
 }

@@ -266,7 +266,8 @@ func (f *frontend) serve(ctx context.Context, httpListener net.Listener) error {
 		if ctx.Err() == nil { // a task has failed
 			return f.stop(0, f.sql.Shutdown)
 		}
-		return f.stop(f.config.ShutdownDelay, f.sql.Shutdown)
+		err := f.stop(f.config.ShutdownDelay, f.sql.Shutdown)
+		return errors.Join(err, f.heartbeatTask.PrepareStop(background))
 	})
 	return group.Wait()
 }

@@ -55,7 +55,9 @@ func (r *Recorder) observeNodes(v state.View, now time.Time) {
 
 func (r *Recorder) observeLiveness(key string, n heartbeat.NodeStatus, now time.Time) {
 	known := r.conditions.known[key]
-	if n.State == metasrvpb.NodeState_NODE_STATE_LIVE {
+	// A frontend's stop is recorded at once, because the next metasrv leader would not know of it.
+	hasLeft := n.Role == metasrvpb.NodeRole_NODE_ROLE_FRONTEND && !n.StoppingSince.IsZero()
+	if n.State == metasrvpb.NodeState_NODE_STATE_LIVE && !hasLeft {
 		if known != nil {
 			outage := r.conditions.age(key, now)
 			r.queue.add(nodeEvent(n.Record, "node_returned", "returned after %s", rounded(outage)).withDuration(outage))
