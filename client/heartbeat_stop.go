@@ -93,8 +93,8 @@ func (t *HeartbeatTask) isMetasrvGone(ctx context.Context) bool {
 // memberMayRun reports whether the outcome of a call fits a member that runs, however slowly. The
 // kernel accepts connections even for a process that gets no processor time.
 func memberMayRun(err error) bool {
-	if code := status.Code(err); code != codes.Unavailable {
-		return code == codes.OK || code == codes.DeadlineExceeded || code == codes.ResourceExhausted
+	if status.Code(err) != codes.Unavailable {
+		return err == nil || classifyError(err).action != giveUp
 	}
 	// gRPC has the cause only in the text. A proxy without a backend accepts and then closes.
 	gone := []string{"while dialing", "name resolver error", "EOF", "connection reset", "broken pipe"}
