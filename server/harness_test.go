@@ -213,19 +213,23 @@ type testDatanode struct {
 	sequence    uint64
 	// storage is the UUID of the node's storage. nonce is the registration nonce of the process, or
 	// 0 to use the node's id.
-	storage string
-	nonce   uint64
-	stream  grpc.BidiStreamingClient[metasrvpb.HeartbeatRequest, metasrvpb.HeartbeatResponse]
+	storage     string
+	nonce       uint64
+	keepsLeases bool
+	stream      grpc.BidiStreamingClient[metasrvpb.HeartbeatRequest, metasrvpb.HeartbeatResponse]
 }
 
 // addDatanode registers a datanode, which then counts as live.
-func (m *testMemberServer) addDatanode(t testing.TB, id uint64) *testDatanode {
+func (m *testMemberServer) addDatanode(t testing.TB, id uint64, prepare ...func(*testDatanode)) *testDatanode {
 	t.Helper()
 	stream, err := metasrvpb.NewHeartbeatClient(m.conn).Heartbeat(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	d := &testDatanode{id: id, stream: stream}
+	for _, f := range prepare {
+		f(d)
+	}
 	d.incarnation = d.beat(t).GetIncarnation()
 	return d
 }
@@ -255,7 +259,7 @@ func (d *testDatanode) beat(t testing.TB, replicas ...*metasrvpb.RegionStat) *me
 		Peer: &metasrvpb.Peer{Id: d.id, Addr: fmt.Sprintf("127.0.0.1:%d", d.id)},
 		Node: &metasrvpb.NodeInfo{
 			Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, RegistrationNonce: cmp.Or(d.nonce, d.id), StorageUuid: d.storage,
-			Capacity: &metasrvpb.Capacity{RcusPerSecond: 1000},
+			Capacity: &metasrvpb.Capacity{RcusPerSecond: 1000}, KeepsLeases: d.keepsLeases,
 		},
 		NodeStat:    &metasrvpb.NodeStat{Rcus: 3, Wcus: 4},
 		Sequence:    d.sequence,

@@ -37,12 +37,17 @@ const (
 // startFull starts a metasrv leader whose state has many tables.
 func startFull(b *testing.B, tables, columns int) *testMemberServer {
 	b.Helper()
+	return startFullWithNodes(b, tables, columns, benchNodes)
+}
+
+func startFullWithNodes(b *testing.B, tables, columns, nodes int, prepare ...func(*testDatanode)) *testMemberServer {
+	b.Helper()
 	// Each node sends only one heartbeat, so leases and silences must be long.
 	m := startPrepared(b, func(*Server) {}, func(c *Config) { c.RegionLease, c.SuspectAfter, c.DownAfter = time.Hour, 2*time.Hour, 3*time.Hour })
 	m.lead(b)
-	datanodes := make([]*testDatanode, benchNodes)
+	datanodes := make([]*testDatanode, nodes)
 	for i := range datanodes {
-		datanodes[i] = m.addDatanode(b, uint64(i+1))
+		datanodes[i] = m.addDatanode(b, uint64(i+1), prepare...)
 	}
 	schema := &metasrvpb.TableSchema{PrimaryKey: []string{"column_000"}}
 	for i := range columns {
@@ -56,8 +61,8 @@ func startFull(b *testing.B, tables, columns int) *testMemberServer {
 		}
 		for range benchRegions {
 			region := &storagepb.PlannedRegion{}
-			first := random.IntN(benchNodes)
-			for _, node := range []int{first, (first + 1 + random.IntN(benchNodes-1)) % benchNodes} {
+			first := random.IntN(nodes)
+			for _, node := range []int{first, (first + 1 + random.IntN(nodes-1)) % nodes} {
 				d := datanodes[node]
 				region.Replicas = append(region.Replicas, &storagepb.PlannedReplica{NodeId: d.id, Incarnation: d.incarnation})
 			}

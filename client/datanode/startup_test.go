@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/startup"
 )
 
@@ -51,6 +54,31 @@ func TestEndpointsOfMetactlDoNotRedirectANode(t *testing.T) {
 		cfg.RegisterFlags(flags)
 		if err := flags.Parse(strings.Fields(c.args)); err != nil || strings.Join(cfg.Metasrv.Endpoints, ",") != c.want {
 			t.Errorf("%+v: got %v, %v", c, cfg.Metasrv.Endpoints, err)
+		}
+	}
+}
+
+// largeStore has the replica of a world in many regions.
+type largeStore struct {
+	*world
+	regions map[metasrv.RegionID]bool
+}
+
+func (s largeStore) Regions() []metasrv.RegionID { return slices.Sorted(maps.Keys(s.regions)) }
+
+// BenchmarkCatchUpRequest describes 100,000 replicas that no leader has reached.
+func BenchmarkCatchUpRequest(b *testing.B) {
+	w := &world{state: ReplicaState{ID: 2, Assignment: Assignment{Role: followerRole, Config: configWith(1, 1, inSync())}}}
+	store := largeStore{w, map[metasrv.RegionID]bool{}}
+	for id := range metasrv.RegionID(100_000) {
+		store.regions[id] = true
+	}
+	m := NewManager(ManagerConfig{Store: store, Heartbeats: w, Leases: w})
+	defer m.Close()
+	m.started.Store(true)
+	for b.Loop() {
+		if got := len(m.CatchUpRequest().GetUnconfirmedRegionIds()); got != unconfirmedPerLeader {
+			b.Fatalf("%d regions", got)
 		}
 	}
 }

@@ -27,8 +27,10 @@ const (
 	// tentativeTimeout is how long a probe waits for a repair that may not choose this node.
 	tentativeTimeout = 30 * time.Second
 	// The pause after a check is pauseFactor times its duration, which limits metasrv's load.
-	pauseFactor = 10
-	httpTimeout = 10 * time.Second
+	pauseFactor, maxPause = 10, 15 * time.Second
+	// maxCheckTimeout limits the timeout of a check, which doubles while the leader is too slow.
+	maxCheckTimeout = 80 * time.Second
+	httpTimeout     = 10 * time.Second
 )
 
 // Probe is an HTTP handler. /livez always passes. /readyz fails until the node has caught up, and
@@ -115,24 +117,44 @@ func (p *Probe) AwaitCatchUp(ctx context.Context, c *client.Client, describe fun
 	}
 	p.setReason("the node waits for metasrv")
 	wait := catchUpWait{answeredAt: time.Now(), behindAt: time.Now()}
+	timeout, tookBefore := callTimeout, time.Duration(0)
 	for {
 		began, request := time.Now(), describe()
-		limited, cancel := context.WithTimeout(ctx, callTimeout)
+		registered := request.GetIncarnation() != 0
+		limited, cancel := context.WithTimeout(ctx, timeout)
 		response, err := c.Heartbeat().CheckCatchUp(limited, request)
 		if cancel(); ctx.Err() != nil {
 			return
 		}
-		state := wait.judge(time.Now(), request.GetIncarnation() != 0, response, err)
+		if registered && isLeaderSlow(ctx, c, err) {
+			timeout = min(2*timeout, maxCheckTimeout)
+			response, err = &metasrvpb.CheckCatchUpResponse{Reason: "the metasrv leader has not checked the replicas in time"}, nil
+		}
+		state := wait.judge(time.Now(), registered, response, err)
 		// The checks go on after an outage, which may have been only this node's DNS or network.
 		if p.state.Store(&state); state.ready && state.reason != reasonOutage {
 			return
 		}
-		pause := pollInterval
-		if err == nil || state.ready {
-			pause = min(max(pause, pauseFactor*time.Since(began)), callTimeout)
+		if err != nil {
+			sleep(ctx, pollInterval)
+			continue
 		}
-		sleep(ctx, pause)
+		// A single slow check may only have waited for an election.
+		took := time.Since(began)
+		sleep(ctx, min(max(pollInterval, pauseFactor*min(took, tookBefore)), maxPause))
+		tookBefore, wait.answeredAt = took, time.Now() // the pause is no part of an outage
 	}
+}
+
+// isLeaderSlow reports whether a check has timed out although metasrv has a leader.
+func isLeaderSlow(ctx context.Context, c *client.Client, err error) bool {
+	if !isOutage(err) || errors.Is(err, metasrv.ErrDiskFull) {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	response, err := c.Heartbeat().AskLeader(ctx, &metasrvpb.AskLeaderRequest{})
+	return err == nil && response.GetLeader() != nil
 }
 
 // catchUpWait bounds the waits of a probe.

@@ -4,7 +4,6 @@ package catchup
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"iter"
 	"slices"
@@ -30,17 +29,20 @@ type check struct {
 	probing map[metasrv.NodeID]bool
 	// massFailure is true if repairs wait for other datanodes, which may wait for this node.
 	massFailure bool
+	yield       func() error
 }
 
-// Check returns the response to req, without a header.
+// Check returns the response to req, without a header. It calls yield before each table, and ends
+// at its first error.
 func Check(
-	ctx context.Context, c *observed.Cluster, index *observed.Index, halt control.Halt, req *metasrvpb.CheckCatchUpRequest,
+	c *observed.Cluster, index *observed.Index, halt control.Halt, req *metasrvpb.CheckCatchUpRequest, yield func() error,
 ) (*metasrvpb.CheckCatchUpResponse, error) {
-	k := &check{cluster: c, unconfirmed: map[uint64]bool{}, probing: map[metasrv.NodeID]bool{}, massFailure: halt.Kind == control.HaltStorm}
+	k := &check{cluster: c, unconfirmed: map[uint64]bool{}, probing: map[metasrv.NodeID]bool{}, massFailure: halt.Kind == control.HaltStorm, yield: yield}
 	nodes, err := c.Nodes()
 	if err != nil {
 		return nil, err
 	}
+	c.CacheNodes()
 	for _, n := range nodes {
 		k.probing[n.ID] = len(n.Record.GetInfo().GetAbilities()) > 0
 		if uint64(n.ID) == req.GetNodeId() {
@@ -57,9 +59,9 @@ func Check(
 	case !k.node.Connected || !k.node.Reported:
 		resp.Reason = fmt.Sprintf("the metasrv leader gets no reports from node %d", k.node.ID)
 	case halt.Kind != control.HaltQuarantine && k.keepsLeases(k.node.ID):
-		resp.Reason, err = scan(ctx, index.RoutesOnNodes([]metasrv.NodeID{k.node.ID}), k.whyBehind)
+		resp.Reason, err = k.scan(index.RoutesOnNodes([]metasrv.NodeID{k.node.ID}), k.whyBehind)
 		if err == nil && resp.Reason == "" && k.mayBeRefilled() {
-			resp.Reason, err = scan(ctx, index.PossiblyUnhealthyRoutes(c, 0), k.whyExpected)
+			resp.Reason, err = k.scan(index.PossiblyUnhealthyRoutes(c, 0), k.whyExpected)
 			resp.Tentative = resp.Reason != ""
 		}
 	}
@@ -67,10 +69,10 @@ func Check(
 }
 
 // scan describes the regions for which why returns a reason. It returns "" if there are none.
-func scan(ctx context.Context, routes iter.Seq2[router.StoredRoute, error], why func(*storagepb.RouteRecord, *storagepb.RegionRecord) string) (string, error) {
+func (k *check) scan(routes iter.Seq2[router.StoredRoute, error], why func(*storagepb.RouteRecord, *storagepb.RegionRecord) string) (string, error) {
 	route, first, count := &storagepb.RouteRecord{}, "", 0
 	for stored, err := range routes {
-		if err = cmp.Or(err, ctx.Err()); err == nil {
+		if err = cmp.Or(err, k.yield()); err == nil {
 			err = stored.Decode(route)
 		}
 		if err != nil {

@@ -11,6 +11,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/server/internal/access"
+	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/member"
 )
 
@@ -82,7 +83,8 @@ func (s *Service) CheckCatchUp(ctx context.Context, req *metasrvpb.CheckCatchUpR
 	if err != nil {
 		return nil, err
 	}
-	resp, err := catchup.Check(ctx, observed.New(index.View, t.Tracker, nil, time.Now()), index, t.Halt(index.View), req)
+	yield := func() error { return admit.Yield(ctx) }
+	resp, err := catchup.Check(observed.New(index.View, t.Tracker, nil, time.Now()), index, t.Halt(index.View), req, yield)
 	if err != nil {
 		return nil, err
 	}
