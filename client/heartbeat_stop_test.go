@@ -15,10 +15,10 @@ func TestStopWaitsWhileAMemberRuns(t *testing.T) {
 		timeout time.Duration
 		waits   bool
 	}{
-		"election":    {func(m *fakeMember) { m.follows("") }, 20 * time.Second, true},
-		"slow member": {(*fakeMember).hangs, 20 * time.Second, true},
+		"election":    {func(m *fakeMember) { m.follows("") }, 6 * time.Second, true},
+		"slow member": {(*fakeMember).hangs, 6 * time.Second, true},
 		"no deadline": {(*fakeMember).hangs, 0, false},
-		"no member":   {nil, 20 * time.Second, false},
+		"no member":   {nil, 6 * time.Second, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
