@@ -47,6 +47,9 @@ func (c *Config) Prepare(ctx context.Context) (stop func(), err error) {
 		stop = c.Probe.Close
 	}
 	if c.ID == 0 && c.Startup.AutoID {
+		if c.Startup.Name != "" {
+			c.Labels[startup.AutoIDLabel] = "true"
+		}
 		if c.ID, err = c.findID(ctx); err != nil {
 			stop()
 			return nil, err

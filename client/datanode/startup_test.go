@@ -33,7 +33,7 @@ func TestOnlyANewFolderWaitsForItsID(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer folder.Close()
-	if _, err := cfg.Prepare(stopped); err != nil || cfg.ID != 7 || cfg.Addr != "127.0.0.1:4001" || cfg.Labels["name"] != "db-0" {
+	if _, err := cfg.Prepare(stopped); err != nil || cfg.ID != 7 || cfg.Addr != "127.0.0.1:4001" || cfg.Labels["name"] != "db-0" || cfg.Labels["auto-id"] != "true" {
 		t.Errorf("the folder of node 7: %+v, %v", cfg, err)
 	}
 }

@@ -30,6 +30,10 @@ const (
 	EnvProbeAddr     = "METASRV_NODE_PROBE_ADDR"
 )
 
+// AutoIDLabel is "true" for a datanode with a name and an automatic id. A platform may remove such
+// a node, because it gets another id on an empty folder.
+const AutoIDLabel = "auto-id"
+
 // Options has the optional settings of a node.
 type Options struct {
 	// AutoID lets metasrv choose the id of a node that has none.
